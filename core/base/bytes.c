@@ -1,8 +1,6 @@
 /* This file implements slices and conversions between numbers and text (see bytes.h). */
 #include "core/base/bytes.h"
 
-#include <errno.h>
-#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -85,26 +83,6 @@ bool bytes_to_i64(struct slice s, int64_t *ret)
     }
     if (value > (uint64_t)INT64_MAX) return false;
     *ret = (int64_t)value;
-    return true;
-}
-
-bool bytes_to_long_double(struct slice s, long double *ret)
-{
-    char text[5 * 1024]; /* LDBL_MAX has 4933 decimal digits. */
-    char *end;
-    long double value;
-
-    if (s.bytes == 0 || s.bytes >= sizeof text) return false;
-    /* Reject leading whitespace, which strtold() would skip. */
-    if (strchr(" \t\n\v\f\r", s.at[0]) != NULL) return false;
-    memcpy(text, s.at, s.bytes);
-    text[s.bytes] = '\0';
-    errno = 0;
-    value = strtold(text, &end);
-    if (end != text + s.bytes || isnan(value)) return false;
-    /* Reject overflow, and underflow to zero. The literal "inf" does not set ERANGE. */
-    if (errno == ERANGE && (isinf(value) || value == 0)) return false;
-    *ret = value;
     return true;
 }
 

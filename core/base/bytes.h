@@ -35,9 +35,6 @@ int slice_compare_nocase(struct slice a, struct slice b);
  * is out of range. */
 bool bytes_to_i64(struct slice s, int64_t *ret);
 bool bytes_to_u64(struct slice s, uint64_t *ret);
-/* bytes_to_long_double() parses all of s as a finite or infinite number ("3.0e3", "inf"). It
- * returns false for NaN and for whitespace. */
-bool bytes_to_long_double(struct slice s, long double *ret);
 
 /* bytes_from_u64() and bytes_from_i64() write value in decimal to `at`, which must have space for
  * 20 bytes. They add no NUL and return the length. */

@@ -10,6 +10,7 @@
  *
  *   EVAL "#!macro\nINCR $1\nEXPIRE $1 $2" 1 visits 60
  *   FUNCTION LOAD "#!macro name=site\nvisit:\nINCR $1\nforget:\nDEL $1" */
+#include <loomcache/args.h>
 #include <loomcache/script.h>
 
 #include <stdio.h>

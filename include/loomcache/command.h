@@ -414,9 +414,9 @@ enum loom_event {
     LOOM_EVENT_MODULE = 128     /* d: events of all other types. */
 };
 
-/* These are the host functions that a running command may call. The inline function loom_NAME()
- * below calls and documents the member NAME. The first argument is the call that was passed to
- * run(). The top of this file describes the thread and the error handling.
+/* These are the host functions that a running command may call. The inline function loom_NAME(),
+ * below or in args.h, calls and documents the member NAME. The first argument is the call that was
+ * passed to run(). The top of this file describes the thread and the error handling.
  *
  * The following parameters have the same meaning in all functions:
  *   key         The number of a declared key, from 0 to call->n_keys - 1. It is not an index
@@ -843,14 +843,6 @@ static inline void loom_object_report_expired(struct loom_call *call, uint32_t k
 }
 
 /* ---- other services -------------------------------------------------------------------------- */
-
-/* loom_parse_int() parses `text` as a signed 64-bit decimal integer, by the rules of Redis, and
- * stores it in *ret.
- * Errors: LOOM_E_INVALID ("ERR value is not an integer or out of range"). */
-static inline int loom_parse_int(struct loom_call *call, struct loom_slice text, int64_t *ret)
-{
-    return call->host->parse_int(call, text, ret);
-}
 
 /* loom_find_type() returns the data type with the given name, or NULL if no loaded plugin defines
  * it. The result is static. A type of another plugin may be passed only to loom_key_has_type() and

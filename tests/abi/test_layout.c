@@ -2,6 +2,7 @@
  * from the baseline that tests/abi/record writes. */
 #include <criterion/criterion.h>
 
+#include <loomcache/args.h>
 #include <loomcache/command.h>
 #include <loomcache/discovery.h>
 #include <loomcache/entry.h>

@@ -17,8 +17,8 @@ static void use(struct fake_call *fake, struct loom_slice input)
     collection_open(&c, &fake->call, 0, &fake_type);
     for (size_t i = 0; i < input.len && i < 200; i++) {
         unsigned byte = (uint8_t)input.data[i], sequence = i % COLLECTION_SEQUENCES;
-        struct loom_slice text = span_of(input.data, byte * byte % input.len);
-        struct element element = {(uint64_t)byte << i % 57, span_of(input.data, i % 5), text};
+        struct loom_slice text = loom_slice_of(input.data, byte * byte % input.len);
+        struct element element = {(uint64_t)byte << i % 57, loom_slice_of(input.data, i % 5), text};
 
         collection_search(&c, sequence, element.name, &at);
         if (byte & 8) collection_find(&c, sequence, element.order, element.name, &at);
@@ -44,7 +44,8 @@ static void patch_all(struct fake_call *fake, struct loom_slice input)
     fake->object = fake_object_new();
     for (size_t i = 0, bytes; i < input.len; i += 1 + bytes) {
         bytes = (uint8_t)input.data[i] < input.len - i ? (uint8_t)input.data[i] : input.len - i - 1;
-        int rc = fake_type.apply_edit(&fake->object->root, &fake->object->heap, span_of(input.data + i + 1, bytes));
+        int rc =
+            fake_type.apply_edit(&fake->object->root, &fake->object->heap, loom_slice_of(input.data + i + 1, bytes));
 
         LOOM_ASSERT(rc == 0 || rc == LOOM_E_CORRUPT);
         if (bytes != 0 || copy != NULL) continue;
@@ -61,7 +62,7 @@ static void patch_all(struct fake_call *fake, struct loom_slice input)
 static void read_container(struct fake_call *fake, struct loom_slice input, enum rdb_container kind)
 {
     struct rdb_reader r = {&fake->call, input, 0};
-    char digits[SPAN_DIGITS_BYTES];
+    char digits[INT_TEXT_BYTES];
     struct rdb_items items;
     struct loom_slice item;
 
@@ -77,7 +78,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct fake_call fake;
 
     if (size < 2) return 0;
-    struct loom_slice input = span_of(data + 1, size - 1);
+    struct loom_slice input = loom_slice_of(data + 1, size - 1);
     fake_call_init(&fake);
     if (data[0] == 0 && fake_type.validate(input)) {
         loom_value_set(&fake.call, 0, &fake_type, input, LOOM_KEEP_TTL);

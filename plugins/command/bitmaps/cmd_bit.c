@@ -14,10 +14,10 @@ int bitmap_offset(struct loom_call *call, uint32_t arg, unsigned n_bits, uint64_
 
     /* "#3" is the offset of field 3 in an array of fields of this width. */
     if (n_bits != 0 && text.len != 0 && text.data[0] == '#') {
-        text = span_of(text.data + 1, text.len - 1);
+        text = loom_slice_of(text.data + 1, text.len - 1);
         unit = n_bits;
     }
-    if (!span_to_int(text, &offset) || __builtin_mul_overflow(offset, unit, &offset) ||
+    if (!slice_to_int(text, &offset) || __builtin_mul_overflow(offset, unit, &offset) ||
         offset < 0 || (uint64_t)offset / 8 >= LOOM_STRING_MAX_BYTES)
         return loom_reply_error(call, "ERR bit offset is not an integer or out of range");
     *ret = (uint64_t)offset;
@@ -32,7 +32,7 @@ static void run_setbit(struct loom_call *call)
     char *at;
 
     if (bitmap_offset(call, 2, 0, &offset) != 0) return;
-    if (!span_to_int(call->argv[3], &bit) || (bit != 0 && bit != 1)) {
+    if (!slice_to_int(call->argv[3], &bit) || (bit != 0 && bit != 1)) {
         loom_reply_error(call, "ERR bit is not an integer or out of range");
         return;
     }
@@ -70,12 +70,15 @@ struct range_args {
 static int range_parse(struct loom_call *call, uint32_t i, struct range_args *ret)
 {
     *ret = (struct range_args){.start = 0, .end = -1, .open = call->argc <= i + 1};
-    if (call->argc > i + 3) return argument_syntax_error(call);
-    if (call->argc > i && argument_int(call, i, &ret->start) != 0) return LOOM_E_INVALID;
-    if (!ret->open && argument_int(call, i + 1, &ret->end) != 0) return LOOM_E_INVALID;
+    if (call->argc > i + 3) return loom_reply_syntax_error(call);
+    if (call->argc > i && loom_parse_int(call, call->argv[i], &ret->start) != 0)
+        return LOOM_E_INVALID;
+    if (!ret->open && loom_parse_int(call, call->argv[i + 1], &ret->end) != 0)
+        return LOOM_E_INVALID;
     if (call->argc <= i + 2) return 0;
-    ret->in_bits = span_is(call->argv[i + 2], "bit");
-    return ret->in_bits || span_is(call->argv[i + 2], "byte") ? 0 : argument_syntax_error(call);
+    ret->in_bits = loom_slice_is(call->argv[i + 2], "bit");
+    return ret->in_bits || loom_slice_is(call->argv[i + 2], "byte") ? 0
+                                                                    : loom_reply_syntax_error(call);
 }
 
 /* range_bits() converts the range to its first and last bit position in a value of `bytes` bytes.
@@ -99,7 +102,7 @@ static void run_bitcount(struct loom_call *call)
     uint64_t first, last, n = 0;
 
     if (call->argc == 3) { /* A start requires an end. */
-        argument_syntax_error(call);
+        loom_reply_syntax_error(call);
         return;
     }
     if (range_parse(call, 2, &range) != 0) return;
@@ -116,7 +119,7 @@ static void run_bitpos(struct loom_call *call)
     uint64_t first, last;
     int64_t bit, at = -1;
 
-    if (argument_int(call, 2, &bit) != 0) return;
+    if (loom_parse_int(call, call->argv[2], &bit) != 0) return;
     if (bit != 0 && bit != 1) {
         loom_reply_error(call, "ERR The bit argument must be 1 or 0.");
         return;
@@ -174,12 +177,12 @@ static int combine(struct loom_call *call, char *into, uint64_t bytes, void *arg
 
 static void run_bitop(struct loom_call *call)
 {
-    int which = span_which(call->argv[1], (const char *[]){"and", "or", "xor", "not", NULL});
+    int which = slice_which(call->argv[1], (const char *[]){"and", "or", "xor", "not", NULL});
     enum bits_operation operation = (enum bits_operation)which;
     uint64_t bytes;
 
     if (which < 0) {
-        argument_syntax_error(call);
+        loom_reply_syntax_error(call);
         return;
     }
     if (operation == BITS_NOT && call->n_keys != 2) {

@@ -37,7 +37,7 @@ static int type_parse(struct loom_call *call, uint32_t arg, struct operation *op
     int64_t bits;
 
     if (text.len > 1 && (text.data[0] == 'i' || text.data[0] == 'u') &&
-        span_to_int(span_of(text.data + 1, text.len - 1), &bits) && bits >= 1 &&
+        slice_to_int(loom_slice_of(text.data + 1, text.len - 1), &bits) && bits >= 1 &&
         bits <= (text.data[0] == 'i' ? 64 : 63)) {
         op->is_signed = text.data[0] == 'i';
         op->n_bits = (unsigned)bits;
@@ -55,8 +55,9 @@ static int walk_next(struct loom_call *call, struct walk *walk, struct operation
 {
     uint32_t left;
 
-    while ((left = call->argc - walk->arg) >= 2 && span_is(call->argv[walk->arg], "overflow")) {
-        int which = span_which(call->argv[walk->arg + 1], overflows);
+    while ((left = call->argc - walk->arg) >= 2 &&
+           loom_slice_is(call->argv[walk->arg], "overflow")) {
+        int which = slice_which(call->argv[walk->arg + 1], overflows);
 
         if (which < 0) return loom_reply_error(call, "ERR Invalid OVERFLOW type specified");
         walk->overflow = (enum overflow)which;
@@ -66,13 +67,14 @@ static int walk_next(struct loom_call *call, struct walk *walk, struct operation
     struct loom_slice word = call->argv[walk->arg];
 
     *ret = (struct operation){.overflow = walk->overflow};
-    if (span_is(word, "get") && left >= 3) ret->verb = VERB_GET;
-    else if (span_is(word, "set") && left >= 4) ret->verb = VERB_SET;
-    else if (span_is(word, "incrby") && left >= 4) ret->verb = VERB_INCRBY;
-    else return argument_syntax_error(call);
+    if (loom_slice_is(word, "get") && left >= 3) ret->verb = VERB_GET;
+    else if (loom_slice_is(word, "set") && left >= 4) ret->verb = VERB_SET;
+    else if (loom_slice_is(word, "incrby") && left >= 4) ret->verb = VERB_INCRBY;
+    else return loom_reply_syntax_error(call);
     if (type_parse(call, walk->arg + 1, ret) != 0 ||
         bitmap_offset(call, walk->arg + 2, ret->n_bits, &ret->offset) != 0 ||
-        (ret->verb != VERB_GET && argument_int(call, walk->arg + 3, &ret->number) != 0))
+        (ret->verb != VERB_GET &&
+         loom_parse_int(call, call->argv[walk->arg + 3], &ret->number) != 0))
         return LOOM_E_INVALID;
     walk->arg += ret->verb == VERB_GET ? 3 : 4;
     return 1;

@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 
+#include <loomcache/args.h>
 #include <loomcache/command.h>
 
 #include "filter.h"
@@ -27,11 +27,6 @@ struct bloom_options {
 static const struct bloom_options defaults = {
     .error_rate = DEFAULT_ERROR_RATE, .capacity = DEFAULT_CAPACITY, .expansion = DEFAULT_EXPANSION};
 
-static bool bf_is_word(struct loom_slice text, const char *word)
-{
-    return text.len == strlen(word) && strncasecmp(text.data, word, text.len) == 0;
-}
-
 static int bf_parse_error_rate(struct loom_call *c, struct loom_slice text, double *ret)
 {
     char digits[256] = "", *end;
@@ -52,12 +47,12 @@ static int bf_parse_capacity(struct loom_call *c, struct loom_slice text, int64_
 /* bf_parse_scaling() parses NONSCALING or EXPANSION, and leaves *i at its last argument. */
 static int bf_parse_scaling(struct loom_call *c, uint32_t *i, struct bloom_options *o)
 {
-    if (bf_is_word(c->argv[*i], "nonscaling")) {
+    if (loom_slice_is(c->argv[*i], "nonscaling")) {
         o->is_fixed = true;
         return 0;
     }
-    if (!bf_is_word(c->argv[*i], "expansion") || ++*i == c->argc)
-        return loom_reply_error(c, "ERR syntax error");
+    if (!loom_slice_is(c->argv[*i], "expansion") || ++*i == c->argc)
+        return loom_reply_syntax_error(c);
     if (loom_parse_int(c, c->argv[*i], &o->expansion) != 0 || o->expansion < 0 ||
         o->expansion > BLOOM_EXPANSION_MAX)
         return loom_reply_error(c, "ERR bad expansion: expected 0 to %d", BLOOM_EXPANSION_MAX);
@@ -219,13 +214,13 @@ static void run_bf_insert(struct loom_call *c)
     uint32_t i = 2;
     int rc = 0;
 
-    for (; rc == 0 && i + 1 < c->argc && !bf_is_word(c->argv[i], "items"); i++) {
+    for (; rc == 0 && i + 1 < c->argc && !loom_slice_is(c->argv[i], "items"); i++) {
         struct loom_slice word = c->argv[i];
 
-        if (bf_is_word(word, "capacity")) rc = bf_parse_capacity(c, c->argv[++i], &o.capacity);
-        else if (bf_is_word(word, "error"))
+        if (loom_slice_is(word, "capacity")) rc = bf_parse_capacity(c, c->argv[++i], &o.capacity);
+        else if (loom_slice_is(word, "error"))
             rc = bf_parse_error_rate(c, c->argv[++i], &o.error_rate);
-        else if (bf_is_word(word, "nocreate")) o.must_exist = true;
+        else if (loom_slice_is(word, "nocreate")) o.must_exist = true;
         else rc = bf_parse_scaling(c, &i, &o);
     }
     if (rc != 0) return;
@@ -276,7 +271,7 @@ static void run_bf_info(struct loom_call *c)
     bool has_labels = c->argc == 2 || c->resp3;
 
     if (c->argc > 2) {
-        while (i < end && !bf_is_word(c->argv[2], fields[i].option)) i++;
+        while (i < end && !loom_slice_is(c->argv[2], fields[i].option)) i++;
         if (i == end || c->argc > 3) {
             loom_reply_error(c, "ERR Invalid information value");
             return;

@@ -207,7 +207,7 @@ uint32_t block_find(const struct block *b, uint64_t order, struct loom_slice nam
         struct element element;
         uint32_t size = block_read(b, middle, at, &element);
 
-        if (span_compare(element.name, name) < 0) {
+        if (slice_compare(element.name, name) < 0) {
             low = middle + 1;
             offset = at + size;
         } else {

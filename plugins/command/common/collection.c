@@ -26,7 +26,7 @@ void collection_new(struct collection *c, struct loom_call *call, const struct l
     c->key = NO_KEY;
     c->changed = c->created = c->prepared = false;
     c->owner = (struct owner){0};
-    c->packed = span_of(c->buffer, 0);
+    c->packed = loom_slice_of(c->buffer, 0);
 }
 
 int collection_open(struct collection *c, struct loom_call *call, uint32_t key,
@@ -174,7 +174,7 @@ bool collection_find(struct collection *c, unsigned sequence, uint64_t order,
         ret->rank = ret->index = block_find(&ret->block, order, name, &ret->offset);
         cursor_load(ret);
     }
-    return ret->valid && ret->element.order == order && span_equal(ret->element.name, name);
+    return ret->valid && ret->element.order == order && loom_slice_equal(ret->element.name, name);
 }
 
 bool collection_search(struct collection *c, unsigned sequence, struct loom_slice name,
@@ -186,7 +186,7 @@ bool collection_search(struct collection *c, unsigned sequence, struct loom_slic
 
     if (tree != NULL) {
         tree_seek(tree, 0, ret);
-        while (ret->valid && !span_equal(ret->element.name, name)) cursor_next(ret);
+        while (ret->valid && !loom_slice_equal(ret->element.name, name)) cursor_next(ret);
         return ret->valid;
     }
     for (; index < block->count; index++) {
@@ -460,7 +460,7 @@ int cursor_extend_value(struct cursor *cursor, struct loom_slice head, struct lo
 
     if (at == NULL) return rc;
     if (is_described(c))
-        edit_describe_extension(c->owner.heap, cursor, span_of(at, old_bytes), head, tail);
+        edit_describe_extension(c->owner.heap, cursor, loom_slice_of(at, old_bytes), head, tail);
     memcpy(at, head.data, head.len);
     memcpy(at + old_bytes, tail.data, tail.len);
     return 1;

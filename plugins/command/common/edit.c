@@ -225,8 +225,8 @@ static void build_splice(struct unpack u, struct loom_slice old, char *to)
 
     for (uint64_t n[3]; take_three(&u, n); u.at += n[2]) {
         if (!is_in_place) memcpy(to, old.data, n[0]);
-        to = put_span(to + n[0], span_of(u.at, n[2]));
-        old = span_of(old.data + n[0] + n[1], old.len - n[0] - n[1]);
+        to = put_span(to + n[0], loom_slice_of(u.at, n[2]));
+        old = loom_slice_of(old.data + n[0] + n[1], old.len - n[0] - n[1]);
     }
     if (!is_in_place) put_span(to, old);
 }
@@ -242,13 +242,13 @@ static int patch_splice(const struct owner *owner, struct cursor *at, struct unp
     size_t old_bytes = at->element.value.len;
 
     if (!moves && (to = tree_extend_value(owner, at, bytes - old_bytes)) != NULL) {
-        build_splice(u, span_of(to, old_bytes), to);
+        build_splice(u, loom_slice_of(to, old_bytes), to);
         return 0;
     }
     to = bytes <= sizeof stack ? stack : owner->heap->alloc(owner->heap, bytes);
     if (to == NULL) return LOOM_E_NOMEM;
     build_splice(u, at->element.value, to);
-    int rc = tree_set_value(owner, at, span_of(to, bytes));
+    int rc = tree_set_value(owner, at, loom_slice_of(to, bytes));
 
     if (to != stack) owner->heap->free(owner->heap, to, bytes);
     return rc;

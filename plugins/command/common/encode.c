@@ -23,7 +23,7 @@ bool collection_check(struct loom_slice packed)
         if (bytes == 0) return false;
         count = (uint8_t)packed.data[0];
         if (count > COLLECTION_PACKED_ELEMENTS) return false;
-        packed = span_of(packed.data + bytes, packed.len - bytes);
+        packed = loom_slice_of(packed.data + bytes, packed.len - bytes);
     }
     return packed.len == 0 && count > 0;
 }

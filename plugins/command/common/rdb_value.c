@@ -40,7 +40,7 @@ void rdb_write_string(struct loom_writer *to, struct loom_slice text)
 static struct loom_slice corrupt(struct rdb_reader *r)
 {
     if (r->rc == 0) r->rc = LOOM_E_CORRUPT;
-    return span_of(NULL, 0);
+    return loom_slice_of(NULL, 0);
 }
 
 struct loom_slice rdb_read_bytes(struct rdb_reader *r, size_t bytes)
@@ -48,8 +48,8 @@ struct loom_slice rdb_read_bytes(struct rdb_reader *r, size_t bytes)
     const char *at = r->rest.data;
 
     if (r->rc != 0 || at == NULL || bytes > r->rest.len) return corrupt(r);
-    r->rest = span_of(at + bytes, r->rest.len - bytes);
-    return span_of(at, bytes);
+    r->rest = loom_slice_of(at + bytes, r->rest.len - bytes);
+    return loom_slice_of(at, bytes);
 }
 
 uint64_t rdb_read_little(struct rdb_reader *r, size_t bytes)
@@ -73,7 +73,7 @@ static int64_t signed_of(uint64_t value, size_t bits)
 
 static struct loom_slice read_digits(struct rdb_reader *r, size_t bytes, char *digits)
 {
-    return span_from_int(digits, signed_of(rdb_read_little(r, bytes), 8 * bytes));
+    return slice_from_int(digits, signed_of(rdb_read_little(r, bytes), 8 * bytes));
 }
 
 uint8_t rdb_read_byte(struct rdb_reader *r) { return (uint8_t)rdb_read_little(r, 1); }
@@ -101,17 +101,17 @@ static struct loom_slice read_string(struct rdb_reader *r, char *digits)
     struct rdb_string string;
 
     if (r->rc != 0 || rdb_take(&rest, LOOM_STRING_MAX_BYTES, &string) != 0) return corrupt(r);
-    r->rest = span_of(rest.at, rest.bytes);
+    r->rest = loom_slice_of(rest.at, rest.bytes);
     bool is_integer = string.stored.at == string.digits;
 
-    if (!is_integer && !string.packed) return span_of(string.stored.at, string.bytes);
+    if (!is_integer && !string.packed) return loom_slice_of(string.stored.at, string.bytes);
     char *at = is_integer ? digits : NULL;
 
-    if (at == NULL) at = loom_temp_alloc(r->call, is_integer ? SPAN_DIGITS_BYTES : string.bytes);
+    if (at == NULL) at = loom_temp_alloc(r->call, is_integer ? INT_TEXT_BYTES : string.bytes);
     if (at == NULL) r->rc = LOOM_E_NOMEM;
     else if (is_integer) memcpy(at, string.digits, string.bytes);
     else r->rc = lzf_unpack(string.stored, at, string.bytes);
-    return r->rc == 0 ? span_of(at, string.bytes) : span_of(NULL, 0);
+    return r->rc == 0 ? loom_slice_of(at, string.bytes) : loom_slice_of(NULL, 0);
 }
 
 struct loom_slice rdb_read_string(struct rdb_reader *r) { return read_string(r, NULL); }
@@ -163,10 +163,10 @@ static struct loom_slice listpack_item(struct rdb_reader *in, char *digits)
     unsigned form = rdb_read_byte(in);
     struct loom_slice item;
 
-    if (form < 0x80) item = span_from_int(digits, form);
+    if (form < 0x80) item = slice_from_int(digits, form);
     else if (form < 0xc0) item = rdb_read_bytes(in, form & 0x3f);
     else if (form < 0xe0)
-        item = span_from_int(digits, signed_of((form & 0x1f) << 8 | rdb_read_byte(in), 13));
+        item = slice_from_int(digits, signed_of((form & 0x1f) << 8 | rdb_read_byte(in), 13));
     else if (form < 0xf0) item = rdb_read_bytes(in, (form & 0x0f) << 8 | rdb_read_byte(in));
     else if (form == 0xf0) item = rdb_read_bytes(in, rdb_read_little(in, 4));
     else if (form <= 0xf4) item = read_digits(in, number_bytes[form - 0xf1], digits);
@@ -195,7 +195,7 @@ static struct loom_slice ziplist_item(struct rdb_items *items, char *digits)
     else if (form == 0xc0 || form == 0xd0 || form == 0xe0)
         item = read_digits(in, 2u << ((form - 0xc0) >> 4), digits);
     else if (form == 0xf0 || form == 0xfe) item = read_digits(in, form == 0xf0 ? 3 : 1, digits);
-    else if (form > 0xf0 && form < 0xfe) item = span_from_int(digits, form - 0xf1);
+    else if (form > 0xf0 && form < 0xfe) item = slice_from_int(digits, form - 0xf1);
     else return corrupt(in);
     items->width = (uint32_t)(before - in->rest.len);
     return item;
@@ -220,10 +220,10 @@ static struct loom_slice intset_item(struct rdb_items *items, char *digits)
 
     if (items->count > 0 && number <= items->last) return corrupt(&items->inside);
     items->last = number;
-    return span_from_int(digits, number);
+    return slice_from_int(digits, number);
 }
 
-bool rdb_items_next(struct rdb_items *items, char digits[SPAN_DIGITS_BYTES], struct loom_slice *ret)
+bool rdb_items_next(struct rdb_items *items, char digits[INT_TEXT_BYTES], struct loom_slice *ret)
 {
     struct rdb_reader *in = &items->inside;
     bool has_end = items->kind != RDB_INTSET;

@@ -56,7 +56,6 @@ struct rdb_items {
 void rdb_items_begin(struct rdb_items *items, struct rdb_reader *r, enum rdb_container kind);
 /* rdb_items_next() stores the next item in *ret. It returns false at the end or on failure. The
  * text of an integer item is written to digits. */
-bool rdb_items_next(struct rdb_items *items, char digits[SPAN_DIGITS_BYTES],
-                    struct loom_slice *ret);
+bool rdb_items_next(struct rdb_items *items, char digits[INT_TEXT_BYTES], struct loom_slice *ret);
 
 #endif

@@ -61,20 +61,20 @@ static int parse_options(struct scan *scan)
     for (uint32_t i = 3; i < call->argc; i++) {
         struct loom_slice word = call->argv[i];
 
-        if (span_is(word, "count") && i + 1 < call->argc) {
-            if (argument_int(call, ++i, &count) != 0) return LOOM_E_INVALID;
-            if (count < 1) return argument_syntax_error(call);
+        if (loom_slice_is(word, "count") && i + 1 < call->argc) {
+            if (loom_parse_int(call, call->argv[++i], &count) != 0) return LOOM_E_INVALID;
+            if (count < 1) return loom_reply_syntax_error(call);
             scan->count = (uint64_t)count;
-        } else if (span_is(word, "match") && i + 1 < call->argc) {
+        } else if (loom_slice_is(word, "match") && i + 1 < call->argc) {
             scan->pattern = call->argv[++i];
-        } else if (without != NULL && span_is(word, without)) {
+        } else if (without != NULL && loom_slice_is(word, without)) {
             scan->values = false;
-        } else if (span_is(word, "novalues")) {
+        } else if (loom_slice_is(word, "novalues")) {
             return loom_reply_error(call, "ERR NOVALUES option can only be used in HSCAN");
-        } else if (span_is(word, "noscores")) {
+        } else if (loom_slice_is(word, "noscores")) {
             return loom_reply_error(call, "ERR NOSCORES option can only be used in ZSCAN");
         } else {
-            return argument_syntax_error(call);
+            return loom_reply_syntax_error(call);
         }
     }
     return 0;
@@ -119,7 +119,7 @@ static uint64_t plan_ranges(struct scan *scan, struct scan_range *names, struct 
 {
     struct collection *c = &scan->collection;
     const struct scan_shape *shape = scan->shape;
-    struct loom_slice none = span_of(NULL, 0);
+    struct loom_slice none = loom_slice_of(NULL, 0);
     bool all = collection_is_packed(c);
 
     if (all) collection_seek(c, shape->packed_sequence, 0, &names->from);
@@ -136,14 +136,14 @@ static uint64_t plan_ranges(struct scan *scan, struct scan_range *names, struct 
 static uint64_t reply_range(struct scan *scan, struct scan_range *range, struct glob *glob)
 {
     struct loom_call *call = scan->call;
-    char digits[SPAN_DIGITS_BYTES];
+    char digits[INT_TEXT_BYTES];
     uint64_t n = 0;
 
     for (uint64_t i = 0; i < range->n && !loom_reply_is_full(call);
          i++, cursor_next(&range->from)) {
         const struct element *e = &range->from.element;
         struct loom_slice name =
-            range->numbers ? span_from_int(digits, scan_number_of(e->order)) : name_of(scan, e);
+            range->numbers ? slice_from_int(digits, scan_number_of(e->order)) : name_of(scan, e);
 
         if (scan->shape->should_skip != NULL && scan->shape->should_skip(&scan->collection, e))
             continue;
@@ -172,16 +172,16 @@ void scan_run(struct loom_call *call, const struct scan_shape *shape)
 {
     struct scan scan;
     struct scan_range names = {.numbers = false}, numbers = {.numbers = true};
-    char digits[SPAN_DIGITS_BYTES];
+    char digits[INT_TEXT_BYTES];
     struct glob *glob = NULL;
 
     scan.call = call;
     scan.shape = shape;
-    scan.pattern = span_of(NULL, 0);
+    scan.pattern = loom_slice_of(NULL, 0);
     scan.count = 10;
-    scan.longest = SPAN_DIGITS_BYTES;
+    scan.longest = INT_TEXT_BYTES;
     scan.values = shape->without_values != NULL;
-    if (!span_to_unsigned(call->argv[2], &scan.cursor)) {
+    if (!slice_to_unsigned(call->argv[2], &scan.cursor)) {
         loom_reply_error(call, "ERR invalid cursor");
         return;
     }

@@ -37,7 +37,7 @@ static inline bool set_locate(struct collection *set, struct loom_slice member,
     int64_t number;
 
     if (member.len > 0 && member.data[0] <= '9' &&
-        (!packed || collection_count(set, SET_NAMES) == 0) && span_to_int(member, &number)) {
+        (!packed || collection_count(set, SET_NAMES) == 0) && slice_to_int(member, &number)) {
         *ret_element = (struct element){.order = scan_order_of(number)};
         return collection_find(set, SET_NUMBERS, ret_element->order, ret_element->name, ret);
     }

@@ -67,7 +67,7 @@ static bool begins_before(const struct branch *branch, uint64_t order, struct lo
     while (node->height > 0) node = ((const struct inner *)node)->branches[0].child;
     block_open(&block, leaf_head(node));
     block_read(&block, 0, 0, &first);
-    return span_compare(first.name, name) < 0;
+    return slice_compare(first.name, name) < 0;
 }
 
 /* branch_by_order() returns the last branch that starts with an element less than (order, name), or

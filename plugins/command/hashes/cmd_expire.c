@@ -37,7 +37,7 @@ static unsigned option_of(struct loom_slice word)
                                         "ex", "px", "exat", "pxat", "keepttl", "persist"};
 
     for (unsigned i = 0; i < sizeof words / sizeof *words; i++)
-        if (span_is(word, words[i])) return 1u << i;
+        if (loom_slice_is(word, words[i])) return 1u << i;
     return 0;
 }
 
@@ -48,7 +48,7 @@ static bool has_several(unsigned options) { return (options & (options - 1)) != 
 static uint32_t find_fields_word(struct loom_call *call, uint32_t from)
 {
     for (uint32_t i = from; i + 1 < call->argc; i++)
-        if (span_is(call->argv[i], "fields")) return i;
+        if (loom_slice_is(call->argv[i], "fields")) return i;
     loom_reply_error(call, FIELDS_MISCOUNTED);
     return 0;
 }
@@ -60,7 +60,7 @@ static int check_count(struct loom_call *call, uint32_t first, uint32_t each, co
     uint32_t rest = call->argc - first;
     int64_t n;
 
-    if (argument_int(call, first - 1, &n) != 0) return LOOM_E_INVALID;
+    if (loom_parse_int(call, call->argv[first - 1], &n) != 0) return LOOM_E_INVALID;
     return n > 0 && rest % each == 0 && n == rest / each ? 0 : loom_reply_error(call, "%s", error);
 }
 
@@ -71,7 +71,7 @@ static int parse_time(struct loom_call *call, struct request *r)
     int64_t ms, from_ms = r->options & (EX | PX) ? (int64_t)call->now_ms : 0;
 
     if (!(r->options & WITH_TIME)) return 0;
-    if (argument_int(call, r->time_arg, &ms) != 0) return LOOM_E_INVALID;
+    if (loom_parse_int(call, call->argv[r->time_arg], &ms) != 0) return LOOM_E_INVALID;
     if (ms < 0 || __builtin_mul_overflow(ms, r->options & (EX | EXAT) ? 1000 : 1, &ms) ||
         __builtin_add_overflow(ms, from_ms, &ms))
         return loom_reply_error(call, "ERR invalid expire time in '%s' command", call->name);
@@ -114,12 +114,12 @@ static int parse_request(struct loom_call *call, unsigned allowed, uint32_t each
         unsigned option = option_of(call->argv[i]) & allowed;
 
         if (option & WITH_TIME) r->time_arg = ++i;
-        if (option == 0 || i == end) return argument_syntax_error(call);
+        if (option == 0 || i == end) return loom_reply_syntax_error(call);
         r->options |= option;
     }
     if (has_several(r->options & (NX | XX)) || has_several(r->options & (FNX | FXX)) ||
         has_several(r->options & (WITH_TIME | KEEPTTL | PERSIST)))
-        return argument_syntax_error(call);
+        return loom_reply_syntax_error(call);
     r->first = end + 2;
     return check_count(call, r->first, each, FIELDS_MISCOUNTED);
 }

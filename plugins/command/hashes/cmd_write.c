@@ -17,7 +17,7 @@ static int64_t set_pairs(struct loom_call *call)
     struct field field;
     int64_t added = 0;
 
-    if (call->argc % 2 != 0) return argument_count_error(call);
+    if (call->argc % 2 != 0) return loom_reply_arity_error(call);
     int rc = hashes_open_to_write(&hash, call);
     for (uint32_t i = 2; i < call->argc && rc == 0; i += 2) {
         added += !field_find(&hash, call->argv[i], &field);
@@ -51,17 +51,18 @@ static void run_hsetnx(struct loom_call *call)
 
 static void run_hincrby(struct loom_call *call)
 {
-    char digits[SPAN_DIGITS_BYTES];
+    char digits[INT_TEXT_BYTES];
     struct hash hash;
     struct field field;
     int64_t by, value = 0;
 
-    if (argument_int(call, 3, &by) != 0 || hashes_open_to_write(&hash, call) != 0) return;
-    if (field_find(&hash, call->argv[2], &field) && !span_to_int(field.at.element.value, &value))
+    if (loom_parse_int(call, call->argv[3], &by) != 0 || hashes_open_to_write(&hash, call) != 0)
+        return;
+    if (field_find(&hash, call->argv[2], &field) && !slice_to_int(field.at.element.value, &value))
         loom_reply_error(call, "ERR hash value is not an integer");
     else if (__builtin_add_overflow(value, by, &value))
         loom_reply_error(call, "ERR increment or decrement would overflow");
-    else if (set_and_commit(&hash, &field, span_from_int(digits, value), call->name) == 0)
+    else if (set_and_commit(&hash, &field, slice_from_int(digits, value), call->name) == 0)
         loom_reply_int(call, value);
 }
 
@@ -69,7 +70,7 @@ static int add_float(struct loom_call *call, const struct field *field, long dou
 {
     long double value = 0;
 
-    if (field->exists && !span_to_long_double(field->at.element.value, &value))
+    if (field->exists && !loom_slice_to_long_double(field->at.element.value, &value))
         return loom_reply_error(call, "ERR hash value is not a float");
     *sum += value;
     return isfinite(*sum) ? 0
@@ -78,12 +79,12 @@ static int add_float(struct loom_call *call, const struct field *field, long dou
 
 static void run_hincrbyfloat(struct loom_call *call)
 {
-    char digits[SPAN_LONG_DOUBLE_BYTES];
+    char digits[LOOM_FLOAT_TEXT_BYTES];
     struct hash hash;
     struct field field;
     long double sum;
 
-    if (!span_to_long_double(call->argv[3], &sum)) {
+    if (!loom_slice_to_long_double(call->argv[3], &sum)) {
         loom_reply_error(call, "ERR value is not a valid float");
         return;
     }
@@ -94,7 +95,7 @@ static void run_hincrbyfloat(struct loom_call *call)
     if (hashes_open_to_write(&hash, call) != 0) return;
     field_find(&hash, call->argv[2], &field);
     if (add_float(call, &field, &sum) != 0) return;
-    struct loom_slice text = span_from_long_double(digits, sum);
+    struct loom_slice text = slice_from_long_double(digits, sum);
     if (set_and_commit(&hash, &field, text, call->name) == 0)
         loom_reply_bulk(call, text.data, text.len);
 }
@@ -118,8 +119,8 @@ static int parse_fields(struct loom_call *call)
 {
     int64_t n;
 
-    if (!span_is(call->argv[2], "fields")) return argument_syntax_error(call);
-    if (argument_int(call, 3, &n) != 0) return LOOM_E_INVALID;
+    if (!loom_slice_is(call->argv[2], "fields")) return loom_reply_syntax_error(call);
+    if (loom_parse_int(call, call->argv[3], &n) != 0) return LOOM_E_INVALID;
     return n == call->argc - 4 ? 0 : loom_reply_error(call, FIELDS_MISCOUNTED);
 }
 

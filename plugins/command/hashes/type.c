@@ -72,7 +72,7 @@ static void restore_field(struct restoring *s, struct loom_slice name, struct lo
 
 static void restore_items(struct restoring *s, enum rdb_container kind, bool with_times)
 {
-    char digits[3][SPAN_DIGITS_BYTES];
+    char digits[3][INT_TEXT_BYTES];
     struct loom_slice name, value, time;
     struct rdb_items items;
 
@@ -82,7 +82,7 @@ static void restore_items(struct restoring *s, enum rdb_container kind, bool wit
 
         if (!rdb_items_next(&items, digits[1], &value) ||
             (with_times &&
-             !(rdb_items_next(&items, digits[2], &time) && span_to_int(time, &ms) && ms >= 0))) {
+             !(rdb_items_next(&items, digits[2], &time) && slice_to_int(time, &ms) && ms >= 0))) {
             if (s->reader.rc == 0) s->reader.rc = LOOM_E_CORRUPT;
             return;
         }

@@ -23,8 +23,8 @@ static int64_t open_range(struct collection *list, struct loom_call *call, uint6
 {
     int64_t start, stop;
 
-    if (argument_int(call, 2, &start) != 0 || argument_int(call, 3, &stop) != 0 ||
-        list_open(list, call, 0) != 0)
+    if (loom_parse_int(call, call->argv[2], &start) != 0 ||
+        loom_parse_int(call, call->argv[3], &stop) != 0 || list_open(list, call, 0) != 0)
         return LOOM_E_INVALID;
     return (int64_t)argument_ranks(start, stop, list_length(list), ret_first);
 }
@@ -43,7 +43,7 @@ static void run_lindex(struct loom_call *call)
     int64_t index = 0;
 
     if (list_open(&list, call, 0) != 0) return;
-    if (list_length(&list) > 0 && argument_int(call, 2, &index) != 0) return;
+    if (list_length(&list) > 0 && loom_parse_int(call, call->argv[2], &index) != 0) return;
     if (seek_index(&list, index, &at)) list_reply_element(call, &at);
     else loom_reply_null(call);
 }
@@ -73,7 +73,7 @@ static void run_lset(struct loom_call *call)
         loom_reply_error(call, "ERR no such key");
         return;
     }
-    if (argument_int(call, 2, &index) != 0) return;
+    if (loom_parse_int(call, call->argv[2], &index) != 0) return;
     if (!seek_index(&list, index, &at)) loom_reply_error(call, "ERR index out of range");
     else if (cursor_set_value(&at, call->argv[3]) == 0 &&
              collection_commit_as(&list, LOOM_EVENT_LIST, "lset") == 0)
@@ -82,17 +82,17 @@ static void run_lset(struct loom_call *call)
 
 static void run_linsert(struct loom_call *call)
 {
-    bool after = span_is(call->argv[2], "after");
+    bool after = loom_slice_is(call->argv[2], "after");
     struct collection list;
     struct cursor at;
 
-    if (!after && !span_is(call->argv[2], "before")) {
-        argument_syntax_error(call);
+    if (!after && !loom_slice_is(call->argv[2], "before")) {
+        loom_reply_syntax_error(call);
         return;
     }
     if (list_open(&list, call, 0) != 0) return;
     collection_seek(&list, 0, 0, &at);
-    while (at.valid && !span_equal(at.element.value, call->argv[3])) cursor_next(&at);
+    while (at.valid && !loom_slice_equal(at.element.value, call->argv[3])) cursor_next(&at);
     if (!at.valid) {
         loom_reply_int(call, list_length(&list) > 0 ? -1 : 0);
         return;
@@ -148,13 +148,13 @@ static void run_lrem(struct loom_call *call)
     struct cursor at;
     int64_t count, removed = 0;
 
-    if (argument_range(call, 2, -INT64_MAX, INT64_MAX, NULL, &count) != 0 ||
+    if (loom_parse_range(call, call->argv[2], -INT64_MAX, INT64_MAX, NULL, &count) != 0 ||
         list_open(&list, call, 0) != 0)
         return;
     bool backwards = count < 0;
     int64_t most = count == 0 ? INT64_MAX : backwards ? -count : count;
     for (seek_index(&list, backwards ? -1 : 0, &at); at.valid && removed < most;) {
-        bool found = span_equal(at.element.value, call->argv[3]);
+        bool found = loom_slice_equal(at.element.value, call->argv[3]);
 
         if (found && cursor_remove(&at, 1) != 0) return;
         removed += found;
@@ -173,16 +173,17 @@ static int parse_lpos(struct loom_call *call, struct lpos *ret)
 
     *ret = (struct lpos){1, -1, 0};
     for (uint32_t i = 3; i < call->argc && rc == 0; i += 2) {
-        struct loom_slice word = i + 1 < call->argc ? call->argv[i] : span_of("", 0);
+        struct loom_slice word = i + 1 < call->argc ? call->argv[i] : loom_slice_of("", 0);
 
-        if (span_is(word, "rank"))
-            rc = argument_range(call, i + 1, -INT64_MAX, INT64_MAX, NULL, &ret->rank);
-        else if (span_is(word, "count"))
-            rc = argument_range(call, i + 1, 0, INT64_MAX, "COUNT can't be negative", &ret->count);
-        else if (span_is(word, "maxlen"))
-            rc = argument_range(call, i + 1, 0, INT64_MAX, "MAXLEN can't be negative",
-                                &ret->most_compared);
-        else rc = argument_syntax_error(call);
+        if (loom_slice_is(word, "rank"))
+            rc = loom_parse_range(call, call->argv[i + 1], -INT64_MAX, INT64_MAX, NULL, &ret->rank);
+        else if (loom_slice_is(word, "count"))
+            rc = loom_parse_range(call, call->argv[i + 1], 0, INT64_MAX, "COUNT can't be negative",
+                                  &ret->count);
+        else if (loom_slice_is(word, "maxlen"))
+            rc = loom_parse_range(call, call->argv[i + 1], 0, INT64_MAX, "MAXLEN can't be negative",
+                                  &ret->most_compared);
+        else rc = loom_reply_syntax_error(call);
         if (rc == 0 && ret->rank == 0)
             rc = loom_reply_error(call,
                                   "ERR RANK can't be zero: use 1 to start from the first match, "
@@ -206,7 +207,7 @@ static void run_lpos(struct loom_call *call)
     size_t deferred = array ? loom_reply_defer_len(call) : 0;
     seek_index(&list, backwards ? -1 : 0, &at);
     for (; at.valid && left > 0 && found < wanted; left--, advance(&at, backwards)) {
-        if (!span_equal(at.element.value, call->argv[2]) || skip-- > 0) continue;
+        if (!loom_slice_equal(at.element.value, call->argv[2]) || skip-- > 0) continue;
         loom_reply_int(call, (int64_t)at.rank);
         found++;
     }

@@ -11,8 +11,9 @@ static const char *const pushed[] = {"lpush", "rpush"}, *const popped[] = {"lpop
 
 static int parse_end(struct loom_call *call, uint32_t arg, enum end *ret)
 {
-    *ret = span_is(call->argv[arg], "left") ? LEFT : RIGHT;
-    return *ret == LEFT || span_is(call->argv[arg], "right") ? 0 : argument_syntax_error(call);
+    *ret = loom_slice_is(call->argv[arg], "left") ? LEFT : RIGHT;
+    return *ret == LEFT || loom_slice_is(call->argv[arg], "right") ? 0
+                                                                   : loom_reply_syntax_error(call);
 }
 
 /* seek_end() positions *ret at the leftmost of the n elements at the given end. With n = 0, that is
@@ -95,11 +96,11 @@ static void pop(struct loom_call *call, enum end end)
     int64_t count = 1;
 
     if (call->argc > 3) {
-        argument_count_error(call);
+        loom_reply_arity_error(call);
         return;
     }
-    if (counted && argument_range(call, 2, 0, INT64_MAX, "value is out of range, must be positive",
-                                  &count) != 0)
+    if (counted && loom_parse_range(call, call->argv[2], 0, INT64_MAX,
+                                    "value is out of range, must be positive", &count) != 0)
         return;
     if (list_open(&list, call, 0) != 0) return;
     if (list_length(&list) == 0 && counted) loom_reply_null_array(call);
@@ -138,7 +139,8 @@ static void pop_or_wait(struct loom_call *call, enum end end)
 {
     struct loom_wait wait = {.queue_id = WAIT_QUEUE};
 
-    if (argument_timeout(call, call->argc - 1, true, &wait.timeout_ms) == 0)
+    if (loom_parse_timeout(call, call->argv[call->argc - 1], LOOM_UNIT_SECONDS, &wait.timeout_ms) ==
+        0)
         pop_first(call, 1, end, 0, &wait);
 }
 
@@ -153,7 +155,8 @@ static void pop_many(struct loom_call *call, bool blocks)
     bool right;
 
     if (argument_mpop(call, count_at, "left", "right", &right, &count) != 0) return;
-    if (blocks && argument_timeout(call, 1, true, &wait.timeout_ms) != 0) return;
+    if (blocks && loom_parse_timeout(call, call->argv[1], LOOM_UNIT_SECONDS, &wait.timeout_ms) != 0)
+        return;
     pop_first(call, count_at + 1, right ? RIGHT : LEFT, (uint64_t)count, blocks ? &wait : NULL);
 }
 
@@ -190,7 +193,7 @@ static void move(struct loom_call *call, enum end from, enum end to, const struc
     }
     seek_end(&source, from, 1, &at);
     list_reply_element(call, &at);
-    if (span_equal(call->argv[1], call->argv[2])) {
+    if (loom_slice_equal(call->argv[1], call->argv[2])) {
         rotate(&source, &at, from, to);
         return;
     }
@@ -208,7 +211,8 @@ static void move_or_wait(struct loom_call *call, enum end from, enum end to)
 {
     struct loom_wait wait = {.queue_id = WAIT_QUEUE, .n_keys = 1};
 
-    if (argument_timeout(call, call->argc - 1, true, &wait.timeout_ms) == 0)
+    if (loom_parse_timeout(call, call->argv[call->argc - 1], LOOM_UNIT_SECONDS, &wait.timeout_ms) ==
+        0)
         move(call, from, to, &wait);
 }
 

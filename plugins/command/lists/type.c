@@ -34,7 +34,7 @@ static void restore_element(struct collection *list, struct rdb_reader *r, struc
 
 static void restore_items(struct collection *list, struct rdb_reader *r, enum rdb_container kind)
 {
-    char digits[SPAN_DIGITS_BYTES];
+    char digits[INT_TEXT_BYTES];
     struct rdb_items items;
     struct loom_slice value;
 

@@ -127,7 +127,7 @@ static const char *compile_read(lua_State *lua, void *arg, size_t *ret_bytes)
 
     engine_check(engine_of(lua));
     *ret_bytes = rest->len < READ_BYTES ? rest->len : READ_BYTES;
-    *rest = span_of(at + *ret_bytes, rest->len - *ret_bytes);
+    *rest = loom_slice_of(at + *ret_bytes, rest->len - *ret_bytes);
     return at;
 }
 
@@ -150,7 +150,7 @@ int compile_text(lua_State *lua, struct loom_slice code, const char *name)
     struct engine *e = engine_text_begin(lua);
 
     rewrite(e, code);
-    struct loom_slice rest = span_of(e->text.bytes > 0 ? e->text.at : "", e->text.bytes);
+    struct loom_slice rest = loom_slice_of(e->text.bytes > 0 ? e->text.at : "", e->text.bytes);
     /* The mode "t" also refuses bytecode that follows a byte order mark or a "#" line. */
     const int rc = lua_loadx(lua, compile_read, &rest, name, "t");
 

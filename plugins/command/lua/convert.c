@@ -38,8 +38,8 @@ static void convert_from_many(lua_State *lua, struct loom_slice *reply, enum loo
 
 static void convert_from_verbatim(lua_State *lua, struct loom_slice text)
 {
-    convert_push(lua, span_of(text.data + KIND_BYTES, text.len - KIND_BYTES), "string");
-    convert_push(lua, span_of(text.data, KIND_BYTES - 1), NULL);
+    convert_push(lua, loom_slice_of(text.data + KIND_BYTES, text.len - KIND_BYTES), "string");
+    convert_push(lua, loom_slice_of(text.data, KIND_BYTES - 1), NULL);
     lua_setfield(lua, -2, "format");
     convert_wrap(lua, "verbatim_string");
 }

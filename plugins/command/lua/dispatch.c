@@ -18,7 +18,7 @@ static void dispatch_push_digits(lua_State *lua, double x)
     if (x != x) {
         lua_pushliteral(lua, "nan");
     } else if (fabs(x) < 0x1p62 && x == (double)(int64_t)x) {
-        const struct loom_slice digits = span_from_int(text, (int64_t)x);
+        const struct loom_slice digits = slice_from_int(text, (int64_t)x);
 
         lua_pushlstring(lua, digits.data, digits.len);
     } else {

@@ -91,7 +91,7 @@ static bool engine_push_compiled(struct engine *e, const struct loom_script_code
     uint32_t i = source->hash % ENGINE_SLOTS;
 
     for (; e->compiled[i].code.data != NULL; i = (i + 1) % ENGINE_SLOTS) {
-        if (e->compiled[i].hash != hash || !span_equal(code, e->compiled[i].code)) continue;
+        if (e->compiled[i].hash != hash || !loom_slice_equal(code, e->compiled[i].code)) continue;
         lua_rawgeti(e->lua, ENGINE_COMPILED, (int)i + 1);
         return true;
     }
@@ -105,7 +105,7 @@ static bool engine_push_compiled(struct engine *e, const struct loom_script_code
 
     lua_pushvalue(e->lua, -1);
     lua_rawseti(e->lua, ENGINE_COMPILED, (int)i + 1);
-    e->compiled[i] = (struct compiled){hash, span_of(copy, code.len)};
+    e->compiled[i] = (struct compiled){hash, loom_slice_of(copy, code.len)};
     e->n_compiled++;
     e->code_bytes += code.len;
     __atomic_fetch_add(&all_code_bytes, code.len, __ATOMIC_RELAXED);

@@ -30,10 +30,11 @@ static unsigned functions_parse_flags(lua_State *lua)
     unsigned flags = 0;
 
     for (int i = 1; lua_rawgeti(lua, AT_FLAGS, i), !lua_isnil(lua, -1); lua_pop(lua, 1), i++) {
-        struct loom_slice word = lua_isstring(lua, -1) ? library_string(lua, -1) : span_of("", 0);
+        struct loom_slice word =
+            lua_isstring(lua, -1) ? library_string(lua, -1) : loom_slice_of("", 0);
         unsigned bit = 0;
 
-        while (bit < FLAGS && !span_is(word, flag_names[bit])) bit++;
+        while (bit < FLAGS && !loom_slice_is(word, flag_names[bit])) bit++;
         if (bit == FLAGS) api_raise(lua, "unknown flag given");
         engine_check(engine_of(lua));
         flags |= 1u << bit;
@@ -77,7 +78,7 @@ static void functions_spread(lua_State *lua)
 
         if (lua_type(lua, -2) != LUA_TSTRING)
             api_raise(lua, "unknown argument given to " REGISTER_NAME);
-        while (at < AT_NAMED && !span_is(library_string(lua, -2), slots[at].name)) at++;
+        while (at < AT_NAMED && !loom_slice_is(library_string(lua, -2), slots[at].name)) at++;
         if (at == AT_NAMED) api_raise(lua, "unknown argument given to " REGISTER_NAME);
         else if (slots[at].type == LUA_TSTRING ? !lua_isstring(lua, -1)
                                                : lua_type(lua, -1) != slots[at].type)
@@ -197,10 +198,10 @@ bool functions_list(lua_State *lua)
         lua_rawgeti(lua, table, i);
         lua_rawgeti(lua, table, i + 1);
         const struct loom_slice about = library_string(lua, -1);
-        const struct loom_slice name = span_of(about.data + 1, lua_objlen(lua, -2));
+        const struct loom_slice name = loom_slice_of(about.data + 1, lua_objlen(lua, -2));
         const unsigned flags = (unsigned char)*about.data;
-        const struct loom_slice description =
-            span_of(flags & DESCRIBED ? name.data + name.len : NULL, about.len - 1 - name.len);
+        const struct loom_slice description = loom_slice_of(
+            flags & DESCRIBED ? name.data + name.len : NULL, about.len - 1 - name.len);
 
         if (run->source->add_function(run->call, run->source, name, description, flags % DESCRIBED))
             return false;

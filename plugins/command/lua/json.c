@@ -66,7 +66,7 @@ static void json_add_number(lua_State *lua, int at)
     if (!isfinite(x) && !settings->encode_invalid) json_refuse(lua, at, "must not be NaN or Inf");
     /* Most numbers are small integers, which snprintf() formats slowly. */
     if (settings->precision == 14 && x != 0 && fabs(x) < 1e14 && x == (double)(int64_t)x) {
-        const struct loom_slice digits = span_from_int(text, (int64_t)x);
+        const struct loom_slice digits = slice_from_int(text, (int64_t)x);
 
         engine_text_add(engine_of(lua), digits.data, digits.len);
         return;

@@ -136,7 +136,7 @@ static const char *msgpack_take(lua_State *lua, struct loom_slice *in, uint64_t 
     const char *at = in->data;
 
     if (bytes > in->len) luaL_error(lua, "Missing bytes in input.");
-    *in = span_of(at + bytes, in->len - bytes);
+    *in = loom_slice_of(at + bytes, in->len - bytes);
     return at;
 }
 

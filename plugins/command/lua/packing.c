@@ -178,7 +178,7 @@ static int packing_unpack(lua_State *lua)
         luaL_argcheck(lua, offset + p.bytes <= data.len, 2, "data string too short");
         luaL_checkstack(lua, 2, "too many results");
         if (p.kind == 'c' || p.kind == 's')
-            packing_read_string(&p, span_of(data.data + offset, data.len - offset));
+            packing_read_string(&p, loom_slice_of(data.data + offset, data.len - offset));
         else if (p.kind != 'x') lua_pushnumber(lua, packing_read_number(&p, data.data + offset));
     }
     lua_pushnumber(lua, (double)offset + 1);

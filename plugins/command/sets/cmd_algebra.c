@@ -132,15 +132,17 @@ static void run_sdiffstore(struct loom_call *call) { store_result(call, DIFFEREN
 static int parse_intercard(struct loom_call *call, int64_t *ret_limit)
 {
     int64_t n_keys;
-    int rc = argument_range(call, 1, 1, INT64_MAX, "numkeys should be greater than 0", &n_keys);
+    int rc = loom_parse_range(call, call->argv[1], 1, INT64_MAX, "numkeys should be greater than 0",
+                              &n_keys);
 
     if (rc != 0) return rc;
     if (n_keys > call->argc - 2)
         return loom_reply_error(call, "ERR Number of keys can't be greater than number of args");
     for (uint32_t i = 2 + (uint32_t)n_keys; i < call->argc && rc == 0; i += 2) {
-        if (i + 1 == call->argc || !span_is(call->argv[i], "limit"))
-            return argument_syntax_error(call);
-        rc = argument_range(call, i + 1, 0, INT64_MAX, "LIMIT can't be negative", ret_limit);
+        if (i + 1 == call->argc || !loom_slice_is(call->argv[i], "limit"))
+            return loom_reply_syntax_error(call);
+        rc = loom_parse_range(call, call->argv[i + 1], 0, INT64_MAX, "LIMIT can't be negative",
+                              ret_limit);
     }
     return rc;
 }

@@ -48,7 +48,7 @@ static void run_smove(struct loom_call *call)
     if (set_open(&source, call, 0) != 0 || set_open(&destination, call, 1) != 0) return;
     bool found = set_find(&source, member, &at);
     loom_reply_int(call, found);
-    if (!found || span_equal(call->argv[1], call->argv[2])) return;
+    if (!found || loom_slice_equal(call->argv[1], call->argv[2])) return;
     int added = set_add(&destination, member);
     if (added < 0 || collection_commit(&destination) != 0) return;
     if (cursor_remove(&at, 1) == 0 && collection_commit_as(&source, LOOM_EVENT_SET, "srem") == 0) {
@@ -119,13 +119,14 @@ static bool reply_any(struct collection *set, struct member *ret)
 }
 
 /* open_counted() parses the arguments "key [count]" and opens the set. `error` is the reply text
- * for a count below `least`, as in argument_range(). */
+ * for a count below `least`, as in loom_parse_range(). */
 static int open_counted(struct collection *set, struct loom_call *call, int64_t least,
                         const char *error, int64_t *ret_count)
 {
     *ret_count = 0;
-    if (call->argc > 3) argument_syntax_error(call);
-    else if (call->argc == 2 || argument_range(call, 2, least, INT64_MAX, error, ret_count) == 0)
+    if (call->argc > 3) loom_reply_syntax_error(call);
+    else if (call->argc == 2 ||
+             loom_parse_range(call, call->argv[2], least, INT64_MAX, error, ret_count) == 0)
         return set_open(set, call, 0);
     return LOOM_E_INVALID;
 }

@@ -32,7 +32,7 @@ struct member {
     struct loom_slice text;
     struct cursor at;
     bool is_number;
-    char digits[SPAN_DIGITS_BYTES];
+    char digits[INT_TEXT_BYTES];
 };
 /* member_seek() positions the iterator at a rank, and member_next() advances it. Both return false
  * if there is no such member. */

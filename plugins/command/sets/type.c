@@ -18,7 +18,7 @@ static int numbers_to_names(struct collection *set)
     int rc = 0;
 
     for (uint64_t i = 0; rc == 0 && collection_seek(set, SET_NUMBERS, i, &member.at); i++) {
-        member.text = span_from_int(member.digits, scan_number_of(member.at.element.order));
+        member.text = slice_from_int(member.digits, scan_number_of(member.at.element.order));
         rc = collection_append(set, SET_NAMES, &(struct element){.name = member.text});
     }
     collection_seek(set, SET_NUMBERS, 0, &member.at);
@@ -33,7 +33,7 @@ static int names_to_tree(struct collection *set)
     int rc = collection_unpack_hashed(set, SET_NAMES);
 
     for (uint64_t rank = 0; rc == 0 && collection_seek(set, SET_NAMES, rank, &at);) {
-        if (!span_to_int(at.element.name, &number)) {
+        if (!slice_to_int(at.element.name, &number)) {
             rank++;
             continue;
         }
@@ -70,8 +70,9 @@ static bool member_load(struct member *member)
     const struct element *element = &member->at.element;
 
     if (!member->at.valid) return false;
-    member->text = member->is_number ? span_from_int(member->digits, scan_number_of(element->order))
-                                     : element->name;
+    member->text = member->is_number
+                       ? slice_from_int(member->digits, scan_number_of(element->order))
+                       : element->name;
     return true;
 }
 
@@ -130,7 +131,7 @@ static int set_dump(struct loom_call *call, struct loom_writer *to)
 static int set_restore(struct loom_call *call, struct loom_slice rdb)
 {
     struct rdb_reader r = {call, rdb, 0};
-    char digits[SPAN_DIGITS_BYTES];
+    char digits[INT_TEXT_BYTES];
     struct collection set;
     struct rdb_items items;
     struct loom_slice member;

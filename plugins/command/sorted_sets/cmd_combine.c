@@ -47,11 +47,11 @@ static int find_inputs(struct combination *c, uint32_t count_at)
     struct loom_call *call = c->call;
     const struct loom_type *set_type = set_layout_type(call);
     int64_t n;
-    if (argument_int(call, count_at, &n)) return LOOM_E_INVALID;
+    if (loom_parse_int(call, call->argv[count_at], &n)) return LOOM_E_INVALID;
     if (n < 1)
         return loom_reply_error(call, "ERR at least 1 input key is needed for '%s' command",
                                 call->name);
-    if (n > call->argc - count_at - 1) return argument_syntax_error(call);
+    if (n > call->argc - count_at - 1) return loom_reply_syntax_error(call);
     c->n_inputs = (uint32_t)n;
     if (!(c->inputs = loom_temp_alloc(call, c->n_inputs * sizeof *c->inputs))) return LOOM_E_NOMEM;
     for (uint32_t i = 0; i < c->n_inputs; i++) {
@@ -75,23 +75,24 @@ static int parse_combination(struct combination *c, uint32_t arg)
     while (arg < call->argc) {
         struct loom_slice word = call->argv[arg++];
         uint32_t left = call->argc - arg;
-        if (weighs && left >= c->n_inputs && span_is(word, "weights")) {
+        if (weighs && left >= c->n_inputs && loom_slice_is(word, "weights")) {
             for (uint32_t i = 0; i < c->n_inputs; i++)
-                if (!span_to_double(call->argv[arg++], &c->inputs[i].weight))
+                if (!loom_slice_to_double(call->argv[arg++], &c->inputs[i].weight))
                     return loom_reply_error(call, "ERR weight value is not a float");
-        } else if (weighs && left && span_is(word, "aggregate")) {
+        } else if (weighs && left && loom_slice_is(word, "aggregate")) {
             word = call->argv[arg++];
-            if (span_is(word, "sum")) c->aggregate = AGGREGATE_SUM;
-            else if (span_is(word, "min")) c->aggregate = AGGREGATE_MIN;
-            else if (span_is(word, "max")) c->aggregate = AGGREGATE_MAX;
-            else return argument_syntax_error(call);
-        } else if (c->output == OUTPUT_REPLY && span_is(word, "withscores")) {
+            if (loom_slice_is(word, "sum")) c->aggregate = AGGREGATE_SUM;
+            else if (loom_slice_is(word, "min")) c->aggregate = AGGREGATE_MIN;
+            else if (loom_slice_is(word, "max")) c->aggregate = AGGREGATE_MAX;
+            else return loom_reply_syntax_error(call);
+        } else if (c->output == OUTPUT_REPLY && loom_slice_is(word, "withscores")) {
             c->with_scores = true;
-        } else if (c->output == OUTPUT_COUNT && left && span_is(word, "limit")) {
-            if (argument_range(call, arg++, 0, INT64_MAX, "LIMIT can't be negative", &c->limit))
+        } else if (c->output == OUTPUT_COUNT && left && loom_slice_is(word, "limit")) {
+            if (loom_parse_range(call, call->argv[arg++], 0, INT64_MAX, "LIMIT can't be negative",
+                                 &c->limit))
                 return LOOM_E_INVALID;
         } else {
-            return argument_syntax_error(call);
+            return loom_reply_syntax_error(call);
         }
     }
     return 0;
@@ -117,12 +118,12 @@ static int read_input(struct loom_call *call, const struct input *input, uint64_
         ret[i].score = or_zero(ret[i].score * input->weight);
     }
     if (i == n) return 0;
-    char *digits = loom_temp_alloc(call, (n - i) * SPAN_DIGITS_BYTES);
+    char *digits = loom_temp_alloc(call, (n - i) * INT_TEXT_BYTES);
     if (!digits) return LOOM_E_NOMEM;
     collection_seek(&set, SET_NUMBERS, first + i - collection_count(&set, SET_NAMES), &at);
-    for (; i < n; i++, cursor_next(&at), digits += SPAN_DIGITS_BYTES)
-        ret[i] =
-            (struct member){span_from_int(digits, scan_number_of(at.element.order)), input->weight};
+    for (; i < n; i++, cursor_next(&at), digits += INT_TEXT_BYTES)
+        ret[i] = (struct member){slice_from_int(digits, scan_number_of(at.element.order)),
+                                 input->weight};
     return 0;
 }
 
@@ -198,7 +199,7 @@ struct occurrence {
 static int compare_occurrences(const void *left, const void *right)
 {
     const struct occurrence *a = left, *b = right;
-    int by_name = (a->order ^ b->order) >> 32 ? 0 : span_compare(a->member.name, b->member.name);
+    int by_name = (a->order ^ b->order) >> 32 ? 0 : slice_compare(a->member.name, b->member.name);
     return by_name ? by_name : (a->order > b->order) - (a->order < b->order);
 }
 
@@ -224,7 +225,7 @@ static int unite(struct combination *c)
     if (n > POLL_MEMBERS && loom_interrupted(c->call)) return LOOM_E_CANCELLED;
     for (size_t i = 0; i < n;) {
         struct member member = all[i].member;
-        while (++i < n && span_equal(all[i].member.name, member.name))
+        while (++i < n && loom_slice_equal(all[i].member.name, member.name))
             member.score = aggregate_scores(c->aggregate, member.score, all[i].member.score);
         c->members[c->n_members++] = member;
     }
@@ -235,7 +236,7 @@ static int compare_members(const void *left, const void *right)
 {
     const struct member *a = left, *b = right;
     if (a->score != b->score) return a->score < b->score ? -1 : 1;
-    return span_compare(a->name, b->name);
+    return slice_compare(a->name, b->name);
 }
 
 static void combine(struct loom_call *call, enum operation operation, enum output output)

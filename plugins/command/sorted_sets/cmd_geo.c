@@ -6,8 +6,8 @@
 
 int geo_argument_point(struct loom_call *call, uint32_t arg, struct geo_point *ret)
 {
-    if (argument_double(call, arg, &ret->longitude) ||
-        argument_double(call, arg + 1, &ret->latitude))
+    if (loom_parse_double(call, call->argv[arg], &ret->longitude) ||
+        loom_parse_double(call, call->argv[arg + 1], &ret->latitude))
         return LOOM_E_INVALID;
     if (geo_point_is_valid(*ret)) return 0;
     return loom_reply_error(call, "ERR invalid longitude,latitude pair %f,%f", ret->longitude,
@@ -17,10 +17,10 @@ int geo_argument_point(struct loom_call *call, uint32_t arg, struct geo_point *r
 int geo_argument_unit(struct loom_call *call, uint32_t arg, double *ret_m)
 {
     struct loom_slice unit = call->argv[arg];
-    if (span_is(unit, "m")) *ret_m = 1;
-    else if (span_is(unit, "km")) *ret_m = 1000;
-    else if (span_is(unit, "ft")) *ret_m = 0.3048;
-    else if (span_is(unit, "mi")) *ret_m = 1609.34;
+    if (loom_slice_is(unit, "m")) *ret_m = 1;
+    else if (loom_slice_is(unit, "km")) *ret_m = 1000;
+    else if (loom_slice_is(unit, "ft")) *ret_m = 0.3048;
+    else if (loom_slice_is(unit, "mi")) *ret_m = 1609.34;
     else return loom_reply_error(call, "ERR unsupported unit provided. please use M, KM, FT, MI");
     return 0;
 }
@@ -55,13 +55,13 @@ static void run_geoadd(struct loom_call *call)
     bool count_changes = false;
     uint32_t first = 2;
     for (; first < call->argc; first++) {
-        if (span_is(call->argv[first], "nx")) options |= PUT_NX;
-        else if (span_is(call->argv[first], "xx")) options |= PUT_XX;
-        else if (span_is(call->argv[first], "ch")) count_changes = true;
+        if (loom_slice_is(call->argv[first], "nx")) options |= PUT_NX;
+        else if (loom_slice_is(call->argv[first], "xx")) options |= PUT_XX;
+        else if (loom_slice_is(call->argv[first], "ch")) count_changes = true;
         else break;
     }
     if (first == call->argc || (call->argc - first) % 3 || options == (PUT_NX | PUT_XX)) {
-        argument_syntax_error(call);
+        loom_reply_syntax_error(call);
         return;
     }
     struct collection set;
@@ -108,7 +108,7 @@ static void run_geodist(struct loom_call *call)
     struct collection set;
     double unit_m = 1, from, to;
     if (call->argc > 5) {
-        argument_syntax_error(call);
+        loom_reply_syntax_error(call);
         return;
     }
     if (call->argc == 5 && geo_argument_unit(call, 4, &unit_m)) return;

@@ -49,7 +49,7 @@ static int parse_member(struct search *s, uint32_t arg)
 
 static int parse_length(struct loom_call *call, uint32_t arg, const char *label, double *ret)
 {
-    if (span_to_double(call->argv[arg], ret)) return 0;
+    if (loom_slice_to_double(call->argv[arg], ret)) return 0;
     return loom_reply_error(call, "ERR need numeric %s", label);
 }
 
@@ -78,20 +78,20 @@ static int parse_shape_option(struct search *s, uint32_t arg)
 {
     struct loom_slice word = s->call->argv[arg];
     uint32_t left = s->call->argc - arg - 1;
-    if (left >= 1 && span_is(word, "frommember") && !s->from_point) {
+    if (left >= 1 && loom_slice_is(word, "frommember") && !s->from_point) {
         s->from_member = true;
         return parse_member(s, arg + 1) ? LOOM_E_INVALID : 1;
     }
-    if (left >= 2 && span_is(word, "fromlonlat") && !s->from_member) {
+    if (left >= 2 && loom_slice_is(word, "fromlonlat") && !s->from_member) {
         s->from_point = true;
         return geo_argument_point(s->call, arg + 1, &s->area.center) ? LOOM_E_INVALID : 2;
     }
-    if (left >= 2 && span_is(word, "byradius") && !s->area.is_box)
+    if (left >= 2 && loom_slice_is(word, "byradius") && !s->area.is_box)
         return parse_radius(s, arg + 1) ? LOOM_E_INVALID : 2;
-    if (left >= 3 && span_is(word, "bybox") && !s->by_radius)
+    if (left >= 3 && loom_slice_is(word, "bybox") && !s->by_radius)
         return parse_box(s, arg + 1) ? LOOM_E_INVALID : 3;
-    if (!(s->form & FORM_STORE_FIRST) || !span_is(word, "storedist"))
-        return argument_syntax_error(s->call);
+    if (!(s->form & FORM_STORE_FIRST) || !loom_slice_is(word, "storedist"))
+        return loom_reply_syntax_error(s->call);
     s->stores_distance = true;
     return 0;
 }
@@ -103,24 +103,24 @@ static int parse_option(struct search *s, uint32_t arg)
     struct loom_call *call = s->call;
     struct loom_slice word = call->argv[arg];
     bool more = arg + 1 < call->argc;
-    if (more && span_is(word, "count")) {
-        if (argument_int(call, arg + 1, &s->max_count)) return LOOM_E_INVALID;
+    if (more && loom_slice_is(word, "count")) {
+        if (loom_parse_int(call, call->argv[arg + 1], &s->max_count)) return LOOM_E_INVALID;
         return s->max_count > 0 ? 1 : loom_reply_error(call, "ERR COUNT must be > 0");
     }
     if (more && s->form & FORM_MAY_STORE &&
-        (span_is(word, "store") || span_is(word, "storedist"))) {
+        (loom_slice_is(word, "store") || loom_slice_is(word, "storedist"))) {
         s->stores = true;
-        s->stores_distance = span_is(word, "storedist");
+        s->stores_distance = loom_slice_is(word, "storedist");
         s->store_at = arg;
         return 1;
     }
-    if (span_is(word, "withdist")) s->with_distance = true;
-    else if (span_is(word, "withhash")) s->with_hash = true;
-    else if (span_is(word, "withcoord")) s->with_point = true;
-    else if (span_is(word, "any")) s->any = true;
-    else if (span_is(word, "asc")) s->direction = 1;
-    else if (span_is(word, "desc")) s->direction = -1;
-    else return s->form & FORM_RADIUS ? argument_syntax_error(call) : parse_shape_option(s, arg);
+    if (loom_slice_is(word, "withdist")) s->with_distance = true;
+    else if (loom_slice_is(word, "withhash")) s->with_hash = true;
+    else if (loom_slice_is(word, "withcoord")) s->with_point = true;
+    else if (loom_slice_is(word, "any")) s->any = true;
+    else if (loom_slice_is(word, "asc")) s->direction = 1;
+    else if (loom_slice_is(word, "desc")) s->direction = -1;
+    else return s->form & FORM_RADIUS ? loom_reply_syntax_error(call) : parse_shape_option(s, arg);
     return 0;
 }
 
@@ -147,7 +147,7 @@ static int check_search(struct search *s, uint32_t options_at)
     /* The core has locked the key after the first occurrence of the keyword, so a later occurrence
      * must be refused. */
     for (uint32_t arg = options_at; arg < s->store_at; arg++)
-        if (span_is(call->argv[arg], s->stores_distance ? "storedist" : "store"))
+        if (loom_slice_is(call->argv[arg], s->stores_distance ? "storedist" : "store"))
             return loom_reply_error(
                 call, "ERR syntax error, STORE and STOREDIST may each be given only once");
     return 0;

@@ -8,7 +8,7 @@
 static int check_add_options(struct loom_call *call, unsigned options, uint32_t n_words)
 {
     unsigned exclusive = options & (PUT_NX | PUT_GT | PUT_LT);
-    if (n_words % 2 || !n_words) return argument_syntax_error(call);
+    if (n_words % 2 || !n_words) return loom_reply_syntax_error(call);
     if (options & PUT_NX && options & PUT_XX)
         return loom_reply_error(call, "ERR XX and NX options at the same time are not compatible");
     if (exclusive & (exclusive - 1))
@@ -26,12 +26,12 @@ static void add_members(struct loom_call *call, unsigned options)
     for (; first < call->argc; first++) {
         struct loom_slice word = call->argv[first];
         if (word.len && word.data[0] <= '9') break;
-        if (span_is(word, "nx")) options |= PUT_NX;
-        else if (span_is(word, "xx")) options |= PUT_XX;
-        else if (span_is(word, "gt")) options |= PUT_GT;
-        else if (span_is(word, "lt")) options |= PUT_LT;
-        else if (span_is(word, "incr")) options |= PUT_INCR;
-        else if (span_is(word, "ch")) count_changes = true;
+        if (loom_slice_is(word, "nx")) options |= PUT_NX;
+        else if (loom_slice_is(word, "xx")) options |= PUT_XX;
+        else if (loom_slice_is(word, "gt")) options |= PUT_GT;
+        else if (loom_slice_is(word, "lt")) options |= PUT_LT;
+        else if (loom_slice_is(word, "incr")) options |= PUT_INCR;
+        else if (loom_slice_is(word, "ch")) count_changes = true;
         else break;
     }
     if (check_add_options(call, options, call->argc - first)) return;
@@ -40,7 +40,7 @@ static void add_members(struct loom_call *call, unsigned options)
     double few[16], *scores = n <= 16 ? few : loom_temp_alloc(call, n * sizeof *scores);
     if (!scores) return;
     for (uint32_t i = 0; i < n; i++)
-        if (argument_double(call, first + 2 * i, &scores[i])) return;
+        if (loom_parse_double(call, call->argv[first + 2 * i], &scores[i])) return;
 
     struct collection set;
     struct member member = {0};
@@ -105,11 +105,11 @@ static void reply_rank(struct loom_call *call, bool reverse)
     bool with_score = call->argc == 4;
     uint64_t rank;
     if (call->argc > 4) {
-        argument_count_error(call);
+        loom_reply_arity_error(call);
         return;
     }
-    if (with_score && !span_is(call->argv[3], "withscore")) {
-        argument_syntax_error(call);
+    if (with_score && !loom_slice_is(call->argv[3], "withscore")) {
+        loom_reply_syntax_error(call);
         return;
     }
     if (sorted_set_open(&set, call, 0)) return;

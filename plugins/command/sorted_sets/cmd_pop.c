@@ -21,11 +21,11 @@ static void pop_from_key(struct loom_call *call, bool highest)
     struct collection set;
     int64_t max_count = 1;
     if (call->argc > 3) {
-        argument_syntax_error(call);
+        loom_reply_syntax_error(call);
         return;
     }
-    if (call->argc == 3 && argument_range(call, 2, 0, INT64_MAX,
-                                          "value is out of range, must be positive", &max_count))
+    if (call->argc == 3 && loom_parse_range(call, call->argv[2], 0, INT64_MAX,
+                                            "value is out of range, must be positive", &max_count))
         return;
     if (sorted_set_open(&set, call, 0)) return;
     pop_members(&set, 0, highest, (uint64_t)max_count,
@@ -52,7 +52,8 @@ static void pop_one_or_wait(struct loom_call *call, bool highest)
     struct collection set;
     struct cursor at;
     uint32_t key;
-    if (argument_timeout(call, call->argc - 1, true, &wait.timeout_ms)) return;
+    if (loom_parse_timeout(call, call->argv[call->argc - 1], LOOM_UNIT_SECONDS, &wait.timeout_ms))
+        return;
     if (!open_first(call, &wait, &set, &key)) return;
     uint64_t rank = highest ? sorted_set_count(&set) - 1 : 0;
     collection_seek(&set, SORTED_SET_BY_SCORE, rank, &at);
@@ -70,7 +71,8 @@ static void pop_many(struct loom_call *call, bool blocks)
     int64_t max_count;
     bool highest;
     if (argument_mpop(call, count_at, "min", "max", &highest, &max_count)) return;
-    if (blocks && argument_timeout(call, 1, true, &wait.timeout_ms)) return;
+    if (blocks && loom_parse_timeout(call, call->argv[1], LOOM_UNIT_SECONDS, &wait.timeout_ms))
+        return;
     if (!open_first(call, blocks ? &wait : NULL, &set, &key)) return;
     struct loom_slice name = call->argv[count_at + 1 + key];
     loom_reply_array(call, 2);

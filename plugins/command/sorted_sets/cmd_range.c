@@ -31,8 +31,8 @@ static bool parse_score_bound(struct loom_slice text, struct bound *ret)
 {
     char copy[128], *end;
     ret->excluded = text.len && text.data[0] == '(';
-    if (ret->excluded) text = span_of(text.data + 1, text.len - 1);
-    if (span_to_double(text, &ret->score)) return true;
+    if (ret->excluded) text = loom_slice_of(text.data + 1, text.len - 1);
+    if (loom_slice_to_double(text, &ret->score)) return true;
     if (text.len >= sizeof copy || (text.len && text.data[0] == ' ')) return false;
     if (text.len) memcpy(copy, text.data, text.len);
     copy[text.len] = 0;
@@ -43,7 +43,7 @@ static bool parse_score_bound(struct loom_slice text, struct bound *ret)
 static bool parse_name_bound(struct loom_slice text, struct bound *ret)
 {
     if (!text.len) return false;
-    ret->name = span_of(text.data + 1, text.len - 1);
+    ret->name = loom_slice_of(text.data + 1, text.len - 1);
     ret->excluded = text.data[0] == '(';
     ret->infinite = text.len > 1 ? 0 : (text.data[0] == '+') - (text.data[0] == '-');
     return ret->infinite || ret->excluded || text.data[0] == '[';
@@ -61,8 +61,8 @@ static int parse_bounds(struct loom_call *call, uint32_t arg, struct range *rang
         if (parse_name_bound(min, &range->min) && parse_name_bound(max, &range->max)) return 0;
         return loom_reply_error(call, "ERR min or max not valid string range item");
     }
-    if (argument_int(call, arg, &range->min.rank)) return LOOM_E_INVALID;
-    return argument_int(call, arg + 1, &range->max.rank);
+    if (loom_parse_int(call, call->argv[arg], &range->min.rank)) return LOOM_E_INVALID;
+    return loom_parse_int(call, call->argv[arg + 1], &range->max.rank);
 }
 
 /* parse_range() parses the two bounds that start at argument arg, and the options after them. */
@@ -71,21 +71,21 @@ static int parse_range(struct loom_call *call, uint32_t arg, bool stores, struct
     range->limit = -1;
     for (uint32_t i = arg + 2; i < call->argc; i++) {
         struct loom_slice word = call->argv[i];
-        if (!stores && span_is(word, "withscores")) {
+        if (!stores && loom_slice_is(word, "withscores")) {
             range->with_scores = true;
-        } else if (span_is(word, "limit") && i + 2 < call->argc) {
-            if (argument_int(call, i + 1, &range->offset) ||
-                argument_int(call, i + 2, &range->limit))
+        } else if (loom_slice_is(word, "limit") && i + 2 < call->argc) {
+            if (loom_parse_int(call, call->argv[i + 1], &range->offset) ||
+                loom_parse_int(call, call->argv[i + 2], &range->limit))
                 return LOOM_E_INVALID;
             i += 2;
-        } else if (!range->direction && span_is(word, "rev")) {
+        } else if (!range->direction && loom_slice_is(word, "rev")) {
             range->direction = DIRECTION_DOWN;
-        } else if (!range->kind && span_is(word, "byscore")) {
+        } else if (!range->kind && loom_slice_is(word, "byscore")) {
             range->kind = RANGE_SCORES;
-        } else if (!range->kind && span_is(word, "bylex")) {
+        } else if (!range->kind && loom_slice_is(word, "bylex")) {
             range->kind = RANGE_NAMES;
         } else {
-            return argument_syntax_error(call);
+            return loom_reply_syntax_error(call);
         }
     }
     if (!range->kind) range->kind = RANGE_RANKS;

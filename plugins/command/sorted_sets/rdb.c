@@ -47,7 +47,7 @@ static double read_score(struct rdb_reader *r, uint8_t type)
     if (length == TEXT_NAN) return NAN;
     if (length > TEXT_NAN) return length == TEXT_INFINITY ? INFINITY : -INFINITY;
     struct loom_slice text = rdb_read_bytes(r, length);
-    return text.data && span_to_double(text, &score) ? score : NAN;
+    return text.data && loom_slice_to_double(text, &score) ? score : NAN;
 }
 
 static int restore_member(struct collection *set, struct member member)
@@ -70,14 +70,15 @@ static int restore_counted(struct collection *set, struct rdb_reader *r, uint8_t
 
 static int restore_container(struct collection *set, struct rdb_reader *r, enum rdb_container kind)
 {
-    char name_digits[SPAN_DIGITS_BYTES], score_digits[SPAN_DIGITS_BYTES];
+    char name_digits[INT_TEXT_BYTES], score_digits[INT_TEXT_BYTES];
     struct rdb_items items;
     struct member member;
     struct loom_slice score;
     int rc = 0;
     rdb_items_begin(&items, r, kind);
     while (!rc && rdb_items_next(&items, name_digits, &member.name)) {
-        if (!rdb_items_next(&items, score_digits, &score) || !span_to_double(score, &member.score))
+        if (!rdb_items_next(&items, score_digits, &score) ||
+            !loom_slice_to_double(score, &member.score))
             return LOOM_E_CORRUPT;
         rc = restore_member(set, member);
     }

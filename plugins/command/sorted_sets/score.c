@@ -150,13 +150,13 @@ static char *put_decimal(char *to, const struct decimal *d)
 struct loom_slice score_to_text(char at[SCORE_TEXT_BYTES], double score)
 {
     struct decimal decimal;
-    if (isinf(score)) return score > 0 ? span_of("inf", 3) : span_of("-inf", 4);
-    if (score == 0) return signbit(score) ? span_of("-0", 2) : span_of("0", 1);
+    if (isinf(score)) return score > 0 ? loom_slice_of("inf", 3) : loom_slice_of("-inf", 4);
+    if (score == 0) return signbit(score) ? loom_slice_of("-0", 2) : loom_slice_of("0", 1);
     if (fabs(score) <= 0x1p62 && score == (double)(int64_t)score)
-        return span_from_int(at, (int64_t)score);
+        return slice_from_int(at, (int64_t)score);
     at[0] = '-';
     to_decimal(fabs(score), &decimal);
-    return span_of(at, (size_t)(put_decimal(at + (score < 0), &decimal) - at));
+    return loom_slice_of(at, (size_t)(put_decimal(at + (score < 0), &decimal) - at));
 }
 
 void score_reply(struct loom_call *call, double score)

@@ -33,7 +33,7 @@ static struct loom_slice value_of_order(char at[8], uint64_t order)
 {
     uint64_t big_endian = htobe64(order);
     memcpy(at, &big_endian, sizeof big_endian);
-    return span_of(at, order ? 8 - (size_t)__builtin_ctzll(order) / 8 : 0);
+    return loom_slice_of(at, order ? 8 - (size_t)__builtin_ctzll(order) / 8 : 0);
 }
 
 static uint64_t order_of_value(struct loom_slice value)
@@ -62,7 +62,7 @@ static bool find_scored(struct collection *set, struct member member, struct cur
  * that member has exactly this score. */
 static bool find_score(struct collection *set, double score, struct cursor *ret)
 {
-    find_scored(set, (struct member){span_of("", 0), score}, ret);
+    find_scored(set, (struct member){loom_slice_of("", 0), score}, ret);
     return ret->valid && ret->element.order == order_of_score(score);
 }
 
@@ -71,7 +71,7 @@ static bool find_score(struct collection *set, double score, struct cursor *ret)
  * nameless. */
 static bool may_be_nameless(struct loom_slice name, uint64_t hash)
 {
-    return name.len > SORTED_SET_LONG_BYTES && hash != collection_hash(span_of("", 0));
+    return name.len > SORTED_SET_LONG_BYTES && hash != collection_hash(loom_slice_of("", 0));
 }
 
 static bool is_nameless(const struct element *element)
@@ -91,7 +91,8 @@ static bool find_nameless(struct collection *set, struct member member, struct c
 {
     if (member.name.len <= SORTED_SET_LONG_BYTES) return false;
     uint64_t hash = collection_hash(member.name);
-    return may_be_nameless(member.name, hash) && find_hashed(set, hash, span_of("", 0), ret) &&
+    return may_be_nameless(member.name, hash) &&
+           find_hashed(set, hash, loom_slice_of("", 0), ret) &&
            order_of_value(ret->element.value) == order_of_score(member.score);
 }
 
@@ -113,7 +114,7 @@ static bool locate(struct collection *set, struct loom_slice name, struct cursor
         return true;
     }
     uint64_t hash = collection_hash(name);
-    if (may_be_nameless(name, hash) && find_hashed(set, hash, span_of("", 0), ret)) {
+    if (may_be_nameless(name, hash) && find_hashed(set, hash, loom_slice_of("", 0), ret)) {
         struct cursor scored;
         *ret_score = sorted_set_score_at(&ret->element, SORTED_SET_BY_NAME);
         if (find_scored(set, (struct member){name, *ret_score}, &scored)) return true;
@@ -149,8 +150,8 @@ bool sorted_set_rank(struct collection *set, struct member member, uint64_t *ret
 uint64_t sorted_set_below(struct collection *set, double score, bool or_equal)
 {
     struct cursor at;
-    collection_find(set, SORTED_SET_BY_SCORE, order_of_score(score) + or_equal, span_of("", 0),
-                    &at);
+    collection_find(set, SORTED_SET_BY_SCORE, order_of_score(score) + or_equal,
+                    loom_slice_of("", 0), &at);
     return at.rank;
 }
 
@@ -169,7 +170,7 @@ uint64_t sorted_set_below_name(struct collection *set, struct loom_slice name, b
     while (low < high) {
         uint64_t middle = low + (high - low) / 2;
         collection_seek(set, SORTED_SET_BY_SCORE, middle, &at);
-        if (span_compare(at.element.name, name) < (int)or_equal) low = middle + 1;
+        if (slice_compare(at.element.name, name) < (int)or_equal) low = middle + 1;
         else high = middle;
     }
     return low;
@@ -257,7 +258,7 @@ static int unpack(struct collection *set)
 /* add() inserts a new member. `at` is the cursor that the unsuccessful locate() returned. */
 static int add(struct collection *set, struct cursor *at, struct member member)
 {
-    struct loom_slice none = span_of("", 0);
+    struct loom_slice none = loom_slice_of("", 0);
     struct cursor other;
     int rc;
     if (collection_is_packed(set)) {
@@ -292,7 +293,7 @@ static int move(struct collection *set, struct cursor *at, struct member member,
         if ((rc = store_full_name(set, old))) return rc;
         find_named(set, old, at);
     }
-    struct loom_slice name = span_of(member.name.data, at->element.name.len);
+    struct loom_slice name = loom_slice_of(member.name.data, at->element.name.len);
     if ((rc = set_named(at, member.score))) return rc;
     if (!(rc = insert_scored(set, member))) {
         if (!(rc = remove_scored(set, old))) return 0;

@@ -20,7 +20,7 @@ static inline uint64_t take_number(struct loom_slice *rest)
 static inline struct loom_slice take_bytes(struct loom_slice *rest, uint64_t bytes)
 {
     struct loom_slice taken = {rest->data, bytes < rest->len ? bytes : rest->len};
-    *rest = span_of(rest->data + taken.len, rest->len - taken.len);
+    *rest = loom_slice_of(rest->data + taken.len, rest->len - taken.len);
     return taken;
 }
 
@@ -32,7 +32,7 @@ struct loom_slice chunk_next_name(struct loom_slice *rest)
 void chunk_read(const struct element *element, struct chunk *ret)
 {
     struct loom_slice rest = element->value;
-    if (rest.len < CHUNK_COUNTS_BYTES) rest = span_of("\0\0", CHUNK_COUNTS_BYTES);
+    if (rest.len < CHUNK_COUNTS_BYTES) rest = loom_slice_of("\0\0", CHUNK_COUNTS_BYTES);
     ret->id = stream_id_from_raw(element->name);
     ret->whole = rest;
     ret->live = (uint8_t)rest.data[CHUNK_LIVE_AT];
@@ -52,7 +52,7 @@ bool chunk_next(const struct chunk *chunk, struct loom_slice *rest, struct entry
     ret->id = (struct stream_id){chunk->id.ms + ms, ms ? seq : chunk->id.seq + seq};
     ret->own_names = head & 1;
     ret->body = take_bytes(&from, head >> 1);
-    ret->whole = span_of(rest->data, rest->len - from.len);
+    ret->whole = loom_slice_of(rest->data, rest->len - from.len);
     *rest = from;
     return true;
 }
@@ -76,7 +76,7 @@ bool chunk_has_names(const struct chunk *chunk, struct words words)
     struct loom_slice rest = chunk->names;
     if (chunk->n_names != words.n / 2) return false;
     for (size_t i = 0; i < words.n; i += 2)
-        if (!span_equal(chunk_next_name(&rest), words.at[i])) return false;
+        if (!loom_slice_equal(chunk_next_name(&rest), words.at[i])) return false;
     return true;
 }
 

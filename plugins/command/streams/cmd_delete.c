@@ -16,8 +16,8 @@ static int parse_deletion(struct loom_call *call, uint32_t arg, struct deletion 
     bool chosen = false;
     for (int64_t n; arg < call->argc; arg++) {
         struct loom_slice word = call->argv[arg];
-        if (span_is(word, "ids") && arg + 1 < call->argc) {
-            if (!span_to_int(call->argv[++arg], &n) || n < 1)
+        if (loom_slice_is(word, "ids") && arg + 1 < call->argc) {
+            if (!slice_to_int(call->argv[++arg], &n) || n < 1)
                 return loom_reply_error(call, "ERR Number of IDs must be a positive integer");
             if (n > call->argc - arg - 1)
                 return loom_reply_error(
@@ -26,13 +26,13 @@ static int parse_deletion(struct loom_call *call, uint32_t arg, struct deletion 
             arg += ret->n = (uint32_t)n;
             continue;
         }
-        if (chosen) return argument_syntax_error(call);
+        if (chosen) return loom_reply_syntax_error(call);
         chosen = true;
-        if (span_is(word, "delref")) ret->references = DELETE_REFERENCES;
-        else if (span_is(word, "acked")) ret->references = ONLY_ACKNOWLEDGED;
-        else if (!span_is(word, "keepref")) return argument_syntax_error(call);
+        if (loom_slice_is(word, "delref")) ret->references = DELETE_REFERENCES;
+        else if (loom_slice_is(word, "acked")) ret->references = ONLY_ACKNOWLEDGED;
+        else if (!loom_slice_is(word, "keepref")) return loom_reply_syntax_error(call);
     }
-    return ret->n > 0 ? 0 : argument_syntax_error(call);
+    return ret->n > 0 ? 0 : loom_reply_syntax_error(call);
 }
 
 /* is_referenced() returns true if any consumer group has not yet read the entry, or has not

@@ -21,13 +21,13 @@ static int parse_threshold(struct loom_call *call, uint32_t *arg, struct trim *t
     if (trim->by != TRIM_NONE)
         return loom_reply_error(call, "ERR syntax error, MAXLEN and MINID options at the same time "
                                       "are not compatible");
-    trim->by = span_is(call->argv[(*arg)++], "maxlen") ? TRIM_MAXLEN : TRIM_MINID;
+    trim->by = loom_slice_is(call->argv[(*arg)++], "maxlen") ? TRIM_MAXLEN : TRIM_MINID;
     if (*arg + 1 < call->argc) {
-        trim->approximate = span_is(call->argv[*arg], "~");
-        if (trim->approximate || span_is(call->argv[*arg], "=")) ++*arg;
+        trim->approximate = loom_slice_is(call->argv[*arg], "~");
+        if (trim->approximate || loom_slice_is(call->argv[*arg], "=")) ++*arg;
     }
     if (trim->by == TRIM_MINID) return stream_id_argument(call, *arg, &trim->min_id);
-    if (argument_int(call, *arg, &trim->max_length)) return LOOM_E_INVALID;
+    if (loom_parse_int(call, call->argv[*arg], &trim->max_length)) return LOOM_E_INVALID;
     if (trim->max_length >= 0) return 0;
     return loom_reply_error(call, "ERR The MAXLEN argument must be >= 0.");
 }
@@ -37,7 +37,8 @@ static int parse_new_id(struct loom_call *call, struct loom_slice text, struct a
 {
     const char *dash = text.len ? memchr(text.data, '-', text.len) : NULL;
     a->ms_given = true;
-    a->seq_given = !dash || !span_is(span_of(dash, (size_t)(text.data + text.len - dash)), "-*");
+    a->seq_given =
+        !dash || !loom_slice_is(loom_slice_of(dash, (size_t)(text.data + text.len - dash)), "-*");
     if (!a->seq_given) text.len -= 2;
     return stream_id_parse(text, 0, &a->id) ? 0 : stream_id_error(call);
 }
@@ -61,17 +62,17 @@ static int parse_addition(struct loom_call *call, bool adds, struct addition *a)
     for (; arg < call->argc; arg++) {
         struct loom_slice word = call->argv[arg];
         bool more = arg + 1 < call->argc;
-        if (adds && span_is(word, "*")) break;
-        if (more && (span_is(word, "maxlen") || span_is(word, "minid"))) {
+        if (adds && loom_slice_is(word, "*")) break;
+        if (more && (loom_slice_is(word, "maxlen") || loom_slice_is(word, "minid"))) {
             if (parse_threshold(call, &arg, &a->trim)) return LOOM_E_INVALID;
-        } else if (more && span_is(word, "limit")) {
-            if (argument_int(call, ++arg, &a->trim.limit)) return LOOM_E_INVALID;
+        } else if (more && loom_slice_is(word, "limit")) {
+            if (loom_parse_int(call, call->argv[++arg], &a->trim.limit)) return LOOM_E_INVALID;
             if (a->trim.limit < 0)
                 return loom_reply_error(call, "ERR The LIMIT argument must be >= 0.");
             a->limit_given = true;
         } else if (!adds) {
-            return argument_syntax_error(call);
-        } else if (span_is(word, "nomkstream")) {
+            return loom_reply_syntax_error(call);
+        } else if (loom_slice_is(word, "nomkstream")) {
             a->only_existing = true;
         } else if (parse_new_id(call, word, a)) {
             return LOOM_E_INVALID;
@@ -103,7 +104,7 @@ static void run_xadd(struct loom_call *call)
     struct stream s;
     if (parse_addition(call, true, &a)) return;
     if (a.id_at + 3 > call->argc || (call->argc - a.id_at) % 2 == 0) {
-        argument_count_error(call);
+        loom_reply_arity_error(call);
         return;
     }
     if (a.seq_given && stream_id_is_zero(a.id)) {
@@ -158,16 +159,16 @@ static int parse_setid(struct loom_call *call, struct stream_id *ret_last, int64
     if (stream_id_argument(call, 2, ret_last)) return LOOM_E_INVALID;
     for (uint32_t arg = 3; arg < call->argc; arg += 2) {
         bool more = arg + 1 < call->argc;
-        if (more && span_is(call->argv[arg], "entriesadded")) {
-            if (argument_int(call, arg + 1, ret_added)) return LOOM_E_INVALID;
+        if (more && loom_slice_is(call->argv[arg], "entriesadded")) {
+            if (loom_parse_int(call, call->argv[arg + 1], ret_added)) return LOOM_E_INVALID;
             if (*ret_added < 0) return loom_reply_error(call, "ERR entries_added must be positive");
-        } else if (more && span_is(call->argv[arg], "maxdeletedid")) {
+        } else if (more && loom_slice_is(call->argv[arg], "maxdeletedid")) {
             if (stream_id_argument(call, arg + 1, ret_max_deleted)) return LOOM_E_INVALID;
             if (stream_id_compare(*ret_last, *ret_max_deleted) < 0)
                 return loom_reply_error(call, "ERR The ID specified in XSETID is smaller than the "
                                               "provided max_deleted_entry_id");
         } else {
-            return argument_syntax_error(call);
+            return loom_reply_syntax_error(call);
         }
     }
     return 0;
@@ -214,11 +215,11 @@ static void reply_range(struct loom_call *call, bool reverse)
     int64_t max_count = INT64_MAX;
     if (stream_id_argument_range(call, reverse ? 3 : 2, reverse ? 2 : 3, &start, &end)) return;
     for (uint32_t arg = 4; arg < call->argc; arg += 2) {
-        if (arg + 1 == call->argc || !span_is(call->argv[arg], "count")) {
-            argument_syntax_error(call);
+        if (arg + 1 == call->argc || !loom_slice_is(call->argv[arg], "count")) {
+            loom_reply_syntax_error(call);
             return;
         }
-        if (argument_int(call, arg + 1, &max_count)) return;
+        if (loom_parse_int(call, call->argv[arg + 1], &max_count)) return;
     }
     if (stream_open(&s, call, 0)) return;
     if (s.exists && max_count <= 0) {

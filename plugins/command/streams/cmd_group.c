@@ -10,10 +10,10 @@ static int parse_group_options(struct loom_call *call, bool creates, struct grou
 {
     *ret = (struct group_options){.read = READ_UNKNOWN};
     for (uint32_t arg = 5; arg < call->argc; arg++) {
-        if (creates && span_is(call->argv[arg], "mkstream")) {
+        if (creates && loom_slice_is(call->argv[arg], "mkstream")) {
             ret->make_stream = true;
-        } else if (arg + 1 < call->argc && span_is(call->argv[arg], "entriesread")) {
-            if (argument_int(call, ++arg, &ret->read)) return LOOM_E_INVALID;
+        } else if (arg + 1 < call->argc && loom_slice_is(call->argv[arg], "entriesread")) {
+            if (loom_parse_int(call, call->argv[++arg], &ret->read)) return LOOM_E_INVALID;
             if (ret->read < READ_UNKNOWN)
                 return loom_reply_error(call, "ERR value for ENTRIESREAD must be positive or -1");
         } else {
@@ -44,7 +44,8 @@ static void run_create(struct loom_call *call)
         stream_subcommand_error(call, "XGROUP");
         return;
     }
-    if (!span_is(call->argv[4], "$") && stream_id_argument(call, 4, &group.state.last)) return;
+    if (!loom_slice_is(call->argv[4], "$") && stream_id_argument(call, 4, &group.state.last))
+        return;
     if (stream_group_find(&s, group.name, &other))
         loom_reply_error(call, "BUSYGROUP Consumer Group name already exists");
     else if (!stream_group_create(&s, &group) &&
@@ -66,7 +67,8 @@ static void run_setid(struct loom_call *call)
     }
     group.state.read = options.read;
     group.state.last = s.header.last;
-    if (!span_is(call->argv[4], "$") && stream_id_argument_loose(call, 4, 0, &group.state.last))
+    if (!loom_slice_is(call->argv[4], "$") &&
+        stream_id_argument_loose(call, 4, 0, &group.state.last))
         return;
     if (!stream_group_save(&s, &group) &&
         !collection_commit_as(&s.data, LOOM_EVENT_STREAM, "xgroup-setid"))

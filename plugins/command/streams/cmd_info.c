@@ -156,15 +156,15 @@ static void reply_edge(struct stream *s, bool last)
 
 static void run_stream(struct loom_call *call)
 {
-    bool full = call->argc > 3, counted = call->argc == 6 && span_is(call->argv[4], "count");
+    bool full = call->argc > 3, counted = call->argc == 6 && loom_slice_is(call->argv[4], "count");
     int64_t max_count = DEFAULT_FULL_COUNT;
     struct stream s;
     if (open_described(&s, call)) return;
-    if (full && (!span_is(call->argv[3], "full") || (call->argc > 4 && !counted))) {
+    if (full && (!loom_slice_is(call->argv[3], "full") || (call->argc > 4 && !counted))) {
         stream_subcommand_error(call, "XINFO");
         return;
     }
-    if (counted && argument_int(call, 5, &max_count)) return;
+    if (counted && loom_parse_int(call, call->argv[5], &max_count)) return;
     uint64_t n_chunks = collection_count(&s.data, STREAM_CHUNKS);
     loom_reply_map(call, full ? 9 : 10);
     reply_number(call, "length", s.header.length);

@@ -46,8 +46,8 @@ static void reply_summary(struct stream *s, const struct group *group)
         struct consumer consumer = consumer_at(&at);
         uint64_t owned = stream_list_count(s, STREAM_PENDING, consumer.state.list);
         if (!owned) continue;
-        char digits[SPAN_DIGITS_BYTES];
-        struct loom_slice text = span_from_int(digits, (int64_t)owned);
+        char digits[INT_TEXT_BYTES];
+        struct loom_slice text = slice_from_int(digits, (int64_t)owned);
         loom_reply_array(call, 2);
         loom_reply_bulk(call, consumer.name.data, consumer.name.len);
         loom_reply_bulk(call, text.data, text.len);
@@ -65,14 +65,14 @@ struct pending_query {
 static int parse_query(struct loom_call *call, struct pending_query *q)
 {
     uint32_t arg = 3;
-    if (call->argc < 6 || call->argc > 9) return argument_syntax_error(call);
-    if (span_is(call->argv[3], "idle")) {
-        if (argument_int(call, 4, &q->min_idle_ms)) return LOOM_E_INVALID;
-        if (call->argc < 8) return argument_syntax_error(call);
+    if (call->argc < 6 || call->argc > 9) return loom_reply_syntax_error(call);
+    if (loom_slice_is(call->argv[3], "idle")) {
+        if (loom_parse_int(call, call->argv[4], &q->min_idle_ms)) return LOOM_E_INVALID;
+        if (call->argc < 8) return loom_reply_syntax_error(call);
         arg += 2;
     }
     if (arg + 3 < call->argc) q->consumer_at = arg + 3;
-    if (argument_int(call, arg + 2, &q->max_count)) return LOOM_E_INVALID;
+    if (loom_parse_int(call, call->argv[arg + 2], &q->max_count)) return LOOM_E_INVALID;
     return stream_id_argument_range(call, arg, arg + 1, &q->start, &q->end);
 }
 
@@ -171,7 +171,7 @@ static int finish_claim(struct stream *s, struct claim *c)
 
 static int claim_number(struct loom_call *call, uint32_t arg, const char *label, int64_t *ret)
 {
-    if (span_to_int(call->argv[arg], ret)) return 0;
+    if (slice_to_int(call->argv[arg], ret)) return 0;
     return loom_reply_error(call, "ERR Invalid %s argument for XCLAIM", label);
 }
 
@@ -181,18 +181,18 @@ static int parse_claim(struct loom_call *call, uint32_t arg, struct claim *c)
     for (; !rc && arg < call->argc; arg++) {
         struct loom_slice word = call->argv[arg];
         bool more = arg + 1 < call->argc;
-        if (span_is(word, "force")) {
+        if (loom_slice_is(word, "force")) {
             c->force = true;
-        } else if (span_is(word, "justid")) {
+        } else if (loom_slice_is(word, "justid")) {
             c->just_id = true;
-        } else if (more && span_is(word, "idle")) {
+        } else if (more && loom_slice_is(word, "idle")) {
             rc = claim_number(call, ++arg, "IDLE option", &c->time_ms);
             c->time_ms = elapsed_ms(call, c->time_ms);
-        } else if (more && span_is(word, "time")) {
+        } else if (more && loom_slice_is(word, "time")) {
             rc = claim_number(call, ++arg, "TIME option", &c->time_ms);
-        } else if (more && span_is(word, "retrycount")) {
+        } else if (more && loom_slice_is(word, "retrycount")) {
             rc = claim_number(call, ++arg, "RETRYCOUNT option", &c->count);
-        } else if (more && span_is(word, "lastid")) {
+        } else if (more && loom_slice_is(word, "lastid")) {
             rc = stream_id_argument(call, ++arg, &c->last);
         } else {
             rc = loom_reply_error(call, "ERR Unrecognized XCLAIM option '%.*s'", QUOTED(word));
@@ -235,14 +235,15 @@ static int parse_autoclaim(struct loom_call *call, struct claim *c, struct strea
                            int64_t *ret_max_count)
 {
     struct stream_id end;
-    if (!span_to_int(call->argv[4], &c->min_idle_ms))
+    if (!slice_to_int(call->argv[4], &c->min_idle_ms))
         return loom_reply_error(call, "ERR Invalid min-idle-time argument for XAUTOCLAIM");
     int rc = stream_id_argument_range(call, 5, 0, ret_start, &end);
     for (uint32_t arg = 6; !rc && arg < call->argc; arg++) {
-        if (arg + 1 < call->argc && span_is(call->argv[arg], "count"))
-            rc = argument_range(call, ++arg, 1, INT64_MAX / 16, "COUNT must be > 0", ret_max_count);
-        else if (span_is(call->argv[arg], "justid")) c->just_id = true;
-        else rc = argument_syntax_error(call);
+        if (arg + 1 < call->argc && loom_slice_is(call->argv[arg], "count"))
+            rc = loom_parse_range(call, call->argv[++arg], 1, INT64_MAX / 16, "COUNT must be > 0",
+                                  ret_max_count);
+        else if (loom_slice_is(call->argv[arg], "justid")) c->just_id = true;
+        else rc = loom_reply_syntax_error(call);
     }
     return rc;
 }

@@ -42,7 +42,7 @@ static int check_keys(struct reading *r)
 {
     struct loom_call *call = r->call;
     uint32_t found = r->grouped ? XREADGROUP_SEARCH_FROM : XREAD_SEARCH_FROM;
-    if (!r->keys_at) return argument_syntax_error(call);
+    if (!r->keys_at) return loom_reply_syntax_error(call);
     if ((call->argc - r->keys_at) % 2)
         return loom_reply_error(call,
                                 "ERR Unbalanced '%s' list of streams: for each stream key an ID or "
@@ -51,7 +51,7 @@ static int check_keys(struct reading *r)
     if (r->grouped && !r->group.data)
         return loom_reply_error(call, "ERR Missing GROUP option for XREADGROUP");
     r->n_streams = (call->argc - r->keys_at) / 2;
-    while (found < r->keys_at && !span_is(call->argv[found], "streams")) found++;
+    while (found < r->keys_at && !loom_slice_is(call->argv[found], "streams")) found++;
     if (found + 1 == r->keys_at && r->n_streams == call->n_keys) return 0;
     return loom_reply_error(call, "ERR syntax error, GROUP must be the first option if the group "
                                   "or the consumer is named 'streams'");
@@ -64,23 +64,24 @@ static int parse_reading(struct reading *r)
         struct loom_slice word = call->argv[arg];
         uint32_t left = call->argc - arg - 1;
         int64_t count;
-        if (left && span_is(word, "streams")) {
+        if (left && loom_slice_is(word, "streams")) {
             r->keys_at = arg + 1;
-        } else if (left && span_is(word, "count")) {
-            if (argument_int(call, ++arg, &count)) return LOOM_E_INVALID;
+        } else if (left && loom_slice_is(word, "count")) {
+            if (loom_parse_int(call, call->argv[++arg], &count)) return LOOM_E_INVALID;
             r->max_count = count < 0 ? 0 : (uint64_t)count;
-        } else if (left && span_is(word, "block")) {
-            if (argument_timeout(call, ++arg, false, &r->timeout_ms)) return LOOM_E_INVALID;
+        } else if (left && loom_slice_is(word, "block")) {
+            if (loom_parse_timeout(call, call->argv[++arg], LOOM_UNIT_MILLISECONDS, &r->timeout_ms))
+                return LOOM_E_INVALID;
             r->blocks = true;
-        } else if (left >= 2 && span_is(word, "group")) {
+        } else if (left >= 2 && loom_slice_is(word, "group")) {
             if (!r->grouped) return refuse_option(call, "GROUP");
             r->group = call->argv[++arg];
             r->consumer = call->argv[++arg];
-        } else if (span_is(word, "noack")) {
+        } else if (loom_slice_is(word, "noack")) {
             if (!r->grouped) return refuse_option(call, "NOACK");
             r->no_ack = true;
         } else {
-            return argument_syntax_error(call);
+            return loom_reply_syntax_error(call);
         }
     }
     return check_keys(r);

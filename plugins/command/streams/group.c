@@ -6,9 +6,9 @@
 
 uint64_t stream_list_seek(struct stream *s, unsigned sequence, uint64_t list, struct cursor *ret)
 {
-    collection_find(&s->data, sequence, list + 1, span_of("", 0), ret);
+    collection_find(&s->data, sequence, list + 1, loom_slice_of("", 0), ret);
     uint64_t end = ret->rank;
-    collection_find(&s->data, sequence, list, span_of("", 0), ret);
+    collection_find(&s->data, sequence, list, loom_slice_of("", 0), ret);
     return end > ret->rank ? end - ret->rank : 0;
 }
 
@@ -79,9 +79,9 @@ int stream_subcommand_error(struct loom_call *call, const char *command)
 
 int stream_group_save(struct stream *s, const struct group *group)
 {
-    return stream_record_write(
-        s, STREAM_RECORDS,
-        (struct element){GROUPS_LIST, group->name, span_of(&group->state, sizeof group->state)});
+    return stream_record_write(s, STREAM_RECORDS,
+                               (struct element){GROUPS_LIST, group->name,
+                                                loom_slice_of(&group->state, sizeof group->state)});
 }
 
 int stream_group_create(struct stream *s, struct group *group)
@@ -166,9 +166,10 @@ bool consumer_find(struct stream *s, const struct group *group, struct loom_slic
 
 int consumer_save(struct stream *s, const struct group *group, const struct consumer *consumer)
 {
-    return stream_record_write(s, STREAM_RECORDS,
-                               (struct element){group->state.list, consumer->name,
-                                                span_of(&consumer->state, sizeof consumer->state)});
+    return stream_record_write(
+        s, STREAM_RECORDS,
+        (struct element){group->state.list, consumer->name,
+                         loom_slice_of(&consumer->state, sizeof consumer->state)});
 }
 
 int consumer_obtain(struct stream *s, const struct group *group, struct loom_slice name,
@@ -209,8 +210,8 @@ int consumer_destroy(struct stream *s, const struct group *group, const struct c
 struct loom_slice consumer_name(struct stream *s, uint64_t list)
 {
     struct cursor at;
-    collection_find(&s->data, STREAM_RECORDS, list, span_of("", 0), &at);
-    return stream_list_holds(&at, list) ? at.element.name : span_of("", 0);
+    collection_find(&s->data, STREAM_RECORDS, list, loom_slice_of("", 0), &at);
+    return stream_list_holds(&at, list) ? at.element.name : loom_slice_of("", 0);
 }
 
 /* ---- pending entries ------------------------------------------------------------------------ */
@@ -237,7 +238,7 @@ bool pending_find(struct stream *s, const struct group *group, struct stream_id 
 {
     struct cursor at;
     bool found = pending_seek(s, group->state.list, id, &at);
-    stream_record_read(found ? at.element.value : span_of("", 0), ret, sizeof *ret);
+    stream_record_read(found ? at.element.value : loom_slice_of("", 0), ret, sizeof *ret);
     return found;
 }
 
@@ -254,7 +255,7 @@ int pending_put(struct stream *s, const struct group *group, struct stream_id id
 {
     char raw[ID_RAW_BYTES];
     struct element element = {group->state.list, stream_id_to_raw(raw, id),
-                              span_of(&delivery, sizeof delivery)};
+                              loom_slice_of(&delivery, sizeof delivery)};
     struct delivery old;
     bool found = pending_find(s, group, id, &old);
     if (old.owner == delivery.owner) return stream_record_write(s, STREAM_PENDING, element);

@@ -10,7 +10,7 @@ struct loom_slice stream_id_to_raw(char at[ID_RAW_BYTES], struct stream_id id)
 {
     uint64_t swapped[2] = {__builtin_bswap64(id.ms), __builtin_bswap64(id.seq)};
     memcpy(at, swapped, ID_RAW_BYTES);
-    return span_of(at, ID_RAW_BYTES);
+    return loom_slice_of(at, ID_RAW_BYTES);
 }
 
 struct stream_id stream_id_from_raw(struct loom_slice raw)
@@ -35,7 +35,7 @@ struct loom_slice stream_id_to_text(char at[ID_TEXT_BYTES], struct stream_id id)
     size_t begin = put_digits_before(at, ID_TEXT_BYTES, id.seq);
     at[--begin] = '-';
     begin = put_digits_before(at, begin, id.ms);
-    return span_of(at + begin, ID_TEXT_BYTES - begin);
+    return loom_slice_of(at + begin, ID_TEXT_BYTES - begin);
 }
 
 void stream_id_reply(struct loom_call *call, struct stream_id id)
@@ -48,7 +48,7 @@ void stream_id_reply(struct loom_call *call, struct stream_id id)
 static bool parse_number(const char *at, const char *end, uint64_t *ret)
 {
     while (at < end && *at == ' ') at++;
-    return span_to_unsigned(span_of(at, (size_t)(end - at)), ret);
+    return slice_to_unsigned(loom_slice_of(at, (size_t)(end - at)), ret);
 }
 
 bool stream_id_parse(struct loom_slice text, uint64_t missing_seq, struct stream_id *ret)
@@ -74,8 +74,8 @@ int stream_id_argument(struct loom_call *call, uint32_t arg, struct stream_id *r
 int stream_id_argument_loose(struct loom_call *call, uint32_t arg, uint64_t missing_seq,
                              struct stream_id *ret)
 {
-    if (span_is(call->argv[arg], "-")) *ret = ID_ZERO;
-    else if (span_is(call->argv[arg], "+")) *ret = ID_MAX;
+    if (loom_slice_is(call->argv[arg], "-")) *ret = ID_ZERO;
+    else if (loom_slice_is(call->argv[arg], "+")) *ret = ID_MAX;
     else if (!stream_id_parse(call->argv[arg], missing_seq, ret)) return stream_id_error(call);
     return 0;
 }
@@ -86,7 +86,7 @@ static int parse_range_end(struct loom_call *call, uint32_t arg, bool is_end, st
     uint64_t missing_seq = is_end ? UINT64_MAX : 0;
     if (text.len < 2 || text.data[0] != '(')
         return stream_id_argument_loose(call, arg, missing_seq, ret);
-    if (!stream_id_parse(span_of(text.data + 1, text.len - 1), missing_seq, ret))
+    if (!stream_id_parse(loom_slice_of(text.data + 1, text.len - 1), missing_seq, ret))
         return stream_id_error(call);
     if (is_end ? stream_id_decrement(ret) : stream_id_increment(ret)) return 0;
     return loom_reply_error(call, "ERR invalid %s ID for the interval", is_end ? "end" : "start");

@@ -19,7 +19,7 @@ static uint64_t word_bytes(struct loom_slice word)
     uint64_t bytes = word.len + (word.len < 64 ? 1 : word.len < 4096 ? 2 : 5);
     int64_t n;
 
-    return span_to_int(word, &n) ? integer_bytes(n) : bytes + (bytes <= 127 ? 1 : 2);
+    return slice_to_int(word, &n) ? integer_bytes(n) : bytes + (bytes <= 127 ? 1 : 2);
 }
 
 /* frame_bytes() returns the size of an entry without its field names and values. */

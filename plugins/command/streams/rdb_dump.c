@@ -32,7 +32,7 @@ static void put_integer(struct listpack *pack, uint64_t number)
 {
     uint8_t head[9] = {number < 128 ? (uint8_t)number : number <= INT16_MAX ? 0xf1 : 0xf4};
     for (size_t i = 0; i < 8; i++) head[1 + i] = (uint8_t)(number >> 8 * i);
-    put_item(pack, head, number < 128 ? 1 : number <= INT16_MAX ? 3 : 9, span_of("", 0));
+    put_item(pack, head, number < 128 ? 1 : number <= INT16_MAX ? 3 : 9, loom_slice_of("", 0));
 }
 
 static void put_text(struct listpack *pack, struct loom_slice text)

@@ -15,7 +15,7 @@ struct restoring {
  * which cannot be trusted. */
 struct word_list {
     struct loom_slice *at;
-    char (*digits)[SPAN_DIGITS_BYTES]; /* Text buffers for the items that are integers. */
+    char (*digits)[INT_TEXT_BYTES]; /* Text buffers for the items that are integers. */
     size_t n, capacity;
 };
 
@@ -36,10 +36,10 @@ static bool require(struct restoring *r, bool holds)
 
 static uint64_t next_integer(struct restoring *r)
 {
-    char digits[SPAN_DIGITS_BYTES];
+    char digits[INT_TEXT_BYTES];
     struct loom_slice text;
     int64_t number = 0;
-    require(r, rdb_items_next(&r->items, digits, &text) && span_to_int(text, &number));
+    require(r, rdb_items_next(&r->items, digits, &text) && slice_to_int(text, &number));
     return (uint64_t)number;
 }
 
@@ -51,7 +51,7 @@ static bool push_word(struct restoring *r, struct word_list *list, const struct 
     if (list->n == list->capacity) {
         size_t capacity = list->capacity ? 2 * list->capacity : 32;
         struct loom_slice *at =
-            loom_temp_alloc(r->reader.call, capacity * (sizeof *at + SPAN_DIGITS_BYTES));
+            loom_temp_alloc(r->reader.call, capacity * (sizeof *at + INT_TEXT_BYTES));
         if (!at) return record_result(r, LOOM_E_NOMEM);
         if (list->n) memcpy(at, list->at, list->n * sizeof *at);
         *list = (struct word_list){at, (void *)(at + capacity), list->n, capacity};
@@ -84,7 +84,7 @@ static bool restore_entry(struct restoring *r, struct stream_id id, const struct
 static void restore_node(struct restoring *r, struct word_list *names, struct word_list *words)
 {
     struct loom_slice raw = rdb_read_string(&r->reader), extra;
-    char digits[SPAN_DIGITS_BYTES];
+    char digits[INT_TEXT_BYTES];
     if (!require(r, raw.len == ID_RAW_BYTES)) return;
     struct stream_id id = stream_id_from_raw(raw);
     rdb_items_begin(&r->items, &r->reader, RDB_LISTPACK);

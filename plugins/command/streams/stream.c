@@ -29,7 +29,8 @@ static void stream_init(struct stream *s, struct loom_call *call)
     s->buffer = NULL;
     s->buffer_bytes = 0;
     s->exists = collection_seek(&s->data, STREAM_RECORDS, 0, &at);
-    stream_record_read(s->exists ? at.element.value : span_of("", 0), &s->header, sizeof s->header);
+    stream_record_read(s->exists ? at.element.value : loom_slice_of("", 0), &s->header,
+                       sizeof s->header);
 }
 
 int stream_open(struct stream *s, struct loom_call *call, uint32_t key)
@@ -59,7 +60,7 @@ int stream_save(struct stream *s)
     s->exists = true;
     return stream_record_write(
         s, STREAM_RECORDS,
-        (struct element){0, span_of("", 0), span_of(&s->header, sizeof s->header)});
+        (struct element){0, loom_slice_of("", 0), loom_slice_of(&s->header, sizeof s->header)});
 }
 
 /* ---- walking -------------------------------------------------------------------------------- */
@@ -78,7 +79,7 @@ static bool seek_chunk(struct stream *s, struct stream_id id, struct cursor *ret
 static void enter_chunk(struct walk *walk)
 {
     walk->n_entry_starts = 0;
-    walk->rest = span_of("", 0);
+    walk->rest = loom_slice_of("", 0);
     if (!walk->cursor.valid) return;
     chunk_read(&walk->cursor.element, &walk->chunk);
     walk->rest = walk->chunk.entries;
@@ -105,7 +106,8 @@ static bool walk_back(struct walk *walk)
         enter_chunk(walk);
     }
     const char *at = walk->entry_starts[--walk->n_entry_starts];
-    walk->rest = span_of(at, (size_t)(walk->chunk.entries.data + walk->chunk.entries.len - at));
+    walk->rest =
+        loom_slice_of(at, (size_t)(walk->chunk.entries.data + walk->chunk.entries.len - at));
     chunk_next(&walk->chunk, &walk->rest, &walk->entry);
     return stream_id_compare(walk->entry.id, walk->start) >= 0;
 }
@@ -169,7 +171,7 @@ static int begin_chunk(struct stream *s, struct stream_id id, struct words words
     to[CHUNK_LIVE_AT] = to[CHUNK_ADDED_AT] = 1;
     return collection_append(
         &s->data, STREAM_CHUNKS,
-        &(struct element){id.ms, stream_id_to_raw(raw, id), span_of(to, bytes)});
+        &(struct element){id.ms, stream_id_to_raw(raw, id), loom_slice_of(to, bytes)});
 }
 
 /* choose_chunk() returns true if the entry belongs in the last chunk, and false if it begins a new
@@ -208,7 +210,8 @@ static int extend_chunk(struct stream *s, struct stream_id id, struct words word
     /* If a corrupt chunk is too short for its counts, chunk.whole points to a substitute and cannot
      * be extended in place. */
     int rc = chunk.whole.data == at.element.value.data
-                 ? cursor_extend_value(&at, span_of(counts, sizeof counts), span_of(entry, bytes))
+                 ? cursor_extend_value(&at, loom_slice_of(counts, sizeof counts),
+                                       loom_slice_of(entry, bytes))
                  : 0;
     if (rc) return rc < 0 ? rc : 0;
     char *to = buffer_of(s, chunk.whole.len + bytes);
@@ -218,7 +221,7 @@ static int extend_chunk(struct stream *s, struct stream_id id, struct words word
     memcpy(to, chunk.whole.data, chunk.whole.len);
     memcpy(to, counts, sizeof counts);
     memcpy(to + chunk.whole.len, entry, bytes);
-    return cursor_set_value(&at, span_of(to, chunk.whole.len + bytes));
+    return cursor_set_value(&at, loom_slice_of(to, chunk.whole.len + bytes));
 }
 
 /* undo_header_on_error() restores the old header if rc is an error, and returns rc. Callers save
@@ -259,7 +262,7 @@ static int cut_entries(struct stream *s, uint64_t rank, size_t offset, size_t by
     memcpy(to, chunk.whole.data, offset);
     memcpy(to + offset, chunk.whole.data + offset + bytes, chunk.whole.len - offset - bytes);
     to[CHUNK_LIVE_AT] = (char)(chunk.live - n);
-    return cursor_set_value(&at, span_of(to, chunk.whole.len - bytes));
+    return cursor_set_value(&at, loom_slice_of(to, chunk.whole.len - bytes));
 }
 
 int stream_delete(struct stream *s, struct stream_id id)

@@ -30,10 +30,10 @@ int string_compare(struct loom_call *call, uint32_t options, uint32_t arg)
     if (rc != 0) return rc;
     if (value.data == NULL) return !wants_equal;
     if (options & (SET_OPTION_IFEQ | SET_OPTION_IFNE))
-        return span_equal(value, call->argv[arg]) == wants_equal;
+        return loom_slice_equal(value, call->argv[arg]) == wants_equal;
     if (call->argv[arg].len != DIGEST_BYTES)
         return loom_reply_error(call, "ERR must be exactly 16 hexadecimal characters");
-    return span_is(call->argv[arg], digest_of(value, digest)) == wants_equal;
+    return loom_slice_is(call->argv[arg], digest_of(value, digest)) == wants_equal;
 }
 
 static void remove_if(struct loom_call *call, int holds)

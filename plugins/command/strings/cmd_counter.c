@@ -23,13 +23,13 @@ static void count_by(struct loom_call *call, int64_t by)
 {
     struct loom_slice old;
     int64_t value = 0;
-    char digits[SPAN_DIGITS_BYTES];
+    char digits[INT_TEXT_BYTES];
 
     if (loom_string_get(call, 0, LOOM_LOOKUP_WRITE, &old) != 0) return;
     if (old.data != NULL && loom_parse_int(call, old, &value) != 0) return;
     if (__builtin_add_overflow(value, by, &value))
         loom_reply_error(call, "ERR increment or decrement would overflow");
-    else if (store_number(call, span_from_int(digits, value), "incrby"))
+    else if (store_number(call, slice_from_int(digits, value), "incrby"))
         loom_reply_int(call, value);
 }
 
@@ -40,14 +40,14 @@ void string_incrby(struct loom_call *call)
 {
     int64_t by;
 
-    if (argument_int(call, 2, &by) == 0) count_by(call, by);
+    if (loom_parse_int(call, call->argv[2], &by) == 0) count_by(call, by);
 }
 
 void string_decrby(struct loom_call *call)
 {
     int64_t by;
 
-    if (argument_int(call, 2, &by) != 0) return;
+    if (loom_parse_int(call, call->argv[2], &by) != 0) return;
     if (by == INT64_MIN) loom_reply_error(call, "ERR decrement would overflow");
     else count_by(call, -by);
 }
@@ -56,11 +56,11 @@ void string_incrbyfloat(struct loom_call *call)
 {
     struct loom_slice old;
     long double value = 0, by;
-    char digits[SPAN_LONG_DOUBLE_BYTES];
+    char digits[LOOM_FLOAT_TEXT_BYTES];
 
     if (loom_string_get(call, 0, LOOM_LOOKUP_WRITE, &old) != 0) return;
-    if ((old.data != NULL && !span_to_long_double(old, &value)) ||
-        !span_to_long_double(call->argv[2], &by)) {
+    if ((old.data != NULL && !loom_slice_to_long_double(old, &value)) ||
+        !loom_slice_to_long_double(call->argv[2], &by)) {
         loom_reply_error(call, "ERR value is not a valid float");
         return;
     }
@@ -69,7 +69,7 @@ void string_incrbyfloat(struct loom_call *call)
         loom_reply_error(call, "ERR increment would produce NaN or Infinity");
         return;
     }
-    struct loom_slice text = span_from_long_double(digits, value);
+    struct loom_slice text = slice_from_long_double(digits, value);
 
     if (store_number(call, text, "incrbyfloat")) loom_reply_bulk(call, text.data, text.len);
 }

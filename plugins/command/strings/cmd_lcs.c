@@ -17,16 +17,16 @@ static int lcs_options_parse(struct loom_call *call, struct lcs_options *ret)
     for (uint32_t i = 3; i < call->argc; i++) {
         struct loom_slice word = call->argv[i];
 
-        if (span_is(word, "len")) {
+        if (loom_slice_is(word, "len")) {
             ret->length = true;
-        } else if (span_is(word, "idx")) {
+        } else if (loom_slice_is(word, "idx")) {
             ret->positions = true;
-        } else if (span_is(word, "withmatchlen")) {
+        } else if (loom_slice_is(word, "withmatchlen")) {
             ret->with_lengths = true;
-        } else if (span_is(word, "minmatchlen") && i + 1 < call->argc) {
-            if (argument_int(call, ++i, &ret->min_bytes) != 0) return LOOM_E_INVALID;
+        } else if (loom_slice_is(word, "minmatchlen") && i + 1 < call->argc) {
+            if (loom_parse_int(call, call->argv[++i], &ret->min_bytes) != 0) return LOOM_E_INVALID;
         } else {
-            return argument_syntax_error(call);
+            return loom_reply_syntax_error(call);
         }
     }
     if (!ret->length || !ret->positions) return 0;

@@ -37,14 +37,14 @@ static bool are_all(struct loom_call *call, bool present)
 
 void string_mset(struct loom_call *call)
 {
-    if (call->argc % 2 == 0) argument_count_error(call);
+    if (call->argc % 2 == 0) loom_reply_arity_error(call);
     else if (put_pairs(call, 2, 0) == call->n_keys) loom_reply_ok(call);
 }
 
 void string_msetnx(struct loom_call *call)
 {
     if (call->argc % 2 == 0) {
-        argument_count_error(call);
+        loom_reply_arity_error(call);
         return;
     }
     if (!are_all(call, false)) {
@@ -65,10 +65,11 @@ void string_msetex(struct loom_call *call)
     uint64_t expires_ms;
     int64_t n;
 
-    if (argument_range(call, 1, 1, INT32_MAX, "invalid numkeys value or out of range", &n) != 0)
+    if (loom_parse_range(call, call->argv[1], 1, INT32_MAX, "invalid numkeys value or out of range",
+                         &n) != 0)
         return;
     if (call->n_keys == 0) {
-        argument_syntax_error(call);
+        loom_reply_syntax_error(call);
         return;
     }
     if (set_options_parse(call, 2 + 2 * call->n_keys, allowed, &parsed) != 0) return;

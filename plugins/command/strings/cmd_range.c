@@ -34,7 +34,9 @@ void string_getrange(struct loom_call *call)
     struct loom_key_info found;
     int64_t start, end;
 
-    if (argument_int(call, 2, &start) != 0 || argument_int(call, 3, &end) != 0) return;
+    if (loom_parse_int(call, call->argv[2], &start) != 0 ||
+        loom_parse_int(call, call->argv[3], &end) != 0)
+        return;
     if (loom_string_stat(call, 0, LOOM_LOOKUP_READ, &found) == LOOM_KEYTYPE_OTHER) return;
     if (!argument_reversed(start, end) && argument_positions(&start, &end, (int64_t)found.len))
         loom_reply_value_range(call, 0, (uint64_t)start, (uint64_t)(end - start + 1));
@@ -47,7 +49,7 @@ void string_setrange(struct loom_call *call)
     struct loom_key_info found;
     int64_t offset;
 
-    if (argument_int(call, 2, &offset) != 0) return;
+    if (loom_parse_int(call, call->argv[2], &offset) != 0) return;
     if (offset < 0) {
         loom_reply_error(call, "ERR offset is out of range");
         return;

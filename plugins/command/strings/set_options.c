@@ -27,7 +27,7 @@ static const struct option {
 static const struct option *option_of(struct loom_slice word)
 {
     for (size_t i = 0; i < sizeof options / sizeof options[0]; i++)
-        if (span_is(word, options[i].word)) return &options[i];
+        if (loom_slice_is(word, options[i].word)) return &options[i];
     return NULL;
 }
 
@@ -46,7 +46,7 @@ int set_options_parse(struct loom_call *call, uint32_t i, uint32_t allowed, stru
 
         if (option == NULL || !(option->bit & allowed) || (option->excludes & ret->options) ||
             (option->takes_value && i + 1 == call->argc))
-            return argument_syntax_error(call);
+            return loom_reply_syntax_error(call);
         ret->options |= option->bit;
         if (!option->takes_value) continue;
         i++;
@@ -63,7 +63,7 @@ int set_options_expiry(struct loom_call *call, const struct set_options *parsed,
 
     *ret_ms = parsed->options & SET_OPTION_KEEPTTL ? LOOM_KEEP_TTL : 0;
     if (!(parsed->options & SET_OPTION_TIME)) return 0;
-    if (argument_int(call, parsed->time_arg, &at) != 0) return LOOM_E_INVALID;
+    if (loom_parse_int(call, call->argv[parsed->time_arg], &at) != 0) return LOOM_E_INVALID;
     if (at <= 0 || __builtin_mul_overflow(at, unit_ms, &at) ||
         (is_relative && __builtin_add_overflow(at, (int64_t)call->now_ms, &at)))
         return loom_reply_error(call, "ERR invalid expire time in '%s' command", call->name);

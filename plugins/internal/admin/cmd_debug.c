@@ -6,6 +6,8 @@
 #include <string.h>
 #include <time.h>
 
+#include <loomcache/args.h>
+
 #include "core/base/glob.h"
 #include "core/base/hash.h"
 #include "core/base/mem.h"
@@ -23,7 +25,9 @@ static void run_sleep(struct call *call)
     long double seconds;
     struct timespec slice = {0, SLEEP_SLICE_MS * 1000000L};
 
-    if (!bytes_to_long_double(call->argv[2], &seconds) || seconds < 0 || seconds > SLEEP_MAX_S) {
+    if (!loom_slice_to_long_double((struct loom_slice){call->argv[2].at, call->argv[2].bytes},
+                                   &seconds) ||
+        seconds < 0 || seconds > SLEEP_MAX_S) {
         call_error(call, "invalid duration for DEBUG SLEEP: expected 0 to %d seconds", SLEEP_MAX_S);
         return;
     }

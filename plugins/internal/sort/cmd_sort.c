@@ -98,7 +98,7 @@ static bool sort_weigh(struct sort *s, struct sort_item *item)
         return false;
     if (weight.at == NULL || (s->alpha && s->by == 0)) return true;
     if (!s->alpha)
-        return span_to_double(span_of(weight.at, weight.bytes), &item->score) ||
+        return loom_slice_to_double(loom_slice_of(weight.at, weight.bytes), &item->score) ||
                input_fail(&s->input, "ERR One or more scores can't be converted into double");
     item->weight_at = s->weights.bytes;
     item->weight_bytes = weight.bytes;
@@ -117,11 +117,11 @@ static int sort_compare(const void *left, const void *right, void *weights)
 
     if (order == 0) order = (a->weight_at != NO_WEIGHT) - (b->weight_at != NO_WEIGHT);
     if (order == 0 && a->weight_at != NO_WEIGHT)
-        order = span_compare(span_of((char *)weights + a->weight_at, a->weight_bytes),
-                             span_of((char *)weights + b->weight_at, b->weight_bytes));
+        order = slice_compare(loom_slice_of((char *)weights + a->weight_at, a->weight_bytes),
+                              loom_slice_of((char *)weights + b->weight_at, b->weight_bytes));
     if (order != 0) return order;
-    return span_compare(span_of(a->element.at, a->element.bytes),
-                        span_of(b->element.at, b->element.bytes));
+    return slice_compare(loom_slice_of(a->element.at, a->element.bytes),
+                         loom_slice_of(b->element.at, b->element.bytes));
 }
 
 /* sort_arrange() sorts the items in ascending order. */
@@ -155,7 +155,7 @@ static bool sort_put(struct sort *s, struct slice value)
     struct reply *reply = s->input.call->reply;
 
     if (s->store != 0) {
-        rdb_write_string(&s->payload.writer, span_of(value.at, value.bytes));
+        rdb_write_string(&s->payload.writer, loom_slice_of(value.at, value.bytes));
         return sort_buffer_fits(s, &s->payload);
     }
     if (value.at == NULL) reply_null(reply);

@@ -1,5 +1,6 @@
 /* This command plugin has an object type with expiring elements that supports compaction. An object is a sorted list of
  * times. ALARMS.ADD key milliseconds adds an element, and returns the number of elements that have not expired. */
+#include <loomcache/args.h>
 #include <loomcache/command.h>
 #include <string.h>
 

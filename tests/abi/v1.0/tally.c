@@ -9,6 +9,7 @@
  *
  * The command definitions are all that the host needs for the write-ahead log, replication,
  * snapshots, MULTI, scripts and COMMAND DOCS. */
+#include <loomcache/args.h>
 #include <loomcache/command.h>
 
 #include <string.h>
@@ -29,11 +30,11 @@ static const struct loom_type type = {.struct_size = sizeof type, .version = 1, 
  * functions, it has already written an error reply if it does not return 0. */
 static int read_sum(struct loom_call *call, int64_t *ret)
 {
-    struct loom_value held;
-    int rc = loom_value_get(call, 0, &type, &held);
+    struct loom_value value;
+    int rc = loom_value_get(call, 0, &type, &value);
 
     *ret = 0;
-    if (rc == 0 && held.packed.data != NULL) memcpy(ret, held.packed.data, sizeof *ret);
+    if (rc == 0 && value.packed.data != NULL) memcpy(ret, value.packed.data, sizeof *ret);
     return rc;
 }
 
@@ -48,8 +49,7 @@ static void write_sum(struct loom_call *call, int64_t sum, const char *event)
 
 static int read_count(struct loom_call *call, uint32_t argument, int64_t *ret)
 {
-    if (loom_parse_int(call, call->argv[argument], ret) != 0) return LOOM_E_INVALID;
-    return *ret >= 0 ? 0 : loom_reply_error(call, "ERR invalid argument: the number must not be negative");
+    return loom_parse_range(call, call->argv[argument], 0, INT64_MAX, NULL, ret);
 }
 
 static void run_add(struct loom_call *call)
@@ -79,15 +79,15 @@ static void run_reset(struct loom_call *call)
  * function again from the start. */
 static void run_take(struct loom_call *call)
 {
-    int64_t n, timeout_ms, sum;
+    struct loom_wait wait = {0};
+    int64_t n, sum;
 
-    if (read_count(call, 2, &n) || read_count(call, 3, &timeout_ms) || read_sum(call, &sum)) return;
+    if (loom_parse_timeout(call, call->argv[3], LOOM_UNIT_MILLISECONDS, &wait.timeout_ms) != 0) return;
+    if (read_count(call, 2, &n) != 0 || read_sum(call, &sum) != 0) return;
     if (sum >= n) {
         write_sum(call, sum - n, "tally.take");
         return;
     }
-    const struct loom_wait wait = {.timeout_ms = (uint64_t)timeout_ms};
-
     loom_block(call, &wait);
     loom_reply_null(call); /* The client receives this reply on timeout. */
 }

@@ -102,35 +102,6 @@ Test(bytes, digits_as_printf_writes_them)
     }
 }
 
-Test(bytes, real_numbers)
-{
-    static const char *const bad[] = {"",   " 1",  "1 ",       "nan", "NaN", "-nan",
-                                      "1e", "abc", "1e999999", "\t1", "1,5", "1e-99999"};
-    long double value = 0;
-    char longest[5200];
-
-    cr_assert(bytes_to_long_double(text("3.0e3"), &value));
-    cr_assert_float_eq(value, 3000.0L, 0);
-    cr_assert(bytes_to_long_double(text("-0.5"), &value));
-    cr_assert_float_eq(value, -0.5L, 0);
-    cr_assert(bytes_to_long_double(text("inf"), &value));
-    cr_assert(isinf(value) && value > 0);
-    cr_assert(bytes_to_long_double(text("-inf"), &value));
-    cr_assert(isinf(value) && value < 0);
-    cr_assert(bytes_to_long_double(text("+1"), &value), "strtold() takes a plus, so does Redis");
-    value = 42;
-    for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++)
-        cr_assert_not(bytes_to_long_double(text(bad[i]), &value), "%s", bad[i]);
-    cr_assert_not(bytes_to_long_double(slice_of("1\0", 2), &value));
-    memset(longest, '1', sizeof longest);
-    cr_assert_not(bytes_to_long_double(slice_of(longest, sizeof longest), &value));
-    cr_assert_float_eq(value, 42.0L, 0);
-    memset(longest, '0', sizeof longest);
-    longest[4999] = '1';
-    cr_assert(bytes_to_long_double(slice_of(longest, 5000), &value));
-    cr_assert_float_eq(value, 1.0L, 0);
-}
-
 Test(bytes, secrets)
 {
     cr_assert(bytes_equal_secret(text("password"), text("password")));

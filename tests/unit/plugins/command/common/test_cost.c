@@ -33,7 +33,7 @@ static void expect_bytes(unsigned n, double payload_bytes, double most_bytes)
 
 static bool find_field(unsigned i, char name[16], struct cursor *at)
 {
-    struct loom_slice span = span_of(name, (size_t)snprintf(name, 16, "f%09u", i));
+    struct loom_slice span = loom_slice_of(name, (size_t)snprintf(name, 16, "f%09u", i));
 
     return collection_find(&c, 0, collection_hash(span), span, at);
 }
@@ -51,7 +51,7 @@ Test(cost, large_hash_that_shrinks)
 
     for (unsigned i = 0; i < N; i++) {
         if (find_field(i, name, &at)) cr_assert_fail();
-        cursor_insert(&at, &(struct element){collection_hash(span_of(name, 10)), {name, 10}, {name, 10}});
+        cursor_insert(&at, &(struct element){collection_hash(loom_slice_of(name, 10)), {name, 10}, {name, 10}});
     }
     expect_bytes(N, 20, 10);
     for (unsigned i = N / 50; i < N; i++) {
@@ -119,7 +119,7 @@ Test(cost, a_list_knows_what_its_leaves_weigh_until_they_change)
     cr_assert_neq(at.path[at.depth - 1]->leaves_bytes, 0);
     for (uint64_t i = 1; i < 30; i++) {
         collection_seek(&c, 0, i * N / 30, &at);
-        cr_assert_eq(i % 2 ? cursor_set_value(&at, span_of(value, sizeof value)) : cursor_remove(&at, 400), 0);
+        cr_assert_eq(i % 2 ? cursor_set_value(&at, loom_slice_of(value, sizeof value)) : cursor_remove(&at, 400), 0);
     }
     cr_assert_eq(collection_commit(&c), 0);
     fake_object_audit(fake.object);
@@ -134,7 +134,7 @@ Test(cost, reading_changes_nothing)
     collection_commit(&c);
     uint64_t before = fake.n_changes;
     collection_open(&c, &fake.call, 0, &fake_type);
-    cr_assert(collection_search(&c, 0, span_of("", 0), &at));
+    cr_assert(collection_search(&c, 0, loom_slice_of("", 0), &at));
     cursor_remove(&at, 0);
     cursor_next(&at);
     cursor_remove(&at, 1);
@@ -142,7 +142,7 @@ Test(cost, reading_changes_nothing)
     cr_assert_eq(fake.n_changes, before);
 }
 
-Test(cost, the_hash_is_for_ever) { cr_assert_eq(collection_hash(span_of("abc", 3)), 0x78af5f94); }
+Test(cost, the_hash_is_for_ever) { cr_assert_eq(collection_hash(loom_slice_of("abc", 3)), 0x78af5f94); }
 
 Test(cost, plain_decimals_are_read_as_by_strtod)
 {
@@ -158,7 +158,8 @@ Test(cost, plain_decimals_are_read_as_by_strtod)
         if (n > 3 && i % 2) text[0] = '-';
         text[n] = '\0';
         theirs = strtod(text, NULL);
-        n_wrong += !span_to_double(span_of(text, (size_t)n), &ours) || memcmp(&ours, &theirs, sizeof ours) != 0;
+        n_wrong +=
+            !loom_slice_to_double(loom_slice_of(text, (size_t)n), &ours) || memcmp(&ours, &theirs, sizeof ours) != 0;
     }
     cr_assert_eq(n_wrong, 0);
 }

@@ -36,7 +36,7 @@ static struct loom_slice random_text(struct model *m)
 {
     bool large = m->shape.large_in && below(m, m->shape.large_in) == 0;
 
-    return span_of(m->text + below(m, 8192), below(m, large ? 5000 : m->shape.usual_bytes + 1));
+    return loom_slice_of(m->text + below(m, 8192), below(m, large ? 5000 : m->shape.usual_bytes + 1));
 }
 
 static uint64_t random_order(struct model *m)
@@ -57,13 +57,13 @@ static bool is_at(const struct cursor *c, const struct model *m, unsigned s, uin
     if (c->rank != rank || c->valid != (rank < m->counts[s])) return false;
     if (!c->valid) return true;
     const struct element *e = m->elements[s][rank];
-    return c->element.order == e->order && span_equal(c->element.name, e->name) &&
-           span_equal(c->element.value, e->value);
+    return c->element.order == e->order && loom_slice_equal(c->element.name, e->name) &&
+           loom_slice_equal(c->element.value, e->value);
 }
 
 static int compare(const struct element *a, const struct element *b)
 {
-    return a->order != b->order ? (a->order < b->order ? -1 : 1) : span_compare(a->name, b->name);
+    return a->order != b->order ? (a->order < b->order ? -1 : 1) : slice_compare(a->name, b->name);
 }
 
 static void compare_all(struct model *m)
@@ -100,7 +100,7 @@ static void insert_one(struct model *m, struct collection *c, unsigned s)
     if (s == LIST) {
         collection_seek(c, s, rank = random_rank(m, n + 1), &at);
     } else {
-        *e = (struct element){random_order(m), random_text(m), s ? span_of(NULL, 0) : e->value};
+        *e = (struct element){random_order(m), random_text(m), s ? loom_slice_of(NULL, 0) : e->value};
         if (n > 0 && below(m, 10) == 0) *e = *all[below(m, n)];
         for (uint64_t high = n; rank < high;) {
             if (compare(all[(rank + high) / 2], e) < 0) rank = (rank + high) / 2 + 1;
@@ -140,7 +140,7 @@ static void remove_some(struct model *m, struct collection *c, unsigned s, uint6
     uint64_t gone = m->counts[s] - collection_count(c, s);
     LOOM_ASSERT(rc != 0 ? gone == 0 : gone == (n < m->counts[s] - rank ? n : m->counts[s] - rank));
     bool was_at = at.rank == rank && at.valid == (rank + gone < m->counts[s]) &&
-                  (!at.valid || span_equal(at.element.value, all[rank + gone]->value));
+                  (!at.valid || loom_slice_equal(at.element.value, all[rank + gone]->value));
     LOOM_ASSERT(was_at);
     if (collection_commit(c) != 0) return;
     m->counts[s] -= gone;

@@ -120,7 +120,8 @@ static int say_much(void *arg, struct loom_writer *out)
         out->write(out, block, piece);
         n -= piece;
     }
-    return 200; /* whatever write() said: the host must know by itself */
+    if (*(size_t *)arg > 1 << 20) out->write(out, "x", 1); /* A later write must not hide the failure. */
+    return 200;
 }
 
 static int fail_to_say(void *arg, struct loom_writer *out)
