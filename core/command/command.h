@@ -223,14 +223,15 @@ struct call {
     /* True if the session belongs to no connection, because the call runs for the log or for
      * another node. */
     bool detached;
-    bool audit_checked; /* True if the call has been passed to hooks.audit_check (execute.h). */
+    bool admin_filtered; /* True if FILTER_ADMINISTRATIVE has selected the call (filter.h). */
+    bool postponed;      /* True if a filter holds the call. */
     /* True if the call is one step of another command, which publishes the keyspace event
      * itself. */
     bool suppress_events;
-    uint8_t review; /* Bits of enum call_review, which a module's command_arrived() may set. */
+    uint8_t review; /* Bits of enum call_review, which a filter's before() may set. */
 };
 
-/* A module can ask to review the reply of a client's command (core/server/conn_review.h). With
+/* A filter can ask to review the reply of a client's command (core/server/conn_review.h). With
  * REVIEW_MAY_RETRY, the reply may be the error CALL_RETRY, which means that the command has changed
  * nothing and can run again. */
 enum call_review { REVIEW_MAY_RETRY = 1, REVIEW_MAY_DELAY = 2 };

@@ -16,6 +16,7 @@
 #include "core/command/validate.h"
 #include "core/store/compact.h"
 #include "core/store/logged.h"
+#include "core/store/observer.h"
 #include "core/store/waiter.h"
 
 /* ---- statistics ------------------------------------------------------------------------------ */
@@ -247,7 +248,7 @@ static void reject(struct executor *x, struct call *call, const struct command *
                    struct prepared *prepared)
 {
     prepared->not_run = true;
-    call->session->audit_checked = false;
+    call->session->admin_filtered = false;
     transaction_mark_aborted(call->session);
     if (def != NULL) METRIC_ADD(x->stats[command_index(def)].rejected, 1);
 }
@@ -276,7 +277,7 @@ static void hold_call(struct executor *x, struct call *call)
 {
     /* A preceding CLIENT REPLY SKIP must still apply to this command when it is retried. */
     call->session->reply_skip_next = call->silent && !call->session->reply_off;
-    call->session->audit_checked |= call->audit_checked;
+    call->session->admin_filtered |= call->admin_filtered;
     x->hooks.hold(x->hooks.arg, call);
 }
 
@@ -297,7 +298,7 @@ static bool deferred(struct executor *x, struct call *call, struct prepared *pre
 
     if (action == EXECUTE_NOW) return false;
     if (action == EXECUTE_HOLD) {
-        call->session->intercepted = METRIC_READ(x->intercept_mask) != 0;
+        call->session->filtered = filters_enabled(&x->filters) != 0;
         hold_call(x, call);
     }
     prepared->not_run = true;
@@ -443,7 +444,7 @@ run_after_blocked_clients(struct executor *x, struct call *call, struct prepared
         else run_checked(x, call, prepared);
     }
     if (!call->yielded) return;
-    call->session->intercepted = METRIC_READ(x->intercept_mask) != 0;
+    call->session->filtered = filters_enabled(&x->filters) != 0;
     hold_call(x, call);
     prepared->not_run = true;
 }
@@ -461,11 +462,10 @@ void execute_detached(struct executor *x, struct call *call, struct store_key *k
     }
 }
 
-/* run_nested() is the part of execute_locked() that runs a command while commands are
- * intercepted. */
+/* run_nested() is the part of execute_locked() that runs a command while a filter is enabled. */
 static __attribute__((cold, noinline)) void run_nested(struct executor *x, struct call *call)
 {
-    x->hooks.nested(x->hooks.arg, call);
+    FILTERS_NOTIFY(&x->filters, nested, call);
     const struct measured_start start = stats_measure_begin(call);
 
     run_locked(call);
@@ -477,24 +477,45 @@ void execute_locked(struct executor *x, struct call *call)
     size_t before = call->reply->bytes;
     uint64_t start_ns = call->detached ? 0 : clock_monotonic_ns();
 
-    if (__builtin_expect(METRIC_READ(x->intercept_mask), 0)) run_nested(x, call);
+    if (__builtin_expect(filters_enabled(&x->filters), 0)) run_nested(x, call);
     else run_locked(call);
     if (call->detached) return;
     stats_count_run(call, slice_of("", 0), clock_monotonic_ns() - start_ns);
     stats_count_if_error(x, call->command, call->reply, before);
 }
 
-/* is_intercepted() passes the command to hooks.intercept. It returns true if the command was
- * refused or must wait. */
-static __attribute__((cold, noinline)) bool is_intercepted(struct executor *x, struct call *call,
-                                                           struct prepared *prepared)
+/* passes_filters() returns false if a filter refuses or holds the command. */
+static bool passes_filters(struct executor *x, struct call *call, struct prepared *prepared)
 {
+    struct session *session = call->session;
+    bool again = session->filtered || session->is_unblocking;
     size_t before = call->reply->bytes;
 
-    if (x->hooks.intercept(x->hooks.arg, call)) return false;
-    if (call->reply->bytes != before) reject(x, call, prepared->command, prepared);
-    else hold_call(x, call);
-    return true;
+    if (x->hooks.propose == NULL) store_writer.client = session->id;
+    session->filtered = false;
+    if (filters_before(call, FILTER_ALL, again)) return true;
+    call->postponed = call->reply->bytes == before;
+    if (call->postponed) hold_call(x, call);
+    else reject(x, call, prepared->command, prepared);
+    return false;
+}
+
+/* review_now() lets a filter review the reply that the command has written at the offset `before`.
+ * It returns true if the reply was taken back and the command is held. */
+static bool review_now(struct executor *x, struct call *call, size_t before)
+{
+    struct reply *reply = call->reply;
+
+    if (call->session->waiting != SESSION_CLEAR) return false;
+    /* Only a logged write can be delayed, so any other reply is final, like an error. */
+    if (!slice_begins(slice_of(reply->at + before, reply->bytes - before), "-" CALL_RETRY)) {
+        filters_review(call, REVIEWED_ERROR, 0);
+        return false;
+    }
+    reply_rewind(reply, before);
+    call->postponed = filters_review(call, REVIEWED_RETRY, 0) == REVIEW_RETRY;
+    if (call->postponed) hold_call(x, call);
+    return call->postponed;
 }
 
 /* is_plain_read() returns true for a single-key read that is neither queued nor deferred. Such a
@@ -530,26 +551,24 @@ run_authorized(struct executor *x, struct call *call, struct prepared *prepared)
 }
 
 /* run_administrative() runs a command that has COMMAND_ADMIN or COMMAND_ALL_KEYS, and passes it to
- * the audit hooks. Scripts also have COMMAND_ALL_KEYS, but they declare their keys and skip these
- * hooks. */
+ * their filters. Scripts also have COMMAND_ALL_KEYS, but they declare their keys and skip these
+ * filters. */
 static __attribute__((noinline)) void run_administrative(struct executor *x, struct call *call,
                                                          struct prepared *prepared)
 {
     struct reply *reply = call->reply;
     size_t before = reply->bytes;
-    bool again = call->session->audit_checked;
+    bool again = call->session->admin_filtered;
 
-    call->session->audit_checked = false;
-    call->audit_checked = x->hooks.audit_check != NULL &&
-                          ((call->command->flags & COMMAND_ADMIN) || call->command->first_key == 0);
-    if (call->audit_checked && !x->hooks.audit_check(x->hooks.arg, call, again)) {
+    call->session->admin_filtered = false;
+    call->admin_filtered = (call->command->flags & COMMAND_ADMIN) || call->command->first_key == 0;
+    if (call->admin_filtered && !filters_before(call, FILTER_ADMINISTRATIVE, again)) {
         reject(x, call, prepared->command, prepared);
         return;
     }
     run_authorized(x, call, prepared);
-    if (call->audit_checked && reply->bytes > before && reply->at[before] == '-')
-        x->hooks.failed(x->hooks.arg, call,
-                        slice_of(reply->at + before + 1, reply->bytes - before - 1));
+    if (call->admin_filtered && reply->bytes > before && reply->at[before] == '-')
+        filters_report_error(call, slice_of(reply->at + before + 1, reply->bytes - before - 1));
 }
 
 /* is_unauthorized() returns true if the user may not run the command, or if the decision must
@@ -564,19 +583,19 @@ static __attribute__((noinline)) bool is_unauthorized(struct executor *x, struct
     return action != EXECUTE_NOW;
 }
 
-/* run_intercepted() runs a command while commands are intercepted. A command that runs later is
+/* run_filtered() runs a command while a filter is enabled. A command that runs later is
  * measured when its reply arrives (stats.h). */
-static __attribute__((noinline)) void run_intercepted(struct executor *x, struct call *call,
-                                                      struct prepared *prepared)
+static __attribute__((noinline)) void run_filtered(struct executor *x, struct call *call,
+                                                   struct prepared *prepared)
 {
-    if ((prepared->not_run = is_intercepted(x, call, prepared))) return;
+    if ((prepared->not_run = !passes_filters(x, call, prepared))) return;
     const struct measured_start start = stats_measure_begin(call);
     size_t before = call->reply->bytes;
 
     if (call->command->flags & (COMMAND_ADMIN | COMMAND_ALL_KEYS))
         run_administrative(x, call, prepared);
     else run_authorized(x, call, prepared);
-    if (call->review != 0 && call->reply->bytes > before && x->hooks.review(call, before))
+    if (call->review != 0 && call->reply->bytes > before && review_now(x, call, before))
         prepared->not_run = true;
     if (!prepared->not_run) stats_measure_end(call, start);
 }
@@ -606,8 +625,7 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
     else if (__builtin_expect(batch_ns >= session->authorize_from_ns, 0) &&
              is_unauthorized(x, call, prepared))
         prepared->not_run = true;
-    else if (__builtin_expect(METRIC_READ(x->intercept_mask), 0))
-        run_intercepted(x, call, prepared);
+    else if (__builtin_expect(filters_enabled(&x->filters), 0)) run_filtered(x, call, prepared);
     else if (__builtin_expect(call->command->flags & (COMMAND_ADMIN | COMMAND_ALL_KEYS), 0))
         run_administrative(x, call, prepared);
     else run_authorized(x, call, prepared);
@@ -615,8 +633,7 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
         prepared->ns = clock_monotonic_ns() - start_ns + 1;
         all_timed->n++;
         all_timed->ns += prepared->ns;
-        if (prepared->ns >= slow_ns && !prepared->not_run && x->hooks.slow != NULL)
-            x->hooks.slow(x->hooks.arg, call, prepared->ns);
+        if (prepared->ns >= slow_ns && !prepared->not_run) filters_report_slow(call, prepared->ns);
     }
     stats_count_if_error(x, prepared->not_run ? NULL : def, reply, before);
     /* reply_off is read again after the command has run, so that CLIENT REPLY ON receives its

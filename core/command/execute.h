@@ -9,6 +9,7 @@
 #define CORE_COMMAND_EXECUTE_H
 
 #include "core/command/command.h"
+#include "core/command/filter.h"
 #include "core/command/session.h"
 #include "core/store/effects.h"
 
@@ -43,25 +44,12 @@ enum execute_action {
     EXECUTE_HOLD   /* The command must wait until the session's pending requests have finished. */
 };
 
-/* The reasons for intercepting commands. They are bits, so several can be active together. */
-enum intercept_reason {
-    INTERCEPT_PAUSE = 1,
-    INTERCEPT_MONITOR = 2,
-    INTERCEPT_TRACKING = 4,
-    INTERCEPT_TIER = 8,
-    INTERCEPT_BUSY = 16,
-    INTERCEPT_MEASURE = 32, /* Commands are also reported to hooks.measured. */
-    INTERCEPT_SOURCE = 64
-};
-
 struct refusal;        /* Defined by the ACL plugin. */
 struct script_buffers; /* Defined by the scripting plugin; see script_host.h. */
 
-/* The server and its modules extend the executor through these callbacks. A hook may be NULL if its
- * feature is not in use. */
+/* The executor reaches the connections and the log through these callbacks. A hook may be NULL if
+ * its feature is not in use. */
 struct execute_hooks {
-    /* slow() reports a command that ran for ns nanoseconds, which is at least executor.slow_ns. */
-    void (*slow)(void *arg, const struct call *call, uint64_t ns);
     /* propose() receives a validated command that may have to go through the log. That is a write,
      * an EXEC that contains a write, or a read while the session has pending requests or
      * executor.propose_reads is set. `key` is the key of a single-key command, and NULL
@@ -69,7 +57,7 @@ struct execute_hooks {
     enum execute_action (*propose)(void *arg, struct call *call, const struct store_key *key);
     void (*inspect)(void *arg, struct call *call); /* See request_ops.inspect(). */
     /* hold() saves the command, which may not be validated yet, and executes it after the session's
-     * pending requests have finished. */
+     * pending requests have finished. With call->postponed, it also waits for requests_wake(). */
     void (*hold)(void *arg, struct call *call);
     /* block() suspends the client after a command on this node has written a would-block marker
      * (blocking.h) at `offset` in its reply. It returns false if memory is exhausted. */
@@ -78,32 +66,10 @@ struct execute_hooks {
      * session.authorize_from_ns has been reached. EXECUTE_TAKEN means that the command was denied
      * and the error reply is written. EXECUTE_HOLD means that the command was passed to hold(). */
     enum execute_action (*authorize)(void *arg, struct call *call);
-    /* intercept() is called while executor.intercept_mask is not 0. It receives each validated
-     * command before the command is queued, run or proposed. If it returns false, the command is
-     * rejected if the hook wrote an error reply, and is held otherwise. */
-    bool (*intercept)(void *arg, struct call *call);
-    /* review() is called for a command with call->review that has written its reply at the offset
-     * `before`. It returns true if it has taken the reply back and holds the command. */
-    bool (*review)(struct call *call, size_t before);
-    /* nested() is called under the same condition, before each command that EXEC or a script
-     * runs. */
-    void (*nested)(void *arg, const struct call *call);
-    /* measured() reports the run time and the size of the reply of a client's command, while
-     * INTERCEPT_MEASURE is set. It runs once, on the client's thread, wherever the command ran. A
-     * transaction is reported command by command, possibly with partitions locked. Only the
-     * command, its arguments and the executor are certain to be set in the call. */
-    void (*measured)(const struct call *call, uint8_t db, uint64_t ns, uint64_t reply_bytes);
     /* yield() is called when blocked clients have priority on a key of this command
      * (blocked_priority.h). The key's partition is locked. If it returns true, the command is
      * passed to hold() and waits until the priority ends. */
     bool (*yield)(void *arg, struct call *call, struct partition *p, struct watch *watch);
-    /* audit_check() receives a command that may be administrative, before the command is queued,
-     * run or proposed. It returns false after writing an error reply to refuse the command. `again`
-     * is true if the command passed this check earlier and was then held. */
-    bool (*audit_check)(void *arg, struct call *call, bool again);
-    /* failed() reports that such a command, or any command of an unauthenticated client, was
-     * immediately answered with the given error. */
-    void (*failed)(void *arg, const struct call *call, struct slice error);
     /* refused() reports that a script called a command that its user is not permitted to run. */
     void (*refused)(const struct call *script, const struct refusal *refusal);
     /* clock_skew_s() returns how far call->now_ms is currently ahead of the system clock, in whole
@@ -119,7 +85,7 @@ struct executor {
     const struct epochs *epochs;
     /* An array of command_count() elements, indexed by command_index(). */
     struct command_stats *stats;
-    /* The slow-log threshold. UINT64_MAX disables hooks.slow. Any thread may change it with
+    /* The slow-log threshold. UINT64_MAX disables FILTER_SLOW. Any thread may change it with
      * METRIC_SET(). */
     uint64_t slow_ns;
     uint64_t n_errors; /* The number of error replies sent. */
@@ -139,9 +105,7 @@ struct executor {
     /* Not 0 while data are being loaded. Commands without COMMAND_LOADING are then refused. Any
      * thread may change it with METRIC_SET(). */
     uint32_t loading;
-    /* An atomic bit mask that modules set. While it is not 0, every command goes through
-     * hooks.intercept. */
-    uint32_t intercept_mask;
+    struct filter_list filters;
     struct store_key *keys; /* A reusable array that executor_keys() grows. */
     uint32_t keys_capacity;
     uint32_t n_untimed; /* The number of commands executed since apply_ns was measured. */

@@ -67,10 +67,10 @@ FLATTEN pthread_mutex_t *prepare_batch(const struct executor *x, uint8_t db,
                           p->command->flags & COMMAND_WRITE ? ACCESS_WRITE : ACCESS_HIT);
     }
     if (n_wanted > 1) prefetch_lookups(wanted, n_wanted);
-    /* A command that is proposed or intercepted may not need its partition, and must not wait for
+    /* A command that is proposed or filtered may not need its partition, and must not wait for
      * a batch that does. */
     if (n_same < n || n < BATCH_LOCK_MIN_COMMANDS || x->hooks.propose != NULL ||
-        METRIC_READ(x->intercept_mask) != 0)
+        filters_enabled(&x->filters) != 0)
         return NULL;
     return &batch_locks[all->key.partition->index].mutex;
 }

@@ -67,9 +67,11 @@ struct session {
     /* True with CLIENT TRACKING. A read must then not return data older than an invalidation that
      * the client has received. */
     bool tracks;
-    bool monitors;      /* True after MONITOR. */
-    bool intercepted;   /* True if the next command was already passed to hooks.intercept. */
-    bool audit_checked; /* True if the next command was already passed to hooks.audit_check. */
+    bool monitors; /* True after MONITOR. */
+    /* True if the next command has already passed the filters with FILTER_ALL, or those with
+     * FILTER_ADMINISTRATIVE (filter.h). */
+    bool filtered, admin_filtered;
+    bool is_unblocking; /* True while the command of a blocked client runs again. */
     /* True if the client has requested the slot map, for example, so it can handle -MOVED. */
     bool cluster_client;
     bool readonly; /* True after READONLY: the client accepts stale reads from a follower. */

@@ -25,6 +25,14 @@ void stats_count_calls(struct executor *x, const struct command *def, uint64_t n
     histogram_add(latency, ns, n);
 }
 
+static __attribute__((noinline)) void report_measured(const struct call *call, uint8_t db,
+                                                      uint64_t ns, uint64_t reply_bytes)
+{
+    const struct command_outcome outcome = {.took_ns = ns, .reply_bytes = reply_bytes, .db = db};
+
+    filters_after(call, FILTER_ALL, &outcome);
+}
+
 struct measured_start stats_measure_begin(const struct call *call)
 {
     if (call->detached || !stats_are_measured(call->executor)) return (struct measured_start){0};
@@ -34,8 +42,8 @@ struct measured_start stats_measure_begin(const struct call *call)
 void stats_measure_end(const struct call *call, struct measured_start start)
 {
     if (start.ns == 0 || reply_waiting(call->reply) < start.reply_bytes) return;
-    call->executor->hooks.measured(call, call->session->db, clock_monotonic_ns() - start.ns,
-                                   reply_waiting(call->reply) - start.reply_bytes);
+    report_measured(call, call->session->db, clock_monotonic_ns() - start.ns,
+                    reply_waiting(call->reply) - start.reply_bytes);
 }
 
 /* ---- errors ---------------------------------------------------------------------------------- */
@@ -90,8 +98,7 @@ void stats_count_run(const struct call *call, struct slice reply_start, uint64_t
 
     stats_count_calls(x, call->command, ns, 1);
     count_if_error(x, call->command, reply_start);
-    if (ns >= METRIC_READ(x->slow_ns) && x->hooks.slow != NULL)
-        x->hooks.slow(x->hooks.arg, call, ns);
+    if (ns >= METRIC_READ(x->slow_ns)) filters_report_slow(call, ns);
 }
 
 /* ---- replies that arrive later -------------------------------------------------------------- */
@@ -158,8 +165,7 @@ static void count_queued(const struct call *exec, const struct transaction *t,
         if (!q->has_reply) stats_count_run(&call, cursor_rest(cursor), own_ns);
         for (uint64_t n = 1; n > 0 && cursor_rest(cursor).bytes > 0; n--) n += cursor_step(cursor);
         if (!q->has_reply && stats_are_measured(call.executor))
-            call.executor->hooks.measured(&call, q->db, own_ns,
-                                          cursor->at + cursor->blob_bytes - before);
+            report_measured(&call, q->db, own_ns, cursor->at + cursor->blob_bytes - before);
     }
 }
 
@@ -169,7 +175,7 @@ void stats_count_reply(const struct call *call, const struct transaction *t,
     struct reply_cursor cursor = cursor_first(reply);
 
     if (stats_are_measured(call->executor) && t == NULL && call->session != NULL)
-        call->executor->hooks.measured(call, call->session->db, ns, reply_waiting(reply));
+        report_measured(call, call->session->db, ns, reply_waiting(reply));
     if (t == NULL) stats_count_run(call, cursor_rest(&cursor), ns);
     else if (!count_if_error(call->executor, call->command, cursor_rest(&cursor)) &&
              cursor_step(&cursor) > 0)

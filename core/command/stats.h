@@ -20,7 +20,7 @@ void stats_count_error(struct executor *x, const struct command *def, struct sli
  * Its time is attributed to the script. If has_run is false, the command counts as rejected. */
 void stats_count_nested(struct executor *x, const struct command *def, bool has_run,
                         bool has_failed);
-/* stats_count_run() counts one call that took ns nanoseconds, and calls hooks.slow if it was slow.
+/* stats_count_run() counts one call that took ns nanoseconds, and reports it if it was slow.
  * It also counts an error if reply_start, the beginning of the reply, is one. */
 void stats_count_run(const struct call *call, struct slice reply_start, uint64_t ns);
 /* stats_count_reply() counts a call that hooks.propose took over (EXECUTE_TAKEN), when its reply
@@ -32,14 +32,14 @@ void stats_count_reply(const struct call *call, const struct transaction *t,
  * being run on any node. */
 void stats_count_refusal(const struct call *call, const struct reply *reply);
 
-/* stats_are_measured() returns true if each command must be passed to hooks.measured. */
+/* stats_are_measured() returns true if each command must be passed to a filter's after(). */
 static inline bool stats_are_measured(const struct executor *x)
 {
-    return __builtin_expect(METRIC_READ(x->intercept_mask) & INTERCEPT_MEASURE, 0);
+    return __builtin_expect(filters_enabled(&x->filters) & x->filters.measuring, 0);
 }
 
 /* stats_measure_begin() and stats_measure_end() enclose a command that runs on this thread, and
- * pass it to hooks.measured if that is due. */
+ * pass it to a filter's after() if that is due. */
 struct measured_start {
     uint64_t ns; /* 0 if the command is not measured. */
     size_t reply_bytes;

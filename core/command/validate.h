@@ -25,10 +25,8 @@ static inline bool validate_call(struct call *call)
         return false;
     }
     if (!call->session->authenticated && !(command->flags & COMMAND_NO_AUTH)) {
-        const struct execute_hooks *hooks = &call->executor->hooks;
-
         reply_error(call->reply, "NOAUTH Authentication required.");
-        if (hooks->failed != NULL) hooks->failed(hooks->arg, call, slice_of("NOAUTH", 6));
+        filters_report_error(call, slice_of("NOAUTH", 6));
         return false;
     }
     if (__builtin_expect(session_is_resp2_subscriber(call->session), 0) &&

@@ -31,7 +31,6 @@
 #include "core/plugin/registry.h"
 
 enum config_compress { CONFIG_COMPRESS_NONE = 0, CONFIG_COMPRESS_LZ4 };
-enum config_access { CONFIG_ACCESS_OWNER = 0, CONFIG_ACCESS_GROUP };
 
 #define CONFIG_EXPORTERS_MAX 8
 #define CONFIG_COMMANDS_MAX 15
@@ -75,10 +74,8 @@ struct config {
         /* Live, but a change affects only new connections. 0 disables keepalive. */
         uint32_t tcp_keepalive_ms;
         uint32_t backlog;
-        uint32_t login_timeout_ms;    /* Live. 0 disables the timeout. */
-        const char *admin_socket;     /* The socket's path, or "" for none. */
-        uint32_t admin_socket_access; /* An enum config_access. */
-        bool admin_socket_only, sandbox;
+        uint32_t login_timeout_ms; /* Live. 0 disables the timeout. */
+        bool sandbox;
     } server;
     struct {
         const char *backend;

@@ -71,30 +71,3 @@ bool audit_report(struct server *server, const struct audit_event *event, const 
         if (module->audited != NULL && !module->audited(server, &completed)) is_recorded = false;
     return is_recorded;
 }
-
-/* server.admin_socket_only is enforced here in the core, so that disabling a plugin cannot switch
- * it off. */
-bool audit_check_command(void *loop, struct call *call, bool again)
-{
-    struct server *server = server_of(call);
-
-    (void)loop;
-    if ((call->command->flags & COMMAND_ADMIN) && server->config->server.admin_socket_only &&
-        !conn_is_local(conn_of(call->session))) {
-        audit_report(server,
-                     &(struct audit_event){AUDIT_ACCESS, AUDIT_DENIED, .session = call->session},
-                     "%s: allowed only on server.admin_socket", call->command->name);
-        reply_error(call->reply, "NOPERM '%s' is allowed only on server.admin_socket",
-                    call->command->name);
-        return false;
-    }
-    MODULES_EACH (module)
-        if (module->command_audit != NULL && !module->command_audit(call, again)) return false;
-    return true;
-}
-
-void audit_on_command_error(void *loop, const struct call *call, struct slice error)
-{
-    (void)loop;
-    MODULES_NOTIFY(command_failed, call, error);
-}

@@ -69,13 +69,6 @@ bool audit_report(struct server *server, const struct audit_event *event, const 
     LOOM_PRINTF(3, 4);
 #define AUDIT_REFUSAL "NOAUDIT cannot write the audit log, and audit.required is set"
 
-/* These two functions are the executor's hooks (execute.h) for commands that may be administrative.
- * audit_check_command() runs before the command, and returns false after writing an error reply.
- * audit_on_command_error() runs if the command replied with an error. Both call the corresponding
- * hook of every module. */
-bool audit_check_command(void *loop, struct call *call, bool again);
-void audit_on_command_error(void *loop, const struct call *call, struct slice error);
-
 const char *audit_kind_name(enum audit_kind kind);
 const char *audit_outcome_name(enum audit_outcome outcome);
 

@@ -81,10 +81,6 @@ static bool config_is_open(const struct config *config)
 
 static int check_open_port(const struct config *config, struct error *error)
 {
-    if (config->server.admin_socket_only && *config->server.admin_socket == '\0')
-        return error_set(
-            error, LOOM_E_CONFIG,
-            "[server] admin_socket_only = true requires a path in [server] admin_socket");
     if (config->server.allow_open || !config_is_open(config)) return 0;
     return error_set(
         error, LOOM_E_CONFIG,
@@ -115,14 +111,6 @@ static void warn_at_start(struct config *config)
                 "is set, so any host that can reach port %u can read and write. Set requirepass "
                 "unless that network is trusted",
                 config->server.bind, config_client_port(config));
-}
-
-static const char *core_why_unused(const struct config *config, const struct config_key *key)
-{
-    if (*config->server.admin_socket == '\0' &&
-        strcmp(key->name, "server.admin_socket_access") == 0)
-        return "[server] admin_socket is empty";
-    return NULL;
 }
 
 /* --- setters ---------------------------------------------------------------------------------- */
@@ -315,7 +303,6 @@ static int set_hz(const char *value, struct config_translation *ret, struct erro
 /* --- setting definitions ---------------------------------------------------------------------- */
 
 static const char *const compress_choices[] = {"none", "lz4", NULL};
-static const char *const access_choices[] = {"owner", "group", NULL};
 static const char *const level_choices[] = {"debug", "info", "warn", "error", NULL};
 static const char *const format_choices[] = {"text", "json", NULL};
 
@@ -441,14 +428,6 @@ static const struct config_def defs[] = {
         "A connection that must authenticate is closed if it has not done so within this time. "
         "0 disables the timeout.",
         .apply = server_apply_limits),
-    CONFIG_DEF("server", "admin_socket", STR, server.admin_socket, "", 0, 107,
-        "The path of a Unix socket that accepts commands and health requests. If empty, no "
-        "socket is created."),
-    CONFIG_DEF("server", "admin_socket_access", CHOICE, server.admin_socket_access, "owner", 0, 0,
-        "The users that may connect to admin_socket: owner (file mode 0600) or group (0660).",
-        .option.choices = access_choices),
-    CONFIG_DEF("server", "admin_socket_only", BOOL, server.admin_socket_only, "false", 0, 0,
-        "Whether administrative commands (@admin) are accepted only on admin_socket."),
     CONFIG_DEF("server", "sandbox", BOOL, server.sandbox, "true", 0, 0,
         "Whether the process, including its plugins, runs in a sandbox. The sandbox drops "
         "unneeded Linux capabilities and blocks unneeded system calls with seccomp.",
@@ -560,11 +539,8 @@ static const struct config_def defs[] = {
 };
 /* clang-format on */
 
-const struct config_table config_core_table = {.defs = defs,
-                                               .prepare = read_container,
-                                               .check = check_open_port,
-                                               .warn = warn_at_start,
-                                               .why_unused = core_why_unused};
+const struct config_table config_core_table = {
+    .defs = defs, .prepare = read_container, .check = check_open_port, .warn = warn_at_start};
 
 static int add_module_tables(struct config *config, struct error *error)
 {

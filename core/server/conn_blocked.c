@@ -380,7 +380,9 @@ bool blocked_step(struct conn *conn)
         b->state = BLOCKED_RUNNING;
         session->waiting = SESSION_CLEAR;
         session->reply_skip_next = b->silent && !session->reply_off;
+        session->is_unblocking = true;
         execute_batch(&loop->executor, session, reply, &item, 1, loop->now_ms);
+        session->is_unblocking = false;
         /* The client is parked again, or its command is pending in the WAL. */
         if (session->waiting != SESSION_CLEAR) return false;
         if (reply->bytes > before &&

@@ -88,17 +88,19 @@ static enum execute_action on_propose(void *arg, struct call *call, const struct
     return action;
 }
 
+/* close_unheld() closes the connection, because one reply would be missing from the sequence. */
+static void close_unheld(struct session *session)
+{
+    session->close_after_reply = true;
+    LOG_WARN("server", "client disconnected: id %llu: cannot allocate memory to queue a command",
+             (unsigned long long)session->id);
+}
+
 static void hold(struct conn_requests *t, struct held *held)
 {
-    struct session *session = &t->conn->session;
-
-    session->waiting = SESSION_HELD;
-    /* Close the connection, because one reply would be missing from the sequence. */
+    t->conn->session.waiting = SESSION_HELD;
     if (held == NULL) {
-        session->close_after_reply = true;
-        LOG_WARN("server",
-                 "client disconnected: id %llu: cannot allocate memory to queue a command",
-                 (unsigned long long)session->id);
+        close_unheld(&t->conn->session);
         return;
     }
     *t->held_last = held;
@@ -110,16 +112,22 @@ static void hold(struct conn_requests *t, struct held *held)
 static void on_hold(void *arg, struct call *call)
 {
     struct conn *conn = conn_of(call->session);
-    struct conn_requests *t = conn->requests;
+    struct conn_requests *t = requests_of(conn);
 
     (void)arg;
+    if (t == NULL) {
+        close_unheld(call->session);
+        return;
+    }
+    if (call->postponed) suspend_command(t);
     /* The command comes from the held queue, so it stays at the front of that queue. */
     if (t->resuming) {
         conn->session.waiting = SESSION_HELD;
         t->held_again = true;
         return;
     }
-    if (METRIC_READ(call->executor->intercept_mask)) MODULES_NOTIFY(command_held, call);
+    if (filters_enabled(&call->executor->filters))
+        FILTERS_NOTIFY(&call->executor->filters, held, call);
     hold(t, held_new(call));
 }
 
@@ -215,7 +223,7 @@ void requests_fence(struct conn *conn)
     /* With a WAL, requests_done() reads the fence for each request instead. */
     if (loop->queue != NULL) return;
     store_writer.client = 0;
-    MODULES_NOTIFY(client_served, conn);
+    FILTERS_NOTIFY(&loop->executor.filters, served, &conn->session);
     uint64_t sequence = has_notified ? fence_wait_id(store_fence(loop->server->store)) : 0;
 
     if (sequence == 0 || reply_waiting(&loop->reply) == 0 || loop->reply.failed) return;
@@ -539,9 +547,6 @@ int requests_open(struct loop *loop, struct error *error)
     loop->executor.hooks.hold = on_hold;
     loop->executor.hooks.authorize = login_authorize;
     loop->executor.hooks.block = on_block;
-    loop->executor.hooks.intercept = suspend_intercept;
-    loop->executor.hooks.nested = suspend_intercept_nested;
-    loop->executor.hooks.review = review_immediate;
     loop->executor.hooks.yield = on_yield;
     if (loop->server->request_ops == NULL) return 0;
     int rc = waker_open(&loop->uv, &loop->queue_waker, on_queue_wake, loop, false);

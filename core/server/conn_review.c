@@ -1,15 +1,5 @@
-/* This file passes replies to the module that reviews them (see conn_review.h). */
+/* This file passes replies to the filter that reviews them (see conn_review.h). */
 #include "core/server/conn_review.h"
-
-#include "core/server/module.h"
-
-static enum review_result review_ask(struct call *call, enum reviewed_reply reply,
-                                     uint64_t since_ms)
-{
-    MODULES_EACH (module)
-        if (module->reply_reviewed != NULL) return module->reply_reviewed(call, reply, since_ms);
-    return REVIEW_SEND;
-}
 
 bool review_may_follow(struct call *call)
 {
@@ -40,14 +30,14 @@ static void review_hold(struct conn_requests *t, struct held *copy, const struct
         t->retry_at = &t->held_first;
         call->session->reply_skip_next = call->silent && !call->session->reply_off;
     } else {
-        MODULES_NOTIFY(command_held, call);
+        FILTERS_NOTIFY(&call->executor->filters, held, call);
     }
     if ((copy->next = *t->retry_at) == NULL) t->held_last = &copy->next;
     *t->retry_at = copy;
     t->retry_at = t->n_retryable > 0 ? &copy->next : NULL;
     t->held_bytes += copy->bytes;
     call->session->waiting = SESSION_HELD;
-    call->session->intercepted = false;
+    call->session->filtered = false;
 }
 
 bool review_request(struct conn_requests *t, struct pending_reply *request, struct reply *to)
@@ -69,7 +59,7 @@ bool review_request(struct conn_requests *t, struct pending_reply *request, stru
                                                                             : REVIEWED_SUCCESS;
     size_t before = to->bytes;
     enum review_result result =
-        t->retry_at != NULL ? REVIEW_RETRY : review_ask(&call, reply, copy->submitted_ms);
+        t->retry_at != NULL ? REVIEW_RETRY : filters_review(&call, reply, copy->submitted_ms);
 
     if (result == REVIEW_DELAY) {
         suspend_begin(t, SUSPEND_CONDITION);
@@ -85,23 +75,5 @@ bool review_request(struct conn_requests *t, struct pending_reply *request, stru
         t->bytes -= copy->bytes;
         held_free(copy);
     }
-    return true;
-}
-
-bool review_immediate(struct call *call, size_t before)
-{
-    struct reply *reply = call->reply;
-    const struct slice text = slice_of(reply->at + before, reply->bytes - before);
-
-    if (call->session->waiting != SESSION_CLEAR) return false;
-    /* Only a logged write can be delayed, so any other reply is final, like an error. */
-    if (!slice_begins(text, "-" CALL_RETRY) || requests_of(conn_of(call->session)) == NULL) {
-        review_ask(call, REVIEWED_ERROR, 0);
-        return false;
-    }
-    reply_rewind(reply, before);
-    if (review_ask(call, REVIEWED_RETRY, 0) != REVIEW_RETRY) return false;
-    requests_postpone(call);
-    call->session->intercepted = false;
     return true;
 }

@@ -1,4 +1,4 @@
-/* A module can review the reply of a command before it is sent (reply_reviewed() in module.h). It
+/* A filter can review the reply of a command before it is sent (review() in filter.h). It
  * may delay the reply, replace it, or have the command run again.
  *
  * A command that runs again must not be overtaken by later commands of its client. Only reads may
@@ -22,8 +22,6 @@ void review_begin(struct conn_requests *t, const struct call *call, struct held 
 /* review_request() reviews the connection's first request, which is complete. It returns false if
  * the reply is delayed. If the stored reply must not be sent, it makes the request silent. */
 bool review_request(struct conn_requests *t, struct pending_reply *request, struct reply *to);
-/* review_immediate() implements hooks.review of the executor. */
-bool review_immediate(struct call *call, size_t before);
 
 static inline bool review_is_retry(struct pending_reply *request)
 {

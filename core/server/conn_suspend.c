@@ -6,7 +6,6 @@
 #include "core/base/mem.h"
 #include "core/command/arguments.h"
 #include "core/command/normalize.h"
-#include "core/server/module.h"
 
 struct held *held_new(const struct call *call)
 {
@@ -148,7 +147,7 @@ bool requests_expect_wake(struct loop *loop)
 
 /* ---- commands that wait ---------------------------------------------------------------------- */
 
-static void suspend_command(struct conn_requests *t)
+void suspend_command(struct conn_requests *t)
 {
     METRIC_ADD(t->conn->loop->stats.n_blocked, !t->postponed);
     t->postponed = true;
@@ -158,7 +157,7 @@ static void suspend_command(struct conn_requests *t)
 void suspend_release(struct conn_requests *t)
 {
     if (t->postponed) METRIC_ADD(t->conn->loop->stats.n_blocked, UINT64_MAX);
-    t->postponed = t->conn->session.intercepted = false;
+    t->postponed = t->conn->session.filtered = false;
 }
 
 size_t requests_bytes(const struct conn *conn)
@@ -171,31 +170,6 @@ size_t requests_held_bytes(const struct conn *conn)
     return conn->requests != NULL ? conn->requests->held_bytes : 0;
 }
 
-bool suspend_intercept(void *arg, struct call *call)
-{
-    struct conn *conn = conn_of(call->session);
-    bool again = call->session->intercepted || conn->blocked != NULL;
-    size_t before = call->reply->bytes;
-
-    if (((struct loop *)arg)->queue == NULL) store_writer.client = call->session->id;
-    call->session->intercepted = false;
-    MODULES_EACH (module) {
-        if (module->command_arrived == NULL || module->command_arrived(call, again)) continue;
-        if (call->reply->bytes != before) return false;
-        /* If there is no memory to hold the command, it runs anyway. */
-        if (requests_of(conn) == NULL) continue;
-        suspend_command(conn->requests);
-        return false;
-    }
-    return true;
-}
-
-void suspend_intercept_nested(void *arg, const struct call *call)
-{
-    (void)arg;
-    MODULES_NOTIFY(command_nested, call);
-}
-
 bool requests_postpone(struct call *call)
 {
     struct session *session = call->session;
@@ -203,8 +177,8 @@ bool requests_postpone(struct call *call)
 
     if (t == NULL) return false;
     session->reply_skip_next = call->silent && !session->reply_off;
-    session->intercepted = METRIC_READ(call->executor->intercept_mask) != 0;
-    session->audit_checked |= call->audit_checked;
+    session->filtered = filters_enabled(&call->executor->filters) != 0;
+    session->admin_filtered |= call->admin_filtered;
     call->executor->hooks.hold(call->executor->hooks.arg, call);
     suspend_command(t);
     return true;

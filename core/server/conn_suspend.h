@@ -100,11 +100,8 @@ void throttle_drained(struct conn_requests *t);
  * backlog. At least one connection must be paused. */
 void throttle_resume_paused(struct loop *loop);
 
-/* These two functions are the executor's hooks for intercepting commands. suspend_intercept()
- * passes a client's command to the modules, and returns false if one of them holds or refuses it.
- * suspend_intercept_nested() passes on a command that EXEC or a script runs. */
-bool suspend_intercept(void *arg, struct call *call);
-void suspend_intercept_nested(void *arg, const struct call *call);
+/* suspend_command() postpones the first held command until requests_wake() or the next tick. */
+void suspend_command(struct conn_requests *t);
 /* suspend_release() clears the postponed state after a held command has been run or proposed. */
 void suspend_release(struct conn_requests *t);
 /* timeout_abandon_overdue() is called at every tick. If a connection's first request has waited for

@@ -7,7 +7,6 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
-#include "core/server/audit.h"
 #include "core/server/conn.h"
 #include "core/server/conn_filter.h"
 #include "core/server/conn_memory.h"
@@ -142,24 +141,15 @@ void loop_set_tick(struct loop *loop, void *arg)
 
 static void on_busy_script(void *loop) { MODULES_NOTIFY(script_busy, loop); }
 
-static void on_slow(void *arg, const struct call *call, uint64_t ns)
+void server_enable_filter(struct server *server, const struct command_filter *filter, bool on)
 {
-    (void)arg;
-    MODULES_NOTIFY(slow_command, call, ns);
-}
-
-static void on_measured(const struct call *call, uint8_t db, uint64_t ns, uint64_t reply_bytes)
-{
-    MODULES_NOTIFY(command_measured, call, db, ns, reply_bytes);
-}
-
-void server_set_intercept(struct server *server, enum intercept_reason reason, bool on)
-{
+    LOOM_ASSERT(filter->selects == FILTER_ALL);
     for (uint32_t i = 0; i < METRIC_READ(server->n_loops); i++) {
-        uint32_t *mask = &server->loops[i]->executor.intercept_mask;
+        struct filter_list *list = &server->loops[i]->executor.filters;
+        uint32_t bit = filters_bit(list, filter);
 
-        if (on) __atomic_fetch_or(mask, reason, __ATOMIC_SEQ_CST);
-        else __atomic_fetch_and(mask, ~(uint32_t)reason, __ATOMIC_SEQ_CST);
+        if (on) __atomic_fetch_or(&list->enabled, bit, __ATOMIC_SEQ_CST);
+        else __atomic_fetch_and(&list->enabled, ~bit, __ATOMIC_SEQ_CST);
     }
 }
 
@@ -207,10 +197,10 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
     if (rc != 0) return rc;
     loop->executor.owner = server;
     loop->executor.loading = server->n_loading > 0;
-    loop->executor.hooks = (struct execute_hooks){.slow = on_slow, .arg = loop};
-    loop->executor.hooks.measured = on_measured;
-    loop->executor.hooks.audit_check = audit_check_command;
-    loop->executor.hooks.failed = audit_on_command_error;
+    MODULES_EACH (module)
+        for (size_t i = 0; i < MODULE_FILTERS_MAX && module->filters[i] != NULL; i++)
+            filters_add(&loop->executor.filters, module->filters[i]);
+    loop->executor.hooks.arg = loop;
     loop->executor.hooks.refused = login_script_refused;
     loop->executor.hooks.clock_skew_s = timekeeping_skew_s;
     rc = uv_loop_init(&loop->uv);

@@ -44,16 +44,7 @@ enum module_stop {
     MODULE_STOPS
 };
 
-/* These are the argument and the result of reply_reviewed(). */
-enum reviewed_reply { REVIEWED_SUCCESS, REVIEWED_ERROR, REVIEWED_RETRY /* It is CALL_RETRY. */ };
-enum review_result {
-    REVIEW_SEND,     /* The reply is sent. This is not allowed for REVIEWED_RETRY. */
-    REVIEW_REPLACED, /* The hook has written another reply to call->reply. */
-    REVIEW_RETRY,    /* The command is held, and is then presented to command_arrived() again. */
-    /* The hook runs again after requests_wake() and at every tick. Only the reply of a logged write
-     * can be delayed. */
-    REVIEW_DELAY
-};
+#define MODULE_FILTERS_MAX 2
 
 struct module {
     const char *name;
@@ -66,6 +57,7 @@ struct module {
     /* The sources of statistics, terminated by a zeroed entry. */
     const struct statistics_source *statistics;
     const struct shutdown_phase *phases; /* The shutdown phases, terminated by a zeroed entry. */
+    const struct command_filter *filters[MODULE_FILTERS_MAX]; /* See core/command/filter.h. */
     /* The module's table of functions, for other plugins that run without a server. */
     const void *api;
 
@@ -93,11 +85,6 @@ struct module {
      * (stall.h). */
     void (*script_busy)(struct loop *loop);
     void (*keys_expired)(struct server *server, uint64_t took_ns);
-    /* slow_command() runs for a command that took at least executor.slow_ns. */
-    void (*slow_command)(const struct call *call, uint64_t took_ns);
-    /* command_measured() runs while INTERCEPT_MEASURE is set (see measured() in execute.h). */
-    void (*command_measured)(const struct call *call, uint8_t db, uint64_t took_ns,
-                             uint64_t reply_bytes);
     void (*client_closed)(struct server *server, uint64_t client_id);
     /* These hooks are for a connection that has pub/sub state (session.subscriber).
      * subscriber_served() runs before the connection's commands, so anything that it writes to
@@ -118,28 +105,6 @@ struct module {
      * closed. */
     void (*tracker_before_reply)(struct conn *conn);
     void (*tracker_ended)(struct conn *conn);
-    /* The next three hooks run only while server_set_intercept() has enabled interception.
-     *
-     * command_arrived() runs for a validated command before anything else is done with it. If it
-     * returns false without a reply, the command is held, and is presented again after
-     * requests_wake() and at every tick. It may also refuse the command by writing an error and
-     * returning false, but only if the session has nothing pending. `again` is true if the command
-     * has passed this hook before.
-     *
-     * command_held() runs for a command that is queued, without validation, after a waiting
-     * command. command_nested() runs for a command that EXEC or a script executes. */
-    bool (*command_arrived)(struct call *call, bool again);
-    void (*command_held)(const struct call *call);
-    void (*command_nested)(const struct call *call);
-    /* reply_reviewed() runs if command_arrived() has set call->review, when all earlier replies of
-     * the client have been sent. The command was submitted at since_ms, by clock_boot_ms(). Only
-     * one module may have this hook. */
-    enum review_result (*reply_reviewed)(struct call *call, enum reviewed_reply reply,
-                                         uint64_t since_ms);
-    /* client_served() runs on a node without a WAL, after commands that were intercepted or that
-     * caused a change notification (observer.h). Anything that it writes to loop->reply follows
-     * their replies. */
-    void (*client_served)(struct conn *conn);
     /* announced() publishes a module's message to the pub/sub subscribers on this node. */
     void (*announced)(struct server *server, const char *channel, const char *text);
     /* surveyed() appends this node's answer to a question of survey_run() (survey.h). It can run
@@ -155,11 +120,6 @@ struct module {
      * running. */
     void (*document_commands)(FILE *to);
 
-    /* These hooks run on the client's thread, for administrative commands and for commands that
-     * affect all keys. They are called by audit_check_command() and audit_on_command_error()
-     * (audit.h). If command_audit() returns false, it has written an error reply. */
-    bool (*command_audit)(struct call *call, bool again);
-    void (*command_failed)(const struct call *call, struct slice error);
     /* audited() receives an event of audit.h with every field filled in. It may run on any thread.
      * Its result has the same meaning as that of audit_report(). */
     bool (*audited)(struct server *server, const struct audit_event *event);

@@ -136,10 +136,9 @@ uint64_t server_uptime_ms(const struct server *server);
  * if it cannot. Commands that need data get -LOADING until every such module has succeeded.
  * [control] */
 void server_loaded(struct server *server, const struct error *failure);
-/* server_set_intercept() switches one reason on or off. While any reason is on, every command is
- * passed to the modules' command_arrived hooks (module.h). Otherwise interception costs one branch
- * per command. [any-thread] */
-void server_set_intercept(struct server *server, enum intercept_reason reason, bool on);
+/* server_enable_filter() switches a module's filter with FILTER_ALL (filter.h) on or off in every
+ * I/O thread. While all of them are off, they cost one branch per command. [any-thread] */
+void server_enable_filter(struct server *server, const struct command_filter *filter, bool on);
 /* server_stop() requests an orderly shutdown and returns immediately. The reason is logged.
  * [any-thread] */
 void server_stop(struct server *server, const char *reason);

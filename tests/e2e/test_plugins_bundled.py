@@ -141,8 +141,7 @@ def test_settings_of_a_disabled_plugin_are_refused(scene):
     for name, section, key, value in [
             ("wal", "server", "persistence_enabled", "true"), ("tiering", "storage", "backend", "file"),
             ("cluster", "discovery", "plugin", "dns"), ("cluster", "discovery.dns", "name", "peers"),
-            ("monitoring", "exporter", "plugins", "prometheus"), ("monitoring", "exporter.prometheus", "port", "1"),
-            ("admin_socket", "server", "admin_socket", "socket")]:
+            ("monitoring", "exporter", "plugins", "prometheus"), ("monitoring", "exporter.prometheus", "port", "1")]:
         check(name, section, key, value)
     assert "needs plugin cluster" in refusal(scene, "--set", "plugins.disable=cluster", env={"LOOMCACHE_NODES": "a"})
 

@@ -344,7 +344,7 @@ static enum execute_action auth_authorize(struct call *call)
         if (until_ns != METRIC_READ(acl->state.lease_expiry_ns)) return auth_authorize(call);
         enum execute_action way = auth_wait_for_lease(acl, call);
 
-        conn->session.intercepted = false; /* No module has intercepted this call yet. */
+        conn->session.filtered = false; /* No filter has seen this call yet. */
         return way;
     }
     if (conn->session.permissions != NULL) return authorize_permissions(call);

@@ -4,6 +4,7 @@
 
 #include "core/server/conn.h"
 #include "core/server/module.h"
+#include "plugins/internal/admin/socket.h"
 
 extern const struct command connection_commands[], server_commands[];
 extern const struct command client_subcommands[], config_subcommands[], debug_subcommands[],
@@ -15,11 +16,21 @@ struct pause { /* The module's state for CLIENT PAUSE. The deadline is server->p
     pthread_mutex_t lock;
     bool all; /* True if reads are paused too. METRIC_READ() needs no lock. */
 };
+
+struct admin {
+    struct pause pause;
+    struct admin_socket socket;
+};
+
+static inline struct admin *admin_of(const struct server *server)
+{
+    return module_state(server, &admin_module);
+}
+
 void client_pause(struct call *call);
 void client_unpause(struct call *call);
-/* These two functions are hooks of the module. pause_admits() returns false if the command must
- * wait. */
-bool pause_admits(struct call *call, bool again);
+/* The filter holds commands during a pause, and pause_tick() ends a pause after its deadline. */
+extern const struct command_filter pause_filter;
 void pause_tick(struct server *server, uint64_t every_ms);
 
 /* This hook of the module runs this node's part of PLUGIN SWAP with CLUSTER. */

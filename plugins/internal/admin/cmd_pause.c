@@ -8,10 +8,7 @@
 
 #define WRITE_FLAGS (COMMAND_WRITE | COMMAND_PUBLISHES)
 
-static struct pause *pause_of(const struct server *server)
-{
-    return module_state(server, &admin_module);
-}
+static struct pause *pause_of(const struct server *server) { return &admin_of(server)->pause; }
 
 /* pause_set() starts, extends or ends a pause. An active pause is never shortened or weakened
  * unless force is set. If until_ms is 0, the pause ends when force is set or its deadline has
@@ -29,7 +26,7 @@ static void pause_set(struct server *server, uint64_t until_ms, bool all, bool f
     }
     METRIC_SET(pause->all, all);
     METRIC_SET(server->paused_until_ms, until_ms);
-    server_set_intercept(server, INTERCEPT_PAUSE, until_ms != 0);
+    server_enable_filter(server, &pause_filter, until_ms != 0);
     pthread_mutex_unlock(&pause->lock);
     if (until_ms == 0) requests_wake(server);
 }
@@ -40,7 +37,7 @@ void pause_tick(struct server *server, uint64_t every_ms)
     if (METRIC_READ(server->paused_until_ms) != 0) pause_set(server, 0, false, false);
 }
 
-bool pause_admits(struct call *call, bool again)
+static bool pause_admits(struct call *call, bool again)
 {
     const struct server *server = server_of(call);
     uint64_t until_ms = METRIC_READ(server->paused_until_ms);
@@ -74,3 +71,5 @@ void client_unpause(struct call *call)
     pause_set(server_of(call), 0, false, true);
     reply_ok(call->reply);
 }
+
+const struct command_filter pause_filter = {.before = pause_admits};

@@ -278,7 +278,7 @@ static int swap_for_peer(struct server *server, struct slice question, struct er
     if (u.bad || format != SWAP_FORMAT || name[strspn(name, CONFIG_ID_LETTERS)] != '\0')
         return error_set(error, LOOM_E_UNSUPPORTED, "unsupported");
     bool is_own = strcmp(origin, server->config->node.id) == 0;
-    bool is_denied = !is_own && server->config->server.admin_socket_only;
+    bool is_denied = !is_own && admin_socket_is_exclusive(server->config);
     struct audit_event event = {AUDIT_PLUGIN, is_denied ? AUDIT_DENIED : AUDIT_ACCEPTED,
                                 .user = unpack_rest(&u), .from = from};
 

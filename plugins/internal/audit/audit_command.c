@@ -112,7 +112,7 @@ static void describe_call(const struct call *call, uint32_t n_shown, char ret[AU
         snprintf(ret + n, AUDIT_MESSAGE_BYTES - (size_t)n, " of database %u", call->session->db);
 }
 
-bool audit_command_admit(struct call *call, bool is_retry)
+static bool audit_command_admit(struct call *call, bool is_retry)
 {
     struct server *server = server_of(call);
     struct audit_policy policy = policy_of(call->command);
@@ -128,8 +128,9 @@ bool audit_command_admit(struct call *call, bool is_retry)
 }
 
 /* Only the error code is recorded, because the rest of the message may repeat a secret argument. */
-void audit_command_failed(const struct call *call, struct slice error)
+static void audit_command_failed(const struct call *call, const struct command_outcome *outcome)
 {
+    const struct slice error = outcome->error;
     struct audit_event event = {policy_of(call->command).kind, AUDIT_FAILED,
                                 .session = call->session,
                                 .is_ordinary = is_ordinary(call->command)};
@@ -141,3 +142,6 @@ void audit_command_failed(const struct call *call, struct slice error)
     if (event.kind != UNRECORDED)
         audit_report(server_of(call), &event, "%s: %.*s", call->command->name, n, error.at);
 }
+
+const struct command_filter audit_filter = {
+    .selects = FILTER_ADMINISTRATIVE, .before = audit_command_admit, .after = audit_command_failed};

@@ -181,7 +181,6 @@ const struct module audit_module = {
     .tick = auditing_tick,
     .start = {[MODULE_OPEN] = auditing_open},
     .stop = {[MODULE_CLOSE] = auditing_close},
-    .command_audit = audit_command_admit,
-    .command_failed = audit_command_failed,
+    .filters = {&audit_filter},
     .audited = auditing_record,
 };

@@ -1,4 +1,5 @@
 /* This file decides which keys a user of the console may see (see console.h). */
+#include "plugins/internal/admin/socket.h"
 #include "plugins/internal/console/console.h"
 
 bool console_refresh_user(struct console_request *request)
@@ -30,7 +31,7 @@ bool console_may_run(const struct console_request *request, uint32_t argc, const
     const struct command *def = command_resolve(argc, argv);
 
     if (def == NULL ||
-        ((def->flags & COMMAND_ADMIN) && request->server->config->server.admin_socket_only))
+        ((def->flags & COMMAND_ADMIN) && admin_socket_is_exclusive(request->server->config)))
         return false;
     return limits_allow(request->user->limits, request->browser.db, argc, argv);
 }

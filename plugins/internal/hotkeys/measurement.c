@@ -57,7 +57,7 @@ static void set_active(struct measurer *measurer, bool is_active)
 {
     measurer->measurement->figures.is_active = is_active;
     METRIC_SET(measurer->is_active, is_active);
-    server_set_intercept(measurer->server, INTERCEPT_MEASURE, is_active);
+    server_enable_filter(measurer->server, &measurer_filter, is_active);
 }
 
 static void end_measurement(struct measurer *measurer)

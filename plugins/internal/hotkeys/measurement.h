@@ -61,4 +61,7 @@ void measurer_add(struct measurer *measurer, const struct call *call, uint8_t db
 void measurer_read(struct measurer *measurer, struct measurement_plan *ret_plan,
                    struct measurement_figures *ret_figures, struct text *rows);
 
+/* This filter calls measurer_add(). It is enabled while a measurement runs. */
+extern const struct command_filter measurer_filter;
+
 #endif

@@ -111,11 +111,13 @@ const char *hotkeys_open_answer(const struct survey_answer *answer, struct unpac
     return unpack_u8(ret) == HOTKEYS_FORMAT && unpack_left(ret) > 0 ? NULL : "unsupported";
 }
 
-static void hotkeys_measured(const struct call *call, uint8_t db, uint64_t took_ns,
-                             uint64_t reply_bytes)
+static void hotkeys_measured(const struct call *call, const struct command_outcome *outcome)
 {
-    measurer_add(&hotkeys_of(server_of(call))->measurer, call, db, took_ns, reply_bytes);
+    measurer_add(&hotkeys_of(server_of(call))->measurer, call, outcome->db, outcome->took_ns,
+                 outcome->reply_bytes);
 }
+
+const struct command_filter measurer_filter = {.after = hotkeys_measured};
 
 static void hotkeys_statistics(struct statistics_reader *f)
 {
@@ -138,5 +140,5 @@ const struct module hotkeys_module = {
     .stop = {[MODULE_CLOSE] = hotkeys_close},
     .tick = hotkeys_tick,
     .surveyed = hotkeys_surveyed,
-    .command_measured = hotkeys_measured,
+    .filters = {&measurer_filter},
 };

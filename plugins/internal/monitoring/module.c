@@ -17,8 +17,9 @@
 
 /* ---- slow log and latency monitor ------------------------------------------------------------ */
 
-static void on_slow_command(const struct call *call, uint64_t ns)
+static void on_slow_command(const struct call *call, const struct command_outcome *outcome)
 {
+    uint64_t ns = outcome->took_ns;
     struct events *events = &monitoring_of(server_of(call))->events;
     char peer[64] = "";
 
@@ -27,6 +28,9 @@ static void on_slow_command(const struct call *call, uint64_t ns)
     if (!call->detached) conn_peer(conn_of(call->session), peer, sizeof peer);
     events_add_command(events, call, ns, peer, call->detached ? NULL : call->session->name);
 }
+
+static const struct command_filter slowlog_filter = {.selects = FILTER_SLOW,
+                                                     .after = on_slow_command};
 
 static void on_keys_expired(struct server *server, uint64_t ns)
 {
@@ -286,7 +290,7 @@ const struct module monitoring_module = {
     .stop = {[MODULE_DETACH] = close_exporters, [MODULE_CLOSE] = monitoring_close},
     .tick = info_tick,
     .keys_expired = on_keys_expired,
-    .slow_command = on_slow_command,
+    .filters = {&slowlog_filter},
     .reset_stats = info_reset,
     .http_page = health_render,
     .extension = http_extension,

@@ -158,7 +158,6 @@ const struct module pubsub_module = {
     .subscriber_before_reply = outbox_reclaim,
     .subscriber_is_allowed = subscriber_has_permissions,
     .before_sleep = outbox_dispatch,
-    .command_arrived = monitor_arrived,
-    .command_nested = monitor_nested,
+    .filters = {&monitor_filter},
     .announced = pubsub_announce,
 };

@@ -113,11 +113,10 @@ int monitor_receive(void *broker, struct slice line)
 
 static bool is_watched(const struct call *call)
 {
-    return (METRIC_READ(call->executor->intercept_mask) & INTERCEPT_MONITOR) &&
-           !(call->command->flags & COMMAND_ADMIN);
+    return filter_is_enabled(call, &monitor_filter) && !(call->command->flags & COMMAND_ADMIN);
 }
 
-bool monitor_arrived(struct call *call, bool is_retry)
+static bool monitor_arrived(struct call *call, bool is_retry)
 {
     char peer[64];
 
@@ -127,7 +126,7 @@ bool monitor_arrived(struct call *call, bool is_retry)
     return true;
 }
 
-void monitor_nested(const struct call *call)
+static void monitor_nested(const struct call *call)
 {
     if (!call->is_from_script || call->suppress_events || (call->command->flags & COMMAND_ADMIN))
         return;
@@ -139,7 +138,7 @@ static void monitor_count(struct broker *b, struct conn *conn, bool on)
 {
     METRIC_SET(conn->session.monitors, on);
     METRIC_ADD(b->n_monitors, on ? 1 : UINT64_MAX);
-    server_set_intercept(conn->loop->server, INTERCEPT_MONITOR, b->n_monitors > 0);
+    server_enable_filter(conn->loop->server, &monitor_filter, b->n_monitors > 0);
 }
 
 void monitor_end(struct broker *b, struct subscriber *s)
@@ -169,3 +168,6 @@ const struct command command_defs_monitor[] = {
             "Streams the commands that this node's clients send, with passwords redacted."),
     CMD_END,
 };
+
+const struct command_filter monitor_filter = {
+    .follows_scripts = true, .before = monitor_arrived, .nested = monitor_nested};

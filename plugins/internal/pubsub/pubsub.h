@@ -19,13 +19,11 @@ void subscriber_end(struct conn *conn);
  * writes an error reply and returns NULL. */
 struct subscriber *subscriber_get(struct call *call);
 
-/* monitor_arrived() and monitor_nested() are the hooks that show a client's command and a script's
- * command to all monitors. monitor_end() stops monitoring for a subscriber, and needs the broker's
- * lock held. */
-bool monitor_arrived(struct call *call, bool is_retry);
-void monitor_nested(const struct call *call);
+/* This filter shows the commands of clients and scripts to all monitors. */
+extern const struct command_filter monitor_filter;
 /* monitor_receive() shows a line that another node has sent. [any-thread] */
 int monitor_receive(void *broker, struct slice line);
+/* monitor_end() stops monitoring for a subscriber. The caller holds the broker's lock. */
 void monitor_end(struct broker *b, struct subscriber *s);
 
 /* publish_receive() delivers a message from another node to the local subscribers. `arg` is the

@@ -71,14 +71,16 @@ void scripting_on_busy(struct loop *loop)
 {
     script_announce(loop->server);
     if (unit_busy_error(NULL) == NULL) return;
-    server_set_intercept(loop->server, INTERCEPT_BUSY, true);
+    server_enable_filter(loop->server, &busy_filter, true);
     busy_conns_serve(loop, answer_while_busy);
 }
 
-bool scripting_on_command(struct call *call, bool is_retry)
+static bool scripting_on_command(struct call *call, bool is_retry)
 {
     (void)is_retry;
-    if (!(METRIC_READ(call->executor->intercept_mask) & INTERCEPT_BUSY)) return true;
-    if (unit_busy_error(NULL) == NULL) server_set_intercept(server_of(call), INTERCEPT_BUSY, false);
+    if (!filter_is_enabled(call, &busy_filter)) return true;
+    if (unit_busy_error(NULL) == NULL) server_enable_filter(server_of(call), &busy_filter, false);
     return call->session->waiting != SESSION_CLEAR || !refuse_if_busy(call);
 }
+
+const struct command_filter busy_filter = {.before = scripting_on_command};

@@ -106,7 +106,7 @@ const struct module scripting_module = {
                                             .values_bytes = sizeof(struct scripting_config)},
     .install = script_host_install,
     .script_busy = scripting_on_busy,
-    .command_arrived = scripting_on_command,
+    .filters = {&busy_filter},
     .start = {[MODULE_ATTACH] = scripting_attach},
     .stop = {[MODULE_CLOSE] = scripting_close},
 };

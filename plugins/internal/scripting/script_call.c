@@ -220,9 +220,8 @@ static void nested_run(struct script_run *run, struct call *call)
     reply_begin(call->reply, call->session->proto, pending_reply_limit());
     if (!nested_answer(run, call)) {
         /* A forwarded script may be tracked or monitored although no local client is. */
-        if ((store_writer.tracks || store_writer.is_monitored) && x->hooks.nested != NULL &&
-            !METRIC_READ(x->intercept_mask))
-            x->hooks.nested(x->hooks.arg, call);
+        if ((store_writer.tracks || store_writer.is_monitored) && !filters_enabled(&x->filters))
+            FILTERS_NOTIFY(&x->filters, nested, call);
         nested_prepare(run, call, true);
         execute_locked(x, call);
         nested_prepare(run, call, false);

@@ -22,9 +22,9 @@ void function_stats_local(struct call *call);
 
 /* scripting_on_busy() is called while a slow unit blocks an I/O thread. Once the unit exceeds
  * server.script_busy_after, it answers the thread's idle clients. From then on,
- * scripting_on_command() refuses commands on the threads that are not blocked. */
+ * the filter refuses commands on the threads that are not blocked. */
 void scripting_on_busy(struct loop *loop);
-bool scripting_on_command(struct call *call, bool is_retry);
+extern const struct command_filter busy_filter;
 
 /* script_cache_update() calls update() for the metadata of each Raft group that the call has
  * locked. It stops at the first error and returns it. A standalone node can have several groups,

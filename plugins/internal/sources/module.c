@@ -47,7 +47,7 @@ static int sources_load(struct server *server, struct error *error)
     (void)error;
     if (server->cluster != NULL)
         server->broadcast->listen(server->cluster, BROADCAST_SOURCES, sources_compare, NULL);
-    if (sources.n != 0) server_set_intercept(server, INTERCEPT_SOURCE, true);
+    if (sources.n != 0) server_enable_filter(server, &sources_filter, true);
     return 0;
 }
 
@@ -112,7 +112,5 @@ const struct module sources_module = {
     .check_config = sources_check_config,
     .tick = sources_announce,
     .client_closed = sources_client_closed,
-    .command_arrived = sources_command_arrived,
-    .command_held = sources_command_held,
-    .reply_reviewed = sources_reply_reviewed,
+    .filters = {&sources_filter},
 };

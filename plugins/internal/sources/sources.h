@@ -121,10 +121,7 @@ extern const struct command sources_commands[];
 
 /* ---- waiting.c and statistics.c: the hooks of struct module ---------------------------------- */
 
-bool sources_command_arrived(struct call *call, bool again);
-void sources_command_held(const struct call *call);
-enum review_result sources_reply_reviewed(struct call *call, enum reviewed_reply reply,
-                                          uint64_t since_ms);
+extern const struct command_filter sources_filter;
 void sources_client_closed(struct server *server, uint64_t client_id);
 void sources_statistics(struct statistics_reader *f);
 /* sources_announce() sends a fingerprint of the sections to the other nodes once per second, and

@@ -344,8 +344,8 @@ static void note_review(void *review, const struct source_key *key)
     if (writes_through(key)) *(uint8_t *)review |= REVIEW_MAY_DELAY;
 }
 
-enum review_result sources_reply_reviewed(struct call *call, enum reviewed_reply reply,
-                                          uint64_t since_ms)
+static enum review_result sources_reply_reviewed(struct call *call, enum reviewed_reply reply,
+                                                 uint64_t since_ms)
 {
     struct client_wait *w = wait_find(call->session->id);
     enum review_result result = REVIEW_SEND;
@@ -389,7 +389,7 @@ static bool admit_command(struct call *call, struct client_wait *w)
     return false;
 }
 
-bool sources_command_arrived(struct call *call, bool again)
+static bool sources_command_arrived(struct call *call, bool again)
 {
     struct session *session = call->session;
 
@@ -427,7 +427,7 @@ static void load_ahead(void *session, const struct source_key *key)
 
 /* The misses of a pipeline are loaded together. A held command has been authorized only if it
  * is marked for review. */
-void sources_command_held(const struct call *call)
+static void sources_command_held(const struct call *call)
 {
     const struct client_wait *w = wait_find(call->session->id);
 
@@ -436,3 +436,7 @@ void sources_command_held(const struct call *call)
         command_takes(call->command, call->argc))
         source_keys_each(call, NULL, load_ahead, call->session);
 }
+
+const struct command_filter sources_filter = {.before = sources_command_arrived,
+                                              .held = sources_command_held,
+                                              .review = sources_reply_reviewed};

@@ -92,7 +92,7 @@ static int tiering_attach(struct server *server, struct error *error)
         return error_set(error, LOOM_E_IO,
                          "cannot start the storage backend: uv_async_init() failed");
     own->loaded.data = server;
-    server_set_intercept(server, INTERCEPT_TIER, true);
+    server_enable_filter(server, &waiting_filter, true);
     return tier_start(server->store, error);
 }
 
@@ -130,7 +130,6 @@ const struct module tiering_module = {
             {STATISTICS_LOOMCACHE, tiering_statistics, .health = true, .files = true}, {0}},
     .start = {[MODULE_OPEN] = tiering_open, [MODULE_ATTACH] = tiering_attach},
     .stop = {[MODULE_HALT] = tiering_halt, [MODULE_CLOSE] = tiering_close},
-    .command_arrived = waiting_arrived,
-    .command_held = waiting_held,
+    .filters = {&waiting_filter},
     .before_sleep = waiting_before_sleep,
 };

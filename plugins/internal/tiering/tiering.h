@@ -17,12 +17,10 @@ static inline const struct tiering_config *tiering_config(const struct config *c
     return config_values(config, &tiering_options);
 }
 
-/* These functions in waiting.c handle the module events command_arrived and command_held.
- * waiting_arrived() returns true if the command may run now, and false if it must wait or was
- * refused. waiting_held() starts to fetch the values of a pipelined command that cannot run yet. */
-bool waiting_arrived(struct call *call, bool again);
-void waiting_held(const struct call *call);
-/* waiting_before_sleep() starts the reads that these two functions have queued. */
+/* This filter, in waiting.c, holds a command until its values are in memory. It also starts to
+ * fetch the values of a pipelined command that cannot run yet. */
+extern const struct command_filter waiting_filter;
+/* waiting_before_sleep() starts the reads that the filter has queued. */
 void waiting_before_sleep(struct loop *loop);
 
 /* tiering_check_types(), in type_check.c, is the types_changed hook of tier.h. It

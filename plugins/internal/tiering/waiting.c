@@ -80,7 +80,7 @@ static enum fetch_decision decide(struct call *call)
     return refuse(call, "timed out (storage.timeout)");
 }
 
-bool waiting_arrived(struct call *call, bool again)
+static bool waiting_arrived(struct call *call, bool again)
 {
     struct session *session = call->session;
 
@@ -93,7 +93,7 @@ bool waiting_arrived(struct call *call, bool again)
 }
 
 /* Fetching ahead lets the backend read the values of a whole pipeline concurrently. */
-void waiting_held(const struct call *call)
+static void waiting_held(const struct call *call)
 {
     const struct command *command = call->command;
 
@@ -106,3 +106,5 @@ void waiting_held(const struct call *call)
         fetch_ahead(call->store, command, call->argc, call->argv, call->session->db, call->now_ms);
     else queue_fetches(call);
 }
+
+const struct command_filter waiting_filter = {.before = waiting_arrived, .held = waiting_held};

@@ -19,7 +19,7 @@ void tracking_observe(struct tracking *t)
 {
     bool on = t->n_readers > 0 || t->n_outbound > 0;
 
-    server_set_intercept(t->server, INTERCEPT_TRACKING, t->n_readers > 0);
+    server_enable_filter(t->server, &reads_filter, t->n_readers > 0);
     if (on != t->is_observing) store_enable_changes(t->server->store, on);
     t->is_observing = on;
 }
@@ -183,7 +183,5 @@ const struct module tracking_module = {
     .stop = {[MODULE_DETACH] = tracking_detach},
     .tracker_before_reply = invalidations_send,
     .tracker_ended = tracker_end,
-    .command_arrived = reads_arrived,
-    .command_nested = reads_nested,
-    .client_served = reads_served,
+    .filters = {&reads_filter},
 };

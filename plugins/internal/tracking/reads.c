@@ -79,7 +79,7 @@ static void transaction_track(struct tracker *reader, const struct transaction *
 static void repeat_opt_in(struct tracker *reader, const struct call *call)
 {
     if (!(reader->mode & MODE_OPTIN) || call->argc < 2 ||
-        !(METRIC_READ(call->executor->intercept_mask) & INTERCEPT_SOURCE))
+        !(filters_enabled(&call->executor->filters) & call->executor->filters.reviewing))
         return;
     uint64_t hash =
         hash_key(call->argv[1].at, call->argv[1].bytes, 0, command_index(call->command));
@@ -88,7 +88,7 @@ static void repeat_opt_in(struct tracker *reader, const struct call *call)
     else reader->caching = hash == reader->opted_in;
 }
 
-bool reads_arrived(struct call *call, bool is_retry)
+static bool reads_arrived(struct call *call, bool is_retry)
 {
     const struct command *def = call->command;
     const struct session *session = call->session;
@@ -111,7 +111,7 @@ bool reads_arrived(struct call *call, bool is_retry)
     return true;
 }
 
-void reads_nested(const struct call *call)
+static void reads_nested(const struct call *call)
 {
     if ((call->command->flags & (COMMAND_READ | COMMAND_SCRIPT)) != COMMAND_READ) return;
     if (store_writer.answers) {
@@ -121,8 +121,11 @@ void reads_nested(const struct call *call)
     }
 }
 
-void reads_served(struct conn *conn)
+static void reads_served(struct session *session)
 {
     running = NULL;
-    invalidations_append(conn);
+    invalidations_append(conn_of(session));
 }
+
+const struct command_filter reads_filter = {
+    .before = reads_arrived, .nested = reads_nested, .served = reads_served};

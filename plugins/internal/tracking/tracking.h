@@ -252,10 +252,7 @@ extern const struct command command_defs_tracking[];
 /* tracker_end() disables tracking after RESET, and also frees the tracker if the connection has
  * closed. */
 void tracker_end(struct conn *conn);
-/* reads_arrived() and reads_nested() track the keys that a client's command or a nested command
- * reads. reads_served() runs after a client's commands have been served. */
-bool reads_arrived(struct call *call, bool is_retry);
-void reads_nested(const struct call *call);
-void reads_served(struct conn *conn);
+/* This filter tracks the keys that a client's command or a nested command reads. */
+extern const struct command_filter reads_filter;
 
 #endif

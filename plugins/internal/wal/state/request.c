@@ -30,8 +30,8 @@ struct request *request_new(struct submit_queue *queue, const struct call *call,
     request->proto = call->session->proto;
     request->no_touch = call->session->no_touch;
     request->tracks = call->session->tracks;
-    request->is_monitored =
-        call->executor != NULL && (METRIC_READ(call->executor->intercept_mask) & INTERCEPT_MONITOR);
+    request->is_monitored = call->executor != NULL && (filters_enabled(&call->executor->filters) &
+                                                       call->executor->filters.following);
     request->silent = call->silent;
     request->argv = (struct slice *)(void *)(request + 1);
     request->blobs = arguments_copy(call, request->argv);

@@ -183,13 +183,15 @@ Test(slowlog, several_threads)
 
 /* ---- the command ----------------------------------------------------------------------------- */
 
-static void on_slow(void *arg, const struct call *call, uint64_t ns)
+static void on_slow(const struct call *call, const struct command_outcome *outcome)
 {
-    struct cmd_kit *kit = arg;
+    uint64_t ns = outcome->took_ns;
 
-    events_add_command(&monitoring_of(&kit->server)->events, call, ns < 1000 ? 1000 : ns, "127.0.0.1:9",
+    events_add_command(&monitoring_of(server_of(call))->events, call, ns < 1000 ? 1000 : ns, "127.0.0.1:9",
                        call->session->name);
 }
+
+static const struct command_filter slow_filter = {.selects = FILTER_SLOW, .after = on_slow};
 
 Test(slowlog, command)
 {
@@ -204,7 +206,7 @@ Test(slowlog, command)
               {"CLIENT SETNAME me", OK});
     events_configure(&monitoring_of(&kit.server)->events, 0, 100, 0);
     kit.loop.executor.slow_ns = 0;
-    kit.loop.executor.hooks = (struct execute_hooks){.slow = on_slow, .arg = &kit};
+    filters_add(&kit.loop.executor.filters, &slow_filter);
     cmd_say(&kit, "GET short");
     cmd_say(&kit, "AUTH secret");
     cmd_say(&kit, "HELLO 2 AUTH default secret");

@@ -1,0 +1,159 @@
+/* This file accepts client connections on the Unix socket server.admin_socket. */
+#include <errno.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include "core/server/audit.h"
+#include "core/server/listen.h"
+#include "core/server/loop.h"
+#include "plugins/internal/admin/admin.h"
+
+#define BACKLOG 64
+/* This many connections are allowed beyond server.max_clients, so that a full node can still be
+ * administered. */
+#define EXTRA_CLIENTS 16u
+/* The sleep when no file descriptor is available. The listener stays readable, so the loop would
+ * otherwise spin. */
+#define PAUSE_US 1000
+
+enum socket_access { SOCKET_OWNER, SOCKET_GROUP };
+
+struct socket_config {
+    const char *path; /* It is "" for no socket. */
+    uint32_t access;  /* An enum socket_access. */
+    bool is_exclusive;
+};
+
+static const struct socket_config *socket_config_of(const struct config *config)
+{
+    return config_values(config, &admin_socket_options);
+}
+
+static void on_client(uv_poll_t *poll, int status, int events)
+{
+    struct server *server = poll->data;
+    /* cppcheck-suppress nullPointer ; the address is not wanted */
+    int fd = accept4(admin_of(server)->socket.fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+
+    (void)status, (void)events;
+    if (fd < 0 && (errno == EMFILE || errno == ENFILE)) usleep(PAUSE_US);
+    if (fd < 0) return;
+    METRIC_ADD(server->stats.connections_received, 1);
+    if (METRIC_READ(server->n_clients) < METRIC_READ(server->limits.max_clients) + EXTRA_CLIENTS)
+        listen_pass_to(server->loops[0], fd);
+    else listen_refuse(server, fd, LISTEN_MAX_CLIENTS_ERROR);
+}
+
+/* remove_stale() deletes a socket that a killed node left at this path. It never deletes a regular
+ * file, or the socket of a running node. */
+static void remove_stale(const struct sockaddr_un *at)
+{
+    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    struct stat st;
+
+    if (fd < 0) return;
+    if (lstat(at->sun_path, &st) == 0 && S_ISSOCK(st.st_mode) &&
+        connect(fd, (const struct sockaddr *)at, sizeof *at) != 0 && errno == ECONNREFUSED)
+        unlink(at->sun_path);
+    close(fd);
+}
+
+int admin_socket_open(struct server *server, struct error *error)
+{
+    struct admin_socket *own = &admin_of(server)->socket;
+    const char *path = socket_config_of(server->config)->path;
+    mode_t mode = socket_config_of(server->config)->access == SOCKET_GROUP ? 0660 : 0600;
+    struct sockaddr_un at = {.sun_family = AF_UNIX};
+
+    if (*path == '\0') return 0;
+    snprintf(at.sun_path, sizeof at.sun_path, "%s", path);
+    remove_stale(&at);
+    own->fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    own->is_bound = own->fd >= 0 && bind(own->fd, (struct sockaddr *)&at, sizeof at) == 0;
+    /* No client can connect before listen(), so the file mode between bind() and chmod() does not
+     * matter. */
+    bool listens = own->is_bound && chmod(path, mode) == 0 && listen(own->fd, BACKLOG) == 0;
+    int rc = listens ? uv_poll_init(&server->uv, &own->poll, own->fd) : -errno;
+
+    if (rc == 0) own->poll.data = server;
+    if (rc == 0) rc = uv_poll_start(&own->poll, UV_READABLE, on_client);
+    if (rc == 0) return 0;
+    if (!own->is_bound && own->fd >= 0) close(own->fd);
+    return error_set(error, LOOM_E_IO, "cannot listen on server.admin_socket = %s: %s", path,
+                     strerror(-rc));
+}
+
+void admin_socket_close(struct server *server)
+{
+    struct admin_socket *own = &admin_of(server)->socket;
+
+    if (!own->is_bound) return;
+    if (own->poll.data != NULL) uv_close((uv_handle_t *)&own->poll, NULL);
+    unlink(socket_config_of(server->config)->path);
+    close(own->fd);
+    own->is_bound = false;
+}
+
+bool admin_socket_is_exclusive(const struct config *config)
+{
+    return socket_config_of(config)->is_exclusive;
+}
+
+static bool check_connection(struct call *call, bool again)
+{
+    struct server *server = server_of(call);
+
+    (void)again;
+    if (!(call->command->flags & COMMAND_ADMIN) || !admin_socket_is_exclusive(server->config) ||
+        conn_is_local(conn_of(call->session)))
+        return true;
+    audit_report(server,
+                 &(struct audit_event){AUDIT_ACCESS, AUDIT_DENIED, .session = call->session},
+                 "%s: allowed only on server.admin_socket", call->command->name);
+    reply_error(call->reply, "NOPERM '%s' is allowed only on server.admin_socket",
+                call->command->name);
+    return false;
+}
+
+const struct command_filter admin_socket_filter = {.selects = FILTER_ADMINISTRATIVE,
+                                                   .before = check_connection};
+
+/* ---- settings -------------------------------------------------------------------------------- */
+
+static int check_socket_config(const struct config *config, struct error *error)
+{
+    if (!admin_socket_is_exclusive(config) || *socket_config_of(config)->path != '\0') return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "[server] admin_socket_only = true requires a path in [server] admin_socket");
+}
+
+static const char *socket_why_unused(const struct config *config, const struct config_key *key)
+{
+    if (*socket_config_of(config)->path == '\0' &&
+        strcmp(key->name, "server.admin_socket_access") == 0)
+        return "[server] admin_socket is empty";
+    return NULL;
+}
+
+static const char *const access_choices[] = {"owner", "group", NULL};
+
+#define CONFIG_VALUES struct socket_config
+static const struct config_def socket_settings[] = {
+    CONFIG_DEF("server", "admin_socket", STR, path, "", 0, 107,
+               "The path of a Unix socket that accepts commands and health requests. If empty, no "
+               "socket is created."),
+    CONFIG_DEF(
+        "server", "admin_socket_access", CHOICE, access, "owner", 0, 0,
+        "The users that may connect to admin_socket: owner (file mode 0600) or group (0660).",
+        .option.choices = access_choices),
+    CONFIG_DEF("server", "admin_socket_only", BOOL, is_exclusive, "false", 0, 0,
+               "Whether administrative commands (@admin) are accepted only on admin_socket."),
+    {0},
+};
+
+const struct config_table admin_socket_options = {.defs = socket_settings,
+                                                  .values_bytes = sizeof(struct socket_config),
+                                                  .check = check_socket_config,
+                                                  .why_unused = socket_why_unused};

@@ -1,0 +1,23 @@
+/* The admin socket is a Unix socket that accepts clients even when the node is full.
+ * Thread: [control], unless marked otherwise. */
+#ifndef PLUGINS_INTERNAL_ADMIN_SOCKET_H
+#define PLUGINS_INTERNAL_ADMIN_SOCKET_H
+
+#include "core/server/module.h"
+
+struct admin_socket {
+    bool is_bound;
+    int fd;
+    uv_poll_t poll; /* poll.data points to the server while the socket is polled. */
+};
+
+extern const struct config_table admin_socket_options;
+extern const struct command_filter admin_socket_filter; /* It enforces server.admin_socket_only. */
+
+/* admin_socket_open() listens on the socket, if one is configured. It returns 0 or LOOM_E_IO. */
+int admin_socket_open(struct server *server, struct error *error);
+void admin_socket_close(struct server *server);
+/* admin_socket_is_exclusive() returns the value of server.admin_socket_only. [any-thread] */
+bool admin_socket_is_exclusive(const struct config *config);
+
+#endif
