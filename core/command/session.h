@@ -9,8 +9,6 @@
 /* A transaction holds the queue of MULTI and the keys of WATCH. It is allocated on first use. */
 struct transaction;
 struct permissions; /* Defined by the ACL plugin. */
-/* A subscriber holds a client's subscriptions and undelivered messages. A module defines it. */
-struct subscriber;
 
 enum session_subscription {
     SESSION_CHANNELS,
@@ -38,7 +36,6 @@ struct session {
     /* The values from CLIENT SETNAME and CLIENT SETINFO, allocated as MEM_CONN. NULL means
      * unset. */
     char *name, *lib_name, *lib_version;
-    struct subscriber *subscriber; /* NULL if the client has never subscribed. */
     /* The user's ACL permissions (borrowed). NULL means that everything is permitted. */
     struct permissions *permissions;
     /* From this time of clock_monotonic_ns() onward, the session's commands are passed to
@@ -67,7 +64,8 @@ struct session {
     /* True with CLIENT TRACKING. A read must then not return data older than an invalidation that
      * the client has received. */
     bool tracks;
-    bool monitors; /* True after MONITOR. */
+    bool is_subscriber; /* True if the client has subscribed or monitored since its last reset. */
+    bool monitors;      /* True after MONITOR. */
     /* True if the next command has already passed the filters with FILTER_ALL, or those with
      * FILTER_ADMINISTRATIVE (filter.h). */
     bool filtered, admin_filtered;
@@ -93,7 +91,7 @@ static inline bool session_is_subscribed(const struct session *session)
  * messages. */
 static inline bool session_is_resp2_subscriber(const struct session *session)
 {
-    return session->subscriber != NULL && session->proto == 2 && session_is_subscribed(session);
+    return session->is_subscriber && session->proto == 2 && session_is_subscribed(session);
 }
 
 void session_init(struct session *session, uint64_t id);

@@ -22,6 +22,7 @@
 #include "core/base/mem.h"
 #include "core/command/stats.h"
 #include "core/command/transaction.h"
+#include "core/server/client_ops.h"
 #include "core/server/conn_blocked.h"
 #include "core/server/conn_filter.h"
 #include "core/server/conn_memory.h"
@@ -47,7 +48,7 @@ static void unlink_conn(struct conn *conn)
      * and CLIENT LIST inside EXEC takes the two locks in the opposite order. */
     transaction_free(&conn->session);
     requests_drop(conn);
-    if (conn->session.subscriber != NULL) MODULES_NOTIFY(subscriber_ended, conn);
+    CLIENT_NOTIFY(conn, ended, conn, false);
     MODULES_NOTIFY(client_closed, loop->server, conn->session.id);
     login_end(conn);
     pthread_mutex_lock(&loop->conns_lock);
@@ -55,8 +56,8 @@ static void unlink_conn(struct conn *conn)
     LIST_REMOVE(conn, link);
     session_close(&conn->session);
     pthread_mutex_unlock(&loop->conns_lock);
-    /* The connection is unlinked, so no other thread can give it a tracker any more. */
-    if (conn->tracker != NULL) MODULES_NOTIFY(tracker_ended, conn);
+    /* The connection is unlinked, so no other thread can attach data to it any more. */
+    CLIENT_NOTIFY(conn, ended, conn, true);
 }
 
 static void on_closed(uv_handle_t *handle)
@@ -242,11 +243,8 @@ bool conn_begin_reply(struct conn *conn)
 
     conn->loop->reply_target = conn;
     reply_begin(&conn->loop->reply, conn->session.proto, limit);
-    bool has_tracker = METRIC_READ(conn->tracker) != NULL;
-
-    if (__builtin_expect(!has_tracker && conn->session.subscriber == NULL, 1)) return true;
-    if (conn->session.subscriber != NULL) MODULES_NOTIFY(subscriber_before_reply, conn);
-    if (has_tracker) MODULES_NOTIFY(tracker_before_reply, conn);
+    if (__builtin_expect(client_used_slots(conn) == 0, 1)) return true;
+    CLIENT_NOTIFY(conn, before_reply, conn);
     /* Send the push messages separately, because the replies may be delayed. */
     if (conn->closing != CONN_CLOSED) flush(conn);
     if (has_memory(conn)) settle_memory(conn);
@@ -360,7 +358,7 @@ static void serve(struct conn *conn, struct slice input)
 
     if (!conn_begin_reply(conn)) return;
     METRIC_SET(conn->active_ms, loop->now_ms);
-    if (conn->session.subscriber != NULL && !had_requests) MODULES_NOTIFY(subscriber_served, conn);
+    if (!had_requests) CLIENT_NOTIFY(conn, before_commands, conn);
     switch (parse_and_execute(conn, &input, &http)) {
     case RESP_HTTP: answer_http(conn, http); return;
     case RESP_ERROR:

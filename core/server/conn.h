@@ -16,6 +16,7 @@
 
 /* The time to wait for the peer to close after an HTTP response or after the last reply. */
 #define CONN_LINGER_MS 5000
+#define CONN_SLOTS 2 /* The number of modules that have a struct client_ops. It may be at most 8. */
 
 struct conn_output; /* It is described in conn_output.h. */
 struct conn_filter; /* It is described in conn_filter.h. */
@@ -67,9 +68,7 @@ struct conn {
     /* The wait of a blocking command (conn_blocked.h), or NULL. It is written under the loop's
      * conns_lock. */
     struct blocked *blocked;
-    /* The tracking module's state for client-side caching. It is atomic, and is written under the
-     * loop's conns_lock. */
-    struct tracker *tracker;
+    void *slots[CONN_SLOTS]; /* The data of modules (client_ops.h). */
     /* The state for yielding to blocked clients (conn_priority.h), or NULL until it is first
      * needed. */
     struct priority_client *priority;
@@ -81,7 +80,8 @@ struct conn {
     /* The client's own charge, and the atomic charge for the memory of modules (conn_memory.h). */
     uint32_t memory_kib, module_kib;
     int fd; /* The socket. CLIENT LIST uses it from other threads, which must not access tcp. */
-    uint8_t closing; /* An enum conn_state. */
+    uint8_t used_slots; /* See client_used_slots(). */
+    uint8_t closing;    /* An enum conn_state. */
     bool http;     /* True after an HTTP response. Input is then discarded until the peer closes. */
     bool ended;    /* True once the peer has shut down its sending side. */
     bool draining; /* True if the connection closes after its next reply. */

@@ -63,7 +63,7 @@ static bool charge_conn(struct conn *conn, uint64_t building)
                 t->watched.capacity * sizeof *t->watched.slots;
     }
     /* Backpressure limits replies, but it cannot limit the messages for a subscriber. */
-    if (conn->session.subscriber != NULL) kept += output_memory(conn);
+    if (conn->session.is_subscriber) kept += output_memory(conn);
     else moving += output_memory(conn);
     METRIC_SET(conn->is_transferring, kept <= moving / 8);
     return set_charge(conn, moving + kept);

@@ -8,13 +8,13 @@
 #include "core/base/mem.h"
 #include "core/command/blocking.h"
 #include "core/command/stats.h"
+#include "core/server/client_ops.h"
 #include "core/server/conn_blocked.h"
 #include "core/server/conn_memory.h"
 #include "core/server/conn_priority.h"
 #include "core/server/conn_review.h"
 #include "core/server/conn_suspend.h"
 #include "core/server/login.h"
-#include "core/server/module.h"
 #include "core/store/waiter.h"
 
 #define ROUNDS_MAX 1024
@@ -391,7 +391,7 @@ static void process_connection(struct conn_requests *t)
     if (conn->priority != NULL) priority_client_resume(conn);
     if (!conn_begin_reply(conn)) return;
     if (send_completed(t, &loop->reply)) {
-        if (conn->session.subscriber != NULL) MODULES_NOTIFY(subscriber_served, conn);
+        CLIENT_NOTIFY(conn, before_commands, conn);
         if (conn->blocked == NULL || blocked_step(conn)) resume(t, &loop->reply);
     }
     requests_served(conn);

@@ -4,12 +4,14 @@
 
 #include "core/base/mem.h"
 #include "core/plugin/bundled.h"
+#include "core/server/client_ops.h"
 
 const struct module *modules[SERVER_MODULES_MAX + 1];
+const struct client_ops *client_slot_ops[CONN_SLOTS];
 
 void modules_collect(void)
 {
-    size_t n = 0;
+    uint32_t n = 0, n_slots = 0;
 
     BUNDLED_EACH (entry) {
         const struct plugin *plugin = bundled_plugin(entry);
@@ -17,6 +19,12 @@ void modules_collect(void)
         if (plugin == NULL || plugin->kind != PLUGIN_INTERNAL) continue;
         LOOM_ASSERT(n < SERVER_MODULES_MAX);
         modules[n++] = plugin->ops;
+    }
+    MODULES_EACH (module) {
+        if (module->client == NULL) continue;
+        LOOM_ASSERT(n_slots < CONN_SLOTS);
+        module->client->slot = n_slots;
+        client_slot_ops[n_slots++] = module->client;
     }
 }
 

@@ -14,7 +14,7 @@
 #include "core/server/statistics.h"
 
 struct audit_event;
-struct conn;
+struct client_ops;
 struct text;
 
 /* The steps of startup. All modules complete one step, in module order, before the next step
@@ -58,6 +58,7 @@ struct module {
     const struct statistics_source *statistics;
     const struct shutdown_phase *phases; /* The shutdown phases, terminated by a zeroed entry. */
     const struct command_filter *filters[MODULE_FILTERS_MAX]; /* See core/command/filter.h. */
+    struct client_ops *client;                                /* See client_ops.h. */
     /* The module's table of functions, for other plugins that run without a server. */
     const void *api;
 
@@ -86,25 +87,8 @@ struct module {
     void (*script_busy)(struct loop *loop);
     void (*keys_expired)(struct server *server, uint64_t took_ns);
     void (*client_closed)(struct server *server, uint64_t client_id);
-    /* These hooks are for a connection that has pub/sub state (session.subscriber).
-     * subscriber_served() runs before the connection's commands, so anything that it writes to
-     * loop->reply precedes their replies. subscriber_ended() runs when the connection is reset or
-     * closed. */
-    void (*subscriber_served)(struct conn *conn);
-    void (*subscriber_ended)(struct conn *conn);
-    /* This hook is like tracker_before_reply(), and runs before it. */
-    void (*subscriber_before_reply)(struct conn *conn);
-    /* subscriber_is_allowed() runs after the permissions of the connection's user have changed. It
-     * returns false if the connection has a subscription that they no longer allow. */
-    bool (*subscriber_is_allowed)(struct conn *conn);
     /* This hook runs when requested with loop_before_sleep(). */
     void (*before_sleep)(struct loop *loop);
-    /* These hooks are for a connection that uses client-side caching (conn->tracker).
-     * tracker_before_reply() runs before anything is sent to the connection, and anything that it
-     * writes to loop->reply is sent first. tracker_ended() runs when the connection is reset or
-     * closed. */
-    void (*tracker_before_reply)(struct conn *conn);
-    void (*tracker_ended)(struct conn *conn);
     /* announced() publishes a module's message to the pub/sub subscribers on this node. */
     void (*announced)(struct server *server, const char *channel, const char *text);
     /* surveyed() appends this node's answer to a question of survey_run() (survey.h). It can run

@@ -11,6 +11,7 @@
 #include "core/command/transaction.h"
 #include "core/command/unit.h"
 #include "core/server/audit.h"
+#include "core/server/client_ops.h"
 #include "core/server/cmd_defs.h"
 #include "core/server/conn_filter.h"
 #include "core/server/conn_requests.h"
@@ -81,16 +82,24 @@ static bool conn_login_is_stale(struct acl *acl, const struct conn *conn)
            login->fingerprint != user_login_fingerprint(login->user);
 }
 
+/* subscriber_may_stay() returns false if the login of a subscriber cannot be trusted any more. A
+ * subscriber receives data without sending commands, so it is not checked otherwise. */
 static bool subscriber_may_stay(struct acl *acl, struct conn *conn)
 {
-    if (conn_login_is_stale(acl, conn) ||
-        (!conn->login.is_local_user && METRIC_READ(acl->updates.is_outdated) &&
-         (session_is_subscribed(&conn->session) || conn->session.monitors)))
-        return false;
-    MODULES_EACH (module)
-        if (conn->session.permissions != NULL && module->subscriber_is_allowed != NULL &&
-            !module->subscriber_is_allowed(conn))
-            return false;
+    bool is_listening = session_is_subscribed(&conn->session) || conn->session.monitors;
+    bool is_outdated = !conn->login.is_local_user && METRIC_READ(acl->updates.is_outdated);
+
+    return !conn_login_is_stale(acl, conn) && !(is_listening && is_outdated);
+}
+
+static bool modules_keep_client(struct conn *conn)
+{
+    if (conn->session.permissions == NULL) return true;
+    for (uint32_t bits = client_used_slots(conn); bits != 0; bits &= bits - 1) {
+        const struct client_ops *ops = client_slot_ops[__builtin_ctz(bits)];
+
+        if (ops->permissions_changed != NULL && !ops->permissions_changed(conn)) return false;
+    }
     return true;
 }
 
@@ -106,11 +115,12 @@ void auth_sweep(struct acl *acl, struct loop *loop)
         if (conn->login.user == NULL) continue;
         conn->session.authorize_from_ns = 0;
         if (conn_refresh_user(acl, conn) &&
-            (session->subscriber == NULL || subscriber_may_stay(acl, conn)))
+            (!session->is_subscriber || subscriber_may_stay(acl, conn)) &&
+            modules_keep_client(conn))
             continue;
         /* This connection may have sent the ACL update itself, so let it receive its pending
          * replies before it closes. */
-        if (conn_has_requests(conn) && conn->blocked == NULL && session->subscriber == NULL)
+        if (conn_has_requests(conn) && conn->blocked == NULL && !session->is_subscriber)
             conn_finish(conn);
         else conn_close(conn, "the client's ACL user was deleted or its access was revoked");
     }
@@ -318,7 +328,7 @@ static enum execute_action refuse_unauthenticated(struct call *call, bool closes
     if (auth_hold_if_pending(call)) return EXECUTE_HOLD;
     auth_refuse(call, "NOAUTH Authentication required.");
     conn->session.authenticated = false;
-    conn->session.close_after_reply |= closes || conn->session.subscriber != NULL;
+    conn->session.close_after_reply |= closes || conn->session.is_subscriber;
     if (!conn->unauth.listed) unauth_add(conn);
     return EXECUTE_TAKEN;
 }

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "core/command/transaction.h"
+#include "core/server/client_ops.h"
 #include "core/server/cmd_defs.h"
 #include "core/server/login.h"
 #include "plugins/internal/admin/admin.h"
@@ -42,9 +43,7 @@ static void run_reset(struct call *call)
 
     /* Releasing watched keys locks partitions, so it must happen before conns_lock is taken. */
     transaction_free(session);
-    if (session->subscriber != NULL) MODULES_NOTIFY(subscriber_ended, conn_of(session));
-    if (METRIC_READ(conn_of(session)->tracker) != NULL)
-        MODULES_NOTIFY(tracker_ended, conn_of(session));
+    CLIENT_NOTIFY(conn_of(session), ended, conn_of(session), false);
     login_end(conn_of(session));
     pthread_mutex_lock(&loop->conns_lock);
     session_reset(session);

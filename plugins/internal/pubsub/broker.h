@@ -17,7 +17,7 @@
 #include <sys/queue.h>
 
 #include "core/base/index.h"
-#include "core/server/conn.h"
+#include "core/server/client_ops.h"
 
 #define BROKER_NAME_MAX 65535u
 #define BROKER_PREFIX_MAX 128u
@@ -135,5 +135,12 @@ uint64_t broker_publish(struct broker *b, struct loop *current_loop, enum topic_
                         struct slice channel, struct slice text);
 /* broker_count_receivers() returns what broker_publish() would return, but sends nothing. */
 uint64_t broker_count_receivers(struct broker *b, enum topic_kind kind, struct slice channel);
+
+extern struct client_ops subscriber_ops;
+/* subscriber_of() returns the connection's subscriber, or NULL if it has never subscribed. */
+static inline struct subscriber *subscriber_of(const struct conn *conn)
+{
+    return client_data(conn, &subscriber_ops);
+}
 
 #endif

@@ -6,20 +6,21 @@
 #include "plugins/internal/pubsub/outbox.h"
 #include "plugins/internal/pubsub/pubsub.h"
 
-void subscriber_flush(struct conn *conn)
+static void subscriber_flush(struct conn *conn)
 {
     struct broker *b = broker_of(conn->loop->server);
 
     pthread_mutex_lock(&b->lock);
-    outbox_move(conn->session.subscriber, &conn->loop->reply);
+    outbox_move(subscriber_of(conn), &conn->loop->reply);
     pthread_mutex_unlock(&b->lock);
 }
 
-void subscriber_end(struct conn *conn)
+static void subscriber_end(struct conn *conn, bool is_unlinked)
 {
     struct broker *b = broker_of(conn->loop->server);
-    struct subscriber *s = conn->session.subscriber;
+    struct subscriber *s = subscriber_of(conn);
 
+    (void)is_unlinked;
     outbox_reclaim_socket(b, s, NULL);
     for (enum topic_kind kind = 0; kind < TOPIC_PREFIX; kind++)
         while (!LIST_EMPTY(&s->subscriptions[kind])) {
@@ -34,19 +35,20 @@ void subscriber_end(struct conn *conn)
     outbox_discard(s);
     pthread_mutex_unlock(&b->lock);
     mem_free(MEM_CONN, s);
-    conn->session.subscriber = NULL;
+    conn->session.is_subscriber = false;
+    client_set_data(conn, &subscriber_ops, NULL);
 }
 
 /* This function needs no lock. Only the subscriber's own thread modifies its lists, and a topic's
  * name never changes. */
-bool subscriber_has_permissions(struct conn *conn)
+static bool subscriber_has_permissions(struct conn *conn)
 {
     static const struct slice monitor = {"monitor", 7};
     const struct session *session = &conn->session;
     const struct subscription *each;
 
     for (enum topic_kind kind = 0; kind < TOPIC_PREFIX; kind++)
-        LIST_FOREACH (each, &session->subscriber->subscriptions[kind], of_subscriber)
+        LIST_FOREACH (each, &subscriber_of(conn)->subscriptions[kind], of_subscriber)
             if (!permissions_allow_channel(session->permissions, topic_name(each->topic),
                                            kind == TOPIC_PATTERN))
                 return false;
@@ -54,18 +56,27 @@ bool subscriber_has_permissions(struct conn *conn)
                                                    &monitor, session->db, &(struct refusal){0});
 }
 
+struct client_ops subscriber_ops = {.before_reply = outbox_reclaim,
+                                    .before_commands = subscriber_flush,
+                                    .permissions_changed = subscriber_has_permissions,
+                                    .ended = subscriber_end};
+
 struct subscriber *subscriber_get(struct call *call)
 {
-    struct session *session = call->session;
+    struct conn *conn = conn_of(call->session);
+    struct subscriber *s = subscriber_of(conn);
 
-    if (session->subscriber == NULL) {
-        conn_of(session)->loop->executor.subscriber_commands =
-            "(P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET";
-        session->subscriber = mem_zalloc(MEM_CONN, sizeof *session->subscriber);
-        if (session->subscriber == NULL) call_failed(call, LOOM_E_NOMEM);
-        else session->subscriber->conn = conn_of(session);
+    if (s != NULL) return s;
+    if ((s = mem_zalloc(MEM_CONN, sizeof *s)) == NULL) {
+        call_failed(call, LOOM_E_NOMEM);
+        return NULL;
     }
-    return session->subscriber;
+    s->conn = conn;
+    conn->loop->executor.subscriber_commands =
+        "(P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET";
+    conn->session.is_subscriber = true;
+    client_set_data(conn, &subscriber_ops, s);
+    return s;
 }
 
 /* confirmation_begin() writes a confirmation except for its final count, and returns the buffer for
@@ -74,7 +85,7 @@ struct subscriber *subscriber_get(struct call *call)
 static struct reply *confirmation_begin(struct broker *b, struct call *call,
                                         const struct slice *name)
 {
-    struct subscriber *s = call->session->subscriber;
+    struct subscriber *s = subscriber_of(conn_of(call->session));
     struct reply *out = call->silent ? outbox_open(b, s) : call->reply;
 
     if (out == &s->conn->loop->reply && !call->locked) outbox_move(s, out);
@@ -131,12 +142,12 @@ static void unsubscribe_one(struct call *call, enum topic_kind kind, const struc
     pthread_mutex_lock(&b->lock);
     struct reply *out = confirmation_begin(b, call, name);
 
-    if (name != NULL) broker_unsubscribe(b, session->subscriber, kind, *name);
+    if (name != NULL) broker_unsubscribe(b, subscriber_of(conn_of(session)), kind, *name);
     reply_int(out, confirmation_count(session, kind));
     /* Inside EXEC, discard queued messages. A RESP2 client that is no longer subscribed would
      * mistake them for replies. */
     if (session->proto == 2 && !session_is_subscribed(session) && call->locked)
-        outbox_discard(session->subscriber);
+        outbox_discard(subscriber_of(conn_of(session)));
     pthread_mutex_unlock(&b->lock);
 }
 

@@ -78,16 +78,14 @@ void outbox_reclaim_socket(struct broker *b, struct subscriber *s, struct reply 
 
 void outbox_reclaim(struct conn *conn)
 {
-    outbox_reclaim_socket(broker_of(conn->loop->server), conn->session.subscriber,
-                          &conn->loop->reply);
+    outbox_reclaim_socket(broker_of(conn->loop->server), subscriber_of(conn), &conn->loop->reply);
 }
 
 /* outbox_lend() allows other threads to write to the socket if the connection is idle. */
 static void outbox_lend(struct conn *conn)
 {
     if (conn->closing == CONN_OPEN && conn->output == NULL && !conn_has_requests(conn))
-        __atomic_store_n(&conn->session.subscriber->socket_access, SOCKET_BORROWABLE,
-                         __ATOMIC_RELEASE);
+        __atomic_store_n(&subscriber_of(conn)->socket_access, SOCKET_BORROWABLE, __ATOMIC_RELEASE);
 }
 
 /* outbox_send_next() sends the outbox of the next subscriber in `sending`, and returns false if
@@ -193,7 +191,7 @@ static bool may_borrow(const struct mailbox *mailbox)
         if (++n > BORROWED_MAX ||
             __atomic_load_n(&s->socket_access, __ATOMIC_ACQUIRE) != SOCKET_BORROWABLE ||
             s->unsent != NULL || s->outbox.failed != REPLY_NO_FAILURE ||
-            METRIC_READ(s->conn->tracker) != NULL || s->conn->filter != NULL)
+            client_used_slots(s->conn) != 1u << subscriber_ops.slot || s->conn->filter != NULL)
             return false;
     return n > 0 && !mailbox->posted;
 }

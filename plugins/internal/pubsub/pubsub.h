@@ -7,14 +7,6 @@
 extern const struct command command_defs_subscribe[], command_defs_publish[],
     command_defs_monitor[];
 
-/* These three functions are hooks of core/server/module.h and run on the connection's I/O thread.
- * subscriber_flush() moves waiting messages into the loop's reply. subscriber_has_permissions()
- * returns true if the client's user may still use all its subscriptions and MONITOR.
- * subscriber_end() removes all subscriptions and frees the subscriber. */
-void subscriber_flush(struct conn *conn);
-bool subscriber_has_permissions(struct conn *conn);
-void subscriber_end(struct conn *conn);
-
 /* subscriber_get() returns the session's subscriber, and creates it if necessary. On failure it
  * writes an error reply and returns NULL. */
 struct subscriber *subscriber_get(struct call *call);

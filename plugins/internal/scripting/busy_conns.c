@@ -5,6 +5,7 @@
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 
+#include "core/server/client_ops.h"
 #include "core/server/conn_filter.h"
 #include "core/server/conn_requests.h"
 #include "core/server/conn_unauth.h"
@@ -23,9 +24,8 @@ static bool is_idle_conn(const struct conn *conn)
 
     return conn != conn->loop->reply_target && conn->closing == CONN_OPEN && !conn->http &&
            conn->pending == NULL && conn->output == NULL && conn->blocked == NULL &&
-           !conn_has_requests(conn) && !s->close_after_reply &&
-           METRIC_READ(conn->tracker) == NULL && session_watched(s) == 0 && s->subscriber == NULL &&
-           !s->reply_off && !s->reply_skip_next;
+           !conn_has_requests(conn) && !s->close_after_reply && client_used_slots(conn) == 0 &&
+           session_watched(s) == 0 && !s->reply_off && !s->reply_skip_next;
 }
 
 static bool is_permitted(const struct conn *conn, const struct call *call)

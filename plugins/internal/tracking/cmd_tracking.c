@@ -12,7 +12,7 @@
 
 static struct tracker *reader_of(const struct call *call)
 {
-    return call->session->tracks ? conn_of(call->session)->tracker : NULL;
+    return call->session->tracks ? tracker_of(conn_of(call->session)) : NULL;
 }
 
 static void reader_stop(struct tracking *t, struct tracker *reader)
@@ -35,20 +35,19 @@ static void reader_stop(struct tracking *t, struct tracker *reader)
     METRIC_SET(reader->conn->session.tracks, false);
 }
 
-void tracker_end(struct conn *conn)
+void tracker_end(struct conn *conn, bool is_unlinked)
 {
     struct tracking *t = tracking_of(conn->loop->server);
-    struct tracker *tracker = __atomic_load_n(&conn->tracker, __ATOMIC_ACQUIRE);
+    struct tracker *tracker = tracker_of(conn);
 
     reader_stop(t, tracker);
-    /* After RESET, keep the tracker, because other clients may still redirect to this
-     * connection. */
-    if (conn->closing != CONN_CLOSED) return;
+    /* Keep the tracker while other clients can redirect to this connection. */
+    if (!is_unlinked) return;
     pthread_mutex_lock(&t->lock);
     index_remove(&t->trackers, &tracker->node);
     invalidations_discard(t, tracker);
     pthread_mutex_unlock(&t->lock);
-    conn->tracker = NULL;
+    client_set_data(conn, &tracker_ops, NULL);
     mem_free(MEM_CONN, tracker);
 }
 

@@ -222,7 +222,7 @@ static void invalidations_encode(const struct conn *conn, const struct reply *in
 void invalidations_send(struct conn *conn)
 {
     struct tracking *t = tracking_of(conn->loop->server);
-    struct tracker *receiver = __atomic_load_n(&conn->tracker, __ATOMIC_ACQUIRE);
+    struct tracker *receiver = tracker_of(conn);
     struct reply before_replies, after_replies, later = {0};
 
     pthread_mutex_lock(&t->lock);
@@ -245,7 +245,7 @@ void invalidations_send(struct conn *conn)
 void invalidations_append(struct conn *conn)
 {
     struct tracking *t = tracking_of(conn->loop->server);
-    struct tracker *receiver = __atomic_load_n(&conn->tracker, __ATOMIC_ACQUIRE);
+    struct tracker *receiver = tracker_of(conn);
     struct reply after_replies = {0};
 
     pthread_mutex_lock(&t->lock);

@@ -168,6 +168,8 @@ static void tracking_statistics(struct statistics_reader *f)
                 "invalidations."));
 }
 
+struct client_ops tracker_ops = {.before_reply = invalidations_send, .ended = tracker_end};
+
 const struct module tracking_module = {
     .name = "tracking",
     .state_bytes = sizeof(struct tracking),
@@ -181,7 +183,6 @@ const struct module tracking_module = {
             {0}},
     .start = {[MODULE_ATTACH] = tracking_attach},
     .stop = {[MODULE_DETACH] = tracking_detach},
-    .tracker_before_reply = invalidations_send,
-    .tracker_ended = tracker_end,
+    .client = &tracker_ops,
     .filters = {&reads_filter},
 };

@@ -92,7 +92,7 @@ static bool reads_arrived(struct call *call, bool is_retry)
 {
     const struct command *def = call->command;
     const struct session *session = call->session;
-    struct tracker *reader = session->tracks ? conn_of(call->session)->tracker : NULL;
+    struct tracker *reader = session->tracks ? tracker_of(conn_of(call->session)) : NULL;
     bool is_logged = server_of(call)->request_ops != NULL, in_multi = session_in_multi(session);
 
     running = reader;

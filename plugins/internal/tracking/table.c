@@ -20,7 +20,7 @@ struct tracker *tracker_find(const struct tracking *t, uint64_t id)
 
 struct tracker *tracker_get(struct tracking *t, struct conn *conn)
 {
-    struct tracker *tracker = conn->tracker;
+    struct tracker *tracker = tracker_of(conn);
 
     if (tracker != NULL || (tracker = mem_zalloc(MEM_CONN, sizeof *tracker)) == NULL)
         return tracker;
@@ -31,7 +31,7 @@ struct tracker *tracker_get(struct tracking *t, struct conn *conn)
         mem_free(MEM_CONN, tracker);
         return NULL;
     }
-    __atomic_store_n(&conn->tracker, tracker, __ATOMIC_RELEASE);
+    client_set_data(conn, &tracker_ops, tracker);
     return tracker;
 }
 

@@ -19,7 +19,7 @@
 #include <sys/queue.h>
 
 #include "core/base/index.h"
-#include "core/server/conn.h"
+#include "core/server/client_ops.h"
 
 #define PREFIX_BYTES_MAX 1024u
 #define PREFIXES_MAX 1024u /* Maximum number of prefixes of one reader. */
@@ -249,9 +249,14 @@ int nodes_receive(void *arg, struct slice payload);
  * They run on the connection's I/O thread and take the lock themselves. */
 
 extern const struct command command_defs_tracking[];
-/* tracker_end() disables tracking after RESET, and also frees the tracker if the connection has
- * closed. */
-void tracker_end(struct conn *conn);
+extern struct client_ops tracker_ops;
+/* tracker_of() returns the connection's tracker, or NULL. It needs no lock. */
+static inline struct tracker *tracker_of(const struct conn *conn)
+{
+    return client_data(conn, &tracker_ops);
+}
+/* tracker_end() disables tracking, and frees the tracker of an unlinked connection. */
+void tracker_end(struct conn *conn, bool is_unlinked);
 /* This filter tracks the keys that a client's command or a nested command reads. */
 extern const struct command_filter reads_filter;
 

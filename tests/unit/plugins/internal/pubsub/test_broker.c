@@ -20,7 +20,7 @@ static void open_kit(void)
 
 static void close_kit(void)
 {
-    if (kit.conn.session.subscriber != NULL) subscriber_end(&kit.conn);
+    if (kit.conn.session.is_subscriber) subscriber_ops.ended(&kit.conn, false);
     cr_expect(b->topics.chains == NULL && b->subscriptions.chains == NULL && b->n_clients == 0, "something is left");
     reply_free(&kit.loop.reply);
     cmd_kit_close(&kit);
@@ -32,7 +32,7 @@ static const char *pushes(void)
     struct reply *reply = &kit.loop.reply;
 
     reply_begin(reply, 2, 0);
-    subscriber_flush(&kit.conn);
+    subscriber_ops.before_commands(&kit.conn);
     snprintf(text, sizeof text, "%.*s", (int)reply->bytes, reply->bytes != 0 ? reply->at : "");
     return text;
 }
@@ -87,7 +87,7 @@ Test(broker, the_prefixes_find_what_trying_every_pattern_finds)
     random_seed(&random, 1);
     cmd_say(&kit, "UNSUBSCRIBE");
     for (int round = 0; round < 3000; round++) {
-        struct subscriber *s = kit.conn.session.subscriber;
+        struct subscriber *s = subscriber_of(&kit.conn);
         struct slice pattern = draw_text(&random, "aaabbb*?[]\\", at);
         const struct topic *topic;
         uint64_t n = 0;
@@ -108,8 +108,8 @@ Test(broker, an_outbox_stops_growing_at_the_limit)
 
     cmd_say(&kit, "SUBSCRIBE a");
     for (int i = 0; i < 1000; i++) broker_publish(b, NULL, TOPIC_CHANNEL, text_of("a"), slice_of(text, sizeof text));
-    cr_expect_eq(kit.conn.session.subscriber->outbox.failed, REPLY_OVER_LIMIT);
-    cr_expect_leq(kit.conn.session.subscriber->outbox.capacity, b->buffer_max_bytes);
+    cr_expect_eq(subscriber_of(&kit.conn)->outbox.failed, REPLY_OVER_LIMIT);
+    cr_expect_leq(subscriber_of(&kit.conn)->outbox.capacity, b->buffer_max_bytes);
     cr_expect_str_eq(pushes(), "", "half a message was let out");
 }
 
@@ -121,7 +121,7 @@ Test(broker, a_failed_allocation_leaves_nothing_behind)
     while (rc != 0) {
         cr_assert_eq(b->topics.n + b->subscriptions.n + b->n_prefixes[2], 0);
         mem_fail_at((uint64_t)++k);
-        rc = broker_subscribe(b, kit.conn.session.subscriber, TOPIC_PATTERN, text_of("ab*"));
+        rc = broker_subscribe(b, subscriber_of(&kit.conn), TOPIC_PATTERN, text_of("ab*"));
         mem_fail_at(0);
     }
     cr_expect_gt(k, 5);
