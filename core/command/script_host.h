@@ -1,8 +1,9 @@
 /* This header declares the function table through which the core calls the script host.
  *
- * The plugin "scripting" implements loomcache/script.h, and installs this table before any command
- * is registered. Without the table, no language and no command with LOOM_CMD_SCRIPT can be
- * registered. No script can run then, so the core never calls these functions.
+ * The plugin "scripting" implements loomcache/script.h, and provides this table as a service. The
+ * server installs the table before any command is registered. Without the table, no language and no
+ * command with LOOM_CMD_SCRIPT can be registered. No script can run then, so the core never calls
+ * these functions.
  *
  * Thread: the table is installed before threads start, and never changes afterward. */
 #ifndef CORE_COMMAND_SCRIPT_HOST_H
@@ -12,6 +13,7 @@
 
 #include "core/command/execute.h"
 
+#define SERVICE_SCRIPT_HOST "script host"
 struct script_host {
     /* register_language() adds a scripting language. It returns LOOM_E_INVALID for an invalid or
      * duplicate language, and LOOM_E_LIMIT if there are too many. */

@@ -36,6 +36,11 @@ struct config_key *config_insert_key(struct config_state *state, size_t at,
     return &keys[at];
 }
 
+struct config_key *config_key_at(const struct config *config, size_t index)
+{
+    return index < config->state->n_keys ? &config->state->keys[index] : NULL;
+}
+
 void config_drop_key(struct config_state *state)
 {
     struct config_key *key = &state->keys[--state->n_keys];

@@ -170,6 +170,8 @@ const struct ini *config_sources(const struct config *config);
 struct config_key *config_find(const struct config *config, const char *name);
 struct config_key *config_find_in(const struct config *config, const char *section,
                                   const char *key);
+/* config_key_at() returns the key with this index, or NULL after the last key. */
+struct config_key *config_key_at(const struct config *config, size_t index);
 /* config_is_derived() returns true if the key is set to "auto" or to a percentage. */
 bool config_is_derived(const struct config_key *key);
 /* config_imply() changes the default of a key. location names the setting that caused the change,

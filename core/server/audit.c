@@ -1,4 +1,4 @@
-/* This file counts and logs audit events, and passes them to the modules (see audit.h). */
+/* This file counts and logs audit events, and passes them to the audit service (see audit.h). */
 #include "core/server/audit.h"
 
 #include <stdarg.h>
@@ -6,7 +6,7 @@
 
 #include "core/base/log.h"
 #include "core/server/login.h"
-#include "core/server/module.h"
+#include "core/server/service.h"
 
 const char *audit_kind_name(enum audit_kind kind)
 {
@@ -53,7 +53,7 @@ bool audit_report(struct server *server, const struct audit_event *event, const 
 {
     struct audit_event completed = *event;
     char message[AUDIT_MESSAGE_BYTES], peer[64] = "";
-    bool is_recorded = true;
+    const struct audit_service *service = service_find(SERVICE_AUDIT);
     va_list args;
 
     va_start(args, format);
@@ -67,7 +67,5 @@ bool audit_report(struct server *server, const struct audit_event *event, const 
     if (completed.from == NULL) completed.from = peer;
     __atomic_fetch_add(&server->stats.audit_events, 1, __ATOMIC_RELAXED);
     log_event(&completed);
-    MODULES_EACH (module)
-        if (module->audited != NULL && !module->audited(server, &completed)) is_recorded = false;
-    return is_recorded;
+    return service == NULL || service->record(server, &completed);
 }

@@ -129,12 +129,11 @@ static bool encode_password(struct slice password, char ret[OPTION_TEXT_MAX])
 
     while (n < password.bytes && !iscntrl((unsigned char)password.at[n])) n++;
     if (n == password.bytes) return false;
+    const struct login_ops *logins = service_find(SERVICE_LOGIN);
     char *hash = stpcpy(ret, LOGIN_HASH_PREFIX);
 
     hash[LOGIN_HASH_BYTES] = '\0';
-    MODULES_EACH (module)
-        if (module->hash_password != NULL) return module->hash_password(password, hash);
-    return false;
+    return logins->hash_password(password, hash);
 }
 
 static int apply_password(struct server *server, struct error *error)

@@ -17,11 +17,6 @@ extern const struct config_table config_core_table;
 int config_load(const struct config_args *args, char *const *environment, struct config **ret,
                 struct error *error);
 
-/* config_check() implements `loomcache --check-config`, and config_describe() implements `loomcache
- * --describe`. Both return the exit code, which is 0 or 2. */
-int config_check(const struct config_args *args, char *const *environment, FILE *out, FILE *err);
-int config_describe(const struct config_args *args, char *const *environment, FILE *out, FILE *err);
-
 /* This is the root directory for reading the limits of the container. Only tests change it. */
 extern const char *config_cgroup_root;
 

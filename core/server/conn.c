@@ -272,7 +272,12 @@ void conn_send_reply(struct conn *conn, bool close)
  * response. */
 static void answer_http(struct conn *conn, struct slice line)
 {
-    conn_write_page(conn, line);
+    static const char not_found[] =
+        "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
+    const struct http_service *http = service_find(SERVICE_HTTP);
+
+    if (http != NULL) http->respond(conn, line);
+    else reply_raw(&conn->loop->reply, not_found, sizeof not_found - 1);
     conn->http = true;
     flush(conn);
     if (conn->closing == CONN_OPEN && conn->output == NULL) end_sending(conn);

@@ -139,8 +139,6 @@ void conn_sweep(struct conn *conn, uint64_t quiet_ms);
  * already due to close. */
 bool conn_begin_reply(struct conn *conn);
 void conn_send_reply(struct conn *conn, bool close);
-/* conn_write_page() writes the response to an HTTP request line into loop->reply. */
-void conn_write_page(struct conn *conn, struct slice line);
 /* conn_read_buffer() returns the buffer into which a filter writes the next plaintext input. */
 void conn_read_buffer(struct conn *conn, uv_buf_t *ret);
 /* conn_received() processes n bytes in a buffer from conn_read_buffer(). A negative n is a libuv

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "core/base/crc32c.h"
-#include "core/server/module.h"
+#include "core/server/service.h"
 
 static struct ext_loop *loop_of(const struct loom_host *host)
 {
@@ -42,12 +42,10 @@ static const void *extension(void *arg, const char *id)
                                           .watch = host_watch,
                                           .cancel = host_cancel,
                                           .post = host_post};
-    const void *found = strcmp(id, LOOM_EXT_LOOP) == 0 ? &loop : NULL;
 
     (void)arg;
-    MODULES_EACH (module)
-        if (found == NULL && module->extension != NULL) found = module->extension(id);
-    return found;
+    if (strcmp(id, LOOM_EXT_LOOP) == 0) return &loop;
+    return slice_begins(slice_of_text(id), "loom.") ? service_find(id) : NULL;
 }
 
 /* withdraw_services() closes the services and returns the instance. The instance must be destroyed
@@ -55,8 +53,9 @@ static const void *extension(void *arg, const char *id)
 static struct plugin_instance *withdraw_services(struct host_services *services)
 {
     struct plugin_instance *instance = services->instance;
+    const struct http_service *http = service_find(SERVICE_HTTP);
 
-    MODULES_NOTIFY(plugin_closed, services->server, services);
+    if (http != NULL) http->remove_routes(services->server, services);
     ext_loop_close(services->loop);
     *services = (struct host_services){0};
     return instance;

@@ -1,7 +1,7 @@
 /* This header declares authentication and authorization: which user a connection is logged in as,
  * and whether that user may run a command.
  *
- * The users belong to a module (plugins/internal/acl), which installs its functions in
+ * The users belong to a module (plugins/internal/acl), whose service the server keeps in
  * server->logins. server_password_required() in server.h decides whether a new connection must log
  * in.
  *
@@ -11,6 +11,7 @@
 
 #include "core/server/conn.h"
 
+#define SERVICE_LOGIN "login"
 struct login_ops {
     /* as() logs the connection in without a password. It is for a client that has proved its name
      * in another way, such as with a certificate. It returns false, and leaves the connection's
@@ -29,9 +30,12 @@ struct login_ops {
     bool (*exists)(struct server *server, struct slice name); /* Any thread may call exists(). */
     /* set_password() is the setter of server.requirepass. */
     int (*set_password)(struct server *server, struct error *error);
+    /* hash_password() writes LOGIN_HASH_BYTES hexadecimal digits. It returns false if memory ran
+     * out. [any-thread] */
+    bool (*hash_password)(struct slice password, char *ret);
 };
 
-/* A password is stored as its SHA-256 hash in hexadecimal (see hash_password in module.h). */
+/* A password is stored as its SHA-256 hash in hexadecimal. */
 #define LOGIN_HASH_BYTES 64u
 /* This prefix marks a value of server.requirepass that is a hash. */
 #define LOGIN_HASH_PREFIX "sha256:"

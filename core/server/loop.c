@@ -114,7 +114,9 @@ static void on_housekeeping(uv_timer_t *timer)
 
     if (ns > METRIC_READ(loop->stats.eventloop_max_ns))
         METRIC_SET(loop->stats.eventloop_max_ns, ns);
-    if (expired > 0) MODULES_NOTIFY(keys_expired, loop->server, ns);
+    const struct latency_service *latency = expired > 0 ? service_find(SERVICE_LATENCY) : NULL;
+
+    if (latency != NULL) latency->record(loop->server, "expire-cycle", ns);
 }
 
 static void on_tick(uv_timer_t *timer)

@@ -6,10 +6,10 @@
 #include "core/base/log.h"
 #include "core/plugin/builds.h"
 #include "core/server/config_core.h"
-#include "core/server/module.h"
 #include "core/server/process.h"
 #include "core/server/run.h"
 #include "core/server/sandbox.h"
+#include "core/server/service.h"
 #include "core/server/sizing.h"
 #include "core/server/watchdog.h"
 
@@ -62,31 +62,25 @@ static int run_node(const struct config_args *args)
     return code;
 }
 
-/* run_healthcheck_hook() calls the first healthcheck hook. One always exists, because the admin
- * plugin provides it and cannot be disabled. */
-static int run_healthcheck_hook(const struct config *config, struct error *error)
+/* run_without_node() runs a mode such as --check-config, and returns the exit code. A container
+ * engine runs --healthcheck every few seconds, so that mode prints no warnings. Its only exit code
+ * for a failure is 1. */
+static int run_without_node(const struct config_args *args)
 {
-    const struct module *const *module = modules;
-
-    while (*module != NULL && (*module)->healthcheck == NULL) module++;
-    LOOM_ASSERT(*module != NULL);
-    return (*module)->healthcheck(config, error);
-}
-
-/* healthcheck() implements --healthcheck, which a container engine runs every few seconds. It
- * returns 0 silently if the node is alive. Otherwise it prints an error and returns 1. */
-static int healthcheck(const struct config_args *args)
-{
+    bool is_probe = args->mode == CONFIG_HEALTHCHECK;
+    struct config *config = NULL;
     struct error error = {0};
-    struct config *config;
-    int rc = config_load(args, environ, &config, &error);
+    int rc = args->mode == CONFIG_COMMANDS ? server_register_commands(&error)
+                                           : config_load(args, environ, &config, &error);
+    const struct command_line_service *service = service_find(SERVICE_COMMAND_LINE);
 
-    if (rc == 0) {
-        rc = run_healthcheck_hook(config, &error);
-        config_free(config);
-    }
-    if (rc != 0) fprintf(stderr, "loomcache: %s\n", error.text);
-    return rc == 0 ? 0 : EXIT_START;
+    for (size_t i = 0; config != NULL && !is_probe && i < config->n_warnings; i++)
+        fprintf(stderr, "loomcache: warning: %s\n", config->warnings[i]);
+    if (rc == 0) rc = service->run(args, config, stdout, &error);
+    config_free(config);
+    if (rc == 0) return 0;
+    report_failure(&error);
+    return is_probe ? EXIT_START : EXIT_CONFIG;
 }
 
 int main(int argc, char **argv)
@@ -98,14 +92,8 @@ int main(int argc, char **argv)
     if (config_args_parse(argc, argv, &args, &error) != 0) return report_failure(&error);
     switch (args.mode) {
     case CONFIG_HELP: config_usage(stdout); return 0;
-    case CONFIG_COMMANDS:
-        if (server_register_commands(&error) != 0) return report_failure(&error);
-        MODULES_NOTIFY(document_commands, stdout);
-        return 0;
-    case CONFIG_HEALTHCHECK: return healthcheck(&args);
     case CONFIG_VERSION: printf("loomcache %s\n", LOOM_VERSION); return 0;
-    case CONFIG_CHECK: return config_check(&args, environ, stdout, stderr);
-    case CONFIG_DESCRIBE: return config_describe(&args, environ, stdout, stderr);
-    default: plugin_file_use_copies(); return run_node(&args);
+    case CONFIG_RUN: plugin_file_use_copies(); return run_node(&args);
+    default: return run_without_node(&args);
     }
 }

@@ -28,6 +28,14 @@ void modules_collect(void)
     }
 }
 
+const void *service_find(const char *id)
+{
+    MODULES_EACH (module)
+        for (const struct service *s = module->services; s != NULL && s->id != NULL; s++)
+            if (strcmp(s->id, id) == 0) return s->table;
+    return NULL;
+}
+
 int modules_create(struct server *server, struct error *error)
 {
     MODULES_EACH (module) {

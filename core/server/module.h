@@ -6,14 +6,12 @@
 #ifndef CORE_SERVER_MODULE_H
 #define CORE_SERVER_MODULE_H
 
-#include <stdio.h>
-
 #include "core/config/config_table.h"
 #include "core/server/server.h"
+#include "core/server/service.h"
 #include "core/server/shutdown.h"
 #include "core/server/statistics.h"
 
-struct audit_event;
 struct client_ops;
 struct text;
 
@@ -59,25 +57,18 @@ struct module {
     const struct shutdown_phase *phases; /* The shutdown phases, terminated by a zeroed entry. */
     const struct command_filter *filters[MODULE_FILTERS_MAX]; /* See core/command/filter.h. */
     struct client_ops *client;                                /* See client_ops.h. */
-    /* The module's table of functions, for other plugins that run without a server. */
-    const void *api;
+    const struct service *services; /* The services, terminated by a zeroed entry. */
 
-    /* install() installs function tables in the core. It runs once per process, before commands are
-     * registered. */
-    void (*install)(void);
     int (*start[MODULE_STARTS])(struct server *server, struct error *error);
     void (*stop[MODULE_STOPS])(struct server *server);
     /* reload() runs on SIGHUP, even if the new configuration was refused. */
     void (*reload)(struct server *server);
-
-    /* These two hooks run without a server. check_config() makes the checks for --check-config that
-     * a startup would make, such as reading files. healthcheck() returns 0 if the configured node
-     * is alive. */
+    /* check_config() makes the checks for --check-config that a startup would make, such as reading
+     * files. It runs without a server. */
     int (*check_config)(const struct config *config, struct error *error);
-    int (*healthcheck)(const struct config *config, struct error *error);
-    /* hash_password() writes the hash as LOGIN_HASH_BYTES hexadecimal digits (login.h). It returns
-     * false if memory ran out. [any-thread] */
-    bool (*hash_password)(struct slice password, char *ret);
+    /* plugins_changed() runs after the selection of node-wide plugins or one of their options has
+     * changed (plugins.h). */
+    void (*plugins_changed)(struct server *server);
 
     /* The following hooks run on the I/O threads. An ordinary command calls none of them. */
     /* tick() runs with the periodic housekeeping of the first I/O thread. */
@@ -85,38 +76,14 @@ struct module {
     /* script_busy() runs periodically while this thread executes a long script or waits for one
      * (stall.h). */
     void (*script_busy)(struct loop *loop);
-    void (*keys_expired)(struct server *server, uint64_t took_ns);
     void (*client_closed)(struct server *server, uint64_t client_id);
     /* This hook runs when requested with loop_before_sleep(). */
     void (*before_sleep)(struct loop *loop);
-    /* announced() publishes a module's message to the pub/sub subscribers on this node. */
-    void (*announced)(struct server *server, const char *channel, const char *text);
     /* surveyed() appends this node's answer to a question of survey_run() (survey.h). It can run
      * from the end of MODULE_LOAD until MODULE_HALT. */
     void (*surveyed)(struct server *server, struct slice question, struct text *answer);
     /* reset_stats() runs for CONFIG RESETSTAT. own is the calling thread's loop. */
     int (*reset_stats)(struct server *server, struct loop *own);
-    /* http_page() handles an HTTP request on the client port by writing JSON to out. It returns the
-     * HTTP status, or the sink's negative error code. */
-    int (*http_page)(struct server *server, struct slice path, struct loom_writer *out);
-
-    /* document_commands() writes the command reference for `loomcache --commands`. No server is
-     * running. */
-    void (*document_commands)(FILE *to);
-
-    /* audited() receives an event of audit.h with every field filled in. It may run on any thread.
-     * Its result has the same meaning as that of audit_report(). */
-    bool (*audited)(struct server *server, const struct audit_event *event);
-
-    /* The last three hooks concern node-wide plugins (host_services.h). extension() returns the
-     * extension with this id, or NULL. */
-    const void *(*extension)(const char *id);
-    /* plugins_changed() runs after the selection of plugins or one of their options has changed
-     * (plugins.h). */
-    void (*plugins_changed)(struct server *server);
-    /* plugin_closed() runs when an instance is closed, so that the module can release its
-     * resources. */
-    void (*plugin_closed)(struct server *server, const void *services);
 };
 
 /* This NULL-terminated array lists the loaded internal plugins, in the order of the manifest. */

@@ -210,8 +210,7 @@ int server_register_commands(struct error *error)
     modules_collect();
     int rc = 0;
 
-    MODULES_EACH (module)
-        if (module->install != NULL) module->install();
+    script_host = service_find(SERVICE_SCRIPT_HOST);
     for (size_t i = 0; rc == 0 && i < sizeof tables / sizeof *tables; i++)
         rc = command_register(tables[i]);
     if (rc == 0) rc = command_api_register_bundled();

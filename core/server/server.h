@@ -76,9 +76,7 @@ struct server {
     struct listeners *listeners;
     /* The connection filter (conn_filter.h), or NULL if all connections are plaintext. */
     const struct conn_filter_ops *filter;
-    /* The TLS functions for plugins, or NULL if TLS is disabled. The core does not use them. */
-    const struct tls_api *tls;
-    struct certificates *certificates; /* The state that the functions in tls operate on. */
+    struct certificates *certificates; /* The TLS plugin's opaque state. */
     /* The interface to the WAL or to cache mode, or NULL on an in-memory node. */
     const struct request_ops *request_ops;
     /* The interface for messages to other nodes. It is set only in a cluster. */

@@ -63,7 +63,7 @@ static void prepare(void)
         fprintf(stderr, "fuzz_types: %s\n", error.text);
         exit(1);
     }
-    script_host_install();
+    script_host = &scripting_host;
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) LOOM_ASSERT(command_register(tables[i]) == 0);
     commands_kit_register_all();
 }

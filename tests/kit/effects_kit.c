@@ -21,7 +21,7 @@ void effects_kit_register(void)
         keyspace_dump_commands, keyspace_object_commands, sort_commands,
         command_defs_eval,      command_defs_script,      command_defs_function};
 
-    script_host_install();
+    script_host = &scripting_host;
     for (size_t i = 0; i < sizeof tables / sizeof *tables; i++) LOOM_ASSERT(command_register(tables[i]) == 0);
     commands_kit_register_all();
 }

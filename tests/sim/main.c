@@ -68,7 +68,7 @@ static void register_commands(void)
         command_defs_transaction, keyspace_object_commands, command_defs_blocking,  dedup_command_defs,
     };
 
-    script_host_install();
+    script_host = &scripting_host;
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) command_register(tables[i]);
     command_register(memory);
     command_register(probe_commands);

@@ -265,7 +265,7 @@ int main(int argc, char **argv)
     uint64_t to = argc - !repeats > 2 ? strtoull(argv[2], NULL, 10) : from;
 
     log_level_set(LOOM_LOG_ERROR);
-    script_host_install();
+    script_host = &scripting_host;
     command_register(keyspace_key_commands);
     commands_kit_register_all();
     clock_simulate(node_clock_us, NULL, UINT64_C(1700000000000000));

@@ -48,7 +48,7 @@ static void register_callees(const struct plugin *subject)
 {
     static const struct command *const tables[] = {keyspace_key_commands, keyspace_expire_commands};
 
-    script_host_install();
+    script_host = &scripting_host;
     for (size_t i = 0; i < COUNT(tables); i++) command_register(tables[i]);
     /* A bundled plugin that is not installed is left out, as it would be in the node. */
     BUNDLED_EACH (entry)

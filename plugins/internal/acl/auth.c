@@ -18,6 +18,7 @@
 #include "core/server/conn_unauth.h"
 #include "core/server/module.h"
 #include "plugins/internal/acl/acl.h"
+#include "plugins/internal/acl/password.h"
 
 #define CLIENT_BYTES 768
 #define ERROR_BYTES (REFUSAL_TEXT_BYTES + 16)
@@ -488,4 +489,5 @@ const struct login_ops auth_ops = {.as = auth_by_certificate,
                                    .script_refused = auth_script_refused,
                                    .end = auth_end,
                                    .exists = auth_user_exists,
-                                   .set_password = auth_set_password};
+                                   .set_password = auth_set_password,
+                                   .hash_password = password_hash};

@@ -5,7 +5,6 @@
 #include "core/base/log.h"
 #include "core/base/random.h"
 #include "plugins/internal/acl/acl.h"
-#include "plugins/internal/acl/password.h"
 
 extern const struct module acl_module;
 
@@ -198,6 +197,6 @@ const struct module acl_module = {
     .start = {[MODULE_PREPARE] = acl_prepare, [MODULE_LOAD] = acl_load, [MODULE_SERVE] = acl_serve},
     .check_config = user_table_check_config,
     .tick = acl_state_tick,
-    .hash_password = password_hash,
+    .services = (const struct service[]){{SERVICE_LOGIN, &auth_ops}, {0}},
     .stop = {[MODULE_DETACH] = acl_detach, [MODULE_CLOSE] = acl_close},
 };

@@ -36,6 +36,10 @@ void pause_tick(struct server *server, uint64_t every_ms);
 /* This hook of the module runs this node's part of PLUGIN SWAP with CLUSTER. */
 void plugin_swap_surveyed(struct server *server, struct slice question, struct text *answer);
 
+/* command_line_run() implements command_line_service.run() of core/server/service.h. */
+int command_line_run(const struct config_args *args, struct config *config, FILE *out,
+                     struct error *error);
+
 /* ---- shared by CLIENT and HELLO -------------------------------------------------------------- */
 
 #define CLIENT_TEXT_MAX 1024u /* Maximum length of a client's name or its library's name. */

@@ -11,7 +11,6 @@
 #include "core/base/clock.h"
 #include "core/server/config_core.h"
 #include "core/server/listen.h"
-#include "core/server/module.h"
 #include "plugins/internal/tls/api.h"
 
 #define STATUS_BYTES 12 /* The length of "HTTP/1.1 200". */
@@ -157,17 +156,9 @@ static int send_probe_with_tls(const struct tls_api *tls, struct probe *probe, s
     return rc;
 }
 
-/* This process has no struct server, so find_tls() looks up the TLS module itself. */
-static const struct tls_api *find_tls(void)
-{
-    MODULES_EACH (module)
-        if (strcmp(module->name, "tls") == 0) return module->api;
-    return NULL;
-}
-
 static int probe_target(const struct target *target, struct error *error)
 {
-    const struct tls_api *tls = target->uses_tls ? find_tls() : NULL;
+    const struct tls_api *tls = target->uses_tls ? tls_find() : NULL;
     struct config_address all[CONFIG_ADDRESSES_MAX];
     const uint64_t end_ns = clock_monotonic_ns() + HEALTHCHECK_MS * UINT64_C(1000000);
     int n = config_addresses(target->bind, all, CONFIG_ADDRESSES_MAX, error), rc = LOOM_E_IO;

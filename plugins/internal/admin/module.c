@@ -1,6 +1,5 @@
 /* This file registers the admin plugin's commands and hooks with the server. */
 #include "plugins/internal/admin/admin.h"
-#include "plugins/internal/admin/healthcheck.h"
 #include "plugins/internal/admin/introspect.h"
 
 const struct module admin_module = {
@@ -14,6 +13,7 @@ const struct module admin_module = {
     .tick = pause_tick,
     .filters = {&pause_filter, &admin_socket_filter},
     .surveyed = plugin_swap_surveyed,
-    .document_commands = command_document,
-    .healthcheck = healthcheck_run,
+    .services =
+        (const struct service[]){
+            {SERVICE_COMMAND_LINE, &(const struct command_line_service){command_line_run}}, {0}},
 };

@@ -182,5 +182,7 @@ const struct module audit_module = {
     .start = {[MODULE_OPEN] = auditing_open},
     .stop = {[MODULE_CLOSE] = auditing_close},
     .filters = {&audit_filter},
-    .audited = auditing_record,
+    .services =
+        (const struct service[]){{SERVICE_AUDIT, &(const struct audit_service){auditing_record}},
+                                 {0}},
 };

@@ -10,6 +10,7 @@
 #include "plugins/internal/cluster/cache/cache.h"
 #include "plugins/internal/cluster/clustering.h"
 #include "plugins/internal/cluster/options.h"
+#include "plugins/internal/tls/api.h"
 #include "plugins/internal/wal/options.h"
 
 #define CLOSE_PEERS_MS 3000
@@ -99,7 +100,7 @@ static int clustering_open(struct server *server, struct error *error)
     if (check_open_peers(config, error) != 0) return error->code;
     server->routes_reads = true;
     server->broadcast = &clustering_broadcast;
-    settings.tls = server->tls;
+    settings.tls = tls_find();
     settings.certificates = server->certificates;
     settings.bind = config_cluster_bind(config);
     settings.has_secret = *cluster_config(config)->secret != '\0';

@@ -46,18 +46,11 @@ static struct console *console_of(const struct server *server)
     return module_state(server, &console_module);
 }
 
-static const struct monitoring_api *find_monitoring(void)
-{
-    MODULES_EACH (module)
-        if (strcmp(module->name, "monitoring") == 0) return module->api;
-    return NULL;
-}
-
 /* Without a health port the console does nothing, and keeps no history. */
 static int console_attach(struct server *server, struct error *error)
 {
     struct console *console = console_of(server);
-    const struct monitoring_api *monitoring = find_monitoring();
+    const struct monitoring_api *monitoring = service_find(SERVICE_MONITORING);
     const struct httpd_route route = {.path = "/ui",
                                       .content_type = "",
                                       .handle = console_handle,

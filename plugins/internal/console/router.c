@@ -103,7 +103,7 @@ static void console_get_session(struct console_request *request)
 static bool has_client_port(const struct server *server)
 {
     return server->config->server.enabled && config_client_port(server->config) != 0 &&
-           (server->tls == NULL || server->tls->client_mode(server->certificates) != TLS_CLOSED);
+           (tls_find() == NULL || tls_find()->client_mode(server->certificates) != TLS_CLOSED);
 }
 
 /* certificate_user() returns a new reference to the user that the client certificate names, or NULL
@@ -112,7 +112,7 @@ static struct user *certificate_user(struct server *server, const struct tls_ses
 {
     char name[TLS_NAME_BYTES];
 
-    if (session == NULL || !server->tls->client_user(server->certificates, session, name))
+    if (session == NULL || !tls_find()->client_user(server->certificates, session, name))
         return NULL;
     struct user *user = user_table_find(&acl_of(server)->user_table, WORD(name), NULL);
 
@@ -169,7 +169,7 @@ static bool admit_transport(struct console_request *request)
     const struct httpd_exchange *exchange = request->exchange;
     const struct server *server = request->server;
 
-    if (server->tls != NULL && !server->tls->admits_client(server->certificates, exchange->tls)) {
+    if (tls_find() != NULL && !tls_find()->admits_client(server->certificates, exchange->tls)) {
         if (exchange->tls == NULL)
             console_fail(request, 403, "tls_required",
                          "TLS required: the client port of this node requires TLS, so the console "

@@ -94,7 +94,7 @@ static struct migrator *migrator_new(const struct call *call)
         slice_of(g->own_db, (size_t)snprintf(g->own_db, sizeof g->own_db, "%u", call->session->db));
     m->own.fd = m->target.fd = -1;
     m->own.cancel = m->target.cancel = &g->loop->server->stopping;
-    m->target.tls_api = g->loop->server->tls;
+    m->target.tls_api = tls_find();
     if (m->target.tls_api != NULL)
         m->target.tls = m->target.tls_api->for_migrate(g->loop->server->certificates);
     m->own.bulk_max_bytes = SIZE_MAX / 2;

@@ -1,11 +1,12 @@
 /* This header lets another internal plugin use this plugin without naming it in NEEDS, so that
- * `monitoring` can still be disabled alone. The table is the member `api` of the module. */
+ * `monitoring` can still be disabled alone. */
 #ifndef PLUGINS_INTERNAL_MONITORING_API_H
 #define PLUGINS_INTERNAL_MONITORING_API_H
 
 #include "plugins/internal/monitoring/httpd.h"
 #include "plugins/internal/monitoring/info.h"
 
+#define SERVICE_MONITORING "monitoring"
 struct monitoring_api {
     /* serve() adds a route to the health port, and ignores its bind and port. It returns 1, or 0 if
      * the port is disabled, or an error of httpd_serve(). Call it in MODULE_ATTACH or later. */

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "core/base/json.h"
+#include "core/protocol/http.h"
 #include "core/server/module.h"
 
 /* The maximum length of the node's name and of each reason, before JSON escaping. */
@@ -108,4 +109,31 @@ int health_render(struct server *server, struct slice path, struct loom_writer *
                  "{\"status\":\"not found\",\"paths\":[\"/health\",\"/livez\",\"/readyz\"]}\n");
     out->write(out, body.buffer, body.used_bytes);
     return status;
+}
+
+void health_respond(struct conn *conn, struct slice line)
+{
+    struct reply *reply = &conn->loop->reply, body = {0};
+    struct reply_writer out = reply_writer_of(&body);
+    struct http_request request = {0};
+    char whole[HTTP_LINE_BYTES + 8], head[HTTP_HEAD_BYTES] = "";
+    const char *type = "text/plain";
+    int status = 400;
+
+    if (line.bytes < HTTP_LINE_BYTES) {
+        memcpy(whole, line.at, line.bytes);
+        memcpy(whole + line.bytes, "\r\n", 2);
+        status = http_parse(slice_of(whole, line.bytes + 2), &request);
+    }
+    reply_begin(&body, 2, 65536);
+    bool head_only = status == HTTP_OK && request.head;
+
+    if (status == HTTP_OK) status = health_render(conn->loop->server, request.path, &out.writer);
+    if (body.failed) status = 503;
+    if (status == HTTP_MORE) status = 400;
+    if (reply_waiting(&body) > 0) type = "application/json";
+    else reply_raw(&body, http_reason(status), strlen(http_reason(status)));
+    reply_raw(reply, head, http_head(head, status, type, reply_waiting(&body)));
+    if (!head_only) reply_raw(reply, body.at, reply_waiting(&body));
+    reply_free(&body);
 }

@@ -22,7 +22,7 @@
 #include <loomcache/http.h>
 
 #include "core/base/bytes.h"
-#include "core/server/server.h"
+#include "core/server/conn.h"
 
 #define HEALTH_CONTENT_TYPE "application/json"
 #define HEALTH_BODY_BYTES 2048 /* The maximum size of a response body. */
@@ -31,5 +31,7 @@
  * returns the HTTP status. An unknown path gets 404 and a body that lists the valid paths.
  * Thread: [any-thread]. The function does not allocate memory. */
 int health_render(struct server *server, struct slice path, struct loom_writer *out);
+/* health_respond() implements http_service.respond() of core/server/service.h. */
+void health_respond(struct conn *conn, struct slice line);
 
 #endif

@@ -32,9 +32,9 @@ static void on_slow_command(const struct call *call, const struct command_outcom
 static const struct command_filter slowlog_filter = {.selects = FILTER_SLOW,
                                                      .after = on_slow_command};
 
-static void on_keys_expired(struct server *server, uint64_t ns)
+static void record_latency(struct server *server, const char *event, uint64_t ns)
 {
-    events_add_spike(&monitoring_of(server)->events, "expire-cycle", ns, clock_unix_ms());
+    events_add_spike(&monitoring_of(server)->events, event, ns, clock_unix_ms());
 }
 
 /* ---- HTTP: health, and the pages of plugins -------------------------------------------------- */
@@ -86,16 +86,12 @@ static int host_serve(const struct loom_host *host, const char *bind, uint32_t p
     return rc == 0 ? 0 : host->set_error(host, rc, NULL, "%s", error.text);
 }
 
-static const void *http_extension(const char *id)
-{
-    static const struct loom_http http = {.struct_size = sizeof http, .serve = host_serve};
+static const struct loom_http http_extension = {.struct_size = sizeof http_extension,
+                                                .serve = host_serve};
 
-    return strcmp(id, LOOM_EXT_HTTP) == 0 ? &http : NULL;
-}
-
-static void on_plugin_closed(struct server *server, const void *services)
+static void remove_routes(struct server *server, const void *owner)
 {
-    httpd_remove_routes(monitoring_of(server)->httpd, services);
+    httpd_remove_routes(monitoring_of(server)->httpd, owner);
 }
 
 static int serve_on_health_port(struct server *server, const struct httpd_route *route,
@@ -113,7 +109,7 @@ static int serve_on_health_port(struct server *server, const struct httpd_route 
 static void add_health_url(const struct server *server, struct text *url)
 {
     const struct observe_config *config = monitoring_config(server->config);
-    const struct tls_api *tls = server->tls;
+    const struct tls_api *tls = tls_find();
     bool is_https = tls != NULL && (tls->mode(server->certificates, TLS_FOR_HTTP) == TLS_ON ||
                                     tls->client_mode(server->certificates) == TLS_ON);
     struct config_address all[CONFIG_ADDRESSES_MAX];
@@ -128,7 +124,7 @@ static void add_health_url(const struct server *server, struct text *url)
 
 static const struct monitoring_api monitoring_functions = {
     .serve = serve_on_health_port,
-    .remove_routes = on_plugin_closed,
+    .remove_routes = remove_routes,
     .add_url = add_health_url,
     .resume = httpd_resume,
     .respond = httpd_respond,
@@ -242,7 +238,7 @@ static int monitoring_open(struct server *server, struct error *error)
     state->events = (struct events)EVENTS_OFF;
     state->source = (struct loom_metrics){sizeof state->source, sample_for_exporter, server};
     settings.uv = &server->uv;
-    settings.tls = server->tls;
+    settings.tls = tls_find();
     settings.certificates = server->certificates;
     settings.allow_open = server->config->server.allow_open || server_password_required(server);
     return httpd_open(&settings, &state->httpd, error);
@@ -285,15 +281,17 @@ const struct module monitoring_module = {
     .state_bytes = sizeof(struct monitoring),
     .commands = (const struct command *const[]){monitoring_commands, NULL},
     .statistics = monitoring_statistics,
-    .api = &monitoring_functions,
+    .services =
+        (const struct service[]){
+            {SERVICE_MONITORING, &monitoring_functions},
+            {SERVICE_LATENCY, &(const struct latency_service){record_latency}},
+            {SERVICE_HTTP, &(const struct http_service){health_respond, remove_routes}},
+            {LOOM_EXT_HTTP, &http_extension},
+            {0}},
     .start = {[MODULE_OPEN] = monitoring_open, [MODULE_ATTACH] = monitoring_attach},
     .stop = {[MODULE_DETACH] = close_exporters, [MODULE_CLOSE] = monitoring_close},
     .tick = info_tick,
-    .keys_expired = on_keys_expired,
     .filters = {&slowlog_filter},
     .reset_stats = info_reset,
-    .http_page = health_render,
-    .extension = http_extension,
     .plugins_changed = swap_exporters,
-    .plugin_closed = on_plugin_closed,
 };

@@ -2,6 +2,7 @@
 #include "core/server/module.h"
 
 #include "core/base/clock.h"
+#include "plugins/internal/pubsub/api.h"
 #include "plugins/internal/pubsub/keyspace.h"
 #include "plugins/internal/pubsub/outbox.h"
 #include "plugins/internal/pubsub/pubsub.h"
@@ -156,5 +157,7 @@ const struct module pubsub_module = {
     .client = &subscriber_ops,
     .before_sleep = outbox_dispatch,
     .filters = {&monitor_filter},
-    .announced = pubsub_announce,
+    .services =
+        (const struct service[]){{SERVICE_PUBSUB, &(const struct pubsub_api){pubsub_announce}},
+                                 {0}},
 };

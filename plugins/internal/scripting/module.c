@@ -104,7 +104,7 @@ const struct module scripting_module = {
             {0}},
     .options = &(const struct config_table){scripting_settings,
                                             .values_bytes = sizeof(struct scripting_config)},
-    .install = script_host_install,
+    .services = (const struct service[]){{SERVICE_SCRIPT_HOST, &scripting_host}, {0}},
     .script_busy = scripting_on_busy,
     .filters = {&busy_filter},
     .start = {[MODULE_ATTACH] = scripting_attach},

@@ -222,12 +222,7 @@ static void script_run_command(struct call *call)
     script_end(&run);
 }
 
-void script_host_install(void)
-{
-    static const struct script_host host = {.register_language = language_register,
-                                            .run_command = script_run_command,
-                                            .random_seed = script_seed,
-                                            .free_buffers = script_buffers_free};
-
-    script_host = &host;
-}
+const struct script_host scripting_host = {.register_language = language_register,
+                                           .run_command = script_run_command,
+                                           .random_seed = script_seed,
+                                           .free_buffers = script_buffers_free};

@@ -14,6 +14,7 @@
 #include <loomcache/script.h>
 
 #include "core/command/command_api.h"
+#include "core/command/script_host.h"
 #include "core/command/unit.h"
 #include "core/store/metadata.h"
 #include "plugins/internal/acl/permissions.h"
@@ -56,10 +57,8 @@ struct script_run {
     char refusal[REFUSAL_TEXT_BYTES];
 };
 
-/* script_host_install() registers this script host with the core (core/command/script_host.h). Call
- * it during startup, before commands are registered. It needs no server, and a second call has no
- * effect. */
-void script_host_install(void);
+/* A program without a server assigns this table to script_host before it registers commands. */
+extern const struct script_host scripting_host;
 
 /* script_begin() starts a run and prepares the plugin API call in `run` for the language's
  * function. `set` is the command set (epoch.h) of the plugin that provides that function.

@@ -1,13 +1,13 @@
 /* This header lets other plugins use TLS without linking to this plugin or to OpenSSL.
  *
- * server->tls points to the function table from MODULE_OPEN on, and is NULL if the plugin is
- * disabled. Call the functions only through the table. The headers below are included for their
- * types and constants. They and certificates.h document each function, its thread and the ownership
- * of its result. */
+ * The table is a service, which tls_find() returns. Call the functions only through the table. The
+ * headers below are included for their types and constants. They and certificates.h document each
+ * function, its thread and the ownership of its result. */
 #ifndef PLUGINS_INTERNAL_TLS_API_H
 #define PLUGINS_INTERNAL_TLS_API_H
 
 #include "core/config/config_table.h"
+#include "core/server/service.h"
 #include "plugins/internal/tls/relay.h"
 
 #define CERTIFICATES_NAMES_BYTES 1025
@@ -19,6 +19,7 @@ enum tls_use { TLS_FOR_CLIENTS, TLS_FOR_PEERS, TLS_FOR_HTTP, TLS_USES };
 
 struct certificates; /* The instance is server->certificates. */
 
+#define SERVICE_TLS "tls"
 struct tls_api {
     /* Each member NAME points to certificates_NAME() of certificates.h. */
     enum tls_mode (*mode)(const struct certificates *certs, enum tls_use use);
@@ -63,6 +64,9 @@ struct tls_api {
                       struct tls_relay **ret, int *ret_fd, struct error *error);
     void (*relay_close)(struct tls_relay *relay);
 };
+
+/* tls_find() returns the table, or NULL if the plugin is disabled. [any-thread] */
+static inline const struct tls_api *tls_find(void) { return service_find(SERVICE_TLS); }
 
 /* tls_configured_mode() returns the value of the setting "tls.peers" or "tls.http", or TLS_OFF if
  * the plugin is disabled. Call it during startup or with the configuration lock held. */

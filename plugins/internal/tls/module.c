@@ -38,7 +38,6 @@ static const struct tls_api api = {
 
 static int tls_start(struct server *server, struct error *error)
 {
-    server->tls = &api;
     server->filter = &conn_tls_filter;
     return certificates_open(server, error);
 }
@@ -49,7 +48,7 @@ const struct module tls_module = {
     .statistics =
         (const struct statistics_source[]){
             {STATISTICS_LOOMCACHE, certificates_statistics, .health = true}, {0}},
-    .api = &api,
+    .services = (const struct service[]){{SERVICE_TLS, &api}, {0}},
     .start = {[MODULE_OPEN] = tls_start},
     .stop = {[MODULE_CLOSE] = certificates_close},
     .check_config = certificates_check,

@@ -10,6 +10,7 @@
 #include "core/server/conn.h"
 #include "plugins/internal/cluster/clustering.h"
 #include "plugins/internal/cluster/options.h"
+#include "plugins/internal/pubsub/api.h"
 
 /* The data from which one SENTINEL command is answered. */
 struct sentinel_view {
@@ -186,11 +187,13 @@ void sentinel_tick(struct server *server, uint64_t every_ms)
     const struct cluster_node *leader = t != NULL ? topology_leader(t, 0) : NULL;
 
     if (node_is_reachable(leader) && leader->id != own->master_id) {
+        const struct pubsub_api *pubsub = service_find(SERVICE_PUBSUB);
+
         snprintf(address, sizeof address, "%s %u", leader->host, leader->client_port);
         snprintf(text, sizeof text, "%s %s %s", sentinel_name(server), own->master_address,
                  address);
-        if (own->master_id != 0 && METRIC_READ(own->has_sentinel_clients))
-            MODULES_NOTIFY(announced, server, "+switch-master", text);
+        if (own->master_id != 0 && METRIC_READ(own->has_sentinel_clients) && pubsub != NULL)
+            pubsub->publish(server, "+switch-master", text);
         own->master_id = leader->id;
         memcpy(own->master_address, address, sizeof address);
     }

@@ -22,7 +22,7 @@ void fixture_register(void)
     };
 
     if (command_count() != 0) return;
-    script_host_install();
+    script_host = &scripting_host;
     commands_kit_register_strings();
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) cr_assert_eq(command_register(tables[i]), 0);
 }

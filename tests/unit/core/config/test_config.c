@@ -8,6 +8,7 @@
 
 #include "core/base/mem.h"
 #include "core/config/config.h"
+#include "plugins/internal/admin/admin.h"
 #include "plugins/internal/cluster/options.h"
 #include "plugins/internal/monitoring/options.h"
 #include "plugins/internal/wal/options.h"
@@ -522,21 +523,30 @@ static struct config_args fixture_args(const char *file)
     return args;
 }
 
+static int run_mode(struct config_args *args, enum config_mode mode, FILE *out, struct error *error)
+{
+    struct config *config = NULL;
+    int rc = config_load(args, NULL, &config, error);
+
+    args->mode = mode;
+    if (rc == 0) rc = command_line_run(args, config, out, error);
+    config_free(config);
+    return rc;
+}
+
 Test(config, check_config)
 {
-    char output[4096] = "", complained[4096] = "";
+    char output[4096] = "";
     FILE *out = fmemopen(output, sizeof output, "w");
-    FILE *err = fmemopen(complained, sizeof complained, "w");
     struct config_args good = fixture_args(scratch_text("good.ini", "[server]\nport = 1\n"));
     struct config_args bad = fixture_args(scratch_text("bad.ini", "[server]\nport = x\n"));
+    struct error error = {0};
 
-    cr_expect(config_check(&good, NULL, out, err) == 0);
-    cr_expect(config_check(&bad, NULL, out, err) == 2);
+    cr_expect(run_mode(&good, CONFIG_CHECK, out, &error) == 0);
+    cr_expect(run_mode(&bad, CONFIG_CHECK, out, &error) == LOOM_E_CONFIG);
     fclose(out);
-    fclose(err);
     cr_expect(strstr(output, "good.ini: valid (eviction toy, storage toy") != NULL, "%s", output);
-    cr_expect(strstr(complained, "loomcache: ") == complained);
-    cr_expect(strstr(complained, "bad.ini:2: [server] port = x") != NULL, "%s", complained);
+    cr_expect(strstr(error.text, "bad.ini:2: [server] port = x") != NULL, "%s", error.text);
 }
 
 Test(config, describe_names_everything)
@@ -547,7 +557,7 @@ Test(config, describe_names_everything)
     char want[300];
 
     args.json = true;
-    cr_assert(config_describe(&args, NULL, out, stderr) == 0);
+    cr_assert(run_mode(&args, CONFIG_DESCRIBE, out, &(struct error){0}) == 0);
     fclose(out);
     for (size_t i = 0; def_at(i) != NULL; i++) {
         const struct config_def *def = def_at(i);
