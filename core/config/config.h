@@ -10,8 +10,8 @@
  *
  * A setting is called live if it can change while the node runs. A live setting has a setter.
  *
- * Thread: loading is single-threaded. Afterwards any thread may call config_get(), config_set(),
- * config_reload() and config_rewrite(), which take the lock. The fields of struct config follow two
+ * Thread: loading is single-threaded. Afterwards any thread may call config_get(), config_set() and
+ * config_reload(), which take the lock. The fields of struct config follow two
  * rules.
  * - Any thread may read a field that is not live, because it never changes.
  * - A live field may be read only in a setter, or between config_lock() and config_unlock(). For
@@ -26,7 +26,6 @@
 #include "core/base/cgroup.h"
 #include "core/base/error.h"
 #include "core/base/log.h"
-#include "core/plugin/describe.h"
 #include "core/plugin/options.h"
 #include "core/plugin/registry.h"
 
@@ -269,10 +268,6 @@ int config_set(struct config *config, const struct config_pair *pairs, size_t n_
  * matches the glob. It returns 0 or LOOM_E_NOMEM. */
 int config_get(struct config *config, struct slice glob,
                void (*each)(void *arg, const char *name, const char *value), void *arg);
-/* config_rewrite() implements CONFIG REWRITE. It writes the values changed by CONFIG SET to the
- * configuration file, and preserves comments and order. The file is replaced atomically by a
- * rename. */
-int config_rewrite(struct config *config, struct error *error);
 /* config_reload() rereads the configuration file, as for SIGHUP. It considers only keys that have
  * changed in the file since it was last read, so other keys keep any value from CONFIG SET. It
  * applies the changed keys that are live. If the file has an error, it applies nothing. report()

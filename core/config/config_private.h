@@ -9,8 +9,6 @@
 
 #define CONFIG_TABLES_MAX 48
 #define CONFIG_DEFS_MAX 256 /* The maximum number of definitions in all tables together. */
-/* The maximum number of keys, including plugin options and constants. */
-#define CONFIG_KEYS_MAX 768
 
 /* The keys of one loaded plugin. */
 struct config_plugin {

@@ -16,6 +16,8 @@
 /* The buffer size for "section.key", or for the name of its environment variable. */
 #define CONFIG_NAME_MAX 160
 #define CONFIG_ALSO_MAX 6
+/* The maximum number of keys, including plugin options and constants. */
+#define CONFIG_KEYS_MAX 768
 
 struct server;
 

@@ -8,8 +8,6 @@
 
 #include "core/server/module.h"
 
-#define DESCRIBED_MAX 512
-
 void statistics_line(struct statistics_reader *reader, const char *format, ...)
 {
     va_list args;
@@ -72,39 +70,4 @@ void statistics_read(struct statistics_reader *reader, enum statistics_section s
 {
     read_sources(reader, section, true);
     read_sources(reader, section, false);
-}
-
-/* ---- --describe ------------------------------------------------------------------------------ */
-
-static struct describe_metric described[DESCRIBED_MAX];
-static size_t n_described;
-
-static void describe_statistic(struct statistics_reader *reader, const struct statistic *statistic)
-{
-    static const char *const kinds[] = {[LOOM_METRIC_COUNTER] = "counter",
-                                        [LOOM_METRIC_GAUGE] = "gauge",
-                                        [LOOM_METRIC_HISTOGRAM] = "histogram"};
-
-    (void)reader;
-    for (size_t i = 0; statistic->labels != NULL && i < n_described; i++)
-        /* This is another series of a metric that is already described. */
-        if (strcmp(described[i].name, statistic->metric) == 0) return;
-    LOOM_ASSERT(n_described < DESCRIBED_MAX);
-    described[n_described++] =
-        (struct describe_metric){statistic->metric, kinds[statistic->kind], statistic->help,
-                                 statistic->labels ? statistic->labels : ""};
-}
-
-const struct describe_metric *statistics_describe(struct config *config, size_t *ret_n)
-{
-    struct server blank = {.config = config};
-    struct statistics_reader reader = {
-        .server = &blank, .metric = describe_statistic, .describing = true};
-    int rc = modules_create(&blank, NULL);
-
-    n_described = 0;
-    for (int i = 0; rc == 0 && i < STATISTICS_SECTIONS; i++) statistics_read(&reader, i);
-    modules_free(&blank);
-    *ret_n = n_described;
-    return rc == 0 ? described : NULL;
 }

@@ -145,8 +145,5 @@ void statistics_problem(struct statistics_reader *reader, enum health_problem pr
 
 /* statistics_read() calls all sources of one section, in module order. */
 void statistics_read(struct statistics_reader *reader, enum statistics_section section);
-/* statistics_describe() returns a static array that describes every metric, except the metrics that
- * plugins create at run time. It returns NULL if memory ran out. [init] */
-const struct describe_metric *statistics_describe(struct config *config, size_t *ret_n);
 
 #endif

@@ -111,8 +111,6 @@ struct store *store_open(const struct store_settings *settings, const struct sto
         store_close(store);
         return NULL;
     }
-    store->partitions[0].metadata = &store->metadata;
-    store->metadata.is_stored = true;
     return store;
 no_memory:
     error_set(error, LOOM_E_NOMEM, "cannot create %u partitions: out of memory", n);
@@ -129,7 +127,6 @@ void store_close(struct store *store)
     if (store_has_tier(store)) store_tier(store)->close(store);
     for (uint32_t i = 0; i < store->n_partitions; i++) partition_close(&store->partitions[i]);
     while (objects_reclaim(UINT32_MAX)) continue;
-    metadata_clear(&store->metadata);
     free(store->partitions);
     mem_free(MEM_OTHER, store);
 }

@@ -6,7 +6,6 @@
 #include "core/store/dry_run.h"
 #include "core/store/extension.h"
 #include "core/store/logged.h"
-#include "core/store/metadata.h"
 #include "core/store/observer.h"
 #include "core/store/policy.h"
 #include "core/store/pool.h"
@@ -57,7 +56,6 @@ struct store {
     struct fence fence __attribute__((aligned(64)));
     struct pool pools[STORE_POOLS];
     struct store_compaction compaction __attribute__((aligned(64)));
-    struct metadata metadata; /* This metadata is used until Raft groups install their own. */
     struct cross_slot_use cross_slot[STORE_DBS];
 };
 

@@ -31,7 +31,7 @@ HOMONYMS = {  # file: its words that do not name a command there
     "core/config/config_plugins.c": "memory",  # a storage backend
     "core/plugin/offer.c": "command plugin",  # a kind of plugin
     "core/plugin/options.c": "time",  # a kind of option
-    "core/protocol/http.c": "get",  # the HTTP method
+    "plugins/internal/common/http.c": "get",  # the HTTP method
     "core/server/audit.c": "command config plugin",  # kinds of audit events
     "core/server/config_core.c": "debug info memory plugin shutdown",  # settings and their values
     "core/server/config_redis.c": "pubsub",  # a class of clients

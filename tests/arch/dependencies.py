@@ -30,7 +30,8 @@ BUILD = pathlib.Path(sys.argv[1]).resolve() if len(sys.argv) == 2 else sys.exit(
 PUBLIC = {f"{kind}_{path.stem}": f"plugins/{kind}/{path.name}" for kind in PUBLIC_KINDS
           for path in sorted((SOURCE / "plugins" / kind).iterdir())
           if path.suffix in ("", ".c") and path.name != "common"}
-INTERNAL = {path.name: f"plugins/internal/{path.name}" for path in sorted((SOURCE / "plugins/internal").iterdir())}
+INTERNAL = {path.name: f"plugins/internal/{path.name}" for path in sorted((SOURCE / "plugins/internal").iterdir())
+            if path.name != "common"}
 PLUGINS = PUBLIC | INTERNAL
 
 

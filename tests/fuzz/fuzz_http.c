@@ -6,9 +6,9 @@
 #include <string.h>
 
 #include "core/base/random.h"
-#include "core/protocol/http.h"
 #include "core/protocol/inline.h"
 #include "core/protocol/reply_reader.h"
+#include "plugins/internal/common/http.h"
 #include "plugins/internal/console/emit.h"
 #include "plugins/internal/console/form.h"
 #include "plugins/internal/console/origin.h"

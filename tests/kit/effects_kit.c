@@ -31,6 +31,7 @@ void effects_node_open(struct effects_node *node, struct store *store, uint64_t 
     LOOM_ASSERT(store != NULL);
     *node = (struct effects_node){.store = store, .log.is_writable = true, .now_ms = now_ms};
     node->fx = (struct effects){.store = store, .log = &node->log, .n_partitions = store_n_partitions(store)};
+    metadata_install(&node->metadata, node->store);
     store_set_logged(store);
     LOOM_ASSERT(store_log_attach(&node->log, store, 0, store_n_partitions(store)) == 0);
     LOOM_ASSERT(executor_open(&node->executor, store, &(struct error){0}) == 0);
@@ -45,6 +46,7 @@ void effects_node_close(struct effects_node *node)
     session_close(&node->session);
     executor_close(&node->executor);
     store_log_detach(&node->log, node->store);
+    metadata_clear(&node->metadata);
     store_close(node->store);
 }
 

@@ -5,9 +5,11 @@
 
 #include "core/command/execute.h"
 #include "core/store/logged.h"
+#include "plugins/internal/common/metadata.h"
 
 struct effects_node {
     struct store *store;
+    struct metadata metadata;
     struct store_log log;
     struct executor executor;
     struct session session;

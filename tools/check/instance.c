@@ -3,8 +3,8 @@
 #include <inttypes.h>
 
 #include "core/base/mem.h"
-#include "core/plugin/stub_host.h"
 #include "core/store/compact.h"
+#include "plugins/internal/common/stub_host.h"
 #include "tools/check/conformance.h"
 
 #define ALLOCATIONS_MAX 1000u

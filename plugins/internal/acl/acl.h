@@ -8,6 +8,7 @@
 #include "plugins/internal/acl/denials.h"
 #include "plugins/internal/acl/throttle.h"
 #include "plugins/internal/acl/user_table.h"
+#include "plugins/internal/common/metadata.h"
 
 /* The replicated ACL state (the users stored in the WAL or Raft log) has a version. Version 0 means
  * that the log stores no users and that nodes do not need to poll for them. */
@@ -223,6 +224,7 @@ struct acl {
     struct update_queue updates;
     struct denials denials;
     struct throttle throttle;
+    struct metadata metadata; /* The users, scripts and functions of an in-memory node. */
 };
 /* acl_of() returns the plugin's state. Any thread may call it. */
 struct acl *acl_of(const struct server *server);

@@ -15,8 +15,8 @@
 #include "core/base/log.h"
 #include "core/protocol/reply_reader.h"
 #include "core/server/conn_requests.h"
-#include "core/store/metadata.h"
 #include "plugins/internal/acl/acl.h"
+#include "plugins/internal/common/metadata.h"
 
 #define MARK_FILE "users"
 #define ASKED_FILE "users-asked"

@@ -8,8 +8,8 @@
 
 #include "core/command/normalize.h"
 #include "core/server/cmd_defs.h"
-#include "core/store/metadata.h"
 #include "plugins/internal/acl/acl.h"
+#include "plugins/internal/common/metadata.h"
 
 uint64_t acl_state_fingerprint(uint64_t version, struct slice text)
 {

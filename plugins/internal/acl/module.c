@@ -79,6 +79,7 @@ static int acl_prepare(struct server *server, struct error *error)
     acl->state.lease_expiry_ns = ACL_NO_EXPIRY;
     random_entropy(&acl->throttle.seed, sizeof acl->throttle.seed);
     server->logins = &auth_ops;
+    metadata_install(&acl->metadata, server->store);
     acl_apply(server, error);
     return user_table_open(&acl->user_table, server, error);
 }
@@ -128,6 +129,7 @@ static void acl_close(struct server *server)
     user_table_close(&acl->user_table);
     acl_state_close(&acl->state);
     denials_clear(&acl->denials);
+    metadata_clear(&acl_of(server)->metadata);
 }
 
 static void acl_statistics(struct statistics_reader *f)

@@ -36,6 +36,10 @@ void pause_tick(struct server *server, uint64_t every_ms);
 /* This hook of the module runs this node's part of PLUGIN SWAP with CLUSTER. */
 void plugin_swap_surveyed(struct server *server, struct slice question, struct text *answer);
 
+/* config_rewrite() implements CONFIG REWRITE. It writes the values changed by CONFIG SET to the
+ * configuration file, and preserves comments and order. The file is replaced atomically by a
+ * rename. */
+int config_rewrite(struct config *config, struct error *error);
 /* command_line_run() implements command_line_service.run() of core/server/service.h. */
 int command_line_run(const struct config_args *args, struct config *config, FILE *out,
                      struct error *error);

@@ -2,12 +2,12 @@
 #include <stdio.h>
 
 #include "core/command/command_api.h"
-#include "core/plugin/describe.h"
-#include "core/plugin/stub_host.h"
 #include "core/server/run.h"
 #include "plugins/internal/admin/admin.h"
+#include "plugins/internal/admin/describe.h"
 #include "plugins/internal/admin/healthcheck.h"
 #include "plugins/internal/admin/introspect.h"
+#include "plugins/internal/common/stub_host.h"
 
 /* check_commands() verifies that the commands of the configured command plugins can be registered
  * together with each other and with the built-in commands. */
@@ -61,7 +61,7 @@ static int describe_all(const struct config_args *args, struct config *config, F
 {
     enum describe_format format = args->json ? DESCRIBE_JSON : DESCRIBE_TEXT;
     size_t n_metrics;
-    const struct describe_metric *metrics = statistics_describe(config, &n_metrics);
+    const struct describe_metric *metrics = describe_list_metrics(config, &n_metrics);
     int rc = metrics != NULL
                  ? registry_load_all(config->registry, error)
                  : error_set(error, LOOM_E_NOMEM, "cannot describe the metrics: out of memory");

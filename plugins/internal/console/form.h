@@ -5,7 +5,7 @@
 #ifndef PLUGINS_INTERNAL_CONSOLE_FORM_H
 #define PLUGINS_INTERNAL_CONSOLE_FORM_H
 
-#include "core/protocol/http.h"
+#include "plugins/internal/common/http.h"
 
 #define FORM_FIELDS_MAX 16
 

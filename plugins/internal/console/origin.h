@@ -7,7 +7,7 @@
 
 #include <sys/socket.h>
 
-#include "core/protocol/http.h"
+#include "plugins/internal/common/http.h"
 
 /* A page of another site cannot add this header without the server's consent, which is never
  * given. */

@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "core/base/json.h"
-#include "core/protocol/http.h"
 #include "core/server/module.h"
+#include "plugins/internal/common/http.h"
 
 /* The maximum length of the node's name and of each reason, before JSON escaping. */
 #define STRING_MAX_BYTES 255

@@ -2,10 +2,10 @@
  * dedicated ports. It is the host side of the extension "loom.http/1".
  *
  * A listener is one address and port, and the paths of any number of owners can share it. The
- * parser is in core/protocol/http.h. This server manages the sockets, and enforces the limits on
- * clients, request size, incomplete requests, slow readers and body size. Each connection carries
- * one request, over TLS if tls.http enables it. The owner of a path either generates a body for
- * GET and HEAD, or has a handler, which also gets POST and may respond later.
+ * parser is in plugins/internal/common/http.h. This server manages the sockets, and enforces the
+ * limits on clients, request size, incomplete requests, slow readers and body size. Each connection
+ * carries one request, over TLS if tls.http enables it. The owner of a path either generates a body
+ * for GET and HEAD, or has a handler, which also gets POST and may respond later.
  *
  * Thread: [control] for all functions. */
 #ifndef PLUGINS_INTERNAL_MONITORING_HTTPD_H
@@ -15,7 +15,7 @@
 #include <uv.h>
 
 #include "core/base/error.h"
-#include "core/protocol/http.h"
+#include "plugins/internal/common/http.h"
 
 #define HTTPD_PATH_MAX 128
 #define HTTPD_ROUTES_MAX 64  /* The maximum number of paths per listener. */

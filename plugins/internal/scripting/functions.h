@@ -1,5 +1,6 @@
 /* This header stores the functions of libraries as items of the replicated metadata
- * (core/store/metadata.h). An item's name is the function's name in lower case. Its body is:
+ * (plugins/internal/common/metadata.h). An item's name is the function's name in lower case. Its
+ * body is:
  *
  *   u8 flags (enum loom_function_flag, FUNCTIONS_DESCRIBED) | name in original case | description
  */

@@ -4,14 +4,14 @@
  * It is consulted only when a command arrives. It is not stored on disk.
  *
  * Thread: any. The lock is a leaf lock. A zeroed struct is an empty cache.
- * Cost: see core/store/metadata.h, which also gives the size limits. */
+ * Cost: see plugins/internal/common/metadata.h, which also gives the size limits. */
 #ifndef PLUGINS_INTERNAL_SCRIPTING_LOCAL_SCRIPTS_H
 #define PLUGINS_INTERNAL_SCRIPTING_LOCAL_SCRIPTS_H
 
 #include <pthread.h>
 
 #include "core/base/blob.h"
-#include "core/store/metadata.h"
+#include "plugins/internal/common/metadata.h"
 
 #define SHA_BYTES 40u /* Length of a SHA-1 in hexadecimal digits. */
 

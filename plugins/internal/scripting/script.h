@@ -16,8 +16,8 @@
 #include "core/command/command_api.h"
 #include "core/command/script_host.h"
 #include "core/command/unit.h"
-#include "core/store/metadata.h"
 #include "plugins/internal/acl/permissions.h"
+#include "plugins/internal/common/metadata.h"
 #include "plugins/internal/scripting/busy.h"
 
 /* The conditions under which a script runs. */

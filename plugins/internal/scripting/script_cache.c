@@ -1,5 +1,5 @@
 /* This file accesses the script caches of the Raft groups that a call has locked. Each group keeps
- * its scripts and libraries in its replicated metadata (core/store/metadata.h). */
+ * its scripts and libraries in its replicated metadata (plugins/internal/common/metadata.h). */
 #include "plugins/internal/scripting/scripting.h"
 
 int script_cache_update(struct call *call, int (*update)(struct metadata *c, void *arg), void *arg)

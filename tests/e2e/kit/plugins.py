@@ -3,7 +3,7 @@ from kit import where
 from kit.until import until
 from kit.wire import Refused, command
 
-INTERNAL_PLUGINS = sorted(path.parent.name for path in where.SOURCE.glob("plugins/internal/*/CMakeLists.txt"))
+INTERNAL_PLUGINS = sorted(path.parent.name for path in where.SOURCE.glob("plugins/internal/*/module.c"))
 FIXTURES = where.build() / "tests" / "fixtures"
 
 

@@ -14,6 +14,7 @@
 #include "core/server/loop.h"
 #include "core/server/module.h"
 #include "core/server/run.h"
+#include "plugins/internal/admin/describe.h"
 #include "plugins/internal/monitoring/metrics.h"
 #include "tests/kit/scratch.h"
 
@@ -160,7 +161,7 @@ Test(example, adds_a_statistic_that_every_reader_sees)
     cr_expect_eq(n_sampled, 1);
     metrics_free(&metrics);
 
-    const struct describe_metric *described = statistics_describe(node.config, &n);
+    const struct describe_metric *described = describe_list_metrics(node.config, &n);
 
     for (size_t i = 0; i < n; i++) n_described += strcmp(described[i].name, name) == 0;
     cr_expect_eq(n_described, 1);

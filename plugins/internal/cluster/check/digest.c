@@ -6,9 +6,9 @@
 #include "core/base/mem.h"
 #include "core/store/extension.h"
 #include "core/store/lock_rule.h"
-#include "core/store/metadata.h"
 #include "core/store/object.h"
 #include "core/store/types.h"
+#include "plugins/internal/common/metadata.h"
 
 #define XXH_INLINE_ALL
 #include <xxhash.h>

@@ -10,10 +10,10 @@
 #include "core/store/element_expiry.h"
 #include "core/store/extension.h"
 #include "core/store/logged.h"
-#include "core/store/metadata.h"
 #include "core/store/object.h"
 #include "core/store/types.h"
 #include "core/store/waiter.h"
+#include "plugins/internal/common/metadata.h"
 #include "plugins/internal/wal/records/missing_type.h"
 
 /* ---- locks ----------------------------------------------------------------------------------- */

@@ -7,7 +7,7 @@
 
 #include "core/base/clock.h"
 #include "core/store/logged.h"
-#include "core/store/metadata.h"
+#include "plugins/internal/common/metadata.h"
 #include "plugins/internal/wal/files/disk_watch.h"
 #include "plugins/internal/wal/records/checkpoint.h"
 #include "plugins/internal/wal/records/forward_record.h"

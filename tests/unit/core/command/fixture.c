@@ -54,6 +54,7 @@ void fixture_open(struct fixture *f, const struct fixture_setup *wanted)
         "%s", error.text);
     f->store = store_open(&settings, &choice, &error);
     cr_assert_not_null(f->store, "%s", error.text);
+    metadata_install(&f->metadata, f->store);
     cr_assert_eq(executor_open(&f->executor, f->store, &error), 0, "%s", error.text);
     session_init(&f->session, 1);
     f->session.authenticated = true;
@@ -65,6 +66,7 @@ void fixture_close(struct fixture *f)
     session_close(&f->session);
     reply_free(&f->reply);
     executor_close(&f->executor);
+    metadata_clear(&f->metadata);
     store_close(f->store);
     registry_destroy(f->registry);
     free(f->text);

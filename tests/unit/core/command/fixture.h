@@ -13,6 +13,7 @@
 
 #include "core/command/execute.h"
 #include "core/plugin/registry.h"
+#include "plugins/internal/common/metadata.h"
 
 /* Replies in RESP2, as constants that can be written one after the other. */
 #define OK "+OK\r\n"
@@ -42,6 +43,7 @@ struct fixture_setup {
 struct fixture {
     struct registry *registry;
     struct store *store;
+    struct metadata metadata;
     struct executor executor;
     struct session session;
     struct reply reply;

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "core/base/mem.h"
+#include "plugins/internal/admin/admin.h"
 #include "plugins/internal/monitoring/options.h"
 #include "plugins/internal/wal/options.h"
 #include "tests/kit/scratch.h"

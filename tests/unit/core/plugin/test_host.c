@@ -11,8 +11,8 @@
 
 #include "core/base/mem.h"
 #include "core/base/metric.h"
-#include "core/plugin/describe.h"
 #include "core/plugin/host.h"
+#include "plugins/internal/admin/describe.h"
 #include "tests/kit/scratch.h"
 
 static struct registry *registry;

@@ -7,8 +7,8 @@
 
 #include "core/base/mem.h"
 #include "core/server/run.h"
-#include "core/store/metadata.h"
 #include "plugins/internal/acl/acl.h"
+#include "plugins/internal/common/metadata.h"
 
 static struct slice text_of(const char *text) { return slice_of(text, strlen(text)); }
 

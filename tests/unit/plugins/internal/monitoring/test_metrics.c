@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "plugins/internal/admin/describe.h"
 #include "plugins/internal/monitoring/metrics.h"
 #include "tests/unit/core/server/http_kit.h"
 #include "tests/unit/core/server/server_kit.h"
@@ -60,7 +61,7 @@ Test(metrics, defs_are_as_prometheus_wants_them)
 {
     static const char *const kinds[] = {"counter", "gauge", "histogram"};
     size_t n;
-    const struct describe_metric *all = statistics_describe(kit.server.config, &n);
+    const struct describe_metric *all = describe_list_metrics(kit.server.config, &n);
 
     cr_assert_gt(n, 30u);
     for (size_t i = 0; i < n; i++) {
@@ -94,7 +95,7 @@ static void count_everything(void)
 static const struct describe_metric *def_of(const struct loom_metric *metric)
 {
     size_t n;
-    const struct describe_metric *all = statistics_describe(kit.server.config, &n);
+    const struct describe_metric *all = describe_list_metrics(kit.server.config, &n);
 
     for (size_t i = 0; i < n; i++)
         if (strcmp(all[i].name, metric->name) == 0) return &all[i];
@@ -123,7 +124,7 @@ Test(metrics, every_name_is_documented_and_every_def_is_sampled)
     static const char plugin[] = "loomcache_plugin_";
     bool seen[256] = {false};
     size_t n, n_rows;
-    const struct describe_metric *defs = statistics_describe(kit.server.config, &n_rows);
+    const struct describe_metric *defs = describe_list_metrics(kit.server.config, &n_rows);
     const struct loom_metric *const *all;
 
     count_everything();

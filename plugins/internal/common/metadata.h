@@ -6,16 +6,17 @@
  *   LIBRARY   library, its functions, library      another METADATA_BYTES_MAX; never evicted
  *   USERS     one text, written and read by plugins/internal/acl; in the first Raft group only
  *
- * An in-memory store has one instance. With a Raft log, each Raft group has its own, and its
- * content and order depend only on that log. Snapshots contain the metadata, and replicas compare
- * it (digest.h). Commands on keys do not see it, and it does not count against the memory limit.
- * This code is independent of any scripting language. A zeroed struct metadata is empty.
+ * An in-memory store has one instance, which the plugin acl owns. With a Raft log, each Raft group
+ * has its own, and its content and order depend only on that log. Snapshots contain the metadata,
+ * and replicas compare it (digest.h). Commands on keys do not see it, and it does not count against
+ * the memory limit. This code is independent of any scripting language. A zeroed struct metadata is
+ * empty.
  *
  * Thread: the caller holds the locks of all partitions that share the instance. Other threads may
  * read the counters with METRIC_READ().
  * Cost: O(1) plus one copy, unless stated otherwise. */
-#ifndef CORE_STORE_METADATA_H
-#define CORE_STORE_METADATA_H
+#ifndef PLUGINS_INTERNAL_COMMON_METADATA_H
+#define PLUGINS_INTERNAL_COMMON_METADATA_H
 
 #include "core/base/bytes.h"
 #include "core/base/error.h"
@@ -71,6 +72,12 @@ struct metadata {
     struct metadata_item *chains[METADATA_CHAINS];
 };
 
+struct store;
+
+/* metadata_install() makes an empty instance that of the store, until Raft groups install their
+ * own. The caller keeps owning it, and calls metadata_clear() when no command can run any more.
+ * [init] */
+void metadata_install(struct metadata *c, struct store *store);
 /* metadata_find() returns the item with this name, or NULL. The pointer is valid until the metadata
  * changes. */
 struct metadata_item *metadata_find(const struct metadata *c, enum metadata_kind kind,

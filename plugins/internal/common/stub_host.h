@@ -1,8 +1,8 @@
 /* The stub host runs a plugin without any effect: it opens no ports, fires no timers and has no
  * entries. A plugin of any kind can be started on it, either to collect its metric names or to test
  * that it starts. */
-#ifndef CORE_PLUGIN_STUB_HOST_H
-#define CORE_PLUGIN_STUB_HOST_H
+#ifndef PLUGINS_INTERNAL_COMMON_STUB_HOST_H
+#define PLUGINS_INTERNAL_COMMON_STUB_HOST_H
 
 #include "core/plugin/host.h"
 

@@ -1,5 +1,5 @@
 /* This file parses HTTP requests and writes response headers (see http.h). */
-#include "core/protocol/http.h"
+#include "plugins/internal/common/http.h"
 
 #include <ctype.h>
 #include <inttypes.h>

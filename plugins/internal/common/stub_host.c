@@ -1,5 +1,5 @@
 /* This file implements the stub host, in which every service does nothing (see stub_host.h). */
-#include "core/plugin/stub_host.h"
+#include "plugins/internal/common/stub_host.h"
 
 #include <string.h>
 

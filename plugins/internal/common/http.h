@@ -9,8 +9,8 @@
  * input and parses it again when more arrives. The result does not depend on how the input was
  * split. The parser follows RFC 9110 and RFC 9112 (2022), but accepts a missing Host header so that
  * it can be used with netcat. */
-#ifndef CORE_PROTOCOL_HTTP_H
-#define CORE_PROTOCOL_HTTP_H
+#ifndef PLUGINS_INTERNAL_COMMON_HTTP_H
+#define PLUGINS_INTERNAL_COMMON_HTTP_H
 
 #include "core/base/bytes.h"
 

@@ -8,12 +8,13 @@
  * it replaces the file, so a value that an INI file cannot represent is refused instead of
  * corrupted. */
 #include <errno.h>
+#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "core/base/disk_bounded.h"
 #include "core/base/mem.h"
-#include "core/config/config_private.h"
+#include "plugins/internal/admin/admin.h"
 
 /* The maximum number of bytes that one key adds, including a new section header. */
 #define LINE_MAX_BYTES (OPTION_TEXT_MAX + 256)
@@ -79,14 +80,14 @@ static void draft_set(struct draft *draft, const struct config_key *key)
 }
 
 /* draft_read_back() parses the new text, and verifies that it yields every changed value. */
-static int draft_read_back(const struct draft *draft, const struct config_state *state,
+static int draft_read_back(const struct draft *draft, const struct config *config,
                            struct error *error)
 {
+    const struct config_key *key;
     struct ini ini = {0};
-    int rc = ini_load_text(state->sources.file, draft->at, draft->bytes, &ini, error);
+    int rc = ini_load_text(config_sources(config)->file, draft->at, draft->bytes, &ini, error);
 
-    for (size_t i = 0; i < state->n_keys && rc == 0; i++) {
-        const struct config_key *key = &state->keys[i];
+    for (size_t i = 0; rc == 0 && (key = config_key_at(config, i)) != NULL; i++) {
         if (key->origin != CONFIG_FROM_CLIENT || key->def.section == NULL) continue;
         const struct ini_entry *entry = ini_find(&ini, key->def.section, key->def.option.key);
         if (entry != NULL && strcmp(entry->value, key->text) == 0) continue;
@@ -127,7 +128,7 @@ static int rewrite_adopt(struct config_key *key, const struct ini *sources, stru
 
 int config_rewrite(struct config *config, struct error *error)
 {
-    struct config_state *state = config->state;
+    struct config_key *key;
     const char *file = config_file(config);
     struct draft draft = {0};
     char path[PATH_MAX];
@@ -142,13 +143,12 @@ int config_rewrite(struct config *config, struct error *error)
     if (draft.at == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
     config_lock(config);
     rc = ini_read(path, draft.at, &draft.bytes, error);
-    for (size_t i = 0; i < state->n_keys && rc == 0; i++)
-        if (state->keys[i].origin == CONFIG_FROM_CLIENT && state->keys[i].def.section != NULL)
-            draft_set(&draft, &state->keys[i]);
-    if (rc == 0) rc = draft_read_back(&draft, state, error);
+    for (size_t i = 0; rc == 0 && (key = config_key_at(config, i)) != NULL; i++)
+        if (key->origin == CONFIG_FROM_CLIENT && key->def.section != NULL) draft_set(&draft, key);
+    if (rc == 0) rc = draft_read_back(&draft, config, error);
     if (rc == 0) rc = draft_install(&draft, path, error);
-    for (size_t i = 0; i < state->n_keys && rc == 0; i++)
-        rc = rewrite_adopt(&state->keys[i], &state->sources, error);
+    for (size_t i = 0; rc == 0 && (key = config_key_at(config, i)) != NULL; i++)
+        rc = rewrite_adopt(key, config_sources(config), error);
     config_unlock(config);
     mem_free(MEM_CONFIG, draft.at);
     return rc;

@@ -1,6 +1,6 @@
 /* This file implements the replicated metadata: scripts, function libraries and ACL users (see
- * membership_table.h). */
-#include "core/store/metadata.h"
+ * metadata.h). */
+#include "plugins/internal/common/metadata.h"
 
 #include <string.h>
 
@@ -11,6 +11,12 @@
 #include "core/store/logged.h"
 
 #define HEAD_BYTES 4u
+
+void metadata_install(struct metadata *c, struct store *store)
+{
+    c->is_stored = true;
+    store_partition(store, 0)->metadata = c;
+}
 
 static bool kind_is_script(unsigned kind) { return kind <= METADATA_LOAD; }
 

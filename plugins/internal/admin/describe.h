@@ -7,12 +7,12 @@
  *
  * The caller supplies the core's own options and metrics. A plugin registers its metrics in init(),
  * so describe_plugin() starts the plugin once on a stub host that does no I/O (stub_host.h). */
-#ifndef CORE_PLUGIN_DESCRIBE_H
-#define CORE_PLUGIN_DESCRIBE_H
+#ifndef PLUGINS_INTERNAL_ADMIN_DESCRIBE_H
+#define PLUGINS_INTERNAL_ADMIN_DESCRIBE_H
 
 #include <stdio.h>
 
-#include "core/plugin/registry.h"
+#include "core/config/config.h"
 
 enum describe_format { DESCRIBE_TEXT, DESCRIBE_JSON };
 
@@ -38,5 +38,8 @@ void describe_metric(FILE *out, enum describe_format format, const struct descri
  * failed. The function returns 0 or LOOM_E_NOMEM. */
 int describe_plugin(FILE *out, enum describe_format format, const struct plugin *plugin,
                     struct error *error);
+/* describe_list_metrics() returns a static array that describes every metric, except the metrics
+ * that plugins create at run time. It returns NULL if memory ran out. [init] */
+const struct describe_metric *describe_list_metrics(struct config *config, size_t *ret_n);
 
 #endif

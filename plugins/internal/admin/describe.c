@@ -1,8 +1,9 @@
 /* This file prints the output of `loomcache --describe` as text or JSON (see describe.h). */
-#include "core/plugin/describe.h"
+#include "plugins/internal/admin/describe.h"
 
 #include "core/base/json.h"
-#include "core/plugin/stub_host.h"
+#include "core/server/module.h"
+#include "plugins/internal/common/stub_host.h"
 
 /* --- writing ---------------------------------------------------------------------------------- */
 
@@ -122,4 +123,41 @@ int describe_plugin(FILE *out, enum describe_format format, const struct plugin 
     if (rc == 0) plugin_instance_stop(instance);
     plugin_instance_destroy(instance);
     return 0;
+}
+
+/* --- the metrics of the modules --------------------------------------------------------------- */
+
+#define DESCRIBED_MAX 512
+
+static struct describe_metric described[DESCRIBED_MAX];
+static size_t n_described;
+
+static void describe_statistic(struct statistics_reader *reader, const struct statistic *statistic)
+{
+    static const char *const kinds[] = {[LOOM_METRIC_COUNTER] = "counter",
+                                        [LOOM_METRIC_GAUGE] = "gauge",
+                                        [LOOM_METRIC_HISTOGRAM] = "histogram"};
+
+    (void)reader;
+    for (size_t i = 0; statistic->labels != NULL && i < n_described; i++)
+        /* This is another series of a metric that is already described. */
+        if (strcmp(described[i].name, statistic->metric) == 0) return;
+    LOOM_ASSERT(n_described < DESCRIBED_MAX);
+    described[n_described++] =
+        (struct describe_metric){statistic->metric, kinds[statistic->kind], statistic->help,
+                                 statistic->labels ? statistic->labels : ""};
+}
+
+const struct describe_metric *describe_list_metrics(struct config *config, size_t *ret_n)
+{
+    struct server blank = {.config = config};
+    struct statistics_reader reader = {
+        .server = &blank, .metric = describe_statistic, .describing = true};
+    int rc = modules_create(&blank, NULL);
+
+    n_described = 0;
+    for (int i = 0; rc == 0 && i < STATISTICS_SECTIONS; i++) statistics_read(&reader, i);
+    modules_free(&blank);
+    *ret_n = n_described;
+    return rc == 0 ? described : NULL;
 }

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/protocol/http.h"
+#include "plugins/internal/common/http.h"
 
 /* As a server collects: one byte more each time until there is an answer. */
 static int byte_by_byte(struct slice bytes, struct http_request *ret)

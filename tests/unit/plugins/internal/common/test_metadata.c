@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/store/metadata.h"
+#include "plugins/internal/common/metadata.h"
 
 static struct metadata one, other;
 
