@@ -31,6 +31,14 @@
 
 enum config_compress { CONFIG_COMPRESS_NONE = 0, CONFIG_COMPRESS_LZ4 };
 
+/* The mode of a node determines where its writes go. It never changes at run time. */
+enum node_mode {
+    NODE_MEMORY,     /* A standalone node without a WAL. */
+    NODE_DURABLE,    /* A standalone node with a WAL. */
+    NODE_REPLICATED, /* A member of a Raft cluster. */
+    NODE_CACHE       /* A member of a cluster in cache mode, which has no WAL. */
+};
+
 #define CONFIG_EXPORTERS_MAX 8
 #define CONFIG_COMMANDS_MAX 15
 #define CONFIG_POLICY_BYTES 64
@@ -46,6 +54,7 @@ struct config {
      * them. */
     struct {
         const char *id; /* The node's name. It is never empty, and defaults to the host name. */
+        enum node_mode mode;
     } node;
     struct {
         bool enabled;     /* If false, no client listener is opened. */
@@ -139,6 +148,11 @@ struct config {
     bool has_policy_chooser;
     struct config_state *state;
 };
+
+static inline bool config_is_clustered(const struct config *config)
+{
+    return config->node.mode == NODE_REPLICATED || config->node.mode == NODE_CACHE;
+}
 
 /* --- the command line (config_args.c) --------------------------------------------------------- */
 

@@ -185,6 +185,9 @@ static int config_fill(struct config *config, const struct config_owner *owner,
     if (rc == 0) rc = config_check_entries(config, &state->sources, error);
     for (size_t i = 0; i < state->n_defs && rc == 0; i++)
         rc = config_load_key(&state->keys[i], &state->sources, error);
+    config->node.mode = config->server.persistence_enabled ? NODE_DURABLE : NODE_MEMORY;
+    for (size_t i = 0; i < state->n_tables && rc == 0; i++)
+        if (tables[i]->loaded != NULL) tables[i]->loaded(config);
     if (rc == 0) config_derive(config);
     if (rc == 0) rc = config_verify(config, NULL, 0, error);
     for (size_t i = state->n_tables; i-- > 0 && rc == 0;)

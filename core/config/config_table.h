@@ -111,6 +111,8 @@ struct config_table {
     int (*prepare)(struct config *config, char *const *environment, struct error *error);
     int (*check)(const struct config *config, struct error *error);
     void (*warn)(struct config *config);
+    /* loaded() runs once, as soon as all keys have their values. It may set config->node.mode. */
+    void (*loaded)(struct config *config);
     /* why_unused() returns the reason why a key of this table has no effect on this node, or NULL.
      * Such a key causes a warning at startup and cannot be changed at run time. The hook may be
      * NULL. */

@@ -52,13 +52,6 @@ uint64_t sizing_log_cache(uint64_t max_memory, uint32_t n_groups)
     return clamp_bytes(max_memory / 8, LOG_CACHE_MIN, full);
 }
 
-static bool is_clustered(const struct config *config)
-{
-    const struct config_key *enabled = config_find(config, "cluster.enabled");
-
-    return enabled != NULL && enabled->value.as.boolean;
-}
-
 /* total_without_clients() returns the part of the formula that does not depend on the clients. */
 static uint64_t total_without_clients(const struct config *config, uint64_t max_memory)
 {
@@ -70,7 +63,7 @@ static uint64_t total_without_clients(const struct config *config, uint64_t max_
     if (config->server.persistence_enabled)
         bytes +=
             WAL_BYTES + share_setting(config, "snapshot.memory", max_memory, SIZING_SNAPSHOT_MAX);
-    if (is_clustered(config))
+    if (config_is_clustered(config))
         bytes += CLUSTER_BYTES + sizing_log_cache(max_memory, n_groups > 0 ? n_groups : 1);
     return bytes;
 }

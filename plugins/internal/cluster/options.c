@@ -344,9 +344,16 @@ static const struct config_def definitions[] = {
 };
 /* clang-format on */
 
+static void set_node_mode(struct config *config)
+{
+    if (cluster_config(config)->enabled)
+        config->node.mode = config_is_cache(config) ? NODE_CACHE : NODE_REPLICATED;
+}
+
 const struct config_table cluster_options = {.defs = definitions,
                                              .values_bytes = sizeof(struct cluster_config),
                                              .prepare = imply_cluster,
+                                             .loaded = set_node_mode,
                                              .check = check_cluster,
                                              .warn = warn_cluster,
                                              .why_unused = cluster_why_unused};

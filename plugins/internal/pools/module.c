@@ -137,13 +137,12 @@ static int pools_prepare(struct server *server, struct error *error)
 
 static int pools_open(struct server *server, struct error *error)
 {
-    const struct config_key *cluster = config_find(server->config, "cluster.enabled");
     uint32_t unsharded = 0;
 
     for (uint32_t db = 0; db < STORE_DBS; db++)
         if (!pools_config(server->config)->is_sharded[db]) unsharded |= 1u << db;
     /* A standalone node can combine any keys already, and would only lose parallelism. */
-    if (cluster != NULL && cluster->value.as.boolean) store_set_unsharded(server->store, unsharded);
+    if (config_is_clustered(server->config)) store_set_unsharded(server->store, unsharded);
     return set_pools(server, false, error);
 }
 

@@ -135,12 +135,7 @@ static int create_instance(const struct ini *ini, struct source *source,
 
 static bool has_wal(const struct config *config)
 {
-    const struct config_key *enabled = config_find(config, "server.persistence_enabled");
-    const struct config_key *cluster = config_find(config, "cluster.enabled");
-
-    if (cluster != NULL && cluster->value.as.boolean)
-        return config_find(config, "cluster.mode")->value.as.integer == 0;
-    return enabled != NULL && enabled->value.as.boolean;
+    return config->node.mode == NODE_DURABLE || config->node.mode == NODE_REPLICATED;
 }
 
 static bool overlaps_another(const struct source *source)

@@ -50,14 +50,6 @@ static void on_loaded_async(uv_async_t *loaded)
     server_loaded(loaded->data, failure->code != 0 ? failure : NULL);
 }
 
-/* In cache mode, other nodes may have overwritten the keys that this node saved. */
-static bool tiering_is_in_cache_cluster(const struct config *config)
-{
-    const struct config_key *mode = config_find(config, "cluster.mode");
-
-    return mode != NULL && mode->value.as.integer != 0;
-}
-
 static int tiering_open(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
@@ -75,9 +67,9 @@ static int tiering_open(struct server *server, struct error *error)
     if (settings.backend == NULL) return 0;
     settings.options =
         config_settings(config, PLUGIN_STORAGE, config->storage.backend, &settings.n_options);
-    settings.is_warm = own->is_warm = tiering_config(config)->save_within_ms != 0 &&
-                                      !store_logged(server->store) &&
-                                      !tiering_is_in_cache_cluster(config);
+    /* In cache mode, other nodes may have overwritten the keys that this node saved. */
+    settings.is_warm = own->is_warm =
+        tiering_config(config)->save_within_ms != 0 && config->node.mode == NODE_MEMORY;
     server->n_loading += own->is_warm;
     return tier_open(server->store, &settings, error);
 }

@@ -84,7 +84,6 @@ static int check_tls(const struct config *config, struct error *error)
 static void warn_tls(struct config *config)
 {
     const struct tls_config *settings = tls_config(config);
-    const struct config_key *cluster = config_find(config, "cluster.enabled");
     bool for_clients = settings->port != 0 || settings->modes[TLS_FOR_CLIENTS] != TLS_OFF;
 
     if (*settings->cert_file != '\0' && !for_clients && settings->modes[TLS_FOR_PEERS] == TLS_OFF &&
@@ -97,8 +96,7 @@ static void warn_tls(struct config *config)
                     "client certificates cannot be enforced: [tls] auth_clients = yes, but port %u "
                     "also accepts clients without TLS. Set clients = on",
                     config->server.port);
-    if (for_clients && cluster != NULL && cluster->value.as.boolean &&
-        settings->modes[TLS_FOR_PEERS] != TLS_ON)
+    if (for_clients && config_is_clustered(config) && settings->modes[TLS_FOR_PEERS] != TLS_ON)
         config_warn(config, "cluster traffic may be unencrypted: clients use TLS, but their data "
                             "can be sent to other nodes without it. Set [tls] peers = on");
 }

@@ -57,9 +57,7 @@ static int check_persistence(const struct config *config, struct error *error)
 /* A container image sets persistence.dir in the environment of all nodes. That is no mistake. */
 static const char *wal_why_unused(const struct config *config, const struct config_key *key)
 {
-    const struct config_key *mode = config_find(config, "cluster.mode");
-
-    if (mode != NULL && mode->value.as.integer != 0 && strcmp(key->name, "cluster.groups") == 0)
+    if (config->node.mode == NODE_CACHE && strcmp(key->name, "cluster.groups") == 0)
         return "cache mode has one group for each of [storage] partitions";
     if (config->server.persistence_enabled ||
         (key->origin == CONFIG_FROM_ENVIRONMENT && strcmp(key->name, "persistence.dir") == 0))
