@@ -26,12 +26,10 @@ HOMONYMS = {  # file: its words that do not name a command there
     "core/command/command_api.c": "module",  # a group in the documentation
     "core/command/command_api_call.c": "del",  # a keyspace event
     "core/store/object.c": "del",  # the same event
-    "plugins/internal/tiering/fetch.c": "get",  # an option
     "core/config/config.c": "config get set",  # the command that used a deprecated name, in a warning
     "core/config/config_plugins.c": "memory",  # a storage backend
     "core/plugin/offer.c": "command plugin",  # a kind of plugin
     "core/plugin/options.c": "time",  # a kind of option
-    "plugins/internal/common/http.c": "get",  # the HTTP method
     "core/server/audit.c": "command config plugin",  # kinds of audit events
     "core/server/config_core.c": "debug info memory plugin shutdown",  # settings and their values
     "core/server/config_redis.c": "pubsub",  # a class of clients

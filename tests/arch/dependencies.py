@@ -17,7 +17,8 @@ import subprocess
 import sys
 
 SOURCE = pathlib.Path(__file__).resolve().parents[2]
-CORE_LINES_MAX = 43_200  # This includes comments.
+CORE_LINES_MAX = 40_000  # This includes comments. Never raise it: move or delete code instead.
+MODULE_HOOKS_MAX = 12
 LAYERS = {"base": 0, "protocol": 1, "plugin": 1, "store": 2, "command": 3, "config": 4, "server": 5}
 PUBLIC_KINDS = ("command", "discovery", "eviction", "exporter", "source", "storage")
 PREFIX = "__wrap_"  # of the executable's exports: see cmake/LoomBundled.cmake
@@ -120,6 +121,15 @@ def rule_core_is_small():
     for source, file in objects().items():
         if "/loom_core.dir/" in file and not source.startswith("core/"):
             yield f"the executable links {source}"
+
+
+def rule_modules_have_few_hooks():
+    """A feature attaches through a filter, a client table or a service, and not through a hook of its own."""
+    body = re.search(r"^struct module \{.*?^};", (SOURCE / "core/server/module.h").read_text(), re.M | re.S)[0]
+    hooks = re.findall(r"\(\*(\w+)", body)
+    print(f"struct module has {len(hooks)} hooks of {MODULE_HOOKS_MAX}")
+    if len(hooks) > MODULE_HOOKS_MAX:
+        yield f"struct module has too many hooks: {', '.join(hooks)}"
 
 
 def rule_core_has_layers():

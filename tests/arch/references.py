@@ -4,6 +4,8 @@
 * The target of every link exists, and has the anchor that the link names.
 * Every `directory/file.c` exists, and every `file.c: function` defines that function. A path may
   omit its leading directories.
+* Every path that begins with a top-level directory exists, and the architecture page names every
+  directory directly in core/ and plugins/.
 * A page under docs/ links only into docs/, because that directory is installed alone. The index
   lists every page, and pages for users name no file in core/ or plugins/.
 
@@ -19,6 +21,7 @@ FOR_DEVELOPERS = (DOCS / "development", DOCS / "bench.md")
 LINK = re.compile(r"\]\((?!\w+:)([^)#\s]*)(?:#([^)\s]+))?\)")
 SOURCE = re.compile(r"`(?:\.\./)*([\w/]+\.(?:c|h|py))(?::\s+(\w+))?`")
 SOURCE_TREE = re.compile(r"`(?:core|plugins)/[\w/]+\.(?:c|h|md)")
+ROOTED = re.compile(r"`((?:cmake|core|deploy|docs|examples|include|plugins|scripts|tests|tools)/[\w./-]*)[`: ]")
 FENCED = re.compile(r"^```.*?^```", re.M | re.S)
 
 
@@ -49,6 +52,16 @@ def source_findings(text, files):
             yield match.start(), f"{match[1]} does not define {match[2]}"
 
 
+def path_findings(document, text):
+    for match in ROOTED.finditer(text):
+        if not (ROOT / match[1]).exists() and not (document.parent / match[1]).exists():
+            yield match.start(), f"no such path: {match[1]}"
+    if document == DOCS / "development/architecture.md":
+        for directory in sorted({"/".join(name.split("/")[:2]) for name in source_files("core/*/*", "plugins/*/*")}):
+            if f"| `{directory}` |" not in text:
+                yield 0, f"directory missing from the table: {directory}"
+
+
 def page_findings(page, text):
     index = page.parent / "README.md" if page.parent.name == "decisions" else DOCS / "README.md"
     if page != index and f"({page.relative_to(index.parent)})" not in index.read_text():
@@ -63,7 +76,7 @@ def main():
     passed = failed = 0
     for document in (file for file in files if file.suffix == ".md"):
         text = document.read_text()
-        found = [*link_findings(document, text), *source_findings(text, files)]
+        found = [*link_findings(document, text), *source_findings(text, files), *path_findings(document, text)]
         if document.is_relative_to(DOCS):
             found += page_findings(document, text)
         for offset, message in sorted(found):
