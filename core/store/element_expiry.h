@@ -34,9 +34,6 @@ int element_expiry_step(const struct store_key *key, loom_entry *e);
 /* element_timer_set() makes the timer of e fire at due_ms, or frees it if due_ms is 0. It returns
  * the number of bytes that the caller must charge, which is negative if a timer was freed. */
 int64_t element_timer_set(struct partition *p, const loom_entry *e, uint64_t hash, uint64_t due_ms);
-/* element_timer_first_due() returns false if no timer is due. Otherwise *ret is the key of the
- * earliest timer, and borrows the name from that timer. */
-bool element_timer_first_due(const struct partition *p, struct loom_key *ret);
 /* element_timers_charge() adds up the charges of the timers by physical database, in O(n).
  * element_expiry_clear() frees all timers, and the caller releases that charge. */
 void element_timers_charge(const struct partition *p, int64_t bytes[STORE_DBS]);

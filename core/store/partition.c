@@ -604,6 +604,40 @@ void partition_clear(struct partition *p, int db)
     else if (n > 0) clear_each(p, db);
 }
 
+/* ---- visiting the unexpired entries ---------------------------------------------------------- */
+
+struct visit {
+    struct partition *p;
+    void (*each)(void *arg, loom_entry *e);
+    void *arg;
+};
+
+static void visit_live(void *arg, loom_entry *e)
+{
+    const struct visit *visit = arg;
+
+    if (!entry_expired(e, visit->p->now_ms)) visit->each(visit->arg, e);
+}
+
+uint64_t partition_scan(struct partition *p, uint64_t cursor,
+                        void (*each)(void *arg, loom_entry *e), void *arg)
+{
+    struct visit visit = {p, each, arg};
+
+    return key_index_scan(&p->keys, cursor, visit_live, &visit);
+}
+
+loom_entry *partition_random(struct partition *p, uint8_t db)
+{
+    for (int tries = 0; tries < 128; tries++) {
+        loom_entry *e;
+
+        if (key_index_sample(&p->keys, random_next(&p->random), &e, 1) == 0) return NULL;
+        if (loom_entry_db(e) == db && !entry_expired(e, p->now_ms)) return e;
+    }
+    return NULL;
+}
+
 /* ---- periodic maintenance -------------------------------------------------------------------- */
 
 uint64_t partition_expired(struct partition *p, uint32_t budget_us, uint64_t n_most,

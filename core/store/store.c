@@ -193,6 +193,8 @@ static void forget_versions(struct store *store, uint32_t first, uint32_t n, int
             p->watch_table->forget_db(p->watch_table, db, absent_too);
 }
 
+static bool pools_assign(struct store *store);
+
 static int undo_swap(void *store, struct slice dbs)
 {
     store_swap_dbs(store, (uint8_t)dbs.at[0], (uint8_t)dbs.at[1]);
@@ -308,7 +310,9 @@ static void move_all(struct move *move, void (*each)(void *arg, loom_entry *e))
     while (cursor != 0);
 }
 
-bool pools_assign(struct store *store)
+/* pools_assign() moves the keys of each database into the pool of its logical number, and returns
+ * true if it moved any. The caller holds all locks. */
+static bool pools_assign(struct store *store)
 {
     bool has_moved = false;
 

@@ -73,10 +73,8 @@ static inline struct pool_part *pool_part_at(const struct pool *pool, uint32_t p
 {
     return pool->store->partitions[partition].parts[pool->index];
 }
-/* pools_assign() moves the keys of each database into the pool of its logical number, and returns
- * true if it moved any. pools_reset() derives the pools' limits and free amounts again, which is
- * necessary after such a move. The caller of both holds all locks. */
-bool pools_assign(struct store *store);
+/* pools_reset() derives the pools' limits and free amounts again, which is necessary after keys
+ * have changed their pool. The caller holds all locks. */
 void pools_reset(struct store *store);
 /* pool_part_kept() counts the keys that store_keep_dbs() protects, or only those with a TTL. */
 int64_t pool_part_kept(const struct pool_part *part, bool only_expiring);
@@ -92,10 +90,6 @@ int quota_acquire(struct pool_part *part, int64_t bytes, int64_t items, enum quo
  * *request. The policy sets request->refuse to decline the new entry. */
 int quota_acquire_for(struct pool_part *part, int64_t bytes, int64_t items, enum quota_mode mode,
                       struct loom_evict_request *request);
-/* quota_next_victim() returns the result of policy_victim(), or a cold entry, which counts as a
- * fallback victim. */
-loom_entry *quota_next_victim(struct pool_part *part, struct loom_evict_request *request,
-                              uint64_t *ret_hash, bool *ret_is_fallback);
 /* quota_can_fit() returns false if an entry of this size can never be kept within the limit. */
 bool quota_can_fit(const struct pool_part *part, int64_t bytes, enum quota_mode mode);
 /* quota_account() records that a part has grown, or has shrunk if the amounts are negative.
@@ -113,20 +107,20 @@ void quota_release(struct pool_part *part);
  * The caller holds no lock. */
 void quota_make_space(struct pool *pool, int64_t bytes, uint64_t now_ms);
 
-/* ---- compact_account.c and compact_move.c ---------------------------------------------------- */
+/* partition_claim() claims the next eviction victim that is not protected by a large write. The
+ * caller evicts or unclaims it before unlocking. It returns NULL if there is no victim. */
+loom_entry *partition_claim(struct pool_part *part, struct loom_evict_request *request);
+/* partition_unclaim() returns a claimed or cold entry to the eviction policy. */
+void partition_unclaim(struct partition *p, loom_entry *e);
+/* partition_revive() returns e to the eviction policy if it is claimed or cold. Call it before e is
+ * changed. */
+static inline void partition_revive(struct partition *p, loom_entry *e)
+{
+    if (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)) partition_unclaim(p, e);
+}
 
-/* This much waste is always tolerated: in all arenas together, in the sparse pages of the heap, and
- * in the free pages of the heap. */
-#define ARENA_SLACK_BYTES (6u << 20)
-#define SPARSE_SLACK_BYTES (4u << 20)
-#define DIRTY_SLACK_BYTES (4u << 20)
+/* ---- compact.c and compact_move.c ------------------------------------------------------------ */
 
-/* compact_tolerated_bytes() returns the waste that is tolerated for `used` bytes of data. It and
- * the next three functions need no lock. */
-uint64_t compact_tolerated_bytes(const struct store *store, uint64_t used, uint64_t slack);
-uint64_t compact_arena_waste_bytes(const struct partition *p);
-bool compact_has_wasteful_arena(const struct partition *p);
-bool compact_is_heap_check_due(const struct store *store);
 void compact_count_move(struct partition *p, size_t bytes);
 
 #define CHURN_BATCH_BYTES (32 << 10)
@@ -170,9 +164,6 @@ void partition_touch(struct partition *p, loom_entry *e, uint64_t hash);
 /* entry_expire() sets the expiry field of the entry itself. Unlike partition_expire(), it updates
  * neither the object, the checksum nor the watchers. *e may move. */
 int entry_expire(const struct store_key *key, loom_entry **e, uint64_t expires_ms);
-/* partition_record_lock_time() records how long periodic maintenance has held the lock since
- * start_ns. */
-void partition_record_lock_time(struct partition *p, uint64_t start_ns);
 
 /* ---- the operations that effects_keys.c and effects_objects.c wrap --------------------------- */
 
@@ -183,22 +174,10 @@ int partition_expire_plain(const struct store_key *key, loom_entry *e, uint64_t 
 int partition_edit_plain(const struct store_key *key, loom_entry *e, uint64_t bytes, char **ret_at);
 int partition_change_plain(const struct store_key *key, loom_entry **e, struct object **ret);
 
-/* ---- logged.c and claim.c -------------------------------------------------------------------- */
+/* ---- logged.c -------------------------------------------------------------------------------- */
 
 /* logged_locked() sets the mode of a partition of a logged store that has just been locked. */
 void logged_locked(struct partition *p);
-
-/* partition_claim() claims the next eviction victim that is not protected by a large write. The
- * caller evicts or unclaims it before unlocking. It returns NULL if there is no victim. */
-loom_entry *partition_claim(struct pool_part *part, struct loom_evict_request *request);
-/* partition_unclaim() returns a claimed or cold entry to the eviction policy. */
-void partition_unclaim(struct partition *p, loom_entry *e);
-/* partition_revive() returns e to the eviction policy if it is claimed or cold. Call it before e is
- * changed. */
-static inline void partition_revive(struct partition *p, loom_entry *e)
-{
-    if (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)) partition_unclaim(p, e);
-}
 
 /* ---- value.c ------------------------------------------------------------------------------ */
 
@@ -250,9 +229,6 @@ void waiters_wake(const struct watch *watch, const struct loom_type *holds);
 void waiter_enqueue(struct waiter *waiter);
 void waiter_dequeue(struct waiter *waiter);
 struct waiter *waiter_find(const struct watch *watch, uint64_t wait_id);
-/* waiter_priority_step() is called after the watch's count of signaled waiters or announced writes
- * was decremented. It wakes the yielding clients if no waiter is signaled. */
-void waiter_priority_step(struct partition *p, struct watch *watch);
 void proxy_free(struct waiter *waiter);
 /* proxies_sweep() removes the proxies that have timed out, and the proxies of clients that did not
  * respond to a signal in time. */

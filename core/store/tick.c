@@ -17,6 +17,15 @@ static uint64_t remove_due(struct partition *p, uint32_t budget_us)
     return n;
 }
 
+/* partition_record_lock_time() records how long periodic maintenance has held the lock since
+ * start_ns. */
+static void partition_record_lock_time(struct partition *p, uint64_t start_ns)
+{
+    uint64_t held_ns = clock_monotonic_ns() - start_ns;
+
+    if (held_ns > p->stats.lock_max_ns) METRIC_SET(p->stats.lock_max_ns, held_ns);
+}
+
 void store_expire(struct store *store, uint32_t partition, uint64_t now_ms, uint32_t budget_us)
 {
     struct partition *p = &store->partitions[partition];
@@ -46,11 +55,4 @@ uint64_t store_tick(struct store *store, uint32_t partition, uint64_t now_ms, ui
     store_rebalance(store, now_ms);
     objects_reclaim(RECLAIM_BUDGET);
     return removed;
-}
-
-void partition_record_lock_time(struct partition *p, uint64_t start_ns)
-{
-    uint64_t held_ns = clock_monotonic_ns() - start_ns;
-
-    if (held_ns > p->stats.lock_max_ns) METRIC_SET(p->stats.lock_max_ns, held_ns);
 }

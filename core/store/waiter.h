@@ -84,7 +84,7 @@ bool waiters_expected(const struct store *store);
  * may call it. */
 uint64_t waiters_count_keys(const struct store *store, bool on_removal);
 
-/* ---- priority of blocked clients (waiter_priority.c) ----------------------------------------- */
+/* ---- priority of blocked clients ------------------------------------------------------------- */
 
 /* waiter_priority_announce() announces that a write to this key has been proposed to the Raft log.
  * It returns a reference to the key's watch, or NULL if the key has no waiters. Pass the watch to

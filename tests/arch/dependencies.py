@@ -22,7 +22,7 @@ MODULE_HOOKS_MAX = 12
 LAYERS = {"base": 0, "protocol": 1, "plugin": 1, "store": 2, "command": 3, "config": 4, "server": 5}
 PUBLIC_KINDS = ("command", "discovery", "eviction", "exporter", "source", "storage")
 PREFIX = "__wrap_"  # of the executable's exports: see cmake/LoomBundled.cmake
-CYCLE_MAX, SERVER_CYCLE_MAX = 32, 8  # files
+CYCLE_MAX, SERVER_CYCLE_MAX = 21, 8  # files
 # wal.so must not define the functions of the Raft engine, the membership, the transport, forwarding or the checker.
 CLUSTER_ONLY = re.compile(r"(raft(?!_config_(en|de)code)|cluster|members?|link|peer|scatter|check)_")
 BUILD = pathlib.Path(sys.argv[1]).resolve() if len(sys.argv) == 2 else sys.exit(__doc__)
