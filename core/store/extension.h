@@ -1,6 +1,6 @@
 /* This header is for the internal plugins that extend the store itself. It defines the three points
- * where they attach: the storage tier, the marks and the table of watched keys. It then declares the
- * low-level operations that such plugins need. Commands use store.h instead.
+ * where they attach: the storage tier, the marks and the table of watched keys. It then declares
+ * the low-level operations that such plugins need. Commands use store.h instead.
  *
  * Thread: a function or callback that takes a partition, or a part of a pool, runs with that
  * partition's lock held. Callbacks run on any thread.
@@ -71,7 +71,7 @@ struct tier_ops {
                                    uint64_t now_ms);
     /* is_congested() returns true if a write backlog or a hung backend delays all fetches. */
     bool (*is_congested)(const struct store *store);
-    /* rebalance() frees memory after a write. In a logged store it may wait briefly for the disk. */
+    /* rebalance() frees memory after a write. In a logged store it may briefly wait for I/O. */
     void (*rebalance)(struct store *store, uint64_t now_ms);
     /* surplus_items() estimates how many cold keys must be evicted because the backend is nearly
      * full or cold entries use too much memory. It costs O(partitions). */
@@ -85,10 +85,10 @@ struct tier_ops {
 
 /* ---- marks ----------------------------------------------------------------------------------- */
 
-/* A mark lets a plugin visit every entry as it was at one instant, while writes continue. Each entry
- * has one bit per slot, and its partition records which value of the bit means "marked". The owner
- * of a slot unmarks all entries in O(1). It then scans the index in steps, and marks the entries
- * that it visits. New entries are created marked. */
+/* A mark lets a plugin visit every entry as it was at one instant, while writes continue. Each
+ * entry has one bit per slot, and its partition records which value of the bit means "marked". The
+ * owner of a slot unmarks all entries in O(1). It then scans the index in steps, and marks the
+ * entries that it visits. New entries are created marked. */
 enum mark_slot { MARK_CHECKPOINT, MARK_DIGEST, MARK_SLOTS };
 
 struct mark_ops {
@@ -207,8 +207,8 @@ void partition_remove_expired(void *p, loom_entry *e);
  * changed. */
 loom_entry *locator_rebuild(struct partition *p, loom_entry *e, const struct locator *locator,
                             uint64_t expires_ms);
-/* watch_bump() notifies the local watchers and blocked clients of e that it was written, or is being
- * removed. */
+/* watch_bump() notifies the local watchers and blocked clients of e that it was written, or is
+ * being removed. */
 void watch_bump(struct partition *p, loom_entry *e, uint64_t hash, bool leaving);
 
 /* value_unpack() converts *view from the stored form for `type` to the bytes that clients see. On

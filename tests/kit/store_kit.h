@@ -6,6 +6,8 @@
 
 #define STORE_KIT_SETTINGS {.n_partitions = 4, .inline_max = 16384}
 
+/* The stores of this kit have checkpoints and digests attached. */
+
 /* store_kit_open() opens a store with the given eviction policy. On failure, it returns NULL and writes the message to
  * standard error and to error, which may be NULL. The plugin registry lasts until the process exits. */
 struct store *store_kit_open(const char *policy, const struct store_settings *settings, struct error *error);

@@ -5,7 +5,7 @@
  *                  ^------------------ a hit ------/
  *
  * The value of a demoted entry is queued for the writer thread and leaves memory once it is
- * written. The entry keeps a locator (store/entry.h). Small values and objects become cold but stay in
+ * written. The entry keeps a locator (entry.h). Small values and objects become cold but stay in
  * memory. A value that is fetched back keeps its location in the backend, so it can be demoted
  * again without a write. None of this changes the content of the store. Each replica manages its
  * own tier, and the Raft log does not record it.

@@ -7,7 +7,7 @@
  * The manifest is written last and renamed into place, so it exists only if all group files do.
  *
  * A snapshot holds the state of every group of the node at one moment, which is called the cut.
- * Records are opaque here; plugins/internal/wal/records/checkpoint.h defines them. docs/reference/file-formats.md
+ * Records are opaque here; records/checkpoint.h defines them. docs/reference/file-formats.md
  * shows the file format.
  *
  * Thread: each writer and each reader belongs to one thread. */
