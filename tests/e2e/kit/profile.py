@@ -33,7 +33,8 @@ def options_for(timers, options, other_text):
 
     is_durable = has(r"persistence_enabled *= *true") and not has(r"disable *=.*wal")
     is_clustered = has(r"cluster_+(enabled=true|mode=cache)")
-    applies = {"server": not has(r"disable *=.*scripting"), "storage": has(r"backend *= *(?!memory)\S"),
+    applies = {"server": not has(r"disable *=.*scripting"),
+               "storage": has(r"backend *= *(?!memory)\S") and not has(r"disable *=.*tiering"),
                "persistence": is_durable, "snapshot": is_durable, "cluster": is_clustered,
                "tracking": is_clustered and not has(r"disable *=.*tracking")}
     result = {}
