@@ -2,6 +2,7 @@
 #include "core/base/json.h"
 
 #include <stdarg.h>
+#include <stdio.h>
 #include <string.h>
 
 struct json json_to_buffer(char *buffer, size_t capacity_bytes, enum json_style style)
@@ -10,16 +11,9 @@ struct json json_to_buffer(char *buffer, size_t capacity_bytes, enum json_style 
     return (struct json){.buffer = buffer, .capacity_bytes = capacity_bytes, .style = style};
 }
 
-struct json json_to_file(FILE *file, enum json_style style)
-{
-    return (struct json){.file = file, .style = style};
-}
-
 static void put(struct json *json, struct slice text)
 {
-    if (json->file != NULL) {
-        fwrite(text.at, 1, text.bytes, json->file);
-    } else if (json->truncated || text.bytes >= json->capacity_bytes - json->used_bytes) {
+    if (json->truncated || text.bytes >= json->capacity_bytes - json->used_bytes) {
         json->truncated = true;
     } else {
         memcpy(json->buffer + json->used_bytes, text.at, text.bytes);
@@ -31,7 +25,6 @@ static void put(struct json *json, struct slice text)
  * it is removed. */
 static void finish(struct json *json, size_t start_bytes)
 {
-    if (json->file != NULL) return;
     if (json->truncated) json->used_bytes = start_bytes;
     json->buffer[json->used_bytes] = '\0';
 }
@@ -42,14 +35,10 @@ void json_raw(struct json *json, const char *format, ...)
     va_list args;
 
     va_start(args, format);
-    if (json->file != NULL) {
-        vfprintf(json->file, format, args);
-    } else {
-        int n = vsnprintf(json->buffer + start_bytes, free_bytes, format, args);
+    int n = vsnprintf(json->buffer + start_bytes, free_bytes, format, args);
 
-        if (n < 0 || (size_t)n >= free_bytes) json->truncated = true;
-        else json->used_bytes += (size_t)n;
-    }
+    if (n < 0 || (size_t)n >= free_bytes) json->truncated = true;
+    else json->used_bytes += (size_t)n;
     va_end(args);
     finish(json, start_bytes);
 }
@@ -68,7 +57,7 @@ static struct slice escape_next(struct slice *text, enum json_style style,
     if (c == '"') return slice_of_text("\\\"");
     if (c == '\\') return slice_of_text("\\\\");
     if (n > 1 || (c >= ' ' && c <= '~')) return character;
-    if (style == JSON_UTF8_SHORT && (c == '\n' || c == '\r' || c == '\t'))
+    if (style == JSON_UTF8 && (c == '\n' || c == '\r' || c == '\t'))
         return slice_of_text(c == '\n' ? "\\n" : c == '\r' ? "\\r" : "\\t");
     snprintf(scratch, JSON_ESCAPE_BYTES + 1, "\\u%04x", c);
     return slice_of(scratch, JSON_ESCAPE_BYTES);

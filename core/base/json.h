@@ -1,4 +1,5 @@
-/* This header declares a JSON writer for a fixed-size buffer or a stdio stream.
+/* This header declares a JSON writer for a fixed-size buffer. The log, the audit log and /health
+ * use it, because they must work when memory has run out. Other code uses Jansson.
  *
  * The caller writes the punctuation, the names and the numbers with json_raw(), and any other text
  * with json_quoted(). The writer does not allocate and does not log. Only one thread at a time may
@@ -6,16 +7,14 @@
 #ifndef CORE_BASE_JSON_H
 #define CORE_BASE_JSON_H
 
-#include <stdio.h>
-
 #include "core/base/bytes.h"
 #include "core/base/error.h"
 
 /* Every style escapes the quotation mark, the backslash, the control characters and DEL. */
 enum json_style {
-    JSON_UTF8, /* Valid UTF-8 is copied. Each byte of an invalid sequence becomes U+FFFD. */
-    /* Like JSON_UTF8, but with \n, \r and \t for newline, carriage return and tab. */
-    JSON_UTF8_SHORT,
+    /* Valid UTF-8 is copied, and each byte of an invalid sequence becomes U+FFFD. Newline, carriage
+     * return and tab become \n, \r and \t. */
+    JSON_UTF8,
     JSON_ASCII, /* Each byte above 127 is escaped as the code point of that number. */
 };
 
@@ -23,7 +22,6 @@ enum json_style {
 #define JSON_ESCAPE_BYTES 6
 
 struct json {
-    FILE *file; /* The output stream, or NULL when writing into the buffer. */
     char *buffer;
     size_t capacity_bytes, used_bytes;
     enum json_style style;
@@ -33,8 +31,6 @@ struct json {
 /* json_to_buffer() returns a writer that borrows the buffer and always keeps it NUL-terminated.
  * capacity_bytes includes the NUL, so it is at least 1. */
 struct json json_to_buffer(char *buffer, size_t capacity_bytes, enum json_style style);
-/* json_to_file() returns a writer that borrows the stream. ferror() reports its write errors. */
-struct json json_to_file(FILE *file, enum json_style style);
 
 /* json_raw() writes formatted text without escaping it. */
 void json_raw(struct json *json, const char *format, ...) LOOM_PRINTF(2, 3);

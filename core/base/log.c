@@ -139,7 +139,7 @@ static void put_line(enum loom_log_level level, const char *from, uint64_t now_m
     strftime(timestamp, sizeof timestamp, "%Y-%m-%dT%H:%M:%S", &tm);
     snprintf(name, sizeof name, "%s", from);
     if (__atomic_load_n(&format_now, __ATOMIC_RELAXED) == LOG_JSON) {
-        struct json json = json_to_buffer(line, sizeof line, JSON_UTF8_SHORT);
+        struct json json = json_to_buffer(line, sizeof line, JSON_UTF8);
 
         json_raw(&json, "{\"time\":\"%s.%03uZ\",\"level\":\"%s\"", timestamp,
                  (unsigned)(now_ms % 1000), level_json[level]);

@@ -42,7 +42,7 @@ static int check_configuration(const struct config_args *args, const struct conf
     return 0;
 }
 
-static void config_describe_def(FILE *out, enum describe_format format,
+static bool config_describe_def(FILE *out, enum describe_format format,
                                 const struct config_def *def)
 {
     bool true_alias = def->get == NULL || (def->set != NULL && def->settable == NULL);
@@ -53,7 +53,7 @@ static void config_describe_def(FILE *out, enum describe_format format,
                                            .redis = true_alias ? def->redis : NULL,
                                            .live = def->apply != NULL};
 
-    if (!def->is_hidden) describe_option(out, format, &option);
+    return def->is_hidden || describe_option(out, format, &option);
 }
 
 static int describe_all(const struct config_args *args, struct config *config, FILE *out,
@@ -66,10 +66,12 @@ static int describe_all(const struct config_args *args, struct config *config, F
                  ? registry_load_all(config->registry, error)
                  : error_set(error, LOOM_E_NOMEM, "cannot describe the metrics: out of memory");
     const struct config_key *key;
+    bool ok = true;
 
     for (size_t i = 0; (key = config_key_at(config, i)) != NULL; i++)
-        if (key->values != NULL) config_describe_def(out, format, &key->def);
-    for (size_t i = 0; i < n_metrics; i++) describe_metric(out, format, &metrics[i]);
+        if (key->values != NULL) ok &= config_describe_def(out, format, &key->def);
+    for (size_t i = 0; i < n_metrics; i++) ok &= describe_metric(out, format, &metrics[i]);
+    if (!ok) return error_set(error, LOOM_E_NOMEM, "cannot describe the settings: out of memory");
     for (size_t i = 0; rc == 0 && i < registry_count(config->registry); i++)
         rc = describe_plugin(out, format, registry_at(config->registry, i), error);
     return rc;

@@ -1,20 +1,13 @@
 /* This file prints the output of `loomcache --describe` as text or JSON (see describe.h). */
 #include "plugins/internal/admin/describe.h"
 
-#include "core/base/json.h"
 #include "core/server/module.h"
+#include "plugins/common/json_build.h"
 #include "plugins/internal/common/stub_host.h"
 
 /* --- writing ---------------------------------------------------------------------------------- */
 
-static void print_member(FILE *out, const char *name, const char *text)
-{
-    struct json json = json_to_file(out, JSON_UTF8);
-
-    json_member(&json, name, slice_of_text(text));
-}
-
-void describe_option(FILE *out, enum describe_format format, const struct describe_option *option)
+bool describe_option(FILE *out, enum describe_format format, const struct describe_option *option)
 {
     char own[160], env[160];
     const struct loom_option *o = option->option;
@@ -30,72 +23,76 @@ void describe_option(FILE *out, enum describe_format format, const struct descri
                 o->flags & LOOM_OPTION_CLUSTER_WIDE ? ", cluster-wide" : "");
         if (option->former_key != NULL)
             fprintf(out, "    Deprecated name: %s\n", option->former_key);
-        return;
+        return true;
     }
-    fputs("{\"type\":\"option\"", out);
-    print_member(out, "section", option->section);
-    print_member(out, "key", o->key);
-    print_member(out, "default", o->default_value);
-    print_member(out, "accepts", form);
-    print_member(out, "help", o->help);
-    print_member(out, "environment", env);
-    if (option->redis != NULL) print_member(out, "redis", option->redis);
-    if (option->former_key != NULL) print_member(out, "former_key", option->former_key);
-    if (o->flags & LOOM_OPTION_REQUIRED) fputs(",\"required\":true", out);
-    if (o->flags & LOOM_OPTION_CLUSTER_WIDE) fputs(",\"cluster\":true", out);
-    fprintf(out, ",\"live\":%s}\n", option->live ? "true" : "false");
+    json_t *line =
+        JSON_OF({"type", json_of_string("option")}, {"section", json_of_string(option->section)},
+                {"key", json_of_string(o->key)}, {"default", json_of_string(o->default_value)},
+                {"accepts", json_of_string(form)}, {"help", json_of_string(o->help)},
+                {"environment", json_of_string(env)});
+
+    if (option->redis != NULL) json_put(&line, "redis", json_of_string(option->redis));
+    if (option->former_key != NULL)
+        json_put(&line, "former_key", json_of_string(option->former_key));
+    if (o->flags & LOOM_OPTION_REQUIRED) json_put(&line, "required", json_true());
+    if (o->flags & LOOM_OPTION_CLUSTER_WIDE) json_put(&line, "cluster", json_true());
+    json_put(&line, "live", json_boolean(option->live));
+    return json_print(line, out);
 }
 
-void describe_metric(FILE *out, enum describe_format format, const struct describe_metric *metric)
+bool describe_metric(FILE *out, enum describe_format format, const struct describe_metric *metric)
 {
     const char *labels = metric->labels ? metric->labels : "";
 
     if (format == DESCRIBE_TEXT) {
         fprintf(out, "%s%s%s%s  %s\n    %s\n", metric->name, *labels ? "{" : "", labels,
                 *labels ? "}" : "", metric->kind, metric->help);
-        return;
+        return true;
     }
-    fputs("{\"type\":\"metric\"", out);
-    print_member(out, "name", metric->name);
-    print_member(out, "kind", metric->kind);
-    print_member(out, "labels", labels);
-    print_member(out, "help", metric->help);
-    fputs("}\n", out);
+    json_t *line =
+        JSON_OF({"type", json_of_string("metric")}, {"name", json_of_string(metric->name)},
+                {"kind", json_of_string(metric->kind)}, {"labels", json_of_string(labels)},
+                {"help", json_of_string(metric->help)});
+
+    return json_print(line, out);
 }
 
-static void describe_head(FILE *out, enum describe_format format, const struct plugin *plugin)
+static bool describe_head(FILE *out, enum describe_format format, const struct plugin *plugin)
 {
     if (format == DESCRIBE_TEXT) {
         fprintf(out, "plugin %s %s %s (%s, %s)\n    %s\n", plugin_kind_name(plugin->kind),
                 plugin->name, plugin->version, plugin->vendor, plugin->license, plugin->about);
-        return;
+        return true;
     }
-    fputs("{\"type\":\"plugin\"", out);
-    print_member(out, "kind", plugin_kind_name(plugin->kind));
-    print_member(out, "id", plugin_kind_id(plugin->kind));
-    print_member(out, "name", plugin->name);
-    print_member(out, "about", plugin->about);
-    print_member(out, "vendor", plugin->vendor);
-    print_member(out, "version", plugin->version);
-    print_member(out, "license", plugin->license);
-    fputs("}\n", out);
+    json_t *line = JSON_OF(
+        {"type", json_of_string("plugin")},
+        {"kind", json_of_string(plugin_kind_name(plugin->kind))},
+        {"id", json_of_string(plugin_kind_id(plugin->kind))},
+        {"name", json_of_string(plugin->name)}, {"about", json_of_string(plugin->about)},
+        {"vendor", json_of_string(plugin->vendor)}, {"version", json_of_string(plugin->version)},
+        {"license", json_of_string(plugin->license)});
+
+    return json_print(line, out);
 }
 
-static void describe_counters(FILE *out, enum describe_format format,
+static bool describe_counters(FILE *out, enum describe_format format,
                               const struct plugin_instance *instance)
 {
     uint32_t n = plugin_instance_counters(instance);
     char name[200];
+    bool ok = true;
 
     for (uint32_t i = 0; i < n; i++) {
         const struct plugin_counter *counter = instance->counters[i];
 
         snprintf(name, sizeof name, "loomcache_plugin_%s_%s%s", instance->plugin->name,
                  counter->name, counter->is_gauge ? "" : "_total");
-        describe_metric(out, format,
-                        &(struct describe_metric){name, counter->is_gauge ? "gauge" : "counter",
-                                                  counter->help, "kind"});
+        ok &=
+            describe_metric(out, format,
+                            &(struct describe_metric){name, counter->is_gauge ? "gauge" : "counter",
+                                                      counter->help, "kind"});
     }
+    return ok;
 }
 
 int describe_plugin(FILE *out, enum describe_format format, const struct plugin *plugin,
@@ -105,10 +102,10 @@ int describe_plugin(FILE *out, enum describe_format format, const struct plugin 
     struct option_setting examples[OPTIONS_MAX];
     size_t n = options_count(table);
     struct plugin_instance *instance;
+    bool ok = describe_head(out, format, plugin);
 
-    describe_head(out, format, plugin);
     for (size_t i = 0; i < n; i++) {
-        describe_option(
+        ok &= describe_option(
             out, format,
             &(struct describe_option){.section = plugin->section,
                                       .option = &table[i],
@@ -117,12 +114,15 @@ int describe_plugin(FILE *out, enum describe_format format, const struct plugin 
     }
     int rc = stub_host_open(plugin, examples, n, &instance, error);
 
-    if (rc != 0) return rc == LOOM_E_NOMEM ? rc : 0;
-    rc = stub_host_start(instance);
-    describe_counters(out, format, instance);
-    if (rc == 0) plugin_instance_stop(instance);
-    plugin_instance_destroy(instance);
-    return 0;
+    if (rc == LOOM_E_NOMEM) return rc;
+    if (rc == 0) {
+        rc = stub_host_start(instance);
+        ok &= describe_counters(out, format, instance);
+        if (rc == 0) plugin_instance_stop(instance);
+        plugin_instance_destroy(instance);
+    }
+    if (ok) return 0;
+    return error_set(error, LOOM_E_NOMEM, "cannot describe plugin %s: out of memory", plugin->name);
 }
 
 /* --- the metrics of the modules --------------------------------------------------------------- */

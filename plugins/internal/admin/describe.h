@@ -31,8 +31,9 @@ struct describe_metric {
     const char *name, *kind, *help, *labels;
 };
 
-void describe_option(FILE *out, enum describe_format format, const struct describe_option *option);
-void describe_metric(FILE *out, enum describe_format format, const struct describe_metric *metric);
+/* These two functions return false if memory ran out. */
+bool describe_option(FILE *out, enum describe_format format, const struct describe_option *option);
+bool describe_metric(FILE *out, enum describe_format format, const struct describe_metric *metric);
 /* describe_plugin() prints the description, the options and the metrics of a plugin. If the plugin
  * cannot start with its default settings, the output has the metrics that it registered before it
  * failed. The function returns 0 or LOOM_E_NOMEM. */

@@ -7,30 +7,23 @@
 
 #define BYTES(literal) slice_of(literal, sizeof literal - 1)
 
-/* A buffer, a stream and json_quoted_bytes() must all agree with the expected output. */
+/* The buffer and json_quoted_bytes() must agree with the expected output. */
 static void check(enum json_style style, struct slice text, const char *expected)
 {
-    char buffer[256], *streamed;
-    size_t streamed_bytes;
-    FILE *file = open_memstream(&streamed, &streamed_bytes);
-    struct json to_buffer = json_to_buffer(buffer, sizeof buffer, style), to_file = json_to_file(file, style);
+    char buffer[256];
+    struct json to_buffer = json_to_buffer(buffer, sizeof buffer, style);
 
     json_quoted(&to_buffer, "", text);
-    json_quoted(&to_file, "", text);
-    fclose(file);
     cr_assert_str_eq(buffer, expected);
-    cr_assert_str_eq(streamed, expected);
     cr_assert_eq(to_buffer.used_bytes, strlen(expected));
     cr_assert_eq(json_quoted_bytes(text, style), strlen(expected));
-    free(streamed);
 }
 
 Test(json, escapes_of_each_style)
 {
     struct slice text = BYTES("a/\"\\\0\n\r\t\x1f\x7f\xc3\xa9");
 
-    check(JSON_UTF8, text, "\"a/\\\"\\\\\\u0000\\u000a\\u000d\\u0009\\u001f\\u007f\xc3\xa9\"");
-    check(JSON_UTF8_SHORT, text, "\"a/\\\"\\\\\\u0000\\n\\r\\t\\u001f\\u007f\xc3\xa9\"");
+    check(JSON_UTF8, text, "\"a/\\\"\\\\\\u0000\\n\\r\\t\\u001f\\u007f\xc3\xa9\"");
     check(JSON_ASCII, text, "\"a/\\\"\\\\\\u0000\\u000a\\u000d\\u0009\\u001f\\u007f\\u00c3\\u00a9\"");
     check(JSON_UTF8, slice_of(NULL, 0), "\"\"");
 }
@@ -42,7 +35,7 @@ Test(json, invalid_utf8_is_replaced_byte_by_byte)
     check(JSON_UTF8, BYTES("\xc0\xaf"), "\"\\ufffd\\ufffd\"");            /* overlong */
     check(JSON_UTF8, BYTES("\xed\xa0\x80"), "\"\\ufffd\\ufffd\\ufffd\""); /* a surrogate */
     check(JSON_UTF8, slice_of("\xe2\x82\xac", 2), "\"\\ufffd\\ufffd\"");  /* cut by the slice's end */
-    check(JSON_UTF8_SHORT, BYTES("\xc3\""), "\"\\ufffd\\\"\"");           /* no quote is swallowed */
+    check(JSON_UTF8, BYTES("\xc3\""), "\"\\ufffd\\\"\"");                 /* no quote is swallowed */
     check(JSON_ASCII, BYTES("\x80x\xff"), "\"\\u0080x\\u00ff\"");
 }
 
