@@ -109,7 +109,7 @@ endif()
 if(EXISTS ${PROJECT_SOURCE_DIR}/tests/bench/advisor_replay.c)
     add_executable(advisor_replay EXCLUDE_FROM_ALL tests/bench/advisor_replay.c)
     target_link_libraries(advisor_replay PRIVATE
-        $<LINK_GROUP:RESCAN,loom_advisor,loom_json,loom_manifest,loom_core>)
+        $<LINK_GROUP:RESCAN,loom_advisor,loom_internal_common,loom_manifest,loom_core>)
 endif()
 
 if(BUILD_TESTING OR LOOM_FUZZ)

@@ -55,7 +55,7 @@ list(TRANSFORM internal_plugins PREPEND loom_ OUTPUT_VARIABLE libraries)
 list(JOIN libraries , libraries)
 add_library(loom_node INTERFACE)
 target_link_libraries(loom_node INTERFACE
-    $<LINK_GROUP:RESCAN,loom_ctl,loom_test_manifest,${libraries},loom_json,loom_internal_common,loom_common,loom_core>)
+    $<LINK_GROUP:RESCAN,loom_ctl,loom_test_manifest,${libraries},loom_internal_common,loom_common,loom_core>)
 add_dependencies(loom_node ${command_plugins})
 
 file(GLOB kit CONFIGURE_DEPENDS kit/*.c)

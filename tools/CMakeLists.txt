@@ -6,13 +6,13 @@ file(GLOB sources CONFIGURE_DEPENDS loomctl/*.c)
 list(FILTER sources EXCLUDE REGEX /main.c$)
 add_library(loom_ctl STATIC ${sources}) # The unit tests link this library too.
 loom_unity(loom_ctl)
-target_link_libraries(loom_ctl PUBLIC loom_flags loom_json loom_libraries
+target_link_libraries(loom_ctl PUBLIC loom_flags PkgConfig::JANSSON loom_libraries
                       PRIVATE PkgConfig::HIREDIS loom_hardening)
 set_target_properties(loom_ctl PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${LOOM_LTO_USED})
 
 # In a unity build, one function brings in its whole directory and the dependencies of that
 # directory. LTO removes the unused code again.
-set(shared loom_advisor loom_acl loom_wal loom_json loom_internal_common loom_common loom_manifest)
+set(shared loom_advisor loom_acl loom_wal loom_internal_common loom_common loom_manifest)
 loom_program(loomctl loomctl/main.c LIBS loom_ctl loom_audit loom_tls ${shared})
 
 file(GLOB sources CONFIGURE_DEPENDS check/*.c)

@@ -164,8 +164,6 @@ def rule_public_plugins_use_the_public_abi():
         allowed = ("include/", "plugins/common/", f"plugins/{parts[1]}/common/", "/".join(parts[:-1]) + "/")
         if "common" in parts:  # The helpers compile their own copy of these.
             allowed += ("core/base/bytes.h", "core/base/glob.h", "core/base/pack.h")
-        if path.stem == "json_build":  # Only internal plugins and the tools link it.
-            allowed += ("core/base/text.h",)
         yield from (f"{'/'.join(parts)} includes {used}" for used in includes(path) if not used.startswith(allowed))
 
 

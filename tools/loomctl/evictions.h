@@ -7,7 +7,7 @@
 #ifndef TOOLS_LOOMCTL_EVICTIONS_H
 #define TOOLS_LOOMCTL_EVICTIONS_H
 
-#include "plugins/common/json_build.h"
+#include "plugins/internal/common/json_build.h"
 #include "tools/loomctl/link.h"
 
 struct evictions {

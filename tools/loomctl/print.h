@@ -7,7 +7,7 @@
 
 #include "core/base/bytes.h"
 #include "core/base/error.h"
-#include "plugins/common/json_build.h"
+#include "plugins/internal/common/json_build.h"
 
 /* print_json() prints a value as one line to standard output, and frees it. If memory ran out, it
  * prints nothing more, and print_json_has_failed() returns true. As after a write error, the

@@ -2,7 +2,7 @@
 #include "plugins/internal/admin/describe.h"
 
 #include "core/server/module.h"
-#include "plugins/common/json_build.h"
+#include "plugins/internal/common/json_build.h"
 #include "plugins/internal/common/stub_host.h"
 
 /* --- writing ---------------------------------------------------------------------------------- */

@@ -2,8 +2,8 @@
  * advice.h). */
 #include <inttypes.h>
 
-#include "plugins/common/json_build.h"
 #include "plugins/internal/advisor/advice.h"
+#include "plugins/internal/common/json_build.h"
 
 #define REPORT_VERSION 1
 #define BAR_CELLS 40

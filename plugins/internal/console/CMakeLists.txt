@@ -1,5 +1,5 @@
 loom_internal_plugin(ORDER 225 ABOUT "The web console and its JSON API, at /ui on the health port."
-    NEEDS acl admin SETTINGS console LIBS loom_json)
+    NEEDS acl admin SETTINGS console LIBS PkgConfig::JANSSON)
 
 # The browser build of Chart.js is chart.umd.js in version 4, and chart.min.js in version 3.
 find_file(LOOM_CHART_JS NAMES chart.umd.min.js chart.umd.js chart.min.js

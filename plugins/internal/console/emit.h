@@ -5,7 +5,7 @@
 #ifndef PLUGINS_INTERNAL_CONSOLE_EMIT_H
 #define PLUGINS_INTERNAL_CONSOLE_EMIT_H
 
-#include "plugins/common/json_build.h"
+#include "plugins/internal/common/json_build.h"
 
 #define EMIT_ELEMENT_BYTES 1024u /* emit_element() cuts longer elements. */
 

@@ -7,7 +7,7 @@
 #ifndef PLUGINS_INTERNAL_CONSOLE_HISTORY_H
 #define PLUGINS_INTERNAL_CONSOLE_HISTORY_H
 
-#include "plugins/common/json_build.h"
+#include "plugins/internal/common/json_build.h"
 #include "plugins/internal/monitoring/api.h"
 
 #define HISTORY_POINTS 720u

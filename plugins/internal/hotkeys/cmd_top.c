@@ -5,7 +5,7 @@
  *              u16 progress in permille | the set of led partitions | rows (rows.h) */
 #include "core/command/session.h"
 #include "core/server/cmd_defs.h"
-#include "plugins/common/json_build.h"
+#include "plugins/internal/common/json_build.h"
 #include "plugins/internal/hotkeys/hotkeys.h"
 
 #define COUNT_DEFAULT 10

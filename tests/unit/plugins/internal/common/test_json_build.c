@@ -3,7 +3,7 @@
 #include <math.h>
 
 #include "core/base/mem.h"
-#include "plugins/common/json_build.h"
+#include "plugins/internal/common/json_build.h"
 
 #define BYTES(literal) slice_of(literal, sizeof literal - 1)
 #define REPLACED "\xef\xbf\xbd"

@@ -1,5 +1,4 @@
-/* These functions build Jansson values from the node's data. They are for internal plugins and the
- * tools, which link the library loom_json.
+/* These functions build Jansson values from the node's data.
  *
  * Ownership: a function takes over every value that is passed to it, and the caller owns the
  * result. Errors: NULL stands for a value that could not be allocated. A container that receives
@@ -7,8 +6,8 @@
  * takes about 300 bytes, and a member about 100. mem_used() does not count that memory, so limit
  * the number of values, and do not keep them.
  * Thread: any. */
-#ifndef PLUGINS_COMMON_JSON_BUILD_H
-#define PLUGINS_COMMON_JSON_BUILD_H
+#ifndef PLUGINS_INTERNAL_COMMON_JSON_BUILD_H
+#define PLUGINS_INTERNAL_COMMON_JSON_BUILD_H
 
 #include <jansson.h>
 

@@ -1,5 +1,5 @@
 /* This file builds and writes Jansson values (see json_build.h). */
-#include "plugins/common/json_build.h"
+#include "plugins/internal/common/json_build.h"
 
 #include <float.h>
 #include <math.h>
