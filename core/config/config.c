@@ -46,7 +46,7 @@ int config_get(struct config *config, struct slice glob,
 {
     struct config_key *first = config->state->keys, *end;
     struct glob *wanted = glob_compile(glob, CONFIG_NAME_MAX, true);
-    char value[OPTION_TEXT_MAX], former[CONFIG_NAME_MAX];
+    char value[OPTION_TEXT_MAX];
 
     if (wanted == NULL) return LOOM_E_NOMEM;
     config_lock(config);
@@ -56,13 +56,7 @@ int config_get(struct config *config, struct slice glob,
                            : is_hidden(key)       ? HIDDEN
                                                   : key->text;
 
-        /* A deprecated name is listed only if the pattern does not match the current name. */
-        if (config_name_matches(wanted, key->name)) {
-            each(arg, key->name, text);
-        } else if (config_name_matches(wanted, config_former_name(key, former))) {
-            config_log_deprecated(key, "CONFIG GET");
-            each(arg, former, text);
-        }
+        if (config_name_matches(wanted, key->name)) each(arg, key->name, text);
     }
     for (const struct config_key *key = first; key < end; key++) {
         const char *const names[] = {key->def.redis, key->def.redis_old_name};
@@ -229,7 +223,6 @@ static int config_batch_add(const struct config *config, struct config_batch *ba
     struct config_key *key = config_find(config, name);
 
     if (rc != 0) return rc;
-    if (key != NULL && strcasecmp(key->name, name) != 0) config_log_deprecated(key, "CONFIG SET");
     if (key != NULL) return config_batch_stage(config, batch, key, value, at, error);
     memcpy(translated.text, value, strlen(value));
     rc = config_translate(config, name, value, &key, &translated, error);

@@ -12,13 +12,10 @@ void config_unlock(struct config *config) { pthread_mutex_unlock(&config->state-
 
 struct config_key *config_find(const struct config *config, const char *name)
 {
-    char former[CONFIG_NAME_MAX];
-
     for (size_t i = 0; i < config->state->n_keys && *name != '\0'; i++) {
         struct config_key *key = &config->state->keys[i];
 
         if (strcasecmp(key->name, name) == 0) return key;
-        if (config_former_name(key, former) != NULL && strcasecmp(former, name) == 0) return key;
     }
     return NULL;
 }

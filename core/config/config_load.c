@@ -143,12 +143,6 @@ static bool config_add_constants(struct config *config)
 
 /* --- loading and freeing ---------------------------------------------------------------------- */
 
-static void record_warning(void *config, enum loom_log_level level, const char *message)
-{
-    (void)level;
-    config_warn(config, "%s", message);
-}
-
 /* warn_unused() warns if a key that has no effect was given a value other than its default. */
 static void warn_unused(struct config *config, const struct config_key *key)
 {
@@ -180,8 +174,6 @@ static int config_fill(struct config *config, const struct config_owner *owner,
         if (tables[i]->prepare != NULL) rc = tables[i]->prepare(config, environment, error);
 
     if (rc == 0) rc = config_read_secrets(config, &state->sources, error);
-    if (rc == 0)
-        rc = config_resolve_aliases(config, &state->sources, record_warning, config, error);
     if (rc == 0) rc = config_check_entries(config, &state->sources, error);
     for (size_t i = 0; i < state->n_defs && rc == 0; i++)
         rc = config_load_key(&state->keys[i], &state->sources, error);

@@ -60,22 +60,6 @@ int config_check_disabled_variable(const struct config *config, const char *vari
                                    struct error *error);
 int config_check_fixed_settings(const struct config *config, struct error *error);
 
-/* --- config_alias.c --------------------------------------------------------------------------- */
-
-/* config_former_name() writes the deprecated full name of the key, such as "server.turn_max", to
- * ret and returns ret. It returns NULL if the key was never renamed. */
-const char *config_former_name(const struct config_key *key, char ret[CONFIG_NAME_MAX]);
-/* config_log_deprecated() logs that a client used the key's deprecated name. Each key causes at
- * most one deprecation warning in the lifetime of the configuration. The lock must be held. */
-void config_log_deprecated(struct config_key *key, const char *location);
-/* config_resolve_aliases() copies each entry that has a deprecated name to an entry with the
- * current name and the same rank, and passes the deprecation warnings to report(). It must run
- * after config_read_secrets(). It returns 0 or the error of ini_add(). */
-int config_resolve_aliases(struct config *config, struct ini *sources,
-                           void (*report)(void *arg, enum loom_log_level level,
-                                          const char *message),
-                           void *arg, struct error *error);
-
 /* --- config_load.c ---------------------------------------------------------------------------- */
 
 /* config_insert_key() inserts a new key at this index, and moves the later keys up. It returns NULL

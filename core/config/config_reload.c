@@ -174,7 +174,6 @@ int config_reload(struct config *config,
             rc = ini_add(&r.sources, &at_start->entries[i], error);
     if (rc == 0) reload_builds(&r);
     if (rc == 0) rc = config_read_secrets(config, &r.sources, error);
-    if (rc == 0) rc = config_resolve_aliases(config, &r.sources, report, arg, error);
     if (rc == 0) rc = config_check_entries(config, &r.sources, error);
     if (rc == 0) rc = config_check_plugins(config, &r.sources, error);
     if (rc == 0) rc = config_adopt_plugins(config, error);

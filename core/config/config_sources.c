@@ -67,9 +67,10 @@ struct variable {
     char key[OPTION_KEY_MAX + 8];
 };
 
-/* variable_match() assigns the variable to def, if its name is derived from this key of def. */
-static void variable_match(struct variable *var, const struct config_def *def, const char *key)
+/* variable_match() assigns the variable to def, if its name is derived from the key of def. */
+static void variable_match(struct variable *var, const struct config_def *def)
 {
+    const char *key = def->option.key;
     char name[CONFIG_NAME_MAX];
 
     option_env_name(def->section, key, name, sizeof name);
@@ -93,12 +94,8 @@ static bool variable_parse(const struct config_state *state, const char *text, s
     *ret = (struct variable){.value = equals + 1, .service_link = STARTS(equals, "=tcp://")};
     snprintf(ret->name, sizeof ret->name, "%.*s", (int)(equals - text), text);
     snprintf(ret->location, sizeof ret->location, "environment %.*s", (int)(equals - text), text);
-    for (size_t i = 0; i < state->n_defs && !ret->service_link; i++) {
-        const struct config_def *def = &state->keys[i].def;
-
-        variable_match(ret, def, def->option.key);
-        if (def->former_key != NULL) variable_match(ret, def, def->former_key);
-    }
+    for (size_t i = 0; i < state->n_defs && !ret->service_link; i++)
+        variable_match(ret, &state->keys[i].def);
     return true;
 }
 
@@ -315,9 +312,7 @@ static int config_check_entry(const struct config_state *state, const struct ini
         const struct config_def *def = &state->keys[i].def;
         if (strcmp(def->section, entry->section) != 0) continue;
         has_section = true;
-        bool is_alias = def->former_key != NULL && strcmp(def->former_key, entry->key) == 0;
-
-        if (is_alias || strcmp(def->option.key, entry->key) == 0) found = def;
+        if (strcmp(def->option.key, entry->key) == 0) found = def;
         else bytes_suggest(entry->key, def->option.key, suggestion, sizeof suggestion);
     }
     if (!has_section) return section_unknown(state, entry, error);

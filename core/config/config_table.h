@@ -35,9 +35,6 @@ struct config_translation {
 struct config_def {
     const char *section;
     struct loom_option option;
-    /* The key's name before it was renamed, or NULL. This deprecated name is accepted wherever the
-     * current name is. If one source sets both names, the current name takes precedence. */
-    const char *former_key;
     /* verify() makes the checks that the type and range cannot express. Its error message has the
      * form "expected ...". accepts describes the valid values for --describe. */
     int (*verify)(const struct option_value *value, struct error *error);
@@ -145,7 +142,6 @@ struct config_key {
     /* The value from the file, the environment or the command line when they were last read. */
     char *loaded;
     enum config_origin origin;
-    bool is_deprecation_logged; /* True once the use of def.former_key has caused a warning. */
 };
 
 /* The program that loads a configuration supplies its tables in this struct. */
@@ -169,7 +165,7 @@ void config_on_reload(struct config *config, struct server *server);
 /* config_sources() returns the entries of the file, the environment and the command line as they
  * were at startup. */
 const struct ini *config_sources(const struct config *config);
-/* config_find() looks up a key by its case-insensitive LoomCache name, current or deprecated. It
+/* config_find() looks up a key by its case-insensitive LoomCache name. It
  * returns NULL if there is no such key, for example because its module is disabled. */
 struct config_key *config_find(const struct config *config, const char *name);
 struct config_key *config_find_in(const struct config *config, const char *section,

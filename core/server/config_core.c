@@ -409,12 +409,12 @@ static const struct config_def defs[] = {
         0, MINUTE_MS,
         "After a push, clients blocked on that key (BLPOP, XREAD) are served first. Other "
         "commands on the key wait at most this long. 0 disables this priority.",
-        .former_key = "turn_max", .apply = server_apply_limits),
+        .apply = server_apply_limits),
     CONFIG_DEF("server", "blocked_priority_grace", MS, server.blocked_priority_grace_ms, "1s",
         100, MINUTE_MS,
         "In a cluster, blocked clients are served in their order of arrival. If the first one "
         "is connected to another node and does not respond within this time, it is skipped.",
-        .former_key = "turn_grace", .apply = server_apply_limits, .is_hidden = true),
+        .apply = server_apply_limits, .is_hidden = true),
     CONFIG_DEF("server", "tcp_keepalive", MS, server.tcp_keepalive_ms, "300s", 0, DAY_MS,
         "TCP keepalive probes are sent after a connection has been idle for this long, to "
         "detect dead peers. 0 disables the probes.",
@@ -429,8 +429,7 @@ static const struct config_def defs[] = {
         .apply = server_apply_limits),
     CONFIG_DEF("server", "sandbox", BOOL, server.sandbox, "true", 0, 0,
         "Whether the process, including its plugins, runs in a sandbox. The sandbox drops "
-        "unneeded Linux capabilities and blocks unneeded system calls with seccomp.",
-        .former_key = "confine"),
+        "unneeded Linux capabilities and blocks unneeded system calls with seccomp."),
 
     CONFIG_DEF("storage", "backend", STR, storage.backend, "memory", 0, OPTION_KEY_MAX - 1,
         "The storage plugin (such as file or lmdb) that holds the values that do not fit in "

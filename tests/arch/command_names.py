@@ -26,7 +26,6 @@ HOMONYMS = {  # file: its words that do not name a command there
     "core/command/command_api.c": "module",  # a group in the documentation
     "core/command/command_api_call.c": "del",  # a keyspace event
     "core/store/object.c": "del",  # the same event
-    "core/config/config.c": "config get set",  # the command that used a deprecated name, in a warning
     "core/config/config_plugins.c": "memory",  # a storage backend
     "core/plugin/offer.c": "command plugin",  # a kind of plugin
     "core/plugin/options.c": "time",  # a kind of option

@@ -47,9 +47,8 @@ RETIRED_NAMES = {
     "sentences?": "message", "rights": "permissions", "judged?": "authorize", "promises?": "pending reply",
     "taking": "capture", "a?lone": "standalone, sole_voter", "sound": "valid", "what": "a noun", "tasks?": "request",
 }
-# Names that cannot change: aliases of renamed settings and metrics, and names in other software.
-EXEMPT = re.compile(r"(?i:server[._]confine)|\bstrangers-|\"(?:confine|strangers)\"|"
-                    r"`confine`|`mesh`|loom_room|Redis adapter|redis-adapter|Systems Journal")
+# Names that cannot change: names in other software.
+EXEMPT = re.compile(r"loom_room|Redis adapter|redis-adapter|Systems Journal")
 PRONOUNS = re.compile(r"\b(what|who|whose|those|ones)\b", re.IGNORECASE)
 PRONOUNS_PER_1000 = 3
 

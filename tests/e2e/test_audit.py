@@ -290,45 +290,6 @@ def test_an_application_pushes_no_change_out(scene):
     assert not any("function" in text or "script" in text for text in said(directory, "changes"))
 
 
-def test_a_chain_continues_across_its_rename(scene):
-    """The third chain was once named "strangers". Its files, lines and anchors remain valid."""
-    directory = scene.directory / "audit"
-    scene.node(audit__dir=directory).stop()
-    path, = files(directory, "unauthenticated")
-    digest, text = "0" * 64, ""
-    for line in path.read_text().splitlines():
-        start = line[:line.index(',"prev":"')].replace('"chain":"unauthenticated"', '"chain":"strangers"')
-        hashed = f'{start},"prev":"{digest}"'
-        digest = hashlib.sha256(hashed.encode()).hexdigest()
-        text += f'{hashed},"hash":"{digest}"}}\n'
-    old = path.rename(directory / path.name.replace("unauthenticated", "strangers"))
-    old.write_text(text)
-    anchor = f"strangers:{len(text.splitlines())}:{digest}"
-    verify(directory, "--anchor", anchor)
-    verify(directory, "--anchor", anchor[:-64] + "0" * 64, code=1)
-
-    def deny_until_rotation(n_keep, is_done):
-        node = scene.node(audit__dir=directory, audit__file_max="4KiB", audit__keep=n_keep, server__requirepass="x")
-
-        def deny():
-            with node.wire() as wire:  # The node closes a connection after 256 refusals.
-                pipeline(wire, 50, "GET", "k")
-            return is_done()
-        until(deny, "a rotation")
-        node.stop()
-        assert "audit log problem" not in node.log()
-
-    deny_until_rotation(9, lambda: files(directory, "unauthenticated"))
-    assert old.read_text().startswith(text) and lines(directory, "strangers")[-1]["chain"] == "unauthenticated"
-    assert "unauthenticated:" in verify(directory, "--anchor", anchor)
-    twin = directory / files(directory, "unauthenticated")[-1].name.replace("unauthenticated", "strangers")
-    twin.touch()  # An empty file must not hide the other one from verification.
-    verify(directory, code=1)
-    twin.unlink()
-    deny_until_rotation(1, lambda: not old.exists())
-    verify(directory)
-
-
 def test_strangers_push_nothing_out(scene):
     directory = scene.directory / "audit"
     node = scene.node(audit__dir=directory, audit__file_max="4KiB", audit__keep=1, server__requirepass="secret")

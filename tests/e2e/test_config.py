@@ -197,53 +197,6 @@ def test_config_rewrite_of_a_key_that_is_commented_out(scene):
     assert n == 1 and path.read_text() == expected, path.read_text()
 
 
-OLD, NEW = "server.turn_max", "server.blocked_priority_max"
-
-
-def deprecations(node):
-    return re.findall(r"deprecated setting name: (\S+) .* Use (\S+) instead", node.log())
-
-
-def test_a_deprecated_name_has_the_usual_precedence(scene):
-    old_env, new_env = "LOOMCACHE_SERVER_TURN_MAX", "LOOMCACHE_SERVER_BLOCKED_PRIORITY_MAX"
-    for text, env, sets in (("turn_max = 7ms", {}, ()),
-                            ("blocked_priority_max = 7ms\nturn_max = 1ms", {}, ()),
-                            ("blocked_priority_max = 1ms", {old_env: "7ms"}, ()),
-                            ("turn_max = 1ms", {new_env: "7ms", old_env: "2ms"}, ()),
-                            ("", {new_env: "1ms"}, ("--set", f"{OLD}=2ms", "--set", f"{OLD}=7ms")),
-                            ("turn_max = 1ms", {old_env: "2ms"}, ("--set", f"{NEW}=7ms"))):
-        node = scene.node(scene.file("old.ini", f"[server]\n{text}\n"), *sets, env=env)
-        with node.wire() as wire:
-            assert wire.ask("CONFIG", "GET", NEW)[1] == b"7ms", (text, env, sets)
-        node.stop()
-        assert deprecations(node) == [(OLD, NEW)] and "unknown environment" not in node.log(), node.log()
-    refused(scene, "[server]\nturn_max = soon\n", "bad.ini:2", "turn_max", "soon")
-    code, message = said(scene, "--check-config", where.SOURCE / "tests/fixtures/all-types-1/config/loomcache.ini")
-    assert code == 0 and message.count("deprecated setting name") == 3 and "server.sandbox" in message, message
-
-
-def test_a_deprecated_name_at_run_time(scene):
-    path = scene.file("old.ini", "[server]\n")
-    node = scene.node(path)
-    with node.wire() as wire:
-        assert OLD.encode() not in wire.ask("CONFIG", "GET", "*") and not deprecations(node)
-        path.write_text("[server]\nturn_max = 7ms ; short\n")
-        node.process.send_signal(signal.SIGHUP)
-        until(lambda: wire.ask("CONFIG", "GET", NEW)[1] == b"7ms", "the reload")
-        assert wire.ask("CONFIG", "SET", OLD, "8ms") == "OK"
-        assert wire.ask("CONFIG", "GET", OLD) == [OLD.encode(), b"8ms"]
-        assert isinstance(wire.ask("CONFIG", "SET", OLD, "1ms", NEW, "2ms"), Refused)
-        assert wire.ask("CONFIG", "REWRITE") == "OK"
-        assert path.read_text() == "[server]\nblocked_priority_max = 8ms ; short\n"
-        assert wire.ask("CONFIG", "SET", "server.turn_grace", "2s") == "OK"
-        assert wire.ask("CONFIG", "GET", "server.confine")[0] == b"server.confine"
-        fields = dict(re.findall(r"(?m)^(\w+_max_usec):(\d+)", wire.ask("INFO", "everything").decode()))
-        assert fields["turn_max_usec"] == fields["eventloop_max_usec"]
-    node.stop()
-    assert deprecations(node) == [(OLD, NEW), ("server.turn_grace", "server.blocked_priority_grace"),
-                                  ("server.confine", "server.sandbox")], node.log()
-
-
 def test_config_set_is_all_or_nothing(scene):
     with scene.node().wire() as wire:
         before = wire.ask("CONFIG", "GET", "maxclients")

@@ -10,13 +10,6 @@
 
 #define KEY_BYTES 516 /* Enough for audit.key and a line ending. */
 
-static bool is_name_of(const char *name, enum chain chain)
-{
-    struct slice rest = slice_of_text(name);
-
-    return chain_take_name(&rest, chain) && rest.bytes == 0;
-}
-
 /* take_anchors() parses a list such as "changes:8:<seal>,clients:...". */
 static int take_anchors(const char *list, struct chain_reader *readers, struct error *error)
 {
@@ -27,7 +20,7 @@ static int take_anchors(const char *list, struct chain_reader *readers, struct e
 
         if (sscanf(list, "%15[a-z]:%19[0-9]:%64[0-9a-f]%n", name, digits, seal, &used) != 3)
             chain = CHAINS;
-        while (chain < CHAINS && !is_name_of(name, chain)) chain++;
+        while (chain < CHAINS && strcmp(name, chain_name(chain)) != 0) chain++;
         list += used;
         bool is_new_chain = chain != CHAINS && readers[chain].anchor.seq == 0;
         bool is_anchor = is_new_chain && strlen(seal) == CHAIN_DIGEST_BYTES &&

@@ -48,7 +48,6 @@ static bool config_describe_def(FILE *out, enum describe_format format,
     bool true_alias = def->get == NULL || (def->set != NULL && def->settable == NULL);
     const struct describe_option option = {.section = def->section,
                                            .option = &def->option,
-                                           .former_key = def->former_key,
                                            .form = def->accepts,
                                            .redis = true_alias ? def->redis : NULL,
                                            .live = def->apply != NULL};

@@ -2,7 +2,6 @@
  * configuration file, and changes nothing else in the file.
  *
  * If a key already has a line, its value is replaced, and the indentation and the comment are kept.
- * A line with the key's deprecated name is replaced likewise, and receives the current name.
  * Otherwise the key is added below its commented-out line (";key = default"), or else at the end of
  * its section, or else in a new section at the end of the file. The new text is parsed again before
  * it replaces the file, so a value that an INI file cannot represent is refused instead of
@@ -46,7 +45,7 @@ static void draft_set(struct draft *draft, const struct config_key *key)
 {
     const char *name = key->def.option.key, *section_end = NULL, *comment_end = NULL, *at;
     char header[2 * OPTION_KEY_MAX], setting[OPTION_TEXT_MAX + 64], added[LINE_MAX_BYTES];
-    struct slice rest = slice_of(draft->at, draft->bytes), former_line = {0};
+    struct slice rest = slice_of(draft->at, draft->bytes);
     bool in_section = false;
 
     snprintf(header, sizeof header, "[%s]", key->def.section);
@@ -60,14 +59,8 @@ static void draft_set(struct draft *draft, const struct config_key *key)
         section_end = rest.at;
         if (*whole.at == ';' && line_sets_key(slice_of(whole.at + 1, whole.bytes - 1), name))
             comment_end = rest.at;
-        if (key->def.former_key != NULL && line_sets_key(line, key->def.former_key))
-            former_line = line;
         if (!line_sets_key(line, name)) continue;
         draft_replace(draft, line, setting);
-        return;
-    }
-    if (former_line.at != NULL) {
-        draft_replace(draft, former_line, setting);
         return;
     }
     at = comment_end ? comment_end : section_end ? section_end : rest.at;

@@ -21,8 +21,6 @@ bool describe_option(FILE *out, enum describe_format format, const struct descri
         fprintf(out, ", %s%s%s\n", option->live ? "at run time" : "at start",
                 o->flags & LOOM_OPTION_REQUIRED ? ", required" : "",
                 o->flags & LOOM_OPTION_CLUSTER_WIDE ? ", cluster-wide" : "");
-        if (option->former_key != NULL)
-            fprintf(out, "    Deprecated name: %s\n", option->former_key);
         return true;
     }
     json_t *line =
@@ -32,8 +30,6 @@ bool describe_option(FILE *out, enum describe_format format, const struct descri
                 {"environment", json_of_string(env)});
 
     if (option->redis != NULL) json_put(&line, "redis", json_of_string(option->redis));
-    if (option->former_key != NULL)
-        json_put(&line, "former_key", json_of_string(option->former_key));
     if (o->flags & LOOM_OPTION_REQUIRED) json_put(&line, "required", json_true());
     if (o->flags & LOOM_OPTION_CLUSTER_WIDE) json_put(&line, "cluster", json_true());
     json_put(&line, "live", json_boolean(option->live));

@@ -22,9 +22,8 @@ struct describe_option {
     const struct loom_option *option;
     /* A description of the accepted values, or NULL to derive it from the option. */
     const char *form;
-    const char *redis;      /* The name of the setting in Redis, or NULL. */
-    bool live;              /* True if the setting can be changed at run time. */
-    const char *former_key; /* The deprecated name of a renamed key, or NULL. */
+    const char *redis; /* The name of the setting in Redis, or NULL. */
+    bool live;         /* True if the setting can be changed at run time. */
 };
 struct describe_metric {
     /* `labels` lists the label names, such as "command,le". It is "" if there are none. */

@@ -8,7 +8,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
-#include <unistd.h>
 
 #include "core/base/mem.h"
 
@@ -22,19 +21,6 @@ const char *chain_name(enum chain chain)
     static const char *const names[CHAINS] = {"changes", "clients", "unauthenticated"};
 
     return names[chain];
-}
-
-/* former_name() returns the chain's name in older audit logs, or NULL if it was never renamed. */
-static const char *former_name(enum chain chain)
-{
-    return chain == CHAIN_UNAUTHENTICATED ? "strangers" : NULL;
-}
-
-bool chain_take_name(struct slice *rest, enum chain chain)
-{
-    const char *former = former_name(chain);
-
-    return slice_take(rest, chain_name(chain)) || (former != NULL && slice_take(rest, former));
 }
 
 static bool compute_digest(const char *key, struct slice text, char ret[CHAIN_DIGEST_BYTES + 1])
@@ -107,7 +93,7 @@ int chain_parse(enum chain chain, const char *key, struct slice line, struct cha
     struct chain_head head = {0};
     struct slice rest = line;
     bool is_line = slice_take(&rest, "{\"time\":\"") && take_bytes(&rest, TIME_BYTES) &&
-                   slice_take(&rest, "\",\"chain\":\"") && chain_take_name(&rest, chain) &&
+                   slice_take(&rest, "\",\"chain\":\"") && slice_take(&rest, chain_name(chain)) &&
                    slice_take(&rest, "\",\"seq\":") && take_seq(&rest, &head.seq) &&
                    slice_take(&rest, ",\"first\":") && take_seq(&rest, &head.first) &&
                    rest.bytes > 2 * MEMBER_BYTES &&
@@ -148,18 +134,11 @@ char *chain_anchor(enum chain chain, const struct chain_head *head, char ret[CHA
 
 /* ---- files ----------------------------------------------------------------------------------- */
 
-static char *format_path(const char *dir, const char *name, uint64_t seq, char ret[PATH_MAX])
-{
-    snprintf(ret, PATH_MAX, "%.4000s/%s-%0*" PRIu64 ".jsonl", dir, name, SEQ_DIGITS, seq);
-    return ret;
-}
-
 char *chain_path(const char *dir, enum chain chain, uint64_t seq, char ret[PATH_MAX])
 {
-    const char *former = former_name(chain);
-
-    if (former != NULL && access(format_path(dir, former, seq, ret), F_OK) == 0) return ret;
-    return format_path(dir, chain_name(chain), seq, ret);
+    snprintf(ret, PATH_MAX, "%.4000s/%s-%0*" PRIu64 ".jsonl", dir, chain_name(chain), SEQ_DIGITS,
+             seq);
+    return ret;
 }
 
 static int compare_seqs(const void *a, const void *b)
@@ -175,7 +154,7 @@ static uint64_t seq_of_file(enum chain chain, const char *name)
 {
     struct slice rest = slice_of_text(name);
 
-    if (!chain_take_name(&rest, chain) || !slice_take(&rest, "-") ||
+    if (!slice_take(&rest, chain_name(chain)) || !slice_take(&rest, "-") ||
         strspn(rest.at, "0123456789") != SEQ_DIGITS || strcmp(rest.at + SEQ_DIGITS, ".jsonl") != 0)
         return 0;
     return strtoull(rest.at, NULL, 10);

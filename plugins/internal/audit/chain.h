@@ -33,11 +33,6 @@
  * cannot displace the events of a more important one. */
 enum chain { CHAIN_CHANGES, CHAIN_CLIENTS, CHAIN_UNAUTHENTICATED, CHAINS };
 const char *chain_name(enum chain chain);
-/* chain_take_name() parses the name of an audit chain (one of the audit log's series of files) at
- * the start of *rest and skips it. It returns false if the name is not there. It also accepts
- * "strangers", the former name of the chain "unauthenticated", which older audit files still
- * use. */
-bool chain_take_name(struct slice *rest, enum chain chain);
 
 struct chain_head { /* The last line of a chain. It is zeroed if the chain is empty. */
     uint64_t seq, first;
@@ -60,8 +55,7 @@ int chain_parse(enum chain chain, const char *key, struct slice line, struct cha
  * is stored elsewhere proves the integrity of all lines up to that one. */
 char *chain_anchor(enum chain chain, const struct chain_head *head, char ret[CHAIN_ANCHOR_BYTES]);
 
-/* chain_path() formats the path of the file that begins with line `seq`, and returns `ret`. The
- * path has the chain's former name if such a file exists. */
+/* chain_path() formats the path of the file that begins with line `seq`, and returns `ret`. */
 char *chain_path(const char *dir, enum chain chain, uint64_t seq, char ret[PATH_MAX]);
 /* chain_list() returns the first seq of each file of the chain, in ascending order. The caller
  * frees *ret with mem_free(MEM_OTHER).

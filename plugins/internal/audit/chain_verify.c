@@ -93,12 +93,6 @@ int chain_verify(struct chain_reader *reader, const char *dir, struct error *err
     size_t n = 0;
     int rc = chain_list(dir, reader->chain, &files, &n, error);
 
-    /* Of two files with the same seq, chain_path() finds only one. The other would go unchecked. */
-    for (size_t i = 1; rc == 0 && i < n; i++)
-        if (files[i] == files[i - 1])
-            rc = error_set(error, LOOM_E_CORRUPT,
-                           "duplicate audit log file: two files of chain %s begin at seq %" PRIu64,
-                           chain_name(reader->chain), files[i]);
     for (size_t i = 0; rc == 0 && i < n; i++) {
         FILE *file = fopen(chain_path(dir, reader->chain, files[i], path), "re");
 

@@ -445,10 +445,6 @@ static void loomcache_statistics(struct statistics_reader *f)
               GAUGE("loomcache_eventloop_max_seconds",
                     "Longest time that one housekeeping step, such as key expiry, has blocked the "
                     "event loop of an I/O thread. Time spent on commands is not included."));
-    STATISTIC(f, "turn_max_usec", t.eventloop_max_ns, .unit = STATISTIC_NS,
-              GAUGE("loomcache_loop_turn_max_seconds",
-                    "Deprecated alias of loomcache_eventloop_max_seconds. In INFO, turn_max_usec "
-                    "is likewise a deprecated alias of eventloop_max_usec."));
     STATISTIC(f, "lock_max_usec", s->lock_max_ns, .unit = STATISTIC_NS,
               GAUGE("loomcache_lock_hold_max_seconds",
                     "Longest time that housekeeping has held a partition's lock."));

@@ -193,7 +193,6 @@ Test(metrics, figures_are_sums_over_threads)
     cr_assert_eq(value("loomcache_network_bytes_total", "direction=\"in\""), 11);
     cr_assert_eq(value("loomcache_network_bytes_total", "direction=\"out\""), 102);
     cr_assert_float_eq(value("loomcache_eventloop_max_seconds", ""), 7e-6, 1e-12);
-    cr_assert_float_eq(value("loomcache_loop_turn_max_seconds", ""), 7e-6, 1e-12);
     cr_assert_eq(value("loomcache_commands_total", "command=\"get\""), 7);
     cr_assert_eq(value("loomcache_command_failures_total", "command=\"get\""), 2);
     cr_assert_eq(value("loomcache_command_rejections_total", "command=\"set\""), 1);
