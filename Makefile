@@ -11,7 +11,7 @@ $(error PGO=$(PGO): expected on or off)
 endif
 RELEASE := $(if $(filter on,$(PGO)),build/pgo,build/release)
 SELECTION = $(if $(T),--name '$(T)') $(if $(STAGE),--stage $(STAGE)) $(ARGS)
-LATER_STAGES = $(strip $(foreach stage,slow long timing upgrade,$(findstring $(stage),$(STAGE))))
+LATER_STAGES = $(strip $(foreach stage,slow long timing,$(findstring $(stage),$(STAGE))))
 TEST_PACKAGES = $(if $(LATER_STAGES),ci,test)
 
 .PHONY: build run test test-asan test-tsan test-long test-docker bench fuzz lint install clean \

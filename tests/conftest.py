@@ -9,7 +9,7 @@ pytest.register_assert_rewrite("kit")
 from kit import where  # noqa: E402
 
 # The default time limit of a test in each stage. A test with several of these markers belongs to the first.
-LIMITS_S = {"upgrade": 600, "timing": 300, "long": 600, "slow": 60, "quick": 60}
+LIMITS_S = {"timing": 300, "long": 600, "slow": 60, "quick": 60}
 
 
 def pytest_addoption(parser):

@@ -93,7 +93,7 @@ def main(root):
         if b"\0" in data:
             continue  # Skip binary files, such as fuzzer inputs.
         path = root / name
-        if name.startswith(("tests/fuzz/corpus/", "tests/fixtures/log-1/expected")):
+        if name.startswith("tests/fuzz/corpus/"):
             continue
         found = list(findings(path, data.decode("utf-8", "replace")))
         if name.startswith("include/loomcache/") and path.suffix == ".h":

@@ -187,7 +187,7 @@ def test_while_replicas_move(scene):
     cluster.ready().calm(60)
     with cluster.nodes[0].wire(limit_s=60) as wire:
         def offered():
-            return as_map(wire.ask("LOOM.BACKUP", "BEGIN", "GROUPS")).get("groups")
+            return as_map(wire.ask("LOOM.BACKUP", "BEGIN")).get("groups")
         assert len(until(offered, "a snapshot", 60)) < 16
     cluster.stop_all()
     for file in files:

@@ -44,8 +44,9 @@ def test_the_compilers_protections(scene):
 
 def test_only_a_build_with_tests_has_pause_points():
     for path in where.program(), where.build() / "loomctl", *where.build().glob("plugins/**/*.so"):
-        is_expected = where.has_pause_points() and path.stem in ("loomcache", "loomctl", "scripting")
-        assert bool(re.search(rb"LOOM_PAUSE_DIR|pause-[a-z]+-", path.read_bytes())) == is_expected, path
+        is_expected = where.has_pause_points() and path.stem in ("loomcache", "loomctl", "scripting", "cluster")
+        found = re.search(rb"LOOM_PAUSE_DIR|LOOM_NEXT_PROTOCOL|pause-[a-z]+-", path.read_bytes())
+        assert bool(found) == is_expected, path
 
 
 def test_the_process_is_confined(scene):
@@ -188,6 +189,6 @@ def test_an_open_address_is_refused(scene):
     cluster = Cluster(scene, 1, cluster__expect=1, cluster__replicas=1, cluster__bind="*", server__requirepass="secret")
     node = cluster.start(0)
     assert node.ended() == 2 and "could join this cluster" in node.log()
-    cluster.start(0, server__allow_open="true")
+    assert "secret is empty" in cluster.start(0, server__allow_open="true").wait_ready().log()
     cluster.ready().stop(0)
-    assert "secret is empty" in cluster.start(0).wait_ready().log(), "a member goes on: it may be an upgrade"
+    assert cluster.start(0).ended() == 2, "a member is refused too"

@@ -158,27 +158,3 @@ def test_a_backup_is_of_the_whole_cluster(scene):
     tool("backup", scene.directory / "a.loom", "--partial", port=cluster.ports[0])
     assert "a backup of" in tool("wal", "verify", scene.directory / "a.loom")
     cluster.stop_all()
-
-
-def backup_said(wire):
-    """Returns the final reply to LOOM.BACKUP BEGIN, or None while the snapshot is pending."""
-    said = wire.ask("LOOM.BACKUP", "BEGIN")
-    return None if not isinstance(said, Refused) and b"pending" in said else said
-
-
-@pytest.mark.timeout(120)
-def test_no_backup_without_the_groups_that_have_moved_away(scene):
-    """A backup fails if the node held all groups at its start but no longer does when the snapshot is taken."""
-    cluster = Cluster(scene, 5, cluster__groups=16)
-    for i in range(3):
-        cluster.start(i)
-    cluster.ready().calm()
-    with cluster.nodes[0].wire() as wire:
-        assert backup_said(wire) is None
-        cluster.start(3)
-        cluster.start(4)
-        cluster.ready().calm()
-        until(lambda: cluster.status(0)["nodes"]["node-1"]["groups"] < 16, "groups to move away", 30)
-        said = until(lambda: backup_said(wire), "an answer", 30)
-    assert isinstance(said, Refused) and "of the cluster's 16 groups" in said, said
-    cluster.stop_all()

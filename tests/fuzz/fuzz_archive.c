@@ -1,5 +1,6 @@
 /* This fuzz target tests the backup archive reader. It must not crash, accept an invalid name or deliver data that no
- * header announced. Bit 0 of byte 0 corrects the CRCs first, and the other bits select the chunk size. */
+ * header announced. Bit 0 of byte 0 corrects the version and the CRCs first, and the other bits select the chunk
+ * size. */
 #include <stdlib.h>
 
 #include "core/base/crc32c.h"
@@ -75,6 +76,7 @@ static void make_right(struct stream *s)
     uint32_t crc = 0;
     size_t pos = ARCHIVE_HEADER_BYTES;
 
+    if (s->bytes >= ARCHIVE_HEADER_BYTES) le_put(s->at + 8, ARCHIVE_VERSION, 4);
     if (!seal(s, &crc, 0, 24, 24)) return;
     while (s->bytes - pos >= ARCHIVE_MEMBER_HEADER_BYTES) {
         size_t head = ARCHIVE_MEMBER_HEADER_BYTES + le_get(s->at + pos + 4, 4);
@@ -116,7 +118,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     memcpy(s.at, data + 1, s.bytes);
     if (data[0] & 1) make_right(&s);
     rc = archive_read(&source, &visitor, &totals, &error);
-    must(rc == 0 || (rc == LOOM_E_CORRUPT && strstr(error.text, "offset ") != NULL));
+    must(rc == 0 || rc == LOOM_E_UNSUPPORTED || (rc == LOOM_E_CORRUPT && strstr(error.text, "offset ") != NULL));
     must(rc != 0 || (totals.n_members == s.n_members && totals.bytes == s.all_bytes && totals.stream_bytes == s.bytes));
     free(s.at);
     return 0;

@@ -130,7 +130,8 @@ static void try_manifest(const uint8_t *data, size_t bytes, bool right)
     memcpy(text, data, bytes);
     if (right) bytes += (size_t)sprintf(text + bytes, "crc32c %08x\n", crc32c(0, text, bytes));
     rc = snapshot_manifest_decode(slice_of(text, bytes), "m", 7, &found, &error);
-    must(rc == 0 || (rc == LOOM_E_CORRUPT && strstr(error.text, "invalid snapshot manifest m: offset ") == error.text));
+    must(rc == 0 || rc == LOOM_E_UNSUPPORTED ||
+         (rc == LOOM_E_CORRUPT && strstr(error.text, "invalid snapshot manifest m: offset ") == error.text));
     if (rc == 0) { /* there is one way only to write it */
         struct snapshot_file files[WAL_GROUPS_MAX];
         struct slice again;

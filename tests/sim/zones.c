@@ -27,7 +27,7 @@ static bool can_spread(const struct members *m, uint32_t n_voters)
         n_zones += used[at->labels.zone[0] - 'a'] == 0;
         n_usable += used[at->labels.zone[0] - 'a']++ < n_voters / 2;
     }
-    return n_zones >= 3 && n_usable >= n_voters && m->settings[MEMBERS_RING_VERSION] != RING_BOUNDED;
+    return n_zones >= 3 && n_usable >= n_voters;
 }
 
 static void check_voters_of(struct sim_node *node, uint32_t group, const struct report *report)

@@ -13,7 +13,7 @@
 int main(int argc, char **argv)
 {
     struct ring_node nodes[RING_NODES_MAX];
-    struct ring_settings settings = {.version = RING_EVEN};
+    struct ring_settings settings = {0};
     struct error error;
     struct ring ring;
     uint32_t n = 0;

@@ -107,7 +107,7 @@ static int make_index(struct archive_disk *a, struct error *error)
     if (memcmp(header, ARCHIVE_MAGIC, 8) != 0)
         return bad(a, 0, "the file is not a LoomCache backup", error);
     if (le_get(header + 8, 4) != ARCHIVE_VERSION || n > ARCHIVE_MEMBERS_MAX)
-        return bad(a, 8, "unsupported format version", error);
+        return bad(a, 8, "unsupported version or too many members", error);
     a->members = mem_zalloc(MEM_OTHER, (n + 1) * sizeof *a->members);
     if (a->members == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot read backup %s: out of memory", a->name);

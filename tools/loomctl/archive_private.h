@@ -9,7 +9,7 @@
 #include "tools/loomctl/archive.h"
 
 #define ARCHIVE_MAGIC "LOOMBACK"
-#define ARCHIVE_VERSION 1u
+#define ARCHIVE_VERSION 2u
 /* The header has the magic string, the version, the number of members, their total size and a
  * CRC. */
 #define ARCHIVE_HEADER_BYTES 28u

@@ -3,6 +3,7 @@
 
 #include "core/base/crc32c.h"
 #include "core/base/mem.h"
+#include "plugins/internal/wal/files/format.h"
 #include "tools/loomctl/archive_private.h"
 
 #define PROGRESS_BYTES (1u << 20)
@@ -60,7 +61,7 @@ static int take_header(struct reading *r)
     if (!crc_matches(r, header, 24, le_get(header + 24, 4)))
         return corrupt(r, 0, "CRC mismatch in the header");
     if (le_get(header + 8, 4) != ARCHIVE_VERSION)
-        return corrupt(r, 8, "unsupported format version; use a newer loomctl");
+        return format_unsupported("the backup", le_get(header + 8, 4), ARCHIVE_VERSION, r->error);
     r->n_declared = le_get(header + 12, 4);
     r->declared_bytes = le_get(header + 16, 8);
     if (r->n_declared > ARCHIVE_MEMBERS_MAX) return corrupt(r, 12, "too many members");

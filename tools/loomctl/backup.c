@@ -139,7 +139,7 @@ int backup_run(struct link *link, const struct ctl_args *args, struct error *err
     interrupt_watch();
     int rc = is_pipe ? fetch_with_retries(backup, error) : backup_to_file(backup, error);
 
-    /* This only sets a metric, and a node of the previous release refuses it. */
+    /* This only sets a metric, so a failure does not fail the backup. */
     if (rc == 0 && !args->partial && !args->unconfirmed) record_success(link, &(struct error){0});
     if (rc == 0) report(backup, args->json);
     mem_free(MEM_OTHER, backup);

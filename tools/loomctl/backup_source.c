@@ -73,7 +73,7 @@ static struct backup_source *add_source(struct backup_sources *sources, struct s
     struct backup_source *source = &sources->all[sources->n++];
 
     *source = (struct backup_source){.link = sources->link,
-                                     .scope = sources->args->partial ? "PARTIAL" : "GROUPS"};
+                                     .scope = sources->args->partial ? "PARTIAL" : NULL};
     snprintf(source->name, sizeof source->name, "%.*s", (int)name.bytes, name.at ? name.at : "");
     return source;
 }
@@ -140,12 +140,6 @@ static int ask_begin(struct backup_source *source, redisReply **ret, struct erro
 {
     int rc = link_ask(source->link, WORDS("LOOM.BACKUP", "BEGIN", source->scope), ret, error);
 
-    /* A node of the previous release has no GROUPS, and can only supply a whole backup. */
-    if (rc == LOOM_E_INVALID && strstr(error->text, "syntax error") != NULL &&
-        source->scope != NULL && strcmp(source->scope, "GROUPS") == 0) {
-        source->scope = NULL;
-        return ask_begin(source, ret, error);
-    }
     return source_failed(source, rc);
 }
 

@@ -60,7 +60,7 @@ void evictions_begin(struct evictions *evictions, struct link *link)
     struct error error = {0};
 
     *evictions = (struct evictions){0};
-    /* Older releases and Redis have only the counter in INFO. */
+    /* Redis has only the counter in INFO. */
     if (ask_cluster_count(link, &evictions->n_before, &error) == 0)
         evictions->scope = EVICTIONS_OF_CLUSTER;
     else if (ask_node_count(link, &evictions->n_before, &error) == 0)

@@ -301,6 +301,8 @@ int files_verify(struct link *link, const struct ctl_args *args, struct error *e
         return error_set(error, LOOM_E_IO, "cannot open %.300s: no such file or directory",
                          verify.dir);
     if (S_ISREG(about.st_mode)) return verify_backup(&verify, error);
+    rc = format_check_directory(verify.disk, verify.dir, error);
+    if (rc != 0) return rc;
     used = warn_if_used(verify.dir);
     /* Snapshots come first, because damage in the WAL before a valid snapshot is harmless. */
     progress_bar_begin(&verify.progress, "verifying snapshots");

@@ -141,9 +141,7 @@ static int ask_group_counts(struct link *link, struct group_counts *ret, struct 
         for (size_t i = 0; i < groups->elements; i++)
             ret->n_led += link_text(groups->element[i], "leader").bytes > 0;
     } else if (rc == 0) {
-        rc = error_set(error, LOOM_E_UNSUPPORTED,
-                       "%s runs a release that cannot split groups. Upgrade all nodes first",
-                       link->where);
+        rc = link_unexpected(link, "LOOM.CLUSTER STATUS", error);
     }
     freeReplyObject(status);
     return rc;

@@ -199,6 +199,7 @@ int files_repair(struct link *link, const struct ctl_args *args, struct error *e
                          "missing option: wal repair needs --truncate-at SEGMENT:OFFSET. Run "
                          "loomctl wal verify to find the damage");
     rc = files_parse_position(args->truncate_at, &repair.segment, &repair.offset, error);
+    if (rc == 0) rc = format_check_directory(repair.disk, repair.dir, error);
     if (rc != 0) return rc;
     lock = files_lock(repair.dir, error);
     if (lock < 0) return lock;

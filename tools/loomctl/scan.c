@@ -37,10 +37,9 @@ static void describe_entry(struct scan *scan, struct scan_frame *found)
     scan->next_part[frame->group].index = is_open ? frame->index + 1 : 0;
     scan->next_part[frame->group].term = frame->term;
     if (found->continues || (frame->type != RAFT_COMMAND && frame->type != RAFT_PART)) return;
-    uint8_t version = log_entry_peek(frame->payload, &timestamp_ms, &rest);
-
-    if (version == 0 || version > LOG_ENTRY_VERSION || timestamp_ms > TIMESTAMP_MAX_MS) return;
-    found->version = version;
+    if (!log_entry_peek(frame->payload, &timestamp_ms, &rest) || timestamp_ms > TIMESTAMP_MAX_MS)
+        return;
+    found->has_header = true;
     found->timestamp_ms = timestamp_ms;
 }
 

@@ -11,7 +11,7 @@ struct scan_frame {
     uint64_t bytes;        /* Size of the frame in the file. */
     bool last;             /* True for the last frame of an atomic batch. */
     bool continues;        /* True if the entry continues the payload of a RAFT_PART. */
-    uint8_t version;       /* Version of the payload that begins in this entry, or 0. */
+    bool has_header;       /* True if a readable payload begins in this entry. */
     uint64_t timestamp_ms; /* Unix time of that payload, or 0. */
 };
 struct scan_visitor {

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "plugins/internal/wal/files/format.h"
 #include "plugins/internal/wal/records/log_entry.h"
 #include "plugins/internal/wal/records/raft_config.h"
 #include "tools/loomctl/files.h"
@@ -62,11 +63,9 @@ static void summarize_entry(const struct scan_frame *f, char at[SUMMARY_BYTES])
 
     if (f->continues) {
         name = "(continued)";
-    } else if (f->version != 0 && f->version < LOG_ENTRY_VERSION) {
-        name = "(commands of an earlier release)";
-    } else if (f->version != 0 && f->frame.type == RAFT_PART) {
+    } else if (f->has_header && f->frame.type == RAFT_PART) {
         name = "(start of a large entry)";
-    } else if (f->version != 0) {
+    } else if (f->has_header) {
         log_entry_peek(f->frame.payload, &timestamp_ms, &rest);
         int rc = log_entry_cut_notes(&rest) ? log_entry_next(&rest, &record, NULL) : -1;
 
@@ -156,9 +155,10 @@ int files_show(struct link *link, const struct ctl_args *args, struct error *err
     struct show show = {args, args->limit != 0 ? args->limit : DEFAULT_LIMIT};
     const struct scan_visitor visitor = {
         .each = on_frame, .end = on_end, .arg = &show, .from = args->from};
-    int rc;
+    int rc = format_check_directory(disk_real(), files_dir(args), error);
 
     (void)link;
+    if (rc != 0) return rc;
     if (!args->json) puts(HEADING);
     rc = scan_wal(disk_real(), files_dir(args), 0, 0, &visitor, error);
     return rc == ENOUGH ? 0 : rc;

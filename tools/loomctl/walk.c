@@ -158,7 +158,7 @@ int walk_count(struct walk *w)
     for (unsigned db = 0; db < WALK_DATABASES; db++) {
         int rc = select_database(w->from, db, w->error);
 
-        /* A cluster of an older release has only one database. */
+        /* A Redis server may have only one database. */
         if (rc == LOOM_E_INVALID && db == 1) break;
         if (rc == 0) rc = link_send(w->from, 1, &dbsize, w->error);
         if (rc == 0) rc = receive_number(w, "DBSIZE", &w->n_keys[db]);

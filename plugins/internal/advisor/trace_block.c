@@ -64,7 +64,7 @@ int trace_block_head(struct slice bytes, struct trace_head *ret, struct error *e
 
     if (!u.bad && version != TRACE_VERSION)
         return error_set(error, LOOM_E_CORRUPT,
-                         "the format has version %u, expected %u. Use the tools of the release "
+                         "unsupported version %u, expected %u. Use the tools of the release "
                          "that recorded the trace",
                          version, TRACE_VERSION);
     ret->one_in = unpack_u32(&u);

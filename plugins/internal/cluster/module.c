@@ -9,6 +9,7 @@
 #include "core/server/process.h"
 #include "plugins/internal/cluster/cache/cache.h"
 #include "plugins/internal/cluster/clustering.h"
+#include "plugins/internal/cluster/membership/cluster_file.h"
 #include "plugins/internal/cluster/options.h"
 #include "plugins/internal/tls/api.h"
 #include "plugins/internal/wal/options.h"
@@ -60,22 +61,23 @@ static void own_host(struct server *server, char *ret, size_t capacity)
 
 /* ---- opening --------------------------------------------------------------------------------- */
 
-/* check_open_peers() refuses to start if other machines could join without authentication. An
- * existing member only gets a warning, so that a rolling upgrade remains possible. */
+/* check_open_peers() refuses to start if other machines could join without authentication. */
 static int check_open_peers(const struct config *config, struct error *error)
 {
-    char path[PATH_MAX];
-
-    snprintf(path, sizeof path, "%s/cluster", wal_config(config)->persistence.dir);
-    if (!config_cluster_is_open(config) || config->server.allow_open ||
-        (config->server.persistence_enabled && access(path, F_OK) == 0))
-        return 0;
+    if (!config_cluster_is_open(config) || config->server.allow_open) return 0;
     return error_set(
         error, LOOM_E_CONFIG,
         "refused to start with an unprotected peer port: other machines could join this cluster on "
         "port %u, and then read and write without a password. Set [cluster] secret or [tls] peers "
         "= on, or set [server] allow_open = true if the network is trusted",
         config_cluster_port(config));
+}
+
+/* clustering_prepare() runs before the data directory is locked, so a refusal changes nothing. */
+static int clustering_prepare(struct server *server, struct error *error)
+{
+    if (!server->config->server.persistence_enabled) return 0;
+    return cluster_file_check_protocol(wal_config(server->config)->persistence.dir, error);
 }
 
 static int open_cache_mode(struct server *server, struct bus_settings *bus, struct error *error)
@@ -267,7 +269,8 @@ const struct module cluster_module = {
     .statistics = cluster_statistics,
     .phases = cluster_phases,
     .tick = clustering_tick,
-    .start = {[MODULE_OPEN] = clustering_open,
+    .start = {[MODULE_PREPARE] = clustering_prepare,
+              [MODULE_OPEN] = clustering_open,
               [MODULE_ATTACH] = clustering_join,
               [MODULE_SERVE] = clustering_start},
     .surveyed = cross_slot_surveyed,

@@ -3,7 +3,7 @@
  *   BROADCAST_SURVEY   u8 SURVEY_QUESTION | u64 sender | u64 survey id | module name | question
  *                      u8 SURVEY_ANSWER | u64 sender | u64 survey id | u8 outcome | answer
  *
- * A node ignores a message of another kind, and a release without surveys ignores the topic. */
+ * A node ignores a message of another kind. */
 #ifndef PLUGINS_INTERNAL_CLUSTER_SURVEYS_H
 #define PLUGINS_INTERNAL_CLUSTER_SURVEYS_H
 

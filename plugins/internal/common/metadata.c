@@ -331,8 +331,6 @@ int metadata_apply(struct metadata *c, struct slice section, bool adds)
 
 int metadata_load_section(struct metadata *c, struct slice section, struct error *error)
 {
-    /* Earlier releases saved a budget for scripts in a section of this kind. */
-    if (section.bytes > 1 && section.at[1] == METADATA_KINDS) return 0;
     int rc = metadata_apply(c, section, true);
 
     if (rc == LOOM_E_NOMEM)

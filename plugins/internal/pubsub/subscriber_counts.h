@@ -28,7 +28,7 @@ enum counts_frame {
     COUNTS_FRAME_RESYNC, /* Requests a resynchronization round. */
     COUNTS_FRAME_ROUND,  /* Begins a resynchronization round. */
     /* Follows the count of a topic that has has_ioredis_cluster. The payload is: u8 topic_kind |
-     * name. Earlier releases ignore this type. */
+     * name. */
     COUNTS_FRAME_IOREDIS_CLUSTER
 };
 

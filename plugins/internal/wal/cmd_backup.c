@@ -58,7 +58,7 @@ static struct backup *find_free(struct backups *backups)
 
 /* find_or_take() returns the client's backup, and creates it if necessary. It returns NULL if
  * BACKUPS_MAX other backups are in progress. */
-static struct backup *find_or_take(struct server *server, uint64_t owner, enum backup_scope scope)
+static struct backup *find_or_take(struct server *server, uint64_t owner, bool is_partial)
 {
     struct backups *backups = &wal_plugin_of(server)->backups;
     struct backup *backup = find(backups, owner);
@@ -66,7 +66,7 @@ static struct backup *find_or_take(struct server *server, uint64_t owner, enum b
     if (backup == NULL) {
         backup = find_free(backups);
         if (backup == NULL) return NULL;
-        *backup = (struct backup){server, .owner = owner, .scope = scope};
+        *backup = (struct backup){server, .owner = owner, .is_partial = is_partial};
         __atomic_fetch_add(&backups->n, 1, __ATOMIC_RELAXED);
         LOG_INFO("persistence", "backup started: LOOM.BACKUP BEGIN by client %" PRIu64, owner);
     }
@@ -136,7 +136,7 @@ static struct backup_group group_now(const struct backup *backup, uint32_t i)
     struct backup_group now = {.index = 1};
 
     if (i >= replica_ids_max(r)) return (struct backup_group){0};
-    if (backup->scope != BACKUP_PARTIAL)
+    if (!backup->is_partial)
         now.index = replica_sequencer(r)->barrier_index(backup->server->cluster, i);
     stall_lock(&r->groups[i].lock);
     now.first_partition = r->groups[i].first_partition;
@@ -147,7 +147,7 @@ static struct backup_group group_now(const struct backup *backup, uint32_t i)
 
 static int record_groups(struct backup *backup, struct error *error)
 {
-    if (backup->server->cluster == NULL || backup->scope == BACKUP_WHOLE) return 0;
+    if (backup->server->cluster == NULL) return 0;
     if (backup->groups == NULL)
         backup->groups = mem_alloc(MEM_OTHER, REPLICA_IDS_MAX * sizeof *backup->groups);
     if (backup->groups == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
@@ -241,17 +241,12 @@ static int catch_up(struct backup *backup, struct error *error)
 {
     const struct sequencer *sequencer = replica_sequencer(backup->server->replica);
     struct cluster *cluster = backup->server->cluster;
-    bool whole = backup->scope == BACKUP_WHOLE;
-    int rc = whole && backup->barrier == 0 ? sequencer->holds_all(cluster, error) : 0;
 
-    if (rc != 0) return rc;
     if (backup->barrier == 0) {
         backup->barrier = sequencer->barrier(cluster);
         backup->begun_ms = now_ms();
     }
-    /* Check again, because the barrier does not wait for a group that moved to another node. */
-    if (sequencer->barrier_reached(cluster, backup->barrier))
-        return whole ? sequencer->holds_all(cluster, error) : 0;
+    if (sequencer->barrier_reached(cluster, backup->barrier)) return 0;
     if (now_ms() - backup->begun_ms < BARRIER_MS) return LOOM_E_TIMEOUT;
     return error_set(error, LOOM_E_STATE,
                      "this node could not catch up with the cluster within %u s. Check with "
@@ -271,7 +266,7 @@ static int advance(struct backup *backup, struct error *error)
 
     if (backup->sequence == 0) {
         if (!backup->started) {
-            rc = is_member && backup->scope != BACKUP_PARTIAL ? catch_up(backup, error) : 0;
+            rc = is_member && !backup->is_partial ? catch_up(backup, error) : 0;
             if (rc == 0) rc = record_groups(backup, error);
             if (rc != 0) return rc;
             rc = replica_snapshot_start(replica, error);
@@ -283,8 +278,6 @@ static int advance(struct backup *backup, struct error *error)
             backup->started = false;
             return LOOM_E_TIMEOUT;
         }
-        if (rc == 0 && is_member && backup->scope == BACKUP_WHOLE)
-            rc = replica_sequencer(replica)->holds_all(backup->server->cluster, error);
         if (rc != 0) return rc;
     }
     return replica_snapshot_pin(replica, backup->owner, backup->sequence, BACKUP_LEASE_MS,
@@ -315,20 +308,16 @@ static void run_begin(struct call *call)
     struct backup_group groups[REPLICA_IDS_MAX];
     struct backup *backup, ready = {0};
     int rc = LOOM_E_LIMIT;
-    bool by_group = call->argc == 3 && slice_is(call->argv[2], "groups");
     bool partial = call->argc == 3 && slice_is(call->argv[2], "partial");
 
     if (!require_disk(call)) return;
-    if (call->argc > 3 || (call->argc == 3 && !partial && !by_group)) {
+    if (call->argc > 3 || (call->argc == 3 && !partial)) {
         call_syntax_error(call);
         return;
     }
     if (!is_recorded(call, backups, partial)) return;
     pthread_mutex_lock(&backups->lock);
-    backup = find_or_take(server_of(call), call->session->id,
-                          partial    ? BACKUP_PARTIAL
-                          : by_group ? BACKUP_GROUPS
-                                     : BACKUP_WHOLE);
+    backup = find_or_take(server_of(call), call->session->id, partial);
     if (backup == NULL)
         error_set(&error, rc, "too many backups in progress (limit %u). Try again later",
                   BACKUPS_MAX);
@@ -436,7 +425,7 @@ static void run_end(struct call *call)
             syntax, summary)
 
 const struct command cmd_defs_backup[] = {
-    DEF("begin", run_begin, -2, "[GROUPS | PARTIAL]",
+    DEF("begin", run_begin, -2, "[PARTIAL]",
         "Takes and pins a snapshot for a backup. Returns its files once it is complete."),
     DEF("end", run_end, -2, "[SUCCEEDED]", "Ends the backup and unpins its snapshot."),
     DEF("help", cmd_help, 2, "", "Lists the subcommands."),

@@ -3,11 +3,11 @@
  * LOOM.BACKUP BEGIN takes a snapshot and pins it, so that its files are not deleted. The reply is a
  * map. While the snapshot is being taken, the map has state "pending" and percent, and the client
  * repeats the command. Then it has state "ready", sequence, and files, which is a list of [name,
- * bytes]. A cluster member refuses BEGIN unless it has a replica of every Raft group, and first
- * catches up with all writes that any node has acknowledged. BEGIN PARTIAL skips both conditions.
+ * bytes].
  *
- * BEGIN GROUPS is for a client that collects the groups from several members. The member catches up
- * in the groups that it has. With GROUPS or PARTIAL, a member's reply also has groups, a list of
+ * In a cluster, the client collects the groups from several members. Each member first catches up
+ * in its groups with all writes that any node has acknowledged. BEGIN PARTIAL skips that step.
+ * A member's reply also has groups, a list of
  * [group, first slot, number of slots, index]. A group's file is complete for these slots if the
  * manifest shows at least that index. Otherwise the replica has moved away since it caught up.
  *
@@ -29,8 +29,6 @@
 #define BACKUP_LEASE_MS 300000u
 #define BACKUPS_MAX 4u /* Maximum number of concurrent backups. */
 
-enum backup_scope { BACKUP_WHOLE, BACKUP_GROUPS, BACKUP_PARTIAL };
-
 /* The state of a group before the snapshot started. */
 struct backup_group {
     uint64_t index; /* The snapshot must include this entry. 0 if the group is not offered. */
@@ -49,7 +47,7 @@ struct backup {
     bool started;
     uint32_t n_aborted; /* Number of its snapshots that were aborted. */
     uint64_t sequence;  /* Sequence number of the pinned snapshot, or 0 if it is not ready yet. */
-    enum backup_scope scope;
+    bool is_partial;
     struct backup_group *groups; /* REPLICA_IDS_MAX elements, or NULL if none are offered. */
 };
 

@@ -13,6 +13,7 @@
 #include "core/server/sizing.h"
 #include "plugins/internal/wal/cmd_backup.h"
 #include "plugins/internal/wal/files/copy_watch.h"
+#include "plugins/internal/wal/files/format.h"
 #include "plugins/internal/wal/state/dedup.h"
 #include "plugins/internal/wal/wal_plugin.h"
 
@@ -56,10 +57,10 @@ static int wal_module_prepare(struct server *server, struct error *error)
     const char *dir = wal_config(server->config)->persistence.dir;
     char path[PATH_MAX];
 
+    if (!server->config->server.persistence_enabled) return 0;
+    if (format_check_directory(disk_real(), dir, error) != 0) return error->code = LOOM_E_CONFIG;
     snprintf(path, sizeof path, "%s/cluster", dir);
-    if (!server->config->server.persistence_enabled ||
-        !bundled_is_left_out(bundled_find("cluster")) || access(path, F_OK) != 0)
-        return 0;
+    if (!bundled_is_left_out(bundled_find("cluster")) || access(path, F_OK) != 0) return 0;
     return error_set(error, LOOM_E_CONFIG,
                      "cannot start: data directory %.160s needs plugin cluster (cluster.so), which "
                      "is disabled: it belongs to a member of a cluster. Remove cluster from "

@@ -1,6 +1,7 @@
 /* This file checks, creates and locks the directory of a storage backend. */
 #include "storage_dir.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -66,6 +67,32 @@ int storage_dir_open(const struct loom_host *host, const char *dir)
             "cannot lock the directory: it is in use. Give each node its own directory");
     return host->set_error(host, LOOM_E_IO, "dir", "cannot lock the directory: %s",
                            strerror(number));
+}
+
+static bool is_other_version(const char *found, const char *name)
+{
+    size_t stem_bytes = (size_t)(strrchr(name, '-') - name);
+
+    if (strncmp(found, name, stem_bytes) != 0 || strcmp(found, name) == 0) return false;
+    return found[stem_bytes + strspn(found + stem_bytes, "-0123456789")] == '\0';
+}
+
+int storage_dir_check_version(const struct loom_host *host, const char *dir, const char *name)
+{
+    DIR *listing = opendir(dir);
+    int rc = 0;
+
+    if (listing == NULL) return 0; /* storage_dir_open() creates it, or reports the error. */
+    for (const struct dirent *entry; rc == 0 && (entry = readdir(listing)) != NULL;)
+        if (is_other_version(entry->d_name, name))
+            rc = host->set_error(
+                host, LOOM_E_CONFIG, "dir",
+                "unsupported version: the directory has %s, but this release reads %s. "
+                "Use the release that wrote it, or empty the directory. Nothing was "
+                "changed",
+                entry->d_name, name);
+    closedir(listing);
+    return rc;
 }
 
 int storage_errno_to_code(int number)

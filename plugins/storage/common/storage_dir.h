@@ -20,6 +20,12 @@ int storage_dir_check(const struct loom_host *host, const char *dir);
  * negative LOOM_E_* code after calling host->set_error(). */
 int storage_dir_open(const struct loom_host *host, const char *dir);
 
+/* storage_dir_check_version() protects the values that another release has saved for a warm start.
+ * `name` is the file that marks saved values, and ends with a dash and the format version. If dir
+ * has that file for another version, the function returns LOOM_E_CONFIG after reporting the
+ * error to the host. It changes nothing, and is meant for the plugin's init() callback. */
+int storage_dir_check_version(const struct loom_host *host, const char *dir, const char *name);
+
 /* storage_errno_to_code() converts an errno value to the LOOM_E_* result of a struct
  * loom_storage_io. */
 int storage_errno_to_code(int number);

@@ -136,6 +136,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_stor
     log->segments_gauge =
         host->gauge(host, "segments", "Number of segments. Each keeps one file open.");
     if (env->capacity_bytes == 0) return 0;
+    if ((rc = storage_dir_check_version(host, log->dir, MANIFEST)) != 0) return rc;
     measure(log, env->capacity_bytes);
     if ((log->buffers = host->alloc(host, buffers_bytes(log))) == NULL) return LOOM_E_NOMEM;
     log->values_out = log->buffers + -(uintptr_t)log->buffers % BLOCK_BYTES;

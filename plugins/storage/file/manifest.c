@@ -1,7 +1,7 @@
 /* This file writes and reads the manifest, which lists the segments and their live records for a
  * warm start (see value_log.h).
  *
- *   loom.manifest    struct manifest_head, then for each segment, oldest first:
+ *   loom.manifest-2  struct manifest_head, then for each segment, oldest first:
  *                    struct manifest_entry, and one bit per record
  *
  * Integers are in native byte order, so a manifest in the other byte order fails the version check.
@@ -16,7 +16,7 @@
 #include "value_log.h"
 
 #define MAGIC "loomfile"
-#define VERSION 1u /* This version also covers the format of the segment files. */
+#define VERSION 2u /* It covers the segment files too, and is also the end of MANIFEST. */
 
 struct manifest_head {
     char magic[8];
@@ -200,7 +200,8 @@ static int read_entries(struct value_log *log, int fd,
         return value_log_disk_failed(log, "read", MANIFEST);
     if (memcmp(head.magic, MAGIC, sizeof head.magic) != 0)
         return disk_damaged(log, MANIFEST, "the file is not a manifest");
-    if (head.version != VERSION) return disk_damaged(log, MANIFEST, "unsupported format version");
+    if (head.version != VERSION)
+        return disk_damaged(log, MANIFEST, "the version differs from the file name");
     for (uint32_t i = 0; i < head.n_segments; i++) {
         struct segment *segment = NULL;
         int rc = read_segment(log, fd, &at, i, head.n_segments, &segment);

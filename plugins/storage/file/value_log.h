@@ -31,7 +31,7 @@
 #define RECORDS_AT_ONCE 512u
 #define AIO_READERS 64u /* Maximum number of threads that use Linux AIO at the same time. */
 #define NAME_BYTES 32
-#define MANIFEST "loom.manifest"
+#define MANIFEST "loom.manifest-2"
 
 struct label_head {
     uint32_t check, label_bytes, value_bytes;

@@ -23,7 +23,7 @@
 
 #define DATA "loom.mdb"
 #define LOCK DATA "-lock"
-#define CLEAN "loom.mdb-clean-1"       /* The number is the version of the format in records.h. */
+#define CLEAN "loom.mdb-clean-2"       /* The number is the version of the format in records.h. */
 #define READERS_MAX 254u               /* Maximum number of concurrent readers. */
 #define DIR_OVERHEAD_BYTES (64u << 10) /* Space for the directory and the lock file. */
 #define MAP_MIN_BYTES (256u << 10)
@@ -471,6 +471,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_stor
     lmdb->disk_gauge =
         host->gauge(host, "disk_bytes", "Disk space allocated to the database file.");
     if (env->capacity_bytes == 0) return 0;
+    if ((rc = storage_dir_check_version(host, lmdb->dir, CLEAN)) != 0) return rc;
     lmdb->map_bytes = MAX(env->capacity_bytes, MAP_MIN_BYTES + overhead) - overhead;
     lmdb->map_bytes -= lmdb->map_bytes % (uint64_t)getpagesize();
     lmdb->reserve_bytes = MIN(lmdb->map_bytes / 8, RESERVE_MAX_BYTES);

@@ -1,7 +1,6 @@
 """This module checks that a node refuses to start, and leaves its data untouched."""
 import hashlib
 
-REFUSAL = ("the WAL holds commands of an earlier release", "SHUTDOWN SAVE", "Nothing was changed")
 EXIT_START, EXIT_CONFIG = 1, 2
 
 

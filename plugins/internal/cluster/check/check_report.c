@@ -6,8 +6,7 @@
  *     u64 first | u32 n | n x u32      checksums of the entries applied since the last report
  *     u64 scrub_index | unless 0, for each of the group's ranges: u64 sum | u64 weighted
  *
- * A node ignores a report with an unknown version. Releases without the consistency check ignore
- * all reports. */
+ * A node ignores a report with an unknown version. */
 #include "plugins/internal/cluster/check/check_private.h"
 #include "plugins/internal/cluster/snapshot/install.h"
 

@@ -110,7 +110,7 @@ uint32_t doctor_readers(const struct topology *t, struct reply *reply)
         if (!node->labels.is_reader)
             snprintf(line, sizeof line,
                      "warn role not applied: %s has node.role = reader, but is still a voter. "
-                     "A read replica needs another voting node, this release on every node, and "
+                     "A read replica needs another voting node and "
                      "fewer than %d other read replicas",
                      node->name, MEMBERS_READERS_MAX);
         else if (node->memory_limit != 0 &&

@@ -152,13 +152,9 @@ static bool batch_send(struct group *group, struct peer *peer, const struct forw
     struct record_buffer *b = &group->buffer;
     char *head = mem_alloc(MEM_BUFFER, FORWARD_HEAD_BYTES + (size_t)batch->n * (1 + 8 + 1)), *flags,
          *end;
-    uint32_t has_depths = 0;
 
     if (head == NULL) return false;
-    for (uint32_t i = 0; i < batch->n; i++)
-        if (batch->requests[i]->depth != 0) has_depths = FORWARD_HAS_DEPTHS;
-    flags =
-        le_put(le_put(le_put(head, batch->id, 8), all->target.term, 8), batch->n | has_depths, 4);
+    flags = le_put(le_put(le_put(head, batch->id, 8), all->target.term, 8), batch->n, 4);
     end = flags + batch->n;
     record_reset(b);
     for (uint32_t i = 0; i < batch->n; i++) {
@@ -167,7 +163,7 @@ static bool batch_send(struct group *group, struct peer *peer, const struct forw
         flags[i] =
             (char)((r->no_touch ? FORWARD_NO_TOUCH : 0) | (r->follows ? FORWARD_FOLLOWS : 0) |
                    (r->proto == 3 ? FORWARD_PROTO3 : 0) |
-                   (r->repeated && r->once ? FORWARD_REPEATED : 0) | FORWARD_TIMED);
+                   (r->repeated && r->once ? FORWARD_REPEATED : 0));
         flags[i] |=
             (char)((r->is_suspect ? FORWARD_SUSPECT : 0) | (r->tracks ? FORWARD_TRACKS : 0));
         if (r->tracks || request_may_be_slow(r)) {
@@ -176,8 +172,7 @@ static bool batch_send(struct group *group, struct peer *peer, const struct forw
         }
         request_encode(r, all->batches->acknowledged, b);
     }
-    for (uint32_t i = 0; has_depths && i < batch->n; i++)
-        end = le_put(end, batch->requests[i]->depth, 1);
+    for (uint32_t i = 0; i < batch->n; i++) end = le_put(end, batch->requests[i]->depth, 1);
     const struct slice parts[] = {slice_of(head, (size_t)(end - head)), slice_of(b->at, b->bytes)};
     bool sent = !b->failed && peer_send(peer, LINK_FORWARD,
                                         (uint16_t)(LINK_CHANNEL_FORWARD + group->index), parts, 2);
@@ -281,13 +276,12 @@ static bool read_replies(struct group *group, struct forward_batch *batch, uint3
     for (; n > 0; n--, batch->n_answered++) {
         uint8_t status = unpack_u8(u);
         struct unpack body = unpack_of(unpack_slice(u, unpack_u32(u)));
-        uint64_t took_ns = status & FORWARD_TIMED ? unpack_u64(&body) : 0;
+        uint64_t took_ns = unpack_u64(&body);
 
         if (u->bad || body.bad) break;
         /* The reply has already arrived in chunks. */
         if (batch->requests[batch->n_answered] == NULL) continue;
         batch->requests[batch->n_answered]->took_ns = took_ns;
-        status &= (uint8_t)~FORWARD_TIMED;
         if (status == FORWARD_IN_CHUNKS) continue;
         struct request *request = batch_take(batch, batch->n_answered);
 

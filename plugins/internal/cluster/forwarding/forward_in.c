@@ -89,15 +89,13 @@ static char *put_reply(const struct slot *slot, char *at)
     struct request *request = slot->request;
     const struct reply reply = request_peek_reply(request);
     size_t bytes = slot->in_chunks ? 0 : reply_bytes(request);
-    size_t time_bytes = request->timed ? FORWARD_TIME_BYTES : 0;
     uint8_t status = slot->in_chunks ? FORWARD_IN_CHUNKS : FORWARD_ANSWERED;
 
     if (request->is_stale) status = FORWARD_STALE;
     if (request->bounced)
         status = request->repeated && request->once ? FORWARD_ASK_AGAIN : FORWARD_NOT_TAKEN;
-    at =
-        le_put(le_put(at, status | (request->timed ? FORWARD_TIMED : 0), 1), time_bytes + bytes, 4);
-    at = le_put(at, request->took_ns, time_bytes);
+    at = le_put(le_put(at, status, 1), FORWARD_TIME_BYTES + bytes, 4);
+    at = le_put(at, request->took_ns, FORWARD_TIME_BYTES);
     reply_flatten(&reply, 0, at, bytes);
     return at + bytes;
 }
@@ -371,7 +369,7 @@ static int take_one(struct intake *t, uint8_t flags, struct slot *slot, struct e
         return error_set(error, LOOM_E_INVALID,
                          "invalid forwarded batch: it has fewer commands than its header states");
     if (rc < 0) return rc;
-    t->depth = unpack_left(&t->depths) > 0 ? unpack_u8(&t->depths) : 0;
+    t->depth = unpack_u8(&t->depths);
     if (!group_map_is_valid(&t->c->replica->map, t->group->index, t->depth))
         return error_set(error, LOOM_E_INVALID,
                          "invalid forwarded batch: group %u cannot have the depth %u",
@@ -407,7 +405,6 @@ static int take_one(struct intake *t, uint8_t flags, struct slot *slot, struct e
     request->is_suspect = flags & FORWARD_SUSPECT;
     request->tracks = flags & FORWARD_TRACKS;
     request->follows = flags & FORWARD_FOLLOWS;
-    request->timed = flags & FORWARD_TIMED;
     request->from = (uint8_t)(1 + t->batch->peer);
     request->term = t->term;
     request_set_route(request, t->group->index, t->depth);
@@ -451,10 +448,9 @@ int forward_receive(struct cluster *c, struct peer *peer, uint16_t channel, stru
         return error_set(error, LOOM_E_INVALID,
                          "invalid forwarded batch: channel %u does not belong to a data group",
                          channel);
-    uint32_t count = in.bytes >= FORWARD_HEAD_BYTES ? (uint32_t)le_get(in.at + 16, 4) : 0;
-    uint32_t n = count & ~FORWARD_HAS_DEPTHS, n_depths = count & FORWARD_HAS_DEPTHS ? n : 0;
+    uint32_t n = in.bytes >= FORWARD_HEAD_BYTES ? (uint32_t)le_get(in.at + 16, 4) : 0;
     struct intake t = {.c = c, .group = cluster_group_at(c, group), .peer_id = peer->id};
-    size_t head_bytes = FORWARD_HEAD_BYTES + (size_t)n + n_depths;
+    size_t head_bytes = FORWARD_HEAD_BYTES + 2 * (size_t)n;
     int rc = 0;
 
     if (n == 0 && in.bytes == FORWARD_HEAD_BYTES) {
@@ -481,7 +477,7 @@ int forward_receive(struct cluster *c, struct peer *peer, uint16_t channel, stru
     t.session.authenticated = true;
     t.clients =
         unpack_of(slice_of(in.at + FORWARD_HEAD_BYTES + n, in.bytes - FORWARD_HEAD_BYTES - n));
-    t.depths = unpack_of(slice_of(in.at + head_bytes - n_depths, n_depths));
+    t.depths = unpack_of(slice_of(in.at + head_bytes - n, n));
     record_read_begin(&t.reader, slice_of(in.at + head_bytes, in.bytes - head_bytes));
     for (uint32_t i = 0; rc == 0 && i < n; i++)
         rc = take_one(&t, (uint8_t)in.at[FORWARD_HEAD_BYTES + i], &t.batch->slots[i], error);

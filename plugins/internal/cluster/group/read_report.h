@@ -4,8 +4,8 @@
  *   a read hits or misses (store/observer.h) -> a list of its partition -> the group's leader
  *
  * A report is an ASK frame (follower.h) with the term READ_REPORT_TERM, which no leader has. Its
- * number is READ_REPORT_HITS or READ_REPORT_MISSES. A leader of an older release therefore sends no
- * response, and records each key that it has as a hit. Reports may be lost.
+ * number is READ_REPORT_HITS or READ_REPORT_MISSES. The leader sends no response. Reports may be
+ * lost.
  *
  * A read never wakes the cluster thread. That thread sends the lists whenever it runs, which it
  * does for every new log entry. Reports are thus frequent while the leader evicts.

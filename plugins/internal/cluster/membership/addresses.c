@@ -6,8 +6,7 @@
  *                   u8 BOOTSTRAP_MSG_ADDRESS | name | IP address | u16 peer port
  *
  * The answer is the remote address of the sender's own connection. It only adds a target for a few
- * seconds, and the handshake still decides who is there. Releases that do not know the messages
- * ignore them. */
+ * seconds, and the handshake still decides who is there. */
 #include "plugins/internal/cluster/membership/addresses.h"
 
 #include <stdio.h>

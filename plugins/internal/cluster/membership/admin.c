@@ -114,11 +114,6 @@ static int check_split_to(struct cluster *c, uint32_t n, struct error *error)
                          "power of two from %u to %u",
                          n, wished, REPLICA_GROUPS_MAX);
     if (n == wished) return 0;
-    if (METRIC_READ(c->protocol) < PROTOCOL_8)
-        return error_set(error, LOOM_E_STATE,
-                         "cannot split the groups: the cluster uses peer protocol %u, but a "
-                         "split needs %u. Upgrade all nodes first",
-                         METRIC_READ(c->protocol), PROTOCOL_8);
     if (store_mismatched(c->replica->store) != 0)
         return error_set(error, LOOM_E_STATE,
                          "cannot split the groups: the nodes differ in the setting sharded "
@@ -181,10 +176,6 @@ int cluster_set_replicas(struct cluster *c, uint32_t replicas, struct error *err
 {
     struct members_command command = {.kind = MEMBERS_REPLICAS, .value = replicas};
 
-    if (!protocol_is_active(c, PROTOCOL_8))
-        return error_set(error, LOOM_E_STATE,
-                         "cannot change the number of replicas: a member runs an older release or "
-                         "has been unreachable since the upgrade. Upgrade all nodes first");
     pthread_mutex_lock(&c->lock);
     uint32_t n_voting = members_n_voting(c->members, 0), before = c->members->replicas;
     pthread_mutex_unlock(&c->lock);

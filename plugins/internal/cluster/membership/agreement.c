@@ -214,7 +214,7 @@ static void lower_to_member(struct cluster *c, uint64_t id, struct agreement *a)
 
 struct agreement agreement_now(struct cluster *c, const uint8_t id[16])
 {
-    struct agreement a = {PROTOCOL_NEWEST, *epochs_newest()};
+    struct agreement a = {protocol_newest(), *epochs_newest()};
     struct epochs active = epochs_load(&c->replica->epochs);
 
     pthread_mutex_lock(&c->lock);
@@ -234,7 +234,7 @@ struct agreement agreement_now(struct cluster *c, const uint8_t id[16])
 
 uint32_t agreement_of_voters(struct cluster *c)
 {
-    uint32_t protocol = PROTOCOL_NEWEST;
+    uint32_t protocol = protocol_newest();
 
     for (const struct peer *peer = c->peers; peer < c->peers + c->n_peers; peer++)
         if (peer_is_linked(peer) && peer->version < protocol) protocol = peer->version;

@@ -321,9 +321,8 @@ void bootstrap_tick(struct cluster *c, uint64_t now_ms)
     }
     if (c->identity_file->state == CLUSTER_FILE_FORMED) begin_groups(c);
     if (bootstrap_state(c) == BOOTSTRAP_ACCEPTED && may_warn(c, now_ms))
-        LOG_WARN(
-            "cluster",
-            "cannot open the cluster to clients yet: bootstrap node %016" PRIx64
-            " needs %u nodes of this release and has %u. Run loomctl cluster status for details",
-            bootstrap_node_of(c->id), c->settings.expect, s.n_votes);
+        LOG_WARN("cluster",
+                 "cannot open the cluster to clients yet: bootstrap node %016" PRIx64
+                 " needs %u nodes and has %u. Run loomctl cluster status for details",
+                 bootstrap_node_of(c->id), c->settings.expect, s.n_votes);
 }

@@ -9,32 +9,27 @@
 #include "core/base/mem.h"
 #include "core/base/random.h"
 #include "plugins/internal/cluster/membership/membership.h"
+#include "plugins/internal/wal/files/format.h"
 
 #define RETRY_MS 5000u /* Delay before another attempt after a failed write. */
 #define FILE_NAME "cluster"
-#define FILE_BYTES 32768u /* Maximum file size. Earlier releases listed up to 64 members. */
+#define FILE_BYTES 8192u /* Maximum file size. */
 
 static const char *const state_names[] = {"nothing", "accepted", "formed",
                                           "joined",  "started",  "alone"};
 
 /* ---- the file: as text ----------------------------------------------------------------------- */
 
-static size_t write_text(const struct cluster *c, const struct cluster_file *file, char *at,
-                         size_t capacity)
+static size_t write_text(const struct cluster_file *file, char *at, size_t capacity)
 {
-    const struct cluster_settings *s = &c->settings;
-    char id[ID_TEXT_BYTES], uuid[ID_TEXT_BYTES];
-    size_t n =
-        (size_t)snprintf(at, capacity, "loomcache cluster 1\nstate %s\n", state_names[file->state]);
+    char id[ID_TEXT_BYTES];
+    size_t n = (size_t)snprintf(at, capacity, "loomcache cluster %u\nstate %s\n",
+                                CLUSTER_FILE_VERSION, state_names[file->state]);
 
     id_text(file->id, id);
-    id_text(c->replica->uuid, uuid);
     if (file->state != CLUSTER_FILE_NOTHING)
-        n += (size_t)snprintf(at + n, capacity - n,
-                              "id %s\ngroups %u\nreplicas %u\n"
-                              "member %016" PRIx64 " %s %u %u %.127s %.127s\n",
-                              id, file->n_groups, file->replicas, c->replica->self, uuid,
-                              s->peer_port, s->client_port, s->host, c->replica->node_id);
+        n += (size_t)snprintf(at + n, capacity - n, "id %s\ngroups %u\nreplicas %u\n", id,
+                              file->n_groups, file->replicas);
     if (file->has_changed_replicas) n += (size_t)snprintf(at + n, capacity - n, "resized\n");
     if (file->protocol != 0)
         n += (size_t)snprintf(at + n, capacity - n, "protocol %u\n", file->protocol);
@@ -70,7 +65,7 @@ static bool parse_epoch(const char *line, struct cluster_file *ret)
     return true;
 }
 
-static bool parse_line(const char *line, struct cluster_file *ret, uint32_t *n_members)
+static bool parse_line(const char *line, struct cluster_file *ret)
 {
     char text[33] = {0};
     uint32_t group;
@@ -86,24 +81,21 @@ static bool parse_line(const char *line, struct cluster_file *ret, uint32_t *n_m
     if (sscanf(line, "groups %u", &ret->n_groups) == 1) return true;
     if (sscanf(line, "replicas %u", &ret->replicas) == 1) return true;
     if (strcmp(line, "resized") == 0) return ret->has_changed_replicas = true;
-    if (sscanf(line, "protocol %u", &ret->protocol) == 1) return ret->protocol <= PROTOCOL_NEWEST;
+    if (sscanf(line, "protocol %u", &ret->protocol) == 1) return true;
     if (strncmp(line, "commands ", 9) == 0) return parse_epoch(line, ret);
     if (sscanf(line, "single %" SCNu64, &ret->single_until) == 1) return true;
     if (sscanf(line, "lone %u", &group) == 1) {
         if (group < REPLICA_IDS_MAX) group_set_add(&ret->forced, group);
         return group < REPLICA_IDS_MAX;
     }
-    if (sscanf(line, "id %32s", text) == 1) return id_parse(text, ret->id);
-    if (strncmp(line, "member ", 7) == 0) return ++*n_members > 0;
-    return strncmp(line, "refused ", 8) == 0; /* Earlier releases wrote this line. */
+    return sscanf(line, "id %32s", text) == 1 && id_parse(text, ret->id);
 }
 
 static int cluster_file_parse(const char *dir, char *text, struct cluster_file *ret,
                               struct error *error)
 {
     char *crc_line = strstr(text, "\ncrc "), *line, *next;
-    unsigned crc = 0;
-    uint32_t n_members = 0;
+    unsigned crc = 0, version = 0;
 
     if (crc_line != NULL) sscanf(crc_line, "\ncrc %8x", &crc);
     if (crc_line == NULL || crc != crc32c(0, text, (size_t)(crc_line + 1 - text)))
@@ -114,26 +106,38 @@ static int cluster_file_parse(const char *dir, char *text, struct cluster_file *
             dir);
     crc_line[1] = '\0';
     line = strchr(text, '\n');
-    if (line == NULL || strncmp(text, "loomcache cluster 1\n", 20) != 0)
-        return error_set(
-            error, LOOM_E_CORRUPT,
-            "invalid cluster file %s/cluster: offset 0: unknown header or format version", dir);
+    if (sscanf(text, "loomcache cluster %u", &version) != 1 || version != CLUSTER_FILE_VERSION)
+        return error_set(error, LOOM_E_CORRUPT,
+                         "invalid cluster file %s/cluster: offset 0: unknown header", dir);
     for (line++; *line != '\0'; line = next) {
         next = strchr(line, '\n') + 1; /* Every line ends with a newline. */
         next[-1] = '\0';
-        if (!parse_line(line, ret, &n_members))
+        if (!parse_line(line, ret))
             return error_set(
                 error, LOOM_E_CORRUPT,
                 "invalid cluster file %s/cluster: offset %td: unknown or malformed line: %.60s",
                 dir, line - text, line);
     }
-    /* An earlier release bootstrapped this cluster on several nodes. The group leaders will
-     * replicate any missing data to this node. */
-    if (ret->state == CLUSTER_FILE_FORMED && n_members > 1) ret->state = CLUSTER_FILE_STARTED;
-    return 0;
+    if (ret->protocol <= protocol_newest()) return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "unsupported version of the peer protocol: the cluster in %.200s has "
+                     "activated version %u, but this release supports up to %u. Run the "
+                     "release of the other members. Nothing was changed",
+                     dir, ret->protocol, protocol_newest());
 }
 
 /* ---- the file: on disk ----------------------------------------------------------------------- */
+
+int cluster_file_check_protocol(const char *dir, struct error *error)
+{
+    char text[FILE_BYTES + 1] = "";
+    struct cluster_file file = {0};
+    struct error why;
+
+    if (disk_read_file(disk_real(), dir, FILE_NAME, text, FILE_BYTES) < 0) return 0;
+    if (cluster_file_parse(dir, text, &file, &why) != LOOM_E_CONFIG) return 0;
+    return error_set(error, why.code, "%s", why.text);
+}
 
 static int cluster_file_read(const struct replica *r, struct cluster_file *ret, struct error *error)
 {
@@ -201,7 +205,7 @@ static bool cluster_file_write(struct cluster *c, const struct cluster_file *fil
     struct error error;
     bool uncertain = false;
     int rc = text != NULL ? disk_replace(r->disk, r->dir, FILE_NAME, text,
-                                         write_text(c, file, text, FILE_BYTES), &uncertain)
+                                         write_text(file, text, FILE_BYTES), &uncertain)
                           : -ENOMEM;
 
     mem_free(MEM_OTHER, text);
@@ -264,7 +268,7 @@ bool cluster_file_update(struct cluster *c, enum cluster_file_state state,
 
     file.state = state;
     file.has_stale_epochs = false;
-    /* The first placement needs the zones, and thus the protocol. The bootstrap node may choose it
+    /* A new cluster uses the newest protocol from its first entry. The bootstrap node chooses it
      * once it has its votes, because all expected nodes are then connected. */
     if (state == CLUSTER_FILE_FORMED && c->identity_file->state == CLUSTER_FILE_ACCEPTED)
         file.protocol = agreement_of_voters(c);
@@ -308,7 +312,7 @@ static bool is_settled(const struct cluster *c, const struct agreement *best)
 void protocol_tick(struct cluster *c, uint64_t now_ms)
 {
     const struct agreement before = {c->identity_file->protocol, c->identity_file->epochs};
-    struct agreement agreed = {PROTOCOL_NEWEST, *epochs_newest()};
+    struct agreement agreed = {protocol_newest(), *epochs_newest()};
 
     if (bootstrap_state(c) != BOOTSTRAP_FORMED || now_ms < c->next_protocol_ms ||
         is_settled(c, &agreed))

@@ -1,14 +1,14 @@
 /* The file `cluster` in the data directory records which cluster this node belongs to. Its lines
  * are:
  *
- *   loomcache cluster 1
+ *   loomcache cluster 2
  *   state started       nothing, accepted, formed, joined or started (bootstrap.c), or alone
  *                       (force_new_cluster.c)
  *   id 0123...          the cluster id
  *   groups 16
  *   replicas 3
- *   member <id> <uuid> <peer port> <client port> <host> <name>     required by earlier releases
- *   protocol 7          the active peer protocol version (protocol.h), once it is known
+ *   resized             an operator has changed the number of replicas
+ *   protocol 9          the active peer protocol version (protocol.h), once it is known
  *   commands json 2     the active epoch of a command plugin (agreement.c)
  *   single 81920        the WAL position up to which the node was standalone; absent if never
  *   lone 3              the node must become the only member of group 3 (force_new_cluster.c)
@@ -39,7 +39,7 @@ struct cluster_file {
     uint64_t single_until; /* WAL position up to which this node ran standalone. */
     /* Groups in which this node becomes the only member at the next start (force_new_cluster.c). */
     struct group_set forced;
-    uint32_t protocol;    /* Active enum protocol. 0 means the first version. */
+    uint32_t protocol;    /* Active enum protocol, or 0 if it is not known yet. */
     struct epochs epochs; /* Active epochs of the command plugins that this node has loaded. */
     /* True if the file on disk has further epochs, which must not return with their plugin. */
     bool has_stale_epochs;
@@ -48,6 +48,9 @@ struct cluster_file {
     bool has_changed_replicas;
 };
 
+/* cluster_file_check_protocol() returns LOOM_E_CONFIG if the file in `dir` records a peer protocol
+ * that is too new. It only reads, and leaves all other faults to cluster_file_open(). */
+int cluster_file_check_protocol(const char *dir, struct error *error);
 /* cluster_file_open() reads the file into c->identity_file. A missing file yields
  * CLUSTER_FILE_NOTHING.
  * Errors: LOOM_E_CORRUPT, LOOM_E_IO, LOOM_E_NOMEM, or LOOM_E_CONFIG for an invalid node.id. */

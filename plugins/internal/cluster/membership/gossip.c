@@ -4,20 +4,17 @@
  *   LINK_GOSSIP  u8 flags | u16 active protocol version | u8 enum bootstrap_state |
  *                cluster id[16] | u64 membership epoch |
  *                u16 n | n x (u16 group | u64 term)    the groups that it leads and can serve
- *                | u16 bytes | tagged fields (fields.h)   only with flag 4
- *   flags:       1 the node is stopping or drained, 2 its data directory is empty, 4 the message
- *                has tagged fields. They are sent to every peer that supports protocol 8.
+ *                | u16 bytes | tagged fields (fields.h)
+ *   flags:       1 the node is stopping or drained, 2 its data directory is empty
  *
  * After a split, the field GOSSIP_FIELD_DEPTHS has the sender's routes:
  *
  *   u8 the depth that all groups have reached | (u16 group | u8 depth) for each deeper group
+ * While a disk of the sender has a fault, the field GOSSIP_FIELD_FAULTS describes it:
+ *
+ *   u8 enum disk_fault | u8 bits of enum file_fault
  *
  * The message continues with the checksums of the groups that both nodes hold (check_report.c).
- *
- * While a disk of the node has a fault, each gossip message is preceded by the following message.
- * Gossip without it means that the node has no fault.
- *
- *   LINK_RECONCILE  u8 RECONCILE_DISKS | u8 enum disk_fault | u8 bits of enum file_fault
  *
  * Gossip is sent to all peers at every heartbeat, and immediately after a change. It is used for
  * forwarding and for status output. Raft does not depend on it. */
@@ -31,7 +28,6 @@
 #define REMOVED_GRACE_MS 3000u
 #define FLAG_STOPPING 1u
 #define GOSSIP_EMPTY 2u
-#define FLAG_FIELDS 4u
 #define GOSSIP_BYTES (64 + CLUSTER_GROUPS_MAX * 10)
 #define FIELDS_BYTES 4096u
 
@@ -120,8 +116,11 @@ static void learn_depths(struct group_map *map, struct slice field)
 static size_t write_fields(struct cluster *c, char at[FIELDS_BYTES])
 {
     struct pack p = pack_into(at + 2, FIELDS_BYTES - 2);
+    const char faults[] = {(char)replica_disk_fault(c->replica), (char)METRIC_READ(c->file_faults)};
 
     write_depths(&c->replica->map, &p);
+    if (faults[0] != 0 || faults[1] != 0)
+        field_put(&p, GOSSIP_FIELD_FAULTS, slice_of(faults, sizeof faults));
     LOOM_ASSERT(!p.full);
     le_put(at, packed(&p).bytes, 2);
     return 2 + packed(&p).bytes;
@@ -136,40 +135,22 @@ void gossip_send(struct cluster *c, uint64_t now_ms)
         return;
     c->next_gossip_ms = now_ms + c->settings.heartbeat_ms;
     parts[0] = slice_of(at, write_gossip(c, at, sizeof at));
-    size_t fields_bytes = write_fields(c, fields);
-    const char disks[] = {RECONCILE_DISKS, (char)replica_disk_fault(c->replica),
-                          (char)METRIC_READ(c->file_faults)};
-
+    parts[1] = slice_of(fields, write_fields(c, fields));
     for (uint32_t i = 0; i < cluster_n_peers(c); i++) {
-        if (disks[1] != 0 || disks[2] != 0)
-            peer_send_control(&c->peers[i], LINK_RECONCILE, slice_of(disks, sizeof disks));
-        bool has_fields = fields_bytes > 2 && c->peers[i].version >= PROTOCOL_8;
-
-        at[0] = (char)(((unsigned)at[0] & ~FLAG_FIELDS) | (has_fields ? FLAG_FIELDS : 0));
-        parts[1] = slice_of(fields, has_fields ? fields_bytes : 0);
         parts[2] = check_report(c, &c->peers[i], now_ms);
         peer_send(&c->peers[i], LINK_GOSSIP, LINK_CHANNEL_CONTROL, parts, 3);
     }
 }
 
-void gossip_receive_disks(struct peer *peer, struct unpack *u)
+/* learn_faults() clears the peer's faults if the field is absent. */
+static void learn_faults(struct peer *peer, struct slice field)
 {
-    uint8_t disk_fault = unpack_u8(u), file_faults = unpack_u8(u);
+    struct unpack u = unpack_of(field);
+    uint8_t disk_fault = unpack_u8(&u), file_faults = unpack_u8(&u);
 
-    if (u->bad || disk_fault > DISK_FAULT_STALLED) return;
+    if (disk_fault > DISK_FAULT_STALLED) return;
     METRIC_SET(peer->disk_fault, disk_fault);
     METRIC_SET(peer->file_faults, file_faults);
-    peer->has_reported_disks = true;
-}
-
-/* expire_disk_report() clears the faults of a peer whose gossip came without a report. */
-static void expire_disk_report(struct peer *peer)
-{
-    if (!peer->has_reported_disks) {
-        METRIC_SET(peer->disk_fault, DISK_FAULT_NONE);
-        METRIC_SET(peer->file_faults, 0);
-    }
-    peer->has_reported_disks = false;
 }
 
 /* check_belongs() returns an error if the connection must be closed. Since the handshake, either
@@ -183,8 +164,8 @@ static int check_belongs(struct cluster *c, struct peer *peer, uint64_t now_ms, 
     if (!cluster_belongs(c)) return 0;
     if (peer->version < c->protocol)
         return error_set(error, LOOM_E_INVALID,
-                         "incompatible peer protocol: '%s' supports version %u, but the cluster "
-                         "requires %u. Upgrade that node",
+                         "unsupported version of the peer protocol: '%s' supports version %u, "
+                         "but the cluster requires %u. Upgrade that node",
                          peer->name, peer->version, c->protocol);
     if (agreement_check(c, peer->name, &peer->epochs, error) != 0) return LOOM_E_INVALID;
     if (peer->bootstrap == BOOTSTRAP_FORMED && !peer_is_ours(c, peer))
@@ -222,7 +203,7 @@ int gossip_receive(struct cluster *c, struct peer *peer, struct slice payload, u
     epoch = unpack_u64(&u);
     n = unpack_u16(&u);
     struct unpack leaders = unpack_of(unpack_slice(&u, n * 10));
-    struct slice fields = unpack_slice(&u, flags & FLAG_FIELDS ? unpack_u16(&u) : 0);
+    struct slice fields = unpack_slice(&u, unpack_u16(&u));
 
     if (u.bad || bootstrap > BOOTSTRAP_FORMED || n > CLUSTER_GROUPS_MAX)
         return error_set(error, LOOM_E_INVALID, "invalid gossip message from peer (%zu bytes)",
@@ -238,7 +219,7 @@ int gossip_receive(struct cluster *c, struct peer *peer, struct slice payload, u
     METRIC_SET(peer->stopping, (flags & FLAG_STOPPING) != 0);
     METRIC_SET(peer->pristine, (flags & GOSSIP_EMPTY) != 0);
     pthread_mutex_unlock(&c->lock);
-    expire_disk_report(peer);
+    learn_faults(peer, field_value(fields, GOSSIP_FIELD_FAULTS));
     bootstrap_vote_seen(c, peer);
     if (cluster_belongs(c) && peer_is_ours(c, peer) && !peer->removed) {
         learn_depths(&c->replica->map, field_value(fields, GOSSIP_FIELD_DEPTHS));

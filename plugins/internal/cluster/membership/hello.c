@@ -5,7 +5,7 @@
  *               cluster id[16] | u8 formed | u16 groups | u16 replicas | u16 peer port |
  *               u16 client port | u32 election_ms | u32 heartbeat_ms | nonce[16] | name | host |
  *               u8 n | n x u64 id of a connected peer | command plugins (agreement.c) |
- *               u16 bytes | tagged fields (fields.h), since protocol 8
+ *               u16 bytes | tagged fields (fields.h)
  *   flags:      1 the node has a secret, 2 it uses lease reads, 4 its data directory is empty,
  *               8 it has learned that it was removed from its cluster
  *
@@ -88,7 +88,7 @@ size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_
 
     remember_nonce(c, nonce);
     pack_bytes(&p, MAGIC, 4);
-    pack_u16(&p, PROTOCOL_NEWEST);
+    pack_u16(&p, protocol_newest());
     pack_u16(&p, (uint16_t)METRIC_READ(c->protocol));
     pack_u16(&p, (uint16_t)flags);
     pack_u64(&p, r->self);
@@ -135,18 +135,13 @@ static int hello_parse(const struct cluster *c, struct slice payload, struct hel
     if (u.bad || memcmp(magic, MAGIC, 4) != 0)
         return error_set(error, LOOM_E_INVALID,
                          "invalid hello message: the remote side is not a LoomCache node");
-    if (newest < PROTOCOL_7)
-        return error_set(error, LOOM_E_INVALID,
-                         "incompatible peer protocol: the peer supports versions up to %u, which "
-                         "replicate commands instead of their effects. Stop all nodes and upgrade "
-                         "them together, as docs/guides/upgrading.md describes",
-                         newest);
-    ret->version = newest < PROTOCOL_NEWEST ? newest : PROTOCOL_NEWEST;
+    ret->version = newest < protocol_newest() ? newest : protocol_newest();
     if (ret->version < METRIC_READ(c->protocol) || ret->version < oldest)
         return error_set(error, LOOM_E_INVALID,
-                         "incompatible peer protocol: the peer supports versions %u to %u, and "
-                         "this node supports %u to %u. Upgrade one release at a time",
-                         oldest, newest, METRIC_READ(c->protocol), PROTOCOL_NEWEST);
+                         "unsupported version of the peer protocol: the peer supports versions "
+                         "%u to %u, and this node supports %u to %u. Upgrade one release at a "
+                         "time",
+                         oldest, newest, METRIC_READ(c->protocol), protocol_newest());
     ret->protocol = oldest;
     ret->flags = unpack_u16(&u);
     ret->id = unpack_u64(&u);
@@ -169,7 +164,7 @@ static int hello_parse(const struct cluster *c, struct slice payload, struct hel
     ret->plugins = unpack_rest(&u);
     if (ret->plugins.bytes == 0) u.bad = true;
     agreement_skip(&u);
-    ret->fields = unpack_slice(&u, newest >= PROTOCOL_8 ? unpack_u16(&u) : 0);
+    ret->fields = unpack_slice(&u, unpack_u16(&u));
     u.bad |= !field_text(ret->fields, HELLO_FIELD_ZONE, ret->labels.zone, MEMBERS_LABEL_BYTES);
     u.bad |=
         !field_text(ret->fields, HELLO_FIELD_MACHINE, ret->labels.machine, MEMBERS_LABEL_BYTES);
@@ -313,7 +308,7 @@ static int hello_check(struct cluster *c, struct slice payload, struct hello *h,
     }
     rc = check_settings(c, h, error);
     if (rc == 0) rc = agreement_check_types(h->name, h->fields, error);
-    if (rc == 0) rc = unsharded_check(c, h->name, h->version, unsharded_of(h), error);
+    if (rc == 0) rc = unsharded_check(c, h->name, unsharded_of(h), error);
     if (rc != 0) return rc;
     pthread_mutex_lock(&c->lock);
     rc = check_name(c, h, error);

@@ -1,7 +1,6 @@
 /* This file lets an empty node join an existing cluster.
  *
- *   LINK_JOIN  u64 id | uuid[16] | u16 peer port | u16 client port | host | name
- *              (the same values as in the hello message; earlier releases read them from here)
+ *   LINK_JOIN  no payload, because the hello message describes the node
  *
  * The node sends join requests to the members repeatedly. A member that receives one proposes
  * adding the node to the membership table. If a member with the same name has lost its disk, the
@@ -18,16 +17,6 @@
 #define REASON_BYTES 400u
 
 /* ---- sending requests ------------------------------------------------------------------------ */
-
-void join_pack(const struct cluster *c, struct pack *p)
-{
-    pack_u64(p, c->replica->self);
-    pack_bytes(p, c->replica->uuid, 16);
-    pack_u16(p, c->settings.peer_port);
-    pack_u16(p, c->settings.client_port);
-    pack_text(p, c->settings.host);
-    pack_text(p, c->replica->node_id);
-}
 
 /* adopt_group_count() handles an empty data directory that was created for a different number of
  * groups than the cluster has. It rewrites the node's identity file and restarts the process. */
@@ -103,24 +92,10 @@ static bool replicas_match(const struct cluster *c, const struct peer *peer)
     return false;
 }
 
-/* role_is_supported() keeps a read replica out of a cluster that would make it a voter. */
-static bool role_is_supported(const struct cluster *c, const struct peer *peer)
-{
-    if (!c->settings.labels.is_reader || peer->protocol >= PROTOCOL_8) return true;
-    if (peer->bootstrap == BOOTSTRAP_FORMED)
-        LOG_ERROR("cluster",
-                  "cannot join the cluster of '%s': node.role = reader needs peer protocol 8, but "
-                  "the cluster uses %u. Upgrade all its nodes first",
-                  peer->name, peer->protocol);
-    return false;
-}
-
 void join_tick(struct cluster *c, uint64_t now_ms)
 {
     struct peer *peer = choose_member(c, now_ms / JOIN_RETRY_MS);
     const struct members *m = c->members;
-    char at[2 * 256 + 32];
-    struct pack p = pack_into(at, sizeof at);
 
     if (peer == NULL) return;
     struct cluster_file next = {.n_groups = peer->n_groups};
@@ -135,9 +110,8 @@ void join_tick(struct cluster *c, uint64_t now_ms)
         adopt_group_count(c, peer);
     } else if (!known && now_ms >= c->next_join_ms) {
         c->next_join_ms = now_ms + JOIN_RETRY_MS;
-        if (!replicas_match(c, peer) || !role_is_supported(c, peer)) return;
-        join_pack(c, &p);
-        peer_send_control(peer, LINK_JOIN, packed(&p));
+        if (!replicas_match(c, peer)) return;
+        peer_send(peer, LINK_JOIN, LINK_CHANNEL_CONTROL, NULL, 0);
     } else if (known && !cluster_belongs(c) &&
                cluster_file_update(c,
                                    peer->bootstrap == BOOTSTRAP_FORMED ? CLUSTER_FILE_STARTED
@@ -168,7 +142,7 @@ int join_check_partitions(const struct cluster *c, const struct peer *peer, stru
 {
     uint32_t n = members_wished_groups(c->members);
 
-    if (peer->n_partitions == 0 || peer->n_partitions >= n) return 0;
+    if (peer->n_partitions >= n) return 0;
     return error_set(error, LOOM_E_INVALID,
                      "too few partitions on '%s': the cluster has %u groups, but "
                      "storage.partitions is %u on that node. Set it to at least the "
@@ -196,11 +170,6 @@ static int join_decide(struct cluster *c, const struct peer *peer, struct member
                          "cannot add node '%s': the cluster already has the maximum of %d members. "
                          "Remove one first, even if this node replaces it",
                          peer->name, MEMBERS_MAX);
-    if (c->members->n >= MEMBERS_MAX_BEFORE_8 && !protocol_is_active(c, PROTOCOL_8))
-        return error_set(error, LOOM_E_LIMIT,
-                         "cannot add node '%s': the previous release allows only %d members. "
-                         "Upgrade all nodes first",
-                         peer->name, MEMBERS_MAX_BEFORE_8);
     if (named == NULL) return 0;
     holder = peer_of_id(c, named->id);
     if (named->id == c->replica->self || (peer_is_linked(holder) && named->state != MEMBER_LEAVING))

@@ -16,7 +16,7 @@
 
 #define FLAG_HAS_TIER 1u
 #define LEVELS_BYTES 24u
-#define POOL_VERSION 1u
+#define LEVELS_VERSION 1u
 /* A node's policy none protects a database for this long after its last report, which covers a
  * restart of that node. */
 #define KEPT_MS 60000u
@@ -262,16 +262,12 @@ static void send_own(struct cluster *c, const struct pool_reports *s)
     char at[REPORT_BYTES_MAX];
     struct pack p = pack_into(at, sizeof at);
 
-    if (own->pools == 1u << POOL_SHARED && s->pool->index == POOL_SHARED) {
-        pack_u8(&p, RECONCILE_LEVELS);
-    } else {
-        pack_u8(&p, RECONCILE_POOL_LEVELS);
-        pack_u8(&p, POOL_VERSION);
-        pack_u8(&p, (uint8_t)s->pool->index);
-        pack_u32(&p, own->pools);
-        pack_u8(&p, (uint8_t)strlen(own->policy));
-        for (size_t i = 0; own->policy[i] != '\0'; i++) pack_u8(&p, (uint8_t)own->policy[i]);
-    }
+    pack_u8(&p, RECONCILE_LEVELS);
+    pack_u8(&p, LEVELS_VERSION);
+    pack_u8(&p, (uint8_t)s->pool->index);
+    pack_u32(&p, own->pools);
+    pack_u8(&p, (uint8_t)strlen(own->policy));
+    for (size_t i = 0; own->policy[i] != '\0'; i++) pack_u8(&p, (uint8_t)own->policy[i]);
     pack_u8(&p, own->has_tier ? FLAG_HAS_TIER : 0);
     pack_u64(&p, (uint64_t)own->max_bytes);
     pack_u64(&p, (uint64_t)own->max_items);
@@ -325,7 +321,7 @@ static void note_lossless(struct cluster *c, const struct peer *peer, uint32_t p
     keep_lossless(c, head->time_ms);
 }
 
-/* receive_levels() reads the part that both kinds of report have. head has the other fields. */
+/* receive_levels() reads a report from its flags on. head has the preceding fields. */
 static void receive_levels(struct cluster *c, struct pool_reports *s, const struct peer *peer,
                            struct level_report *head, struct unpack *u)
 {
@@ -353,20 +349,11 @@ static void receive_levels(struct cluster *c, struct pool_reports *s, const stru
 void level_report_receive(struct cluster *c, const struct peer *peer, struct unpack *u,
                           uint64_t now_ms)
 {
-    struct level_report head = {.time_ms = now_ms, .pools = 1u << POOL_SHARED};
-
-    note_lossless(c, peer, POOL_SHARED, &head);
-    receive_levels(c, c->level_reports->of[POOL_SHARED], peer, &head, u);
-}
-
-void level_report_receive_pool(struct cluster *c, const struct peer *peer, struct unpack *u,
-                               uint64_t now_ms)
-{
     uint32_t version = unpack_u8(u), pool = unpack_u8(u);
     struct level_report head = {.time_ms = now_ms, .pools = unpack_u32(u)};
     uint32_t n = unpack_u8(u);
 
-    if (version != POOL_VERSION || pool >= STORE_POOLS || head.pools >> STORE_POOLS != 0 ||
+    if (version != LEVELS_VERSION || pool >= STORE_POOLS || head.pools >> STORE_POOLS != 0 ||
         !(head.pools & 1u << POOL_SHARED) || n >= sizeof head.policy)
         return;
     for (uint32_t i = 0; i < n; i++) {

@@ -2,20 +2,16 @@
  * reports and its own levels, a node derives the share of each group that it holds (group/share.h).
  * A new leader therefore knows its share at once.
  *
- *   LINK_RECONCILE  u8 RECONCILE_LEVELS | u8 flags | u64 max_memory | u64 max_items | u16 n |
+ *   LINK_RECONCILE  u8 RECONCILE_LEVELS | u8 version (1) | u8 pool | u32 mask of all pools |
+ *                   u8 n | n bytes of the policy's name |
+ *                   u8 flags | u64 max_memory | u64 max_items | u16 n |
  *                   n x (u64 bytes | u64 items | u64 fitting_items)     see struct levels
  *   flags:          1 the node has a storage backend
  *
  * A report is sent at every heartbeat, and sooner if the node is filling up quickly. It includes
  * the groups that the node does not hold, so a learner counts before it receives any data. A member
- * that is unreachable or has sent no recent report does not count. Older releases ignore the
- * message and send none. Bytes after the last group are ignored.
- *
- * A node on which a database has a limit of its own sends one report for each pool (pool.h)
- * instead. The fields of the report above follow these, from `flags` on:
- *
- *   LINK_RECONCILE  u8 RECONCILE_POOL_LEVELS | u8 version (1) | u8 pool | u32 mask of all pools |
- *                   u8 n | n bytes of the policy's name
+ * that is unreachable or has sent no recent report does not count. Bytes after the last group are
+ * ignored. A node sends one report for each of its pools (pool.h).
  *
  * The levels of the shared pool count only between nodes that have the same pools. A node that
  * lacks a pool would otherwise evict that database's keys to fit into the other node's remainder.
@@ -40,7 +36,5 @@ enum plan_fit level_report_fit(struct cluster *c, const struct peer *peer, uint6
 /* level_report_receive() stores a peer's report. It ignores a malformed one. */
 void level_report_receive(struct cluster *c, const struct peer *peer, struct unpack *u,
                           uint64_t now_ms);
-void level_report_receive_pool(struct cluster *c, const struct peer *peer, struct unpack *u,
-                               uint64_t now_ms);
 
 #endif

@@ -58,7 +58,6 @@ void bootstrap_receive_release(struct cluster *c, const struct peer *peer, struc
 bool bootstrap_has_all(struct cluster *c);
 /* join_tick() sends a join request if a peer is in a cluster that does not list this node yet. */
 void join_tick(struct cluster *c, uint64_t now_ms);
-void join_pack(const struct cluster *c, struct pack *p); /* Writes the payload of LINK_JOIN. */
 void join_receive(struct cluster *c, struct peer *peer, uint64_t now_ms);
 /* join_refused() logs the reason given in a BOOTSTRAP_MSG_JOIN_REFUSED message. */
 void join_refused(struct cluster *c, const struct peer *peer, struct slice reason);
@@ -146,7 +145,7 @@ int agreement_check(const struct cluster *c, const char *peer_name, const struct
 /* unsharded_check() returns LOOM_E_INVALID to refuse a peer with these unsharded databases.
  * unsharded_update() derives store_mismatched() from the peers. Call it when a peer has connected,
  * and periodically. */
-int unsharded_check(const struct cluster *c, const char *peer_name, uint32_t version, uint32_t dbs,
+int unsharded_check(const struct cluster *c, const char *peer_name, uint32_t dbs,
                     struct error *error);
 void unsharded_update(struct cluster *c);
 /* agreement_offer_types() writes the hello fields that list the bundled data types.

@@ -355,7 +355,7 @@ static void send_not_member(struct group *group, struct peer *peer, uint64_t whe
     stall_lock(&group->lock);
     bool is_current = member_leads(group) && !split_is_pending(group);
 
-    if (group->depth > 0) split_history_pack(&p, group->depth, group->splits);
+    split_history_pack(&p, group->depth, group->splits);
     pthread_mutex_unlock(&group->lock);
     if (is_current) peer_send_control(peer, LINK_RECONCILE, packed(&p));
 }
@@ -374,10 +374,10 @@ void membership_receive_not_member(struct cluster *c, uint32_t i, struct unpack 
     struct membership_change *change = &c->reconciler->changes[i];
     struct group *group = cluster_group_at(c, i);
     uint64_t when_ms = unpack_u64(u);
-    struct split_history splits = {0};
+    struct split_history splits;
     struct error error;
 
-    if (unpack_left(u) > 0) split_history_unpack(u, &splits);
+    split_history_unpack(u, &splits);
     if (u->bad) return;
 
     /* If this node had been added to the group again meanwhile, the leader would have contacted

@@ -94,25 +94,21 @@ static void receive_report(struct cluster *c, struct unpack *u, uint64_t now_ms)
 {
     uint64_t epoch = unpack_u64(u);
     uint32_t n = unpack_u16(u);
-    struct unpack plans = *u;
 
-    /* Skip the group records to find the plans, which follow them. */
-    for (uint32_t i = 0; i < n; i++) {
-        unpack_slice(&plans, 11);
-        unpack_slice(&plans, 8u * unpack_u8(&plans));
-    }
     pthread_mutex_lock(&c->lock);
     for (; n > 0 && !u->bad; n--) {
         struct report report = {.received_ms = now_ms, .epoch = epoch};
-        uint32_t group = unpack_u16(u), step = unpack_u8(&plans);
+        uint32_t group = unpack_u16(u);
 
         report.term = unpack_u64(u);
         report.done = unpack_u8(u) != 0;
         report.n = unpack_u8(u);
         if (report.n > RECONCILE_MEMBERS_MAX || group >= replica_ids_max(c->replica)) break;
         for (uint32_t i = 0; i < report.n; i++) report.ids[i] = unpack_u64(u);
-        report.plan = (struct plan){step < PLAN_STEPS ? step : PLAN_DONE, unpack_u64(&plans)};
-        report.n_voters = unpack_u8(&plans);
+        uint32_t step = unpack_u8(u);
+
+        report.plan = (struct plan){step < PLAN_STEPS ? step : PLAN_DONE, unpack_u64(u)};
+        report.n_voters = unpack_u8(u);
         if (!u->bad && report.term >= c->reconciler->reports[group].term)
             c->reconciler->reports[group] = report;
     }
@@ -137,12 +133,9 @@ static void pack_report(const struct cluster *c, struct pack *p)
         pack_u8(p, report->done);
         pack_u8(p, (uint8_t)report->n);
         for (uint32_t k = 0; k < report->n; k++) pack_u64(p, report->ids[k]);
-    }
-    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
-        if (changes[i].report.n == 0) continue;
-        pack_u8(p, (uint8_t)changes[i].report.plan.step);
-        pack_u64(p, changes[i].report.plan.id);
-        pack_u8(p, (uint8_t)changes[i].report.n_voters);
+        pack_u8(p, (uint8_t)report->plan.step);
+        pack_u64(p, report->plan.id);
+        pack_u8(p, (uint8_t)report->n_voters);
     }
 }
 
@@ -289,9 +282,7 @@ void reconciler_receive(struct cluster *c, struct peer *peer, struct unpack *u, 
         return;
     case RECONCILE_REPORT: receive_report(c, u, now_ms); return;
     case RECONCILE_LEVELS: level_report_receive(c, peer, u, now_ms); return;
-    case RECONCILE_POOL_LEVELS: level_report_receive_pool(c, peer, u, now_ms); return;
     case RECONCILE_DRAIN: set_drained(c, unpack_u8(u) != 0); return;
-    case RECONCILE_DISKS: gossip_receive_disks(peer, u); return;
     case RECONCILE_REBALANCE: METRIC_SET(c->reconciler->rebalance, 1); return;
     case RECONCILE_LOG_ENDS: force_receive_log_ends(c, peer, u, now_ms); return;
     default: break;

@@ -3,13 +3,13 @@
  *
  *   LINK_RECONCILE  u8 kind, then:
  *     PROPOSE       a membership command (members.h), for the leader of the membership group
- *     REPORT        u64 epoch | u16 n | n x (u16 group | u64 term | u8 done | u8 n | n x u64 id)
- *                   | n x (u8 step | u64 id | u8 voters)     see plan.h; older releases omit it
+ *     REPORT        u64 epoch | u16 n | n x (u16 group | u64 term | u8 done | u8 n | n x u64 id |
+ *                   u8 step | u64 id | u8 voters)     see plan.h for the step and its id
  *                   A leader sends the status of its groups to all peers every second and
  *                   whenever a plan changes.
  *     QUERY_MEMBER  u16 group | u64 time     is the sender still a member of the group?
  *     NOT_MEMBER    u16 group | u64 time     the reply if it is not. The split history
- *                                          (split.h) follows if the group has been split.
+ *                                          (split.h) follows.
  *     TRANSFER      u16 group | u64 id       transfer leadership to this node
  *     HOLD          u16 group                keep the leadership for some time
  *     DRAIN         u8 on
@@ -40,19 +40,16 @@ enum reconciler_kind {
     RECONCILE_LOG_ENDS,
     RECONCILE_BARRIER,
     RECONCILE_BARRIER_REPLY,
-    RECONCILE_LEVELS = 16,
-    RECONCILE_POOL_LEVELS,
-    RECONCILE_DISKS = 32 /* See gossip.c. */
+    RECONCILE_LEVELS
 };
 
 /* The latest status that a leader reported for its group. */
 struct report {
     uint64_t received_ms; /* Time when the report was received, or 0 if there is none. */
     uint64_t term, epoch;
-    bool done; /* True if the members match the placement of the ring. */
-    /* Numbers of members and of voters. n_voters is 0 if it was not reported. */
-    uint32_t n, n_voters;
-    uint64_t ids[RECONCILE_MEMBERS_MAX]; /* The voters come first, since protocol 8. */
+    bool done;                           /* True if the members match the placement of the ring. */
+    uint32_t n, n_voters;                /* Numbers of members and of voters. */
+    uint64_t ids[RECONCILE_MEMBERS_MAX]; /* The voters come first. */
     struct plan plan;
 };
 
@@ -168,8 +165,6 @@ void reconciler_tick(struct cluster *c, uint64_t now_ms);
 void reconciler_receive(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms);
 int reconciler_receive_members(struct cluster *c, struct peer *peer, struct slice payload,
                                struct error *error); /* Handles a LINK_MEMBERS message. */
-/* gossip_receive_disks() records a peer's RECONCILE_DISKS message. */
-void gossip_receive_disks(struct peer *peer, struct unpack *u);
 /* reconciler_drained() returns true if this node must not lead any group, because an operator
  * drained it or its disk is full or stalled. */
 bool reconciler_drained(const struct cluster *c);

@@ -134,9 +134,9 @@ struct members_command membership_table_command(const struct cluster *c, enum me
                                       .id = peer != NULL ? peer->id : c->replica->self,
                                       .n_groups = c->identity_file->n_groups,
                                       .replicas = c->identity_file->replicas,
-                                      .at_ms = clock_unix_ms()};
+                                      .at_ms = clock_unix_ms(),
+                                      .labels = targets_labels(c, peer, NULL)};
 
-    if (protocol_is_active(c, PROTOCOL_8)) command.labels = targets_labels(c, peer, NULL);
     memcpy(command.cluster, c->identity_file->id, 16);
     memcpy(command.uuid, peer != NULL ? peer->uuid : c->replica->uuid, 16);
     snprintf(command.name, sizeof command.name, "%s",
@@ -172,8 +172,7 @@ static bool may_propose(struct cluster *c, const struct members_command *command
     const struct members *m = c->applied_members;
     const struct peer *old = command->kind == MEMBERS_REPLACE ? peer_of_id(c, command->old) : NULL;
 
-    if (m->epoch == 0 || command->kind == MEMBERS_BOOTSTRAP || command->kind == MEMBERS_DETACH)
-        return false;
+    if (m->epoch == 0 || command->kind == MEMBERS_DETACH) return false;
     if (command->kind != MEMBERS_REPLACE) return true;
     return command->old != c->replica->self &&
            (!peer_is_linked(old) || members_state(m, command->old) == MEMBER_LEAVING);
@@ -282,13 +281,11 @@ static bool is_drained(const struct cluster *c, uint64_t id)
     return true;
 }
 
-/* find_due_placement() is find_due() for the labels and the version of the ring. The labels come
- * first, so that groups move only once after an upgrade. */
-static bool find_due_placement(struct cluster *c, struct members_command *ret)
+/* find_due_labels() is find_due() for the labels of the nodes. */
+static bool find_due_labels(struct cluster *c, struct members_command *ret)
 {
     const struct members *m = c->applied_members;
 
-    if (!protocol_is_active(c, PROTOCOL_8)) return false;
     for (const struct members_node *node = m->all; node < m->all + m->n; node++) {
         const struct node_labels labels = targets_labels(c, peer_of_id(c, node->id), &node->labels);
 
@@ -298,9 +295,7 @@ static bool find_due_placement(struct cluster *c, struct members_command *ret)
         *ret = (struct members_command){.kind = MEMBERS_LABELS, .id = node->id, .labels = labels};
         return true;
     }
-    *ret = (struct members_command){
-        .kind = MEMBERS_SET, .setting = MEMBERS_RING_VERSION, .value = RING_EVEN};
-    return m->settings[MEMBERS_RING_VERSION] < RING_EVEN;
+    return false;
 }
 
 /* find_due() stores the next required membership command in *ret. It returns false if the table is
@@ -314,9 +309,9 @@ static bool find_due(struct cluster *c, uint64_t now_ms, struct members_command 
         snprintf(ret->text, sizeof ret->text, "'%s' bootstrapped the cluster", ret->name);
         return true;
     }
-    if (find_due_placement(c, ret)) return true;
+    if (find_due_labels(c, ret)) return true;
     /* A forced new cluster may have an older table than its groups. */
-    if (replica_n_groups(c->replica) > members_wished_groups(m) && c->protocol >= PROTOCOL_8) {
+    if (replica_n_groups(c->replica) > members_wished_groups(m)) {
         *ret = (struct members_command){.kind = MEMBERS_SET,
                                         .setting = MEMBERS_WISHED_GROUPS,
                                         .value = replica_n_groups(c->replica)};

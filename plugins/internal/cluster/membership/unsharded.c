@@ -13,18 +13,12 @@ static bool has_keys_in(const struct store *store, uint8_t db)
     return false;
 }
 
-int unsharded_check(const struct cluster *c, const char *peer_name, uint32_t version, uint32_t dbs,
+int unsharded_check(const struct cluster *c, const char *peer_name, uint32_t dbs,
                     struct error *error)
 {
     const struct store *store = c->replica->store;
     uint32_t own = store_unsharded(store);
 
-    if (own != 0 && version < PROTOCOL_8)
-        return error_set(error, LOOM_E_INVALID,
-                         "database sharding mismatch: peer '%s' runs a release without "
-                         "unsharded databases. "
-                         "Upgrade all nodes before you set [database.%d] sharded = false",
-                         peer_name, __builtin_ctz(own));
     for (uint8_t db = 0; db < STORE_DBS && replica_n_groups(c->replica) > 1; db++)
         if (((own ^ dbs) >> db & 1) && has_keys_in(store, db))
             return error_set(

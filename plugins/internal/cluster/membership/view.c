@@ -2,7 +2,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "plugins/internal/cluster/check/check.h"
 #include "plugins/internal/cluster/membership/reconciler.h"
 
 /* A node with a full or stalled disk counts as drained, because as a leader it would refuse the
@@ -143,8 +142,7 @@ static void describe_reported(struct cluster *c, uint32_t index, struct cluster_
         ret->term = report->term;
         ret->n_members = report->n;
         memcpy(ret->members, report->ids, ret->n_members * sizeof ret->members[0]);
-        ret->n_voters =
-            report->n_voters > 0 && report->n_voters < report->n ? report->n_voters : report->n;
+        ret->n_voters = report->n_voters < report->n ? report->n_voters : report->n;
     }
     pthread_mutex_unlock(&c->lock);
 }
@@ -340,46 +338,6 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
         measure_lag(cluster_group_at(c, g), ret + 1, n - 1);
     if (c->view_ops != NULL) c->view_ops->nodes(c, ret, n);
     return n;
-}
-
-/* has_all() returns true if the leaders' reports list the node as a member of every data group. */
-static bool has_all(const struct cluster *c, uint64_t id)
-{
-    DATA_GROUPS_EACH (i, c->replica)
-        if (cluster_has_group(c, i) && !report_has_member(&c->reconciler->reports[i], id))
-            return false;
-    return true;
-}
-
-int cluster_holds_all(struct cluster *c, struct error *error)
-{
-    char advice[CLUSTER_NAME_BYTES + 40] = "no node holds all groups";
-    uint32_t n = 0, n_groups = 0;
-
-    if (bootstrap_state(c) != BOOTSTRAP_FORMED)
-        return error_set(error, LOOM_E_STATE, "this node is not in a cluster yet");
-    DATA_GROUPS_EACH (i, c->replica) {
-        const struct member *m = cluster_group_at(c, i)->member;
-
-        if (check_is_quarantined(cluster_group_at(c, i)))
-            return error_set(error, LOOM_E_STATE,
-                             "group %u is quarantined on this node because its data differs from "
-                             "the other members. Use another member",
-                             i);
-        n_groups += cluster_has_group(c, i);
-        n += m != NULL && METRIC_READ(m->voters.belongs);
-    }
-    if (n == n_groups) return 0;
-    pthread_mutex_lock(&c->lock);
-    for (uint32_t i = 0; i < c->members->n; i++)
-        if (has_all(c, c->members->all[i].id))
-            snprintf(advice, sizeof advice, "use node '%s', which holds all groups",
-                     c->members->all[i].name);
-    pthread_mutex_unlock(&c->lock);
-    return error_set(error, LOOM_E_STATE,
-                     "this node holds only %u of the cluster's %u groups; %s. Add --partial to "
-                     "back up only the local groups",
-                     n, n_groups, advice);
 }
 
 uint32_t cluster_replicas(const struct cluster *c) { return METRIC_READ(c->settings.replicas); }

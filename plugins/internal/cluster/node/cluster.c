@@ -53,8 +53,8 @@ int cluster_open(struct replica *replica, const struct cluster_settings *setting
     if (rc == 0) rc = checks_open(c, error);
     if (rc == 0) rc = read_report_open(c, error);
     if (rc == 0) rc = installs_open(c, error);
-    /* Releases before protocol 8 do not have cache mode, and must refuse this node. */
-    if (cluster_is_cache(c)) c->protocol = PROTOCOL_8;
+    /* Cache mode stores nothing, so each connection negotiates its own version. */
+    if (cluster_is_cache(c)) c->protocol = PROTOCOL_OLDEST;
     else if (rc == 0) rc = cluster_file_open(c, error);
     if (rc != 0) {
         cluster_close(c);

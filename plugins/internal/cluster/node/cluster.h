@@ -294,9 +294,6 @@ bool cluster_is_removed(const struct cluster *c);
 
 /* ---- backups (any thread) -------------------------------------------------------------------- */
 
-/* cluster_holds_all() returns 0 if this node is a member of every group. Otherwise it returns
- * LOOM_E_STATE, and the error message names a node that is. */
-int cluster_holds_all(struct cluster *cluster, struct error *error);
 /* cluster_barrier() starts a read barrier and returns its number. cluster_barrier_reached() returns
  * true once this node has applied, in each group of which it is a member, every write that any node
  * acknowledged before that barrier started. */

@@ -113,22 +113,6 @@ static int unknown_member(const struct members *members, uint64_t id, struct err
                                               : "is not a cluster member");
 }
 
-static int do_bootstrap(struct members *members, const struct members_command *c,
-                        struct error *error)
-{
-    if (members->epoch != 0) {
-        if (!memcmp(members->cluster, c->cluster, sizeof c->cluster) &&
-            members->n_groups == c->n_groups && members->replicas == c->replicas)
-            return 0;
-        return error_set(error, LOOM_E_STATE, "cannot bootstrap: a cluster already exists");
-    }
-    memcpy(members->cluster, c->cluster, sizeof c->cluster);
-    members->n_groups = c->n_groups;
-    members->replicas = c->replicas;
-    members->epoch = 1;
-    return 0;
-}
-
 /* check_new() checks whether a node with the id and UUID in `c` may be added. It returns 0 if so, 1
  * if exactly this node is already a member, or a negative error code. */
 static int check_new(const struct members *members, const struct members_command *c,
@@ -348,11 +332,10 @@ int members_apply(struct members *members, struct slice payload, struct error *e
     int rc = members_command_decode(payload, &c, error);
 
     if (rc != 0) return rc;
-    if (members->epoch == 0 && c.kind != MEMBERS_BOOTSTRAP && c.kind != MEMBERS_DETACH)
+    if (members->epoch == 0 && c.kind != MEMBERS_DETACH)
         return error_set(error, LOOM_E_STATE,
                          "cannot change the membership: no cluster exists yet");
     switch (c.kind) {
-    case MEMBERS_BOOTSTRAP: return do_bootstrap(members, &c, error);
     case MEMBERS_ADD: return do_add(members, &c, error);
     case MEMBERS_REPLACE: return do_replace(members, &c, error);
     case MEMBERS_AUDIT: return do_audit(members, &c);
@@ -397,6 +380,5 @@ int members_ring(const struct members *members, struct ring *ret, struct error *
         return error_set(error, LOOM_E_STATE, "cannot place Raft groups: no cluster exists yet");
     for (uint32_t i = 0; i < members->n; i++)
         if (is_voting(&members->all[i])) nodes[n++] = ring_node_of(&members->all[i]);
-    settings.version = members->settings[MEMBERS_RING_VERSION] == 0 ? RING_BOUNDED : RING_EVEN;
     return ring_place(nodes, n, &settings, ret, error);
 }

@@ -29,7 +29,6 @@
 #include "plugins/internal/cluster/placement/ring.h"
 
 #define MEMBERS_MAX RING_NODES_MAX
-#define MEMBERS_MAX_BEFORE_8 64 /* A node of peer protocol 7 refuses a larger table. */
 /* Number of removed ids that are kept. The oldest is dropped first. */
 #define MEMBERS_REMOVED_MAX 1024
 #define MEMBERS_READERS_MAX 16 /* With its voters, a Raft group has at most 32 members. */
@@ -54,7 +53,6 @@ struct node_labels {
 /* These are the cluster-wide numbers in the table. Each is 0 until MEMBERS_SET changes it. The
  * values of this enum are stored in the Raft log. */
 enum members_setting {
-    MEMBERS_RING_VERSION,  /* An enum ring_version. */
     MEMBERS_WISHED_GROUPS, /* The number of data groups that an operator has requested. */
     MEMBERS_SETTINGS = 16
 };
@@ -98,9 +96,7 @@ struct members {
 /* These are the commands that change the table. Their numbers are stored in the Raft log. Each
  * comment lists the fields of struct members_command that the command uses. */
 enum members_kind {
-    /* Uses cluster, n_groups and replicas. Earlier releases created a cluster with it. */
-    MEMBERS_BOOTSTRAP = 1,
-    MEMBERS_ADD,      /* Uses id, uuid, name, client, peer and labels. */
+    MEMBERS_ADD = 1,  /* Uses id, uuid, name, client, peer and labels. */
     MEMBERS_ACTIVATE, /* Uses id. */
     MEMBERS_LEAVE,    /* Uses id. The last node on the ring cannot leave. */
     MEMBERS_REMOVE,   /* Uses id. An ACTIVE node must leave first. */
@@ -110,9 +106,9 @@ enum members_kind {
     MEMBERS_REPLACE,
     MEMBERS_AUDIT, /* Uses at_ms and text. */
     /* Uses cluster, n_groups, replicas, epoch, id, uuid, name, client, peer, at_ms and text. The
-     * node becomes a new single-node cluster, and all other nodes are removed. */
+     * node becomes a new single-node cluster, and all other nodes are removed. Every cluster begins
+     * with this command. */
     MEMBERS_DETACH,
-    /* The following commands, and labels in any command, require PROTOCOL_8 to be active. */
     MEMBERS_SET,      /* Uses setting and value. */
     MEMBERS_LABELS,   /* Uses id and labels. */
     MEMBERS_REPLICAS, /* Uses value, which becomes the number of replicas. */

@@ -5,30 +5,28 @@
  * length followed by its bytes.
  *
  *   command   1 format, 1 kind, then the fields of that kind in this order:
- *     BOOTSTRAP 16 cluster, 4 groups, 4 replicas        ACTIVATE, LEAVE, REMOVE   8 id
- *     ADD       8 id, 16 uuid, name, client, peer       ADDRESS   8 id, client, peer
- *     REPLACE   8 old, 8 id, 16 uuid, client, peer      AUDIT     8 Unix time in ms, text
- *     DETACH    16 cluster, 4 groups, 4 replicas, 8 epoch, then as ADD, then as AUDIT
+ *     ADD       8 id, 16 uuid, name, client, peer, labels
+ *     REPLACE   8 old, 8 id, 16 uuid, client, peer, labels
+ *     DETACH    16 cluster, 4 groups, 4 replicas, 8 epoch, as ADD without labels, then as AUDIT
+ *     ADDRESS   8 id, client, peer                      AUDIT     8 Unix time in ms, text
  *     SET       4 setting, 4 value                      LABELS    8 id, labels
- *     REPLICAS  4 value
- *             In format 2, ADD and REPLACE end with labels: zone, machine, 1 is a reader.
+ *     REPLICAS  4 value                                 ACTIVATE, LEAVE, REMOVE   8 id
+ *
+ *   labels    zone, machine, 1 is a reader
  *
  *   table     1 format, 16 cluster, 4 groups, 4 replicas, 8 epoch, 8 nodes that ever joined
- *             4 n, n times: 8 id, 8 joined, 1 state, 16 uuid, name, client, peer
+ *             4 n, n times: 8 id, 8 joined, 1 state, 16 uuid, name, client, peer, labels
  *             4 n, n times: 8 id that was removed
  *             8 audit lines ever added, then the last 64 of them: 8 time, text
- *             in format 2: 16 times 4 setting, then the labels of each of the n nodes
- *
- * Format 2 is used only if format 1 cannot express the content. Labels and settings exist only
- * while PROTOCOL_8 is active, so a node with protocol 7 never receives it.
+ *             16 times 4 setting
  *
  * The encoding is canonical and allows no trailing bytes, so equal tables have equal bytes. Each
- * layout is described by one function, which both encodes and decodes. snapshot_is_membership()
- * also depends on the layout of the table. */
+ * layout is described by one function, which both encodes and decodes. */
 #include "core/base/mem.h"
 #include "core/base/pack.h"
 #include "plugins/internal/cluster/placement/members.h"
 
+#define MEMBERS_FORMAT 3
 #define EPOCH_MAX (UINT64_MAX / 2) /* This limit ensures that the epoch can still increase. */
 
 struct coder {
@@ -83,14 +81,12 @@ static void code_text(struct coder *c, char *text, enum text_kind kind)
     require(c, valid, rules[kind].why);
 }
 
-/* code_format() returns true for format 2. `needs_2` matters only when encoding. */
-static bool code_format(struct coder *c, bool needs_2)
+static void code_format(struct coder *c)
 {
-    uint8_t format = needs_2 ? 2 : 1;
+    uint8_t format = MEMBERS_FORMAT;
 
     CODE(c, format);
-    require(c, format == 1 || format == 2, "the format version is unknown");
-    return format == 2;
+    require(c, format == MEMBERS_FORMAT, "it has an unsupported version");
 }
 
 static void code_labels(struct coder *c, struct node_labels *labels)
@@ -102,11 +98,6 @@ static void code_labels(struct coder *c, struct node_labels *labels)
     CODE(c, is_reader);
     require(c, is_reader <= 1, "the role of a node is unknown");
     if (c->out.start == NULL) labels->is_reader = is_reader == 1;
-}
-
-static bool has_labels(const struct node_labels *labels)
-{
-    return labels->zone[0] != '\0' || labels->machine[0] != '\0' || labels->is_reader;
 }
 
 static void require_geometry(struct coder *c, uint32_t n_groups, uint32_t replicas)
@@ -123,13 +114,12 @@ static void require_geometry(struct coder *c, uint32_t n_groups, uint32_t replic
 enum { CLUSTER = 1, EPOCH = 2, OLD = 4, ID = 8, UUID = 16, NAME = 32, ADDRESSES = 64, LINE = 128 };
 enum { SETTING = 256, VALUE = 512, LABELS = 1024 };
 static const uint16_t parts_of[] = {
-    [MEMBERS_BOOTSTRAP] = CLUSTER,
-    [MEMBERS_ADD] = ID | UUID | NAME | ADDRESSES,
+    [MEMBERS_ADD] = ID | UUID | NAME | ADDRESSES | LABELS,
     [MEMBERS_ACTIVATE] = ID,
     [MEMBERS_LEAVE] = ID,
     [MEMBERS_REMOVE] = ID,
     [MEMBERS_ADDRESS] = ID | ADDRESSES,
-    [MEMBERS_REPLACE] = OLD | ID | UUID | ADDRESSES,
+    [MEMBERS_REPLACE] = OLD | ID | UUID | ADDRESSES | LABELS,
     [MEMBERS_AUDIT] = LINE,
     [MEMBERS_DETACH] = CLUSTER | EPOCH | ID | UUID | NAME | ADDRESSES | LINE,
     [MEMBERS_SET] = SETTING | VALUE,
@@ -137,16 +127,9 @@ static const uint16_t parts_of[] = {
     [MEMBERS_REPLICAS] = VALUE,
 };
 
-static bool command_needs_format_2(const struct members_command *command)
-{
-    return (command->kind == MEMBERS_ADD || command->kind == MEMBERS_REPLACE) &&
-           has_labels(&command->labels);
-}
-
 static void code_command(struct coder *c, struct members_command *command)
 {
-    bool is_format_2 = code_format(c, command_needs_format_2(command));
-
+    code_format(c);
     code_bytes(c, &command->kind, 1);
     unsigned parts =
         command->kind < sizeof parts_of / sizeof *parts_of ? parts_of[command->kind] : 0;
@@ -176,10 +159,9 @@ static void code_command(struct coder *c, struct members_command *command)
     }
     if (parts & SETTING) CODE(c, command->setting);
     if (parts & VALUE) CODE(c, command->value);
-    if (is_format_2 || (parts & LABELS)) code_labels(c, &command->labels);
+    if (parts & LABELS) code_labels(c, &command->labels);
     require(c, !(parts & SETTING) || command->setting < MEMBERS_SETTINGS, "the setting is unknown");
     if (command->kind == MEMBERS_REPLICAS) require_geometry(c, 1, command->value);
-    require(c, is_format_2 == command_needs_format_2(command), "the format version is wrong");
     require(c, unpack_left(&c->in) == 0, "the data has trailing bytes");
 }
 
@@ -207,19 +189,9 @@ int members_command_decode(struct slice payload, struct members_command *ret, st
 
 /* ---- the whole state ------------------------------------------------------------------------- */
 
-static bool state_needs_format_2(const struct members *m)
-{
-    bool needs = false;
-
-    for (uint32_t i = 0; i < MEMBERS_SETTINGS; i++) needs |= m->settings[i] != 0;
-    for (uint32_t i = 0; i < m->n && i < MEMBERS_MAX; i++) needs |= has_labels(&m->all[i].labels);
-    return needs;
-}
-
 static void code_state(struct coder *c, struct members *m)
 {
-    bool is_format_2 = code_format(c, state_needs_format_2(m));
-
+    code_format(c);
     CODE(c, m->cluster);
     CODE(c, m->n_groups);
     CODE(c, m->replicas);
@@ -235,6 +207,7 @@ static void code_state(struct coder *c, struct members *m)
         code_text(c, m->all[i].name, TEXT_NAME);
         code_text(c, m->all[i].client, TEXT_ADDRESS_OR_NONE);
         code_text(c, m->all[i].peer, TEXT_ADDRESS);
+        code_labels(c, &m->all[i].labels);
     }
     CODE(c, m->n_removed);
     require(c, m->n_removed <= MEMBERS_REMOVED_MAX, "it has too many removed ids");
@@ -245,10 +218,7 @@ static void code_state(struct coder *c, struct members *m)
         CODE(c, m->audits[i % MEMBERS_AUDITS_MAX].at_ms);
         code_text(c, m->audits[i % MEMBERS_AUDITS_MAX].text, TEXT_LINE);
     }
-    if (is_format_2) CODE(c, m->settings);
-    for (uint32_t i = 0; is_format_2 && i < m->n && c->why == NULL; i++)
-        code_labels(c, &m->all[i].labels);
-    require(c, is_format_2 == state_needs_format_2(m), "the format version is wrong");
+    CODE(c, m->settings);
     require(c, unpack_left(&c->in) == 0, "the data has trailing bytes");
 }
 

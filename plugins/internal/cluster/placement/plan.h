@@ -98,7 +98,6 @@ enum plan_step {
     PLAN_WAIT_TRANSFER_TARGET,
     PLAN_WAIT_PREFERRED,
     PLAN_WAIT_OPERATOR,
-    /* Protocol 8 adds the following steps. */
     PLAN_SPLIT,
     PLAN_WAIT_CHECK,
     PLAN_WAIT_READER_MEMORY,

@@ -25,7 +25,7 @@ struct point {
 };
 
 struct work {
-    uint32_t n, n_points, n_groups, n_members, cap;
+    uint32_t n, n_points, n_groups, n_members;
     struct ring_node nodes[RING_NODES_MAX]; /* The nodes, sorted by name. */
     struct point *points;                   /* Points of all nodes, sorted by ring position. */
     struct pair *pairs;                     /* All pairs of group and node, sorted by distance. */
@@ -192,49 +192,7 @@ static void replace_node(struct work *w, uint32_t group, uint32_t old, uint32_t 
     w->load[node]++;
 }
 
-/* assign_by_exchange() adds a member to a group when all remaining candidates are at the load
- * limit. Some node is below the limit, but it already holds this group. A full node holds more
- * groups than that node, so it can pass one of them to that node and take this group instead. */
-static void assign_by_exchange(struct work *w, uint32_t group)
-{
-    uint32_t underloaded = 0, full = 0;
-
-    while (w->load[underloaded] >= w->cap) underloaded++;
-    LOOM_ASSERT(underloaded < w->n && group_has_node(w, group, underloaded));
-    /* Find the nearest full node that is not in the group. */
-    for (uint32_t i = 0; i < w->n_groups * w->n; i++) {
-        if (w->pairs[i].group != group || group_has_node(w, group, w->pairs[i].node)) continue;
-        full = w->pairs[i].node;
-        break;
-    }
-    /* Move the farthest group of the full node to the node below the limit. */
-    for (uint32_t i = w->n_groups * w->n; i-- > 0;) {
-        const struct pair *pair = &w->pairs[i];
-        if (pair->node != full || !group_has_node(w, pair->group, full) ||
-            group_has_node(w, pair->group, underloaded))
-            continue;
-        replace_node(w, pair->group, full, underloaded);
-        assign_node(w, group, full);
-        return;
-    }
-    LOOM_ASSERT(!"a full node always holds a group that a less loaded node does not");
-}
-
-/* choose_members() assigns nodes to groups, closest pairs first. This is the unique stable matching
- * when both sides prefer the nearer partner. Adding or removing a node can only affect ever more
- * distant pairs, so the chain of reassignments is short. */
-static void choose_members(struct work *w)
-{
-    for (uint32_t i = 0; i < w->n_groups * w->n; i++) {
-        const struct pair *pair = &w->pairs[i];
-        if (w->n_of[pair->group] < w->n_members && w->load[pair->node] < w->cap)
-            assign_node(w, pair->group, pair->node);
-    }
-    for (uint32_t g = 0; g < w->n_groups; g++)
-        while (w->n_of[g] < w->n_members) assign_by_exchange(w, g);
-}
-
-/* ---- members in failure domains (RING_EVEN) -------------------------------------------------- */
+/* ---- members in failure domains -------------------------------------------------------------- */
 
 static const char *or_empty(const char *text) { return text != NULL ? text : ""; }
 
@@ -344,9 +302,9 @@ static bool relieve_member(struct work *w, uint32_t from)
     return true;
 }
 
-/* choose_even_members() assigns the closest pairs up to the average load, completes the groups
+/* choose_members() assigns the closest pairs up to the average load, completes the groups
  * without a load bound, and then evens out the loads. */
-static void choose_even_members(struct work *w)
+static void choose_members(struct work *w)
 {
     const uint32_t caps[] = {(w->n_groups * w->n_members + w->n - 1) / w->n, UINT32_MAX};
 
@@ -385,15 +343,6 @@ static void choose_first_nodes(struct work *w, uint32_t group, uint64_t key, uin
     for (uint32_t i = 0; i < n; i++)
         if (group_has_node(w, group, nearest[i].node)) ordered[n_ordered++] = nearest[i].node;
     memcpy(w->of[group], ordered, n_ordered);
-}
-
-/* choose_nearest_nodes() places the membership group in RING_BOUNDED. */
-static void choose_nearest_nodes(struct work *w)
-{
-    struct pair nearest[RING_NODES_MAX];
-
-    walk_points(w, point_of(METADATA_KEY, 0, GROUP_SEED), nearest, w->n);
-    for (uint32_t i = 0; i < w->n_members; i++) assign_node(w, w->n_groups, nearest[i].node);
 }
 
 /* ---- leaders --------------------------------------------------------------------------------- */
@@ -461,24 +410,16 @@ static void choose_leaders(struct work *w)
 
 /* ---- complete placement ---------------------------------------------------------------------- */
 
-static int place_all(struct work *w, enum ring_version version, struct error *error)
+static int place_all(struct work *w, struct error *error)
 {
-    uint32_t memberships = w->n_groups * w->n_members;
     int rc = measure_pairs(w, error);
 
     if (rc != 0) return rc;
-    w->cap = (5 * memberships + 4 * w->n - 1) / (4 * w->n);
-    if (version == RING_BOUNDED) {
-        choose_members(w);
-        choose_leaders(w);
-        choose_nearest_nodes(w);
-        return 0;
-    }
     uint32_t least = w->n < 3 ? w->n : 3;
 
     ring_domains(w->nodes, w->n, w->domain);
     if (w->n_groups == 1) choose_first_nodes(w, 0, 0, w->n_members);
-    else choose_even_members(w);
+    else choose_members(w);
     choose_leaders(w);
     choose_first_nodes(w, w->n_groups, METADATA_KEY, w->n_members > least ? w->n_members : least);
     return 0;
@@ -499,7 +440,7 @@ int ring_place(const struct ring_node *nodes, uint32_t n, const struct ring_sett
                          w.n_groups, settings->replicas, RING_GROUPS_MAX, RING_REPLICAS_MAX);
     w.n_members = settings->replicas < n ? settings->replicas : n;
     rc = place_points(&w, settings->vnodes, error);
-    if (rc == 0 && n > 0) rc = place_all(&w, settings->version, error);
+    if (rc == 0 && n > 0) rc = place_all(&w, error);
     if (rc == 0) {
         *ret = (struct ring){.n_groups = w.n_groups,
                              .n_members = w.n_members,

@@ -5,12 +5,18 @@
  * Adding or removing a node therefore moves little more than that node's share.
  *
  * Loads are bounded as in Mirrokni, Thorup and Zadimoghaddam (2018). Within the bound, the closest
- * pair of group and node is assigned first. The bound depends on the version (enum ring_version).
+ * pair of group and node is assigned first.
  * Leaders are spread by the optimal semi-matching of Harvey, Ladner, Lovasz and Tamir (2003).
+ * The members of a group are spread over failure domains (ring_domains()), and the loads are as
+ * even as that allows. The membership group has at least three members. It is on the first nodes by
+ * name, and so is a sole data group. Moving them would spread no load, and nodes with higher
+ * numbers are the first that an orchestrator stops.
+ *
  *
  * Points are derived from node names, with a hash function and seeds that never change. Every node
- * therefore computes the same ring for a version. Ids, addresses and the order of the nodes do
- * not affect it.
+ * therefore computes the same ring. Ids, addresses and the order of the nodes do
+ * not affect it. Another algorithm would need a setting in the membership table (members.h), so
+ * that all nodes switch at the same epoch.
  *
  * Thread: [any-thread]. The function is pure.
  * Cost: 128 nodes with 128 points each and 256 groups take some milliseconds and about 1 MiB of
@@ -28,16 +34,6 @@
 #define RING_VNODES 128 /* Default number of points per node. */
 #define RING_VNODES_MAX 1024
 
-/* The membership table names the version, so that all nodes switch at the same epoch. */
-enum ring_version {
-    RING_BOUNDED, /* No node holds more than 5/4 of the average. Zones are ignored. */
-    /* The members of a group are spread over failure domains (ring_domains()), and the loads are as
-     * even as that allows. The membership group has at least three members. It is on the first
-     * nodes by name, and so is a sole data group. Moving them would spread no load, and nodes with
-     * higher numbers are the first that an orchestrator stops. */
-    RING_EVEN
-};
-
 struct ring_node {
     uint64_t id;      /* Non-zero id. It is used only to identify the node in the result. */
     const char *name; /* Non-empty name. It determines the node's points on the ring. */
@@ -47,7 +43,6 @@ struct ring_settings {
     uint32_t n_groups; /* Number of data groups, from 1 to RING_GROUPS_MAX. */
     uint32_t replicas; /* Members per group, from 1 to RING_REPLICAS_MAX. */
     uint32_t vnodes;   /* Points per node. 0 selects RING_VNODES. */
-    enum ring_version version;
 };
 struct ring { /* The computed placement. It contains no pointers and can be copied. */
     uint32_t n_groups, n_members;

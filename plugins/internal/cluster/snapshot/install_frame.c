@@ -2,8 +2,7 @@
 #include "core/base/crc32c.h"
 #include "plugins/internal/cluster/snapshot/install_private.h"
 
-#define FORMAT 1
-#define FORMAT_SPLIT 2
+#define FORMAT 3
 #define FIELD(name, bytes) {offsetof(struct install_offer, name), bytes}
 
 static const struct pack_field offer_layout[] = {
@@ -39,9 +38,9 @@ bool install_send_begin(struct peer *peer, uint64_t transfer, const struct insta
 
     pack_u8(&p, INSTALL_BEGIN);
     pack_u64(&p, transfer);
-    pack_u8(&p, offer->splits.depth > 0 ? FORMAT_SPLIT : FORMAT);
+    pack_u8(&p, FORMAT);
     pack_fields(&p, offer_layout, offer);
-    if (offer->splits.depth > 0) split_history_pack(&p, offer->splits.depth, offer->splits.points);
+    split_history_pack(&p, offer->splits.depth, offer->splits.points);
     return send_frame(peer, head, p.at, offer->config);
 }
 
@@ -57,17 +56,15 @@ int install_frame_parse(struct slice payload, struct install_frame *ret, struct 
 {
     struct unpack u = unpack_of(payload);
     struct install_offer *offer = &ret->offer;
-    uint8_t format;
 
     *ret = (struct install_frame){.kind = (enum install_kind)unpack_u8(&u)};
     ret->transfer = unpack_u64(&u);
     switch (ret->kind) {
     /* Reject impossible values here. The rest is verified against the received file. */
     case INSTALL_BEGIN:
-        format = unpack_u8(&u);
-        if (format != FORMAT && format != FORMAT_SPLIT) u.bad = true;
+        if (unpack_u8(&u) != FORMAT) u.bad = true;
         unpack_fields(&u, offer_layout, offer);
-        if (format == FORMAT_SPLIT) split_history_unpack(&u, &offer->splits);
+        split_history_unpack(&u, &offer->splits);
         offer->config = unpack_slice(&u, offer->config.bytes);
         u.bad |= offer->config.bytes > INSTALL_CONFIG_MAX || offer->file.file_bytes == 0 ||
                  offer->file.file_bytes > INT64_MAX;

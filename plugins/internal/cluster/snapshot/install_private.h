@@ -24,11 +24,10 @@
  * All messages use one channel of the link, so they arrive in order. Integers are little-endian.
  *
  *   u8 kind | u64 transfer | then:
- *   BEGIN    u8 format (1) | u16 group | u64 term | u64 last_index | u64 last_term |
+ *   BEGIN    u8 format (3) | u16 group | u64 term | u64 last_index | u64 last_term |
  *            u64 config_index | u64 timestamp in ms | u64 sequence | 16 uuid | u64 records |
- *            u64 raw_bytes | u64 file_bytes | u32 file_crc | u32 length | Raft configuration
- *              A group that has been split uses format 2, in which a split history (split.h)
- *              precedes the Raft configuration.
+ *            u64 raw_bytes | u64 file_bytes | u32 file_crc | u32 length of the configuration |
+ *            split history (split.h) | Raft configuration
  *   CHUNK    u64 offset | u32 CRC-32C of the data | data, from 1 byte to 256 KiB
  *   RESUME, ACK               u64 offset
  *   REFUSE                    u8 reason

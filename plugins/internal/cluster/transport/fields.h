@@ -2,8 +2,8 @@
  *
  *   fields   any number of: u8 tag | u16 bytes | value
  *
- * A receiver looks up the tags that it knows, and uses a default for a tag that is absent. A node
- * with protocol 7 sends no fields. Tags are never reused.
+ * A receiver looks up the tags that it knows, and uses a default for a tag that is absent. Tags are
+ * never reused.
  *
  * Thread: [any-thread]. The functions have no state, and results are borrowed from `fields`.
  * Cost: A lookup scans the fields. */
@@ -25,6 +25,7 @@ enum hello_field {
 
 enum gossip_field {
     GOSSIP_FIELD_DEPTHS = 1, /* The splits that the sender knows of (gossip.c). */
+    GOSSIP_FIELD_FAULTS,     /* The faults of the sender's disks (gossip.c). */
 };
 
 /* field_put() appends a field of at most UINT16_MAX bytes. */

@@ -3,10 +3,9 @@
  *
  * A batch of commands has a client id for each command with FORWARD_NAMED:
  *   LINK_FORWARD  u64 batch | u64 term | u32 n | n x u8 flags | u64 client id ... |
- *                 the records of n commands (plugins/internal/wal/records/forward_record.h)
+ *                 n x u8 depth | the records of n commands (forward_record.h)
  *
- * Once the group has been split, which needs protocol 8, n has the bit FORWARD_HAS_DEPTHS. The
- * client ids are then followed by n x u8, the depth at which each command was routed.
+ * A depth is the number of the group's splits that were known when the command was routed.
  *
  * An acknowledgment confirms that the replies up to a sequence number have arrived:
  *   LINK_FORWARD  u64 session | u64 number | u32 0
@@ -14,8 +13,7 @@
  * The replies to a batch may span several messages, each of which continues the previous message:
  *   LINK_REPLY    u64 batch | u32 n | n x (u8 status | u32 bytes | bytes)
  *
- * If the command had FORWARD_TIMED, the status has that bit too, and the bytes begin with the
- * execution time as u64 nanoseconds. The status values are:
+ * The bytes begin with the execution time as u64 nanoseconds. The status values are:
  * - 0: The bytes are the reply in RESP.
  * - 1: The command was not accepted and had no effect.
  * - 2: The reply is sent in chunks.
@@ -30,7 +28,6 @@
 #include "core/base/pack.h"
 
 #define FORWARD_HEAD_BYTES 20u
-#define FORWARD_HAS_DEPTHS (1u << 31)
 enum {
     FORWARD_NO_TOUCH = 1,
     FORWARD_FOLLOWS = 2,
@@ -38,9 +35,8 @@ enum {
     FORWARD_NAMED = 8,
     FORWARD_REPEATED = 16,
     FORWARD_SUSPECT =
-        32, /* The leader may return a kept reply, but must not execute the command. */
-    FORWARD_TRACKS = 128, /* The client uses tracking. */
-    FORWARD_TIMED = 64
+        32,             /* The leader may return a kept reply, but must not execute the command. */
+    FORWARD_TRACKS = 64 /* The client uses tracking. */
 };
 /* This bit of a client id is set if the client's node has a MONITOR. */
 #define FORWARD_MONITORED (UINT64_C(1) << 63)

@@ -39,12 +39,11 @@ struct peer {
     bool removed;
     /* The enum disk_fault that the peer last reported. Relaxed atomic. */
     uint8_t disk_fault;
-    uint8_t file_faults;     /* Its last report of enum file_fault bits. Relaxed atomic. */
-    bool has_reported_disks; /* True if such a report has arrived since its last gossip. */
-    bool pristine;     /* True if the peer is in no cluster and its data directory is empty. */
-    bool outbound;     /* True if this node opened the connection. */
-    uint16_t version;  /* Version of the peer protocol negotiated with the peer. */
-    uint16_t protocol; /* Protocol version that the peer reports as active in its cluster. */
+    uint8_t file_faults; /* Its last report of enum file_fault bits. Relaxed atomic. */
+    bool pristine;       /* True if the peer is in no cluster and its data directory is empty. */
+    bool outbound;       /* True if this node opened the connection. */
+    uint16_t version;    /* Version of the peer protocol negotiated with the peer. */
+    uint16_t protocol;   /* Protocol version that the peer reports as active in its cluster. */
     /* The unsharded databases in the last hello, and those that differ from this node's according
      * to the last authenticated hello. */
     uint32_t unsharded_dbs, mismatched_dbs;
@@ -54,7 +53,7 @@ struct peer {
     uint8_t nonce[16];      /* Nonce from the peer's hello message. */
     /* Number of groups in the peer's data directory, and its cluster.replicas setting. */
     uint32_t n_groups, replicas;
-    uint32_t n_partitions;     /* The peer's storage.partitions, or 0 if it uses protocol 7. */
+    uint32_t n_partitions;     /* The peer's storage.partitions, or 0 before its hello. */
     struct node_labels labels; /* The labels in the peer's hello message. */
     bool is_reader;            /* A copy of labels.is_reader for other threads. Relaxed atomic. */
     int64_t memory_limit;      /* As in struct cluster_node. Relaxed atomic. */

@@ -14,16 +14,25 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_TRANSPORT_PROTOCOL_H
 #define PLUGINS_INTERNAL_CLUSTER_TRANSPORT_PROTOCOL_H
 
-#include <stdbool.h>
 #include <stdint.h>
+#include <stdlib.h>
 
 enum protocol {
-    PROTOCOL_7 = 7, /* Versions 1 to 6 replicated commands instead of their effects. */
-    /* Version 8 adds tagged fields (fields.h) and the second format of the membership table. */
-    PROTOCOL_8,
+    PROTOCOL_1_0 = 9, /* The version of LoomCache 1.0. Lower numbers are reserved. */
     /* Oldest supported version. A release also supports the protocol of the previous release. */
-    PROTOCOL_OLDEST = PROTOCOL_7,
-    PROTOCOL_NEWEST = PROTOCOL_8
+    PROTOCOL_OLDEST = PROTOCOL_1_0,
+    PROTOCOL_NEWEST = PROTOCOL_1_0
 };
+
+/* protocol_newest() returns the newest version that this node offers. In a build with tests, the
+ * variable LOOM_NEXT_PROTOCOL adds a version without features, so that the node can act as the next
+ * release in a rolling upgrade. Any thread may call it. */
+static inline uint16_t protocol_newest(void)
+{
+#ifdef LOOM_PAUSE_POINTS
+    if (getenv("LOOM_NEXT_PROTOCOL") != NULL) return PROTOCOL_NEWEST + 1;
+#endif
+    return PROTOCOL_NEWEST;
+}
 
 #endif

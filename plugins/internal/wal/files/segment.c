@@ -84,8 +84,6 @@ static const char *fault_of(const struct raw *raw, ssize_t bytes, uint64_t numbe
 {
     if (bytes < (ssize_t)sizeof *raw) return "the file is shorter than a header";
     if (memcmp(raw->magic, magic, sizeof magic) != 0) return "the file is not a WAL segment";
-    if (raw->version != SEGMENT_VERSION)
-        return "unknown format version (the file is from a newer LoomCache, or corrupt)";
     if (raw->crc != crc32c(0, raw, sizeof *raw - sizeof raw->crc))
         return "the header's checksum does not match";
     if (raw->number != number)
@@ -116,6 +114,8 @@ int segment_open(struct disk *disk, const char *dir, uint64_t number, enum disk_
                        "invalid WAL segment %s: offset 0: %s. Check all segments with `loomctl wal "
                        "verify`, and restore this file from a backup",
                        path, fault);
+    } else if (raw.version != SEGMENT_VERSION) {
+        rc = format_unsupported(path, raw.version, SEGMENT_VERSION, error);
     }
     if (rc != 0) {
         disk->ops->close(disk, fd);

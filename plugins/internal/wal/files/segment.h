@@ -8,9 +8,9 @@
 
 #include "core/base/disk.h"
 #include "core/base/error.h"
+#include "plugins/internal/wal/files/format.h"
 #include "plugins/internal/wal/files/frame.h"
 
-#define SEGMENT_VERSION 1u
 #define SEGMENT_HEADER_BYTES 64u
 #define SEGMENT_NAME_BYTES 21u /* 16 digits, ".dat" and a NUL byte. */
 #define SEGMENT_PATH_BYTES 4096u
@@ -54,7 +54,7 @@ int segment_path(char at[SEGMENT_PATH_BYTES], const char *dir, uint64_t number, 
  * caller must have set number, first, synced and node_uuid. It returns 0 or a negative errno. */
 int segment_begin(struct disk *disk, int fd, struct segment *segment);
 /* segment_open() opens segment number and validates its header. The caller must close *ret_fd.
- * Errors: LOOM_E_IO, LOOM_E_CORRUPT. */
+ * Errors: LOOM_E_IO, LOOM_E_CORRUPT, LOOM_E_UNSUPPORTED. */
 int segment_open(struct disk *disk, const char *dir, uint64_t number, enum disk_open_mode how,
                  struct segment *ret, int *ret_fd, struct error *error);
 /* segment_read_header() is like segment_open(), but closes the file again. */

@@ -50,6 +50,7 @@ struct snapshot_cut {
     uint8_t node_uuid[16];
     uint32_t n_groups;
     const struct snapshot_group *groups; /* Array of n_groups elements, sorted by group number. */
+    uint16_t membership_id; /* Number of the membership group, or 0 if the snapshot has none. */
 };
 
 struct snapshot_totals {
@@ -100,7 +101,7 @@ struct snapshot_found {
 #define SNAPSHOT_FOUND_MAX 64
 /* snapshot_list() stores up to SNAPSHOT_FOUND_MAX valid manifests in ret, newest first. It skips an
  * invalid manifest and passes the error message to bad(), which may be NULL. Free each result with
- * snapshot_found_free(). */
+ * snapshot_found_free(). A manifest of another version fails the call with LOOM_E_UNSUPPORTED. */
 int snapshot_list(struct disk *disk, const char *dir, struct snapshot_found *ret, size_t *ret_n,
                   void (*bad)(void *arg, const char *message), void *arg, struct error *error);
 void snapshot_found_free(struct snapshot_found *found);
@@ -168,9 +169,5 @@ int snapshot_delete(struct disk *disk, const char *dir, const struct snapshot_fo
  * .snap files without a manifest. It returns the number of deleted files or a LOOM_E_* code. Do not
  * call it while a snapshot is being written. */
 int snapshot_sweep(struct disk *disk, const char *dir);
-
-/* snapshot_is_membership() returns true if a block has the layout of a cluster's membership table.
- * It does not validate the values in the table. */
-bool snapshot_is_membership(struct slice records, uint64_t n_records);
 
 #endif

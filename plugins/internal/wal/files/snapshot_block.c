@@ -12,14 +12,13 @@
 #include "plugins/internal/wal/files/snapshot_private.h"
 
 static const char head_mark[8] = "LOOMSNAP", foot_mark[8] = "LOOMSEND", block_mark[4] = "LBLK";
-#define VERSION 1u
 
 uint32_t snapshot_head_encode(const struct snapshot_file *file, uint8_t ret[SNAPSHOT_HEAD_BYTES])
 {
     uint32_t crc;
 
     memcpy(ret, head_mark, 8);
-    le_put(ret + 8, VERSION, 4);
+    le_put(ret + 8, SNAPSHOT_VERSION, 4);
     le_put(ret + 12, file->group, 4);
     le_put(ret + 16, file->sequence, 8);
     memcpy(ret + 24, file->node_uuid, 16);
@@ -36,8 +35,8 @@ int snapshot_head_decode(const uint8_t at[SNAPSHOT_HEAD_BYTES], const struct sna
         *ret_why = "not a snapshot file (the first bytes are not LOOMSNAP)";
     else if (crc32c(0, at, 40) != le_get(at + 40, 4))
         *ret_why = "the CRC of the header does not match";
-    else if (le_get(at + 8, 4) != VERSION)
-        *ret_why = "unknown format version (written by a newer LoomCache)";
+    else if (le_get(at + 8, 4) != SNAPSHOT_VERSION)
+        *ret_why = "the file has an unsupported version";
     else if (le_get(at + 12, 4) != file->group || le_get(at + 16, 8) != file->sequence)
         *ret_why = "the file belongs to another group or snapshot";
     else if (memcmp(at + 24, file->node_uuid, 16) != 0)

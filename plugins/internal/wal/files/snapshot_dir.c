@@ -168,8 +168,8 @@ int snapshot_list(struct disk *disk, const char *dir, struct snapshot_found *ret
     if (rc < 0) return list_failed(error, dir, rc);
     for (size_t i = 0; i < candidates.n && n < SNAPSHOT_FOUND_MAX; i++) {
         rc = manifest_read(disk, dir, candidates.sequence[i], &ret[n], &why);
-        /* A lack of memory does not mean that the manifest is invalid. */
-        if (rc == LOOM_E_NOMEM) {
+        /* These errors do not mean that the manifest is damaged. */
+        if (rc == LOOM_E_NOMEM || rc == LOOM_E_UNSUPPORTED) {
             while (n > 0) snapshot_found_free(&ret[--n]);
             return error_set(error, rc, "%s", why.text);
         }

@@ -17,8 +17,6 @@
  * configuration. */
 #define TEXT_BYTES 1024u
 #define LAST_LINE_BYTES 16u /* Length of "crc32c 01234567\n". */
-/* Version 2 adds the splits to the line of a group. It is written only after a split, so that the
- * previous release can read all other snapshots. */
 static const char first_words[] = "loomcache snapshot ";
 static const char hex[] = "0123456789abcdef";
 
@@ -68,21 +66,18 @@ int snapshot_manifest_encode(const struct snapshot_cut *cut, const struct snapsh
 {
     struct text text = {.room = 2 * TEXT_BYTES};
     struct snapshot_totals totals = {0};
-    int version = 1;
 
-    for (uint32_t i = 0; i < cut->n_groups; i++) {
+    for (uint32_t i = 0; i < cut->n_groups; i++)
         text.room += TEXT_BYTES + 2 * cut->groups[i].config.bytes;
-        if (cut->groups[i].depth > 0) version = 2;
-    }
     text.at = mem_alloc(MEM_OTHER, text.room);
     if (text.at == NULL) return LOOM_E_NOMEM;
-    manifest_append(&text, "%s%d\nsequence %" PRIu64 "\nnode ", first_words, version,
+    manifest_append(&text, "%s%u\nsequence %" PRIu64 "\nnode ", first_words, SNAPSHOT_VERSION,
                     cut->sequence);
     text_hex(&text, cut->node_uuid, sizeof cut->node_uuid);
     manifest_append(&text,
                     "\nposition %" PRIu64 "\nstamp_ms %" PRIu64 "\ntaken_ms %" PRIu64
-                    "\ngroups %" PRIu32 "\n",
-                    cut->position, cut->timestamp_ms, taken_ms, cut->n_groups);
+                    "\ngroups %" PRIu32 "\nmembership %u\n",
+                    cut->position, cut->timestamp_ms, taken_ms, cut->n_groups, cut->membership_id);
     for (uint32_t i = 0; i < cut->n_groups; i++) {
         add_group(&text, &cut->groups[i], &files[i]);
         totals.n_records += files[i].n_records;
@@ -113,7 +108,6 @@ struct cursor {
     size_t at;
     const char *name;
     struct error *error;
-    uint64_t version;
     int rc; /* First error. Once it is set, the parsing functions do nothing. */
 };
 
@@ -214,7 +208,7 @@ static void take_config(struct cursor *c, struct manifest *manifest, struct snap
 
 static void take_splits(struct cursor *c, struct snapshot_group *g)
 {
-    if (c->version < 2 || c->text.bytes - c->at < 2 || c->text.at[c->at + 1] != 'd') return;
+    if (c->text.bytes - c->at < 2 || c->text.at[c->at + 1] != 'd') return;
     g->depth = (uint32_t)take_u64(c, " depth ", SNAPSHOT_DEPTH_MAX);
     if (g->depth == 0) parse_error(c, "a depth above 0 was expected");
     g->has_left = take_u64(c, " left ", 1) != 0;
@@ -294,9 +288,10 @@ static void take_all(struct cursor *c, struct manifest *manifest, uint64_t seque
                      struct snapshot_found *found)
 {
     struct snapshot_cut *cut = &found->cut;
+    uint64_t version = take_u64(c, first_words, UINT32_MAX);
 
-    c->version = take_u64(c, first_words, 2);
-    if (c->version == 0) parse_error(c, "version 1 or 2 was expected");
+    if (c->rc == 0 && version != SNAPSHOT_VERSION)
+        c->rc = format_unsupported(c->name, version, SNAPSHOT_VERSION, c->error);
     expect_word(c, "\n");
     cut->sequence = take_u64(c, "sequence ", UINT64_MAX);
     if (cut->sequence != sequence) parse_error(c, "the sequence number differs from the file name");
@@ -306,15 +301,10 @@ static void take_all(struct cursor *c, struct manifest *manifest, uint64_t seque
     cut->timestamp_ms = take_u64(c, "\nstamp_ms ", UINT64_MAX);
     found->taken_ms = take_u64(c, "\ntaken_ms ", UINT64_MAX);
     cut->n_groups = (uint32_t)take_u64(c, "\ngroups ", WAL_GROUPS_MAX);
+    cut->membership_id =
+        (uint16_t)take_u64(c, "\nmembership ", cut->n_groups > 0 ? cut->n_groups - 1 : 0);
     expect_word(c, "\n");
-    bool has_split = false;
-
-    for (uint32_t i = 0; i < cut->n_groups && c->rc == 0; i++) {
-        take_group(c, manifest, i, cut);
-        has_split |= c->rc == 0 && manifest->groups[i].depth > 0;
-    }
-    if (c->rc == 0 && c->version == 2 && !has_split)
-        parse_error(c, "version 2 needs a group that has been split");
+    for (uint32_t i = 0; i < cut->n_groups && c->rc == 0; i++) take_group(c, manifest, i, cut);
     take_totals(c, manifest, found);
     if (c->rc == 0 && c->at != c->text.bytes) parse_error(c, "unexpected text after the totals");
 }

@@ -7,6 +7,7 @@
 #ifndef PLUGINS_INTERNAL_WAL_FILES_SNAPSHOT_PRIVATE_H
 #define PLUGINS_INTERNAL_WAL_FILES_SNAPSHOT_PRIVATE_H
 
+#include "plugins/internal/wal/files/format.h"
 #include "plugins/internal/wal/files/snapshot.h"
 
 #define SNAPSHOT_PATH_BYTES 4096u
@@ -112,7 +113,7 @@ int snapshot_manifest_encode(const struct snapshot_cut *cut, const struct snapsh
                              uint64_t taken_ms, struct slice *ret);
 /* snapshot_manifest_decode() parses and validates a manifest. name is used in error messages.
  * sequence is the number in the manifest's file name. Free *ret with snapshot_found_free().
- * Errors: LOOM_E_CORRUPT, LOOM_E_NOMEM. */
+ * Errors: LOOM_E_CORRUPT, LOOM_E_UNSUPPORTED, LOOM_E_NOMEM. */
 int snapshot_manifest_decode(struct slice text, const char *name, uint64_t sequence,
                              struct snapshot_found *ret, struct error *error);
 /* ---- the directory: snapshot_dir.c ----------------------------------------------------------- */

@@ -41,26 +41,16 @@ void log_entry_finish(struct effects *fx, uint64_t timestamp_ms, uint8_t flags)
     if (!fx->has_failed) le_put(le_put(fx->redo.at + TIMESTAMP_OFFSET, timestamp_ms, 8), flags, 1);
 }
 
-static int refuse_version(uint8_t version, struct error *error)
-{
-    if (version > 0 && version < LOG_ENTRY_VERSION)
-        return error_set(
-            error, LOOM_E_CORRUPT,
-            "unsupported log entry version %u: it holds commands, which this build does "
-            "not replay. Follow the procedure in docs/guides/upgrading.md",
-            version);
-    return error_set(error, LOOM_E_CORRUPT,
-                     "unsupported log entry version %u: this build supports %u. The data directory "
-                     "may have been written by a newer LoomCache",
-                     version, LOG_ENTRY_VERSION);
-}
-
 int log_entry_parse(struct slice payload, struct log_entry *ret, struct error *error)
 {
     struct unpack u = unpack_of(payload);
     uint8_t version = unpack_u8(&u);
 
-    if (!u.bad && version != LOG_ENTRY_VERSION) return refuse_version(version, error);
+    if (!u.bad && version != LOG_ENTRY_VERSION)
+        return error_set(error, LOOM_E_CORRUPT,
+                         "unsupported version: a log entry has format version %u, but this "
+                         "release reads version %u. Use the release that wrote it",
+                         version, LOG_ENTRY_VERSION);
     *ret = (struct log_entry){.timestamp_ms = unpack_u64(&u)};
     ret->flags = unpack_u8(&u);
     ret->records = slice_of(u.at, unpack_left(&u));

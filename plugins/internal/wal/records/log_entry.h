@@ -6,8 +6,7 @@
  * batch's last command.
  *
  * In a cluster, a large payload is cut into Raft entries of the type RAFT_PART, and one final entry
- * of the type RAFT_COMMAND. Versions 1 to 6 held commands instead of effects, and cannot be
- * read. */
+ * of the type RAFT_COMMAND. */
 #ifndef PLUGINS_INTERNAL_WAL_RECORDS_LOG_ENTRY_H
 #define PLUGINS_INTERNAL_WAL_RECORDS_LOG_ENTRY_H
 
@@ -15,7 +14,7 @@
 #include "core/command/epoch.h"
 #include "core/store/effects.h"
 
-#define LOG_ENTRY_VERSION 7
+#define LOG_ENTRY_VERSION 8
 #define LOG_ENTRY_TAIL_BYTES 4u
 /* Some command of the batch has changed several keys or the metadata. A replica must then lock all
  * partitions of the log, so that no reader sees a part of that command. */
@@ -38,10 +37,9 @@ struct log_entry {
 int log_entry_parse(struct slice payload, struct log_entry *ret, struct error *error);
 
 /* log_entry_peek() reads the start of a payload, which may be only its first part, and needs no
- * plugins. It returns the version, or 0 if the header is truncated. Old versions have a timestamp
- * too. For the present version, *ret_rest is everything after the header, and otherwise it is
- * empty. */
-uint8_t log_entry_peek(struct slice payload, uint64_t *ret_timestamp_ms, struct slice *ret_rest);
+ * plugins. It returns false if the header is truncated or has another version. Otherwise *ret_rest
+ * is everything after the header. */
+bool log_entry_peek(struct slice payload, uint64_t *ret_timestamp_ms, struct slice *ret_rest);
 /* log_entry_cut_notes() shortens *rest, which is everything after the header of a whole payload, to
  * the records. It returns false if the payload is malformed. */
 bool log_entry_cut_notes(struct slice *rest);

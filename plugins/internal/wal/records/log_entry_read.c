@@ -13,18 +13,18 @@ bool log_entry_cut_notes(struct slice *rest)
     return true;
 }
 
-uint8_t log_entry_peek(struct slice payload, uint64_t *ret_timestamp_ms, struct slice *ret_rest)
+bool log_entry_peek(struct slice payload, uint64_t *ret_timestamp_ms, struct slice *ret_rest)
 {
     struct unpack u = unpack_of(payload);
     uint8_t version = unpack_u8(&u);
 
     *ret_timestamp_ms = unpack_u64(&u);
     *ret_rest = slice_of("", 0);
-    if (version != LOG_ENTRY_VERSION) return u.bad ? 0 : version;
+    if (version != LOG_ENTRY_VERSION) return false;
     unpack_u8(&u);
-    if (u.bad) return 0;
+    if (u.bad) return false;
     *ret_rest = unpack_rest(&u);
-    return version;
+    return true;
 }
 
 static bool take_bytes(const char **at, const char *end, struct slice *ret)

@@ -54,6 +54,4 @@ bool versions_unchanged(const struct versions *v, struct slice name, uint8_t db,
 #define VERSIONS_TERM_SHIFT 36
 void versions_restart(struct versions *v, uint64_t term);
 
-#define VERSIONS_TAG 'V' /* Snapshots of earlier releases have a section with this tag. */
-
 #endif

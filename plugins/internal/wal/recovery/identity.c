@@ -1,7 +1,6 @@
 /* This file reads and creates the file `node`, which identifies the owner of the data directory.
  * The file is written once and has these lines:
- *
- *   loomcache node 1
+ *   loomcache node 2
  *   uuid 0123...            generated with the data directory and repeated in each WAL segment
  *   groups 16
  *   name loomcache-node-0
@@ -39,8 +38,8 @@ static int identity_parse(struct replica *r, const char *path, char *text, struc
                          path);
     if (sscanf(text, "loomcache node %u\nuuid %32s\ngroups %u\nname %255[^\n]", &version, uuid,
                &groups, name) < 3 ||
-        version != 1 || !id_parse(uuid, r->uuid) || groups == 0 || groups > REPLICA_GROUPS_MAX ||
-        (groups & (groups - 1)) != 0)
+        version != NODE_FILE_VERSION || !id_parse(uuid, r->uuid) || groups == 0 ||
+        groups > REPLICA_GROUPS_MAX || (groups & (groups - 1)) != 0)
         return error_set(error, LOOM_E_CORRUPT,
                          "invalid node file %s: offset 0: unknown format or invalid values", path);
     if (groups > store_n_partitions(r->store))
@@ -71,8 +70,8 @@ int identity_write(struct replica *r, uint32_t n_groups, struct error *error)
     int n, rc;
 
     id_text(r->uuid, uuid);
-    n = snprintf(text, sizeof text, "loomcache node 1\nuuid %s\ngroups %u\nname %.255s\n", uuid,
-                 n_groups, r->node_id);
+    n = snprintf(text, sizeof text, "loomcache node %u\nuuid %s\ngroups %u\nname %.255s\n",
+                 NODE_FILE_VERSION, uuid, n_groups, r->node_id);
     n += snprintf(text + n, sizeof text - (size_t)n, "crc %08x\n", crc32c(0, text, (size_t)n));
     rc = disk_replace(r->disk, r->dir, FILE_NAME, text, (size_t)n, NULL);
     if (rc == 0) return 0;
@@ -82,32 +81,18 @@ int identity_write(struct replica *r, uint32_t n_groups, struct error *error)
 
 /* ---- a data directory without a node file ---------------------------------------------------- */
 
-static int read_membership_table(void *arg, uint16_t group, struct slice records, uint64_t n,
-                                 struct error *error)
+/* check_unsplit() refuses a snapshot that was copied from a member after a split. Its groups are
+ * not in slot order, unlike those of a backup. */
+static int check_unsplit(const struct replica *r, const struct snapshot_found *found,
+                         struct error *error)
 {
-    (void)arg;
-    (void)group;
-    (void)error;
-    return snapshot_is_membership(records, n) ? 0 : LOOM_E_CORRUPT;
-}
-
-/* is_membership_group() returns true if the second group of a two-group snapshot is a cluster's
- * membership group. If that group is empty, the configured number of groups decides. */
-static bool is_membership_group(const struct replica *r, const struct snapshot_found *found)
-{
-    const struct snapshot_file *file = snapshot_manifest_file(found, 1);
-
-    if (file == NULL || file->n_records == 0) return r->map.n_initial == 1;
-    return snapshot_load(r->disk, r->dir, found, 1, read_membership_table, NULL, NULL) == 0;
-}
-
-/* data_groups() returns the number of data groups in a snapshot. The snapshot of a cluster node has
- * one more group, the membership group. */
-static uint32_t data_groups(const struct replica *r, const struct snapshot_found *found)
-{
-    uint32_t n = found->cut.n_groups;
-
-    return (n == 2 && is_membership_group(r, found)) || (n > 2 && (n & (n - 1)) != 0) ? n - 1 : n;
+    for (uint32_t i = 0; i < found->cut.n_groups; i++)
+        if (found->cut.groups[i].depth > 0)
+            return error_set(error, LOOM_E_CORRUPT,
+                             "cannot start from snapshot %s/%s alone: its groups have been split. "
+                             "Copy the whole data directory, or restore a backup",
+                             r->dir, found->name);
+    return 0;
 }
 
 static int check_group_count(const struct replica *r, const struct snapshot_found *found,
@@ -139,10 +124,11 @@ static int groups_of_snapshot(struct replica *r, struct error *error)
 
     if (rc != 0) return rc;
     if (n == 0) return unusable_snapshots_check(r->disk, r->dir, &why, error);
-    uint32_t n_from = data_groups(r, &found[0]);
+    uint32_t n_from = found[0].cut.n_groups - (found[0].cut.membership_id != 0);
     struct regroup_request request = {0};
 
-    if (n_from > 0) rc = regroup_requested(r, n_from, &request, error);
+    rc = check_unsplit(r, &found[0], error);
+    if (rc == 0 && n_from > 0) rc = regroup_requested(r, n_from, &request, error);
     if (rc == 0) rc = check_group_count(r, &found[0], request.n_groups, error);
     if (rc == 0) rc = regroup(r, found, n, n_from, &request, error);
     if (rc == 0) r->map.n_initial = request.n_groups;

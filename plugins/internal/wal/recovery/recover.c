@@ -182,14 +182,14 @@ static int check_groups(const struct replica *r, const struct snapshot_found *fo
 
     /* The children of splits follow the membership group. replica_hold_groups() checks them. */
     if (r->cluster != NULL && n > r->map.n_initial + 1) n = r->map.n_initial + 1;
-    /* A standalone node may start from a backup of a cluster member, but not from its data
+    /* A standalone node may start from a snapshot of a cluster member, but not from its data
      * directory. */
+    bool may_have_membership = r->cluster != NULL || is_from_other_node(r, found);
     bool has_membership =
-        (r->cluster != NULL || is_from_other_node(r, found)) && n == r->map.n_initial + 1;
+        may_have_membership && found->cut.membership_id == replica_membership_id(r);
 
     /* The groups are in ascending order, so if the last one has the right number, all do. */
-    if ((n == r->map.n_initial || has_membership) && found->cut.groups[n - 1].group == n - 1)
-        return 0;
+    if (n == r->map.n_initial + has_membership && found->cut.groups[n - 1].group == n - 1) return 0;
     return error_set(
         error, LOOM_E_CORRUPT,
         "snapshot group count mismatch: %s/%s has %u groups, but this data directory has %u",

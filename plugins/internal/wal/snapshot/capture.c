@@ -147,6 +147,7 @@ int capture_begin(struct capture *t, bool *ret_loading, struct error *error)
         if (t->configs == NULL) rc = LOOM_E_NOMEM;
     }
     t->cut = (struct snapshot_cut){.sequence = r->sequence + 1, .groups = t->groups};
+    if (r->cluster != NULL) t->cut.membership_id = (uint16_t)replica_membership_id(r);
     memcpy(t->cut.node_uuid, r->uuid, sizeof r->uuid);
     *ret_loading = !pause_groups(t);
     uint32_t n = t->cut.n_groups;

@@ -311,8 +311,7 @@ int dedup_load(struct request_dedup *dedup, struct slice section, struct error *
     int rc = 0;
 
     if (section.bytes < DEDUP_HEAD_BYTES) return dedup_corrupt(error, "the section is truncated");
-    if (section.at[0] != VERSION)
-        return dedup_corrupt(error, "this release does not support its format version");
+    if (section.at[0] != VERSION) return dedup_corrupt(error, "it has an unsupported version");
     dedup->clock_ms = le_get(section.at + 1, 8);
     for (size_t at = DEDUP_HEAD_BYTES, bytes = 0; rc == 0 && at < section.bytes; at += bytes)
         rc = load_entry(dedup, section.at + at, section.bytes - at, &bytes, error);

@@ -184,7 +184,6 @@ int group_load_section(struct group *group, struct slice section, struct error *
 {
     switch (section.bytes > 0 ? section.at[0] : 0) {
     case STAGE_TAG: return stage_load(&group->stage, section, error);
-    case VERSIONS_TAG: return 0; /* Earlier releases replicated the versions of watched keys. */
     case METADATA_TAG: return metadata_load_section(&group->metadata, section, error);
     case REPLIES_TAG: return replies_load(&group->replies, section, error);
     default: return dedup_load(&group->dedup, section, error);

@@ -79,7 +79,6 @@ struct request {
      * leader. */
     bool bounced;
     uint8_t from; /* In a cluster: index of the request's session in struct forward_sessions. */
-    bool timed;   /* For a peer's request: true if the reply must include took_ns. */
     /* In a cluster: the size of the chunk if the request is an upload chunk, which has no command.
      * Otherwise 0. */
     uint32_t chunk_bytes;

@@ -93,7 +93,6 @@ struct sequencer {
     /* reroute() submits the stale and held requests of each closed group that has none out. */
     void (*reroute)(struct submit_queue *queue);
     /* cluster.h describes the following functions under the prefix cluster_. */
-    int (*holds_all)(struct cluster *c, struct error *error);
     uint64_t (*barrier)(struct cluster *c);
     bool (*barrier_reached)(const struct cluster *c, uint64_t number);
     uint64_t (*barrier_index)(struct cluster *c, uint32_t group);

@@ -373,9 +373,8 @@ int stage_load(struct stage *stage, struct slice section, struct error *error)
     int rc;
 
     if (tag != STAGE_TAG || version != SECTION_VERSION)
-        return error_set(
-            error, LOOM_E_CORRUPT,
-            "invalid staged value in snapshot: this release does not support its format version");
+        return error_set(error, LOOM_E_CORRUPT,
+                         "invalid staged value in snapshot: it has an unsupported version");
     rc = stage_apply(stage, unpack_rest(&u), timestamp_ms);
     if (rc == 0) return 0;
     if (rc == LOOM_E_NOMEM)

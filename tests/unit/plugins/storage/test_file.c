@@ -228,19 +228,19 @@ Test(file, any_damage_of_the_manifest_is_found)
     backend_begin_warm();
     cr_assert(values_put(100, 3000) == 0 && backend_save() == 0);
     backend_end();
-    char *text = scratch_read(scratch_path("values/loom.manifest"), &bytes);
+    char *text = scratch_read(scratch_path("values/loom.manifest-2"), &bytes);
 
-    cr_assert_eq(memcmp(text, "loomfile\1\0\0\0\3\0\0\0", 16), 0, "another format needs another version");
+    cr_assert_eq(memcmp(text, "loomfile\2\0\0\0\3\0\0\0", 16), 0, "another format needs another version");
     cr_assert_eq(bytes, 16 + 3 * 40 + 6 + 6 + 2);
     for (size_t i = 0; i < bytes; i++) {
         text[i] ^= 1;
-        scratch_write("values/loom.manifest", text, bytes);
+        scratch_write("values/loom.manifest-2", text, bytes);
         cr_assert_eq(backend_begin(true), LOOM_E_CORRUPT, "byte %zu", i);
         text[i] ^= 1;
-        scratch_write("values/loom.manifest", text, i);
+        scratch_write("values/loom.manifest-2", text, i);
         cr_assert_eq(backend_begin(true), LOOM_E_CORRUPT, "%zu bytes", i);
     }
-    scratch_write("values/loom.manifest", text, bytes);
+    scratch_write("values/loom.manifest-2", text, bytes);
     cr_assert(backend_begin(true) == 0 && t.n_found == 100);
     backend_end();
     cr_assert_eq(truncate(scratch_path("values/loom-0000000000000002.values"), 4096), 0);

@@ -118,8 +118,6 @@ Test(check, a_leader_steps_down_before_it_is_reinstalled)
 /* With the third member gone no scrub confirms a source, so the quarantine lasts. */
 Test(check, a_quarantine_outlasts_a_restart_and_the_member_still_votes)
 {
-    struct error error;
-
     open_checked(0);
     *value_on(follower, "a") = '5';
     change("APPEND a x");
@@ -128,7 +126,7 @@ Test(check, a_quarantine_outlasts_a_restart_and_the_member_still_votes)
     restart_from_snapshot(follower);
     kit_run(&kit, 5000);
     cr_assert(view_on(follower).n_quarantined == 1 && has_evidence(follower, "(change to a)"));
-    cr_assert_eq(cluster_holds_all(kit.nodes[follower].cluster, &error), LOOM_E_STATE);
+    cr_assert_eq(cluster_barrier_index(kit.nodes[follower].cluster, 0), 0, "a backup must not get the group");
     cr_assert(kit_set(&kit, "c", "3"));
     /* Now it alone has that write: it is elected, passes the log on, and hands over. */
     kit_crash(&kit, leader);

@@ -63,24 +63,3 @@ Test(barrier, a_partitioned_node_waits)
     cr_assert(kit_has(&kit, 0, "key"));
     kit_close(&kit);
 }
-
-Test(barrier, a_node_that_lacks_groups_names_one_that_holds_all)
-{
-    struct error error = {0};
-    struct kit kit;
-    uint32_t n_refused = 0;
-
-    open_three(&kit);
-    for (uint32_t i = 0; i < 3; i++) cr_assert_eq(cluster_holds_all(kit.nodes[i].cluster, &error), 0, "%s", error.text);
-    kit_close(&kit);
-    kit_open(&kit, 5, (struct kit_setup){.n_groups = 4, .expect = 5, .replicas = 2});
-    kit_start_all(&kit);
-    kit_until(&kit, kit_settled, 20000);
-    for (uint32_t i = 0; i < 5; i++)
-        if (cluster_holds_all(kit.nodes[i].cluster, &error) != 0) {
-            cr_assert(strstr(error.text, "of the cluster's 4 groups") != NULL, "%s", error.text);
-            n_refused++;
-        }
-    cr_assert_geq(n_refused, 3);
-    kit_close(&kit);
-}

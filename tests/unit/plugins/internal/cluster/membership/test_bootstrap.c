@@ -2,7 +2,6 @@
 #include <errno.h>
 #include <stdio.h>
 
-#include "core/base/crc32c.h"
 #include "plugins/internal/wal/snapshot/snapshotter.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/plugins/internal/cluster/cluster_kit.h"
@@ -357,39 +356,6 @@ Test(bootstrap, half_of_the_votes_found_nothing)
     kit_close(&kit);
 }
 
-/* An earlier release listed all bootstrap nodes. One of them may have lost power before it began its groups, or even
- * before it heard that all had voted. */
-Test(bootstrap, a_first_start_of_an_earlier_release_is_finished)
-{
-    for (int formed = 0; formed < 2; formed++) {
-        char text[1000], id[ID_TEXT_BYTES];
-        struct kit kit;
-
-        kit_open(&kit, 3, (struct kit_setup){.n_groups = 4, .expect = 2, .replicas = 3});
-        kit_isolate(&kit, 2, true);
-        kit_start_all(&kit);
-        run_until_in(&kit, 0, CLUSTER_FILE_STARTED);
-        id_text(kit.nodes[0].cluster->id, id);
-        int n = sprintf(text, "loomcache cluster 1\nstate %s\nid %s\ngroups 4\nreplicas 3\n",
-                        formed ? "formed" : "accepted", id);
-
-        for (int i = 1; i <= 3; i++) n += sprintf(text + n, "member %016x %s 17654 7654 host node-%d\n", i, id, i);
-        n += sprintf(text + n, "refused %s\n", id);
-        n += sprintf(text + n, "crc %08x\n", crc32c(0, text, (size_t)n));
-        kit_stop(&kit, 2);
-        cr_assert_eq(disk_replace(disk_sim_disk(kit.nodes[2].disk), kit.nodes[2].dir, "cluster", text, (size_t)n, NULL),
-                     0);
-        kit_start(&kit, 2);
-        kit_run(&kit, 2000);
-        cr_assert_eq(cluster_group_at(kit.nodes[2].cluster, 0)->last_index, 0, "it begins nothing by itself");
-        kit_isolate(&kit, 2, false);
-        kit_run(&kit, 2000);
-        kit_until(&kit, kit_settled, 30000);
-        check_active(&kit, 3);
-        kit_close(&kit);
-    }
-}
-
 Test(bootstrap, later_nodes_join_and_groups_move_to_them)
 {
     struct kit kit;
@@ -524,7 +490,6 @@ Test(bootstrap, a_damaged_file_is_named)
     kit_until(&kit, kit_settled, 10000);
     snprintf(path, sizeof path, "%s/cluster", kit.nodes[0].dir);
     at = disk_sim_data(kit.nodes[0].disk, path, &bytes);
-    cr_assert_not_null(memmem(at, bytes, " 17654 7654 node-a node-a\n", 26), "the release before needs a member");
     for (size_t i = 0; i + 1 < bytes; i++) { /* the last one ends the line */
         at[i] ^= 1;
         cluster_file_close(kit.nodes[0].cluster);

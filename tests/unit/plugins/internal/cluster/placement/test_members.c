@@ -54,16 +54,7 @@ static struct members_command replace(uint64_t old, uint64_t id)
     return c;
 }
 
-static struct members_command found(void)
-{
-    return (struct members_command){.kind = MEMBERS_BOOTSTRAP, .n_groups = 16, .replicas = 3, .cluster = {1, 2, 3}};
-}
-
-static void begin(void)
-{
-    memset(&members, 0, sizeof members);
-    cr_assert_eq(apply(found()), 0);
-}
+static void begin(void) { members = (struct members){.epoch = 1, .n_groups = 16, .replicas = 3, .cluster = {1, 2, 3}}; }
 
 /* Is it refused, with these words? */
 static void refused(struct members_command c, int code, const char *words)
@@ -84,16 +75,8 @@ static void done(struct members_command c, uint64_t by)
     cr_assert_eq(members.epoch, epoch + by);
 }
 
-Test(members, roster)
+Test(members, no_cluster_yet)
 {
-    struct members_command wrong = found();
-
-    cr_assert_eq(members.epoch, 1);
-    cr_assert_eq(members.n_groups, 16);
-    cr_assert_eq(members.cluster[2], 3);
-    done(found(), 0);
-    wrong.n_groups = 32;
-    refused(wrong, LOOM_E_STATE, "cannot bootstrap: a cluster already exists");
     memset(&members, 0, sizeof members);
     refused(add(1, "a"), LOOM_E_STATE, "cannot change the membership: no cluster exists yet");
     cr_assert_eq(members_ring(&members, &(struct ring){0}, &error), LOOM_E_STATE);

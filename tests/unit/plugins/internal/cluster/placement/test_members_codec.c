@@ -8,7 +8,6 @@
 #include "core/base/mem.h"
 #include "core/base/random.h"
 #include "plugins/internal/cluster/placement/members.h"
-#include "plugins/internal/wal/files/snapshot.h"
 
 /* Asserted very often: what Criterion tells its parent about each would take most of the time. */
 #define MUST(condition, ...)                                                                                           \
@@ -33,7 +32,7 @@ static void random_text(struct random *random, char *ret, size_t capacity, bool 
 
 static struct members_command random_command(struct random *random)
 {
-    struct members_command c = {.kind = (enum members_kind)(1 + random_below(random, 9))};
+    struct members_command c = {.kind = (enum members_kind)(1 + random_below(random, MEMBERS_DETACH))};
 
     c.id = 1 + random_below(random, 90);
     c.old = 1 + random_below(random, 90);
@@ -47,6 +46,7 @@ static struct members_command random_command(struct random *random)
     random_text(random, c.client, sizeof c.client, true);
     random_text(random, c.peer, sizeof c.peer, false);
     random_text(random, c.text, sizeof c.text, false);
+    random_text(random, c.labels.zone, sizeof c.labels.zone, true);
     return c;
 }
 
@@ -132,9 +132,9 @@ Test(members_code, what_never_gets_into_the_log)
     never(d, "invalid membership command: the id of the replaced node is 0");
     d = (struct members_command){.kind = MEMBERS_AUDIT, .text = "a\nb"};
     never(d, "invalid membership command: an audit line is empty, too long or contains control bytes");
-    d = (struct members_command){.kind = MEMBERS_BOOTSTRAP, .n_groups = 12, .replicas = 3};
+    d = (struct members_command){.kind = MEMBERS_DETACH, .n_groups = 12, .replicas = 3};
     never(d, "invalid membership command: the number of groups is not a power of two from 1 to 256");
-    d = (struct members_command){.kind = MEMBERS_BOOTSTRAP, .n_groups = 16, .replicas = 8};
+    d = (struct members_command){.kind = MEMBERS_DETACH, .n_groups = 16, .replicas = 8};
     never(d, "invalid membership command: the number of replicas is not between 1 and 7");
 }
 
@@ -177,9 +177,6 @@ Test(members_code, states_there_and_back)
             if (random_below(&random, 8) != 0 && i != 399) continue;
             size_t size = members_encode(&members, bytes, sizeof bytes);
             MUST(size > 0);
-            MUST(snapshot_is_membership(slice_of(bytes, size), 1));
-            MUST(!snapshot_is_membership(slice_of(bytes, size - 1), 1));
-            MUST(!snapshot_is_membership(slice_of(bytes, size + 1), 1));
             MUST(members_decode(slice_of(bytes, size), &other, &error) == 0, "%s", error.text);
             MUST(members_encode(&other, bytes2, sizeof bytes2) == size);
             cr_assert_arr_eq(bytes, bytes2, size);
@@ -196,7 +193,7 @@ Test(members_code, a_state_that_ends_too_early)
     for (int i = 0; members.n < 4 || members.n_removed < 3 || members.n_audits < 3; i++) {
         char payload[MEMBERS_COMMAND_BYTES];
         struct members_command c = random_command(&random);
-        if (i == 0) c.kind = MEMBERS_BOOTSTRAP;
+        if (i == 0) c.kind = MEMBERS_DETACH;
         c.id = 1 + c.id % 9; /* soon removed, and the bytes are few */
         int n = members_command_encode(&c, payload, &error);
         members_apply(&members, slice_of(payload, (size_t)n), &error);
@@ -233,15 +230,14 @@ static void not_a_state(const char *words)
 Test(members_code, what_no_log_makes)
 {
     struct members_command commands[] = {
-        {.kind = MEMBERS_BOOTSTRAP, .n_groups = 16, .replicas = 3},
         {.kind = MEMBERS_ADD, .id = 1, .name = "a", .peer = "h:1"},
         {.kind = MEMBERS_ADD, .id = 2, .name = "b", .peer = "h:2"},
         {.kind = MEMBERS_ADD, .id = 3, .name = "c", .peer = "h:3"},
         {.kind = MEMBERS_REMOVE, .id = 3},
     };
-    static struct members good;
+    static struct members good = {.epoch = 1, .n_groups = 16, .replicas = 3};
 
-    for (int i = 0; i < 5; i++) {
+    for (int i = 0; i < 4; i++) {
         char payload[MEMBERS_COMMAND_BYTES];
         int n = members_command_encode(&commands[i], payload, &error);
         cr_assert_eq(members_apply(&good, slice_of(payload, (size_t)n), &error), 0);
@@ -283,8 +279,8 @@ Test(members_code, no_cluster_yet)
 /* Nodes of other versions read these. */
 Test(members_code, bytes_are_the_same_in_every_version)
 {
-    static const unsigned char expected[] = {1, 2, 5, 0, 0, 0, 0, 0, 0, 0, 9,   0, 0, 0, 0, 0,   0,   0,
-                                             0, 0, 0, 0, 0, 0, 0, 8, 1, 0, 'n', 0, 0, 3, 0, 'p', ':', '1'};
+    static const unsigned char expected[] = {3, 1, 5, 0, 0, 0, 0, 0,   0, 0, 9, 0, 0,   0,   0,   0, 0, 0, 0, 0, 0,
+                                             0, 0, 0, 0, 8, 1, 0, 'n', 0, 0, 3, 0, 'p', ':', '1', 0, 0, 0, 0, 0};
     struct members_command c = {.kind = MEMBERS_ADD, .id = 5, .uuid = {9, [15] = 8}, .name = "n", .peer = "p:1"};
     char payload[MEMBERS_COMMAND_BYTES];
 

@@ -80,23 +80,6 @@ Test(ring, members_are_different_nodes)
         }
 }
 
-Test(ring, loads_are_bounded)
-{
-    for (uint32_t set = 0; set < SETS; set++)
-        for (uint32_t n = 4; n <= 20; n++)
-            for (uint32_t k = 0; k < 3; k++) {
-                uint32_t n_groups = group_counts[k], load[20] = {0}, most = 0;
-
-                name_nodes(n, set);
-                place(n, n_groups, 3, &before);
-                for (uint32_t g = 0; g < n_groups; g++)
-                    for (uint32_t i = 0; i < n; i++) load[i] += has(&before, g, nodes[i].id);
-                for (uint32_t i = 0; i < n; i++) most = load[i] > most ? load[i] : most;
-                MUST(most * 4 * n <= 5 * 3 * n_groups + 4 * n - 1, "%u nodes, %u groups: one has %u", n, n_groups,
-                     most);
-            }
-}
-
 /* With one point each, some nodes are near to all groups and soon full: groups that these refused
  * must still find their last member. */
 Test(ring, finds_space_where_only_full_nodes_are_left)
@@ -141,25 +124,6 @@ Test(ring, leaders_are_spread)
             }
 }
 
-/* A node that comes takes its share, and one that goes leaves it; the ring of n nodes and of n + 1
- * is the same pair both ways. */
-Test(ring, little_moves)
-{
-    for (uint32_t set = 0; set < SETS; set++)
-        for (uint32_t n = 3; n <= 10; n++)
-            for (uint32_t k = 0; k < 3; k++) {
-                uint32_t n_groups = group_counts[k], share = 3 * n_groups / (n + 1), others;
-
-                name_nodes(n + 1, set);
-                place(n, n_groups, 3, &before);
-                place(n + 1, n_groups, 3, &after);
-                uint32_t came = moved(&before, &after, nodes[n].id, &others);
-                MUST(came <= share * 8 / 5 + 4, "%u nodes and one more, %u groups, set %u", n, n_groups, set);
-                MUST(others <= share / 3 + 4, "%u moved among the others", others);
-                MUST(moved(&after, &before, nodes[n].id, &others) == came);
-            }
-}
-
 Test(ring, order_and_ids_do_not_matter)
 {
     name_nodes(9, 1);
@@ -180,15 +144,15 @@ Test(ring, order_and_ids_do_not_matter)
 /* These must never change: a node that placed otherwise would look for data where none are. */
 Test(ring, is_the_same_in_every_version)
 {
-    static const uint8_t expected[17][3] = {{5, 2, 3}, {2, 1, 3}, {3, 1, 5}, {2, 1, 3}, {5, 1, 4}, {5, 4, 1},
-                                            {5, 4, 1}, {3, 5, 4}, {1, 4, 5}, {4, 3, 2}, {1, 4, 5}, {2, 5, 4},
-                                            {3, 2, 4}, {4, 2, 5}, {1, 3, 4}, {4, 5, 3}, {5, 3, 4}};
+    static const uint8_t expected[17][3] = {{5, 2, 3}, {2, 1, 3}, {3, 1, 2}, {2, 1, 3}, {5, 1, 4}, {5, 4, 1},
+                                            {5, 4, 1}, {3, 5, 1}, {1, 4, 5}, {4, 3, 2}, {1, 5, 2}, {2, 5, 4},
+                                            {3, 2, 4}, {4, 2, 5}, {1, 3, 4}, {4, 5, 3}, {3, 2, 1}};
     struct ring_node five[] = {{.id = 1, .name = "loomcache-0"},
                                {.id = 2, .name = "loomcache-1"},
                                {.id = 3, .name = "loomcache-2"},
                                {.id = 4, .name = "loomcache-3"},
                                {.id = 5, .name = "loomcache-4"}};
-    struct ring_settings settings = {16, 3, 0, RING_BOUNDED};
+    struct ring_settings settings = {16, 3, 0};
 
     cr_assert_eq(ring_place(five, 5, &settings, &before, NULL), 0);
     for (uint32_t g = 0; g <= 16; g++)
@@ -197,22 +161,9 @@ Test(ring, is_the_same_in_every_version)
                          before.members[g][1], before.members[g][2]);
 }
 
-Test(ring, places_the_metadata_group_without_looking_at_loads)
-{
-    for (uint32_t set = 0; set < SETS; set++) {
-        name_nodes(7, set);
-        place(6, 16, 3, &before);
-        place(7, 256, 7, &after);
-        for (uint32_t i = 0, k = 0; i < 3; i++, k++) { /* the seventh stands between, or does not */
-            if (after.members[256][k] == nodes[6].id) k++;
-            cr_assert_eq(before.members[16][i], after.members[256][k]);
-        }
-    }
-}
-
 Test(ring, says_what_it_cannot_place)
 {
-    struct ring_settings settings = {16, 3, 0, RING_BOUNDED};
+    struct ring_settings settings = {16, 3, 0};
     struct ring_node two[] = {{.id = 1, .name = "a"}, {.id = 2, .name = "a"}};
     struct error error = {0};
 
@@ -227,11 +178,7 @@ Test(ring, says_what_it_cannot_place)
     cr_assert_eq(ring_place(two, 2, &settings, &before, &error), LOOM_E_INVALID);
     two[1] = (struct ring_node){.id = 2, .name = "b"};
     for (uint32_t i = 0; i < 5; i++) {
-        struct ring_settings wrong[] = {{0, 3, 0, RING_BOUNDED},
-                                        {257, 3, 0, RING_BOUNDED},
-                                        {16, 0, 0, RING_BOUNDED},
-                                        {16, 8, 0, RING_BOUNDED},
-                                        {16, 3, 1025, RING_BOUNDED}};
+        struct ring_settings wrong[] = {{0, 3, 0}, {257, 3, 0}, {16, 0, 0}, {16, 8, 0}, {16, 3, 1025}};
         cr_assert_eq(ring_place(two, 2, &wrong[i], &before, &error), LOOM_E_INVALID);
     }
     name_nodes(RING_NODES_MAX + 1, 0);
@@ -243,7 +190,7 @@ Test(ring, says_what_it_cannot_place)
 
 Test(ring, no_memory)
 {
-    struct ring_settings settings = {16, 3, 0, RING_BOUNDED};
+    struct ring_settings settings = {16, 3, 0};
     uint64_t used = mem_used(MEM_OTHER);
 
     name_nodes(5, 0);
@@ -256,16 +203,9 @@ Test(ring, no_memory)
     cr_assert_eq(mem_used(MEM_OTHER), used);
 }
 
-/* ---- RING_EVEN ----------------------------------------------------------------------------------------------- */
+/* ---- failure domains ----------------------------------------------------------------------------------------- */
 
 static const char *const labels[] = {"a", "b", "c", "d", "e"};
-
-static void place_evenly(uint32_t n, uint32_t n_groups, uint32_t replicas, struct ring *ret)
-{
-    struct ring_settings settings = {.n_groups = n_groups, .replicas = replicas, .version = RING_EVEN};
-
-    MUST(ring_place(nodes, n, &settings, ret, NULL) == 0);
-}
 
 static uint32_t load_of(const struct ring *ring, uint64_t id)
 {
@@ -297,7 +237,7 @@ Test(ring, even_loads_differ_by_at_most_one)
     for (uint32_t n = 3; n <= RING_NODES_MAX; n += n < 20 ? 1 : 27)
         for (uint32_t k = 0; k < 3; k++) {
             name_nodes(n, n + k);
-            place_evenly(n, group_counts[k], 3, &before);
+            place(n, group_counts[k], 3, &before);
             for (uint32_t i = 0; i < n; i++) {
                 uint32_t load = load_of(&before, nodes[i].id), least = 3 * group_counts[k] / n;
 
@@ -313,7 +253,7 @@ Test(ring, no_zone_holds_a_majority_and_each_zone_is_even)
             for (uint32_t n = replicas < n_zones ? n_zones : replicas; n <= 20; n++) {
                 name_nodes(n, n);
                 for (uint32_t i = 0; i < n; i++) nodes[i].zone = labels[i % n_zones];
-                place_evenly(n, 64, replicas, &before);
+                place(n, 64, replicas, &before);
                 check_spread(&before, n, n_zones);
                 for (uint32_t i = 0; i < n; i++)
                     for (uint32_t k = i % n_zones; k < n; k += n_zones)
@@ -324,12 +264,12 @@ Test(ring, no_zone_holds_a_majority_and_each_zone_is_even)
 Test(ring, two_zones_change_nothing_but_machines_do)
 {
     name_nodes(9, 0);
-    place_evenly(9, 64, 3, &before);
+    place(9, 64, 3, &before);
     for (uint32_t i = 0; i < 9; i++) nodes[i].zone = labels[i % 2];
-    place_evenly(9, 64, 3, &after);
+    place(9, 64, 3, &after);
     cr_assert_arr_eq(before.members, after.members, sizeof before.members);
     for (uint32_t i = 0; i < 9; i++) nodes[i].machine = labels[i % 3];
-    place_evenly(9, 64, 3, &after);
+    place(9, 64, 3, &after);
     check_spread(&after, 9, 3);
 }
 
@@ -337,7 +277,7 @@ Test(ring, the_membership_group_has_three_voters_with_one_replica)
 {
     for (uint32_t n = 1; n <= 5; n++) {
         name_nodes(n, 0);
-        place_evenly(n, 16, 1, &before);
+        place(n, 16, 1, &before);
         cr_assert_eq(ring_size(&before, 0), 1);
         cr_assert_eq(ring_size(&before, 16), n < 3 ? n : 3);
     }
@@ -346,9 +286,9 @@ Test(ring, the_membership_group_has_three_voters_with_one_replica)
 Test(ring, added_nodes_take_neither_the_membership_group_nor_a_sole_data_group)
 {
     name_nodes(12, 0);
-    place_evenly(3, 1, 3, &before);
+    place(3, 1, 3, &before);
     for (uint32_t n = 4; n <= 12; n++) {
-        place_evenly(n, 1, 3, &after);
+        place(n, 1, 3, &after);
         cr_assert_arr_eq(before.members, after.members, sizeof before.members, "%u nodes", n);
     }
 }
@@ -359,8 +299,8 @@ Test(ring, an_even_ring_moves_little_more_than_a_new_node_receives)
 
     for (uint32_t n = 4; n < 24; n++) {
         name_nodes(n + 1, n);
-        place_evenly(n, 64, 3, &before);
-        place_evenly(n + 1, 64, 3, &after);
+        place(n, 64, 3, &before);
+        place(n + 1, 64, 3, &after);
         n_moved += moved(&before, &after, nodes[n].id, &n_others);
         n_needed += load_of(&after, nodes[n].id);
     }

@@ -328,8 +328,14 @@ static void submit(struct group *group, enum raft_entry_type type, struct slice 
 /* found - a registry with something in it. */
 static void found(void)
 {
-    struct members_command command = {
-        .kind = MEMBERS_BOOTSTRAP, .n_groups = GROUPS, .replicas = 2, .cluster = {1, 2, 3}};
+    struct members_command command = {.kind = MEMBERS_DETACH,
+                                      .id = 1,
+                                      .name = "a",
+                                      .peer = "h:1",
+                                      .text = "bootstrap",
+                                      .n_groups = GROUPS,
+                                      .replicas = 2,
+                                      .cluster = {1, 2, 3}};
     char bytes[MEMBERS_COMMAND_BYTES];
     struct error error;
     int n = members_command_encode(&command, bytes, &error);

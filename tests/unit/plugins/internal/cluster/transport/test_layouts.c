@@ -2,7 +2,6 @@
  * because one table drives both encoding and decoding. */
 #include <criterion/criterion.h>
 
-#include "plugins/internal/cluster/membership/membership.h"
 #include "plugins/internal/cluster/snapshot/install_private.h"
 #include "plugins/internal/cluster/transport/message.h"
 
@@ -46,24 +45,13 @@ Test(layouts, an_offer_of_a_snapshot)
     struct install_frame frame;
     const struct install_offer *o = &frame.offer;
 
-    memcpy(bytes + 8, rest.at, rest.bytes);
-    cr_assert_eq(install_frame_parse(slice_of(bytes, 8 + rest.bytes), &frame, NULL), 0);
+    memcpy(bytes + 8, rest.at, rest.bytes - 15); /* Zeros follow: no splits, and the configuration. */
+    bytes[9] = 3;                                /* The format. */
+    cr_assert_eq(install_frame_parse(slice_of(bytes, 8 + rest.bytes + 1), &frame, NULL), 0);
     const uint64_t found[] = {o->file.group,        o->term,           o->last_index,     o->last_term,
                               o->config_index,      o->stamp_ms,       o->file.sequence,  o->file.node_uuid[0],
                               o->file.node_uuid[8], o->file.n_records, o->file.raw_bytes, o->file.file_bytes,
                               o->file.crc,          o->config.bytes};
 
     for (size_t i = 0; i < sizeof found / sizeof *found; i++) cr_assert_eq(found[i], i + 2);
-}
-
-Test(layouts, a_node_that_asks_to_join)
-{
-    static const char bytes[] = {1, [8] = 'u', [24] = 2, [26] = 3, [28] = 1, 'h', 1, 'n'};
-    static struct replica replica = {.self = 1, .uuid = {'u'}, .node_id = "n"};
-    static struct cluster c = {.replica = &replica, .settings = {.host = "h", .peer_port = 2, .client_port = 3}};
-    char at[64];
-    struct pack p = pack_into(at, sizeof at);
-
-    join_pack(&c, &p);
-    cr_assert(slice_equal(packed(&p), slice_of(bytes, sizeof bytes)));
 }

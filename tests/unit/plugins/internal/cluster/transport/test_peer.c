@@ -97,10 +97,10 @@ Test(peer, damaged_and_foreign_hellos_are_refused)
     for (size_t n = 0; n < bytes; n++)
         cr_assert_eq(cluster_accept_hello(kit.nodes[0].cluster, slice_of(at, n), true, 1, &peer, &error),
                      CLUSTER_HELLO_REFUSED, "%zu bytes", n);
-    at[4] = at[6] = 9; /* the versions */
+    at[4] = at[6] = 99; /* the versions */
     cr_assert_eq(cluster_accept_hello(kit.nodes[0].cluster, slice_of(at, bytes), true, 1, &peer, &error),
                  CLUSTER_HELLO_REFUSED);
-    cr_assert(strstr(error.text, "versions 9 to 9") != NULL, "%s", error.text);
+    cr_assert(strstr(error.text, "versions 99 to 99") != NULL, "%s", error.text);
     at[4] = at[6] = 0;
     cr_assert_eq(cluster_accept_hello(kit.nodes[0].cluster, slice_of(at, bytes), true, 1, &peer, &error),
                  CLUSTER_HELLO_REFUSED);
@@ -129,10 +129,10 @@ Test(peer, the_newest_version_that_both_speak)
     cr_assert_eq(cluster_accept_hello(kit.nodes[0].cluster, slice_of(at, bytes), true, 1, &peer, &error),
                  CLUSTER_HELLO_REFUSED);
     cr_assert(strstr(error.text, "one release at a time") != NULL, "%s", error.text);
-    at[4] = at[6] = PROTOCOL_7 - 1;
+    at[4] = at[6] = PROTOCOL_OLDEST - 1;
     cr_assert_eq(cluster_accept_hello(kit.nodes[0].cluster, slice_of(at, bytes), true, 1, &peer, &error),
                  CLUSTER_HELLO_REFUSED);
-    cr_assert(strstr(error.text, "upgrade them together") != NULL, "%s", error.text);
+    cr_assert(strstr(error.text, "unsupported version") != NULL, "%s", error.text);
     kit_close(&kit);
 }
 

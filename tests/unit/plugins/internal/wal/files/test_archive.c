@@ -302,49 +302,49 @@ static void refused(const char *why)
 
 Test(archive, forged)
 {
-    forge_head(1, 1, 10);
+    forge_head(ARCHIVE_VERSION, 1, 10);
     forge_member("a.dat", 5, 10);
     forge_piece(10, 10);
     forge_end(1, 10);
     cr_assert_eq(check_buffer(NULL), 0, "a good one, so that the others fail for their own reason");
-    forge_head(2, 0, 0);
-    refused("unsupported format version");
-    forge_head(1, ARCHIVE_MEMBERS_MAX + 1, 0);
+    forge_head(ARCHIVE_VERSION + 1, 0, 0);
+    cr_assert_eq(check_buffer(NULL), LOOM_E_UNSUPPORTED);
+    forge_head(ARCHIVE_VERSION, ARCHIVE_MEMBERS_MAX + 1, 0);
     refused("too many members");
-    forge_head(1, 1, 10);
+    forge_head(ARCHIVE_VERSION, 1, 10);
     forge_member("../a.dat", 8, 10);
     refused("invalid member name");
-    forge_head(1, 1, 10);
+    forge_head(ARCHIVE_VERSION, 1, 10);
     forge_member("a.dat", 4000000000u, 10);
     refused("invalid length of a member name");
-    forge_head(1, 1, 10);
+    forge_head(ARCHIVE_VERSION, 1, 10);
     forge_member("a.dat", 5, 11);
     refused("more members or bytes");
-    forge_head(1, 0, 10);
+    forge_head(ARCHIVE_VERSION, 0, 10);
     forge_member("a.dat", 5, 0);
     refused("more members or bytes");
-    forge_head(1, 1, UINT64_MAX);
+    forge_head(ARCHIVE_VERSION, 1, UINT64_MAX);
     forge_member("a.dat", 5, UINT64_MAX);
     forge_piece(4000000000u, 10);
     refused("invalid chunk length");
-    forge_head(1, 1, 1u << 20);
+    forge_head(ARCHIVE_VERSION, 1, 1u << 20);
     forge_member("a.dat", 5, 1u << 20);
     forge_piece(ARCHIVE_CHUNK_BYTES + 1, ARCHIVE_CHUNK_BYTES + 1);
     refused("invalid chunk length");
-    forge_head(1, 1, 10);
+    forge_head(ARCHIVE_VERSION, 1, 10);
     forge_member("a.dat", 5, 10);
     forge_piece(0, 0);
     refused("invalid chunk length");
-    forge_head(1, 1, 10);
+    forge_head(ARCHIVE_VERSION, 1, 10);
     forge_member("a.dat", 5, 10);
     forge_piece(11, 11);
     refused("invalid chunk length");
-    forge_head(1, 2, 10);
+    forge_head(ARCHIVE_VERSION, 2, 10);
     forge_member("a.dat", 5, 10);
     forge_piece(10, 10);
     forge_end(1, 10);
     refused("totals in the trailer do not match");
-    forge_head(1, 1, 10);
+    forge_head(ARCHIVE_VERSION, 1, 10);
     forge_end(0, 0);
     refused("totals in the trailer do not match");
 }
@@ -467,7 +467,7 @@ Test(archive, the_same_name_twice)
     struct fake_disk *fake = fake_disk_new();
     struct error error;
 
-    forge_head(1, 2, 0);
+    forge_head(ARCHIVE_VERSION, 2, 0);
     forge_member("a.dat", 5, 0);
     forge_member("a.dat", 5, 0);
     forge_end(2, 0);

@@ -211,10 +211,9 @@ static void forge(const char *from, const char *to)
 Test(snapshot_damage, a_forged_manifest)
 {
     static const char *const cases[][3] = {
-        {"snapshot 1\n", "snapshot 3\n", "offset 19: a number up to 2"},
-        {"snapshot 1\n", "snapshot 0\n", "version 1 or 2"},
-        {"snapshot 1\n", "snapshot 2\n", "version 2 needs a group that has been split"},
-        {" config_index", " depth 1 left 0 split 5/1 config_index", "config_index"},
+        {"snapshot 3\n", "snapshot x\n", "offset 19: a number up to"},
+        {"membership 0", "membership 3", "a number up to 2"},
+        {" config_index", " depth 2 left 0 split 5/1 config_index", "split"},
         {"sequence 7", "sequence 8", "sequence number differs"},
         {"sequence 7", "sequence 07", "a number"},
         {"groups 3", "groups 258", "up to 257"},

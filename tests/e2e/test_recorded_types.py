@@ -1,6 +1,6 @@
-"""This suite tests that data directories, backups and configuration files of earlier builds still load.
+"""This suite tests that the recorded data directories, backups and configuration files load.
 
-The fixtures are tests/fixtures/all-types-*. Every data type, script, function library and ACL user must be preserved.
+See tests/fixtures/README.md. Every data type, script, function library and ACL user must be preserved.
 """
 import pathlib
 import subprocess
@@ -11,20 +11,13 @@ from kit import where
 from kit.cluster import Cluster
 from kit.contents import ask, contents
 from kit.durable import Durable
-from kit.refusal import EXIT_CONFIG, REFUSAL, assert_message, assert_refused, fingerprint
 from kit.wire import Refused
-
-WITH_COMMANDS = where.SOURCE / "tests" / "fixtures" / "all-types-1"  # Its WALs hold commands, not effects.
 
 
 def fixtures():
-    found = sorted((where.SOURCE / "tests" / "fixtures").glob("all-types-*"))
+    found = sorted((where.SOURCE / "tests" / "fixtures").glob("v*/all-types"))
     assert found
     return found
-
-
-def loadable_directories():
-    return [fixture for fixture in fixtures() if fixture != WITH_COMMANDS]
 
 
 def run(*words, cwd=None):
@@ -34,7 +27,7 @@ def run(*words, cwd=None):
 
 
 def unpack(scene, archive):
-    directory = scene.directory / archive.parent.name
+    directory = scene.directory / archive.parents[1].name
     directory.mkdir()
     run("tar", "xzf", archive, "-C", directory)
     return directory
@@ -57,8 +50,8 @@ def compare(node, file, n_databases):
 
 @pytest.mark.needs_wal
 def test_node_directory(scene):
-    """The old snapshot and WAL load, and so does a new snapshot of them."""
-    for fixture in loadable_directories():
+    """The recorded snapshot and WAL load, and so does a new snapshot of them."""
+    for fixture in fixtures():
         durable = Durable(scene, directory=unpack(scene, fixture / "node.tar.gz"))
         run(where.build() / "loomctl", "wal", "verify", durable.directory)
         compare(durable.start(), fixture / "node.expected", 16)
@@ -70,26 +63,9 @@ def test_node_directory(scene):
 
 
 @pytest.mark.needs_wal
-def test_a_node_with_logged_commands_is_refused(scene):
-    durable = Durable(scene, directory=unpack(scene, WITH_COMMANDS / "node.tar.gz"))
-    assert_refused(durable, *REFUSAL)
-    run(where.build() / "loomctl", "wal", "verify", durable.directory)
-    assert "(commands of an earlier release)" in run(where.build() / "loomctl", "wal", "show", durable.directory)
-
-
-@pytest.mark.needs_wal
-def test_a_member_with_logged_commands_is_refused(scene):
-    cluster = Cluster(scene, directory=unpack(scene, WITH_COMMANDS / "cluster.tar.gz"))
-    before = fingerprint(cluster.directory)
-    for i in range(3):
-        assert_message(cluster.start(i), EXIT_CONFIG, REFUSAL)
-    assert fingerprint(cluster.directory) == before
-
-
-@pytest.mark.needs_wal
 def test_node_backup(scene):
     for fixture in fixtures():
-        durable = Durable(scene, directory=scene.directory / fixture.name)
+        durable = Durable(scene, directory=scene.directory / fixture.parent.name)
         run(where.build() / "loomctl", "restore", fixture / "node.loom", durable.directory)
         compare(durable.start(), fixture / "node.expected", 16)
         durable.stop()
@@ -100,8 +76,7 @@ def test_node_backup(scene):
 @pytest.mark.needs_wal
 @pytest.mark.timeout(120)
 def test_cluster_directories(scene):
-    """In all-types-2, the third member lags. It must get a snapshot, and not the commands that it has missed."""
-    for fixture in loadable_directories():
+    for fixture in fixtures():
         cluster = Cluster(scene, directory=unpack(scene, fixture / "cluster.tar.gz"))
         for node in cluster.start_all().calm().nodes:
             compare(node, fixture / "cluster.expected", 1)
@@ -115,7 +90,7 @@ def test_cluster_directories(scene):
 def test_cluster_backup(scene):
     """The first node starts from the backup, and two empty nodes join it."""
     for fixture in fixtures():
-        cluster = Cluster(scene, directory=scene.directory / fixture.name)
+        cluster = Cluster(scene, directory=scene.directory / fixture.parent.name)
         cluster.directory.mkdir()
         run(where.build() / "loomctl", "restore", fixture / "cluster.loom", cluster.directory_of(0))
         cluster.start(0)
@@ -133,7 +108,8 @@ def test_without_the_cluster_plugin(scene):
     """The backups of a node and of a cluster load although the cluster plugin is not mapped."""
     for fixture in fixtures():
         for kind, n_databases in ("node", 16), ("cluster", 1):
-            durable = Durable(scene, directory=scene.directory / f"{fixture.name}-{kind}", plugins__disable="cluster")
+            durable = Durable(scene, directory=scene.directory / f"{fixture.parent.name}-{kind}",
+                              plugins__disable="cluster")
             run(where.build() / "loomctl", "restore", fixture / f"{kind}.loom", durable.directory)
             compare(durable.start(), fixture / f"{kind}.expected", n_databases)
             mapped = pathlib.Path(f"/proc/{durable.node.process.pid}/maps").read_text()

@@ -1,8 +1,4 @@
-"""This suite tests that data directories written by earlier releases load with exactly their original contents.
-
-The fixtures are tests/fixtures/log-* for single nodes and tests/fixtures/cluster-* for clusters. Those in
-WITH_COMMANDS are refused, because their WAL holds commands instead of effects.
-"""
+"""This suite tests that the recorded data directories (tests/fixtures/README.md) load with their exact contents."""
 import json
 import subprocess
 
@@ -13,15 +9,13 @@ from kit.cluster import Cluster
 from kit.durable import Durable, picture
 from kit.keyspace_dump import lines_of, pictures
 from kit.preload import preloaded
-from kit.refusal import assert_refused
 from kit.wire import Refused
 
 FIXTURES = where.SOURCE / "tests" / "fixtures"
-WITH_COMMANDS = ("log-1", "log-2", "cluster-1")
 
 
-def loadable(pattern):
-    names = sorted(path.name for path in FIXTURES.glob(pattern) if path.name not in WITH_COMMANDS)
+def fixtures(pattern):
+    names = sorted(path.relative_to(FIXTURES) for path in FIXTURES.glob(pattern))
     assert names
     return names
 
@@ -29,8 +23,8 @@ def loadable(pattern):
 def unpacked(scene, name):
     """Returns a copy of the fixture's data directory and the lines that describe its expected contents."""
     directory = scene.directory / name
-    directory.mkdir()
-    subprocess.run(["tar", "xzf", FIXTURES / name / "folder.tar.gz", "-C", directory], timeout=60, check=True)
+    directory.mkdir(parents=True)
+    subprocess.run(["tar", "xzf", FIXTURES / name / "data.tar.gz", "-C", directory], timeout=60, check=True)
     return directory, (FIXTURES / name / "expected.keys").read_text().splitlines()
 
 
@@ -42,7 +36,7 @@ def compare(durable, expected, what):
 
 
 def each(scene):
-    for name in loadable("log-*"):
+    for name in fixtures("v*/node"):
         directory, expected = unpacked(scene, name)
         yield name, Durable(scene, directory=directory), expected
 
@@ -62,18 +56,6 @@ def test_load(scene):
         with durable.node.wire() as wire:
             assert wire.ask("DEL", "zzz") == 1
         compare(durable, expected, f"{name}, from a snapshot of today")
-        durable.stop()
-
-
-def test_logged_commands_are_refused_but_their_snapshot_loads(scene):
-    for name in WITH_COMMANDS[:2]:
-        durable = Durable(scene, directory=unpacked(scene, name)[0])
-        assert_refused(durable, "the WAL holds commands of an earlier release")
-        for segment in durable.segments():
-            segment.unlink()
-        with durable.start().wire() as wire:
-            assert wire.ask("DBSIZE") > 0
-        assert "quarantine" not in durable.node.log()
         durable.stop()
 
 
@@ -127,7 +109,7 @@ def ask_again(wire, said):
 
 def test_once(scene):
     """LOOM.ONCE tokens from a snapshot and from the WAL after it are remembered until they expire."""
-    for name in loadable("log-*"):
+    for name in fixtures("v*/node"):
         directory, expected = unpacked(scene, name)
         said, env = soon_after(name)
         durable = Durable(scene, directory=directory, env=env)
@@ -142,7 +124,7 @@ def test_once(scene):
 @pytest.mark.elections
 def test_clusters(scene):
     """All members of a cluster fixture restart as one cluster, at different addresses."""
-    for name in loadable("cluster-*"):
+    for name in fixtures("v*/cluster"):
         directory, expected = unpacked(scene, name)
         said, env = soon_after(name)
         cluster = Cluster(scene, directory=directory, env=env).start_all()
