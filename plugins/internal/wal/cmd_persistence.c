@@ -79,8 +79,9 @@ static void on_poll(uv_timer_t *timer)
     bool failed = status.snapshot_failures > saving->n_failed;
 
     bool is_stalled = status.disk_fault == DISK_FAULT_STALLED;
+    bool is_running = status.snapshots == saving->n_taken && !failed;
 
-    if (status.snapshots == saving->n_taken && !failed && !stopping && !is_stalled) return;
+    if (is_running && !stopping && !is_stalled) return;
     reply_begin(&reply, 2, 0);
     if (status.snapshots > saving->n_taken) reply_ok(&reply);
     else if (failed)

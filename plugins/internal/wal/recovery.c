@@ -67,8 +67,9 @@ static void report_recovered(const struct recovery *r)
              stats.n_items, status.n_groups, status.n_groups == 1 ? "" : "s",
              wal_config(server->config)->persistence.dir);
     uint64_t used = store_used_bytes(server->store), limit = store_max_memory(server->store);
+    bool exceeds_limit = limit != 0 && used > limit;
 
-    if (status.restored_ms != 0 && limit != 0 && used > limit && !store_has_tier(server->store))
+    if (status.restored_ms != 0 && exceeds_limit && !store_has_tier(server->store))
         LOG_WARN("persistence",
                  "restored data exceed storage.max_memory: %" PRIu64 " of %" PRIu64
                  " bytes are used, so keys are evicted or writes are refused. Restore the backup "

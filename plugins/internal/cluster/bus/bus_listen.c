@@ -26,8 +26,9 @@ static int open_one(struct bus *bus, struct config_address *address, bool option
 {
     /* With port 0, the first address gets a free port, and the others use the same one. */
     int fd = listen_on(address, bus->port, 0);
+    bool is_unavailable = fd < 0 && (errno == EAFNOSUPPORT || errno == EADDRNOTAVAIL);
 
-    if (fd < 0 && (errno == EAFNOSUPPORT || errno == EADDRNOTAVAIL) && optional) return 0;
+    if (is_unavailable && optional) return 0;
     if (fd < 0)
         return error_set(error, LOOM_E_IO, "cannot listen for peers on %s port %u: %s%s",
                          address->text, bus->port, strerror(errno),

@@ -279,11 +279,13 @@ static void campaign(struct cache_mode *cache, uint64_t now_ms)
 
     if (cache->routes[cache->n_groups].generation != 0 && cache->vacant_ms < now_ms)
         cache->vacant_ms = now_ms + 1;
-    for (uint32_t i = 0; i < CACHE_SELF; i++)
-        if (cache->nodes[i].id < cache->replica->self &&
-            cache_node_has(cache, i, CACHE_ELIGIBLE, now_ms) &&
-            !cache_node_has(cache, i, CACHE_STOPPING, now_ms))
+    for (uint32_t i = 0; i < CACHE_SELF; i++) {
+        bool is_candidate = cache_node_has(cache, i, CACHE_ELIGIBLE, now_ms) &&
+                            !cache_node_has(cache, i, CACHE_STOPPING, now_ms);
+
+        if (cache->nodes[i].id < cache->replica->self && is_candidate)
             delay_ms += cache->lease_ms / 2;
+    }
     if (cache->routes[cache->n_groups].generation != 0 || now_ms < cache->vacant_ms + delay_ms)
         return;
     choose_term(cache);

@@ -101,10 +101,9 @@ void cache_count_grants(struct cache_mode *cache, uint32_t node, const struct ca
         struct cache_lease *lease = &cache->leases[i];
         struct cache_vote *vote = &lease->votes[node];
         bool is_valid = now_ms < lease->until_ms;
+        bool is_outdated = grants->sequence < lease->first_sequence || until_ms < vote->until_ms;
 
-        if (grants->series[i] == 0 || !lease->is_wanted ||
-            grants->sequence < lease->first_sequence || until_ms < vote->until_ms)
-            continue;
+        if (grants->series[i] == 0 || !lease->is_wanted || is_outdated) continue;
         vote->until_ms = until_ms;
         vote->series = grants->series[i];
         if (is_valid) vote->held_series = vote->series;

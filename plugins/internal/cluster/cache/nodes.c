@@ -135,7 +135,9 @@ void cache_set_route(struct cache_mode *cache, uint32_t group, uint32_t node, ui
 
     if (route->node == node ? route->generation == generation : generation == 0) return;
     /* The announcement of a former owner may arrive late. */
-    if (route->node != node && generation < route->generation &&
+    bool is_late = route->node != node && generation < route->generation;
+
+    if (is_late &&
         (group == cache->n_groups || cache->table.owners[group] != cache->nodes[node].id))
         return;
     if (generation > cache->newest_generations[group])

@@ -71,9 +71,10 @@ static void choose_source(struct check *check, struct check_voter *const *voters
 
     for (uint32_t i = 0; i < n; i++) {
         disputed |= voters[i]->state == CHECK_DISPUTED;
-        if (voters[i]->state == CHECK_CONSISTENT &&
-            voters[i]->confirmed_index >= check->differs_index &&
-            (source == 0 || voters[i]->id == check->source))
+        bool has_good_copy = voters[i]->state == CHECK_CONSISTENT &&
+                             voters[i]->confirmed_index >= check->differs_index;
+
+        if (has_good_copy && (source == 0 || voters[i]->id == check->source))
             source = voters[i]->id;
     }
     check->scrub.asked = source == 0 && !disputed;

@@ -75,9 +75,9 @@ void scrub_propose_if_due(struct check *check, uint64_t now_ms)
     /* The requested scrub must wait for the scrub in progress, so that scrub finishes at full
      * speed. */
     if (asked) check->scrub.end_ms = now_ms;
-    if (every_ms == 0 || now_ms < check->scrub.began_ms + every_ms || !member_leads(group) ||
-        !scrub_may_begin(check))
-        return;
+    bool is_due = every_ms != 0 && now_ms >= check->scrub.began_ms + every_ms;
+
+    if (!is_due || !member_leads(group) || !scrub_may_begin(check)) return;
     pack_u8(&p, SCRUB_VERSION);
     pack_u64(&p, group_timestamp(group, c->queue->now_ms));
     pack_u32(&p, asked ? 0 : every_ms / 2);

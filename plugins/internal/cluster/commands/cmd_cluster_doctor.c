@@ -162,9 +162,9 @@ static void diagnose_balance(struct findings *f, const struct topology *t)
 
     for (size_t i = 0; i < t->n_nodes; i++) {
         uint32_t n = topology_leads(t, &t->nodes[i]);
+        bool is_in_transition = t->nodes[i].leaving || t->nodes[i].joining;
 
-        if (t->nodes[i].leaving || t->nodes[i].joining || t->nodes[i].labels.is_reader ||
-            !node_is_reachable(&t->nodes[i]))
+        if (is_in_transition || t->nodes[i].labels.is_reader || !node_is_reachable(&t->nodes[i]))
             continue;
         n_nodes++;
         if (n < least) least = n;

@@ -50,9 +50,10 @@ static void on_waiting_poll(uv_timer_t *timer)
     uint64_t waited_ms = clock_boot_ms() - w->began_ms, next_ms = 1 + waited_ms / 8;
     uint32_t n = waiting_count(w);
     struct reply reply = {0};
+    bool has_time = w->timeout_ms == 0 || waited_ms < w->timeout_ms;
+    bool is_awaited = w->request->owner != NULL && !METRIC_READ(server->stopping);
 
-    if (n < w->n_wanted && w->request->owner != NULL && !METRIC_READ(server->stopping) &&
-        (w->timeout_ms == 0 || waited_ms < w->timeout_ms)) {
+    if (n < w->n_wanted && is_awaited && has_time) {
         if (is_replicated(server)) copies_poll(server);
         uv_timer_start(timer, on_waiting_poll, next_ms < POLL_MAX_MS ? next_ms : POLL_MAX_MS, 0);
         return;

@@ -67,8 +67,9 @@ uint32_t doctor_zones(const struct topology *t, struct reply *reply)
     for (size_t i = 0; i < t->n_nodes; i++) n_zones += is_first(t, &t->nodes[i], true);
     if (n_zones == 2) reply_text(reply, "warn two zones: " CLUSTER_TWO_ZONES);
     for (const struct cluster_node *node = t->nodes; node < t->nodes + t->n_nodes; node++) {
-        if (n_zones == 0 || *node->labels.zone != '\0' || node->labels.is_reader || node->joining)
-            continue;
+        bool needs_zone = !node->labels.is_reader && !node->joining;
+
+        if (n_zones == 0 || *node->labels.zone != '\0' || !needs_zone) continue;
         snprintf(line, sizeof line,
                  "warn zone unknown: %s has no zone, but other nodes do. Set node.zone there",
                  node->name);

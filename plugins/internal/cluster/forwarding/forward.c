@@ -198,9 +198,9 @@ struct request *forward_send(struct group *group, struct request *requests, uint
     struct forward_sessions *all = &group->member->sessions;
     struct peer *peer = target_peer(group);
     uint32_t n = request_count(requests);
+    bool has_capacity = peer != NULL && all->n_batches != BATCHES_MAX;
 
-    if (n == 0 || peer == NULL || all->n_batches == BATCHES_MAX || !may_send(peer, now_ms))
-        return requests;
+    if (n == 0 || !has_capacity || !may_send(peer, now_ms)) return requests;
     struct forward_batch *batch = mem_alloc(MEM_CONN, sizeof *batch + n * sizeof(struct request *));
 
     if (batch == NULL) return requests;
@@ -310,10 +310,9 @@ static bool read_chunk(struct submit_queue *queue, struct forward_batch *batch, 
 {
     uint32_t i = unpack_u32(u), bytes = unpack_u32(u), offset = unpack_u32(u);
     struct slice chunk = unpack_rest(u);
+    bool is_out_of_bounds = bytes > LINK_MESSAGE_MAX || offset + chunk.bytes > bytes;
 
-    if (chunk.bytes == 0 || i >= batch->n || bytes > LINK_MESSAGE_MAX ||
-        offset + chunk.bytes > bytes)
-        return false;
+    if (chunk.bytes == 0 || i >= batch->n || is_out_of_bounds) return false;
     if (batch->requests[i] == NULL) return true;
     if (offset == 0 && (batch->large == NULL || batch->large_request != i)) {
         loom_blob_drop(batch->large);

@@ -138,10 +138,11 @@ static enum route_decision route_decision(const struct step *step,
                      (step->group->open != NULL || member_may_execute(step->group));
 
     uint64_t slow_ms = step->group->member->sessions.slow_ms;
+    bool is_overdue = step->boot_ms > request->until_ms + (step->delayed ? SNAPSHOT_WAIT_MS : 0);
+    bool awaits_slow_command =
+        slow_ms != 0 && step->boot_ms <= slow_ms + cluster_of(step->group)->settings.wait_ms;
 
-    if (!is_queued && step->boot_ms > request->until_ms + (step->delayed ? SNAPSHOT_WAIT_MS : 0) &&
-        (slow_ms == 0 || step->boot_ms > slow_ms + cluster_of(step->group)->settings.wait_ms))
-        return DECISION_FAIL;
+    if (!is_queued && is_overdue && !awaits_slow_command) return DECISION_FAIL;
     /* A write that was sent before may be the slow command itself, or may have been executed. */
     if (step->busy != NULL && !(request->repeated && request->once)) return DECISION_BUSY;
     if (step->writes_wait && request->logged) return DECISION_WAIT;

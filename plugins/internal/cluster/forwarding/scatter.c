@@ -324,9 +324,10 @@ static bool continue_scan(struct submit_queue *queue, struct scatter *scatter)
         uint32_t group = group_of_cursor(queue, page->cursor, &scatter->scope);
 
         if (group == REPLICA_IDS_MAX) page->cursor = 0;
-        if (page->cursor != 0 && scatter->is_in_steps &&
-            r->groups[group].first_partition > part->first_partition &&
-            reply_waiting(&page->keys) < PAGE_BYTES)
+        bool has_next_group = page->cursor != 0 && scatter->is_in_steps &&
+                              r->groups[group].first_partition > part->first_partition;
+
+        if (has_next_group && reply_waiting(&page->keys) < PAGE_BYTES)
             next = next_scan(part, page->n - n_before, page->cursor);
         if (next != NULL) {
             next->follows = part->follows;

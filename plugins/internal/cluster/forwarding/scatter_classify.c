@@ -112,8 +112,9 @@ enum scatter_where scatter_classify(const struct submit_queue *queue, const stru
     if (call->command->shape == SHAPE_TWO_DBS)
         store_note_cross_slot(r->store, call->session->db, call->command->name, call->now_ms);
     /* A cluster-aware client adds up the replies of all nodes, so only a script may ignore that. */
-    if (!has_keys && (!strict || (call->command->flags & COMMAND_SCRIPT)) &&
-        scatter_stays_in_db(r, call->command, call->session->db)) {
+    bool may_use_one_group = !has_keys && (!strict || (call->command->flags & COMMAND_SCRIPT));
+
+    if (may_use_one_group && scatter_stays_in_db(r, call->command, call->session->db)) {
         *ret_group = queue_group_of_slot(queue, STORE_UNSHARDED_SLOT(call->session->db));
         return SCATTER_ONE;
     }

@@ -173,10 +173,10 @@ static void give_up_group(struct cluster *c, struct group *group, uint64_t succe
 uint64_t slow_command_poll(struct cluster *c, struct group *group, uint64_t now_ms)
 {
     const struct slow_watch_state *watch = &group->member->sessions.watch;
+    bool is_worker_idle =
+        METRIC_READ(group->worker.n_steps) == watch->n_steps && watch->n_steps % 2 == 0;
 
-    if (METRIC_READ(group->worker.n_steps) == watch->n_steps && watch->n_steps % 2 == 0 &&
-        watch->batch_ms == 0 && !watch->has_batch)
-        return UINT64_MAX;
+    if (is_worker_idle && watch->batch_ms == 0 && !watch->has_batch) return UINT64_MAX;
     if (now_ms < watch->polled_ms + POLL_MS) return watch->polled_ms + POLL_MS;
     pthread_mutex_lock(&group->lock);
     uint64_t successor = watch_worker(group, now_ms);

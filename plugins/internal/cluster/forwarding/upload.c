@@ -125,8 +125,9 @@ bool upload_begin(struct submit_queue *queue, const struct call *call, struct re
     upload = mem_alloc(MEM_CONN, sizeof *upload);
     struct staged *values = mem_zalloc(MEM_OTHER, sizeof *values);
     uint64_t max_bytes = store_max_memory(queue->replica->store);
+    bool is_out_of_memory = upload == NULL || values == NULL;
 
-    if (upload == NULL || values == NULL || !walk_values(c, request, values) ||
+    if (is_out_of_memory || !walk_values(c, request, values) ||
         !upload_is_large(c, values->bytes)) {
         mem_free(MEM_CONN, upload);
         staged_free_all(values);

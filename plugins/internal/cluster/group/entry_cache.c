@@ -123,8 +123,11 @@ int entry_cache_payload(struct entry_cache *cache, struct wal *log, uint16_t gro
     if (rc != 0)
         return error_wrap(error, "cannot read entry from the WAL: group %u, entry %llu", group,
                           (unsigned long long)index);
-    if (frame->kind != WAL_ENTRY || frame->group != group || frame->index != index ||
-        frame->term != at->term || frame->payload.bytes != at->bytes)
+    bool is_other_frame = frame->kind != WAL_ENTRY || frame->group != group ||
+                          frame->index != index || frame->term != at->term ||
+                          frame->payload.bytes != at->bytes;
+
+    if (is_other_frame)
         return error_set(
             error, LOOM_E_CORRUPT,
             "WAL is corrupt: group %u, entry %llu: a different frame is stored at its position",

@@ -374,10 +374,9 @@ void follower_announce_commit(struct group *group)
     struct follower *f = &group->member->follower;
     char at[24];
     struct pack p = pack_into(at, sizeof at);
+    bool has_news = group->applied == group->last_index && group->applied != f->announced_index;
 
-    if (group->applied != group->last_index || group->applied == f->announced_index ||
-        group->member->is_membership_group || !member_leads(group))
-        return;
+    if (!has_news || group->member->is_membership_group || !member_leads(group)) return;
     uint64_t now_ms = METRIC_READ(c->now_ms);
     bool to_voters = waiters_expected(group->replica->store) ||
                      now_ms < METRIC_READ(f->readonly_until_ms) || share_note_change(group);

@@ -162,10 +162,11 @@ static void renew_lease(struct group *group)
     struct member *m = group->member;
     uint64_t times[RAFT_MEMBERS_MAX], term = raft_term(group->raft);
     uint32_t n = 0, need = member_majority(m) - m->voters.self;
+    bool is_caught_up = m->ready_applied != 0 && group->applied >= m->ready_applied;
+    bool may_hold_lease =
+        c->settings.lease && raft_ready(group->raft) && m->lease.forfeited_term != term;
 
-    if (!c->settings.lease || !raft_ready(group->raft) || m->lease.forfeited_term == term ||
-        group->applied < m->ready_applied || m->ready_applied == 0 || split_is_pending(group))
-        return;
+    if (!may_hold_lease || !is_caught_up || split_is_pending(group)) return;
     for (uint32_t i = 0; i < m->voters.n_others; i++) {
         const struct peer *peer = peer_of_id(c, m->voters.others[i]);
 
@@ -267,9 +268,7 @@ static int member_step(struct group *group, struct peer *peer, const struct mess
 
     if (owes_a_lease(group, in, now_ms) || m->split.is_halving) return 0;
     /* The start of the log belongs to a wider range, so only a snapshot fits. */
-    if (group->depth > 0 && in->message.kind == RAFT_APPEND && in->message.append.prev_index == 0 &&
-        in->message.append.n > 0)
-        return 0;
+    if (group->depth > 0 && raft_has_first_entry(&in->message)) return 0;
     rc = member_check(group, peer, &in->message, error);
     if (rc != 0) return rc;
     if (in->message.kind == RAFT_APPEND && in->message.term >= raft_term(group->raft))
@@ -349,9 +348,9 @@ static void continue_handover(struct group *group, uint64_t now_ms)
     if (handover->id != 0 && !handover->is_urgent) review_planned_handover(group, now_ms);
     if (handover->id == 0 || (!member_is_drained(group) && now_ms < handover->until_ms)) return;
     int rc = begin_transfer(group, handover->id, now_ms, &error);
+    bool is_refusal = rc == LOOM_E_BUSY || rc == LOOM_E_STATE || rc == LOOM_E_INVALID;
 
-    if (rc != 0 && rc != LOOM_E_BUSY && rc != LOOM_E_STATE && rc != LOOM_E_INVALID)
-        replica_broken(group->replica, &error);
+    if (rc != 0 && !is_refusal) replica_broken(group->replica, &error);
 }
 
 void member_tick(struct submit_queue *queue, struct group *group, uint64_t now_ms)

@@ -180,7 +180,10 @@ static uint32_t count_already_sent(struct sent *sent, const struct peer *peer,
         if (last > sent->last) sent->last = last;
         return (uint32_t)(until - first + 1);
     }
-    if (!again && sent->epoch == epoch && sent->term == message->term && first == sent->last + 1) {
+    bool continues_range =
+        sent->epoch == epoch && sent->term == message->term && first == sent->last + 1;
+
+    if (!again && continues_range) {
         sent->last = last;
         return 0;
     }
@@ -241,8 +244,7 @@ void member_send(struct group *group, const struct raft_message *message)
     if (!peer_is_linked(peer)) return;
     if (message->kind == RAFT_INSTALL) {
         install_request_send(cluster_of(group), group, message);
-    } else if (message->kind == RAFT_APPEND && group->depth > 0 &&
-               message->append.prev_index == 0 && message->append.n > 0) {
+    } else if (group->depth > 0 && raft_has_first_entry(message)) {
         /* A new member must not replay a split, because it may already hold the child. */
         install_request_send(cluster_of(group), group,
                              &(struct raft_message){RAFT_INSTALL, message->peer, message->term,

@@ -70,11 +70,13 @@ static int reload_block(void *arg, uint16_t index, struct slice records, uint64_
  * snapshot does not have the group with its present range. */
 static uint64_t index_in(const struct snapshot_found *found, const struct group *group)
 {
-    for (uint32_t i = 0; i < found->cut.n_groups; i++)
-        if (member_may_use_snapshot(group, found->cut.groups[i].term) &&
-            found->cut.groups[i].group == group->index &&
-            found->cut.groups[i].depth == group->depth)
+    for (uint32_t i = 0; i < found->cut.n_groups; i++) {
+        bool is_same_range = found->cut.groups[i].group == group->index &&
+                             found->cut.groups[i].depth == group->depth;
+
+        if (member_may_use_snapshot(group, found->cut.groups[i].term) && is_same_range)
             return found->cut.groups[i].index;
+    }
     return 0;
 }
 
@@ -94,8 +96,9 @@ static int open_snapshot(struct group *group, uint64_t first, uint64_t last, str
     for (size_t i = 0; rc == 0 && i < n && reload->index == 0; i++) {
         const struct snapshot_file *file = snapshot_manifest_file(&found[i], group->index);
         uint64_t index = index_in(&found[i], group);
+        bool joins_log = index != 0 && index + 1 >= first && index <= last;
 
-        if (file == NULL || index == 0 || index + 1 < first || index > last) continue;
+        if (file == NULL || !joins_log) continue;
         reload->index = index;
         reload->file = *file;
         snapshot_file_name(file, name);

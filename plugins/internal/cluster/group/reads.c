@@ -270,8 +270,9 @@ static peer_set choose_peers(struct cluster *c, const struct group *group, peer_
         for (uint32_t i = 0; i < m->voters.n_others && need > 0; i++) {
             const struct peer *peer = peer_of_id(c, m->voters.others[i]);
             peer_set bit = peer != NULL ? PEER_BIT(peer->index) : 0;
+            bool is_asked = k > 0 && asked & bit;
 
-            if (!(preferred[k] & bit) || (k > 0 && asked & bit) || !peer_reachable(peer)) continue;
+            if (!(preferred[k] & bit) || is_asked || !peer_reachable(peer)) continue;
             asked |= bit;
             need--;
         }

@@ -87,9 +87,11 @@ static struct survey survey_peers(struct cluster *c, uint64_t now_ms)
             s.ours_formed |= peer_is_ours(c, peer);
         } else if (peer->bootstrap == BOOTSTRAP_ACCEPTED) {
             s.rival |= memcmp(peer->cluster_id, c->id, 16) < 0;
+            bool has_lowest_id = s.bootstrap_node == NULL ||
+                                 memcmp(peer->cluster_id, s.bootstrap_node->cluster_id, 16) < 0;
+
             if (bootstrap_node_of(peer->cluster_id) == peer->id && is_compatible(c, peer, now_ms) &&
-                (s.bootstrap_node == NULL ||
-                 memcmp(peer->cluster_id, s.bootstrap_node->cluster_id, 16) < 0))
+                has_lowest_id)
                 s.bootstrap_node = peer;
         } else if (peer->pristine && is_compatible(c, peer, now_ms)) {
             s.n_empty++;
@@ -289,6 +291,12 @@ static void open_cluster(struct cluster *c)
 
 /* ---- periodic work --------------------------------------------------------------------------- */
 
+static bool may_bootstrap(struct cluster *c, const struct survey *s, uint64_t now_ms)
+{
+    if (s->busy || now_ms < c->listen_until_ms) return false;
+    return are_enough(c, s->n_empty, now_ms) && s->first;
+}
+
 void bootstrap_tick(struct cluster *c, uint64_t now_ms)
 {
     if (!c->wal_examined) {
@@ -302,15 +310,14 @@ void bootstrap_tick(struct cluster *c, uint64_t now_ms)
 
     /* A node in state CLUSTER_FILE_FORMED has data or soon will, so it must not join another
      * cluster. */
-    if (!is_bootstrap_node && c->identity_file->state != CLUSTER_FILE_FORMED &&
-        (c->pristine || bootstrap_state(c) != BOOTSTRAP_NONE))
-        join_tick(c, now_ms);
+    bool may_join = !is_bootstrap_node && c->identity_file->state != CLUSTER_FILE_FORMED;
+
+    if (may_join && (c->pristine || bootstrap_state(c) != BOOTSTRAP_NONE)) join_tick(c, now_ms);
     if (bootstrap_state(c) == BOOTSTRAP_FORMED) return;
     const struct survey s = survey_peers(c, now_ms);
 
     if (c->pristine && !s.formed) {
-        if (s.bootstrap_node != NULL || (!s.busy && now_ms >= c->listen_until_ms &&
-                                         are_enough(c, s.n_empty, now_ms) && s.first))
+        if (s.bootstrap_node != NULL || may_bootstrap(c, &s, now_ms))
             cast_vote(c, s.bootstrap_node, now_ms);
     } else if (is_bootstrap_node) {
         if (s.formed || s.rival) withdraw_vote(c);

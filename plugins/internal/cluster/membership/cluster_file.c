@@ -180,8 +180,10 @@ int cluster_file_open(struct cluster *c, struct error *error)
     if (c->identity_file == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot load the cluster file: out of memory");
     rc = cluster_file_read(c->replica, c->identity_file, error);
-    if (rc == 0 && c->settings.requires_replicas && replicas_differ(c) &&
-        !c->identity_file->has_changed_replicas)
+    bool has_conflicting_replicas = c->settings.requires_replicas && replicas_differ(c) &&
+                                    !c->identity_file->has_changed_replicas;
+
+    if (rc == 0 && has_conflicting_replicas)
         return error_set(error, LOOM_E_CONFIG,
                          "cannot change cluster.replicas: the cluster in %s was created with %u "
                          "replicas, but %u are configured. Set it to %u, or remove the setting. "

@@ -271,10 +271,14 @@ static int check_forced_group(struct cluster *c, uint32_t i, struct error *error
         if (member->role == RAFT_VOTER) n_voters++, n_present += self || present;
         /* An absent read replica may have applied entries that this node lacks. It would keep them
          * when it returns. */
-        if (self || (!present && member->role != RAFT_VOTER && !is_read_replica(c, member->id)))
-            continue;
+        bool is_absent_learner = !present && member->role != RAFT_VOTER;
+
+        if (self || (is_absent_learner && !is_read_replica(c, member->id))) continue;
         rc = present ? compare_logs(c, peer, i, &more, error) : check_lost(c, i, member, error);
-        if (rc == 0 && present && (more > 0 || (more == 0 && member->id < c->replica->self)))
+        bool is_better_survivor =
+            present && (more > 0 || (more == 0 && member->id < c->replica->self));
+
+        if (rc == 0 && is_better_survivor)
             rc = error_set(error, LOOM_E_STATE,
                            "unsafe recovery refused: node '%s' is the survivor that must recover "
                            "group %u. Run the command on that node",

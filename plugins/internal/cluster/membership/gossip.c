@@ -181,8 +181,11 @@ static int check_belongs(struct cluster *c, struct peer *peer, uint64_t now_ms, 
     METRIC_SET(peer->removed, state == MEMBER_REMOVED);
     if (peer_is_ours(c, peer) && peer->members_epoch < epoch)
         membership_table_send(c, peer, now_ms);
+    bool is_informed_or_overdue =
+        peer->members_epoch >= epoch || now_ms - peer->linked_ms >= 3 * REMOVED_GRACE_MS;
+
     if (state == MEMBER_REMOVED && now_ms - peer->linked_ms >= REMOVED_GRACE_MS &&
-        (peer->members_epoch >= epoch || now_ms - peer->linked_ms >= 3 * REMOVED_GRACE_MS))
+        is_informed_or_overdue)
         return error_set(error, LOOM_E_INVALID,
                          "peer refused: '%s' (id %016" PRIx64 ") was removed from the cluster",
                          peer->name, peer->id);

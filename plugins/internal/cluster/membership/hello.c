@@ -169,8 +169,10 @@ static int hello_parse(const struct cluster *c, struct slice payload, struct hel
     u.bad |=
         !field_text(ret->fields, HELLO_FIELD_MACHINE, ret->labels.machine, MEMBERS_LABEL_BYTES);
     ret->labels.is_reader = field_number(ret->fields, HELLO_FIELD_READER, 0) == 1;
-    if (!u.bad && ret->id != 0 && ret->name[0] != '\0' && ret->host[0] != '\0' &&
-        ret->peer_port != 0 && ret->bootstrap <= BOOTSTRAP_FORMED)
+    bool has_identity =
+        ret->id != 0 && ret->name[0] != '\0' && ret->host[0] != '\0' && ret->peer_port != 0;
+
+    if (!u.bad && has_identity && ret->bootstrap <= BOOTSTRAP_FORMED)
         return 0; /* Trailing bytes are allowed, because later versions add fields at the end. */
     return error_set(error, LOOM_E_INVALID, "invalid hello message: it is malformed (%zu bytes)",
                      payload.bytes);

@@ -352,10 +352,10 @@ void level_report_receive(struct cluster *c, const struct peer *peer, struct unp
     uint32_t version = unpack_u8(u), pool = unpack_u8(u);
     struct level_report head = {.time_ms = now_ms, .pools = unpack_u32(u)};
     uint32_t n = unpack_u8(u);
+    bool has_valid_pools =
+        pool < STORE_POOLS && head.pools >> STORE_POOLS == 0 && (head.pools & 1u << POOL_SHARED);
 
-    if (version != LEVELS_VERSION || pool >= STORE_POOLS || head.pools >> STORE_POOLS != 0 ||
-        !(head.pools & 1u << POOL_SHARED) || n >= sizeof head.policy)
-        return;
+    if (version != LEVELS_VERSION || !has_valid_pools || n >= sizeof head.policy) return;
     for (uint32_t i = 0; i < n; i++) {
         uint8_t byte = unpack_u8(u);
 
@@ -406,11 +406,10 @@ static bool find_difference(const struct level_reports *all, const struct peer *
         const struct level_report *own = is_here ? &all->of[i]->own : NULL;
         const struct level_report *other =
             is_here && is_there ? fresh_report(all->of[i], peer, now_ms) : NULL;
+        bool may_be_equal = other == NULL || (other->max_bytes == own->max_bytes &&
+                                              strcmp(other->policy, own->policy) == 0);
 
-        if (is_here && is_there &&
-            (other == NULL ||
-             (other->max_bytes == own->max_bytes && strcmp(other->policy, own->policy) == 0)))
-            continue;
+        if (is_here && is_there && may_be_equal) continue;
         snprintf(ret, CLUSTER_DIFFERENCE_BYTES,
                  "database %u has %s on this node, but %s on node %.64s", i - 1,
                  describe_pool(own, texts[0], sizeof texts[0]),

@@ -102,9 +102,9 @@ static uint64_t another_voter(struct cluster *c, struct group *group, uint64_t i
     pthread_mutex_unlock(&group->lock);
     for (uint32_t i = 0; i < config.n; i++) {
         const struct peer *peer = peer_of_id(c, config.members[i].id);
+        bool is_other_peer = peer != NULL && peer->id != id;
 
-        if (config.members[i].role == RAFT_VOTER && peer != NULL && peer->id != id &&
-            peer_is_linked(peer))
+        if (config.members[i].role == RAFT_VOTER && is_other_peer && peer_is_linked(peer))
             return peer->id;
     }
     return 0;

@@ -196,8 +196,10 @@ static void take_step(struct group *group, const struct group_view *view, struct
                  "reconfiguration step: group %u %s: node %016" PRIx64, group->index,
                  plan_text(plan.step), plan.id);
     if (rc == 0) return;
-    if (rc == LOOM_E_BUSY || rc == LOOM_E_STATE || rc == LOOM_E_LIMIT || rc == LOOM_E_INVALID)
-        LOG_DEBUG("cluster", "group reconfiguration postponed: %s", error.text);
+    bool is_refusal =
+        rc == LOOM_E_BUSY || rc == LOOM_E_STATE || rc == LOOM_E_LIMIT || rc == LOOM_E_INVALID;
+
+    if (is_refusal) LOG_DEBUG("cluster", "group reconfiguration postponed: %s", error.text);
     else replica_broken(c->replica, &error);
 }
 
@@ -363,9 +365,11 @@ static void send_not_member(struct group *group, struct peer *peer, uint64_t whe
 void membership_receive_query(struct cluster *c, struct peer *peer, uint32_t i, uint64_t when_ms)
 {
     struct group_view view;
+    bool leads_stable_group =
+        view_group(cluster_group_at(c, i), &(struct plan_desired){0}, 0, &view) &&
+        !view.plan.changing && !view.plan.transferring;
 
-    if (view_group(cluster_group_at(c, i), &(struct plan_desired){0}, 0, &view) &&
-        !view.plan.changing && !view.plan.transferring && plan_find(&view.plan, peer->id) == NULL)
+    if (leads_stable_group && plan_find(&view.plan, peer->id) == NULL)
         send_not_member(cluster_group_at(c, i), peer, when_ms);
 }
 

@@ -235,8 +235,10 @@ static uint64_t missed_since_ms(struct cluster *c, const struct members_node *no
  * precede the scale-up that added the node. */
 static bool was_scaled_away(struct cluster *c, const struct members_node *node)
 {
-    if (node->state == MEMBER_LEAVING || !scale_excludes(&c->scale, node->name) ||
-        c->scale.asked_ms <= missed_since_ms(c, node) ||
+    bool is_excluded =
+        scale_excludes(&c->scale, node->name) && c->scale.asked_ms > missed_since_ms(c, node);
+
+    if (node->state == MEMBER_LEAVING || !is_excluded ||
         members_n_voting(c->applied_members, node->id) == 0)
         return false;
     LOG_INFO("cluster",

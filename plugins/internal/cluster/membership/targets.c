@@ -119,10 +119,10 @@ static void add_target(struct targets *t, const char *name, const char *host, ui
 {
     const struct cluster *c = t->c;
     struct cluster_target *at = t->all;
+    bool is_self = strcmp(name, c->replica->node_id) == 0 ||
+                   (port == c->settings.peer_port && strcmp(host, c->settings.host) == 0);
 
-    if (host[0] == '\0' || port == 0 || strcmp(name, c->replica->node_id) == 0 ||
-        (port == c->settings.peer_port && strcmp(host, c->settings.host) == 0))
-        return;
+    if (host[0] == '\0' || port == 0 || is_self) return;
     while (at < t->all + t->n && (at->port != port || strcmp(at->host, host) != 0)) at++;
     if (at < t->all + t->n) {
         at->wanted |= wanted;
@@ -151,9 +151,10 @@ static void add_recent_peers(struct targets *t, uint64_t now_ms)
 {
     for (uint32_t i = 0; i < t->c->n_peers; i++) {
         const struct peer *peer = &t->c->peers[i];
+        bool is_forgotten = peer->link == PEER_DOWN && now_ms - peer->down_ms > REMEMBER_MS;
 
         if (peer->id == 0 || members_state(t->c->members, peer->id) == MEMBER_REMOVED ||
-            (peer->link == PEER_DOWN && now_ms - peer->down_ms > REMEMBER_MS))
+            is_forgotten)
             continue;
         add_target(t, peer->name, peer->host, peer->peer_port, false);
     }

@@ -306,8 +306,9 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
         size_t at = 0;
 
         while (at < n && ret[at].id != peer->id) at++;
-        if (peer->id == 0 || (at == n && (METRIC_READ(peer->link) == PEER_DOWN || n == capacity)))
-            continue;
+        bool is_left_out = at == n && (METRIC_READ(peer->link) == PEER_DOWN || n == capacity);
+
+        if (peer->id == 0 || is_left_out) continue;
         describe_node(peer->id, peer->uuid, peer->name, peer->host, &ret[at]);
         ret[at].client_port = peer->client_port;
         ret[at].peer_port = peer->peer_port;

@@ -159,8 +159,10 @@ static int add_entry(struct history *h, const struct wal_frame *frame, struct er
      * leader overwrote them, and its entries come next, or they belong to an earlier membership
      * that a WAL_RESET ended. */
     /* The start of a log from before a split belongs to an earlier membership too. */
-    if (frame->index > last + 1 || (frame->index == 1 && h->r->groups[frame->group].depth > 0 &&
-                                    frame->term < past->current_term)) {
+    bool precedes_split = frame->index == 1 && h->r->groups[frame->group].depth > 0 &&
+                          frame->term < past->current_term;
+
+    if (frame->index > last + 1 || precedes_split) {
         if (past->gap == 0) past->gap = frame->index;
         return 0;
     }

@@ -42,10 +42,9 @@ static bool replicated_applies(const struct group *group)
 static bool end_abandoned(struct group *group)
 {
     struct member *m = group->member;
+    bool has_abandoned = group->head != NULL && group->head->is_abandoned;
 
-    if (!member_leads(group) || group->head == NULL || !group->head->is_abandoned ||
-        group->applied < m->barrier_index)
-        return false;
+    if (!member_leads(group) || !has_abandoned || group->applied < m->barrier_index) return false;
     m->barrier_index = member_submit_barrier(group, slice_of(NULL, 0));
     return m->barrier_index != 0;
 }
@@ -177,8 +176,12 @@ static enum route_choice choose_route(struct submit_queue *queue, const struct c
     }
     if (group == NULL) return ROUTE_SCATTER;
     /* The depth is read last, because the lease says nothing about keys that a split has taken. */
-    if (reads && !call->met_hazard && call->session->waiting == SESSION_CLEAR &&
-        (reads_lease(group, now_ms) || stale_read(queue, call, group, now_ms)) &&
+    bool is_independent_read =
+        reads && !call->met_hazard && call->session->waiting == SESSION_CLEAR;
+    bool may_read_here = is_independent_read &&
+                         (reads_lease(group, now_ms) || stale_read(queue, call, group, now_ms));
+
+    if (may_read_here &&
         __atomic_load_n(&group->depth, __ATOMIC_ACQUIRE) == queue_depth_of(queue, group->index)) {
         if (call->session->readonly == 0) METRIC_ADD(queue->n_reads_lease, 1);
         else if (!member_leads(group)) read_report_enable(c, call->now_ms);

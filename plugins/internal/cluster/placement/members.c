@@ -113,6 +113,12 @@ static int unknown_member(const struct members *members, uint64_t id, struct err
                                               : "is not a cluster member");
 }
 
+/* is_added_by() returns true if `member`, which may be NULL, is the node that the command adds. */
+static bool is_added_by(const struct members_node *member, const struct members_command *c)
+{
+    return member != NULL && is_on_ring(member) && !memcmp(member->uuid, c->uuid, sizeof c->uuid);
+}
+
 /* check_new() checks whether a node with the id and UUID in `c` may be added. It returns 0 if so, 1
  * if exactly this node is already a member, or a negative error code. */
 static int check_new(const struct members *members, const struct members_command *c,
@@ -120,9 +126,7 @@ static int check_new(const struct members *members, const struct members_command
 {
     const struct members_node *same = members_find(members, c->id);
 
-    if (same != NULL && !strcmp(same->name, name) && !memcmp(same->uuid, c->uuid, sizeof c->uuid) &&
-        is_on_ring(same))
-        return 1;
+    if (is_added_by(same, c) && !strcmp(same->name, name)) return 1;
     if (same != NULL)
         return error_set(error, LOOM_E_STATE,
                          "cannot add node %" PRIu64 ": it is already a member, named '%s'", c->id,
@@ -183,8 +187,7 @@ static int do_replace(struct members *members, const struct members_command *c, 
     int rc;
 
     if (old == NULL) {
-        if (replacement != NULL && is_on_ring(replacement) && was_removed(members, c->old) &&
-            !memcmp(replacement->uuid, c->uuid, sizeof c->uuid))
+        if (is_added_by(replacement, c) && was_removed(members, c->old))
             /* The command is a duplicate: it was applied, and the old node was removed since. */
             return 0;
         return unknown_member(members, c->old, error);

@@ -62,10 +62,12 @@ bool plan_is_reader(const struct plan_desired *desired, uint64_t id)
 
 bool plan_is_placed(const struct plan_view *view, const struct plan_desired *desired)
 {
-    for (const struct plan_node *at = view->nodes; at < view->nodes + view->n; at++)
-        if (!(at->role == PLAN_VOTER && plan_is_desired(desired, at->id)) &&
-            !(at->role == PLAN_LEARNER && plan_is_reader(desired, at->id)))
-            return false;
+    for (const struct plan_node *at = view->nodes; at < view->nodes + view->n; at++) {
+        bool is_placed_voter = at->role == PLAN_VOTER && plan_is_desired(desired, at->id);
+        bool is_placed_reader = at->role == PLAN_LEARNER && plan_is_reader(desired, at->id);
+
+        if (!is_placed_voter && !is_placed_reader) return false;
+    }
     return view->n == desired->n + desired->n_readers;
 }
 
@@ -185,9 +187,9 @@ static struct plan best_transfer_target(const struct plan_view *view,
     uint64_t lag = UINT64_MAX;
 
     for (const struct plan_node *at = view->nodes; at < view->nodes + view->n; at++) {
-        if (!is_transfer_target(view, at) || !at->may_lead ||
-            (desired != NULL && !plan_is_desired(desired, at->id)))
-            continue;
+        bool is_unwanted = desired != NULL && !plan_is_desired(desired, at->id);
+
+        if (!is_transfer_target(view, at) || !at->may_lead || is_unwanted) continue;
         if (at->responsive && at->lag < lag) {
             plan = (struct plan){PLAN_TRANSFER, at->id};
             lag = at->lag;
@@ -196,6 +198,11 @@ static struct plan best_transfer_target(const struct plan_view *view,
         }
     }
     return plan;
+}
+
+static bool is_ready_to_lead(const struct plan_node *node)
+{
+    return node->may_lead && node->responsive && node->lag <= PREFERRED_LAG;
 }
 
 static struct plan plan_leader(const struct plan_view *view, const struct plan_desired *desired)
@@ -207,8 +214,7 @@ static struct plan plan_leader(const struct plan_view *view, const struct plan_d
     if (!plan_is_desired(desired, view->self)) {
         plan = best_transfer_target(view, desired);
         if (plan.step == PLAN_DONE) plan.step = PLAN_WAIT_TRANSFER_TARGET;
-    } else if (!is_transfer_target(view, node) || !node->may_lead || !node->responsive ||
-               node->lag > PREFERRED_LAG) {
+    } else if (!is_transfer_target(view, node) || !is_ready_to_lead(node)) {
         plan.step = PLAN_WAIT_PREFERRED;
     } else if (desired->leader_pinned || !view->steady) {
         plan.step = desired->leader_pinned ? PLAN_WAIT_OPERATOR : PLAN_WAIT_STEADY;
@@ -221,10 +227,13 @@ static struct plan plan_leader(const struct plan_view *view, const struct plan_d
 static bool has_successor(const struct plan_view *view, const struct plan_desired *desired,
                           const struct plan_node *node)
 {
-    for (const struct plan_node *at = view->nodes; at < view->nodes + view->n; at++)
-        if (node->domain != 0 && at->domain == node->domain && at->role == PLAN_VOTER &&
-            is_live(view, at) && plan_is_desired(desired, at->id))
+    for (const struct plan_node *at = view->nodes; at < view->nodes + view->n; at++) {
+        bool is_voter_in_domain =
+            node->domain != 0 && at->domain == node->domain && at->role == PLAN_VOTER;
+
+        if (is_voter_in_domain && is_live(view, at) && plan_is_desired(desired, at->id))
             return true;
+    }
     return false;
 }
 
@@ -240,9 +249,10 @@ static struct plan plan_replaced(const struct plan_view *view, const struct plan
         n_voters += at->role == PLAN_VOTER;
     }
     for (const struct plan_node *at = view->nodes; at < view->nodes + view->n; at++) {
-        if (n_voters <= desired->n || at->role != PLAN_VOTER || plan_is_desired(desired, at->id) ||
-            !has_successor(view, desired, at))
-            continue;
+        bool is_surplus =
+            n_voters > desired->n && at->role == PLAN_VOTER && !plan_is_desired(desired, at->id);
+
+        if (!is_surplus || !has_successor(view, desired, at)) continue;
         struct plan plan = at->id == view->self ? best_transfer_target(view, desired)
                                                 : safe_change(view, PLAN_REMOVE, at);
 

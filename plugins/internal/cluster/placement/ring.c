@@ -432,8 +432,10 @@ int ring_place(const struct ring_node *nodes, uint32_t n, const struct ring_sett
     int rc = take_nodes(&w, nodes, n, error);
 
     if (rc != 0) return rc;
-    if (w.n_groups == 0 || w.n_groups > RING_GROUPS_MAX || settings->replicas == 0 ||
-        settings->replicas > RING_REPLICAS_MAX)
+    bool has_invalid_groups = w.n_groups == 0 || w.n_groups > RING_GROUPS_MAX;
+    bool has_invalid_replicas = settings->replicas == 0 || settings->replicas > RING_REPLICAS_MAX;
+
+    if (has_invalid_groups || has_invalid_replicas)
         return error_set(error, LOOM_E_INVALID,
                          "invalid hash ring: %u groups with %u members each (allowed: 1 to %d "
                          "groups, 1 to %d members)",

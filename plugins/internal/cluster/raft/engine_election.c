@@ -149,9 +149,11 @@ void engine_on_vote_result(struct raft *raft, const struct raft_message *message
     struct progress *from = engine_server(raft, message->peer);
 
     if (raft->state != PRE_CANDIDATE && raft->state != CANDIDATE) return;
+    bool answers_campaign =
+        message->term == asked && result->pre_vote == (raft->state == PRE_CANDIDATE);
+
     if (message->term > asked) engine_enter_term(raft, message->term);
-    else if (message->term == asked && result->granted && from != NULL &&
-             result->pre_vote == (raft->state == PRE_CANDIDATE)) {
+    else if (answers_campaign && result->granted && from != NULL) {
         from->answered = true;
         count_votes(raft);
     }
@@ -161,7 +163,8 @@ void engine_on_vote_result(struct raft *raft, const struct raft_message *message
  * the pre-vote and may depose the current leader. */
 void engine_on_timeout_now(struct raft *raft, const struct raft_message *message)
 {
-    if (message->term == raft->current_term && message->peer == raft->leader &&
-        may_campaign(raft) && message->timeout_now.last_index == raft->log.last)
+    bool is_from_leader = message->term == raft->current_term && message->peer == raft->leader;
+
+    if (is_from_leader && may_campaign(raft) && message->timeout_now.last_index == raft->log.last)
         campaign(raft, CANDIDATE, true);
 }

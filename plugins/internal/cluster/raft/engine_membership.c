@@ -179,10 +179,13 @@ int raft_transfer(struct raft *raft, uint64_t id, uint64_t now_ms, struct raft_u
     if (raft_transferring(raft))
         return engine_refuse(raft, LOOM_E_BUSY, error,
                              "a leadership transfer is already in progress");
-    EACH_SERVER (server, raft)
-        if (server->voter && server->id != raft->settings.self && (id == 0 || id == server->id) &&
-            (target == NULL || server->match_index > target->match_index))
+    EACH_SERVER (server, raft) {
+        bool is_eligible =
+            server->voter && server->id != raft->settings.self && (id == 0 || id == server->id);
+
+        if (is_eligible && (target == NULL || server->match_index > target->match_index))
             target = server;
+    }
     if (target == NULL)
         return engine_refuse(raft, LOOM_E_STATE, error,
                              "no voter is available as the target of the leadership transfer");

@@ -247,17 +247,19 @@ void engine_on_append(struct raft *raft, const struct raft_message *message)
 int raft_learn_commit(struct raft *raft, uint64_t index, uint64_t term, uint64_t now_ms,
                       struct raft_update *ret, struct error *error)
 {
-    if (engine_begin(raft, now_ms) && raft->state != LEADER && !raft->installing && term != 0 &&
-        term == engine_log_term(&raft->log, index))
-        engine_commit(raft, index);
+    bool is_following = raft->state != LEADER && !raft->installing;
+    bool is_in_log = term != 0 && term == engine_log_term(&raft->log, index);
+
+    if (engine_begin(raft, now_ms) && is_following && is_in_log) engine_commit(raft, index);
     return engine_finish(raft, ret, error);
 }
 
 int raft_persisted(struct raft *raft, uint64_t index, uint64_t now_ms, struct raft_update *ret,
                    struct error *error)
 {
-    if (!engine_begin(raft, now_ms) || raft->installing || index <= raft->log.persisted ||
-        index > raft->log.last)
+    bool is_outdated = index <= raft->log.persisted || index > raft->log.last;
+
+    if (!engine_begin(raft, now_ms) || raft->installing || is_outdated)
         return engine_finish(raft, ret, error);
     raft->log.persisted = index;
     if (raft->state == LEADER) {
@@ -310,9 +312,11 @@ int raft_snapshot_taken(struct raft *raft, uint64_t index, uint64_t term, uint64
     const struct raft_entry *expected = marks_at(&log->configs, index);
 
     if (index == log->snapshot) engine_log_compact(log, index, trailing);
-    if (!engine_begin(raft, now_ms) || index <= log->snapshot ||
-        index > lesser(log->persisted, raft->commit_index) || engine_log_term(log, index) != term)
-        raft->update.discarded = true;
+    bool is_outdated = index <= log->snapshot ||
+                       index > lesser(log->persisted, raft->commit_index) ||
+                       engine_log_term(log, index) != term;
+
+    if (!engine_begin(raft, now_ms) || is_outdated) raft->update.discarded = true;
     else if (expected->index == config_index && slice_equal(expected->payload, config))
         engine_log_compact(log, index, trailing);
     else

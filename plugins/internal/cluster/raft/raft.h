@@ -121,6 +121,12 @@ struct raft_message {
     };
 };
 
+/* raft_has_first_entry() returns true for an AppendEntries message that begins the log. */
+static inline bool raft_has_first_entry(const struct raft_message *message)
+{
+    return message->kind == RAFT_APPEND && message->append.prev_index == 0 && message->append.n > 0;
+}
+
 /* raft_update lists the actions that the caller must take, in the order of its members. It is valid
  * until the next call to the same engine. */
 struct raft_update {

@@ -38,8 +38,10 @@ static const char *bad_entries(const struct raft_entry *entries, uint64_t n, uin
 
 static const char *bad_snapshot(struct raft_snapshot snapshot, uint64_t term)
 {
-    if (snapshot.last_index == 0 || snapshot.last_index > INDEX_MAX || snapshot.last_term == 0 ||
-        snapshot.last_term > term)
+    bool has_invalid_index = snapshot.last_index == 0 || snapshot.last_index > INDEX_MAX;
+    bool has_invalid_term = snapshot.last_term == 0 || snapshot.last_term > term;
+
+    if (has_invalid_index || has_invalid_term)
         return "has a snapshot with an invalid last index or last term";
     if (snapshot.config_index == 0 || snapshot.config_index > snapshot.last_index)
         return "has a configuration index outside the snapshot";
@@ -74,8 +76,9 @@ static const char *bad_sole_voter(const struct raft_boot *boot, uint64_t self)
     uint64_t n = boot->n_entries, term = n > 0 ? boot->entries[n - 1].term : boot->snapshot_term;
     bool bootstrapped = n == 1 && boot->entries[0].index == 1;
     struct raft_config config;
+    bool has_unused_term = bootstrapped || term < boot->current_term;
 
-    if (bootstrapped || term < boot->current_term || raft_boot_config(boot, &config, NULL) != 0 ||
+    if (has_unused_term || raft_boot_config(boot, &config, NULL) != 0 ||
         !raft_is_sole_voter(&config, self))
         return NULL;
     return "lists this node as the only voter, which must durably raise its term before it "
@@ -117,7 +120,9 @@ static const char *bad_append(const struct raft_append *append, uint64_t term, s
     if (prev > INDEX_MAX) return "has an implausibly high previous index";
     /* The engine skips entries that the snapshot covers without comparing them. A current leader
      * has all of them, so its next entry cannot have an earlier term than the snapshot. */
-    if (term >= to.term && prev < to.snapshot_index && to.snapshot_index - prev < append->n &&
+    bool crosses_snapshot = prev < to.snapshot_index && to.snapshot_index - prev < append->n;
+
+    if (term >= to.term && crosses_snapshot &&
         append->entries[to.snapshot_index - prev].term < to.snapshot_term)
         return "has entries with an earlier term than the snapshot that they follow";
     return bad_entries(append->entries, append->n, prev + 1, append->prev_term, term);

@@ -229,9 +229,9 @@ void install_snapshot_done(struct cluster *c, struct group *group, uint64_t inde
     struct receiving *a = c->installs->receiving[group->index];
     struct raft_update update;
     struct error error;
+    bool awaits_snapshot = a != NULL && a->state == RECEIVING_LOADED && !a->installed;
 
-    if (a == NULL || a->state != RECEIVING_LOADED || a->installed || index < a->offer.last_index)
-        return;
+    if (!awaits_snapshot || index < a->offer.last_index) return;
     bool repair = !raft_installing(group->raft);
 
     if (!repair && raft_installed(group->raft, clock_boot_ms(), &update, &error) != 0) {
@@ -300,9 +300,10 @@ static void receiving_step(struct installs *all, struct receiving *a, uint64_t n
  * are still being received. */
 static void accept_all(struct installs *all, const struct tally *tally, uint64_t now_ms)
 {
-    if (tally->n_ready == 0 || tally->n_loading + tally->n_loaded > 0 ||
-        (tally->n_coming > 0 && now_ms < tally->first_ready_ms + BATCH_WAIT_MS) ||
-        !snapshotter_idle(all->c->replica) || METRIC_READ(all->c->replica->stopping))
+    bool awaits_more = tally->n_coming > 0 && now_ms < tally->first_ready_ms + BATCH_WAIT_MS;
+    bool is_due = tally->n_ready > 0 && tally->n_loading + tally->n_loaded == 0 && !awaits_more;
+
+    if (!is_due || !snapshotter_idle(all->c->replica) || METRIC_READ(all->c->replica->stopping))
         return;
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
         if (all->receiving[i] != NULL && all->receiving[i]->state == RECEIVING_READY &&

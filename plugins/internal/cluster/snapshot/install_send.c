@@ -181,11 +181,11 @@ static const struct snapshot_found *choose_snapshot(const struct snapshot_found 
     for (size_t i = 0; i < n; i++)
         for (uint32_t k = 0; k < found[i].cut.n_groups; k++) {
             const struct snapshot_group *g = &found[i].cut.groups[k];
+            bool is_outdated = g->index < index || g->depth < METRIC_READ(group->depth) ||
+                               !member_may_use_snapshot(group, g->term);
+            bool has_config = g->config.bytes > 0 && g->config.bytes <= INSTALL_CONFIG_MAX;
 
-            if (g->group != s->group || g->index < index || g->depth < METRIC_READ(group->depth) ||
-                !member_may_use_snapshot(group, g->term) || g->config.bytes == 0 ||
-                g->config.bytes > INSTALL_CONFIG_MAX)
-                continue;
+            if (g->group != s->group || is_outdated || !has_config) continue;
             *ret = g;
             return &found[i];
         }
@@ -320,10 +320,9 @@ static bool send_chunk(struct installs *all, struct sending *s, uint64_t now_ms)
     uint64_t left = s->offer.file.file_bytes - s->sent;
     size_t bytes = left < INSTALL_CHUNK_BYTES ? (size_t)left : INSTALL_CHUNK_BYTES;
     ssize_t n;
+    bool is_throttled = s->sent - s->acked + bytes > INSTALL_WINDOW_BYTES || all->tokens <= 0;
 
-    if (left == 0 || s->sent - s->acked + bytes > INSTALL_WINDOW_BYTES || all->tokens <= 0 ||
-        link_out_full(s->peer->out))
-        return false;
+    if (left == 0 || is_throttled || link_out_full(s->peer->out)) return false;
     n = disk_read_all(r->disk, s->fd, s->sent, all->chunk, bytes);
     if (n != (ssize_t)bytes) {
         LOG_ERROR(
@@ -448,8 +447,9 @@ static bool sending_step(struct installs *all, struct sending *s, uint64_t now_m
         abort_transfer(all, s, now_ms, 0); /* The peer needs another snapshot. */
     }
     if (s->state == SENDING_QUEUED) {
-        if (wanted && now_ms >= s->not_before_ms && peer_is_linked(s->peer) &&
-            !is_busy(all, s->peer))
+        bool is_due = wanted && now_ms >= s->not_before_ms;
+
+        if (is_due && peer_is_linked(s->peer) && !is_busy(all, s->peer))
             sending_begin(all, s, now_ms);
         return wanted;
     }

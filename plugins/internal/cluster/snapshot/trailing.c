@@ -156,10 +156,10 @@ static void move_uncommitted(struct group *group)
     const struct entry_cache *cache = &group->member->cache;
     uint64_t interval = METRIC_READ(r->limits.interval_bytes), first = group->applied + 1;
     uint64_t bytes = 0;
+    bool has_uncommitted =
+        group->commit < first && group->member->hinted < first && entry_cache_has(cache, first);
 
-    if (interval == 0 || group->commit >= first || group->member->hinted >= first ||
-        !entry_cache_has(cache, first) || !wal_accepts(r->log))
-        return;
+    if (interval == 0 || !has_uncommitted || !wal_accepts(r->log)) return;
     uint64_t age = wal_position(r->log) - entry_cache_at(cache, first)->position;
     size_t n = cache->last + 1 - first;
 

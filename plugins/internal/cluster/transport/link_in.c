@@ -179,8 +179,10 @@ static int receive_chunk(const struct feed *feed, const struct link_header *head
     bytes = unpacked_bytes(head, payload);
     if (partial->total_bytes == 0 || partial->kind != head->kind)
         return link_corrupt(feed, "a chunk belongs to no message");
-    if (bytes == 0 || bytes > LINK_CHUNK_BYTES || bytes > partial->total_bytes - partial->bytes ||
-        more == (bytes == partial->total_bytes - partial->bytes))
+    bool has_invalid_size =
+        bytes == 0 || bytes > LINK_CHUNK_BYTES || bytes > partial->total_bytes - partial->bytes;
+
+    if (has_invalid_size || more == (bytes == partial->total_bytes - partial->bytes))
         return link_corrupt(feed, "a chunk does not match the length of its message");
     to = partial_reserve(partial, bytes);
     if (to == NULL) return no_memory(feed, partial->total_bytes);
@@ -224,8 +226,9 @@ static int receive_frame(const struct feed *feed, struct slice bytes)
     memcpy(&head, bytes.at, sizeof head);
     if (crc32c(0, bytes.at + LINK_BODY_OFFSET, head.bytes) != head.crc)
         return link_corrupt(feed, "checksum mismatch");
-    if (head.kind == 0 || head.kind >= LINK_KINDS || head.channel >= LINK_CHANNELS_MAX ||
-        (head.flags & ~LINK_FLAGS) != 0)
+    bool has_unknown_kind = head.kind == 0 || head.kind >= LINK_KINDS;
+
+    if (has_unknown_kind || head.channel >= LINK_CHANNELS_MAX || (head.flags & ~LINK_FLAGS) != 0)
         return link_corrupt(feed, "unknown message kind, channel or flags");
     if ((head.flags & (LINK_FIRST | LINK_MORE)) != 0 ||
         feed->in->partials[head.channel].total_bytes > 0)

@@ -168,8 +168,10 @@ void leader_update(struct cluster *c, uint32_t group, uint64_t term, uint64_t id
     bool changed = false;
 
     pthread_mutex_lock(&c->lock);
-    if (term > hint->term || (term == hint->term && id != 0 && id != hint->id)) {
-        changed = id != 0 && id != hint->id;
+    bool is_other_leader = id != 0 && id != hint->id;
+
+    if (term > hint->term || (term == hint->term && is_other_leader)) {
+        changed = is_other_leader;
         leader_set(c, group, term, id);
     }
     pthread_mutex_unlock(&c->lock);
@@ -188,10 +190,9 @@ bool peer_address_split(const char *address, char *ret_host, size_t capacity, ui
     const char *colon = strrchr(address, ':');
     uint64_t port;
     size_t n;
+    bool has_port = colon != NULL && bytes_to_u64(slice_of(colon + 1, strlen(colon + 1)), &port);
 
-    if (colon == NULL || !bytes_to_u64(slice_of(colon + 1, strlen(colon + 1)), &port) ||
-        port == 0 || port > 65535)
-        return false;
+    if (!has_port || port == 0 || port > 65535) return false;
     n = (size_t)(colon - address);
     if (n >= 2 && address[0] == '[' && address[n - 1] == ']') address++, n -= 2;
     if (n == 0 || n >= capacity) return false;

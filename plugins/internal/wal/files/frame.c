@@ -94,9 +94,10 @@ bool frame_head_get(const char *at, uint32_t seed, uint64_t position, struct fra
 
     /* Impossible field values are rejected before the checksum is computed, because a scan for
      * frames calls this function at every eighth byte. */
-    if (!kind_known(head.kind) || head.zero[0] | head.zero[1] | head.zero[2] ||
-        head.group >= WAL_GROUPS_MAX || head.stored_bytes > WAL_PAYLOAD_MAX ||
-        head.flags > (FRAME_LAST | FRAME_LZ4))
+    bool is_out_of_range = head.group >= WAL_GROUPS_MAX || head.stored_bytes > WAL_PAYLOAD_MAX ||
+                           head.flags > (FRAME_LAST | FRAME_LZ4);
+
+    if (!kind_known(head.kind) || head.zero[0] | head.zero[1] | head.zero[2] || is_out_of_range)
         return false;
     if (head.crc != head_crc(&head, seed, position)) return false;
     *ret = head;

@@ -107,7 +107,9 @@ static int classify_hole(struct reader *reader, uint64_t offset, const struct at
     }
     /* A copied segment may have been sealed during the copy. Its successor was then created too
      * late to be copied. */
-    if (reader->segment.copied && !tail.closed && (!tail.sealed || n == 0))
+    bool may_be_last = !tail.closed && (!tail.sealed || n == 0);
+
+    if (reader->segment.copied && may_be_last)
         rc = reader_unwritten(reader, batch->end_offset, &unwritten, error);
     if (rc != 0) return rc;
     ret->end = unwritten ? END_COPIED : END_DAMAGED;

@@ -73,14 +73,15 @@ int snapshot_block_decode(const uint8_t at[SNAPSHOT_BLOCK_HEAD_BYTES], struct sn
     };
 
     *ret_why = NULL;
+    bool has_invalid_stored_size =
+        coding == SNAPSHOT_RAW ? block.stored_bytes != block.raw_bytes
+                               : block.stored_bytes == 0 || block.stored_bytes >= block.raw_bytes;
+
     if (memcmp(at, block_mark, 4) != 0) *ret_why = "expected a block (LBLK)";
     else if (coding != SNAPSHOT_RAW && coding != SNAPSHOT_LZ4) *ret_why = "unknown block encoding";
     else if (block.raw_bytes == 0 || block.raw_bytes > SNAPSHOT_BLOCK_BYTES)
         *ret_why = "invalid uncompressed block length";
-    else if (coding == SNAPSHOT_RAW
-                 ? block.stored_bytes != block.raw_bytes
-                 : block.stored_bytes == 0 || block.stored_bytes >= block.raw_bytes)
-        *ret_why = "invalid stored block length";
+    else if (has_invalid_stored_size) *ret_why = "invalid stored block length";
     else if (block.rest_bytes > SNAPSHOT_GATHERED_MAX)
         *ret_why = "invalid continuation length in a block";
     else if ((block.rest_bytes == 0) != (block.n_records != 0))

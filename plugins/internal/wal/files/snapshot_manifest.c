@@ -4,6 +4,7 @@
  * The format is meant for both programs and people. It has one item per line and exactly one
  * spelling for each number, so that every changed byte is detected. The last line is the CRC32C of
  * all preceding lines. */
+#include <ctype.h>
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -141,8 +142,7 @@ static uint64_t take_u64(struct cursor *c, const char *word, uint64_t max)
 
     expect_word(c, word);
     if (c->rc != 0) return 0;
-    while (n < 20 && c->at + n < c->text.bytes && c->text.at[c->at + n] >= '0' &&
-           c->text.at[c->at + n] <= '9')
+    while (n < 20 && c->at + n < c->text.bytes && isdigit((unsigned char)c->text.at[c->at + n]))
         n++;
     if (!bytes_to_u64(slice_of(c->text.at + c->at, n), &value) || value > max) {
         parse_error(c, "a number up to %" PRIu64 " was expected", max);
@@ -249,11 +249,11 @@ static void take_totals(struct cursor *c, const struct manifest *manifest,
 
     for (uint32_t i = 0; i < found->cut.n_groups && c->rc == 0; i++) {
         const struct snapshot_file *file = &manifest->files[i];
+        bool overflows = __builtin_add_overflow(sum.n_records, file->n_records, &sum.n_records) ||
+                         __builtin_add_overflow(sum.raw_bytes, file->raw_bytes, &sum.raw_bytes) ||
+                         __builtin_add_overflow(sum.disk_bytes, file->file_bytes, &sum.disk_bytes);
 
-        if (__builtin_add_overflow(sum.n_records, file->n_records, &sum.n_records) ||
-            __builtin_add_overflow(sum.raw_bytes, file->raw_bytes, &sum.raw_bytes) ||
-            __builtin_add_overflow(sum.disk_bytes, file->file_bytes, &sum.disk_bytes))
-            parse_error(c, "the sums of the groups overflow");
+        if (overflows) parse_error(c, "the sums of the groups overflow");
     }
     found->totals.n_records = take_u64(c, "totals records ", UINT64_MAX);
     found->totals.raw_bytes = take_u64(c, " raw_bytes ", UINT64_MAX);

@@ -219,8 +219,11 @@ static int footer_take(struct snapshot_reader *r)
     if (r->rest_bytes != 0) return snapshot_corrupt(r, "expected the rest of a large record");
     rc = snapshot_footer_decode(r->buffer + r->used, r->crc, &footer, &why);
     if (rc != 0) return snapshot_corrupt(r, why);
-    if (footer.n_blocks != r->sum.n_blocks || footer.n_records != r->sum.n_records ||
-        footer.raw_bytes != r->sum.raw_bytes || footer.file_bytes != file->file_bytes)
+    bool has_other_sums = footer.n_blocks != r->sum.n_blocks ||
+                          footer.n_records != r->sum.n_records ||
+                          footer.raw_bytes != r->sum.raw_bytes;
+
+    if (has_other_sums || footer.file_bytes != file->file_bytes)
         return snapshot_corrupt(r, "the totals in the footer do not match the blocks");
     if (footer.n_records != file->n_records || footer.raw_bytes != file->raw_bytes ||
         footer.crc != file->crc)

@@ -172,9 +172,9 @@ static int verify_one(struct verifying *v, size_t i, bool *orphans, struct error
         rc = recover_classify_end(&reader, offset, &batch, v->numbers + i + 1, v->n - i - 1,
                                   &result, &why);
     /* The node itself leaves a gap after the segments that it keeps for a copy. */
-    if (rc == 0 && i < v->start && v->numbers[i + 1] != v->numbers[i] + 1 && batch.mark &&
-        batch.head.kind == FRAME_SEAL)
-        result.end = END_SEALED;
+    bool precedes_gap = rc == 0 && i < v->start && v->numbers[i + 1] != v->numbers[i] + 1;
+
+    if (precedes_gap && batch.mark && batch.head.kind == FRAME_SEAL) result.end = END_SEALED;
     if (rc == 0 && i < v->start && result.end != END_SEALED) {
         covered(v, v->numbers[i], result.bad_offset, result.fault);
     } else if (rc == 0) {

@@ -176,9 +176,10 @@ static enum deletion choose_deletion(struct wal *wal, uint64_t now_ms, uint64_t 
     /* The segments of a copy are deleted last. Without others, the index is that of the oldest. */
     *ret_index = found.first_other;
     if (bytes == 0) return DELETE_NOTHING;
-    if (is_short || wal_flag(&wal->stuck) || bytes > wal->settings.retain_bytes ||
-        found.copy_bytes > wal_atomic_load(&wal->copy_max_bytes))
-        return DELETE_NOW;
+    bool exceeds_limit = bytes > wal->settings.retain_bytes ||
+                         found.copy_bytes > wal_atomic_load(&wal->copy_max_bytes);
+
+    if (is_short || wal_flag(&wal->stuck) || exceeds_limit) return DELETE_NOW;
     if (found.other_bytes == 0) return DELETE_NOTHING;
     if (METRIC_READ(wal->stats.disk_bytes) > wal_atomic_load(&wal->total_max_bytes))
         return DELETE_NOW;

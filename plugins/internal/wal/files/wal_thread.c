@@ -110,9 +110,9 @@ static struct work wait_for_work(struct wal *wal)
         /* This exchange pairs with the read in wal_notify_thread(). */
         __atomic_exchange_n(&wal->wakes_ms, WAL_NEVER, __ATOMIC_ACQ_REL);
         work = work_of(wal, wal_now_ms(), &at_ms);
-        if (work.write || work.sync || work.stop || work.maintenance ||
-            (wal->no_memory && !wal->failed))
-            break;
+        bool has_work = work.write || work.sync || work.stop || work.maintenance;
+
+        if (has_work || (wal->no_memory && !wal->failed)) break;
         wait_until(wal, wal->failed ? WAL_NEVER : at_ms);
     }
     wal_atomic_store(&wal->wakes_ms, 0);

@@ -176,8 +176,9 @@ int record_read_inner(struct record_reader *r, struct record *ret, struct error 
 
     if (r->at == r->end) return corrupt(r, "a command has no database number", error);
     ret->db = (uint8_t)*r->at++;
-    if (!varint_take(&r->at, r->end, &argc) || argc == 0 || argc > RECORD_ARGS_MAX ||
-        argc > (uint64_t)(r->end - r->at))
+    bool has_count = varint_take(&r->at, r->end, &argc) && argc > 0;
+
+    if (!has_count || argc > RECORD_ARGS_MAX || argc > (uint64_t)(r->end - r->at))
         return corrupt(r, "a command has an invalid number of arguments", error);
     if (argc > r->argv_capacity) {
         void *to = mem_realloc(MEM_BUFFER, r->argv, argc * sizeof *r->argv);
@@ -231,9 +232,10 @@ static bool take_number(struct record_reader *r)
         r->at += 1 + 8;
         if (!varint_take(&r->at, r->end, &n->acknowledged) || r->at == r->end) return false;
     }
-    if (*r->at++ != RECORD_NUMBER || n->session_id == 0 || !varint_take(&r->at, r->end, &step) ||
-        r->at == r->end || step < 2 || step / 2 >= NUMBER_MAX - n->number)
-        return false;
+    bool has_step = *r->at++ == RECORD_NUMBER && n->session_id != 0 &&
+                    varint_take(&r->at, r->end, &step) && r->at != r->end;
+
+    if (!has_step || step < 2 || step / 2 >= NUMBER_MAX - n->number) return false;
     n->number += step / 2;
     n->proto3 = step % 2;
     return true;
@@ -249,8 +251,10 @@ static int take_prefixes(struct record_reader *r, struct record *ret, struct err
     }
     if (*r->at == RECORD_PERMISSIONS) {
         r->at++;
-        if (!take_slice(r, &ret->permissions) || ret->permissions.bytes == 0 || r->at == r->end ||
-            (*r->at != RECORD_COMMAND && *r->at != RECORD_EXEC))
+        bool has_permissions = take_slice(r, &ret->permissions) && ret->permissions.bytes > 0;
+        bool has_command = r->at != r->end && (*r->at == RECORD_COMMAND || *r->at == RECORD_EXEC);
+
+        if (!has_permissions || !has_command)
             return corrupt(r, "ACL permissions are not followed by a command", error);
     } else if (*r->at == RECORD_WAIT_ID) {
         r->at++;

@@ -45,11 +45,12 @@ int log_entry_next(struct slice *rest, struct effect_record *record, bool *ret_i
     const char *at = rest->at + 2, *end = rest->at + rest->bytes;
     uint8_t kind = (uint8_t)rest->at[0], db = (uint8_t)rest->at[1];
     bool is_same_key = db == EFFECT_SAME_KEY && record->kind == EFFECT_PATCH;
+    bool is_complete = varint_take(&at, end, &record->number) && take_bytes(&at, end, &key) &&
+                       key.bytes <= STORE_KEY_MAX && take_bytes(&at, end, &record->body);
+    bool has_valid_db =
+        db < STORE_DBS || is_same_key || (db == EFFECT_ALL_DBS && kind == EFFECT_FLUSH);
 
-    if (!varint_take(&at, end, &record->number) || !take_bytes(&at, end, &key) ||
-        key.bytes > STORE_KEY_MAX || !take_bytes(&at, end, &record->body) ||
-        !(db < STORE_DBS || is_same_key || (db == EFFECT_ALL_DBS && kind == EFFECT_FLUSH)))
-        return LOOM_E_CORRUPT;
+    if (!is_complete || !has_valid_db) return LOOM_E_CORRUPT;
     record->kind = kind;
     if (!is_same_key) record->db = db, record->key = key;
     if (ret_is_same_key != NULL) *ret_is_same_key = is_same_key;

@@ -350,10 +350,10 @@ static int redo_flush(struct redo *redo, const struct effect_record *record)
 {
     uint64_t width = HASH_SLOTS / store_n_partitions(redo->store);
     uint64_t first = (record->number >> 16) / width, n = (record->number & 0xffff) / width;
+    bool is_outside_group =
+        first < redo->first_partition || first + n > redo->first_partition + redo->n_partitions;
 
-    if (!spans(redo) || n == 0 || first < redo->first_partition ||
-        first + n > redo->first_partition + redo->n_partitions)
-        return LOOM_E_CORRUPT;
+    if (!spans(redo) || n == 0 || is_outside_group) return LOOM_E_CORRUPT;
     store_flush(redo->store, (uint32_t)first, (uint32_t)n,
                 record->db == EFFECT_ALL_DBS ? -1 : record->db);
     return 0;

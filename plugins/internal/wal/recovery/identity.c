@@ -36,10 +36,12 @@ static int identity_parse(struct replica *r, const char *path, char *text, struc
                          "corrupt node file %s: offset 0: CRC mismatch. Restore the file from a "
                          "copy of this data directory, or restore the directory from a backup",
                          path);
-    if (sscanf(text, "loomcache node %u\nuuid %32s\ngroups %u\nname %255[^\n]", &version, uuid,
+    bool has_unknown_format =
+        sscanf(text, "loomcache node %u\nuuid %32s\ngroups %u\nname %255[^\n]", &version, uuid,
                &groups, name) < 3 ||
-        version != NODE_FILE_VERSION || !id_parse(uuid, r->uuid) || groups == 0 ||
-        groups > REPLICA_GROUPS_MAX || (groups & (groups - 1)) != 0)
+        version != NODE_FILE_VERSION;
+
+    if (has_unknown_format || !id_parse(uuid, r->uuid) || !group_count_is_valid(groups))
         return error_set(error, LOOM_E_CORRUPT,
                          "invalid node file %s: offset 0: unknown format or invalid values", path);
     if (groups > store_n_partitions(r->store))
@@ -98,7 +100,7 @@ static int check_unsplit(const struct replica *r, const struct snapshot_found *f
 static int check_group_count(const struct replica *r, const struct snapshot_found *found,
                              uint32_t n, struct error *error)
 {
-    if (n == 0 || n > REPLICA_GROUPS_MAX || (n & (n - 1)) != 0)
+    if (!group_count_is_valid(n))
         return error_set(error, LOOM_E_CORRUPT,
                          "invalid snapshot %s/%s: it has %u groups, but the number must be a power "
                          "of two up to %u. Restore another backup",

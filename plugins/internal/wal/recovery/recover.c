@@ -160,7 +160,9 @@ static int adopt_snapshot(struct recovery *recovery, const struct snapshot_found
                               .current_term = g->current_term,
                               .skip = g->index,
                               .config = g->index > 0};
-        if (rc == 0 && recovery->history != NULL && (g->index > 0 || g->depth > 0))
+        bool has_history = g->index > 0 || g->depth > 0;
+
+        if (rc == 0 && recovery->history != NULL && has_history)
             rc = r->sequencer->history->begin(recovery->history, g, is_from_other_node(r, found),
                                               error);
     }

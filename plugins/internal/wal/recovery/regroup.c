@@ -37,8 +37,11 @@ int regroup_requested(const struct replica *r, uint32_t n_from, struct regroup_r
     if (bytes < 0)
         return error_set(error, LOOM_E_IO, "cannot read restore file %s/" REGROUP_FILE ": %s",
                          r->dir, strerror((int)-bytes));
-    if (sscanf(text, REGROUP_FORMAT, &n, &ret->part, &ret->n_parts) != 3 ||
-        n > REPLICA_GROUPS_MAX || (n & (n - 1)) != 0 || ret->part == 0 || ret->part > ret->n_parts)
+    bool is_malformed = sscanf(text, REGROUP_FORMAT, &n, &ret->part, &ret->n_parts) != 3;
+    bool has_invalid_groups = n != 0 && !group_count_is_valid(n);
+    bool has_invalid_part = ret->part == 0 || ret->part > ret->n_parts;
+
+    if (is_malformed || has_invalid_groups || has_invalid_part)
         return error_set(error, LOOM_E_CORRUPT,
                          "invalid restore file %s/" REGROUP_FILE ": expected a number of groups "
                          "that is a power of two up to %u, and a part. Restore the backup again",
@@ -134,8 +137,9 @@ static int check_fit(const struct regrouping *g, struct error *error)
 {
     const struct store *store = g->r->store;
     uint64_t limit = store_max_memory(store);
+    bool fits = limit == 0 || g->bytes <= limit;
 
-    if (limit == 0 || g->bytes <= limit || store_has_tier(store) ||
+    if (fits || store_has_tier(store) ||
         METRIC_READ(store_partition(store, 0)->parts[POOL_SHARED]->evicts) == EVICTS_NOTHING)
         return 0;
     return error_set(error, LOOM_E_CONFIG,

@@ -21,6 +21,11 @@
 #define REGROUP_FORMAT "loomcache restore 1\ngroups %u\npart %u/%u\n"
 #define REGROUP_PARTS_MAX 1024u
 
+static inline bool group_count_is_valid(uint32_t n)
+{
+    return n > 0 && n <= REPLICA_GROUPS_MAX && (n & (n - 1)) == 0;
+}
+
 struct regroup_request {
     uint32_t n_groups;
     uint32_t part, n_parts; /* part counts from 1. */

@@ -67,9 +67,10 @@ static void publish_limits(struct snapshotter *s)
 
     if (s->state != SNAPSHOT_IDLE) mode = BOUND_SNAPSHOT;
     /* The pause is set after a failure, but not after a snapshot that FLUSHALL canceled. */
-    if (s->stop || METRIC_READ(r->snapshot_entries) == 0 || !wal_accepts(r->log) ||
-        (s->retry.pause_ms != 0 && mode != BOUND_IDLE))
-        mode = BOUND_OFF;
+    bool has_failed = s->retry.pause_ms != 0 && mode != BOUND_IDLE;
+    bool is_disabled = s->stop || METRIC_READ(r->snapshot_entries) == 0;
+
+    if (is_disabled || !wal_accepts(r->log) || has_failed) mode = BOUND_OFF;
     bound_publish(&s->bound, r, mode, now_ms);
 }
 

@@ -234,9 +234,9 @@ uint64_t request_hazard(const struct request *request, const struct store_log *l
 
 static bool is_plain_client_read(const struct request *request)
 {
-    if (request->logged || request->once || request->is_suspect ||
-        request->origin != REQUEST_OF_CLIENT)
-        return false;
+    bool must_run_once = request->logged || request->once || request->is_suspect;
+
+    if (must_run_once || request->origin != REQUEST_OF_CLIENT) return false;
     uint32_t flags = request->transaction != NULL ? transaction_flags_of(request->transaction)
                                                   : request->command->flags;
 
@@ -252,7 +252,9 @@ struct request *request_take_independent_reads(struct request **first, struct re
 
     *ret_last = NULL;
     for (struct request *t; (t = *first) != NULL;) {
-        if (is_plain_client_read(t) && !(t->follows && (has_parts || is_behind[t->client % 256]))) {
+        bool must_wait = t->follows && (has_parts || is_behind[t->client % 256]);
+
+        if (is_plain_client_read(t) && !must_wait) {
             request_list_add(&reads, request_pop(first));
             continue;
         }
