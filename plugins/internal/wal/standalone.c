@@ -163,9 +163,11 @@ static void standalone_advance(struct submit_queue *queue, struct group *group)
             worker_wake(group);
             return;
         }
+        LOOM_ASSERT(group->head->index == 0 || group->head->index == group->applied + 1);
         if (group->head->index != 0) group_applied(group, group->commit = group->head->index);
         group_release_batch(queue, group);
     }
+    LOOM_ASSERT(group->applied == group->commit && group->commit <= group->last_index);
     if (group->head == NULL) __atomic_store_n(&group->waiting, 0, __ATOMIC_RELEASE);
     else if (group->head->is_undone) return;
     if (group->ready.first != NULL && group_has_capacity(group)) worker_wake(group);

@@ -26,6 +26,8 @@ void cache_publish_lease(struct cache_mode *cache, uint32_t index)
 {
     const struct cache_lease *lease = &cache->leases[index];
 
+    /* A node stops using a lease before it stops asking for it. */
+    LOOM_ASSERT(lease->is_wanted || (lease->until_ms == 0 && lease->generation == 0));
     cache_set_route(cache, index, CACHE_SELF, lease->generation);
     if (index == cache->n_groups) return;
     pthread_mutex_lock(&cache->lock);
@@ -64,6 +66,8 @@ void cache_clear_groups(struct cache_mode *cache, uint64_t unix_ms)
         pthread_mutex_unlock(&cache->lock);
         clear_group(cache, i, unix_ms);
         pthread_mutex_lock(&cache->lock);
+        /* No command may begin before the keys of the previous generation are gone. */
+        LOOM_ASSERT(METRIC_READ(cache->usable_until_ms[i]) == 0);
         group->is_clearing = false;
         group->stored_generation = generation;
         update_usable(cache, i);

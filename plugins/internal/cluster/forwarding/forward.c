@@ -153,6 +153,8 @@ static bool batch_send(struct group *group, struct peer *peer, const struct forw
     char *head = mem_alloc(MEM_BUFFER, FORWARD_HEAD_BYTES + (size_t)batch->n * (1 + 8 + 1)), *flags,
          *end;
 
+    /* A request of a peer is returned to that peer, and is never forwarded again. */
+    LOOM_ASSERT(batch->n > 0 && batch->requests[0]->origin != REQUEST_OF_PEER);
     if (head == NULL) return false;
     flags = le_put(le_put(le_put(head, batch->id, 8), all->target.term, 8), batch->n, 4);
     end = flags + batch->n;

@@ -42,6 +42,7 @@ static void submit_again(struct submit_queue *queue, struct request *requests)
     while (requests != NULL) {
         struct request *request = request_pop(&requests);
 
+        LOOM_ASSERT(request->queue == queue && !request->is_out && !request->done);
         METRIC_SET(queue->n_in_flight, queue->n_in_flight - 1);
         queue->bytes_in_flight -= request->bytes;
         request = upload_cancel(request);
@@ -61,6 +62,8 @@ static void reopen_group(struct submit_queue *queue, uint32_t group)
     struct group_route newest[STORE_PARTITIONS_MAX];
     struct request **last;
 
+    /* No request may overtake one that was sent with the old routes. */
+    LOOM_ASSERT(routes->n_closed > 0 && routes->n_out[group] == 0);
     /* The current batch was made with the old routes, so it is held too. */
     submit_queue_flush(queue, group, queue->now_ms);
     struct request *stale = take_group(&routes->stale, group, &last);

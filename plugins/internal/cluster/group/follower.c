@@ -311,6 +311,7 @@ void follower_run(struct submit_queue *queue, struct group *group)
     struct request *requests = unqueue_first(f, f->n_asked);
     const struct read_times times = {f->safe_ms, group_timestamp(group, f->unix_ms)};
 
+    LOOM_ASSERT(group->worker.is_active && !f->is_running);
     f->is_running = true;
     pthread_mutex_unlock(&group->lock);
     requests = run_reads(queue, group, requests, times);

@@ -41,6 +41,7 @@ void forward_sessions_put_back(struct group *group, struct request *requests, bo
         /* The new deadline is capped. Otherwise a node that was suspended for days could resend
          * commands after the other members have discarded their replies. */
         uint64_t latest_ms = request->until_ms + FORWARD_REPLY_TIMEOUT_MS;
+        LOOM_ASSERT(!request->done);
         bool was_slow =
             request->took_ns >= FORWARD_SLOW_MS * UINT64_C(1000000) && request_may_be_slow(request);
 

@@ -120,6 +120,16 @@ static void member_publish(struct group *group)
     if (m->handover.id != 0 && member_is_drained(group)) cluster_wake(cluster_of(group));
 }
 
+/* assert_indexes() compares with the engine, because group->last_index lags after a WAL failure. */
+static void assert_indexes(const struct group *group)
+{
+    const struct entry_cache *cache = &group->member->cache;
+
+    LOOM_ASSERT(group->applied <= group->commit);
+    LOOM_ASSERT(group->commit <= raft_last_index(group->raft));
+    LOOM_ASSERT(cache->first <= cache->kept_from && cache->kept_from <= cache->last + 1);
+}
+
 void member_advance(struct submit_queue *queue, struct group *group)
 {
     struct member *m = group->member;
@@ -140,5 +150,6 @@ void member_advance(struct submit_queue *queue, struct group *group)
     entry_cache_trim(&m->cache,
                      (member_is_paused(group) && !m->is_applying ? group->commit : group->applied) +
                          1);
+    assert_indexes(group);
     member_publish(group);
 }

@@ -37,6 +37,7 @@ static const struct cached_entry *next_committed(const struct group *group)
 /* applied_through() records that all entries up to `index` are applied. */
 static void applied_through(struct group *group, uint64_t index, uint32_t mismatches)
 {
+    LOOM_ASSERT(group->applied <= index && index <= group->commit);
     for (uint64_t i = group->applied + 1; i <= index; i++) {
         check_applied(group, i, i == index ? mismatches : 0);
         group->applied_term = entry_cache_at(&group->member->cache, i)->term;
@@ -56,6 +57,8 @@ static bool batch_is_next(const struct group *group)
 
 static void release_oldest(struct submit_queue *queue, struct group *group)
 {
+    /* No reply is sent before its entry is committed and applied. */
+    LOOM_ASSERT(group->head->index == group->applied);
     reads_release_through(queue, group, group->head->effects.number);
     group_release_batch(queue, group);
 }
@@ -238,6 +241,7 @@ static int apply_next(struct submit_queue *queue, struct group *group, uint64_t 
 {
     int rc = 0;
 
+    LOOM_ASSERT(group->open == NULL);
     if (group_undo_batches(group) != 0) {
         member_begin_reload(group);
         return 0;
@@ -256,6 +260,7 @@ bool member_apply(struct submit_queue *queue, struct group *group)
     bool has_payload;
 
     for (uint64_t end; n < STEP_ENTRIES_MAX && (end = next_end(group, &has_payload)) != 0; n++) {
+        LOOM_ASSERT(group->worker.is_active && !m->is_applying);
         m->is_applying = true;
         int rc = apply_next(queue, group, end, has_payload, &error);
 

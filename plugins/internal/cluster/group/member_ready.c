@@ -115,6 +115,8 @@ static void take_entries(struct group *group, const struct raft_update *update)
     const struct raft_entry *entries = update->entries;
     size_t i = 0;
 
+    /* A committed entry is never replaced. */
+    LOOM_ASSERT(entries[0].index > group->commit);
     /* A new leader's entries overwrite the end of our log. */
     if (entries[0].index <= group->last_index) {
         member_recall(group);

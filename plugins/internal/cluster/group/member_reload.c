@@ -149,6 +149,7 @@ static int load_next(struct group *group, struct error *error)
 
 void member_reload_step(struct group *group)
 {
+    LOOM_ASSERT(group->worker.is_active);
     struct member *m = group->member;
     struct error error;
     int rc = m->reload.is_loaded ? member_apply_again(group, &m->reload.index, &error)

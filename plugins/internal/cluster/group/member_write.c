@@ -48,6 +48,7 @@ bool member_propose_next(struct group *group)
                             : PART_BYTES;
 
     if (batch == NULL || member_is_yielding(group)) return false;
+    LOOM_ASSERT(batch->proposed_bytes <= batch->effects.redo.bytes);
     if (part_bytes < PART_BYTES_MIN) part_bytes = PART_BYTES_MIN;
     const struct effects_buffer *payload = &batch->effects.redo;
     size_t left = payload->bytes - batch->proposed_bytes;

@@ -58,6 +58,8 @@ int membership_table_apply(struct cluster *c, uint64_t index, struct slice paylo
     epoch = c->applied_members->epoch;
     rc = members_apply(c->applied_members, payload, &why);
     changed = epoch != c->applied_members->epoch;
+    /* A refused command changes nothing. */
+    LOOM_ASSERT(rc == 0 || !changed);
     if (rc == 0) membership_table_adopt(c);
     pthread_mutex_unlock(&c->lock);
     if (rc == LOOM_E_CORRUPT || rc == LOOM_E_NOMEM)

@@ -52,6 +52,7 @@ static bool end_abandoned(struct group *group)
 /* clear_keys() keeps its job set until it has finished, because the job pauses the member. */
 static void clear_keys(struct group *group)
 {
+    LOOM_ASSERT(group->worker.is_active);
     pthread_mutex_unlock(&group->lock);
     for (uint32_t i = 0; i < group->n_partitions; i++) group_clear_partition(group, i);
     stall_lock(&group->lock);
@@ -298,6 +299,7 @@ static struct request *replicated_part_done(struct submit_queue *queue, struct r
 {
     if (part->origin == REQUEST_OF_SCATTER) return scatter_done(queue, part);
     if (part->origin == REQUEST_OF_EXEC) return divide_done(queue, part);
+    LOOM_ASSERT(part->origin == REQUEST_OF_UPLOAD && part->owner != NULL);
     upload_done(queue, part);
     return NULL;
 }

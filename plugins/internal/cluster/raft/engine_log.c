@@ -76,6 +76,7 @@ void engine_log_truncate(struct engine_log *log, uint64_t index)
  * `trailing` of these entries for members that lag (5.1). */
 void engine_log_compact(struct engine_log *log, uint64_t index, uint64_t trailing)
 {
+    LOOM_ASSERT(log->snapshot <= index && index <= log->last);
     log->snapshot = index;
     log->first = greater(log->first, index + 1 - lesser(trailing, index));
     while (log->terms.n > 1 && log->terms.at[1].index < log->first) marks_remove(&log->terms, 0);

@@ -73,6 +73,7 @@ void engine_heartbeat(struct raft *raft)
 
 void engine_propose(struct raft *raft, const struct raft_entry *entries, size_t n)
 {
+    LOOM_ASSERT(raft->state == LEADER);
     append_entries(raft, entries, n);
     EACH_SERVER (server, raft)
         if (server->id != raft->settings.self && n_sendable(raft, server) > 0)
@@ -172,6 +173,7 @@ static void send_append_result(struct raft *raft, uint64_t to, uint64_t rejected
 
 static void acknowledge(struct raft *raft)
 {
+    LOOM_ASSERT(raft->state != LEADER);
     if (raft->leader != 0)
         send_append_result(raft, raft->leader, 0, lesser(raft->agreed_index, raft->log.persisted));
 }

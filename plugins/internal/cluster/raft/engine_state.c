@@ -131,6 +131,7 @@ void engine_fail(struct raft *raft, int code, const char *why)
 static void assert_invariants(const struct raft *raft)
 {
     const struct engine_log *log = &raft->log;
+    uint64_t last_term = engine_log_term(log, log->last);
 
     LOOM_ASSERT(log->first - 1 <= log->snapshot && log->persisted <= log->last);
     LOOM_ASSERT(raft->commit_index <= log->last && raft->agreed_index <= log->last);
@@ -138,6 +139,10 @@ static void assert_invariants(const struct raft *raft)
                                  : log->snapshot <= lesser(log->persisted, raft->commit_index));
     LOOM_ASSERT((raft->state == LEADER) == (raft->leader == raft->settings.self));
     LOOM_ASSERT(raft->state != CANDIDATE || raft->voted_for == raft->settings.self);
+    LOOM_ASSERT(last_term <= raft->current_term);
+    /* A leader's log ends with an entry of its own term. */
+    LOOM_ASSERT(raft->state != LEADER || last_term == raft->current_term);
+    LOOM_ASSERT(raft->lead.first_index <= log->last);
 }
 
 int engine_finish(struct raft *raft, struct raft_update *ret, struct error *error)

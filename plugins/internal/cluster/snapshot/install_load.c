@@ -59,6 +59,7 @@ static void begin_loading(struct installs *all, struct group *group,
 {
     struct member *m = group->member;
 
+    LOOM_ASSERT(!group->worker.is_active && group->open == NULL);
     METRIC_SET(m->leads, 0);
     member_set_data(m, DATA_LOADING);
     member_drop_batches(group);

@@ -196,6 +196,8 @@ static int delete_segment(struct wal *wal, size_t index, struct error *error)
     char path[SEGMENT_PATH_BYTES];
 
     pthread_mutex_lock(&wal->writing);
+    /* The current segment is never deleted. */
+    LOOM_ASSERT(index + 1 < wal->n_segments);
     const struct segment segment = wal->segments[index];
 
     pthread_mutex_unlock(&wal->writing);

@@ -84,6 +84,7 @@ static int seal(struct wal *wal, bool strict, struct error *error)
 
 static void segment_added(struct wal *wal, const struct segment *segment, int fd)
 {
+    LOOM_ASSERT(segment->synced <= segment->first);
     wal->segments[wal->n_segments++] = *segment;
     wal->fd = fd;
     METRIC_SET(wal->stats.segments, wal->n_segments);
@@ -93,6 +94,7 @@ static void segment_added(struct wal *wal, const struct segment *segment, int fd
 
 static void retire(struct wal *wal, int fd)
 {
+    LOOM_ASSERT(wal->n_retired < WAL_RETIRED_MAX);
     wal->retired[wal->n_retired] = fd;
     __atomic_store_n(&wal->n_retired, wal->n_retired + 1, __ATOMIC_RELAXED);
 }
@@ -200,6 +202,7 @@ static int write_run(struct wal *wal, size_t bytes, struct error *error)
                             wal->write.at + wal->write_at, bytes);
 
     if (rc != 0) return segment_io_error(error, wal->dir, segment->number, "write", rc);
+    LOOM_ASSERT(!segment->sealed && segment->end == wal_atomic_load(&wal->written));
     segment->end += bytes;
     segment->n_frames += n;
     wal->write_at += bytes;
@@ -219,6 +222,8 @@ static bool swap(struct wal *wal)
         wal_buffer_free(&empty);
     empty.used = 0;
     pthread_mutex_lock(&wal->lock);
+    /* Every appended byte is either written or still in the buffer. */
+    LOOM_ASSERT(wal_atomic_load(&wal->written) + wal->append.used == wal->appended);
     wal->write = wal->append;
     wal->append = empty;
     pthread_mutex_unlock(&wal->lock);
@@ -335,6 +340,7 @@ int wal_sync_files(struct wal *wal, struct error *error)
     if (targets.frames > wal->frames_synced)
         histogram_add(&wal->stats.batch_frames, targets.frames - wal->frames_synced, 1);
     wal->frames_synced = targets.frames;
+    LOOM_ASSERT(wal_atomic_load(&wal->durable) <= targets.position);
     wal_atomic_store(&wal->durable, targets.position);
     return 0;
 }

@@ -102,6 +102,7 @@ void submit_queue_flush(struct submit_queue *queue, uint32_t i, uint64_t now_ms)
     group_set_remove(&queue->dirty, i);
     if (requests.first == NULL) return;
     queue->batches[i] = (struct request_list){NULL, &queue->batches[i].first};
+    LOOM_ASSERT(requests.first->queue == queue && !requests.first->done);
     queue->batch += 2;
     if (queue->now_ms < now_ms) queue->now_ms = now_ms;
     queue->replica->sequencer->submit(queue, &queue->replica->groups[i], &requests);

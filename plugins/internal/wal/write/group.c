@@ -52,6 +52,7 @@ bool group_open_batch(struct submit_queue *queue, struct group *group)
     struct write_batch *batch =
         group->spares != NULL ? group->spares : mem_zalloc(MEM_CONN, sizeof *batch);
 
+    LOOM_ASSERT(group->worker.is_active && group->open == NULL);
     if (batch == NULL) return false;
     if (batch == group->spares) group->spares = batch->next, group->n_spares--;
     *batch = (struct write_batch){.effects = batch->effects,
@@ -138,6 +139,7 @@ struct write_batch *group_close_batch(struct group *group)
     }
     batch->bytes += effects_bytes(&batch->effects);
     group->unresolved_bytes += batch->bytes;
+    LOOM_ASSERT(*group->tail == NULL && batch->effects.number == group->last_batch);
     *group->tail = batch;
     group->tail = &batch->next;
     __atomic_store_n(&group->waiting, 1, __ATOMIC_RELEASE);
@@ -148,8 +150,11 @@ static void remove_oldest(struct group *group)
 {
     struct write_batch *batch = group->head;
 
+    /* Batches are resolved in the order of their execution. */
+    LOOM_ASSERT(batch->next == NULL || batch->effects.number < batch->next->effects.number);
     if ((group->head = batch->next) == NULL) group->tail = &group->head;
     group->unresolved_bytes -= batch->bytes;
+    LOOM_ASSERT(group->head != NULL || group->unresolved_bytes == 0);
     batch_end(group, batch);
 }
 
@@ -198,6 +203,7 @@ int group_undo_batches(struct group *group)
 {
     struct write_batch *newest = NULL;
 
+    LOOM_ASSERT(group->worker.is_active && group->open == NULL);
     for (const struct write_batch *batch = group->head; batch != NULL; batch = batch->next)
         if (!batch->is_undone && batch->effects.n_losses > 0) return LOOM_E_STATE;
     /* Other threads do not release a batch that is marked as undone. */

@@ -156,6 +156,8 @@ void submit_queue_deliver(struct submit_queue *queue)
     do {
         struct request *requests = queue->done.first;
 
+        /* A request returns to the queue that submitted it. */
+        LOOM_ASSERT(requests == NULL || (requests->queue == queue && queue->n_in_flight > 0));
         list_clear(&queue->done);
         while (requests != NULL) deliver_one(queue, request_pop(&requests));
         if (must_reroute(queue)) r->sequencer->reroute(queue);

@@ -26,6 +26,8 @@ void worker_run(struct submit_queue *queue, struct group *group)
     for (uint32_t n = 0; has_more && n < STEPS_MAX && worker->n_waiting == 0; n++)
         if ((has_more = sequencer->work(queue, group))) sequencer->advance(queue, group);
     if (!works) return;
+    /* Only a worker has an open batch. */
+    LOOM_ASSERT(worker->is_active && group->open == NULL);
     if (has_more) worker_release(group);
     else worker->is_active = false;
     if (!has_more && worker->n_waiting > 0) pthread_cond_broadcast(&worker->is_free);
@@ -67,6 +69,7 @@ bool worker_acquire(struct group *group, uint32_t wait_ms)
 
 void worker_release(struct group *group)
 {
+    LOOM_ASSERT(group->worker.is_active && group->open == NULL);
     group->worker.is_active = false;
     METRIC_SET(group->worker.woken_ms, 0);
     if (group->worker.n_waiting > 0) pthread_cond_broadcast(&group->worker.is_free);

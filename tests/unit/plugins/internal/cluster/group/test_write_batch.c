@@ -151,11 +151,13 @@ Test(write_batch, a_barrier_that_meets_an_open_batch_is_proposed_after_it)
     struct group *group = group_of(leader);
 
     pthread_mutex_lock(&group->lock);
+    cr_assert(worker_acquire(group, 0));
     cr_assert(group_open_batch(leader->queue, group));
     uint64_t index = member_request_barrier(group, slice_of(NULL, 0));
 
     cr_assert_eq(index, group->last_index + 1);
     group_close_batch(group);
+    worker_release(group);
     worker_run(leader->queue, group);
     pthread_mutex_unlock(&group->lock);
     cr_assert_eq(group->last_index, index);

@@ -14,6 +14,7 @@
 #include "plugins/internal/cluster/placement/members.h"
 #include "plugins/internal/cluster/snapshot/install_private.h"
 #include "plugins/internal/wal/state/sequencer.h"
+#include "plugins/internal/wal/write/worker.h"
 #include "tests/kit/replica_kit.h"
 #include "tests/unit/plugins/internal/cluster/cluster_kit.h"
 
@@ -200,7 +201,9 @@ static void turn(struct node *node)
         struct group *group = cluster_group_at(c, i);
 
         pthread_mutex_lock(&group->lock);
+        cr_assert(worker_acquire(group, 0));
         sequencer_replicated.work(c->queue, group);
+        worker_release(group);
         member_advance(c->queue, group);
         pthread_mutex_unlock(&group->lock);
     }
