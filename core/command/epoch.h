@@ -18,8 +18,8 @@
 #define EPOCH_SPAN_MAX 8u /* The maximum number of epochs that one plugin build supports. */
 #define EPOCH_NAME_BYTES 48u
 #define EPOCH_OWN_SET 0u
-/* This is the epoch of LoomCache's own commands. It equals the peer protocol version minus one. */
-#define EPOCH_OWN 7u
+/* This is the epoch of LoomCache's own commands. It rises with the peer protocol version. */
+#define EPOCH_OWN 1u
 
 /* This struct holds one epoch for each set. Epoch 0 means that no command of the set may be
  * used. */

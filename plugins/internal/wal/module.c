@@ -50,8 +50,9 @@ static void report_restore(struct server *server)
                  wal_data_dir(server), status.restored_ms);
 }
 
-/* wal_module_prepare() refuses the data directory of a member if the cluster plugin is disabled. It
- * runs before any plugin opens a port or a directory, so a refused start changes nothing. */
+/* wal_module_prepare() refuses a data directory of an unsupported version, and that of a member if
+ * the cluster plugin is disabled. It runs before any plugin opens a port or a directory, so a
+ * refused start changes nothing. */
 static int wal_module_prepare(struct server *server, struct error *error)
 {
     const char *dir = wal_config(server->config)->persistence.dir;

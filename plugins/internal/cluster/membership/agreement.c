@@ -228,7 +228,7 @@ struct agreement agreement_now(struct cluster *c, const uint8_t id[16])
         if (peer_is_linked(peer) && memcmp(peer->cluster_id, id, 16) == 0)
             raise_epochs(&a, peer->protocol, &peer->epochs.in_force);
     }
-    a.epochs.of[EPOCH_OWN_SET] = (uint8_t)(a.protocol - 1);
+    a.epochs.of[EPOCH_OWN_SET] = PROTOCOL_EPOCH(a.protocol);
     return a;
 }
 

@@ -241,7 +241,7 @@ void cluster_file_publish(struct cluster *c)
     __atomic_store_n(&c->protocol,
                      file->protocol > PROTOCOL_OLDEST ? file->protocol : PROTOCOL_OLDEST,
                      __ATOMIC_RELEASE);
-    epochs_raise(&c->replica->epochs, EPOCH_OWN_SET, (uint8_t)(c->protocol - 1));
+    epochs_raise(&c->replica->epochs, EPOCH_OWN_SET, PROTOCOL_EPOCH(c->protocol));
     for (uint32_t i = EPOCH_OWN_SET + 1; i < EPOCH_SETS_MAX; i++)
         epochs_raise(&c->replica->epochs, i, file->epochs.of[i]);
     __atomic_store_n(&c->belongs, open || file->state == CLUSTER_FILE_JOINED, __ATOMIC_RELEASE);

@@ -17,12 +17,18 @@
 #include <stdint.h>
 #include <stdlib.h>
 
+#include "core/command/epoch.h"
+
 enum protocol {
     PROTOCOL_1_0 = 9, /* The version of LoomCache 1.0. Lower numbers are reserved. */
     /* Oldest supported version. A release also supports the protocol of the previous release. */
     PROTOCOL_OLDEST = PROTOCOL_1_0,
     PROTOCOL_NEWEST = PROTOCOL_1_0
 };
+
+/* PROTOCOL_EPOCH() is the epoch of LoomCache's own commands in a version of the protocol. */
+#define PROTOCOL_EPOCH(version) ((uint8_t)((version) - PROTOCOL_1_0 + 1))
+_Static_assert(PROTOCOL_EPOCH(PROTOCOL_NEWEST) == EPOCH_OWN, "raise both numbers together");
 
 /* protocol_newest() returns the newest version that this node offers. In a build with tests, the
  * variable LOOM_NEXT_PROTOCOL adds a version without features, so that the node can act as the next
