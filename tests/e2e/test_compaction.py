@@ -71,7 +71,7 @@ def delete_most(scene, n_keys, name, *rest, **options):
 
 @pytest.mark.slow
 def test_mass_deletion_of_strings(scene):
-    """The eviction policy was built against ABI 1.0."""
+    """The eviction policy was built against the recorded headers."""
     delete_most(scene, 100000, "SET", "v" * 900, eviction__policy="random_c",
                 plugins__load=where.build() / "tests" / "fixtures" / "v1.0_random.so")
 

@@ -266,7 +266,7 @@ static int time_values(const struct subject *subject, struct error *error)
 
 const struct conformance_check storage_checks[] = {
     {"returns stored values of all sizes", try_sizes, true},
-    {"returns correct values to concurrent readers during drops and moves", try_readers, false},
+    {"returns correct values to concurrent readers during removals and moves", try_readers, false},
     {"has capacity for everything that charge() allows", try_capacity, false},
     {"recovers its values after a warm start, and is empty after a cold start", try_restarts,
      false},
