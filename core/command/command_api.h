@@ -201,21 +201,21 @@ int command_api_put(struct command_api_call *api, uint32_t key, struct store_put
 
 /* These functions in command_api_string.c implement the corresponding members of struct
  * loom_call_host. */
-enum loom_keytype command_api_string_find(struct loom_call *c, uint32_t key, enum loom_lookup as,
-                                          struct loom_key_info *ret);
-int command_api_string_read(struct loom_call *c, uint32_t key, enum loom_lookup as,
-                            struct loom_slice *ret);
-bool command_api_string_reply(struct loom_call *c, uint32_t key, enum loom_lookup as);
-bool command_api_string_reply_part(struct loom_call *c, uint32_t key, uint64_t from,
+enum loom_keytype command_api_key_stat(struct loom_call *c, uint32_t key, enum loom_lookup as,
+                                       struct loom_key_info *ret);
+int command_api_string_get(struct loom_call *c, uint32_t key, enum loom_lookup as,
+                           struct loom_slice *ret);
+bool command_api_reply_value(struct loom_call *c, uint32_t key, enum loom_lookup as);
+bool command_api_reply_value_range(struct loom_call *c, uint32_t key, uint64_t from,
                                    uint64_t bytes);
-int command_api_string_write_argument(struct loom_call *c, uint32_t key, uint32_t arg,
-                                      uint64_t expires_ms);
+int command_api_string_set_arg(struct loom_call *c, uint32_t key, uint32_t arg,
+                               uint64_t expires_ms);
 int command_api_string_build(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_t expires_ms,
                              int (*fill)(struct loom_call *, char *, uint64_t, void *), void *arg);
-int command_api_string_edit_range(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_t from,
-                                  uint64_t n, char **ret_at);
-int command_api_string_edit_argument(struct loom_call *c, uint32_t key, uint64_t offset,
-                                     uint32_t arg);
+int command_api_string_edit(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_t from,
+                            uint64_t n, char **ret_at);
+int command_api_string_setrange_arg(struct loom_call *c, uint32_t key, uint64_t offset,
+                                    uint32_t arg);
 
 /* command_api_enter() calls the command's run() function. A third-party command runs with
  * validation of its host calls. */

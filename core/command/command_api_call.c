@@ -79,9 +79,10 @@ static void host_reply_begin(struct loom_call *c, enum loom_reply kind, uint64_t
     else reply_array(reply_of(c), n);
 }
 
-static size_t host_reply_later(struct loom_call *c) { return reply_later(reply_of(c)); }
+static size_t host_reply_defer_len(struct loom_call *c) { return reply_later(reply_of(c)); }
 
-static void host_reply_end(struct loom_call *c, size_t position, enum loom_reply kind, uint64_t n)
+static void host_reply_set_len(struct loom_call *c, size_t position, enum loom_reply kind,
+                               uint64_t n)
 {
     struct reply *reply = reply_of(c);
 
@@ -112,8 +113,8 @@ static void host_reply_error(struct loom_call *c, const char *text)
 }
 
 /* A reply that is returned through the queues of the WAL has no size limit of its own, so
- * host_reply_full() enforces the maximum size of a value on it. */
-static bool host_reply_full(struct loom_call *c)
+ * host_reply_is_full() enforces the maximum size of a value on it. */
+static bool host_reply_is_full(struct loom_call *c)
 {
     const struct reply *reply = reply_of(c);
 
@@ -135,7 +136,7 @@ static int host_reply_nomem(struct loom_call *c)
 
 /* ---- memory ---------------------------------------------------------------------------------- */
 
-static void *host_scratch(struct loom_call *c, size_t bytes)
+static void *host_temp_alloc(struct loom_call *c, size_t bytes)
 {
     struct command_api_call *api = command_api_of(c);
     char *at = NULL;
@@ -165,8 +166,8 @@ static struct loom_object hold_object(struct command_api_call *api, struct objec
 }
 
 /* object_limit() returns the size at which the allocations of an object fail. It stops a
- * third-party command that has not called reserve() from building a value that could never be
- * kept. */
+ * third-party command that has not called loom_key_reserve() from building a value that could never
+ * be kept. */
 static uint64_t object_limit(const struct command_api_call *api)
 {
     const struct call *call = api->call;
@@ -175,7 +176,7 @@ static uint64_t object_limit(const struct command_api_call *api)
     return dry_run_value_max(&call->keys[0]);
 }
 
-static int host_reserve(struct loom_call *c, uint32_t key, uint64_t bytes)
+static int host_key_reserve(struct loom_call *c, uint32_t key, uint64_t bytes)
 {
     struct command_api_call *api = command_api_of(c);
     const loom_entry *e = command_api_find(api, key, STORE_PEEK);
@@ -185,7 +186,8 @@ static int host_reserve(struct loom_call *c, uint32_t key, uint64_t bytes)
     return rc == 0 ? 0 : command_api_failed(api, rc);
 }
 
-static int host_create(struct loom_call *c, const struct loom_type *type, struct loom_object *ret)
+static int host_object_new(struct loom_call *c, const struct loom_type *type,
+                           struct loom_object *ret)
 {
     struct object *object = object_new(type, c->now_ms);
 
@@ -206,8 +208,8 @@ bool command_api_holds_object(struct command_api_call *api, uint32_t key)
     return e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT;
 }
 
-static int host_look(struct loom_call *c, uint32_t key, const struct loom_type *type,
-                     struct loom_value *ret)
+static int host_value_get(struct loom_call *c, uint32_t key, const struct loom_type *type,
+                          struct loom_value *ret)
 {
     struct command_api_call *api = command_api_of(c);
     enum store_lookup_mode look =
@@ -227,14 +229,14 @@ static int host_look(struct loom_call *c, uint32_t key, const struct loom_type *
     if ((rc = value_read(p, e, &view)) != 0) return command_api_failed(api, rc);
     ret->packed = (struct loom_slice){view.at, view.bytes};
     if (view.unpacked == NULL) return 0;
-    char *copy = host_scratch(c, view.bytes);
+    char *copy = host_temp_alloc(c, view.bytes);
 
     if (copy != NULL) ret->packed.data = memcpy(copy, view.at, view.bytes);
     value_release(&view);
     return copy != NULL ? 0 : LOOM_E_NOMEM;
 }
 
-static bool host_has(struct loom_call *c, uint32_t key, const struct loom_type *type)
+static bool host_key_has_type(struct loom_call *c, uint32_t key, const struct loom_type *type)
 {
     struct command_api_call *api = command_api_of(c);
     loom_entry *e = command_api_find(api, key, STORE_PEEK);
@@ -276,8 +278,8 @@ int command_api_put(struct command_api_call *api, uint32_t key, struct store_put
     return command_api_put(api, key, put, expires_ms);
 }
 
-static int host_write(struct loom_call *c, uint32_t key, const struct loom_type *type,
-                      struct loom_slice packed, uint64_t expires_ms)
+static int host_value_set(struct loom_call *c, uint32_t key, const struct loom_type *type,
+                          struct loom_slice packed, uint64_t expires_ms)
 {
     struct store_put put = {
         .value = {packed.data, packed.len}, .kind = types_kind(type), .is_update = true};
@@ -286,8 +288,8 @@ static int host_write(struct loom_call *c, uint32_t key, const struct loom_type 
     return command_api_put(command_api_of(c), key, &put, expires_ms);
 }
 
-static int host_adopt(struct loom_call *c, uint32_t key, struct loom_object created,
-                      uint64_t expires_ms)
+static int host_object_store(struct loom_call *c, uint32_t key, struct loom_object created,
+                             uint64_t expires_ms)
 {
     struct object *object =
         (struct object *)(void *)((char *)created.data - offsetof(struct object, data));
@@ -302,7 +304,7 @@ static int host_adopt(struct loom_call *c, uint32_t key, struct loom_object crea
     return rc;
 }
 
-static int host_change(struct loom_call *c, uint32_t key, struct loom_object *ret)
+static int host_object_modify(struct loom_call *c, uint32_t key, struct loom_object *ret)
 {
     struct command_api_call *api = command_api_of(c);
     const struct store_key *k = command_api_key(api, key);
@@ -326,7 +328,7 @@ static int host_change(struct loom_call *c, uint32_t key, struct loom_object *re
     return 0;
 }
 
-static int host_end_at(struct loom_call *c, uint32_t key, uint64_t ends_ms)
+static int host_object_set_last_expiry(struct loom_call *c, uint32_t key, uint64_t ends_ms)
 {
     struct command_api_call *api = command_api_of(c);
     loom_entry *e = command_api_find(api, key, STORE_PEEK);
@@ -337,7 +339,7 @@ static int host_end_at(struct loom_call *c, uint32_t key, uint64_t ends_ms)
     return 0;
 }
 
-static void host_note_expired(struct loom_call *c, uint32_t key, uint64_t n)
+static void host_object_report_expired(struct loom_call *c, uint32_t key, uint64_t n)
 {
     struct partition *p = command_api_key(command_api_of(c), key)->partition;
 
@@ -362,10 +364,10 @@ __attribute__((noinline)) static void publish_event(struct command_api_call *api
     if (key == api->removed_key) publish_removal(api);
 }
 
-/* Usually no client subscribes to keyspace events. host_notify() handles that case without setting
- * up a stack frame. */
-static void host_notify(struct loom_call *c, uint32_t key, enum loom_event event_class,
-                        const char *name)
+/* Usually no client subscribes to keyspace events. host_key_notify() handles that case without
+ * setting up a stack frame. */
+static void host_key_notify(struct loom_call *c, uint32_t key, enum loom_event event_class,
+                            const char *name)
 {
     struct command_api_call *api = command_api_of(c);
 
@@ -374,7 +376,7 @@ static void host_notify(struct loom_call *c, uint32_t key, enum loom_event event
         publish_event(api, key, event_class, name);
 }
 
-static bool host_remove(struct loom_call *c, uint32_t key)
+static bool host_key_delete(struct loom_call *c, uint32_t key)
 {
     struct command_api_call *api = command_api_of(c);
     loom_entry *e = command_api_find(api, key, STORE_PEEK);
@@ -390,7 +392,7 @@ static bool host_remove(struct loom_call *c, uint32_t key)
     return true;
 }
 
-static int host_expire(struct loom_call *c, uint32_t key, uint64_t expires_ms)
+static int host_key_set_expiry(struct loom_call *c, uint32_t key, uint64_t expires_ms)
 {
     struct command_api_call *api = command_api_of(c);
     loom_entry *e = command_api_find(api, key, STORE_PEEK);
@@ -459,7 +461,7 @@ static int64_t host_clock_skew_ms(struct loom_call *c)
     return executor_clock_skew_s(command_api_of(c)->call->executor) * 1000;
 }
 
-static int host_to_int(struct loom_call *c, struct loom_slice text, int64_t *ret)
+static int host_parse_int(struct loom_call *c, struct loom_slice text, int64_t *ret)
 {
     if (bytes_to_i64(slice_of(text.data, text.len), ret)) return 0;
     return loom_reply_error(c, "ERR value is not an integer or out of range");
@@ -473,34 +475,34 @@ const struct loom_call_host command_api_host = {
     .reply_double = host_reply_double,
     .reply_null = host_reply_null,
     .reply_begin = host_reply_begin,
-    .reply_defer_len = host_reply_later,
-    .reply_set_len = host_reply_end,
-    .reply_value = command_api_string_reply,
-    .reply_value_range = command_api_string_reply_part,
-    .reply_is_full = host_reply_full,
+    .reply_defer_len = host_reply_defer_len,
+    .reply_set_len = host_reply_set_len,
+    .reply_value = command_api_reply_value,
+    .reply_value_range = command_api_reply_value_range,
+    .reply_is_full = host_reply_is_full,
     .reply_error = host_reply_error,
     .reply_nomem = host_reply_nomem,
-    .key_stat = command_api_string_find,
-    .key_has_type = host_has,
-    .key_delete = host_remove,
-    .key_set_expiry = host_expire,
-    .key_notify = host_notify,
-    .key_reserve = host_reserve,
-    .value_get = host_look,
-    .value_set = host_write,
-    .string_get = command_api_string_read,
-    .string_set_arg = command_api_string_write_argument,
+    .key_stat = command_api_key_stat,
+    .key_has_type = host_key_has_type,
+    .key_delete = host_key_delete,
+    .key_set_expiry = host_key_set_expiry,
+    .key_notify = host_key_notify,
+    .key_reserve = host_key_reserve,
+    .value_get = host_value_get,
+    .value_set = host_value_set,
+    .string_get = command_api_string_get,
+    .string_set_arg = command_api_string_set_arg,
     .string_build = command_api_string_build,
-    .string_edit = command_api_string_edit_range,
-    .string_setrange_arg = command_api_string_edit_argument,
-    .object_new = host_create,
-    .object_store = host_adopt,
-    .object_modify = host_change,
-    .object_set_last_expiry = host_end_at,
-    .object_report_expired = host_note_expired,
-    .parse_int = host_to_int,
+    .string_edit = command_api_string_edit,
+    .string_setrange_arg = command_api_string_setrange_arg,
+    .object_new = host_object_new,
+    .object_store = host_object_store,
+    .object_modify = host_object_modify,
+    .object_set_last_expiry = host_object_set_last_expiry,
+    .object_report_expired = host_object_report_expired,
+    .parse_int = host_parse_int,
     .find_type = host_find_type,
-    .temp_alloc = host_scratch,
+    .temp_alloc = host_temp_alloc,
     .random = host_random,
     .block = host_block,
     .interrupted = host_interrupted,

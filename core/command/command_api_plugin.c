@@ -292,7 +292,8 @@ static void guard_begin(struct loom_call *c, enum loom_reply kind, uint64_t n)
     count_reply(c, (int64_t)(uint32_t)n * (kind == LOOM_REPLY_MAP ? 2 : 1))
         ->reply_begin(c, kind, n);
 }
-static void guard_end(struct loom_call *c, size_t position, enum loom_reply kind, uint64_t n)
+static void guard_reply_set_len(struct loom_call *c, size_t position, enum loom_reply kind,
+                                uint64_t n)
 {
     count_reply(c, (int64_t)(uint32_t)n * (kind == LOOM_REPLY_MAP ? 2 : 1))
         ->reply_set_len(c, position, kind, n);
@@ -323,18 +324,18 @@ static bool may_be(struct loom_call *c, const struct loom_type *type, bool as_ob
     return guard_of(c)->fault == NULL;
 }
 
-static int guard_look(struct loom_call *c, uint32_t key, const struct loom_type *type,
-                      struct loom_value *ret)
+static int guard_value_get(struct loom_call *c, uint32_t key, const struct loom_type *type,
+                           struct loom_value *ret)
 {
     return may_touch(c, key, false) ? guard_of(c)->real->value_get(c, key, type, ret)
                                     : LOOM_E_INVALID;
 }
-static bool guard_has(struct loom_call *c, uint32_t key, const struct loom_type *type)
+static bool guard_key_has_type(struct loom_call *c, uint32_t key, const struct loom_type *type)
 {
     return may_touch(c, key, false) && guard_of(c)->real->key_has_type(c, key, type);
 }
-static int guard_write(struct loom_call *c, uint32_t key, const struct loom_type *type,
-                       struct loom_slice packed, uint64_t expires_ms)
+static int guard_value_set(struct loom_call *c, uint32_t key, const struct loom_type *type,
+                           struct loom_slice packed, uint64_t expires_ms)
 {
     if (!may_touch(c, key, true) || !may_be(c, type, false)) return LOOM_E_INVALID;
     return guard_of(c)->real->value_set(c, key, type, packed, expires_ms);
@@ -347,21 +348,23 @@ static bool may_change_object(struct loom_call *c, uint32_t key)
         refuse_call(c, "tried to modify the object of a key that holds no object");
     return guard_of(c)->fault == NULL;
 }
-static int guard_change(struct loom_call *c, uint32_t key, struct loom_object *ret)
+static int guard_object_modify(struct loom_call *c, uint32_t key, struct loom_object *ret)
 {
     return may_change_object(c, key) ? guard_of(c)->real->object_modify(c, key, ret)
                                      : LOOM_E_INVALID;
 }
-static int guard_create(struct loom_call *c, const struct loom_type *type, struct loom_object *ret)
+static int guard_object_new(struct loom_call *c, const struct loom_type *type,
+                            struct loom_object *ret)
 {
     return may_be(c, type, true) ? guard_of(c)->real->object_new(c, type, ret) : LOOM_E_INVALID;
 }
-static int guard_adopt(struct loom_call *c, uint32_t key, struct loom_object object, uint64_t ms)
+static int guard_object_store(struct loom_call *c, uint32_t key, struct loom_object object,
+                              uint64_t ms)
 {
     return may_touch(c, key, true) ? guard_of(c)->real->object_store(c, key, object, ms)
                                    : LOOM_E_INVALID;
 }
-static int guard_reserve(struct loom_call *c, uint32_t key, uint64_t bytes)
+static int guard_key_reserve(struct loom_call *c, uint32_t key, uint64_t bytes)
 {
     const struct loom_command *def = guard_of(c)->api->call->command->api_def;
 
@@ -369,20 +372,21 @@ static int guard_reserve(struct loom_call *c, uint32_t key, uint64_t bytes)
         refuse_call(c, "called loom_key_reserve() without LOOM_GROWTH_DECLARED");
     return may_touch(c, key, true) ? guard_of(c)->real->key_reserve(c, key, bytes) : LOOM_E_INVALID;
 }
-static int guard_end_at(struct loom_call *c, uint32_t key, uint64_t ends_ms)
+static int guard_object_set_last_expiry(struct loom_call *c, uint32_t key, uint64_t ends_ms)
 {
     return may_change_object(c, key) ? guard_of(c)->real->object_set_last_expiry(c, key, ends_ms)
                                      : LOOM_E_INVALID;
 }
-static void guard_note_expired(struct loom_call *c, uint32_t key, uint64_t n)
+static void guard_object_report_expired(struct loom_call *c, uint32_t key, uint64_t n)
 {
     if (may_touch(c, key, true)) guard_of(c)->real->object_report_expired(c, key, n);
 }
-static bool guard_remove(struct loom_call *c, uint32_t key)
+static bool guard_key_delete(struct loom_call *c, uint32_t key)
 {
     return may_touch(c, key, true) && guard_of(c)->real->key_delete(c, key);
 }
-static void guard_notify(struct loom_call *c, uint32_t key, enum loom_event kind, const char *name)
+static void guard_key_notify(struct loom_call *c, uint32_t key, enum loom_event kind,
+                             const char *name)
 {
     if (may_touch(c, key, false)) guard_of(c)->real->key_notify(c, key, kind, name);
 }
@@ -407,31 +411,32 @@ static bool may_store(struct loom_call *c, uint32_t key, uint32_t arg, bool in_p
     return may_touch(c, key, true);
 }
 
-static enum loom_keytype guard_find(struct loom_call *c, uint32_t key, enum loom_lookup as,
-                                    struct loom_key_info *ret)
+static enum loom_keytype guard_key_stat(struct loom_call *c, uint32_t key, enum loom_lookup as,
+                                        struct loom_key_info *ret)
 {
     if (ret != NULL) *ret = (struct loom_key_info){0};
     return may_look(c, key, as) ? guard_of(c)->real->key_stat(c, key, as, ret) : LOOM_KEYTYPE_NONE;
 }
-static int guard_expire(struct loom_call *c, uint32_t key, uint64_t expires_ms)
+static int guard_key_set_expiry(struct loom_call *c, uint32_t key, uint64_t expires_ms)
 {
     return may_touch(c, key, true) ? guard_of(c)->real->key_set_expiry(c, key, expires_ms)
                                    : LOOM_E_INVALID;
 }
-static int guard_read(struct loom_call *c, uint32_t key, enum loom_lookup as,
-                      struct loom_slice *ret)
+static int guard_string_get(struct loom_call *c, uint32_t key, enum loom_lookup as,
+                            struct loom_slice *ret)
 {
     return may_look(c, key, as) ? guard_of(c)->real->string_get(c, key, as, ret) : LOOM_E_INVALID;
 }
-static bool guard_string(struct loom_call *c, uint32_t key, enum loom_lookup as)
+static bool guard_reply_value(struct loom_call *c, uint32_t key, enum loom_lookup as)
 {
     return may_look(c, key, as) && count_reply(c, 0)->reply_value(c, key, as);
 }
-static bool guard_part(struct loom_call *c, uint32_t key, uint64_t from, uint64_t bytes)
+static bool guard_reply_value_range(struct loom_call *c, uint32_t key, uint64_t from,
+                                    uint64_t bytes)
 {
     return may_touch(c, key, false) && count_reply(c, 0)->reply_value_range(c, key, from, bytes);
 }
-static int guard_write_argument(struct loom_call *c, uint32_t key, uint32_t arg, uint64_t ms)
+static int guard_string_set_arg(struct loom_call *c, uint32_t key, uint32_t arg, uint64_t ms)
 {
     if (!may_store(c, key, arg, false)) return LOOM_E_INVALID;
     return guard_of(c)->real->string_set_arg(c, key, arg, ms);
@@ -444,8 +449,9 @@ static int guard_fill(struct loom_call *c, char *at, uint64_t bytes, void *arg)
 
     return guard_of(c)->fault != NULL ? LOOM_E_INVALID : rc;
 }
-static int guard_build(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_t expires_ms,
-                       int (*fill)(struct loom_call *, char *, uint64_t, void *), void *arg)
+static int guard_string_build(struct loom_call *c, uint32_t key, uint64_t bytes,
+                              uint64_t expires_ms,
+                              int (*fill)(struct loom_call *, char *, uint64_t, void *), void *arg)
 {
     if (!may_touch(c, key, true)) return LOOM_E_INVALID;
     guard_of(c)->fill = fill;
@@ -454,13 +460,14 @@ static int guard_build(struct loom_call *c, uint32_t key, uint64_t bytes, uint64
     guard_of(c)->fill = NULL;
     return rc;
 }
-static int guard_edit_range(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_t from,
-                            uint64_t n, char **ret_at)
+static int guard_string_edit(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_t from,
+                             uint64_t n, char **ret_at)
 {
     if (!may_store(c, key, 0, true)) return LOOM_E_INVALID;
     return guard_of(c)->real->string_edit(c, key, bytes, from, n, ret_at);
 }
-static int guard_edit_argument(struct loom_call *c, uint32_t key, uint64_t offset, uint32_t arg)
+static int guard_string_setrange_arg(struct loom_call *c, uint32_t key, uint64_t offset,
+                                     uint32_t arg)
 {
     if (!may_store(c, key, arg, true)) return LOOM_E_INVALID;
     return guard_of(c)->real->string_setrange_arg(c, key, offset, arg);
@@ -477,28 +484,28 @@ static void guard_open(struct guard *guard, struct command_api_call *api, bool n
     host->reply_double = guard_double;
     host->reply_null = guard_null;
     host->reply_begin = guard_begin;
-    host->reply_set_len = guard_end;
-    host->value_get = guard_look;
-    host->key_has_type = guard_has;
-    host->value_set = guard_write;
-    host->object_modify = guard_change;
-    host->object_new = guard_create;
-    host->object_store = guard_adopt;
-    host->key_reserve = guard_reserve;
-    host->object_set_last_expiry = guard_end_at;
-    host->object_report_expired = guard_note_expired;
-    host->key_delete = guard_remove;
+    host->reply_set_len = guard_reply_set_len;
+    host->value_get = guard_value_get;
+    host->key_has_type = guard_key_has_type;
+    host->value_set = guard_value_set;
+    host->object_modify = guard_object_modify;
+    host->object_new = guard_object_new;
+    host->object_store = guard_object_store;
+    host->key_reserve = guard_key_reserve;
+    host->object_set_last_expiry = guard_object_set_last_expiry;
+    host->object_report_expired = guard_object_report_expired;
+    host->key_delete = guard_key_delete;
     host->block = guard_block;
-    host->key_notify = guard_notify;
-    host->key_stat = guard_find;
-    host->key_set_expiry = guard_expire;
-    host->string_get = guard_read;
-    host->reply_value = guard_string;
-    host->reply_value_range = guard_part;
-    host->string_set_arg = guard_write_argument;
-    host->string_build = guard_build;
-    host->string_edit = guard_edit_range;
-    host->string_setrange_arg = guard_edit_argument;
+    host->key_notify = guard_key_notify;
+    host->key_stat = guard_key_stat;
+    host->key_set_expiry = guard_key_set_expiry;
+    host->string_get = guard_string_get;
+    host->reply_value = guard_reply_value;
+    host->reply_value_range = guard_reply_value_range;
+    host->string_set_arg = guard_string_set_arg;
+    host->string_build = guard_string_build;
+    host->string_edit = guard_string_edit;
+    host->string_setrange_arg = guard_string_setrange_arg;
     api->public.host = host;
 }
 

@@ -32,8 +32,8 @@ static int find_string(struct loom_call *c, uint32_t key, enum loom_lookup as, l
     return *ret == NULL || call_is_string(*ret) ? 0 : loom_reply_error(c, LOOM_WRONGTYPE);
 }
 
-enum loom_keytype command_api_string_find(struct loom_call *c, uint32_t key, enum loom_lookup as,
-                                          struct loom_key_info *ret)
+enum loom_keytype command_api_key_stat(struct loom_call *c, uint32_t key, enum loom_lookup as,
+                                       struct loom_key_info *ret)
 {
     loom_entry *e = command_api_find(command_api_of(c), key, (enum store_lookup_mode)as);
 
@@ -45,8 +45,8 @@ enum loom_keytype command_api_string_find(struct loom_call *c, uint32_t key, enu
     return call_is_string(e) ? LOOM_KEYTYPE_STRING : LOOM_KEYTYPE_OTHER;
 }
 
-int command_api_string_read(struct loom_call *c, uint32_t key, enum loom_lookup as,
-                            struct loom_slice *ret)
+int command_api_string_get(struct loom_call *c, uint32_t key, enum loom_lookup as,
+                           struct loom_slice *ret)
 {
     struct command_api_call *api = command_api_of(c);
     loom_entry *e;
@@ -91,7 +91,7 @@ __attribute__((noinline)) static bool reply_found(struct command_api_call *api, 
     return true;
 }
 
-bool command_api_string_reply(struct loom_call *c, uint32_t key, enum loom_lookup as)
+bool command_api_reply_value(struct loom_call *c, uint32_t key, enum loom_lookup as)
 {
     struct command_api_call *api = command_api_of(c);
     loom_entry *e = command_api_find(api, key, (enum store_lookup_mode)as);
@@ -104,7 +104,7 @@ bool command_api_string_reply(struct loom_call *c, uint32_t key, enum loom_looku
     return true;
 }
 
-bool command_api_string_reply_part(struct loom_call *c, uint32_t key, uint64_t from, uint64_t bytes)
+bool command_api_reply_value_range(struct loom_call *c, uint32_t key, uint64_t from, uint64_t bytes)
 {
     command_api_find(command_api_of(c), key, STORE_PEEK);
     return reply_found(command_api_of(c), from, bytes);
@@ -130,8 +130,7 @@ __attribute__((noinline)) static bool all_values_fit(const struct call *call)
     return true;
 }
 
-int command_api_string_write_argument(struct loom_call *c, uint32_t key, uint32_t arg,
-                                      uint64_t expires_ms)
+int command_api_string_set_arg(struct loom_call *c, uint32_t key, uint32_t arg, uint64_t expires_ms)
 {
     struct command_api_call *api = command_api_of(c);
     const struct call *call = api->call;
@@ -171,8 +170,8 @@ static int edit_done(struct command_api_call *api, int rc)
     return rc == 0 ? 0 : command_api_failed(api, rc);
 }
 
-int command_api_string_edit_range(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_t from,
-                                  uint64_t n, char **ret_at)
+int command_api_string_edit(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_t from,
+                            uint64_t n, char **ret_at)
 {
     struct command_api_call *api = command_api_of(c);
     loom_entry *e;
@@ -185,8 +184,8 @@ int command_api_string_edit_range(struct loom_call *c, uint32_t key, uint64_t by
                      partition_edit_range(command_api_key(api, key), e, bytes, from, n, ret_at));
 }
 
-int command_api_string_edit_argument(struct loom_call *c, uint32_t key, uint64_t offset,
-                                     uint32_t arg)
+int command_api_string_setrange_arg(struct loom_call *c, uint32_t key, uint64_t offset,
+                                    uint32_t arg)
 {
     struct command_api_call *api = command_api_of(c);
     struct slice part = api->call->argv[arg];

@@ -223,7 +223,7 @@ bool config_is_remote(const char *bind);
  * plugin_instance_create() takes. The array is valid until the lock is released. */
 const struct option_setting *config_settings(const struct config *config, enum plugin_kind kind,
                                              const char *name, size_t *ret_n);
-/* config_check_plugin() calls the plugin's check() with its configured options. */
+/* config_check_plugin() calls the plugin's validate_options() with its configured options. */
 int config_check_plugin(const struct config *config, const struct plugin *plugin,
                         struct error *error);
 /* config_uses() returns true if the configuration currently selects this plugin. */

@@ -209,8 +209,8 @@ static int choose_list(struct config *config, enum plugin_kind kind, const char 
     return 0;
 }
 
-/* validate_node_wide() calls the plugin's check(). If the plugin is not in use yet, it also runs
- * the pre-flight check in a separate process. */
+/* validate_node_wide() calls the plugin's validate_options(). If the plugin is not in use yet, it
+ * also runs the pre-flight check in a separate process. */
 static int validate_node_wide(const struct config *c, const struct plugin *plugin,
                               struct error *error)
 {

@@ -74,7 +74,7 @@ void config_drop_key(struct config_state *state);
 /* --- config_plugins.c ------------------------------------------------------------------------- */
 
 /* These two functions run at startup. config_choose_plugins() loads the selected plugins.
- * config_check_chosen() calls the check() of each, once their keys exist. */
+ * config_check_chosen() calls the validate_options() of each, once their keys exist. */
 int config_choose_plugins(struct config *config, struct error *error);
 int config_check_chosen(const struct config *config, struct error *error);
 /* config_policy_of_redis() converts the Redis name of an eviction policy to LoomCache's name. It

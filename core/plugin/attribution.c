@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 #include "core/base/log.h"
-#include "core/plugin/offer.h"
+#include "core/plugin/descriptor.h"
 
 #define FRAMES_MAX 64
 /* The crash handler is killed after this many seconds, because the crashed thread may hold a lock
@@ -94,7 +94,7 @@ void attribution_each(const struct registry *registry,
 }
 
 /* code_of() returns the plugin that contains the address `frame`, or NULL if none does. If one file
- * has several offers, it picks the offer with the nearest function. */
+ * has several descriptors, it picks the descriptor with the nearest function. */
 static const struct code *code_of(const void *frame, uint32_t kinds, const char **ret_function)
 {
     uintptr_t address = (uintptr_t)frame, nearest = 0, begin;
@@ -106,7 +106,7 @@ static const struct code *code_of(const void *frame, uint32_t kinds, const char 
 
         if (plugin == NULL || address < code->begin || address >= code->end) continue;
         if (!(kinds >> plugin->kind & 1)) continue;
-        const char *function = offer_function(plugin, code->begin, address, &begin);
+        const char *function = descriptor_function(plugin, code->begin, address, &begin);
 
         if (best != NULL && begin <= nearest) continue;
         best = code;

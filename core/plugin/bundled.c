@@ -183,17 +183,17 @@ static int load_bundled_file(const struct bundled_entry *entry, const char *path
     if (locate_file(entry->file, path, state->path, error) != 0) return LOOM_E_CONFIG;
     if (open_stamped_file(state, &why) != 0)
         return error_set(error, LOOM_E_CONFIG, "%.200s: %.300s", state->path, why.text);
-    const struct loom_descriptor *offer = state->about->descriptors;
+    const struct loom_descriptor *descriptor = state->about->descriptors;
 
-    if (strcmp(offer->name, entry->name) != 0)
+    if (strcmp(descriptor->name, entry->name) != 0)
         return error_set(error, LOOM_E_CONFIG, "the file %.200s contains a different plugin, %s",
-                         state->path, offer->name);
-    plugin->about = offer->description;
+                         state->path, descriptor->name);
+    plugin->about = descriptor->description;
     plugin->vendor = state->about->vendor;
     plugin->version = state->about->version;
     plugin->license = state->about->license;
     plugin->file = state->path;
-    plugin->ops = offer->ops;
+    plugin->ops = descriptor->ops;
     return 0;
 }
 

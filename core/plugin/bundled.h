@@ -19,7 +19,7 @@
 #include "core/plugin/registry.h"
 
 #define BUNDLED_MAX 48u
-/* The `ops` of an offer of this kind is a struct module. */
+/* The `ops` of a descriptor of this kind is a struct module. */
 #define BUNDLED_KIND_INTERNAL "loom.internal/1"
 
 enum bundled_flag {

@@ -39,8 +39,8 @@ static void host_log(const struct loom_host *host, enum loom_log_level level, co
     log_line(&instance->log_sites[level], level, instance_section(instance), "%s", line);
 }
 
-static int host_fail(const struct loom_host *host, int code, const char *key, const char *format,
-                     ...)
+static int host_set_error(const struct loom_host *host, int code, const char *key,
+                          const char *format, ...)
 {
     struct plugin_instance *instance = plugin_host_instance(host);
     va_list args;
@@ -69,7 +69,7 @@ static void host_free(const struct loom_host *host, void *at, size_t bytes)
     account(plugin_host_instance(host), -(int64_t)mem_charge_of(bytes));
 }
 
-static void host_charge(const struct loom_host *host, int64_t bytes)
+static void host_account_memory(const struct loom_host *host, int64_t bytes)
 {
     mem_charge(MEM_PLUGIN, bytes);
     account(plugin_host_instance(host), bytes);
@@ -142,10 +142,10 @@ static void fill_host(struct plugin_instance *instance)
         .struct_size = sizeof instance->host,
         .partition = instance->env.partition,
         .log = host_log,
-        .set_error = host_fail,
+        .set_error = host_set_error,
         .alloc = host_alloc,
         .free = host_free,
-        .account_memory = host_charge,
+        .account_memory = host_account_memory,
         .counter = host_counter,
         .gauge = host_gauge,
         .version = "LoomCache " LOOM_VERSION,

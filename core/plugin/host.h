@@ -40,8 +40,8 @@ struct plugin_env {
     uint32_t partition;     /* The index of the partition, or LOOM_NODE_WIDE. */
     const uint64_t *now_ms; /* The current Unix time. This pointer must not be NULL. */
     /* charge() is notified when the instance allocates (positive `bytes`) or releases (negative
-     * `bytes`) memory through the host's alloc(), free() or charge(). Allocations are reported with
-     * the size that the allocator really uses. The pointer may be NULL. */
+     * `bytes`) memory through the host's alloc(), free() or account_memory(). Allocations are
+     * reported with the size that the allocator really uses. The pointer may be NULL. */
     void (*charge)(void *arg, int64_t bytes);
     /* extension() looks up a host extension, and returns NULL for an unknown id. If the pointer
      * itself is NULL, the instance has no extensions. */
@@ -84,8 +84,8 @@ struct plugin_instance {
 
 /* plugin_instance_create() allocates an instance and stores it in *ret. It applies the default
  * values and then `settings`, which all belong to the plugin's section and are copied. Finally, it
- * calls the plugin's check(), but not init(). On failure, it returns a negative code, and *error
- * includes the source location of the invalid setting. */
+ * calls the plugin's validate_options(), but not init(). On failure, it returns a negative code,
+ * and *error includes the source location of the invalid setting. */
 int plugin_instance_create(const struct plugin *plugin, const struct option_setting *settings,
                            size_t n_settings, const struct plugin_env *env,
                            struct plugin_instance **ret, struct error *error);
@@ -94,8 +94,8 @@ int plugin_instance_create(const struct plugin *plugin, const struct option_sett
 int plugin_check(const struct plugin *plugin, const struct option_setting *settings,
                  size_t n_settings, struct error *error);
 /* plugin_instance_change() stores a validated value in a LOOM_OPTION_LIVE option, and calls the
- * plugin's changed(). `option` must be an element of plugin->options. The caller must hold the
- * instance's lock or run on its thread. The function returns 0 or LOOM_E_NOMEM. */
+ * plugin's option_changed(). `option` must be an element of plugin->options. The caller must hold
+ * the instance's lock or run on its thread. The function returns 0 or LOOM_E_NOMEM. */
 int plugin_instance_change(struct plugin_instance *instance, const struct loom_option *option,
                            const struct option_value *value);
 /* plugin_instance_stop() calls the plugin's fini(), if it has one. */

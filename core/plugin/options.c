@@ -408,7 +408,7 @@ static int verify_option(const struct loom_option *option, size_t instance_bytes
                          "invalid range: the minimum is greater than the maximum");
     if (option->default_value == NULL || option->help == NULL)
         return error_set(error, LOOM_E_CONFIG,
-                         "the default value (.preset) or the description (.help) is NULL");
+                         "the default value (.default_value) or the description (.help) is NULL");
     if (option_parse(option, option->default_value, &value, error) != 0)
         return error_wrap(error, "invalid default value \"%.60s\"", option->default_value);
     return 0;

@@ -169,7 +169,7 @@ int plugin_file_open(const char *path, const struct loom_plugin **ret, struct er
                          about->abi / 1000, about->abi % 1000, LOOM_ABI / 1000);
     if (about->descriptors == NULL || about->descriptors->struct_size == 0)
         return error_set(error, LOOM_E_CONFIG,
-                         "the file contains no plugin: its list of offers is empty");
+                         "the file contains no plugin: its list of descriptors is empty");
     *ret = about;
     return 0;
 }

@@ -1,5 +1,5 @@
-/* This file implements the plugin registry. plugin_file.c opens the files, and offer.c validates
- * their offers. */
+/* This file implements the plugin registry. plugin_file.c opens the files, and descriptor.c
+ * validates their descriptors. */
 #include "core/plugin/registry.h"
 
 #include <dirent.h>
@@ -17,18 +17,18 @@
 #include "core/plugin/attribution.h"
 #include "core/plugin/builds.h"
 #include "core/plugin/bundled.h"
-#include "core/plugin/offer.h"
+#include "core/plugin/descriptor.h"
 #include "core/plugin/options.h"
 
 #define FILES_MAX REGISTRY_PLUGINS_MAX
 /* This is the size of struct loom_descriptor in ABI 1.0. It is not sizeof, because the struct may
  * grow and old plugins must still load. */
-#define OFFER_BYTES_1_0 40u
+#define DESCRIPTOR_BYTES_1_0 40u
 
 struct build {
     struct plugin *plugin;
     const struct loom_plugin *about;
-    const struct loom_descriptor *offer;
+    const struct loom_descriptor *descriptor;
     size_t number; /* The result of registry_build_number(). */
 };
 
@@ -144,16 +144,17 @@ static const struct build *build_of(const struct plugin *plugin)
     return build;
 }
 
-/* take_offer() validates build->offer, and allocates build->plugin. */
-static int take_offer(struct registry *registry, struct build *build, const char *path,
-                      struct error *error)
+/* take_descriptor() validates build->descriptor, and allocates build->plugin. */
+static int take_descriptor(struct registry *registry, struct build *build, const char *path,
+                           struct error *error)
 {
     const struct loom_plugin *about = build->about;
-    uint64_t bytes = build->offer->struct_size;
+    uint64_t bytes = build->descriptor->struct_size;
 
-    if (bytes < OFFER_BYTES_1_0 || bytes > UINT16_MAX || bytes % 8 != 0)
-        return error_set(error, LOOM_E_CONFIG, "invalid offer: define it with LOOM_PROVIDES()");
-    int rc = offer_take(build->offer, &build->plugin, error);
+    if (bytes < DESCRIPTOR_BYTES_1_0 || bytes > UINT16_MAX || bytes % 8 != 0)
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid descriptor: define it with LOOM_PROVIDES()");
+    int rc = descriptor_take(build->descriptor, &build->plugin, error);
 
     if (rc != 0) return rc;
     build->plugin->registry = registry;
@@ -164,11 +165,12 @@ static int take_offer(struct registry *registry, struct build *build, const char
     return 0;
 }
 
-/* add_offer() lists a new plugin. If the file `is_known`, it skips a plugin that came from it. */
-static int add_offer(struct registry *registry, struct build build, const char *path, bool is_known,
-                     struct error *error)
+/* add_descriptor() lists a new plugin. If the file `is_known`, it skips a plugin that came from
+ * it. */
+static int add_descriptor(struct registry *registry, struct build build, const char *path,
+                          bool is_known, struct error *error)
 {
-    int rc = take_offer(registry, &build, path, error);
+    int rc = take_descriptor(registry, &build, path, error);
 
     if (rc != 0) return rc;
     const struct plugin *before = find_loaded(registry, build.plugin->kind, build.plugin->name);
@@ -196,7 +198,7 @@ static char *find_file(const struct registry *registry, const char *path)
     return NULL;
 }
 
-/* take_file() registers either all new offers of a file or, after an error, none of them. */
+/* take_file() registers either all new descriptors of a file or, after an error, none of them. */
 static int take_file(struct registry *registry, const char *path, struct error *error)
 {
     const struct loom_plugin *about = NULL;
@@ -216,12 +218,13 @@ static int take_file(struct registry *registry, const char *path, struct error *
     if (copy == NULL) return no_memory(error);
     for (const struct loom_descriptor *o = about->descriptors; o->struct_size != 0;
          o = LOOM_NEXT(o)) {
-        const struct build b = {.about = about, .offer = o};
+        const struct build b = {.about = about, .descriptor = o};
 
-        rc = ++n <= REGISTRY_OFFERS_MAX
-                 ? add_offer(registry, b, copy, known != NULL, error)
-                 : error_set(error, LOOM_E_CONFIG, "too many offers in one file: the limit is %d",
-                             REGISTRY_OFFERS_MAX);
+        rc = ++n <= REGISTRY_DESCRIPTORS_MAX
+                 ? add_descriptor(registry, b, copy, known != NULL, error)
+                 : error_set(error, LOOM_E_CONFIG,
+                             "too many descriptors in one file: the limit is %d",
+                             REGISTRY_DESCRIPTORS_MAX);
         if (rc != 0) break;
     }
     if (rc == 0) {
@@ -423,7 +426,7 @@ void registry_set_build(size_t i, const struct plugin *build)
 
 int registry_share(struct registry *registry, const struct plugin *plugin, struct error *error)
 {
-    return add_offer(registry, *build_of(plugin), plugin->file, true, error);
+    return add_descriptor(registry, *build_of(plugin), plugin->file, true, error);
 }
 
 static int take_build(const struct plugin *old, const struct plugin **ret, struct error *error)
@@ -443,9 +446,9 @@ static int take_build(const struct plugin *old, const struct plugin **ret, struc
                          "too many new builds: the limit is %d, because old code stays in memory. "
                          "Restart the node",
                          BUILDS_MAX);
-    b.offer = b.about->descriptors;
-    for (size_t n = 0; n < REGISTRY_OFFERS_MAX && b.offer->struct_size != 0; n++) {
-        if ((rc = take_offer(registry, &b, old->file, error)) != 0) return rc;
+    b.descriptor = b.about->descriptors;
+    for (size_t n = 0; n < REGISTRY_DESCRIPTORS_MAX && b.descriptor->struct_size != 0; n++) {
+        if ((rc = take_descriptor(registry, &b, old->file, error)) != 0) return rc;
         if (strcmp(b.plugin->section, old->section) == 0) {
             registry->builds[registry->n_builds++] = b;
             attribution_add(b.plugin, b.about);
@@ -453,7 +456,7 @@ static int take_build(const struct plugin *old, const struct plugin **ret, struc
             return 0;
         }
         mem_free(MEM_CONFIG, b.plugin);
-        b.offer = LOOM_NEXT(b.offer);
+        b.descriptor = LOOM_NEXT(b.descriptor);
     }
     return error_set(error, LOOM_E_CONFIG, "the file no longer provides %s %s",
                      plugin_kind_noun(old->kind), old->name);

@@ -1,10 +1,10 @@
-/* The plugin registry keeps the loaded shared objects and the plugins that each of them offers.
+/* The plugin registry keeps the loaded shared objects and the plugins that each of them provides.
  *
  * A plugin is requested by kind and name, and is searched for as <kind>_<name>.so in the
- * directories of the search path. A file can also be loaded by its file name, and may then offer
+ * directories of the search path. A file can also be loaded by its file name, and may then provide
  * any plugins. Each file is validated before the dynamic linker maps it, because accessing a page
- * beyond the end of a truncated file raises SIGBUS. The static tables of every offer are validated
- * next. A loaded object stays loaded until the process exits.
+ * beyond the end of a truncated file raises SIGBUS. The static tables of every descriptor are
+ * validated next. A loaded object stays loaded until the process exits.
  *
  * A file that is refused results in LOOM_E_CONFIG, with a message that names the file.
  *
@@ -37,7 +37,7 @@ enum plugin_kind {
 
 /* These limits protect against corrupt or oversized plugin tables. */
 #define REGISTRY_PLUGINS_MAX 256
-#define REGISTRY_OFFERS_MAX 64            /* The maximum number of offers in one file. */
+#define REGISTRY_DESCRIPTORS_MAX 64       /* The maximum number of descriptors in one file. */
 #define REGISTRY_INSTANCE_MAX (16u << 20) /* The maximum size of one instance in bytes. */
 #define REGISTRY_DIRS_MAX 16
 
@@ -48,11 +48,11 @@ struct __attribute__((may_alias)) plugin_head {
     LOOM_OPS_HEAD;
 };
 
-/* This struct describes one offer of a plugin file after it has passed validation. */
+/* This struct describes one descriptor of a plugin file after it has passed validation. */
 struct plugin {
     struct registry *registry;
     enum plugin_kind kind;
-    const char *name, *about; /* The name and the description from the offer. */
+    const char *name, *about; /* The name and the description from the descriptor. */
     /* The plugin's INI section, such as "eviction.sieve". It is also the component name in log
      * lines. */
     char section[2 * OPTION_KEY_MAX];
@@ -84,7 +84,7 @@ void registry_destroy(struct registry *registry);
 void registry_skip_attribution(struct registry *registry);
 const char *registry_path(const struct registry *registry);
 
-/* registry_load() loads all offers of a file. `file` is a path if it contains a '/', and is
+/* registry_load() loads all descriptors of a file. `file` is a path if it contains a '/', and is
  * otherwise looked up in the search path. Loading the same file again does nothing. */
 int registry_load(struct registry *registry, const char *file, struct error *error);
 /* registry_find() stores the plugin with this kind and name in *ret, and loads it from the search

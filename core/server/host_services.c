@@ -121,7 +121,8 @@ void host_services_update(struct host_services *services)
         const struct loom_option *option = &instance->plugin->options[i];
 
         if (!(option->flags & LOOM_OPTION_LIVE)) continue;
-        /* The lock is released before the plugin's changed() runs, which may read the metrics. */
+        /* The lock is released before the plugin's option_changed() runs, which may read the
+         * metrics. */
         config_lock(config);
         const struct config_key *key = config_find_in(config, section, option->key);
         bool is_current_build = key != NULL && key->plugin == instance->plugin;

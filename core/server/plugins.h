@@ -2,11 +2,11 @@
  * changes their options.
  *
  * A swap is a change of eviction.policy, discovery.plugin or exporter.plugins, so CONFIG SET,
- * PLUGIN SWAP and SIGHUP all use these functions. The setter loads the plugin, calls its check(),
- * and runs a pre-flight check in a separate process (preflight.h). A new eviction policy is started
- * before the setter returns. The control thread does the rest. It moves the entries to the new
- * policy in steps (store/policy.h), and notifies the modules, which start and stop their node-wide
- * plugins to match the settings. */
+ * PLUGIN SWAP and SIGHUP all use these functions. The setter loads the plugin, calls its
+ * validate_options(), and runs a pre-flight check in a separate process (preflight.h). A new
+ * eviction policy is started before the setter returns. The control thread does the rest. It moves
+ * the entries to the new policy in steps (store/policy.h), and notifies the modules, which start
+ * and stop their node-wide plugins to match the settings. */
 #ifndef CORE_SERVER_PLUGINS_H
 #define CORE_SERVER_PLUGINS_H
 

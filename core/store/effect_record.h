@@ -22,7 +22,7 @@ enum effect_kind {
     EFFECT_OBJECT,     /* expiry time; type | u64 ends_ms | (u32 bytes | encoded chunk) ... */
     EFFECT_DELTA,      /* expiry time; a delta from the key's present value (see below) */
     EFFECT_SPLICE,     /* the string's new length; check | runs */
-    EFFECT_PATCH,      /* 0; one edit for patch() of the object's type */
+    EFFECT_PATCH,      /* 0; one edit for apply_edit() of the object's type */
     EFFECT_PATCH_END,  /* ends_ms; check */
     EFFECT_DELETE,     /* enum effect_reason; empty */
     EFFECT_EXPIRY,     /* expiry time; empty */

@@ -56,7 +56,7 @@ struct effects {
     uint32_t first_partition, n_partitions;
     bool logs_events;       /* True if other nodes need the keyspace events. */
     uint32_t ignores_limit; /* The mask of the pools whose limits the owner enforces itself. */
-    /* Bit types_kind(type) is set if some replica may not have the type's patch() yet. */
+    /* Bit types_kind(type) is set if some replica may not have the type's apply_edit() yet. */
     uint32_t undescribed_kinds;
     /* Bit types_kind(type) is set for a third-party type, and `epochs` has its active epoch. */
     uint32_t third_party_kinds;

@@ -1,8 +1,8 @@
 /* This file records the changes to objects (see effects_private.h).
  *
- * A type with patch() describes each change as an edit and its inverse. For any other type, the
- * undo record references the old object, which makes the store copy it before the change. The new
- * object is then logged as a whole when the command ends. */
+ * A type with apply_edit() describes each change as an edit and its inverse. For any other type,
+ * the undo record references the old object, which makes the store copy it before the change. The
+ * new object is then logged as a whole when the command ends. */
 #include "core/store/effects_private.h"
 
 #include <string.h>

@@ -45,8 +45,8 @@ struct object *object_new(const struct loom_type *type, uint64_t now_ms);
 /* object_copy_by_chunks() copies `from` into the empty object `to` with the type's encode() and
  * decode(). It returns LOOM_E_NOMEM or the error of decode(). */
 int object_copy_by_chunks(const struct object *from, struct object *to);
-/* object_copy() returns a copy with one reference. It uses share() if the type has it, and has the
- * same errors as object_copy_by_chunks(). */
+/* object_copy() returns a copy with one reference. It uses shallow_copy() if the type has it, and
+ * has the same errors as object_copy_by_chunks(). */
 int object_copy(const struct object *from, struct object **ret);
 
 /* object_check() returns a hash of the fingerprint that the object's type computes. It is the same

@@ -26,7 +26,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_evic
     return 0;
 }
 
-/* size_of() returns the memory that an entry uses. Unlike loom_entry_bytes(), env->charged()
+/* size_of() returns the memory that an entry uses. Unlike loom_entry_bytes(), env->memory_usage()
  * includes a large value or a collection that is stored outside the entry. */
 static uint64_t size_of(const struct policy *policy, const loom_entry *e)
 {
@@ -50,10 +50,10 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
 
 /* evict() returns the next victim. sample() returns only entries that belong to this policy and are
  * not already claimed for eviction. */
-static loom_entry *evict(void *self, struct loom_evict_request *room)
+static loom_entry *evict(void *self, struct loom_evict_request *request)
 {
     struct policy *policy = self;
-    (void)room;
+    (void)request;
     loom_entry *drawn[DRAWS_MAX], *victim = NULL;
     size_t n = policy->env->sample(policy->host, drawn, policy->draws);
 

@@ -20,7 +20,7 @@ struct Policy {
     const loom_eviction_env *env;
     uint64_t *evicted_bytes; // A metric that this policy registers.
 
-    // Unlike loom_entry_bytes(), charged() includes a value that is stored outside the entry.
+    // Unlike loom_entry_bytes(), memory_usage() includes a value that is stored outside the entry.
     uint64_t size_of(const loom_entry *e) const noexcept { return env->memory_usage(host, e); }
 
     static Policy &of(void *self) noexcept { return *static_cast<Policy *>(self); }

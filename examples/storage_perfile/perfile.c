@@ -1,7 +1,7 @@
 /* This example storage backend stores each value in a file of its own. The file is named after the
- * value's place, which is the id that the backend assigns to it. The backend has no sync() and
- * recover(), so a node always starts empty. The backend can therefore ignore the label of a value,
- * which only identifies its key after a restart. */
+ * value's location, which is the id that the backend assigns to it. The backend has no sync() and
+ * recover(), so a node always starts empty. The backend can therefore ignore the metadata of a
+ * value, which only identifies its key after a restart. */
 #define _POSIX_C_SOURCE 200809L
 #include <loomcache/storage.h>
 
@@ -25,19 +25,19 @@ struct backend {
     uint64_t last_place;
 };
 
-static const char *path_of(const struct backend *b, uint64_t place, char ret[PATH_BYTES])
+static const char *path_of(const struct backend *b, uint64_t location, char ret[PATH_BYTES])
 {
-    snprintf(ret, PATH_BYTES, "%s/%" PRIu64 ".loomvalue", b->dir, place);
+    snprintf(ret, PATH_BYTES, "%s/%" PRIu64 ".loomvalue", b->dir, location);
     return ret;
 }
 
-static void put(void *self, struct loom_storage_io *const *all, size_t n)
+static void put(void *self, struct loom_storage_io *const *ios, size_t n)
 {
     struct backend *b = self;
     char path[PATH_BYTES];
 
     for (size_t i = 0; i < n; i++) {
-        struct loom_storage_io *io = all[i];
+        struct loom_storage_io *io = ios[i];
         FILE *file = fopen(path_of(b, io->location = ++b->last_place, path), "wxe");
         bool is_whole =
             file != NULL && fwrite(io->value, 1, io->value_bytes, file) == io->value_bytes;
@@ -48,14 +48,14 @@ static void put(void *self, struct loom_storage_io *const *all, size_t n)
     }
 }
 
-/* get() runs on several threads, concurrently with put() and drop(). It needs no lock, because it
+/* get() runs on several threads, concurrently with put() and remove(). It needs no lock, because it
  * reads no state that they modify. */
-static void get(void *self, struct loom_storage_io *const *all, size_t n)
+static void get(void *self, struct loom_storage_io *const *ios, size_t n)
 {
     char path[PATH_BYTES];
 
     for (size_t i = 0; i < n; i++) {
-        struct loom_storage_io *io = all[i];
+        struct loom_storage_io *io = ios[i];
         FILE *file = fopen(path_of(self, io->location, path), "re");
 
         if (file == NULL || fread(io->value, 1, io->value_bytes, file) != io->value_bytes)
@@ -64,22 +64,22 @@ static void get(void *self, struct loom_storage_io *const *all, size_t n)
     }
 }
 
-static void drop(void *self, struct loom_storage_io *const *all, size_t n)
+static void remove_values(void *self, struct loom_storage_io *const *ios, size_t n)
 {
     char path[PATH_BYTES];
 
-    for (size_t i = 0; i < n; i++) unlink(path_of(self, all[i]->location, path));
+    for (size_t i = 0; i < n; i++) unlink(path_of(self, ios[i]->location, path));
 }
 
-/* charge() estimates the disk usage of a value: whole 4 KiB blocks, plus 512 bytes for the inode
- * and the directory entry. */
-static uint64_t charge(const void *self, uint32_t label_bytes, uint32_t value_bytes)
+/* stored_size() estimates the disk usage of a value: whole 4 KiB blocks, plus 512 bytes for the
+ * inode and the directory entry. */
+static uint64_t stored_size(const void *self, uint32_t meta_bytes, uint32_t value_bytes)
 {
-    (void)self, (void)label_bytes;
+    (void)self, (void)meta_bytes;
     return ((uint64_t)value_bytes + 4095) / 4096 * 4096 + 512;
 }
 
-static void remove_values(const struct backend *b)
+static void remove_all_files(const struct backend *b)
 {
     char pattern[PATH_BYTES];
     glob_t found;
@@ -90,7 +90,7 @@ static void remove_values(const struct backend *b)
     globfree(&found);
 }
 
-static int check(const void *self, const struct loom_host *host)
+static int validate_options(const void *self, const struct loom_host *host)
 {
     const char *dir = ((const struct backend *)self)->dir;
 
@@ -113,7 +113,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_stor
         return host->set_error(host, LOOM_E_BUSY, "dir",
                                "cannot lock the directory: another node is using it");
     }
-    remove_values(b); /* A node that crashed may have left files. */
+    remove_all_files(b); /* A node that crashed may have left files. */
     return 0;
 }
 
@@ -122,7 +122,7 @@ static void fini(void *self)
     struct backend *b = self;
 
     if (b->lock_fd < 0) return;
-    remove_values(b);
+    remove_all_files(b);
     close(b->lock_fd);
 }
 
@@ -136,13 +136,13 @@ static const struct loom_storage_ops ops = {
     .struct_size = sizeof ops,
     .instance_size = sizeof(struct backend),
     .options = options,
-    .validate_options = check,
+    .validate_options = validate_options,
     .init = init,
     .fini = fini,
     .put = put,
     .get = get,
-    .remove = drop,
-    .stored_size = charge,
+    .remove = remove_values,
+    .stored_size = stored_size,
 };
 
 LOOM_PLUGIN("You", "1.0", "Apache-2.0",

@@ -99,13 +99,13 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     trim(&a->ghosts[T2], n - a->ghosts[T1].n);
 }
 
-static loom_entry *evict(void *self, struct loom_evict_request *room)
+static loom_entry *evict(void *self, struct loom_evict_request *request)
 {
     struct arc *a = self;
 
-    if (room->new_hash != 0) adapt(a, room->new_hash);
+    if (request->new_hash != 0) adapt(a, request->new_hash);
     double t1 = a->queues.lists[T1].n;
-    bool from_b2 = room->new_hash != 0 && a->came_from == T2;
+    bool from_b2 = request->new_hash != 0 && a->came_from == T2;
     bool is_long = t1 > 0 && (t1 > a->target || (t1 == a->target && from_b2));
 
     return queues_take(self, queues_oldest(self, is_long || a->queues.lists[T2].n == 0 ? T1 : T2));

@@ -11,11 +11,11 @@ static void inserted(void *self, loom_entry *e, uint64_t hash)
     queues_push(self, 0, e);
 }
 
-static loom_entry *evict(void *self, struct loom_evict_request *room)
+static loom_entry *evict(void *self, struct loom_evict_request *request)
 {
     loom_entry *e;
 
-    (void)room;
+    (void)request;
     for (int scan_left = SCAN_MAX; (e = queues_take(self, queues_oldest(self, 0))) != NULL;) {
         if ((e->touch & LOOM_TOUCH_COUNT_MASK) == 0 || --scan_left == 0) break;
         e->touch = 0;

@@ -32,10 +32,10 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     if (why != LOOM_REMOVAL_EVICTED) loom_list_remove(&f->space, &f->list, e);
 }
 
-static loom_entry *evict(void *self, struct loom_evict_request *room)
+static loom_entry *evict(void *self, struct loom_evict_request *request)
 {
     struct fifo *f = self;
-    (void)room;
+    (void)request;
     if (f->list.n == 0) return NULL;
     loom_entry *e = loom_entry_at(&f->space, f->list.oldest);
     loom_list_remove(&f->space, &f->list, e);

@@ -34,15 +34,15 @@ static void accessed(void *self, loom_entry *e, uint64_t hash)
 }
 
 /* heap_update() ignores a claimed entry. restored() computes its priority from its new size. */
-static void reweighed(void *self, loom_entry *e, uint64_t before)
+static void size_changed(void *self, loom_entry *e, uint64_t before)
 {
     (void)before;
     heap_update(self, e, priority_of(self, e));
 }
 
-static loom_entry *evict(void *self, struct loom_evict_request *room)
+static loom_entry *evict(void *self, struct loom_evict_request *request)
 {
-    (void)room;
+    (void)request;
     return heap_pop(self, &((struct gdsf *)self)->base_priority);
 }
 
@@ -60,7 +60,7 @@ static const struct loom_eviction_ops ops = {
     .moved = heap_moved,
     .cleared = heap_cleared,
     .verify = heap_verify,
-    .size_changed = reweighed,
+    .size_changed = size_changed,
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",

@@ -77,10 +77,10 @@ static uint32_t bits_of_half_life(const struct lfu *l)
     return bits;
 }
 
-static loom_entry *evict(void *self, struct loom_evict_request *room)
+static loom_entry *evict(void *self, struct loom_evict_request *request)
 {
     struct lfu *l = self;
-    (void)room;
+    (void)request;
     loom_entry *drawn[64], *least = NULL;
     uint32_t least_count = 0, least_age = 0;
     l->half_life_bits = bits_of_half_life(l);

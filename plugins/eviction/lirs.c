@@ -143,11 +143,11 @@ static void accessed(void *self, loom_entry *e, uint64_t hash)
     enqueue(self, queues_take(self, e), is_lir);
 }
 
-static loom_entry *evict(void *self, struct loom_evict_request *room)
+static loom_entry *evict(void *self, struct loom_evict_request *request)
 {
     struct lirs *l = self;
 
-    if (room->bytes != 0 || room->items != 0) fit_table(l, *l->queues.env->n_items);
+    if (request->bytes != 0 || request->items != 0) fit_table(l, *l->queues.env->n_items);
     return queues_take(self, queues_oldest(self, l->queues.lists[HIR].n > 0 ? HIR : LIR));
 }
 

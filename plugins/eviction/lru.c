@@ -41,10 +41,10 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     if (why != LOOM_REMOVAL_EVICTED) loom_list_remove(&l->space, &l->list, e);
 }
 
-static loom_entry *evict(void *self, struct loom_evict_request *room)
+static loom_entry *evict(void *self, struct loom_evict_request *request)
 {
     struct lru *l = self;
-    (void)room;
+    (void)request;
     if (l->list.n == 0) return NULL;
     loom_entry *e = loom_entry_at(&l->space, l->list.oldest);
     loom_list_remove(&l->space, &l->list, e);

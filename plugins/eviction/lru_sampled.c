@@ -83,10 +83,10 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
 
 /* If the best candidate was accessed after it was sampled, evict() reinserts it with its new age.
  * This happens at most once per candidate. */
-static loom_entry *evict(void *self, struct loom_evict_request *room)
+static loom_entry *evict(void *self, struct loom_evict_request *request)
 {
     struct lru_sampled *l = self;
-    (void)room;
+    (void)request;
     loom_entry *drawn[64];
     size_t n = l->env->sample(l->host, drawn, l->samples);
     for (size_t i = 0; i < n; i++) consider(l, drawn[i]);

@@ -24,10 +24,10 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     (void)self, (void)e, (void)hash, (void)why;
 }
 
-static loom_entry *evict(void *self, struct loom_evict_request *room)
+static loom_entry *evict(void *self, struct loom_evict_request *request)
 {
     struct uniform *u = self;
-    (void)room;
+    (void)request;
     loom_entry *e = NULL;
     return u->env->sample(u->host, &e, 1) == 1 ? e : NULL;
 }

@@ -133,10 +133,10 @@ static uint64_t share(double ratio, uint64_t of)
 /* Each step of a scan corresponds to an earlier hit, so the amortized cost is O(1) per request.
  * SCAN_MAX bounds the rare long scan. The paper has no such bound. On the test traces it is reached
  * at most once in 90,000 evictions, and changes no miss ratio by more than 0.0001. */
-static loom_entry *evict(void *self, struct loom_evict_request *room)
+static loom_entry *evict(void *self, struct loom_evict_request *request)
 {
     struct s3fifo *s = self;
-    (void)room;
+    (void)request;
     uint32_t scan_left = SCAN_MAX;
     uint64_t capacity = *s->env->n_items;
     uint64_t small_limit = share(s->small_ratio, capacity);

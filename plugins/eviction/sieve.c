@@ -52,10 +52,10 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
  * single scan can still be long after very many hits, so SCAN_MAX bounds it. The paper has no such
  * bound. On the test traces it is reached once in 100,000 evictions, and changes no miss ratio by
  * more than 0.0001. */
-static loom_entry *evict(void *self, struct loom_evict_request *room)
+static loom_entry *evict(void *self, struct loom_evict_request *request)
 {
     struct sieve *s = self;
-    (void)room;
+    (void)request;
     if (s->list.n == 0) return NULL;
     for (int examined = 1;; examined++) {
         if (s->hand == 0) s->hand = s->list.oldest;

@@ -38,11 +38,11 @@ static void accessed(void *self, loom_entry *e, uint64_t hash)
             queues_move(self, to - 1, queues_oldest(self, to));
 }
 
-static loom_entry *evict(void *self, struct loom_evict_request *room)
+static loom_entry *evict(void *self, struct loom_evict_request *request)
 {
     loom_entry *e = NULL;
 
-    (void)room;
+    (void)request;
     for (uint32_t of = 0; e == NULL && of <= TOP; of++) e = queues_oldest(self, of);
     return queues_take(self, e);
 }

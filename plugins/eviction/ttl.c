@@ -16,11 +16,11 @@ static void inserted(void *self, loom_entry *e, uint64_t hash)
     restored(self, e);
 }
 
-static loom_entry *evict(void *self, struct loom_evict_request *room)
+static loom_entry *evict(void *self, struct loom_evict_request *request)
 {
     double expires_ms;
 
-    (void)room;
+    (void)request;
     return heap_pop(self, &expires_ms);
 }
 

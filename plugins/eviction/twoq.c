@@ -55,12 +55,12 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     ghost_trim(&t->a1_out, t->capacity / 2 + GHOST_SLACK);
 }
 
-static loom_entry *evict(void *self, struct loom_evict_request *room)
+static loom_entry *evict(void *self, struct loom_evict_request *request)
 {
     struct twoq *t = self;
     const struct loom_list *lists = t->queues.lists;
 
-    (void)room;
+    (void)request;
     t->capacity = (uint32_t)*t->queues.env->n_items;
     bool is_new = lists[A1_IN].n > t->capacity / 4 || lists[A_MAIN].n == 0;
 

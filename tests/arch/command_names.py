@@ -27,7 +27,7 @@ HOMONYMS = {  # file: its words that do not name a command there
     "core/command/command_api_call.c": "del",  # a keyspace event
     "core/store/object.c": "del",  # the same event
     "core/config/config_plugins.c": "memory",  # a storage backend
-    "core/plugin/offer.c": "command plugin",  # a kind of plugin
+    "core/plugin/descriptor.c": "command plugin",  # a kind of plugin
     "core/plugin/options.c": "time",  # a kind of option
     "core/server/audit.c": "command config plugin",  # kinds of audit events
     "core/server/config_core.c": "debug info memory plugin shutdown",  # settings and their values

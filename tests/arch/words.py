@@ -7,6 +7,7 @@ docs/development/writing.md has the rules. This script enforces the mechanical p
 * Identifiers, file names, strings, comments and Markdown do not use the words in RETIRED.
 * No function has the name of a non-static function elsewhere, and no two functions in one
   directory have the same name. Stack traces, profiles and searches depend on unique names.
+* Every loom_ or LOOM_ name in the README, the plugin guides and the public headers exists in the API.
 * Every C file begins with a comment, and no comment has the form "name - fragment".
 * Comments and documents use nouns: the PRONOUNS occur less than PRONOUNS_PER_1000 times per
   1,000 words.
@@ -48,7 +49,7 @@ RETIRED_NAMES = {
     "taking": "capture", "a?lone": "standalone, sole_voter", "sound": "valid", "what": "a noun", "tasks?": "request",
 }
 # Names that cannot change: names in other software.
-EXEMPT = re.compile(r"loom_room|Redis adapter|redis-adapter|Systems Journal")
+EXEMPT = re.compile(r"Redis adapter|redis-adapter|Systems Journal")
 PRONOUNS = re.compile(r"\b(what|who|whose|those|ones)\b", re.IGNORECASE)
 PRONOUNS_PER_1000 = 3
 
@@ -58,6 +59,7 @@ DEFINITION = re.compile(r"^(?=[a-zA-Z_])((?:[^;={}#\n]*\n)??[^;={}#\n]*?)\b(?!__
 STATIC = re.compile(r"\bstatic\b|INLINE\b")
 FRAGMENT = re.compile(r"/\* [\w./]+(?:, \w+)* - ")
 IDENTIFIER = re.compile(r"\b[A-Za-z_]\w*")
+API_NAME = re.compile(r"\b(?:loom|LOOM)_\w*[^\W_]\b")
 
 
 def blank(text):
@@ -84,11 +86,7 @@ def retired(text, words):
         yield match.start(), f'instead of "{match[0]}", write: {term}'
 
 
-def without(names, text):
-    return IDENTIFIER.sub(lambda match: blank(match[0]) if match[0] in names else match[0], text)
-
-
-def source_findings(name, text, public_names):
+def source_findings(name, text):
     code, comments, literals = split(text)
     if not text.startswith("/*"):
         yield 0, "begin the file with a comment that describes it"
@@ -97,11 +95,9 @@ def source_findings(name, text, public_names):
         yield from ((0, "write the comment as a sentence") for _ in FRAGMENT.finditer(text, 0, 100))
         return
     yield from ((match.start(), "write the comment as a sentence") for match in FRAGMENT.finditer(comments))
-    is_public = name.startswith("include/")  # The public identifiers and strings are frozen.
-    yield from retired(without({"room"}, comments) if is_public else comments, RETIRED)
-    yield from retired(without(public_names, code), RETIRED | RETIRED_NAMES)
-    if not is_public:
-        yield from retired(literals, RETIRED)
+    yield from retired(comments, RETIRED)
+    yield from retired(code, RETIRED | RETIRED_NAMES)
+    yield from retired(literals, RETIRED)
 
 
 def duplicate_functions(sources):
@@ -120,6 +116,16 @@ def duplicate_functions(sources):
                     yield name, offset, f"{function}() is also defined in {other}"
 
 
+def unknown_api_names(texts):
+    """Yields (file, offset, message) for each name that plugin authors read about, but that the API does not have."""
+    code = "".join(split(text)[0] for name, text in texts.items() if name.startswith("include/"))
+    known = {*IDENTIFIER.findall(code), *(f"LOOM_E_{error}" for error in re.findall(r"\bX\((\w+)", code)), "loom_NAME"}
+    for name, text in texts.items():
+        if name.startswith(("README.md", "docs/plugins/", "include/", "examples/")):
+            yield from ((name, match.start(), f"{match[0]} is not in the public headers")
+                        for match in API_NAME.finditer(text) if match[0] not in known)
+
+
 def pronoun_rate_is_low(label, texts):
     text = "\n".join(texts)
     rate = 1000 * len(PRONOUNS.findall(text)) / len(re.findall(r"[A-Za-z][\w']*", text))
@@ -133,11 +139,9 @@ def read_files(*patterns):
 
 def main(paths):
     sources, documents = read_files("*.c", "*.h"), read_files("*.md")
-    public_names = {word for name, text in sources.items() if name.startswith("include/")
-                    for word in IDENTIFIER.findall(split(text)[0])}
-    found = {name: list(source_findings(name, text, public_names)) for name, text in sources.items()}
+    found = {name: list(source_findings(name, text)) for name, text in sources.items()}
     found |= {name: [] if name == WORD_LIST else list(retired(text, RETIRED)) for name, text in documents.items()}
-    for name, offset, message in duplicate_functions(sources):
+    for name, offset, message in *duplicate_functions(sources), *unknown_api_names(sources | documents):
         found[name].append((offset, message))
     results = []
     for name, text in (sources | documents).items():

@@ -34,7 +34,7 @@ def test_commands():
         "read_writes": "only declares LOOM_KEY_READ changed a value", "no_change": "without loom_object_modify()",
         "decode_bounds": "SIGSEGV after decode() received a damaged chunk",
         "decode_overflow": "wrote beyond an allocation", "decode_leak": "release() did not free",
-        "check_bounds": "SIGSEGV after check()", "patch_bounds": "SIGSEGV after patch()",
+        "check_bounds": "SIGSEGV after validate()", "patch_bounds": "SIGSEGV after apply_edit()",
         "restore_bounds": "SIGSEGV after restore()", "restore_early": "restore() changed the key"})
 
 
@@ -53,7 +53,7 @@ def test_discovery():
         "none": None, "thread": "thread leak", "file": "file descriptor leak", "blocks": "blocked the control thread",
         "timer": "SIGABRT in a timer", "watch": "SIGABRT in a watch", "post": "SIGABRT in a posted call",
         "refresh": "SIGABRT in refresh()", "memory": "memory leak", "peer": "an invalid peer",
-        "wrong_thread": "found() was called on a thread of the plugin", "exit": "exited without a message",
+        "wrong_thread": "set_peers() was called on a thread of the plugin", "exit": "exited without a message",
     }, "--only", "discovery.faulty")
 
 

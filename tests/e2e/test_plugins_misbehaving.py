@@ -162,7 +162,7 @@ def test_the_checker_finds_what_is_wrong_with_a_backend():
     for how, why in (("fine", "us per get"), ("short", "differs from the one given to put()"),
                      ("zero", "the invalid location 0"),
                      ("twice", "which is already in use"), ("tight", "must include the backend's overhead"),
-                     ("early", "awaiting drop()"), ("relabel", "a label or length that differs"), ("forget",
+                     ("early", "awaiting remove()"), ("relabel", "metadata or a length that differs"), ("forget",
                                                                                                    "only 10 of the 12"),
                      ("ghost", "which is not in use"), ("stale", "after a cold start"),
                      ("deaf", "did not stop"), ("leak", "still allocated after fini()"), ("misname",
@@ -174,7 +174,7 @@ def test_the_checker_finds_what_is_wrong_with_a_backend():
 @pytest.mark.slow
 def test_the_checker_finds_what_is_wrong_and_passes_what_ships():
     for only, why in (("command.rude", "violated the plugin API"),
-                      ("exporter.wrong", "options that check() accepted")):
+                      ("exporter.wrong", "options that validate_options() accepted")):
         code, said = check("--steps", "2000", "--only", only, fixture("wrong"))
         assert code == 1 and why in said, said
     for path in (*map(fixture, ("stack_2", "text", "note")), *(where.build() / "plugins").glob("*.so")):

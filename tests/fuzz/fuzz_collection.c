@@ -1,6 +1,6 @@
 /* This fuzz target tests collections, sorted and unsorted. Packed bytes that pass validation and chunks that decode
  * must be safe to read and modify. Any bytes must be safe to parse as an RDB value. The first byte selects the format:
- * 0 is packed, 1 is a chunk, 2 to 7 are RDB containers, and 255 is a series of edits for patch(). */
+ * 0 is packed, 1 is a chunk, 2 to 7 are RDB containers, and 255 is a series of edits for apply_edit(). */
 #include <stdlib.h>
 
 #include "core/base/error.h"

@@ -1,6 +1,6 @@
-/* This fuzz target tests redo_apply() and the patch() of collections. The input is the records of a log entry, which is
- * applied to two differently configured stores that hold values of all types. It must be applied or refused in the same
- * way by both, and the commands of all types must then handle the values. */
+/* This fuzz target tests redo_apply() and the apply_edit() of collections. The input is the records of a log entry,
+ * which is applied to two differently configured stores that hold values of all types. It must be applied or refused in
+ * the same way by both, and the commands of all types must then handle the values. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

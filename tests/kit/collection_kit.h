@@ -31,7 +31,7 @@ struct fake_call {
     char *packed; /* Value of the key, if it is packed. */
     size_t packed_bytes;
     struct fake_object *object; /* Value of the key, if it is an object. */
-    bool moves;                 /* True if change() returns a copy. */
+    bool moves;                 /* True if object_modify() returns a copy. */
     uint64_t n_changes, n_errors;
     struct fake_object *created[4];
     void **scratch;

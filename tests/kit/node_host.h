@@ -59,7 +59,7 @@ struct node_host {
     struct loom_host host; /* This member must be first, because the plugin's host pointer is cast to this struct. */
     bool no_loop, no_http; /* Set these before starting a plugin to disable the extension. */
 
-    char failure[NODE_TEXT_MAX]; /* Last message passed to fail(), or "". */
+    char failure[NODE_TEXT_MAX]; /* Last message passed to set_error(), or "". */
     int failure_code;
     struct {
         enum loom_log_level level;

@@ -170,7 +170,7 @@ static struct stored *find_reported(struct backend *b, const char *function,
                      io->location);
     else if (io->meta_bytes != stored->label_bytes || io->value_bytes != stored->value_bytes ||
              !matches_generated_text(LABEL_SEED | stored->serial, io->meta, io->meta_bytes))
-        backend_fail(b, "%s reported a label or length that differs from the one given to put()",
+        backend_fail(b, "%s reported metadata or a length that differs from the one given to put()",
                      function);
     else return stored;
     return NULL;
@@ -316,7 +316,7 @@ bool backend_drop(struct backend *b)
     struct loom_storage_io ios[BACKEND_BATCH_MAX], *all[BACKEND_BATCH_MAX];
 
     for (size_t n; is_ok(b) && (n = take_unread(b, which)) > 0;) {
-        read_back(b, &which[random_below(&b->random, n)], 1, " awaiting drop()");
+        read_back(b, &which[random_below(&b->random, n)], 1, " awaiting remove()");
         for (size_t i = 0; i < n; i++) {
             *(all[i] = &ios[i]) = io_of(which[i]);
             free(which[i]);
@@ -334,7 +334,7 @@ static bool free_capacity_for(struct backend *b, const struct loom_storage_io *b
     for (size_t i = 0; i < n; i++) bytes += charge_of(b, batch[i].meta_bytes, batch[i].value_bytes);
     if (bytes > b->env.capacity_bytes)
         return backend_fail(b,
-                            "charge() exceeds the capacity: it returned %" PRIu64
+                            "stored_size() exceeds the capacity: it returned %" PRIu64
                             " bytes for a batch of %zu values",
                             bytes, n);
     while (b->next_serial + n - b->oldest > BACKEND_VALUES_MAX && pick(b, NULL) != NULL)
@@ -342,7 +342,7 @@ static bool free_capacity_for(struct backend *b, const struct loom_storage_io *b
     while (b->charged_bytes + bytes > b->env.capacity_bytes && pick(b, NULL) != NULL)
         backend_discard(b, is_fifo);
     if (pick(b, NULL) == NULL && b->charged_bytes != 0)
-        return backend_fail(b, "charge() returned different results for the same lengths");
+        return backend_fail(b, "stored_size() returned different results for the same lengths");
     return backend_drop(b);
 }
 
@@ -375,7 +375,7 @@ bool backend_put(struct backend *b, struct loom_storage_io *batch, size_t n, boo
                          " bytes charged: %s",
                          io->value_bytes, b->charged_bytes, b->env.capacity_bytes,
                          io->result == LOOM_E_NOSPACE
-                             ? "no space left; charge() must include the backend's overhead"
+                             ? "no space left; stored_size() must include the backend's overhead"
                              : error_name(io->result));
         /* The backend only borrowed the buffers. Erasing them exposes a backend that keeps them. */
         explicit_bzero((char *)io->meta, io->meta_bytes);

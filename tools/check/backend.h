@@ -46,7 +46,7 @@ struct backend {
     /* This lock protects the members below. The writer thread reads them without it. */
     pthread_mutex_t lock;
     void *by_location; /* A tsearch() tree of struct stored, ordered by location. */
-    /* live is indexed by serial number. obsolete lists the values that await drop(). */
+    /* live is indexed by serial number. obsolete lists the values that await remove(). */
     struct stored *live[BACKEND_VALUES_MAX], *obsolete;
     uint64_t oldest, next_serial, n_in_use, charged_bytes;
 };
@@ -68,13 +68,14 @@ bool backend_stop(struct backend *backend);
 void backend_forget(struct backend *backend);
 
 /* backend_put() stores a batch in which only the lengths are set. It first frees capacity according
- * to charge(), by discarding the oldest values if is_fifo is true and random values otherwise. */
+ * to stored_size(), by discarding the oldest values if is_fifo is true and random values
+ * otherwise. */
 bool backend_put(struct backend *backend, struct loom_storage_io *batch, size_t n, bool is_fifo);
 /* backend_get() reads back n random live values and checks them. Any thread may call it. */
 bool backend_get(struct backend *backend, struct random *random, size_t n);
 bool backend_get_all(struct backend *backend);
 /* backend_discard() marks one live value as obsolete. backend_drop() passes the obsolete values to
- * the backend's drop(). */
+ * the backend's remove(). */
 void backend_discard(struct backend *backend, bool is_oldest);
 bool backend_drop(struct backend *backend);
 bool backend_tick(struct backend *backend);

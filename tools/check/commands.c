@@ -172,7 +172,7 @@ const char *pair_apply(struct pair *pair, struct slice bytes)
     while (rc == 0 && (rc = log_entry_next(&entry.records, &record, &is_same_key)) == 1)
         rc = redo_apply(&redo, &record, is_same_key);
     redo_end(&redo);
-    if (rc != 0) return "check() or decode() rejected a value that the plugin wrote";
+    if (rc != 0) return "validate() or decode() rejected a value that the plugin wrote";
     return redo.mismatches != 0 ? DIFFERENT : NULL;
 }
 
@@ -311,7 +311,7 @@ static const char *roll_back(struct pair *pair, const struct effects_position *t
                         &(struct effect_record){EFFECT_DELETE, .key = slice_of_text(pair_keys[k])});
         return maintain_leader(pair, true);
     }
-    if (rc != 0) return "patch() rejected an inverse edit that the plugin described";
+    if (rc != 0) return "apply_edit() rejected an inverse edit that the plugin described";
     return pair_hash_keys(pair->leader.store) == before ? NULL
                                                         : "a rollback did not restore the values";
 }

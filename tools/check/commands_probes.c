@@ -253,7 +253,7 @@ static const char *damage_one_value(struct pair *pair)
         return fault != NULL ? fault : damage_edits(pair, object_of(e));
     }
     if (own_type->validate == NULL || value_read(key.partition, e, &view) != 0) return NULL;
-    conformance_activity("after check() received a damaged value");
+    conformance_activity("after validate() received a damaged value");
     own_type->validate(damage_copy(&damage, slice_of(view.at, view.bytes), 0));
     conformance_activity(NULL);
     value_release(&view);

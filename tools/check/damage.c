@@ -78,11 +78,12 @@ static void probe_free(struct loom_heap *heap, void *at, size_t bytes)
     if (*block != bytes)
         probe->fault = "after damaged input, the type passed the wrong size to free()";
     else if (memcmp((char *)at + bytes, CANARY, sizeof CANARY) != 0)
-        probe->fault = "decode() or patch() wrote beyond an allocation when given damaged input";
+        probe->fault =
+            "decode() or apply_edit() wrote beyond an allocation when given damaged input";
     else free(block);
 }
 
-static void probe_disown(struct loom_heap *heap, size_t bytes)
+static void probe_unaccount(struct loom_heap *heap, size_t bytes)
 {
     ((struct probe *)heap)->used_bytes -= bytes;
 }
@@ -98,7 +99,7 @@ static int open_probe(struct probe *probe, const struct object *from, struct ran
 
     *probe =
         (struct probe){.heap = {sizeof probe->heap, .alloc = probe_alloc, .free = probe_free,
-                                .unaccount = probe_disown},
+                                .unaccount = probe_unaccount},
                        .type = type,
                        .max_bytes = type->object_size + 2 * from->heap_bytes + SPARE_HEAP_BYTES};
     probe->root = probe_alloc(&probe->heap, type->object_size);
@@ -147,7 +148,7 @@ const char *damage_patch(struct random *random, const struct object *object, str
     struct probe probe;
     int rc = open_probe(&probe, object, NULL);
 
-    conformance_activity("after patch() received a damaged edit");
+    conformance_activity("after apply_edit() received a damaged edit");
     if (rc == 0) probe.type->apply_edit(probe.root, &probe.heap, damage_copy(random, edit, 0));
     return close_probe(&probe, rc == 0);
 }

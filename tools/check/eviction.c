@@ -37,7 +37,7 @@ static struct store_key key_of(struct store *store, const uint32_t *number)
 
 /* ---- the sum of the sizes -------------------------------------------------------------------- */
 
-/* These functions intercept the callbacks of one policy instance, and sum env->charged() as a
+/* These functions intercept the callbacks of one policy instance, and sum env->memory_usage() as a
  * size-aware policy would. */
 static struct {
     const struct policy *policy;
@@ -56,7 +56,7 @@ static void size_sum_inserted(void *self, loom_entry *e, uint64_t hash)
     size_sum.ops.inserted(self, e, hash);
 }
 
-static void size_sum_reweighed(void *self, loom_entry *e, uint64_t before)
+static void size_sum_changed(void *self, loom_entry *e, uint64_t before)
 {
     size_sum.bytes += size_sum_charged(e) - before;
     if (size_sum.ops.size_changed != NULL) size_sum.ops.size_changed(self, e, before);
@@ -75,7 +75,7 @@ static void size_sum_begin(struct policy *policy)
     size_sum.ops = policy->ops;
     size_sum.bytes = 0;
     policy->ops.inserted = size_sum_inserted;
-    policy->ops.size_changed = size_sum_reweighed;
+    policy->ops.size_changed = size_sum_changed;
     policy->ops.removed = size_sum_removed;
     policy->ops.cleared = NULL;
 }
@@ -86,8 +86,8 @@ static void size_sum_end(struct model *m)
     partition_clear(m->p, -1);
     partition_unlock(m->p);
     if (size_sum.bytes != 0)
-        m->fault = "the sum of charged() over inserted(), reweighed() and removed() is not 0 after "
-                   "the last entry was removed";
+        m->fault = "the sum of memory_usage() over inserted(), size_changed() and removed() is "
+                   "not 0 after the last entry was removed";
 }
 
 /* ---- random operations ----------------------------------------------------------------------- */

@@ -28,7 +28,7 @@ static int start_and_stop(const struct subject *s, uint64_t k, bool *ret_reached
     mem_fail_at(0);
     if (rc != 0 && !*ret_reached) {
         plugin_instance_failed(instance, rc, error);
-        return error_wrap(error, "init() failed with options that check() accepted");
+        return error_wrap(error, "init() failed with options that validate_options() accepted");
     }
     if (rc == 0) plugin_instance_stop(instance);
     if (instance->used_bytes != before)

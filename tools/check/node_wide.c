@@ -156,16 +156,17 @@ static bool is_peer_text(const char *text)
 
 static void checked_peers(void *to, const struct loom_peer *peer, size_t n)
 {
-    if (to != &loop) conformance_fault("the first argument of found() is not sink->to");
-    on_control_thread("found");
+    if (to != &loop) conformance_fault("the first argument of set_peers() is not sink->ctx");
+    on_control_thread("set_peers");
     for (size_t i = 0; i < n; i++, peer = LOOM_NEXT(peer)) {
         bool is_valid = peer != NULL && peer->struct_size >= offsetof(struct loom_peer, zone) &&
                         is_peer_text(peer->name) && is_peer_text(peer->host);
 
         if (is_valid) continue;
-        conformance_fault("found() received an invalid peer at index %zu: give LOOM_PEER() a name "
-                          "and a host",
-                          i);
+        conformance_fault(
+            "set_peers() received an invalid peer at index %zu: give LOOM_PEER() a name "
+            "and a host",
+            i);
         return;
     }
 }
@@ -173,17 +174,18 @@ static void checked_peers(void *to, const struct loom_peer *peer, size_t n)
 static void checked_lookup_failure(void *to, int code, const char *message)
 {
     (void)code, (void)message;
-    if (to != &loop) conformance_fault("the first argument of failed() is not sink->to");
+    if (to != &loop) conformance_fault("the first argument of failed() is not sink->ctx");
     on_control_thread("failed");
 }
 
 static void checked_scale(void *to, const struct loom_scale *scale)
 {
-    on_control_thread("scaled");
+    on_control_thread("set_scale");
     bool is_valid = scale != NULL && scale->struct_size != 0 && scale->prefix != NULL;
 
     if (to != &loop || !is_valid)
-        conformance_fault("scaled() received invalid arguments: pass sink->to and a LOOM_SCALE()");
+        conformance_fault(
+            "set_scale() received invalid arguments: pass sink->ctx and a LOOM_SCALE()");
 }
 
 /* checked_sample() returns about as many series as a busy node has. It makes the previous sample
@@ -200,9 +202,9 @@ static const struct loom_metric *const *checked_sample(void *from, size_t *ret_n
         char labels[SERIES][192];
     } *sample;
 
-    if (from != &loop) conformance_fault("the first argument of sample() is not source->from");
+    if (from != &loop) conformance_fault("the first argument of collect() is not source->ctx");
     *ret_n = 0;
-    if (!on_control_thread("sample") || loop.hides_metrics) return NULL;
+    if (!on_control_thread("collect") || loop.hides_metrics) return NULL;
     if (sample != NULL) mprotect(sample, sizeof *sample, PROT_NONE);
     sample = mmap(NULL, sizeof *sample, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     LOOM_ASSERT(sample != MAP_FAILED);

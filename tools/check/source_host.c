@@ -165,7 +165,8 @@ void checked_source_in_parallel(uint32_t n, void (*work)(void *worker, uint32_t 
 static void refuse_worker_charge(void *arg, int64_t bytes)
 {
     (void)arg, (void)bytes;
-    conformance_fault("a worker called alloc(), free() or charge() of the host: use malloc()");
+    conformance_fault(
+        "a worker called alloc(), free() or account_memory() of the host: use malloc()");
 }
 
 static int start_checked_source(bool stores, bool deletes, int64_t *ret_bytes, struct error *error)

@@ -132,7 +132,7 @@ static int try_readers(const struct subject *subject, struct error *error)
 
     if (!backend_start(b, false)) return error->code;
     b->refuse_one_in = 8;
-    b->tolerated = LOOM_E_NOSPACE; /* A slow reader delays drop(), so the backend may fill up. */
+    b->tolerated = LOOM_E_NOSPACE; /* A slow reader delays remove(), so the backend may fill up. */
     sem_init(&readers.wakeups, 0, 0);
     for (int i = 0; i < READERS; i++)
         LOOM_ASSERT(pthread_create(&threads[i], NULL, run_reader, &readers) == 0);
@@ -190,7 +190,7 @@ static int try_restarts(const struct subject *subject, struct error *error)
     bool is_filled = start_empty(b) && put_capacities(b, 1.2);
 
     if (!is_filled || !restart(b) || !backend_get_all(b)) return error->code;
-    /* A node calls drop() and sync() after it starts, and put() between two sync() calls when it
+    /* A node calls remove() and sync() after it starts, and put() between two sync() calls when it
      * stops. */
     backend_discard(b, false);
     bool has_run = backend_drop(b) && restart(b) && put_capacities(b, 0.2) && backend_tick(b);
@@ -267,7 +267,7 @@ static int time_values(const struct subject *subject, struct error *error)
 const struct conformance_check storage_checks[] = {
     {"returns stored values of all sizes", try_sizes, true},
     {"returns correct values to concurrent readers during removals and moves", try_readers, false},
-    {"has capacity for everything that charge() allows", try_capacity, false},
+    {"has capacity for everything that stored_size() allows", try_capacity, false},
     {"recovers its values after a warm start, and is empty after a cold start", try_restarts,
      false},
     {"keeps working or returns an error when any allocation fails", try_failing_backend, false},

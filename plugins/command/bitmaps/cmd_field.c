@@ -134,8 +134,8 @@ static bool operate(struct loom_call *call, const struct operation *op, char *at
     return grown || value != old;
 }
 
-/* operate_all() executes all operations. If is_scattered is true, it calls edit_range() for each
- * field that it writes. Those calls need no memory, because the value is already writable. */
+/* operate_all() executes all operations. If is_scattered is true, it calls loom_string_edit() for
+ * each field that it writes. Those calls need no memory, because the value is already writable. */
 static void operate_all(struct loom_call *call, uint64_t n_operations, char *at, uint64_t bytes,
                         bool grown, bool is_scattered)
 {

@@ -1,4 +1,4 @@
-/* A paged array is a byte array that can be copied in O(1) time, for share() of a data type.
+/* A paged array is a byte array that can be copied in O(1) time, for shallow_copy() of a data type.
  *
  * Copies share a table of pages and the pages themselves. Both have reference counts, and are
  * copied before they are modified. The counts are atomic, because the host may release a copy on
@@ -51,7 +51,8 @@ int paged_resize(struct paged *a, struct loom_heap *heap, uint32_t bytes);
 /* paged_own() makes the page that contains `offset` private to this copy. */
 int paged_own(struct paged *a, struct loom_heap *heap, uint32_t offset);
 
-/* These functions have the contracts of share(), release() and compact() in struct loom_type. */
+/* These functions have the contracts of shallow_copy(), release() and compact() in struct
+ * loom_type. */
 void paged_share(const struct paged *a, struct paged *copy);
 bool paged_release(struct paged *a, struct loom_heap *heap, uint32_t budget);
 void paged_compact(struct paged *a, struct loom_heap *heap, uint64_t *cursor, int64_t *budget);

@@ -114,8 +114,8 @@ static char *bloom_edit_space(struct loom_heap *heap, enum loom_edit direction, 
     return heap->record_edit != NULL ? heap->record_edit(heap, direction, bytes) : NULL;
 }
 
-static void bloom_describe(struct loom_heap *heap, enum loom_edit direction, char tag,
-                           const uint32_t *numbers, size_t n)
+static void bloom_record_edit(struct loom_heap *heap, enum loom_edit direction, char tag,
+                              const uint32_t *numbers, size_t n)
 {
     char *edit = bloom_edit_space(heap, direction, 1 + 4 * n);
 
@@ -135,8 +135,8 @@ int bloom_set_layers(struct bloom *f, struct loom_heap *heap, uint32_t n_layers)
         f->n_items < last.total_capacity - last.capacity)
         return LOOM_E_CORRUPT;
     if (paged_resize(&f->bits, heap, last.end) != 0) return LOOM_E_NOMEM;
-    bloom_describe(heap, LOOM_EDIT_REDO, TAG_LAYERS, &n_layers, 1);
-    bloom_describe(heap, LOOM_EDIT_UNDO, TAG_LAYERS, &f->shape.n_layers, 1);
+    bloom_record_edit(heap, LOOM_EDIT_REDO, TAG_LAYERS, &n_layers, 1);
+    bloom_record_edit(heap, LOOM_EDIT_UNDO, TAG_LAYERS, &f->shape.n_layers, 1);
     f->shape = shape;
     return 0;
 }
@@ -152,8 +152,8 @@ static int bloom_set_bits(struct bloom *f, struct loom_heap *heap, const uint32_
         if (positions[i] / 8 >= f->bits.bytes) return LOOM_E_CORRUPT;
         if (paged_own(&f->bits, heap, positions[i] / 8) != 0) return LOOM_E_NOMEM;
     }
-    bloom_describe(heap, LOOM_EDIT_REDO, value ? TAG_SET : TAG_CLEAR, positions, n);
-    bloom_describe(heap, LOOM_EDIT_UNDO, value ? TAG_CLEAR : TAG_SET, positions, n);
+    bloom_record_edit(heap, LOOM_EDIT_REDO, value ? TAG_SET : TAG_CLEAR, positions, n);
+    bloom_record_edit(heap, LOOM_EDIT_UNDO, value ? TAG_CLEAR : TAG_SET, positions, n);
     for (size_t i = 0; i < n; i++) {
         uint8_t *byte = paged_at(&f->bits, positions[i] / 8),
                 bit = (uint8_t)(1u << positions[i] % 8);
@@ -201,7 +201,7 @@ int bloom_load_range(struct bloom *f, struct loom_heap *heap, struct loom_slice 
     return 0;
 }
 
-static int bloom_patch(void *object, struct loom_heap *heap, struct loom_slice edit)
+static int bloom_apply_edit(void *object, struct loom_heap *heap, struct loom_slice edit)
 {
     uint32_t numbers[BLOOM_HASHES_MAX];
     size_t n = edit.len / 4;
@@ -222,7 +222,7 @@ static bool bloom_release(void *object, struct loom_heap *heap, uint32_t budget)
     return paged_release(&((struct bloom *)object)->bits, heap, budget);
 }
 
-static void bloom_share(const void *object, void *copy)
+static void bloom_shallow_copy(const void *object, void *copy)
 {
     const struct bloom *from = object;
     struct bloom *to = copy;
@@ -257,10 +257,10 @@ const struct loom_type bloom_type = {
     .encode = bloom_encode,
     .decode = bloom_decode,
     .release = bloom_release,
-    .shallow_copy = bloom_share,
+    .shallow_copy = bloom_shallow_copy,
     .fingerprint = bloom_fingerprint,
     .compact = bloom_compact,
-    .apply_edit = bloom_patch,
+    .apply_edit = bloom_apply_edit,
     .count_elements = bloom_count,
     .never_packed = true,
 };

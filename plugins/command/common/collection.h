@@ -52,16 +52,16 @@ struct collection {
  * version, encoding, dump and restore. The callbacks validate the collection format only, not the
  * data type's own rules for its elements. */
 #define COLLECTION_TYPE_FIELDS                                                                     \
-    .struct_size = sizeof(struct loom_type), .validate = collection_check,                         \
+    .struct_size = sizeof(struct loom_type), .validate = collection_validate,                      \
     .object_size = sizeof(struct collection_root), .encode = collection_encode,                    \
-    .decode = collection_decode, .release = collection_release, .shallow_copy = collection_share,  \
-    .fingerprint = collection_fingerprint, .compact = collection_compact,                          \
-    .apply_edit = collection_patch
-bool collection_check(struct loom_slice packed);
+    .decode = collection_decode, .release = collection_release,                                    \
+    .shallow_copy = collection_shallow_copy, .fingerprint = collection_fingerprint,                \
+    .compact = collection_compact, .apply_edit = collection_apply_edit
+bool collection_validate(struct loom_slice packed);
 void collection_encode(const void *object, uint64_t *cursor, struct loom_writer *to);
 int collection_decode(void *object, struct loom_heap *heap, struct loom_slice chunk);
 uint64_t collection_fingerprint(const void *object);
-int collection_patch(void *object, struct loom_heap *heap, struct loom_slice edit);
+int collection_apply_edit(void *object, struct loom_heap *heap, struct loom_slice edit);
 
 /* Key specifications for the common case of a command with one key, in argument 1. */
 #define READS {LOOM_KEY(LOOM_KEY_READ, 1)}

@@ -1,4 +1,5 @@
-/* This file writes the edits of a tree (see edit.h), and applies them in collection_patch(). */
+/* This file writes the edits of a tree (see edit.h), and applies them in
+ * collection_apply_edit(). */
 #include "plugins/command/common/edit.h"
 
 #include "core/base/pack.h"
@@ -254,7 +255,7 @@ static int patch_splice(const struct owner *owner, struct cursor *at, struct unp
     return rc;
 }
 
-int collection_patch(void *object, struct loom_heap *heap, struct loom_slice edit)
+int collection_apply_edit(void *object, struct loom_heap *heap, struct loom_slice edit)
 {
     const struct owner owner = {object, heap};
     struct unpack u = unpack_of(slice_of(edit.data, edit.len));

@@ -1,5 +1,5 @@
 /* These functions describe the changes of a tree as edits for the host's log and for rollback
- * (describe() in loomcache/type.h). An edit addresses an element by its sequence and rank, so it
+ * (record_edit() in loomcache/type.h). An edit addresses an element by its sequence and rank, so it
  * does not depend on the shape of the tree. Numbers are encoded as LEB128.
  *
  *   edit      | operation * 4 + sequence, 1 byte | rank | operands |

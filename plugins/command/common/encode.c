@@ -12,7 +12,7 @@
 
 #define NUMBERS_BYTES (3 * VARINT_BYTES)
 
-bool collection_check(struct loom_slice packed)
+bool collection_validate(struct loom_slice packed)
 {
     unsigned count = 0;
 

@@ -294,7 +294,7 @@ bool collection_release(void *object, struct loom_heap *heap, uint32_t budget)
     return true;
 }
 
-void collection_share(const void *object, void *copy)
+void collection_shallow_copy(const void *object, void *copy)
 {
     struct collection_root *root = copy;
 

@@ -103,9 +103,10 @@ void external_release(const struct owner *owner, struct external_element *extern
 uint32_t external_release_range(const struct owner *owner, const struct block *b, uint32_t index,
                                 uint32_t offset, uint32_t n);
 
-/* These functions implement the release(), share() and compact() callbacks of struct loom_type. */
+/* These functions implement the release(), shallow_copy() and compact() callbacks of struct
+ * loom_type. */
 void collection_compact(void *object, struct loom_heap *heap, uint64_t *cursor, int64_t *budget);
 bool collection_release(void *object, struct loom_heap *heap, uint32_t budget);
-void collection_share(const void *object, void *copy);
+void collection_shallow_copy(const void *object, void *copy);
 
 #endif

@@ -52,7 +52,7 @@ int peers_add(struct peers *peers, const char *name, const char *host, uint16_t 
  * log n) time. */
 void peers_sort_unique(struct peers *peers);
 
-/* peers_report() calls sink->found() with the whole set. If memory is exhausted, it returns
+/* peers_report() calls sink->set_peers() with the whole set. If memory is exhausted, it returns
  * LOOM_E_NOMEM without calling the sink. */
 int peers_report(const struct peers *peers, const struct loom_discovery_sink *sink);
 

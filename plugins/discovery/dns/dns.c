@@ -297,7 +297,7 @@ static int read_servers(struct dns *dns)
     return rc;
 }
 
-static int check(const void *self, const struct loom_host *host)
+static int validate_options(const void *self, const struct loom_host *host)
 {
     struct dns copy = *(const struct dns *)self;
 
@@ -414,7 +414,7 @@ static const struct loom_option options[] = {
 static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,
                                               .instance_size = sizeof(struct dns),
                                               .options = options,
-                                              .validate_options = check,
+                                              .validate_options = validate_options,
                                               .init = init,
                                               .refresh = refresh,
                                               .fini = fini};

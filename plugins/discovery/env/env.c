@@ -36,7 +36,7 @@ static int read_peers(const struct loom_host *host, struct peers *peers)
     return rc == 0 ? 0 : host->set_error(host, rc, NULL, "%s: %s", variable, why);
 }
 
-static int check(const void *self, const struct loom_host *host)
+static int validate_options(const void *self, const struct loom_host *host)
 {
     struct peers peers;
     int rc = read_peers(host, &peers);
@@ -62,7 +62,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_disc
 
 static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,
                                               .instance_size = sizeof(struct env),
-                                              .validate_options = check,
+                                              .validate_options = validate_options,
                                               .init = init};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",

@@ -13,7 +13,7 @@ struct kubernetes {
     struct statefulset set;
 };
 
-static int check(const void *self, const struct loom_host *host)
+static int validate_options(const void *self, const struct loom_host *host)
 {
     const struct api_options *options = &((const struct kubernetes *)self)->options;
 
@@ -89,7 +89,7 @@ static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,
                                               .instance_size = sizeof(struct kubernetes),
                                               .hints = LOOM_HINT_LOCATIONS,
                                               .options = options,
-                                              .validate_options = check,
+                                              .validate_options = validate_options,
                                               .init = init,
                                               .refresh = refresh,
                                               .fini = fini};

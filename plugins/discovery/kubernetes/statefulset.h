@@ -1,5 +1,5 @@
 /* A struct statefulset reads the replica count of the pod's StatefulSet, and passes it to
- * sink->scaled(). It reads the count at startup and on request, and retries until it succeeds.
+ * sink->set_scale(). It reads the count at startup and on request, and retries until it succeeds.
  *
  * Thread: [control]. */
 #ifndef PLUGINS_DISCOVERY_KUBERNETES_STATEFULSET_H

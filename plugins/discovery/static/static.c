@@ -13,7 +13,7 @@ struct fixed {
     const char *nodes;
 };
 
-static int check(const void *self, const struct loom_host *host)
+static int validate_options(const void *self, const struct loom_host *host)
 {
     const struct fixed *fixed = self;
     char why[PEERS_ERROR_MAX];
@@ -51,7 +51,7 @@ static const struct loom_option options[] = {
 static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,
                                               .instance_size = sizeof(struct fixed),
                                               .options = options,
-                                              .validate_options = check,
+                                              .validate_options = validate_options,
                                               .init = init};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",

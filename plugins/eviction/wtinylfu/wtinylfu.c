@@ -63,7 +63,7 @@ struct wtinylfu {
     uint16_t misses[MISSES_KEPT];
 };
 
-static void changed(void *self, const struct loom_option *option)
+static void option_changed(void *self, const struct loom_option *option)
 {
     struct wtinylfu *w = self;
 
@@ -212,12 +212,12 @@ static bool admits(struct wtinylfu *w, loom_entry *candidate, const loom_entry *
            (frequency >= WARM && ++w->n_ties % JITTER == 0);
 }
 
-static loom_entry *evict(void *self, struct loom_evict_request *room)
+static loom_entry *evict(void *self, struct loom_evict_request *request)
 {
     struct wtinylfu *w = self;
     struct queues *q = self;
     uint64_t n_items = *q->env->n_items;
-    bool is_swap = room->bytes == 0 && room->items == 0;
+    bool is_swap = request->bytes == 0 && request->items == 0;
 
     if (w->may_grow && !is_swap) sketch_fit(&w->sketch, n_items);
     w->may_grow = false;
@@ -247,7 +247,7 @@ static const struct loom_eviction_ops ops = {
     .instance_size = sizeof(struct wtinylfu),
     .touch = {.kind = LOOM_TOUCH_COUNT, .max = LOOM_TOUCH_COUNT_MASK},
     .options = options,
-    .option_changed = changed,
+    .option_changed = option_changed,
     .init = init,
     .fini = cleared,
     .inserted = inserted,

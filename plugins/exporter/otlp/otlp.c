@@ -148,7 +148,7 @@ static void export_metrics(void *arg)
 
 /* ---- the plugin ------------------------------------------------------------------------------ */
 
-static int check(const void *self, const struct loom_host *host)
+static int validate_options(const void *self, const struct loom_host *host)
 {
     const struct otlp *otlp = self;
     struct pairs pairs;
@@ -200,7 +200,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_metr
     return host->set_error(host, LOOM_E_NOMEM, NULL, "out of memory");
 }
 
-/* The live options are read for each export, so the plugin needs no changed() callback. */
+/* The live options are read for each export, so the plugin needs no option_changed() callback. */
 static const struct loom_option options[] = {
     LOOM_OPTION_FLAGS(LOOM_OPTION_LIVE, STR, "endpoint", struct otlp, endpoint,
                       "http://localhost:4318/v1/metrics", 0, 0,
@@ -223,7 +223,7 @@ static const struct loom_option options[] = {
 static const struct loom_exporter_ops ops = {.struct_size = sizeof ops,
                                              .instance_size = sizeof(struct otlp),
                                              .options = options,
-                                             .validate_options = check,
+                                             .validate_options = validate_options,
                                              .init = init,
                                              .fini = fini};
 

@@ -188,7 +188,7 @@ static int body(void *arg, struct loom_writer *out)
 
 /* --- the plugin ------------------------------------------------------------------------------ */
 
-static int check(const void *self, const struct loom_host *host)
+static int validate_options(const void *self, const struct loom_host *host)
 {
     const struct prometheus *prometheus = self;
 
@@ -236,7 +236,7 @@ static const struct loom_option options[] = {
 static const struct loom_exporter_ops ops = {.struct_size = sizeof ops,
                                              .instance_size = sizeof(struct prometheus),
                                              .options = options,
-                                             .validate_options = check,
+                                             .validate_options = validate_options,
                                              .init = init,
                                              .fini = fini};
 

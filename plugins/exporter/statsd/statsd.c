@@ -225,7 +225,7 @@ static void register_counters(struct statsd *statsd, const struct loom_host *hos
         host, "samples_skipped", "Samples of the metrics that were skipped for lack of memory.");
 }
 
-static int check(const void *self, const struct loom_host *host)
+static int validate_options(const void *self, const struct loom_host *host)
 {
     struct statsd copy = *(const struct statsd *)self;
 
@@ -239,8 +239,8 @@ static int check(const void *self, const struct loom_host *host)
     return 0;
 }
 
-/* changed() applies a new prefix or tag format from the next sample on. */
-static void changed(void *self, const struct loom_option *option)
+/* option_changed() applies a new prefix or tag format from the next sample on. */
+static void option_changed(void *self, const struct loom_option *option)
 {
     struct statsd *statsd = self;
 
@@ -278,7 +278,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_metr
         return host->set_error(host, LOOM_E_UNSUPPORTED, NULL,
                                "the server does not support the required extension " LOOM_EXT_LOOP);
     if (statsd->port == 0) return 0;
-    changed(statsd, NULL);
+    option_changed(statsd, NULL);
     statsd->lines.emit = append;
     statsd->lines.arg = statsd;
     statsd->datagram = host->alloc(host, statsd->mtu);
@@ -312,8 +312,8 @@ static const struct loom_option options[] = {
 static const struct loom_exporter_ops ops = {.struct_size = sizeof ops,
                                              .instance_size = sizeof(struct statsd),
                                              .options = options,
-                                             .validate_options = check,
-                                             .option_changed = changed,
+                                             .validate_options = validate_options,
+                                             .option_changed = option_changed,
                                              .init = init,
                                              .fini = fini};
 

@@ -54,7 +54,7 @@ int dump_plugin_value(struct call *call, const struct loom_type *type, struct lo
     if (object == NULL && type->validate == NULL) {
         call_error(call,
                    "cannot dump a value of type %s: RESTORE could not validate it. "
-                   "Add check() to the type",
+                   "Add validate() to the type",
                    type->name);
         return LOOM_E_UNSUPPORTED;
     }

@@ -27,7 +27,7 @@ int script_stop(struct script_run *run, enum unit_stop reason)
     return LOOM_E_CANCELLED;
 }
 
-static int script_continue(struct loom_script *script)
+static int script_poll(struct loom_script *script)
 {
     enum unit_stop stop = unit_poll();
 
@@ -80,7 +80,7 @@ static void script_next_item(struct loom_slice *reply, struct loom_reply_item *r
     ret->text = (struct loom_slice){token.text.at, token.text.bytes};
 }
 
-static void script_pass(struct loom_script *script, struct loom_slice *reply)
+static void script_forward_reply(struct loom_script *script, struct loom_slice *reply)
 {
     struct loom_call *call = &script_run_of(script)->api_call.public;
     struct loom_reply_item e;
@@ -159,10 +159,10 @@ bool script_begin(struct script_run *run, struct call *call, uint8_t set,
                                        .heap = &heap,
                                        .call = script_call,
                                        .next_item = script_next_item,
-                                       .forward_reply = script_pass,
+                                       .forward_reply = script_forward_reply,
                                        .command_exists = script_has_command,
                                        .acl_check = script_may_call,
-                                       .poll = script_continue,
+                                       .poll = script_poll,
                                        .seed = script_reseed,
                                        .log = script_log,
                                        .roll_back = script_roll_back,

@@ -5,7 +5,7 @@
 #include "requests.h"
 #include "url_template.h"
 
-static int check(const void *self, const struct loom_host *host)
+static int validate_options(const void *self, const struct loom_host *host)
 {
     const struct http_source *source = self;
     struct pairs pairs;
@@ -64,7 +64,7 @@ static const struct loom_option options[] = {
 static const struct loom_source_ops ops = {.struct_size = sizeof ops,
                                            .instance_size = sizeof(struct http_source),
                                            .options = options,
-                                           .validate_options = check,
+                                           .validate_options = validate_options,
                                            .worker_size = sizeof(struct http_source_worker),
                                            .load = http_source_load,
                                            .store = http_source_store,

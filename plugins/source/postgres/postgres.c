@@ -25,7 +25,7 @@ static bool is_conninfo(const char *text)
     return is_valid;
 }
 
-static int check(const void *self, const struct loom_host *host)
+static int validate_options(const void *self, const struct loom_host *host)
 {
     const struct pg_options *own = self;
 
@@ -98,7 +98,7 @@ static const struct loom_option options[] = {
 static const struct loom_source_ops ops = {.struct_size = sizeof ops,
                                            .instance_size = sizeof(struct pg_options),
                                            .options = options,
-                                           .validate_options = check,
+                                           .validate_options = validate_options,
                                            .worker_size = sizeof(struct pg_connection),
                                            .load = pg_load,
                                            .store = pg_store,

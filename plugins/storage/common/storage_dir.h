@@ -11,8 +11,8 @@
                       "created if it does not exist.")
 
 /* storage_dir_check() tests whether dir is a writable directory or could be created. It changes
- * nothing, and is meant for the plugin's check() callback. It returns 0, or a negative LOOM_E_*
- * code after calling host->set_error(). */
+ * nothing, and is meant for the plugin's validate_options() callback. It returns 0, or a negative
+ * LOOM_E_* code after calling host->set_error(). */
 int storage_dir_check(const struct loom_host *host, const char *dir);
 
 /* storage_dir_open() creates dir and its parents with mode 0700, and locks dir. It is meant for the

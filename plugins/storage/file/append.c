@@ -61,15 +61,15 @@ static bool is_large(const struct value_log *log, const struct loom_storage_io *
 /* run_length() returns how many of the n values fit into the next run, or 0 if not even the first
  * fits. */
 static size_t run_length(const struct value_log *log, const struct head *head,
-                         struct loom_storage_io *const *all, size_t n, uint64_t keep_bytes)
+                         struct loom_storage_io *const *ios, size_t n, uint64_t keep_bytes)
 {
     struct cursor end = head->segment != NULL ? head->segment->end : (struct cursor){0};
     uint64_t labels_from = end.labels_at, needed = keep_bytes + RUN_SLACK_BYTES;
     size_t i = 0;
 
-    for (; i < n && !is_full(log, &end) && (i == 0 || !is_large(log, all[i])); i++) {
-        needed += record_bytes(all[i]->meta_bytes, all[i]->value_bytes);
-        cursor_pass(&end, all[i]);
+    for (; i < n && !is_full(log, &end) && (i == 0 || !is_large(log, ios[i])); i++) {
+        needed += record_bytes(ios[i]->meta_bytes, ios[i]->value_bytes);
+        cursor_pass(&end, ios[i]);
         if (needed > free_bytes(log) || end.labels_at - labels_from > LABELS_BUFFER_BYTES) break;
     }
     return i;
@@ -121,14 +121,14 @@ static int gather_value(struct value_log *log, struct output *out, const struct 
 }
 
 static int write_values(struct value_log *log, struct head *head,
-                        struct loom_storage_io *const *all, size_t n)
+                        struct loom_storage_io *const *ios, size_t n)
 {
     uint64_t from = head->segment->end.values_at;
     struct output out = {head->segment, from - from % BLOCK_BYTES, from % BLOCK_BYTES};
     int rc = 0;
 
     memcpy(log->values_out, head->tail, out.bytes);
-    for (size_t i = 0; i < n && rc == 0; i++) rc = gather_value(log, &out, all[i]);
+    for (size_t i = 0; i < n && rc == 0; i++) rc = gather_value(log, &out, ios[i]);
     if (rc == 0 && out.at + out.bytes > from) rc = flush_values(log, &out);
     if (rc == 0)
         memcpy(head->tail, log->values_out + out.bytes - out.bytes % BLOCK_BYTES,
@@ -137,19 +137,19 @@ static int write_values(struct value_log *log, struct head *head,
 }
 
 static int write_labels(struct value_log *log, const struct head *head,
-                        struct loom_storage_io *const *all, size_t n)
+                        struct loom_storage_io *const *ios, size_t n)
 {
     const struct segment *segment = head->segment;
     char name[NAME_BYTES];
     size_t bytes = 0;
 
     for (uint32_t i = 0; i < n; i++) {
-        struct label_head label = {0, all[i]->meta_bytes, all[i]->value_bytes};
+        struct label_head label = {0, ios[i]->meta_bytes, ios[i]->value_bytes};
         size_t whole = sizeof label + label.label_bytes;
         char *at = log->labels_out + bytes;
 
         memcpy(at, &label, sizeof label);
-        memcpy(at + sizeof label, all[i]->meta, label.label_bytes);
+        memcpy(at + sizeof label, ios[i]->meta, label.label_bytes);
         label.check = disk_check(at + sizeof label.check, whole - sizeof label.check,
                                  label_seed(segment, segment->end.record + i));
         memcpy(at, &label.check, sizeof label.check);
@@ -164,7 +164,7 @@ static int write_labels(struct value_log *log, const struct head *head,
 
 /* undo_run() truncates both files to their size before a failed run. If that fails, it counts the
  * space as used and closes the head. */
-static void undo_run(struct value_log *log, struct head *head, struct loom_storage_io *const *all,
+static void undo_run(struct value_log *log, struct head *head, struct loom_storage_io *const *ios,
                      size_t n)
 {
     struct segment *segment = head->segment;
@@ -173,12 +173,12 @@ static void undo_run(struct value_log *log, struct head *head, struct loom_stora
     if (ftruncate(segment->values_fd, (off_t)round_up(end.values_at, BLOCK_BYTES)) == 0 &&
         ftruncate(head->labels_fd, (off_t)end.labels_at) == 0)
         return;
-    for (size_t i = 0; i < n; i++) cursor_pass(&end, all[i]);
+    for (size_t i = 0; i < n; i++) cursor_pass(&end, ios[i]);
     segment_account(log, segment, &end);
     append_close(log, head);
 }
 
-static int write_run(struct value_log *log, struct head *head, struct loom_storage_io *const *all,
+static int write_run(struct value_log *log, struct head *head, struct loom_storage_io *const *ios,
                      size_t n)
 {
     int rc = head->segment == NULL ? open_head(log, head) : 0;
@@ -188,34 +188,34 @@ static int write_run(struct value_log *log, struct head *head, struct loom_stora
     if (rc != 0) return rc;
     segment->is_dirty = true;
     /* Write the values last, because a successful write_values() changes head->tail. */
-    if ((rc = write_labels(log, head, all, n)) != 0 ||
-        (rc = write_values(log, head, all, n)) != 0) {
-        undo_run(log, head, all, n);
+    if ((rc = write_labels(log, head, ios, n)) != 0 ||
+        (rc = write_values(log, head, ios, n)) != 0) {
+        undo_run(log, head, ios, n);
         return rc;
     }
     for (size_t i = 0; i < n; i++) {
-        all[i]->location = place_at(segment, &segment->end);
+        ios[i]->location = place_at(segment, &segment->end);
         segment->live[segment->end.record / 8] |= (uint8_t)(1u << segment->end.record % 8);
-        segment->live_bytes += record_bytes(all[i]->meta_bytes, all[i]->value_bytes);
-        cursor_pass(&segment->end, all[i]);
+        segment->live_bytes += record_bytes(ios[i]->meta_bytes, ios[i]->value_bytes);
+        cursor_pass(&segment->end, ios[i]);
     }
     segment_account(log, segment, &segment->end);
     if (is_full(log, &segment->end)) append_close(log, head);
     return 0;
 }
 
-void append_all(struct value_log *log, struct head *head, struct loom_storage_io *const *all,
+void append_all(struct value_log *log, struct head *head, struct loom_storage_io *const *ios,
                 size_t n, uint64_t keep_bytes)
 {
     struct head own;
 
     own.segment = NULL;
     for (size_t i = 0; i < n;) {
-        struct head *to = is_large(log, all[i]) ? &own : head;
-        size_t n_run = run_length(log, to, all + i, to == head ? n - i : 1, keep_bytes);
-        int rc = n_run == 0 ? LOOM_E_NOSPACE : write_run(log, to, all + i, n_run);
+        struct head *to = is_large(log, ios[i]) ? &own : head;
+        size_t n_run = run_length(log, to, ios + i, to == head ? n - i : 1, keep_bytes);
+        int rc = n_run == 0 ? LOOM_E_NOSPACE : write_run(log, to, ios + i, n_run);
 
         append_close(log, &own);
-        for (size_t end = i + MAX(n_run, 1); i < end; i++) all[i]->result = rc;
+        for (size_t end = i + MAX(n_run, 1); i < end; i++) ios[i]->result = rc;
     }
 }

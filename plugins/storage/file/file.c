@@ -16,7 +16,7 @@
 #define WRITE_MAX_BYTES (1u << 20)
 #define DIR_OVERHEAD_BYTES (32u << 10)
 
-static uint64_t charge(const void *self, uint32_t label_bytes, uint32_t value_bytes)
+static uint64_t stored_size(const void *self, uint32_t label_bytes, uint32_t value_bytes)
 {
     const struct value_log *log = self;
     uint64_t bytes = record_bytes(label_bytes, value_bytes);
@@ -29,7 +29,7 @@ static uint64_t headroom_bytes(const struct value_log *log)
     return MAX(log->env->capacity_bytes / 12, 4 * reserve_bytes(log));
 }
 
-static void put(void *self, struct loom_storage_io *const *all, size_t n)
+static void put(void *self, struct loom_storage_io *const *ios, size_t n)
 {
     struct value_log *log = self;
     uint64_t wanted_bytes = reserve_bytes(log) + log->segment_bytes;
@@ -41,18 +41,18 @@ static void put(void *self, struct loom_storage_io *const *all, size_t n)
     uint64_t first_id = log->fresh.segment != NULL ? log->fresh.segment->id : log->last_id + 1;
 
     manifest_retire(log);
-    append_all(log, &log->fresh, all, n, reserve_bytes(log));
+    append_all(log, &log->fresh, ios, n, reserve_bytes(log));
     for (size_t i = 0; i < n; i++)
-        if (all[i]->result == LOOM_E_NOSPACE)
-            wanted_bytes += record_bytes(all[i]->meta_bytes, all[i]->value_bytes);
+        if (ios[i]->result == LOOM_E_NOSPACE)
+            wanted_bytes += record_bytes(ios[i]->meta_bytes, ios[i]->value_bytes);
     wanted_bytes = MAX(wanted_bytes, headroom_bytes(log));
     while (may_compact && compact_step(log, wanted_bytes, first_id)) continue;
 }
 
-static void drop(void *self, struct loom_storage_io *const *all, size_t n)
+static void remove_values(void *self, struct loom_storage_io *const *ios, size_t n)
 {
     if (n > 0) manifest_retire(self);
-    for (size_t i = 0; i < n; i++) segment_drop(self, all[i]);
+    for (size_t i = 0; i < n; i++) segment_drop(self, ios[i]);
 }
 
 /* tick() starts compaction a little earlier than put() would, so that put() rarely has to
@@ -155,7 +155,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_stor
     return MIN(rc, 0);
 }
 
-static int check(const void *self, const struct loom_host *host)
+static int validate_options(const void *self, const struct loom_host *host)
 {
     return storage_dir_check(host, ((const struct value_log *)self)->dir);
 }
@@ -169,13 +169,13 @@ static const struct loom_option options[] = {
 static const struct loom_storage_ops ops = {.struct_size = sizeof ops,
                                             .instance_size = sizeof(struct value_log),
                                             .options = options,
-                                            .validate_options = check,
+                                            .validate_options = validate_options,
                                             .init = init,
                                             .fini = fini,
                                             .put = put,
                                             .get = value_log_get,
-                                            .remove = drop,
-                                            .stored_size = charge,
+                                            .remove = remove_values,
+                                            .stored_size = stored_size,
                                             .tick = tick,
                                             .sync = sync_log,
                                             .recover = recover,

@@ -62,19 +62,19 @@ static struct aio_reader *aio_reader_take(struct value_log *log)
 }
 
 /* submit_direct() starts the direct reads that fit into the reader's buffer, and returns their
- * number. requests[i] describes the read of all[i]. */
+ * number. requests[i] describes the read of ios[i]. */
 static long submit_direct(const struct value_log *log, const struct aio_reader *reader,
-                          struct loom_storage_io *const *all, size_t n, struct iocb *requests)
+                          struct loom_storage_io *const *ios, size_t n, struct iocb *requests)
 {
     struct iocb *chosen[READS_AT_ONCE] = {0};
     size_t n_chosen = 0, used_bytes = 0;
 
     for (size_t i = 0; i < n; i++) {
-        const struct segment *segment = segment_of_io(log, all[i]);
-        uint64_t at = place_offset(all[i]->location), skip = at % BLOCK_BYTES;
-        uint64_t bytes = round_up(skip + all[i]->value_bytes, BLOCK_BYTES);
+        const struct segment *segment = segment_of_io(log, ios[i]);
+        uint64_t at = place_offset(ios[i]->location), skip = at % BLOCK_BYTES;
+        uint64_t bytes = round_up(skip + ios[i]->value_bytes, BLOCK_BYTES);
 
-        if (!segment->is_direct || all[i]->value_bytes == 0 ||
+        if (!segment->is_direct || ios[i]->value_bytes == 0 ||
             bytes > AIO_BUFFER_BYTES - used_bytes)
             continue;
         requests[i] = (struct iocb){.aio_data = i,
@@ -91,7 +91,7 @@ static long submit_direct(const struct value_log *log, const struct aio_reader *
     return MAX(n_started, 0);
 }
 
-static void read_direct(struct value_log *log, struct loom_storage_io *const *all, size_t n,
+static void read_direct(struct value_log *log, struct loom_storage_io *const *ios, size_t n,
                         bool *is_read)
 {
     struct aio_reader *reader = aio_reader_take(log);
@@ -99,7 +99,7 @@ static void read_direct(struct value_log *log, struct loom_storage_io *const *al
     struct io_event events[READS_AT_ONCE];
 
     if (reader == NULL) return;
-    for (long n_left = submit_direct(log, reader, all, n, requests); n_left > 0;) {
+    for (long n_left = submit_direct(log, reader, ios, n, requests); n_left > 0;) {
         long n_done = syscall(SYS_io_getevents, reader->context, n_left, n_left, events, NULL);
 
         if (n_done < 0 && errno != EINTR) {
@@ -113,8 +113,8 @@ static void read_direct(struct value_log *log, struct loom_storage_io *const *al
 
             is_read[i] = events[done].res == (int64_t)requests[i].aio_nbytes;
             if (is_read[i])
-                memcpy(all[i]->value, blocks + place_offset(all[i]->location) % BLOCK_BYTES,
-                       all[i]->value_bytes);
+                memcpy(ios[i]->value, blocks + place_offset(ios[i]->location) % BLOCK_BYTES,
+                       ios[i]->value_bytes);
         }
     }
     __atomic_store_n(&reader->is_taken, false, __ATOMIC_RELEASE);
@@ -131,30 +131,30 @@ bool value_log_try_get(void *self, const struct loom_storage_io *io)
                (ssize_t)to.iov_len;
 }
 
-static void read_together(struct value_log *log, struct loom_storage_io *const *all, size_t n)
+static void read_together(struct value_log *log, struct loom_storage_io *const *ios, size_t n)
 {
     bool is_read[READS_AT_ONCE] = {0};
     size_t n_direct = 0;
 
     for (size_t i = 0; i < n; i++) {
-        const struct segment *segment = segment_of_io(log, all[i]);
+        const struct segment *segment = segment_of_io(log, ios[i]);
 
         if (segment->is_direct) n_direct++;
-        else if (n > 1 && all[i]->value_bytes > 0)
-            posix_fadvise(segment->values_fd, (off_t)place_offset(all[i]->location),
-                          all[i]->value_bytes, POSIX_FADV_WILLNEED);
+        else if (n > 1 && ios[i]->value_bytes > 0)
+            posix_fadvise(segment->values_fd, (off_t)place_offset(ios[i]->location),
+                          ios[i]->value_bytes, POSIX_FADV_WILLNEED);
     }
-    if (n_direct > 1) read_direct(log, all, n, is_read);
+    if (n_direct > 1) read_direct(log, ios, n, is_read);
     for (size_t i = 0; i < n; i++)
         if (!is_read[i])
-            all[i]->result = segment_read(log, segment_of_io(log, all[i]), all[i]->value,
-                                          all[i]->value_bytes, place_offset(all[i]->location));
+            ios[i]->result = segment_read(log, segment_of_io(log, ios[i]), ios[i]->value,
+                                          ios[i]->value_bytes, place_offset(ios[i]->location));
 }
 
-void value_log_get(void *self, struct loom_storage_io *const *all, size_t n)
+void value_log_get(void *self, struct loom_storage_io *const *ios, size_t n)
 {
     for (size_t i = 0; i < n; i += READS_AT_ONCE)
-        read_together(self, all + i, MIN(n - i, READS_AT_ONCE));
+        read_together(self, ios + i, MIN(n - i, READS_AT_ONCE));
 }
 
 size_t value_log_parallel_reads(const void *self)

@@ -186,7 +186,7 @@ void segment_forget(struct value_log *log, struct segment *segment);
 /* segment_reap() deletes the segment if it has no live records and is not a head. If the files
  * cannot be deleted, the segment stays in its slot. */
 void segment_reap(struct value_log *log, struct segment *segment);
-/* segment_drop() marks the record at io->place as dead, which may delete its segment. */
+/* segment_drop() marks the record at io->location as dead, which may delete its segment. */
 void segment_drop(struct value_log *log, const struct loom_storage_io *io);
 /* segment_read() reads bytes bytes at the offset at of the segment's values file.
  * Thread: any. */
@@ -203,7 +203,7 @@ static inline uint64_t label_seed(const struct segment *segment, uint32_t record
 
 /* ---- read.c: get(), try_get() and parallel_reads() ------------------------------------------- */
 
-void value_log_get(void *self, struct loom_storage_io *const *all, size_t n);
+void value_log_get(void *self, struct loom_storage_io *const *ios, size_t n);
 bool value_log_try_get(void *self, const struct loom_storage_io *io);
 size_t value_log_parallel_reads(const void *self);
 /* value_log_close_readers() frees the AIO contexts and their buffers. No get() may be running. */
@@ -214,7 +214,7 @@ void value_log_close_readers(struct value_log *log);
 /* append_all() appends n values and sets the result of each, and its place on success. It leaves
  * keep_bytes of the capacity free. If a value pointer is NULL, the value is copied from its current
  * place. */
-void append_all(struct value_log *log, struct head *head, struct loom_storage_io *const *all,
+void append_all(struct value_log *log, struct head *head, struct loom_storage_io *const *ios,
                 size_t n, uint64_t keep_bytes);
 void append_close(struct value_log *log, struct head *head);
 

@@ -65,7 +65,7 @@ struct work {
     unsigned flags;
     MDB_txn *txn;
     MDB_cursor *cursor;
-    struct loom_storage_io *const *all;
+    struct loom_storage_io *const *ios;
     size_t n;
     uint64_t chunk;
     struct keys rest; /* Undeleted part of the last of the n remaining drops. */
@@ -196,7 +196,7 @@ static int begin_change(struct lmdb *lmdb)
     return 0;
 }
 
-/* ---- drop() ---------------------------------------------------------------------------------- */
+/* ---- remove() -------------------------------------------------------------------------------- */
 
 static int delete_some(struct work *work)
 {
@@ -246,18 +246,18 @@ static bool grow_drops(struct lmdb *lmdb)
     return true;
 }
 
-static void drop(void *self, struct loom_storage_io *const *all, size_t n)
+static void remove_values(void *self, struct loom_storage_io *const *ios, size_t n)
 {
     struct lmdb *lmdb = self;
 
     for (size_t i = 0; i < n; i++) {
-        uint64_t first = all[i]->location << LMDB_CHUNK_BITS;
+        uint64_t first = ios[i]->location << LMDB_CHUNK_BITS;
 
         if (lmdb->n_drops == lmdb->drops_capacity && flush_drops(lmdb) != 0 && !grow_drops(lmdb)) {
             lmdb->is_unsafe = true;
             return;
         }
-        lmdb->drops[lmdb->n_drops++] = (struct keys){first, first + record_chunk_count(all[i])};
+        lmdb->drops[lmdb->n_drops++] = (struct keys){first, first + record_chunk_count(ios[i])};
     }
     flush_drops(lmdb);
 }
@@ -271,8 +271,9 @@ static bool tick(void *self)
 
 /* ---- put() and get() ------------------------------------------------------------------------- */
 
-/* charge() assumes leaf pages that are a quarter full, because LMDB merges only emptier pages. */
-static uint64_t charge(const void *self, uint32_t label_bytes, uint32_t value_bytes)
+/* stored_size() assumes leaf pages that are a quarter full, because LMDB merges only emptier
+ * pages. */
+static uint64_t stored_size(const void *self, uint32_t label_bytes, uint32_t value_bytes)
 {
     (void)self;
     return record_weight(label_bytes, value_bytes, 4) * 6 / 5;
@@ -289,12 +290,12 @@ static int claim_disk(struct lmdb *lmdb, uint64_t bytes)
     return 0;
 }
 
-/* put_some() writes up to CHUNKS_MAX chunks. work->all, work->n and work->chunk give the starting
+/* put_some() writes up to CHUNKS_MAX chunks. work->ios, work->n and work->chunk give the starting
  * point, and are advanced past the written chunks. */
 static int put_some(struct work *work)
 {
-    for (unsigned n_chunks = 0; work->n > 0; work->all++, work->n--, work->chunk = 0) {
-        const struct loom_storage_io *io = *work->all;
+    for (unsigned n_chunks = 0; work->n > 0; work->ios++, work->n--, work->chunk = 0) {
+        const struct loom_storage_io *io = *work->ios;
 
         while (io->result == 0 && work->chunk < record_chunk_count(io)) {
             if (n_chunks++ == CHUNKS_MAX) return 0;
@@ -308,59 +309,59 @@ static int put_some(struct work *work)
 
 /* admit() assigns addresses to the values that fit, and sets an error for the others. It returns
  * the file size that the accepted values need, or 0 if none was accepted. */
-static uint64_t admit(struct lmdb *lmdb, struct loom_storage_io *const *all, size_t n)
+static uint64_t admit(struct lmdb *lmdb, struct loom_storage_io *const *ios, size_t n)
 {
     uint64_t before = lmdb->used_bytes + lmdb->reserve_bytes, needed = before;
 
     for (size_t i = 0; i < n; i++) {
-        uint64_t bytes = record_weight(all[i]->meta_bytes, all[i]->value_bytes, 2);
+        uint64_t bytes = record_weight(ios[i]->meta_bytes, ios[i]->value_bytes, 2);
 
         if (needed + bytes > lmdb->map_bytes) {
-            all[i]->result = lmdb->is_broken ? LOOM_E_IO : LOOM_E_NOSPACE;
+            ios[i]->result = lmdb->is_broken ? LOOM_E_IO : LOOM_E_NOSPACE;
             continue;
         }
         needed += bytes;
-        all[i]->location = ++lmdb->last_place;
+        ios[i]->location = ++lmdb->last_place;
     }
     return needed > before ? needed : 0;
 }
 
-static void put(void *self, struct loom_storage_io *const *all, size_t n)
+static void put(void *self, struct loom_storage_io *const *ios, size_t n)
 {
     struct lmdb *lmdb = self;
     uint64_t chunk = 0;
 
     flush_drops(lmdb);
-    uint64_t needed = admit(lmdb, all, n);
+    uint64_t needed = admit(lmdb, ios, n);
     int rc = needed > 0 ? begin_change(lmdb) : 0;
 
     if (rc == 0) rc = claim_disk(lmdb, needed);
     while (rc == 0 && needed > 0 && n > 0) {
-        struct work work = {.lmdb = lmdb, .run = put_some, .all = all, .n = n, .chunk = chunk};
+        struct work work = {.lmdb = lmdb, .run = put_some, .ios = ios, .n = n, .chunk = chunk};
 
-        if ((rc = write_work(&work)) == 0) all = work.all, n = work.n, chunk = work.chunk;
+        if ((rc = write_work(&work)) == 0) ios = work.ios, n = work.n, chunk = work.chunk;
     }
     if (rc == 0) return;
     rc = failed(lmdb, "write to", rc);
-    if (chunk > 0) drop(lmdb, all, 1);
+    if (chunk > 0) remove_values(lmdb, ios, 1);
     for (size_t i = 0; i < n; i++)
-        if (all[i]->result == 0) all[i]->result = rc;
+        if (ios[i]->result == 0) ios[i]->result = rc;
 }
 
-static int get_one(struct work *work) { return record_get(work->cursor, *work->all); }
+static int get_one(struct work *work) { return record_get(work->cursor, *work->ios); }
 
 /* get() uses a separate transaction for each value, because LMDB cannot reuse freed pages while a
  * read transaction is open. */
-static void get(void *self, struct loom_storage_io *const *all, size_t n)
+static void get(void *self, struct loom_storage_io *const *ios, size_t n)
 {
     struct lmdb *lmdb = self;
 
     pthread_rwlock_rdlock(&lmdb->env_lock);
     for (size_t i = 0; i < n; i++) {
         int rc = transact(
-            &(struct work){.lmdb = lmdb, .run = get_one, .flags = MDB_RDONLY, .all = all + i});
+            &(struct work){.lmdb = lmdb, .run = get_one, .flags = MDB_RDONLY, .ios = ios + i});
 
-        if (rc != 0) all[i]->result = failed(lmdb, "read", rc);
+        if (rc != 0) ios[i]->result = failed(lmdb, "read", rc);
     }
     pthread_rwlock_unlock(&lmdb->env_lock);
 }
@@ -385,7 +386,7 @@ static int sync_all(void *self)
 
 static int find_next(struct work *work)
 {
-    return record_next(work->cursor, *work->all, work->label);
+    return record_next(work->cursor, *work->ios, work->label);
 }
 
 /* recover() calls found() outside guard_run(), so that the guard does not catch faults in the
@@ -397,7 +398,7 @@ static int recover(void *self, int (*found)(void *to, const struct loom_storage_
     const struct work next = {.lmdb = lmdb,
                               .run = find_next,
                               .flags = MDB_RDONLY,
-                              .all = &one,
+                              .ios = &one,
                               .label = lmdb->host->alloc(lmdb->host, LOOM_STORAGE_META_MAX)};
     int rc = 0, code = next.label != NULL ? 0 : LOOM_E_NOMEM;
 
@@ -489,7 +490,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_stor
                            mdb_strerror(rc == GUARD_FAULT ? EIO : rc));
 }
 
-static int check(const void *self, const struct loom_host *host)
+static int validate_options(const void *self, const struct loom_host *host)
 {
     return storage_dir_check(host, ((const struct lmdb *)self)->dir);
 }
@@ -499,13 +500,13 @@ static const struct loom_option options[] = {STORAGE_DIR_OPTION(struct lmdb, dir
 static const struct loom_storage_ops ops = {.struct_size = sizeof ops,
                                             .instance_size = sizeof(struct lmdb),
                                             .options = options,
-                                            .validate_options = check,
+                                            .validate_options = validate_options,
                                             .init = init,
                                             .fini = fini,
                                             .put = put,
                                             .get = get,
-                                            .remove = drop,
-                                            .stored_size = charge,
+                                            .remove = remove_values,
+                                            .stored_size = stored_size,
                                             .tick = tick,
                                             .sync = sync_all,
                                             .recover = recover};

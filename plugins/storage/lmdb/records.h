@@ -24,8 +24,8 @@ uint64_t record_weight(uint32_t label_bytes, uint32_t value_bytes, uint32_t leaf
 /* record_put() writes one chunk of the record for io. */
 int record_put(MDB_cursor *cursor, const struct loom_storage_io *io, uint64_t chunk);
 int record_get(MDB_cursor *cursor, const struct loom_storage_io *io);
-/* record_next() fills *io with the address, lengths and label of the first record after io->place.
- * It returns MDB_NOTFOUND if no such record exists. */
+/* record_next() fills *io with the address, lengths and label of the first record after
+ * io->location. It returns MDB_NOTFOUND if no such record exists. */
 int record_next(MDB_cursor *cursor, struct loom_storage_io *io, char label[LOOM_STORAGE_META_MAX]);
 
 #endif

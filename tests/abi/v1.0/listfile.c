@@ -36,7 +36,7 @@ static void read_peers(void *self)
     fclose(file);
 }
 
-static int check(const void *self, const struct loom_host *host)
+static int validate_options(const void *self, const struct loom_host *host)
 {
     if (((const struct discovery *)self)->path[0] == '/') return 0;
     return host->set_error(host, LOOM_E_CONFIG, "path", "expected an absolute path, which begins with /");
@@ -65,7 +65,7 @@ static const struct loom_discovery_ops ops = {
     .struct_size = sizeof ops,
     .instance_size = sizeof(struct discovery),
     .options = options,
-    .validate_options = check,
+    .validate_options = validate_options,
     .init = init,
     .refresh = read_peers,
 };

@@ -1,4 +1,4 @@
-/* probe.c - a command plugin that uses everything that ABI 1.3 added. */
+/* This test plugin uses ACL declarations, subcommands, groups of tables and loom_find_type(). */
 #include <loomcache/command.h>
 
 #include <stdio.h>
@@ -82,4 +82,4 @@ static const char *const table_groups[] = {NULL, "string"};
 static const struct loom_command_ops ops = {
     .struct_size = sizeof ops, LOOM_COMMANDS(tables), .table_groups = table_groups};
 
-LOOM_PLUGIN("Tests", "1.3", "Apache-2.0", LOOM_PROVIDES_COMMANDS("probe", "Uses the additions of ABI 1.3.", &ops))
+LOOM_PLUGIN("Tests", "1.0", "Apache-2.0", LOOM_PROVIDES_COMMANDS("probe", "Examines keys.", &ops))

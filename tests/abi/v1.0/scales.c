@@ -18,7 +18,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_evic
     return 0;
 }
 
-static void reweighed(void *self, loom_entry *e, uint64_t before)
+static void size_changed(void *self, loom_entry *e, uint64_t before)
 {
     struct scales *s = self;
 
@@ -28,7 +28,7 @@ static void reweighed(void *self, loom_entry *e, uint64_t before)
 static void inserted(void *self, loom_entry *e, uint64_t hash)
 {
     (void)hash;
-    reweighed(self, e, 0);
+    size_changed(self, e, 0);
 }
 
 static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal why)
@@ -51,12 +51,12 @@ static void missed_late(void *self, loom_entry *e, uint64_t hash)
     missed(self, hash);
 }
 
-static loom_entry *evict(void *self, struct loom_evict_request *room)
+static loom_entry *evict(void *self, struct loom_evict_request *request)
 {
     struct scales *s = self;
     loom_entry *e;
 
-    (void)room;
+    (void)request;
     return s->env->sample(s->host, &e, 1) == 1 ? e : NULL;
 }
 
@@ -72,7 +72,7 @@ static const struct loom_eviction_ops ops = {
     .evict = evict,
     .restored = restored,
     .missed = missed,
-    .size_changed = reweighed,
+    .size_changed = size_changed,
     .missed_late = missed_late,
 };
 

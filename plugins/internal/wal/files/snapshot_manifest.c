@@ -26,7 +26,7 @@ static const char hex[] = "0123456789abcdef";
 /* This output buffer is allocated large enough for the whole manifest and never grows. */
 struct text {
     char *at;
-    size_t bytes, room;
+    size_t bytes, capacity;
 };
 
 static void LOOM_PRINTF(2, 3) manifest_append(struct text *text, const char *format, ...)
@@ -35,9 +35,9 @@ static void LOOM_PRINTF(2, 3) manifest_append(struct text *text, const char *for
 
     va_start(args, format);
     text->bytes +=
-        (size_t)vsnprintf(text->at + text->bytes, text->room - text->bytes, format, args);
+        (size_t)vsnprintf(text->at + text->bytes, text->capacity - text->bytes, format, args);
     va_end(args);
-    LOOM_ASSERT(text->bytes < text->room);
+    LOOM_ASSERT(text->bytes < text->capacity);
 }
 
 static void text_hex(struct text *text, const void *from, size_t bytes)
@@ -65,12 +65,12 @@ static void add_group(struct text *text, const struct snapshot_group *g,
 int snapshot_manifest_encode(const struct snapshot_cut *cut, const struct snapshot_file *files,
                              uint64_t taken_ms, struct slice *ret)
 {
-    struct text text = {.room = 2 * TEXT_BYTES};
+    struct text text = {.capacity = 2 * TEXT_BYTES};
     struct snapshot_totals totals = {0};
 
     for (uint32_t i = 0; i < cut->n_groups; i++)
-        text.room += TEXT_BYTES + 2 * cut->groups[i].config.bytes;
-    text.at = mem_alloc(MEM_OTHER, text.room);
+        text.capacity += TEXT_BYTES + 2 * cut->groups[i].config.bytes;
+    text.at = mem_alloc(MEM_OTHER, text.capacity);
     if (text.at == NULL) return LOOM_E_NOMEM;
     manifest_append(&text, "%s%u\nsequence %" PRIu64 "\nnode ", first_words, SNAPSHOT_VERSION,
                     cut->sequence);

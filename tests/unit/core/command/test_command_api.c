@@ -1,5 +1,6 @@
 /* This file tests the command plugin API with its own data type, a stack of letters that is packed up to four letters.
- * As an object, the type has one allocation and one chunk per letter. It has no share(), so the core must copy it. */
+ * As an object, the type has one allocation and one chunk per letter. It has no shallow_copy(), so the core must copy
+ * it. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>

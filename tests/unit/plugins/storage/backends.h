@@ -47,7 +47,7 @@ extern struct under_test t;
 
 /* backend_choose - in the directory `values` of the scratch directory, through the page cache. */
 void backend_choose(const char *name, uint64_t capacity_bytes);
-/* backend_begin - check(), init() and, if warm, recover(), which must name only what t.values has.
+/* backend_begin - validate_options(), init() and, if warm, recover(), which must name only what t.values has.
  * After an error there is no instance. */
 int backend_begin(bool is_warm);
 /* backend_begin_warm - with nothing in it. */
@@ -55,7 +55,7 @@ void backend_begin_warm(void);
 void backend_end(void);
 int backend_save(void);
 
-/* values_put - one batch; any others go to make space by charge().  The first error. */
+/* values_put - one batch; any others go to make space by stored_size().  The first error. */
 int values_put(uint32_t n, uint32_t bytes);
 /* values_get - all of them: the first error.  Bytes that are wrong are LOOM_E_INVALID. */
 int values_get(void);

@@ -80,7 +80,7 @@ EACH_BACKEND(backends, the_disk_never_holds_more_than_the_capacity)
         }
         cr_assert(most > 2 * MIB && most <= 8 * MIB, "%s, values of %u: %lu", t.name, sizes[i], most);
     }
-    /* Nor for a caller that does not heed charge(). */
+    /* Nor for a caller that does not heed stored_size(). */
     t.charged_bytes = 0;
     while (values_put(16, 4000) == 0) t.charged_bytes = 0;
     cr_assert(files_bytes() <= 8 * MIB && values_get() == 0);

@@ -1,6 +1,6 @@
-/* This file validates the offers of a plugin file. The table kinds[] specifies the functions and
- * options that each kind of plugin requires. */
-#include "core/plugin/offer.h"
+/* This file validates the descriptors of a plugin file. The table kinds[] specifies the functions
+ * and options that each kind of plugin requires. */
+#include "core/plugin/descriptor.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -156,10 +156,11 @@ static int check_kind(const char *id, enum plugin_kind *ret, struct error *error
             return 0;
         }
         if (strncmp(kinds[i].id, id, stem + 1) == 0)
-            return error_set(error, LOOM_E_CONFIG,
-                             "unsupported plugin API version: the file offers %s, but this version "
-                             "of LoomCache supports %s",
-                             shown, kinds[i].id + stem);
+            return error_set(
+                error, LOOM_E_CONFIG,
+                "unsupported plugin API version: the file provides %s, but this version "
+                "of LoomCache supports %s",
+                shown, kinds[i].id + stem);
     }
     return error_set(error, LOOM_E_CONFIG,
                      "unknown plugin kind \"%s\": expected %s, %s, %s, %s, %s or %s", shown,
@@ -232,19 +233,19 @@ static int copy_options(const struct kind *kind, const struct loom_option *from,
     return 0;
 }
 
-static int fill_plugin(const struct loom_descriptor *offer, struct plugin *plugin,
+static int fill_plugin(const struct loom_descriptor *descriptor, struct plugin *plugin,
                        struct error *error)
 {
     const struct kind *kind = &kinds[plugin->kind];
     struct loom_option *options = (struct loom_option *)(plugin + 1);
     struct plugin_head *head = (struct plugin_head *)(options + OPTIONS_MAX + 2);
 
-    plugin->name = offer->name;
-    snprintf(plugin->section, sizeof plugin->section, "%s.%s", kind->name, offer->name);
-    plugin->about = offer->description ? offer->description : "";
+    plugin->name = descriptor->name;
+    snprintf(plugin->section, sizeof plugin->section, "%s.%s", kind->name, descriptor->name);
+    plugin->about = descriptor->description ? descriptor->description : "";
     plugin->ops = head;
-    if (copy_ops(kind, offer->ops, head, error) != 0)
-        return error_wrap(error, "invalid %s %s", kind->noun, offer->name);
+    if (copy_ops(kind, descriptor->ops, head, error) != 0)
+        return error_wrap(error, "invalid %s %s", kind->noun, descriptor->name);
     for (const struct function *f = kind->functions; f->name != NULL; f++)
         if (strcmp(f->name, "fini") == 0)
             memcpy(&plugin->fini, (char *)head + f->offset, sizeof plugin->fini);
@@ -253,32 +254,34 @@ static int fill_plugin(const struct loom_descriptor *offer, struct plugin *plugi
     if (plugin->instance_bytes > REGISTRY_INSTANCE_MAX)
         return error_set(error, LOOM_E_CONFIG,
                          "invalid %s %s: its instance_size of %u bytes exceeds the limit of %u",
-                         kind->noun, offer->name, plugin->instance_bytes, REGISTRY_INSTANCE_MAX);
+                         kind->noun, descriptor->name, plugin->instance_bytes,
+                         REGISTRY_INSTANCE_MAX);
     if (copy_options(kind, head->options, options, error) != 0 ||
         options_verify(plugin->options, plugin->instance_bytes, error) != 0)
-        return error_wrap(error, "invalid option table in %s %s", kind->noun, offer->name);
+        return error_wrap(error, "invalid option table in %s %s", kind->noun, descriptor->name);
     return 0;
 }
 
-int offer_take(const struct loom_descriptor *offer, struct plugin **ret, struct error *error)
+int descriptor_take(const struct loom_descriptor *descriptor, struct plugin **ret,
+                    struct error *error)
 {
     enum plugin_kind kind = PLUGIN_EVICTION;
     struct plugin *plugin;
     struct error ignored;
 
     if (error == NULL) error = &ignored;
-    if (offer->kind == NULL || offer->name == NULL || offer->ops == NULL)
+    if (descriptor->kind == NULL || descriptor->name == NULL || descriptor->ops == NULL)
         return error_set(error, LOOM_E_CONFIG,
-                         "invalid offer: its kind, name or function table is NULL");
-    if (check_kind(offer->kind, &kind, error) != 0 || check_name(offer->name, error) != 0)
+                         "invalid descriptor: its kind, name or function table is NULL");
+    if (check_kind(descriptor->kind, &kind, error) != 0 || check_name(descriptor->name, error) != 0)
         return LOOM_E_CONFIG;
     plugin =
         mem_zalloc(MEM_CONFIG, sizeof *plugin + (OPTIONS_MAX + 2) * sizeof(struct loom_option) +
                                    kinds[kind].ops_bytes);
     if (plugin == NULL)
-        return error_set(error, LOOM_E_NOMEM, "out of memory loading the plugin's offer");
+        return error_set(error, LOOM_E_NOMEM, "out of memory loading the plugin's descriptor");
     plugin->kind = kind;
-    if (fill_plugin(offer, plugin, error) != 0) {
+    if (fill_plugin(descriptor, plugin, error) != 0) {
         mem_free(MEM_CONFIG, plugin);
         return LOOM_E_CONFIG;
     }
@@ -286,8 +289,8 @@ int offer_take(const struct loom_descriptor *offer, struct plugin **ret, struct 
     return 0;
 }
 
-const char *offer_function(const struct plugin *plugin, uintptr_t from, uintptr_t address,
-                           uintptr_t *ret_begin)
+const char *descriptor_function(const struct plugin *plugin, uintptr_t from, uintptr_t address,
+                                uintptr_t *ret_begin)
 {
     const char *name = NULL;
 
