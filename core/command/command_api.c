@@ -189,17 +189,17 @@ static int register_def(const struct loom_command *from, const struct loom_comma
 
 static const char *table_group(const struct loom_command_ops *ops, size_t table)
 {
-    if (LOOM_HAS(ops, table_groups) && ops->table_groups[table] != NULL)
+    if (ops->table_groups != NULL && ops->table_groups[table] != NULL)
         return ops->table_groups[table];
     return ops->group != NULL ? ops->group : "module";
 }
 
 int command_api_register(const struct loom_command_ops *ops, uint8_t set)
 {
-    if (LOOM_HAS(ops, language) && script_host == NULL) return LOOM_E_UNSUPPORTED;
+    if (ops->language != NULL && script_host == NULL) return LOOM_E_UNSUPPORTED;
     int rc = ops->type != NULL ? types_register(ops->type, epoch_set_at(set)->vendor) : 0;
 
-    if (rc == 0 && LOOM_HAS(ops, language)) rc = script_host->register_language(ops->language, set);
+    if (rc == 0 && ops->language != NULL) rc = script_host->register_language(ops->language, set);
     for (size_t i = 0; ops->commands != NULL && ops->commands[i] != NULL; i++)
         for (const struct loom_command *def = ops->commands[i]; rc == 0 && def->name != NULL;
              def = command_api_next_def(ops, def))

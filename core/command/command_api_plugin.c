@@ -122,8 +122,8 @@ static int check_table(const struct loom_command_ops *ops, struct epoch_set *set
                        struct error *error)
 {
     const struct loom_type *type = ops->type;
-    const char *language = LOOM_HAS(ops, language) ? ops->language->name : NULL;
-    const char *category = LOOM_HAS(ops, category) ? ops->category : NULL;
+    const char *language = ops->language != NULL ? ops->language->name : NULL;
+    const char *category = ops->category;
     uint32_t newest = ops->epoch != 0 ? ops->epoch : 1;
     uint32_t oldest = ops->min_epoch != 0 ? ops->min_epoch : 1;
 
@@ -141,7 +141,7 @@ static int check_table(const struct loom_command_ops *ops, struct epoch_set *set
         return error_set(error, LOOM_E_CONFIG, "invalid data type: set its .struct_size and .name");
     if ((category != NULL &&
          (!command_api_name_is_valid(category) || strcmp(category, "all") == 0)) ||
-        (LOOM_HAS(ops, module_name) && !command_api_name_is_valid(ops->module_name)))
+        (ops->module_name != NULL && !command_api_name_is_valid(ops->module_name)))
         return error_set(error, LOOM_E_CONFIG,
                          "invalid .category or .module_name: expected 1 to 31 characters from a-z, "
                          "0-9 and ._-, and a category other than \"all\"");
@@ -317,7 +317,7 @@ static bool may_be(struct loom_call *c, const struct loom_type *type, bool as_ob
         refuse_call(c, "used a data type that its plugin does not define");
     else if (as_object && (type == NULL || type->object_size == 0))
         refuse_call(c, "created an object of a type that has no object_size");
-    else if (!as_object && type != NULL && LOOM_HAS(type, never_packed))
+    else if (!as_object && type != NULL && type->never_packed)
         refuse_call(c, "wrote a packed value of a type that has never_packed");
     else if (as_object && guard_of(c)->api->evicts)
         refuse_call(c, "used an object although it has LOOM_CMD_STRINGS");

@@ -65,7 +65,7 @@ static void compact_value(struct partition *p, loom_entry *e, int64_t *budget)
     if (blob == NULL || __atomic_load_n(&blob->refs, __ATOMIC_ACQUIRE) != 1) return;
     struct object *object = object_in(blob);
 
-    if (object != NULL && !LOOM_HAS(object->type, compact)) return;
+    if (object != NULL && object->type->compact == NULL) return;
     blob = compact_allocation(p, blob, object != NULL ? sizeof *object : blob->bytes, budget);
     if (entry_locator(e) != NULL) entry_locator(e)->blob = blob;
     else memcpy(entry_value_part(e), &blob, sizeof blob);

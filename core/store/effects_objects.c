@@ -98,7 +98,7 @@ static void heap_keep(struct loom_heap *heap)
 
 static bool is_described(const struct effects *fx, const struct loom_type *type)
 {
-    return LOOM_HAS(type, apply_edit) &&
+    return type->apply_edit != NULL &&
            (fx->undescribed_kinds == 0 || !(fx->undescribed_kinds >> types_kind(type) & 1));
 }
 
@@ -206,7 +206,7 @@ static void warn_of_whole_object(const struct loom_type *type)
 {
     static bool has_warned[TYPES_NUMBERS];
 
-    if (LOOM_HAS(type, apply_edit) ||
+    if (type->apply_edit != NULL ||
         __atomic_exchange_n(&has_warned[types_kind(type)], true, __ATOMIC_RELAXED))
         return;
     LOG_WARN("plugin",

@@ -329,7 +329,7 @@ uint64_t object_due_ms(const struct object *object)
 {
     const struct loom_type *type = object->type;
 
-    if (!LOOM_HAS(type, next_expiry_ms)) return object->ends_ms;
+    if (type->next_expiry_ms == NULL) return object->ends_ms;
     return earlier_ms(type->next_expiry_ms(object->data), object->ends_ms);
 }
 
@@ -369,7 +369,7 @@ uint64_t object_count_expired(const struct object *object, uint64_t now_ms)
 {
     const struct loom_type *type = object->type;
 
-    return LOOM_HAS(type, count_expired) ? type->count_expired(object->data, now_ms) : 0;
+    return type->count_expired != NULL ? type->count_expired(object->data, now_ms) : 0;
 }
 
 static void publish(struct partition *p, const loom_entry *e, uint32_t event_class,
@@ -394,7 +394,7 @@ bool object_report_end(struct partition *p, loom_entry *e)
     if (loom_entry_type(e) != LOOM_TYPE_OBJECT) return false;
     const struct object *object = object_of(e);
 
-    if (!LOOM_HAS(object->type, count_expired) || object->ends_ms != entry_deadline_ms(e))
+    if (object->type->count_expired == NULL || object->ends_ms != entry_deadline_ms(e))
         return false;
     object_report_expired(p, e, object_count_expired(object, p->now_ms));
     publish(p, e, LOOM_EVENT_GENERIC, "del");

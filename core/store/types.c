@@ -15,10 +15,10 @@ static size_t n_types;
 
 static bool has_valid_expiry(const struct loom_type *type)
 {
-    int n = LOOM_HAS(type, next_expiry_ms) + LOOM_HAS(type, count_expired) +
-            LOOM_HAS(type, remove_expired) + LOOM_HAS(type, expiry_event);
+    int n = (type->next_expiry_ms != NULL) + (type->count_expired != NULL) +
+            (type->remove_expired != NULL) + (type->expiry_event != NULL);
 
-    return n == 0 || (n == 4 && type->object_size != 0 && LOOM_HAS(type, expiry_event_class));
+    return n == 0 || (n == 4 && type->object_size != 0 && type->expiry_event_class != 0);
 }
 
 int types_register(const struct loom_type *type, const char *vendor)
@@ -31,7 +31,7 @@ int types_register(const struct loom_type *type, const char *vendor)
         (type->object_size != 0 && !(type->encode && type->decode && type->release)))
         return LOOM_E_INVALID;
     /* A type without packed values is numbered from the top, so that it renumbers no other type. */
-    int step = LOOM_HAS(type, never_packed) ? -1 : 1;
+    int step = type->never_packed ? -1 : 1;
     int number = step < 0 ? TYPES_NUMBERS - 1 : LOOM_TYPE_PACKED;
 
     while (by_number[number] != NULL || number == LOOM_TYPE_OBJECT) number += step;

@@ -38,7 +38,7 @@ uint8_t types_kind(const struct loom_type *type);
 /* types_accept_packed() validates a packed value that comes from outside the process. */
 static inline bool types_accept_packed(const struct loom_type *type, struct slice packed)
 {
-    return !LOOM_HAS(type, never_packed) &&
+    return !type->never_packed &&
            (type->validate == NULL || type->validate((struct loom_slice){packed.at, packed.bytes}));
 }
 

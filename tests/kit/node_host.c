@@ -330,6 +330,8 @@ static void sink_found(void *to, const struct loom_peer *all, size_t n)
     }
 }
 
+static void sink_scale(void *ctx, const struct loom_scale *scale) { (void)ctx, (void)scale; }
+
 static void sink_failed(void *to, int code, const char *sentence)
 {
     struct node_answers *answers = &((struct node_host *)to)->answers;
@@ -345,7 +347,7 @@ int node_discovery_start(struct node_host *h, const char *file, const char *sett
 {
     const struct loom_discovery_ops *ops = load(h, file, LOOM_KIND_DISCOVERY);
     struct loom_discovery_sink sink = {
-        .struct_size = sizeof sink, .set_peers = sink_found, .failed = sink_failed, .ctx = h};
+        .struct_size = sizeof sink, .set_peers = sink_found, .failed = sink_failed, .set_scale = sink_scale, .ctx = h};
 
     begin(h, ops->instance_size, ops->options, settings);
     h->fini = ops->fini;

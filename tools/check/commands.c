@@ -88,7 +88,7 @@ int pair_open(struct pair *pair, const struct subject *s, struct error *error)
     pair->fx = (struct effects){.store = pair->leader.store, .log = &pair->log, .n_partitions = 1};
     random_seed(&pair->random, 1);
     if (rc != 0 || pair->n_commands > 0) return rc;
-    return LOOM_HAS((const struct loom_command_ops *)s->plugin->ops, language)
+    return ((const struct loom_command_ops *)s->plugin->ops)->language != NULL
                ? 0
                : error_set(error, LOOM_E_STATE, "the plugin defines no commands");
 }
@@ -238,7 +238,7 @@ static const char *remove_expired_elements(const struct store_key *key, loom_ent
     const struct loom_type *type = object->type;
     uint64_t now_ms = key->partition->now_ms;
 
-    if (!LOOM_HAS(type, remove_expired)) return NULL;
+    if (type->remove_expired == NULL) return NULL;
     uint64_t n = type->count_expired(object->data, now_ms);
     uint64_t next_ms = type->next_expiry_ms(object->data);
 

@@ -230,7 +230,7 @@ static const char *damage_edits(struct pair *pair, const struct object *object)
     const char *fault = NULL;
     bool is_same_key;
 
-    if (!LOOM_HAS(own_type, apply_edit)) return NULL;
+    if (own_type->apply_edit == NULL) return NULL;
     if (log_entry_parse(slice_of(pair->fx.redo.at, pair->fx.redo.bytes), &entry,
                         &(struct error){0}) != 0)
         return NULL;

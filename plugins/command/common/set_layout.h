@@ -16,8 +16,7 @@ enum { SET_NAMES, SET_NUMBERS };
  * loaded. */
 static inline const struct loom_type *set_layout_type(struct loom_call *call)
 {
-    const struct loom_type *type =
-        LOOM_HAS(call->host, find_type) ? loom_find_type(call, SET_TYPE_NAME "@LoomCache") : NULL;
+    const struct loom_type *type = loom_find_type(call, SET_TYPE_NAME "@LoomCache");
 
     if (type == NULL || type->version != SET_LAYOUT_VERSION) return NULL;
     return type->object_size == sizeof(struct collection_root) ? type : NULL;

@@ -85,7 +85,7 @@ int statefulset_start(struct statefulset *set, const struct api_options *options
                       const struct loom_host *host, const struct loom_loop *loop,
                       const struct loom_discovery_sink *sink)
 {
-    if (!options->read_replicas || !LOOM_HAS(sink, set_scale)) return 0;
+    if (!options->read_replicas) return 0;
     snprintf(set->name, sizeof set->name, "%s", options->statefulset);
     if (*set->name == '\0') name_from_host_name(set->name);
     if (*set->name == '\0') return 0;

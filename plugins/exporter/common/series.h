@@ -46,7 +46,7 @@ const char *series_number(double value, char at[SERIES_NUMBER_MAX]);
  * buckets. */
 static inline size_t series_n_buckets(const struct loom_metric *m)
 {
-    return LOOM_HAS(m, n_buckets) && m->bounds != NULL && m->buckets != NULL ? m->n_buckets : 0;
+    return m->bounds != NULL && m->buckets != NULL ? m->n_buckets : 0;
 }
 
 #endif

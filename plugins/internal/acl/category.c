@@ -16,7 +16,7 @@ static const char *const names[CATEGORIES_BUILT_IN] = {
 
 static const char *declared_category(const struct command *def)
 {
-    return def->api_ops != NULL && LOOM_HAS(def->api_ops, category) ? def->api_ops->category : NULL;
+    return def->api_ops != NULL ? def->api_ops->category : NULL;
 }
 
 static size_t category_position(const char *const *all, size_t n, struct slice name)

@@ -71,8 +71,8 @@ static void run_modules(struct call *call)
         reply_map(reply, 4);
         reply_pair_text(reply, "name", name);
         reply_pair_int(reply, "ver",
-                       LOOM_HAS(ops, module_version) ? (int64_t)ops->module_version
-                                                     : epoch_set_at(command->set)->newest);
+                       ops->module_version != 0 ? (int64_t)ops->module_version
+                                                : epoch_set_at(command->set)->newest);
         reply_pair_text(reply, "path", "");
         reply_text(reply, "args");
         reply_array(reply, 0);

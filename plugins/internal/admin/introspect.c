@@ -65,7 +65,7 @@ const char *introspect_module(const struct command *command)
 {
     const struct loom_command_ops *ops = command->api_ops;
 
-    if (ops != NULL && LOOM_HAS(ops, module_name)) return ops->module_name;
+    if (ops != NULL && ops->module_name != NULL) return ops->module_name;
     return command->set != EPOCH_OWN_SET ? epoch_set_at(command->set)->name : NULL;
 }
 

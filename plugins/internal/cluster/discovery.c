@@ -153,8 +153,11 @@ static int start_discovery(struct server *server, struct discovery *d, const str
     int rc = host_services_open(&d->services, server, plugin, error);
 
     if (rc != 0) return rc;
-    d->sink = (struct loom_discovery_sink){sizeof d->sink, on_peers_found, on_discovery_failed, d,
-                                           on_scaled};
+    d->sink = (struct loom_discovery_sink){.struct_size = sizeof d->sink,
+                                           .set_peers = on_peers_found,
+                                           .failed = on_discovery_failed,
+                                           .set_scale = on_scaled,
+                                           .ctx = d};
     d->has_scale = false;
     d->is_new = true;
     SLOW_CALL(rc = ops->init(d->services.instance->self, &d->services.instance->host, &d->sink));

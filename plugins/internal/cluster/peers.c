@@ -108,9 +108,9 @@ static bool copy_peers(struct peers *set, const struct loom_peer *all, size_t n)
         *peer = (struct loom_peer){sizeof *peer, from->port, from->cluster_port, .name = texts};
         peer->host = texts = stpcpy(texts, from->name) + 1;
         texts = stpcpy(texts, from->host) + 1;
-        peer->zone = copy_label(texts, LOOM_HAS(from, zone) ? from->zone : "");
+        peer->zone = copy_label(texts, from->zone != NULL ? from->zone : "");
         texts += MEMBERS_LABEL_BYTES;
-        peer->machine = copy_label(texts, LOOM_HAS(from, machine) ? from->machine : "");
+        peer->machine = copy_label(texts, from->machine != NULL ? from->machine : "");
         texts += MEMBERS_LABEL_BYTES;
         if (peer->port == 0) peer->port = PORT_DEFAULT;
     }

@@ -34,7 +34,7 @@ static void refresh_scale(struct server *server)
 
     own->refreshed_ms = clock_boot_ms();
     if (own->unanswered_ms == 0) own->unanswered_ms = own->refreshed_ms;
-    if (LOOM_HAS(ops, refresh)) SLOW_CALL(ops->refresh(active->services.instance->self));
+    if (ops->refresh != NULL) SLOW_CALL(ops->refresh(active->services.instance->self));
 }
 
 static void refresh_if_due(uv_timer_t *timer)

@@ -67,10 +67,11 @@ static int stub_moved(const struct loom_host *host, const struct loom_storage_io
     (void)host, (void)from, (void)to;
     return LOOM_E_STATE;
 }
-static void stub_found(void *to, const struct loom_peer *all, size_t n)
+static void stub_set_peers(void *to, const struct loom_peer *all, size_t n)
 {
     (void)to, (void)all, (void)n;
 }
+static void stub_set_scale(void *to, const struct loom_scale *scale) { (void)to, (void)scale; }
 static void stub_failed(void *to, int code, const char *message)
 {
     (void)to, (void)code, (void)message;
@@ -97,8 +98,10 @@ int stub_host_start(const struct plugin_instance *instance)
     /* The capacity is 0, so the backend must not access the directory of a real node. */
     static const struct loom_storage_env storage = {.struct_size = sizeof storage,
                                                     .moved = stub_moved};
-    static const struct loom_discovery_sink sink = {
-        .struct_size = sizeof sink, .set_peers = stub_found, .failed = stub_failed};
+    static const struct loom_discovery_sink sink = {.struct_size = sizeof sink,
+                                                    .set_peers = stub_set_peers,
+                                                    .failed = stub_failed,
+                                                    .set_scale = stub_set_scale};
     static const struct loom_metrics source = {.struct_size = sizeof source, .collect = no_metrics};
     static const struct loom_source_env section = {.struct_size = sizeof section, .name = "stub"};
     const void *ops = instance->plugin->ops;

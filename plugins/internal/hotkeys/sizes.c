@@ -53,7 +53,7 @@ static uint64_t elements_of(loom_entry *e, uint64_t now_ms)
 {
     const struct loom_type *type = value_type(e);
 
-    if (type == NULL || !LOOM_HAS(type, count_elements) || entry_is_offloaded(e)) return 0;
+    if (type == NULL || type->count_elements == NULL || entry_is_offloaded(e)) return 0;
     if (loom_entry_type(e) != LOOM_TYPE_OBJECT) {
         struct stored_value value = entry_value(e);
 

@@ -35,7 +35,7 @@ static uint64_t hash_types(void)
     uint64_t hash = 0;
 
     for (size_t i = 0; types_at(i) != NULL; i++)
-        if (!LOOM_HAS(types_at(i), never_packed))
+        if (!types_at(i)->never_packed)
             hash = hash_key(types_id(types_at(i)).at, types_id(types_at(i)).bytes, 0,
                             hash + types_at(i)->version);
     return hash;

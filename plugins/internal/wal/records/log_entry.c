@@ -18,8 +18,7 @@ static void set_type_epochs(struct effects *fx, const struct epochs *epochs)
 
         fx->epochs[kind] = epochs->of[set];
         if (set != EPOCH_OWN_SET) fx->third_party_kinds |= 1u << kind;
-        if (LOOM_HAS(type, apply_edit_epoch) && type->apply_edit_epoch > epochs->of[set])
-            fx->undescribed_kinds |= 1u << kind;
+        if (type->apply_edit_epoch > epochs->of[set]) fx->undescribed_kinds |= 1u << kind;
     }
 }
 

@@ -283,7 +283,7 @@ static int redo_patch(struct redo *redo, const struct effect_record *record)
         return LOOM_E_NOMEM;
     if ((redo->object = object) == NULL) return redo_mismatch(redo, record);
     if (record->kind == EFFECT_PATCH_END) return redo_patch_end(redo, record);
-    if (!LOOM_HAS(object->type, apply_edit)) return redo_mismatch(redo, record);
+    if (object->type->apply_edit == NULL) return redo_mismatch(redo, record);
     int rc = object->type->apply_edit(object->data, &object->heap,
                                       (struct loom_slice){record->body.at, record->body.bytes});
 

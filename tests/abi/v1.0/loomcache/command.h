@@ -7,12 +7,8 @@
  * keys, calls the function and sends the reply. The definition is all that the host needs for
  * COMMAND, MULTI, scripts, statistics, the write-ahead log (WAL) and forwarding to other nodes.
  *
- * Determinism. A command runs once, on the leader, and the host logs its effects. It need not be
- * deterministic, with one exception. If it calls object_modify() on an object whose type has no
- * patch() (type.h), the host may log the command itself. run() is then called again on every
- * replica, and during recovery after a restart. The effect of such a command must depend only on
- * the data, the arguments, call->now_ms and loom_random(). It must not depend on a clock, a memory
- * address, the thread or the locale.
+ * A command runs once, on the leader, and the host logs its effects. Replicas and recovery apply
+ * these effects, so a command need not be deterministic.
  *
  * Thread: run() is a [locked] function (see plugin.h). It runs on any thread, with the partitions
  * of its keys locked. The functions of struct loom_call_host may be called only from within that
@@ -238,8 +234,7 @@ struct loom_command {
  * 0 means 1. Increase `epoch` when you add a command (and mark it with LOOM_CMD_SINCE), or when a
  * command may give a different result for the same data. Keep the old behavior for calls with an
  * older call->epoch, down to min_epoch. This is necessary because the nodes of a cluster are
- * upgraded one at a time, and because the WAL is replayed long after it was written. One build
- * supports at most eight epochs.
+ * upgraded one at a time. One build supports at most eight epochs.
  *
  * Never change `group` or a command's LOOM_CMD_FAST flag. They determine ACL categories, and
  * thereby which commands a user's script may call. */
@@ -308,8 +303,7 @@ struct loom_call {
     uint32_t argc, n_keys;
     const struct loom_slice *argv; /* The arguments. They are valid until run() returns. */
 
-    /* The Unix time of the call in milliseconds. A replica that repeats the command sees the same
-     * time. */
+    /* The Unix time of the call in milliseconds. */
     uint64_t now_ms;
     const void *self; /* The plugin's instance. */
     uint32_t epoch;   /* The epoch of the plugin that determines how this call must behave. */
@@ -852,7 +846,8 @@ static inline void loom_object_report_expired(struct loom_call *call, uint32_t k
 
 /* loom_find_type() returns the data type with the given name, or NULL if no loaded plugin defines
  * it. The result is static. A type of another plugin may be passed only to loom_key_has_type() and
- * loom_value_get(). Check its version before you interpret its values. */
+ * loom_value_get(). Before you interpret its values, check its version, and ask for it as
+ * "name@vendor". */
 static inline const struct loom_type *loom_find_type(struct loom_call *call, const char *name)
 {
     return call->host->find_type(call, name);

@@ -330,7 +330,8 @@ struct loom_descriptor {
 struct loom_plugin {
     uint32_t struct_size;
     uint32_t abi; /* The LOOM_ABI of the headers that the plugin was compiled with. */
-    /* These strings are only displayed. Each may be NULL. */
+    /* Each of these strings may be NULL. The vendor is stored with the values of the plugin's data
+     * types, so that no other vendor's type of the same name reads them. It must never change. */
     const char *vendor, *version, *license;
     /* 1 to 64 descriptors, followed by a zeroed element. */
     const struct loom_descriptor *descriptors;

@@ -16,8 +16,8 @@
  *
  * Logging. The host logs a packed value or a new object by its content. It logs a change to an
  * existing object as the edits that the type describes, if the type has apply_edit(). Otherwise it
- * logs the whole object if that uses at most 8 KiB, or else the command, which replicas then
- * repeat.
+ * logs the whole object at every change, and keeps a copy of the old object until the change
+ * commits.
  *
  * Threads. An object is never modified while a checkpoint, a digest computation or a second key
  * refers to it. The command receives a copy instead (see shallow_copy()). encode() and release() of

@@ -151,21 +151,20 @@ Test(exporter_prometheus, a_histogram_is_always_consistent)
                            "b_bucket{le=\"1\"} 8\nb_bucket{le=\"+Inf\"} 8\nb_sum 4\nb_count 8\n");
 }
 
-Test(exporter_prometheus, an_old_hosts_metric_without_buckets_is_read_no_further)
+Test(exporter_prometheus, a_histogram_without_buckets_has_only_the_total)
 {
-    struct loom_metric old = {.struct_size = offsetof(struct loom_metric, bounds),
-                              .kind = LOOM_METRIC_HISTOGRAM,
-                              .name = "a",
-                              .help = "A.",
-                              .labels = "",
-                              .value = 4,
-                              .count = 2,
-                              .bounds = (void *)8,
-                              .buckets = (void *)8,
-                              .n_buckets = 99};
+    struct loom_metric bare = {.struct_size = sizeof bare,
+                               .kind = LOOM_METRIC_HISTOGRAM,
+                               .name = "a",
+                               .help = "A.",
+                               .labels = "",
+                               .value = 4,
+                               .count = 2,
+
+                               .n_buckets = 99};
 
     cr_assert_eq(node_exporter_start(&h, "exporter_prometheus", ""), 0);
-    SHOW(old);
+    SHOW(bare);
     cr_assert_eq(scrape(), 200);
     cr_assert_str_eq(page, "# HELP a A.\n# TYPE a histogram\n"
                            "a_bucket{le=\"+Inf\"} 2\na_sum 4\na_count 2\n");
