@@ -4,9 +4,8 @@ import shutil
 import pytest
 
 from kit.cluster import Cluster
-from kit.loomctl import run, tool
+from kit.loomctl import run, rows, tool
 from kit.until import until
-from kit.wire import Refused
 
 pytestmark = [pytest.mark.elections, pytest.mark.slow]
 
@@ -152,9 +151,8 @@ def test_a_single_node_grows_into_a_cluster(scene):
 def test_a_backup_is_of_the_whole_cluster(scene):
     cluster = Cluster(scene, cluster__replicas=1, cluster__groups=16).start_all()
     fill(cluster.nodes[0], n=50)
-    with cluster.nodes[0].wire() as wire:
-        said = until(lambda: backup_said(wire), "an answer", 60)
-    assert "of the cluster's 16 groups; no node holds all" in said, said
+    [whole] = rows(cluster.nodes[0], "backup", scene.directory / "whole.loom")
+    assert whole["items"] >= 50
     tool("backup", scene.directory / "a.loom", "--partial", port=cluster.ports[0])
     assert "a backup of" in tool("wal", "verify", scene.directory / "a.loom")
     cluster.stop_all()
