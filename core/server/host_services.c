@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "core/base/crc32c.h"
+#include "core/config/config_table.h"
 #include "core/server/service.h"
 
 static struct ext_loop *loop_of(const struct loom_host *host)

@@ -584,9 +584,8 @@ static inline size_t loom_reply_defer_len(struct loom_call *call)
     return call->host->reply_defer_len(call);
 }
 
-/* loom_reply_set_len() completes the aggregate that loom_reply_defer_len() started at the position
- * `position`. `kind` and n are as for loom_reply_begin(). End nested aggregates from the innermost
- * outward. */
+/* loom_reply_set_len() completes the aggregate that loom_reply_defer_len() started at `position`.
+ * `kind` and n are as for loom_reply_begin(). End nested aggregates from the innermost outward. */
 static inline void loom_reply_set_len(struct loom_call *call, size_t position, enum loom_reply kind,
                                       uint64_t n)
 {

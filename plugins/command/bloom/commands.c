@@ -158,7 +158,8 @@ static int bf_reserve_growth(struct loom_call *c, const struct bloom *f, uint32_
     return n_items <= capacity ? 0 : loom_key_reserve(c, 0, bloom_memory(&f->shape, n_items));
 }
 
-/* bf_add_item() writes one value of the reply. object->at is NULL until the command modifies *f. */
+/* bf_add_item() writes one value of the reply. object->data is NULL until the command modifies
+ * *f. */
 static int bf_add_item(struct loom_call *c, const struct bloom **f, struct loom_object *object,
                        struct loom_slice item)
 {

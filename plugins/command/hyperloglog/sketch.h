@@ -39,7 +39,7 @@ bool sketch_has_valid_header(struct loom_slice bytes);
 bool sketch_is_dense(struct loom_slice sketch);
 
 /* sketch_add() applies n register updates to a sketch, and writes the result to *ret. It may
- * reorder the updates. ret->bytes is 0 if no register changes. */
+ * reorder the updates. ret->len is 0 if no register changes. */
 bool sketch_add(struct loom_slice sketch, struct register_update *updates, size_t n,
                 struct sketch *ret);
 /* sketch_merge() raises each of the registers to at least its value in the sketch. */

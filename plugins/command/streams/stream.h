@@ -38,7 +38,7 @@ extern const struct loom_command stream_entry_commands[], stream_read_commands[]
 
 /* QUOTED() supplies the arguments for "%.*s" in an error reply, truncating the name to 128
  * bytes. */
-#define QUOTED(span) (int)((span).len < 128 ? (span).len : 128), (span).data
+#define QUOTED(name) (int)((name).len < 128 ? (name).len : 128), (name).data
 
 /* stream_record_read() copies a record of `bytes` bytes out of an element's value. If the value is
  * shorter, the rest is zeroed. */
