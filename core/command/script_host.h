@@ -13,7 +13,7 @@
 
 #include "core/command/execute.h"
 
-#define SERVICE_SCRIPT_HOST "script host"
+#define SERVICE_SCRIPT_HOST "script_host"
 struct script_host {
     /* register_language() adds a scripting language. It returns LOOM_E_INVALID for an invalid or
      * duplicate language, and LOOM_E_LIMIT if there are too many. */

@@ -29,7 +29,7 @@ struct audit_service {
 };
 
 /* This service always exists. */
-#define SERVICE_COMMAND_LINE "command line"
+#define SERVICE_COMMAND_LINE "command_line"
 struct command_line_service {
     /* run() implements the modes of the program that start no node, such as --check-config. config
      * is NULL for --commands. It returns 0 or an error code. [init] */
@@ -47,7 +47,7 @@ struct http_service {
     void (*remove_routes)(struct server *server, const void *owner);
 };
 
-#define SERVICE_LATENCY "latency"
+#define SERVICE_LATENCY "latency_monitor"
 struct latency_service {
     /* record() reports work that has delayed clients. The name of the event is static.
      * [any-thread] */

@@ -26,6 +26,7 @@ HOMONYMS = {  # file: its words that do not name a command there
     "core/command/command_api.c": "module",  # a group in the documentation
     "core/command/command_api_call.c": "del",  # a keyspace event
     "core/store/object.c": "del",  # the same event
+    "core/command/command_api_plugin.c": "command",  # a kind of name in an error message
     "core/config/config_plugins.c": "memory",  # a storage backend
     "core/plugin/descriptor.c": "command plugin",  # a kind of plugin
     "core/plugin/options.c": "time",  # a kind of option

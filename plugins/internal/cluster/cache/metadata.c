@@ -5,7 +5,7 @@
  * version. A node fetches that version when a heartbeat names it, and copies it into a group before
  * the group's next script. This LINK_GOSSIP message carries it:
  *
- *   METADATA  u64 version | for each item: u32 bytes | section (plugins/internal/common/metadata.h) */
+ *   METADATA  u64 version | for each item: u32 bytes | section (common/metadata.h) */
 #include "core/base/blob.h"
 #include "plugins/internal/cluster/cache/cache_private.h"
 
