@@ -6,20 +6,20 @@
 #include <stdint.h>
 
 /* Once a blob is stored, many threads may read its bytes and none may write them. */
-struct loom_blob {
-    uint32_t refs; /* Reference count, changed by loom_blob_hold() and loom_blob_drop(). */
+struct blob {
+    uint32_t refs; /* Reference count, changed by blob_hold() and blob_drop(). */
     uint32_t reserved;
     uint64_t bytes;
-    void (*destroy)(struct loom_blob *blob);
+    void (*destroy)(struct blob *blob);
     /* The bytes follow this header, 8-byte aligned. */
 };
-static inline char *loom_blob_at(struct loom_blob *blob) { return (char *)(blob + 1); }
-static inline struct loom_blob *loom_blob_hold(struct loom_blob *blob)
+static inline char *blob_data(struct blob *blob) { return (char *)(blob + 1); }
+static inline struct blob *blob_hold(struct blob *blob)
 {
     __atomic_fetch_add(&blob->refs, 1, __ATOMIC_RELAXED);
     return blob;
 }
-static inline void loom_blob_drop(struct loom_blob *blob)
+static inline void blob_drop(struct blob *blob)
 {
     if (blob != NULL && __atomic_fetch_sub(&blob->refs, 1, __ATOMIC_ACQ_REL) == 1)
         blob->destroy(blob);
@@ -27,13 +27,13 @@ static inline void loom_blob_drop(struct loom_blob *blob)
 
 /* blob_new() allocates a blob with `bytes` uninitialized bytes and one reference, counted as
  * MEM_BLOB. It returns NULL if memory is exhausted. */
-struct loom_blob *blob_new(uint64_t bytes);
+struct blob *blob_new(uint64_t bytes);
 /* blob_capacity() returns the length to which the blob can grow without being reallocated. */
-uint64_t blob_capacity(const struct loom_blob *blob);
+uint64_t blob_capacity(const struct blob *blob);
 /* blob_resize() changes the length of a blob that has exactly one reference. It returns the blob,
  * which may have moved. If memory is exhausted, it returns NULL and the blob is unchanged. */
-struct loom_blob *blob_resize(struct loom_blob *blob, uint64_t bytes);
+struct blob *blob_resize(struct blob *blob, uint64_t bytes);
 /* blob_charge() returns the number of bytes that the allocator reserved for the blob. */
-uint64_t blob_charge(const struct loom_blob *blob);
+uint64_t blob_charge(const struct blob *blob);
 
 #endif

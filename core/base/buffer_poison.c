@@ -33,22 +33,22 @@ void buffer_poison_freed(void *at, size_t bytes)
 
 /* The copy does not use mem_alloc(), because it must count neither as the node's memory nor as an
  * allocation for fault injection. */
-struct slice buffer_borrow(struct slice bytes)
+struct loom_slice buffer_borrow(struct loom_slice bytes)
 {
     char *copy;
 
-    if (!LOOM_POISON_BUFFERS || bytes.bytes == 0 || bytes.bytes > BUFFER_POISON_BYTES) return bytes;
-    copy = malloc(bytes.bytes);
+    if (!LOOM_POISON_BUFFERS || bytes.len == 0 || bytes.len > BUFFER_POISON_BYTES) return bytes;
+    copy = malloc(bytes.len);
     if (copy == NULL) return bytes;
-    memcpy(copy, bytes.at, bytes.bytes);
-    return slice_of(copy, bytes.bytes);
+    memcpy(copy, bytes.data, bytes.len);
+    return slice_of(copy, bytes.len);
 }
 
-void buffer_return(struct slice borrowed, struct slice bytes)
+void buffer_return(struct loom_slice borrowed, struct loom_slice bytes)
 {
-    void *copy = (void *)(uintptr_t)borrowed.at;
+    void *copy = (void *)(uintptr_t)borrowed.data;
 
-    if (borrowed.at == bytes.at) return;
-    buffer_poison(copy, borrowed.bytes);
+    if (borrowed.data == bytes.data) return;
+    buffer_poison(copy, borrowed.len);
     free(copy);
 }

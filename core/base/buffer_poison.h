@@ -30,7 +30,7 @@ void buffer_poison_freed(void *at, size_t bytes);
 /* These functions are for bytes that the owner may not overwrite. buffer_borrow() returns the slice
  * to pass to the borrower. That is a copy if poisoning is enabled, and otherwise the original.
  * buffer_return() ends the lifetime of that slice. */
-struct slice buffer_borrow(struct slice bytes);
-void buffer_return(struct slice borrowed, struct slice bytes);
+struct loom_slice buffer_borrow(struct loom_slice bytes);
+void buffer_return(struct loom_slice borrowed, struct loom_slice bytes);
 
 #endif

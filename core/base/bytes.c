@@ -11,45 +11,45 @@ static unsigned char lower(unsigned char c)
     return c >= 'A' && c <= 'Z' ? (unsigned char)(c + 32) : c;
 }
 
-bool slice_is(struct slice s, const char *text)
+bool slice_is(struct loom_slice s, const char *text)
 {
-    for (size_t i = 0; i < s.bytes; i++)
-        if (text[i] == '\0' || lower((unsigned char)s.at[i]) != lower((unsigned char)text[i]))
+    for (size_t i = 0; i < s.len; i++)
+        if (text[i] == '\0' || lower((unsigned char)s.data[i]) != lower((unsigned char)text[i]))
             return false;
-    return text[s.bytes] == '\0';
+    return text[s.len] == '\0';
 }
 
-bool slice_equal(struct slice a, struct slice b)
+bool slice_equal(struct loom_slice a, struct loom_slice b)
 {
-    return a.bytes == b.bytes && (a.bytes == 0 || memcmp(a.at, b.at, a.bytes) == 0);
+    return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
 }
 
-bool slice_equal_text(struct slice s, const char *text)
+bool slice_equal_text(struct loom_slice s, const char *text)
 {
     return slice_equal(s, slice_of_text(text));
 }
 
-bool slice_begins(struct slice s, const char *text)
+bool slice_begins(struct loom_slice s, const char *text)
 {
-    return s.bytes >= strlen(text) && memcmp(s.at, text, strlen(text)) == 0;
+    return s.len >= strlen(text) && memcmp(s.data, text, strlen(text)) == 0;
 }
 
-bool slice_take(struct slice *rest, const char *text)
+bool slice_take(struct loom_slice *rest, const char *text)
 {
     if (!slice_begins(*rest, text)) return false;
-    *rest = slice_of(rest->at + strlen(text), rest->bytes - strlen(text));
+    *rest = slice_of(rest->data + strlen(text), rest->len - strlen(text));
     return true;
 }
 
-int slice_compare_nocase(struct slice a, struct slice b)
+int slice_compare_nocase(struct loom_slice a, struct loom_slice b)
 {
-    size_t n = a.bytes < b.bytes ? a.bytes : b.bytes;
+    size_t n = a.len < b.len ? a.len : b.len;
 
     for (size_t i = 0; i < n; i++) {
-        int d = lower((unsigned char)a.at[i]) - lower((unsigned char)b.at[i]);
+        int d = lower((unsigned char)a.data[i]) - lower((unsigned char)b.data[i]);
         if (d != 0) return d;
     }
-    return (a.bytes > b.bytes) - (a.bytes < b.bytes);
+    return (a.len > b.len) - (a.len < b.len);
 }
 
 /* digits() parses an unsigned decimal number without leading zeros. */
@@ -68,14 +68,14 @@ static bool digits(const char *at, size_t bytes, uint64_t *ret)
     return true;
 }
 
-bool bytes_to_u64(struct slice s, uint64_t *ret) { return digits(s.at, s.bytes, ret); }
+bool bytes_to_u64(struct loom_slice s, uint64_t *ret) { return digits(s.data, s.len, ret); }
 
-bool bytes_to_i64(struct slice s, int64_t *ret)
+bool bytes_to_i64(struct loom_slice s, int64_t *ret)
 {
     uint64_t value;
-    bool minus = s.bytes > 0 && s.at[0] == '-';
+    bool minus = s.len > 0 && s.data[0] == '-';
 
-    if (!digits(s.at + minus, s.bytes - minus, &value)) return false;
+    if (!digits(s.data + minus, s.len - minus, &value)) return false;
     if (minus) {
         if (value == 0 || value > (uint64_t)INT64_MAX + 1) return false;
         *ret = (int64_t)(0 - value);
@@ -123,13 +123,13 @@ void bytes_to_hex(char *at, const uint8_t *from, size_t bytes)
         at[i] = "0123456789abcdef"[from[i / 2] >> (i % 2 == 0 ? 4 : 0) & 15];
 }
 
-size_t bytes_utf8_length(struct slice s)
+size_t bytes_utf8_length(struct loom_slice s)
 {
-    const unsigned char *at = (const unsigned char *)s.at;
+    const unsigned char *at = (const unsigned char *)s.data;
     unsigned char low = 0x80, high = 0xbf, c = at[0];
     size_t n = c < 0x80 ? 1 : c < 0xc2 ? 0 : c < 0xe0 ? 2 : c < 0xf0 ? 3 : c < 0xf5 ? 4 : 0;
 
-    if (n == 0 || n > s.bytes) return 0;
+    if (n == 0 || n > s.len) return 0;
     if (c == 0xe0) low = 0xa0;  /* Reject overlong encodings. */
     if (c == 0xed) high = 0x9f; /* Reject surrogates. */
     if (c == 0xf0) low = 0x90;
@@ -139,14 +139,14 @@ size_t bytes_utf8_length(struct slice s)
     return n;
 }
 
-bool bytes_equal_secret(struct slice a, struct slice b)
+bool bytes_equal_secret(struct loom_slice a, struct loom_slice b)
 {
-    volatile unsigned char differ = a.bytes != b.bytes;
+    volatile unsigned char differ = a.len != b.len;
 
     /* If the lengths differ, a is compared with itself. That takes the same time and does not read
      * past the end of b. */
-    const char *with = differ ? a.at : b.at;
-    for (size_t i = 0; i < a.bytes; i++) differ |= (unsigned char)(a.at[i] ^ with[i]);
+    const char *with = differ ? a.data : b.data;
+    for (size_t i = 0; i < a.len; i++) differ |= (unsigned char)(a.data[i] ^ with[i]);
     return differ == 0;
 }
 

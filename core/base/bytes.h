@@ -1,4 +1,4 @@
-/* This header declares borrowed byte ranges (slices) and conversions between numbers and text. */
+/* This header declares functions for slices, and conversions between numbers and text. */
 #ifndef CORE_BASE_BYTES_H
 #define CORE_BASE_BYTES_H
 
@@ -7,34 +7,33 @@
 #include <stdint.h>
 #include <string.h>
 
-/* A slice is a borrowed range of bytes. It is not NUL-terminated. */
-struct slice {
-    const char *at;
-    size_t bytes;
-};
+#include <loomcache/plugin.h>
 
-static inline struct slice slice_of(const void *at, size_t bytes)
+static inline struct loom_slice slice_of(const void *at, size_t bytes)
 {
-    return (struct slice){(const char *)at, bytes};
+    return (struct loom_slice){(const char *)at, bytes};
 }
-static inline struct slice slice_of_text(const char *text) { return slice_of(text, strlen(text)); }
+static inline struct loom_slice slice_of_text(const char *text)
+{
+    return slice_of(text, strlen(text));
+}
 
 /* slice_is() returns true if s equals the C string text, ignoring ASCII case. */
-bool slice_is(struct slice s, const char *text);
-bool slice_equal(struct slice a, struct slice b);
-bool slice_equal_text(struct slice s, const char *text);
-bool slice_begins(struct slice s, const char *text);
+bool slice_is(struct loom_slice s, const char *text);
+bool slice_equal(struct loom_slice a, struct loom_slice b);
+bool slice_equal_text(struct loom_slice s, const char *text);
+bool slice_begins(struct loom_slice s, const char *text);
 /* slice_take() removes the prefix `text` from *rest and returns true. If *rest does not begin with
  * that prefix, it returns false. */
-bool slice_take(struct slice *rest, const char *text);
+bool slice_take(struct loom_slice *rest, const char *text);
 /* slice_compare_nocase() compares two slices like strcasecmp(). */
-int slice_compare_nocase(struct slice a, struct slice b);
+int slice_compare_nocase(struct loom_slice a, struct loom_slice b);
 
 /* bytes_to_i64() parses s as a decimal integer with Redis' rules. It allows a leading '-', but no
  * '+', leading zeros, whitespace or trailing bytes. It returns false if s is not such an integer or
  * is out of range. */
-bool bytes_to_i64(struct slice s, int64_t *ret);
-bool bytes_to_u64(struct slice s, uint64_t *ret);
+bool bytes_to_i64(struct loom_slice s, int64_t *ret);
+bool bytes_to_u64(struct loom_slice s, uint64_t *ret);
 
 /* bytes_from_u64() and bytes_from_i64() write value in decimal to `at`, which must have space for
  * 20 bytes. They add no NUL and return the length. */
@@ -46,10 +45,10 @@ void bytes_to_hex(char *at, const uint8_t *from, size_t bytes);
 
 /* bytes_utf8_length() returns the length of the well-formed UTF-8 sequence (Unicode 15, table 3-7)
  * at the start of s, or 0 if there is none. s must not be empty. */
-size_t bytes_utf8_length(struct slice s);
+size_t bytes_utf8_length(struct loom_slice s);
 
 /* bytes_equal_secret() compares two slices in a time that depends only on their lengths. */
-bool bytes_equal_secret(struct slice a, struct slice b);
+bool bytes_equal_secret(struct loom_slice a, struct loom_slice b);
 
 /* bytes_nearest() returns the candidate with the smallest edit distance to text, or NULL if none is
  * close. */

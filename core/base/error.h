@@ -2,7 +2,7 @@
  *
  * A function that can fail at run time returns 0 or a negative LOOM_E_* code. It also stores a
  * human-readable message if the caller passed a struct error. Programming errors are caught by
- * LOOM_ASSERT(), which stays enabled in release builds. */
+ * ASSERT(), which stays enabled in release builds. */
 #ifndef CORE_BASE_ERROR_H
 #define CORE_BASE_ERROR_H
 
@@ -21,7 +21,7 @@ int error_wrap(struct error *error, const char *format, ...) LOOM_PRINTF(2, 3);
 /* error_name() returns the static description of a LOOM_E_* code. */
 const char *error_name(int code);
 
-#define LOOM_ASSERT(condition)                                                                     \
+#define ASSERT(condition)                                                                          \
     ((__builtin_expect(!(condition), 0)) ? error_assert_failed(#condition, __FILE__, __LINE__)     \
                                          : (void)0)
 void error_assert_failed(const char *condition, const char *file, int line)

@@ -89,15 +89,15 @@ static const char *glob_add_token(struct glob *glob, const char *at, const char 
     return at;
 }
 
-static size_t glob_max_tokens(struct slice pattern, size_t text_max_bytes)
+static size_t glob_max_tokens(struct loom_slice pattern, size_t text_max_bytes)
 {
-    return pattern.bytes < text_max_bytes ? pattern.bytes : text_max_bytes;
+    return pattern.len < text_max_bytes ? pattern.len : text_max_bytes;
 }
 
 /* The result is odd, so that the masks do not compete for the same cache sets. */
 static size_t glob_mask_words(size_t max_tokens) { return (max_tokens / 64 + 1) | 1; }
 
-size_t glob_bytes(struct slice pattern, size_t text_max_bytes)
+size_t glob_bytes(struct loom_slice pattern, size_t text_max_bytes)
 {
     size_t max_tokens = glob_max_tokens(pattern, text_max_bytes);
 
@@ -105,7 +105,7 @@ size_t glob_bytes(struct slice pattern, size_t text_max_bytes)
            2 * max_tokens + 1;
 }
 
-struct glob *glob_compile_into(void *zeroed, struct slice pattern, size_t text_max_bytes,
+struct glob *glob_compile_into(void *zeroed, struct loom_slice pattern, size_t text_max_bytes,
                                bool nocase)
 {
     size_t max_tokens = glob_max_tokens(pattern, text_max_bytes),
@@ -117,7 +117,7 @@ struct glob *glob_compile_into(void *zeroed, struct slice pattern, size_t text_m
     glob->state = glob->masks + 256 * n_words;
     glob->literals = (char *)(glob->state + n_words);
     glob->flags = (uint8_t *)glob->literals + max_tokens;
-    for (const char *at = pattern.at, *end = at + pattern.bytes; at < end && !glob->too_long;) {
+    for (const char *at = pattern.data, *end = at + pattern.len; at < end && !glob->too_long;) {
         if (*at == '*') {
             glob->flags[glob->n_tokens] |= TOKEN_AFTER_STAR;
             glob->has_star = true;
@@ -174,16 +174,16 @@ static const char *glob_shift_and(struct glob *glob, size_t first, size_t last, 
     return NULL;
 }
 
-bool glob_match(struct glob *glob, struct slice text)
+bool glob_match(struct glob *glob, struct loom_slice text)
 {
     size_t tail = glob->n_tokens - glob->n_tail;
 
-    if (glob->too_long || text.bytes < glob->n_tokens) return false;
-    if (!glob->has_star && text.bytes != glob->n_tokens) return false;
+    if (glob->too_long || text.len < glob->n_tokens) return false;
+    if (!glob->has_star && text.len != glob->n_tokens) return false;
     if (glob->n_tokens == 0) return true;
-    const char *at = text.at + glob->n_head, *end = text.at + text.bytes - glob->n_tail;
+    const char *at = text.data + glob->n_head, *end = text.data + text.len - glob->n_tail;
 
-    if (!glob_is_at(glob, 0, glob->n_head, text.at) || !glob_is_at(glob, tail, glob->n_tail, end))
+    if (!glob_is_at(glob, 0, glob->n_head, text.data) || !glob_is_at(glob, tail, glob->n_tail, end))
         return false;
     for (size_t first = glob->n_head, n; first < tail && at != NULL; first += n) {
         uint8_t of_all = glob->flags[first];
@@ -216,16 +216,16 @@ static const char *glob_step(const char *at, const char *end, char byte)
     return *at == byte ? at + 1 : NULL;
 }
 
-bool glob_match_once(struct slice pattern, struct slice text)
+bool glob_match_once(struct loom_slice pattern, struct loom_slice text)
 {
-    const char *at = pattern.at, *end = at + pattern.bytes, *after_star = NULL;
+    const char *at = pattern.data, *end = at + pattern.len, *after_star = NULL;
 
-    for (size_t i = 0, from = 0; i < text.bytes;) {
+    for (size_t i = 0, from = 0; i < text.len;) {
         if (at < end && *at == '*') {
             after_star = ++at;
             from = i;
             if (at == end) return true;
-        } else if (at < end && (at = glob_step(at, end, text.at[i])) != NULL) {
+        } else if (at < end && (at = glob_step(at, end, text.data[i])) != NULL) {
             i++;
         } else if (after_star != NULL) {
             at = after_star;

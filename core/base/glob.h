@@ -15,18 +15,18 @@ struct glob;
 /* glob_compile() compiles a pattern for texts of at most text_max_bytes. That limit bounds the
  * memory, which is 35 bytes per token. The result does not reference the pattern. nocase applies
  * only to ASCII. It returns NULL if memory is exhausted. */
-struct glob *glob_compile(struct slice pattern, size_t text_max_bytes, bool nocase);
+struct glob *glob_compile(struct loom_slice pattern, size_t text_max_bytes, bool nocase);
 /* glob_compile_into() compiles into glob_bytes() zeroed bytes, aligned to 8, that the caller owns.
  * Do not pass the result to glob_free(). */
-size_t glob_bytes(struct slice pattern, size_t text_max_bytes);
-struct glob *glob_compile_into(void *zeroed, struct slice pattern, size_t text_max_bytes,
+size_t glob_bytes(struct loom_slice pattern, size_t text_max_bytes);
+struct glob *glob_compile_into(void *zeroed, struct loom_slice pattern, size_t text_max_bytes,
                                bool nocase);
 /* glob_match() returns true if the pattern matches the whole text. Only one thread at a time may
  * use a glob, because it holds the search state. */
-bool glob_match(struct glob *glob, struct slice text);
+bool glob_match(struct glob *glob, struct loom_slice text);
 /* glob_match_once() matches without compiling or allocating. Its worst case is the product of the
  * two lengths, so use it only for short patterns that do not come from a client. */
-bool glob_match_once(struct slice pattern, struct slice text);
+bool glob_match_once(struct loom_slice pattern, struct loom_slice text);
 void glob_free(struct glob *glob); /* glob may be NULL. */
 
 #endif

@@ -3,7 +3,7 @@
 #include "core/base/glob.h"
 #include "core/base/mem.h"
 
-struct glob *glob_compile(struct slice pattern, size_t text_max_bytes, bool nocase)
+struct glob *glob_compile(struct loom_slice pattern, size_t text_max_bytes, bool nocase)
 {
     void *memory = mem_zalloc(MEM_BUFFER, glob_bytes(pattern, text_max_bytes));
 

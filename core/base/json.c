@@ -11,13 +11,13 @@ struct json json_to_buffer(char *buffer, size_t capacity_bytes, enum json_style 
     return (struct json){.buffer = buffer, .capacity_bytes = capacity_bytes, .style = style};
 }
 
-static void put(struct json *json, struct slice text)
+static void put(struct json *json, struct loom_slice text)
 {
-    if (json->truncated || text.bytes >= json->capacity_bytes - json->used_bytes) {
+    if (json->truncated || text.len >= json->capacity_bytes - json->used_bytes) {
         json->truncated = true;
     } else {
-        memcpy(json->buffer + json->used_bytes, text.at, text.bytes);
-        json->used_bytes += text.bytes;
+        memcpy(json->buffer + json->used_bytes, text.data, text.len);
+        json->used_bytes += text.len;
     }
 }
 
@@ -45,14 +45,14 @@ void json_raw(struct json *json, const char *format, ...)
 
 /* escape_next() consumes the first character of *text and returns its escaped form, which may point
  * into scratch. */
-static struct slice escape_next(struct slice *text, enum json_style style,
-                                char scratch[JSON_ESCAPE_BYTES + 1])
+static struct loom_slice escape_next(struct loom_slice *text, enum json_style style,
+                                     char scratch[JSON_ESCAPE_BYTES + 1])
 {
-    unsigned char c = (unsigned char)text->at[0];
+    unsigned char c = (unsigned char)text->data[0];
     size_t n = style == JSON_ASCII ? 1 : bytes_utf8_length(*text);
-    struct slice character = slice_of(text->at, n > 0 ? n : 1);
+    struct loom_slice character = slice_of(text->data, n > 0 ? n : 1);
 
-    *text = slice_of(text->at + character.bytes, text->bytes - character.bytes);
+    *text = slice_of(text->data + character.len, text->len - character.len);
     if (n == 0) return slice_of_text("\\ufffd");
     if (c == '"') return slice_of_text("\\\"");
     if (c == '\\') return slice_of_text("\\\\");
@@ -63,19 +63,19 @@ static struct slice escape_next(struct slice *text, enum json_style style,
     return slice_of(scratch, JSON_ESCAPE_BYTES);
 }
 
-void json_quoted(struct json *json, const char *prefix, struct slice text)
+void json_quoted(struct json *json, const char *prefix, struct loom_slice text)
 {
     size_t start_bytes = json->used_bytes;
     char scratch[JSON_ESCAPE_BYTES + 1];
 
     put(json, slice_of_text(prefix));
     put(json, slice_of_text("\""));
-    while (text.bytes > 0 && !json->truncated) put(json, escape_next(&text, json->style, scratch));
+    while (text.len > 0 && !json->truncated) put(json, escape_next(&text, json->style, scratch));
     put(json, slice_of_text("\""));
     finish(json, start_bytes);
 }
 
-void json_member(struct json *json, const char *name, struct slice text)
+void json_member(struct json *json, const char *name, struct loom_slice text)
 {
     size_t start_bytes = json->used_bytes;
 
@@ -84,11 +84,11 @@ void json_member(struct json *json, const char *name, struct slice text)
     finish(json, start_bytes);
 }
 
-size_t json_quoted_bytes(struct slice text, enum json_style style)
+size_t json_quoted_bytes(struct loom_slice text, enum json_style style)
 {
     char scratch[JSON_ESCAPE_BYTES + 1];
     size_t bytes = 2;
 
-    while (text.bytes > 0) bytes += escape_next(&text, style, scratch).bytes;
+    while (text.len > 0) bytes += escape_next(&text, style, scratch).len;
     return bytes;
 }

@@ -35,13 +35,13 @@ struct json json_to_buffer(char *buffer, size_t capacity_bytes, enum json_style 
 /* json_raw() writes formatted text without escaping it. */
 void json_raw(struct json *json, const char *format, ...) LOOM_PRINTF(2, 3);
 /* json_quoted() writes prefix unescaped, then text as a quoted string. text may hold any bytes. */
-void json_quoted(struct json *json, const char *prefix, struct slice text);
+void json_quoted(struct json *json, const char *prefix, struct loom_slice text);
 /* json_member() writes ,"name":"text", which is a member that follows another member. name is not
  * escaped. */
-void json_member(struct json *json, const char *name, struct slice text);
+void json_member(struct json *json, const char *name, struct loom_slice text);
 
 /* json_quoted_bytes() returns the length of text as a JSON string, including its quotation
  * marks. */
-size_t json_quoted_bytes(struct slice text, enum json_style style);
+size_t json_quoted_bytes(struct loom_slice text, enum json_style style);
 
 #endif

@@ -30,7 +30,7 @@ static void write_line(int fd, const char *line, size_t bytes)
 
     do n = write(fd, line, bytes);
     while (n < 0 && errno == EINTR);
-    METRIC_SET(output.has_failed, n != (ssize_t)bytes);
+    STORE_RELAXED(output.has_failed, n != (ssize_t)bytes);
     if (n != (ssize_t)bytes) __atomic_fetch_add(&output.n_dropped, 1, __ATOMIC_RELAXED);
 }
 
@@ -49,7 +49,7 @@ static void *output_thread(void *arg)
         pthread_mutex_lock(&output.lock);
         memmove(queued_lines, queued_lines + bytes, output.used -= bytes);
         output.n_written++;
-        if (output.used == 0) METRIC_SET(output.is_stalled, false);
+        if (output.used == 0) STORE_RELAXED(output.is_stalled, false);
         pthread_cond_broadcast(&output.written);
     }
     return arg;
@@ -60,12 +60,12 @@ void log_output_start(void)
     sigset_t all, previous;
     pthread_t thread;
 
-    if (METRIC_READ(output.is_started)) return;
+    if (LOAD_RELAXED(output.is_started)) return;
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &previous);
     if (pthread_create(&thread, NULL, output_thread, NULL) == 0) {
         pthread_detach(thread);
-        METRIC_SET(output.is_started, true);
+        STORE_RELAXED(output.is_started, true);
     }
     pthread_sigmask(SIG_SETMASK, &previous, NULL);
 }
@@ -78,12 +78,12 @@ static void wait_for_line(uint64_t number)
 
     while (output.n_written < number && !output.is_stalled)
         if (pthread_cond_clockwait(&output.written, &output.lock, CLOCK_MONOTONIC, &until) != 0)
-            METRIC_SET(output.is_stalled, output.n_written < number);
+            STORE_RELAXED(output.is_stalled, output.n_written < number);
 }
 
 void log_output_write(int fd, const char *line, size_t bytes)
 {
-    if (!METRIC_READ(output.is_started)) {
+    if (!LOAD_RELAXED(output.is_started)) {
         write_line(fd, line, bytes);
         return;
     }
@@ -103,7 +103,7 @@ void log_output_write(int fd, const char *line, size_t bytes)
 
 bool log_output_is_failing(void)
 {
-    return METRIC_READ(output.is_stalled) || METRIC_READ(output.has_failed);
+    return LOAD_RELAXED(output.is_stalled) || LOAD_RELAXED(output.has_failed);
 }
 
-uint64_t log_output_dropped(void) { return METRIC_READ(output.n_dropped); }
+uint64_t log_output_dropped(void) { return LOAD_RELAXED(output.n_dropped); }

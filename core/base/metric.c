@@ -30,18 +30,18 @@ void histogram_add(struct histogram *histogram, uint64_t value, uint64_t n_times
     METRIC_ADD(histogram->buckets[bucket_of(value)], n_times);
     METRIC_ADD(histogram->sum, value * n_times);
     METRIC_ADD(histogram->count, n_times);
-    if (value > METRIC_READ(histogram->max)) METRIC_SET(histogram->max, value);
+    if (value > LOAD_RELAXED(histogram->max)) STORE_RELAXED(histogram->max, value);
 }
 
 void histogram_merge(struct histogram *into, const struct histogram *from)
 {
-    uint64_t max = METRIC_READ(from->max);
+    uint64_t max = LOAD_RELAXED(from->max);
 
     for (unsigned i = 0; i < HISTOGRAM_BUCKETS; i++)
-        METRIC_ADD(into->buckets[i], METRIC_READ(from->buckets[i]));
-    METRIC_ADD(into->sum, METRIC_READ(from->sum));
-    METRIC_ADD(into->count, METRIC_READ(from->count));
-    if (max > METRIC_READ(into->max)) METRIC_SET(into->max, max);
+        METRIC_ADD(into->buckets[i], LOAD_RELAXED(from->buckets[i]));
+    METRIC_ADD(into->sum, LOAD_RELAXED(from->sum));
+    METRIC_ADD(into->count, LOAD_RELAXED(from->count));
+    if (max > LOAD_RELAXED(into->max)) STORE_RELAXED(into->max, max);
 }
 
 uint64_t histogram_quantile(const struct histogram *histogram, double q)
@@ -53,10 +53,10 @@ uint64_t histogram_quantile(const struct histogram *histogram, double q)
 
     if (n == 0) return 0;
     for (unsigned i = 0; i < HISTOGRAM_BUCKETS - 1; i++) {
-        seen += METRIC_READ(histogram->buckets[i]);
+        seen += LOAD_RELAXED(histogram->buckets[i]);
         if (seen > 0 && (double)seen >= want) return upper_edge(i);
     }
-    return METRIC_READ(histogram->max); /* The last bucket has no upper bound. */
+    return LOAD_RELAXED(histogram->max); /* The last bucket has no upper bound. */
 }
 
 uint64_t histogram_up_to(const struct histogram *histogram, uint64_t bound)
@@ -65,8 +65,8 @@ uint64_t histogram_up_to(const struct histogram *histogram, uint64_t bound)
     uint64_t n = 0;
 
     for (unsigned i = 0; i <= last; i++) {
-        if (i == HISTOGRAM_BUCKETS - 1 && bound < METRIC_READ(histogram->max)) break;
-        n += METRIC_READ(histogram->buckets[i]);
+        if (i == HISTOGRAM_BUCKETS - 1 && bound < LOAD_RELAXED(histogram->max)) break;
+        n += LOAD_RELAXED(histogram->buckets[i]);
     }
     return n;
 }

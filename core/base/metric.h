@@ -10,11 +10,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define METRIC_READ(counter) __atomic_load_n(&(counter), __ATOMIC_RELAXED)
-#define METRIC_ADD(counter, n)                                                                     \
-    __atomic_store_n(&(counter), __atomic_load_n(&(counter), __ATOMIC_RELAXED) + (n),              \
-                     __ATOMIC_RELAXED)
-#define METRIC_SET(gauge, value) __atomic_store_n(&(gauge), (value), __ATOMIC_RELAXED)
+/* These macros load and store a variable atomically, without ordering other memory accesses. */
+#define LOAD_RELAXED(variable) __atomic_load_n(&(variable), __ATOMIC_RELAXED)
+#define STORE_RELAXED(variable, value) __atomic_store_n(&(variable), (value), __ATOMIC_RELAXED)
+#define METRIC_ADD(counter, n) STORE_RELAXED(counter, LOAD_RELAXED(counter) + (n))
 
 /* The buckets cover 0 to 2^34 - 1 (17 s in nanoseconds). The last bucket also counts all larger
  * values. */

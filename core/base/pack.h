@@ -91,7 +91,7 @@ static inline void pack_text(struct pack *p, const char *text)
     pack_bytes(p, text, n);
 }
 /* packed() returns the output so far, or an empty slice if it did not fit. */
-static inline struct slice packed(const struct pack *p)
+static inline struct loom_slice packed(const struct pack *p)
 {
     return slice_of(p->start, p->full ? 0 : (size_t)(p->at - p->start));
 }
@@ -101,9 +101,9 @@ struct unpack {
     /* True if the input ended early or a string was invalid. All results are then invalid. */
     bool bad;
 };
-static inline struct unpack unpack_of(struct slice bytes)
+static inline struct unpack unpack_of(struct loom_slice bytes)
 {
-    return (struct unpack){bytes.at, bytes.at + bytes.bytes, false};
+    return (struct unpack){bytes.data, bytes.data + bytes.len, false};
 }
 static inline size_t unpack_left(const struct unpack *u) { return (size_t)(u->end - u->at); }
 static inline void unpack_bytes(struct unpack *u, void *to, size_t n)
@@ -143,18 +143,18 @@ static inline void unpack_text(struct unpack *u, char *to, size_t capacity)
         if ((unsigned char)to[i] <= ' ' || to[i] == 0x7f) u->bad = true;
 }
 /* unpack_rest() returns the remaining input without consuming it. */
-static inline struct slice unpack_rest(const struct unpack *u)
+static inline struct loom_slice unpack_rest(const struct unpack *u)
 {
     return u->bad ? slice_of("", 0) : slice_of(u->at, unpack_left(u));
 }
 
 /* unpack_slice() consumes the given number of bytes and returns them as a borrowed slice. */
-static inline struct slice unpack_slice(struct unpack *u, uint64_t bytes)
+static inline struct loom_slice unpack_slice(struct unpack *u, uint64_t bytes)
 {
     if (bytes > unpack_left(u)) u->bad = true;
-    struct slice taken = slice_of(u->at, u->bad ? 0 : bytes);
+    struct loom_slice taken = slice_of(u->at, u->bad ? 0 : bytes);
 
-    u->at += taken.bytes;
+    u->at += taken.len;
     return taken;
 }
 

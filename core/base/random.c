@@ -43,7 +43,7 @@ uint64_t random_below(struct random *random, uint64_t n)
 {
     unsigned __int128 product;
 
-    LOOM_ASSERT(n > 0);
+    ASSERT(n > 0);
     product = (unsigned __int128)random_next(random) * n;
     if ((uint64_t)product < n) {
         uint64_t uneven = (0 - n) % n;
@@ -64,7 +64,7 @@ void random_entropy(void *at, size_t bytes)
 
     while (bytes > 0) {
         ssize_t n = getrandom(p, bytes, 0);
-        LOOM_ASSERT(n > 0 || errno == EINTR);
+        ASSERT(n > 0 || errno == EINTR);
         if (n <= 0) continue;
         p += n;
         bytes -= (size_t)n;

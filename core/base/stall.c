@@ -25,7 +25,7 @@ void stall_set_callback(void (*callback)(void *arg), void *arg)
 
 void stall_expect(void)
 {
-    if (!METRIC_READ(stall_is_expected)) METRIC_SET(stall_is_expected, true);
+    if (!LOAD_RELAXED(stall_is_expected)) STORE_RELAXED(stall_is_expected, true);
 }
 
 static void run_callback_if_due(uint64_t now_ms)
@@ -39,7 +39,7 @@ void stall_report_progress(void)
 {
     uint64_t now_ms = clock_boot_ms();
 
-    METRIC_SET(progress_ms, now_ms);
+    STORE_RELAXED(progress_ms, now_ms);
     if (own.callback != NULL) run_callback_if_due(now_ms);
 }
 
@@ -54,7 +54,7 @@ void stall_wait(pthread_mutex_t *lock)
         if (pthread_mutex_timedlock(lock, &until) == 0) return;
         uint64_t now_ms = clock_boot_ms();
 
-        if (now_ms < METRIC_READ(progress_ms) + QUIET_MS) run_callback_if_due(now_ms);
+        if (now_ms < LOAD_RELAXED(progress_ms) + QUIET_MS) run_callback_if_due(now_ms);
     }
     pthread_mutex_lock(lock);
 }

@@ -23,7 +23,7 @@ void text_add_va(struct text *text, const char *format, va_list args) LOOM_PRINT
 void text_add_bytes(struct text *text, const void *from, size_t bytes);
 void text_free(struct text *text);
 
-static inline struct slice text_bytes(const struct text *text)
+static inline struct loom_slice text_bytes(const struct text *text)
 {
     return slice_of(text->at != NULL ? text->at : "", text->used);
 }

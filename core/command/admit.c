@@ -36,7 +36,7 @@ static void admit_dry_run(const struct call *call, struct dry_run *dry)
 int admit_call(const struct call *call)
 {
     const struct pool *pool = store_pool(call->store, call->session->db);
-    int64_t large_bytes = METRIC_READ(pool->large_bytes);
+    int64_t large_bytes = LOAD_RELAXED(pool->large_bytes);
     struct dry_run dry;
 
     if (large_bytes == INT64_MAX) return 0;
@@ -80,7 +80,7 @@ int admit_transaction(const struct call *exec, const struct transaction *t)
     struct dry_run dry;
 
     if (!(t->flags & COMMAND_GROWS) ||
-        METRIC_READ(store_pool(exec->store, 0)->large_bytes) == INT64_MAX ||
+        LOAD_RELAXED(store_pool(exec->store, 0)->large_bytes) == INT64_MAX ||
         watched_changed_now(&t->watched, exec->store, exec->now_ms)) /* EXEC will abort anyway. */
         return 0;
     dry_run_init(&dry);

@@ -15,7 +15,7 @@ static inline int64_t admit_argument_bytes(const struct call *call)
 {
     size_t bytes = 0;
 
-    for (uint32_t i = 1; i < call->argc; i++) bytes += call->argv[i].bytes;
+    for (uint32_t i = 1; i < call->argc; i++) bytes += call->argv[i].len;
     return (int64_t)bytes;
 }
 

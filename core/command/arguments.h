@@ -18,8 +18,8 @@ struct arguments_size arguments_size(const struct call *call);
 /* arguments_copy() copies the arguments to argv, which must have space for arguments_size().bytes
  * bytes. It takes a reference to each blob. It returns the blob array inside the copy, or NULL if
  * no argument has a blob. */
-struct loom_blob **arguments_copy(const struct call *call, struct slice *argv);
+struct blob **arguments_copy(const struct call *call, struct loom_slice *argv);
 /* arguments_drop() releases the blob references that arguments_copy() took. `blobs` may be NULL. */
-void arguments_drop(uint32_t argc, struct loom_blob **blobs);
+void arguments_drop(uint32_t argc, struct blob **blobs);
 
 #endif

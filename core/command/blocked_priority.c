@@ -22,8 +22,8 @@ static void visit_key(const struct key_walk *walk, const struct store_key *key)
     struct partition *p = key->partition;
 
     if (walk->only_with_priority
-            ? METRIC_READ(p->waiting.n_prioritized) == 0
-            : METRIC_READ(p->waiting.n_keys[0]) + METRIC_READ(p->waiting.n_proxies) == 0)
+            ? LOAD_RELAXED(p->waiting.n_prioritized) == 0
+            : LOAD_RELAXED(p->waiting.n_keys[0]) + LOAD_RELAXED(p->waiting.n_proxies) == 0)
         return;
     partition_lock(p, walk->call->now_ms);
     walk->each(walk->arg, key);
@@ -31,16 +31,16 @@ static void visit_key(const struct key_walk *walk, const struct store_key *key)
 }
 
 static void visit_arguments(const struct key_walk *walk, const struct command *command,
-                            uint32_t argc, const struct slice *argv)
+                            uint32_t argc, const struct loom_slice *argv)
 {
     struct key_positions positions;
     struct store_key key;
 
     if (command->first_key == 0 || !command_key_positions(command, argc, argv, &positions)) return;
     for (uint32_t i = 0; i < positions.n; i++) {
-        struct slice name = argv[key_positions_at(&positions, i)];
+        struct loom_slice name = argv[key_positions_at(&positions, i)];
 
-        if (name.bytes > STORE_KEY_MAX) continue;
+        if (name.len > STORE_KEY_MAX) continue;
         store_key_make(walk->call->store, name, walk->call->session->db, &key);
         visit_key(walk, &key);
     }

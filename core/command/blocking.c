@@ -98,11 +98,11 @@ void blocking_begin(struct call *call, const struct loom_wait *wait)
     reply_bulk(call->reply, head, sizeof head);
     for (uint32_t i = 0; i < argc; i++) {
         if (wait->argc != 0) reply_bulk(call->reply, wait->argv[i].data, wait->argv[i].len);
-        else reply_bulk(call->reply, call->argv[i].at, call->argv[i].bytes);
+        else reply_bulk(call->reply, call->argv[i].data, call->argv[i].len);
     }
 }
 
-static bool parse_bulk(struct slice *rest, struct slice *ret)
+static bool parse_bulk(struct loom_slice *rest, struct loom_slice *ret)
 {
     const struct reply_token token = reply_read(rest);
 
@@ -114,10 +114,10 @@ struct blocking_marker *blocking_parse(const struct reply *reply, size_t offset)
 {
     size_t bytes = reply_waiting(reply) - offset;
     char first[REPLY_HEAD_BYTES];
-    struct slice rest = slice_of(first, bytes < sizeof first ? bytes : sizeof first), head;
+    struct loom_slice rest = slice_of(first, bytes < sizeof first ? bytes : sizeof first), head;
     struct blocking_marker *marker;
 
-    reply_flatten(reply, offset, first, rest.bytes);
+    reply_flatten(reply, offset, first, rest.len);
     const struct reply_token list = reply_read(&rest);
     uint64_t n = list.type == BLOCKING_MARK[0] ? list.n_elements : 0;
 
@@ -129,17 +129,17 @@ struct blocking_marker *blocking_parse(const struct reply *reply, size_t offset)
     rest = slice_of(marker->argv + argc, bytes);
     reply_flatten(reply, offset, (char *)(marker->argv + argc), bytes);
     reply_read(&rest);
-    bool is_valid = parse_bulk(&rest, &head) && head.bytes == HEAD_BYTES;
+    bool is_valid = parse_bulk(&rest, &head) && head.len == HEAD_BYTES;
 
     for (uint32_t i = 0; is_valid && i < argc; i++) is_valid = parse_bulk(&rest, &marker->argv[i]);
     if (!is_valid) {
         mem_free(MEM_CONN, marker);
         return NULL;
     }
-    marker->wait = (struct loom_wait){.timeout_ms = le_get(head.at, 8),
-                                      .queue_id = le_get(head.at + 8, 8),
-                                      .n_keys = (uint32_t)le_get(head.at + 16, 4),
-                                      .wake_on_delete = head.at[20] != 0,
+    marker->wait = (struct loom_wait){.timeout_ms = le_get(head.data, 8),
+                                      .queue_id = le_get(head.data + 8, 8),
+                                      .n_keys = (uint32_t)le_get(head.data + 16, 4),
+                                      .wake_on_delete = head.data[20] != 0,
                                       .argc = argc};
     marker->timeout_reply = rest;
     return marker;

@@ -39,8 +39,8 @@ void blocking_served(const struct call *call);
 struct blocking_marker {
     /* wait.argc is the length of argv below, which holds the arguments for the retry. */
     struct loom_wait wait;
-    struct slice timeout_reply;
-    struct slice argv[];
+    struct loom_slice timeout_reply;
+    struct loom_slice argv[];
 };
 /* blocking_parse() parses the would-block marker that extends from `offset` to the end of the
  * reply. The offset counts bytes as they would be sent.

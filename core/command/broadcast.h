@@ -56,21 +56,21 @@ struct broadcast_ops {
      * the payload is valid only during the call. If it returns an error, the link is closed. Call
      * listen() only during startup. */
     void (*listen)(struct cluster *cluster, enum broadcast_topic topic,
-                   int (*on_message)(void *arg, struct slice payload), void *arg);
+                   int (*on_message)(void *arg, struct loom_slice payload), void *arg);
     /* to_all() sends one message, which is the concatenation of `parts`, to all other nodes. It
      * returns the number of nodes for which the message was dropped. A link drops messages when its
      * send buffer is above the watermark, because the remaining space is reserved for Raft. */
     uint32_t (*to_all)(struct cluster *cluster, enum broadcast_topic topic,
-                       const struct slice *parts, size_t n_parts);
+                       const struct loom_slice *parts, size_t n_parts);
     /* to_one() sends such a message to the node `id`. It returns false if the message was
      * dropped. */
     bool (*to_one)(struct cluster *cluster, uint64_t id, enum broadcast_topic topic,
-                   const struct slice *parts, size_t n_parts);
+                   const struct loom_slice *parts, size_t n_parts);
     /* relay() sends such a message to the nodes that are not members of the partition's Raft group.
      * It has an effect only on the leader of that group, and may be called only for a committed
      * change of the group. */
     void (*relay)(struct cluster *cluster, const struct partition *p, enum broadcast_topic topic,
-                  const struct slice *parts, size_t n_parts);
+                  const struct loom_slice *parts, size_t n_parts);
     /* is_formed() returns true if the cluster has formed. Until then, no message is sent. */
     bool (*is_formed)(const struct cluster *cluster);
     /* refusal() returns the error reply for a client if a message would not reach some node that is
@@ -98,7 +98,7 @@ struct broadcast_ops {
      * changes, before any request is sent to the new leader. It takes no lock. */
     uint64_t (*leaders_version)(const struct cluster *cluster);
     /* survey() is the part of survey_run() (core/server/survey.h) that asks the other nodes. */
-    void (*survey)(struct call *call, const struct module *module, struct slice question,
+    void (*survey)(struct call *call, const struct module *module, struct loom_slice question,
                    void (*finish)(struct call *call, const struct survey *survey));
 };
 

@@ -10,7 +10,7 @@
 
 static inline bool call_is_string(const loom_entry *e)
 {
-    return loom_entry_type(e) <= LOOM_TYPE_STRING_LZ4;
+    return entry_type(e) <= ENTRY_TYPE_STRING_LZ4;
 }
 
 /* call_unknown() writes the error for an unknown command if call->command is NULL. Otherwise, it
@@ -21,7 +21,7 @@ bool call_unknown(struct call *call);
 void call_bad_subcommand(struct call *call, const char *command);
 /* call_blob() returns the blob (reference-counted buffer) in which the argument was received, or
  * NULL if it has none. */
-static inline struct loom_blob *call_blob(const struct call *call, uint32_t arg)
+static inline struct blob *call_blob(const struct call *call, uint32_t arg)
 {
     return call->blobs != NULL ? call->blobs[arg] : NULL;
 }

@@ -197,10 +197,10 @@ struct call {
     struct session *session;
     struct reply *reply;
     uint32_t argc;
-    const struct slice *argv;
+    const struct loom_slice *argv;
     /* For each argument, the blob in which it was received, or NULL. The array itself may be
      * NULL. */
-    struct loom_blob *const *blobs;
+    struct blob *const *blobs;
     uint64_t now_ms;
     uint32_t n_keys;
     const struct store_key *keys; /* The keys in argument order. Their partitions are locked. */
@@ -252,10 +252,11 @@ int command_register(const struct command *defs);
 void command_set_run(size_t i, void (*run)(struct call *call));
 /* command_find() looks up a command by name, ignoring case, and returns NULL if it is unknown. It
  * takes a few nanoseconds and may be called on any thread. */
-const struct command *command_find(struct slice name);
+const struct command *command_find(struct loom_slice name);
 /* command_find_in() is like command_find(), but returns NULL for a command that does not exist in
  * the given epochs. */
-static inline const struct command *command_find_in(struct slice name, const struct epochs *epochs)
+static inline const struct command *command_find_in(struct loom_slice name,
+                                                    const struct epochs *epochs)
 {
     const struct command *command = command_find(name);
 
@@ -263,10 +264,10 @@ static inline const struct command *command_find_in(struct slice name, const str
 }
 /* command_child() returns the subcommand of `parent` with the given name, ignoring case, or
  * NULL. */
-const struct command *command_child(const struct command *parent, struct slice name);
+const struct command *command_child(const struct command *parent, struct loom_slice name);
 /* command_resolve() returns the definition of the command or subcommand that these arguments
  * select. It returns NULL if there is none, or if argc does not match its arity. */
-const struct command *command_resolve(uint32_t argc, const struct slice *argv);
+const struct command *command_resolve(uint32_t argc, const struct loom_slice *argv);
 size_t command_count(void);
 /* command_at() returns command i in order of registration. The same index selects the command's
  * statistics. */
@@ -276,11 +277,11 @@ const struct command *command_at(size_t i);
 size_t command_index(const struct command *command);
 /* command_key_positions() computes which arguments are keys. It returns false, with no keys in
  * *ret, if the arguments do not match the key positions of the definition. */
-bool command_key_positions(const struct command *command, uint32_t argc, const struct slice *argv,
-                           struct key_positions *ret);
+bool command_key_positions(const struct command *command, uint32_t argc,
+                           const struct loom_slice *argv, struct key_positions *ret);
 /* command_keys() stores the argument indexes of up to `capacity` keys in ret[]. It returns the
  * total number of keys, or -1 if the arguments do not match the definition. */
-int command_keys(const struct command *command, uint32_t argc, const struct slice *argv,
+int command_keys(const struct command *command, uint32_t argc, const struct loom_slice *argv,
                  uint32_t *ret, uint32_t capacity);
 
 /* command_takes() returns true if argc, which includes the command's name, matches the arity. */
@@ -338,7 +339,7 @@ bool call_failed(struct call *call, int code);
 void call_wrong_args(struct call *call);
 /* CMD_SHOWN() expands to the two arguments of "%.*s". It limits text from a client to `max` bytes
  * in an error message. */
-#define CMD_SHOWN(slice, max) (int)((slice).bytes < (max) ? (slice).bytes : (max)), (slice).at
+#define CMD_SHOWN(slice, max) (int)((slice).len < (max) ? (slice).len : (max)), (slice).data
 /* call_i64() parses the argument `arg` as an integer. On failure, it writes an error reply and
  * returns false. */
 bool call_i64(struct call *call, uint32_t arg, int64_t *ret);

@@ -237,7 +237,7 @@ int command_api_dump(struct call *call, const struct loom_type *type, struct loo
     return rc < 0 ? rc : 0;
 }
 
-int command_api_restore(struct call *call, struct slice rdb)
+int command_api_restore(struct call *call, struct loom_slice rdb)
 {
     const struct loom_type *type;
     struct command_api_call api = {0};
@@ -250,7 +250,7 @@ int command_api_restore(struct call *call, struct slice rdb)
         command_api_call_begin(&api, call, set);
         command_api_call_set_limits(&api);
         if (type->restore != NULL && (set == EPOCH_OWN_SET || api.public.epoch != 0))
-            rc = type->restore(&api.public, (struct loom_slice){rdb.at, rdb.bytes});
+            rc = type->restore(&api.public, rdb);
         command_api_call_end(&api);
     }
     if (rc != 0 && !api.failed) call_error(call, "Bad data format");

@@ -50,7 +50,7 @@ int command_api_dump(struct call *call, const struct loom_type *type, struct loo
 /* command_api_restore() stores the RDB-encoded value in key 0. It tries the restore() function of
  * each type until one recognizes the data. On failure, it writes an error reply and returns a
  * negative code. */
-int command_api_restore(struct call *call, struct slice rdb);
+int command_api_restore(struct call *call, struct loom_slice rdb);
 
 /* ---- internal to the files listed above ----------------------------------------------------- */
 
@@ -142,14 +142,14 @@ static inline void command_api_call_begin(struct command_api_call *api, struct c
     c->host = &command_api_host;
     c->argc = call->argc;
     c->n_keys = call->n_keys;
-    c->argv = (const struct loom_slice *)(const void *)call->argv;
+    c->argv = call->argv;
     c->now_ms = call->now_ms;
     c->name = call->command->name;
     c->self = set != EPOCH_OWN_SET ? command_api_plugin_self(set) : NULL;
     c->script = NULL;
     c->resp3 = call->reply->proto == 3;
     api->reply_start = call->reply->bytes;
-    c->epoch = METRIC_READ(command_api_epochs(call)->of[set]);
+    c->epoch = LOAD_RELAXED(command_api_epochs(call)->of[set]);
     api->held_objects = NULL;
     api->scratch = (struct scratch){0};
     api->only_peeks = api->evicts = api->failed = api->blocked = false;
@@ -180,7 +180,7 @@ static inline bool command_api_is_dry_run(const struct command_api_call *api)
 static inline const struct store_key *command_api_key(const struct command_api_call *api,
                                                       uint32_t key)
 {
-    LOOM_ASSERT(key < api->call->n_keys);
+    ASSERT(key < api->call->n_keys);
     return &api->call->keys[key];
 }
 /* command_api_find() looks up the entry of a key, and returns NULL if there is none. It caches the

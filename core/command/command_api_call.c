@@ -13,12 +13,6 @@
 #include "core/store/pool.h"
 #include "core/store/types.h"
 
-LOOM_STATIC_ASSERT(
-    sizeof(struct loom_slice) == sizeof(struct slice) &&
-        offsetof(struct loom_slice, len) == offsetof(struct slice, bytes),
-    "struct loom_slice and struct slice must have the same layout, because arguments "
-    "are passed to plugins without conversion");
-
 /* The length of the format prefix of a verbatim string, such as "txt:". */
 #define VERBATIM_BYTES 4u
 /* One scratch allocation may have this size even if storage.max_memory is lower. */
@@ -205,7 +199,7 @@ bool command_api_holds_object(struct command_api_call *api, uint32_t key)
 {
     const loom_entry *e = command_api_find(api, key, STORE_PEEK);
 
-    return e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT;
+    return e != NULL && entry_type(e) == ENTRY_TYPE_OBJECT;
 }
 
 static int host_value_get(struct loom_call *c, uint32_t key, const struct loom_type *type,
@@ -222,7 +216,7 @@ static int host_value_get(struct loom_call *c, uint32_t key, const struct loom_t
     *ret = (struct loom_value){{NULL, 0}, NULL};
     if (e == NULL) return 0;
     if (value_type(e) != type) return loom_reply_error(c, CALL_WRONGTYPE);
-    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) {
+    if (entry_type(e) == ENTRY_TYPE_OBJECT) {
         ret->object = object_of(e)->data;
         return 0;
     }
@@ -281,8 +275,7 @@ int command_api_put(struct command_api_call *api, uint32_t key, struct store_put
 static int host_value_set(struct loom_call *c, uint32_t key, const struct loom_type *type,
                           struct loom_slice packed, uint64_t expires_ms)
 {
-    struct store_put put = {
-        .value = {packed.data, packed.len}, .kind = types_kind(type), .is_update = true};
+    struct store_put put = {.value = packed, .kind = types_kind(type), .is_update = true};
 
     if (packed.len > STORE_VALUE_MAX) return command_api_failed(command_api_of(c), LOOM_E_LIMIT);
     return command_api_put(command_api_of(c), key, &put, expires_ms);
@@ -294,9 +287,9 @@ static int host_object_store(struct loom_call *c, uint32_t key, struct loom_obje
     struct object *object =
         (struct object *)(void *)((char *)created.data - offsetof(struct object, data));
     struct store_put put = {
-        .value = {"", 0}, .blob = &object->blob, .kind = LOOM_TYPE_OBJECT, .is_changing = true};
+        .value = {"", 0}, .blob = &object->blob, .kind = ENTRY_TYPE_OBJECT, .is_changing = true};
 
-    LOOM_ASSERT(object->key == NULL);
+    ASSERT(object->key == NULL);
     object->charge = object->heap_bytes;
     int rc = command_api_put(command_api_of(c), key, &put, expires_ms);
 
@@ -312,7 +305,7 @@ static int host_object_modify(struct loom_call *c, uint32_t key, struct loom_obj
 
     if (command_api_is_dry_run(api)) /* A dry run has not really stored an adopted object. */
         return command_api_failed(api, LOOM_E_CANCELLED);
-    LOOM_ASSERT(e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT);
+    ASSERT(e != NULL && entry_type(e) == ENTRY_TYPE_OBJECT);
     struct object *object = object_of(e);
 
     /* The call already holds the object, because a command may name the same key twice. */
@@ -321,7 +314,7 @@ static int host_object_modify(struct loom_call *c, uint32_t key, struct loom_obj
         return 0;
     }
     if (partition_change(k, &api->found, &object) != 0) return host_reply_nomem(c);
-    loom_blob_hold(&object->blob);
+    blob_hold(&object->blob);
     object->key = k;
     if (api->call->command->flags & COMMAND_GROWS) object->heap_max_bytes = object_limit(api);
     *ret = hold_object(api, object);
@@ -334,7 +327,7 @@ static int host_object_set_last_expiry(struct loom_call *c, uint32_t key, uint64
     loom_entry *e = command_api_find(api, key, STORE_PEEK);
 
     if (command_api_is_dry_run(api)) return 0;
-    LOOM_ASSERT(e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT);
+    ASSERT(e != NULL && entry_type(e) == ENTRY_TYPE_OBJECT);
     partition_end_at(e, ends_ms);
     return 0;
 }
@@ -427,7 +420,7 @@ static bool host_block(struct loom_call *c, const struct loom_wait *wait)
 {
     struct command_api_call *api = command_api_of(c);
 
-    LOOM_ASSERT(api->call->command->flags & COMMAND_BLOCKS);
+    ASSERT(api->call->command->flags & COMMAND_BLOCKS);
     api->blocked = !api->call->locked;
     if (api->blocked) blocking_begin(api->call, wait);
     return api->blocked;
@@ -463,7 +456,7 @@ static int64_t host_clock_skew_ms(struct loom_call *c)
 
 static int host_parse_int(struct loom_call *c, struct loom_slice text, int64_t *ret)
 {
-    if (bytes_to_i64(slice_of(text.data, text.len), ret)) return 0;
+    if (bytes_to_i64(text, ret)) return 0;
     return loom_reply_error(c, "ERR value is not an integer or out of range");
 }
 
@@ -529,12 +522,12 @@ static void settle_object(struct object *object)
 {
     const struct store_key *key = object->key;
     /* Without undo records, only a key can hold a second reference. */
-    bool is_stored = key != NULL && METRIC_READ(object->blob.refs) > 1;
+    bool is_stored = key != NULL && LOAD_RELAXED(object->blob.refs) > 1;
 
     if (is_stored && (effects_are_recorded() || object_due_ms(object) != 0)) {
         loom_entry *e = key_index_find(&key->partition->keys, &key->key);
 
-        is_stored = e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT && object_of(e) == object;
+        is_stored = e != NULL && entry_type(e) == ENTRY_TYPE_OBJECT && object_of(e) == object;
         if (is_stored && object_due_ms(object) != 0)
             object_schedule(key->partition, e, key->key.hash);
     }
@@ -555,7 +548,7 @@ void command_api_call_cleanup(struct command_api_call *api)
         settle_object(object);
         object->key = NULL;
         object->heap_max_bytes = UINT64_MAX;
-        loom_blob_drop(&object->blob);
+        blob_drop(&object->blob);
     }
     if (api->scratch.chunks != NULL) scratch_reset(&api->scratch, 0);
 }

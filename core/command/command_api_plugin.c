@@ -189,8 +189,7 @@ int command_api_register_bundled(void)
         const struct loom_command_ops *ops = bundled_plugin(entry)->ops;
 
         /* The plugin's CMakeLists.txt must declare its TYPE. */
-        LOOM_ASSERT(ops->type == NULL ||
-                    (entry->type && strcmp(entry->type, ops->type->name) == 0));
+        ASSERT(ops->type == NULL || (entry->type && strcmp(entry->type, ops->type->name) == 0));
         rc = command_api_register(ops, EPOCH_OWN_SET);
     }
     return rc;

@@ -96,9 +96,8 @@ bool command_api_reply_value(struct loom_call *c, uint32_t key, enum loom_lookup
     struct command_api_call *api = command_api_of(c);
     loom_entry *e = command_api_find(api, key, (enum store_lookup_mode)as);
 
-    if (__builtin_expect(e == NULL || (e->size_flags & LOOM_ENTRY_OUTLINE) ||
-                             loom_entry_type(e) != LOOM_TYPE_STRING,
-                         0))
+    if (__builtin_expect(
+            e == NULL || (e->size_flags & ENTRY_OUTLINE) || entry_type(e) != ENTRY_TYPE_STRING, 0))
         return reply_found(api, 0, UINT64_MAX);
     reply_bulk(api->call->reply, entry_value_part(e), loom_entry_value_bytes(e));
     return true;
@@ -125,7 +124,7 @@ __attribute__((noinline)) static bool all_values_fit(const struct call *call)
     for (uint32_t i = 0; i < keys.n; i++) {
         uint32_t arg = key_positions_at(&keys, i) + 1;
 
-        if (arg < call->argc && call->argv[arg].bytes >= max_bytes) return false;
+        if (arg < call->argc && call->argv[arg].len >= max_bytes) return false;
     }
     return true;
 }
@@ -152,11 +151,11 @@ int command_api_string_build(struct loom_call *c, uint32_t key, uint64_t bytes, 
     /* A dry run needs only the length. */
     if (command_api_is_dry_run(api)) return command_api_put(api, key, &put, expires_ms);
     if ((put.blob = blob_new(bytes)) == NULL) return command_api_failed(api, LOOM_E_NOMEM);
-    put.value.at = loom_blob_at(put.blob);
-    int rc = fill(c, loom_blob_at(put.blob), bytes, arg);
+    put.value.data = blob_data(put.blob);
+    int rc = fill(c, blob_data(put.blob), bytes, arg);
 
     if (rc == 0) rc = command_api_put(api, key, &put, expires_ms);
-    loom_blob_drop(put.blob);
+    blob_drop(put.blob);
     return rc;
 }
 
@@ -188,17 +187,17 @@ int command_api_string_setrange_arg(struct loom_call *c, uint32_t key, uint64_t 
                                     uint32_t arg)
 {
     struct command_api_call *api = command_api_of(c);
-    struct slice part = api->call->argv[arg];
+    struct loom_slice part = api->call->argv[arg];
     loom_entry *e;
 
-    if (offset > STORE_VALUE_MAX || part.bytes > STORE_VALUE_MAX - offset)
+    if (offset > STORE_VALUE_MAX || part.len > STORE_VALUE_MAX - offset)
         return command_api_failed(api, LOOM_E_LIMIT);
     if (find_string(c, key, LOOM_LOOKUP_NOTOUCH, &e) != 0) return LOOM_E_INVALID;
-    uint64_t was = e != NULL ? value_bytes(e) : 0, end = offset + part.bytes;
+    uint64_t was = e != NULL ? value_bytes(e) : 0, end = offset + part.len;
     char *at;
     int rc = partition_edit_range(command_api_key(api, key), e, end > was ? end : was, offset,
-                                  part.bytes, &at);
+                                  part.len, &at);
 
-    if (rc == 0) memcpy(at + offset, part.at, part.bytes);
+    if (rc == 0) memcpy(at + offset, part.data, part.len);
     return edit_done(api, rc);
 }

@@ -20,7 +20,7 @@ int epoch_set_add(const struct epoch_set *set)
 
 const struct epoch_set *epoch_set_at(uint32_t i) { return i < n_sets ? &sets[i] : NULL; }
 
-int epoch_set_find(struct slice name)
+int epoch_set_find(struct loom_slice name)
 {
     for (uint32_t i = EPOCH_OWN_SET + 1; i < n_sets; i++)
         if (slice_equal(name, slice_of(sets[i].name, strlen(sets[i].name)))) return (int)i;

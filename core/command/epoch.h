@@ -44,7 +44,7 @@ int epoch_set_add(const struct epoch_set *set);
 const struct epoch_set *epoch_set_at(uint32_t i);
 /* epoch_set_find() returns the index of the named plugin's set, or -1 if that plugin is not
  * loaded. */
-int epoch_set_find(struct slice name);
+int epoch_set_find(struct loom_slice name);
 
 /* epochs_newest() returns the newest epoch that this process supports for each set. */
 const struct epochs *epochs_newest(void);

@@ -73,7 +73,7 @@ bool execute_hash_keys(struct executor *x, struct call *call)
         return call_syntax_error(call);
     if (!executor_keys(x, positions.n)) return call_failed(call, LOOM_E_NOMEM);
     for (uint32_t i = 0; i < positions.n; i++) {
-        struct slice name = call->argv[key_positions_at(&positions, i)];
+        struct loom_slice name = call->argv[key_positions_at(&positions, i)];
 
         if (!key_fits(call, name)) return false;
         store_key_make(x->store, name, call->session->db, &x->keys[i]);
@@ -137,7 +137,7 @@ static inline void run_locked(struct call *call)
 /* take_time() sets the time of a call that has locked p in a logged store. */
 static inline void take_time(struct call *call, const struct partition *p)
 {
-    if (METRIC_READ(p->log->is_writable)) call->now_ms = store_log_advance(p->log, call->now_ms);
+    if (LOAD_RELAXED(p->log->is_writable)) call->now_ms = store_log_advance(p->log, call->now_ms);
     if (call->now_ms < p->now_ms) call->now_ms = p->now_ms;
 }
 
@@ -186,7 +186,7 @@ FLATTEN __attribute__((noinline)) static void run_one_key(struct call *call, str
     call->n_keys = 1;
     partition_lock(key->partition, call->now_ms);
     key_refresh(call, key);
-    if (__builtin_expect(METRIC_READ(key->partition->log) != NULL, 0))
+    if (__builtin_expect(LOAD_RELAXED(key->partition->log) != NULL, 0))
         run_one_logged_key(call, key->partition);
     else run_locked(call);
     partition_unlock(key->partition);
@@ -228,7 +228,7 @@ void execute_call(struct executor *x, struct call *call)
     } else if (command->first_key == 0 || (command->flags & COMMAND_OWN_LOCKS)) {
         command->run(call);
     } else if (one_key(command, call->argc)) {
-        struct slice name = call->argv[command->first_key];
+        struct loom_slice name = call->argv[command->first_key];
         struct store_key key;
 
         if (!key_fits(call, name)) return;
@@ -288,7 +288,7 @@ static bool deferred(struct executor *x, struct call *call, struct prepared *pre
     /* The reply to a write waits for its invalidations only if the write is a request. */
     if (prepared->hashed && executor_has_lease(x, &prepared->key) &&
         call->session->waiting == SESSION_CLEAR &&
-        !METRIC_READ(prepared->key.partition->notifies_changes))
+        !LOAD_RELAXED(prepared->key.partition->notifies_changes))
         return false;
     if (!(call->command->flags & COMMAND_WRITE) && call->session->waiting == SESSION_CLEAR &&
         !call->met_hazard && !(x->propose_reads && (call->command->flags & COMMAND_ROUTED)))
@@ -328,7 +328,7 @@ static uint64_t sum_of_marks(const struct store *store, bool *ret_is_quiet)
     uint64_t sum = 0;
 
     for (uint32_t i = 0; i < store_n_partitions(store); i++) {
-        const struct store_log *log = METRIC_READ(store_partition(store, i)->log);
+        const struct store_log *log = LOAD_RELAXED(store_partition(store, i)->log);
 
         sum += __atomic_load_n(&log->marked, __ATOMIC_SEQ_CST);
         *ret_is_quiet &= store_log_is_quiet(log);
@@ -614,7 +614,7 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
         return;
     }
     bool skip = session->reply_skip_next;
-    uint64_t slow_ns = METRIC_READ(x->slow_ns);
+    uint64_t slow_ns = LOAD_RELAXED(x->slow_ns);
     bool timed = def != NULL && (!(def->flags & COMMAND_FAST) || slow_ns < EXECUTE_TIME_ALL_NS);
     uint64_t start_ns = timed ? clock_monotonic_ns() : 0;
 
@@ -685,7 +685,7 @@ static size_t run_chunk(struct executor *x, struct session *session, struct repl
         pthread_mutex_unlock(&script_lock);
     }
     if (i > 0 && all[i - 1].command != NULL)
-        METRIC_SET(session->last_command, (uint16_t)command_index(all[i - 1].command));
+        STORE_RELAXED(session->last_command, (uint16_t)command_index(all[i - 1].command));
     uint64_t ns = clock_monotonic_ns() - start_ns;
 
     count_batch(x, all, i, ns, timed);

@@ -86,7 +86,7 @@ struct executor {
     /* An array of command_count() elements, indexed by command_index(). */
     struct command_stats *stats;
     /* The slow-log threshold. UINT64_MAX disables FILTER_SLOW. Any thread may change it with
-     * METRIC_SET(). */
+     * STORE_RELAXED(). */
     uint64_t slow_ns;
     uint64_t n_errors; /* The number of error replies sent. */
     /* A recent measurement of the time that a group's worker takes for one short command. */
@@ -103,7 +103,7 @@ struct executor {
     const uint64_t *leases_ms;
     uint64_t batch_ms;
     /* Not 0 while data are being loaded. Commands without COMMAND_LOADING are then refused. Any
-     * thread may change it with METRIC_SET(). */
+     * thread may change it with STORE_RELAXED(). */
     uint32_t loading;
     struct filter_list filters;
     struct store_key *keys; /* A reusable array that executor_keys() grows. */
@@ -143,8 +143,8 @@ static inline int64_t executor_clock_skew_s(const struct executor *x)
 /* This struct holds the arguments of one parsed command. The members are as in struct call. */
 struct execute_item {
     uint32_t argc;
-    const struct slice *argv;
-    struct loom_blob *const *blobs;
+    const struct loom_slice *argv;
+    struct blob *const *blobs;
 };
 /* execute_batch() runs n commands of one session in order. Each writes exactly one reply, unless
  * the client has turned replies off. The function stops early if session->close_after_reply is set,

@@ -8,8 +8,8 @@ void filters_add(struct filter_list *list, const struct command_filter *filter)
     uint32_t n = 0;
 
     while (list->all[n] != NULL) n++;
-    LOOM_ASSERT(n < FILTERS_MAX);
-    LOOM_ASSERT(filter->review == NULL || list->reviewing == 0);
+    ASSERT(n < FILTERS_MAX);
+    ASSERT(filter->review == NULL || list->reviewing == 0);
     list->all[n] = filter;
     if (filter->after != NULL) list->measuring |= 1u << n;
     if (filter->review != NULL) list->reviewing |= 1u << n;
@@ -58,7 +58,7 @@ enum review_result filters_review(struct call *call, enum reviewed_reply reply, 
 {
     const struct filter_list *list = &call->executor->filters;
 
-    LOOM_ASSERT(list->reviewing != 0);
+    ASSERT(list->reviewing != 0);
     return list->all[__builtin_ctz(list->reviewing)]->review(call, reply, since_ms);
 }
 
@@ -67,7 +67,8 @@ __attribute__((noinline)) void filters_report_slow(const struct call *call, uint
     filters_after(call, FILTER_SLOW, &(struct command_outcome){.took_ns = took_ns});
 }
 
-__attribute__((noinline)) void filters_report_error(const struct call *call, struct slice error)
+__attribute__((noinline)) void filters_report_error(const struct call *call,
+                                                    struct loom_slice error)
 {
     filters_after(call, FILTER_ADMINISTRATIVE, &(struct command_outcome){.error = error});
 }

@@ -25,10 +25,10 @@ enum filter_selection {
 
 /* The outcome of a command. The selection of a filter determines which members are set. */
 struct command_outcome {
-    uint64_t took_ns;     /* FILTER_ALL and FILTER_SLOW. */
-    uint64_t reply_bytes; /* FILTER_ALL. */
-    uint8_t db;           /* FILTER_ALL. */
-    struct slice error;   /* FILTER_ADMINISTRATIVE: the error reply, without its '-'. */
+    uint64_t took_ns;        /* FILTER_ALL and FILTER_SLOW. */
+    uint64_t reply_bytes;    /* FILTER_ALL. */
+    uint8_t db;              /* FILTER_ALL. */
+    struct loom_slice error; /* FILTER_ADMINISTRATIVE: the error reply, without its '-'. */
 };
 
 /* These are the argument and the result of review(). */
@@ -91,7 +91,7 @@ void filters_add(struct filter_list *list, const struct command_filter *filter);
 uint32_t filters_bit(const struct filter_list *list, const struct command_filter *filter);
 static inline uint32_t filters_enabled(const struct filter_list *list)
 {
-    return METRIC_READ(list->enabled);
+    return LOAD_RELAXED(list->enabled);
 }
 /* filter_is_enabled() returns true if the filter is enabled in the executor of the call. */
 bool filter_is_enabled(const struct call *call, const struct command_filter *filter);
@@ -105,6 +105,6 @@ enum review_result filters_review(struct call *call, enum reviewed_reply reply, 
 /* These two functions are filters_after() for FILTER_SLOW and FILTER_ADMINISTRATIVE. They keep the
  * outcome out of the stack frame that every command uses. */
 void filters_report_slow(const struct call *call, uint64_t took_ns);
-void filters_report_error(const struct call *call, struct slice error);
+void filters_report_error(const struct call *call, struct loom_slice error);
 
 #endif

@@ -21,13 +21,13 @@ struct call normalize_original(const struct call *call)
     return original;
 }
 
-int normalize_replace(struct call *call, struct normalized *n, uint32_t arg, struct slice with,
-                      struct loom_blob *blob)
+int normalize_replace(struct call *call, struct normalized *n, uint32_t arg, struct loom_slice with,
+                      struct blob *blob)
 {
     if (n->argv == NULL) {
         n->argv = mem_alloc(MEM_BUFFER, call->argc * (sizeof *n->argv + sizeof *n->blobs));
         if (n->argv == NULL) return LOOM_E_NOMEM;
-        n->blobs = (struct loom_blob **)(void *)(n->argv + call->argc);
+        n->blobs = (struct blob **)(void *)(n->argv + call->argc);
         for (uint32_t i = 0; i < call->argc; i++) {
             n->argv[i] = call->argv[i];
             n->blobs[i] = call_blob(call, i);
@@ -117,7 +117,7 @@ int normalize_begin(struct call *call, struct normalized *n)
 
 void normalize_end(struct call *call, struct normalized *n)
 {
-    loom_blob_drop(n->payload);
+    blob_drop(n->payload);
     if (n->argv == NULL) return;
     latest_rewrite = NULL;
     call->argv = n->client_argv;

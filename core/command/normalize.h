@@ -16,11 +16,11 @@
 
 /* This struct holds the rewritten arguments of one call, and the client's original arguments. */
 struct normalized {
-    const struct slice *client_argv;
-    struct loom_blob *const *client_blobs;
-    struct slice *argv; /* The rewritten arguments, or NULL if nothing was rewritten. */
-    struct loom_blob **blobs;
-    struct loom_blob *payload; /* NULL, or a blob that normalize_end() releases. */
+    const struct loom_slice *client_argv;
+    struct blob *const *client_blobs;
+    struct loom_slice *argv; /* The rewritten arguments, or NULL if nothing was rewritten. */
+    struct blob **blobs;
+    struct blob *payload; /* NULL, or a blob that normalize_end() releases. */
     char digits[24];
 };
 
@@ -35,14 +35,14 @@ struct call normalize_original(const struct call *call);
 /* normalize_replace() replaces the argument `arg` with `with`, without copying the bytes. It is
  * meant for a command's own normalize function. `blob` is the blob that contains `with`, or NULL.
  * It returns 0 or LOOM_E_NOMEM. */
-int normalize_replace(struct call *call, struct normalized *n, uint32_t arg, struct slice with,
-                      struct loom_blob *blob);
+int normalize_replace(struct call *call, struct normalized *n, uint32_t arg, struct loom_slice with,
+                      struct blob *blob);
 /* normalize_time() converts one argument, a Unix time in units of unit_ms milliseconds, to the
  * steady clock. Call it at most once per command. It returns 0 or LOOM_E_NOMEM. */
 int normalize_time(struct call *call, struct normalized *n, uint32_t arg, int64_t unit_ms);
 /* normalize_is_comparison() returns true for an option of SET whose next argument is compared with
  * the stored value. */
-static inline bool normalize_is_comparison(struct slice option)
+static inline bool normalize_is_comparison(struct loom_slice option)
 {
     return slice_is(option, "ifeq") || slice_is(option, "ifne") || slice_is(option, "ifdeq") ||
            slice_is(option, "ifdne");

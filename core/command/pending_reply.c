@@ -21,21 +21,22 @@ static const uint64_t *charged_kib;
 
 void pending_reply_set_limit(uint64_t bytes, const uint64_t *others_kib)
 {
-    METRIC_SET(charged_kib, others_kib);
+    STORE_RELAXED(charged_kib, others_kib);
     __atomic_store_n(&stored_max, bytes, __ATOMIC_RELEASE);
 }
 
-uint64_t pending_reply_limit(void) { return METRIC_READ(stored_max); }
+uint64_t pending_reply_limit(void) { return LOAD_RELAXED(stored_max); }
 
 static bool fits_common_limit(size_t bytes)
 {
     uint64_t most = __atomic_load_n(&stored_max, __ATOMIC_ACQUIRE);
 
     if (most == 0) return true;
-    const uint64_t *others_kib = METRIC_READ(charged_kib);
+    const uint64_t *others_kib = LOAD_RELAXED(charged_kib);
 
     /* The eighth leaves space for small replies while other clients use their whole budget. */
-    return METRIC_READ(stored_bytes) + (METRIC_READ(*others_kib) << 10) + bytes <= most + most / 8;
+    return LOAD_RELAXED(stored_bytes) + (LOAD_RELAXED(*others_kib) << 10) + bytes <=
+           most + most / 8;
 }
 
 static bool may_store_reply(const struct reply *reply)
@@ -51,12 +52,12 @@ size_t pending_reply_growth_bytes(const struct reply *reply, size_t buffered, si
     /* A buffer of more than half the limit has its final size (see next_capacity() in reply.c). */
     bool grows = reply->start + buffered + step > reply->capacity;
 
-    return grows && buffered + reply->bytes <= METRIC_READ(stored_max) ? reply->bytes : 0;
+    return grows && buffered + reply->bytes <= LOAD_RELAXED(stored_max) ? reply->bytes : 0;
 }
 
 static size_t extend_stored(struct reply *reply, size_t waiting, size_t buffered)
 {
-    uint64_t most = METRIC_READ(stored_max);
+    uint64_t most = LOAD_RELAXED(stored_max);
 
     reply->expected_max = most;
     buffered += pending_reply_growth_bytes(reply, buffered, STEP_BYTES);
@@ -66,7 +67,7 @@ static size_t extend_stored(struct reply *reply, size_t waiting, size_t buffered
 void pending_reply_begin(struct reply *reply, int proto)
 {
     reply->extend = extend_stored;
-    reply_begin(reply, proto, METRIC_READ(stored_max) != 0 ? STEP_BYTES : 0);
+    reply_begin(reply, proto, LOAD_RELAXED(stored_max) != 0 ? STEP_BYTES : 0);
 }
 
 struct pending_reply *pending_reply_new_done(struct reply *reply, bool silent)

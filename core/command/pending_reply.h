@@ -26,7 +26,7 @@
     struct submit_queue *queue;                     /* NULL for a standalone reply. */             \
     const struct command *command;                                                                 \
     struct transaction *transaction; /* Set for EXEC. */                                           \
-    struct slice *argv;              /* Copies, stored after the request. */                       \
+    struct loom_slice *argv;         /* Copies, stored after the request. */                       \
     size_t bytes;                    /* The memory that it uses. */                                \
     uint64_t took_ns;                /* The run time, on any node. */                              \
     uint64_t client_wait_id;         /* In a cluster: call.wait_id. */                             \

@@ -30,7 +30,7 @@ static bool runs_now(const struct executor *x, const struct prepared *p)
 static bool has_script_key(const struct command *def, const struct execute_item *item)
 {
     return def != NULL && (def->flags & COMMAND_SCRIPT) && item->argc > 3 &&
-           item->argv[3].bytes <= STORE_KEY_MAX;
+           item->argv[3].len <= STORE_KEY_MAX;
 }
 
 /* FLATTEN forces the lookup and the hash functions to be inlined, which saves about
@@ -50,14 +50,14 @@ FLATTEN pthread_mutex_t *prepare_batch(const struct executor *x, uint8_t db,
         p->ns = 0;
         p->not_run = false;
         p->hashed = p->command != NULL && one_key(p->command, item->argc) &&
-                    item->argv[p->command->first_key].bytes <= STORE_KEY_MAX;
+                    item->argv[p->command->first_key].len <= STORE_KEY_MAX;
         if (!p->hashed && !has_script_key(p->command, item)) continue;
-        struct slice name = item->argv[p->hashed ? p->command->first_key : 3];
+        struct loom_slice name = item->argv[p->hashed ? p->command->first_key : 3];
 
-        if (i == n_same && p->hashed && all->hashed && name.bytes == all->key.key.bytes &&
-            memcmp(name.at, all->key.key.at, name.bytes) == 0) {
+        if (i == n_same && p->hashed && all->hashed && name.len == all->key.key.bytes &&
+            memcmp(name.data, all->key.key.at, name.len) == 0) {
             p->key = all->key;
-            p->key.key.at = name.at;
+            p->key.key.at = name.data;
             n_same++;
             continue;
         }

@@ -29,7 +29,7 @@ enum session_waiting {
 
 /* CLIENT LIST reads sessions from other threads. Once a session is in use, the members id,
  * transaction, db, proto, last_command, tracks, redirect, monitors and n_subscriptions must be
- * written with METRIC_SET(). The three names must be written under the event loop's lock. */
+ * written with STORE_RELAXED(). The three names must be written under the event loop's lock. */
 struct session {
     uint64_t id;
     struct transaction *transaction; /* NULL unless MULTI or WATCH is active. */
@@ -82,9 +82,9 @@ struct session {
 
 static inline bool session_is_subscribed(const struct session *session)
 {
-    return (METRIC_READ(session->n_subscriptions[SESSION_CHANNELS]) |
-            METRIC_READ(session->n_subscriptions[SESSION_PATTERNS]) |
-            METRIC_READ(session->n_subscriptions[SESSION_SHARD_CHANNELS])) != 0;
+    return (LOAD_RELAXED(session->n_subscriptions[SESSION_CHANNELS]) |
+            LOAD_RELAXED(session->n_subscriptions[SESSION_PATTERNS]) |
+            LOAD_RELAXED(session->n_subscriptions[SESSION_SHARD_CHANNELS])) != 0;
 }
 /* session_is_resp2_subscriber() returns true if the client is subscribed and uses RESP2. Such a
  * client may send only a few commands, because it could not distinguish most replies from published

@@ -13,7 +13,7 @@
 void stats_count_calls(struct executor *x, const struct command *def, uint64_t ns, uint64_t n)
 {
     struct command_stats *stats = &x->stats[command_index(def)];
-    struct histogram *latency = METRIC_READ(stats->latency);
+    struct histogram *latency = LOAD_RELAXED(stats->latency);
 
     METRIC_ADD(stats->calls, n);
     METRIC_ADD(stats->ns, ns * n);
@@ -48,30 +48,31 @@ void stats_measure_end(const struct call *call, struct measured_start start)
 
 /* ---- errors ---------------------------------------------------------------------------------- */
 
-void error_stats_add(struct error_stats *stats, struct slice code, uint64_t n)
+void error_stats_add(struct error_stats *stats, struct loom_slice code, uint64_t n)
 {
     uint32_t i = 0;
 
     while (i < stats->n &&
            !slice_equal(code, slice_of(stats->all[i].code, strlen(stats->all[i].code))))
         i++;
-    if (i == ERROR_STATS_MAX || code.bytes >= sizeof stats->all[0].code) return;
+    if (i == ERROR_STATS_MAX || code.len >= sizeof stats->all[0].code) return;
     if (i == stats->n) {
-        memcpy(stats->all[i].code, code.at, code.bytes);
+        memcpy(stats->all[i].code, code.data, code.len);
         __atomic_store_n(&stats->n, i + 1, __ATOMIC_RELEASE);
     }
     METRIC_ADD(stats->all[i].count, n);
 }
 
-void stats_count_error(struct executor *x, const struct command *def, struct slice text)
+void stats_count_error(struct executor *x, const struct command *def, struct loom_slice text)
 {
     size_t n = 0;
 
-    while (n < text.bytes && ((text.at[n] >= 'A' && text.at[n] <= 'Z') || text.at[n] == '_')) n++;
-    bool has_code = n > 0 && (n == text.bytes || text.at[n] == ' ' || text.at[n] == '\r');
+    while (n < text.len && ((text.data[n] >= 'A' && text.data[n] <= 'Z') || text.data[n] == '_'))
+        n++;
+    bool has_code = n > 0 && (n == text.len || text.data[n] == ' ' || text.data[n] == '\r');
 
     if (def != NULL) METRIC_ADD(x->stats[command_index(def)].failed, 1);
-    error_stats_add(&x->errors, has_code ? slice_of(text.at, n) : slice_of("ERR", 3), 1);
+    error_stats_add(&x->errors, has_code ? slice_of(text.data, n) : slice_of("ERR", 3), 1);
     METRIC_ADD(x->n_errors, 1);
 }
 
@@ -85,20 +86,21 @@ void stats_count_nested(struct executor *x, const struct command *def, bool has_
     if (has_run && has_failed) METRIC_ADD(stats->failed, 1);
 }
 
-static bool count_if_error(struct executor *x, const struct command *def, struct slice reply_start)
+static bool count_if_error(struct executor *x, const struct command *def,
+                           struct loom_slice reply_start)
 {
-    if (reply_start.bytes == 0 || reply_start.at[0] != '-') return false;
-    stats_count_error(x, def, slice_of(reply_start.at + 1, reply_start.bytes - 1));
+    if (reply_start.len == 0 || reply_start.data[0] != '-') return false;
+    stats_count_error(x, def, slice_of(reply_start.data + 1, reply_start.len - 1));
     return true;
 }
 
-void stats_count_run(const struct call *call, struct slice reply_start, uint64_t ns)
+void stats_count_run(const struct call *call, struct loom_slice reply_start, uint64_t ns)
 {
     struct executor *x = call->executor;
 
     stats_count_calls(x, call->command, ns, 1);
     count_if_error(x, call->command, reply_start);
-    if (ns >= METRIC_READ(x->slow_ns)) filters_report_slow(call, ns);
+    if (ns >= LOAD_RELAXED(x->slow_ns)) filters_report_slow(call, ns);
 }
 
 /* ---- replies that arrive later -------------------------------------------------------------- */
@@ -117,7 +119,7 @@ static struct reply_cursor cursor_first(const struct reply *reply)
     return (struct reply_cursor){reply, reply->start, reply->blob_start, 0};
 }
 
-static struct slice cursor_rest(const struct reply_cursor *cursor)
+static struct loom_slice cursor_rest(const struct reply_cursor *cursor)
 {
     if (cursor->at >= cursor->reply->bytes) return slice_of("", 0);
     return slice_of(cursor->reply->at + cursor->at, cursor->reply->bytes - cursor->at);
@@ -128,10 +130,10 @@ static struct slice cursor_rest(const struct reply_cursor *cursor)
 static uint64_t cursor_step(struct reply_cursor *cursor)
 {
     const struct reply *reply = cursor->reply;
-    struct slice rest = cursor_rest(cursor);
+    struct loom_slice rest = cursor_rest(cursor);
     const struct reply_token token = reply_read_head(&rest);
 
-    cursor->at = reply->bytes - (reply_token_is_valid(token) ? rest.bytes : 0);
+    cursor->at = reply->bytes - (reply_token_is_valid(token) ? rest.len : 0);
     if (!token.has_body) return token.n_elements;
     bool is_blob = cursor->blob < reply->n_blobs && reply->blobs[cursor->blob].at == cursor->at;
 
@@ -163,7 +165,7 @@ static void count_queued(const struct call *exec, const struct transaction *t,
         call.argc = q->argc;
         call.argv = q->argv;
         if (!q->has_reply) stats_count_run(&call, cursor_rest(cursor), own_ns);
-        for (uint64_t n = 1; n > 0 && cursor_rest(cursor).bytes > 0; n--) n += cursor_step(cursor);
+        for (uint64_t n = 1; n > 0 && cursor_rest(cursor).len > 0; n--) n += cursor_step(cursor);
         if (!q->has_reply && stats_are_measured(call.executor))
             report_measured(&call, q->db, own_ns, cursor->at + cursor->blob_bytes - before);
     }

@@ -5,7 +5,7 @@
  * with its run time, and stats_count_reply() counts it then. The run time excludes waiting for
  * disks and peers.
  *
- * Thread: the executor's thread. Other threads read the counters with METRIC_READ(). */
+ * Thread: the executor's thread. Other threads read the counters with LOAD_RELAXED(). */
 #ifndef CORE_COMMAND_STATS_H
 #define CORE_COMMAND_STATS_H
 
@@ -15,14 +15,14 @@
 void stats_count_calls(struct executor *x, const struct command *def, uint64_t ns, uint64_t n);
 /* stats_count_error() counts an error reply. `text` is the error without its leading '-'. `def` is
  * the command that failed, or NULL if no command ran. */
-void stats_count_error(struct executor *x, const struct command *def, struct slice text);
+void stats_count_error(struct executor *x, const struct command *def, struct loom_slice text);
 /* stats_count_nested() counts a command that a script has called, on the node that runs the script.
  * Its time is attributed to the script. If has_run is false, the command counts as rejected. */
 void stats_count_nested(struct executor *x, const struct command *def, bool has_run,
                         bool has_failed);
 /* stats_count_run() counts one call that took ns nanoseconds, and reports it if it was slow.
  * It also counts an error if reply_start, the beginning of the reply, is one. */
-void stats_count_run(const struct call *call, struct slice reply_start, uint64_t ns);
+void stats_count_run(const struct call *call, struct loom_slice reply_start, uint64_t ns);
 /* stats_count_reply() counts a call that hooks.propose took over (EXECUTE_TAKEN), when its reply
  * arrives. For EXEC, t is the transaction. EXEC itself has already been counted, so the function
  * counts the queued commands and divides the time among them. t is NULL for other commands. */
@@ -49,7 +49,7 @@ void stats_measure_end(const struct call *call, struct measured_start start);
 
 /* error_stats_add() adds n to the count of an error code. It ignores a new code if ERROR_STATS_MAX
  * codes are already present. */
-void error_stats_add(struct error_stats *stats, struct slice code, uint64_t n);
+void error_stats_add(struct error_stats *stats, struct loom_slice code, uint64_t n);
 
 /* stats_count_if_error() counts an error if the reply that starts at the byte offset `before` is
  * one. */

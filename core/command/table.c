@@ -52,10 +52,10 @@ static inline uint64_t lower8(uint64_t word)
 
 /* name_load() packs a name into *ret, and returns false if the name is empty or too long. It uses
  * overlapping loads, so it needs no loop and never reads past the end of the name. */
-static inline bool name_load(struct slice text, struct name *ret)
+static inline bool name_load(struct loom_slice text, struct name *ret)
 {
-    const char *at = text.at;
-    size_t n = text.bytes;
+    const char *at = text.data;
+    size_t n = text.len;
     uint64_t head = 0, tail = 0;
 
     if (n == 0 || n > NAME_MAX_BYTES) return false;
@@ -97,7 +97,7 @@ static inline struct slot *slot_of(const struct name *name)
     }
 }
 
-static __attribute__((cold, noinline)) const struct command *find_long_name(struct slice text)
+static __attribute__((cold, noinline)) const struct command *find_long_name(struct loom_slice text)
 {
     for (size_t i = 0; i < n_defs; i++)
         if (slice_is(text, defs[i].name)) return &defs[i];
@@ -106,7 +106,7 @@ static __attribute__((cold, noinline)) const struct command *find_long_name(stru
 
 /* register_child() adds a subcommand to a registered command. The parent receives a longer copy of
  * its list of subcommands, sorted by name. */
-static int register_child(const struct command *child, struct slice parent_name)
+static int register_child(const struct command *child, struct loom_slice parent_name)
 {
     static struct command lists[EXTENDED_MAX][EXTENDED_CHILDREN_MAX + 1];
     const struct command *parent = command_find(parent_name);
@@ -127,10 +127,10 @@ static int register_child(const struct command *child, struct slice parent_name)
 
 static int register_parent(const struct command *def)
 {
-    struct slice text = slice_of(def->name, strlen(def->name));
+    struct loom_slice text = slice_of(def->name, strlen(def->name));
     struct name name;
 
-    if (n_defs == COMMANDS_MAX || text.bytes == 0) return LOOM_E_LIMIT;
+    if (n_defs == COMMANDS_MAX || text.len == 0) return LOOM_E_LIMIT;
     if (command_find(text) != NULL) return LOOM_E_INVALID;
     defs[n_defs++] = *def;
     if (name_load(text, &name)) *slot_of(&name) = (struct slot){name, (uint32_t)n_defs};
@@ -150,7 +150,7 @@ int command_register(const struct command *from)
     return rc;
 }
 
-const struct command *command_find(struct slice text)
+const struct command *command_find(struct loom_slice text)
 {
     struct name name;
     const struct slot *slot;
@@ -160,7 +160,7 @@ const struct command *command_find(struct slice text)
     return slot->index_plus_1 != 0 ? &defs[slot->index_plus_1 - 1] : NULL;
 }
 
-const struct command *command_child(const struct command *parent, struct slice name)
+const struct command *command_child(const struct command *parent, struct loom_slice name)
 {
     if (parent->children == NULL) return NULL;
     for (const struct command *child = parent->children; child->name != NULL; child++) {
@@ -170,7 +170,7 @@ const struct command *command_child(const struct command *parent, struct slice n
     return NULL;
 }
 
-const struct command *command_resolve(uint32_t argc, const struct slice *argv)
+const struct command *command_resolve(uint32_t argc, const struct loom_slice *argv)
 {
     const struct command *command = command_find(argv[0]);
 
@@ -185,7 +185,7 @@ size_t command_count(void) { return n_defs; }
 
 const struct command *command_at(size_t i)
 {
-    LOOM_ASSERT(i < n_defs);
+    ASSERT(i < n_defs);
     return &defs[i];
 }
 
@@ -196,14 +196,14 @@ size_t command_index(const struct command *command)
     const struct command *parent =
         command_find(slice_of(command->name, strcspn(command->name, "|")));
 
-    LOOM_ASSERT(parent != NULL);
+    ASSERT(parent != NULL);
     return (size_t)(parent - defs);
 }
 
 /* find_key_group() returns the number of keys in one key group, and stores the index of the first
  * in *ret_first. It returns 0 if the arguments do not specify a valid group. */
 static uint32_t find_key_group(const struct loom_key_spec *group, uint32_t step, uint32_t argc,
-                               const struct slice *argv, uint32_t *ret_first)
+                               const struct loom_slice *argv, uint32_t *ret_first)
 {
     int64_t base = 0, n;
 
@@ -223,8 +223,8 @@ static uint32_t find_key_group(const struct loom_key_spec *group, uint32_t step,
     return (uint32_t)(group->first_half ? n / 2 : n);
 }
 
-bool command_key_positions(const struct command *command, uint32_t argc, const struct slice *argv,
-                           struct key_positions *ret)
+bool command_key_positions(const struct command *command, uint32_t argc,
+                           const struct loom_slice *argv, struct key_positions *ret)
 {
     const struct loom_key_spec *groups = command->key_groups;
     int64_t first = command->first_key, last = command->last_key, step = command->key_step;
@@ -242,7 +242,7 @@ bool command_key_positions(const struct command *command, uint32_t argc, const s
     return true;
 }
 
-int command_keys(const struct command *command, uint32_t argc, const struct slice *argv,
+int command_keys(const struct command *command, uint32_t argc, const struct loom_slice *argv,
                  uint32_t *ret, uint32_t capacity)
 {
     struct key_positions positions;

@@ -24,7 +24,7 @@
 struct transaction *transaction_get(struct session *session)
 {
     if (session->transaction == NULL)
-        METRIC_SET(session->transaction, mem_zalloc(MEM_CONN, sizeof *session->transaction));
+        STORE_RELAXED(session->transaction, mem_zalloc(MEM_CONN, sizeof *session->transaction));
     return session->transaction;
 }
 
@@ -48,7 +48,7 @@ void transaction_trim(struct session *session)
     if (t == NULL || t->in_multi || t->watched.n > 0) return;
     watched_clear(&t->watched, 0, true); /* This frees the empty hash table. */
     mem_free(MEM_CONN, t);
-    METRIC_SET(session->transaction, NULL);
+    STORE_RELAXED(session->transaction, NULL);
 }
 
 void transaction_destroy(struct transaction *t)
@@ -113,10 +113,10 @@ static int gather_partitions(struct transaction *t, const struct call *call)
         t->keys_capacity = positions.n;
     }
     for (uint32_t i = 0; i < positions.n; i++) {
-        struct slice name = call->argv[key_positions_at(&positions, i)];
+        struct loom_slice name = call->argv[key_positions_at(&positions, i)];
         uint16_t slot = store_slot(call->store, name, call->session->db);
 
-        if (name.bytes > STORE_KEY_MAX) return LOOM_E_INVALID;
+        if (name.len > STORE_KEY_MAX) return LOOM_E_INVALID;
         partition_set_add(&t->partitions, store_partition_of_slot(call->store, slot)->index);
     }
     return 0;
@@ -201,7 +201,7 @@ static void run_queued(struct call *exec, struct transaction *t, const struct qu
     struct key_positions positions;
 
     if (q->has_reply) {
-        reply_raw(call.reply, q->argv[0].at, q->argv[0].bytes);
+        reply_raw(call.reply, q->argv[0].data, q->argv[0].len);
         return;
     }
     if (exec->detached) exec->session->db = q->db;
@@ -333,9 +333,9 @@ static void run_exec(struct call *call)
             return;
         }
         /* The queued commands must see a session that is outside MULTI. */
-        METRIC_SET(session->transaction, NULL);
+        STORE_RELAXED(session->transaction, NULL);
         run_all(call, t);
-        METRIC_SET(session->transaction, t);
+        STORE_RELAXED(session->transaction, t);
     }
     transaction_free(session);
 }

@@ -23,12 +23,12 @@
 struct queued {
     struct queued *next;
     const struct command *command;
-    struct loom_blob **blobs; /* NULL if no argument has a blob. */
+    struct blob **blobs; /* NULL if no argument has a blob. */
     uint32_t argc;
     /* The command's database, for use after the transaction is detached from its session. */
     uint8_t db;
     bool has_reply; /* True if the command has already run. argv[0] then holds its reply. */
-    struct slice argv[];
+    struct loom_slice argv[];
 };
 
 /* This enum specifies where the version of a watched key comes from. WATCHED_LOCAL never changes.
@@ -64,7 +64,7 @@ struct watched_set {
 /* This struct is a watched key as it is stored in a log entry. A 64-bit fingerprint represents the
  * key's state at the time of WATCH. */
 struct watched_fingerprint {
-    struct slice key;
+    struct loom_slice key;
     uint64_t fingerprint;
     uint8_t db;      /* The logical database number. */
     bool by_version; /* True if the fingerprint is a version from the Raft log. */
@@ -95,7 +95,7 @@ struct transaction {
 };
 
 /* command_db_after() returns the database that is selected after a command has run in `db`. */
-static inline uint8_t command_db_after(const struct command *command, const struct slice *argv,
+static inline uint8_t command_db_after(const struct command *command, const struct loom_slice *argv,
                                        uint8_t db)
 {
     uint64_t n;

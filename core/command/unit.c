@@ -78,7 +78,7 @@ const char *unit_busy_text(enum unit_kind kind)
 
 const char *unit_busy_error(const struct partition *p)
 {
-    uint32_t after_ms = METRIC_READ(unit_limits.busy_after_ms);
+    uint32_t after_ms = LOAD_RELAXED(unit_limits.busy_after_ms);
     uint64_t now_ms = clock_boot_ms();
     const char *error = NULL;
 
@@ -113,7 +113,7 @@ void unit_exit_stuck(const char *message)
 enum unit_stop unit_poll(void)
 {
     struct unit *u = unit_current, *root = outermost(u);
-    uint64_t now_ms = clock_boot_ms(), timeout_ms = METRIC_READ(unit_limits.timeout_ms);
+    uint64_t now_ms = clock_boot_ms(), timeout_ms = LOAD_RELAXED(unit_limits.timeout_ms);
 
     if (u->stop != UNIT_RUNS || now_ms <= root->polled_ms) return u->stop;
     uint64_t ms = now_ms - root->slow.since_ms;
@@ -147,7 +147,7 @@ static bool is_too_large(struct unit *u, struct effects *fx)
     }
     const struct unit *from =
         u->outer != NULL && u->outer->has_savepoint && can_stop(u->outer) ? u->outer : u;
-    uint64_t max_bytes = METRIC_READ(unit_limits.max_bytes);
+    uint64_t max_bytes = LOAD_RELAXED(unit_limits.max_bytes);
 
     return u->has_filled_log ||
            (max_bytes != 0 && effects_size_since(fx, &from->savepoint.position) > max_bytes);

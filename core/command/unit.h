@@ -31,7 +31,7 @@ extern struct unit_limits {
 static inline bool unit_log_is_full(const struct effects *fx)
 {
     return fx->has_failed ||
-           fx->redo.bytes + fx->notes.bytes > METRIC_READ(unit_limits.max_logged_bytes);
+           fx->redo.bytes + fx->notes.bytes > LOAD_RELAXED(unit_limits.max_logged_bytes);
 }
 
 /* This struct is what other threads see of a slow unit. It describes the innermost unit. */

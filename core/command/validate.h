@@ -33,7 +33,7 @@ static inline bool validate_call(struct call *call)
         !(command->flags & COMMAND_SUBSCRIBED))
         return call_error(call, "Can't execute '%s': only %s are allowed in this context",
                           command->name, call->executor->subscriber_commands);
-    if (__builtin_expect(METRIC_READ(call->executor->loading), 0) &&
+    if (__builtin_expect(LOAD_RELAXED(call->executor->loading), 0) &&
         !(command->flags & COMMAND_LOADING)) {
         reply_error(call->reply, "LOADING LoomCache is loading the dataset in memory");
         return false;
@@ -42,11 +42,10 @@ static inline bool validate_call(struct call *call)
 }
 
 /* key_fits() returns false, after writing an error reply, if the name is too long for a key. */
-static inline bool key_fits(struct call *call, struct slice name)
+static inline bool key_fits(struct call *call, struct loom_slice name)
 {
-    if (__builtin_expect(name.bytes <= STORE_KEY_MAX, 1)) return true;
-    return call_error(call, "key is too long: %zu bytes, the limit is %u", name.bytes,
-                      STORE_KEY_MAX);
+    if (__builtin_expect(name.len <= STORE_KEY_MAX, 1)) return true;
+    return call_error(call, "key is too long: %zu bytes, the limit is %u", name.len, STORE_KEY_MAX);
 }
 
 #endif

@@ -41,7 +41,7 @@ static bool is_hidden(const struct config_key *key)
     return key->def.secret && *key->text != '\0' && strcmp(key->name, "server.requirepass") != 0;
 }
 
-int config_get(struct config *config, struct slice glob,
+int config_get(struct config *config, struct loom_slice glob,
                void (*each)(void *arg, const char *name, const char *value), void *arg)
 {
     struct config_key *first = config->state->keys, *end;
@@ -155,7 +155,7 @@ static int config_translate(const struct config *config, const char *name, const
 
 /* config_encode() converts the bytes that a client sent to the text form of the value. name is the
  * LoomCache or Redis name of the key. */
-static int config_encode(const struct config *config, const char *name, struct slice bytes,
+static int config_encode(const struct config *config, const char *name, struct loom_slice bytes,
                          char ret[OPTION_TEXT_MAX], struct error *error)
 {
     const struct config_key *named = config_find(config, name);
@@ -167,10 +167,10 @@ static int config_encode(const struct config *config, const char *name, struct s
 
         if (is_named && key->def.encode != NULL && key->def.encode(bytes, ret)) return 0;
     }
-    if (bytes.bytes >= OPTION_TEXT_MAX || memchr(bytes.at, '\0', bytes.bytes))
+    if (bytes.len >= OPTION_TEXT_MAX || memchr(bytes.data, '\0', bytes.len))
         return error_set(error, LOOM_E_CONFIG, "expected text of at most %d bytes without NUL",
                          OPTION_TEXT_MAX - 1);
-    snprintf(ret, OPTION_TEXT_MAX, "%.*s", (int)bytes.bytes, bytes.at);
+    snprintf(ret, OPTION_TEXT_MAX, "%.*s", (int)bytes.len, bytes.data);
     return 0;
 }
 
@@ -218,7 +218,7 @@ static int config_batch_add(const struct config *config, struct config_batch *ba
     char name[CONFIG_NAME_MAX] = "", value[OPTION_TEXT_MAX];
     struct config_translation translated = {.config = config};
 
-    if (pair->name.bytes < sizeof name) memcpy(name, pair->name.at, pair->name.bytes);
+    if (pair->name.len < sizeof name) memcpy(name, pair->name.data, pair->name.len);
     int rc = config_encode(config, name, pair->value, value, error);
     struct config_key *key = config_find(config, name);
 
@@ -229,8 +229,8 @@ static int config_batch_add(const struct config *config, struct config_batch *ba
     if (rc == 0 && !translated.has_only_also)
         rc = config_batch_stage(config, batch, key, translated.text, at, error);
     for (size_t i = 0; i < CONFIG_ALSO_MAX && rc == 0; i++) {
-        if (translated.also[i].name.bytes == 0) continue;
-        key = config_find(config, translated.also[i].name.at);
+        if (translated.also[i].name.len == 0) continue;
+        key = config_find(config, translated.also[i].name.data);
         rc = config_batch_add(config, batch, &translated.also[i], at, error);
     }
     if (rc != 0) config_name_own_setting(key, error);

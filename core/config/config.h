@@ -271,7 +271,7 @@ void config_lock(struct config *config);
 void config_unlock(struct config *config);
 
 struct config_pair {
-    struct slice name, value;
+    struct loom_slice name, value;
 };
 /* config_set() implements CONFIG SET. It applies all pairs or none. A name is either LoomCache's
  * ("server.max_clients") or Redis' ("maxclients"), and is case-insensitive. On an error, *ret_at is
@@ -280,7 +280,7 @@ int config_set(struct config *config, const struct config_pair *pairs, size_t n_
                size_t *ret_at, struct error *error);
 /* config_get() implements CONFIG GET. It calls each() once for every LoomCache or Redis name that
  * matches the glob. It returns 0 or LOOM_E_NOMEM. */
-int config_get(struct config *config, struct slice glob,
+int config_get(struct config *config, struct loom_slice glob,
                void (*each)(void *arg, const char *name, const char *value), void *arg);
 /* config_reload() rereads the configuration file, as for SIGHUP. It considers only keys that have
  * changed in the file since it was last read, so other keys keep any value from CONFIG SET. It

@@ -115,9 +115,9 @@ int config_renew_named(struct config *config, const struct config_pair *pair, st
     const char *names = value;
     int rc = 0;
 
-    if (pair->name.bytes >= sizeof word || pair->value.bytes >= sizeof value) return 0;
-    memcpy(word, pair->name.at, pair->name.bytes);
-    memcpy(value, pair->value.at, pair->value.bytes);
+    if (pair->name.len >= sizeof word || pair->value.len >= sizeof value) return 0;
+    memcpy(word, pair->name.data, pair->name.len);
+    memcpy(value, pair->value.data, pair->value.len);
     enum plugin_kind kind = slice_is(pair->name, "maxmemory-policy")
                                 ? PLUGIN_EVICTION
                                 : kind_selected_by(config_find(config, word));

@@ -31,7 +31,7 @@ struct config_key *config_find_in(const struct config *config, const char *secti
 void *config_values(const struct config *config, const struct config_table *table)
 {
     for (size_t i = 0;; i++) {
-        LOOM_ASSERT(i < config->state->n_tables);
+        ASSERT(i < config->state->n_tables);
         if (config->state->tables[i] == table) return config->state->values[i];
     }
 }

@@ -56,7 +56,7 @@ int config_add_table(struct config *config, const struct config_table *table, st
     void *values = state->n_tables == 0 ? config : mem_zalloc(MEM_CONFIG, table->values_bytes);
 
     if (values == NULL) return config_no_memory(error);
-    LOOM_ASSERT(state->n_tables < CONFIG_TABLES_MAX);
+    ASSERT(state->n_tables < CONFIG_TABLES_MAX);
     state->tables[state->n_tables] = table;
     state->values[state->n_tables++] = values;
     for (const struct config_def *def = table->defs; def->section != NULL; def++) {
@@ -68,7 +68,7 @@ int config_add_table(struct config *config, const struct config_table *table, st
         state->keys[at].values = values;
         state->n_defs++;
     }
-    LOOM_ASSERT(state->n_defs <= CONFIG_DEFS_MAX);
+    ASSERT(state->n_defs <= CONFIG_DEFS_MAX);
     return 0;
 }
 

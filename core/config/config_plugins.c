@@ -156,7 +156,7 @@ int config_find_policy(struct config *config, const struct plugin **ret, bool *r
     const struct plugin *used = config->eviction_plugin;
 
     *ret_only_expiring = strncmp(name, VOLATILE, strlen(VOLATILE)) == 0;
-    METRIC_SET(config->is_policy_auto, config_policy_is_auto(config));
+    STORE_RELAXED(config->is_policy_auto, config_policy_is_auto(config));
     if (config_policy_is_auto(config) && !config->has_policy_chooser)
         return error_set(error, LOOM_E_CONFIG,
                          "the plugin that chooses a policy is disabled. Name a policy, or remove "
@@ -169,7 +169,7 @@ int config_find_policy(struct config *config, const struct plugin **ret, bool *r
 
 const char *config_policy(const struct config *config, char ret[CONFIG_POLICY_BYTES])
 {
-    snprintf(ret, CONFIG_POLICY_BYTES, "%s%s", METRIC_READ(config->only_expiring) ? VOLATILE : "",
+    snprintf(ret, CONFIG_POLICY_BYTES, "%s%s", LOAD_RELAXED(config->only_expiring) ? VOLATILE : "",
              __atomic_load_n(&config->eviction_plugin, __ATOMIC_ACQUIRE)->name);
     return ret;
 }

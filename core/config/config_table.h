@@ -48,7 +48,7 @@ struct config_def {
     bool takes_percent;
     /* encode() lets CONFIG SET accept bytes that a configuration file cannot hold. It may write a
      * text form of them to ret, and returns true if it did. */
-    bool (*encode)(struct slice bytes, char ret[OPTION_TEXT_MAX]);
+    bool (*encode)(struct loom_slice bytes, char ret[OPTION_TEXT_MAX]);
     /* If true, a restart cannot change the value either, because the first start fixes it. */
     bool is_permanent;
     /* If true, --describe and the manual omit the key, because they describe one like it, or

@@ -21,7 +21,7 @@ static struct bundled_state {
 
 static struct bundled_state *state_of(const struct bundled_entry *entry)
 {
-    LOOM_ASSERT(entry - bundled_manifest < BUNDLED_MAX);
+    ASSERT(entry - bundled_manifest < BUNDLED_MAX);
     return &states[entry - bundled_manifest];
 }
 

@@ -215,7 +215,7 @@ int plugin_instance_create(const struct plugin *plugin, const struct option_sett
     struct plugin_instance *instance = mem_zalloc(MEM_PLUGIN, sizeof *instance);
     int rc = LOOM_E_NOMEM;
 
-    LOOM_ASSERT(env->now_ms != NULL);
+    ASSERT(env->now_ms != NULL);
     if (instance == NULL) goto no_memory;
     instance->plugin = plugin;
     instance->env = *env;

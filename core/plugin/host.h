@@ -52,7 +52,7 @@ struct plugin_env {
 };
 
 struct plugin_counter {
-    uint64_t value; /* Read this value with METRIC_READ(). */
+    uint64_t value; /* Read this value with LOAD_RELAXED(). */
     /* The name, such as "ghost_hits". It is exported as loomcache_plugin_<plugin>_<name>_total. */
     const char *name;
     const char *help;
@@ -69,7 +69,7 @@ struct plugin_instance {
     char last_error_key[OPTION_KEY_MAX]; /* The option that this error is about, or "". */
     uint64_t n_faults;                   /* The number of API violations by the plugin (atomic). */
     /* The size of `self` plus all memory that the plugin has allocated or charged. Read it with
-     * METRIC_READ(). */
+     * LOAD_RELAXED(). */
     int64_t used_bytes;
     bool is_starting; /* An atomic flag of a node-wide instance until its init() has succeeded. */
     struct log_site log_sites[4]; /* The state of the log's rate limit for each level. */

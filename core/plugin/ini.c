@@ -18,18 +18,18 @@ extern int ini_max_line __attribute__((weak));
 #define LINE_SLACK 2 /* The bytes that are needed for '\n' and NUL. */
 
 struct reading {
-    struct slice rest; /* The text that has not been read yet. */
-    uint32_t line;     /* The number of the last line that was passed to inih. */
+    struct loom_slice rest; /* The text that has not been read yet. */
+    uint32_t line;          /* The number of the last line that was passed to inih. */
     struct ini *ini;
     struct error *error;
     int rc; /* The LOOM_E_* code of the first error, or 0. */
 };
 
-static int fail_line(struct reading *r, const struct slice *text, const char *why)
+static int fail_line(struct reading *r, const struct loom_slice *text, const char *why)
 {
     char copy[64];
 
-    snprintf(copy, sizeof copy, "%.*s", (int)text->bytes, text->at);
+    snprintf(copy, sizeof copy, "%.*s", (int)text->len, text->data);
     r->rc = error_set(r->error, LOOM_E_CONFIG, "%.300s:%u: \"%s\": %s", r->ini->file, r->line,
                       PRINTABLE(64, copy), why);
     return r->rc;
@@ -37,49 +37,50 @@ static int fail_line(struct reading *r, const struct slice *text, const char *wh
 
 static bool is_blank(char c) { return c == ' ' || c == '\t' || c == '\r'; }
 
-struct slice ini_take_line(struct slice *rest)
+struct loom_slice ini_take_line(struct loom_slice *rest)
 {
-    const char *end = memchr(rest->at, '\n', rest->bytes);
-    struct slice line = slice_of(rest->at, end ? (size_t)(end - rest->at) : rest->bytes);
-    size_t used = line.bytes + (end != NULL);
+    const char *end = memchr(rest->data, '\n', rest->len);
+    struct loom_slice line = slice_of(rest->data, end ? (size_t)(end - rest->data) : rest->len);
+    size_t used = line.len + (end != NULL);
 
-    *rest = slice_of(rest->at + used, rest->bytes - used);
+    *rest = slice_of(rest->data + used, rest->len - used);
     return line;
 }
 
-struct slice ini_strip(struct slice line)
+struct loom_slice ini_strip(struct loom_slice line)
 {
-    while (line.bytes > 0 && is_blank(*line.at)) line = slice_of(line.at + 1, line.bytes - 1);
-    if (line.bytes > 0 && (*line.at == ';' || *line.at == '#')) line.bytes = 0;
-    for (size_t i = 1; i < line.bytes; i++)
-        if (line.at[i] == ';' && is_blank(line.at[i - 1])) line.bytes = i;
-    while (line.bytes > 0 && is_blank(line.at[line.bytes - 1])) line.bytes--;
+    while (line.len > 0 && is_blank(*line.data)) line = slice_of(line.data + 1, line.len - 1);
+    if (line.len > 0 && (*line.data == ';' || *line.data == '#')) line.len = 0;
+    for (size_t i = 1; i < line.len; i++)
+        if (line.data[i] == ';' && is_blank(line.data[i - 1])) line.len = i;
+    while (line.len > 0 && is_blank(line.data[line.len - 1])) line.len--;
     return line;
 }
 
 /* check_line() rejects malformed lines that inih would accept without an error. */
-static int check_line(struct reading *r, struct slice line, size_t max_bytes)
+static int check_line(struct reading *r, struct loom_slice line, size_t max_bytes)
 {
     const char *end;
 
-    for (size_t i = 0; i < line.bytes; i++) {
-        unsigned char c = (unsigned char)line.at[i];
+    for (size_t i = 0; i < line.len; i++) {
+        unsigned char c = (unsigned char)line.data[i];
         if ((c < 0x20 && c != '\t') || c == 0x7f)
             return fail_line(
                 r, &line,
                 "invalid control character in this line; the configuration must be a text file");
     }
-    if (line.bytes > max_bytes)
+    if (line.len > max_bytes)
         return fail_line(
             r, &line,
             "the line is too long: the limit is 4093 bytes, or less with some builds of inih");
-    if (line.bytes == 0 || *line.at != '[') return 0;
-    end = memchr(line.at, ']', line.bytes);
+    if (line.len == 0 || *line.data != '[') return 0;
+    end = memchr(line.data, ']', line.len);
     if (end == NULL) return fail_line(r, &line, "invalid section header: the closing ] is missing");
-    if (end == line.at + 1) return fail_line(r, &line, "invalid section header: the name is empty");
-    if (end != line.at + line.bytes - 1)
+    if (end == line.data + 1)
+        return fail_line(r, &line, "invalid section header: the name is empty");
+    if (end != line.data + line.len - 1)
         return fail_line(r, &line, "invalid section header: no text may follow the closing ]");
-    if ((size_t)(end - line.at - 1) >= INI_NAME_MAX)
+    if ((size_t)(end - line.data - 1) >= INI_NAME_MAX)
         return fail_line(r, &line, "invalid section header: the name is longer than 48 bytes");
     return 0;
 }
@@ -89,14 +90,14 @@ static int check_line(struct reading *r, struct slice line, size_t max_bytes)
 static char *next_line(char *ret, int size, void *from)
 {
     struct reading *r = from;
-    struct slice line;
+    struct loom_slice line;
 
-    if (r->rc != 0 || r->rest.bytes == 0) return NULL;
+    if (r->rc != 0 || r->rest.len == 0) return NULL;
     r->line++;
     line = ini_strip(ini_take_line(&r->rest));
     if (check_line(r, line, size > LINE_SLACK ? (size_t)(size - LINE_SLACK) : 0) != 0) return NULL;
-    memcpy(ret, line.at, line.bytes);
-    memcpy(ret + line.bytes, "\n", 2);
+    memcpy(ret, line.data, line.len);
+    memcpy(ret + line.len, "\n", 2);
     return ret;
 }
 
@@ -125,14 +126,14 @@ int ini_add(struct ini *ini, const struct ini_entry *entry, struct error *error)
 
 static int take_entry(struct reading *r, const char *section, const char *key, const char *value)
 {
-    struct slice shown = slice_of_text(key);
+    struct loom_slice shown = slice_of_text(key);
     const struct ini_entry *before;
     char why[80], location[400];
 
     if (*section == '\0')
         return fail_line(r, &shown, "invalid setting: it must follow a [section] header");
     if (*key == '\0') return fail_line(r, &shown, "invalid setting: expected \"key = value\"");
-    if (shown.bytes >= INI_NAME_MAX)
+    if (shown.len >= INI_NAME_MAX)
         return fail_line(r, &shown, "invalid setting: the key is longer than 48 bytes");
     if (r->ini->n >= INI_ENTRIES_MAX)
         return fail_line(r, &shown, "too many settings: the file has more than 1024 keys");
@@ -171,9 +172,9 @@ static int on_entry(void *to, const char *section, const char *key, const char *
 }
 
 /* bad_line() sets the error for the line with the given number, which inih could not parse. */
-static void bad_line(struct reading *r, struct slice text, int number)
+static void bad_line(struct reading *r, struct loom_slice text, int number)
 {
-    struct slice line = text;
+    struct loom_slice line = text;
 
     for (int i = 0; i < number; i++) line = ini_strip(ini_take_line(&text));
     r->line = (uint32_t)number;
@@ -184,7 +185,7 @@ int ini_load_text(const char *name, const void *at, size_t bytes, struct ini *re
                   struct error *error)
 {
     struct ini ini = {0};
-    struct slice text = slice_of(at, bytes);
+    struct loom_slice text = slice_of(at, bytes);
     struct reading r = {.ini = &ini, .error = error};
     int rc;
 
@@ -195,8 +196,8 @@ int ini_load_text(const char *name, const void *at, size_t bytes, struct ini *re
         return error_set(error, LOOM_E_NOMEM, "out of memory reading %s", name);
     /* All leading byte order marks are skipped here. inih would skip one itself, and check_line()
      * must see the same text as inih. */
-    while (text.bytes >= 3 && memcmp(text.at, "\xef\xbb\xbf", 3) == 0)
-        text = slice_of(text.at + 3, text.bytes - 3);
+    while (text.len >= 3 && memcmp(text.data, "\xef\xbb\xbf", 3) == 0)
+        text = slice_of(text.data + 3, text.len - 3);
     if (&ini_max_line != NULL) ini_max_line = INI_LINE_MAX;
     r.rest = text;
     rc = ini_parse_stream(next_line, &r, on_entry, &r);

@@ -62,8 +62,8 @@ const struct ini_entry *ini_find(const struct ini *ini, const char *section, con
  * number in *ret_bytes. It returns 0 or LOOM_E_IO. */
 int ini_read(const char *path, char *at, size_t *ret_bytes, struct error *error);
 /* ini_take_line() removes the first line from *rest, and returns it without its '\n'. */
-struct slice ini_take_line(struct slice *rest);
+struct loom_slice ini_take_line(struct loom_slice *rest);
 /* ini_strip() returns the line without its comment and without surrounding whitespace. */
-struct slice ini_strip(struct slice line);
+struct loom_slice ini_strip(struct loom_slice line);
 
 #endif

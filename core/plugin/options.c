@@ -284,7 +284,7 @@ char *option_format(const struct option_value *value, char *at, size_t bytes)
         if (value->as.us < 0) snprintf(at, bytes, "off");
         else format_with_unit((uint64_t)value->as.us, us_units, at, bytes);
         break;
-    default: LOOM_ASSERT(!"an option value comes from option_parse() or option_load()");
+    default: ASSERT(!"an option value comes from option_parse() or option_load()");
     }
     return at;
 }

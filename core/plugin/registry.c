@@ -80,7 +80,7 @@ int registry_create(const char *path, struct registry **ret, struct error *error
 void registry_destroy(struct registry *registry)
 {
     if (registry == NULL) return;
-    LOOM_ASSERT(LIST_EMPTY(&registry->instances.list));
+    ASSERT(LIST_EMPTY(&registry->instances.list));
     for (size_t i = 0; i < registry->n_builds; i++) {
         attribution_remove(registry->builds[i].plugin);
         mem_free(MEM_CONFIG, registry->builds[i].plugin);
@@ -99,7 +99,7 @@ size_t registry_count(const struct registry *registry) { return registry->n_plug
 
 const struct plugin *registry_at(const struct registry *registry, size_t i)
 {
-    LOOM_ASSERT(i < registry->n_plugins);
+    ASSERT(i < registry->n_plugins);
     return registry->plugins[i];
 }
 

@@ -107,7 +107,7 @@ static void report_plugin(void *arg, const struct plugin *plugin)
     LOG_WARN(
         "plugin",
         "slow plugin call: %s exceeded the CPU time limit plugins.slow (%llu slow calls so far)",
-        record->where, (unsigned long long)METRIC_READ(record->n_slow));
+        record->where, (unsigned long long)LOAD_RELAXED(record->n_slow));
     __atomic_store_n(&record->note, NOTE_FREE, __ATOMIC_RELEASE);
 }
 

@@ -5,15 +5,15 @@
 
 static bool blank(char c) { return c == ' ' || (c >= '\t' && c <= '\r'); }
 
-size_t inline_count(struct slice line)
+size_t inline_count(struct loom_slice line)
 {
     size_t n = 0;
     bool in_word = false;
 
     /* Whitespace inside quotes makes the count too high, which is harmless. */
-    for (size_t i = 0; i < line.bytes; i++) {
-        n += !in_word && !blank(line.at[i]);
-        in_word = !blank(line.at[i]);
+    for (size_t i = 0; i < line.len; i++) {
+        n += !in_word && !blank(line.data[i]);
+        in_word = !blank(line.data[i]);
     }
     return n;
 }
@@ -67,7 +67,7 @@ static char *unquote(char *from, const char *end, char **to)
     return from == end || blank(*from) ? from : NULL;
 }
 
-int inline_split(char *line, size_t bytes, struct slice *args)
+int inline_split(char *line, size_t bytes, struct loom_slice *args)
 {
     char *from = line, *end = line + bytes;
     int n = 0;
@@ -90,20 +90,21 @@ int inline_split(char *line, size_t bytes, struct slice *args)
     }
 }
 
-bool inline_is_http(struct slice line)
+bool inline_is_http(struct loom_slice line)
 {
     static const char version[] = " HTTP/1.";
     /* The extra byte is the minor version digit. */
     const size_t n_version = sizeof version - 1 + 1;
     size_t i = 0;
 
-    while (line.bytes > 0 && (line.at[line.bytes - 1] == '\n' || line.at[line.bytes - 1] == '\r'))
-        line.bytes--;
-    while (i < line.bytes && i < 16 && line.at[i] >= 'A' && line.at[i] <= 'Z') i++;
-    if (i == 0 || line.bytes < i + 2 + n_version || line.at[i] != ' ') return false;
+    while (line.len > 0 && (line.data[line.len - 1] == '\n' || line.data[line.len - 1] == '\r'))
+        line.len--;
+    while (i < line.len && i < 16 && line.data[i] >= 'A' && line.data[i] <= 'Z') i++;
+    if (i == 0 || line.len < i + 2 + n_version || line.data[i] != ' ') return false;
     i++;
-    if (line.at[i] != '/' && line.at[i] != '*' && memcmp(line.at + i, "http", 4) != 0) return false;
-    line.at += line.bytes - n_version;
-    return memcmp(line.at, version, sizeof version - 1) == 0 && line.at[n_version - 1] >= '0' &&
-           line.at[n_version - 1] <= '9';
+    if (line.data[i] != '/' && line.data[i] != '*' && memcmp(line.data + i, "http", 4) != 0)
+        return false;
+    line.data += line.len - n_version;
+    return memcmp(line.data, version, sizeof version - 1) == 0 && line.data[n_version - 1] >= '0' &&
+           line.data[n_version - 1] <= '9';
 }

@@ -9,13 +9,13 @@
 #include "core/base/bytes.h"
 
 /* inline_count() returns an upper bound for the number of arguments in line. */
-size_t inline_count(struct slice line);
+size_t inline_count(struct loom_slice line);
 /* inline_split() splits a line, given without its newline, into arguments and unquotes them in
  * place. args must have space for inline_count() elements, which will point into the line. It
  * returns the number of arguments, or -1 if the quotes are unbalanced. */
-int inline_split(char *line, size_t bytes, struct slice *args);
+int inline_split(char *line, size_t bytes, struct loom_slice *args);
 /* inline_is_http() returns true if the line looks like an HTTP request line ("GET /path
  * HTTP/1.1"). */
-bool inline_is_http(struct slice line);
+bool inline_is_http(struct loom_slice line);
 
 #endif

@@ -13,7 +13,7 @@
 #define BATCH_ERROR_BYTES sizeof(((struct resp_batch *)NULL)->error)
 /* At most this much is allocated on the strength of an announced length, before any data has
  * arrived. */
-#define BLOB_FIRST_BYTES ((UINT64_C(1) << 20) - sizeof(struct loom_blob))
+#define BLOB_FIRST_BYTES ((UINT64_C(1) << 20) - sizeof(struct blob))
 /* A smaller remainder is not worth a separate read into the blob. */
 #define DIRECT_READ_MIN_BYTES (16u << 10)
 
@@ -25,8 +25,8 @@ struct resp_pending *pending_new(void)
 void pending_free(struct resp_pending *p)
 {
     if (p->blobs != NULL)
-        for (uint32_t i = 0; i < p->n_args; i++) loom_blob_drop(p->blobs[i]);
-    loom_blob_drop(p->blob);
+        for (uint32_t i = 0; i < p->n_args; i++) blob_drop(p->blobs[i]);
+    blob_drop(p->blob);
     mem_free(MEM_BUFFER, p->blobs);
     mem_free(MEM_BUFFER, p->args);
     mem_free(MEM_BUFFER, p->text);
@@ -45,18 +45,17 @@ static enum pending_result protocol_error(char *error, const char *text)
 static bool args_grow(struct resp_pending *p)
 {
     uint32_t capacity = p->args_capacity ? p->args_capacity * 2 : 8;
-    struct slice *args;
-    struct loom_blob **blobs;
+    struct loom_slice *args;
+    struct blob **blobs;
 
     if (capacity > p->n_expected) capacity = p->n_expected;
     args = mem_realloc(MEM_BUFFER, p->args, capacity * sizeof *args);
     if (args == NULL) return false;
     p->args = args;
     if (p->blobs != NULL) {
-        blobs = mem_realloc(MEM_BUFFER, p->blobs, capacity * sizeof(struct loom_blob *));
+        blobs = mem_realloc(MEM_BUFFER, p->blobs, capacity * sizeof(struct blob *));
         if (blobs == NULL) return false;
-        memset(blobs + p->args_capacity, 0,
-               (capacity - p->args_capacity) * sizeof(struct loom_blob *));
+        memset(blobs + p->args_capacity, 0, (capacity - p->args_capacity) * sizeof(struct blob *));
         p->blobs = blobs;
     }
     p->args_capacity = capacity;
@@ -69,7 +68,7 @@ static bool args_push(struct resp_pending *p)
 {
     if (p->n_args == p->args_capacity && !args_grow(p)) return false;
     if (p->blob != NULL && p->blobs == NULL) {
-        p->blobs = mem_zalloc(MEM_BUFFER, p->args_capacity * sizeof(struct loom_blob *));
+        p->blobs = mem_zalloc(MEM_BUFFER, p->args_capacity * sizeof(struct blob *));
         if (p->blobs == NULL) return false;
     }
     if (p->blob != NULL) {
@@ -88,24 +87,24 @@ static bool args_push(struct resp_pending *p)
 static bool blob_grow(struct resp_pending *p)
 {
     uint64_t all = p->body_bytes + 2, capacity = p->blob ? p->blob_capacity * 2 : BLOB_FIRST_BYTES;
-    struct loom_blob *blob;
+    struct blob *blob;
 
     if (capacity + DIRECT_READ_MIN_BYTES > all || p->n_body >= all / 8) capacity = all;
     blob = p->blob ? blob_resize(p->blob, capacity) : blob_new(capacity);
     if (blob == NULL) return false;
     p->blob = blob;
     p->blob_capacity = capacity;
-    p->body = loom_blob_at(blob);
+    p->body = blob_data(blob);
     return true;
 }
 
 /* line_feed() collects a line in p->line, without its CRLF. It returns PENDING_NEED_MORE,
  * PENDING_READY, or PENDING_ERROR if the line is too long. */
-static enum pending_result line_feed(struct resp_pending *p, struct slice *input)
+static enum pending_result line_feed(struct resp_pending *p, struct loom_slice *input)
 {
-    while (input->bytes > 0) {
-        char c = *input->at++;
-        input->bytes--;
+    while (input->len > 0) {
+        char c = *input->data++;
+        input->len--;
         p->n_taken++;
         if (c == '\n' && p->n_line > 0 && p->line[p->n_line - 1] == '\r') {
             p->n_line--;
@@ -118,7 +117,7 @@ static enum pending_result line_feed(struct resp_pending *p, struct slice *input
 }
 
 static enum pending_result count_feed(struct resp_pending *p, const struct resp_limits *limits,
-                                      struct slice *input, char *error)
+                                      struct loom_slice *input, char *error)
 {
     int64_t n;
     enum pending_result r = line_feed(p, input);
@@ -138,14 +137,14 @@ static enum pending_result count_feed(struct resp_pending *p, const struct resp_
 }
 
 static enum pending_result length_feed(struct resp_pending *p, const struct resp_limits *limits,
-                                       struct slice *input, char *error)
+                                       struct loom_slice *input, char *error)
 {
     int64_t n;
     enum pending_result r;
 
-    if (input->bytes == 0) return PENDING_NEED_MORE;
-    if (p->n_line == 0 && *input->at != '$') {
-        unsigned char c = (unsigned char)*input->at;
+    if (input->len == 0) return PENDING_NEED_MORE;
+    if (p->n_line == 0 && *input->data != '$') {
+        unsigned char c = (unsigned char)*input->data;
         snprintf(error, BATCH_ERROR_BYTES,
                  c >= 0x20 && c < 0x7f ? "Protocol error: expected '$', got '%c'"
                                        : "Protocol error: expected '$', got '\\x%02x'",
@@ -172,20 +171,20 @@ static enum pending_result length_feed(struct resp_pending *p, const struct resp
     return p->body ? PENDING_READY : PENDING_NOMEM;
 }
 
-static enum pending_result body_feed(struct resp_pending *p, struct slice *input, char *error)
+static enum pending_result body_feed(struct resp_pending *p, struct loom_slice *input, char *error)
 {
     uint64_t all = p->body_bytes + 2;
 
-    while (p->n_body < all && input->bytes > 0) {
+    while (p->n_body < all && input->len > 0) {
         uint64_t capacity = p->blob ? p->blob_capacity : all, n;
         if (capacity == p->n_body) {
             if (!blob_grow(p)) return PENDING_NOMEM;
             continue;
         }
-        n = capacity - p->n_body < input->bytes ? capacity - p->n_body : input->bytes;
-        memcpy(p->body + p->n_body, input->at, n);
-        input->at += n;
-        input->bytes -= n;
+        n = capacity - p->n_body < input->len ? capacity - p->n_body : input->len;
+        memcpy(p->body + p->n_body, input->data, n);
+        input->data += n;
+        input->len -= n;
         p->n_body += n;
         p->n_taken += n;
     }
@@ -199,17 +198,17 @@ static enum pending_result body_feed(struct resp_pending *p, struct slice *input
     return PENDING_READY;
 }
 
-static bool text_push(struct resp_pending *p, struct slice chunk)
+static bool text_push(struct resp_pending *p, struct loom_slice chunk)
 {
-    if (p->text_capacity - p->n_text < chunk.bytes) {
-        size_t capacity = (p->n_text + chunk.bytes) * 2;
+    if (p->text_capacity - p->n_text < chunk.len) {
+        size_t capacity = (p->n_text + chunk.len) * 2;
         char *text = mem_realloc(MEM_BUFFER, p->text, capacity);
         if (text == NULL) return false;
         p->text = text;
         p->text_capacity = capacity;
     }
-    memcpy(p->text + p->n_text, chunk.at, chunk.bytes);
-    p->n_text += chunk.bytes;
+    memcpy(p->text + p->n_text, chunk.data, chunk.len);
+    p->n_text += chunk.len;
     return true;
 }
 
@@ -217,7 +216,7 @@ static bool text_push(struct resp_pending *p, struct slice chunk)
  * arguments. */
 static enum pending_result inline_ready(struct resp_pending *p, char *error)
 {
-    struct slice line = slice_of(p->text, p->n_text);
+    struct loom_slice line = slice_of(p->text, p->n_text);
     bool http = inline_is_http(line);
     size_t n_most = http ? 1 : inline_count(line);
     int n;
@@ -237,33 +236,33 @@ static enum pending_result inline_ready(struct resp_pending *p, char *error)
 }
 
 static enum pending_result inline_feed(struct resp_pending *p, const struct resp_limits *limits,
-                                       struct slice *input, char *error)
+                                       struct loom_slice *input, char *error)
 {
     const char *newline;
     size_t n;
 
-    if (input->bytes == 0) return PENDING_NEED_MORE;
-    newline = memchr(input->at, '\n', input->bytes);
-    n = newline ? (size_t)(newline - input->at) : input->bytes;
+    if (input->len == 0) return PENDING_NEED_MORE;
+    newline = memchr(input->data, '\n', input->len);
+    n = newline ? (size_t)(newline - input->data) : input->len;
     if (p->n_text + n > limits->max_inline_bytes)
         return protocol_error(error, "too big inline request");
     n += newline != NULL;
-    if (!text_push(p, slice_of(input->at, n))) return PENDING_NOMEM;
-    input->at += n;
-    input->bytes -= n;
+    if (!text_push(p, slice_of(input->data, n))) return PENDING_NOMEM;
+    input->data += n;
+    input->len -= n;
     return newline ? inline_ready(p, error) : PENDING_NEED_MORE;
 }
 
 enum pending_result pending_feed(struct resp_pending *p, const struct resp_limits *limits,
-                                 struct slice *input, char *error)
+                                 struct loom_slice *input, char *error)
 {
     enum pending_result r;
 
     do {
         switch (p->state) {
         case PENDING_START:
-            if (input->bytes == 0) return PENDING_NEED_MORE;
-            p->state = *input->at == '*' ? PENDING_COUNT : PENDING_INLINE;
+            if (input->len == 0) return PENDING_NEED_MORE;
+            p->state = *input->data == '*' ? PENDING_COUNT : PENDING_INLINE;
             r = PENDING_READY;
             break;
         case PENDING_COUNT: r = count_feed(p, limits, input, error); break;
@@ -291,7 +290,7 @@ bool resp_read_buffer(struct resp_pending *p, char **ret_at, size_t *ret_bytes)
 
 void resp_filled(struct resp_pending *p, size_t n)
 {
-    LOOM_ASSERT(p->blob != NULL && n <= p->blob_capacity - p->n_body);
+    ASSERT(p->blob != NULL && n <= p->blob_capacity - p->n_body);
     p->n_body += n;
     p->n_taken += n;
 }

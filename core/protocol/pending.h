@@ -21,9 +21,9 @@ struct resp_pending {
     enum { PENDING_START, PENDING_COUNT, PENDING_LENGTH, PENDING_BODY, PENDING_INLINE } state;
     uint32_t n_args, args_capacity, n_expected;
     uint64_t n_taken; /* Number of bytes of the command consumed so far. */
-    struct slice *args;
+    struct loom_slice *args;
     /* NULL until an argument is in a blob, then an array of args_capacity elements. */
-    struct loom_blob **blobs;
+    struct blob **blobs;
 
     char line[PENDING_LINE_BYTES];
     uint32_t n_line;
@@ -35,7 +35,7 @@ struct resp_pending {
      * into scratch memory or into a blob. */
     char *body;
     uint64_t body_bytes, n_body;
-    struct loom_blob *blob;
+    struct blob *blob;
     uint64_t blob_capacity; /* The blob grows as bytes arrive. */
     uint64_t blobs_bytes;   /* The total length of the complete arguments that are in blobs. */
     struct scratch scratch;
@@ -56,6 +56,6 @@ enum pending_result {
 /* pending_feed() consumes the bytes of *input that belong to this command. `error` must have space
  * for 80 bytes. */
 enum pending_result pending_feed(struct resp_pending *p, const struct resp_limits *limits,
-                                 struct slice *input, char *error);
+                                 struct loom_slice *input, char *error);
 
 #endif

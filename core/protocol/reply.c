@@ -95,7 +95,7 @@ static void drop_blobs(struct reply *reply, uint32_t from)
 {
     for (uint32_t i = from; i < reply->n_blobs; i++) {
         reply->blob_bytes -= reply->blobs[i].n;
-        loom_blob_drop(reply->blobs[i].blob);
+        blob_drop(reply->blobs[i].blob);
     }
     reply->n_blobs = from;
 }
@@ -187,28 +187,28 @@ void reply_double(struct reply *reply, double value)
     else reply_bulk(reply, text, (size_t)n);
 }
 
-void reply_big_number(struct reply *reply, struct slice digits)
+void reply_big_number(struct reply *reply, struct loom_slice digits)
 {
-    if (reply->proto == 3) reply_line(reply, '(', digits.at, digits.bytes);
-    else reply_bulk(reply, digits.at, digits.bytes);
+    if (reply->proto == 3) reply_line(reply, '(', digits.data, digits.len);
+    else reply_bulk(reply, digits.data, digits.len);
 }
 
-void reply_verbatim(struct reply *reply, const char *kind, struct slice text)
+void reply_verbatim(struct reply *reply, const char *kind, struct loom_slice text)
 {
     char *at;
 
-    LOOM_ASSERT(strlen(kind) == 3);
+    ASSERT(strlen(kind) == 3);
     if (reply->proto != 3) {
-        reply_bulk(reply, text.at, text.bytes);
+        reply_bulk(reply, text.data, text.len);
         return;
     }
-    at = reply_reserve(reply, text.bytes + REPLY_HEAD_BYTES + 6);
+    at = reply_reserve(reply, text.len + REPLY_HEAD_BYTES + 6);
     if (at == NULL) return;
-    at = reply_head(at, '=', text.bytes + 4);
+    at = reply_head(at, '=', text.len + 4);
     at = stpcpy(at, kind);
     *at++ = ':';
-    if (text.bytes > 0) memcpy(at, text.at, text.bytes);
-    at += text.bytes;
+    if (text.len > 0) memcpy(at, text.data, text.len);
+    at += text.len;
     *at++ = '\r';
     *at++ = '\n';
     reply_commit(reply, at);
@@ -254,7 +254,7 @@ static struct reply_blob *blob_slot(struct reply *reply)
 
 /* blob_push() appends a blob to the output. If it returns true, the caller must take a reference to
  * the blob for the reply. */
-static bool blob_push(struct reply *reply, struct loom_blob *blob, const char *from, size_t n)
+static bool blob_push(struct reply *reply, struct blob *blob, const char *from, size_t n)
 {
     struct reply_blob *slot;
 
@@ -272,7 +272,7 @@ static bool blob_push(struct reply *reply, struct loom_blob *blob, const char *f
     return true;
 }
 
-void reply_blob(struct reply *reply, struct loom_blob *blob, const char *from, size_t n)
+void reply_blob(struct reply *reply, struct blob *blob, const char *from, size_t n)
 {
     if (n == 0) {
         reply_bulk(reply, NULL, 0);
@@ -280,15 +280,15 @@ void reply_blob(struct reply *reply, struct loom_blob *blob, const char *from, s
     }
     reply_head_only(reply, '$', n);
     if (!blob_push(reply, blob, from, n)) return;
-    loom_blob_hold(blob);
+    blob_hold(blob);
     reply_raw(reply, "\r\n", 2);
 }
 
 #define RELAY_COPY_MAX 4096u
 
-void reply_relay(struct reply *reply, struct loom_blob *blob)
+void reply_relay(struct reply *reply, struct blob *blob)
 {
-    const char *at = loom_blob_at(blob), *from = at, *end = at + blob->bytes, *newline;
+    const char *at = blob_data(blob), *from = at, *end = at + blob->bytes, *newline;
 
     while ((newline = memchr(at, '\n', (size_t)(end - at))) != NULL) {
         uint64_t n = 0;
@@ -300,7 +300,7 @@ void reply_relay(struct reply *reply, struct loom_blob *blob)
         if (!sized) continue;
         if (n > RELAY_COPY_MAX) {
             reply_raw(reply, from, (size_t)(at - from));
-            if (blob_push(reply, blob, at, n)) loom_blob_hold(blob);
+            if (blob_push(reply, blob, at, n)) blob_hold(blob);
             from = at + n;
         }
         at += n;
@@ -324,7 +324,7 @@ static void head_at(struct reply *reply, size_t offset, char mark, uint64_t n)
     char *end;
 
     if (reply->failed != REPLY_NO_FAILURE) return;
-    LOOM_ASSERT(offset >= reply->start && after <= reply->bytes);
+    ASSERT(offset >= reply->start && after <= reply->bytes);
     end = reply_head(reply->at + offset, mark, n);
     gap = (size_t)(reply->at + after - end);
     memmove(end, reply->at + after, reply->bytes - after);
@@ -348,7 +348,7 @@ void reply_rewind(struct reply *reply, size_t bytes)
 {
     uint32_t keep = reply->n_blobs;
 
-    LOOM_ASSERT(bytes >= reply->start && bytes <= reply->bytes);
+    ASSERT(bytes >= reply->start && bytes <= reply->bytes);
     /* A blob always lies between its header and its CRLF, so it is never exactly at the rewind
      * position. */
     while (keep > reply->blob_start && reply->blobs[keep - 1].at > bytes) keep--;
@@ -366,7 +366,7 @@ struct walk {
 };
 /* walk_next() stores the next non-empty chunk of output in *ret, or returns false at the end.
  * *ret_blob is NULL if the chunk is from the buffer. */
-static bool walk_next(struct walk *walk, struct slice *ret, const struct reply_blob **ret_blob)
+static bool walk_next(struct walk *walk, struct loom_slice *ret, const struct reply_blob **ret_blob)
 {
     const struct reply *r = walk->reply;
     bool more = walk->next < r->n_blobs;
@@ -388,16 +388,16 @@ size_t reply_iovecs(const struct reply *reply, size_t offset, struct iovec *ret,
 {
     struct walk walk = {reply, reply->start, reply->blob_start};
     const struct reply_blob *blob;
-    struct slice chunk;
+    struct loom_slice chunk;
     size_t n = 0;
 
     while (n < cap && walk_next(&walk, &chunk, &blob)) {
-        if (offset >= chunk.bytes) {
-            offset -= chunk.bytes;
+        if (offset >= chunk.len) {
+            offset -= chunk.len;
             continue;
         }
-        ret[n].iov_base = (char *)(uintptr_t)chunk.at + offset;
-        ret[n++].iov_len = chunk.bytes - offset;
+        ret[n].iov_base = (char *)(uintptr_t)chunk.data + offset;
+        ret[n++].iov_len = chunk.len - offset;
         offset = 0;
     }
     return n;
@@ -429,7 +429,7 @@ static void compact_blobs(struct reply *reply)
 
 void reply_cut(struct reply *reply, size_t n)
 {
-    LOOM_ASSERT(n <= reply_waiting(reply));
+    ASSERT(n <= reply_waiting(reply));
     while (n > 0) {
         bool more = reply->blob_start < reply->n_blobs;
         struct reply_blob *blob = more ? &reply->blobs[reply->blob_start] : NULL;
@@ -444,7 +444,7 @@ void reply_cut(struct reply *reply, size_t n)
         reply->blob_bytes -= step;
         n -= step;
         if (blob->n > 0) break;
-        loom_blob_drop(blob->blob);
+        blob_drop(blob->blob);
         reply->blob_start++;
     }
     compact(reply);
@@ -456,17 +456,17 @@ void reply_copy(struct reply *to, const struct reply *from, size_t offset, size_
 {
     struct walk walk = {from, from->start, from->blob_start};
     const struct reply_blob *blob;
-    struct slice chunk;
+    struct loom_slice chunk;
 
     while (n > 0 && to->failed == REPLY_NO_FAILURE && walk_next(&walk, &chunk, &blob)) {
-        if (offset >= chunk.bytes) {
-            offset -= chunk.bytes;
+        if (offset >= chunk.len) {
+            offset -= chunk.len;
             continue;
         }
-        size_t step = chunk.bytes - offset < n ? chunk.bytes - offset : n;
+        size_t step = chunk.len - offset < n ? chunk.len - offset : n;
 
-        if (blob == NULL) reply_raw(to, chunk.at + offset, step);
-        else if (blob_push(to, blob->blob, chunk.at + offset, step)) loom_blob_hold(blob->blob);
+        if (blob == NULL) reply_raw(to, chunk.data + offset, step);
+        else if (blob_push(to, blob->blob, chunk.data + offset, step)) blob_hold(blob->blob);
         offset = 0;
         n -= step;
     }
@@ -476,13 +476,13 @@ void reply_flatten(const struct reply *reply, size_t offset, char *to, size_t n)
 {
     struct walk walk = {reply, reply->start, reply->blob_start};
     const struct reply_blob *blob;
-    struct slice chunk;
+    struct loom_slice chunk;
 
     while (n > 0 && walk_next(&walk, &chunk, &blob)) {
-        size_t skip = offset < chunk.bytes ? offset : chunk.bytes;
-        size_t step = chunk.bytes - skip < n ? chunk.bytes - skip : n;
+        size_t skip = offset < chunk.len ? offset : chunk.len;
+        size_t step = chunk.len - skip < n ? chunk.len - skip : n;
 
-        memcpy(to, chunk.at + skip, step);
+        memcpy(to, chunk.data + skip, step);
         offset -= skip;
         to += step;
         n -= step;

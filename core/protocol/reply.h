@@ -27,7 +27,7 @@ enum reply_failure { REPLY_NO_FAILURE = 0, REPLY_NOMEM, REPLY_OVER_LIMIT };
 
 struct reply_blob {
     size_t at; /* The blob is sent before the byte at this buffer offset. */
-    struct loom_blob *blob;
+    struct blob *blob;
     const char *from;
     size_t n;
 };
@@ -207,10 +207,10 @@ static inline void reply_bool(struct reply *reply, bool value)
 void reply_double(struct reply *reply, double value);
 /* reply_big_number() writes an integer of any length, given as an optional '-' and digits. In RESP2
  * it is a bulk string. */
-void reply_big_number(struct reply *reply, struct slice digits);
+void reply_big_number(struct reply *reply, struct loom_slice digits);
 /* reply_verbatim() writes human-readable text with a three-letter format, such as "txt". In RESP2
  * it is a bulk string. */
-void reply_verbatim(struct reply *reply, const char *kind, struct slice text);
+void reply_verbatim(struct reply *reply, const char *kind, struct loom_slice text);
 
 /* reply_error() writes an error reply. The text begins with the error code ("ERR ..."), without the
  * leading '-'. CR and LF, which could come from client input, are replaced by spaces. The text is
@@ -219,10 +219,10 @@ void reply_error(struct reply *reply, const char *format, ...) LOOM_PRINTF(2, 3)
 
 /* reply_blob() writes n bytes of a blob, starting at `from`, as a bulk string without copying them.
  * It takes a reference to the blob. */
-void reply_blob(struct reply *reply, struct loom_blob *blob, const char *from, size_t n);
+void reply_blob(struct reply *reply, struct blob *blob, const char *from, size_t n);
 /* reply_relay() appends a blob that already contains RESP-encoded replies. Long strings in it are
  * sent without copying, and the rest is copied. */
-void reply_relay(struct reply *reply, struct loom_blob *blob);
+void reply_relay(struct reply *reply, struct blob *blob);
 
 /* reply_later() reserves space for the header of an array or map of still unknown length, and
  * returns its offset. reply_array_at() or reply_map_at() fills in the header. Fill in nested

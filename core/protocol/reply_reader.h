@@ -18,8 +18,8 @@ struct reply_token {
     /* The value of an integer or a boolean, or the length in a header, which is -1 for a RESP2
      * null. */
     int64_t n;
-    uint64_t n_elements; /* The number of values of an aggregate. A map has two per entry. */
-    struct slice text;   /* The text of a string, an error or a number. It borrows the input. */
+    uint64_t n_elements;    /* The number of values of an aggregate. A map has two per entry. */
+    struct loom_slice text; /* The text of a string, an error or a number. It borrows the input. */
 };
 
 static inline bool reply_token_is_valid(struct reply_token token)
@@ -28,11 +28,11 @@ static inline bool reply_token_is_valid(struct reply_token token)
 }
 
 /* reply_token_text() returns the text without the prefix of a verbatim string, such as "txt:". */
-static inline struct slice reply_token_text(struct reply_token token)
+static inline struct loom_slice reply_token_text(struct reply_token token)
 {
-    size_t prefix = token.type == '=' && token.text.bytes >= 4 ? 4 : 0;
+    size_t prefix = token.type == '=' && token.text.len >= 4 ? 4 : 0;
 
-    return slice_of(token.text.at + prefix, token.text.bytes - prefix);
+    return slice_of(token.text.data + prefix, token.text.len - prefix);
 }
 
 /* reply_token_parse() completes a token from its type and the rest of its first line. */
@@ -47,7 +47,7 @@ static inline bool reply_token_parse(struct reply_token *token)
     case ',':
     case '(':
     case '_': return true;
-    case '#': token->n = *token->text.at == 't'; return true;
+    case '#': token->n = *token->text.data == 't'; return true;
     case ':':
         if (!bytes_to_i64(token->text, &integer)) return false;
         token->n = integer;
@@ -60,50 +60,49 @@ static inline bool reply_token_parse(struct reply_token *token)
     case '%': per_entry = 2; break;
     default: return false;
     }
-    for (size_t i = 0; i < token->text.bytes; i++) {
-        unsigned digit = (unsigned)(token->text.at[i] - '0');
+    for (size_t i = 0; i < token->text.len; i++) {
+        unsigned digit = (unsigned)(token->text.data[i] - '0');
 
         if (digit > 9 || (n = n * 10 + digit) > UINT32_MAX) {
             token->type = '_';
             token->n = -1;
-            return token->text.bytes == 2 && memcmp(token->text.at, "-1", 2) == 0;
+            return token->text.len == 2 && memcmp(token->text.data, "-1", 2) == 0;
         }
     }
     token->n = (int64_t)n;
     token->n_elements = n * per_entry;
     token->has_body = per_entry == 0;
-    return token->text.bytes > 0;
+    return token->text.len > 0;
 }
 
 /* reply_read_head() removes only the first line of a token from *input. It is for the buffer of a
  * struct reply, where the body of a string may be in a blob. */
-static inline struct reply_token reply_read_head(struct slice *input)
+static inline struct reply_token reply_read_head(struct loom_slice *input)
 {
-    const char *newline = input->bytes > 0 ? memchr(input->at, '\n', input->bytes) : NULL;
+    const char *newline = input->len > 0 ? memchr(input->data, '\n', input->len) : NULL;
 
     if (newline == NULL) return (struct reply_token){.type = TOKEN_INCOMPLETE, .text = {"", 0}};
-    size_t used = (size_t)(newline + 1 - input->at);
-    struct reply_token token = {.type = *input->at, .text = slice_of(input->at + 1, used - 3)};
+    size_t used = (size_t)(newline + 1 - input->data);
+    struct reply_token token = {.type = *input->data, .text = slice_of(input->data + 1, used - 3)};
 
     if (used < 3 || newline[-1] != '\r' || !reply_token_parse(&token))
         return (struct reply_token){.type = TOKEN_MALFORMED, .text = {"", 0}};
-    *input = slice_of(input->at + used, input->bytes - used);
+    *input = slice_of(input->data + used, input->len - used);
     return token;
 }
 
 /* reply_read() removes one token from *input. */
-static inline struct reply_token reply_read(struct slice *input)
+static inline struct reply_token reply_read(struct loom_slice *input)
 {
-    struct slice rest = *input;
+    struct loom_slice rest = *input;
     struct reply_token token = reply_read_head(&rest);
 
     if (token.has_body) {
         size_t used = (size_t)token.n + 2;
 
-        if (rest.bytes < used)
-            return (struct reply_token){.type = TOKEN_INCOMPLETE, .text = {"", 0}};
-        token.text = slice_of(rest.at, (size_t)token.n);
-        rest = slice_of(rest.at + used, rest.bytes - used);
+        if (rest.len < used) return (struct reply_token){.type = TOKEN_INCOMPLETE, .text = {"", 0}};
+        token.text = slice_of(rest.data, (size_t)token.n);
+        rest = slice_of(rest.data + used, rest.len - used);
     }
     *input = rest;
     return token;
@@ -111,7 +110,7 @@ static inline struct reply_token reply_read(struct slice *input)
 
 /* reply_skip() removes n values, including their elements. It stops early at an incomplete or
  * malformed token. It returns the number of values that remain to be removed. */
-static inline uint64_t reply_skip(struct slice *input, uint64_t n)
+static inline uint64_t reply_skip(struct loom_slice *input, uint64_t n)
 {
     while (n > 0) {
         struct reply_token token = reply_read(input);

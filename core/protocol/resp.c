@@ -40,11 +40,11 @@ static inline const char *number(const char *p, const char *end, uint32_t *ret)
  * anything else. */
 __attribute__((always_inline)) static inline bool parse_whole(struct resp_batch *batch,
                                                               const struct resp_limits *limits,
-                                                              struct slice *input,
+                                                              struct loom_slice *input,
                                                               struct resp_command *ret)
 {
-    const char *p = input->at, *end = p + input->bytes;
-    struct slice *args, *arg;
+    const char *p = input->data, *end = p + input->len;
+    struct loom_slice *args, *arg;
     uint32_t n;
 
     if (*p != '*' || (p = number(p, end, &n)) == NULL || n == 0 || n > limits->max_args)
@@ -58,15 +58,15 @@ __attribute__((always_inline)) static inline bool parse_whole(struct resp_batch 
         uint32_t bytes;
         if (p == end || *p != '$' || (p = number(p, end, &bytes)) == NULL) goto slow_path;
         if ((size_t)(end - p) < (size_t)bytes + 2 || bytes > limits->max_bulk_bytes) goto slow_path;
-        arg->at = p;
-        arg->bytes = bytes;
+        arg->data = p;
+        arg->len = bytes;
         p += bytes;
         if (p[0] != '\r' || p[1] != '\n') goto slow_path;
         p += 2;
     }
-    if ((size_t)(p - input->at) > limits->max_command_bytes) goto slow_path;
-    input->bytes -= (size_t)(p - input->at);
-    input->at = p;
+    if ((size_t)(p - input->data) > limits->max_command_bytes) goto slow_path;
+    input->len -= (size_t)(p - input->data);
+    input->data = p;
     *ret = (struct resp_command){n, args, NULL};
     return true;
 slow_path:
@@ -75,15 +75,15 @@ slow_path:
 }
 
 /* skip_blank_lines() skips the empty lines that telnet and older clients send between commands. */
-static void skip_blank_lines(struct slice *input)
+static void skip_blank_lines(struct loom_slice *input)
 {
     for (;;) {
         size_t n = 0;
-        if (input->bytes >= 1 && input->at[0] == '\n') n = 1;
-        if (input->bytes >= 2 && input->at[0] == '\r' && input->at[1] == '\n') n = 2;
+        if (input->len >= 1 && input->data[0] == '\n') n = 1;
+        if (input->len >= 2 && input->data[0] == '\r' && input->data[1] == '\n') n = 2;
         if (n == 0) return;
-        input->at += n;
-        input->bytes -= n;
+        input->data += n;
+        input->len -= n;
     }
 }
 
@@ -108,13 +108,13 @@ static enum resp_result finish_pending(struct resp_batch *batch, struct resp_pen
  * does a function with one caller. The call would cost about 40 instructions per command. */
 __attribute__((always_inline)) inline enum resp_result
 resp_parse(struct resp_batch *batch, struct resp_pending **pending,
-           const struct resp_limits *limits, struct slice *input, struct resp_command *ret)
+           const struct resp_limits *limits, struct loom_slice *input, struct resp_command *ret)
 {
     for (;;) {
         enum pending_result result;
         if (*pending == NULL) {
-            if (input->bytes > 0 && *input->at != '*') skip_blank_lines(input);
-            if (input->bytes == 0) return RESP_MORE;
+            if (input->len > 0 && *input->data != '*') skip_blank_lines(input);
+            if (input->len == 0) return RESP_MORE;
             if (parse_whole(batch, limits, input, ret)) return RESP_COMMAND;
             *pending = pending_new();
             if (*pending == NULL) return RESP_NOMEM;
@@ -165,9 +165,9 @@ static bool peek_line(const char **at, const char *end, char mark, size_t *ret)
     return true;
 }
 
-bool resp_peek_key(struct slice input, struct slice *ret)
+bool resp_peek_key(struct loom_slice input, struct loom_slice *ret)
 {
-    const char *at = input.at, *end = input.at + input.bytes;
+    const char *at = input.data, *end = input.data + input.len;
     size_t n;
 
     if (!peek_line(&at, end, '*', &n) || n < 2) return false;

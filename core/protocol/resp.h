@@ -62,10 +62,10 @@ struct resp_pending; /* An incomplete command (pending.h). */
 /* A parsed command is valid until resp_release(), and only as long as the input that it points
  * into. */
 struct resp_command {
-    uint32_t argc;      /* There is at least one argument. */
-    struct slice *argv; /* argv[0] is the command name. */
+    uint32_t argc;           /* There is at least one argument. */
+    struct loom_slice *argv; /* argv[0] is the command name. */
     /* NULL, or an array of argc elements. If blobs[i] is not NULL, argv[i] is its whole content. */
-    struct loom_blob **blobs;
+    struct blob **blobs;
 };
 
 /* A batch is owned by one thread. A zeroed batch is ready for use. */
@@ -93,13 +93,13 @@ enum resp_result {
  * Cost: about 10 ns and no allocation for a GET with a 16-byte key that is completely in the input
  * (measured with -O3). */
 enum resp_result resp_parse(struct resp_batch *batch, struct resp_pending **pending,
-                            const struct resp_limits *limits, struct slice *input,
+                            const struct resp_limits *limits, struct loom_slice *input,
                             struct resp_command *ret);
 
 /* resp_peek_key() guesses the key of the first command in the input, as a hint for prefetching.
  * *ret is the first argument after the command name. It returns false for an inline command, or if
  * that argument has not arrived. It consumes nothing and takes about 10 ns. */
-bool resp_peek_key(struct slice input, struct slice *ret);
+bool resp_peek_key(struct loom_slice input, struct loom_slice *ret);
 
 /* resp_release() releases the memory of the batch's commands after they have been executed. */
 void resp_release(struct resp_batch *batch);

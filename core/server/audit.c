@@ -24,7 +24,7 @@ const char *audit_outcome_name(enum audit_outcome outcome)
 }
 
 /* user_of() returns the name of the session's user, or "" if it is not authenticated. */
-static struct slice user_of(struct session *session)
+static struct loom_slice user_of(struct session *session)
 {
     const char *name = session->authenticated ? login_name(conn_of(session)) : "";
 
@@ -41,8 +41,8 @@ static void log_event(const struct audit_event *event)
     char name[64], user[64], message[AUDIT_MESSAGE_BYTES];
 
     if (!log_level_enabled(level)) return;
-    snprintf(name, sizeof name, "%.*s", (int)event->user.bytes,
-             event->user.bytes > 0 ? event->user.at : "");
+    snprintf(name, sizeof name, "%.*s", (int)event->user.len,
+             event->user.len > 0 ? event->user.data : "");
     log_line(&rate_limits[is_denied], level, "audit", "%s %s: %s%s%s%s%s",
              audit_kind_name(event->kind), audit_outcome_name(event->outcome),
              option_printable(event->message, message, sizeof message), *name ? "; user " : "",
@@ -60,7 +60,7 @@ bool audit_report(struct server *server, const struct audit_event *event, const 
     vsnprintf(message, sizeof message, format, args);
     va_end(args);
     completed.message = message;
-    if (completed.session != NULL && completed.user.at == NULL)
+    if (completed.session != NULL && completed.user.data == NULL)
         completed.user = user_of(completed.session);
     if (completed.session != NULL && completed.from == NULL)
         conn_peer(conn_of(completed.session), peer, sizeof peer);

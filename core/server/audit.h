@@ -53,7 +53,7 @@ struct audit_event {
      * thread of that session. */
     struct session *session;
     /* The user name if it is not the session's user, such as the name given to AUTH. */
-    struct slice user;
+    struct loom_slice user;
     const char *from;    /* The remote "address:port", for an event without a session. */
     const char *message; /* The formatted text. audit_report() fills it in. */
     /* True for a command that applications may run. Such events must not displace other events from

@@ -123,12 +123,12 @@ int config_read_on_use(struct server *server, struct error *error)
 
 /* encode_password() replaces a password that contains control characters with its hash, because a
  * configuration file cannot hold such characters. It returns true if it wrote ret. */
-static bool encode_password(struct slice password, char ret[OPTION_TEXT_MAX])
+static bool encode_password(struct loom_slice password, char ret[OPTION_TEXT_MAX])
 {
     size_t n = 0;
 
-    while (n < password.bytes && !iscntrl((unsigned char)password.at[n])) n++;
-    if (n == password.bytes) return false;
+    while (n < password.len && !iscntrl((unsigned char)password.data[n])) n++;
+    if (n == password.len) return false;
     const struct login_ops *logins = service_find(SERVICE_LOGIN);
     char *hash = stpcpy(ret, LOGIN_HASH_PREFIX);
 

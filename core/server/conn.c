@@ -108,7 +108,7 @@ static void end_sending(struct conn *conn)
 static void linger(struct conn *conn)
 {
     conn->closing = CONN_LINGERING;
-    METRIC_SET(conn->active_ms, conn->loop->now_ms);
+    STORE_RELAXED(conn->active_ms, conn->loop->now_ms);
     end_sending(conn);
     start_reading(conn);
 }
@@ -188,7 +188,7 @@ static void flush(struct conn *conn)
     size_t written = 0, total = reply_waiting(reply);
 
     if (reply->failed) {
-        if (METRIC_READ(conn->is_evicted)) conn_memory_evict(conn);
+        if (LOAD_RELAXED(conn->is_evicted)) conn_memory_evict(conn);
         if (conn->closing == CONN_CLOSED) return;
         METRIC_ADD(conn->loop->stats.output_overruns, 1);
         LOG_WARN("server",
@@ -270,7 +270,7 @@ void conn_send_reply(struct conn *conn, bool close)
  * connection. The rest of the request is read and discarded until the peer closes or conn_sweep()
  * gives up. Closing immediately would reset the connection, and the client could lose the
  * response. */
-static void answer_http(struct conn *conn, struct slice line)
+static void answer_http(struct conn *conn, struct loom_slice line)
 {
     static const char not_found[] =
         "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
@@ -294,10 +294,10 @@ static void limits_of(const struct conn *conn, struct resp_limits *ret)
         return;
     }
     *ret = (struct resp_limits)RESP_LIMITS;
-    ret->max_args = METRIC_READ(limits->args_max);
-    ret->max_inline_bytes = (uint32_t)METRIC_READ(limits->inline_max);
-    ret->max_bulk_bytes = METRIC_READ(limits->bulk_max);
-    ret->max_command_bytes = METRIC_READ(limits->query_buffer_max);
+    ret->max_args = LOAD_RELAXED(limits->args_max);
+    ret->max_inline_bytes = (uint32_t)LOAD_RELAXED(limits->inline_max);
+    ret->max_bulk_bytes = LOAD_RELAXED(limits->bulk_max);
+    ret->max_command_bytes = LOAD_RELAXED(limits->query_buffer_max);
 }
 
 static void run_batch(struct conn *conn, struct execute_item *items, size_t *n)
@@ -313,8 +313,8 @@ static void run_batch(struct conn *conn, struct execute_item *items, size_t *n)
 
 /* parse_and_execute() parses and executes all commands in the input. It returns the parser's last
  * result. */
-static enum resp_result parse_and_execute(struct conn *conn, struct slice *input,
-                                          struct slice *ret_http)
+static enum resp_result parse_and_execute(struct conn *conn, struct loom_slice *input,
+                                          struct loom_slice *ret_http)
 {
     struct execute_item items[EXECUTE_BATCH];
     struct loop *loop = conn->loop;
@@ -354,15 +354,15 @@ static void reply_fatal_error(struct conn *conn, const char *error)
     conn->session.close_after_reply = true;
 }
 
-static void serve(struct conn *conn, struct slice input)
+static void serve(struct conn *conn, struct loom_slice input)
 {
     struct loop *loop = conn->loop;
-    struct slice http = {0};
+    struct loom_slice http = {0};
     bool had_requests = conn_has_requests(conn), close = false;
     char text[256];
 
     if (!conn_begin_reply(conn)) return;
-    METRIC_SET(conn->active_ms, loop->now_ms);
+    STORE_RELAXED(conn->active_ms, loop->now_ms);
     if (!had_requests) CLIENT_NOTIFY(conn, before_commands, conn);
     switch (parse_and_execute(conn, &input, &http)) {
     case RESP_HTTP: answer_http(conn, http); return;
@@ -385,20 +385,20 @@ static void serve(struct conn *conn, struct slice input)
     if (conn->requests != NULL && conn->closing == CONN_OPEN) requests_pause_if_full(conn);
 }
 
-static void serve_counted(struct conn *conn, struct slice input)
+static void serve_counted(struct conn *conn, struct loom_slice input)
 {
     serve(conn, input);
     /* The input is in the loop's read buffer, and must not be used after this point. */
-    buffer_poison((char *)(uintptr_t)input.at, input.bytes);
+    buffer_poison((char *)(uintptr_t)input.data, input.len);
     if (conn->closing == CONN_CLOSED) return;
     if (conn->pending != NULL || conn->pending_bytes != 0) {
         size_t held = resp_pending_bytes(conn->pending);
 
         METRIC_ADD(conn->loop->stats.query_buffer_bytes, (uint64_t)held - conn->pending_bytes);
-        METRIC_SET(conn->pending_bytes, held);
+        STORE_RELAXED(conn->pending_bytes, held);
         conn_memory_update(conn);
     }
-    if (conn->unauth.listed) unauth_check_limits(conn, input.bytes);
+    if (conn->unauth.listed) unauth_check_limits(conn, input.len);
 }
 
 /* prefetch_keys() guesses the key of each queued read and prefetches all of these keys together.
@@ -410,9 +410,9 @@ static void prefetch_keys(const struct loop *loop)
 
     for (const struct loop_read *read = loop->reads; read < loop->reads + loop->n_reads; read++) {
         struct store_key key;
-        struct slice name;
+        struct loom_slice name;
 
-        if (!resp_peek_key(read->input, &name) || name.bytes > STORE_KEY_MAX) continue;
+        if (!resp_peek_key(read->input, &name) || name.len > STORE_KEY_MAX) continue;
         store_key_make(loop->server->store, name, read->conn->session.db, &key);
         prefetch_init(&wanted[n++], &key, ACCESS_HIT);
     }
@@ -531,7 +531,7 @@ void conn_resume_reading(struct conn *conn)
 
 static void set_socket_options(const struct server *server, int fd)
 {
-    int seconds = (int)((METRIC_READ(server->limits.tcp_keepalive_ms) + 999) / 1000);
+    int seconds = (int)((LOAD_RELAXED(server->limits.tcp_keepalive_ms) + 999) / 1000);
     int third = seconds / 3 > 0 ? seconds / 3 : 1, on = 1, probes = 3;
 
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
@@ -564,7 +564,7 @@ struct conn *conn_open(struct loop *loop, int fd)
     session_init(&conn->session, __atomic_add_fetch(&server->next_client_id, 1, __ATOMIC_RELAXED));
     login_begin(conn);
     conn->created_ms = conn->active_ms = loop->now_ms;
-    conn->draining = METRIC_READ(server->stopping);
+    conn->draining = LOAD_RELAXED(server->stopping);
     pthread_mutex_lock(&loop->conns_lock);
     LIST_INSERT_HEAD(&loop->conns, conn, link);
     pthread_mutex_unlock(&loop->conns_lock);

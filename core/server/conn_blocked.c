@@ -45,7 +45,7 @@ size_t blocked_bytes(const struct conn *conn)
 
 static void blocked_wake(struct blocked *b, enum blocked_ending ending)
 {
-    if (ending != ENDING_NONE) METRIC_SET(b->ending, (uint8_t)ending);
+    if (ending != ENDING_NONE) STORE_RELAXED(b->ending, (uint8_t)ending);
     suspend_wake(b->conn->requests, SUSPEND_KEYS);
 }
 
@@ -138,15 +138,15 @@ uint64_t blocked_wait_id(struct conn *conn)
 }
 
 void blocked_unwait(struct loop *loop, uint64_t wait_id, uint8_t db, uint32_t argc,
-                    const struct slice *argv)
+                    const struct loom_slice *argv)
 {
     struct key_positions positions;
     char digits[24];
 
-    if (METRIC_READ(loop->server->stopping) ||
+    if (LOAD_RELAXED(loop->server->stopping) ||
         !command_key_positions(command_resolve(argc, argv), argc, argv, &positions))
         return;
-    struct slice *words = mem_alloc(MEM_CONN, (2 + positions.n) * sizeof *words);
+    struct loom_slice *words = mem_alloc(MEM_CONN, (2 + positions.n) * sizeof *words);
 
     if (words == NULL) return;
     words[0] = slice_of(BLOCKING_UNWAIT, sizeof BLOCKING_UNWAIT - 1);
@@ -164,7 +164,7 @@ static int join_wait_queues(struct blocked *b, const struct key_positions *posit
     int rc = 0;
 
     for (uint32_t i = 0; rc == 0 && i < b->n_waiters; i++) {
-        const struct slice name = b->marker->argv[key_positions_at(positions, i)];
+        const struct loom_slice name = b->marker->argv[key_positions_at(positions, i)];
         struct store_key key;
 
         b->waiters[i] = (struct waiter){.type = b->command->type,
@@ -243,7 +243,7 @@ void blocked_end(struct conn *conn)
 
     if (b == NULL) return;
     /* Time spent blocked does not count toward the idle timeout. */
-    METRIC_SET(conn->active_ms, loop->now_ms);
+    STORE_RELAXED(conn->active_ms, loop->now_ms);
     if (b->wait_id != 0)
         blocked_unwait(loop, b->wait_id, conn->session.db, b->marker->wait.argc, b->marker->argv);
     leave_wait_queues(b);
@@ -308,7 +308,7 @@ static bool wrong_type_is_transient(struct blocked *b)
     return b->retrying_wrong_type;
 }
 
-bool blocked_keeps_waiting(struct conn *conn, struct slice reply)
+bool blocked_keeps_waiting(struct conn *conn, struct loom_slice reply)
 {
     struct blocked *b = conn->blocked;
 
@@ -336,13 +336,13 @@ bool blocked_is_parked(const struct conn *conn)
 static void reply_ending(const struct blocked *b, struct loop *loop)
 {
     static const char error[] = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
-    bool failed = METRIC_READ(b->ending) == ENDING_ERROR;
+    bool failed = LOAD_RELAXED(b->ending) == ENDING_ERROR;
 
     stats_count_calls(&loop->executor, b->command, 0, 1);
     if (failed) stats_count_error(&loop->executor, b->command, slice_of(error, sizeof error - 1));
     if (b->silent) return;
     if (failed) reply_error(&loop->reply, error);
-    else reply_raw(&loop->reply, b->marker->timeout_reply.at, b->marker->timeout_reply.bytes);
+    else reply_raw(&loop->reply, b->marker->timeout_reply.data, b->marker->timeout_reply.len);
 }
 
 /* yields_on_other_key() returns true if the client must wait for an earlier client. A client that
@@ -368,7 +368,7 @@ bool blocked_step(struct conn *conn)
     struct session *session = &conn->session;
     struct loop *loop = conn->loop;
 
-    if (b->state == BLOCKED_PARKED && METRIC_READ(b->ending) != ENDING_NONE) {
+    if (b->state == BLOCKED_PARKED && LOAD_RELAXED(b->ending) != ENDING_NONE) {
         reply_ending(b, loop);
     } else if (b->state == BLOCKED_PARKED) {
         const struct execute_item item = {b->marker->wait.argc, b->marker->argv, NULL};

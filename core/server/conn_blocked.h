@@ -31,10 +31,10 @@ uint64_t blocked_wait_id(struct conn *conn);
 /* blocked_unwait() notifies the other members that the client of this command has stopped waiting.
  * If the notification fails, they drop the client when it does not respond to a wake-up. */
 void blocked_unwait(struct loop *loop, uint64_t wait_id, uint8_t db, uint32_t argc,
-                    const struct slice *argv);
+                    const struct loom_slice *argv);
 /* blocked_keeps_waiting() examines the start of the reply to a rerun of the command. It returns
  * true, and parks the client again, if the reply is a transient error. */
-bool blocked_keeps_waiting(struct conn *conn, struct slice reply);
+bool blocked_keeps_waiting(struct conn *conn, struct loom_slice reply);
 /* blocked_step() reruns the command or ends the wait, if either is due. The connection must have no
  * pending requests. Replies go into loop->reply. It returns true if the client is no longer
  * blocked. */

@@ -35,12 +35,12 @@ struct conn_filter_ops {
      * removes bytes from the front of `plain` and encodes them. It returns false on failure. */
     bool (*encode)(struct conn *conn, struct reply *plain, struct reply *encoded);
     /* try_send() sends without blocking, and returns false unless all bytes were sent. */
-    bool (*try_send)(struct conn *conn, struct slice bytes);
+    bool (*try_send)(struct conn *conn, struct loom_slice bytes);
     void (*end)(struct conn *conn); /* end() signals the end of the output to the peer. */
     /* These two functions are used while a busy script blocks the loop (busy_conns.h). peek()
      * returns the decoded input, which is valid until the next call. consume() drops the first
      * bytes of that input, and returns false if the connection is broken. */
-    struct slice (*peek)(struct conn *conn);
+    struct loom_slice (*peek)(struct conn *conn);
     bool (*consume)(struct conn *conn, size_t bytes);
     /* log_in() authenticates the connection as the user that the filter has identified, if any. */
     void (*log_in)(struct conn *conn);

@@ -65,13 +65,13 @@ const char *conn_flags(const struct conn *conn, char ret[CONN_FLAGS_BYTES])
     const struct session *s = &conn->session;
     char *at = ret;
 
-    if (METRIC_READ(s->monitors)) *at++ = 'O';
+    if (LOAD_RELAXED(s->monitors)) *at++ = 'O';
     if (session_is_subscribed(s)) *at++ = 'P';
-    if (METRIC_READ(s->transaction) != NULL) *at++ = 'x';
+    if (LOAD_RELAXED(s->transaction) != NULL) *at++ = 'x';
     if (conn->blocked != NULL) *at++ = 'b';
-    if (METRIC_READ(s->tracks)) *at++ = 't';
-    if (METRIC_READ(s->no_evict)) *at++ = 'e';
-    if (METRIC_READ(s->no_touch)) *at++ = 'T';
+    if (LOAD_RELAXED(s->tracks)) *at++ = 't';
+    if (LOAD_RELAXED(s->no_evict)) *at++ = 'e';
+    if (LOAD_RELAXED(s->no_touch)) *at++ = 'T';
     if (at == ret) *at++ = 'N';
     *at = '\0';
     return ret;
@@ -83,7 +83,7 @@ static const char *text_of(const char *text) { return text ? text : ""; }
  * NO-EVICT. */
 static size_t total_memory(const struct conn *conn)
 {
-    size_t buffers = METRIC_READ(conn->pending_bytes) + METRIC_READ(conn->output_bytes);
+    size_t buffers = LOAD_RELAXED(conn->pending_bytes) + LOAD_RELAXED(conn->output_bytes);
     size_t charged = conn_memory_bytes(conn);
 
     return sizeof *conn + (charged > buffers ? charged : buffers);
@@ -93,9 +93,9 @@ size_t conn_describe(struct conn *conn, char *at, size_t capacity)
 {
     const struct session *s = &conn->session;
     char peer[64], local[64], flags[CONN_FLAGS_BYTES];
-    uint64_t now_ms = METRIC_READ(conn->loop->now_ms);
-    uint64_t created_ms = conn->created_ms, active_ms = METRIC_READ(conn->active_ms);
-    uint16_t last = METRIC_READ(s->last_command);
+    uint64_t now_ms = LOAD_RELAXED(conn->loop->now_ms);
+    uint64_t created_ms = conn->created_ms, active_ms = LOAD_RELAXED(conn->active_ms);
+    uint16_t last = LOAD_RELAXED(s->last_command);
     const struct command *command = last < command_count() ? command_at(last) : NULL;
 
     conn_peer(conn, peer, sizeof peer);
@@ -109,14 +109,14 @@ size_t conn_describe(struct conn *conn, char *at, size_t capacity)
         s->id, peer, local, conn->fd, text_of(s->name),
         now_ms > created_ms ? (now_ms - created_ms) / 1000 : 0,
         now_ms > active_ms ? (now_ms - active_ms) / 1000 : 0, conn_flags(conn, flags),
-        METRIC_READ(s->accepts_redirect) ? "r" : "", METRIC_READ(s->db),
-        METRIC_READ(s->n_subscriptions[SESSION_CHANNELS]),
-        METRIC_READ(s->n_subscriptions[SESSION_PATTERNS]),
-        METRIC_READ(s->n_subscriptions[SESSION_SHARD_CHANNELS]),
-        METRIC_READ(s->transaction) ? 0 : -1, METRIC_READ(conn->pending_bytes),
-        METRIC_READ(conn->output_bytes), total_memory(conn), command ? command->name : "NULL",
-        login_name(conn), METRIC_READ(s->tracks) ? (int64_t)METRIC_READ(s->redirect) : -1,
-        METRIC_READ(s->proto), text_of(s->lib_name), text_of(s->lib_version), conn->loop->index);
+        LOAD_RELAXED(s->accepts_redirect) ? "r" : "", LOAD_RELAXED(s->db),
+        LOAD_RELAXED(s->n_subscriptions[SESSION_CHANNELS]),
+        LOAD_RELAXED(s->n_subscriptions[SESSION_PATTERNS]),
+        LOAD_RELAXED(s->n_subscriptions[SESSION_SHARD_CHANNELS]),
+        LOAD_RELAXED(s->transaction) ? 0 : -1, LOAD_RELAXED(conn->pending_bytes),
+        LOAD_RELAXED(conn->output_bytes), total_memory(conn), command ? command->name : "NULL",
+        login_name(conn), LOAD_RELAXED(s->tracks) ? (int64_t)LOAD_RELAXED(s->redirect) : -1,
+        LOAD_RELAXED(s->proto), text_of(s->lib_name), text_of(s->lib_version), conn->loop->index);
 
     return n < 0 ? 0 : (size_t)n < capacity ? (size_t)n : capacity - 1;
 }

@@ -20,17 +20,17 @@
 
 static uint64_t budget_of(const struct server *server)
 {
-    return METRIC_READ(server->limits.client_memory_max);
+    return LOAD_RELAXED(server->limits.client_memory_max);
 }
 
 static uint64_t charged_total(const struct server *server)
 {
-    return METRIC_READ(server->client_memory_kib) << 10;
+    return LOAD_RELAXED(server->client_memory_kib) << 10;
 }
 
 uint64_t conn_memory_bytes(const struct conn *conn)
 {
-    return ((uint64_t)METRIC_READ(conn->memory_kib) + METRIC_READ(conn->module_kib)) << 10;
+    return ((uint64_t)LOAD_RELAXED(conn->memory_kib) + LOAD_RELAXED(conn->module_kib)) << 10;
 }
 
 /* set_charge() sets the charge for everything except the modules' memory. It returns true if the
@@ -43,7 +43,7 @@ static bool set_charge(struct conn *conn, uint64_t bytes)
 
     if (kib > UINT32_MAX) kib = UINT32_MAX;
     if (kib == before) return false;
-    METRIC_SET(conn->memory_kib, (uint32_t)kib);
+    STORE_RELAXED(conn->memory_kib, (uint32_t)kib);
     __atomic_fetch_add(&server->client_memory_kib, kib - before, __ATOMIC_RELAXED);
     if (kib < before) __atomic_fetch_add(&server->released_kib, before - kib, __ATOMIC_RELAXED);
     return kib > before;
@@ -65,7 +65,7 @@ static bool charge_conn(struct conn *conn, uint64_t building)
     /* Backpressure limits replies, but it cannot limit the messages for a subscriber. */
     if (conn->session.is_subscriber) kept += output_memory(conn);
     else moving += output_memory(conn);
-    METRIC_SET(conn->is_transferring, kept <= moving / 8);
+    STORE_RELAXED(conn->is_transferring, kept <= moving / 8);
     return set_charge(conn, moving + kept);
 }
 
@@ -77,10 +77,10 @@ static void purge_released(struct server *server)
     uint64_t most = budget_of(server) / 8;
     struct mem_waste waste;
 
-    if (METRIC_READ(server->released_kib) << 10 <= most / 2 || most == 0 ||
+    if (LOAD_RELAXED(server->released_kib) << 10 <= most / 2 || most == 0 ||
         server->config->cgroup.memory_bytes == 0)
         return;
-    METRIC_SET(server->released_kib, 0);
+    STORE_RELAXED(server->released_kib, 0);
     if (!mem_measure_waste(&waste) || waste.dirty_bytes > most) mem_purge();
 }
 
@@ -99,7 +99,7 @@ bool conn_memory_add(struct conn *conn, size_t old_bytes, size_t new_bytes)
     if (kib == 0) return true;
     __atomic_fetch_add(&conn->module_kib, (uint32_t)kib, __ATOMIC_RELAXED);
     __atomic_fetch_add(&server->client_memory_kib, kib, __ATOMIC_RELAXED);
-    return budget == 0 || METRIC_READ(conn->session.no_evict) ||
+    return budget == 0 || LOAD_RELAXED(conn->session.no_evict) ||
            charged_total(server) <= budget + budget / 4;
 }
 
@@ -126,7 +126,7 @@ static uint64_t limit_during_transfer(const struct server *server, uint64_t limi
 {
     uint64_t others = budget_of(server) / 8 + CONN_REPLY_STEP_BYTES;
 
-    if (transfer_bytes > METRIC_READ(server->limits.transfer_max)) return limit;
+    if (transfer_bytes > LOAD_RELAXED(server->limits.transfer_max)) return limit;
     return transfer_bytes + others > limit ? transfer_bytes + others : limit;
 }
 
@@ -141,12 +141,12 @@ static void find_largest(void *arg, struct conn *conn)
     struct largest_client *largest = arg;
     uint64_t bytes = conn_memory_bytes(conn);
 
-    if (METRIC_READ(conn->is_evicted) || METRIC_READ(conn->session.no_evict)) return;
+    if (LOAD_RELAXED(conn->is_evicted) || LOAD_RELAXED(conn->session.no_evict)) return;
     largest->total_bytes += bytes;
     if (bytes <= largest->bytes) return;
     largest->id = conn->session.id;
     largest->bytes = bytes;
-    largest->is_transferring = METRIC_READ(conn->is_transferring);
+    largest->is_transferring = LOAD_RELAXED(conn->is_transferring);
 }
 
 static void evict_marked(struct loop *loop, void *arg)
@@ -154,7 +154,7 @@ static void evict_marked(struct loop *loop, void *arg)
     (void)arg;
     for (struct conn *conn = LIST_FIRST(&loop->conns), *next; conn != NULL; conn = next) {
         next = LIST_NEXT(conn, link);
-        if (METRIC_READ(conn->is_evicted)) conn_memory_evict(conn);
+        if (LOAD_RELAXED(conn->is_evicted)) conn_memory_evict(conn);
     }
 }
 
@@ -172,7 +172,7 @@ static bool mark_largest(struct server *server, uint64_t budget)
     if (conn == NULL) return true;
     struct loop *loop = conn->loop;
 
-    METRIC_SET(conn->is_evicted, true);
+    STORE_RELAXED(conn->is_evicted, true);
     pthread_mutex_unlock(&loop->conns_lock);
     loop_post(loop, evict_marked, NULL);
     return true;
@@ -199,7 +199,7 @@ void conn_memory_update(struct conn *conn)
             conn->loop->defers_reads = true;
     }
     purge_released(server);
-    if (METRIC_READ(conn->is_evicted)) conn_memory_evict(conn);
+    if (LOAD_RELAXED(conn->is_evicted)) conn_memory_evict(conn);
 }
 
 /* ---- backpressure ---------------------------------------------------------------------------- */
@@ -229,7 +229,7 @@ static bool may_build(struct conn *conn, size_t waiting, size_t buffered)
 
     if (budget == 0 || conn->session.no_evict) return true;
     charge_conn(conn, buffered);
-    if (waiting > METRIC_READ(server->limits.transfer_max)) return false;
+    if (waiting > LOAD_RELAXED(server->limits.transfer_max)) return false;
     if (buffered <= CONN_REPLY_STEP_BYTES) return true;
     /* Each growth of the buffer frees the previous one. Locks are held, but a purge costs less than
      * building the replies that made it necessary. */
@@ -242,19 +242,19 @@ size_t conn_memory_extend(struct reply *reply, size_t waiting, size_t buffered)
     struct loop *loop = (struct loop *)(void *)((char *)reply - offsetof(struct loop, reply));
     const struct server *server = loop->server;
     struct conn *conn = loop->reply_target;
-    uint64_t most = METRIC_READ(server->limits.output_buffer_max), budget = budget_of(server);
+    uint64_t most = LOAD_RELAXED(server->limits.output_buffer_max), budget = budget_of(server);
     uint64_t limit = waiting + CONN_REPLY_STEP_BYTES;
 
     if (waiting > most) return 0;
     if (conn == NULL || conn->closing == CONN_CLOSED) return most;
     buffered += pending_reply_growth_bytes(reply, buffered, CONN_REPLY_STEP_BYTES);
-    if (!may_build(conn, waiting, buffered)) METRIC_SET(conn->is_evicted, true);
-    if (METRIC_READ(conn->is_evicted)) return 0;
+    if (!may_build(conn, waiting, buffered)) STORE_RELAXED(conn->is_evicted, true);
+    if (LOAD_RELAXED(conn->is_evicted)) return 0;
     /* Blobs count for backpressure, because they are charged as soon as they wait for a socket. */
     if (must_read_first(conn, waiting) ||
         (budget != 0 && waiting > budget / 4 && !conn->session.no_evict && conn->blocked == NULL))
         requests_throttle(conn);
-    uint64_t transfer_max = METRIC_READ(server->limits.transfer_max);
+    uint64_t transfer_max = LOAD_RELAXED(server->limits.transfer_max);
 
     reply->expected_max = budget != 0 && transfer_max < most ? transfer_max : 0;
     return limit < most ? limit : most;
@@ -265,7 +265,7 @@ void conn_memory_sweep(struct conn *conn, uint64_t quiet_ms)
     uint64_t budget = budget_of(conn->loop->server);
     uint64_t unread_ms = conn->output != NULL ? output_unread_ms(conn) : quiet_ms;
 
-    if (conn->memory_kib != 0 || conn->output != NULL || METRIC_READ(conn->is_evicted))
+    if (conn->memory_kib != 0 || conn->output != NULL || LOAD_RELAXED(conn->is_evicted))
         conn_memory_update(conn);
     if (conn->closing == CONN_CLOSED || conn->session.no_evict || budget == 0) return;
     bool is_throttled = requests_sweep_throttled(conn, unread_ms);

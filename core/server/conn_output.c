@@ -43,7 +43,7 @@ size_t output_memory(const struct conn *conn)
     /* Many clients may be reading the same large value, so they share the charge for the blob that
      * is being sent. One of its references is assumed to be the store's. */
     const struct reply_blob *first = &sending->blobs[sending->blob_start];
-    uint32_t refs = METRIC_READ(first->blob->refs);
+    uint32_t refs = LOAD_RELAXED(first->blob->refs);
 
     return bytes - first->n + first->blob->bytes / (refs > 1 ? refs - 1 : 1);
 }
@@ -60,7 +60,7 @@ void output_sweep(struct conn *conn)
     const struct server_limits *limits = &conn->loop->server->limits;
     struct conn_output *output = conn->output;
     bool class = session_is_subscribed(&conn->session);
-    uint64_t soft_max = METRIC_READ(limits->output_soft_max[class]);
+    uint64_t soft_max = LOAD_RELAXED(limits->output_soft_max[class]);
     int in_kernel = 0;
 
     ioctl(conn->fd, SIOCOUTQ, &in_kernel);
@@ -71,7 +71,7 @@ void output_sweep(struct conn *conn)
     if (soft_max == 0 || conn->output_bytes <= soft_max) output->over_soft_ms = 0;
     else if (output->over_soft_ms == 0) output->over_soft_ms = conn->loop->now_ms;
     if (output->over_soft_ms == 0 ||
-        ms_since(conn, output->over_soft_ms) <= METRIC_READ(limits->output_soft_ms[class]))
+        ms_since(conn, output->over_soft_ms) <= LOAD_RELAXED(limits->output_soft_ms[class]))
         return;
     METRIC_ADD(conn->loop->stats.output_overruns, 1);
     LOG_WARN("server",
@@ -120,13 +120,13 @@ static void on_written(uv_write_t *request, int status)
     }
     if (reply_waiting(&output->sending) > 0 ||
         (conn->filter != NULL && filter_of(conn)->has_output(conn))) {
-        METRIC_SET(conn->output_bytes, unsent_bytes(output));
+        STORE_RELAXED(conn->output_bytes, unsent_bytes(output));
         send_output(conn);
         conn_memory_update(conn);
         return;
     }
     output_free(conn);
-    METRIC_SET(conn->output_bytes, 0);
+    STORE_RELAXED(conn->output_bytes, 0);
     requests_unthrottle(conn);
     conn_memory_update(conn);
     if (conn->closing == CONN_FINISHING) conn_finish(conn);
@@ -175,16 +175,16 @@ void output_keep(struct conn *conn, struct reply *reply, size_t written)
         reply_move_rest(output->write_bytes ? &output->waiting : &output->sending, reply, written);
     size_t bytes = unsent_bytes(output);
 
-    METRIC_SET(conn->output_bytes, bytes);
+    STORE_RELAXED(conn->output_bytes, bytes);
     if (output->sending.failed || output->waiting.failed) {
         conn_close(conn, "out of memory for the output buffer");
-    } else if (bytes > METRIC_READ(loop->server->limits.output_buffer_max)) {
+    } else if (bytes > LOAD_RELAXED(loop->server->limits.output_buffer_max)) {
         METRIC_ADD(loop->stats.output_overruns, 1);
         LOG_WARN("server",
                  "output buffer limit exceeded: disconnecting client %" PRIu64
                  ", which reads too slowly. It has %zu bytes of unsent replies, and "
                  "server.output_buffer_max is %" PRIu64,
-                 conn->session.id, bytes, METRIC_READ(loop->server->limits.output_buffer_max));
+                 conn->session.id, bytes, LOAD_RELAXED(loop->server->limits.output_buffer_max));
         conn_close(conn, "output buffer limit exceeded");
     } else if (output->write_bytes == 0) {
         send_output(conn);

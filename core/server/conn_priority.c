@@ -75,7 +75,7 @@ bool priority_client_yield(struct conn *conn, struct partition *p, struct watch 
     if (c->yields) return true;
     c->waiter = (struct waiter){.wake = on_priority_progress, .owner = c};
     uint64_t ms = waiter_priority_yield(&c->waiter, p, watch,
-                                        METRIC_READ(loop->server->limits.blocked_priority_max_ms));
+                                        LOAD_RELAXED(loop->server->limits.blocked_priority_max_ms));
 
     if (ms == 0) return false;
     uv_timer_start(&c->timer, on_priority_timeout, ms, 0);

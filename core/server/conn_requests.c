@@ -347,7 +347,7 @@ static bool run_held(struct conn_requests *t, struct held *held, struct reply *r
         return false;
     }
     if (held->argc == 0) {
-        reply_error(reply, "%.*s", (int)held->argv[0].bytes, held->argv[0].at);
+        reply_error(reply, "%.*s", (int)held->argv[0].len, held->argv[0].data);
         conn->session.close_after_reply = true;
         return true;
     }
@@ -476,7 +476,7 @@ void requests_answer(struct pending_reply *request, struct loop *loop, struct re
 
 /* propose_internal() proposes a command that no client sent. It returns NULL if memory ran out. */
 static struct pending_reply *propose_internal(struct loop *loop, uint8_t db, uint32_t argc,
-                                              const struct slice *argv)
+                                              const struct loom_slice *argv)
 {
     struct session session = {.db = db, .proto = 2, .authenticated = true};
     struct pending_reply *request = NULL;
@@ -496,14 +496,14 @@ static struct pending_reply *propose_internal(struct loop *loop, uint8_t db, uin
     return request;
 }
 
-void requests_send(struct loop *loop, uint8_t db, uint32_t argc, const struct slice *argv)
+void requests_send(struct loop *loop, uint8_t db, uint32_t argc, const struct loom_slice *argv)
 {
     struct pending_reply *request = propose_internal(loop, db, argc, argv);
 
     if (request != NULL && request->done) release_request(loop, request);
 }
 
-int requests_submit(struct loop *loop, uint32_t argc, const struct slice *argv,
+int requests_submit(struct loop *loop, uint32_t argc, const struct loom_slice *argv,
                     void (*then)(void *arg, struct pending_reply *request), void *arg)
 {
     struct pending_reply *request = propose_internal(loop, 0, argc, argv);

@@ -96,11 +96,11 @@ void requests_answer(struct pending_reply *request, struct loop *loop, struct re
  * leader. then() is called on this thread when the request completes, and borrows the request. It
  * is never called if the node stops first.
  * Errors: LOOM_E_NOMEM. */
-int requests_submit(struct loop *loop, uint32_t argc, const struct slice *argv,
+int requests_submit(struct loop *loop, uint32_t argc, const struct loom_slice *argv,
                     void (*then)(void *arg, struct pending_reply *request), void *arg);
 /* requests_send() submits an internal command for database db and discards its reply. The command
  * is sent by the next requests_process(). */
-void requests_send(struct loop *loop, uint8_t db, uint32_t argc, const struct slice *argv);
+void requests_send(struct loop *loop, uint8_t db, uint32_t argc, const struct loom_slice *argv);
 /* requests_done() is called by the submit queue when a request has completed. */
 void requests_done(struct loop *loop, struct pending_reply *request);
 /* requests_drop() detaches the requests of a closing connection, and frees its held commands.

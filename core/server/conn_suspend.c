@@ -24,10 +24,10 @@ struct held *held_new(const struct call *call)
 struct held *held_new_error(const char *error)
 {
     size_t n = strlen(error);
-    struct held *held = mem_zalloc(MEM_CONN, sizeof *held + sizeof(struct slice) + n);
+    struct held *held = mem_zalloc(MEM_CONN, sizeof *held + sizeof(struct loom_slice) + n);
 
     if (held == NULL) return NULL;
-    held->bytes = sizeof *held + sizeof(struct slice) + n;
+    held->bytes = sizeof *held + sizeof(struct loom_slice) + n;
     held->argv[0] = slice_of(memcpy(held->argv + 1, error, n), n);
     return held;
 }
@@ -135,7 +135,7 @@ void suspend_remove(struct conn_requests *t)
 
 void requests_wake(struct server *server)
 {
-    for (uint32_t i = 0; i < METRIC_READ(server->n_loops); i++)
+    for (uint32_t i = 0; i < LOAD_RELAXED(server->n_loops); i++)
         if (__atomic_exchange_n(&server->loops[i]->has_suspended, false, __ATOMIC_SEQ_CST))
             uv_async_send(&server->loops[i]->wake);
 }

@@ -15,11 +15,11 @@
 struct held {
     struct held *next;
     uint32_t argc;
-    struct loom_blob **blobs; /* The blobs of large arguments, or NULL if there are none. */
+    struct blob **blobs; /* The blobs of large arguments, or NULL if there are none. */
     size_t bytes;
     uint64_t submitted_ms; /* This member and the next are only for conn_review.h. */
     bool may_retry;
-    struct slice argv[];
+    struct loom_slice argv[];
 };
 /* The first two functions return NULL if memory ran out. */
 struct held *held_new(const struct call *call);

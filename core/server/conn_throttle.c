@@ -70,7 +70,7 @@ bool requests_sweep_throttled(struct conn *conn, uint64_t unread_ms)
 /* window_for() returns how many replies of this size fit in an eighth of the budget. */
 static uint32_t window_for(const struct conn_requests *t, size_t reply_bytes)
 {
-    uint64_t budget = METRIC_READ(t->conn->loop->server->limits.client_memory_max);
+    uint64_t budget = LOAD_RELAXED(t->conn->loop->server->limits.client_memory_max);
     uint64_t n = budget / 8 / reply_bytes;
 
     return budget == 0 || n > 2 * REQUESTS_MAX ? 2 * REQUESTS_MAX : n > 0 ? (uint32_t)n : 1;
@@ -79,7 +79,7 @@ static uint32_t window_for(const struct conn_requests *t, size_t reply_bytes)
 static bool has_window(const struct conn_requests *t, const struct command *command)
 {
     return (!(command->flags & COMMAND_WRITE) || t->has_large_replies) &&
-           METRIC_READ(t->conn->loop->server->limits.client_memory_max) != 0;
+           LOAD_RELAXED(t->conn->loop->server->limits.client_memory_max) != 0;
 }
 
 void throttle_proposed(struct conn_requests *t, const struct command *command)
@@ -154,7 +154,7 @@ static void refuse_large_write(struct call *call, uint64_t bytes, uint64_t most)
 enum execute_action throttle_admit(struct conn_requests *t, struct call *call)
 {
     struct server *server = t->conn->loop->server;
-    uint64_t most = METRIC_READ(server->limits.logged_write_max);
+    uint64_t most = LOAD_RELAXED(server->limits.logged_write_max);
     uint64_t bytes = most != 0 ? logged_bytes(call) : 0;
 
     /* A blocked client that reruns its command was admitted before. */

@@ -29,7 +29,7 @@ void unauth_remove(struct conn *conn)
     if (!it->listed) return;
     TAILQ_REMOVE(&all->list, conn, unauth.link);
     all->held_bytes -= it->held_bytes;
-    METRIC_SET(all->n, all->n - 1);
+    STORE_RELAXED(all->n, all->n - 1);
     it->listed = false;
 }
 
@@ -43,7 +43,7 @@ void unauth_count_command(struct conn *conn)
 void unauth_check_limits(struct conn *conn, size_t input_bytes)
 {
     struct loop_unauth *all = &conn->loop->unauth;
-    size_t share_bytes = UNAUTH_BYTES_MAX / METRIC_READ(conn->loop->server->n_loops);
+    size_t share_bytes = UNAUTH_BYTES_MAX / LOAD_RELAXED(conn->loop->server->n_loops);
 
     conn->unauth.served = true;
     /* No password is required, so the ordinary client limits apply. */
@@ -70,7 +70,7 @@ void unauth_check_limits(struct conn *conn, size_t input_bytes)
 
 void unauth_sweep(struct conn *conn)
 {
-    uint64_t timeout_ms = METRIC_READ(conn->loop->server->limits.login_timeout_ms);
+    uint64_t timeout_ms = LOAD_RELAXED(conn->loop->server->limits.login_timeout_ms);
 
     if (!conn->session.authenticated && timeout_ms != 0 &&
         conn->loop->now_ms > conn->created_ms + timeout_ms)

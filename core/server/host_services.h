@@ -27,7 +27,7 @@ int host_services_open(struct host_services *services, struct server *server,
 /* host_services_started() records that init() has succeeded. */
 static inline void host_services_started(const struct host_services *services)
 {
-    METRIC_SET(services->instance->is_starting, false);
+    STORE_RELAXED(services->instance->is_starting, false);
 }
 /* host_services_failed() cleans up after init() has failed with code. It copies the plugin's
  * message to error, destroys the instance and its services, and returns a negative code. */

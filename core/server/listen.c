@@ -57,7 +57,7 @@ static struct loop *least_busy(struct server *server)
     struct loop *best = server->loops[0];
 
     for (uint32_t i = 1; i < server->n_loops; i++)
-        if (METRIC_READ(server->loops[i]->n_conns) < METRIC_READ(best->n_conns))
+        if (LOAD_RELAXED(server->loops[i]->n_conns) < LOAD_RELAXED(best->n_conns))
             best = server->loops[i];
     return best;
 }
@@ -67,7 +67,7 @@ static struct loop *most_unauthenticated(struct server *server)
     struct loop *best = server->loops[0];
 
     for (uint32_t i = 1; i < server->n_loops; i++)
-        if (METRIC_READ(server->loops[i]->unauth.n) > METRIC_READ(best->unauth.n))
+        if (LOAD_RELAXED(server->loops[i]->unauth.n) > LOAD_RELAXED(best->unauth.n))
             best = server->loops[i];
     return best;
 }
@@ -77,7 +77,7 @@ static uint32_t excess_count(const struct server *server)
     uint32_t n = 0;
 
     for (uint32_t i = 0; i < server->n_loops; i++)
-        n += METRIC_READ(server->loops[i]->unauth.n_excess);
+        n += LOAD_RELAXED(server->loops[i]->unauth.n_excess);
     return n;
 }
 
@@ -92,9 +92,9 @@ struct excess_conn {
 static bool excess_admit(struct loop *loop)
 {
     struct server *server = loop->server;
-    uint32_t n = METRIC_READ(server->n_clients);
+    uint32_t n = LOAD_RELAXED(server->n_clients);
 
-    while (n < METRIC_READ(server->limits.max_clients))
+    while (n < LOAD_RELAXED(server->limits.max_clients))
         if (__atomic_compare_exchange_n(&server->n_clients, &n, n + 1, false, __ATOMIC_RELAXED,
                                         __ATOMIC_RELAXED))
             return true;
@@ -117,7 +117,7 @@ static void excess_handle(struct loop *loop, void *arg)
     if (excess_admit(loop)) {
         __atomic_fetch_add(&loop->n_conns, 1, __ATOMIC_RELAXED);
         conn_open(loop, excess->fd);
-    } else if (++excess->n_attempts < EXCESS_ATTEMPTS && !METRIC_READ(loop->server->stopping) &&
+    } else if (++excess->n_attempts < EXCESS_ATTEMPTS && !LOAD_RELAXED(loop->server->stopping) &&
                loop_post(loop, excess_handle, excess) == 0) {
         return;
     } else if (loop->server->filter != NULL &&
@@ -168,7 +168,7 @@ static void accept_some(struct listener *listener)
     for (int i = 0; i < ACCEPTS_PER_ITERATION; i++) {
         struct loop *crowded = most_unauthenticated(server);
 
-        if (METRIC_READ(crowded->unauth.n_excess) >= EXCESS_MAX) {
+        if (LOAD_RELAXED(crowded->unauth.n_excess) >= EXCESS_MAX) {
             usleep(EXCESS_WAIT_US);
             return;
         }
@@ -183,8 +183,8 @@ static void accept_some(struct listener *listener)
         METRIC_ADD(server->stats.connections_received, 1);
         /* Queued excess connections count too, so that a new connection cannot take a freed slot
          * ahead of them. */
-        if (METRIC_READ(server->n_clients) + excess_count(server) >=
-            METRIC_READ(server->limits.max_clients))
+        if (LOAD_RELAXED(server->n_clients) + excess_count(server) >=
+            LOAD_RELAXED(server->limits.max_clients))
             excess_post(crowded, fd);
         else listen_pass_to(least_busy(server), fd);
     }

@@ -16,10 +16,10 @@ struct login_ops {
     /* as() logs the connection in without a password. It is for a client that has proved its name
      * in another way, such as with a certificate. It returns false, and leaves the connection's
      * user unchanged, if the user does not exist or is disabled. */
-    bool (*as)(struct conn *conn, struct slice name);
+    bool (*as)(struct conn *conn, struct loom_slice name);
     /* by_password() logs the caller's connection in. If it returns false, either an error reply has
      * been written or the command will run again later. */
-    bool (*by_password)(struct call *call, struct slice name, struct slice password);
+    bool (*by_password)(struct call *call, struct loom_slice name, struct loom_slice password);
     /* This is the executor's hook that authorizes a command. */
     enum execute_action (*authorize)(struct call *call);
     /* permits() authorizes a call that bypasses the executor. It writes no reply and updates no
@@ -27,12 +27,13 @@ struct login_ops {
     bool (*permits)(const struct call *call);
     void (*script_refused)(const struct call *script, const struct refusal *refusal);
     void (*end)(struct conn *conn);
-    bool (*exists)(struct server *server, struct slice name); /* Any thread may call exists(). */
+    /* Any thread may call exists(). */
+    bool (*exists)(struct server *server, struct loom_slice name);
     /* set_password() is the setter of server.requirepass. */
     int (*set_password)(struct server *server, struct error *error);
     /* hash_password() writes LOGIN_HASH_BYTES hexadecimal digits. It returns false if memory ran
      * out. [any-thread] */
-    bool (*hash_password)(struct slice password, char *ret);
+    bool (*hash_password)(struct loom_slice password, char *ret);
 };
 
 /* A password is stored as its SHA-256 hash in hexadecimal. */

@@ -55,7 +55,7 @@ void loop_before_sleep(struct loop *loop)
 
 static void sweep_idle(struct loop *loop)
 {
-    uint64_t idle_ms = METRIC_READ(loop->server->limits.idle_timeout_ms);
+    uint64_t idle_ms = LOAD_RELAXED(loop->server->limits.idle_timeout_ms);
     struct conn *conn = loop->idle_cursor ? loop->idle_cursor : LIST_FIRST(&loop->conns);
 
     for (int n = 0; conn != NULL && n < IDLE_SWEEP; n++) {
@@ -82,7 +82,7 @@ static void on_reclaim(uv_timer_t *timer)
     struct loop *loop = timer->data;
     bool has_more = objects_reclaim(RECLAIM_STEP);
 
-    has_more |= store_compact(loop->server->store, loop->index, METRIC_READ(loop->server->n_loops),
+    has_more |= store_compact(loop->server->store, loop->index, LOAD_RELAXED(loop->server->n_loops),
                               loop->now_ms);
     if (has_more) uv_timer_start(timer, on_reclaim, 1, 0);
 }
@@ -93,9 +93,9 @@ static void on_housekeeping(uv_timer_t *timer)
 {
     struct loop *loop = timer->data;
     struct store *store = loop->server->store;
-    uint32_t n_loops = METRIC_READ(loop->server->n_loops), n = store_n_partitions(store);
-    bool paused = METRIC_READ(loop->server->expire_paused) ||
-                  clock_boot_ms() < METRIC_READ(loop->server->paused_until_ms);
+    uint32_t n_loops = LOAD_RELAXED(loop->server->n_loops), n = store_n_partitions(store);
+    bool paused = LOAD_RELAXED(loop->server->expire_paused) ||
+                  clock_boot_ms() < LOAD_RELAXED(loop->server->paused_until_ms);
     uint32_t budget_us = paused ? 0 : pace_budget_us(&loop->pace);
     uint64_t start_ns = clock_monotonic_ns(), expired = 0;
     bool has_backlog = false;
@@ -104,7 +104,7 @@ static void on_housekeeping(uv_timer_t *timer)
     loop_time(loop);
     for (uint32_t i = loop->index; i < n; i += n_loops) {
         expired += store_tick(store, i, loop->now_ms, budget_us / ((n + n_loops - 1) / n_loops));
-        has_backlog |= METRIC_READ(store_partition(store, i)->expire_behind);
+        has_backlog |= LOAD_RELAXED(store_partition(store, i)->expire_behind);
     }
     if (loop->queue != NULL) /* On a node with a WAL, keys are removed through WAL entries. */
         has_backlog = requests_tick(loop, budget_us);
@@ -112,8 +112,8 @@ static void on_housekeeping(uv_timer_t *timer)
     if (has_backlog) uv_timer_start(&loop->catch_up, on_housekeeping, PACE_BACKLOG_MS, 0);
     uint64_t ns = loop->pace.ended_ns - start_ns;
 
-    if (ns > METRIC_READ(loop->stats.eventloop_max_ns))
-        METRIC_SET(loop->stats.eventloop_max_ns, ns);
+    if (ns > LOAD_RELAXED(loop->stats.eventloop_max_ns))
+        STORE_RELAXED(loop->stats.eventloop_max_ns, ns);
     const struct latency_service *latency = expired > 0 ? service_find(SERVICE_LATENCY) : NULL;
 
     if (latency != NULL) latency->record(loop->server, "expire-cycle", ns);
@@ -145,8 +145,8 @@ static void on_busy_script(void *loop) { MODULES_NOTIFY(script_busy, loop); }
 
 void server_enable_filter(struct server *server, const struct command_filter *filter, bool on)
 {
-    LOOM_ASSERT(filter->selects == FILTER_ALL);
-    for (uint32_t i = 0; i < METRIC_READ(server->n_loops); i++) {
+    ASSERT(filter->selects == FILTER_ALL);
+    for (uint32_t i = 0; i < LOAD_RELAXED(server->n_loops); i++) {
         struct filter_list *list = &server->loops[i]->executor.filters;
         uint32_t bit = filters_bit(list, filter);
 

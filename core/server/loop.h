@@ -33,7 +33,7 @@ enum suspend_reason {
 #define SUSPEND_LISTS (SUSPEND_INPUT + 1)
 
 /* The counters of one loop. Only the loop writes them. Any thread may read them with
- * METRIC_READ(). */
+ * LOAD_RELAXED(). */
 struct loop_stats {
     uint64_t bytes_in, bytes_out;
     uint64_t commands;
@@ -46,13 +46,13 @@ struct loop_stats {
 /* The input of one connection in this event-loop iteration. */
 struct loop_read {
     struct conn *conn;
-    struct slice input;
+    struct loom_slice input;
 };
 
 struct loop_unauth { /* The unauthenticated connections of one loop (see conn_unauth.h). */
     TAILQ_HEAD(unauth_list, conn) list; /* The connections, oldest first. */
     size_t held_bytes;
-    uint32_t n; /* The length of the list. The control thread reads it with METRIC_READ(). */
+    uint32_t n; /* The length of the list. The control thread reads it with LOAD_RELAXED(). */
     /* The atomic number of sockets that were accepted beyond server.max_clients and are queued for
      * this loop, to replace an unauthenticated connection. */
     uint32_t n_excess;
@@ -124,7 +124,7 @@ void loop_release(struct loop *loop);
  * libuv's cached time. */
 static inline void loop_time(struct loop *loop)
 {
-    METRIC_SET(loop->now_ms, clock_steady_ms(server_clock(loop->server), uv_now(&loop->uv)));
+    STORE_RELAXED(loop->now_ms, clock_steady_ms(server_clock(loop->server), uv_now(&loop->uv)));
 }
 
 /* loop_before_sleep() makes the loop call the modules' before_sleep hooks (module.h) before it next

@@ -17,12 +17,12 @@ void modules_collect(void)
         const struct plugin *plugin = bundled_plugin(entry);
 
         if (plugin == NULL || plugin->kind != PLUGIN_INTERNAL) continue;
-        LOOM_ASSERT(n < SERVER_MODULES_MAX);
+        ASSERT(n < SERVER_MODULES_MAX);
         modules[n++] = plugin->ops;
     }
     MODULES_EACH (module) {
         if (module->client == NULL) continue;
-        LOOM_ASSERT(n_slots < CONN_SLOTS);
+        ASSERT(n_slots < CONN_SLOTS);
         module->client->slot = n_slots;
         client_slot_ops[n_slots++] = module->client;
     }
@@ -44,7 +44,7 @@ int modules_create(struct server *server, struct error *error)
         if (state == NULL)
             return error_set(error, LOOM_E_NOMEM, "cannot allocate memory for module %s",
                              module->name);
-        LOOM_ASSERT(server->n_modules < SERVER_MODULES_MAX);
+        ASSERT(server->n_modules < SERVER_MODULES_MAX);
         server->module_states[server->n_modules++] = state;
     }
     return 0;
@@ -60,7 +60,7 @@ void *module_state(const struct server *server, const struct module *module)
     uint32_t i = 0;
 
     while (i < server->n_modules && modules[i] != module) i++;
-    LOOM_ASSERT(i < server->n_modules);
+    ASSERT(i < server->n_modules);
     return server->module_states[i];
 }
 

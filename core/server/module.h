@@ -81,7 +81,7 @@ struct module {
     void (*before_sleep)(struct loop *loop);
     /* surveyed() appends this node's answer to a question of survey_run() (survey.h). It can run
      * from the end of MODULE_LOAD until MODULE_HALT. */
-    void (*surveyed)(struct server *server, struct slice question, struct text *answer);
+    void (*surveyed)(struct server *server, struct loom_slice question, struct text *answer);
     /* reset_stats() runs for CONFIG RESETSTAT. own is the calling thread's loop. */
     int (*reset_stats)(struct server *server, struct loop *own);
 };

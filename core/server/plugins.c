@@ -38,7 +38,7 @@ int plugins_swap_policy(struct server *server, const struct plugin *plugin, bool
 
     if (rc != 0) return rc;
     __atomic_store_n(&config->eviction_plugin, plugin, __ATOMIC_RELEASE);
-    METRIC_SET(config->only_expiring, only_expiring);
+    STORE_RELAXED(config->only_expiring, only_expiring);
     LOG_INFO("plugin", "eviction policy changed: now %s", config_policy(config, name));
     return 0;
 }
@@ -63,7 +63,7 @@ int plugins_apply_node_wide(struct server *server, struct error *error)
 {
     int rc = config_choose_node_wide(server->config, error);
 
-    if (rc == 0) METRIC_SET(server->plugins_changed, true);
+    if (rc == 0) STORE_RELAXED(server->plugins_changed, true);
     return rc;
 }
 
@@ -78,7 +78,7 @@ int plugins_apply_option(struct server *server, const struct config_key *key, st
     int rc = config_check_plugin(server->config, plugin, error);
 
     if (rc != 0) return rc;
-    if (plugin->kind != PLUGIN_EVICTION) METRIC_SET(server->plugins_changed, true);
+    if (plugin->kind != PLUGIN_EVICTION) STORE_RELAXED(server->plugins_changed, true);
     else if (store_change_option(server->store, plugin, option, &key->value) != 0)
         return error_set(error, LOOM_E_NOMEM, "cannot allocate memory for the new value");
     return 0;

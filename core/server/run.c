@@ -55,7 +55,7 @@ static void on_end_signal(uv_signal_t *handle, int number)
 {
     struct runner *runner = handle->data;
 
-    if (METRIC_READ(runner->server->stopping)) {
+    if (LOAD_RELAXED(runner->server->stopping)) {
         LOG_WARN("server", "second shutdown signal received (%s): exiting immediately",
                  strsignal(number));
         _exit(SHUTDOWN_EXIT_SIGNAL);
@@ -147,7 +147,7 @@ static void begin_serving(struct server *server)
         return;
     }
     for (uint32_t i = 0; i < server->n_loops; i++)
-        METRIC_SET(server->loops[i]->executor.loading, false);
+        STORE_RELAXED(server->loops[i]->executor.loading, false);
     __atomic_store_n(&server->serving, true, __ATOMIC_RELEASE);
     LOG_INFO("server", "ready: %s on %s port %u, %u I/O threads, policy %s",
              server->config->node.id, server->config->server.bind,
@@ -159,7 +159,7 @@ static void begin_serving(struct server *server)
 void server_loaded(struct server *server, const struct error *failure)
 {
     /* Shutdown began during loading: do not start serving. */
-    if (METRIC_READ(server->stopping)) return;
+    if (LOAD_RELAXED(server->stopping)) return;
     if (failure != NULL) cannot_serve(server, "cannot load the data", failure);
     else if (--server->n_loading == 0) begin_serving(server);
 }

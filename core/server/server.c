@@ -48,28 +48,28 @@ int server_apply_limits(struct server *server, struct error *error)
     struct server_limits *limits = &server->limits;
 
     (void)error;
-    METRIC_SET(limits->query_buffer_max, config->server.query_buffer_max_bytes);
-    METRIC_SET(limits->bulk_max, config->server.bulk_max_bytes);
-    METRIC_SET(limits->inline_max, config->server.inline_max_bytes);
-    METRIC_SET(limits->output_buffer_max, output_max_of(config->server.output_buffer_max_bytes));
-    METRIC_SET(limits->output_soft_max[0], config->server.output_soft_bytes);
-    METRIC_SET(limits->output_soft_ms[0], config->server.output_soft_ms);
-    METRIC_SET(limits->output_soft_max[1], config->server.subscriber_soft_bytes);
-    METRIC_SET(limits->output_soft_ms[1], config->server.subscriber_soft_ms);
-    METRIC_SET(limits->client_memory_max, config->server.client_memory_bytes);
-    METRIC_SET(limits->transfer_max, sizing_transfer_max(config));
-    METRIC_SET(limits->logged_write_max, sizing_logged_write_max(config));
+    STORE_RELAXED(limits->query_buffer_max, config->server.query_buffer_max_bytes);
+    STORE_RELAXED(limits->bulk_max, config->server.bulk_max_bytes);
+    STORE_RELAXED(limits->inline_max, config->server.inline_max_bytes);
+    STORE_RELAXED(limits->output_buffer_max, output_max_of(config->server.output_buffer_max_bytes));
+    STORE_RELAXED(limits->output_soft_max[0], config->server.output_soft_bytes);
+    STORE_RELAXED(limits->output_soft_ms[0], config->server.output_soft_ms);
+    STORE_RELAXED(limits->output_soft_max[1], config->server.subscriber_soft_bytes);
+    STORE_RELAXED(limits->output_soft_ms[1], config->server.subscriber_soft_ms);
+    STORE_RELAXED(limits->client_memory_max, config->server.client_memory_bytes);
+    STORE_RELAXED(limits->transfer_max, sizing_transfer_max(config));
+    STORE_RELAXED(limits->logged_write_max, sizing_logged_write_max(config));
     pending_reply_set_limit(config->server.client_memory_bytes != 0 ? limits->transfer_max : 0,
                             &server->client_memory_kib);
-    METRIC_SET(unit_limits.timeout_ms, config->server.command_timeout_ms);
-    METRIC_SET(unit_limits.max_bytes, config->server.transaction_max_bytes);
-    METRIC_SET(limits->args_max, config->server.args_max);
-    METRIC_SET(limits->idle_timeout_ms, config->server.idle_timeout_ms);
-    METRIC_SET(limits->login_timeout_ms, config->server.login_timeout_ms);
-    METRIC_SET(limits->blocked_priority_max_ms, config->server.blocked_priority_max_ms);
+    STORE_RELAXED(unit_limits.timeout_ms, config->server.command_timeout_ms);
+    STORE_RELAXED(unit_limits.max_bytes, config->server.transaction_max_bytes);
+    STORE_RELAXED(limits->args_max, config->server.args_max);
+    STORE_RELAXED(limits->idle_timeout_ms, config->server.idle_timeout_ms);
+    STORE_RELAXED(limits->login_timeout_ms, config->server.login_timeout_ms);
+    STORE_RELAXED(limits->blocked_priority_max_ms, config->server.blocked_priority_max_ms);
     if (server->store != NULL)
         proxies_set_grace(server->store, config->server.blocked_priority_grace_ms);
-    METRIC_SET(limits->tcp_keepalive_ms, config->server.tcp_keepalive_ms);
+    STORE_RELAXED(limits->tcp_keepalive_ms, config->server.tcp_keepalive_ms);
     return 0;
 }
 
@@ -118,7 +118,7 @@ static int open_clients_max(struct server *server, struct error *error)
                          "cannot accept any client: the limit on open files is only %" PRIu64
                          ". Raise the limit (ulimit -n), or lower server.threads",
                          files);
-    METRIC_SET(server->limits.max_clients, most);
+    STORE_RELAXED(server->limits.max_clients, most);
     if (most < wanted) config_correct(server->config, "server.max_clients", most, NULL);
     if (most < wanted)
         LOG_WARN("server",
@@ -140,7 +140,7 @@ int server_apply_max_clients(struct server *server, struct error *error)
             "the limit on open files is %" PRIu64
             ", which allows only %u clients. Raise the limit (ulimit -n), or choose a lower value",
             files, most);
-    METRIC_SET(server->limits.max_clients, wanted);
+    STORE_RELAXED(server->limits.max_clients, wanted);
     return 0;
 }
 
@@ -253,7 +253,7 @@ int server_open(struct server *server, struct config *config, struct error *erro
     if (rc == 0) rc = modules_create(server, error);
     if (rc == 0) rc = modules_start(server, MODULE_PREPARE, error);
     /* The ACL plugin is always loaded, and it has set logins. */
-    LOOM_ASSERT(rc != 0 || server->logins != NULL);
+    ASSERT(rc != 0 || server->logins != NULL);
     /* Open the ports before starting the threads, so that a port in use is reported early. */
     if (rc == 0) rc = listeners_open(server, &server->listeners, error);
     if (rc == 0) rc = modules_start(server, MODULE_OPEN, error);
@@ -270,7 +270,7 @@ int server_open(struct server *server, struct config *config, struct error *erro
 
 void server_close(struct server *server)
 {
-    bool stopping = METRIC_READ(server->stopping);
+    bool stopping = LOAD_RELAXED(server->stopping);
     uint64_t began_ns = stopping ? shutdown_cleanup_begin() : 0;
 
     config_on_change(server->config, NULL, NULL);

@@ -41,7 +41,7 @@ struct command_line_service {
 struct http_service {
     /* respond() writes the response to an HTTP request line from the client port into loop->reply.
      * It runs on the connection's loop. */
-    void (*respond)(struct conn *conn, struct slice line);
+    void (*respond)(struct conn *conn, struct loom_slice line);
     /* remove_routes() removes the pages of a struct host_services that is being closed.
      * [control] */
     void (*remove_routes)(struct server *server, const void *owner);

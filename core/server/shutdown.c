@@ -61,10 +61,10 @@ static void exit_on_timeout(const struct shutdown *s)
 
 static uint32_t stop_accepting(struct shutdown *s)
 {
-    METRIC_SET(s->server->serving, false);
+    STORE_RELAXED(s->server->serving, false);
     listeners_close(s->server->listeners);
     s->server->listeners = NULL;
-    shutdown_set_outcome(s, "clients connected: %u", METRIC_READ(s->server->n_clients));
+    shutdown_set_outcome(s, "clients connected: %u", LOAD_RELAXED(s->server->n_clients));
     return 0;
 }
 
@@ -94,7 +94,7 @@ static uint32_t drain_clients(struct shutdown *s)
 
 static bool clients_drained(struct shutdown *s, bool late)
 {
-    uint32_t n_clients = METRIC_READ(s->server->n_clients);
+    uint32_t n_clients = LOAD_RELAXED(s->server->n_clients);
 
     if (n_clients == 0) shutdown_set_outcome(s, "all replies were sent");
     else if (late) shutdown_set_outcome(s, "clients still waiting: %u", n_clients);
@@ -119,7 +119,7 @@ static void end_housekeeping(struct loop *loop, void *arg)
 static uint32_t close_clients(struct shutdown *s)
 {
     struct server *server = s->server;
-    uint32_t n_clients = METRIC_READ(server->n_clients);
+    uint32_t n_clients = LOAD_RELAXED(server->n_clients);
 
     shutdown_set_outcome(s, "clients left: %u", n_clients);
     if (n_clients > 0) loop_post_all(server, loop_drain, NULL);
@@ -133,7 +133,7 @@ static uint32_t close_clients(struct shutdown *s)
 static bool clients_closed(struct shutdown *s, bool late)
 {
     struct server *server = s->server;
-    uint32_t n_clients = METRIC_READ(server->n_clients);
+    uint32_t n_clients = LOAD_RELAXED(server->n_clients);
 
     if (n_clients == 0 && __atomic_load_n(&s->n_busy_loops, __ATOMIC_ACQUIRE) == 0) return true;
     /* An endless command occupies its thread, and the later phases need all I/O threads to be
@@ -213,7 +213,7 @@ static void insert_phases(const struct shutdown_phase *phase)
     for (; phase != NULL && phase->name != NULL; phase++) {
         size_t i = n_phases++;
 
-        LOOM_ASSERT(i < PHASES_MAX);
+        ASSERT(i < PHASES_MAX);
         for (; i > 0 && phases[i - 1]->rank > phase->rank; i--) phases[i] = phases[i - 1];
         phases[i] = phase;
     }

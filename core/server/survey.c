@@ -1,8 +1,8 @@
 /* This file runs the surveys that involve no other node (see survey.h). */
 #include "core/server/survey.h"
 
-void survey_run(struct call *call, const struct module *module, struct slice question, bool local,
-                void (*finish)(struct call *call, const struct survey *survey))
+void survey_run(struct call *call, const struct module *module, struct loom_slice question,
+                bool local, void (*finish)(struct call *call, const struct survey *survey))
 {
     struct server *server = server_of(call);
     struct survey_answer own = {.node = server->cluster != NULL ? server->config->node.id : ""};

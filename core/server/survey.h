@@ -19,12 +19,12 @@ struct survey_answer {
     /* NULL if the node has answered. Otherwise "unreachable", "timeout", "unsupported" if the node
      * lacks the module, or "failed" if the answer was too large or memory ran out. */
     const char *failure;
-    struct slice bytes; /* The bytes that surveyed() wrote. They must be validated. */
+    struct loom_slice bytes; /* The bytes that surveyed() wrote. They must be validated. */
 };
 
 /* Everything in a survey is borrowed until finish() returns. answers[0] is from this node. */
 struct survey {
-    struct slice question;
+    struct loom_slice question;
     const struct survey_answer *answers;
     size_t n_answers;
 };
@@ -35,7 +35,7 @@ struct survey {
  * arguments. finish() does not run if the client has disconnected or survey_run() has replied with
  * an error. Other nodes cannot be asked from a transaction. A command that allows transactions
  * must not lock partitions in surveyed(). */
-void survey_run(struct call *call, const struct module *module, struct slice question, bool local,
-                void (*finish)(struct call *call, const struct survey *survey));
+void survey_run(struct call *call, const struct module *module, struct loom_slice question,
+                bool local, void (*finish)(struct call *call, const struct survey *survey));
 
 #endif

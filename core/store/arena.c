@@ -330,7 +330,7 @@ static void span_drop(struct arena *arena, uint32_t unit)
 
 void *arena_alloc(struct arena *arena, size_t bytes)
 {
-    LOOM_ASSERT(bytes <= ARENA_BLOCK_MAX);
+    ASSERT(bytes <= ARENA_BLOCK_MAX);
     uint32_t class = class_of(bytes), size = class_bytes(class);
     uint32_t unit = arena->partial[class];
     char *at;
@@ -382,7 +382,7 @@ void arena_free(struct arena *arena, void *at, size_t bytes)
     uint32_t unit = unit_of(arena, at), class = class_of(bytes), size = class_bytes(class);
     struct arena_unit *desc = &arena->units[unit];
 
-    LOOM_ASSERT(desc->state == UNIT_SPAN && desc->class == class && desc->n_used > 0);
+    ASSERT(desc->state == UNIT_SPAN && desc->class == class && desc->n_used > 0);
     bool was_full = desc->free_ref == 0 && (desc->n_fresh + 1u) * size > span_bytes_of(class);
 
     buffer_poison(at, bytes);

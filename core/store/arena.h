@@ -39,12 +39,12 @@ struct arena {
     uint32_t n_slots_max;
     uint32_t n_slots_cached; /* Number of free slots that still have their pages. */
     /* Size of all allocated blocks, rounded up to their size classes. Other threads read it with
-     * METRIC_READ(). */
+     * LOAD_RELAXED(). */
     uint64_t used_bytes;
-    /* Size of all spans, including fragmentation. Other threads read it with METRIC_READ(). */
+    /* Size of all spans, including fragmentation. Other threads read it with LOAD_RELAXED(). */
     uint64_t span_bytes;
     /* Size of the pages that have been written and not returned to the operating system since.
-     * Other threads read it with METRIC_READ(). */
+     * Other threads read it with LOAD_RELAXED(). */
     uint64_t resident_bytes;
     struct arena_unit *units;
     uint32_t free_slots;   /* Unit number of the first slot in the list of free slots, or 0. */

@@ -33,16 +33,16 @@
  * the next three functions need no lock. */
 static uint64_t compact_tolerated_bytes(const struct store *store, uint64_t used, uint64_t slack)
 {
-    int64_t max = METRIC_READ(store->max_memory);
+    int64_t max = LOAD_RELAXED(store->max_memory);
 
-    if (METRIC_READ(store->compact) == STORE_COMPACT_EAGER) return 0;
+    if (LOAD_RELAXED(store->compact) == STORE_COMPACT_EAGER) return 0;
     return slack + (max != 0 && pools_free_bytes(store) < max / 4 ? used / 8 : used / 3);
 }
 
 static uint64_t compact_arena_waste_bytes(const struct partition *p)
 {
-    uint64_t resident = METRIC_READ(p->arena.resident_bytes);
-    uint64_t used = METRIC_READ(p->arena.used_bytes);
+    uint64_t resident = LOAD_RELAXED(p->arena.resident_bytes);
+    uint64_t used = LOAD_RELAXED(p->arena.used_bytes);
 
     return resident > used ? resident - used : 0;
 }
@@ -50,14 +50,14 @@ static uint64_t compact_arena_waste_bytes(const struct partition *p)
 static bool compact_has_wasteful_arena(const struct partition *p)
 {
     return compact_arena_waste_bytes(p) >
-           compact_tolerated_bytes(p->store, METRIC_READ(p->arena.used_bytes),
+           compact_tolerated_bytes(p->store, LOAD_RELAXED(p->arena.used_bytes),
                                    ARENA_SLACK_BYTES / p->store->n_partitions);
 }
 
 static bool compact_is_heap_check_due(const struct store *store)
 {
-    int64_t max = METRIC_READ(store->max_memory);
-    int64_t bytes = METRIC_READ(store->compaction.unchecked_bytes);
+    int64_t max = LOAD_RELAXED(store->max_memory);
+    int64_t bytes = LOAD_RELAXED(store->compaction.unchecked_bytes);
 
     return max != 0 && bytes >= CHECK_EVERY_BYTES && bytes >= max / 64;
 }
@@ -67,7 +67,7 @@ static bool uses_heap(const struct store *store)
 {
     const struct store_compaction *c = &store->compaction;
 
-    return mem_used(MEM_BLOB) + METRIC_READ(c->blob_bytes) + METRIC_READ(c->dirty_bytes) >
+    return mem_used(MEM_BLOB) + LOAD_RELAXED(c->blob_bytes) + LOAD_RELAXED(c->dirty_bytes) >
            DIRTY_SLACK_BYTES;
 }
 
@@ -78,12 +78,12 @@ void compact_note_churn(struct partition *p)
     int64_t bytes = p->churn_bytes;
 
     p->churn_bytes = 0;
-    if (METRIC_READ(store->compact) == STORE_COMPACT_OFF) return;
-    bool is_owed = METRIC_READ(c->n_in_heap_pass) != 0 || compact_has_wasteful_arena(p);
+    if (LOAD_RELAXED(store->compact) == STORE_COMPACT_OFF) return;
+    bool is_owed = LOAD_RELAXED(c->n_in_heap_pass) != 0 || compact_has_wasteful_arena(p);
 
     if (is_owed) __atomic_fetch_add(&c->owed_bytes, bytes, __ATOMIC_RELAXED);
     if (uses_heap(store)) __atomic_fetch_add(&c->unchecked_bytes, bytes, __ATOMIC_RELAXED);
-    if (is_owed || compact_is_heap_check_due(store)) METRIC_SET(store->is_compaction_due, true);
+    if (is_owed || compact_is_heap_check_due(store)) STORE_RELAXED(store->is_compaction_due, true);
 }
 
 void compact_count_move(struct partition *p, size_t bytes)
@@ -95,7 +95,7 @@ void compact_count_move(struct partition *p, size_t bytes)
 void *compact_allocation(struct partition *p, void *at, size_t bytes, int64_t *budget)
 {
     uintptr_t from = (uintptr_t)at;
-    void *to = mem_relocate(at, METRIC_READ(p->store->compact) == STORE_COMPACT_EAGER);
+    void *to = mem_relocate(at, LOAD_RELAXED(p->store->compact) == STORE_COMPACT_EAGER);
 
     --*budget;
     if ((uintptr_t)to == from) return to;
@@ -113,9 +113,9 @@ static bool needs_heap_pass(struct store *store, uint64_t sparse, uint64_t now_m
 {
     struct store_compaction *c = &store->compaction;
     uint64_t tolerated = compact_tolerated_bytes(store, mem_used(MEM_BLOB), SPARSE_SLACK_BYTES);
-    bool was_fruitless = METRIC_READ(c->heap_moved_bytes) < c->pass_sparse_bytes / 256;
+    bool was_fruitless = LOAD_RELAXED(c->heap_moved_bytes) < c->pass_sparse_bytes / 256;
 
-    if (METRIC_READ(store->compact) == STORE_COMPACT_EAGER) return true;
+    if (LOAD_RELAXED(store->compact) == STORE_COMPACT_EAGER) return true;
     if (sparse < c->pass_sparse_bytes && was_fruitless) c->pass_sparse_bytes = sparse;
     if (sparse <= tolerated) return false;
     was_fruitless = was_fruitless && sparse < c->pass_sparse_bytes + tolerated / 4;
@@ -129,8 +129,8 @@ static bool needs_heap_pass(struct store *store, uint64_t sparse, uint64_t now_m
 
 static void begin_heap_pass(struct store *store)
 {
-    METRIC_SET(store->compaction.heap_moved_bytes, 0);
-    METRIC_SET(store->compaction.n_in_heap_pass, store->n_partitions);
+    STORE_RELAXED(store->compaction.heap_moved_bytes, 0);
+    STORE_RELAXED(store->compaction.n_in_heap_pass, store->n_partitions);
     for (uint32_t i = 0; i < store->n_partitions; i++)
         __atomic_store_n(&store->partitions[i].compaction.is_in_heap_pass, true, __ATOMIC_RELEASE);
 }
@@ -139,7 +139,7 @@ static void begin_heap_pass(struct store *store)
  * are left to jemalloc, which reuses them or returns them within ten seconds. */
 static bool needs_purge(const struct store *store, uint64_t dirty)
 {
-    int64_t max = METRIC_READ(store->max_memory), unused = pools_free_bytes(store);
+    int64_t max = LOAD_RELAXED(store->max_memory), unused = pools_free_bytes(store);
 
     return max != 0 &&
            dirty > DIRTY_SLACK_BYTES + (uint64_t)(max / 32 + (unused > 0 ? unused / 2 : 0));
@@ -165,10 +165,10 @@ static void check_heap(struct store *store, uint64_t now_ms)
         mem_purge();
         c->unpurged_bytes = waste.dirty_bytes = 0;
     }
-    METRIC_SET(c->sparse_bytes, waste.sparse_bytes);
-    METRIC_SET(c->dirty_bytes, waste.dirty_bytes);
-    METRIC_SET(c->blob_bytes, mem_used(MEM_BLOB));
-    METRIC_SET(c->checked_ms, now_ms);
+    STORE_RELAXED(c->sparse_bytes, waste.sparse_bytes);
+    STORE_RELAXED(c->dirty_bytes, waste.dirty_bytes);
+    STORE_RELAXED(c->blob_bytes, mem_used(MEM_BLOB));
+    STORE_RELAXED(c->checked_ms, now_ms);
     if (__atomic_load_n(&c->n_in_heap_pass, __ATOMIC_ACQUIRE) == 0 &&
         needs_heap_pass(store, waste.sparse_bytes, now_ms))
         begin_heap_pass(store);
@@ -181,8 +181,8 @@ enum step_result { STEP_NO_WORK, STEP_LOCK_TAKEN, STEP_INDEX, STEP_ARENA, STEP_H
 
 static bool has_work(const struct partition *p)
 {
-    return METRIC_READ(p->compaction.is_in_heap_pass) ||
-           METRIC_READ(p->compaction.has_oversized_index) || compact_has_wasteful_arena(p);
+    return LOAD_RELAXED(p->compaction.is_in_heap_pass) ||
+           LOAD_RELAXED(p->compaction.has_oversized_index) || compact_has_wasteful_arena(p);
 }
 
 static enum step_result step_locked(struct partition *p)
@@ -193,11 +193,11 @@ static enum step_result step_locked(struct partition *p)
     if (compact_has_wasteful_arena(p) && compact_arena(p)) return STEP_ARENA;
     if (is_in_heap_pass) {
         if (compact_heap(p)) return STEP_HEAP;
-        METRIC_SET(c->is_in_heap_pass, false);
+        STORE_RELAXED(c->is_in_heap_pass, false);
         __atomic_fetch_sub(&p->store->compaction.n_in_heap_pass, 1, __ATOMIC_RELEASE);
         return STEP_HEAP;
     }
-    METRIC_SET(c->has_oversized_index, key_index_is_oversized(&p->keys));
+    STORE_RELAXED(c->has_oversized_index, key_index_is_oversized(&p->keys));
     if (!c->has_oversized_index) return STEP_NO_WORK;
     key_index_step(&p->keys, INDEX_STEP_BUCKETS);
     return STEP_INDEX;
@@ -214,19 +214,19 @@ static enum step_result try_step(struct partition *p)
     uint64_t ns = clock_thread_ns() - start_ns;
 
     METRIC_ADD(p->compaction.cpu_ns, ns);
-    if (ns > p->compaction.step_max_ns) METRIC_SET(p->compaction.step_max_ns, ns);
+    if (ns > p->compaction.step_max_ns) STORE_RELAXED(p->compaction.step_max_ns, ns);
     partition_unlock(p);
     return result;
 }
 
 bool store_compact(struct store *store, uint32_t first, uint32_t stride, uint64_t now_ms)
 {
-    uint64_t checked_ms = METRIC_READ(store->compaction.checked_ms);
+    uint64_t checked_ms = LOAD_RELAXED(store->compaction.checked_ms);
     uint64_t age_ms = now_ms > checked_ms ? now_ms - checked_ms : checked_ms - now_ms;
     bool has_skipped = false;
     int n_steps = 0;
 
-    if (METRIC_READ(store->compact) == STORE_COMPACT_OFF) return false;
+    if (LOAD_RELAXED(store->compact) == STORE_COMPACT_OFF) return false;
     if (first == 0 && age_ms >= CHECK_EVERY_MS) check_heap(store, now_ms);
     for (uint32_t i = first; i < store->n_partitions; i += stride) {
         enum step_result result;
@@ -272,10 +272,10 @@ static __attribute__((noinline)) void compact_for_writer(struct store *store, ui
 {
     struct store_compaction *c = &store->compaction;
 
-    METRIC_SET(store->is_compaction_due, false);
+    STORE_RELAXED(store->is_compaction_due, false);
     int64_t owed = __atomic_exchange_n(&c->owed_bytes, 0, __ATOMIC_RELAXED);
 
-    if (METRIC_READ(store->compact) == STORE_COMPACT_OFF) return;
+    if (LOAD_RELAXED(store->compact) == STORE_COMPACT_OFF) return;
     if (compact_is_heap_check_due(store)) {
         /* Large objects that were removed no longer count against the limit, but hold memory. */
         for (int n = 0; n < WRITER_STEPS_MAX && objects_reclaim(WRITER_RECLAIM_BUDGET);) n++;
@@ -283,13 +283,13 @@ static __attribute__((noinline)) void compact_for_writer(struct store *store, ui
     }
     if ((owed = pay_churn(store, owed)) <= 0) return;
     __atomic_fetch_add(&c->owed_bytes, owed, __ATOMIC_RELAXED);
-    METRIC_SET(store->is_compaction_due, true);
+    STORE_RELAXED(store->is_compaction_due, true);
 }
 
 void store_finish_write(struct store *store, uint64_t now_ms)
 {
     store_rebalance(store, now_ms);
-    if (__builtin_expect(METRIC_READ(store->is_compaction_due), 0))
+    if (__builtin_expect(LOAD_RELAXED(store->is_compaction_due), 0))
         compact_for_writer(store, now_ms);
 }
 
@@ -297,22 +297,22 @@ void store_finish_write(struct store *store, uint64_t now_ms)
 
 void store_set_compact(struct store *store, enum store_compact mode)
 {
-    METRIC_SET(store->compact, (uint8_t)mode);
+    STORE_RELAXED(store->compact, (uint8_t)mode);
 }
 
 void store_compact_stats(const struct store *store, struct compact_stats *ret)
 {
-    *ret = (struct compact_stats){.heap_waste_bytes = METRIC_READ(store->compaction.sparse_bytes) +
-                                                      METRIC_READ(store->compaction.dirty_bytes)};
+    *ret = (struct compact_stats){.heap_waste_bytes = LOAD_RELAXED(store->compaction.sparse_bytes) +
+                                                      LOAD_RELAXED(store->compaction.dirty_bytes)};
     for (uint32_t i = 0; i < store->n_partitions; i++) {
         const struct partition *p = &store->partitions[i];
-        uint64_t ns = METRIC_READ(p->compaction.step_max_ns);
+        uint64_t ns = LOAD_RELAXED(p->compaction.step_max_ns);
 
-        ret->n_moved += METRIC_READ(p->compaction.n_moved);
-        ret->moved_bytes += METRIC_READ(p->compaction.moved_bytes);
-        ret->cpu_ns += METRIC_READ(p->compaction.cpu_ns);
+        ret->n_moved += LOAD_RELAXED(p->compaction.n_moved);
+        ret->moved_bytes += LOAD_RELAXED(p->compaction.moved_bytes);
+        ret->cpu_ns += LOAD_RELAXED(p->compaction.cpu_ns);
         if (ns > ret->step_max_ns) ret->step_max_ns = ns;
         ret->arena_waste_bytes += compact_arena_waste_bytes(p);
-        ret->is_running |= METRIC_READ(store->compact) != STORE_COMPACT_OFF && has_work(p);
+        ret->is_running |= LOAD_RELAXED(store->compact) != STORE_COMPACT_OFF && has_work(p);
     }
 }

@@ -23,7 +23,7 @@ static bool is_overflow_bucket(struct partition *p, const loom_entry *e, size_t 
 {
     if (bytes != sizeof(struct bucket)) return false;
     if (loom_entry_bytes(e) > bytes) return true;
-    const struct loom_key key = entry_key(p, e);
+    const struct index_key key = entry_key(p, e);
 
     return key_index_find(&p->keys, &key) != e;
 }
@@ -38,7 +38,7 @@ static void block_moved(void *arg, void *from, void *to, size_t bytes)
         return;
     }
     key_index_replace(&p->keys, from, to, entry_hash(p, to));
-    if (from == p->refused) METRIC_SET(p->refused, (loom_entry *)to);
+    if (from == p->refused) STORE_RELAXED(p->refused, (loom_entry *)to);
     if (entry_is_cold(to))
         loom_list_moved(&p->space, &p->tier.cold, loom_entry_ref(&p->space, from), to);
     else policy_move(p, from, to);
@@ -56,11 +56,11 @@ bool compact_arena(struct partition *p)
 /* compact_value() relocates the blob or object of e. It leaves object_cursor at 0 if it is done. */
 static void compact_value(struct partition *p, loom_entry *e, int64_t *budget)
 {
-    struct loom_blob *blob = entry_value(e).blob;
+    struct blob *blob = entry_value(e).blob;
     uint64_t cursor = p->compaction.object_cursor;
 
     p->compaction.object_cursor = 0;
-    if (cursor == 0 && loom_entry_type(e) == LOOM_TYPE_OBJECT && p->timers.by_key.n != 0)
+    if (cursor == 0 && entry_type(e) == ENTRY_TYPE_OBJECT && p->timers.by_key.n != 0)
         element_expiry_compact(p, e, entry_hash(p, e), budget);
     if (blob == NULL || __atomic_load_n(&blob->refs, __ATOMIC_ACQUIRE) != 1) return;
     struct object *object = object_in(blob);
@@ -90,7 +90,7 @@ static void keep_if_next(void *arg, loom_entry *e)
     struct next_value *next = arg;
 
     next->n_seen++;
-    if (!(e->size_flags & LOOM_ENTRY_OUTLINE)) return;
+    if (!(e->size_flags & ENTRY_OUTLINE)) return;
     uint64_t hash = entry_hash(next->p, e);
 
     if (hash < next->p->compaction.next_hash || (next->e != NULL && hash >= next->hash)) return;

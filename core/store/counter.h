@@ -16,7 +16,7 @@
 struct access_counter {
     /* counted() runs with the partition locked, and must leave both countdowns of the bucket above
      * zero. The counter may read and change partition.counted whenever it holds that lock. */
-    void (*counted)(void *arg, struct partition *p, const struct loom_key *key,
+    void (*counted)(void *arg, struct partition *p, const struct index_key *key,
                     enum access_kind kind);
     void *arg;
 };

@@ -60,8 +60,8 @@ static int64_t dry_run_charge_of(const struct store *store, size_t key_bytes, ui
     size_t head = sizeof(loom_entry) + key_bytes;
 
     if (value_bytes <= store->inline_max) return (int64_t)arena_charge(head + value_bytes);
-    return (int64_t)(arena_charge(head + sizeof(struct loom_blob *)) +
-                     mem_charge_of(sizeof(struct loom_blob) + value_bytes));
+    return (int64_t)(arena_charge(head + sizeof(struct blob *)) +
+                     mem_charge_of(sizeof(struct blob) + value_bytes));
 }
 
 void dry_run_put(const struct store_key *key, const loom_entry *old, uint64_t bytes, bool expires)
@@ -103,8 +103,8 @@ void dry_run_attach_all(struct store *store, const struct partition_set *set, st
 
 bool protected_keys_has(const struct pool *pool, uint64_t hash)
 {
-    for (uint32_t i = METRIC_READ(pool->protected_keys.n); i > 0; i--)
-        if (METRIC_READ(pool->protected_keys.hashes[i - 1]) == hash) return true;
+    for (uint32_t i = LOAD_RELAXED(pool->protected_keys.n); i > 0; i--)
+        if (LOAD_RELAXED(pool->protected_keys.hashes[i - 1]) == hash) return true;
     return false;
 }
 
@@ -112,7 +112,7 @@ bool protected_keys_has(const struct pool *pool, uint64_t hash)
  * evicted. */
 static bool dry_run_fits(const struct pool *pool, const struct dry_run_size *size)
 {
-    int64_t max = METRIC_READ(pool->max_bytes), used = 0, fixed = 0;
+    int64_t max = LOAD_RELAXED(pool->max_bytes), used = 0, fixed = 0;
 
     for (uint32_t i = 0; i < pool->store->n_partitions; i++) {
         struct pool_part *part = pool_part_at(pool, i);
@@ -134,11 +134,11 @@ static void protect_keys(struct pool *pool, const struct dry_run *dry, uint64_t 
 
     for (uint32_t i = 0; i < dry->n_keys; i++) {
         if (dry->keys[i].pool != pool->index) continue;
-        METRIC_SET(pool->protected_keys.hashes[n], dry->keys[i].hash);
+        STORE_RELAXED(pool->protected_keys.hashes[n], dry->keys[i].hash);
         n++;
     }
-    METRIC_SET(pool->protected_keys.n, n);
-    METRIC_SET(pool->protected_keys.until_ms, now_ms + PROTECTED_MS);
+    STORE_RELAXED(pool->protected_keys.n, n);
+    STORE_RELAXED(pool->protected_keys.until_ms, now_ms + PROTECTED_MS);
 }
 
 void dry_run_protect(const struct store_key *key)
@@ -152,7 +152,7 @@ void dry_run_protect(const struct store_key *key)
 uint64_t dry_run_value_max(const struct store_key *key)
 {
     const struct pool_part *part = key->partition->part_of[key->key.db];
-    int64_t max = METRIC_READ(part->pool->max_bytes);
+    int64_t max = LOAD_RELAXED(part->pool->max_bytes);
     /* The other partitions are not locked, so this one stands for all. */
     int64_t left = max - max / MARGIN_PARTS - part->fixed_bytes * part->pool->store->n_partitions;
 
@@ -183,13 +183,13 @@ int dry_run_reserve(const struct store_key *key, const loom_entry *e, uint64_t b
     }
     if (!fits) return refuse_value(key);
     if (grown <= 0) return 0;
-    bool is_large = (int64_t)bytes > METRIC_READ(pool->large_bytes);
+    bool is_large = (int64_t)bytes > LOAD_RELAXED(pool->large_bytes);
 
     if (is_large) dry_run_protect(key);
     if (may_evict && !is_large) return partition_reserve(key, (uint64_t)grown);
     if (pool_evicts(pool) || pool_uses_tier(pool)) return 0;
     struct pool_usage used = pool_usage(pool, 0, pool->store->n_partitions);
-    int64_t max_bytes = METRIC_READ(pool->max_bytes), max_items = METRIC_READ(pool->max_items);
+    int64_t max_bytes = LOAD_RELAXED(pool->max_bytes), max_items = LOAD_RELAXED(pool->max_items);
 
     if (max_bytes != 0 && used.bytes + grown > max_bytes) return refuse_value(key);
     return e == NULL && max_items != 0 && used.items >= max_items ? refuse_value(key) : 0;
@@ -202,7 +202,8 @@ int dry_run_admit(struct store *store, const struct dry_run *dry, uint64_t now_m
     POOLS_EACH (i, dry->n_changes != 0 ? dry->pools : 0) {
         const struct pool *pool = &store->pools[i];
 
-        if (dry->sizes[i].bytes <= 0 || dry->sizes[i].whole_bytes <= METRIC_READ(pool->large_bytes))
+        if (dry->sizes[i].bytes <= 0 ||
+            dry->sizes[i].whole_bytes <= LOAD_RELAXED(pool->large_bytes))
             continue;
         if (!dry_run_fits(pool, &dry->sizes[i])) return pool_refuse_write(pool);
         large |= pool->bit;

@@ -61,11 +61,11 @@ enum effect_reason { EFFECT_DELETED, EFFECT_EXPIRED, EFFECT_EVICTED };
 struct effect_record {
     uint8_t kind, db;
     uint64_t number;
-    struct slice key, body;
+    struct loom_slice key, body;
 };
 
 /* effect_check() computes the check of a value. */
-uint32_t effect_check(struct slice value);
+uint32_t effect_check(struct loom_slice value);
 
 /* ---- deltas -----------------------------------------------------------------------------------
  *
@@ -79,18 +79,19 @@ uint32_t effect_check(struct slice value);
 static inline size_t effect_delta_bound(size_t bytes) { return bytes + bytes / 3 + 64; }
 
 /* effect_delta_write() writes the delta from `old` to `next`, and returns its end. */
-char *effect_delta_write(char *to, struct slice old, struct slice next);
+char *effect_delta_write(char *to, struct loom_slice old, struct loom_slice next);
 
 /* effect_delta_apply() builds the new value in a MEM_BUFFER allocation that the caller frees.
  * Errors: LOOM_E_CORRUPT if the delta is malformed or was made from another value; LOOM_E_NOMEM. */
-int effect_delta_apply(struct slice delta, struct slice old, char **ret_at, size_t *ret_bytes);
+int effect_delta_apply(struct loom_slice delta, struct loom_slice old, char **ret_at,
+                       size_t *ret_bytes);
 
 /* effect_runs_write() writes the runs that turn `old` into `next`, and returns their end. Both
  * begin at `offset` in a string. Bytes beyond the end of `old` count as zeros. */
-char *effect_runs_write(char *to, uint64_t offset, struct slice old, struct slice next);
+char *effect_runs_write(char *to, uint64_t offset, struct loom_slice old, struct loom_slice next);
 
 /* effect_runs_apply() applies runs to a value. It returns false if they are malformed or do not
  * fit. If at is NULL, it only validates them. */
-bool effect_runs_apply(struct slice runs, char *at, size_t bytes);
+bool effect_runs_apply(struct loom_slice runs, char *at, size_t bytes);
 
 #endif

@@ -95,7 +95,7 @@ uint64_t effects_size_since(const struct effects *fx, const struct effects_posit
 char *effects_add(struct effects *fx, const struct effect_record *record)
 {
     struct effects_buffer *b = record->kind >= EFFECT_EVENT ? &fx->notes : &fx->redo;
-    size_t bytes = 2 + 3 * VARINT_BYTES + record->key.bytes + record->body.bytes;
+    size_t bytes = 2 + 3 * VARINT_BYTES + record->key.len + record->body.len;
 
     if (fx->log == NULL) return NULL;
     bool fits = fx->redo.bytes + fx->notes.bytes + bytes <= EFFECTS_BYTES_MAX;
@@ -108,26 +108,26 @@ char *effects_add(struct effects *fx, const struct effect_record *record)
     }
     *at++ = (char)record->kind;
     *at++ = (char)record->db;
-    at = varint_put(varint_put(at, record->number), record->key.bytes);
-    if (record->key.bytes != 0) at = mempcpy(at, record->key.at, record->key.bytes);
-    at = varint_put(at, record->body.bytes);
-    if (record->body.at != NULL) memcpy(at, record->body.at, record->body.bytes);
-    b->bytes = (size_t)(at - b->at) + record->body.bytes;
+    at = varint_put(varint_put(at, record->number), record->key.len);
+    if (record->key.len != 0) at = mempcpy(at, record->key.data, record->key.len);
+    at = varint_put(at, record->body.len);
+    if (record->body.data != NULL) memcpy(at, record->body.data, record->body.len);
+    b->bytes = (size_t)(at - b->at) + record->body.len;
     return at;
 }
 
-void effects_append(struct effects *fx, struct slice bytes)
+void effects_append(struct effects *fx, struct loom_slice bytes)
 {
-    char *at = effects_buffer_reserve(&fx->redo, bytes.bytes);
+    char *at = effects_buffer_reserve(&fx->redo, bytes.len);
 
     fx->has_failed |= at == NULL;
-    if (at == NULL || bytes.bytes == 0) return;
-    memcpy(at, bytes.at, bytes.bytes);
-    fx->redo.bytes += bytes.bytes;
+    if (at == NULL || bytes.len == 0) return;
+    memcpy(at, bytes.data, bytes.len);
+    fx->redo.bytes += bytes.len;
 }
 
 char *effects_add_for(const struct store_key *key, enum effect_kind kind, uint64_t number,
-                      struct slice body)
+                      struct loom_slice body)
 {
     struct effects *fx = effects_current;
 
@@ -148,13 +148,13 @@ struct held {
     size_t bytes;
 };
 
-bool effects_hold(effects_callback *send, void *arg, const struct slice *parts, size_t n_parts)
+bool effects_hold(effects_callback *send, void *arg, const struct loom_slice *parts, size_t n_parts)
 {
     struct effects *fx = effects_current;
     struct held held = {send, arg, store_writer, 0};
 
     if (fx == NULL) return false;
-    for (size_t i = 0; i < n_parts; i++) held.bytes += parts[i].bytes;
+    for (size_t i = 0; i < n_parts; i++) held.bytes += parts[i].len;
     char *at = effects_buffer_reserve(&fx->held, sizeof held + effects_aligned(held.bytes));
 
     if (at == NULL) {
@@ -164,7 +164,7 @@ bool effects_hold(effects_callback *send, void *arg, const struct slice *parts, 
     }
     at = mempcpy(at, &held, sizeof held);
     for (size_t i = 0; i < n_parts; i++)
-        if (parts[i].bytes != 0) at = mempcpy(at, parts[i].at, parts[i].bytes);
+        if (parts[i].len != 0) at = mempcpy(at, parts[i].data, parts[i].len);
     fx->held.bytes += sizeof held + effects_aligned(held.bytes);
     return true;
 }

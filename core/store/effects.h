@@ -62,7 +62,7 @@ struct effects {
     uint32_t third_party_kinds;
     uint8_t epochs[TYPES_NUMBERS];
     /* Values that the replicas already have. EFFECT_NAMED refers to them by their index. */
-    struct loom_blob *const *named;
+    struct blob *const *named;
     uint32_t n_named;
 
     /* True if a redo record, a note or a held message was lost. The command must be rolled back. */
@@ -155,17 +155,19 @@ bool effects_roll_back(const struct effects_savepoint *savepoint);
 /* ---- for other components, while effects are recorded ---------------------------------------- */
 
 /* The payload is valid only during the call, and is aligned to 8 bytes. */
-typedef void effects_callback(void *arg, struct slice payload);
+typedef void effects_callback(void *arg, struct loom_slice payload);
 
 /* effects_hold() calls send() with the concatenation of the parts when the changes so far are
  * committed, and never if they are rolled back. That may happen on any thread, with the present
  * value of store_writer, and with partition locks or a Raft group's lock held. The function returns
  * false if nothing is being recorded, and the caller then sends the message itself. */
-bool effects_hold(effects_callback *send, void *arg, const struct slice *parts, size_t n_parts);
+bool effects_hold(effects_callback *send, void *arg, const struct loom_slice *parts,
+                  size_t n_parts);
 
 /* effects_on_undo() registers a callback that takes back a change outside the keys. It returns 0
  * or a LOOM_E_* code. */
-void effects_on_undo(int (*undo)(void *arg, struct slice payload), void *arg, struct slice payload);
+void effects_on_undo(int (*undo)(void *arg, struct loom_slice payload), void *arg,
+                     struct loom_slice payload);
 
 /* effects_keep_watch() saves the state of a WATCH that a change is about to invalidate. Only
  * effects_roll_back() restores it, because no client can have seen the change in that case. */
@@ -176,17 +178,17 @@ struct effects_watch {
 };
 void effects_keep_watch(struct effects_watch saved);
 
-/* effects_add() appends a redo record, or a note if its kind is one. If record->body.at is NULL,
+/* effects_add() appends a redo record, or a note if its kind is one. If record->body.data is NULL,
  * the caller fills in the body. The function returns the body, or NULL if the batch has no log or
  * the record does not fit. */
 char *effects_add(struct effects *fx, const struct effect_record *record);
 
 /* effects_append() appends bytes that are not a record to the redo buffer. */
-void effects_append(struct effects *fx, struct slice bytes);
+void effects_append(struct effects *fx, struct loom_slice bytes);
 
 /* effects_add_for() appends a redo record for a key. */
 char *effects_add_for(const struct store_key *key, enum effect_kind kind, uint64_t number,
-                      struct slice body);
+                      struct loom_slice body);
 
 /* effects_finish_command() logs the strings and objects that the running command has changed
  * through pointers. Call it at the end of the command, before its keys are unlocked. */

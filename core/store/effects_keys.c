@@ -49,9 +49,9 @@ static void end_sized_at(struct effects *fx, const char *end)
 
 char *effects_put_type(char *to, const struct loom_type *type)
 {
-    const struct slice id = types_id(type);
+    const struct loom_slice id = types_id(type);
 
-    return le_put(mempcpy(le_put(to, id.bytes, 1), id.at, id.bytes), type->version, 1);
+    return le_put(mempcpy(le_put(to, id.len, 1), id.data, id.len), type->version, 1);
 }
 
 void effects_add_epoch(struct effects *fx, loom_entry *e)
@@ -70,9 +70,9 @@ void effects_add_epoch(struct effects *fx, loom_entry *e)
 
 /* ---- values ---------------------------------------------------------------------------------- */
 
-static void log_value(const struct store_key *key, loom_entry *e, struct slice value)
+static void log_value(const struct store_key *key, loom_entry *e, struct loom_slice value)
 {
-    const struct loom_type *type = loom_entry_type(e) > LOOM_TYPE_STRING_LZ4 ? value_type(e) : NULL;
+    const struct loom_type *type = entry_type(e) > ENTRY_TYPE_STRING_LZ4 ? value_type(e) : NULL;
     uint64_t expires_ms = loom_entry_expires_ms(e);
 
     if (type == NULL) {
@@ -80,16 +80,16 @@ static void log_value(const struct store_key *key, loom_entry *e, struct slice v
         return;
     }
     char *body = effects_add_for(key, EFFECT_PACKED, expires_ms,
-                                 slice_of(NULL, types_id(type).bytes + 2 + value.bytes));
+                                 slice_of(NULL, types_id(type).len + 2 + value.len));
 
-    if (body != NULL) memcpy(effects_put_type(body, type), value.at, value.bytes);
+    if (body != NULL) memcpy(effects_put_type(body, type), value.data, value.len);
 }
 
 static void log_delta(struct effects *fx, const struct store_key *key, loom_entry *e,
-                      struct slice old, struct slice next)
+                      struct loom_slice old, struct loom_slice next)
 {
     char *body = effects_add_sized(key, EFFECT_DELTA, loom_entry_expires_ms(e),
-                                   effect_delta_bound(next.bytes));
+                                   effect_delta_bound(next.len));
 
     if (body != NULL) end_sized_at(fx, effect_delta_write(body, old, next));
 }
@@ -114,8 +114,8 @@ static bool log_reference(struct effects *fx, const struct store_key *key,
     for (uint32_t i = 0; i < fx->n_named; i++) {
         char index[VARINT_BYTES];
 
-        if (fx->named[i] != put->blob || put->kind != LOOM_TYPE_STRING ||
-            put->value.bytes != put->blob->bytes)
+        if (fx->named[i] != put->blob || put->kind != ENTRY_TYPE_STRING ||
+            put->value.len != put->blob->bytes)
             continue;
         effects_add_for(key, EFFECT_NAMED, expires_ms,
                         slice_of(index, (size_t)(varint_put(index, i) - index)));
@@ -130,14 +130,14 @@ static void record_stored(struct effects *fx, const struct store_key *key,
                           const struct store_put *put, loom_entry *e, size_t undo_position)
 {
     /* Any later undo record belongs to an eviction, which may have removed the old value. */
-    bool may_diff = put->is_update && put->value.bytes >= DELTA_MIN_BYTES &&
+    bool may_diff = put->is_update && put->value.len >= DELTA_MIN_BYTES &&
                     undo_position + sizeof(struct undo) == fx->undo.bytes;
-    struct slice old = may_diff ? undo_old_value(fx, undo_position) : slice_of(NULL, 0);
+    struct loom_slice old = may_diff ? undo_old_value(fx, undo_position) : slice_of(NULL, 0);
 
-    may_diff = old.bytes >= DELTA_MIN_BYTES && undo_at(fx, undo_position)->type == put->kind;
+    may_diff = old.len >= DELTA_MIN_BYTES && undo_at(fx, undo_position)->type == put->kind;
     if (fx->log != NULL && !(put->blob != NULL && log_reference(fx, key, put, e))) {
         if (fx->third_party_kinds != 0) effects_add_epoch(fx, e);
-        if (put->kind == LOOM_TYPE_OBJECT) effects_object_stored(key, e, put->is_changing);
+        if (put->kind == ENTRY_TYPE_OBJECT) effects_object_stored(key, e, put->is_changing);
         else if (may_diff) log_delta(fx, key, e, old, put->value);
         else log_value(key, e, put->value);
     }
@@ -149,7 +149,7 @@ static void record_stored(struct effects *fx, const struct store_key *key,
 static struct loom_heap *described_heap(loom_entry *e)
 {
     bool is_described =
-        loom_entry_type(e) == LOOM_TYPE_OBJECT && object_of(e)->heap.record_edit != NULL;
+        entry_type(e) == ENTRY_TYPE_OBJECT && object_of(e)->heap.record_edit != NULL;
 
     return is_described ? &object_of(e)->heap : NULL;
 }
@@ -217,7 +217,7 @@ static size_t undo_add_range(struct effects *fx, const struct store_key *key, lo
 {
     const struct stored_value old = e != NULL ? entry_value(e) : (struct stored_value){0};
 
-    if (old.at == NULL || old.type != LOOM_TYPE_STRING || bytes < old.bytes)
+    if (old.at == NULL || old.type != ENTRY_TYPE_STRING || bytes < old.bytes)
         return undo_add_value(fx, key->partition, &key->key, e);
     uint64_t n_old = from >= old.bytes ? 0 : old.bytes - from < n ? old.bytes - from : n;
     size_t position = undo_add(
@@ -257,11 +257,11 @@ static char *put_changes(char *to, const struct effects *fx, const struct effect
                          const char *at)
 {
     struct undo *undo = edit->undo_at != UNDO_NOWHERE ? undo_at(fx, edit->undo_at) : NULL;
-    const struct slice next = slice_of(at + edit->from, edit->n);
+    const struct loom_slice next = slice_of(at + edit->from, edit->n);
 
     if (undo != NULL && (undo->kind == UNDO_RANGE || undo->kind == UNDO_ABSENT))
         return effect_runs_write(to, edit->from, slice_of(undo_payload(undo), undo->bytes), next);
-    return mempcpy(varint_put(varint_put(to, edit->from), next.bytes), next.at, next.bytes);
+    return mempcpy(varint_put(varint_put(to, edit->from), next.len), next.data, next.len);
 }
 
 void effects_finish_edit(struct effects *fx)

@@ -82,7 +82,7 @@ static void heap_keep(struct loom_heap *heap)
     struct changing *changing = changing_of(fx, heap);
     const struct store_key *key = changing->key;
     const loom_entry *e = key_index_find(&key->partition->keys, &key->key);
-    struct undo undo = {.kind = UNDO_VALUE, .type = LOOM_TYPE_OBJECT};
+    struct undo undo = {.kind = UNDO_VALUE, .type = ENTRY_TYPE_OBJECT};
     struct object *copy;
 
     if (changing->undo_at == UNDO_NOWHERE || object_copy(changing->object, &copy) != 0) return;
@@ -91,7 +91,7 @@ static void heap_keep(struct loom_heap *heap)
     changing->undo_at = UNDO_NOWHERE;
     /* The copy shares its memory with the object, except for the part that is being removed. */
     if (undo_add(fx, &key->key, undo) != UNDO_NOWHERE) fx->retained_bytes++;
-    else loom_blob_drop(undo.blob);
+    else blob_drop(undo.blob);
 }
 
 /* ---- changing and storing objects ------------------------------------------------------------ */
@@ -136,7 +136,7 @@ int effects_change(const struct store_key *key, loom_entry **e, struct object **
     changing.object = *ret;
     changing.old_bytes = (*ret)->heap_bytes;
     changing_add(fx, &changing);
-    loom_blob_hold(&(*ret)->blob);
+    blob_hold(&(*ret)->blob);
     hazard_mark(fx, key->key.hash);
     if (fx->third_party_kinds != 0) effects_add_epoch(fx, *e);
     if (!changing.is_described) return 0;
@@ -188,7 +188,7 @@ void effects_object_stored(const struct store_key *key, loom_entry *e, bool is_c
     if (!is_changing) log_object(fx, key, e);
     else if (changing_add(fx, &(struct changing){key, object, object->heap_bytes, UNDO_NOWHERE,
                                                  .is_new = true}))
-        loom_blob_hold(&object->blob);
+        blob_hold(&object->blob);
     else fx->has_failed = true;
 }
 
@@ -225,7 +225,7 @@ static void finish_object(struct effects *fx, const struct changing *changing)
     object->heap.record_edit = NULL;
     if (object->heap_bytes > changing->old_bytes)
         effects_count_growth(fx, key, object->heap_bytes - changing->old_bytes);
-    if (e == NULL || loom_entry_type(e) != LOOM_TYPE_OBJECT) return;
+    if (e == NULL || entry_type(e) != ENTRY_TYPE_OBJECT) return;
     if (changing->is_described) {
         /* A new object under the same key has a record of its own. */
         if (object_of(e) == object) add_check(fx, key, object);
@@ -245,7 +245,7 @@ void effects_finish_command(void)
         const struct changing *changing = (const struct changing *)(void *)(fx->changing.at + i);
 
         finish_object(fx, changing);
-        loom_blob_drop(&changing->object->blob);
+        blob_drop(&changing->object->blob);
     }
     fx->changing.bytes = 0;
     fx->last_key = NULL;

@@ -35,16 +35,16 @@ enum undo_kind {
 /* An undo record consists of its payload, its key, padding and this struct, in that order, because
  * the records are read backward. The position of a record is the offset of the struct. */
 struct undo {
-    uint8_t kind, db, type; /* db is physical, and type is a LOOM_TYPE_* value. */
+    uint8_t kind, db, type; /* db is physical, and type is a ENTRY_TYPE_* value. */
     uint16_t key_bytes;
     uint64_t bytes; /* The size of the payload. */
     union {
         uint64_t number;
-        int (*callback)(void *arg, struct slice payload);
+        int (*callback)(void *arg, struct loom_slice payload);
     };
     union {
         uint64_t offset;
-        struct loom_blob *blob; /* Only UNDO_VALUE has one, and holds a reference. */
+        struct blob *blob; /* Only UNDO_VALUE has one, and holds a reference. */
         void *arg;
     };
 };
@@ -63,18 +63,18 @@ static inline char *undo_payload(struct undo *undo)
 
 /* undo_add() appends a record for a key, which may be NULL, and returns its position. The caller
  * fills in the payload. If memory is exhausted, it counts a loss and returns UNDO_NOWHERE. */
-size_t undo_add(struct effects *fx, const struct loom_key *key, struct undo undo);
+size_t undo_add(struct effects *fx, const struct index_key *key, struct undo undo);
 
 /* undo_add_value() appends a record that restores entry e, or removes the key if e is NULL. */
-size_t undo_add_value(struct effects *fx, struct partition *p, const struct loom_key *key,
+size_t undo_add_value(struct effects *fx, struct partition *p, const struct index_key *key,
                       loom_entry *e);
 
 /* undo_old_value() returns the value that an UNDO_VALUE holds, or {NULL, 0} if the record does not
  * hold plain bytes. */
-struct slice undo_old_value(const struct effects *fx, size_t position);
+struct loom_slice undo_old_value(const struct effects *fx, size_t position);
 
 /* undo_shrink() replaces the last record, an UNDO_VALUE, with a delta from the new value. */
-void undo_shrink(struct effects *fx, const struct loom_key *key, struct slice next);
+void undo_shrink(struct effects *fx, const struct index_key *key, struct loom_slice next);
 
 /* undo_discard() frees the records after a position. */
 void undo_discard(struct effects *fx, size_t from);

@@ -11,7 +11,7 @@
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-size_t undo_add(struct effects *fx, const struct loom_key *key, struct undo undo)
+size_t undo_add(struct effects *fx, const struct index_key *key, struct undo undo)
 {
     undo.db = key != NULL ? key->db : 0;
     undo.key_bytes = key != NULL ? key->bytes : 0;
@@ -28,55 +28,55 @@ size_t undo_add(struct effects *fx, const struct loom_key *key, struct undo undo
     return fx->undo.bytes - sizeof undo;
 }
 
-size_t undo_add_value(struct effects *fx, struct partition *p, const struct loom_key *key,
+size_t undo_add_value(struct effects *fx, struct partition *p, const struct index_key *key,
                       loom_entry *e)
 {
     if (e == NULL) return undo_add(fx, key, (struct undo){.kind = UNDO_ABSENT});
     const struct stored_value v = entry_value(e);
     struct undo undo = {.kind = UNDO_VALUE, .type = v.type, .number = loom_entry_expires_ms(e)};
 
-    if (v.blob != NULL) undo.blob = loom_blob_hold(v.blob);
+    if (v.blob != NULL) undo.blob = blob_hold(v.blob);
     else if (v.at != NULL) undo.bytes = v.bytes;
     else if ((undo.blob = store_tier(p->store)->hold(p, e)) == NULL)
         return fx->n_losses++, UNDO_NOWHERE;
     size_t position = undo_add(fx, key, undo);
 
-    if (position == UNDO_NOWHERE) loom_blob_drop(undo.blob);
+    if (position == UNDO_NOWHERE) blob_drop(undo.blob);
     else if (undo.blob != NULL) fx->retained_bytes += 1 + (v.blob ? value_blob_charge(v.blob) : 0);
     else memcpy(undo_payload(undo_at(fx, position)), v.at, undo.bytes);
     return position;
 }
 
-struct slice undo_old_value(const struct effects *fx, size_t position)
+struct loom_slice undo_old_value(const struct effects *fx, size_t position)
 {
     struct undo *undo = position != UNDO_NOWHERE ? undo_at(fx, position) : NULL;
 
-    if (undo == NULL || undo->kind != UNDO_VALUE || undo->type == LOOM_TYPE_STRING_LZ4 ||
-        undo->type == LOOM_TYPE_OBJECT || blob_is_tier_hold(fx->store, undo->blob))
+    if (undo == NULL || undo->kind != UNDO_VALUE || undo->type == ENTRY_TYPE_STRING_LZ4 ||
+        undo->type == ENTRY_TYPE_OBJECT || blob_is_tier_hold(fx->store, undo->blob))
         return slice_of(NULL, 0);
-    return undo->blob != NULL ? slice_of(loom_blob_at(undo->blob), undo->blob->bytes)
+    return undo->blob != NULL ? slice_of(blob_data(undo->blob), undo->blob->bytes)
                               : slice_of(undo_payload(undo), undo->bytes);
 }
 
-void undo_shrink(struct effects *fx, const struct loom_key *key, struct slice next)
+void undo_shrink(struct effects *fx, const struct index_key *key, struct loom_slice next)
 {
     size_t position = fx->undo.bytes - sizeof(struct undo);
     const struct undo was = *undo_at(fx, position);
     char *delta =
-        effects_buffer_reserve(&fx->undo, effect_delta_bound(undo_old_value(fx, position).bytes));
+        effects_buffer_reserve(&fx->undo, effect_delta_bound(undo_old_value(fx, position).len));
 
     if (delta == NULL) return;
-    const struct slice old = undo_old_value(fx, position);
+    const struct loom_slice old = undo_old_value(fx, position);
     size_t bytes = (size_t)(effect_delta_write(delta, next, old) - delta);
     char *payload = undo_payload(undo_at(fx, position));
 
-    if (bytes >= old.bytes) return;
+    if (bytes >= old.len) return;
     /* The new record fits in the reserved space, so undo_add() moves nothing and cannot fail. */
     if (effects_aligned(bytes + key->bytes) + sizeof was >=
         fx->undo.capacity - (size_t)(payload - fx->undo.at))
         return;
     if (was.blob != NULL) fx->retained_bytes -= 1 + value_blob_charge(was.blob);
-    loom_blob_drop(was.blob);
+    blob_drop(was.blob);
     memmove(payload, delta, bytes);
     fx->undo.bytes = (size_t)(payload - fx->undo.at);
     undo_add(
@@ -84,17 +84,17 @@ void undo_shrink(struct effects *fx, const struct loom_key *key, struct slice ne
         (struct undo){.kind = UNDO_DELTA, .type = was.type, .bytes = bytes, .number = was.number});
 }
 
-void effects_on_undo(int (*callback)(void *arg, struct slice payload), void *arg,
-                     struct slice payload)
+void effects_on_undo(int (*callback)(void *arg, struct loom_slice payload), void *arg,
+                     struct loom_slice payload)
 {
     struct effects *fx = effects_current;
     size_t position = undo_add(
         fx, NULL,
         (struct undo){
-            .kind = UNDO_CALLBACK, .bytes = payload.bytes, .callback = callback, .arg = arg});
+            .kind = UNDO_CALLBACK, .bytes = payload.len, .callback = callback, .arg = arg});
 
     if (position != UNDO_NOWHERE)
-        memcpy(undo_payload(undo_at(fx, position)), payload.at, payload.bytes);
+        memcpy(undo_payload(undo_at(fx, position)), payload.data, payload.len);
 }
 
 /* undo_pop() removes the last record. It stays readable until the next record is added. */
@@ -113,7 +113,7 @@ void undo_discard(struct effects *fx, size_t from)
     while (fx->undo.bytes > from) {
         const struct undo *undo = undo_pop(fx);
 
-        if (undo->kind == UNDO_VALUE) loom_blob_drop(undo->blob);
+        if (undo->kind == UNDO_VALUE) blob_drop(undo->blob);
     }
 }
 
@@ -125,7 +125,7 @@ static int restore_value(const struct store_key *key, loom_entry *e, struct undo
     struct value_view view = {.at = undo_payload(undo), .bytes = undo->bytes, .blob = undo->blob};
     int rc = 0;
 
-    if (undo->blob != NULL) view.at = loom_blob_at(undo->blob), view.bytes = undo->blob->bytes;
+    if (undo->blob != NULL) view.at = blob_data(undo->blob), view.bytes = undo->blob->bytes;
     if (blob_is_tier_hold(store, undo->blob)) {
         view.blob = NULL;
         view.at = view.unpacked = mem_alloc(MEM_BUFFER, view.bytes + 1);
@@ -137,12 +137,12 @@ static int restore_value(const struct store_key *key, loom_entry *e, struct undo
                                   .blob = view.blob,
                                   .expires_ms = undo->number,
                                   .old = e,
-                                  .kind = undo->type == LOOM_TYPE_STRING_LZ4 ? LOOM_TYPE_STRING
-                                                                             : undo->type};
+                                  .kind = undo->type == ENTRY_TYPE_STRING_LZ4 ? ENTRY_TYPE_STRING
+                                                                              : undo->type};
 
     if (rc == 0) rc = partition_put(key, &put, NULL);
     value_release(&view);
-    loom_blob_drop(undo->blob);
+    blob_drop(undo->blob);
     return rc;
 }
 
@@ -158,8 +158,8 @@ static int restore_range(const struct store_key *key, loom_entry *e, struct undo
 static int restore_object(const struct store_key *key, loom_entry *e, struct undo *undo)
 {
     struct object *object;
-    int rc = loom_entry_type(e) == LOOM_TYPE_OBJECT ? partition_change(key, &e, &object)
-                                                    : LOOM_E_CORRUPT;
+    int rc =
+        entry_type(e) == ENTRY_TYPE_OBJECT ? partition_change(key, &e, &object) : LOOM_E_CORRUPT;
 
     if (rc != 0) return rc;
     if (undo->kind == UNDO_EDIT)

@@ -132,12 +132,12 @@ int64_t element_timer_set(struct partition *p, const loom_entry *e, uint64_t has
 
 /* element_timer_first_due() returns false if no timer is due. Otherwise *ret is the key of the
  * earliest timer, and borrows the name from that timer. */
-static bool element_timer_first_due(const struct partition *p, struct loom_key *ret)
+static bool element_timer_first_due(const struct partition *p, struct index_key *ret)
 {
     const struct element_timer *timer = p->timers.by_key.n > 0 ? p->timers.heap[0] : NULL;
 
     if (timer == NULL || timer->due_ms > p->now_ms) return false;
-    *ret = (struct loom_key){timer->key, timer->node.hash, timer->key_bytes, timer->db};
+    *ret = (struct index_key){timer->key, timer->node.hash, timer->key_bytes, timer->db};
     return true;
 }
 
@@ -175,7 +175,7 @@ void element_expiry_clear(struct partition *p)
 
 static void schedule_each(void *p, loom_entry *e)
 {
-    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) object_schedule(p, e, entry_hash(p, e));
+    if (entry_type(e) == ENTRY_TYPE_OBJECT) object_schedule(p, e, entry_hash(p, e));
 }
 
 /* replace_lost_timers() continues the scan for keys without a timer. A timer that is lost during
@@ -194,7 +194,7 @@ static void replace_lost_timers(struct partition *p)
  * *ret_key borrows the name from the timer. */
 static loom_entry *first_due(struct partition *p, struct store_key *ret_key)
 {
-    struct loom_key key;
+    struct index_key key;
 
     if (!element_timer_first_due(p, &key)) return NULL;
     *ret_key =
@@ -203,14 +203,14 @@ static loom_entry *first_due(struct partition *p, struct store_key *ret_key)
                            .slot = store_slot(p->store, slice_of(key.at, key.bytes), key.db)};
     loom_entry *e = key_index_find(&p->keys, &key);
 
-    LOOM_ASSERT(e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT);
+    ASSERT(e != NULL && entry_type(e) == ENTRY_TYPE_OBJECT);
     return e;
 }
 
 int element_expiry_step(const struct store_key *key, loom_entry *e)
 {
     struct partition *p = key->partition;
-    struct object *object = loom_entry_type(e) == LOOM_TYPE_OBJECT ? object_of(e) : NULL;
+    struct object *object = entry_type(e) == ENTRY_TYPE_OBJECT ? object_of(e) : NULL;
     uint64_t n_before = object != NULL ? object_count_expired(object, p->now_ms) : 0;
 
     if (n_before == 0) return 0;

@@ -9,30 +9,30 @@
 #include "core/base/blob.h"
 #include "core/store/index.h"
 
-#define LOOM_ENTRY_EXPIRES 0x01000000u /* The entry has the optional expiry field. */
+#define ENTRY_EXPIRES 0x01000000u /* The entry has the optional expiry field. */
 /* The entry was chosen as an eviction victim but has not been removed yet. */
-#define LOOM_ENTRY_CLAIMED 0x04000000u
+#define ENTRY_CLAIMED 0x04000000u
 /* These are the bits of the two mark slots (extension.h). */
 #define ENTRY_MARK(slot) ((slot) == 0 ? 0x08000000u : 0x40000000u)
 #define ENTRY_MARKS (ENTRY_MARK(0) | ENTRY_MARK(1))
 /* The value part is a pointer to a blob or a struct locator. */
-#define LOOM_ENTRY_OUTLINE 0x20000000u
-/* No eviction policy tracks an entry with this flag. Together with LOOM_ENTRY_CLAIMED, the flag
+#define ENTRY_OUTLINE 0x20000000u
+/* No eviction policy tracks an entry with this flag. Together with ENTRY_CLAIMED, the flag
  * marks a fallback victim that the core chose because the policy returned none. On its own, it
  * marks a cold entry (extension.h), and the tier uses the policy word. */
 #define ENTRY_UNTRACKED 0x80000000u
 
 /* These are the value types and encodings in the low 4 bits of loom_entry.kind. */
-#define LOOM_TYPE_STRING 0u /* The value is an uncompressed string. */
+#define ENTRY_TYPE_STRING 0u /* The value is an uncompressed string. */
 /* The value is a uint32_t uncompressed length followed by one LZ4 block. */
-#define LOOM_TYPE_STRING_LZ4 1u
+#define ENTRY_TYPE_STRING_LZ4 1u
 /* This and the following numbers are the packed encodings of other types (types.h). */
-#define LOOM_TYPE_PACKED 2u
+#define ENTRY_TYPE_PACKED 2u
 /* The value is packed, and the last byte of the value part is the number of its type. */
-#define LOOM_TYPE_EXTENDED 14u
+#define ENTRY_TYPE_EXTENDED 14u
 /* The value is an empty blob that is charged the object's size (object.h). */
-#define LOOM_TYPE_OBJECT 15u
-#define LOOM_TYPE_MASK 0x0fu
+#define ENTRY_TYPE_OBJECT 15u
+#define ENTRY_TYPE_MASK 0x0fu
 
 /* entry_value_part() returns a pointer to the value part inside the entry. */
 static inline char *entry_value_part(loom_entry *e)
@@ -40,24 +40,24 @@ static inline char *entry_value_part(loom_entry *e)
     return (char *)e + loom_entry_head_bytes(e) + e->key_bytes;
 }
 
-static inline uint8_t loom_entry_type(const loom_entry *e) { return e->kind & LOOM_TYPE_MASK; }
-/* entry_type_number() is like loom_entry_type(), but it resolves LOOM_TYPE_EXTENDED. */
+static inline uint8_t entry_type(const loom_entry *e) { return e->kind & ENTRY_TYPE_MASK; }
+/* entry_type_number() is like entry_type(), but it resolves ENTRY_TYPE_EXTENDED. */
 static inline uint8_t entry_type_number(const loom_entry *e)
 {
-    if (loom_entry_type(e) != LOOM_TYPE_EXTENDED) return loom_entry_type(e);
+    if (entry_type(e) != ENTRY_TYPE_EXTENDED) return entry_type(e);
     return ((const uint8_t *)e)[loom_entry_bytes(e) - 1];
 }
 static inline bool type_number_is_extended(uint8_t number)
 {
-    return number >= LOOM_TYPE_EXTENDED && number != LOOM_TYPE_OBJECT;
+    return number >= ENTRY_TYPE_EXTENDED && number != ENTRY_TYPE_OBJECT;
 }
 
 /* A locator is the value part of an entry that has its value in the storage backend, or queued to
  * be written there (extension.h). */
 struct __attribute__((packed, may_alias)) locator {
-    uint64_t place;         /* Location in the backend, or 0 if not written yet. */
-    struct loom_blob *blob; /* The value, or NULL if it is not in memory. */
-    uint32_t crc;           /* CRC-32C of the value, valid once it has a location. */
+    uint64_t place;    /* Location in the backend, or 0 if not written yet. */
+    struct blob *blob; /* The value, or NULL if it is not in memory. */
+    uint32_t crc;      /* CRC-32C of the value, valid once it has a location. */
     uint32_t bytes : 30, is_writing : 1, is_fetching : 1;
     uint32_t raw_bytes : 29; /* Uncompressed size, if the value is compressed. */
     uint32_t is_awaited : 1; /* True if the value was fetched and no command has read it yet. */
@@ -71,8 +71,8 @@ struct __attribute__((packed, may_alias)) locator {
 static inline struct locator *entry_locator(const loom_entry *e)
 {
     LOOM_STATIC_ASSERT(sizeof(struct locator) % 2 == 0, "the mask ignores an extended type's byte");
-    bool has = (e->size_flags & (LOOM_ENTRY_OUTLINE | (LOOM_ENTRY_VALUE_MASK - 1))) ==
-               (LOOM_ENTRY_OUTLINE | sizeof(struct locator));
+    bool has = (e->size_flags & (ENTRY_OUTLINE | (LOOM_ENTRY_VALUE_MASK - 1))) ==
+               (ENTRY_OUTLINE | sizeof(struct locator));
 
     return has ? (struct locator *)(uintptr_t)(loom_entry_key(e) + e->key_bytes) : NULL;
 }
@@ -82,7 +82,7 @@ static inline bool entry_is_offloaded(const loom_entry *e)
 }
 static inline bool entry_is_cold(const loom_entry *e)
 {
-    return (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)) == ENTRY_UNTRACKED;
+    return (e->size_flags & (ENTRY_CLAIMED | ENTRY_UNTRACKED)) == ENTRY_UNTRACKED;
 }
 
 /* This struct describes a value in its stored form, as passed to or read from an entry. */
@@ -90,7 +90,7 @@ struct stored_value {
     const void *at; /* The bytes. If NULL on input, the caller fills in the value part later. */
     uint64_t bytes;
     /* If not NULL, `at` points into this blob. An entry takes its own reference. */
-    struct loom_blob *blob;
+    struct blob *blob;
     uint8_t type;        /* A result of entry_type_number(). */
     uint64_t expires_ms; /* Expiry time, or 0 for none. */
 };
@@ -99,14 +99,14 @@ struct stored_value {
  * alone. */
 static inline bool value_is_plain_inline(const struct stored_value *v)
 {
-    return v->blob == NULL && v->type < LOOM_TYPE_EXTENDED;
+    return v->blob == NULL && v->type < ENTRY_TYPE_EXTENDED;
 }
 
 struct partition;
 
 /* entry_create() allocates an entry with a zero policy word. It returns NULL if memory is
  * exhausted. */
-loom_entry *entry_create(struct partition *p, const struct loom_key *key,
+loom_entry *entry_create(struct partition *p, const struct index_key *key,
                          const struct stored_value *v);
 void entry_release(struct partition *p, loom_entry *e);
 /* entry_charge() returns the bytes that e counts against the memory limit, including its blob.
@@ -117,7 +117,7 @@ uint64_t entry_charge_of(uint32_t key_bytes, const struct stored_value *v);
  * value, `at` is NULL. */
 struct stored_value entry_value(loom_entry *e);
 /* entry_key() returns the key of e. Its bytes are borrowed from e. */
-struct loom_key entry_key(const struct partition *p, const loom_entry *e);
+struct index_key entry_key(const struct partition *p, const loom_entry *e);
 uint64_t entry_hash(const struct partition *p, const loom_entry *e);
 
 #endif

@@ -48,14 +48,14 @@ struct tier_ops {
     /* hold() returns a blob that has the length of the offloaded value but not its bytes. While
      * that blob exists, read_hold() can read the bytes without the partition's lock, even if e is
      * changed or removed. hold() returns NULL if memory is exhausted. */
-    struct loom_blob *(*hold)(struct partition *p, loom_entry *e);
-    bool (*is_hold)(const struct loom_blob *blob);
-    int (*read_hold)(const struct loom_blob *hold, char *to);
+    struct blob *(*hold)(struct partition *p, loom_entry *e);
+    bool (*is_hold)(const struct blob *blob);
+    int (*read_hold)(const struct blob *hold, char *to);
     /* read_later() queues a background read of the value of e. done() is called once, without any
      * lock, and borrows the bytes. Its rc is a result of read_hold() or LOOM_E_CANCELLED. If the
      * function returns LOOM_E_NOMEM, done() is not called. */
     int (*read_later)(struct partition *p, loom_entry *e,
-                      void (*done)(void *arg, int rc, struct slice value), void *arg);
+                      void (*done)(void *arg, int rc, struct loom_slice value), void *arg);
 
     /* The caller of the remaining functions holds no partition lock.
      *
@@ -67,7 +67,7 @@ struct tier_ops {
     /* fetch_ahead() starts fetching the values of a command that will run soon. The arguments must
      * match the command's arity. It returns the highest result of fetch(). */
     enum tier_value (*fetch_ahead)(struct store *store, const struct command *command,
-                                   uint32_t argc, const struct slice *argv, uint8_t db,
+                                   uint32_t argc, const struct loom_slice *argv, uint8_t db,
                                    uint64_t now_ms);
     /* is_congested() returns true if a write backlog or a hung backend delays all fetches. */
     bool (*is_congested)(const struct store *store);
@@ -125,9 +125,9 @@ struct watch_table {
     uint32_t n_keys; /* forget() is not called while this is 0. */
     uint64_t clock;  /* The version of the keys that have just been added. */
     /* add() watches a key, which may or may not exist now. It returns 0 or LOOM_E_NOMEM. */
-    int (*add)(struct watch_table *table, struct slice name, uint8_t db, bool exists);
+    int (*add)(struct watch_table *table, struct loom_slice name, uint8_t db, bool exists);
     /* forget() runs when a key is written or removed. */
-    void (*forget)(struct watch_table *table, struct slice name, uint8_t db);
+    void (*forget)(struct watch_table *table, struct loom_slice name, uint8_t db);
     /* forget_db() removes the watched keys of a database, or of all databases if db is negative. It
      * removes keys that did not exist only if absent_too is set. */
     void (*forget_db)(struct watch_table *table, int db, bool absent_too);
@@ -153,7 +153,7 @@ static inline const struct tier_ops *store_tier(const struct store *store)
     return store_extensions(store)->tier;
 }
 static inline bool store_has_tier(const struct store *store) { return store_tier(store) != NULL; }
-static inline bool blob_is_tier_hold(const struct store *store, const struct loom_blob *blob)
+static inline bool blob_is_tier_hold(const struct store *store, const struct blob *blob)
 {
     return blob != NULL && store_has_tier(store) && store_tier(store)->is_hold(blob);
 }
@@ -162,7 +162,7 @@ static inline bool blob_is_tier_hold(const struct store *store, const struct loo
 
 /* store_key_make_physical() is like store_key_make(), but takes a physical database number, as
  * entries store it. */
-void store_key_make_physical(const struct store *store, struct slice name, uint8_t physical,
+void store_key_make_physical(const struct store *store, struct loom_slice name, uint8_t physical,
                              struct store_key *ret);
 /* store_set_db_map() replaces the map from logical to physical databases before any client is
  * served. It locks all partitions, and costs O(keys) if a database changes its pool. */
@@ -184,7 +184,7 @@ bool entry_is_kept(const struct store *store, const loom_entry *e);
  * eviction. protected_keys_has() tests whether a hash belongs to one of them. */
 static inline bool protected_keys_active(const struct pool *pool, uint64_t now_ms)
 {
-    return now_ms < METRIC_READ(pool->protected_keys.until_ms);
+    return now_ms < LOAD_RELAXED(pool->protected_keys.until_ms);
 }
 bool protected_keys_has(const struct pool *pool, uint64_t hash);
 
@@ -219,7 +219,7 @@ int value_unpack(uint8_t type, struct value_view *view);
 void value_account_compressed(struct partition *p, loom_entry *e, int sign);
 static inline void value_account(struct partition *p, loom_entry *e, int sign)
 {
-    if (loom_entry_type(e) == LOOM_TYPE_STRING_LZ4) value_account_compressed(p, e, sign);
+    if (entry_type(e) == ENTRY_TYPE_STRING_LZ4) value_account_compressed(p, e, sign);
 }
 /* object_own() makes the object of *e unshared. It is the part of partition_change() that snapshot
  * loading also needs. */

@@ -337,7 +337,7 @@ void key_index_clear(struct key_index *t)
 
 /* ---- entries ------------------------------------------------------------------------------- */
 
-loom_entry *key_index_find(struct key_index *t, const struct loom_key *key)
+loom_entry *key_index_find(struct key_index *t, const struct index_key *key)
 {
     const uint8_t tag = tag_of(key->hash);
 

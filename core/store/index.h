@@ -33,7 +33,7 @@ struct bucket {
 } __attribute__((aligned(64)));
 LOOM_STATIC_ASSERT(sizeof(struct bucket) == 64, "a bucket must fill one cache line");
 
-struct loom_key {
+struct index_key {
     const void *at;
     uint64_t hash; /* Hash of the key bytes and the database, with a per-node seed. */
     uint16_t bytes;
@@ -71,7 +71,7 @@ void key_index_close(struct key_index *t);
 /* key_index_clear() empties the index and shrinks it to the minimum size. It does not free the
  * entries. */
 void key_index_clear(struct key_index *t);
-loom_entry *key_index_find(struct key_index *t, const struct loom_key *key);
+loom_entry *key_index_find(struct key_index *t, const struct index_key *key);
 /* key_index_insert() adds an entry. Its key must be absent. It returns 0 or LOOM_E_NOMEM. */
 int key_index_insert(struct key_index *t, loom_entry *e, uint64_t hash);
 void key_index_replace(struct key_index *t, const loom_entry *old, const loom_entry *e,

@@ -41,13 +41,13 @@ static int64_t grow(const struct store *store, struct quota *q, int64_t *pool, i
     if (lacking <= 0 || need <= 0) return 0;
     int64_t chunk = chunk_of(max, store->n_partitions);
 
-    for (int64_t have = METRIC_READ(*pool); have >= lacking;) {
+    for (int64_t have = LOAD_RELAXED(*pool); have >= lacking;) {
         int64_t take = lacking > chunk ? lacking : chunk;
 
         if (take > have) take = have;
         if (__atomic_compare_exchange_n(pool, &have, have - take, false, __ATOMIC_RELAXED,
                                         __ATOMIC_RELAXED)) {
-            METRIC_SET(q->granted, q->granted + take);
+            STORE_RELAXED(q->granted, q->granted + take);
             return 0;
         }
     }
@@ -56,7 +56,7 @@ static int64_t grow(const struct store *store, struct quota *q, int64_t *pool, i
 
 static void borrow(struct quota *q, int64_t *pool, int64_t lacking)
 {
-    METRIC_SET(q->granted, q->granted + lacking);
+    STORE_RELAXED(q->granted, q->granted + lacking);
     __atomic_fetch_sub(pool, lacking, __ATOMIC_RELAXED);
 }
 
@@ -68,7 +68,7 @@ static bool quota_under_share(const struct store *store, int64_t used, int64_t m
 
 bool pool_uses_tier(const struct pool *pool)
 {
-    return METRIC_READ(pool->store->ext.tier_handles_limit) && pool->index == POOL_SHARED;
+    return LOAD_RELAXED(pool->store->ext.tier_handles_limit) && pool->index == POOL_SHARED;
 }
 
 /* quota_next_victim() returns the result of policy_victim(), or a cold entry, which counts as a
@@ -95,7 +95,7 @@ static loom_entry *claim(struct partition *p, loom_entry *e, uint64_t hash, bool
         SLOW_POLICY_CALL(policy->ops.removed(policy->self, e, hash, LOOM_REMOVAL_DELETED));
         e->size_flags |= ENTRY_UNTRACKED;
     }
-    e->size_flags |= LOOM_ENTRY_CLAIMED;
+    e->size_flags |= ENTRY_CLAIMED;
     return e;
 }
 
@@ -136,7 +136,7 @@ void partition_unclaim(struct partition *p, loom_entry *e)
     const struct policy *policy = policy_of(p, e);
     bool is_fallback = (e->size_flags & ENTRY_UNTRACKED) != 0;
 
-    e->size_flags &= ~(LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED);
+    e->size_flags &= ~(ENTRY_CLAIMED | ENTRY_UNTRACKED);
     if (!is_fallback) {
         SLOW_POLICY_CALL(policy->ops.restored(policy->self, e));
         return;
@@ -166,7 +166,7 @@ static bool evict_one(struct pool_part *part, struct loom_evict_request *request
         if (entry_locator(e) != NULL && p->tier.cold.n == n_cold && part == &p->shared &&
             store_tier(p->store)->demote_stored(p, e, hash, is_fallback))
             return true;
-        if (!is_fallback) e->size_flags |= LOOM_ENTRY_CLAIMED;
+        if (!is_fallback) e->size_flags |= ENTRY_CLAIMED;
     }
     partition_evict(p, e, hash);
     return true;
@@ -174,7 +174,7 @@ static bool evict_one(struct pool_part *part, struct loom_evict_request *request
 
 bool quota_can_fit(const struct pool_part *part, int64_t bytes, enum quota_mode mode)
 {
-    int64_t max = METRIC_READ(part->pool->max_bytes);
+    int64_t max = LOAD_RELAXED(part->pool->max_bytes);
 
     return max == 0 || bytes <= max || mode == QUOTA_BORROW ||
            (part->partition->ignores_limit & part->pool->bit);
@@ -199,7 +199,7 @@ int quota_acquire_for(struct pool_part *part, int64_t bytes, int64_t items, enum
 {
     struct pool *pool = part->pool;
     const struct store *store = pool->store;
-    int64_t max_bytes = METRIC_READ(pool->max_bytes), max_items = METRIC_READ(pool->max_items);
+    int64_t max_bytes = LOAD_RELAXED(pool->max_bytes), max_items = LOAD_RELAXED(pool->max_items);
 
     if ((part->partition->borrows | part->partition->ignores_limit) & pool->bit)
         mode = QUOTA_BORROW;
@@ -235,14 +235,14 @@ static void return_to_pool(struct quota *q, int64_t *pool, int64_t max, int64_t 
     int64_t slack = q->granted - (q->used > 0 ? q->used : 0);
 
     if (max == 0 || slack <= keep) return;
-    METRIC_SET(q->granted, q->granted - slack);
+    STORE_RELAXED(q->granted, q->granted - slack);
     __atomic_fetch_add(pool, slack, __ATOMIC_RELAXED);
 }
 
 void quota_release(struct pool_part *part)
 {
     struct pool *pool = part->pool;
-    int64_t max_bytes = METRIC_READ(pool->max_bytes), max_items = METRIC_READ(pool->max_items);
+    int64_t max_bytes = LOAD_RELAXED(pool->max_bytes), max_items = LOAD_RELAXED(pool->max_items);
     uint32_t n = pool->store->n_partitions;
 
     return_to_pool(&part->bytes, &pool->free_bytes, max_bytes, 2 * chunk_of(max_bytes, n));
@@ -253,14 +253,14 @@ void quota_release_all(struct pool_part *part)
 {
     struct pool *pool = part->pool;
 
-    return_to_pool(&part->bytes, &pool->free_bytes, METRIC_READ(pool->max_bytes), 0);
-    return_to_pool(&part->items, &pool->free_items, METRIC_READ(pool->max_items), 0);
+    return_to_pool(&part->bytes, &pool->free_bytes, LOAD_RELAXED(pool->max_bytes), 0);
+    return_to_pool(&part->items, &pool->free_items, LOAD_RELAXED(pool->max_items), 0);
 }
 
 static inline void use_quota(struct pool_part *part, int64_t bytes, int64_t items)
 {
-    METRIC_SET(part->bytes.used, part->bytes.used + bytes);
-    METRIC_SET(part->items.used, part->items.used + items);
+    STORE_RELAXED(part->bytes.used, part->bytes.used + bytes);
+    STORE_RELAXED(part->items.used, part->items.used + items);
     if (bytes < 0 && part->pool->store->n_partitions > 1) quota_release(part);
 }
 
@@ -325,7 +325,7 @@ int pool_refuse_write(const struct pool *pool)
 /* quota_held() returns the amount that a partition holds. Without a limit, nothing is granted. */
 static int64_t quota_held(const struct quota *q)
 {
-    int64_t granted = METRIC_READ(q->granted), used = METRIC_READ(q->used);
+    int64_t granted = LOAD_RELAXED(q->granted), used = LOAD_RELAXED(q->used);
 
     return granted > used ? granted : used;
 }
@@ -334,8 +334,8 @@ static int64_t quota_held(const struct quota *q)
  * its limit must not make the writes to other pools lock every partition. */
 static bool can_free(const struct pool_part *part, const struct quota *q)
 {
-    return METRIC_READ(q->granted) > METRIC_READ(q->used) ||
-           (METRIC_READ(part->evicts) != EVICTS_NOTHING && METRIC_READ(part->items.used) > 0);
+    return LOAD_RELAXED(q->granted) > LOAD_RELAXED(q->used) ||
+           (LOAD_RELAXED(part->evicts) != EVICTS_NOTHING && LOAD_RELAXED(part->items.used) > 0);
 }
 
 /* pick_part() returns the part in partitions [first, first + n) that should evict next to bring the
@@ -356,7 +356,7 @@ static struct pool_part *pick_part(const struct pool *pool, uint32_t first, uint
     for (uint32_t i = first; i < first + n; i++) {
         struct pool_part *part = pool_part_at(pool, i);
         const struct quota *q = by_bytes ? &part->bytes : &part->items;
-        int64_t has = evenly ? METRIC_READ(part->items.used) : quota_held(q);
+        int64_t has = evenly ? LOAD_RELAXED(part->items.used) : quota_held(q);
 
         if (has <= most || partition_set_has(empty, i) || !can_free(part, q)) continue;
         best = part;
@@ -369,14 +369,14 @@ static struct pool_part *pick_part(const struct pool *pool, uint32_t first, uint
 
 static inline bool is_short_of_bytes(const struct pool *pool, int64_t wanted_bytes)
 {
-    return METRIC_READ(pool->max_bytes) != 0 && METRIC_READ(pool->free_bytes) < wanted_bytes &&
+    return LOAD_RELAXED(pool->max_bytes) != 0 && LOAD_RELAXED(pool->free_bytes) < wanted_bytes &&
            !pool_uses_tier(pool);
 }
 
 static inline bool is_over_limit(const struct pool *pool, int64_t wanted_bytes)
 {
     return is_short_of_bytes(pool, wanted_bytes) ||
-           (METRIC_READ(pool->max_items) != 0 && METRIC_READ(pool->free_items) < 0);
+           (LOAD_RELAXED(pool->max_items) != 0 && LOAD_RELAXED(pool->free_items) < 0);
 }
 
 uint32_t quota_range(const struct pool *pool, uint32_t *ret_first)
@@ -427,7 +427,7 @@ static void evict_refused(struct pool *pool, uint64_t now_ms)
     for (uint32_t i = first; i < first + n; i++) {
         struct partition *p = &pool->store->partitions[i];
 
-        if (METRIC_READ(p->refused) == NULL) continue;
+        if (LOAD_RELAXED(p->refused) == NULL) continue;
         partition_lock(p, now_ms);
         loom_entry *e = p->refused;
 
@@ -451,7 +451,7 @@ static __attribute__((noinline)) void quota_rebalance(struct store *store, uint6
 
 void store_rebalance(struct store *store, uint64_t now_ms)
 {
-    if (__builtin_expect(((uintptr_t)store_tier(store) | METRIC_READ(store->own_pools)) != 0 ||
+    if (__builtin_expect(((uintptr_t)store_tier(store) | LOAD_RELAXED(store->own_pools)) != 0 ||
                              is_over_limit(&store->pools[POOL_SHARED], 0),
                          0))
         quota_rebalance(store, now_ms);
@@ -504,15 +504,15 @@ bool pool_has_space(const struct pool *pool, int64_t bytes) { return !is_over_li
 
 bool pool_evicts(const struct pool *pool)
 {
-    uint8_t evicts = METRIC_READ(pool_part_at(pool, 0)->evicts);
+    uint8_t evicts = LOAD_RELAXED(pool_part_at(pool, 0)->evicts);
     bool only_expiring = evicts == EVICTS_EXPIRING, is_empty = true;
 
-    if (evicts == EVICTS_NOTHING || (!only_expiring && METRIC_READ(pool->store->kept_dbs) == 0))
+    if (evicts == EVICTS_NOTHING || (!only_expiring && LOAD_RELAXED(pool->store->kept_dbs) == 0))
         return evicts == EVICTS_ALL;
     for (uint32_t i = 0; i < pool->store->n_partitions; i++) {
         const struct pool_part *part = pool_part_at(pool, i);
-        int64_t n =
-            only_expiring ? (int64_t)METRIC_READ(part->n_expiring) : METRIC_READ(part->items.used);
+        int64_t n = only_expiring ? (int64_t)LOAD_RELAXED(part->n_expiring)
+                                  : LOAD_RELAXED(part->items.used);
 
         if (n > pool_part_kept(part, only_expiring)) return true;
         is_empty &= n == 0;
@@ -522,7 +522,7 @@ bool pool_evicts(const struct pool *pool)
 
 bool pool_is_full(const struct pool *pool)
 {
-    int64_t max_bytes = METRIC_READ(pool->max_bytes), max_items = METRIC_READ(pool->max_items);
+    int64_t max_bytes = LOAD_RELAXED(pool->max_bytes), max_items = LOAD_RELAXED(pool->max_items);
 
     if ((max_bytes == 0 && max_items == 0) || pool_evicts(pool)) return false;
     struct pool_usage usage = pool_usage(pool, 0, pool->store->n_partitions);
@@ -548,22 +548,22 @@ static void pool_reset(struct pool *pool, int64_t max_bytes, int64_t max_items)
     int64_t never_bytes = INT64_MAX - (store->own_pools != 0);
 
     /* The protected keys were admitted under the old limit, so their protection ends. */
-    METRIC_SET(pool->protected_keys.until_ms, 0);
-    METRIC_SET(pool->max_bytes, max_bytes);
-    METRIC_SET(pool->max_items, max_items);
-    METRIC_SET(pool->large_bytes,
-               max_bytes == 0 ? never_bytes : max_bytes / store->n_partitions / LARGE_PARTS);
+    STORE_RELAXED(pool->protected_keys.until_ms, 0);
+    STORE_RELAXED(pool->max_bytes, max_bytes);
+    STORE_RELAXED(pool->max_items, max_items);
+    STORE_RELAXED(pool->large_bytes,
+                  max_bytes == 0 ? never_bytes : max_bytes / store->n_partitions / LARGE_PARTS);
     for (uint32_t i = 0; i < store->n_partitions; i++) {
         struct pool_part *part = pool_part_at(pool, i);
 
-        METRIC_SET(part->bytes.granted, part->bytes.used);
-        METRIC_SET(part->items.granted, part->items.used);
+        STORE_RELAXED(part->bytes.granted, part->bytes.used);
+        STORE_RELAXED(part->items.granted, part->items.used);
         max_bytes -= part->bytes.used;
         max_items -= part->items.used;
         policy_resize(part);
     }
-    METRIC_SET(pool->free_bytes, max_bytes);
-    METRIC_SET(pool->free_items, max_items);
+    STORE_RELAXED(pool->free_bytes, max_bytes);
+    STORE_RELAXED(pool->free_items, max_items);
 }
 
 void pools_reset(struct store *store)
@@ -588,8 +588,8 @@ void store_set_limits(struct store *store, uint64_t max_memory, uint64_t max_ite
 
     partition_set_all(&all, store);
     partition_set_lock(&all, store, clock_unix_ms());
-    METRIC_SET(store->max_memory, (int64_t)max_memory);
-    METRIC_SET(store->max_items, (int64_t)max_items);
+    STORE_RELAXED(store->max_memory, (int64_t)max_memory);
+    STORE_RELAXED(store->max_items, (int64_t)max_items);
     pools_reset(store);
     partition_set_unlock(&all, store);
 }

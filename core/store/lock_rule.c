@@ -14,5 +14,5 @@ void lock_rule_assert(void)
     bool (*may_wait_for_partition)(void) =
         LOOM_CHECK_LOCKS ? __atomic_load_n(&rule, __ATOMIC_ACQUIRE) : NULL;
 
-    LOOM_ASSERT(may_wait_for_partition == NULL || may_wait_for_partition());
+    ASSERT(may_wait_for_partition == NULL || may_wait_for_partition());
 }

@@ -20,7 +20,7 @@
 static void set_log(struct partition *p, struct store_log *log)
 {
     pthread_mutex_lock(&p->lock);
-    METRIC_SET(p->log, log);
+    STORE_RELAXED(p->log, log);
     pthread_mutex_unlock(&p->lock);
 }
 
@@ -28,7 +28,7 @@ void store_set_logged(struct store *store)
 {
     store->logged = true;
     for (uint32_t i = 0; i < store->n_partitions; i++) {
-        LOOM_ASSERT(store->partitions[i].stats.n_items == 0);
+        ASSERT(store->partitions[i].stats.n_items == 0);
         set_log(&store->partitions[i], &store->log);
     }
 }
@@ -70,7 +70,7 @@ uint64_t store_log_advance(struct store_log *log, uint64_t now_ms)
 static inline void set_mode(struct partition *p)
 {
     const struct effects *fx = effects_current;
-    uint64_t clock_ms = METRIC_READ(p->log->clock_ms);
+    uint64_t clock_ms = LOAD_RELAXED(p->log->clock_ms);
 
     p->frozen = fx == NULL || fx->log != p->log;
     p->applies = false;
@@ -94,7 +94,7 @@ bool partition_try_lock(struct partition *p, uint64_t now_ms)
 
 void partition_apply(struct partition *p, uint64_t now_ms)
 {
-    LOOM_ASSERT(p->log != NULL);
+    ASSERT(p->log != NULL);
     lock_rule_assert();
     stall_lock(&p->lock);
     p->frozen = false;
@@ -109,7 +109,7 @@ bool logged_expires_within(const struct store_key *key, uint64_t after_ms, uint6
     loom_entry *e = key_index_find(&key->partition->keys, &key->key);
     uint64_t deadline_ms = e != NULL ? entry_deadline_ms(e) : 0;
     uint64_t due_ms =
-        e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT ? object_due_ms(object_of(e)) : 0;
+        e != NULL && entry_type(e) == ENTRY_TYPE_OBJECT ? object_due_ms(object_of(e)) : 0;
 
     partition_unlock(key->partition);
     if (deadline_ms != 0 && deadline_ms <= until_ms) return deadline_ms > after_ms;
@@ -127,14 +127,14 @@ static uint64_t *ways_of(const struct store_log *log, uint64_t hash)
 
 void hazard_mark_other(const struct effects *fx)
 {
-    if (fx->log != NULL && METRIC_READ(fx->log->marked) != fx->number)
+    if (fx->log != NULL && LOAD_RELAXED(fx->log->marked) != fx->number)
         __atomic_store_n(&fx->log->marked, fx->number, __ATOMIC_SEQ_CST);
 }
 
 void hazard_mark_all(const struct effects *fx)
 {
     hazard_mark_other(fx);
-    if (fx->log != NULL) METRIC_SET(fx->log->wide, fx->number);
+    if (fx->log != NULL) STORE_RELAXED(fx->log->wide, fx->number);
 }
 
 void hazard_mark(const struct effects *fx, uint64_t hash)
@@ -143,14 +143,14 @@ void hazard_mark(const struct effects *fx, uint64_t hash)
         hazard_mark_all(fx);
         return;
     }
-    uint64_t *ways = ways_of(fx->log, hash), resolved = METRIC_READ(fx->log->resolved);
+    uint64_t *ways = ways_of(fx->log, hash), resolved = LOAD_RELAXED(fx->log->resolved);
     uint16_t tag = hazard_tag(hash);
     uint32_t i = 0;
 
     hazard_mark_other(fx);
     while (i < HAZARD_WAYS && (uint16_t)ways[i] != tag && ways[i] >> TAG_BITS > resolved) i++;
     if (i == HAZARD_WAYS) i = 0, tag = TAG_ANY;
-    METRIC_SET(ways[i], fx->number << TAG_BITS | tag);
+    STORE_RELAXED(ways[i], fx->number << TAG_BITS | tag);
 }
 
 uint64_t hazard_of(const struct store_key *key)
@@ -159,10 +159,10 @@ uint64_t hazard_of(const struct store_key *key)
 
     if (store_log_is_quiet(log)) return 0;
     const uint64_t *ways = log->hazards != NULL ? ways_of(log, key->key.hash) : NULL;
-    uint64_t newest = METRIC_READ(log->wide);
+    uint64_t newest = LOAD_RELAXED(log->wide);
 
     for (uint32_t i = 0; ways != NULL && i < HAZARD_WAYS; i++) {
-        uint64_t way = METRIC_READ(ways[i]);
+        uint64_t way = LOAD_RELAXED(ways[i]);
 
         if (((uint16_t)way == TAG_ANY || (uint16_t)way == hazard_tag(key->key.hash)) &&
             way >> TAG_BITS > newest)

@@ -91,12 +91,12 @@ static void object_wait(struct object *object)
     pthread_mutex_unlock(&waiting.lock);
 }
 
-static void object_destroy(struct loom_blob *blob)
+static void object_destroy(struct blob *blob)
 {
     struct object *object = (struct object *)(void *)blob;
 
     if (object_release(object, RELEASE_INLINE_MAX)) return;
-    if (METRIC_READ(waiting.n) >= RECLAIM_WAITING_MAX) {
+    if (LOAD_RELAXED(waiting.n) >= RECLAIM_WAITING_MAX) {
         while (!object_release(object, UINT32_MAX)) continue;
         return;
     }
@@ -108,7 +108,7 @@ bool objects_reclaim(uint32_t budget)
 {
     struct object *object;
 
-    if (METRIC_READ(waiting.n) == 0) return false;
+    if (LOAD_RELAXED(waiting.n) == 0) return false;
     pthread_mutex_lock(&waiting.lock);
     object = waiting.first;
     if (object != NULL) waiting.first = object->next;
@@ -125,7 +125,7 @@ struct object *object_new(const struct loom_type *type, uint64_t now_ms)
     struct object *object = mem_zalloc(MEM_BLOB, bytes);
 
     if (object == NULL) return NULL;
-    object->blob = (struct loom_blob){.refs = 1, .destroy = object_destroy};
+    object->blob = (struct blob){.refs = 1, .destroy = object_destroy};
     object->type = type;
     object->heap_max_bytes = UINT64_MAX;
     object->heap = (struct loom_heap){sizeof object->heap, heap_alloc, heap_free, heap_disown,
@@ -135,7 +135,7 @@ struct object *object_new(const struct loom_type *type, uint64_t now_ms)
     return object;
 }
 
-struct object *object_in(const struct loom_blob *blob)
+struct object *object_in(const struct blob *blob)
 {
     return blob->destroy == object_destroy ? (struct object *)(uintptr_t)blob : NULL;
 }
@@ -247,7 +247,7 @@ int object_copy(const struct object *from, struct object **ret)
     copy->ends_ms = from->ends_ms;
     copy->key_expires_ms = from->key_expires_ms;
     if (rc == 0) *ret = copy;
-    else loom_blob_drop(&copy->blob);
+    else blob_drop(&copy->blob);
     return rc;
 }
 
@@ -259,11 +259,11 @@ static int unshare_object(const struct store_key *key, loom_entry **e, struct ob
 
     if (rc != 0) return rc;
     const struct stored_value v = {
-        .blob = &copy->blob, .type = LOOM_TYPE_OBJECT, .expires_ms = loom_entry_expires_ms(*e)};
+        .blob = &copy->blob, .type = ENTRY_TYPE_OBJECT, .expires_ms = loom_entry_expires_ms(*e)};
 
     rc = partition_install(key, *e, &v, QUOTA_BORROW, e);
     if (rc == 0) *object = copy;
-    loom_blob_drop(&copy->blob);
+    blob_drop(&copy->blob);
     return rc;
 }
 
@@ -283,7 +283,7 @@ int partition_change_plain(const struct store_key *key, loom_entry **e, struct o
 {
     struct partition *p = key->partition;
 
-    LOOM_ASSERT(!p->frozen && p->dry_run == NULL);
+    ASSERT(!p->frozen && p->dry_run == NULL);
     int rc = object_own(key, e, ret);
 
     if (rc != 0) return rc;
@@ -360,7 +360,7 @@ void object_set_timer(struct partition *p, const loom_entry *e, uint64_t hash, u
 
 void object_schedule(struct partition *p, loom_entry *e, uint64_t hash)
 {
-    bool is_object = loom_entry_type(e) == LOOM_TYPE_OBJECT;
+    bool is_object = entry_type(e) == ENTRY_TYPE_OBJECT;
 
     object_set_timer(p, e, hash, is_object ? object_due_ms(object_of(e)) : 0);
 }
@@ -376,7 +376,7 @@ static void publish(struct partition *p, const loom_entry *e, uint32_t event_cla
                     const char *name)
 {
     if (!observer_is_enabled(p, event_class)) return;
-    const struct loom_key key = entry_key(p, e);
+    const struct index_key key = entry_key(p, e);
 
     observer_notify_event(p, &key, event_class, name);
 }
@@ -391,7 +391,7 @@ void object_report_expired(struct partition *p, loom_entry *e, uint64_t n)
 
 bool object_report_end(struct partition *p, loom_entry *e)
 {
-    if (loom_entry_type(e) != LOOM_TYPE_OBJECT) return false;
+    if (entry_type(e) != ENTRY_TYPE_OBJECT) return false;
     const struct object *object = object_of(e);
 
     if (object->type->count_expired == NULL || object->ends_ms != entry_deadline_ms(e))

@@ -15,7 +15,7 @@
 #include "core/store/store.h"
 
 struct object {
-    struct loom_blob blob;
+    struct blob blob;
     const struct loom_type *type;
     struct loom_heap heap;
     uint64_t heap_bytes; /* Current size of the object's heap. */
@@ -53,10 +53,10 @@ int object_copy(const struct object *from, struct object **ret);
  * on every replica. */
 uint32_t object_check(const struct object *object);
 
-/* object_of() returns a borrowed pointer to the object of an entry of type LOOM_TYPE_OBJECT. */
+/* object_of() returns a borrowed pointer to the object of an entry of type ENTRY_TYPE_OBJECT. */
 struct object *object_of(loom_entry *e);
 /* object_in() returns the object that a blob represents, or NULL if the blob holds plain bytes. */
-struct object *object_in(const struct loom_blob *blob);
+struct object *object_in(const struct blob *blob);
 /* object_fingerprint() returns a hash of the object's generation and of the fingerprint that its
  * type computes, in O(1). */
 uint64_t object_fingerprint(const struct object *object);

@@ -35,24 +35,24 @@ void observer_deliver_event(const struct key_event *event)
 }
 
 /* The payload is the event, followed by its key and its NUL-terminated name. */
-static void send_held_event(void *arg, struct slice payload)
+static void send_held_event(void *arg, struct loom_slice payload)
 {
     struct key_event event;
 
     (void)arg;
-    memcpy(&event, payload.at, sizeof event);
-    event.key.at = payload.at + sizeof event;
-    event.name = event.key.at + event.key.bytes;
+    memcpy(&event, payload.data, sizeof event);
+    event.key.data = payload.data + sizeof event;
+    event.name = event.key.data + event.key.len;
     observer_deliver_event(&event);
 }
 
-void observer_notify_event(const struct partition *p, const struct loom_key *key,
+void observer_notify_event(const struct partition *p, const struct index_key *key,
                            uint32_t event_class, const char *name)
 {
     const struct key_event event = {p, event_class, name, slice_of(key->at, key->bytes),
                                     store_db_logical(p->store, key->db)};
-    const struct slice parts[] = {slice_of(&event, sizeof event), event.key,
-                                  slice_of(name, strlen(name) + 1)};
+    const struct loom_slice parts[] = {slice_of(&event, sizeof event), event.key,
+                                       slice_of(name, strlen(name) + 1)};
     struct effects *fx = effects_current;
 
     if (p->dry_run != NULL || store_writer.is_muted || store_writer.replays) return;
@@ -62,7 +62,7 @@ void observer_notify_event(const struct partition *p, const struct loom_key *key
     if (!effects_hold(send_held_event, NULL, parts, 3)) observer_deliver_event(&event);
 }
 
-static void deliver_change(const struct partition *p, const struct slice *key)
+static void deliver_change(const struct partition *p, const struct loom_slice *key)
 {
     const struct observers *to = &p->store->observers;
 
@@ -71,15 +71,15 @@ static void deliver_change(const struct partition *p, const struct slice *key)
     to->changed(to->changed_arg, p, key);
 }
 
-static void send_held_change(void *p, struct slice key) { deliver_change(p, &key); }
+static void send_held_change(void *p, struct loom_slice key) { deliver_change(p, &key); }
 
-static void send_held_change_of_all(void *p, struct slice nothing)
+static void send_held_change_of_all(void *p, struct loom_slice nothing)
 {
     (void)nothing;
     deliver_change(p, NULL);
 }
 
-void observer_notify_change(const struct partition *p, const struct slice *key)
+void observer_notify_change(const struct partition *p, const struct loom_slice *key)
 {
     if (store_writer.is_muted) return;
     if (!effects_hold(key != NULL ? send_held_change : send_held_change_of_all,
@@ -101,7 +101,7 @@ void store_enable_reads(struct store *store, bool on, uint64_t now_ms)
     }
 }
 
-void observer_notify_read(const struct partition *p, const struct loom_key *key, bool is_miss)
+void observer_notify_read(const struct partition *p, const struct index_key *key, bool is_miss)
 {
     const struct observers *to = &p->store->observers;
 
@@ -112,7 +112,7 @@ void observer_notify_read(const struct partition *p, const struct loom_key *key,
 
 void observer_notify_hit(const struct partition *p, const loom_entry *e)
 {
-    const struct loom_key key = {loom_entry_key(e), 0, e->key_bytes, loom_entry_db(e)};
+    const struct index_key key = {loom_entry_key(e), 0, e->key_bytes, loom_entry_db(e)};
 
     observer_notify_read(p, &key, false);
 }
@@ -121,7 +121,7 @@ void partition_record_read(const struct store_key *key, bool is_miss)
 {
     struct partition *p = key->partition;
     loom_entry *e = partition_find(key, STORE_PEEK);
-    bool is_linked = e != NULL && !(e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED));
+    bool is_linked = e != NULL && !(e->size_flags & (ENTRY_CLAIMED | ENTRY_UNTRACKED));
     const struct policy *policy = is_linked ? policy_of(p, e) : NULL;
     bool is_hit = e != NULL && !is_miss;
 
@@ -137,7 +137,7 @@ void partition_record_read(const struct store_key *key, bool is_miss)
 
 /* ---- samples (sample.h) ---------------------------------------------------------------------- */
 
-void sample_deliver(struct partition *p, const struct loom_key *key, const loom_entry *e,
+void sample_deliver(struct partition *p, const struct index_key *key, const loom_entry *e,
                     enum sample_kind kind, bool is_reported)
 {
     const struct sample sample = {.partition = p,
@@ -157,7 +157,7 @@ void sample_deliver(struct partition *p, const struct loom_key *key, const loom_
 void sample_removal(struct partition *p, const loom_entry *e, uint64_t hash, enum sample_kind kind)
 {
     if (kind == SAMPLE_DELETE ? !sample_is_due(p, hash) : hash >= p->sample_below) return;
-    const struct loom_key key = {loom_entry_key(e), hash, e->key_bytes, loom_entry_db(e)};
+    const struct index_key key = {loom_entry_key(e), hash, e->key_bytes, loom_entry_db(e)};
 
     sample_deliver(p, &key, e, kind, false);
 }

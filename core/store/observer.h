@@ -22,7 +22,7 @@ struct key_event {
     const struct partition *partition;
     uint32_t event_class;
     const char *name;
-    struct slice key;
+    struct loom_slice key;
     uint8_t db; /* Logical database number. */
 };
 
@@ -30,11 +30,12 @@ struct observers {
     void (*event)(void *arg, const struct key_event *event);
     void *event_arg;
     /* If key is NULL, any key may have changed. */
-    void (*changed)(void *arg, const struct partition *p, const struct slice *key);
+    void (*changed)(void *arg, const struct partition *p, const struct loom_slice *key);
     void *changed_arg;
     /* This callback reports only reads of a logged store that run outside the log. db is the
      * logical database. */
-    void (*read)(void *arg, const struct partition *p, struct slice key, uint8_t db, bool is_miss);
+    void (*read)(void *arg, const struct partition *p, struct loom_slice key, uint8_t db,
+                 bool is_miss);
     void *read_arg;
     /* These two callbacks follow the contents of the index at once, also while changes are applied
      * or undone. entry() reports an entry that was added, reallocated or removed. cleared() reports
@@ -93,17 +94,17 @@ static inline bool fence_holds(const struct fence *fence, uint64_t wait_id)
 /* This flag is true if the current thread has reported a change since the flag was last cleared. */
 extern _Thread_local bool store_change_notified;
 
-void observer_notify_event(const struct partition *p, const struct loom_key *key,
+void observer_notify_event(const struct partition *p, const struct index_key *key,
                            uint32_t event_class, const char *name);
 /* observer_deliver_event() passes an event to the observer at once, if its class is enabled. */
 void observer_deliver_event(const struct key_event *event);
-void observer_notify_change(const struct partition *p, const struct slice *key);
-void observer_notify_read(const struct partition *p, const struct loom_key *key, bool is_miss);
+void observer_notify_change(const struct partition *p, const struct loom_slice *key);
+void observer_notify_read(const struct partition *p, const struct index_key *key, bool is_miss);
 void observer_notify_hit(const struct partition *p, const loom_entry *e);
 
 static inline bool observer_is_enabled(const struct partition *p, uint32_t event_class)
 {
-    return __builtin_expect((METRIC_READ(p->events) & event_class) != 0, 0);
+    return __builtin_expect((LOAD_RELAXED(p->events) & event_class) != 0, 0);
 }
 /* observer_event() reports an event after it has happened to the key, if its class is enabled. */
 static inline void observer_event(const struct store_key *key, uint32_t event_class,
@@ -121,7 +122,7 @@ static inline void observer_missed(const struct store_key *key)
  * databases calls it once, with any partition that it has locked. */
 static inline void observer_changed_all(const struct partition *p)
 {
-    if (METRIC_READ(p->notifies_changes)) observer_notify_change(p, NULL);
+    if (LOAD_RELAXED(p->notifies_changes)) observer_notify_change(p, NULL);
 }
 
 #endif

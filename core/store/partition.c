@@ -89,7 +89,7 @@ loom_entry *partition_find(const struct store_key *key, enum store_lookup_mode l
         return NULL;
     }
     /* An object, which can end without a TTL, is always stored outside its entry. */
-    if ((e->size_flags & (LOOM_ENTRY_EXPIRES | LOOM_ENTRY_OUTLINE)) && entry_expired(e, p->now_ms))
+    if ((e->size_flags & (ENTRY_EXPIRES | ENTRY_OUTLINE)) && entry_expired(e, p->now_ms))
         return found_expired(key, e, look);
     if (look == STORE_PEEK) return e;
     if (look == STORE_READ) {
@@ -109,7 +109,7 @@ static void count_items(struct partition *p, const loom_entry *e, int sign)
 
     METRIC_ADD(p->stats.n_items, (uint64_t)(int64_t)sign);
     METRIC_ADD(p->db_items[db], (uint64_t)(int64_t)sign);
-    if (e->size_flags & LOOM_ENTRY_EXPIRES) {
+    if (e->size_flags & ENTRY_EXPIRES) {
         METRIC_ADD(p->stats.n_expiring, (uint64_t)(int64_t)sign);
         METRIC_ADD(p->db_expiring[db], (uint64_t)(int64_t)sign);
         METRIC_ADD(p->part_of[db]->n_expiring, (uint64_t)(int64_t)sign);
@@ -136,17 +136,16 @@ static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enu
 
     entry_before_change(p, e);
     if (e == p->pinned) p->pinned = NULL;
-    if (e == p->refused) METRIC_SET(p->refused, NULL);
-    LOOM_ASSERT(!p->frozen);
+    if (e == p->refused) STORE_RELAXED(p->refused, NULL);
+    ASSERT(!p->frozen);
     key_index_remove(&p->keys, e, hash);
-    if ((e->size_flags & LOOM_ENTRY_CLAIMED) && why != LOOM_REMOVAL_EVICTED)
-        partition_unclaim(p, e);
+    if ((e->size_flags & ENTRY_CLAIMED) && why != LOOM_REMOVAL_EVICTED) partition_unclaim(p, e);
     if (__builtin_expect(entry_is_cold(e), 0)) store_tier(p->store)->remove_cold(p, e);
     else policy_remove(p, e, hash, why);
     /* The caller notifies the observer once, with observer_changed_all(). */
     if (why == LOOM_REMOVAL_CLEARED) watch_notify(p, e, hash, true);
     else watch_changed(p, e, hash, true);
-    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) object_set_timer(p, e, hash, 0);
+    if (entry_type(e) == ENTRY_TYPE_OBJECT) object_set_timer(p, e, hash, 0);
     value_account(p, e, -1);
     count_items(p, e, -1);
     observer_entry(p, e, true);
@@ -175,7 +174,7 @@ static void remove_lapsed(struct partition *p, loom_entry *e, uint64_t hash, enu
     uint64_t client = store_writer.client;
 
     if (observer_is_enabled(p, event_class)) {
-        const struct loom_key key = {loom_entry_key(e), hash, e->key_bytes, loom_entry_db(e)};
+        const struct index_key key = {loom_entry_key(e), hash, e->key_bytes, loom_entry_db(e)};
 
         observer_notify_event(p, &key, event_class,
                               why == LOOM_REMOVAL_EXPIRED ? "expired" : "evicted");
@@ -190,8 +189,7 @@ static void remove_lapsed(struct partition *p, loom_entry *e, uint64_t hash, enu
 
 void partition_evict(struct partition *p, loom_entry *e, uint64_t hash)
 {
-    bool from_policy =
-        (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)) == LOOM_ENTRY_CLAIMED;
+    bool from_policy = (e->size_flags & (ENTRY_CLAIMED | ENTRY_UNTRACKED)) == ENTRY_CLAIMED;
 
     METRIC_ADD(part_of_entry(p, e)->evictions, 1);
     remove_lapsed(p, e, hash, from_policy ? LOOM_REMOVAL_EVICTED : LOOM_REMOVAL_DELETED,
@@ -230,7 +228,7 @@ static int insert(const struct store_key *key, const struct stored_value *v, int
     count_items(p, e, 1);
     use_entry(part_of_entry(p, e), charge, 1);
     observer_entry(p, e, false);
-    if (v->type == LOOM_TYPE_OBJECT) object_schedule(p, e, key->key.hash);
+    if (v->type == ENTRY_TYPE_OBJECT) object_schedule(p, e, key->key.hash);
     *ret = e;
     return 0;
 }
@@ -246,7 +244,7 @@ static int replace(const struct store_key *key, loom_entry *old, const struct st
     bool reinsert = policy_needs_reinsert(p, old, v->expires_ms);
 
     if (reinsert) policy_remove(p, old, key->key.hash, LOOM_REMOVAL_DELETED);
-    if (old == p->refused) METRIC_SET(p->refused, e);
+    if (old == p->refused) STORE_RELAXED(p->refused, e);
     e->policy = old->policy;
     e->touch = old->touch;
     if (__builtin_expect(p->tracks_access, 0)) access_set(p, e, access_get(p, old));
@@ -254,12 +252,12 @@ static int replace(const struct store_key *key, loom_entry *old, const struct st
     key_index_replace(&p->keys, old, e, key->key.hash);
     if (reinsert) policy_insert(p, e, key->key.hash);
     else policy_move(p, old, e);
-    if (v->type == LOOM_TYPE_OBJECT || loom_entry_type(old) == LOOM_TYPE_OBJECT)
+    if (v->type == ENTRY_TYPE_OBJECT || entry_type(old) == ENTRY_TYPE_OBJECT)
         object_schedule(p, e, key->key.hash);
     value_account(p, old, -1);
     count_items(p, old, -1);
     /* A blob of the same size does not necessarily reuse the memory of the old blob. */
-    if (old->size_flags & LOOM_ENTRY_OUTLINE) compact_count_churn(p, (int64_t)entry_charge(old));
+    if (old->size_flags & ENTRY_OUTLINE) compact_count_churn(p, (int64_t)entry_charge(old));
     entry_release(p, old);
     count_items(p, e, 1);
     use_entry(part_of_entry(p, e), grown, 0);
@@ -299,7 +297,7 @@ int partition_install(const struct store_key *key, loom_entry *old, const struct
 
     rc = quota_acquire_for(part, charge, 1, mode, &request);
     if (rc == 0) rc = insert(key, v, charge, ret);
-    if (rc == 0 && request.reject) METRIC_SET(p->refused, *ret);
+    if (rc == 0 && request.reject) STORE_RELAXED(p->refused, *ret);
     return rc;
 }
 
@@ -309,8 +307,8 @@ static bool overwrite(struct partition *p, loom_entry *e, const struct stored_va
 {
     bool expires = v->expires_ms != 0;
 
-    if (!value_is_plain_inline(v) || (e->size_flags & LOOM_ENTRY_OUTLINE)) return false;
-    if (expires != ((e->size_flags & LOOM_ENTRY_EXPIRES) != 0)) return false;
+    if (!value_is_plain_inline(v) || (e->size_flags & ENTRY_OUTLINE)) return false;
+    if (expires != ((e->size_flags & ENTRY_EXPIRES) != 0)) return false;
     if (expires && policy_needs_reinsert(p, e, v->expires_ms)) return false;
     uint32_t bytes = loom_entry_bytes(e);
     uint32_t bytes_now = bytes - loom_entry_value_bytes(e) + (uint32_t)v->bytes;
@@ -319,7 +317,7 @@ static bool overwrite(struct partition *p, loom_entry *e, const struct stored_va
     entry_before_change(p, e);
     value_account(p, e, -1);
     e->size_flags = (e->size_flags & ~LOOM_ENTRY_VALUE_MASK) | (uint32_t)v->bytes;
-    e->kind = (uint8_t)((e->kind & ~LOOM_TYPE_MASK) | v->type);
+    e->kind = (uint8_t)((e->kind & ~ENTRY_TYPE_MASK) | v->type);
     if (expires) memcpy(e + 1, &v->expires_ms, sizeof v->expires_ms);
     if (v->bytes != 0) memcpy(entry_value_part(e), v->at, v->bytes);
     return true;
@@ -330,13 +328,13 @@ int partition_put_plain(const struct store_key *key, const struct store_put *put
     struct partition *p = key->partition;
     loom_entry *e = put->old;
     struct stored_value v;
-    struct loom_blob *made;
+    struct blob *made;
     uint64_t expires_ms = put->keep_expiry && e ? loom_entry_expires_ms(e) : put->expires_ms;
 
     if (__builtin_expect(p->dry_run != NULL, 0)) {
-        bool object = put->kind == LOOM_TYPE_OBJECT;
+        bool object = put->kind == ENTRY_TYPE_OBJECT;
 
-        dry_run_put(key, e, object ? value_blob_charge(put->blob) : put->value.bytes,
+        dry_run_put(key, e, object ? value_blob_charge(put->blob) : put->value.len,
                     expires_ms != 0);
         return 0;
     }
@@ -351,7 +349,7 @@ int partition_put_plain(const struct store_key *key, const struct store_put *put
         value_account(p, e, 1);
         if (put->old != NULL) {
             METRIC_ADD(p->stats.overwrites, 1);
-            if (put->kind == LOOM_TYPE_STRING)
+            if (put->kind == ENTRY_TYPE_STRING)
                 /* For other types, the command's lookup already counted the access. */
                 partition_touch(p, e, key->key.hash);
         } else {
@@ -361,7 +359,7 @@ int partition_put_plain(const struct store_key *key, const struct store_put *put
         sample_write(key, e);
         if (ret != NULL) *ret = e;
     }
-    loom_blob_drop(made);
+    blob_drop(made);
     return rc;
 }
 
@@ -392,7 +390,7 @@ static int expire_in_place(const struct store_key *key, loom_entry *e, uint64_t 
 {
     struct partition *p = key->partition;
     bool reinsert = policy_needs_reinsert(p, e, expires_ms);
-    bool has = (e->size_flags & LOOM_ENTRY_EXPIRES) != 0, needs_expiry = expires_ms != 0;
+    bool has = (e->size_flags & ENTRY_EXPIRES) != 0, needs_expiry = expires_ms != 0;
     uint32_t bytes = loom_entry_bytes(e);
     uint32_t bytes_now = bytes + (needs_expiry ? 8 : 0) - (has ? 8 : 0);
 
@@ -405,7 +403,7 @@ static int expire_in_place(const struct store_key *key, loom_entry *e, uint64_t 
         uint32_t rest = e->key_bytes + loom_entry_value_bytes(e);
 
         memmove((char *)e + sizeof *e + (needs_expiry ? 8 : 0), from, rest);
-        e->size_flags ^= LOOM_ENTRY_EXPIRES;
+        e->size_flags ^= ENTRY_EXPIRES;
     }
     if (needs_expiry) memcpy(e + 1, &expires_ms, sizeof expires_ms);
     if (reinsert) policy_insert(p, e, key->key.hash);
@@ -418,7 +416,7 @@ static int expire_in_place(const struct store_key *key, loom_entry *e, uint64_t 
 loom_entry *locator_rebuild(struct partition *p, loom_entry *e, const struct locator *locator,
                             uint64_t expires_ms)
 {
-    const struct loom_key key = entry_key(p, e);
+    const struct index_key key = entry_key(p, e);
     const struct stored_value v = {.at = locator,
                                    .bytes = sizeof *locator,
                                    .type = entry_type_number(e),
@@ -427,11 +425,11 @@ loom_entry *locator_rebuild(struct partition *p, loom_entry *e, const struct loc
     loom_entry *to = entry_create(p, &key, &v);
 
     if (to == NULL) return NULL;
-    to->size_flags |= LOOM_ENTRY_OUTLINE | (e->size_flags & (ENTRY_MARKS | ENTRY_SIDE));
+    to->size_flags |= ENTRY_OUTLINE | (e->size_flags & (ENTRY_MARKS | ENTRY_SIDE));
     to->policy = e->policy;
     to->touch = e->touch;
     if (p->tracks_access) access_set(p, to, access_get(p, e));
-    if (e == p->refused) METRIC_SET(p->refused, to);
+    if (e == p->refused) STORE_RELAXED(p->refused, to);
     key_index_replace(&p->keys, e, to, key.hash);
     /* The locator has taken over the old entry's blob, if it had one. */
     arena_free(&p->arena, e, loom_entry_bytes(e));
@@ -461,7 +459,7 @@ int entry_expire(const struct store_key *key, loom_entry **e, uint64_t expires_m
     struct partition *p = key->partition;
 
     partition_revive(p, *e);
-    LOOM_ASSERT(p->dry_run == NULL);
+    ASSERT(p->dry_run == NULL);
     int rc = expire_in_place(key, *e, expires_ms);
 
     if (entry_locator(*e) != NULL) {
@@ -481,7 +479,7 @@ int partition_expire_plain(const struct store_key *key, loom_entry *e, uint64_t 
                            loom_entry **ret)
 {
     struct partition *p = key->partition;
-    bool ends = loom_entry_type(e) == LOOM_TYPE_OBJECT && object_of(e)->ends_ms != 0;
+    bool ends = entry_type(e) == ENTRY_TYPE_OBJECT && object_of(e)->ends_ms != 0;
     int rc = ends ? object_expire(key, &e, expires_ms) : entry_expire(key, &e, expires_ms);
 
     if (rc != 0) return rc;
@@ -517,7 +515,7 @@ struct collect {
 static void collect_each(void *arg, loom_entry *e)
 {
     struct collect *c = arg;
-    bool has_ttl = (e->size_flags & LOOM_ENTRY_EXPIRES) != 0;
+    bool has_ttl = (e->size_flags & ENTRY_EXPIRES) != 0;
 
     c->n_seen++;
     c->n_expiring += has_ttl;
@@ -565,27 +563,27 @@ void partition_free_entries(struct partition *p)
 
 static void clear_all(struct partition *p)
 {
-    LOOM_ASSERT(!p->frozen);
+    ASSERT(!p->frozen);
     watch_bump_all(p);
     if (p->store->observers.cleared != NULL) p->store->observers.cleared(p);
-    METRIC_SET(p->refused, NULL);
+    STORE_RELAXED(p->refused, NULL);
     partition_free_entries(p);
     p->tier.cold = (struct loom_list){0};
-    METRIC_SET(p->tier.n_cold, 0);
-    METRIC_SET(p->tier.cold_bytes, 0);
-    METRIC_SET(p->stats.n_items, 0);
-    METRIC_SET(p->stats.n_expiring, 0);
-    METRIC_SET(p->stats.raw_bytes, 0);
-    METRIC_SET(p->stats.packed_bytes, 0);
+    STORE_RELAXED(p->tier.n_cold, 0);
+    STORE_RELAXED(p->tier.cold_bytes, 0);
+    STORE_RELAXED(p->stats.n_items, 0);
+    STORE_RELAXED(p->stats.n_expiring, 0);
+    STORE_RELAXED(p->stats.raw_bytes, 0);
+    STORE_RELAXED(p->stats.packed_bytes, 0);
     for (uint32_t db = 0; db < STORE_DBS; db++) {
-        METRIC_SET(p->db_items[db], 0);
-        METRIC_SET(p->db_expiring[db], 0);
+        STORE_RELAXED(p->db_items[db], 0);
+        STORE_RELAXED(p->db_expiring[db], 0);
     }
     POOLS_EACH (i, store_pools(p->store)) {
         struct pool_part *part = p->parts[i];
         int64_t n = part->items.used, keys_bytes = i == POOL_SHARED ? 0 : n * POOL_KEY_BYTES;
 
-        METRIC_SET(part->n_expiring, 0);
+        STORE_RELAXED(part->n_expiring, 0);
         use_entry(part, part->fixed_bytes + keys_bytes - part->bytes.used, -n);
     }
 }
@@ -658,7 +656,7 @@ uint64_t partition_expired(struct partition *p, uint32_t budget_us, uint64_t n_m
     /* Active expiry is behind if more than a tenth of the keys with a TTL have expired (the
      * threshold of Redis), and they are over 1 % of all keys scanned. It is never behind at the end
      * of a full scan, because another scan would find nothing new. */
-    METRIC_SET(p->expire_behind, p->expire_cursor != 0 && c.n_wanted * 10 > c.n_expiring &&
-                                     c.n_wanted * 100 > c.n_seen);
+    STORE_RELAXED(p->expire_behind, p->expire_cursor != 0 && c.n_wanted * 10 > c.n_expiring &&
+                                        c.n_wanted * 100 > c.n_seen);
     return n;
 }

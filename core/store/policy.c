@@ -18,7 +18,7 @@
 
 static bool is_candidate(const struct policy *policy, const loom_entry *e)
 {
-    return !(e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)) &&
+    return !(e->size_flags & (ENTRY_CLAIMED | ENTRY_UNTRACKED)) &&
            policy_of(policy->partition, e) == policy;
 }
 
@@ -94,8 +94,10 @@ static void share_limits(struct policy *policy)
 {
     const struct pool *pool = policy->part->pool;
 
-    policy->env.capacity_bytes = (uint64_t)METRIC_READ(pool->max_bytes) / pool->store->n_partitions;
-    policy->env.capacity_items = (uint64_t)METRIC_READ(pool->max_items) / pool->store->n_partitions;
+    policy->env.capacity_bytes =
+        (uint64_t)LOAD_RELAXED(pool->max_bytes) / pool->store->n_partitions;
+    policy->env.capacity_items =
+        (uint64_t)LOAD_RELAXED(pool->max_items) / pool->store->n_partitions;
 }
 
 static struct policy *policy_new(struct pool_part *part, const struct store_policy *choice,
@@ -152,10 +154,10 @@ static void policy_publish(struct pool_part *part)
     const struct policy *policy = part->policy, *next = part->next;
     bool never_evicts = policy->ops.evict == NULL || (next != NULL && next->ops.evict == NULL);
 
-    if (never_evicts) METRIC_SET(part->partition->refused, NULL);
-    METRIC_SET(part->evicts, never_evicts            ? EVICTS_NOTHING
-                             : policy->only_expiring ? EVICTS_EXPIRING
-                                                     : EVICTS_ALL);
+    if (never_evicts) STORE_RELAXED(part->partition->refused, NULL);
+    STORE_RELAXED(part->evicts, never_evicts            ? EVICTS_NOTHING
+                                : policy->only_expiring ? EVICTS_EXPIRING
+                                                        : EVICTS_ALL);
     partition_quiet(part->partition, false);
 }
 
@@ -166,7 +168,7 @@ void policy_close(struct pool_part *part)
     policy_free(part->former);
     policy_free(part->policy);
     part->next = part->former = part->policy = NULL;
-    METRIC_SET(part->swapping, false);
+    STORE_RELAXED(part->swapping, false);
 }
 
 void policy_resize(struct pool_part *part)
@@ -224,7 +226,7 @@ void policy_touch(struct partition *p, loom_entry *e, uint64_t hash)
 
     if ((e->touch & LOOM_TOUCH_COUNT_MASK) < max) e->touch++;
     if (kind == LOOM_TOUCH_TIMESTAMP) e->policy.mark.last_access = p->clock;
-    else if (kind == LOOM_TOUCH_CALL && !(e->size_flags & LOOM_ENTRY_CLAIMED))
+    else if (kind == LOOM_TOUCH_CALL && !(e->size_flags & ENTRY_CLAIMED))
         SLOW_POLICY_CALL(policy->ops.accessed(policy->self, e, hash));
 }
 
@@ -247,7 +249,7 @@ bool policy_clear(struct partition *p)
     POOLS_EACH (i, store_pools(p->store)) {
         clear_one(p->parts[i]->policy);
         clear_one(p->parts[i]->former);
-        METRIC_SET(p->parts[i]->n_unmoved, 0);
+        STORE_RELAXED(p->parts[i]->n_unmoved, 0);
     }
     return true;
 }
@@ -300,7 +302,7 @@ static bool is_resident(struct partition *p, const loom_entry *e, uint64_t *ret_
     if (!arena_readable(&p->arena, e, sizeof *e) ||
         !arena_readable(&p->arena, e, loom_entry_head_bytes(e) + e->key_bytes))
         return false;
-    const struct loom_key key = entry_key(p, e);
+    const struct index_key key = entry_key(p, e);
 
     *ret_hash = key.hash;
     return key_index_find(&p->keys, &key) == e;
@@ -358,7 +360,7 @@ loom_entry *policy_victim(struct pool_part *part, struct loom_evict_request *req
     *ret_is_fallback = false;
     if (part->evicts == EVICTS_NOTHING) return NULL;
     /* The policy cannot tell kept keys from others, so it is not asked while there are any. */
-    if (METRIC_READ(p->store->kept_dbs) != 0 && pool_part_kept(part, false) > 0)
+    if (LOAD_RELAXED(p->store->kept_dbs) != 0 && pool_part_kept(part, false) > 0)
         return search_on(policy, &e, 1) == 1 ? as_fallback(p, e, ret_hash, ret_is_fallback) : NULL;
     if ((e = request_victim(policy, request, ret_hash)) != NULL || request->reject) return e;
     /* If the new policy evicts only keys with a TTL, the former policy must not supply other
@@ -385,9 +387,9 @@ static void swap_begin(struct pool_part *part)
     part->policy->side = former->side ^ ENTRY_SIDE;
     former->drained = (former->ops.hints & LOOM_HINT_UNORDERED) != 0;
     part->swap_cursor = 0;
-    METRIC_SET(part->n_unmoved,
-               (uint64_t)part->items.used - (part == &p->shared ? p->tier.cold.n : 0));
-    METRIC_SET(part->swapping, true);
+    STORE_RELAXED(part->n_unmoved,
+                  (uint64_t)part->items.used - (part == &p->shared ? p->tier.cold.n : 0));
+    STORE_RELAXED(part->swapping, true);
     policy_publish(part);
 }
 
@@ -399,7 +401,7 @@ static void swap_end(struct pool_part *part)
         swap_begin(part);
         return;
     }
-    METRIC_SET(part->swapping, false);
+    STORE_RELAXED(part->swapping, false);
     partition_quiet(part->partition, false);
 }
 
@@ -411,7 +413,7 @@ static void move_unclaimed(void *arg, loom_entry *e)
     struct partition *p = part->partition;
 
     if (part_of_entry(p, e) != part || (e->size_flags & ENTRY_SIDE) == part->policy->side ||
-        (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)))
+        (e->size_flags & (ENTRY_CLAIMED | ENTRY_UNTRACKED)))
         return;
     uint64_t hash = entry_hash(p, e);
 
@@ -449,13 +451,13 @@ static void swap_work(struct pool_part *part)
     }
     uint64_t cpu_ns = clock_thread_ns() - start_cpu_ns;
 
-    if (cpu_ns > p->swap_step_max_ns) METRIC_SET(p->swap_step_max_ns, cpu_ns);
+    if (cpu_ns > p->swap_step_max_ns) STORE_RELAXED(p->swap_step_max_ns, cpu_ns);
 }
 
 static struct pool_part *first_swapping(const struct partition *p)
 {
     POOLS_EACH (i, store_pools(p->store))
-        if (METRIC_READ(p->parts[i]->swapping)) return p->parts[i];
+        if (LOAD_RELAXED(p->parts[i]->swapping)) return p->parts[i];
     return NULL;
 }
 
@@ -479,7 +481,7 @@ uint64_t store_swap_left(const struct store *store)
     for (uint32_t i = 0; i < store->n_partitions; i++) {
         any |= first_swapping(&store->partitions[i]) != NULL;
         POOLS_EACH (k, store_pools(store))
-            n += METRIC_READ(store->partitions[i].parts[k]->n_unmoved);
+            n += LOAD_RELAXED(store->partitions[i].parts[k]->n_unmoved);
     }
     return n > 0 ? n : any;
 }
@@ -489,8 +491,8 @@ uint64_t store_swap_step_max_ns(const struct store *store)
     uint64_t most = 0;
 
     for (uint32_t i = 0; i < store->n_partitions; i++)
-        if (METRIC_READ(store->partitions[i].swap_step_max_ns) > most)
-            most = METRIC_READ(store->partitions[i].swap_step_max_ns);
+        if (LOAD_RELAXED(store->partitions[i].swap_step_max_ns) > most)
+            most = LOAD_RELAXED(store->partitions[i].swap_step_max_ns);
     return most;
 }
 
@@ -544,7 +546,7 @@ int pool_set_policy(struct pool *pool, const struct store_policy *choice, struct
     }
     if (n < store->n_partitions) return error->code;
     __atomic_store_n(&pool->plugin, choice->plugin, __ATOMIC_RELEASE);
-    METRIC_SET(pool->only_expiring, choice->only_expiring);
+    STORE_RELAXED(pool->only_expiring, choice->only_expiring);
     return 0;
 }
 

@@ -74,7 +74,7 @@ static inline struct policy *policy_of(const struct partition *p, const loom_ent
     struct policy *policy =
         (e->size_flags & ENTRY_SIDE) == part->policy->side ? part->policy : part->former;
 
-    return !policy->only_expiring || (e->size_flags & LOOM_ENTRY_EXPIRES) ? policy : NULL;
+    return !policy->only_expiring || (e->size_flags & ENTRY_EXPIRES) ? policy : NULL;
 }
 
 /* policy_insert() and policy_remove() notify the policy that an entry was added or removed. They
@@ -84,7 +84,7 @@ static inline void policy_insert(struct partition *p, loom_entry *e, uint64_t ha
     struct policy *policy = part_of_entry(p, e)->policy;
 
     e->size_flags = (e->size_flags & ~ENTRY_SIDE) | policy->side;
-    if (policy->only_expiring && !(e->size_flags & LOOM_ENTRY_EXPIRES)) return;
+    if (policy->only_expiring && !(e->size_flags & ENTRY_EXPIRES)) return;
     e->policy.raw = 0;
     e->touch = 0;
     policy->n_items++;

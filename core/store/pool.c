@@ -21,7 +21,7 @@ struct pool *store_pool(const struct store *store, uint8_t db)
 
 const char *pool_policy(const struct pool *pool, char ret[POOL_POLICY_BYTES])
 {
-    snprintf(ret, POOL_POLICY_BYTES, "%s%s", METRIC_READ(pool->only_expiring) ? "volatile-" : "",
+    snprintf(ret, POOL_POLICY_BYTES, "%s%s", LOAD_RELAXED(pool->only_expiring) ? "volatile-" : "",
              __atomic_load_n(&pool->plugin, __ATOMIC_ACQUIRE)->name);
     return ret;
 }
@@ -33,20 +33,20 @@ struct pool_usage pool_usage(const struct pool *pool, uint32_t first, uint32_t n
     for (uint32_t i = first; i < first + n; i++) {
         const struct pool_part *part = pool_part_at(pool, i);
 
-        sum.bytes += METRIC_READ(part->bytes.used);
-        sum.items += METRIC_READ(part->items.used);
-        sum.evictions += METRIC_READ(part->evictions);
-        sum.oom += METRIC_READ(part->oom);
+        sum.bytes += LOAD_RELAXED(part->bytes.used);
+        sum.items += LOAD_RELAXED(part->items.used);
+        sum.evictions += LOAD_RELAXED(part->evictions);
+        sum.oom += LOAD_RELAXED(part->oom);
     }
     return sum;
 }
 
-void store_keep_dbs(struct store *store, uint32_t dbs) { METRIC_SET(store->kept_dbs, dbs); }
+void store_keep_dbs(struct store *store, uint32_t dbs) { STORE_RELAXED(store->kept_dbs, dbs); }
 
 bool entry_is_kept(const struct store *store, const loom_entry *e)
 {
-    POOLS_EACH (logical, METRIC_READ(store->kept_dbs))
-        if (METRIC_READ(store->db_map[logical]) == loom_entry_db(e)) return true;
+    POOLS_EACH (logical, LOAD_RELAXED(store->kept_dbs))
+        if (LOAD_RELAXED(store->db_map[logical]) == loom_entry_db(e)) return true;
     return false;
 }
 
@@ -55,11 +55,11 @@ int64_t pool_part_kept(const struct pool_part *part, bool only_expiring)
     const struct partition *p = part->partition;
     uint64_t n = 0;
 
-    POOLS_EACH (logical, METRIC_READ(p->store->kept_dbs)) {
-        uint8_t db = METRIC_READ(p->store->db_map[logical]);
+    POOLS_EACH (logical, LOAD_RELAXED(p->store->kept_dbs)) {
+        uint8_t db = LOAD_RELAXED(p->store->db_map[logical]);
 
         if (store_pool(p->store, (uint8_t)logical) == part->pool)
-            n += only_expiring ? METRIC_READ(p->db_expiring[db]) : METRIC_READ(p->db_items[db]);
+            n += only_expiring ? LOAD_RELAXED(p->db_expiring[db]) : LOAD_RELAXED(p->db_items[db]);
     }
     return (int64_t)n;
 }
@@ -68,6 +68,6 @@ int64_t pools_free_bytes(const struct store *store)
 {
     int64_t sum = 0;
 
-    POOLS_EACH (i, store_pools(store)) sum += METRIC_READ(store->pools[i].free_bytes);
+    POOLS_EACH (i, store_pools(store)) sum += LOAD_RELAXED(store->pools[i].free_bytes);
     return sum;
 }

@@ -33,7 +33,7 @@ static void set_in_partition(struct partition *p, struct sampler_slot wanted)
         if (slots[i].sampler == wanted.sampler || (slot == NULL && slots[i].sampler == NULL))
             slot = &slots[i];
     }
-    LOOM_ASSERT(slot != NULL);
+    ASSERT(slot != NULL);
     if (wanted.hash_below == 0 && wanted.one_in == 0) wanted.sampler = NULL;
     if (wanted.one_in == slot->one_in) wanted.gap = slot->gap;
     else if (wanted.one_in != 0) wanted.gap = draw_gap(&p->sampling, wanted.one_in);
@@ -50,7 +50,7 @@ static void set_in_partition(struct partition *p, struct sampler_slot wanted)
 void store_set_sampler(struct store *store, const struct sampler *sampler, uint64_t hash_below,
                        uint32_t one_in)
 {
-    LOOM_ASSERT(one_in <= SAMPLE_ONE_IN_MAX);
+    ASSERT(one_in <= SAMPLE_ONE_IN_MAX);
     for (uint32_t i = 0; i < store->n_partitions; i++) {
         struct partition *p = &store->partitions[i];
 

@@ -34,7 +34,7 @@ enum sample_kind {
 /* Everything in a sample is borrowed until the callback returns. */
 struct sample {
     const struct partition *partition;
-    struct slice key;
+    struct loom_slice key;
     uint64_t hash; /* It depends on the node's secret seed and the physical database. */
     /* NULL for a miss, unless the miss was reported after the key had been written. */
     const loom_entry *entry;
@@ -80,7 +80,7 @@ static inline bool sample_is_due(struct partition *p, uint64_t hash)
 /* sample_dispatch() passes a sample to the samplers that have selected it. sample_deliver() first
  * builds the sample. */
 void sample_dispatch(struct partition *p, const struct sample *sample);
-void sample_deliver(struct partition *p, const struct loom_key *key, const loom_entry *e,
+void sample_deliver(struct partition *p, const struct index_key *key, const loom_entry *e,
                     enum sample_kind kind, bool is_reported);
 /* sample_write() counts and samples a write to the key, which has the entry e. */
 static inline void sample_write(const struct store_key *key, const loom_entry *e)

@@ -68,7 +68,7 @@ static void partition_close(struct partition *p)
     POOLS_EACH (i, POOLS_ALL) policy_close(p->parts[i]);
     if (p->keys.at != NULL) partition_free_entries(p);
     key_index_close(&p->keys);
-    LOOM_ASSERT(p->watches.n == 0);
+    ASSERT(p->watches.n == 0);
     arena_close(&p->arena);
     for (uint32_t i = POOL_SHARED + 1; i < STORE_POOLS; i++) mem_free(MEM_OTHER, p->parts[i]);
     pthread_mutex_destroy(&p->lock);
@@ -80,8 +80,8 @@ struct store *store_open(const struct store_settings *settings, const struct sto
     struct store *store = mem_zalloc(MEM_OTHER, sizeof *store);
     uint32_t n = settings->n_partitions;
 
-    LOOM_ASSERT(n > 0 && n <= STORE_PARTITIONS_MAX && (n & (n - 1)) == 0);
-    LOOM_ASSERT(settings->inline_max <= STORE_INLINE_MAX);
+    ASSERT(n > 0 && n <= STORE_PARTITIONS_MAX && (n & (n - 1)) == 0);
+    ASSERT(settings->inline_max <= STORE_INLINE_MAX);
     if (store == NULL) goto no_memory;
     store->partitions = aligned_alloc(64, n * sizeof *store->partitions);
     if (store->partitions == NULL) goto no_memory;
@@ -147,15 +147,18 @@ struct partition *store_partition_of_slot(const struct store *store, uint16_t sl
 }
 
 void store_set_unsharded(struct store *store, uint32_t dbs) { store->unsharded = dbs; }
-void store_set_mismatched(struct store *store, uint32_t dbs) { METRIC_SET(store->mismatched, dbs); }
+void store_set_mismatched(struct store *store, uint32_t dbs)
+{
+    STORE_RELAXED(store->mismatched, dbs);
+}
 uint32_t store_unsharded(const struct store *store) { return store->unsharded; }
-uint32_t store_mismatched(const struct store *store) { return METRIC_READ(store->mismatched); }
+uint32_t store_mismatched(const struct store *store) { return LOAD_RELAXED(store->mismatched); }
 
 /* An unsharded database is never swapped, so db may be a logical or a physical number. */
-uint16_t store_slot(const struct store *store, struct slice name, uint8_t db)
+uint16_t store_slot(const struct store *store, struct loom_slice name, uint8_t db)
 {
     if (__builtin_expect(store->unsharded >> db & 1, 0)) return STORE_UNSHARDED_SLOT(db);
-    return hash_slot(name.at, name.bytes);
+    return hash_slot(name.data, name.len);
 }
 
 struct cross_slot_use *store_cross_slot(struct store *store, uint8_t db)
@@ -165,8 +168,8 @@ struct cross_slot_use *store_cross_slot(struct store *store, uint8_t db)
 
 void store_note_cross_slot(struct store *store, uint8_t db, const char *command, uint64_t now_ms)
 {
-    METRIC_SET(store->cross_slot[db].last_command, command);
-    METRIC_SET(store->cross_slot[db].last_ms, now_ms);
+    STORE_RELAXED(store->cross_slot[db].last_command, command);
+    STORE_RELAXED(store->cross_slot[db].last_ms, now_ms);
     __atomic_fetch_add(&store->cross_slot[db].n, 1, __ATOMIC_RELAXED);
 }
 
@@ -195,9 +198,9 @@ static void forget_versions(struct store *store, uint32_t first, uint32_t n, int
 
 static bool pools_assign(struct store *store);
 
-static int undo_swap(void *store, struct slice dbs)
+static int undo_swap(void *store, struct loom_slice dbs)
 {
-    store_swap_dbs(store, (uint8_t)dbs.at[0], (uint8_t)dbs.at[1]);
+    store_swap_dbs(store, (uint8_t)dbs.data[0], (uint8_t)dbs.data[1]);
     return 0;
 }
 
@@ -245,26 +248,27 @@ void store_flush(struct store *store, uint32_t first, uint32_t n, int db)
     observer_changed_all(&store->partitions[first]);
 }
 
-void store_key_make(const struct store *store, struct slice name, uint8_t db, struct store_key *ret)
+void store_key_make(const struct store *store, struct loom_slice name, uint8_t db,
+                    struct store_key *ret)
 {
     store_key_make_physical(store, name, store_db(store, db), ret);
 }
 
-void store_key_make_physical(const struct store *store, struct slice name, uint8_t physical,
+void store_key_make_physical(const struct store *store, struct loom_slice name, uint8_t physical,
                              struct store_key *ret)
 {
     ret->slot = store_slot(store, name, physical);
     ret->partition = store_partition_of_slot(store, ret->slot);
-    ret->key = (struct loom_key){.at = name.at,
-                                 .hash = hash_key(name.at, name.bytes, physical, store->hash_seed),
-                                 .bytes = (uint16_t)name.bytes,
-                                 .db = physical};
+    ret->key = (struct index_key){.at = name.data,
+                                  .hash = hash_key(name.data, name.len, physical, store->hash_seed),
+                                  .bytes = (uint16_t)name.len,
+                                  .db = physical};
 }
 
 /* ---- moving databases between pools ---------------------------------------------------------- */
 
 /* While a database changes its pool, its entries have both flags and belong to no policy. */
-#define ENTRY_DETACHED (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)
+#define ENTRY_DETACHED (ENTRY_CLAIMED | ENTRY_UNTRACKED)
 
 struct move {
     struct partition *p;
@@ -275,7 +279,7 @@ static void move_charge(struct partition *p, const loom_entry *e, int sign)
 {
     struct pool_part *part = part_of_entry(p, e);
 
-    if (e->size_flags & LOOM_ENTRY_EXPIRES) METRIC_ADD(part->n_expiring, (uint64_t)(int64_t)sign);
+    if (e->size_flags & ENTRY_EXPIRES) METRIC_ADD(part->n_expiring, (uint64_t)(int64_t)sign);
     quota_account(part, sign * (int64_t)entry_charge(e), sign);
 }
 
@@ -283,8 +287,8 @@ static void detach_each(void *arg, loom_entry *e)
 {
     const struct move *move = arg;
 
-    if (!(move->dbs >> loom_entry_db(e) & 1) || (e->size_flags & LOOM_ENTRY_CLAIMED)) return;
-    if (e == move->p->refused) METRIC_SET(move->p->refused, NULL);
+    if (!(move->dbs >> loom_entry_db(e) & 1) || (e->size_flags & ENTRY_CLAIMED)) return;
+    if (e == move->p->refused) STORE_RELAXED(move->p->refused, NULL);
     if (entry_is_cold(e)) store_tier(move->p->store)->remove_cold(move->p, e);
     else policy_remove(move->p, e, entry_hash(move->p, e), LOOM_REMOVAL_CLEARED);
     e->size_flags |= ENTRY_DETACHED;
@@ -295,7 +299,7 @@ static void attach_each(void *arg, loom_entry *e)
 {
     const struct move *move = arg;
 
-    if (!(e->size_flags & LOOM_ENTRY_CLAIMED)) return;
+    if (!(e->size_flags & ENTRY_CLAIMED)) return;
     e->size_flags &= ~ENTRY_DETACHED;
     policy_insert(move->p, e, entry_hash(move->p, e));
     move_charge(move->p, e, 1);
@@ -343,7 +347,7 @@ void store_set_db_map(struct store *store, const uint8_t physical[STORE_DBS])
 
     partition_set_all(&all, store);
     partition_set_lock(&all, store, clock_unix_ms());
-    for (uint32_t i = 0; i < STORE_DBS; i++) METRIC_SET(store->db_map[i], physical[i]);
+    for (uint32_t i = 0; i < STORE_DBS; i++) STORE_RELAXED(store->db_map[i], physical[i]);
     pools_assign(store);
     pools_reset(store);
     partition_set_unlock(&all, store);
@@ -356,12 +360,12 @@ void store_set_pools(struct store *store, uint64_t max_memory, const uint64_t ma
 
     partition_set_all(&all, store);
     partition_set_lock(&all, store, clock_unix_ms());
-    METRIC_SET(store->max_memory, (int64_t)max_memory);
+    STORE_RELAXED(store->max_memory, (int64_t)max_memory);
     for (uint32_t db = 0; db < STORE_DBS; db++) {
         struct pool *pool = &store->pools[max_bytes[db] != 0 ? db + 1 : POOL_SHARED];
 
         if (max_bytes[db] != 0) own_pools |= pool->bit;
-        if (max_bytes[db] != 0) METRIC_SET(pool->max_bytes, (int64_t)max_bytes[db]);
+        if (max_bytes[db] != 0) STORE_RELAXED(pool->max_bytes, (int64_t)max_bytes[db]);
         __atomic_store_n(&store->pool_of[db], pool, __ATOMIC_RELEASE);
     }
     __atomic_store_n(&store->own_pools, own_pools, __ATOMIC_RELEASE);
@@ -412,9 +416,9 @@ void store_stats(const struct store *store, struct partition_stats *ret)
     memset(ret, 0, sizeof *ret);
     for (uint32_t i = 0; i < store->n_partitions; i++) {
         const uint64_t *one = (const uint64_t *)(const void *)&store->partitions[i].stats;
-        uint64_t ns = METRIC_READ(store->partitions[i].stats.lock_max_ns);
+        uint64_t ns = LOAD_RELAXED(store->partitions[i].stats.lock_max_ns);
 
-        for (size_t k = 0; k < sizeof *ret / sizeof *sum; k++) sum[k] += METRIC_READ(one[k]);
+        for (size_t k = 0; k < sizeof *ret / sizeof *sum; k++) sum[k] += LOAD_RELAXED(one[k]);
         if (ns > most_ns) most_ns = ns;
     }
     ret->lock_max_ns = most_ns;
@@ -425,7 +429,7 @@ uint64_t store_used_bytes(const struct store *store)
     uint64_t sum = 0;
 
     for (uint32_t i = 0; i < store->n_partitions; i++)
-        sum += METRIC_READ(store->partitions[i].stats.used_bytes);
+        sum += LOAD_RELAXED(store->partitions[i].stats.used_bytes);
     return sum;
 }
 
@@ -435,8 +439,8 @@ uint64_t store_db_items(const struct store *store, uint8_t logical, uint64_t *re
     uint64_t n = 0, expiring = 0;
 
     for (uint32_t i = 0; i < store->n_partitions; i++) {
-        n += METRIC_READ(store->partitions[i].db_items[db]);
-        expiring += METRIC_READ(store->partitions[i].db_expiring[db]);
+        n += LOAD_RELAXED(store->partitions[i].db_items[db]);
+        expiring += LOAD_RELAXED(store->partitions[i].db_expiring[db]);
     }
     if (ret_expiring != NULL) *ret_expiring = expiring;
     return n;
@@ -448,17 +452,17 @@ void store_reset_stats(struct store *store)
         struct partition *p = &store->partitions[i];
 
         stall_lock(&p->lock);
-        METRIC_SET(p->stats.hits, 0);
-        METRIC_SET(p->stats.misses, 0);
-        METRIC_SET(p->stats.evictions, 0);
-        METRIC_SET(p->stats.expired, 0);
-        METRIC_SET(p->stats.expired_elements, 0);
-        METRIC_SET(p->stats.oom, 0);
-        METRIC_SET(p->stats.lock_max_ns, 0);
-        METRIC_SET(p->compaction.step_max_ns, 0);
+        STORE_RELAXED(p->stats.hits, 0);
+        STORE_RELAXED(p->stats.misses, 0);
+        STORE_RELAXED(p->stats.evictions, 0);
+        STORE_RELAXED(p->stats.expired, 0);
+        STORE_RELAXED(p->stats.expired_elements, 0);
+        STORE_RELAXED(p->stats.oom, 0);
+        STORE_RELAXED(p->stats.lock_max_ns, 0);
+        STORE_RELAXED(p->compaction.step_max_ns, 0);
         POOLS_EACH (k, store_pools(store)) {
-            METRIC_SET(p->parts[k]->evictions, 0);
-            METRIC_SET(p->parts[k]->oom, 0);
+            STORE_RELAXED(p->parts[k]->evictions, 0);
+            STORE_RELAXED(p->parts[k]->oom, 0);
         }
         pthread_mutex_unlock(&p->lock);
     }

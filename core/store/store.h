@@ -65,8 +65,8 @@ struct store_settings {
     uint64_t hash_seed; /* If 0, a random seed is read from the kernel. */
 };
 
-/* These counters are written under the partition's lock with METRIC_ADD() or METRIC_SET(). Any
- * thread may read them with METRIC_READ(). */
+/* These counters are written under the partition's lock with METRIC_ADD() or STORE_RELAXED(). Any
+ * thread may read them with LOAD_RELAXED(). */
 struct partition_stats {
     uint64_t hits, misses;
     uint64_t inserts, overwrites, deletes;
@@ -252,7 +252,7 @@ struct store; /* Defined in store_private.h. */
 
 /* This is a command's key together with its hash, partition and slot, which are computed once. */
 struct store_key {
-    struct loom_key key;
+    struct index_key key;
     struct partition *partition;
     uint16_t slot;
 };
@@ -286,7 +286,7 @@ void store_set_mismatched(struct store *store, uint32_t dbs);
 uint32_t store_unsharded(const struct store *store);
 uint32_t store_mismatched(const struct store *store);
 /* store_slot() returns the slot of a key in a database. */
-uint16_t store_slot(const struct store *store, struct slice name, uint8_t db);
+uint16_t store_slot(const struct store *store, struct loom_slice name, uint8_t db);
 
 /* This struct counts the atomic commands of one database that have used more than one slot. The
  * members are relaxed atomics. n_divisible counts those transactions among them that could run as
@@ -300,7 +300,7 @@ void store_note_cross_slot(struct store *store, uint8_t db, const char *command,
 
 /* store_key_make() computes the slot, partition and hash of a key name. db is the logical database,
  * which SWAPDB maps to a physical database. *ret borrows the name. */
-void store_key_make(const struct store *store, struct slice name, uint8_t db,
+void store_key_make(const struct store *store, struct loom_slice name, uint8_t db,
                     struct store_key *ret);
 /* store_db() maps a logical database to a physical database. store_db_logical() is the inverse. */
 uint8_t store_db(const struct store *store, uint8_t logical);
@@ -383,7 +383,7 @@ struct value_view {
     uint64_t bytes;
     /* The value's blob, if it has one. It is borrowed, so take a reference to use it after
      * unlocking. */
-    struct loom_blob *blob;
+    struct blob *blob;
     void *unpacked; /* Buffer for a compressed or offloaded value. value_release() frees it. */
 };
 /* value_read() opens a view of the value of e. For an object, the view has the blob and no bytes.
@@ -398,9 +398,9 @@ uint64_t value_bytes(loom_entry *e);
 
 /* These are the arguments of partition_put(). */
 struct store_put {
-    struct slice value;
+    struct loom_slice value;
     /* The blob that contains the value, or NULL. A large value is referenced instead of copied. */
-    struct loom_blob *blob;
+    struct blob *blob;
     uint64_t expires_ms; /* Unix time in milliseconds, or 0 for no expiry. */
     bool keep_expiry;    /* True to keep the expiry time of the overwritten entry. */
     /* The entry that partition_find() with STORE_WRITE or STORE_PEEK just returned for this key
@@ -409,7 +409,7 @@ struct store_put {
     /* True if the write may exceed the limit because its command must not stop halfway. The caller
      * calls store_rebalance() afterwards. */
     bool borrow;
-    /* LOOM_TYPE_STRING, a result of types_kind(), or LOOM_TYPE_OBJECT if `blob` is an object. */
+    /* ENTRY_TYPE_STRING, a result of types_kind(), or ENTRY_TYPE_OBJECT if `blob` is an object. */
     uint8_t kind;
     /* The remaining members only help to record the write (effects.h). is_update is true if the
      * value is probably similar to the old value. */
@@ -440,7 +440,7 @@ int partition_edit_range(const struct store_key *key, loom_entry *e, uint64_t by
 /* partition_put_delta() replaces the value of e with the result of a delta (effect_record.h).
  * Besides the errors of partition_put(), it returns LOOM_E_CORRUPT if the delta does not fit the
  * value. */
-int partition_put_delta(const struct store_key *key, loom_entry *e, struct slice delta,
+int partition_put_delta(const struct store_key *key, loom_entry *e, struct loom_slice delta,
                         uint64_t expires_ms);
 
 /* partition_expire() sets the expiry time, or removes it if expires_ms is 0. The entry may move. If
@@ -469,11 +469,11 @@ loom_entry *partition_random(struct partition *p, uint8_t db);
 
 /* entry_deadline_ms() returns the time from which the key counts as missing, or 0 if there is none.
  * That is the key's expiry time, unless its object ends earlier (object.h). object_deadline_ms()
- * implements it for an entry of type LOOM_TYPE_OBJECT. */
+ * implements it for an entry of type ENTRY_TYPE_OBJECT. */
 uint64_t object_deadline_ms(const loom_entry *e) __attribute__((pure));
 static inline uint64_t entry_deadline_ms(const loom_entry *e)
 {
-    if (__builtin_expect(loom_entry_type(e) == LOOM_TYPE_OBJECT, 0)) return object_deadline_ms(e);
+    if (__builtin_expect(entry_type(e) == ENTRY_TYPE_OBJECT, 0)) return object_deadline_ms(e);
     return loom_entry_expires_ms(e);
 }
 static inline bool entry_expired(const loom_entry *e, uint64_t now_ms)
@@ -492,7 +492,7 @@ struct watch *partition_watch(const struct store_key *key);
 uint64_t watch_version(const struct watch *watch);
 uint64_t watch_hash(const struct watch *watch);
 /* *ret_db is the physical database. */
-struct slice watch_key(const struct watch *watch, uint8_t *ret_db);
+struct loom_slice watch_key(const struct watch *watch, uint8_t *ret_db);
 void partition_unwatch(struct partition *p, struct watch *watch);
 
 #endif

@@ -116,7 +116,7 @@ void partition_unclaim(struct partition *p, loom_entry *e);
  * changed. */
 static inline void partition_revive(struct partition *p, loom_entry *e)
 {
-    if (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)) partition_unclaim(p, e);
+    if (e->size_flags & (ENTRY_CLAIMED | ENTRY_UNTRACKED)) partition_unclaim(p, e);
 }
 
 /* ---- compact.c and compact_move.c ------------------------------------------------------------ */
@@ -185,8 +185,8 @@ void logged_locked(struct partition *p);
  * is NULL, or a new blob that *ret points into and that the caller drops after installing the
  * value. It returns 0 or LOOM_E_NOMEM. */
 int value_pack(const struct store *store, const struct store_put *put, struct stored_value *ret,
-               struct loom_blob **ret_made);
-uint64_t value_blob_charge(const struct loom_blob *blob);
+               struct blob **ret_made);
+uint64_t value_blob_charge(const struct blob *blob);
 
 /* ---- object.c ----------------------------------------------------------------------------- */
 
@@ -252,8 +252,8 @@ static inline void watch_notify(struct partition *p, loom_entry *e, uint64_t has
 static inline void watch_changed(struct partition *p, loom_entry *e, uint64_t hash, bool leaving)
 {
     watch_notify(p, e, hash, leaving);
-    if (__builtin_expect(METRIC_READ(p->notifies_changes), 0))
-        observer_notify_change(p, &(struct slice){loom_entry_key(e), e->key_bytes});
+    if (__builtin_expect(LOAD_RELAXED(p->notifies_changes), 0))
+        observer_notify_change(p, &(struct loom_slice){loom_entry_key(e), e->key_bytes});
 }
 /* watch_bump_all() invalidates the watches of all existing keys, before these are removed. */
 void watch_bump_all(struct partition *p);

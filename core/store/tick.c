@@ -13,7 +13,7 @@ static uint64_t remove_due(struct partition *p, uint32_t budget_us)
     uint64_t n =
         p->frozen ? 0 : partition_expired(p, budget_us, UINT64_MAX, partition_remove_expired, p);
 
-    if (element_expiry_tick(p, budget_us)) METRIC_SET(p->expire_behind, true);
+    if (element_expiry_tick(p, budget_us)) STORE_RELAXED(p->expire_behind, true);
     return n;
 }
 
@@ -23,7 +23,7 @@ static void partition_record_lock_time(struct partition *p, uint64_t start_ns)
 {
     uint64_t held_ns = clock_monotonic_ns() - start_ns;
 
-    if (held_ns > p->stats.lock_max_ns) METRIC_SET(p->stats.lock_max_ns, held_ns);
+    if (held_ns > p->stats.lock_max_ns) STORE_RELAXED(p->stats.lock_max_ns, held_ns);
 }
 
 void store_expire(struct store *store, uint32_t partition, uint64_t now_ms, uint32_t budget_us)
@@ -46,7 +46,7 @@ uint64_t store_tick(struct store *store, uint32_t partition, uint64_t now_ms, ui
     partition_lock(p, now_ms);
     uint64_t start_ns = clock_monotonic_ns();
     key_index_step(&p->keys, INDEX_TICK_BUCKETS);
-    METRIC_SET(p->compaction.has_oversized_index, key_index_is_oversized(&p->keys));
+    STORE_RELAXED(p->compaction.has_oversized_index, key_index_is_oversized(&p->keys));
     removed = remove_due(p, budget_us);
     proxies_sweep(p, now_ms);
     POOLS_EACH (i, store_pools(store)) quota_release(p->parts[i]);

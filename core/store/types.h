@@ -3,7 +3,7 @@
  *
  * An entry has four bits for its type. Two of the values denote strings, and one denotes an object,
  * which stores its own type. The other values are assigned to the packed encodings of the types in
- * order of registration. Later types have an additional byte in the entry (LOOM_TYPE_EXTENDED).
+ * order of registration. Later types have an additional byte in the entry (ENTRY_TYPE_EXTENDED).
  * Only a warm start depends on the numbers.
  *
  * The WAL, snapshots and DUMP identify a type by its id, which is "name@vendor", or only the name
@@ -26,20 +26,20 @@
  * long, the version is above 255, an object type lacks a required function, or only some of the
  * members for expiring elements are set. */
 int types_register(const struct loom_type *type, const char *vendor);
-const struct loom_type *types_at(size_t i);            /* It returns NULL past the last type. */
-const struct loom_type *types_find(struct slice name); /* It returns NULL for an unknown name. */
+const struct loom_type *types_at(size_t i); /* It returns NULL past the last type. */
+/* It returns NULL for an unknown name. */
+const struct loom_type *types_find(struct loom_slice name);
 /* types_id() returns the id of a registered type, which is static. types_find_id() is its inverse,
  * and returns NULL for an unknown id. */
-struct slice types_id(const struct loom_type *type);
-const struct loom_type *types_find_id(struct slice id);
-/* types_kind() returns the number of the type's packed encoding, or LOOM_TYPE_STRING if type is
+struct loom_slice types_id(const struct loom_type *type);
+const struct loom_type *types_find_id(struct loom_slice id);
+/* types_kind() returns the number of the type's packed encoding, or ENTRY_TYPE_STRING if type is
  * NULL. */
 uint8_t types_kind(const struct loom_type *type);
 /* types_accept_packed() validates a packed value that comes from outside the process. */
-static inline bool types_accept_packed(const struct loom_type *type, struct slice packed)
+static inline bool types_accept_packed(const struct loom_type *type, struct loom_slice packed)
 {
-    return !type->never_packed &&
-           (type->validate == NULL || type->validate((struct loom_slice){packed.at, packed.bytes}));
+    return !type->never_packed && (type->validate == NULL || type->validate(packed));
 }
 
 /* value_type() returns the type of an entry's value, or NULL for a string. This and the following

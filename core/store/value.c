@@ -15,7 +15,7 @@
 #define PACK_MAX (256u << 10)
 #define LZ4_HEAD sizeof(uint32_t) /* The uncompressed length precedes the LZ4 block. */
 
-uint64_t value_blob_charge(const struct loom_blob *blob)
+uint64_t value_blob_charge(const struct blob *blob)
 {
     const struct object *object = object_in(blob);
 
@@ -26,41 +26,41 @@ uint64_t value_blob_charge(const struct loom_blob *blob)
 
 /* try_lz4() compresses *v into a new blob, points *v at it and returns the blob. It returns NULL if
  * the value stays uncompressed. */
-static struct loom_blob *try_lz4(const struct store *store, struct stored_value *v)
+static struct blob *try_lz4(const struct store *store, struct stored_value *v)
 {
     uint32_t raw = (uint32_t)v->bytes;
 
-    if (v->bytes < METRIC_READ(store->compress_min) || v->bytes > PACK_MAX || raw <= LZ4_HEAD)
+    if (v->bytes < LOAD_RELAXED(store->compress_min) || v->bytes > PACK_MAX || raw <= LZ4_HEAD)
         return NULL;
-    struct loom_blob *buffer = blob_new(raw);
+    struct blob *buffer = blob_new(raw);
     if (buffer == NULL) return NULL;
-    char *at = memcpy(loom_blob_at(buffer), &raw, LZ4_HEAD);
+    char *at = memcpy(blob_data(buffer), &raw, LZ4_HEAD);
     int n = LZ4_compress_default(v->at, at + LZ4_HEAD, (int)raw, (int)(raw - LZ4_HEAD));
     if (n <= 0 || (size_t)n + LZ4_HEAD >= raw) {
-        loom_blob_drop(buffer);
+        blob_drop(buffer);
         return NULL;
     }
     *v = (struct stored_value){
-        .at = at, .bytes = (size_t)n + LZ4_HEAD, .type = LOOM_TYPE_STRING_LZ4};
+        .at = at, .bytes = (size_t)n + LZ4_HEAD, .type = ENTRY_TYPE_STRING_LZ4};
     return buffer;
 }
 
 int value_pack(const struct store *store, const struct store_put *put, struct stored_value *ret,
-               struct loom_blob **ret_made)
+               struct blob **ret_made)
 {
-    *ret = (struct stored_value){.at = put->value.at, .bytes = put->value.bytes, .type = put->kind};
+    *ret = (struct stored_value){.at = put->value.data, .bytes = put->value.len, .type = put->kind};
     *ret_made = NULL;
-    if (METRIC_READ(store->compress) == STORE_COMPRESS_LZ4 && put->kind == LOOM_TYPE_STRING)
+    if (LOAD_RELAXED(store->compress) == STORE_COMPRESS_LZ4 && put->kind == ENTRY_TYPE_STRING)
         *ret_made = try_lz4(store, ret);
-    if (ret->bytes <= store->inline_max && put->kind != LOOM_TYPE_OBJECT) return 0;
-    if (put->kind == LOOM_TYPE_OBJECT || (put->blob != NULL && ret->at == loom_blob_at(put->blob) &&
-                                          ret->bytes == put->blob->bytes)) {
+    if (ret->bytes <= store->inline_max && put->kind != ENTRY_TYPE_OBJECT) return 0;
+    if (put->kind == ENTRY_TYPE_OBJECT ||
+        (put->blob != NULL && ret->at == blob_data(put->blob) && ret->bytes == put->blob->bytes)) {
         ret->blob = put->blob;
         return 0;
     }
     ret->blob = blob_new(ret->bytes);
-    if (ret->blob != NULL) ret->at = memcpy(loom_blob_at(ret->blob), ret->at, ret->bytes);
-    loom_blob_drop(*ret_made);
+    if (ret->blob != NULL) ret->at = memcpy(blob_data(ret->blob), ret->at, ret->bytes);
+    blob_drop(*ret_made);
     *ret_made = ret->blob;
     return ret->blob != NULL ? 0 : LOOM_E_NOMEM;
 }
@@ -77,7 +77,7 @@ static uint32_t raw_bytes_in(const char *block)
 
 int value_unpack(uint8_t type, struct value_view *view)
 {
-    if (type != LOOM_TYPE_STRING_LZ4) return 0;
+    if (type != ENTRY_TYPE_STRING_LZ4) return 0;
     uint32_t raw = raw_bytes_in(view->at);
     char *buffer = mem_alloc(MEM_BUFFER, raw);
     int n = buffer == NULL ? 0
@@ -127,7 +127,7 @@ uint64_t value_bytes(loom_entry *e)
 {
     const struct stored_value v = entry_value(e);
 
-    if (v.type != LOOM_TYPE_STRING_LZ4) return v.bytes;
+    if (v.type != ENTRY_TYPE_STRING_LZ4) return v.bytes;
     return v.at != NULL ? raw_bytes_in(v.at) : entry_locator(e)->raw_bytes;
 }
 
@@ -145,17 +145,17 @@ void value_account_compressed(struct partition *p, loom_entry *e, int sign)
  * the value has to move. */
 static char *edit_in_place(struct partition *p, loom_entry *e, uint64_t bytes)
 {
-    struct loom_blob *blob = entry_value(e).blob;
+    struct blob *blob = entry_value(e).blob;
 
-    if (loom_entry_type(e) != LOOM_TYPE_STRING || entry_locator(e) != NULL) return NULL;
+    if (entry_type(e) != ENTRY_TYPE_STRING || entry_locator(e) != NULL) return NULL;
     if (blob != NULL) {
         if (bytes > blob_capacity(blob) || bytes <= p->store->inline_max) return NULL;
         entry_before_change(p, e); /* The checkpoint may take a reference to the blob. */
         /* A shared blob must not be modified. */
         if (__atomic_load_n(&blob->refs, __ATOMIC_ACQUIRE) != 1) return NULL;
-        if (bytes > blob->bytes) memset(loom_blob_at(blob) + blob->bytes, 0, bytes - blob->bytes);
+        if (bytes > blob->bytes) memset(blob_data(blob) + blob->bytes, 0, bytes - blob->bytes);
         blob->bytes = bytes;
-        return loom_blob_at(blob);
+        return blob_data(blob);
     }
     uint32_t was = loom_entry_value_bytes(e), whole = loom_entry_bytes(e);
 
@@ -176,7 +176,7 @@ static uint64_t edit_capacity(const loom_entry *e, uint64_t bytes)
 
 static int edit_dry_run(const struct store_key *key, loom_entry *e, uint64_t bytes)
 {
-    const struct loom_blob *blob = e != NULL ? entry_value(e).blob : NULL;
+    const struct blob *blob = e != NULL ? entry_value(e).blob : NULL;
 
     if (bytes > key->partition->store->inline_max)
         bytes = blob != NULL && bytes <= blob_capacity(blob) ? blob_capacity(blob)
@@ -187,9 +187,9 @@ static int edit_dry_run(const struct store_key *key, loom_entry *e, uint64_t byt
 
 /* edit_install() makes the content of blob the value of *e, or of a new key if *e is NULL. The
  * expiry time is kept. */
-static int edit_install(const struct store_key *key, loom_entry **e, struct loom_blob *blob)
+static int edit_install(const struct store_key *key, loom_entry **e, struct blob *blob)
 {
-    const struct stored_value v = {.at = loom_blob_at(blob),
+    const struct stored_value v = {.at = blob_data(blob),
                                    .bytes = blob->bytes,
                                    .blob = blob->bytes > key->partition->store->inline_max ? blob
                                                                                            : NULL,
@@ -219,14 +219,13 @@ static int edit_copy(struct partition *p, loom_entry *e, char *to, uint64_t byte
 static int edit_moving(const struct store_key *key, loom_entry **e, uint64_t bytes)
 {
     struct partition *p = key->partition;
-    struct loom_blob *blob =
-        blob_new(bytes > p->store->inline_max ? edit_capacity(*e, bytes) : bytes);
+    struct blob *blob = blob_new(bytes > p->store->inline_max ? edit_capacity(*e, bytes) : bytes);
 
     if (blob == NULL) return LOOM_E_NOMEM;
     blob->bytes = bytes;
-    int rc = edit_copy(p, *e, loom_blob_at(blob), bytes);
+    int rc = edit_copy(p, *e, blob_data(blob), bytes);
     if (rc == 0) rc = edit_install(key, e, blob);
-    loom_blob_drop(blob);
+    blob_drop(blob);
     return rc;
 }
 
@@ -241,9 +240,9 @@ int partition_edit_plain(const struct store_key *key, loom_entry *e, uint64_t by
         int rc = edit_moving(key, &e, bytes);
 
         if (rc != 0) return rc;
-        struct loom_blob *blob = entry_value(e).blob;
+        struct blob *blob = entry_value(e).blob;
 
-        at = blob ? loom_blob_at(blob) : entry_value_part(e);
+        at = blob ? blob_data(blob) : entry_value_part(e);
     }
     watch_changed(p, e, key->key.hash, false);
     sample_write(key, e);
@@ -264,23 +263,23 @@ int partition_edit(const struct store_key *key, loom_entry *e, uint64_t bytes, c
     return partition_edit_range(key, e, bytes, 0, bytes, ret_at);
 }
 
-int partition_put_delta(const struct store_key *key, loom_entry *e, struct slice delta,
+int partition_put_delta(const struct store_key *key, loom_entry *e, struct loom_slice delta,
                         uint64_t expires_ms)
 {
     uint8_t kind =
-        loom_entry_type(e) == LOOM_TYPE_STRING_LZ4 ? LOOM_TYPE_STRING : entry_type_number(e);
+        entry_type(e) == ENTRY_TYPE_STRING_LZ4 ? ENTRY_TYPE_STRING : entry_type_number(e);
     struct store_put put = {.expires_ms = expires_ms, .old = e, .borrow = true, .kind = kind};
     const struct loom_type *type = value_type(e);
     struct value_view old;
     char *at = NULL;
-    int rc = kind == LOOM_TYPE_OBJECT ? LOOM_E_CORRUPT : value_read(key->partition, e, &old);
+    int rc = kind == ENTRY_TYPE_OBJECT ? LOOM_E_CORRUPT : value_read(key->partition, e, &old);
 
     if (rc != 0) return rc;
-    rc = effect_delta_apply(delta, slice_of(old.at, old.bytes), &at, &put.value.bytes);
+    rc = effect_delta_apply(delta, slice_of(old.at, old.bytes), &at, &put.value.len);
     value_release(&old);
-    put.value.at = at;
+    put.value.data = at;
     if (rc == 0 && type != NULL && type->validate != NULL &&
-        !type->validate((struct loom_slice){at, put.value.bytes}))
+        !type->validate((struct loom_slice){at, put.value.len}))
         rc = LOOM_E_CORRUPT;
     if (rc == 0) rc = partition_put(key, &put, NULL);
     mem_free(MEM_BUFFER, at);

@@ -7,17 +7,17 @@
 
 void waiters_expect(struct store *store)
 {
-    if (!waiters_expected(store)) METRIC_SET(store->had_waiters, true);
+    if (!waiters_expected(store)) STORE_RELAXED(store->had_waiters, true);
 }
 
-bool waiters_expected(const struct store *store) { return METRIC_READ(store->had_waiters); }
+bool waiters_expected(const struct store *store) { return LOAD_RELAXED(store->had_waiters); }
 
 uint64_t waiters_count_keys(const struct store *store, bool on_removal)
 {
     uint64_t n = 0;
 
     for (uint32_t i = 0; i < store->n_partitions; i++)
-        n += METRIC_READ(store->partitions[i].waiting.n_keys[on_removal]);
+        n += LOAD_RELAXED(store->partitions[i].waiting.n_keys[on_removal]);
     return n;
 }
 

@@ -9,7 +9,10 @@ struct proxy {
     LIST_ENTRY(proxy) of_partition;
 };
 
-void proxies_set_grace(struct store *store, uint32_t ms) { METRIC_SET(store->proxy_grace_ms, ms); }
+void proxies_set_grace(struct store *store, uint32_t ms)
+{
+    STORE_RELAXED(store->proxy_grace_ms, ms);
+}
 
 static struct waiter *find_wait_id(const struct store_key *key, uint64_t wait_id)
 {
@@ -67,7 +70,7 @@ void proxy_add(const struct waiter *like, const struct store_key *key, uint64_t 
     w->on_removal = like->on_removal;
     w->has_position = true;
     w->until_ms =
-        key->partition->now_ms + timeout_ms + METRIC_READ(key->partition->store->proxy_grace_ms);
+        key->partition->now_ms + timeout_ms + LOAD_RELAXED(key->partition->store->proxy_grace_ms);
     waiter_enqueue(w);
 }
 
@@ -105,7 +108,7 @@ void proxies_sweep(struct partition *p, uint64_t now_ms)
 
         next = LIST_NEXT(proxy, of_partition);
         if (w->signaled && w->overdue_ms == 0)
-            w->overdue_ms = now_ms + METRIC_READ(p->store->proxy_grace_ms);
+            w->overdue_ms = now_ms + LOAD_RELAXED(p->store->proxy_grace_ms);
         else if (w->signaled && w->overdue_ms <= now_ms) expire_node_proxies(w);
     }
     for (proxy = LIST_FIRST(&p->waiting.proxies); proxy != NULL; proxy = next) {

@@ -7,7 +7,7 @@
 #include "core/store/store_private.h"
 #include "core/store/types.h"
 
-static struct watch *watch_lookup(const struct partition *p, const struct loom_key *k)
+static struct watch *watch_lookup(const struct partition *p, const struct index_key *k)
 {
     for (struct index_node *node = index_chain(&p->watches, k->hash); node; node = node->next) {
         struct watch *w = (struct watch *)node;
@@ -26,7 +26,7 @@ struct watch *watch_find(const struct store_key *key)
 
 struct watch *partition_watch(const struct store_key *key)
 {
-    const struct loom_key *k = &key->key;
+    const struct index_key *k = &key->key;
     struct watch *w = watch_find(key);
 
     if (w == NULL) {
@@ -45,13 +45,13 @@ struct watch *partition_watch(const struct store_key *key)
 
 loom_entry *watch_entry(struct partition *p, const struct watch *w)
 {
-    return key_index_find(&p->keys, &(struct loom_key){w->key, w->node.hash, w->key_bytes, w->db});
+    return key_index_find(&p->keys, &(struct index_key){w->key, w->node.hash, w->key_bytes, w->db});
 }
 
 uint64_t watch_version(const struct watch *watch) { return watch->version; }
 uint64_t watch_hash(const struct watch *watch) { return watch->first_hash; }
 
-struct slice watch_key(const struct watch *watch, uint8_t *ret_db)
+struct loom_slice watch_key(const struct watch *watch, uint8_t *ret_db)
 {
     *ret_db = watch->db;
     return slice_of(watch->key, watch->key_bytes);
@@ -77,7 +77,7 @@ static void watch_invalidate(struct watch *w)
 void watch_bump(struct partition *p, loom_entry *e, uint64_t hash, bool leaving)
 {
     struct watch *w = watch_lookup(
-        p, &(struct loom_key){loom_entry_key(e), hash, e->key_bytes, loom_entry_db(e)});
+        p, &(struct index_key){loom_entry_key(e), hash, e->key_bytes, loom_entry_db(e)});
 
     if (w == NULL) return;
     watch_invalidate(w);

@@ -93,7 +93,7 @@ enum loom_error {
 };
 
 /* A slice refers to `len` bytes that it does not own. They are not NUL-terminated. */
-struct __attribute__((may_alias)) loom_slice {
+struct loom_slice {
     const char *data;
     size_t len;
 };

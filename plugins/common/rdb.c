@@ -22,11 +22,11 @@ size_t rdb_put_length(char *at, uint64_t length)
 
 /* put_integer() encodes value as an integer if it is the canonical decimal text of a 32-bit number.
  * It returns the number of bytes written, or 0 if value is not such a number. */
-static size_t put_integer(char *at, struct slice value)
+static size_t put_integer(char *at, struct loom_slice value)
 {
     int64_t number;
 
-    if (value.bytes > PACKED_DIGITS_MAX || !bytes_to_i64(value, &number)) return 0;
+    if (value.len > PACKED_DIGITS_MAX || !bytes_to_i64(value, &number)) return 0;
     if (number != (int32_t)number) return 0;
     size_t bytes = number == (int8_t)number ? 1 : number == (int16_t)number ? 2 : 4;
 
@@ -35,9 +35,9 @@ static size_t put_integer(char *at, struct slice value)
     return 1 + bytes;
 }
 
-size_t rdb_dump_bytes(struct slice value) { return RDB_HEAD_MAX + value.bytes + RDB_TAIL_BYTES; }
+size_t rdb_dump_bytes(struct loom_slice value) { return RDB_HEAD_MAX + value.len + RDB_TAIL_BYTES; }
 
-size_t rdb_dump(char *at, struct slice value)
+size_t rdb_dump(char *at, struct loom_slice value)
 {
     size_t n = 0, packed;
 
@@ -45,9 +45,9 @@ size_t rdb_dump(char *at, struct slice value)
     packed = put_integer(at + n, value);
     n += packed;
     if (packed == 0) {
-        n += rdb_put_length(at + n, value.bytes);
-        if (value.bytes > 0) memcpy(at + n, value.at, value.bytes);
-        n += value.bytes;
+        n += rdb_put_length(at + n, value.len);
+        if (value.len > 0) memcpy(at + n, value.data, value.len);
+        n += value.len;
     }
     return rdb_seal(at, n, 0);
 }
@@ -59,20 +59,20 @@ size_t rdb_seal(char *at, size_t n, uint16_t least_version)
     return n + RDB_TAIL_BYTES;
 }
 
-static bool rdb_is_valid(struct slice payload, bool newer)
+static bool rdb_is_valid(struct loom_slice payload, bool newer)
 {
     const char *tail;
 
-    if (payload.bytes < RDB_TAIL_BYTES) return false;
-    tail = payload.at + payload.bytes - RDB_TAIL_BYTES;
+    if (payload.len < RDB_TAIL_BYTES) return false;
+    tail = payload.data + payload.len - RDB_TAIL_BYTES;
     if ((le_get(tail, 2) > RDB_VERSION_MAX) != newer) return false;
-    return le_get(tail + 2, 8) == rdb_crc64(0, payload.at, payload.bytes - 8);
+    return le_get(tail + 2, 8) == rdb_crc64(0, payload.data, payload.len - 8);
 }
 
-bool rdb_verify(struct slice payload) { return rdb_is_valid(payload, false); }
-bool rdb_is_newer(struct slice payload) { return rdb_is_valid(payload, true); }
+bool rdb_verify(struct loom_slice payload) { return rdb_is_valid(payload, false); }
+bool rdb_is_newer(struct loom_slice payload) { return rdb_is_valid(payload, true); }
 
-const char *rdb_type_name(struct slice payload)
+const char *rdb_type_name(struct loom_slice payload)
 {
     /* A type has one RDB type number for each encoding that a release of Redis or Valkey has
      * used. */
@@ -82,15 +82,15 @@ const char *rdb_type_name(struct slice payload)
         [17] = "zset",   [4] = "hash",    [9] = "hash",   [13] = "hash",   [16] = "hash",
         [22] = "hash",   [24] = "hash",   [25] = "hash",  [15] = "stream", [19] = "stream",
         [21] = "stream", [26] = "stream", [27] = "stream"};
-    uint8_t byte = payload.bytes > 0 ? (uint8_t)payload.at[0] : RDB_TYPE_STRING;
+    uint8_t byte = payload.len > 0 ? (uint8_t)payload.data[0] : RDB_TYPE_STRING;
 
     return byte < sizeof names / sizeof *names ? names[byte] : NULL;
 }
 
-bool rdb_is_plugin_value(struct slice payload)
+bool rdb_is_plugin_value(struct loom_slice payload)
 {
-    return payload.bytes > RDB_PLUGIN_HEAD_BYTES &&
-           memcmp(payload.at, RDB_PLUGIN_HEAD, RDB_PLUGIN_HEAD_BYTES) == 0;
+    return payload.len > RDB_PLUGIN_HEAD_BYTES &&
+           memcmp(payload.data, RDB_PLUGIN_HEAD, RDB_PLUGIN_HEAD_BYTES) == 0;
 }
 
 /* take_length() reads the rest of an RDB length. `first` is its first byte, which the caller has
@@ -105,7 +105,7 @@ static uint64_t take_length(struct unpack *u, uint8_t first)
     return length;
 }
 
-int rdb_take(struct slice *rest, uint64_t max_bytes, struct rdb_string *ret)
+int rdb_take(struct loom_slice *rest, uint64_t max_bytes, struct rdb_string *ret)
 {
     struct unpack u = unpack_of(*rest);
     uint8_t form = unpack_u8(&u);
@@ -132,12 +132,12 @@ int rdb_take(struct slice *rest, uint64_t max_bytes, struct rdb_string *ret)
     return u.bad ? LOOM_E_CORRUPT : 0;
 }
 
-int rdb_parse(struct slice payload, uint64_t max_bytes, struct rdb_string *ret)
+int rdb_parse(struct loom_slice payload, uint64_t max_bytes, struct rdb_string *ret)
 {
-    if (payload.bytes < 2 + RDB_TAIL_BYTES) return LOOM_E_CORRUPT;
-    if ((unsigned char)payload.at[0] != RDB_TYPE_STRING) return LOOM_E_UNSUPPORTED;
-    struct slice rest = slice_of(payload.at + 1, payload.bytes - 1 - RDB_TAIL_BYTES);
+    if (payload.len < 2 + RDB_TAIL_BYTES) return LOOM_E_CORRUPT;
+    if ((unsigned char)payload.data[0] != RDB_TYPE_STRING) return LOOM_E_UNSUPPORTED;
+    struct loom_slice rest = slice_of(payload.data + 1, payload.len - 1 - RDB_TAIL_BYTES);
     int rc = rdb_take(&rest, max_bytes, ret);
 
-    return rc == 0 && rest.bytes > 0 ? LOOM_E_CORRUPT : rc;
+    return rc == 0 && rest.len > 0 ? LOOM_E_CORRUPT : rc;
 }

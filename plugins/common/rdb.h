@@ -43,8 +43,8 @@ uint64_t rdb_crc64(uint64_t crc, const void *at, size_t bytes);
  *
  * rdb_dump() writes the whole payload and returns its length. Like Redis, it encodes small integers
  * as numbers. All other values are written uncompressed. */
-size_t rdb_dump_bytes(struct slice value);
-size_t rdb_dump(char *at, struct slice value);
+size_t rdb_dump_bytes(struct loom_slice value);
+size_t rdb_dump(char *at, struct loom_slice value);
 
 /* rdb_put_length() writes a length in RDB encoding, and returns the number of bytes written (at
  * most 9). */
@@ -54,38 +54,38 @@ size_t rdb_put_length(char *at, uint64_t length);
 size_t rdb_seal(char *at, size_t n, uint16_t least_version);
 /* rdb_is_newer() returns true if the payload has a correct checksum and a version above
  * RDB_VERSION_MAX. */
-bool rdb_is_newer(struct slice payload);
+bool rdb_is_newer(struct loom_slice payload);
 /* rdb_verify() returns true if the payload has a correct checksum and a version up to
  * RDB_VERSION_MAX. */
-bool rdb_verify(struct slice payload);
+bool rdb_verify(struct loom_slice payload);
 
 /* rdb_type_name() returns the name that TYPE would report for the payload's value, based on its
  * first byte. It returns NULL for a string, and for a type that no bundled plugin can restore. */
-const char *rdb_type_name(struct slice payload);
+const char *rdb_type_name(struct loom_slice payload);
 
 /* rdb_is_plugin_value() returns true if the payload begins with RDB_PLUGIN_HEAD. */
-bool rdb_is_plugin_value(struct slice payload);
+bool rdb_is_plugin_value(struct loom_slice payload);
 
 /* A string that was parsed from a payload. */
 struct rdb_string {
-    uint64_t bytes;      /* Length of the decoded value in bytes. */
-    struct slice stored; /* The bytes in the payload: either the value itself or LZF data. */
-    bool packed;         /* True if stored is LZF data, which lzf_unpack() decompresses. */
-    char digits[24];     /* Decimal text of an integer value. stored then points here. */
+    uint64_t bytes;           /* Length of the decoded value in bytes. */
+    struct loom_slice stored; /* The bytes in the payload: either the value itself or LZF data. */
+    bool packed;              /* True if stored is LZF data, which lzf_unpack() decompresses. */
+    char digits[24];          /* Decimal text of an integer value. stored then points here. */
 };
 /* rdb_parse() parses a payload that has passed rdb_verify(). *ret must not be copied, because
  * ret->stored may point into it.
  * Errors: LOOM_E_UNSUPPORTED if the value is not a string, and LOOM_E_CORRUPT if the lengths are
  * inconsistent or the value is longer than max_bytes. */
-int rdb_parse(struct slice payload, uint64_t max_bytes, struct rdb_string *ret);
+int rdb_parse(struct loom_slice payload, uint64_t max_bytes, struct rdb_string *ret);
 
 /* rdb_take() parses the string at the start of *rest as rdb_parse() does, and advances *rest past
  * it. */
-int rdb_take(struct slice *rest, uint64_t max_bytes, struct rdb_string *ret);
+int rdb_take(struct loom_slice *rest, uint64_t max_bytes, struct rdb_string *ret);
 
 /* lzf_unpack() decompresses LZF data (Lehmann, liblzf), which consist of literal runs and of back
  * references of up to 8 KiB. It must consume all of `from` and produce exactly to_bytes bytes.
  * Otherwise it returns LOOM_E_CORRUPT and leaves `to` partly written. */
-int lzf_unpack(struct slice from, char *to, size_t to_bytes);
+int lzf_unpack(struct loom_slice from, char *to, size_t to_bytes);
 
 #endif

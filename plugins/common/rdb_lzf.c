@@ -18,7 +18,7 @@ static void lzf_repeat(char *to, size_t distance, size_t n)
         for (; n > 0; n--, to++) *to = *(to - distance);
 }
 
-int lzf_unpack(struct slice from, char *to, size_t to_bytes)
+int lzf_unpack(struct loom_slice from, char *to, size_t to_bytes)
 {
     struct unpack u = unpack_of(from);
     size_t done = 0;

@@ -17,7 +17,7 @@ static void keep_error(struct loom_call *c, const char *message)
 
 static int parse_integer(struct loom_call *c, struct loom_slice digits, int64_t *ret)
 {
-    return bytes_to_i64(slice_of(digits.data, digits.len), ret) ? 0 : loom_reply_error(c, "ERR not an integer");
+    return bytes_to_i64(digits, ret) ? 0 : loom_reply_error(c, "ERR not an integer");
 }
 
 static const struct loom_call_host host = {.reply_error = keep_error, .parse_int = parse_integer};

@@ -51,7 +51,7 @@ static void open_all(const char *path, const char *policy)
 static void serve(const char *at, size_t bytes)
 {
     static const struct resp_limits limits = RESP_LIMITS;
-    struct slice input = slice_of(at, bytes);
+    struct loom_slice input = slice_of(at, bytes);
     struct execute_item items[EXECUTE_BATCH];
     struct resp_command command;
     size_t n = 0;

@@ -15,10 +15,10 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 /* as_given - NULL: a word is about the user, not its permissions. */
-static struct permissions *as_given(struct slice rules)
+static struct permissions *as_given(struct loom_slice rules)
 {
     struct permissions *permissions = permissions_new(0);
-    struct slice word;
+    struct loom_slice word;
     const char *why;
 
     while (permissions_next_word(&rules, &word))
@@ -29,9 +29,9 @@ static struct permissions *as_given(struct slice rules)
     return permissions;
 }
 
-static void check_command(const struct user *user, struct slice rules, struct slice line)
+static void check_command(const struct user *user, struct loom_slice rules, struct loom_slice line)
 {
-    struct slice argv[ARGS_MAX];
+    struct loom_slice argv[ARGS_MAX];
     char text[REFUSAL_TEXT_BYTES];
     struct refusal refusal;
     uint32_t argc = 0;
@@ -40,7 +40,7 @@ static void check_command(const struct user *user, struct slice rules, struct sl
     if (argc > 1) {
         struct glob *glob = glob_compile(argv[argc - 2], INPUT_MAX, false);
 
-        LOOM_ASSERT(glob_match(glob, argv[argc - 1]) == glob_match_once(argv[argc - 2], argv[argc - 1]));
+        ASSERT(glob_match(glob, argv[argc - 1]) == glob_match_once(argv[argc - 2], argv[argc - 1]));
         glob_free(glob);
     }
     const struct command *def = argc > 0 ? command_resolve(argc, argv) : NULL;
@@ -49,9 +49,8 @@ static void check_command(const struct user *user, struct slice rules, struct sl
     for (uint8_t db = 0; def != NULL && db < 2; db++) {
         bool allowed = permissions_allow(user->permissions, def, argc, argv, db, &refusal);
 
-        if (!allowed)
-            LOOM_ASSERT(user->limits != NULL && *refusal_text(&refusal, user->permissions, true, text) != '\0');
-        if (given != NULL) LOOM_ASSERT(permissions_allow(given, def, argc, argv, db, &refusal) == allowed);
+        if (!allowed) ASSERT(user->limits != NULL && *refusal_text(&refusal, user->permissions, true, text) != '\0');
+        if (given != NULL) ASSERT(permissions_allow(given, def, argc, argv, db, &refusal) == allowed);
     }
     permissions_drop(given);
 }
@@ -63,12 +62,12 @@ static void check_again(struct user *user)
     struct text text = {0};
     struct error error;
 
-    LOOM_ASSERT(user_declare(&(struct user_rules){.name = user_name(user)},
-                             slice_of(user->line.at + 1, user->line.bytes - 1), &again, &error) == 0);
-    LOOM_ASSERT(slice_equal(again->line, user->line) && users_put(&one, user) == 0);
+    ASSERT(user_declare(&(struct user_rules){.name = user_name(user)},
+                        slice_of(user->line.data + 1, user->line.len - 1), &again, &error) == 0);
+    ASSERT(slice_equal(again->line, user->line) && users_put(&one, user) == 0);
     users_write(&one, &text);
-    LOOM_ASSERT(users_read(slice_of(text.at, text.used), &(struct users){0}, &read) == 0);
-    LOOM_ASSERT(read.n == 1 && slice_equal(read.all[0]->line, user->line));
+    ASSERT(users_read(slice_of(text.at, text.used), &(struct users){0}, &read) == 0);
+    ASSERT(read.n == 1 && slice_equal(read.all[0]->line, user->line));
     user_drop(again);
     users_free(&one);
     users_free(&read);
@@ -77,20 +76,20 @@ static void check_again(struct user *user)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    const struct slice all = slice_of(size > 0 ? data : (const uint8_t *)"", size < INPUT_MAX ? size : INPUT_MAX);
-    struct slice rest = all, rules = ini_take_line(&rest);
+    const struct loom_slice all = slice_of(size > 0 ? data : (const uint8_t *)"", size < INPUT_MAX ? size : INPUT_MAX);
+    struct loom_slice rest = all, rules = ini_take_line(&rest);
     struct permissions *permissions = NULL;
     struct error error = {0};
     struct user *user = NULL;
     struct users users = {0};
 
-    LOOM_ASSERT(server_register_commands(&error) == 0);
+    ASSERT(server_register_commands(&error) == 0);
     permissions_parse(all, &permissions); /* as a damaged log might have them */
     permissions_drop(permissions);
     users_read(all, &(struct users){0}, &users);
     users_free(&users);
     if (user_declare(&(struct user_rules){.name = {"u", 1}}, rules, &user, &error) != 0) {
-        LOOM_ASSERT(error.text[0] != '\0');
+        ASSERT(error.text[0] != '\0');
         return 0;
     }
     check_again(user);

@@ -21,12 +21,12 @@ static int verify(struct chain_reader *reader, char *at, size_t bytes, size_t cu
         if (ends[i] == ends[i + 1]) continue;
         FILE *file = fmemopen(at + ends[i], ends[i + 1] - ends[i], "r");
 
-        LOOM_ASSERT(file != NULL);
+        ASSERT(file != NULL);
         rc = chain_read(reader, "fuzz", file, &error);
         fclose(file);
     }
     if (rc == 0) rc = chain_read_end(reader, &error);
-    LOOM_ASSERT(rc == 0 || (error.text[0] != '\0' && strchr(error.text, '\n') == NULL));
+    ASSERT(rc == 0 || (error.text[0] != '\0' && strchr(error.text, '\n') == NULL));
     return rc;
 }
 
@@ -44,9 +44,9 @@ static void check_own_chain(const uint8_t *data, size_t size, const char *key)
         cut = n;
         n += chain_append(CHAIN_CHANGES, key, &head, size, slice_of(body, entry_format(&entry, "n", body)), text + n);
     }
-    LOOM_ASSERT(verify(&(struct chain_reader){.key = key, .anchor = head}, text, n, cut) == 0);
+    ASSERT(verify(&(struct chain_reader){.key = key, .anchor = head}, text, n, cut) == 0);
     text[((size_t)data[0] << 8 | data[1]) % n] ^= (char)(data[2] != 0 ? data[2] : 1);
-    LOOM_ASSERT(verify(&(struct chain_reader){.key = key, .anchor = head}, text, n, cut) != 0);
+    ASSERT(verify(&(struct chain_reader){.key = key, .anchor = head}, text, n, cut) != 0);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -54,7 +54,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (size < 4) return 0;
     char *copy = malloc(size);
 
-    LOOM_ASSERT(copy != NULL);
+    ASSERT(copy != NULL);
     memcpy(copy, data, size);
     verify(&(struct chain_reader){.key = ""}, copy, size, size);
     verify(&(struct chain_reader){.key = "key", .is_partial = true}, copy, size, size / 2);

@@ -23,7 +23,7 @@ static void find_policy(struct store_policy *ret)
     char path[4096 + 16];
     ssize_t n = readlink("/proc/self/exe", path, 4096);
 
-    LOOM_ASSERT(n > 0);
+    ASSERT(n > 0);
     path[n] = '\0';
     *strrchr(path, '/') = '\0';
     strcpy(strrchr(path, '/'), "/plugins");
@@ -43,7 +43,7 @@ static struct store *open_store(void)
     if (choice.plugin == NULL) find_policy(&choice);
     struct store *store = store_open(&settings, &choice, &error);
 
-    LOOM_ASSERT(store != NULL);
+    ASSERT(store != NULL);
     return store;
 }
 
@@ -52,10 +52,10 @@ static void cut_all(struct store *store, struct checkpoint_records *ret)
     int rc = checkpoint_attach(store);
 
     if (rc == 0) rc = checkpoint_begin(store);
-    LOOM_ASSERT(rc == 0);
+    ASSERT(rc == 0);
     do rc = checkpoint_step(store, 0, ret, 1000, 1000000, 1);
     while (rc == 1);
-    LOOM_ASSERT(rc == 0);
+    ASSERT(rc == 0);
     checkpoint_end(store);
 }
 
@@ -66,10 +66,10 @@ static void check_round(struct store *store, uint64_t n, size_t bytes)
     struct store *other = open_store();
 
     cut_all(store, &first);
-    LOOM_ASSERT(first.n == n && first.bytes == bytes);
-    LOOM_ASSERT(checkpoint_load(other, slice_of(first.at, first.bytes), first.n, NULL, NULL, &error) == 0);
+    ASSERT(first.n == n && first.bytes == bytes);
+    ASSERT(checkpoint_load(other, slice_of(first.at, first.bytes), first.n, NULL, NULL, &error) == 0);
     cut_all(other, &second);
-    LOOM_ASSERT(second.n == n && second.bytes == bytes);
+    ASSERT(second.n == n && second.bytes == bytes);
     checkpoint_records_free(&first);
     checkpoint_records_free(&second);
     store_close(other);
@@ -84,11 +84,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct partition *p = store_partition(store, 0);
     int rc = checkpoint_load(store, slice_of(data + 1, size - 1), data[0], NULL, NULL, &error);
 
-    LOOM_ASSERT(rc == 0 || rc == LOOM_E_CORRUPT || rc == LOOM_E_CONFIG);
-    LOOM_ASSERT((rc != 0) == (error.text[0] != '\0'));
-    if (rc == 0) LOOM_ASSERT(p->stats.n_items == data[0]);
-    LOOM_ASSERT(key_index_verify(&p->keys, p->stats.n_items));
-    LOOM_ASSERT(p->shared.policy->ops.verify(p->shared.policy->self, p->stats.n_items));
+    ASSERT(rc == 0 || rc == LOOM_E_CORRUPT || rc == LOOM_E_CONFIG);
+    ASSERT((rc != 0) == (error.text[0] != '\0'));
+    if (rc == 0) ASSERT(p->stats.n_items == data[0]);
+    ASSERT(key_index_verify(&p->keys, p->stats.n_items));
+    ASSERT(p->shared.policy->ops.verify(p->shared.policy->self, p->stats.n_items));
     if (rc == 0) check_round(store, data[0], size - 1);
     store_close(store);
     return 0;

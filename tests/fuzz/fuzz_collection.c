@@ -26,9 +26,9 @@ static void use(struct fake_call *fake, struct loom_slice input)
         int rc = byte % 3 == 0   ? cursor_insert(&at, &element)
                  : byte % 3 == 1 ? cursor_set_value(&at, text)
                                  : cursor_remove(&at, byte % 7);
-        LOOM_ASSERT(rc == 0);
+        ASSERT(rc == 0);
     }
-    LOOM_ASSERT(collection_commit(&c) == 0);
+    ASSERT(collection_commit(&c) == 0);
     if (fake->object == NULL) return;
     uint64_t hash;
     fake_object_audit(fake->object);
@@ -47,7 +47,7 @@ static void patch_all(struct fake_call *fake, struct loom_slice input)
         int rc =
             fake_type.apply_edit(&fake->object->root, &fake->object->heap, loom_slice_of(input.data + i + 1, bytes));
 
-        LOOM_ASSERT(rc == 0 || rc == LOOM_E_CORRUPT);
+        ASSERT(rc == 0 || rc == LOOM_E_CORRUPT);
         if (bytes != 0 || copy != NULL) continue;
         copy = fake_object_share(fake->object);
         fake_object_free(fake_object_recode(copy, &before), 10);
@@ -55,7 +55,7 @@ static void patch_all(struct fake_call *fake, struct loom_slice input)
     fake_object_audit(fake->object);
     if (copy == NULL) return;
     fake_object_free(fake_object_recode(copy, &after), 10);
-    LOOM_ASSERT(before == after);
+    ASSERT(before == after);
     fake_object_free(copy, 10);
 }
 
@@ -67,10 +67,10 @@ static void read_container(struct fake_call *fake, struct loom_slice input, enum
     struct loom_slice item;
 
     rdb_items_begin(&items, &r, kind);
-    while (rdb_items_next(&items, digits, &item)) LOOM_ASSERT(collection_hash(item) <= UINT32_MAX);
+    while (rdb_items_next(&items, digits, &item)) ASSERT(collection_hash(item) <= UINT32_MAX);
     rdb_read_length(&r);
     int rc = rdb_read_end(&r);
-    LOOM_ASSERT(rc == 0 || rc == LOOM_E_CORRUPT);
+    ASSERT(rc == 0 || rc == LOOM_E_CORRUPT);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

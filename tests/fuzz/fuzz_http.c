@@ -20,21 +20,21 @@ static void must(bool holds)
     if (!holds) abort();
 }
 
-static bool inside(struct slice part, const char *at, size_t bytes)
+static bool inside(struct loom_slice part, const char *at, size_t bytes)
 {
-    return part.bytes == 0 || (part.at >= at && part.at + part.bytes <= at + bytes);
+    return part.len == 0 || (part.data >= at && part.data + part.len <= at + bytes);
 }
 
 static void look_at(const struct http_request *request, const char *at, size_t bytes)
 {
-    must(request->path.bytes > 0 && request->path.bytes < HTTP_LINE_BYTES);
+    must(request->path.len > 0 && request->path.len < HTTP_LINE_BYTES);
     must(inside(request->path, at, bytes) || slice_is(request->path, "/"));
-    must(memchr(request->path.at, '?', request->path.bytes) == NULL);
-    must(memchr(request->path.at, ' ', request->path.bytes) == NULL);
+    must(memchr(request->path.data, '?', request->path.len) == NULL);
+    must(memchr(request->path.data, ' ', request->path.len) == NULL);
 }
 
 /* check_round_trip() checks that bytes are the same after the console has sent them and received them again. */
-static void check_round_trip(struct slice bytes)
+static void check_round_trip(struct loom_slice bytes)
 {
     static struct form form;
     struct text json = {0}, query = {0};
@@ -56,10 +56,10 @@ static void check_round_trip(struct slice bytes)
 static void check_as_console(const struct http_request *request, const char *at, size_t bytes)
 {
     static struct form form;
-    struct slice value;
+    struct loom_slice value;
 
     must(inside(request->query, at, bytes) && inside(request->headers, at, bytes) && inside(request->body, at, bytes));
-    must(request->post || request->body.bytes == 0);
+    must(request->post || request->body.len == 0);
     if (http_header(request, "authorization", &value) > 0) must(inside(value, at, bytes));
     if (origin_check_host(request, "cache.example, other") != ORIGIN_HOST_UNKNOWN)
         must(http_header(request, "host", &value) == 1);
@@ -71,18 +71,19 @@ static void check_as_console(const struct http_request *request, const char *at,
     check_round_trip(form_get(&form, "key", ""));
 }
 
-static void check_as_reply(struct slice input)
+static void check_as_reply(struct loom_slice input)
 {
-    struct slice skipped = input;
+    struct loom_slice skipped = input;
     struct text json = {0};
 
     if (reply_skip(&skipped, 1) != 0) return;
     json_write(emit_reply(&input), &json);
-    must(input.at == skipped.at && json.used > 0);
+    must(input.data == skipped.data && json.used > 0);
     text_free(&json);
 }
 
-static void check_parser(int (*parse)(struct slice bytes, struct http_request *ret), const uint8_t *data, size_t size)
+static void check_parser(int (*parse)(struct loom_slice bytes, struct http_request *ret), const uint8_t *data,
+                         size_t size)
 {
     struct random random;
     struct http_request whole = {0}, part = {0};
@@ -113,8 +114,8 @@ static void check_parser(int (*parse)(struct slice bytes, struct http_request *r
         free(block);
     }
     must(early == status);
-    if (status == HTTP_OK) must(part.path.bytes == whole.path.bytes && part.head == whole.head);
-    if (status == HTTP_OK) must(part.body.bytes == whole.body.bytes && part.headers.bytes == whole.headers.bytes);
+    if (status == HTTP_OK) must(part.path.len == whole.path.len && part.head == whole.head);
+    if (status == HTTP_OK) must(part.body.len == whole.body.len && part.headers.len == whole.headers.len);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

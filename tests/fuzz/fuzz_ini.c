@@ -38,14 +38,14 @@ static void check_values(const struct ini_entry *entry)
 
     for (size_t i = 0; i < n; i++) {
         if (option_parse(&any[i], entry->value, &value, &error) != 0) {
-            LOOM_ASSERT(error.text[0] != '\0');
+            ASSERT(error.text[0] != '\0');
             option_wrap(&error, "place", entry->section, entry->key, entry->value);
-            LOOM_ASSERT(strchr(error.text, '\n') == NULL);
+            ASSERT(strchr(error.text, '\n') == NULL);
             continue;
         }
         option_format(&value, text, sizeof text);
-        LOOM_ASSERT(option_parse(&any[i], text, &again, &error) == 0);
-        LOOM_ASSERT(option_equal(&value, &again));
+        ASSERT(option_parse(&any[i], text, &again, &error) == 0);
+        ASSERT(option_equal(&value, &again));
     }
 }
 
@@ -57,17 +57,17 @@ static void check_again(const struct ini *ini, size_t size)
     struct error error = {0};
     struct ini again;
 
-    LOOM_ASSERT(text != NULL);
+    ASSERT(text != NULL);
     for (size_t i = 0; i < ini->n; i++)
         used += (size_t)snprintf(text + used, capacity - used, "[%s]\n%s=%s\n", ini->entries[i].section,
                                  ini->entries[i].key, ini->entries[i].value);
-    LOOM_ASSERT(used < capacity);
-    LOOM_ASSERT(ini_load_text("again.ini", text, used, &again, &error) == 0);
-    LOOM_ASSERT(again.n == ini->n);
+    ASSERT(used < capacity);
+    ASSERT(ini_load_text("again.ini", text, used, &again, &error) == 0);
+    ASSERT(again.n == ini->n);
     for (size_t i = 0; i < ini->n; i++) {
-        LOOM_ASSERT(strcmp(ini->entries[i].section, again.entries[i].section) == 0);
-        LOOM_ASSERT(strcmp(ini->entries[i].key, again.entries[i].key) == 0);
-        LOOM_ASSERT(strcmp(ini->entries[i].value, again.entries[i].value) == 0);
+        ASSERT(strcmp(ini->entries[i].section, again.entries[i].section) == 0);
+        ASSERT(strcmp(ini->entries[i].key, again.entries[i].key) == 0);
+        ASSERT(strcmp(ini->entries[i].value, again.entries[i].value) == 0);
     }
     ini_free(&again);
     free(text);
@@ -80,9 +80,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
     if (size > INPUT_MAX) return 0;
     if (ini_load_text("fuzz.ini", data, size, &ini, &error) != 0) {
-        LOOM_ASSERT(error.code == LOOM_E_CONFIG);
-        LOOM_ASSERT(strncmp(error.text, "fuzz.ini:", 9) == 0);
-        LOOM_ASSERT(strchr(error.text, '\n') == NULL);
+        ASSERT(error.code == LOOM_E_CONFIG);
+        ASSERT(strncmp(error.text, "fuzz.ini:", 9) == 0);
+        ASSERT(strchr(error.text, '\n') == NULL);
         return 0;
     }
     for (size_t i = 0; i < ini.n; i++) check_values(&ini.entries[i]);

@@ -36,10 +36,10 @@ static void add(struct heard *heard, uint8_t kind, uint16_t stream, const char *
     heard->bytes += bytes;
 }
 
-static int hear(void *arg, uint8_t kind, uint16_t stream, struct slice payload, struct error *error)
+static int hear(void *arg, uint8_t kind, uint16_t stream, struct loom_slice payload, struct error *error)
 {
     (void)error;
-    add(arg, kind, stream, payload.at, payload.bytes);
+    add(arg, kind, stream, payload.data, payload.len);
     return 0;
 }
 
@@ -51,23 +51,23 @@ static void must(bool holds, const char *what)
 }
 
 /* Pieces of exactly their size, so that a sanitizer sees what reads past them. */
-static int feed(struct slice all, uint64_t limit, struct random *cuts, struct heard *heard)
+static int feed(struct loom_slice all, uint64_t limit, struct random *cuts, struct heard *heard)
 {
     struct link_in *in = link_in_new();
     struct error error = {0};
     int rc = 0;
 
-    while (rc == 0 && all.bytes > 0) {
-        size_t n = cuts ? 1 + random_below(cuts, UINT64_C(1) << random_below(cuts, 14)) : all.bytes;
+    while (rc == 0 && all.len > 0) {
+        size_t n = cuts ? 1 + random_below(cuts, UINT64_C(1) << random_below(cuts, 14)) : all.len;
         char *piece;
 
-        if (n > all.bytes) n = all.bytes;
+        if (n > all.len) n = all.len;
         piece = malloc(n);
-        memcpy(piece, all.at, n);
+        memcpy(piece, all.data, n);
         rc = link_feed(in, slice_of(piece, n), limit, hear, heard, &error);
         must(rc == error.code, "a code and its sentence go together");
         free(piece);
-        all = slice_of(all.at + n, all.bytes - n);
+        all = slice_of(all.data + n, all.len - n);
     }
     link_in_free(in);
     return rc;
@@ -106,7 +106,7 @@ static void there_and_back(const uint8_t *data, size_t size)
         }
         memset(block, data[i + 2], bytes);
         for (size_t j = 0; data[i + 2] % 2 && j < bytes; j++) block[j] = (char)(j * 2654435761u >> 11);
-        must(link_put(out, LINK_RAFT, stream, &(struct slice){block, bytes}, 1), "it is taken");
+        must(link_put(out, LINK_RAFT, stream, &(struct loom_slice){block, bytes}, 1), "it is taken");
         add(&put, LINK_RAFT, stream, block, bytes);
     }
     while ((n = link_take(out, frames, sizeof frames)) > 0)

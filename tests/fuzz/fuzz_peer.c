@@ -214,7 +214,7 @@ struct listening {
 };
 
 /* answer - granted; and whatever it has, they have. */
-static int answer(void *arg, uint8_t kind, uint16_t stream, struct slice payload, struct error *error)
+static int answer(void *arg, uint8_t kind, uint16_t stream, struct loom_slice payload, struct error *error)
 {
     struct listening *l = arg;
     struct message_in in = {0};
@@ -348,7 +348,7 @@ static void ask(struct run *run)
 {
     static char lines[3][16] = {"SET k1 2", "GET k2", "INCR c1"};
     struct sim_node *node = run->node;
-    struct slice argv[4];
+    struct loom_slice argv[4];
 
     for (size_t i = 0; i < 3; i++) {
         char line[16];

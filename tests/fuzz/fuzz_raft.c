@@ -53,7 +53,7 @@ static uint64_t near(struct run *run, uint64_t base)
 }
 
 /* A configuration; sometimes only almost. */
-static struct slice config_of(struct run *run, size_t slot)
+static struct loom_slice config_of(struct run *run, size_t slot)
 {
     struct raft_config config = {0};
     uint8_t shape = byte(run), spoil = byte(run);
@@ -140,7 +140,7 @@ static int receive(struct run *run)
 static int snapshot(struct run *run)
 {
     uint64_t index = near(run, raft_commit_index(run->raft)), term = near(run, raft_term(run->raft));
-    struct slice config = {NULL, 0};
+    struct loom_slice config = {NULL, 0};
     uint64_t config_index = raft_config_committed(run->raft, index, &config);
     int rc;
 
@@ -214,7 +214,7 @@ static struct raft *begin(struct run *run, uint8_t how)
     struct raft_settings settings = {.self = 1, .address = "node-1", .election_ms = 300, .heartbeat_ms = 100};
     uint8_t shapes[8] = {0, 2, 2, 1 + 8, 4, 2, 2, 0}; /* of config_of() */
     struct run source = {.at = &shapes[how & 7], .end = &shapes[how & 7] + 1};
-    struct slice config = config_of(&source, 0);
+    struct loom_slice config = config_of(&source, 0);
     struct raft_entry log[6] = {{1, 1, RAFT_CONFIG, config}};
     struct raft_boot boot = {.current_term = 3, .n_entries = 1, .entries = log};
     struct raft *raft = NULL;

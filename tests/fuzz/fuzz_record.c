@@ -4,17 +4,17 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void check_arguments(const struct record *record, struct slice input)
+static void check_arguments(const struct record *record, struct loom_slice input)
 {
     for (uint32_t i = 0; i < record->argc; i++)
-        LOOM_ASSERT(record->argv[i].at >= input.at &&
-                    record->argv[i].bytes <= (size_t)(input.at + input.bytes - record->argv[i].at));
+        ASSERT(record->argv[i].data >= input.data &&
+               record->argv[i].len <= (size_t)(input.data + input.len - record->argv[i].data));
 }
 
-static int read_transaction(struct record_reader *r, uint32_t n_watched, struct slice input, struct error *error)
+static int read_transaction(struct record_reader *r, uint32_t n_watched, struct loom_slice input, struct error *error)
 {
     struct record inner;
-    struct slice key;
+    struct loom_slice key;
     uint64_t version;
     uint32_t n = 0;
     uint8_t db;
@@ -29,7 +29,7 @@ static int read_transaction(struct record_reader *r, uint32_t n_watched, struct 
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    const struct slice input = slice_of(data, size);
+    const struct loom_slice input = slice_of(data, size);
     struct record_reader reader = {0};
     struct error error = {0};
     struct record record;
@@ -40,7 +40,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         if (record.kind == RECORD_COMMAND) check_arguments(&record, input);
         rc = record.kind == RECORD_EXEC ? read_transaction(&reader, record.n_watched, input, &error) : 0;
     }
-    LOOM_ASSERT(rc == 0 || (rc == LOOM_E_CORRUPT && error.text[0] != '\0'));
+    ASSERT(rc == 0 || (rc == LOOM_E_CORRUPT && error.text[0] != '\0'));
     record_reader_free(&reader);
     return 0;
 }

@@ -32,7 +32,7 @@ static const char *const after[] = {
 /* clang-format on */
 
 static struct store_policy choice;
-static struct slice first_entry; /* The entry that stores the initial values. */
+static struct loom_slice first_entry; /* The entry that stores the initial values. */
 
 static void open_node(struct effects_node *node, bool compresses)
 {
@@ -54,7 +54,7 @@ static void prepare(void)
     char text[4096 + 16];
     ssize_t n = readlink("/proc/self/exe", text, 4096);
 
-    LOOM_ASSERT(n > 0);
+    ASSERT(n > 0);
     text[n] = '\0';
     *strrchr(text, '/') = '\0';
     strcpy(strrchr(text, '/'), "/plugins");
@@ -72,16 +72,16 @@ static void prepare(void)
             effects_node_say(&leader, text);
         }
     for (size_t k = 0; k < sizeof before / sizeof *before; k++) effects_node_say(&leader, before[k]);
-    const struct slice sealed = effects_node_seal(&leader);
-    char *copy = malloc(sealed.bytes);
+    const struct loom_slice sealed = effects_node_seal(&leader);
+    char *copy = malloc(sealed.len);
 
-    LOOM_ASSERT(copy != NULL);
-    first_entry = slice_of(memcpy(copy, sealed.at, sealed.bytes), sealed.bytes);
+    ASSERT(copy != NULL);
+    first_entry = slice_of(memcpy(copy, sealed.data, sealed.len), sealed.len);
     effects_node_close(&leader);
 }
 
 /* has_long_string() returns true if a record asks for so much memory that the fuzzer would be slow. */
-static bool has_long_string(struct slice records)
+static bool has_long_string(struct loom_slice records)
 {
     struct effect_record record = {0};
 
@@ -107,16 +107,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (choice.plugin == NULL) prepare();
     for (int i = 0; i < 2; i++) {
         open_node(&node, i == 1);
-        LOOM_ASSERT(effects_node_apply(&node, first_entry, &mismatches[i]) == 0 && mismatches[i] == 0);
+        ASSERT(effects_node_apply(&node, first_entry, &mismatches[i]) == 0 && mismatches[i] == 0);
         effects_node_begin(&node);
         effects_append(&node.fx, slice_of(data, size));
         rc[i] = effects_node_apply(&node, effects_node_seal(&node), &mismatches[i]);
-        LOOM_ASSERT(rc[i] == 0 || rc[i] == LOOM_E_CORRUPT || rc[i] == LOOM_E_UNSUPPORTED);
+        ASSERT(rc[i] == 0 || rc[i] == LOOM_E_CORRUPT || rc[i] == LOOM_E_UNSUPPORTED);
         digests[i] = effects_node_digest(&node);
         effects_node_begin(&node);
         for (size_t k = 0; i == 0 && k < sizeof after / sizeof *after; k++) effects_node_say(&node, after[k]);
         effects_node_close(&node);
     }
-    LOOM_ASSERT(rc[0] == rc[1] && mismatches[0] == mismatches[1] && digests[0] == digests[1]);
+    ASSERT(rc[0] == rc[1] && mismatches[0] == mismatches[1] && digests[0] == digests[1]);
     return 0;
 }

@@ -40,7 +40,7 @@ static void must_be_same(const struct transcript *a, const struct transcript *b)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     const struct resp_limits *limits;
-    struct slice stream, key;
+    struct loom_slice stream, key;
     struct transcript whole = {0}, cut = {0}, each = {0};
     struct random random;
     size_t one = 1;

@@ -61,16 +61,16 @@ struct sums {
     uint64_t n_records, bytes;
 };
 
-static int sum_up(void *arg, uint16_t group, struct slice records, uint64_t n, struct error *error)
+static int sum_up(void *arg, uint16_t group, struct loom_slice records, uint64_t n, struct error *error)
 {
     struct sums *sums = arg;
     uint8_t x = 0;
 
     (void)group, (void)error;
-    must(n > 0 && records.bytes > 0);
-    for (size_t i = 0; i < records.bytes; i++) x ^= (uint8_t)records.at[i]; /* every byte is there */
+    must(n > 0 && records.len > 0);
+    for (size_t i = 0; i < records.len; i++) x ^= (uint8_t)records.data[i]; /* every byte is there */
     sums->n_records += n;
-    sums->bytes += records.bytes;
+    sums->bytes += records.len;
     return x == 0xff && n == 0 ? 1 : 0;
 }
 
@@ -134,13 +134,13 @@ static void try_manifest(const uint8_t *data, size_t bytes, bool right)
          (rc == LOOM_E_CORRUPT && strstr(error.text, "invalid snapshot manifest m: offset ") == error.text));
     if (rc == 0) { /* there is one way only to write it */
         struct snapshot_file files[WAL_GROUPS_MAX];
-        struct slice again;
+        struct loom_slice again;
 
         for (uint32_t i = 0; i < found.cut.n_groups; i++)
             files[i] = *snapshot_manifest_file(&found, found.cut.groups[i].group);
         must(snapshot_manifest_encode(&found.cut, files, found.taken_ms, &again) == 0);
-        must(again.bytes == bytes && memcmp(again.at, text, bytes) == 0);
-        mem_free(MEM_OTHER, (void *)again.at);
+        must(again.len == bytes && memcmp(again.data, text, bytes) == 0);
+        mem_free(MEM_OTHER, (void *)again.data);
         snapshot_found_free(&found);
     }
     free(text);

@@ -64,14 +64,14 @@ static void open_contexts(void)
 }
 
 /* In blocks of exactly their size, which are gone afterwards; into rooms of any size. */
-static void receive(struct side *side, struct slice bytes, struct random *random)
+static void receive(struct side *side, struct loom_slice bytes, struct random *random)
 {
-    for (size_t at = 0, n; at < bytes.bytes && !side->is_over; at += n) {
-        char *block = malloc(n = 1 + random_below(random, (uint32_t)(bytes.bytes - at))), capacity[TEXT_BYTES];
+    for (size_t at = 0, n; at < bytes.len && !side->is_over; at += n) {
+        char *block = malloc(n = 1 + random_below(random, (uint32_t)(bytes.len - at))), capacity[TEXT_BYTES];
         ssize_t got;
 
         must(block != NULL);
-        memcpy(block, bytes.at + at, n);
+        memcpy(block, bytes.data + at, n);
         tls_feed(side->session, slice_of(block, n));
         while ((got = tls_read(side->session, capacity, 1 + random_below(random, sizeof capacity))) > 0) {
             must(side->n_read + (size_t)got <= sizeof text && memcmp(capacity, text + side->n_read, (size_t)got) == 0);
@@ -82,17 +82,17 @@ static void receive(struct side *side, struct slice bytes, struct random *random
     }
 }
 
-static void meet_unauthenticated_peer(enum tls_role role, struct slice bytes, struct random *random)
+static void meet_unauthenticated_peer(enum tls_role role, struct loom_slice bytes, struct random *random)
 {
     struct side side = {.session = tls_session_open(contexts[0], role, TLS_REQUIRE)};
     char name[TLS_NAME_BYTES];
 
     must(tls_handshake(side.session) == TLS_MORE);
-    if (bytes.bytes > 0) tls_is_client_hello(bytes);
+    if (bytes.len > 0) tls_is_client_hello(bytes);
     receive(&side, bytes, random);
     must(side.n_read == 0 && !tls_is_established(side.session) && tls_failure(side.session) != NULL);
     must(!tls_common_name(side.session, name) && !tls_has_name(side.session, "node"));
-    must(tls_output(side.session).bytes <= OUTPUT_MAX_BYTES);
+    must(tls_output(side.session).len <= OUTPUT_MAX_BYTES);
     tls_session_close(side.session);
 }
 
@@ -126,14 +126,14 @@ static void meet_over_a_bad_wire(struct tls_context *context, const uint8_t *tri
 
         if (tls_is_established(from->session) && !from->has_written)
             from->has_written = tls_write(from->session, text, sizeof text);
-        struct slice out = tls_output(from->session);
+        struct loom_slice out = tls_output(from->session);
 
-        must(out.bytes <= sizeof wire);
-        memcpy(wire, out.at, out.bytes);
-        tls_sent(from->session, out.bytes);
-        changed |= tamper(wire, out.bytes, n_passed, triples, size);
-        n_passed += out.bytes;
-        receive(&sides[1 - i % 2], slice_of(wire, out.bytes), random);
+        must(out.len <= sizeof wire);
+        memcpy(wire, out.data, out.len);
+        tls_sent(from->session, out.len);
+        changed |= tamper(wire, out.len, n_passed, triples, size);
+        n_passed += out.len;
+        receive(&sides[1 - i % 2], slice_of(wire, out.len), random);
     }
     for (int i = 0; i < 2; i++) {
         must(changed || (sides[i].n_read == sizeof text && tls_has_name(sides[i].session, "node")));

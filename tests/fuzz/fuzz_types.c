@@ -54,7 +54,7 @@ static void prepare(void)
     char path[4096 + 16];
     ssize_t n = readlink("/proc/self/exe", path, 4096);
 
-    LOOM_ASSERT(n > 0);
+    ASSERT(n > 0);
     path[n] = '\0';
     *strrchr(path, '/') = '\0';
     strcpy(strrchr(path, '/'), "/plugins");
@@ -64,7 +64,7 @@ static void prepare(void)
         exit(1);
     }
     script_host = &scripting_host;
-    for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) LOOM_ASSERT(command_register(tables[i]) == 0);
+    for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) ASSERT(command_register(tables[i]) == 0);
     commands_kit_register_all();
 }
 
@@ -74,7 +74,7 @@ static struct store *open_store(void)
         .n_partitions = 1, .max_memory = 8 << 20, .inline_max = 4096, .hash_seed = 1};
     struct store *store = store_open(&settings, &choice, &(struct error){0});
 
-    LOOM_ASSERT(store != NULL);
+    ASSERT(store != NULL);
     return store;
 }
 
@@ -84,7 +84,7 @@ struct client {
     struct reply reply;
 };
 
-static void ask(struct client *c, uint32_t argc, const struct slice *argv)
+static void ask(struct client *c, uint32_t argc, const struct loom_slice *argv)
 {
     reply_begin(&c->reply, 2, 1 << 20);
     execute_batch(&c->executor, &c->session, &c->reply, &(struct execute_item){argc, argv, NULL}, 1, NOW_MS);
@@ -92,7 +92,7 @@ static void ask(struct client *c, uint32_t argc, const struct slice *argv)
 
 static void say(struct client *c, const char *line)
 {
-    struct slice argv[12];
+    struct loom_slice argv[12];
     uint32_t argc = 0;
 
     for (size_t bytes; *line != '\0'; line += bytes + (line[bytes] == ' '))
@@ -100,7 +100,7 @@ static void say(struct client *c, const char *line)
     ask(c, argc, argv);
 }
 
-static void apply_too(const struct slice argv[4], uint64_t n_items)
+static void apply_too(const struct loom_slice argv[4], uint64_t n_items)
 {
     struct effects_node leader, follower;
     uint32_t mismatches;
@@ -109,21 +109,21 @@ static void apply_too(const struct slice argv[4], uint64_t n_items)
     effects_node_open(&follower, open_store(), NOW_MS);
     effects_node_begin(&leader);
     effects_node_run(&leader, 4, argv);
-    LOOM_ASSERT(effects_node_apply(&follower, effects_node_seal(&leader), &mismatches) == 0 && mismatches == 0);
-    LOOM_ASSERT(store_db_items(follower.store, 0, NULL) == n_items);
-    LOOM_ASSERT(effects_node_digest(&follower) == effects_node_digest(&leader));
+    ASSERT(effects_node_apply(&follower, effects_node_seal(&leader), &mismatches) == 0 && mismatches == 0);
+    ASSERT(store_db_items(follower.store, 0, NULL) == n_items);
+    ASSERT(effects_node_digest(&follower) == effects_node_digest(&leader));
     effects_node_close(&leader);
     effects_node_close(&follower);
 }
 
-static void restore(struct client *c, struct slice body)
+static void restore(struct client *c, struct loom_slice body)
 {
-    char *payload = malloc(body.bytes + RDB_TAIL_BYTES);
+    char *payload = malloc(body.len + RDB_TAIL_BYTES);
 
-    LOOM_ASSERT(payload != NULL);
-    memcpy(payload, body.at, body.bytes);
-    const struct slice argv[] = {
-        {"RESTORE", 7}, {"k", 1}, {"0", 1}, {payload, rdb_seal(payload, body.bytes, RDB_VERSION_MAX)}};
+    ASSERT(payload != NULL);
+    memcpy(payload, body.data, body.len);
+    const struct loom_slice argv[] = {
+        {"RESTORE", 7}, {"k", 1}, {"0", 1}, {payload, rdb_seal(payload, body.len, RDB_VERSION_MAX)}};
 
     ask(c, 4, argv);
     if (memcmp(c->reply.at, "-OOM", 4) != 0) apply_too(argv, store_db_items(c->executor.store, 0, NULL));
@@ -135,10 +135,10 @@ static void cut_all(struct store *store, struct checkpoint_records *ret)
     int rc = checkpoint_attach(store);
 
     if (rc == 0) rc = checkpoint_begin(store);
-    LOOM_ASSERT(rc == 0);
+    ASSERT(rc == 0);
     do rc = checkpoint_step(store, 0, ret, 1000, 1000000, 1);
     while (rc == 1);
-    LOOM_ASSERT(rc == 0);
+    ASSERT(rc == 0);
     checkpoint_end(store);
 }
 
@@ -148,8 +148,7 @@ static void reload(struct store *store)
     struct store *other = open_store();
 
     cut_all(store, &records);
-    LOOM_ASSERT(
-        checkpoint_load(other, slice_of(records.at, records.bytes), records.n, NULL, NULL, &(struct error){0}) == 0);
+    ASSERT(checkpoint_load(other, slice_of(records.at, records.bytes), records.n, NULL, NULL, &(struct error){0}) == 0);
     checkpoint_records_free(&records);
     store_close(other);
 }
@@ -163,14 +162,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (size < 2 || size > INPUT_MAX) return 0;
     if (choice.plugin == NULL) prepare();
     struct store *store = open_store();
-    const struct slice input = slice_of(data + 1, size - 1);
+    const struct loom_slice input = slice_of(data + 1, size - 1);
 
-    LOOM_ASSERT(executor_open(&c.executor, store, &error) == 0);
+    ASSERT(executor_open(&c.executor, store, &error) == 0);
     session_init(&c.session, 1);
     c.session.authenticated = true;
     if (data[0] == 0) restore(&c, input);
     else rc = checkpoint_load(store, input, data[0], NULL, NULL, &error);
-    LOOM_ASSERT(rc == 0 || ((rc == LOOM_E_CORRUPT || rc == LOOM_E_CONFIG) && error.text[0] != '\0'));
+    ASSERT(rc == 0 || ((rc == LOOM_E_CORRUPT || rc == LOOM_E_CONFIG) && error.text[0] != '\0'));
     if (rc == 0 && store_db_items(store, 0, NULL) > 0) {
         if (data[0] == 0) reload(store);
         for (size_t i = 0; i < sizeof lines / sizeof *lines; i++) say(&c, lines[i]);

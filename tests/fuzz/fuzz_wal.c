@@ -30,13 +30,13 @@ static int each(void *arg, const struct wal_frame *frame, uint64_t position, boo
 
     (void)last;
     (void)error;
-    LOOM_ASSERT(frame->kind >= WAL_ENTRY && frame->kind <= WAL_COMMIT);
-    LOOM_ASSERT(frame->group < WAL_GROUPS_MAX);
-    LOOM_ASSERT(position > sum->position);
+    ASSERT(frame->kind >= WAL_ENTRY && frame->kind <= WAL_COMMIT);
+    ASSERT(frame->group < WAL_GROUPS_MAX);
+    ASSERT(position > sum->position);
     sum->n++;
     sum->position = position;
     sum->crc = crc32c(sum->crc, &frame->index, sizeof frame->index);
-    sum->crc = crc32c(sum->crc, frame->payload.at, frame->payload.bytes);
+    sum->crc = crc32c(sum->crc, frame->payload.data, frame->payload.len);
     return 0;
 }
 
@@ -79,7 +79,7 @@ static void put_segment(struct disk_sim *sim, uint64_t number, uint64_t first, c
 
     disk_sim_put(sim, path, whole, SEGMENT_HEADER_BYTES + size);
     fd = disk->ops->open(disk, path, DISK_WRITE);
-    LOOM_ASSERT(segment_begin(disk, fd, &segment) == 0);
+    ASSERT(segment_begin(disk, fd, &segment) == 0);
     disk->ops->sync(disk, fd);
     disk->ops->close(disk, fd);
     at = disk_sim_data(sim, path, &bytes);
@@ -101,9 +101,9 @@ static int open_once(struct disk_sim *sim, struct wal **ret, struct sum *ret_sum
     struct error error = {0};
     int rc = wal_open(&settings, &recovery, ret, &report, &error);
 
-    LOOM_ASSERT(rc == 0 || rc == LOOM_E_CORRUPT);
-    if (rc != 0) LOOM_ASSERT(strstr(error.text, "/wal/000000000000000") != NULL);
-    if (rc != 0) LOOM_ASSERT(strstr(error.text, "offset ") != NULL);
+    ASSERT(rc == 0 || rc == LOOM_E_CORRUPT);
+    if (rc != 0) ASSERT(strstr(error.text, "/wal/000000000000000") != NULL);
+    if (rc != 0) ASSERT(strstr(error.text, "offset ") != NULL);
     return rc;
 }
 
@@ -124,17 +124,17 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (flags & 4) put_segment(sim, 2, size > 0 ? data[0] * 8u : 0, data + size / 2, size - size / 2, flags);
     judged = wal_verify(disk_sim_disk(sim), "/wal", 0, NULL, NULL, NULL, NULL, NULL);
     int rc = open_once(sim, &log, &before);
-    LOOM_ASSERT((rc == 0) == (judged == 0));
+    ASSERT((rc == 0) == (judged == 0));
     if (rc == 0) {
-        LOOM_ASSERT(wal_position(log) == before.position);
-        LOOM_ASSERT(wal_append(log, &frame, 1) == before.position + frame_bytes(4));
+        ASSERT(wal_position(log) == before.position);
+        ASSERT(wal_append(log, &frame, 1) == before.position + frame_bytes(4));
         wal_close(log);
-        LOOM_ASSERT(open_once(sim, &log, &after) == 0);
+        ASSERT(open_once(sim, &log, &after) == 0);
         each(&before, &frame, before.position + frame_bytes(4), true, NULL);
-        LOOM_ASSERT(after.n == before.n && after.crc == before.crc);
-        LOOM_ASSERT(after.position == before.position);
+        ASSERT(after.n == before.n && after.crc == before.crc);
+        ASSERT(after.position == before.position);
         wal_close(log);
-        LOOM_ASSERT(wal_verify(disk_sim_disk(sim), "/wal", 0, NULL, NULL, NULL, NULL, NULL) == 0);
+        ASSERT(wal_verify(disk_sim_disk(sim), "/wal", 0, NULL, NULL, NULL, NULL, NULL) == 0);
     }
     disk_sim_free(sim);
     return 0;

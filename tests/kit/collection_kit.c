@@ -17,7 +17,7 @@ static void *heap_alloc(struct loom_heap *heap, size_t bytes)
 {
     if (fails()) return NULL;
     size_t *at = malloc(sizeof *at + bytes);
-    LOOM_ASSERT(at != NULL);
+    ASSERT(at != NULL);
     ((struct fake_object *)heap)->charged_bytes += (int64_t)bytes;
     *at = bytes;
     return at + 1;
@@ -28,14 +28,14 @@ static void heap_disown(struct loom_heap *heap, size_t bytes)
     struct fake_object *object = (struct fake_object *)heap;
 
     object->charged_bytes -= (int64_t)bytes;
-    LOOM_ASSERT(object->charged_bytes >= 0);
+    ASSERT(object->charged_bytes >= 0);
 }
 
 static void heap_free(struct loom_heap *heap, void *at, size_t bytes)
 {
     size_t *head = (size_t *)at - 1;
 
-    LOOM_ASSERT(*head == bytes);
+    ASSERT(*head == bytes);
     heap_disown(heap, bytes);
     ((struct fake_object *)heap)->n_frees++;
     free(head);
@@ -47,7 +47,7 @@ static void *heap_relocate(struct loom_heap *heap, void *at, size_t bytes, int64
     size_t *head = (size_t *)at - 1, *to = malloc(sizeof *to + bytes);
 
     (void)heap;
-    LOOM_ASSERT(*head == bytes && to != NULL);
+    ASSERT(*head == bytes && to != NULL);
     memcpy(to, head, sizeof *to + bytes);
     explicit_bzero(at, bytes);
     free(head);
@@ -59,7 +59,7 @@ struct fake_object *fake_object_new(void)
 {
     struct fake_object *object = calloc(1, sizeof *object);
 
-    LOOM_ASSERT(object != NULL);
+    ASSERT(object != NULL);
     object->heap =
         (struct loom_heap){sizeof object->heap, heap_alloc, heap_free, heap_disown, heap_relocate, NULL, NULL};
     return object;
@@ -84,7 +84,7 @@ uint64_t fake_object_free(struct fake_object *object, uint32_t budget)
         gone = fake_type.release(&object->root, &object->heap, budget);
         if (object->n_frees > most) most = object->n_frees;
     }
-    LOOM_ASSERT(object->charged_bytes == 0);
+    ASSERT(object->charged_bytes == 0);
     free(object);
     return most;
 }
@@ -101,29 +101,29 @@ static uint32_t audit_node(const struct node *node, uint64_t *ret_order, int64_t
         uint32_t offset = 0;
 
         block_open(&b, leaf_head(node));
-        LOOM_ASSERT(b.count > 0 && block_bytes(&b) <= leaf_capacity(node));
+        ASSERT(b.count > 0 && block_bytes(&b) <= leaf_capacity(node));
         for (uint32_t i = 0; i < b.count; offset += block_size(&b, i++)) {
             if (!(block_lengths(&b, i).name & BLOCK_EXTERNAL)) continue;
             const struct external_element *far = block_external(&b, offset);
             *bytes += (int64_t)external_bytes_for((size_t)far->name_bytes + far->value_bytes);
         }
-        LOOM_ASSERT(offset == b.body_bytes);
+        ASSERT(offset == b.body_bytes);
         *ret_order = block_order(&b, 0);
         return b.count;
     }
-    LOOM_ASSERT(node->count > 0 && node->count <= inner_capacity(inner));
+    ASSERT(node->count > 0 && node->count <= inner_capacity(inner));
     int64_t before = *bytes;
 
     for (uint32_t i = 0; i < node->count; i++) {
         struct branch branch = inner->branches[i];
 
-        LOOM_ASSERT(branch.rank - inner->branches[0].rank == count);
-        LOOM_ASSERT(branch.child->height == node->height - 1);
+        ASSERT(branch.rank - inner->branches[0].rank == count);
+        ASSERT(branch.child->height == node->height - 1);
         count += audit_node(branch.child, ret_order, bytes);
-        LOOM_ASSERT(branch.order == *ret_order);
+        ASSERT(branch.order == *ret_order);
     }
-    LOOM_ASSERT(inner->end - inner->branches[0].rank == count);
-    LOOM_ASSERT(inner->leaves_bytes == 0 || inner->leaves_bytes == *bytes - before);
+    ASSERT(inner->end - inner->branches[0].rank == count);
+    ASSERT(inner->leaves_bytes == 0 || inner->leaves_bytes == *bytes - before);
     *ret_order = inner->branches[0].order;
     return count;
 }
@@ -137,9 +137,9 @@ void fake_object_audit(const struct fake_object *object)
         const struct tree *tree = &object->root.trees[i];
         uint64_t count = tree->root ? audit_node(tree->root, &order, &bytes) : 0;
 
-        LOOM_ASSERT(tree->count == count);
+        ASSERT(tree->count == count);
     }
-    LOOM_ASSERT(bytes == object->charged_bytes && bytes == (int64_t)object->root.bytes);
+    ASSERT(bytes == object->charged_bytes && bytes == (int64_t)object->root.bytes);
 }
 
 struct piece {
@@ -153,7 +153,7 @@ static void piece_write(struct loom_writer *to, const void *at, size_t bytes)
     struct piece *piece = (struct piece *)to;
 
     piece->at = realloc(piece->at, piece->bytes + bytes);
-    LOOM_ASSERT(piece->at != NULL);
+    ASSERT(piece->at != NULL);
     memcpy(piece->at + piece->bytes, at, bytes);
     piece->bytes += bytes;
 }
@@ -171,7 +171,7 @@ struct fake_object *fake_object_recode(const struct fake_object *object, uint64_
         if (piece.bytes == 0) break;
         *ret_hash = hash_key(piece.at, piece.bytes, 0, *ret_hash);
         int rc = fake_type.decode(&copy->root, &copy->heap, (struct loom_slice){piece.at, piece.bytes});
-        LOOM_ASSERT(rc == 0);
+        ASSERT(rc == 0);
         free(piece.at);
     } while (cursor != 0);
     return copy;
@@ -191,7 +191,7 @@ static int fake_look(struct loom_call *call, uint32_t key, const struct loom_typ
 {
     struct fake_call *f = fake(call);
 
-    LOOM_ASSERT(key == 0 && type == &fake_type);
+    ASSERT(key == 0 && type == &fake_type);
     *ret = (struct loom_value){{f->packed, f->packed_bytes}, f->object ? &f->object->root : NULL};
     return 0;
 }
@@ -200,7 +200,7 @@ static bool fake_remove(struct loom_call *call, uint32_t key)
 {
     struct fake_call *f = fake(call);
 
-    LOOM_ASSERT(key == 0);
+    ASSERT(key == 0);
     free(f->packed);
     fake_object_free(f->object, 7);
     f->packed = NULL;
@@ -213,11 +213,11 @@ static bool fake_remove(struct loom_call *call, uint32_t key)
 static int fake_write(struct loom_call *call, uint32_t key, const struct loom_type *type, struct loom_slice packed,
                       uint64_t expires_ms)
 {
-    LOOM_ASSERT(type->validate(packed) && expires_ms == LOOM_KEEP_TTL);
+    ASSERT(type->validate(packed) && expires_ms == LOOM_KEEP_TTL);
     if (fails()) return fake_nomem(call);
     fake_remove(call, key);
     fake(call)->packed = malloc(packed.len);
-    LOOM_ASSERT(fake(call)->packed != NULL);
+    ASSERT(fake(call)->packed != NULL);
     memcpy(fake(call)->packed, packed.data, packed.len);
     fake(call)->packed_bytes = packed.len;
     return 0;
@@ -227,7 +227,7 @@ static int fake_change(struct loom_call *call, uint32_t key, struct loom_object 
 {
     struct fake_call *f = fake(call);
 
-    LOOM_ASSERT(key == 0 && f->object != NULL);
+    ASSERT(key == 0 && f->object != NULL);
     if (fails()) return fake_nomem(call);
     if (f->moves) {
         struct fake_object *copy = fake_object_share(f->object);
@@ -246,7 +246,7 @@ static int fake_create(struct loom_call *call, const struct loom_type *type, str
 
     if (fails()) return fake_nomem(call);
     while (*place != NULL) place++;
-    LOOM_ASSERT(type == &fake_type && place < fake(call)->created + 3);
+    ASSERT(type == &fake_type && place < fake(call)->created + 3);
     *place = fake_object_new();
     *ret = (struct loom_object){&(*place)->root, &(*place)->heap};
     return 0;
@@ -257,7 +257,7 @@ static int fake_adopt(struct loom_call *call, uint32_t key, struct loom_object o
     struct fake_object **place = fake(call)->created;
 
     while (*place != (struct fake_object *)object.heap) place++;
-    LOOM_ASSERT(expires_ms == LOOM_KEEP_TTL);
+    ASSERT(expires_ms == LOOM_KEEP_TTL);
     if (fails()) return fake_nomem(call);
     fake_remove(call, key);
     fake(call)->object = *place;
@@ -269,7 +269,7 @@ static void *fake_scratch(struct loom_call *call, size_t bytes)
 {
     void **head = malloc(16 + bytes);
 
-    LOOM_ASSERT(head != NULL);
+    ASSERT(head != NULL);
     *head = fake(call)->scratch;
     fake(call)->scratch = head;
     return (char *)head + 16;

@@ -18,7 +18,7 @@ static void register_once(const struct bundled_entry *entry)
         fprintf(stderr, "%s\n", error.text);
         abort();
     }
-    LOOM_ASSERT(command_api_register(bundled_plugin(entry)->ops, EPOCH_OWN_SET) == 0);
+    ASSERT(command_api_register(bundled_plugin(entry)->ops, EPOCH_OWN_SET) == 0);
 }
 
 void commands_kit_register_strings(void)

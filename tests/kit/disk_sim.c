@@ -75,7 +75,7 @@ static void names_add(struct names *names, const char *path, int file)
         names->capacity = names->capacity * 2 + 8;
         names->at = realloc(names->at, names->capacity * sizeof *names->at);
     }
-    LOOM_ASSERT(strlen(path) < sizeof names->at->path);
+    ASSERT(strlen(path) < sizeof names->at->path);
     strcpy(names->at[names->n].path, path);
     names->at[names->n++].file = file;
 }
@@ -139,7 +139,7 @@ static int unlocked(struct disk_sim *sim, int rc)
 
 static struct file *file_of(struct disk_sim *sim, int fd)
 {
-    LOOM_ASSERT(fd >= 1000 && fd < 1000 + FDS_MAX && sim->fds[fd - 1000] != 0);
+    ASSERT(fd >= 1000 && fd < 1000 + FDS_MAX && sim->fds[fd - 1000] != 0);
     return &sim->files[sim->fds[fd - 1000] - 1];
 }
 
@@ -147,7 +147,7 @@ static int file_new(struct disk_sim *sim)
 {
     static uint64_t identities; /* of all disks: a copy on another one is a copy too */
 
-    LOOM_ASSERT(sim->n_files < FILES_MAX);
+    ASSERT(sim->n_files < FILES_MAX);
     sim->files[sim->n_files] = (struct file){.identity = __atomic_add_fetch(&identities, 1, __ATOMIC_RELAXED)};
     return sim->n_files++;
 }
@@ -157,7 +157,7 @@ static int fd_new(struct disk_sim *sim, int file)
     int fd = 0;
 
     while (fd < FDS_MAX && sim->fds[fd] != 0) fd++;
-    LOOM_ASSERT(fd < FDS_MAX);
+    ASSERT(fd < FDS_MAX);
     sim->fds[fd] = file + 1;
     return fd + 1000;
 }
@@ -186,7 +186,7 @@ static void sim_close(struct disk *disk, int fd)
 {
     struct disk_sim *sim = locked(disk);
 
-    if (!sim->dark) LOOM_ASSERT(fd >= 1000 && fd < 1000 + FDS_MAX && sim->fds[fd - 1000] != 0);
+    if (!sim->dark) ASSERT(fd >= 1000 && fd < 1000 + FDS_MAX && sim->fds[fd - 1000] != 0);
     sim->fds[fd - 1000] = 0;
     unlocked(sim, 0);
 }
@@ -290,7 +290,7 @@ static int sim_sync_names(struct disk *disk, int fd)
 {
     struct disk_sim *sim = locked(disk);
 
-    LOOM_ASSERT(sim->dark || sim->fds[fd - 1000] == DIRECTORY + 1);
+    ASSERT(sim->dark || sim->fds[fd - 1000] == DIRECTORY + 1);
     unlocked(sim, 0);
     return sim_sync_dir(disk, NULL);
 }
@@ -312,7 +312,7 @@ static int sim_resize(struct disk *disk, int fd, uint64_t bytes)
 
     if (rc < 0) return unlocked(sim, rc);
     file = file_of(sim, fd);
-    LOOM_ASSERT(bytes >= file->n_now); /* nobody shortens files here */
+    ASSERT(bytes >= file->n_now); /* nobody shortens files here */
     grow(file, bytes);
     return unlocked(sim, 0);
 }
@@ -424,7 +424,7 @@ struct disk_sim *disk_sim_new(void)
 {
     struct disk_sim *sim = calloc(1, sizeof *sim);
 
-    LOOM_ASSERT(sim != NULL);
+    ASSERT(sim != NULL);
     sim->disk.ops = &ops;
     sim->capacity = UINT64_MAX;
     pthread_mutex_init(&sim->lock, NULL);

@@ -22,19 +22,19 @@ void effects_kit_register(void)
         command_defs_eval,      command_defs_script,      command_defs_function};
 
     script_host = &scripting_host;
-    for (size_t i = 0; i < sizeof tables / sizeof *tables; i++) LOOM_ASSERT(command_register(tables[i]) == 0);
+    for (size_t i = 0; i < sizeof tables / sizeof *tables; i++) ASSERT(command_register(tables[i]) == 0);
     commands_kit_register_all();
 }
 
 void effects_node_open(struct effects_node *node, struct store *store, uint64_t now_ms)
 {
-    LOOM_ASSERT(store != NULL);
+    ASSERT(store != NULL);
     *node = (struct effects_node){.store = store, .log.is_writable = true, .now_ms = now_ms};
     node->fx = (struct effects){.store = store, .log = &node->log, .n_partitions = store_n_partitions(store)};
     metadata_install(&node->metadata, node->store);
     store_set_logged(store);
-    LOOM_ASSERT(store_log_attach(&node->log, store, 0, store_n_partitions(store)) == 0);
-    LOOM_ASSERT(executor_open(&node->executor, store, &(struct error){0}) == 0);
+    ASSERT(store_log_attach(&node->log, store, 0, store_n_partitions(store)) == 0);
+    ASSERT(executor_open(&node->executor, store, &(struct error){0}) == 0);
     session_init(&node->session, 1);
     node->session.authenticated = true;
 }
@@ -57,15 +57,15 @@ void effects_node_begin(struct effects_node *node)
     log_entry_begin(&node->fx, &(struct epochs){{EPOCH_OWN}});
 }
 
-struct slice effects_node_seal(struct effects_node *node)
+struct loom_slice effects_node_seal(struct effects_node *node)
 {
     log_entry_finish(&node->fx, node->now_ms, LOG_ENTRY_SPANS);
-    LOOM_ASSERT(!node->fx.has_failed);
+    ASSERT(!node->fx.has_failed);
     effects_drop_undo(&node->fx);
     return slice_of(node->fx.redo.at, node->fx.redo.bytes);
 }
 
-void effects_node_run(struct effects_node *node, uint32_t argc, const struct slice *argv)
+void effects_node_run(struct effects_node *node, uint32_t argc, const struct loom_slice *argv)
 {
     struct call call = {.command = command_resolve(argc, argv),
                         .executor = &node->executor,
@@ -78,7 +78,7 @@ void effects_node_run(struct effects_node *node, uint32_t argc, const struct sli
                         .n_partitions = store_n_partitions(node->store),
                         .detached = true};
 
-    LOOM_ASSERT(call.command != NULL);
+    ASSERT(call.command != NULL);
     reply_begin(&node->reply, 2, 64u << 20);
     effects_current = &node->fx;
     execute_detached(&node->executor, &call, NULL);
@@ -87,7 +87,7 @@ void effects_node_run(struct effects_node *node, uint32_t argc, const struct sli
 
 void effects_node_say(struct effects_node *node, const char *line)
 {
-    struct slice argv[16];
+    struct loom_slice argv[16];
     uint32_t argc = 0;
 
     for (size_t bytes; *line != '\0'; line += bytes + (line[bytes] == ' '))
@@ -111,7 +111,7 @@ int effects_node_roll_back(struct effects_node *node, const struct effects_posit
     return 0;
 }
 
-int effects_node_apply(struct effects_node *node, struct slice payload, uint32_t *ret_mismatches)
+int effects_node_apply(struct effects_node *node, struct loom_slice payload, uint32_t *ret_mismatches)
 {
     struct log_entry entry;
     struct effect_record record = {0};
@@ -132,10 +132,10 @@ int effects_node_apply(struct effects_node *node, struct slice payload, uint32_t
 static void add_charge(void *sum, loom_entry *e)
 {
     *(int64_t *)sum += (int64_t)entry_charge(e);
-    if (loom_entry_type(e) != LOOM_TYPE_OBJECT) return;
+    if (entry_type(e) != ENTRY_TYPE_OBJECT) return;
     const struct object *object = object_of(e);
 
-    LOOM_ASSERT(object->charge == object->heap_bytes && object->heap.record_edit == NULL && object->key == NULL);
+    ASSERT(object->charge == object->heap_bytes && object->heap.record_edit == NULL && object->key == NULL);
 }
 
 static void check_accounts(struct partition *p)
@@ -145,7 +145,7 @@ static void check_accounts(struct partition *p)
 
     do cursor = key_index_scan(&p->keys, cursor, add_charge, &sum);
     while (cursor != 0);
-    LOOM_ASSERT(sum == p->entry_bytes);
+    ASSERT(sum == p->entry_bytes);
 }
 
 uint64_t effects_node_digest(struct effects_node *node)
@@ -153,15 +153,15 @@ uint64_t effects_node_digest(struct effects_node *node)
     struct digest_range ranges[DIGEST_RANGES] = {{0}};
     uint64_t sum = 0;
 
-    LOOM_ASSERT(store_kit_verify(node->store));
+    ASSERT(store_kit_verify(node->store));
     for (uint32_t i = 0; i < store_n_partitions(node->store); i++) {
         struct partition *p = store_partition(node->store, i);
 
         check_accounts(p);
-        LOOM_ASSERT(digest_attach(p->store) == 0);
+        ASSERT(digest_attach(p->store) == 0);
         digest_begin(p, 1);
         while (!digest_step(p, &(int64_t){INT32_MAX})) continue;
-        LOOM_ASSERT(digest_end(p, ranges));
+        ASSERT(digest_end(p, ranges));
     }
     for (uint32_t i = 0; i < DIGEST_RANGES; i++) sum += ranges[i].sum;
     return sum;

@@ -28,11 +28,11 @@ void effects_node_close(struct effects_node *node);
 /* effects_node_begin() starts a batch. effects_node_seal() ends it and returns its log entry, which is valid until the
  * next batch. */
 void effects_node_begin(struct effects_node *node);
-struct slice effects_node_seal(struct effects_node *node);
+struct loom_slice effects_node_seal(struct effects_node *node);
 
 /* effects_node_run() executes a command in the open batch. The reply is in node->reply. effects_node_say() does the
  * same for a line of words that single spaces separate. */
-void effects_node_run(struct effects_node *node, uint32_t argc, const struct slice *argv);
+void effects_node_run(struct effects_node *node, uint32_t argc, const struct loom_slice *argv);
 void effects_node_say(struct effects_node *node, const char *line);
 
 /* effects_node_roll_back() undoes and discards the changes after a position. It returns the result of
@@ -40,7 +40,7 @@ void effects_node_say(struct effects_node *node, const char *line);
 int effects_node_roll_back(struct effects_node *node, const struct effects_position *to);
 
 /* effects_node_apply() applies a log entry. It returns 0 or the error of the entry or of its first bad record. */
-int effects_node_apply(struct effects_node *node, struct slice payload, uint32_t *ret_mismatches);
+int effects_node_apply(struct effects_node *node, struct loom_slice payload, uint32_t *ret_mismatches);
 
 /* effects_node_digest() returns a digest of the metadata and of all stored keys, including those that have expired. It
  * also checks the memory accounts. */

@@ -23,7 +23,7 @@ void *lin_alloc(void *at, size_t bytes)
 {
     void *grown = realloc(at, bytes + !bytes);
 
-    LOOM_ASSERT(grown != NULL);
+    ASSERT(grown != NULL);
     return grown;
 }
 
@@ -41,7 +41,7 @@ static void grow_table(struct lin_values *v)
     }
 }
 
-static uint32_t new_value(struct lin_values *v, struct slice text, uint64_t hash)
+static uint32_t new_value(struct lin_values *v, struct loom_slice text, uint64_t hash)
 {
     struct lin_value *value;
 
@@ -50,27 +50,27 @@ static uint32_t new_value(struct lin_values *v, struct slice text, uint64_t hash
         v->all = lin_alloc(v->all, v->capacity * sizeof *v->all);
     }
     value = &v->all[v->n];
-    *value = (struct lin_value){.bytes = text.bytes, .hash = hash};
-    if (text.at != NULL) {
-        value->at = lin_alloc(NULL, text.bytes);
-        memcpy(value->at, text.at, text.bytes);
+    *value = (struct lin_value){.bytes = text.len, .hash = hash};
+    if (text.data != NULL) {
+        value->at = lin_alloc(NULL, text.len);
+        memcpy(value->at, text.data, text.len);
     }
     return v->n++;
 }
 
-uint32_t lin_value_of(struct lin_values *v, struct slice text)
+uint32_t lin_value_of(struct lin_values *v, struct loom_slice text)
 {
-    uint64_t hash = hash_key(text.at ? text.at : "", text.bytes, 0, 0);
+    uint64_t hash = hash_key(text.data ? text.data : "", text.len, 0, 0);
     uint32_t place;
 
-    if (v->n == 0) new_value(v, (struct slice){0}, 0); /* LIN_ABSENT */
-    if (text.at == NULL) return LIN_ABSENT;
+    if (v->n == 0) new_value(v, (struct loom_slice){0}, 0); /* LIN_ABSENT */
+    if (text.data == NULL) return LIN_ABSENT;
     if (2 * (v->n + 1) > v->n_places) grow_table(v);
     place = (uint32_t)hash & (v->n_places - 1);
     for (; v->table[place] != 0; place = (place + 1) & (v->n_places - 1)) {
         const struct lin_value *value = &v->all[v->table[place] - 1];
-        if (value->at != NULL && value->hash == hash && value->bytes == text.bytes &&
-            !memcmp(value->at, text.at, text.bytes))
+        if (value->at != NULL && value->hash == hash && value->bytes == text.len &&
+            !memcmp(value->at, text.data, text.len))
             return v->table[place] - 1;
     }
     v->table[place] = v->n + 1;
@@ -164,11 +164,11 @@ bool lin_add(struct lin *lin, const struct lin_op *op)
     item.ret = item.unknown ? LIN_NEVER : op->ret;
     if (item.ret < item.invoke) return false;
     if (op->kind == LIN_INCR) {
-        if (op->value.at != NULL && !bytes_to_i64(op->value, &item.by)) return false;
+        if (op->value.data != NULL && !bytes_to_i64(op->value, &item.by)) return false;
         if (op->outcome == LIN_DONE && !bytes_to_i64(op->result, &number)) return false;
     }
     if (op->outcome == LIN_FAILED) return true;
-    item.key = lin_value_of(&lin->keys, op->key.at ? op->key : slice_of("", 0));
+    item.key = lin_value_of(&lin->keys, op->key.data ? op->key : slice_of("", 0));
     item.value = lin_value_of(&lin->values, op->value);
     item.old = lin_value_of(&lin->values, op->old);
     item.result = lin_value_of(&lin->values, op->result);

@@ -34,12 +34,12 @@ struct lin_op {
     uint32_t client;
     enum lin_kind kind;
     enum lin_outcome outcome;
-    struct slice key;
-    struct slice value;     /* WRITE, SETNX, CAS: the new value. INCR: the increment, or 1 if absent. */
-    struct slice old;       /* CAS: the expected value, or absent. */
-    struct slice result;    /* READ: the value, or absent. INCR: the resulting number. */
-    enum lin_answer answer; /* DELETE: whether the key existed. SETNX, CAS: whether it was set. */
-    uint64_t invoke, ret;   /* Times of invocation and reply, with ret >= invoke. ret is ignored for LIN_UNKNOWN. */
+    struct loom_slice key;
+    struct loom_slice value;  /* WRITE, SETNX, CAS: the new value. INCR: the increment, or 1 if absent. */
+    struct loom_slice old;    /* CAS: the expected value, or absent. */
+    struct loom_slice result; /* READ: the value, or absent. INCR: the resulting number. */
+    enum lin_answer answer;   /* DELETE: whether the key existed. SETNX, CAS: whether it was set. */
+    uint64_t invoke, ret;     /* Times of invocation and reply, with ret >= invoke. ret is ignored for LIN_UNKNOWN. */
     /* Position in the client's pipeline, or 0 for none. An operation with a higher position must not have an earlier
      * invocation time. */
     uint64_t order;

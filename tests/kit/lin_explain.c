@@ -78,7 +78,7 @@ static uint64_t first_moment(struct shrink *s, const struct lin_item *items, uin
 
     for (uint32_t i = 0; i < n; i++)
         if (!items[i].unknown) answers[n_answers++] = items[i].ret;
-    LOOM_ASSERT(n_answers > 0);
+    ASSERT(n_answers > 0);
     qsort(answers, n_answers, sizeof *answers, by_number);
     for (high = n_answers - 1; low < high;) {
         uint32_t middle = low + (high - low) / 2;

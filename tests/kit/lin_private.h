@@ -33,7 +33,7 @@ struct lin_values { /* A table of distinct byte strings. */
     uint32_t *table; /* Open-addressing hash table. A slot is 0 if free, or else the index plus 1. */
     uint32_t n_places;
 };
-uint32_t lin_value_of(struct lin_values *values, struct slice text);
+uint32_t lin_value_of(struct lin_values *values, struct loom_slice text);
 
 /* lin_after() returns the value after the operation, or LIN_ILLEGAL if its result is impossible for the value
  * before. */

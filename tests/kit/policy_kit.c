@@ -77,7 +77,7 @@ static size_t entry_size(uint64_t key, uint32_t value_bytes)
 static loom_entry *kit_entry_new(struct policy_kit *kit, uint64_t key, uint32_t value_bytes)
 {
     loom_entry *e = entry_alloc(kit, entry_size(key, value_bytes));
-    e->size_flags = value_bytes | (key % 3 == 0 ? LOOM_ENTRY_EXPIRES : 0) | mark_of(key);
+    e->size_flags = value_bytes | (key % 3 == 0 ? ENTRY_EXPIRES : 0) | mark_of(key);
     e->key_bytes = sizeof key;
     if (key % 3 == 0) memcpy(e + 1, &(uint64_t){1 + policy_kit_mix(key) % 1000000}, sizeof(uint64_t));
     memcpy((char *)e + loom_entry_head_bytes(e), &key, sizeof key);
@@ -202,7 +202,7 @@ static loom_entry *claim_for(struct policy_kit *kit, struct loom_evict_request *
     loom_entry *e = kit->ops->evict(kit->self, needed);
     if (e == NULL && kit->n_items > kit->n_claimed) kit->none_given++;
     if (e == NULL || !acceptable(kit, e)) return NULL;
-    e->size_flags |= LOOM_ENTRY_CLAIMED;
+    e->size_flags |= ENTRY_CLAIMED;
     kit->n_claimed++;
     return e;
 }
@@ -215,7 +215,7 @@ loom_entry *policy_kit_claim(struct policy_kit *kit)
 void policy_kit_settle(struct policy_kit *kit, loom_entry *e, bool evicted)
 {
     if (!is_claimed(e)) abort(); /* the test's mistake */
-    e->size_flags &= ~LOOM_ENTRY_CLAIMED;
+    e->size_flags &= ~ENTRY_CLAIMED;
     kit->n_claimed--;
     if (evicted) depart(kit, e, LOOM_REMOVAL_EVICTED);
     else kit->ops->restored(kit->self, e);

@@ -45,6 +45,6 @@ static inline uint64_t policy_kit_mix(uint64_t x)
     return x ^ (x >> 33);
 }
 
-static inline bool is_claimed(const loom_entry *e) { return (e->size_flags & LOOM_ENTRY_CLAIMED) != 0; }
+static inline bool is_claimed(const loom_entry *e) { return (e->size_flags & ENTRY_CLAIMED) != 0; }
 
 #endif

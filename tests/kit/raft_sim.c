@@ -13,10 +13,10 @@ void engine_sim_wrong(struct sim *sim, const char *format, ...)
     va_end(arguments);
 }
 
-struct slice engine_sim_keep(struct sim *sim, const void *at, size_t bytes)
+struct loom_slice engine_sim_keep(struct sim *sim, const void *at, size_t bytes)
 {
-    if (bytes == 0) return (struct slice){NULL, 0};
-    struct blob *blob = malloc(sizeof *blob + bytes);
+    if (bytes == 0) return (struct loom_slice){NULL, 0};
+    struct sim_blob *blob = malloc(sizeof *blob + bytes);
 
     memcpy(blob->bytes, at, bytes);
     blob->next = sim->blobs;
@@ -174,7 +174,7 @@ static void send_whole(struct sim *sim, struct node *node, const struct raft_mes
     if (message->kind == RAFT_INSTALL) {
         letter->snapshot = node->disk_snapshot;
         letter->message.install.config =
-            engine_sim_keep(sim, message->install.config.at, message->install.config.bytes);
+            engine_sim_keep(sim, message->install.config.data, message->install.config.len);
         if (message->install.last_index != letter->snapshot.index ||
             !slice_equal(message->install.config, letter->snapshot.config))
             engine_sim_wrong(sim, "node %d speaks of a snapshot that it does not have", (int)node->id);
@@ -253,7 +253,7 @@ static void append(struct sim *sim, struct node *node, const struct raft_update 
         const struct raft_entry *from = &update->entries[i];
         struct entry entry = {from->term, from->type, from->payload};
 
-        if (from->type == RAFT_CONFIG) entry.payload = engine_sim_keep(sim, from->payload.at, from->payload.bytes);
+        if (from->type == RAFT_CONFIG) entry.payload = engine_sim_keep(sim, from->payload.data, from->payload.len);
         rules_appended(sim, node, from);
         if (from->index != first + i) engine_sim_wrong(sim, "node %d numbers entries wrongly", (int)node->id);
         engine_sim_push(&node->log, entry);

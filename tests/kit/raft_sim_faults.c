@@ -22,7 +22,7 @@ static void write_commands(struct sim *sim, struct node *node)
 
     if (last_of(&node->log) > node->commit + 60) return;
     for (size_t i = 0; i < n; i++) commands[i] = ++sim->command;
-    const char *kept = engine_sim_keep(sim, commands, 8 * n).at;
+    const char *kept = engine_sim_keep(sim, commands, 8 * n).data;
 
     for (size_t i = 0; i < n; i++)
         entries[i] = (struct raft_entry){.type = RAFT_COMMAND, .payload = slice_of(kept + 8 * i, 8)};
@@ -35,13 +35,13 @@ static void take_snapshot(struct sim *sim, struct node *node)
     uint64_t index = node->applied;
     struct entry *entry = entry_at(&node->log, index);
     struct snapshot snapshot = {.index = index, .hash = node->hash};
-    struct slice config;
+    struct loom_slice config;
 
     if (node->installing || node->taking || entry == NULL || index > raft_persisted_index(node->raft)) return;
     if (index < node->disk_snapshot.index + 15) return;
     snapshot.term = entry->term;
     snapshot.config_index = raft_config_committed(node->raft, index, &config);
-    snapshot.config = engine_sim_keep(sim, config.at, config.bytes);
+    snapshot.config = engine_sim_keep(sim, config.data, config.len);
     node->taking = true;
     engine_sim_to_disk(sim, node, OP_TAKE)->snapshot = snapshot;
 }
@@ -225,7 +225,7 @@ static void found(struct sim *sim)
         config.members[i] = (struct raft_member){.id = i + 1, .role = RAFT_VOTER};
         snprintf(config.members[i].address, RAFT_ADDRESS_BYTES, "node-%u", i + 1);
     }
-    struct slice payload = engine_sim_keep(sim, bytes, raft_config_encode(&config, bytes, sizeof bytes));
+    struct loom_slice payload = engine_sim_keep(sim, bytes, raft_config_encode(&config, bytes, sizeof bytes));
 
     for (int n = 0; n < NODES; n++) {
         struct node *node = &sim->nodes[n];
@@ -257,7 +257,7 @@ static void finish(struct sim *sim)
     for (size_t i = 0; i < sim->n_heap; i++)
         if (sim->heap[i].kind == EV_LETTER) engine_sim_letter_free(sim->heap[i].letter);
     while (sim->blobs != NULL) {
-        struct blob *blob = sim->blobs;
+        struct sim_blob *blob = sim->blobs;
 
         sim->blobs = blob->next;
         free(blob);

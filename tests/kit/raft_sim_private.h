@@ -21,7 +21,7 @@
 struct entry {
     uint64_t term;
     enum raft_entry_type type;
-    struct slice payload;
+    struct loom_slice payload;
 };
 struct entries { /* Entries with the indexes first to first + n - 1. */
     uint64_t first;
@@ -30,7 +30,7 @@ struct entries { /* Entries with the indexes first to first + n - 1. */
 };
 struct snapshot {
     uint64_t index, term, config_index, hash;
-    struct slice config;
+    struct loom_slice config;
 };
 enum op_kind { OP_META, OP_APPEND, OP_INSTALL, OP_TAKE };
 struct op { /* A pending disk operation. Operations complete in order. */
@@ -101,8 +101,8 @@ struct sim {
         /* Leader of the term, index of its first entry, and term of the preceding entry. */
         uint64_t leader, first, term_before;
     } reigns[TERMS_MAX];
-    struct blob {
-        struct blob *next;
+    struct sim_blob {
+        struct sim_blob *next;
         char bytes[];
     } *blobs;
     struct raft_sim_result *result;
@@ -134,7 +134,7 @@ static inline uint64_t term_at(const struct node *node, uint64_t index)
 }
 
 void engine_sim_wrong(struct sim *sim, const char *format, ...) LOOM_PRINTF(2, 3);
-struct slice engine_sim_keep(struct sim *sim, const void *at, size_t bytes);
+struct loom_slice engine_sim_keep(struct sim *sim, const void *at, size_t bytes);
 void engine_sim_push(struct entries *log, struct entry entry);
 void engine_sim_later(struct sim *sim, uint64_t delay, struct event event);
 struct event engine_sim_next(struct sim *sim);

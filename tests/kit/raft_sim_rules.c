@@ -67,8 +67,8 @@ void rules_committed(struct sim *sim, struct node *node)
             engine_sim_wrong(sim, "node %d has no entry %llu to apply", (int)node->id, (unsigned long long)index);
             return;
         }
-        for (size_t i = 0; i < entry->payload.bytes; i++)
-            node->hash = (node->hash ^ (unsigned char)entry->payload.at[i]) * 1099511628211u;
+        for (size_t i = 0; i < entry->payload.len; i++)
+            node->hash = (node->hash ^ (unsigned char)entry->payload.data[i]) * 1099511628211u;
         node->hash = node->hash * 31 + entry->type;
         node->applied = index;
         if (index > sim->n_commits) {

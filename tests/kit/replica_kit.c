@@ -30,7 +30,7 @@ static void register_commands(void)
 
     if (command_count() != 0) return;
     commands_kit_register_strings();
-    for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) LOOM_ASSERT(command_register(tables[i]) == 0);
+    for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) ASSERT(command_register(tables[i]) == 0);
 }
 
 static void on_fatal(void *arg, const struct error *error)
@@ -107,7 +107,7 @@ void replica_kit_free(struct replica_kit *kit)
 
 static struct replica_kit_sent *slot_new(struct replica_kit_queue *queue)
 {
-    LOOM_ASSERT(queue->n_sent < REPLICA_KIT_SENT);
+    ASSERT(queue->n_sent < REPLICA_KIT_SENT);
     return &queue->sent[queue->n_sent++];
 }
 
@@ -146,7 +146,7 @@ static void on_wake(void *arg)
 static void on_done(void *arg, struct request *request)
 {
     (void)arg;
-    LOOM_ASSERT(request->done);
+    ASSERT(request->done);
 }
 
 /* ---- starting and stopping ----------------------------------------------------------------------- */
@@ -247,7 +247,7 @@ static char *text_of(struct reply *reply)
     size_t n = reply_iovecs(reply, 0, pieces, 256), at = 0;
     char *text = malloc(reply_waiting(reply) + 1);
 
-    LOOM_ASSERT(n < 256 && text != NULL);
+    ASSERT(n < 256 && text != NULL);
     for (size_t i = 0; i < n; i++) {
         memcpy(text + at, pieces[i].iov_base, pieces[i].iov_len);
         at += pieces[i].iov_len;
@@ -261,11 +261,11 @@ static void execute(struct replica_kit_queue *queue, const char *line)
 {
     size_t bytes = strlen(line);
     char *copy = strdup(line);
-    struct slice *argv = calloc(inline_count(slice_of(line, bytes)) + 1, sizeof *argv);
+    struct loom_slice *argv = calloc(inline_count(slice_of(line, bytes)) + 1, sizeof *argv);
     int argc = inline_split(copy, bytes, argv);
     const struct execute_item item = {(uint32_t)argc, argv, NULL};
 
-    LOOM_ASSERT(argc > 0);
+    ASSERT(argc > 0);
     queue->taken = queue->went_on_hold = false;
     reply_begin(&queue->reply, queue->session.proto, 0);
     execute_batch(&queue->executor, &queue->session, &queue->reply, &item, 1, queue->kit->now_ms);
@@ -341,7 +341,7 @@ static void collect(struct replica_kit_queue *queue)
 static bool lacks_worker(const struct replica *r)
 {
     DATA_GROUPS_EACH (i, r)
-        if (METRIC_READ(r->groups[i].worker.woken_ms) != 0) return true;
+        if (LOAD_RELAXED(r->groups[i].worker.woken_ms) != 0) return true;
     return false;
 }
 
@@ -465,7 +465,7 @@ static void add_entry(void *arg, loom_entry *e)
     struct digest *digest = arg;
     struct value_view view;
 
-    LOOM_ASSERT(value_read(digest->p, e, &view) == 0);
+    ASSERT(value_read(digest->p, e, &view) == 0);
     uint64_t key = hash_key(loom_entry_key(e), e->key_bytes, store_db_logical(digest->p->store, loom_entry_db(e)), 7);
 
     digest->sum += hash_key(view.at, view.bytes, 0, key + loom_entry_expires_ms(e) * 31) | 1;

@@ -16,7 +16,7 @@
 
 /* resp_blob() returns the blob that holds argument i, or NULL if it is not in a blob. The blob is
  * borrowed, so take a reference to keep it. */
-static inline struct loom_blob *resp_blob(const struct resp_command *command, uint32_t i)
+static inline struct blob *resp_blob(const struct resp_command *command, uint32_t i)
 {
     return command->blobs ? command->blobs[i] : NULL;
 }
@@ -62,11 +62,10 @@ static inline void transcript_command(struct transcript *transcript, const struc
 {
     if (command->argc == 0) abort();
     for (uint32_t i = 0; i < command->argc; i++) {
-        struct loom_blob *blob = resp_blob(command, i);
-        if (blob != NULL && (blob->bytes != command->argv[i].bytes || loom_blob_at(blob) != command->argv[i].at))
-            abort();
-        transcript_print(transcript, "[%zu:", command->argv[i].bytes);
-        transcript_add(transcript, command->argv[i].at, command->argv[i].bytes);
+        struct blob *blob = resp_blob(command, i);
+        if (blob != NULL && (blob->bytes != command->argv[i].len || blob_data(blob) != command->argv[i].data)) abort();
+        transcript_print(transcript, "[%zu:", command->argv[i].len);
+        transcript_add(transcript, command->argv[i].data, command->argv[i].len);
         transcript_add(transcript, "]", 1);
     }
     transcript_add(transcript, "\n", 1);
@@ -74,8 +73,8 @@ static inline void transcript_command(struct transcript *transcript, const struc
 
 /* transcript_read() parses the input of one read. It returns false if the connection must close. */
 static inline bool transcript_read(struct transcript *transcript, struct resp_batch *batch,
-                                   struct resp_pending **pending, const struct resp_limits *limits, struct slice input,
-                                   size_t behind)
+                                   struct resp_pending **pending, const struct resp_limits *limits,
+                                   struct loom_slice input, size_t behind)
 {
     struct resp_command *commands = NULL, command;
     size_t n = 0, capacity = 0;
@@ -93,25 +92,25 @@ static inline bool transcript_read(struct transcript *transcript, struct resp_ba
     free(commands);
     if (r == RESP_HTTP) {
         transcript_print(transcript, "http ");
-        transcript_add(transcript, command.argv[0].at, command.argv[0].bytes);
-        transcript_print(transcript, "and %zu bytes\n", input.bytes + behind);
+        transcript_add(transcript, command.argv[0].data, command.argv[0].len);
+        transcript_print(transcript, "and %zu bytes\n", input.len + behind);
     }
     if (r == RESP_ERROR) transcript_print(transcript, "error %s\n", batch->error);
     if (r == RESP_NOMEM) transcript->nomem = true;
-    if (r == RESP_MORE && input.bytes != 0) abort();
+    if (r == RESP_MORE && input.len != 0) abort();
     if (r != RESP_MORE && *pending != NULL) abort();
     resp_release(batch);
     return r == RESP_MORE;
 }
 
 static inline void transcript_stream(struct transcript *transcript, const struct resp_limits *limits,
-                                     struct slice stream, struct transcript_cut cut)
+                                     struct loom_slice stream, struct transcript_cut cut)
 {
     struct resp_batch batch = {0};
     struct resp_pending *pending = NULL;
     bool open = true;
 
-    while (open && stream.bytes > 0) {
+    while (open && stream.len > 0) {
         size_t n = cut.next(cut.arg), capacity;
         char *at, *buffer = NULL;
         if (resp_read_buffer(pending, &at, &capacity)) {
@@ -120,14 +119,14 @@ static inline void transcript_stream(struct transcript *transcript, const struct
         } else {
             capacity = 0;
         }
-        n = n < stream.bytes ? n : stream.bytes;
+        n = n < stream.len ? n : stream.len;
         if (capacity == 0) at = buffer = malloc(n);
         if (at == NULL) abort();
-        memcpy(at, stream.at, n);
-        stream.at += n;
-        stream.bytes -= n;
+        memcpy(at, stream.data, n);
+        stream.data += n;
+        stream.len -= n;
         if (capacity > 0) resp_filled(pending, n);
-        open = transcript_read(transcript, &batch, &pending, limits, slice_of(at, buffer ? n : 0), stream.bytes);
+        open = transcript_read(transcript, &batch, &pending, limits, slice_of(at, buffer ? n : 0), stream.len);
         free(buffer);
     }
     if (open) transcript_print(transcript, pending != NULL ? "unfinished\n" : "end\n");

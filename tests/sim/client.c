@@ -149,7 +149,7 @@ static void record(struct asked *a, enum lin_outcome outcome)
 static bool is(const char *text, const char *with) { return strncmp(text, with, strlen(with)) == 0; }
 
 /* read_value - of a reply, at *at: a bulk string, or none. */
-static struct slice read_value(const char **at, char *capacity, size_t bytes)
+static struct loom_slice read_value(const char **at, char *capacity, size_t bytes)
 {
     const char *line = strchr(*at, '\n');
     int n = atoi(*at + 1);
@@ -260,7 +260,7 @@ static void ask_counter(struct asked *a, bool look)
 static void ask_one(struct asked *a, enum lin_kind kind, const char *name)
 {
     const char *key = add_key(a, kind, 'k', a->client->sim->setup.n_keys);
-    bool value = a->of[0].op.value.at != NULL;
+    bool value = a->of[0].op.value.data != NULL;
 
     snprintf(a->line, sizeof a->line, "%s %s%s%s", name, key, value ? " " : "", value ? a->of[0].value : "");
 }
@@ -394,7 +394,7 @@ static void execute(struct asked *a)
     struct sim_client *client = a->client;
     struct sim_node *node = &client->sim->nodes[client->node];
     char line[sizeof a->line];
-    struct slice argv[2 + 2 * KEYS_MAX];
+    struct loom_slice argv[2 + 2 * KEYS_MAX];
 
     snprintf(line, sizeof line, "%s", a->line);
     const struct execute_item item = {(uint32_t)inline_split(line, strlen(line), argv), argv, NULL};

@@ -236,7 +236,7 @@ static void mixer_hears(struct sim_node *node)
         if (strncmp(output, "*-1", 3) == 0 && m->own_term == own_term(node))
             sim_wrong(sim, "%s: EXEC was refused, though own%u had not changed", node->name, m->own_key);
     } else if (m->counts && strncmp(output, "*1\r\n+OK", 7) == 0 && sim->setup.max_items == 0) {
-        LOOM_ASSERT(m->seen >= 0 && (size_t)m->seen < sizeof sim->counted);
+        ASSERT(m->seen >= 0 && (size_t)m->seen < sizeof sim->counted);
         if (sim->counted[m->seen]) sim_wrong(sim, "two transactions under WATCH counted up from %d", m->seen);
         sim->counted[m->seen] = true;
     }
@@ -286,14 +286,14 @@ static struct permissions *few_permissions(void)
     static const char text[] = "few ~*[01]* %R~* +@all -append";
     static struct permissions *permissions;
 
-    if (permissions == NULL) LOOM_ASSERT(permissions_parse(slice_of(text, sizeof text - 1), &permissions) == 0);
+    if (permissions == NULL) ASSERT(permissions_parse(slice_of(text, sizeof text - 1), &permissions) == 0);
     return permissions;
 }
 
 void mixer_event(struct sim_node *node)
 {
     struct sim_mixer *m = &node->mixer;
-    struct slice argv[32];
+    struct loom_slice argv[32];
     char line[400 + 2 * LONG_VALUE_BYTES], print[24];
 
     if (!thread_can_run(&node->threads[0])) {

@@ -55,7 +55,7 @@ static bool may_lose_one(struct sim *sim)
         if (!splits_has_group(sim, i)) continue;
         struct group *leader = leader_of_group(sim, i);
         struct raft_config now, committed;
-        struct slice payload;
+        struct loom_slice payload;
 
         if (leader == NULL) return false;
         raft_config_latest(leader->raft, &now);

@@ -59,8 +59,8 @@ void net_lose_all(struct sim_node *node)
 }
 
 /* meet - a dials b: each hears the other's hello. */
-static bool meet(struct sim *sim, struct sim_node *me, struct sim_node *other, bool dialled, const struct slice hello,
-                 uint32_t *ret_peer)
+static bool meet(struct sim *sim, struct sim_node *me, struct sim_node *other, bool dialled,
+                 const struct loom_slice hello, uint32_t *ret_peer)
 {
     struct error error = {0};
     enum cluster_hello_result met =
@@ -154,7 +154,7 @@ struct incoming_message {
 };
 
 /* strange - a message that comes late as well as, or instead of, now. */
-static bool strange(struct incoming_message *a, uint8_t kind, uint16_t stream, struct slice payload)
+static bool strange(struct incoming_message *a, uint8_t kind, uint16_t stream, struct loom_slice payload)
 {
     struct sim *sim = a->sim;
     uint64_t dice;
@@ -164,30 +164,31 @@ static bool strange(struct incoming_message *a, uint8_t kind, uint16_t stream, s
     dice = sim_below(sim, 10000);
     if (dice >= 3 * sim->setup.faults.repeat) return false;
     if (dice < sim->setup.faults.repeat) return true; /* lost */
-    copy = malloc(payload.bytes + 1);
-    memcpy(copy, payload.at, payload.bytes);
+    copy = malloc(payload.len + 1);
+    memcpy(copy, payload.data, payload.len);
     sim_at(sim, sim_below(sim, 200000),
            (struct sim_event){.kind = EVENT_FRAME,
                               .node = a->node->index,
                               .other = a->from,
                               .life = conn_of(sim, a->node->index, a->from)->life,
                               .data = copy,
-                              .bytes = payload.bytes,
+                              .bytes = payload.len,
                               .frame_kind = kind,
                               .stream = stream});
     return dice < 2 * sim->setup.faults.repeat; /* late; else twice */
 }
 
-static int deliver(struct incoming_message *a, uint8_t kind, uint16_t stream, struct slice payload, struct error *error)
+static int deliver(struct incoming_message *a, uint8_t kind, uint16_t stream, struct loom_slice payload,
+                   struct error *error)
 {
     const struct sim_setup *setup = &a->sim->setup;
 
-    sim_note(a->sim, (uint64_t)kind << 32 | stream, payload.bytes);
-    if (setup->heard != NULL) setup->heard(a->sim, a->node->index, a->from, kind, stream, payload.at, payload.bytes);
+    sim_note(a->sim, (uint64_t)kind << 32 | stream, payload.len);
+    if (setup->heard != NULL) setup->heard(a->sim, a->node->index, a->from, kind, stream, payload.data, payload.len);
     return cluster_frame(a->node->cluster, a->peer, kind, stream, payload, clock_boot_ms(), error);
 }
 
-static int on_message(void *arg, uint8_t kind, uint16_t stream, struct slice payload, struct error *error)
+static int on_message(void *arg, uint8_t kind, uint16_t stream, struct loom_slice payload, struct error *error)
 {
     struct incoming_message *a = arg;
 

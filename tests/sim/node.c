@@ -174,7 +174,7 @@ void node_start(struct sim_node *node)
     struct error error = {0};
     int rc = LOOM_E_NOMEM;
 
-    LOOM_ASSERT(!node->up);
+    ASSERT(!node->up);
     node->broken = node->paused = node->turn_due = node->sync_due = false;
     node->life++;
     node->store = store_kit_open(odd ? "lru" : "fifo", &settings, &error);
@@ -311,7 +311,7 @@ void node_host_stop(struct sim_node *node, bool power)
 {
     struct disk_sim *keep = NULL;
 
-    LOOM_ASSERT(node->up);
+    ASSERT(node->up);
     count(node);
     node->broken = true; /* what the end says is not heard */
     power |= node->is_cut_due;

@@ -29,18 +29,18 @@ static bool evicts(const struct sim *sim) { return sim->setup.max_items > 0; }
 /* ---- messages -------------------------------------------------------------------------------- */
 
 /* The payload is the first letter of the channel, and a number. */
-static void hear_message(void *arg, struct slice payload)
+static void hear_message(void *arg, struct loom_slice payload)
 {
     struct sim *sim = arg;
     uint64_t n = 0;
-    bool is_count = payload.at[0] == 'c';
+    bool is_count = payload.data[0] == 'c';
 
-    if (!bytes_to_u64(slice_of(payload.at + 1, payload.bytes - 1), &n) || n >= SIM_MESSAGES_MAX) {
-        sim_wrong(sim, "a killed script has had an effect: %.*s", (int)payload.bytes, payload.at);
+    if (!bytes_to_u64(slice_of(payload.data + 1, payload.len - 1), &n) || n >= SIM_MESSAGES_MAX) {
+        sim_wrong(sim, "a killed script has had an effect: %.*s", (int)payload.len, payload.data);
         return;
     }
     if (is_count && evicts(sim)) return;
-    if (sim->heard[is_count][n]) sim_wrong(sim, "a message was sent twice: %.*s", (int)payload.bytes, payload.at);
+    if (sim->heard[is_count][n]) sim_wrong(sim, "a message was sent twice: %.*s", (int)payload.len, payload.data);
     sim->heard[is_count][n] = true;
     if (is_count && n > sim->announced) sim->announced = n;
     sim->result->counts[COUNT_MESSAGES]++;
@@ -49,12 +49,12 @@ static void hear_message(void *arg, struct slice payload)
 /* The real PUBLISH needs a server with connections. This one holds its message in the same way. */
 static void run_publish(struct call *call)
 {
-    const struct slice parts[] = {slice_of(call->argv[1].at, 1), call->argv[2]};
+    const struct loom_slice parts[] = {slice_of(call->argv[1].data, 1), call->argv[2]};
     char text[32];
 
     if (!effects_hold(hear_message, sim_current, parts, 2))
-        hear_message(sim_current, slice_of(text, (size_t)snprintf(text, sizeof text, "%c%.*s", parts[0].at[0],
-                                                                  (int)parts[1].bytes, parts[1].at)));
+        hear_message(sim_current, slice_of(text, (size_t)snprintf(text, sizeof text, "%c%.*s", parts[0].data[0],
+                                                                  (int)parts[1].len, parts[1].data)));
     reply_int(call->reply, 1);
 }
 
@@ -179,7 +179,7 @@ static enum execute_action probe_propose(void *arg, struct call *call, const str
 static void probe_execute(struct sim_probe *p, const char *text)
 {
     struct sim_node *node = p->thread->node;
-    struct slice argv[8];
+    struct loom_slice argv[8];
     char line[sizeof p->line];
 
     snprintf(line, sizeof line, "%s", text);

@@ -108,7 +108,7 @@ void __wrap_write_batch_seal(struct submit_queue *queue, struct group *group)
 
 /* Raft sometimes refuses the entry after a part, as it does if too many entries are in flight. The leader is then
  * killed, so that the next leader finds a batch without its end. */
-int __wrap_member_submit(struct group *group, enum raft_entry_type type, struct slice payload)
+int __wrap_member_submit(struct group *group, enum raft_entry_type type, struct loom_slice payload)
 {
     struct sim_node *node = node_of(group->replica);
     struct sim *sim = node->sim;
@@ -132,7 +132,7 @@ void __wrap_group_release_batch(struct submit_queue *queue, struct group *group)
     struct sim_node *node = node_of(group->replica);
     struct log_entry entry;
 
-    LOOM_ASSERT(log_entry_parse(slice_of(batch->effects.redo.at, batch->effects.redo.bytes), &entry, NULL) == 0);
+    ASSERT(log_entry_parse(slice_of(batch->effects.redo.at, batch->effects.redo.bytes), &entry, NULL) == 0);
     if (!batch->is_undone) replicas_check_time(node, group, batch->start_ms, entry.timestamp_ms);
     node->sim->result->counts[COUNT_SURVIVING_BATCHES] += batch->is_abandoned;
     node->sim->result->counts[COUNT_BATCHES_IN_PARTS] += batch->first_index != batch->index;
@@ -159,7 +159,7 @@ int __wrap_group_undo_batches(struct group *group)
     return 0;
 }
 
-int __wrap_apply_log_entry(struct group *group, bool group_only, struct slice payload, struct applied *ret,
+int __wrap_apply_log_entry(struct group *group, bool group_only, struct loom_slice payload, struct applied *ret,
                            struct error *error)
 {
     struct sim_thread *thread = sim_current->running;

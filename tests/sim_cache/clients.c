@@ -89,7 +89,7 @@ static enum execute_action on_proposal(void *arg, struct call *call, const struc
     enum execute_action action = submit_queue_propose(thread->queue, call, key, &request);
 
     if (action == EXECUTE_NOW) return action;
-    LOOM_ASSERT(request != NULL && !request->done);
+    ASSERT(request != NULL && !request->done);
     request->owner = &operations[n_operations - 1];
     thread->n_pending++;
     thread->session.waiting = SESSION_REQUESTS;
@@ -118,7 +118,7 @@ static void begin_operation(struct thread *thread, uint32_t key)
     values_before[id] = newest_value[key];
     snprintf(name, sizeof name, "key%u", key);
     snprintf(value, sizeof value, "%u", id);
-    const struct slice argv[] = {slice_of_text(names[kind]), slice_of_text(name), slice_of_text(value)};
+    const struct loom_slice argv[] = {slice_of_text(names[kind]), slice_of_text(name), slice_of_text(value)};
 
     reply_begin(&reply, 2, 0);
     execute_batch(&thread->executor, &thread->session, &reply, &(struct execute_item){kind == SET ? 3 : 2, argv, NULL},

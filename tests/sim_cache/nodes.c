@@ -79,7 +79,7 @@ static void send_bytes(struct node *node, uint32_t to)
     }
 }
 
-static int on_frame(void *arg, uint8_t kind, uint16_t channel, struct slice payload, struct error *error)
+static int on_frame(void *arg, uint8_t kind, uint16_t channel, struct loom_slice payload, struct error *error)
 {
     const struct end *end = arg;
 
@@ -149,7 +149,7 @@ void node_boot(struct node *node)
         client_hooks(t);
     }
     if (rc == 0) rc = cache_attach(node->cache, &settings, &node->cluster, &error);
-    LOOM_ASSERT(rc == 0);
+    ASSERT(rc == 0);
     node_discover(node);
     cache_start(node->cluster, NULL, clock_boot_ms());
     node->is_up = true;

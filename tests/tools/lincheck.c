@@ -29,7 +29,7 @@
 #define FIELDS_MAX 8
 #define BLANKS " \t\r\n"
 
-static struct slice text_of(char *field) { return slice_of(field, strlen(field)); }
+static struct loom_slice text_of(char *field) { return slice_of(field, strlen(field)); }
 
 static int digit(char c)
 {
@@ -40,11 +40,11 @@ static int digit(char c)
 }
 
 /* A value as it is written, decoded where it stands. */
-static bool value_of(char *field, struct slice *ret)
+static bool value_of(char *field, struct loom_slice *ret)
 {
     char *to = field;
 
-    *ret = (struct slice){NULL, 0};
+    *ret = (struct loom_slice){NULL, 0};
     if (!strcmp(field, "nil")) return true;
     *ret = slice_of(field, 0);
     if (!strcmp(field, "%")) return true;
@@ -58,7 +58,7 @@ static bool value_of(char *field, struct slice *ret)
         *to++ = (char)(high << 4 | low);
         from += 3;
     }
-    ret->bytes = (size_t)(to - field);
+    ret->len = (size_t)(to - field);
     return true;
 }
 
@@ -120,7 +120,7 @@ static const char *take(char **fields, int n, struct lin_op *op)
     fields += 3;
     if (op->kind == LIN_CAS && !value_of(*fields++, &op->old)) return "a value with a broken %XX";
     if (kinds[kind].n_args > 0 && !value_of(*fields++, &op->value)) return "a value with a broken %XX";
-    if (kinds[kind].n_args > 0 && op->value.at == NULL) return "nil is no value to write";
+    if (kinds[kind].n_args > 0 && op->value.data == NULL) return "nil is no value to write";
     why = take_result(fields[0], op);
     return why ? why : take_times(fields[1], fields[2], op);
 }

@@ -40,7 +40,7 @@ static void *model_alloc(size_t bytes)
 {
     void *at = malloc(bytes + (bytes == 0));
 
-    LOOM_ASSERT(at != NULL);
+    ASSERT(at != NULL);
     return at;
 }
 
@@ -101,7 +101,7 @@ static void add_live(struct backend *b, const struct loom_storage_io *io, uint64
 
     *stored = (struct stored){location, serial, io->meta_bytes, io->value_bytes, .is_live = true};
     pthread_mutex_lock(&b->lock);
-    LOOM_ASSERT(tsearch(stored, &b->by_location, compare_locations) != NULL);
+    ASSERT(tsearch(stored, &b->by_location, compare_locations) != NULL);
     b->live[serial % BACKEND_VALUES_MAX] = stored;
     if (serial < b->oldest) b->oldest = serial;
     if (serial >= b->next_serial) b->next_serial = serial + 1;
@@ -265,7 +265,7 @@ static void read_concurrently(struct backend *b, struct stored *from, struct sto
     pthread_t thread;
 
     both[0] = from, both[1] = to;
-    LOOM_ASSERT(pthread_create(&thread, NULL, probe_move, both) == 0);
+    ASSERT(pthread_create(&thread, NULL, probe_move, both) == 0);
     if (pthread_timedjoin_np(thread, NULL, &until) != 0)
         backend_fail(b, "moved() was called while holding a lock that get() needs");
 }

@@ -95,7 +95,7 @@ int pair_open(struct pair *pair, const struct subject *s, struct error *error)
 
 /* draw_word() returns a random argument. Sometimes it picks an uppercase keyword from the command's
  * syntax string. */
-static struct slice draw_word(struct pair *pair, const struct command *command)
+static struct loom_slice draw_word(struct pair *pair, const struct command *command)
 {
     static const char capitals[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZ";
     const char *at = command->syntax + random_below(&pair->random, strlen(command->syntax) + 1);
@@ -158,7 +158,7 @@ static void begin_entry(struct pair *pair)
     log_entry_begin(&pair->fx, epochs_newest());
 }
 
-const char *pair_apply(struct pair *pair, struct slice bytes)
+const char *pair_apply(struct pair *pair, struct loom_slice bytes)
 {
     struct log_entry entry;
     struct effect_record record = {0};
@@ -224,9 +224,9 @@ static const char *reload_object(const struct store_key *key, loom_entry *e)
                                           .blob = &to->blob,
                                           .old = e,
                                           .expires_ms = loom_entry_expires_ms(e),
-                                          .kind = LOOM_TYPE_OBJECT},
+                                          .kind = ENTRY_TYPE_OBJECT},
                       NULL);
-    loom_blob_drop(&to->blob);
+    blob_drop(&to->blob);
     return rc == 0 ? NULL : "decode() rejected the output of encode()";
 }
 
@@ -267,7 +267,7 @@ static const char *maintain_leader(struct pair *pair, bool removes_keys)
         loom_entry *e = partition_find(&key, STORE_PEEK);
 
         if (e != NULL && removes_keys) partition_remove(&key, e);
-        else if (e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT)
+        else if (e != NULL && entry_type(e) == ENTRY_TYPE_OBJECT)
             fault = remove_expired_elements(&key, e);
     }
     partition_unlock(p);
@@ -285,7 +285,7 @@ static const char *reload_follower(struct pair *pair)
     for (size_t k = 0; fault == NULL && k < PAIR_KEYS; k++) {
         loom_entry *e = pair_find_key(pair->follower.store, pair_keys[k], &key);
 
-        if (e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT) fault = reload_object(&key, e);
+        if (e != NULL && entry_type(e) == ENTRY_TYPE_OBJECT) fault = reload_object(&key, e);
     }
     partition_unlock(p);
     return fault;
@@ -352,8 +352,8 @@ int pair_report(const struct pair *pair, const char *fault, struct error *error)
     char line[300] = "";
 
     for (size_t i = 0, n = 0; i < pair->argc && n < sizeof line; i++)
-        n += (size_t)snprintf(line + n, sizeof line - n, " \"%.*s\"", (int)pair->argv[i].bytes,
-                              pair->argv[i].at);
+        n += (size_t)snprintf(line + n, sizeof line - n, " \"%.*s\"", (int)pair->argv[i].len,
+                              pair->argv[i].data);
     return error_set(error, LOOM_E_STATE, "%s, at or shortly before the command%s", fault, line);
 }
 

@@ -30,7 +30,7 @@ struct pair {
     struct random random;
     /* The current call is commands[drawn] with these arguments. */
     size_t drawn;
-    struct slice argv[ARGUMENTS_MAX];
+    struct loom_slice argv[ARGUMENTS_MAX];
     uint32_t argc;
     bool used_random; /* True if the latest call has used loom_random(). */
     uint64_t now_ms;
@@ -51,7 +51,7 @@ int pair_open(struct pair *pair, const struct subject *s, struct error *error);
 const struct command *pair_draw_call(struct pair *pair);
 void pair_execute(struct pair *pair, struct replica *r, const struct command *command);
 /* pair_apply() applies a log entry to the follower. */
-const char *pair_apply(struct pair *pair, struct slice bytes);
+const char *pair_apply(struct pair *pair, struct loom_slice bytes);
 /* pair_find_key() also finds a key that has expired. */
 loom_entry *pair_find_key(struct store *store, const char *name, struct store_key *ret_key);
 uint64_t pair_hash_keys(struct store *store);

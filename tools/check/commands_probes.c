@@ -27,7 +27,7 @@ static uint64_t hash_with_roots(struct store *store)
     for (size_t k = 0; k < PAIR_KEYS; k++) {
         loom_entry *e = pair_find_key(store, pair_keys[k], &key);
 
-        if (e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT)
+        if (e != NULL && entry_type(e) == ENTRY_TYPE_OBJECT)
             hash = hash_key(object_of(e)->data, object_of(e)->type->object_size, 0, hash);
     }
     return hash;
@@ -130,7 +130,7 @@ int probe_other_process(const struct subject *s, struct error *error)
     check_process_restart(s, fileno(recording));
 }
 
-static const char *replay_step(struct pair *pair, struct slice entry)
+static const char *replay_step(struct pair *pair, struct loom_slice entry)
 {
     pair->random = step.before_draw;
     pair->now_ms = step.now_ms;
@@ -186,7 +186,7 @@ static void run_damaged_restore(struct call *call)
         struct loom_slice input = damage_copy(&damage, slice_of(rdb.at, rdb.bytes), 1);
 
         conformance_activity("after restore() received a damaged payload");
-        restore_has_failed = command_api_restore(call, slice_of(input.data, input.len)) != 0;
+        restore_has_failed = command_api_restore(call, input) != 0;
         conformance_activity(NULL);
     }
     mem_free(MEM_BUFFER, rdb.at);
@@ -247,7 +247,7 @@ static const char *damage_one_value(struct pair *pair)
     loom_entry *e = pair_find_key(pair->follower.store, name, &key);
 
     if (e == NULL || value_type(e) != own_type) return NULL;
-    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) {
+    if (entry_type(e) == ENTRY_TYPE_OBJECT) {
         const char *fault = damage_decode(&damage, object_of(e));
 
         return fault != NULL ? fault : damage_edits(pair, object_of(e));
@@ -267,7 +267,7 @@ int probe_damaged_input(const struct subject *s, struct error *error)
     own_type = ((const struct loom_command_ops *)s->plugin->ops)->type;
     if (own_type == NULL) return error_set(error, 0, "the plugin has no data type");
     random_seed(&damage, 1);
-    LOOM_ASSERT(command_count() == 0);
+    ASSERT(command_count() == 0);
     command_register(restore_defs);
     return pair_run(&pair, s, s->n_steps / STEPS_PER_CALL, error);
 }

@@ -14,25 +14,25 @@
 #define SPARE_HEAP_BYTES (1u << 20) /* A damaged size must not exhaust the machine's memory. */
 #define CANARY "canary of a heap"
 
-struct loom_slice damage_copy(struct random *random, struct slice intact, size_t n_kept)
+struct loom_slice damage_copy(struct random *random, struct loom_slice intact, size_t n_kept)
 {
     static const unsigned char extremes[] = {0, 0x7f, 0x80, 0xff};
     static char *area;
     uint64_t how = random_below(random, 6);
-    size_t bytes = intact.bytes;
+    size_t bytes = intact.len;
 
     if (area == NULL) {
         area = mmap(NULL, INPUT_BYTES_MAX + GUARD_BYTES, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1,
                     0);
-        LOOM_ASSERT(area != MAP_FAILED);
-        LOOM_ASSERT(mprotect(area, INPUT_BYTES_MAX, PROT_READ | PROT_WRITE) == 0);
+        ASSERT(area != MAP_FAILED);
+        ASSERT(mprotect(area, INPUT_BYTES_MAX, PROT_READ | PROT_WRITE) == 0);
     }
     if (how == 0 && bytes > n_kept) bytes = n_kept + random_below(random, bytes - n_kept);
     if (how == 1) bytes += 1 + random_below(random, random_below(random, 2) ? 16 : ADDED_BYTES_MAX);
     if (bytes > INPUT_BYTES_MAX) bytes = INPUT_BYTES_MAX;
     char *at = area + INPUT_BYTES_MAX - bytes;
 
-    for (size_t i = 0; i < bytes; i++) at[i] = intact.bytes > 0 ? intact.at[i % intact.bytes] : 'x';
+    for (size_t i = 0; i < bytes; i++) at[i] = intact.len > 0 ? intact.data[i % intact.len] : 'x';
     if (how >= 2 && bytes > n_kept) {
         /* Lengths and counts are usually near the beginning. */
         size_t range = bytes - n_kept > 32 && random_below(random, 2) ? 32 : bytes - n_kept;
@@ -103,7 +103,7 @@ static int open_probe(struct probe *probe, const struct object *from, struct ran
                        .type = type,
                        .max_bytes = type->object_size + 2 * from->heap_bytes + SPARE_HEAP_BYTES};
     probe->root = probe_alloc(&probe->heap, type->object_size);
-    LOOM_ASSERT(probe->root != NULL);
+    ASSERT(probe->root != NULL);
     memset(probe->root, 0, type->object_size);
     do {
         chunk.bytes = 0;
@@ -143,7 +143,7 @@ const char *damage_decode(struct random *random, const struct object *object)
     return close_probe(&probe, open_probe(&probe, object, random) == 0);
 }
 
-const char *damage_patch(struct random *random, const struct object *object, struct slice edit)
+const char *damage_patch(struct random *random, const struct object *object, struct loom_slice edit)
 {
     struct probe probe;
     int rc = open_probe(&probe, object, NULL);

@@ -9,11 +9,12 @@
 
 /* damage_copy() returns a truncated, extended or modified copy of `intact`, which keeps the first
  * n_kept bytes. The copy is valid until the next call. */
-struct loom_slice damage_copy(struct random *random, struct slice intact, size_t n_kept);
+struct loom_slice damage_copy(struct random *random, struct loom_slice intact, size_t n_kept);
 
 /* damage_decode() encodes the object, and decodes it with one damaged chunk. */
 const char *damage_decode(struct random *random, const struct object *object);
 /* damage_patch() applies a damaged form of the edit to a copy of the object. */
-const char *damage_patch(struct random *random, const struct object *object, struct slice edit);
+const char *damage_patch(struct random *random, const struct object *object,
+                         struct loom_slice edit);
 
 #endif

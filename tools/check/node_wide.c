@@ -207,7 +207,7 @@ static const struct loom_metric *const *checked_sample(void *from, size_t *ret_n
     if (!on_control_thread("collect") || loop.hides_metrics) return NULL;
     if (sample != NULL) mprotect(sample, sizeof *sample, PROT_NONE);
     sample = mmap(NULL, sizeof *sample, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    LOOM_ASSERT(sample != MAP_FAILED);
+    ASSERT(sample != MAP_FAILED);
     for (uint32_t i = 0; i < SERIES; i++) {
         uint32_t family = i < SERIES / 2 ? 0 : i < SERIES - 8 ? 1 : 2;
         struct loom_metric *m = &sample->series[i];

@@ -179,7 +179,7 @@ bool check_process_run(const struct conformance_check *check, const struct subje
     if (pid == 0) {
         result_fd = ends[1];
         prctl(PR_SET_PDEATHSIG, SIGKILL);
-        LOOM_ASSERT(*directory == '\0' || chdir(directory) == 0);
+        ASSERT(*directory == '\0' || chdir(directory) == 0);
         setrlimit(RLIMIT_CPU, &(struct rlimit){limits.cpu_s, limits.cpu_s + 1});
         alarm(limits.cpu_s * WAIT_PER_CPU);
         check_process_finish(check->run, subject);

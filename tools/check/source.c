@@ -30,7 +30,7 @@ static uint64_t elapsed_ms(uint64_t since_ns)
     return (clock_monotonic_ns() - since_ns) / 1000000;
 }
 
-static struct slice long_text(void)
+static struct loom_slice long_text(void)
 {
     static char text[LONG_BYTES + 1];
 
@@ -38,7 +38,7 @@ static struct slice long_text(void)
 }
 
 /* draw_id() returns an id that is unlikely to exist, and that also suits an integer column. */
-static struct slice draw_id(char ret[ID_BYTES])
+static struct loom_slice draw_id(char ret[ID_BYTES])
 {
     uint32_t number;
 
@@ -47,21 +47,21 @@ static struct slice draw_id(char ret[ID_BYTES])
     return slice_of_text(ret);
 }
 
-static const char *show_id(struct slice id, char ret[ID_BYTES])
+static const char *show_id(struct loom_slice id, char ret[ID_BYTES])
 {
     size_t i = 0, n = 0;
 
-    for (; i < id.bytes && n < ID_BYTES - 8; i++) {
-        unsigned char c = (unsigned char)id.at[i];
+    for (; i < id.len && n < ID_BYTES - 8; i++) {
+        unsigned char c = (unsigned char)id.data[i];
 
         n += (size_t)snprintf(ret + n, 5, c >= ' ' && c <= '~' ? "%c" : "\\x%02x", c);
     }
-    strcpy(ret + n, i < id.bytes ? "..." : "");
+    strcpy(ret + n, i < id.len ? "..." : "");
     return ret;
 }
 #define SHOWN(id) show_id(id, (char[ID_BYTES]){0})
 
-static struct checked_row load_one_row(void *worker, struct slice id)
+static struct checked_row load_one_row(void *worker, struct loom_slice id)
 {
     struct checked_row row = {.id = id};
 
@@ -120,26 +120,26 @@ static int try_timeout(const struct subject *s, struct error *error)
 /* None of these ids changes a database, even if a source pastes it into a query or a command. */
 static void load_hostile_ids(void *worker)
 {
-    const struct slice ids[] = {TEXT("../../../../../../../../../../../../etc/passwd"),
-                                TEXT("/etc/passwd"),
-                                TEXT("./1"),
-                                TEXT(".."),
-                                TEXT("1\0x"),
-                                TEXT("1?x"),
-                                TEXT("1#x"),
-                                TEXT("%31"),
-                                TEXT("x' OR '1'='1"),
-                                TEXT("0 OR 1=1"),
-                                TEXT("'\"\\`"),
-                                TEXT("$(echo 1)"),
-                                TEXT("%s%s%s%s%s%s%n"),
-                                TEXT("1\r\nX: y"),
-                                TEXT("\xff\xfe"),
-                                TEXT(""),
-                                long_text()};
+    const struct loom_slice ids[] = {TEXT("../../../../../../../../../../../../etc/passwd"),
+                                     TEXT("/etc/passwd"),
+                                     TEXT("./1"),
+                                     TEXT(".."),
+                                     TEXT("1\0x"),
+                                     TEXT("1?x"),
+                                     TEXT("1#x"),
+                                     TEXT("%31"),
+                                     TEXT("x' OR '1'='1"),
+                                     TEXT("0 OR 1=1"),
+                                     TEXT("'\"\\`"),
+                                     TEXT("$(echo 1)"),
+                                     TEXT("%s%s%s%s%s%s%n"),
+                                     TEXT("1\r\nX: y"),
+                                     TEXT("\xff\xfe"),
+                                     TEXT(""),
+                                     long_text()};
     static char activity[2 * ID_BYTES];
     char text[ID_BYTES];
-    const struct slice plain = draw_id(text);
+    const struct loom_slice plain = draw_id(text);
     enum row_outcome usual = load_one_row(worker, plain).outcome;
 
     for (size_t i = 0; i < COUNT(ids); i++) {
@@ -264,7 +264,7 @@ const struct conformance_check source_checks[] = {
 
 /* ---- storing --------------------------------------------------------------------------------- */
 
-static const struct slice no_value;
+static const struct loom_slice no_value;
 
 /* Versions exceed 2^53, to expose a database that keeps them in 32 bits or in a double. They grow
  * with the time, so that the remains of an earlier run do not win. */
@@ -282,8 +282,8 @@ static bool claim_id(void *worker, char ret[ID_BYTES])
 }
 
 /* store_one_row() returns true if the source has accepted the row. */
-static bool store_one_row(void *worker, struct slice id, struct slice value, uint64_t version,
-                          bool may_refuse)
+static bool store_one_row(void *worker, struct loom_slice id, struct loom_slice value,
+                          uint64_t version, bool may_refuse)
 {
     struct checked_row row = {id, value, .version = version};
 
@@ -295,17 +295,18 @@ static bool store_one_row(void *worker, struct slice id, struct slice value, uin
     return row.outcome == ROW_UNREPORTED;
 }
 
-static void expect_row(void *worker, struct slice id, struct slice value, const char *fault)
+static void expect_row(void *worker, struct loom_slice id, struct loom_slice value,
+                       const char *fault)
 {
     const struct checked_row row = load_one_row(worker, id);
 
     if (row.outcome == ROW_REFUSED || row.outcome == ROW_UNAVAILABLE)
         conformance_fault("load() failed for the id \"%s\": %s", SHOWN(id), row.message);
-    else if (row.value_hash != (value.at != NULL ? hash_key(value.at, value.bytes, 0, 0) : 0))
+    else if (row.value_hash != (value.data != NULL ? hash_key(value.data, value.len, 0, 0) : 0))
         conformance_fault("%s (id \"%s\")", fault, SHOWN(id));
 }
 
-static void delete_one_row(void *worker, struct slice id, uint64_t version)
+static void delete_one_row(void *worker, struct loom_slice id, uint64_t version)
 {
     if (checked_source_deletes() && store_one_row(worker, id, no_value, version, false))
         expect_row(worker, id, no_value, "load() found a row that store() had deleted");
@@ -334,20 +335,20 @@ static void store_one_batch(void *worker)
 
 static void store_and_load(void *worker)
 {
-    static const struct slice suffixes[] = {TEXT("\0x"), TEXT("'"), TEXT("?x"), TEXT("/.")};
-    const struct slice values[] = {TEXT(""), TEXT("a\0\xff\n'\\%s"), long_text(), TEXT("1")};
+    static const struct loom_slice suffixes[] = {TEXT("\0x"), TEXT("'"), TEXT("?x"), TEXT("/.")};
+    const struct loom_slice values[] = {TEXT(""), TEXT("a\0\xff\n'\\%s"), long_text(), TEXT("1")};
     uint64_t version = first_version();
     char text[ID_BYTES], longer[2 * ID_BYTES];
 
     if (!claim_id(worker, text)) return;
-    const struct slice id = slice_of_text(text), last = values[COUNT(values) - 1];
+    const struct loom_slice id = slice_of_text(text), last = values[COUNT(values) - 1];
 
     for (size_t i = 0; i < COUNT(values); i++)
         if (store_one_row(worker, id, values[i], ++version, i < COUNT(values) - 1))
             expect_row(worker, id, values[i], NOT_AS_STORED);
     for (size_t i = 0; i < COUNT(suffixes); i++) {
-        memcpy(stpcpy(longer, text), suffixes[i].at, suffixes[i].bytes + 1);
-        const struct slice other = slice_of(longer, id.bytes + suffixes[i].bytes);
+        memcpy(stpcpy(longer, text), suffixes[i].data, suffixes[i].len + 1);
+        const struct loom_slice other = slice_of(longer, id.len + suffixes[i].len);
 
         if (!store_one_row(worker, other, id, ++version, true)) continue;
         expect_row(worker, id, last, "a write to a longer id changed this row");
@@ -360,7 +361,7 @@ static void store_and_load(void *worker)
 
 static char raced_id[ID_BYTES];
 static uint64_t raced_version;
-static const struct slice digits[WORKERS] = {TEXT("0"), TEXT("1"), TEXT("2"), TEXT("3")};
+static const struct loom_slice digits[WORKERS] = {TEXT("0"), TEXT("1"), TEXT("2"), TEXT("3")};
 
 static void store_racing(void *worker, uint32_t index)
 {
@@ -372,7 +373,7 @@ static void store_out_of_order(void *worker)
     const uint64_t version = first_version();
 
     if (!claim_id(worker, raced_id)) return;
-    const struct slice id = slice_of_text(raced_id);
+    const struct loom_slice id = slice_of_text(raced_id);
 
     for (int i = 0; i < 2; i++) store_one_row(worker, id, digits[2], version + 2, false);
     store_one_row(worker, id, digits[1], version + 1, false);

@@ -94,11 +94,11 @@ void checked_source_call(void *worker, struct checked_row *rows, uint32_t n, uin
     struct checked_batch batch = {
         {sizeof batch.public, n, pointers, timeout_ms, checked_found, checked_failed}, rows};
 
-    LOOM_ASSERT(n <= CHECKED_ROWS_MAX);
+    ASSERT(n <= CHECKED_ROWS_MAX);
     for (uint32_t i = 0; i < n; i++) {
         given[i] =
-            (struct loom_source_row){sizeof *given,    (uint32_t)rows[i].id.bytes, rows[i].id.at,
-                                     rows[i].value.at, rows[i].value.bytes,        rows[i].version};
+            (struct loom_source_row){sizeof *given,      (uint32_t)rows[i].id.len, rows[i].id.data,
+                                     rows[i].value.data, rows[i].value.len,        rows[i].version};
         pointers[i] = &given[i];
         rows[i].outcome = ROW_UNREPORTED;
         rows[i].value_hash = 0;
@@ -113,7 +113,7 @@ static void *open_checked_worker(void)
 {
     char *worker = calloc(1, ops->worker_size + sizeof SOURCE_CANARY);
 
-    LOOM_ASSERT(worker != NULL);
+    ASSERT(worker != NULL);
     memcpy(worker + ops->worker_size, SOURCE_CANARY, sizeof SOURCE_CANARY);
     return worker;
 }
@@ -150,11 +150,11 @@ void checked_source_in_parallel(uint32_t n, void (*work)(void *worker, uint32_t 
     struct checked_thread threads[THREADS_MAX];
     pthread_barrier_t start;
 
-    LOOM_ASSERT(n <= THREADS_MAX);
+    ASSERT(n <= THREADS_MAX);
     pthread_barrier_init(&start, NULL, n);
     for (uint32_t i = 0; i < n; i++) {
         threads[i] = (struct checked_thread){.start = &start, .work = work, .index = i};
-        LOOM_ASSERT(pthread_create(&threads[i].id, NULL, run_checked_thread, &threads[i]) == 0);
+        ASSERT(pthread_create(&threads[i].id, NULL, run_checked_thread, &threads[i]) == 0);
     }
     for (uint32_t i = 0; i < n; i++) pthread_join(threads[i].id, NULL);
     pthread_barrier_destroy(&start);

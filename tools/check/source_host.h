@@ -13,9 +13,9 @@
 enum row_outcome { ROW_UNREPORTED, ROW_FOUND, ROW_REFUSED, ROW_UNAVAILABLE };
 
 struct checked_row {
-    struct slice id;
-    struct slice value; /* The value to store. Its pointer is NULL for a deletion. */
-    uint64_t version;   /* This is 0 for a load. */
+    struct loom_slice id;
+    struct loom_slice value; /* The value to store. Its pointer is NULL for a deletion. */
+    uint64_t version;        /* This is 0 for a load. */
     /* The call sets the remaining members. */
     enum row_outcome outcome;
     uint64_t value_hash;

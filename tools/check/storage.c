@@ -135,7 +135,7 @@ static int try_readers(const struct subject *subject, struct error *error)
     b->tolerated = LOOM_E_NOSPACE; /* A slow reader delays remove(), so the backend may fill up. */
     sem_init(&readers.wakeups, 0, 0);
     for (int i = 0; i < READERS; i++)
-        LOOM_ASSERT(pthread_create(&threads[i], NULL, run_reader, &readers) == 0);
+        ASSERT(pthread_create(&threads[i], NULL, run_reader, &readers) == 0);
     do {
         for (int i = 0; i < READERS; i++) sem_post(&readers.wakeups);
     } while (write_at_random(b) && b->n_puts < subject->n_steps / STEPS_PER_VALUE);

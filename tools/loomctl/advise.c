@@ -4,9 +4,9 @@
 
 #define ADVICE_LINE_BYTES 1024
 
-static void print_report_lines(struct slice text)
+static void print_report_lines(struct loom_slice text)
 {
-    for (const char *end = text.at + text.bytes, *line = text.at; line < end;) {
+    for (const char *end = text.data + text.len, *line = text.data; line < end;) {
         const char *newline = memchr(line, '\n', (size_t)(end - line));
 
         if (newline == NULL) newline = end;

@@ -4,22 +4,22 @@
 #include "core/base/crc32c.h"
 #include "tools/loomctl/archive_private.h"
 
-bool archive_name_is_valid(struct slice name)
+bool archive_name_is_valid(struct loom_slice name)
 {
     static const char letters[] = "abcdefghijklmnopqrstuvwxyz0123456789";
     static const char *const ends[] = {".dat", ".snap", ".manifest", ".id", ".ini"};
 
-    if (name.bytes == 0 || name.bytes > ARCHIVE_NAME_BYTES) return false;
-    for (size_t i = 0; i < name.bytes; i++) {
+    if (name.len == 0 || name.len > ARCHIVE_NAME_BYTES) return false;
+    for (size_t i = 0; i < name.len; i++) {
         const char *from = i == 0 ? letters : "abcdefghijklmnopqrstuvwxyz0123456789-_.";
 
-        if (name.at[i] == '\0' || strchr(from, name.at[i]) == NULL) return false;
-        if (i > 0 && name.at[i] == '.' && name.at[i - 1] == '.') return false;
+        if (name.data[i] == '\0' || strchr(from, name.data[i]) == NULL) return false;
+        if (i > 0 && name.data[i] == '.' && name.data[i - 1] == '.') return false;
     }
     for (size_t i = 0; i < sizeof ends / sizeof ends[0]; i++) {
         size_t bytes = strlen(ends[i]);
 
-        if (name.bytes > bytes && memcmp(name.at + name.bytes - bytes, ends[i], bytes) == 0)
+        if (name.len > bytes && memcmp(name.data + name.len - bytes, ends[i], bytes) == 0)
             return true;
     }
     return false;
@@ -38,7 +38,7 @@ int archive_begin(struct archive_writer *w, const struct archive_sink *sink, uin
 {
     uint8_t header[ARCHIVE_HEADER_BYTES];
 
-    LOOM_ASSERT(n_members <= ARCHIVE_MEMBERS_MAX);
+    ASSERT(n_members <= ARCHIVE_MEMBERS_MAX);
     *w = (struct archive_writer){.sink = *sink, .n_declared = n_members, .declared_bytes = bytes};
     memcpy(header, ARCHIVE_MAGIC, 8);
     le_put(header + 8, ARCHIVE_VERSION, 4);
@@ -54,8 +54,8 @@ int archive_member(struct archive_writer *w, const char *name, uint64_t bytes, s
     uint8_t header[ARCHIVE_MEMBER_HEADER_BYTES + ARCHIVE_NAME_BYTES + 4];
     size_t name_bytes = strlen(name), header_bytes = ARCHIVE_MEMBER_HEADER_BYTES + name_bytes;
 
-    LOOM_ASSERT(w->member_left == 0 && w->n_members < w->n_declared);
-    LOOM_ASSERT(bytes <= w->declared_bytes - w->bytes);
+    ASSERT(w->member_left == 0 && w->n_members < w->n_declared);
+    ASSERT(bytes <= w->declared_bytes - w->bytes);
     if (!archive_name_is_valid(slice_of(name, name_bytes)))
         return error_set(error, LOOM_E_INVALID, "invalid name for a file in a backup: \"%.100s\"",
                          name);
@@ -88,7 +88,7 @@ int archive_data(struct archive_writer *w, const void *at, size_t bytes, struct 
     const char *from = at;
     int rc = 0;
 
-    LOOM_ASSERT(bytes <= w->member_left);
+    ASSERT(bytes <= w->member_left);
     while (bytes > 0 && rc == 0) {
         uint32_t n = bytes < ARCHIVE_CHUNK_BYTES ? (uint32_t)bytes : ARCHIVE_CHUNK_BYTES;
 
@@ -106,8 +106,8 @@ int archive_end(struct archive_writer *w, struct archive_totals *ret, struct err
     uint8_t end[ARCHIVE_TRAILER_BYTES];
     int rc;
 
-    LOOM_ASSERT(w->member_left == 0);
-    LOOM_ASSERT(w->n_members == w->n_declared && w->bytes == w->declared_bytes);
+    ASSERT(w->member_left == 0);
+    ASSERT(w->n_members == w->n_declared && w->bytes == w->declared_bytes);
     le_put(end, ARCHIVE_TRAILER_MAGIC, 4);
     le_put(end + 4, w->n_members, 4);
     le_put(end + 8, w->bytes, 8);

@@ -27,7 +27,7 @@
 #define ARCHIVE_CHUNK_BYTES (256u << 10) /* Maximum size of one chunk. */
 #define ARCHIVE_MEMBERS_MAX (1u << 16)
 
-bool archive_name_is_valid(struct slice name);
+bool archive_name_is_valid(struct loom_slice name);
 
 struct archive_totals {
     uint32_t n_members;

@@ -34,7 +34,7 @@ static int take(struct reading *r, void *to, size_t bytes)
 
         if (n < 0) return (int)n;
         if (n == 0) return corrupt(r, r->at, "the file is truncated");
-        LOOM_ASSERT((size_t)n <= bytes - done);
+        ASSERT((size_t)n <= bytes - done);
         done += (size_t)n;
         r->at += (uint64_t)n;
     }

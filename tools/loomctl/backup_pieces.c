@@ -255,9 +255,10 @@ static uint64_t describe_files(struct backup_pieces *p)
     return bytes;
 }
 
-static int encode_manifest(const struct backup_pieces *p, struct slice *text, struct error *error)
+static int encode_manifest(const struct backup_pieces *p, struct loom_slice *text,
+                           struct error *error)
 {
-    mem_free(MEM_OTHER, (void *)(uintptr_t)text->at);
+    mem_free(MEM_OTHER, (void *)(uintptr_t)text->data);
     *text = slice_of(NULL, 0);
     if (snapshot_manifest_encode(&p->cut, p->files, p->taken_ms, text) == 0) return 0;
     return error_set(error, LOOM_E_NOMEM, "cannot write the manifest: out of memory");
@@ -269,13 +270,13 @@ int backup_pieces_write(struct backup_sources *sources, struct backup_pieces *p,
 {
     struct piece_copy c = {.sources = sources, .error = error};
     char name[SNAPSHOT_NAME_BYTES];
-    struct slice manifest = {0};
+    struct loom_slice manifest = {0};
     uint64_t bytes = describe_files(p);
     /* A CRC has a fixed width, so the size of the manifest is known before the CRCs are. */
     int rc = encode_manifest(p, &manifest, error);
 
     if (rc == 0)
-        rc = archive_begin(&c.writer, sink, p->cut.n_groups + 1, bytes + manifest.bytes, error);
+        rc = archive_begin(&c.writer, sink, p->cut.n_groups + 1, bytes + manifest.len, error);
     progress_bar_begin(&c.progress, "fetching");
     for (uint32_t i = 0; rc == 0 && i < p->cut.n_groups; i++) {
         snapshot_file_name(&p->files[i], name);
@@ -288,10 +289,10 @@ int backup_pieces_write(struct backup_sources *sources, struct backup_pieces *p,
     progress_bar_clear(&c.progress);
     snapshot_name(SNAPSHOT_NAME_MANIFEST, p->cut.sequence, 0, name);
     if (rc == 0) rc = encode_manifest(p, &manifest, error);
-    if (rc == 0) rc = archive_member(&c.writer, name, manifest.bytes, error);
-    if (rc == 0) rc = archive_data(&c.writer, manifest.at, manifest.bytes, error);
+    if (rc == 0) rc = archive_member(&c.writer, name, manifest.len, error);
+    if (rc == 0) rc = archive_data(&c.writer, manifest.data, manifest.len, error);
     if (rc == 0) rc = archive_end(&c.writer, ret, error);
-    mem_free(MEM_OTHER, (void *)(uintptr_t)manifest.at);
+    mem_free(MEM_OTHER, (void *)(uintptr_t)manifest.data);
     text_free(&c.input);
     return rc;
 }

@@ -29,7 +29,7 @@ static int unexpected_from(struct backup_source *source, struct error *error)
 
 /* ---- choosing the sources -------------------------------------------------------------------- */
 
-static bool is_voter_of(const redisReply *group, struct slice name)
+static bool is_voter_of(const redisReply *group, struct loom_slice name)
 {
     const redisReply *voters = link_field(group, "voters", REDIS_REPLY_ARRAY);
 
@@ -40,7 +40,7 @@ static bool is_voter_of(const redisReply *group, struct slice name)
     return slice_equal(link_text(group, "leader"), name);
 }
 
-static bool is_chosen(const struct backup_sources *sources, struct slice name)
+static bool is_chosen(const struct backup_sources *sources, struct loom_slice name)
 {
     for (uint32_t i = 0; i < sources->n; i++)
         if (slice_equal(slice_of_text(sources->all[i].name), name)) return true;
@@ -57,7 +57,7 @@ static bool is_connected_node(const redisReply *member)
 static unsigned rank_member(const struct backup_sources *sources, const redisReply *group,
                             const redisReply *member)
 {
-    struct slice name = link_text(member, "name"), state = link_text(member, "state");
+    struct loom_slice name = link_text(member, "name"), state = link_text(member, "state");
     unsigned n_failures = 0;
 
     if (!is_voter_of(group, name) || slice_is(state, "unreachable")) return 0;
@@ -68,20 +68,20 @@ static unsigned rank_member(const struct backup_sources *sources, const redisRep
            slice_equal(link_text(group, "leader"), name);
 }
 
-static struct backup_source *add_source(struct backup_sources *sources, struct slice name)
+static struct backup_source *add_source(struct backup_sources *sources, struct loom_slice name)
 {
     struct backup_source *source = &sources->all[sources->n++];
 
     *source = (struct backup_source){.link = sources->link,
                                      .scope = sources->args->partial ? "PARTIAL" : NULL};
-    snprintf(source->name, sizeof source->name, "%.*s", (int)name.bytes, name.at ? name.at : "");
+    snprintf(source->name, sizeof source->name, "%.*s", (int)name.len, name.data ? name.data : "");
     return source;
 }
 
 /* connect_source() also checks the cluster id. A member's address may lead to another cluster from
  * here, for example if loomctl reaches the first node through a tunnel. */
 static int connect_source(struct backup_source *source, const struct ctl_args *args,
-                          const redisReply *member, struct slice cluster, struct error *error)
+                          const redisReply *member, struct loom_slice cluster, struct error *error)
 {
     const redisReply *host = link_field(member, "host", REDIS_REPLY_STRING);
     const redisReply *port = link_field(member, "port", REDIS_REPLY_INTEGER);

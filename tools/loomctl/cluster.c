@@ -33,7 +33,7 @@ static int ask_cluster(struct link *link, const char *subcommand, redisReply **r
     return link_ask_for(link, REDIS_REPLY_ARRAY, WORDS("LOOM.CLUSTER", subcommand), ret, error);
 }
 
-static bool names(const redisReply *list, struct slice name)
+static bool names(const redisReply *list, struct loom_slice name)
 {
     for (size_t i = 0; list != NULL && i < list->elements; i++)
         if (list->element[i]->type == REDIS_REPLY_STRING &&
@@ -49,7 +49,7 @@ static bool has_labels(const redisReply *list)
 {
     for (size_t i = 0; list != NULL && i < list->elements; i++) {
         const redisReply *node = list->element[i];
-        bool has_location = link_text(node, "zone").bytes + link_text(node, "machine").bytes > 0;
+        bool has_location = link_text(node, "zone").len + link_text(node, "machine").len > 0;
 
         if (has_location || slice_is(link_text(node, "role"), "reader")) return true;
     }
@@ -91,9 +91,9 @@ int cluster_show_members(struct link *link, const struct ctl_args *args, struct 
 /* mark() returns the character that shows a member's role in a Raft group. */
 static char mark(const redisReply *group, const redisReply *member)
 {
-    struct slice name = link_text(member, "name");
+    struct loom_slice name = link_text(member, "name");
 
-    if (name.bytes > 0 && slice_equal(link_text(group, "leader"), name))
+    if (name.len > 0 && slice_equal(link_text(group, "leader"), name))
         return slice_is(link_text(member, "state"), "unreachable") ? 'x' : '#';
     if (names(list_of(group, "voters"), name)) return 'o';
     if (!names(list_of(group, "learners"), name)) return '.';
@@ -137,7 +137,7 @@ static int widest(const redisReply *members)
     size_t most = sizeof UNAVAILABLE_LABEL - 1;
 
     for (size_t i = 0; i < members->elements; i++) {
-        size_t n = link_text(members->element[i], "name").bytes;
+        size_t n = link_text(members->element[i], "name").len;
 
         if (n > most) most = n;
     }
@@ -212,11 +212,11 @@ static void print_plans(const redisReply *groups, const redisReply *membership)
     const char *title = "\nPLAN\n", *membership_plan = PLAIN(256, link_text(membership, "plan"));
 
     for (size_t i = 0; i < groups->elements; i++) {
-        struct slice plan = link_text(groups->element[i], "plan");
+        struct loom_slice plan = link_text(groups->element[i], "plan");
         size_t k = 0;
 
         while (!slice_equal(link_text(groups->element[k], "plan"), plan)) k++;
-        if (plan.bytes == 0 || k < i) continue;
+        if (plan.len == 0 || k < i) continue;
         printf("%sgroup %lld", title, number_of(groups->element[i], "group"));
         while (++k < groups->elements)
             if (slice_equal(link_text(groups->element[k], "plan"), plan))
@@ -261,20 +261,20 @@ static void print_cache_summary(const redisReply *status)
 }
 
 /* print_lines() prints text from the node, and replaces control characters. */
-static void print_lines(struct slice text)
+static void print_lines(struct loom_slice text)
 {
-    for (size_t i = 0; i < text.bytes; i++) {
-        unsigned char c = (unsigned char)text.at[i];
+    for (size_t i = 0; i < text.len; i++) {
+        unsigned char c = (unsigned char)text.data[i];
 
         putchar(c == '\n' || (c >= ' ' && c != 0x7f) ? c : '?');
     }
-    if (text.bytes > 0 && text.at[text.bytes - 1] != '\n') putchar('\n');
+    if (text.len > 0 && text.data[text.len - 1] != '\n') putchar('\n');
 }
 
 static int print_status(const struct link *link, const redisReply *status, struct error *error)
 {
     const redisReply *members = list_of(status, "nodes"), *groups = list_of(status, "groups");
-    struct slice progress = link_text(status, "progress");
+    struct loom_slice progress = link_text(status, "progress");
     bool is_cache = slice_is(link_text(status, "mode"), "cache");
     int rc;
 
@@ -286,7 +286,7 @@ static int print_status(const struct link *link, const redisReply *status, struc
     if (rc != 0) return rc;
     putchar('\n');
     print_groups(groups, members, is_cache);
-    if (progress.bytes > 0) {
+    if (progress.len > 0) {
         puts("\nIN PROGRESS");
         print_lines(progress);
     }
@@ -330,18 +330,18 @@ int cluster_show_status(struct link *link, const struct ctl_args *args, struct e
 
 /* ---- doctor -------------------------------------------------------------------------------- */
 
-static void print_finding(struct slice line, bool json)
+static void print_finding(struct loom_slice line, bool json)
 {
-    const char *blank = memchr(line.at, ' ', line.bytes);
-    size_t n = blank != NULL ? (size_t)(blank - line.at) : 0;
-    struct slice level = slice_of(line.at, n), text = line;
+    const char *blank = memchr(line.data, ' ', line.len);
+    size_t n = blank != NULL ? (size_t)(blank - line.data) : 0;
+    struct loom_slice level = slice_of(line.data, n), text = line;
 
-    if (blank != NULL) text = slice_of(blank + 1, line.bytes - n - 1);
+    if (blank != NULL) text = slice_of(blank + 1, line.len - n - 1);
     if (json) {
         print_json(JSON_OF({"level", json_of_text(level)}, {"text", json_of_text(text)}));
         return;
     }
-    printf("%-5.*s %s\n", (int)level.bytes, level.at, PLAIN(600, text));
+    printf("%-5.*s %s\n", (int)level.len, level.data, PLAIN(600, text));
 }
 
 static int show_findings(struct link *link, const char *subcommand, const struct ctl_args *args,

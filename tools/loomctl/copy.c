@@ -29,7 +29,7 @@ static int copy_key(void *arg, const struct walk_key *key)
     char origin[FEED_ORIGIN_BYTES];
 
     snprintf(origin, sizeof origin, "database %u, key \"%s\"", key->db, PLAIN(80, key->name));
-    c->bytes += key->name.bytes + key->payload.bytes;
+    c->bytes += key->name.len + key->payload.len;
     return feed_restore(&c->feed, &(struct feed_key){key->db, key->name, key->payload,
                                                      key->expiry_ms, false, origin});
 }

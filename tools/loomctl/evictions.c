@@ -12,7 +12,7 @@
 /* ask_cluster_count() waits for leaders, because the writes are retried during an election too. */
 static int ask_cluster_count(struct link *link, uint64_t *ret, struct error *error)
 {
-    const struct slice word = slice_of_text("LOOM.EVICTED");
+    const struct loom_slice word = slice_of_text("LOOM.EVICTED");
 
     for (int n_tries = 1;; n_tries++) {
         redisReply *reply = NULL;
@@ -27,7 +27,7 @@ static int ask_cluster_count(struct link *link, uint64_t *ret, struct error *err
 
         if (is_error) rc = link_refused(link, reply, error);
         else if (reply->type == REDIS_REPLY_INTEGER) *ret = (uint64_t)reply->integer;
-        else rc = link_unexpected(link, word.at, error);
+        else rc = link_unexpected(link, word.data, error);
         freeReplyObject(reply);
         if (!may_pass || n_tries == TRIES_MAX) return rc;
         nanosleep(&(struct timespec){0, PAUSE_NS}, NULL);

@@ -47,9 +47,9 @@ struct export
 
 /* ---- bytes ----------------------------------------------------------------------------------- */
 
-static int write_at(struct export *e, struct slice bytes, uint64_t offset)
+static int write_at(struct export *e, struct loom_slice bytes, uint64_t offset)
 {
-    int rc = disk_write_all(disk_real(), e->file.fd, offset, bytes.at, bytes.bytes);
+    int rc = disk_write_all(disk_real(), e->file.fd, offset, bytes.data, bytes.len);
 
     if (rc == 0) return 0;
     return error_set(e->error, LOOM_E_IO, "cannot write %s: %s", e->file.part, strerror(-rc));
@@ -84,16 +84,16 @@ static void forget_written(struct export *e)
 
 /* file_matches() returns 1 if the file has the bytes `stored` at offset, 0 if it has other bytes,
  * or a negative error code. */
-static int file_matches(struct export *e, struct slice stored, uint64_t offset)
+static int file_matches(struct export *e, struct loom_slice stored, uint64_t offset)
 {
     int rc = write_pending(e);
 
     e->scratch.used = 0;
-    char *at = text_extend(&e->scratch, stored.bytes);
+    char *at = text_extend(&e->scratch, stored.len);
 
     if (rc != 0) return rc;
     if (at == NULL) return error_set(e->error, LOOM_E_NOMEM, "out of memory");
-    ssize_t n = pread(e->file.fd, at, stored.bytes, (off_t)offset);
+    ssize_t n = pread(e->file.fd, at, stored.len, (off_t)offset);
 
     if (n < 0)
         return error_set(e->error, LOOM_E_IO, "cannot read %s: %s", e->file.part, strerror(errno));
@@ -102,9 +102,9 @@ static int file_matches(struct export *e, struct slice stored, uint64_t offset)
 
 /* note_written() looks up a key in its RDB encoding. It returns 1 if the key was already written.
  * Otherwise it adds the key as e->newest, whose offset the caller sets, and returns 0. */
-static int note_written(struct export *e, struct slice stored)
+static int note_written(struct export *e, struct loom_slice stored)
 {
-    uint64_t hash = hash_key(stored.at, stored.bytes, 0, 0);
+    uint64_t hash = hash_key(stored.data, stored.len, 0, 0);
     struct written *key;
     int rc;
 
@@ -135,16 +135,16 @@ static int export_key(void *arg, const struct walk_key *key)
 {
     static char dump[RDB_HEAD_MAX + UINT16_MAX + RDB_TAIL_BYTES];
     struct export *e = arg;
-    struct slice payload = key->payload;
+    struct loom_slice payload = key->payload;
     bool is_valid_payload =
-        payload.bytes > RDB_TAIL_BYTES && (rdb_verify(payload) || rdb_is_newer(payload));
+        payload.len > RDB_TAIL_BYTES && (rdb_verify(payload) || rdb_is_newer(payload));
 
-    if (key->name.bytes > UINT16_MAX || !is_valid_payload)
+    if (key->name.len > UINT16_MAX || !is_valid_payload)
         return error_set(e->error, LOOM_E_CORRUPT,
                          "export failed: the node sent an invalid key or value");
     /* RDB encodes a key in the same way as a string value. */
-    struct slice stored = slice_of(dump + 1, rdb_dump(dump, key->name) - 1 - RDB_TAIL_BYTES);
-    unsigned version = (unsigned)le_get(payload.at + payload.bytes - RDB_TAIL_BYTES, 2);
+    struct loom_slice stored = slice_of(dump + 1, rdb_dump(dump, key->name) - 1 - RDB_TAIL_BYTES);
+    unsigned version = (unsigned)le_get(payload.data + payload.len - RDB_TAIL_BYTES, 2);
 
     if (key->db != e->db) begin_database(e, key->db);
     int rc = note_written(e, stored);
@@ -154,10 +154,10 @@ static int export_key(void *arg, const struct walk_key *key)
         put_little_endian(e, RDB_OPCODE_EXPIRES_MS, 1);
         put_little_endian(e, (uint64_t)key->expiry_ms, 8);
     }
-    text_add_bytes(&e->pending, payload.at, 1);
+    text_add_bytes(&e->pending, payload.data, 1);
     e->newest->offset = e->offset + e->pending.used;
-    text_add_bytes(&e->pending, stored.at, stored.bytes);
-    text_add_bytes(&e->pending, payload.at + 1, payload.bytes - 1 - RDB_TAIL_BYTES);
+    text_add_bytes(&e->pending, stored.data, stored.len);
+    text_add_bytes(&e->pending, payload.data + 1, payload.len - 1 - RDB_TAIL_BYTES);
     if (version > e->version) e->version = version;
     e->n_keys++;
     e->n_plugin_values += rdb_is_plugin_value(payload);

@@ -97,8 +97,8 @@ static int handle_outcome(struct feed *feed, struct feed_write *write, const red
 static int send_write(struct feed *feed, struct feed_write *write)
 {
     char digits[24];
-    const struct slice words[] = {slice_of_text("SELECT"),
-                                  slice_of(digits, bytes_from_u64(digits, write->db))};
+    const struct loom_slice words[] = {slice_of_text("SELECT"),
+                                       slice_of(digits, bytes_from_u64(digits, write->db))};
     int rc = 0;
 
     write->after_select = write->db != feed->db;
@@ -168,12 +168,12 @@ static int add_write(struct feed *feed, struct feed_write *write, const char *or
     return feed_flush(feed);
 }
 
-static void add_command(struct text *wire, size_t n_words, const struct slice *words)
+static void add_command(struct text *wire, size_t n_words, const struct loom_slice *words)
 {
     text_add(wire, "*%zu\r\n", n_words);
     for (size_t i = 0; i < n_words; i++) {
-        text_add(wire, "$%zu\r\n", words[i].bytes);
-        text_add_bytes(wire, words[i].at, words[i].bytes);
+        text_add(wire, "$%zu\r\n", words[i].len);
+        text_add_bytes(wire, words[i].data, words[i].len);
         text_add_bytes(wire, "\r\n", 2);
     }
 }
@@ -183,8 +183,8 @@ int feed_restore(struct feed *feed, const struct feed_key *key)
     struct feed_write write = {
         .db = key->db, .n_replies = 1, .at = feed->wire.used, .restores = true};
     char digits[24];
-    const struct slice expiry = slice_of(digits, bytes_from_i64(digits, key->expiry_ms));
-    const struct slice words[] = {
+    const struct loom_slice expiry = slice_of(digits, bytes_from_i64(digits, key->expiry_ms));
+    const struct loom_slice words[] = {
         slice_of_text("RESTORE"), key->name, expiry, key->payload, slice_of_text("REPLACE"),
         slice_of_text("ABSTTL")};
 
@@ -200,14 +200,14 @@ int feed_send(struct feed *feed, const struct feed_commands *commands)
                                .selects = commands->selects,
                                .expects_key = commands->expects_key};
 
-    text_add_bytes(&feed->wire, commands->wire.at, commands->wire.bytes);
+    text_add_bytes(&feed->wire, commands->wire.data, commands->wire.len);
     return add_write(feed, &write, commands->origin);
 }
 
-int feed_libraries(struct feed *feed, struct slice payload, const char *origin)
+int feed_libraries(struct feed *feed, struct loom_slice payload, const char *origin)
 {
-    const struct slice words[] = {slice_of_text("FUNCTION"), slice_of_text("RESTORE"), payload,
-                                  slice_of_text("REPLACE")};
+    const struct loom_slice words[] = {slice_of_text("FUNCTION"), slice_of_text("RESTORE"), payload,
+                                       slice_of_text("REPLACE")};
     int rc = feed_flush(feed);
     const uint64_t n_keys = feed->n_done;
     struct feed_write write = {.db = feed->db, .n_replies = 1, .at = feed->wire.used};

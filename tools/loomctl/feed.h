@@ -34,7 +34,7 @@ struct feed {
 
 struct feed_key {
     uint64_t db;
-    struct slice name, payload;
+    struct loom_slice name, payload;
     int64_t expiry_ms; /* 0 means no expiry. */
     bool absolute;     /* True if expiry_ms is a Unix time, false if it is a time to live. */
     const char *origin;
@@ -43,7 +43,7 @@ struct feed_key {
 /* One command, or a whole transaction. */
 struct feed_commands {
     uint64_t db;
-    struct slice wire; /* The commands, encoded as RESP. */
+    struct loom_slice wire; /* The commands, encoded as RESP. */
     uint64_t count;
     bool selects; /* True if the commands include a SELECT. */
     /* True if a reply of 0 means that the key is missing. The feed reports such a key as
@@ -58,7 +58,7 @@ int feed_restore(struct feed *feed, const struct feed_key *key);
 int feed_send(struct feed *feed, const struct feed_commands *commands);
 /* feed_libraries() immediately sends a payload of FUNCTION DUMP. It replaces libraries of the same
  * names. */
-int feed_libraries(struct feed *feed, struct slice payload, const char *origin);
+int feed_libraries(struct feed *feed, struct loom_slice payload, const char *origin);
 /* feed_flush() sends the batch, and returns 0 once all writes have been executed. After a failure
  * it keeps returning the error. */
 int feed_flush(struct feed *feed);

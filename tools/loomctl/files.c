@@ -107,7 +107,7 @@ static void print_file_line(struct verify *verify, const char *line)
         puts(line);
         return;
     }
-    struct slice file = slice_of(line, colon != NULL ? (size_t)(colon - line) : 0);
+    struct loom_slice file = slice_of(line, colon != NULL ? (size_t)(colon - line) : 0);
 
     print_json(JSON_OF({"file", json_of_text(file)},
                        {"text", json_of_string(colon != NULL ? colon + 2 : line)}));

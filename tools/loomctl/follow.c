@@ -156,7 +156,7 @@ static int await_source(void *arg, struct error *error)
 
 /* read_line() appends one line to f->command. *ret is the line without its ending, and is valid
  * until f->command grows. */
-static int read_line(struct follow *f, struct slice *ret)
+static int read_line(struct follow *f, struct loom_slice *ret)
 {
     struct text *to = &f->command;
     size_t first = to->used;
@@ -168,7 +168,7 @@ static int read_line(struct follow *f, struct slice *ret)
         if (to->used - first >= LINE_BYTES) return not_replication(f, "a shorter line");
     } while (to->at[to->used - 1] != '\n');
     *ret = slice_of(to->at + first, to->used - first - 1);
-    if (ret->bytes > 0 && ret->at[ret->bytes - 1] == '\r') ret->bytes--;
+    if (ret->len > 0 && ret->data[ret->len - 1] == '\r') ret->len--;
     return 0;
 }
 
@@ -176,9 +176,9 @@ static int read_line(struct follow *f, struct slice *ret)
  * its RDB file. */
 static int read_status_line(struct follow *f, char ret[LINE_BYTES])
 {
-    struct slice line = {0};
+    struct loom_slice line = {0};
 
-    while (line.bytes == 0) {
+    while (line.len == 0) {
         f->command.used = 0;
         int rc = read_line(f, &line);
 
@@ -236,12 +236,12 @@ static int load_all(struct follow *f)
 
 static int read_count(struct follow *f, char kind, uint64_t *ret)
 {
-    struct slice line = {0};
+    struct loom_slice line = {0};
     int rc = read_line(f, &line);
 
     if (rc != 0) return rc;
-    bool is_header = line.bytes >= 2 && line.at[0] == kind &&
-                     bytes_to_u64(slice_of(line.at + 1, line.bytes - 1), ret);
+    bool is_header = line.len >= 2 && line.data[0] == kind &&
+                     bytes_to_u64(slice_of(line.data + 1, line.len - 1), ret);
 
     if (!is_header || *ret > TRANSACTION_BYTES_MAX) return not_replication(f, "a command");
     return 0;
@@ -249,7 +249,7 @@ static int read_count(struct follow *f, char kind, uint64_t *ret)
 
 /* read_command() reads one command into f->command unchanged. ret receives its name and its first
  * argument, which may be empty. */
-static int read_command(struct follow *f, struct slice ret[2])
+static int read_command(struct follow *f, struct loom_slice ret[2])
 {
     size_t at[2] = {0}, lengths[2] = {0};
     uint64_t n_words = 0, bytes = 0;
@@ -272,22 +272,22 @@ static int read_command(struct follow *f, struct slice ret[2])
     return n_words > 0 ? 0 : not_replication(f, "a command");
 }
 
-static void note_origin(struct follow *f, const struct slice words[2])
+static void note_origin(struct follow *f, const struct loom_slice words[2])
 {
     snprintf(f->origin, sizeof f->origin, "%s%s \"%s\" in database %" PRIu64,
              f->in_transaction ? "the transaction that begins with " : "", PLAIN(24, words[0]),
              PLAIN(80, words[1]), f->db);
 }
 
-static void queue_command(struct follow *f, struct slice wire)
+static void queue_command(struct follow *f, struct loom_slice wire)
 {
-    text_add_bytes(&f->transaction, wire.at, wire.bytes);
+    text_add_bytes(&f->transaction, wire.data, wire.len);
     f->queued.count++;
 }
 
-static int take_write(struct follow *f, const struct slice words[2])
+static int take_write(struct follow *f, const struct loom_slice words[2])
 {
-    struct slice wire = text_bytes(&f->command);
+    struct loom_slice wire = text_bytes(&f->command);
 
     f->n_commands++;
     if (f->queued.count == 0) note_origin(f, words);
@@ -324,7 +324,7 @@ static int take_exec(struct follow *f)
     return rc;
 }
 
-static int take_select(struct follow *f, struct slice number)
+static int take_select(struct follow *f, struct loom_slice number)
 {
     if (!bytes_to_u64(number, &f->db)) return not_replication(f, "the number of a database");
     if (f->queued.count > 0) {
@@ -335,7 +335,7 @@ static int take_select(struct follow *f, struct slice number)
 }
 
 /* Published messages are not forwarded, because their subscribers are connected to the source. */
-static bool is_write(struct slice name)
+static bool is_write(struct loom_slice name)
 {
     return !slice_is(name, "ping") && !slice_is(name, "replconf") && !slice_is(name, "publish") &&
            !slice_is(name, "spublish");
@@ -343,7 +343,7 @@ static bool is_write(struct slice name)
 
 static int follow_command(struct follow *f)
 {
-    struct slice words[2] = {{0}};
+    struct loom_slice words[2] = {{0}};
     int rc = read_command(f, words);
 
     if (rc != 0) return rc;

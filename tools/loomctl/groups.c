@@ -28,21 +28,21 @@ struct cross_slot_report {
     size_t n_silent; /* The number of nodes that gave no counts. */
 };
 
-static uint64_t count_in(struct slice line, const char *name)
+static uint64_t count_in(struct loom_slice line, const char *name)
 {
     uint64_t n;
 
     return bytes_to_u64(link_value_in(line, name, '=', ','), &n) ? n : 0;
 }
 
-static void add_node_counts(struct cross_slot_report *report, struct slice info)
+static void add_node_counts(struct cross_slot_report *report, struct loom_slice info)
 {
     for (unsigned db = 0; db < DATABASES; db++) {
         struct database_use *use = &report->dbs[db];
         char name[16];
 
         snprintf(name, sizeof name, "db%u", db);
-        struct slice line = link_info_field(info, name);
+        struct loom_slice line = link_info_field(info, name);
         uint64_t n = count_in(line, "requests"), age_s = count_in(line, "last_age_s");
 
         if (n == 0) continue;
@@ -66,12 +66,12 @@ static int ask_cross_slot(struct link *link, struct cross_slot_report *ret, stru
     *ret = (struct cross_slot_report){0};
     for (size_t i = 0; rc == 0 && i < list->elements; i++) {
         const redisReply *node = list->element[i];
-        struct slice failure = link_text(node, "failure");
+        struct loom_slice failure = link_text(node, "failure");
 
-        if (failure.bytes > 0)
+        if (failure.len > 0)
             fprintf(stderr, "Node '%s' did not report the requests of its clients (%s).\n",
                     PLAIN(128, link_text(node, "name")), PLAIN(32, failure));
-        ret->n_silent += failure.bytes > 0;
+        ret->n_silent += failure.len > 0;
         add_node_counts(ret, link_text(node, "info"));
     }
     freeReplyObject(list);
@@ -139,7 +139,7 @@ static int ask_group_counts(struct link *link, struct group_counts *ret, struct 
         ret->n = groups->elements;
         ret->n_wished = (uint64_t)wished->integer;
         for (size_t i = 0; i < groups->elements; i++)
-            ret->n_led += link_text(groups->element[i], "leader").bytes > 0;
+            ret->n_led += link_text(groups->element[i], "leader").len > 0;
     } else if (rc == 0) {
         rc = link_unexpected(link, "LOOM.CLUSTER STATUS", error);
     }

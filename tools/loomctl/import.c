@@ -66,13 +66,13 @@ struct module_types {
     bool is_unreadable[MODULE_TYPES_MAX];
 };
 
-static uint64_t module_type_id(struct slice payload)
+static uint64_t module_type_id(struct loom_slice payload)
 {
     size_t bytes = RDB_HEAD_MAX;
 
     if (rdb_is_plugin_value(payload))
-        bytes = RDB_PLUGIN_HEAD_BYTES + 1 + (uint8_t)payload.at[RDB_PLUGIN_HEAD_BYTES];
-    return hash_key(payload.at, bytes < payload.bytes ? bytes : payload.bytes, 0, 0);
+        bytes = RDB_PLUGIN_HEAD_BYTES + 1 + (uint8_t)payload.data[RDB_PLUGIN_HEAD_BYTES];
+    return hash_key(payload.data, bytes < payload.len ? bytes : payload.len, 0, 0);
 }
 
 /* check_module_value() marks the record as unsupported if no plugin of the node reads its type.
@@ -80,8 +80,9 @@ static uint64_t module_type_id(struct slice payload)
 static int check_module_value(struct feed *feed, struct module_types *known,
                               struct rdb_record *record)
 {
-    const struct slice words[] = {slice_of_text("RESTORE"), slice_of_text("loomctl:import:probe"),
-                                  slice_of_text("1"), record->payload, slice_of_text("ABSTTL")};
+    const struct loom_slice words[] = {slice_of_text("RESTORE"),
+                                       slice_of_text("loomctl:import:probe"), slice_of_text("1"),
+                                       record->payload, slice_of_text("ABSTTL")};
     uint64_t id = module_type_id(record->payload);
     size_t i = 0;
 
@@ -118,7 +119,7 @@ static int check_rdb(struct input *input, uint64_t all_bytes, struct feed *feed)
     progress_bar_begin(feed->progress, "checking");
     while (rc == 0 && (rc = rdb_file_next(&file, &record)) == 0 && record.kind != RDB_RECORD_END) {
         progress_bar_show(feed->progress, record.offset, all_bytes);
-        if (record.kind == RDB_RECORD_KEY && record.payload.at[0] == RDB_TYPE_MODULE &&
+        if (record.kind == RDB_RECORD_KEY && record.payload.data[0] == RDB_TYPE_MODULE &&
             !feed->partial)
             rc = check_module_value(feed, &known, &record);
         if (record.kind != RDB_RECORD_UNSUPPORTED || feed->partial) continue;

@@ -51,7 +51,7 @@ static bool has_user(const struct link *link) { return link->user != NULL && *li
 
 /* is_temporary_error() returns true for errors that are unrelated to the password, and therefore
  * cannot contain it. */
-static bool is_temporary_error(struct slice error)
+static bool is_temporary_error(struct loom_slice error)
 {
     return slice_begins(error, "LOADING ") || slice_begins(error, "CLUSTERDOWN ") ||
            slice_begins(error, "TRYAGAIN ");
@@ -107,7 +107,7 @@ void link_tls_from_environment(struct link_tls *tls, const char *prefix)
         tls->on = true;
     }
     if (wanted == NULL) return;
-    struct slice word = slice_of_text(wanted);
+    struct loom_slice word = slice_of_text(wanted);
 
     tls->on = !slice_is(word, "no") && !slice_is(word, "off") && !slice_is(word, "false") &&
               !slice_is(word, "0");
@@ -214,15 +214,15 @@ int link_ask_info(struct link *link, const char *section, const char *name, uint
     return rc;
 }
 
-int link_send(struct link *link, int n_words, const struct slice *words, struct error *error)
+int link_send(struct link *link, int n_words, const struct loom_slice *words, struct error *error)
 {
     const char *at[LINK_WORDS_MAX] = {NULL};
     size_t bytes[LINK_WORDS_MAX] = {0};
 
-    LOOM_ASSERT(n_words <= LINK_WORDS_MAX);
+    ASSERT(n_words <= LINK_WORDS_MAX);
     for (int i = 0; i < n_words; i++) {
-        at[i] = words[i].at;
-        bytes[i] = words[i].bytes;
+        at[i] = words[i].data;
+        bytes[i] = words[i].len;
     }
     if (redisAppendCommandArgv(link->redis, n_words, at, bytes) == REDIS_OK) return 0;
     return broken(link, errno, error);
@@ -239,9 +239,9 @@ int link_receive(struct link *link, redisReply **ret, struct error *error)
     return rc;
 }
 
-int link_send_raw(struct link *link, struct slice commands, struct error *error)
+int link_send_raw(struct link *link, struct loom_slice commands, struct error *error)
 {
-    if (redisAppendFormattedCommand(link->redis, commands.at, commands.bytes) == REDIS_OK) return 0;
+    if (redisAppendFormattedCommand(link->redis, commands.data, commands.len) == REDIS_OK) return 0;
     return broken(link, errno, error);
 }
 
@@ -310,16 +310,16 @@ const redisReply *link_field(const redisReply *map, const char *name, int type)
     return NULL;
 }
 
-struct slice link_text(const redisReply *map, const char *name)
+struct loom_slice link_text(const redisReply *map, const char *name)
 {
     const redisReply *value = link_field(map, name, REDIS_REPLY_STRING);
 
     return value != NULL ? bulk_of(value) : slice_of("", 0);
 }
 
-struct slice link_value_in(struct slice text, const char *name, char equals, char between)
+struct loom_slice link_value_in(struct loom_slice text, const char *name, char equals, char between)
 {
-    const char *at = text.at, *end = text.at + text.bytes;
+    const char *at = text.data, *end = text.data + text.len;
     size_t n = strlen(name);
 
     while (at < end) {
@@ -333,11 +333,11 @@ struct slice link_value_in(struct slice text, const char *name, char equals, cha
     return slice_of("", 0);
 }
 
-struct slice link_info_field(struct slice info, const char *name)
+struct loom_slice link_info_field(struct loom_slice info, const char *name)
 {
-    struct slice value = link_value_in(info, name, ':', '\n');
+    struct loom_slice value = link_value_in(info, name, ':', '\n');
 
-    if (value.bytes > 0 && value.at[value.bytes - 1] == '\r') value.bytes--;
+    if (value.len > 0 && value.data[value.len - 1] == '\r') value.len--;
     return value;
 }
 

@@ -38,7 +38,7 @@ struct link {
     char where[160];  /* "HOST port PORT", for error messages. */
 };
 
-static inline struct slice bulk_of(const redisReply *reply)
+static inline struct loom_slice bulk_of(const redisReply *reply)
 {
     return slice_of(reply->str, reply->len);
 }
@@ -69,12 +69,12 @@ int link_ask_info(struct link *link, const char *section, const char *name, uint
 /* link_send() adds a command to the pipeline. It copies the arguments, which may be binary and
  * number at most LINK_WORDS_MAX. link_receive() returns the oldest outstanding reply in the same
  * way as link_ask(). */
-int link_send(struct link *link, int n_words, const struct slice *words, struct error *error);
+int link_send(struct link *link, int n_words, const struct loom_slice *words, struct error *error);
 int link_receive(struct link *link, redisReply **ret, struct error *error);
 /* link_send_raw() adds commands that are already encoded as RESP. link_receive_any() is
  * link_receive(), except that it returns an error reply in *ret. link_refused() converts an error
  * reply to LOOM_E_INVALID. */
-int link_send_raw(struct link *link, struct slice commands, struct error *error);
+int link_send_raw(struct link *link, struct loom_slice commands, struct error *error);
 int link_receive_any(struct link *link, redisReply **ret, struct error *error);
 int link_refused(const struct link *link, const redisReply *reply, struct error *error);
 /* link_prepare_bulk() prepares the link for reading or writing all keys, and raises the timeout to
@@ -90,12 +90,13 @@ int link_shutdown(struct link *link, struct error *error);
  * or does not have the given type (REDIS_REPLY_*, or 0 for any type). */
 const redisReply *link_field(const redisReply *map, const char *name, int type);
 /* link_text() returns a string field, or an empty slice if there is none. */
-struct slice link_text(const redisReply *map, const char *name);
+struct loom_slice link_text(const redisReply *map, const char *name);
 /* link_value_in() returns the value of name in a text such as "a=1 b=2", given the two separators.
  * The result is empty if name is missing. */
-struct slice link_value_in(struct slice text, const char *name, char equals, char between);
+struct loom_slice link_value_in(struct loom_slice text, const char *name, char equals,
+                                char between);
 /* link_info_field() does the same for the text of INFO. */
-struct slice link_info_field(struct slice info, const char *name);
+struct loom_slice link_info_field(struct loom_slice info, const char *name);
 /* link_unexpected() returns LOOM_E_INVALID, with a message that the reply to command has the wrong
  * structure. */
 int link_unexpected(const struct link *link, const char *command, struct error *error);

@@ -25,11 +25,11 @@ int list_plugins(struct link *link, const struct ctl_args *args, struct error *e
 
     if (rc == 0 && list->elements > PLUGINS_MAX) rc = link_unexpected(link, "PLUGIN LIST", error);
     for (size_t i = 0; rc == 0 && i < list->elements; i++) {
-        struct slice kind = link_text(list->element[i], "kind"),
-                     name = link_text(list->element[i], "name");
+        struct loom_slice kind = link_text(list->element[i], "kind"),
+                          name = link_text(list->element[i], "name");
         char full[160];
-        snprintf(full, sizeof full, "%.*s.%.*s", (int)kind.bytes, kind.at, (int)name.bytes,
-                 name.at);
+        snprintf(full, sizeof full, "%.*s.%.*s", (int)kind.len, kind.data, (int)name.len,
+                 name.data);
         rc = link_ask(link, WORDS("PLUGIN", "INFO", full), &infos[i], error);
         if (rc == 0) rc = text_table_add_map(&table, infos[i], error);
     }
@@ -43,14 +43,14 @@ int list_plugins(struct link *link, const struct ctl_args *args, struct error *e
 
 /* The node returns passwords to an authenticated client, but they should not appear on a
  * terminal. */
-static bool is_secret(struct slice name)
+static bool is_secret(struct loom_slice name)
 {
-    const char *last = memrchr(name.at, '.', name.bytes);
-    const char *at = last != NULL ? last + 1 : name.at;
-    struct slice key = slice_of(at, (size_t)(name.at + name.bytes - at));
+    const char *last = memrchr(name.data, '.', name.len);
+    const char *at = last != NULL ? last + 1 : name.data;
+    struct loom_slice key = slice_of(at, (size_t)(name.data + name.len - at));
 
-    return memmem(key.at, key.bytes, "pass", 4) != NULL ||
-           memmem(key.at, key.bytes, "secret", 6) != NULL || slice_is(key, "masterauth");
+    return memmem(key.data, key.len, "pass", 4) != NULL ||
+           memmem(key.data, key.len, "secret", 6) != NULL || slice_is(key, "masterauth");
 }
 
 int list_config(struct link *link, const struct ctl_args *args, struct error *error)
@@ -66,7 +66,7 @@ int list_config(struct link *link, const struct ctl_args *args, struct error *er
         struct text_table_cell row[] = {text_table_cell_of(list->element[i]),
                                         text_table_cell_of(list->element[i + 1])};
 
-        if (is_secret(row[0].text) && row[1].text.bytes > 0) row[1].text = slice_of_text("***");
+        if (is_secret(row[0].text) && row[1].text.len > 0) row[1].text = slice_of_text("***");
         rc = text_table_add(&table, row, error);
     }
     if (rc == 0 && table.n_rows == 0)
@@ -114,7 +114,7 @@ int list_slowlog(struct link *link, const struct ctl_args *args, struct error *e
 
 /* --- clients ---------------------------------------------------------------------------------- */
 
-static int add_client(struct text_table *table, struct slice line, struct error *error)
+static int add_client(struct text_table *table, struct loom_slice line, struct error *error)
 {
     struct text_table_cell row[TEXT_TABLE_COLUMNS_MAX];
 

@@ -43,7 +43,7 @@ static int ask_restart(struct link *link, redisReply **ret, struct error *error)
     }
 }
 
-static int open_named(struct link *link, const struct ctl_args *args, struct slice name,
+static int open_named(struct link *link, const struct ctl_args *args, struct loom_slice name,
                       struct link *ret, struct error *error)
 {
     const redisReply *host = NULL, *port = NULL;

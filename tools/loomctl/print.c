@@ -16,15 +16,15 @@ void print_json(json_t *value)
 
 bool print_json_has_failed(void) { return is_json_incomplete; }
 
-char *print_plain(char *at, size_t capacity, struct slice text)
+char *print_plain(char *at, size_t capacity, struct loom_slice text)
 {
     size_t used = 0;
 
-    for (size_t i = 0; i < text.bytes; i++) {
-        unsigned char c = (unsigned char)text.at[i];
+    for (size_t i = 0; i < text.len; i++) {
+        unsigned char c = (unsigned char)text.data[i];
         bool printable = c >= ' ' && c < 0x7f;
         size_t n = printable ? 1 : 4;
-        bool last = i + 1 == text.bytes;
+        bool last = i + 1 == text.len;
         if (used + n + (last ? 1 : 4) > capacity) { /* The three dots and the NUL must also fit. */
             snprintf(at + used, capacity - used, "...");
             return at;

@@ -17,7 +17,7 @@ bool print_json_has_failed(void);
 /* print_plain() writes text into at as a C string, and returns at. Bytes other than printable ASCII
  * become \xNN, and truncated text ends with "...". PLAIN() does the same with a temporary buffer
  * that lasts until the end of the enclosing block. */
-char *print_plain(char *at, size_t capacity, struct slice text);
+char *print_plain(char *at, size_t capacity, struct loom_slice text);
 #define PLAIN(capacity, text) print_plain((char[capacity]){0}, capacity, text)
 /* print_done() reports a command's success, with text or as JSON. It returns 0. */
 int print_done(bool json, const char *text);

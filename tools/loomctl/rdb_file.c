@@ -109,10 +109,10 @@ static void read_text(struct rdb_file *f)
     }
     pass_bytes(f, n);
     if (f->rc != 0) return;
-    struct slice stored = slice_of(f->raw.at + f->raw.used - n, n);
+    struct loom_slice stored = slice_of(f->raw.at + f->raw.used - n, n);
 
     if (head.form == STRING_PLAIN) {
-        text_add_bytes(&f->text, stored.at, stored.bytes);
+        text_add_bytes(&f->text, stored.data, stored.len);
     } else if (head.bytes <= CHUNK_BYTES && n == head.stored_bytes) {
         char *to = text_extend(&f->text, head.bytes);
 
@@ -147,12 +147,12 @@ static void pass_score_text(struct rdb_file *f)
 static void pass_string(struct rdb_file *f)
 {
     const struct string_head head = read_string_head(f);
-    const struct slice empty = f->empty_string;
+    const struct loom_slice empty = f->empty_string;
 
     pass_bytes(f, head.stored_bytes);
     f->is_empty = f->is_empty && f->rc == 0 && !f->oversized && head.form == STRING_PLAIN &&
-                  empty.bytes > 0 && head.bytes == empty.bytes &&
-                  memcmp(f->raw.at + f->raw.used - empty.bytes, empty.at, empty.bytes) == 0;
+                  empty.len > 0 && head.bytes == empty.len &&
+                  memcmp(f->raw.at + f->raw.used - empty.len, empty.data, empty.len) == 0;
 }
 
 static const char *closing_bracket(const char *open)
@@ -243,10 +243,11 @@ static const char *const shapes[] = {
  * value has no strings, or only strings that are empty containers. Streams may be empty. */
 static void expect_empty(struct rdb_file *f, unsigned type)
 {
-    static const struct slice none = {"", 0}, zipmap = {"\0\xff", 2},
-                              ziplist = {"\x0b\0\0\0\x0a\0\0\0\0\0\xff", 11},
-                              intset = {"\2\0\0\0\0\0\0\0", 8}, listpack = {"\7\0\0\0\0\0\xff", 7};
-    static const struct slice *const empty[] = {
+    static const struct loom_slice none = {"", 0}, zipmap = {"\0\xff", 2},
+                                   ziplist = {"\x0b\0\0\0\x0a\0\0\0\0\0\xff", 11},
+                                   intset = {"\2\0\0\0\0\0\0\0", 8},
+                                   listpack = {"\7\0\0\0\0\0\xff", 7};
+    static const struct loom_slice *const empty[] = {
         [1] = &none,     [2] = &none,      [3] = &none,      [4] = &none,      [5] = &none,
         [9] = &zipmap,   [10] = &ziplist,  [11] = &intset,   [12] = &ziplist,  [13] = &ziplist,
         [14] = &ziplist, [16] = &listpack, [17] = &listpack, [18] = &listpack, [20] = &listpack,
@@ -370,7 +371,7 @@ static void read_opcode(struct rdb_file *f, unsigned opcode, struct rdb_record *
 static bool is_record_complete(const struct rdb_record *record, unsigned opcode)
 {
     if (opcode == RDB_OPCODE_END || opcode == RDB_OPCODE_FUNCTION) return true;
-    return record->key.at != NULL || record->unsupported != NULL;
+    return record->key.data != NULL || record->unsupported != NULL;
 }
 
 int rdb_file_next(struct rdb_file *f, struct rdb_record *ret)
@@ -392,9 +393,9 @@ int rdb_file_next(struct rdb_file *f, struct rdb_record *ret)
     } while (f->rc == 0 && !is_record_complete(ret, first));
     if (f->rc != 0) return error_wrap(f->error, "%s", rdb_record_describe(ret, description));
     /* An expiry applies to the next key. */
-    f->expires_ms = ret->key.at == NULL ? ret->expires_ms : 0;
+    f->expires_ms = ret->key.data == NULL ? ret->expires_ms : 0;
     if (first == RDB_OPCODE_END) ret->kind = RDB_RECORD_END;
-    else if (ret->key.at != NULL && f->is_empty) ret->kind = RDB_RECORD_EMPTY;
+    else if (ret->key.data != NULL && f->is_empty) ret->kind = RDB_RECORD_EMPTY;
     else if (ret->unsupported != NULL) ret->kind = RDB_RECORD_UNSUPPORTED;
     else ret->kind = first == RDB_OPCODE_FUNCTION ? RDB_RECORD_LIBRARY : RDB_RECORD_KEY;
     return 0;
@@ -431,7 +432,7 @@ void rdb_file_close(struct rdb_file *f)
 
 char *rdb_record_describe(const struct rdb_record *record, char at[RDB_DESCRIPTION_BYTES])
 {
-    if (record->key.at == NULL)
+    if (record->key.data == NULL)
         snprintf(at, RDB_DESCRIPTION_BYTES, "offset %" PRIu64, record->offset);
     else
         snprintf(at, RDB_DESCRIPTION_BYTES, "offset %" PRIu64 ", database %" PRIu64 ", key \"%s\"",

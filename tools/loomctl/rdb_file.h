@@ -48,10 +48,10 @@ struct rdb_record {
     } kind;
     uint64_t offset; /* Offset of the record in the file. */
     uint64_t db;
-    /* key.at is NULL for a record that has no key. An overlong key is truncated. */
-    struct slice key;
+    /* key.data is NULL for a record that has no key. An overlong key is truncated. */
+    struct loom_slice key;
     /* The argument for RESTORE (of a key) or FUNCTION RESTORE (of a library). */
-    struct slice payload;
+    struct loom_slice payload;
     int64_t expires_ms; /* The key's expiry as a Unix time, or 0 for none. */
     /* The description of an unsupported record. Reading can continue after such a record. */
     const char *unsupported;
@@ -71,7 +71,8 @@ struct rdb_file {
     struct text raw, text; /* raw is the record as stored in the file, and text is its key. */
     bool oversized, text_cut;
     bool is_empty; /* True while the current value may be a collection without elements. */
-    struct slice empty_string; /* The string that holds no elements in this value's encoding. */
+    /* The string that holds no elements in this value's encoding. */
+    struct loom_slice empty_string;
 };
 
 /* rdb_file_open() reads the header. Call rdb_file_close() even if it fails. rdb_file_next() returns

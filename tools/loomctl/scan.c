@@ -27,7 +27,7 @@ static void describe_entry(struct scan *scan, struct scan_frame *found)
 {
     const struct wal_frame *frame = &found->frame;
     uint64_t timestamp_ms;
-    struct slice rest;
+    struct loom_slice rest;
 
     if (frame->kind != WAL_ENTRY || frame->group >= WAL_GROUPS_MAX) return;
     found->continues = scan->next_part[frame->group].index == frame->index &&

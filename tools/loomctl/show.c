@@ -58,7 +58,7 @@ static void summarize_entry(const struct scan_frame *f, char at[SUMMARY_BYTES])
 {
     const char *name = "(not readable)";
     struct effect_record record = {0};
-    struct slice rest = {0};
+    struct loom_slice rest = {0};
     uint64_t timestamp_ms;
 
     if (f->continues) {
@@ -71,9 +71,9 @@ static void summarize_entry(const struct scan_frame *f, char at[SUMMARY_BYTES])
 
         if (rc == 1 && record.kind == EFFECT_EPOCH) rc = log_entry_next(&rest, &record, NULL);
         if (rc >= 0) name = rc == 0 ? "(no change)" : name_of(&record);
-        if (rc != 1) rest.bytes = 0;
+        if (rc != 1) rest.len = 0;
     }
-    snprintf(at, SUMMARY_BYTES, "%s%s", name, rest.bytes > 0 ? " and more" : "");
+    snprintf(at, SUMMARY_BYTES, "%s%s", name, rest.len > 0 ? " and more" : "");
 }
 
 static const char *kind_of(const struct scan_frame *f, char at[SUMMARY_BYTES])
@@ -102,7 +102,7 @@ static void print_frame_json(const struct scan_frame *f, const char *kind, const
         {"offset", json_of_u64(f->offset)}, {"group", json_of_u64(f->frame.group)},
         {"index", json_of_u64(f->frame.index)}, {"term", json_of_u64(f->frame.term)},
         {"kind", json_of_string(kind)}, {"bytes", json_of_u64(f->bytes)},
-        {"payload_bytes", json_of_u64(f->frame.payload.bytes)}, {"last", json_boolean(f->last)},
+        {"payload_bytes", json_of_u64(f->frame.payload.len)}, {"last", json_boolean(f->last)},
         {"stamp_ms", f->timestamp_ms != 0 ? json_of_u64(f->timestamp_ms) : json_null()},
         {"what", json_of_string(summary)}));
 }
@@ -118,7 +118,7 @@ static void print_frame_text(const struct scan_frame *f, const char *kind, const
     snprintf(location, sizeof location, "%" PRIx64 ":%" PRIu64, f->segment, f->offset);
     printf("%12" PRIu64 "  %-17s  %5u  %10" PRIu64 "  %4" PRIu64 "  %-7s  %8zu  %-20s  %s%s\n",
            f->position, location, f->frame.group, f->frame.index, f->frame.term, kind,
-           f->frame.payload.bytes, f->timestamp_ms != 0 ? print_time(f->timestamp_ms).text : "-",
+           f->frame.payload.len, f->timestamp_ms != 0 ? print_time(f->timestamp_ms).text : "-",
            summary, f->last ? "" : " +");
 }
 

@@ -13,19 +13,19 @@
 #define WATCH_MAX_S 86400
 
 struct status {
-    struct slice node, version, policy; /* All slices are borrowed from the replies. */
-    struct slice sync, refusal;         /* sync is empty if the node has no persistence. */
-    struct slice loaded; /* Loading progress in percent, or empty once loading has finished. */
+    struct loom_slice node, version, policy; /* All slices are borrowed from the replies. */
+    struct loom_slice sync, refusal;         /* sync is empty if the node has no persistence. */
+    struct loom_slice loaded; /* Loading progress in percent, or empty once loading has finished. */
     uint64_t uptime_s, items, used_bytes, limit_bytes, rss_bytes, hits, misses, ops_per_s, clients,
         max_clients, evictions, expired, recovery_ms;
-    struct slice disk_state;
+    struct loom_slice disk_state;
     bool snapshot_failed, storage_failing, audit_failing, log_failing;
     redisReply *info, *config;
 };
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-static uint64_t number(struct slice info, const char *name)
+static uint64_t number(struct loom_slice info, const char *name)
 {
     uint64_t value = 0;
 
@@ -33,7 +33,7 @@ static uint64_t number(struct slice info, const char *name)
 }
 
 /* items_of() sums the key counts in the lines "dbN:keys=5,expires=0,...". */
-static uint64_t items_of(struct slice info)
+static uint64_t items_of(struct loom_slice info)
 {
     uint64_t sum = 0, n;
     char name[16];
@@ -49,7 +49,7 @@ static uint64_t items_of(struct slice info)
 /* status_read() queries the node. The caller frees the two replies, even after a failure. */
 static int status_read(struct link *link, struct status *s, struct error *error)
 {
-    struct slice info;
+    struct loom_slice info;
     int rc = link_ask(link, WORDS("INFO"), &s->info, error);
 
     if (rc == 0)
@@ -58,7 +58,7 @@ static int status_read(struct link *link, struct status *s, struct error *error)
     if (rc != 0) return rc;
     info = bulk_of(s->info);
     if (s->info->type != REDIS_REPLY_STRING || s->config->type != REDIS_REPLY_ARRAY ||
-        link_info_field(info, "loomcache_version").bytes == 0)
+        link_info_field(info, "loomcache_version").len == 0)
         return error_set(error, LOOM_E_INVALID,
                          "unexpected reply from %s: the server is not a LoomCache node",
                          link->where);
@@ -69,7 +69,7 @@ static int status_read(struct link *link, struct status *s, struct error *error)
     s->items = items_of(info);
     s->used_bytes = number(info, "used_memory_dataset");
     /* If database 0 has a limit of its own, maxmemory is that limit. */
-    bool is_divided = link_info_field(info, "node_max_memory").bytes != 0;
+    bool is_divided = link_info_field(info, "node_max_memory").len != 0;
 
     s->limit_bytes = number(info, is_divided ? "node_max_memory" : "maxmemory");
     s->rss_bytes = number(info, "used_memory_rss");
@@ -109,9 +109,9 @@ static void print_status_json(const struct status *s)
         {"connections_limit", json_of_u64(s->max_clients)},
         {"evictions", json_of_u64(s->evictions)}, {"expired", json_of_u64(s->expired)});
 
-    if (s->sync.bytes > 0)
+    if (s->sync.len > 0)
         status = JSON_WITH(
-            status, {"sync", json_of_text(s->sync)}, {"loading", json_boolean(s->loaded.bytes > 0)},
+            status, {"sync", json_of_text(s->sync)}, {"loading", json_boolean(s->loaded.len > 0)},
             {"last_start_ms", json_of_u64(s->recovery_ms)},
             {"snapshot_failed", json_boolean(s->snapshot_failed)},
             {"refusal", json_of_text(s->refusal)}, {"disk_state", json_of_text(s->disk_state)});
@@ -120,7 +120,7 @@ static void print_status_json(const struct status *s)
                          {"log_failing", json_boolean(s->log_failing)}));
 }
 
-static void print_line(const char *name, struct slice value)
+static void print_line(const char *name, struct loom_slice value)
 {
     printf("%-12s %s\n", name, PLAIN(128, value));
 }
@@ -154,18 +154,18 @@ static void print_memory(const struct status *s)
 
 static void print_disk(const struct status *s)
 {
-    if (s->sync.bytes == 0) {
+    if (s->sync.len == 0) {
         puts("disk         persistence is disabled (server.persistence_enabled = false)");
-    } else if (s->loaded.bytes > 0) {
+    } else if (s->loaded.len > 0) {
         printf("disk         loading data: %s %%\n", PLAIN(512, s->loaded));
     } else {
         printf("disk         sync %s; recovery took %.1f s%s\n", PLAIN(512, s->sync),
                (double)s->recovery_ms / 1000,
                s->snapshot_failed ? "; THE LAST SNAPSHOT FAILED: see the node's log" : "");
-        if (s->refusal.bytes > 0)
+        if (s->refusal.len > 0)
             printf("             WRITES ARE REFUSED: %s\n", PLAIN(512, s->refusal));
     }
-    if (s->loaded.bytes > 0 && slice_is(s->disk_state, "stalled"))
+    if (s->loaded.len > 0 && slice_is(s->disk_state, "stalled"))
         puts("             THE DISK IS STALLED");
     if (s->storage_failing)
         puts("             THE STORAGE BACKEND IS FULL, FAILING OR NOT RESPONDING");

@@ -15,7 +15,7 @@
 
 /* --- cells ------------------------------------------------------------------------------------ */
 
-static struct slice cell_text(const redisReply *reply)
+static struct loom_slice cell_text(const redisReply *reply)
 {
     bool is_text =
         reply != NULL && (reply->type == REDIS_REPLY_STRING || reply->type == REDIS_REPLY_STATUS);
@@ -34,7 +34,7 @@ struct text_table_cell text_table_cell_of(const redisReply *reply)
 
 int text_table_add(struct text_table *table, const struct text_table_cell *row, struct error *error)
 {
-    LOOM_ASSERT(table->n_columns <= TEXT_TABLE_COLUMNS_MAX);
+    ASSERT(table->n_columns <= TEXT_TABLE_COLUMNS_MAX);
     text_add_bytes(&table->cells, row, table->n_columns * sizeof *row);
     table->n_rows++;
     if (!table->cells.failed) return 0;

@@ -27,7 +27,7 @@ struct text_table_column {
     const char *field; /* The field that text_table_add_map() reads, or NULL to use name. */
 };
 struct text_table_cell {
-    struct slice text;      /* For COLUMN_TEXT. */
+    struct loom_slice text; /* For COLUMN_TEXT. */
     int64_t number;         /* For COLUMN_NUMBER, COLUMN_BYTES and COLUMN_TIME. */
     const redisReply *list; /* For COLUMN_WORDS and COLUMN_PAIRS. NULL means an empty list. */
 };

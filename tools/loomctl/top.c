@@ -188,10 +188,10 @@ static struct top_view fit_view(const struct ctl_args *args)
     return view;
 }
 
-static bool is_printable(struct slice text)
+static bool is_printable(struct loom_slice text)
 {
-    for (size_t i = 0; i < text.bytes; i++)
-        if (text.at[i] < ' ' || text.at[i] > '~') return false;
+    for (size_t i = 0; i < text.len; i++)
+        if (text.data[i] < ' ' || text.data[i] > '~') return false;
     return true;
 }
 
@@ -206,8 +206,8 @@ static int show_top(struct link *link, const struct ctl_args *args, struct error
                       error);
 
     if (rc != 0) return rc;
-    const struct slice text = bulk_of(reply);
-    json_t *report = is_printable(text) ? json_loadb(text.at, text.bytes, 0, NULL) : NULL;
+    const struct loom_slice text = bulk_of(reply);
+    json_t *report = is_printable(text) ? json_loadb(text.data, text.len, 0, NULL) : NULL;
 
     if (reply->type != REDIS_REPLY_STRING || member_number(report, "version", 0) != 1)
         rc = link_unexpected(link, "LOOM.TOP", error);

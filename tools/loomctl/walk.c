@@ -21,7 +21,7 @@ static int unexpected_source_reply(const struct walk *w, const char *command)
 
 static int send_about(struct walk *w, const char *command, const redisReply *key)
 {
-    const struct slice words[] = {slice_of_text(command), bulk_of(key)};
+    const struct loom_slice words[] = {slice_of_text(command), bulk_of(key)};
 
     return link_send(w->from, 2, words, w->error);
 }
@@ -86,8 +86,8 @@ static int walk_keys(struct walk *w, redisReply *const *keys, size_t n)
     int rc = 0;
 
     for (size_t i = 0; rc == 0 && i < n; i++) {
-        const struct slice words[] = {slice_of_text("MEMORY"), slice_of_text("USAGE"),
-                                      bulk_of(keys[i])};
+        const struct loom_slice words[] = {slice_of_text("MEMORY"), slice_of_text("USAGE"),
+                                           bulk_of(keys[i])};
 
         if (keys[i]->type != REDIS_REPLY_STRING) return unexpected_source_reply(w, "SCAN");
         rc = link_send(w->from, 3, words, w->error);
@@ -153,7 +153,7 @@ static int walk_database(struct walk *w, unsigned db)
 
 int walk_count(struct walk *w)
 {
-    const struct slice dbsize = slice_of_text("DBSIZE");
+    const struct loom_slice dbsize = slice_of_text("DBSIZE");
 
     for (unsigned db = 0; db < WALK_DATABASES; db++) {
         int rc = select_database(w->from, db, w->error);
@@ -181,7 +181,7 @@ int walk_run(struct walk *w, const char *label)
 
 int walk_libraries(struct walk *walk, redisReply **ret)
 {
-    const struct slice words[] = {slice_of_text("FUNCTION"), slice_of_text("DUMP")};
+    const struct loom_slice words[] = {slice_of_text("FUNCTION"), slice_of_text("DUMP")};
     redisReply *reply = NULL;
     int rc = link_send(walk->from, 2, words, walk->error);
 

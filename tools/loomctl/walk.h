@@ -13,7 +13,7 @@
 
 struct walk_key { /* The slices are valid only during visit(). */
     unsigned db;  /* Databases are visited in ascending order. */
-    struct slice name, payload;
+    struct loom_slice name, payload;
     int64_t expiry_ms; /* 0 means no expiry. */
 };
 

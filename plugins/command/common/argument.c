@@ -32,10 +32,7 @@ bool slice_to_unsigned(struct loom_slice text, uint64_t *ret)
     return text.len > 0;
 }
 
-bool slice_to_int(struct loom_slice text, int64_t *ret)
-{
-    return bytes_to_i64(slice_of(text.data, text.len), ret);
-}
+bool slice_to_int(struct loom_slice text, int64_t *ret) { return bytes_to_i64(text, ret); }
 
 struct loom_slice slice_from_int(char at[INT_TEXT_BYTES], int64_t value)
 {

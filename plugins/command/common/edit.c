@@ -219,7 +219,8 @@ static bool measure_splice(struct unpack u, size_t old_bytes, size_t *ret_bytes,
     return *ret_bytes <= LOOM_STRING_MAX_BYTES;
 }
 
-/* build_splice() writes the new value for a valid splice. If no bytes move, `to` may be old.at. */
+/* build_splice() writes the new value for a valid splice. If no bytes move, `to` may be
+ * old.data. */
 static void build_splice(struct unpack u, struct loom_slice old, char *to)
 {
     bool is_in_place = to == old.data;
@@ -258,7 +259,7 @@ static int patch_splice(const struct owner *owner, struct cursor *at, struct unp
 int collection_apply_edit(void *object, struct loom_heap *heap, struct loom_slice edit)
 {
     const struct owner owner = {object, heap};
-    struct unpack u = unpack_of(slice_of(edit.data, edit.len));
+    struct unpack u = unpack_of(edit);
     unsigned first = unpack_u8(&u), sequence = first & ((1u << SEQUENCE_BITS) - 1);
     struct cursor at;
     uint64_t rank;

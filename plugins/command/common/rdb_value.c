@@ -97,14 +97,14 @@ uint64_t rdb_read_length(struct rdb_reader *r)
  * memory if digits is NULL. */
 static struct loom_slice read_string(struct rdb_reader *r, char *digits)
 {
-    struct slice rest = slice_of(r->rest.data, r->rest.len);
+    struct loom_slice rest = r->rest;
     struct rdb_string string;
 
     if (r->rc != 0 || rdb_take(&rest, LOOM_STRING_MAX_BYTES, &string) != 0) return corrupt(r);
-    r->rest = loom_slice_of(rest.at, rest.bytes);
-    bool is_integer = string.stored.at == string.digits;
+    r->rest = rest;
+    bool is_integer = string.stored.data == string.digits;
 
-    if (!is_integer && !string.packed) return loom_slice_of(string.stored.at, string.bytes);
+    if (!is_integer && !string.packed) return loom_slice_of(string.stored.data, string.bytes);
     char *at = is_integer ? digits : NULL;
 
     if (at == NULL) at = loom_temp_alloc(r->call, is_integer ? INT_TEXT_BYTES : string.bytes);

@@ -16,7 +16,7 @@ struct scan {
     struct loom_call *call;
     const struct scan_shape *shape;
     struct collection collection;
-    struct loom_slice pattern; /* The MATCH pattern. If pattern.at is NULL, every name matches. */
+    struct loom_slice pattern; /* The MATCH pattern. If pattern.data is NULL, every name matches. */
     uint64_t cursor, count;
     size_t longest; /* Length of the longest name that this call visits. */
     bool values;
@@ -147,7 +147,7 @@ static uint64_t reply_range(struct scan *scan, struct scan_range *range, struct 
 
         if (scan->shape->should_skip != NULL && scan->shape->should_skip(&scan->collection, e))
             continue;
-        if (glob != NULL && !glob_match(glob, slice_of(name.data, name.len))) continue;
+        if (glob != NULL && !glob_match(glob, name)) continue;
         loom_reply_bulk(call, name.data, name.len);
         if (scan->values)
             scan->shape->reply_value(call, e, collection_is_packed(&scan->collection));
@@ -160,7 +160,7 @@ static uint64_t reply_range(struct scan *scan, struct scan_range *range, struct 
  * returns. It returns NULL after an error reply. */
 static struct glob *compile_pattern(struct loom_call *call, const struct scan *scan)
 {
-    struct slice pattern = slice_of(scan->pattern.data, scan->pattern.len);
+    struct loom_slice pattern = scan->pattern;
     size_t bytes = glob_bytes(pattern, scan->longest);
     void *memory = loom_temp_alloc(call, bytes);
 

@@ -84,7 +84,7 @@ struct engine {
     /* The function of slot i is element i + 1 of the Lua table ENGINE_COMPILED. */
     struct compiled {
         uint64_t hash;
-        struct loom_slice code; /* A copy in the heap. code.at is NULL in an empty slot. */
+        struct loom_slice code; /* A copy in the heap. code.data is NULL in an empty slot. */
     } compiled[ENGINE_SLOTS];
     uint32_t n_compiled;
     size_t code_bytes; /* Total length of the code in `compiled`. */

@@ -39,7 +39,7 @@ int lcs_open(struct lcs *lcs, struct loom_slice a, struct loom_slice b, bool wan
              void *(*take)(void *arg, size_t bytes), void *arg);
 
 /* lcs_next() stores the next matching run in *ret, going from the last run to the first, and
- * returns false at the end. Start with walk = {a.bytes, b.bytes}. If several subsequences have the
+ * returns false at the end. Start with walk = {a.len, b.len}. If several subsequences have the
  * maximum length, it finds the same subsequence as Redis. */
 struct lcs_walk {
     uint64_t a, b; /* Number of bytes of each string that remain to be visited. */

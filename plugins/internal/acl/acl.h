@@ -51,7 +51,7 @@ struct acl_update {
     /* Size of this allocation in bytes, including the copied arguments. */
     size_t bytes;
     uint32_t n_args;
-    struct slice args[]; /* Copies of the arguments that follow the subcommand. */
+    struct loom_slice args[]; /* Copies of the arguments that follow the subcommand. */
 };
 
 /* acl_update_new() creates an update from the arguments of the call. It returns NULL if memory is
@@ -88,7 +88,7 @@ struct acl_request {
     /* Time when the request was sent, and the fingerprint of the ACL state at that time. */
     uint64_t sent_ns, fingerprint;
     uint32_t argc;
-    struct slice argv[6];
+    struct loom_slice argv[6];
     /* Storage for the numeric arguments in argv. */
     char numbers[3][24];
     /* The reply, encoded as RESP. It is empty if memory was exhausted. */
@@ -99,7 +99,7 @@ struct acl_request {
  * lease, which each successful read from the cluster renews. Only the control thread accesses the
  * members that are not marked otherwise. */
 struct acl_state {
-    /* Version and fingerprint of the copy. Other threads read the version with METRIC_READ(). */
+    /* Version and fingerprint of the copy. Other threads read the version with LOAD_RELAXED(). */
     uint64_t version, fingerprint;
     /* The users, serialized by users_write(). */
     struct text text;
@@ -160,7 +160,7 @@ static inline bool acl_state_has_lease(const struct acl_state *state, uint64_t n
 extern const struct command command_defs_loom_users[];
 /* acl_state_fingerprint() returns a hash of a version and its serialized users, or 0 for version
  * 0. */
-uint64_t acl_state_fingerprint(uint64_t version, struct slice text);
+uint64_t acl_state_fingerprint(uint64_t version, struct loom_slice text);
 /* acl_state_reply() writes the reply of LOOM.USERS GET. For the metadata of the store, the caller
  * must hold the lock of partition 0. */
 void acl_state_reply(const struct metadata *metadata, uint64_t fingerprint, struct reply *reply);

@@ -125,12 +125,12 @@ static void write_asked_marker(struct acl_state *state)
 
 /* acl_state_install() makes the given version and serialized users active on this node. The caller
  * must hold edit_lock. */
-static int acl_state_install(struct acl *acl, uint64_t version, struct slice text)
+static int acl_state_install(struct acl *acl, uint64_t version, struct loom_slice text)
 {
     struct acl_state *state = &acl->state;
     struct text copy = {0};
 
-    text_add_bytes(&copy, text.at, text.bytes);
+    text_add_bytes(&copy, text.data, text.len);
     int rc = copy.failed ? LOOM_E_NOMEM
                          : user_table_set_replicated(&acl->user_table,
                                                      version >= VERSION_FIRST ? &text : NULL);
@@ -144,7 +144,7 @@ static int acl_state_install(struct acl *acl, uint64_t version, struct slice tex
     text_free(&state->text);
     state->text = copy;
     state->fingerprint = acl_state_fingerprint(version, text);
-    METRIC_SET(state->version, version);
+    STORE_RELAXED(state->version, version);
     return 0;
 }
 
@@ -160,7 +160,7 @@ static void acl_state_renew_lease(struct acl *acl, uint64_t since_ns)
     /* Until the marker file is written, this node does not announce its version to other nodes. */
     update_users_marker(state, state->version != 0);
     if (was_ns != ACL_NO_EXPIRY && was_ns > until_ns) return;
-    METRIC_SET(state->unconfirmed_ns, 0);
+    STORE_RELAXED(state->unconfirmed_ns, 0);
     __atomic_store_n(&state->lease_expiry_ns, until_ns, __ATOMIC_RELEASE);
     __atomic_store_n(&state->is_provisional, false, __ATOMIC_RELEASE);
     if (was_ns <= clock_monotonic_ns()) requests_wake(acl->server);
@@ -170,7 +170,7 @@ static void acl_state_renew_lease(struct acl *acl, uint64_t since_ns)
  * an error or cannot be used. */
 static bool acl_state_apply_reply(struct acl *acl, const struct acl_request *read)
 {
-    struct slice rest = text_bytes(&read->reply);
+    struct loom_slice rest = text_bytes(&read->reply);
     struct reply_token reply = reply_read(&rest);
     uint64_t version;
 
@@ -249,7 +249,7 @@ bool acl_state_step(struct acl *acl, uint64_t now_ns)
     if (is_renewed) acl_state_renew_lease(acl, read->sent_ns);
     if (is_renewed) write_asked_marker(state);
     if (is_renewed && read->sent_ns >= state->refresh_after_ns) state->refresh_after_ns = 0;
-    if (METRIC_READ(read->state) == ACL_REQUEST_IDLE && is_read_due(state, now_ns)) {
+    if (LOAD_RELAXED(read->state) == ACL_REQUEST_IDLE && is_read_due(state, now_ns)) {
         acl_request_begin(acl, read, "get", now_ns);
         if (acl_is_in_cache_cluster(acl->server)) read_cached_users(acl, read);
         else acl_request_send(read);
@@ -266,7 +266,7 @@ void acl_state_tick(struct server *server, uint64_t every_ms)
         return;
     /* A slow command delays the read, but does not mean that the majority is lost. */
     if (server->broadcast->slow_ms(server->cluster) != 0) return;
-    if (!METRIC_READ(state->is_provisional) || acl_is_in_cache_cluster(server) ||
+    if (!LOAD_RELAXED(state->is_provisional) || acl_is_in_cache_cluster(server) ||
         server->broadcast->is_formed(server->cluster))
         __atomic_fetch_add(&state->unconfirmed_ns, every_ms * NS_PER_MS, __ATOMIC_RELAXED);
 }
@@ -277,8 +277,8 @@ void acl_state_propose(struct acl *acl, struct text *text, uint64_t now_ns)
 {
     struct acl_state *state = &acl->state;
     struct acl_request *write = &state->write;
-    struct slice old = text_bytes(&state->text), new = text_bytes(text);
-    size_t head = 0, tail = 0, most = old.bytes < new.bytes ? old.bytes : new.bytes;
+    struct loom_slice old = text_bytes(&state->text), new = text_bytes(text);
+    size_t head = 0, tail = 0, most = old.len < new.len ? old.len : new.len;
 
     text_free(&state->proposed);
     state->proposed = *text;
@@ -293,12 +293,12 @@ void acl_state_propose(struct acl *acl, struct text *text, uint64_t now_ns)
         acl_request_finish(write);
         return;
     }
-    while (head < most && old.at[head] == new.at[head]) head++;
-    while (head + tail < most && old.at[old.bytes - tail - 1] == new.at[new.bytes - tail - 1])
+    while (head < most && old.data[head] == new.data[head]) head++;
+    while (head + tail < most && old.data[old.len - tail - 1] == new.data[new.len - tail - 1])
         tail++;
     acl_request_add_number(write, head);
-    acl_request_add_number(write, old.bytes - head - tail);
-    write->argv[write->argc++] = slice_of(new.at + head, new.bytes - head - tail);
+    acl_request_add_number(write, old.len - head - tail);
+    write->argv[write->argc++] = slice_of(new.data + head, new.len - head - tail);
     acl_request_send(write);
 }
 
@@ -308,14 +308,14 @@ int acl_state_take_result(struct acl *acl, uint64_t *ret_version, struct error *
     struct acl_request *write = &state->write;
 
     if (!acl_request_take(write)) return LOOM_E_BUSY;
-    struct slice rest = text_bytes(&write->reply);
+    struct loom_slice rest = text_bytes(&write->reply);
     const struct reply_token reply = reply_read(&rest);
 
     if (reply.type != ':' || reply.n != 1) {
         if (acl->server->request_ops != NULL) state->refresh_after_ns = clock_monotonic_ns();
         if (reply.type == ':' && reply.n == 0) return LOOM_E_CANCELLED;
         if (reply.type != '-') return error_set(error, LOOM_E_NOMEM, REQUEST_NO_MEMORY);
-        return error_set(error, LOOM_E_STATE, "%.*s", (int)reply.text.bytes, reply.text.at);
+        return error_set(error, LOOM_E_STATE, "%.*s", (int)reply.text.len, reply.text.data);
     }
     *ret_version = state->proposed_version;
     /* A read has already installed this version or a later one. */
@@ -347,8 +347,8 @@ int acl_state_open(struct acl *acl, struct error *error)
         state->lease_ns = setting_ns(config, "cluster.election_timeout");
         state->wait_ns = setting_ns(config, "cluster.wait");
     }
-    METRIC_SET(state->is_provisional, true);
-    METRIC_SET(state->lease_expiry_ns, 0);
+    STORE_RELAXED(state->is_provisional, true);
+    STORE_RELAXED(state->lease_expiry_ns, 0);
     if (acl_is_in_cache_cluster(acl->server)) return 0;
     state->data_dir = config_find(config, "persistence.dir")->text;
     snprintf(path, sizeof path, "%s/" MARK_FILE, state->data_dir);
@@ -358,7 +358,7 @@ int acl_state_open(struct acl *acl, struct error *error)
                          strerror(errno));
     snprintf(path, sizeof path, "%s/" ASKED_FILE, state->data_dir);
     state->has_asked_marker = access(path, F_OK) == 0;
-    METRIC_SET(state->is_provisional, !state->has_users_marker);
+    STORE_RELAXED(state->is_provisional, !state->has_users_marker);
     return 0;
 }
 
@@ -395,7 +395,7 @@ int acl_state_load(struct acl *acl, struct error *error)
     if (cluster == NULL ||
         (!has_users && state->has_asked_marker && acl->server->broadcast->is_formed(cluster)))
         acl_state_renew_lease(acl, 0);
-    else if (has_users) METRIC_SET(state->is_provisional, false);
+    else if (has_users) STORE_RELAXED(state->is_provisional, false);
     return 0;
 }
 

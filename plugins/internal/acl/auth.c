@@ -79,7 +79,7 @@ static bool conn_login_is_stale(struct acl *acl, const struct conn *conn)
 
     if (login->is_verified || login->is_local_user) return false;
     if (login->fingerprint == 0) return user_table_default_is_restricted(&acl->user_table);
-    return METRIC_READ(acl->state.version) >= VERSION_FIRST &&
+    return LOAD_RELAXED(acl->state.version) >= VERSION_FIRST &&
            login->fingerprint != user_login_fingerprint(login->user);
 }
 
@@ -88,7 +88,7 @@ static bool conn_login_is_stale(struct acl *acl, const struct conn *conn)
 static bool subscriber_may_stay(struct acl *acl, struct conn *conn)
 {
     bool is_listening = session_is_subscribed(&conn->session) || conn->session.monitors;
-    bool is_outdated = !conn->login.is_local_user && METRIC_READ(acl->updates.is_outdated);
+    bool is_outdated = !conn->login.is_local_user && LOAD_RELAXED(acl->updates.is_outdated);
 
     return !conn_login_is_stale(acl, conn) && !(is_listening && is_outdated);
 }
@@ -142,7 +142,7 @@ static void record_denial(const struct call *call, struct denial denial)
         snprintf(client, sizeof client, "cmd=%s user=%.*s", call->command->name,
                  CMD_SHOWN(denial.user, USER_NAME_MAX));
     } else {
-        METRIC_SET(call->session->last_command, (uint16_t)command_index(call->command));
+        STORE_RELAXED(call->session->last_command, (uint16_t)command_index(call->command));
         conn_describe(conn_of(call->session), client, sizeof client);
     }
     denial.client = client;
@@ -231,15 +231,15 @@ static bool may_kill_without_lease(const struct acl *acl, const struct call *cal
  * postpones the call for up to cluster.wait and then refuses it. */
 static enum execute_action auth_wait_for_lease(struct acl *acl, struct call *call)
 {
-    if (!METRIC_READ(acl->server->serving))
+    if (!LOAD_RELAXED(acl->server->serving))
         return auth_refuse(call, "LOADING LoomCache is loading the dataset in memory");
-    uint32_t busy_after_ms = METRIC_READ(unit_limits.busy_after_ms);
+    uint32_t busy_after_ms = LOAD_RELAXED(unit_limits.busy_after_ms);
 
     if (busy_after_ms != 0 && slow_leader_ms(acl) >= busy_after_ms)
         return auth_refuse(call, unit_busy_text(UNIT_COMMAND));
-    if (METRIC_READ(acl->state.unconfirmed_ns) < acl->state.wait_ns && auth_postpone(call))
+    if (LOAD_RELAXED(acl->state.unconfirmed_ns) < acl->state.wait_ns && auth_postpone(call))
         return EXECUTE_HOLD;
-    if (acl_is_in_cache_cluster(acl->server) && METRIC_READ(acl->state.is_provisional))
+    if (acl_is_in_cache_cluster(acl->server) && LOAD_RELAXED(acl->state.is_provisional))
         return auth_refuse(call, "CLUSTERDOWN this node has not reached a majority of the cluster "
                                  "since its start. Run loomctl cluster status");
     return auth_refuse(call, USERS_UNCONFIRMED);
@@ -257,7 +257,7 @@ static bool may_use_file_users(const struct acl *acl, bool needs_data)
     if (!__atomic_load_n(&acl->state.is_provisional, __ATOMIC_ACQUIRE)) return false;
     /* In cache mode, a command waits for the cluster to form, and would then be executed. */
     if (acl_is_in_cache_cluster(acl->server)) return !needs_data;
-    return !needs_data || cluster == NULL || !METRIC_READ(acl->server->serving) ||
+    return !needs_data || cluster == NULL || !LOAD_RELAXED(acl->server->serving) ||
            !acl->server->broadcast->is_formed(cluster);
 }
 
@@ -352,7 +352,7 @@ static enum execute_action auth_authorize(struct call *call)
     } else if (may_kill_without_lease(acl, call)) {
         if (conn_login_is_stale(acl, conn)) return refuse_unauthenticated(call, false);
     } else if (!may_use_file_users(acl, accesses_data(call))) {
-        if (until_ns != METRIC_READ(acl->state.lease_expiry_ns)) return auth_authorize(call);
+        if (until_ns != LOAD_RELAXED(acl->state.lease_expiry_ns)) return auth_authorize(call);
         enum execute_action way = auth_wait_for_lease(acl, call);
 
         conn->session.filtered = false; /* No filter has seen this call yet. */
@@ -410,7 +410,7 @@ static bool conn_log_in(struct conn *conn, struct user *user, bool has_lease, co
     return true;
 }
 
-static bool auth_by_certificate(struct conn *conn, struct slice name)
+static bool auth_by_certificate(struct conn *conn, struct loom_slice name)
 {
     struct acl *acl = acl_of(conn->loop->server);
     bool has_lease = acl_state_has_lease(&acl->state, clock_monotonic_ns());
@@ -424,7 +424,8 @@ static bool auth_by_certificate(struct conn *conn, struct slice name)
 
 /* attempt_may_begin() applies login throttling. If it returns false, the call has been answered
  * with an error or postponed. */
-static bool attempt_may_begin(struct acl *acl, struct call *call, struct slice name, uint64_t key)
+static bool attempt_may_begin(struct acl *acl, struct call *call, struct loom_slice name,
+                              uint64_t key)
 {
     const struct audit_event event = {AUDIT_LOGIN, AUDIT_DENIED, call->session, .user = name};
     enum throttle_answer answer = throttle_check(&acl->throttle, key, clock_boot_ms());
@@ -436,7 +437,7 @@ static bool attempt_may_begin(struct acl *acl, struct call *call, struct slice n
     return false;
 }
 
-static bool auth_by_password(struct call *call, struct slice name, struct slice password)
+static bool auth_by_password(struct call *call, struct loom_slice name, struct loom_slice password)
 {
     struct conn *conn = conn_of(call->session);
     struct acl *acl = acl_of(conn->loop->server);
@@ -466,7 +467,7 @@ static bool auth_by_password(struct call *call, struct slice name, struct slice 
     return false;
 }
 
-static bool auth_user_exists(struct server *server, struct slice name)
+static bool auth_user_exists(struct server *server, struct loom_slice name)
 {
     struct user *user = user_table_find(&acl_of(server)->user_table, name, NULL);
 

@@ -19,7 +19,7 @@ static const char *declared_category(const struct command *def)
     return def->api_ops != NULL ? def->api_ops->category : NULL;
 }
 
-static size_t category_position(const char *const *all, size_t n, struct slice name)
+static size_t category_position(const char *const *all, size_t n, struct loom_slice name)
 {
     size_t i = 0;
 
@@ -52,7 +52,7 @@ const char *category_name(enum category category)
     return category < list_categories(all) ? all[category] : NULL;
 }
 
-enum category category_find(struct slice name)
+enum category category_find(struct loom_slice name)
 {
     const char *all[CATEGORIES];
     size_t i = category_position(names, CATEGORIES_BUILT_IN, name);
@@ -113,7 +113,7 @@ uint64_t category_bits(const struct command *def)
     static uint64_t cache[COMMANDS_MAX];
     size_t i = command_index(def);
     bool is_cacheable = command_at(i) == def;
-    uint64_t bits = is_cacheable ? METRIC_READ(cache[i]) : 0;
+    uint64_t bits = is_cacheable ? LOAD_RELAXED(cache[i]) : 0;
 
     if (bits != 0) return bits;
     const char *declared = declared_category(def);
@@ -121,23 +121,23 @@ uint64_t category_bits(const struct command *def)
     bits = bits_of_definition(def);
     if (declared != NULL && def->children == NULL)
         bits |= 1ull << category_find(slice_of_text(declared));
-    if (is_cacheable) METRIC_SET(cache[i], bits);
+    if (is_cacheable) STORE_RELAXED(cache[i], bits);
     return bits;
 }
 
 /* ---- keys ------------------------------------------------------------------------------------ */
 
 bool category_has_read_write_option(const struct command *def, uint32_t argc,
-                                    const struct slice *argv)
+                                    const struct loom_slice *argv)
 {
     uint32_t first_option = (uint32_t)abs(def->arity);
 
     for (const char *at = def->acl.read_write_options; at != NULL && *at != '\0';) {
-        struct slice option = slice_of(at, strcspn(at, " "));
+        struct loom_slice option = slice_of(at, strcspn(at, " "));
 
-        for (uint32_t i = first_option; option.bytes > 0 && i < argc; i++)
+        for (uint32_t i = first_option; option.len > 0 && i < argc; i++)
             if (slice_compare_nocase(option, argv[i]) == 0) return true;
-        at += option.bytes + strspn(at + option.bytes, " ");
+        at += option.len + strspn(at + option.len, " ");
     }
     return false;
 }
@@ -158,24 +158,25 @@ static unsigned key_needs(const struct command *def, uint32_t i, uint8_t access)
 
 /* sort_next_option() returns the index of the SORT option after argv[i]. It skips option values as
  * SORT does, because a pattern may itself be the word "store". */
-static uint32_t sort_next_option(const struct slice *argv, uint32_t i)
+static uint32_t sort_next_option(const struct loom_slice *argv, uint32_t i)
 {
     if (slice_is(argv[i], "limit")) return i + 3;
     return i + 1 +
            (slice_is(argv[i], "by") || slice_is(argv[i], "get") || slice_is(argv[i], "store"));
 }
 
-uint32_t category_key_pattern(const struct command *def, uint32_t argc, const struct slice *argv)
+uint32_t category_key_pattern(const struct command *def, uint32_t argc,
+                              const struct loom_slice *argv)
 {
     if (def->shape != SHAPE_KEY_PATTERNS) return 0;
     for (uint32_t i = 2; i + 1 < argc; i = sort_next_option(argv, i))
-        if (slice_is(argv[i], "get") || (slice_is(argv[i], "by") && argv[i + 1].bytes > 0 &&
-                                         memchr(argv[i + 1].at, '*', argv[i + 1].bytes) != NULL))
+        if (slice_is(argv[i], "get") || (slice_is(argv[i], "by") && argv[i + 1].len > 0 &&
+                                         memchr(argv[i + 1].data, '*', argv[i + 1].len) != NULL))
             return i;
     return 0;
 }
 
-uint32_t category_stored_key(uint32_t argc, const struct slice *argv)
+uint32_t category_stored_key(uint32_t argc, const struct loom_slice *argv)
 {
     uint32_t found = 0;
 
@@ -184,7 +185,7 @@ uint32_t category_stored_key(uint32_t argc, const struct slice *argv)
     return found;
 }
 
-uint32_t category_keys_option(uint32_t argc, const struct slice *argv)
+uint32_t category_keys_option(uint32_t argc, const struct loom_slice *argv)
 {
     for (uint32_t i = 6; i < argc; i++) {
         if (slice_is(argv[i], "keys")) return i + 1;
@@ -194,16 +195,17 @@ uint32_t category_keys_option(uint32_t argc, const struct slice *argv)
 }
 
 /* migrated_key() returns the index of the first key of a MIGRATE command. */
-static uint32_t migrated_key(uint32_t argc, const struct slice *argv)
+static uint32_t migrated_key(uint32_t argc, const struct loom_slice *argv)
 {
     uint32_t first = category_keys_option(argc, argv);
 
-    return first != 0 && argv[3].bytes == 0 ? first : 3;
+    return first != 0 && argv[3].len == 0 ? first : 3;
 }
 
-uint32_t category_refused_key(const struct command *def, uint32_t argc, const struct slice *argv,
-                              bool (*allows)(const void *arg, struct slice key, unsigned needs),
-                              const void *arg)
+uint32_t
+category_refused_key(const struct command *def, uint32_t argc, const struct loom_slice *argv,
+                     bool (*allows)(const void *arg, struct loom_slice key, unsigned needs),
+                     const void *arg)
 {
     const struct loom_key_spec *groups =
         def->api_def != NULL ? def->api_def->keys : def->key_groups;

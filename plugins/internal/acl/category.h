@@ -23,7 +23,7 @@ LOOM_STATIC_ASSERT(LOOM_CATEGORY_SCRIPTING == 1 << (CATEGORIES_BUILT_IN - 1),
 const char *category_name(enum category category);
 /* category_find() looks up a name without the '@', ignoring case. It returns CATEGORIES if the name
  * is unknown. */
-enum category category_find(struct slice name);
+enum category category_find(struct loom_slice name);
 /* category_bits() returns the command's categories as a mask, with one bit for each number. */
 uint64_t category_bits(const struct command *def);
 
@@ -34,20 +34,22 @@ enum key_need { KEY_READ = 1, KEY_WRITE = 2, KEY_BOTH = 3 };
 /* category_refused_key() calls allows() for each key of a command, with the enum key_need bits for
  * that key. It returns the index in argv of the first refused key, or 0 if all keys are allowed.
  * The arguments must match the command's arity. */
-uint32_t category_refused_key(const struct command *def, uint32_t argc, const struct slice *argv,
-                              bool (*allows)(const void *arg, struct slice key, unsigned needs),
-                              const void *arg);
+uint32_t
+category_refused_key(const struct command *def, uint32_t argc, const struct loom_slice *argv,
+                     bool (*allows)(const void *arg, struct loom_slice key, unsigned needs),
+                     const void *arg);
 /* category_key_pattern() returns the index in argv of the first BY or GET option of SORT that reads
  * keys through a pattern. It returns 0 if no such option exists or the command is not like SORT. */
-uint32_t category_key_pattern(const struct command *def, uint32_t argc, const struct slice *argv);
+uint32_t category_key_pattern(const struct command *def, uint32_t argc,
+                              const struct loom_slice *argv);
 /* category_stored_key() returns the index in argv of the key that SORT writes, or 0 for none. */
-uint32_t category_stored_key(uint32_t argc, const struct slice *argv);
+uint32_t category_stored_key(uint32_t argc, const struct loom_slice *argv);
 /* category_keys_option() returns the index of the argument after the KEYS option of MIGRATE, or 0
  * if the command does not have that option. */
-uint32_t category_keys_option(uint32_t argc, const struct slice *argv);
+uint32_t category_keys_option(uint32_t argc, const struct loom_slice *argv);
 /* category_has_read_write_option() returns true if an option makes the command both read and write
  * its keys, as GET does for SET. */
 bool category_has_read_write_option(const struct command *def, uint32_t argc,
-                                    const struct slice *argv);
+                                    const struct loom_slice *argv);
 
 #endif

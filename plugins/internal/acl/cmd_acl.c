@@ -20,7 +20,7 @@ static void submit_update(struct call *call, enum acl_update_kind kind)
 {
     size_t bytes = 0;
 
-    for (uint32_t i = 0; i < call->argc; i++) bytes += call->argv[i].bytes + 1;
+    for (uint32_t i = 0; i < call->argc; i++) bytes += call->argv[i].len + 1;
     if (bytes > 2 * USER_LINE_MAX)
         call_error(call, "ACL command too long: the limit is %u bytes", 2 * USER_LINE_MAX);
     else if (kind >= ACL_UPDATE_LOAD && *user_table_of(call)->path == '\0')
@@ -49,15 +49,15 @@ static void reply_users(struct call *call, bool with_rules)
     if (rc != 0) call_failed(call, rc);
     else reply_array(call->reply, users.n);
     for (uint32_t i = 0; rc == 0 && i < users.n; i++) {
-        struct slice line = users.all[i]->line;
+        struct loom_slice line = users.all[i]->line;
 
         if (!with_rules) {
             reply_text(call->reply, users.all[i]->name);
             continue;
         }
-        reply_head_only(call->reply, '$', 5 + line.bytes);
+        reply_head_only(call->reply, '$', 5 + line.len);
         reply_raw(call->reply, "user ", 5);
-        reply_raw(call->reply, line.at, line.bytes);
+        reply_raw(call->reply, line.data, line.len);
         reply_raw(call->reply, "\r\n", 2);
     }
     users_free(&users);
@@ -105,7 +105,7 @@ static void run_getuser(struct call *call)
     reply_text(reply, "passwords");
     reply_array(reply, user->n_hashes);
     for (uint32_t i = 0; i < user->n_hashes; i++)
-        reply_bulk(reply, user_hash_at(user, i).at, LOGIN_HASH_BYTES);
+        reply_bulk(reply, user_hash_at(user, i).data, LOGIN_HASH_BYTES);
     reply_selector(reply, user->permissions->selectors, &text);
     reply_text(reply, "selectors");
     reply_array(reply, user->permissions->n_selectors - 1);
@@ -128,7 +128,7 @@ static void run_getuser(struct call *call)
 static void run_dryrun(struct call *call)
 {
     struct user *user = user_table_find(user_table_of(call), call->argv[2], NULL);
-    const struct slice *argv = call->argv + 3;
+    const struct loom_slice *argv = call->argv + 3;
     const struct command *def = command_find(argv[0]);
     uint32_t argc = call->argc - 3;
     char text[REFUSAL_TEXT_BYTES];

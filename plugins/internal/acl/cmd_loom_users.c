@@ -11,14 +11,14 @@
 #include "plugins/internal/acl/acl.h"
 #include "plugins/internal/common/metadata.h"
 
-uint64_t acl_state_fingerprint(uint64_t version, struct slice text)
+uint64_t acl_state_fingerprint(uint64_t version, struct loom_slice text)
 {
-    return version != 0 ? hash_key(text.bytes > 0 ? text.at : "", text.bytes, 0, 0) + version : 0;
+    return version != 0 ? hash_key(text.len > 0 ? text.data : "", text.len, 0, 0) + version : 0;
 }
 
 struct stored_users {
     uint64_t version, fingerprint;
-    struct slice text;
+    struct loom_slice text;
 };
 
 static struct stored_users stored_users_of(const struct metadata *metadata)
@@ -43,9 +43,9 @@ void acl_state_reply(const struct metadata *metadata, uint64_t fingerprint, stru
         return;
     }
     digits[n++] = '\n';
-    reply_head_only(reply, '$', n + stored.text.bytes);
+    reply_head_only(reply, '$', n + stored.text.len);
     reply_raw(reply, digits, n);
-    reply_raw(reply, stored.text.at, stored.text.bytes);
+    reply_raw(reply, stored.text.data, stored.text.len);
     reply_raw(reply, "\r\n", 2);
 }
 
@@ -73,7 +73,7 @@ static void run_users_set(struct call *call)
 {
     enum { FINGERPRINT, OFFSET, BYTES };
     struct partition *first = store_partition(call->store, 0);
-    struct slice replacement = call->argv[5];
+    struct loom_slice replacement = call->argv[5];
     struct text text = {0};
     char digits[24];
     uint64_t n[3];
@@ -81,16 +81,16 @@ static void run_users_set(struct call *call)
     if (!parse_numbers(call, 3, n)) return;
     const struct stored_users stored = stored_users_of(first->metadata);
 
-    if (n[FINGERPRINT] != stored.fingerprint || n[OFFSET] > stored.text.bytes ||
-        n[BYTES] > stored.text.bytes - n[OFFSET] ||
-        stored.text.bytes - n[BYTES] + replacement.bytes > METADATA_BYTES_MAX) {
+    if (n[FINGERPRINT] != stored.fingerprint || n[OFFSET] > stored.text.len ||
+        n[BYTES] > stored.text.len - n[OFFSET] ||
+        stored.text.len - n[BYTES] + replacement.len > METADATA_BYTES_MAX) {
         reply_int(call->reply, 0);
         return;
     }
-    text_add_bytes(&text, stored.text.at, n[OFFSET]);
-    text_add_bytes(&text, replacement.at, replacement.bytes);
-    text_add_bytes(&text, stored.text.at + n[OFFSET] + n[BYTES],
-                   stored.text.bytes - n[OFFSET] - n[BYTES]);
+    text_add_bytes(&text, stored.text.data, n[OFFSET]);
+    text_add_bytes(&text, replacement.data, replacement.len);
+    text_add_bytes(&text, stored.text.data + n[OFFSET] + n[BYTES],
+                   stored.text.len - n[OFFSET] - n[BYTES]);
     if (text.failed ||
         metadata_set_users(first->metadata,
                            slice_of(digits, bytes_from_u64(digits, stored.version + 1)),

@@ -27,11 +27,11 @@ const char *denial_reason_name(enum denial_reason reason)
     return names[reason];
 }
 
-static size_t copy_truncated(char *to, size_t capacity, struct slice from)
+static size_t copy_truncated(char *to, size_t capacity, struct loom_slice from)
 {
-    size_t bytes = from.bytes < capacity ? from.bytes : capacity;
+    size_t bytes = from.len < capacity ? from.len : capacity;
 
-    if (bytes > 0) memcpy(to, from.at, bytes);
+    if (bytes > 0) memcpy(to, from.data, bytes);
     return bytes;
 }
 
@@ -71,7 +71,7 @@ static void denials_insert(struct denials *denials, struct denial_entry *entry)
     }
     TAILQ_INSERT_HEAD(&denials->entries, entry, link);
     denials->n++;
-    denials_trim(denials, METRIC_READ(denials->n_max));
+    denials_trim(denials, LOAD_RELAXED(denials->n_max));
 }
 
 void denials_add(struct denials *denials, const struct denial *denial)

@@ -25,7 +25,7 @@ struct denial {
     enum denial_reason reason;
     const char *context; /* A static string: "toplevel", "multi" or "lua". */
     /* The denied command, key, channel or database, and the user's name. */
-    struct slice object, user;
+    struct loom_slice object, user;
     /* Description of the client, as in CLIENT LIST. */
     const char *client;
 };
@@ -36,7 +36,7 @@ struct denials {
     TAILQ_HEAD(denial_list, denial_entry) entries;
     uint32_t n, n_max; /* Current and maximum number of entries; n_max is atomic. */
     uint64_t next_id;
-    /* Number of denials for each reason. Read with METRIC_READ(). */
+    /* Number of denials for each reason. Read with LOAD_RELAXED(). */
     uint64_t counts[DENIED_REASONS];
 };
 

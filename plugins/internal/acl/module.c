@@ -29,9 +29,9 @@ static int acl_apply(struct server *server, struct error *error)
     struct acl *acl = acl_of(server);
 
     (void)error;
-    METRIC_SET(acl->user_table.all_channels, settings->pubsub_default != 0);
-    METRIC_SET(acl->denials.n_max, settings->log_max);
-    METRIC_SET(acl->throttle.delay_ms, settings->login_delay_ms);
+    STORE_RELAXED(acl->user_table.all_channels, settings->pubsub_default != 0);
+    STORE_RELAXED(acl->denials.n_max, settings->log_max);
+    STORE_RELAXED(acl->throttle.delay_ms, settings->login_delay_ms);
     return 0;
 }
 
@@ -137,31 +137,31 @@ static void acl_statistics(struct statistics_reader *f)
     const struct acl *acl = acl_of(f->server);
     const uint64_t *counts = acl->denials.counts;
 
-    STATISTIC(f, "acl_access_denied_auth", METRIC_READ(counts[DENIED_AUTH]),
+    STATISTIC(f, "acl_access_denied_auth", LOAD_RELAXED(counts[DENIED_AUTH]),
               COUNTER("loomcache_acl_denied_logins_total",
                       "Number of logins denied because of a wrong user name or password."));
-    STATISTIC(f, "acl_access_denied_cmd", METRIC_READ(counts[DENIED_COMMAND]),
+    STATISTIC(f, "acl_access_denied_cmd", LOAD_RELAXED(counts[DENIED_COMMAND]),
               COUNTER("loomcache_acl_denied_commands_total",
                       "Number of commands denied because the user may not run the command."));
-    STATISTIC(f, "acl_access_denied_key", METRIC_READ(counts[DENIED_KEY]),
+    STATISTIC(f, "acl_access_denied_key", LOAD_RELAXED(counts[DENIED_KEY]),
               COUNTER("loomcache_acl_denied_keys_total",
                       "Number of commands denied because the user may not access a key."));
-    STATISTIC(f, "acl_access_denied_channel", METRIC_READ(counts[DENIED_CHANNEL]),
+    STATISTIC(f, "acl_access_denied_channel", LOAD_RELAXED(counts[DENIED_CHANNEL]),
               COUNTER("loomcache_acl_denied_channels_total",
                       "Number of commands denied because the user may not access a channel."));
-    STATISTIC(f, "acl_access_denied_db", METRIC_READ(counts[DENIED_DB]),
+    STATISTIC(f, "acl_access_denied_db", LOAD_RELAXED(counts[DENIED_DB]),
               COUNTER("loomcache_acl_denied_databases_total",
                       "Number of commands denied because the user may not access a database."));
-    STATISTIC(f, "acl_login_waits", METRIC_READ(acl->throttle.n_waits),
+    STATISTIC(f, "acl_login_waits", LOAD_RELAXED(acl->throttle.n_waits),
               COUNTER("loomcache_acl_login_waits_total",
                       "Number of times a login was delayed because of "
                       "earlier failed logins from the same address."));
     STATISTIC(
-        f, "acl_login_refusals", METRIC_READ(acl->throttle.n_refusals),
+        f, "acl_login_refusals", LOAD_RELAXED(acl->throttle.n_refusals),
         COUNTER("loomcache_acl_login_refusals_total",
                 "Number of logins refused unchecked because too many logins from the same address "
                 "were waiting."));
-    STATISTIC(f, "acl_users_version", METRIC_READ(acl->state.version),
+    STATISTIC(f, "acl_users_version", LOAD_RELAXED(acl->state.version),
               GAUGE("loomcache_acl_users_version",
                     "Version of the ACL users created by ACL commands, "
                     "or 0 if no command has modified users."));
@@ -175,8 +175,8 @@ static void acl_readiness(struct statistics_reader *f)
 {
     const struct server *server = f->server;
 
-    if (f->problem == NULL || server->cluster == NULL || !METRIC_READ(server->serving)) return;
-    if (METRIC_READ(acl_of(f->server)->state.lease_expiry_ns) == 0 &&
+    if (f->problem == NULL || server->cluster == NULL || !LOAD_RELAXED(server->serving)) return;
+    if (LOAD_RELAXED(acl_of(f->server)->state.lease_expiry_ns) == 0 &&
         server->broadcast->is_formed(server->cluster))
         statistics_problem(f, PROBLEM_WAITING,
                            "the ACL users are not confirmed yet: this node is waiting for a "

@@ -3,11 +3,11 @@
 
 #include <openssl/sha.h>
 
-bool password_hash(struct slice password, char *ret)
+bool password_hash(struct loom_slice password, char *ret)
 {
     unsigned char digest[SHA256_DIGEST_LENGTH];
 
-    if (SHA256((const unsigned char *)password.at, password.bytes, digest) == NULL) return false;
+    if (SHA256((const unsigned char *)password.data, password.len, digest) == NULL) return false;
     bytes_to_hex(ret, digest, sizeof digest);
     return true;
 }

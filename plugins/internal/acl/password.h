@@ -8,6 +8,6 @@
 /* password_hash() writes the SHA-256 of the password to `ret` as LOGIN_HASH_BYTES hexadecimal
  * digits, without a terminating NUL. It returns false if memory is exhausted. Any thread may call
  * it. */
-bool password_hash(struct slice password, char *ret);
+bool password_hash(struct loom_slice password, char *ret);
 
 #endif

@@ -24,20 +24,20 @@ static int edit_refused(const struct edit *edit, const char *reason)
     return LOOM_E_INVALID;
 }
 
-static struct slice slice_from(struct slice s, size_t offset)
+static struct loom_slice slice_from(struct loom_slice s, size_t offset)
 {
-    return slice_of(s.at + offset, s.bytes - offset);
+    return slice_of(s.data + offset, s.len - offset);
 }
 
 static bool is_blank(char c) { return c == ' ' || (c >= '\t' && c <= '\r'); }
 
 /* is_plain_word() returns true if the word is within the length limit and would be read back as a
  * single word from a line of rules. */
-static bool is_plain_word(struct slice word)
+static bool is_plain_word(struct loom_slice word)
 {
-    for (size_t i = 0; i < word.bytes; i++)
-        if (is_blank(word.at[i]) || word.at[i] == '\0') return false;
-    return word.bytes <= PERMISSIONS_WORD_MAX;
+    for (size_t i = 0; i < word.len; i++)
+        if (is_blank(word.data[i]) || word.data[i] == '\0') return false;
+    return word.len <= PERMISSIONS_WORD_MAX;
 }
 
 static int list_append(struct permissions_list *list, struct permissions_rule word)
@@ -57,7 +57,7 @@ static int list_append(struct permissions_list *list, struct permissions_rule wo
 /* ---- keys, channels, databases --------------------------------------------------------------- */
 
 static int edit_add_pattern(const struct edit *edit, struct permissions_list *list,
-                            struct slice pattern, uint8_t needs)
+                            struct loom_slice pattern, uint8_t needs)
 {
     for (uint32_t i = 0; !(edit->options & PERMISSIONS_AS_WRITTEN) && i < list->n; i++)
         if (slice_equal(list->all[i].text, pattern)) {
@@ -67,27 +67,27 @@ static int edit_add_pattern(const struct edit *edit, struct permissions_list *li
     return list_append(list, (struct permissions_rule){.text = pattern, .needs = needs});
 }
 
-static int edit_keys(const struct edit *edit, struct slice word)
+static int edit_keys(const struct edit *edit, struct loom_slice word)
 {
-    uint8_t needs = word.at[0] == '~' ? KEY_BOTH : 0;
-    size_t at = word.at[0] == '%';
+    uint8_t needs = word.data[0] == '~' ? KEY_BOTH : 0;
+    size_t at = word.data[0] == '%';
 
     if (edit->selector->all_keys)
         return edit_refused(edit, "Adding a pattern after the * pattern (or the 'allkeys' flag) is "
                                   "not valid and does not have any effect. Try 'resetkeys' to "
                                   "start with an empty list of patterns");
-    for (; at < word.bytes && word.at[at] != '~'; at++) {
-        char letter = (char)(word.at[at] | 0x20);
+    for (; at < word.len && word.data[at] != '~'; at++) {
+        char letter = (char)(word.data[at] | 0x20);
 
         if (letter != 'r' && letter != 'w') return edit_refused(edit, syntax_error);
         needs |= letter == 'r' ? KEY_READ : KEY_WRITE;
     }
     if (needs == 0) return edit_refused(edit, syntax_error);
-    return edit_add_pattern(edit, &edit->selector->keys, slice_from(word, at + (at < word.bytes)),
+    return edit_add_pattern(edit, &edit->selector->keys, slice_from(word, at + (at < word.len)),
                             needs);
 }
 
-static int edit_channels(const struct edit *edit, struct slice word)
+static int edit_channels(const struct edit *edit, struct loom_slice word)
 {
     if (edit->selector->all_channels)
         return edit_refused(edit, "Adding a pattern after the * pattern (or the 'allchannels' "
@@ -96,15 +96,15 @@ static int edit_channels(const struct edit *edit, struct slice word)
     return edit_add_pattern(edit, &edit->selector->channels, slice_from(word, 1), 0);
 }
 
-static int edit_dbs(const struct edit *edit, struct slice list)
+static int edit_dbs(const struct edit *edit, struct loom_slice list)
 {
     uint32_t dbs = 0;
 
-    for (size_t from = 0, to = 0; from <= list.bytes; from = ++to) {
+    for (size_t from = 0, to = 0; from <= list.len; from = ++to) {
         int64_t db;
 
-        while (to < list.bytes && list.at[to] != ',') to++;
-        if (!bytes_to_i64(slice_of(list.at + from, to - from), &db))
+        while (to < list.len && list.data[to] != ',') to++;
+        if (!bytes_to_i64(slice_of(list.data + from, to - from), &db))
             return edit_refused(edit, syntax_error);
         if (db < 0 || db >= STORE_DBS)
             return edit_refused(edit, "The provided database ID is out of range");
@@ -127,46 +127,48 @@ static const char *unknown_command_error(void)
 
 /* rule_error() validates a name of the form "command" or "command|argument". It returns an error
  * message, or NULL if the name is valid. */
-static const char *rule_error(struct slice name, bool allows)
+static const char *rule_error(struct loom_slice name, bool allows)
 {
-    const char *bar = memrchr(name.at, '|', name.bytes);
-    struct slice head = slice_of(name.at, bar != NULL ? (size_t)(bar - name.at) : name.bytes);
-    const char *first_bar = memchr(head.at, '|', head.bytes);
-    const struct command *def =
-        command_find(first_bar != NULL ? slice_of(head.at, (size_t)(first_bar - head.at)) : head);
+    const char *bar = memrchr(name.data, '|', name.len);
+    struct loom_slice head =
+        slice_of(name.data, bar != NULL ? (size_t)(bar - name.data) : name.len);
+    const char *first_bar = memchr(head.data, '|', head.len);
+    const struct command *def = command_find(
+        first_bar != NULL ? slice_of(head.data, (size_t)(first_bar - head.data)) : head);
 
     if (def == NULL) return unknown_command_error();
     if (bar == NULL) return NULL;
     if (first_bar != NULL)
-        return allows && command_child(def, slice_from(head, (size_t)(first_bar - head.at) + 1))
+        return allows && command_child(def, slice_from(head, (size_t)(first_bar - head.data) + 1))
                    ? "Allowing first-arg of a subcommand is not supported"
                    : unknown_name;
-    struct slice tail = slice_from(name, head.bytes + 1);
+    struct loom_slice tail = slice_from(name, head.len + 1);
 
     if (command_child(def, tail) != NULL) return NULL;
     if (!allows) return unknown_name;
-    if (tail.bytes == 0) return syntax_error;
+    if (tail.len == 0) return syntax_error;
     /* In Valkey, DEBUG has no subcommands, so a rule may name any first argument. */
     return def->children == NULL || strcmp(def->name, "debug") == 0 ? NULL : unknown_name;
 }
 
 /* rule_covers() returns true if the later rule makes the earlier rule redundant. That is the case
  * if both name the same command, or if the earlier rule names a subcommand of the later one. */
-static bool rule_covers(struct slice later, struct slice earlier)
+static bool rule_covers(struct loom_slice later, struct loom_slice earlier)
 {
-    if (earlier.bytes > later.bytes && earlier.at[later.bytes] == '|') earlier.bytes = later.bytes;
+    if (earlier.len > later.len && earlier.data[later.len] == '|') earlier.len = later.len;
     return slice_compare_nocase(later, earlier) == 0;
 }
 
-static int edit_commands(const struct edit *edit, struct slice word)
+static int edit_commands(const struct edit *edit, struct loom_slice word)
 {
     struct permissions_list *rules = &edit->selector->rules;
-    struct permissions_rule rule = {slice_from(word, 1), .category = CATEGORIES, word.at[0] == '+'};
+    struct permissions_rule rule = {slice_from(word, 1), .category = CATEGORIES,
+                                    word.data[0] == '+'};
     bool checks_names = !(edit->options & (PERMISSIONS_ANY_NAME | PERMISSIONS_AS_WRITTEN));
     const char *message = NULL;
     uint32_t n = 0;
 
-    if (rule.text.bytes > 0 && rule.text.at[0] == '@') {
+    if (rule.text.len > 0 && rule.text.data[0] == '@') {
         rule.category = (uint8_t)category_find(slice_from(rule.text, 1));
         /* A stored rule may outlive the plugin of its category. It then matches no command. */
         if (rule.category == CATEGORIES) message = checks_names ? unknown_name : NULL;
@@ -183,12 +185,12 @@ static int edit_commands(const struct edit *edit, struct slice word)
 
 /* ---- selectors ------------------------------------------------------------------------------- */
 
-static int edit_selector(const struct edit *edit, struct slice word)
+static int edit_selector(const struct edit *edit, struct loom_slice word)
 {
     struct selector *s = edit->selector;
     bool all;
 
-    if (word.bytes == 0) return 0;
+    if (word.len == 0) return 0;
     if (!is_plain_word(word)) return edit_refused(edit, syntax_error);
     if ((all = slice_is(word, "allkeys") || slice_is(word, "~*")) || slice_is(word, "resetkeys")) {
         s->all_keys = all;
@@ -203,10 +205,10 @@ static int edit_selector(const struct edit *edit, struct slice word)
         s->rules.n = 0;
     } else if ((all = slice_is(word, "alldbs")) || slice_is(word, "resetdbs")) {
         s->dbs = all ? PERMISSIONS_ALL_DBS : 0;
-    } else if (word.bytes >= 3 && slice_is(slice_of(word.at, 3), "db=")) {
+    } else if (word.len >= 3 && slice_is(slice_of(word.data, 3), "db=")) {
         return edit_dbs(edit, slice_from(word, 3));
     } else {
-        char first = word.at[0];
+        char first = word.data[0];
 
         if (first == '~' || first == '%') return edit_keys(edit, word);
         if (first == '&') return edit_channels(edit, word);
@@ -239,30 +241,30 @@ static void selectors_truncate(struct permissions *permissions, uint32_t n)
     }
 }
 
-static bool next_plain_word(struct slice *rest, struct slice *ret)
+static bool next_plain_word(struct loom_slice *rest, struct loom_slice *ret)
 {
     size_t from = 0, to;
 
-    while (from < rest->bytes && is_blank(rest->at[from])) from++;
-    if (from == rest->bytes) return false;
-    for (to = from; to < rest->bytes && !is_blank(rest->at[to]);) to++;
-    *ret = slice_of(rest->at + from, to - from);
+    while (from < rest->len && is_blank(rest->data[from])) from++;
+    if (from == rest->len) return false;
+    for (to = from; to < rest->len && !is_blank(rest->data[to]);) to++;
+    *ret = slice_of(rest->data + from, to - from);
     *rest = slice_from(*rest, to);
     return true;
 }
 
-bool permissions_next_word(struct slice *rest, struct slice *ret)
+bool permissions_next_word(struct loom_slice *rest, struct loom_slice *ret)
 {
-    struct slice more;
+    struct loom_slice more;
 
     if (!next_plain_word(rest, ret)) return false;
-    while (ret->at[0] == '(' && ret->at[ret->bytes - 1] != ')' && next_plain_word(rest, &more))
-        ret->bytes = (size_t)(more.at + more.bytes - ret->at);
+    while (ret->data[0] == '(' && ret->data[ret->len - 1] != ')' && next_plain_word(rest, &more))
+        ret->len = (size_t)(more.data + more.len - ret->data);
     return true;
 }
 
-int permissions_apply_rule(struct permissions *permissions, struct slice word, unsigned options,
-                           const char **ret_reason)
+int permissions_apply_rule(struct permissions *permissions, struct loom_slice word,
+                           unsigned options, const char **ret_reason)
 {
     struct edit edit = {permissions->selectors, options, ret_reason};
     int rc = 0;
@@ -271,7 +273,7 @@ int permissions_apply_rule(struct permissions *permissions, struct slice word, u
         selectors_truncate(permissions, 1);
         return 0;
     }
-    if (word.bytes < 2 || word.at[0] != '(' || word.at[word.bytes - 1] != ')')
+    if (word.len < 2 || word.data[0] != '(' || word.data[word.len - 1] != ')')
         return edit_selector(&edit, word);
     if (permissions->n_selectors > SELECTORS_MAX)
         return edit_refused(&edit, "Too many selectors: a user can have at most 256");
@@ -279,9 +281,9 @@ int permissions_apply_rule(struct permissions *permissions, struct slice word, u
     if (edit.selector == NULL) return LOOM_E_NOMEM;
     /* Reject a rule that ends with ')', because it would end the selector when the rules are parsed
      * again. */
-    for (struct slice rest = slice_of(word.at + 1, word.bytes - 2);
+    for (struct loom_slice rest = slice_of(word.data + 1, word.len - 2);
          rc == 0 && next_plain_word(&rest, &word);)
-        rc = word.at[word.bytes - 1] == ')' ? edit_refused(&edit, syntax_error)
+        rc = word.data[word.len - 1] == ')' ? edit_refused(&edit, syntax_error)
                                             : edit_selector(&edit, word);
     return rc;
 }
@@ -301,15 +303,15 @@ static struct permissions *permissions_alloc(unsigned options, size_t text_bytes
 
 struct permissions *permissions_new(unsigned options) { return permissions_alloc(options, 0); }
 
-int permissions_parse(struct slice text, struct permissions **ret)
+int permissions_parse(struct loom_slice text, struct permissions **ret)
 {
-    struct permissions *permissions = permissions_alloc(0, text.bytes);
-    struct slice rest, word;
+    struct permissions *permissions = permissions_alloc(0, text.len);
+    struct loom_slice rest, word;
     const char *reason;
 
     if (permissions == NULL) return LOOM_E_NOMEM;
-    if (text.bytes > 0) memcpy(permissions + 1, text.at, text.bytes);
-    rest = permissions->text = slice_of(permissions + 1, text.bytes);
+    if (text.len > 0) memcpy(permissions + 1, text.data, text.len);
+    rest = permissions->text = slice_of(permissions + 1, text.len);
     int rc = next_plain_word(&rest, &permissions->name) ? 0 : LOOM_E_INVALID;
 
     while (rc == 0 && permissions_next_word(&rest, &word))

@@ -23,7 +23,7 @@
 
 struct permissions_rule {
     /* A pattern, or a case-insensitive name such as "get", "config|set", "select|0" or "@read". */
-    struct slice text;
+    struct loom_slice text;
     uint8_t needs; /* For a key pattern, the access that it grants (enum key_need). */
     /* For a command rule, its enum category, or CATEGORIES if the rule names a command. */
     uint8_t category;
@@ -49,7 +49,7 @@ struct permissions {
     /* The first selector is the root selector. The others are written in parentheses. */
     struct selector *selectors;
     /* The user's name, and the full text: the name, a space and the rules. */
-    struct slice name, text;
+    struct loom_slice name, text;
 };
 
 /* ---- creating permissions -------------------------------------------------------------------- */
@@ -68,16 +68,16 @@ struct permissions *permissions_new(unsigned options);
 /* permissions_apply_rule() applies one rule, or one whole selector in parentheses. The permissions
  * borrow the bytes of `word`, which must outlive them.
  * Errors: LOOM_E_NOMEM, or LOOM_E_INVALID with Valkey's error text in *ret_reason. */
-int permissions_apply_rule(struct permissions *permissions, struct slice word, unsigned options,
-                           const char **ret_reason);
+int permissions_apply_rule(struct permissions *permissions, struct loom_slice word,
+                           unsigned options, const char **ret_reason);
 /* permissions_next_word() removes the next whitespace-separated rule from the front of *rest and
  * stores it in *ret. A selector in parentheses counts as one rule. It returns false if no rule is
  * left. */
-bool permissions_next_word(struct slice *rest, struct slice *ret);
+bool permissions_next_word(struct loom_slice *rest, struct loom_slice *ret);
 /* permissions_parse() parses a user name followed by rules in the format of ACL LIST. It copies the
  * text and returns a new reference in *ret.
  * Errors: LOOM_E_NOMEM or LOOM_E_INVALID. */
-int permissions_parse(struct slice text, struct permissions **ret);
+int permissions_parse(struct loom_slice text, struct permissions **ret);
 /* permissions_hold() adds a reference and permissions_drop() releases one. Both accept NULL. */
 struct permissions *permissions_hold(struct permissions *permissions);
 void permissions_drop(struct permissions *permissions);
@@ -97,22 +97,23 @@ struct refusal {
     enum refusal_kind kind;
     /* Index in argv of the denied argument; 0 refers to the command itself. */
     uint32_t argument;
-    struct slice object; /* The denied argument, or the name of the command. */
+    struct loom_slice object; /* The denied argument, or the name of the command. */
 };
 
 /* permissions_allow() returns true if the command may run with these arguments in database `db`.
  * Otherwise it stores the reason in *ret. The arguments must match the command's arity. */
 bool permissions_allow(const struct permissions *permissions, const struct command *def,
-                       uint32_t argc, const struct slice *argv, uint8_t db, struct refusal *ret);
+                       uint32_t argc, const struct loom_slice *argv, uint8_t db,
+                       struct refusal *ret);
 /* permissions_allow_channel() returns true if any selector allows the channel. A subscription
  * pattern must be identical to one of the user's channel patterns. */
-bool permissions_allow_channel(const struct permissions *permissions, struct slice name,
+bool permissions_allow_channel(const struct permissions *permissions, struct loom_slice name,
                                bool is_pattern);
 /* permissions_allow_reading() returns true if one selector has the database, a common command that
  * returns values, and a pattern that allows reading the key. If is_prefix is true, the pattern must
  * allow every key that begins with `name`. */
-bool permissions_allow_reading(const struct permissions *permissions, uint8_t db, struct slice name,
-                               bool is_prefix);
+bool permissions_allow_reading(const struct permissions *permissions, uint8_t db,
+                               struct loom_slice name, bool is_prefix);
 /* permissions_allow_all() returns true if one selector allows every command, key, channel and
  * database. */
 bool permissions_allow_all(const struct permissions *permissions);

@@ -13,14 +13,14 @@ enum { RESULT_UNKNOWN, RESULT_ALLOWED, RESULT_REFUSED };
 struct access_query {
     const struct command *def;
     uint32_t argc;
-    const struct slice *argv;
+    const struct loom_slice *argv;
     uint8_t db;
 };
 
 static bool refuse_argument(const struct access_query *query, enum refusal_kind kind,
                             uint32_t argument, struct refusal *ret)
 {
-    struct slice name = slice_of(query->def->name, strlen(query->def->name));
+    struct loom_slice name = slice_of(query->def->name, strlen(query->def->name));
 
     *ret = (struct refusal){kind, argument, kind == REFUSED_COMMAND ? name : query->argv[argument]};
     return false;
@@ -32,7 +32,7 @@ static bool selector_allows_command(struct selector *s, const struct access_quer
 {
     size_t index = command_index(query->def);
     bool is_cacheable = command_at(index) == query->def, allows = s->all_commands;
-    uint8_t result = is_cacheable ? METRIC_READ(s->command_cache[index]) : RESULT_UNKNOWN;
+    uint8_t result = is_cacheable ? LOAD_RELAXED(s->command_cache[index]) : RESULT_UNKNOWN;
 
     if (result != RESULT_UNKNOWN) return result == RESULT_ALLOWED;
     const char *name = command_at(index)->name;
@@ -41,22 +41,23 @@ static bool selector_allows_command(struct selector *s, const struct access_quer
 
     for (uint32_t i = 0; i < s->rules.n; i++) {
         const struct permissions_rule *rule = &s->rules.all[i];
-        struct slice text = rule->text;
+        struct loom_slice text = rule->text;
 
         if (rule->category != CATEGORIES) {
             if (categories >> rule->category & 1) allows = rule->allows;
         } else if (slice_is(text, name)) {
             allows = rule->allows;
-        } else if (text.bytes > bytes && text.at[bytes] == '|' &&
-                   slice_is(slice_of(text.at, bytes), name)) {
-            struct slice first = slice_of(text.at + bytes + 1, text.bytes - bytes - 1);
+        } else if (text.len > bytes && text.data[bytes] == '|' &&
+                   slice_is(slice_of(text.data, bytes), name)) {
+            struct loom_slice first = slice_of(text.data + bytes + 1, text.len - bytes - 1);
 
             is_cacheable = false;
             if (query->argc > 1 && slice_compare_nocase(first, query->argv[1]) == 0)
                 allows = rule->allows;
         }
     }
-    if (is_cacheable) METRIC_SET(s->command_cache[index], allows ? RESULT_ALLOWED : RESULT_REFUSED);
+    if (is_cacheable)
+        STORE_RELAXED(s->command_cache[index], allows ? RESULT_ALLOWED : RESULT_REFUSED);
     return allows;
 }
 
@@ -104,7 +105,7 @@ static bool selector_allows_dbs(const struct selector *s, const struct access_qu
 
 /* ---- keys and channels ----------------------------------------------------------------------- */
 
-static bool selector_allows_key(const void *selector, struct slice key, unsigned needs)
+static bool selector_allows_key(const void *selector, struct loom_slice key, unsigned needs)
 {
     const struct permissions_list *keys = &((const struct selector *)selector)->keys;
 
@@ -133,10 +134,11 @@ static bool selector_allows_keys(const struct selector *s, const struct access_q
     return at == 0 || selector_reads_all(s) || refuse_argument(query, REFUSED_PATTERN, at, ret);
 }
 
-static bool selector_allows_channel(const struct selector *s, struct slice name, bool is_pattern)
+static bool selector_allows_channel(const struct selector *s, struct loom_slice name,
+                                    bool is_pattern)
 {
     for (uint32_t i = 0; i < s->channels.n; i++) {
-        struct slice allowed = s->channels.all[i].text;
+        struct loom_slice allowed = s->channels.all[i].text;
 
         if (is_pattern ? slice_equal(allowed, name) : glob_match_once(allowed, name)) return true;
     }
@@ -173,7 +175,8 @@ static bool selector_allows(struct selector *s, const struct access_query *query
 }
 
 bool permissions_allow(const struct permissions *permissions, const struct command *def,
-                       uint32_t argc, const struct slice *argv, uint8_t db, struct refusal *ret)
+                       uint32_t argc, const struct loom_slice *argv, uint8_t db,
+                       struct refusal *ret)
 {
     struct access_query query = {def, argc, argv, db};
     struct refusal refusal;
@@ -190,7 +193,7 @@ bool permissions_allow(const struct permissions *permissions, const struct comma
     return false;
 }
 
-bool permissions_allow_channel(const struct permissions *permissions, struct slice name,
+bool permissions_allow_channel(const struct permissions *permissions, struct loom_slice name,
                                bool is_pattern)
 {
     for (uint32_t i = 0; i < permissions->n_selectors; i++)
@@ -200,12 +203,12 @@ bool permissions_allow_channel(const struct permissions *permissions, struct sli
 
 /* ends_with_star() returns true only if the last token of a pattern is a star. A pattern with an
  * escape or a character class qualifies only if the star cannot be a part of it. */
-static bool ends_with_star(struct slice pattern)
+static bool ends_with_star(struct loom_slice pattern)
 {
     bool is_in_class = false, is_star = false;
 
-    for (size_t i = 0; i < pattern.bytes; i++) {
-        char c = pattern.at[i];
+    for (size_t i = 0; i < pattern.len; i++) {
+        char c = pattern.data[i];
 
         is_star = c == '*' && !is_in_class;
         if (c == '\\' || (c == '-' && is_in_class)) i++;
@@ -215,14 +218,14 @@ static bool ends_with_star(struct slice pattern)
 }
 
 /* A rule such as +get|NAME allows one key, so it does not count for a prefix. */
-static bool selector_allows_a_reader(struct selector *s, struct slice name, bool is_prefix)
+static bool selector_allows_a_reader(struct selector *s, struct loom_slice name, bool is_prefix)
 {
     static const char *const readers[] = {"get",      "mget",   "getrange", "hget",
                                           "hgetall",  "hscan",  "lrange",   "sscan",
                                           "smembers", "zrange", "xrange",   "dump"};
 
     for (size_t i = 0; i < sizeof readers / sizeof *readers; i++) {
-        const struct slice argv[] = {slice_of_text(readers[i]), name};
+        const struct loom_slice argv[] = {slice_of_text(readers[i]), name};
         const struct access_query query = {command_find(argv[0]), is_prefix ? 1 : 2, argv, 0};
 
         if (query.def != NULL && selector_allows_command(s, &query)) return true;
@@ -230,8 +233,8 @@ static bool selector_allows_a_reader(struct selector *s, struct slice name, bool
     return false;
 }
 
-bool permissions_allow_reading(const struct permissions *permissions, uint8_t db, struct slice name,
-                               bool is_prefix)
+bool permissions_allow_reading(const struct permissions *permissions, uint8_t db,
+                               struct loom_slice name, bool is_prefix)
 {
     for (uint32_t i = 0; i < permissions->n_selectors; i++) {
         struct selector *s = &permissions->selectors[i];
@@ -271,7 +274,7 @@ const char *refusal_text(const struct refusal *refusal, const struct permissions
         [REFUSED_KEY] = {"access the '", "' key", "a key"},
         [REFUSED_CHANNEL] = {"access the '", "' channel", "a channel"}};
     const char *const *form = forms[refusal->kind];
-    struct slice user = permissions->name, object = refusal->object;
+    struct loom_slice user = permissions->name, object = refusal->object;
 
     if (refusal->kind == REFUSED_PATTERN)
         snprintf(ret, REFUSAL_TEXT_BYTES,

@@ -11,16 +11,16 @@
 #define COUNTED_MS 50u
 
 uint64_t throttle_key(const struct throttle *t, const struct sockaddr_storage *from,
-                      struct slice user)
+                      struct loom_slice user)
 {
     const struct in6_addr *six = &((const struct sockaddr_in6 *)(const void *)from)->sin6_addr;
-    struct slice address = slice_of("", 0);
+    struct loom_slice address = slice_of("", 0);
 
     if (from->ss_family == AF_INET)
         address = slice_of(&((const struct sockaddr_in *)(const void *)from)->sin_addr, 4);
     else if (from->ss_family == AF_INET6)
         address = IN6_IS_ADDR_V4MAPPED(six) ? slice_of(six->s6_addr + 12, 4) : slice_of(six, 8);
-    return hash_key(user.at, user.bytes, 0, hash_key(address.at, address.bytes, 0, t->seed));
+    return hash_key(user.data, user.len, 0, hash_key(address.data, address.len, 0, t->seed));
 }
 
 /* throttle_find_entry() returns the entry for the key or, if none exists, the entry to replace. */
@@ -37,7 +37,7 @@ static struct throttle_entry *throttle_find_entry(struct throttle *t, uint64_t k
 
 enum throttle_answer throttle_check(struct throttle *t, uint64_t key, uint64_t now_ms)
 {
-    uint64_t delay_ms = METRIC_READ(t->delay_ms);
+    uint64_t delay_ms = LOAD_RELAXED(t->delay_ms);
     enum throttle_answer answer = THROTTLE_TRY;
 
     pthread_mutex_lock(&t->lock);
@@ -62,6 +62,6 @@ void throttle_count_failure(struct throttle *t, uint64_t key, uint64_t now_ms)
 
     if (entry->key != key || entry->expires_ms < now_ms)
         *entry = (struct throttle_entry){.key = key, .expires_ms = now_ms};
-    entry->expires_ms += METRIC_READ(t->delay_ms);
+    entry->expires_ms += LOAD_RELAXED(t->delay_ms);
     pthread_mutex_unlock(&t->lock);
 }

@@ -27,7 +27,7 @@ struct throttle {
     pthread_mutex_t lock;
     uint64_t seed;
     uint32_t delay_ms; /* Atomic. The setting acl.login_delay; 0 disables throttling. */
-    /* Numbers of delayed and refused attempts. Read with METRIC_READ(). */
+    /* Numbers of delayed and refused attempts. Read with LOAD_RELAXED(). */
     uint64_t n_waits, n_refusals;
     struct throttle_entry {
         /* The result of throttle_key(), and the time when all failures of this key have expired. */
@@ -42,7 +42,7 @@ enum throttle_answer { THROTTLE_TRY, THROTTLE_WAIT, THROTTLE_REFUSE };
 /* throttle_key() returns the hash that identifies a client address and user. Pass "" as the user if
  * the name is unknown. */
 uint64_t throttle_key(const struct throttle *t, const struct sockaddr_storage *from,
-                      struct slice user);
+                      struct loom_slice user);
 /* throttle_check() decides whether a login attempt may proceed now. After THROTTLE_WAIT, the caller
  * repeats the check about ten times per second. */
 enum throttle_answer throttle_check(struct throttle *t, uint64_t key, uint64_t now_ms);

@@ -15,9 +15,9 @@ struct acl_update *acl_update_new(const struct call *call, enum acl_update_kind 
 {
     struct conn *conn = conn_of(call->session);
     uint32_t n = call->argc - FIRST_ARG;
-    size_t bytes = sizeof(struct acl_update) + n * sizeof(struct slice);
+    size_t bytes = sizeof(struct acl_update) + n * sizeof(struct loom_slice);
 
-    for (uint32_t i = 0; i < n; i++) bytes += call->argv[FIRST_ARG + i].bytes;
+    for (uint32_t i = 0; i < n; i++) bytes += call->argv[FIRST_ARG + i].len;
     struct acl_update *update = mem_zalloc(MEM_CONN, bytes);
 
     if (update == NULL) return NULL;
@@ -27,11 +27,11 @@ struct acl_update *acl_update_new(const struct call *call, enum acl_update_kind 
     snprintf(update->user, sizeof update->user, "%s", login_name(conn));
     conn_peer(conn, update->from, sizeof update->from);
     for (char *at = (char *)(update->args + n); update->n_args < n; update->n_args++) {
-        struct slice word = call->argv[FIRST_ARG + update->n_args];
+        struct loom_slice word = call->argv[FIRST_ARG + update->n_args];
 
-        if (word.bytes > 0) memcpy(at, word.at, word.bytes);
-        update->args[update->n_args] = slice_of(at, word.bytes);
-        at += word.bytes;
+        if (word.len > 0) memcpy(at, word.data, word.len);
+        update->args[update->n_args] = slice_of(at, word.len);
+        at += word.len;
     }
     return update;
 }
@@ -44,7 +44,8 @@ void acl_update_free(struct acl_update *update)
 
 /* ---- computing the new users ----------------------------------------------------------------- */
 
-static int check_not_local(const struct user_table *table, struct slice name, struct error *error)
+static int check_not_local(const struct user_table *table, struct loom_slice name,
+                           struct error *error)
 {
     if (users_find(&table->local, name) == NULL) return 0;
     return error_set(error, LOOM_E_INVALID,

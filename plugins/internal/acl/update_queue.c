@@ -92,7 +92,7 @@ static bool update_queue_has_swept(struct acl *acl)
 
 /* on_version_received() records the version that another node has broadcast. It reuses that node's
  * slot, or else the least recently updated slot. */
-static int on_version_received(void *arg, struct slice payload)
+static int on_version_received(void *arg, struct loom_slice payload)
 {
     struct update_queue *queue = &((struct acl *)arg)->updates;
     struct unpack u = unpack_of(payload);
@@ -107,7 +107,7 @@ static int on_version_received(void *arg, struct slice payload)
             (at->id == received.id || at->received_ns < slot->received_ns))
             slot = at;
     if (queue->is_open && (slot->version != received.version || slot->id != received.id ||
-                           received.version != METRIC_READ(((struct acl *)arg)->state.version)))
+                           received.version != LOAD_RELAXED(((struct acl *)arg)->state.version)))
         uv_async_send(&queue->wake);
     *slot = received;
     pthread_mutex_unlock(&queue->lock);
@@ -122,7 +122,7 @@ static void broadcast_version(struct acl *acl)
     pack_u64(&p, acl->server->broadcast->self(acl->server->cluster));
     pack_u64(&p, acl->state.version);
     acl->server->broadcast->to_all(acl->server->cluster, BROADCAST_USERS,
-                                   (struct slice[]){packed(&p)}, 1);
+                                   (struct loom_slice[]){packed(&p)}, 1);
     acl->updates.announced_version = acl->state.version;
 }
 
@@ -148,7 +148,7 @@ static void check_peer_versions(struct acl *acl, uint64_t now_ns)
 
     if (is_outdated && !queue->is_outdated) /* The new generation triggers a sweep. */
         __atomic_fetch_add(&acl->user_table.generation, 1, __ATOMIC_RELEASE);
-    METRIC_SET(queue->is_outdated, is_outdated);
+    STORE_RELAXED(queue->is_outdated, is_outdated);
 }
 
 /* others_have() returns true if every other node has announced at least `version` since since_ns.
@@ -315,7 +315,7 @@ static void update_queue_step(struct acl *acl)
     const struct acl_state *state = &acl->state;
     bool is_renewed = false;
 
-    if (METRIC_READ(acl->server->serving)) {
+    if (LOAD_RELAXED(acl->server->serving)) {
         check_peer_versions(acl, clock_monotonic_ns());
         is_renewed = acl_state_step(acl, clock_monotonic_ns());
         while (update_queue_next(queue) && current_step(acl, clock_monotonic_ns()))
@@ -329,7 +329,7 @@ static void update_queue_step(struct acl *acl)
     update_queue_reply(acl, has_swept, clock_monotonic_ns());
     if (queue->current == NULL && queue->propagating == NULL && has_swept &&
         state->lease_expiry_ns == ACL_NO_EXPIRY && state->refresh_after_ns == 0 &&
-        METRIC_READ(acl->server->serving))
+        LOAD_RELAXED(acl->server->serving))
         return;
     uint64_t ms = state->lease_ns / 10000000; /* A tenth of the lease, in milliseconds. */
 

@@ -8,15 +8,16 @@
 #include "core/base/mem.h"
 #include "plugins/internal/acl/password.h"
 
-static bool is_hash(struct slice text)
+static bool is_hash(struct loom_slice text)
 {
-    for (size_t i = 0; i < text.bytes; i++)
-        if ((text.at[i] < '0' || text.at[i] > '9') && (text.at[i] < 'a' || text.at[i] > 'f'))
+    for (size_t i = 0; i < text.len; i++)
+        if ((text.data[i] < '0' || text.data[i] > '9') &&
+            (text.data[i] < 'a' || text.data[i] > 'f'))
             return false;
-    return text.bytes == LOGIN_HASH_BYTES;
+    return text.len == LOGIN_HASH_BYTES;
 }
 
-bool user_accepts_password(const struct user *user, struct slice password)
+bool user_accepts_password(const struct user *user, struct loom_slice password)
 {
     char hash[LOGIN_HASH_BYTES];
     bool is_known = false;
@@ -38,10 +39,10 @@ uint64_t user_login_fingerprint(const struct user *user)
 
 /* ---- formatting selectors -------------------------------------------------------------------- */
 
-static void write_word(struct text *to, bool is_first, const char *prefix, struct slice word)
+static void write_word(struct text *to, bool is_first, const char *prefix, struct loom_slice word)
 {
     text_add(to, "%s%s", is_first ? "" : " ", prefix);
-    text_add_bytes(to, word.at, word.bytes);
+    text_add_bytes(to, word.data, word.len);
 }
 
 void selector_write_commands(const struct selector *selector, struct text *to)
@@ -121,23 +122,23 @@ struct draft {
     unsigned options;
 };
 
-static int draft_password(struct draft *draft, struct slice word, const char **ret_reason)
+static int draft_password(struct draft *draft, struct loom_slice word, const char **ret_reason)
 {
-    struct slice rest = slice_of(word.at + 1, word.bytes - 1);
+    struct loom_slice rest = slice_of(word.data + 1, word.len - 1);
     struct text *all = &draft->hashes;
     char hash[LOGIN_HASH_BYTES];
     size_t at = 0;
 
     *ret_reason = "The password hash must be exactly 64 characters and contain only lowercase "
                   "hexadecimal characters";
-    if (word.at[0] == '>' || word.at[0] == '<') {
+    if (word.data[0] == '>' || word.data[0] == '<') {
         if (!password_hash(rest, hash)) return LOOM_E_NOMEM;
     } else {
         if (!is_hash(rest)) return LOOM_E_INVALID;
-        memcpy(hash, rest.at, sizeof hash);
+        memcpy(hash, rest.data, sizeof hash);
     }
     while (at < all->used && memcmp(all->at + at, hash, sizeof hash) != 0) at += sizeof hash;
-    if (word.at[0] == '>' || word.at[0] == '#') {
+    if (word.data[0] == '>' || word.data[0] == '#') {
         if (at == all->used) text_add_bytes(all, hash, sizeof hash);
         draft->needs_no_password = false;
         return all->failed ? LOOM_E_NOMEM : 0;
@@ -149,7 +150,7 @@ static int draft_password(struct draft *draft, struct slice word, const char **r
     return 0;
 }
 
-static int draft_word(struct draft *draft, struct slice word, const char **ret_reason)
+static int draft_word(struct draft *draft, struct loom_slice word, const char **ret_reason)
 {
     bool is_set;
 
@@ -167,7 +168,7 @@ static int draft_word(struct draft *draft, struct slice word, const char **ret_r
         draft->hashes.used = 0;
         draft->permissions = permissions_new(draft->options);
         if (draft->permissions == NULL) return LOOM_E_NOMEM;
-    } else if (word.bytes > 0 && memchr("><#!", word.at[0], 4) != NULL) {
+    } else if (word.len > 0 && memchr("><#!", word.data[0], 4) != NULL) {
         return draft_password(draft, word, ret_reason);
     } else {
         return permissions_apply_rule(draft->permissions, word, draft->options, ret_reason);
@@ -175,7 +176,7 @@ static int draft_word(struct draft *draft, struct slice word, const char **ret_r
     return 0;
 }
 
-static void draft_write(const struct draft *draft, struct slice name, struct text *to)
+static void draft_write(const struct draft *draft, struct loom_slice name, struct text *to)
 {
     write_word(to, true, "", name);
     text_add(to, " %s%s %ssanitize-payload", draft->is_on ? "on" : "off",
@@ -191,19 +192,19 @@ static void draft_write(const struct draft *draft, struct slice name, struct tex
 
 /* shown_bytes() returns how many bytes of a rule an error message may quote. It stops where a
  * password may begin, and then sets *ret_more to "***". */
-static int shown_bytes(struct slice word, const char **ret_more)
+static int shown_bytes(struct loom_slice word, const char **ret_more)
 {
     size_t n = 0;
 
     *ret_more = "";
-    for (; n < word.bytes && n < 128 && **ret_more == '\0'; n++)
-        if (memchr("><#!", word.at[n], 4) != NULL &&
-            (n == 0 || word.at[n - 1] == '(' || isspace((unsigned char)word.at[n - 1])))
+    for (; n < word.len && n < 128 && **ret_more == '\0'; n++)
+        if (memchr("><#!", word.data[n], 4) != NULL &&
+            (n == 0 || word.data[n - 1] == '(' || isspace((unsigned char)word.data[n - 1])))
             *ret_more = "***";
     return (int)n;
 }
 
-static int rules_refused(const struct user_rules *rules, uint32_t i, struct slice word,
+static int rules_refused(const struct user_rules *rules, uint32_t i, struct loom_slice word,
                          const char *reason, struct error *error)
 {
     const char *more;
@@ -215,14 +216,14 @@ static int rules_refused(const struct user_rules *rules, uint32_t i, struct slic
     if (reason == NULL)
         return error_set(error, LOOM_E_INVALID,
                          "Unmatched parenthesis in acl selector starting at '%.*s%s'.", bytes,
-                         word.at, more);
+                         word.data, more);
     return error_set(error, LOOM_E_INVALID, "Error in ACL SETUSER modifier '%.*s%s': %s", bytes,
-                     word.at, more, reason);
+                     word.data, more, reason);
 }
 
-static bool ends_selector(struct slice word)
+static bool ends_selector(struct loom_slice word)
 {
-    return word.bytes > 0 && word.at[word.bytes - 1] == ')';
+    return word.len > 0 && word.data[word.len - 1] == ')';
 }
 
 /* draft_rules() applies all rules to the draft. `joined` holds all the words, each followed by a
@@ -231,16 +232,16 @@ static int draft_rules(struct draft *draft, const struct user_rules *rules, cons
                        struct error *error)
 {
     for (uint32_t i = 0; i < rules->n_words; i++) {
-        struct slice word = slice_of(joined, rules->words[i].bytes);
+        struct loom_slice word = slice_of(joined, rules->words[i].len);
         const char *reason = NULL;
         uint32_t first = i;
 
-        while (word.bytes > 0 && word.at[0] == '(' && !ends_selector(rules->words[i])) {
+        while (word.len > 0 && word.data[0] == '(' && !ends_selector(rules->words[i])) {
             if (++i == rules->n_words)
                 return rules_refused(rules, first, rules->words[first], NULL, error);
-            word.bytes += 1 + rules->words[i].bytes;
+            word.len += 1 + rules->words[i].len;
         }
-        joined += word.bytes + 1;
+        joined += word.len + 1;
         int rc = draft_word(draft, word, &reason);
 
         if (rc != 0)
@@ -253,14 +254,14 @@ static int rules_check(const struct user_rules *rules, struct error *error)
 {
     size_t bytes = 0;
 
-    for (size_t i = 0; i < rules->name.bytes; i++)
-        if ((unsigned char)rules->name.at[i] <= ' ')
+    for (size_t i = 0; i < rules->name.len; i++)
+        if ((unsigned char)rules->name.data[i] <= ' ')
             return error_set(error, LOOM_E_INVALID,
                              "Usernames can't contain spaces or null characters");
-    if (rules->name.bytes == 0 || rules->name.bytes > USER_NAME_MAX)
+    if (rules->name.len == 0 || rules->name.len > USER_NAME_MAX)
         return error_set(error, LOOM_E_INVALID,
                          "invalid user name: the length must be 1 to %u bytes", USER_NAME_MAX);
-    for (uint32_t i = 0; i < rules->n_words; i++) bytes += rules->words[i].bytes + 1;
+    for (uint32_t i = 0; i < rules->n_words; i++) bytes += rules->words[i].len + 1;
     if (bytes <= USER_LINE_MAX) return 0;
     return error_set(error, LOOM_E_INVALID, "ACL rules too long: the limit is %u bytes per user",
                      USER_LINE_MAX);
@@ -268,15 +269,15 @@ static int rules_check(const struct user_rules *rules, struct error *error)
 
 static int draft_begin(struct draft *draft, const struct user *old, unsigned options)
 {
-    size_t skipped = old != NULL ? user_name(old).bytes : 0;
-    struct slice rest = slice_of("", 0), word;
+    size_t skipped = old != NULL ? user_name(old).len : 0;
+    struct loom_slice rest = slice_of("", 0), word;
     const char *reason;
     int rc = 0;
 
     draft->options = old != NULL ? PERMISSIONS_AS_WRITTEN : options;
     draft->permissions = permissions_new(draft->options);
     if (draft->permissions == NULL) return LOOM_E_NOMEM;
-    if (old != NULL) rest = slice_of(old->line.at + skipped, old->line.bytes - skipped);
+    if (old != NULL) rest = slice_of(old->line.data + skipped, old->line.len - skipped);
     while (rc == 0 && permissions_next_word(&rest, &word)) rc = draft_word(draft, word, &reason);
     draft->options = options;
     return rc;
@@ -313,15 +314,15 @@ int user_apply_rules(const struct user *old, const struct user_rules *rules, str
                               : rc;
 }
 
-int user_declare(const struct user_rules *rules, struct slice text, struct user **ret,
+int user_declare(const struct user_rules *rules, struct loom_slice text, struct user **ret,
                  struct error *error)
 {
     struct user_rules split_rules = *rules;
-    struct slice word;
+    struct loom_slice word;
 
     split_rules.n_words = 0;
-    for (struct slice rest = text; permissions_next_word(&rest, &word);) split_rules.n_words++;
-    struct slice *words = mem_alloc(MEM_CONFIG, (split_rules.n_words + 1) * sizeof *words);
+    for (struct loom_slice rest = text; permissions_next_word(&rest, &word);) split_rules.n_words++;
+    struct loom_slice *words = mem_alloc(MEM_CONFIG, (split_rules.n_words + 1) * sizeof *words);
 
     if (words == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot create the ACL user: out of memory");
@@ -337,7 +338,7 @@ int user_declare(const struct user_rules *rules, struct slice text, struct user 
 
 /* parse_head() parses the flags and password hashes between the name and the permissions, and
  * removes them from the front of *rest. It returns false if they are malformed. */
-static bool parse_head(struct user *user, struct slice *rest)
+static bool parse_head(struct user *user, struct loom_slice *rest)
 {
     user->is_on = slice_take(rest, " on");
     if (!user->is_on && !slice_take(rest, " off")) return false;
@@ -345,29 +346,29 @@ static bool parse_head(struct user *user, struct slice *rest)
     user->skips_sanitizing = slice_take(rest, " skip-sanitize-payload");
     if (!user->skips_sanitizing && !slice_take(rest, " sanitize-payload")) return false;
     for (; slice_take(rest, " #"); user->n_hashes++) {
-        if (rest->bytes < LOGIN_HASH_BYTES) return false;
-        if (user->n_hashes == 0) user->hashes = rest->at;
-        *rest = slice_of(rest->at + LOGIN_HASH_BYTES, rest->bytes - LOGIN_HASH_BYTES);
+        if (rest->len < LOGIN_HASH_BYTES) return false;
+        if (user->n_hashes == 0) user->hashes = rest->data;
+        *rest = slice_of(rest->data + LOGIN_HASH_BYTES, rest->len - LOGIN_HASH_BYTES);
     }
-    return rest->bytes > 0 && rest->at[0] == ' ';
+    return rest->len > 0 && rest->data[0] == ' ';
 }
 
-int user_parse(struct slice line, uint64_t created_version, struct user **ret)
+int user_parse(struct loom_slice line, uint64_t created_version, struct user **ret)
 {
     size_t name_bytes = 0;
 
-    while (name_bytes < line.bytes && (unsigned char)line.at[name_bytes] > ' ') name_bytes++;
+    while (name_bytes < line.len && (unsigned char)line.data[name_bytes] > ' ') name_bytes++;
     if (name_bytes == 0) return LOOM_E_INVALID;
-    struct user *user = mem_zalloc(MEM_CONFIG, sizeof *user + name_bytes + 1 + line.bytes);
+    struct user *user = mem_zalloc(MEM_CONFIG, sizeof *user + name_bytes + 1 + line.len);
     struct text text = {0};
     int rc = LOOM_E_INVALID;
 
     if (user == NULL) return LOOM_E_NOMEM;
     user->refs = 1;
     user->created_version = created_version;
-    memcpy(user->name, line.at, name_bytes);
-    user->line = slice_of(memcpy(user->name + name_bytes + 1, line.at, line.bytes), line.bytes);
-    struct slice rest = slice_of(user->line.at + name_bytes, line.bytes - name_bytes);
+    memcpy(user->name, line.data, name_bytes);
+    user->line = slice_of(memcpy(user->name + name_bytes + 1, line.data, line.len), line.len);
+    struct loom_slice rest = slice_of(user->line.data + name_bytes, line.len - name_bytes);
 
     if (parse_head(user, &rest)) {
         write_word(&text, true, user->name, rest);

@@ -15,7 +15,7 @@
 
 #define USER_NAME_MAX 128u
 #define USER_LINE_MAX (64u << 10)
-#define USER_DEFAULT ((struct slice){"default", 7})
+#define USER_DEFAULT ((struct loom_slice){"default", 7})
 
 struct user {
     uint32_t refs; /* Atomic reference count. */
@@ -27,12 +27,15 @@ struct user {
     const char *hashes; /* The first password hash inside `line`. Use user_hash_at(). */
     struct permissions *permissions;
     struct permissions *limits; /* The same as `permissions`, or NULL if they allow everything. */
-    struct slice line;
+    struct loom_slice line;
     char name[];
 };
 
-static inline struct slice user_name(const struct user *user) { return user->permissions->name; }
-static inline struct slice user_hash_at(const struct user *user, uint32_t i)
+static inline struct loom_slice user_name(const struct user *user)
+{
+    return user->permissions->name;
+}
+static inline struct loom_slice user_hash_at(const struct user *user, uint32_t i)
 {
     return slice_of(user->hashes + i * (LOGIN_HASH_BYTES + 2), LOGIN_HASH_BYTES);
 }
@@ -43,8 +46,8 @@ static inline bool user_is_open(const struct user *user)
 }
 
 struct user_rules {
-    struct slice name;
-    const struct slice *words; /* The rules, split like the arguments of ACL SETUSER. */
+    struct loom_slice name;
+    const struct loom_slice *words; /* The rules, split like the arguments of ACL SETUSER. */
     uint32_t n_words;
     unsigned options;         /* Mask of enum permissions_option. */
     uint64_t created_version; /* The created_version to assign if the user is new. */
@@ -59,19 +62,19 @@ int user_apply_rules(const struct user *old, const struct user_rules *rules, str
                      struct error *error);
 /* user_declare() creates a new user like user_apply_rules(). It takes the rules from the
  * whitespace-separated `text` instead of rules->words. */
-int user_declare(const struct user_rules *rules, struct slice text, struct user **ret,
+int user_declare(const struct user_rules *rules, struct loom_slice text, struct user **ret,
                  struct error *error);
 /* user_parse() recreates a user from the `line` member of an earlier user, and returns a new
  * reference in *ret.
  * Errors: LOOM_E_INVALID or LOOM_E_NOMEM. */
-int user_parse(struct slice line, uint64_t created_version, struct user **ret);
+int user_parse(struct loom_slice line, uint64_t created_version, struct user **ret);
 /* user_hold() adds a reference and user_drop() releases one. Both accept NULL. */
 struct user *user_hold(struct user *user);
 void user_drop(struct user *user);
 
 /* user_accepts_password() returns true if the user is enabled and accepts the password. Hashes are
  * compared in constant time. For a NULL user it returns false. */
-bool user_accepts_password(const struct user *user, struct slice password);
+bool user_accepts_password(const struct user *user, struct loom_slice password);
 
 /* user_login_fingerprint() returns a non-zero hash of the properties that decide a login: the
  * enabled flag, the nopass flag and the password hashes. */

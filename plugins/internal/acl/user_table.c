@@ -7,7 +7,7 @@
 
 /* user_table_lookup() returns a borrowed user, or NULL. The caller must hold `lock` or
  * edit_lock. */
-static struct user *user_table_lookup(struct user_table *table, struct slice name,
+static struct user *user_table_lookup(struct user_table *table, struct loom_slice name,
                                       bool *ret_is_local)
 {
     struct user *user = users_find(&table->local, name);
@@ -24,7 +24,7 @@ static struct user *user_table_lookup(struct user_table *table, struct slice nam
 static void check_watch(struct user_table *table, struct user_watch *watch)
 {
     if (!user_continues_login(user_table_lookup(table, user_name(watch->user), NULL), watch->user))
-        METRIC_SET(watch->is_revoked, true);
+        STORE_RELAXED(watch->is_revoked, true);
 }
 
 void user_table_watch(struct user_table *table, struct user_watch *watch, struct user *user)
@@ -65,7 +65,7 @@ static void users_swap(struct users *a, struct users *b)
     *b = previous;
 }
 
-struct user *user_table_find(struct user_table *table, struct slice name, bool *ret_is_local)
+struct user *user_table_find(struct user_table *table, struct loom_slice name, bool *ret_is_local)
 {
     pthread_mutex_lock(&table->lock);
     struct user *user = user_hold(user_table_lookup(table, name, ret_is_local));
@@ -97,7 +97,7 @@ bool user_table_default_is_restricted(struct user_table *table)
 
 unsigned user_table_options(const struct user_table *table)
 {
-    return METRIC_READ(table->all_channels) ? PERMISSIONS_ALL_CHANNELS : 0;
+    return LOAD_RELAXED(table->all_channels) ? PERMISSIONS_ALL_CHANNELS : 0;
 }
 
 int user_table_check_open(const struct user_table *table, const struct user *user,
@@ -110,7 +110,7 @@ int user_table_check_open(const struct user_table *table, const struct user *use
         "default user a password, disable it, or set server.allow_open = true");
 }
 
-int user_table_set_replicated(struct user_table *table, const struct slice *text)
+int user_table_set_replicated(struct user_table *table, const struct loom_slice *text)
 {
     struct users replicated = {0};
     int rc = text != NULL ? users_read(*text, user_table_shared(table), &replicated) : 0;
@@ -140,7 +140,7 @@ static int with_password(const struct user_table *table, const struct user *old,
         strlen(password) == prefix_bytes + LOGIN_HASH_BYTES)
         snprintf(word, sizeof word, "#%s", password + prefix_bytes);
     else if (*password != '\0') snprintf(word, sizeof word, ">%s", password);
-    const struct slice words[] = {
+    const struct loom_slice words[] = {
         slice_of_text("resetpass"),
         slice_of_text(word),
         slice_of_text(*password == '\0' && table->is_exposed ? "off" : "on"),
@@ -253,19 +253,19 @@ static void audit_local_changes(const struct user_table *table, const struct use
     const struct audit_event event = {AUDIT_USER, .outcome = AUDIT_DONE};
 
     for (uint32_t i = 0; i < table->local.n; i++) {
-        struct slice name = user_name(table->local.all[i]);
+        struct loom_slice name = user_name(table->local.all[i]);
         struct user *previous = users_find(old_users, name);
 
         if (previous == NULL || !is_same_user(previous, table->local.all[i]))
-            audit_report(table->server, &event, "[users] %.*s is %s", (int)name.bytes, name.at,
+            audit_report(table->server, &event, "[users] %.*s is %s", (int)name.len, name.data,
                          previous == NULL ? "new" : "changed");
     }
     for (uint32_t i = 0; i < old_users->n; i++) {
-        struct slice name = user_name(old_users->all[i]);
+        struct loom_slice name = user_name(old_users->all[i]);
 
         if (users_find(&table->local, name) == NULL)
-            audit_report(table->server, &event, "[users] %.*s was removed", (int)name.bytes,
-                         name.at);
+            audit_report(table->server, &event, "[users] %.*s was removed", (int)name.len,
+                         name.data);
     }
 }
 

@@ -52,7 +52,7 @@ void user_table_close(struct user_table *table);
 
 /* user_table_find() returns a new reference to the user, or NULL if the user does not exist. If
  * ret_is_local is not NULL, it receives true for a user from [users]. */
-struct user *user_table_find(struct user_table *table, struct slice name, bool *ret_is_local);
+struct user *user_table_find(struct user_table *table, struct loom_slice name, bool *ret_is_local);
 /* user_table_list() adds all users to *ret, which the caller must free. It returns 0 or
  * LOOM_E_NOMEM. */
 int user_table_list(struct user_table *table, struct users *ret);
@@ -87,7 +87,7 @@ int user_table_check_open(const struct user_table *table, const struct user *use
 /* user_table_set_replicated() replaces the shared users with the users serialized in `text`. If
  * text is NULL, the users of the ACL file become active again.
  * Errors: LOOM_E_INVALID or LOOM_E_NOMEM, in which case the table is unchanged. */
-int user_table_set_replicated(struct user_table *table, const struct slice *text);
+int user_table_set_replicated(struct user_table *table, const struct loom_slice *text);
 
 /* These two functions apply a new value of server.requirepass and a new [users] section. The caller
  * must hold the configuration lock. If `error` is NULL, user_table_set_password() rolls back its

@@ -12,23 +12,23 @@
 #include "core/plugin/ini.h"
 
 /* users_lower_bound() returns the index at which the name is stored or would be inserted. */
-static uint32_t users_lower_bound(const struct users *users, struct slice name)
+static uint32_t users_lower_bound(const struct users *users, struct loom_slice name)
 {
     uint32_t low = 0, high = users->n;
 
     while (low < high) {
         uint32_t middle = low + (high - low) / 2;
-        struct slice candidate = user_name(users->all[middle]);
-        size_t bytes = candidate.bytes < name.bytes ? candidate.bytes : name.bytes;
-        int order = bytes > 0 ? memcmp(candidate.at, name.at, bytes) : 0;
+        struct loom_slice candidate = user_name(users->all[middle]);
+        size_t bytes = candidate.len < name.len ? candidate.len : name.len;
+        int order = bytes > 0 ? memcmp(candidate.data, name.data, bytes) : 0;
 
-        if (order < 0 || (order == 0 && candidate.bytes < name.bytes)) low = middle + 1;
+        if (order < 0 || (order == 0 && candidate.len < name.len)) low = middle + 1;
         else high = middle;
     }
     return low;
 }
 
-struct user *users_find(const struct users *users, struct slice name)
+struct user *users_find(const struct users *users, struct loom_slice name)
 {
     uint32_t at = users_lower_bound(users, name);
 
@@ -62,7 +62,7 @@ int users_put_all(struct users *users, const struct users *from)
     return rc;
 }
 
-bool users_remove(struct users *users, struct slice name)
+bool users_remove(struct users *users, struct loom_slice name)
 {
     uint32_t at = users_lower_bound(users, name);
 
@@ -86,34 +86,34 @@ void users_write(const struct users *users, struct text *to)
     for (uint32_t i = 0; i < users->n; i++) {
         const struct user *user = users->all[i];
 
-        text_add(to, "%" PRIu64 " %.*s\n", user->created_version, (int)user->line.bytes,
-                 user->line.at);
+        text_add(to, "%" PRIu64 " %.*s\n", user->created_version, (int)user->line.len,
+                 user->line.data);
     }
 }
 
 /* cut_word() removes the first word and the whitespace after it from *line, and returns the
  * word. */
-static struct slice cut_word(struct slice *line)
+static struct loom_slice cut_word(struct loom_slice *line)
 {
-    struct slice word = slice_of(line->at, 0);
+    struct loom_slice word = slice_of(line->data, 0);
     size_t n;
 
-    while (word.bytes < line->bytes && (unsigned char)word.at[word.bytes] > ' ') word.bytes++;
-    for (n = word.bytes; n < line->bytes && memchr(" \t\r", line->at[n], 3) != NULL;) n++;
-    *line = slice_of(line->at + n, line->bytes - n);
+    while (word.len < line->len && (unsigned char)word.data[word.len] > ' ') word.len++;
+    for (n = word.len; n < line->len && memchr(" \t\r", line->data[n], 3) != NULL;) n++;
+    *line = slice_of(line->data + n, line->len - n);
     return word;
 }
 
-int users_read(struct slice text, const struct users *known, struct users *ret)
+int users_read(struct loom_slice text, const struct users *known, struct users *ret)
 {
     int rc = 0;
 
-    while (rc == 0 && text.bytes > 0) {
-        struct slice line = ini_take_line(&text);
+    while (rc == 0 && text.len > 0) {
+        struct loom_slice line = ini_take_line(&text);
         uint64_t created_version;
 
         if (!bytes_to_u64(cut_word(&line), &created_version)) return LOOM_E_INVALID;
-        struct user *user = users_find(known, cut_word(&(struct slice){line.at, line.bytes}));
+        struct user *user = users_find(known, cut_word(&line));
 
         if (user != NULL && user->created_version == created_version &&
             slice_equal(user->line, line))
@@ -130,14 +130,14 @@ int users_read(struct slice text, const struct users *known, struct users *ret)
 /* The limit is large enough to load any file that ACL SAVE writes. */
 #define FILE_MAX (2 * USERS_TEXT_MAX)
 
-static int load_line(const struct users_file *file, struct slice line, struct users *users,
+static int load_line(const struct users_file *file, struct loom_slice line, struct users *users,
                      struct error *error)
 {
-    struct slice first = cut_word(&line);
+    struct loom_slice first = cut_word(&line);
 
-    if (first.bytes == 0) first = cut_word(&line);
-    if ((first.bytes == 0 && line.bytes == 0) || (first.bytes > 0 && first.at[0] == '#')) return 0;
-    if (!slice_equal_text(first, "user") || line.bytes == 0)
+    if (first.len == 0) first = cut_word(&line);
+    if ((first.len == 0 && line.len == 0) || (first.len > 0 && first.data[0] == '#')) return 0;
+    if (!slice_equal_text(first, "user") || line.len == 0)
         return error_set(error, LOOM_E_INVALID,
                          "should start with user keyword followed by the username");
     struct user_rules rules = {cut_word(&line), .options = file->options, .is_quiet = true};
@@ -178,13 +178,13 @@ int users_load(const struct users_file *file, struct users *ret, struct error *e
 {
     char *all = mem_alloc(MEM_CONFIG, FILE_MAX + 1);
     ssize_t bytes = all != NULL ? read_whole(file->path, all) : -ENOMEM;
-    struct slice rest = slice_of(all, bytes > 0 ? (size_t)bytes : 0);
+    struct loom_slice rest = slice_of(all, bytes > 0 ? (size_t)bytes : 0);
     int rc = 0;
 
     if (bytes < 0 || bytes > FILE_MAX)
         rc = error_set(error, LOOM_E_IO, "Error loading ACLs, opening file '%.300s': %s",
                        file->path, strerror(bytes < 0 ? (int)-bytes : EFBIG));
-    for (uint32_t number = 1; rc == 0 && rest.bytes > 0; number++) {
+    for (uint32_t number = 1; rc == 0 && rest.len > 0; number++) {
         rc = load_line(file, ini_take_line(&rest), ret, error);
         if (rc != 0) error_wrap(error, "%.200s:%u", file->path, number);
     }
@@ -198,7 +198,7 @@ int users_save(const struct users *users, const char *path, struct error *error)
     struct text text = {0};
 
     for (uint32_t i = 0; i < users->n; i++)
-        text_add(&text, "user %.*s\n", (int)users->all[i]->line.bytes, users->all[i]->line.at);
+        text_add(&text, "user %.*s\n", (int)users->all[i]->line.len, users->all[i]->line.data);
     int rc = text.failed ? -ENOMEM
                          : disk_bounded_rewrite(path, text.at, text.used, &(const char *){NULL},
                                                 DISK_BOUNDED_WAIT_MS);

@@ -19,12 +19,12 @@ struct users {
 };
 
 /* users_find() returns a borrowed pointer to the user, or NULL if the name is unknown. */
-struct user *users_find(const struct users *users, struct slice name);
+struct user *users_find(const struct users *users, struct loom_slice name);
 /* users_put() adds a reference to the user and replaces any user of the same name. users_put_all()
  * does so for each user in `from`. Both return 0 or LOOM_E_NOMEM. */
 int users_put(struct users *users, struct user *user);
 int users_put_all(struct users *users, const struct users *from);
-bool users_remove(struct users *users, struct slice name);
+bool users_remove(struct users *users, struct loom_slice name);
 void users_free(struct users *users);
 
 /* users_write() appends the users to `to` in the format of the replicated ACL state. */
@@ -32,7 +32,7 @@ void users_write(const struct users *users, struct text *to);
 /* users_read() parses the output of users_write() into the empty set *ret, which the caller must
  * free even on failure. Unchanged users are shared with `known` instead of being parsed again.
  * Errors: LOOM_E_INVALID or LOOM_E_NOMEM. */
-int users_read(struct slice text, const struct users *known, struct users *ret);
+int users_read(struct loom_slice text, const struct users *known, struct users *ret);
 
 struct users_file {
     const char *path;

@@ -14,7 +14,7 @@ extern const struct module admin_module;
 
 struct pause { /* The module's state for CLIENT PAUSE. The deadline is server->paused_until_ms. */
     pthread_mutex_t lock;
-    bool all; /* True if reads are paused too. METRIC_READ() needs no lock. */
+    bool all; /* True if reads are paused too. LOAD_RELAXED() needs no lock. */
 };
 
 struct admin {
@@ -34,7 +34,7 @@ extern const struct command_filter pause_filter;
 void pause_tick(struct server *server, uint64_t every_ms);
 
 /* This hook of the module runs this node's part of PLUGIN SWAP with CLUSTER. */
-void plugin_swap_surveyed(struct server *server, struct slice question, struct text *answer);
+void plugin_swap_surveyed(struct server *server, struct loom_slice question, struct text *answer);
 
 /* config_rewrite() implements CONFIG REWRITE. It writes the values changed by CONFIG SET to the
  * configuration file, and preserves comments and order. The file is replaced atomically by a
@@ -51,11 +51,11 @@ int command_line_run(const struct config_args *args, struct config *config, FILE
 
 /* client_text_check() returns true if text may appear in a line of CLIENT LIST. Otherwise it
  * replies with an error that begins with label, such as "Client names". */
-bool client_text_check(struct call *call, const char *label, struct slice text);
+bool client_text_check(struct call *call, const char *label, struct loom_slice text);
 /* client_text_set() copies a checked text into a field of the session, such as session->name. An
  * empty text clears the field. It takes the lock under which CLIENT LIST reads. If memory is
  * exhausted, it replies with an error and returns false. */
-bool client_text_set(struct call *call, char **field, struct slice text);
+bool client_text_set(struct call *call, char **field, struct loom_slice text);
 
 void client_list(struct call *call);
 void client_kill(struct call *call);

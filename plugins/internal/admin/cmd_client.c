@@ -11,33 +11,33 @@
 
 /* ---- names ----------------------------------------------------------------------------------- */
 
-bool client_text_check(struct call *call, const char *label, struct slice text)
+bool client_text_check(struct call *call, const char *label, struct loom_slice text)
 {
-    if (text.bytes > CLIENT_TEXT_MAX) {
+    if (text.len > CLIENT_TEXT_MAX) {
         call_error(call, "%s cannot be longer than %u bytes", label, CLIENT_TEXT_MAX);
         return false;
     }
-    for (size_t i = 0; i < text.bytes; i++) {
-        if (text.at[i] >= '!' && text.at[i] <= '~') continue;
+    for (size_t i = 0; i < text.len; i++) {
+        if (text.data[i] >= '!' && text.data[i] <= '~') continue;
         call_error(call, "%s cannot contain spaces, newlines or special characters.", label);
         return false;
     }
     return true;
 }
 
-bool client_text_set(struct call *call, char **field, struct slice text)
+bool client_text_set(struct call *call, char **field, struct loom_slice text)
 {
     struct loop *loop = conn_of(call->session)->loop;
     char *copy = NULL, *old;
 
-    if (text.bytes > 0) {
-        copy = mem_alloc(MEM_CONN, text.bytes + 1);
+    if (text.len > 0) {
+        copy = mem_alloc(MEM_CONN, text.len + 1);
         if (copy == NULL) {
             call_failed(call, LOOM_E_NOMEM);
             return false;
         }
-        memcpy(copy, text.at, text.bytes);
-        copy[text.bytes] = '\0';
+        memcpy(copy, text.data, text.len);
+        copy[text.len] = '\0';
     }
     pthread_mutex_lock(&loop->conns_lock);
     old = *field;
@@ -63,7 +63,7 @@ static void run_setname(struct call *call)
 static void run_setinfo(struct call *call)
 {
     struct session *session = call->session;
-    struct slice option = call->argv[2];
+    struct loom_slice option = call->argv[2];
     bool is_name = slice_is(option, "lib-name");
 
     if (!is_name && !slice_is(option, "lib-ver"))
@@ -101,7 +101,7 @@ static void set_switch(struct call *call, bool *which)
         call_syntax_error(call);
         return;
     }
-    METRIC_SET(*which, on);
+    STORE_RELAXED(*which, on);
     reply_ok(call->reply);
 }
 
@@ -113,7 +113,8 @@ static void run_no_touch(struct call *call) { set_switch(call, &call->session->n
 static void run_capa(struct call *call)
 {
     for (uint32_t i = 2; i < call->argc; i++)
-        if (slice_is(call->argv[i], "redirect")) METRIC_SET(call->session->accepts_redirect, true);
+        if (slice_is(call->argv[i], "redirect"))
+            STORE_RELAXED(call->session->accepts_redirect, true);
     reply_ok(call->reply);
 }
 

@@ -51,7 +51,7 @@ enum filter_kind {
 
 struct filter {
     bool given;
-    struct slice text;
+    struct loom_slice text;
     uint64_t number;
     struct text ids;
 };
@@ -65,7 +65,7 @@ struct choice {
 };
 
 /* Other nodes are not clients here, so Redis' replication types are accepted but match nothing. */
-static bool is_type(struct slice text)
+static bool is_type(struct loom_slice text)
 {
     return slice_is(text, "normal") || slice_is(text, "pubsub") || slice_is(text, "master") ||
            slice_is(text, "primary") || slice_is(text, "replica") || slice_is(text, "slave");
@@ -90,16 +90,16 @@ static bool parse_ids(struct call *call, uint32_t *arg, struct text *ids)
 }
 
 /* is_capa_list() returns true if each character names a capability. Only "r" (redirect) exists. */
-static bool is_capa_list(struct slice text)
+static bool is_capa_list(struct loom_slice text)
 {
-    for (size_t i = 0; i < text.bytes; i++)
-        if (text.at[i] != 'r') return false;
+    for (size_t i = 0; i < text.len; i++)
+        if (text.data[i] != 'r') return false;
     return true;
 }
 
 static bool parse_value(struct call *call, enum filter_kind kind, struct filter *filter)
 {
-    struct slice text = filter->text;
+    struct loom_slice text = filter->text;
     bool is_number = bytes_to_u64(text, &filter->number);
     bool is_time = kind == FILTER_MAXAGE || kind == FILTER_IDLE;
     const char *time_name = kind == FILTER_IDLE ? "idle" : "maxage";
@@ -129,11 +129,11 @@ static bool parse_filters(struct call *call, struct choice *choice)
         "lib-ver", "db",   "flags", "capa", "maxage", "idle", "skipme"};
 
     for (uint32_t i = 2; i < call->argc; i++) {
-        struct slice word = call->argv[i++];
-        bool negated = word.bytes > 4 && slice_is(slice_of(word.at, 4), "not-");
+        struct loom_slice word = call->argv[i++];
+        bool negated = word.len > 4 && slice_is(slice_of(word.data, 4), "not-");
         enum filter_kind kind = 0, end = negated ? FILTER_MAXAGE : FILTER_KINDS;
 
-        if (negated) word = slice_of(word.at + 4, word.bytes - 4);
+        if (negated) word = slice_of(word.data + 4, word.len - 4);
         while (kind < end && !slice_is(word, words[kind])) kind++;
         if (kind == end || i == call->argc) {
             call_syntax_error(call);
@@ -150,12 +150,12 @@ static bool parse_filters(struct call *call, struct choice *choice)
     return true;
 }
 
-static bool text_is(struct slice wanted, const char *text)
+static bool text_is(struct loom_slice wanted, const char *text)
 {
     return text != NULL && slice_equal_text(wanted, text);
 }
 
-static bool address_matches(struct conn *conn, enum filter_kind kind, struct slice wanted)
+static bool address_matches(struct conn *conn, enum filter_kind kind, struct loom_slice wanted)
 {
     char text[64];
 
@@ -166,13 +166,13 @@ static bool address_matches(struct conn *conn, enum filter_kind kind, struct sli
     return text_is(wanted, text + (text[0] == '['));
 }
 
-static bool flags_match(const struct conn *conn, struct slice wanted)
+static bool flags_match(const struct conn *conn, struct loom_slice wanted)
 {
     char flags[CONN_FLAGS_BYTES];
 
     conn_flags(conn, flags);
-    for (size_t i = 0; i < wanted.bytes; i++)
-        if (memchr(flags, wanted.at[i], strlen(flags)) == NULL) return false;
+    for (size_t i = 0; i < wanted.len; i++)
+        if (memchr(flags, wanted.data[i], strlen(flags)) == NULL) return false;
     return true;
 }
 
@@ -193,11 +193,11 @@ static bool filter_matches(const struct choice *choice, enum filter_kind kind,
     case FILTER_NAME: return text_is(filter->text, s->name);
     case FILTER_LIB_NAME: return text_is(filter->text, s->lib_name);
     case FILTER_LIB_VER: return text_is(filter->text, s->lib_version);
-    case FILTER_DB: return METRIC_READ(s->db) == filter->number;
+    case FILTER_DB: return LOAD_RELAXED(s->db) == filter->number;
     case FILTER_FLAGS: return flags_match(conn, filter->text);
-    case FILTER_CAPA: return filter->text.bytes == 0 || METRIC_READ(s->accepts_redirect);
+    case FILTER_CAPA: return filter->text.len == 0 || LOAD_RELAXED(s->accepts_redirect);
     case FILTER_MAXAGE: return seconds_since(choice, conn->created_ms) >= filter->number;
-    case FILTER_IDLE: return seconds_since(choice, METRIC_READ(conn->active_ms)) >= filter->number;
+    case FILTER_IDLE: return seconds_since(choice, LOAD_RELAXED(conn->active_ms)) >= filter->number;
     case FILTER_SKIPME: return s->id != choice->caller_id || slice_is(filter->text, "no");
     default: return address_matches(conn, kind, filter->text);
     }

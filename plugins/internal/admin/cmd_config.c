@@ -43,7 +43,7 @@ static void get_one(void *arg, const char *name, const char *value)
 
     if (seen(matches, name)) return;
     if (pool->index != POOL_SHARED && strcmp(name, "maxmemory") == 0) {
-        snprintf(own, sizeof own, "%" PRId64, METRIC_READ(pool->max_bytes));
+        snprintf(own, sizeof own, "%" PRId64, LOAD_RELAXED(pool->max_bytes));
         value = own;
     } else if (pool->index != POOL_SHARED && strcmp(name, "maxmemory-policy") == 0) {
         value = config_policy_for_redis(pool_policy(pool, own));
@@ -75,7 +75,8 @@ static void run_get(struct call *call)
 
 /* ---- SET ------------------------------------------------------------------------------------- */
 
-static void reply_refused(struct call *call, struct slice name, int code, const struct error *error)
+static void reply_refused(struct call *call, struct loom_slice name, int code,
+                          const struct error *error)
 {
     if (code == LOOM_E_UNSUPPORTED)
         call_error(call, "Unknown option or number of arguments for CONFIG SET - '%.*s'",
@@ -100,11 +101,11 @@ static void translate_for_database(struct config_pair *pair, uint8_t db, struct 
     if (!is_policy && !slice_is(pair->name, "maxmemory")) return;
     snprintf(to->name, sizeof to->name, "database.%u.%s", db, is_policy ? "policy" : "max_memory");
     pair->name = slice_of_text(to->name);
-    if (pair->value.bytes >= sizeof to->value || memchr(pair->value.at, '\0', pair->value.bytes))
+    if (pair->value.len >= sizeof to->value || memchr(pair->value.data, '\0', pair->value.len))
         return;
-    for (size_t i = 0; i < pair->value.bytes; i++)
-        to->value[i] = (char)tolower((unsigned char)pair->value.at[i]);
-    to->value[pair->value.bytes] = '\0';
+    for (size_t i = 0; i < pair->value.len; i++)
+        to->value[i] = (char)tolower((unsigned char)pair->value.data[i]);
+    to->value[pair->value.len] = '\0';
     if (!is_policy && !config_redis_size(to->value, &bytes)) return;
     if (!is_policy) snprintf(to->value, sizeof to->value, "%" PRIu64, bytes);
     pair->value = slice_of_text(to->value);

@@ -10,7 +10,7 @@
 
 static void run_ping(struct call *call)
 {
-    struct slice text = call->argc == 2 ? call->argv[1] : slice_of("", 0);
+    struct loom_slice text = call->argc == 2 ? call->argv[1] : slice_of("", 0);
     bool as_message = session_is_resp2_subscriber(call->session);
 
     if (call->argc > 2) {
@@ -21,13 +21,13 @@ static void run_ping(struct call *call)
         reply_array(call->reply, 2);
         reply_text(call->reply, "pong");
     }
-    if (as_message || call->argc == 2) reply_bulk(call->reply, text.at, text.bytes);
+    if (as_message || call->argc == 2) reply_bulk(call->reply, text.data, text.len);
     else reply_simple(call->reply, "PONG");
 }
 
 static void run_echo(struct call *call)
 {
-    reply_bulk(call->reply, call->argv[1].at, call->argv[1].bytes);
+    reply_bulk(call->reply, call->argv[1].data, call->argv[1].len);
 }
 
 static void run_quit(struct call *call)
@@ -63,12 +63,12 @@ static void run_auth(struct call *call)
     }
     /* During recovery, the WAL may still give the default user a password. */
     if (call->argc == 2 && !server_password_required(server_of(call)) &&
-        !METRIC_READ(call->executor->loading)) {
+        !LOAD_RELAXED(call->executor->loading)) {
         call_error(call, "AUTH <password> called without any password configured for the default "
                          "user. Are you sure your configuration is correct?");
         return;
     }
-    struct slice user = call->argc == 3 ? call->argv[1] : slice_of_text("default");
+    struct loom_slice user = call->argc == 3 ? call->argv[1] : slice_of_text("default");
 
     if (server_of(call)->logins->by_password(call, user, call->argv[call->argc - 1]))
         reply_ok(call->reply);
@@ -77,9 +77,9 @@ static void run_auth(struct call *call)
 /* ---- HELLO ----------------------------------------------------------------------------------- */
 
 struct hello {
-    int64_t proto;            /* 0 keeps the current protocol. */
-    const struct slice *auth; /* The user and the password, or NULL. */
-    const struct slice *name; /* The client name, or NULL. */
+    int64_t proto;                 /* 0 keeps the current protocol. */
+    const struct loom_slice *auth; /* The user and the password, or NULL. */
+    const struct loom_slice *name; /* The client name, or NULL. */
 };
 
 static bool parse_hello(struct call *call, struct hello *hello)
@@ -166,7 +166,7 @@ static void run_hello(struct call *call)
     }
     if (hello.name != NULL && !client_text_set(call, &session->name, *hello.name)) return;
     if (hello.proto != 0) {
-        METRIC_SET(session->proto, (uint8_t)hello.proto);
+        STORE_RELAXED(session->proto, (uint8_t)hello.proto);
         call->reply->proto = session->proto;
     }
     reply_hello(call);

@@ -25,9 +25,8 @@ static void run_sleep(struct call *call)
     long double seconds;
     struct timespec slice = {0, SLEEP_SLICE_MS * 1000000L};
 
-    if (!loom_slice_to_long_double((struct loom_slice){call->argv[2].at, call->argv[2].bytes},
-                                   &seconds) ||
-        seconds < 0 || seconds > SLEEP_MAX_S) {
+    if (!loom_slice_to_long_double(call->argv[2], &seconds) || seconds < 0 ||
+        seconds > SLEEP_MAX_S) {
         call_error(call, "invalid duration for DEBUG SLEEP: expected 0 to %d seconds", SLEEP_MAX_S);
         return;
     }
@@ -44,7 +43,7 @@ static void run_active_expire(struct call *call)
     int64_t on;
 
     if (!call_i64(call, 2, &on)) return;
-    METRIC_SET(server_of(call)->expire_paused, on == 0);
+    STORE_RELAXED(server_of(call)->expire_paused, on == 0);
     reply_ok(call->reply);
 }
 
@@ -196,7 +195,7 @@ static void run_digest_value(struct call *call)
 /* The values are the same as in Redis, because the parser tests of client libraries expect them. */
 static void run_protocol(struct call *call)
 {
-    struct slice type = call->argv[2];
+    struct loom_slice type = call->argv[2];
     struct reply *reply = call->reply;
 
     if (slice_is(type, "string")) reply_text(reply, "Hello World");

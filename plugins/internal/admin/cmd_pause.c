@@ -18,14 +18,14 @@ static void pause_set(struct server *server, uint64_t until_ms, bool all, bool f
     struct pause *pause = pause_of(server);
 
     pthread_mutex_lock(&pause->lock);
-    uint64_t old_ms = METRIC_READ(server->paused_until_ms);
+    uint64_t old_ms = LOAD_RELAXED(server->paused_until_ms);
 
     if (old_ms > clock_boot_ms() && !force) {
         all |= pause->all;
         if (until_ms < old_ms) until_ms = old_ms;
     }
-    METRIC_SET(pause->all, all);
-    METRIC_SET(server->paused_until_ms, until_ms);
+    STORE_RELAXED(pause->all, all);
+    STORE_RELAXED(server->paused_until_ms, until_ms);
     server_enable_filter(server, &pause_filter, until_ms != 0);
     pthread_mutex_unlock(&pause->lock);
     if (until_ms == 0) requests_wake(server);
@@ -34,19 +34,19 @@ static void pause_set(struct server *server, uint64_t until_ms, bool all, bool f
 void pause_tick(struct server *server, uint64_t every_ms)
 {
     (void)every_ms;
-    if (METRIC_READ(server->paused_until_ms) != 0) pause_set(server, 0, false, false);
+    if (LOAD_RELAXED(server->paused_until_ms) != 0) pause_set(server, 0, false, false);
 }
 
 static bool pause_admits(struct call *call, bool again)
 {
     const struct server *server = server_of(call);
-    uint64_t until_ms = METRIC_READ(server->paused_until_ms);
+    uint64_t until_ms = LOAD_RELAXED(server->paused_until_ms);
     uint32_t flags = call->command->flags;
 
-    if (until_ms == 0 || again || clock_boot_ms() >= until_ms || METRIC_READ(server->stopping))
+    if (until_ms == 0 || again || clock_boot_ms() >= until_ms || LOAD_RELAXED(server->stopping))
         return true;
     if (strcmp(call->command->name, "exec") == 0) flags = transaction_flags(call->session);
-    return !METRIC_READ(pause_of(server)->all) && !(flags & WRITE_FLAGS);
+    return !LOAD_RELAXED(pause_of(server)->all) && !(flags & WRITE_FLAGS);
 }
 
 void client_pause(struct call *call)

@@ -49,18 +49,18 @@ static void add_counter(struct gathered *g, const struct plugin_counter *counter
         snprintf(g->counters[i].name, sizeof g->counters[i].name, "%s", counter->name);
         g->n_counters++;
     }
-    g->counters[i].value += METRIC_READ(counter->value);
+    g->counters[i].value += LOAD_RELAXED(counter->value);
 }
 
 static void gather(void *arg, const struct plugin_instance *instance)
 {
     struct gathered *g = arg;
-    int64_t bytes = METRIC_READ(instance->used_bytes);
+    int64_t bytes = LOAD_RELAXED(instance->used_bytes);
 
     /* loomctl takes an instance as proof that a swap has succeeded. */
-    if (instance->plugin != g->plugin || METRIC_READ(instance->is_starting)) return;
+    if (instance->plugin != g->plugin || LOAD_RELAXED(instance->is_starting)) return;
     g->n_instances++;
-    g->n_faults += METRIC_READ(instance->n_faults);
+    g->n_faults += LOAD_RELAXED(instance->n_faults);
     if (bytes > 0) g->bytes += (uint64_t)bytes;
     for (uint32_t i = 0; i < plugin_instance_counters(instance); i++)
         add_counter(g, instance->counters[i]);
@@ -108,7 +108,7 @@ static void reply_plugin(struct reply *reply, const struct config *config,
     reply_pair_int(reply, "instances", g.n_instances);
     reply_pair_int(reply, "memory-bytes", (int64_t)g.bytes);
     reply_pair_int(reply, "faults", (int64_t)g.n_faults);
-    reply_pair_int(reply, "slow-calls", (int64_t)METRIC_READ(attribution_record(plugin)->n_slow));
+    reply_pair_int(reply, "slow-calls", (int64_t)LOAD_RELAXED(attribution_record(plugin)->n_slow));
     reply_text(reply, "options");
     reply_options(reply, config, plugin);
     reply_text(reply, "counters");
@@ -146,7 +146,7 @@ static void run_list(struct call *call)
 }
 
 /* A plugin can be named as "sieve" or as "eviction.sieve". */
-static bool is_named(const struct plugin *plugin, struct slice name)
+static bool is_named(const struct plugin *plugin, struct loom_slice name)
 {
     return slice_is(name, plugin->name) || slice_is(name, plugin->section);
 }
@@ -155,7 +155,7 @@ static void run_plugin_info(struct call *call)
 {
     struct config *config = server_of(call)->config;
     const struct plugin *found = NULL;
-    struct slice name = call->argv[2];
+    struct loom_slice name = call->argv[2];
 
     config_lock(config);
     for (size_t i = 0; (found = loaded_plugin_at(config, i)) != NULL; i++)
@@ -171,10 +171,10 @@ static void run_plugin_info(struct call *call)
  * put in plugins.path. */
 static bool take_word(struct call *call, uint32_t arg, char ret[OPTION_KEY_MAX * 2])
 {
-    struct slice word = call->argv[arg];
+    struct loom_slice word = call->argv[arg];
 
     snprintf(ret, OPTION_KEY_MAX * 2, "%.*s", CMD_SHOWN(word, OPTION_KEY_MAX * 2 - 1));
-    if (strspn(ret, CONFIG_ID_LETTERS) == word.bytes) return true;
+    if (strspn(ret, CONFIG_ID_LETTERS) == word.len) return true;
     call_error(call,
                "invalid name '%s': expected letters, digits, dots, dashes and underscores. A "
                "plugin's file must be in a directory of plugins.path",
@@ -229,7 +229,7 @@ static void run_plugin_load(struct call *call)
 /* swap_plugin() sets the plugin's options and the setting that selects it in one atomic CONFIG
  * SET. `options` has n_words words, which are alternately a key and a value. */
 static int swap_plugin(struct config *config, enum plugin_kind kind, const char *name,
-                       const struct slice *options, uint32_t n_words, struct error *error)
+                       const struct loom_slice *options, uint32_t n_words, struct error *error)
 {
     static const char *const choosers[PLUGIN_KINDS] = {[PLUGIN_EVICTION] = "eviction.policy",
                                                        [PLUGIN_DISCOVERY] = "discovery.plugin",
@@ -266,7 +266,7 @@ static int swap_plugin(struct config *config, enum plugin_kind kind, const char 
  *   answer     empty after a success, or else the reason for the failure
  *
  * Only the client's node checks the ACL, as it does for a forwarded command. */
-static int swap_for_peer(struct server *server, struct slice question, struct error *error)
+static int swap_for_peer(struct server *server, struct loom_slice question, struct error *error)
 {
     char name[OPTION_KEY_MAX * 2], origin[256], from[64];
     struct unpack u = unpack_of(question);
@@ -293,7 +293,7 @@ static int swap_for_peer(struct server *server, struct slice question, struct er
     return rc;
 }
 
-void plugin_swap_surveyed(struct server *server, struct slice question, struct text *answer)
+void plugin_swap_surveyed(struct server *server, struct loom_slice question, struct text *answer)
 {
     struct error error;
 
@@ -307,9 +307,10 @@ static void finish_cluster_swap(struct call *call, const struct survey *survey)
 
     for (size_t i = 0; i < survey->n_answers; i++) {
         const struct survey_answer *answer = &survey->answers[i];
-        struct slice why = answer->failure != NULL ? slice_of_text(answer->failure) : answer->bytes;
+        struct loom_slice why =
+            answer->failure != NULL ? slice_of_text(answer->failure) : answer->bytes;
 
-        if (why.bytes == 0) continue;
+        if (why.len == 0) continue;
         /* An error reply is cut after 512 bytes, so long reasons must not displace later names. */
         text_add(&failed, "%s%s (%.*s)", n_failed++ > 0 ? ", " : "", answer->node,
                  CMD_SHOWN(why, 12 + 360 / survey->n_answers));

@@ -48,7 +48,7 @@ static void run_shutdown(struct call *call)
         call_error(call, "SHUTDOWN SAVE failed: persistence is off (server.persistence_enabled)");
         return;
     }
-    METRIC_SET(server_of(call)->stop_save, save);
+    STORE_RELAXED(server_of(call)->stop_save, save);
     server_stop(server_of(call), "SHUTDOWN command");
     call->session->close_after_reply = true;
 }

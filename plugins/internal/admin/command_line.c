@@ -82,7 +82,7 @@ int command_line_run(const struct config_args *args, struct config *config, FILE
     if (args->mode == CONFIG_CHECK) return check_configuration(args, config, out, error);
     if (args->mode == CONFIG_DESCRIBE) return describe_all(args, config, out, error);
     if (args->mode == CONFIG_HEALTHCHECK) return healthcheck_run(config, error);
-    LOOM_ASSERT(args->mode == CONFIG_COMMANDS);
+    ASSERT(args->mode == CONFIG_COMMANDS);
     command_document(out);
     return 0;
 }

@@ -24,46 +24,46 @@ struct draft {
 };
 
 /* draft_replace() replaces old, which is a slice of the draft, with text. */
-static void draft_replace(struct draft *draft, struct slice old, const char *text)
+static void draft_replace(struct draft *draft, struct loom_slice old, const char *text)
 {
-    size_t offset = (size_t)(old.at - draft->at), n = strlen(text);
+    size_t offset = (size_t)(old.data - draft->at), n = strlen(text);
 
-    memmove(draft->at + offset + n, old.at + old.bytes, draft->bytes - offset - old.bytes);
+    memmove(draft->at + offset + n, old.data + old.len, draft->bytes - offset - old.len);
     memcpy(draft->at + offset, text, n);
-    draft->bytes = draft->bytes - old.bytes + n;
+    draft->bytes = draft->bytes - old.len + n;
 }
 
-static bool line_sets_key(struct slice line, const char *name)
+static bool line_sets_key(struct loom_slice line, const char *name)
 {
     size_t n = 0;
 
-    while (n < line.bytes && line.at[n] != '=' && line.at[n] != ':') n++;
-    return slice_equal_text(ini_strip(slice_of(line.at, n)), name);
+    while (n < line.len && line.data[n] != '=' && line.data[n] != ':') n++;
+    return slice_equal_text(ini_strip(slice_of(line.data, n)), name);
 }
 
 static void draft_set(struct draft *draft, const struct config_key *key)
 {
     const char *name = key->def.option.key, *section_end = NULL, *comment_end = NULL, *at;
     char header[2 * OPTION_KEY_MAX], setting[OPTION_TEXT_MAX + 64], added[LINE_MAX_BYTES];
-    struct slice rest = slice_of(draft->at, draft->bytes);
+    struct loom_slice rest = slice_of(draft->at, draft->bytes);
     bool in_section = false;
 
     snprintf(header, sizeof header, "[%s]", key->def.section);
     snprintf(setting, sizeof setting, "%s =%s%s", name, *key->text ? " " : "", key->text);
-    while (rest.bytes > 0) {
-        struct slice whole = ini_take_line(&rest), line = ini_strip(whole);
-        if (line.bytes > 0 && *line.at == '[') in_section = slice_equal_text(line, header);
+    while (rest.len > 0) {
+        struct loom_slice whole = ini_take_line(&rest), line = ini_strip(whole);
+        if (line.len > 0 && *line.data == '[') in_section = slice_equal_text(line, header);
         /* Skip blank lines, so that a new key goes after the section's last comment but before its
          * trailing blank lines. */
-        if (!in_section || line.at == whole.at + whole.bytes) continue;
-        section_end = rest.at;
-        if (*whole.at == ';' && line_sets_key(slice_of(whole.at + 1, whole.bytes - 1), name))
-            comment_end = rest.at;
+        if (!in_section || line.data == whole.data + whole.len) continue;
+        section_end = rest.data;
+        if (*whole.data == ';' && line_sets_key(slice_of(whole.data + 1, whole.len - 1), name))
+            comment_end = rest.data;
         if (!line_sets_key(line, name)) continue;
         draft_replace(draft, line, setting);
         return;
     }
-    at = comment_end ? comment_end : section_end ? section_end : rest.at;
+    at = comment_end ? comment_end : section_end ? section_end : rest.data;
     const char *line_end = at > draft->at && at[-1] != '\n' ? "\n" : "";
     const char *gap = at > draft->at ? "\n" : "";
 

@@ -138,7 +138,7 @@ static void describe_statistic(struct statistics_reader *reader, const struct st
     for (size_t i = 0; statistic->labels != NULL && i < n_described; i++)
         /* This is another series of a metric that is already described. */
         if (strcmp(described[i].name, statistic->metric) == 0) return;
-    LOOM_ASSERT(n_described < DESCRIBED_MAX);
+    ASSERT(n_described < DESCRIBED_MAX);
     described[n_described++] =
         (struct describe_metric){statistic->metric, kinds[statistic->kind], statistic->help,
                                  statistic->labels ? statistic->labels : ""};

@@ -17,16 +17,16 @@ static void run_command(struct call *call)
 static void run_count(struct call *call) { reply_int(call->reply, (int64_t)command_count()); }
 
 /* find_by_name() finds a command, or a subcommand if the name has the form "config|get". */
-static const struct command *find_by_name(struct slice name)
+static const struct command *find_by_name(struct loom_slice name)
 {
-    const char *bar = name.bytes != 0 ? memchr(name.at, '|', name.bytes) : NULL;
+    const char *bar = name.len != 0 ? memchr(name.data, '|', name.len) : NULL;
     const struct command *command;
     size_t bytes;
 
     if (bar == NULL) return command_find(name);
-    bytes = (size_t)(bar - name.at);
-    command = command_find(slice_of(name.at, bytes));
-    return command ? command_child(command, slice_of(bar + 1, name.bytes - bytes - 1)) : NULL;
+    bytes = (size_t)(bar - name.data);
+    command = command_find(slice_of(name.data, bytes));
+    return command ? command_child(command, slice_of(bar + 1, name.len - bytes - 1)) : NULL;
 }
 
 static void run_command_info(struct call *call)
@@ -89,7 +89,7 @@ static uint64_t list_names(struct call *call, struct glob *glob, const struct co
 static void run_command_list(struct call *call)
 {
     bool filtered = call->argc == 5 && slice_is(call->argv[2], "filterby");
-    struct slice by = filtered ? call->argv[3] : slice_of("", 0);
+    struct loom_slice by = filtered ? call->argv[3] : slice_of("", 0);
     struct glob *glob = NULL;
     size_t header_at;
     uint64_t n = 0;

@@ -16,7 +16,7 @@ size_t introspect_n_children(const struct command *command);
 /* introspect_reply_command() writes one element of COMMAND's reply, including its subcommands. */
 void introspect_reply_command(struct reply *reply, const struct command *command);
 /* introspect_reply_words() writes a set of the space-separated words, each with reply_word(). */
-void introspect_reply_words(struct reply *reply, struct slice words,
+void introspect_reply_words(struct reply *reply, struct loom_slice words,
                             void (*reply_word)(struct reply *reply, const char *word));
 /* introspect_reply_docs() writes a command's name and its map for COMMAND DOCS. */
 void introspect_reply_docs(struct reply *reply, const struct command *command);

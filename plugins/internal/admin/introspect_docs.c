@@ -30,10 +30,10 @@ static void argument_name(struct syntax_node node, char *ret, size_t bytes)
 {
     struct syntax_node first;
 
-    while (node.token.bytes == 0 && syntax_next(&node, &first)) node = first;
-    struct slice name = node.name.bytes != 0 ? node.name : node.token;
+    while (node.token.len == 0 && syntax_next(&node, &first)) node = first;
+    struct loom_slice name = node.name.len != 0 ? node.name : node.token;
 
-    snprintf(ret, bytes, "%.*s", (int)name.bytes, name.at);
+    snprintf(ret, bytes, "%.*s", (int)name.len, name.data);
     for (; *ret != '\0'; ret++) *ret = (char)tolower((unsigned char)*ret);
 }
 
@@ -49,13 +49,13 @@ static void reply_arguments(struct reply *reply, struct syntax_node parent)
         const char *type = argument_type(node.kind, name);
         bool key = strcmp(type, "key") == 0, flags = node.optional || node.multiple;
 
-        reply_map(reply, 2u + key + (node.token.bytes != 0) + flags + (node.children.bytes != 0));
+        reply_map(reply, 2u + key + (node.token.len != 0) + flags + (node.children.len != 0));
         reply_pair_text(reply, "name", name);
         reply_pair_text(reply, "type", type);
         if (key) reply_pair_int(reply, "key_spec_index", 0);
-        if (node.token.bytes != 0) {
+        if (node.token.len != 0) {
             reply_text(reply, "token");
-            reply_bulk(reply, node.token.at, node.token.bytes);
+            reply_bulk(reply, node.token.data, node.token.len);
         }
         if (flags) {
             reply_text(reply, "flags");
@@ -63,7 +63,7 @@ static void reply_arguments(struct reply *reply, struct syntax_node parent)
             if (node.optional) reply_simple(reply, "optional");
             if (node.multiple) reply_simple(reply, "multiple");
         }
-        if (node.children.bytes != 0) reply_arguments(reply, node);
+        if (node.children.len != 0) reply_arguments(reply, node);
     }
     reply_array_at(reply, header_at, n);
 }

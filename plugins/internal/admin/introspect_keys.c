@@ -24,43 +24,43 @@ size_t introspect_key_groups(const struct command *command,
         ret[n++] = (struct loom_key_spec)LOOM_KEY(LOOM_KEY_UPDATE, 3);
         ret[n++] =
             (struct loom_key_spec){LOOM_KEY_UPDATE, 1, -1, .search_from = -2, .keyword = "keys"};
-    } else if (n == 0 && traits_key_flags(command, 0).bytes > 0) {
+    } else if (n == 0 && traits_key_flags(command, 0).len > 0) {
         /* A shard channel is not a key, but clients route it like one. */
         ret[n++] =
             (struct loom_key_spec)LOOM_KEYS(access, 1, command->shape == SHAPE_CHANNEL ? 1 : -1);
     }
     /* In a command such as RENAME, one range holds keys with different flags. */
-    if (n == 1 && ret[0].last != ret[0].first && traits_key_flags(command, 1).bytes > 0) {
+    if (n == 1 && ret[0].last != ret[0].first && traits_key_flags(command, 1).len > 0) {
         ret[n++] = ret[0];
         ret[0].last = ret[1].first++;
     }
     return n;
 }
 
-static struct slice group_flags(const struct command *command, const struct loom_key_spec *groups,
-                                size_t i)
+static struct loom_slice group_flags(const struct command *command,
+                                     const struct loom_key_spec *groups, size_t i)
 {
-    struct slice recorded = traits_key_flags(command, i);
+    struct loom_slice recorded = traits_key_flags(command, i);
 
-    if (recorded.bytes > 0) return recorded;
+    if (recorded.len > 0) return recorded;
     if (groups[i].access == LOOM_KEY_READ) return slice_of_text("RO access");
     return slice_of_text(groups[i].access == LOOM_KEY_UPDATE ? "RW access update" : "OW update");
 }
 
 /* ---- key specifications ---------------------------------------------------------------------- */
 
-void introspect_reply_words(struct reply *reply, struct slice words,
+void introspect_reply_words(struct reply *reply, struct loom_slice words,
                             void (*reply_word)(struct reply *reply, const char *word))
 {
-    uint64_t n = words.bytes > 0;
+    uint64_t n = words.len > 0;
 
-    for (size_t i = 0; i < words.bytes; i++) n += words.at[i] == ' ';
+    for (size_t i = 0; i < words.len; i++) n += words.data[i] == ' ';
     reply_set(reply, n);
-    for (size_t start = 0, i = 1; i <= words.bytes; i++) {
+    for (size_t start = 0, i = 1; i <= words.len; i++) {
         char word[48];
 
-        if (i < words.bytes && words.at[i] != ' ') continue;
-        snprintf(word, sizeof word, "%.*s", (int)(i - start), words.at + start);
+        if (i < words.len && words.data[i] != ' ') continue;
+        snprintf(word, sizeof word, "%.*s", (int)(i - start), words.data + start);
         reply_word(reply, word);
         start = i + 1;
     }
@@ -141,7 +141,7 @@ void introspect_reply_key_specs(struct reply *reply, const struct command *comma
 struct key_query {
     const struct command *command;
     uint32_t argc;
-    const struct slice *argv;
+    const struct loom_slice *argv;
     struct loom_key_spec groups[LOOM_KEY_SPECS_MAX];
     struct key_positions positions; /* Run i belongs to key specification i. */
 };
@@ -159,7 +159,7 @@ static void query_find_migrated(struct key_query *q)
     uint32_t first = category_keys_option(q->argc, q->argv);
 
     if (first == 0 || first == q->argc) query_set_run(q, 0, 3, 1);
-    else if (q->argv[3].bytes == 0) query_set_run(q, 0, first, q->argc - first);
+    else if (q->argv[3].len == 0) query_set_run(q, 0, first, q->argc - first);
 }
 
 static void query_find_keys(struct key_query *q)
@@ -199,11 +199,11 @@ static bool bitfield_only_reads(const struct key_query *q)
 }
 
 /* query_flags() returns the flags of the keys in a run. They may depend on the options. */
-static struct slice query_flags(const struct key_query *q, size_t run)
+static struct loom_slice query_flags(const struct key_query *q, size_t run)
 {
-    struct slice flags = group_flags(q->command, q->groups, run);
+    struct loom_slice flags = group_flags(q->command, q->groups, run);
 
-    if (memmem(flags.at, flags.bytes, "variable_flags", 14) == NULL) return flags;
+    if (memmem(flags.data, flags.len, "variable_flags", 14) == NULL) return flags;
     if (strcmp(q->command->name, "delex") == 0)
         return slice_of_text(q->argc > 2 ? "RW delete" : "RM delete");
     if (strcmp(q->command->name, "bitfield") == 0)
@@ -239,13 +239,13 @@ void introspect_reply_keys(struct call *call, bool with_flags)
     if (!query_begin(call, &q)) return;
     reply_array(call->reply, q.positions.n);
     for (size_t run = 0; run < LOOM_KEY_SPECS_MAX; run++) {
-        struct slice flags = query_flags(&q, run);
+        struct loom_slice flags = query_flags(&q, run);
 
         for (uint32_t i = 0; i < q.positions.runs[run].n; i++) {
-            struct slice key = q.argv[q.positions.runs[run].first + i * q.positions.step];
+            struct loom_slice key = q.argv[q.positions.runs[run].first + i * q.positions.step];
 
             if (with_flags) reply_array(call->reply, 2);
-            reply_bulk(call->reply, key.at, key.bytes);
+            reply_bulk(call->reply, key.data, key.len);
             if (with_flags) introspect_reply_words(call->reply, flags, reply_simple);
         }
     }

@@ -22,10 +22,10 @@ enum syntax_kind {
 
 struct syntax_node {
     enum syntax_kind kind;
-    struct slice name, token; /* Substrings of the syntax, which may be empty. */
+    struct loom_slice name, token; /* Substrings of the syntax, which may be empty. */
     bool optional, multiple;
     /* The unparsed text of the children. A whole syntax string is the text of a SYNTAX_BLOCK. */
-    struct slice children;
+    struct loom_slice children;
 };
 
 /* syntax_next() removes the first child from parent and stores it in *ret. It returns false if no

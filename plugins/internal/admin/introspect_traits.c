@@ -235,12 +235,12 @@ bool traits_has_flag(const struct command *command, const char *flag, bool is_de
     return is_derived;
 }
 
-struct slice traits_tips(const struct command *command)
+struct loom_slice traits_tips(const struct command *command)
 {
     return slice_of_text(trait_value(tips, command));
 }
 
-struct slice traits_key_flags(const struct command *command, size_t i)
+struct loom_slice traits_key_flags(const struct command *command, size_t i)
 {
     const char *at = trait_value(key_flags, command);
 

@@ -15,9 +15,9 @@
  * if the command's definition implies the flag. */
 bool traits_has_flag(const struct command *command, const char *flag, bool is_derived);
 /* traits_tips() returns the command's tips, separated by spaces. The text may be empty. */
-struct slice traits_tips(const struct command *command);
+struct loom_slice traits_tips(const struct command *command);
 /* traits_key_flags() returns the flags of the command's key specification i, separated by spaces.
  * The text is empty if none are recorded. */
-struct slice traits_key_flags(const struct command *command, size_t i);
+struct loom_slice traits_key_flags(const struct command *command, size_t i);
 
 #endif

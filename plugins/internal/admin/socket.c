@@ -41,7 +41,7 @@ static void on_client(uv_poll_t *poll, int status, int events)
     if (fd < 0 && (errno == EMFILE || errno == ENFILE)) usleep(PAUSE_US);
     if (fd < 0) return;
     METRIC_ADD(server->stats.connections_received, 1);
-    if (METRIC_READ(server->n_clients) < METRIC_READ(server->limits.max_clients) + EXTRA_CLIENTS)
+    if (LOAD_RELAXED(server->n_clients) < LOAD_RELAXED(server->limits.max_clients) + EXTRA_CLIENTS)
         listen_pass_to(server->loops[0], fd);
     else listen_refuse(server, fd, LISTEN_MAX_CLIENTS_ERROR);
 }

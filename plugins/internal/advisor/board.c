@@ -42,7 +42,7 @@ static struct board_peer *slot_of_node(struct board *board, const char *node, ui
     return end;
 }
 
-void board_receive(struct board *board, struct slice message, uint64_t now_ms)
+void board_receive(struct board *board, struct loom_slice message, uint64_t now_ms)
 {
     struct estimates received;
 
@@ -59,7 +59,7 @@ void board_receive(struct board *board, struct slice message, uint64_t now_ms)
 
 struct estimates *board_copy(struct board *board, bool local, uint64_t now_ms, size_t *ret_n)
 {
-    uint32_t n_peers = local ? 0 : METRIC_READ(board->n_peers);
+    uint32_t n_peers = local ? 0 : LOAD_RELAXED(board->n_peers);
     struct estimates *all = mem_alloc(MEM_OTHER, (1 + n_peers) * sizeof *all);
 
     if (all == NULL) return NULL;
@@ -78,7 +78,7 @@ bool board_leader_choice(struct board *board, uint64_t now_ms, const char *polic
     const struct estimates *busiest = NULL;
     bool is_chosen = false;
 
-    if (METRIC_READ(board->n_peers) == 0) return false;
+    if (LOAD_RELAXED(board->n_peers) == 0) return false;
     pthread_mutex_lock(&board->lock);
     for (uint32_t i = 0; i < board->n_peers; i++) {
         const struct estimates *e = board->peers[i].estimates;

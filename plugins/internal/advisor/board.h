@@ -28,7 +28,7 @@ void board_free(struct board *board);
 void board_set_own(struct board *board, const struct estimates *own);
 void board_get_own(struct board *board, struct estimates *ret);
 /* board_receive() stores another node's message. It ignores a malformed one. */
-void board_receive(struct board *board, struct slice message, uint64_t now_ms);
+void board_receive(struct board *board, struct loom_slice message, uint64_t now_ms);
 /* board_copy() returns this node's estimates, followed by those of the other nodes unless `local`
  * is true. The caller frees the array with MEM_OTHER. It is NULL if memory is exhausted. */
 struct estimates *board_copy(struct board *board, bool local, uint64_t now_ms, size_t *ret_n);

@@ -53,7 +53,7 @@ void estimates_pack(struct pack *p, const struct estimates *e)
     }
 }
 
-bool estimates_unpack(struct slice message, struct estimates *e)
+bool estimates_unpack(struct loom_slice message, struct estimates *e)
 {
     struct unpack u = unpack_of(message);
     double *const ratios[] = {&e->fill,

@@ -61,6 +61,6 @@ struct estimates {
 
 void estimates_pack(struct pack *p, const struct estimates *estimates);
 /* estimates_unpack() returns false if the message is malformed or has another version. */
-bool estimates_unpack(struct slice message, struct estimates *ret);
+bool estimates_unpack(struct loom_slice message, struct estimates *ret);
 
 #endif

@@ -29,22 +29,22 @@ struct feed {
 
 static bool is_led(const struct partition *p)
 {
-    const struct store_log *log = METRIC_READ(p->log); /* A split replaces it. */
+    const struct store_log *log = LOAD_RELAXED(p->log); /* A split replaces it. */
 
-    return log == NULL || METRIC_READ(log->is_writable);
+    return log == NULL || LOAD_RELAXED(log->is_writable);
 }
 
 struct advisor_scope advisor_scope_of(const struct store *store)
 {
     const struct pool *pool = store_pool_at(store, POOL_SHARED);
-    struct advisor_scope scope = {.max_bytes = (uint64_t)METRIC_READ(pool->max_bytes),
-                                  .max_items = (uint64_t)METRIC_READ(pool->max_items),
+    struct advisor_scope scope = {.max_bytes = (uint64_t)LOAD_RELAXED(pool->max_bytes),
+                                  .max_items = (uint64_t)LOAD_RELAXED(pool->max_items),
                                   .excluded_dbs = store_pools(store) >> 1};
     uint64_t n_led_items = 0;
     uint32_t n = store_n_partitions(store), n_led = 0;
 
     POOLS_EACH (i, scope.excluded_dbs << 1)
-        scope.reserved_bytes += (uint64_t)METRIC_READ(store_pool_at(store, i)->max_bytes);
+        scope.reserved_bytes += (uint64_t)LOAD_RELAXED(store_pool_at(store, i)->max_bytes);
     for (uint32_t i = 0; i < n; i++) {
         struct pool_usage usage = pool_usage(pool, i, 1);
         bool leads = is_led(store_partition(store, i));
@@ -93,9 +93,9 @@ static struct advisor_event event_of_sample(const struct sample *sample)
         .kind = kind_of_sample(sample),
         .db = sample->db == SAMPLE_ALL_DBS ? ADVISOR_ALL_DBS : sample->db,
         .key_bytes =
-            sample->key.bytes < ADVISOR_KEY_BYTES ? (uint8_t)sample->key.bytes : ADVISOR_KEY_BYTES};
+            sample->key.len < ADVISOR_KEY_BYTES ? (uint8_t)sample->key.len : ADVISOR_KEY_BYTES};
 
-    if (event.key_bytes > 0) memcpy(event.key, sample->key.at, event.key_bytes);
+    if (event.key_bytes > 0) memcpy(event.key, sample->key.data, event.key_bytes);
     return event;
 }
 
@@ -118,7 +118,7 @@ static void on_store_sample(void *arg, const struct sample *sample, bool is_rand
     struct feed *feed = arg;
 
     if (!is_led(sample->partition) ||
-        (sample->db < STORE_DBS && (METRIC_READ(feed->excluded_dbs) >> sample->db & 1)))
+        (sample->db < STORE_DBS && (LOAD_RELAXED(feed->excluded_dbs) >> sample->db & 1)))
         return;
     if (!is_random) {
         queue_sample(feed, sample);
@@ -145,10 +145,10 @@ static void count_reads(struct feed *feed, struct feed_batch *batch)
         const struct partition *p = store_partition(feed->store, i);
         uint64_t n_hits =
             growth_of(&feed->counted[i].n_hits,
-                      METRIC_READ(p->stats.hits) + METRIC_READ(p->sampling.n_reported_hits));
+                      LOAD_RELAXED(p->stats.hits) + LOAD_RELAXED(p->sampling.n_reported_hits));
         uint64_t n_misses =
             growth_of(&feed->counted[i].n_misses,
-                      METRIC_READ(p->stats.misses) + METRIC_READ(p->sampling.n_reported_misses));
+                      LOAD_RELAXED(p->stats.misses) + LOAD_RELAXED(p->sampling.n_reported_misses));
 
         if (!is_led(p) || feed->excluded_dbs != 0) continue;
         batch->n_hits += n_hits;
@@ -187,7 +187,7 @@ void feed_select(struct feed *feed, uint64_t hash_below, uint32_t excluded_dbs)
 {
     if (hash_below == feed->hash_below && excluded_dbs == feed->excluded_dbs) return;
     feed->hash_below = hash_below;
-    METRIC_SET(feed->excluded_dbs, excluded_dbs);
+    STORE_RELAXED(feed->excluded_dbs, excluded_dbs);
     store_set_sampler(feed->store, &feed->sampler, hash_below, excluded_dbs ? COUNT_ONE_IN : 0);
 }
 
@@ -216,7 +216,7 @@ static void list_if_persistent(void *arg, loom_entry *e)
 {
     struct persistent_listing *listing = arg;
     const struct feed *feed = listing->feed;
-    const struct loom_key key = entry_key(listing->partition, e);
+    const struct index_key key = entry_key(listing->partition, e);
     uint8_t db = store_db_logical(feed->store, key.db);
 
     listing->n_visits++;

@@ -18,7 +18,7 @@ static struct ghost_entry *ghost_of(const loom_entry *e)
 
 static bool is_tracked(const struct miniature *m, const struct ghost_entry *entry)
 {
-    return !m->only_expiring || (entry->head.size_flags & LOOM_ENTRY_EXPIRES) != 0;
+    return !m->only_expiring || (entry->head.size_flags & ENTRY_EXPIRES) != 0;
 }
 
 /* ---- callbacks for the policy ---------------------------------------------------------------- */
@@ -171,10 +171,10 @@ static void store_expiry(const struct miniature *m, struct ghost_entry *entry, u
 {
     uint64_t *deadline_ms = &m->shared->table.deadlines_ms[entry->key];
 
-    if ((expires_ms != 0) != ((entry->head.size_flags & LOOM_ENTRY_EXPIRES) != 0)) {
+    if ((expires_ms != 0) != ((entry->head.size_flags & ENTRY_EXPIRES) != 0)) {
         memmove(entry->fields + (expires_ms != 0 ? 8 : 0),
                 entry->fields + (expires_ms != 0 ? 0 : 8), ADVISOR_KEY_BYTES);
-        entry->head.size_flags ^= LOOM_ENTRY_EXPIRES;
+        entry->head.size_flags ^= ENTRY_EXPIRES;
     }
     if (expires_ms == 0) return;
     memcpy(entry->fields, &expires_ms, sizeof expires_ms);

@@ -192,18 +192,18 @@ static void advisor_statistics(struct statistics_reader *f)
     struct advisor_worker *w = &advising_of(f->server)->worker;
 
     report_estimates(f, w);
-    STATISTIC(f, "advisor_events", METRIC_READ(w->n_events),
+    STATISTIC(f, "advisor_events", LOAD_RELAXED(w->n_events),
               COUNTER("loomcache_advisor_events_total",
                       "Sampled operations that the advisor has simulated."));
-    STATISTIC(f, "advisor_dropped_events", METRIC_READ(w->n_dropped),
+    STATISTIC(f, "advisor_dropped_events", LOAD_RELAXED(w->n_dropped),
               COUNTER("loomcache_advisor_dropped_events_total",
                       "Sampled operations that were dropped because the advisor was behind."));
-    STATISTIC(f, "advisor_cpu_us", METRIC_READ(w->cpu_ns), .unit = STATISTIC_NS,
+    STATISTIC(f, "advisor_cpu_us", LOAD_RELAXED(w->cpu_ns), .unit = STATISTIC_NS,
               COUNTER("loomcache_advisor_cpu_seconds_total", "CPU time of the advisor's thread."));
-    STATISTIC(f, "advisor_memory", METRIC_READ(w->memory_bytes),
+    STATISTIC(f, "advisor_memory", LOAD_RELAXED(w->memory_bytes),
               GAUGE("loomcache_advisor_memory_bytes",
                     "Memory of the advisor's simulations, which is outside the memory limit."));
-    STATISTIC(f, "advisor_swaps", METRIC_READ(w->n_swaps),
+    STATISTIC(f, "advisor_swaps", LOAD_RELAXED(w->n_swaps),
               COUNTER("loomcache_advisor_swaps_total",
                       "Changes of the eviction policy that eviction.policy = auto has made."));
 }
@@ -228,7 +228,7 @@ static int advisor_prepare(struct server *server, struct error *error)
     return rc;
 }
 
-static int on_peer_estimates(void *board, struct slice message)
+static int on_peer_estimates(void *board, struct loom_slice message)
 {
     board_receive(board, message, clock_boot_ms());
     return 0;
@@ -248,7 +248,7 @@ static void advisor_halt(struct server *server)
     struct advising *advising = advising_of(server);
 
     advisor_worker_stop(&advising->worker);
-    trace_recorder_stop(&advising->recorder, METRIC_READ(advising->recorder.client_id));
+    trace_recorder_stop(&advising->recorder, LOAD_RELAXED(advising->recorder.client_id));
 }
 
 static void advisor_close(struct server *server) { board_free(&advising_of(server)->worker.board); }
@@ -256,7 +256,7 @@ static void advisor_close(struct server *server) { board_free(&advising_of(serve
 static void advisor_tick(struct server *server, uint64_t every_ms)
 {
     (void)every_ms;
-    if (!METRIC_READ(server->serving) || advising_of(server)->worker.server == NULL) return;
+    if (!LOAD_RELAXED(server->serving) || advising_of(server)->worker.server == NULL) return;
     advisor_worker_tick(&advising_of(server)->worker);
     trace_recorder_tick(&advising_of(server)->recorder);
 }

@@ -132,7 +132,7 @@ int advisor_apply_enabled(struct server *server, struct error *error)
     struct advisor_config *own = config_values(server->config, &advisor_options);
 
     (void)error;
-    METRIC_SET(own->is_enabled, own->enabled);
+    STORE_RELAXED(own->is_enabled, own->enabled);
     return 0;
 }
 

@@ -32,7 +32,7 @@ void simulation_free(struct simulation *s)
 int simulation_set_policy(struct simulation *s, uint32_t i, double scale,
                           const struct store_policy *policy, struct error *error)
 {
-    LOOM_ASSERT(i <= s->n_miniatures && i < MINIATURES_MAX);
+    ASSERT(i <= s->n_miniatures && i < MINIATURES_MAX);
     if (i == s->n_miniatures)
         s->miniatures[s->n_miniatures++] = (struct miniature){.shared = &s->shared, .index = i};
     s->scales[i] = scale;

@@ -45,7 +45,7 @@ void trace_block_end(struct text *out)
 {
     char bytes[CRC_BYTES];
 
-    le_put(bytes, crc32c(0, text_bytes(out).at, out->used), sizeof bytes);
+    le_put(bytes, crc32c(0, text_bytes(out).data, out->used), sizeof bytes);
     text_add_bytes(out, bytes, sizeof bytes);
 }
 
@@ -54,7 +54,7 @@ size_t trace_block_bytes(const struct trace_head *head)
     return TRACE_HEAD_BYTES + (size_t)head->n_events * EVENT_BYTES + CRC_BYTES;
 }
 
-int trace_block_head(struct slice bytes, struct trace_head *ret, struct error *error)
+int trace_block_head(struct loom_slice bytes, struct trace_head *ret, struct error *error)
 {
     struct unpack u = unpack_of(bytes);
 
@@ -81,17 +81,17 @@ int trace_block_head(struct slice bytes, struct trace_head *ret, struct error *e
     return 0;
 }
 
-int trace_block_check(struct slice bytes, struct trace_head *ret, struct error *error)
+int trace_block_check(struct loom_slice bytes, struct trace_head *ret, struct error *error)
 {
     int rc = trace_block_head(bytes, ret, error);
 
     if (rc != 0) return rc;
-    if (bytes.bytes != trace_block_bytes(ret))
+    if (bytes.len != trace_block_bytes(ret))
         return error_set(error, LOOM_E_CORRUPT, "the block has %zu bytes, expected %zu",
-                         (size_t)bytes.bytes, trace_block_bytes(ret));
-    size_t covered = bytes.bytes - CRC_BYTES;
+                         (size_t)bytes.len, trace_block_bytes(ret));
+    size_t covered = bytes.len - CRC_BYTES;
 
-    if (crc32c(0, bytes.at, covered) != le_get(bytes.at + covered, CRC_BYTES))
+    if (crc32c(0, bytes.data, covered) != le_get(bytes.data + covered, CRC_BYTES))
         return error_set(error, LOOM_E_CORRUPT, "the checksum of the block is wrong");
     for (uint32_t i = 0; i < ret->n_events; i++) {
         const struct advisor_event event = trace_block_event(bytes, i);
@@ -103,10 +103,10 @@ int trace_block_check(struct slice bytes, struct trace_head *ret, struct error *
     return 0;
 }
 
-struct advisor_event trace_block_event(struct slice block, uint32_t i)
+struct advisor_event trace_block_event(struct loom_slice block, uint32_t i)
 {
     struct unpack u =
-        unpack_of(slice_of(block.at + TRACE_HEAD_BYTES + (size_t)i * EVENT_BYTES, EVENT_BYTES));
+        unpack_of(slice_of(block.data + TRACE_HEAD_BYTES + (size_t)i * EVENT_BYTES, EVENT_BYTES));
     struct advisor_event event = {.key_bytes = sizeof event.hash};
 
     event.hash = unpack_u64(&u);

@@ -36,12 +36,12 @@ void trace_block_end(struct text *out);
 
 /* trace_block_head() reads the head at the start of `bytes`. trace_block_check() also validates the
  * rest, and requires `bytes` to be exactly one block. Both return 0 or LOOM_E_CORRUPT. */
-int trace_block_head(struct slice bytes, struct trace_head *ret, struct error *error);
-int trace_block_check(struct slice bytes, struct trace_head *ret, struct error *error);
+int trace_block_head(struct loom_slice bytes, struct trace_head *ret, struct error *error);
+int trace_block_check(struct loom_slice bytes, struct trace_head *ret, struct error *error);
 /* trace_block_bytes() returns the size of the whole block. */
 size_t trace_block_bytes(const struct trace_head *head);
 /* trace_block_event() returns event i of a valid block. Its key consists of the bytes of its
  * hash. */
-struct advisor_event trace_block_event(struct slice block, uint32_t i);
+struct advisor_event trace_block_event(struct loom_slice block, uint32_t i);
 
 #endif

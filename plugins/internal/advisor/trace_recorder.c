@@ -57,14 +57,14 @@ static void end_recording(struct trace_recorder *r)
     feed_free(r->feed);
     r->feed = NULL;
     explicit_bzero(r->secret, sizeof r->secret);
-    METRIC_SET(r->client_id, 0);
+    STORE_RELAXED(r->client_id, 0);
 }
 
 int trace_recorder_start(struct trace_recorder *r, struct store *store,
                          const struct advisor_scope *scope, uint64_t client_id, uint32_t one_in)
 {
     stall_lock(&r->lock);
-    if (METRIC_READ(r->closed_id) == r->client_id) end_recording(r);
+    if (LOAD_RELAXED(r->closed_id) == r->client_id) end_recording(r);
     int rc = r->feed != NULL ? LOOM_E_STATE : 0;
 
     if (rc == 0 && (r->feed = feed_new(store, NULL, NULL)) == NULL) rc = LOOM_E_NOMEM;
@@ -72,7 +72,7 @@ int trace_recorder_start(struct trace_recorder *r, struct store *store,
         random_entropy(r->secret, sizeof r->secret);
         r->one_in = one_in != 0 ? one_in : default_one_in(scope);
         r->collected_ms = clock_boot_ms();
-        METRIC_SET(r->client_id, client_id);
+        STORE_RELAXED(r->client_id, client_id);
         feed_take(r->feed); /* The trace does not count earlier reads. */
         feed_select(r->feed, feed_threshold(1.0 / r->one_in), scope->excluded_dbs);
     }
@@ -126,13 +126,13 @@ void trace_recorder_stop(struct trace_recorder *r, uint64_t client_id)
 
 void trace_recorder_client_closed(struct trace_recorder *r, uint64_t client_id)
 {
-    if (METRIC_READ(r->client_id) == client_id) METRIC_SET(r->closed_id, client_id);
+    if (LOAD_RELAXED(r->client_id) == client_id) STORE_RELAXED(r->closed_id, client_id);
 }
 
 void trace_recorder_tick(struct trace_recorder *r)
 {
-    if (METRIC_READ(r->client_id) == 0 || pthread_mutex_trylock(&r->lock) != 0) return;
-    if (METRIC_READ(r->closed_id) == r->client_id ||
+    if (LOAD_RELAXED(r->client_id) == 0 || pthread_mutex_trylock(&r->lock) != 0) return;
+    if (LOAD_RELAXED(r->closed_id) == r->client_id ||
         clock_boot_ms() - r->collected_ms > TRACE_IDLE_MS)
         end_recording(r);
     pthread_mutex_unlock(&r->lock);

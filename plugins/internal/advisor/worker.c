@@ -17,7 +17,7 @@ static const struct plugin *policy_in_use(const struct server *server)
 
 static bool is_auto(const struct advisor_worker *w)
 {
-    return METRIC_READ(w->server->config->is_policy_auto);
+    return LOAD_RELAXED(w->server->config->is_policy_auto);
 }
 
 /* state_of_node() returns ADVISOR_COLLECTING if the node should simulate, and otherwise the reason
@@ -27,12 +27,12 @@ static enum advisor_state state_of_node(const struct advisor_worker *w,
 {
     const struct loom_eviction_ops *ops = policy_in_use(w->server)->ops;
 
-    if (!METRIC_READ(advisor_config(w->server->config)->is_enabled)) return ADVISOR_DISABLED;
+    if (!LOAD_RELAXED(advisor_config(w->server->config)->is_enabled)) return ADVISOR_DISABLED;
     if (store_has_tier(w->server->store)) return ADVISOR_TIERED;
     if (scope->max_bytes == 0 && scope->max_items == 0) return ADVISOR_NO_LIMIT;
     if (ops->evict == NULL) return ADVISOR_NO_EVICTION;
     if (scope->led_share == 0) return ADVISOR_FOLLOWING;
-    return METRIC_READ(w->is_simulating) || advisor_scope_fill(scope) >= ADVISOR_START_FILL
+    return LOAD_RELAXED(w->is_simulating) || advisor_scope_fill(scope) >= ADVISOR_START_FILL
                ? ADVISOR_COLLECTING
                : ADVISOR_FILLING;
 }
@@ -59,7 +59,7 @@ static void describe_node(const struct advisor_worker *w, struct estimates *e)
     snprintf(e->node, sizeof e->node, "%s", config->node.id);
     snprintf(e->policy, sizeof e->policy, "%s", policy);
     e->is_auto = is_auto(w);
-    e->only_expiring = METRIC_READ(config->only_expiring);
+    e->only_expiring = LOAD_RELAXED(config->only_expiring);
     e->max_bytes = scope.max_bytes;
     e->max_items = scope.max_items;
     e->reserved_bytes = scope.reserved_bytes;
@@ -102,8 +102,8 @@ static void end_simulation(struct advisor_worker *w)
     advisor_free(w->advisor);
     w->advisor = NULL;
     candidates_close(&w->candidates);
-    METRIC_SET(w->is_simulating, false);
-    METRIC_SET(w->memory_bytes, 0);
+    STORE_RELAXED(w->is_simulating, false);
+    STORE_RELAXED(w->memory_bytes, 0);
 }
 
 /* prepare_simulation() starts the simulation, or restarts it if its policies have changed. It
@@ -136,7 +136,7 @@ static uint32_t prepare_simulation(struct advisor_worker *w)
         LOG_WARN("advisor", "cannot start the simulation: out of memory");
         end_simulation(w);
     }
-    METRIC_SET(w->is_simulating, w->advisor != NULL);
+    STORE_RELAXED(w->is_simulating, w->advisor != NULL);
     return cpu_percent;
 }
 
@@ -145,7 +145,7 @@ static bool may_swap(const struct advisor_worker *w, const struct auto_swap *swa
     const struct config *config = w->server->config;
     uint32_t interval_ms = advisor_config(config)->swap_interval_ms;
 
-    return config_policy_is_auto(config) && !METRIC_READ(w->server->stopping) &&
+    return config_policy_is_auto(config) && !LOAD_RELAXED(w->server->stopping) &&
            strcmp(config->eviction_plugin->name, swap->from) == 0 &&
            advisor_allows(config, swap->to) && store_swap_left(w->server->store) == 0 &&
            (w->swapped_ms == 0 || clock_boot_ms() - w->swapped_ms >= interval_ms);
@@ -230,7 +230,7 @@ static void simulate_events(struct advisor_worker *w, bool must_reset, struct es
     ret->max_items = input.scope.max_items;
     METRIC_ADD(w->n_events, costs.n_events);
     METRIC_ADD(w->n_dropped, costs.n_dropped);
-    METRIC_SET(w->memory_bytes, costs.memory_bytes);
+    STORE_RELAXED(w->memory_bytes, costs.memory_bytes);
 }
 
 static void work_once(struct advisor_worker *w, bool must_reset)
@@ -247,7 +247,7 @@ static void work_once(struct advisor_worker *w, bool must_reset)
         swap_if_allowed(w, &swap);
     estimates.last_swap = w->last_swap;
     board_set_own(&w->board, &estimates);
-    METRIC_SET(w->cpu_ns, clock_thread_ns());
+    STORE_RELAXED(w->cpu_ns, clock_thread_ns());
 }
 
 static void *advisor_thread(void *arg)
@@ -294,10 +294,10 @@ static uint64_t activity_of(const struct server *server, const struct advisor_sc
     for (uint32_t i = 0; i < store_n_partitions(server->store); i++) {
         const struct partition *p = store_partition(server->store, i);
 
-        sum += METRIC_READ(p->stats.hits) + METRIC_READ(p->stats.misses) +
-               METRIC_READ(p->stats.inserts) + METRIC_READ(p->stats.overwrites) +
-               METRIC_READ(p->sampling.n_reported_hits) +
-               METRIC_READ(p->sampling.n_reported_misses);
+        sum += LOAD_RELAXED(p->stats.hits) + LOAD_RELAXED(p->stats.misses) +
+               LOAD_RELAXED(p->stats.inserts) + LOAD_RELAXED(p->stats.overwrites) +
+               LOAD_RELAXED(p->sampling.n_reported_hits) +
+               LOAD_RELAXED(p->sampling.n_reported_misses);
     }
     return sum;
 }
@@ -312,14 +312,14 @@ static void send_estimates(struct advisor_worker *w)
     describe_node(w, &own);
     estimates_pack(&p, &own);
     w->server->broadcast->to_all(w->server->cluster, BROADCAST_ESTIMATES,
-                                 (struct slice[]){packed(&p)}, 1);
+                                 (struct loom_slice[]){packed(&p)}, 1);
 }
 
 void advisor_worker_tick(struct advisor_worker *w)
 {
     const struct advisor_scope scope = advisor_scope_of(w->server->store);
     enum advisor_state state = state_of_node(w, &scope);
-    bool is_simulating = METRIC_READ(w->is_simulating);
+    bool is_simulating = LOAD_RELAXED(w->is_simulating);
     bool has_work = is_simulating != (state == ADVISOR_COLLECTING) ||
                     follows_leader(w, state, &(struct auto_swap){0});
 

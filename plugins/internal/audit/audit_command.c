@@ -103,10 +103,10 @@ static void describe_call(const struct call *call, uint32_t n_shown, char ret[AU
 
     for (uint32_t i = first; i < call->argc && i - first < n_shown && n < AUDIT_MESSAGE_BYTES;
          i++) {
-        size_t bytes = call->argv[i].bytes < ARG_BYTES_MAX ? call->argv[i].bytes : ARG_BYTES_MAX;
+        size_t bytes = call->argv[i].len < ARG_BYTES_MAX ? call->argv[i].len : ARG_BYTES_MAX;
 
         n += snprintf(ret + n, AUDIT_MESSAGE_BYTES - (size_t)n, " %.*s", (int)bytes,
-                      call->argv[i].at);
+                      call->argv[i].data);
     }
     if (strcmp(call->command->name, "flushdb") == 0)
         snprintf(ret + n, AUDIT_MESSAGE_BYTES - (size_t)n, " of database %u", call->session->db);
@@ -130,17 +130,17 @@ static bool audit_command_admit(struct call *call, bool is_retry)
 /* Only the error code is recorded, because the rest of the message may repeat a secret argument. */
 static void audit_command_failed(const struct call *call, const struct command_outcome *outcome)
 {
-    const struct slice error = outcome->error;
+    const struct loom_slice error = outcome->error;
     struct audit_event event = {policy_of(call->command).kind, AUDIT_FAILED,
                                 .session = call->session,
                                 .is_ordinary = is_ordinary(call->command)};
     int n = 0;
 
-    while ((size_t)n < error.bytes && n < 24 && error.at[n] >= 'A' && error.at[n] <= 'Z') n++;
+    while ((size_t)n < error.len && n < 24 && error.data[n] >= 'A' && error.data[n] <= 'Z') n++;
     if (!call->session->authenticated)
         event = (struct audit_event){AUDIT_ACCESS, AUDIT_DENIED, .session = call->session};
     if (event.kind != UNRECORDED)
-        audit_report(server_of(call), &event, "%s: %.*s", call->command->name, n, error.at);
+        audit_report(server_of(call), &event, "%s: %.*s", call->command->name, n, error.data);
 }
 
 const struct command_filter audit_filter = {

@@ -23,13 +23,14 @@ const char *chain_name(enum chain chain)
     return names[chain];
 }
 
-static bool compute_digest(const char *key, struct slice text, char ret[CHAIN_DIGEST_BYTES + 1])
+static bool compute_digest(const char *key, struct loom_slice text,
+                           char ret[CHAIN_DIGEST_BYTES + 1])
 {
-    const uint8_t *bytes = (const uint8_t *)text.at;
+    const uint8_t *bytes = (const uint8_t *)text.data;
     uint8_t sum[CHAIN_DIGEST_BYTES / 2];
 
-    if (*key != '\0' ? !HMAC(EVP_sha256(), key, (int)strlen(key), bytes, text.bytes, sum, NULL)
-                     : !EVP_Digest(bytes, text.bytes, sum, NULL, EVP_sha256(), NULL))
+    if (*key != '\0' ? !HMAC(EVP_sha256(), key, (int)strlen(key), bytes, text.len, sum, NULL)
+                     : !EVP_Digest(bytes, text.len, sum, NULL, EVP_sha256(), NULL))
         return false;
     bytes_to_hex(ret, sum, sizeof sum);
     ret[CHAIN_DIGEST_BYTES] = '\0';
@@ -37,14 +38,14 @@ static bool compute_digest(const char *key, struct slice text, char ret[CHAIN_DI
 }
 
 size_t chain_append(enum chain chain, const char *key, struct chain_head *head, uint64_t unix_ms,
-                    struct slice body, char *at)
+                    struct loom_slice body, char *at)
 {
     struct chain_head next = {head->seq + 1, head->first != 0 ? head->first : head->seq + 1, ""};
     time_t seconds = (time_t)(unix_ms / 1000);
     char timestamp[32] = "", prev[CHAIN_DIGEST_BYTES + 1] = "";
     struct tm parts;
 
-    LOOM_ASSERT(body.bytes <= CHAIN_BODY_BYTES);
+    ASSERT(body.len <= CHAIN_BODY_BYTES);
     if (gmtime_r(&seconds, &parts) != NULL) strftime(timestamp, sizeof timestamp, "%FT%T", &parts);
     if (*head->digest != '\0') memcpy(prev, head->digest, CHAIN_DIGEST_BYTES);
     else memset(prev, '0', CHAIN_DIGEST_BYTES);
@@ -52,7 +53,7 @@ size_t chain_append(enum chain chain, const char *key, struct chain_head *head, 
                                 "{\"time\":\"%19.19s.%03uZ\",\"chain\":\"%s\",\"seq\":%" PRIu64
                                 ",\"first\":%" PRIu64 ",%.*s,\"prev\":\"%s\"",
                                 timestamp, (unsigned)(unix_ms % 1000), chain_name(chain), next.seq,
-                                next.first, (int)body.bytes, body.at, prev);
+                                next.first, (int)body.len, body.data, prev);
 
     if (!compute_digest(key, slice_of(at, n), next.digest)) return 0;
     *head = next;
@@ -62,45 +63,46 @@ size_t chain_append(enum chain chain, const char *key, struct chain_head *head, 
 
 /* ---- parsing a line -------------------------------------------------------------------------- */
 
-static bool take_bytes(struct slice *rest, size_t n)
+static bool take_bytes(struct loom_slice *rest, size_t n)
 {
-    if (rest->bytes < n) return false;
-    *rest = slice_of(rest->at + n, rest->bytes - n);
+    if (rest->len < n) return false;
+    *rest = slice_of(rest->data + n, rest->len - n);
     return true;
 }
 
-static bool take_seq(struct slice *rest, uint64_t *ret)
+static bool take_seq(struct loom_slice *rest, uint64_t *ret)
 {
     size_t n = 0;
 
-    while (n < rest->bytes && rest->at[n] >= '0' && rest->at[n] <= '9') n++;
-    return n <= SEQ_DIGITS && bytes_to_u64(slice_of(rest->at, n), ret) && *ret != 0 &&
+    while (n < rest->len && rest->data[n] >= '0' && rest->data[n] <= '9') n++;
+    return n <= SEQ_DIGITS && bytes_to_u64(slice_of(rest->data, n), ret) && *ret != 0 &&
            take_bytes(rest, n);
 }
 
-static bool take_digest(struct slice *rest, const char *before, char ret[CHAIN_DIGEST_BYTES + 1])
+static bool take_digest(struct loom_slice *rest, const char *before,
+                        char ret[CHAIN_DIGEST_BYTES + 1])
 {
-    if (!slice_take(rest, before) || rest->bytes < CHAIN_DIGEST_BYTES) return false;
-    memcpy(ret, rest->at, CHAIN_DIGEST_BYTES);
+    if (!slice_take(rest, before) || rest->len < CHAIN_DIGEST_BYTES) return false;
+    memcpy(ret, rest->data, CHAIN_DIGEST_BYTES);
     ret[CHAIN_DIGEST_BYTES] = '\0';
     return take_bytes(rest, CHAIN_DIGEST_BYTES) && slice_take(rest, "\"");
 }
 
-int chain_parse(enum chain chain, const char *key, struct slice line, struct chain_head *ret,
+int chain_parse(enum chain chain, const char *key, struct loom_slice line, struct chain_head *ret,
                 char ret_prev[CHAIN_DIGEST_BYTES + 1], struct error *error)
 {
     char expected[CHAIN_DIGEST_BYTES + 1];
     struct chain_head head = {0};
-    struct slice rest = line;
+    struct loom_slice rest = line;
     bool is_line = slice_take(&rest, "{\"time\":\"") && take_bytes(&rest, TIME_BYTES) &&
                    slice_take(&rest, "\",\"chain\":\"") && slice_take(&rest, chain_name(chain)) &&
                    slice_take(&rest, "\",\"seq\":") && take_seq(&rest, &head.seq) &&
                    slice_take(&rest, ",\"first\":") && take_seq(&rest, &head.first) &&
-                   rest.bytes > 2 * MEMBER_BYTES &&
-                   take_bytes(&rest, rest.bytes - 2 * MEMBER_BYTES - 1) &&
+                   rest.len > 2 * MEMBER_BYTES &&
+                   take_bytes(&rest, rest.len - 2 * MEMBER_BYTES - 1) &&
                    take_digest(&rest, ",\"prev\":\"", ret_prev);
-    struct slice hashed = slice_of(line.at, line.bytes - rest.bytes);
-    bool is_keyed = is_line && memcmp(rest.at, ",\"hmac", 6) == 0;
+    struct loom_slice hashed = slice_of(line.data, line.len - rest.len);
+    bool is_keyed = is_line && memcmp(rest.data, ",\"hmac", 6) == 0;
 
     if (!is_line || !take_digest(&rest, is_keyed ? ",\"hmac\":\"" : ",\"hash\":\"", head.digest) ||
         !slice_take(&rest, "}"))
@@ -152,12 +154,13 @@ static int compare_seqs(const void *a, const void *b)
  * this chain. */
 static uint64_t seq_of_file(enum chain chain, const char *name)
 {
-    struct slice rest = slice_of_text(name);
+    struct loom_slice rest = slice_of_text(name);
 
     if (!slice_take(&rest, chain_name(chain)) || !slice_take(&rest, "-") ||
-        strspn(rest.at, "0123456789") != SEQ_DIGITS || strcmp(rest.at + SEQ_DIGITS, ".jsonl") != 0)
+        strspn(rest.data, "0123456789") != SEQ_DIGITS ||
+        strcmp(rest.data + SEQ_DIGITS, ".jsonl") != 0)
         return 0;
-    return strtoull(rest.at, NULL, 10);
+    return strtoull(rest.data, NULL, 10);
 }
 
 int chain_list(const char *dir, enum chain chain, uint64_t **ret, size_t *ret_n,

@@ -44,12 +44,12 @@ struct chain_head { /* The last line of a chain. It is zeroed if the chain is em
  * key, or "" for a plain hash.
  * Returns: the length of the line, or 0 if libcrypto cannot compute the digest. */
 size_t chain_append(enum chain chain, const char *key, struct chain_head *head, uint64_t unix_ms,
-                    struct slice body, char *at);
+                    struct loom_slice body, char *at);
 /* chain_parse() parses one line, without its newline, and verifies its digest. It stores the line's
  * numbers and digest in *ret and the previous line's digest in ret_prev.
  * Errors: LOOM_E_CORRUPT, LOOM_E_NOMEM, or LOOM_E_CONFIG if the line needs a key and none is
  * given. */
-int chain_parse(enum chain chain, const char *key, struct slice line, struct chain_head *ret,
+int chain_parse(enum chain chain, const char *key, struct loom_slice line, struct chain_head *ret,
                 char ret_prev[CHAIN_DIGEST_BYTES + 1], struct error *error);
 /* chain_anchor() formats an anchor, such as "changes:8:<digest>", and returns `ret`. An anchor that
  * is stored elsewhere proves the integrity of all lines up to that one. */

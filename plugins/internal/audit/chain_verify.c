@@ -6,7 +6,7 @@
 #include "core/base/mem.h"
 #include "plugins/internal/audit/chain.h"
 
-static int verify_line(struct chain_reader *reader, struct slice line, struct error *error)
+static int verify_line(struct chain_reader *reader, struct loom_slice line, struct error *error)
 {
     char prev[CHAIN_DIGEST_BYTES + 1];
     struct chain_head head;

@@ -175,9 +175,9 @@ bool chain_writer_has_space(const struct chain_writer *writer)
            writer->file_bytes + writer->batch_bytes < writer->settings->file_max_bytes;
 }
 
-void chain_writer_add(struct chain_writer *writer, uint64_t unix_ms, struct slice body)
+void chain_writer_add(struct chain_writer *writer, uint64_t unix_ms, struct loom_slice body)
 {
-    LOOM_ASSERT(writer->batch_bytes + CHAIN_LINE_BYTES <= sizeof writer->batch);
+    ASSERT(writer->batch_bytes + CHAIN_LINE_BYTES <= sizeof writer->batch);
     size_t n = chain_append(writer->chain, writer->settings->key, &writer->batch_head, unix_ms,
                             body, writer->batch + writer->batch_bytes);
 

@@ -41,7 +41,7 @@ int chain_writer_begin(struct chain_writer *writer, struct error *error);
 /* chain_writer_has_space() returns true if one more line fits in the batch and the file.
  * chain_writer_add() appends a line with the given JSON members to the batch. */
 bool chain_writer_has_space(const struct chain_writer *writer);
-void chain_writer_add(struct chain_writer *writer, uint64_t unix_ms, struct slice body);
+void chain_writer_add(struct chain_writer *writer, uint64_t unix_ms, struct loom_slice body);
 /* chain_writer_write() writes the whole batch, and calls fdatasync() if `sync` is true. On failure
  * it returns LOOM_E_IO, and none of the batch counts as written. */
 int chain_writer_write(struct chain_writer *writer, bool sync, struct error *error);

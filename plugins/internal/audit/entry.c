@@ -14,21 +14,21 @@ _Static_assert(JSON_ESCAPE_BYTES * sizeof(struct entry) + NODE_ID_BYTES + 160 <=
 
 void entry_fill(struct entry *entry, const struct audit_event *event)
 {
-    size_t n = event->user.bytes < sizeof entry->user ? event->user.bytes : sizeof entry->user;
+    size_t n = event->user.len < sizeof entry->user ? event->user.len : sizeof entry->user;
 
     entry->unix_ms = clock_unix_ms();
     entry->client_id = event->session != NULL ? event->session->id : 0;
     entry->kind = event->kind;
     entry->outcome = event->outcome;
     entry->user_bytes = (uint32_t)n;
-    if (n > 0) memcpy(entry->user, event->user.at, n);
+    if (n > 0) memcpy(entry->user, event->user.data, n);
     snprintf(entry->from, sizeof entry->from, "%s", event->from);
     snprintf(entry->description, sizeof entry->description, "%s", event->message);
 }
 
-static void add_unless_empty(struct json *json, const char *name, struct slice text)
+static void add_unless_empty(struct json *json, const char *name, struct loom_slice text)
 {
-    if (text.bytes > 0) json_member(json, name, text);
+    if (text.len > 0) json_member(json, name, text);
 }
 
 size_t entry_format(const struct entry *entry, const char *node_id, char ret[CHAIN_BODY_BYTES])

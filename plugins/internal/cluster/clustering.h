@@ -94,7 +94,7 @@ extern const struct command loom_cluster_subcommands[];
 
 /* These functions implement LOOM.CLUSTER CROSSSLOT, and answer its survey on each node. */
 void cross_slot_run(struct call *call);
-void cross_slot_surveyed(struct server *server, struct slice question, struct text *answer);
+void cross_slot_surveyed(struct server *server, struct loom_slice question, struct text *answer);
 
 /* require_cluster() returns true in a cluster. On a standalone node it replies with an error and
  * returns false. */

@@ -108,7 +108,7 @@ static void on_peers_found(void *to, const struct loom_peer *all, size_t n)
     struct clustering *c = clustering_of(server);
 
     if (from != c->active && !from->is_new) return;
-    if (from->is_new && c->active != NULL) METRIC_SET(server->plugins_changed, true);
+    if (from->is_new && c->active != NULL) STORE_RELAXED(server->plugins_changed, true);
     if (from->is_new && !from->has_scale) scaling_forget(server);
     /* The old instance is closed later by discovery_swap(), not from within this callback. */
     from->is_new = false;

@@ -220,7 +220,7 @@ static uint32_t close_peers(struct shutdown *s)
         shutdown_set_outcome(s, "this node is the only voter");
         return 0;
     }
-    shutdown_set_outcome(s, "peer connections: %u", METRIC_READ(bus_stats(bus)->n_links));
+    shutdown_set_outcome(s, "peer connections: %u", LOAD_RELAXED(bus_stats(bus)->n_links));
     bus_stop(bus);
     return CLOSE_PEERS_MS;
 }

@@ -45,7 +45,7 @@ static void view_statistics(struct statistics_reader *f)
     if (!statistics_if(f, cluster != NULL)) return;
     /* A node that is not serving yet has not tried to join, so a missing quorum is not a
      * problem. */
-    if (f->problem != NULL && !METRIC_READ(f->server->serving)) return;
+    if (f->problem != NULL && !LOAD_RELAXED(f->server->serving)) return;
     if (cluster != NULL) cluster_view(cluster, &v);
     STATISTIC(f, "loom_cluster_formed", v.formed);
     STATISTIC(f, "loom_cluster_quorum", v.quorum,
@@ -88,11 +88,11 @@ static void cross_slot_statistics(struct statistics_reader *f)
     if (!statistics_if(f, f->server->cluster != NULL)) return;
     for (uint8_t db = 0; f->server->cluster != NULL && db < STORE_DBS; db++) {
         const struct cross_slot_use *use = store_cross_slot(f->server->store, db);
-        const char *command = METRIC_READ(use->last_command);
+        const char *command = LOAD_RELAXED(use->last_command);
 
-        all.n += METRIC_READ(use->n);
-        if (command == NULL || METRIC_READ(use->last_ms) < all.last_ms) continue;
-        all.last_ms = METRIC_READ(use->last_ms);
+        all.n += LOAD_RELAXED(use->n);
+        if (command == NULL || LOAD_RELAXED(use->last_ms) < all.last_ms) continue;
+        all.last_ms = LOAD_RELAXED(use->last_ms);
         all.last_command = command;
     }
     STATISTIC(f, "loom_cluster_cross_slot_commands", all.n,

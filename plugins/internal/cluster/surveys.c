@@ -46,7 +46,7 @@ static struct surveys *surveys_of(const struct server *server)
 }
 
 static enum outcome ask_module(struct server *server, const struct module *module,
-                               struct slice question, struct text *ret)
+                               struct loom_slice question, struct text *ret)
 {
     if (module == NULL || module->surveyed == NULL) return UNSUPPORTED;
     module->surveyed(server, question, ret);
@@ -86,7 +86,7 @@ static void answer_question(struct loop *loop, void *arg)
 
     pack_u8(&p, (uint8_t)ask_module(server, q->module, slice_of(q->at, q->bytes), &answer));
     cluster_send(server->cluster, q->sender, BROADCAST_SURVEY,
-                 (struct slice[]){packed(&p), text_bytes(&answer)}, 2);
+                 (struct loom_slice[]){packed(&p), text_bytes(&answer)}, 2);
     text_free(&answer);
     mem_free(MEM_BUFFER, q);
     __atomic_fetch_sub(&surveys_of(server)->n_questions, 1, __ATOMIC_RELAXED);
@@ -100,15 +100,15 @@ static void queue_question(struct server *server, uint64_t sender, uint64_t id, 
     char name[MODULE_NAME_BYTES];
 
     unpack_text(u, name, sizeof name);
-    struct slice rest = unpack_rest(u);
+    struct loom_slice rest = unpack_rest(u);
 
-    if (u->bad || METRIC_READ(server->stopping) || METRIC_READ(*n_questions) >= QUESTIONS_MAX)
+    if (u->bad || LOAD_RELAXED(server->stopping) || LOAD_RELAXED(*n_questions) >= QUESTIONS_MAX)
         return;
-    struct received_question *q = mem_alloc(MEM_BUFFER, sizeof *q + rest.bytes);
+    struct received_question *q = mem_alloc(MEM_BUFFER, sizeof *q + rest.len);
 
     if (q == NULL) return;
-    *q = (struct received_question){sender, id, NULL, rest.bytes};
-    memcpy(q->at, rest.at, rest.bytes);
+    *q = (struct received_question){sender, id, NULL, rest.len};
+    memcpy(q->at, rest.data, rest.len);
     MODULES_EACH (module)
         if (strcmp(module->name, name) == 0) q->module = module;
     __atomic_fetch_add(n_questions, 1, __ATOMIC_RELAXED);
@@ -120,7 +120,7 @@ static void queue_question(struct server *server, uint64_t sender, uint64_t id, 
 static void store_answer(struct surveys *surveys, uint64_t sender, uint64_t id, struct unpack *u)
 {
     uint8_t outcome = unpack_u8(u);
-    struct slice rest = unpack_rest(u);
+    struct loom_slice rest = unpack_rest(u);
     struct open_survey *s;
 
     if (u->bad) return;
@@ -130,13 +130,13 @@ static void store_answer(struct surveys *surveys, uint64_t sender, uint64_t id, 
             struct respondent *r = &s->respondents[i];
 
             if (r->id != sender || r->outcome != AWAITED) continue;
-            if (rest.bytes > 0) text_add_bytes(&r->answer, rest.at, rest.bytes);
+            if (rest.len > 0) text_add_bytes(&r->answer, rest.data, rest.len);
             r->outcome = outcome > FAILED || r->answer.failed ? FAILED : outcome;
         }
     pthread_mutex_unlock(&surveys->lock);
 }
 
-static int on_survey_message(void *server, struct slice payload)
+static int on_survey_message(void *server, struct loom_slice payload)
 {
     struct unpack u = unpack_of(payload);
     uint8_t kind = unpack_u8(&u);
@@ -204,7 +204,7 @@ static void on_survey_poll(uv_timer_t *timer)
     pthread_mutex_lock(&surveys->lock);
     for (size_t i = 0; i < s->n_respondents; i++) waits |= s->respondents[i].outcome == AWAITED;
     waits &= waited_ms < SURVEY_TIMEOUT_MS && s->request->owner != NULL &&
-             !METRIC_READ(s->loop->server->stopping);
+             !LOAD_RELAXED(s->loop->server->stopping);
     if (!waits) {
         LIST_REMOVE(s, link);
         surveys->n_open--;
@@ -219,7 +219,7 @@ static void on_survey_poll(uv_timer_t *timer)
     uv_close((uv_handle_t *)timer, on_survey_closed);
 }
 
-static struct open_survey *open_survey_new(const struct call *call, struct slice question)
+static struct open_survey *open_survey_new(const struct call *call, struct loom_slice question)
 {
     struct server *server = server_of(call);
     struct open_survey *s = mem_zalloc(MEM_CONN, sizeof *s);
@@ -232,7 +232,7 @@ static struct open_survey *open_survey_new(const struct call *call, struct slice
                             .executor = call->executor,
                             .store = call->store,
                             .session = call->session};
-    if (question.bytes > 0) text_add_bytes(&s->question, question.at, question.bytes);
+    if (question.len > 0) text_add_bytes(&s->question, question.data, question.len);
     snprintf(s->respondents[s->n_respondents++].name, CLUSTER_NAME_BYTES, "%s",
              server->config->node.id);
     for (const struct cluster_node *node = nodes; node < nodes + n_nodes; node++) {
@@ -263,7 +263,7 @@ static void send_question(struct open_survey *s, const struct module *module)
     pack_text(&p, module->name);
     for (struct respondent *r = s->respondents + 1; r < s->respondents + s->n_respondents; r++) {
         if (cluster_send(server->cluster, r->id, BROADCAST_SURVEY,
-                         (struct slice[]){packed(&p), text_bytes(&s->question)}, 2))
+                         (struct loom_slice[]){packed(&p), text_bytes(&s->question)}, 2))
             continue;
         pthread_mutex_lock(&surveys->lock);
         r->outcome = UNREACHABLE;
@@ -290,7 +290,7 @@ static bool may_ask(struct call *call, bool continues)
     return !is_full;
 }
 
-void surveys_ask(struct call *call, const struct module *module, struct slice question,
+void surveys_ask(struct call *call, const struct module *module, struct loom_slice question,
                  void (*finish)(struct call *call, const struct survey *survey))
 {
     bool continues = finishing != NULL && call == &finishing->call;

@@ -22,7 +22,7 @@ struct surveys {
 /* surveys_start() makes the node answer questions. Call it before the cluster bus starts. */
 void surveys_start(struct server *server);
 /* surveys_ask() implements survey() of struct broadcast_ops. It runs on the client's thread. */
-void surveys_ask(struct call *call, const struct module *module, struct slice question,
+void surveys_ask(struct call *call, const struct module *module, struct loom_slice question,
                  void (*finish)(struct call *call, const struct survey *survey));
 
 #endif

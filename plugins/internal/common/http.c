@@ -8,57 +8,61 @@
 
 #include "core/base/error.h"
 
-static struct slice http_skip(struct slice s, size_t n) { return slice_of(s.at + n, s.bytes - n); }
+static struct loom_slice http_skip(struct loom_slice s, size_t n)
+{
+    return slice_of(s.data + n, s.len - n);
+}
 
 /* http_span_until() returns the number of bytes before the first occurrence of any character in
  * stops. */
-static size_t http_span_until(struct slice s, const char *stops)
+static size_t http_span_until(struct loom_slice s, const char *stops)
 {
     size_t n = 0;
 
-    while (n < s.bytes && strchr(stops, s.at[n]) == NULL) n++;
+    while (n < s.len && strchr(stops, s.data[n]) == NULL) n++;
     return n;
 }
 
 /* http_take_token() removes a method or header name (RFC 9110, 5.6.2) and the delimiter `mark` from
  * the start of *line. It returns the token, or an empty slice if there is no valid token. */
-static struct slice http_take_token(struct slice *line, char mark)
+static struct loom_slice http_take_token(struct loom_slice *line, char mark)
 {
-    struct slice token = slice_of(line->at, http_span_until(*line, " \"(),/:;<=>?@[\\]{}"));
+    struct loom_slice token = slice_of(line->data, http_span_until(*line, " \"(),/:;<=>?@[\\]{}"));
 
-    if (token.bytes == line->bytes || line->at[token.bytes] != mark) return slice_of("", 0);
-    for (size_t i = 0; i < token.bytes; i++)
-        if (!isgraph((unsigned char)token.at[i])) return slice_of("", 0);
-    *line = http_skip(*line, token.bytes + 1);
+    if (token.len == line->len || line->data[token.len] != mark) return slice_of("", 0);
+    for (size_t i = 0; i < token.len; i++)
+        if (!isgraph((unsigned char)token.data[i])) return slice_of("", 0);
+    *line = http_skip(*line, token.len + 1);
     return token;
 }
 
 /* http_parse_target() extracts the path and the query from a request target, which is
  * "/path?query", "http://host/path?query" or "*". */
-static int http_parse_target(struct slice target, struct http_request *ret)
+static int http_parse_target(struct loom_slice target, struct http_request *ret)
 {
     size_t n = http_span_until(target, ":") + strlen("://");
-    struct slice scheme = slice_of(target.at, n <= target.bytes ? n : 0);
+    struct loom_slice scheme = slice_of(target.data, n <= target.len ? n : 0);
 
-    for (size_t i = 0; i < target.bytes; i++)
-        if (iscntrl((unsigned char)target.at[i])) return 400;
+    for (size_t i = 0; i < target.len; i++)
+        if (iscntrl((unsigned char)target.data[i])) return 400;
     if (slice_is(scheme, "http://") || slice_is(scheme, "https://"))
         target = http_skip(target, n + http_span_until(http_skip(target, n), "/?"));
-    else if (target.bytes == 0 || (*target.at != '/' && !slice_is(target, "*"))) return 400;
+    else if (target.len == 0 || (*target.data != '/' && !slice_is(target, "*"))) return 400;
     n = http_span_until(target, "?");
     /* The target "http://host" has the path "/". */
-    ret->path = n > 0 ? slice_of(target.at, n) : slice_of_text("/");
-    ret->query = http_skip(target, n + (n < target.bytes));
+    ret->path = n > 0 ? slice_of(target.data, n) : slice_of_text("/");
+    ret->query = http_skip(target, n + (n < target.len));
     return HTTP_OK;
 }
 
-static int http_parse_request_line(struct slice line, bool takes_post, struct http_request *ret)
+static int http_parse_request_line(struct loom_slice line, bool takes_post,
+                                   struct http_request *ret)
 {
-    struct slice method = http_take_token(&line, ' ');
-    struct slice target = slice_of(line.at, http_span_until(line, " "));
-    const unsigned char *version = (const unsigned char *)line.at + target.bytes;
+    struct loom_slice method = http_take_token(&line, ' ');
+    struct loom_slice target = slice_of(line.data, http_span_until(line, " "));
+    const unsigned char *version = (const unsigned char *)line.data + target.len;
 
-    if (method.bytes == 0 || line.bytes - target.bytes != strlen(" HTTP/1.1")) return 400;
+    if (method.len == 0 || line.len - target.len != strlen(" HTTP/1.1")) return 400;
     if (memcmp(version, " HTTP/", 6) != 0) return 400;
     if (!isdigit(version[6]) || version[7] != '.' || !isdigit(version[8])) return 400;
     if (version[6] != '1') return 505;
@@ -69,57 +73,57 @@ static int http_parse_request_line(struct slice line, bool takes_post, struct ht
     return http_parse_target(target, ret);
 }
 
-static struct slice http_trim(struct slice s)
+static struct loom_slice http_trim(struct loom_slice s)
 {
-    while (s.bytes > 0 && isspace((unsigned char)*s.at)) s = http_skip(s, 1);
-    while (s.bytes > 0 && isspace((unsigned char)s.at[s.bytes - 1])) s.bytes--;
+    while (s.len > 0 && isspace((unsigned char)*s.data)) s = http_skip(s, 1);
+    while (s.len > 0 && isspace((unsigned char)s.data[s.len - 1])) s.len--;
     return s;
 }
 
-static int http_check_header(struct slice line, struct http_request *request)
+static int http_check_header(struct loom_slice line, struct http_request *request)
 {
-    struct slice value = line, name = http_take_token(&value, ':');
+    struct loom_slice value = line, name = http_take_token(&value, ':');
     uint64_t body_bytes = 0;
 
     /* Whitespace before the colon and folded lines are rejected, because both have been used for
      * request smuggling. */
-    if (name.bytes == 0) return 400;
-    for (size_t i = 0; i < value.bytes; i++)
-        if (iscntrl((unsigned char)value.at[i]) && value.at[i] != '\t') return 400;
+    if (name.len == 0) return 400;
+    for (size_t i = 0; i < value.len; i++)
+        if (iscntrl((unsigned char)value.data[i]) && value.data[i] != '\t') return 400;
     if (slice_is(name, "transfer-encoding")) return 413;
     if (!slice_is(name, "content-length")) return HTTP_OK;
-    if (!bytes_to_u64(http_trim(value), &body_bytes) || request->body.bytes > 0) return 400;
-    request->body.bytes = body_bytes;
+    if (!bytes_to_u64(http_trim(value), &body_bytes) || request->body.len > 0) return 400;
+    request->body.len = body_bytes;
     return body_bytes > (request->post ? HTTP_REQUEST_BYTES : 0) ? 413 : HTTP_OK;
 }
 
-static int http_parse_request(struct slice bytes, bool takes_post, struct http_request *ret)
+static int http_parse_request(struct loom_slice bytes, bool takes_post, struct http_request *ret)
 {
     struct http_request request = {0};
 
-    for (size_t at = 0, n; at < bytes.bytes; at += n) {
-        struct slice line = http_skip(bytes, at);
-        const char *newline = memchr(line.at, '\n', line.bytes);
-        bool first = request.path.bytes == 0;
+    for (size_t at = 0, n; at < bytes.len; at += n) {
+        struct loom_slice line = http_skip(bytes, at);
+        const char *newline = memchr(line.data, '\n', line.len);
+        bool first = request.path.len == 0;
 
         /* The limit that is exceeded first determines the status, regardless of how much input has
          * arrived. */
-        n = newline ? (size_t)(newline + 1 - line.at) : line.bytes;
+        n = newline ? (size_t)(newline + 1 - line.data) : line.len;
         if (first && n > HTTP_LINE_BYTES && at + HTTP_LINE_BYTES <= HTTP_REQUEST_BYTES) return 414;
         if (at + n > HTTP_REQUEST_BYTES) return 431;
         if (newline == NULL) break;
         /* RFC 9112, 2.2 allows LF without CR, and blank lines before the request. */
-        line.bytes = n - 1 - (n > 1 && newline[-1] == '\r');
-        if (line.bytes > 0) {
+        line.len = n - 1 - (n > 1 && newline[-1] == '\r');
+        if (line.len > 0) {
             int status = first ? http_parse_request_line(line, takes_post, &request)
                                : http_check_header(line, &request);
             if (status != HTTP_OK) return status;
-            if (first) request.headers.at = newline + 1;
-            else request.headers.bytes += n;
+            if (first) request.headers.data = newline + 1;
+            else request.headers.len += n;
         } else if (!first) {
-            if (at + n + request.body.bytes > HTTP_REQUEST_BYTES) return 413;
-            if (at + n + request.body.bytes > bytes.bytes) break;
-            request.body.at = newline + 1;
+            if (at + n + request.body.len > HTTP_REQUEST_BYTES) return 413;
+            if (at + n + request.body.len > bytes.len) break;
+            request.body.data = newline + 1;
             *ret = request;
             return HTTP_OK;
         }
@@ -127,24 +131,24 @@ static int http_parse_request(struct slice bytes, bool takes_post, struct http_r
     return HTTP_MORE;
 }
 
-int http_parse(struct slice bytes, struct http_request *ret)
+int http_parse(struct loom_slice bytes, struct http_request *ret)
 {
     return http_parse_request(bytes, false, ret);
 }
 
-int http_parse_with_post(struct slice bytes, struct http_request *ret)
+int http_parse_with_post(struct loom_slice bytes, struct http_request *ret)
 {
     return http_parse_request(bytes, true, ret);
 }
 
-unsigned http_header(const struct http_request *request, const char *name, struct slice *ret)
+unsigned http_header(const struct http_request *request, const char *name, struct loom_slice *ret)
 {
     unsigned n = 0;
 
-    for (struct slice rest = request->headers; rest.bytes > 0;) {
-        struct slice line = slice_of(rest.at, http_span_until(rest, "\n"));
+    for (struct loom_slice rest = request->headers; rest.len > 0;) {
+        struct loom_slice line = slice_of(rest.data, http_span_until(rest, "\n"));
 
-        rest = http_skip(rest, line.bytes + 1);
+        rest = http_skip(rest, line.len + 1);
         if (!slice_is(http_take_token(&line, ':'), name)) continue;
         *ret = http_trim(line);
         n++;
@@ -179,12 +183,12 @@ size_t http_head(char *at, int status, const char *content_type, uint64_t body_b
 {
     int n;
 
-    LOOM_ASSERT(strlen(content_type) <= 128);
+    ASSERT(strlen(content_type) <= 128);
     n = snprintf(at, HTTP_HEAD_BYTES,
                  "HTTP/1.1 %d %s\r\nContent-Type: %s\r\nContent-Length: %" PRIu64 "\r\n%s"
                  "Cache-Control: no-store\r\nConnection: close\r\n\r\n",
                  status, http_reason(status), content_type, body_bytes,
                  status == 405 ? "Allow: GET, HEAD\r\n" : "");
-    LOOM_ASSERT(n > 0 && n < HTTP_HEAD_BYTES);
+    ASSERT(n > 0 && n < HTTP_HEAD_BYTES);
     return (size_t)n;
 }

@@ -20,9 +20,9 @@
 
 struct http_request {
     /* The path, such as "/metrics", without host and query. Percent escapes are not decoded. */
-    struct slice path;
+    struct loom_slice path;
     /* The text after the "?", the header lines, and the body. Each may be empty. */
-    struct slice query, headers, body;
+    struct loom_slice query, headers, body;
     bool head; /* True for HEAD, where the response has a length but no body. */
     bool post;
 };
@@ -35,12 +35,12 @@ struct http_request {
  * Returns: HTTP_MORE, HTTP_OK, or the error status to send before closing the connection. That is
  * 400 for a malformed request, 405 for a method other than GET and HEAD, 413 for a request with a
  * body, 414 or 431 for an oversized request, and 505 for a version other than HTTP/1. */
-int http_parse(struct slice bytes, struct http_request *ret);
+int http_parse(struct loom_slice bytes, struct http_request *ret);
 /* http_parse_with_post() also accepts POST. Its body needs a Content-Length, and counts toward
  * HTTP_REQUEST_BYTES. */
-int http_parse_with_post(struct slice bytes, struct http_request *ret);
+int http_parse_with_post(struct loom_slice bytes, struct http_request *ret);
 /* http_header() returns the number of headers with this name, and stores the last value in *ret. */
-unsigned http_header(const struct http_request *request, const char *name, struct slice *ret);
+unsigned http_header(const struct http_request *request, const char *name, struct loom_slice *ret);
 
 /* http_head() writes the status line, the headers and the blank line of a response, and returns
  * their length. The caller sends the body afterwards. `at` must have space for HTTP_HEAD_BYTES, and

@@ -8,22 +8,22 @@
 
 static json_t *string_from_buffer(struct text *text)
 {
-    json_t *value = text->failed ? NULL : json_stringn(text_bytes(text).at, text->used);
+    json_t *value = text->failed ? NULL : json_stringn(text_bytes(text).data, text->used);
 
     text_free(text);
     return value;
 }
 
-json_t *json_of_text(struct slice text)
+json_t *json_of_text(struct loom_slice text)
 {
-    json_t *value = json_stringn(text.at, text.bytes);
+    json_t *value = json_stringn(text.data, text.len);
     struct text valid = {0};
 
     if (value != NULL) return value;
-    for (size_t i = 0; i < text.bytes;) {
-        size_t n = bytes_utf8_length(slice_of(text.at + i, text.bytes - i));
+    for (size_t i = 0; i < text.len;) {
+        size_t n = bytes_utf8_length(slice_of(text.data + i, text.len - i));
 
-        if (n > 0) text_add_bytes(&valid, text.at + i, n);
+        if (n > 0) text_add_bytes(&valid, text.data + i, n);
         else text_add_bytes(&valid, REPLACEMENT_CHARACTER, strlen(REPLACEMENT_CHARACTER));
         i += n > 0 ? n : 1;
     }
@@ -32,14 +32,14 @@ json_t *json_of_text(struct slice text)
 
 json_t *json_of_string(const char *text) { return json_of_text(slice_of_text(text)); }
 
-json_t *json_of_bytes(struct slice bytes)
+json_t *json_of_bytes(struct loom_slice bytes)
 {
     struct text escaped = {0};
-    char *at = text_extend(&escaped, bytes.bytes * strlen("\\xNN") + 1);
+    char *at = text_extend(&escaped, bytes.len * strlen("\\xNN") + 1);
 
     if (at == NULL) return NULL;
-    for (size_t i = 0; i < bytes.bytes; i++) {
-        uint8_t c = (uint8_t)bytes.at[i];
+    for (size_t i = 0; i < bytes.len; i++) {
+        uint8_t c = (uint8_t)bytes.data[i];
 
         if (c >= ' ' && c <= '~' && c != '\\') {
             *at++ = (char)c;
@@ -87,7 +87,7 @@ void json_put(json_t **object, const char *name, json_t *value)
     if (json_object_set_new(*object, name, value) != 0) discard_container(object);
 }
 
-void json_put_named(json_t **object, struct slice name, json_t *value)
+void json_put_named(json_t **object, struct loom_slice name, json_t *value)
 {
     json_t *key = json_of_text(name);
 

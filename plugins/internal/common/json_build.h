@@ -15,11 +15,11 @@
 
 /* json_of_text() returns a string in which each byte of invalid UTF-8 is U+FFFD. json_of_string()
  * does the same for a C string. */
-json_t *json_of_text(struct slice text);
+json_t *json_of_text(struct loom_slice text);
 json_t *json_of_string(const char *text);
 /* json_of_bytes() returns a string of printable ASCII, with \xNN for every other byte and for the
  * backslash. Use it for keys and values, because it loses nothing. */
-json_t *json_of_bytes(struct slice bytes);
+json_t *json_of_bytes(struct loom_slice bytes);
 /* json_of_u64() returns an integer. Above INT64_MAX, which is Jansson's limit, it returns a string
  * with the exact digits. */
 json_t *json_of_u64(uint64_t value);
@@ -31,7 +31,7 @@ json_t *json_of_decimal(double value, unsigned n_decimals);
 void json_push(json_t **array, json_t *value);
 /* json_put() adds a member to *object. json_put_named() accepts any bytes as its name. */
 void json_put(json_t **object, const char *name, json_t *value);
-void json_put_named(json_t **object, struct slice name, json_t *value);
+void json_put_named(json_t **object, struct loom_slice name, json_t *value);
 
 /* JSON_OF({"a", x}, {"b", y}) returns a new object. JSON_WITH() adds members to an object, and
  * returns it. The members keep their order, but C may evaluate their values in any order. */

@@ -22,12 +22,12 @@ static bool kind_is_script(unsigned kind) { return kind <= METADATA_LOAD; }
 
 static uint64_t item_bytes(const struct metadata_item *item)
 {
-    return METADATA_ITEM_BYTES + item->name.bytes + item->body.bytes;
+    return METADATA_ITEM_BYTES + item->name.len + item->body.len;
 }
 
 static uint64_t item_fingerprint(const struct metadata_item *item)
 {
-    return hash_key(item->name.at, item->name.bytes, item->kind, item->hash);
+    return hash_key(item->name.data, item->name.len, item->kind, item->hash);
 }
 
 static void item_drop(struct metadata_item *item)
@@ -35,33 +35,32 @@ static void item_drop(struct metadata_item *item)
     if (__atomic_sub_fetch(&item->refs, 1, __ATOMIC_ACQ_REL) == 0) mem_free(MEM_OTHER, item);
 }
 
-static struct metadata_item *item_new(unsigned kind, struct slice name, struct slice body)
+static struct metadata_item *item_new(unsigned kind, struct loom_slice name, struct loom_slice body)
 {
     struct metadata_item *item =
-        mem_alloc(MEM_OTHER, sizeof *item + HEAD_BYTES + name.bytes + body.bytes);
-    const char head[HEAD_BYTES] = {METADATA_TAG, (char)kind, (char)name.bytes,
-                                   (char)(name.bytes >> 8)};
+        mem_alloc(MEM_OTHER, sizeof *item + HEAD_BYTES + name.len + body.len);
+    const char head[HEAD_BYTES] = {METADATA_TAG, (char)kind, (char)name.len, (char)(name.len >> 8)};
 
     if (item == NULL) return NULL;
     *item = (struct metadata_item){
-        .hash = hash_key(body.at, body.bytes, 0, 0), .refs = 1, .kind = (uint8_t)kind};
+        .hash = hash_key(body.data, body.len, 0, 0), .refs = 1, .kind = (uint8_t)kind};
     memcpy(item->section, head, sizeof head);
     char *at = item->section + HEAD_BYTES;
 
-    item->name = slice_of(memcpy(at, name.at, name.bytes), name.bytes);
-    item->body = slice_of(memcpy(at + name.bytes, body.at, body.bytes), body.bytes);
+    item->name = slice_of(memcpy(at, name.data, name.len), name.len);
+    item->body = slice_of(memcpy(at + name.len, body.data, body.len), body.len);
     return item;
 }
 
 /* ---- chains and queues ----------------------------------------------------------------------- */
 
-static size_t metadata_chain(struct slice name)
+static size_t metadata_chain(struct loom_slice name)
 {
-    return hash_key(name.at, name.bytes, 0, 0) % METADATA_CHAINS;
+    return hash_key(name.data, name.len, 0, 0) % METADATA_CHAINS;
 }
 
 struct metadata_item *metadata_find(const struct metadata *c, enum metadata_kind kind,
-                                    struct slice name)
+                                    struct loom_slice name)
 {
     for (struct metadata_item *at = c->chains[metadata_chain(name)]; at != NULL; at = at->chain)
         if ((kind_is_script(kind) ? kind_is_script(at->kind) : at->kind == kind) &&
@@ -104,23 +103,29 @@ static void metadata_count(struct metadata *c, const struct metadata_item *item,
 
 /* ---- recording ------------------------------------------------------------------------------- */
 
-static struct slice item_section(const struct metadata_item *item)
+static struct loom_slice item_section(const struct metadata_item *item)
 {
-    return slice_of(item->section, HEAD_BYTES + item->name.bytes + item->body.bytes);
+    return slice_of(item->section, HEAD_BYTES + item->name.len + item->body.len);
 }
 
-static int undo_link(void *c, struct slice section) { return metadata_apply(c, section, false); }
-static int undo_unlink(void *c, struct slice section) { return metadata_apply(c, section, true); }
+static int undo_link(void *c, struct loom_slice section)
+{
+    return metadata_apply(c, section, false);
+}
+static int undo_unlink(void *c, struct loom_slice section)
+{
+    return metadata_apply(c, section, true);
+}
 
 /* metadata_record() records that an item is being added or removed. */
 static void metadata_record(struct metadata *c, const struct metadata_item *item, bool is_added)
 {
-    struct slice section = item_section(item);
+    struct loom_slice section = item_section(item);
 
     if (!effects_are_recorded() || !c->is_stored) return;
     effects_on_undo(is_added ? undo_link : undo_unlink, c, section);
     hazard_mark_other(effects_current);
-    if (!is_added) section.bytes -= item->body.bytes;
+    if (!is_added) section.len -= item->body.len;
     effects_add(effects_current,
                 &(struct effect_record){is_added ? EFFECT_METADATA_ADD : EFFECT_METADATA_REMOVE,
                                         .number = c->slot, .body = section});
@@ -187,16 +192,17 @@ static bool metadata_can_fit(const struct metadata *c, enum metadata_kind kind, 
     return used + bytes <= METADATA_BYTES_MAX;
 }
 
-int metadata_add(struct metadata *c, enum metadata_kind kind, struct slice name, struct slice body)
+int metadata_add(struct metadata *c, enum metadata_kind kind, struct loom_slice name,
+                 struct loom_slice body)
 {
     struct metadata_item *known = kind_is_script(kind) ? metadata_find(c, kind, name) : NULL;
-    uint64_t bytes = METADATA_ITEM_BYTES + name.bytes + body.bytes;
+    uint64_t bytes = METADATA_ITEM_BYTES + name.len + body.len;
 
     if (known != NULL && known->kind >= kind) {
         metadata_touch(c, known);
         return 0;
     }
-    if (name.bytes > METADATA_NAME_MAX || !metadata_can_fit(c, kind, bytes)) return LOOM_E_LIMIT;
+    if (name.len > METADATA_NAME_MAX || !metadata_can_fit(c, kind, bytes)) return LOOM_E_LIMIT;
     struct metadata_item *item = item_new(kind, name, body);
 
     if (item == NULL) return LOOM_E_NOMEM;
@@ -220,7 +226,7 @@ static void metadata_clear_users(struct metadata *c)
     c->users = NULL;
 }
 
-int metadata_set_users(struct metadata *c, struct slice version, struct slice text)
+int metadata_set_users(struct metadata *c, struct loom_slice version, struct loom_slice text)
 {
     struct metadata_item *item = item_new(METADATA_USERS, version, text);
 
@@ -293,7 +299,7 @@ int metadata_copy(const struct metadata *c, struct metadata_copy *ret)
     return 0;
 }
 
-struct slice metadata_copy_section(const struct metadata_copy *copy, size_t i)
+struct loom_slice metadata_copy_section(const struct metadata_copy *copy, size_t i)
 {
     return item_section(copy->items[i]);
 }
@@ -305,14 +311,15 @@ void metadata_copy_drop(struct metadata_copy *copy)
     *copy = (struct metadata_copy){0};
 }
 
-int metadata_apply(struct metadata *c, struct slice section, bool adds)
+int metadata_apply(struct metadata *c, struct loom_slice section, bool adds)
 {
-    const unsigned char *head = (const unsigned char *)section.at;
-    size_t name_bytes = section.bytes >= HEAD_BYTES ? head[2] | (size_t)head[3] << 8 : 0;
+    const unsigned char *head = (const unsigned char *)section.data;
+    size_t name_bytes = section.len >= HEAD_BYTES ? head[2] | (size_t)head[3] << 8 : 0;
 
-    if (name_bytes == 0 || HEAD_BYTES + name_bytes > section.bytes) return LOOM_E_CORRUPT;
-    struct slice name = slice_of(head + HEAD_BYTES, name_bytes);
-    struct slice body = slice_of(name.at + name_bytes, section.bytes - HEAD_BYTES - name_bytes);
+    if (name_bytes == 0 || HEAD_BYTES + name_bytes > section.len) return LOOM_E_CORRUPT;
+    struct loom_slice name = slice_of(head + HEAD_BYTES, name_bytes);
+    struct loom_slice body =
+        slice_of(name.data + name_bytes, section.len - HEAD_BYTES - name_bytes);
 
     if (head[1] == METADATA_USERS) {
         if (adds) return c->users == NULL ? metadata_set_users(c, name, body) : LOOM_E_CORRUPT;
@@ -329,7 +336,7 @@ int metadata_apply(struct metadata *c, struct slice section, bool adds)
     return metadata_add(c, head[1], name, body);
 }
 
-int metadata_load_section(struct metadata *c, struct slice section, struct error *error)
+int metadata_load_section(struct metadata *c, struct loom_slice section, struct error *error)
 {
     int rc = metadata_apply(c, section, true);
 
@@ -339,5 +346,5 @@ int metadata_load_section(struct metadata *c, struct slice section, struct error
     if (rc == 0) return 0;
     return error_set(error, LOOM_E_CORRUPT,
                      "invalid script or function in the snapshot: section of %zu bytes",
-                     section.bytes);
+                     section.len);
 }

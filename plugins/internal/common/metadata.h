@@ -13,7 +13,7 @@
  * empty.
  *
  * Thread: the caller holds the locks of all partitions that share the instance. Other threads may
- * read the counters with METRIC_READ().
+ * read the counters with LOAD_RELAXED().
  * Cost: O(1) plus one copy, unless stated otherwise. */
 #ifndef PLUGINS_INTERNAL_COMMON_METADATA_H
 #define PLUGINS_INTERNAL_COMMON_METADATA_H
@@ -47,7 +47,7 @@ enum metadata_kind {
 struct metadata_item {
     struct metadata_item *chain, *older, *newer;
     struct metadata_item *library; /* For a function, the library that contains it. */
-    struct slice name, body;
+    struct loom_slice name, body;
     uint64_t hash; /* Hash of the body. */
     /* Atomic reference count. The metadata holds one reference, and so does each struct
      * metadata_copy. */
@@ -81,20 +81,21 @@ void metadata_install(struct metadata *c, struct store *store);
 /* metadata_find() returns the item with this name, or NULL. The pointer is valid until the metadata
  * changes. */
 struct metadata_item *metadata_find(const struct metadata *c, enum metadata_kind kind,
-                                    struct slice name);
+                                    struct loom_slice name);
 /* metadata_add() stores a copy of name and body. A script that is already cached becomes the most
  * recently used. The name of a library or function must be new, and a function belongs to the
  * library that was added last.
  * Errors: LOOM_E_LIMIT if the item cannot fit, or LOOM_E_NOMEM. Nothing has changed in either
  * case. */
-int metadata_add(struct metadata *c, enum metadata_kind kind, struct slice name, struct slice body);
+int metadata_add(struct metadata *c, enum metadata_kind kind, struct loom_slice name,
+                 struct loom_slice body);
 /* metadata_touch() makes a script the most recently used. */
 void metadata_touch(struct metadata *c, struct metadata_item *script);
 /* metadata_remove() removes a script, or a library together with its functions. */
 void metadata_remove(struct metadata *c, struct metadata_item *item);
 /* metadata_set_users() replaces the ACL users with a copy of version and text. On LOOM_E_NOMEM
  * nothing has changed. */
-int metadata_set_users(struct metadata *c, struct slice version, struct slice text);
+int metadata_set_users(struct metadata *c, struct loom_slice version, struct loom_slice text);
 void metadata_clear_scripts(struct metadata *c);
 void metadata_clear_libraries(struct metadata *c);
 /* metadata_clear() restores the initial state, as if no Raft log entry had been applied. */
@@ -127,13 +128,13 @@ struct metadata_copy {
 /* metadata_copy() fills *ret in O(items). It returns 0 or LOOM_E_NOMEM. */
 int metadata_copy(const struct metadata *c, struct metadata_copy *ret);
 /* metadata_copy_section() returns snapshot section i, which is borrowed from the copy. */
-struct slice metadata_copy_section(const struct metadata_copy *copy, size_t i);
+struct loom_slice metadata_copy_section(const struct metadata_copy *copy, size_t i);
 void metadata_copy_drop(struct metadata_copy *copy);
 /* metadata_apply() adds or removes the item that a section describes. It returns 0, LOOM_E_CORRUPT
  * or LOOM_E_NOMEM. */
-int metadata_apply(struct metadata *c, struct slice section, bool adds);
+int metadata_apply(struct metadata *c, struct loom_slice section, bool adds);
 /* metadata_load_section() adds the next section of a snapshot. It returns 0, LOOM_E_CORRUPT or
  * LOOM_E_NOMEM. */
-int metadata_load_section(struct metadata *c, struct slice section, struct error *error);
+int metadata_load_section(struct metadata *c, struct loom_slice section, struct error *error);
 
 #endif

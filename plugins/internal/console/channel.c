@@ -40,9 +40,9 @@ static void channel_serve_end(struct loop *loop, void *arg)
     struct conn *conn = conn_open_relayed(loop, end->fd, &end->peer);
 
     if (conn != NULL) {
-        METRIC_SET(conn->session.proto, 3);
+        STORE_RELAXED(conn->session.proto, 3);
         /* Looking at a key must not protect the key from eviction. */
-        METRIC_SET(conn->session.no_touch, true);
+        STORE_RELAXED(conn->session.no_touch, true);
         pthread_mutex_lock(&loop->conns_lock);
         conn->session.lib_name = mem_strdup(MEM_CONN, "console");
         pthread_mutex_unlock(&loop->conns_lock);
@@ -156,11 +156,11 @@ static enum channel_state channel_receive(struct channel *channel)
     if (replies->used + (size_t)n > CHANNEL_REPLIES_BYTES) return CHANNEL_TOO_LARGE;
     text_add_bytes(replies, buffer, (size_t)n);
     if (replies->failed) return CHANNEL_BROKEN;
-    struct slice rest =
+    struct loom_slice rest =
         slice_of(replies->at + channel->scanned_bytes, replies->used - channel->scanned_bytes);
 
     channel->n_missing = reply_skip(&rest, channel->n_missing);
-    channel->scanned_bytes = replies->used - rest.bytes;
+    channel->scanned_bytes = replies->used - rest.len;
     if (channel->n_missing == 0) return CHANNEL_READY;
     return reply_read(&rest).type == TOKEN_MALFORMED ? CHANNEL_BROKEN : CHANNEL_WAITING;
 }
@@ -208,7 +208,7 @@ void channel_run(struct channel *channel, struct text *commands, uint32_t n)
 
 enum channel_state channel_state(const struct channel *channel) { return channel->state; }
 
-struct slice channel_replies(const struct channel *channel)
+struct loom_slice channel_replies(const struct channel *channel)
 {
     return text_bytes(&channel->replies);
 }

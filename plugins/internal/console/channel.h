@@ -43,7 +43,7 @@ struct channel *channel_open(struct channels *channels, const struct channel_set
 void channel_run(struct channel *channel, struct text *commands, uint32_t n);
 enum channel_state channel_state(const struct channel *channel);
 /* channel_replies() returns the n complete replies of a channel in CHANNEL_READY. */
-struct slice channel_replies(const struct channel *channel);
+struct loom_slice channel_replies(const struct channel *channel);
 /* channel_release() ends the caller's use of the channel. If commands are outstanding, the channel
  * counts toward the limits until the I/O thread has closed its end. It accepts NULL. */
 void channel_release(struct channel *channel);

@@ -47,9 +47,9 @@ struct console_request {
     struct server *server;
     struct httpd_exchange *exchange;
     enum console_access access;
-    struct user *user;   /* The user that runs the commands, or NULL with CONSOLE_NONE. */
-    struct slice token;  /* The token of the session, or an empty slice without a session. */
-    bool by_certificate; /* True if the client certificate names the user. */
+    struct user *user;       /* The user that runs the commands, or NULL with CONSOLE_NONE. */
+    struct loom_slice token; /* The token of the session, or an empty slice without a session. */
+    bool by_certificate;     /* True if the client certificate names the user. */
     /* True if the peer may use a user that has no password for more than figures. */
     bool may_be_open;
     bool is_login; /* True if the commands run on a connection that has no user yet. */
@@ -60,12 +60,12 @@ struct console_request {
     console_step *next;
     uint64_t step_began_ns;
     bool has_yielded;
-    struct slice replies; /* The unread replies to the commands of the previous step. */
-    int status;           /* The HTTP status after console_fail(), and otherwise 0. */
+    struct loom_slice replies; /* The unread replies to the commands of the previous step. */
+    int status;                /* The HTTP status after console_fail(), and otherwise 0. */
     /* The request owns the response and the error that replaces it. Either is NULL if memory ran
      * out. */
     json_t *body, *error;
-    struct slice report; /* A reply that already is JSON, and is sent in place of the body. */
+    struct loom_slice report; /* A reply that already is JSON, and is sent in place of the body. */
 
     struct { /* The state of the key browser between two steps. */
         uint8_t db;
@@ -76,7 +76,7 @@ struct console_request {
         /* The names of the n_keys keys that were found, and of those that are shown, as RESP
          * strings. `unread` is the part of either that the next step continues with. */
         struct text found, shown;
-        struct slice unread;
+        struct loom_slice unread;
         json_t *keys; /* The entries for the shown keys before `unread`. */
         const struct browser_type *type;
     } browser;
@@ -97,12 +97,13 @@ struct console_endpoint {
 
 #define WORD(text) slice_of_text(text)
 #define WORDS(...)                                                                                 \
-    sizeof((struct slice[]){__VA_ARGS__}) / sizeof(struct slice), (const struct slice[])           \
+    sizeof((struct loom_slice[]){__VA_ARGS__}) / sizeof(struct loom_slice),                        \
+        (const struct loom_slice[])                                                                \
     {                                                                                              \
         __VA_ARGS__                                                                                \
     }
 #define ASK(request, ...) console_ask(request, WORDS(__VA_ARGS__))
-void console_ask(struct console_request *request, uint32_t argc, const struct slice *argv);
+void console_ask(struct console_request *request, uint32_t argc, const struct loom_slice *argv);
 static inline void console_then(struct console_request *request, console_step *next)
 {
     request->next = next;
@@ -123,7 +124,7 @@ bool console_take_reply(struct console_request *request, struct reply_token *ret
 void console_confirm(struct console_request *request);
 
 /* These functions read a parameter. They return false after calling console_fail(). */
-bool console_required(struct console_request *request, const char *name, struct slice *ret);
+bool console_required(struct console_request *request, const char *name, struct loom_slice *ret);
 bool console_number(struct console_request *request, const char *name, uint64_t min, uint64_t max,
                     uint64_t *value);
 
@@ -137,9 +138,9 @@ bool console_number(struct console_request *request, const char *name, uint64_t 
 bool console_refresh_user(struct console_request *request);
 #define MAY_RUN(request, ...) console_may_run(request, WORDS(__VA_ARGS__))
 bool console_may_run(const struct console_request *request, uint32_t argc,
-                     const struct slice *argv);
+                     const struct loom_slice *argv);
 /* console_may_read() returns true if a command that returns values is allowed for this key. */
-bool console_may_read(const struct console_request *request, struct slice key);
+bool console_may_read(const struct console_request *request, struct loom_slice key);
 /* console_may_read_all() returns true if that holds for every key of every database. */
 bool console_may_read_all(const struct console_request *request);
 

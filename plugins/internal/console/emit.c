@@ -5,25 +5,25 @@
 
 #define DEPTH_MAX 8
 
-json_t *emit_integer(struct slice text)
+json_t *emit_integer(struct loom_slice text)
 {
     int64_t value;
 
     return bytes_to_i64(text, &value) ? json_integer(value) : json_null();
 }
 
-void emit_element(json_t **object, const char *name, struct slice bytes)
+void emit_element(json_t **object, const char *name, struct loom_slice bytes)
 {
-    size_t n_shown = bytes.bytes < EMIT_ELEMENT_BYTES ? bytes.bytes : EMIT_ELEMENT_BYTES;
+    size_t n_shown = bytes.len < EMIT_ELEMENT_BYTES ? bytes.len : EMIT_ELEMENT_BYTES;
     char size_name[32];
 
-    json_put(object, name, json_of_bytes(slice_of(bytes.at, n_shown)));
-    if (n_shown == bytes.bytes) return;
+    json_put(object, name, json_of_bytes(slice_of(bytes.data, n_shown)));
+    if (n_shown == bytes.len) return;
     snprintf(size_name, sizeof size_name, "%s_bytes", name);
-    json_put(object, size_name, json_of_u64(bytes.bytes));
+    json_put(object, size_name, json_of_u64(bytes.len));
 }
 
-static json_t *emit_nested(struct slice *input, unsigned depth)
+static json_t *emit_nested(struct loom_slice *input, unsigned depth)
 {
     struct reply_token token = reply_read(input);
     bool is_map = token.type == '%';
@@ -50,4 +50,4 @@ static json_t *emit_nested(struct slice *input, unsigned depth)
     return all;
 }
 
-json_t *emit_reply(struct slice *input) { return emit_nested(input, 0); }
+json_t *emit_reply(struct loom_slice *input) { return emit_nested(input, 0); }

@@ -12,7 +12,7 @@
 
 /* ---- slow log -------------------------------------------------------------------------------- */
 
-static json_t *emit_slow_command(struct slice *replies, bool shows_all)
+static json_t *emit_slow_command(struct loom_slice *replies, bool shows_all)
 {
     json_t *entry = json_object(), *args = json_array();
 
@@ -21,12 +21,12 @@ static json_t *emit_slow_command(struct slice *replies, bool shows_all)
     json_put(&entry, "time", emit_reply(replies));
     json_put(&entry, "duration_us", emit_reply(replies));
     for (uint64_t i = 0, n = reply_read(replies).n_elements; i < n; i++) {
-        struct slice argument = reply_read(replies).text;
+        struct loom_slice argument = reply_read(replies).text;
 
         if (i == 0 || shows_all) json_push(&args, json_of_bytes(argument));
     }
     json_t *client = emit_reply(replies);
-    struct slice name = reply_read(replies).text;
+    struct loom_slice name = reply_read(replies).text;
 
     return JSON_WITH(entry, {"args", args}, {"hidden", json_boolean(!shows_all)},
                      {"client", client}, {"name", json_of_bytes(shows_all ? name : WORD(""))});
@@ -53,17 +53,17 @@ void console_get_slowlog(struct console_request *request)
 
 /* ---- clients --------------------------------------------------------------------------------- */
 
-static struct slice take_until(struct slice *rest, char mark)
+static struct loom_slice take_until(struct loom_slice *rest, char mark)
 {
-    const char *found = memchr(rest->at, mark, rest->bytes);
-    struct slice part = slice_of(rest->at, found ? (size_t)(found - rest->at) : rest->bytes);
-    size_t n = part.bytes + (found != NULL);
+    const char *found = memchr(rest->data, mark, rest->len);
+    struct loom_slice part = slice_of(rest->data, found ? (size_t)(found - rest->data) : rest->len);
+    size_t n = part.len + (found != NULL);
 
-    *rest = slice_of(rest->at + n, rest->bytes - n);
+    *rest = slice_of(rest->data + n, rest->len - n);
     return part;
 }
 
-static json_t *emit_client(struct slice line, bool shows_all)
+static json_t *emit_client(struct loom_slice line, bool shows_all)
 {
     static const struct {
         const char *name;
@@ -83,12 +83,12 @@ static json_t *emit_client(struct slice line, bool shows_all)
                   {"lib-ver", FIELD_CHOSEN_BY_CLIENT}};
     json_t *client = json_object();
 
-    while (line.bytes > 0) {
-        struct slice value = take_until(&line, ' '), name = take_until(&value, '=');
+    while (line.len > 0) {
+        struct loom_slice value = take_until(&line, ' '), name = take_until(&value, '=');
 
         for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
             if (!slice_equal_text(name, fields[i].name)) continue;
-            if (fields[i].kind == FIELD_CHOSEN_BY_CLIENT && !shows_all) value.bytes = 0;
+            if (fields[i].kind == FIELD_CHOSEN_BY_CLIENT && !shows_all) value.len = 0;
             if (fields[i].kind == FIELD_NUMBER)
                 json_put(&client, fields[i].name, emit_integer(value));
             else emit_element(&client, fields[i].name, value);
@@ -99,19 +99,19 @@ static json_t *emit_client(struct slice line, bool shows_all)
 
 /* is_own_connection() recognizes the connection that runs CLIENT LIST for this request. Any client
  * can choose the library name, so the address and the port must be those of the request too. */
-static bool is_own_connection(const struct console_request *request, struct slice line)
+static bool is_own_connection(const struct console_request *request, struct loom_slice line)
 {
     const struct sockaddr *peer = (const struct sockaddr *)&request->exchange->peer;
     static const char library[] = " lib-name=console ";
     char host[INET6_ADDRSTRLEN] = "?", address[sizeof host + 16];
 
-    if (memmem(line.at, line.bytes, library, sizeof library - 1) == NULL) return false;
+    if (memmem(line.data, line.len, library, sizeof library - 1) == NULL) return false;
     uv_ip_name(peer, host, sizeof host);
     /* The port has the same offset in sockaddr_in6. */
     snprintf(address, sizeof address,
              peer->sa_family == AF_INET6 ? " addr=[%s]:%u " : " addr=%s:%u ", host,
              ntohs(((const struct sockaddr_in *)peer)->sin_port));
-    return memmem(line.at, line.bytes, address, strlen(address)) != NULL;
+    return memmem(line.data, line.len, address, strlen(address)) != NULL;
 }
 
 static void emit_clients(struct console_request *request)
@@ -123,8 +123,8 @@ static void emit_clients(struct console_request *request)
     bool shows_all = console_may_read_all(request);
     json_t *clients = json_array();
 
-    for (struct slice lines = reply_token_text(list); lines.bytes > 0;) {
-        struct slice line = take_until(&lines, '\n');
+    for (struct loom_slice lines = reply_token_text(list); lines.len > 0;) {
+        struct loom_slice line = take_until(&lines, '\n');
 
         if (is_own_connection(request, line)) continue;
         if (n++ < CLIENTS_SHOWN_MAX) json_push(&clients, emit_client(line, shows_all));
@@ -146,7 +146,7 @@ static void emit_killed(struct console_request *request)
 
 void console_post_kill(struct console_request *request)
 {
-    struct slice id;
+    struct loom_slice id;
 
     if (!console_required(request, "id", &id)) return;
     ASK(request, WORD("CLIENT"), WORD("KILL"), WORD("ID"), id);

@@ -15,24 +15,23 @@
 
 /* ---- both endpoints -------------------------------------------------------------------------- */
 
-static struct slice number_word(char digits[NUMBER_BYTES], uint64_t value)
+static struct loom_slice number_word(char digits[NUMBER_BYTES], uint64_t value)
 {
     return slice_of(digits, bytes_from_u64(digits, value));
 }
 
-static void keep_cursor(struct console_request *request, struct slice cursor)
+static void keep_cursor(struct console_request *request, struct loom_slice cursor)
 {
-    snprintf(request->browser.cursor, sizeof request->browser.cursor, "%.*s", (int)cursor.bytes,
-             cursor.at);
+    snprintf(request->browser.cursor, sizeof request->browser.cursor, "%.*s", (int)cursor.len,
+             cursor.data);
 }
 
 static bool read_cursor(struct console_request *request)
 {
-    struct slice cursor = form_get(&request->form, "cursor", "0");
+    struct loom_slice cursor = form_get(&request->form, "cursor", "0");
 
     keep_cursor(request, cursor);
-    if (cursor.bytes > 0 && strspn(request->browser.cursor, "0123456789-") == cursor.bytes)
-        return true;
+    if (cursor.len > 0 && strspn(request->browser.cursor, "0123456789-") == cursor.len) return true;
     console_fail(request, 400, "bad_request",
                  "invalid parameter cursor: expected 0, or the cursor of the previous page");
     return false;
@@ -62,8 +61,8 @@ static bool take_selection(struct console_request *request)
 enum { DETAIL_TYPE, DETAIL_TTL, DETAIL_BYTES, DETAILS };
 
 /* detail_command() returns the number of words, or 0 if the user may not run the command. */
-static uint32_t detail_command(const struct console_request *request, int detail, struct slice key,
-                               struct slice argv[3])
+static uint32_t detail_command(const struct console_request *request, int detail,
+                               struct loom_slice key, struct loom_slice argv[3])
 {
     static const char *const names[DETAILS] = {"TYPE", "PTTL", "MEMORY"};
     uint32_t argc = 0;
@@ -74,9 +73,9 @@ static uint32_t detail_command(const struct console_request *request, int detail
     return console_may_run(request, argc, argv) ? argc : 0;
 }
 
-static void ask_for_details(struct console_request *request, int first, struct slice key)
+static void ask_for_details(struct console_request *request, int first, struct loom_slice key)
 {
-    struct slice argv[3];
+    struct loom_slice argv[3];
 
     for (int detail = first; detail < DETAILS; detail++) {
         uint32_t argc = detail_command(request, detail, key, argv);
@@ -90,22 +89,22 @@ static void ask_for_details(struct console_request *request, int first, struct s
 static struct reply_token take_optional_reply(struct console_request *request)
 {
     struct reply_token token = reply_read(&request->replies);
-    struct slice text = token.text;
+    struct loom_slice text = token.text;
     bool is_refusal = slice_take(&text, "ERR ") || slice_take(&text, "NOPERM ") ||
                       slice_take(&text, "WRONGTYPE ");
 
     if (token.type == '-' && !is_refusal)
-        console_fail(request, 503, "unavailable", "%.*s", (int)text.bytes, text.at);
+        console_fail(request, 503, "unavailable", "%.*s", (int)text.len, text.data);
     return token;
 }
 
 /* emit_details() reads the replies of ask_for_details(). The user must not have been refreshed
  * between the two calls. */
 static void emit_details(struct console_request *request, json_t **object, int first,
-                         struct slice key)
+                         struct loom_slice key)
 {
     static const char *const names[DETAILS] = {"type", "ttl_ms", "bytes"};
-    struct slice argv[3];
+    struct loom_slice argv[3];
 
     for (int detail = first; detail < DETAILS; detail++) {
         struct reply_token token = {0};
@@ -124,8 +123,8 @@ static void emit_details(struct console_request *request, json_t **object, int f
 
 static void emit_unread_keys(struct console_request *request)
 {
-    while (request->browser.unread.bytes > 0) {
-        struct slice key = reply_read(&request->browser.unread).text;
+    while (request->browser.unread.len > 0) {
+        struct loom_slice key = reply_read(&request->browser.unread).text;
         json_t *entry = json_object();
 
         emit_element(&entry, "key", key);
@@ -150,14 +149,14 @@ static void emit_keys(struct console_request *request)
  * between two rounds. */
 static void ask_about_found_keys(struct console_request *request)
 {
-    struct slice *unread = &request->browser.unread;
+    struct loom_slice *unread = &request->browser.unread;
 
-    while (unread->bytes > 0) {
-        const char *start = unread->at;
-        struct slice key = reply_read(unread).text;
+    while (unread->len > 0) {
+        const char *start = unread->data;
+        struct loom_slice key = reply_read(unread).text;
 
         if (console_may_read(request, key)) {
-            text_add_bytes(&request->browser.shown, start, (size_t)(unread->at - start));
+            text_add_bytes(&request->browser.shown, start, (size_t)(unread->data - start));
             ask_for_details(request, DETAIL_TYPE, key);
         }
         if (console_yield(request, ask_about_found_keys)) return;
@@ -170,28 +169,29 @@ static console_step on_scanned;
 
 static void ask_for_scan(struct console_request *request)
 {
-    struct slice match = form_get(&request->form, "match", "");
-    struct slice type = form_get(&request->form, "type", "");
+    struct loom_slice match = form_get(&request->form, "match", "");
+    struct loom_slice type = form_get(&request->form, "type", "");
     char digits[NUMBER_BYTES];
-    const struct slice argv[] = {WORD("SCAN"),  WORD(request->browser.cursor),
-                                 WORD("COUNT"), number_word(digits, request->browser.scan_count),
-                                 WORD("MATCH"), match.bytes > 0 ? match : WORD("*"),
-                                 WORD("TYPE"),  type};
+    const struct loom_slice argv[] = {
+        WORD("SCAN"),  WORD(request->browser.cursor),
+        WORD("COUNT"), number_word(digits, request->browser.scan_count),
+        WORD("MATCH"), match.len > 0 ? match : WORD("*"),
+        WORD("TYPE"),  type};
 
-    console_ask(request, type.bytes > 0 ? 8 : 6, argv);
+    console_ask(request, type.len > 0 ? 8 : 6, argv);
     console_then(request, on_scanned);
 }
 
 /* filter_scanned_keys() reads the keys of SCAN, which are the rest of the replies. */
 static void filter_scanned_keys(struct console_request *request)
 {
-    struct slice *replies = &request->replies;
+    struct loom_slice *replies = &request->replies;
 
-    while (replies->bytes > 0) {
-        const char *start = replies->at;
+    while (replies->len > 0) {
+        const char *start = replies->data;
 
         if (console_may_read(request, reply_read(replies).text)) {
-            text_add_bytes(&request->browser.found, start, (size_t)(replies->at - start));
+            text_add_bytes(&request->browser.found, start, (size_t)(replies->data - start));
             request->browser.n_keys++;
         }
         if (console_yield(request, filter_scanned_keys)) return;
@@ -257,7 +257,7 @@ static void emit_scored_item(struct console_request *request, json_t **item)
 static void emit_stream_item(struct console_request *request, json_t **item)
 {
     reply_read(&request->replies);
-    struct slice id = reply_read(&request->replies).text;
+    struct loom_slice id = reply_read(&request->replies).text;
     uint64_t n = reply_read(&request->replies).n_elements / 2;
     uint64_t n_shown = n < STREAM_FIELDS_MAX ? n : STREAM_FIELDS_MAX;
     json_t *fields = json_array();
@@ -297,7 +297,7 @@ static const struct browser_type {
 
 /* A page that is addressed by position requests one more item or byte than it shows. That reveals
  * whether another page follows. */
-static void ask_for_page(struct console_request *request, struct slice key)
+static void ask_for_page(struct console_request *request, struct loom_slice key)
 {
     const struct browser_type *type = request->browser.type;
     const char *cursor = request->browser.cursor;
@@ -312,9 +312,9 @@ static void ask_for_page(struct console_request *request, struct slice key)
         ASK(request, WORD(type->page_command), key, WORD(first), WORD("+"), WORD("COUNT"),
             number_word(last, count + 1));
     } else if (console_number(request, "cursor", 0, INT64_MAX / 2, &request->browser.offset)) {
-        const struct slice argv[] = {WORD(type->page_command), key, WORD(cursor),
-                                     number_word(last, request->browser.offset + count),
-                                     WORD(type->option != NULL ? type->option : "")};
+        const struct loom_slice argv[] = {WORD(type->page_command), key, WORD(cursor),
+                                          number_word(last, request->browser.offset + count),
+                                          WORD(type->option != NULL ? type->option : "")};
 
         console_ask(request, type->option != NULL ? 5 : 4, argv);
     }
@@ -327,11 +327,11 @@ static bool emit_page_items(struct console_request *request, struct reply_token 
     const struct browser_type *type = request->browser.type;
 
     if (type->paging == PAGING_BYTES) {
-        size_t bytes = page.text.bytes < STRING_PAGE_BYTES ? page.text.bytes : STRING_PAGE_BYTES;
+        size_t bytes = page.text.len < STRING_PAGE_BYTES ? page.text.len : STRING_PAGE_BYTES;
 
-        json_push(items, JSON_OF({"value", json_of_bytes(slice_of(page.text.at, bytes))}));
+        json_push(items, JSON_OF({"value", json_of_bytes(slice_of(page.text.data, bytes))}));
         request->browser.offset += bytes;
-        return bytes < page.text.bytes;
+        return bytes < page.text.len;
     }
     if (type->paging == PAGING_SCAN) {
         keep_cursor(request, reply_read(&request->replies).text);
@@ -359,7 +359,7 @@ static bool emit_page_items(struct console_request *request, struct reply_token 
 static void emit_value(struct console_request *request)
 {
     const struct browser_type *type = request->browser.type;
-    struct slice key = form_get(&request->form, "key", ""), cursor = WORD("0");
+    struct loom_slice key = form_get(&request->form, "key", ""), cursor = WORD("0");
     struct reply_token length = {.text = WORD("")}, page;
     char digits[NUMBER_BYTES];
 
@@ -379,7 +379,7 @@ static void emit_value(struct console_request *request)
 static void on_type_known(struct console_request *request)
 {
     const struct browser_type *type = browser_types;
-    struct slice key = form_get(&request->form, "key", "");
+    struct loom_slice key = form_get(&request->form, "key", "");
     struct reply_token name;
 
     if (!take_selection(request) || !console_take_reply(request, &name) ||
@@ -409,7 +409,7 @@ static void on_type_known(struct console_request *request)
 
 void console_get_key(struct console_request *request)
 {
-    struct slice key;
+    struct loom_slice key;
 
     form_unescape(&request->form, "key");
     if (!console_required(request, "key", &key) || !begin_browsing(request)) return;

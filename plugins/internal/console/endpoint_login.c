@@ -2,11 +2,11 @@
 #include "plugins/internal/acl/acl.h"
 #include "plugins/internal/console/console.h"
 
-static struct slice login_user_name(const struct console_request *request)
+static struct loom_slice login_user_name(const struct console_request *request)
 {
-    struct slice name = form_get(&request->form, "user", "");
+    struct loom_slice name = form_get(&request->form, "user", "");
 
-    return name.bytes > 0 ? name : USER_DEFAULT;
+    return name.len > 0 ? name : USER_DEFAULT;
 }
 
 /* refuse_open_user() returns true after calling console_fail(). */

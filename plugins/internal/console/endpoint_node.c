@@ -44,7 +44,7 @@ struct diagnosis {
 };
 
 static void add_finding(struct diagnosis *diagnosis, const char *level, const char *source,
-                        struct slice text)
+                        struct loom_slice text)
 {
     json_push(&diagnosis->findings,
               JSON_OF({"level", json_of_string(level)}, {"source", json_of_string(source)},
@@ -75,19 +75,20 @@ static void add_health_findings(struct diagnosis *diagnosis)
 
 /* add_memory_findings() reads the reply of MEMORY DOCTOR, in which a finding is a line that begins
  * with " * ". */
-static void add_memory_findings(struct diagnosis *diagnosis, struct slice text)
+static void add_memory_findings(struct diagnosis *diagnosis, struct loom_slice text)
 {
-    while (text.bytes > 0) {
-        const char *newline = memchr(text.at, '\n', text.bytes);
-        struct slice line = slice_of(text.at, newline ? (size_t)(newline - text.at) : text.bytes);
-        size_t n = line.bytes + (newline != NULL);
+    while (text.len > 0) {
+        const char *newline = memchr(text.data, '\n', text.len);
+        struct loom_slice line =
+            slice_of(text.data, newline ? (size_t)(newline - text.data) : text.len);
+        size_t n = line.len + (newline != NULL);
 
-        text = slice_of(text.at + n, text.bytes - n);
+        text = slice_of(text.data + n, text.len - n);
         if (slice_take(&line, " * ")) add_finding(diagnosis, "note", "memory", line);
     }
 }
 
-static void add_cluster_finding(struct diagnosis *diagnosis, struct slice line)
+static void add_cluster_finding(struct diagnosis *diagnosis, struct loom_slice line)
 {
     if (slice_take(&line, "bad ")) add_finding(diagnosis, "bad", "cluster", line);
     else if (slice_take(&line, "warn ")) add_finding(diagnosis, "warn", "cluster", line);
@@ -103,7 +104,7 @@ static void emit_findings(struct console_request *request)
     diagnosis.findings = json_array();
     add_health_findings(&diagnosis);
     /* The replies of the two doctors differ in their type. */
-    while (request->replies.bytes > 0) {
+    while (request->replies.len > 0) {
         token = reply_read(&request->replies);
         if (token.type == '-') add_finding(&diagnosis, "warn", "node", token.text);
         else if (token.type != '*') add_memory_findings(&diagnosis, reply_token_text(token));
@@ -160,7 +161,7 @@ void console_get_top(struct console_request *request)
     if (!console_number(request, "count", 1, 100, &count) ||
         !console_number(request, "local", 0, 1, &is_local))
         return;
-    struct slice n = slice_of(digits, bytes_from_u64(digits, count));
+    struct loom_slice n = slice_of(digits, bytes_from_u64(digits, count));
 
     if (is_local) ASK(request, WORD("LOOM.TOP"), WORD("LOCAL"), WORD("COUNT"), n);
     else ASK(request, WORD("LOOM.TOP"), WORD("COUNT"), n);

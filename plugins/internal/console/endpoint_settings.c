@@ -17,12 +17,12 @@ static void add_policy_files(struct text *policies, const char *directory, uint3
     int n = scandir(directory, &files, NULL, alphasort);
 
     for (int i = 0; i < n; i++) {
-        struct slice name = WORD(files[i]->d_name);
-        bool is_policy = slice_take(&name, "eviction_") && name.bytes > 3 &&
-                         strcmp(name.at + name.bytes - 3, ".so") == 0;
+        struct loom_slice name = WORD(files[i]->d_name);
+        bool is_policy = slice_take(&name, "eviction_") && name.len > 3 &&
+                         strcmp(name.data + name.len - 3, ".so") == 0;
 
         if (is_policy && (*n_found)++ < POLICIES_MAX) {
-            text_add_bytes(policies, name.at, name.bytes - 3);
+            text_add_bytes(policies, name.data, name.len - 3);
             text_add_bytes(policies, "", 1);
         }
         free(files[i]);
@@ -46,18 +46,18 @@ void console_find_policies(struct console *console)
 
 static int compare_policies(const void *a, const void *b)
 {
-    return slice_compare_nocase(*(const struct slice *)a, *(const struct slice *)b);
+    return slice_compare_nocase(*(const struct loom_slice *)a, *(const struct loom_slice *)b);
 }
 
 /* take_loaded_policy() removes one map of PLUGIN LIST. It returns the plugin's name if the plugin
  * is an eviction policy, and otherwise an empty slice. */
-static struct slice take_loaded_policy(struct slice *replies)
+static struct loom_slice take_loaded_policy(struct loom_slice *replies)
 {
-    struct slice name = WORD("");
+    struct loom_slice name = WORD("");
     bool is_policy = false;
 
     for (uint64_t n = reply_read(replies).n_elements; n >= 2; n -= 2) {
-        struct slice field = reply_read(replies).text, value = reply_read(replies).text;
+        struct loom_slice field = reply_read(replies).text, value = reply_read(replies).text;
 
         if (slice_equal_text(field, "name")) name = value;
         if (slice_equal_text(field, "kind")) is_policy = slice_equal_text(value, "eviction");
@@ -68,18 +68,18 @@ static struct slice take_loaded_policy(struct slice *replies)
 static void emit_policies(struct console_request *request)
 {
     const struct text *files = &request->console->policies;
-    struct slice names[2 * POLICIES_MAX + 1];
+    struct loom_slice names[2 * POLICIES_MAX + 1];
     char current[CONFIG_POLICY_BYTES];
     struct reply_token list;
     size_t n = 0;
 
     if (!console_take_reply(request, &list)) return;
-    for (size_t at = 0; !files->failed && at < files->used; at += names[n++].bytes + 1)
+    for (size_t at = 0; !files->failed && at < files->used; at += names[n++].len + 1)
         names[n] = WORD(files->at + at);
     if (command_find(WORD("loom.advisor")) != NULL) names[n++] = WORD("auto");
     for (uint64_t i = 0; i < list.n_elements && n < sizeof names / sizeof *names; i++) {
         names[n] = take_loaded_policy(&request->replies);
-        n += names[n].bytes > 0;
+        n += names[n].len > 0;
     }
     qsort(names, n, sizeof *names, compare_policies);
     json_t *policies = json_array();
@@ -100,7 +100,7 @@ void console_get_policies(struct console_request *request)
 
 void console_post_policy(struct console_request *request)
 {
-    struct slice name;
+    struct loom_slice name;
 
     if (!console_required(request, "name", &name)) return;
     ASK(request, WORD("PLUGIN"), WORD("SWAP"), WORD("eviction"), name, WORD("CLUSTER"));
@@ -113,21 +113,21 @@ void console_post_policy(struct console_request *request)
  * plugins.path, so it is not among the figures. */
 static json_t *emit_listed_plugin(struct console_request *request)
 {
-    struct slice *replies = &request->replies;
+    struct loom_slice *replies = &request->replies;
     json_t *plugin = json_object();
 
     for (uint64_t n = reply_read(replies).n_elements; n >= 2; n -= 2) {
-        struct slice field = reply_read(replies).text;
+        struct loom_slice field = reply_read(replies).text;
 
         if (request->access == CONSOLE_FULL || !slice_equal_text(field, "file")) {
             json_put_named(&plugin, field, emit_reply(replies));
             continue;
         }
-        struct slice path = reply_read(replies).text;
-        size_t start = path.bytes;
+        struct loom_slice path = reply_read(replies).text;
+        size_t start = path.len;
 
-        while (start > 0 && path.at[start - 1] != '/') start--;
-        json_put(&plugin, "file", json_of_text(slice_of(path.at + start, path.bytes - start)));
+        while (start > 0 && path.data[start - 1] != '/') start--;
+        json_put(&plugin, "file", json_of_text(slice_of(path.data + start, path.len - start)));
     }
     return plugin;
 }
@@ -156,7 +156,7 @@ static void emit_plugin(struct console_request *request)
 
 void console_get_plugin(struct console_request *request)
 {
-    struct slice name;
+    struct loom_slice name;
 
     if (!console_required(request, "name", &name)) return;
     ASK(request, WORD("PLUGIN"), WORD("INFO"), name);
@@ -165,11 +165,12 @@ void console_get_plugin(struct console_request *request)
 
 /* ---- settings -------------------------------------------------------------------------------- */
 
-static const struct config_def *find_in_table(const struct config_table *table, struct slice name)
+static const struct config_def *find_in_table(const struct config_table *table,
+                                              struct loom_slice name)
 {
     if (table == NULL) return NULL;
     for (const struct config_def *def = table->defs; def->section != NULL; def++) {
-        struct slice rest = name;
+        struct loom_slice rest = name;
 
         if (slice_take(&rest, def->section) && slice_take(&rest, ".") &&
             slice_equal_text(rest, def->option.key))
@@ -180,7 +181,7 @@ static const struct config_def *find_in_table(const struct config_table *table, 
 
 /* find_setting() returns NULL for an option of a public plugin. It searches the constant tables,
  * because config_find() needs the lock of the configuration. */
-static const struct config_def *find_setting(struct slice name)
+static const struct config_def *find_setting(struct loom_slice name)
 {
     const struct config_def *def = find_in_table(&config_core_table, name);
 
@@ -189,7 +190,7 @@ static const struct config_def *find_setting(struct slice name)
     return def;
 }
 
-static json_t *emit_setting(struct slice name, struct slice value)
+static json_t *emit_setting(struct loom_slice name, struct loom_slice value)
 {
     static const struct config_def plugin_option = {.option = {.default_value = "", .help = ""}};
     const struct config_def *found = find_setting(name), *def = found ? found : &plugin_option;
@@ -215,7 +216,7 @@ static void emit_settings(struct console_request *request)
     json_t *settings = json_array();
 
     for (uint64_t i = 0; i < map.n_elements; i += 2) {
-        struct slice name = reply_read(&request->replies).text;
+        struct loom_slice name = reply_read(&request->replies).text;
 
         json_push(&settings, emit_setting(name, reply_read(&request->replies).text));
     }
@@ -231,7 +232,7 @@ void console_get_settings(struct console_request *request)
 
 void console_post_setting(struct console_request *request)
 {
-    struct slice name, value;
+    struct loom_slice name, value;
 
     if (!console_required(request, "name", &name) || !console_required(request, "value", &value))
         return;

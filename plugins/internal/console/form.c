@@ -8,50 +8,50 @@ static int form_digit(char c)
 }
 
 /* form_byte() returns the value of two hexadecimal digits at offset i, or -1. */
-static int form_byte(struct slice text, size_t i)
+static int form_byte(struct loom_slice text, size_t i)
 {
-    if (i + 2 > text.bytes || form_digit(text.at[i]) < 0 || form_digit(text.at[i + 1]) < 0)
+    if (i + 2 > text.len || form_digit(text.data[i]) < 0 || form_digit(text.data[i + 1]) < 0)
         return -1;
-    return form_digit(text.at[i]) * 16 + form_digit(text.at[i + 1]);
+    return form_digit(text.data[i]) * 16 + form_digit(text.data[i + 1]);
 }
 
 /* form_cut() removes and returns the part of *rest before `mark`, and removes the mark too. */
-static struct slice form_cut(struct slice *rest, char mark)
+static struct loom_slice form_cut(struct loom_slice *rest, char mark)
 {
-    const char *found = rest->bytes > 0 ? memchr(rest->at, mark, rest->bytes) : NULL;
-    struct slice part = slice_of(rest->at, found ? (size_t)(found - rest->at) : rest->bytes);
-    size_t n = part.bytes + (found != NULL);
+    const char *found = rest->len > 0 ? memchr(rest->data, mark, rest->len) : NULL;
+    struct loom_slice part = slice_of(rest->data, found ? (size_t)(found - rest->data) : rest->len);
+    size_t n = part.len + (found != NULL);
 
-    *rest = slice_of(rest->at + n, rest->bytes - n);
+    *rest = slice_of(rest->data + n, rest->len - n);
     return part;
 }
 
-static bool form_decode(struct slice text, char **to, struct slice *ret)
+static bool form_decode(struct loom_slice text, char **to, struct loom_slice *ret)
 {
     char *start = *to;
 
-    for (size_t i = 0; i < text.bytes; i++) {
-        int c = text.at[i] == '%' ? form_byte(text, i + 1) : (unsigned char)text.at[i];
+    for (size_t i = 0; i < text.len; i++) {
+        int c = text.data[i] == '%' ? form_byte(text, i + 1) : (unsigned char)text.data[i];
 
         if (c < 0) return false;
-        *(*to)++ = text.at[i] == '+' ? ' ' : (char)c;
-        if (text.at[i] == '%') i += 2;
+        *(*to)++ = text.data[i] == '+' ? ' ' : (char)c;
+        if (text.data[i] == '%') i += 2;
     }
     *ret = slice_of(start, (size_t)(*to - start));
     return true;
 }
 
-bool form_parse(struct slice text, struct form *ret)
+bool form_parse(struct loom_slice text, struct form *ret)
 {
     char *to = ret->decoded;
 
     ret->n = 0;
-    if (text.bytes > sizeof ret->decoded) return false;
-    while (text.bytes > 0) {
-        struct slice value = form_cut(&text, '&'), name = form_cut(&value, '=');
+    if (text.len > sizeof ret->decoded) return false;
+    while (text.len > 0) {
+        struct loom_slice value = form_cut(&text, '&'), name = form_cut(&value, '=');
         struct form_field field;
 
-        if (name.bytes == 0) continue;
+        if (name.len == 0) continue;
         if (ret->n == FORM_FIELDS_MAX || !form_decode(name, &to, &field.name) ||
             !form_decode(value, &to, &field.value))
             return false;
@@ -62,28 +62,28 @@ bool form_parse(struct slice text, struct form *ret)
     return true;
 }
 
-struct slice form_get(const struct form *form, const char *name, const char *preset)
+struct loom_slice form_get(const struct form *form, const char *name, const char *preset)
 {
     for (uint32_t i = 0; i < form->n; i++)
         if (slice_equal_text(form->fields[i].name, name)) return form->fields[i].value;
-    return preset != NULL ? slice_of_text(preset) : (struct slice){0};
+    return preset != NULL ? slice_of_text(preset) : (struct loom_slice){0};
 }
 
 void form_unescape(struct form *form, const char *name)
 {
     for (struct form_field *field = form->fields; field < form->fields + form->n; field++) {
         if (!slice_equal_text(field->name, name)) continue;
-        struct slice text = field->value;
-        char *to = form->decoded + (text.at - form->decoded);
+        struct loom_slice text = field->value;
+        char *to = form->decoded + (text.data - form->decoded);
         size_t n = 0;
 
-        for (size_t i = 0; i < text.bytes; i++) {
-            bool is_escape = text.at[i] == '\\' && i + 1 < text.bytes && text.at[i + 1] == 'x';
+        for (size_t i = 0; i < text.len; i++) {
+            bool is_escape = text.data[i] == '\\' && i + 1 < text.len && text.data[i + 1] == 'x';
             int c = is_escape ? form_byte(text, i + 2) : -1;
 
-            to[n++] = c < 0 ? text.at[i] : (char)c;
+            to[n++] = c < 0 ? text.data[i] : (char)c;
             if (c >= 0) i += 3;
         }
-        field->value.bytes = n;
+        field->value.len = n;
     }
 }

@@ -109,7 +109,7 @@ void history_ring_tick(struct history_ring *history)
         [COLUMN_EVICTIONS] = (double)growth(last->store.evictions, now.store.evictions) / seconds,
         [COLUMN_EXPIRATIONS] = (double)growth(last->store.expired, now.store.expired) / seconds,
         [COLUMN_KEYS] = (double)now.store.n_items,
-        [COLUMN_CLIENTS] = METRIC_READ(history->server->n_clients)};
+        [COLUMN_CLIENTS] = LOAD_RELAXED(history->server->n_clients)};
 
     compute_latency(&last->latency, &now.latency, point);
     history->last = now;
@@ -123,7 +123,7 @@ void history_ring_tick(struct history_ring *history)
 static json_t *emit_current_figures(const struct history_ring *history)
 {
     const struct server *server = history->server;
-    uint64_t n_clients = METRIC_READ(server->n_clients);
+    uint64_t n_clients = LOAD_RELAXED(server->n_clients);
     struct partition_stats stats;
 
     store_stats(server->store, &stats);

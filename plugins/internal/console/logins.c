@@ -38,7 +38,7 @@ struct console_login *logins_add(struct console_logins *logins, struct user *use
     return login;
 }
 
-struct console_login *logins_find(struct console_logins *logins, struct slice token,
+struct console_login *logins_find(struct console_logins *logins, struct loom_slice token,
                                   uint32_t timeout_ms)
 {
     uint64_t now_ns = clock_monotonic_ns();
@@ -46,7 +46,7 @@ struct console_login *logins_find(struct console_logins *logins, struct slice to
     for (size_t i = 0; logins->all != NULL && i < LOGINS_MAX; i++) {
         struct console_login *login = &logins->all[i];
 
-        if (METRIC_READ(login->watch.is_revoked) ||
+        if (LOAD_RELAXED(login->watch.is_revoked) ||
             (now_ns - login->used_ns) / 1000000 >= timeout_ms)
             logins_end(logins, login);
         if (login->watch.user == NULL ||

@@ -27,7 +27,7 @@ struct console_logins {
 struct console_login *logins_add(struct console_logins *logins, struct user *user);
 /* logins_find() returns the session with this token and marks it as used. It returns NULL if there
  * is none, if the session has been unused for timeout_ms, or if its watch was revoked. */
-struct console_login *logins_find(struct console_logins *logins, struct slice token,
+struct console_login *logins_find(struct console_logins *logins, struct loom_slice token,
                                   uint32_t timeout_ms);
 void logins_end(struct console_logins *logins, struct console_login *login);
 void logins_free(struct console_logins *logins);

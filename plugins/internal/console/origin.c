@@ -29,13 +29,13 @@ static bool is_listed_host(const char *host, const char *names)
 enum origin_host origin_check_host(const struct http_request *request, const char *names)
 {
     char host[HOST_BYTES] = "";
-    struct slice value;
+    struct loom_slice value;
     struct in6_addr six;
     uint8_t four[4];
 
-    if (http_header(request, "host", &value) != 1 || value.bytes >= sizeof host)
+    if (http_header(request, "host", &value) != 1 || value.len >= sizeof host)
         return ORIGIN_HOST_UNKNOWN;
-    memcpy(host, value.at, value.bytes);
+    memcpy(host, value.data, value.len);
     bool is_v6 = *host == '[';
     char *end = host + strcspn(host, is_v6 ? "]" : ":");
 
@@ -52,7 +52,7 @@ enum origin_host origin_check_host(const struct http_request *request, const cha
 
 bool origin_is_same_site(const struct http_request *request)
 {
-    struct slice host, value;
+    struct loom_slice host, value;
     unsigned n = http_header(request, "sec-fetch-site", &value);
     bool is_cross_site = n == 1 && !slice_is(value, "same-origin") && !slice_is(value, "none");
 
@@ -67,7 +67,7 @@ bool origin_is_same_site(const struct http_request *request)
 }
 
 /* address_bytes() returns the 4 or 16 bytes of an IP address. */
-static struct slice address_bytes(const struct sockaddr_storage *address)
+static struct loom_slice address_bytes(const struct sockaddr_storage *address)
 {
     const struct in6_addr *six = &((const struct sockaddr_in6 *)(const void *)address)->sin6_addr;
 
@@ -81,18 +81,18 @@ bool origin_is_loopback(const struct http_request *request, const struct sockadd
     static const char *const proxy_headers[] = {"forwarded",        "x-forwarded-for",
                                                 "x-forwarded-host", "x-forwarded-proto",
                                                 "x-real-ip",        "via"};
-    struct slice address = address_bytes(peer), value;
+    struct loom_slice address = address_bytes(peer), value;
 
     for (size_t i = 0; i < sizeof proxy_headers / sizeof *proxy_headers; i++)
         if (http_header(request, proxy_headers[i], &value) > 0) return false;
     if (origin_check_host(request, "") != ORIGIN_HOST_LOOPBACK) return false;
-    return address.bytes == 4 ? *address.at == 127
-                              : slice_equal(address, slice_of(&in6addr_loopback, 16));
+    return address.len == 4 ? *address.data == 127
+                            : slice_equal(address, slice_of(&in6addr_loopback, 16));
 }
 
 bool origin_same_address(const struct sockaddr_storage *a, const struct sockaddr_storage *b)
 {
-    struct slice x = address_bytes(a), y = address_bytes(b);
+    struct loom_slice x = address_bytes(a), y = address_bytes(b);
 
-    return x.bytes == y.bytes && memcmp(x.at, y.at, x.bytes < 8 ? x.bytes : 8) == 0;
+    return x.len == y.len && memcmp(x.data, y.data, x.len < 8 ? x.len : 8) == 0;
 }

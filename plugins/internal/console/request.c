@@ -6,12 +6,12 @@
 
 #define MESSAGE_BYTES 1024
 
-void console_ask(struct console_request *request, uint32_t argc, const struct slice *argv)
+void console_ask(struct console_request *request, uint32_t argc, const struct loom_slice *argv)
 {
     text_add(&request->commands, "*%u\r\n", argc);
     for (uint32_t i = 0; i < argc; i++) {
-        text_add(&request->commands, "$%zu\r\n", argv[i].bytes);
-        text_add_bytes(&request->commands, argv[i].at, argv[i].bytes);
+        text_add(&request->commands, "$%zu\r\n", argv[i].len);
+        text_add_bytes(&request->commands, argv[i].data, argv[i].len);
         text_add_bytes(&request->commands, "\r\n", 2);
     }
     request->n_commands++;
@@ -53,14 +53,14 @@ bool console_check_reply(struct console_request *request)
                   {"ERR ", 400, "refused"},
                   {"WRONGTYPE ", 400, "refused"},
                   {"", 503, "unavailable"}};
-    struct slice rest = request->replies;
+    struct loom_slice rest = request->replies;
     struct reply_token token = reply_read(&rest);
     size_t i = 0;
 
     if (token.type != '-') return true;
     for (rest = token.text; !slice_take(&rest, errors[i].prefix);) i++;
-    console_fail(request, errors[i].status, errors[i].code, "%.*s", (int)token.text.bytes,
-                 token.text.at);
+    console_fail(request, errors[i].status, errors[i].code, "%.*s", (int)token.text.len,
+                 token.text.data);
     return false;
 }
 
@@ -77,20 +77,20 @@ void console_confirm(struct console_request *request)
     if (console_check_reply(request)) request->body = JSON_OF({"ok", json_true()});
 }
 
-bool console_required(struct console_request *request, const char *name, struct slice *ret)
+bool console_required(struct console_request *request, const char *name, struct loom_slice *ret)
 {
     *ret = form_get(&request->form, name, NULL);
-    if (ret->at == NULL)
+    if (ret->data == NULL)
         console_fail(request, 400, "bad_request", "missing parameter: %s is required", name);
-    return ret->at != NULL;
+    return ret->data != NULL;
 }
 
 bool console_number(struct console_request *request, const char *name, uint64_t min, uint64_t max,
                     uint64_t *value)
 {
-    struct slice text = form_get(&request->form, name, "");
+    struct loom_slice text = form_get(&request->form, name, "");
 
-    if (text.bytes == 0) return true;
+    if (text.len == 0) return true;
     if (bytes_to_u64(text, value) && *value >= min && *value <= max) return true;
     console_fail(request, 400, "bad_request",
                  "invalid parameter %s: expected a whole number from %" PRIu64 " to %" PRIu64, name,

@@ -46,20 +46,20 @@ static const struct console_endpoint endpoints[] = {
 
 /* ---- the session ----------------------------------------------------------------------------- */
 
-static uint32_t split_command(const char *text, struct slice argv[COMMAND_WORDS_MAX])
+static uint32_t split_command(const char *text, struct loom_slice argv[COMMAND_WORDS_MAX])
 {
     uint32_t argc = 0;
 
     for (; *text != '\0'; text += *text == ' ') {
         argv[argc] = slice_of(text, strcspn(text, " "));
-        text += argv[argc++].bytes;
+        text += argv[argc++].len;
     }
     return argc;
 }
 
 static bool endpoint_exists(const struct server *server, const struct console_endpoint *endpoint)
 {
-    struct slice argv[COMMAND_WORDS_MAX];
+    struct loom_slice argv[COMMAND_WORDS_MAX];
 
     if (endpoint->start == console_get_cluster && server->cluster == NULL) return false;
     return endpoint->command == NULL ||
@@ -69,7 +69,7 @@ static bool endpoint_exists(const struct server *server, const struct console_en
 static bool may_run_endpoint(const struct console_request *request,
                              const struct console_endpoint *endpoint)
 {
-    struct slice argv[COMMAND_WORDS_MAX];
+    struct loom_slice argv[COMMAND_WORDS_MAX];
 
     return endpoint->command == NULL ||
            console_may_run(request, split_command(endpoint->command, argv), argv);
@@ -92,7 +92,7 @@ static void console_get_session(struct console_request *request)
         {"version", json_of_u64(CONSOLE_API_VERSION)},
         {"access", json_of_string(access_names[request->access])},
         {"user", request->user != NULL ? json_of_text(user_name(request->user)) : json_null()},
-        {"logged_in", json_boolean(request->token.bytes > 0)},
+        {"logged_in", json_boolean(request->token.len > 0)},
         {"node", json_of_string(server->config->node.id)},
         {"server_version", json_of_string(LOOM_VERSION)},
         {"cluster", json_boolean(server->cluster != NULL)}, {"databases", json_of_u64(STORE_DBS)},
@@ -127,7 +127,7 @@ static bool identify_user(struct console_request *request)
 {
     const struct httpd_exchange *exchange = request->exchange;
     struct console *console = request->console;
-    struct slice token;
+    struct loom_slice token;
 
     request->may_be_open =
         console->config->allow_open || origin_is_loopback(&exchange->request, &exchange->peer);
@@ -187,7 +187,7 @@ static bool admit_transport(struct console_request *request)
     return request->status == 0;
 }
 
-static void start_endpoint(struct console_request *request, struct slice name)
+static void start_endpoint(struct console_request *request, struct loom_slice name)
 {
     const struct http_request *http = &request->exchange->request;
     const struct console_endpoint *endpoint = endpoints;
@@ -244,7 +244,7 @@ static const char *file_content_type(const char *name)
 }
 
 /* serve_file() returns true if it has responded. */
-static bool serve_file(struct console_request *request, struct slice path)
+static bool serve_file(struct console_request *request, struct loom_slice path)
 {
     const struct monitoring_api *monitoring = request->console->monitoring;
     const struct console_file *file = console_files;
@@ -256,7 +256,7 @@ static bool serve_file(struct console_request *request, struct slice path)
         return true;
     }
     while (file->name != NULL &&
-           !slice_equal_text(path.bytes > 0 ? path : WORD("index.html"), file->name))
+           !slice_equal_text(path.len > 0 ? path : WORD("index.html"), file->name))
         file++;
     if (is_post || file->name == NULL) {
         console_fail(request, 404, "not_found", "unknown path: the console is at /ui/");
@@ -296,7 +296,7 @@ static void on_channel_ready(void *arg)
 
 static void send_commands(struct console_request *request)
 {
-    bool has_user = !request->is_login && (request->token.bytes > 0 || request->by_certificate);
+    bool has_user = !request->is_login && (request->token.len > 0 || request->by_certificate);
     const struct channel_settings settings = {.server = request->server,
                                               .peer = &request->exchange->peer,
                                               .user = has_user ? request->user : NULL,
@@ -308,7 +308,7 @@ static void send_commands(struct console_request *request)
                                               .arg = request};
 
     /* The shutdown waits for all connections to close, so it must not get new connections. */
-    if (METRIC_READ(request->server->stopping)) {
+    if (LOAD_RELAXED(request->server->stopping)) {
         console_fail(request, 503, "unavailable", "the node is shutting down: use another node");
         return;
     }
@@ -350,7 +350,7 @@ static void respond_with_json(struct console_request *request)
         "{\"error\":{\"code\":\"unavailable\",\"message\":\"out of memory\"}}";
     struct text out = {0};
 
-    if (request->report.bytes > 0) text_add_bytes(&out, request->report.at, request->report.bytes);
+    if (request->report.len > 0) text_add_bytes(&out, request->report.data, request->report.len);
     else if (request->status == 0) json_write(json_incref(request->body), &out);
     if (out.used > CONSOLE_RESPONSE_BYTES)
         console_fail(request, 502, "too_large",
@@ -373,7 +373,7 @@ void console_handle(void *arg, struct httpd_exchange *exchange)
 {
     struct console *console = arg;
     struct console_request *request = exchange->state;
-    struct slice path = exchange->request.path;
+    struct loom_slice path = exchange->request.path;
     bool is_answered = false;
 
     if (request != NULL) {

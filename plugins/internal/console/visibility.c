@@ -18,7 +18,7 @@ bool console_refresh_user(struct console_request *request)
 
 /* limits_allow() treats NULL as the permissions that allow everything. */
 static bool limits_allow(const struct permissions *limits, uint8_t db, uint32_t argc,
-                         const struct slice *argv)
+                         const struct loom_slice *argv)
 {
     const struct command *def = command_resolve(argc, argv);
 
@@ -26,7 +26,8 @@ static bool limits_allow(const struct permissions *limits, uint8_t db, uint32_t 
            (limits == NULL || permissions_allow(limits, def, argc, argv, db, &(struct refusal){0}));
 }
 
-bool console_may_run(const struct console_request *request, uint32_t argc, const struct slice *argv)
+bool console_may_run(const struct console_request *request, uint32_t argc,
+                     const struct loom_slice *argv)
 {
     const struct command *def = command_resolve(argc, argv);
 
@@ -36,7 +37,7 @@ bool console_may_run(const struct console_request *request, uint32_t argc, const
     return limits_allow(request->user->limits, request->browser.db, argc, argv);
 }
 
-static bool selector_allows_reading(struct selector *selector, uint8_t db, struct slice key)
+static bool selector_allows_reading(struct selector *selector, uint8_t db, struct loom_slice key)
 {
     static const struct {
         const char *name;
@@ -48,7 +49,7 @@ static bool selector_allows_reading(struct selector *selector, uint8_t db, struc
     const struct permissions one = {.n_selectors = 1, .selectors = selector};
 
     for (size_t i = 0; i < sizeof readers / sizeof *readers; i++) {
-        const struct slice argv[] = {WORD(readers[i].name), key, WORD("0"), WORD("0")};
+        const struct loom_slice argv[] = {WORD(readers[i].name), key, WORD("0"), WORD("0")};
         const struct command *def = command_resolve(readers[i].argc, argv);
         struct refusal refusal = {0};
 
@@ -60,7 +61,7 @@ static bool selector_allows_reading(struct selector *selector, uint8_t db, struc
     return false;
 }
 
-bool console_may_read(const struct console_request *request, struct slice key)
+bool console_may_read(const struct console_request *request, struct loom_slice key)
 {
     const struct permissions *limits = request->user->limits;
 

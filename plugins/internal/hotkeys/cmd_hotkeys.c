@@ -44,7 +44,7 @@ static void answer_get(struct measurer *measurer, struct text *answer)
     measurer_read(measurer, &plan, &figures, &rows);
     pack_fields(&p, plan_fields, &plan);
     pack_fields(&p, figure_fields, &figures);
-    text_add_bytes(answer, head, packed(&p).bytes);
+    text_add_bytes(answer, head, packed(&p).len);
     if (rows.used > 0) text_add_bytes(answer, rows.at, rows.used);
     answer->failed |= rows.failed;
     text_free(&rows);
@@ -53,7 +53,7 @@ static void answer_get(struct measurer *measurer, struct text *answer)
 static bool is_measuring(struct measurer *measurer)
 {
     measurer_tick(measurer);
-    return METRIC_READ(measurer->is_active);
+    return LOAD_RELAXED(measurer->is_active);
 }
 
 void hotkeys_answer(struct server *server, enum question_kind kind, struct unpack *question,
@@ -90,7 +90,7 @@ static bool any_node_confirms(const struct survey *survey)
 
 static void finish_change(struct call *call, const struct survey *survey)
 {
-    enum question_kind kind = (uint8_t)survey->question.at[1];
+    enum question_kind kind = (uint8_t)survey->question.data[1];
     bool is_confirmed = any_node_confirms(survey);
     char next[QUESTION_BYTES];
 
@@ -99,9 +99,9 @@ static void finish_change(struct call *call, const struct survey *survey)
     } else if (kind == ASK_MAY_RESET && is_confirmed) {
         call_error(call, "hotkey tracking session in progress, stop tracking first");
     } else if (kind == ASK_MAY_START || kind == ASK_MAY_RESET) {
-        memcpy(next, survey->question.at, survey->question.bytes);
+        memcpy(next, survey->question.data, survey->question.len);
         next[1] = kind == ASK_MAY_START ? ASK_START : ASK_RESET;
-        survey_run(call, &hotkeys_module, slice_of(next, survey->question.bytes), false,
+        survey_run(call, &hotkeys_module, slice_of(next, survey->question.len), false,
                    finish_change);
     } else if (kind == ASK_START && !is_confirmed) {
         call_failed(call, LOOM_E_NOMEM);
@@ -125,7 +125,7 @@ static void ask_nodes(struct call *call, enum question_kind kind,
     survey_run(call, &hotkeys_module, packed(&p), false, finish);
 }
 
-static bool is_in_range(struct slice text, int64_t min, int64_t max, int64_t *ret)
+static bool is_in_range(struct loom_slice text, int64_t min, int64_t max, int64_t *ret)
 {
     return bytes_to_i64(text, ret) && *ret >= min && *ret <= max;
 }
@@ -179,7 +179,7 @@ static bool parse_slots(struct call *call, uint32_t *at, struct measurement_plan
 static bool parse_option(struct call *call, uint32_t *at, struct measurement_plan *plan)
 {
     if (*at + 1 == call->argc) return call_syntax_error(call);
-    struct slice name = call->argv[*at], value = call->argv[*at + 1];
+    struct loom_slice name = call->argv[*at], value = call->argv[*at + 1];
     int64_t n;
 
     if (slice_is(name, "slots")) return parse_slots(call, at, plan);
@@ -342,7 +342,7 @@ static void reply_keys(struct reply *reply, struct measurement_sum *sum,
     reply_text(reply, metric == METRIC_CPU ? "by-cpu-time-us" : "by-net-bytes");
     reply_array(reply, 2 * n);
     for (size_t i = 0; i < n; i++) {
-        reply_bulk(reply, rows[i].name.start.at, rows[i].name.start.bytes);
+        reply_bulk(reply, rows[i].name.start.data, rows[i].name.start.len);
         reply_int(reply, in_reply_unit(metric, rows[i].rank < 9e18 ? (uint64_t)rows[i].rank : 0));
     }
 }

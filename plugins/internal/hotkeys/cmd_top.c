@@ -31,7 +31,7 @@ void top_answer(struct server *server, struct unpack *question, struct text *ans
     pack_u32(&p, status.age_ms);
     pack_u16(&p, status.permille);
     pack_bytes(&p, &input.led, sizeof input.led);
-    text_add_bytes(answer, head, packed(&p).bytes);
+    text_add_bytes(answer, head, packed(&p).len);
     traffic_pack(h->traffic, answer);
     sizes_pack(h->sizes, scope, input.now_ms, answer);
     pthread_mutex_unlock(&h->lock);
@@ -212,8 +212,8 @@ static struct top_row add_total(struct top_report *r, uint32_t n_partitions)
 static void finish_top(struct call *call, const struct survey *survey)
 {
     const struct server *server = server_of(call);
-    struct top_report r = {.scope = (uint8_t)survey->question.at[2],
-                           .count = (uint8_t)survey->question.at[3],
+    struct top_report r = {.scope = (uint8_t)survey->question.data[2],
+                           .count = (uint8_t)survey->question.data[3],
                            .window_ms = WINDOW_MIN_MS,
                            .is_complete = true};
     json_t *nodes = json_array();

@@ -56,7 +56,7 @@ static void update_times(struct measurement *c)
 static void set_active(struct measurer *measurer, bool is_active)
 {
     measurer->measurement->figures.is_active = is_active;
-    METRIC_SET(measurer->is_active, is_active);
+    STORE_RELAXED(measurer->is_active, is_active);
     server_enable_filter(measurer->server, &measurer_filter, is_active);
 }
 
@@ -127,7 +127,7 @@ void measurer_reset(struct measurer *measurer)
 
 void measurer_tick(struct measurer *measurer)
 {
-    if (!METRIC_READ(measurer->is_active)) return;
+    if (!LOAD_RELAXED(measurer->is_active)) return;
     lock_active(measurer);
     pthread_mutex_unlock(&measurer->lock);
 }
@@ -169,21 +169,21 @@ static uint64_t request_bytes(const struct call *call)
     uint64_t bytes = header_bytes(call->argc);
 
     for (uint32_t i = 0; i < call->argc; i++)
-        bytes += header_bytes(call->argv[i].bytes) + call->argv[i].bytes + 2;
+        bytes += header_bytes(call->argv[i].len) + call->argv[i].len + 2;
     return bytes;
 }
 
-static bool is_selected(const struct measurement_plan *plan, struct slice key)
+static bool is_selected(const struct measurement_plan *plan, struct loom_slice key)
 {
-    uint16_t slot = plan->has_slots ? hash_slot(key.at, key.bytes) : 0;
+    uint16_t slot = plan->has_slots ? hash_slot(key.data, key.len) : 0;
 
     return !plan->has_slots || (plan->slots[slot / 8] >> slot % 8 & 1);
 }
 
-static void add_key(struct measurement *c, struct slice key, uint8_t db,
+static void add_key(struct measurement *c, struct loom_slice key, uint8_t db,
                     const uint64_t shares[MEASUREMENT_METRICS])
 {
-    uint32_t id = sketch_id(hash_key(key.at, key.bytes, db, c->seed));
+    uint32_t id = sketch_id(hash_key(key.data, key.len, db, c->seed));
 
     for (uint32_t metric = 0; metric < MEASUREMENT_METRICS; metric++) {
         struct sketch *sketch = &c->sketches[metric];
@@ -216,7 +216,7 @@ void measurer_add(struct measurer *measurer, const struct call *call, uint8_t db
         uint64_t n_selected = 0;
 
         for (uint32_t i = 0; i < keys.n; i++) {
-            struct slice key = call->argv[key_positions_at(&keys, i)];
+            struct loom_slice key = call->argv[key_positions_at(&keys, i)];
 
             if (!is_selected(&c->plan, key)) continue;
             n_selected++;

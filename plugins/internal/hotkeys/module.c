@@ -65,7 +65,7 @@ struct sizes_input hotkeys_input(struct server *server)
 {
     struct sizes_input input = {.write_mark = traffic_write_mark(hotkeys_of(server)->traffic),
                                 .boot_ms = clock_boot_ms(),
-                                .now_ms = METRIC_READ(server->loops[0]->now_ms)};
+                                .now_ms = LOAD_RELAXED(server->loops[0]->now_ms)};
 
     for (uint32_t i = 0; i < store_n_partitions(server->store); i++)
         if (server->cluster == NULL ||
@@ -79,7 +79,8 @@ static void hotkeys_tick(struct server *server, uint64_t every_ms)
     struct hotkeys *h = hotkeys_of(server);
 
     measurer_tick(&h->measurer);
-    if (h->traffic == NULL || !METRIC_READ(server->serving) || pthread_mutex_trylock(&h->lock) != 0)
+    if (h->traffic == NULL || !LOAD_RELAXED(server->serving) ||
+        pthread_mutex_trylock(&h->lock) != 0)
         return;
     uint64_t boot_ms = clock_boot_ms();
 
@@ -92,7 +93,7 @@ static void hotkeys_tick(struct server *server, uint64_t every_ms)
     pthread_mutex_unlock(&h->lock);
 }
 
-static void hotkeys_surveyed(struct server *server, struct slice question, struct text *answer)
+static void hotkeys_surveyed(struct server *server, struct loom_slice question, struct text *answer)
 {
     struct unpack u = unpack_of(question);
     uint8_t format = unpack_u8(&u), kind = unpack_u8(&u);
@@ -121,7 +122,7 @@ const struct command_filter measurer_filter = {.after = hotkeys_measured};
 
 static void hotkeys_statistics(struct statistics_reader *f)
 {
-    STATISTIC(f, "hotkeys-tracking-active", METRIC_READ(hotkeys_of(f->server)->measurer.is_active),
+    STATISTIC(f, "hotkeys-tracking-active", LOAD_RELAXED(hotkeys_of(f->server)->measurer.is_active),
               GAUGE("loomcache_hotkeys_tracking",
                     "1 between HOTKEYS START and the end of the measurement, which slows commands "
                     "down, and otherwise 0."));

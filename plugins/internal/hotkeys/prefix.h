@@ -15,22 +15,23 @@ struct prefix_rule {
 
 /* prefix_of() returns the prefix, which is empty if the key's first PREFIX_BYTES_MAX bytes have no
  * separator. */
-static inline struct slice prefix_of(const struct prefix_rule *rule, struct slice key)
+static inline struct loom_slice prefix_of(const struct prefix_rule *rule, struct loom_slice key)
 {
-    size_t limit = key.bytes < PREFIX_BYTES_MAX ? key.bytes : PREFIX_BYTES_MAX, bytes = 0;
+    size_t limit = key.len < PREFIX_BYTES_MAX ? key.len : PREFIX_BYTES_MAX, bytes = 0;
     uint32_t n_left = rule->depth;
 
     for (size_t i = 0; i < limit; i++) {
-        if (!rule->is_separator[(uint8_t)key.at[i]]) continue;
+        if (!rule->is_separator[(uint8_t)key.data[i]]) continue;
         bytes = i + 1;
         if (--n_left == 0) break;
     }
-    return slice_of(key.at, bytes);
+    return slice_of(key.data, bytes);
 }
 
-static inline uint32_t prefix_id(const struct prefix_rule *rule, struct slice prefix, uint8_t db)
+static inline uint32_t prefix_id(const struct prefix_rule *rule, struct loom_slice prefix,
+                                 uint8_t db)
 {
-    return sketch_id(hash_key(prefix.at, prefix.bytes, db, rule->seed));
+    return sketch_id(hash_key(prefix.data, prefix.len, db, rule->seed));
 }
 
 #endif

@@ -10,19 +10,18 @@
 
 void row_pack(struct text *answer, const struct top_row *row)
 {
-    char *at =
-        text_extend(answer, 14 + row->name.start.bytes + row->type.bytes + sizeof row->values);
+    char *at = text_extend(answer, 14 + row->name.start.len + row->type.len + sizeof row->values);
 
     if (at == NULL) return;
     struct pack p = pack_into(at, (size_t)(answer->at + answer->used - at));
 
     pack_u8(&p, (uint8_t)row->list);
     pack_u8(&p, row->name.db);
-    pack_u16(&p, (uint16_t)row->name.start.bytes);
-    pack_bytes(&p, row->name.start.at, row->name.start.bytes);
+    pack_u16(&p, (uint16_t)row->name.start.len);
+    pack_bytes(&p, row->name.start.data, row->name.start.len);
     pack_u64(&p, row->name.long_id);
-    pack_u8(&p, (uint8_t)row->type.bytes);
-    pack_bytes(&p, row->type.at, row->type.bytes);
+    pack_u8(&p, (uint8_t)row->type.len);
+    pack_bytes(&p, row->type.data, row->type.len);
     pack_u8(&p, ROW_VALUES);
     pack_bytes(&p, row->values, sizeof row->values);
 }
@@ -79,13 +78,13 @@ void rows_keep_readable(struct text *rows, const struct permissions *permissions
 static int compare_row_names(const void *a, const void *b)
 {
     const struct top_row *x = a, *y = b;
-    struct slice s = x->name.start, t = y->name.start;
+    struct loom_slice s = x->name.start, t = y->name.start;
 
     if (x->list != y->list) return x->list < y->list ? -1 : 1;
-    int order = memcmp(s.at, t.at, s.bytes < t.bytes ? s.bytes : t.bytes);
+    int order = memcmp(s.data, t.data, s.len < t.len ? s.len : t.len);
 
     if (order != 0) return order;
-    if (s.bytes != t.bytes) return s.bytes < t.bytes ? -1 : 1;
+    if (s.len != t.len) return s.len < t.len ? -1 : 1;
     if (x->name.db != y->name.db) return x->name.db - y->name.db;
     return (x->name.long_id > y->name.long_id) - (x->name.long_id < y->name.long_id);
 }

@@ -30,7 +30,7 @@ enum row_value { ROW_HITS, ROW_MISSES, ROW_WRITES, ROW_KEYS, ROW_BYTES, ROW_ELEM
 struct top_row {
     enum row_list list;
     struct short_name name; /* The name and the type are borrowed. */
-    struct slice type;
+    struct loom_slice type;
     double values[ROW_VALUES]; /* ROW_ELEMENTS is the number plus one, or 0 if there is none. */
     double rank;               /* The value that rows_rank() has sorted by. */
 };

@@ -54,7 +54,7 @@ static uint64_t elements_of(loom_entry *e, uint64_t now_ms)
     const struct loom_type *type = value_type(e);
 
     if (type == NULL || type->count_elements == NULL || entry_is_offloaded(e)) return 0;
-    if (loom_entry_type(e) != LOOM_TYPE_OBJECT) {
+    if (entry_type(e) != ENTRY_TYPE_OBJECT) {
         struct stored_value value = entry_value(e);
 
         return 1 + type->count_elements(NULL, (struct loom_slice){value.at, value.bytes});
@@ -86,11 +86,11 @@ static void tally_entry(void *arg, loom_entry *e)
     struct sizes *s = arg;
     struct tally *tally = s->current;
     const struct partition *p = s->partition;
-    const struct loom_key key = entry_key(p, e);
+    const struct index_key key = entry_key(p, e);
 
     s->n_visited++;
     if (key.hash >> 32 < s->cursor) return; /* The index has shrunk, and repeats this key. */
-    struct slice prefix = prefix_of(s->rule, slice_of(key.at, key.bytes));
+    struct loom_slice prefix = prefix_of(s->rule, slice_of(key.at, key.bytes));
     uint64_t bytes = entry_charge(e), n_elements = elements_of(e, p->now_ms);
     uint32_t id = prefix_id(s->rule, prefix, key.db);
     struct sketch_row *row = sketch_increase(&tally->prefixes, id, (double)bytes);
@@ -121,12 +121,12 @@ static uint64_t data_mark(const struct sizes *s, const struct sizes_input *input
     *ret_n = 0;
     for (uint32_t i = 0, n = store_n_partitions(s->store); i < n; i++) {
         const struct partition_stats *stats = &store_partition(s->store, i)->stats;
-        const uint64_t parts[] = {METRIC_READ(stats->inserts), METRIC_READ(stats->overwrites),
-                                  METRIC_READ(stats->n_items), METRIC_READ(stats->used_bytes)};
+        const uint64_t parts[] = {LOAD_RELAXED(stats->inserts), LOAD_RELAXED(stats->overwrites),
+                                  LOAD_RELAXED(stats->n_items), LOAD_RELAXED(stats->used_bytes)};
 
         for (size_t k = 0; k < sizeof parts / sizeof *parts; k++)
             mark = (mark + parts[k]) * 0x9e3779b97f4a7c15u;
-        *ret_n += METRIC_READ(stats->n_items);
+        *ret_n += LOAD_RELAXED(stats->n_items);
     }
     return mark;
 }
@@ -161,7 +161,7 @@ static void advance_pass(struct sizes *s, const struct sizes_input *input, uint3
         struct partition *p = s->partition;
         uint32_t until = s->n_visited + LOCKED_KEYS;
 
-        if (METRIC_READ(p->stats.n_items) == 0) {
+        if (LOAD_RELAXED(p->stats.n_items) == 0) {
             s->cursor = 0;
         } else {
             partition_lock(p, input->now_ms);
@@ -240,7 +240,7 @@ static void pack_if_wanted(void *arg, loom_entry *e)
 {
     const struct big_key_search *search = arg;
     const struct partition *p = search->partition;
-    const struct loom_key key = entry_key(p, e);
+    const struct index_key key = entry_key(p, e);
 
     if (key.hash != search->hash) return;
     row_pack(

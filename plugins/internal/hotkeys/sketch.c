@@ -9,11 +9,11 @@
 
 #define NAME_STEP_BYTES 32u /* Names are allocated in multiples of this size. */
 
-struct short_name short_name_of(struct slice name, uint8_t db, size_t max_bytes)
+struct short_name short_name_of(struct loom_slice name, uint8_t db, size_t max_bytes)
 {
-    if (name.bytes <= max_bytes) return (struct short_name){name, 0, db};
-    return (struct short_name){slice_of(name.at, max_bytes),
-                               hash_key(name.at, name.bytes, 0, 0) | 1, db};
+    if (name.len <= max_bytes) return (struct short_name){name, 0, db};
+    return (struct short_name){slice_of(name.data, max_bytes),
+                               hash_key(name.data, name.len, 0, 0) | 1, db};
 }
 
 static uint32_t first_of_set(uint32_t id)
@@ -39,17 +39,17 @@ struct sketch_row *sketch_insert(struct sketch *sketch, uint32_t id, double weig
     for (uint32_t i = first + 1; i < first + SKETCH_WAYS; i++)
         if (sketch->weights[i] < sketch->weights[lightest]) lightest = i;
     struct sketch_row *row = &sketch->rows[lightest];
-    char *at = (char *)(uintptr_t)row->name.start.at;
+    char *at = (char *)(uintptr_t)row->name.start.data;
 
-    if (name.start.bytes >= row->capacity_bytes) {
-        size_t capacity = (name.start.bytes / NAME_STEP_BYTES + 1) * NAME_STEP_BYTES;
+    if (name.start.len >= row->capacity_bytes) {
+        size_t capacity = (name.start.len / NAME_STEP_BYTES + 1) * NAME_STEP_BYTES;
 
         if ((at = mem_realloc(MEM_METRIC, at, capacity)) == NULL) return NULL;
         row->capacity_bytes = capacity;
     }
-    if (name.start.bytes > 0) memcpy(at, name.start.at, name.start.bytes);
+    if (name.start.len > 0) memcpy(at, name.start.data, name.start.len);
     row->name = name;
-    row->name.start.at = at;
+    row->name.start.data = at;
     memset(row->values, 0, sizeof row->values);
     sketch->ids[lightest] = id;
     sketch->weights[lightest] += weight;
@@ -96,7 +96,7 @@ void sketch_free(struct sketch *sketch)
 {
     for (struct sketch_row *row = sketch->rows; row < sketch->rows + SKETCH_ROWS; row++) {
         if (row->capacity_bytes == 0) continue;
-        mem_free(MEM_METRIC, (void *)(uintptr_t)row->name.start.at);
+        mem_free(MEM_METRIC, (void *)(uintptr_t)row->name.start.data);
         *row = (struct sketch_row){0};
     }
     sketch_remove_all(sketch);

@@ -17,13 +17,13 @@
 
 /* A key or a prefix, of which only the beginning may be kept. */
 struct short_name {
-    struct slice start;
+    struct loom_slice start;
     /* 0 if `start` is the whole name. Otherwise a hash of the whole name, equal on all nodes. */
     uint64_t long_id;
     uint8_t db;
 };
 /* short_name_of() borrows the name, and keeps at most max_bytes of it. */
-struct short_name short_name_of(struct slice name, uint8_t db, size_t max_bytes);
+struct short_name short_name_of(struct loom_slice name, uint8_t db, size_t max_bytes);
 
 struct sketch_row {
     double values[SKETCH_VALUES]; /* The sketch's owner defines their meaning. */

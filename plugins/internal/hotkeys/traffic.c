@@ -74,7 +74,7 @@ static uint32_t n_skipped(const struct countdown_state *state, uint8_t countdown
     return state->key_id != 0 ? (uint32_t)(state->countdown - countdown) : 0;
 }
 
-static void credit_name(struct sketch *sketch, uint32_t id, struct slice name, uint8_t db,
+static void credit_name(struct sketch *sketch, uint32_t id, struct loom_slice name, uint8_t db,
                         enum access_kind kind, double n)
 {
     struct sketch_row *row = sketch_increase(sketch, id, n);
@@ -86,9 +86,9 @@ static void credit_name(struct sketch *sketch, uint32_t id, struct slice name, u
 /* record_sample() credits the accesses that ended the countdown, and makes the key the last
  * sample. It returns the number of accesses. */
 static uint32_t record_sample(struct traffic *t, struct countdown_state *state,
-                              const struct loom_key *key, enum access_kind kind)
+                              const struct index_key *key, enum access_kind kind)
 {
-    struct slice name = slice_of(key->at, key->bytes), prefix = prefix_of(t->rule, name);
+    struct loom_slice name = slice_of(key->at, key->bytes), prefix = prefix_of(t->rule, name);
     uint32_t id = sketch_id(key->hash), n = n_skipped(state, 1) + 1, n_own = n;
 
     if (id != state->key_id) {
@@ -129,7 +129,7 @@ static uint8_t restart_others(struct countdown_state *state, struct partition_tr
 
 /* on_counted() receives a sample. The first key of a bucket becomes its owner. Another key takes
  * over if it is sampled twice in a row, and the others have had more accesses than the owner. */
-static void on_counted(void *arg, struct partition *p, const struct loom_key *key,
+static void on_counted(void *arg, struct partition *p, const struct index_key *key,
                        enum access_kind kind)
 {
     struct traffic *t = arg;
@@ -153,7 +153,7 @@ static void on_counted(void *arg, struct partition *p, const struct loom_key *ke
     }
     if (kind == ACCESS_WRITE) METRIC_ADD(t->write_mark, 1);
     pthread_mutex_unlock(&t->lock);
-    METRIC_SET(own->is_active, true);
+    STORE_RELAXED(own->is_active, true);
     if (!is_owner) {
         b->countdowns[COUNTDOWN_OTHERS] = restart_others(others, own);
         return;
@@ -191,7 +191,7 @@ static void collect_partition(struct traffic *t, struct partition *p, uint64_t n
     pthread_mutex_unlock(&t->lock);
     own->n_earlier = own->n_accesses;
     own->n_accesses = 0;
-    METRIC_SET(own->is_active, false);
+    STORE_RELAXED(own->is_active, false);
     partition_unlock(p);
 }
 
@@ -235,7 +235,7 @@ uint32_t traffic_fold(struct traffic *t, uint64_t boot_ms, uint64_t now_ms)
     double recent_kept = decayed_ms(t, active_ms) / (double)active_ms;
 
     for (uint32_t i = 0; i < store_n_partitions(t->store); i++)
-        if (METRIC_READ(t->partitions[i].is_active))
+        if (LOAD_RELAXED(t->partitions[i].is_active))
             collect_partition(t, store_partition(t->store, i), now_ms);
     pthread_mutex_lock(&t->lock);
     if ((t->totals[0] + t->totals[1] + t->totals[2]) * kept < FORGOTTEN_COUNT)
@@ -253,7 +253,7 @@ void traffic_tick(struct traffic *t, uint64_t boot_ms, uint64_t now_ms)
     bool is_active = false;
 
     for (uint32_t i = 0, n = store_n_partitions(t->store); i < n && !is_active; i++)
-        is_active = METRIC_READ(t->partitions[i].is_active);
+        is_active = LOAD_RELAXED(t->partitions[i].is_active);
     if (!is_active) t->idle_until_ms = boot_ms;
     else if (boot_ms - t->idle_until_ms >= TRAFFIC_FOLD_MS) traffic_fold(t, boot_ms, now_ms);
 }
@@ -286,7 +286,7 @@ void traffic_pack(struct traffic *t, struct text *answer)
     row_pack(answer, &total);
 }
 
-uint64_t traffic_write_mark(const struct traffic *t) { return METRIC_READ(t->write_mark); }
+uint64_t traffic_write_mark(const struct traffic *t) { return LOAD_RELAXED(t->write_mark); }
 
 struct traffic *traffic_open(struct store *store, const struct prefix_rule *rule,
                              uint32_t half_life_ms, uint64_t boot_ms)

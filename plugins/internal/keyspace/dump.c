@@ -16,10 +16,10 @@
 
 /* ---- DUMP ----------------------------------------------------------------------------------- */
 
-static int reply_dump(struct call *call, struct slice value)
+static int reply_dump(struct call *call, struct loom_slice value)
 {
     size_t capacity = rdb_dump_bytes(value);
-    struct loom_blob *blob;
+    struct blob *blob;
     char small[DUMP_SMALL_BYTES];
 
     if (capacity <= sizeof small) {
@@ -28,8 +28,8 @@ static int reply_dump(struct call *call, struct slice value)
     }
     blob = blob_new(capacity);
     if (blob == NULL) return LOOM_E_NOMEM;
-    reply_blob(call->reply, blob, loom_blob_at(blob), rdb_dump(loom_blob_at(blob), value));
-    loom_blob_drop(blob);
+    reply_blob(call->reply, blob, blob_data(blob), rdb_dump(blob_data(blob), value));
+    blob_drop(blob);
     return 0;
 }
 
@@ -100,7 +100,7 @@ static bool parse_options(struct call *call, struct restore *ret)
     bool idle = false, frequency = false;
 
     for (uint32_t i = 4; i < call->argc; i++) {
-        struct slice name = call->argv[i];
+        struct loom_slice name = call->argv[i];
         bool has_value = i + 1 < call->argc;
 
         if (slice_is(name, "replace")) {
@@ -148,15 +148,15 @@ static int store_restored(struct call *call, const struct restore *restore,
 {
     const struct store_key *key = &call->keys[0];
     struct store_put put = {.value = string->stored, .expires_ms = restore->expires_ms};
-    struct loom_blob *blob = NULL;
+    struct blob *blob = NULL;
     int rc = 0;
 
     if (string->packed) {
         blob = blob_new(string->bytes);
         if (blob == NULL) return LOOM_E_NOMEM;
-        rc = lzf_unpack(string->stored, loom_blob_at(blob), string->bytes);
+        rc = lzf_unpack(string->stored, blob_data(blob), string->bytes);
         if (rc != 0) goto out;
-        put.value = slice_of(loom_blob_at(blob), string->bytes);
+        put.value = slice_of(blob_data(blob), string->bytes);
         put.blob = blob;
     }
     put.old = partition_find(key, STORE_PEEK);
@@ -165,7 +165,7 @@ static int store_restored(struct call *call, const struct restore *restore,
         partition_remove(key, put.old);
     if (rc == 0) notify_restored(call, restore, put.old != NULL);
 out:
-    loom_blob_drop(blob);
+    blob_drop(blob);
     return rc;
 }
 
@@ -183,7 +183,7 @@ static void restore_typed(struct call *call, const struct restore *restore)
 {
     uint64_t expires_ms = restore->expires_ms;
     const struct store_key *key = &call->keys[0];
-    struct slice rdb = slice_of(call->argv[3].at, call->argv[3].bytes - RDB_TAIL_BYTES);
+    struct loom_slice rdb = slice_of(call->argv[3].data, call->argv[3].len - RDB_TAIL_BYTES);
     int rc =
         rdb_is_plugin_value(rdb) ? restore_plugin_value(call, rdb) : command_api_restore(call, rdb);
 
@@ -233,13 +233,13 @@ static int normalize_restore(struct call *call, struct normalized *n)
     uint32_t key = (uint32_t)call->command->first_key;
 
     if (call->argc <= key + 2) return 0; /* Nothing has checked the arity of a wrapped command. */
-    struct slice payload = call->argv[key + 2];
+    struct loom_slice payload = call->argv[key + 2];
 
     if (rdb_is_newer(payload)) {
-        n->payload = blob_new(payload.bytes);
+        n->payload = blob_new(payload.len);
         if (n->payload == NULL) return LOOM_E_NOMEM;
-        payload.at = memcpy(loom_blob_at(n->payload), payload.at, payload.bytes);
-        rdb_seal(loom_blob_at(n->payload), payload.bytes - RDB_TAIL_BYTES, 0);
+        payload.data = memcpy(blob_data(n->payload), payload.data, payload.len);
+        rdb_seal(blob_data(n->payload), payload.len - RDB_TAIL_BYTES, 0);
         if (normalize_replace(call, n, key + 2, payload, n->payload) != 0) return LOOM_E_NOMEM;
     }
     for (uint32_t i = key + 3; i < call->argc; i++)

@@ -46,7 +46,7 @@ static int dump_chunks(const struct object *object, struct loom_writer *to)
 int dump_plugin_value(struct call *call, const struct loom_type *type, struct loom_writer *to)
 {
     loom_entry *e = partition_find(&call->keys[0], STORE_PEEK);
-    const struct object *object = loom_entry_type(e) == LOOM_TYPE_OBJECT ? object_of(e) : NULL;
+    const struct object *object = entry_type(e) == ENTRY_TYPE_OBJECT ? object_of(e) : NULL;
     char metadata[METADATA_BYTES] = {(char)type->version, object != NULL};
     struct value_view view;
     int rc;
@@ -60,7 +60,7 @@ int dump_plugin_value(struct call *call, const struct loom_type *type, struct lo
     }
     le_put(metadata + 2, object != NULL ? object->ends_ms : 0, 8);
     to->write(to, RDB_PLUGIN_HEAD, RDB_PLUGIN_HEAD_BYTES - 1);
-    put_tagged_string(to, types_id(type).at, types_id(type).bytes);
+    put_tagged_string(to, types_id(type).data, types_id(type).len);
     put_tagged_string(to, metadata, sizeof metadata);
     if (object != NULL) {
         rc = dump_chunks(object, to);
@@ -75,42 +75,41 @@ int dump_plugin_value(struct call *call, const struct loom_type *type, struct lo
 
 /* ---- RESTORE -------------------------------------------------------------------------------- */
 
-static bool take_tagged_string(struct slice *rest, struct slice *ret)
+static bool take_tagged_string(struct loom_slice *rest, struct loom_slice *ret)
 {
     struct rdb_string string;
 
-    if (rest->bytes == 0 || rest->at[0] != TAG_STRING) return false;
-    *rest = slice_of(rest->at + 1, rest->bytes - 1);
+    if (rest->len == 0 || rest->data[0] != TAG_STRING) return false;
+    *rest = slice_of(rest->data + 1, rest->len - 1);
     if (rdb_take(rest, STORE_VALUE_MAX, &string) != 0 || string.packed ||
-        string.stored.at == string.digits)
+        string.stored.data == string.digits)
         return false;
     *ret = string.stored;
     return true;
 }
 
-static bool is_end_tag(struct slice rest) { return rest.bytes == 1 && rest.at[0] == TAG_END; }
+static bool is_end_tag(struct loom_slice rest) { return rest.len == 1 && rest.data[0] == TAG_END; }
 
 static int restore_packed_value(struct loom_call *c, const struct loom_type *type,
-                                struct slice rest)
+                                struct loom_slice rest)
 {
-    struct slice value;
+    struct loom_slice value;
 
     if (!take_tagged_string(&rest, &value) || !is_end_tag(rest) || type->validate == NULL ||
         !types_accept_packed(type, value))
         return LOOM_E_CORRUPT;
-    int rc = loom_key_reserve(c, 0, value.bytes);
+    int rc = loom_key_reserve(c, 0, value.len);
 
-    return rc != 0 ? rc
-                   : loom_value_set(c, 0, type, ((struct loom_slice){value.at, value.bytes}), 0);
+    return rc != 0 ? rc : loom_value_set(c, 0, type, (value), 0);
 }
 
 /* An object may be far larger than its encoding, so a dry run decodes it too. */
 static int restore_chunks(struct command_api_call *api, const struct loom_type *type,
-                          struct slice rest, uint64_t ends_ms)
+                          struct loom_slice rest, uint64_t ends_ms)
 {
     struct loom_call *c = &api->public;
     struct loom_object object;
-    struct slice chunk;
+    struct loom_slice chunk;
 
     if (type->object_size == 0 || ends_ms > INT64_MAX) return LOOM_E_CORRUPT;
     api->build_max_bytes = dry_run_value_max(&api->call->keys[0]);
@@ -119,7 +118,7 @@ static int restore_chunks(struct command_api_call *api, const struct loom_type *
     if (rc != 0) return rc;
     do {
         if (!take_tagged_string(&rest, &chunk)) return LOOM_E_CORRUPT;
-        rc = type->decode(object.data, object.heap, (struct loom_slice){chunk.at, chunk.bytes});
+        rc = type->decode(object.data, object.heap, chunk);
     } while (rc == 0 && !is_end_tag(rest));
     if (rc == LOOM_E_NOMEM) return loom_reply_nomem(c);
     if (rc == 0) rc = loom_key_reserve(c, 0, api->held_objects->heap_bytes);
@@ -137,19 +136,19 @@ static bool is_type_active(const struct call *call, const struct loom_type *type
     return false;
 }
 
-int restore_plugin_value(struct call *call, struct slice rdb)
+int restore_plugin_value(struct call *call, struct loom_slice rdb)
 {
     const size_t first_tag = RDB_PLUGIN_HEAD_BYTES - 1;
-    struct slice rest = slice_of(rdb.at + first_tag, rdb.bytes - first_tag), name, metadata;
+    struct loom_slice rest = slice_of(rdb.data + first_tag, rdb.len - first_tag), name, metadata;
     struct command_api_call api;
 
     if (!take_tagged_string(&rest, &name) || !take_tagged_string(&rest, &metadata) ||
-        metadata.bytes != METADATA_BYTES) {
+        metadata.len != METADATA_BYTES) {
         call_error(call, "Bad data format");
         return LOOM_E_CORRUPT;
     }
     const struct loom_type *type = types_find_id(name);
-    unsigned version = (uint8_t)metadata.at[0];
+    unsigned version = (uint8_t)metadata.data[0];
 
     if (type == NULL || type->dump != NULL || version > type->version) {
         call_error(call,
@@ -163,8 +162,8 @@ int restore_plugin_value(struct call *call, struct slice rdb)
         return LOOM_E_STATE;
     }
     command_api_call_begin(&api, call, command_api_set_of_type(type));
-    int rc = metadata.at[1] != 0 ? restore_chunks(&api, type, rest, le_get(metadata.at + 2, 8))
-                                 : restore_packed_value(&api.public, type, rest);
+    int rc = metadata.data[1] != 0 ? restore_chunks(&api, type, rest, le_get(metadata.data + 2, 8))
+                                   : restore_packed_value(&api.public, type, rest);
 
     command_api_call_end(&api);
     if (rc != 0 && !api.failed) call_error(call, "Bad data format");

@@ -15,7 +15,7 @@ static bool parse_conditions(struct call *call, unsigned *ret)
     unsigned when = 0;
 
     for (uint32_t i = 3; i < call->argc; i++) {
-        struct slice word = call->argv[i];
+        struct loom_slice word = call->argv[i];
         if (slice_is(word, "nx")) when |= ONLY_IF_NONE;
         else if (slice_is(word, "xx")) when |= ONLY_IF_SOME;
         else if (slice_is(word, "gt")) when |= ONLY_LATER;

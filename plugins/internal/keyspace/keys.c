@@ -68,22 +68,22 @@ static int copy_value(const struct store_key *from, loom_entry *e, const struct 
 
     if (rc != 0) return rc;
     struct store_put put = {.value = {view.at, view.bytes},
-                            .blob = view.blob != NULL ? loom_blob_hold(view.blob) : NULL,
+                            .blob = view.blob != NULL ? blob_hold(view.blob) : NULL,
                             .expires_ms = loom_entry_expires_ms(e),
                             .borrow = borrow,
                             .from = from,
-                            .kind = call_is_string(e) ? LOOM_TYPE_STRING : entry_type_number(e)};
+                            .kind = call_is_string(e) ? ENTRY_TYPE_STRING : entry_type_number(e)};
 
     /* The value is stored inline in the entry. */
     if (view.blob == NULL && view.unpacked == NULL) {
         if (view.bytes > sizeof small) copy = mem_alloc(MEM_OTHER, view.bytes);
         if (copy == NULL) return LOOM_E_NOMEM;
-        put.value.at = memcpy(copy, view.at, view.bytes);
+        put.value.data = memcpy(copy, view.at, view.bytes);
     }
     put.old = partition_find(to, STORE_PEEK);
     rc = partition_put(to, &put, NULL);
     value_release(&view);
-    loom_blob_drop(put.blob);
+    blob_drop(put.blob);
     if (copy != small) mem_free(MEM_OTHER, copy);
     return rc;
 }
@@ -256,7 +256,7 @@ static void run_select(struct call *call)
     uint8_t db = 0;
 
     if (!parse_db(call, 1, NULL, &db)) return;
-    METRIC_SET(call->session->db, db);
+    STORE_RELAXED(call->session->db, db);
     reply_ok(call->reply);
 }
 

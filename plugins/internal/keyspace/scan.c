@@ -58,7 +58,7 @@ static uint8_t physical_db(const struct call *call)
     return store_db(call->store, call->session->db);
 }
 
-static struct slice key_of(const loom_entry *e)
+static struct loom_slice key_of(const loom_entry *e)
 {
     return slice_of(loom_entry_key(e), e->key_bytes);
 }
@@ -67,10 +67,10 @@ static struct slice key_of(const loom_entry *e)
  * log, only the lock hides the changes of a running script, which may still be rolled back. */
 static uint64_t items_in(const struct call *call, struct partition *p)
 {
-    if (METRIC_READ(p->log) == NULL) call_lock(call, p);
-    uint64_t n = METRIC_READ(p->db_items[physical_db(call)]);
+    if (LOAD_RELAXED(p->log) == NULL) call_lock(call, p);
+    uint64_t n = LOAD_RELAXED(p->db_items[physical_db(call)]);
 
-    if (METRIC_READ(p->log) == NULL) call_unlock(call, p);
+    if (LOAD_RELAXED(p->log) == NULL) call_unlock(call, p);
     return n;
 }
 
@@ -81,8 +81,8 @@ struct scan {
     uint64_t cursor; /* The index cursor within the partition. */
     uint32_t partition;
     uint32_t count;
-    struct slice type; /* type.at is NULL to match any type. */
-    struct slice pattern;
+    struct loom_slice type; /* type.data is NULL to match any type. */
+    struct loom_slice pattern;
     /* The remaining members are the state of the scan. */
     struct glob *glob;
     uint8_t db;
@@ -160,7 +160,7 @@ static bool parse_scan(struct call *call, struct scan *scan)
 
     if (!parse_cursor(call, scan)) return call_error(call, "invalid cursor");
     for (uint32_t i = 2; i < call->argc; i += 2) {
-        struct slice name = call->argv[i];
+        struct loom_slice name = call->argv[i];
         bool has_value = i + 1 < call->argc;
 
         if (has_value && slice_is(name, "count")) {
@@ -184,7 +184,7 @@ static void scan_each(void *arg, loom_entry *e)
 
     scan->n_visited++;
     if (loom_entry_db(e) != scan->db) return;
-    if (scan->type.at != NULL && !slice_is(scan->type, value_type_name(e))) return;
+    if (scan->type.data != NULL && !slice_is(scan->type, value_type_name(e))) return;
     if (!glob_match(scan->glob, key_of(e))) return;
     reply_bulk(scan->keys, loom_entry_key(e), e->key_bytes);
     scan->n_found++;
@@ -214,7 +214,7 @@ static uint64_t scan_partition(struct call *call, struct scan *scan, struct part
         scan->n_steps++;
     } while (cursor != 0 && (!scan_enough(scan) || cursor % INDEX_STEP != 0));
     call_unlock(call, p);
-    LOOM_ASSERT(cursor <= CURSOR_MASK);
+    ASSERT(cursor <= CURSOR_MASK);
     return cursor;
 }
 
@@ -319,7 +319,7 @@ static struct partition *draw_partition(const struct call *call, uint8_t db)
     skip = draw_below(call, n);
     for (uint32_t i = call_first(call); i < call_end(call); i++) {
         struct partition *p = store_partition(call->store, i);
-        uint64_t has = METRIC_READ(p->db_items[db]);
+        uint64_t has = LOAD_RELAXED(p->db_items[db]);
 
         if (has == 0) continue;
         if (skip < has) return p;
@@ -404,7 +404,7 @@ static void run_evicted(struct call *call)
     uint64_t n = 0;
 
     for (uint32_t i = call_first(call); i < call_end(call); i++)
-        n += METRIC_READ(store_partition(call->store, i)->stats.evictions);
+        n += LOAD_RELAXED(store_partition(call->store, i)->stats.evictions);
     reply_int(call->reply, (int64_t)n);
 }
 

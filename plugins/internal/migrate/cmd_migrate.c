@@ -23,17 +23,17 @@ struct migrator {
     bool ended; /* Accessed atomically. */
     char own_db[4];
     uint32_t argc;
-    struct loom_blob **blobs;
-    struct slice argv[]; /* Copies of the command's arguments. */
+    struct blob **blobs;
+    struct loom_slice argv[]; /* Copies of the command's arguments. */
 };
 
 static uint32_t n_migrations; /* Migrations running in this process; atomic. */
 
 /* ---- arguments ------------------------------------------------------------------------------- */
 
-static bool parse_migration(struct call *call, const struct slice *argv, struct migration *m)
+static bool parse_migration(struct call *call, const struct loom_slice *argv, struct migration *m)
 {
-    static const struct slice auth = {"AUTH", 4};
+    static const struct loom_slice auth = {"AUTH", 4};
     int64_t db, timeout_ms;
 
     m->keys = &argv[3];
@@ -51,7 +51,7 @@ static bool parse_migration(struct call *call, const struct slice *argv, struct 
         } else if (!slice_is(argv[i], "keys")) {
             call_syntax_error(call);
             return false;
-        } else if (argv[3].bytes != 0) {
+        } else if (argv[3].len != 0) {
             call_error(call, "When using MIGRATE KEYS option, the key argument must be set to the "
                              "empty string");
             return false;

@@ -5,9 +5,12 @@
 #include <string.h>
 
 #define ROUNDS_MAX 3
-#define WORD(text) ((struct slice){text, sizeof text - 1})
+#define WORD(text) ((struct loom_slice){text, sizeof text - 1})
 #define WORDS(...)                                                                                 \
-    sizeof((struct slice[]){__VA_ARGS__}) / sizeof(struct slice), (struct slice[]) { __VA_ARGS__ }
+    sizeof((struct loom_slice[]){__VA_ARGS__}) / sizeof(struct loom_slice), (struct loom_slice[])  \
+    {                                                                                              \
+        __VA_ARGS__                                                                                \
+    }
 
 /* note_failure() records a failure and returns false. The first failure becomes the reply. */
 static bool note_failure(struct migration *m, const char *before, const char *text,
@@ -18,7 +21,7 @@ static bool note_failure(struct migration *m, const char *before, const char *te
 }
 
 static bool ask_own(struct migration *m, struct resp_client_reply *ret, uint32_t argc,
-                    const struct slice *argv)
+                    const struct loom_slice *argv)
 {
     resp_client_send(&m->own, argc, argv);
     if (resp_client_receive(&m->own, ret) == '-') return note_failure(m, "", ret->line, "");
@@ -26,7 +29,7 @@ static bool ask_own(struct migration *m, struct resp_client_reply *ret, uint32_t
            note_failure(m, "IOERR migration failed: its connection to this node was lost", "", "");
 }
 
-static bool ask_target(struct migration *m, uint32_t argc, const struct slice *argv)
+static bool ask_target(struct migration *m, uint32_t argc, const struct loom_slice *argv)
 {
     struct resp_client_reply reply;
 
@@ -57,7 +60,7 @@ static bool reach_target(struct migration *m)
  * keys. */
 static bool send_key(struct migration *m, uint32_t i)
 {
-    struct slice key = m->keys[i];
+    struct loom_slice key = m->keys[i];
     struct resp_client_reply ttl, dump;
     char digits[24];
 
@@ -70,9 +73,9 @@ static bool send_key(struct migration *m, uint32_t i)
     if (ttl.number == -2 || dump.number < 0) return !had || ask_target(m, WORDS(WORD("DEL"), key));
     if (!reach_target(m)) return false;
     int64_t ttl_ms = ttl.number < 0 ? 0 : ttl.number == 0 ? 1 : ttl.number;
-    const struct slice restore[] = {WORD("RESTORE"), key,
-                                    slice_of(digits, bytes_from_i64(digits, ttl_ms)), dump.bulk,
-                                    WORD("REPLACE")};
+    const struct loom_slice restore[] = {WORD("RESTORE"), key,
+                                         slice_of(digits, bytes_from_i64(digits, ttl_ms)),
+                                         dump.bulk, WORD("REPLACE")};
 
     m->sent[i] = ask_target(m, m->replace || had ? 5 : 4, restore);
     return m->target.failed == NULL;
@@ -80,7 +83,7 @@ static bool send_key(struct migration *m, uint32_t i)
 
 /* ask_about_keys() sends a command to this node, with all keys or only the sent keys as its
  * arguments. */
-static bool ask_about_keys(struct migration *m, struct slice name, bool all)
+static bool ask_about_keys(struct migration *m, struct loom_slice name, bool all)
 {
     struct resp_client_reply reply;
     uint32_t n = 1;

@@ -13,14 +13,14 @@ extern const struct command migrate_commands[];
 struct migration {
     struct resp_client own, target; /* own is an established connection to this node. */
     char host[256], port[24];
-    struct slice own_db, target_db;
-    struct slice auth[3]; /* The AUTH command for the target. */
-    uint32_t n_auth;      /* Number of its arguments, or 0 for no AUTH. */
+    struct loom_slice own_db, target_db;
+    struct loom_slice auth[3]; /* The AUTH command for the target. */
+    uint32_t n_auth;           /* Number of its arguments, or 0 for no AUTH. */
     bool copy, replace;
     uint32_t n_keys;
-    const struct slice *keys;
-    bool *sent;          /* For each key, true once this migration has sent it to the target. */
-    struct slice *words; /* Space for n_keys + 1 arguments. */
+    const struct loom_slice *keys;
+    bool *sent; /* For each key, true once this migration has sent it to the target. */
+    struct loom_slice *words;          /* Space for n_keys + 1 arguments. */
     char reply[MIGRATION_REPLY_BYTES]; /* "+OK" or "-ERR ...", without CRLF. */
 };
 

@@ -24,7 +24,7 @@ static bool await_socket(const struct resp_client *d, short events)
     uint64_t start_ms = clock_boot_ms();
     struct pollfd wanted = {.fd = d->fd, .events = events};
 
-    while (!METRIC_READ(*d->cancel)) {
+    while (!LOAD_RELAXED(*d->cancel)) {
         if (poll(&wanted, 1, SOCKET_POLL_MS) > 0) return true;
         if (d->timeout_ms != 0 && clock_boot_ms() - start_ms >= d->timeout_ms) break;
     }
@@ -98,15 +98,15 @@ static void send_all(struct resp_client *d, const char *at, size_t bytes, int fl
     }
 }
 
-void resp_client_send(struct resp_client *d, uint32_t argc, const struct slice *argv)
+void resp_client_send(struct resp_client *d, uint32_t argc, const struct loom_slice *argv)
 {
     char head[32];
 
     send_all(d, head, (size_t)snprintf(head, sizeof head, "*%u", argc), MSG_MORE);
     for (uint32_t i = 0; i < argc; i++) {
-        send_all(d, head, (size_t)snprintf(head, sizeof head, "\r\n$%zu\r\n", argv[i].bytes),
+        send_all(d, head, (size_t)snprintf(head, sizeof head, "\r\n$%zu\r\n", argv[i].len),
                  MSG_MORE);
-        send_all(d, argv[i].at, argv[i].bytes, MSG_MORE);
+        send_all(d, argv[i].data, argv[i].len, MSG_MORE);
     }
     send_all(d, "\r\n", 2, 0);
 }

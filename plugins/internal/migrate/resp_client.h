@@ -30,7 +30,7 @@ struct resp_client {
 struct resp_client_reply {
     char kind;                         /* The RESP type byte: + - : $ or *. */
     int64_t number;                    /* The integer or the length; -1 for null. */
-    struct slice bulk;                 /* Valid until the next reply is read. */
+    struct loom_slice bulk;            /* Valid until the next reply is read. */
     char line[RESP_CLIENT_LINE_BYTES]; /* The first line without its type byte. */
 };
 
@@ -38,7 +38,7 @@ struct resp_client_reply {
  * failed. */
 bool resp_client_connect(struct resp_client *d, const char *host, const char *port,
                          struct error *error);
-void resp_client_send(struct resp_client *d, uint32_t argc, const struct slice *argv);
+void resp_client_send(struct resp_client *d, uint32_t argc, const struct loom_slice *argv);
 /* resp_client_receive() reads one reply, and returns ret->kind. */
 char resp_client_receive(struct resp_client *d, struct resp_client_reply *ret);
 void resp_client_close(struct resp_client *d);

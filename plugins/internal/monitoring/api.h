@@ -17,7 +17,7 @@ struct monitoring_api {
     /* Each member NAME points to httpd_NAME() of httpd.h or to info_NAME() of info.h. */
     void (*resume)(struct httpd_exchange *exchange);
     void (*respond)(struct httpd_exchange *exchange, int status, const char *content_type,
-                    const char *headers, struct slice body);
+                    const char *headers, struct loom_slice body);
     struct info_totals (*totals)(const struct server *server);
     void (*command)(const struct server *server, size_t index, struct command_stats *ret,
                     struct histogram *ret_latency);

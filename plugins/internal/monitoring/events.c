@@ -20,13 +20,13 @@ void event_ring_trim(struct event_ring *ring, uint32_t n)
 }
 
 static void event_ring_push(struct event_ring *ring, uint32_t max, int64_t unix_s, int64_t took_us,
-                            struct slice detail)
+                            struct loom_slice detail)
 {
-    struct event *event = mem_alloc(MEM_OTHER, sizeof *event + detail.bytes);
+    struct event *event = mem_alloc(MEM_OTHER, sizeof *event + detail.len);
 
     if (event == NULL) return;
-    *event = (struct event){NULL, ring->newest, ring->next_id++, unix_s, took_us, detail.bytes};
-    memcpy(event->detail, detail.at, detail.bytes);
+    *event = (struct event){NULL, ring->newest, ring->next_id++, unix_s, took_us, detail.len};
+    memcpy(event->detail, detail.data, detail.len);
     if (ring->n++ > 0) ring->newest->newer = event;
     else ring->oldest = event;
     ring->newest = event;
@@ -41,8 +41,8 @@ uint64_t events_configure(struct events *events, int64_t slow_us, uint32_t slow_
     uint64_t spike_ns = spike_ms == 0 ? UINT64_MAX : (uint64_t)spike_ms * 1000000;
 
     pthread_mutex_lock(&events->lock);
-    METRIC_SET(events->slow_ns, slow_ns);
-    METRIC_SET(events->spike_ns, spike_ns);
+    STORE_RELAXED(events->slow_ns, slow_ns);
+    STORE_RELAXED(events->spike_ns, spike_ns);
     events->slow_max = slow_max;
     event_ring_trim(&events->slow, slow_max);
     pthread_mutex_unlock(&events->lock);
@@ -62,13 +62,13 @@ static void events_quote_arguments(struct reply *to, const struct call *call)
 
     reply_array(to, n + (n < call->argc));
     for (uint32_t i = 0; i < n; i++) {
-        struct slice arg = call->argv[i];
-        if (arg.bytes > SLOWLOG_ARG_BYTES) {
-            memcpy(text, arg.at, SLOWLOG_ARG_BYTES);
-            snprintf(more, 48, "... (%zu more bytes)", arg.bytes - SLOWLOG_ARG_BYTES);
+        struct loom_slice arg = call->argv[i];
+        if (arg.len > SLOWLOG_ARG_BYTES) {
+            memcpy(text, arg.data, SLOWLOG_ARG_BYTES);
+            snprintf(more, 48, "... (%zu more bytes)", arg.len - SLOWLOG_ARG_BYTES);
             arg = slice_of(text, SLOWLOG_ARG_BYTES + strlen(more));
         }
-        reply_bulk(to, arg.at, arg.bytes);
+        reply_bulk(to, arg.data, arg.len);
     }
     if (n == call->argc) return;
     snprintf(text, sizeof text, "... (%u more arguments)", call->argc - n);
@@ -78,7 +78,7 @@ static void events_quote_arguments(struct reply *to, const struct call *call)
 void events_add_command(struct events *events, const struct call *call, uint64_t ns,
                         const char *peer, const char *name)
 {
-    if (ns < METRIC_READ(events->slow_ns) || (call->command->flags & COMMAND_NO_SLOWLOG)) return;
+    if (ns < LOAD_RELAXED(events->slow_ns) || (call->command->flags & COMMAND_NO_SLOWLOG)) return;
     int64_t unix_s = (int64_t)(call->now_ms / 1000) - executor_clock_skew_s(call->executor);
     struct reply detail = {0};
 
@@ -97,7 +97,7 @@ void events_add_spike(struct events *events, const char *kind, uint64_t ns, uint
 {
     int64_t us = (int64_t)(ns / 1000), unix_s = (int64_t)(unix_ms / 1000);
 
-    if (ns < METRIC_READ(events->spike_ns)) return;
+    if (ns < LOAD_RELAXED(events->spike_ns)) return;
     pthread_mutex_lock(&events->lock);
     for (struct event_ring *ring = events->spikes; ring < events->spikes + LATENCY_KINDS; ring++) {
         if (ring->name == NULL) ring->name = kind;

@@ -14,7 +14,7 @@
 /* The space reserved for the body apart from the node's name and the reported problems. */
 #define FIXED_BYTES 160
 
-static struct slice shortened(const char *text)
+static struct loom_slice shortened(const char *text)
 {
     return slice_of(text, strnlen(text, STRING_MAX_BYTES));
 }
@@ -68,11 +68,11 @@ static void add_state(struct json *body, const struct health *health, bool servi
     json_raw(body, ",\"reasons\":[%s%s]}\n", reason, reasons);
 }
 
-int health_render(struct server *server, struct slice path, struct loom_writer *out)
+int health_render(struct server *server, struct loom_slice path, struct loom_writer *out)
 {
     struct health health = {.reader = {server, .problem = note_problem, .loaded_percent = -1}};
     bool serving = __atomic_load_n(&server->serving, __ATOMIC_ACQUIRE);
-    bool stopping = METRIC_READ(server->stopping), serves = serving && !stopping;
+    bool stopping = LOAD_RELAXED(server->stopping), serves = serving && !stopping;
     char body_buffer[HEALTH_BODY_BYTES], reasons_buffer[HEALTH_BODY_BYTES];
     struct json body = json_to_buffer(body_buffer, sizeof body_buffer, JSON_UTF8);
     size_t node_bytes = json_quoted_bytes(shortened(server->config->node.id), JSON_UTF8);
@@ -111,7 +111,7 @@ int health_render(struct server *server, struct slice path, struct loom_writer *
     return status;
 }
 
-void health_respond(struct conn *conn, struct slice line)
+void health_respond(struct conn *conn, struct loom_slice line)
 {
     struct reply *reply = &conn->loop->reply, body = {0};
     struct reply_writer out = reply_writer_of(&body);
@@ -120,10 +120,10 @@ void health_respond(struct conn *conn, struct slice line)
     const char *type = "text/plain";
     int status = 400;
 
-    if (line.bytes < HTTP_LINE_BYTES) {
-        memcpy(whole, line.at, line.bytes);
-        memcpy(whole + line.bytes, "\r\n", 2);
-        status = http_parse(slice_of(whole, line.bytes + 2), &request);
+    if (line.len < HTTP_LINE_BYTES) {
+        memcpy(whole, line.data, line.len);
+        memcpy(whole + line.len, "\r\n", 2);
+        status = http_parse(slice_of(whole, line.len + 2), &request);
     }
     reply_begin(&body, 2, 65536);
     bool head_only = status == HTTP_OK && request.head;

@@ -30,8 +30,8 @@
 /* health_render() writes the response body for a path, which must not include a query string. It
  * returns the HTTP status. An unknown path gets 404 and a body that lists the valid paths.
  * Thread: [any-thread]. The function does not allocate memory. */
-int health_render(struct server *server, struct slice path, struct loom_writer *out);
+int health_render(struct server *server, struct loom_slice path, struct loom_writer *out);
 /* health_respond() implements http_service.respond() of core/server/service.h. */
-void health_respond(struct conn *conn, struct slice line);
+void health_respond(struct conn *conn, struct loom_slice line);
 
 #endif

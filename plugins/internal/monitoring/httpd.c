@@ -236,7 +236,7 @@ int httpd_open(const struct httpd_settings *settings, struct httpd **ret, struct
 {
     struct httpd *httpd = mem_zalloc(MEM_OTHER, sizeof *httpd);
 
-    LOOM_ASSERT(settings->clients_max > 0 && settings->clients_max <= HTTPD_CLIENTS_MAX);
+    ASSERT(settings->clients_max > 0 && settings->clients_max <= HTTPD_CLIENTS_MAX);
     if (httpd == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot allocate memory for the HTTP server");
     httpd->settings = *settings;

@@ -68,7 +68,7 @@ struct httpd_exchange {
 void httpd_resume(struct httpd_exchange *exchange);
 /* httpd_respond() sends a copy of the response. Each line of `headers` ends with CRLF. */
 void httpd_respond(struct httpd_exchange *exchange, int status, const char *content_type,
-                   const char *headers, struct slice body);
+                   const char *headers, struct loom_slice body);
 
 /* A route serves one path on one list of addresses and one port. */
 struct httpd_route {

@@ -42,13 +42,13 @@ void *httpd_adopt(const struct httpd *httpd, int fd, size_t bytes)
 
 /* ---- pages ----------------------------------------------------------------------------------- */
 
-struct httpd_page *httpd_page_find(const struct httpd_listener *listener, struct slice path)
+struct httpd_page *httpd_page_find(const struct httpd_listener *listener, struct loom_slice path)
 {
     for (struct httpd_page *page = listener->httpd->pages; page != NULL; page = page->next) {
-        struct slice rest = path;
+        struct loom_slice rest = path;
 
         if (!(page->listeners & listener->bit) || !slice_take(&rest, page->path)) continue;
-        if (rest.bytes == 0 || (page->route.handle != NULL && *rest.at == '/')) return page;
+        if (rest.len == 0 || (page->route.handle != NULL && *rest.data == '/')) return page;
     }
     return NULL;
 }
@@ -134,7 +134,7 @@ static ssize_t client_send(struct httpd_client *client)
         client->has_encrypted_chunk = true;
     }
     errno = client->has_encrypted_chunk ? tls_of(client)->send(client->tls, client->fd) : EPROTO;
-    client->has_encrypted_chunk = tls_of(client)->output(client->tls).bytes > 0;
+    client->has_encrypted_chunk = tls_of(client)->output(client->tls).len > 0;
     return errno != 0 ? -1 : client->has_encrypted_chunk ? 0 : (ssize_t)n;
 }
 
@@ -160,7 +160,7 @@ static bool client_answer(struct httpd_client *client, int status, struct http_r
         status == HTTP_OK ? httpd_page_find(client->listener, request.path) : NULL;
     const char *type = "text/plain; charset=utf-8";
     char head[HTTP_HEAD_BYTES], name[64];
-    struct slice body;
+    struct loom_slice body;
 
     if (page != NULL && page_render(page, client->listener)) {
         status = page->status;
@@ -171,10 +171,10 @@ static bool client_answer(struct httpd_client *client, int status, struct http_r
         snprintf(name, sizeof name, "%d %s\n", status, http_reason(status));
         body = slice_of_text(name);
     }
-    size_t head_bytes = http_head(head, status, type, body.bytes);
+    size_t head_bytes = http_head(head, status, type, body.len);
 
     reply_raw(&client->out, head, head_bytes);
-    if (!request.head && body.bytes > 0) reply_raw(&client->out, body.at, body.bytes);
+    if (!request.head && body.len > 0) reply_raw(&client->out, body.data, body.len);
     if (page != NULL && page->cached_until_ns == 0) reply_free(&page->body);
     client->listener->httpd->stats.requests++;
     client_enter(client, CLIENT_WRITING);
@@ -212,17 +212,17 @@ void httpd_resume(struct httpd_exchange *exchange)
 }
 
 void httpd_respond(struct httpd_exchange *exchange, int status, const char *content_type,
-                   const char *headers, struct slice body)
+                   const char *headers, struct loom_slice body)
 {
     struct httpd_client *client = client_of_exchange(exchange);
     char head[HTTP_HEAD_BYTES];
-    size_t head_bytes = http_head(head, status, content_type, body.bytes);
+    size_t head_bytes = http_head(head, status, content_type, body.len);
 
     /* The further headers precede the blank line. */
     reply_raw(&client->out, head, head_bytes - 2);
     reply_raw(&client->out, headers, strlen(headers));
     reply_raw(&client->out, "\r\n", 2);
-    if (!exchange->request.head && body.bytes > 0) reply_raw(&client->out, body.at, body.bytes);
+    if (!exchange->request.head && body.len > 0) reply_raw(&client->out, body.data, body.len);
     client->listener->httpd->stats.requests++;
     client_leave_queue(client);
     client_enter(client, CLIENT_WRITING);
@@ -232,7 +232,7 @@ void httpd_respond(struct httpd_exchange *exchange, int status, const char *cont
 /* client_parse() parses the input, and answers or queues the request if it is complete. */
 static bool client_parse(struct httpd_client *client)
 {
-    struct slice input = slice_of(client->in, client->in_bytes);
+    struct loom_slice input = slice_of(client->in, client->in_bytes);
     struct http_request request = {0};
     int status = http_parse(input, &request);
     bool may_be_post = status == 405 && listener_has_handler(client->listener);
@@ -279,9 +279,9 @@ static bool client_read_tls(struct httpd_client *client)
     n = tls_of(client)->read(client->tls, client->in + client->in_bytes,
                              sizeof client->in - client->in_bytes);
     /* Discard any remaining input, because it exceeds the maximum request size. */
-    tls_of(client)->feed(client->tls, (struct slice){0});
+    tls_of(client)->feed(client->tls, (struct loom_slice){0});
     if (!was_established) httpd->handshakes_ns += uv_hrtime() - began_ns;
-    client->is_hello_answered |= tls_of(client)->output(client->tls).bytes > 0;
+    client->is_hello_answered |= tls_of(client)->output(client->tls).len > 0;
     if (tls_of(client)->send(client->tls, client->fd) != 0) return false;
     if (!tls_of(client)->is_established(client->tls) && n != TLS_MORE)
         return client_refuse(client, tls_of(client)->failure(client->tls));
@@ -289,7 +289,7 @@ static bool client_read_tls(struct httpd_client *client)
         tls_of(client)->accepted(httpd->settings.certificates, TLS_FOR_HTTP);
     /* The handshake messages fit in the buffer of a new socket, so unsent output is treated as a
      * failure. */
-    if (n <= 0) return n == TLS_MORE && tls_of(client)->output(client->tls).bytes == 0;
+    if (n <= 0) return n == TLS_MORE && tls_of(client)->output(client->tls).len == 0;
     client->in_bytes += (size_t)n;
     return client_parse(client);
 }

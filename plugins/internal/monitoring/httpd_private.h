@@ -80,7 +80,7 @@ struct httpd {
 
 void httpd_free_handle(uv_handle_t *handle);
 void *httpd_adopt(const struct httpd *httpd, int fd, size_t bytes);
-struct httpd_page *httpd_page_find(const struct httpd_listener *listener, struct slice path);
+struct httpd_page *httpd_page_find(const struct httpd_listener *listener, struct loom_slice path);
 void httpd_client_open(struct httpd_listener *listener, int fd);
 void httpd_client_close(struct httpd_client *client);
 void httpd_client_check_deadline(struct httpd_client *client, struct httpd *httpd);

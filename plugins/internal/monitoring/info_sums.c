@@ -26,18 +26,18 @@ struct info_totals info_totals(const struct server *server)
 
     for (uint32_t i = 0; i < loops_of(server); i++) {
         const struct loop *loop = server->loops[i];
-        uint64_t step_ns = METRIC_READ(loop->stats.eventloop_max_ns);
+        uint64_t step_ns = LOAD_RELAXED(loop->stats.eventloop_max_ns);
 
-        sum.commands += METRIC_READ(loop->stats.commands);
-        sum.errors += METRIC_READ(loop->executor.n_errors);
-        sum.bytes_in += METRIC_READ(loop->stats.bytes_in);
-        sum.bytes_out += METRIC_READ(loop->stats.bytes_out);
-        sum.protocol_errors += METRIC_READ(loop->stats.protocol_errors);
-        sum.output_overruns += METRIC_READ(loop->stats.output_overruns);
-        sum.evicted_clients += METRIC_READ(loop->stats.evicted_clients);
-        sum.idle_closed += METRIC_READ(loop->stats.idle_closed);
-        sum.n_blocked += METRIC_READ(loop->stats.n_blocked);
-        sum.query_buffer_bytes += METRIC_READ(loop->stats.query_buffer_bytes);
+        sum.commands += LOAD_RELAXED(loop->stats.commands);
+        sum.errors += LOAD_RELAXED(loop->executor.n_errors);
+        sum.bytes_in += LOAD_RELAXED(loop->stats.bytes_in);
+        sum.bytes_out += LOAD_RELAXED(loop->stats.bytes_out);
+        sum.protocol_errors += LOAD_RELAXED(loop->stats.protocol_errors);
+        sum.output_overruns += LOAD_RELAXED(loop->stats.output_overruns);
+        sum.evicted_clients += LOAD_RELAXED(loop->stats.evicted_clients);
+        sum.idle_closed += LOAD_RELAXED(loop->stats.idle_closed);
+        sum.n_blocked += LOAD_RELAXED(loop->stats.n_blocked);
+        sum.query_buffer_bytes += LOAD_RELAXED(loop->stats.query_buffer_bytes);
         if (step_ns > sum.eventloop_max_ns) sum.eventloop_max_ns = step_ns;
     }
     return sum;
@@ -51,7 +51,7 @@ void info_errors(const struct server *server, struct error_stats *ret)
 
         for (uint32_t k = 0; k < __atomic_load_n(&one->n, __ATOMIC_ACQUIRE); k++) {
             char code[sizeof one->all[k].code];
-            uint64_t n = METRIC_READ(one->all[k].count);
+            uint64_t n = LOAD_RELAXED(one->all[k].count);
 
             /* Without the copy, GCC 14 wrongly warns that strlen() reads beyond one->n. */
             memcpy(code, one->all[k].code, sizeof code);
@@ -69,10 +69,10 @@ void info_command(const struct server *server, size_t index, struct command_stat
         struct command_stats *one = &server->loops[i]->executor.stats[index];
         struct histogram *latency = __atomic_load_n(&one->latency, __ATOMIC_ACQUIRE);
 
-        sum.calls += METRIC_READ(one->calls);
-        sum.rejected += METRIC_READ(one->rejected);
-        sum.failed += METRIC_READ(one->failed);
-        sum.ns += METRIC_READ(one->ns);
+        sum.calls += LOAD_RELAXED(one->calls);
+        sum.rejected += LOAD_RELAXED(one->rejected);
+        sum.failed += LOAD_RELAXED(one->failed);
+        sum.ns += LOAD_RELAXED(one->ns);
         if (ret_latency != NULL && latency != NULL) histogram_merge(ret_latency, latency);
     }
     *ret = sum;
@@ -86,11 +86,11 @@ static uint64_t info_rss_bytes(struct info_history *history)
 {
     uint64_t now_ns = clock_monotonic_ns();
 
-    if (now_ns - METRIC_READ(history->rss_read_ns) >= SAMPLE_EVERY_NS) {
-        METRIC_SET(history->rss_bytes, process_rss_bytes());
-        METRIC_SET(history->rss_read_ns, now_ns);
+    if (now_ns - LOAD_RELAXED(history->rss_read_ns) >= SAMPLE_EVERY_NS) {
+        STORE_RELAXED(history->rss_bytes, process_rss_bytes());
+        STORE_RELAXED(history->rss_read_ns, now_ns);
     }
-    return METRIC_READ(history->rss_bytes);
+    return LOAD_RELAXED(history->rss_bytes);
 }
 
 struct info_memory info_memory(const struct server *server)
@@ -102,8 +102,8 @@ struct info_memory info_memory(const struct server *server)
     for (uint32_t i = 0; i < store_n_partitions(server->store); i++) {
         const struct arena *arena = &store_partition(server->store, i)->arena;
 
-        m.arena_used += METRIC_READ(arena->used_bytes);
-        m.arena_spans += METRIC_READ(arena->span_bytes);
+        m.arena_used += LOAD_RELAXED(arena->used_bytes);
+        m.arena_spans += LOAD_RELAXED(arena->span_bytes);
     }
     for (int i = 0; i < MEM_PURPOSES; i++) m.used += mem_used((enum mem_purpose)i);
     m.used += m.arena_used;
@@ -135,7 +135,7 @@ static struct info_sample sample_now(const struct server *server)
 
 uint32_t info_hz(const struct server *server)
 {
-    uint64_t ms = METRIC_READ(monitoring_of(server)->history.tick_ms);
+    uint64_t ms = LOAD_RELAXED(monitoring_of(server)->history.tick_ms);
 
     return ms == 0 ? 0 : ms < 1000 ? (uint32_t)(1000 / ms) : 1;
 }
@@ -145,7 +145,7 @@ void info_tick(struct server *server, uint64_t every_ms)
     struct info_history *history = &monitoring_of(server)->history;
     struct info_sample now = sample_now(server);
 
-    METRIC_SET(history->tick_ms, every_ms);
+    STORE_RELAXED(history->tick_ms, every_ms);
     pthread_mutex_lock(&history->lock);
     const struct info_sample *last =
         &history->samples[(history->next + INFO_SAMPLES - 1) % INFO_SAMPLES];
@@ -192,40 +192,40 @@ void info_connections(const struct server *server, uint64_t *ret_received, uint6
     struct info_history *history = &monitoring_of(server)->history;
 
     pthread_mutex_lock(&history->lock);
-    *ret_received = METRIC_READ(server->stats.connections_received) - history->received_before;
-    *ret_rejected = METRIC_READ(server->stats.connections_rejected) - history->rejected_before;
+    *ret_received = LOAD_RELAXED(server->stats.connections_received) - history->received_before;
+    *ret_rejected = LOAD_RELAXED(server->stats.connections_rejected) - history->rejected_before;
     pthread_mutex_unlock(&history->lock);
 }
 
 static void reset_histogram(struct histogram *histogram)
 {
-    METRIC_SET(histogram->count, 0);
-    METRIC_SET(histogram->sum, 0);
-    METRIC_SET(histogram->max, 0);
-    for (size_t i = 0; i < HISTOGRAM_BUCKETS; i++) METRIC_SET(histogram->buckets[i], 0);
+    STORE_RELAXED(histogram->count, 0);
+    STORE_RELAXED(histogram->sum, 0);
+    STORE_RELAXED(histogram->max, 0);
+    for (size_t i = 0; i < HISTOGRAM_BUCKETS; i++) STORE_RELAXED(histogram->buckets[i], 0);
 }
 
 /* reset_loop() must run on the loop's own thread, because its counters have a single writer. */
 static void reset_loop(struct loop *loop, void *arg)
 {
     (void)arg;
-    METRIC_SET(loop->stats.commands, 0);
-    METRIC_SET(loop->stats.bytes_in, 0);
-    METRIC_SET(loop->stats.bytes_out, 0);
-    METRIC_SET(loop->stats.protocol_errors, 0);
-    METRIC_SET(loop->stats.output_overruns, 0);
-    METRIC_SET(loop->stats.idle_closed, 0);
-    METRIC_SET(loop->stats.eventloop_max_ns, 0);
-    METRIC_SET(loop->executor.n_errors, 0);
+    STORE_RELAXED(loop->stats.commands, 0);
+    STORE_RELAXED(loop->stats.bytes_in, 0);
+    STORE_RELAXED(loop->stats.bytes_out, 0);
+    STORE_RELAXED(loop->stats.protocol_errors, 0);
+    STORE_RELAXED(loop->stats.output_overruns, 0);
+    STORE_RELAXED(loop->stats.idle_closed, 0);
+    STORE_RELAXED(loop->stats.eventloop_max_ns, 0);
+    STORE_RELAXED(loop->executor.n_errors, 0);
     for (uint32_t i = 0; i < ERROR_STATS_MAX; i++)
-        METRIC_SET(loop->executor.errors.all[i].count, 0);
+        STORE_RELAXED(loop->executor.errors.all[i].count, 0);
     for (size_t i = 0; i < command_count(); i++) {
         struct command_stats *stats = &loop->executor.stats[i];
 
-        METRIC_SET(stats->calls, 0);
-        METRIC_SET(stats->rejected, 0);
-        METRIC_SET(stats->failed, 0);
-        METRIC_SET(stats->ns, 0);
+        STORE_RELAXED(stats->calls, 0);
+        STORE_RELAXED(stats->rejected, 0);
+        STORE_RELAXED(stats->failed, 0);
+        STORE_RELAXED(stats->ns, 0);
         if (stats->latency != NULL) reset_histogram(stats->latency);
     }
 }
@@ -245,8 +245,8 @@ int info_reset(struct server *server, struct loop *own)
     pthread_mutex_lock(&history->lock);
     history->n = history->next = 0;
     history->peak = 0;
-    history->received_before = METRIC_READ(server->stats.connections_received);
-    history->rejected_before = METRIC_READ(server->stats.connections_rejected);
+    history->received_before = LOAD_RELAXED(server->stats.connections_received);
+    history->rejected_before = LOAD_RELAXED(server->stats.connections_rejected);
     pthread_mutex_unlock(&history->lock);
     return rc;
 }

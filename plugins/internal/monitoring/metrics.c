@@ -30,7 +30,7 @@ static void render_labels(const struct statistic *statistic, char *at)
     for (int i = 0; i < STATISTIC_LABELS_MAX && *name != '\0'; i++) {
         int n = (int)strcspn(name, ",");
 
-        LOOM_ASSERT(n + 4 < LABEL_NAME_BYTES);
+        ASSERT(n + 4 < LABEL_NAME_BYTES);
         at += snprintf(at, LABEL_NAME_BYTES, "%s%.*s=\"", i > 0 ? "," : "", n, name);
         for (const char *c = statistic->label_values[i]; *c != '\0' && at < end; c++) {
             if (*c == '"' || *c == '\\' || *c == '\n') *at++ = '\\';

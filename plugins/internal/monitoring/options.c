@@ -16,7 +16,7 @@ int monitoring_apply_thresholds(struct server *server, struct error *error)
 
     (void)error;
     for (uint32_t i = 0; i < server->n_loops; i++)
-        METRIC_SET(server->loops[i]->executor.slow_ns, ns);
+        STORE_RELAXED(server->loops[i]->executor.slow_ns, ns);
     return 0;
 }
 

@@ -125,7 +125,7 @@ static void limit_statistics(struct statistics_reader *f)
     uint64_t node_bytes = store != NULL ? store_max_memory(store) : 0;
     char policy[POOL_POLICY_BYTES];
 
-    STATISTIC(f, "maxmemory", is_own ? (uint64_t)METRIC_READ(pool->max_bytes) : node_bytes,
+    STATISTIC(f, "maxmemory", is_own ? (uint64_t)LOAD_RELAXED(pool->max_bytes) : node_bytes,
               .unit = STATISTIC_SIZE);
     STATISTIC(
         f, NULL, node_bytes,
@@ -140,7 +140,7 @@ static void memory_statistics(struct statistics_reader *f)
     uint64_t pages = (uint64_t)sysconf(_SC_PHYS_PAGES), page = (uint64_t)sysconf(_SC_PAGESIZE);
     const struct info_memory m = info_memory(f->server);
     uint64_t beyond_start = m.used > m.startup ? m.used - m.startup : 0;
-    uint64_t charged = METRIC_READ(f->server->client_memory_kib) << 10;
+    uint64_t charged = LOAD_RELAXED(f->server->client_memory_kib) << 10;
     const char *version;
 
     STATISTIC(f, "used_memory", m.used, .unit = STATISTIC_SIZE);
@@ -168,7 +168,7 @@ static void memory_statistics(struct statistics_reader *f)
     STATISTIC(f, "mem_clients_charged", charged,
               GAUGE("loomcache_client_memory_bytes",
                     "Memory that counts towards server.client_memory_max."));
-    STATISTIC(f, "maxmemory_clients", METRIC_READ(f->server->limits.client_memory_max),
+    STATISTIC(f, "maxmemory_clients", LOAD_RELAXED(f->server->limits.client_memory_max),
               GAUGE("loomcache_client_memory_max_bytes",
                     "The limit server.client_memory_max. 0 means no limit."));
     statistics_zeros(f, "mem_cluster_links mem_aof_buffer");
@@ -183,8 +183,8 @@ static void memory_statistics(struct statistics_reader *f)
 
 static void client_statistics(struct statistics_reader *f)
 {
-    uint32_t n = METRIC_READ(f->server->n_clients),
-             max = METRIC_READ(f->server->limits.max_clients);
+    uint32_t n = LOAD_RELAXED(f->server->n_clients),
+             max = LOAD_RELAXED(f->server->limits.max_clients);
 
     STATISTIC(f, "connected_clients", n,
               GAUGE("loomcache_connections", "Number of connected clients."));
@@ -222,7 +222,7 @@ static void general_statistics(struct statistics_reader *f)
 
     info_connections(server, &received, &rejected);
     STATISTIC(f, "total_connections_received", received);
-    STATISTIC(f, NULL, METRIC_READ(server->stats.connections_received),
+    STATISTIC(f, NULL, LOAD_RELAXED(server->stats.connections_received),
               COUNTER("loomcache_connections_received_total",
                       "Client connections accepted by the listeners."));
     STATISTIC(f, "total_commands_processed", t.commands);
@@ -233,7 +233,7 @@ static void general_statistics(struct statistics_reader *f)
     statistics_line(f, "instantaneous_input_kbps:%.2f", (double)rates.bytes_in / 1024);
     statistics_line(f, "instantaneous_output_kbps:%.2f", (double)rates.bytes_out / 1024);
     STATISTIC(f, "rejected_connections", rejected);
-    STATISTIC(f, NULL, METRIC_READ(server->stats.connections_rejected),
+    STATISTIC(f, NULL, LOAD_RELAXED(server->stats.connections_rejected),
               COUNTER("loomcache_connections_rejected_total",
                       "Client connections refused because of server.max_clients or a lack of file "
                       "descriptors."));
@@ -449,7 +449,7 @@ static void loomcache_statistics(struct statistics_reader *f)
               GAUGE("loomcache_lock_hold_max_seconds",
                     "Longest time that housekeeping has held a partition's lock."));
     STATISTIC(
-        f, "audit_events", METRIC_READ(server->stats.audit_events),
+        f, "audit_events", LOAD_RELAXED(server->stats.audit_events),
         COUNTER(
             "loomcache_audit_events_total",
             "Audit events: logins, denials, configuration changes and administrative commands."));
@@ -460,13 +460,13 @@ static void loomcache_statistics(struct statistics_reader *f)
 static void limit_problems(struct statistics_reader *f)
 {
     const struct server *server = f->server;
-    uint32_t max = METRIC_READ(server->limits.max_clients);
+    uint32_t max = LOAD_RELAXED(server->limits.max_clients);
 
     if (server->store != NULL && !store_can_write(server->store))
         statistics_problem(
             f, PROBLEM_WARNING,
             "the resident memory exceeds storage.rss_max: writes that need memory are refused");
-    if (max > 0 && METRIC_READ(server->n_clients) >= max)
+    if (max > 0 && LOAD_RELAXED(server->n_clients) >= max)
         statistics_problem(f, PROBLEM_WARNING,
                            "all %u client connections (server.max_clients) are in use", max);
 }
@@ -509,16 +509,16 @@ static void instance_statistics(void *reader, const struct plugin_instance *inst
     char name[160];
 
     if (instance->env.quiet) return;
-    STATISTIC(reader, NULL, METRIC_READ(instance->used_bytes), LABELS("kind,plugin", kind, plugin),
+    STATISTIC(reader, NULL, LOAD_RELAXED(instance->used_bytes), LABELS("kind,plugin", kind, plugin),
               GAUGE("loomcache_plugin_memory_bytes", "Memory held by the instances of a plugin."));
     STATISTIC(
-        reader, NULL, METRIC_READ(instance->n_faults), LABELS("kind,plugin", kind, plugin),
+        reader, NULL, LOAD_RELAXED(instance->n_faults), LABELS("kind,plugin", kind, plugin),
         COUNTER("loomcache_plugin_faults_total",
                 "Invalid eviction victims and replies from a plugin that the node rejected."));
     for (uint32_t i = 0; i < plugin_instance_counters(instance); i++) {
         const struct plugin_counter *counter = instance->counters[i];
 
-        uint64_t value = METRIC_READ(counter->value);
+        uint64_t value = LOAD_RELAXED(counter->value);
 
         snprintf(name, sizeof name, "loomcache_plugin_%.64s_%s%s", plugin, counter->name,
                  counter->is_gauge ? "" : "_total");
@@ -531,7 +531,7 @@ static void instance_statistics(void *reader, const struct plugin_instance *inst
 static void slow_call_statistics(void *reader, const struct plugin *plugin)
 {
     if (plugin->kind == PLUGIN_STORAGE) return;
-    STATISTIC(reader, NULL, METRIC_READ(attribution_record(plugin)->n_slow),
+    STATISTIC(reader, NULL, LOAD_RELAXED(attribution_record(plugin)->n_slow),
               LABELS("kind,plugin", plugin_kind_name(plugin->kind), plugin->name),
               COUNTER("loomcache_plugin_slow_total",
                       "Calls into a plugin that used more CPU time than plugins.slow."));

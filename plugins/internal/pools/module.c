@@ -65,7 +65,7 @@ static void log_pool(const struct store *store, uint8_t db)
         LOG_INFO("storage", "database limit removed: database %u shares the node's memory", db);
     else
         LOG_INFO("storage", "database limit set: database %u has %" PRId64 " bytes and policy %s",
-                 db, METRIC_READ(pool->max_bytes), pool_policy(pool, policy));
+                 db, LOAD_RELAXED(pool->max_bytes), pool_policy(pool, policy));
 }
 
 /* set_pools() validates all policies before it changes any. */
@@ -84,7 +84,7 @@ static int set_pools(struct server *server, bool is_running, struct error *error
         if (own->max_memory_bytes[db] != (is_in_use ? (uint64_t)pool->max_bytes : 0))
             changed_dbs |= 1u << db;
         config->database_policies[db] = *own->policy[db] != '\0' ? choices[db].plugin : NULL;
-        METRIC_SET(pool->follows_node, *own->policy[db] == '\0');
+        STORE_RELAXED(pool->follows_node, *own->policy[db] == '\0');
         if (own->max_memory_bytes[db] == 0 || (is_in_use && pool->plugin == choices[db].plugin &&
                                                pool->only_expiring == choices[db].only_expiring))
             continue;

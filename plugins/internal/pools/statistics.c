@@ -12,7 +12,7 @@ static void report_pool(struct statistics_reader *f, const struct pool *pool)
 
     if (pool != NULL) {
         usage = pool_usage(pool, 0, store_n_partitions(pool->store));
-        max_bytes = METRIC_READ(pool->max_bytes);
+        max_bytes = LOAD_RELAXED(pool->max_bytes);
         pool_policy(pool, policy);
         if (pool->index != POOL_SHARED) snprintf(db, sizeof db, "%u", pool->index - 1);
     }

@@ -17,12 +17,12 @@
 
 /* ---- topics ---------------------------------------------------------------------------------- */
 
-static uint64_t topic_hash(const struct broker *b, enum topic_kind kind, struct slice name)
+static uint64_t topic_hash(const struct broker *b, enum topic_kind kind, struct loom_slice name)
 {
-    return hash_key(name.at, name.bytes, (uint8_t)kind, b->seed);
+    return hash_key(name.data, name.len, (uint8_t)kind, b->seed);
 }
 
-struct topic *broker_find(const struct broker *b, enum topic_kind kind, struct slice name)
+struct topic *broker_find(const struct broker *b, enum topic_kind kind, struct loom_slice name)
 {
     if (b->n_topics[kind] == 0) return NULL;
     uint64_t hash = topic_hash(b, kind, name);
@@ -47,7 +47,7 @@ void broker_trim(struct broker *b, struct topic *topic)
         if (b->cursor == topic) b->cursor = LIST_NEXT(topic, of_kind);
         LIST_REMOVE(topic, of_kind);
         index_remove(&b->topics, &topic->node);
-        METRIC_SET(b->n_topics[topic->kind], b->n_topics[topic->kind] - 1);
+        STORE_RELAXED(b->n_topics[topic->kind], b->n_topics[topic->kind] - 1);
         glob_free(topic->glob);
         mem_free(MEM_CONN, topic);
         topic = prefix;
@@ -55,24 +55,24 @@ void broker_trim(struct broker *b, struct topic *topic)
 }
 
 /* topic_get() finds or creates a topic. It returns NULL if memory is exhausted. */
-static struct topic *topic_get(struct broker *b, enum topic_kind kind, struct slice name)
+static struct topic *topic_get(struct broker *b, enum topic_kind kind, struct loom_slice name)
 {
     struct topic *topic = broker_find(b, kind, name);
 
     if (topic != NULL) return topic;
-    topic = mem_zalloc(MEM_CONN, sizeof *topic + name.bytes);
+    topic = mem_zalloc(MEM_CONN, sizeof *topic + name.len);
     if (topic == NULL) return NULL;
     topic->node.hash = topic_hash(b, kind, name);
     topic->kind = kind;
-    topic->bytes = (uint32_t)name.bytes;
-    memcpy(topic->name, name.at, name.bytes);
+    topic->bytes = (uint32_t)name.len;
+    memcpy(topic->name, name.data, name.len);
     if (index_add(&b->topics, &topic->node) != 0) {
         mem_free(MEM_CONN, topic);
         return NULL;
     }
     LIST_INSERT_HEAD(&b->all[kind], topic, of_kind);
     METRIC_ADD(b->n_topics[kind], 1);
-    if (kind == TOPIC_PREFIX) b->n_prefixes[name.bytes]++;
+    if (kind == TOPIC_PREFIX) b->n_prefixes[name.len]++;
     return topic;
 }
 
@@ -93,7 +93,7 @@ static int pattern_index(struct broker *b, struct topic *pattern)
     return 0;
 }
 
-struct topic *broker_topic(struct broker *b, enum topic_kind kind, struct slice name)
+struct topic *broker_topic(struct broker *b, enum topic_kind kind, struct loom_slice name)
 {
     struct topic *topic = topic_get(b, kind, name);
 
@@ -149,10 +149,10 @@ static void subscription_count(struct broker *b, struct subscriber *s, struct to
 }
 
 int broker_subscribe(struct broker *b, struct subscriber *s, enum topic_kind kind,
-                     struct slice name)
+                     struct loom_slice name)
 {
     if (subscription_find(b, broker_find(b, kind, name), s) != NULL) return 0;
-    if (s->bytes + subscription_bytes(kind, name.bytes) > SUBSCRIBER_BYTES_MAX) return LOOM_E_LIMIT;
+    if (s->bytes + subscription_bytes(kind, name.len) > SUBSCRIBER_BYTES_MAX) return LOOM_E_LIMIT;
     struct topic *topic = broker_topic(b, kind, name);
     struct subscription *subscription = NULL;
 
@@ -172,7 +172,7 @@ int broker_subscribe(struct broker *b, struct subscriber *s, enum topic_kind kin
 }
 
 void broker_unsubscribe(struct broker *b, struct subscriber *s, enum topic_kind kind,
-                        struct slice name)
+                        struct loom_slice name)
 {
     struct topic *topic = broker_find(b, kind, name);
     struct subscription *subscription = subscription_find(b, topic, s);
@@ -190,26 +190,26 @@ void broker_unsubscribe(struct broker *b, struct subscriber *s, enum topic_kind 
 
 struct publication {
     bool only_counts; /* True if the receivers are counted, but get no message. */
-    struct slice channel, text;
+    struct loom_slice channel, text;
     /* A shared copy of a large message, created for its first subscriber. */
-    struct loom_blob *shared;
+    struct blob *shared;
     uint64_t n_receivers, n_remote;
 };
 
 /* push_write() writes one message to an outbox. It returns the encoded bytes if they can be copied
  * to other outboxes, and an empty slice otherwise. */
-static struct slice push_write(struct reply *out, const struct topic *topic,
-                               const struct publication *p)
+static struct loom_slice push_write(struct reply *out, const struct topic *topic,
+                                    const struct publication *p)
 {
-    static const struct slice words[] = {{"message", 7}, {"pmessage", 8}, {"smessage", 8}};
+    static const struct loom_slice words[] = {{"message", 7}, {"pmessage", 8}, {"smessage", 8}};
     size_t before = out->bytes;
 
     reply_push(out, topic->kind == TOPIC_PATTERN ? 4 : 3);
-    reply_bulk(out, words[topic->kind].at, words[topic->kind].bytes);
+    reply_bulk(out, words[topic->kind].data, words[topic->kind].len);
     if (topic->kind == TOPIC_PATTERN) reply_bulk(out, topic->name, topic->bytes);
-    reply_bulk(out, p->channel.at, p->channel.bytes);
-    if (p->shared != NULL) reply_blob(out, p->shared, loom_blob_at(p->shared), p->text.bytes);
-    else reply_bulk(out, p->text.at, p->text.bytes);
+    reply_bulk(out, p->channel.data, p->channel.len);
+    if (p->shared != NULL) reply_blob(out, p->shared, blob_data(p->shared), p->text.len);
+    else reply_bulk(out, p->text.data, p->text.len);
     if (p->shared != NULL || out->failed != REPLY_NO_FAILURE) return slice_of(NULL, 0);
     return slice_of(out->at + before, out->bytes - before);
 }
@@ -217,39 +217,40 @@ static struct slice push_write(struct reply *out, const struct topic *topic,
 static void topic_deliver(struct broker *b, const struct topic *topic, struct publication *p)
 {
     const struct subscription *subscription = NULL;
-    struct slice written[2] = {{0}}; /* The encoded message in RESP2 and in RESP3. */
+    struct loom_slice written[2] = {{0}}; /* The encoded message in RESP2 and in RESP3. */
 
     if (topic == NULL) return;
     p->n_remote += topic->n_remote;
     p->n_receivers += topic->n_subscriptions;
     if (topic->n_subscriptions == 0 || p->only_counts) return;
-    if (p->shared == NULL && p->text.bytes >= SHARED_BYTES_MIN) {
+    if (p->shared == NULL && p->text.len >= SHARED_BYTES_MIN) {
         /* If this allocation fails, each subscriber gets its own copy. */
-        p->shared = blob_new(p->text.bytes);
-        if (p->shared != NULL) memcpy(loom_blob_at(p->shared), p->text.at, p->text.bytes);
+        p->shared = blob_new(p->text.len);
+        if (p->shared != NULL) memcpy(blob_data(p->shared), p->text.data, p->text.len);
     }
     LIST_FOREACH (subscription, &topic->subscriptions, of_topic) {
         struct reply *out = outbox_open(b, subscription->subscriber);
-        struct slice *same = &written[out->proto == 3];
+        struct loom_slice *same = &written[out->proto == 3];
 
-        if (same->bytes > 0) reply_raw(out, same->at, same->bytes);
+        if (same->len > 0) reply_raw(out, same->data, same->len);
         else *same = push_write(out, topic, p);
     }
 }
 
 static void patterns_deliver(struct broker *b, struct publication *p)
 {
-    for (size_t n = 0; n <= p->channel.bytes && n <= BROKER_PREFIX_MAX; n++) {
+    for (size_t n = 0; n <= p->channel.len && n <= BROKER_PREFIX_MAX; n++) {
         const struct topic *pattern, *prefix = NULL;
 
-        if (b->n_prefixes[n] > 0) prefix = broker_find(b, TOPIC_PREFIX, slice_of(p->channel.at, n));
+        if (b->n_prefixes[n] > 0)
+            prefix = broker_find(b, TOPIC_PREFIX, slice_of(p->channel.data, n));
         if (prefix == NULL) continue;
         LIST_FOREACH (pattern, &prefix->patterns, of_prefix)
             if (glob_match(pattern->glob, p->channel)) topic_deliver(b, pattern, p);
     }
 }
 
-uint64_t broker_count_receivers(struct broker *b, enum topic_kind kind, struct slice channel)
+uint64_t broker_count_receivers(struct broker *b, enum topic_kind kind, struct loom_slice channel)
 {
     struct publication p = {.only_counts = true, .channel = channel};
 
@@ -261,7 +262,7 @@ uint64_t broker_count_receivers(struct broker *b, enum topic_kind kind, struct s
 }
 
 uint64_t broker_publish(struct broker *b, struct loop *current_loop, enum topic_kind kind,
-                        struct slice channel, struct slice text)
+                        struct loom_slice channel, struct loom_slice text)
 {
     struct publication p = {.channel = channel, .text = text};
 
@@ -273,6 +274,6 @@ uint64_t broker_publish(struct broker *b, struct loop *current_loop, enum topic_
     b->wakes_later = false;
     pthread_mutex_unlock(&b->lock);
     if (current_loop != NULL && p.n_receivers > 0) loop_before_sleep(current_loop);
-    loom_blob_drop(p.shared);
+    blob_drop(p.shared);
     return p.n_receivers + p.n_remote;
 }

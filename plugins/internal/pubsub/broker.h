@@ -97,7 +97,7 @@ struct broker {
     void (*counted)(void *arg, const struct topic *topic, int by);
     void *counted_arg;
     struct mailbox mailboxes[SERVER_LOOPS_MAX];
-    /* The following members may be read with METRIC_READ() without the lock. */
+    /* The following members may be read with LOAD_RELAXED() without the lock. */
     uint64_t buffer_max_bytes;
     uint64_t n_topics[TOPIC_KINDS], n_clients, n_monitors, n_delivered, n_disconnected;
     /* Atomic. Number of messages dropped because a peer link was congested or memory was
@@ -108,14 +108,14 @@ struct broker {
 /* broker_of() returns the server's broker. It does not need the lock. */
 struct broker *broker_of(const struct server *server);
 
-static inline struct slice topic_name(const struct topic *topic)
+static inline struct loom_slice topic_name(const struct topic *topic)
 {
     return slice_of(topic->name, topic->bytes);
 }
-struct topic *broker_find(const struct broker *b, enum topic_kind kind, struct slice name);
+struct topic *broker_find(const struct broker *b, enum topic_kind kind, struct loom_slice name);
 /* broker_topic() finds or creates a topic, and returns NULL if memory is exhausted. broker_trim()
  * frees a topic if it is unused, and accepts NULL. */
-struct topic *broker_topic(struct broker *b, enum topic_kind kind, struct slice name);
+struct topic *broker_topic(struct broker *b, enum topic_kind kind, struct loom_slice name);
 void broker_trim(struct broker *b, struct topic *topic);
 
 /* broker_subscribe() adds a subscription unless it already exists. It and broker_unsubscribe()
@@ -123,18 +123,18 @@ void broker_trim(struct broker *b, struct topic *topic);
  * Errors: LOOM_E_NOMEM or LOOM_E_LIMIT, in which case nothing has changed.
  * Thread: the subscriber's I/O thread. */
 int broker_subscribe(struct broker *b, struct subscriber *s, enum topic_kind kind,
-                     struct slice name);
+                     struct loom_slice name);
 void broker_unsubscribe(struct broker *b, struct subscriber *s, enum topic_kind kind,
-                        struct slice name);
+                        struct loom_slice name);
 
 /* broker_publish() writes a message to the outboxes of the matching subscribers on this node.
  * `kind` is TOPIC_CHANNEL or TOPIC_SHARD. `current_loop` is the calling I/O thread if that thread
  * can send the messages before it sleeps, and NULL otherwise. The function takes the lock itself.
  * Returns: the number of receivers on all nodes. */
 uint64_t broker_publish(struct broker *b, struct loop *current_loop, enum topic_kind kind,
-                        struct slice channel, struct slice text);
+                        struct loom_slice channel, struct loom_slice text);
 /* broker_count_receivers() returns what broker_publish() would return, but sends nothing. */
-uint64_t broker_count_receivers(struct broker *b, enum topic_kind kind, struct slice channel);
+uint64_t broker_count_receivers(struct broker *b, enum topic_kind kind, struct loom_slice channel);
 
 extern struct client_ops subscriber_ops;
 /* subscriber_of() returns the connection's subscriber, or NULL if it has never subscribed. */

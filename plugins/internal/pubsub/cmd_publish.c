@@ -6,13 +6,13 @@
 
 #define HEAD_BYTES 3u
 
-int publish_receive(void *arg, struct slice payload)
+int publish_receive(void *arg, struct loom_slice payload)
 {
-    const uint8_t *head = (const uint8_t *)payload.at;
+    const uint8_t *head = (const uint8_t *)payload.data;
 
-    if (payload.bytes < HEAD_BYTES || (head[0] != TOPIC_CHANNEL && head[0] != TOPIC_SHARD))
+    if (payload.len < HEAD_BYTES || (head[0] != TOPIC_CHANNEL && head[0] != TOPIC_SHARD))
         return LOOM_E_INVALID;
-    size_t n = head[1] | (size_t)head[2] << 8, left = payload.bytes - HEAD_BYTES;
+    size_t n = head[1] | (size_t)head[2] << 8, left = payload.len - HEAD_BYTES;
 
     if (n > left) return LOOM_E_INVALID;
     broker_publish(arg, NULL, head[0], slice_of(head + HEAD_BYTES, n),
@@ -20,7 +20,7 @@ int publish_receive(void *arg, struct slice payload)
     return 0;
 }
 
-static void publish_to_nodes(struct server *server, const struct slice *parts, size_t n_parts)
+static void publish_to_nodes(struct server *server, const struct loom_slice *parts, size_t n_parts)
 {
     if (server->cluster == NULL) return;
     uint32_t n_dropped =
@@ -30,7 +30,7 @@ static void publish_to_nodes(struct server *server, const struct slice *parts, s
         __atomic_fetch_add(&broker_of(server)->n_dropped, n_dropped, __ATOMIC_RELAXED);
 }
 
-static void publish_held(void *server, struct slice payload)
+static void publish_held(void *server, struct loom_slice payload)
 {
     publish_to_nodes(server, &payload, 1);
     publish_receive(broker_of(server), payload);
@@ -40,12 +40,12 @@ static void publish_held(void *server, struct slice payload)
 static void publish_message(struct call *call, enum topic_kind kind)
 {
     struct server *server = server_of(call);
-    struct slice channel = call->argv[1], text = call->argv[2];
-    const uint8_t head[HEAD_BYTES] = {kind, (uint8_t)channel.bytes, (uint8_t)(channel.bytes >> 8)};
-    const struct slice parts[] = {slice_of(head, sizeof head), channel, text};
+    struct loom_slice channel = call->argv[1], text = call->argv[2];
+    const uint8_t head[HEAD_BYTES] = {kind, (uint8_t)channel.len, (uint8_t)(channel.len >> 8)};
+    const struct loom_slice parts[] = {slice_of(head, sizeof head), channel, text};
 
-    if (channel.bytes > BROKER_NAME_MAX) {
-        call_error(call, "channel is too long: %zu bytes, the limit is %u", channel.bytes,
+    if (channel.len > BROKER_NAME_MAX) {
+        call_error(call, "channel is too long: %zu bytes, the limit is %u", channel.len,
                    BROKER_NAME_MAX);
         return;
     }
@@ -132,7 +132,7 @@ static void topics_count(struct call *call, enum topic_kind kind)
     for (uint32_t i = 2; i < call->argc; i++) {
         const struct topic *topic = broker_find(b, kind, call->argv[i]);
 
-        reply_bulk(call->reply, call->argv[i].at, call->argv[i].bytes);
+        reply_bulk(call->reply, call->argv[i].data, call->argv[i].len);
         reply_int(call->reply, (int64_t)count_for_client(b, call->session, topic));
     }
     pthread_mutex_unlock(&b->lock);
@@ -147,7 +147,7 @@ static void run_numpat(struct call *call)
 {
     const struct broker *b = broker_of(server_of(call));
 
-    reply_int(call->reply, (int64_t)METRIC_READ(b->n_topics[TOPIC_PATTERN]));
+    reply_int(call->reply, (int64_t)LOAD_RELAXED(b->n_topics[TOPIC_PATTERN]));
 }
 
 /* ---- command table --------------------------------------------------------------------------- */

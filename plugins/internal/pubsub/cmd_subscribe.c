@@ -43,7 +43,7 @@ static void subscriber_end(struct conn *conn, bool is_unlinked)
  * name never changes. */
 static bool subscriber_has_permissions(struct conn *conn)
 {
-    static const struct slice monitor = {"monitor", 7};
+    static const struct loom_slice monitor = {"monitor", 7};
     const struct session *session = &conn->session;
     const struct subscription *each;
 
@@ -83,7 +83,7 @@ struct subscriber *subscriber_get(struct call *call)
  * that count. The confirmation follows earlier messages, except inside the reply array of EXEC.
  * Like a message, it is sent even with CLIENT REPLY OFF. */
 static struct reply *confirmation_begin(struct broker *b, struct call *call,
-                                        const struct slice *name)
+                                        const struct loom_slice *name)
 {
     struct subscriber *s = subscriber_of(conn_of(call->session));
     struct reply *out = call->silent ? outbox_open(b, s) : call->reply;
@@ -91,7 +91,7 @@ static struct reply *confirmation_begin(struct broker *b, struct call *call,
     if (out == &s->conn->loop->reply && !call->locked) outbox_move(s, out);
     reply_push(out, 3);
     reply_text(out, call->command->name);
-    if (name != NULL) reply_bulk(out, name->at, name->bytes);
+    if (name != NULL) reply_bulk(out, name->data, name->len);
     else reply_null(out);
     return out;
 }
@@ -109,9 +109,9 @@ static void subscribe_all(struct call *call, enum topic_kind kind)
     struct subscriber *s;
 
     for (uint32_t i = 1; i < call->argc; i++)
-        if (call->argv[i].bytes > BROKER_NAME_MAX) {
+        if (call->argv[i].len > BROKER_NAME_MAX) {
             call_error(call, "channel or pattern is too long: %zu bytes, the limit is %u",
-                       call->argv[i].bytes, BROKER_NAME_MAX);
+                       call->argv[i].len, BROKER_NAME_MAX);
             return;
         }
     s = subscriber_get(call);
@@ -134,7 +134,7 @@ static void subscribe_all(struct call *call, enum topic_kind kind)
 
 /* unsubscribe_one() removes one subscription and confirms it. `name` is NULL if the client had no
  * subscription to remove. It may point into the topic that this call frees. */
-static void unsubscribe_one(struct call *call, enum topic_kind kind, const struct slice *name)
+static void unsubscribe_one(struct call *call, enum topic_kind kind, const struct loom_slice *name)
 {
     struct broker *b = broker_of(server_of(call));
     struct session *session = call->session;
@@ -160,7 +160,7 @@ static void unsubscribe_all(struct call *call, enum topic_kind kind)
     if (call->argc > 1) return;
     if (LIST_EMPTY(&s->subscriptions[kind])) unsubscribe_one(call, kind, NULL);
     while (!LIST_EMPTY(&s->subscriptions[kind])) {
-        const struct slice name = topic_name(LIST_FIRST(&s->subscriptions[kind])->topic);
+        const struct loom_slice name = topic_name(LIST_FIRST(&s->subscriptions[kind])->topic);
 
         unsubscribe_one(call, kind, &name);
     }

@@ -73,9 +73,9 @@ int keyspace_set(const char *value, struct config_translation *ret, struct error
 static void update_store_events(struct server *server)
 {
     const struct keyspace *k = keyspace_of(server);
-    uint32_t flags = METRIC_READ(k->flags);
+    uint32_t flags = LOAD_RELAXED(k->flags);
 
-    if (METRIC_READ(k->is_live))
+    if (LOAD_RELAXED(k->is_live))
         store_enable_events(server->store, flags & (ON_KEYSPACE | ON_KEYEVENT) ? flags : 0);
 }
 
@@ -93,17 +93,18 @@ static void broadcast_setting(struct server *server)
     pack_u8(&p, KEYSPACE_SETTING);
     /* Read the timestamp first, so that the flags are at least as new. */
     pack_u64(&p, __atomic_load_n(&k->timestamp_us, __ATOMIC_ACQUIRE));
-    pack_u32(&p, METRIC_READ(k->flags));
-    server->broadcast->to_all(server->cluster, BROADCAST_EVENTS, (struct slice[]){packed(&p)}, 1);
-    METRIC_SET(k->sent_ms, clock_boot_ms());
+    pack_u32(&p, LOAD_RELAXED(k->flags));
+    server->broadcast->to_all(server->cluster, BROADCAST_EVENTS, (struct loom_slice[]){packed(&p)},
+                              1);
+    STORE_RELAXED(k->sent_ms, clock_boot_ms());
 }
 
 void keyspace_apply(struct server *server, const char *letters)
 {
     struct keyspace *k = keyspace_of(server);
-    uint64_t now_us = clock_unix_us(), timestamp_us = METRIC_READ(k->timestamp_us);
+    uint64_t now_us = clock_unix_us(), timestamp_us = LOAD_RELAXED(k->timestamp_us);
 
-    METRIC_SET(k->flags, flags_parse(letters));
+    STORE_RELAXED(k->flags, flags_parse(letters));
     update_store_events(server);
     if (adopting || server->cluster == NULL) return;
     __atomic_store_n(&k->timestamp_us, now_us > timestamp_us ? now_us : timestamp_us + 1,
@@ -115,8 +116,8 @@ void keyspace_tick(struct server *server)
 {
     const struct keyspace *k = keyspace_of(server);
 
-    if (METRIC_READ(k->timestamp_us) != 0 &&
-        clock_boot_ms() >= METRIC_READ(k->sent_ms) + BROADCAST_INTERVAL_MS)
+    if (LOAD_RELAXED(k->timestamp_us) != 0 &&
+        clock_boot_ms() >= LOAD_RELAXED(k->sent_ms) + BROADCAST_INTERVAL_MS)
         broadcast_setting(server);
 }
 
@@ -124,12 +125,12 @@ static void receive_setting(struct server *server, uint64_t timestamp_us, uint32
 {
     static const char name[] = "server.keyspace_events";
     struct keyspace *k = keyspace_of(server);
-    uint64_t local_us = METRIC_READ(k->timestamp_us);
+    uint64_t local_us = LOAD_RELAXED(k->timestamp_us);
     char letters[N_LETTERS + 1];
     struct error error = {0};
     size_t at;
 
-    if (timestamp_us < local_us || (timestamp_us == local_us && flags <= METRIC_READ(k->flags)))
+    if (timestamp_us < local_us || (timestamp_us == local_us && flags <= LOAD_RELAXED(k->flags)))
         return;
     flags_format(flags, letters);
     const struct config_pair pair = {slice_of(name, sizeof name - 1),
@@ -144,13 +145,13 @@ static void receive_setting(struct server *server, uint64_t timestamp_us, uint32
 
 /* ---- events ---------------------------------------------------------------------------------- */
 
-static void publish_on(struct broker *b, const char *kind, uint8_t db, struct slice tail,
-                       struct slice text)
+static void publish_on(struct broker *b, const char *kind, uint8_t db, struct loom_slice tail,
+                       struct loom_slice text)
 {
     char small[256], *at = small;
 
-    if (tail.bytes > sizeof small - CHANNEL_HEAD_BYTES)
-        at = mem_alloc(MEM_BUFFER, CHANNEL_HEAD_BYTES + tail.bytes);
+    if (tail.len > sizeof small - CHANNEL_HEAD_BYTES)
+        at = mem_alloc(MEM_BUFFER, CHANNEL_HEAD_BYTES + tail.len);
     if (at == NULL) {
         __atomic_fetch_add(&b->n_dropped, 1, __ATOMIC_RELAXED);
         return;
@@ -160,17 +161,18 @@ static void publish_on(struct broker *b, const char *kind, uint8_t db, struct sl
     if (db >= 10) at[n++] = '1';
     at[n++] = (char)('0' + db % 10);
     n = (size_t)(stpcpy(at + n, "__:") - at);
-    memcpy(at + n, tail.at, tail.bytes);
-    broker_publish(b, NULL, TOPIC_CHANNEL, slice_of(at, n + tail.bytes), text);
+    memcpy(at + n, tail.data, tail.len);
+    broker_publish(b, NULL, TOPIC_CHANNEL, slice_of(at, n + tail.len), text);
     if (at != small) mem_free(MEM_BUFFER, at);
 }
 
-static void event_publish(struct server *server, uint8_t db, struct slice name, struct slice key)
+static void event_publish(struct server *server, uint8_t db, struct loom_slice name,
+                          struct loom_slice key)
 {
     struct broker *b = broker_of(server);
-    uint32_t flags = METRIC_READ(keyspace_of(server)->flags);
+    uint32_t flags = LOAD_RELAXED(keyspace_of(server)->flags);
 
-    if (METRIC_READ(b->n_clients) == 0) return;
+    if (LOAD_RELAXED(b->n_clients) == 0) return;
     if (flags & ON_KEYSPACE) publish_on(b, "__keyspace@", db, key, name);
     if (flags & ON_KEYEVENT) publish_on(b, "__keyevent@", db, name, key);
 }
@@ -179,10 +181,10 @@ static void on_event(void *arg, const struct key_event *event)
 {
     struct server *server = arg;
     bool is_miss = event->event_class == EVENT_MISS;
-    const struct slice name = slice_of(event->name, strnlen(event->name, UINT8_MAX));
+    const struct loom_slice name = slice_of(event->name, strnlen(event->name, UINT8_MAX));
     const uint8_t head[] = {is_miss ? KEYSPACE_MISSED : KEYSPACE_APPLIED, event->db,
-                            (uint8_t)name.bytes};
-    const struct slice parts[] = {slice_of(head, sizeof head), name, event->key};
+                            (uint8_t)name.len};
+    const struct loom_slice parts[] = {slice_of(head, sizeof head), name, event->key};
 
     /* Only the node that replies to the client publishes a key miss, and it sends it to all
      * nodes. */
@@ -193,7 +195,7 @@ static void on_event(void *arg, const struct key_event *event)
     else server->broadcast->relay(server->cluster, event->partition, BROADCAST_EVENTS, parts, 3);
 }
 
-static int keyspace_receive(void *arg, struct slice payload)
+static int keyspace_receive(void *arg, struct loom_slice payload)
 {
     struct server *server = arg;
     struct unpack u = unpack_of(payload);
@@ -206,9 +208,9 @@ static int keyspace_receive(void *arg, struct slice payload)
         if (!u.bad) receive_setting(server, timestamp_us, flags);
     } else if (type == KEYSPACE_APPLIED || type == KEYSPACE_MISSED) {
         uint8_t db = unpack_u8(&u);
-        const struct slice name = unpack_slice(&u, unpack_u8(&u)), key = unpack_rest(&u);
+        const struct loom_slice name = unpack_slice(&u, unpack_u8(&u)), key = unpack_rest(&u);
 
-        if (u.bad || db >= STORE_DBS || key.bytes > STORE_KEY_MAX) return LOOM_E_INVALID;
+        if (u.bad || db >= STORE_DBS || key.len > STORE_KEY_MAX) return LOOM_E_INVALID;
         event_publish(server, db, name, key);
     }
     return u.bad ? LOOM_E_INVALID : 0;
@@ -220,7 +222,7 @@ void keyspace_attach(struct server *server, const char *letters)
 
     observers->event = on_event;
     observers->event_arg = server;
-    METRIC_SET(keyspace_of(server)->flags, flags_parse(letters));
+    STORE_RELAXED(keyspace_of(server)->flags, flags_parse(letters));
     if (server->cluster != NULL)
         server->broadcast->listen(server->cluster, BROADCAST_EVENTS, keyspace_receive, server);
 }
@@ -230,7 +232,7 @@ int keyspace_serve(struct server *server, struct error *error)
     (void)error;
     /* Take the lock, because CONFIG SET may run while the dataset is loading. */
     config_lock(server->config);
-    METRIC_SET(keyspace_of(server)->is_live, true);
+    STORE_RELAXED(keyspace_of(server)->is_live, true);
     update_store_events(server);
     config_unlock(server->config);
     return 0;

@@ -53,7 +53,7 @@ static int pubsub_apply_limit(struct server *server, struct error *error)
     uint64_t bytes = pubsub_config(server)->buffer_max_bytes;
 
     (void)error;
-    METRIC_SET(broker_of(server)->buffer_max_bytes, bytes != 0 ? bytes : SIZE_MAX / 4);
+    STORE_RELAXED(broker_of(server)->buffer_max_bytes, bytes != 0 ? bytes : SIZE_MAX / 4);
     return 0;
 }
 
@@ -109,7 +109,7 @@ static void pubsub_announce(struct server *server, const char *channel, const ch
 
 static void pubsub_client_statistics(struct statistics_reader *f)
 {
-    STATISTIC(f, "pubsub_clients", METRIC_READ(broker_of(f->server)->n_clients),
+    STATISTIC(f, "pubsub_clients", LOAD_RELAXED(broker_of(f->server)->n_clients),
               GAUGE("loomcache_pubsub_clients",
                     "Number of clients that have at least one subscription."));
 }
@@ -119,22 +119,22 @@ static void pubsub_statistics(struct statistics_reader *f)
     const struct broker *b = broker_of(f->server);
 
     STATISTIC(
-        f, "pubsub_channels", METRIC_READ(b->n_topics[TOPIC_CHANNEL]),
+        f, "pubsub_channels", LOAD_RELAXED(b->n_topics[TOPIC_CHANNEL]),
         GAUGE("loomcache_pubsub_channels", "Number of channels with a subscriber on any node."));
     STATISTIC(
-        f, "pubsub_patterns", METRIC_READ(b->n_topics[TOPIC_PATTERN]),
+        f, "pubsub_patterns", LOAD_RELAXED(b->n_topics[TOPIC_PATTERN]),
         GAUGE("loomcache_pubsub_patterns", "Number of patterns with a subscriber on any node."));
-    STATISTIC(f, "pubsubshard_channels", METRIC_READ(b->n_topics[TOPIC_SHARD]),
+    STATISTIC(f, "pubsubshard_channels", LOAD_RELAXED(b->n_topics[TOPIC_SHARD]),
               GAUGE("loomcache_pubsub_shard_channels",
                     "Number of shard channels with a subscriber on any node."));
-    STATISTIC(f, "pubsub_delivered_messages", METRIC_READ(b->n_delivered),
+    STATISTIC(f, "pubsub_delivered_messages", LOAD_RELAXED(b->n_delivered),
               COUNTER("loomcache_pubsub_delivered_total",
                       "Number of pub/sub messages queued for subscribers on this node."));
-    STATISTIC(f, "pubsub_dropped_messages", METRIC_READ(b->n_dropped),
+    STATISTIC(f, "pubsub_dropped_messages", LOAD_RELAXED(b->n_dropped),
               COUNTER("loomcache_pubsub_dropped_total",
                       "Number of pub/sub messages dropped because the link to another node was "
                       "congested or memory was exhausted."));
-    STATISTIC(f, "pubsub_closed_clients", METRIC_READ(b->n_disconnected),
+    STATISTIC(f, "pubsub_closed_clients", LOAD_RELAXED(b->n_disconnected),
               COUNTER("loomcache_pubsub_closed_total",
                       "Number of subscribers disconnected for reading too slowly."));
 }

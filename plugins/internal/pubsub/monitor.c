@@ -22,19 +22,19 @@ static bool is_secret(const struct call *call, uint32_t i)
     return slice_is(call->argv[i - 1], "auth") || (i > 1 && slice_is(call->argv[i - 2], "auth"));
 }
 
-static void line_quote(struct reply *line, struct slice word)
+static void line_quote(struct reply *line, struct loom_slice word)
 {
     static const char plain[] = "\\\"\n\r\t\a\b", escaped[] = "\\\"nrtab";
-    char *at = reply_reserve(line, 4 * word.bytes + 4);
+    char *at = reply_reserve(line, 4 * word.len + 4);
 
     if (at == NULL) return;
     at = stpcpy(at, " \"");
-    for (size_t i = 0; i < word.bytes; i++) {
-        const char *special = memchr(plain, word.at[i], sizeof plain - 1);
+    for (size_t i = 0; i < word.len; i++) {
+        const char *special = memchr(plain, word.data[i], sizeof plain - 1);
 
         if (special != NULL) at += sprintf(at, "\\%c", escaped[special - plain]);
-        else if (word.at[i] >= ' ' && word.at[i] <= '~') *at++ = word.at[i];
-        else at += sprintf(at, "\\x%02x", (unsigned char)word.at[i]);
+        else if (word.data[i] >= ' ' && word.data[i] <= '~') *at++ = word.data[i];
+        else at += sprintf(at, "\\x%02x", (unsigned char)word.data[i]);
     }
     *at++ = '"';
     reply_commit(line, at);
@@ -49,11 +49,11 @@ static void line_write(struct reply *line, const struct call *call, const char *
               (size_t)snprintf(text, sizeof text, "+%" PRIu64 ".%06" PRIu64 " [%u %s]",
                                now_us / 1000000, now_us % 1000000, call->session->db, origin));
     for (uint32_t i = 0; i < call->argc; i++) {
-        struct slice word = is_secret(call, i) ? slice_of("(redacted)", 10) : call->argv[i];
-        size_t bytes = word.bytes < remaining ? word.bytes : remaining;
+        struct loom_slice word = is_secret(call, i) ? slice_of("(redacted)", 10) : call->argv[i];
+        size_t bytes = word.len < remaining ? word.len : remaining;
 
-        if (remaining > 0) line_quote(line, slice_of(word.at, bytes));
-        hidden_bytes += word.bytes - bytes;
+        if (remaining > 0) line_quote(line, slice_of(word.data, bytes));
+        hidden_bytes += word.len - bytes;
         remaining -= bytes < remaining ? bytes + 1 : remaining;
     }
     if (hidden_bytes > 0)
@@ -63,8 +63,8 @@ static void line_write(struct reply *line, const struct call *call, const char *
     reply_raw(line, "\r\n", 2);
 }
 
-/* line.at is NULL if the line could not be built. */
-static void monitors_deliver(struct broker *b, struct slice line)
+/* line.data is NULL if the line could not be built. */
+static void monitors_deliver(struct broker *b, struct loom_slice line)
 {
     struct subscriber *s = NULL;
 
@@ -72,7 +72,7 @@ static void monitors_deliver(struct broker *b, struct slice line)
     LIST_FOREACH (s, &b->monitors, of_monitors) {
         struct reply *out = outbox_open(b, s);
 
-        if (line.at != NULL) reply_raw(out, line.at, line.bytes);
+        if (line.data != NULL) reply_raw(out, line.data, line.len);
         else reply_simple(out, "(cannot show a command: out of memory)");
     }
     pthread_mutex_unlock(&b->lock);
@@ -97,15 +97,15 @@ static void monitors_send(const struct call *call)
     line_write(&line, call, "lua");
     if (line.failed == REPLY_NO_FAILURE)
         server->broadcast->to_one(server->cluster, store_writer.node, BROADCAST_MONITOR,
-                                  (struct slice[]){slice_of(line.at, line.bytes)}, 1);
+                                  (struct loom_slice[]){slice_of(line.at, line.bytes)}, 1);
     reply_free(&line);
 }
 
-int monitor_receive(void *broker, struct slice line)
+int monitor_receive(void *broker, struct loom_slice line)
 {
-    if (line.bytes < 3 || *line.at != '+' ||
-        memchr(line.at, '\n', line.bytes) != line.at + line.bytes - 1 ||
-        line.at[line.bytes - 2] != '\r')
+    if (line.len < 3 || *line.data != '+' ||
+        memchr(line.data, '\n', line.len) != line.data + line.len - 1 ||
+        line.data[line.len - 2] != '\r')
         return LOOM_E_INVALID;
     monitors_deliver(broker, line);
     return 0;
@@ -136,7 +136,7 @@ static void monitor_nested(const struct call *call)
 
 static void monitor_count(struct broker *b, struct conn *conn, bool on)
 {
-    METRIC_SET(conn->session.monitors, on);
+    STORE_RELAXED(conn->session.monitors, on);
     METRIC_ADD(b->n_monitors, on ? 1 : UINT64_MAX);
     server_enable_filter(conn->loop->server, &monitor_filter, b->n_monitors > 0);
 }

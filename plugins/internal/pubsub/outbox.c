@@ -36,7 +36,7 @@ void outbox_move(struct subscriber *s, struct reply *to)
 
 static void outbox_disconnect(struct broker *b, struct conn *conn)
 {
-    if (METRIC_READ(conn->is_evicted)) {
+    if (LOAD_RELAXED(conn->is_evicted)) {
         conn_memory_evict(conn);
         return;
     }
@@ -46,14 +46,14 @@ static void outbox_disconnect(struct broker *b, struct conn *conn)
              ", because its pending messages exceed %" PRIu64
              " bytes or the available memory. Make the client read faster, or raise "
              "server.subscriber_buffer_max",
-             conn->session.id, METRIC_READ(b->buffer_max_bytes));
+             conn->session.id, LOAD_RELAXED(b->buffer_max_bytes));
     conn_close(conn, "the subscriber output limit was exceeded");
 }
 
 static void await_borrower(struct broker *b, const struct subscriber *s)
 {
     /* The wait is short, because a borrower makes only one non-blocking write. */
-    while (METRIC_READ(s->socket_access) == SOCKET_BORROWED) {
+    while (LOAD_RELAXED(s->socket_access) == SOCKET_BORROWED) {
         pthread_mutex_unlock(&b->lock);
         sched_yield();
         pthread_mutex_lock(&b->lock);
@@ -68,7 +68,7 @@ void outbox_reclaim_socket(struct broker *b, struct subscriber *s, struct reply 
     struct reply *unsent = s->unsent;
 
     s->unsent = NULL;
-    METRIC_SET(s->socket_access, SOCKET_OWNED);
+    STORE_RELAXED(s->socket_access, SOCKET_OWNED);
     pthread_mutex_unlock(&b->lock);
     if (unsent == NULL) return;
     if (to != NULL) reply_move_rest(to, unsent, 0);
@@ -99,7 +99,7 @@ static bool outbox_send_next(struct broker *b, struct mailbox *mailbox)
     if (s != NULL) {
         /* Take the socket back, so that no borrower can send later messages before these. */
         await_borrower(b, s);
-        if (s->unsent == NULL) METRIC_SET(s->socket_access, SOCKET_OWNED);
+        if (s->unsent == NULL) STORE_RELAXED(s->socket_access, SOCKET_OWNED);
         pushes = s->outbox;
         s->outbox = (struct reply){0};
         outbox_discard(s);
@@ -158,7 +158,7 @@ struct reply *outbox_open(struct broker *b, struct subscriber *s)
     struct conn *conn = s->conn;
 
     if (!s->is_ready) {
-        uint64_t max = METRIC_READ(b->buffer_max_bytes), unsent = METRIC_READ(conn->output_bytes);
+        uint64_t max = LOAD_RELAXED(b->buffer_max_bytes), unsent = LOAD_RELAXED(conn->output_bytes);
 
         reply_begin(&s->outbox, 2, unsent < max ? max - unsent : 1);
         LIST_INSERT_HEAD(&b->mailboxes[conn->loop->index].ready, s, ready);
@@ -169,13 +169,13 @@ struct reply *outbox_open(struct broker *b, struct subscriber *s)
         /* The subscriber's thread closes a client whose outbox has failed. */
         if (!conn_memory_add(conn, s->outbox_charge, s->outbox.capacity) &&
             s->outbox.capacity > OUTBOX_SMALL_BYTES) {
-            METRIC_SET(conn->is_evicted, true);
+            STORE_RELAXED(conn->is_evicted, true);
             s->outbox.failed = REPLY_OVER_LIMIT;
             s->outbox.end = s->outbox.bytes;
         }
         s->outbox_charge = s->outbox.capacity;
     }
-    s->outbox.proto = METRIC_READ(conn->session.proto);
+    s->outbox.proto = LOAD_RELAXED(conn->session.proto);
     return &s->outbox;
 }
 
@@ -207,7 +207,7 @@ static void borrow_and_write(struct broker *b, struct subscriber *s, struct loop
     *pushes = s->outbox;
     s->outbox = (struct reply){0};
     outbox_discard(s);
-    METRIC_SET(s->socket_access, SOCKET_BORROWED);
+    STORE_RELAXED(s->socket_access, SOCKET_BORROWED);
     pthread_mutex_unlock(&b->lock);
     const struct msghdr message = {.msg_iov = iovecs,
                                    .msg_iovlen = reply_iovecs(pushes, 0, iovecs, BORROWED_IOVECS)};
@@ -218,7 +218,7 @@ static void borrow_and_write(struct broker *b, struct subscriber *s, struct loop
         reply_cut(pushes, (size_t)n);
     }
     pthread_mutex_lock(&b->lock);
-    METRIC_SET(s->socket_access, SOCKET_BORROWABLE);
+    STORE_RELAXED(s->socket_access, SOCKET_BORROWABLE);
     if (reply_waiting(pushes) > 0) {
         /* Leave the rest to the owning thread. If the write failed, that thread gets the same
          * error. */
@@ -237,7 +237,7 @@ void outbox_dispatch(struct loop *loop)
     struct reply *pushes;
 
     pthread_mutex_lock(&b->lock);
-    for (uint32_t i = 0; i < METRIC_READ(server->n_loops); i++) {
+    for (uint32_t i = 0; i < LOAD_RELAXED(server->n_loops); i++) {
         struct mailbox *mailbox = &b->mailboxes[i];
 
         if (i == loop->index) continue;
@@ -258,8 +258,8 @@ void outbox_tick(struct server *server, uint64_t every_ms)
     struct broker *b = broker_of(server);
 
     (void)every_ms;
-    if (METRIC_READ(b->n_clients) == 0 && METRIC_READ(b->n_monitors) == 0) return;
+    if (LOAD_RELAXED(b->n_clients) == 0 && LOAD_RELAXED(b->n_monitors) == 0) return;
     pthread_mutex_lock(&b->lock);
-    for (uint32_t i = 0; i < METRIC_READ(server->n_loops); i++) outbox_wake(b, server->loops[i]);
+    for (uint32_t i = 0; i < LOAD_RELAXED(server->n_loops); i++) outbox_wake(b, server->loops[i]);
     pthread_mutex_unlock(&b->lock);
 }

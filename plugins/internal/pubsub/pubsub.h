@@ -14,7 +14,7 @@ struct subscriber *subscriber_get(struct call *call);
 /* This filter shows the commands of clients and scripts to all monitors. */
 extern const struct command_filter monitor_filter;
 /* monitor_receive() shows a line that another node has sent. [any-thread] */
-int monitor_receive(void *broker, struct slice line);
+int monitor_receive(void *broker, struct loom_slice line);
 /* monitor_end() stops monitoring for a subscriber. The caller holds the broker's lock. */
 void monitor_end(struct broker *b, struct subscriber *s);
 
@@ -22,6 +22,6 @@ void monitor_end(struct broker *b, struct subscriber *s);
  * broker. The payload is: u8 topic_kind | u16 channel length | channel | text.
  * Errors: LOOM_E_INVALID if the payload is malformed.
  * Thread: the cluster thread. */
-int publish_receive(void *arg, struct slice payload);
+int publish_receive(void *arg, struct loom_slice payload);
 
 #endif

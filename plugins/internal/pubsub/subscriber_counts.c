@@ -46,12 +46,12 @@ static void broadcast_count(const struct subscriber_counts *c, const struct topi
     pack_u8(&p, (uint8_t)topic->kind);
     pack_u32(&p, topic->n_subscriptions);
     c->broadcast->to_all(c->cluster, BROADCAST_SUBSCRIBER_COUNTS,
-                         (struct slice[]){packed(&p), topic_name(topic)}, 2);
+                         (struct loom_slice[]){packed(&p), topic_name(topic)}, 2);
     if (!topic->has_ioredis_cluster) return;
     p = frame_begin(c, head, COUNTS_FRAME_IOREDIS_CLUSTER);
     pack_u8(&p, (uint8_t)topic->kind);
     c->broadcast->to_all(c->cluster, BROADCAST_SUBSCRIBER_COUNTS,
-                         (struct slice[]){packed(&p), topic_name(topic)}, 2);
+                         (struct loom_slice[]){packed(&p), topic_name(topic)}, 2);
 }
 
 static void on_counted(void *arg, const struct topic *topic, int by)
@@ -68,7 +68,8 @@ static void broadcast_digest(struct subscriber_counts *c, uint64_t now_ms)
     struct pack p = frame_begin(c, head, COUNTS_FRAME_DIGEST);
 
     pack_u64(&p, c->digest);
-    c->broadcast->to_all(c->cluster, BROADCAST_SUBSCRIBER_COUNTS, (struct slice[]){packed(&p)}, 1);
+    c->broadcast->to_all(c->cluster, BROADCAST_SUBSCRIBER_COUNTS, (struct loom_slice[]){packed(&p)},
+                         1);
     c->sent_ms = now_ms;
 }
 
@@ -77,7 +78,8 @@ static void round_begin(struct subscriber_counts *c)
     char head[HEAD_BYTES_MAX];
     struct pack p = frame_begin(c, head, COUNTS_FRAME_ROUND);
 
-    c->broadcast->to_all(c->cluster, BROADCAST_SUBSCRIBER_COUNTS, (struct slice[]){packed(&p)}, 1);
+    c->broadcast->to_all(c->cluster, BROADCAST_SUBSCRIBER_COUNTS, (struct loom_slice[]){packed(&p)},
+                         1);
     c->in_round = true;
     c->round_kind = TOPIC_CHANNEL;
     c->broker->cursor = LIST_FIRST(&c->broker->all[TOPIC_CHANNEL]);
@@ -166,9 +168,9 @@ static int receive_count(struct subscriber_counts *c, struct counts_node *at, st
 {
     uint8_t kind = unpack_u8(u);
     uint32_t n = unpack_u32(u);
-    const struct slice name = unpack_rest(u);
+    const struct loom_slice name = unpack_rest(u);
 
-    if (u->bad || kind > TOPIC_SHARD || name.bytes > BROKER_NAME_MAX) return LOOM_E_INVALID;
+    if (u->bad || kind > TOPIC_SHARD || name.len > BROKER_NAME_MAX) return LOOM_E_INVALID;
     struct topic *topic = broker_topic(c->broker, kind, name);
     struct remote_count *count = topic != NULL ? remote_count_find(c, at, topic) : NULL;
 
@@ -219,7 +221,7 @@ static int receive_digest(struct subscriber_counts *c, struct counts_node *at, s
     struct pack p = frame_begin(c, head, COUNTS_FRAME_RESYNC);
 
     c->broadcast->to_one(c->cluster, at->id, BROADCAST_SUBSCRIBER_COUNTS,
-                         (struct slice[]){packed(&p)}, 1);
+                         (struct loom_slice[]){packed(&p)}, 1);
     return 0;
 }
 
@@ -239,7 +241,8 @@ static struct counts_node *node_get(struct subscriber_counts *c, uint64_t id)
     return vacant;
 }
 
-int subscriber_counts_receive(struct subscriber_counts *c, struct slice payload, uint64_t now_ms)
+int subscriber_counts_receive(struct subscriber_counts *c, struct loom_slice payload,
+                              uint64_t now_ms)
 {
     struct unpack u = unpack_of(payload);
     uint8_t type = unpack_u8(&u);
@@ -282,7 +285,7 @@ void subscriber_counts_tick(struct subscriber_counts *c, uint64_t now_ms)
     pthread_mutex_unlock(&c->broker->lock);
 }
 
-static int on_frame(void *counts, struct slice payload)
+static int on_frame(void *counts, struct loom_slice payload)
 {
     return subscriber_counts_receive(counts, payload, clock_boot_ms());
 }

@@ -63,7 +63,7 @@ void subscriber_counts_free(struct subscriber_counts *counts);
 void subscriber_counts_tick(struct subscriber_counts *counts, uint64_t now_ms);
 /* subscriber_counts_receive() processes a frame from another node. It returns LOOM_E_INVALID if the
  * frame is malformed. */
-int subscriber_counts_receive(struct subscriber_counts *counts, struct slice payload,
+int subscriber_counts_receive(struct subscriber_counts *counts, struct loom_slice payload,
                               uint64_t now_ms);
 
 #endif

@@ -54,7 +54,7 @@ bool busy_is_running(void) { return own_scripts().kinds != 0; }
 void busy_announce(struct server *server)
 {
     char at[1 + 8 + 8 + 2] = {SCRIPT_MESSAGE_RUNNING};
-    const struct slice message = slice_of(at, sizeof at);
+    const struct loom_slice message = slice_of(at, sizeof at);
     const struct node_scripts own = own_scripts();
     char *end = le_put(at + 1, server->broadcast->self(server->cluster), 8);
 
@@ -75,7 +75,7 @@ static void remember_scripts(const struct node_scripts *scripts)
     pthread_mutex_unlock(&lock);
 }
 
-int busy_receive(struct slice message)
+int busy_receive(struct loom_slice message)
 {
     struct unpack u = unpack_of(message);
     struct node_scripts scripts = {.until_ms = clock_boot_ms() + ANNOUNCEMENT_MS};
@@ -97,7 +97,7 @@ int busy_receive(struct slice message)
 static bool kill_elsewhere(struct server *server, uint8_t bit, struct node_scripts *all)
 {
     char at[1 + 8 + 1] = {SCRIPT_MESSAGE_KILL};
-    const struct slice message = slice_of(at, sizeof at);
+    const struct loom_slice message = slice_of(at, sizeof at);
     bool is_sent = true;
 
     for (uint32_t i = 0; i < CLUSTER_NODES_MAX; i++) {
@@ -140,9 +140,9 @@ void busy_kill(struct call *call)
     else reply_error(call->reply, "NOTBUSY No scripts in execution right now.");
 }
 
-static void busy_reply_word(struct reply *reply, struct slice word)
+static void busy_reply_word(struct reply *reply, struct loom_slice word)
 {
-    reply_bulk(reply, word.at, word.bytes < SHOWN_BYTES ? word.bytes : SHOWN_BYTES);
+    reply_bulk(reply, word.data, word.len < SHOWN_BYTES ? word.len : SHOWN_BYTES);
 }
 
 /* describe_function() describes the first function that it sees, and then clears *arg. */

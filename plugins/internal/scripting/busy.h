@@ -20,7 +20,7 @@ enum script_message {
 /* busy_announce() sends the state of this node's slow scripts to the other nodes. */
 void busy_announce(struct server *server);
 /* busy_receive() handles the last two kinds of message. It returns 0 or LOOM_E_INVALID. */
-int busy_receive(struct slice message);
+int busy_receive(struct loom_slice message);
 
 /* busy_is_running() returns true if a slow script is running on this node. */
 bool busy_is_running(void);

@@ -37,7 +37,7 @@ static bool is_permitted(const struct conn *conn, const struct call *call)
 
 /* answer_input() answers the commands at the front of `input` and returns the number of input bytes
  * consumed. */
-static size_t answer_input(struct conn *conn, struct slice input, struct reply *reply,
+static size_t answer_input(struct conn *conn, struct loom_slice input, struct reply *reply,
                            bool (*answer)(struct call *call))
 {
     static const struct resp_limits limits = {.max_args = INPUT_BYTES,
@@ -48,7 +48,7 @@ static size_t answer_input(struct conn *conn, struct slice input, struct reply *
     struct resp_batch batch = {0};
     struct resp_pending *pending = NULL;
     struct resp_command command;
-    struct slice rest = input;
+    struct loom_slice rest = input;
     size_t bytes = 0;
 
     while (reply_waiting(reply) < OUTPUT_BYTES &&
@@ -63,7 +63,7 @@ static size_t answer_input(struct conn *conn, struct slice input, struct reply *
 
         if (!is_permitted(conn, &call) || !answer(&call)) break;
         if (conn->unauth.listed) unauth_count_command(conn);
-        bytes = input.bytes - rest.bytes;
+        bytes = input.len - rest.len;
     }
     resp_forget(&pending);
     resp_batch_free(&batch);
@@ -94,11 +94,11 @@ static bool serve_plain(struct conn *conn, struct reply *reply, bool (*answer)(s
 static bool serve_filtered(struct conn *conn, struct reply *reply,
                            bool (*answer)(struct call *call))
 {
-    struct slice input = filter_of(conn)->peek(conn);
+    struct loom_slice input = filter_of(conn)->peek(conn);
 
     if (conn->filter == NULL) return true; /* The client has chosen plaintext. */
     size_t bytes =
-        input.bytes > 0 && is_send_queue_empty(conn) ? answer_input(conn, input, reply, answer) : 0;
+        input.len > 0 && is_send_queue_empty(conn) ? answer_input(conn, input, reply, answer) : 0;
 
     return filter_of(conn)->consume(conn, bytes) &&
            (bytes == 0 || filter_of(conn)->try_send(conn, slice_of(reply->at, reply->bytes)));
@@ -106,23 +106,23 @@ static bool serve_filtered(struct conn *conn, struct reply *reply,
 
 /* queued_input() returns the input that the loop has read from a connection but not served, or
  * NULL. */
-static struct slice *queued_input(const struct conn *conn)
+static struct loom_slice *queued_input(const struct conn *conn)
 {
     for (uint32_t i = 0; conn->queued && i < conn->loop->n_reads; i++) {
         struct loop_read *read = &conn->loop->reads[i];
 
-        if (read->conn == conn && read->input.bytes > 0) return &read->input;
+        if (read->conn == conn && read->input.len > 0) return &read->input;
     }
     return NULL;
 }
 
 static bool serve_queued(struct conn *conn, struct reply *reply, bool (*answer)(struct call *call))
 {
-    struct slice *input = queued_input(conn);
+    struct loom_slice *input = queued_input(conn);
     size_t bytes = is_send_queue_empty(conn) ? answer_input(conn, *input, reply, answer) : 0;
 
     if (bytes == 0) return true;
-    *input = slice_of(input->at + bytes, input->bytes - bytes);
+    *input = slice_of(input->data + bytes, input->len - bytes);
     if (conn->filter != NULL)
         return filter_of(conn)->try_send(conn, slice_of(reply->at, reply->bytes));
     return send(conn->fd, reply->at, reply->bytes, MSG_DONTWAIT | MSG_NOSIGNAL) ==

@@ -32,7 +32,7 @@ static int eval_remember(struct call *call, struct normalized *n)
 /* eval_resolve() rewrites EVALSHA as EVAL if the script is in the local cache. */
 static int eval_resolve(struct call *call, struct normalized *n)
 {
-    struct slice name = slice_of("eval_ro", eval_is_write(call) ? 4 : 7);
+    struct loom_slice name = slice_of("eval_ro", eval_is_write(call) ? 4 : 7);
 
     if (server_of(call) == NULL || !store_logged(call->store)) return 0;
     n->payload =
@@ -41,7 +41,7 @@ static int eval_resolve(struct call *call, struct normalized *n)
     int rc = normalize_replace(call, n, 0, name, NULL);
 
     if (rc != 0) return rc;
-    return normalize_replace(call, n, 1, slice_of(loom_blob_at(n->payload), n->payload->bytes),
+    return normalize_replace(call, n, 1, slice_of(blob_data(n->payload), n->payload->bytes),
                              n->payload);
 }
 
@@ -56,9 +56,9 @@ static bool eval_count_keys(struct call *call, uint32_t *ret)
         return call_error(call, n < 0 ? "Number of keys can't be negative"
                                       : "Number of keys can't be greater than number of args");
     for (uint32_t i = FIRST_KEY; i < FIRST_KEY + n; i++)
-        if (call->argv[i].bytes > STORE_KEY_MAX)
+        if (call->argv[i].len > STORE_KEY_MAX)
             return call_error(call, "key is too long: %zu bytes, the limit is %u",
-                              call->argv[i].bytes, STORE_KEY_MAX);
+                              call->argv[i].len, STORE_KEY_MAX);
     *ret = (uint32_t)n;
     return true;
 }
@@ -78,7 +78,7 @@ static bool eval_start(struct call *call, struct script *script, uint32_t n_keys
     bool has_flags = source->code.data != source->text.data;
     bool declares_writes = has_flags && !options->read_only;
 
-    source->keys = (const struct loom_slice *)(const void *)(call->argv + FIRST_KEY);
+    source->keys = call->argv + FIRST_KEY;
     source->n_keys = n_keys;
     source->args = source->keys + n_keys;
     source->n_args = call->argc - FIRST_KEY - n_keys;
@@ -137,7 +137,7 @@ static void run_fcall(struct call *call)
 {
     const struct metadata_item *function = functions_find(metadata_of(call), call->argv[1]);
     struct script script;
-    struct slice library;
+    struct loom_slice library;
     uint32_t n_keys = 0;
 
     if (function == NULL) {
@@ -154,7 +154,7 @@ static void run_fcall(struct call *call)
         return;
     const struct function_info info = functions_read(function);
 
-    script.source.function = (struct loom_slice){function->name.at, function->name.bytes};
+    script.source.function = function->name;
     script.options.read_only = info.flags & LOOM_FUNCTION_NO_WRITES;
     script.options.allows_oom = info.flags & LOOM_FUNCTION_ALLOW_OOM;
     eval_start(call, &script, n_keys);

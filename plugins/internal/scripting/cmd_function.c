@@ -38,11 +38,11 @@ static int staging_failed(struct call *call, int rc)
 
 /* staging_add() compiles a library and adds it to the staging store. If `taken` is not NULL, the
  * library's name must not exist there either. */
-static bool staging_add(struct library_staging *staging, struct slice body,
+static bool staging_add(struct library_staging *staging, struct loom_slice body,
                         const struct metadata *taken)
 {
     struct script script;
-    struct slice name;
+    struct loom_slice name;
 
     if (!script_parse_library(staging->call, body, 0, &script, &name)) return false;
     if (metadata_find(&staging->libraries, METADATA_LIBRARY, name) != NULL ||
@@ -122,20 +122,20 @@ static void run_function_load(struct call *call)
         staging_add(&staging, call->argv[call->argc - 1],
                     staging.policy == FUNCTION_APPEND ? metadata_of(call) : NULL) &&
         script_cache_update(call, staging_commit, &staging) == 0)
-        reply_bulk(call->reply, first_library(&staging.libraries)->name.at,
-                   first_library(&staging.libraries)->name.bytes);
+        reply_bulk(call->reply, first_library(&staging.libraries)->name.data,
+                   first_library(&staging.libraries)->name.len);
     staging_end(&staging);
 }
 
 /* staging_take() removes the first library from the rest of a FUNCTION DUMP payload and stages
  * it. */
-static bool staging_take(struct library_staging *staging, struct slice *rest)
+static bool staging_take(struct library_staging *staging, struct loom_slice *rest)
 {
-    unsigned type = (unsigned char)*rest->at;
+    unsigned type = (unsigned char)*rest->data;
     struct rdb_string code;
     bool ok = false;
 
-    *rest = slice_of(rest->at + 1, rest->bytes - 1);
+    *rest = slice_of(rest->data + 1, rest->len - 1);
     if (type != RDB_TYPE_LIBRARY)
         return call_error(staging->call, type == RDB_TYPE_LIBRARY + 1
                                              ? "Pre-GA function format not supported"
@@ -155,8 +155,8 @@ static bool staging_take(struct library_staging *staging, struct slice *rest)
 
 static void run_function_restore(struct call *call)
 {
-    struct slice rest = call->argv[2],
-                 word = call->argc > 3 ? call->argv[3] : slice_of("append", 6);
+    struct loom_slice rest = call->argv[2],
+                      word = call->argc > 3 ? call->argv[3] : slice_of("append", 6);
     struct library_staging staging = {.call = call,
                                       .policy = slice_is(word, "flush")     ? FUNCTION_FLUSH
                                                 : slice_is(word, "replace") ? FUNCTION_REPLACE
@@ -170,8 +170,8 @@ static void run_function_restore(struct call *call)
     else if (!rdb_verify(rest) && !rdb_is_newer(rest))
         call_error(call, "DUMP payload version or checksum are wrong");
     else ok = staging_may_begin(call);
-    if (ok) rest.bytes -= RDB_TAIL_BYTES;
-    while (ok && rest.bytes > 0) ok = staging_take(&staging, &rest);
+    if (ok) rest.len -= RDB_TAIL_BYTES;
+    while (ok && rest.len > 0) ok = staging_take(&staging, &rest);
     if (ok && script_cache_update(call, staging_commit, &staging) == 0) reply_ok(call->reply);
     staging_end(&staging);
 }
@@ -180,13 +180,13 @@ static void run_function_restore(struct call *call)
 
 static int function_delete(struct metadata *c, void *name)
 {
-    metadata_remove(c, metadata_find(c, METADATA_LIBRARY, *(struct slice *)name));
+    metadata_remove(c, metadata_find(c, METADATA_LIBRARY, *(struct loom_slice *)name));
     return 0;
 }
 
 static void run_function_delete(struct call *call)
 {
-    struct slice name = call->argv[2];
+    struct loom_slice name = call->argv[2];
 
     if (!script_cache_is_all_locked(call)) return;
     if (metadata_find(metadata_of(call), METADATA_LIBRARY, name) == NULL)
@@ -214,10 +214,10 @@ static void run_function_flush(struct call *call)
 
 /* ---- read-only subcommands ------------------------------------------------------------------- */
 
-static void reply_field(struct reply *reply, const char *name, struct slice value)
+static void reply_field(struct reply *reply, const char *name, struct loom_slice value)
 {
     reply_text(reply, name);
-    if (value.at != NULL) reply_bulk(reply, value.at, value.bytes);
+    if (value.data != NULL) reply_bulk(reply, value.data, value.len);
     else reply_null(reply);
 }
 
@@ -237,13 +237,13 @@ static void function_describe(struct reply *reply, const struct metadata_item *f
 static void library_describe(struct reply *reply, const struct metadata_item *library,
                              bool with_code)
 {
-    const struct slice language = script_language_of(library->body);
+    const struct loom_slice language = script_language_of(library->body);
     char engine[32];
     size_t bytes = 0;
     uint64_t n = 0;
 
-    for (; bytes < language.bytes && bytes < sizeof engine; bytes++)
-        engine[bytes] = (char)toupper((unsigned char)language.at[bytes]);
+    for (; bytes < language.len && bytes < sizeof engine; bytes++)
+        engine[bytes] = (char)toupper((unsigned char)language.data[bytes]);
     reply_map(reply, 3u + with_code);
     reply_field(reply, "library_name", library->name);
     reply_field(reply, "engine", slice_of(engine, bytes));
@@ -257,14 +257,14 @@ static void library_describe(struct reply *reply, const struct metadata_item *li
 
 static void run_function_list(struct call *call)
 {
-    struct slice pattern = {0};
+    struct loom_slice pattern = {0};
     bool with_code = false;
     uint64_t n = 0;
 
     for (uint32_t i = 2; i < call->argc; i++) {
         if (!with_code && slice_is(call->argv[i], "withcode")) {
             with_code = true;
-        } else if (pattern.at != NULL || !slice_is(call->argv[i], "libraryname")) {
+        } else if (pattern.data != NULL || !slice_is(call->argv[i], "libraryname")) {
             call_error(call, "Unknown argument %.*s", CMD_SHOWN(call->argv[i], 128));
             return;
         } else if (++i == call->argc) {
@@ -274,7 +274,7 @@ static void run_function_list(struct call *call)
             pattern = call->argv[i];
         }
     }
-    struct glob *glob = glob_compile(pattern.at != NULL ? pattern : slice_of("*", 1),
+    struct glob *glob = glob_compile(pattern.data != NULL ? pattern : slice_of("*", 1),
                                      LOOM_FUNCTION_NAME_BYTES, true);
 
     if (glob == NULL) {
@@ -363,7 +363,7 @@ static int function_stats_on_arrival(struct call *call, struct normalized *n)
     const struct executor *x = call->executor;
 
     (void)n;
-    if (!x->propose_reads || METRIC_READ(x->loading) || busy_is_running()) call->command = &local;
+    if (!x->propose_reads || LOAD_RELAXED(x->loading) || busy_is_running()) call->command = &local;
     return 0;
 }
 

@@ -35,7 +35,7 @@ static void script_reply_loaded(struct call *call, int rc, const char *sha)
  * entry affects them. */
 static int script_flush_on_arrival(struct call *call, struct normalized *n)
 {
-    const struct slice message = slice_of(&(char){SCRIPT_MESSAGE_FLUSH}, 1);
+    const struct loom_slice message = slice_of(&(char){SCRIPT_MESSAGE_FLUSH}, 1);
     struct server *server = server_of(call);
 
     (void)n;
@@ -50,7 +50,7 @@ static int script_flush_on_arrival(struct call *call, struct normalized *n)
 
 static int script_add(struct metadata *c, void *name_and_body)
 {
-    const struct slice *parts = name_and_body;
+    const struct loom_slice *parts = name_and_body;
 
     return metadata_add(c, METADATA_LOAD, parts[0], parts[1]);
 }
@@ -58,7 +58,7 @@ static int script_add(struct metadata *c, void *name_and_body)
 static void run_load(struct call *call)
 {
     char sha[SHA_BYTES + 1];
-    struct slice parts[] = {slice_of(sha, SHA_BYTES), call->argv[2]};
+    struct loom_slice parts[] = {slice_of(sha, SHA_BYTES), call->argv[2]};
 
     if (!script_compiles(call)) return;
     script_reply_loaded(
@@ -78,7 +78,7 @@ static void run_show(struct call *call)
     const struct metadata_item *script = sha_find(metadata_of(call), call->argv[2]);
 
     if (script == NULL) script_reply_unknown(call);
-    else reply_bulk(call->reply, script->body.at, script->body.bytes);
+    else reply_bulk(call->reply, script->body.data, script->body.len);
 }
 
 static int script_clear(struct metadata *c, void *arg)

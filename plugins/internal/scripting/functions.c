@@ -8,45 +8,46 @@
 const char *const functions_flags[FUNCTIONS_FLAGS] = {"no-writes", "allow-oom", "allow-stale",
                                                       "no-cluster", "allow-cross-slot-keys"};
 
-bool functions_is_name(struct slice name)
+bool functions_is_name(struct loom_slice name)
 {
-    for (size_t i = 0; i < name.bytes; i++) {
-        char c = name.at[i];
+    for (size_t i = 0; i < name.len; i++) {
+        char c = name.data[i];
 
         if (!((c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
               c == '_'))
             return false;
     }
-    return name.bytes > 0 && name.bytes <= LOOM_FUNCTION_NAME_BYTES;
+    return name.len > 0 && name.len <= LOOM_FUNCTION_NAME_BYTES;
 }
 
-static struct slice functions_lower(struct slice name, char to[LOOM_FUNCTION_NAME_BYTES])
+static struct loom_slice functions_lower(struct loom_slice name, char to[LOOM_FUNCTION_NAME_BYTES])
 {
-    for (size_t i = 0; i < name.bytes; i++)
-        to[i] = (char)(name.at[i] >= 'A' && name.at[i] <= 'Z' ? name.at[i] + 32 : name.at[i]);
-    return slice_of(to, name.bytes);
+    for (size_t i = 0; i < name.len; i++)
+        to[i] =
+            (char)(name.data[i] >= 'A' && name.data[i] <= 'Z' ? name.data[i] + 32 : name.data[i]);
+    return slice_of(to, name.len);
 }
 
-const struct metadata_item *functions_find(const struct metadata *c, struct slice name)
+const struct metadata_item *functions_find(const struct metadata *c, struct loom_slice name)
 {
     char lower[LOOM_FUNCTION_NAME_BYTES];
 
-    if (name.bytes == 0 || name.bytes > sizeof lower) return NULL;
+    if (name.len == 0 || name.len > sizeof lower) return NULL;
     return metadata_find(c, METADATA_FUNCTION, functions_lower(name, lower));
 }
 
 struct function_info functions_read(const struct metadata_item *function)
 {
-    const struct slice body = function->body;
-    const size_t n = 1 + function->name.bytes;
+    const struct loom_slice body = function->body;
+    const size_t n = 1 + function->name.len;
 
     /* Only a damaged snapshot can produce such a short body. */
-    if (body.bytes < n) return (struct function_info){.name = function->name};
+    if (body.len < n) return (struct function_info){.name = function->name};
     return (struct function_info){
-        .flags = (unsigned char)*body.at & ((1u << FUNCTIONS_FLAGS) - 1),
-        .name = slice_of(body.at + 1, n - 1),
-        .description = slice_of((unsigned char)*body.at & FUNCTIONS_DESCRIBED ? body.at + n : NULL,
-                                body.bytes - n)};
+        .flags = (unsigned char)*body.data & ((1u << FUNCTIONS_FLAGS) - 1),
+        .name = slice_of(body.data + 1, n - 1),
+        .description = slice_of(
+            (unsigned char)*body.data & FUNCTIONS_DESCRIBED ? body.data + n : NULL, body.len - n)};
 }
 
 struct compiling {
@@ -55,23 +56,22 @@ struct compiling {
 };
 
 static int functions_add(struct loom_call *call, const struct loom_script_code *source,
-                         struct loom_slice given, struct loom_slice description, uint32_t flags)
+                         struct loom_slice name, struct loom_slice description, uint32_t flags)
 {
     struct metadata *to = ((const struct compiling *)(const void *)source)->to;
-    const struct slice name = slice_of(given.data, given.len);
-    const size_t bytes = 1 + name.bytes + (description.data != NULL ? description.len : 0);
+    const size_t bytes = 1 + name.len + (description.data != NULL ? description.len : 0);
     char lower[LOOM_FUNCTION_NAME_BYTES];
 
     if (!functions_is_name(name)) return loom_reply_error(call, "ERR " FUNCTIONS_BAD_NAME);
     if (flags >> FUNCTIONS_FLAGS != 0) return loom_reply_error(call, "ERR unknown flag given");
     if (functions_find(to, name) != NULL)
-        return loom_reply_error(call, "ERR Function %.*s already exists", (int)name.bytes, name.at);
+        return loom_reply_error(call, "ERR Function %.*s already exists", (int)name.len, name.data);
     char *body = loom_temp_alloc(call, bytes);
 
     if (body == NULL) return LOOM_E_NOMEM;
     body[0] = (char)(flags | (description.data != NULL ? FUNCTIONS_DESCRIBED : 0));
-    memcpy(body + 1, name.at, name.bytes);
-    if (description.data != NULL) memcpy(body + 1 + name.bytes, description.data, description.len);
+    memcpy(body + 1, name.data, name.len);
+    if (description.data != NULL) memcpy(body + 1 + name.len, description.data, description.len);
     int rc =
         metadata_add(to, METADATA_FUNCTION, functions_lower(name, lower), slice_of(body, bytes));
 

@@ -19,16 +19,16 @@ extern const char *const functions_flags[FUNCTIONS_FLAGS];
 
 struct function_info {
     unsigned flags;
-    /* Both are borrowed from the item. description.at is NULL if the function has no
+    /* Both are borrowed from the item. description.data is NULL if the function has no
      * description. */
-    struct slice name, description;
+    struct loom_slice name, description;
 };
 
 /* functions_is_name() returns true if `name` is valid for a function or library. */
-bool functions_is_name(struct slice name);
+bool functions_is_name(struct loom_slice name);
 /* functions_find() looks up a function by name, ignoring case. It returns NULL if the function is
  * unknown. */
-const struct metadata_item *functions_find(const struct metadata *c, struct slice name);
+const struct metadata_item *functions_find(const struct metadata *c, struct loom_slice name);
 /* functions_read() decodes the body of a function's item. */
 struct function_info functions_read(const struct metadata_item *function);
 

@@ -12,21 +12,21 @@ int language_register(const struct loom_language *ops, uint8_t set)
     if (ops->struct_size < COMMAND_API_LANGUAGE_BYTES_1_0 || ops->name == NULL ||
         ops->run == NULL || ops->compile == NULL)
         return LOOM_E_INVALID;
-    const struct slice name = slice_of(ops->name, strlen(ops->name));
+    const struct loom_slice name = slice_of(ops->name, strlen(ops->name));
 
-    if (name.bytes == 0 || name.bytes > NAME_BYTES_MAX ||
-        strspn(name.at, NAME_LETTERS) != name.bytes || language_find(name, epochs_newest()) != NULL)
+    if (name.len == 0 || name.len > NAME_BYTES_MAX || strspn(name.data, NAME_LETTERS) != name.len ||
+        language_find(name, epochs_newest()) != NULL)
         return LOOM_E_INVALID;
     if (n_languages == EPOCH_SETS_MAX) return LOOM_E_LIMIT;
     all[n_languages++] = (struct language){ops, set};
     return 0;
 }
 
-const struct language *language_find(struct slice name, const struct epochs *epochs)
+const struct language *language_find(struct loom_slice name, const struct epochs *epochs)
 {
     for (const struct language *at = all; at < all + n_languages; at++)
         if (slice_is(name, at->ops->name))
-            return at->set == EPOCH_OWN_SET || METRIC_READ(epochs->of[at->set]) != 0 ? at : NULL;
+            return at->set == EPOCH_OWN_SET || LOAD_RELAXED(epochs->of[at->set]) != 0 ? at : NULL;
     return NULL;
 }
 

@@ -19,7 +19,7 @@ struct language {
 int language_register(const struct loom_language *ops, uint8_t set);
 /* language_find() looks up a language by name, ignoring case. It returns NULL if the language is
  * unknown or its plugin is not active in `epochs`. */
-const struct language *language_find(struct slice name, const struct epochs *epochs);
+const struct language *language_find(struct loom_slice name, const struct epochs *epochs);
 
 /* language_run() runs a script and writes one reply. With options.only_compiles it compiles the
  * script, and writes a reply only on error.

@@ -6,31 +6,32 @@
 
 #include "core/base/metric.h"
 
-bool sha_of(struct slice body, char ret[SHA_BYTES + 1])
+bool sha_of(struct loom_slice body, char ret[SHA_BYTES + 1])
 {
     unsigned char digest[SHA_DIGEST_LENGTH];
 
-    if (SHA1((const unsigned char *)body.at, body.bytes, digest) == NULL) return false;
+    if (SHA1((const unsigned char *)body.data, body.len, digest) == NULL) return false;
     for (size_t i = 0; i < SHA_BYTES; i++)
         ret[i] = "0123456789abcdef"[digest[i / 2] >> (i % 2 ? 0 : 4) & 15];
     ret[SHA_BYTES] = '\0';
     return true;
 }
 
-struct metadata_item *sha_find(const struct metadata *c, struct slice sha)
+struct metadata_item *sha_find(const struct metadata *c, struct loom_slice sha)
 {
     char lower[SHA_BYTES];
 
-    if (sha.bytes != SHA_BYTES) return NULL;
+    if (sha.len != SHA_BYTES) return NULL;
     struct metadata_item *script = metadata_find(c, METADATA_LOAD, sha);
 
     if (script != NULL) return script;
     for (size_t i = 0; i < sizeof lower; i++)
-        lower[i] = (char)(sha.at[i] >= 'A' && sha.at[i] <= 'F' ? sha.at[i] + 32 : sha.at[i]);
+        lower[i] =
+            (char)(sha.data[i] >= 'A' && sha.data[i] <= 'F' ? sha.data[i] + 32 : sha.data[i]);
     return metadata_find(c, METADATA_LOAD, slice_of(lower, sizeof lower));
 }
 
-int local_scripts_add(struct local_scripts *cache, struct slice body, enum metadata_kind kind,
+int local_scripts_add(struct local_scripts *cache, struct loom_slice body, enum metadata_kind kind,
                       char ret_sha[SHA_BYTES + 1])
 {
     if (!sha_of(body, ret_sha)) return LOOM_E_NOMEM;
@@ -41,17 +42,17 @@ int local_scripts_add(struct local_scripts *cache, struct slice body, enum metad
     return rc;
 }
 
-struct loom_blob *local_scripts_find(struct local_scripts *cache, struct slice sha,
-                                     bool then_remove)
+struct blob *local_scripts_find(struct local_scripts *cache, struct loom_slice sha,
+                                bool then_remove)
 {
-    struct loom_blob *body = NULL;
+    struct blob *body = NULL;
 
-    if (METRIC_READ(cache->store.script_bytes) == 0) return NULL;
+    if (LOAD_RELAXED(cache->store.script_bytes) == 0) return NULL;
     pthread_mutex_lock(&cache->lock);
     struct metadata_item *script = sha_find(&cache->store, sha);
 
-    if (script != NULL && (body = blob_new(script->body.bytes)) != NULL) {
-        memcpy(loom_blob_at(body), script->body.at, script->body.bytes);
+    if (script != NULL && (body = blob_new(script->body.len)) != NULL) {
+        memcpy(blob_data(body), script->body.data, script->body.len);
         if (then_remove) metadata_remove(&cache->store, script);
         else metadata_touch(&cache->store, script);
     }

@@ -22,20 +22,20 @@ struct local_scripts {
 
 /* sha_of() writes the SHA-1 of `body` as NUL-terminated lowercase hexadecimal digits. It returns
  * false if libcrypto fails. */
-bool sha_of(struct slice body, char ret[SHA_BYTES + 1]);
+bool sha_of(struct loom_slice body, char ret[SHA_BYTES + 1]);
 /* sha_find() looks up a script by its hexadecimal SHA-1, ignoring case. It returns NULL if the
  * script is unknown. */
-struct metadata_item *sha_find(const struct metadata *c, struct slice sha);
+struct metadata_item *sha_find(const struct metadata *c, struct loom_slice sha);
 
 /* local_scripts_add() caches a copy of the script and writes its SHA-1 to ret_sha. Its errors are
  * the same as for metadata_add(). */
-int local_scripts_add(struct local_scripts *cache, struct slice body, enum metadata_kind kind,
+int local_scripts_add(struct local_scripts *cache, struct loom_slice body, enum metadata_kind kind,
                       char ret_sha[SHA_BYTES + 1]);
 /* local_scripts_find() returns a copy of a script's text, which the caller must drop. If
  * then_remove is true, it also removes the script from the cache. It returns NULL if the script is
  * unknown or memory is exhausted. */
-struct loom_blob *local_scripts_find(struct local_scripts *cache, struct slice sha,
-                                     bool then_remove);
+struct blob *local_scripts_find(struct local_scripts *cache, struct loom_slice sha,
+                                bool then_remove);
 void local_scripts_clear(struct local_scripts *cache);
 
 #endif

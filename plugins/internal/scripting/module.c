@@ -20,7 +20,7 @@ static int scripting_apply_options(struct server *server, struct error *error)
         config_values(server->config, scripting_module.options);
 
     (void)error;
-    METRIC_SET(unit_limits.busy_after_ms, settings->busy_after_ms);
+    STORE_RELAXED(unit_limits.busy_after_ms, settings->busy_after_ms);
     return 0;
 }
 
@@ -46,9 +46,9 @@ static const struct config_def scripting_settings[] = {
 };
 /* clang-format on */
 
-static int scripting_receive(void *cache, struct slice message)
+static int scripting_receive(void *cache, struct loom_slice message)
 {
-    if (message.bytes != 1 || *message.at != SCRIPT_MESSAGE_FLUSH) return busy_receive(message);
+    if (message.len != 1 || *message.data != SCRIPT_MESSAGE_FLUSH) return busy_receive(message);
     local_scripts_clear(cache);
     return 0;
 }
@@ -75,12 +75,12 @@ static void scripting_memory_statistics(struct statistics_reader *f)
     STATISTIC(
         f, "used_memory_lua", languages_cached_bytes(),
         GAUGE("loomcache_script_image_bytes", "Memory used by cached compiled scripts, in bytes."));
-    STATISTIC(f, "used_memory_scripts", count.bytes + METRIC_READ(local->script_bytes),
+    STATISTIC(f, "used_memory_scripts", count.bytes + LOAD_RELAXED(local->script_bytes),
               GAUGE("loomcache_script_text_bytes",
                     "Memory used by the source code of cached scripts and libraries, in bytes."));
     STATISTIC(f, "number_of_cached_scripts",
               count.n[METADATA_EVAL] + count.n[METADATA_LOAD] +
-                  METRIC_READ(local->n[METADATA_EVAL]) + METRIC_READ(local->n[METADATA_LOAD]));
+                  LOAD_RELAXED(local->n[METADATA_EVAL]) + LOAD_RELAXED(local->n[METADATA_LOAD]));
     STATISTIC(f, "number_of_functions", count.n[METADATA_FUNCTION]);
     STATISTIC(f, "number_of_libraries", count.n[METADATA_LIBRARY]);
 }
@@ -89,7 +89,7 @@ static void scripting_statistics(struct statistics_reader *f)
 {
     STATISTIC(f, "evicted_scripts",
               script_cache_totals(f->server->store).n_evicted +
-                  METRIC_READ(local_scripts_of(f->server)->store.n_evicted));
+                  LOAD_RELAXED(local_scripts_of(f->server)->store.n_evicted));
 }
 
 const struct module scripting_module = {

@@ -70,14 +70,14 @@ static void script_reseed(struct loom_script *script, uint64_t seed)
 
 static void script_next_item(struct loom_slice *reply, struct loom_reply_item *ret)
 {
-    struct slice rest = slice_of(reply->data, reply->len);
+    struct loom_slice rest = *reply;
     const struct reply_token token = reply_read(&rest);
 
-    LOOM_ASSERT(reply_token_is_valid(token));
-    *reply = (struct loom_slice){rest.at, rest.bytes};
+    ASSERT(reply_token_is_valid(token));
+    *reply = rest;
     ret->kind = (enum loom_reply)token.type;
     ret->n = token.n;
-    ret->text = (struct loom_slice){token.text.at, token.text.bytes};
+    ret->text = token.text;
 }
 
 static void script_forward_reply(struct loom_script *script, struct loom_slice *reply)
@@ -108,8 +108,7 @@ static void script_forward_reply(struct loom_script *script, struct loom_slice *
 
 static bool script_has_command(struct loom_script *script, struct loom_slice command)
 {
-    return command_find_in(slice_of(command.data, command.len),
-                           script_run_of(script)->api_call.call->executor->epochs) != NULL;
+    return command_find_in(command, script_run_of(script)->api_call.call->executor->epochs) != NULL;
 }
 
 static void script_log(struct loom_script *script, enum loom_log_level level, const char *line)

@@ -28,16 +28,16 @@ struct script_cache_totals script_cache_totals(const struct store *store)
     struct script_cache_totals most = {0};
 
     for (uint32_t i = 0; store != NULL && i < store_n_partitions(store); i++) {
-        const struct metadata *c = METRIC_READ(store_partition(store, i)->metadata);
+        const struct metadata *c = LOAD_RELAXED(store_partition(store, i)->metadata);
 
         if (c == NULL) continue;
         for (unsigned kind = 0; kind < METADATA_KINDS; kind++) {
-            uint64_t n = METRIC_READ(c->n[kind]);
+            uint64_t n = LOAD_RELAXED(c->n[kind]);
 
             if (n > most.n[kind]) most.n[kind] = n;
         }
-        most.bytes += METRIC_READ(c->script_bytes) + METRIC_READ(c->library_bytes);
-        most.n_evicted += METRIC_READ(c->n_evicted);
+        most.bytes += LOAD_RELAXED(c->script_bytes) + LOAD_RELAXED(c->library_bytes);
+        most.n_evicted += LOAD_RELAXED(c->n_evicted);
     }
     return most;
 }

@@ -31,7 +31,7 @@ static bool nested_is_callable(const struct call *call, const struct command *de
     static const char *const on_server[] = {
         "asking", "cluster",    "command", "commandlog", "info",      "lastsave", "lolwut",
         "memory", "pfselftest", "pubsub",  "readonly",   "readwrite", "slowlog"};
-    const struct slice parent = slice_of(def->name, strcspn(def->name, "|"));
+    const struct loom_slice parent = slice_of(def->name, strcspn(def->name, "|"));
 
     if (def->run == cmd_help) return true;
     for (size_t i = 0; i < sizeof anywhere / sizeof *anywhere; i++)
@@ -108,7 +108,7 @@ static bool is_declared_slot(const struct call *script, uint16_t slot)
 
     command_key_positions(script->command, script->argc, script->argv, &positions);
     for (uint32_t i = 0; i < positions.n; i++) {
-        struct slice name = script->argv[key_positions_at(&positions, i)];
+        struct loom_slice name = script->argv[key_positions_at(&positions, i)];
 
         if (store_slot(script->store, name, script->session->db) == slot) return true;
     }
@@ -149,9 +149,9 @@ static const char *nested_make_keys(struct script_run *run, struct call *call)
         return "Script attempted to access a database for which the nodes have different values of "
                "the setting 'sharded'";
     for (uint32_t i = 0; i < positions.n; i++) {
-        struct slice name = call->argv[key_positions_at(&positions, i)];
+        struct loom_slice name = call->argv[key_positions_at(&positions, i)];
 
-        if (name.bytes > STORE_KEY_MAX) return "key is too long";
+        if (name.len > STORE_KEY_MAX) return "key is too long";
         store_key_make(call->store, name, call->session->db, &x->keys[i]);
         uint32_t partition = x->keys[i].partition->index;
 
@@ -272,7 +272,7 @@ static struct call nested_make(struct script_run *run, uint32_t argc, const stru
                          .session = &run->session,
                          .reply = &script_reply_of(run)->result,
                          .argc = argc,
-                         .argv = (const struct slice *)(const void *)argv,
+                         .argv = argv,
                          .now_ms = outer->now_ms,
                          .first_partition = outer->first_partition,
                          .n_partitions = outer->n_partitions,
@@ -289,21 +289,21 @@ void script_count_error(struct script_run *run)
     run->last_error[0] = '\0';
 }
 
-/* nested_count() updates the command statistics of the node that runs the script. result.at is NULL
- * if the command was refused. */
+/* nested_count() updates the command statistics of the node that runs the script. result.data is
+ * NULL if the command was refused. */
 static void nested_count(struct script_run *run, const struct call *call, struct loom_slice result)
 {
-    struct slice error = {0};
+    struct loom_slice error = {0};
 
     if (result.data == NULL) error = slice_of("ERR", 3);
     else if (*result.data == '-') error = slice_of(result.data + 1, result.len - 1);
-    bool is_oom = error.bytes > 4 && memcmp(error.at, "OOM ", 4) == 0;
+    bool is_oom = error.len > 4 && memcmp(error.data, "OOM ", 4) == 0;
 
     if (call->command != NULL)
         stats_count_nested(call->executor, call->command, result.data != NULL && !is_oom,
-                           error.at != NULL);
+                           error.data != NULL);
     script_count_error(run);
-    if (error.at != NULL)
+    if (error.data != NULL)
         snprintf(run->last_error, sizeof run->last_error, "%.*s",
                  CMD_SHOWN(error, sizeof run->last_error - 1));
 }

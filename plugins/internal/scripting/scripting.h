@@ -49,10 +49,10 @@ struct script {
 /* script_parse() parses the optional shebang line of a script. script_parse_library() parses the
  * mandatory one of a library and returns the library's name. `hash` is the hash from the script
  * cache, or 0 to compute it. On failure both write an error reply and return false. */
-bool script_parse(struct call *call, struct slice text, uint64_t hash, struct script *ret);
-bool script_parse_library(struct call *call, struct slice text, uint64_t hash, struct script *ret,
-                          struct slice *ret_name);
+bool script_parse(struct call *call, struct loom_slice text, uint64_t hash, struct script *ret);
+bool script_parse_library(struct call *call, struct loom_slice text, uint64_t hash,
+                          struct script *ret, struct loom_slice *ret_name);
 /* script_language_of() returns the language name as written in a library's shebang line. */
-struct slice script_language_of(struct slice library);
+struct loom_slice script_language_of(struct loom_slice library);
 
 #endif

@@ -6,9 +6,9 @@ static const char blanks[] = " \t\r";
 
 /* shebang_word() removes the next word from *text and returns it, or returns an empty slice if none
  * is left. `separators` lists the characters between words. */
-static struct slice shebang_word(struct slice *text, const char *separators)
+static struct loom_slice shebang_word(struct loom_slice *text, const char *separators)
 {
-    const char *at = text->at, *end = at + text->bytes;
+    const char *at = text->data, *end = at + text->len;
 
     while (at < end && *at != '\0' && strchr(separators, *at) != NULL) at++;
     const char *first = at;
@@ -18,9 +18,9 @@ static struct slice shebang_word(struct slice *text, const char *separators)
     return slice_of(first, (size_t)(at - first));
 }
 
-static bool shebang_flags(struct call *call, struct slice flags, struct script *script)
+static bool shebang_flags(struct call *call, struct loom_slice flags, struct script *script)
 {
-    for (struct slice flag; (flag = shebang_word(&flags, ",")).bytes > 0;) {
+    for (struct loom_slice flag; (flag = shebang_word(&flags, ",")).len > 0;) {
         if (slice_is(flag, "no-writes")) {
             script->options.read_only = true;
         } else if (slice_is(flag, "allow-oom")) {
@@ -36,83 +36,83 @@ static bool shebang_flags(struct call *call, struct slice flags, struct script *
 
 /* script_make() initializes a script. `code` points to the position in `text` where the code
  * begins, after any shebang line. */
-static struct script script_make(struct slice text, const char *code, uint64_t hash)
+static struct script script_make(struct loom_slice text, const char *code, uint64_t hash)
 {
     return (struct script){
         .source = {.struct_size = sizeof(struct loom_script_code),
-                   .text = {text.at, text.bytes},
-                   .code = {code, text.bytes - (size_t)(code - text.at)},
-                   .hash = hash != 0 ? hash : hash_key(text.at, text.bytes, 0, 0)}};
+                   .text = text,
+                   .code = {code, text.len - (size_t)(code - text.data)},
+                   .hash = hash != 0 ? hash : hash_key(text.data, text.len, 0, 0)}};
 }
 
-bool script_parse(struct call *call, struct slice body, uint64_t hash, struct script *ret)
+bool script_parse(struct call *call, struct loom_slice body, uint64_t hash, struct script *ret)
 {
     static const char option[] = "flags=";
     const size_t n = sizeof option - 1;
-    bool has_shebang = body.bytes >= 2 && memcmp(body.at, "#!", 2) == 0;
-    const char *end = has_shebang ? memchr(body.at, '\n', body.bytes) : body.at;
+    bool has_shebang = body.len >= 2 && memcmp(body.data, "#!", 2) == 0;
+    const char *end = has_shebang ? memchr(body.data, '\n', body.len) : body.data;
 
     if (has_shebang && end == NULL) return call_error(call, "Invalid script shebang");
-    struct slice line = slice_of(body.at, (size_t)(end - body.at));
-    struct slice word = has_shebang ? shebang_word(&line, blanks) : slice_of("#!lua", 5);
+    struct loom_slice line = slice_of(body.data, (size_t)(end - body.data));
+    struct loom_slice word = has_shebang ? shebang_word(&line, blanks) : slice_of("#!lua", 5);
 
     *ret = script_make(body, end, hash);
-    ret->language = language_find(slice_of(word.at + 2, word.bytes - 2), call->executor->epochs);
+    ret->language = language_find(slice_of(word.data + 2, word.len - 2), call->executor->epochs);
     if (ret->language == NULL && !has_shebang)
         return call_error(call, "cannot run the script: a script without a shebang needs plugin "
                                 "lua, which is not loaded");
     if (ret->language == NULL)
         return call_error(call, "Unexpected engine in script shebang: %.*s", CMD_SHOWN(word, 128));
-    while (has_shebang && (word = shebang_word(&line, blanks)).bytes > 0) {
-        if (word.bytes < n || memcmp(word.at, option, n) != 0)
+    while (has_shebang && (word = shebang_word(&line, blanks)).len > 0) {
+        if (word.len < n || memcmp(word.data, option, n) != 0)
             return call_error(call, "Unknown lua shebang option: %.*s", CMD_SHOWN(word, 128));
-        if (!shebang_flags(call, slice_of(word.at + n, word.bytes - n), ret)) return false;
+        if (!shebang_flags(call, slice_of(word.data + n, word.len - n), ret)) return false;
     }
     return true;
 }
 
-static bool shebang_name(struct call *call, struct slice line, struct slice *ret)
+static bool shebang_name(struct call *call, struct loom_slice line, struct loom_slice *ret)
 {
     static const char option[] = "name=";
     const size_t n = sizeof option - 1;
 
     *ret = slice_of(NULL, 0);
-    for (struct slice word; (word = shebang_word(&line, blanks)).bytes > 0;) {
-        if (word.bytes < n || !slice_is(slice_of(word.at, n), option))
+    for (struct loom_slice word; (word = shebang_word(&line, blanks)).len > 0;) {
+        if (word.len < n || !slice_is(slice_of(word.data, n), option))
             return call_error(call, "Invalid metadata value given: %.*s", CMD_SHOWN(word, 128));
-        if (ret->at != NULL)
+        if (ret->data != NULL)
             return call_error(call,
                               "Invalid metadata value, name argument was given multiple times");
-        *ret = slice_of(word.at + n, word.bytes - n);
+        *ret = slice_of(word.data + n, word.len - n);
     }
-    if (ret->bytes >= 2 && (*ret->at == '"' || *ret->at == '\'') &&
-        ret->at[ret->bytes - 1] == *ret->at)
-        *ret = slice_of(ret->at + 1, ret->bytes - 2);
-    if (ret->at == NULL) return call_error(call, "Library name was not given");
+    if (ret->len >= 2 && (*ret->data == '"' || *ret->data == '\'') &&
+        ret->data[ret->len - 1] == *ret->data)
+        *ret = slice_of(ret->data + 1, ret->len - 2);
+    if (ret->data == NULL) return call_error(call, "Library name was not given");
     return functions_is_name(*ret) || call_error(call, FUNCTIONS_BAD_NAME);
 }
 
-struct slice script_language_of(struct slice library)
+struct loom_slice script_language_of(struct loom_slice library)
 {
     return shebang_word(&library, "#! \t\r\n");
 }
 
-bool script_parse_library(struct call *call, struct slice body, uint64_t hash, struct script *ret,
-                          struct slice *ret_name)
+bool script_parse_library(struct call *call, struct loom_slice body, uint64_t hash,
+                          struct script *ret, struct loom_slice *ret_name)
 {
-    bool has_shebang = body.bytes >= 2 && memcmp(body.at, "#!", 2) == 0;
-    const char *end = has_shebang ? memchr(body.at, '\n', body.bytes) : NULL;
+    bool has_shebang = body.len >= 2 && memcmp(body.data, "#!", 2) == 0;
+    const char *end = has_shebang ? memchr(body.data, '\n', body.len) : NULL;
 
     if (end == NULL)
         return call_error(call,
                           has_shebang ? "Invalid library metadata" : "Missing library metadata");
-    struct slice line = slice_of(body.at, (size_t)(end - body.at));
-    struct slice engine = shebang_word(&line, blanks);
+    struct loom_slice line = slice_of(body.data, (size_t)(end - body.data));
+    struct loom_slice engine = shebang_word(&line, blanks);
 
     *ret = script_make(body, end, hash);
     ret->source.is_library = ret->options.is_function = true;
     if (!shebang_name(call, line, ret_name)) return false;
-    engine = slice_of(engine.at + 2, engine.bytes - 2);
+    engine = slice_of(engine.data + 2, engine.len - 2);
     ret->language = language_find(engine, call->executor->epochs);
     if (ret->language != NULL) return true;
     return call_error(call, "Engine '%.*s' not found", CMD_SHOWN(engine, 128));

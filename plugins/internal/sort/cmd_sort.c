@@ -17,7 +17,7 @@
 #define NO_WEIGHT SIZE_MAX
 
 struct sort_item {
-    struct slice element;
+    struct loom_slice element;
     double score;
     /* For ALPHA with BY: the weight's offset in weights, or NO_WEIGHT, and its size. */
     size_t weight_at, weight_bytes;
@@ -39,7 +39,7 @@ struct sort {
  * its name. It returns 0 for an invalid option. */
 static uint32_t sort_option_width(const struct call *call, uint32_t i)
 {
-    struct slice word = call->argv[i];
+    struct loom_slice word = call->argv[i];
     uint32_t width = 0;
 
     if (slice_is(word, "asc") || slice_is(word, "desc") || slice_is(word, "alpha")) width = 1;
@@ -52,7 +52,7 @@ static uint32_t sort_option_width(const struct call *call, uint32_t i)
 static bool sort_parse(struct call *call, struct sort *s)
 {
     for (uint32_t i = 2, width; i < call->argc; i += width) {
-        struct slice word = call->argv[i];
+        struct loom_slice word = call->argv[i];
 
         width = sort_option_width(call, i);
         if (width == 0) return call_syntax_error(call);
@@ -61,7 +61,7 @@ static bool sort_parse(struct call *call, struct sort *s)
                 return false;
         } else if (slice_is(word, "by")) {
             s->by = i + 1;
-            s->unsorted |= memchr(call->argv[s->by].at, '*', call->argv[s->by].bytes) == NULL;
+            s->unsorted |= memchr(call->argv[s->by].data, '*', call->argv[s->by].len) == NULL;
         } else if (slice_is(word, "get")) {
             s->n_gets++;
         } else if (slice_is(word, "store")) {
@@ -83,7 +83,7 @@ static bool sort_buffer_fits(struct sort *s, const struct object_buffer *buffer)
     uint64_t max_bytes =
         s->store == 0
             ? 0
-            : (uint64_t)METRIC_READ(store_pool(call->store, call->session->db)->max_bytes);
+            : (uint64_t)LOAD_RELAXED(store_pool(call->store, call->session->db)->max_bytes);
 
     if (buffer->failed) return input_fail(&s->input, NULL);
     if (max_bytes != 0 && buffer->bytes > max_bytes) return call_failed(call, LOOM_E_NOSPACE);
@@ -92,17 +92,17 @@ static bool sort_buffer_fits(struct sort *s, const struct object_buffer *buffer)
 
 static bool sort_weigh(struct sort *s, struct sort_item *item)
 {
-    struct slice weight = item->element;
+    struct loom_slice weight = item->element;
 
     if (s->by != 0 && !input_lookup(&s->input, s->input.call->argv[s->by], item->element, &weight))
         return false;
-    if (weight.at == NULL || (s->alpha && s->by == 0)) return true;
+    if (weight.data == NULL || (s->alpha && s->by == 0)) return true;
     if (!s->alpha)
-        return loom_slice_to_double(loom_slice_of(weight.at, weight.bytes), &item->score) ||
+        return loom_slice_to_double(weight, &item->score) ||
                input_fail(&s->input, "ERR One or more scores can't be converted into double");
     item->weight_at = s->weights.bytes;
-    item->weight_bytes = weight.bytes;
-    if (weight.bytes > 0) object_buffer_write(&s->weights.writer, weight.at, weight.bytes);
+    item->weight_bytes = weight.len;
+    if (weight.len > 0) object_buffer_write(&s->weights.writer, weight.data, weight.len);
     /* The extra byte gives an empty weight a valid address. */
     object_buffer_write(&s->weights.writer, "", 1);
     return sort_buffer_fits(s, &s->weights);
@@ -120,8 +120,7 @@ static int sort_compare(const void *left, const void *right, void *weights)
         order = slice_compare(loom_slice_of((char *)weights + a->weight_at, a->weight_bytes),
                               loom_slice_of((char *)weights + b->weight_at, b->weight_bytes));
     if (order != 0) return order;
-    return slice_compare(loom_slice_of(a->element.at, a->element.bytes),
-                         loom_slice_of(b->element.at, b->element.bytes));
+    return slice_compare(a->element, b->element);
 }
 
 /* sort_arrange() sorts the items in ascending order. */
@@ -150,25 +149,25 @@ static bool sort_arrange(struct sort *s)
 
 /* ---- the result ------------------------------------------------------------------------------ */
 
-static bool sort_put(struct sort *s, struct slice value)
+static bool sort_put(struct sort *s, struct loom_slice value)
 {
     struct reply *reply = s->input.call->reply;
 
     if (s->store != 0) {
-        rdb_write_string(&s->payload.writer, loom_slice_of(value.at, value.bytes));
+        rdb_write_string(&s->payload.writer, value);
         return sort_buffer_fits(s, &s->payload);
     }
-    if (value.at == NULL) reply_null(reply);
-    else reply_bulk(reply, value.at, value.bytes);
+    if (value.data == NULL) reply_null(reply);
+    else reply_bulk(reply, value.data, value.len);
     if (reply->bytes - s->input.reply_start > STORE_VALUE_MAX)
         return input_fail(&s->input, TOO_LARGE);
     return reply->failed == REPLY_NO_FAILURE;
 }
 
-static bool sort_put_item(struct sort *s, struct slice element)
+static bool sort_put_item(struct sort *s, struct loom_slice element)
 {
     const struct call *call = s->input.call;
-    struct slice value;
+    struct loom_slice value;
 
     if (s->n_gets == 0) return sort_put(s, element);
     for (uint32_t i = 2; i < call->argc; i += sort_option_width(call, i))

@@ -22,11 +22,11 @@ bool input_fail(struct sort_input *s, const char *text)
 }
 
 /* input_key() resolves a key name, and fails unless the key is in a locked partition. */
-static bool input_key(struct sort_input *s, struct slice name, struct store_key *ret)
+static bool input_key(struct sort_input *s, struct loom_slice name, struct store_key *ret)
 {
     const struct call *call = s->call;
 
-    if (name.bytes > STORE_KEY_MAX) return input_fail(s, "ERR key is too long");
+    if (name.len > STORE_KEY_MAX) return input_fail(s, "ERR key is too long");
     store_key_make(call->store, name, call->session->db, ret);
     if (call->n_partitions != 0 && !s->has_left_slot &&
         ret->slot != store_slot(call->store, call->argv[1], call->session->db)) {
@@ -49,7 +49,7 @@ static bool input_is(loom_entry *e, const char *type_name)
 /* input_run() runs a nested command on one key. The reply is contiguous, because the plugin API
  * copies values into it. */
 static bool input_run(struct sort_input *s, const struct store_key *key, uint32_t argc,
-                      const struct slice *argv, struct reply *to)
+                      const struct loom_slice *argv, struct reply *to)
 {
     struct call call = *s->call;
     uint64_t n_nomem = call.executor->n_nomem;
@@ -72,11 +72,11 @@ static bool input_run(struct sort_input *s, const struct store_key *key, uint32_
 }
 
 /* take_bulk() parses one RESP2 bulk string. For a null, the result's `at` is NULL. */
-static struct slice take_bulk(struct slice *rest)
+static struct loom_slice take_bulk(struct loom_slice *rest)
 {
     const struct reply_token bulk = reply_read(rest);
 
-    LOOM_ASSERT(reply_token_is_valid(bulk));
+    ASSERT(reply_token_is_valid(bulk));
     return bulk.type == '_' ? slice_of(NULL, 0) : bulk.text;
 }
 
@@ -84,7 +84,7 @@ bool input_open(struct sort_input *s, struct call *call)
 {
     static const struct {
         const char *type;
-        struct slice command;
+        struct loom_slice command;
         uint32_t argc;
     } readers[] = {[INPUT_LIST] = {"list", WORD("lrange"), 4},
                    [INPUT_SET] = {"set", WORD("smembers"), 2},
@@ -99,10 +99,11 @@ bool input_open(struct sort_input *s, struct call *call)
     for (enum input_kind kind = INPUT_LIST; kind <= INPUT_SORTED_SET; kind++)
         if (input_is(e, readers[kind].type)) s->kind = kind;
     if (s->kind == INPUT_NONE) return input_fail(s, CALL_WRONGTYPE);
-    const struct slice argv[] = {readers[s->kind].command, call->argv[1], WORD("0"), WORD("-1")};
+    const struct loom_slice argv[] = {readers[s->kind].command, call->argv[1], WORD("0"),
+                                      WORD("-1")};
 
     if (!input_run(s, &key, readers[s->kind].argc, argv, &s->elements)) return false;
-    s->next = (struct slice){s->elements.at, s->elements.bytes};
+    s->next = (struct loom_slice){s->elements.at, s->elements.bytes};
     s->n_elements = reply_read(&s->next).n_elements;
     return true;
 }
@@ -115,36 +116,36 @@ void input_close(struct sort_input *s)
     mem_free(MEM_BUFFER, s->name);
 }
 
-struct slice input_next(struct sort_input *s) { return take_bulk(&s->next); }
+struct loom_slice input_next(struct sort_input *s) { return take_bulk(&s->next); }
 
-/* input_read() reads a string value, or a hash field if field.at is not NULL. */
-static bool input_read(struct sort_input *s, struct slice name, struct slice field,
-                       struct slice *ret)
+/* input_read() reads a string value, or a hash field if field.data is not NULL. */
+static bool input_read(struct sort_input *s, struct loom_slice name, struct loom_slice field,
+                       struct loom_slice *ret)
 {
     struct store_key key;
 
     if (!input_key(s, name, &key)) return false;
-    loom_entry *e = partition_find(&key, field.at == NULL ? STORE_READ : STORE_PEEK);
+    loom_entry *e = partition_find(&key, field.data == NULL ? STORE_READ : STORE_PEEK);
 
-    if (e == NULL || !(field.at == NULL ? call_is_string(e) : input_is(e, "hash"))) return true;
-    if (field.at == NULL) {
+    if (e == NULL || !(field.data == NULL ? call_is_string(e) : input_is(e, "hash"))) return true;
+    if (field.data == NULL) {
         int rc = value_read(key.partition, e, &s->view);
 
         if (rc != 0) return input_fail(s, rc == LOOM_E_IO ? CALL_IOERR : NULL);
         *ret = slice_of(s->view.bytes > 0 ? s->view.at : "", s->view.bytes);
         return true;
     }
-    if (!input_run(s, &key, 3, (struct slice[]){WORD("hget"), name, field}, &s->nested_reply))
+    if (!input_run(s, &key, 3, (struct loom_slice[]){WORD("hget"), name, field}, &s->nested_reply))
         return false;
-    *ret = take_bulk(&(struct slice){s->nested_reply.at, s->nested_reply.bytes});
+    *ret = take_bulk(&(struct loom_slice){s->nested_reply.at, s->nested_reply.bytes});
     return true;
 }
 
-bool input_lookup(struct sort_input *s, struct slice pattern, struct slice element,
-                  struct slice *ret)
+bool input_lookup(struct sort_input *s, struct loom_slice pattern, struct loom_slice element,
+                  struct loom_slice *ret)
 {
-    const char *star = memchr(pattern.at, '*', pattern.bytes), *end = pattern.at + pattern.bytes;
-    struct slice field = {NULL, 0};
+    const char *star = memchr(pattern.data, '*', pattern.len), *end = pattern.data + pattern.len;
+    struct loom_slice field = {NULL, 0};
 
     if (++s->n_lookups % POLL_LOOKUPS == 0 && unit_poll() != UNIT_RUNS) return false;
     value_release(&s->view);
@@ -157,25 +158,25 @@ bool input_lookup(struct sort_input *s, struct slice pattern, struct slice eleme
         field = slice_of(arrow + 2, (size_t)(end - arrow - 2));
         end = arrow;
     }
-    size_t before = (size_t)(star - pattern.at), after = (size_t)(end - star - 1);
+    size_t before = (size_t)(star - pattern.data), after = (size_t)(end - star - 1);
 
-    if (before + element.bytes + after > STORE_KEY_MAX) return true;
+    if (before + element.len + after > STORE_KEY_MAX) return true;
     if (s->name == NULL && (s->name = mem_alloc(MEM_BUFFER, STORE_KEY_MAX)) == NULL)
         return input_fail(s, NULL);
-    memcpy(s->name, pattern.at, before);
-    memcpy(s->name + before, element.at, element.bytes);
-    memcpy(s->name + before + element.bytes, star + 1, after);
-    return input_read(s, slice_of(s->name, before + element.bytes + after), field, ret);
+    memcpy(s->name, pattern.data, before);
+    memcpy(s->name + before, element.data, element.len);
+    memcpy(s->name + before + element.len, star + 1, after);
+    return input_read(s, slice_of(s->name, before + element.len + after), field, ret);
 }
 
-bool input_restore(struct sort_input *s, struct slice key, struct slice payload)
+bool input_restore(struct sort_input *s, struct loom_slice key, struct loom_slice payload)
 {
-    const struct slice restore[] = {WORD("restore"), key, WORD("0"), payload, WORD("replace")};
-    const struct slice del[] = {WORD("del"), key};
+    const struct loom_slice restore[] = {WORD("restore"), key, WORD("0"), payload, WORD("replace")};
+    const struct loom_slice del[] = {WORD("del"), key};
     struct store_key made;
 
     if (!input_key(s, key, &made)) return false;
-    if (payload.bytes == 0) return input_run(s, &made, 2, del, &s->nested_reply);
+    if (payload.len == 0) return input_run(s, &made, 2, del, &s->nested_reply);
     if (!input_run(s, &made, 5, restore, &s->nested_reply)) return false;
     observer_event(&made, LOOM_EVENT_LIST, "sortstore");
     return true;

@@ -22,7 +22,7 @@ struct sort_input {
 
     /* The remaining members are private. */
     struct reply elements, nested_reply;
-    struct slice next; /* The unread part of elements. */
+    struct loom_slice next; /* The unread part of elements. */
     struct value_view view;
     bool has_left_slot; /* True once a key in another slot than the sorted key has been used. */
     char *name; /* A buffer of STORE_KEY_MAX bytes, allocated when a pattern first needs it. */
@@ -34,15 +34,15 @@ bool input_open(struct sort_input *s, struct call *call);
 void input_close(struct sort_input *s);
 /* input_next() returns the next of the n_elements elements, in the type's own order. The slice is
  * valid until input_close(). */
-struct slice input_next(struct sort_input *s);
+struct loom_slice input_next(struct sort_input *s);
 /* input_lookup() returns the value that a pattern such as "weight_*", "object_*->field" or "#"
- * names for an element. ret->at is NULL if the key is missing or has another type. The slice is
+ * names for an element. ret->data is NULL if the key is missing or has another type. The slice is
  * valid until the next call. */
-bool input_lookup(struct sort_input *s, struct slice pattern, struct slice element,
-                  struct slice *ret);
+bool input_lookup(struct sort_input *s, struct loom_slice pattern, struct loom_slice element,
+                  struct loom_slice *ret);
 /* input_restore() atomically replaces a key's value with a RESTORE payload. An empty payload
  * deletes the key. */
-bool input_restore(struct sort_input *s, struct slice key, struct slice payload);
+bool input_restore(struct sort_input *s, struct loom_slice key, struct loom_slice payload);
 /* input_fail() replies with the error text, or with the out-of-memory error if text is NULL. It
  * returns false. */
 bool input_fail(struct sort_input *s, const char *text);

@@ -20,7 +20,7 @@ struct backlog_item {
     char name[];
 };
 
-static struct backlog_item *backlog_find(const struct source *source, struct slice name)
+static struct backlog_item *backlog_find(const struct source *source, struct loom_slice name)
 {
     for (struct index_node *node = index_chain(&source->backlog.by_name, sources_hash(name));
          node != NULL; node = node->next) {
@@ -31,10 +31,10 @@ static struct backlog_item *backlog_find(const struct source *source, struct sli
     return NULL;
 }
 
-static struct backlog_item *backlog_add(struct source *source, struct slice name,
+static struct backlog_item *backlog_add(struct source *source, struct loom_slice name,
                                         uint16_t partition)
 {
-    struct backlog_item *item = mem_zalloc(MEM_OTHER, sizeof *item + name.bytes);
+    struct backlog_item *item = mem_zalloc(MEM_OTHER, sizeof *item + name.len);
 
     if (item != NULL) item->node.hash = sources_hash(name);
     if (item == NULL || index_add(&source->backlog.by_name, &item->node) != 0) {
@@ -45,8 +45,8 @@ static struct backlog_item *backlog_add(struct source *source, struct slice name
     }
     item->since_ms = clock_boot_ms();
     item->partition = partition;
-    item->name_bytes = (uint16_t)name.bytes;
-    memcpy(item->name, name.at, name.bytes);
+    item->name_bytes = (uint16_t)name.len;
+    memcpy(item->name, name.data, name.len);
     TAILQ_INSERT_TAIL(&source->backlog.by_age, item, by_age);
     TAILQ_INSERT_TAIL(&source->backlog.of[partition], item, in_partition);
     return item;
@@ -54,7 +54,7 @@ static struct backlog_item *backlog_add(struct source *source, struct slice name
 
 static void backlog_remove(struct source *source, struct backlog_item *item)
 {
-    METRIC_SET(source->backlog.bytes, source->backlog.bytes - item->bytes);
+    STORE_RELAXED(source->backlog.bytes, source->backlog.bytes - item->bytes);
     index_remove(&source->backlog.by_name, &item->node);
     TAILQ_REMOVE(&source->backlog.by_age, item, by_age);
     TAILQ_REMOVE(&source->backlog.of[item->partition], item, in_partition);
@@ -63,14 +63,14 @@ static void backlog_remove(struct source *source, struct backlog_item *item)
 
 static bool leads_partition(const struct partition *p)
 {
-    const struct store_log *log = METRIC_READ(p->log);
+    const struct store_log *log = LOAD_RELAXED(p->log);
 
-    return log != NULL && METRIC_READ(log->is_writable);
+    return log != NULL && LOAD_RELAXED(log->is_writable);
 }
 
 static void backlog_on_entry(const struct partition *p, const loom_entry *e, bool is_removed)
 {
-    struct slice name = slice_of(loom_entry_key(e), e->key_bytes), key;
+    struct loom_slice name = slice_of(loom_entry_key(e), e->key_bytes), key;
     struct source *source;
 
     if (loom_entry_db(e) != store_db(p->store, sources.state_db) ||
@@ -82,10 +82,10 @@ static void backlog_on_entry(const struct partition *p, const loom_entry *e, boo
     if (is_removed && item != NULL) backlog_remove(source, item);
     if (!is_removed) {
         uint64_t bytes =
-            sizeof *item + sizeof *e + 2 * name.bytes + value_bytes((loom_entry *)(uintptr_t)e);
+            sizeof *item + sizeof *e + 2 * name.len + value_bytes((loom_entry *)(uintptr_t)e);
 
         if (item == NULL) item = backlog_add(source, name, p->index);
-        METRIC_SET(source->backlog.bytes, source->backlog.bytes + bytes - item->bytes);
+        STORE_RELAXED(source->backlog.bytes, source->backlog.bytes + bytes - item->bytes);
         item->bytes = (uint32_t)bytes;
         if (leads_partition(p)) pthread_cond_signal(&source->has_writes);
     }
@@ -134,7 +134,7 @@ bool backlog_has_any(uint32_t first, uint32_t end)
     return has_any;
 }
 
-void backlog_note_stored(struct source *source, struct slice name)
+void backlog_note_stored(struct source *source, struct loom_slice name)
 {
     pthread_mutex_lock(&sources.lock);
     struct backlog_item *item = backlog_find(source, name);

@@ -14,7 +14,7 @@ void backlog_close(struct store *store);
 /* backlog_has_any() returns true if partitions [first, end) have a pending write. */
 bool backlog_has_any(uint32_t first, uint32_t end);
 /* backlog_note_stored() restarts the age of a pending write whose earlier version was stored. */
-void backlog_note_stored(struct source *source, struct slice name);
+void backlog_note_stored(struct source *source, struct loom_slice name);
 
 /* The caller of the remaining functions holds sources.lock. */
 /* backlog_take() adds an item for each of the next pending writes that this node must store. The

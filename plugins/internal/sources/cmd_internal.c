@@ -31,7 +31,7 @@ static void reply_state(struct call *call, int rc, const char *outcome)
     else reply_simple(call->reply, outcome);
 }
 
-static void reply_stale(struct call *call, struct slice error)
+static void reply_stale(struct call *call, struct loom_slice error)
 {
     char line[SOURCE_ERROR_BYTES + 8];
 
@@ -44,11 +44,11 @@ static void reply_no_source(struct call *call)
     call_error(call, "the leader of this key has other [source.NAME] sections than this node");
 }
 
-/* fill_key() caches a row, or its absence if value.at is NULL. */
-static int fill_key(const struct source *source, const struct store_key *key, struct slice value,
-                    uint64_t ttl_ms)
+/* fill_key() caches a row, or its absence if value.data is NULL. */
+static int fill_key(const struct source *source, const struct store_key *key,
+                    struct loom_slice value, uint64_t ttl_ms)
 {
-    if (value.at == NULL) {
+    if (value.data == NULL) {
         state_remove(key);
         return mark_set(source, key, MARK_ABSENT, slice_of("", 0), source->settings.absent_ttl_ms);
     }
@@ -96,7 +96,7 @@ static void run_claim(struct call *call, const struct source *source, bool refre
 
 static void run_end_claim(struct call *call, const struct source *source, uint64_t ttl_ms)
 {
-    const struct slice verb = call->argv[ARG_VERB], text = call->argv[ARG_TEXT];
+    const struct loom_slice verb = call->argv[ARG_VERB], text = call->argv[ARG_TEXT];
     const struct store_key *key = call->keys;
     enum cached_age age = cached_age(source, key);
     const struct mark mark = mark_get(source, key);
@@ -119,15 +119,15 @@ static void run_end_claim(struct call *call, const struct source *source, uint64
 
 /* client_key_of() finds the client's key for the pending write of a call. It returns false if that
  * key is in another slot, because its database has become unsharded since the write. */
-static bool client_key_of(const struct call *call, const struct source *source, struct slice name,
-                          struct store_key *ret)
+static bool client_key_of(const struct call *call, const struct source *source,
+                          struct loom_slice name, struct store_key *ret)
 {
     store_key_make(call->store, name, (uint8_t)source->settings.db, ret);
     return ret->slot == call->keys->slot;
 }
 
 /* drop_rejected() removes a value that the database will never have. */
-static int drop_rejected(struct call *call, const struct source *source, struct slice name)
+static int drop_rejected(struct call *call, const struct source *source, struct loom_slice name)
 {
     struct state_key state;
     struct store_key key;
@@ -140,7 +140,7 @@ static int drop_rejected(struct call *call, const struct source *source, struct 
     return state_put(&state.key, call->argv[ARG_TEXT], call->now_ms + REJECTION_TTL_MS);
 }
 
-static void run_end_write(struct call *call, const struct source *source, struct slice name,
+static void run_end_write(struct call *call, const struct source *source, struct loom_slice name,
                           uint64_t version)
 {
     bool is_stored = slice_is(call->argv[ARG_VERB], "stored");
@@ -166,13 +166,13 @@ static void run_end_write(struct call *call, const struct source *source, struct
 
 static void run_source(struct call *call)
 {
-    struct slice name = call->argv[ARG_KEY], verb = call->argv[ARG_VERB];
+    struct loom_slice name = call->argv[ARG_KEY], verb = call->argv[ARG_VERB];
     bool ends_write = call->session->db == sources.state_db;
     const struct source *source = ends_write ? state_key_parse(name, STATE_PENDING, &name)
                                              : source_of(name, call->session->db);
     uint64_t number;
 
-    if (source == NULL || name.bytes > SOURCE_KEY_MAX) reply_no_source(call);
+    if (source == NULL || name.len > SOURCE_KEY_MAX) reply_no_source(call);
     else if (!bytes_to_u64(call->argv[ARG_NUMBER], &number)) call_syntax_error(call);
     else if (ends_write) run_end_write(call, source, name, number);
     else if (slice_is(verb, "claim")) run_claim(call, source, false);
@@ -180,7 +180,7 @@ static void run_source(struct call *call)
     else run_end_claim(call, source, number);
 }
 
-static void reply_rejection(struct call *call, const struct source *source, struct slice name)
+static void reply_rejection(struct call *call, const struct source *source, struct loom_slice name)
 {
     char line[SOURCE_ERROR_BYTES + 32] = "none";
     struct value_view view;
@@ -196,7 +196,7 @@ static void reply_rejection(struct call *call, const struct source *source, stru
     if (e != NULL && call_is_string(e) && (rc = value_read(key.partition, e, &view)) == 0) {
         snprintf(line, sizeof line, "rejected %" PRIu64 " %.*s",
                  call->now_ms + REJECTION_TTL_MS - loom_entry_expires_ms(e),
-                 CMD_SHOWN(view, SOURCE_ERROR_BYTES));
+                 CMD_SHOWN(slice_of(view.at, view.bytes), SOURCE_ERROR_BYTES));
         value_release(&view);
     }
     reply_state(call, rc, line);
@@ -204,7 +204,7 @@ static void reply_rejection(struct call *call, const struct source *source, stru
 
 static void run_pending(struct call *call)
 {
-    struct slice name;
+    struct loom_slice name;
     const struct source *source = state_key_parse(call->argv[1], STATE_PENDING, &name);
     struct pending_write write;
     struct value_view view;

@@ -36,7 +36,7 @@ void key_uses_init(void)
     for (size_t i = 0; i < command_count(); i++) uses_by_command[i] = classify_uses(command_at(i));
 }
 
-uint32_t key_uses_of(const struct command *command, uint32_t argc, const struct slice *argv)
+uint32_t key_uses_of(const struct command *command, uint32_t argc, const struct loom_slice *argv)
 {
     uint32_t uses = uses_by_command[command_index(command)];
     struct key_positions keys;
@@ -74,9 +74,9 @@ bool key_is_only_read(const struct call *call, uint32_t i)
     return false;
 }
 
-static void each_of_command(const struct command *command, uint32_t argc, const struct slice *argv,
-                            uint8_t db, void (*each)(void *arg, const struct source_key *key),
-                            void *arg)
+static void each_of_command(const struct command *command, uint32_t argc,
+                            const struct loom_slice *argv, uint8_t db,
+                            void (*each)(void *arg, const struct source_key *key), void *arg)
 {
     struct source_key key = {0};
     struct key_positions positions;
@@ -85,7 +85,7 @@ static void each_of_command(const struct command *command, uint32_t argc, const 
     command_key_positions(command, argc, argv, &positions);
     for (uint32_t i = 0; i < positions.n; i++) {
         key.name = argv[key_positions_at(&positions, i)];
-        if (key.name.bytes > SOURCE_KEY_MAX || (key.source = source_of(key.name, db)) == NULL)
+        if (key.name.len > SOURCE_KEY_MAX || (key.source = source_of(key.name, db)) == NULL)
             continue;
         if (key.uses == 0 && (key.uses = key_uses_of(command, argc, argv)) == 0) return;
         each(arg, &key);

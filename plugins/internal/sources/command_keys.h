@@ -19,14 +19,14 @@ enum key_use {
 /* key_uses_init() classifies all commands that are registered so far. [init] */
 void key_uses_init(void);
 /* key_uses_of() returns bits of enum key_use for a validated command. */
-uint32_t key_uses_of(const struct command *command, uint32_t argc, const struct slice *argv);
+uint32_t key_uses_of(const struct command *command, uint32_t argc, const struct loom_slice *argv);
 /* key_is_only_read() returns true if a write cannot change its key number i, as COPY cannot change
  * its first key. */
 bool key_is_only_read(const struct call *call, uint32_t i);
 
 struct source_key {
     struct source *source;
-    struct slice name;
+    struct loom_slice name;
     uint32_t uses;
 };
 /* source_keys_each() calls each() for the keys of the transaction t, or of the call if t is NULL.

@@ -113,9 +113,9 @@ struct guarded_write {
 
 #define REFUSE(w, ...) ((w)->rc = LOOM_E_STATE, snprintf((w)->refusal, REFUSAL_BYTES, __VA_ARGS__))
 
-/* add_pending_write() replaces the key's pending write. value.at is NULL for a deletion. */
+/* add_pending_write() replaces the key's pending write. value.data is NULL for a deletion. */
 static void add_pending_write(struct guarded_write *w, struct source *source,
-                              const struct store_key *key, struct slice value)
+                              const struct store_key *key, struct loom_slice value)
 {
     struct pending_write old = {0};
     struct value_view view;
@@ -124,13 +124,13 @@ static void add_pending_write(struct guarded_write *w, struct source *source,
     state_key_make(source, key, STATE_PENDING, &state);
     int found = pending_write_get(&state.key, &old, &view);
     uint64_t version = key->partition->now_ms * VERSIONS_PER_MS;
-    uint64_t backlog_bytes = METRIC_READ(source->backlog.bytes);
+    uint64_t backlog_bytes = LOAD_RELAXED(source->backlog.bytes);
 
     value_release(&view);
     if (found < 0) {
         w->rc = found;
-    } else if ((found == 0 || value.bytes > old.value.bytes) && backlog_bytes != 0 &&
-               backlog_bytes + value.bytes > source->settings.backlog_max_bytes) {
+    } else if ((found == 0 || value.len > old.value.len) && backlog_bytes != 0 &&
+               backlog_bytes + value.len > source->settings.backlog_max_bytes) {
         SOURCE_COUNT(source, refused_writes, 1);
         REFUSE(w,
                "TRYAGAIN the backlog of source %s is full: %" PRIu64 " bytes wait for the "
@@ -173,9 +173,9 @@ static void note_effect(struct guarded_write *w, const struct effect_record *rec
     char name[SOURCE_KEY_MAX]; /* The record moves when more records are added. */
     struct store_key key;
 
-    if (source == NULL || !source->env.stores || record->key.bytes > sizeof name) return;
-    memcpy(name, record->key.at, record->key.bytes);
-    store_key_make(w->call->store, slice_of(name, record->key.bytes), record->db, &key);
+    if (source == NULL || !source->env.stores || record->key.len > sizeof name) return;
+    memcpy(name, record->key.data, record->key.len);
+    store_key_make(w->call->store, slice_of(name, record->key.len), record->db, &key);
     if (new_values >> record->kind & 1) note_new_value(w, source, &key);
     else if (record->kind == EFFECT_DELETE && record->number == EFFECT_DELETED &&
              source->env.deletes && (w->uses & (KEY_DELETES | KEY_DELETES_ALWAYS)) == KEY_DELETES)
@@ -286,7 +286,7 @@ static bool enters_source(const struct call *call)
  * an earlier export does. DEL is allowed, so that an operator can abandon a write. */
 static bool changes_pending_write(const struct call *call)
 {
-    struct slice name;
+    struct loom_slice name;
 
     if (call->session->db != sources.state_db ||
         (key_uses_of(call->command, call->argc, call->argv) & (KEY_WRITES | KEY_DELETES_ALWAYS)) !=

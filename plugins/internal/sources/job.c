@@ -3,20 +3,20 @@
 
 #include "core/base/mem.h"
 
-static struct job *job_new(struct source *source, struct slice key, uint64_t since_ms)
+static struct job *job_new(struct source *source, struct loom_slice key, uint64_t since_ms)
 {
-    struct job *job = mem_alloc(MEM_OTHER, sizeof *job + key.bytes);
+    struct job *job = mem_alloc(MEM_OTHER, sizeof *job + key.len);
 
     if (job == NULL) return NULL;
     *job = (struct job){.source = source,
                         .n_refs = 2,
                         .since_ms = since_ms,
                         .until_ms = clock_boot_ms() + 2 * job_load_limit_ms(source),
-                        .key = slice_of(memcpy(job + 1, key.at, key.bytes), key.bytes)};
+                        .key = slice_of(memcpy(job + 1, key.data, key.len), key.len)};
     return job;
 }
 
-struct job *job_join_load(struct source *source, struct slice key, uint64_t client)
+struct job *job_join_load(struct source *source, struct loom_slice key, uint64_t client)
 {
     uint64_t hash = sources_hash(key);
     struct job *job;
@@ -42,7 +42,7 @@ struct job *job_join_load(struct source *source, struct slice key, uint64_t clie
 }
 
 /* Background loads leave most of the queue to the loads that clients wait for. */
-void job_start_background(struct source *source, struct slice key, uint64_t client)
+void job_start_background(struct source *source, struct loom_slice key, uint64_t client)
 {
     pthread_mutex_lock(&sources.lock);
     struct job *job =
@@ -52,7 +52,7 @@ void job_start_background(struct source *source, struct slice key, uint64_t clie
     pthread_mutex_unlock(&sources.lock);
 }
 
-struct job *job_confirm(struct source *source, struct slice name, uint64_t since_ms)
+struct job *job_confirm(struct source *source, struct loom_slice name, uint64_t since_ms)
 {
     struct job *job = job_new(source, name, since_ms);
 

@@ -31,7 +31,7 @@ struct job {
     uint64_t since_ms, until_ms;
     uint64_t claimed_ns; /* The monotonic time just before the load's claim was sent. */
     uint64_t version;    /* The version that a confirmation waits for, once that is known. */
-    struct slice key;
+    struct loom_slice key;
     char *value; /* For JOB_UNCACHED: a MEM_BUFFER allocation, or NULL for an absent row. */
     size_t value_bytes;
     char error[SOURCE_ERROR_BYTES];
@@ -46,12 +46,12 @@ static inline uint64_t job_load_limit_ms(const struct source *source)
 
 /* job_join_load() returns a reference to the key's load, which it queues if necessary. It returns
  * NULL if there are too many loads or memory is exhausted. */
-struct job *job_join_load(struct source *source, struct slice key, uint64_t client);
+struct job *job_join_load(struct source *source, struct loom_slice key, uint64_t client);
 /* job_start_background() starts a load for which no client waits yet. It takes the lock itself. */
-void job_start_background(struct source *source, struct slice key, uint64_t client);
+void job_start_background(struct source *source, struct loom_slice key, uint64_t client);
 /* job_confirm() queues a confirmation for a write that was submitted at since_ms. `name` is the
  * name of the pending write. It returns a reference, or NULL if memory is exhausted. */
-struct job *job_confirm(struct source *source, struct slice name, uint64_t since_ms);
+struct job *job_confirm(struct source *source, struct loom_slice name, uint64_t since_ms);
 
 /* job_finish() ends a job that is in no queue. The caller then calls requests_wake(). */
 void job_finish(struct job *job, enum job_outcome outcome, const char *error);

@@ -99,13 +99,13 @@ static void end_unclaimed(const struct work_item *item, bool is_late, uint64_t n
 
     if (item_replied(item, "ready")) job_finish(item->job, JOB_DONE, "");
     else if (item_replied(item, "stale "))
-        job_finish(item->job, JOB_STALE, item->reply.at + strlen("stale "));
+        job_finish(item->job, JOB_STALE, item->reply.data + strlen("stale "));
     else if (!is_late && (is_busy || slice_begins(item->reply, "TRYAGAIN ") ||
                           slice_begins(item->reply, "UNCERTAIN ")))
         poll_later(item->job, now_ms);
     else
         job_finish(item->job, JOB_FAILED,
-                   is_busy ? "timed out waiting for the load of another node" : item->reply.at);
+                   is_busy ? "timed out waiting for the load of another node" : item->reply.data);
 }
 
 /* select_claimed() selects the rows to load, and lets go of the jobs that need no load here. */
@@ -199,7 +199,7 @@ static void end_claimed(struct work_item *item)
         job->value = item->value;
         job->value_bytes = item->value_bytes;
         item->value = NULL;
-        job_finish(job, JOB_UNCACHED, item->reply_type == '-' ? item->reply.at : "");
+        job_finish(job, JOB_UNCACHED, item->reply_type == '-' ? item->reply.data : "");
     }
 }
 

@@ -57,7 +57,7 @@ static int sources_serve(struct server *server, struct error *error)
     SOURCES_EACH (source) {
         bool ok = !source->env.stores || worker_spawn(source, writer_step);
 
-        if (!source->env.stores && METRIC_READ(source->backlog.bytes) != 0)
+        if (!source->env.stores && LOAD_RELAXED(source->backlog.bytes) != 0)
             LOG_WARN("source", SOURCE_STRANDED, source->section);
         if (source->settings.write == SOURCE_WRITE_THROUGH)
             ok = ok && worker_spawn(source, confirmer_step);
@@ -76,7 +76,7 @@ static void sources_detach(struct server *server)
     (void)server;
     /* After this, no worker posts to an I/O thread, which is about to end. */
     pthread_mutex_lock(&sources.lock);
-    METRIC_SET(sources.is_stopping, true);
+    STORE_RELAXED(sources.is_stopping, true);
     pthread_mutex_unlock(&sources.lock);
 }
 

@@ -161,7 +161,7 @@ static int check_settings(const struct config *config, const struct source *sour
          "this database holds the state of all sources. Change [source] state_database"},
         {overlaps_another(source), "prefix",
          "the prefix overlaps that of an earlier section. A key can have only one source"},
-        {source->prefix.at[source->prefix.bytes - 1] == '*', "prefix",
+        {source->prefix.data[source->prefix.len - 1] == '*', "prefix",
          "a prefix is not a pattern. Remove the *"},
         {s->ttl_ms != 0 && s->ttl_ms < 100, "ttl", "expected 0 for no expiry, or at least 100ms"},
         {s->refresh_after_ms != 0 && s->refresh_after_ms >= s->ttl_ms, "refresh_after",

@@ -44,7 +44,7 @@ TAILQ_HEAD(backlog_queue, backlog_item);
 struct source {
     const char *section, *name;
     struct source_settings settings;
-    struct slice prefix;
+    struct loom_slice prefix;
     struct plugin_instance *instance;
     const struct loom_source_ops *ops;
     struct loom_source_env env;
@@ -68,7 +68,7 @@ struct source {
     struct {
         struct index by_name;
         struct backlog_queue by_age, of[STORE_PARTITIONS_MAX];
-        uint64_t bytes; /* METRIC_READ() needs no lock. */
+        uint64_t bytes; /* LOAD_RELAXED() needs no lock. */
         uint32_t next_partition;
     } backlog;
 };
@@ -90,17 +90,17 @@ extern struct sources {
     for (struct source **s##_at = sources.all, *s;                                                 \
          s##_at < sources.all + sources.n && (s = *s##_at); s##_at++)
 
-static inline uint64_t sources_hash(struct slice key)
+static inline uint64_t sources_hash(struct loom_slice key)
 {
-    return hash_key(key.at, key.bytes, 0, sources.seed);
+    return hash_key(key.data, key.len, 0, sources.seed);
 }
 
 /* source_of() returns the source of a key in a logical database, or NULL. [any-thread] */
-static inline struct source *source_of(struct slice key, uint8_t db)
+static inline struct source *source_of(struct loom_slice key, uint8_t db)
 {
     SOURCES_EACH (source)
-        if (source->settings.db == db && key.bytes >= source->prefix.bytes &&
-            memcmp(key.at, source->prefix.at, source->prefix.bytes) == 0)
+        if (source->settings.db == db && key.len >= source->prefix.len &&
+            memcmp(key.data, source->prefix.data, source->prefix.len) == 0)
             return source;
     return NULL;
 }
@@ -127,6 +127,6 @@ void sources_statistics(struct statistics_reader *f);
 /* sources_announce() sends a fingerprint of the sections to the other nodes once per second, and
  * sources_compare() receives it. */
 void sources_announce(struct server *server, uint64_t every_ms);
-int sources_compare(void *arg, struct slice payload);
+int sources_compare(void *arg, struct loom_slice payload);
 
 #endif

@@ -42,7 +42,7 @@ void state_key_make(const struct source *source, const struct store_key *key, en
 {
     const char rest[] = {'}', (char)kind, db_digits[source->settings.db], ':'};
 
-    LOOM_ASSERT(key->key.bytes <= SOURCE_KEY_MAX);
+    ASSERT(key->key.bytes <= SOURCE_KEY_MAX);
     ret->name[0] = '{';
     memcpy(mempcpy(ret->name + 1, tags[key->slot], TAG_BYTES), rest, sizeof rest);
     memcpy(ret->name + STATE_HEAD_BYTES, key->key.at, key->key.bytes);
@@ -50,26 +50,26 @@ void state_key_make(const struct source *source, const struct store_key *key, en
                    sources.state_db, &ret->key);
 }
 
-struct source *state_key_parse(struct slice name, enum state_kind kind, struct slice *ret_key)
+struct source *state_key_parse(struct loom_slice name, enum state_kind kind,
+                               struct loom_slice *ret_key)
 {
-    if (name.bytes < STATE_HEAD_BYTES || name.bytes > STATE_HEAD_BYTES + SOURCE_KEY_MAX)
-        return NULL;
-    const char *rest = name.at + 1 + TAG_BYTES, *digit = memchr(db_digits, rest[2], STORE_DBS);
+    if (name.len < STATE_HEAD_BYTES || name.len > STATE_HEAD_BYTES + SOURCE_KEY_MAX) return NULL;
+    const char *rest = name.data + 1 + TAG_BYTES, *digit = memchr(db_digits, rest[2], STORE_DBS);
 
-    if (*name.at != '{' || rest[0] != '}' || rest[1] != (char)kind || digit == NULL) return NULL;
-    *ret_key = slice_of(name.at + STATE_HEAD_BYTES, name.bytes - STATE_HEAD_BYTES);
+    if (*name.data != '{' || rest[0] != '}' || rest[1] != (char)kind || digit == NULL) return NULL;
+    *ret_key = slice_of(name.data + STATE_HEAD_BYTES, name.len - STATE_HEAD_BYTES);
     return source_of(*ret_key, (uint8_t)(digit - db_digits));
 }
 
 /* Space is made first, so that a policy with an admission filter cannot refuse the key before the
  * waiting command has read it. */
-int state_put(const struct store_key *key, struct slice value, uint64_t expires_ms)
+int state_put(const struct store_key *key, struct loom_slice value, uint64_t expires_ms)
 {
     loom_entry *old = partition_find(key, STORE_PEEK);
     uint64_t overhead_bytes = key->key.bytes + 4 * sizeof(loom_entry);
-    int rc = old != NULL && value_bytes(old) >= value.bytes
+    int rc = old != NULL && value_bytes(old) >= value.len
                  ? 0
-                 : partition_reserve(key, value.bytes + overhead_bytes);
+                 : partition_reserve(key, value.len + overhead_bytes);
 
     if (rc != 0) return rc;
     return partition_put(key,
@@ -109,13 +109,13 @@ struct mark mark_get(const struct source *source, const struct store_key *key)
 }
 
 int mark_set(const struct source *source, const struct store_key *key, enum mark_kind kind,
-             struct slice text, uint64_t ttl_ms)
+             struct loom_slice text, uint64_t ttl_ms)
 {
     char value[SOURCE_ERROR_BYTES] = {(char)kind};
-    size_t bytes = text.bytes < sizeof value ? text.bytes : sizeof value - 1;
+    size_t bytes = text.len < sizeof value ? text.len : sizeof value - 1;
     struct state_key state;
 
-    memcpy(value + 1, text.at, bytes);
+    memcpy(value + 1, text.data, bytes);
     state_key_make(source, key, STATE_MARK, &state);
     /* A read of the client's key depends on the mark, so it must wait for the commit. */
     if (effects_are_recorded()) hazard_mark(effects_current, key->key.hash);
@@ -139,7 +139,7 @@ struct found_marks {
 static void collect_mark(void *arg, loom_entry *e)
 {
     struct found_marks *found = arg;
-    struct slice key;
+    struct loom_slice key;
 
     if (loom_entry_db(e) != found->physical_db || found->n == MARKS_PER_STEP) return;
     const struct source *source =
@@ -205,7 +205,7 @@ enum cached_age cached_age(const struct source *source, const struct store_key *
                : CACHED_FRESH;
 }
 
-int cached_put(const struct source *source, const struct store_key *key, struct slice value,
+int cached_put(const struct source *source, const struct store_key *key, struct loom_slice value,
                uint64_t ttl_ms)
 {
     const struct source_settings *s = &source->settings;
@@ -231,11 +231,11 @@ void cached_note_write(const struct source *source, const struct store_key *key)
 
 /* ---- pending writes -------------------------------------------------------------------------- */
 
-bool pending_write_parse(struct slice bytes, struct pending_write *ret)
+bool pending_write_parse(struct loom_slice bytes, struct pending_write *ret)
 {
     struct unpack u = unpack_of(bytes);
 
-    if (bytes.bytes < PENDING_HEAD_BYTES || unpack_u8(&u) != PENDING_FORMAT) return false;
+    if (bytes.len < PENDING_HEAD_BYTES || unpack_u8(&u) != PENDING_FORMAT) return false;
     bool has_value = unpack_u8(&u) != 0;
 
     ret->version = unpack_u64(&u);
@@ -258,17 +258,17 @@ int pending_write_get(const struct store_key *state, struct pending_write *ret,
 
 int pending_write_put(const struct store_key *state, const struct pending_write *write)
 {
-    size_t bytes = PENDING_HEAD_BYTES + write->value.bytes;
+    size_t bytes = PENDING_HEAD_BYTES + write->value.len;
     char *encoded = mem_alloc(MEM_BUFFER, bytes);
 
     if (encoded == NULL) return LOOM_E_NOMEM;
     struct pack p = pack_into(encoded, bytes);
 
     pack_u8(&p, PENDING_FORMAT);
-    pack_u8(&p, write->value.at != NULL);
+    pack_u8(&p, write->value.data != NULL);
     pack_u64(&p, write->version);
     pack_u64(&p, write->stored_version);
-    if (write->value.at != NULL) pack_bytes(&p, write->value.at, write->value.bytes);
+    if (write->value.data != NULL) pack_bytes(&p, write->value.data, write->value.len);
     int rc = state_put(state, packed(&p), 0);
 
     mem_free(MEM_BUFFER, encoded);

@@ -16,7 +16,7 @@ struct state_key {
     char name[STATE_HEAD_BYTES + SOURCE_KEY_MAX];
 };
 
-static inline struct slice name_of_key(const struct store_key *key)
+static inline struct loom_slice name_of_key(const struct store_key *key)
 {
     return slice_of(key->key.at, key->key.bytes);
 }
@@ -28,10 +28,11 @@ void state_init(void);
 void state_key_make(const struct source *source, const struct store_key *key, enum state_kind kind,
                     struct state_key *ret);
 /* state_key_parse() returns the source of a state key of this kind, or NULL for any other name. */
-struct source *state_key_parse(struct slice name, enum state_kind kind, struct slice *ret_key);
+struct source *state_key_parse(struct loom_slice name, enum state_kind kind,
+                               struct loom_slice *ret_key);
 /* state_put() stores any string without evicting the same key. It returns the errors of
  * partition_put(). state_remove() returns true if the key existed. */
-int state_put(const struct store_key *key, struct slice value, uint64_t expires_ms);
+int state_put(const struct store_key *key, struct loom_slice value, uint64_t expires_ms);
 bool state_remove(const struct store_key *key);
 
 /* ---- marks ----------------------------------------------------------------------------------- */
@@ -51,7 +52,7 @@ struct mark {
 struct mark mark_get(const struct source *source, const struct store_key *key);
 /* mark_set() returns the errors of partition_put(). */
 int mark_set(const struct source *source, const struct store_key *key, enum mark_kind kind,
-             struct slice text, uint64_t ttl_ms);
+             struct loom_slice text, uint64_t ttl_ms);
 void mark_remove(const struct source *source, const struct store_key *key);
 /* mark_remove_all() removes the marks of the keys in one logical database. It costs O(entries). */
 void mark_remove_all(struct partition *p, uint8_t db);
@@ -62,7 +63,7 @@ enum cached_age { CACHED_FRESH, CACHED_REFRESH_DUE, CACHED_STALE, CACHED_MISSING
 /* cached_age() returns the age of a client's key. Only a loaded value becomes due or stale. */
 enum cached_age cached_age(const struct source *source, const struct store_key *key);
 /* cached_put() stores a loaded value. ttl_ms is 0 for the section's TTL. */
-int cached_put(const struct source *source, const struct store_key *key, struct slice value,
+int cached_put(const struct source *source, const struct store_key *key, struct loom_slice value,
                uint64_t ttl_ms);
 /* cached_note_write() makes a key count as written by a client. Its expiry may move by 1 ms. */
 void cached_note_write(const struct source *source, const struct store_key *key);
@@ -76,10 +77,10 @@ void cached_note_write(const struct source *source, const struct store_key *key)
 struct pending_write {
     uint64_t version;
     uint64_t stored_version; /* With write-through: the newest version that the database has. */
-    struct slice value;      /* value.at is NULL if the row must be deleted. */
+    struct loom_slice value; /* value.data is NULL if the row must be deleted. */
 };
 /* pending_write_parse() returns false for a malformed value. *ret borrows the bytes. */
-bool pending_write_parse(struct slice bytes, struct pending_write *ret);
+bool pending_write_parse(struct loom_slice bytes, struct pending_write *ret);
 /* pending_write_get() reads a state key. It returns 1, 0 if there is no pending write, or the
  * errors of value_read(). The caller always passes *ret_view to value_release(). */
 int pending_write_get(const struct store_key *state, struct pending_write *ret,

@@ -21,12 +21,12 @@ static uint64_t sections_fingerprint(void)
     uint64_t sum = 0;
 
     SOURCES_EACH (s)
-        sum += hash_key(s->prefix.at, s->prefix.bytes, (uint8_t)s->settings.db,
+        sum += hash_key(s->prefix.data, s->prefix.len, (uint8_t)s->settings.db,
                         s->settings.write << 16 | (uint32_t)s->env.deletes << 8 | sources.state_db);
     return sum;
 }
 
-static bool has_mismatch(void) { return clock_boot_ms() < METRIC_READ(mismatch_until_ms); }
+static bool has_mismatch(void) { return clock_boot_ms() < LOAD_RELAXED(mismatch_until_ms); }
 
 /* A node without sections announces that only after it has heard of any. */
 void sources_announce(struct server *server, uint64_t every_ms)
@@ -39,15 +39,15 @@ void sources_announce(struct server *server, uint64_t every_ms)
     le_put(fingerprint, sections_fingerprint(), sizeof fingerprint);
     if (sources.n != 0 || has_mismatch())
         server->broadcast->to_all(server->cluster, BROADCAST_SOURCES,
-                                  &(struct slice){fingerprint, sizeof fingerprint}, 1);
+                                  &(struct loom_slice){fingerprint, sizeof fingerprint}, 1);
 }
 
-int sources_compare(void *arg, struct slice payload)
+int sources_compare(void *arg, struct loom_slice payload)
 {
     (void)arg;
-    if (payload.bytes < 8 || le_get(payload.at, 8) == sections_fingerprint()) return 0;
+    if (payload.len < 8 || le_get(payload.data, 8) == sections_fingerprint()) return 0;
     if (!has_mismatch()) LOG_WARN("source", MISMATCH);
-    METRIC_SET(mismatch_until_ms, clock_boot_ms() + MISMATCH_LASTS_MS);
+    STORE_RELAXED(mismatch_until_ms, clock_boot_ms() + MISMATCH_LASTS_MS);
     return 0;
 }
 
@@ -67,13 +67,13 @@ static void report_value(struct statistics_reader *f, const struct source *sourc
 #define REPORT(field_, value_, ...)                                                                \
     report_value(f, source, (struct statistic){.field = field_, .value = value_, __VA_ARGS__})
 #define REPORT_COUNT(name, help)                                                                   \
-    REPORT(#name, METRIC_READ(source->stats.name),                                                 \
+    REPORT(#name, LOAD_RELAXED(source->stats.name),                                                \
            COUNTER("loomcache_source_" #name "_total", help))
 
 static void report_counters(struct statistics_reader *f, const struct source *source)
 {
     REPORT_COUNT(load_calls, "Batches of keys that this node has requested from a source.");
-    REPORT("load_usec", METRIC_READ(source->stats.load_ns), .unit = STATISTIC_NS,
+    REPORT("load_usec", LOAD_RELAXED(source->stats.load_ns), .unit = STATISTIC_NS,
            COUNTER("loomcache_source_load_seconds_total", "Time that these batches have taken."));
     REPORT_COUNT(loaded_rows, "Rows that a source has returned.");
     REPORT_COUNT(absent_rows, "Requested rows that a source does not have.");
@@ -103,7 +103,7 @@ static void report_source(struct statistics_reader *f, const struct source *sour
     REPORT("backlog_keys", n_writes,
            GAUGE("loomcache_source_backlog_keys",
                  "Keys on this node whose latest write has not reached the source."));
-    REPORT("backlog_bytes", METRIC_READ(source->backlog.bytes),
+    REPORT("backlog_bytes", LOAD_RELAXED(source->backlog.bytes),
            GAUGE("loomcache_source_backlog_bytes", "Memory of these writes."));
     REPORT("backlog_max_bytes", source->settings.backlog_max_bytes,
            GAUGE("loomcache_source_backlog_max_bytes",

@@ -179,7 +179,7 @@ static bool must_not_miss(const struct call *call, const struct transaction *t)
     for (size_t i = 0; i < STORE_PARTITIONS_MAX / 64; i++)
         n_partitions += __builtin_popcountll(t->partitions.bits[i]);
     return !transaction_can_repeat(t) || ((n_partitions > 1 || t->locks_all) &&
-                                          METRIC_READ(sources.exec_by_group->value.as.boolean));
+                                          LOAD_RELAXED(sources.exec_by_group->value.as.boolean));
 }
 
 /* start_loads() queues all loads of a command under one lock, so that they form one batch. */
@@ -267,7 +267,7 @@ static bool retry_command(struct call *call, struct client_wait *w)
         reply_error(call->reply, CALL_RETRY);
         return false;
     }
-    if (w->transaction != NULL) METRIC_SET(call->session->transaction, w->transaction);
+    if (w->transaction != NULL) STORE_RELAXED(call->session->transaction, w->transaction);
     w->transaction = NULL;
     start_loads(call, w, true);
     if (w->n_keys == 0) {
@@ -414,7 +414,7 @@ static bool sources_command_arrived(struct call *call, bool again)
      * a later load for a change. */
     if (w == NULL && call->review != 0 && (is_exec || (call->command->flags & COMMAND_WATCHES))) {
         if ((w = wait_get(call)) == NULL) transaction_mark_aborted(session);
-        else if (!METRIC_READ(call->executor->loading)) start_loads(call, w, false);
+        else if (!LOAD_RELAXED(call->executor->loading)) start_loads(call, w, false);
     }
     return w == NULL || admit_command(call, w);
 }

@@ -24,30 +24,30 @@ void worker_wait(pthread_cond_t *condition, uint64_t ms)
         pthread_cond_clockwait(condition, &sources.lock, CLOCK_MONOTONIC, &until);
 }
 
-struct work_item *worker_add_item(struct worker_thread *worker, struct slice key)
+struct work_item *worker_add_item(struct worker_thread *worker, struct loom_slice key)
 {
     struct work_item *item =
-        worker_is_full(worker) ? NULL : mem_zalloc(MEM_OTHER, sizeof *item + key.bytes + 1);
+        worker_is_full(worker) ? NULL : mem_zalloc(MEM_OTHER, sizeof *item + key.len + 1);
 
     if (item == NULL) return NULL;
     item->worker = worker;
-    item->key = slice_of(memcpy(item + 1, key.at, key.bytes), key.bytes);
+    item->key = slice_of(memcpy(item + 1, key.data, key.len), key.len);
     return worker->items[worker->n_items++] = item;
 }
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-struct slice item_number(struct work_item *item, uint64_t number)
+struct loom_slice item_number(struct work_item *item, uint64_t number)
 {
     return slice_of(item->number, bytes_from_u64(item->number, number));
 }
 
 void item_set_command(struct work_item *item, const char *verb, const char *token, uint64_t number,
-                      struct slice text)
+                      struct loom_slice text)
 {
-    const struct slice argv[] = {slice_of_text("loom.source"), item->key,
-                                 slice_of_text(verb),          slice_of_text(token),
-                                 item_number(item, number),    text};
+    const struct loom_slice argv[] = {slice_of_text("loom.source"), item->key,
+                                      slice_of_text(verb),          slice_of_text(token),
+                                      item_number(item, number),    text};
 
     memcpy(item->argv, argv, sizeof argv);
     item->argc = sizeof argv / sizeof *argv;
@@ -68,7 +68,7 @@ static void item_keep_reply(struct work_item *item, const struct reply *reply)
 
     if (copy != NULL) {
         reply_flatten(reply, 0, copy, bytes);
-        const struct reply_token token = reply_read(&(struct slice){copy, bytes});
+        const struct reply_token token = reply_read(&(struct loom_slice){copy, bytes});
 
         copy[bytes - 2] = '\0';
         mem_free(MEM_BUFFER, item->reply_buffer);
@@ -104,8 +104,8 @@ static void item_submit(struct work_item *item, struct loop *loop)
                         .detached = true};
 
     reply_begin(&reply, 2, 0);
-    if (call.command == NULL) call_error(&call, "the command %s is disabled", item->argv->at);
-    else if (METRIC_READ(sources.is_stopping)) call_error(&call, "the node is shutting down");
+    if (call.command == NULL) call_error(&call, "the command %s is disabled", item->argv->data);
+    else if (LOAD_RELAXED(sources.is_stopping)) call_error(&call, "the node is shutting down");
     else if (loop->queue == NULL ||
              loop->server->request_ops->propose(loop->queue, &call, NULL, &request) == EXECUTE_NOW)
         execute_call(&loop->executor, &call);
@@ -152,14 +152,14 @@ void worker_execute(struct worker_thread *worker, uint32_t db)
 
 /* ---- calls of the plugin --------------------------------------------------------------------- */
 
-void item_set_row(struct work_item *item, struct slice key)
+void item_set_row(struct work_item *item, struct loom_slice key)
 {
-    size_t prefix_bytes = item->worker->source->prefix.bytes;
+    size_t prefix_bytes = item->worker->source->prefix.len;
 
     item->result = ITEM_CALLED;
     item->row = (struct loom_source_row){.struct_size = sizeof item->row,
-                                         .id_bytes = (uint32_t)(key.bytes - prefix_bytes),
-                                         .id = key.at + prefix_bytes};
+                                         .id_bytes = (uint32_t)(key.len - prefix_bytes),
+                                         .id = key.data + prefix_bytes};
 }
 
 void item_fail(struct work_item *item, enum item_result result, const char *format, ...)
@@ -255,7 +255,7 @@ static void *worker_main(void *arg)
     const struct source *source = worker->source;
 
     pthread_setname_np(pthread_self(), "loom-source");
-    while (!METRIC_READ(sources.is_stopping)) {
+    while (!LOAD_RELAXED(sources.is_stopping)) {
         worker->step(worker);
         ITEMS_EACH (item, worker) {
             mem_free(MEM_BUFFER, item->reply_buffer);

@@ -23,15 +23,15 @@ enum item_result {
 
 struct work_item {
     struct worker_thread *worker;
-    struct slice key; /* The item's copy of the key, followed by a NUL. */
+    struct loom_slice key; /* The item's copy of the key, followed by a NUL. */
     struct job *job;
     /* The next command, or argc is 0. `number` is space for one of its arguments. */
     uint32_t argc;
-    struct slice argv[ITEM_ARGS_MAX];
+    struct loom_slice argv[ITEM_ARGS_MAX];
     char number[24];
     /* The last reply without its framing, followed by a NUL. reply_type is its first byte. */
     char reply_type, *reply_buffer;
-    struct slice reply;
+    struct loom_slice reply;
     enum item_result result;
     struct loom_source_row row;
     char *value; /* A MEM_BUFFER allocation. */
@@ -81,13 +81,13 @@ static inline bool worker_is_full(const struct worker_thread *worker)
 }
 /* worker_add_item() returns NULL if the batch is full or memory is exhausted. The items are freed
  * at the end of the step. */
-struct work_item *worker_add_item(struct worker_thread *worker, struct slice key);
+struct work_item *worker_add_item(struct worker_thread *worker, struct loom_slice key);
 
 /* item_number() formats a number into the item, and returns it. */
-struct slice item_number(struct work_item *item, uint64_t number);
+struct loom_slice item_number(struct work_item *item, uint64_t number);
 /* item_set_command() prepares LOOM.SOURCE for the item's key. It borrows the arguments. */
 void item_set_command(struct work_item *item, const char *verb, const char *token, uint64_t number,
-                      struct slice text);
+                      struct loom_slice text);
 /* worker_execute() executes the prepared commands of all items in a database, at their leaders. It
  * returns when each has a reply, which may be an error. */
 void worker_execute(struct worker_thread *worker, uint32_t db);
@@ -99,7 +99,7 @@ static inline bool item_replied(const struct work_item *item, const char *word)
 
 /* item_set_row() selects the item for the plugin's next call. `key` is the client's key, and must
  * be followed by a NUL. */
-void item_set_row(struct work_item *item, struct slice key);
+void item_set_row(struct work_item *item, struct loom_slice key);
 void item_fail(struct work_item *item, enum item_result result, const char *format, ...)
     LOOM_PRINTF(3, 4);
 /* worker_call() passes the selected items to load() or store(), and returns their number. */

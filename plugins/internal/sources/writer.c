@@ -30,9 +30,9 @@ static bool item_pending_write(const struct work_item *item, struct pending_writ
     return item->reply_type == '$' && pending_write_parse(item->reply, ret);
 }
 
-static struct slice item_client_key(const struct work_item *item)
+static struct loom_slice item_client_key(const struct work_item *item)
 {
-    return slice_of(item->key.at + STATE_HEAD_BYTES, item->key.bytes - STATE_HEAD_BYTES);
+    return slice_of(item->key.data + STATE_HEAD_BYTES, item->key.len - STATE_HEAD_BYTES);
 }
 
 /* ---- storing --------------------------------------------------------------------------------- */
@@ -46,10 +46,10 @@ static void call_store(struct worker_thread *worker)
     ITEMS_EACH (item, worker) {
         if (!item_pending_write(item, &write)) continue;
         item_set_row(item, item_client_key(item));
-        item->row.value = write.value.at;
-        item->row.value_bytes = write.value.bytes;
+        item->row.value = write.value.data;
+        item->row.value_bytes = write.value.len;
         item->row.version = write.version;
-        if (write.value.at == NULL && !source->env.deletes)
+        if (write.value.data == NULL && !source->env.deletes)
             item_fail(item, ITEM_INVALID, "delete_rows was disabled after this deletion");
     }
     if (worker_call(worker, source->ops->store) != 0) SOURCE_COUNT(source, store_calls, 1);
@@ -98,7 +98,7 @@ static bool end_writes(struct worker_thread *worker)
     ITEMS_EACH (item, worker) {
         if (item->result == ITEM_INVALID && item->reply_type == '-')
             item_fail(item, ITEM_FAILED, "cannot add a rejected write to the stream %s: %s",
-                      source->settings.dead_letter, item->reply.at);
+                      source->settings.dead_letter, item->reply.data);
         if (item->result == ITEM_CALLED) {
             SOURCE_COUNT(source, stored_rows, 1);
             backlog_note_stored(source, item->key);
@@ -158,14 +158,14 @@ static bool end_confirmation(const struct work_item *item, uint64_t waited_ms)
     if (is_pending && job->version == 0) job->version = write.version;
     if (item_replied(item, "rejected ")) {
         /* An older rejection concerns another write, so this command has changed nothing. */
-        uint64_t age_ms = strtoull(item->reply.at + strlen("rejected "), &error, 10);
+        uint64_t age_ms = strtoull(item->reply.data + strlen("rejected "), &error, 10);
         bool is_own = job->version != 0 || age_ms <= waited_ms + 1;
 
         job_finish(job, is_own ? JOB_REJECTED : JOB_DONE, error + (*error == ' '));
     } else if (item_replied(item, "none") || (is_pending && write.stored_version >= job->version)) {
         job_finish(job, JOB_DONE, "");
     } else if (waited_ms > job->source->settings.timeout_ms) {
-        job_finish(job, JOB_FAILED, is_pending ? "timed out" : item->reply.at);
+        job_finish(job, JOB_FAILED, is_pending ? "timed out" : item->reply.data);
     } else {
         return false;
     }

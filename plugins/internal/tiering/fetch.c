@@ -21,7 +21,8 @@ static bool takes_string_options(const struct command *command)
            command->first_key == command->last_key;
 }
 
-static bool ignores_values(const struct command *command, uint32_t argc, const struct slice *argv)
+static bool ignores_values(const struct command *command, uint32_t argc,
+                           const struct loom_slice *argv)
 {
     if (!(command->flags & COMMAND_BLIND)) return false;
     for (uint32_t i = 3; i < argc && takes_string_options(command); i++)
@@ -30,7 +31,7 @@ static bool ignores_values(const struct command *command, uint32_t argc, const s
 }
 
 static void fetch_keys(struct fetching *f, const struct command *command, uint32_t argc,
-                       const struct slice *argv, uint8_t db)
+                       const struct loom_slice *argv, uint8_t db)
 {
     struct key_positions positions;
     struct store_key key;
@@ -39,9 +40,9 @@ static void fetch_keys(struct fetching *f, const struct command *command, uint32
         !command_key_positions(command, argc, argv, &positions))
         return;
     for (uint32_t i = 0; i < positions.n && f->budget_bytes > 0; i++) {
-        struct slice name = argv[key_positions_at(&positions, i)];
+        struct loom_slice name = argv[key_positions_at(&positions, i)];
 
-        if (name.bytes > STORE_KEY_MAX) continue;
+        if (name.len > STORE_KEY_MAX) continue;
         store_key_make(f->store, name, db, &key);
         enum tier_value value = tier_queue_fetch(&key, &f->budget_bytes, f->now_ms);
 
@@ -68,7 +69,7 @@ struct fetched fetch_call(const struct call *call)
 }
 
 enum tier_value fetch_ahead(struct store *store, const struct command *command, uint32_t argc,
-                            const struct slice *argv, uint8_t db, uint64_t now_ms)
+                            const struct loom_slice *argv, uint8_t db, uint64_t now_ms)
 {
     struct fetching f = {store, now_ms, tier_fetch_budget_bytes(store), {0}};
 

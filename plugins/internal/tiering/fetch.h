@@ -20,6 +20,6 @@ struct fetched {
 struct fetched fetch_call(const struct call *call);
 /* fetch_ahead() implements the member of struct tier_ops with that name. */
 enum tier_value fetch_ahead(struct store *store, const struct command *command, uint32_t argc,
-                            const struct slice *argv, uint8_t db, uint64_t now_ms);
+                            const struct loom_slice *argv, uint8_t db, uint64_t now_ms);
 
 #endif

@@ -48,7 +48,7 @@ int64_t tier_charge(const struct tier *tier, uint32_t key_bytes, uint32_t value_
 
 bool tier_hangs(const struct tier *tier, const uint64_t *since_ms)
 {
-    uint64_t ms = METRIC_READ(*since_ms);
+    uint64_t ms = LOAD_RELAXED(*since_ms);
 
     return ms != 0 && clock_boot_ms() > ms + tier->settings.timeout_ms;
 }
@@ -84,7 +84,7 @@ void tier_halt(struct store *store)
     struct tier *tier = tier_of(store);
 
     pthread_mutex_lock(&tier->lock);
-    METRIC_SET(tier->stopping, true);
+    STORE_RELAXED(tier->stopping, true);
     pthread_cond_broadcast(&tier->to_write);
     pthread_cond_broadcast(&tier->to_read);
     pthread_mutex_unlock(&tier->lock);
@@ -114,7 +114,7 @@ static void tier_close(struct store *store)
 
 bool tier_is_behind(const struct store *store)
 {
-    return tier_handles_limit(store) && METRIC_READ(tier_of(store)->pool->free_bytes) < 0 &&
+    return tier_handles_limit(store) && LOAD_RELAXED(tier_of(store)->pool->free_bytes) < 0 &&
            tier_has_limit(store) && !tier_hangs(tier_of(store), &tier_of(store)->writer_since_ms);
 }
 
@@ -122,25 +122,25 @@ void tier_status(const struct store *store, struct tier_status *ret)
 {
     const struct tier *tier = tier_of(store);
     const struct tier_status *counts = &tier->counts;
-    bool has_failed = clock_boot_ms() < METRIC_READ(tier->read_failed_ms) + READ_FAILURE_MS;
+    bool has_failed = clock_boot_ms() < LOAD_RELAXED(tier->read_failed_ms) + READ_FAILURE_MS;
 
-    *ret = (struct tier_status){.n_values = METRIC_READ(counts->n_values),
-                                .stored_bytes = (uint64_t)METRIC_READ(tier->stored_bytes),
-                                .capacity_bytes = (uint64_t)METRIC_READ(tier->capacity_bytes),
-                                .n_writes = METRIC_READ(counts->n_writes),
-                                .written_bytes = METRIC_READ(counts->written_bytes),
-                                .n_write_errors = METRIC_READ(counts->n_write_errors),
-                                .n_reads = METRIC_READ(counts->n_reads),
-                                .read_bytes = METRIC_READ(counts->read_bytes),
-                                .n_read_errors = METRIC_READ(counts->n_read_errors),
-                                .n_locked_reads = METRIC_READ(counts->n_locked_reads),
-                                .write_failure = METRIC_READ(counts->write_failure),
-                                .read_failure = has_failed ? METRIC_READ(counts->read_failure) : 0,
+    *ret = (struct tier_status){.n_values = LOAD_RELAXED(counts->n_values),
+                                .stored_bytes = (uint64_t)LOAD_RELAXED(tier->stored_bytes),
+                                .capacity_bytes = (uint64_t)LOAD_RELAXED(tier->capacity_bytes),
+                                .n_writes = LOAD_RELAXED(counts->n_writes),
+                                .written_bytes = LOAD_RELAXED(counts->written_bytes),
+                                .n_write_errors = LOAD_RELAXED(counts->n_write_errors),
+                                .n_reads = LOAD_RELAXED(counts->n_reads),
+                                .read_bytes = LOAD_RELAXED(counts->read_bytes),
+                                .n_read_errors = LOAD_RELAXED(counts->n_read_errors),
+                                .n_locked_reads = LOAD_RELAXED(counts->n_locked_reads),
+                                .write_failure = LOAD_RELAXED(counts->write_failure),
+                                .read_failure = has_failed ? LOAD_RELAXED(counts->read_failure) : 0,
                                 .hangs = tier_hangs(tier, &tier->writer_since_ms) ||
                                          tier_hangs(tier, &tier->readers_since_ms)};
     for (uint32_t i = 0; i < tier->n_partitions; i++) {
-        ret->n_cold += (uint64_t)METRIC_READ(tier->partitions[i].tier.n_cold);
-        ret->cold_bytes += (uint64_t)METRIC_READ(tier->partitions[i].tier.cold_bytes);
+        ret->n_cold += (uint64_t)LOAD_RELAXED(tier->partitions[i].tier.n_cold);
+        ret->cold_bytes += (uint64_t)LOAD_RELAXED(tier->partitions[i].tier.cold_bytes);
     }
 }
 
@@ -154,7 +154,7 @@ static bool tier_is_congested(const struct store *store)
 
 static uint64_t tier_stored_bytes(const struct store *store)
 {
-    return (uint64_t)METRIC_READ(tier_of(store)->stored_bytes);
+    return (uint64_t)LOAD_RELAXED(tier_of(store)->stored_bytes);
 }
 
 /* ---- attaching to the store ------------------------------------------------------------------ */
@@ -187,8 +187,8 @@ int tier_open(struct store *store, const struct tier_settings *settings, struct 
     struct tier *tier = mem_zalloc(MEM_OTHER, sizeof *tier);
     pthread_condattr_t monotonic;
 
-    LOOM_ASSERT(settings->n_readers > 0 && settings->n_readers <= TIER_READERS_MAX);
-    LOOM_ASSERT(!settings->is_warm || !store_logged(store));
+    ASSERT(settings->n_readers > 0 && settings->n_readers <= TIER_READERS_MAX);
+    ASSERT(!settings->is_warm || !store_logged(store));
     if (tier == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot open the storage backend: out of memory");
     tier->store = store;

@@ -69,7 +69,7 @@ int tier_save(struct store *store, uint32_t within_ms, uint64_t *ret_n_keys, str
  * needs no evictions. It is one relaxed load and may be called with a lock held. */
 static inline bool tier_handles_limit(const struct store *store)
 {
-    return METRIC_READ(store_extensions(store)->tier_handles_limit);
+    return LOAD_RELAXED(store_extensions(store)->tier_handles_limit);
 }
 /* tier_is_behind() returns true if memory exceeds the limit until the writer thread catches up. The
  * caller should not add data in the meantime. */

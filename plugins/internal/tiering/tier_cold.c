@@ -59,7 +59,7 @@ loom_entry *cold_victim(struct partition *p)
          n++) {
         loom_entry *e = loom_entry_at(&p->space, p->tier.cold.oldest);
 
-        if ((!policy->only_expiring || (e->size_flags & LOOM_ENTRY_EXPIRES)) &&
+        if ((!policy->only_expiring || (e->size_flags & ENTRY_EXPIRES)) &&
             !entry_is_kept(p->store, e) &&
             !(protected_keys_active(p->shared.pool, p->now_ms) &&
               protected_keys_has(p->shared.pool, entry_hash(p, e)))) {
@@ -76,7 +76,7 @@ loom_entry *cold_victim(struct partition *p)
 
 int64_t tier_headroom_bytes(const struct store *store)
 {
-    int64_t bytes = METRIC_READ(tier_of(store)->pool->max_bytes) / 16;
+    int64_t bytes = LOAD_RELAXED(tier_of(store)->pool->max_bytes) / 16;
 
     return bytes < HEADROOM_MAX_BYTES ? bytes : HEADROOM_MAX_BYTES;
 }
@@ -84,14 +84,14 @@ int64_t tier_headroom_bytes(const struct store *store)
 static int64_t shortfall_bytes(const struct store *store)
 {
     if (!tier_has_limit(store)) return INT64_MIN / 2;
-    return tier_headroom_bytes(store) - METRIC_READ(tier_of(store)->pool->free_bytes) -
-           METRIC_READ(tier_of(store)->writing_bytes);
+    return tier_headroom_bytes(store) - LOAD_RELAXED(tier_of(store)->pool->free_bytes) -
+           LOAD_RELAXED(tier_of(store)->writing_bytes);
 }
 
 static bool is_far_over(const struct store *store)
 {
     return tier_has_limit(store) &&
-           METRIC_READ(tier_of(store)->pool->free_bytes) < -tier_headroom_bytes(store);
+           LOAD_RELAXED(tier_of(store)->pool->free_bytes) < -tier_headroom_bytes(store);
 }
 
 /* cold_excess_bytes() returns the amount by which cold entries exceed two thirds of the memory
@@ -99,10 +99,10 @@ static bool is_far_over(const struct store *store)
 static int64_t cold_excess_bytes(const struct store *store)
 {
     const struct tier *tier = tier_of(store);
-    int64_t bytes = -METRIC_READ(tier->pool->max_bytes) / 3 * 2;
+    int64_t bytes = -LOAD_RELAXED(tier->pool->max_bytes) / 3 * 2;
 
     for (uint32_t i = 0; i < tier->n_partitions; i++)
-        bytes += METRIC_READ(tier->partitions[i].tier.cold_bytes);
+        bytes += LOAD_RELAXED(tier->partitions[i].tier.cold_bytes);
     return bytes;
 }
 
@@ -110,9 +110,9 @@ static int64_t cold_excess_bytes(const struct store *store)
  * minus a reserve of 1/part. */
 static int64_t stored_excess_bytes(const struct tier *tier, int64_t part)
 {
-    int64_t capacity = METRIC_READ(tier->capacity_bytes);
+    int64_t capacity = LOAD_RELAXED(tier->capacity_bytes);
 
-    return METRIC_READ(tier->stored_bytes) - (capacity - capacity / part);
+    return LOAD_RELAXED(tier->stored_bytes) - (capacity - capacity / part);
 }
 
 /* tier_has_surplus() returns true if cold keys must be evicted. It costs O(partitions) relaxed
@@ -180,7 +180,7 @@ static struct partition *tier_coldest(struct store *store, uint32_t first, uint3
     int64_t most = 0;
 
     for (uint32_t i = first; i < first + n; i++) {
-        int64_t has = METRIC_READ(tier->partitions[i].tier.n_cold);
+        int64_t has = LOAD_RELAXED(tier->partitions[i].tier.n_cold);
 
         if (has <= most || partition_set_has(empty, i)) continue;
         best = &tier->partitions[i];
@@ -197,8 +197,8 @@ static struct partition *hottest(struct store *store, const struct partition_set
 
     for (uint32_t i = 0; i < tier->n_partitions; i++) {
         struct partition *p = &tier->partitions[i];
-        int64_t has = METRIC_READ(p->shared.bytes.used) - METRIC_READ(p->tier.cold_bytes) -
-                      METRIC_READ(p->tier.writing_bytes);
+        int64_t has = LOAD_RELAXED(p->shared.bytes.used) - LOAD_RELAXED(p->tier.cold_bytes) -
+                      LOAD_RELAXED(p->tier.writing_bytes);
 
         if (has <= most || partition_set_has(empty, i)) continue;
         best = p;
@@ -221,7 +221,7 @@ static void pass_hand(void *arg, loom_entry *e)
     struct hand *hand = arg;
     uint8_t count = e->touch & LOOM_TOUCH_COUNT_MASK;
 
-    if (hand->found != NULL || (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)) ||
+    if (hand->found != NULL || (e->size_flags & (ENTRY_CLAIMED | ENTRY_UNTRACKED)) ||
         part_of_entry(hand->p, e) != &hand->p->shared)
         return;
     const struct policy *policy = policy_of(hand->p, e);
@@ -259,7 +259,7 @@ static void demote(struct partition *p, loom_entry *e)
     const struct locator *locator = entry_locator(e);
     bool is_stored = locator != NULL && locator->place != 0;
 
-    if (e == p->refused) METRIC_SET(p->refused, NULL);
+    if (e == p->refused) STORE_RELAXED(p->refused, NULL);
     if (!is_stored &&
         (locator != NULL ? !locator->is_writing : entry_value(e).bytes >= VALUE_MIN_BYTES))
         e = tier_offload(p, e);
@@ -281,7 +281,7 @@ static bool may_demote(const struct tier *tier)
     const struct store *store = tier->store;
 
     if (stored_excess_bytes(tier, 64) >= 0 || tier_hangs(tier, &tier->writer_since_ms) ||
-        clock_boot_ms() < METRIC_READ(tier->paused_until_ms))
+        clock_boot_ms() < LOAD_RELAXED(tier->paused_until_ms))
         return false;
     /* In a logged store, cold entries are evicted later, through the Raft log. Until then, demotion
      * must not take all the small values away from the policy. */
@@ -297,7 +297,7 @@ static bool should_demote_more(const struct tier *tier)
     int64_t ahead = headroom / 4 < AHEAD_MAX_BYTES ? headroom / 4 : AHEAD_MAX_BYTES;
 
     return shortfall_bytes(tier->store) > -ahead &&
-           METRIC_READ(tier->writing_bytes) <= 4 * headroom && stored_excess_bytes(tier, 64) < 0;
+           LOAD_RELAXED(tier->writing_bytes) <= 4 * headroom && stored_excess_bytes(tier, 64) < 0;
 }
 
 static int64_t shared_entry_bytes(const struct partition *p)
@@ -321,13 +321,13 @@ static bool keep_awaited(struct partition *p, loom_entry *e)
     locator->is_awaited = false;
     policy_insert(p, e, entry_hash(p, e));
     if (locator->bytes >= hot_bytes(p) / 8)
-        METRIC_SET(p->tier.paused_until_ms, clock_boot_ms() + COLD_PAUSE_MS);
+        STORE_RELAXED(p->tier.paused_until_ms, clock_boot_ms() + COLD_PAUSE_MS);
     return true;
 }
 
 static bool is_paused(const struct partition *p)
 {
-    uint64_t until_ms = METRIC_READ(p->tier.paused_until_ms);
+    uint64_t until_ms = LOAD_RELAXED(p->tier.paused_until_ms);
 
     return until_ms != 0 && clock_boot_ms() < until_ms;
 }
@@ -382,7 +382,7 @@ static void shed_each(void *arg, loom_entry *e)
 {
     struct partition *p = arg;
 
-    if (entry_locator(e) != NULL && !(e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)) &&
+    if (entry_locator(e) != NULL && !(e->size_flags & (ENTRY_CLAIMED | ENTRY_UNTRACKED)) &&
         part_of_entry(p, e) == &p->shared && is_far_over(p->store))
         cold_demote_stored(p, e, entry_hash(p, e), true);
 }
@@ -440,14 +440,14 @@ bool tier_balance(struct tier *tier, uint64_t now_ms)
 
     if (shortfall_bytes(store) > 0 || stored_excess_bytes(tier, 16) > 0)
         is_able = free_memory(tier, now_ms, &n_steps);
-    bool handles_limit = (is_able || METRIC_READ(tier->writing_bytes) > 0) &&
-                         METRIC_READ(tier->counts.write_failure) == 0 &&
+    bool handles_limit = (is_able || LOAD_RELAXED(tier->writing_bytes) > 0) &&
+                         LOAD_RELAXED(tier->counts.write_failure) == 0 &&
                          !tier_hangs(tier, &tier->writer_since_ms);
 
     if (handles_limit != tier_handles_limit(store))
-        METRIC_SET(store_extensions(store)->tier_handles_limit, handles_limit);
+        STORE_RELAXED(store_extensions(store)->tier_handles_limit, handles_limit);
     if (!handles_limit && is_far_over(store)) shed(store, now_ms);
-    if (was_behind && !tier_is_behind(store) && !METRIC_READ(tier->stopping))
+    if (was_behind && !tier_is_behind(store) && !LOAD_RELAXED(tier->stopping))
         tier->settings.woken(tier->settings.arg);
     return n_steps >= STEPS_PER_CALL;
 }
@@ -461,7 +461,7 @@ void tier_rebalance(struct store *store, uint64_t now_ms)
     tier_balance(tier, now_ms);
     if (!store_logged(store) || !is_far_over(store)) return;
     for (uint32_t ms = 0; ms < CATCH_UP_MS && is_far_over(store) && tier_is_behind(store) &&
-                          !METRIC_READ(tier->stopping);
+                          !LOAD_RELAXED(tier->stopping);
          ms += 5) {
         pthread_mutex_lock(&tier->lock);
         tier_wait(tier, &tier->written, 5);

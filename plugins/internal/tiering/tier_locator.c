@@ -5,12 +5,12 @@
 #include "core/store/types.h"
 #include "plugins/internal/tiering/tier_private.h"
 
-void locator_attach(struct partition *p, loom_entry *e, struct loom_blob *blob)
+void locator_attach(struct partition *p, loom_entry *e, struct blob *blob)
 {
     struct locator *locator = entry_locator(e);
     int64_t grown = -(int64_t)entry_charge(e);
 
-    loom_blob_drop(locator->blob);
+    blob_drop(locator->blob);
     locator->blob = blob;
     grown += (int64_t)entry_charge(e);
     partition_recharge(part_of_entry(p, e), grown);
@@ -19,11 +19,11 @@ void locator_attach(struct partition *p, loom_entry *e, struct loom_blob *blob)
 
 int locator_load(struct partition *p, loom_entry *e)
 {
-    struct loom_blob *blob = blob_new(entry_locator(e)->bytes);
-    int rc = blob != NULL ? tier_read_locked(p, e, loom_blob_at(blob)) : LOOM_E_NOMEM;
+    struct blob *blob = blob_new(entry_locator(e)->bytes);
+    int rc = blob != NULL ? tier_read_locked(p, e, blob_data(blob)) : LOOM_E_NOMEM;
 
     if (rc == 0) locator_attach(p, e, blob);
-    else loom_blob_drop(blob);
+    else blob_drop(blob);
     return rc;
 }
 
@@ -60,7 +60,7 @@ uint32_t label_of(loom_entry *e, char *ret)
 {
     const struct locator *locator = entry_locator(e);
     uint8_t number = entry_type_number(e);
-    const struct label label = {number > LOOM_TYPE_MASK ? number : LABEL_VERSION, e->kind,
+    const struct label label = {number > ENTRY_TYPE_MASK ? number : LABEL_VERSION, e->kind,
                                 locator->crc, locator->raw_bytes, loom_entry_expires_ms(e)};
 
     memcpy(ret, &label, sizeof label);
@@ -74,7 +74,7 @@ bool label_key(const struct store *store, const struct loom_storage_io *io, stru
 
     if (io->meta_bytes < sizeof *label || io->meta_bytes - sizeof *label > STORE_KEY_MAX ||
         (label->version != LABEL_VERSION &&
-         (label->version <= LOOM_TYPE_MASK || label->version >= TYPES_NUMBERS)))
+         (label->version <= ENTRY_TYPE_MASK || label->version >= TYPES_NUMBERS)))
         return false;
     store_key_make_physical(store, slice_of(label + 1, io->meta_bytes - sizeof *label),
                             label->kind >> 4, ret);

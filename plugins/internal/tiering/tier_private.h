@@ -98,7 +98,7 @@ static inline struct tier *tier_of(const struct store *store)
 /* tier_has_limit() returns true if the store has a memory limit. */
 static inline bool tier_has_limit(const struct store *store)
 {
-    return METRIC_READ(tier_of(store)->pool->max_bytes) != 0;
+    return LOAD_RELAXED(tier_of(store)->pool->max_bytes) != 0;
 }
 
 #define TIER_COUNT(tier, field, n) __atomic_fetch_add(&(tier)->field, n, __ATOMIC_RELAXED)
@@ -139,7 +139,7 @@ int64_t tier_headroom_bytes(const struct store *store);
 
 /* locator_attach() sets the in-memory copy of the value and takes over the caller's reference to
  * blob. A NULL blob drops the in-memory copy. */
-void locator_attach(struct partition *p, loom_entry *e, struct loom_blob *blob);
+void locator_attach(struct partition *p, loom_entry *e, struct blob *blob);
 /* locator_load() reads an offloaded value into memory synchronously. It returns the errors of
  * value_read(). */
 int locator_load(struct partition *p, loom_entry *e);
@@ -175,11 +175,11 @@ void *tier_writer_main(void *tier);
 /* ---- tier_read.c ----------------------------------------------------------------------------- */
 
 int tier_read_locked(struct partition *p, loom_entry *e, char *to);
-struct loom_blob *tier_hold(struct partition *p, loom_entry *e);
-bool tier_is_hold(const struct loom_blob *blob);
-int tier_read_hold(const struct loom_blob *hold, char *to);
+struct blob *tier_hold(struct partition *p, loom_entry *e);
+bool tier_is_hold(const struct blob *blob);
+int tier_read_hold(const struct blob *hold, char *to);
 int tier_read_later(struct partition *p, loom_entry *e,
-                    void (*done)(void *arg, int rc, struct slice value), void *arg);
+                    void (*done)(void *arg, int rc, struct loom_slice value), void *arg);
 void tier_reads_cancel(struct tier *tier);
 void *tier_reader_main(void *tier);
 

@@ -18,7 +18,7 @@
 
 /* A hold keeps a location in the backend from being dropped while the hold exists. */
 struct tier_hold {
-    struct loom_blob blob;
+    struct blob blob;
     struct tier *tier;
     uint64_t location;
     uint32_t crc, label_bytes, generation;
@@ -27,9 +27,9 @@ struct tier_hold {
 struct tier_read {
     struct tier_read *next;
     struct tier_hold *hold;
-    struct loom_blob *value;
+    struct blob *value;
     /* The callback of a background read, or NULL if this is a fetch for `key`. */
-    void (*done)(void *arg, int rc, struct slice value);
+    void (*done)(void *arg, int rc, struct loom_slice value);
     void *arg;
     struct store_key key;
     char name[];
@@ -60,11 +60,11 @@ static struct loom_storage_io io_of(const struct tier_hold *hold, char *to)
 static void get_values(struct tier *tier, struct loom_storage_io *const *all, size_t n)
 {
     pthread_mutex_lock(&tier->lock);
-    if (tier->n_reading++ == 0) METRIC_SET(tier->readers_since_ms, clock_boot_ms());
+    if (tier->n_reading++ == 0) STORE_RELAXED(tier->readers_since_ms, clock_boot_ms());
     pthread_mutex_unlock(&tier->lock);
     tier->ops->get(tier->instance->self, all, n);
     pthread_mutex_lock(&tier->lock);
-    METRIC_SET(tier->readers_since_ms, --tier->n_reading > 0 ? clock_boot_ms() : 0);
+    STORE_RELAXED(tier->readers_since_ms, --tier->n_reading > 0 ? clock_boot_ms() : 0);
     pthread_mutex_unlock(&tier->lock);
 }
 
@@ -80,8 +80,8 @@ static int check_read(const struct tier_hold *hold, const char *value, int rc)
     if (rc == 0) return 0;
     if (rc != LOOM_E_CORRUPT && rc != LOOM_E_NOMEM) rc = LOOM_E_IO;
     TIER_COUNT(tier, counts.n_read_errors, 1);
-    METRIC_SET(tier->counts.read_failure, rc);
-    METRIC_SET(tier->read_failed_ms, clock_boot_ms());
+    STORE_RELAXED(tier->counts.read_failure, rc);
+    STORE_RELAXED(tier->read_failed_ms, clock_boot_ms());
     LOG_ERROR("storage",
               "cannot read a value from storage backend %s: %llu bytes at location %llu: %s",
               tier->settings.backend->name, (unsigned long long)hold->blob.bytes,
@@ -89,7 +89,7 @@ static int check_read(const struct tier_hold *hold, const char *value, int rc)
     return rc;
 }
 
-int tier_read_hold(const struct loom_blob *blob, char *to)
+int tier_read_hold(const struct blob *blob, char *to)
 {
     const struct tier_hold *hold = (const void *)blob;
     struct loom_storage_io io = io_of(hold, to);
@@ -137,7 +137,7 @@ int tier_read_locked(struct partition *p, loom_entry *e, char *to)
 
 /* ---- holds ----------------------------------------------------------------------------------- */
 
-static void hold_destroy(struct loom_blob *blob)
+static void hold_destroy(struct blob *blob)
 {
     struct tier_hold *hold = (void *)blob;
 
@@ -147,7 +147,7 @@ static void hold_destroy(struct loom_blob *blob)
     mem_free(MEM_BUFFER, hold);
 }
 
-struct loom_blob *tier_hold(struct partition *p, loom_entry *e)
+struct blob *tier_hold(struct partition *p, loom_entry *e)
 {
     struct tier_hold *hold = mem_alloc(MEM_BUFFER, sizeof *hold);
 
@@ -161,7 +161,7 @@ struct loom_blob *tier_hold(struct partition *p, loom_entry *e)
     return &hold->blob;
 }
 
-bool tier_is_hold(const struct loom_blob *blob) { return blob->destroy == hold_destroy; }
+bool tier_is_hold(const struct blob *blob) { return blob->destroy == hold_destroy; }
 
 /* ---- queueing -------------------------------------------------------------------------------- */
 
@@ -187,12 +187,12 @@ void tier_wake_reader(struct store *store)
 {
     struct tier *tier = tier_of(store);
 
-    if (METRIC_READ(tier->fetches.n) > 0 || METRIC_READ(tier->background_reads.n) > 0)
+    if (LOAD_RELAXED(tier->fetches.n) > 0 || LOAD_RELAXED(tier->background_reads.n) > 0)
         pthread_cond_signal(&tier->to_read);
 }
 
 int tier_read_later(struct partition *p, loom_entry *e,
-                    void (*done)(void *arg, int rc, struct slice value), void *arg)
+                    void (*done)(void *arg, int rc, struct loom_slice value), void *arg)
 {
     struct tier_read *read = read_new(p, e, 0);
 
@@ -220,10 +220,10 @@ static bool fetch_at_once(struct tier *tier, struct tier_read *read)
     int64_t headroom = tier_headroom_bytes(tier->store);
 
     if (tier->ops->try_get == NULL || bytes > AT_ONCE_MAX_BYTES ||
-        METRIC_READ(tier->pool->free_bytes) < headroom / 2 + (int64_t)bytes ||
+        LOAD_RELAXED(tier->pool->free_bytes) < headroom / 2 + (int64_t)bytes ||
         tier_hangs(tier, &tier->readers_since_ms) || (read->value = blob_new(bytes)) == NULL)
         return false;
-    const struct loom_storage_io io = io_of(read->hold, loom_blob_at(read->value));
+    const struct loom_storage_io io = io_of(read->hold, blob_data(read->value));
 
     if (!tier->ops->try_get(tier->instance->self, &io) ||
         crc32c(0, io.value, bytes) != read->hold->crc)
@@ -245,8 +245,8 @@ static enum tier_value fetch_begin(const struct store_key *key, loom_entry *e,
         locator->is_unreadable = false; /* The next command tries the fetch again. */
         return TIER_FAILED;
     }
-    if (METRIC_READ(tier->fetches.n) >= FETCHES_MAX || tier_is_behind(tier->store) ||
-        METRIC_READ(tier->fetching_bytes) >= tier_fetch_budget_bytes(tier->store))
+    if (LOAD_RELAXED(tier->fetches.n) >= FETCHES_MAX || tier_is_behind(tier->store) ||
+        LOAD_RELAXED(tier->fetching_bytes) >= tier_fetch_budget_bytes(tier->store))
         return TIER_PENDING;
     struct tier_read *read = read_new(key->partition, e, key->key.bytes);
 
@@ -316,7 +316,7 @@ static void finish_fetch(struct tier_read *read, int rc)
             cold_promote(p, e);
         }
         locator->is_awaited = rc == 0;
-        if (rc == 0) locator_attach(p, e, loom_blob_hold(read->value));
+        if (rc == 0) locator_attach(p, e, blob_hold(read->value));
         else if (is_lost && p->log == NULL) partition_evict(p, e, read->key.key.hash);
         else locator->is_unreadable = true;
     }
@@ -328,9 +328,9 @@ static void read_end(struct tier_read *read, int rc)
 {
     if (read->done == NULL) finish_fetch(read, rc);
     else if (rc != 0) read->done(read->arg, rc, slice_of("", 0));
-    else read->done(read->arg, 0, slice_of(loom_blob_at(read->value), read->value->bytes));
-    loom_blob_drop(read->value);
-    loom_blob_drop(&read->hold->blob);
+    else read->done(read->arg, 0, slice_of(blob_data(read->value), read->value->bytes));
+    blob_drop(read->value);
+    blob_drop(&read->hold->blob);
     mem_free(MEM_BUFFER, read);
 }
 
@@ -371,14 +371,13 @@ static void serve_reads(struct tier *tier, struct tier_read **reads, size_t n_ta
             read_end(read, LOOM_E_NOMEM);
             continue;
         }
-        ios[n] = io_of(read->hold, loom_blob_at(read->value));
+        ios[n] = io_of(read->hold, blob_data(read->value));
         all[n] = &ios[n];
         reads[n++] = read;
     }
     if (n > 0) get_values(tier, all, n);
     for (size_t i = 0; i < n; i++)
-        read_end(reads[i],
-                 check_read(reads[i]->hold, loom_blob_at(reads[i]->value), ios[i].result));
+        read_end(reads[i], check_read(reads[i]->hold, blob_data(reads[i]->value), ios[i].result));
 }
 
 void *tier_reader_main(void *arg)
@@ -389,7 +388,7 @@ void *tier_reader_main(void *arg)
     pthread_setname_np(pthread_self(), "storage read");
     for (size_t n = 0;; n = 0) {
         pthread_mutex_lock(&tier->lock);
-        while (!METRIC_READ(tier->stopping) && (n = take_reads(tier, reads)) == 0)
+        while (!LOAD_RELAXED(tier->stopping) && (n = take_reads(tier, reads)) == 0)
             pthread_cond_wait(&tier->to_read, &tier->lock);
         pthread_mutex_unlock(&tier->lock);
         if (n == 0) return NULL;

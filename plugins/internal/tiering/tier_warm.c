@@ -36,7 +36,7 @@ static uint64_t hash_types(void)
 
     for (size_t i = 0; types_at(i) != NULL; i++)
         if (!types_at(i)->never_packed)
-            hash = hash_key(types_id(types_at(i)).at, types_id(types_at(i)).bytes, 0,
+            hash = hash_key(types_id(types_at(i)).data, types_id(types_at(i)).len, 0,
                             hash + types_at(i)->version);
     return hash;
 }
@@ -54,7 +54,7 @@ static void save_each(void *arg, loom_entry *e)
     struct partition *p = ((struct saving *)arg)->p;
     const struct locator *locator = entry_locator(e);
 
-    if (loom_entry_type(e) == LOOM_TYPE_OBJECT || entry_expired(e, p->now_ms)) return;
+    if (entry_type(e) == ENTRY_TYPE_OBJECT || entry_expired(e, p->now_ms)) return;
     /* A value is written again if its expiry time has changed since it was written. */
     if (locator != NULL && locator->has_stale_label && (locator->blob || locator_load(p, e) == 0))
         locator_release(p, e);
@@ -93,7 +93,8 @@ static void save_values(struct tier *tier, struct saving *s, uint64_t until_ms)
 
         s->p = &tier->partitions[i];
         do {
-            if (clock_boot_ms() >= until_ms || METRIC_READ(tier->counts.write_failure) != 0) return;
+            if (clock_boot_ms() >= until_ms || LOAD_RELAXED(tier->counts.write_failure) != 0)
+                return;
             partition_lock(s->p, clock_unix_ms());
             for (int n = 0; n == 0 || (n < SAVE_BUCKETS && cursor != 0); n++)
                 cursor = key_index_scan(&s->p->keys, cursor, save_each, s);
@@ -142,7 +143,7 @@ int tier_save(struct store *store, uint32_t within_ms, uint64_t *ret_n_keys, str
 
     if (s == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
     /* Clear any earlier write failure to try once more. */
-    METRIC_SET(tier->counts.write_failure, 0);
+    STORE_RELAXED(tier->counts.write_failure, 0);
     write_all(tier);
     save_values(tier, s, clock_boot_ms() + within_ms);
     while (tier_write_step(tier)) continue;
@@ -180,15 +181,15 @@ static int insert_found(const struct store_key *key, const struct loom_storage_i
     const struct stored_value v = {
         .at = &locator,
         .bytes = sizeof locator,
-        .type = label->version != LABEL_VERSION ? label->version : label->kind & LOOM_TYPE_MASK,
+        .type = label->version != LABEL_VERSION ? label->version : label->kind & ENTRY_TYPE_MASK,
         .expires_ms = label->expires_ms};
     struct partition *p = key->partition;
     loom_entry *e;
 
-    if (v.type == LOOM_TYPE_OBJECT || key_index_find(&p->keys, &key->key) != NULL)
+    if (v.type == ENTRY_TYPE_OBJECT || key_index_find(&p->keys, &key->key) != NULL)
         return LOOM_E_CORRUPT;
     if (partition_install(key, NULL, &v, QUOTA_BORROW, &e) != 0) return LOOM_E_NOMEM;
-    e->size_flags |= LOOM_ENTRY_OUTLINE;
+    e->size_flags |= ENTRY_OUTLINE;
     value_account(p, e, 1);
     if (part_of_entry(p, e) == &p->shared) {
         policy_remove(p, e, key->key.hash, LOOM_REMOVAL_DELETED);
@@ -204,7 +205,7 @@ static int on_found(void *to, const struct loom_storage_io *io)
     struct warm_scan *f = to;
     struct store_key key;
 
-    if (METRIC_READ(f->tier->stopping)) return LOOM_E_CANCELLED;
+    if (LOAD_RELAXED(f->tier->stopping)) return LOOM_E_CANCELLED;
     if (io->location == 0 || io->value_bytes > STORE_VALUE_MAX) return LOOM_E_CORRUPT;
     if (io->meta_bytes == sizeof f->seal && (uint8_t)io->meta[0] == LABEL_SEAL &&
         f->seal_io.location == 0) {
@@ -215,7 +216,7 @@ static int on_found(void *to, const struct loom_storage_io *io)
     }
     if (!label_key(f->tier->store, io, &key)) return LOOM_E_CORRUPT;
     f->has_typed_values |=
-        (((const struct label *)io->meta)->kind & LOOM_TYPE_MASK) >= LOOM_TYPE_PACKED;
+        (((const struct label *)io->meta)->kind & ENTRY_TYPE_MASK) >= ENTRY_TYPE_PACKED;
     f->sum += hash_label(io->meta, io->meta_bytes, io->value_bytes);
     if (++f->n_keys % 4096 == 0 && clock_boot_ms() >= f->logged_ms + PROGRESS_MS) {
         f->logged_ms = clock_boot_ms();
@@ -256,7 +257,7 @@ static void load_own_pools(struct tier *tier)
             partition_lock(p, clock_unix_ms());
             cursor = key_index_scan(&p->keys, cursor, load_if_own, p);
             partition_unlock(p);
-        } while (cursor != 0 && !METRIC_READ(tier->stopping));
+        } while (cursor != 0 && !LOAD_RELAXED(tier->stopping));
     }
 }
 
@@ -314,7 +315,7 @@ int tier_recover(struct tier *tier, struct error *error)
     int rc = tier->ops->recover(tier->instance->self, on_found, &f);
     const char *why = rc != 0 ? error_name(rc) : NULL;
 
-    if (METRIC_READ(tier->stopping))
+    if (LOAD_RELAXED(tier->stopping))
         return error_set(error, LOOM_E_CANCELLED, "warm start canceled: the node is shutting down");
     if (why == NULL && needs_other_types(&f) && tier->settings.types_changed != NULL &&
         (rc = tier->settings.types_changed(tier->settings.arg, error)) != 0)

@@ -20,7 +20,7 @@ struct tier_write {
     struct tier_write *next;
     struct partition *partition;
     /* A reference to the value. It also identifies the entry when the write completes. */
-    struct loom_blob *blob;
+    struct blob *blob;
     struct loom_storage_io io;
     char label[];
 };
@@ -35,11 +35,11 @@ static loom_entry *with_locator(struct partition *p, loom_entry *e)
     struct locator locator = {.blob = v.blob, .bytes = (uint32_t)v.bytes};
 
     if (entry_locator(e) != NULL) return e;
-    if (v.type == LOOM_TYPE_STRING_LZ4) locator.raw_bytes = (uint32_t)value_bytes(e);
+    if (v.type == ENTRY_TYPE_STRING_LZ4) locator.raw_bytes = (uint32_t)value_bytes(e);
     if (v.blob == NULL && (locator.blob = blob_new(v.bytes)) == NULL) return NULL;
-    if (v.blob == NULL) memcpy(loom_blob_at(locator.blob), v.at, v.bytes);
+    if (v.blob == NULL) memcpy(blob_data(locator.blob), v.at, v.bytes);
     e = locator_rebuild(p, e, &locator, loom_entry_expires_ms(e));
-    if (e == NULL && v.blob == NULL) loom_blob_drop(locator.blob);
+    if (e == NULL && v.blob == NULL) blob_drop(locator.blob);
     return e;
 }
 
@@ -58,7 +58,7 @@ loom_entry *tier_offload(struct partition *p, loom_entry *e)
     struct tier_write *write = NULL;
     loom_entry *to = NULL;
 
-    if (TIER_COUNT(tier, stored_bytes, charge) + charge <= METRIC_READ(tier->capacity_bytes))
+    if (TIER_COUNT(tier, stored_bytes, charge) + charge <= LOAD_RELAXED(tier->capacity_bytes))
         write = mem_alloc(MEM_BUFFER, sizeof *write + sizeof(struct label) + e->key_bytes);
     if (write == NULL || (to = with_locator(p, e)) == NULL) {
         TIER_COUNT(tier, stored_bytes, -charge);
@@ -69,10 +69,10 @@ loom_entry *tier_offload(struct partition *p, loom_entry *e)
 
     locator->is_writing = true;
     *write = (struct tier_write){.partition = p,
-                                 .blob = loom_blob_hold(locator->blob),
+                                 .blob = blob_hold(locator->blob),
                                  .io = {.struct_size = sizeof write->io,
                                         .meta = write->label,
-                                        .value = loom_blob_at(locator->blob),
+                                        .value = blob_data(locator->blob),
                                         .value_bytes = locator->bytes}};
     write->io.meta_bytes = label_of(to, write->label);
     count_writing(tier, write, 1);
@@ -139,10 +139,10 @@ static bool drop_retired(struct tier *tier)
                                               .value_bytes = drop->value_bytes};
             all[n] = &ios[n];
         }
-        METRIC_SET(tier->writer_since_ms, clock_boot_ms());
+        STORE_RELAXED(tier->writer_since_ms, clock_boot_ms());
         tier->ops->remove(tier->instance->self, all, n);
     }
-    METRIC_SET(tier->writer_since_ms, 0);
+    STORE_RELAXED(tier->writer_since_ms, 0);
     tier->retired.n = 0;
     return true;
 }
@@ -181,7 +181,7 @@ static void finish_write(struct tier *tier, struct tier_write *write)
     }
     count_writing(tier, write, -1);
     pthread_mutex_unlock(&p->lock);
-    loom_blob_drop(write->blob);
+    blob_drop(write->blob);
     mem_free(MEM_BUFFER, write);
 }
 
@@ -194,18 +194,18 @@ static void check_batch(struct tier *tier, int failure)
     uint64_t now_ms = clock_boot_ms();
     bool was_full = tier->counts.write_failure == LOOM_E_NOSPACE;
 
-    if (failure != 0 && METRIC_READ(tier->counts.write_failure) == 0)
+    if (failure != 0 && LOAD_RELAXED(tier->counts.write_failure) == 0)
         LOG_ERROR("storage", "cannot write to storage backend %s (%s): values stay in memory", name,
                   failure == LOOM_E_NOSPACE ? "the backend is full" : error_name(failure));
-    if (failure == 0 && METRIC_READ(tier->counts.write_failure) != 0)
+    if (failure == 0 && LOAD_RELAXED(tier->counts.write_failure) != 0)
         LOG_INFO("storage", "storage backend recovered: %s accepts writes again", name);
-    METRIC_SET(tier->counts.write_failure, failure);
+    STORE_RELAXED(tier->counts.write_failure, failure);
     if (failure == 0) return;
-    METRIC_SET(tier->paused_until_ms, now_ms + (failure == LOOM_E_NOSPACE ? TICK_MS : PAUSE_MS));
+    STORE_RELAXED(tier->paused_until_ms, now_ms + (failure == LOOM_E_NOSPACE ? TICK_MS : PAUSE_MS));
     if (failure != LOOM_E_NOSPACE || !was_full || tier->retired.n > 0) return;
-    int64_t stored_bytes = METRIC_READ(tier->stored_bytes);
+    int64_t stored_bytes = LOAD_RELAXED(tier->stored_bytes);
 
-    if (stored_bytes < tier->capacity_bytes) METRIC_SET(tier->capacity_bytes, stored_bytes);
+    if (stored_bytes < tier->capacity_bytes) STORE_RELAXED(tier->capacity_bytes, stored_bytes);
     tier->shrunk_ms = now_ms;
 }
 
@@ -236,9 +236,9 @@ static void put_writes(struct tier *tier, struct tier_write *const *writes, size
         ((struct label *)(void *)writes[i]->label)->crc =
             crc32c(0, all[i]->value, all[i]->value_bytes);
     }
-    METRIC_SET(tier->writer_since_ms, clock_boot_ms());
+    STORE_RELAXED(tier->writer_since_ms, clock_boot_ms());
     tier->ops->put(tier->instance->self, all, n);
-    METRIC_SET(tier->writer_since_ms, 0);
+    STORE_RELAXED(tier->writer_since_ms, 0);
     for (size_t i = 0; i < n; i++) {
         if (all[i]->result > 0 || (all[i]->result == 0 && all[i]->location == 0)) {
             METRIC_ADD(tier->instance->n_faults, 1);
@@ -254,7 +254,7 @@ static void put_writes(struct tier *tier, struct tier_write *const *writes, size
     }
     /* Pause before the failed entries become hot again, or they would be demoted again
      * immediately. */
-    if (failure != 0) METRIC_SET(tier->paused_until_ms, clock_boot_ms() + PAUSE_MS);
+    if (failure != 0) STORE_RELAXED(tier->paused_until_ms, clock_boot_ms() + PAUSE_MS);
     for (size_t i = 0; i < n; i++) finish_write(tier, writes[i]);
     check_batch(tier, failure);
 }
@@ -313,14 +313,14 @@ static bool tick_backend(struct tier *tier, uint64_t now_ms)
     if (tier->capacity_bytes < most && now_ms >= tier->shrunk_ms + REGROW_MS) {
         int64_t bytes = tier->capacity_bytes + tier->capacity_bytes / 16 + most / 64;
 
-        METRIC_SET(tier->capacity_bytes, bytes < most ? bytes : most);
+        STORE_RELAXED(tier->capacity_bytes, bytes < most ? bytes : most);
         tier->shrunk_ms = now_ms;
     }
     if (tier->ops->tick == NULL) return false;
-    METRIC_SET(tier->writer_since_ms, now_ms);
+    STORE_RELAXED(tier->writer_since_ms, now_ms);
     bool more = tier->ops->tick(tier->instance->self);
 
-    METRIC_SET(tier->writer_since_ms, 0);
+    STORE_RELAXED(tier->writer_since_ms, 0);
     return more;
 }
 
@@ -334,7 +334,7 @@ void *tier_writer_main(void *arg)
     pthread_setname_np(pthread_self(), "storage write");
     if (rc == 0) __atomic_store_n(&tier->is_recovering, false, __ATOMIC_RELEASE);
     if (s->is_warm) s->loaded(s->arg, rc != 0 ? &error : NULL);
-    for (uint64_t tick_ms = 0; rc == 0 && !METRIC_READ(tier->stopping);) {
+    for (uint64_t tick_ms = 0; rc == 0 && !LOAD_RELAXED(tier->stopping);) {
         bool more = tier_write_step(tier);
         uint64_t now_ms = clock_boot_ms();
 
@@ -345,7 +345,7 @@ void *tier_writer_main(void *arg)
         if (now_ms >= tick_ms && tick_backend(tier, now_ms)) continue;
         if (now_ms >= tick_ms) tick_ms = now_ms + TICK_MS;
         pthread_mutex_lock(&tier->lock);
-        if (!more && tier->writes == NULL && !METRIC_READ(tier->stopping))
+        if (!more && tier->writes == NULL && !LOAD_RELAXED(tier->stopping))
             tier_wait(tier, &tier->to_write, TICK_MS);
         pthread_mutex_unlock(&tier->lock);
     }

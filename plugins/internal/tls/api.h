@@ -39,15 +39,15 @@ struct tls_api {
                     const char *reason);
 
     /* Each member NAME points to tls_NAME() of session.h. */
-    bool (*is_client_hello)(struct slice bytes);
+    bool (*is_client_hello)(struct loom_slice bytes);
     void (*session_close)(struct tls_session *session);
-    void (*feed)(struct tls_session *session, struct slice bytes);
+    void (*feed)(struct tls_session *session, struct loom_slice bytes);
     enum tls_result (*handshake)(struct tls_session *session);
     bool (*is_established)(const struct tls_session *session);
     ssize_t (*read)(struct tls_session *session, char *at, size_t capacity);
     bool (*write)(struct tls_session *session, const void *at, size_t bytes);
     void (*end)(struct tls_session *session);
-    struct slice (*output)(const struct tls_session *session);
+    struct loom_slice (*output)(const struct tls_session *session);
     void (*sent)(struct tls_session *session, size_t n);
     int (*send)(struct tls_session *session, int fd);
     const char *(*failure)(const struct tls_session *session);

@@ -112,7 +112,7 @@ static void publish_expiry(struct certificates *certs)
 
             if (i == PEER_CONTEXT && s == certs->expiry_s[NODE_CONTEXT][file]) s = 0;
             if (s != certs->expiry_s[i][file]) certs->warned[i][file] = URGENCY_NONE;
-            METRIC_SET(certs->expiry_s[i][file], s);
+            STORE_RELAXED(certs->expiry_s[i][file], s);
         }
 }
 
@@ -152,11 +152,11 @@ static void publish_modes(struct certificates *certs)
 
     pthread_mutex_lock(&certs->lock);
     snprintf(certs->peer_names, sizeof certs->peer_names, "%s", tls->peer_names);
-    METRIC_SET(certs->auth_clients, *tls->ca_file != '\0' ? tls->auth_clients : TLS_IGNORE);
+    STORE_RELAXED(certs->auth_clients, *tls->ca_file != '\0' ? tls->auth_clients : TLS_IGNORE);
     pthread_mutex_unlock(&certs->lock);
-    METRIC_SET(certs->migrates, tls->migrate);
-    METRIC_SET(certs->login_enabled, tls->auth_clients_user);
-    for (int use = 0; use < TLS_USES; use++) METRIC_SET(certs->modes[use], tls->modes[use]);
+    STORE_RELAXED(certs->migrates, tls->migrate);
+    STORE_RELAXED(certs->login_enabled, tls->auth_clients_user);
+    for (int use = 0; use < TLS_USES; use++) STORE_RELAXED(certs->modes[use], tls->modes[use]);
 }
 
 static void report_reload(struct certificates *certs, const struct error *error)
@@ -330,7 +330,7 @@ void certificates_close(struct server *server)
 
 enum tls_mode certificates_mode(const struct certificates *certs, enum tls_use use)
 {
-    return certs != NULL ? METRIC_READ(certs->modes[use]) : TLS_OFF;
+    return certs != NULL ? LOAD_RELAXED(certs->modes[use]) : TLS_OFF;
 }
 
 static struct tls_context *hold_context(struct certificates *certs, enum tls_use use)
@@ -356,7 +356,7 @@ static struct tls_session *open_session(struct certificates *certs, enum tls_use
 struct tls_session *certificates_session(struct certificates *certs, enum tls_use use,
                                          enum tls_role role)
 {
-    const enum tls_verify verify[TLS_USES] = {[TLS_FOR_CLIENTS] = METRIC_READ(certs->auth_clients),
+    const enum tls_verify verify[TLS_USES] = {[TLS_FOR_CLIENTS] = LOAD_RELAXED(certs->auth_clients),
                                               [TLS_FOR_PEERS] = TLS_REQUIRE,
                                               [TLS_FOR_HTTP] = TLS_IGNORE};
 
@@ -376,8 +376,8 @@ enum tls_mode certificates_client_mode(const struct certificates *certs)
 
 struct tls_session *certificates_client_session(struct certificates *certs)
 {
-    bool asks =
-        certificates_client_mode(certs) == TLS_ON && METRIC_READ(certs->auth_clients) != TLS_IGNORE;
+    bool asks = certificates_client_mode(certs) == TLS_ON &&
+                LOAD_RELAXED(certs->auth_clients) != TLS_IGNORE;
 
     return open_session(certs, TLS_FOR_HTTP, TLS_ROLE_SERVER, asks ? TLS_OPTIONAL : TLS_IGNORE);
 }
@@ -386,19 +386,19 @@ bool certificates_admits_client(const struct certificates *certs, const struct t
 {
     if (certificates_client_mode(certs) != TLS_ON) return true;
     return session != NULL &&
-           (METRIC_READ(certs->auth_clients) != TLS_REQUIRE || tls_has_certificate(session));
+           (LOAD_RELAXED(certs->auth_clients) != TLS_REQUIRE || tls_has_certificate(session));
 }
 
 struct tls_context *certificates_for_migrate(struct certificates *certs)
 {
-    return certs != NULL && METRIC_READ(certs->migrates) ? hold_context(certs, TLS_FOR_PEERS)
-                                                         : NULL;
+    return certs != NULL && LOAD_RELAXED(certs->migrates) ? hold_context(certs, TLS_FOR_PEERS)
+                                                          : NULL;
 }
 
 bool certificates_client_user(const struct certificates *certs, const struct tls_session *session,
                               char ret[TLS_NAME_BYTES])
 {
-    return METRIC_READ(certs->login_enabled) != 0 && tls_common_name(session, ret);
+    return LOAD_RELAXED(certs->login_enabled) != 0 && tls_common_name(session, ret);
 }
 
 void certificates_peer_names(struct certificates *certs, char ret[CERTIFICATES_NAMES_BYTES])
@@ -411,8 +411,8 @@ void certificates_peer_names(struct certificates *certs, char ret[CERTIFICATES_N
 bool certificates_is_revoked(struct certificates *certs, enum tls_use use,
                              const struct tls_session *session, uint32_t *generation)
 {
-    if (*generation == METRIC_READ(certs->generation)) return false;
-    *generation = METRIC_READ(certs->generation);
+    if (*generation == LOAD_RELAXED(certs->generation)) return false;
+    *generation = LOAD_RELAXED(certs->generation);
     struct tls_context *context = hold_context(certs, use);
     bool is_revoked = context != NULL && tls_is_revoked(session, context);
 
@@ -442,7 +442,7 @@ static void expiry_statistics(struct statistics_reader *f, const struct certific
 
     for (int i = 0; i < CONTEXTS; i++)
         for (int file = 0; file < TLS_FILES; file++) {
-            int64_t expiry_s = METRIC_READ(certs->expiry_s[i][file]);
+            int64_t expiry_s = LOAD_RELAXED(certs->expiry_s[i][file]);
 
             if (!statistics_if(f, expiry_s != 0)) continue;
             snprintf(field, sizeof field, "tls_%s_expires_at", file_names[i][file]);
@@ -476,18 +476,18 @@ void certificates_statistics(struct statistics_reader *f)
               GAUGE("loomcache_tls_files_refused",
                     "1 while the [tls] files cannot be loaded and the "
                     "previous certificates are in use, otherwise 0."));
-    STATISTIC(f, "tls_reloads", METRIC_READ(certs->n_reloads), LABELS("result", "done"),
+    STATISTIC(f, "tls_reloads", LOAD_RELAXED(certs->n_reloads), LABELS("result", "done"),
               COUNTER("loomcache_tls_reloads_total",
                       "Number of attempts to reload the [tls] files, by result."));
-    STATISTIC(f, "tls_failed_reloads", METRIC_READ(certs->n_failed_reloads),
+    STATISTIC(f, "tls_failed_reloads", LOAD_RELAXED(certs->n_failed_reloads),
               LABELS("result", "failed"),
               COUNTER("loomcache_tls_reloads_total",
                       "Number of attempts to reload the [tls] files, by result."));
     for (int use = 0; use < TLS_USES; use++) {
-        STATISTIC(f, NULL, METRIC_READ(certs->n_accepted[use]), LABELS("port", use_names[use]),
+        STATISTIC(f, NULL, LOAD_RELAXED(certs->n_accepted[use]), LABELS("port", use_names[use]),
                   COUNTER("loomcache_tls_handshakes_total", "Number of completed TLS handshakes."));
         STATISTIC(
-            f, NULL, METRIC_READ(certs->n_refused[use]), LABELS("port", use_names[use]),
+            f, NULL, LOAD_RELAXED(certs->n_refused[use]), LABELS("port", use_names[use]),
             COUNTER("loomcache_tls_refused_total",
                     "Number of connections closed because of a failed TLS handshake, a rejected "
                     "certificate, or plaintext on a TLS port."));

@@ -19,10 +19,10 @@ unsigned config_tls_versions(const char *protocols)
     unsigned versions = 0;
 
     for (const char *at = protocols; *(at += strspn(at, ", ")) != '\0'; at += strcspn(at, ", ")) {
-        struct slice word = slice_of(at, strcspn(at, ", "));
+        struct loom_slice word = slice_of(at, strcspn(at, ", "));
 
-        if (word.bytes == 7 && strncasecmp(at, "TLSv1.2", 7) == 0) versions |= TLS_1_2;
-        else if (word.bytes == 7 && strncasecmp(at, "TLSv1.3", 7) == 0) versions |= TLS_1_3;
+        if (word.len == 7 && strncasecmp(at, "TLSv1.2", 7) == 0) versions |= TLS_1_2;
+        else if (word.len == 7 && strncasecmp(at, "TLSv1.3", 7) == 0) versions |= TLS_1_3;
         else versions |= VERSION_UNKNOWN;
     }
     return versions;

@@ -203,7 +203,7 @@ static size_t encrypt_chunk(struct conn_filter *t, const struct reply *reply, si
 
 bool conn_tls_has_output(const struct conn *conn)
 {
-    return conn->filter->session != NULL && tls_output(conn->filter->session).bytes > 0;
+    return conn->filter->session != NULL && tls_output(conn->filter->session).len > 0;
 }
 
 static void conn_tls_write(struct conn *conn, struct reply *reply)
@@ -236,22 +236,22 @@ static bool conn_tls_encode(struct conn *conn, struct reply *plain, struct reply
         METRIC_ADD(conn->loop->stats.bytes_out, n);
         reply_cut(plain, n);
     }
-    struct slice output = tls_output(t->session);
+    struct loom_slice output = tls_output(t->session);
 
     /* Copy the output, because a read during libuv's write may extend and move the session's
      * buffer. */
     reply_begin(encrypted, 2, 0);
-    reply_raw(encrypted, output.at, output.bytes);
-    tls_sent(t->session, output.bytes);
+    reply_raw(encrypted, output.data, output.len);
+    tls_sent(t->session, output.len);
     return !encrypted->failed;
 }
 
-static bool conn_tls_try_send(struct conn *conn, struct slice bytes)
+static bool conn_tls_try_send(struct conn *conn, struct loom_slice bytes)
 {
     struct conn_filter *t = conn->filter;
 
     return t->is_established && conn->output == NULL &&
-           tls_write(t->session, bytes.at, bytes.bytes) && tls_send(t->session, conn->fd) == 0 &&
+           tls_write(t->session, bytes.data, bytes.len) && tls_send(t->session, conn->fd) == 0 &&
            !conn_tls_has_output(conn);
 }
 
@@ -301,7 +301,7 @@ static void deliver_plaintext(struct conn *conn)
         n = tls_read(t->session, buffer.base, 0);
         break;
     }
-    tls_feed(t->session, (struct slice){0});
+    tls_feed(t->session, (struct loom_slice){0});
     send_protocol_output(conn);
     if (conn->closing != CONN_OPEN) return;
     if (n == TLS_ENDED) conn_received(conn, UV_EOF, &buffer);
@@ -357,7 +357,7 @@ static void begin_serving_session(struct conn *conn)
         conn_close(conn, "the client limit was reached");
         return;
     }
-    METRIC_SET(conn->active_ms, conn->loop->now_ms);
+    STORE_RELAXED(conn->active_ms, conn->loop->now_ms);
     conn_tls_log_in(conn);
     conn_resume_reading(conn);
     deliver_plaintext(conn);
@@ -423,7 +423,7 @@ static void step_handshake(struct conn_filter *t)
 static bool reserve_session_slot(struct loop *loop)
 {
     struct loop_filter *state = loop->filter;
-    uint32_t n_loops = METRIC_READ(loop->server->n_loops);
+    uint32_t n_loops = LOAD_RELAXED(loop->server->n_loops);
     uint32_t share = CONN_TLS_UNAUTHENTICATED_MAX / (n_loops > 0 ? n_loops : 1);
     struct conn_filter *oldest = TAILQ_FIRST(&state->unauthenticated);
 
@@ -496,7 +496,7 @@ bool conn_tls_try_plaintext(struct conn *conn)
     ssize_t n = recv(conn->fd, first, sizeof first, MSG_DONTWAIT | MSG_PEEK);
 
     conn->filter->may_be_plain = false;
-    METRIC_SET(conn->active_ms, conn->loop->now_ms);
+    STORE_RELAXED(conn->active_ms, conn->loop->now_ms);
     if (n <= 0 || tls_is_client_hello(slice_of(first, (size_t)n)) ||
         conn_tls_is_required(conn->loop->server, conn->fd))
         return false;

@@ -46,7 +46,7 @@ static void step_handshake_while_busy(struct conn *conn, char *input, size_t byt
                          ? finish_handshake_while_busy(t, bytes)
                          : recv(conn->fd, input, bytes, MSG_DONTWAIT) > 0 && result != TLS_FAILED;
 
-        tls_feed(t->session, (struct slice){0});
+        tls_feed(t->session, (struct loom_slice){0});
         conn_tls_start_grace_period(t);
         if (tls_send(t->session, conn->fd) != 0 || conn_tls_has_output(conn) || !is_ok) {
             conn->closing = CONN_FINISHING;
@@ -56,7 +56,7 @@ static void step_handshake_while_busy(struct conn *conn, char *input, size_t byt
     conn_resume_reading(conn);
 }
 
-struct slice conn_tls_peek(struct conn *conn)
+struct loom_slice conn_tls_peek(struct conn *conn)
 {
     struct conn_filter *t = conn->filter;
     char input[PEEK_BYTES], text[4096];
@@ -64,18 +64,18 @@ struct slice conn_tls_peek(struct conn *conn)
 
     if (!t->is_established) {
         if (n > 0) step_handshake_while_busy(conn, input, (size_t)n);
-        return (struct slice){0};
+        return (struct loom_slice){0};
     }
     if (n > (ssize_t)t->peeked_bytes) {
         if (t->peeked == NULL && (t->peeked = mem_zalloc(MEM_BUFFER, sizeof *t->peeked)) == NULL)
-            return (struct slice){0};
+            return (struct loom_slice){0};
         tls_feed(t->session, slice_of(input + t->peeked_bytes, (size_t)n - t->peeked_bytes));
         t->peeked_bytes = (uint32_t)n;
         while ((n = tls_read(t->session, text, sizeof text)) > 0)
             reply_raw(t->peeked, text, (size_t)n);
-        tls_feed(t->session, (struct slice){0});
+        tls_feed(t->session, (struct loom_slice){0});
     }
-    if (t->peeked == NULL || t->peeked->at == NULL) return (struct slice){0};
+    if (t->peeked == NULL || t->peeked->at == NULL) return (struct loom_slice){0};
     return slice_of(t->peeked->at + t->peeked->start, reply_waiting(t->peeked));
 }
 

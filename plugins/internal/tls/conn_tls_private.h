@@ -58,7 +58,7 @@ bool conn_tls_has_output(const struct conn *conn);
 void conn_tls_log_in(struct conn *conn);
 
 /* conn_tls_busy.c defines these two operations of the filter (conn_filter.h). */
-struct slice conn_tls_peek(struct conn *conn);
+struct loom_slice conn_tls_peek(struct conn *conn);
 bool conn_tls_consume(struct conn *conn, size_t bytes);
 
 #endif

@@ -60,7 +60,7 @@ static bool forward_outbound(struct tls_relay *r)
 {
     char text[TLS_RECORD_BYTES];
 
-    if (tls_output(r->session).bytes == 0) {
+    if (tls_output(r->session).len == 0) {
         ssize_t n = recv(r->local_fd, text, sizeof text, IO_FLAGS);
 
         if (n <= 0) return is_transient_error(n);
@@ -68,7 +68,7 @@ static bool forward_outbound(struct tls_relay *r)
     }
     /* Discard the output and keep reading if the send fails, because the server may have sent an
      * alert that explains why. */
-    if (tls_send(r->session, r->remote_fd) != 0) tls_sent(r->session, tls_output(r->session).bytes);
+    if (tls_send(r->session, r->remote_fd) != 0) tls_sent(r->session, tls_output(r->session).len);
     return true;
 }
 
@@ -77,7 +77,7 @@ static void *relay_main(void *arg)
     struct tls_relay *r = arg;
 
     for (bool open = decrypt_fed(r); open;) {
-        bool sends = tls_output(r->session).bytes > 0, delivers = r->bytes > 0;
+        bool sends = tls_output(r->session).len > 0, delivers = r->bytes > 0;
         struct pollfd ends[] = {
             {r->remote_fd, (short)((delivers ? 0 : POLLIN) | (sends ? POLLOUT : 0)), 0},
             {r->local_fd, (short)((sends ? 0 : POLLIN) | (delivers ? POLLOUT : 0)), 0}};
@@ -102,7 +102,7 @@ static const char *run_handshake(struct tls_relay *r, int limit_ms)
         enum tls_result result = tls_handshake(r->session);
         int code = tls_send(r->session, r->remote_fd);
         uint64_t now_ms = clock_monotonic_ns() / 1000000;
-        struct pollfd far = {r->remote_fd, tls_output(r->session).bytes > 0 ? POLLOUT : POLLIN, 0};
+        struct pollfd far = {r->remote_fd, tls_output(r->session).len > 0 ? POLLOUT : POLLIN, 0};
 
         if (result != TLS_MORE) return result == TLS_DONE ? NULL : tls_failure(r->session);
         if (code != 0) return strerror(code);

@@ -21,7 +21,7 @@
 struct tls_session {
     SSL *ssl;
     struct tls_context *context;
-    struct slice input;
+    struct loom_slice input;
     const char *failure; /* Description of the failure, or NULL if the session has not failed. */
     char *output;        /* Points to `small` or to heap memory. */
     size_t start, bytes, capacity;
@@ -69,7 +69,7 @@ static bool is_within_limits(struct tls_session *s, const char *at, size_t n)
 static int bio_read(BIO *bio, char *at, size_t capacity, size_t *ret_n)
 {
     struct tls_session *s = BIO_get_data(bio);
-    size_t n = s->input.bytes < capacity ? s->input.bytes : capacity;
+    size_t n = s->input.len < capacity ? s->input.len : capacity;
 
     BIO_clear_retry_flags(bio);
     *ret_n = 0;
@@ -78,12 +78,12 @@ static int bio_read(BIO *bio, char *at, size_t capacity, size_t *ret_n)
         BIO_set_retry_read(bio);
         return 0;
     }
-    if (!s->established && !is_within_limits(s, s->input.at, n)) {
+    if (!s->established && !is_within_limits(s, s->input.data, n)) {
         s->failure = "the TLS handshake exceeded the size limit";
         return 0;
     }
-    memcpy(at, s->input.at, n);
-    s->input = slice_of(s->input.at + n, s->input.bytes - n);
+    memcpy(at, s->input.data, n);
+    s->input = slice_of(s->input.data + n, s->input.len - n);
     *ret_n = n;
     return 1;
 }
@@ -138,10 +138,10 @@ static void bio_method_make(void)
 
 /* ---- opening and closing --------------------------------------------------------------------- */
 
-bool tls_is_client_hello(struct slice bytes)
+bool tls_is_client_hello(struct loom_slice bytes)
 {
-    return bytes.at[0] == SSL3_RT_HANDSHAKE && (bytes.bytes < 2 || bytes.at[1] == 3) &&
-           (bytes.bytes < 3 || bytes.at[2] != 0);
+    return bytes.data[0] == SSL3_RT_HANDSHAKE && (bytes.len < 2 || bytes.data[1] == 3) &&
+           (bytes.len < 3 || bytes.data[2] != 0);
 }
 
 struct tls_session *tls_session_open(struct tls_context *context, enum tls_role role,
@@ -204,11 +204,11 @@ static enum tls_result fail(struct tls_session *s)
     if (s->failure == NULL)
         s->failure =
             verify_result != X509_V_OK ? X509_verify_cert_error_string(verify_result) : reason;
-    s->input = (struct slice){0};
+    s->input = (struct loom_slice){0};
     return TLS_FAILED;
 }
 
-void tls_feed(struct tls_session *s, struct slice bytes) { s->input = bytes; }
+void tls_feed(struct tls_session *s, struct loom_slice bytes) { s->input = bytes; }
 
 enum tls_result tls_handshake(struct tls_session *s)
 {
@@ -238,7 +238,7 @@ ssize_t tls_read(struct tls_session *s, char *at, size_t capacity)
 
     if (result != TLS_DONE) return result;
     while (n < capacity && !s->ended && s->failure == NULL &&
-           (s->input.bytes > 0 || (s->has_plaintext && SSL_pending(s->ssl) > 0))) {
+           (s->input.len > 0 || (s->has_plaintext && SSL_pending(s->ssl) > 0))) {
         size_t got = 0;
 
         s->needs_input = false;
@@ -275,7 +275,7 @@ void tls_end(struct tls_session *s)
     if (SSL_shutdown(s->ssl) < 0) ERR_clear_error();
 }
 
-struct slice tls_output(const struct tls_session *s)
+struct loom_slice tls_output(const struct tls_session *s)
 {
     return slice_of(s->output + s->start, s->bytes - s->start);
 }

@@ -42,7 +42,7 @@ struct tls_session;
 
 /* tls_is_client_hello() returns true if the first bytes of a connection could begin a ClientHello.
  * `bytes` must not be empty. */
-bool tls_is_client_hello(struct slice bytes);
+bool tls_is_client_hello(struct loom_slice bytes);
 
 /* tls_session_open() creates a session, or returns NULL if memory is exhausted. tls_session_close()
  * frees a session without sending close_notify, and accepts NULL. */
@@ -54,7 +54,7 @@ void tls_session_close(struct tls_session *session);
 bool tls_expect_host(struct tls_session *session, const char *host);
 
 /* tls_feed() supplies ciphertext from the socket. It replaces any earlier input. */
-void tls_feed(struct tls_session *session, struct slice bytes);
+void tls_feed(struct tls_session *session, struct loom_slice bytes);
 /* tls_handshake() advances the handshake as far as the input allows. After TLS_DONE, some input may
  * remain for tls_read(). */
 enum tls_result tls_handshake(struct tls_session *session);
@@ -71,7 +71,7 @@ void tls_end(struct tls_session *session);
 
 /* tls_output() returns the ciphertext that waits to be sent. It is valid until the next call on the
  * session. tls_sent() removes its first n bytes. */
-struct slice tls_output(const struct tls_session *session);
+struct loom_slice tls_output(const struct tls_session *session);
 void tls_sent(struct tls_session *session, size_t n);
 /* tls_send() makes one non-blocking send() of the output. It returns 0, even if output remains, or
  * an errno value. */

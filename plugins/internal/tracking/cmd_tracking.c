@@ -32,7 +32,7 @@ static void reader_stop(struct tracking *t, struct tracker *reader)
     reader->mode = 0;
     reader->is_broken = reader->caching = reader->caching_next = false;
     pthread_mutex_unlock(&t->lock);
-    METRIC_SET(reader->conn->session.tracks, false);
+    STORE_RELAXED(reader->conn->session.tracks, false);
 }
 
 void tracker_end(struct conn *conn, bool is_unlinked)
@@ -73,7 +73,7 @@ static void search_each(void *arg, struct conn *conn)
 struct tracking_options {
     uint32_t mode, n_prefixes;
     uint64_t redirect;
-    struct slice prefixes[PREFIXES_MAX];
+    struct loom_slice prefixes[PREFIXES_MAX];
 };
 
 static bool parse_redirect(struct call *call, uint32_t arg, struct tracking_options *options)
@@ -91,9 +91,10 @@ static bool parse_redirect(struct call *call, uint32_t arg, struct tracking_opti
     return search.rc == 0 || call_failed(call, search.rc);
 }
 
-static bool parse_prefix(struct call *call, struct slice prefix, struct tracking_options *options)
+static bool parse_prefix(struct call *call, struct loom_slice prefix,
+                         struct tracking_options *options)
 {
-    if (prefix.bytes > PREFIX_BYTES_MAX || options->n_prefixes == PREFIXES_MAX)
+    if (prefix.len > PREFIX_BYTES_MAX || options->n_prefixes == PREFIXES_MAX)
         return call_error(call,
                           "tracking prefix limit exceeded: a client can have at most %u prefixes "
                           "of at most %u bytes each",
@@ -105,7 +106,7 @@ static bool parse_prefix(struct call *call, struct slice prefix, struct tracking
 static bool parse_options(struct call *call, struct tracking_options *options)
 {
     for (uint32_t i = 3; i < call->argc; i++) {
-        struct slice word = call->argv[i];
+        struct loom_slice word = call->argv[i];
         bool more = i + 1 < call->argc;
 
         if (slice_is(word, "bcast")) options->mode |= MODE_BCAST;
@@ -143,9 +144,10 @@ static const char *options_conflict(const struct tracking_options *options, uint
     return NULL;
 }
 
-static bool overlaps(struct call *call, struct slice prefix, struct slice other, const char *which)
+static bool overlaps(struct call *call, struct loom_slice prefix, struct loom_slice other,
+                     const char *which)
 {
-    if (memcmp(prefix.at, other.at, prefix.bytes < other.bytes ? prefix.bytes : other.bytes) != 0)
+    if (memcmp(prefix.data, other.data, prefix.len < other.len ? prefix.len : other.len) != 0)
         return false;
     call_error(
         call,
@@ -203,8 +205,8 @@ static int reader_begin(struct tracking *t, struct conn *conn,
         reader->mode = options->mode;
         reader->redirect = options->redirect;
         reader->is_broken = false;
-        METRIC_SET(conn->session.redirect, options->redirect);
-        METRIC_SET(conn->session.tracks, true);
+        STORE_RELAXED(conn->session.redirect, options->redirect);
+        STORE_RELAXED(conn->session.tracks, true);
         tracking_observe(t);
     }
     pthread_mutex_unlock(&t->lock);

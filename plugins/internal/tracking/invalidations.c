@@ -35,7 +35,7 @@ static uint64_t cap_before_seq(uint64_t sent, uint64_t waiting)
 
 void fence_advance(struct tracking *t)
 {
-    uint64_t sent = METRIC_READ(t->fence->raised);
+    uint64_t sent = LOAD_RELAXED(t->fence->raised);
 
     for (uint32_t i = 0; i < t->server->n_loops; i++) {
         sent = cap_before_seq(sent, t->mailboxes[i].ready_seq);
@@ -44,7 +44,7 @@ void fence_advance(struct tracking *t)
     uint64_t acked = nodes_acknowledge(t, sent), cleared = acked < sent ? acked : sent;
 
     if (cleared < t->timed_out_seq) cleared = t->timed_out_seq;
-    if (cleared <= METRIC_READ(t->fence->cleared)) return;
+    if (cleared <= LOAD_RELAXED(t->fence->cleared)) return;
     __atomic_store_n(&t->fence->cleared, cleared, __ATOMIC_SEQ_CST);
     requests_wake(t->server);
     if (t->server->cluster != NULL) t->server->broadcast->fence_cleared(t->server->cluster);
@@ -60,7 +60,7 @@ void fence_tick(struct tracking *t, uint64_t now_ms)
     if (!is_held || now_ms >= t->marked_ms + nodes_wait_ms(t)) {
         METRIC_ADD(t->n_timeouts, is_held);
         t->timed_out_seq = t->marked_seq;
-        t->marked_seq = METRIC_READ(t->fence->raised);
+        t->marked_seq = LOAD_RELAXED(t->fence->raised);
         t->marked_ms = now_ms;
     }
     fence_advance(t);
@@ -103,22 +103,22 @@ static void invalidation_enqueue(struct tracking *t, struct tracker *receiver,
 static void report_broken_redirect(struct tracking *t, struct tracker *reader)
 {
     reader->is_broken = true;
-    if (METRIC_READ(reader->conn->session.proto) == 3)
+    if (LOAD_RELAXED(reader->conn->session.proto) == 3)
         invalidation_enqueue(t, reader,
                              (struct invalidation){0, sizeof reader->redirect, REDIRECT_BROKEN},
                              &reader->redirect, false);
 }
 
-void invalidation_add(struct tracking *t, struct tracker *reader, const struct slice *key,
+void invalidation_add(struct tracking *t, struct tracker *reader, const struct loom_slice *key,
                       uint32_t series, bool after_replies)
 {
     struct tracker *receiver = reader->redirect != 0 ? tracker_find(t, reader->redirect) : reader;
-    struct invalidation record = {series, key ? (uint16_t)key->bytes : 0,
+    struct invalidation record = {series, key ? (uint16_t)key->len : 0,
                                   key ? INVALIDATE_KEY : INVALIDATE_ALL};
 
     if (receiver == NULL) report_broken_redirect(t, reader);
-    else if (reader->redirect != 0 || METRIC_READ(reader->conn->session.proto) == 3)
-        invalidation_enqueue(t, receiver, record, key ? key->at : "",
+    else if (reader->redirect != 0 || LOAD_RELAXED(reader->conn->session.proto) == 3)
+        invalidation_enqueue(t, receiver, record, key ? key->data : "",
                              after_replies && receiver == reader);
 }
 

@@ -26,7 +26,7 @@ void tracking_observe(struct tracking *t)
 
 /* on_changed() sends the invalidations for a write. In a cluster, only the node that replies to the
  * writer and the leader of the Raft group do so. */
-static void on_changed(void *arg, const struct partition *p, const struct slice *key)
+static void on_changed(void *arg, const struct partition *p, const struct loom_slice *key)
 {
     struct tracking *t = arg;
     struct cluster *cluster = t->server->cluster;
@@ -102,7 +102,7 @@ static void on_timer(uv_timer_t *timer)
 {
     struct tracking *t = timer->data;
 
-    if (t->server->cluster != NULL && METRIC_READ(t->server->serving)) nodes_tick(t);
+    if (t->server->cluster != NULL && LOAD_RELAXED(t->server->serving)) nodes_tick(t);
     pthread_mutex_lock(&t->lock);
     tracking_observe(t);
     invalidations_wake(t); /* Retry wakeups that failed because memory was exhausted. */
@@ -138,7 +138,7 @@ static void tracking_detach(struct server *server)
 
 static void tracking_client_statistics(struct statistics_reader *f)
 {
-    STATISTIC(f, "tracking_clients", METRIC_READ(tracking_of(f->server)->n_readers),
+    STATISTIC(f, "tracking_clients", LOAD_RELAXED(tracking_of(f->server)->n_readers),
               GAUGE("loomcache_tracking_clients",
                     "Number of clients that have CLIENT TRACKING enabled."));
 }
@@ -147,22 +147,22 @@ static void tracking_statistics(struct statistics_reader *f)
 {
     const struct tracking *t = tracking_of(f->server);
 
-    STATISTIC(f, "tracking_total_keys", METRIC_READ(t->n_keys),
+    STATISTIC(f, "tracking_total_keys", LOAD_RELAXED(t->n_keys),
               GAUGE("loomcache_tracking_keys", "Number of keys tracked for client-side caching."));
-    STATISTIC(f, "tracking_total_items", METRIC_READ(t->n_items));
-    STATISTIC(f, "tracking_total_prefixes", METRIC_READ(t->n_prefixes));
-    STATISTIC(f, "tracking_used_memory", METRIC_READ(t->used_bytes),
+    STATISTIC(f, "tracking_total_items", LOAD_RELAXED(t->n_items));
+    STATISTIC(f, "tracking_total_prefixes", LOAD_RELAXED(t->n_prefixes));
+    STATISTIC(f, "tracking_used_memory", LOAD_RELAXED(t->used_bytes),
               GAUGE("loomcache_tracking_bytes",
                     "Memory used by the table of tracked keys and prefixes, in bytes."));
-    STATISTIC(f, "tracking_invalidations", METRIC_READ(t->n_invalidations),
+    STATISTIC(f, "tracking_invalidations", LOAD_RELAXED(t->n_invalidations),
               COUNTER("loomcache_tracking_invalidations_total",
                       "Number of invalidations queued for clients."));
-    STATISTIC(f, "tracking_cache_drops", METRIC_READ(t->n_drops),
+    STATISTIC(f, "tracking_cache_drops", LOAD_RELAXED(t->n_drops),
               COUNTER("loomcache_tracking_drops_total",
                       "Number of times that all client-side caches were invalidated because of a "
                       "network partition or a leader change."));
     STATISTIC(
-        f, "tracking_wait_timeouts", METRIC_READ(t->n_timeouts),
+        f, "tracking_wait_timeouts", LOAD_RELAXED(t->n_timeouts),
         COUNTER("loomcache_tracking_timeouts_total",
                 "Number of times that writes timed out waiting for a node or I/O thread to send "
                 "invalidations."));

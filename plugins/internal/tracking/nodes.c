@@ -40,10 +40,10 @@ static struct pack message_begin(const struct tracking *t, char at[HEAD_BYTES], 
 }
 
 static void message_send(const struct tracking *t, const struct tracking_node *to,
-                         const struct pack *head, struct slice rest)
+                         const struct pack *head, struct loom_slice rest)
 {
     t->server->broadcast->to_one(t->server->cluster, to->id, BROADCAST_TRACKING,
-                                 (struct slice[]){packed(head), rest}, rest.bytes > 0 ? 2 : 1);
+                                 (struct loom_slice[]){packed(head), rest}, rest.len > 0 ? 2 : 1);
 }
 
 static struct tracking_node *node_find(struct tracking *t, uint64_t id)
@@ -80,7 +80,7 @@ static void pack_series(struct pack *p, const struct tracking_outbound *outbound
     pack_u64(p, outbound->sent_seq);
 }
 
-void nodes_send_invalidation(struct tracking *t, const struct slice *key)
+void nodes_send_invalidation(struct tracking *t, const struct loom_slice *key)
 {
     if (t->n_outbound == 0) return;
     uint64_t seq = fence_raise(t);
@@ -102,7 +102,7 @@ void nodes_send_invalidation(struct tracking *t, const struct slice *key)
     }
 }
 
-void nodes_send_read(struct tracking *t, struct slice key)
+void nodes_send_read(struct tracking *t, struct loom_slice key)
 {
     struct tracking_node *node = node_find(t, store_writer.node);
     char at[HEAD_BYTES];
@@ -280,7 +280,7 @@ static void broadcast_ask(struct tracking *t, uint64_t now_ms)
     pack_u64(&p, now_ms);
     pack_u32(&p, (uint32_t)t->lease_ms);
     t->server->broadcast->to_all(t->server->cluster, BROADCAST_TRACKING,
-                                 (struct slice[]){packed(&p)}, 1);
+                                 (struct loom_slice[]){packed(&p)}, 1);
 }
 
 bool nodes_request_lease(struct tracking *t)
@@ -325,9 +325,9 @@ static void receive_inbound(struct tracking *t, struct tracking_inbound *inbound
     uint64_t session = unpack_u64(u), n_sent = unpack_u64(u), seq = unpack_u64(u);
     uint64_t number = unpack_u64(u);
     uint8_t scope = is_change ? unpack_u8(u) : SCOPE_KEY;
-    const struct slice key = unpack_rest(u);
+    const struct loom_slice key = unpack_rest(u);
 
-    if (key.bytes > STORE_KEY_MAX || (!is_change && number > clock_boot_ms())) u->bad = true;
+    if (key.len > STORE_KEY_MAX || (!is_change && number > clock_boot_ms())) u->bad = true;
     if (u->bad) return;
     if (session != inbound->session) inbound->ack = inbound->next_ack = (struct pending_ack){0};
     if ((session != inbound->session || n_sent != inbound->n_received + is_change) &&
@@ -340,10 +340,10 @@ static void receive_inbound(struct tracking *t, struct tracking_inbound *inbound
     else inbound->until_ms = number + t->lease_ms;
     invalidations_wake(t);
     *(inbound->ack.peer_seq == 0 ? &inbound->ack : &inbound->next_ack) =
-        (struct pending_ack){seq, METRIC_READ(t->fence->raised)};
+        (struct pending_ack){seq, LOAD_RELAXED(t->fence->raised)};
 }
 
-int nodes_receive(void *arg, struct slice payload)
+int nodes_receive(void *arg, struct loom_slice payload)
 {
     struct tracking *t = arg;
     struct unpack u = unpack_of(payload);
@@ -368,11 +368,11 @@ int nodes_receive(void *arg, struct slice payload)
     return u.bad ? LOOM_E_INVALID : 0;
 }
 
-void nodes_track_read(struct tracking *t, uint64_t client, struct slice key)
+void nodes_track_read(struct tracking *t, uint64_t client, struct loom_slice key)
 {
     struct tracker *reader = tracker_find(t, client);
 
-    if (reader == NULL || !METRIC_READ(reader->tracks_scripts) || reader->mode == 0 ||
+    if (reader == NULL || !LOAD_RELAXED(reader->tracks_scripts) || reader->mode == 0 ||
         (reader->mode & MODE_BCAST))
         return;
     if (!nodes_check_lease(t) || table_add(t, reader, key, false) != 0)

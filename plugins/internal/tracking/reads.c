@@ -19,7 +19,7 @@ static bool should_track(const struct tracker *reader)
 }
 
 static void keys_track(struct tracker *reader, const struct command *def, uint32_t argc,
-                       const struct slice *argv)
+                       const struct loom_slice *argv)
 {
     struct tracking *t = tracking_of(reader->conn->loop->server);
     struct key_positions positions;
@@ -30,9 +30,9 @@ static void keys_track(struct tracker *reader, const struct command *def, uint32
     bool has_lease = nodes_check_lease(t);
 
     for (uint32_t i = 0; i < positions.n; i++) {
-        struct slice key = argv[key_positions_at(&positions, i)];
+        struct loom_slice key = argv[key_positions_at(&positions, i)];
 
-        if (key.bytes > STORE_KEY_MAX) continue;
+        if (key.len > STORE_KEY_MAX) continue;
         if (!has_lease || (should_track(reader) && table_add(t, reader, key, false) != 0))
             /* The key cannot be tracked, so invalidate it right after the reply. */
             invalidation_add(t, reader, &key, 0, true);
@@ -46,7 +46,7 @@ static void keys_track(struct tracker *reader, const struct command *def, uint32
 static void script_track(struct tracker *reader)
 {
     reader->has_reads = true;
-    if (should_track(reader)) METRIC_SET(reader->tracks_scripts, true);
+    if (should_track(reader)) STORE_RELAXED(reader->tracks_scripts, true);
 }
 
 static void report_script_reads(const struct call *call)
@@ -55,7 +55,7 @@ static void report_script_reads(const struct call *call)
 
     pthread_mutex_lock(&t->lock);
     for (uint32_t i = 0; i < call->n_keys; i++) {
-        const struct slice key = slice_of(call->keys[i].key.at, call->keys[i].key.bytes);
+        const struct loom_slice key = slice_of(call->keys[i].key.at, call->keys[i].key.bytes);
 
         if (store_writer.node == 0) nodes_track_read(t, store_writer.client, key);
         else nodes_send_read(t, key);
@@ -82,7 +82,7 @@ static void repeat_opt_in(struct tracker *reader, const struct call *call)
         !(filters_enabled(&call->executor->filters) & call->executor->filters.reviewing))
         return;
     uint64_t hash =
-        hash_key(call->argv[1].at, call->argv[1].bytes, 0, command_index(call->command));
+        hash_key(call->argv[1].data, call->argv[1].len, 0, command_index(call->command));
 
     if (reader->caching) reader->opted_in = hash;
     else reader->caching = hash == reader->opted_in;

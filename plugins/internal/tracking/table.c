@@ -44,9 +44,10 @@ static uint64_t subject_bytes(size_t name_bytes)
 }
 #define INTEREST_BYTES (mem_charge_of(sizeof(struct interest)) + 2 * sizeof(void *))
 
-static struct subject *subject_find(const struct tracking *t, struct slice name, bool is_prefix)
+static struct subject *subject_find(const struct tracking *t, struct loom_slice name,
+                                    bool is_prefix)
 {
-    uint64_t hash = hash_key(name.at, name.bytes, is_prefix, t->seed);
+    uint64_t hash = hash_key(name.data, name.len, is_prefix, t->seed);
 
     for (struct index_node *node = index_chain(&t->subjects, hash); node; node = node->next) {
         struct subject *subject = (struct subject *)node;
@@ -69,15 +70,15 @@ static void subject_count(struct tracking *t, const struct subject *subject, int
     }
 }
 
-static struct subject *subject_new(struct tracking *t, struct slice name, bool is_prefix)
+static struct subject *subject_new(struct tracking *t, struct loom_slice name, bool is_prefix)
 {
-    struct subject *subject = mem_zalloc(MEM_CONN, sizeof *subject + name.bytes);
+    struct subject *subject = mem_zalloc(MEM_CONN, sizeof *subject + name.len);
 
     if (subject == NULL) return NULL;
-    subject->node.hash = hash_key(name.at, name.bytes, is_prefix, t->seed);
-    subject->bytes = (uint16_t)name.bytes;
+    subject->node.hash = hash_key(name.data, name.len, is_prefix, t->seed);
+    subject->bytes = (uint16_t)name.len;
     subject->is_prefix = is_prefix;
-    memcpy(subject->name, name.at, name.bytes);
+    memcpy(subject->name, name.data, name.len);
     if (index_add(&t->subjects, &subject->node) != 0) {
         mem_free(MEM_CONN, subject);
         return NULL;
@@ -106,7 +107,7 @@ static void interest_count(struct tracking *t, const struct interest *interest, 
     if (!interest->subject->is_prefix) METRIC_ADD(t->n_items, (uint64_t)by);
 }
 
-int table_add(struct tracking *t, struct tracker *reader, struct slice name, bool is_prefix)
+int table_add(struct tracking *t, struct tracker *reader, struct loom_slice name, bool is_prefix)
 {
     struct subject *subject = subject_find(t, name, is_prefix);
 
@@ -148,8 +149,8 @@ void table_remove(struct tracking *t, struct interest *interest)
 
 /* subject_invalidate() queues an invalidation of `key` for each reader of the subject, unless key
  * is NULL. A key subject is then removed from the table, while a prefix stays. */
-static void subject_invalidate(struct tracking *t, struct subject *subject, const struct slice *key,
-                               uint64_t writer)
+static void subject_invalidate(struct tracking *t, struct subject *subject,
+                               const struct loom_slice *key, uint64_t writer)
 {
     bool is_prefix = subject->is_prefix;
     uint32_t series = is_prefix ? (uint32_t)subject->node.hash | 1 : 0;
@@ -174,12 +175,12 @@ bool table_trim(struct tracking *t, uint32_t n)
         if (n == 0) return true;
         struct subject *oldest = TAILQ_FIRST(&t->keys);
 
-        subject_invalidate(t, oldest, (struct slice[]){subject_name(oldest)}, 0);
+        subject_invalidate(t, oldest, (struct loom_slice[]){subject_name(oldest)}, 0);
     }
     return false;
 }
 
-void table_invalidate(struct tracking *t, const struct slice *key, uint64_t writer)
+void table_invalidate(struct tracking *t, const struct loom_slice *key, uint64_t writer)
 {
     struct subject *subject;
     struct tracker *reader;
@@ -192,8 +193,8 @@ void table_invalidate(struct tracking *t, const struct slice *key, uint64_t writ
     }
     if (t->n_keys > 0 && (subject = subject_find(t, *key, false)) != NULL)
         subject_invalidate(t, subject, key, writer);
-    for (size_t n = 0; t->n_prefixes > 0 && n <= key->bytes && n <= PREFIX_BYTES_MAX; n++)
+    for (size_t n = 0; t->n_prefixes > 0 && n <= key->len && n <= PREFIX_BYTES_MAX; n++)
         if (t->n_of_length[n] > 0 &&
-            (subject = subject_find(t, slice_of(key->at, n), true)) != NULL)
+            (subject = subject_find(t, slice_of(key->data, n), true)) != NULL)
             subject_invalidate(t, subject, key, writer);
 }

@@ -155,7 +155,7 @@ struct tracking {
     /* Time of the last ASK, and time since which a first reader has been waiting for answers. */
     uint64_t asked_ms, waiting_since_ms;
     uv_timer_t timer; /* Only the control thread uses the timer. */
-    /* The following members may be read with METRIC_READ() without the lock. */
+    /* The following members may be read with LOAD_RELAXED() without the lock. */
     uint64_t n_readers, n_keys, n_items, n_prefixes, used_bytes;
     uint64_t n_invalidations, n_drops, n_timeouts;
 };
@@ -170,7 +170,7 @@ void tracking_observe(struct tracking *t);
 
 #define TRIM_PER_KEY 2u /* The argument of table_trim() after one key has been added. */
 
-static inline struct slice subject_name(const struct subject *subject)
+static inline struct loom_slice subject_name(const struct subject *subject)
 {
     return slice_of(subject->name, subject->bytes);
 }
@@ -180,7 +180,7 @@ struct tracker *tracker_find(const struct tracking *t, uint64_t id);
 struct tracker *tracker_get(struct tracking *t, struct conn *conn);
 /* table_add() makes a reader track a key or prefix, unless it already does.
  * Errors: LOOM_E_NOMEM, or LOOM_E_LIMIT if prefixes alone exceed tracking.max_memory. */
-int table_add(struct tracking *t, struct tracker *reader, struct slice name, bool is_prefix);
+int table_add(struct tracking *t, struct tracker *reader, struct loom_slice name, bool is_prefix);
 void table_remove(struct tracking *t, struct interest *interest);
 /* table_trim() invalidates up to n of the oldest keys while the table exceeds its limits. It
  * returns true if more keys must be removed. */
@@ -188,7 +188,7 @@ bool table_trim(struct tracking *t, uint32_t n);
 /* table_invalidate() queues an invalidation for every reader that tracks `key`, and stops tracking
  * that key. A NULL key invalidates all keys of all readers. `writer` is the id of the local client
  * that made the write, or 0. With NOLOOP, that client is skipped and keeps tracking the key. */
-void table_invalidate(struct tracking *t, const struct slice *key, uint64_t writer);
+void table_invalidate(struct tracking *t, const struct loom_slice *key, uint64_t writer);
 
 /* ---- invalidations.c ------------------------------------------------------------------------- */
 
@@ -196,7 +196,7 @@ void table_invalidate(struct tracking *t, const struct slice *key, uint64_t writ
  * reader's receiver. Consecutive keys with the same non-zero `series` are sent as one message.
  * after_replies is true if the reader's own command caused the invalidation, which must then follow
  * that command's reply. */
-void invalidation_add(struct tracking *t, struct tracker *reader, const struct slice *key,
+void invalidation_add(struct tracking *t, struct tracker *reader, const struct loom_slice *key,
                       uint32_t series, bool after_replies);
 /* invalidations_wake() wakes the I/O threads that have pending invalidations. */
 void invalidations_wake(struct tracking *t);
@@ -220,9 +220,9 @@ void fence_tick(struct tracking *t, uint64_t now_ms);
 
 /* nodes_send_invalidation() sends an invalidation of `key`, or of all keys if it is NULL, to every
  * node that has readers. */
-void nodes_send_invalidation(struct tracking *t, const struct slice *key);
+void nodes_send_invalidation(struct tracking *t, const struct loom_slice *key);
 /* nodes_send_read() reports a key that a script has read to the node of store_writer's client. */
-void nodes_send_read(struct tracking *t, struct slice key);
+void nodes_send_read(struct tracking *t, struct loom_slice key);
 /* nodes_acknowledge() sends the ACK messages that are due now that the local invalidations up to
  * sent_seq have been written. It returns the sequence number up to which all other nodes have
  * acknowledged. */
@@ -235,7 +235,7 @@ uint64_t nodes_wait_ms(const struct tracking *t);
 bool nodes_check_lease(struct tracking *t);
 /* nodes_track_read() tracks a key that a script of a local client has read, on any node. The caller
  * holds the lock. */
-void nodes_track_read(struct tracking *t, uint64_t client, struct slice key);
+void nodes_track_read(struct tracking *t, uint64_t client, struct loom_slice key);
 /* nodes_request_lease() requests a lease from the other nodes before a reader enables tracking. It
  * returns false if the caller should postpone the command. requests_wake() is called when the lease
  * is granted. */
@@ -243,7 +243,7 @@ bool nodes_request_lease(struct tracking *t);
 /* nodes_tick() renews the lease and expires unresponsive nodes. nodes_receive() handles
  * BROADCAST_TRACKING messages. Both take the lock themselves. */
 void nodes_tick(struct tracking *t);
-int nodes_receive(void *arg, struct slice payload);
+int nodes_receive(void *arg, struct loom_slice payload);
 
 /* The remaining declarations are the module's commands and hooks, from cmd_tracking.c and reads.c.
  * They run on the connection's I/O thread and take the lock themselves. */

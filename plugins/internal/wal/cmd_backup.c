@@ -384,7 +384,7 @@ static int read_into(struct reply *reply, int fd, uint64_t at, uint64_t n)
 
 static void run_read(struct call *call)
 {
-    struct slice given = call->argv[2];
+    struct loom_slice given = call->argv[2];
     char name[NAME_MAX_BYTES], path[PATH_MAX];
     uint64_t at, n;
     int fd, rc;
@@ -396,7 +396,7 @@ static void run_read(struct call *call)
     }
     /* A name that is truncated at NAME_MAX_BYTES or at a NUL byte is still checked by
      * may_read(). */
-    snprintf(name, sizeof name, "%.*s", (int)(given.bytes < INT_MAX ? given.bytes : 0), given.at);
+    snprintf(name, sizeof name, "%.*s", (int)(given.len < INT_MAX ? given.len : 0), given.data);
     if (!may_read(call, name)) return;
     snprintf(path, sizeof path, "%s/%s", wal_data_dir(server_of(call)), name);
     fd = copy_watch_disk()->ops->open(copy_watch_disk(), path, DISK_READ);
@@ -413,7 +413,7 @@ static void run_end(struct call *call)
         return;
     }
     if (call->argc == 3)
-        METRIC_SET(wal_plugin_of(server_of(call))->backups.succeeded_ms, clock_unix_ms());
+        STORE_RELAXED(wal_plugin_of(server_of(call))->backups.succeeded_ms, clock_unix_ms());
     backup_client_gone(server_of(call), call->session->id);
     reply_ok(call->reply);
 }

@@ -71,7 +71,7 @@ static void on_poll(uv_timer_t *timer)
 {
     struct saving *saving = timer->data;
     const struct server *server = saving->loop->server;
-    bool stopping = METRIC_READ(server->stopping);
+    bool stopping = LOAD_RELAXED(server->stopping);
     struct replica_status status;
     struct reply reply = {0};
 

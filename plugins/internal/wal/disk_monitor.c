@@ -29,7 +29,7 @@ static void on_observe(uv_timer_t *timer)
     uint64_t now_ms = uv_now(&server->uv);
     bool is_stalled = replica_watch_disk(server->replica, now_ms, timeout_ms);
 
-    if (now_ms >= monitor->next_probe_ms && !METRIC_READ(server->stopping)) {
+    if (now_ms >= monitor->next_probe_ms && !LOAD_RELAXED(server->stopping)) {
         monitor->next_probe_ms = now_ms + PROBE_MS;
         replica_probe_disk(server->replica);
         if (server->cluster != NULL) share_file_faults(server);

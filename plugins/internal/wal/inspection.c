@@ -25,7 +25,7 @@ struct inspection {
     uint64_t n_rollbacks;            /* The number of rollbacks before the command ran. */
     uint64_t marks[REPLICA_IDS_MAX]; /* The newest batch of each group after it ran. */
     bool saw_reload;
-    struct slice argv[];
+    struct loom_slice argv[];
 };
 
 static uint64_t count_rollbacks(const struct replica *r)
@@ -76,7 +76,7 @@ static bool inspection_is_committed(const struct inspection *in)
 
 static void inspection_free(struct inspection *in)
 {
-    arguments_drop(in->call.argc, (struct loom_blob **)in->call.blobs);
+    arguments_drop(in->call.argc, (struct blob **)in->call.blobs);
     reply_free(&in->reply);
     mem_free(MEM_CONN, in);
 }
@@ -88,7 +88,7 @@ static bool inspection_may_wait(const struct inspection *in, uint64_t waited_ms)
     const struct server *server = in->loop->server;
     uint32_t limit_ms = server->request_ops->wait_limit_ms(in->loop->queue);
 
-    return in->request->owner != NULL && !METRIC_READ(server->stopping) &&
+    return in->request->owner != NULL && !LOAD_RELAXED(server->stopping) &&
            waited_ms < (limit_ms != 0 ? limit_ms : WAIT_MAX_MS);
 }
 

@@ -153,7 +153,7 @@ void wal_reconfigure(struct server *server)
 {
     const struct wal_config *own = wal_config(server->config);
 
-    METRIC_SET(wal_plugin_of(server)->sync, own->persistence.sync);
+    STORE_RELAXED(wal_plugin_of(server)->sync, own->persistence.sync);
     if (server->replica == NULL || !replica_ready(server->replica)) return;
     replica_set_sync(server->replica, (enum wal_sync)own->persistence.sync,
                      own->persistence.interval_ms);
@@ -162,7 +162,7 @@ void wal_reconfigure(struct server *server)
 
 enum wal_sync wal_sync_policy(const struct server *server)
 {
-    return (enum wal_sync)METRIC_READ(wal_plugin_of(server)->sync);
+    return (enum wal_sync)LOAD_RELAXED(wal_plugin_of(server)->sync);
 }
 
 static int wal_module_serve(struct server *server, struct error *error)
@@ -192,7 +192,7 @@ static void flush_wal(struct shutdown *s)
     int rc;
 
     /* A failed snapshot does not stop the shutdown, because the WAL has all the data. */
-    if (METRIC_READ(s->server->stop_save)) {
+    if (LOAD_RELAXED(s->server->stop_save)) {
         rc = replica_snapshot_start(replica, &error);
         if (rc == 0 || rc == LOOM_E_BUSY) rc = replica_snapshot_wait(replica, SNAPSHOT_MS, &error);
         if (rc != 0) LOG_ERROR("server", "SHUTDOWN SAVE failed to take a snapshot: %s", error.text);
@@ -209,7 +209,7 @@ static uint32_t begin_flush(struct shutdown *s)
     if (wal_is_in_use(s->server)) shutdown_work(s, flush_wal);
     else if (s->server->replica == NULL) shutdown_set_outcome(s, "skipped, persistence is off");
     else shutdown_set_outcome(s, "skipped, recovery was not complete");
-    return FLUSH_MS + 1000 + (METRIC_READ(s->server->stop_save) ? SNAPSHOT_MS : 0);
+    return FLUSH_MS + 1000 + (LOAD_RELAXED(s->server->stop_save) ? SNAPSHOT_MS : 0);
 }
 
 static void stop_groups(struct shutdown *s)

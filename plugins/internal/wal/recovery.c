@@ -39,7 +39,7 @@ static void on_progress(uv_timer_t *timer)
     bool is_idle =
         entries == 0 && status.done_bytes == r->seen_bytes && status.disk_fault == DISK_FAULT_NONE;
 
-    METRIC_SET(r->n_idle_reports, is_idle ? r->n_idle_reports + 1 : 0);
+    STORE_RELAXED(r->n_idle_reports, is_idle ? r->n_idle_reports + 1 : 0);
     r->seen_bytes = status.done_bytes;
     LOG_INFO("persistence",
              "recovery in progress: %s: %u %%, %" PRIu64 " of %" PRIu64 " MiB, %" PRIu64
@@ -51,7 +51,7 @@ static void on_progress(uv_timer_t *timer)
 
 bool recovery_is_stuck(const struct server *server)
 {
-    return METRIC_READ(wal_plugin_of(server)->recovery.n_idle_reports) >= IDLE_REPORTS_MAX;
+    return LOAD_RELAXED(wal_plugin_of(server)->recovery.n_idle_reports) >= IDLE_REPORTS_MAX;
 }
 
 static void report_recovered(const struct recovery *r)

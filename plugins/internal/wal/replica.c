@@ -152,14 +152,14 @@ void replica_status(const struct replica *r, struct replica_status *ret)
     ret->phase = (enum replica_phase)__atomic_load_n(&r->phase, __ATOMIC_ACQUIRE);
     ret->n_groups = replica_n_groups(r);
     ret->n_initial_groups = r->map.n_initial;
-    ret->applied = METRIC_READ(r->applied);
-    ret->n_undone = METRIC_READ(r->n_undone);
-    ret->n_reloads = METRIC_READ(r->n_reloads);
-    ret->n_waiting_reads = METRIC_READ(r->n_waiting_reads);
-    ret->replayed_entries = METRIC_READ(r->replayed);
-    ret->entries_since_snapshot = METRIC_READ(r->entries_since_snapshot);
-    ret->snapshot_interval_bytes = METRIC_READ(r->limits.interval_bytes);
-    ret->snapshot_waits = METRIC_READ(r->limits.n_waits);
+    ret->applied = LOAD_RELAXED(r->applied);
+    ret->n_undone = LOAD_RELAXED(r->n_undone);
+    ret->n_reloads = LOAD_RELAXED(r->n_reloads);
+    ret->n_waiting_reads = LOAD_RELAXED(r->n_waiting_reads);
+    ret->replayed_entries = LOAD_RELAXED(r->replayed);
+    ret->entries_since_snapshot = LOAD_RELAXED(r->entries_since_snapshot);
+    ret->snapshot_interval_bytes = LOAD_RELAXED(r->limits.interval_bytes);
+    ret->snapshot_waits = LOAD_RELAXED(r->limits.n_waits);
     ret->accepts_writes = true;
     ret->disk_fault = replica_disk_fault(r);
     if (ret->disk_fault == DISK_FAULT_STALLED)
@@ -173,7 +173,7 @@ bool replica_watch_disk(struct replica *r, uint64_t now_ms, uint32_t timeout_ms)
 {
     bool is_stalled = disk_watch_observe(&r->watch, now_ms) >= timeout_ms;
 
-    METRIC_SET(r->disk_stalled, is_stalled);
+    STORE_RELAXED(r->disk_stalled, is_stalled);
     return is_stalled;
 }
 
@@ -203,7 +203,7 @@ const struct wal_stats *replica_log_stats(const struct replica *r)
 
 uint64_t replica_newest_timestamp_ms(const struct replica *r)
 {
-    return METRIC_READ(r->newest_timestamp_ms);
+    return LOAD_RELAXED(r->newest_timestamp_ms);
 }
 
 const struct sequencer *replica_sequencer(const struct replica *r) { return r->sequencer; }
@@ -213,7 +213,7 @@ void replica_cancel(struct replica *r) { __atomic_store_n(&r->cancelled, 1, __AT
 void replica_set_sync(struct replica *r, enum wal_sync sync, uint32_t interval_ms)
 {
     pthread_mutex_lock(&r->status_lock);
-    METRIC_SET(r->sync, sync);
+    STORE_RELAXED(r->sync, sync);
     r->settings.sync = sync;
     r->settings.interval_ms = interval_ms;
     if (replica_ready(r)) wal_set_sync(r->log, sync, interval_ms);
@@ -222,7 +222,7 @@ void replica_set_sync(struct replica *r, enum wal_sync sync, uint32_t interval_m
 
 void replica_set_snapshot_entries(struct replica *r, uint64_t entries)
 {
-    METRIC_SET(r->snapshot_entries, entries);
+    STORE_RELAXED(r->snapshot_entries, entries);
 }
 
 /* ---- stopping -------------------------------------------------------------------------------- */
@@ -245,7 +245,7 @@ void replica_stop(struct replica *r)
 
 void replica_halt(struct replica *r)
 {
-    if (METRIC_READ(r->phase) == REPLICA_LOADING || METRIC_READ(r->phase) == REPLICA_REPLAYING)
+    if (LOAD_RELAXED(r->phase) == REPLICA_LOADING || LOAD_RELAXED(r->phase) == REPLICA_REPLAYING)
         /* The recovery thread still owns the WAL, and the submit queues have no requests in
          * flight. */
         return;

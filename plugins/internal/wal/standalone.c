@@ -98,7 +98,7 @@ static struct request *execute_open(struct submit_queue *queue, struct group *gr
 static bool redo_oldest(struct group *group)
 {
     struct write_batch *batch = group->head;
-    const struct slice payload = slice_of(batch->effects.redo.at, batch->effects.redo.bytes);
+    const struct loom_slice payload = slice_of(batch->effects.redo.at, batch->effects.redo.bytes);
     struct error error;
 
     if (batch->position > wal_stored_position(group->replica->log)) return false;
@@ -163,11 +163,11 @@ static void standalone_advance(struct submit_queue *queue, struct group *group)
             worker_wake(group);
             return;
         }
-        LOOM_ASSERT(group->head->index == 0 || group->head->index == group->applied + 1);
+        ASSERT(group->head->index == 0 || group->head->index == group->applied + 1);
         if (group->head->index != 0) group_applied(group, group->commit = group->head->index);
         group_release_batch(queue, group);
     }
-    LOOM_ASSERT(group->applied == group->commit && group->commit <= group->last_index);
+    ASSERT(group->applied == group->commit && group->commit <= group->last_index);
     if (group->head == NULL) __atomic_store_n(&group->waiting, 0, __ATOMIC_RELEASE);
     else if (group->head->is_undone) return;
     if (group->ready.first != NULL && group_has_capacity(group)) worker_wake(group);

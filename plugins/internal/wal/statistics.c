@@ -58,7 +58,7 @@ static void redis_stats(struct statistics_reader *f, const struct replica_status
     STATISTIC(f, "aof_last_cow_size", s->snapshot_memory_max_bytes);
     statistics_zeros(f, "module_fork_in_progress");
     if (wal == NULL) return;
-    STATISTIC(f, "aof_current_size", METRIC_READ(wal->disk_bytes));
+    STATISTIC(f, "aof_current_size", LOAD_RELAXED(wal->disk_bytes));
     STATISTIC(f, "aof_base_size", s->snapshot_last_bytes);
     STATISTIC(f, "aof_buffer_length", s->in_flight_bytes);
     statistics_zeros(f, "aof_pending_rewrite aof_pending_bio_fsync aof_delayed_fsync");
@@ -81,7 +81,7 @@ static void report_disk_fault(struct statistics_reader *f, const struct replica_
                     "1 while a disk operation of the WAL has been running for "
                     "longer than persistence.stall_timeout, otherwise 0."));
     STATISTIC(f, "disk_stalls",
-              f->describing ? 0 : METRIC_READ(wal_plugin_of(f->server)->disk_monitor.n_stalls),
+              f->describing ? 0 : LOAD_RELAXED(wal_plugin_of(f->server)->disk_monitor.n_stalls),
               COUNTER("loomcache_disk_stalls_total",
                       "Times that the disk of the data directory has stalled."));
     if (s->disk_fault != DISK_FAULT_NONE)
@@ -107,19 +107,19 @@ static void report_wal_stats(struct statistics_reader *f, const struct replica_s
     report_disk_fault(f, s);
     /* A health check does not need the remaining fields. */
     if (wal == NULL || f->problem != NULL) return;
-    STATISTIC(f, "wal_bytes", METRIC_READ(wal->bytes),
+    STATISTIC(f, "wal_bytes", LOAD_RELAXED(wal->bytes),
               COUNTER("loomcache_wal_bytes_total", "Bytes appended to the write-ahead log (WAL)."));
-    STATISTIC(f, "wal_frames", METRIC_READ(wal->frames));
-    STATISTIC(f, "wal_disk_bytes", METRIC_READ(wal->disk_bytes),
+    STATISTIC(f, "wal_frames", LOAD_RELAXED(wal->frames));
+    STATISTIC(f, "wal_disk_bytes", LOAD_RELAXED(wal->disk_bytes),
               GAUGE("loomcache_wal_disk_bytes", "Total size of the WAL segment files."));
-    STATISTIC(f, "wal_segments", METRIC_READ(wal->segments));
-    STATISTIC(f, "wal_fsyncs", METRIC_READ(wal->syncs));
+    STATISTIC(f, "wal_segments", LOAD_RELAXED(wal->segments));
+    STATISTIC(f, "wal_fsyncs", LOAD_RELAXED(wal->syncs));
     STATISTIC(f, NULL, 0, .histogram = &wal->sync_ns, .bounds = sync_ns, .unit = STATISTIC_NS,
               HISTOGRAM("loomcache_wal_fsync_seconds", "Duration of each fsync of the WAL."));
     statistics_line(f, "wal_fsync_p50_usec:%.3f", histogram_quantile(&wal->sync_ns, 0.5) / 1e3);
     statistics_line(f, "wal_fsync_p99_usec:%.3f", histogram_quantile(&wal->sync_ns, 0.99) / 1e3);
     statistics_line(f, "wal_fsync_p99.9_usec:%.3f", histogram_quantile(&wal->sync_ns, 0.999) / 1e3);
-    statistics_line(f, "wal_fsync_max_usec:%.3f", METRIC_READ(wal->sync_max_ns) / 1e3);
+    statistics_line(f, "wal_fsync_max_usec:%.3f", LOAD_RELAXED(wal->sync_max_ns) / 1e3);
     STATISTIC(f, NULL, 0, .histogram = &wal->batch_frames, .bounds = batches,
               HISTOGRAM("loomcache_wal_batch_entries", "Number of WAL entries per fsync."));
     STATISTIC(f, "wal_batch_entries_p50", histogram_quantile(&wal->batch_frames, 0.5));
@@ -130,7 +130,7 @@ static void report_snapshot_stats(struct statistics_reader *f, const struct repl
 {
     uint64_t now_ms = clock_unix_ms(), at_ms = s->snapshot_last_ms;
     bool none = at_ms == 0;
-    uint64_t backup_ms = METRIC_READ(wal_plugin_of(f->server)->backups.succeeded_ms);
+    uint64_t backup_ms = LOAD_RELAXED(wal_plugin_of(f->server)->backups.succeeded_ms);
 
     STATISTIC(f, "backup_last_success_ms", backup_ms, .unit = STATISTIC_MS,
               GAUGE("loomcache_backup_last_success_timestamp_seconds",

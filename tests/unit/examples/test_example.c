@@ -57,7 +57,7 @@ static const struct command bell_commands[] = {
 static void bell_statistics(struct statistics_reader *f)
 {
     const struct bell *bell = module_state(f->server, &bell_module);
-    uint32_t n = METRIC_READ(bell->n_rings);
+    uint32_t n = LOAD_RELAXED(bell->n_rings);
 
     STATISTIC(f, "bell_rings", n, COUNTER("loomcache_bell_rings_total", "Times that the bell was rung."));
     if (n > 1) statistics_problem(f, PROBLEM_WARNING, "the bell was rung %u times", n);
@@ -67,7 +67,7 @@ static uint32_t muffle_bell(struct shutdown *s)
 {
     const struct bell *bell = module_state(s->server, &bell_module);
 
-    shutdown_set_outcome(s, "rings: %u", METRIC_READ(bell->n_rings));
+    shutdown_set_outcome(s, "rings: %u", LOAD_RELAXED(bell->n_rings));
     return 0;
 }
 

@@ -5,9 +5,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-static struct slice number(int value, char text[16])
+static struct loom_slice number(int value, char text[16])
 {
-    if (value == NONE) return (struct slice){NULL, 0};
+    if (value == NONE) return (struct loom_slice){NULL, 0};
     return slice_of(text, (size_t)snprintf(text, 16, "%d", value));
 }
 

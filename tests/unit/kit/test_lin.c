@@ -70,7 +70,7 @@ static enum lin_result in_order(struct ordered a, struct ordered b, const char *
 
     again();
     for (uint32_t i = 0; i < 3; i++) {
-        struct slice value = slice_of(all[i].value, all[i].value ? strlen(all[i].value) : 0);
+        struct loom_slice value = slice_of(all[i].value, all[i].value ? strlen(all[i].value) : 0);
         const struct lin_op op = {.client = i < 2 ? 1 : 2,
                                   .kind = all[i].kind,
                                   .outcome = all[i].outcome,

@@ -142,7 +142,7 @@ static void run_queue(struct bus *bus)
     submit_queue_set_time(bus->queue, steady_ms);
     if (__atomic_exchange_n(&bus->queue_woken, 0, __ATOMIC_ACQUIRE)) submit_queue_run(bus->queue);
     if (bus->now_ms < bus->next_tick_ms) return;
-    uint32_t budget_us = METRIC_READ(server->expire_paused) ? 0 : pace_budget_us(&bus->pace);
+    uint32_t budget_us = LOAD_RELAXED(server->expire_paused) ? 0 : pace_budget_us(&bus->pace);
 
     pace_stepped(&bus->pace, submit_queue_tick(bus->queue, steady_ms, budget_us));
     timekeeping_agree(server, bus->cluster, cluster_time_tick);
@@ -352,7 +352,7 @@ int bus_start(struct bus *bus, struct error *error)
 {
     int rc = bus_listen_start(bus, error);
 
-    LOOM_ASSERT(!bus->running);
+    ASSERT(!bus->running);
     if (rc != 0) return rc;
     if (pthread_create(&bus->thread, NULL, run, bus) != 0)
         return error_set(

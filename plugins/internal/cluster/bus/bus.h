@@ -34,7 +34,7 @@
 struct bus_calls {
     void (*start)(struct cluster *cluster, struct submit_queue *queue, uint64_t now_ms);
     size_t (*hello)(struct cluster *cluster, const uint8_t nonce[16], char *at, size_t capacity);
-    enum cluster_hello_result (*accept_hello)(struct cluster *cluster, struct slice hello,
+    enum cluster_hello_result (*accept_hello)(struct cluster *cluster, struct loom_slice hello,
                                               bool outbound, uint64_t now_ms, uint32_t *ret_peer,
                                               struct error *error);
     void (*peer_address)(struct cluster *cluster, uint32_t peer, const char *ip); /* Optional. */
@@ -42,7 +42,7 @@ struct bus_calls {
     void (*link_down)(struct cluster *cluster, uint32_t peer, uint64_t now_ms);
     struct link_out *(*out)(struct cluster *cluster, uint32_t peer);
     int (*frame)(struct cluster *cluster, uint32_t peer, uint8_t kind, uint16_t channel,
-                 struct slice payload, uint64_t now_ms, struct error *error);
+                 struct loom_slice payload, uint64_t now_ms, struct error *error);
     void (*discovered)(struct cluster *cluster, const struct cluster_target *all, size_t n);
     size_t (*targets)(struct cluster *cluster, struct cluster_target *ret, size_t capacity);
     uint64_t (*run_once)(struct cluster *cluster, uint64_t now_ms);
@@ -63,7 +63,7 @@ struct bus_settings {
     const struct bus_calls *calls;
 };
 
-/* The bus thread writes these counters. Any thread may read them with METRIC_READ. */
+/* The bus thread writes these counters. Any thread may read them with LOAD_RELAXED. */
 struct bus_stats {
     /* Numbers of outgoing connection attempts and of accepted connections. */
     uint64_t connect_attempts, accepted;

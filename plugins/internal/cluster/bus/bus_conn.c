@@ -82,9 +82,9 @@ void bus_conn_close(struct bus_conn *conn, const char *why)
     clear_unauthenticated(conn);
     describe_peer(conn, name, sizeof name);
     if (linked) {
-        LOOM_ASSERT(bus->links[conn->peer] == conn);
+        ASSERT(bus->links[conn->peer] == conn);
         bus->links[conn->peer] = NULL;
-        METRIC_SET(bus->stats.n_links, bus->stats.n_links - 1);
+        STORE_RELAXED(bus->stats.n_links, bus->stats.n_links - 1);
         bus->calls->link_down(bus->cluster, conn->peer, bus->now_ms);
         bus->next_refresh_ms = 0;
     }
@@ -105,7 +105,7 @@ void bus_conn_close(struct bus_conn *conn, const char *why)
 
 /* accept_hello() passes the peer's hello to the cluster and, if it is accepted, makes this the
  * peer's connection. A non-zero result means that the connection must be closed. */
-static int accept_hello(struct bus_conn *conn, struct slice hello, struct error *error)
+static int accept_hello(struct bus_conn *conn, struct loom_slice hello, struct error *error)
 {
     struct bus *bus = conn->bus;
     struct bus_conn *older;
@@ -120,7 +120,7 @@ static int accept_hello(struct bus_conn *conn, struct slice hello, struct error 
         return LOOM_E_BUSY;
     case CLUSTER_HELLO_ACCEPTED: break;
     }
-    LOOM_ASSERT(peer < CLUSTER_NODES_MAX);
+    ASSERT(peer < CLUSTER_NODES_MAX);
     older = bus->links[peer];
     if (older != NULL) bus_conn_close(older, NULL);
     clear_unauthenticated(conn);
@@ -128,7 +128,7 @@ static int accept_hello(struct bus_conn *conn, struct slice hello, struct error 
     conn->peer = peer;
     conn->since_ms = conn->last_read_ms = bus->now_ms;
     bus->links[peer] = conn;
-    METRIC_SET(bus->stats.n_links, bus->stats.n_links + 1);
+    STORE_RELAXED(bus->stats.n_links, bus->stats.n_links + 1);
     if (bus->calls->peer_address != NULL) bus->calls->peer_address(bus->cluster, peer, conn->at);
     bus->calls->link_up(bus->cluster, peer, bus->now_ms);
     bus->next_refresh_ms = 0;
@@ -152,23 +152,23 @@ static int refuse_unauthenticated(struct bus_conn *conn, const struct error *err
 /* validate_hello() checks and stores the hello of an incoming connection. The connection stays
  * unauthenticated until the peer has proven that it has cluster.secret, and only then is the hello
  * passed to the cluster. A non-zero result means that the connection must be closed. */
-static int validate_hello(struct bus_conn *conn, struct slice hello, struct error *error)
+static int validate_hello(struct bus_conn *conn, struct loom_slice hello, struct error *error)
 {
     if (cluster_validate_hello(conn->bus->cluster, hello, error) != 0)
         return refuse_unauthenticated(conn, error);
-    conn->hello = mem_alloc(MEM_CONN, hello.bytes);
+    conn->hello = mem_alloc(MEM_CONN, hello.len);
     if (conn->hello == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot store the hello message: out of memory");
-    memcpy(conn->hello, hello.at, hello.bytes);
-    conn->hello_bytes = hello.bytes;
+    memcpy(conn->hello, hello.data, hello.len);
+    conn->hello_bytes = hello.len;
     return 0;
 }
 
 /* validate_proof() checks the frame that follows the stored hello, which must prove the secret. */
-static int validate_proof(struct bus_conn *conn, uint8_t kind, struct slice payload,
+static int validate_proof(struct bus_conn *conn, uint8_t kind, struct loom_slice payload,
                           struct error *error)
 {
-    struct slice hello = slice_of(conn->hello, conn->hello_bytes);
+    struct loom_slice hello = slice_of(conn->hello, conn->hello_bytes);
     int rc =
         cluster_validate_proof(conn->bus->cluster, hello, conn->nonce, kind, payload, error) == 0
             ? accept_hello(conn, hello, error)
@@ -179,7 +179,7 @@ static int validate_proof(struct bus_conn *conn, uint8_t kind, struct slice payl
     return rc;
 }
 
-static int on_message(void *arg, uint8_t kind, uint16_t channel, struct slice payload,
+static int on_message(void *arg, uint8_t kind, uint16_t channel, struct loom_slice payload,
                       struct error *error)
 {
     struct bus_conn *conn = arg;
@@ -203,15 +203,15 @@ static int on_message(void *arg, uint8_t kind, uint16_t channel, struct slice pa
 
 /* feed() parses received plaintext. During the handshake it passes one byte at a time, because the
  * size limit changes after the hello. This is cheap, because a hello is short. */
-static int feed(struct bus_conn *conn, struct slice bytes, struct error *error)
+static int feed(struct bus_conn *conn, struct loom_slice bytes, struct error *error)
 {
     int rc = 0;
 
-    while (rc == 0 && bytes.bytes > 0 && conn->state == BUS_HANDSHAKE) {
-        rc = link_feed(conn->in, slice_of(bytes.at, 1), BUS_HELLO_BYTES, on_message, conn, error);
-        bytes = slice_of(bytes.at + 1, bytes.bytes - 1);
+    while (rc == 0 && bytes.len > 0 && conn->state == BUS_HANDSHAKE) {
+        rc = link_feed(conn->in, slice_of(bytes.data, 1), BUS_HELLO_BYTES, on_message, conn, error);
+        bytes = slice_of(bytes.data + 1, bytes.len - 1);
     }
-    if (rc != 0 || bytes.bytes == 0) return rc;
+    if (rc != 0 || bytes.len == 0) return rc;
     return link_feed(conn->in, bytes, LINK_MESSAGE_MAX, on_message, conn, error);
 }
 
@@ -228,7 +228,7 @@ static void on_alloc(uv_handle_t *handle, size_t wanted, uv_buf_t *ret)
 static void send_hello(struct bus_conn *conn);
 static void flush_tls(struct bus_conn *conn);
 
-static int feed_tls(struct bus_conn *conn, struct slice bytes, struct error *error)
+static int feed_tls(struct bus_conn *conn, struct loom_slice bytes, struct error *error)
 {
     char text[TLS_RECORD_BYTES];
     ssize_t n = TLS_MORE;
@@ -246,7 +246,7 @@ static int feed_tls(struct bus_conn *conn, struct slice bytes, struct error *err
                  : rc;
 }
 
-static int take_bytes(struct bus_conn *conn, struct slice bytes, struct error *error)
+static int take_bytes(struct bus_conn *conn, struct loom_slice bytes, struct error *error)
 {
     if (conn->tls == NULL && !conn->hello_sent) {
         if (bus_tls_open(conn, bytes, error) != 0) return error->code;
@@ -346,18 +346,18 @@ static bool put_frames(struct bus_conn *conn, struct bus_write *write, size_t n)
 {
     if (conn->tls == NULL) return put(conn, write, n);
     bool ok = n == 0 || tls_of(conn)->write(conn->tls, write->at, n);
-    struct slice encrypted = tls_of(conn)->output(conn->tls);
+    struct loom_slice encrypted = tls_of(conn)->output(conn->tls);
 
-    if (!ok || encrypted.bytes > sizeof write->at) return write_failed(conn, write, UV_EPROTO);
-    memcpy(write->at, encrypted.at, encrypted.bytes);
-    tls_of(conn)->sent(conn->tls, encrypted.bytes);
-    return put(conn, write, encrypted.bytes);
+    if (!ok || encrypted.len > sizeof write->at) return write_failed(conn, write, UV_EPROTO);
+    memcpy(write->at, encrypted.data, encrypted.len);
+    tls_of(conn)->sent(conn->tls, encrypted.len);
+    return put(conn, write, encrypted.len);
 }
 
 /* flush_tls() sends the output that TLS has generated by itself, such as handshake messages. */
 static void flush_tls(struct bus_conn *conn)
 {
-    if (tls_of(conn)->output(conn->tls).bytes == 0 || conn->n_writes >= BUS_WRITES_MAX) return;
+    if (tls_of(conn)->output(conn->tls).len == 0 || conn->n_writes >= BUS_WRITES_MAX) return;
     struct bus_write *write = write_get(conn->bus);
 
     if (write != NULL) put_frames(conn, write, 0);
@@ -423,7 +423,7 @@ static void send_hello(struct bus_conn *conn)
         return;
     }
     random_entropy(conn->nonce, sizeof conn->nonce);
-    struct slice part =
+    struct loom_slice part =
         slice_of(hello, bus->calls->hello(bus->cluster, conn->nonce, hello, sizeof hello));
 
     link_out_open(bus->hello_queue);
@@ -447,8 +447,8 @@ void bus_conn_start_handshake(struct bus_conn *conn)
     /* The connecting side sends first, so that the accepting side can detect TLS from the first
      * bytes. */
     if (conn->dial == NULL && bus_tls_mode(conn->bus) != TLS_OFF) return;
-    if (conn->dial != NULL) rc = bus_tls_open(conn, (struct slice){0}, &error);
-    if (rc == 0 && conn->tls != NULL) rc = feed_tls(conn, (struct slice){0}, &error);
+    if (conn->dial != NULL) rc = bus_tls_open(conn, (struct loom_slice){0}, &error);
+    if (rc == 0 && conn->tls != NULL) rc = feed_tls(conn, (struct loom_slice){0}, &error);
     if (rc != 0) bus_conn_close(conn, error.text);
     else if (conn->tls == NULL) send_hello(conn);
 }

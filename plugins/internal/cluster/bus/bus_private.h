@@ -179,12 +179,12 @@ enum tls_mode bus_tls_mode(const struct bus *bus);
 /* bus_tls_open() creates a TLS session if the connection uses TLS. For an incoming connection,
  * `first` holds the first bytes received. A non-zero result of this or the next two functions means
  * that the connection must be closed. */
-int bus_tls_open(struct bus_conn *conn, struct slice first, struct error *error);
+int bus_tls_open(struct bus_conn *conn, struct loom_slice first, struct error *error);
 /* bus_tls_handshake() advances the TLS handshake as far as the received data allows. */
 int bus_tls_handshake(struct bus_conn *conn, struct error *error);
 /* bus_tls_authorize() checks that the hello names an authorized node and that the certificate
  * belongs to that node. */
-int bus_tls_authorize(struct bus_conn *conn, struct slice hello, struct error *error);
+int bus_tls_authorize(struct bus_conn *conn, struct loom_slice hello, struct error *error);
 /* bus_tls_review() closes the connections that the current settings or the revocation list no
  * longer allow. */
 void bus_tls_review(struct bus *bus);

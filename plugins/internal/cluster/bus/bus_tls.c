@@ -47,7 +47,7 @@ static int check_budget(struct bus_conn *conn, struct error *error)
     return refuse_peer(conn, "too many concurrent handshakes", error);
 }
 
-int bus_tls_open(struct bus_conn *conn, struct slice first, struct error *error)
+int bus_tls_open(struct bus_conn *conn, struct loom_slice first, struct error *error)
 {
     enum tls_mode mode = bus_tls_mode(conn->bus);
     bool dials = conn->dial != NULL;
@@ -123,7 +123,7 @@ static bool is_a_peer_name(struct bus_conn *conn, const char *name)
     return false;
 }
 
-int bus_tls_authorize(struct bus_conn *conn, struct slice hello, struct error *error)
+int bus_tls_authorize(struct bus_conn *conn, struct loom_slice hello, struct error *error)
 {
     struct bus *bus = conn->bus;
     char name[CLUSTER_NAME_BYTES], shown[CLUSTER_NAME_BYTES], why[400];

@@ -64,7 +64,7 @@ void cache_mode_close(struct cache_mode *cache)
     cluster_close(cache->cluster);
     replica_close(cache->replica);
     for (uint32_t i = 0; i < REPLICA_QUEUES_MAX; i++) mem_free(MEM_OTHER, cache->queues[i]);
-    loom_blob_drop(cache->metadata.encoded);
+    blob_drop(cache->metadata.encoded);
     pthread_mutex_destroy(&cache->metadata.lock);
     pthread_mutex_destroy(&cache->lock);
     mem_free(MEM_OTHER, cache->leases);
@@ -79,7 +79,7 @@ void cache_start(struct cluster *c, struct submit_queue *unused, uint64_t now_ms
 
     (void)unused;
     cache->started_ms = cache->ran_ms = cache->majority_ms = now_ms;
-    METRIC_SET(c->now_ms, now_ms);
+    STORE_RELAXED(c->now_ms, now_ms);
     __atomic_store_n(&c->started, true, __ATOMIC_RELEASE);
     cluster_wake(c);
 }
@@ -120,22 +120,22 @@ static void run_cache_timers(struct cache_mode *cache, uint64_t now_ms)
 static bool any_queue_retries(const struct cache_mode *cache)
 {
     for (uint32_t i = 0; i < cache->replica->n_queues; i++)
-        if (METRIC_READ(cache->queues[i]->needs_retry)) return true;
+        if (LOAD_RELAXED(cache->queues[i]->needs_retry)) return true;
     return false;
 }
 
 uint64_t cache_run_once(struct cluster *c, uint64_t now_ms)
 {
     struct cache_mode *cache = cache_of(c);
-    uint64_t version = METRIC_READ(cache->metadata.version);
+    uint64_t version = LOAD_RELAXED(cache->metadata.version);
 
-    METRIC_SET(c->now_ms, now_ms);
+    STORE_RELAXED(c->now_ms, now_ms);
     if (version != cache->announced_metadata) cache_announce_soon(cache);
     cache->announced_metadata = version;
     if (now_ms >= cache->next_tick_ms ||
         (now_ms >= cache->next_heartbeat_ms && now_ms > cache->ran_ms))
         run_cache_timers(cache, now_ms);
-    bool retries = any_queue_retries(cache) || METRIC_READ(cache->needs_clearing);
+    bool retries = any_queue_retries(cache) || LOAD_RELAXED(cache->needs_clearing);
     uint64_t next_ms = cache->next_tick_ms;
 
     if (__atomic_exchange_n(&c->fenced, false, __ATOMIC_SEQ_CST) ||
@@ -165,28 +165,28 @@ uint32_t cache_release_all(struct cluster *c, uint64_t now_ms)
 void cache_link_down(struct cluster *c, uint32_t peer, uint64_t now_ms)
 {
     cluster_link_down(c, peer, now_ms);
-    METRIC_SET(cache_of(c)->nodes[peer].must_reconnect, false);
+    STORE_RELAXED(cache_of(c)->nodes[peer].must_reconnect, false);
     cache_wake_queues(cache_of(c));
 }
 
 /* pass_to_queue() copies a message of commands or replies to the inbox of an I/O thread. */
 static int pass_to_queue(struct cache_queue *q, const struct cache_message *head,
-                         struct slice payload, struct error *error)
+                         struct loom_slice payload, struct error *error)
 {
-    struct cache_message *message = mem_alloc(MEM_BUFFER, sizeof *message + payload.bytes);
+    struct cache_message *message = mem_alloc(MEM_BUFFER, sizeof *message + payload.len);
 
     if (message == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot accept forwarded commands: out of memory");
     *message = *head;
-    message->bytes = payload.bytes;
-    memcpy(message->at, payload.at, payload.bytes);
+    message->bytes = payload.len;
+    memcpy(message->at, payload.data, payload.len);
     pthread_mutex_lock(&q->queue->inbox_lock);
     bool is_open = q->queue->open, is_full = is_open && q->inbox_bytes > INBOX_BYTES_MAX;
 
     if (is_open && !is_full) {
         *q->inbox_end = message;
         q->inbox_end = &message->next;
-        q->inbox_bytes += payload.bytes;
+        q->inbox_bytes += payload.len;
         message = NULL;
     }
     pthread_mutex_unlock(&q->queue->inbox_lock);
@@ -214,7 +214,7 @@ static bool receive_gossip(struct cache_mode *cache, struct peer *peer, struct u
 }
 
 int cache_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t channel,
-                struct slice payload, uint64_t now_ms, struct error *error)
+                struct loom_slice payload, uint64_t now_ms, struct error *error)
 {
     struct cache_mode *cache = cache_of(c);
     struct peer *peer = &c->peers[index];
@@ -228,7 +228,7 @@ int cache_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t channe
     /* The proof of cluster.secret is the only frame that is valid in this state. */
     if (!peer_is_linked(peer))
         return cluster_frame(c, index, kind, channel, payload, now_ms, error);
-    if (METRIC_READ(cache->nodes[index].must_reconnect))
+    if (LOAD_RELAXED(cache->nodes[index].must_reconnect))
         return error_set(error, LOOM_E_IO,
                          "forwarded commands were lost: a message was invalid, or did not fit into "
                          "memory or the send queue");

@@ -31,7 +31,7 @@ bool cache_copy_users(struct cluster *c, struct metadata *to);
 
 void cache_start(struct cluster *c, struct submit_queue *unused, uint64_t now_ms);
 int cache_frame(struct cluster *c, uint32_t peer, uint8_t kind, uint16_t channel,
-                struct slice payload, uint64_t now_ms, struct error *error);
+                struct loom_slice payload, uint64_t now_ms, struct error *error);
 void cache_link_down(struct cluster *c, uint32_t peer, uint64_t now_ms);
 uint64_t cache_run_once(struct cluster *c, uint64_t now_ms);
 /* cache_release_all() gives up all leases, so that other nodes need not wait for them to expire.

@@ -137,7 +137,7 @@ struct cache_group {
 struct cache_metadata {
     pthread_mutex_t lock;
     uint64_t version; /* Written under the lock, and read atomically. */
-    struct loom_blob *encoded;
+    struct blob *encoded;
     /* Scripts wait until the given time for a version that another node has (relaxed atomics). */
     uint64_t awaited_version, awaited_until_ms;
     /* All nodes that are alive have this version, and they are a majority (relaxed atomic). */

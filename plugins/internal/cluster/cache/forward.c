@@ -60,7 +60,7 @@ static void send_batches(struct cache_queue *q, struct peer *peer, struct group_
 {
     const struct cache_metadata *metadata = &q->cache->metadata;
     uint64_t epoch = __atomic_load_n(&peer->epoch, __ATOMIC_ACQUIRE), n_requests = 0;
-    uint64_t own = METRIC_READ(metadata->version), seen = METRIC_READ(metadata->awaited_version);
+    uint64_t own = LOAD_RELAXED(metadata->version), seen = LOAD_RELAXED(metadata->awaited_version);
     uint32_t n = q->cache->n_groups;
     struct group_set added = {{0}};
 
@@ -76,7 +76,8 @@ static void send_batches(struct cache_queue *q, struct peer *peer, struct group_
         group_set_remove(groups, i);
         group_set_add(&added, i);
     }
-    const struct slice parts[] = {{q->out.at, q->out.bytes}, {q->records.at, q->records.bytes}};
+    const struct loom_slice parts[] = {{q->out.at, q->out.bytes},
+                                       {q->records.at, q->records.bytes}};
 
     if (!q->out.failed) le_put(q->out.at + 8, q->out.bytes - 12, 4);
     bool is_sent =
@@ -124,7 +125,7 @@ void cache_finish(struct cache_queue *q, struct request *request, uint64_t versi
 
 void cache_confirm(struct cache_queue *q, uint64_t now_ms)
 {
-    uint64_t version = METRIC_READ(q->cache->metadata.confirmed_version);
+    uint64_t version = LOAD_RELAXED(q->cache->metadata.confirmed_version);
 
     for (struct request **at = &q->unconfirmed; *at != NULL;) {
         if ((*at)->term <= version) request_deliver(q->queue, request_pop(at));
@@ -149,7 +150,7 @@ static bool take_result(struct cache_queue *q, uint32_t peer, uint64_t version, 
 
     for (uint32_t i = 0; i < n; i++) {
         uint64_t took_ns = unpack_u64(u);
-        struct slice reply = unpack_slice(u, unpack_u32(u));
+        struct loom_slice reply = unpack_slice(u, unpack_u32(u));
 
         if (u->bad || (is_awaited && s->sent.first == NULL)) return false;
         if (!is_awaited) continue;
@@ -157,7 +158,7 @@ static bool take_result(struct cache_queue *q, uint32_t peer, uint64_t version, 
 
         request->took_ns = took_ns;
         pending_reply_begin(&q->queue->reply, request->proto);
-        reply_raw(&q->queue->reply, reply.at, reply.bytes);
+        reply_raw(&q->queue->reply, reply.data, reply.len);
         cache_finish(q, request, version);
     }
     if (is_awaited && n == 0) s->retry_ms = clock_boot_ms() + CACHE_RETRY_MS;
@@ -172,7 +173,7 @@ void cache_take_replies(struct cache_queue *q, const struct cache_message *messa
 
     cache_await_metadata(q->cache, version);
     while (!u.bad && unpack_left(&u) > 0) u.bad = !take_result(q, message->peer, version, &u);
-    if (u.bad) METRIC_SET(q->cache->nodes[message->peer].must_reconnect, true);
+    if (u.bad) STORE_RELAXED(q->cache->nodes[message->peer].must_reconnect, true);
 }
 
 /* ---- lost connections ------------------------------------------------------------------------ */
@@ -219,7 +220,7 @@ void cache_recall(struct cache_queue *q)
     for (uint32_t i = group_set_next(&q->sent, 0); i < n; i = group_set_next(&q->sent, i + 1)) {
         const struct peer *peer = &q->cache->cluster->peers[q->streams[i].peer];
 
-        if (!peer_is_linked(peer) || METRIC_READ(peer->epoch) != q->streams[i].epoch)
+        if (!peer_is_linked(peer) || LOAD_RELAXED(peer->epoch) != q->streams[i].epoch)
             recall_batch(q, i);
     }
 }

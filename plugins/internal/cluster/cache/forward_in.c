@@ -26,7 +26,7 @@ struct intake {
  * ret->command NULL if this node lacks the command, and returns false for invalid input. */
 static bool read_request(struct intake *t, struct request *ret)
 {
-    static const struct slice exec[] = {{"exec", 4}};
+    static const struct loom_slice exec[] = {{"exec", 4}};
     struct submit_queue *queue = t->q->queue;
     uint8_t flags = unpack_u8(&t->batches);
     struct record record = {0};
@@ -40,7 +40,7 @@ static bool read_request(struct intake *t, struct request *ret)
                             .is_monitored = flags & CACHE_MONITORED,
                             .repeated = flags & CACHE_REPEATED};
     if (t->batches.bad || record_read(&t->records, &record, &t->error) != 1) return false;
-    if (record.permissions.bytes != 0 &&
+    if (record.permissions.len != 0 &&
         permissions_parse(record.permissions, &ret->permissions) != 0)
         return false;
     if (record.kind == RECORD_COMMAND && record.db < STORE_DBS) {
@@ -50,7 +50,7 @@ static bool read_request(struct intake *t, struct request *ret)
             ret->command = command;
         ret->db = record.db;
         ret->argc = record.argc;
-        ret->argv = (struct slice *)(uintptr_t)record.argv;
+        ret->argv = (struct loom_slice *)(uintptr_t)record.argv;
         return true;
     }
     if (record.kind != RECORD_EXEC) return false;
@@ -59,7 +59,7 @@ static bool read_request(struct intake *t, struct request *ret)
 
     if (rc == 0) ret->command = command_find(exec[0]);
     ret->argc = 1;
-    ret->argv = (struct slice *)(uintptr_t)exec;
+    ret->argv = (struct loom_slice *)(uintptr_t)exec;
     return rc == 0 || rc == LOOM_E_UNSUPPORTED;
 }
 
@@ -84,7 +84,7 @@ static struct batch_head read_batch_head(struct unpack *u)
 
 /* start_fetches() starts to read the values of a whole message from the storage backend, so that
  * the reads overlap. It returns false if all values are known to be in memory. */
-static bool start_fetches(struct cache_queue *q, struct unpack batches, struct slice records)
+static bool start_fetches(struct cache_queue *q, struct unpack batches, struct loom_slice records)
 {
     struct store *store = q->queue->replica->store;
     struct intake t = {.q = q, .batches = batches};
@@ -180,15 +180,16 @@ static bool serve_batch(struct intake *t, uint64_t now_ms)
 /* The sender of a batch waits until it gets the result or loses the connection. */
 static void drop_connection(struct cache_queue *q, uint32_t peer)
 {
-    METRIC_SET(q->cache->nodes[peer].must_reconnect, true);
+    STORE_RELAXED(q->cache->nodes[peer].must_reconnect, true);
 }
 
-static void send_results(struct cache_queue *q, const struct cache_message *to, struct slice bytes)
+static void send_results(struct cache_queue *q, const struct cache_message *to,
+                         struct loom_slice bytes)
 {
     struct peer *peer = &q->cache->cluster->peers[to->peer];
     uint16_t channel = (uint16_t)(to->channel - LINK_CHANNEL_FORWARD + LINK_CHANNEL_REPLY);
 
-    if (METRIC_READ(peer->epoch) != to->epoch || !peer_is_linked(peer)) return;
+    if (LOAD_RELAXED(peer->epoch) != to->epoch || !peer_is_linked(peer)) return;
     if (!peer_send(peer, LINK_REPLY, channel, &bytes, 1)) drop_connection(q, to->peer);
     cluster_wake(q->cache->cluster);
 }
@@ -231,14 +232,14 @@ void cache_serve(struct cache_queue *q, const struct cache_message *message)
 {
     const struct peer *peer = &q->cache->cluster->peers[message->peer];
     struct unpack u = unpack_of(slice_of(message->at, message->bytes));
-    struct intake t = {.q = q, .peer_id = METRIC_READ(peer->id)};
+    struct intake t = {.q = q, .peer_id = LOAD_RELAXED(peer->id)};
     uint64_t now_ms = clock_boot_ms();
 
     /* The sender has given these commands up, and its clients may have sent newer writes. */
-    if (METRIC_READ(peer->epoch) != message->epoch || !peer_is_linked(peer)) return;
+    if (LOAD_RELAXED(peer->epoch) != message->epoch || !peer_is_linked(peer)) return;
     cache_await_metadata(q->cache, unpack_u64(&u));
     t.batches = unpack_of(unpack_slice(&u, unpack_u32(&u)));
-    const struct slice records = unpack_rest(&u);
+    const struct loom_slice records = unpack_rest(&u);
 
     t.awaits_values =
         store_has_tier(q->queue->replica->store) && start_fetches(q, t.batches, records);
@@ -252,7 +253,7 @@ void cache_serve(struct cache_queue *q, const struct cache_message *message)
     if (u.bad || q->out.failed) {
         drop_connection(q, message->peer);
     } else {
-        le_put(q->out.at, METRIC_READ(q->cache->metadata.version), 8);
+        le_put(q->out.at, LOAD_RELAXED(q->cache->metadata.version), 8);
         if (wait_id != 0) hold_results(q, message, wait_id);
         else send_results(q, message, slice_of(q->out.at, q->out.bytes));
     }

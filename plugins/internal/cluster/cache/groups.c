@@ -19,7 +19,7 @@ static void update_usable(struct cache_mode *cache, uint32_t index)
 
     __atomic_store_n(&cache->usable_until_ms[index], is_current ? group->until_ms : 0,
                      __ATOMIC_SEQ_CST);
-    if (!is_current) METRIC_SET(cache->needs_clearing, true);
+    if (!is_current) STORE_RELAXED(cache->needs_clearing, true);
 }
 
 void cache_publish_lease(struct cache_mode *cache, uint32_t index)
@@ -27,7 +27,7 @@ void cache_publish_lease(struct cache_mode *cache, uint32_t index)
     const struct cache_lease *lease = &cache->leases[index];
 
     /* A node stops using a lease before it stops asking for it. */
-    LOOM_ASSERT(lease->is_wanted || (lease->until_ms == 0 && lease->generation == 0));
+    ASSERT(lease->is_wanted || (lease->until_ms == 0 && lease->generation == 0));
     cache_set_route(cache, index, CACHE_SELF, lease->generation);
     if (index == cache->n_groups) return;
     pthread_mutex_lock(&cache->lock);
@@ -47,16 +47,16 @@ static void clear_group(struct cache_mode *cache, uint32_t index, uint64_t unix_
     partition_clear(p, -1);
     /* The group may have missed a SCRIPT FLUSH. */
     metadata_clear_scripts(p->metadata);
-    METRIC_SET(cache->metadata.installed[index], UINT64_MAX);
+    STORE_RELAXED(cache->metadata.installed[index], UINT64_MAX);
     versions_restart(versions_of(p->watch_table), term >> (64 - VERSIONS_TERM_BITS) | 1);
     partition_unlock(p);
 }
 
 void cache_clear_groups(struct cache_mode *cache, uint64_t unix_ms)
 {
-    if (!METRIC_READ(cache->needs_clearing)) return;
+    if (!LOAD_RELAXED(cache->needs_clearing)) return;
     pthread_mutex_lock(&cache->lock);
-    METRIC_SET(cache->needs_clearing, false);
+    STORE_RELAXED(cache->needs_clearing, false);
     for (uint32_t i = 0; i < cache->n_groups; i++) {
         struct cache_group *group = &cache->groups[i];
         uint64_t generation = group->generation;
@@ -67,7 +67,7 @@ void cache_clear_groups(struct cache_mode *cache, uint64_t unix_ms)
         clear_group(cache, i, unix_ms);
         pthread_mutex_lock(&cache->lock);
         /* No command may begin before the keys of the previous generation are gone. */
-        LOOM_ASSERT(METRIC_READ(cache->usable_until_ms[i]) == 0);
+        ASSERT(LOAD_RELAXED(cache->usable_until_ms[i]) == 0);
         group->is_clearing = false;
         group->stored_generation = generation;
         update_usable(cache, i);

@@ -119,9 +119,9 @@ static void record_sender(struct cache_mode *cache, const struct peer *peer,
     node->id = peer->id;
     node->process = h->process;
     node->flags = h->flags;
-    METRIC_SET(cache->cluster->peers[peer->index].stopping, (h->flags & CACHE_STOPPING) != 0);
+    STORE_RELAXED(cache->cluster->peers[peer->index].stopping, (h->flags & CACHE_STOPPING) != 0);
     node->is_voter = member != NULL && member->is_voter;
-    METRIC_SET(node->received_ms, now_ms);
+    STORE_RELAXED(node->received_ms, now_ms);
     for (uint32_t i = 0; i <= cache->n_groups; i++)
         cache_set_route(cache, i, peer->index, h->generations[i]);
 }
@@ -148,7 +148,7 @@ bool cache_receive_heartbeat(struct cache_mode *cache, struct peer *peer, struct
     if (cache_version_is_newer(h.version, cache->table.version))
         request_newer(peer, CACHE_GET_TABLE, &cache->next_table_request_ms, now_ms,
                       TABLE_REQUEST_MS);
-    if (h.metadata_version > METRIC_READ(cache->metadata.version)) {
+    if (h.metadata_version > LOAD_RELAXED(cache->metadata.version)) {
         cache_await_metadata(cache, h.metadata_version);
         request_newer(peer, CACHE_GET_METADATA, &cache->next_metadata_request_ms, now_ms,
                       METADATA_REQUEST_MS);

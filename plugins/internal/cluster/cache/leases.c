@@ -40,7 +40,7 @@ void cache_grant(struct cache_mode *cache, const struct cache_heartbeat *h, uint
         if (h->sequence > grant->sequence) grant->sequence = h->sequence;
         grant->until_ms = now_ms + cache_grant_ms(cache);
         if (i == cache->n_groups) cache->granted_term = h->term;
-        LOOM_ASSERT(grant->process == h->process && grant->sequence >= h->sequence);
+        ASSERT(grant->process == h->process && grant->sequence >= h->sequence);
         ret->series[i] = grant->series;
     }
     ret->term = cache->granted_term;
@@ -78,7 +78,7 @@ static void begin_lease(struct cache_mode *cache, uint32_t group, uint64_t until
 {
     struct cache_lease *lease = &cache->leases[group];
 
-    LOOM_ASSERT(lease->is_wanted && lease->until_ms < until_ms);
+    ASSERT(lease->is_wanted && lease->until_ms < until_ms);
     if (group == cache->n_groups) {
         lease->generation = cache->term;
     } else if (lease->generation != 0 && may_resume(cache, lease, until_ms)) {

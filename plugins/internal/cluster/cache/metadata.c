@@ -27,7 +27,8 @@ bool cache_may_change_metadata(const struct command *command)
            ((command->flags & COMMAND_WRITE) && strncmp(command->name, "script|", 7) == 0);
 }
 
-static const struct metadata_item *library_with_code(const struct metadata *m, struct slice code)
+static const struct metadata_item *library_with_code(const struct metadata *m,
+                                                     struct loom_slice code)
 {
     for (const struct metadata_item *at = m->queues[METADATA_LIBRARY].oldest; at != NULL;
          at = at->newer)
@@ -48,7 +49,7 @@ bool cache_answer_repeated(struct submit_queue *queue, const struct request *req
     else if (strcmp(request->command->name, "function|delete") == 0)
         is_deleted = metadata_find(p->metadata, METADATA_LIBRARY, request->argv[2]) == NULL;
     pending_reply_begin(&queue->reply, request->proto);
-    if (library != NULL) reply_bulk(&queue->reply, library->name.at, library->name.bytes);
+    if (library != NULL) reply_bulk(&queue->reply, library->name.data, library->name.len);
     if (is_deleted) reply_ok(&queue->reply);
     partition_unlock(p);
     return library != NULL || is_deleted;
@@ -61,12 +62,12 @@ void cache_await_metadata(struct cache_mode *cache, uint64_t version)
 {
     struct cache_metadata *all = &cache->metadata;
 
-    if (version <= METRIC_READ(all->version) || version <= METRIC_READ(all->awaited_version))
+    if (version <= LOAD_RELAXED(all->version) || version <= LOAD_RELAXED(all->awaited_version))
         return;
     pthread_mutex_lock(&all->lock);
     if (version > all->awaited_version) {
-        METRIC_SET(all->awaited_until_ms, clock_boot_ms() + cache->lease_ms);
-        METRIC_SET(all->awaited_version, version);
+        STORE_RELAXED(all->awaited_until_ms, clock_boot_ms() + cache->lease_ms);
+        STORE_RELAXED(all->awaited_version, version);
     }
     pthread_mutex_unlock(&all->lock);
 }
@@ -74,7 +75,7 @@ void cache_await_metadata(struct cache_mode *cache, uint64_t version)
 void cache_compare_metadata(struct cache_mode *cache, uint64_t now_ms)
 {
     struct cache_metadata *all = &cache->metadata;
-    uint64_t own = METRIC_READ(all->version), oldest = own, newest = own;
+    uint64_t own = LOAD_RELAXED(all->version), oldest = own, newest = own;
 
     if (!(cache->nodes[CACHE_SELF].flags & CACHE_ELIGIBLE)) {
         all->needed_version = UINT64_MAX;
@@ -87,7 +88,7 @@ void cache_compare_metadata(struct cache_mode *cache, uint64_t now_ms)
         if (version < oldest) oldest = version;
         if (version > newest) newest = version;
     }
-    METRIC_SET(all->confirmed_version, oldest);
+    STORE_RELAXED(all->confirmed_version, oldest);
     /* Later versions do not raise the need, or frequent changes would keep this node outdated. */
     if (newest < all->needed_version) all->needed_version = newest;
     if (own < all->needed_version) return;
@@ -95,12 +96,12 @@ void cache_compare_metadata(struct cache_mode *cache, uint64_t now_ms)
     __atomic_store_n(&all->current_until_ms, now_ms + cache->lease_ms / 2, __ATOMIC_RELEASE);
 }
 
-static struct loom_blob *hold_encoded(struct cache_metadata *all, uint64_t *ret_version)
+static struct blob *hold_encoded(struct cache_metadata *all, uint64_t *ret_version)
 {
     pthread_mutex_lock(&all->lock);
-    struct loom_blob *encoded = all->encoded;
+    struct blob *encoded = all->encoded;
 
-    if (encoded != NULL) loom_blob_hold(encoded);
+    if (encoded != NULL) blob_hold(encoded);
     *ret_version = all->version;
     pthread_mutex_unlock(&all->lock);
     return encoded;
@@ -108,16 +109,16 @@ static struct loom_blob *hold_encoded(struct cache_metadata *all, uint64_t *ret_
 
 /* ---- installing ------------------------------------------------------------------------------ */
 
-static uint8_t kind_of_section(struct slice section) { return (uint8_t)section.at[1]; }
+static uint8_t kind_of_section(struct loom_slice section) { return (uint8_t)section.data[1]; }
 
 /* add_sections() adds the users, or all other items. It skips a script that is known already. */
-static int add_sections(struct metadata *to, struct loom_blob *encoded, bool adds_users)
+static int add_sections(struct metadata *to, struct blob *encoded, bool adds_users)
 {
     if (encoded == NULL) return 0;
-    struct unpack u = unpack_of(slice_of(loom_blob_at(encoded), encoded->bytes));
+    struct unpack u = unpack_of(slice_of(blob_data(encoded), encoded->bytes));
 
     while (unpack_left(&u) > 0) {
-        struct slice section = unpack_slice(&u, unpack_u32(&u));
+        struct loom_slice section = unpack_slice(&u, unpack_u32(&u));
 
         if ((kind_of_section(section) == METADATA_USERS) != adds_users) continue;
         if (adds_users) metadata_apply(to, section, false);
@@ -130,24 +131,24 @@ bool cache_install_metadata(struct cache_mode *cache, uint32_t group, uint64_t u
 {
     struct cache_metadata *all = &cache->metadata;
     struct partition *p = store_partition(cache->replica->store, group);
-    uint64_t version = METRIC_READ(all->version);
+    uint64_t version = LOAD_RELAXED(all->version);
     int rc = 0;
 
-    if (version < METRIC_READ(all->awaited_version) &&
-        clock_boot_ms() < METRIC_READ(all->awaited_until_ms))
+    if (version < LOAD_RELAXED(all->awaited_version) &&
+        clock_boot_ms() < LOAD_RELAXED(all->awaited_until_ms))
         return false;
-    if (version == METRIC_READ(all->installed[group])) return true;
+    if (version == LOAD_RELAXED(all->installed[group])) return true;
     partition_lock(p, unix_ms);
-    struct loom_blob *encoded = hold_encoded(all, &version);
+    struct blob *encoded = hold_encoded(all, &version);
 
     if (version != all->installed[group]) {
         metadata_clear_libraries(p->metadata);
         rc = add_sections(p->metadata, encoded, false);
         if (rc == 0 && group == 0) rc = add_sections(p->metadata, encoded, true);
     }
-    if (rc == 0) METRIC_SET(all->installed[group], version);
+    if (rc == 0) STORE_RELAXED(all->installed[group], version);
     partition_unlock(p);
-    loom_blob_drop(encoded);
+    blob_drop(encoded);
     return rc == 0;
 }
 
@@ -157,10 +158,10 @@ bool cache_copy_users(struct cluster *c, struct metadata *to)
     uint64_t version;
 
     if (clock_boot_ms() >= __atomic_load_n(&all->current_until_ms, __ATOMIC_ACQUIRE)) return false;
-    struct loom_blob *encoded = hold_encoded(all, &version);
+    struct blob *encoded = hold_encoded(all, &version);
     int rc = add_sections(to, encoded, true);
 
-    loom_blob_drop(encoded);
+    blob_drop(encoded);
     return rc == 0;
 }
 
@@ -180,13 +181,13 @@ static size_t first_shared(const struct metadata_copy *copy)
 
     for (; i > 0 && is_shared_kind(copy->items[i - 1]->kind); i--) {
         if (copy->items[i - 1]->kind != METADATA_LOAD) continue;
-        script_bytes += METADATA_ITEM_BYTES + copy->items[i - 1]->body.bytes;
+        script_bytes += METADATA_ITEM_BYTES + copy->items[i - 1]->body.len;
         if (script_bytes > SCRIPTS_BYTES_MAX) break;
     }
     return i;
 }
 
-static struct loom_blob *encode_shared(const struct metadata *metadata)
+static struct blob *encode_shared(const struct metadata *metadata)
 {
     struct metadata_copy copy;
     size_t bytes = 0;
@@ -194,16 +195,15 @@ static struct loom_blob *encode_shared(const struct metadata *metadata)
     if (metadata_copy(metadata, &copy) != 0) return NULL;
     size_t first = first_shared(&copy);
 
-    for (size_t i = first; i < copy.n_items; i++)
-        bytes += 4 + metadata_copy_section(&copy, i).bytes;
-    struct loom_blob *encoded = blob_new(bytes);
-    struct pack p = pack_into(encoded != NULL ? loom_blob_at(encoded) : NULL, encoded ? bytes : 0);
+    for (size_t i = first; i < copy.n_items; i++) bytes += 4 + metadata_copy_section(&copy, i).len;
+    struct blob *encoded = blob_new(bytes);
+    struct pack p = pack_into(encoded != NULL ? blob_data(encoded) : NULL, encoded ? bytes : 0);
 
     for (size_t i = first; encoded != NULL && i < copy.n_items; i++) {
-        struct slice section = metadata_copy_section(&copy, i);
+        struct loom_slice section = metadata_copy_section(&copy, i);
 
-        pack_u32(&p, (uint32_t)section.bytes);
-        pack_bytes(&p, section.at, section.bytes);
+        pack_u32(&p, (uint32_t)section.len);
+        pack_bytes(&p, section.data, section.len);
     }
     metadata_copy_drop(&copy);
     return encoded;
@@ -226,17 +226,17 @@ int cache_publish_metadata(struct cache_mode *cache, uint64_t unix_ms)
     struct partition *p = store_partition(cache->replica->store, 0);
 
     partition_lock(p, unix_ms);
-    struct loom_blob *encoded = encode_shared(p->metadata);
+    struct blob *encoded = encode_shared(p->metadata);
 
     pthread_mutex_lock(&all->lock);
     if (encoded != NULL) {
-        loom_blob_drop(all->encoded);
+        blob_drop(all->encoded);
         all->encoded = encoded;
         /* The time lets this version replace one that was lost together with its node. */
-        METRIC_SET(all->version, unix_ms > all->version ? unix_ms : all->version + 1);
+        STORE_RELAXED(all->version, unix_ms > all->version ? unix_ms : all->version + 1);
     }
     /* Without memory, the next script takes the change back. */
-    METRIC_SET(all->installed[0], encoded != NULL ? all->version : UINT64_MAX);
+    STORE_RELAXED(all->installed[0], encoded != NULL ? all->version : UINT64_MAX);
     pthread_mutex_unlock(&all->lock);
     partition_unlock(p);
     cluster_wake(cache->cluster);
@@ -249,44 +249,44 @@ void cache_send_metadata(struct cache_mode *cache, struct peer *peer)
 {
     char head[9] = {CACHE_METADATA};
     uint64_t version;
-    struct loom_blob *encoded = hold_encoded(&cache->metadata, &version);
+    struct blob *encoded = hold_encoded(&cache->metadata, &version);
 
     if (encoded == NULL) return;
-    const struct slice parts[] = {slice_of(head, sizeof head),
-                                  slice_of(loom_blob_at(encoded), encoded->bytes)};
+    const struct loom_slice parts[] = {slice_of(head, sizeof head),
+                                       slice_of(blob_data(encoded), encoded->bytes)};
 
     le_put(head + 1, version, 8);
     /* On this channel, a large message does not delay the heartbeats. */
     if (!link_out_full(peer->out)) peer_send(peer, LINK_GOSSIP, LINK_CHANNEL_READS, parts, 2);
-    loom_blob_drop(encoded);
+    blob_drop(encoded);
 }
 
 bool cache_receive_metadata(struct cache_mode *cache, struct unpack *u)
 {
     struct cache_metadata *all = &cache->metadata;
     uint64_t version = unpack_u64(u);
-    struct slice rest = unpack_rest(u);
+    struct loom_slice rest = unpack_rest(u);
 
     while (!u->bad && unpack_left(u) > 0) {
-        struct slice section = unpack_slice(u, unpack_u32(u));
+        struct loom_slice section = unpack_slice(u, unpack_u32(u));
 
-        u->bad |= section.bytes < 2 || !is_shared_kind(kind_of_section(section));
+        u->bad |= section.len < 2 || !is_shared_kind(kind_of_section(section));
     }
     if (u->bad) return false;
-    struct loom_blob *encoded = blob_new(rest.bytes);
+    struct blob *encoded = blob_new(rest.len);
 
     if (encoded == NULL) return true; /* This node asks again. */
-    memcpy(loom_blob_at(encoded), rest.at, rest.bytes);
+    memcpy(blob_data(encoded), rest.data, rest.len);
     pthread_mutex_lock(&all->lock);
     if (version > all->version) {
-        struct loom_blob *old = all->encoded;
+        struct blob *old = all->encoded;
 
         all->encoded = encoded;
         encoded = old;
-        METRIC_SET(all->version, version);
+        STORE_RELAXED(all->version, version);
     }
     pthread_mutex_unlock(&all->lock);
-    loom_blob_drop(encoded);
+    blob_drop(encoded);
     cache->next_metadata_request_ms = cache->next_retry_ms = 0;
     return true;
 }

@@ -29,7 +29,7 @@ static bool may_run_now(const struct cache_mode *cache, const struct call *call,
     return call->session->waiting == SESSION_CLEAR && !call_is_exec(call) &&
            !(flags & (COMMAND_SCRIPT | COMMAND_BLOCKS | COMMAND_ALL_KEYS | COMMAND_OWN_LOCKS)) &&
            !((flags & COMMAND_WRITE) &&
-             METRIC_READ(store_partition(call->store, group)->notifies_changes)) &&
+             LOAD_RELAXED(store_partition(call->store, group)->notifies_changes)) &&
            cache_may_use(cache, group, clock_boot_ms());
 }
 
@@ -139,7 +139,7 @@ static void execute_waiting(struct cache_queue *q, uint32_t group)
     struct request_list *waiting = &q->streams[group].waiting;
 
     while (waiting->first != NULL && cache_execute(q->queue, group, waiting->first))
-        cache_finish(q, request_pop(&waiting->first), METRIC_READ(q->cache->metadata.version));
+        cache_finish(q, request_pop(&waiting->first), LOAD_RELAXED(q->cache->metadata.version));
 }
 
 /* expire_waiting() fails the requests that have waited too long for an owner. */
@@ -194,7 +194,7 @@ static void dispatch(struct cache_queue *q)
     cache_confirm(q, now_ms);
     needs_retry |= q->unconfirmed != NULL;
     if (needs_retry == q->needs_retry) return;
-    METRIC_SET(q->needs_retry, needs_retry);
+    STORE_RELAXED(q->needs_retry, needs_retry);
     if (needs_retry) cluster_wake(q->cache->cluster);
 }
 

@@ -42,8 +42,8 @@ static bool has_expired_keys(struct submit_queue *queue, uint64_t now_ms, uint32
 
     (void)now_ms, (void)budget_us;
     for (uint32_t i = loop->index; i < store_n_partitions(store);
-         i += METRIC_READ(loop->server->n_loops))
-        has_more |= METRIC_READ(store_partition(store, i)->expire_behind);
+         i += LOAD_RELAXED(loop->server->n_loops))
+        has_more |= LOAD_RELAXED(store_partition(store, i)->expire_behind);
     return has_more;
 }
 

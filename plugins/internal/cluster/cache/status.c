@@ -33,7 +33,7 @@ static void amend_view(struct cluster *c, struct cluster_view *view)
     view->quorum = view->ready && n == 0;
     view->epoch = cache->table.version.serial;
     view->n_nodes = cache->table.n_members > 0 ? cache->table.n_members : 1;
-    view->generations = METRIC_READ(cache->n_cleared);
+    view->generations = LOAD_RELAXED(cache->n_cleared);
     if (view->formed) id_text(cache->table.cluster_id, view->id_text);
     if (cache->problem[0] != '\0' || view->quorum)
         snprintf(view->why, sizeof view->why, "%s", cache->problem);
@@ -70,7 +70,7 @@ static void amend_nodes(struct cluster *c, struct cluster_node *nodes, size_t n)
     pthread_mutex_lock(&cache->lock);
     for (struct cluster_node *node = nodes; node < nodes + n; node++) {
         const struct peer *peer = peer_of_id(c, node->id);
-        uint64_t last_ms = peer != NULL ? METRIC_READ(cache->nodes[peer->index].received_ms) : 0;
+        uint64_t last_ms = peer != NULL ? LOAD_RELAXED(cache->nodes[peer->index].received_ms) : 0;
 
         node->n_member = 0;
         for (uint32_t i = 0; i < cache->n_groups; i++)

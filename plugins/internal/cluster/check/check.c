@@ -117,7 +117,7 @@ bool check_is_quarantined(const struct group *group)
 {
     const struct check *check = check_of(group);
 
-    return check != NULL && METRIC_READ(check->state) == CHECK_QUARANTINED;
+    return check != NULL && LOAD_RELAXED(check->state) == CHECK_QUARANTINED;
 }
 
 bool check_awaits_snapshot(const struct group *group)
@@ -186,7 +186,7 @@ void check_split(struct group *parent, struct group *child, bool has_keys)
     }
     to->scrub.began_ms = from->scrub.began_ms;
     if (!has_keys || from->state == CHECK_CONSISTENT) return;
-    METRIC_SET(to->state, from->state);
+    STORE_RELAXED(to->state, from->state);
     to->differs_index = from->differs_index;
     to->scrub.asked = true;
     evidence_add(to, "inherits the state of group %u, from which it was split", parent->index);
@@ -196,12 +196,12 @@ void check_view(struct cluster *c, struct check_view *ret)
 {
     const struct checks *all = c->checks;
 
-    *ret = (struct check_view){.n_compared = METRIC_READ(all->n_compared),
-                               .n_scrubs = METRIC_READ(all->n_scrubs),
-                               .n_divergences = METRIC_READ(all->n_divergences),
-                               .n_reinstalls = METRIC_READ(all->n_reinstalls)};
+    *ret = (struct check_view){.n_compared = LOAD_RELAXED(all->n_compared),
+                               .n_scrubs = LOAD_RELAXED(all->n_scrubs),
+                               .n_divergences = LOAD_RELAXED(all->n_divergences),
+                               .n_reinstalls = LOAD_RELAXED(all->n_reinstalls)};
     DATA_GROUPS_EACH (i, c->replica) {
-        ret->states[i] = (uint8_t)METRIC_READ(all->groups[i].state);
+        ret->states[i] = (uint8_t)LOAD_RELAXED(all->groups[i].state);
         ret->n_quarantined += ret->states[i] == CHECK_QUARANTINED;
         ret->n_disputed += ret->states[i] == CHECK_DISPUTED;
     }

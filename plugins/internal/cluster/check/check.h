@@ -61,7 +61,7 @@ uint64_t checks_poll(struct cluster *c, uint64_t now_ms);
 /* check_report() builds the checksum report that is appended to the gossip for a peer. The result
  * is valid until the next call. check_report_receive() processes a peer's report and keeps no
  * reference to u. If it returns LOOM_E_INVALID, the caller must close the link. */
-struct slice check_report(struct cluster *c, const struct peer *peer, uint64_t now_ms);
+struct loom_slice check_report(struct cluster *c, const struct peer *peer, uint64_t now_ms);
 int check_report_receive(struct cluster *c, const struct peer *peer, struct unpack *u,
                          struct error *error);
 

@@ -92,7 +92,7 @@ void evidence_save(struct checks *all, uint64_t now_ms)
     const struct replica *r = all->c->replica;
     int rc = -ENOMEM;
 
-    if (now_ms < all->save_ms || METRIC_READ(r->disk_stalled) ||
+    if (now_ms < all->save_ms || LOAD_RELAXED(r->disk_stalled) ||
         !__atomic_exchange_n(&all->unsaved, false, __ATOMIC_ACQ_REL))
         return;
     char *text = mem_alloc(MEM_OTHER, FILE_BYTES);
@@ -102,7 +102,7 @@ void evidence_save(struct checks *all, uint64_t now_ms)
     mem_free(MEM_OTHER, text);
     if (rc == 0) return;
     LOG_WARN("check", "cannot write %s/" FILE_NAME ": %s", r->dir, strerror(-rc));
-    METRIC_SET(all->unsaved, true);
+    STORE_RELAXED(all->unsaved, true);
     all->save_ms = now_ms + SAVE_AGAIN_MS;
 }
 

@@ -25,7 +25,7 @@ void quarantine_set_state(struct check *check, enum check_state state, uint64_t 
                                         [CHECK_QUARANTINED] = "quarantined"};
     struct cluster *c = check->all->c;
 
-    METRIC_SET(check->state, state);
+    STORE_RELAXED(check->state, state);
     check->differs_index = index;
     check->source = 0;
     check->forced = false;

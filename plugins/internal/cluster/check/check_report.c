@@ -72,7 +72,7 @@ static void pack_sums(const struct check *check, struct check_voter *to, struct 
     to->sent_scrub_ms = now_ms;
 }
 
-struct slice check_report(struct cluster *c, const struct peer *peer, uint64_t now_ms)
+struct loom_slice check_report(struct cluster *c, const struct peer *peer, uint64_t now_ms)
 {
     struct checks *all = c->checks;
     struct pack p = pack_into(all->report, check_report_bytes_max(all));

@@ -92,7 +92,7 @@ void scrub_begin(struct check *check, uint64_t index)
 {
     struct group *group = check->group;
     struct scrub *scrub = &check->scrub;
-    struct slice payload;
+    struct loom_slice payload;
     struct error error;
 
     if (entry_cache_payload(&group->member->cache, group->replica->log, group->index, index,
@@ -169,8 +169,8 @@ void check_scrub_step(struct group *group)
     stall_lock(&group->lock);
     scrub->work_left -= scrub->work_left < STEP_WORK ? scrub->work_left : STEP_WORK;
     if (done) scrub_end(check, ranges, whole, now_ms);
-    else if (budget > 0) METRIC_SET(scrub->step_ms, now_ms + BACKEND_MS);
-    else METRIC_SET(scrub->step_ms, now_ms + (holds ? 0 : scrub_pause_ms(scrub, now_ms)));
+    else if (budget > 0) STORE_RELAXED(scrub->step_ms, now_ms + BACKEND_MS);
+    else STORE_RELAXED(scrub->step_ms, now_ms + (holds ? 0 : scrub_pause_ms(scrub, now_ms)));
     cluster_wake(check->all->c);
 }
 
@@ -186,7 +186,7 @@ uint64_t scrubs_step(struct checks *all, uint64_t now_ms)
 
         if (step_ms != 0 && step_ms <= now_ms && !stepped) {
             stall_lock(&check->group->lock);
-            METRIC_SET(check->scrub.step_ms, step_ms = 0);
+            STORE_RELAXED(check->scrub.step_ms, step_ms = 0);
             member_add_job(check->group, JOB_SCRUB);
             pthread_mutex_unlock(&check->group->lock);
             stepped = true;

@@ -117,7 +117,7 @@ static void describe_entry(struct group *group, uint64_t index, char ret[DESCRIP
 {
     struct member *m = group->member;
     char commands[DESCRIPTION_BYTES - 60] = "no longer in the log";
-    struct slice payload;
+    struct loom_slice payload;
     struct error error;
 
     if (entry_cache_has(&m->cache, index) &&

@@ -39,7 +39,7 @@ static bool exchanges_sums(const struct check *check, const struct peer *peer)
     for (uint32_t i = 0; m != NULL && i < m->voters.n_others + m->voters.n_learners; i++) {
         if (m->voters.others[i] != peer->id) continue;
         if (i < m->voters.n_others) return check_takes_part(check);
-        return m->voters.self && METRIC_READ(peer->is_reader);
+        return m->voters.self && LOAD_RELAXED(peer->is_reader);
     }
     return false;
 }

@@ -57,8 +57,8 @@ static struct partition_digest *digest_in(const struct partition *p)
  * that the blob is not modified in place. */
 struct digest_value {
     struct digest_value *next;
-    struct loom_blob *blob;
-    struct slice rest; /* The bytes that remain to be hashed. */
+    struct blob *blob;
+    struct loom_slice rest; /* The bytes that remain to be hashed. */
     const struct object *object;
     uint64_t cursor; /* Encoding position, if the value is an object. */
     bool done;
@@ -75,15 +75,15 @@ static uint64_t weight_of(const loom_entry *e)
  * adds the entry to its range. */
 static int64_t hash_chunk(struct digest_value *v)
 {
-    size_t bytes = v->rest.bytes < DIGEST_CHUNK_BYTES ? v->rest.bytes : DIGEST_CHUNK_BYTES;
+    size_t bytes = v->rest.len < DIGEST_CHUNK_BYTES ? v->rest.len : DIGEST_CHUNK_BYTES;
 
     if (v->object != NULL) {
         bytes = ENCODE_WORK * object_hash_chunk(v->object, &v->cursor, &v->hash);
     } else {
-        v->hash = XXH3_64bits_withSeed(v->rest.at, bytes, v->hash);
-        v->rest = slice_of(v->rest.at + bytes, v->rest.bytes - bytes);
+        v->hash = XXH3_64bits_withSeed(v->rest.data, bytes, v->hash);
+        v->rest = slice_of(v->rest.data + bytes, v->rest.len - bytes);
     }
-    v->done = v->rest.bytes == 0 && v->cursor == 0;
+    v->done = v->rest.len == 0 && v->cursor == 0;
     if (v->done) {
         v->range->sum += v->hash;
         v->range->weighted += v->hash * v->weight;
@@ -97,7 +97,7 @@ static bool hash_later(struct partition *p, const struct digest_value *v)
 
     if (large == NULL) return false;
     *large = *v;
-    loom_blob_hold(large->blob);
+    blob_hold(large->blob);
     large->next = digest_in(p)->large;
     digest_in(p)->large = large;
     return true;
@@ -108,7 +108,7 @@ static void drop_first_large(struct partition *p)
     struct digest_value *large = digest_in(p)->large;
 
     digest_in(p)->large = large->next;
-    loom_blob_drop(large->blob);
+    blob_drop(large->blob);
     mem_free(MEM_OTHER, large);
 }
 
@@ -126,11 +126,11 @@ static void skip_unreadable(struct partition *p, int rc)
     digest_in(p)->lost |= rc != LOOM_E_CORRUPT;
 }
 
-static void hash_read(void *arg, int rc, struct slice stored)
+static void hash_read(void *arg, int rc, struct loom_slice stored)
 {
     struct digest_reading *r = arg;
     struct digest_range own = {0}, *range = r->value.range;
-    struct value_view view = {.at = stored.at, .bytes = stored.bytes};
+    struct value_view view = {.at = stored.data, .bytes = stored.len};
 
     if (rc == 0) rc = value_unpack(r->type, &view);
     r->value.rest = slice_of(view.at, view.bytes);
@@ -151,7 +151,7 @@ static void hash_offloaded(struct partition *p, loom_entry *e, const struct dige
     struct digest_reading *r =
         digest_in(p)->n_reading < READING_HARD_MAX ? mem_alloc(MEM_OTHER, sizeof *r) : NULL;
 
-    if (r != NULL) *r = (struct digest_reading){*v, p, loom_entry_type(e)};
+    if (r != NULL) *r = (struct digest_reading){*v, p, entry_type(e)};
     if (r != NULL && store_tier(p->store)->read_later(p, e, hash_read, r) == 0) {
         digest_in(p)->n_reading++;
         return;
@@ -222,7 +222,7 @@ void digest_begin(struct partition *p, uint64_t stamp_ms)
     size_t n = DIGEST_RANGES / store_n_partitions(p->store);
 
     lock_for_digest(p);
-    LOOM_ASSERT(!d->walking && d->large == NULL);
+    ASSERT(!d->walking && d->large == NULL);
     memset(&digest_state(p->store)->ranges[p->index * n], 0, n * sizeof(struct digest_range));
     if (p->metadata != NULL)
         digest_state(p->store)->ranges[p->index * n].sum = metadata_digest(p->metadata);
@@ -306,8 +306,8 @@ uint64_t digest_work(const struct partition *p)
     uint64_t stored_bytes = tier != NULL ? tier->stored_bytes(p->store) : 0;
 
     return stored_bytes / store_n_partitions(p->store) +
-           METRIC_READ(p->stats.n_items) * ENTRY_WORK + METRIC_READ(p->stats.used_bytes) +
-           METRIC_READ(p->stats.raw_bytes);
+           LOAD_RELAXED(p->stats.n_items) * ENTRY_WORK + LOAD_RELAXED(p->stats.used_bytes) +
+           LOAD_RELAXED(p->stats.raw_bytes);
 }
 
 bool digest_end(struct partition *p, struct digest_range ret[DIGEST_RANGES])

@@ -30,7 +30,7 @@ static void suggest_redirect(struct server *server)
     struct cluster_view view;
 
     if (cluster_config(server->config)->routing == CONFIG_ROUTING_REDIRECT ||
-        METRIC_READ(clustering_of(server)->has_suggested_redirect))
+        LOAD_RELAXED(clustering_of(server)->has_suggested_redirect))
         return;
     cluster_view(server->cluster, &view);
     if (view.n_groups > 1 && !__atomic_exchange_n(&clustering_of(server)->has_suggested_redirect,
@@ -136,7 +136,7 @@ static void run_replicaof(struct call *call)
 
 static void run_keyslot(struct call *call)
 {
-    reply_int(call->reply, hash_slot(call->argv[2].at, call->argv[2].bytes));
+    reply_int(call->reply, hash_slot(call->argv[2].data, call->argv[2].len));
 }
 
 /* partition_of_keys() returns the partition with those keys of database 0 that hash to a slot. */

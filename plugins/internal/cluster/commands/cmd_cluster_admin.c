@@ -199,7 +199,7 @@ static void run_status(struct call *call)
 
 /* ---- operator actions ------------------------------------------------------------------------ */
 
-static const char *text_of(struct slice from, char at[CLUSTER_NAME_BYTES])
+static const char *text_of(struct loom_slice from, char at[CLUSTER_NAME_BYTES])
 {
     snprintf(at, CLUSTER_NAME_BYTES, "%.*s", CMD_SHOWN(from, CLUSTER_NAME_BYTES));
     return at;

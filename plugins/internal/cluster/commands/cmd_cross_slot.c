@@ -11,21 +11,21 @@
 #include "core/server/survey.h"
 #include "plugins/internal/cluster/clustering.h"
 
-void cross_slot_surveyed(struct server *server, struct slice question, struct text *answer)
+void cross_slot_surveyed(struct server *server, struct loom_slice question, struct text *answer)
 {
     uint64_t now_ms = clock_unix_ms();
 
     (void)question;
     for (uint8_t db = 0; db < STORE_DBS; db++) {
         const struct cross_slot_use *use = store_cross_slot(server->store, db);
-        const char *command = METRIC_READ(use->last_command);
-        uint64_t last_ms = METRIC_READ(use->last_ms);
+        const char *command = LOAD_RELAXED(use->last_command);
+        uint64_t last_ms = LOAD_RELAXED(use->last_ms);
 
         if (command == NULL) continue;
         text_add(answer,
                  "db%u:requests=%" PRIu64 ",divisible=%" PRIu64
                  ",last_command=%s,last_age_s=%" PRIu64 "\r\n",
-                 db, METRIC_READ(use->n), METRIC_READ(use->n_divisible), command,
+                 db, LOAD_RELAXED(use->n), LOAD_RELAXED(use->n_divisible), command,
                  now_ms > last_ms ? (now_ms - last_ms) / 1000 : 0);
     }
 }
@@ -40,7 +40,7 @@ static void reply_cross_slot(struct call *call, const struct survey *survey)
         reply_pair_text(call->reply, "name", answer->node);
         reply_pair_text(call->reply, "failure", answer->failure != NULL ? answer->failure : "");
         reply_text(call->reply, "info");
-        reply_bulk(call->reply, answer->bytes.at, answer->bytes.bytes);
+        reply_bulk(call->reply, answer->bytes.data, answer->bytes.len);
     }
 }
 

@@ -52,7 +52,7 @@ static void reply_with_view(struct call *call, void (*form)(const struct sentine
     struct server *server = server_of(call);
     struct sentinel_view v = {call->reply, sentinel_name(server), .t = &topology_empty};
 
-    METRIC_SET(clustering_of(server)->has_sentinel_clients, true);
+    STORE_RELAXED(clustering_of(server)->has_sentinel_clients, true);
     if (server->cluster == NULL) {
         describe_self(call, &v.itself);
         v.master = &v.itself;
@@ -180,7 +180,7 @@ void sentinel_tick(struct server *server, uint64_t every_ms)
     char address[sizeof own->master_address], text[3 * sizeof address];
 
     (void)every_ms;
-    if (server->cluster == NULL || !METRIC_READ(server->serving) ||
+    if (server->cluster == NULL || !LOAD_RELAXED(server->serving) ||
         cluster_leader(server->cluster, 0) == own->master_id)
         return;
     struct topology *t = topology_new(server->cluster);
@@ -192,7 +192,7 @@ void sentinel_tick(struct server *server, uint64_t every_ms)
         snprintf(address, sizeof address, "%s %u", leader->host, leader->client_port);
         snprintf(text, sizeof text, "%s %s %s", sentinel_name(server), own->master_address,
                  address);
-        if (own->master_id != 0 && METRIC_READ(own->has_sentinel_clients) && pubsub != NULL)
+        if (own->master_id != 0 && LOAD_RELAXED(own->has_sentinel_clients) && pubsub != NULL)
             pubsub->publish(server, "+switch-master", text);
         own->master_id = leader->id;
         memcpy(own->master_address, address, sizeof address);

@@ -51,7 +51,7 @@ static void on_waiting_poll(uv_timer_t *timer)
     uint32_t n = waiting_count(w);
     struct reply reply = {0};
     bool has_time = w->timeout_ms == 0 || waited_ms < w->timeout_ms;
-    bool is_awaited = w->request->owner != NULL && !METRIC_READ(server->stopping);
+    bool is_awaited = w->request->owner != NULL && !LOAD_RELAXED(server->stopping);
 
     if (n < w->n_wanted && is_awaited && has_time) {
         if (is_replicated(server)) copies_poll(server);

@@ -86,12 +86,12 @@ void copies_poll(struct server *server)
         progress_step(server, &self->progress, all->run, all->round);
         self->applied = self->progress.applied;
         self->synced = self->progress.synced;
-        cluster_broadcast(server->cluster, BROADCAST_WAIT, (struct slice[]){packed(&p)}, 1);
+        cluster_broadcast(server->cluster, BROADCAST_WAIT, (struct loom_slice[]){packed(&p)}, 1);
     }
     pthread_mutex_unlock(&all->lock);
 }
 
-int copies_receive(void *arg, struct slice payload)
+int copies_receive(void *arg, struct loom_slice payload)
 {
     struct server *server = arg;
     struct copies *all = copies_of(server);
@@ -110,7 +110,7 @@ int copies_receive(void *arg, struct slice payload)
         struct pack p = copies_pack(server, at, COPIES_REPLY, run, node->progress.applied);
 
         pack_u64(&p, node->progress.synced);
-        cluster_send(server->cluster, id, BROADCAST_WAIT, (struct slice[]){packed(&p)}, 1);
+        cluster_send(server->cluster, id, BROADCAST_WAIT, (struct loom_slice[]){packed(&p)}, 1);
     } else if (kind == COPIES_REPLY && run == all->run) {
         node->applied = round;
         node->synced = synced;

@@ -40,6 +40,6 @@ uint64_t copies_begin(struct server *server);
 uint32_t copies_count(struct server *server, uint64_t round, bool on_disk);
 void copies_poll(struct server *server);
 /* copies_receive() handles a BROADCAST_WAIT message. `arg` is the server. */
-int copies_receive(void *arg, struct slice payload);
+int copies_receive(void *arg, struct loom_slice payload);
 
 #endif

@@ -64,7 +64,7 @@ const struct cluster_node *topology_node(const struct topology *t, uint64_t id)
     return NULL;
 }
 
-const struct cluster_node *topology_of_id(const struct topology *t, struct slice id_text)
+const struct cluster_node *topology_of_id(const struct topology *t, struct loom_slice id_text)
 {
     for (size_t i = 0; i < t->n_nodes; i++)
         if (slice_is(id_text, t->nodes[i].id_text)) return &t->nodes[i];

@@ -52,7 +52,7 @@ static inline bool node_is_reachable(const struct cluster_node *node)
 
 /* The following lookups return NULL if there is no such node. */
 const struct cluster_node *topology_node(const struct topology *t, uint64_t id);
-const struct cluster_node *topology_of_id(const struct topology *t, struct slice id_text);
+const struct cluster_node *topology_of_id(const struct topology *t, struct loom_slice id_text);
 const struct cluster_node *topology_named(const struct topology *t, const char *name);
 const struct cluster_node *topology_self(const struct topology *t);
 const struct cluster_node *topology_leader(const struct topology *t, uint32_t group);

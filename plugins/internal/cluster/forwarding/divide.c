@@ -173,7 +173,7 @@ static void add_to_one(struct division *d, uint32_t group, const struct call *ca
 
 static void add_to_all(struct division *d, const struct call *call)
 {
-    static const struct slice dbsize = {"dbsize", 6};
+    static const struct loom_slice dbsize = {"dbsize", 6};
     const struct split *split = scatter_split_of(call->command);
     struct call weight = {.command = command_find(dbsize),
                           .store = call->store,
@@ -211,8 +211,8 @@ struct key_pieces {
 static void add_key_pieces(struct division *d, const struct call *call,
                            const struct key_positions *keys, const struct key_pieces *pieces)
 {
-    struct slice *argv = mem_alloc(MEM_BUFFER, call->argc * sizeof *argv);
-    struct loom_blob **blobs = mem_zalloc(MEM_BUFFER, call->argc * sizeof(struct loom_blob *));
+    struct loom_slice *argv = mem_alloc(MEM_BUFFER, call->argc * sizeof *argv);
+    struct blob **blobs = mem_zalloc(MEM_BUFFER, call->argc * sizeof(struct blob *));
     struct call piece = *call;
 
     if (argv == NULL || blobs == NULL) d->error = REQUEST_NO_MEMORY;
@@ -479,7 +479,7 @@ static bool gather_commands(struct division *d, struct reply *to)
 
     reply_array(to, t->n_commands);
     for (const struct queued *q = t->first; is_valid && q != NULL; q = q->next)
-        if (q->has_reply) reply_raw(to, q->argv[0].at, q->argv[0].bytes);
+        if (q->has_reply) reply_raw(to, q->argv[0].data, q->argv[0].len);
         else is_valid = gather_command(d, &plan, pieces, to);
     for (uint32_t i = 0; pieces != NULL && i < 2 * d->n_parts; i++) reply_free(&pieces[i]);
     mem_free(MEM_BUFFER, pieces);

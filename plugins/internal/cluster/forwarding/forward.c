@@ -27,7 +27,7 @@ struct forward_batch {
     uint32_t n_answered;
     /* The reply that is arriving in chunks. The next line has the index of its request and the
      * bytes received. */
-    struct loom_blob *large;
+    struct blob *large;
     uint32_t large_request, large_bytes;
     struct request *requests[]; /* An element is NULL once its request has a reply. */
 };
@@ -53,8 +53,8 @@ static struct request *batch_end(struct forward_sessions *all, struct forward_ba
     for (; *at != batch; at = &before->next) before = *at;
     *at = batch->next;
     if (all->last_batch == batch) all->last_batch = before;
-    METRIC_SET(all->n_batches, all->n_batches - 1);
-    loom_blob_drop(batch->large);
+    STORE_RELAXED(all->n_batches, all->n_batches - 1);
+    blob_drop(batch->large);
     mem_free(MEM_CONN, batch);
     return left.first;
 }
@@ -75,7 +75,7 @@ static struct peer *target_peer(const struct group *group)
     const struct forward_target *target = &group->member->sessions.target;
     struct peer *peer = peer_of_id(cluster_of(group), target->id);
 
-    return peer_is_linked(peer) && METRIC_READ(peer->epoch) == target->epoch ? peer : NULL;
+    return peer_is_linked(peer) && LOAD_RELAXED(peer->epoch) == target->epoch ? peer : NULL;
 }
 
 void forward_mark_slow(struct group *group, uint64_t number)
@@ -154,7 +154,7 @@ static bool batch_send(struct group *group, struct peer *peer, const struct forw
          *end;
 
     /* A request of a peer is returned to that peer, and is never forwarded again. */
-    LOOM_ASSERT(batch->n > 0 && batch->requests[0]->origin != REQUEST_OF_PEER);
+    ASSERT(batch->n > 0 && batch->requests[0]->origin != REQUEST_OF_PEER);
     if (head == NULL) return false;
     flags = le_put(le_put(le_put(head, batch->id, 8), all->target.term, 8), batch->n, 4);
     end = flags + batch->n;
@@ -175,7 +175,8 @@ static bool batch_send(struct group *group, struct peer *peer, const struct forw
         request_encode(r, all->batches->acknowledged, b);
     }
     for (uint32_t i = 0; i < batch->n; i++) end = le_put(end, batch->requests[i]->depth, 1);
-    const struct slice parts[] = {slice_of(head, (size_t)(end - head)), slice_of(b->at, b->bytes)};
+    const struct loom_slice parts[] = {slice_of(head, (size_t)(end - head)),
+                                       slice_of(b->at, b->bytes)};
     bool sent = !b->failed && peer_send(peer, LINK_FORWARD,
                                         (uint16_t)(LINK_CHANNEL_FORWARD + group->index), parts, 2);
 
@@ -215,7 +216,7 @@ struct request *forward_send(struct group *group, struct request *requests, uint
         batch->requests[batch->n_left++] = request;
     *(all->last_batch != NULL ? &all->last_batch->next : &all->batches) = batch;
     all->last_batch = batch;
-    METRIC_SET(all->n_batches, all->n_batches + 1);
+    STORE_RELAXED(all->n_batches, all->n_batches + 1);
     if (!batch_send(group, peer, batch)) return batch_end(all, batch);
     __atomic_fetch_add(&c->n_forwards, n, __ATOMIC_RELAXED);
     __atomic_fetch_add(&peer->n_forwarded, n, __ATOMIC_RELAXED);
@@ -232,7 +233,7 @@ static void acknowledge(struct group *group, struct peer *peer)
     struct forward_sessions *all = &group->member->sessions;
     uint64_t number = all->batches->acknowledged;
     char at[FORWARD_HEAD_BYTES];
-    const struct slice message = slice_of(at, sizeof at);
+    const struct loom_slice message = slice_of(at, sizeof at);
 
     le_put(le_put(le_put(at, cluster_of(group)->forward_session_id, 8), number, 8), 0, 4);
     peer_send(peer, LINK_FORWARD, (uint16_t)(LINK_CHANNEL_FORWARD + group->index), &message, 1);
@@ -311,13 +312,13 @@ static bool read_replies(struct group *group, struct forward_batch *batch, uint3
 static bool read_chunk(struct submit_queue *queue, struct forward_batch *batch, struct unpack *u)
 {
     uint32_t i = unpack_u32(u), bytes = unpack_u32(u), offset = unpack_u32(u);
-    struct slice chunk = unpack_rest(u);
-    bool is_out_of_bounds = bytes > LINK_MESSAGE_MAX || offset + chunk.bytes > bytes;
+    struct loom_slice chunk = unpack_rest(u);
+    bool is_out_of_bounds = bytes > LINK_MESSAGE_MAX || offset + chunk.len > bytes;
 
-    if (chunk.bytes == 0 || i >= batch->n || is_out_of_bounds) return false;
+    if (chunk.len == 0 || i >= batch->n || is_out_of_bounds) return false;
     if (batch->requests[i] == NULL) return true;
     if (offset == 0 && (batch->large == NULL || batch->large_request != i)) {
-        loom_blob_drop(batch->large);
+        blob_drop(batch->large);
         batch->large = blob_new(bytes);
         batch->large_request = i;
         batch->large_bytes = 0;
@@ -325,8 +326,8 @@ static bool read_chunk(struct submit_queue *queue, struct forward_batch *batch, 
     if (batch->large == NULL || batch->large_request != i || batch->large_bytes != offset)
         return true;
     if (batch->large->bytes != bytes) return false;
-    memcpy(loom_blob_at(batch->large) + offset, chunk.at, chunk.bytes);
-    batch->large_bytes += (uint32_t)chunk.bytes;
+    memcpy(blob_data(batch->large) + offset, chunk.data, chunk.len);
+    batch->large_bytes += (uint32_t)chunk.len;
     if (batch->large_bytes < bytes) return true;
     struct request *request = batch_take(batch, i);
 
@@ -337,7 +338,7 @@ static bool read_chunk(struct submit_queue *queue, struct forward_batch *batch, 
     return true;
 }
 
-int forward_replied(struct cluster *c, struct peer *peer, struct slice in, uint64_t now_ms,
+int forward_replied(struct cluster *c, struct peer *peer, struct loom_slice in, uint64_t now_ms,
                     struct error *error)
 {
     struct unpack u = unpack_of(in);
@@ -348,7 +349,7 @@ int forward_replied(struct cluster *c, struct peer *peer, struct slice in, uint6
     if (u.bad)
         return error_set(error, LOOM_E_INVALID,
                          "invalid reply to forwarded commands: the message has only %zu bytes",
-                         in.bytes);
+                         in.len);
     if (!replica_is_data_group(c->replica, id % REPLICA_IDS_MAX)) return 0;
     struct group *group = cluster_group_at(c, id % REPLICA_IDS_MAX);
     struct forward_sessions *all = &group->member->sessions;

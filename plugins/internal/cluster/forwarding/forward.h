@@ -22,7 +22,7 @@ void forward_mark_slow(struct group *group, uint64_t number);
  * received replies, or requeues the batches after a timeout. */
 void forward_check_batches(struct group *group, uint64_t now_ms);
 /* forward_replied() processes a LINK_REPLY frame. */
-int forward_replied(struct cluster *c, struct peer *peer, struct slice in, uint64_t now_ms,
+int forward_replied(struct cluster *c, struct peer *peer, struct loom_slice in, uint64_t now_ms,
                     struct error *error);
 /* forward_drop() frees the requests in flight when the node shuts down. */
 void forward_drop(struct group *group);
@@ -31,7 +31,7 @@ void forward_drop(struct group *group);
 
 /* forward_receive() processes a LINK_FORWARD frame. Its commands become requests of the cluster's
  * submit queue. */
-int forward_receive(struct cluster *c, struct peer *peer, uint16_t channel, struct slice in,
+int forward_receive(struct cluster *c, struct peer *peer, uint16_t channel, struct loom_slice in,
                     struct error *error);
 /* forward_done() handles a finished request that forward_receive() created. */
 void forward_done(struct cluster *c, struct request *request);

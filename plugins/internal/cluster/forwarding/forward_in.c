@@ -152,7 +152,7 @@ static bool send_next_replies(struct submit_queue *queue, struct peer *peer,
     if (all == NULL) return false;
     at = le_put(le_put(at, batch->id, 8), n, 4);
     for (uint32_t i = 0; i < n; i++) at = put_reply(&slots[i], at);
-    const struct slice whole = slice_of(all, (size_t)(at - all));
+    const struct loom_slice whole = slice_of(all, (size_t)(at - all));
     bool sent =
         peer_send(peer, LINK_REPLY, (uint16_t)(LINK_CHANNEL_REPLY + batch->group), &whole, 1);
 
@@ -172,7 +172,7 @@ static void send_reply_chunk(const struct cluster *c, struct peer *peer,
     struct reply *reply = slot->request->long_reply;
     struct iovec iovecs[CHUNK_IOVECS];
     char head[HEAD_BYTES + 12], *at = le_put(le_put(head, batch->id, 8), 0, 4);
-    struct slice parts[1 + CHUNK_IOVECS] = {slice_of(head, sizeof head)};
+    struct loom_slice parts[1 + CHUNK_IOVECS] = {slice_of(head, sizeof head)};
     size_t n = reply_iovecs(reply, 0, iovecs, CHUNK_IOVECS), bytes = 0;
 
     at = le_put(le_put(at, batch->chunk_slot, 4), batch->chunk_offset + reply_waiting(reply), 4);
@@ -181,8 +181,8 @@ static void send_reply_chunk(const struct cluster *c, struct peer *peer,
         size_t available = upload_chunk_bytes(c) - bytes;
 
         parts[1 + i] = slice_of(iovecs[i].iov_base, iovecs[i].iov_len);
-        if (parts[1 + i].bytes > available) parts[1 + i].bytes = available;
-        bytes += parts[1 + i].bytes;
+        if (parts[1 + i].len > available) parts[1 + i].len = available;
+        bytes += parts[1 + i].len;
     }
     if (link_out_bytes(peer->out) > CHUNK_BACKLOG_BYTES ||
         !peer_send(peer, LINK_REPLY, LINK_CHANNEL_LARGE_REPLY, parts, 1 + n))
@@ -305,18 +305,18 @@ static struct request *new_request(struct intake *t, const struct record *record
     call.command = command;
     call.wait_id = record->wait_id;
     if (command == NULL || !(command->flags & COMMAND_ROUTED)) {
-        snprintf(
-            why, sizeof why, "unknown command '%.*s'. The leader may be running an older release",
-            (int)(record->argv[0].bytes < 64 ? record->argv[0].bytes : 64), record->argv[0].at);
+        snprintf(why, sizeof why,
+                 "unknown command '%.*s'. The leader may be running an older release",
+                 (int)(record->argv[0].len < 64 ? record->argv[0].len : 64), record->argv[0].data);
         return new_refusal(t, why);
     }
     if (dedup_is_command(command) && dedup_inner(&call, &inner, why, sizeof why) != NULL)
         return new_refusal(t, why);
     if (command->first_key > 0 && command->first_key == command->last_key &&
         !(command->flags & COMMAND_ALL_KEYS)) {
-        struct slice name = record->argv[command->first_key];
+        struct loom_slice name = record->argv[command->first_key];
 
-        if (name.bytes > STORE_KEY_MAX) return new_refusal(t, "the key is too long");
+        if (name.len > STORE_KEY_MAX) return new_refusal(t, "the key is too long");
         store_key_make(t->c->replica->store, name, record->db, &key);
         of = &key;
         if (group_map_id_at(&t->c->replica->map, key.partition->index, t->depth) != t->group->index)
@@ -332,7 +332,7 @@ static struct request *new_request(struct intake *t, const struct record *record
 static struct request *new_exec(struct intake *t, const struct record *record, struct error *error)
 {
     struct submit_queue *queue = t->c->queue;
-    static const struct slice argv[] = {{"exec", 4}};
+    static const struct loom_slice argv[] = {{"exec", 4}};
     struct call call = {.store = t->c->replica->store,
                         .session = &t->session,
                         .executor = queue->executor,
@@ -388,7 +388,7 @@ static int take_one(struct intake *t, uint8_t flags, struct slot *slot, struct e
         return error->code != 0 ? error->code
                                 : error_set(error, LOOM_E_NOMEM,
                                             "cannot accept a forwarded command: out of memory");
-    if (record.permissions.bytes != 0 &&
+    if (record.permissions.len != 0 &&
         (rc = permissions_parse(record.permissions, &request->permissions)) != 0) {
         request_free(request);
         return error_set(error, rc, "cannot load the ACL permissions of a forwarded script: %s",
@@ -439,7 +439,7 @@ static void acknowledged(struct group *group, uint64_t session_id, uint64_t numb
     pthread_mutex_unlock(&group->lock);
 }
 
-int forward_receive(struct cluster *c, struct peer *peer, uint16_t channel, struct slice in,
+int forward_receive(struct cluster *c, struct peer *peer, uint16_t channel, struct loom_slice in,
                     struct error *error)
 {
     uint32_t group = (uint32_t)channel - LINK_CHANNEL_FORWARD;
@@ -448,18 +448,18 @@ int forward_receive(struct cluster *c, struct peer *peer, uint16_t channel, stru
         return error_set(error, LOOM_E_INVALID,
                          "invalid forwarded batch: channel %u does not belong to a data group",
                          channel);
-    uint32_t n = in.bytes >= FORWARD_HEAD_BYTES ? (uint32_t)le_get(in.at + 16, 4) : 0;
+    uint32_t n = in.len >= FORWARD_HEAD_BYTES ? (uint32_t)le_get(in.data + 16, 4) : 0;
     struct intake t = {.c = c, .group = cluster_group_at(c, group), .peer_id = peer->id};
     size_t head_bytes = FORWARD_HEAD_BYTES + 2 * (size_t)n;
     int rc = 0;
 
-    if (n == 0 && in.bytes == FORWARD_HEAD_BYTES) {
-        acknowledged(t.group, le_get(in.at, 8), le_get(in.at + 8, 8));
+    if (n == 0 && in.len == FORWARD_HEAD_BYTES) {
+        acknowledged(t.group, le_get(in.data, 8), le_get(in.data + 8, 8));
         return 0;
     }
-    for (uint32_t i = 0; i < n && head_bytes <= in.bytes; i++)
-        if (in.at[FORWARD_HEAD_BYTES + i] & FORWARD_NAMED) head_bytes += 8;
-    if (n == 0 || n > REQUESTS_MAX || in.bytes < head_bytes)
+    for (uint32_t i = 0; i < n && head_bytes <= in.len; i++)
+        if (in.data[FORWARD_HEAD_BYTES + i] & FORWARD_NAMED) head_bytes += 8;
+    if (n == 0 || n > REQUESTS_MAX || in.len < head_bytes)
         return error_set(
             error, LOOM_E_INVALID,
             "invalid forwarded batch: the number of commands does not match the message");
@@ -471,16 +471,16 @@ int forward_receive(struct cluster *c, struct peer *peer, uint16_t channel, stru
                                         .n = n,
                                         .n_left = n,
                                         .epoch = peer->epoch,
-                                        .id = le_get(in.at, 8)};
-    t.term = le_get(in.at + 8, 8);
+                                        .id = le_get(in.data, 8)};
+    t.term = le_get(in.data + 8, 8);
     session_init(&t.session, 0);
     t.session.authenticated = true;
     t.clients =
-        unpack_of(slice_of(in.at + FORWARD_HEAD_BYTES + n, in.bytes - FORWARD_HEAD_BYTES - n));
-    t.depths = unpack_of(slice_of(in.at + head_bytes - n, n));
-    record_read_begin(&t.reader, slice_of(in.at + head_bytes, in.bytes - head_bytes));
+        unpack_of(slice_of(in.data + FORWARD_HEAD_BYTES + n, in.len - FORWARD_HEAD_BYTES - n));
+    t.depths = unpack_of(slice_of(in.data + head_bytes - n, n));
+    record_read_begin(&t.reader, slice_of(in.data + head_bytes, in.len - head_bytes));
     for (uint32_t i = 0; rc == 0 && i < n; i++)
-        rc = take_one(&t, (uint8_t)in.at[FORWARD_HEAD_BYTES + i], &t.batch->slots[i], error);
+        rc = take_one(&t, (uint8_t)in.data[FORWARD_HEAD_BYTES + i], &t.batch->slots[i], error);
     record_reader_free(&t.reader);
     if (rc != 0) {
         forwarded_free(t.batch);

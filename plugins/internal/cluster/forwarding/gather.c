@@ -8,9 +8,9 @@
 static struct reply_token peek_head(const struct reply *r, size_t *ret_bytes)
 {
     size_t n = r->bytes - r->start;
-    struct slice rest = slice_of(n > 0 ? r->at + r->start : "", n);
+    struct loom_slice rest = slice_of(n > 0 ? r->at + r->start : "", n);
     const struct reply_token token = reply_read_head(&rest);
-    size_t bytes = n - rest.bytes + (token.has_body ? (size_t)token.n + 2 : 0);
+    size_t bytes = n - rest.len + (token.has_body ? (size_t)token.n + 2 : 0);
 
     *ret_bytes = bytes <= reply_waiting(r) ? bytes : 0;
     return token;
@@ -194,11 +194,11 @@ bool gather_page_add(struct gather_page *page, struct reply *part)
     if (part->failed != REPLY_NO_FAILURE || reply_waiting(part) == 0 ||
         gather_take_array(part) != 2)
         return false;
-    struct slice rest = slice_of(part->at + part->start, part->bytes - part->start);
+    struct loom_slice rest = slice_of(part->at + part->start, part->bytes - part->start);
     const struct reply_token cursor = reply_read(&rest);
 
     if (cursor.type != '$' || !bytes_to_u64(cursor.text, &page->cursor)) return false;
-    reply_cut(part, part->bytes - part->start - rest.bytes);
+    reply_cut(part, part->bytes - part->start - rest.len);
     int64_t n = gather_take_array(part);
 
     if (n < 0) return false;

@@ -25,7 +25,7 @@ bool pop_is_divisible(const struct command *command)
 
 bool pop_may_divide(const struct replica *r, const struct command *command)
 {
-    return r->cluster != NULL && METRIC_READ(r->cluster->settings.exec_by_group) &&
+    return r->cluster != NULL && LOAD_RELAXED(r->cluster->settings.exec_by_group) &&
            pop_is_divisible(command);
 }
 
@@ -40,8 +40,8 @@ static void forget_pop(struct request *part)
 static bool try_key(struct submit_queue *queue, struct pop *pop)
 {
     const struct request *whole = pop->whole;
-    const struct slice argv[] = {whole->argv[0], whole->argv[pop->key],
-                                 whole->argv[whole->argc - 1]};
+    const struct loom_slice argv[] = {whole->argv[0], whole->argv[pop->key],
+                                      whole->argv[whole->argc - 1]};
     struct session session = {.id = whole->client,
                               .db = whole->db,
                               .proto = whole->proto,
@@ -108,7 +108,7 @@ static bool widen_marker(struct submit_queue *queue, const struct request *whole
     marker->wait.argc = marker->wait.n_keys = 0;
     reply_begin(&queue->reply, whole->proto, 0);
     blocking_begin(&call, &marker->wait);
-    reply_raw(&queue->reply, marker->timeout_reply.at, marker->timeout_reply.bytes);
+    reply_raw(&queue->reply, marker->timeout_reply.data, marker->timeout_reply.len);
     mem_free(MEM_CONN, marker);
     return true;
 }

@@ -121,7 +121,7 @@ static struct span span_of(const struct submit_queue *queue, const struct transa
         uint8_t physical;
 
         if (w->watch == NULL) continue;
-        const struct slice name = watch_key(w->watch, &physical);
+        const struct loom_slice name = watch_key(w->watch, &physical);
         uint16_t slot = store_slot(store, name, w->db);
 
         span_add(queue, &span, slot, w->db);
@@ -155,7 +155,7 @@ static bool may_divide(const struct replica *r, const struct span *span)
 {
     return !span->is_indivisible &&
            (!span->has_keys ||
-            (r->cluster != NULL && METRIC_READ(r->cluster->settings.exec_by_group)));
+            (r->cluster != NULL && LOAD_RELAXED(r->cluster->settings.exec_by_group)));
 }
 
 enum scatter_where reach_again(const struct submit_queue *queue, const struct request *exec,
@@ -194,5 +194,5 @@ enum scatter_where divide_classify(const struct submit_queue *queue, const struc
 
 void cluster_set_exec_by_group(struct cluster *c, bool is_on)
 {
-    METRIC_SET(c->settings.exec_by_group, is_on);
+    STORE_RELAXED(c->settings.exec_by_group, is_on);
 }

@@ -42,8 +42,8 @@ static void submit_again(struct submit_queue *queue, struct request *requests)
     while (requests != NULL) {
         struct request *request = request_pop(&requests);
 
-        LOOM_ASSERT(request->queue == queue && !request->is_out && !request->done);
-        METRIC_SET(queue->n_in_flight, queue->n_in_flight - 1);
+        ASSERT(request->queue == queue && !request->is_out && !request->done);
+        STORE_RELAXED(queue->n_in_flight, queue->n_in_flight - 1);
         queue->bytes_in_flight -= request->bytes;
         request = upload_cancel(request);
         request->is_stale = request->repeated = request->has_own_reply = false;
@@ -63,7 +63,7 @@ static void reopen_group(struct submit_queue *queue, uint32_t group)
     struct request **last;
 
     /* No request may overtake one that was sent with the old routes. */
-    LOOM_ASSERT(routes->n_closed > 0 && routes->n_out[group] == 0);
+    ASSERT(routes->n_closed > 0 && routes->n_out[group] == 0);
     /* The current batch was made with the old routes, so it is held too. */
     submit_queue_flush(queue, group, queue->now_ms);
     struct request *stale = take_group(&routes->stale, group, &last);
@@ -85,7 +85,7 @@ void reroute(struct submit_queue *queue)
     struct queue_routes *routes = &queue->routes;
     struct group_map *map = &queue->replica->map;
 
-    if (METRIC_READ(map->version) != routes->version) {
+    if (LOAD_RELAXED(map->version) != routes->version) {
         struct group_route newest[STORE_PARTITIONS_MAX];
 
         routes->version = group_map_copy_routes(map, newest);

@@ -48,7 +48,7 @@ static struct forward_target route_target(const struct group *group)
 
     if (!peer_reachable(peer) || (hint.id == all->refused.id && hint.term == all->refused.term))
         return (struct forward_target){0};
-    return (struct forward_target){hint.id, hint.term, METRIC_READ(peer->epoch)};
+    return (struct forward_target){hint.id, hint.term, LOAD_RELAXED(peer->epoch)};
 }
 
 /* ---- one request ----------------------------------------------------------------------------- */
@@ -107,7 +107,7 @@ static enum route_decision leader_decision(struct group *group,
 
     if (kept != NULL && request->number <= kept->applied) return DECISION_KEPT_REPLY;
     if (request->repeated && request->number <= session->taken &&
-        METRIC_READ(group->log.resolved) < session->batch)
+        LOAD_RELAXED(group->log.resolved) < session->batch)
         return DECISION_WAIT;
     enum route_decision decision = first_decision(group, request);
 
@@ -273,7 +273,7 @@ static const char *majority_refusal(const struct group *group)
     const struct voters *voters = &group->member->voters;
     uint32_t n_usable = voters->self, n_faults = 0;
 
-    if (!METRIC_READ(group->replica->majority_at_fault)) return NULL;
+    if (!LOAD_RELAXED(group->replica->majority_at_fault)) return NULL;
     for (uint32_t i = 0; i < voters->n_others; i++) {
         const struct peer *peer = peer_of_id(cluster_of(group), voters->others[i]);
 
@@ -290,15 +290,15 @@ static const char *majority_refusal(const struct group *group)
 static void step_check_wal(struct step *step, char *why, size_t capacity)
 {
     struct replica *r = step->queue->replica;
-    uint64_t waited_ms = METRIC_READ(r->limits.waited_ms);
+    uint64_t waited_ms = LOAD_RELAXED(r->limits.waited_ms);
 
     step->refusal = replica_refusal(r, why, capacity);
     if (step->refusal == NULL) step->refusal = majority_refusal(step->group);
     step->writes_wait = step->refusal == NULL && replica_writes_wait(r);
-    if (step->writes_wait) METRIC_SET(r->limits.waited_ms, waited_ms = step->boot_ms);
+    if (step->writes_wait) STORE_RELAXED(r->limits.waited_ms, waited_ms = step->boot_ms);
     step->delayed = waited_ms != 0 && step->boot_ms <= waited_ms + SNAPSHOT_RECENT_MS;
     /* A leader with a stalled disk is about to hand over, and its successor takes the writes. */
-    if (METRIC_READ(r->disk_stalled) && !replica_is_blocked(r) && !METRIC_READ(r->stopping)) {
+    if (LOAD_RELAXED(r->disk_stalled) && !replica_is_blocked(r) && !LOAD_RELAXED(r->stopping)) {
         step->refusal = NULL;
         step->writes_wait = true;
     }
@@ -363,7 +363,7 @@ static bool serve_reads(struct submit_queue *queue, struct group *group)
 
     if (reads == NULL) return false;
     session->put_back = NULL;
-    METRIC_SET(all->n_waiting, all->n_waiting - request_count(reads));
+    STORE_RELAXED(all->n_waiting, all->n_waiting - request_count(reads));
     group->housekeeping_us = 0;
     member_execute(queue, group, reads);
     return true;
@@ -455,14 +455,14 @@ void route(struct submit_queue *queue, struct group *group, struct request_list 
         pthread_mutex_unlock(&group->lock);
     } else {
         route_and_unlock(queue, group, boot_ms);
-        if (METRIC_READ(all->n_waiting) > 0) cluster_wake(c);
+        if (LOAD_RELAXED(all->n_waiting) > 0) cluster_wake(c);
     }
 }
 
 uint64_t route_poll(struct cluster *c, struct group *group, uint64_t boot_ms)
 {
     struct forward_sessions *all = &group->member->sessions;
-    bool check_due = METRIC_READ(all->n_batches) > 0 && boot_ms >= all->check_ms;
+    bool check_due = LOAD_RELAXED(all->n_batches) > 0 && boot_ms >= all->check_ms;
 
     /* After this interval, no command can be sent again, so its reply is no longer needed. A slow
      * leader extends the interval. */
@@ -473,7 +473,7 @@ uint64_t route_poll(struct cluster *c, struct group *group, uint64_t boot_ms)
             replies_sweep(&group->replies);
         pthread_mutex_unlock(&group->lock);
     }
-    if (check_due || METRIC_READ(all->n_waiting) > 0) {
+    if (check_due || LOAD_RELAXED(all->n_waiting) > 0) {
         stall_lock(&group->lock);
         if (check_due) {
             all->check_ms = boot_ms + CHECK_INTERVAL_MS;
@@ -481,6 +481,6 @@ uint64_t route_poll(struct cluster *c, struct group *group, uint64_t boot_ms)
         }
         route_and_unlock(c->queue, group, clock_boot_ms());
     }
-    if (METRIC_READ(all->n_waiting) > 0) return boot_ms + RETRY_MS;
-    return METRIC_READ(all->n_batches) > 0 ? all->check_ms : UINT64_MAX;
+    if (LOAD_RELAXED(all->n_waiting) > 0) return boot_ms + RETRY_MS;
+    return LOAD_RELAXED(all->n_batches) > 0 ? all->check_ms : UINT64_MAX;
 }

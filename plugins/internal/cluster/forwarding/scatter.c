@@ -123,7 +123,7 @@ static void plan_keys(const struct submit_queue *queue, const struct call *call,
     memset(part_of, 0xff, sizeof part_of);
     plan->n_parts = 0;
     for (uint32_t i = 0; i < n_keys; i++) {
-        struct slice name = call->argv[(uint32_t)call->command->first_key + i * step];
+        struct loom_slice name = call->argv[(uint32_t)call->command->first_key + i * step];
         uint32_t group = queue_group_of_slot(queue, store_slot(r->store, name, call->session->db));
 
         if (part_of[group] == 0xffff) {
@@ -139,8 +139,8 @@ static void plan_keys(const struct submit_queue *queue, const struct call *call,
 /* A part_arguments holds the argument vectors of all parts, concatenated. Each vector has the
  * command name, followed by the part's keys and their values. */
 struct part_arguments {
-    struct slice *argv;
-    struct loom_blob **blobs; /* NULL if the command has no blobs. */
+    struct loom_slice *argv;
+    struct blob **blobs; /* NULL if the command has no blobs. */
     uint32_t from[REPLICA_GROUPS_MAX], n[REPLICA_GROUPS_MAX];
 };
 
@@ -151,7 +151,7 @@ static bool build_arguments(const struct call *call, uint32_t step, const struct
     uint32_t at = 0;
 
     w->argv = mem_alloc(MEM_BUFFER, n * sizeof *w->argv);
-    w->blobs = call->blobs != NULL ? mem_zalloc(MEM_BUFFER, n * sizeof(struct loom_blob *)) : NULL;
+    w->blobs = call->blobs != NULL ? mem_zalloc(MEM_BUFFER, n * sizeof(struct blob *)) : NULL;
     if (w->argv == NULL || (call->blobs != NULL && w->blobs == NULL)) return false;
     for (uint32_t p = 0; p < plan->n_parts; p++) {
         w->from[p] = at;
@@ -215,7 +215,7 @@ static enum execute_action same_to_all(struct submit_queue *queue, struct call *
                                        struct request **ret)
 {
     struct scatter *scatter = scatter_new(split, plan->n_parts, 0);
-    static const struct slice dbsize = {"dbsize", 6};
+    static const struct loom_slice dbsize = {"dbsize", 6};
 
     if (scatter == NULL) return submit_queue_refuse(queue, call, REQUEST_NO_MEMORY, ret);
     scatter->scope = plan->scope;
@@ -285,7 +285,7 @@ static enum execute_action by_cursor(struct submit_queue *queue, struct call *ca
 static struct request *next_scan(const struct request *scan, uint64_t n_found, uint64_t cursor)
 {
     struct session session = {.id = scan->client, .db = scan->db, .proto = scan->proto};
-    struct slice *argv = mem_alloc(MEM_BUFFER, (scan->argc + 2) * sizeof *argv);
+    struct loom_slice *argv = mem_alloc(MEM_BUFFER, (scan->argc + 2) * sizeof *argv);
     struct call call = {.command = scan->command, .session = &session, .argc = 4, .argv = argv};
     struct request *next = NULL;
     uint64_t count = COUNT_DEFAULT;

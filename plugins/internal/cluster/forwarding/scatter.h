@@ -90,7 +90,7 @@ struct group_set scatter_scope(const struct submit_queue *queue, bool strict);
  * command needs only the group of that database. */
 bool scatter_stays_in_db(const struct replica *r, const struct command *command, uint8_t db);
 /* scatter_cursor_slot() finds the slot of a SCAN cursor, or returns false if it is invalid. */
-bool scatter_cursor_slot(struct slice text, uint16_t *ret);
+bool scatter_cursor_slot(struct loom_slice text, uint16_t *ret);
 /* scatter_has_whole_steps() returns false if a key lacks its value. MSET itself reports that. */
 static inline bool scatter_has_whole_steps(const struct command *c, uint32_t argc,
                                            const struct key_positions *keys)

@@ -46,10 +46,10 @@ static bool spread_of(const struct submit_queue *queue, const struct call *call,
     *ret = (struct spread){.n_keys = keys.n, .step = keys.step};
     if (keys.n == 0 || !scatter_has_whole_steps(c, call->argc, &keys)) return false;
     for (uint32_t i = 0; i < ret->n_keys; i++) {
-        struct slice name = call->argv[key_positions_at(&keys, i)];
+        struct loom_slice name = call->argv[key_positions_at(&keys, i)];
         uint16_t slot = store_slot(r->store, name, call->session->db);
 
-        if (name.bytes > STORE_KEY_MAX) return false;
+        if (name.len > STORE_KEY_MAX) return false;
         if (i == 0) ret->first_slot = slot;
         if (slot == ret->first_slot) continue;
         ret->slots = true;
@@ -67,7 +67,7 @@ bool scatter_stays_in_db(const struct replica *r, const struct command *command,
            command->shape != SHAPE_TWO_DBS && scatter_split_of(command) != NULL;
 }
 
-bool scatter_cursor_slot(struct slice text, uint16_t *ret)
+bool scatter_cursor_slot(struct loom_slice text, uint16_t *ret)
 {
     uint64_t cursor;
 

@@ -21,10 +21,10 @@
 const char *slow_command_refusal(const struct group *group)
 {
     const struct slow_watch_state *watch = &group->member->sessions.watch;
-    uint32_t after_ms = METRIC_READ(unit_limits.busy_after_ms);
+    uint32_t after_ms = LOAD_RELAXED(unit_limits.busy_after_ms);
 
     if (after_ms == 0 || watch->command_ms < after_ms ||
-        watch->n_steps != METRIC_READ(group->worker.n_steps))
+        watch->n_steps != LOAD_RELAXED(group->worker.n_steps))
         return NULL;
     const char *error =
         unit_busy_error(store_partition(group->replica->store, group->first_partition));
@@ -34,7 +34,7 @@ const char *slow_command_refusal(const struct group *group)
 
 uint64_t slow_command_ms(const struct cluster *c)
 {
-    uint64_t first_ms = METRIC_READ(c->slow_first_ms), last_ms = METRIC_READ(c->slow_last_ms);
+    uint64_t first_ms = LOAD_RELAXED(c->slow_first_ms), last_ms = LOAD_RELAXED(c->slow_last_ms);
 
     if (last_ms < first_ms || last_ms == 0 || clock_boot_ms() > last_ms + GAP_MAX_MS) return 0;
     return FORWARD_SLOW_MS + last_ms - first_ms;
@@ -42,8 +42,8 @@ uint64_t slow_command_ms(const struct cluster *c)
 
 static void note_slow(struct cluster *c, uint64_t now_ms)
 {
-    if (now_ms > c->slow_last_ms + GAP_MAX_MS) METRIC_SET(c->slow_first_ms, now_ms);
-    METRIC_SET(c->slow_last_ms, now_ms);
+    if (now_ms > c->slow_last_ms + GAP_MAX_MS) STORE_RELAXED(c->slow_first_ms, now_ms);
+    STORE_RELAXED(c->slow_last_ms, now_ms);
 }
 
 /* extend_deadlines() is for a slow leader. It covers all groups of that node, because they share
@@ -64,7 +64,7 @@ static void extend_deadlines(struct cluster *c, uint64_t leader, uint64_t now_ms
     }
 }
 
-int slow_command_receive(void *cluster, struct slice message)
+int slow_command_receive(void *cluster, struct loom_slice message)
 {
     struct cluster *c = cluster;
     struct unpack u = unpack_of(message);
@@ -91,13 +91,13 @@ static void announce_slow(struct cluster *c, const struct group *group,
     uint64_t node = __atomic_load_n(&worker->origin_node, __ATOMIC_ACQUIRE);
     uint64_t number = __atomic_load_n(&worker->origin_number, __ATOMIC_ACQUIRE);
     bool is_slow =
-        watch->command_ms >= FORWARD_SLOW_MS && watch->n_steps == METRIC_READ(worker->n_steps);
+        watch->command_ms >= FORWARD_SLOW_MS && watch->n_steps == LOAD_RELAXED(worker->n_steps);
 
     pack_u64(&p, c->replica->self);
     pack_u16(&p, group->index);
     pack_u64(&p, is_slow ? node : 0);
     pack_u64(&p, number);
-    cluster_broadcast(c, BROADCAST_SLOW, (struct slice[]){packed(&p)}, 1);
+    cluster_broadcast(c, BROADCAST_SLOW, (struct loom_slice[]){packed(&p)}, 1);
 }
 
 /* is_slow_batch_unresolved() returns true if a batch that was slow still waits for its commit, or
@@ -109,7 +109,7 @@ static bool is_slow_batch_unresolved(const struct group *group)
 
     return watch->batch_ms >= FORWARD_SLOW_MS && oldest != NULL && !oldest->is_abandoned &&
            oldest->effects.number <= watch->batch &&
-           !METRIC_READ(group->replica->majority_at_fault);
+           !LOAD_RELAXED(group->replica->majority_at_fault);
 }
 
 static void watch_batch(struct group *group, uint64_t gap_ms)
@@ -117,7 +117,7 @@ static void watch_batch(struct group *group, uint64_t gap_ms)
     struct slow_watch_state *watch = &group->member->sessions.watch;
 
     watch->has_batch = group->open != NULL || (member_unproposed(group) != NULL &&
-                                               !METRIC_READ(group->replica->majority_at_fault));
+                                               !LOAD_RELAXED(group->replica->majority_at_fault));
     if ((watch->has_batch && watch->batch == group->last_batch) ||
         is_slow_batch_unresolved(group)) {
         watch->batch_ms += gap_ms;
@@ -133,7 +133,7 @@ static uint64_t watch_worker(struct group *group, uint64_t now_ms)
 {
     struct slow_watch_state *watch = &group->member->sessions.watch;
     const struct voters *voters = &group->member->voters;
-    uint64_t n_steps = METRIC_READ(group->worker.n_steps);
+    uint64_t n_steps = LOAD_RELAXED(group->worker.n_steps);
     uint64_t gap_ms =
         now_ms - watch->polled_ms < GAP_MAX_MS ? now_ms - watch->polled_ms : GAP_MAX_MS;
 
@@ -150,7 +150,7 @@ static uint64_t watch_worker(struct group *group, uint64_t now_ms)
 static void give_up_group(struct cluster *c, struct group *group, uint64_t successor, uint64_t ms,
                           uint64_t now_ms)
 {
-    uint64_t timeout_ms = METRIC_READ(unit_limits.timeout_ms);
+    uint64_t timeout_ms = LOAD_RELAXED(unit_limits.timeout_ms);
     struct error error;
 
     if (timeout_ms == 0 || ms < timeout_ms + HANDOVER_AFTER_MS) return;
@@ -158,7 +158,7 @@ static void give_up_group(struct cluster *c, struct group *group, uint64_t succe
         error_set(&error, LOOM_E_STATE,
                   "command does not return: %s has run in group %u for %" PRIu64
                   " ms, at least twice server.command_timeout. Restart the node",
-                  METRIC_READ(group->worker.command_name), group->index, ms);
+                  LOAD_RELAXED(group->worker.command_name), group->index, ms);
         unit_exit_stuck(error.text);
     }
     if (successor == 0) return;
@@ -167,14 +167,14 @@ static void give_up_group(struct cluster *c, struct group *group, uint64_t succe
     if (rc == 0)
         LOG_WARN("cluster",
                  "command does not return: %s has run for %" PRIu64 " ms. Handing over group %u",
-                 METRIC_READ(group->worker.command_name), ms, group->index);
+                 LOAD_RELAXED(group->worker.command_name), ms, group->index);
 }
 
 uint64_t slow_command_poll(struct cluster *c, struct group *group, uint64_t now_ms)
 {
     const struct slow_watch_state *watch = &group->member->sessions.watch;
     bool is_worker_idle =
-        METRIC_READ(group->worker.n_steps) == watch->n_steps && watch->n_steps % 2 == 0;
+        LOAD_RELAXED(group->worker.n_steps) == watch->n_steps && watch->n_steps % 2 == 0;
 
     if (is_worker_idle && watch->batch_ms == 0 && !watch->has_batch) return UINT64_MAX;
     if (now_ms < watch->polled_ms + POLL_MS) return watch->polled_ms + POLL_MS;

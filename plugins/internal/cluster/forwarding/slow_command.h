@@ -20,7 +20,7 @@
 /* slow_command_poll() watches one group, and returns the time at which it must be called again. */
 uint64_t slow_command_poll(struct cluster *c, struct group *group, uint64_t now_ms);
 /* slow_command_receive() handles a BROADCAST_SLOW message. It returns 0 or LOOM_E_INVALID. */
-int slow_command_receive(void *cluster, struct slice message);
+int slow_command_receive(void *cluster, struct loom_slice message);
 /* slow_command_refusal() returns the -BUSY error if the group's running command has exceeded
  * server.script_busy_after, and otherwise NULL. Any thread may call it with the group's lock
  * held. */

@@ -43,10 +43,10 @@ bool submit_describe_move(struct cluster *c, const struct call *call, const stru
     if (peer == NULL || (store_unsharded(call->store) >> call->session->db & 1) ||
         command_keys(call->command, call->argc, call->argv, few, 1) < 1)
         return false;
-    struct slice key = call->argv[few[0]];
+    struct loom_slice key = call->argv[few[0]];
 
     pthread_mutex_lock(&c->lock);
-    snprintf(why, capacity, "MOVED %u %s:%u", hash_slot(key.at, key.bytes), peer->host,
+    snprintf(why, capacity, "MOVED %u %s:%u", hash_slot(key.data, key.len), peer->host,
              peer->client_port);
     pthread_mutex_unlock(&c->lock);
     return true;

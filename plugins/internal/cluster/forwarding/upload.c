@@ -42,19 +42,19 @@ struct value_walk {
 };
 
 static void walk_command(struct value_walk *walk, const struct command *command, uint32_t argc,
-                         struct slice *argv, struct loom_blob **blobs)
+                         struct loom_slice *argv, struct blob **blobs)
 {
     for (uint32_t i = 0; i < argc; i++, walk->argument++) {
         const struct staged_value value = {walk->argument, argv[i], blobs ? blobs[i] : NULL};
 
-        if (argv[i].bytes <= walk->above_bytes || !stage_takes(command, argc, i)) continue;
+        if (argv[i].len <= walk->above_bytes || !stage_takes(command, argc, i)) continue;
         if (walk->list != NULL) {
             walk->failed |= staged_add(walk->list, &value) != 0;
-            walk->list->bytes += argv[i].bytes;
+            walk->list->bytes += argv[i].len;
             continue;
         }
         argv[i] = slice_of("", 0);
-        loom_blob_drop(value.blob);
+        blob_drop(value.blob);
         if (blobs != NULL) blobs[i] = NULL;
     }
 }
@@ -180,16 +180,16 @@ void upload_done(struct submit_queue *queue, struct request *chunk)
  * number `first`. It returns the next value. */
 static const struct staged_value *restore_command(const struct staged *values,
                                                   const struct staged_value *value, uint32_t first,
-                                                  uint32_t argc, struct slice *argv,
-                                                  struct loom_blob **blobs)
+                                                  uint32_t argc, struct loom_slice *argv,
+                                                  struct blob **blobs)
 {
     for (; value < values->values + values->n && value->argument - first < argc; value++) {
         uint32_t i = value->argument - first;
 
         argv[i] = value->bytes;
         if (blobs == NULL) continue;
-        loom_blob_drop(blobs[i]); /* An abandoned execution on this node may have filled it. */
-        blobs[i] = value->blob != NULL ? loom_blob_hold(value->blob) : NULL;
+        blob_drop(blobs[i]); /* An abandoned execution on this node may have filled it. */
+        blobs[i] = value->blob != NULL ? blob_hold(value->blob) : NULL;
     }
     return value;
 }

@@ -59,33 +59,33 @@ static int cache_grow(struct entry_cache *cache)
     return 0;
 }
 
-int entry_cache_append(struct entry_cache *cache, uint64_t term, uint8_t type, struct slice payload,
-                       uint64_t position, uint64_t batch_position)
+int entry_cache_append(struct entry_cache *cache, uint64_t term, uint8_t type,
+                       struct loom_slice payload, uint64_t position, uint64_t batch_position)
 {
     char *copy = NULL;
 
     if (cache_grow(cache) != 0) return LOOM_E_NOMEM;
-    if (payload.bytes > 0 && payload.at != NULL) {
-        copy = mem_alloc(MEM_BUFFER, payload.bytes);
+    if (payload.len > 0 && payload.data != NULL) {
+        copy = mem_alloc(MEM_BUFFER, payload.len);
         if (copy == NULL) return LOOM_E_NOMEM;
-        memcpy(copy, payload.at, payload.bytes);
+        memcpy(copy, payload.data, payload.len);
     }
     cache->last++;
     *entry_cache_at(cache, cache->last) =
         (struct cached_entry){.term = term,
                               .position = position,
                               .payload = copy,
-                              .bytes = (uint32_t)payload.bytes,
+                              .bytes = (uint32_t)payload.len,
                               .batch_offset = (uint32_t)(position - batch_position),
                               .type = type};
-    if (copy != NULL) cache->bytes += payload.bytes;
+    if (copy != NULL) cache->bytes += payload.len;
     return 0;
 }
 
 void entry_cache_truncate(struct entry_cache *cache, uint64_t from)
 {
     if (from > cache->last) return;
-    LOOM_ASSERT(from >= cache->first);
+    ASSERT(from >= cache->first);
     forget_range(cache, from, cache->last);
     cache->last = from - 1;
     if (cache->kept_from > from) cache->kept_from = from;
@@ -108,13 +108,13 @@ void entry_cache_trim(struct entry_cache *cache, uint64_t keep)
 }
 
 int entry_cache_payload(struct entry_cache *cache, struct wal *log, uint16_t group, uint64_t index,
-                        struct slice *ret, struct error *error)
+                        struct loom_slice *ret, struct error *error)
 {
     const struct cached_entry *at = entry_cache_at(cache, index);
     const struct wal_frame *frame = &cache->reading.frame;
     int rc;
 
-    LOOM_ASSERT(entry_cache_has(cache, index));
+    ASSERT(entry_cache_has(cache, index));
     if (at->payload != NULL || at->bytes == 0) {
         *ret = slice_of(at->payload, at->bytes);
         return 0;
@@ -125,7 +125,7 @@ int entry_cache_payload(struct entry_cache *cache, struct wal *log, uint16_t gro
                           (unsigned long long)index);
     bool is_other_frame = frame->kind != WAL_ENTRY || frame->group != group ||
                           frame->index != index || frame->term != at->term ||
-                          frame->payload.bytes != at->bytes;
+                          frame->payload.len != at->bytes;
 
     if (is_other_frame)
         return error_set(

@@ -36,12 +36,12 @@ void entry_cache_init(struct entry_cache *cache, uint64_t bytes_max);
 void entry_cache_free(struct entry_cache *cache);
 /* entry_cache_reset() empties the cache. The next entry gets index last + 1. */
 void entry_cache_reset(struct entry_cache *cache, uint64_t last);
-/* entry_cache_append() adds the entry with index last + 1 and copies its payload. If payload.at is
- * NULL, the payload is only on disk. position is the WAL position of the entry's frame.
+/* entry_cache_append() adds the entry with index last + 1 and copies its payload. If payload.data
+ * is NULL, the payload is only on disk. position is the WAL position of the entry's frame.
  * batch_position is the start of the atomic batch that contains the frame, and recovery can begin
  * only there. The function returns LOOM_E_NOMEM if memory is exhausted. */
-int entry_cache_append(struct entry_cache *cache, uint64_t term, uint8_t type, struct slice payload,
-                       uint64_t position, uint64_t batch_position);
+int entry_cache_append(struct entry_cache *cache, uint64_t term, uint8_t type,
+                       struct loom_slice payload, uint64_t position, uint64_t batch_position);
 /* entry_cache_truncate() removes the entries from index `from` on. */
 void entry_cache_truncate(struct entry_cache *cache, uint64_t from);
 /* entry_cache_release() removes the entries before index `before`. */
@@ -61,6 +61,6 @@ static inline struct cached_entry *entry_cache_at(const struct entry_cache *cach
  * valid until the next call on this cache. On failure the function returns a LOOM_E_* code and sets
  * error. */
 int entry_cache_payload(struct entry_cache *cache, struct wal *log, uint16_t group, uint64_t index,
-                        struct slice *ret, struct error *error);
+                        struct loom_slice *ret, struct error *error);
 
 #endif

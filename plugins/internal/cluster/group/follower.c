@@ -70,7 +70,7 @@ static void queue_read(struct follower *f, struct request *request)
     else f->last->next = request;
     f->last = request;
     f->n_of_client[request->client % FOLLOWER_CLIENTS]++;
-    METRIC_SET(f->n, f->n + 1);
+    STORE_RELAXED(f->n, f->n + 1);
 }
 
 /* unqueue_read() moves the read at *at to the end of the list `to`. */
@@ -80,7 +80,7 @@ static void unqueue_read(struct follower *f, struct request **at, struct request
 
     *at = request->next;
     f->n_of_client[request->client % FOLLOWER_CLIENTS]--;
-    METRIC_SET(f->n, f->n - 1);
+    STORE_RELAXED(f->n, f->n - 1);
     request_list_add(to, request);
 }
 
@@ -131,7 +131,7 @@ struct request *follower_keep_reads(struct group *group, uint64_t term, struct r
     struct follower *f = &group->member->follower;
     struct request_list forwarded = {NULL, &forwarded.first};
     bool open = follows_in(group, term) && (f->n == 0 || f->term == term) &&
-                METRIC_READ(c->now_ms) >= f->pause_until_ms;
+                LOAD_RELAXED(c->now_ms) >= f->pause_until_ms;
 
     if (open) f->term = term;
     while (requests != NULL) {
@@ -160,8 +160,8 @@ static bool pack_keys(struct pack *p, const struct request *request)
 
     if (request->no_touch || !local_read_of(request)->hits) return true;
     for (uint32_t i = 1; i < end; i++) {
-        if (request->argv[i].bytes > STORE_KEY_MAX) continue; /* The read will be refused. */
-        if ((size_t)(p->end - p->at) < READ_KEY_HEAD_BYTES + request->argv[i].bytes) return false;
+        if (request->argv[i].len > STORE_KEY_MAX) continue; /* The read will be refused. */
+        if ((size_t)(p->end - p->at) < READ_KEY_HEAD_BYTES + request->argv[i].len) return false;
         read_report_pack_key(p, request->db, request->argv[i]);
     }
     return true;
@@ -311,7 +311,7 @@ void follower_run(struct submit_queue *queue, struct group *group)
     struct request *requests = unqueue_first(f, f->n_asked);
     const struct read_times times = {f->safe_ms, group_timestamp(group, f->unix_ms)};
 
-    LOOM_ASSERT(group->worker.is_active && !f->is_running);
+    ASSERT(group->worker.is_active && !f->is_running);
     f->is_running = true;
     pthread_mutex_unlock(&group->lock);
     requests = run_reads(queue, group, requests, times);
@@ -378,9 +378,9 @@ void follower_announce_commit(struct group *group)
     bool has_news = group->applied == group->last_index && group->applied != f->announced_index;
 
     if (!has_news || group->member->is_membership_group || !member_leads(group)) return;
-    uint64_t now_ms = METRIC_READ(c->now_ms);
+    uint64_t now_ms = LOAD_RELAXED(c->now_ms);
     bool to_voters = waiters_expected(group->replica->store) ||
-                     now_ms < METRIC_READ(f->readonly_until_ms) || share_note_change(group);
+                     now_ms < LOAD_RELAXED(f->readonly_until_ms) || share_note_change(group);
 
     if (!to_voters && group->member->voters.n_learners == 0) return;
     f->announced_index = group->applied;
@@ -393,7 +393,7 @@ void follower_announce_commit(struct group *group)
     for (uint32_t i = 0; i < voters->n_others + voters->n_learners; i++) {
         struct peer *peer = peer_of_id(c, voters->others[i]);
 
-        if (i < voters->n_others ? to_voters : peer != NULL && METRIC_READ(peer->is_reader))
+        if (i < voters->n_others ? to_voters : peer != NULL && LOAD_RELAXED(peer->is_reader))
             peer_send_control(peer, LINK_READ, packed(&p));
     }
     cluster_wake(c);
@@ -407,8 +407,8 @@ static void on_ask(struct cluster *c, struct group *group, struct peer *peer, ui
 
     if (u->bad || !member_leads(group)) return;
     if (term == READ_REPORT_TERM) {
-        METRIC_SET(group->member->follower.readonly_until_ms,
-                   METRIC_READ(c->now_ms) + READONLY_LINGER_MS);
+        STORE_RELAXED(group->member->follower.readonly_until_ms,
+                      LOAD_RELAXED(c->now_ms) + READONLY_LINGER_MS);
     } else {
         stall_lock(&group->lock);
         if (member_leads(group) && raft_term(group->raft) == term) {
@@ -420,7 +420,7 @@ static void on_ask(struct cluster *c, struct group *group, struct peer *peer, ui
     read_report_record(c, u, term == READ_REPORT_TERM && number == READ_REPORT_MISSES);
 }
 
-int follower_receive(struct cluster *c, struct peer *peer, struct slice payload,
+int follower_receive(struct cluster *c, struct peer *peer, struct loom_slice payload,
                      struct error *error)
 {
     struct unpack u = unpack_of(payload);

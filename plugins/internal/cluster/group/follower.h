@@ -74,7 +74,7 @@ struct request *follower_take(struct follower *f);
  * read-index request for the waiting reads, or hands them back for forwarding. */
 void follower_poll(struct cluster *c, struct group *group, uint64_t now_ms);
 /* follower_receive() processes a LINK_READ frame. */
-int follower_receive(struct cluster *c, struct peer *peer, struct slice payload,
+int follower_receive(struct cluster *c, struct peer *peer, struct loom_slice payload,
                      struct error *error);
 
 /* follower_answer() sends the read index to a follower. The leader calls it once its leadership is

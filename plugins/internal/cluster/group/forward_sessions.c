@@ -14,7 +14,7 @@ static void insert_in_order(struct forward_sessions *all, struct request *reques
     request->next = *at;
     *at = request;
     if (request->next == NULL) s->last = request;
-    METRIC_SET(all->n_waiting, all->n_waiting + 1);
+    STORE_RELAXED(all->n_waiting, all->n_waiting + 1);
 }
 
 void forward_sessions_add(struct forward_sessions *all, struct request *request)
@@ -26,7 +26,7 @@ void forward_sessions_add(struct forward_sessions *all, struct request *request)
 struct request *forward_sessions_pop(struct forward_sessions *all, struct forward_session *session)
 {
     session->put_back = NULL;
-    METRIC_SET(all->n_waiting, all->n_waiting - 1);
+    STORE_RELAXED(all->n_waiting, all->n_waiting - 1);
     return request_pop(&session->first);
 }
 
@@ -41,7 +41,7 @@ void forward_sessions_put_back(struct group *group, struct request *requests, bo
         /* The new deadline is capped. Otherwise a node that was suspended for days could resend
          * commands after the other members have discarded their replies. */
         uint64_t latest_ms = request->until_ms + FORWARD_REPLY_TIMEOUT_MS;
-        LOOM_ASSERT(!request->done);
+        ASSERT(!request->done);
         bool was_slow =
             request->took_ns >= FORWARD_SLOW_MS * UINT64_C(1000000) && request_may_be_slow(request);
 

@@ -178,8 +178,8 @@ static void renew_lease(struct group *group)
         times[k] = ms;
     }
     if (need == 0 || n < need) return;
-    METRIC_SET(m->lease.until_ms,
-               times[need - 1] + c->settings.election_ms * 9 / 10 - c->settings.election_ms / 50);
+    STORE_RELAXED(m->lease.until_ms, times[need - 1] + c->settings.election_ms * 9 / 10 -
+                                         c->settings.election_ms / 50);
 }
 
 static void note_echo(struct echo *echo, uint64_t term, uint64_t ms)
@@ -293,7 +293,7 @@ static int member_step(struct group *group, struct peer *peer, const struct mess
 }
 
 int member_receive(struct submit_queue *queue, struct group *group, struct peer *peer,
-                   struct slice payload, uint64_t now_ms, struct error *error)
+                   struct loom_slice payload, uint64_t now_ms, struct error *error)
 {
     struct message_in *in = &cluster_of(group)->in;
     int rc = message_parse(payload, in, error);
@@ -321,7 +321,7 @@ static int begin_transfer(struct group *group, uint64_t id, uint64_t now_ms, str
     if (rc != 0) return rc;
     /* From now on a delayed TimeoutNow can end our leadership at any time, so the lease is void. */
     group->member->lease.forfeited_term = raft_term(group->raft);
-    METRIC_SET(group->member->lease.until_ms, 0);
+    STORE_RELAXED(group->member->lease.until_ms, 0);
     member_handle_ready(group, &update);
     return 0;
 }
@@ -447,8 +447,8 @@ int member_forget(struct submit_queue *queue, struct group *group, struct error 
     group->member->split.proposed_index = group->member->split.needed_index = 0;
     member_drop_batches(group);
     /* This stops stale reads. Otherwise a READONLY client would find the group empty. */
-    METRIC_SET(group->member->voters.belongs, false);
-    METRIC_SET(group->member->staleness.fresh_ms, 0);
+    STORE_RELAXED(group->member->voters.belongs, false);
+    STORE_RELAXED(group->member->staleness.fresh_ms, 0);
     entry_cache_reset(&group->member->cache, 0);
     group_clear_sections(group);
     if (group->n_partitions > 0) member_add_job(group, JOB_CLEAR);

@@ -162,10 +162,10 @@ struct member {
 static inline struct cluster *cluster_of(const struct group *g) { return g->replica->cluster; }
 /* member_leads() returns true if this node is the group's leader, is ready, and accepts proposals.
  * Any thread may call this function and member_installing(). */
-static inline bool member_leads(const struct group *g) { return METRIC_READ(g->member->leads); }
+static inline bool member_leads(const struct group *g) { return LOAD_RELAXED(g->member->leads); }
 static inline bool member_installing(const struct member *m)
 {
-    return METRIC_READ(m->data) != DATA_LIVE;
+    return LOAD_RELAXED(m->data) != DATA_LIVE;
 }
 static inline uint32_t member_majority(const struct member *m)
 {
@@ -190,7 +190,7 @@ void member_close(struct group *group);
 static inline bool member_may_use_snapshot(const struct group *group, uint64_t term)
 {
     return term / MEMBER_RESTART_TERMS >=
-           METRIC_READ(group->member->election.term) / MEMBER_RESTART_TERMS;
+           LOAD_RELAXED(group->member->election.term) / MEMBER_RESTART_TERMS;
 }
 /* member_bootstrap() starts a new group on one of its initial members. It writes config as the
  * first entry of the Raft log and waits until that is durable. */
@@ -204,7 +204,7 @@ void member_advance(struct submit_queue *queue, struct group *group);
 bool member_is_drained(const struct group *group);
 /* member_receive() processes a Raft message from a peer. It takes the group's lock. */
 int member_receive(struct submit_queue *queue, struct group *group, struct peer *peer,
-                   struct slice payload, uint64_t now_ms, struct error *error);
+                   struct loom_slice payload, uint64_t now_ms, struct error *error);
 /* member_tick() runs the group's timers. It takes the group's lock. */
 void member_tick(struct submit_queue *queue, struct group *group, uint64_t now_ms);
 /* member_change() and member_transfer() call raft_change() and raft_transfer() and process the
@@ -288,14 +288,14 @@ void member_write_meta(struct group *group, uint64_t term, uint64_t vote);
 void member_read_config(struct group *group);
 /* member_submit() proposes an entry, which then has the index raft_last_index(). LOOM_E_BUSY and
  * LOOM_E_STATE mean that this node cannot propose at the moment. */
-int member_submit(struct group *group, enum raft_entry_type type, struct slice payload);
+int member_submit(struct group *group, enum raft_entry_type type, struct loom_slice payload);
 /* member_submit_barrier() proposes an entry that changes no data. It returns the entry's index, or
  * 0 if this node cannot propose at the moment. */
-uint64_t member_submit_barrier(struct group *group, struct slice payload);
+uint64_t member_submit_barrier(struct group *group, struct loom_slice payload);
 /* member_request_barrier() is member_submit_barrier() for a leader's other threads. If a batch is
  * in the way, it leaves the barrier to the worker, which calls member_propose_barrier() between
  * batches. It then returns the index of the next entry, which is the barrier or precedes it. */
-uint64_t member_request_barrier(struct group *group, struct slice payload);
+uint64_t member_request_barrier(struct group *group, struct loom_slice payload);
 bool member_propose_barrier(struct group *group);
 /* member_send() sends one message of an update, or holds it until the term and vote are durable.
  * member_send_held() sends the held messages if the term and vote have become durable.

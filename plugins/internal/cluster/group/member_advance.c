@@ -70,12 +70,12 @@ static bool entries_are_due(struct group *group)
     bool has_entries = member_has_entries(group);
 
     if (!has_entries || !may_apply_later(group)) {
-        METRIC_SET(m->apply_due_ms, 0);
+        STORE_RELAXED(m->apply_due_ms, 0);
         return has_entries;
     }
-    uint64_t now_ms = METRIC_READ(cluster_of(group)->now_ms);
+    uint64_t now_ms = LOAD_RELAXED(cluster_of(group)->now_ms);
 
-    if (m->apply_due_ms == 0) METRIC_SET(m->apply_due_ms, now_ms + APPLY_DELAY_MS);
+    if (m->apply_due_ms == 0) STORE_RELAXED(m->apply_due_ms, now_ms + APPLY_DELAY_MS);
     return now_ms >= m->apply_due_ms;
 }
 
@@ -103,14 +103,14 @@ static void member_publish(struct group *group)
     leads = ready && !raft_transferring(group->raft) && !member_installing(m) &&
             group->applied >= m->ready_applied && !check_is_quarantined(group);
     if (leads != m->leads) {
-        METRIC_SET(group->log.is_writable, leads);
-        METRIC_SET(m->leads, leads);
+        STORE_RELAXED(group->log.is_writable, leads);
+        STORE_RELAXED(m->leads, leads);
         __atomic_store_n(&cluster_of(group)->gossip_soon, 1, __ATOMIC_RELEASE);
         cluster_wake(cluster_of(group));
         if (leads) reads_ask_again(group);
     }
     if (m->staleness.commit <= group->applied && m->staleness.commit > 0)
-        METRIC_SET(m->staleness.fresh_ms, m->staleness.sent_ms);
+        STORE_RELAXED(m->staleness.fresh_ms, m->staleness.sent_ms);
     bool has_work = needs_worker(group);
     bool waiting = has_work || m->outbox.held != NULL || member_unproposed(group) != NULL ||
                    raft_persisted_index(group->raft) < group->last_index || m->handover.id != 0;
@@ -125,9 +125,9 @@ static void assert_indexes(const struct group *group)
 {
     const struct entry_cache *cache = &group->member->cache;
 
-    LOOM_ASSERT(group->applied <= group->commit);
-    LOOM_ASSERT(group->commit <= raft_last_index(group->raft));
-    LOOM_ASSERT(cache->first <= cache->kept_from && cache->kept_from <= cache->last + 1);
+    ASSERT(group->applied <= group->commit);
+    ASSERT(group->commit <= raft_last_index(group->raft));
+    ASSERT(cache->first <= cache->kept_from && cache->kept_from <= cache->last + 1);
 }
 
 void member_advance(struct submit_queue *queue, struct group *group)

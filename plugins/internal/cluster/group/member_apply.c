@@ -37,7 +37,7 @@ static const struct cached_entry *next_committed(const struct group *group)
 /* applied_through() records that all entries up to `index` are applied. */
 static void applied_through(struct group *group, uint64_t index, uint32_t mismatches)
 {
-    LOOM_ASSERT(group->applied <= index && index <= group->commit);
+    ASSERT(group->applied <= index && index <= group->commit);
     for (uint64_t i = group->applied + 1; i <= index; i++) {
         check_applied(group, i, i == index ? mismatches : 0);
         group->applied_term = entry_cache_at(&group->member->cache, i)->term;
@@ -58,7 +58,7 @@ static bool batch_is_next(const struct group *group)
 static void release_oldest(struct submit_queue *queue, struct group *group)
 {
     /* No reply is sent before its entry is committed and applied. */
-    LOOM_ASSERT(group->head->index == group->applied);
+    ASSERT(group->head->index == group->applied);
     reads_release_through(queue, group, group->head->effects.number);
     group_release_batch(queue, group);
 }
@@ -67,7 +67,7 @@ static void release_oldest(struct submit_queue *queue, struct group *group)
 
 static bool apply_membership(struct group *group)
 {
-    struct slice payload;
+    struct loom_slice payload;
     struct error error;
     uint64_t index = group->applied + 1;
 
@@ -140,7 +140,7 @@ bool member_has_entries(const struct group *group)
 
 /* take_payload() returns the payload in the entries from `first` to `end`. It stays valid without
  * the group's lock. *ret_copy is the allocation to free, or NULL. */
-static int take_payload(struct group *group, uint64_t first, uint64_t end, struct slice *ret,
+static int take_payload(struct group *group, uint64_t first, uint64_t end, struct loom_slice *ret,
                         char **ret_copy, struct error *error)
 {
     struct entry_cache *cache = &group->member->cache;
@@ -150,23 +150,23 @@ static int take_payload(struct group *group, uint64_t first, uint64_t end, struc
     int rc = 0;
 
     *ret = slice_of(entry_cache_at(cache, end)->payload, entry_cache_at(cache, end)->bytes);
-    if (first == end && ret->at != NULL && is_pinned) return 0;
+    if (first == end && ret->data != NULL && is_pinned) return 0;
     for (uint64_t i = first; i <= end; i++) bytes += entry_cache_at(cache, i)->bytes;
     if ((*ret_copy = mem_alloc(MEM_BUFFER, bytes + 1)) == NULL)
         return error_set(error, LOOM_E_NOMEM, "out of memory while applying a log entry");
     *ret = slice_of(*ret_copy, 0);
     for (uint64_t i = first; rc == 0 && i <= end; i++) {
         bool is_stable = is_pinned && entry_cache_at(cache, i)->payload != NULL;
-        struct slice part;
+        struct loom_slice part;
 
         if (entry_cache_at(cache, i)->type == RAFT_CONFIG) continue;
         rc = entry_cache_payload(cache, group->replica->log, group->index, i, &part, error);
-        if (rc != 0 || part.bytes == 0) continue;
-        if (!is_stable) memcpy(*ret_copy + ret->bytes, part.at, part.bytes);
+        if (rc != 0 || part.len == 0) continue;
+        if (!is_stable) memcpy(*ret_copy + ret->len, part.data, part.len);
         pthread_mutex_unlock(&group->lock);
-        if (is_stable) memcpy(*ret_copy + ret->bytes, part.at, part.bytes);
+        if (is_stable) memcpy(*ret_copy + ret->len, part.data, part.len);
         else if (i < end) sched_yield(); /* The cluster thread may be waiting for the lock. */
-        ret->bytes += part.bytes;
+        ret->len += part.len;
         stall_lock(&group->lock);
         entry_cache_trim(cache, i + 1); /* A large payload must not be in memory twice. */
     }
@@ -178,7 +178,7 @@ static int take_payload(struct group *group, uint64_t first, uint64_t end, struc
 static int apply_entries(struct group *group, uint64_t first, uint64_t end, bool is_repeated,
                          struct applied *ret, struct error *error)
 {
-    struct slice payload;
+    struct loom_slice payload;
     char *copy = NULL;
     int rc = take_payload(group, first, end, &payload, &copy, error);
 
@@ -204,7 +204,7 @@ int member_apply_again(struct group *group, uint64_t *index, struct error *error
         bool has_payload;
         uint64_t end = end_after(group, *index, &has_payload);
 
-        LOOM_ASSERT(end > *index && end <= group->applied);
+        ASSERT(end > *index && end <= group->applied);
         if (has_payload) rc = apply_entries(group, *index + 1, end, true, &applied, error);
         *index = end;
     }
@@ -241,7 +241,7 @@ static int apply_next(struct submit_queue *queue, struct group *group, uint64_t 
 {
     int rc = 0;
 
-    LOOM_ASSERT(group->open == NULL);
+    ASSERT(group->open == NULL);
     if (group_undo_batches(group) != 0) {
         member_begin_reload(group);
         return 0;
@@ -260,7 +260,7 @@ bool member_apply(struct submit_queue *queue, struct group *group)
     bool has_payload;
 
     for (uint64_t end; n < STEP_ENTRIES_MAX && (end = next_end(group, &has_payload)) != 0; n++) {
-        LOOM_ASSERT(group->worker.is_active && !m->is_applying);
+        ASSERT(group->worker.is_active && !m->is_applying);
         m->is_applying = true;
         int rc = apply_next(queue, group, end, has_payload, &error);
 

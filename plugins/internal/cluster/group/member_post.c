@@ -43,18 +43,18 @@ static bool meta_is_durable(const struct group *group)
     return wal_durable_position(group->replica->log) >= group->member->outbox.meta_position;
 }
 
-static bool outbox_hold(struct member *m, uint64_t peer, const struct slice *parts, size_t n)
+static bool outbox_hold(struct member *m, uint64_t peer, const struct loom_slice *parts, size_t n)
 {
     size_t bytes = 0;
 
-    for (size_t i = 0; i < n; i++) bytes += parts[i].bytes;
+    for (size_t i = 0; i < n; i++) bytes += parts[i].len;
     struct held_message *h = mem_alloc(MEM_BUFFER, sizeof *h + bytes);
 
     if (h == NULL) return false; /* The message is treated as lost in transit. */
     *h = (struct held_message){.peer = peer, .bytes = bytes};
     struct pack p = pack_into(h->at, bytes);
 
-    for (size_t i = 0; i < n; i++) pack_bytes(&p, parts[i].at, parts[i].bytes);
+    for (size_t i = 0; i < n; i++) pack_bytes(&p, parts[i].data, parts[i].len);
     *m->outbox.held_last = h;
     m->outbox.held_last = &h->next;
     m->outbox.n_held++;
@@ -66,7 +66,7 @@ static bool outbox_hold(struct member *m, uint64_t peer, const struct slice *par
 }
 
 /* outbox_post() sends or holds a message. It returns false if the message is lost. */
-static bool outbox_post(struct group *group, uint64_t id, const struct slice *parts, size_t n)
+static bool outbox_post(struct group *group, uint64_t id, const struct loom_slice *parts, size_t n)
 {
     struct member *m = group->member;
 
@@ -81,7 +81,7 @@ void member_send_held(struct group *group)
 
     if (m->outbox.held == NULL || !meta_is_durable(group)) return;
     for (; m->outbox.held != NULL; drop_oldest(m)) {
-        const struct slice part = slice_of(m->outbox.held->at, m->outbox.held->bytes);
+        const struct loom_slice part = slice_of(m->outbox.held->at, m->outbox.held->bytes);
 
         peer_send(peer_of_id(cluster_of(group), m->outbox.held->peer), LINK_RAFT,
                   (uint16_t)(LINK_CHANNEL_GROUP + group->index), &part, 1);
@@ -96,13 +96,13 @@ void member_send_held(struct group *group)
 
 /* payload_to_send() is entry_cache_payload(), but returns LOOM_E_BUSY instead of waiting for a
  * stalled disk with the group's lock held. The engine sends the entry again later. */
-static int payload_to_send(struct group *group, uint64_t index, struct slice *ret,
+static int payload_to_send(struct group *group, uint64_t index, struct loom_slice *ret,
                            struct error *error)
 {
     struct entry_cache *cache = &group->member->cache;
     const struct cached_entry *at = entry_cache_at(cache, index);
 
-    if (at->payload == NULL && at->bytes > 0 && METRIC_READ(group->replica->disk_stalled))
+    if (at->payload == NULL && at->bytes > 0 && LOAD_RELAXED(group->replica->disk_stalled))
         return LOOM_E_BUSY;
     cache->reading.is_optional = true;
     int rc = entry_cache_payload(cache, group->replica->log, group->index, index, ret, error);
@@ -119,7 +119,7 @@ static bool post_chunk(struct group *group, const struct raft_message *message, 
     struct entry_cache *cache = &group->member->cache;
     struct raft_message chunk = *message;
     char head[MESSAGE_HEAD_MAX], heads[CHUNK_ENTRIES][MESSAGE_ENTRY_HEAD];
-    struct slice parts[1 + 2 * CHUNK_ENTRIES];
+    struct loom_slice parts[1 + 2 * CHUNK_ENTRIES];
     struct error error;
     size_t n_parts = 1;
 
@@ -171,7 +171,7 @@ static uint32_t count_already_sent(struct sent *sent, const struct peer *peer,
                                    const struct raft_message *message, uint64_t now_ms)
 {
     uint64_t first = message->append.prev_index + 1, last = first + message->append.n - 1;
-    uint64_t epoch = METRIC_READ(peer->epoch);
+    uint64_t epoch = LOAD_RELAXED(peer->epoch);
     bool again = sent->epoch == epoch && sent->term == message->term && first >= sent->first &&
                  first <= sent->last;
     uint64_t until = sent->last < last ? sent->last : last;
@@ -253,7 +253,7 @@ void member_send(struct group *group, const struct raft_message *message)
         post_append(group, peer, message);
     } else {
         uint64_t clock_ms = message->kind == RAFT_TIMEOUT_NOW ? group_timestamp(group, 0) : 0;
-        const struct slice part = slice_of(
+        const struct loom_slice part = slice_of(
             head, message_head(message, clock_ms, m->lease.echo.term, m->lease.echo.ms, head));
 
         outbox_post(group, message->peer, &part, 1);

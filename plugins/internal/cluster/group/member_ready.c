@@ -32,8 +32,8 @@ void member_read_config(struct group *group)
     for (const struct raft_member *at = config.members; at < config.members + config.n; at++)
         if (at->role != RAFT_VOTER && at->id != group->replica->self)
             m->voters.others[m->voters.n_others + m->voters.n_learners++] = at->id;
-    METRIC_SET(m->voters.belongs, belongs);
-    METRIC_SET(m->voters.sole, m->voters.self && m->voters.n_others == 0);
+    STORE_RELAXED(m->voters.belongs, belongs);
+    STORE_RELAXED(m->voters.sole, m->voters.self && m->voters.n_others == 0);
 }
 
 void member_write_meta(struct group *group, uint64_t term, uint64_t vote)
@@ -116,7 +116,7 @@ static void take_entries(struct group *group, const struct raft_update *update)
     size_t i = 0;
 
     /* A committed entry is never replaced. */
-    LOOM_ASSERT(entries[0].index > group->commit);
+    ASSERT(entries[0].index > group->commit);
     /* A new leader's entries overwrite the end of our log. */
     if (entries[0].index <= group->last_index) {
         member_recall(group);
@@ -126,8 +126,8 @@ static void take_entries(struct group *group, const struct raft_update *update)
         size_t n = 0, bytes = 0;
 
         while (i + n < update->n_entries && n < BATCH_FRAMES_MAX &&
-               (n == 0 || bytes + entries[i + n].payload.bytes <= BATCH_BYTES_MAX))
-            bytes += entries[i + n++].payload.bytes;
+               (n == 0 || bytes + entries[i + n].payload.len <= BATCH_BYTES_MAX))
+            bytes += entries[i + n++].payload.len;
         if (!write_entry_batch(group, entries + i, n)) return;
         i += n;
     }
@@ -164,7 +164,7 @@ static void on_state(struct group *group)
         for (uint32_t i = 0; i <= CLUSTER_NODES_MAX; i++) group->member->sessions.of[i].batch = 0;
         LOG_INFO("replica", "elected leader of group %u in term %" PRIu64, group->index, term);
     } else {
-        METRIC_SET(group->member->lease.until_ms, 0);
+        STORE_RELAXED(group->member->lease.until_ms, 0);
     }
     __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
     cluster_wake(c);
@@ -193,7 +193,7 @@ void member_handle_ready(struct group *group, const struct raft_update *update)
             update->entries[i].type == RAFT_CONFIG || update->entries[i].index <= group->last_index;
     if (update->meta) member_write_meta(group, update->term, update->vote);
     if (update->n_entries > 0) take_entries(group, update);
-    if (update->commit > group->commit) METRIC_SET(group->commit, update->commit);
+    if (update->commit > group->commit) STORE_RELAXED(group->commit, update->commit);
     count_election(group, update);
     /* The term is published before anything is sent. After a peer has received our vote, a
      * ReadIndex round must not confirm the previous term. */
@@ -201,12 +201,12 @@ void member_handle_ready(struct group *group, const struct raft_update *update)
     for (size_t i = 0; i < update->n_messages; i++) member_send(group, &update->messages[i]);
     if (update->n_messages > 0) cluster_wake(cluster_of(group));
     if (config) member_read_config(group);
-    METRIC_SET(m->election.deadline_ms, update->deadline_ms);
+    STORE_RELAXED(m->election.deadline_ms, update->deadline_ms);
     if (update->state) on_state(group);
     report_leader(group);
 }
 
-int member_submit(struct group *group, enum raft_entry_type type, struct slice payload)
+int member_submit(struct group *group, enum raft_entry_type type, struct loom_slice payload)
 {
     const struct raft_entry proposed = {.type = type, .payload = payload};
     struct raft_update update;
@@ -224,7 +224,7 @@ int member_submit(struct group *group, enum raft_entry_type type, struct slice p
     return 0;
 }
 
-uint64_t member_submit_barrier(struct group *group, struct slice payload)
+uint64_t member_submit_barrier(struct group *group, struct loom_slice payload)
 {
     const struct raft_entry barrier = {.type = RAFT_BARRIER, .payload = payload};
     struct raft_update update;
@@ -235,27 +235,27 @@ uint64_t member_submit_barrier(struct group *group, struct slice payload)
     if (raft_submit(group->raft, &barrier, 1, clock_boot_ms(), &update, &error) != 0) return 0;
     uint64_t index = update.entries[0].index;
 
-    if (payload.bytes > 0) group->member->barrier_index = index;
+    if (payload.len > 0) group->member->barrier_index = index;
     /* The child may accept writes as soon as the split is committed. */
     if (split_depth_of(payload) != 0) {
         group->member->split.proposed_index = index;
-        METRIC_SET(group->member->lease.until_ms, 0);
+        STORE_RELAXED(group->member->lease.until_ms, 0);
     }
     member_handle_ready(group, &update);
     return index;
 }
 
-uint64_t member_request_barrier(struct group *group, struct slice payload)
+uint64_t member_request_barrier(struct group *group, struct loom_slice payload)
 {
     struct wanted_barrier *wanted = &group->member->wanted_barrier;
     uint64_t term = raft_term(group->raft);
 
     if (group->open == NULL && member_unproposed(group) == NULL)
         return member_submit_barrier(group, payload);
-    if (payload.bytes > sizeof wanted->payload) return 0;
+    if (payload.len > sizeof wanted->payload) return 0;
     /* A barrier with a payload also serves the callers that need only an entry. */
-    if (wanted->term != term || payload.bytes > 0) wanted->bytes = payload.bytes;
-    if (payload.bytes > 0) memcpy(wanted->payload, payload.at, payload.bytes);
+    if (wanted->term != term || payload.len > 0) wanted->bytes = payload.len;
+    if (payload.len > 0) memcpy(wanted->payload, payload.data, payload.len);
     wanted->term = term;
     return group->last_index + 1;
 }

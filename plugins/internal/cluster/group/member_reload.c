@@ -25,9 +25,9 @@ void member_begin_reload(struct group *group)
         if (!batch->is_undone) __atomic_fetch_add(&group->replica->n_undone, 1, __ATOMIC_RELAXED);
         batch->is_undone = true;
     }
-    METRIC_SET(group->log.is_writable, false);
-    METRIC_SET(m->leads, 0);
-    METRIC_SET(m->data, DATA_RELOADING);
+    STORE_RELAXED(group->log.is_writable, false);
+    STORE_RELAXED(m->leads, 0);
+    STORE_RELAXED(m->data, DATA_RELOADING);
     m->reload = (struct reload){0};
     member_add_job(group, JOB_RELOAD);
     __atomic_fetch_add(&group->replica->n_reloads, 1, __ATOMIC_RELAXED);
@@ -47,9 +47,9 @@ static struct partition *lock_metadata(const struct group *group)
     return p;
 }
 
-static int reload_section(void *group, struct slice section, struct error *error)
+static int reload_section(void *group, struct loom_slice section, struct error *error)
 {
-    if (section.bytes > 0 && section.at[0] == REPLIES_TAG) return 0;
+    if (section.len > 0 && section.data[0] == REPLIES_TAG) return 0;
     struct partition *locked = lock_metadata(group);
     int rc = group_load_section(group, section, error);
 
@@ -57,7 +57,7 @@ static int reload_section(void *group, struct slice section, struct error *error
     return rc;
 }
 
-static int reload_block(void *arg, uint16_t index, struct slice records, uint64_t n,
+static int reload_block(void *arg, uint16_t index, struct loom_slice records, uint64_t n,
                         struct error *error)
 {
     struct group *group = arg;
@@ -149,7 +149,7 @@ static int load_next(struct group *group, struct error *error)
 
 void member_reload_step(struct group *group)
 {
-    LOOM_ASSERT(group->worker.is_active);
+    ASSERT(group->worker.is_active);
     struct member *m = group->member;
     struct error error;
     int rc = m->reload.is_loaded ? member_apply_again(group, &m->reload.index, &error)
@@ -161,7 +161,7 @@ void member_reload_step(struct group *group)
     } else if (!m->reload.is_loaded || m->reload.index < group->applied) {
         member_add_job(group, JOB_RELOAD);
     } else {
-        METRIC_SET(m->data, DATA_LIVE);
+        STORE_RELAXED(m->data, DATA_LIVE);
         LOG_INFO("replica", "reload complete: group %u, up to entry %" PRIu64, group->index,
                  group->applied);
     }

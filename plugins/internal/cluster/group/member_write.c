@@ -48,26 +48,26 @@ bool member_propose_next(struct group *group)
                             : PART_BYTES;
 
     if (batch == NULL || member_is_yielding(group)) return false;
-    LOOM_ASSERT(batch->proposed_bytes <= batch->effects.redo.bytes);
+    ASSERT(batch->proposed_bytes <= batch->effects.redo.bytes);
     if (part_bytes < PART_BYTES_MIN) part_bytes = PART_BYTES_MIN;
     const struct effects_buffer *payload = &batch->effects.redo;
     size_t left = payload->bytes - batch->proposed_bytes;
     bool is_last = left <= 2 * part_bytes;
-    const struct slice part =
+    const struct loom_slice part =
         slice_of(payload->at + batch->proposed_bytes, is_last ? left : part_bytes);
 
     if (member_submit(group, is_last ? RAFT_COMMAND : RAFT_PART, part) != 0) {
         group->member->sessions.retry_ms = clock_boot_ms() + RETRY_MS;
         return false;
     }
-    batch->proposed_bytes += part.bytes;
+    batch->proposed_bytes += part.len;
     /* If the WAL has failed, group->last_index is still that of an earlier entry. The commit of
      * that entry must not acknowledge this batch. */
     uint64_t index = raft_last_index(group->raft);
 
     if (batch->first_index == 0) batch->first_index = index;
     if (is_last) batch->index = index;
-    else if (part.bytes >= PART_BYTES) await_tick(group);
+    else if (part.len >= PART_BYTES) await_tick(group);
     return true;
 }
 

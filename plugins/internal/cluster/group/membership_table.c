@@ -45,7 +45,7 @@ static void membership_table_log_change(const struct members_command *command)
     }
 }
 
-int membership_table_apply(struct cluster *c, uint64_t index, struct slice payload,
+int membership_table_apply(struct cluster *c, uint64_t index, struct loom_slice payload,
                            struct error *error)
 {
     struct members_command command;
@@ -59,7 +59,7 @@ int membership_table_apply(struct cluster *c, uint64_t index, struct slice paylo
     rc = members_apply(c->applied_members, payload, &why);
     changed = epoch != c->applied_members->epoch;
     /* A refused command changes nothing. */
-    LOOM_ASSERT(rc == 0 || !changed);
+    ASSERT(rc == 0 || !changed);
     if (rc == 0) membership_table_adopt(c);
     pthread_mutex_unlock(&c->lock);
     if (rc == LOOM_E_CORRUPT || rc == LOOM_E_NOMEM)
@@ -74,14 +74,14 @@ int membership_table_apply(struct cluster *c, uint64_t index, struct slice paylo
     return 0;
 }
 
-int membership_table_load(struct cluster *c, struct slice records, struct error *error)
+int membership_table_load(struct cluster *c, struct loom_slice records, struct error *error)
 {
     struct members *m = mem_zalloc(MEM_OTHER, sizeof *m);
     int rc = m != NULL ? 0
                        : error_set(error, LOOM_E_NOMEM,
                                    "cannot load the membership table: out of memory");
 
-    if (rc == 0 && records.bytes > 0) rc = members_decode(records, m, error);
+    if (rc == 0 && records.len > 0) rc = members_decode(records, m, error);
     if (rc == 0) {
         pthread_mutex_lock(&c->lock);
         *c->applied_members = *m;
@@ -102,7 +102,7 @@ int membership_table_capture(struct cluster *c, struct checkpoint_records *recor
     pthread_mutex_lock(&c->lock);
     bytes = members_encode(c->applied_members, records->at + records->bytes, MEMBERS_BYTES_MAX);
     pthread_mutex_unlock(&c->lock);
-    LOOM_ASSERT(bytes > 0);
+    ASSERT(bytes > 0);
     records->bytes += bytes;
     records->n++;
     return 0;

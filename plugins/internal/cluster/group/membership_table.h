@@ -11,12 +11,12 @@
 
 /* membership_table_apply() applies one entry of the membership group to the membership table. The
  * caller holds the group's lock. */
-int membership_table_apply(struct cluster *c, uint64_t index, struct slice payload,
+int membership_table_apply(struct cluster *c, uint64_t index, struct loom_slice payload,
                            struct error *error);
 /* membership_table_load() loads the membership table from a snapshot, where it is a single record.
  * An empty slice means that no entry has been applied. membership_table_capture() appends that
  * record to a checkpoint, and its caller holds the group's lock. */
-int membership_table_load(struct cluster *c, struct slice records, struct error *error);
+int membership_table_load(struct cluster *c, struct loom_slice records, struct error *error);
 int membership_table_capture(struct cluster *c, struct checkpoint_records *records,
                              struct error *error);
 /* membership_table_epoch() returns the epoch of the membership table. Any thread may call it. */

@@ -41,17 +41,17 @@ struct read_report {
 
 /* ---- recording at a follower ----------------------------------------------------------------- */
 
-void read_report_pack_key(struct pack *p, uint8_t db, struct slice name)
+void read_report_pack_key(struct pack *p, uint8_t db, struct loom_slice name)
 {
     pack_u8(p, db);
-    pack_u16(p, (uint16_t)name.bytes);
-    pack_bytes(p, name.at, name.bytes);
+    pack_u16(p, (uint16_t)name.len);
+    pack_bytes(p, name.data, name.len);
 }
 
 static bool is_sampled(const struct read_report *report, struct key_list *list,
                        struct random *random)
 {
-    uint32_t period = METRIC_READ(report->period), budget = report->budget_bytes;
+    uint32_t period = LOAD_RELAXED(report->period), budget = report->budget_bytes;
 
     if (list->period != period && list->bytes == 0) {
         list->period = period;
@@ -64,9 +64,9 @@ static bool is_sampled(const struct read_report *report, struct key_list *list,
 }
 
 /* key_list_add() omits the key if memory is exhausted. */
-static void key_list_add(struct key_list *list, uint8_t db, struct slice name)
+static void key_list_add(struct key_list *list, uint8_t db, struct loom_slice name)
 {
-    uint32_t bytes = READ_KEY_HEAD_BYTES + (uint32_t)name.bytes;
+    uint32_t bytes = READ_KEY_HEAD_BYTES + (uint32_t)name.len;
 
     if (bytes > list->capacity - list->bytes) {
         uint32_t capacity = list->bytes + list->bytes / 4 + bytes + 256;
@@ -83,7 +83,7 @@ static void key_list_add(struct key_list *list, uint8_t db, struct slice name)
     list->spent_bytes += bytes > KEY_COST_MIN ? bytes : KEY_COST_MIN;
 }
 
-static void on_store_read(void *arg, const struct partition *p, struct slice key, uint8_t db,
+static void on_store_read(void *arg, const struct partition *p, struct loom_slice key, uint8_t db,
                           bool is_miss)
 {
     struct cluster *c = arg;
@@ -95,7 +95,7 @@ static void on_store_read(void *arg, const struct partition *p, struct slice key
     if (store_writer.answers || group->member == NULL || member_leads(group)) return;
     if (!is_sampled(c->read_report, list, &reads->random)) return;
     key_list_add(list, db, key);
-    METRIC_SET(reads->has_keys, true);
+    STORE_RELAXED(reads->has_keys, true);
 }
 
 int read_report_open(struct cluster *c, struct error *error)
@@ -130,9 +130,9 @@ void read_report_close(struct cluster *c)
 
 void read_report_enable(struct cluster *c, uint64_t unix_ms)
 {
-    if (METRIC_READ(c->read_report->is_enabled)) return;
+    if (LOAD_RELAXED(c->read_report->is_enabled)) return;
     store_enable_reads(c->replica->store, true, unix_ms);
-    METRIC_SET(c->read_report->is_enabled, true);
+    STORE_RELAXED(c->read_report->is_enabled, true);
 }
 
 /* ---- sending --------------------------------------------------------------------------------- */
@@ -150,7 +150,7 @@ static void key_list_send(struct cluster *c, const struct group *group, uint64_t
     pack_u16(&p, group->index);
     pack_u64(&p, kind);
     pack_u64(&p, READ_REPORT_TERM);
-    const struct slice parts[] = {packed(&p), slice_of(list->at, list->bytes)};
+    const struct loom_slice parts[] = {packed(&p), slice_of(list->at, list->bytes)};
 
     peer_send(leader, LINK_READ, LINK_CHANNEL_READS, parts, 2);
 }
@@ -167,7 +167,7 @@ static void report_partition(struct cluster *c, uint32_t i)
         reads->lists[kind] =
             (struct key_list){.period = taken[kind].period, .spent_bytes = taken[kind].spent_bytes};
     }
-    METRIC_SET(reads->has_keys, false);
+    STORE_RELAXED(reads->has_keys, false);
     partition_unlock(p);
     for (size_t kind = 0; kind < 2; kind++) {
         if (taken[kind].bytes > 0)
@@ -181,13 +181,13 @@ uint64_t read_report_poll(struct cluster *c, uint64_t now_ms)
     struct read_report *report = c->read_report;
     uint64_t next_ms = now_ms + PERIOD_MS;
 
-    if (!METRIC_READ(report->is_enabled)) return UINT64_MAX;
+    if (!LOAD_RELAXED(report->is_enabled)) return UINT64_MAX;
     if (now_ms >= report->period_ends_ms) {
         report->period_ends_ms = now_ms + PERIOD_MS;
         METRIC_ADD(report->period, 1);
     }
     for (uint32_t i = 0; i < store_n_partitions(c->replica->store); i++) {
-        if (!METRIC_READ(report->of[i].has_keys)) continue;
+        if (!LOAD_RELAXED(report->of[i].has_keys)) continue;
         report_partition(c, i);
         next_ms = now_ms + BUSY_INTERVAL_MS;
     }
@@ -201,7 +201,7 @@ static bool next_key(struct store *store, struct unpack *u, uint8_t *ret_db, str
 {
     if (u->bad || unpack_left(u) == 0) return false;
     *ret_db = unpack_u8(u);
-    struct slice name = unpack_slice(u, unpack_u16(u));
+    struct loom_slice name = unpack_slice(u, unpack_u16(u));
 
     if (*ret_db >= STORE_DBS) u->bad = true;
     if (!u->bad) store_key_make(store, name, *ret_db, ret);

@@ -37,7 +37,7 @@ void read_report_enable(struct cluster *c, uint64_t unix_ms);
 uint64_t read_report_poll(struct cluster *c, uint64_t now_ms);
 
 /* read_report_pack_key() appends a key of at most STORE_KEY_MAX bytes to an ASK frame. */
-void read_report_pack_key(struct pack *p, uint8_t db, struct slice name);
+void read_report_pack_key(struct pack *p, uint8_t db, struct loom_slice name);
 /* read_report_record() passes the keys of an ASK frame to the eviction policy. It sets u->bad if
  * they are malformed. It leaves a key whose partition is locked to the group's worker, which calls
  * read_report_record_deferred(). That function releases the group's lock meanwhile. */

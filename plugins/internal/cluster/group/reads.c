@@ -110,8 +110,8 @@ static bool holds_lease(const struct group *group, uint64_t now_ms)
     const struct member *m = group->member;
 
     if (!member_leads(group)) return false;
-    if (METRIC_READ(m->voters.sole)) return true;
-    return now_ms < METRIC_READ(m->lease.until_ms);
+    if (LOAD_RELAXED(m->voters.sole)) return true;
+    return now_ms < LOAD_RELAXED(m->lease.until_ms);
 }
 
 /* add_batch() queues a new batch of reads. agreed is true if a majority is already known to be in
@@ -181,7 +181,7 @@ void reads_run(struct submit_queue *queue, struct group *group)
     for (struct read_batch **at = &reads->first, *batch;
          (batch = *at) != NULL && member_leads(group);) {
         if (batch->round > reads->confirmed_round) return;
-        if (batch->index > group->applied || batch->awaited > METRIC_READ(group->log.resolved)) {
+        if (batch->index > group->applied || batch->awaited > LOAD_RELAXED(group->log.resolved)) {
             at = &batch->next;
             continue;
         }
@@ -380,13 +380,13 @@ static void answer_ping(struct cluster *c, struct peer *peer, uint64_t round, st
         uint64_t term = unpack_u64(u);
 
         if (cluster_may_have_data_group(c, i) &&
-            METRIC_READ(cluster_group_at(c, i)->member->election.term) == term)
+            LOAD_RELAXED(cluster_group_at(c, i)->member->election.term) == term)
             pack_u16(&p, i);
     }
     peer_send_control(peer, LINK_ECHO, packed(&p));
 }
 
-int reads_receive(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
+int reads_receive(struct cluster *c, struct peer *peer, struct loom_slice payload, uint64_t now_ms,
                   struct error *error)
 {
     struct unpack u = unpack_of(payload);
@@ -395,7 +395,7 @@ int reads_receive(struct cluster *c, struct peer *peer, struct slice payload, ui
 
     if (u.bad || (kind != PING && kind != PONG))
         return error_set(error, LOOM_E_INVALID, "invalid ReadIndex round message of %zu bytes",
-                         payload.bytes);
+                         payload.len);
     if (kind == PING) {
         answer_ping(c, peer, round, &u);
         return 0;

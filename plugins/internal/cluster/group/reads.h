@@ -41,7 +41,7 @@ struct request *reads_take(struct group *group);
  * time at which it must be called again, or UINT64_MAX. */
 uint64_t reads_poll(struct cluster *c, uint64_t now_ms);
 /* reads_receive() processes a LINK_ECHO frame. */
-int reads_receive(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
+int reads_receive(struct cluster *c, struct peer *peer, struct loom_slice payload, uint64_t now_ms,
                   struct error *error);
 /* reads_lease() returns true if a read may run on this node immediately, without a round. Any
  * thread may call it. */

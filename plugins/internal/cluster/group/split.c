@@ -108,9 +108,9 @@ static int start_child(struct group *group, struct group *child, struct split_po
     if ((rc = member_open(child, &boot, error)) != 0) return rc;
     m->lease.started_ms = started_ms; /* The child has never granted a lease. */
     m->staleness.sent_ms = now_ms;
-    METRIC_SET(m->staleness.fresh_ms, group->member->staleness.fresh_ms);
+    STORE_RELAXED(m->staleness.fresh_ms, group->member->staleness.fresh_ms);
     if (raft_state(group->raft) == RAFT_LEADER)
-        METRIC_SET(m->split.campaign_until_ms, now_ms + cluster_of(group)->settings.election_ms);
+        STORE_RELAXED(m->split.campaign_until_ms, now_ms + cluster_of(group)->settings.election_ms);
     return 0;
 }
 
@@ -120,7 +120,7 @@ int split_apply(struct group *group, uint64_t index, struct error *error)
     const struct cached_entry *entry = entry_cache_at(cache, index);
     const struct split_point point = {index, entry->term};
     struct group *child;
-    struct slice payload;
+    struct loom_slice payload;
 
     if (entry->type != RAFT_BARRIER || entry->bytes != SPLIT_BYTES) return 0;
     int rc = entry_cache_payload(cache, group->replica->log, group->index, index, &payload, error);
@@ -159,7 +159,7 @@ int split_without_keys(struct group *group, bool is_saved, struct error *error)
     stall_lock(&group->lock);
     if (rc != 0) return rc;
     stall_lock(&child->lock);
-    METRIC_SET(child->member->split.is_unsaved, !is_saved);
+    STORE_RELAXED(child->member->split.is_unsaved, !is_saved);
     split_hold(group, child, NULL);
     pthread_mutex_unlock(&child->lock);
     return 0;
@@ -210,7 +210,7 @@ bool split_admits(struct group *group)
     if (__atomic_load_n(&group->n_partitions, __ATOMIC_ACQUIRE) == 0 &&
         !split_reach(cluster_of(group), group->index, group_map_first_depth(map, group->index)))
         return false;
-    return !METRIC_READ(group->member->split.is_unsaved);
+    return !LOAD_RELAXED(group->member->split.is_unsaved);
 }
 
 /* ---- members that lag ------------------------------------------------------------------------ */
@@ -246,7 +246,7 @@ static bool campaign_again(struct cluster *c, struct group *group, uint64_t now_
     stall_lock(&group->lock);
     bool waits = now_ms < split->campaign_until_ms && raft_leader(group->raft) == 0;
 
-    if (!waits) METRIC_SET(split->campaign_until_ms, 0);
+    if (!waits) STORE_RELAXED(split->campaign_until_ms, 0);
     if (waits && now_ms >= split->campaign_ms + CAMPAIGN_MS) {
         split->campaign_ms = now_ms;
         hurry_engine(group);
@@ -263,7 +263,7 @@ uint64_t split_poll(struct cluster *c, uint64_t now_ms)
     for (uint32_t i = replica_membership_id(c->replica) + 1; i < replica_n_ids(c->replica); i++) {
         struct group *group = cluster_group_at(c, i);
 
-        if (METRIC_READ(group->member->split.campaign_until_ms) != 0 &&
+        if (LOAD_RELAXED(group->member->split.campaign_until_ms) != 0 &&
             campaign_again(c, group, now_ms))
             next_ms = now_ms + CAMPAIGN_MS;
     }

@@ -23,9 +23,10 @@
 
 /* split_depth_of() returns the depth that the payload of a barrier asks for, or 0 if the barrier is
  * not a split. An entry that does not ask for the group's next depth changes nothing. */
-static inline uint32_t split_depth_of(struct slice payload)
+static inline uint32_t split_depth_of(struct loom_slice payload)
 {
-    return payload.bytes == SPLIT_BYTES && payload.at[0] == SPLIT_TAG ? (uint8_t)payload.at[1] : 0;
+    return payload.len == SPLIT_BYTES && payload.data[0] == SPLIT_TAG ? (uint8_t)payload.data[1]
+                                                                      : 0;
 }
 
 /* split_is_pending() returns true from this leader's proposal of a split until it has applied that
@@ -83,7 +84,8 @@ uint64_t split_poll(struct cluster *c, uint64_t now_ms);
 
 /* split_check_unsharded() returns misplaced_error() if this node would divide the group's keys
  * differently than the leader that proposed the payload. The caller is the worker or recovery. */
-int split_check_unsharded(const struct group *group, struct slice payload, struct error *error);
+int split_check_unsharded(const struct group *group, struct loom_slice payload,
+                          struct error *error);
 /* split_move_data() gives the upper half of the group's partitions to its child, which it returns
  * in *ret. The child gets the clock, and a copy of the tokens and scripts if has_keys is true. The
  * caller is the group's worker without the lock, and calls split_hold() next.

@@ -9,19 +9,19 @@ static int copy_tokens(const struct group *from, struct group *to, struct error 
 {
     char head[DEDUP_HEAD_BYTES];
     struct dedup_copy copy;
-    struct slice body;
+    struct loom_slice body;
     int rc = 0;
 
     dedup_copy(&from->dedup, &copy);
     while (rc == 0 && dedup_copy_next(&copy, head, &body)) {
-        char *section = mem_alloc(MEM_BUFFER, sizeof head + body.bytes);
+        char *section = mem_alloc(MEM_BUFFER, sizeof head + body.len);
 
         if (section == NULL) {
             rc = error_set(error, LOOM_E_NOMEM, "cannot copy the LOOM.ONCE table: out of memory");
             break;
         }
-        memcpy(mempcpy(section, head, sizeof head), body.at, body.bytes);
-        rc = dedup_load(&to->dedup, slice_of(section, sizeof head + body.bytes), error);
+        memcpy(mempcpy(section, head, sizeof head), body.data, body.len);
+        rc = dedup_load(&to->dedup, slice_of(section, sizeof head + body.len), error);
         mem_free(MEM_BUFFER, section);
     }
     dedup_copy_drop(&copy);
@@ -46,10 +46,10 @@ static int copy_scripts(const struct group *from, struct group *to, struct error
     return rc;
 }
 
-int split_check_unsharded(const struct group *group, struct slice payload, struct error *error)
+int split_check_unsharded(const struct group *group, struct loom_slice payload, struct error *error)
 {
     const struct store *store = group->replica->store;
-    uint64_t different = le_get(payload.at + 2, 2) ^ store_unsharded(store);
+    uint64_t different = le_get(payload.data + 2, 2) ^ store_unsharded(store);
 
     for (uint8_t db = 0; db < STORE_DBS; db++)
         for (uint32_t i = 0; (different >> db & 1) && i < group->n_partitions; i++)
@@ -72,7 +72,7 @@ int split_move_data(struct group *group, bool has_keys, struct group **ret, stru
                          group->index, r->map.n_partitions, 2 * r->map.n_partitions);
     struct group *child = *ret = &r->groups[group_map_child(&r->map, group->index, group->depth)];
 
-    LOOM_ASSERT(child->n_partitions == 0); /* A node starts a child at most once. */
+    ASSERT(child->n_partitions == 0); /* A node starts a child at most once. */
     if (has_keys) rc = copy_tokens(group, child, error);
     if (has_keys && rc == 0) rc = copy_scripts(group, child, error);
     /* A read may advance the parent's clock until its partition has moved. */

@@ -89,7 +89,7 @@ static void answer_question(struct cluster *c, struct peer *from, struct unpack 
 
 static void learn_address(struct cluster *c, struct unpack *u)
 {
-    struct learned_address new = {.until_ms = METRIC_READ(c->now_ms) + KEEP_MS};
+    struct learned_address new = {.until_ms = LOAD_RELAXED(c->now_ms) + KEEP_MS};
     struct learned_address *all = c->addresses.learned, *slot = all;
 
     unpack_text(u, new.name, sizeof new.name);

@@ -11,7 +11,7 @@ static void send_to_node(struct cluster *c, uint64_t id, const char *at, size_t 
 {
     struct unpack u = unpack_of(slice_of(at, bytes));
 
-    if (id == c->replica->self) reconciler_receive(c, NULL, &u, METRIC_READ(c->now_ms));
+    if (id == c->replica->self) reconciler_receive(c, NULL, &u, LOAD_RELAXED(c->now_ms));
     else peer_send_control(peer_of_id(c, id), LINK_RECONCILE, slice_of(at, bytes));
     cluster_wake(c);
 }

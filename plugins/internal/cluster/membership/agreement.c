@@ -38,7 +38,7 @@ void agreement_offer_types(struct pack *p)
     put_type_plugins(p, HELLO_FIELD_OMITTED_TYPE_PLUGINS, true);
 }
 
-int agreement_check_types(const char *peer_name, struct slice fields, struct error *error)
+int agreement_check_types(const char *peer_name, struct loom_slice fields, struct error *error)
 {
     char loaded[NAMES_BYTES], omitted[NAMES_BYTES];
 
@@ -139,7 +139,7 @@ static int check_set(const char *peer_name, const struct epoch_set *local,
     return 0;
 }
 
-int agreement_receive(const struct cluster *c, const char *peer_name, struct slice offer,
+int agreement_receive(const struct cluster *c, const char *peer_name, struct loom_slice offer,
                       struct peer_epochs *ret, struct error *error)
 {
     struct epochs active = epochs_load(&c->replica->epochs);
@@ -221,7 +221,7 @@ struct agreement agreement_now(struct cluster *c, const uint8_t id[16])
     if (c->members->epoch == 0) lower_to_member(c, 0, &a); /* The members are not known yet. */
     for (uint32_t i = 0; i < c->members->n; i++) lower_to_member(c, c->members->all[i].id, &a);
     pthread_mutex_unlock(&c->lock);
-    raise_epochs(&a, METRIC_READ(c->protocol), &active);
+    raise_epochs(&a, LOAD_RELAXED(c->protocol), &active);
     for (uint32_t i = 0; i < c->n_peers; i++) {
         const struct peer *peer = &c->peers[i];
 
@@ -243,7 +243,7 @@ uint32_t agreement_of_voters(struct cluster *c)
 
 uint32_t agreement_of_peers(struct cluster *c, const uint8_t id[16])
 {
-    uint32_t protocol = METRIC_READ(c->protocol);
+    uint32_t protocol = LOAD_RELAXED(c->protocol);
 
     for (const struct peer *peer = c->peers; peer < c->peers + c->n_peers; peer++)
         if (peer_is_linked(peer) && memcmp(peer->cluster_id, id, 16) == 0 &&

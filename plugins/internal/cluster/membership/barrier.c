@@ -33,7 +33,7 @@ bool cluster_barrier_reached(const struct cluster *c, uint64_t number)
 uint64_t cluster_barrier_index(struct cluster *c, uint32_t group)
 {
     if (check_is_quarantined(cluster_group_at(c, group))) return 0;
-    return METRIC_READ(c->reconciler->barrier.passed[group]);
+    return LOAD_RELAXED(c->reconciler->barrier.passed[group]);
 }
 
 /* ---- on the leader --------------------------------------------------------------------------- */
@@ -100,7 +100,7 @@ static bool is_past(struct cluster *c, uint32_t i)
     uint64_t term;
 
     stall_lock(&group->lock);
-    belongs = group->member != NULL && METRIC_READ(group->member->voters.belongs);
+    belongs = group->member != NULL && LOAD_RELAXED(group->member->voters.belongs);
     past = belongs && state->index != 0 && group->applied >= state->index;
     term = belongs ? group->applied_term : 0;
     pthread_mutex_unlock(&group->lock);
@@ -116,7 +116,7 @@ void barrier_tick(struct cluster *c, uint64_t now_ms)
     uint64_t wanted = __atomic_load_n(&b->requested, __ATOMIC_ACQUIRE);
     uint32_t n_done = 0;
 
-    if (b->running == METRIC_READ(b->reached)) {
+    if (b->running == LOAD_RELAXED(b->reached)) {
         if (wanted == b->running) return;
         b->running = wanted;
         memset(b->groups, 0, sizeof b->groups);
@@ -129,6 +129,6 @@ void barrier_tick(struct cluster *c, uint64_t now_ms)
     }
     if (n_done != replica_n_ids(c->replica)) return;
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
-        METRIC_SET(b->passed[i], b->groups[i].done ? b->groups[i].index : 0);
+        STORE_RELAXED(b->passed[i], b->groups[i].done ? b->groups[i].index : 0);
     __atomic_store_n(&b->reached, b->running, __ATOMIC_RELEASE);
 }

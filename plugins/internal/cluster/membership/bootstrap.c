@@ -162,7 +162,7 @@ void bootstrap_vote_seen(struct cluster *c, struct peer *peer)
     peer_send_control(peer, LINK_BOOTSTRAP, slice_of(at, sizeof at));
 }
 
-void bootstrap_receive_release(struct cluster *c, const struct peer *peer, struct slice id)
+void bootstrap_receive_release(struct cluster *c, const struct peer *peer, struct loom_slice id)
 {
     if (c->identity_file->state == CLUSTER_FILE_ACCEPTED && bootstrap_node_of(c->id) == peer->id &&
         slice_equal(id, slice_of(c->id, 16)))

@@ -43,7 +43,7 @@ static size_t write_text(const struct cluster_file *file, char *at, size_t capac
          i = group_set_next(&file->forced, i + 1))
         n += (size_t)snprintf(at + n, capacity - n, "lone %u\n", i);
     n += (size_t)snprintf(at + n, capacity - n, "crc %08x\n", crc32c(0, at, n));
-    LOOM_ASSERT(n < capacity); /* Every field has a bounded length, so the text always fits. */
+    ASSERT(n < capacity); /* Every field has a bounded length, so the text always fits. */
     return n;
 }
 
@@ -231,12 +231,12 @@ void cluster_file_publish(struct cluster *c)
     if (replicas_differ(c)) {
         LOG_INFO("cluster", "cluster.replicas adopted from the cluster: %u instead of %u",
                  file->replicas, c->settings.replicas);
-        METRIC_SET(c->settings.replicas, file->replicas);
+        STORE_RELAXED(c->settings.replicas, file->replicas);
     }
     /* Once this node is a member, other threads read c->id without a lock, so an unchanged id must
      * not be rewritten. */
     if (memcmp(c->id, id, 16) != 0) memcpy(c->id, id, 16);
-    METRIC_SET(c->pristine, file->state == CLUSTER_FILE_NOTHING && c->wal_examined);
+    STORE_RELAXED(c->pristine, file->state == CLUSTER_FILE_NOTHING && c->wal_examined);
     /* A file with an unsupported version remains after all members were upgraded at once. */
     __atomic_store_n(&c->protocol,
                      file->protocol > PROTOCOL_OLDEST ? file->protocol : PROTOCOL_OLDEST,

@@ -14,13 +14,13 @@
 #define AHEAD_MAX_MS 3000
 #define TIME_MAX_MS (UINT64_C(1) << 50)
 
-int cluster_time_receive(struct cluster *c, struct slice payload, uint64_t boot_ms,
+int cluster_time_receive(struct cluster *c, struct loom_slice payload, uint64_t boot_ms,
                          struct error *error)
 {
     struct unpack u = unpack_of(payload);
     uint64_t leader_ms = unpack_u64(&u);
 
-    if (payload.bytes != sizeof leader_ms || leader_ms > TIME_MAX_MS)
+    if (payload.len != sizeof leader_ms || leader_ms > TIME_MAX_MS)
         return error_set(error, LOOM_E_INVALID,
                          "invalid time message from peer: wrong size or value out of range");
     int64_t offset_ms = (int64_t)(leader_ms - boot_ms);
@@ -56,8 +56,8 @@ int64_t cluster_time_tick(struct cluster *c, uint64_t steady_ms, uint64_t boot_m
         if (over) c->time.since_ms = 0;
     }
     DATA_GROUPS_EACH (i, c->replica)
-        if (METRIC_READ(groups[i].log.clock_ms) > timestamp_ms)
-            timestamp_ms = METRIC_READ(groups[i].log.clock_ms);
+        if (LOAD_RELAXED(groups[i].log.clock_ms) > timestamp_ms)
+            timestamp_ms = LOAD_RELAXED(groups[i].log.clock_ms);
     /* This thread may have been paused since it read the clock, while other threads wrote newer
      * timestamps. */
     if (clock_boot_ms() - boot_ms > TIME_INTERVAL_MS) return 0;

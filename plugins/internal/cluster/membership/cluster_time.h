@@ -30,7 +30,7 @@ struct cluster_time {
 int64_t cluster_time_tick(struct cluster *c, uint64_t steady_ms, uint64_t boot_ms);
 /* cluster_time_receive() handles a LINK_TIME message. It returns LOOM_E_INVALID if it is
  * malformed. */
-int cluster_time_receive(struct cluster *c, struct slice payload, uint64_t boot_ms,
+int cluster_time_receive(struct cluster *c, struct loom_slice payload, uint64_t boot_ms,
                          struct error *error);
 
 #endif

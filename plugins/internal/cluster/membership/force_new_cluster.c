@@ -303,7 +303,7 @@ static int choose_forced_groups(struct cluster *c, struct group_set *ret, struct
     DATA_GROUPS_EACH (i, c->replica) {
         const struct member *m = cluster_group_at(c, i)->member;
 
-        if (cluster_is_led(c, i) || m == NULL || !METRIC_READ(m->voters.belongs)) continue;
+        if (cluster_is_led(c, i) || m == NULL || !LOAD_RELAXED(m->voters.belongs)) continue;
         if (check_forced_group(c, i, error) == 0) group_set_add(ret, i);
         else rc = error->code;
     }
@@ -317,7 +317,7 @@ static int choose_forced_groups(struct cluster *c, struct group_set *ret, struct
 static bool election_wait_elapsed(const struct cluster *c, uint64_t since_ms)
 {
     return since_ms != 0 &&
-           METRIC_READ(c->now_ms) - since_ms >= SETTLE_ELECTIONS * c->settings.election_ms;
+           LOAD_RELAXED(c->now_ms) - since_ms >= SETTLE_ELECTIONS * c->settings.election_ms;
 }
 
 static int check_self(struct cluster *c, struct error *error)
@@ -334,7 +334,7 @@ static int check_self(struct cluster *c, struct error *error)
             error, LOOM_E_STATE,
             "unsafe recovery refused: every group has a leader, so no majority is lost. To replace "
             "a member, use loomctl cluster remove and start a new node");
-    if (!election_wait_elapsed(c, METRIC_READ(c->force.leaderless_ms)))
+    if (!election_wait_elapsed(c, LOAD_RELAXED(c->force.leaderless_ms)))
         return error_set(error, LOOM_E_BUSY,
                          "unsafe recovery refused: a leader was lost only recently, and an "
                          "election may still succeed. Try again in a few seconds");
@@ -370,7 +370,7 @@ static int check_membership_group(struct cluster *c, struct error *error)
     }
     pthread_mutex_unlock(&c->lock);
     if (2 * n_present <= membership.n_voters &&
-        election_wait_elapsed(c, METRIC_READ(c->force.membership_leaderless_ms)))
+        election_wait_elapsed(c, LOAD_RELAXED(c->force.membership_leaderless_ms)))
         return 0;
     return error_set(error, LOOM_E_BUSY,
                      "unsafe recovery refused: the membership group has no leader but may still "
@@ -413,7 +413,7 @@ static void force_decide(struct cluster *c, bool is_granted, const struct group_
 {
     c->force.groups = *groups;
     c->force.restarts_empty = restarts_empty;
-    c->force.granted_ms = METRIC_READ(c->now_ms) | 1;
+    c->force.granted_ms = LOAD_RELAXED(c->now_ms) | 1;
     SM_MOVE(states, c->force.state, is_granted ? FORCE_GRANTED : FORCE_IDLE);
     if (is_granted) cluster_wake(c);
 }
@@ -468,8 +468,8 @@ static bool force_save(struct cluster *c)
 
 static void track_leaderless(uint64_t *since_ms, bool led, uint64_t now_ms)
 {
-    if (led) METRIC_SET(*since_ms, 0);
-    else if (METRIC_READ(*since_ms) == 0) METRIC_SET(*since_ms, now_ms);
+    if (led) STORE_RELAXED(*since_ms, 0);
+    else if (LOAD_RELAXED(*since_ms) == 0) STORE_RELAXED(*since_ms, now_ms);
 }
 
 /* watch_leaders() tracks how long groups have been without a leader. While any group has none, it

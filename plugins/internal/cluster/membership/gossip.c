@@ -54,8 +54,8 @@ static void update_leaders(struct cluster *c, const struct peer *peer, struct un
 static size_t write_gossip(struct cluster *c, char *at, size_t capacity)
 {
     struct pack p = pack_into(at, capacity);
-    bool leaves = METRIC_READ(c->stopping) || reconciler_drained(c);
-    uint32_t flags = (leaves ? FLAG_STOPPING : 0) | (METRIC_READ(c->pristine) ? GOSSIP_EMPTY : 0);
+    bool leaves = LOAD_RELAXED(c->stopping) || reconciler_drained(c);
+    uint32_t flags = (leaves ? FLAG_STOPPING : 0) | (LOAD_RELAXED(c->pristine) ? GOSSIP_EMPTY : 0);
     char *n_at;
     uint16_t n = 0;
 
@@ -69,13 +69,13 @@ static size_t write_gossip(struct cluster *c, char *at, size_t capacity)
     for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
         const struct member *m = cluster_group_at(c, i)->member;
 
-        if (m == NULL || !METRIC_READ(m->leads)) continue;
+        if (m == NULL || !LOAD_RELAXED(m->leads)) continue;
         pack_u16(&p, (uint16_t)i);
-        pack_u64(&p, METRIC_READ(m->election.term));
+        pack_u64(&p, LOAD_RELAXED(m->election.term));
         n++;
     }
     le_put(n_at, n, 2);
-    return packed(&p).bytes;
+    return packed(&p).len;
 }
 
 static void write_depths(struct group_map *map, struct pack *fields)
@@ -83,7 +83,7 @@ static void write_depths(struct group_map *map, struct pack *fields)
     struct group_route routes[STORE_PARTITIONS_MAX];
     char at[1 + 3 * STORE_PARTITIONS_MAX];
     struct pack p = pack_into(at, sizeof at);
-    uint32_t min_depth = METRIC_READ(map->min_depth);
+    uint32_t min_depth = LOAD_RELAXED(map->min_depth);
 
     if (group_map_copy_routes(map, routes) == 0) return;
     pack_u8(&p, (uint8_t)min_depth);
@@ -97,12 +97,12 @@ static void write_depths(struct group_map *map, struct pack *fields)
 
 /* learn_depths() ignores depths for which this node has too few partitions. The peers refuse such a
  * node. */
-static void learn_depths(struct group_map *map, struct slice field)
+static void learn_depths(struct group_map *map, struct loom_slice field)
 {
     struct unpack u = unpack_of(field);
     uint32_t min_depth = unpack_u8(&u);
 
-    if (min_depth > METRIC_READ(map->min_depth) && group_map_is_valid(map, 0, min_depth))
+    if (min_depth > LOAD_RELAXED(map->min_depth) && group_map_is_valid(map, 0, min_depth))
         for (uint32_t i = 0; i < map->n_initial << min_depth; i++)
             group_map_learn(map, group_map_id(map, i), min_depth);
     while (unpack_left(&u) >= 3) {
@@ -116,20 +116,21 @@ static void learn_depths(struct group_map *map, struct slice field)
 static size_t write_fields(struct cluster *c, char at[FIELDS_BYTES])
 {
     struct pack p = pack_into(at + 2, FIELDS_BYTES - 2);
-    const char faults[] = {(char)replica_disk_fault(c->replica), (char)METRIC_READ(c->file_faults)};
+    const char faults[] = {(char)replica_disk_fault(c->replica),
+                           (char)LOAD_RELAXED(c->file_faults)};
 
     write_depths(&c->replica->map, &p);
     if (faults[0] != 0 || faults[1] != 0)
         field_put(&p, GOSSIP_FIELD_FAULTS, slice_of(faults, sizeof faults));
-    LOOM_ASSERT(!p.full);
-    le_put(at, packed(&p).bytes, 2);
-    return 2 + packed(&p).bytes;
+    ASSERT(!p.full);
+    le_put(at, packed(&p).len, 2);
+    return 2 + packed(&p).len;
 }
 
 void gossip_send(struct cluster *c, uint64_t now_ms)
 {
     char at[GOSSIP_BYTES], fields[FIELDS_BYTES];
-    struct slice parts[3];
+    struct loom_slice parts[3];
 
     if (!__atomic_exchange_n(&c->gossip_soon, 0, __ATOMIC_ACQ_REL) && now_ms < c->next_gossip_ms)
         return;
@@ -143,14 +144,14 @@ void gossip_send(struct cluster *c, uint64_t now_ms)
 }
 
 /* learn_faults() clears the peer's faults if the field is absent. */
-static void learn_faults(struct peer *peer, struct slice field)
+static void learn_faults(struct peer *peer, struct loom_slice field)
 {
     struct unpack u = unpack_of(field);
     uint8_t disk_fault = unpack_u8(&u), file_faults = unpack_u8(&u);
 
     if (disk_fault > DISK_FAULT_STALLED) return;
-    METRIC_SET(peer->disk_fault, disk_fault);
-    METRIC_SET(peer->file_faults, file_faults);
+    STORE_RELAXED(peer->disk_fault, disk_fault);
+    STORE_RELAXED(peer->file_faults, file_faults);
 }
 
 /* check_belongs() returns an error if the connection must be closed. Since the handshake, either
@@ -178,7 +179,7 @@ static int check_belongs(struct cluster *c, struct peer *peer, uint64_t now_ms, 
     int rc = state != MEMBER_UNKNOWN ? join_check_partitions(c, peer, error) : 0;
     pthread_mutex_unlock(&c->lock);
     if (rc != 0) return rc;
-    METRIC_SET(peer->removed, state == MEMBER_REMOVED);
+    STORE_RELAXED(peer->removed, state == MEMBER_REMOVED);
     if (peer_is_ours(c, peer) && peer->members_epoch < epoch)
         membership_table_send(c, peer, now_ms);
     bool is_informed_or_overdue =
@@ -192,7 +193,7 @@ static int check_belongs(struct cluster *c, struct peer *peer, uint64_t now_ms, 
     return 0;
 }
 
-int gossip_receive(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
+int gossip_receive(struct cluster *c, struct peer *peer, struct loom_slice payload, uint64_t now_ms,
                    struct error *error)
 {
     struct unpack u = unpack_of(payload);
@@ -206,11 +207,11 @@ int gossip_receive(struct cluster *c, struct peer *peer, struct slice payload, u
     epoch = unpack_u64(&u);
     n = unpack_u16(&u);
     struct unpack leaders = unpack_of(unpack_slice(&u, n * 10));
-    struct slice fields = unpack_slice(&u, unpack_u16(&u));
+    struct loom_slice fields = unpack_slice(&u, unpack_u16(&u));
 
     if (u.bad || bootstrap > BOOTSTRAP_FORMED || n > CLUSTER_GROUPS_MAX)
         return error_set(error, LOOM_E_INVALID, "invalid gossip message from peer (%zu bytes)",
-                         payload.bytes);
+                         payload.len);
     /* The peer's newer membership table may include this node, so retry the join now. */
     if (epoch > peer->members_epoch) c->next_join_ms = 0;
     pthread_mutex_lock(&c->lock);
@@ -219,8 +220,8 @@ int gossip_receive(struct cluster *c, struct peer *peer, struct slice payload, u
     memcpy(peer->cluster_id, id, 16);
     peer->members_epoch = epoch;
     peer->protocol = protocol < peer->version ? protocol : peer->version;
-    METRIC_SET(peer->stopping, (flags & FLAG_STOPPING) != 0);
-    METRIC_SET(peer->pristine, (flags & GOSSIP_EMPTY) != 0);
+    STORE_RELAXED(peer->stopping, (flags & FLAG_STOPPING) != 0);
+    STORE_RELAXED(peer->pristine, (flags & GOSSIP_EMPTY) != 0);
     pthread_mutex_unlock(&c->lock);
     learn_faults(peer, field_value(fields, GOSSIP_FIELD_FAULTS));
     bootstrap_vote_seen(c, peer);

@@ -53,8 +53,8 @@ struct hello {
     char name[CLUSTER_NAME_BYTES], host[CLUSTER_NAME_BYTES];
     uint16_t protocol; /* Protocol version that is active in the sender's cluster. */
     struct peer_epochs epochs;
-    struct slice plugins; /* The plugin list, borrowed from the payload. */
-    struct slice fields;  /* The tagged fields, borrowed from the payload. */
+    struct loom_slice plugins; /* The plugin list, borrowed from the payload. */
+    struct loom_slice fields;  /* The tagged fields, borrowed from the payload. */
     struct node_labels labels;
     bool has_us; /* True if the sender reports that it is already connected to this node. */
 };
@@ -82,14 +82,14 @@ size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_
     const struct cluster_settings *s = &c->settings;
     const struct replica *r = c->replica;
     uint32_t flags = (s->secret != NULL ? FLAG_SECRET : 0) | (s->lease ? FLAG_LEASE : 0) |
-                     (METRIC_READ(c->pristine) ? FLAG_EMPTY : 0) |
+                     (LOAD_RELAXED(c->pristine) ? FLAG_EMPTY : 0) |
                      (cluster_is_removed(c) ? FLAG_REMOVED : 0);
     struct pack p = pack_into(at, capacity);
 
     remember_nonce(c, nonce);
     pack_bytes(&p, MAGIC, 4);
     pack_u16(&p, protocol_newest());
-    pack_u16(&p, (uint16_t)METRIC_READ(c->protocol));
+    pack_u16(&p, (uint16_t)LOAD_RELAXED(c->protocol));
     pack_u16(&p, (uint16_t)flags);
     pack_u64(&p, r->self);
     pack_bytes(&p, r->uuid, 16);
@@ -116,12 +116,12 @@ size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_
 
     pack_hello_fields(c, &p);
     if (!p.full) le_put(fields - 2, (uint64_t)(p.at - fields), 2);
-    return packed(&p).bytes;
+    return packed(&p).len;
 }
 
 /* ---- checking the peer's hello --------------------------------------------------------------- */
 
-static int hello_parse(const struct cluster *c, struct slice payload, struct hello *ret,
+static int hello_parse(const struct cluster *c, struct loom_slice payload, struct hello *ret,
                        struct error *error)
 {
     struct unpack u = unpack_of(payload);
@@ -136,12 +136,12 @@ static int hello_parse(const struct cluster *c, struct slice payload, struct hel
         return error_set(error, LOOM_E_INVALID,
                          "invalid hello message: the remote side is not a LoomCache node");
     ret->version = newest < protocol_newest() ? newest : protocol_newest();
-    if (ret->version < METRIC_READ(c->protocol) || ret->version < oldest)
+    if (ret->version < LOAD_RELAXED(c->protocol) || ret->version < oldest)
         return error_set(error, LOOM_E_INVALID,
                          "unsupported version of the peer protocol: the peer supports versions "
                          "%u to %u, and this node supports %u to %u. Upgrade one release at a "
                          "time",
-                         oldest, newest, METRIC_READ(c->protocol), protocol_newest());
+                         oldest, newest, LOAD_RELAXED(c->protocol), protocol_newest());
     ret->protocol = oldest;
     ret->flags = unpack_u16(&u);
     ret->id = unpack_u64(&u);
@@ -162,7 +162,7 @@ static int hello_parse(const struct cluster *c, struct slice payload, struct hel
     /* Like the membership table, accept only ASCII in the host. */
     for (const char *at = ret->host; *at != '\0'; at++) u.bad |= *at & 0x80;
     ret->plugins = unpack_rest(&u);
-    if (ret->plugins.bytes == 0) u.bad = true;
+    if (ret->plugins.len == 0) u.bad = true;
     agreement_skip(&u);
     ret->fields = unpack_slice(&u, unpack_u16(&u));
     u.bad |= !field_text(ret->fields, HELLO_FIELD_ZONE, ret->labels.zone, MEMBERS_LABEL_BYTES);
@@ -175,11 +175,11 @@ static int hello_parse(const struct cluster *c, struct slice payload, struct hel
     if (!u.bad && has_identity && ret->bootstrap <= BOOTSTRAP_FORMED)
         return 0; /* Trailing bytes are allowed, because later versions add fields at the end. */
     return error_set(error, LOOM_E_INVALID, "invalid hello message: it is malformed (%zu bytes)",
-                     payload.bytes);
+                     payload.len);
 }
 
-int cluster_hello_name(const struct cluster *c, struct slice payload, char ret[CLUSTER_NAME_BYTES],
-                       bool *ret_is_own, struct error *error)
+int cluster_hello_name(const struct cluster *c, struct loom_slice payload,
+                       char ret[CLUSTER_NAME_BYTES], bool *ret_is_own, struct error *error)
 {
     struct hello h;
     int rc = hello_parse(c, payload, &h, error);
@@ -277,7 +277,7 @@ static int check_name(struct cluster *c, const struct hello *h, struct error *er
 
 /* hello_check() parses a hello message into *h and returns 0 if the sender is acceptable as a
  * peer. */
-static int hello_check(struct cluster *c, struct slice payload, struct hello *h,
+static int hello_check(struct cluster *c, struct loom_slice payload, struct hello *h,
                        struct error *error)
 {
     char local_id[ID_TEXT_BYTES], remote_id[ID_TEXT_BYTES];
@@ -318,7 +318,7 @@ static int hello_check(struct cluster *c, struct slice payload, struct hello *h,
     return rc != 0 ? rc : agreement_receive(c, h->name, h->plugins, &h->epochs, error);
 }
 
-int cluster_validate_hello(struct cluster *c, struct slice payload, struct error *error)
+int cluster_validate_hello(struct cluster *c, struct loom_slice payload, struct error *error)
 {
     return hello_check(c, payload, &(struct hello){0}, error);
 }
@@ -363,12 +363,12 @@ static void hello_record(struct cluster *c, struct peer *peer, const struct hell
     peer->n_partitions = (uint32_t)field_number(h->fields, HELLO_FIELD_PARTITIONS, 0);
     peer->unsharded_dbs = unsharded_of(h);
     peer->labels = h->labels;
-    METRIC_SET(peer->is_reader, h->labels.is_reader);
+    STORE_RELAXED(peer->is_reader, h->labels.is_reader);
     peer->outbound = outbound;
     pthread_mutex_unlock(&c->lock);
 }
 
-enum cluster_hello_result cluster_accept_hello(struct cluster *c, struct slice payload,
+enum cluster_hello_result cluster_accept_hello(struct cluster *c, struct loom_slice payload,
                                                bool outbound, uint64_t now_ms, uint32_t *ret_peer,
                                                struct error *error)
 {
@@ -406,12 +406,12 @@ static bool compute_proof(const struct cluster *c, uint64_t from, uint64_t to,
     pack_u64(&p, to);
     pack_bytes(&p, nonce, 16);
     return HMAC(EVP_sha256(), secret, (int)strlen(secret), (const unsigned char *)text,
-                packed(&p).bytes, ret, NULL) != NULL;
+                packed(&p).len, ret, NULL) != NULL;
 }
 
 /* is_proof() returns true if `message` is the correct response of node `from` to our nonce. */
 static bool is_proof(const struct cluster *c, uint64_t from, const uint8_t nonce[16],
-                     struct slice message)
+                     struct loom_slice message)
 {
     uint8_t expected[1 + PROOF_BYTES] = {BOOTSTRAP_MSG_PROOF};
 
@@ -422,14 +422,14 @@ static bool is_proof(const struct cluster *c, uint64_t from, const uint8_t nonce
 void hello_prove(struct cluster *c, struct peer *peer)
 {
     uint8_t proof[1 + PROOF_BYTES] = {BOOTSTRAP_MSG_PROOF};
-    const struct slice message = slice_of(proof, sizeof proof);
+    const struct loom_slice message = slice_of(proof, sizeof proof);
 
     compute_proof(c, c->replica->self, peer->id, peer->nonce, proof + 1);
     link_put(peer->out, LINK_BOOTSTRAP, LINK_CHANNEL_CONTROL, &message, 1);
 }
 
-int hello_receive_proof(struct cluster *c, struct peer *peer, struct slice message, uint64_t now_ms,
-                        struct error *error)
+int hello_receive_proof(struct cluster *c, struct peer *peer, struct loom_slice message,
+                        uint64_t now_ms, struct error *error)
 {
     static const uint8_t spent[16];
 
@@ -445,8 +445,8 @@ int hello_receive_proof(struct cluster *c, struct peer *peer, struct slice messa
                      "peer authentication failed: '%s' has a different cluster.secret", peer->name);
 }
 
-int cluster_validate_proof(struct cluster *c, struct slice hello, const uint8_t nonce[16],
-                           uint8_t kind, struct slice payload, struct error *error)
+int cluster_validate_proof(struct cluster *c, struct loom_slice hello, const uint8_t nonce[16],
+                           uint8_t kind, struct loom_slice payload, struct error *error)
 {
     struct hello h;
 
@@ -472,15 +472,15 @@ void hello_accept(struct cluster *c, struct peer *peer, uint64_t now_ms)
     pthread_mutex_lock(&c->lock);
     peer->linked_ms = now_ms;
     peer->members_epoch = peer->members_sent_ms = 0;
-    METRIC_SET(peer->removed, members_state(c->members, peer->id) == MEMBER_REMOVED);
-    METRIC_SET(peer->stopping, false);
+    STORE_RELAXED(peer->removed, members_state(c->members, peer->id) == MEMBER_REMOVED);
+    STORE_RELAXED(peer->stopping, false);
     peer->detector = (struct detector){0};
     detector_heartbeat(&peer->detector, now_ms);
     pthread_mutex_unlock(&c->lock);
     pthread_mutex_lock(&peer->forward_lock);
     peer->breaker = (struct breaker){0};
     pthread_mutex_unlock(&peer->forward_lock);
-    METRIC_SET(peer->suspected, false);
+    STORE_RELAXED(peer->suspected, false);
     peer->mismatched_dbs = peer->unsharded_dbs ^ store_unsharded(c->replica->store);
     peer_set_link(peer, PEER_LINKED);
     unsharded_update(c);

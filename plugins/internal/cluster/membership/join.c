@@ -121,11 +121,11 @@ void join_tick(struct cluster *c, uint64_t now_ms)
     }
 }
 
-void join_refused(struct cluster *c, const struct peer *peer, struct slice reason)
+void join_refused(struct cluster *c, const struct peer *peer, struct loom_slice reason)
 {
     if (cluster_belongs(c)) return;
     LOG_ERROR("cluster", "join request refused by '%s': %.*s", peer->name,
-              (int)(reason.bytes < REASON_BYTES ? reason.bytes : REASON_BYTES), reason.at);
+              (int)(reason.len < REASON_BYTES ? reason.len : REASON_BYTES), reason.data);
 }
 
 /* ---- handling requests ----------------------------------------------------------------------- */
@@ -133,7 +133,8 @@ void join_refused(struct cluster *c, const struct peer *peer, struct slice reaso
 static void send_refusal(struct peer *peer, const struct error *error)
 {
     const uint8_t kind = BOOTSTRAP_MSG_JOIN_REFUSED;
-    const struct slice parts[] = {slice_of(&kind, 1), slice_of(error->text, strlen(error->text))};
+    const struct loom_slice parts[] = {slice_of(&kind, 1),
+                                       slice_of(error->text, strlen(error->text))};
 
     peer_send(peer, LINK_BOOTSTRAP, LINK_CHANNEL_CONTROL, parts, 2);
 }

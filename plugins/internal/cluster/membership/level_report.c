@@ -130,11 +130,11 @@ static void measure_group(const struct group_route *routes, uint32_t id, const s
     for (uint32_t i = 0; i < store_n_partitions(pool->store); i++) {
         if (routes[i].id != id) continue;
         const struct pool_part *p = part_in(pool, i);
-        int64_t bytes = METRIC_READ(p->bytes.used), items = METRIC_READ(p->items.used);
-        int64_t n_expiring = (int64_t)METRIC_READ(p->n_expiring), n_fixed = items;
+        int64_t bytes = LOAD_RELAXED(p->bytes.used), items = LOAD_RELAXED(p->items.used);
+        int64_t n_expiring = (int64_t)LOAD_RELAXED(p->n_expiring), n_fixed = items;
 
-        if (METRIC_READ(p->evicts) == EVICTS_ALL) n_fixed = 0;
-        if (METRIC_READ(p->evicts) == EVICTS_EXPIRING)
+        if (LOAD_RELAXED(p->evicts) == EVICTS_ALL) n_fixed = 0;
+        if (LOAD_RELAXED(p->evicts) == EVICTS_EXPIRING)
             n_fixed = n_expiring < items ? items - n_expiring : 0;
         ret_bytes->used += bytes;
         ret_bytes->fixed += scaled(bytes, n_fixed, items);
@@ -177,8 +177,8 @@ static void freeze_load(struct level_load *load, int64_t level)
 
 static bool limits_changed(const struct pool_reports *s)
 {
-    return METRIC_READ(s->pool->max_bytes) != s->own.max_bytes ||
-           METRIC_READ(s->pool->max_items) != s->own.max_items ||
+    return LOAD_RELAXED(s->pool->max_bytes) != s->own.max_bytes ||
+           LOAD_RELAXED(s->pool->max_items) != s->own.max_items ||
            store_pools(s->pool->store) != s->own.pools;
 }
 
@@ -201,13 +201,13 @@ static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_
     own->time_ms = now_ms;
     own->has_tier = store_has_tier(store) && s->pool->index == POOL_SHARED;
     own->pools = store_pools(store);
-    own->max_bytes = METRIC_READ(s->pool->max_bytes);
-    own->max_items = METRIC_READ(s->pool->max_items);
+    own->max_bytes = LOAD_RELAXED(s->pool->max_bytes);
+    own->max_items = LOAD_RELAXED(s->pool->max_items);
     pool_policy(s->pool, own->policy);
-    if (METRIC_READ(s->pool->follows_node) &&
-        METRIC_READ(part_in(s->pool, 0)->evicts) == EVICTS_ALL)
+    if (LOAD_RELAXED(s->pool->follows_node) &&
+        LOAD_RELAXED(part_in(s->pool, 0)->evicts) == EVICTS_ALL)
         *own->policy = '\0';
-    if (s->pool->index == POOL_SHARED) METRIC_SET(c->memory_limit, memory_limit_of(own));
+    if (s->pool->index == POOL_SHARED) STORE_RELAXED(c->memory_limit, memory_limit_of(own));
     s->used_bytes = s->used_items = 0;
     for (uint32_t i = 0; i < n; i++) {
         uint32_t id = group_map_id(&c->replica->map, i);
@@ -297,7 +297,7 @@ static void keep_lossless(struct cluster *c, uint64_t now_ms)
     for (uint32_t i = 0; i < cluster_n_peers(c); i++)
         if (now_ms <= all->lossless[i].time_ms + KEPT_MS) pools |= all->lossless[i].pools;
     POOLS_EACH (db, pools >> 1)
-        if (METRIC_READ(part_in(store_pool(store, (uint8_t)db), 0)->evicts) != EVICTS_NOTHING)
+        if (LOAD_RELAXED(part_in(store_pool(store, (uint8_t)db), 0)->evicts) != EVICTS_NOTHING)
             dbs |= 1u << db;
     if (dbs == all->kept_dbs) return;
     store_keep_dbs(store, dbs);
@@ -337,7 +337,7 @@ static void receive_levels(struct cluster *c, struct pool_reports *s, const stru
     if (u->bad || n > c->replica->map.n_partitions || unpack_left(u) < n * LEVELS_BYTES) return;
     *report = *head;
     if (s->pool->index == POOL_SHARED)
-        METRIC_SET(c->peers[peer->index].memory_limit, memory_limit_of(head));
+        STORE_RELAXED(c->peers[peer->index].memory_limit, memory_limit_of(head));
     for (uint32_t i = 0; i < n; i++) {
         report->groups[i].bytes = unpack_level(u);
         report->groups[i].items = unpack_level(u);
@@ -483,7 +483,7 @@ static struct levels own_levels(const struct pool_reports *s, uint32_t ordinal)
     struct levels levels = own->groups[ordinal];
 
     if (own->n_groups == 1 || ordinal >= own->n_groups ||
-        METRIC_READ(part_in(s->pool, 0)->evicts) == EVICTS_NOTHING)
+        LOAD_RELAXED(part_in(s->pool, 0)->evicts) == EVICTS_NOTHING)
         return no_levels;
     if (!own->has_tier) levels.fitting_items = LEVEL_NONE;
     return levels;
@@ -519,7 +519,7 @@ static void update_share(struct cluster *c, const struct pool_reports *s, struct
 
 static bool holds_group(const struct group *group)
 {
-    return group->member != NULL && METRIC_READ(group->member->voters.belongs);
+    return group->member != NULL && LOAD_RELAXED(group->member->voters.belongs);
 }
 
 /* estimate_bytes() estimates the size of all keys of a pool from the sparsest group that this

@@ -24,7 +24,7 @@ struct log_end log_end_of(struct group *group)
 bool log_ends_are_fresh(const struct cluster *c, const struct peer *peer)
 {
     return peer->log_ends_ms != 0 &&
-           METRIC_READ(c->now_ms) <= peer->log_ends_ms + RECONCILE_FRESH_MS;
+           LOAD_RELAXED(c->now_ms) <= peer->log_ends_ms + RECONCILE_FRESH_MS;
 }
 
 bool log_ends_has_log(struct cluster *c, uint64_t id, uint32_t group, bool *ret)

@@ -117,7 +117,7 @@ static void reset_match_index(struct cluster *c, const struct peer *peer, uint32
 {
     struct group *group = cluster_group_at(c, i);
     const struct raft_member member = {.id = peer->id};
-    uint64_t now_ms = METRIC_READ(c->now_ms), to = another_voter(c, group, peer->id);
+    uint64_t now_ms = LOAD_RELAXED(c->now_ms), to = another_voter(c, group, peer->id);
     struct error error;
     int rc = to != 0 ? member_transfer(c->queue, group, to, now_ms, &error)
                      : member_change(c->queue, group, RAFT_REMOVE, &member, now_ms, &error);
@@ -135,7 +135,7 @@ static void log_loss_found(struct cluster *c, struct peer *peer, uint32_t i, uin
                        raft_term(group->raft) == peer->acked[i].term;
     pthread_mutex_unlock(&group->lock);
     if (!leads_still) return;
-    if (METRIC_READ(c->replica->sync) == WAL_SYNC_ALWAYS) {
+    if (LOAD_RELAXED(c->replica->sync) == WAL_SYNC_ALWAYS) {
         log_loss_send_report(peer, i, last, index);
         return;
     }

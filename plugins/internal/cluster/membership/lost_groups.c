@@ -144,10 +144,10 @@ void lost_groups_confirm(struct cluster *c)
 {
     uint32_t group = replica_membership_id(c->replica);
 
-    if (!METRIC_READ(c->is_unconfirmed) || !cluster_is_led(c, group)) return;
+    if (!LOAD_RELAXED(c->is_unconfirmed) || !cluster_is_led(c, group)) return;
     const struct peer *leader = peer_of_id(c, leader_of(c, group));
 
     if (leader == NULL ||
         (leader->members_epoch != 0 && leader->members_epoch <= membership_table_epoch(c)))
-        METRIC_SET(c->is_unconfirmed, false);
+        STORE_RELAXED(c->is_unconfirmed, false);
 }

@@ -12,14 +12,14 @@
 /* hello_prove() sends the peer our proof of the cluster secret. hello_receive_proof() verifies the
  * peer's proof and accepts the peer, or returns LOOM_E_INVALID. */
 void hello_prove(struct cluster *c, struct peer *peer);
-int hello_receive_proof(struct cluster *c, struct peer *peer, struct slice message, uint64_t now_ms,
-                        struct error *error);
+int hello_receive_proof(struct cluster *c, struct peer *peer, struct loom_slice message,
+                        uint64_t now_ms, struct error *error);
 /* hello_accept() completes the handshake. From then on, all messages can be exchanged with the
  * peer. */
 void hello_accept(struct cluster *c, struct peer *peer, uint64_t now_ms);
 /* gossip_receive() handles a LINK_GOSSIP message. It returns LOOM_E_INVALID if the connection must
  * be closed. */
-int gossip_receive(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
+int gossip_receive(struct cluster *c, struct peer *peer, struct loom_slice payload, uint64_t now_ms,
                    struct error *error);
 /* Sends gossip to all peers if it is due. */
 void gossip_send(struct cluster *c, uint64_t now_ms);
@@ -53,14 +53,14 @@ void bootstrap_tick(struct cluster *c, uint64_t now_ms);
 void bootstrap_vote_seen(struct cluster *c, struct peer *peer);
 /* bootstrap_receive_release() withdraws this node's vote for cluster `id` if the sender is its
  * bootstrap node. */
-void bootstrap_receive_release(struct cluster *c, const struct peer *peer, struct slice id);
+void bootstrap_receive_release(struct cluster *c, const struct peer *peer, struct loom_slice id);
 /* bootstrap_has_all() returns true if all nodes expected for the first start have joined. */
 bool bootstrap_has_all(struct cluster *c);
 /* join_tick() sends a join request if a peer is in a cluster that does not list this node yet. */
 void join_tick(struct cluster *c, uint64_t now_ms);
 void join_receive(struct cluster *c, struct peer *peer, uint64_t now_ms);
 /* join_refused() logs the reason given in a BOOTSTRAP_MSG_JOIN_REFUSED message. */
-void join_refused(struct cluster *c, const struct peer *peer, struct slice reason);
+void join_refused(struct cluster *c, const struct peer *peer, struct loom_slice reason);
 /* join_check_partitions() returns LOOM_E_INVALID if the peer has fewer partitions than the cluster
  * has groups. The caller holds c->lock. */
 int join_check_partitions(const struct cluster *c, const struct peer *peer, struct error *error);
@@ -136,7 +136,7 @@ struct agreement {
  * checks a peer's list. agreement_check() checks that the peer supports all active epochs. Both
  * checks return LOOM_E_INVALID for an incompatible peer. */
 void agreement_offer(const struct cluster *c, struct pack *p);
-int agreement_receive(const struct cluster *c, const char *peer_name, struct slice offer,
+int agreement_receive(const struct cluster *c, const char *peer_name, struct loom_slice offer,
                       struct peer_epochs *ret, struct error *error);
 int agreement_check(const struct cluster *c, const char *peer_name, const struct peer_epochs *peer,
                     struct error *error);
@@ -150,7 +150,7 @@ void unsharded_update(struct cluster *c);
 /* agreement_offer_types() writes the hello fields that list the bundled data types.
  * agreement_check_types() returns LOOM_E_INVALID if only one of the two nodes omits such a type. */
 void agreement_offer_types(struct pack *p);
-int agreement_check_types(const char *peer_name, struct slice fields, struct error *error);
+int agreement_check_types(const char *peer_name, struct loom_slice fields, struct error *error);
 /* agreement_skip() consumes a plugin list. It sets u->bad if the list is malformed. */
 void agreement_skip(struct unpack *u);
 /* agreement_of_voters() returns the newest protocol version that all connected nodes support.

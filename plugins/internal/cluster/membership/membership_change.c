@@ -81,7 +81,7 @@ static void view_node(const struct group *group, uint64_t id, enum plan_role rol
 static bool is_committed(const struct group *group, const struct raft_config *config)
 {
     struct raft_config committed;
-    struct slice payload;
+    struct loom_slice payload;
     bool same = raft_config_committed(group->raft, group->commit, &payload) > 0 &&
                 raft_config_decode(payload, &committed, NULL) == 0 && committed.n == config->n;
 
@@ -167,7 +167,7 @@ static int transfer(struct group *group, uint64_t id, uint64_t now_ms, struct er
 {
     struct cluster *c = cluster_of(group);
 
-    if (METRIC_READ(c->stopping) || replica_disk_fault(c->replica) != DISK_FAULT_NONE)
+    if (LOAD_RELAXED(c->stopping) || replica_disk_fault(c->replica) != DISK_FAULT_NONE)
         return member_transfer(c->queue, group, id, now_ms, error);
     return member_transfer_planned(c->queue, group, id, now_ms, error);
 }
@@ -244,7 +244,7 @@ bool membership_tick(struct cluster *c, bool fresh, uint64_t now_ms)
 {
     struct membership_change *changes = c->reconciler->changes;
     bool rebalance = __atomic_exchange_n(&c->reconciler->rebalance, 0, __ATOMIC_RELAXED);
-    bool stopping = METRIC_READ(c->stopping), transferred = false, changed = false;
+    bool stopping = LOAD_RELAXED(c->stopping), transferred = false, changed = false;
     /* During bootstrap there is no data to copy and no client to disturb, so steps are not
      * throttled. */
     bool unthrottled = bootstrap_state(c) != BOOTSTRAP_FORMED;
@@ -258,7 +258,7 @@ bool membership_tick(struct cluster *c, bool fresh, uint64_t now_ms)
         struct plan plan = {PLAN_DONE, 0};
         const struct report before = change->report;
 
-        if (rebalance) METRIC_SET(change->hold_until_ms, 0);
+        if (rebalance) STORE_RELAXED(change->hold_until_ms, 0);
         if (rebalance) change->unsteady_ms = 0;
         if (fresh && !stopping) read_placement(c, i, &desired);
         n_moving -= is_moving(change);
@@ -266,7 +266,7 @@ bool membership_tick(struct cluster *c, bool fresh, uint64_t now_ms)
         if (view_group(cluster_group_at(c, i), &desired, now_ms, &view)) {
             desired.requested_leader =
                 __atomic_exchange_n(&change->requested_leader, 0, __ATOMIC_RELAXED);
-            desired.leader_pinned = now_ms < METRIC_READ(change->hold_until_ms);
+            desired.leader_pinned = now_ms < LOAD_RELAXED(change->hold_until_ms);
             desired.split = desired.n > 0 && is_too_wide(c, i, view.depth);
             view.plan.steady = unthrottled || now_ms - change->unsteady_ms > STEADY_MS;
             view.plan.may_add = unthrottled || n_moving < MOVING_MAX;
@@ -292,7 +292,7 @@ uint32_t cluster_transfer_all(struct cluster *c, uint64_t now_ms)
 
     if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return 0;
     /* A stopping leader changes no members, so the node leaves before it counts as stopping. */
-    if (!METRIC_READ(c->stopping) && membership_table_leave(c, now_ms)) return 1;
+    if (!LOAD_RELAXED(c->stopping) && membership_table_leave(c, now_ms)) return 1;
     if (!__atomic_exchange_n(&c->stopping, 1, __ATOMIC_RELAXED)) {
         __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
         gossip_send(c, now_ms);

@@ -193,7 +193,7 @@ static void rejoin_if_removed(struct cluster *c)
 /* log_if_stranded() explains the outage after a scale-down that did not wait for the groups. */
 static void log_if_stranded(struct cluster *c, uint64_t now_ms)
 {
-    uint64_t since_ms = METRIC_READ(c->force.leaderless_ms);
+    uint64_t since_ms = LOAD_RELAXED(c->force.leaderless_ms);
 
     if (since_ms == 0 || now_ms < since_ms + RECONCILE_FRESH_MS ||
         now_ms < c->reconciler->next_stranded_ms)
@@ -235,7 +235,7 @@ void reconciler_tick(struct cluster *c, uint64_t now_ms)
 
 /* ---- incoming messages ----------------------------------------------------------------------- */
 
-int reconciler_receive_members(struct cluster *c, struct peer *peer, struct slice payload,
+int reconciler_receive_members(struct cluster *c, struct peer *peer, struct loom_slice payload,
                                struct error *error)
 {
     struct members *m = &c->reconciler->incoming;
@@ -258,11 +258,11 @@ int reconciler_receive_members(struct cluster *c, struct peer *peer, struct slic
 
 static void set_drained(struct cluster *c, bool on)
 {
-    if (METRIC_READ(c->reconciler->drained) != on)
+    if (LOAD_RELAXED(c->reconciler->drained) != on)
         LOG_INFO("cluster",
                  on ? "draining: transferring leadership of all Raft groups to other nodes"
                     : "drain ended: this node may lead Raft groups again");
-    METRIC_SET(c->reconciler->drained, on);
+    STORE_RELAXED(c->reconciler->drained, on);
     __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
 }
 
@@ -283,7 +283,7 @@ void reconciler_receive(struct cluster *c, struct peer *peer, struct unpack *u, 
     case RECONCILE_REPORT: receive_report(c, u, now_ms); return;
     case RECONCILE_LEVELS: level_report_receive(c, peer, u, now_ms); return;
     case RECONCILE_DRAIN: set_drained(c, unpack_u8(u) != 0); return;
-    case RECONCILE_REBALANCE: METRIC_SET(c->reconciler->rebalance, 1); return;
+    case RECONCILE_REBALANCE: STORE_RELAXED(c->reconciler->rebalance, 1); return;
     case RECONCILE_LOG_ENDS: force_receive_log_ends(c, peer, u, now_ms); return;
     default: break;
     }
@@ -295,10 +295,10 @@ void reconciler_receive(struct cluster *c, struct peer *peer, struct unpack *u, 
     case RECONCILE_QUERY_MEMBER: membership_receive_query(c, peer, group, unpack_u64(u)); break;
     case RECONCILE_NOT_MEMBER: membership_receive_not_member(c, group, u, now_ms); break;
     case RECONCILE_TRANSFER:
-        METRIC_SET(c->reconciler->changes[group].requested_leader, unpack_u64(u));
+        STORE_RELAXED(c->reconciler->changes[group].requested_leader, unpack_u64(u));
         break;
     case RECONCILE_HOLD:
-        METRIC_SET(c->reconciler->changes[group].hold_until_ms, now_ms + HOLD_MS);
+        STORE_RELAXED(c->reconciler->changes[group].hold_until_ms, now_ms + HOLD_MS);
         break;
     default: break; /* Ignore message kinds of later versions. */
     }

@@ -163,7 +163,7 @@ void reconciler_tick(struct cluster *c, uint64_t now_ms);
 /* reconciler_receive() handles a LINK_RECONCILE message. For operator commands it may be called
  * from any thread, with a NULL peer. */
 void reconciler_receive(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms);
-int reconciler_receive_members(struct cluster *c, struct peer *peer, struct slice payload,
+int reconciler_receive_members(struct cluster *c, struct peer *peer, struct loom_slice payload,
                                struct error *error); /* Handles a LINK_MEMBERS message. */
 /* reconciler_drained() returns true if this node must not lead any group, because an operator
  * drained it or its disk is full or stalled. */

@@ -5,13 +5,13 @@
 #include "plugins/internal/cluster/membership/scale.h"
 #include "plugins/internal/wal/recovery/set_aside.h"
 
-void cluster_forbid_rejoin(struct cluster *c) { METRIC_SET(c->settings.auto_rejoin, false); }
+void cluster_forbid_rejoin(struct cluster *c) { STORE_RELAXED(c->settings.auto_rejoin, false); }
 
 void rejoin_as_new(struct cluster *c, const char *reason)
 {
     struct error error;
 
-    if (!METRIC_READ(c->settings.auto_rejoin) || cluster_is_scaled_away(c)) return;
+    if (!LOAD_RELAXED(c->settings.auto_rejoin) || cluster_is_scaled_away(c)) return;
     cluster_forbid_rejoin(c);
     if (set_aside_request(c->replica, &error) != 0) {
         LOG_ERROR("cluster", "cannot rejoin the cluster: %s", error.text);

@@ -72,7 +72,7 @@ bool cluster_misses_member(struct cluster *c)
         const struct peer *peer = peer_of_id(c, node->id);
 
         misses |=
-            node->id != c->replica->self && (!peer_is_linked(peer) || METRIC_READ(peer->stopping));
+            node->id != c->replica->self && (!peer_is_linked(peer) || LOAD_RELAXED(peer->stopping));
     }
     pthread_mutex_unlock(&c->lock);
     return misses;

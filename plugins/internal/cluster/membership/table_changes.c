@@ -84,7 +84,7 @@ void membership_table_save(struct cluster *c, uint64_t now_ms)
     int rc;
 
     if (epoch == s->saved_epoch || now_ms < s->next_save_ms ||
-        METRIC_READ(c->replica->disk_stalled))
+        LOAD_RELAXED(c->replica->disk_stalled))
         return;
     if (bootstrap_state(c) == BOOTSTRAP_FORMED) s->next_save_ms = now_ms + SAVE_EVERY_MS;
     at = mem_alloc(MEM_BUFFER, TABLE_FILE_BYTES);
@@ -107,7 +107,7 @@ void membership_table_save(struct cluster *c, uint64_t now_ms)
 void membership_table_send(struct cluster *c, struct peer *peer, uint64_t now_ms)
 {
     char *at;
-    struct slice part;
+    struct loom_slice part;
 
     if (peer->members_sent_ms != 0 && now_ms - peer->members_sent_ms < MEMBERS_EVERY_MS &&
         peer->bootstrap != BOOTSTRAP_ACCEPTED)
@@ -149,7 +149,7 @@ struct members_command membership_table_command(const struct cluster *c, enum me
 
 /* propose_here() appends the command to the log of the membership group. It returns LOOM_E_STATE if
  * this node is not the leader. */
-static int propose_here(struct cluster *c, struct slice command)
+static int propose_here(struct cluster *c, struct loom_slice command)
 {
     struct group *group = membership_group(c);
     int rc = LOOM_E_STATE;

@@ -189,8 +189,8 @@ size_t cluster_targets(struct cluster *c, struct cluster_target *ret, size_t cap
     add_members(&t);
     for (size_t i = 0; i < c->n_discovered; i++)
         add_target(&t, c->discovered[i].name, c->discovered[i].host, c->discovered[i].port, false);
-    add_recent_peers(&t, METRIC_READ(c->now_ms));
-    add_learned_addresses(&t, METRIC_READ(c->now_ms));
+    add_recent_peers(&t, LOAD_RELAXED(c->now_ms));
+    add_learned_addresses(&t, LOAD_RELAXED(c->now_ms));
     for (size_t i = 0; i < t.n; i++) {
         const struct members_node *node = members_named(c->members, t.all[i].name);
 
@@ -212,7 +212,7 @@ static bool lists_peer(const struct cluster_target *target, const struct peer *p
 static bool is_running(const struct cluster *c, const struct cluster_target *target)
 {
     for (const struct peer *peer = c->peers; peer < c->peers + c->n_peers; peer++)
-        if (METRIC_READ(peer->link) != PEER_DOWN && lists_peer(target, peer)) return true;
+        if (LOAD_RELAXED(peer->link) != PEER_DOWN && lists_peer(target, peer)) return true;
     return lists_this_node(c, target);
 }
 

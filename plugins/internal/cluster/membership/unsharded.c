@@ -9,7 +9,8 @@
 static bool has_keys_in(const struct store *store, uint8_t db)
 {
     for (uint32_t i = 0; i < store_n_partitions(store); i++)
-        if (METRIC_READ(store_partition(store, i)->db_items[store_db(store, db)]) != 0) return true;
+        if (LOAD_RELAXED(store_partition(store, i)->db_items[store_db(store, db)]) != 0)
+            return true;
     return false;
 }
 

@@ -8,7 +8,8 @@
  * writes of all clients. */
 bool reconciler_drained(const struct cluster *c)
 {
-    return METRIC_READ(c->reconciler->drained) || replica_disk_fault(c->replica) != DISK_FAULT_NONE;
+    return LOAD_RELAXED(c->reconciler->drained) ||
+           replica_disk_fault(c->replica) != DISK_FAULT_NONE;
 }
 
 uint32_t reconciler_placement(const struct cluster *c, uint32_t group, const uint64_t **ret)
@@ -26,7 +27,7 @@ uint32_t reconciler_placement(const struct cluster *c, uint32_t group, const uin
 bool report_is_current(const struct cluster *c, const struct report *report)
 {
     return report->received_ms != 0 && report->epoch == c->members->epoch &&
-           METRIC_READ(c->now_ms) <= report->received_ms + RECONCILE_FRESH_MS;
+           LOAD_RELAXED(c->now_ms) <= report->received_ms + RECONCILE_FRESH_MS;
 }
 
 bool report_has_member(const struct report *report, uint64_t id)
@@ -54,7 +55,7 @@ bool cluster_is_led(struct cluster *c, uint32_t i)
 static bool knows_only_readers(struct cluster *c)
 {
     for (const struct peer *peer = c->peers; peer < c->peers + cluster_n_peers(c); peer++)
-        if (peer_is_linked(peer) && !METRIC_READ(peer->is_reader)) return false;
+        if (peer_is_linked(peer) && !LOAD_RELAXED(peer->is_reader)) return false;
     return c->settings.labels.is_reader;
 }
 
@@ -72,7 +73,7 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
         if (cluster_is_led(c, i)) ret->ready |= i != ret->membership_id && !cluster_is_removed(c);
         else if (n++ == 0) first = i;
     }
-    bool is_unconfirmed = METRIC_READ(c->is_unconfirmed);
+    bool is_unconfirmed = LOAD_RELAXED(c->is_unconfirmed);
 
     ret->n_leaderless = n;
     ret->ready &= !is_unconfirmed;
@@ -101,14 +102,14 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
     if (ret->groups_wished < replica_n_groups(c->replica))
         ret->groups_wished = replica_n_groups(c->replica);
     ret->n_nodes = 1 + cluster_n_peers(c);
-    ret->elections = METRIC_READ(c->n_elections);
-    ret->forwards = METRIC_READ(c->n_forwards);
-    ret->transfers = METRIC_READ(c->n_transfers);
-    ret->reads_index = METRIC_READ(c->n_reads_index);
+    ret->elections = LOAD_RELAXED(c->n_elections);
+    ret->forwards = LOAD_RELAXED(c->n_forwards);
+    ret->transfers = LOAD_RELAXED(c->n_transfers);
+    ret->reads_index = LOAD_RELAXED(c->n_reads_index);
     for (uint32_t i = 0; i < __atomic_load_n(&c->replica->n_queues, __ATOMIC_ACQUIRE); i++)
-        ret->reads_lease += METRIC_READ(c->replica->queues[i]->n_reads_lease);
-    ret->uncertain = METRIC_READ(c->n_uncertain);
-    ret->replies_repeated = METRIC_READ(c->n_replies_repeated);
+        ret->reads_lease += LOAD_RELAXED(c->replica->queues[i]->n_reads_lease);
+    ret->uncertain = LOAD_RELAXED(c->n_uncertain);
+    ret->replies_repeated = LOAD_RELAXED(c->n_replies_repeated);
     if (c->view_ops != NULL) c->view_ops->view(c, ret);
 }
 
@@ -281,7 +282,7 @@ static int by_name(const void *a, const void *b)
 
 size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacity)
 {
-    uint64_t now_ms = METRIC_READ(c->now_ms);
+    uint64_t now_ms = LOAD_RELAXED(c->now_ms);
     size_t n = 0;
 
     if (capacity == 0) return 0;
@@ -293,9 +294,9 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
     ret[0].peer_port = c->settings.peer_port;
     ret[0].self = ret[0].linked = true;
     ret[0].disk_fault = replica_disk_fault(c->replica);
-    ret[0].file_faults = METRIC_READ(c->file_faults);
+    ret[0].file_faults = LOAD_RELAXED(c->file_faults);
     ret[0].wants_reader = c->settings.labels.is_reader;
-    ret[0].memory_limit = METRIC_READ(c->memory_limit);
+    ret[0].memory_limit = LOAD_RELAXED(c->memory_limit);
     for (uint32_t i = 0; i < c->members->n && n < capacity; i++)
         if (c->members->all[i].id != c->replica->self)
             describe_member(&c->members->all[i], &ret[n++]);
@@ -306,7 +307,7 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
         size_t at = 0;
 
         while (at < n && ret[at].id != peer->id) at++;
-        bool is_left_out = at == n && (METRIC_READ(peer->link) == PEER_DOWN || n == capacity);
+        bool is_left_out = at == n && (LOAD_RELAXED(peer->link) == PEER_DOWN || n == capacity);
 
         if (peer->id == 0 || is_left_out) continue;
         describe_node(peer->id, peer->uuid, peer->name, peer->host, &ret[at]);
@@ -314,14 +315,14 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
         ret[at].peer_port = peer->peer_port;
         ret[at].linked = peer_is_linked(peer);
         ret[at].wants_reader = peer->labels.is_reader;
-        ret[at].memory_limit = METRIC_READ(peer->memory_limit);
+        ret[at].memory_limit = LOAD_RELAXED(peer->memory_limit);
         ret[at].disk_fault = peer_disk_fault(peer);
-        ret[at].file_faults = peer_reachable(peer) ? METRIC_READ(peer->file_faults) : 0;
+        ret[at].file_faults = peer_reachable(peer) ? LOAD_RELAXED(peer->file_faults) : 0;
         ret[at].phi = detector_phi(&peer->detector, now_ms);
         pthread_mutex_lock(&c->peers[i].forward_lock);
         ret[at].breaker = peer->breaker.state;
         pthread_mutex_unlock(&c->peers[i].forward_lock);
-        ret[at].forwarded = METRIC_READ(peer->n_forwarded);
+        ret[at].forwarded = LOAD_RELAXED(peer->n_forwarded);
         if (at == n) n++;
     }
     for (size_t i = 0; i < n; i++) {
@@ -341,9 +342,9 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
     return n;
 }
 
-uint32_t cluster_replicas(const struct cluster *c) { return METRIC_READ(c->settings.replicas); }
+uint32_t cluster_replicas(const struct cluster *c) { return LOAD_RELAXED(c->settings.replicas); }
 
 void cluster_set_file_faults(struct cluster *c, uint8_t faults)
 {
-    METRIC_SET(c->file_faults, faults);
+    STORE_RELAXED(c->file_faults, faults);
 }

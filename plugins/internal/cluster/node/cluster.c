@@ -94,9 +94,9 @@ void cluster_close(struct cluster *c)
 void cluster_start(struct cluster *c, struct submit_queue *queue, uint64_t now_ms)
 {
     c->queue = queue;
-    METRIC_SET(queue->wake_always, true);
-    METRIC_SET(queue->is_worker, false);
-    METRIC_SET(c->now_ms, now_ms);
+    STORE_RELAXED(queue->wake_always, true);
+    STORE_RELAXED(queue->is_worker, false);
+    STORE_RELAXED(c->now_ms, now_ms);
     __atomic_store_n(&c->started, true, __ATOMIC_RELEASE);
     cluster_wake(c);
 }
@@ -116,13 +116,13 @@ static uint64_t poll_groups(struct cluster *c, uint64_t now_ms)
         if (m == NULL) continue;
         bool busy = __atomic_load_n(&group->waiting, __ATOMIC_ACQUIRE);
 
-        if (now_ms >= METRIC_READ(m->election.deadline_ms) || busy)
+        if (now_ms >= LOAD_RELAXED(m->election.deadline_ms) || busy)
             member_tick(c->queue, group, now_ms);
-        if (METRIC_READ(m->follower.n) > 0) follower_poll(c, group, now_ms);
+        if (LOAD_RELAXED(m->follower.n) > 0) follower_poll(c, group, now_ms);
         next_ms = earlier_ms(next_ms, slow_command_poll(c, group, now_ms));
         next_ms = earlier_ms(next_ms, route_poll(c, group, now_ms));
-        next_ms = earlier_ms(next_ms, METRIC_READ(m->election.deadline_ms));
-        uint64_t apply_due_ms = METRIC_READ(m->apply_due_ms);
+        next_ms = earlier_ms(next_ms, LOAD_RELAXED(m->election.deadline_ms));
+        uint64_t apply_due_ms = LOAD_RELAXED(m->apply_due_ms);
 
         if (apply_due_ms > now_ms) next_ms = earlier_ms(next_ms, apply_due_ms);
     }
@@ -161,7 +161,7 @@ uint64_t cluster_run_once(struct cluster *c, uint64_t now_ms)
     uint64_t next_ms;
 
     if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return now_ms + 100;
-    METRIC_SET(c->now_ms, now_ms);
+    STORE_RELAXED(c->now_ms, now_ms);
     next_ms = earlier_ms(poll_groups(c, now_ms), reads_poll(c, now_ms));
     /* Under load the loop iterates many times per millisecond. The timers run at most once per
      * millisecond. */
@@ -185,7 +185,7 @@ bool cluster_holds_group_lock(const struct cluster *c)
 
     if (self == 0) self = gettid();
     for (uint32_t i = 0; i < replica_n_ids(c->replica); i++)
-        if (METRIC_READ(c->replica->groups[i].lock.__data.__owner) == self) return true;
+        if (LOAD_RELAXED(c->replica->groups[i].lock.__data.__owner) == self) return true;
 #endif
     return false;
 }
@@ -201,7 +201,7 @@ void cluster_done(void *arg, struct request *request)
 /* ---- broadcasts ------------------------------------------------------------------------------ */
 
 void cluster_listen(struct cluster *c, enum broadcast_topic topic,
-                    int (*receive)(void *arg, struct slice payload), void *arg)
+                    int (*receive)(void *arg, struct loom_slice payload), void *arg)
 {
     c->listeners[topic] = (struct broadcast_listener){receive, arg};
 }
@@ -214,7 +214,7 @@ static bool may_queue(const struct peer *peer, enum broadcast_topic topic)
 }
 
 bool cluster_send(struct cluster *c, uint64_t id, enum broadcast_topic topic,
-                  const struct slice *parts, size_t n_parts)
+                  const struct loom_slice *parts, size_t n_parts)
 {
     struct peer *peer = peer_of_id(c, id);
     bool sent =
@@ -240,12 +240,12 @@ static bool is_member(const struct group *group, uint64_t id)
 }
 
 void cluster_relay(struct cluster *c, const struct partition *p, enum broadcast_topic topic,
-                   const struct slice *parts, size_t n_parts)
+                   const struct loom_slice *parts, size_t n_parts)
 {
     if (!cluster_leads(c, p)) return;
     for (uint32_t i = 0; i < cluster_n_peers(c); i++) {
         const struct peer *peer = &c->peers[i];
-        uint64_t id = METRIC_READ(peer->id);
+        uint64_t id = LOAD_RELAXED(peer->id);
 
         if (peer_is_present(peer) && !is_member(group_of_partition(c->replica, p->index), id))
             cluster_send(c, id, topic, parts, n_parts);
@@ -283,7 +283,7 @@ const char *cluster_broadcast_refusal(struct cluster *c)
     return NULL;
 }
 
-int cluster_receive_broadcast(struct cluster *c, uint16_t channel, struct slice payload,
+int cluster_receive_broadcast(struct cluster *c, uint16_t channel, struct loom_slice payload,
                               struct error *error)
 {
     uint32_t topic = (uint32_t)channel - LINK_CHANNEL_BROADCAST;
@@ -345,7 +345,7 @@ static bool wal_is_backed_up(struct cluster *c)
 
     if (wal_accepts(log)) {
         c->full_at = 0;
-        return METRIC_READ(c->replica->disk_stalled) &&
+        return LOAD_RELAXED(c->replica->disk_stalled) &&
                position - wal_durable_position(log) > WAL_BUFFERED_MAX_BYTES;
     }
     if (c->full_at == 0) c->full_at = position;
@@ -354,7 +354,7 @@ static bool wal_is_backed_up(struct cluster *c)
 }
 
 static int on_raft_frame(struct cluster *c, struct peer *peer, uint16_t channel,
-                         struct slice payload, uint64_t now_ms, struct error *error)
+                         struct loom_slice payload, uint64_t now_ms, struct error *error)
 {
     uint32_t group = (uint32_t)channel - LINK_CHANNEL_GROUP;
 
@@ -365,10 +365,10 @@ static int on_raft_frame(struct cluster *c, struct peer *peer, uint16_t channel,
             replica_ids_max(c->replica) - 1);
     if (cluster_group_at(c, group)->member == NULL) return 0; /* The group has not started yet. */
     if (!split_admits(cluster_group_at(c, group))) return 0;
-    if (wal_is_backed_up(c) && payload.bytes > MESSAGE_HEAD_MAX) return 0;
+    if (wal_is_backed_up(c) && payload.len > MESSAGE_HEAD_MAX) return 0;
     /* The leader also resends the entries that must wait for a snapshot on this node. */
-    if (payload.bytes > MESSAGE_HEAD_MAX && group != replica_membership_id(c->replica) &&
-        wal_position(c->replica->log) > METRIC_READ(c->replica->limits.entries_until))
+    if (payload.len > MESSAGE_HEAD_MAX && group != replica_membership_id(c->replica) &&
+        wal_position(c->replica->log) > LOAD_RELAXED(c->replica->limits.entries_until))
         return 0;
     return member_receive(c->queue, cluster_group_at(c, group), peer, payload, now_ms, error);
 }
@@ -401,13 +401,13 @@ static int bootstrap_frame(struct cluster *c, struct peer *peer, struct unpack u
 }
 
 int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t channel,
-                  struct slice payload, uint64_t now_ms, struct error *error)
+                  struct loom_slice payload, uint64_t now_ms, struct error *error)
 {
     struct peer *peer = &c->peers[index];
     struct unpack u = unpack_of(payload);
-    bool proof = kind == LINK_BOOTSTRAP && payload.bytes > 0 && *payload.at == BOOTSTRAP_MSG_PROOF;
+    bool proof = kind == LINK_BOOTSTRAP && payload.len > 0 && *payload.data == BOOTSTRAP_MSG_PROOF;
 
-    LOOM_ASSERT(index < c->n_peers);
+    ASSERT(index < c->n_peers);
     if (!(proof ? peer_admits(peer, kind) : peer_is_linked(peer)))
         return error_set(
             error, LOOM_E_INVALID,

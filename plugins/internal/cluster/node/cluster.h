@@ -112,11 +112,11 @@ size_t cluster_hello(struct cluster *cluster, const uint8_t nonce[16], char *at,
 /* cluster_hello_name() extracts the node name from a hello and reports whether it is this node's
  * own name. It neither validates nor records the peer. It returns LOOM_E_INVALID if the hello is
  * malformed. */
-int cluster_hello_name(const struct cluster *cluster, struct slice hello,
+int cluster_hello_name(const struct cluster *cluster, struct loom_slice hello,
                        char ret[CLUSTER_NAME_BYTES], bool *ret_is_own, struct error *error);
 /* cluster_accept_hello() validates a peer's hello and stores the peer's index in *ret_peer. dialled
  * is true if this node opened the connection. */
-enum cluster_hello_result cluster_accept_hello(struct cluster *cluster, struct slice hello,
+enum cluster_hello_result cluster_accept_hello(struct cluster *cluster, struct loom_slice hello,
                                                bool dialled, uint64_t now_ms, uint32_t *ret_peer,
                                                struct error *error);
 /* The node that opens a connection must first prove that it has the cluster secret. Only then does
@@ -126,9 +126,10 @@ enum cluster_hello_result cluster_accept_hello(struct cluster *cluster, struct s
  * cluster_validate_hello() checks a hello as cluster_accept_hello() would, but changes nothing.
  * cluster_validate_proof() checks that the frame after the hello is the correct response to our
  * nonce. Both return LOOM_E_INVALID if the check fails. */
-int cluster_validate_hello(struct cluster *cluster, struct slice hello, struct error *error);
-int cluster_validate_proof(struct cluster *cluster, struct slice hello, const uint8_t nonce[16],
-                           uint8_t kind, struct slice payload, struct error *error);
+int cluster_validate_hello(struct cluster *cluster, struct loom_slice hello, struct error *error);
+int cluster_validate_proof(struct cluster *cluster, struct loom_slice hello,
+                           const uint8_t nonce[16], uint8_t kind, struct loom_slice payload,
+                           struct error *error);
 /* cluster_link_up() reports that data queued in the peer's link_out is sent over the new connection
  * from now on. cluster_link_down() reports that the connection has closed and that its unsent data
  * is lost. */
@@ -142,7 +143,7 @@ struct link_out *cluster_out(struct cluster *cluster, uint32_t peer);
 /* cluster_frame() processes one complete message from a peer. If it returns LOOM_E_INVALID, the
  * caller must close the link. */
 int cluster_frame(struct cluster *cluster, uint32_t peer, uint8_t kind, uint16_t channel,
-                  struct slice payload, uint64_t now_ms, struct error *error);
+                  struct loom_slice payload, uint64_t now_ms, struct error *error);
 
 /* A cluster_target is a node to which the cluster bus should be connected. */
 struct cluster_target {
@@ -202,15 +203,15 @@ void cluster_done(void *cluster, struct request *request);
  * identifies the topic, and the module defines the payload. Each function is documented at the
  * corresponding member of struct broadcast_ops. */
 void cluster_listen(struct cluster *cluster, enum broadcast_topic topic,
-                    int (*receive)(void *arg, struct slice payload), void *arg);
+                    int (*receive)(void *arg, struct loom_slice payload), void *arg);
 uint32_t cluster_broadcast(struct cluster *cluster, enum broadcast_topic topic,
-                           const struct slice *parts, size_t n_parts);
+                           const struct loom_slice *parts, size_t n_parts);
 bool cluster_send(struct cluster *cluster, uint64_t id, enum broadcast_topic topic,
-                  const struct slice *parts, size_t n_parts);
+                  const struct loom_slice *parts, size_t n_parts);
 void cluster_relay(struct cluster *cluster, const struct partition *p, enum broadcast_topic topic,
-                   const struct slice *parts, size_t n_parts);
+                   const struct loom_slice *parts, size_t n_parts);
 /* cluster_receive_broadcast() passes a LINK_BROADCAST frame to the listener of its topic. */
-int cluster_receive_broadcast(struct cluster *c, uint16_t channel, struct slice payload,
+int cluster_receive_broadcast(struct cluster *c, uint16_t channel, struct loom_slice payload,
                               struct error *error);
 bool cluster_is_formed(const struct cluster *cluster);
 uint64_t cluster_self(const struct cluster *cluster);

@@ -83,7 +83,7 @@ struct cluster {
     struct level_reports *level_reports; /* The members' levels (level_report.c). */
     struct broadcast_listener {
         /* NULL if the topic's module is not loaded. */
-        int (*receive)(void *arg, struct slice payload);
+        int (*receive)(void *arg, struct loom_slice payload);
         void *arg;
     } listeners[BROADCAST_TOPICS];
     uint64_t now_ms;   /* Time of the current event-loop iteration (relaxed atomic). */

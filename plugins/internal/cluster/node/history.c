@@ -55,8 +55,8 @@ struct history *history_open(struct replica *r, struct error *error)
 
 static void drop_payload(struct raft_entry *entry)
 {
-    mem_free(MEM_BUFFER, (void *)(uintptr_t)entry->payload.at);
-    entry->payload.at = NULL;
+    mem_free(MEM_BUFFER, (void *)(uintptr_t)entry->payload.data);
+    entry->payload.data = NULL;
 }
 
 static void past_truncate(struct past *past, uint64_t n)
@@ -81,11 +81,11 @@ void history_close(struct history *h)
     mem_free(MEM_OTHER, h);
 }
 
-static char *copy_payload(struct slice bytes)
+static char *copy_payload(struct loom_slice bytes)
 {
-    char *at = mem_alloc(MEM_BUFFER, bytes.bytes + 1);
+    char *at = mem_alloc(MEM_BUFFER, bytes.len + 1);
 
-    if (at != NULL && bytes.bytes > 0) memcpy(at, bytes.at, bytes.bytes);
+    if (at != NULL && bytes.len > 0) memcpy(at, bytes.data, bytes.len);
     return at;
 }
 
@@ -102,7 +102,7 @@ int history_begin(struct history *h, const struct snapshot_group *group, bool fr
     past->current_term = group->current_term;
     past->vote = group->vote;
     past->config = copy_payload(group->config);
-    past->config_bytes = group->config.bytes;
+    past->config_bytes = group->config.len;
     return past->config != NULL ? 0
                                 : error_set(error, LOOM_E_NOMEM, "recovery failed: out of memory");
 }
@@ -181,14 +181,14 @@ static int add_entry(struct history *h, const struct wal_frame *frame, struct er
     }
     past->entries[past->n] =
         (struct raft_entry){frame->index, frame->term, (enum raft_entry_type)frame->type,
-                            slice_of(payload, frame->payload.bytes)};
+                            slice_of(payload, frame->payload.len)};
     past->positions[past->n] = frame->position;
     past->batch_positions[past->n++] = h->batch_position;
     return 0;
 }
 
-static int apply_payload(struct history *h, uint16_t group, uint64_t index, struct slice payload,
-                         uint64_t *ret_stamp_ms, struct error *error)
+static int apply_payload(struct history *h, uint16_t group, uint64_t index,
+                         struct loom_slice payload, uint64_t *ret_stamp_ms, struct error *error)
 {
     struct group *g = &h->r->groups[group];
     struct applied applied = {0};
@@ -219,15 +219,15 @@ static int apply_entries(struct history *h, uint16_t group, const struct raft_en
     if (entries[n - 1].type != RAFT_COMMAND) return 0;
     if (n == 1)
         return apply_payload(h, group, entries->index, entries->payload, ret_stamp_ms, error);
-    for (size_t i = 0; i < n; i++) bytes += entries[i].payload.bytes;
+    for (size_t i = 0; i < n; i++) bytes += entries[i].payload.len;
     char *joined = mem_alloc(MEM_BUFFER, bytes + 1), *end = joined;
 
     if (joined == NULL)
         return error_set(error, LOOM_E_NOMEM,
                          "cannot replay a log entry of %zu bytes: out of memory", bytes);
     for (size_t i = 0; i < n; i++)
-        if (entries[i].type != RAFT_CONFIG && entries[i].payload.bytes != 0)
-            end = mempcpy(end, entries[i].payload.at, entries[i].payload.bytes);
+        if (entries[i].type != RAFT_CONFIG && entries[i].payload.len != 0)
+            end = mempcpy(end, entries[i].payload.data, entries[i].payload.len);
     int rc = apply_payload(h, group, entries[n - 1].index, slice_of(joined, (size_t)(end - joined)),
                            ret_stamp_ms, error);
 
@@ -317,10 +317,10 @@ static void past_fold(struct past *past)
 
         if (entry->type != RAFT_CONFIG) continue;
         mem_free(MEM_BUFFER, past->config);
-        past->config = (char *)(uintptr_t)entry->payload.at;
-        past->config_bytes = entry->payload.bytes;
+        past->config = (char *)(uintptr_t)entry->payload.data;
+        past->config_bytes = entry->payload.len;
         past->config_index = entry->index;
-        entry->payload.at = NULL;
+        entry->payload.data = NULL;
     }
     past->snapshot_index = past->applied;
     past->snapshot_term = past->applied_term;

@@ -34,7 +34,7 @@ static bool replicated_applies(const struct group *group)
 {
     const struct member *m = __atomic_load_n(&group->member, __ATOMIC_ACQUIRE);
 
-    return m != NULL && METRIC_READ(m->voters.belongs) && !check_is_quarantined(group);
+    return m != NULL && LOAD_RELAXED(m->voters.belongs) && !check_is_quarantined(group);
 }
 
 /* end_abandoned() is for a leader with abandoned batches of its own term. It proposes a barrier,
@@ -52,7 +52,7 @@ static bool end_abandoned(struct group *group)
 /* clear_keys() keeps its job set until it has finished, because the job pauses the member. */
 static void clear_keys(struct group *group)
 {
-    LOOM_ASSERT(group->worker.is_active);
+    ASSERT(group->worker.is_active);
     pthread_mutex_unlock(&group->lock);
     for (uint32_t i = 0; i < group->n_partitions; i++) group_clear_partition(group, i);
     stall_lock(&group->lock);
@@ -133,9 +133,9 @@ static bool stale_read(const struct submit_queue *queue, const struct call *call
 {
     const struct member *m = group->member;
 
-    return call->session->readonly && !call->session->tracks && METRIC_READ(m->voters.belongs) &&
+    return call->session->readonly && !call->session->tracks && LOAD_RELAXED(m->voters.belongs) &&
            !member_installing(m) && !check_is_quarantined(group) &&
-           METRIC_READ(m->staleness.fresh_ms) +
+           LOAD_RELAXED(m->staleness.fresh_ms) +
                    queue->replica->cluster->settings.max_staleness_ms >=
                now_ms;
 }
@@ -165,7 +165,7 @@ static enum route_choice choose_route(struct submit_queue *queue, const struct c
                  c->settings.expect);
         return ROUTE_REFUSED;
     }
-    if (cluster_is_removed(c) || METRIC_READ(c->is_unconfirmed)) {
+    if (cluster_is_removed(c) || LOAD_RELAXED(c->is_unconfirmed)) {
         snprintf(why, capacity, "CLUSTERDOWN %s",
                  cluster_is_removed(c) ? CLUSTER_REMOVED : CLUSTER_UNCONFIRMED);
         return ROUTE_REFUSED;
@@ -203,7 +203,7 @@ static enum execute_action propose_watch(struct submit_queue *queue, struct call
     char why[400];
 
     if (session_in_multi(call->session)) return EXECUTE_NOW;
-    if (refusal == NULL && METRIC_READ(call->executor->loading)) refusal = REQUEST_LOADING;
+    if (refusal == NULL && LOAD_RELAXED(call->executor->loading)) refusal = REQUEST_LOADING;
     if (refusal == NULL && choose_route(queue, call, true, cluster_group_at(c, group), why,
                                         sizeof why) == ROUTE_REFUSED)
         refusal = why;
@@ -299,7 +299,7 @@ static struct request *replicated_part_done(struct submit_queue *queue, struct r
 {
     if (part->origin == REQUEST_OF_SCATTER) return scatter_done(queue, part);
     if (part->origin == REQUEST_OF_EXEC) return divide_done(queue, part);
-    LOOM_ASSERT(part->origin == REQUEST_OF_UPLOAD && part->owner != NULL);
+    ASSERT(part->origin == REQUEST_OF_UPLOAD && part->owner != NULL);
     upload_done(queue, part);
     return NULL;
 }
@@ -315,7 +315,7 @@ static bool replicated_is_reloading(const struct group *group)
 {
     const struct member *m = __atomic_load_n(&group->member, __ATOMIC_ACQUIRE);
 
-    return m != NULL && METRIC_READ(m->data) == DATA_RELOADING;
+    return m != NULL && LOAD_RELAXED(m->data) == DATA_RELOADING;
 }
 
 static const struct history_ops replicated_history = {.open = history_open,

@@ -87,7 +87,7 @@ void level_compute(const struct level_load *loads, uint32_t n, int64_t limit, in
 {
     struct node_load node;
 
-    LOOM_ASSERT(n <= LEVEL_GROUPS_MAX);
+    ASSERT(n <= LEVEL_GROUPS_MAX);
     for (uint32_t i = 0; i < n; i++) {
         node.used.sizes[i] = loads[i].used;
         node.fixed.sizes[i] = loads[i].fixed;

@@ -151,7 +151,7 @@ static int check_new(const struct members *members, const struct members_command
 static void members_append(struct members *members, const struct members_command *c,
                            const char *name)
 {
-    LOOM_ASSERT(members->n < MEMBERS_MAX && members_find(members, c->id) == NULL);
+    ASSERT(members->n < MEMBERS_MAX && members_find(members, c->id) == NULL);
     struct members_node *member = &members->all[members->n++];
 
     *member =
@@ -238,7 +238,7 @@ static int do_state(struct members *members, struct members_node *member, enum m
 static void remember_removed(struct members *members, uint64_t id)
 {
     /* An id is a member or is removed, but never both. */
-    LOOM_ASSERT(!was_removed(members, id));
+    ASSERT(!was_removed(members, id));
     if (members->n_removed == MEMBERS_REMOVED_MAX)
         memmove(members->removed, members->removed + 1,
                 --members->n_removed * sizeof members->removed[0]);
@@ -256,7 +256,7 @@ static int do_remove(struct members *members, struct members_node *member, struc
     remember_removed(members, member->id);
     memmove(member, member + 1, (size_t)(members->all + --members->n - member) * sizeof *member);
     memset(&members->all[members->n], 0, sizeof *member);
-    LOOM_ASSERT(members_n_voting(members, 0) > 0);
+    ASSERT(members_n_voting(members, 0) > 0);
     members->epoch++;
     return 0;
 }
@@ -333,7 +333,7 @@ static int do_detach(struct members *members, const struct members_command *c)
     return do_audit(members, c);
 }
 
-int members_apply(struct members *members, struct slice payload, struct error *error)
+int members_apply(struct members *members, struct loom_slice payload, struct error *error)
 {
     struct members_command c;
     int rc = members_command_decode(payload, &c, error);

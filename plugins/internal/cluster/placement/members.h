@@ -136,19 +136,20 @@ bool node_labels_equal(const struct node_labels *a, const struct node_labels *b)
 int members_command_encode(const struct members_command *command, void *at, struct error *error);
 /* members_command_decode() parses a command and checks every bound. It returns LOOM_E_CORRUPT if
  * the payload is invalid. */
-int members_command_decode(struct slice payload, struct members_command *ret, struct error *error);
+int members_command_decode(struct loom_slice payload, struct members_command *ret,
+                           struct error *error);
 
 /* members_apply() applies a committed command to the table.
  * Errors: LOOM_E_STATE or LOOM_E_LIMIT if the command is refused, and LOOM_E_CORRUPT if the payload
  * is not a command. After an error the table is unchanged. */
-int members_apply(struct members *members, struct slice payload, struct error *error);
+int members_apply(struct members *members, struct loom_slice payload, struct error *error);
 
 /* members_encode() serializes the whole table. It returns the number of bytes written, or 0 if they
  * exceed `capacity`. */
 size_t members_encode(const struct members *members, void *at, size_t capacity);
 /* members_decode() rebuilds a table from the output of members_encode(). On failure it returns
  * LOOM_E_CORRUPT or LOOM_E_NOMEM and leaves *ret unchanged. */
-int members_decode(struct slice bytes, struct members *ret, struct error *error);
+int members_decode(struct loom_slice bytes, struct members *ret, struct error *error);
 
 /* members_state() returns the state of any node id, including removed and unknown ids. */
 enum member_state members_state(const struct members *members, uint64_t id);

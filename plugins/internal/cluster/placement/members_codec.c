@@ -172,11 +172,12 @@ int members_command_encode(const struct members_command *command, void *at, stru
     code_command(&c, (void *)(uintptr_t)command); /* Encoding does not modify the command. */
     if (c.why != NULL)
         return error_set(error, LOOM_E_INVALID, "invalid membership command: %s", c.why);
-    LOOM_ASSERT(!c.out.full);
-    return (int)packed(&c.out).bytes;
+    ASSERT(!c.out.full);
+    return (int)packed(&c.out).len;
 }
 
-int members_command_decode(struct slice payload, struct members_command *ret, struct error *error)
+int members_command_decode(struct loom_slice payload, struct members_command *ret,
+                           struct error *error)
 {
     struct coder c = {.in = unpack_of(payload)};
 
@@ -184,7 +185,7 @@ int members_command_decode(struct slice payload, struct members_command *ret, st
     code_command(&c, ret);
     if (c.why == NULL) return 0;
     return error_set(error, LOOM_E_CORRUPT, "corrupt membership command (%zu bytes): %s",
-                     payload.bytes, c.why);
+                     payload.len, c.why);
 }
 
 /* ---- the whole state ------------------------------------------------------------------------- */
@@ -256,10 +257,10 @@ size_t members_encode(const struct members *members, void *at, size_t capacity)
     struct coder c = {.out = pack_into(at, capacity)};
 
     code_state(&c, (void *)(uintptr_t)members); /* Encoding does not modify the table. */
-    return packed(&c.out).bytes;
+    return packed(&c.out).len;
 }
 
-int members_decode(struct slice bytes, struct members *ret, struct error *error)
+int members_decode(struct loom_slice bytes, struct members *ret, struct error *error)
 {
     struct coder c = {.in = unpack_of(bytes)};
     struct members *m = mem_zalloc(MEM_OTHER, sizeof *m);
@@ -271,6 +272,6 @@ int members_decode(struct slice bytes, struct members *ret, struct error *error)
     if (c.why == NULL) *ret = *m;
     mem_free(MEM_OTHER, m);
     if (c.why == NULL) return 0;
-    return error_set(error, LOOM_E_CORRUPT, "corrupt membership table (%zu bytes): %s", bytes.bytes,
+    return error_set(error, LOOM_E_CORRUPT, "corrupt membership table (%zu bytes): %s", bytes.len,
                      c.why);
 }

@@ -165,7 +165,7 @@ static int measure_pairs(struct work *w, struct error *error)
         return error_set(error, LOOM_E_NOMEM, "cannot compute the hash ring: out of memory");
     for (uint32_t g = 0; g < w->n_groups; g++, to += w->n) {
         uint32_t n = walk_points(w, point_of(g, 0, GROUP_SEED), to, w->n);
-        LOOM_ASSERT(n == w->n);
+        ASSERT(n == w->n);
         for (uint32_t i = 0; i < n; i++) to[i].group = (uint16_t)g;
         for (uint32_t i = 0; i < n; i++) w->nearest[g * n + i] = to[i].node;
     }
@@ -337,7 +337,7 @@ static void choose_first_nodes(struct work *w, uint32_t group, uint64_t key, uin
             if (may_join(w, group, i, w->n) &&
                 (first == w->n || strlen(w->nodes[i].name) < strlen(w->nodes[first].name)))
                 first = i;
-        LOOM_ASSERT(first < w->n); /* domain_limit() leaves enough nodes. */
+        ASSERT(first < w->n); /* domain_limit() leaves enough nodes. */
         assign_node(w, group, first);
     }
     for (uint32_t i = 0; i < n; i++)

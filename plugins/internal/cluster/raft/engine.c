@@ -32,8 +32,8 @@ int raft_open(const struct raft_settings *settings, struct raft **ret, struct er
 {
     struct raft *raft = mem_alloc(MEM_OTHER, sizeof *raft);
 
-    LOOM_ASSERT(settings->self != 0 && settings->address[0] != 0);
-    LOOM_ASSERT(settings->heartbeat_ms > 0 && settings->election_ms > settings->heartbeat_ms);
+    ASSERT(settings->self != 0 && settings->address[0] != 0);
+    ASSERT(settings->heartbeat_ms > 0 && settings->election_ms > settings->heartbeat_ms);
     if (raft == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot open Raft group %u: out of memory",
                          settings->group);
@@ -72,7 +72,7 @@ int raft_start(struct raft *raft, const struct raft_boot *boot, uint64_t now_ms,
 {
     const char *why = valid_boot(boot, raft->settings.self);
 
-    LOOM_ASSERT(raft->timeout_ms == 0); /* The engine may be started only once. */
+    ASSERT(raft->timeout_ms == 0); /* The engine may be started only once. */
     if (why != NULL)
         return error_set(error, LOOM_E_CORRUPT, "cannot start Raft group %u: the state on disk %s",
                          raft->settings.group, why);

@@ -14,7 +14,7 @@ void engine_become_leader(struct raft *raft)
 {
     static const struct raft_entry barrier = {.type = RAFT_BARRIER};
 
-    LOOM_ASSERT(!raft->installing);
+    ASSERT(!raft->installing);
     engine_become(raft, LEADER);
     engine_server(raft, raft->settings.self)->match_index = raft->log.persisted;
     if (engine_log_term(&raft->log, raft->log.last) != raft->current_term)

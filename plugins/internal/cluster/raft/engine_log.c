@@ -13,7 +13,7 @@ const struct raft_entry *marks_at(const struct marks *marks, uint64_t index)
     return NULL;
 }
 
-static bool marks_add(struct marks *marks, uint64_t index, uint64_t term, struct slice payload)
+static bool marks_add(struct marks *marks, uint64_t index, uint64_t term, struct loom_slice payload)
 {
     char *copy = NULL;
 
@@ -24,18 +24,18 @@ static bool marks_add(struct marks *marks, uint64_t index, uint64_t term, struct
         marks->at = at;
         marks->capacity = 2 * marks->n + 4;
     }
-    if (payload.bytes > 0) {
-        if ((copy = mem_alloc(MEM_OTHER, payload.bytes)) == NULL) return false;
-        memcpy(copy, payload.at, payload.bytes);
+    if (payload.len > 0) {
+        if ((copy = mem_alloc(MEM_OTHER, payload.len)) == NULL) return false;
+        memcpy(copy, payload.data, payload.len);
     }
     marks->at[marks->n++] =
-        (struct raft_entry){.index = index, .term = term, .payload = {copy, payload.bytes}};
+        (struct raft_entry){.index = index, .term = term, .payload = {copy, payload.len}};
     return true;
 }
 
 static void marks_remove(struct marks *marks, size_t i)
 {
-    mem_free(MEM_OTHER, (void *)(uintptr_t)marks->at[i].payload.at);
+    mem_free(MEM_OTHER, (void *)(uintptr_t)marks->at[i].payload.data);
     memmove(marks->at + i, marks->at + i + 1, (--marks->n - i) * sizeof *marks->at);
 }
 
@@ -52,10 +52,10 @@ bool engine_log_append(struct engine_log *log, const struct raft_entry *entry)
 {
     uint64_t term = engine_log_term(log, log->last);
 
-    LOOM_ASSERT(entry->index == log->last + 1 && entry->term >= term);
+    ASSERT(entry->index == log->last + 1 && entry->term >= term);
     log->last++;
     return (entry->term == term ||
-            marks_add(&log->terms, entry->index, entry->term, (struct slice){0})) &&
+            marks_add(&log->terms, entry->index, entry->term, (struct loom_slice){0})) &&
            (entry->type != RAFT_CONFIG ||
             marks_add(&log->configs, entry->index, entry->term, entry->payload));
 }
@@ -76,7 +76,7 @@ void engine_log_truncate(struct engine_log *log, uint64_t index)
  * `trailing` of these entries for members that lag (5.1). */
 void engine_log_compact(struct engine_log *log, uint64_t index, uint64_t trailing)
 {
-    LOOM_ASSERT(log->snapshot <= index && index <= log->last);
+    ASSERT(log->snapshot <= index && index <= log->last);
     log->snapshot = index;
     log->first = greater(log->first, index + 1 - lesser(trailing, index));
     while (log->terms.n > 1 && log->terms.at[1].index < log->first) marks_remove(&log->terms, 0);
@@ -89,6 +89,6 @@ bool engine_log_restore(struct engine_log *log, const struct raft_snapshot *snap
     engine_log_truncate(log, 1);
     log->snapshot = log->last = snapshot->last_index;
     log->first = log->last + 1;
-    return marks_add(&log->terms, log->last, snapshot->last_term, (struct slice){0}) &&
+    return marks_add(&log->terms, log->last, snapshot->last_term, (struct loom_slice){0}) &&
            marks_add(&log->configs, snapshot->config_index, 0, snapshot->config);
 }

@@ -14,7 +14,7 @@
  * current term. */
 static void append_entries(struct raft *raft, const struct raft_entry *entries, size_t n)
 {
-    LOOM_ASSERT(raft->update.n_entries == 0);
+    ASSERT(raft->update.n_entries == 0);
     if (n > raft->entries_capacity) {
         mem_free(MEM_OTHER, raft->entries);
         raft->entries = mem_alloc(MEM_OTHER, n * sizeof *entries);
@@ -58,7 +58,7 @@ void engine_send_append(struct raft *raft, struct progress *to)
     uint64_t prev = to->next_index - 1;
     uint32_t n = n_sendable(raft, to);
 
-    LOOM_ASSERT(raft->state == LEADER && to->match_index <= prev && prev <= raft->log.last);
+    ASSERT(raft->state == LEADER && to->match_index <= prev && prev <= raft->log.last);
     engine_send(raft, RAFT_APPEND, to->id)->append =
         (struct raft_append){prev, engine_log_term(&raft->log, prev), raft->commit_index, n, NULL};
     to->next_index += n;
@@ -73,7 +73,7 @@ void engine_heartbeat(struct raft *raft)
 
 void engine_propose(struct raft *raft, const struct raft_entry *entries, size_t n)
 {
-    LOOM_ASSERT(raft->state == LEADER);
+    ASSERT(raft->state == LEADER);
     append_entries(raft, entries, n);
     EACH_SERVER (server, raft)
         if (server->id != raft->settings.self && n_sendable(raft, server) > 0)
@@ -83,8 +83,8 @@ void engine_propose(struct raft *raft, const struct raft_entry *entries, size_t 
 int raft_submit(struct raft *raft, const struct raft_entry *entries, size_t n, uint64_t now_ms,
                 struct raft_update *ret, struct error *error)
 {
-    LOOM_ASSERT(n >= 1 && n <= RAFT_ENTRIES_MAX);
-    for (size_t i = 0; i < n; i++) LOOM_ASSERT(entries[i].type != RAFT_CONFIG);
+    ASSERT(n >= 1 && n <= RAFT_ENTRIES_MAX);
+    for (size_t i = 0; i < n; i++) ASSERT(entries[i].type != RAFT_CONFIG);
     if (!engine_begin(raft, now_ms)) return engine_finish(raft, ret, error);
     if (raft->state != LEADER)
         return engine_refuse(raft, LOOM_E_STATE, error, "this node is not the leader");
@@ -173,7 +173,7 @@ static void send_append_result(struct raft *raft, uint64_t to, uint64_t rejected
 
 static void acknowledge(struct raft *raft)
 {
-    LOOM_ASSERT(raft->state != LEADER);
+    ASSERT(raft->state != LEADER);
     if (raft->leader != 0)
         send_append_result(raft, raft->leader, 0, lesser(raft->agreed_index, raft->log.persisted));
 }
@@ -296,7 +296,7 @@ void engine_on_install(struct raft *raft, const struct raft_message *message)
 int raft_installed(struct raft *raft, uint64_t now_ms, struct raft_update *ret, struct error *error)
 {
     if (!engine_begin(raft, now_ms)) return engine_finish(raft, ret, error);
-    LOOM_ASSERT(raft->installing);
+    ASSERT(raft->installing);
     raft->installing = false;
     raft->commit_index = raft->agreed_index = raft->log.persisted = raft->log.snapshot;
     raft->update.config = true;
@@ -307,7 +307,7 @@ int raft_installed(struct raft *raft, uint64_t now_ms, struct raft_update *ret, 
 /* Writing a snapshot takes long, so a newer snapshot from the leader may have been installed
  * meanwhile. */
 int raft_snapshot_taken(struct raft *raft, uint64_t index, uint64_t term, uint64_t trailing,
-                        struct slice config, uint64_t config_index, uint64_t now_ms,
+                        struct loom_slice config, uint64_t config_index, uint64_t now_ms,
                         struct raft_update *ret, struct error *error)
 {
     struct engine_log *log = &raft->log;

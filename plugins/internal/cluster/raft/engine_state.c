@@ -38,7 +38,7 @@ void engine_become(struct raft *raft, enum engine_state state)
  * from starting its own election. */
 void engine_enter_term(struct raft *raft, uint64_t term)
 {
-    LOOM_ASSERT(term > raft->current_term);
+    ASSERT(term > raft->current_term);
     raft->current_term = term;
     raft->voted_for = raft->leader = raft->agreed_index = 0;
     raft->update.meta = true;
@@ -110,7 +110,7 @@ struct raft_message *engine_send(struct raft *raft, enum raft_message_kind kind,
 {
     struct raft_message *message = &raft->messages[raft->update.n_messages++];
 
-    LOOM_ASSERT(raft->update.n_messages <= sizeof raft->messages / sizeof *message);
+    ASSERT(raft->update.n_messages <= sizeof raft->messages / sizeof *message);
     *message = (struct raft_message){.kind = kind, .peer = to, .term = raft->current_term};
     return message;
 }
@@ -133,16 +133,16 @@ static void assert_invariants(const struct raft *raft)
     const struct engine_log *log = &raft->log;
     uint64_t last_term = engine_log_term(log, log->last);
 
-    LOOM_ASSERT(log->first - 1 <= log->snapshot && log->persisted <= log->last);
-    LOOM_ASSERT(raft->commit_index <= log->last && raft->agreed_index <= log->last);
-    LOOM_ASSERT(raft->installing ? raft->state == FOLLOWER
-                                 : log->snapshot <= lesser(log->persisted, raft->commit_index));
-    LOOM_ASSERT((raft->state == LEADER) == (raft->leader == raft->settings.self));
-    LOOM_ASSERT(raft->state != CANDIDATE || raft->voted_for == raft->settings.self);
-    LOOM_ASSERT(last_term <= raft->current_term);
+    ASSERT(log->first - 1 <= log->snapshot && log->persisted <= log->last);
+    ASSERT(raft->commit_index <= log->last && raft->agreed_index <= log->last);
+    ASSERT(raft->installing ? raft->state == FOLLOWER
+                            : log->snapshot <= lesser(log->persisted, raft->commit_index));
+    ASSERT((raft->state == LEADER) == (raft->leader == raft->settings.self));
+    ASSERT(raft->state != CANDIDATE || raft->voted_for == raft->settings.self);
+    ASSERT(last_term <= raft->current_term);
     /* A leader's log ends with an entry of its own term. */
-    LOOM_ASSERT(raft->state != LEADER || last_term == raft->current_term);
-    LOOM_ASSERT(raft->lead.first_index <= log->last);
+    ASSERT(raft->state != LEADER || last_term == raft->current_term);
+    ASSERT(raft->lead.first_index <= log->last);
 }
 
 int engine_finish(struct raft *raft, struct raft_update *ret, struct error *error)
@@ -199,11 +199,11 @@ void raft_config_latest(const struct raft *raft, struct raft_config *ret)
     const struct raft_entry *newest = marks_at(&raft->log.configs, UINT64_MAX);
     int rc = newest != NULL ? raft_config_decode(newest->payload, ret, NULL) : 0;
 
-    LOOM_ASSERT(rc == 0); /* The configuration was validated before it entered the log. */
+    ASSERT(rc == 0); /* The configuration was validated before it entered the log. */
     if (newest == NULL) *ret = (struct raft_config){0};
 }
 
-uint64_t raft_config_committed(const struct raft *raft, uint64_t index, struct slice *ret)
+uint64_t raft_config_committed(const struct raft *raft, uint64_t index, struct loom_slice *ret)
 {
     uint64_t committed = greater(raft->commit_index, raft->log.snapshot);
     const struct raft_entry *config = marks_at(&raft->log.configs, lesser(index, committed));

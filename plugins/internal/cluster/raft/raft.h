@@ -32,7 +32,7 @@ enum raft_state { RAFT_FOLLOWER, RAFT_CANDIDATE, RAFT_LEADER };
 struct raft_entry {
     uint64_t index, term;
     enum raft_entry_type type;
-    struct slice payload;
+    struct loom_slice payload;
 };
 
 struct raft_settings {
@@ -54,7 +54,7 @@ struct raft_boot {
     uint64_t current_term, vote;
     /* Last entry included in the snapshot, or 0 without a snapshot. */
     uint64_t snapshot_index, snapshot_term;
-    struct slice config; /* The snapshot's configuration, encoded as in the log. */
+    struct loom_slice config; /* The snapshot's configuration, encoded as in the log. */
     uint64_t config_index;
     uint64_t n_entries; /* Number of entries after the snapshot. They are contiguous. */
     const struct raft_entry *entries; /* Only RAFT_CONFIG entries need their payloads. */
@@ -113,7 +113,7 @@ struct raft_message {
         } vote_result;
         struct raft_snapshot {
             uint64_t last_index, last_term, config_index;
-            struct slice config;
+            struct loom_slice config;
         } install;
         struct raft_timeout_now {
             uint64_t last_index, last_term;
@@ -209,7 +209,7 @@ int raft_receive(struct raft *raft, const struct raft_message *message, uint64_t
  * returns 0 and sets ret->discarded. If the previous snapshot is reported again, the new value of
  * trailing still takes effect. */
 int raft_snapshot_taken(struct raft *raft, uint64_t index, uint64_t term, uint64_t trailing,
-                        struct slice config, uint64_t config_index, uint64_t now_ms,
+                        struct loom_slice config, uint64_t config_index, uint64_t now_ms,
                         struct raft_update *ret, struct error *error);
 
 /* raft_install() reports that the snapshot announced by a RAFT_INSTALL message has arrived and is
@@ -273,7 +273,7 @@ void raft_config_latest(const struct raft *raft, struct raft_config *ret);
 /* raft_config_committed() finds the newest committed configuration at or before index, which a
  * snapshot up to that index must contain. It returns the index of that configuration, or 0 if there
  * is none. *ret is valid until the next call to the same engine. */
-uint64_t raft_config_committed(const struct raft *raft, uint64_t index, struct slice *ret);
+uint64_t raft_config_committed(const struct raft *raft, uint64_t index, struct loom_slice *ret);
 /* raft_ready() returns true if this node is the leader and has committed an entry of its own term.
  * Only then may it serve reads and change the membership. */
 bool raft_ready(const struct raft *raft);

@@ -8,7 +8,7 @@
 /* Largest plausible increase of the term in one message. A larger increase indicates corruption. */
 #define TERM_JUMP (UINT64_C(1) << 32)
 
-static bool is_unusable(struct slice payload)
+static bool is_unusable(struct loom_slice payload)
 {
     struct raft_config config;
 

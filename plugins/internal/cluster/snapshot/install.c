@@ -7,7 +7,7 @@
 #include "core/base/mem.h"
 #include "plugins/internal/wal/snapshot/snapshotter.h"
 
-int install_receive_message(struct cluster *c, struct peer *peer, struct slice payload,
+int install_receive_message(struct cluster *c, struct peer *peer, struct loom_slice payload,
                             uint64_t now_ms, struct error *error)
 {
     struct install_frame frame;
@@ -87,11 +87,11 @@ static void save_splits(struct cluster *c)
     struct replica *r = c->replica;
 
     if (installs_loading(c)) return;
-    if (METRIC_READ(c->split_is_unsaved) &&
+    if (LOAD_RELAXED(c->split_is_unsaved) &&
         __atomic_exchange_n(&c->split_is_unsaved, false, __ATOMIC_ACQ_REL)) {
-        if (snapshotter_request(r)) c->installs->split_sequence = METRIC_READ(r->sequence) + 1;
-        else METRIC_SET(c->split_is_unsaved, true);
-    } else if (METRIC_READ(r->sequence) < c->installs->split_sequence) {
+        if (snapshotter_request(r)) c->installs->split_sequence = LOAD_RELAXED(r->sequence) + 1;
+        else STORE_RELAXED(c->split_is_unsaved, true);
+    } else if (LOAD_RELAXED(r->sequence) < c->installs->split_sequence) {
         snapshotter_request(r);
     }
 }
@@ -113,12 +113,12 @@ void install_peer_lost(struct cluster *c, struct peer *peer)
 
 bool installs_loading(const struct cluster *c)
 {
-    return c->installs != NULL && METRIC_READ(c->installs->n_loading) > 0;
+    return c->installs != NULL && LOAD_RELAXED(c->installs->n_loading) > 0;
 }
 
 bool installs_pending(const struct cluster *c)
 {
-    return c->installs != NULL && METRIC_READ(c->installs->n_waiting) > 0;
+    return c->installs != NULL && LOAD_RELAXED(c->installs->n_waiting) > 0;
 }
 
 /* ---- queries --------------------------------------------------------------------------------- */
@@ -130,15 +130,15 @@ size_t cluster_installs(struct cluster *c, struct cluster_install *ret, size_t c
 
     pthread_mutex_lock(&all->lock);
     for (const struct sending *s = all->sendings; s != NULL && n < capacity; s = s->next) {
-        enum sending_state state = METRIC_READ(s->state);
+        enum sending_state state = LOAD_RELAXED(s->state);
 
         if (state == SENDING_DONE) continue;
         ret[n++] = (struct cluster_install){.group = s->group,
                                             .peer = s->peer->id,
                                             .sending = true,
                                             .phase = sending_states[state].name,
-                                            .done_bytes = METRIC_READ(s->acked),
-                                            .all_bytes = METRIC_READ(s->offer.file.file_bytes)};
+                                            .done_bytes = LOAD_RELAXED(s->acked),
+                                            .all_bytes = LOAD_RELAXED(s->offer.file.file_bytes)};
     }
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX && n < capacity; i++) {
         const struct receiving *a = all->receiving[i];
@@ -146,9 +146,9 @@ size_t cluster_installs(struct cluster *c, struct cluster_install *ret, size_t c
         if (a == NULL) continue;
         ret[n++] = (struct cluster_install){.group = i,
                                             .peer = a->peer_id,
-                                            .phase = receiving_states[METRIC_READ(a->state)].name,
-                                            .done_bytes = METRIC_READ(a->received_bytes),
-                                            .all_bytes = METRIC_READ(a->offer.file.file_bytes)};
+                                            .phase = receiving_states[LOAD_RELAXED(a->state)].name,
+                                            .done_bytes = LOAD_RELAXED(a->received_bytes),
+                                            .all_bytes = LOAD_RELAXED(a->offer.file.file_bytes)};
     }
     pthread_mutex_unlock(&all->lock);
     return n;

@@ -16,7 +16,7 @@ void installs_close(struct cluster *c);
 #define INSTALL_TERM_REPAIR 0u
 void install_request_send(struct cluster *c, struct group *group,
                           const struct raft_message *message);
-int install_receive_message(struct cluster *c, struct peer *peer, struct slice payload,
+int install_receive_message(struct cluster *c, struct peer *peer, struct loom_slice payload,
                             uint64_t now_ms,
                             struct error *error); /* Handles a LINK_SNAPSHOT message. */
 /* installs_tick() advances all transfers. It returns the time, in ms, when it must be called

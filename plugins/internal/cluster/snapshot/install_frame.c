@@ -12,13 +12,13 @@ static const struct pack_field offer_layout[] = {
     FIELD(file.sequence, 8),   FIELD(file.node_uuid, 16),
     FIELD(file.n_records, 8),  FIELD(file.raw_bytes, 8),
     FIELD(file.file_bytes, 8), FIELD(file.crc, 4),
-    FIELD(config.bytes, 4),    {0}};
+    FIELD(config.len, 4),      {0}};
 
-static bool send_frame(struct peer *peer, const char *head, const char *end, struct slice rest)
+static bool send_frame(struct peer *peer, const char *head, const char *end, struct loom_slice rest)
 {
-    const struct slice parts[2] = {slice_of(head, (size_t)(end - head)), rest};
+    const struct loom_slice parts[2] = {slice_of(head, (size_t)(end - head)), rest};
 
-    return peer_send(peer, LINK_SNAPSHOT, LINK_CHANNEL_BULK, parts, rest.bytes > 0 ? 2 : 1);
+    return peer_send(peer, LINK_SNAPSHOT, LINK_CHANNEL_BULK, parts, rest.len > 0 ? 2 : 1);
 }
 
 bool install_send_control(struct peer *peer, enum install_kind kind, uint64_t transfer,
@@ -28,7 +28,7 @@ bool install_send_control(struct peer *peer, enum install_kind kind, uint64_t tr
 
     if (kind == INSTALL_RESUME || kind == INSTALL_ACK) at = le_put(at, value, 8);
     if (kind == INSTALL_REFUSE) at = le_put(at, value, 1);
-    return send_frame(peer, head, at, (struct slice){0});
+    return send_frame(peer, head, at, (struct loom_slice){0});
 }
 
 bool install_send_begin(struct peer *peer, uint64_t transfer, const struct install_offer *offer)
@@ -44,15 +44,16 @@ bool install_send_begin(struct peer *peer, uint64_t transfer, const struct insta
     return send_frame(peer, head, p.at, offer->config);
 }
 
-bool install_send_chunk(struct peer *peer, uint64_t transfer, uint64_t offset, struct slice bytes)
+bool install_send_chunk(struct peer *peer, uint64_t transfer, uint64_t offset,
+                        struct loom_slice bytes)
 {
     char head[INSTALL_HEADER_MAX], *at = le_put(le_put(head, INSTALL_CHUNK, 1), transfer, 8);
 
-    at = le_put(le_put(at, offset, 8), crc32c(0, bytes.at, bytes.bytes), 4);
+    at = le_put(le_put(at, offset, 8), crc32c(0, bytes.data, bytes.len), 4);
     return send_frame(peer, head, at, bytes);
 }
 
-int install_frame_parse(struct slice payload, struct install_frame *ret, struct error *error)
+int install_frame_parse(struct loom_slice payload, struct install_frame *ret, struct error *error)
 {
     struct unpack u = unpack_of(payload);
     struct install_offer *offer = &ret->offer;
@@ -65,15 +66,15 @@ int install_frame_parse(struct slice payload, struct install_frame *ret, struct 
         if (unpack_u8(&u) != FORMAT) u.bad = true;
         unpack_fields(&u, offer_layout, offer);
         split_history_unpack(&u, &offer->splits);
-        offer->config = unpack_slice(&u, offer->config.bytes);
-        u.bad |= offer->config.bytes > INSTALL_CONFIG_MAX || offer->file.file_bytes == 0 ||
+        offer->config = unpack_slice(&u, offer->config.len);
+        u.bad |= offer->config.len > INSTALL_CONFIG_MAX || offer->file.file_bytes == 0 ||
                  offer->file.file_bytes > INT64_MAX;
         break;
     case INSTALL_CHUNK:
         ret->offset = unpack_u64(&u);
         ret->crc = unpack_u32(&u);
         ret->bytes = unpack_slice(&u, unpack_left(&u));
-        u.bad |= ret->bytes.bytes == 0 || ret->bytes.bytes > INSTALL_CHUNK_BYTES;
+        u.bad |= ret->bytes.len == 0 || ret->bytes.len > INSTALL_CHUNK_BYTES;
         break;
     case INSTALL_RESUME:
     case INSTALL_ACK: ret->offset = unpack_u64(&u); break;
@@ -86,5 +87,5 @@ int install_frame_parse(struct slice payload, struct install_frame *ret, struct 
     if (!u.bad && unpack_left(&u) == 0) return 0;
     return error_set(error, LOOM_E_INVALID,
                      "invalid snapshot transfer message (kind %u, %zu bytes)", (unsigned)ret->kind,
-                     payload.bytes);
+                     payload.len);
 }

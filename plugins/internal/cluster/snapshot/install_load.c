@@ -32,7 +32,7 @@ static void member_set_data(struct member *m, enum member_data data)
         [DATA_UNSAVED] = {"unsaved", SM_TO(DATA_LIVE)},
     };
 
-    LOOM_ASSERT(!m->leads); /* A node must not lead a group while its data is being replaced. */
+    ASSERT(!m->leads); /* A node must not lead a group while its data is being replaced. */
     SM_MOVE(states, m->data, data);
 }
 
@@ -48,7 +48,7 @@ static void restart_log(struct group *group, const struct install_offer *offer)
     wal_append_deferred(group->replica->log, &reset, 1);
     entry_cache_reset(&group->member->cache, offer->last_index);
     group->last_index = offer->last_index;
-    METRIC_SET(group->commit, offer->last_index);
+    STORE_RELAXED(group->commit, offer->last_index);
     group->member->hinted = offer->last_index;
 }
 
@@ -59,13 +59,13 @@ static void begin_loading(struct installs *all, struct group *group,
 {
     struct member *m = group->member;
 
-    LOOM_ASSERT(!group->worker.is_active && group->open == NULL);
-    METRIC_SET(m->leads, 0);
+    ASSERT(!group->worker.is_active && group->open == NULL);
+    STORE_RELAXED(m->leads, 0);
     member_set_data(m, DATA_LOADING);
     member_drop_batches(group);
     group_clear_sections(group);
     if (raft_installing(group->raft)) restart_log(group, offer);
-    METRIC_SET(group->applied, offer->last_index);
+    STORE_RELAXED(group->applied, offer->last_index);
     group->applied_term = offer->last_term;
     memcpy(group->splits, offer->splits.points, sizeof group->splits);
     group_timestamp(group, offer->stamp_ms);
@@ -131,7 +131,7 @@ static void receiving_accept(struct installs *all, struct receiving *a, uint64_t
 
 /* ---- loading --------------------------------------------------------------------------------- */
 
-static int load_section(void *arg, struct slice section, struct error *error)
+static int load_section(void *arg, struct loom_slice section, struct error *error)
 {
     struct group *group = arg;
     int rc;
@@ -142,7 +142,7 @@ static int load_section(void *arg, struct slice section, struct error *error)
     return rc;
 }
 
-static int load_block(void *arg, uint16_t group, struct slice records, uint64_t n,
+static int load_block(void *arg, uint16_t group, struct loom_slice records, uint64_t n,
                       struct error *error)
 {
     struct cluster *c = arg;
@@ -304,7 +304,7 @@ static void accept_all(struct installs *all, const struct tally *tally, uint64_t
     bool awaits_more = tally->n_coming > 0 && now_ms < tally->first_ready_ms + BATCH_WAIT_MS;
     bool is_due = tally->n_ready > 0 && tally->n_loading + tally->n_loaded == 0 && !awaits_more;
 
-    if (!is_due || !snapshotter_idle(all->c->replica) || METRIC_READ(all->c->replica->stopping))
+    if (!is_due || !snapshotter_idle(all->c->replica) || LOAD_RELAXED(all->c->replica->stopping))
         return;
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
         if (all->receiving[i] != NULL && all->receiving[i]->state == RECEIVING_READY &&

@@ -78,7 +78,7 @@ enum install_refusal { /* The reasons for refusing a snapshot. */
 struct install_offer {
     uint64_t term, last_index, last_term, config_index, stamp_ms;
     struct snapshot_file file;
-    struct slice config;
+    struct loom_slice config;
     struct split_history splits;
 };
 
@@ -87,16 +87,17 @@ struct install_frame { /* A decoded message. The slices point into the received 
     uint64_t transfer, offset;
     enum install_refusal why;
     uint32_t crc;
-    struct slice bytes;
+    struct loom_slice bytes;
     struct install_offer offer;
 };
-int install_frame_parse(struct slice payload, struct install_frame *ret, struct error *error);
+int install_frame_parse(struct loom_slice payload, struct install_frame *ret, struct error *error);
 /* install_send_control() sends a message other than BEGIN and CHUNK. `value` is the offset for
  * RESUME and ACK, and the reason for REFUSE. It returns false if the message was dropped. */
 bool install_send_control(struct peer *peer, enum install_kind kind, uint64_t transfer,
                           uint64_t value);
 bool install_send_begin(struct peer *peer, uint64_t transfer, const struct install_offer *offer);
-bool install_send_chunk(struct peer *peer, uint64_t transfer, uint64_t offset, struct slice bytes);
+bool install_send_chunk(struct peer *peer, uint64_t transfer, uint64_t offset,
+                        struct loom_slice bytes);
 
 enum sending_state {
     SENDING_QUEUED, /* The transfer is requested but has not started. */

@@ -68,7 +68,7 @@ const struct sm_state receiving_states[] = {
 
 void receiving_set_state(struct receiving *a, enum receiving_state state, uint64_t now_ms)
 {
-    LOOM_ASSERT(a->received_bytes == a->offer.file.file_bytes);
+    ASSERT(a->received_bytes == a->offer.file.file_bytes);
     SM_MOVE(receiving_states, a->state, state);
     a->touched_ms = now_ms;
 }
@@ -158,7 +158,7 @@ static enum install_refusal check_offer(struct installs *all, const struct peer 
     if (why == 0) why = receiving_check_range(group, offer);
     pthread_mutex_unlock(&group->lock);
     if (why != 0) return why;
-    if (METRIC_READ(r->disk_stalled)) return INSTALL_LATER;
+    if (LOAD_RELAXED(r->disk_stalled)) return INSTALL_LATER;
     left = r->disk->ops->free_bytes(r->disk, r->dir);
     if (left >= 0 && (uint64_t)left < offer->file.file_bytes + r->settings.reserve_bytes)
         return INSTALL_NO_SPACE;
@@ -182,12 +182,12 @@ static enum install_refusal receiving_begin(struct installs *all, struct peer *p
 
     if (a == NULL) return INSTALL_LATER;
     a->peer = peer;
-    METRIC_SET(a->peer_id, peer->id);
+    STORE_RELAXED(a->peer_id, peer->id);
     a->transfer = frame->transfer;
     a->offer = frame->offer;
-    if (frame->offer.config.bytes > 0)
-        memcpy(a->config, frame->offer.config.at, frame->offer.config.bytes);
-    a->offer.config = slice_of(a->config, frame->offer.config.bytes);
+    if (frame->offer.config.len > 0)
+        memcpy(a->config, frame->offer.config.data, frame->offer.config.len);
+    a->offer.config = slice_of(a->config, frame->offer.config.len);
     install_part_path(all, group, a->path);
     (void)disk->ops->unlink(disk, a->path);
     a->fd = disk->ops->open(disk, a->path, DISK_CREATE);
@@ -216,7 +216,7 @@ static void receiving_resume(struct receiving *a, struct peer *peer,
 {
     if (frame->offer.term > a->offer.term) a->offer.term = frame->offer.term;
     a->peer = peer;
-    METRIC_SET(a->peer_id, peer->id);
+    STORE_RELAXED(a->peer_id, peer->id);
     a->transfer = frame->transfer;
     a->touched_ms = now_ms;
     if (a->state >= RECEIVING_READY) install_send_control(peer, INSTALL_VERIFIED, a->transfer, 0);
@@ -267,24 +267,24 @@ static int on_chunk(struct installs *all, struct receiving *a, const struct inst
 
     /* Ignore a chunk from an earlier attempt. */
     if (a->state != RECEIVING_CHUNKS || frame->offset != a->received_bytes) return 0;
-    if (frame->bytes.bytes > left)
+    if (frame->bytes.len > left)
         return error_set(error, LOOM_E_INVALID,
                          "invalid snapshot chunk: peer %s sent more data than it announced",
                          a->peer->name);
-    if (crc32c(0, frame->bytes.at, frame->bytes.bytes) != frame->crc) {
+    if (crc32c(0, frame->bytes.data, frame->bytes.len) != frame->crc) {
         LOG_WARN("replica",
                  "corrupt snapshot chunk: group %u, from node %s, CRC mismatch at offset %" PRIu64,
                  a->offer.file.group, a->peer->name, frame->offset);
         receiving_refuse(all, a, INSTALL_DAMAGED);
         return 0;
     }
-    rc = disk_write_all(disk, a->fd, a->received_bytes, frame->bytes.at, frame->bytes.bytes);
+    rc = disk_write_all(disk, a->fd, a->received_bytes, frame->bytes.data, frame->bytes.len);
     if (rc != 0) {
         LOG_WARN("replica", "cannot write snapshot transfer file %s: %s", a->path, strerror(-rc));
         receiving_refuse(all, a, INSTALL_NO_SPACE);
         return 0;
     }
-    METRIC_SET(a->received_bytes, a->received_bytes + frame->bytes.bytes);
+    STORE_RELAXED(a->received_bytes, a->received_bytes + frame->bytes.len);
     a->touched_ms = now_ms;
     install_send_control(a->peer, INSTALL_ACK, a->transfer, a->received_bytes);
     return 0;

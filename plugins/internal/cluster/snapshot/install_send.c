@@ -117,7 +117,7 @@ static bool is_in_progress(const struct sending *s)
 static void set_state(struct sending *s, enum sending_state state, uint64_t now_ms)
 {
     SM_MOVE(sending_states, s->state, state);
-    LOOM_ASSERT(is_in_progress(s) == (s->fd >= 0));
+    ASSERT(is_in_progress(s) == (s->fd >= 0));
     s->touched_ms = now_ms;
 }
 
@@ -181,9 +181,9 @@ static const struct snapshot_found *choose_snapshot(const struct snapshot_found 
     for (size_t i = 0; i < n; i++)
         for (uint32_t k = 0; k < found[i].cut.n_groups; k++) {
             const struct snapshot_group *g = &found[i].cut.groups[k];
-            bool is_outdated = g->index < index || g->depth < METRIC_READ(group->depth) ||
+            bool is_outdated = g->index < index || g->depth < LOAD_RELAXED(group->depth) ||
                                !member_may_use_snapshot(group, g->term);
-            bool has_config = g->config.bytes > 0 && g->config.bytes <= INSTALL_CONFIG_MAX;
+            bool has_config = g->config.len > 0 && g->config.len <= INSTALL_CONFIG_MAX;
 
             if (g->group != s->group || is_outdated || !has_config) continue;
             *ret = g;
@@ -196,7 +196,7 @@ static const struct snapshot_found *choose_snapshot(const struct snapshot_found 
 static void make_offer(struct installs *all, struct sending *s, const struct snapshot_found *found,
                        const struct snapshot_group *g)
 {
-    memcpy(s->config, g->config.at, g->config.bytes);
+    memcpy(s->config, g->config.data, g->config.len);
     pthread_mutex_lock(&all->lock);
     s->offer = (struct install_offer){.term = s->wanted_term,
                                       .last_index = g->index,
@@ -204,13 +204,13 @@ static void make_offer(struct installs *all, struct sending *s, const struct sna
                                       .config_index = g->config_index,
                                       .stamp_ms = found->cut.timestamp_ms,
                                       .file = *snapshot_manifest_file(found, s->group),
-                                      .config = slice_of(s->config, g->config.bytes)};
+                                      .config = slice_of(s->config, g->config.len)};
     s->offer.splits.depth = g->depth;
     memcpy(s->offer.splits.points, g->splits, sizeof g->splits);
     s->kept_index = g->index;
     s->transfer = ++all->next_transfer & ~(UINT64_C(1) << 63);
-    METRIC_SET(s->sent, 0);
-    METRIC_SET(s->acked, 0);
+    STORE_RELAXED(s->sent, 0);
+    STORE_RELAXED(s->acked, 0);
     pthread_mutex_unlock(&all->lock);
 }
 
@@ -335,7 +335,7 @@ static bool send_chunk(struct installs *all, struct sending *s, uint64_t now_ms)
         abort_transfer(all, s, now_ms, RETRY_MS);
         return false;
     }
-    METRIC_SET(s->sent, s->sent + bytes);
+    STORE_RELAXED(s->sent, s->sent + bytes);
     all->tokens -= (int64_t)bytes;
     return true;
 }
@@ -407,13 +407,13 @@ int sending_on_message(struct installs *all, struct peer *peer, const struct ins
     case INSTALL_RESUME:
         if (s->state != SENDING_BEGUN) return 0;
         if (frame->offset > s->offer.file.file_bytes) return invalid_offset(s, error);
-        METRIC_SET(s->sent, frame->offset);
-        METRIC_SET(s->acked, frame->offset);
+        STORE_RELAXED(s->sent, frame->offset);
+        STORE_RELAXED(s->acked, frame->offset);
         set_state(s, SENDING_CHUNKS, now_ms);
         break;
     case INSTALL_ACK:
         if (frame->offset > s->sent) return invalid_offset(s, error);
-        if (frame->offset > s->acked) METRIC_SET(s->acked, frame->offset);
+        if (frame->offset > s->acked) STORE_RELAXED(s->acked, frame->offset);
         break;
     case INSTALL_REFUSE: on_refusal(all, s, frame->why, now_ms); break;
     case INSTALL_VERIFIED:

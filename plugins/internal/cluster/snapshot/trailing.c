@@ -24,7 +24,7 @@
 
 static uint64_t trailing_bytes(const struct replica *r)
 {
-    uint64_t interval = METRIC_READ(r->limits.interval_bytes);
+    uint64_t interval = LOAD_RELAXED(r->limits.interval_bytes);
 
     if (r->settings.trailing_bytes != 0) return r->settings.trailing_bytes;
     return interval != 0 && interval < TRAILING_BYTES ? interval : TRAILING_BYTES;
@@ -82,7 +82,7 @@ static uint64_t first_kept(const struct group *group, uint64_t index)
 {
     const struct replica *r = group->replica;
     const struct entry_cache *cache = &group->member->cache;
-    uint64_t interval = METRIC_READ(r->limits.interval_bytes), low, high = index + 1;
+    uint64_t interval = LOAD_RELAXED(r->limits.interval_bytes), low, high = index + 1;
     uint64_t needed = install_first_needed(r->cluster, group->index);
 
     if (index < cache->first || index > cache->last) return index + 1;
@@ -125,17 +125,17 @@ static void append_again(struct group *group, uint64_t first, size_t n, struct w
 
     for (size_t i = 0; i < n; i++) {
         const struct cached_entry *at = entry_cache_at(cache, first + i);
-        struct slice payload;
+        struct loom_slice payload;
 
         if (entry_cache_payload(cache, log, group->index, first + i, &payload, &error) != 0) return;
-        if (payload.bytes > 0) memcpy(copy, payload.at, payload.bytes);
+        if (payload.len > 0) memcpy(copy, payload.data, payload.len);
         frames[i] = (struct wal_frame){.kind = WAL_ENTRY,
                                        .type = at->type,
                                        .group = group->index,
                                        .index = first + i,
                                        .term = at->term,
-                                       .payload = slice_of(copy, payload.bytes)};
-        copy += payload.bytes;
+                                       .payload = slice_of(copy, payload.len)};
+        copy += payload.len;
     }
     /* The first frame replaces all of these entries, so they must form one atomic batch. */
     if (wal_append_deferred(log, frames, n) == 0) return;
@@ -154,7 +154,7 @@ static void move_uncommitted(struct group *group)
 {
     const struct replica *r = group->replica;
     const struct entry_cache *cache = &group->member->cache;
-    uint64_t interval = METRIC_READ(r->limits.interval_bytes), first = group->applied + 1;
+    uint64_t interval = LOAD_RELAXED(r->limits.interval_bytes), first = group->applied + 1;
     uint64_t bytes = 0;
     bool has_uncommitted =
         group->commit < first && group->member->hinted < first && entry_cache_has(cache, first);
@@ -180,7 +180,7 @@ int trailing_trim(struct group *group, const struct snapshot_group *g, struct er
     struct raft_update update;
     int rc;
 
-    if (m != NULL) METRIC_SET(m->split.is_unsaved, false);
+    if (m != NULL) STORE_RELAXED(m->split.is_unsaved, false);
     if (m == NULL || group->raft == NULL || g->index == 0) return 0;
     if (member_installing(m)) {
         install_snapshot_done(group->replica->cluster, group, g->index);

@@ -29,12 +29,12 @@ enum gossip_field {
 };
 
 /* field_put() appends a field of at most UINT16_MAX bytes. */
-static inline void field_put(struct pack *p, uint8_t tag, struct slice value)
+static inline void field_put(struct pack *p, uint8_t tag, struct loom_slice value)
 {
-    if (value.bytes > UINT16_MAX) p->full = true;
+    if (value.len > UINT16_MAX) p->full = true;
     pack_u8(p, tag);
-    pack_u16(p, (uint16_t)value.bytes);
-    pack_bytes(p, value.at, value.bytes);
+    pack_u16(p, (uint16_t)value.len);
+    pack_bytes(p, value.data, value.len);
 }
 
 static inline void field_put_number(struct pack *p, uint8_t tag, uint64_t value)
@@ -51,13 +51,13 @@ static inline void field_put_text(struct pack *p, uint8_t tag, const char *text)
 
 /* field_value() returns the value of the first field with this tag. It returns an empty slice if
  * there is none before the end of the fields or before a truncated field. */
-static inline struct slice field_value(struct slice fields, uint8_t tag)
+static inline struct loom_slice field_value(struct loom_slice fields, uint8_t tag)
 {
     struct unpack u = unpack_of(fields);
 
     while (unpack_left(&u) > 0) {
         uint8_t found = unpack_u8(&u);
-        struct slice value = unpack_slice(&u, unpack_u16(&u));
+        struct loom_slice value = unpack_slice(&u, unpack_u16(&u));
 
         if (u.bad) break;
         if (found == tag) return value;
@@ -67,24 +67,25 @@ static inline struct slice field_value(struct slice fields, uint8_t tag)
 
 /* field_text() copies a text, which is empty if the field is absent. It returns false unless the
  * text fits and consists of printable ASCII without spaces. */
-static inline bool field_text(struct slice fields, uint8_t tag, char *ret, size_t capacity)
+static inline bool field_text(struct loom_slice fields, uint8_t tag, char *ret, size_t capacity)
 {
-    struct slice value = field_value(fields, tag);
+    struct loom_slice value = field_value(fields, tag);
 
-    if (value.bytes >= capacity) return false;
-    for (size_t i = 0; i < value.bytes; i++)
-        if ((unsigned char)value.at[i] <= ' ' || (unsigned char)value.at[i] >= 0x7f) return false;
-    memcpy(ret, value.at, value.bytes);
-    ret[value.bytes] = '\0';
+    if (value.len >= capacity) return false;
+    for (size_t i = 0; i < value.len; i++)
+        if ((unsigned char)value.data[i] <= ' ' || (unsigned char)value.data[i] >= 0x7f)
+            return false;
+    memcpy(ret, value.data, value.len);
+    ret[value.len] = '\0';
     return true;
 }
 
 /* field_number() returns the value that field_put_number() wrote, or `absent`. */
-static inline uint64_t field_number(struct slice fields, uint8_t tag, uint64_t absent)
+static inline uint64_t field_number(struct loom_slice fields, uint8_t tag, uint64_t absent)
 {
-    struct slice value = field_value(fields, tag);
+    struct loom_slice value = field_value(fields, tag);
 
-    return value.bytes == 8 ? le_get(value.at, 8) : absent;
+    return value.len == 8 ? le_get(value.data, 8) : absent;
 }
 
 #endif

@@ -64,7 +64,7 @@ struct link_out *link_out_new(uint64_t high_bytes)
 {
     struct link_out *out = mem_zalloc(MEM_BUFFER, sizeof *out);
 
-    LOOM_ASSERT(high_bytes > 0 && high_bytes <= LINK_HIGH_MAX);
+    ASSERT(high_bytes > 0 && high_bytes <= LINK_HIGH_MAX);
     if (out == NULL) return NULL;
     mutex_init_adaptive(&out->lock);
     out->high_bytes = high_bytes;
@@ -154,11 +154,11 @@ static bool buffer_reserve(struct buffer *buffer, size_t bytes)
     return true;
 }
 
-static void copy_parts(char *to, const struct slice *parts, size_t n_parts)
+static void copy_parts(char *to, const struct loom_slice *parts, size_t n_parts)
 {
     for (size_t i = 0; i < n_parts; i++) {
-        if (parts[i].bytes > 0) memcpy(to, parts[i].at, parts[i].bytes);
-        to += parts[i].bytes;
+        if (parts[i].len > 0) memcpy(to, parts[i].data, parts[i].len);
+        to += parts[i].len;
     }
 }
 
@@ -166,7 +166,7 @@ static void copy_parts(char *to, const struct slice *parts, size_t n_parts)
  * does nothing if the channel is active. Otherwise it returns true and sets *ret to true if the
  * message was queued, or to false if it was dropped. */
 static bool put_small(struct link_out *out, uint16_t channel, const char *head, size_t bytes,
-                      const struct slice *parts, size_t n_parts, bool *ret)
+                      const struct loom_slice *parts, size_t n_parts, bool *ret)
 {
     bool active;
 
@@ -231,15 +231,15 @@ static bool put_message(struct link_out *out, uint16_t id, struct message *messa
     return queued;
 }
 
-bool link_put(struct link_out *out, uint8_t kind, uint16_t channel, const struct slice *parts,
+bool link_put(struct link_out *out, uint8_t kind, uint16_t channel, const struct loom_slice *parts,
               size_t n_parts)
 {
     struct message *message;
     size_t bytes = 0;
     bool queued;
 
-    LOOM_ASSERT(kind > 0 && kind < LINK_KINDS && channel < LINK_CHANNELS_MAX);
-    for (size_t i = 0; i < n_parts; i++) bytes += parts[i].bytes;
+    ASSERT(kind > 0 && kind < LINK_KINDS && channel < LINK_CHANNELS_MAX);
+    for (size_t i = 0; i < n_parts; i++) bytes += parts[i].len;
     if (bytes > LINK_MESSAGE_MAX || !link_accepts(out, kind)) return false;
     if (bytes < LINK_COMPRESS_MIN && !is_bulk(channel)) {
         struct link_header head = {
@@ -247,7 +247,7 @@ bool link_put(struct link_out *out, uint8_t kind, uint16_t channel, const struct
 
         head.crc = crc32c(0, &head.kind, LINK_BODY_MIN);
         for (size_t i = 0; i < n_parts; i++)
-            head.crc = crc32c(head.crc, parts[i].at, parts[i].bytes);
+            head.crc = crc32c(head.crc, parts[i].data, parts[i].len);
         if (put_small(out, channel, (const char *)&head, bytes, parts, n_parts, &queued))
             return queued;
     }
@@ -301,12 +301,12 @@ static size_t take_small(struct link_out *out, char *to)
 
 /* compress_chunk() writes the chunk's u32 length and its LZ4 block to `to`. It returns their size,
  * or 0 if compression saves less than one eighth. */
-static size_t compress_chunk(struct slice chunk, char *to)
+static size_t compress_chunk(struct loom_slice chunk, char *to)
 {
-    uint32_t raw_bytes = (uint32_t)chunk.bytes;
-    size_t capacity = chunk.bytes - chunk.bytes / 8 - sizeof raw_bytes;
+    uint32_t raw_bytes = (uint32_t)chunk.len;
+    size_t capacity = chunk.len - chunk.len / 8 - sizeof raw_bytes;
     int packed =
-        LZ4_compress_default(chunk.at, to + sizeof raw_bytes, (int)chunk.bytes, (int)capacity);
+        LZ4_compress_default(chunk.data, to + sizeof raw_bytes, (int)chunk.len, (int)capacity);
 
     if (packed <= 0) return 0;
     memcpy(to, &raw_bytes, sizeof raw_bytes);
@@ -317,12 +317,13 @@ static size_t compress_chunk(struct slice chunk, char *to)
  * is at most LINK_FRAME_MAX. */
 static size_t write_chunk(struct message *message, uint16_t channel, char *to)
 {
-    struct slice chunk = slice_of(message->payload + message->sent, message->bytes - message->sent);
+    struct loom_slice chunk =
+        slice_of(message->payload + message->sent, message->bytes - message->sent);
     struct link_header head = {.kind = message->kind, .channel = channel};
     size_t at = sizeof head, packed = 0;
 
-    if (chunk.bytes > LINK_CHUNK_BYTES) {
-        chunk.bytes = LINK_CHUNK_BYTES;
+    if (chunk.len > LINK_CHUNK_BYTES) {
+        chunk.len = LINK_CHUNK_BYTES;
         head.flags |= LINK_MORE;
         if (message->sent == 0) {
             uint32_t total = (uint32_t)message->bytes;
@@ -333,14 +334,14 @@ static size_t write_chunk(struct message *message, uint16_t channel, char *to)
         }
     }
     /* The bulk channels carry snapshots, which are already compressed. */
-    if (chunk.bytes >= LINK_COMPRESS_MIN && !message->incompressible && !is_bulk(channel)) {
+    if (chunk.len >= LINK_COMPRESS_MIN && !message->incompressible && !is_bulk(channel)) {
         packed = compress_chunk(chunk, to + at);
         if (packed > 0) head.flags |= LINK_COMPRESSED;
         else message->incompressible = true;
     }
-    if (packed == 0 && chunk.bytes > 0) memcpy(to + at, chunk.at, chunk.bytes);
-    at += packed > 0 ? packed : chunk.bytes;
-    message->sent += chunk.bytes;
+    if (packed == 0 && chunk.len > 0) memcpy(to + at, chunk.data, chunk.len);
+    at += packed > 0 ? packed : chunk.len;
+    message->sent += chunk.len;
     head.bytes = (uint32_t)(at - LINK_BODY_OFFSET);
     memcpy(to, &head, sizeof head);
     head.crc = crc32c(0, to + LINK_BODY_OFFSET, head.bytes);
@@ -408,7 +409,7 @@ size_t link_take(struct link_out *out, char *to, size_t capacity)
 {
     size_t bytes = 0, taken;
 
-    LOOM_ASSERT(capacity >= LINK_FRAME_MAX);
+    ASSERT(capacity >= LINK_FRAME_MAX);
     while (capacity - bytes >= LINK_FRAME_MAX && link_waiting(out)) {
         taken = out->chunks_next ? take_chunks(out, to + bytes) : take_small(out, to + bytes);
         out->chunks_next = !out->chunks_next;

@@ -92,7 +92,7 @@ void link_out_close(struct link_out *out);
 /* link_put() copies the concatenated `parts` into the queue as one message. It drops the message
  * and returns false if the queue is disconnected, memory is exhausted, the message is too large, or
  * more than LINK_QUEUE_FACTOR times the high watermark is already queued. [any-thread] */
-bool link_put(struct link_out *out, uint8_t kind, uint16_t channel, const struct slice *parts,
+bool link_put(struct link_out *out, uint8_t kind, uint16_t channel, const struct loom_slice *parts,
               size_t n_parts);
 /* link_accepts() returns true if the queue is connected and has space for a message of this kind.
  * [any-thread] */
@@ -123,8 +123,8 @@ void link_in_free(struct link_in *in);
  * Errors: LOOM_E_CORRUPT for a protocol violation or a CRC mismatch, with the offset in the
  * connection. LOOM_E_LIMIT for a message larger than `limit_bytes`, which is small before the
  * handshake. LOOM_E_NOMEM. After any error the caller must close the connection. */
-int link_feed(struct link_in *in, struct slice bytes, uint64_t limit_bytes,
-              int (*each)(void *arg, uint8_t kind, uint16_t channel, struct slice payload,
+int link_feed(struct link_in *in, struct loom_slice bytes, uint64_t limit_bytes,
+              int (*each)(void *arg, uint8_t kind, uint16_t channel, struct loom_slice payload,
                           struct error *error),
               void *arg, struct error *error);
 

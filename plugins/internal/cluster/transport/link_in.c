@@ -38,7 +38,7 @@ struct link_in {
 struct feed {
     struct link_in *in;
     uint64_t limit_bytes;
-    int (*each)(void *arg, uint8_t kind, uint16_t channel, struct slice payload,
+    int (*each)(void *arg, uint8_t kind, uint16_t channel, struct loom_slice payload,
                 struct error *error);
     void *arg;
     struct error *error;
@@ -78,16 +78,16 @@ static int too_large(const struct feed *feed, uint64_t bytes)
 /* ---- chunked messages ------------------------------------------------------------------------ */
 
 static int partial_begin(const struct feed *feed, struct partial *partial, uint8_t kind,
-                         struct slice *payload)
+                         struct loom_slice *payload)
 {
     struct link_in *in = feed->in;
     uint32_t total;
 
     if (partial->total_bytes > 0)
         return link_corrupt(feed, "a message starts before the previous one is complete");
-    if (payload->bytes < sizeof total) return link_corrupt(feed, "the frame is too short");
-    memcpy(&total, payload->at, sizeof total);
-    *payload = slice_of(payload->at + sizeof total, payload->bytes - sizeof total);
+    if (payload->len < sizeof total) return link_corrupt(feed, "the frame is too short");
+    memcpy(&total, payload->data, sizeof total);
+    *payload = slice_of(payload->data + sizeof total, payload->len - sizeof total);
     if (total <= LINK_CHUNK_BYTES)
         return link_corrupt(feed, "a small message is split into chunks");
     if (total > feed->limit_bytes) return too_large(feed, total);
@@ -132,19 +132,19 @@ static int partial_end(const struct feed *feed, struct partial *partial, uint16_
 
 /* decompress_chunk() decompresses into `to`, or into the connection's own buffer if `to` is
  * NULL. */
-static int decompress_chunk(const struct feed *feed, struct slice packed, char *to,
-                            struct slice *ret)
+static int decompress_chunk(const struct feed *feed, struct loom_slice packed, char *to,
+                            struct loom_slice *ret)
 {
     struct link_in *in = feed->in;
     uint32_t bytes;
 
-    memcpy(&bytes, packed.at, sizeof bytes);
+    memcpy(&bytes, packed.data, sizeof bytes);
     if (to == NULL) {
         if (in->unpacked == NULL) in->unpacked = mem_alloc(MEM_BUFFER, LINK_CHUNK_BYTES);
         if (in->unpacked == NULL) return no_memory(feed, LINK_CHUNK_BYTES);
         to = in->unpacked;
     }
-    if (LZ4_decompress_safe(packed.at + sizeof bytes, to, (int)(packed.bytes - sizeof bytes),
+    if (LZ4_decompress_safe(packed.data + sizeof bytes, to, (int)(packed.len - sizeof bytes),
                             (int)bytes) != (int)bytes)
         return link_corrupt(feed, "LZ4 decompression failed");
     *ret = slice_of(to, bytes);
@@ -153,18 +153,18 @@ static int decompress_chunk(const struct feed *feed, struct slice packed, char *
 
 /* unpacked_bytes() returns the uncompressed size of a payload. It returns 0 for a compressed
  * payload that is too short. */
-static uint32_t unpacked_bytes(const struct link_header *head, struct slice payload)
+static uint32_t unpacked_bytes(const struct link_header *head, struct loom_slice payload)
 {
     uint32_t bytes;
 
-    if (!(head->flags & LINK_COMPRESSED)) return (uint32_t)payload.bytes;
-    if (payload.bytes <= sizeof bytes) return 0;
-    memcpy(&bytes, payload.at, sizeof bytes);
+    if (!(head->flags & LINK_COMPRESSED)) return (uint32_t)payload.len;
+    if (payload.len <= sizeof bytes) return 0;
+    memcpy(&bytes, payload.data, sizeof bytes);
     return bytes;
 }
 
 static int receive_chunk(const struct feed *feed, const struct link_header *head,
-                         struct slice payload)
+                         struct loom_slice payload)
 {
     struct partial *partial = &feed->in->partials[head->channel];
     bool more = (head->flags & LINK_MORE) != 0;
@@ -190,14 +190,14 @@ static int receive_chunk(const struct feed *feed, const struct link_header *head
         rc = decompress_chunk(feed, payload, to, &payload);
         if (rc) return rc;
     } else {
-        memcpy(to, payload.at, bytes);
+        memcpy(to, payload.data, bytes);
     }
     partial->bytes += bytes;
     return more ? 0 : partial_end(feed, partial, head->channel);
 }
 
 static int receive_whole(const struct feed *feed, const struct link_header *head,
-                         struct slice payload)
+                         struct loom_slice payload)
 {
     uint32_t bytes = unpacked_bytes(head, payload);
     int rc;
@@ -209,7 +209,7 @@ static int receive_whole(const struct feed *feed, const struct link_header *head
         rc = decompress_chunk(feed, payload, NULL, &payload);
         if (rc) return rc;
     }
-    struct slice borrowed = buffer_borrow(payload);
+    struct loom_slice borrowed = buffer_borrow(payload);
 
     rc = feed->each(feed->arg, head->kind, head->channel, borrowed, feed->error);
     buffer_return(borrowed, payload);
@@ -217,14 +217,15 @@ static int receive_whole(const struct feed *feed, const struct link_header *head
 }
 
 /* receive_frame() validates and processes one complete frame. */
-static int receive_frame(const struct feed *feed, struct slice bytes)
+static int receive_frame(const struct feed *feed, struct loom_slice bytes)
 {
     struct link_header head;
-    struct slice payload = slice_of(bytes.at + LINK_HEADER_BYTES, bytes.bytes - LINK_HEADER_BYTES);
+    struct loom_slice payload =
+        slice_of(bytes.data + LINK_HEADER_BYTES, bytes.len - LINK_HEADER_BYTES);
     int rc;
 
-    memcpy(&head, bytes.at, sizeof head);
-    if (crc32c(0, bytes.at + LINK_BODY_OFFSET, head.bytes) != head.crc)
+    memcpy(&head, bytes.data, sizeof head);
+    if (crc32c(0, bytes.data + LINK_BODY_OFFSET, head.bytes) != head.crc)
         return link_corrupt(feed, "checksum mismatch");
     bool has_unknown_kind = head.kind == 0 || head.kind >= LINK_KINDS;
 
@@ -234,7 +235,7 @@ static int receive_frame(const struct feed *feed, struct slice bytes)
         feed->in->partials[head.channel].total_bytes > 0)
         rc = receive_chunk(feed, &head, payload);
     else rc = receive_whole(feed, &head, payload);
-    feed->in->offset += bytes.bytes;
+    feed->in->offset += bytes.len;
     return rc;
 }
 
@@ -259,7 +260,7 @@ static int frame_size(const struct feed *feed, const char *at, size_t *ret)
 
 /* fill_partial() moves input into the buffer of the incomplete frame until it holds `upto` bytes or
  * the input is used up. */
-static int fill_partial(const struct feed *feed, struct slice *bytes, size_t upto)
+static int fill_partial(const struct feed *feed, struct loom_slice *bytes, size_t upto)
 {
     struct link_in *in = feed->in;
     size_t n = upto - in->frame_bytes;
@@ -271,16 +272,16 @@ static int fill_partial(const struct feed *feed, struct slice *bytes, size_t upt
         in->frame = at;
         in->frame_capacity = upto;
     }
-    if (n > bytes->bytes) n = bytes->bytes;
-    memcpy(in->frame + in->frame_bytes, bytes->at, n);
+    if (n > bytes->len) n = bytes->len;
+    memcpy(in->frame + in->frame_bytes, bytes->data, n);
     in->frame_bytes += n;
-    *bytes = slice_of(bytes->at + n, bytes->bytes - n);
+    *bytes = slice_of(bytes->data + n, bytes->len - n);
     return 0;
 }
 
 /* continue_partial() adds input to an incomplete frame and processes the frame once it is
  * complete. */
-static int continue_partial(const struct feed *feed, struct slice *bytes)
+static int continue_partial(const struct feed *feed, struct loom_slice *bytes)
 {
     struct link_in *in = feed->in;
     size_t size = 0;
@@ -295,8 +296,8 @@ static int continue_partial(const struct feed *feed, struct slice *bytes)
     return receive_frame(feed, slice_of(in->frame, size));
 }
 
-int link_feed(struct link_in *in, struct slice bytes, uint64_t limit_bytes,
-              int (*each)(void *arg, uint8_t kind, uint16_t channel, struct slice payload,
+int link_feed(struct link_in *in, struct loom_slice bytes, uint64_t limit_bytes,
+              int (*each)(void *arg, uint8_t kind, uint16_t channel, struct loom_slice payload,
                           struct error *error),
               void *arg, struct error *error)
 {
@@ -304,19 +305,19 @@ int link_feed(struct link_in *in, struct slice bytes, uint64_t limit_bytes,
     size_t size = 0;
     int rc = 0;
 
-    while (rc == 0 && bytes.bytes > 0) {
-        if (in->frame_bytes > 0 || bytes.bytes < sizeof(uint32_t)) {
+    while (rc == 0 && bytes.len > 0) {
+        if (in->frame_bytes > 0 || bytes.len < sizeof(uint32_t)) {
             rc = continue_partial(&feed, &bytes);
             continue;
         }
-        rc = frame_size(&feed, bytes.at, &size);
+        rc = frame_size(&feed, bytes.data, &size);
         if (rc) break;
-        if (size > bytes.bytes) {
+        if (size > bytes.len) {
             rc = fill_partial(&feed, &bytes, size);
             continue;
         }
-        rc = receive_frame(&feed, slice_of(bytes.at, size));
-        bytes = slice_of(bytes.at + size, bytes.bytes - size);
+        rc = receive_frame(&feed, slice_of(bytes.data, size));
+        bytes = slice_of(bytes.data + size, bytes.len - size);
     }
     return rc;
 }

@@ -21,8 +21,7 @@ static const struct pack_field layouts[][6] = {
     [RAFT_VOTE_RESULT] = {FIELD(message.vote_result.granted, 1),
                           FIELD(message.vote_result.pre_vote, 1)},
     [RAFT_INSTALL] = {FIELD(message.install.last_index, 8), FIELD(message.install.last_term, 8),
-                      FIELD(message.install.config_index, 8),
-                      FIELD(message.install.config.bytes, 4)},
+                      FIELD(message.install.config_index, 8), FIELD(message.install.config.len, 4)},
     [RAFT_TIMEOUT_NOW] = {FIELD(message.timeout_now.last_index, 8),
                           FIELD(message.timeout_now.last_term, 8), FIELD(sent_ms, 8)},
 };
@@ -36,7 +35,7 @@ size_t message_head(const struct raft_message *message, uint64_t sent_ms, uint64
     pack_u8(&p, (uint8_t)message->kind);
     pack_u64(&p, message->term);
     pack_fields(&p, layouts[message->kind], &whole);
-    return packed(&p).bytes;
+    return packed(&p).len;
 }
 
 void message_entry_head(uint64_t term, uint8_t type, size_t bytes, char *at)
@@ -77,7 +76,7 @@ void message_in_free(struct message_in *in)
     *in = (struct message_in){0};
 }
 
-int message_parse(struct slice payload, struct message_in *in, struct error *error)
+int message_parse(struct loom_slice payload, struct message_in *in, struct error *error)
 {
     struct unpack u = unpack_of(payload);
     struct raft_message *m = &in->message;
@@ -90,13 +89,13 @@ int message_parse(struct slice payload, struct message_in *in, struct error *err
     m->kind = (enum raft_message_kind)kind;
     m->term = unpack_u64(&u);
     unpack_fields(&u, layouts[kind], in);
-    if (kind == RAFT_INSTALL) m->install.config = unpack_slice(&u, m->install.config.bytes);
+    if (kind == RAFT_INSTALL) m->install.config = unpack_slice(&u, m->install.config.len);
     if (kind == RAFT_APPEND) rc = unpack_entries(&u, in, error);
     if (rc != 0) return rc;
     if (u.bad)
         return error_set(error, LOOM_E_INVALID,
                          "invalid Raft message: kind %d is truncated at %zu bytes", kind,
-                         payload.bytes);
+                         payload.len);
     if (unpack_left(&u) == 0) return 0;
     return error_set(error, LOOM_E_INVALID, "invalid Raft message: kind %d has %zu trailing bytes",
                      kind, unpack_left(&u));

@@ -38,6 +38,6 @@ struct message_in {
 void message_in_free(struct message_in *in);
 /* message_parse() decodes a message. It fails with LOOM_E_INVALID if the message is malformed, or
  * with LOOM_E_NOMEM. */
-int message_parse(struct slice payload, struct message_in *ret, struct error *error);
+int message_parse(struct loom_slice payload, struct message_in *ret, struct error *error);
 
 #endif

@@ -81,21 +81,21 @@ struct link_out *cluster_out(struct cluster *c, uint32_t i)
     return i < cluster_n_peers(c) ? c->peers[i].out : NULL;
 }
 
-bool peer_send(struct peer *peer, uint8_t kind, uint16_t channel, const struct slice *parts,
+bool peer_send(struct peer *peer, uint8_t kind, uint16_t channel, const struct loom_slice *parts,
                size_t n_parts)
 {
     return peer_is_linked(peer) && link_put(peer->out, kind, channel, parts, n_parts);
 }
 
-bool peer_send_control(struct peer *peer, enum link_kind kind, struct slice message)
+bool peer_send_control(struct peer *peer, enum link_kind kind, struct loom_slice message)
 {
     bool reads = kind == LINK_ECHO || kind == LINK_READ;
 
-    return message.bytes > 0 &&
+    return message.len > 0 &&
            peer_send(peer, kind, reads ? LINK_CHANNEL_READS : LINK_CHANNEL_CONTROL, &message, 1);
 }
 
-void peers_send_control_all(struct cluster *c, enum link_kind kind, struct slice message)
+void peers_send_control_all(struct cluster *c, enum link_kind kind, struct loom_slice message)
 {
     for (uint32_t i = 0; i < cluster_n_peers(c); i++)
         peer_send_control(&c->peers[i], kind, message);
@@ -104,7 +104,7 @@ void peers_send_control_all(struct cluster *c, enum link_kind kind, struct slice
 bool peer_admits(const struct peer *peer, uint8_t kind)
 {
     return peer_is_linked(peer) ||
-           (METRIC_READ(peer->link) == PEER_AUTHENTICATING && kind == LINK_BOOTSTRAP);
+           (LOAD_RELAXED(peer->link) == PEER_AUTHENTICATING && kind == LINK_BOOTSTRAP);
 }
 
 /* ---- links ----------------------------------------------------------------------------------- */
@@ -117,7 +117,7 @@ void peer_set_link(struct peer *peer, enum peer_link link)
         [PEER_LINKED] = {"linked", SM_TO(PEER_DOWN)},
     };
 
-    LOOM_ASSERT(peer->id != 0 && peer->out != NULL);
+    ASSERT(peer->id != 0 && peer->out != NULL);
     SM_MOVE(states, peer->link, link);
 }
 
@@ -128,7 +128,7 @@ bool node_is_present(struct cluster *c, uint64_t id)
 
 bool peer_reachable(const struct peer *peer)
 {
-    return peer_is_linked(peer) && !METRIC_READ(peer->suspected);
+    return peer_is_linked(peer) && !LOAD_RELAXED(peer->suspected);
 }
 
 void peers_update_suspicion(struct cluster *c, uint64_t now_ms)
@@ -136,8 +136,8 @@ void peers_update_suspicion(struct cluster *c, uint64_t now_ms)
     for (uint32_t i = 0; i < cluster_n_peers(c); i++) {
         struct peer *peer = &c->peers[i];
 
-        METRIC_SET(peer->suspected,
-                   peer_is_linked(peer) && detector_suspects(&peer->detector, now_ms));
+        STORE_RELAXED(peer->suspected,
+                      peer_is_linked(peer) && detector_suspects(&peer->detector, now_ms));
     }
 }
 
@@ -204,7 +204,7 @@ bool peer_address_split(const char *address, char *ret_host, size_t capacity, ui
 
 enum disk_fault peer_disk_fault(const struct peer *peer)
 {
-    return peer_reachable(peer) ? METRIC_READ(peer->disk_fault) : DISK_FAULT_NONE;
+    return peer_reachable(peer) ? LOAD_RELAXED(peer->disk_fault) : DISK_FAULT_NONE;
 }
 
 /* The count ignores which nodes hold which group, so it may report a fault that blocks none. */
@@ -215,7 +215,7 @@ void peers_count_disk_faults(struct cluster *c)
     for (uint32_t i = 0; i < cluster_n_peers(c); i++)
         n_faults += !c->peers[i].is_reader && peer_disk_fault(&c->peers[i]) != DISK_FAULT_NONE;
     if (n_faults == 0) {
-        METRIC_SET(c->replica->majority_at_fault, false);
+        STORE_RELAXED(c->replica->majority_at_fault, false);
         return;
     }
     pthread_mutex_lock(&c->lock);
@@ -230,13 +230,13 @@ void peers_count_disk_faults(struct cluster *c)
     pthread_mutex_unlock(&c->lock);
     uint32_t n_voters = n_nodes < c->settings.replicas ? n_nodes : c->settings.replicas;
 
-    METRIC_SET(c->replica->majority_at_fault, 2 * (n_faults + n_down) >= n_voters);
+    STORE_RELAXED(c->replica->majority_at_fault, 2 * (n_faults + n_down) >= n_voters);
 }
 
 /* ---- broadcasts ------------------------------------------------------------------------------ */
 
-uint32_t cluster_broadcast(struct cluster *c, enum broadcast_topic topic, const struct slice *parts,
-                           size_t n_parts)
+uint32_t cluster_broadcast(struct cluster *c, enum broadcast_topic topic,
+                           const struct loom_slice *parts, size_t n_parts)
 {
     uint16_t channel = (uint16_t)(LINK_CHANNEL_BROADCAST + topic);
     uint32_t n_dropped = 0;

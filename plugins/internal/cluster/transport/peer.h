@@ -93,13 +93,13 @@ struct leader_hint {
  * NULL. [any-thread] */
 static inline bool peer_is_linked(const struct peer *peer)
 {
-    return peer != NULL && METRIC_READ(peer->link) == PEER_LINKED;
+    return peer != NULL && LOAD_RELAXED(peer->link) == PEER_LINKED;
 }
 /* peer_is_present() returns true if the peer is connected and has not been removed. A removed node
  * may stay connected only to learn of its removal. */
 static inline bool peer_is_present(const struct peer *peer)
 {
-    return peer_is_linked(peer) && !METRIC_READ(peer->removed);
+    return peer_is_linked(peer) && !LOAD_RELAXED(peer->removed);
 }
 void peer_set_link(struct peer *peer, enum peer_link link);
 /* node_is_present() returns true if `id` is this node or a connected peer. */
@@ -112,12 +112,12 @@ void peers_close_all(struct cluster *c);
 struct peer *peer_of_id(struct cluster *c, uint64_t id);
 /* peer_send() queues one message for the peer. It returns false if the message was dropped or
  * `peer` is NULL. [any-thread] */
-bool peer_send(struct peer *peer, uint8_t kind, uint16_t channel, const struct slice *parts,
+bool peer_send(struct peer *peer, uint8_t kind, uint16_t channel, const struct loom_slice *parts,
                size_t n_parts);
 /* peer_send_control() is peer_send() for a short message. It uses the read channel for LINK_ECHO
  * and LINK_READ, and the control channel for other kinds. */
-bool peer_send_control(struct peer *peer, enum link_kind kind, struct slice message);
-void peers_send_control_all(struct cluster *c, enum link_kind kind, struct slice message);
+bool peer_send_control(struct peer *peer, enum link_kind kind, struct loom_slice message);
+void peers_send_control_all(struct cluster *c, enum link_kind kind, struct loom_slice message);
 /* leader_of() returns the id of a group's leader, which may be this node, or 0 if the leader is
  * unknown. [any-thread] */
 uint64_t leader_of(struct cluster *c, uint32_t group);

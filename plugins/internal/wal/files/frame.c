@@ -12,38 +12,38 @@ _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
 _Static_assert(sizeof(struct frame_head) == FRAME_HEAD_BYTES,
                "struct frame_head must have no padding");
 
-size_t frame_pack_scratch_bytes(struct slice payload)
+size_t frame_pack_scratch_bytes(struct loom_slice payload)
 {
-    if (payload.bytes < FRAME_LZ4_MIN || payload.bytes > FRAME_LZ4_MAX) return 0;
-    return payload.bytes - payload.bytes / 8;
+    if (payload.len < FRAME_LZ4_MIN || payload.len > FRAME_LZ4_MAX) return 0;
+    return payload.len - payload.len / 8;
 }
 
-size_t frame_pack(struct slice payload, char *scratch, struct frame_packed *ret)
+size_t frame_pack(struct loom_slice payload, char *scratch, struct frame_packed *ret)
 {
     size_t capacity = frame_pack_scratch_bytes(payload);
-    uint32_t raw_bytes = (uint32_t)payload.bytes;
+    uint32_t raw_bytes = (uint32_t)payload.len;
     int packed = 0;
 
     *ret = (struct frame_packed){.stored = payload};
     /* Compression is optional, so it is skipped without a scratch buffer. */
     if (capacity > 0 && scratch != NULL)
-        packed = LZ4_compress_fast(payload.at, scratch + sizeof raw_bytes, (int)payload.bytes,
+        packed = LZ4_compress_fast(payload.data, scratch + sizeof raw_bytes, (int)payload.len,
                                    (int)(capacity - sizeof raw_bytes), FRAME_LZ4_ACCELERATION);
     if (packed > 0) {
         memcpy(scratch, &raw_bytes, sizeof raw_bytes);
         ret->stored = slice_of(scratch, sizeof raw_bytes + (size_t)packed);
         ret->flags = FRAME_LZ4;
     }
-    ret->crc = crc32c(0, ret->stored.at, ret->stored.bytes);
-    return packed > 0 ? ret->stored.bytes : 0;
+    ret->crc = crc32c(0, ret->stored.data, ret->stored.len);
+    return packed > 0 ? ret->stored.len : 0;
 }
 
 uint64_t frame_put(char *at, const struct wal_frame *frame, const struct frame_packed *packed,
                    bool last)
 {
-    uint64_t bytes = frame_bytes(packed->stored.bytes);
+    uint64_t bytes = frame_bytes(packed->stored.len);
     struct frame_head head = {.payload_crc = packed->crc,
-                              .stored_bytes = (uint32_t)packed->stored.bytes,
+                              .stored_bytes = (uint32_t)packed->stored.len,
                               .kind = frame->kind,
                               .type = frame->type,
                               .group = frame->group,
@@ -53,7 +53,7 @@ uint64_t frame_put(char *at, const struct wal_frame *frame, const struct frame_p
 
     memset(at + bytes - 8, 0, 8);
     memcpy(at, &head, sizeof head);
-    if (packed->stored.bytes > 0) memcpy(at + sizeof head, packed->stored.at, packed->stored.bytes);
+    if (packed->stored.len > 0) memcpy(at + sizeof head, packed->stored.data, packed->stored.len);
     return bytes;
 }
 

@@ -59,7 +59,7 @@ static inline uint64_t frame_bytes(uint64_t stored_bytes)
 
 /* This struct describes a payload in the form in which it will be stored, compressed or not. */
 struct frame_packed {
-    struct slice stored;
+    struct loom_slice stored;
     uint32_t crc;
     uint8_t flags;
 };
@@ -67,8 +67,8 @@ struct frame_packed {
  * scratch must hold frame_pack_scratch_bytes(payload) bytes. If scratch is NULL or compression does
  * not help, ret->stored points to the payload itself.
  * Returns: the number of bytes of scratch that were used. */
-size_t frame_pack_scratch_bytes(struct slice payload);
-size_t frame_pack(struct slice payload, char *scratch, struct frame_packed *ret);
+size_t frame_pack_scratch_bytes(struct loom_slice payload);
+size_t frame_pack(struct loom_slice payload, char *scratch, struct frame_packed *ret);
 /* frame_put() writes the frame to at, except for the fields that frame_finish() sets. last marks
  * the end of an atomic batch. It returns the size of the frame in bytes. */
 uint64_t frame_put(char *at, const struct wal_frame *frame, const struct frame_packed *packed,

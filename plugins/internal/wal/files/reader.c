@@ -141,8 +141,8 @@ int reader_frame(struct reader *reader, uint64_t *offset, struct wal_frame *ret)
     const char *at = reader->at + (*offset - reader->from);
     struct frame_head head;
 
-    LOOM_ASSERT(*offset >= reader->from && *offset + FRAME_HEAD_BYTES <= reader->from + reader->n);
-    LOOM_ASSERT(is_head(reader, at, *offset, &head));
+    ASSERT(*offset >= reader->from && *offset + FRAME_HEAD_BYTES <= reader->from + reader->n);
+    ASSERT(is_head(reader, at, *offset, &head));
     int rc = frame_unpack(&head, at + FRAME_HEAD_BYTES, &reader->unpacked,
                           &reader->unpacked_capacity, ret);
 

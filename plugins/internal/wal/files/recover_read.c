@@ -55,7 +55,7 @@ static int deliver(struct reading *reading, struct reader *reader, uint64_t offs
         if (rc != 0)
             return recover_damaged(reader, offset, "a payload cannot be decompressed",
                                    reading->error);
-        const struct slice read = frame.payload;
+        const struct loom_slice read = frame.payload;
 
         frame.payload = buffer_borrow(read);
         rc = reading->recovery->each(reading->recovery->arg, &frame,

@@ -34,7 +34,8 @@ struct snapshot_group {
     uint16_t group;
     uint64_t index, term;  /* Index and term of the last applied entry. */
     uint64_t config_index; /* Index of the last committed configuration at or before index. */
-    struct slice config;   /* That configuration, encoded as in the WAL. The bytes are borrowed. */
+    /* That configuration, encoded as in the WAL. The bytes are borrowed. */
+    struct loom_slice config;
     uint64_t current_term, vote; /* The group's current Raft term and this node's vote in it. */
     /* The number of splits that led to the group's range. The other two members count only if it is
      * not 0, and are those of struct group. */
@@ -77,8 +78,8 @@ void snapshot_set_reserve(struct snapshot_writer *writer, uint64_t bytes);
  * Errors: LOOM_E_LIMIT if records exceeds 2 GiB. Any other error is permanent: later calls return
  * it again, and the caller must call snapshot_commit(), which also returns it, or
  * snapshot_abort(). */
-int snapshot_add(struct snapshot_writer *writer, uint16_t group, struct slice records, uint64_t n,
-                 struct error *error);
+int snapshot_add(struct snapshot_writer *writer, uint16_t group, struct loom_slice records,
+                 uint64_t n, struct error *error);
 /* snapshot_commit() flushes and syncs the group files, reads back and verifies every block, and
  * then writes the manifest. It frees the writer, even on failure. */
 int snapshot_commit(struct snapshot_writer *writer, struct snapshot_totals *ret,
@@ -119,7 +120,7 @@ bool snapshot_is_of(const char *name, uint64_t sequence);
  * Thread: different threads may load different groups concurrently. */
 int snapshot_load(struct disk *disk, const char *dir, const struct snapshot_found *found,
                   uint16_t group,
-                  int (*each)(void *arg, uint16_t group, struct slice records, uint64_t n,
+                  int (*each)(void *arg, uint16_t group, struct loom_slice records, uint64_t n,
                               struct error *error),
                   void *arg, struct error *error);
 /* ---- a single group file, as sent to or received from another node --------------------------- */
@@ -149,8 +150,8 @@ struct snapshot_reader;
  * the file.
  * Errors: LOOM_E_CORRUPT, LOOM_E_IO, LOOM_E_NOMEM. */
 int snapshot_reader_open(struct disk *disk, const char *path, const struct snapshot_file *file,
-                         int (*each)(void *arg, uint16_t group, struct slice records, uint64_t n,
-                                     struct error *error),
+                         int (*each)(void *arg, uint16_t group, struct loom_slice records,
+                                     uint64_t n, struct error *error),
                          void *arg, struct snapshot_reader **ret, struct error *error);
 /* snapshot_reader_step() processes one block. If it returns 0 with *ret_more false, the whole file
  * has been read and is valid. It may return a LOOM_E_* code or the non-zero result of each(), and

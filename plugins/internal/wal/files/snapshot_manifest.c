@@ -37,7 +37,7 @@ static void LOOM_PRINTF(2, 3) manifest_append(struct text *text, const char *for
     text->bytes +=
         (size_t)vsnprintf(text->at + text->bytes, text->capacity - text->bytes, format, args);
     va_end(args);
-    LOOM_ASSERT(text->bytes < text->capacity);
+    ASSERT(text->bytes < text->capacity);
 }
 
 static void text_hex(struct text *text, const void *from, size_t bytes)
@@ -58,18 +58,18 @@ static void add_group(struct text *text, const struct snapshot_group *g,
     for (uint32_t d = 0; d < g->depth; d++)
         manifest_append(text, " split %" PRIu64 "/%" PRIu64, g->splits[d].index, g->splits[d].term);
     manifest_append(text, " config_index %" PRIu64 " config ", g->config_index);
-    text_hex(text, g->config.at, g->config.bytes);
-    manifest_append(text, g->config.bytes > 0 ? "\n" : "-\n");
+    text_hex(text, g->config.data, g->config.len);
+    manifest_append(text, g->config.len > 0 ? "\n" : "-\n");
 }
 
 int snapshot_manifest_encode(const struct snapshot_cut *cut, const struct snapshot_file *files,
-                             uint64_t taken_ms, struct slice *ret)
+                             uint64_t taken_ms, struct loom_slice *ret)
 {
     struct text text = {.capacity = 2 * TEXT_BYTES};
     struct snapshot_totals totals = {0};
 
     for (uint32_t i = 0; i < cut->n_groups; i++)
-        text.capacity += TEXT_BYTES + 2 * cut->groups[i].config.bytes;
+        text.capacity += TEXT_BYTES + 2 * cut->groups[i].config.len;
     text.at = mem_alloc(MEM_OTHER, text.capacity);
     if (text.at == NULL) return LOOM_E_NOMEM;
     manifest_append(&text, "%s%u\nsequence %" PRIu64 "\nnode ", first_words, SNAPSHOT_VERSION,
@@ -105,7 +105,7 @@ struct manifest {
 };
 
 struct cursor {
-    struct slice text;
+    struct loom_slice text;
     size_t at;
     const char *name;
     struct error *error;
@@ -130,7 +130,7 @@ static void expect_word(struct cursor *c, const char *word)
     size_t bytes = strlen(word);
 
     if (c->rc != 0) return;
-    if (c->text.bytes - c->at < bytes || memcmp(c->text.at + c->at, word, bytes) != 0)
+    if (c->text.len - c->at < bytes || memcmp(c->text.data + c->at, word, bytes) != 0)
         parse_error(c, "\"%.*s\" was expected", (int)strcspn(word, "\n"), word);
     else c->at += bytes;
 }
@@ -142,9 +142,9 @@ static uint64_t take_u64(struct cursor *c, const char *word, uint64_t max)
 
     expect_word(c, word);
     if (c->rc != 0) return 0;
-    while (n < 20 && c->at + n < c->text.bytes && isdigit((unsigned char)c->text.at[c->at + n]))
+    while (n < 20 && c->at + n < c->text.len && isdigit((unsigned char)c->text.data[c->at + n]))
         n++;
-    if (!bytes_to_u64(slice_of(c->text.at + c->at, n), &value) || value > max) {
+    if (!bytes_to_u64(slice_of(c->text.data + c->at, n), &value) || value > max) {
         parse_error(c, "a number up to %" PRIu64 " was expected", max);
         return 0;
     }
@@ -167,8 +167,8 @@ static size_t take_hex(struct cursor *c, const char *word, void *to, size_t max)
 
     expect_word(c, word);
     if (c->rc != 0) return 0;
-    for (; n < max && c->text.bytes - c->at >= 2; n++, c->at += 2) {
-        int high = hex_digit(c->text.at[c->at]), low = hex_digit(c->text.at[c->at + 1]);
+    for (; n < max && c->text.len - c->at >= 2; n++, c->at += 2) {
+        int high = hex_digit(c->text.data[c->at]), low = hex_digit(c->text.data[c->at + 1]);
 
         if (high < 0 || low < 0) break;
         ((uint8_t *)to)[n] = (uint8_t)(high << 4 | low);
@@ -195,20 +195,20 @@ static void take_config(struct cursor *c, struct manifest *manifest, struct snap
     char *to = manifest->config + manifest->config_bytes;
 
     expect_word(c, " config ");
-    if (c->rc == 0 && c->at < c->text.bytes && c->text.at[c->at] == '-') {
+    if (c->rc == 0 && c->at < c->text.len && c->text.data[c->at] == '-') {
         expect_word(c, "-\n");
         g->config = slice_of(to, 0);
         return;
     }
     g->config = slice_of(to, take_hex(c, "", to, SNAPSHOT_CONFIG_MAX));
-    manifest->config_bytes += g->config.bytes;
-    if (c->rc == 0 && g->config.bytes == 0) parse_error(c, "a configuration or - was expected");
+    manifest->config_bytes += g->config.len;
+    if (c->rc == 0 && g->config.len == 0) parse_error(c, "a configuration or - was expected");
     expect_word(c, "\n");
 }
 
 static void take_splits(struct cursor *c, struct snapshot_group *g)
 {
-    if (c->text.bytes - c->at < 2 || c->text.at[c->at + 1] != 'd') return;
+    if (c->text.len - c->at < 2 || c->text.data[c->at + 1] != 'd') return;
     g->depth = (uint32_t)take_u64(c, " depth ", SNAPSHOT_DEPTH_MAX);
     if (g->depth == 0) parse_error(c, "a depth above 0 was expected");
     g->has_left = take_u64(c, " left ", 1) != 0;
@@ -270,16 +270,16 @@ static void take_last_line(struct cursor *c)
     struct cursor last = *c;
     uint32_t stored_crc;
 
-    if (c->text.bytes < LAST_LINE_BYTES) {
+    if (c->text.len < LAST_LINE_BYTES) {
         parse_error(c, "a last line \"crc32c ...\" was expected, the file is too short");
         return;
     }
-    last.at = c->text.bytes - LAST_LINE_BYTES;
+    last.at = c->text.len - LAST_LINE_BYTES;
     stored_crc = take_crc(&last, "crc32c ");
     expect_word(&last, "\n");
     c->rc = last.rc;
-    c->text.bytes -= LAST_LINE_BYTES;
-    if (c->rc == 0 && stored_crc != crc32c(0, c->text.at, c->text.bytes))
+    c->text.len -= LAST_LINE_BYTES;
+    if (c->rc == 0 && stored_crc != crc32c(0, c->text.data, c->text.len))
         parse_error(c, "the CRC of the manifest does not match (the last line has %08" PRIx32 ")",
                     stored_crc);
 }
@@ -306,10 +306,10 @@ static void take_all(struct cursor *c, struct manifest *manifest, uint64_t seque
     expect_word(c, "\n");
     for (uint32_t i = 0; i < cut->n_groups && c->rc == 0; i++) take_group(c, manifest, i, cut);
     take_totals(c, manifest, found);
-    if (c->rc == 0 && c->at != c->text.bytes) parse_error(c, "unexpected text after the totals");
+    if (c->rc == 0 && c->at != c->text.len) parse_error(c, "unexpected text after the totals");
 }
 
-int snapshot_manifest_decode(struct slice text, const char *name, uint64_t sequence,
+int snapshot_manifest_decode(struct loom_slice text, const char *name, uint64_t sequence,
                              struct snapshot_found *ret, struct error *error)
 {
     struct cursor c = {.text = text, .name = name, .error = error};
@@ -319,7 +319,7 @@ int snapshot_manifest_decode(struct slice text, const char *name, uint64_t seque
     take_last_line(&c);
     if (c.rc != 0) return c.rc;
     /* Two hexadecimal digits decode to one byte. */
-    manifest = mem_zalloc(MEM_OTHER, sizeof *manifest + text.bytes / 2);
+    manifest = mem_zalloc(MEM_OTHER, sizeof *manifest + text.len / 2);
     if (manifest == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot read snapshot manifest %s: out of memory",
                          name);

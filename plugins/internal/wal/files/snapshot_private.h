@@ -97,7 +97,8 @@ int snapshot_footer_decode(const uint8_t at[SNAPSHOT_FOOTER_BYTES], uint32_t see
  * NULL, and receives the number of bytes read since its last call. Memory use is a few blocks plus
  * the data of the largest snapshot_add() call. */
 struct snapshot_visitor {
-    int (*each)(void *arg, uint16_t group, struct slice records, uint64_t n, struct error *error);
+    int (*each)(void *arg, uint16_t group, struct loom_slice records, uint64_t n,
+                struct error *error);
     void (*progress)(void *arg, uint64_t bytes);
     void *arg;
 };
@@ -110,11 +111,11 @@ int snapshot_file_read(struct disk *disk, const char *path, const struct snapsho
  * one element for each group in cut.
  * Errors: LOOM_E_NOMEM. */
 int snapshot_manifest_encode(const struct snapshot_cut *cut, const struct snapshot_file *files,
-                             uint64_t taken_ms, struct slice *ret);
+                             uint64_t taken_ms, struct loom_slice *ret);
 /* snapshot_manifest_decode() parses and validates a manifest. name is used in error messages.
  * sequence is the number in the manifest's file name. Free *ret with snapshot_found_free().
  * Errors: LOOM_E_CORRUPT, LOOM_E_UNSUPPORTED, LOOM_E_NOMEM. */
-int snapshot_manifest_decode(struct slice text, const char *name, uint64_t sequence,
+int snapshot_manifest_decode(struct loom_slice text, const char *name, uint64_t sequence,
                              struct snapshot_found *ret, struct error *error);
 /* ---- the directory: snapshot_dir.c ----------------------------------------------------------- */
 

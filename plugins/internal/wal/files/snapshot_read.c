@@ -100,7 +100,7 @@ static int deliver_records(struct snapshot_reader *r, const void *records, uint6
                            uint32_t n)
 {
     if (r->visitor.each == NULL) return 0;
-    struct slice borrowed = buffer_borrow(slice_of(records, bytes));
+    struct loom_slice borrowed = buffer_borrow(slice_of(records, bytes));
     int rc = r->visitor.each(r->visitor.arg, r->file.group, borrowed, n, r->error);
 
     buffer_return(borrowed, slice_of(records, bytes));
@@ -235,8 +235,8 @@ static int footer_take(struct snapshot_reader *r)
 /* ---- reading a file in steps or in one call -------------------------------------------------- */
 
 int snapshot_reader_open(struct disk *disk, const char *path, const struct snapshot_file *file,
-                         int (*each)(void *arg, uint16_t group, struct slice records, uint64_t n,
-                                     struct error *error),
+                         int (*each)(void *arg, uint16_t group, struct loom_slice records,
+                                     uint64_t n, struct error *error),
                          void *arg, struct snapshot_reader **ret, struct error *error)
 {
     struct snapshot_reader *r = mem_alloc(MEM_OTHER, sizeof *r + strlen(path) + 1);
@@ -294,7 +294,7 @@ int snapshot_file_read(struct disk *disk, const char *path, const struct snapsho
 
 int snapshot_load(struct disk *disk, const char *dir, const struct snapshot_found *found,
                   uint16_t group,
-                  int (*each)(void *arg, uint16_t group, struct slice records, uint64_t n,
+                  int (*each)(void *arg, uint16_t group, struct loom_slice records, uint64_t n,
                               struct error *error),
                   void *arg, struct error *error)
 {

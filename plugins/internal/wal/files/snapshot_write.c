@@ -55,7 +55,7 @@ struct snapshot_writer {
 
 static int fail(struct snapshot_writer *w, struct error *error)
 {
-    LOOM_ASSERT(w->failed.code != 0);
+    ASSERT(w->failed.code != 0);
     if (error != NULL) *error = w->failed;
     return w->failed.code;
 }
@@ -93,19 +93,19 @@ static int cut_copy(const struct snapshot_cut *from, struct snapshot_cut *ret)
     struct snapshot_group *groups;
     char *config;
 
-    for (uint32_t i = 0; i < from->n_groups; i++) bytes += from->groups[i].config.bytes;
+    for (uint32_t i = 0; i < from->n_groups; i++) bytes += from->groups[i].config.len;
     groups = mem_alloc(MEM_OTHER, bytes);
     if (groups == NULL) return LOOM_E_NOMEM;
     config = (char *)(groups + from->n_groups);
     for (uint32_t i = 0; i < from->n_groups; i++) {
-        struct slice source = from->groups[i].config;
+        struct loom_slice source = from->groups[i].config;
 
-        LOOM_ASSERT(i == 0 || from->groups[i - 1].group < from->groups[i].group);
-        LOOM_ASSERT(source.bytes <= SNAPSHOT_CONFIG_MAX);
+        ASSERT(i == 0 || from->groups[i - 1].group < from->groups[i].group);
+        ASSERT(source.len <= SNAPSHOT_CONFIG_MAX);
         groups[i] = from->groups[i];
-        groups[i].config = slice_of(config, source.bytes);
-        if (source.bytes != 0) memcpy(config, source.at, source.bytes);
-        config += source.bytes;
+        groups[i].config = slice_of(config, source.len);
+        if (source.len != 0) memcpy(config, source.data, source.len);
+        config += source.len;
     }
     *ret = *from;
     ret->groups = groups;
@@ -160,7 +160,7 @@ int snapshot_begin(struct disk *disk, const char *dir, const struct snapshot_cut
 {
     int rc;
 
-    LOOM_ASSERT(cut->n_groups > 0 && cut->n_groups <= WAL_GROUPS_MAX);
+    ASSERT(cut->n_groups > 0 && cut->n_groups <= WAL_GROUPS_MAX);
     rc = snapshot_clear(disk, dir, cut->sequence, error);
     if (rc != 0) return rc;
     if (writer_make(disk, dir, cut, ret) == 0) return 0;
@@ -271,12 +271,12 @@ static int part_open(struct snapshot_writer *w, struct part *part)
     return part_write(w, part, head, sizeof head);
 }
 
-static int write_block(struct snapshot_writer *w, struct part *part, struct slice raw,
+static int write_block(struct snapshot_writer *w, struct part *part, struct loom_slice raw,
                        uint64_t rest_bytes, uint64_t n_records)
 {
     uint8_t *stored = w->out + SNAPSHOT_BLOCK_HEAD_BYTES;
     struct snapshot_block block = {
-        .raw_bytes = (uint32_t)raw.bytes,
+        .raw_bytes = (uint32_t)raw.len,
         .rest_bytes = rest_bytes,
         .n_records = (uint32_t)n_records,
     };
@@ -286,9 +286,9 @@ static int write_block(struct snapshot_writer *w, struct part *part, struct slic
     if (rc != 0) return rc;
     /* The output limit is one byte less than the input, so compression fails unless the data
      * shrinks. */
-    n = LZ4_compress_fast_extState(w->lz4, raw.at, (char *)stored, (int)raw.bytes,
-                                   (int)raw.bytes - 1, SNAPSHOT_LZ4_ACCELERATION);
-    if (n <= 0) memcpy(stored, raw.at, raw.bytes);
+    n = LZ4_compress_fast_extState(w->lz4, raw.data, (char *)stored, (int)raw.len, (int)raw.len - 1,
+                                   SNAPSHOT_LZ4_ACCELERATION);
+    if (n <= 0) memcpy(stored, raw.data, raw.len);
     block.coding = n > 0 ? SNAPSHOT_LZ4 : SNAPSHOT_RAW;
     block.stored_bytes = n > 0 ? (uint32_t)n : block.raw_bytes;
     snapshot_block_encode(&block, part->sum.crc, stored, w->out);
@@ -297,37 +297,37 @@ static int write_block(struct snapshot_writer *w, struct part *part, struct slic
     part->sum.crc = block.crc;
     part->sum.n_blocks++;
     part->sum.n_records += n_records;
-    part->sum.raw_bytes += raw.bytes;
+    part->sum.raw_bytes += raw.len;
     return 0;
 }
 
 /* write_records() writes records that belong together into as many blocks as necessary, all of
  * about the same size. */
-static int write_records(struct snapshot_writer *w, struct part *part, struct slice records,
+static int write_records(struct snapshot_writer *w, struct part *part, struct loom_slice records,
                          uint64_t n_records)
 {
-    size_t n_blocks = (records.bytes + SNAPSHOT_BLOCK_BYTES - 1) / SNAPSHOT_BLOCK_BYTES;
-    size_t each = (records.bytes + n_blocks - 1) / n_blocks;
+    size_t n_blocks = (records.len + SNAPSHOT_BLOCK_BYTES - 1) / SNAPSHOT_BLOCK_BYTES;
+    size_t each = (records.len + n_blocks - 1) / n_blocks;
     int rc = 0;
 
-    while (records.bytes > 0 && rc == 0) {
-        size_t bytes = records.bytes < each ? records.bytes : each;
-        uint64_t rest = records.bytes - bytes;
+    while (records.len > 0 && rc == 0) {
+        size_t bytes = records.len < each ? records.len : each;
+        uint64_t rest = records.len - bytes;
 
-        rc = write_block(w, part, slice_of(records.at, bytes), rest, rest == 0 ? n_records : 0);
-        records = slice_of(records.at + bytes, rest);
+        rc = write_block(w, part, slice_of(records.data, bytes), rest, rest == 0 ? n_records : 0);
+        records = slice_of(records.data + bytes, rest);
     }
     return rc;
 }
 
 static int flush(struct snapshot_writer *w, struct part *part)
 {
-    struct slice records = {part->buffer, part->bytes};
+    struct loom_slice records = {part->buffer, part->bytes};
     uint64_t n = part->n_buffered;
 
     part->bytes = 0;
     part->n_buffered = 0;
-    return records.bytes != 0 ? write_records(w, part, records, n) : 0;
+    return records.len != 0 ? write_records(w, part, records, n) : 0;
 }
 
 static void buffer_free(struct snapshot_writer *w, struct part *part)
@@ -355,7 +355,7 @@ static int buffer_grow(struct snapshot_writer *w, struct part *part, uint32_t by
                 (largest == NULL || w->parts[i].capacity > largest->capacity))
                 largest = &w->parts[i];
         /* One buffer alone is far below the limit. */
-        LOOM_ASSERT(largest != NULL && largest->capacity > 0);
+        ASSERT(largest != NULL && largest->capacity > 0);
         rc = flush(w, largest);
         if (rc != 0) return rc;
         buffer_free(w, largest);
@@ -368,40 +368,40 @@ static int buffer_grow(struct snapshot_writer *w, struct part *part, uint32_t by
     return 0;
 }
 
-static int add_records(struct snapshot_writer *w, struct part *part, struct slice records,
+static int add_records(struct snapshot_writer *w, struct part *part, struct loom_slice records,
                        uint64_t n)
 {
     int rc = 0;
 
-    if (part->bytes + records.bytes > SNAPSHOT_BLOCK_BYTES) rc = flush(w, part);
+    if (part->bytes + records.len > SNAPSHOT_BLOCK_BYTES) rc = flush(w, part);
     if (rc != 0) return rc;
     /* Write half a block or more directly, without copying it into the buffer. */
-    if (part->bytes == 0 && records.bytes >= SNAPSHOT_BLOCK_BYTES / 2)
+    if (part->bytes == 0 && records.len >= SNAPSHOT_BLOCK_BYTES / 2)
         return write_records(w, part, records, n);
-    if (part->bytes + records.bytes > part->capacity)
-        rc = buffer_grow(w, part, part->bytes + (uint32_t)records.bytes);
+    if (part->bytes + records.len > part->capacity)
+        rc = buffer_grow(w, part, part->bytes + (uint32_t)records.len);
     if (rc != 0) return rc;
-    memcpy(part->buffer + part->bytes, records.at, records.bytes);
-    part->bytes += (uint32_t)records.bytes;
+    memcpy(part->buffer + part->bytes, records.data, records.len);
+    part->bytes += (uint32_t)records.len;
     part->n_buffered += n;
     return 0;
 }
 
-int snapshot_add(struct snapshot_writer *w, uint16_t group, struct slice records, uint64_t n,
+int snapshot_add(struct snapshot_writer *w, uint16_t group, struct loom_slice records, uint64_t n,
                  struct error *error)
 {
     struct part *part = NULL;
 
     for (uint32_t i = 0; i < w->cut.n_groups && part == NULL; i++)
         if (w->parts[i].file.group == group) part = &w->parts[i];
-    LOOM_ASSERT(part != NULL);
-    LOOM_ASSERT(n <= records.bytes && (n != 0) == (records.bytes != 0));
+    ASSERT(part != NULL);
+    ASSERT(n <= records.len && (n != 0) == (records.len != 0));
     if (w->failed.code != 0) return fail(w, error);
-    if (records.bytes > SNAPSHOT_GATHERED_MAX || n > UINT32_MAX)
+    if (records.len > SNAPSHOT_GATHERED_MAX || n > UINT32_MAX)
         return error_set(error, LOOM_E_LIMIT,
                          "cannot write snapshot %" PRIu64
                          ": %zu bytes of records in one call exceed the limit of %llu",
-                         w->cut.sequence, records.bytes, SNAPSHOT_GATHERED_MAX);
+                         w->cut.sequence, records.len, SNAPSHOT_GATHERED_MAX);
     if (n == 0 || add_records(w, part, records, n) == 0) return 0;
     return fail(w, error);
 }
@@ -466,27 +466,27 @@ static int dir_sync(struct snapshot_writer *w)
 
 /* manifest_write() writes the manifest to its temporary file and syncs it. It then reads the file
  * back and parses it as a check. */
-static int manifest_write(struct snapshot_writer *w, const char *path, struct slice text)
+static int manifest_write(struct snapshot_writer *w, const char *path, struct loom_slice text)
 {
     struct snapshot_found found;
-    char *again = mem_alloc(MEM_OTHER, text.bytes);
+    char *again = mem_alloc(MEM_OTHER, text.len);
     int fd = -1, rc;
     ssize_t n;
 
-    if (again == NULL) return writer_no_memory(w, text.bytes);
+    if (again == NULL) return writer_no_memory(w, text.len);
     fd = w->disk->ops->open(w->disk, path, DISK_CREATE);
     if (fd < 0) {
         rc = snapshot_disk_failed(&w->failed, path, 0, "create", fd);
         goto out;
     }
     w->manifest_part = true;
-    rc = disk_write_all(w->disk, fd, 0, text.at, text.bytes);
+    rc = disk_write_all(w->disk, fd, 0, text.data, text.len);
     if (rc == 0) rc = w->disk->ops->sync(w->disk, fd);
     if (rc != 0) {
         rc = snapshot_disk_failed(&w->failed, path, 0, "write and sync", rc);
         goto out;
     }
-    n = disk_read_all(w->disk, fd, 0, again, text.bytes);
+    n = disk_read_all(w->disk, fd, 0, again, text.len);
     if (n < 0) {
         rc = snapshot_disk_failed(&w->failed, path, 0, "read", (int)n);
         goto out;
@@ -504,7 +504,7 @@ static int manifest_publish(struct snapshot_writer *w)
 {
     struct snapshot_file *files = mem_alloc(MEM_OTHER, w->cut.n_groups * sizeof *files);
     char from[SNAPSHOT_PATH_BYTES], to[SNAPSHOT_PATH_BYTES];
-    struct slice text = {0};
+    struct loom_slice text = {0};
     int rc;
 
     if (files == NULL) return writer_no_memory(w, w->cut.n_groups * sizeof *files);
@@ -521,7 +521,7 @@ static int manifest_publish(struct snapshot_writer *w)
         else snapshot_disk_failed(&w->failed, to, 0, "rename the temporary manifest", rc);
     }
     if (rc == 0) rc = dir_sync(w);
-    mem_free(MEM_OTHER, (void *)text.at);
+    mem_free(MEM_OTHER, (void *)text.data);
     return rc;
 }
 

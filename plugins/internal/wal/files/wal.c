@@ -98,7 +98,7 @@ static int resume(struct wal *wal, struct recovered *recovered, struct error *er
     recovered->segments = NULL;
     for (size_t i = 0; i < wal->n_segments; i++)
         METRIC_ADD(wal->stats.disk_bytes, wal->segments[i].bytes);
-    METRIC_SET(wal->stats.segments, wal->n_segments);
+    STORE_RELAXED(wal->stats.segments, wal->n_segments);
     wal->appended = wal->written = wal->durable = recovered->end;
     wal->checked_position = UINT64_MAX; /* Free space has not been checked yet. */
     wal->clean_to = recovered->last.closed ? recovered->end : 0;
@@ -232,19 +232,19 @@ uint64_t wal_append(struct wal *wal, struct wal_frame *frames, size_t n)
  * only a heuristic, so relaxed atomics are enough. */
 static bool pack_now(struct wal *wal)
 {
-    uint32_t skip = METRIC_READ(wal->pack_skip);
+    uint32_t skip = LOAD_RELAXED(wal->pack_skip);
 
-    if (skip > 0) METRIC_SET(wal->pack_skip, skip - 1);
+    if (skip > 0) STORE_RELAXED(wal->pack_skip, skip - 1);
     return skip == 0;
 }
 
 static void pack_tried(struct wal *wal, bool shrank)
 {
-    uint32_t misses = shrank ? 0 : METRIC_READ(wal->pack_misses) + 1;
+    uint32_t misses = shrank ? 0 : LOAD_RELAXED(wal->pack_misses) + 1;
 
     if (misses > PACK_MISSES_MAX) misses = PACK_MISSES_MAX;
-    METRIC_SET(wal->pack_misses, misses);
-    METRIC_SET(wal->pack_skip, (1u << misses) - 1);
+    STORE_RELAXED(wal->pack_misses, misses);
+    STORE_RELAXED(wal->pack_skip, (1u << misses) - 1);
 }
 
 uint64_t wal_append_deferred(struct wal *wal, struct wal_frame *frames, size_t n)
@@ -254,11 +254,11 @@ uint64_t wal_append_deferred(struct wal *wal, struct wal_frame *frames, size_t n
     size_t scratch_bytes = 0, used = 0;
     char *scratch = NULL;
 
-    LOOM_ASSERT(n > 0);
+    ASSERT(n > 0);
     for (size_t i = 0; i < n; i++) {
-        LOOM_ASSERT(frames[i].payload.bytes <= WAL_PAYLOAD_MAX);
-        LOOM_ASSERT(frames[i].group < WAL_GROUPS_MAX);
-        LOOM_ASSERT(frames[i].kind >= WAL_ENTRY && frames[i].kind <= WAL_COMMIT);
+        ASSERT(frames[i].payload.len <= WAL_PAYLOAD_MAX);
+        ASSERT(frames[i].group < WAL_GROUPS_MAX);
+        ASSERT(frames[i].kind >= WAL_ENTRY && frames[i].kind <= WAL_COMMIT);
         scratch_bytes += frame_pack_scratch_bytes(frames[i].payload);
     }
     if (n > FRAMES_ON_STACK) packed = mem_alloc(MEM_BUFFER, n * sizeof *packed);
@@ -266,7 +266,7 @@ uint64_t wal_append_deferred(struct wal *wal, struct wal_frame *frames, size_t n
     if (packed != NULL) {
         for (size_t i = 0; i < n; i++) {
             used += frame_pack(frames[i].payload, scratch ? scratch + used : NULL, &packed[i]);
-            bytes += frame_bytes(packed[i].stored.bytes);
+            bytes += frame_bytes(packed[i].stored.len);
         }
         if (scratch != NULL) pack_tried(wal, used > 0);
         position = add(wal, frames, packed, n, bytes);

@@ -64,7 +64,7 @@ struct wal_frame {
     uint8_t type; /* Type of a Raft entry: 1 command, 2 barrier, 3 configuration. */
     uint16_t group;
     uint64_t index, term;
-    struct slice payload;
+    struct loom_slice payload;
     uint64_t position; /* WAL position of the frame. Appending or reading sets it. */
 };
 
@@ -117,7 +117,7 @@ struct wal_report {
     struct error covered;
 };
 
-struct wal_stats {          /* Read these fields with METRIC_READ. */
+struct wal_stats {          /* Read these fields with LOAD_RELAXED. */
     uint64_t frames, bytes; /* Number and total size of appended frames. */
     uint64_t writes, syncs;
     uint64_t sync_max_ns;

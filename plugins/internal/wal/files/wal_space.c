@@ -77,7 +77,7 @@ static void check_reserve(struct wal *wal)
     if (next == UINT64_MAX) next = wal->settings.segment_bytes;
     wal_atomic_store(&wal->space_bytes,
                      n_free < 0 ? UINT64_MAX
-                                : (uint64_t)n_free + METRIC_READ(wal->stats.disk_bytes) + next);
+                                : (uint64_t)n_free + LOAD_RELAXED(wal->stats.disk_bytes) + next);
     wal_flag_set(&wal->below_reserve,
                  n_free >= 0 && (uint64_t)n_free < wal->settings.reserve_bytes);
 }
@@ -181,7 +181,7 @@ static enum deletion choose_deletion(struct wal *wal, uint64_t now_ms, uint64_t 
 
     if (is_short || wal_flag(&wal->stuck) || exceeds_limit) return DELETE_NOW;
     if (found.other_bytes == 0) return DELETE_NOTHING;
-    if (METRIC_READ(wal->stats.disk_bytes) > wal_atomic_load(&wal->total_max_bytes))
+    if (LOAD_RELAXED(wal->stats.disk_bytes) > wal_atomic_load(&wal->total_max_bytes))
         return DELETE_NOW;
     due = wal->segments[found.first_other].released_ms + wal->settings.retain_ms;
     if (now_ms >= due) return DELETE_WHEN_IDLE;
@@ -197,7 +197,7 @@ static int delete_segment(struct wal *wal, size_t index, struct error *error)
 
     pthread_mutex_lock(&wal->writing);
     /* The current segment is never deleted. */
-    LOOM_ASSERT(index + 1 < wal->n_segments);
+    ASSERT(index + 1 < wal->n_segments);
     const struct segment segment = wal->segments[index];
 
     pthread_mutex_unlock(&wal->writing);
@@ -214,7 +214,7 @@ static int delete_segment(struct wal *wal, size_t index, struct error *error)
     memmove(wal->segments + index, wal->segments + index + 1,
             (wal->n_segments - index) * sizeof *wal->segments);
     wal_atomic_store(&wal->oldest, wal->segments[0].first);
-    METRIC_SET(wal->stats.segments, wal->n_segments);
+    STORE_RELAXED(wal->stats.segments, wal->n_segments);
     METRIC_ADD(wal->stats.disk_bytes, -segment.bytes);
     pthread_mutex_unlock(&wal->writing);
     METRIC_ADD(wal->stats.segments_deleted, 1);

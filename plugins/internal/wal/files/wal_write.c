@@ -84,17 +84,17 @@ static int seal(struct wal *wal, bool strict, struct error *error)
 
 static void segment_added(struct wal *wal, const struct segment *segment, int fd)
 {
-    LOOM_ASSERT(segment->synced <= segment->first);
+    ASSERT(segment->synced <= segment->first);
     wal->segments[wal->n_segments++] = *segment;
     wal->fd = fd;
-    METRIC_SET(wal->stats.segments, wal->n_segments);
+    STORE_RELAXED(wal->stats.segments, wal->n_segments);
     METRIC_ADD(wal->stats.disk_bytes, segment->bytes);
     if (wal->n_segments == 1) wal_atomic_store(&wal->oldest, segment->first);
 }
 
 static void retire(struct wal *wal, int fd)
 {
-    LOOM_ASSERT(wal->n_retired < WAL_RETIRED_MAX);
+    ASSERT(wal->n_retired < WAL_RETIRED_MAX);
     wal->retired[wal->n_retired] = fd;
     __atomic_store_n(&wal->n_retired, wal->n_retired + 1, __ATOMIC_RELAXED);
 }
@@ -202,7 +202,7 @@ static int write_run(struct wal *wal, size_t bytes, struct error *error)
                             wal->write.at + wal->write_at, bytes);
 
     if (rc != 0) return segment_io_error(error, wal->dir, segment->number, "write", rc);
-    LOOM_ASSERT(!segment->sealed && segment->end == wal_atomic_load(&wal->written));
+    ASSERT(!segment->sealed && segment->end == wal_atomic_load(&wal->written));
     segment->end += bytes;
     segment->n_frames += n;
     wal->write_at += bytes;
@@ -223,7 +223,7 @@ static bool swap(struct wal *wal)
     empty.used = 0;
     pthread_mutex_lock(&wal->lock);
     /* Every appended byte is either written or still in the buffer. */
-    LOOM_ASSERT(wal_atomic_load(&wal->written) + wal->append.used == wal->appended);
+    ASSERT(wal_atomic_load(&wal->written) + wal->append.used == wal->appended);
     wal->write = wal->append;
     wal->append = empty;
     pthread_mutex_unlock(&wal->lock);
@@ -305,7 +305,7 @@ static int sync_targets(struct wal *wal, const struct targets *targets, struct e
     if (rc != 0) return segment_io_error(error, wal->dir, targets->number, "sync", rc);
     ns = clock_monotonic_ns() - start;
     histogram_add(&wal->stats.sync_ns, ns, 1);
-    if (ns > METRIC_READ(wal->stats.sync_max_ns)) METRIC_SET(wal->stats.sync_max_ns, ns);
+    if (ns > LOAD_RELAXED(wal->stats.sync_max_ns)) STORE_RELAXED(wal->stats.sync_max_ns, ns);
     METRIC_ADD(wal->stats.syncs, 1);
     return targets->dir_dirty ? wal_sync_dir(wal, error) : 0;
 }
@@ -340,7 +340,7 @@ int wal_sync_files(struct wal *wal, struct error *error)
     if (targets.frames > wal->frames_synced)
         histogram_add(&wal->stats.batch_frames, targets.frames - wal->frames_synced, 1);
     wal->frames_synced = targets.frames;
-    LOOM_ASSERT(wal_atomic_load(&wal->durable) <= targets.position);
+    ASSERT(wal_atomic_load(&wal->durable) <= targets.position);
     wal_atomic_store(&wal->durable, targets.position);
     return 0;
 }

@@ -81,13 +81,13 @@ static struct hold hold_begin(void)
 static void hold_end(struct store_checkpoint *checkpoint, const struct hold *hold)
 {
     uint64_t ns = clock_monotonic_ns() - hold->start_ns,
-             most = METRIC_READ(checkpoint->lock_max_ns);
+             most = LOAD_RELAXED(checkpoint->lock_max_ns);
 
     while (ns > most) {
         if (!__atomic_compare_exchange_n(&checkpoint->lock_max_ns, &most, ns, true,
                                          __ATOMIC_RELAXED, __ATOMIC_RELAXED))
             continue;
-        METRIC_SET(checkpoint->lock_max_cpu_ns, clock_thread_ns() - hold->cpu_ns);
+        STORE_RELAXED(checkpoint->lock_max_cpu_ns, clock_thread_ns() - hold->cpu_ns);
         break;
     }
 }
@@ -125,7 +125,7 @@ static int checkpoint_object_hold(struct partition *p, loom_entry *e)
                                                   .key_expires_ms = object->key_expires_ms,
                                                   .key = {held->key, e->key_bytes}}};
     memcpy(held->key, loom_entry_key(e), e->key_bytes);
-    loom_blob_hold(&object->blob);
+    blob_hold(&object->blob);
     checkpoint_in(p)->objects = held;
     return 0;
 }
@@ -135,7 +135,7 @@ static void checkpoint_object_pop(struct checkpoint_object **list)
     struct checkpoint_object *held = *list;
 
     *list = held->next;
-    loom_blob_drop(&held->object->blob);
+    blob_drop(&held->object->blob);
     mem_free(MEM_CHECKPOINT, held);
 }
 
@@ -180,7 +180,7 @@ static int checkpoint_fail(struct store *store, int code)
 
     __atomic_compare_exchange_n(&checkpoint_of(store)->failed, &none, code, false, __ATOMIC_RELAXED,
                                 __ATOMIC_RELAXED);
-    return METRIC_READ(checkpoint_of(store)->failed);
+    return LOAD_RELAXED(checkpoint_of(store)->failed);
 }
 
 /* count_waiting() adds to the store-wide size of the uncollected pre-images and updates the
@@ -188,7 +188,7 @@ static int checkpoint_fail(struct store *store, int code)
 static void count_waiting(struct store_checkpoint *checkpoint, uint64_t bytes)
 {
     uint64_t now = __atomic_add_fetch(&checkpoint->waiting_bytes, bytes, __ATOMIC_RELAXED);
-    uint64_t most = METRIC_READ(checkpoint->waiting_bytes_max);
+    uint64_t most = LOAD_RELAXED(checkpoint->waiting_bytes_max);
 
     while (now > most)
         if (__atomic_compare_exchange_n(&checkpoint->waiting_bytes_max, &most, now, true,
@@ -197,7 +197,7 @@ static void count_waiting(struct store_checkpoint *checkpoint, uint64_t bytes)
 }
 
 static int keep_preimage(struct partition *p, const struct checkpoint_record *record,
-                         struct loom_blob *blob)
+                         struct blob *blob)
 {
     struct partition_checkpoint *part = checkpoint_in(p);
     const struct checkpoint_chunk *was = part->waiting;
@@ -216,15 +216,15 @@ static int keep_preimage(struct partition *p, const struct checkpoint_record *re
 static void checkpoint_preimage(struct partition *p, loom_entry *e)
 {
     struct checkpoint_record record;
-    struct loom_blob *blob = NULL;
+    struct blob *blob = NULL;
     int rc;
 
     if (!checkpoint_in(p)->is_running) return;
-    if (METRIC_READ(checkpoint_of(p->store)->failed) != 0) return;
-    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) rc = checkpoint_object_hold(p, e);
+    if (LOAD_RELAXED(checkpoint_of(p->store)->failed) != 0) return;
+    if (entry_type(e) == ENTRY_TYPE_OBJECT) rc = checkpoint_object_hold(p, e);
     else if ((rc = checkpoint_record_of(p, e, checkpoint_db_of(p, e), &record, &blob)) == 0)
         rc = keep_preimage(p, &record, blob);
-    loom_blob_drop(blob);
+    blob_drop(blob);
     if (rc != 0) checkpoint_fail(p->store, rc);
 }
 
@@ -270,7 +270,7 @@ static bool tidy_partition(struct partition *p, uint32_t budget_us, uint64_t now
 
 bool checkpoint_tidy(struct store *store, uint32_t budget_us, uint64_t now_ms)
 {
-    if (METRIC_READ(checkpoint_of(store)->in_progress)) return true;
+    if (LOAD_RELAXED(checkpoint_of(store)->in_progress)) return true;
     for (uint32_t i = 0; i < store_n_partitions(store); i++)
         if (!tidy_partition(store_partition(store, i), budget_us, now_ms)) return false;
     return true;
@@ -287,10 +287,10 @@ int checkpoint_begin(struct store *store)
     if (!__atomic_compare_exchange_n(&checkpoint->in_progress, &idle, 1, false, __ATOMIC_ACQUIRE,
                                      __ATOMIC_RELAXED))
         return LOOM_E_BUSY;
-    METRIC_SET(checkpoint->failed, 0);
-    METRIC_SET(checkpoint->waiting_bytes_max, 0);
-    METRIC_SET(checkpoint->lock_max_ns, 0);
-    METRIC_SET(checkpoint->lock_max_cpu_ns, 0);
+    STORE_RELAXED(checkpoint->failed, 0);
+    STORE_RELAXED(checkpoint->waiting_bytes_max, 0);
+    STORE_RELAXED(checkpoint->lock_max_ns, 0);
+    STORE_RELAXED(checkpoint->lock_max_cpu_ns, 0);
     for (uint8_t db = 0; db < STORE_DBS; db++) checkpoint->logical[store_db(store, db)] = db;
     for (uint32_t i = 0; i < store_n_partitions(store); i++) {
         struct partition *p = store_partition(store, i);
@@ -318,7 +318,7 @@ static void partition_end(struct partition *p)
     struct checkpoint_chunk *waiting = part->waiting;
     part->objects = NULL;
     part->waiting = NULL;
-    METRIC_SET(part->n_waiting, 0);
+    STORE_RELAXED(part->n_waiting, 0);
     part->is_running = false;
     /* If the scan did not finish, the marks from the cursor onward must be reset. */
     part->stale = !part->scanned && p->stats.n_items != 0;
@@ -331,10 +331,10 @@ static void partition_end(struct partition *p)
 
 void checkpoint_end(struct store *store)
 {
-    if (!METRIC_READ(checkpoint_of(store)->in_progress)) return;
+    if (!LOAD_RELAXED(checkpoint_of(store)->in_progress)) return;
     for (uint32_t i = 0; i < store_n_partitions(store); i++)
         partition_end(store_partition(store, i));
-    METRIC_SET(checkpoint_of(store)->waiting_bytes, 0);
+    STORE_RELAXED(checkpoint_of(store)->waiting_bytes, 0);
     __atomic_store_n(&checkpoint_of(store)->in_progress, 0, __ATOMIC_RELEASE);
 }
 
@@ -412,10 +412,10 @@ static void check_deadline(struct step *s)
 static bool write_entry(struct step *s, loom_entry *e)
 {
     struct checkpoint_record record;
-    struct loom_blob *blob;
+    struct blob *blob;
 
     if (entry_is_marked(s->p, e, MARK_CHECKPOINT)) return true;
-    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) {
+    if (entry_type(e) == ENTRY_TYPE_OBJECT) {
         s->rc = checkpoint_object_hold(s->p, e);
         s->taken_bytes += object_of(e)->charge;
     } else if ((s->rc = checkpoint_record_of(s->p, e, checkpoint_db_of(s->p, e), &record, &blob)) ==
@@ -425,7 +425,7 @@ static bool write_entry(struct step *s, loom_entry *e)
         if (blob != NULL) { /* The value must not be copied under the lock. */
             s->rc = checkpoint_chunks_add(&s->taken, &record, blob);
             s->taken_bytes += bytes;
-            loom_blob_drop(blob);
+            blob_drop(blob);
         } else {
             /* If the record does not fit, the next step begins with enough space for it. */
             if (bytes > s->records->capacity - s->records->bytes) return false;
@@ -483,7 +483,7 @@ int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_r
     struct partition_checkpoint *checkpoint = checkpoint_in(s.p);
     bool more;
 
-    LOOM_ASSERT(METRIC_READ(checkpoint_of(store)->in_progress));
+    ASSERT(LOAD_RELAXED(checkpoint_of(store)->in_progress));
     if (checkpoint_records_reserve(records, max_bytes > STEP_BUFFER_BYTES ? max_bytes
                                                                           : STEP_BUFFER_BYTES) != 0)
         return checkpoint_fail(store, LOOM_E_NOMEM);
@@ -494,7 +494,7 @@ int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_r
 
     s.end_ns = hold.start_ns + budget_us * 1000ull;
     /* Clearing a partition sets this under the lock. */
-    s.rc = METRIC_READ(checkpoint_of(store)->failed);
+    s.rc = LOAD_RELAXED(checkpoint_of(store)->failed);
     while (checkpoint->waiting != NULL && !step_is_full(&s)) take_waiting(&s);
     /* The scan continues only when no pre-image is pending, so none is left when the scan ends. */
     s.stop = s.rc != 0 || step_is_full(&s) || checkpoint->encoding != NULL;
@@ -519,23 +519,23 @@ int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_r
 
 bool checkpoint_full(const struct store *store)
 {
-    return METRIC_READ(checkpoint_of(store)->waiting_bytes) >
-           METRIC_READ(checkpoint_of(store)->bound);
+    return LOAD_RELAXED(checkpoint_of(store)->waiting_bytes) >
+           LOAD_RELAXED(checkpoint_of(store)->bound);
 }
 
 void checkpoint_set_bound(struct store *store, uint64_t bytes)
 {
-    METRIC_SET(checkpoint_of(store)->bound, bytes);
+    STORE_RELAXED(checkpoint_of(store)->bound, bytes);
 }
 
 void checkpoint_stats(const struct store *store, struct checkpoint_stats *ret)
 {
     *ret = (struct checkpoint_stats){
-        .in_progress = METRIC_READ(checkpoint_of(store)->in_progress),
-        .preimage_bytes = METRIC_READ(checkpoint_of(store)->waiting_bytes),
-        .preimage_bytes_max = METRIC_READ(checkpoint_of(store)->waiting_bytes_max),
-        .lock_max_ns = METRIC_READ(checkpoint_of(store)->lock_max_ns),
-        .lock_max_cpu_ns = METRIC_READ(checkpoint_of(store)->lock_max_cpu_ns)};
+        .in_progress = LOAD_RELAXED(checkpoint_of(store)->in_progress),
+        .preimage_bytes = LOAD_RELAXED(checkpoint_of(store)->waiting_bytes),
+        .preimage_bytes_max = LOAD_RELAXED(checkpoint_of(store)->waiting_bytes_max),
+        .lock_max_ns = LOAD_RELAXED(checkpoint_of(store)->lock_max_ns),
+        .lock_max_cpu_ns = LOAD_RELAXED(checkpoint_of(store)->lock_max_cpu_ns)};
     for (uint32_t i = 0; i < store_n_partitions(store); i++)
-        ret->preimages += METRIC_READ(checkpoint_of(store)->partitions[i].n_waiting);
+        ret->preimages += LOAD_RELAXED(checkpoint_of(store)->partitions[i].n_waiting);
 }

@@ -42,8 +42,8 @@ struct checkpoint_records {
 void checkpoint_records_free(struct checkpoint_records *records);
 /* checkpoint_records_other() appends a record that does not describe an entry. Its content is head
  * followed by body. It returns 0 or LOOM_E_NOMEM. */
-int checkpoint_records_other(struct checkpoint_records *records, struct slice head,
-                             struct slice body);
+int checkpoint_records_other(struct checkpoint_records *records, struct loom_slice head,
+                             struct loom_slice body);
 
 /* checkpoint_attach() prepares a store for all of the following functions, unless that has been
  * done. Call it during initialization. store_close() undoes it. It returns 0 or LOOM_E_NOMEM. */

@@ -21,8 +21,8 @@
 struct loaded {
     struct store_key key;
     struct stored_value value;
-    /* If chunk.at is not NULL, the record continues the key's existing object of this type. */
-    struct slice chunk;
+    /* If chunk.data is not NULL, the record continues the key's existing object of this type. */
+    struct loom_slice chunk;
     const struct loom_type *type;
     size_t offset; /* Offset of the record in the input. */
 };
@@ -30,24 +30,24 @@ struct loaded {
 struct load {
     struct store *store;
     uint32_t first, n_partitions;
-    struct slice records;
+    struct loom_slice records;
     struct unpack rest; /* The records that have not been parsed yet. */
     uint64_t n, n_done; /* Number of records expected, and number processed so far. */
     uint64_t now_ms;
-    int (*other)(void *arg, struct slice bytes, struct error *error);
+    int (*other)(void *arg, struct loom_slice bytes, struct error *error);
     void *arg;
     struct error *error;
     uint32_t n_batch;
     struct loaded batch[BATCH];
 };
 
-static size_t load_offset(const struct load *l) { return (size_t)(l->rest.at - l->records.at); }
+static size_t load_offset(const struct load *l) { return (size_t)(l->rest.at - l->records.data); }
 
 static int load_corrupt(const struct load *l, uint64_t i, size_t offset, const char *why)
 {
     return error_set(
         l->error, LOOM_E_CORRUPT, "invalid snapshot record %llu of %llu, at byte %zu of %zu: %s",
-        (unsigned long long)i + 1, (unsigned long long)l->n, offset, l->records.bytes, why);
+        (unsigned long long)i + 1, (unsigned long long)l->n, offset, l->records.len, why);
 }
 
 /* load_failed() sets the error for record i. rc is LOOM_E_NOMEM or the error of the data type's
@@ -63,10 +63,9 @@ static int load_failed(const struct load *l, const struct loaded *one, uint64_t 
                      (unsigned long long)one->value.bytes);
 }
 
-static int load_chunk(struct object *object, struct slice chunk)
+static int load_chunk(struct object *object, struct loom_slice chunk)
 {
-    return object->type->decode(object->data, &object->heap,
-                                (struct loom_slice){chunk.at, chunk.bytes});
+    return object->type->decode(object->data, &object->heap, chunk);
 }
 
 static int load_object(const struct checkpoint_record *record, struct stored_value *ret)
@@ -75,7 +74,7 @@ static int load_object(const struct checkpoint_record *record, struct stored_val
     int rc = object != NULL ? load_chunk(object, record->value) : LOOM_E_NOMEM;
 
     if (rc != 0) {
-        if (object != NULL) loom_blob_drop(&object->blob);
+        if (object != NULL) blob_drop(&object->blob);
         return rc;
     }
     object->generation = record->generation;
@@ -86,7 +85,7 @@ static int load_object(const struct checkpoint_record *record, struct stored_val
     uint64_t expires_ms = record->ends_ms != 0 ? record->key_expires_ms : record->expires_ms;
 
     *ret = (struct stored_value){
-        .blob = &object->blob, .type = LOOM_TYPE_OBJECT, .expires_ms = expires_ms};
+        .blob = &object->blob, .type = ENTRY_TYPE_OBJECT, .expires_ms = expires_ms};
     return 0;
 }
 
@@ -94,8 +93,8 @@ static int load_object(const struct checkpoint_record *record, struct stored_val
  * prefetches the key's index entry. */
 static int load_prepare(struct load *l, const struct checkpoint_record *record, struct loaded *one)
 {
-    one->value = (struct stored_value){.at = record->value.at,
-                                       .bytes = record->value.bytes,
+    one->value = (struct stored_value){.at = record->value.data,
+                                       .bytes = record->value.len,
                                        .type = record->kind,
                                        .expires_ms = record->expires_ms};
     store_key_make(l->store, record->key, record->db, &one->key);
@@ -105,12 +104,12 @@ static int load_prepare(struct load *l, const struct checkpoint_record *record, 
     if (record->kind == CHECKPOINT_OBJECT_CHUNK) return 0;
     if (record->kind == CHECKPOINT_OBJECT) return load_object(record, &one->value);
     if (record->kind == CHECKPOINT_PACKED) one->value.type = types_kind(record->type);
-    if (record->value.bytes <= store_inline_max(l->store)) return 0;
-    struct loom_blob *blob = blob_new(record->value.bytes);
+    if (record->value.len <= store_inline_max(l->store)) return 0;
+    struct blob *blob = blob_new(record->value.len);
 
     if (blob == NULL) return LOOM_E_NOMEM;
-    memcpy(loom_blob_at(blob), record->value.at, record->value.bytes);
-    one->value.at = loom_blob_at(blob);
+    memcpy(blob_data(blob), record->value.data, record->value.len);
+    one->value.at = blob_data(blob);
     one->value.blob = blob;
     return 0;
 }
@@ -118,7 +117,7 @@ static int load_prepare(struct load *l, const struct checkpoint_record *record, 
 static int take_other(struct load *l)
 {
     size_t offset = load_offset(l);
-    struct slice other;
+    struct loom_slice other;
     const char *why = checkpoint_other_parse(&l->rest, &other);
 
     if (why == NULL && l->other == NULL) why = "unknown record kind";
@@ -140,7 +139,7 @@ static int parse_batch(struct load *l)
             return l->n_batch == 0 ? take_other(l) : 0;
         one->offset = load_offset(l);
         const char *why = checkpoint_record_parse(&l->rest, &record);
-        if (record.missing_type.bytes != 0)
+        if (record.missing_type.len != 0)
             return missing_type_error(record.missing_type, record.missing_version, l->error);
         if (why != NULL) return load_corrupt(l, i, one->offset, why);
         int rc = load_prepare(l, &record, one);
@@ -153,7 +152,7 @@ static int insert_chunk(struct load *l, const struct loaded *one, uint64_t i, lo
 {
     struct object *object;
 
-    if (e == NULL || loom_entry_type(e) != LOOM_TYPE_OBJECT || value_type(e) != one->type)
+    if (e == NULL || entry_type(e) != ENTRY_TYPE_OBJECT || value_type(e) != one->type)
         return load_corrupt(l, i, one->offset, "the record continues a value that does not exist");
     if (object_own(&one->key, &e, &object) != 0) return load_failed(l, one, i, LOOM_E_NOMEM);
     int rc = load_chunk(object, one->chunk);
@@ -168,7 +167,7 @@ static int insert_one(struct load *l, const struct loaded *one, uint64_t i)
     struct partition *p = one->key.partition;
     loom_entry *e = key_index_find(&p->keys, &one->key.key);
 
-    if (one->chunk.at != NULL) return insert_chunk(l, one, i, e);
+    if (one->chunk.data != NULL) return insert_chunk(l, one, i, e);
     if (e != NULL) return load_corrupt(l, i, one->offset, "duplicate key");
     if (partition_install(&one->key, NULL, &one->value, QUOTA_BORROW, &e) != 0)
         return load_failed(l, one, i, LOOM_E_NOMEM);
@@ -204,7 +203,7 @@ static int insert_batch(struct load *l)
 
 static void drop_batch(struct load *l)
 {
-    for (uint32_t k = 0; k < l->n_batch; k++) loom_blob_drop(l->batch[k].value.blob);
+    for (uint32_t k = 0; k < l->n_batch; k++) blob_drop(l->batch[k].value.blob);
     l->n_done += l->n_batch;
     l->n_batch = 0;
 }
@@ -221,17 +220,17 @@ int misplaced_error(const struct store *store, uint8_t db, struct error *error)
         db, db, is_sharded ? "true" : "false", is_sharded ? "false" : "true");
 }
 
-int checkpoint_load(struct store *store, struct slice records, uint64_t n,
-                    int (*other)(void *arg, struct slice bytes, struct error *error), void *arg,
-                    struct error *error)
+int checkpoint_load(struct store *store, struct loom_slice records, uint64_t n,
+                    int (*other)(void *arg, struct loom_slice bytes, struct error *error),
+                    void *arg, struct error *error)
 {
     return checkpoint_load_group(store, 0, store_n_partitions(store), records, n, other, arg,
                                  error);
 }
 
 int checkpoint_load_group(struct store *store, uint32_t first, uint32_t n_partitions,
-                          struct slice records, uint64_t n,
-                          int (*other)(void *arg, struct slice bytes, struct error *error),
+                          struct loom_slice records, uint64_t n,
+                          int (*other)(void *arg, struct loom_slice bytes, struct error *error),
                           void *arg, struct error *error)
 {
     struct load l = {.store = store,

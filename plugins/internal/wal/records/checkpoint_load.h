@@ -12,14 +12,14 @@
  * records are allowed. A non-zero result of other() stops the load and is returned.
  * Errors: LOOM_E_CORRUPT, with the record and the fault in error; LOOM_E_NOMEM.
  * Thread: different threads may load the records of different partitions. */
-int checkpoint_load(struct store *store, struct slice records, uint64_t n,
-                    int (*other)(void *arg, struct slice bytes, struct error *error), void *arg,
-                    struct error *error);
+int checkpoint_load(struct store *store, struct loom_slice records, uint64_t n,
+                    int (*other)(void *arg, struct loom_slice bytes, struct error *error),
+                    void *arg, struct error *error);
 /* checkpoint_load_group() is checkpoint_load() for the records of a Raft group, whose keys must all
  * be in the partitions [first, first + n_partitions). Otherwise it returns misplaced_error(). */
 int checkpoint_load_group(struct store *store, uint32_t first, uint32_t n_partitions,
-                          struct slice records, uint64_t n,
-                          int (*other)(void *arg, struct slice bytes, struct error *error),
+                          struct loom_slice records, uint64_t n,
+                          int (*other)(void *arg, struct loom_slice bytes, struct error *error),
                           void *arg, struct error *error);
 
 /* misplaced_error() describes data that were written with another value of the setting `sharded`

@@ -39,11 +39,11 @@ static const char *length_get(struct unpack *u, uint64_t max, uint64_t *ret, con
 
 size_t checkpoint_record_bytes(const struct checkpoint_record *record)
 {
-    size_t type_bytes = record->type != NULL ? 2 + types_id(record->type).bytes : 0;
+    size_t type_bytes = record->type != NULL ? 2 + types_id(record->type).len : 0;
 
-    return 3 + varint_bytes(record->key.bytes) + varint_bytes(record->value.bytes) + type_bytes +
+    return 3 + varint_bytes(record->key.len) + varint_bytes(record->value.len) + type_bytes +
            (record->kind == CHECKPOINT_OBJECT ? OBJECT_HEAD : 0) +
-           (record->expires_ms != 0 ? 8 : 0) + record->key.bytes + record->value.bytes;
+           (record->expires_ms != 0 ? 8 : 0) + record->key.len + record->value.len;
 }
 
 /* checkpoint_record_pack() serializes a record into `to`, optionally without its value. It returns
@@ -56,13 +56,13 @@ static size_t checkpoint_record_pack(const struct checkpoint_record *record, boo
     *at++ = (char)record->kind;
     *at++ = record->expires_ms != 0 ? CHECKPOINT_RECORD_EXPIRES : 0;
     *at++ = (char)record->db;
-    at = varint_put(varint_put(at, record->key.bytes), record->value.bytes);
+    at = varint_put(varint_put(at, record->key.len), record->value.len);
     if (record->expires_ms != 0) at = le_put(at, record->expires_ms, 8);
     if (record->type != NULL) {
-        const struct slice id = types_id(record->type);
+        const struct loom_slice id = types_id(record->type);
 
-        *at++ = (char)id.bytes;
-        at = mempcpy(at, id.at, id.bytes);
+        *at++ = (char)id.len;
+        at = mempcpy(at, id.data, id.len);
         *at++ = (char)record->type->version;
     }
     if (record->kind == CHECKPOINT_OBJECT) {
@@ -70,17 +70,17 @@ static size_t checkpoint_record_pack(const struct checkpoint_record *record, boo
         at = le_put(at, record->ends_ms, 8);
         at = le_put(at, record->key_expires_ms, 8);
     }
-    at = mempcpy(at, record->key.at, record->key.bytes);
-    if (with_value && record->value.bytes > 0)
-        at = mempcpy(at, record->value.at, record->value.bytes);
+    at = mempcpy(at, record->key.data, record->key.len);
+    if (with_value && record->value.len > 0)
+        at = mempcpy(at, record->value.data, record->value.len);
     return (size_t)(at - to);
 }
 
-static const char *check_lz4(struct slice value)
+static const char *check_lz4(struct loom_slice value)
 {
-    if (value.bytes <= LZ4_HEAD) return "the compressed value is shorter than its header";
-    uint64_t raw = le_get(value.at, LZ4_HEAD);
-    if (raw <= value.bytes || raw > STORE_VALUE_MAX)
+    if (value.len <= LZ4_HEAD) return "the compressed value is shorter than its header";
+    uint64_t raw = le_get(value.data, LZ4_HEAD);
+    if (raw <= value.len || raw > STORE_VALUE_MAX)
         return "the compressed value has an invalid uncompressed length";
     return NULL;
 }
@@ -89,7 +89,7 @@ static const char *check_lz4(struct slice value)
  * string. */
 static const char *type_get(struct unpack *u, struct checkpoint_record *ret)
 {
-    const struct slice id = unpack_slice(u, unpack_u8(u));
+    const struct loom_slice id = unpack_slice(u, unpack_u8(u));
     uint8_t version = unpack_u8(u);
 
     ret->type = types_find_id(id);
@@ -113,7 +113,7 @@ const char *checkpoint_record_parse(struct unpack *u, struct checkpoint_record *
     uint64_t key_bytes, value_bytes;
     uint64_t value_max = kind >= CHECKPOINT_OBJECT ? UINT32_MAX : STORE_VALUE_MAX;
 
-    ret->missing_type.bytes = 0;
+    ret->missing_type.len = 0;
     if (u->bad) return truncated;
     if (kind > CHECKPOINT_OBJECT_CHUNK) return "the record kind is not supported by this release";
     if (flags & ~CHECKPOINT_RECORD_EXPIRES)
@@ -133,16 +133,16 @@ const char *checkpoint_record_parse(struct unpack *u, struct checkpoint_record *
     if (u->bad) return truncated;
     if (kind == CHECKPOINT_PACKED && !types_accept_packed(ret->type, ret->value))
         return "the value is not valid for its data type";
-    return kind == LOOM_TYPE_STRING_LZ4 ? check_lz4(ret->value) : NULL;
+    return kind == ENTRY_TYPE_STRING_LZ4 ? check_lz4(ret->value) : NULL;
 }
 
 int checkpoint_record_of(struct partition *p, loom_entry *e, uint8_t db,
-                         struct checkpoint_record *ret, struct loom_blob **ret_blob)
+                         struct checkpoint_record *ret, struct blob **ret_blob)
 {
     const struct stored_value v = entry_value(e);
     const struct loom_type *type = value_type(e);
 
-    *ret = (struct checkpoint_record){.kind = type != NULL ? CHECKPOINT_PACKED : loom_entry_type(e),
+    *ret = (struct checkpoint_record){.kind = type != NULL ? CHECKPOINT_PACKED : entry_type(e),
                                       .type = type,
                                       .db = db,
                                       .expires_ms = loom_entry_expires_ms(e),
@@ -150,7 +150,7 @@ int checkpoint_record_of(struct partition *p, loom_entry *e, uint8_t db,
                                       .value = {v.at, v.bytes}};
     if (entry_is_offloaded(e))
         return (*ret_blob = store_tier(p->store)->hold(p, e)) != NULL ? 0 : LOOM_E_NOMEM;
-    *ret_blob = v.bytes > CHECKPOINT_COPY_MAX ? loom_blob_hold(v.blob) : NULL;
+    *ret_blob = v.bytes > CHECKPOINT_COPY_MAX ? blob_hold(v.blob) : NULL;
     return 0;
 }
 
@@ -186,7 +186,7 @@ void checkpoint_records_add(struct checkpoint_records *records,
     records->n++;
 }
 
-const char *checkpoint_other_parse(struct unpack *u, struct slice *ret)
+const char *checkpoint_other_parse(struct unpack *u, struct loom_slice *ret)
 {
     uint64_t bytes;
 
@@ -196,20 +196,20 @@ const char *checkpoint_other_parse(struct unpack *u, struct slice *ret)
     return why == NULL && u->bad ? truncated : why;
 }
 
-int checkpoint_records_other(struct checkpoint_records *records, struct slice head,
-                             struct slice body)
+int checkpoint_records_other(struct checkpoint_records *records, struct loom_slice head,
+                             struct loom_slice body)
 {
-    size_t bytes = head.bytes + body.bytes;
+    size_t bytes = head.len + body.len;
     char *at;
 
-    LOOM_ASSERT(bytes <= CHECKPOINT_OTHER_MAX);
+    ASSERT(bytes <= CHECKPOINT_OTHER_MAX);
     if (checkpoint_records_reserve(records, 1 + varint_bytes(bytes) + bytes) != 0)
         return LOOM_E_NOMEM;
     at = records->at + records->bytes;
     *at++ = (char)CHECKPOINT_OTHER;
     at = varint_put(at, bytes);
-    if (head.bytes != 0) memcpy(at, head.at, head.bytes);
-    if (body.bytes != 0) memcpy(at + head.bytes, body.at, body.bytes);
+    if (head.len != 0) memcpy(at, head.data, head.len);
+    if (body.len != 0) memcpy(at + head.len, body.data, body.len);
     records->bytes = (size_t)(at + bytes - records->at);
     records->n++;
     return 0;
@@ -227,15 +227,15 @@ void checkpoint_chunks_free(struct checkpoint_chunk *list)
 {
     for (struct checkpoint_chunk *next; list != NULL; list = next) {
         next = list->next;
-        loom_blob_drop(list->blob);
+        blob_drop(list->blob);
         mem_free(MEM_CHECKPOINT, list);
     }
 }
 
 int checkpoint_chunks_add(struct checkpoint_chunk **list, const struct checkpoint_record *record,
-                          struct loom_blob *blob)
+                          struct blob *blob)
 {
-    size_t bytes = checkpoint_record_bytes(record) - (blob != NULL ? record->value.bytes : 0);
+    size_t bytes = checkpoint_record_bytes(record) - (blob != NULL ? record->value.len : 0);
     struct checkpoint_chunk *chunk = *list;
 
     if (chunk == NULL || chunk->blob != NULL || bytes > chunk->capacity - chunk->bytes) {
@@ -248,7 +248,7 @@ int checkpoint_chunks_add(struct checkpoint_chunk **list, const struct checkpoin
     }
     chunk->bytes += checkpoint_record_pack(record, blob == NULL, chunk->at + chunk->bytes);
     chunk->n++;
-    if (blob != NULL) chunk->blob = loom_blob_hold(blob);
+    if (blob != NULL) chunk->blob = blob_hold(blob);
     return 0;
 }
 
@@ -275,7 +275,7 @@ int checkpoint_chunk_fetch(const struct store *store, const struct checkpoint_ch
 
         if (blob_is_tier_hold(store, chunk->blob))
             rc = store_tier(store)->read_hold(chunk->blob, to);
-        else memcpy(to, loom_blob_at(chunk->blob), chunk->blob->bytes);
+        else memcpy(to, blob_data(chunk->blob), chunk->blob->bytes);
         if (rc != 0) return rc;
         records->bytes += chunk->blob->bytes;
     }

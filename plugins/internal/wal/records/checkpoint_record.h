@@ -9,7 +9,7 @@
 
 #define CHECKPOINT_RECORD_EXPIRES 1u /* This is the only valid bit in a record's flags. */
 #define CHECKPOINT_RECORD_HEAD_MAX (3 + 3 + 5 + 8 + 2 + TYPES_ID_MAX + 24)
-/* These record kinds follow LOOM_TYPE_STRING and LOOM_TYPE_STRING_LZ4. */
+/* These record kinds follow ENTRY_TYPE_STRING and ENTRY_TYPE_STRING_LZ4. */
 enum { CHECKPOINT_PACKED = 2, CHECKPOINT_OBJECT, CHECKPOINT_OBJECT_CHUNK };
 
 /* A larger value is not copied under the partition's lock. A reference to its blob is taken
@@ -19,12 +19,12 @@ enum { CHECKPOINT_PACKED = 2, CHECKPOINT_OBJECT, CHECKPOINT_OBJECT_CHUNK };
 struct checkpoint_record {
     uint8_t kind, db;    /* db is the logical database number. */
     uint64_t expires_ms; /* Expiry time, or 0 for none. */
-    struct slice key, value;
+    struct loom_slice key, value;
     const struct loom_type *type;                 /* NULL for a string. */
     uint64_t generation, ends_ms, key_expires_ms; /* Used only for CHECKPOINT_OBJECT. */
     /* If parsing fails because no loaded type reads the value, these are the id and the version of
      * its type. After any other result, missing_type is empty. */
-    struct slice missing_type;
+    struct loom_slice missing_type;
     uint8_t missing_version;
 };
 /* checkpoint_record_bytes() returns the serialized size of a record. */
@@ -38,7 +38,7 @@ const char *checkpoint_record_parse(struct unpack *u, struct checkpoint_record *
  * checkpoint_record_parse(). */
 #define CHECKPOINT_OTHER 0xeeu
 #define CHECKPOINT_OTHER_MAX (16u << 20)
-const char *checkpoint_other_parse(struct unpack *u, struct slice *ret);
+const char *checkpoint_other_parse(struct unpack *u, struct loom_slice *ret);
 
 /* checkpoint_records_reserve() makes space for this many more bytes. On LOOM_E_NOMEM the buffer is
  * unchanged. */
@@ -52,7 +52,7 @@ void checkpoint_records_add(struct checkpoint_records *records,
  * are stacks. */
 struct checkpoint_chunk {
     struct checkpoint_chunk *next;
-    struct loom_blob *blob;
+    struct blob *blob;
     size_t bytes, capacity;
     uint64_t n;
     char at[];
@@ -62,7 +62,7 @@ void checkpoint_chunks_free(struct checkpoint_chunk *list);
  * If blob is not NULL, the chunk references the value instead of copying it and accepts no further
  * records. It returns 0 or LOOM_E_NOMEM. */
 int checkpoint_chunks_add(struct checkpoint_chunk **list, const struct checkpoint_record *record,
-                          struct loom_blob *blob);
+                          struct blob *blob);
 /* checkpoint_chunk_charge() returns the memory that the chunk keeps allocated, including its
  * blob. */
 uint64_t checkpoint_chunk_charge(const struct checkpoint_chunk *chunk);
@@ -77,6 +77,6 @@ int checkpoint_chunk_fetch(const struct store *store, const struct checkpoint_ch
  * record borrows from e while the lock is held. If the value is large or offloaded and must not be
  * copied now, *ret_blob is a reference that the caller must drop. Otherwise it is NULL. */
 int checkpoint_record_of(struct partition *p, loom_entry *e, uint8_t db,
-                         struct checkpoint_record *ret, struct loom_blob **ret_blob);
+                         struct checkpoint_record *ret, struct blob **ret_blob);
 
 #endif

@@ -10,7 +10,7 @@
 uint64_t execute_timer_start(struct executor *x, const struct command *command)
 {
     bool timed = !(command->flags & COMMAND_FAST) ||
-                 METRIC_READ(x->slow_ns) < EXECUTE_TIME_ALL_NS || x->apply_ns == 0 ||
+                 LOAD_RELAXED(x->slow_ns) < EXECUTE_TIME_ALL_NS || x->apply_ns == 0 ||
                  ++x->n_untimed % TIMED_EVERY == 0;
 
     return timed ? clock_monotonic_ns() : 0;

@@ -30,11 +30,11 @@ static char *reserve(struct record_buffer *b, size_t bytes)
     return b->at + b->bytes;
 }
 
-static char *put_slice(char *at, struct slice s)
+static char *put_slice(char *at, struct loom_slice s)
 {
-    at = varint_put(at, s.bytes);
-    if (s.bytes != 0) memcpy(at, s.at, s.bytes);
-    return at + s.bytes;
+    at = varint_put(at, s.len);
+    if (s.len != 0) memcpy(at, s.data, s.len);
+    return at + s.len;
 }
 
 static void add_fixed(struct record_buffer *b, uint64_t value, size_t bytes)
@@ -59,9 +59,9 @@ static void add_marked(struct record_buffer *b, uint8_t mark, uint64_t n)
     add_varint(b, n);
 }
 
-static void add_slice(struct record_buffer *b, uint8_t mark, struct slice s)
+static void add_slice(struct record_buffer *b, uint8_t mark, struct loom_slice s)
 {
-    char *at = reserve(b, 1 + VARINT_BYTES + s.bytes);
+    char *at = reserve(b, 1 + VARINT_BYTES + s.len);
 
     if (at != NULL) b->bytes = (size_t)(put_slice(le_put(at, mark, 1), s) - b->at);
 }
@@ -80,11 +80,11 @@ void record_free(struct record_buffer *b)
     *b = (struct record_buffer){0};
 }
 
-void record_inner(struct record_buffer *b, uint8_t db, uint32_t argc, const struct slice *argv)
+void record_inner(struct record_buffer *b, uint8_t db, uint32_t argc, const struct loom_slice *argv)
 {
     size_t bytes = 1 + VARINT_BYTES;
 
-    for (uint32_t i = 0; i < argc; i++) bytes += argv[i].bytes + VARINT_BYTES;
+    for (uint32_t i = 0; i < argc; i++) bytes += argv[i].len + VARINT_BYTES;
     char *at = reserve(b, bytes);
     if (at == NULL) return;
     *at++ = (char)db;
@@ -93,7 +93,8 @@ void record_inner(struct record_buffer *b, uint8_t db, uint32_t argc, const stru
     b->bytes = (size_t)(at - b->at);
 }
 
-void record_command(struct record_buffer *b, uint8_t db, uint32_t argc, const struct slice *argv)
+void record_command(struct record_buffer *b, uint8_t db, uint32_t argc,
+                    const struct loom_slice *argv)
 {
     add_fixed(b, RECORD_COMMAND, 1);
     record_inner(b, db, argc, argv);
@@ -106,18 +107,19 @@ void record_exec(struct record_buffer *b, uint32_t n_watched)
 
 void record_commands(struct record_buffer *b, uint32_t n_commands) { add_varint(b, n_commands); }
 
-void record_watched(struct record_buffer *b, uint8_t db, struct slice key, uint64_t fingerprint)
+void record_watched(struct record_buffer *b, uint8_t db, struct loom_slice key,
+                    uint64_t fingerprint)
 {
     add_slice(b, db, key);
     add_fixed(b, fingerprint, 8);
 }
 
-void record_chunk(struct record_buffer *b, struct slice chunk)
+void record_chunk(struct record_buffer *b, struct loom_slice chunk)
 {
     add_slice(b, RECORD_CHUNK, chunk);
 }
 
-void record_permissions(struct record_buffer *b, struct slice text)
+void record_permissions(struct record_buffer *b, struct loom_slice text)
 {
     add_slice(b, RECORD_PERMISSIONS, text);
 }
@@ -153,7 +155,7 @@ static int corrupt(const struct record_reader *r, const char *reason, struct err
                      (size_t)(r->at - r->begin), (size_t)(r->end - r->begin), reason);
 }
 
-static bool take_slice(struct record_reader *r, struct slice *ret)
+static bool take_slice(struct record_reader *r, struct loom_slice *ret)
 {
     uint64_t bytes;
 
@@ -163,10 +165,10 @@ static bool take_slice(struct record_reader *r, struct slice *ret)
     return true;
 }
 
-void record_read_begin(struct record_reader *r, struct slice payload)
+void record_read_begin(struct record_reader *r, struct loom_slice payload)
 {
-    r->begin = r->at = payload.at;
-    r->end = payload.at + payload.bytes;
+    r->begin = r->at = payload.data;
+    r->end = payload.data + payload.len;
     r->numbered.session_id = 0;
 }
 
@@ -197,7 +199,7 @@ int record_read_inner(struct record_reader *r, struct record *ret, struct error 
     return 0;
 }
 
-static int take_key(struct record_reader *r, uint8_t *ret_db, struct slice *ret_key,
+static int take_key(struct record_reader *r, uint8_t *ret_db, struct loom_slice *ret_key,
                     struct error *error)
 {
     if (r->at == r->end) return corrupt(r, "a key has no database number", error);
@@ -251,7 +253,7 @@ static int take_prefixes(struct record_reader *r, struct record *ret, struct err
     }
     if (*r->at == RECORD_PERMISSIONS) {
         r->at++;
-        bool has_permissions = take_slice(r, &ret->permissions) && ret->permissions.bytes > 0;
+        bool has_permissions = take_slice(r, &ret->permissions) && ret->permissions.len > 0;
         bool has_command = r->at != r->end && (*r->at == RECORD_COMMAND || *r->at == RECORD_EXEC);
 
         if (!has_permissions || !has_command)
@@ -277,7 +279,7 @@ int record_read(struct record_reader *r, struct record *ret, struct error *error
     case RECORD_COMMAND: rc = record_read_inner(r, ret, error); break;
     case RECORD_EXEC: rc = record_read_count(r, &ret->n_watched, error); break;
     case RECORD_CHUNK:
-        if (take_slice(r, &ret->chunk) && ret->chunk.bytes > 0) return 1;
+        if (take_slice(r, &ret->chunk) && ret->chunk.len > 0) return 1;
         return corrupt(r, "a chunk has an invalid length", error);
     case RECORD_UPLOAD:
         if (varint_take(&r->at, r->end, &ret->upload)) return 1;
@@ -287,7 +289,7 @@ int record_read(struct record_reader *r, struct record *ret, struct error *error
     return rc != 0 ? rc : 1;
 }
 
-int record_read_watched(struct record_reader *r, uint8_t *ret_db, struct slice *ret_key,
+int record_read_watched(struct record_reader *r, uint8_t *ret_db, struct loom_slice *ret_key,
                         uint64_t *ret_fingerprint, struct error *error)
 {
     int rc = take_key(r, ret_db, ret_key, error);

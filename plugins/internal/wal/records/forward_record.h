@@ -66,17 +66,20 @@ struct record_buffer {
 /* record_reset() empties b. It keeps the allocation unless it is large. */
 void record_reset(struct record_buffer *b);
 void record_free(struct record_buffer *b);
-void record_command(struct record_buffer *b, uint8_t db, uint32_t argc, const struct slice *argv);
+void record_command(struct record_buffer *b, uint8_t db, uint32_t argc,
+                    const struct loom_slice *argv);
 /* To write a transaction, call record_exec(), record_watched() for each watched key,
  * record_commands(), and record_inner() for each command. */
 void record_exec(struct record_buffer *b, uint32_t n_watched);
-void record_watched(struct record_buffer *b, uint8_t db, struct slice key, uint64_t fingerprint);
+void record_watched(struct record_buffer *b, uint8_t db, struct loom_slice key,
+                    uint64_t fingerprint);
 void record_commands(struct record_buffer *b, uint32_t n_commands);
-void record_inner(struct record_buffer *b, uint8_t db, uint32_t argc, const struct slice *argv);
-void record_chunk(struct record_buffer *b, struct slice chunk);
+void record_inner(struct record_buffer *b, uint8_t db, uint32_t argc,
+                  const struct loom_slice *argv);
+void record_chunk(struct record_buffer *b, struct loom_slice chunk);
 void record_upload(struct record_buffer *b, uint64_t upload);
 void record_wait_id(struct record_buffer *b, uint64_t wait_id);
-void record_permissions(struct record_buffer *b, struct slice text);
+void record_permissions(struct record_buffer *b, struct loom_slice text);
 /* record_number() must precede record_wait_id() and record_permissions(). */
 void record_number(struct record_buffer *b, const struct record_number *n);
 
@@ -85,13 +88,14 @@ void record_number(struct record_buffer *b, const struct record_number *n);
 struct record {
     enum record_kind kind;
     uint8_t db;
-    struct slice chunk;            /* For CHUNK: the bytes. */
+    struct loom_slice chunk;       /* For CHUNK: the bytes. */
     uint64_t upload;               /* For UPLOAD: the id. */
     uint64_t wait_id;              /* For COMMAND: the value of the WAIT_ID prefix, or 0. */
-    struct slice permissions;      /* For COMMAND and EXEC: the PERMISSIONS prefix, or empty. */
+    struct loom_slice permissions; /* For COMMAND and EXEC: the PERMISSIONS prefix, or empty. */
     struct record_number numbered; /* For COMMAND, EXEC and CHUNK: the NUMBER prefix, or zeros. */
     uint32_t argc;                 /* For COMMAND: the number of arguments. */
-    const struct slice *argv; /* The reader owns this array. It is valid until the next read. */
+    /* The reader owns this array. It is valid until the next read. */
+    const struct loom_slice *argv;
     /* For EXEC: the number of watched keys. Read the rest with record_read_watched(),
      * record_read_count() and record_read_inner(). */
     uint32_t n_watched;
@@ -99,15 +103,15 @@ struct record {
 struct record_reader {
     const char *at, *end, *begin;
     struct record_number numbered; /* The last NUMBER prefix that was read. */
-    struct slice *argv;
+    struct loom_slice *argv;
     uint32_t argv_capacity;
 };
 /* record_read_begin() starts reading a payload, which must outlive the records read from it. */
-void record_read_begin(struct record_reader *r, struct slice payload);
+void record_read_begin(struct record_reader *r, struct loom_slice payload);
 /* record_read() reads the next record. It returns 1, or 0 at the end of the payload.
  * Errors: LOOM_E_CORRUPT, with the offset in error; LOOM_E_NOMEM. */
 int record_read(struct record_reader *r, struct record *ret, struct error *error);
-int record_read_watched(struct record_reader *r, uint8_t *ret_db, struct slice *ret_key,
+int record_read_watched(struct record_reader *r, uint8_t *ret_db, struct loom_slice *ret_key,
                         uint64_t *ret_fingerprint, struct error *error);
 int record_read_count(struct record_reader *r, uint32_t *ret, struct error *error);
 int record_read_inner(struct record_reader *r, struct record *ret, struct error *error);

@@ -40,7 +40,7 @@ void log_entry_finish(struct effects *fx, uint64_t timestamp_ms, uint8_t flags)
     if (!fx->has_failed) le_put(le_put(fx->redo.at + TIMESTAMP_OFFSET, timestamp_ms, 8), flags, 1);
 }
 
-int log_entry_parse(struct slice payload, struct log_entry *ret, struct error *error)
+int log_entry_parse(struct loom_slice payload, struct log_entry *ret, struct error *error)
 {
     struct unpack u = unpack_of(payload);
     uint8_t version = unpack_u8(&u);
@@ -55,8 +55,8 @@ int log_entry_parse(struct slice payload, struct log_entry *ret, struct error *e
     ret->records = slice_of(u.at, unpack_left(&u));
     if (u.bad || !log_entry_cut_notes(&ret->records))
         return error_set(error, LOOM_E_CORRUPT,
-                         "corrupt log entry of %zu bytes: the header is truncated", payload.bytes);
-    ret->notes = slice_of(u.at + ret->records.bytes,
-                          unpack_left(&u) - LOG_ENTRY_TAIL_BYTES - ret->records.bytes);
+                         "corrupt log entry of %zu bytes: the header is truncated", payload.len);
+    ret->notes = slice_of(u.at + ret->records.len,
+                          unpack_left(&u) - LOG_ENTRY_TAIL_BYTES - ret->records.len);
     return 0;
 }

@@ -29,24 +29,25 @@ void log_entry_finish(struct effects *fx, uint64_t timestamp_ms, uint8_t flags);
 struct log_entry {
     uint64_t timestamp_ms;
     uint8_t flags;
-    struct slice records, notes; /* These are borrowed from the payload. */
+    struct loom_slice records, notes; /* These are borrowed from the payload. */
 };
 
 /* log_entry_parse() parses the header of a payload. It returns LOOM_E_CORRUPT if the payload is
  * malformed or has another version. */
-int log_entry_parse(struct slice payload, struct log_entry *ret, struct error *error);
+int log_entry_parse(struct loom_slice payload, struct log_entry *ret, struct error *error);
 
 /* log_entry_peek() reads the start of a payload, which may be only its first part, and needs no
  * plugins. It returns false if the header is truncated or has another version. Otherwise *ret_rest
  * is everything after the header. */
-bool log_entry_peek(struct slice payload, uint64_t *ret_timestamp_ms, struct slice *ret_rest);
+bool log_entry_peek(struct loom_slice payload, uint64_t *ret_timestamp_ms,
+                    struct loom_slice *ret_rest);
 /* log_entry_cut_notes() shortens *rest, which is everything after the header of a whole payload, to
  * the records. It returns false if the payload is malformed. */
-bool log_entry_cut_notes(struct slice *rest);
+bool log_entry_cut_notes(struct loom_slice *rest);
 
 /* log_entry_next() reads the next record from *rest into *record, which holds the previous record
  * or is zeroed. It returns 1, 0 at the end, or LOOM_E_CORRUPT. *ret_is_same_key may be NULL, and is
  * otherwise set to true if the record has EFFECT_SAME_KEY. */
-int log_entry_next(struct slice *rest, struct effect_record *record, bool *ret_is_same_key);
+int log_entry_next(struct loom_slice *rest, struct effect_record *record, bool *ret_is_same_key);
 
 #endif

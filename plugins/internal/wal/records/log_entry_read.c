@@ -2,18 +2,19 @@
  * it. */
 #include "plugins/internal/wal/records/log_entry.h"
 
-bool log_entry_cut_notes(struct slice *rest)
+bool log_entry_cut_notes(struct loom_slice *rest)
 {
-    size_t bytes = rest->bytes - LOG_ENTRY_TAIL_BYTES;
+    size_t bytes = rest->len - LOG_ENTRY_TAIL_BYTES;
 
-    if (rest->bytes < LOG_ENTRY_TAIL_BYTES ||
-        le_get(rest->at + bytes, LOG_ENTRY_TAIL_BYTES) > bytes)
+    if (rest->len < LOG_ENTRY_TAIL_BYTES ||
+        le_get(rest->data + bytes, LOG_ENTRY_TAIL_BYTES) > bytes)
         return false;
-    rest->bytes = bytes - le_get(rest->at + bytes, LOG_ENTRY_TAIL_BYTES);
+    rest->len = bytes - le_get(rest->data + bytes, LOG_ENTRY_TAIL_BYTES);
     return true;
 }
 
-bool log_entry_peek(struct slice payload, uint64_t *ret_timestamp_ms, struct slice *ret_rest)
+bool log_entry_peek(struct loom_slice payload, uint64_t *ret_timestamp_ms,
+                    struct loom_slice *ret_rest)
 {
     struct unpack u = unpack_of(payload);
     uint8_t version = unpack_u8(&u);
@@ -27,7 +28,7 @@ bool log_entry_peek(struct slice payload, uint64_t *ret_timestamp_ms, struct sli
     return true;
 }
 
-static bool take_bytes(const char **at, const char *end, struct slice *ret)
+static bool take_bytes(const char **at, const char *end, struct loom_slice *ret)
 {
     uint64_t bytes;
 
@@ -37,16 +38,16 @@ static bool take_bytes(const char **at, const char *end, struct slice *ret)
     return true;
 }
 
-int log_entry_next(struct slice *rest, struct effect_record *record, bool *ret_is_same_key)
+int log_entry_next(struct loom_slice *rest, struct effect_record *record, bool *ret_is_same_key)
 {
-    struct slice key;
+    struct loom_slice key;
 
-    if (rest->bytes < 2) return rest->bytes == 0 ? 0 : LOOM_E_CORRUPT;
-    const char *at = rest->at + 2, *end = rest->at + rest->bytes;
-    uint8_t kind = (uint8_t)rest->at[0], db = (uint8_t)rest->at[1];
+    if (rest->len < 2) return rest->len == 0 ? 0 : LOOM_E_CORRUPT;
+    const char *at = rest->data + 2, *end = rest->data + rest->len;
+    uint8_t kind = (uint8_t)rest->data[0], db = (uint8_t)rest->data[1];
     bool is_same_key = db == EFFECT_SAME_KEY && record->kind == EFFECT_PATCH;
     bool is_complete = varint_take(&at, end, &record->number) && take_bytes(&at, end, &key) &&
-                       key.bytes <= STORE_KEY_MAX && take_bytes(&at, end, &record->body);
+                       key.len <= STORE_KEY_MAX && take_bytes(&at, end, &record->body);
     bool has_valid_db =
         db < STORE_DBS || is_same_key || (db == EFFECT_ALL_DBS && kind == EFFECT_FLUSH);
 

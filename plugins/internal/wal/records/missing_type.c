@@ -21,7 +21,7 @@ static int missing_bundled_error(const struct bundled_entry *entry, struct error
         is_replaced ? " and [plugins] commands" : "");
 }
 
-int missing_type_error(struct slice id, uint8_t version, struct error *error)
+int missing_type_error(struct loom_slice id, uint8_t version, struct error *error)
 {
     const struct loom_type *type = types_find_id(id);
     char text[TYPES_ID_MAX + 1];

@@ -9,6 +9,6 @@
 /* missing_type_error() sets a message that names the type and the remedy, and returns
  * LOOM_E_CONFIG. The id (core/store/types.h) and the version are those of the value.
  * [any-thread] */
-int missing_type_error(struct slice id, uint8_t version, struct error *error);
+int missing_type_error(struct loom_slice id, uint8_t version, struct error *error);
 
 #endif

@@ -32,7 +32,7 @@ size_t raft_config_encode(const struct raft_config *config, void *at, size_t cap
 {
     size_t bytes = CONFIG_HEAD_BYTES;
 
-    LOOM_ASSERT(config->n >= 1 && config->n <= RAFT_MEMBERS_MAX);
+    ASSERT(config->n >= 1 && config->n <= RAFT_MEMBERS_MAX);
     for (uint32_t i = 0; i < config->n; i++)
         bytes += 8 + strlen(config->members[i].address) + 1 + 1;
     bytes = padded_bytes(bytes);
@@ -80,9 +80,9 @@ static const char *get_member(const char **at, const char *end, struct raft_memb
     return NULL;
 }
 
-static const char *get_members(struct slice payload, struct raft_config *ret)
+static const char *get_members(struct loom_slice payload, struct raft_config *ret)
 {
-    const char *at = payload.at + CONFIG_HEAD_BYTES, *end = payload.at + payload.bytes;
+    const char *at = payload.data + CONFIG_HEAD_BYTES, *end = payload.data + payload.len;
     bool voter = false;
 
     for (uint32_t i = 0; i < ret->n; i++) {
@@ -97,21 +97,21 @@ static const char *get_members(struct slice payload, struct raft_config *ret)
         voter |= member->role == RAFT_VOTER;
     }
     if (!voter) return "has no voter";
-    if (padded_bytes((size_t)(at - payload.at)) != payload.bytes) return "has the wrong length";
+    if (padded_bytes((size_t)(at - payload.data)) != payload.len) return "has the wrong length";
     for (; at < end; at++)
         if (*at != 0) return "has non-zero bytes after its end";
     return NULL;
 }
 
-int raft_config_decode(struct slice payload, struct raft_config *ret, struct error *error)
+int raft_config_decode(struct loom_slice payload, struct raft_config *ret, struct error *error)
 {
     struct raft_config config = {0};
     const char *why = NULL;
 
-    if (payload.bytes < CONFIG_HEAD_BYTES) why = "is too short";
-    else if (payload.at[0] != FORMAT) why = "has an unknown format";
+    if (payload.len < CONFIG_HEAD_BYTES) why = "is too short";
+    else if (payload.data[0] != FORMAT) why = "has an unknown format";
     else {
-        uint64_t n = get_u64(payload.at + 1);
+        uint64_t n = get_u64(payload.data + 1);
 
         if (n < 1 || n > RAFT_MEMBERS_MAX) why = "has an invalid number of members";
         else {
@@ -121,7 +121,7 @@ int raft_config_decode(struct slice payload, struct raft_config *ret, struct err
     }
     if (why != NULL)
         return error_set(error, LOOM_E_CORRUPT,
-                         "invalid Raft configuration: the payload of %zu bytes %s", payload.bytes,
+                         "invalid Raft configuration: the payload of %zu bytes %s", payload.len,
                          why);
     *ret = config;
     return 0;

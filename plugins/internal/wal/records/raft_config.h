@@ -32,6 +32,6 @@ struct raft_config {
 size_t raft_config_encode(const struct raft_config *config, void *at, size_t capacity);
 /* raft_config_decode() parses a configuration and checks all bounds. It returns LOOM_E_CORRUPT if
  * the payload is invalid. */
-int raft_config_decode(struct slice payload, struct raft_config *ret, struct error *error);
+int raft_config_decode(struct loom_slice payload, struct raft_config *ret, struct error *error);
 
 #endif

@@ -95,15 +95,15 @@ static int put(struct redo *redo, const struct effect_record *record, struct sto
 {
     value.old = stored_entry(&redo->key);
     value.expires_ms = record->number;
-    return value.value.bytes <= STORE_VALUE_MAX ? partition_put(&redo->key, &value, NULL)
-                                                : LOOM_E_CORRUPT;
+    return value.value.len <= STORE_VALUE_MAX ? partition_put(&redo->key, &value, NULL)
+                                              : LOOM_E_CORRUPT;
 }
 
 /* A newer build of a third-party plugin writes the format of the entry's epoch, which this build
  * supports. Its version is therefore accepted, so that the plugin can be upgraded node by node. */
 static int take_type(struct unpack *u, const struct loom_type **ret)
 {
-    struct slice name = unpack_slice(u, unpack_u8(u));
+    struct loom_slice name = unpack_slice(u, unpack_u8(u));
     uint8_t version = unpack_u8(u);
 
     if (u->bad) return LOOM_E_CORRUPT;
@@ -164,32 +164,31 @@ static int redo_object(struct redo *redo, const struct effect_record *record)
     object->ends_ms = unpack_u64(&u);
     object->key_expires_ms = object->ends_ms != 0 ? record->number : 0;
     do {
-        struct slice chunk = unpack_slice(&u, unpack_u32(&u));
+        struct loom_slice chunk = unpack_slice(&u, unpack_u32(&u));
 
-        rc = u.bad ? LOOM_E_CORRUPT
-                   : type->decode(object->data, &object->heap,
-                                  (struct loom_slice){chunk.at, chunk.bytes});
+        rc = u.bad ? LOOM_E_CORRUPT : type->decode(object->data, &object->heap, chunk);
     } while (rc == 0 && unpack_left(&u) > 0);
     object->charge = object->heap_bytes;
     if (rc == 0)
         rc = put(
             redo, record,
-            (struct store_put){.value = {"", 0}, .blob = &object->blob, .kind = LOOM_TYPE_OBJECT});
-    loom_blob_drop(&object->blob);
+            (struct store_put){.value = {"", 0}, .blob = &object->blob, .kind = ENTRY_TYPE_OBJECT});
+    blob_drop(&object->blob);
     return rc;
 }
 
 static int redo_link(struct redo *redo, const struct effect_record *record)
 {
-    struct slice body = record->body;
+    struct loom_slice body = record->body;
     struct store_key from;
     struct value_view view;
 
-    if (body.bytes == 0 || body.bytes > 1 + STORE_KEY_MAX || (uint8_t)body.at[0] >= STORE_DBS)
+    if (body.len == 0 || body.len > 1 + STORE_KEY_MAX || (uint8_t)body.data[0] >= STORE_DBS)
         return LOOM_E_CORRUPT;
-    store_key_make(redo->store, slice_of(body.at + 1, body.bytes - 1), (uint8_t)body.at[0], &from);
-    if (check_same_slots(redo, record->db, (uint8_t)body.at[0]) != 0) return LOOM_E_CONFIG;
-    if (!covers(redo, from.partition)) return misplaced(redo, (uint8_t)body.at[0]);
+    store_key_make(redo->store, slice_of(body.data + 1, body.len - 1), (uint8_t)body.data[0],
+                   &from);
+    if (check_same_slots(redo, record->db, (uint8_t)body.data[0]) != 0) return LOOM_E_CONFIG;
+    if (!covers(redo, from.partition)) return misplaced(redo, (uint8_t)body.data[0]);
     if (!is_locked(redo, from.partition)) return LOOM_E_CORRUPT;
     loom_entry *e = stored_entry(&from);
 
@@ -201,22 +200,22 @@ static int redo_link(struct redo *redo, const struct effect_record *record)
         redo, record,
         (struct store_put){.value = {view.at, view.bytes},
                            .blob = view.blob,
-                           .kind = call_is_string(e) ? LOOM_TYPE_STRING : entry_type_number(e)});
+                           .kind = call_is_string(e) ? ENTRY_TYPE_STRING : entry_type_number(e)});
     value_release(&view);
     return rc;
 }
 
 static int redo_named(struct redo *redo, const struct effect_record *record)
 {
-    const char *at = record->body.at;
+    const char *at = record->body.data;
     uint64_t i;
 
-    if (!varint_take(&at, at + record->body.bytes, &i)) return LOOM_E_CORRUPT;
+    if (!varint_take(&at, at + record->body.len, &i)) return LOOM_E_CORRUPT;
     if (i >= redo->n_named) return redo_mismatch(redo, record);
-    struct loom_blob *blob = redo->named[i];
+    struct blob *blob = redo->named[i];
 
     return put(redo, record,
-               (struct store_put){.value = {loom_blob_at(blob), blob->bytes}, .blob = blob});
+               (struct store_put){.value = {blob_data(blob), blob->bytes}, .blob = blob});
 }
 
 static int redo_delete(struct redo *redo, const struct effect_record *record)
@@ -265,11 +264,11 @@ static int redo_patch_end(struct redo *redo, const struct effect_record *record)
 {
     loom_entry *e = stored_entry(&redo->key);
 
-    if (record->body.bytes != EFFECT_CHECK_BYTES) return LOOM_E_CORRUPT;
+    if (record->body.len != EFFECT_CHECK_BYTES) return LOOM_E_CORRUPT;
     partition_end_at(e, record->number);
     if (object_due_ms(redo->object) != 0)
         object_schedule(redo->key.partition, e, redo->key.key.hash);
-    if (object_check(redo->object) == le_get(record->body.at, EFFECT_CHECK_BYTES)) return 0;
+    if (object_check(redo->object) == le_get(record->body.data, EFFECT_CHECK_BYTES)) return 0;
     return redo_mismatch(redo, record);
 }
 
@@ -278,14 +277,13 @@ static int redo_patch(struct redo *redo, const struct effect_record *record)
     loom_entry *e = redo->object == NULL ? stored_entry(&redo->key) : NULL;
     struct object *object = redo->object;
 
-    if (e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT &&
+    if (e != NULL && entry_type(e) == ENTRY_TYPE_OBJECT &&
         partition_change(&redo->key, &e, &object) != 0)
         return LOOM_E_NOMEM;
     if ((redo->object = object) == NULL) return redo_mismatch(redo, record);
     if (record->kind == EFFECT_PATCH_END) return redo_patch_end(redo, record);
     if (object->type->apply_edit == NULL) return redo_mismatch(redo, record);
-    int rc = object->type->apply_edit(object->data, &object->heap,
-                                      (struct loom_slice){record->body.at, record->body.bytes});
+    int rc = object->type->apply_edit(object->data, &object->heap, record->body);
 
     return rc == 0 || rc == LOOM_E_NOMEM ? rc : redo_mismatch(redo, record);
 }
@@ -399,7 +397,7 @@ int redo_check_type(const struct effect_record *record, struct error *error)
     int rc = take_type(&u, &type);
 
     if (rc == LOOM_E_UNSUPPORTED)
-        return missing_type_error(slice_of(record->body.at + 1, (uint8_t)record->body.at[0]),
+        return missing_type_error(slice_of(record->body.data + 1, (uint8_t)record->body.data[0]),
                                   (uint8_t)u.at[-1], error);
     if (rc != 0 || record->kind != EFFECT_EPOCH || supports_epoch(type, record->number)) return 0;
     return error_set(error, LOOM_E_CONFIG,

@@ -16,7 +16,7 @@ struct redo {
      * does not execute with older epochs than it has applied. */
     struct epochs *epochs;
     uint32_t first_partition, n_partitions; /* The partitions that the entry may change. */
-    struct loom_blob *const *named;         /* The values that EFFECT_NAMED refers to. */
+    struct blob *const *named;              /* The values that EFFECT_NAMED refers to. */
     uint32_t n_named;
 
     /* The sum of a hash of each key that did not have the value that its record expects, or 0. Such

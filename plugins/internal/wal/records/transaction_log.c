@@ -29,7 +29,7 @@ static uint64_t fingerprint_of(const struct call *exec, const struct store_key *
     uint64_t fingerprint;
 
     if (e == NULL) return FINGERPRINT_ABSENT;
-    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) {
+    if (entry_type(e) == ENTRY_TYPE_OBJECT) {
         fingerprint = object_fingerprint(object_of(e)) + entry_deadline_ms(e);
     } else if (value_hash(key->partition, e, entry_deadline_ms(e), &fingerprint) != 0) {
         exec->executor->n_nomem++;
@@ -60,10 +60,10 @@ static struct watched_fingerprint fingerprint_of_watch(const struct call *exec,
  * owns the name. */
 static int add_fingerprint(struct transaction *t, struct watched_fingerprint fingerprint)
 {
-    char *name = scratch_take(&t->scratch, fingerprint.key.bytes + 1);
+    char *name = scratch_take(&t->scratch, fingerprint.key.len + 1);
 
     if (name == NULL) return LOOM_E_NOMEM;
-    fingerprint.key.at = memcpy(name, fingerprint.key.at, fingerprint.key.bytes);
+    fingerprint.key.data = memcpy(name, fingerprint.key.data, fingerprint.key.len);
     t->fingerprints[t->n_fingerprints++] = fingerprint;
     return 0;
 }
@@ -127,7 +127,7 @@ struct transaction *transaction_take(struct call *exec, struct partition_set *re
     watched_clear(&t->watched, exec->now_ms, true);
     partition_set_unlock(&watched, exec->store);
     /* The queued commands must run outside MULTI. */
-    METRIC_SET(exec->session->transaction, NULL);
+    STORE_RELAXED(exec->session->transaction, NULL);
     if (!changed && rc == 0) rc = run_sides(exec, t);
     if (changed) reply_null_array(exec->reply);
     else if (rc != 0) call_failed(exec, rc);
@@ -166,7 +166,8 @@ void transaction_encode(const struct transaction *t, struct record_buffer *b)
     encode_watched(t, b);
     record_commands(b, t->n_commands);
     for (const struct queued *q = t->first; q != NULL; q = q->next)
-        if (q->has_reply) record_inner(b, q->db, 2, (struct slice[]){slice_of("", 0), q->argv[0]});
+        if (q->has_reply)
+            record_inner(b, q->db, 2, (struct loom_slice[]){slice_of("", 0), q->argv[0]});
         else record_inner(b, q->db, q->argc, q->argv);
 }
 
@@ -186,7 +187,7 @@ static int decode_watched(struct record_reader *r, uint32_t n, struct call *exec
         if (rc != 0) return rc;
         fingerprint.by_version = fingerprint.db & RECORD_BY_VERSION;
         fingerprint.db &= (uint8_t)~RECORD_BY_VERSION;
-        if (fingerprint.db >= STORE_DBS || fingerprint.key.bytes > STORE_KEY_MAX)
+        if (fingerprint.db >= STORE_DBS || fingerprint.key.len > STORE_KEY_MAX)
             return error_set(error, LOOM_E_CORRUPT,
                              "invalid forwarded transaction: invalid watched key");
         if (add_fingerprint(t, fingerprint) != 0)
@@ -202,7 +203,7 @@ static int add_executed(struct transaction *t, struct call *call, const struct r
                         struct error *error)
 {
     /* Any command without keys will do as a placeholder, because it is never run. */
-    static const struct slice placeholder[] = {{"multi", 5}};
+    static const struct loom_slice placeholder[] = {{"multi", 5}};
 
     call->command = command_find(placeholder[0]);
     call->argc = 1;
@@ -221,7 +222,7 @@ static int decode_command(struct record_reader *r, struct call *exec, struct tra
     struct call call = {.store = exec->store, .session = exec->session, .reply = exec->reply};
 
     if (rc != 0) return rc;
-    if (inner.argv[0].bytes == 0) return add_executed(t, &call, &inner, error);
+    if (inner.argv[0].len == 0) return add_executed(t, &call, &inner, error);
     call.argc = inner.argc;
     call.argv = inner.argv;
     call.command = command_resolve(inner.argc, inner.argv);
@@ -229,7 +230,7 @@ static int decode_command(struct record_reader *r, struct call *exec, struct tra
         t->aborted = true;
         error_set(error, LOOM_E_CORRUPT,
                   "a transaction contains the unknown or invalid command '%.*s'",
-                  (int)(inner.argv[0].bytes < 64 ? inner.argv[0].bytes : 64), inner.argv[0].at);
+                  (int)(inner.argv[0].len < 64 ? inner.argv[0].len : 64), inner.argv[0].data);
         /* Keep decoding, because commands of other clients follow in the message. */
         return 0;
     }

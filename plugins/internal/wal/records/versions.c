@@ -17,9 +17,9 @@ struct versions_slot {
     uint64_t since; /* clock << 1 | EXISTS, or 0 if the slot is free. */
 };
 
-static uint64_t key_of_name(struct slice name, uint8_t db)
+static uint64_t key_of_name(struct loom_slice name, uint8_t db)
 {
-    return (hash_key(name.at, name.bytes, 0, 0) & ~DB_MASK) | db;
+    return (hash_key(name.data, name.len, 0, 0) & ~DB_MASK) | db;
 }
 
 /* ---- one generation -------------------------------------------------------------------------- */
@@ -120,7 +120,7 @@ void versions_clear(struct versions *v)
     versions_init(v);
 }
 
-static int versions_note(struct watch_table *table, struct slice name, uint8_t db, bool exists)
+static int versions_note(struct watch_table *table, struct loom_slice name, uint8_t db, bool exists)
 {
     struct versions *v = versions_of(table);
     struct versions_slot slot = {.key = key_of_name(name, db)};
@@ -138,7 +138,8 @@ static int versions_note(struct watch_table *table, struct slice name, uint8_t d
     return generation_add(v, &v->young, slot);
 }
 
-bool versions_unchanged(const struct versions *v, struct slice name, uint8_t db, uint64_t version)
+bool versions_unchanged(const struct versions *v, struct loom_slice name, uint8_t db,
+                        uint64_t version)
 {
     uint64_t key = key_of_name(name, db), since = generation_since(&v->young, key);
 
@@ -146,7 +147,7 @@ bool versions_unchanged(const struct versions *v, struct slice name, uint8_t db,
     return since != 0 && since >> 1 <= version;
 }
 
-static void versions_forget(struct watch_table *table, struct slice name, uint8_t db)
+static void versions_forget(struct watch_table *table, struct loom_slice name, uint8_t db)
 {
     struct versions *v = versions_of(table);
     uint64_t key = key_of_name(name, db);

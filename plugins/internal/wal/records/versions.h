@@ -47,7 +47,8 @@ void versions_clear(struct versions *v);
 
 /* versions_unchanged() returns true if the key has not been written since it was watched. `version`
  * is the value of table.clock just after table.add(), and db is a logical database. */
-bool versions_unchanged(const struct versions *v, struct slice name, uint8_t db, uint64_t version);
+bool versions_unchanged(const struct versions *v, struct loom_slice name, uint8_t db,
+                        uint64_t version);
 
 /* versions_restart() empties the table for a new leader. The versions of one term have that term in
  * the bits from VERSIONS_TERM_SHIFT on, so a version from another leader never matches. */

@@ -55,7 +55,7 @@ static void set_progress(struct replica *r, enum replica_phase phase, uint64_t d
 
 static int check_cancelled(struct replica *r, struct error *error)
 {
-    if (!METRIC_READ(r->cancelled)) return 0;
+    if (!LOAD_RELAXED(r->cancelled)) return 0;
     return error_set(error, LOOM_E_CANCELLED, "recovery canceled: the node is shutting down");
 }
 
@@ -70,12 +70,12 @@ struct load {
     struct error error; /* Written only by the thread that set rc. */
 };
 
-static int load_section(void *arg, struct slice section, struct error *error)
+static int load_section(void *arg, struct loom_slice section, struct error *error)
 {
     return group_load_section(arg, section, error);
 }
 
-static int load_block(void *arg, uint16_t group, struct slice records, uint64_t n,
+static int load_block(void *arg, uint16_t group, struct loom_slice records, uint64_t n,
                       struct error *error)
 {
     struct load *load = arg;
@@ -94,7 +94,7 @@ static int load_block(void *arg, uint16_t group, struct slice records, uint64_t 
                                    load_section, g, error);
     if (rc == 0)
         set_progress(r, REPLICA_LOADING,
-                     __atomic_add_fetch(&load->bytes, records.bytes, __ATOMIC_RELAXED),
+                     __atomic_add_fetch(&load->bytes, records.len, __ATOMIC_RELAXED),
                      load->found->totals.raw_bytes);
     return rc;
 }
@@ -301,7 +301,7 @@ static int replay_frame(void *arg, const struct wal_frame *frame, uint64_t posit
             error, LOOM_E_CORRUPT,
             "invalid WAL frame: it belongs to group %u, but this data directory has %u groups",
             frame->group, recovery->r->map.n_initial);
-    if (METRIC_READ(recovery->r->cancelled)) return check_cancelled(recovery->r, error);
+    if (LOAD_RELAXED(recovery->r->cancelled)) return check_cancelled(recovery->r, error);
     if (recovery->history != NULL)
         return recovery->r->sequencer->history->frame(recovery->history, frame, last,
                                                       &recovery->stamp_ms, error);
@@ -474,7 +474,7 @@ static void recovery_finished(struct recovery *recovery)
     struct replica *r = recovery->r;
     uint64_t took_ms = (clock_monotonic_ns() - recovery->started_ns) / 1000000;
 
-    METRIC_SET(r->newest_timestamp_ms, recovery->stamp_ms);
+    STORE_RELAXED(r->newest_timestamp_ms, recovery->stamp_ms);
     r->sequence = recovery->sequence;
     /* Replay borrows quota. Its unused part would make a store that is just full evict keys. */
     store_set_limits(r->store, store_max_memory(r->store), store_max_items(r->store));

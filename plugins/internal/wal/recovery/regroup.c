@@ -53,11 +53,11 @@ int regroup_requested(const struct replica *r, uint32_t n_from, struct regroup_r
 /* regroup_section() copies scripts, functions and LOOM.ONCE tokens to every inheriting group. ACL
  * users belong to the first group. Uploads and saved replies are dropped, because they belong to
  * nodes of the old cluster. */
-static int regroup_section(struct regrouping *g, struct slice record, struct slice section,
-                           struct error *error)
+static int regroup_section(struct regrouping *g, struct loom_slice record,
+                           struct loom_slice section, struct error *error)
 {
-    char tag = section.bytes > 0 ? section.at[0] : '\0';
-    bool is_users = tag == METADATA_TAG && section.bytes > 1 && section.at[1] == METADATA_USERS;
+    char tag = section.len > 0 ? section.data[0] : '\0';
+    bool is_users = tag == METADATA_TAG && section.len > 1 && section.data[1] == METADATA_USERS;
     int rc = 0;
 
     if (tag == STAGE_TAG || tag == REPLIES_TAG) return 0;
@@ -66,7 +66,7 @@ static int regroup_section(struct regrouping *g, struct slice record, struct sli
     return rc;
 }
 
-static int regroup_block(void *arg, uint16_t group, struct slice records, uint64_t n,
+static int regroup_block(void *arg, uint16_t group, struct loom_slice records, uint64_t n,
                          struct error *error)
 {
     struct regrouping *g = arg;
@@ -77,29 +77,29 @@ static int regroup_block(void *arg, uint16_t group, struct slice records, uint64
         const char *at = u.at;
         bool is_section = unpack_left(&u) > 0 && (uint8_t)*at == CHECKPOINT_OTHER;
         struct checkpoint_record record = {0};
-        struct slice section = {0};
+        struct loom_slice section = {0};
         struct store_key key;
         const char *why = n == 0       ? "unexpected data after the last record"
                           : is_section ? checkpoint_other_parse(&u, &section)
                                        : checkpoint_record_parse(&u, &record);
 
-        if (record.missing_type.bytes != 0) {
+        if (record.missing_type.len != 0) {
             missing_type_error(record.missing_type, record.missing_version, error);
             return error_wrap(error, "cannot load snapshot %.120s/%s", g->r->dir, g->name);
         }
         if (why != NULL)
             return error_set(error, LOOM_E_CORRUPT, "invalid snapshot record in %s, group %u: %s",
                              g->name, group, why);
-        struct slice whole = slice_of(at, (size_t)(u.at - at));
+        struct loom_slice whole = slice_of(at, (size_t)(u.at - at));
 
         if (is_section) {
             rc = regroup_section(g, whole, section, error);
             continue;
         }
-        if (crc32c(0, record.key.at, record.key.bytes) % g->request->n_parts + 1 !=
+        if (crc32c(0, record.key.data, record.key.len) % g->request->n_parts + 1 !=
             g->request->part)
             continue;
-        g->bytes += sizeof(loom_entry) + record.key.bytes + record.value.bytes;
+        g->bytes += sizeof(loom_entry) + record.key.len + record.value.len;
         store_key_make(g->r->store, record.key, record.db, &key);
         rc =
             snapshot_add(g->writer, (uint16_t)(key.slot / (HASH_SLOTS / g->n_to)), whole, 1, error);
@@ -140,7 +140,7 @@ static int check_fit(const struct regrouping *g, struct error *error)
     bool fits = limit == 0 || g->bytes <= limit;
 
     if (fits || store_has_tier(store) ||
-        METRIC_READ(store_partition(store, 0)->parts[POOL_SHARED]->evicts) == EVICTS_NOTHING)
+        LOAD_RELAXED(store_partition(store, 0)->parts[POOL_SHARED]->evicts) == EVICTS_NOTHING)
         return 0;
     return error_set(error, LOOM_E_CONFIG,
                      "backup too large for this node: its keys need at least %" PRIu64

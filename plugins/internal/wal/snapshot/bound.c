@@ -30,7 +30,7 @@ void bound_resize(struct replica *r, uint64_t snapshot_bytes)
 
     /* On a disk that is too small, more snapshots than this would only keep the node busy. */
     interval = larger(interval, larger(INTERVAL_MIN_BYTES, snapshot_bytes / 8));
-    METRIC_SET(r->limits.interval_bytes, interval);
+    STORE_RELAXED(r->limits.interval_bytes, interval);
     wal_set_retention(r->log, BOUND_INTERVALS * interval, minus(space, PEAK_INTERVALS * interval));
 }
 
@@ -56,7 +56,7 @@ static bool is_stuck(struct bound *bound, const struct replica *r, uint64_t limi
     if (limit != bound->waiting_at) bound->waiting_since_ms = now_ms;
     bound->waiting_at = limit;
     if (limit == 0 || now_ms < bound->waiting_since_ms + BOUND_STUCK_MS) return false;
-    if (METRIC_READ(r->limits.writes_until) != UINT64_MAX)
+    if (LOAD_RELAXED(r->limits.writes_until) != UINT64_MAX)
         LOG_WARN("replica",
                  "snapshot makes no progress: writes have waited %u ms for it and now continue, so "
                  "the WAL grows beyond its bound. Check the disk of %s",
@@ -66,7 +66,7 @@ static bool is_stuck(struct bound *bound, const struct replica *r, uint64_t limi
 
 void bound_publish(struct bound *bound, struct replica *r, enum bound_mode mode, uint64_t now_ms)
 {
-    uint64_t interval = METRIC_READ(r->limits.interval_bytes);
+    uint64_t interval = LOAD_RELAXED(r->limits.interval_bytes);
     uint64_t limit = first_counted(bound, r, interval) + BOUND_INTERVALS * interval;
     uint64_t due = smaller(bound->newest + interval, limit - interval), writes = limit;
     uint64_t hurry = limit - interval, entries;
@@ -79,10 +79,10 @@ void bound_publish(struct bound *bound, struct replica *r, enum bound_mode mode,
     entries = limit + interval / 2;
     if (mode == BOUND_OFF || interval == 0) due = hurry = writes = entries = UINT64_MAX;
     if (is_stuck(bound, r, writes, now_ms)) writes = entries = UINT64_MAX;
-    METRIC_SET(r->limits.snapshot_at, mode == BOUND_IDLE ? due : UINT64_MAX);
-    METRIC_SET(r->limits.hurry_at, hurry);
-    METRIC_SET(r->limits.writes_until, writes);
-    METRIC_SET(r->limits.entries_until, entries);
+    STORE_RELAXED(r->limits.snapshot_at, mode == BOUND_IDLE ? due : UINT64_MAX);
+    STORE_RELAXED(r->limits.hurry_at, hurry);
+    STORE_RELAXED(r->limits.writes_until, writes);
+    STORE_RELAXED(r->limits.entries_until, entries);
     if (!waited) return;
     METRIC_ADD(r->limits.n_waits, 1);
     if (!replica_writes_wait(r)) wake_writers(r);

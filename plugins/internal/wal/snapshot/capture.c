@@ -17,7 +17,7 @@
 
 /* is_held() returns true for a data group that has partitions on this node. A split creates a
  * child only while its parent, which has a lower id, has a worker. */
-static bool is_held(const struct group *group) { return METRIC_READ(group->n_partitions) > 0; }
+static bool is_held(const struct group *group) { return LOAD_RELAXED(group->n_partitions) > 0; }
 
 /* ---- the checkpoint -------------------------------------------------------------------------- */
 
@@ -47,8 +47,8 @@ static int record_group(struct capture *t, struct group *group, struct snapshot_
     char *copy = t->configs + (size_t)(g - t->groups) * CONFIG_BYTES;
 
     if (position < t->cut.position) t->cut.position = position;
-    if (g->config.bytes > CONFIG_BYTES) return LOOM_E_NOMEM;
-    if (g->config.bytes > 0) g->config.at = memcpy(copy, g->config.at, g->config.bytes);
+    if (g->config.len > CONFIG_BYTES) return LOOM_E_NOMEM;
+    if (g->config.len > 0) g->config.data = memcpy(copy, g->config.data, g->config.len);
     return 0;
 }
 
@@ -173,8 +173,8 @@ int capture_begin(struct capture *t, bool *ret_loading, struct error *error)
     return 0;
 }
 
-static int write_section(struct capture *t, uint16_t group, struct slice head, struct slice body,
-                         struct error *error)
+static int write_section(struct capture *t, uint16_t group, struct loom_slice head,
+                         struct loom_slice body, struct error *error)
 {
     t->records.bytes = t->records.n = 0;
     if (checkpoint_records_other(&t->records, head, body) != 0)
@@ -219,7 +219,7 @@ int capture_write_sections(struct capture *t, struct error *error)
 
     DATA_GROUPS_EACH (i, t->r) {
         char head[DEDUP_HEAD_BYTES];
-        struct slice body;
+        struct loom_slice body;
 
         while (rc == 0 && dedup_copy_next(&t->dedup[i], head, &body))
             rc = write_section(t, (uint16_t)i, slice_of(head, sizeof head), body, error);

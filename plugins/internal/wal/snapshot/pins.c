@@ -15,7 +15,7 @@ int pins_hold(struct pins *pins, uint64_t owner, uint64_t sequence, uint64_t unt
 {
     struct pin *free = NULL;
 
-    LOOM_ASSERT(owner != 0);
+    ASSERT(owner != 0);
     for (struct pin *pin = pins->all; pin < pins->all + PINS_MAX; pin++) {
         if (pin->owner == owner) {
             free = pin;

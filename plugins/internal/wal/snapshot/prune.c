@@ -27,7 +27,7 @@ bool prune_old(struct replica *r, enum prune_need (*need_of)(void *arg, uint64_t
     struct snapshot_found found[SNAPSHOT_FOUND_MAX];
     size_t n = 0;
     uint64_t now_ms = clock_unix_ms(), position = capture_wal_needed(r);
-    uint64_t interval = METRIC_READ(r->limits.interval_bytes), obsolete_bytes = 0;
+    uint64_t interval = LOAD_RELAXED(r->limits.interval_bytes), obsolete_bytes = 0;
     bool spare = false;
 
     if (snapshot_list(r->disk, r->dir, found, &n, NULL, NULL, NULL) != 0) return true;

@@ -27,7 +27,7 @@ void retention_poll(struct snapshotter *s)
         s->copies != NULL ? copy_watch_poll(s->copies, clock_boot_ms()) : COPY_UNCHANGED;
 
     if (change == COPY_UNCHANGED) return;
-    s->copied = change == COPY_BEGAN ? METRIC_READ(s->r->sequence) : 0;
+    s->copied = change == COPY_BEGAN ? LOAD_RELAXED(s->r->sequence) : 0;
     wal_keep_for_copy(s->r->log, change == COPY_BEGAN);
 }
 

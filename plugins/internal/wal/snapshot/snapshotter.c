@@ -68,7 +68,7 @@ static void publish_limits(struct snapshotter *s)
     if (s->state != SNAPSHOT_IDLE) mode = BOUND_SNAPSHOT;
     /* The pause is set after a failure, but not after a snapshot that FLUSHALL canceled. */
     bool has_failed = s->retry.pause_ms != 0 && mode != BOUND_IDLE;
-    bool is_disabled = s->stop || METRIC_READ(r->snapshot_entries) == 0;
+    bool is_disabled = s->stop || LOAD_RELAXED(r->snapshot_entries) == 0;
 
     if (is_disabled || !wal_accepts(r->log) || has_failed) mode = BOUND_OFF;
     bound_publish(&s->bound, r, mode, now_ms);
@@ -87,9 +87,9 @@ static int snapshotter_begin(struct capture *t, struct error *error)
 
     /* An aborted checkpoint leaves marks in the store. Clear them in small steps. */
     while (!checkpoint_tidy(r->store, STEP_BUDGET_US, clock_unix_ms()))
-        if (METRIC_READ(t->s->stop)) return canceled_by_shutdown(error);
+        if (LOAD_RELAXED(t->s->stop)) return canceled_by_shutdown(error);
     while ((rc = capture_begin(t, &loading, error)) == 0 && loading) {
-        if (r->settings.inline_snapshots || METRIC_READ(t->s->stop))
+        if (r->settings.inline_snapshots || LOAD_RELAXED(t->s->stop))
             return canceled_by_shutdown(error);
         wait_ms(t->s, LOADING_MS);
     }
@@ -130,7 +130,7 @@ static void show_progress(struct capture *t)
  * of old values (pre-images) is full, or the WAL is close to its bound. */
 static bool is_urgent(const struct replica *r)
 {
-    return checkpoint_full(r->store) || wal_position(r->log) >= METRIC_READ(r->limits.hurry_at);
+    return checkpoint_full(r->store) || wal_position(r->log) >= LOAD_RELAXED(r->limits.hurry_at);
 }
 
 /* yield_briefly() sleeps between steps. A thread that never sleeps is preempted in the middle of a
@@ -150,12 +150,12 @@ static void yield_briefly(struct capture *t)
 static void limit_rate(struct capture *t)
 {
     const struct replica *r = t->r;
-    uint64_t rate = METRIC_READ(r->settings.snapshot_rate_bytes);
+    uint64_t rate = LOAD_RELAXED(r->settings.snapshot_rate_bytes);
 
     if (r->settings.inline_snapshots ||
         (r->cluster != NULL && r->sequencer->section->installs_pending(r->cluster)))
         return;
-    while (rate != 0 && !is_urgent(r) && !METRIC_READ(t->s->stop)) {
+    while (rate != 0 && !is_urgent(r) && !LOAD_RELAXED(t->s->stop)) {
         uint64_t took_ms = (clock_monotonic_ns() - t->started_ns) / 1000000;
         uint64_t due_ms = snapshot_written(t->writer) * 1000 / rate;
 
@@ -203,7 +203,7 @@ static int write_all(struct capture *t, struct error *error)
             if (rc == 0) done[i] = true, n_left--;
             yield_briefly(t);
             limit_rate(t);
-            if (METRIC_READ(t->s->stop)) return canceled_by_shutdown(error);
+            if (LOAD_RELAXED(t->s->stop)) return canceled_by_shutdown(error);
         }
         show_progress(t);
     }
@@ -250,7 +250,7 @@ static bool wal_reached_checkpoint(const struct capture *t)
 {
     const struct replica *r = t->r;
 
-    if (r->cluster == NULL && METRIC_READ(r->sync) == WAL_SYNC_ALWAYS &&
+    if (r->cluster == NULL && LOAD_RELAXED(r->sync) == WAL_SYNC_ALWAYS &&
         wal_durable_position(r->log) >= t->cut.position)
         return true;
     return wal_flush(r->log, FLUSH_TIMEOUT_MS) == 0;
@@ -261,7 +261,7 @@ static int snapshotter_take(struct snapshotter *s, struct error *error)
     struct replica *r = s->r;
     struct capture *t = &s->capture;
     struct snapshot_totals totals = {0};
-    uint64_t applied = METRIC_READ(r->applied);
+    uint64_t applied = LOAD_RELAXED(r->applied);
     int rc;
 
     *t = (struct capture){.r = r, .s = s, .started_ns = clock_monotonic_ns(), .expected_bytes = 1};
@@ -276,7 +276,7 @@ static int snapshotter_take(struct snapshotter *s, struct error *error)
     if (rc == 0) {
         pthread_mutex_lock(&s->lock);
         retention_poll(s); /* A copy that has begun by now may not have listed this snapshot. */
-        METRIC_SET(r->sequence, t->cut.sequence);
+        STORE_RELAXED(r->sequence, t->cut.sequence);
         s->newest = t->cut.sequence;
         pthread_mutex_unlock(&s->lock);
         capture_notify_groups(t);
@@ -356,7 +356,7 @@ bool replica_snapshot_step(struct replica *r)
 
     if (s == NULL || (r->cluster != NULL && r->sequencer->section->installs_loading(r->cluster)))
         return false;
-    LOOM_ASSERT(r->settings.inline_snapshots);
+    ASSERT(r->settings.inline_snapshots);
     pthread_mutex_lock(&s->lock);
     if (s->state == SNAPSHOT_WANTED && !s->stop) taken = take_requested(s) == 0;
     pthread_mutex_unlock(&s->lock);
@@ -408,8 +408,8 @@ void snapshotter_close(struct replica *r)
 
     if (s == NULL) return;
     pthread_mutex_lock(&s->lock);
-    METRIC_SET(s->stop, true);
-    METRIC_SET(r->limits.writes_until, UINT64_MAX);
+    STORE_RELAXED(s->stop, true);
+    STORE_RELAXED(r->limits.writes_until, UINT64_MAX);
     pthread_cond_broadcast(&s->changed);
     pthread_mutex_unlock(&s->lock);
     if (!r->settings.inline_snapshots) pthread_join(s->thread, NULL);
@@ -417,7 +417,7 @@ void snapshotter_close(struct replica *r)
      * later. */
     r->snapshotter_ended = s;
     __atomic_store_n(&r->snapshotter, NULL, __ATOMIC_RELEASE);
-    if (METRIC_READ(s->state) == SNAPSHOT_WANTED) report_not_started(r);
+    if (LOAD_RELAXED(s->state) == SNAPSHOT_WANTED) report_not_started(r);
 }
 
 void snapshotter_free(struct replica *r)
@@ -461,7 +461,7 @@ static bool snapshot_pays_off(struct snapshotter *s)
 {
     struct replica *r = s->r;
     uint64_t bytes = wal_position(r->log) - s->wal_position_at_last;
-    uint64_t n = METRIC_READ(r->applied) - s->applied_at_last;
+    uint64_t n = LOAD_RELAXED(r->applied) - s->applied_at_last;
 
     pthread_mutex_lock(&r->status_lock);
     uint64_t last_bytes = r->status.snapshot_last_bytes;
@@ -475,15 +475,15 @@ static bool snapshot_pays_off(struct snapshotter *s)
 static bool is_due(struct snapshotter *s)
 {
     struct replica *r = s->r;
-    uint64_t every = METRIC_READ(r->snapshot_entries), position = wal_position(r->log);
+    uint64_t every = LOAD_RELAXED(r->snapshot_entries), position = wal_position(r->log);
 
     if (every == 0) return false;
     /* On a full disk, take a snapshot only if that can free some space. */
     if (!wal_accepts(r->log))
         return s->spare || position - wal_oldest(r->log) > r->settings.segment_bytes;
-    if (position >= METRIC_READ(r->limits.snapshot_at)) return true;
+    if (position >= LOAD_RELAXED(r->limits.snapshot_at)) return true;
     DATA_GROUPS_EACH (i, r)
-        if (METRIC_READ(r->groups[i].n_entries) >= every) return snapshot_pays_off(s);
+        if (LOAD_RELAXED(r->groups[i].n_entries) >= every) return snapshot_pays_off(s);
     return false;
 }
 

@@ -15,17 +15,16 @@ static int apply_token(struct replica *r, const struct redo *redo,
                        const struct effect_record *record)
 {
     struct group *group = group_of_slot(r, (uint16_t)(record->number % HASH_SLOTS));
-    struct slice known;
+    struct loom_slice known;
 
-    if (record->key.bytes == 0 || record->key.bytes > DEDUP_KEY_MAX ||
+    if (record->key.len == 0 || record->key.len > DEDUP_KEY_MAX ||
         group->first_partition - redo->first_partition >= redo->n_partitions)
         return LOOM_E_CORRUPT;
     /* The leader may have dropped the token earlier than this node, and then accepted it again. */
     if (dedup_find(&group->dedup, record->key, redo->entry->timestamp_ms, &known))
         dedup_forget_through(&group->dedup, record->key);
     if (dedup_reserve(&group->dedup) != 0) return LOOM_E_NOMEM;
-    dedup_add(&group->dedup, record->key,
-              record->body.bytes != 0 ? record->body : slice_of(NULL, 0));
+    dedup_add(&group->dedup, record->key, record->body.len != 0 ? record->body : slice_of(NULL, 0));
     return 0;
 }
 
@@ -38,14 +37,14 @@ static int apply_upload(struct group *group, struct redo *redo, struct staged **
 }
 
 /* The leader also logs a misplaced chunk, which ends the upload on every member. */
-static int apply_chunk(struct group *group, const struct redo *redo, struct slice chunk)
+static int apply_chunk(struct group *group, const struct redo *redo, struct loom_slice chunk)
 {
     int rc = stage_apply(&group->stage, chunk, redo->entry->timestamp_ms);
 
     return rc == LOOM_E_NOMEM ? rc : 0;
 }
 
-static int apply_records(struct group *group, struct redo *redo, struct slice *rest,
+static int apply_records(struct group *group, struct redo *redo, struct loom_slice *rest,
                          struct effect_record *record, uint64_t *ret_n)
 {
     struct staged *upload = NULL;
@@ -76,8 +75,8 @@ static int record_failed(int rc, const struct effect_record *record, size_t offs
                      bytes, record->kind);
 }
 
-int apply_log_entry(struct group *group, bool group_only, struct slice payload, struct applied *ret,
-                    struct error *error)
+int apply_log_entry(struct group *group, bool group_only, struct loom_slice payload,
+                    struct applied *ret, struct error *error)
 {
     struct replica *r = group->replica;
     struct effect_record record = {0};
@@ -102,8 +101,8 @@ int apply_log_entry(struct group *group, bool group_only, struct slice payload, 
     ret->mismatches = redo.mismatches;
     if (rc == LOOM_E_CONFIG) return misplaced_error(r->store, redo.misplaced_db, error);
     return rc == 0 ? 0
-                   : record_failed(rc, &record, (size_t)(entry.records.at - payload.at),
-                                   payload.bytes, error);
+                   : record_failed(rc, &record, (size_t)(entry.records.data - payload.data),
+                                   payload.len, error);
 }
 
 /* ---- notes ----------------------------------------------------------------------------------- */
@@ -112,32 +111,33 @@ static void publish_event(const struct group *group, const struct effect_record 
 {
     const struct store *store = group->replica->store;
 
-    if (note->body.bytes == 0 || note->body.at[note->body.bytes - 1] != '\0') return;
+    if (note->body.len == 0 || note->body.data[note->body.len - 1] != '\0') return;
     observer_deliver_event(&(struct key_event){store_partition(store, group->first_partition),
-                                               (uint32_t)note->number, note->body.at, note->key,
+                                               (uint32_t)note->number, note->body.data, note->key,
                                                note->db});
 }
 
-void apply_notes(struct group *group, struct slice notes, bool with_events)
+void apply_notes(struct group *group, struct loom_slice notes, bool with_events)
 {
     struct record_number numbered = {0};
     struct effect_record note = {0};
 
     while (log_entry_next(&notes, &note, NULL) == 1) {
         if (note.kind == EFFECT_EVENT && with_events) publish_event(group, &note);
-        if (note.kind == EFFECT_SESSION && note.body.bytes == 8)
-            numbered = (struct record_number){le_get(note.body.at, 8), .acknowledged = note.number};
+        if (note.kind == EFFECT_SESSION && note.body.len == 8)
+            numbered =
+                (struct record_number){le_get(note.body.data, 8), .acknowledged = note.number};
         if (note.kind != EFFECT_REPLY || numbered.session_id == 0) continue;
         numbered.number = note.number;
         replies_add(
             &group->replies, &numbered,
-            &(struct reply){.at = (char *)(uintptr_t)note.body.at, .bytes = note.body.bytes});
+            &(struct reply){.at = (char *)(uintptr_t)note.body.data, .bytes = note.body.len});
     }
 }
 
 /* ---- validating and describing entries ------------------------------------------------------- */
 
-int apply_check(struct slice payload, struct error *error)
+int apply_check(struct loom_slice payload, struct error *error)
 {
     struct effect_record record = {0};
     struct log_entry entry;
@@ -149,8 +149,8 @@ int apply_check(struct slice payload, struct error *error)
             redo_check_type(&record, NULL) != 0)
             break;
     return rc == 0 ? 0
-                   : record_failed(LOOM_E_CORRUPT, &record, (size_t)(entry.records.at - payload.at),
-                                   payload.bytes, error);
+                   : record_failed(LOOM_E_CORRUPT, &record,
+                                   (size_t)(entry.records.data - payload.data), payload.len, error);
 }
 
 static const char *describe_kind(uint8_t kind)
@@ -162,7 +162,7 @@ static const char *describe_kind(uint8_t kind)
     return kind <= EFFECT_NAMED && kind != EFFECT_PATCH ? "new value of" : NULL;
 }
 
-void apply_describe(struct slice payload, char *ret, size_t capacity)
+void apply_describe(struct loom_slice payload, char *ret, size_t capacity)
 {
     struct effect_record record = {0};
     struct log_entry entry;
@@ -175,10 +175,10 @@ void apply_describe(struct slice payload, char *ret, size_t capacity)
         if (describe_kind(record.kind) == NULL) continue;
         if (seen >> record.kind & 1) n_more++;
         else
-            bytes += (size_t)snprintf(ret + bytes, capacity - bytes, "%s%s %.*s",
-                                      bytes > 0 ? ", " : "", describe_kind(record.kind),
-                                      (int)(record.key.bytes < 48 ? record.key.bytes : 48),
-                                      record.key.at);
+            bytes +=
+                (size_t)snprintf(ret + bytes, capacity - bytes, "%s%s %.*s", bytes > 0 ? ", " : "",
+                                 describe_kind(record.kind),
+                                 (int)(record.key.len < 48 ? record.key.len : 48), record.key.data);
         seen |= 1u << record.kind;
     }
     if (n_more > 0 && bytes < capacity)

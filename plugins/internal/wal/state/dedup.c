@@ -29,12 +29,12 @@ struct dedup_chunk {
 
 static uint64_t timestamp_of(const char *entry) { return le_get(entry, 8); }
 
-static struct slice idempotency_key_of(const char *entry)
+static struct loom_slice idempotency_key_of(const char *entry)
 {
     return slice_of(entry + ENTRY_HEAD, (uint8_t)entry[8]);
 }
 
-static struct slice reply_of(const char *entry)
+static struct loom_slice reply_of(const char *entry)
 {
     size_t bytes = le_get(entry + 9, 2);
 
@@ -44,7 +44,7 @@ static struct slice reply_of(const char *entry)
 
 static size_t entry_bytes(const char *entry)
 {
-    return ENTRY_HEAD + (uint8_t)entry[8] + reply_of(entry).bytes;
+    return ENTRY_HEAD + (uint8_t)entry[8] + reply_of(entry).len;
 }
 
 /* ---- chunks ---------------------------------------------------------------------------------- */
@@ -76,14 +76,14 @@ static struct dedup_chunk *dedup_advance(struct dedup_chunk *first)
 
 /* ---- slots ----------------------------------------------------------------------------------- */
 
-static size_t slot_of(const struct request_dedup *dedup, struct slice idempotency_key)
+static size_t slot_of(const struct request_dedup *dedup, struct loom_slice idempotency_key)
 {
-    return hash_key(idempotency_key.at, idempotency_key.bytes, 0, dedup->seed) &
+    return hash_key(idempotency_key.data, idempotency_key.len, 0, dedup->seed) &
            (dedup->n_slots - 1);
 }
 
 /* slot_find() returns the token's slot, or the free slot in which the token would be inserted. */
-static size_t slot_find(const struct request_dedup *dedup, struct slice idempotency_key)
+static size_t slot_find(const struct request_dedup *dedup, struct loom_slice idempotency_key)
 {
     size_t i = slot_of(dedup, idempotency_key);
 
@@ -152,8 +152,8 @@ static void forget_oldest(struct request_dedup *dedup)
     dedup->from += entry_bytes(entry);
 }
 
-bool dedup_find(struct request_dedup *dedup, struct slice idempotency_key, uint64_t timestamp_ms,
-                struct slice *ret_reply)
+bool dedup_find(struct request_dedup *dedup, struct loom_slice idempotency_key,
+                uint64_t timestamp_ms, struct loom_slice *ret_reply)
 {
     const char *entry;
 
@@ -187,30 +187,31 @@ int dedup_reserve(struct request_dedup *dedup)
 
 /* append_entry() stores an entry for which dedup_reserve() has allocated space. */
 static void append_entry(struct request_dedup *dedup, uint64_t timestamp_ms,
-                         struct slice idempotency_key, struct slice reply)
+                         struct loom_slice idempotency_key, struct loom_slice reply)
 {
     char *entry = dedup->last->at + dedup->last->used;
-    bool too_long = reply.at == NULL || reply.bytes > DEDUP_REPLY_MAX;
+    bool too_long = reply.data == NULL || reply.len > DEDUP_REPLY_MAX;
 
     le_put(entry, timestamp_ms, 8);
-    le_put(entry + 8, idempotency_key.bytes, 1);
-    le_put(entry + 9, too_long ? TOO_LONG : reply.bytes, 2);
-    memcpy(entry + ENTRY_HEAD, idempotency_key.at, idempotency_key.bytes);
-    if (!too_long) memcpy(entry + ENTRY_HEAD + idempotency_key.bytes, reply.at, reply.bytes);
+    le_put(entry + 8, idempotency_key.len, 1);
+    le_put(entry + 9, too_long ? TOO_LONG : reply.len, 2);
+    memcpy(entry + ENTRY_HEAD, idempotency_key.data, idempotency_key.len);
+    if (!too_long) memcpy(entry + ENTRY_HEAD + idempotency_key.len, reply.data, reply.len);
     dedup->slots[slot_find(dedup, idempotency_key)] = entry;
     dedup->last->used += (uint32_t)entry_bytes(entry);
     dedup->n++;
     dedup->bytes += entry_bytes(entry);
 }
 
-void dedup_add(struct request_dedup *dedup, struct slice idempotency_key, struct slice reply)
+void dedup_add(struct request_dedup *dedup, struct loom_slice idempotency_key,
+               struct loom_slice reply)
 {
-    LOOM_ASSERT(idempotency_key.bytes > 0 && idempotency_key.bytes <= DEDUP_KEY_MAX);
+    ASSERT(idempotency_key.len > 0 && idempotency_key.len <= DEDUP_KEY_MAX);
     append_entry(dedup, dedup->clock_ms, idempotency_key, reply);
     while (dedup->n > DEDUP_ENTRIES_MAX || dedup->bytes > DEDUP_BYTES_MAX) forget_oldest(dedup);
 }
 
-void dedup_remove_newest(struct request_dedup *dedup, struct slice idempotency_key)
+void dedup_remove_newest(struct request_dedup *dedup, struct loom_slice idempotency_key)
 {
     size_t slot = dedup->n != 0 ? slot_find(dedup, idempotency_key) : 0;
     const char *entry = dedup->n != 0 ? dedup->slots[slot] : NULL;
@@ -227,7 +228,7 @@ void dedup_remove_newest(struct request_dedup *dedup, struct slice idempotency_k
     dedup->last = chunk;
 }
 
-void dedup_forget_through(struct request_dedup *dedup, struct slice idempotency_key)
+void dedup_forget_through(struct request_dedup *dedup, struct loom_slice idempotency_key)
 {
     while (dedup->slots[slot_find(dedup, idempotency_key)] != NULL) forget_oldest(dedup);
 }
@@ -245,7 +246,8 @@ void dedup_copy(const struct request_dedup *dedup, struct dedup_copy *ret)
     chunk_hold(ret->first);
 }
 
-bool dedup_copy_next(struct dedup_copy *copy, char head[DEDUP_HEAD_BYTES], struct slice *ret_body)
+bool dedup_copy_next(struct dedup_copy *copy, char head[DEDUP_HEAD_BYTES],
+                     struct loom_slice *ret_body)
 {
     struct dedup_chunk *chunk = copy->first;
 
@@ -288,10 +290,10 @@ static int load_entry(struct request_dedup *dedup, const char *entry, size_t byt
                       size_t *ret_bytes, struct error *error)
 {
     if (bytes < ENTRY_HEAD) return dedup_corrupt(error, "the section is truncated");
-    struct slice idempotency_key = idempotency_key_of(entry), reply = reply_of(entry);
+    struct loom_slice idempotency_key = idempotency_key_of(entry), reply = reply_of(entry);
 
-    if (idempotency_key.bytes == 0 || idempotency_key.bytes > DEDUP_KEY_MAX ||
-        reply.bytes > DEDUP_REPLY_MAX)
+    if (idempotency_key.len == 0 || idempotency_key.len > DEDUP_KEY_MAX ||
+        reply.len > DEDUP_REPLY_MAX)
         return dedup_corrupt(error, "a token or reply has an invalid length");
     if (bytes < entry_bytes(entry)) return dedup_corrupt(error, "the section is truncated");
     if (timestamp_of(entry) > dedup->clock_ms || dedup->n == DEDUP_ENTRIES_MAX)
@@ -306,14 +308,14 @@ static int load_entry(struct request_dedup *dedup, const char *entry, size_t byt
     return 0;
 }
 
-int dedup_load(struct request_dedup *dedup, struct slice section, struct error *error)
+int dedup_load(struct request_dedup *dedup, struct loom_slice section, struct error *error)
 {
     int rc = 0;
 
-    if (section.bytes < DEDUP_HEAD_BYTES) return dedup_corrupt(error, "the section is truncated");
-    if (section.at[0] != VERSION) return dedup_corrupt(error, "it has an unsupported version");
-    dedup->clock_ms = le_get(section.at + 1, 8);
-    for (size_t at = DEDUP_HEAD_BYTES, bytes = 0; rc == 0 && at < section.bytes; at += bytes)
-        rc = load_entry(dedup, section.at + at, section.bytes - at, &bytes, error);
+    if (section.len < DEDUP_HEAD_BYTES) return dedup_corrupt(error, "the section is truncated");
+    if (section.data[0] != VERSION) return dedup_corrupt(error, "it has an unsupported version");
+    dedup->clock_ms = le_get(section.data + 1, 8);
+    for (size_t at = DEDUP_HEAD_BYTES, bytes = 0; rc == 0 && at < section.len; at += bytes)
+        rc = load_entry(dedup, section.data + at, section.len - at, &bytes, error);
     return rc;
 }

@@ -50,18 +50,19 @@ void dedup_clear(struct request_dedup *dedup);
 /* dedup_find() removes the entries that have expired at timestamp_ms and then looks up a token. It
  * returns true if the token is known. *ret_reply is then the stored reply, which is valid until the
  * next call. Its .at is NULL if the reply was too long to store. */
-bool dedup_find(struct request_dedup *dedup, struct slice idempotency_key, uint64_t timestamp_ms,
-                struct slice *ret_reply);
+bool dedup_find(struct request_dedup *dedup, struct loom_slice idempotency_key,
+                uint64_t timestamp_ms, struct loom_slice *ret_reply);
 /* dedup_reserve() allocates space for one more entry, or returns LOOM_E_NOMEM. dedup_add() stores a
  * token and its reply. It requires that dedup_find() returned false and that dedup_reserve()
  * succeeded. A reply that exceeds DEDUP_REPLY_MAX or has a NULL .at is recorded as too long. */
 int dedup_reserve(struct request_dedup *dedup);
-void dedup_add(struct request_dedup *dedup, struct slice idempotency_key, struct slice reply);
+void dedup_add(struct request_dedup *dedup, struct loom_slice idempotency_key,
+               struct loom_slice reply);
 
 /* dedup_remove_newest() takes back the latest dedup_add(), which stored this token. No copy may
  * have been taken since. dedup_forget_through() removes a known token and all older tokens. */
-void dedup_remove_newest(struct request_dedup *dedup, struct slice idempotency_key);
-void dedup_forget_through(struct request_dedup *dedup, struct slice idempotency_key);
+void dedup_remove_newest(struct request_dedup *dedup, struct loom_slice idempotency_key);
+void dedup_forget_through(struct request_dedup *dedup, struct loom_slice idempotency_key);
 
 /* ---- snapshots ----------------------------------------------------------------------------------
  *
@@ -81,11 +82,12 @@ struct dedup_copy { /* A read-only copy of a table. A zeroed copy is empty. */
 void dedup_copy(const struct request_dedup *dedup, struct dedup_copy *ret);
 /* dedup_copy_next() returns the next section as head and body. The body is valid until the next
  * call. At the end the function returns false and releases the copy. */
-bool dedup_copy_next(struct dedup_copy *copy, char head[DEDUP_HEAD_BYTES], struct slice *ret_body);
+bool dedup_copy_next(struct dedup_copy *copy, char head[DEDUP_HEAD_BYTES],
+                     struct loom_slice *ret_body);
 void dedup_copy_drop(struct dedup_copy *copy);
 /* dedup_load() loads one section. The sections must be loaded in order, starting with an empty
  * table. After LOOM_E_CORRUPT or LOOM_E_NOMEM the caller must clear the table. */
-int dedup_load(struct request_dedup *dedup, struct slice section, struct error *error);
+int dedup_load(struct request_dedup *dedup, struct loom_slice section, struct error *error);
 
 /* ---- the command: dedup_command.c ------------------------------------------------------------ */
 

@@ -46,20 +46,21 @@ static bool one_key(const struct call *inner)
 
 const char *dedup_inner(const struct call *call, struct call *ret, char *why, size_t capacity)
 {
-    struct slice idempotency_key = call->argv[1], name = call->argv[FIRST];
+    struct loom_slice idempotency_key = call->argv[1], name = call->argv[FIRST];
     const struct command *command = command_find(name);
-    int shown = (int)(name.bytes < 64 ? name.bytes : 64);
+    int shown = (int)(name.len < 64 ? name.len : 64);
 
     *ret = *call;
     ret->command = command;
     ret->argc = call->argc - FIRST;
     ret->argv = call->argv + FIRST;
     ret->blobs = call->blobs != NULL ? call->blobs + FIRST : NULL;
-    if (idempotency_key.bytes == 0 || idempotency_key.bytes > DEDUP_KEY_MAX)
+    if (idempotency_key.len == 0 || idempotency_key.len > DEDUP_KEY_MAX)
         snprintf(why, capacity, "ERR invalid LOOM.ONCE token: it must have 1 to %u bytes, not %zu",
-                 DEDUP_KEY_MAX, idempotency_key.bytes);
+                 DEDUP_KEY_MAX, idempotency_key.len);
     else if (command == NULL)
-        snprintf(why, capacity, "ERR LOOM.ONCE cannot run unknown command '%.*s'", shown, name.at);
+        snprintf(why, capacity, "ERR LOOM.ONCE cannot run unknown command '%.*s'", shown,
+                 name.data);
     else if (may_wrap(command) && !command_takes(command, ret->argc))
         snprintf(why, capacity, "ERR wrong number of arguments for '%s' command", command->name);
     else if (!may_wrap(command) || !one_key(ret))

@@ -51,18 +51,19 @@ static void wake_if_open(void *arg)
 /* wake_soon() wakes the thread of an open queue. The caller holds the queue's inbox_lock. */
 static void wake_soon(struct submit_queue *queue)
 {
-    if (!METRIC_READ(queue->is_worker) || !wakeups_defer(WAKEUP_IO_THREAD, wake_if_open, queue))
+    if (!LOAD_RELAXED(queue->is_worker) || !wakeups_defer(WAKEUP_IO_THREAD, wake_if_open, queue))
         queue->hooks.wake(queue->hooks.arg);
 }
 
 void submit_queue_wake(struct submit_queue *queue)
 {
-    if (METRIC_READ(queue->n_in_flight) > 0 || METRIC_READ(queue->wake_always)) wake_if_open(queue);
+    if (LOAD_RELAXED(queue->n_in_flight) > 0 || LOAD_RELAXED(queue->wake_always))
+        wake_if_open(queue);
 }
 
 bool submit_queue_wake_worker(struct submit_queue *queue)
 {
-    if (!METRIC_READ(queue->is_worker)) return false;
+    if (!LOAD_RELAXED(queue->is_worker)) return false;
     pthread_mutex_lock(&queue->inbox_lock);
     bool is_open = queue->open;
 

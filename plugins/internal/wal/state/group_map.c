@@ -67,7 +67,7 @@ uint32_t group_map_id_at(const struct group_map *map, uint32_t partition, uint32
 
 bool group_map_learn(struct group_map *map, uint32_t id, uint32_t depth)
 {
-    LOOM_ASSERT(group_map_is_valid(map, id, depth));
+    ASSERT(group_map_is_valid(map, id, depth));
     if (depth == 0) return false;
     uint32_t first = group_map_range(map, id, depth).first;
 

@@ -25,20 +25,20 @@ bool replica_ready(const struct replica *r)
 
 enum disk_fault replica_disk_fault(const struct replica *r)
 {
-    if (METRIC_READ(r->disk_stalled)) return DISK_FAULT_STALLED;
+    if (LOAD_RELAXED(r->disk_stalled)) return DISK_FAULT_STALLED;
     return replica_ready(r) && !wal_accepts(r->log) ? DISK_FAULT_FULL : DISK_FAULT_NONE;
 }
 
 bool replica_is_blocked(const struct replica *r)
 {
-    if (r->cluster != NULL) return METRIC_READ(r->majority_at_fault);
+    if (r->cluster != NULL) return LOAD_RELAXED(r->majority_at_fault);
     return replica_disk_fault(r) != DISK_FAULT_NONE;
 }
 
 static __attribute__((noinline, cold)) const char *
 describe_refusal(struct replica *r, bool is_stalled, char *buffer, size_t bytes)
 {
-    if (METRIC_READ(r->stopping)) return "MISCONF writes are refused: this node is shutting down";
+    if (LOAD_RELAXED(r->stopping)) return "MISCONF writes are refused: this node is shutting down";
     struct error why;
 
     if (is_stalled) error_set(&why, LOOM_E_TIMEOUT, REPLICA_STALLED, r->dir);
@@ -52,9 +52,9 @@ describe_refusal(struct replica *r, bool is_stalled, char *buffer, size_t bytes)
 
 const char *replica_refusal(struct replica *r, char *buffer, size_t bytes)
 {
-    bool is_stalled = METRIC_READ(r->disk_stalled);
+    bool is_stalled = LOAD_RELAXED(r->disk_stalled);
 
-    if (wal_accepts(r->log) && !is_stalled && !METRIC_READ(r->stopping)) return NULL;
+    if (wal_accepts(r->log) && !is_stalled && !LOAD_RELAXED(r->stopping)) return NULL;
     return describe_refusal(r, is_stalled, buffer, bytes);
 }
 
@@ -89,7 +89,7 @@ int replica_attach_logs(struct replica *r, struct error *error)
     uint32_t n = r->cluster != NULL ? r->map.n_initial : 1, each = store_n_partitions(r->store) / n;
 
     store_log_detach(&r->groups[0].log, r->store);
-    METRIC_SET(r->groups[0].log.is_writable, r->cluster == NULL);
+    STORE_RELAXED(r->groups[0].log.is_writable, r->cluster == NULL);
     for (uint32_t i = 0; i < n; i++)
         if (store_log_attach(&r->groups[i].log, r->store, i * each, each) != 0)
             return error_set(error, LOOM_E_NOMEM, "cannot open the WAL: out of memory");
@@ -161,8 +161,8 @@ int replica_hold_groups(struct replica *r, const struct snapshot_cut *cut, struc
         struct group *group = &r->groups[i];
 
         store_log_detach(&group->log, r->store);
-        METRIC_SET(group->depth, 0);
-        METRIC_SET(group->n_partitions, 0);
+        STORE_RELAXED(group->depth, 0);
+        STORE_RELAXED(group->n_partitions, 0);
         memset(group->splits, 0, sizeof group->splits);
         group->has_left = false;
     }
@@ -180,9 +180,9 @@ int replica_hold_groups(struct replica *r, const struct snapshot_cut *cut, struc
     return rc;
 }
 
-int group_load_section(struct group *group, struct slice section, struct error *error)
+int group_load_section(struct group *group, struct loom_slice section, struct error *error)
 {
-    switch (section.bytes > 0 ? section.at[0] : 0) {
+    switch (section.len > 0 ? section.data[0] : 0) {
     case STAGE_TAG: return stage_load(&group->stage, section, error);
     case METADATA_TAG: return metadata_load_section(&group->metadata, section, error);
     case REPLIES_TAG: return replies_load(&group->replies, section, error);

@@ -215,7 +215,7 @@ static inline bool replica_is_data_group(const struct replica *r, uint32_t id)
  * WAL. */
 static inline bool replica_writes_wait(const struct replica *r)
 {
-    return wal_position(r->log) > METRIC_READ(r->limits.writes_until);
+    return wal_position(r->log) > LOAD_RELAXED(r->limits.writes_until);
 }
 
 /* group_hold() makes a data group the holder of its range at the given depth, and updates the
@@ -243,7 +243,7 @@ static inline uint64_t group_timestamp(struct group *group, uint64_t now_ms)
 }
 /* A group's state outside the store is saved in sections of its snapshot. group_load_section()
  * loads one section. It fails with LOOM_E_CORRUPT or LOOM_E_NOMEM. */
-int group_load_section(struct group *group, struct slice section, struct error *error);
+int group_load_section(struct group *group, struct loom_slice section, struct error *error);
 void group_clear_sections(struct group *group);
 /* The group's worker calls the next two functions without the group's lock.
  * group_clear_worker_sections() clears all sections except the kept replies. */

@@ -64,16 +64,16 @@ void prefetch_requests(struct store *store, const struct request *first, uint32_
 static bool needed_key(struct store *store, const struct effect_record *record,
                        struct store_key *ret)
 {
-    struct slice name = record->key;
+    struct loom_slice name = record->key;
     uint8_t db = record->db;
 
-    if (record->kind == EFFECT_LINK && record->body.bytes > 0) {
-        db = (uint8_t)record->body.at[0];
-        name = slice_of(record->body.at + 1, record->body.bytes - 1);
+    if (record->kind == EFFECT_LINK && record->body.len > 0) {
+        db = (uint8_t)record->body.data[0];
+        name = slice_of(record->body.data + 1, record->body.len - 1);
     } else if (record->kind != EFFECT_DELTA && record->kind != EFFECT_SPLICE) {
         return false;
     }
-    if (db >= STORE_DBS || name.bytes > STORE_KEY_MAX) return false;
+    if (db >= STORE_DBS || name.len > STORE_KEY_MAX) return false;
     store_key_make(store, name, db, ret);
     return true;
 }
@@ -82,7 +82,7 @@ static bool fetch_records(struct store *store, const struct log_entry *entry, ui
 {
     int64_t budget_bytes = store_tier(store)->fetch_budget_bytes(store);
     struct effect_record record = {0};
-    struct slice rest = entry->records;
+    struct loom_slice rest = entry->records;
     bool has_missed = false;
     struct store_key key;
 

@@ -213,21 +213,21 @@ size_t replies_save(struct replies *copy, char section[REPLIES_SECTION_BYTES])
     return (size_t)(at - section);
 }
 
-int replies_load(struct replies *replies, struct slice section, struct error *error)
+int replies_load(struct replies *replies, struct loom_slice section, struct error *error)
 {
-    struct unpack u = unpack_of(slice_of(section.at + 1, section.bytes - 1));
+    struct unpack u = unpack_of(slice_of(section.data + 1, section.len - 1));
     struct kept_session *kept = replies_use(replies, unpack_u64(&u));
 
     kept->applied = unpack_u64(&u);
     replies_forget(kept, unpack_u64(&u));
     while (!u.bad && unpack_left(&u) > 0) {
         uint64_t number = unpack_u64(&u);
-        struct slice chunk = unpack_slice(&u, unpack_u32(&u));
+        struct loom_slice chunk = unpack_slice(&u, unpack_u32(&u));
 
-        u.bad |= chunk.bytes == 0 || number > kept->applied ||
+        u.bad |= chunk.len == 0 || number > kept->applied ||
                  (kept->first < kept->end && number < kept->all[kept->end - 1].number);
         if (u.bad || number <= kept->forgotten) continue;
-        reply_raw(&kept->bytes, chunk.at, chunk.bytes);
+        reply_raw(&kept->bytes, chunk.data, chunk.len);
         kept_close(kept, number);
     }
     return u.bad ? error_set(error, LOOM_E_CORRUPT,

@@ -89,6 +89,6 @@ void replies_copy_drop(struct replies *copy);
 size_t replies_save(struct replies *copy, char section[REPLIES_SECTION_BYTES]);
 /* replies_load() loads one section. The sections must be loaded in order. It returns LOOM_E_CORRUPT
  * for an invalid section. */
-int replies_load(struct replies *replies, struct slice section, struct error *error);
+int replies_load(struct replies *replies, struct loom_slice section, struct error *error);
 
 #endif

@@ -33,31 +33,31 @@ struct request *request_new(struct submit_queue *queue, const struct call *call,
     request->is_monitored = call->executor != NULL && (filters_enabled(&call->executor->filters) &
                                                        call->executor->filters.following);
     request->silent = call->silent;
-    request->argv = (struct slice *)(void *)(request + 1);
+    request->argv = (struct loom_slice *)(void *)(request + 1);
     request->blobs = arguments_copy(call, request->argv);
     if (call->session->permissions != NULL && permissions_are_forwarded(call->command)) {
         request->permissions = permissions_hold(call->session->permissions);
-        request->bytes += request->permissions->text.bytes;
+        request->bytes += request->permissions->text.len;
     }
     if (key != NULL) {
         request->key = *key;
-        request->key.key.at = request->argv[call->command->first_key].at;
+        request->key.key.at = request->argv[call->command->first_key].data;
         request->hashed = true;
     }
     return request;
 }
 
-struct request *request_new_chunk(struct submit_queue *queue, struct slice chunk)
+struct request *request_new_chunk(struct submit_queue *queue, struct loom_slice chunk)
 {
-    struct request *request = mem_alloc(MEM_CONN, sizeof *request + chunk.bytes);
+    struct request *request = mem_alloc(MEM_CONN, sizeof *request + chunk.len);
 
     if (request == NULL) return NULL;
     *request = (struct request){.queue = queue,
-                                .bytes = sizeof *request + chunk.bytes,
-                                .chunk_bytes = (uint32_t)chunk.bytes,
+                                .bytes = sizeof *request + chunk.len,
+                                .chunk_bytes = (uint32_t)chunk.len,
                                 .logged = true,
                                 .proto = 2};
-    if (chunk.at != NULL) memcpy(request + 1, chunk.at, chunk.bytes);
+    if (chunk.data != NULL) memcpy(request + 1, chunk.data, chunk.len);
     return request;
 }
 
@@ -145,7 +145,7 @@ void request_conclude(struct request *request, struct session *session)
     if (request->transaction != NULL ||
         (request->command != NULL && !(request->command->flags & COMMAND_WATCHES))) {
         if (!request_reply_starts_with(request, "*") || request_reply_starts_with(request, "*-1"))
-            METRIC_SET(session->db, request->db);
+            STORE_RELAXED(session->db, request->db);
         return;
     }
     if (request->inline_reply_bytes > 3 && request_reply_starts_with(request, ":") &&

@@ -50,7 +50,7 @@ struct request {
     /* Reference to the ACL permissions for the request's scripts, or NULL if they are
      * unrestricted. */
     struct permissions *permissions;
-    struct loom_blob **blobs; /* References to the blobs of large arguments, or NULL. */
+    struct blob **blobs; /* References to the blobs of large arguments, or NULL. */
     struct store_key key;
     bool hashed; /* True if `key` is set, which is the case for a command with one key. */
     /* True for a write. False for a read that is queued only to preserve the order. */
@@ -111,7 +111,7 @@ struct request {
 
 /* request_chunk() returns the data of an upload chunk (upload.h), which is stored directly after
  * the struct. */
-static inline struct slice request_chunk(const struct request *request)
+static inline struct loom_slice request_chunk(const struct request *request)
 {
     return slice_of(request + 1, request->chunk_bytes);
 }
@@ -142,9 +142,9 @@ void request_conclude(struct request *request, struct session *session);
 void request_take_reply(struct request *request, struct reply *to);
 void request_free(struct request *request);
 
-/* request_new_chunk() creates a request with a copy of an upload chunk. If chunk.at is NULL, it
+/* request_new_chunk() creates a request with a copy of an upload chunk. If chunk.data is NULL, it
  * only allocates the space. */
-struct request *request_new_chunk(struct submit_queue *queue, struct slice chunk);
+struct request *request_new_chunk(struct submit_queue *queue, struct loom_slice chunk);
 /* request_set_transaction() turns the request into an EXEC and passes ownership of the transaction
  * to it. */
 void request_set_transaction(struct request *request, struct transaction *transaction);

@@ -12,24 +12,24 @@
 
 /* ---- LOOM.ONCE ------------------------------------------------------------------------------- */
 
-static void dedup_reply(struct reply *reply, uint8_t proto, struct slice stored)
+static void dedup_reply(struct reply *reply, uint8_t proto, struct loom_slice stored)
 {
     reply_begin(reply, proto, reply->limit);
-    if (stored.at == NULL)
+    if (stored.data == NULL)
         reply_error(reply, "DUPLICATE the command was already executed with this token, but its "
                            "reply was too long to keep");
     else if (slice_equal(stored, slice_of("$-1\r\n", 5))) reply_null(reply);
-    else reply_raw(reply, stored.at, stored.bytes);
+    else reply_raw(reply, stored.data, stored.len);
 }
 
-static int undo_token(void *dedup, struct slice token)
+static int undo_token(void *dedup, struct loom_slice token)
 {
     dedup_remove_newest(dedup, token);
     return 0;
 }
 
 /* dedup_keep() stores and logs a token with its reply, which is in RESP2. */
-static void dedup_keep(struct request_dedup *dedup, uint16_t slot, struct slice token,
+static void dedup_keep(struct request_dedup *dedup, uint16_t slot, struct loom_slice token,
                        const struct reply *reply)
 {
     char stored[DEDUP_REPLY_MAX];
@@ -55,7 +55,7 @@ static bool reserve_reply(struct reply *reply)
 /* may_try_again() returns true if the write was refused, so that its token stays unused. */
 static bool may_try_again(const struct reply *reply)
 {
-    const struct slice text = slice_of(reply->at + reply->start, reply->bytes - reply->start);
+    const struct loom_slice text = slice_of(reply->at + reply->start, reply->bytes - reply->start);
 
     return slice_begins(text, "-OOM ") || slice_begins(text, "-TRYAGAIN ");
 }
@@ -65,7 +65,7 @@ static bool may_try_again(const struct reply *reply)
 static void execute_once(struct replica *r, struct call *call, struct store_key *key)
 {
     struct request_dedup *dedup = &group_of_slot(r, key->slot)->dedup;
-    struct slice token = call->argv[1], stored;
+    struct loom_slice token = call->argv[1], stored;
     uint8_t proto = call->session->proto;
     struct call inner;
     char why[200];
@@ -103,7 +103,7 @@ static bool stage_succeeded(struct call *call, int rc)
 }
 
 /* A chunk needs no undo. It has no visible effect, and storing it again changes nothing. */
-static void execute_chunk(struct stage *stage, struct slice chunk, struct call *call)
+static void execute_chunk(struct stage *stage, struct loom_slice chunk, struct call *call)
 {
     int rc = stage_put(stage, chunk, call->now_ms);
 
@@ -203,9 +203,9 @@ bool request_each_key(const struct request *request,
 
     command_key_positions(request->command, request->argc, request->argv, &positions);
     for (uint32_t i = 0; i < positions.n; i++) {
-        struct slice name = request->argv[key_positions_at(&positions, i)];
+        struct loom_slice name = request->argv[key_positions_at(&positions, i)];
 
-        if (name.bytes > STORE_KEY_MAX) continue;
+        if (name.len > STORE_KEY_MAX) continue;
         store_key_make(request->queue->replica->store, name, request->db, &key);
         if (each(&key, arg)) return true;
     }
@@ -227,7 +227,7 @@ uint64_t request_hazard(const struct request *request, const struct store_log *l
     if (store_log_is_quiet(log)) return 0;
     if (request->hashed) return hazard_of(&request->key);
     if (request->transaction != NULL || !request_may_keep_read(request->command))
-        return METRIC_READ(log->marked);
+        return LOAD_RELAXED(log->marked);
     request_each_key(request, note_hazard, &newest);
     return newest;
 }

@@ -26,14 +26,14 @@ int staged_add(struct staged *staged, const struct staged_value *value)
         staged->values = values;
         staged->capacity = capacity;
     }
-    if (value->blob != NULL) loom_blob_hold(value->blob);
+    if (value->blob != NULL) blob_hold(value->blob);
     staged->values[staged->n++] = *value;
     return 0;
 }
 
 void staged_clear(struct staged *staged)
 {
-    for (uint32_t i = 0; i < staged->n; i++) loom_blob_drop(staged->values[i].blob);
+    for (uint32_t i = 0; i < staged->n; i++) blob_drop(staged->values[i].blob);
     mem_free(MEM_OTHER, staged->values);
     mem_free(MEM_OTHER, staged->named);
     *staged = (struct staged){0};
@@ -43,7 +43,7 @@ static void move_cursor(const struct staged *staged, struct staged_cursor *curso
 {
     cursor->offset += bytes;
     cursor->within += bytes;
-    if (cursor->within < staged->values[cursor->value].bytes.bytes) return;
+    if (cursor->within < staged->values[cursor->value].bytes.len) return;
     cursor->value++;
     cursor->within = 0;
 }
@@ -58,18 +58,17 @@ size_t staged_chunk(const struct staged *staged, struct staged_cursor *cursor, c
     pack_u64(&p, cursor->offset);
     while (cursor->offset < staged->end.offset && (size_t)(p.end - p.at) > FRAGMENT_HEAD_BYTES) {
         const struct staged_value *value = &staged->values[cursor->value];
-        size_t present =
-            cursor->value == staged->end.value ? staged->end.within : value->bytes.bytes;
+        size_t present = cursor->value == staged->end.value ? staged->end.within : value->bytes.len;
         size_t bytes = (size_t)(p.end - p.at) - FRAGMENT_HEAD_BYTES;
 
         if (bytes > present - cursor->within) bytes = present - cursor->within;
         pack_u32(&p, value->argument);
-        pack_u32(&p, (uint32_t)value->bytes.bytes);
+        pack_u32(&p, (uint32_t)value->bytes.len);
         pack_u32(&p, (uint32_t)bytes);
-        pack_bytes(&p, value->bytes.at + cursor->within, bytes);
+        pack_bytes(&p, value->bytes.data + cursor->within, bytes);
         move_cursor(staged, cursor, bytes);
     }
-    return packed(&p).bytes;
+    return packed(&p).len;
 }
 
 bool stage_takes(const struct command *command, uint32_t argc, uint32_t i)
@@ -149,9 +148,9 @@ static int begin_value(struct staged *staged, uint32_t argument, uint32_t bytes)
         return LOOM_E_INVALID;
     value.blob = blob_new(bytes);
     if (value.blob == NULL) return LOOM_E_NOMEM;
-    value.bytes = slice_of(loom_blob_at(value.blob), bytes);
+    value.bytes = slice_of(blob_data(value.blob), bytes);
     rc = staged_add(staged, &value);
-    loom_blob_drop(value.blob);
+    blob_drop(value.blob);
     return rc;
 }
 
@@ -164,14 +163,14 @@ static int stage_fragment(struct staged *staged, struct unpack *u)
     if (rc != 0) return rc;
     const struct staged_value *value = &staged->values[staged->end.value];
 
-    if (argument != value->argument || bytes > value->bytes.bytes - staged->end.within)
+    if (argument != value->argument || bytes > value->bytes.len - staged->end.within)
         return LOOM_E_INVALID;
-    unpack_bytes(u, loom_blob_at(value->blob) + staged->end.within, bytes);
+    unpack_bytes(u, blob_data(value->blob) + staged->end.within, bytes);
     move_cursor(staged, &staged->end, bytes);
     return 0;
 }
 
-int stage_apply(struct stage *stage, struct slice chunk, uint64_t timestamp_ms)
+int stage_apply(struct stage *stage, struct loom_slice chunk, uint64_t timestamp_ms)
 {
     struct unpack u = unpack_of(chunk);
     uint64_t id = unpack_u64(&u), bytes = unpack_u64(&u), offset = unpack_u64(&u);
@@ -188,7 +187,7 @@ int stage_apply(struct stage *stage, struct slice chunk, uint64_t timestamp_ms)
     return rc;
 }
 
-int stage_put(struct stage *stage, struct slice chunk, uint64_t timestamp_ms)
+int stage_put(struct stage *stage, struct loom_slice chunk, uint64_t timestamp_ms)
 {
     struct unpack u = unpack_of(chunk);
     uint64_t id = unpack_u64(&u), bytes = unpack_u64(&u), offset = unpack_u64(&u);
@@ -209,7 +208,7 @@ struct stage_filling {
 };
 
 static void fill_command(struct stage_filling *f, const struct command *command, uint32_t argc,
-                         struct slice *argv, struct loom_blob **blobs)
+                         struct loom_slice *argv, struct blob **blobs)
 {
     for (; f->value < f->staged->n; f->value++) {
         const struct staged_value *value = &f->staged->values[f->value];
@@ -218,9 +217,9 @@ static void fill_command(struct stage_filling *f, const struct command *command,
         if (i >= argc) break;
         /* A peer must not be able to replace a key through an upload. */
         if (!stage_takes(command, argc, (uint32_t)i)) continue;
-        loom_blob_drop(blobs[i]);
+        blob_drop(blobs[i]);
         argv[i] = value->bytes;
-        blobs[i] = loom_blob_hold(value->blob);
+        blobs[i] = blob_hold(value->blob);
     }
     f->first += argc;
 }
@@ -229,7 +228,7 @@ static int fill_transaction(struct stage_filling *f, struct transaction *t)
 {
     for (struct queued *q = stage_next_write(t->first); q != NULL; q = stage_next_write(q->next)) {
         if (q->blobs == NULL) {
-            size_t bytes = q->argc * sizeof(struct loom_blob *);
+            size_t bytes = q->argc * sizeof(struct blob *);
 
             q->blobs = scratch_take(&t->scratch, bytes);
             if (q->blobs == NULL) return LOOM_E_NOMEM;
@@ -245,7 +244,7 @@ static int stage_borrow(struct stage *stage, struct stage_filling *f, struct cal
 {
     stage->argc = call->argc;
     stage->argv = mem_alloc(MEM_BUFFER, call->argc * sizeof *stage->argv);
-    stage->blobs = mem_zalloc(MEM_BUFFER, call->argc * sizeof(struct loom_blob *));
+    stage->blobs = mem_zalloc(MEM_BUFFER, call->argc * sizeof(struct blob *));
     if (stage->argv == NULL || stage->blobs == NULL) {
         stage_release(stage);
         return LOOM_E_NOMEM;
@@ -294,12 +293,12 @@ static bool is_complete(const struct staged *staged)
     return staged != NULL && staged->end.offset == staged->bytes;
 }
 
-int staged_name(struct staged *staged, struct loom_blob *const **ret, uint32_t *ret_n)
+int staged_name(struct staged *staged, struct blob *const **ret, uint32_t *ret_n)
 {
     *ret_n = 0;
     if (!is_complete(staged)) return 0;
     if (staged->named == NULL)
-        staged->named = mem_alloc(MEM_OTHER, (staged->n + 1) * sizeof(struct loom_blob *));
+        staged->named = mem_alloc(MEM_OTHER, (staged->n + 1) * sizeof(struct blob *));
     if (staged->named == NULL) return LOOM_E_NOMEM;
     for (uint32_t i = 0; i < staged->n; i++) staged->named[i] = staged->values[i].blob;
     *ret = staged->named;
@@ -365,7 +364,7 @@ int stage_save(struct stage *copy, struct staged_cursor *cursor, struct checkpoi
     return rc;
 }
 
-int stage_load(struct stage *stage, struct slice section, struct error *error)
+int stage_load(struct stage *stage, struct loom_slice section, struct error *error)
 {
     struct unpack u = unpack_of(section);
     uint8_t tag = unpack_u8(&u), version = unpack_u8(&u);

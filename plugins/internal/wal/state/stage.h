@@ -36,9 +36,9 @@ struct transaction;
 
 struct staged_value {
     uint32_t argument;
-    struct slice bytes;
+    struct loom_slice bytes;
     /* Reference to the blob with the bytes, or NULL if they are in the request being uploaded. */
-    struct loom_blob *blob;
+    struct blob *blob;
 };
 /* A position in the values of an upload. A zeroed cursor is the beginning. */
 struct staged_cursor {
@@ -51,7 +51,7 @@ struct staged {
     struct staged_cursor end; /* End of the data that is present. */
     uint32_t n, capacity;
     struct staged_value *values;
-    struct loom_blob **named; /* The result of staged_name(), or NULL. */
+    struct blob **named; /* The result of staged_name(), or NULL. */
 };
 
 /* staged_add() appends a value and takes its own reference to the blob. It can fail with
@@ -77,8 +77,8 @@ struct stage {
     struct staged *first;
     uint64_t n, bytes;
     uint32_t argc; /* Temporary arguments of the call that stage_fill() has filled. */
-    struct slice *argv;
-    struct loom_blob **blobs;
+    struct loom_slice *argv;
+    struct blob **blobs;
 };
 void stage_clear(struct stage *stage);
 /* stage_expire() discards abandoned uploads. Call it before each batch or entry. */
@@ -86,10 +86,10 @@ void stage_expire(struct stage *stage, uint64_t timestamp_ms);
 /* stage_put() stores a chunk. A duplicate chunk changes nothing.
  * Errors: LOOM_E_LIMIT if the stage is full, LOOM_E_INVALID if the chunk does not continue the
  * staged data, and LOOM_E_NOMEM. */
-int stage_put(struct stage *stage, struct slice chunk, uint64_t timestamp_ms);
+int stage_put(struct stage *stage, struct loom_slice chunk, uint64_t timestamp_ms);
 /* stage_apply() is like stage_put(), for a chunk from the log or a snapshot. It fails with
  * LOOM_E_LIMIT only if this upload alone exceeds STAGE_BYTES_MAX. */
-int stage_apply(struct stage *stage, struct slice chunk, uint64_t timestamp_ms);
+int stage_apply(struct stage *stage, struct loom_slice chunk, uint64_t timestamp_ms);
 /* stage_take() removes an upload from the stage and returns it, or NULL if it is missing. The
  * caller frees a list of such uploads with staged_free_all(), or returns it with
  * stage_put_back(). */
@@ -99,7 +99,7 @@ void staged_free_all(struct staged *list);
 
 /* staged_name() lists the blobs of a complete upload, for EFFECT_NAMED. The list belongs to the
  * upload, and is empty if the upload is NULL or incomplete. It can fail with LOOM_E_NOMEM. */
-int staged_name(struct staged *staged, struct loom_blob *const **ret, uint32_t *ret_n);
+int staged_name(struct staged *staged, struct blob *const **ret, uint32_t *ret_n);
 
 /* stage_fill() inserts the values of an upload into the arguments of transaction t, or of call if t
  * is NULL. The call's arguments are then valid until stage_release().
@@ -122,6 +122,6 @@ int stage_save(struct stage *copy, struct staged_cursor *cursor,
                struct checkpoint_records *records);
 /* stage_load() loads one section. The sections must be loaded in order. It can fail with
  * LOOM_E_CORRUPT or LOOM_E_NOMEM. */
-int stage_load(struct stage *stage, struct slice section, struct error *error);
+int stage_load(struct stage *stage, struct loom_slice section, struct error *error);
 
 #endif

@@ -82,7 +82,7 @@ struct request *submit_queue_exec(struct submit_queue *queue, struct call *call,
     }
     request_set_transaction(request, t);
     request->permissions = permissions;
-    if (permissions != NULL) request->bytes += permissions->text.bytes;
+    if (permissions != NULL) request->bytes += permissions->text.len;
     *ret_groups = queue_groups_of(queue, &partitions);
     if (group_set_next(ret_groups, 0) == REPLICA_IDS_MAX) group_set_add(ret_groups, 0);
     request->follows = call->session->waiting != SESSION_CLEAR;
@@ -102,7 +102,7 @@ void submit_queue_flush(struct submit_queue *queue, uint32_t i, uint64_t now_ms)
     group_set_remove(&queue->dirty, i);
     if (requests.first == NULL) return;
     queue->batches[i] = (struct request_list){NULL, &queue->batches[i].first};
-    LOOM_ASSERT(requests.first->queue == queue && !requests.first->done);
+    ASSERT(requests.first->queue == queue && !requests.first->done);
     queue->batch += 2;
     if (queue->now_ms < now_ms) queue->now_ms = now_ms;
     queue->replica->sequencer->submit(queue, &queue->replica->groups[i], &requests);

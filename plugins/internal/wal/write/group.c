@@ -52,7 +52,7 @@ bool group_open_batch(struct submit_queue *queue, struct group *group)
     struct write_batch *batch =
         group->spares != NULL ? group->spares : mem_zalloc(MEM_CONN, sizeof *batch);
 
-    LOOM_ASSERT(group->worker.is_active && group->open == NULL);
+    ASSERT(group->worker.is_active && group->open == NULL);
     if (batch == NULL) return false;
     if (batch == group->spares) group->spares = batch->next, group->n_spares--;
     *batch = (struct write_batch){.effects = batch->effects,
@@ -139,7 +139,7 @@ struct write_batch *group_close_batch(struct group *group)
     }
     batch->bytes += effects_bytes(&batch->effects);
     group->unresolved_bytes += batch->bytes;
-    LOOM_ASSERT(*group->tail == NULL && batch->effects.number == group->last_batch);
+    ASSERT(*group->tail == NULL && batch->effects.number == group->last_batch);
     *group->tail = batch;
     group->tail = &batch->next;
     __atomic_store_n(&group->waiting, 1, __ATOMIC_RELEASE);
@@ -151,10 +151,10 @@ static void remove_oldest(struct group *group)
     struct write_batch *batch = group->head;
 
     /* Batches are resolved in the order of their execution. */
-    LOOM_ASSERT(batch->next == NULL || batch->effects.number < batch->next->effects.number);
+    ASSERT(batch->next == NULL || batch->effects.number < batch->next->effects.number);
     if ((group->head = batch->next) == NULL) group->tail = &group->head;
     group->unresolved_bytes -= batch->bytes;
-    LOOM_ASSERT(group->head != NULL || group->unresolved_bytes == 0);
+    ASSERT(group->head != NULL || group->unresolved_bytes == 0);
     batch_end(group, batch);
 }
 
@@ -170,7 +170,7 @@ void group_release_batch(struct submit_queue *queue, struct group *group)
     struct request *requests = batch->requests.first;
 
     apply_notes(group, slice_of(batch->effects.notes.at, batch->effects.notes.bytes), false);
-    if (batch->local.number != 0) METRIC_SET(group->released_number, batch->local.number);
+    if (batch->local.number != 0) STORE_RELAXED(group->released_number, batch->local.number);
     effects_send_held(&batch->effects);
     remove_oldest(group);
     __atomic_fetch_add(&group->replica->applied, request_count(requests), __ATOMIC_RELAXED);
@@ -203,7 +203,7 @@ int group_undo_batches(struct group *group)
 {
     struct write_batch *newest = NULL;
 
-    LOOM_ASSERT(group->worker.is_active && group->open == NULL);
+    ASSERT(group->worker.is_active && group->open == NULL);
     for (const struct write_batch *batch = group->head; batch != NULL; batch = batch->next)
         if (!batch->is_undone && batch->effects.n_losses > 0) return LOOM_E_STATE;
     /* Other threads do not release a batch that is marked as undone. */

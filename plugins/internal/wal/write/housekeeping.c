@@ -16,7 +16,7 @@ bool housekeeping_request(struct submit_queue *queue, struct group *group, uint3
     group->housekeeping_us = budget_us + 1;
     worker_run(queue, group);
     pthread_mutex_unlock(&group->lock);
-    return METRIC_READ(group->housekeeping_is_behind);
+    return LOAD_RELAXED(group->housekeeping_is_behind);
 }
 
 void housekeeping_trim(struct submit_queue *queue, struct group *group, uint64_t now_ms)
@@ -39,13 +39,13 @@ void housekeeping_execute(struct group *group, uint32_t budget_us)
         uint32_t i = fx->first_partition + group->housekeeping_partition++ % fx->n_partitions;
 
         store_expire(fx->store, i, batch->start_ms, each_us);
-        is_behind |= METRIC_READ(store_partition(fx->store, i)->expire_behind);
+        is_behind |= LOAD_RELAXED(store_partition(fx->store, i)->expire_behind);
     }
     size_t before = fx->redo.bytes;
 
     if (group->open_share.limited != 0) share_trim(group, 1 + budget_us * KEYS_PER_US);
     store_finish_write(fx->store, batch->start_ms);
     effects_current = NULL;
-    METRIC_SET(group->housekeeping_is_behind,
-               is_behind || n < fx->n_partitions || fx->redo.bytes != before);
+    STORE_RELAXED(group->housekeeping_is_behind,
+                  is_behind || n < fx->n_partitions || fx->redo.bytes != before);
 }

@@ -31,7 +31,7 @@ struct submit_queue *submit_queue_open(struct replica *replica, struct executor 
 {
     struct submit_queue *queue = mem_zalloc(MEM_OTHER, sizeof *queue);
 
-    LOOM_ASSERT(replica->n_queues < REPLICA_QUEUES_MAX);
+    ASSERT(replica->n_queues < REPLICA_QUEUES_MAX);
     if (queue == NULL) {
         error_set(error, LOOM_E_NOMEM,
                   "cannot open the submit queue of an I/O thread: out of memory");
@@ -96,7 +96,7 @@ void submit_queue_free(struct submit_queue *queue)
  * commands may be allowed during recovery because they otherwise run on the client's thread. */
 static bool exec_needs_recovery(const struct call *call)
 {
-    return call_is_exec(call) && METRIC_READ(call->executor->loading) &&
+    return call_is_exec(call) && LOAD_RELAXED(call->executor->loading) &&
            (transaction_flags(call->session) & (COMMAND_ROUTED | COMMAND_INSPECTS));
 }
 
@@ -122,7 +122,7 @@ static bool must_reroute(const struct submit_queue *queue)
 {
     const struct replica *r = queue->replica;
 
-    return (queue->routes.n_closed > 0 || queue->routes.version != METRIC_READ(r->map.version)) &&
+    return (queue->routes.n_closed > 0 || queue->routes.version != LOAD_RELAXED(r->map.version)) &&
            r->sequencer->reroute != NULL && replica_ready(r);
 }
 
@@ -136,7 +136,7 @@ static void deliver_one(struct submit_queue *queue, struct request *request)
         return;
     }
     request->done = true;
-    METRIC_SET(queue->n_in_flight, queue->n_in_flight - 1);
+    STORE_RELAXED(queue->n_in_flight, queue->n_in_flight - 1);
     queue->bytes_in_flight -= request->bytes;
     /* After a split, a part can itself consist of parts. */
     while (request != NULL && request->origin != REQUEST_OF_CLIENT &&
@@ -157,7 +157,7 @@ void submit_queue_deliver(struct submit_queue *queue)
         struct request *requests = queue->done.first;
 
         /* A request returns to the queue that submitted it. */
-        LOOM_ASSERT(requests == NULL || (requests->queue == queue && queue->n_in_flight > 0));
+        ASSERT(requests == NULL || (requests->queue == queue && queue->n_in_flight > 0));
         list_clear(&queue->done);
         while (requests != NULL) deliver_one(queue, request_pop(&requests));
         if (must_reroute(queue)) r->sequencer->reroute(queue);
@@ -215,7 +215,7 @@ void submit_queue_flush_all(struct submit_queue *queue, uint64_t now_ms)
     if (collects) wakeups_send();
     queue->mixed = false;
     /* Fast writers would reach the bound of the WAL before the next tick. */
-    if (replica_ready(r) && wal_position(r->log) >= METRIC_READ(r->limits.snapshot_at))
+    if (replica_ready(r) && wal_position(r->log) >= LOAD_RELAXED(r->limits.snapshot_at))
         snapshotter_start_if_due(r);
     submit_queue_deliver(queue);
 }
@@ -240,7 +240,7 @@ void submit_queue_run(struct submit_queue *queue)
 bool submit_queue_tick(struct submit_queue *queue, uint64_t now_ms, uint32_t budget_us)
 {
     struct replica *r = queue->replica;
-    uint32_t n = METRIC_READ(r->n_queues),
+    uint32_t n = LOAD_RELAXED(r->n_queues),
              n_mine = r->cluster != NULL ? (replica_n_groups(r) + n - 1) / n : 1;
     bool has_more = false;
 
@@ -270,7 +270,7 @@ bool submit_queue_congested(const struct submit_queue *queue)
     if (replica_is_blocked(r)) return false;
     if (queue->n_in_flight > QUEUE_REQUESTS_MAX || queue->bytes_in_flight > QUEUE_BYTES_MAX)
         return true;
-    if (METRIC_READ(r->disk_stalled)) return false;
+    if (LOAD_RELAXED(r->disk_stalled)) return false;
     /* In a cluster, the leader of each group makes writes wait for a snapshot (route.c). */
     return checkpoint_full(r->store) ||
            (r->cluster == NULL && replica_ready(r) && replica_writes_wait(r));

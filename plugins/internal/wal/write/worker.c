@@ -20,14 +20,14 @@ void worker_run(struct submit_queue *queue, struct group *group)
     if (works) {
         worker->is_active = true;
         worker->queue = queue->index;
-        METRIC_SET(worker->woken_ms, 0);
+        STORE_RELAXED(worker->woken_ms, 0);
     }
     sequencer->advance(queue, group);
     for (uint32_t n = 0; has_more && n < STEPS_MAX && worker->n_waiting == 0; n++)
         if ((has_more = sequencer->work(queue, group))) sequencer->advance(queue, group);
     if (!works) return;
     /* Only a worker has an open batch. */
-    LOOM_ASSERT(worker->is_active && group->open == NULL);
+    ASSERT(worker->is_active && group->open == NULL);
     if (has_more) worker_release(group);
     else worker->is_active = false;
     if (!has_more && worker->n_waiting > 0) pthread_cond_broadcast(&worker->is_free);
@@ -69,9 +69,9 @@ bool worker_acquire(struct group *group, uint32_t wait_ms)
 
 void worker_release(struct group *group)
 {
-    LOOM_ASSERT(group->worker.is_active && group->open == NULL);
+    ASSERT(group->worker.is_active && group->open == NULL);
     group->worker.is_active = false;
-    METRIC_SET(group->worker.woken_ms, 0);
+    STORE_RELAXED(group->worker.woken_ms, 0);
     if (group->worker.n_waiting > 0) pthread_cond_broadcast(&group->worker.is_free);
     else worker_wake(group);
 }

@@ -155,7 +155,7 @@ static void execute_read(struct submit_queue *queue, struct group *group, struct
 
     if (awaited != 0) __atomic_fetch_add(&group->replica->n_waiting_reads, 1, __ATOMIC_RELAXED);
     if (request_is_numbered(request)) awaited = batch->effects.number;
-    if (request->follows && *of_client > awaited && *of_client > METRIC_READ(group->log.resolved))
+    if (request->follows && *of_client > awaited && *of_client > LOAD_RELAXED(group->log.resolved))
         awaited = *of_client;
     if (awaited > *of_client) *of_client = awaited;
     if (awaited > batch->waiting_for) batch->waiting_for = awaited;
@@ -190,7 +190,8 @@ static void show_request(struct worker *worker, const struct request *request)
                      __ATOMIC_RELEASE);
     __atomic_store_n(&worker->origin_number, request_is_numbered(request) ? request->number : 0,
                      __ATOMIC_RELEASE);
-    METRIC_SET(worker->command_name, request->command != NULL ? request->command->name : "upload");
+    STORE_RELAXED(worker->command_name,
+                  request->command != NULL ? request->command->name : "upload");
     __atomic_store_n(&worker->n_steps, worker->n_steps + 1, __ATOMIC_RELEASE);
 }
 
@@ -245,12 +246,12 @@ void write_batch_seal(struct submit_queue *queue, struct group *group)
     bool is_cluster = group->replica->cluster != NULL;
     char *at;
 
-    batch->local.acknowledged = METRIC_READ(group->released_number);
+    batch->local.acknowledged = LOAD_RELAXED(group->released_number);
     if (batch->local.number != 0 && (at = note_reply(batch, &batch->local, 1)) != NULL)
         *at = REPLIES_AT_ORIGIN;
     /* In a cluster, only a committed entry proves that a reply comes from the current leader. */
     batch->has_entry =
         fx->redo.bytes > batch->head_bytes || (is_cluster && batch->requests.first != NULL);
-    if (batch->has_entry) log_entry_finish(fx, METRIC_READ(group->log.clock_ms), batch->flags);
+    if (batch->has_entry) log_entry_finish(fx, LOAD_RELAXED(group->log.clock_ms), batch->flags);
     if (fx->has_failed) refuse_batch(queue, group);
 }

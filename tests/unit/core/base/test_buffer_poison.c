@@ -12,9 +12,9 @@ static bool poisoned(const char *at) { return (unsigned char)*at == BUFFER_POISO
 
 Test(buffer_poison, what_may_not_be_overwritten_is_borrowed_as_a_copy)
 {
-    const struct slice bytes = slice_of("lent", 4), borrowed = buffer_borrow(bytes);
+    const struct loom_slice bytes = slice_of("lent", 4), borrowed = buffer_borrow(bytes);
 
-    cr_assert(borrowed.at != bytes.at && slice_equal(borrowed, bytes));
+    cr_assert(borrowed.data != bytes.data && slice_equal(borrowed, bytes));
     buffer_return(borrowed, bytes);
 }
 

@@ -10,7 +10,7 @@
 #include "core/base/bytes.h"
 #include "core/base/clock.h"
 
-static struct slice text(const char *s) { return slice_of(s, strlen(s)); }
+static struct loom_slice text(const char *s) { return slice_of(s, strlen(s)); }
 
 Test(bytes, names_are_compared_without_case)
 {

@@ -40,5 +40,5 @@ Test(error, every_code_has_a_sentence)
     for (int code = LOOM_E_LIMIT; code < 0; code++) cr_assert_str_neq(error_name(code), "unknown error");
 }
 
-Test(error, assert_holds) { LOOM_ASSERT(1 + 1 == 2); }
-Test(error, assert_aborts, .signal = SIGABRT) { LOOM_ASSERT(1 + 1 == 3); }
+Test(error, assert_holds) { ASSERT(1 + 1 == 2); }
+Test(error, assert_aborts, .signal = SIGABRT) { ASSERT(1 + 1 == 3); }

@@ -5,11 +5,11 @@
 
 #include "core/base/glob.h"
 
-static struct slice text(const char *at) { return slice_of(at, strlen(at)); }
+static struct loom_slice text(const char *at) { return slice_of(at, strlen(at)); }
 
-static bool matches(struct slice pattern, struct slice name, bool nocase)
+static bool matches(struct loom_slice pattern, struct loom_slice name, bool nocase)
 {
-    struct glob *glob = glob_compile(pattern, name.bytes, nocase);
+    struct glob *glob = glob_compile(pattern, name.len, nocase);
     bool match = glob_match(glob, name);
 
     glob_free(glob);

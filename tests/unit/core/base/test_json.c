@@ -8,7 +8,7 @@
 #define BYTES(literal) slice_of(literal, sizeof literal - 1)
 
 /* The buffer and json_quoted_bytes() must agree with the expected output. */
-static void check(enum json_style style, struct slice text, const char *expected)
+static void check(enum json_style style, struct loom_slice text, const char *expected)
 {
     char buffer[256];
     struct json to_buffer = json_to_buffer(buffer, sizeof buffer, style);
@@ -21,7 +21,7 @@ static void check(enum json_style style, struct slice text, const char *expected
 
 Test(json, escapes_of_each_style)
 {
-    struct slice text = BYTES("a/\"\\\0\n\r\t\x1f\x7f\xc3\xa9");
+    struct loom_slice text = BYTES("a/\"\\\0\n\r\t\x1f\x7f\xc3\xa9");
 
     check(JSON_UTF8, text, "\"a/\\\"\\\\\\u0000\\n\\r\\t\\u001f\\u007f\xc3\xa9\"");
     check(JSON_ASCII, text, "\"a/\\\"\\\\\\u0000\\u000a\\u000d\\u0009\\u001f\\u007f\\u00c3\\u00a9\"");

@@ -8,9 +8,9 @@ Test(metric, counters)
     uint64_t counter = 5;
 
     METRIC_ADD(counter, 3);
-    cr_assert_eq(METRIC_READ(counter), 8u);
-    METRIC_SET(counter, 1);
-    cr_assert_eq(METRIC_READ(counter), 1u);
+    cr_assert_eq(LOAD_RELAXED(counter), 8u);
+    STORE_RELAXED(counter, 1);
+    cr_assert_eq(LOAD_RELAXED(counter), 1u);
 }
 
 Test(metric, a_quantile_is_off_by_an_eighth_at_most)

@@ -48,8 +48,9 @@ static void say_all(struct fixture *f, const char *const *lines)
 
 static bool restores(struct fixture *f, char *payload, size_t bytes)
 {
-    const struct slice argv[] = {slice_of("RESTORE", 7), slice_of("k", 1), slice_of("0", 1),
-                                 slice_of(payload, rdb_seal(payload, bytes, RDB_VERSION_MAX)), slice_of("REPLACE", 7)};
+    const struct loom_slice argv[] = {slice_of("RESTORE", 7), slice_of("k", 1), slice_of("0", 1),
+                                      slice_of(payload, rdb_seal(payload, bytes, RDB_VERSION_MAX)),
+                                      slice_of("REPLACE", 7)};
 
     return strcmp(fixture_run(f, 5, argv, NULL), OK) == 0;
 }
@@ -60,7 +61,7 @@ size_t type_damage_dump(struct fixture *f, const char *const *lines)
     char good[2048], bad[sizeof good], *at;
     size_t n_refused = 0;
 
-    const struct execute_item dump = {2, (struct slice[]){slice_of("DUMP", 4), slice_of("model", 5)}, NULL};
+    const struct execute_item dump = {2, (struct loom_slice[]){slice_of("DUMP", 4), slice_of("model", 5)}, NULL};
 
     cr_assert_eq(execute_batch(&f->executor, &f->session, &f->reply, &dump, 1, f->now_ms), 1);
     size_t bytes = strtoul(f->reply.at + 1, &at, 10) - RDB_TAIL_BYTES;

@@ -93,7 +93,7 @@ static const char *reply_shown(struct fixture *f)
     return f->text;
 }
 
-static void execute(struct fixture *f, uint32_t argc, const struct slice *argv, struct loom_blob *const *blobs)
+static void execute(struct fixture *f, uint32_t argc, const struct loom_slice *argv, struct blob *const *blobs)
 {
     struct execute_item item = {argc, argv, blobs};
 
@@ -101,7 +101,7 @@ static void execute(struct fixture *f, uint32_t argc, const struct slice *argv, 
     cr_assert_eq(execute_batch(&f->executor, &f->session, &f->reply, &item, 1, f->now_ms), 1);
 }
 
-const char *fixture_run(struct fixture *f, uint32_t argc, const struct slice *argv, struct loom_blob *const *blobs)
+const char *fixture_run(struct fixture *f, uint32_t argc, const struct loom_slice *argv, struct blob *const *blobs)
 {
     const char *shown;
 
@@ -114,7 +114,7 @@ const char *fixture_run(struct fixture *f, uint32_t argc, const struct slice *ar
 
 struct line {
     char text[4096];
-    struct slice argv[256];
+    struct loom_slice argv[256];
     int argc;
 };
 

@@ -64,7 +64,7 @@ const char *fixture_say(struct fixture *f, const char *line);
  * not be written is none. */
 bool fixture_refused(struct fixture *f, const char *line);
 /* fixture_run - one command of arguments; blobs: NULL, or as in struct execute_item. */
-const char *fixture_run(struct fixture *f, uint32_t argc, const struct slice *argv, struct loom_blob *const *blobs);
+const char *fixture_run(struct fixture *f, uint32_t argc, const struct loom_slice *argv, struct blob *const *blobs);
 
 struct fixture_step {
     const char *line, *reply;

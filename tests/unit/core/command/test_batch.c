@@ -18,7 +18,7 @@ TestSuite(same_key, .init = begin, .fini = end);
 static void expect_batch(const char *const lines[N], bool is_locked, const char *replies)
 {
     char copies[N][32];
-    struct slice argv[N][16];
+    struct loom_slice argv[N][16];
     struct execute_item items[N];
     struct prepared all[N];
 

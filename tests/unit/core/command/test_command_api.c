@@ -131,7 +131,7 @@ static void run_end(struct loom_call *c)
     struct loom_object object;
     int64_t ms;
 
-    cr_assert(bytes_to_i64(slice_of(c->argv[2].data, c->argv[2].len), &ms));
+    cr_assert(bytes_to_i64(c->argv[2], &ms));
     if (loom_object_modify(c, 0, &object) == 0 &&
         loom_object_set_last_expiry(c, 0, ms != 0 ? c->now_ms + (uint64_t)ms : 0) == 0)
         loom_reply_ok(c);
@@ -217,7 +217,7 @@ Test(command_api, an_end_of_its_own_is_no_ttl, .init = open_plain, .fini = close
 static void add_many(const char *key, size_t n)
 {
     static char letters[4000];
-    const struct slice argv[] = {{"add", 3}, {key, strlen(key)}, {memset(letters, 'x', n), n}};
+    const struct loom_slice argv[] = {{"add", 3}, {key, strlen(key)}, {memset(letters, 'x', n), n}};
 
     cr_assert_str_eq(fixture_run(&f, 3, argv, NULL), OK);
 }
@@ -339,7 +339,7 @@ Test(command_api, damaged_records_are_refused, .init = open_plain, .fini = close
 {
     /* clang-format off */
     static const struct {
-        struct slice record;
+        struct loom_slice record;
         const char *why;
         int code;
     } cases[] = {

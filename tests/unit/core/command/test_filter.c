@@ -30,7 +30,7 @@ static bool before_administrative(struct call *call, bool again)
 
 static void on_outcome(const struct call *call, const struct command_outcome *outcome)
 {
-    note(outcome->error.bytes > 0 ? "error" : outcome->reply_bytes > 0 ? "measured" : "slow", call);
+    note(outcome->error.len > 0 ? "error" : outcome->reply_bytes > 0 ? "measured" : "slow", call);
 }
 
 static void on_nested(const struct call *call) { note("nested", call); }

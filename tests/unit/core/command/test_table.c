@@ -6,7 +6,7 @@
 
 #include "tests/unit/core/command/fixture.h"
 
-static struct slice text(const char *s) { return slice_of(s, strlen(s)); }
+static struct loom_slice text(const char *s) { return slice_of(s, strlen(s)); }
 
 TestSuite(table, .init = fixture_register);
 
@@ -97,7 +97,7 @@ Test(table, finds_children)
 static const char *keys(const char *line)
 {
     static char shown[128];
-    struct slice argv[16];
+    struct loom_slice argv[16];
     uint32_t at[16], argc = 0;
     char copy[128], *save = NULL;
     int n;
@@ -159,7 +159,7 @@ Test(table, knows_where_keys_are)
 
 Test(table, counts_keys_beyond_the_capacity)
 {
-    struct slice argv[] = {text("mget"), text("a"), text("b"), text("c")};
+    struct loom_slice argv[] = {text("mget"), text("a"), text("b"), text("c")};
     uint32_t at[2] = {77, 77};
 
     cr_expect_eq(command_keys(command_find(argv[0]), 4, argv, at, 1), 3);

@@ -91,7 +91,7 @@ Test(transaction, commands_over_all_partitions)
 Test(transaction, one_batch)
 {
     static const char *const words[][4] = {{"MULTI"}, {"SET", "a", "1"}, {"GET", "a"}, {"EXEC"}, {"GET", "a"}};
-    struct slice argv[5][4];
+    struct loom_slice argv[5][4];
     struct execute_item items[5];
     struct iovec piece;
 
@@ -113,19 +113,19 @@ Test(transaction, one_batch)
 /* Arguments are copied: what they came in is used again for the next read. */
 Test(transaction, arguments_are_copied_and_blobs_held)
 {
-    struct loom_blob *blob = blob_new(100000), *blobs[3] = {NULL, NULL, blob};
+    struct blob *blob = blob_new(100000), *blobs[3] = {NULL, NULL, blob};
     char key[] = "key", small[] = "small";
-    struct slice set[] = {slice_of("SET", 3), slice_of(key, 3), slice_of(small, 5)};
-    struct slice large[] = {slice_of("SET", 3), slice_of("large", 5), slice_of(loom_blob_at(blob), 100000)};
+    struct loom_slice set[] = {slice_of("SET", 3), slice_of(key, 3), slice_of(small, 5)};
+    struct loom_slice large[] = {slice_of("SET", 3), slice_of("large", 5), slice_of(blob_data(blob), 100000)};
     uint64_t used = mem_used(MEM_BLOB);
 
-    memset(loom_blob_at(blob), 'x', 100000);
+    memset(blob_data(blob), 'x', 100000);
     cr_assert_str_eq(fixture_say(&f, "MULTI"), OK);
     cr_assert_str_eq(fixture_run(&f, 3, set, NULL), QUEUED);
     cr_assert_str_eq(fixture_run(&f, 3, large, blobs), QUEUED);
     memcpy(key, "???", 3);
     memcpy(small, "?????", 5);
-    loom_blob_drop(blob);
+    blob_drop(blob);
     cr_assert_str_eq(fixture_say(&f, "EXEC"), ARRAY("2") OK OK);
     FIXTURE_STEPS(&f, {"GET key", BULK("5", "small")}, {"STRLEN large", INT("100000")});
     cr_assert_eq(mem_used(MEM_BLOB), used, "held, not copied");
@@ -237,7 +237,7 @@ Test(transaction_limits, bytes, .init = open_node, .fini = close_node)
 {
     const size_t bytes = 1 << 20;
     char *value = calloc(1, bytes);
-    struct slice set[] = {slice_of("SET", 3), slice_of("k", 1), slice_of(value, bytes)};
+    struct loom_slice set[] = {slice_of("SET", 3), slice_of("k", 1), slice_of(value, bytes)};
     uint64_t before = mem_used(MEM_CONN) + mem_used(MEM_BUFFER);
 
     FIXTURE_STEPS(&f, {"MULTI", OK});
@@ -251,8 +251,8 @@ Test(transaction_limits, bytes, .init = open_node, .fini = close_node)
 
 Test(transaction_limits, held_blobs, .init = open_node, .fini = close_node)
 {
-    struct loom_blob *blob = blob_new(200 << 20), *blobs[3] = {NULL, NULL, blob};
-    struct slice set[] = {slice_of("SET", 3), slice_of("k", 1), slice_of(loom_blob_at(blob), 200 << 20)};
+    struct blob *blob = blob_new(200 << 20), *blobs[3] = {NULL, NULL, blob};
+    struct loom_slice set[] = {slice_of("SET", 3), slice_of("k", 1), slice_of(blob_data(blob), 200 << 20)};
 
     FIXTURE_STEPS(&f, {"MULTI", OK});
     cr_assert_str_eq(fixture_run(&f, 3, set, blobs), QUEUED);
@@ -261,12 +261,12 @@ Test(transaction_limits, held_blobs, .init = open_node, .fini = close_node)
     cr_assert_eq(blob->refs, 3);
     FIXTURE_STEPS(&f, {"DISCARD", OK});
     cr_assert_eq(blob->refs, 1);
-    loom_blob_drop(blob);
+    blob_drop(blob);
 }
 
 Test(transaction_limits, commands, .init = open_node, .fini = close_node)
 {
-    struct slice dbsize = slice_of("DBSIZE", 6);
+    struct loom_slice dbsize = slice_of("DBSIZE", 6);
     struct execute_item items[1000];
 
     for (int i = 0; i < 1000; i++) items[i] = (struct execute_item){1, &dbsize, NULL};
@@ -283,7 +283,7 @@ Test(transaction_limits, commands, .init = open_node, .fini = close_node)
 Test(transaction_limits, watches, .init = open_node, .fini = close_node)
 {
     static char name[60000];
-    struct slice watch[] = {slice_of("WATCH", 5), slice_of(name, sizeof name)};
+    struct loom_slice watch[] = {slice_of("WATCH", 5), slice_of(name, sizeof name)};
     char line[64];
     uint64_t before;
 
@@ -311,12 +311,12 @@ Test(transaction_limits, watches, .init = open_node, .fini = close_node)
 Test(transaction, key_too_long)
 {
     static char name[65536];
-    struct slice get[] = {slice_of("GET", 3), slice_of(name, sizeof name)};
+    struct loom_slice get[] = {slice_of("GET", 3), slice_of(name, sizeof name)};
 
     FIXTURE_STEPS(&f, {"MULTI", OK});
     cr_assert_eq(strncmp(fixture_run(&f, 2, get, NULL), "-ERR key is too long", 20), 0);
     FIXTURE_STEPS(&f, {"EXEC", ABORTED}, {"MULTI", OK});
-    get[1].bytes--;
+    get[1].len--;
     cr_assert_str_eq(fixture_run(&f, 2, get, NULL), QUEUED);
     FIXTURE_STEPS(&f, {"EXEC", ARRAY("1") NIL});
 }

@@ -28,7 +28,7 @@ struct client {
 static const char *say(struct client *c, const char *line)
 {
     char copy[256];
-    struct slice argv[16];
+    struct loom_slice argv[16];
     struct execute_item item = {.argv = argv};
     size_t n = strlen(line);
 

@@ -71,7 +71,8 @@ static inline const char *types_restore(const char *value, size_t bytes)
     char payload[256];
 
     memcpy(payload, value, bytes);
-    struct slice argv[] = {{"RESTORE", 7}, {"k", 1}, {"0", 1}, {payload, rdb_seal(payload, bytes, 1)}, {"REPLACE", 7}};
+    struct loom_slice argv[] = {
+        {"RESTORE", 7}, {"k", 1}, {"0", 1}, {payload, rdb_seal(payload, bytes, 1)}, {"REPLACE", 7}};
     fixture_run(&f, 5, argv, NULL);
     return types_reply();
 }

@@ -63,7 +63,7 @@ static struct effects_node leader, follower;
 static struct random chance;
 static const char *pattern;
 static char text[4 << 20], dumped[1 << 20];
-static struct slice argv[WORDS_MAX], dump = {"", 0};
+static struct loom_slice argv[WORDS_MAX], dump = {"", 0};
 
 static uint64_t below(uint64_t n) { return random_below(&chance, n); }
 
@@ -95,9 +95,9 @@ static char *put_value(char *to, bool is_small)
     return to + bytes;
 }
 
-static char *put_word(char *to, struct slice word, char suffix, bool is_small)
+static char *put_word(char *to, struct loom_slice word, char suffix, bool is_small)
 {
-    for (const char *c = word.at; c < word.at + word.bytes; c++) {
+    for (const char *c = word.data; c < word.data + word.len; c++) {
         if (*c == '@') *to++ = (char)('a' + below(2));
         else if (*c == '?') to = suffix != 0 ? mempcpy(to, &suffix, 1) : to;
         else if (*c == '#') to += sprintf(to, "%d", (int)below(300));
@@ -120,12 +120,12 @@ static uint32_t draw_command(void)
     while (table[n] != NULL) n++;
     pattern = below(400) == 0 ? "FLUSHDB" : table[below(n)];
     for (const char *at = pattern; *at != '\0';) {
-        struct slice word = slice_of(at, strcspn(at, " "));
+        struct loom_slice word = slice_of(at, strcspn(at, " "));
         char *begin = to;
 
-        at += word.bytes + (at[word.bytes] == ' ');
-        if (*word.at == '*') again = at;
-        else if (*word.at == '&') argv[argc++] = dump;
+        at += word.len + (at[word.len] == ' ');
+        if (*word.data == '*') again = at;
+        else if (*word.data == '&') argv[argc++] = dump;
         else to = put_word(to, word, suffix, again != NULL), argv[argc++] = slice_of(begin, (size_t)(to - begin));
         if (*at == '\0' && again != NULL && n_repeats-- > 0) at = again;
     }

@@ -87,7 +87,7 @@ Test(host, fills_the_instance_and_serves_it)
     cr_expect(empty >= (int64_t)toy->instance_bytes);
     cr_assert(start(instance) == 0);
     cr_expect(heard.bytes - empty >= 65536);
-    cr_expect(METRIC_READ(instance->used_bytes) == heard.bytes);
+    cr_expect(LOAD_RELAXED(instance->used_bytes) == heard.bytes);
     cr_expect(mem_used(MEM_PLUGIN) - plugin_bytes >= 65536);
     instance->host.account_memory(&instance->host, 1 << 20); /* mapped elsewhere */
     cr_expect(heard.bytes - empty >= 65536 + (1 << 20));
@@ -123,7 +123,7 @@ static void count_each(void *arg, const struct plugin_instance *instance)
 {
     uint32_t n = plugin_instance_counters(instance);
 
-    for (uint32_t i = 0; i < n; i++) *(uint64_t *)arg += METRIC_READ(instance->counters[i]->value);
+    for (uint32_t i = 0; i < n; i++) *(uint64_t *)arg += LOAD_RELAXED(instance->counters[i]->value);
 }
 
 Test(host, counters_are_bounded_named_and_listed)

@@ -10,7 +10,7 @@ static const char *split(const char *line, size_t bytes)
 {
     static char joined[512];
     char *copy = malloc(bytes); /* exactly: what lies behind is not ours */
-    struct slice args[64];
+    struct loom_slice args[64];
     size_t n_most = inline_count(slice_of(line, bytes)), n_joined = 0;
     int n;
 
@@ -20,8 +20,8 @@ static const char *split(const char *line, size_t bytes)
     cr_assert_leq(n, (int)n_most);
     for (int i = 0; i < n; i++) {
         if (i > 0) joined[n_joined++] = '|';
-        memcpy(joined + n_joined, args[i].at, args[i].bytes);
-        n_joined += args[i].bytes;
+        memcpy(joined + n_joined, args[i].data, args[i].len);
+        n_joined += args[i].len;
     }
     joined[n_joined] = '\0';
     free(copy);

@@ -130,11 +130,11 @@ Test(reply, long_errors_are_cut_in_one_line)
     reply_free(&reply);
 }
 
-static struct loom_blob *blob_of(const char *text)
+static struct blob *blob_of(const char *text)
 {
-    struct loom_blob *blob = blob_new(strlen(text));
+    struct blob *blob = blob_new(strlen(text));
 
-    memcpy(loom_blob_at(blob), text, strlen(text));
+    memcpy(blob_data(blob), text, strlen(text));
     return blob;
 }
 
@@ -142,15 +142,15 @@ Test(reply, blobs_go_between_the_bytes)
 {
     static const char all[] = "+OK\r\n$11\r\nfirst value\r\n$3\r\nond\r\n$0\r\n\r\n"
                               "$5\r\nfirst\r\n";
-    struct loom_blob *a = blob_of("first value"), *b = blob_of("second");
+    struct blob *a = blob_of("first value"), *b = blob_of("second");
     struct reply reply = {0};
 
     reply_begin(&reply, 2, 0);
     reply_ok(&reply);
-    reply_blob(&reply, a, loom_blob_at(a), 11);
-    reply_blob(&reply, b, loom_blob_at(b) + 3, 3);
-    reply_blob(&reply, b, loom_blob_at(b), 0);
-    reply_blob(&reply, a, loom_blob_at(a), 5);
+    reply_blob(&reply, a, blob_data(a), 11);
+    reply_blob(&reply, b, blob_data(b) + 3, 3);
+    reply_blob(&reply, b, blob_data(b), 0);
+    reply_blob(&reply, a, blob_data(a), 5);
     cr_assert_eq(a->refs, 3);
     cr_assert_eq(b->refs, 2, "nothing of it, nothing held");
     for (size_t cap = 1; cap < 9; cap++)
@@ -163,27 +163,27 @@ Test(reply, blobs_go_between_the_bytes)
     cr_assert_eq(a->refs, 1);
     cr_assert_eq(reply_waiting(&reply), 0);
     reply_free(&reply);
-    loom_blob_drop(a);
-    loom_blob_drop(b);
+    blob_drop(a);
+    blob_drop(b);
     cr_assert_eq(mem_used(MEM_BLOB) + mem_used(MEM_BUFFER), 0);
 }
 
 /* Some replies, blobs among them; the same for the same seed. */
-static void write_some(struct reply *reply, struct random *random, struct loom_blob *blob)
+static void write_some(struct reply *reply, struct random *random, struct blob *blob)
 {
     for (uint64_t n = 1 + random_below(random, 40); n > 0; n--) switch (random_below(random, 5)) {
         case 0: reply_ok(reply); break;
         case 1: reply_int(reply, (int64_t)random_next(random)); break;
         case 2: reply_bulk(reply, "bytes bytes bytes", random_below(random, 17)); break;
-        case 3: reply_blob(reply, blob, loom_blob_at(blob), blob->bytes); break;
-        default: reply_blob(reply, blob, loom_blob_at(blob) + 1, 1 + random_below(random, 5));
+        case 3: reply_blob(reply, blob, blob_data(blob), blob->bytes); break;
+        default: reply_blob(reply, blob, blob_data(blob) + 1, 1 + random_below(random, 5));
         }
 }
 
 /* A socket that takes a random part each time; cutting, adding and moving in between. */
 Test(reply, whatever_the_socket_takes_the_stream_is_the_same)
 {
-    struct loom_blob *blob = blob_of("a large value, so to speak");
+    struct blob *blob = blob_of("a large value, so to speak");
     struct random random;
 
     for (uint64_t seed = 1; seed <= 300; seed++) {
@@ -226,20 +226,20 @@ Test(reply, whatever_the_socket_takes_the_stream_is_the_same)
         free(want);
         cr_assert_eq(blob->refs, 1);
     }
-    loom_blob_drop(blob);
+    blob_drop(blob);
     cr_assert_eq(mem_used(MEM_BLOB) + mem_used(MEM_BUFFER), 0);
 }
 
 Test(reply, rest_from_the_middle)
 {
     static const char all[] = "+OK\r\n$5\r\nvalue\r\n:7\r\n";
-    struct loom_blob *blob = blob_of("value");
+    struct blob *blob = blob_of("value");
 
     for (size_t offset = 0; offset < sizeof all; offset++) {
         struct reply turn = {0}, kept = {0};
         char *text;
         reply_ok(&turn);
-        reply_blob(&turn, blob, loom_blob_at(blob), 5);
+        reply_blob(&turn, blob, blob_data(blob), 5);
         reply_int(&turn, 7);
         reply_move_rest(&kept, &turn, offset);
         text = sent_from(&kept, 0, 64);
@@ -250,25 +250,25 @@ Test(reply, rest_from_the_middle)
         reply_free(&kept);
         cr_assert_eq(blob->refs, 1);
     }
-    loom_blob_drop(blob);
+    blob_drop(blob);
 }
 
 Test(reply, lengths_that_come_later)
 {
-    struct loom_blob *blob = blob_of("blob");
+    struct blob *blob = blob_of("blob");
     struct reply reply = {0};
     size_t outer, inner;
 
     for (int proto = 2; proto <= 3; proto++) {
         reply_begin(&reply, proto, 0);
-        reply_blob(&reply, blob, loom_blob_at(blob), 4);
+        reply_blob(&reply, blob, blob_data(blob), 4);
         outer = reply_later(&reply);
         reply_int(&reply, 1);
         inner = reply_later(&reply);
-        reply_blob(&reply, blob, loom_blob_at(blob), 4);
+        reply_blob(&reply, blob, blob_data(blob), 4);
         reply_text(&reply, "x");
         reply_map_at(&reply, inner, 1);
-        reply_blob(&reply, blob, loom_blob_at(blob), 2);
+        reply_blob(&reply, blob, blob_data(blob), 2);
         reply_array_at(&reply, outer, 1234);
         reply_ok(&reply);
         expect(&reply, proto == 2 ? "$4\r\nblob\r\n*1234\r\n:1\r\n*2\r\n$4\r\nblob\r\n$1\r\nx\r\n"
@@ -277,19 +277,19 @@ Test(reply, lengths_that_come_later)
                                     "$2\r\nbl\r\n+OK\r\n");
     }
     reply_free(&reply);
-    loom_blob_drop(blob);
+    blob_drop(blob);
 }
 
 Test(reply, rewind)
 {
-    struct loom_blob *blob = blob_of("blob");
+    struct blob *blob = blob_of("blob");
     struct reply reply = {0};
     size_t mark;
 
     reply_begin(&reply, 2, 0);
-    reply_blob(&reply, blob, loom_blob_at(blob), 4);
+    reply_blob(&reply, blob, blob_data(blob), 4);
     mark = reply.bytes;
-    reply_blob(&reply, blob, loom_blob_at(blob), 4);
+    reply_blob(&reply, blob, blob_data(blob), 4);
     reply_ok(&reply);
     cr_assert_eq(blob->refs, 3);
     reply_rewind(&reply, mark);
@@ -300,12 +300,12 @@ Test(reply, rewind)
     expect(&reply, "");
     cr_assert_eq(blob->refs, 1);
     reply_free(&reply);
-    loom_blob_drop(blob);
+    blob_drop(blob);
 }
 
 Test(reply, the_limit_counts_bytes_and_blobs)
 {
-    struct loom_blob *blob = blob_of("0123456789");
+    struct blob *blob = blob_of("0123456789");
     struct reply reply = {0};
     char bulk[1000] = {0};
 
@@ -321,7 +321,7 @@ Test(reply, the_limit_counts_bytes_and_blobs)
 
     reply_begin(&reply, 2, 100);
     cr_assert_eq(reply.failed, REPLY_NO_FAILURE, "the larger buffer of before changes nothing");
-    for (int i = 0; i < 10 && reply.failed == REPLY_NO_FAILURE; i++) reply_blob(&reply, blob, loom_blob_at(blob), 10);
+    for (int i = 0; i < 10 && reply.failed == REPLY_NO_FAILURE; i++) reply_blob(&reply, blob, blob_data(blob), 10);
     cr_assert_eq(reply.failed, REPLY_OVER_LIMIT);
     cr_assert_leq(reply_waiting(&reply), 100);
     cr_assert_geq(reply_waiting(&reply), 60);
@@ -335,7 +335,7 @@ Test(reply, the_limit_counts_bytes_and_blobs)
         cr_assert_eq(reply.failed, REPLY_NO_FAILURE);
     }
     reply_free(&reply);
-    loom_blob_drop(blob);
+    blob_drop(blob);
 }
 
 Test(reply, a_failure_moves_along)
@@ -358,13 +358,13 @@ Test(reply, a_failure_moves_along)
 /* Whichever allocation fails: what was complete before is intact, nothing leaks. */
 Test(reply, every_allocation_may_fail)
 {
-    struct loom_blob *blob = blob_of("some large value");
+    struct blob *blob = blob_of("some large value");
     char *want;
     struct reply full = {0};
 
     for (int i = 0; i < 100; i++) {
         reply_bulk(&full, "0123456789012345678901234567890123456789", 40);
-        reply_blob(&full, blob, loom_blob_at(blob), blob->bytes);
+        reply_blob(&full, blob, blob_data(blob), blob->bytes);
     }
     want = sent_from(&full, 0, 64);
     reply_free(&full);
@@ -374,7 +374,7 @@ Test(reply, every_allocation_may_fail)
         mem_fail_at(k);
         for (int i = 0; i < 100; i++) {
             reply_bulk(&reply, "0123456789012345678901234567890123456789", 40);
-            reply_blob(&reply, blob, loom_blob_at(blob), blob->bytes);
+            reply_blob(&reply, blob, blob_data(blob), blob->bytes);
         }
         good = reply_waiting(&reply);
         if (reply.failed == REPLY_NO_FAILURE) reply_move_rest(&kept, &reply, 1);
@@ -393,7 +393,7 @@ Test(reply, every_allocation_may_fail)
         if (done) break;
     }
     free(want);
-    loom_blob_drop(blob);
+    blob_drop(blob);
 }
 
 Test(reply, buffers_are_kept_but_not_when_huge)

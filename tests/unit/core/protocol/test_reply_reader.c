@@ -33,18 +33,18 @@ static const struct {
 Test(reply_reader, reads_every_type_only_when_it_is_complete)
 {
     for (size_t i = 0; i < sizeof tokens / sizeof *tokens; i++) {
-        struct slice input = slice_of_text(tokens[i].input);
+        struct loom_slice input = slice_of_text(tokens[i].input);
 
-        for (size_t n = 1; n < input.bytes; n++) {
-            char *copy = memcpy(malloc(n), input.at, n);
-            struct slice part = slice_of(copy, n);
+        for (size_t n = 1; n < input.len; n++) {
+            char *copy = memcpy(malloc(n), input.data, n);
+            struct loom_slice part = slice_of(copy, n);
 
-            cr_expect(reply_read(&part).type == TOKEN_INCOMPLETE && part.bytes == n, "%s", tokens[i].input);
+            cr_expect(reply_read(&part).type == TOKEN_INCOMPLETE && part.len == n, "%s", tokens[i].input);
             free(copy);
         }
         const struct reply_token token = reply_read(&input);
 
-        cr_expect(token.type == tokens[i].type && input.bytes == 0, "%s", tokens[i].input);
+        cr_expect(token.type == tokens[i].type && input.len == 0, "%s", tokens[i].input);
         cr_expect(token.n == tokens[i].n && token.n_elements == tokens[i].n_elements, "%s", tokens[i].input);
         cr_expect(slice_equal_text(reply_token_text(token), tokens[i].text), "%s", tokens[i].input);
     }
@@ -56,15 +56,15 @@ Test(reply_reader, leaves_malformed_input_in_place)
                                          ":1x\r\n", "$\r\n", "$-2\r\n", "*4294967296\r\n", "$18446744073709551617\r\n"};
 
     for (size_t i = 0; i < sizeof inputs / sizeof *inputs; i++) {
-        struct slice input = slice_of_text(inputs[i]);
+        struct loom_slice input = slice_of_text(inputs[i]);
 
-        cr_expect(reply_read(&input).type == TOKEN_MALFORMED && input.at == inputs[i], "%s", inputs[i]);
+        cr_expect(reply_read(&input).type == TOKEN_MALFORMED && input.data == inputs[i], "%s", inputs[i]);
     }
 }
 
 Test(reply_reader, skips_nested_values_and_counts_the_rest)
 {
-    struct slice input = slice_of_text("%1\r\n+a\r\n*2\r\n:1\r\n_\r\n*3\r\n:1\r\n$5\r\nab");
+    struct loom_slice input = slice_of_text("%1\r\n+a\r\n*2\r\n:1\r\n_\r\n*3\r\n:1\r\n$5\r\nab");
 
     cr_expect_eq(reply_skip(&input, 1), 0);
     cr_expect_eq(reply_skip(&input, 1), 2);

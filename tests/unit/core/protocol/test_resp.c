@@ -9,7 +9,7 @@
 
 /* Streams, and what they say. */
 static const struct {
-    struct slice stream;
+    struct loom_slice stream;
     const char *transcript;
 } cases[] = {
     {STREAM("*2\r\n$3\r\nGET\r\n$3\r\nkey\r\n"), "[3:GET][3:key]\nend\n"},
@@ -67,7 +67,8 @@ static const struct {
 
 static const struct resp_limits usual = RESP_LIMITS;
 
-static struct transcript say(struct slice stream, const struct resp_limits *limits, size_t (*next)(void *arg), size_t n)
+static struct transcript say(struct loom_slice stream, const struct resp_limits *limits, size_t (*next)(void *arg),
+                             size_t n)
 {
     struct transcript transcript = {0};
 
@@ -76,13 +77,13 @@ static struct transcript say(struct slice stream, const struct resp_limits *limi
 }
 
 /* Whole, cut once at every place, and in pieces of 1 to 7 bytes. */
-static void expect(struct slice stream, const struct resp_limits *limits, const char *want)
+static void expect(struct loom_slice stream, const struct resp_limits *limits, const char *want)
 {
     struct transcript transcript = say(stream, limits, transcript_whole, 0);
 
     cr_assert_str_eq(transcript.text, want);
     transcript_free(&transcript);
-    for (size_t at = 1; at < stream.bytes; at++) {
+    for (size_t at = 1; at < stream.len; at++) {
         transcript = say(stream, limits, transcript_first, at);
         cr_assert_str_eq(transcript.text, want, "cut at %zu: %s", at, transcript.text);
         transcript_free(&transcript);
@@ -108,8 +109,8 @@ Test(resp, all_good_streams_one_after_the_other)
     for (size_t i = 0; i < N_CASES; i++) {
         size_t n = strlen(cases[i].transcript);
         if (n < 4 || strcmp(cases[i].transcript + n - 4, "end\n") != 0) continue;
-        memcpy(stream + bytes, cases[i].stream.at, cases[i].stream.bytes);
-        bytes += cases[i].stream.bytes;
+        memcpy(stream + bytes, cases[i].stream.data, cases[i].stream.len);
+        bytes += cases[i].stream.len;
         transcript_add(&all, cases[i].transcript, n - 4);
     }
     transcript_add(&all, "end\n", 4);
@@ -126,11 +127,11 @@ Test(resp, what_lies_whole_in_the_input_is_not_copied)
     struct resp_command command;
 
     for (int round = 0; round < 3; round++) {
-        struct slice input = slice_of(stream, sizeof stream - 1);
+        struct loom_slice input = slice_of(stream, sizeof stream - 1);
         if (round > 0) mem_fail_at(0); /* from now on count: the scratch is there */
         cr_assert_eq(resp_parse(&batch, &pending, &usual, &input, &command), RESP_COMMAND);
         cr_assert_eq(command.argc, 2);
-        cr_assert_eq(command.argv[1].at, stream + 18);
+        cr_assert_eq(command.argv[1].data, stream + 18);
         cr_assert_null(command.blobs);
         cr_assert_null(resp_blob(&command, 1));
         cr_assert_eq(resp_parse(&batch, &pending, &usual, &input, &command), RESP_MORE);
@@ -178,7 +179,7 @@ Test(resp, limits)
 }
 
 /* SET key <bytes> ; PING */
-static struct slice big_set(size_t bytes)
+static struct loom_slice big_set(size_t bytes)
 {
     char *at = malloc(bytes + 100);
     size_t n = (size_t)sprintf(at, "*3\r\n$3\r\nSET\r\n$3\r\nkey\r\n$%zu\r\n", bytes);
@@ -193,7 +194,7 @@ Test(resp, large_arguments_arrive_in_a_blob)
     static const size_t sizes[] = {32767, 32768, 100000, (1 << 20) - 2, 1 << 20, 3 << 20};
 
     for (size_t i = 0; i < sizeof sizes / sizeof sizes[0]; i++) {
-        struct slice stream = big_set(sizes[i]);
+        struct loom_slice stream = big_set(sizes[i]);
         struct transcript whole = say(stream, &usual, transcript_whole, 0);
         cr_assert_eq(whole.bytes, sizes[i] + strlen("[3:SET][3:key][:]\n[4:PING]\nend\n") +
                                       (size_t)snprintf(NULL, 0, "%zu", sizes[i]));
@@ -204,7 +205,7 @@ Test(resp, large_arguments_arrive_in_a_blob)
             transcript_free(&cut);
         }
         transcript_free(&whole);
-        free((void *)(uintptr_t)stream.at);
+        free((void *)(uintptr_t)stream.data);
     }
     cr_assert_eq(mem_used(MEM_BLOB), 0);
     cr_assert_eq(mem_used(MEM_BUFFER), 0);
@@ -243,11 +244,11 @@ Test(resp, many_large_arguments)
 
 Test(resp, a_command_can_keep_the_blob)
 {
-    struct slice stream = big_set(100000), input = slice_of(stream.at, 1000);
+    struct loom_slice stream = big_set(100000), input = slice_of(stream.data, 1000);
     struct resp_batch batch = {0};
     struct resp_pending *pending = NULL;
     struct resp_command command;
-    struct loom_blob *kept;
+    struct blob *kept;
     char *at;
     size_t capacity;
 
@@ -256,21 +257,21 @@ Test(resp, a_command_can_keep_the_blob)
     cr_assert(resp_read_buffer(pending, &at, &capacity));
     cr_assert_gt(capacity, 98000);
     cr_assert_leq(capacity, 99100);
-    memcpy(at, stream.at + 1000, capacity);
+    memcpy(at, stream.data + 1000, capacity);
     resp_filled(pending, capacity); /* the value and its CRLF in one read */
     input = slice_of(NULL, 0);
     cr_assert_eq(resp_parse(&batch, &pending, &usual, &input, &command), RESP_COMMAND);
     cr_assert_null(pending);
     cr_assert_null(resp_blob(&command, 0));
-    kept = loom_blob_hold(resp_blob(&command, 2));
+    kept = blob_hold(resp_blob(&command, 2));
     cr_assert_eq(kept->bytes, 100000);
     resp_release(&batch);
-    for (size_t i = 0; i < 100000; i++) cr_assert_eq(loom_blob_at(kept)[i], (char)('a' + i % 26));
+    for (size_t i = 0; i < 100000; i++) cr_assert_eq(blob_data(kept)[i], (char)('a' + i % 26));
     cr_assert_eq(kept->refs, 1);
-    loom_blob_drop(kept);
+    blob_drop(kept);
     resp_batch_free(&batch);
     cr_assert_eq(mem_used(MEM_BLOB), 0);
-    free((void *)(uintptr_t)stream.at);
+    free((void *)(uintptr_t)stream.data);
 }
 
 /* What a client announces costs little until it arrives. */
@@ -279,7 +280,7 @@ Test(resp, announcements_are_not_believed)
     struct resp_batch batch = {0};
     struct resp_pending *pending = NULL;
     struct resp_command command;
-    struct slice input = slice_of("*1048576\r\n$1\r\na\r\n$536870912\r\nb", 31);
+    struct loom_slice input = slice_of("*1048576\r\n$1\r\na\r\n$536870912\r\nb", 31);
 
     cr_assert_eq(resp_parse(&batch, &pending, &usual, &input, &command), RESP_MORE);
     cr_assert_lt(resp_pending_bytes(pending), (1 << 20) + 4096);
@@ -312,15 +313,15 @@ Test(resp, the_work_is_linear, .timeout = 30)
  * afterwards. */
 Test(resp, every_allocation_may_fail)
 {
-    struct slice big = big_set(70000);
+    struct loom_slice big = big_set(70000);
     size_t n_small = 0, bytes;
-    char *stream = malloc(big.bytes + 2000);
+    char *stream = malloc(big.len + 2000);
     struct transcript want;
 
     bytes = (size_t)sprintf(stream, "set \"a b\" c\r\n*20\r\n");
     for (; n_small < 20; n_small++) bytes += (size_t)sprintf(stream + bytes, "$40\r\n%040zu\r\n", n_small);
-    memcpy(stream + bytes, big.at, big.bytes);
-    bytes += big.bytes;
+    memcpy(stream + bytes, big.data, big.len);
+    bytes += big.len;
     for (size_t each = 50; each < 100000; each = each * 9) {
         want = say(slice_of(stream, bytes), &usual, transcript_each, each);
         cr_assert_not(want.nomem);
@@ -338,7 +339,7 @@ Test(resp, every_allocation_may_fail)
         transcript_free(&want);
     }
     free(stream);
-    free((void *)(uintptr_t)big.at);
+    free((void *)(uintptr_t)big.data);
 }
 
 /* A thousand commands in one read: every one is still there when the last has been parsed. */
@@ -365,11 +366,11 @@ Test(resp, many_commands_in_one_read)
 Test(resp, the_second_word_can_be_peeked_at)
 {
     const char *const get = "*2\r\n$3\r\nGET\r\n$5\r\nhello\r\n*1\r\n$4\r\nPING\r\n";
-    struct slice key;
+    struct loom_slice key;
 
     cr_assert(resp_peek_key(slice_of(get, strlen(get)), &key));
-    cr_assert_eq(key.bytes, 5);
-    cr_assert_eq(memcmp(key.at, "hello", 5), 0);
+    cr_assert_eq(key.len, 5);
+    cr_assert_eq(memcmp(key.data, "hello", 5), 0);
     for (size_t n = 0; n < strlen(get); n++) {
         char *copy = malloc(n + 1);
 

@@ -116,7 +116,7 @@ static void execute(struct cmd_kit *kit, const char *line)
 {
     struct session *session = &kit->conn.session;
     struct execute_item item = {0};
-    struct slice argv[256];
+    struct loom_slice argv[256];
     char copy[4096];
     size_t n = strlen(line);
     int argc;

@@ -16,7 +16,7 @@ void script_kit_close(void)
 
 const char *script_say(const char *script)
 {
-    const struct slice argv[] = {{"eval", 4}, {script, strlen(script)}, {"0", 1}};
+    const struct loom_slice argv[] = {{"eval", 4}, {script, strlen(script)}, {"0", 1}};
 
     reply_begin(&output, 2, 0);
     execute_batch(&kit.loop.executor, &kit.conn.session, &output, &(struct execute_item){3, argv, NULL}, 1, kit.now_ms);

@@ -88,7 +88,7 @@ Test(conn, a_reply_beyond_the_limit_is_not_kept_when_it_is_closed)
     while (mem_used(MEM_BUFFER) > before + OUTPUT_MAX / 8 && clock_unix_ms() < until_ms) usleep(1000);
     cr_expect_leq(mem_used(MEM_BUFFER), before + OUTPUT_MAX / 8, "%lu bytes are still held",
                   (unsigned long)(mem_used(MEM_BUFFER) - before));
-    cr_expect_eq(METRIC_READ(loop->stats.output_overruns), 1);
+    cr_expect_eq(LOAD_RELAXED(loop->stats.output_overruns), 1);
 }
 
 static int seen; /* atomic: the state of the connection, plus one */
@@ -201,7 +201,7 @@ Test(conn, it_does_not_leave_while_a_command_is_read_and_not_served)
     say(fds[1], get, sizeof get - 1);
     cr_assert_eq(read(fds[1], output, sizeof output), 5);
     say(others[1], set, sizeof set - 1);
-    while (METRIC_READ(loop->stats.bytes_in) < sizeof get + sizeof set - 2) usleep(100);
+    while (LOAD_RELAXED(loop->stats.bytes_in) < sizeof get + sizeof set - 2) usleep(100);
     say(fds[1], get, sizeof get - 1);
     cr_assert_eq(loop_post(loop, leave, NULL), 0);
     __atomic_store_n(&more, 1, __ATOMIC_RELEASE);

@@ -458,7 +458,7 @@ Test(health, follows_the_life_of_the_node)
     cr_assert_eq(strncmp(body(), "{\"status\":\"ok\",\"node\":\"kit\",\"version\":\"", 35), 0, "%s", body());
     cr_assert_not_null(strstr(body(), ",\"uptime_seconds\":"), "%s", body());
     cr_assert_not_null(strstr(body(), ",\"reasons\":[]}"), "%s", body());
-    METRIC_SET(kit.server.stopping, 1);
+    STORE_RELAXED(kit.server.stopping, 1);
     cr_assert_eq(get(health_port, GET("/livez")), 200);
     cr_assert_eq(get(health_port, GET("/readyz")), 503);
     cr_assert_eq(get(health_port, GET("/health")), 503);

@@ -21,7 +21,7 @@ static void set_key(struct store *store, uint32_t i, size_t bytes, uint64_t expi
         .value = slice_of(pattern + i % 251, bytes), .expires_ms = expires_ms, .old = partition_find(key, STORE_WRITE)};
     int rc = partition_put(key, &what, NULL);
 
-    LOOM_ASSERT(rc == 0 || rc == LOOM_E_NOSPACE);
+    ASSERT(rc == 0 || rc == LOOM_E_NOSPACE);
     partition_unlock(key->partition);
     store_finish_write(store, NOW_MS);
 }
@@ -39,7 +39,7 @@ static uint64_t use_key(struct store *store, uint32_t i, bool deletes)
     if (e != NULL) {
         const struct stored_value v = entry_value(e);
 
-        LOOM_ASSERT(memcmp(v.at, pattern + i % 251, v.bytes) == 0);
+        ASSERT(memcmp(v.at, pattern + i % 251, v.bytes) == 0);
         state = (v.bytes + 1) << 16 | (uint64_t)e->touch << 8;
         if (key->partition->tracks_access) state |= access_get(key->partition, e).count;
         if (deletes) partition_remove(key, e);

@@ -5,7 +5,7 @@
 #include "core/store/observer.h"
 #include "tests/kit/store_kit.h"
 
-static void on_counted(void *arg, struct partition *p, const struct loom_key *key, enum access_kind kind)
+static void on_counted(void *arg, struct partition *p, const struct index_key *key, enum access_kind kind)
 {
     ((uint64_t *)arg)[kind]++;
     p->counted[kind][counter_bucket(key->hash)] = (struct access_bucket){counter_tag(key->hash), {10, 7}};

@@ -11,7 +11,7 @@
 
 static char big[60000], text[20000];
 
-static int put(struct store *store, const char *name, struct slice value, uint64_t expires_ms)
+static int put(struct store *store, const char *name, struct loom_slice value, uint64_t expires_ms)
 {
     struct store_key key;
     int rc;

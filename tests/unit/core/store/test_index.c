@@ -87,7 +87,7 @@ static loom_entry *make(uint32_t i, uint64_t hash)
 
 static loom_entry *look(uint32_t i)
 {
-    const struct loom_key key = {.at = &i, .hash = entries[i]->policy.raw, .bytes = sizeof i};
+    const struct index_key key = {.at = &i, .hash = entries[i]->policy.raw, .bytes = sizeof i};
 
     return key_index_find(&table, &key);
 }

@@ -64,7 +64,7 @@ static void step(struct store *store, struct random *random, const char *bytes, 
     put.borrow = dice % 7 == 0;
     put.expires_ms = dice % 5 == 0 ? now_ms + random_below(random, 50) + 1 : 0;
     if (dice < 60) (void)partition_put(&key, &put, NULL);
-    else if (dice < 75) (void)partition_edit(&key, e, put.value.bytes, &at);
+    else if (dice < 75) (void)partition_edit(&key, e, put.value.len, &at);
     else if (dice < 85 && e != NULL) (void)partition_expire(&key, e, put.expires_ms, NULL);
     else if (dice < 95 && e != NULL) partition_remove(&key, e);
     else if (dice == 99 && random_below(random, 40) == 0) partition_clear(key.partition, -1);
@@ -131,21 +131,21 @@ Test(limit, a_value_beyond_it_drives_nothing_out)
     struct store *store = store_kit_open("lru", &settings, NULL);
     struct store_key big, small;
     char name[32], other[32];
-    struct loom_blob *blob = blob_new(1200000);
+    struct blob *blob = blob_new(1200000);
     loom_entry *e;
     char *at;
 
     cr_assert(store != NULL && blob != NULL);
-    memset(loom_blob_at(blob), 'x', 1200000);
+    memset(blob_data(blob), 'x', 1200000);
     make(store, 1, &big, name);
     make(store, 2, &small, other);
     partition_lock(big.partition, NOW_MS);
-    struct store_put put = {.value = slice_of(loom_blob_at(blob), 600000)};
+    struct store_put put = {.value = slice_of(blob_data(blob), 600000)};
 
     cr_assert_eq(partition_put(&big, &put, NULL), 0);
-    put.value.bytes = 10;
+    put.value.len = 10;
     cr_assert_eq(partition_put(&small, &put, NULL), 0);
-    put = (struct store_put){.value = slice_of(loom_blob_at(blob), 1200000), .blob = blob};
+    put = (struct store_put){.value = slice_of(blob_data(blob), 1200000), .blob = blob};
     put.old = partition_find(&big, STORE_PEEK);
     cr_expect_eq(partition_put(&big, &put, NULL), LOOM_E_NOSPACE);
     cr_expect_not_null(partition_find(&small, STORE_PEEK), "evicted for nothing");
@@ -157,6 +157,6 @@ Test(limit, a_value_beyond_it_drives_nothing_out)
     cr_assert_not_null(e);
     cr_expect_eq(value_bytes(e), 600000);
     partition_unlock(big.partition);
-    loom_blob_drop(blob);
+    blob_drop(blob);
     store_close(store);
 }

@@ -61,7 +61,7 @@ static void recount_entry(void *arg, loom_entry *e)
 
     r->bytes[pool] += (int64_t)entry_charge(e) + (pool != POOL_SHARED ? POOL_KEY_BYTES : 0);
     r->items[pool]++;
-    r->n_expiring[pool] += (e->size_flags & LOOM_ENTRY_EXPIRES) != 0;
+    r->n_expiring[pool] += (e->size_flags & ENTRY_EXPIRES) != 0;
     if (pool != POOL_SHARED && entry_is_cold(e)) cr_assert_fail("an entry of pool %u is cold", pool);
 }
 
@@ -187,7 +187,7 @@ static void settle(struct model *m)
         const struct pool *pool = store_pool_at(m->store, i);
 
         if (pool_part_at(pool, 0)->evicts == EVICTS_ALL && (i != POOL_SHARED || !store_has_tier(m->store)) &&
-            store_swap_left(m->store) == 0 && METRIC_READ(pool->free_bytes) < 0)
+            store_swap_left(m->store) == 0 && LOAD_RELAXED(pool->free_bytes) < 0)
             cr_assert_fail("pool %u is %ld bytes over its limit", i, -pool->free_bytes);
     }
 }

@@ -79,7 +79,7 @@ static void settle(struct model *m)
     m->in_flight[i] = m->in_flight[--m->n_in_flight];
     for (size_t k = 0; k < m->n_in_flight; k++)
         if (m->in_flight[k] == key) return; /* claimed again since: the other one counts */
-    if (e == NULL || !(e->size_flags & LOOM_ENTRY_CLAIMED)) return;
+    if (e == NULL || !(e->size_flags & ENTRY_CLAIMED)) return;
     bool evicted = below(m, 3) > 0;
     policy_kit_settle(m->kit, e, evicted);
     m->n_settled[evicted]++;

@@ -44,11 +44,11 @@ static int read_all(const char *at, size_t bytes, char *output, size_t capacity)
     while (rc == 0 && (rc = rdb_file_next(&file, &r)) == 0 && r.kind != RDB_RECORD_END) {
         char key[16] = "-";
 
-        if (r.key.at != NULL) print_plain(key, sizeof key, r.key);
+        if (r.key.data != NULL) print_plain(key, sizeof key, r.key);
         if (r.kind != RDB_RECORD_UNSUPPORTED && !rdb_verify(r.payload) && !rdb_is_newer(r.payload)) abort();
         if (n + 100 > capacity) continue;
         if (r.kind == RDB_RECORD_UNSUPPORTED) n += (size_t)sprintf(output + n, "%s: %s\n", key, r.unsupported);
-        else n += (size_t)sprintf(output + n, "%s %d %lld\n", key, (uint8_t)r.payload.at[0], (long long)r.expires_ms);
+        else n += (size_t)sprintf(output + n, "%s %d %lld\n", key, (uint8_t)r.payload.data[0], (long long)r.expires_ms);
     }
     if (rc == 0) snprintf(output + n, capacity - n, "stream %llu", (unsigned long long)file.stream_db);
     else snprintf(output + n, capacity - n, "%s", error.text);

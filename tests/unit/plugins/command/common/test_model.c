@@ -76,11 +76,11 @@ static void compare_all(struct model *m)
     for (unsigned s = 0; s < COLLECTION_SEQUENCES; s++) {
         uint64_t rank = 0;
 
-        LOOM_ASSERT(collection_count(&c, s) == m->counts[s]);
-        for (collection_seek(&c, s, 0, &at); at.valid; cursor_next(&at)) LOOM_ASSERT(is_at(&at, m, s, rank++));
-        LOOM_ASSERT(is_at(&at, m, s, m->counts[s]) && !cursor_next(&at));
-        while (cursor_previous(&at)) LOOM_ASSERT(is_at(&at, m, s, --rank));
-        LOOM_ASSERT(rank == 0 && cursor_next(&at) == (m->counts[s] > 0) && is_at(&at, m, s, 0));
+        ASSERT(collection_count(&c, s) == m->counts[s]);
+        for (collection_seek(&c, s, 0, &at); at.valid; cursor_next(&at)) ASSERT(is_at(&at, m, s, rank++));
+        ASSERT(is_at(&at, m, s, m->counts[s]) && !cursor_next(&at));
+        while (cursor_previous(&at)) ASSERT(is_at(&at, m, s, --rank));
+        ASSERT(rank == 0 && cursor_next(&at) == (m->counts[s] > 0) && is_at(&at, m, s, 0));
         if (at.tree && at.depth > m->height) m->height = at.depth;
     }
 }
@@ -106,14 +106,14 @@ static void insert_one(struct model *m, struct collection *c, unsigned s)
             if (compare(all[(rank + high) / 2], e) < 0) rank = (rank + high) / 2 + 1;
             else high = (rank + high) / 2;
         }
-        LOOM_ASSERT(collection_find(c, s, e->order, e->name, &at) == (rank < n && !compare(all[rank], e)));
+        ASSERT(collection_find(c, s, e->order, e->name, &at) == (rank < n && !compare(all[rank], e)));
     }
-    LOOM_ASSERT(is_at(&at, m, s, rank));
+    ASSERT(is_at(&at, m, s, rank));
     bool fits = collection_fits(c, s, e);
     if (cursor_insert(&at, e) != 0 || collection_commit(c) != 0) return;
     memmove(all + rank + 1, all + rank, (m->counts[s]++ - rank) * sizeof *all);
     all[rank] = e;
-    LOOM_ASSERT(is_at(&at, m, s, rank) && fits == collection_is_packed(c));
+    ASSERT(is_at(&at, m, s, rank) && fits == collection_is_packed(c));
 }
 
 static void set_one(struct model *m, struct collection *c, unsigned s)
@@ -126,7 +126,7 @@ static void set_one(struct model *m, struct collection *c, unsigned s)
     bool fits = cursor_value_fits(&at, value);
     if (cursor_set_value(&at, value) != 0 || collection_commit(c) != 0) return;
     m->elements[s][rank]->value = value;
-    LOOM_ASSERT(is_at(&at, m, s, rank) && fits == collection_is_packed(c));
+    ASSERT(is_at(&at, m, s, rank) && fits == collection_is_packed(c));
 }
 
 static void remove_some(struct model *m, struct collection *c, unsigned s, uint64_t most)
@@ -138,10 +138,10 @@ static void remove_some(struct model *m, struct collection *c, unsigned s, uint6
     collection_seek(c, s, rank, &at);
     int rc = cursor_remove(&at, n);
     uint64_t gone = m->counts[s] - collection_count(c, s);
-    LOOM_ASSERT(rc != 0 ? gone == 0 : gone == (n < m->counts[s] - rank ? n : m->counts[s] - rank));
+    ASSERT(rc != 0 ? gone == 0 : gone == (n < m->counts[s] - rank ? n : m->counts[s] - rank));
     bool was_at = at.rank == rank && at.valid == (rank + gone < m->counts[s]) &&
                   (!at.valid || loom_slice_equal(at.element.value, all[rank + gone]->value));
-    LOOM_ASSERT(was_at);
+    ASSERT(was_at);
     if (collection_commit(c) != 0) return;
     m->counts[s] -= gone;
     memmove(all + rank, all + rank + gone, (m->counts[s] - rank) * sizeof *all);
@@ -160,7 +160,7 @@ static void step(struct model *m, bool grows)
     if (what < (grows ? 80u : 15u) && m->counts[s] < MOST) insert_one(m, &c, s);
     else if (what < 90 && what >= 80) set_one(m, &c, s);
     else remove_some(m, &c, s, !grows && below(m, 100) == 0 ? m->shape.target / 8 + 2 : grows ? 1 : 4);
-    LOOM_ASSERT(m->fake.n_errors - errors <= (fail_in > 0 && fake_fail_in == 0));
+    ASSERT(m->fake.n_errors - errors <= (fail_in > 0 && fake_fail_in == 0));
     m->n_failures += m->fake.n_errors - errors;
     fake_fail_in = 0;
     fake_call_return(&m->fake);
@@ -190,7 +190,7 @@ static void *write_checkpoint(void *arg)
     fake_object_audit(decoded);
     fake_object_free(fake_object_recode(decoded, &again), 100);
     fake_object_free(decoded, 100);
-    LOOM_ASSERT(hash == checkpoint->hash && again == hash);
+    ASSERT(hash == checkpoint->hash && again == hash);
     return NULL;
 }
 
@@ -216,7 +216,7 @@ static void run(struct shape shape, uint64_t seed, unsigned least_height)
             fake_object_free(fake_object_recode(checkpoint.copy, &checkpoint.hash), 100);
         }
         if (i % period == period / 2 && checkpoint.copy != NULL)
-            LOOM_ASSERT(pthread_create(&checkpoint.thread, NULL, write_checkpoint, &checkpoint) == 0);
+            ASSERT(pthread_create(&checkpoint.thread, NULL, write_checkpoint, &checkpoint) == 0);
         step(m, grows);
         compact_some(m->fake.object, &compact_cursor, 1 + i % 3);
         if (i % (period / 4) == 0) compare_all(m);

@@ -9,7 +9,7 @@ static void record_event(void *arg, const struct key_event *event)
     size_t bytes = strlen(events);
 
     (void)arg;
-    snprintf(events + bytes, sizeof events - bytes, "%s %.*s;", event->name, (int)event->key.bytes, event->key.at);
+    snprintf(events + bytes, sizeof events - bytes, "%s %.*s;", event->name, (int)event->key.len, event->key.data);
 }
 
 static void open_store(void)

@@ -103,7 +103,7 @@ Test(streams, waiting)
                 "-ERR syntax error, GROUP must be the first option if the group or the consumer is named 'streams'"});
     struct blocking_marker *reader = notice_of("XREAD BLOCK 5 STREAMS x none $ +");
     cr_assert(reader->wait.timeout_ms == 5 && reader->wait.queue_id == 0 && !reader->wait.wake_on_delete);
-    cr_assert(memcmp(reader->argv[6].at, "2-0", 3) == 0 && memcmp(reader->argv[7].at, "0-0", 3) == 0);
+    cr_assert(memcmp(reader->argv[6].data, "2-0", 3) == 0 && memcmp(reader->argv[7].data, "0-0", 3) == 0);
     mem_free(MEM_CONN, reader);
 
     f.now_ms += 999; /* a change would wake the others that wait, and theirs would wake this one */

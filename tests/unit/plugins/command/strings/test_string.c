@@ -14,7 +14,7 @@ TestSuite(string, .init = open_node, .fini = close_node);
 #define BAD_EXPIRY(name) ERROR("ERR invalid expire time in '" name "' command")
 #define TOO_LONG ERROR("ERR string exceeds maximum allowed size (proto-max-bulk-len)")
 
-static struct slice text(const char *s) { return slice_of(s, strlen(s)); }
+static struct loom_slice text(const char *s) { return slice_of(s, strlen(s)); }
 
 static struct partition_stats stats(void)
 {
@@ -161,7 +161,7 @@ Test(string, many_keys_at_once)
 {
     enum { KEYS = 500 };
     static char names[KEYS][16];
-    struct slice argv[2 * KEYS + 1] = {text("MSET")};
+    struct loom_slice argv[2 * KEYS + 1] = {text("MSET")};
     const char *reply;
 
     for (int i = 0; i < KEYS; i++) {

@@ -15,48 +15,48 @@ TestSuite(string_large, .init = open_node, .fini = close_node);
 
 #define TOO_LONG ERROR("ERR string exceeds maximum allowed size (proto-max-bulk-len)")
 
-static struct slice text(const char *s) { return slice_of(s, strlen(s)); }
+static struct loom_slice text(const char *s) { return slice_of(s, strlen(s)); }
 
-static struct loom_blob *blob_of(size_t bytes, unsigned seed)
+static struct blob *blob_of(size_t bytes, unsigned seed)
 {
-    struct loom_blob *blob = blob_new(bytes);
+    struct blob *blob = blob_new(bytes);
 
-    for (size_t i = 0; i < bytes; i++) loom_blob_at(blob)[i] = (char)('a' + (i * 7 + seed) % 26);
+    for (size_t i = 0; i < bytes; i++) blob_data(blob)[i] = (char)('a' + (i * 7 + seed) % 26);
     return blob;
 }
 
-static const char *set_blob(struct fixture *g, const char *key, struct loom_blob *blob)
+static const char *set_blob(struct fixture *g, const char *key, struct blob *blob)
 {
-    struct slice argv[3] = {text("SET"), text(key), slice_of(loom_blob_at(blob), blob->bytes)};
-    struct loom_blob *blobs[3] = {NULL, NULL, blob};
+    struct loom_slice argv[3] = {text("SET"), text(key), slice_of(blob_data(blob), blob->bytes)};
+    struct blob *blobs[3] = {NULL, NULL, blob};
 
     return fixture_run(g, 3, argv, blobs);
 }
 
 Test(string_large, adopts_the_blob_of_a_large_argument)
 {
-    struct loom_blob *blob = blob_of(100000, 1);
+    struct blob *blob = blob_of(100000, 1);
     const char *reply;
 
     cr_expect_str_eq(set_blob(&f, "k", blob), OK);
     cr_expect_eq(blob->refs, 2, "the store holds it too: no copy");
     reply = fixture_say(&f, "GET k");
     cr_expect_eq(strncmp(reply, "$100000\r\n", 9), 0);
-    cr_expect_eq(memcmp(reply + 9, loom_blob_at(blob), 100000), 0);
+    cr_expect_eq(memcmp(reply + 9, blob_data(blob), 100000), 0);
     cr_expect_eq(strlen(reply), 9 + 100000 + 2);
     cr_expect_str_eq(fixture_say(&f, "GETRANGE k 26 29"), BULK("4", "bipw"));
     cr_expect_eq(strncmp(fixture_say(&f, "GETRANGE k 26 50025"), "$50000\r\nbipw", 12), 0);
     /* Somebody else holds it, so that an edit makes a copy. */
     cr_expect_str_eq(fixture_say(&f, "SETRANGE k 0 ZZ"), INT("100000"));
-    cr_expect_eq(loom_blob_at(blob)[0], 'b');
+    cr_expect_eq(blob_data(blob)[0], 'b');
     cr_expect_eq(blob->refs, 1);
     cr_expect_str_eq(fixture_say(&f, "GETRANGE k 0 3"), BULK("4", "ZZpw"));
-    loom_blob_drop(blob);
+    blob_drop(blob);
 }
 
 Test(string_large, a_reply_outlives_the_value_it_shows)
 {
-    struct loom_blob *blob = blob_of(50000, 2);
+    struct blob *blob = blob_of(50000, 2);
     const char *reply;
 
     cr_expect_str_eq(set_blob(&f, "k", blob), OK);
@@ -71,16 +71,16 @@ Test(string_large, a_reply_outlives_the_value_it_shows)
     reply = fixture_say(&f, "GETEX k PXAT 1");
     cr_expect_eq(memcmp(reply, "$50000\r\ncjqx", 12), 0);
     cr_expect_eq(blob->refs, 1);
-    loom_blob_drop(blob);
+    blob_drop(blob);
 }
 
 /* What waits for a slow reader is counted by its length; a blob held for a small part of it would
  * be many times that. */
 Test(string_large, a_small_part_does_not_hold_the_whole)
 {
-    struct loom_blob *blob = blob_of(1000000, 3);
-    struct slice part[4] = {text("GETRANGE"), text("k"), text("7"), text("100006")};
-    struct slice half[4] = {text("GETRANGE"), text("k"), text("0"), text("499999")};
+    struct blob *blob = blob_of(1000000, 3);
+    struct loom_slice part[4] = {text("GETRANGE"), text("k"), text("7"), text("100006")};
+    struct loom_slice half[4] = {text("GETRANGE"), text("k"), text("0"), text("499999")};
     const struct execute_item items[2] = {{4, part, NULL}, {4, half, NULL}};
     struct reply reply = {0};
 
@@ -92,13 +92,13 @@ Test(string_large, a_small_part_does_not_hold_the_whole)
     cr_assert_eq(execute_batch(&f.executor, &f.session, &reply, &items[1], 1, f.now_ms), 1);
     cr_expect_eq(blob->refs, 3, "half of it is lent");
     reply_free(&reply);
-    loom_blob_drop(blob);
+    blob_drop(blob);
 }
 
 static void large_strings(const struct fixture_setup *setup)
 {
     struct fixture big;
-    struct loom_blob *blob = blob_of(20000, 0);
+    struct blob *blob = blob_of(20000, 0);
     const char *reply;
 
     fixture_open(&big, setup);
@@ -112,9 +112,9 @@ static void large_strings(const struct fixture_setup *setup)
     cr_expect_str_eq(set_blob(&big, "k", blob), OK);
     reply = fixture_say(&big, "GETSET k short");
     cr_expect_eq(strncmp(reply, "$20000\r\n", 8), 0);
-    cr_expect_eq(memcmp(reply + 8, loom_blob_at(blob), 20000), 0);
+    cr_expect_eq(memcmp(reply + 8, blob_data(blob), 20000), 0);
     cr_expect_str_eq(fixture_say(&big, "GET k"), BULK("5", "short"));
-    loom_blob_drop(blob);
+    blob_drop(blob);
     fixture_close(&big);
 }
 
@@ -163,7 +163,7 @@ Test(string_large, without_space_nothing_changes)
 Test(string_large, mset_is_all_or_nothing)
 {
     struct fixture full;
-    struct slice argv[41] = {text("MSET")};
+    struct loom_slice argv[41] = {text("MSET")};
     static char names[20][24], value[4000];
     int stored = 0;
 
@@ -188,9 +188,9 @@ Test(string_large, mset_is_all_or_nothing)
 
 Test(string_large, msetnx_without_memory_leaves_nothing)
 {
-    struct loom_blob *blob = blob_of(20000, 1);
-    struct slice value = slice_of(loom_blob_at(blob), 20000);
-    struct slice argv[] = {text("MSETNX"), text("a"), value, text("b"), value, text("c"), value};
+    struct blob *blob = blob_of(20000, 1);
+    struct loom_slice value = slice_of(blob_data(blob), 20000);
+    struct loom_slice argv[] = {text("MSETNX"), text("a"), value, text("b"), value, text("c"), value};
 
     for (uint64_t k = 1, asked = k; asked >= k; k++) {
         const char *reply;
@@ -203,7 +203,7 @@ Test(string_large, msetnx_without_memory_leaves_nothing)
         fixture_say(&f, "DEL a b c");
         cr_assert_lt(k, 100);
     }
-    loom_blob_drop(blob);
+    blob_drop(blob);
 }
 
 Test(string_large, survives_every_failed_allocation)
@@ -214,11 +214,11 @@ Test(string_large, survives_every_failed_allocation)
 
     for (size_t i = 0; i < sizeof lines / sizeof lines[0]; i++) {
         for (uint64_t k = 1, asked = k; asked >= k; k++) {
-            struct loom_blob *blob = blob_of(20000, 5);
+            struct blob *blob = blob_of(20000, 5);
             bool refused;
 
             cr_assert_str_eq(set_blob(&f, "k", blob), OK);
-            loom_blob_drop(blob);
+            blob_drop(blob);
             reply_free(&f.reply); /* so that the reply has to ask again */
             mem_fail_at(k);
             refused = fixture_refused(&f, lines[i]);

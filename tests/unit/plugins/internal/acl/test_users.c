@@ -10,7 +10,7 @@
 #include "plugins/internal/acl/acl.h"
 #include "plugins/internal/common/metadata.h"
 
-static struct slice text_of(const char *text) { return slice_of(text, strlen(text)); }
+static struct loom_slice text_of(const char *text) { return slice_of(text, strlen(text)); }
 
 Test(users, a_failed_allocation_loses_nothing)
 {

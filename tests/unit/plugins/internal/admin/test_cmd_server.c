@@ -153,7 +153,7 @@ Test(cmd_server, refused_while_loading)
     struct cmd_kit kit;
 
     cmd_kit_open(&kit, NULL);
-    METRIC_SET(kit.loop.executor.loading, 1);
+    STORE_RELAXED(kit.loop.executor.loading, 1);
     for (size_t i = 0; i < sizeof refused / sizeof *refused; i++)
         cr_expect_str_eq(cmd_say(&kit, refused[i]), LOADING, "%s: %s", refused[i], kit.text);
     for (size_t i = 0; i < sizeof answered / sizeof *answered; i++)
@@ -162,7 +162,7 @@ Test(cmd_server, refused_while_loading)
     CMD_STEPS(&kit, {"GET", WRONG_ARGS("get")},
               {"NOSUCH", "-ERR unknown command 'NOSUCH', with args beginning with: \r\n"}, {"MULTI", OK},
               {"GET a", LOADING}, {"EXEC", "-EXECABORT Transaction discarded because of previous errors.\r\n"});
-    METRIC_SET(kit.loop.executor.loading, 0);
+    STORE_RELAXED(kit.loop.executor.loading, 0);
     CMD_STEPS(&kit, {"PING", "+PONG\r\n"}, {"SET a 1", OK}, {"GET a", "$1\r\n1\r\n"});
     cmd_kit_close(&kit);
 }
@@ -172,7 +172,7 @@ Test(cmd_server, loading_is_reported_after_authentication)
     struct cmd_kit kit;
 
     cmd_kit_open(&kit, "server.requirepass=secret");
-    METRIC_SET(kit.loop.executor.loading, 1);
+    STORE_RELAXED(kit.loop.executor.loading, 1);
     CMD_STEPS(&kit, {"GET a", "-NOAUTH Authentication required.\r\n"}, {"AUTH secret", OK}, {"GET a", LOADING});
     cmd_kit_close(&kit);
 }

@@ -135,10 +135,10 @@ static void show(struct syntax_node parent, char *to)
         static const char *const kinds[] = {"", "", "one", "block"};
 
         if (to[0] != '\0' && to[strlen(to) - 1] != '(') strcat(to, " ");
-        sprintf(to + strlen(to), "%s%.*s%s%.*s", kinds[node->kind], (int)node->token.bytes,
-                node->token.bytes ? node->token.at : "", node->token.bytes && node->name.bytes ? "=" : "",
-                (int)node->name.bytes, node->name.bytes ? node->name.at : "");
-        if (node->children.bytes != 0) {
+        sprintf(to + strlen(to), "%s%.*s%s%.*s", kinds[node->kind], (int)node->token.len,
+                node->token.len ? node->token.data : "", node->token.len && node->name.len ? "=" : "",
+                (int)node->name.len, node->name.len ? node->name.data : "");
+        if (node->children.len != 0) {
             strcat(to, "(");
             show(child, to);
             strcat(to, ")");

@@ -81,7 +81,7 @@ Test(board, keeps_only_complete_and_recent_messages)
     size_t n;
 
     estimates_pack(&p, &sent);
-    for (size_t bytes = 0; bytes < packed(&p).bytes; bytes++) board_receive(&board, slice_of(message, bytes), 1);
+    for (size_t bytes = 0; bytes < packed(&p).len; bytes++) board_receive(&board, slice_of(message, bytes), 1);
     cr_assert_eq(board.n_peers, 0);
     for (int i = 0; i < 2; i++) board_receive(&board, packed(&p), 1);
     struct estimates *all = board_copy(&board, false, BOARD_EXPIRY_MS, &n);

@@ -74,7 +74,7 @@ static inline void begin(struct kit_node *node, struct asked *asked)
 static inline void say(struct asked *asked, const char *line)
 {
     char words[500];
-    struct slice argv[200];
+    struct loom_slice argv[200];
     struct reply reply = {0};
     struct kit_node *node = asked->node;
 

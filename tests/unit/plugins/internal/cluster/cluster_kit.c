@@ -148,11 +148,11 @@ struct carried {
     uint32_t peer;
 };
 
-static int on_message(void *arg, uint8_t kind, uint16_t stream, struct slice payload, struct error *error)
+static int on_message(void *arg, uint8_t kind, uint16_t stream, struct loom_slice payload, struct error *error)
 {
     struct carried *to = arg;
 
-    to->node->heard_bytes += payload.bytes;
+    to->node->heard_bytes += payload.len;
     play_cluster_thread(to->node, true);
     int rc = cluster_frame(to->node->cluster, to->peer, kind, stream, payload, now_ms(to->node->kit), error);
 
@@ -511,7 +511,7 @@ bool kit_has(struct kit *kit, uint32_t i, const char *name)
     return has;
 }
 
-int kit_submit_string(struct group *group, struct slice key, struct slice value, uint64_t now_ms)
+int kit_submit_string(struct group *group, struct loom_slice key, struct loom_slice value, uint64_t now_ms)
 {
     struct effects fx = {.log = &group->log};
 

@@ -97,6 +97,6 @@ bool kit_has(struct kit *kit, uint32_t i, const char *key);
 /* kit_submit_string() proposes an entry that stores a string, without executing a command. The leader
  * applies it as a follower does. The caller holds the group's lock. */
 struct group;
-int kit_submit_string(struct group *group, struct slice key, struct slice value, uint64_t now_ms);
+int kit_submit_string(struct group *group, struct loom_slice key, struct loom_slice value, uint64_t now_ms);
 
 #endif

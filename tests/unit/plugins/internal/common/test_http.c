@@ -7,28 +7,29 @@
 #include "plugins/internal/common/http.h"
 
 /* As a server collects: one byte more each time until there is an answer. */
-static int byte_by_byte(struct slice bytes, struct http_request *ret)
+static int byte_by_byte(struct loom_slice bytes, struct http_request *ret)
 {
     int status = HTTP_MORE;
 
-    for (size_t n = 0; n <= bytes.bytes && status == HTTP_MORE; n++) {
+    for (size_t n = 0; n <= bytes.len && status == HTTP_MORE; n++) {
         char *exact = malloc(n + 1);
-        memcpy(exact, bytes.at, n);
+        memcpy(exact, bytes.data, n);
         status = http_parse(slice_of(exact, n), ret);
         if (status == HTTP_OK) { /* point into what the caller has */
-            if (ret->path.at >= exact && ret->path.at < exact + n) ret->path.at = bytes.at + (ret->path.at - exact);
+            if (ret->path.data >= exact && ret->path.data < exact + n)
+                ret->path.data = bytes.data + (ret->path.data - exact);
         }
         free(exact);
     }
     return status;
 }
 
-static int parse(struct slice bytes, struct http_request *ret)
+static int parse(struct loom_slice bytes, struct http_request *ret)
 {
     struct http_request slow = {0};
     int status = http_parse(bytes, ret), slow_status = byte_by_byte(bytes, &slow);
 
-    cr_assert_eq(status, slow_status, "%d, byte by byte %d: %.*s", status, slow_status, (int)bytes.bytes, bytes.at);
+    cr_assert_eq(status, slow_status, "%d, byte by byte %d: %.*s", status, slow_status, (int)bytes.len, bytes.data);
     if (status != HTTP_OK) return status;
     cr_assert(slice_equal(ret->path, slow.path));
     cr_assert_eq(ret->head, slow.head);
@@ -112,9 +113,9 @@ Test(http, refusals)
     };
 
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
-        struct http_request request = {.path.bytes = 42};
+        struct http_request request = {.path.len = 42};
         cr_assert_eq(parse_text(cases[i].text, &request), cases[i].status, "%s", cases[i].text);
-        cr_assert_eq(request.path.bytes, 42, "untouched on failure");
+        cr_assert_eq(request.path.len, 42, "untouched on failure");
     }
     cr_assert_eq(parse(slice_of("GET /\0 HTTP/1.1\r\n", 17), &(struct http_request){0}), 400);
     cr_assert_eq(parse(slice_of("GET / HTTP/1.1\r\nA: \0\r\n", 22), &(struct http_request){0}), 400);
@@ -159,7 +160,7 @@ Test(http, post_with_a_body)
 {
     static const char text[] = "POST /a?b=c HTTP/1.1\r\nX:  1 \r\ncontent-length: 3\nx:\t2\r\n\r\nd=eMORE";
     struct http_request request;
-    struct slice value;
+    struct loom_slice value;
 
     for (size_t n = 0; n < strlen(text) - strlen("MORE"); n++)
         cr_assert_eq(http_parse_with_post(slice_of(text, n), &request), HTTP_MORE, "%zu", n);

@@ -7,13 +7,13 @@
 
 static struct metadata one, other;
 
-static struct slice word(const char *text) { return slice_of(text, strlen(text)); }
+static struct loom_slice word(const char *text) { return slice_of(text, strlen(text)); }
 
 Test(catalog, scripts_make_space_and_libraries_are_refused)
 {
     const size_t bytes = METADATA_BYTES_MAX / 3 - 1000;
     char *text = calloc(1, METADATA_BYTES_MAX);
-    const struct slice third = slice_of(text, bytes);
+    const struct loom_slice third = slice_of(text, bytes);
 
     cr_assert_eq(metadata_add(&one, METADATA_LOAD, word("a"), third), 0);
     cr_assert_eq(metadata_add(&one, METADATA_EVAL, word("b"), third), 0);

@@ -76,8 +76,8 @@ static void expect_key(const struct top_row *row, uint32_t number, double count,
     char name[16];
 
     key_of(number, name);
-    cr_expect(slice_is(row->name.start, name), "expected %s, not %.*s", name, (int)row->name.start.bytes,
-              row->name.start.at);
+    cr_expect(slice_is(row->name.start, name), "expected %s, not %.*s", name, (int)row->name.start.len,
+              row->name.start.data);
     cr_expect_leq(fabs(row->rank / count - 1), tolerance, "%s has %f instead of %f", name, row->rank, count);
 }
 
@@ -103,7 +103,7 @@ Test(hotkeys, the_hottest_keys_of_a_zipf_workload_are_counted_within_one_percent
 
 static const struct access_counter *real_counter;
 
-static void count_sample(void *n_samples, struct partition *p, const struct loom_key *key, enum access_kind kind)
+static void count_sample(void *n_samples, struct partition *p, const struct index_key *key, enum access_kind kind)
 {
     ++*(uint32_t *)n_samples;
     real_counter->counted(real_counter->arg, p, key, kind);

@@ -33,7 +33,7 @@ static size_t from_hex(const char *hex, char *to)
 }
 
 /* A payload around these bytes, with version and checksum. */
-static struct slice payload_of(char *at, size_t n, unsigned version)
+static struct loom_slice payload_of(char *at, size_t n, unsigned version)
 {
     uint64_t crc;
 
@@ -44,18 +44,18 @@ static struct slice payload_of(char *at, size_t n, unsigned version)
     return slice_of(at, n + RDB_TAIL_BYTES);
 }
 
-static const char *restore(const char *key, struct slice payload, const char *option)
+static const char *restore(const char *key, struct loom_slice payload, const char *option)
 {
-    struct slice argv[] = {slice_of("RESTORE", 7), slice_of(key, strlen(key)), slice_of("0", 1), payload,
-                           slice_of(option, option ? strlen(option) : 0)};
+    struct loom_slice argv[] = {slice_of("RESTORE", 7), slice_of(key, strlen(key)), slice_of("0", 1), payload,
+                                slice_of(option, option ? strlen(option) : 0)};
 
     return fixture_run(&f, option ? 5 : 4, argv, NULL);
 }
 
-static void expect_value(const char *key, struct slice value)
+static void expect_value(const char *key, struct loom_slice value)
 {
-    struct slice get[] = {slice_of("GET", 3), slice_of(key, strlen(key))};
-    struct slice put[] = {slice_of("SET", 3), slice_of("expected", 8), value};
+    struct loom_slice get[] = {slice_of("GET", 3), slice_of(key, strlen(key))};
+    struct loom_slice put[] = {slice_of("SET", 3), slice_of("expected", 8), value};
     char *got = strdup(fixture_run(&f, 2, get, NULL));
 
     cr_assert_str_eq(fixture_run(&f, 3, put, NULL), OK);
@@ -119,7 +119,7 @@ Test(rdb, is_written_as_redis_does)
     char bytes[512], ours[512];
 
     for (size_t i = 0; i < sizeof from_redis / sizeof from_redis[0]; i++) {
-        struct slice value = slice_of(from_redis[i].value, strlen(from_redis[i].value));
+        struct loom_slice value = slice_of(from_redis[i].value, strlen(from_redis[i].value));
         size_t n = from_hex(from_redis[i].payload, bytes), n_ours = rdb_dump(ours, value);
 
         cr_assert(rdb_verify(slice_of(ours, n_ours)));
@@ -154,8 +154,8 @@ Test(dump, every_length_comes_back)
     random_seed(&random, 3);
     for (size_t i = 0; i < sizeof value; i++) value[i] = (char)random_next(&random);
     for (size_t i = 0; i < sizeof lengths / sizeof lengths[0]; i++) {
-        struct slice set[] = {slice_of("SET", 3), slice_of("a", 1), slice_of(value, lengths[i])};
-        struct slice dump[] = {slice_of("DUMP", 4), slice_of("a", 1)};
+        struct loom_slice set[] = {slice_of("SET", 3), slice_of("a", 1), slice_of(value, lengths[i])};
+        struct loom_slice dump[] = {slice_of("DUMP", 4), slice_of("a", 1)};
         struct execute_item item = {2, dump, NULL};
         struct iovec pieces[8];
         size_t n = 0, n_pieces, skip;
@@ -189,7 +189,7 @@ Test(dump, compressed_here_is_plain_there)
     struct fixture packed;
 
     memset(value, 'x', 3000);
-    struct slice set[] = {slice_of("SET", 3), slice_of("a", 1), slice_of(value, 3000)};
+    struct loom_slice set[] = {slice_of("SET", 3), slice_of("a", 1), slice_of(value, 3000)};
     fixture_open(&packed, &(struct fixture_setup){.compress_min = 100});
     cr_assert_str_eq(fixture_run(&packed, 3, set, NULL), OK);
     cr_assert_str_eq(fixture_run(&f, 3, set, NULL), OK);
@@ -243,7 +243,7 @@ Test(dump, versions_and_checksums)
     /* One bit anywhere. */
     for (size_t bit = 0; bit < 13 * 8; bit++) {
         memcpy(bytes, "\0\1a", 3);
-        struct slice payload = payload_of(bytes, 3, 9);
+        struct loom_slice payload = payload_of(bytes, 3, 9);
         bytes[bit / 8] ^= (char)(1 << bit % 8);
         cr_expect_str_eq(restore("k", payload, "REPLACE"), BAD_SUM, "bit %zu", bit);
     }
@@ -342,11 +342,11 @@ Test(rdb, random_payloads)
         if (n > 0) at[0] = 0;
         if (n > 1 && round % 2) at[1] = (char)0xc3;
         if (n > 3 && round % 4 == 1) at[2] = (char)(n - 4);
-        struct slice payload = payload_of(at, n, 9);
+        struct loom_slice payload = payload_of(at, n, 9);
         cr_assert(rdb_verify(payload));
-        exact = malloc(payload.bytes); /* nothing behind it that may be read */
-        memcpy(exact, payload.at, payload.bytes);
-        if (rdb_parse(slice_of(exact, payload.bytes), sizeof to, &string) == 0) {
+        exact = malloc(payload.len); /* nothing behind it that may be read */
+        memcpy(exact, payload.data, payload.len);
+        if (rdb_parse(slice_of(exact, payload.len), sizeof to, &string) == 0) {
             cr_assert_leq(string.bytes, sizeof to);
             if (!string.packed || lzf_unpack(string.stored, to, string.bytes) == 0) n_good++;
         }
@@ -385,7 +385,7 @@ Test(dump_limit, restore_on_a_full_node)
 }
 
 /* With the k-th allocation failing; false: there was no k-th. */
-static bool restore_fails(struct slice payload, uint64_t k)
+static bool restore_fails(struct loom_slice payload, uint64_t k)
 {
     const char *reply;
     bool failed;
@@ -417,7 +417,7 @@ static bool dump_fails(uint64_t k)
 Test(dump, allocation_failures)
 {
     static char payload[8192], value[5000], packed[64];
-    struct slice raw, lzf;
+    struct loom_slice raw, lzf;
     uint64_t k = 1;
     bool failed = true;
 

@@ -134,7 +134,7 @@ Test(keys, flush)
 static void set_large(const char *name)
 {
     static char bytes[LARGE_BYTES];
-    struct slice argv[] = {slice_of("SET", 3), slice_of(name, strlen(name)), slice_of(bytes, sizeof bytes)};
+    struct loom_slice argv[] = {slice_of("SET", 3), slice_of(name, strlen(name)), slice_of(bytes, sizeof bytes)};
 
     for (size_t i = 0; i < sizeof bytes; i++) bytes[i] = (char)('a' + i % 23);
     cr_assert_str_eq(fixture_run(&f, 3, argv, NULL), OK);
@@ -222,7 +222,7 @@ Test(keys_limit, a_key_larger_than_a_lowered_limit_can_be_renamed)
 Test(keys_limit, compressed_values_travel)
 {
     static char value[2001];
-    struct slice set[] = {slice_of("SET", 3), slice_of("a", 1), slice_of(value, 2000)};
+    struct loom_slice set[] = {slice_of("SET", 3), slice_of("a", 1), slice_of(value, 2000)};
 
     memset(value, 'x', 2000);
     fixture_open(&f, &(struct fixture_setup){.compress_min = 100});
@@ -276,7 +276,7 @@ Test(keys, allocation_failures)
 Test(keys_limit, allocation_failures_while_packing)
 {
     static char value[8001];
-    struct slice set[] = {slice_of("SET", 3), slice_of("a", 1), slice_of(value, 8000)};
+    struct loom_slice set[] = {slice_of("SET", 3), slice_of("a", 1), slice_of(value, 8000)};
     struct random random;
     uint64_t k = 1;
     bool failed = true;

@@ -93,7 +93,7 @@ static long used(void) { return (long)store_used_bytes(f.store); }
 Test(object, memory_usage)
 {
     static char value[100000];
-    struct slice set[] = {slice_of("SET", 3), slice_of("large", 5), slice_of(value, sizeof value)};
+    struct loom_slice set[] = {slice_of("SET", 3), slice_of("large", 5), slice_of(value, sizeof value)};
     long before;
 
     cr_assert_str_eq(fixture_say(&f, "MEMORY USAGE no"), NIL);

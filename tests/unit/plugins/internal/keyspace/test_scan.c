@@ -233,7 +233,7 @@ Test(scan, keys)
 
 Test(scan, keys_within_the_replys_limit)
 {
-    struct slice argv[] = {slice_of("KEYS", 4), slice_of("*", 1)};
+    struct loom_slice argv[] = {slice_of("KEYS", 4), slice_of("*", 1)};
     struct execute_item item = {2, argv, NULL};
     char line[64];
 

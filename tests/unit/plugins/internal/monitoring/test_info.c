@@ -273,8 +273,8 @@ Test(info, resetstat)
     struct cmd_kit kit;
 
     cmd_kit_open(&kit, NULL);
-    METRIC_SET(kit.server.stats.connections_received, 5);
-    METRIC_SET(kit.server.stats.connections_rejected, 2);
+    STORE_RELAXED(kit.server.stats.connections_received, 5);
+    STORE_RELAXED(kit.server.stats.connections_rejected, 2);
     cmd_say(&kit, "GET nosuch");
     cmd_say(&kit, "NOSUCH");
     cr_expect_eq(number(&kit, "stats", "total_connections_received"), 5);
@@ -287,7 +287,7 @@ Test(info, resetstat)
     cr_expect_eq(number(&kit, "stats", "keyspace_misses"), 0);
     cr_expect_eq(number(&kit, "stats", "total_error_replies"), 0);
     cr_expect_lt(number(&kit, "stats", "total_commands_processed"), 9);
-    METRIC_SET(kit.server.stats.connections_received, 6);
+    STORE_RELAXED(kit.server.stats.connections_received, 6);
     cr_expect_eq(number(&kit, "stats", "total_connections_received"), 1);
     cmd_kit_close(&kit);
 }

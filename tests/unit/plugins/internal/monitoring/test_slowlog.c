@@ -13,7 +13,7 @@
 
 static const struct command def = {.name = "get"};
 
-static void add(struct events *log, uint32_t argc, const struct slice *argv, uint64_t ns)
+static void add(struct events *log, uint32_t argc, const struct loom_slice *argv, uint64_t ns)
 {
     const struct call call = {.command = &def, .argc = argc, .argv = argv, .now_ms = 1234567};
 
@@ -22,7 +22,7 @@ static void add(struct events *log, uint32_t argc, const struct slice *argv, uin
 
 static void add_text(struct events *log, const char *text, uint64_t ns)
 {
-    struct slice arg = slice_of(text, strlen(text));
+    struct loom_slice arg = slice_of(text, strlen(text));
 
     add(log, 1, &arg, ns);
 }
@@ -122,7 +122,7 @@ Test(slowlog, threshold_decides)
 Test(slowlog, long_commands_are_cut)
 {
     struct events *log = log_of(0, LENGTH);
-    struct slice argv[50];
+    struct loom_slice argv[50];
     char big[300];
     struct seen seen;
 

@@ -37,7 +37,7 @@ static const char *pushes(void)
     return text;
 }
 
-static struct slice text_of(const char *text) { return slice_of(text, strlen(text)); }
+static struct loom_slice text_of(const char *text) { return slice_of(text, strlen(text)); }
 
 TestSuite(broker, .init = open_kit, .fini = close_kit);
 
@@ -71,7 +71,7 @@ Test(broker, channels_patterns_and_shard_channels_are_apart)
     cr_expect_not_null(strstr(cmd_say(&kit, "CLIENT LIST TYPE pubsub"), " flags=P capa= db=0 sub=1 psub=1 ssub=1 "));
 }
 
-static struct slice draw_text(struct random *random, const char *letters, char at[8])
+static struct loom_slice draw_text(struct random *random, const char *letters, char at[8])
 {
     size_t n = random_below(random, 6);
 
@@ -88,13 +88,13 @@ Test(broker, the_prefixes_find_what_trying_every_pattern_finds)
     cmd_say(&kit, "UNSUBSCRIBE");
     for (int round = 0; round < 3000; round++) {
         struct subscriber *s = subscriber_of(&kit.conn);
-        struct slice pattern = draw_text(&random, "aaabbb*?[]\\", at);
+        struct loom_slice pattern = draw_text(&random, "aaabbb*?[]\\", at);
         const struct topic *topic;
         uint64_t n = 0;
 
         if (round % 3 == 0) broker_unsubscribe(b, s, TOPIC_PATTERN, pattern);
         else cr_assert_eq(broker_subscribe(b, s, TOPIC_PATTERN, pattern), 0);
-        struct slice channel = draw_text(&random, "aaabbb*\\", at);
+        struct loom_slice channel = draw_text(&random, "aaabbb*\\", at);
 
         LIST_FOREACH (topic, &b->all[TOPIC_PATTERN], of_kind) n += glob_match(topic->glob, channel);
         if (broker_publish(b, NULL, TOPIC_CHANNEL, channel, text_of("")) != n) cr_assert_fail("round %d", round);

@@ -49,9 +49,9 @@ Test(functions, a_library_is_loaded_without_data_time_or_chance)
 
 static struct reply restored;
 
-static const char *restore(struct slice payload, const char *policy)
+static const char *restore(struct loom_slice payload, const char *policy)
 {
-    const struct slice argv[] = {{"function", 8}, {"restore", 7}, payload, {policy, strlen(policy)}};
+    const struct loom_slice argv[] = {{"function", 8}, {"restore", 7}, payload, {policy, strlen(policy)}};
 
     reply_begin(&restored, 2, 0);
     execute_batch(&kit.loop.executor, &kit.conn.session, &restored, &(struct execute_item){4, argv, NULL}, 1,

@@ -115,7 +115,7 @@ void node_stop(struct node *node)
 const char *node_say(struct node *node, const char *line)
 {
     char text[1024];
-    struct slice argv[64];
+    struct loom_slice argv[64];
     size_t n = strlen(line);
     uint64_t now_ms = clock_unix_ms();
 

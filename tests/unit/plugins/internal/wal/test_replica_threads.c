@@ -180,7 +180,7 @@ Test(replica_threads, a_queue_goes_before_the_others)
 static void *look(void *arg)
 {
     (void)arg;
-    while (!METRIC_READ(over)) {
+    while (!LOAD_RELAXED(over)) {
         snapshotter_idle(kit.replica);
         replica_snapshot_unpin(kit.replica, 1);
     }
@@ -195,10 +195,10 @@ Test(replica_threads, snapshots_end_while_somebody_asks)
     for (int i = 0; i < 20; i++) {
         replica_kit_init(&kit, &(struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
         cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
-        METRIC_SET(over, 0);
+        STORE_RELAXED(over, 0);
         pthread_create(&asker, NULL, look, NULL);
         replica_stop(kit.replica);
-        METRIC_SET(over, 1);
+        STORE_RELAXED(over, 1);
         pthread_join(asker, NULL);
         replica_kit_free(&kit);
     }

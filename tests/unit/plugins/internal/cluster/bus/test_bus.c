@@ -52,14 +52,14 @@ static size_t hello(struct cluster *c, const uint8_t nonce[16], char *at, size_t
     return (size_t)snprintf(at, capacity, "node %u", c->id);
 }
 
-static enum cluster_hello_result meet(struct cluster *c, struct slice output, bool dialled, uint64_t now_ms,
+static enum cluster_hello_result meet(struct cluster *c, struct loom_slice output, bool dialled, uint64_t now_ms,
                                       uint32_t *ret, struct error *error)
 {
     char text[32];
     unsigned id;
 
     (void)now_ms;
-    snprintf(text, sizeof text, "%.*s", (int)output.bytes, output.at);
+    snprintf(text, sizeof text, "%.*s", (int)output.len, output.data);
     if (sscanf(text, "node %u", &id) != 1 || id >= NODES || id == c->id ||
         __atomic_load_n(&c->refuse, __ATOMIC_RELAXED)) {
         error_set(error, LOOM_E_INVALID, "not one of us");
@@ -93,16 +93,16 @@ static void link_down(struct cluster *c, uint32_t peer, uint64_t now_ms)
 
 static struct link_out *out(struct cluster *c, uint32_t peer) { return c->outs[peer]; }
 
-static int frame(struct cluster *c, uint32_t peer, uint8_t kind, uint16_t stream, struct slice payload, uint64_t now_ms,
-                 struct error *error)
+static int frame(struct cluster *c, uint32_t peer, uint8_t kind, uint16_t stream, struct loom_slice payload,
+                 uint64_t now_ms, struct error *error)
 {
     (void)stream, (void)now_ms;
     while (__atomic_load_n(&c->hold, __ATOMIC_ACQUIRE)) usleep(1000);
     if (kind == LINK_BOOTSTRAP) return error_set(error, LOOM_E_INVALID, "a message that nobody understands");
     pthread_mutex_lock(&c->lock);
     c->n_frames[peer]++;
-    c->n_bytes[peer] += payload.bytes;
-    c->crc[peer] = crc32c(c->crc[peer], payload.at, payload.bytes);
+    c->n_bytes[peer] += payload.len;
+    c->crc[peer] = crc32c(c->crc[peer], payload.data, payload.len);
     pthread_mutex_unlock(&c->lock);
     return 0;
 }
@@ -239,7 +239,7 @@ LOCKED(uint32_t, crc)
 
 static bool say(struct node *node, uint32_t peer, uint8_t kind, const void *at, size_t bytes)
 {
-    struct slice part = slice_of(at, bytes);
+    struct loom_slice part = slice_of(at, bytes);
     bool good = link_put(node->cluster.outs[peer], kind, LINK_CHANNEL_GROUP, &part, 1);
 
     bus_wake(node->bus);
@@ -279,7 +279,7 @@ Test(bus, two_nodes_that_seek_each_other_have_one_link)
     /* What arrives shows that both ends are of one connection. */
     memset(block, 'x', sizeof block);
     until(linked(&a, 2) && linked(&b, 1) && say(&a, 2, LINK_RAFT, "?", 1) && n_frames_of(&b, 1) > 0);
-    until(METRIC_READ(bus_stats(a.bus)->n_links) == 1 && METRIC_READ(bus_stats(b.bus)->n_links) == 1);
+    until(LOAD_RELAXED(bus_stats(a.bus)->n_links) == 1 && LOAD_RELAXED(bus_stats(b.bus)->n_links) == 1);
     until(link_out_bytes(a.cluster.outs[2]) == 0);
     until(n_up_of(&a, 2) - n_down_of(&a, 2) == 1 && n_up_of(&b, 1) - n_down_of(&b, 1) == 1);
     cr_assert_eq(a.cluster.started, 1);
@@ -360,7 +360,7 @@ Test(bus, whose_connections_stay_dials_first)
     node_start(&a);
     node_start(&b);
     until(linked(&a, 2) && linked(&b, 1));
-    until(METRIC_READ(b.cluster.n_looked_linked) > 0); /* it knows that there was a link */
+    until(LOAD_RELAXED(b.cluster.n_looked_linked) > 0); /* it knows that there was a link */
     began_ms = clock_boot_ms();
     cr_assert(say(&b, 1, LINK_BOOTSTRAP, "?", 1)); /* which ends the link */
     until(n_down_of(&b, 1) == 1);
@@ -374,7 +374,7 @@ Test(bus, nobody_there_is_tried_again_and_again_but_not_too_often)
 
     seek(&a, &b); /* its port is taken, but nobody listens */
     node_start(&a);
-    until((tries = METRIC_READ(bus_stats(a.bus)->connect_attempts)) >= 6);
+    until((tries = LOAD_RELAXED(bus_stats(a.bus)->connect_attempts)) >= 6);
     /* 50, 100, 200, 400, 500: each at least half of it. */
     cr_assert_geq(clock_boot_ms() - began_ms, 600);
     node_start(&b);
@@ -404,7 +404,7 @@ Test(bus, who_is_refused_does_not_get_in)
     seek(&a, &b);
     node_start(&a);
     node_start(&b);
-    until(METRIC_READ(bus_stats(b.bus)->refused) >= 3);
+    until(LOAD_RELAXED(bus_stats(b.bus)->refused) >= 3);
     cr_assert_eq(n_up_of(&b, 1), 0);
     __atomic_store_n(&b.cluster.refuse, false, __ATOMIC_RELAXED);
     until(linked(&a, 2) && linked(&b, 1));
@@ -500,7 +500,7 @@ Test(bus, unauthenticated_connections_are_closed)
 {
     static const char *const output[] = {"*1\r\n$4\r\nPING\r\n", "GET / HTTP/1.1\r\n\r\n", "\0\0\0\0"};
     struct link_out *frames = link_out_new(1 << 20);
-    struct slice part = slice_of("node 2", 6);
+    struct loom_slice part = slice_of("node 2", 6);
     char bytes[LINK_FRAME_MAX];
     size_t n;
     int fd, silent;
@@ -531,9 +531,9 @@ Test(bus, unauthenticated_connections_are_limited)
     node_start(&a);
     for (size_t i = 0; i < n; i++) {
         fds[i] = unauthenticated(&a);
-        until(METRIC_READ(bus_stats(a.bus)->accepted) > i / 2); /* the backlog is short */
+        until(LOAD_RELAXED(bus_stats(a.bus)->accepted) > i / 2); /* the backlog is short */
     }
-    until(METRIC_READ(bus_stats(a.bus)->refused) >= 8);
+    until(LOAD_RELAXED(bus_stats(a.bus)->refused) >= 8);
     seek(&b, &a); /* the oldest makes way for it */
     node_start(&b);
     until(linked(&a, 2));

@@ -190,14 +190,14 @@ Test(check, a_report_that_is_cut_short_is_refused)
 {
     open_checked(0);
     struct cluster *from = kit.nodes[leader].cluster, *to = kit.nodes[follower].cluster;
-    struct slice report = check_report(from, peer_of_id(from, to->replica->self), 0);
+    struct loom_slice report = check_report(from, peer_of_id(from, to->replica->self), 0);
     struct error error;
 
-    for (size_t bytes = 0; bytes <= report.bytes; bytes++) {
-        struct unpack u = unpack_of(slice_of(report.at, bytes));
+    for (size_t bytes = 0; bytes <= report.len; bytes++) {
+        struct unpack u = unpack_of(slice_of(report.data, bytes));
         int rc = check_report_receive(to, peer_of_id(to, from->replica->self), &u, &error);
 
-        cr_assert_eq(rc, bytes <= 1 || bytes == report.bytes ? 0 : LOOM_E_INVALID, "%zu bytes", bytes);
+        cr_assert_eq(rc, bytes <= 1 || bytes == report.len ? 0 : LOOM_E_INVALID, "%zu bytes", bytes);
     }
     kit_close(&kit);
 }

@@ -134,31 +134,31 @@ Test(gather, an_invalid_reply_is_reported)
 Test(gather, blobs_change_hands)
 {
     static const uint16_t order[] = {0, 1, 0};
-    struct loom_blob *blob = blob_new(5000);
+    struct blob *blob = blob_new(5000);
     struct reply parts[2] = {0}, to = {0};
     struct gather m = {.kind = GATHER_VALUES, .parts = parts, .n_parts = 2, .order = order, .n_order = 3};
     struct iovec pieces[16];
 
-    memset(loom_blob_at(blob), 'x', 5000);
+    memset(blob_data(blob), 'x', 5000);
     reply_begin(&parts[0], 2, 0);
     reply_begin(&parts[1], 2, 0);
     reply_array(&parts[0], 2);
-    reply_blob(&parts[0], blob, loom_blob_at(blob), 5000);
+    reply_blob(&parts[0], blob, blob_data(blob), 5000);
     reply_bulk(&parts[0], "small", 5);
     reply_array(&parts[1], 1);
-    reply_blob(&parts[1], blob, loom_blob_at(blob) + 1, 4000);
+    reply_blob(&parts[1], blob, blob_data(blob) + 1, 4000);
     reply_begin(&to, 2, 0);
     gather_replies(&m, &to);
     cr_assert_eq(reply_waiting(&to), 4 + (7 + 5000 + 2) + (7 + 4000 + 2) + 11);
     cr_assert_eq(to.n_blobs, 2);
     cr_assert_eq(reply_iovecs(&to, 0, pieces, 16), 5);
     cr_assert_eq(memcmp(pieces[0].iov_base, "*3\r\n$5000\r\n", 11), 0);
-    cr_assert_eq(pieces[1].iov_base, loom_blob_at(blob));
-    cr_assert_eq(pieces[3].iov_base, loom_blob_at(blob) + 1);
+    cr_assert_eq(pieces[1].iov_base, blob_data(blob));
+    cr_assert_eq(pieces[3].iov_base, blob_data(blob) + 1);
     reply_free(&parts[0]);
     reply_free(&parts[1]);
     reply_free(&to);
-    loom_blob_drop(blob);
+    blob_drop(blob);
     cr_assert_eq(mem_used(MEM_BUFFER), 0);
 }
 

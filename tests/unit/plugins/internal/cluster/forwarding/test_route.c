@@ -246,7 +246,7 @@ Test(route, an_answer_too_large_for_any_message_is_an_error)
 static void fill(struct peer *peer)
 {
     char *block = calloc(1, 1 << 20);
-    const struct slice part = slice_of(block, 1 << 20);
+    const struct loom_slice part = slice_of(block, 1 << 20);
 
     while (link_accepts(peer->out, LINK_REPLY)) cr_assert(peer_send(peer, LINK_REPLY, LINK_CHANNEL_REPLY, &part, 1));
     free(block);
@@ -334,7 +334,7 @@ Test(route, what_is_heard_late_is_not_fresh)
     kit_isolate(&kit, leader->index, true);
     kit_run(&kit, 100);
     /* As if it had lain in a buffer since then. */
-    struct slice output = slice_of(bytes, message_head(&message, now_ms, 0, 0, bytes));
+    struct loom_slice output = slice_of(bytes, message_head(&message, now_ms, 0, 0, bytes));
 
     kit.now_us += 60000000;
     cr_assert_eq(member_receive(node->queue, group, peer_of_id(node->cluster, leader->replica->self), output,

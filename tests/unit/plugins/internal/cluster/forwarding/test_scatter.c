@@ -423,7 +423,7 @@ Test(scatter, every_command_on_data_has_its_way)
     start(true);
     for (size_t i = 0; i < command_count(); i++) {
         const struct command *c = command_at(i);
-        struct slice argv[8] = {slice_of(c->name, strlen(c->name))};
+        struct loom_slice argv[8] = {slice_of(c->name, strlen(c->name))};
         struct call call = {.command = c, .session = &node.session, .argv = argv};
         const char *error;
         uint32_t group;
@@ -445,7 +445,7 @@ Test(scatter, memory_may_fail_anywhere)
     for (uint64_t k = 1; !went; k++) {
         start(true);
         says("MSET a 1 b 2 c 3", "+OK\r\n");
-        struct slice argv[] = {slice_of("mget", 4), slice_of("a", 1), slice_of("b", 1), slice_of("c", 1)};
+        struct loom_slice argv[] = {slice_of("mget", 4), slice_of("a", 1), slice_of("b", 1), slice_of("c", 1)};
         struct reply reply = {0};
         struct call call = {.command = command_find(argv[0]),
                             .executor = &node.executor,
@@ -481,7 +481,7 @@ Test(scatter, memory_may_fail_anywhere)
 /* The node stops while parts are in progress: nothing is left behind, and nobody is answered. */
 Test(scatter, parts_may_be_forgotten)
 {
-    struct slice argv[] = {slice_of("mget", 4), slice_of("a", 1), slice_of("b", 1), slice_of("c", 1)};
+    struct loom_slice argv[] = {slice_of("mget", 4), slice_of("a", 1), slice_of("b", 1), slice_of("c", 1)};
     struct reply reply = {0};
     struct request *request;
 

@@ -15,7 +15,7 @@ static void open_three(struct kit *kit)
 }
 
 /* hear - what node 0 says to a message of node 1. */
-static int hear(struct kit *kit, uint8_t kind, uint16_t stream, struct slice payload, struct error *error)
+static int hear(struct kit *kit, uint8_t kind, uint16_t stream, struct loom_slice payload, struct error *error)
 {
     return cluster_frame(kit->nodes[0].cluster, kit->links[0][1].peer[0], kind, stream, payload, kit->now_us / 1000,
                          error);

@@ -111,12 +111,12 @@ Test(write_batch, a_commit_releases_the_reads_before_it)
 {
     struct group *group = group_of(leader);
 
-    METRIC_SET(group->member->lease.forfeited_term, raft_term(group->raft));
-    METRIC_SET(group->member->lease.until_ms, 0);
+    STORE_RELAXED(group->member->lease.forfeited_term, raft_term(group->raft));
+    STORE_RELAXED(group->member->lease.until_ms, 0);
     ask(leader, &reader, "GET old");
     ask(leader, &writer, "SET old 2");
     pthread_mutex_lock(&group->lock);
-    METRIC_SET(group->member->leads, false); /* No round can end. */
+    STORE_RELAXED(group->member->leads, false); /* No round can end. */
     group->member->ready_applied = UINT64_MAX;
     pthread_mutex_unlock(&group->lock);
     KIT_WHILE(&kit, writer.n == 0);
@@ -135,8 +135,8 @@ Test(write_batch, a_read_overtakes_writes_that_wait_for_capacity)
 {
     const uint64_t excess_bytes = 1ull << 30;
 
-    METRIC_SET(group_of(leader)->member->lease.forfeited_term, raft_term(group_of(leader)->raft));
-    METRIC_SET(group_of(leader)->member->lease.until_ms, 0);
+    STORE_RELAXED(group_of(leader)->member->lease.forfeited_term, raft_term(group_of(leader)->raft));
+    STORE_RELAXED(group_of(leader)->member->lease.until_ms, 0);
     group_of(leader)->unresolved_bytes += excess_bytes;
     ask(leader, &writer, "SET old 2");
     cr_assert_str_eq(answer_of(&reader, "GET old"), "$1\r\n1\r\n");
@@ -222,7 +222,7 @@ static void run_worker(void)
 static void execute_large(size_t bytes)
 {
     char *value = mem_zalloc(MEM_OTHER, bytes);
-    const struct slice argv[] = {slice_of("SET", 3), slice_of("large", 5), slice_of(value, bytes)};
+    const struct loom_slice argv[] = {slice_of("SET", 3), slice_of("large", 5), slice_of(value, bytes)};
     struct reply reply = {0};
 
     leader->cluster->settings.chunk_bytes = (uint32_t)bytes; /* This avoids an upload. */
@@ -457,7 +457,7 @@ Test(write_batch, a_payload_may_exceed_the_bound_of_the_wal)
 {
     const size_t bytes = 12u << 20;
     char *value = mem_zalloc(MEM_OTHER, bytes);
-    const struct slice argv[] = {slice_of("SET", 3), slice_of("large", 5), slice_of(value, bytes)};
+    const struct loom_slice argv[] = {slice_of("SET", 3), slice_of("large", 5), slice_of(value, bytes)};
     struct reply reply = {0};
     struct random random;
 

@@ -19,10 +19,10 @@ static int keep(void *arg, const struct wal_frame *frame, uint64_t position, boo
     (void)arg, (void)position, (void)last, (void)error;
     if (frame->kind != WAL_ENTRY || frame->group != 0) return 0;
     cr_assert_lt(n_entries, ENTRIES_MAX);
-    payload = mem_alloc(MEM_OTHER, frame->payload.bytes + 1);
-    if (frame->payload.bytes > 0) memcpy(payload, frame->payload.at, frame->payload.bytes);
+    payload = mem_alloc(MEM_OTHER, frame->payload.len + 1);
+    if (frame->payload.len > 0) memcpy(payload, frame->payload.data, frame->payload.len);
     entries[n_entries] = *frame;
-    entries[n_entries++].payload = slice_of(payload, frame->payload.bytes);
+    entries[n_entries++].payload = slice_of(payload, frame->payload.len);
     return 0;
 }
 
@@ -64,7 +64,7 @@ static void come_back(struct kit_node *node, const uint8_t uuid[16], uint64_t fr
     cr_assert(wal_append(log, &resets[0], 1) && wal_append(log, &resets[1], 1));
     for (size_t i = 0; i < n_entries; i++) {
         if (entries[i].index > from) cr_assert(wal_append(log, &entries[i], 1));
-        mem_free(MEM_OTHER, (void *)(uintptr_t)entries[i].payload.at);
+        mem_free(MEM_OTHER, (void *)(uintptr_t)entries[i].payload.data);
     }
     cr_assert_eq(wal_flush(log, 1000), 0);
     wal_close(log);
@@ -135,6 +135,6 @@ Test(history, what_was_replaced_before_the_snapshot)
     cr_assert(wal_append(log, &late, 1) && wal_append(log, &again, 1));
     cr_assert_eq(wal_flush(log, 1000), 0);
     wal_close(log);
-    for (size_t i = 0; i < n_entries; i++) mem_free(MEM_OTHER, (void *)(uintptr_t)entries[i].payload.at);
+    for (size_t i = 0; i < n_entries; i++) mem_free(MEM_OTHER, (void *)(uintptr_t)entries[i].payload.data);
     close_with(&kit, 10);
 }

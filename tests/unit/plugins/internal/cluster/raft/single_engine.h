@@ -21,7 +21,7 @@ struct one {
 };
 
 /* Voters 1 to n_voters, then learners; the bytes last until the next three calls. */
-static inline struct slice one_config(uint32_t n_voters, uint32_t n_learners)
+static inline struct loom_slice one_config(uint32_t n_voters, uint32_t n_learners)
 {
     static char bytes[4][1024];
     static unsigned turn;
@@ -64,7 +64,7 @@ static inline int one_receive(struct one *one, struct raft_message message)
 
 /* n commands of the term after (prev, prev_term); entry n_config (1 to n; 0: none) is a configuration. */
 static inline int one_append(struct one *one, uint64_t term, uint64_t prev, uint64_t prev_term, uint64_t commit,
-                             uint32_t n, uint32_t n_config, struct slice config)
+                             uint32_t n, uint32_t n_config, struct loom_slice config)
 {
     struct raft_entry entries[64] = {{0}};
     struct raft_message message = {.kind = RAFT_APPEND, .peer = 1, .term = term};

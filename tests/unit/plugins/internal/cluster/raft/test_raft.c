@@ -11,7 +11,7 @@ static struct raft_settings settings = {
 static char config_bytes[512];
 static struct error error;
 
-static struct slice alone(void)
+static struct loom_slice alone(void)
 {
     struct raft_config config = {.n = 1, .members = {{7, RAFT_VOTER, "node-7"}}};
 
@@ -193,7 +193,7 @@ Test(raft, g07_the_sole_voter_must_have_raised_its_term)
 
 Test(raft, a_log_that_cannot_be_is_refused)
 {
-    struct slice config = alone(), bad = slice_of("\1\3\0\0\0\0\0\0\0\0\0\0", 12);
+    struct loom_slice config = alone(), bad = slice_of("\1\3\0\0\0\0\0\0\0\0\0\0", 12);
     struct raft_entry log[3] = {
         {1, 1, RAFT_CONFIG, config}, {2, 1, RAFT_COMMAND, {NULL, 0}}, {3, 1, RAFT_COMMAND, {NULL, 0}}};
     struct raft_boot boot = {.current_term = 2, .n_entries = 3, .entries = log}, other = boot;

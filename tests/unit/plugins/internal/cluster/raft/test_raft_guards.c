@@ -2,7 +2,7 @@
  * mistake that we found in another implementation of Raft. The numbers in the names come from that study. */
 #include "tests/unit/plugins/internal/cluster/raft/single_engine.h"
 
-static const struct slice nothing = {NULL, 0};
+static const struct loom_slice nothing = {NULL, 0};
 
 /* Leaves something on the stack where the engine will look for what nobody wrote. */
 static void __attribute__((noinline)) dirty_stack(void)
@@ -57,7 +57,7 @@ Test(raft_guards, g02_an_append_from_before_the_snapshot_changes_nothing)
     cr_assert_eq(raft_snapshot_taken(one.raft, 40, 1, 5, one_config(3, 0), 1, one.now, &one.update, &one.error), 0);
     cr_assert_not(one.update.discarded);
     cr_assert_eq(raft_first_index(one.raft), 36);
-    struct slice config = one_config(3, 0);
+    struct loom_slice config = one_config(3, 0);
 
     cr_assert_eq(one_append(&one, 1, 0, 0, 0, 3, 1, config), 0);
     cr_assert_eq(one.update.n_entries, 0);
@@ -91,7 +91,7 @@ Test(raft_guards, g03_the_commit_index_never_goes_back)
 Test(raft_guards, g03_nothing_commits_while_a_snapshot_is_installed)
 {
     const struct raft_message *reply;
-    struct slice config;
+    struct loom_slice config;
     struct one one;
 
     one_of_three(&one, 2, 1);
@@ -134,7 +134,7 @@ Test(raft_guards, g03_a_second_snapshot_meanwhile_is_discarded_and_nothing_leaks
 /* A configuration in the middle of an append; committed; then this node leads and changes it again. */
 Test(raft_guards, g04_a_configuration_in_the_middle_is_committed_where_it_stands)
 {
-    struct slice config;
+    struct loom_slice config;
     struct one one;
 
     one_of_three(&one, 1, 1);
@@ -165,7 +165,7 @@ Test(raft_guards, g04_two_configurations_in_one_append_roll_back_to_the_right_on
     struct raft_config config;
     struct raft_entry entries[2];
     struct raft_message message = {.kind = RAFT_APPEND, .peer = 1, .term = 1};
-    struct slice payload;
+    struct loom_slice payload;
     struct one one;
 
     one_of_three(&one, 2, 1);
@@ -221,7 +221,7 @@ Test(raft_guards, g06_a_leader_of_an_uncommitted_log_gets_the_barrier_of_the_eng
     cr_assert_eq(one.update.n_entries, 1, "one barrier, not two");
     cr_assert_eq(one.update.entries[0].index, 5);
     cr_assert_eq(one.update.entries[0].type, RAFT_BARRIER);
-    cr_assert_eq(one.update.entries[0].payload.bytes, 0);
+    cr_assert_eq(one.update.entries[0].payload.len, 0);
     one_ack(&one, 3, 4);
     cr_assert_eq(one.update.commit, 1, "entries of an older term do not commit by themselves");
     one_commit_all(&one);
@@ -592,7 +592,7 @@ Test(raft_guards, g03_what_is_committed_is_not_voided_though_the_engine_forgot)
 /* The engine, with its assertions: "configuration_committed_index > 0", when it is to be rolled back. */
 Test(raft_guards, the_first_entry_of_a_log_is_committed_wherever_it_is)
 {
-    struct slice config;
+    struct loom_slice config;
     struct one one;
 
     one_start(&one, 4, &(struct raft_boot){0});
@@ -680,7 +680,7 @@ Test(raft_guards, snapshots_that_cannot_be_are_refused_and_change_nothing)
     m.install.last_term = 6, never(&one, m, "invalid last index or last term");
     m = good, m.install.config_index = 0, never(&one, m, "outside the snapshot");
     m.install.config_index = 10, never(&one, m, "outside the snapshot");
-    m = good, m.install.config.bytes--, never(&one, m, "invalid configuration");
+    m = good, m.install.config.len--, never(&one, m, "invalid configuration");
     m = good, m.kind = RAFT_INSTALL;
     one_receive(&one, m);
     cr_assert_eq(one.rc, LOOM_E_INVALID, "only with its file, by raft_install()");

@@ -357,7 +357,7 @@ Test(raft_members, a_learner_votes_for_who_counts_on_it)
     cr_assert(output != NULL && !output->vote_result.granted, "once in a term");
     raft_config_latest(one.raft, &config);
     cr_assert_eq(config.members[3].role, RAFT_LEARNER);
-    one_append(&one, 3, 1, 1, 1, 1, 0, (struct slice){0}); /* there is a leader */
+    one_append(&one, 3, 1, 1, 1, 1, 0, (struct loom_slice){0}); /* there is a leader */
     ask.term = 4;
     ask.vote = (struct raft_vote){.last_index = 9, .last_term = 3, .pre_vote = 1};
     one.now += ONE_ELECTION_MS - 1;
@@ -405,7 +405,7 @@ static const struct raft_message *needs_install(struct one *one, uint64_t snapsh
 Test(raft_members, a_snapshot_is_wanted_as_long_as_it_is_needed)
 {
     const struct raft_message *install;
-    struct slice config = one_config(3, 0);
+    struct loom_slice config = one_config(3, 0);
     struct one one;
 
     leader_of_three(&one);
@@ -423,7 +423,7 @@ Test(raft_members, a_snapshot_is_wanted_as_long_as_it_is_needed)
 
 Test(raft_members, a_snapshot_keeps_the_configuration_of_its_index)
 {
-    struct slice config;
+    struct loom_slice config;
     struct one one;
 
     leader_of_three(&one);

@@ -2,7 +2,7 @@
 #include "core/base/mem.h"
 #include "tests/unit/plugins/internal/cluster/raft/single_engine.h"
 
-static const struct slice nothing = {NULL, 0};
+static const struct loom_slice nothing = {NULL, 0};
 
 static void lead_three(struct one *one)
 {

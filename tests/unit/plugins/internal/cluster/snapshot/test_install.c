@@ -157,16 +157,16 @@ static void end(void)
 
 /* ---- time and frames ------------------------------------------------------------------------- */
 
-static int deliver(void *arg, uint8_t kind, uint16_t stream, struct slice payload, struct error *error)
+static int deliver(void *arg, uint8_t kind, uint16_t stream, struct loom_slice payload, struct error *error)
 {
     struct node *from = arg, *to = &nodes[from == &nodes[0]];
     struct cluster *c = &to->cluster;
-    char *bytes = (char *)(uintptr_t)payload.at;
+    char *bytes = (char *)(uintptr_t)payload.data;
 
     if (kind == LINK_SNAPSHOT) {
         from->n_frames[(uint8_t)bytes[0]]++;
-        if (bytes[0] == INSTALL_CHUNK) from->bytes += payload.bytes - 21;
-        if (bytes[0] == INSTALL_CHUNK && from->n_frames[INSTALL_CHUNK] == spoil) bytes[payload.bytes / 2] ^= 1;
+        if (bytes[0] == INSTALL_CHUNK) from->bytes += payload.len - 21;
+        if (bytes[0] == INSTALL_CHUNK && from->n_frames[INSTALL_CHUNK] == spoil) bytes[payload.len / 2] ^= 1;
         return install_receive_message(c, &c->peers[0], payload, clock_boot_ms(), error);
     }
     cr_assert_eq(kind, LINK_RAFT);
@@ -270,7 +270,7 @@ static void set(uint32_t group, uint32_t i, uint32_t bytes)
 
     random_seed(&random, i);
     for (uint32_t k = 0; k < bytes; k++) value[k] = (char)random_below(&random, 256);
-    const struct slice argv[3] = {slice_of("SET", 3), slice_of(name, strlen(name)), slice_of(value, bytes)};
+    const struct loom_slice argv[3] = {slice_of("SET", 3), slice_of(name, strlen(name)), slice_of(value, bytes)};
 
     pthread_mutex_lock(&g->lock);
     cr_assert_eq(kit_submit_string(g, argv[1], argv[2], group_timestamp(g, clock_unix_ms())), 0);
@@ -316,7 +316,7 @@ static void snapshot(struct node *node)
 }
 
 /* submit - to a group of the leader. */
-static void submit(struct group *group, enum raft_entry_type type, struct slice payload)
+static void submit(struct group *group, enum raft_entry_type type, struct loom_slice payload)
 {
     const struct raft_entry entry = {.type = type, .payload = payload};
     struct raft_update update;
@@ -357,7 +357,7 @@ static void lag(uint32_t n, uint32_t bytes)
     metadata = cluster_group_at(&nodes[0].cluster, GROUPS);
     for (uint32_t g = 0; g < 2; g++) fill(g, 0, n, bytes);
     found();
-    for (uint32_t i = 0; i < 20; i++) submit(metadata, RAFT_BARRIER, (struct slice){0});
+    for (uint32_t i = 0; i < 20; i++) submit(metadata, RAFT_BARRIER, (struct loom_slice){0});
     pass(100, NULL);
     snapshot(&nodes[0]);
     cr_assert_gt(raft_first_index(cluster_group_at(&nodes[0].cluster, 0)->raft), n - 10);
@@ -462,7 +462,7 @@ Test(install, tells_a_sender_that_another_offer_has_replaced_its_transfer)
 
     cr_assert_not_null(first);
     frame.offer = first->offer;
-    frame.offer.config = (struct slice){0};
+    frame.offer.config = (struct loom_slice){0};
     frame.offer.term++;
     cr_assert_eq(receiving_on_message(all, &new_leader, &frame, clock_boot_ms(), &error), 0);
     cr_assert_eq(all->receiving[frame.offer.file.group]->peer, &new_leader);

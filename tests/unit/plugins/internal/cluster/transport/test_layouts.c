@@ -6,7 +6,7 @@
 #include "plugins/internal/cluster/transport/message.h"
 
 /* counting - after a first byte the numbers 1, 2, 3 ..., of as many bytes as the digits say. */
-static struct slice counting(int first, const char *widths)
+static struct loom_slice counting(int first, const char *widths)
 {
     static char bytes[256];
     char *at = le_put(bytes, (uint64_t)first, 1);
@@ -40,18 +40,18 @@ Test(layouts, messages_of_raft)
 Test(layouts, an_offer_of_a_snapshot)
 {
     /* From the format on; the uuid counts as two numbers, and so do the 15 bytes of configuration. */
-    struct slice rest = counting(0, "12888888888884487");
+    struct loom_slice rest = counting(0, "12888888888884487");
     char bytes[256] = {INSTALL_BEGIN};
     struct install_frame frame;
     const struct install_offer *o = &frame.offer;
 
-    memcpy(bytes + 8, rest.at, rest.bytes - 15); /* Zeros follow: no splits, and the configuration. */
+    memcpy(bytes + 8, rest.data, rest.len - 15); /* Zeros follow: no splits, and the configuration. */
     bytes[9] = 3;                                /* The format. */
-    cr_assert_eq(install_frame_parse(slice_of(bytes, 8 + rest.bytes + 1), &frame, NULL), 0);
+    cr_assert_eq(install_frame_parse(slice_of(bytes, 8 + rest.len + 1), &frame, NULL), 0);
     const uint64_t found[] = {o->file.group,        o->term,           o->last_index,     o->last_term,
                               o->config_index,      o->stamp_ms,       o->file.sequence,  o->file.node_uuid[0],
                               o->file.node_uuid[8], o->file.n_records, o->file.raw_bytes, o->file.file_bytes,
-                              o->file.crc,          o->config.bytes};
+                              o->file.crc,          o->config.len};
 
     for (size_t i = 0; i < sizeof found / sizeof *found; i++) cr_assert_eq(found[i], i + 2);
 }

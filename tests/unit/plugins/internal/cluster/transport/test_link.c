@@ -27,22 +27,22 @@ struct heard {
     int refuse; /* what each() says to all of them */
 };
 
-static int hear(void *arg, uint8_t kind, uint16_t stream, struct slice payload, struct error *error)
+static int hear(void *arg, uint8_t kind, uint16_t stream, struct loom_slice payload, struct error *error)
 {
     struct heard *heard = arg;
 
     cr_assert_lt(heard->n, 4096);
     heard->all[heard->n].kind = kind;
     heard->all[heard->n].stream = stream;
-    heard->all[heard->n].bytes = payload.bytes;
-    heard->all[heard->n++].crc = crc32c(0, payload.at, payload.bytes);
-    snprintf(heard->last, sizeof heard->last, "%.*s", payload.bytes > 200 ? 200 : (int)payload.bytes, payload.at);
+    heard->all[heard->n].bytes = payload.len;
+    heard->all[heard->n++].crc = crc32c(0, payload.data, payload.len);
+    snprintf(heard->last, sizeof heard->last, "%.*s", payload.len > 200 ? 200 : (int)payload.len, payload.data);
     return heard->refuse ? error_set(error, heard->refuse, "refused by the test") : 0;
 }
 
 static bool put(struct link_out *out, uint16_t stream, const void *at, size_t bytes)
 {
-    struct slice part = slice_of(at, bytes);
+    struct loom_slice part = slice_of(at, bytes);
 
     return link_put(out, LINK_RAFT, stream, &part, 1);
 }
@@ -79,7 +79,7 @@ static char *text(size_t bytes, char c)
 }
 
 /* Everything that waits, as one run of bytes. */
-static struct slice drain(struct link_out *out)
+static struct loom_slice drain(struct link_out *out)
 {
     static char *all;
     size_t capacity = 8u << 20, bytes = 0, n;
@@ -90,7 +90,7 @@ static struct slice drain(struct link_out *out)
     return slice_of(all, bytes);
 }
 
-static int feed(struct link_in *in, struct slice bytes, struct heard *heard, struct error *error)
+static int feed(struct link_in *in, struct loom_slice bytes, struct heard *heard, struct error *error)
 {
     return link_feed(in, bytes, LINK_MESSAGE_MAX, hear, heard, error);
 }
@@ -100,7 +100,7 @@ Test(link, small_messages_come_as_they_were_put)
     struct link_out *out = opened(HIGH);
     struct link_in *in = link_in_new();
     struct heard *heard = calloc(1, sizeof *heard);
-    struct slice parts[3] = {slice_of("one ", 4), slice_of(NULL, 0), slice_of("message", 7)};
+    struct loom_slice parts[3] = {slice_of("one ", 4), slice_of(NULL, 0), slice_of("message", 7)};
     struct error error;
 
     cr_assert(link_put(out, LINK_ECHO, GROUP, parts, 3));
@@ -134,19 +134,19 @@ Test(link, every_length_around_the_edges_arrives_whole_however_it_is_cut)
         for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++) {
             struct link_out *out = opened(HIGH);
             char *what = packs ? text(sizes[i], 'a') : noise(sizes[i], i);
-            struct slice all;
+            struct loom_slice all;
 
             put(out, GROUP, what, sizes[i]);
             all = drain(out);
-            if (packs && sizes[i] > 4096) cr_assert_lt(all.bytes, sizes[i] / 2);
-            cr_assert_leq(all.bytes, sizes[i] + 20 * (sizes[i] / LINK_CHUNK_BYTES + 1));
+            if (packs && sizes[i] > 4096) cr_assert_lt(all.len, sizes[i] / 2);
+            cr_assert_leq(all.len, sizes[i] + 20 * (sizes[i] / LINK_CHUNK_BYTES + 1));
             heard->n = 0;
-            while (all.bytes > 0) {
+            while (all.len > 0) {
                 size_t n = 1 + random_below(&random, 1u << random_below(&random, 19));
 
-                if (n > all.bytes) n = all.bytes;
-                cr_assert_eq(feed(in, slice_of(all.at, n), heard, &error), 0, "%s", error.text);
-                all = slice_of(all.at + n, all.bytes - n);
+                if (n > all.len) n = all.len;
+                cr_assert_eq(feed(in, slice_of(all.data, n), heard, &error), 0, "%s", error.text);
+                all = slice_of(all.data + n, all.len - n);
             }
             cr_assert_eq(heard->n, 1);
             cr_assert_eq(heard->all[0].bytes, sizes[i]);
@@ -268,7 +268,7 @@ Test(link, what_waits_is_bounded)
     }
     cr_assert_eq(n, 10);
     cr_assert_not(put(out, GROUP, large, 1 << 20));
-    const struct slice answer = slice_of(block, sizeof block);
+    const struct loom_slice answer = slice_of(block, sizeof block);
 
     while (link_put(out, LINK_REPLY, 0, &answer, 1)) cr_assert_lt(++n, 40);
     cr_assert_eq(n, 20, "somebody waits for answers: for them there is more room");
@@ -285,11 +285,11 @@ Test(link, what_waits_is_bounded)
 /* ---- in ----------------------------------------------------------------------------------- */
 
 /* A stream with small, packed and large messages. */
-static struct slice sample(void)
+static struct loom_slice sample(void)
 {
     struct link_out *out = opened(HIGH);
     char *large = noise(70000, 3), *packs = text(9000, 'k');
-    struct slice all;
+    struct loom_slice all;
 
     put(out, GROUP, "first", 5);
     put(out, GROUP + 1, packs, 9000);
@@ -303,19 +303,19 @@ static struct slice sample(void)
 
 Test(link, no_corrupt_byte_passes)
 {
-    struct slice all = sample();
+    struct loom_slice all = sample();
     struct heard *heard = calloc(1, sizeof *heard);
-    char *bytes = malloc(all.bytes);
+    char *bytes = malloc(all.len);
     struct error error;
 
-    for (size_t i = 0; i < all.bytes; i += i < 400 ? 1 : 997) {
+    for (size_t i = 0; i < all.len; i += i < 400 ? 1 : 997) {
         struct link_in *in = link_in_new();
         int rc;
 
-        memcpy(bytes, all.at, all.bytes);
+        memcpy(bytes, all.data, all.len);
         bytes[i] = (char)(bytes[i] ^ (1 << i % 8));
         heard->n = 0;
-        rc = feed(in, slice_of(bytes, all.bytes), heard, &error);
+        rc = feed(in, slice_of(bytes, all.len), heard, &error);
         /* A length that has become longer waits for more; everything else is seen. */
         cr_assert(rc == LOOM_E_CORRUPT || (rc == 0 && heard->n < 3), "byte %zu: %d", i, rc);
         if (rc) cr_assert(strstr(error.text, "at byte "), "%s", error.text);
@@ -327,19 +327,19 @@ Test(link, no_corrupt_byte_passes)
 
 Test(link, what_is_cut_off_at_any_byte_waits)
 {
-    struct slice all = sample();
+    struct loom_slice all = sample();
     struct heard *heard = calloc(1, sizeof *heard);
     struct error error;
 
-    for (size_t i = 0; i < all.bytes; i += i < 400 ? 1 : 499) {
+    for (size_t i = 0; i < all.len; i += i < 400 ? 1 : 499) {
         struct link_in *in = link_in_new();
         size_t n;
 
         heard->n = 0;
-        cr_assert_eq(feed(in, slice_of(all.at, i), heard, &error), 0);
+        cr_assert_eq(feed(in, slice_of(all.data, i), heard, &error), 0);
         n = heard->n;
         cr_assert_lt(n, 3);
-        cr_assert_eq(feed(in, slice_of(all.at + i, all.bytes - i), heard, &error), 0, "%s", error.text);
+        cr_assert_eq(feed(in, slice_of(all.data + i, all.len - i), heard, &error), 0, "%s", error.text);
         cr_assert_eq(heard->n, 3);
         link_in_free(in);
     }
@@ -348,7 +348,8 @@ Test(link, what_is_cut_off_at_any_byte_waits)
 }
 
 /* A frame as an unauthenticated peer would make it, with a checksum that fits. */
-static struct slice forged(char *at, uint8_t kind, uint8_t flags, uint16_t stream, const void *payload, size_t bytes)
+static struct loom_slice forged(char *at, uint8_t kind, uint8_t flags, uint16_t stream, const void *payload,
+                                size_t bytes)
 {
     uint32_t rest = (uint32_t)bytes + 4, crc;
 
@@ -397,7 +398,7 @@ Test(link, an_unauthenticated_peer_is_refused)
 
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         struct link_in *in = link_in_new();
-        struct slice frame =
+        struct loom_slice frame =
             forged(at, cases[i].kind, cases[i].flags, cases[i].stream, cases[i].payload, cases[i].bytes);
 
         cr_assert_eq(feed(in, frame, heard, &error), cases[i].rc, "%s", cases[i].what);
@@ -422,7 +423,7 @@ Test(link, the_limit_holds_before_anything_is_kept)
     struct link_in *in = link_in_new();
     struct heard *heard = calloc(1, sizeof *heard);
     char block[2000] = {1};
-    struct slice all;
+    struct loom_slice all;
     struct error error;
 
     put(out, 0, block, 1000);
@@ -433,7 +434,7 @@ Test(link, the_limit_holds_before_anything_is_kept)
     link_in_free(in);
     in = link_in_new();
     put(out, 0, block, 2000);
-    cr_assert_eq(link_feed(in, slice_of(drain(out).at, 4), 1000, hear, heard, &error), LOOM_E_LIMIT);
+    cr_assert_eq(link_feed(in, slice_of(drain(out).data, 4), 1000, hear, heard, &error), LOOM_E_LIMIT);
     link_in_free(in);
     link_out_free(out);
     free(heard);
@@ -460,7 +461,7 @@ Test(link, half_arrived_messages_are_bounded_together)
 
 Test(link, what_each_says_ends_it)
 {
-    struct slice all = sample();
+    struct loom_slice all = sample();
     struct link_in *in = link_in_new();
     struct heard *heard = calloc(1, sizeof *heard);
     struct error error;
@@ -475,7 +476,7 @@ Test(link, what_each_says_ends_it)
 Test(link, without_memory_nothing_is_half_done)
 {
     struct heard *heard = calloc(1, sizeof *heard);
-    struct slice all = sample();
+    struct loom_slice all = sample();
     struct error error;
     char *large = noise(70000, 3);
 
@@ -486,8 +487,8 @@ Test(link, without_memory_nothing_is_half_done)
 
         heard->n = 0;
         mem_fail_at(k);
-        for (; rc == 0 && n < all.bytes; n += 900)
-            rc = feed(in, slice_of(all.at + n, all.bytes - n < 900 ? all.bytes - n : 900), heard, &error);
+        for (; rc == 0 && n < all.len; n += 900)
+            rc = feed(in, slice_of(all.data + n, all.len - n < 900 ? all.len - n : 900), heard, &error);
         mem_fail_at(0);
         cr_assert(rc == LOOM_E_NOMEM || (rc == 0 && heard->n == 3), "%d", rc);
         link_in_free(in);
@@ -540,12 +541,12 @@ static void *putter_run(void *arg)
     return NULL;
 }
 
-static int hear_number(void *arg, uint8_t kind, uint16_t stream, struct slice payload, struct error *error)
+static int hear_number(void *arg, uint8_t kind, uint16_t stream, struct loom_slice payload, struct error *error)
 {
     uint32_t *next = arg, i;
 
     (void)kind, (void)error;
-    memcpy(&i, payload.at, sizeof i);
+    memcpy(&i, payload.data, sizeof i);
     cr_assert_eq(i, next[stream - GROUP], "stream %u: %u instead of %u", stream, i, next[stream - GROUP]);
     next[stream - GROUP]++;
     return 0;

@@ -238,7 +238,7 @@ Test(peer, a_proof_is_good_once)
     cr_assert_eq(meet(&kit, 0, 1, false, &peer), CLUSTER_HELLO_ACCEPTED);
     cluster_link_up(kit.nodes[0].cluster, peer, ms_of(&kit));
     struct cluster *c = kit.nodes[0].cluster;
-    const struct slice proof = slice_of(at + 12, 1 + 32); /* behind the frame's head */
+    const struct loom_slice proof = slice_of(at + 12, 1 + 32); /* behind the frame's head */
 
     cr_assert_eq(cluster_frame(c, peer, LINK_GOSSIP, 0, slice_of(at, 40), 1000, &error), LOOM_E_INVALID);
     for (uint8_t kind = LINK_HELLO; kind < LINK_KINDS; kind++)
@@ -329,7 +329,7 @@ Test(peer, gossip_that_cannot_be_closes_the_link)
 Test(peer, monitor_lines_leave_space_for_other_messages)
 {
     static const char zeros[16384];
-    const struct slice line = {zeros, sizeof zeros};
+    const struct loom_slice line = {zeros, sizeof zeros};
     struct kit kit;
 
     kit_open(&kit, 2, two);

@@ -112,16 +112,16 @@ struct comparison {
     uint64_t n;
 };
 
-static int compare(void *arg, uint16_t group, struct slice records, uint64_t n, struct error *error)
+static int compare(void *arg, uint16_t group, struct loom_slice records, uint64_t n, struct error *error)
 {
     struct comparison *c = arg;
 
-    if (n == 0 || records.bytes != n * RECORD_BYTES || records.bytes > c->content->groups[group].bytes - c->at ||
-        memcmp(records.at, c->content->groups[group].at + c->at, records.bytes) != 0) {
+    if (n == 0 || records.len != n * RECORD_BYTES || records.len > c->content->groups[group].bytes - c->at ||
+        memcmp(records.data, c->content->groups[group].at + c->at, records.len) != 0) {
         error_set(error, 1, "group %u: other records at %zu", group, c->at);
         return 1;
     }
-    c->at += records.bytes;
+    c->at += records.len;
     c->n += n;
     return 0;
 }

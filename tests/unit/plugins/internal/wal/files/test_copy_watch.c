@@ -97,17 +97,17 @@ Test(copy_watch, the_segments_of_a_copy_count_towards_the_total)
     const struct wal_stats *stats = wal_stats(kit.log);
 
     append_many(&kit, 1, 50);
-    uint64_t n_copied = METRIC_READ(stats->segments);
+    uint64_t n_copied = LOAD_RELAXED(stats->segments);
 
     wal_keep_for_copy(kit.log, true);
     wal_set_retention(kit.log, n_copied * KIT_SEGMENT_BYTES, UINT64_MAX);
     uint64_t position = append_many(&kit, 51, 100);
 
     wal_release(kit.log, position);
-    kit_until(METRIC_READ(stats->segments) == n_copied + 1);
+    kit_until(LOAD_RELAXED(stats->segments) == n_copied + 1);
     cr_assert_eq(wal_oldest(kit.log), 0);
     wal_keep_for_copy(kit.log, false);
-    kit_until(METRIC_READ(stats->segments) == n_copied);
+    kit_until(LOAD_RELAXED(stats->segments) == n_copied);
     kit_stop(&kit);
     cr_assert_eq(kit_open(&kit, position), 0, "the gap is harmless: %s", kit.error.text);
     kit_stop(&kit);

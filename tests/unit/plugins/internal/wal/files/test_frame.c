@@ -14,7 +14,7 @@ static const unsigned char pinned[] = {
     0x01, 0x01, 0x00, 0x00, 0x00, 0x4d, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x05, 0x00, 0x00, 0x00, 0x00, 0x00,
     0x00, 0x00, 0x53, 0x45, 0x54, 0x20, 0x6b, 0x65, 0x79, 0x20, 0x76, 0x61, 0x6c, 0x75, 0x65, 0x00, 0x00, 0x00};
 
-static size_t make(char *at, struct slice payload, uint32_t seed, uint64_t position, uint64_t synced)
+static size_t make(char *at, struct loom_slice payload, uint32_t seed, uint64_t position, uint64_t synced)
 {
     struct wal_frame frame = {.kind = WAL_ENTRY, .type = 1, .group = 256, .index = 77, .term = 5, .payload = payload};
     static char scratch[1 << 16];
@@ -56,8 +56,8 @@ Test(frame, comes_back_as_it_was)
             cr_assert_eq(frame_bytes(head.stored_bytes), stored);
             cr_assert(frame_payload_good(&head, at + FRAME_HEAD_BYTES));
             cr_assert_eq(frame_unpack(&head, at + FRAME_HEAD_BYTES, &scratch, &capacity, &frame), 0);
-            cr_assert_eq(frame.payload.bytes, bytes);
-            cr_assert_eq(memcmp(frame.payload.at, payload, bytes), 0);
+            cr_assert_eq(frame.payload.len, bytes);
+            cr_assert_eq(memcmp(frame.payload.data, payload, bytes), 0);
             cr_assert_eq(frame.group, 256);
             cr_assert_eq(frame.index, 77);
             cr_assert_eq((head.flags & FRAME_LZ4) != 0, !noise && bytes >= FRAME_LZ4_MIN);

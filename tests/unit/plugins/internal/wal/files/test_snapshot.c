@@ -133,12 +133,12 @@ struct pieces {
     size_t largest, n;
 };
 
-static int see_piece(void *arg, uint16_t group, struct slice records, uint64_t n, struct error *error)
+static int see_piece(void *arg, uint16_t group, struct loom_slice records, uint64_t n, struct error *error)
 {
     struct pieces *pieces = arg;
 
     (void)group, (void)n, (void)error;
-    if (records.bytes > pieces->largest) pieces->largest = records.bytes;
+    if (records.len > pieces->largest) pieces->largest = records.len;
     pieces->n++;
     return 0;
 }
@@ -162,7 +162,7 @@ Test(snapshot, what_is_added_at_once_comes_back_at_once)
     content_free(content);
 }
 
-static int stop_at_once(void *arg, uint16_t group, struct slice records, uint64_t n, struct error *error)
+static int stop_at_once(void *arg, uint16_t group, struct loom_slice records, uint64_t n, struct error *error)
 {
     (void)arg, (void)group, (void)records, (void)n;
     return error_set(error, LOOM_E_CANCELLED, "enough");
@@ -241,19 +241,19 @@ Test(snapshot, one_file_is_pushed_in_pieces)
 /* ---- one file alone, in steps -------------------------------------------------------------------- */
 
 struct stepped {
-    struct slice left; /* of what was written */
+    struct loom_slice left; /* of what was written */
     uint64_t n;
     int code; /* what each() says */
 };
 
-static int stepped_each(void *arg, uint16_t group, struct slice records, uint64_t n, struct error *error)
+static int stepped_each(void *arg, uint16_t group, struct loom_slice records, uint64_t n, struct error *error)
 {
     struct stepped *s = arg;
 
     (void)group, (void)error;
-    cr_assert_leq(records.bytes, s->left.bytes);
-    cr_assert_eq(memcmp(records.at, s->left.at, records.bytes), 0);
-    s->left = slice_of(s->left.at + records.bytes, s->left.bytes - records.bytes);
+    cr_assert_leq(records.len, s->left.len);
+    cr_assert_eq(memcmp(records.data, s->left.data, records.len), 0);
+    s->left = slice_of(s->left.data + records.len, s->left.len - records.len);
     s->n += n;
     return s->code;
 }
@@ -299,7 +299,7 @@ Test(snapshot, one_file_in_steps)
         struct stepped s = {slice_of(content->groups[g].at, content->groups[g].bytes), 0, 0};
 
         cr_assert_eq(step_through(scratch_dir(), file, &s, &steps, &error), 0, "%s", error.text);
-        cr_assert_eq(s.left.bytes, 0);
+        cr_assert_eq(s.left.len, 0);
         cr_assert_eq(s.n, content->groups[g].n);
         cr_assert_gt(steps, 10, "no step is long");
         cr_assert_eq(step_through(scratch_dir(), file, NULL, &steps, &error), 0);

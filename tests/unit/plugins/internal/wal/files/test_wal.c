@@ -203,8 +203,8 @@ Test(log, interval_syncs_by_itself)
     cr_assert_eq(wal_write(kit.log), 0);
     kit_until(wal_durable_position(kit.log) == position);
     cr_assert_eq(kit.durable, 0, "durable() is for sync = always");
-    cr_assert_gt(METRIC_READ(wal_stats(kit.log)->writes), 100);
-    cr_assert_lt(METRIC_READ(wal_stats(kit.log)->syncs), 100);
+    cr_assert_gt(LOAD_RELAXED(wal_stats(kit.log)->writes), 100);
+    cr_assert_lt(LOAD_RELAXED(wal_stats(kit.log)->syncs), 100);
     kit_stop(&kit);
     kit_start(&kit);
     check_found(1000);
@@ -247,7 +247,7 @@ Test(log, many_full_segments_wait_for_their_sync_without_losing_anything)
         kit_append(&kit, i, 1);
         cr_assert_eq(wal_write(kit.log), 0);
     }
-    cr_assert_gt(METRIC_READ(wal_stats(kit.log)->segments), 40);
+    cr_assert_gt(LOAD_RELAXED(wal_stats(kit.log)->segments), 40);
     kit_stop(&kit);
     kit_start(&kit);
     check_found(3000);
@@ -291,7 +291,7 @@ static int see(void *arg, const struct wal_frame *frame, uint64_t position, bool
     (void)position;
     (void)error;
     if (frame->group >= THREADS || frame->index != seen->next[frame->group] || last != (frame->term == 1) ||
-        (size_t)n != frame->payload.bytes || memcmp(text, frame->payload.at, (size_t)n) != 0)
+        (size_t)n != frame->payload.len || memcmp(text, frame->payload.data, (size_t)n) != 0)
         seen->wrong++;
     else if (last) seen->next[frame->group]++;
     return 0;
@@ -327,10 +327,10 @@ Test(log, seal_ends_the_segment_at_hand)
     kit_init(&kit, NULL, scratch_dir());
     kit_start(&kit);
     cr_assert_eq(kit_seal(kit.log, &error), 0, "an empty one stays: %s", error.text);
-    cr_assert_eq(METRIC_READ(wal_stats(kit.log)->segments), 1);
+    cr_assert_eq(LOAD_RELAXED(wal_stats(kit.log)->segments), 1);
     kit_append(&kit, 1, 2);
     cr_assert_eq(kit_seal(kit.log, &error), 0, "%s", error.text);
-    cr_assert_eq(METRIC_READ(wal_stats(kit.log)->segments), 2);
+    cr_assert_eq(LOAD_RELAXED(wal_stats(kit.log)->segments), 2);
     cr_assert_eq(wal_durable_position(kit.log), wal_position(kit.log));
     kit_append(&kit, 3, 1);
     kit_stop(&kit);
@@ -357,14 +357,14 @@ Test(log, released_segments_go_after_a_while)
     kit.settings.retain_ms = 300;
     kit_start(&kit);
     position = fill_segments(201);
-    cr_assert_gt(METRIC_READ(wal_stats(kit.log)->segments), 5);
+    cr_assert_gt(LOAD_RELAXED(wal_stats(kit.log)->segments), 5);
     uint64_t start = kit_now_ms();
     wal_release(kit.log, position);
-    kit_until(METRIC_READ(wal_stats(kit.log)->segments) == 1);
+    kit_until(LOAD_RELAXED(wal_stats(kit.log)->segments) == 1);
     cr_assert_geq(kit_now_ms() - start, 290);
     cr_assert_gt(wal_oldest(kit.log), 0);
-    cr_assert_gt(METRIC_READ(wal_stats(kit.log)->segments_deleted), 4);
-    cr_assert_leq(METRIC_READ(wal_stats(kit.log)->disk_bytes), 2 * KIT_SEGMENT_BYTES);
+    cr_assert_gt(LOAD_RELAXED(wal_stats(kit.log)->segments_deleted), 4);
+    cr_assert_leq(LOAD_RELAXED(wal_stats(kit.log)->disk_bytes), 2 * KIT_SEGMENT_BYTES);
     uint64_t oldest = wal_oldest(kit.log);
     kit_stop(&kit);
     cr_assert_eq(kit_open(&kit, position), 0, "%s", kit.error.text);
@@ -386,7 +386,7 @@ Test(log, released_segments_go_at_once_when_too_many_wait)
     wal_release(kit.log, position / 2);
     wal_release(kit.log, position);
     wal_release(kit.log, 8); /* never goes back */
-    kit_until(METRIC_READ(wal_stats(kit.log)->segments) == 4);
+    kit_until(LOAD_RELAXED(wal_stats(kit.log)->segments) == 4);
     kit_stop(&kit);
 }
 

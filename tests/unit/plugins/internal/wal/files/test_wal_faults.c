@@ -65,7 +65,7 @@ static bool one_life(enum wal_sync sync, const struct fault *fault, uint64_t k, 
     disk_sim_fail(sim, fault->call, k, 1, fault->rc);
     next = kit_live(&kit, 1, &durable_index, &released);
     if (wal_flush(kit.log, KIT_DEADLINE_MS) == 0) durable_index = next - 1;
-    kit_until(METRIC_READ(wal_stats(kit.log)->segments_deleted) > 0 || failed());
+    kit_until(LOAD_RELAXED(wal_stats(kit.log)->segments_deleted) > 0 || failed());
     kit_stop(&kit);
     happened = disk_sim_calls(sim, fault->call) >= before + k;
     if (failed()) check_end(fault, k);

@@ -291,9 +291,9 @@ Test(wal_thread, deletes_what_is_released_without_a_pause_too)
     start_odd(WAL_SYNC_ALWAYS);
     __atomic_store_n(&restless, 1, __ATOMIC_RELEASE);
     kit_append(&kit, 3, 1);
-    kit_until(METRIC_READ(wal_stats(kit.log)->segments) > 4);
+    kit_until(LOAD_RELAXED(wal_stats(kit.log)->segments) > 4);
     wal_release(kit.log, wal_durable_position(kit.log));
-    kit_until(METRIC_READ(wal_stats(kit.log)->segments_deleted) > 2);
+    kit_until(LOAD_RELAXED(wal_stats(kit.log)->segments_deleted) > 2);
     __atomic_store_n(&restless, 0, __ATOMIC_RELEASE);
     kit_stop(&kit);
     disk_sim_free(sim);

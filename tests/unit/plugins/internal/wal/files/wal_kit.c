@@ -87,11 +87,11 @@ void kit_init(struct kit *kit, struct disk *disk, const char *dir)
 
 static bool right(const struct wal_frame *frame)
 {
-    char *expected = malloc(frame->payload.bytes + 1);
+    char *expected = malloc(frame->payload.len + 1);
     bool same = true;
 
-    fill(frame->index, expected, frame->payload.bytes);
-    same = memcmp(expected, frame->payload.at, frame->payload.bytes) == 0;
+    fill(frame->index, expected, frame->payload.len);
+    same = memcmp(expected, frame->payload.data, frame->payload.len) == 0;
     free(expected);
     return same && frame->term == frame->index / 10 && frame->group == frame->index % WAL_GROUPS_MAX &&
            frame->kind == kind_of(frame->index) && frame->type == frame->index % 3;
@@ -151,7 +151,7 @@ uint64_t kit_append(struct kit *kit, uint64_t index, size_t n)
         frames[i] = frame_of(index + i, malloc(bytes + 1), bytes);
     }
     position = wal_append(kit->log, frames, n);
-    for (size_t i = 0; i < n; i++) free((char *)frames[i].payload.at);
+    for (size_t i = 0; i < n; i++) free((char *)frames[i].payload.data);
     free(frames);
     return position;
 }

@@ -36,7 +36,7 @@ static void take_each(void *arg, loom_entry *e)
 
     cr_assert_eq(value_read(t->p, e, &view), 0);
     parts[0] = hash_key(loom_entry_key(e), e->key_bytes, logical(t->store, loom_entry_db(e)), 1);
-    parts[1] = hash_key(view.at, view.bytes, loom_entry_type(e), 2);
+    parts[1] = hash_key(view.at, view.bytes, entry_type(e), 2);
     parts[2] = loom_entry_expires_ms(e);
     parts[3] = view.bytes;
     value_release(&view);
@@ -108,7 +108,7 @@ void workload_open(struct workload *w, struct store *store, uint32_t n_keys, uin
 
 void workload_close(struct workload *w) { free(w->buffer); }
 
-static struct slice some_value(struct workload *w)
+static struct loom_slice some_value(struct workload *w)
 {
     uint64_t dice = random_below(&w->random, 1000), bytes = random_below(&w->random, 120);
     uint32_t seed = (uint32_t)random_next(&w->random);
@@ -171,7 +171,7 @@ static void move_value(struct workload *w, const struct store_key *from, const s
     struct value_view view;
 
     if (e == NULL || value_read(from->partition, e, &view) != 0) return;
-    struct loom_blob *blob = view.blob != NULL ? loom_blob_hold(view.blob) : NULL;
+    struct blob *blob = view.blob != NULL ? blob_hold(view.blob) : NULL;
     char *copy = blob == NULL ? malloc(view.bytes + 1) : NULL;
     struct store_put what = {.value = {blob != NULL ? view.at : copy, view.bytes},
                              .blob = blob,
@@ -184,7 +184,7 @@ static void move_value(struct workload *w, const struct store_key *from, const s
     what.old = partition_find(to, STORE_PEEK);
     check(w, partition_put(to, &what, NULL));
     free(copy);
-    loom_blob_drop(blob);
+    blob_drop(blob);
 }
 
 static void rename_some(struct workload *w)
@@ -246,7 +246,7 @@ void workload_clear(struct workload *w, int db)
     partition_set_unlock(&all, w->store);
 }
 
-int workload_put(struct workload *w, const char *name, struct slice value, uint64_t expires_ms)
+int workload_put(struct workload *w, const char *name, struct loom_slice value, uint64_t expires_ms)
 {
     struct store_key key;
 
@@ -293,7 +293,7 @@ static void load_and_compare(struct checkpoint_run *run, const struct store_imag
     uint64_t n = 0;
 
     for (uint32_t i = 0; i < store_n_partitions(run->store); i++) {
-        struct slice records = {run->of[i].at, run->of[i].bytes};
+        struct loom_slice records = {run->of[i].at, run->of[i].bytes};
 
         cr_assert_eq(checkpoint_load(other, records, run->of[i].n, NULL, NULL, &error), 0, "%s", error.text);
         n += run->of[i].n;

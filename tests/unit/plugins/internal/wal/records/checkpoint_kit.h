@@ -32,7 +32,7 @@ void workload_open(struct workload *w, struct store *store, uint32_t n_keys, uin
 void workload_close(struct workload *w);
 void workload_step(struct workload *w);
 void workload_clear(struct workload *w, int db); /* every partition */
-int workload_put(struct workload *w, const char *name, struct slice value, uint64_t expires_ms);
+int workload_put(struct workload *w, const char *name, struct loom_slice value, uint64_t expires_ms);
 
 /* The records of one checkpoint, by partition. */
 struct checkpoint_run {

@@ -204,13 +204,13 @@ struct others {
     char text[200];
 };
 
-static int on_other(void *arg, struct slice bytes, struct error *error)
+static int on_other(void *arg, struct loom_slice bytes, struct error *error)
 {
     struct others *others = arg;
 
-    if (bytes.bytes == 3 && memcmp(bytes.at, "bad", 3) == 0) return error_set(error, LOOM_E_CORRUPT, "bad");
+    if (bytes.len == 3 && memcmp(bytes.data, "bad", 3) == 0) return error_set(error, LOOM_E_CORRUPT, "bad");
     others->n++;
-    strncat(others->text, bytes.at, bytes.bytes);
+    strncat(others->text, bytes.data, bytes.len);
     strcat(others->text, ";");
     return 0;
 }
@@ -233,7 +233,7 @@ static int load_others(const struct checkpoint_records *all, struct others *othe
 static void add_entry(struct checkpoint_records *all, uint32_t i)
 {
     char key[16];
-    struct checkpoint_record record = {.kind = LOOM_TYPE_STRING, .value = slice_of("v", 1)};
+    struct checkpoint_record record = {.kind = ENTRY_TYPE_STRING, .value = slice_of("v", 1)};
 
     snprintf(key, sizeof key, "k%u", i);
     record.key = slice_of(key, strlen(key));

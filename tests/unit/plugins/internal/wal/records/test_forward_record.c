@@ -13,14 +13,14 @@ static void close_buffer(void) { record_free(&buffer); }
 
 TestSuite(record, .fini = close_buffer);
 
-static struct slice s(const char *text) { return slice_of(text, strlen(text)); }
-static struct slice payload(void) { return slice_of(buffer.at, buffer.bytes); }
+static struct loom_slice s(const char *text) { return slice_of(text, strlen(text)); }
+static struct loom_slice payload(void) { return slice_of(buffer.at, buffer.bytes); }
 
 /* One of everything, small. */
 static void write_all(struct record_buffer *b)
 {
-    const struct slice set[] = {s("SET"), slice_of("k\0y", 3), s("")};
-    const struct slice incr[] = {s("INCR"), s("n")};
+    const struct loom_slice set[] = {s("SET"), slice_of("k\0y", 3), s("")};
+    const struct loom_slice incr[] = {s("INCR"), s("n")};
 
     record_reset(b);
     record_chunk(b, s("chunk"));
@@ -38,9 +38,9 @@ static void write_all(struct record_buffer *b)
 
 /* ---- a reader that believes nothing ------------------------------------------------------------- */
 
-static void inside(const struct record_reader *r, struct slice at)
+static void inside(const struct record_reader *r, struct loom_slice at)
 {
-    cr_assert(at.at >= r->begin && at.at + at.bytes <= r->end, "out of the payload");
+    cr_assert(at.data >= r->begin && at.data + at.len <= r->end, "out of the payload");
 }
 
 static void look_at_argv(const struct record_reader *r, const struct record *record)
@@ -52,7 +52,7 @@ static void look_at_argv(const struct record_reader *r, const struct record *rec
 static int read_exec(struct record_reader *r, uint32_t n_watched, struct error *error)
 {
     struct record inner;
-    struct slice key;
+    struct loom_slice key;
     uint64_t print;
     uint32_t n;
     uint8_t db;
@@ -72,7 +72,7 @@ static int read_exec(struct record_reader *r, uint32_t n_watched, struct error *
 }
 
 /* read_all - 0 or why not; *ret_n: how many records. */
-static int read_all(struct slice from, uint32_t *ret_n, struct error *error)
+static int read_all(struct loom_slice from, uint32_t *ret_n, struct error *error)
 {
     struct record_reader r = {0};
     struct record record;
@@ -127,7 +127,7 @@ Test(record, everything_comes_back)
 {
     struct record_reader r = {0};
     struct record record;
-    struct slice key;
+    struct loom_slice key;
     uint64_t print;
     uint32_t n;
     uint8_t db;
@@ -140,13 +140,13 @@ Test(record, everything_comes_back)
     cr_assert_eq(record_read(&r, &record, NULL), 1);
     cr_expect_eq(record.kind, RECORD_COMMAND);
     expect_argv(&record, 2, 3, "");
-    cr_expect(record.argv[1].bytes == 3 && memcmp(record.argv[1].at, "k\0y", 3) == 0);
+    cr_expect(record.argv[1].len == 3 && memcmp(record.argv[1].data, "k\0y", 3) == 0);
     cr_assert_eq(record_read(&r, &record, NULL), 1);
     cr_expect(record.kind == RECORD_EXEC && record.n_watched == 2);
     cr_assert_eq(record_read_watched(&r, &db, &key, &print, NULL), 0);
     cr_expect(db == 3 && slice_is(key, "w") && print == UINT64_MAX);
     cr_assert_eq(record_read_watched(&r, &db, &key, &print, NULL), 0);
-    cr_expect(db == 15 && key.bytes == 0 && print == 0);
+    cr_expect(db == 15 && key.len == 0 && print == 0);
     cr_assert_eq(record_read_count(&r, &n, NULL), 0);
     cr_expect_eq(n, 2);
     cr_assert_eq(record_read_inner(&r, &record, NULL), 0);
@@ -186,7 +186,7 @@ Test(record, sizes_of_arguments)
 
     cr_assert_not_null(big);
     for (size_t i = 0; i < sizeof sizes / sizeof sizes[0]; i++) {
-        const struct slice argv[] = {s("SET"), s("k"), slice_of(big, sizes[i])};
+        const struct loom_slice argv[] = {s("SET"), s("k"), slice_of(big, sizes[i])};
         struct record_reader r = {0};
         struct record record;
 
@@ -194,7 +194,7 @@ Test(record, sizes_of_arguments)
         record_command(&buffer, 0, 3, argv);
         record_read_begin(&r, payload());
         cr_assert_eq(record_read(&r, &record, NULL), 1);
-        cr_expect_eq(record.argv[2].bytes, sizes[i]);
+        cr_expect_eq(record.argv[2].len, sizes[i]);
         cr_expect_eq(record_read(&r, &record, NULL), 0);
         record_reader_free(&r);
     }
@@ -203,7 +203,7 @@ Test(record, sizes_of_arguments)
 
 Test(record, many_arguments_and_a_few_more)
 {
-    static struct slice argv[RECORD_ARGS_MAX + 1];
+    static struct loom_slice argv[RECORD_ARGS_MAX + 1];
     struct error error = {0};
     uint32_t n;
 
@@ -287,7 +287,7 @@ Test(record, every_change_of_a_byte)
 Test(record, memory_fails_while_writing)
 {
     char big[10000] = "";
-    const struct slice argv[] = {s("SET"), s("k"), slice_of(big, sizeof big)};
+    const struct loom_slice argv[] = {s("SET"), s("k"), slice_of(big, sizeof big)};
     bool failed = true;
 
     for (uint64_t k = 1; failed; k++) {
@@ -335,7 +335,7 @@ Test(record, memory_fails_while_reading)
 Test(record, a_large_buffer_is_let_go)
 {
     char *big = calloc(1, 1 << 20);
-    const struct slice argv[] = {s("SET"), s("k"), slice_of(big, 1 << 20)};
+    const struct loom_slice argv[] = {s("SET"), s("k"), slice_of(big, 1 << 20)};
 
     record_reset(&buffer);
     record_command(&buffer, 0, 3, argv);

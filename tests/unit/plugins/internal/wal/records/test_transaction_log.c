@@ -250,7 +250,7 @@ Test(transaction_log, what_the_entry_holds)
     cr_assert_eq(record_read_inner(&r, &record, NULL), 0);
     cr_expect(record.db == 0 && slice_is(record.argv[0], "GET"));
     cr_assert_eq(record_read_inner(&r, &record, NULL), 0);
-    cr_expect(record.argv[0].bytes == 0 && slice_equal(record.argv[1], slice_of_text(OK)));
+    cr_expect(record.argv[0].len == 0 && slice_equal(record.argv[1], slice_of_text(OK)));
     cr_assert_eq(record_read_inner(&r, &record, NULL), 0);
     cr_expect(record.db == 3 && record.argc == 3 && slice_is(record.argv[0], "SET"));
     cr_assert_eq(record_read_inner(&r, &record, NULL), 0);
@@ -381,17 +381,17 @@ static void expect_refused(int code, const char *sentence)
     record_reader_free(&r);
 }
 
-static struct slice s(const char *text) { return slice_of(text, strlen(text)); }
+static struct loom_slice s(const char *text) { return slice_of(text, strlen(text)); }
 
 Test(transaction_log, impossible_entries_are_refused)
 {
     static char long_key[STORE_KEY_MAX + 1];
-    const struct slice set[] = {s("SET"), s("k"), s("v")}, odd[] = {s("NOSUCH"), s("k")};
-    const struct slice local[] = {s("WHOAMI")}, far[] = {s("SET"), slice_of(long_key, 65536), s("v")};
+    const struct loom_slice set[] = {s("SET"), s("k"), s("v")}, odd[] = {s("NOSUCH"), s("k")};
+    const struct loom_slice local[] = {s("WHOAMI")}, far[] = {s("SET"), slice_of(long_key, 65536), s("v")};
     const struct {
         uint8_t db;
         uint32_t argc;
-        const struct slice *argv;
+        const struct loom_slice *argv;
         const char *sentence;
     } cases[] = {{0, 2, odd, "'NOSUCH'"},
                  {16, 3, set, "'SET'"},

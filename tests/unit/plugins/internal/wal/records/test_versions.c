@@ -27,7 +27,7 @@ Test(versions, the_oldest_generation_goes)
 /* The store skips a table that counts no keys, so a rollback must restore the count too. */
 Test(versions, a_restored_key_is_counted)
 {
-    const struct slice name = slice_of_text("k");
+    const struct loom_slice name = slice_of_text("k");
     struct effects fx = {0};
     struct versions v;
 

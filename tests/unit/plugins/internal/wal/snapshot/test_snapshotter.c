@@ -252,7 +252,7 @@ Test(snapshotter, is_cancelled_by_flushall)
     cr_assert_eq(n_files(".manifest"), 0);
     cr_assert_eq(n_files(".part"), 0, "nothing is left behind");
     cr_assert_eq(n_files(".snap"), 0);
-    METRIC_SET(kit.replica->settings.snapshot_rate_bytes, 0);
+    STORE_RELAXED(kit.replica->settings.snapshot_rate_bytes, 0);
     fill(300, 10);
     cr_assert_eq(replica_kit_snapshot(&kit), 0, "%s", kit.error.text);
     cr_assert_eq(status().snapshot_last_records, 300);
@@ -389,7 +389,7 @@ Test(snapshotter, waits_a_moment_after_a_flushall)
     uint64_t flushed_ns = clock_monotonic_ns(); /* The pause begins after this time. */
 
     says(0, "FLUSHALL", "+OK\r\n");
-    METRIC_SET(kit.replica->settings.snapshot_rate_bytes, 0);
+    STORE_RELAXED(kit.replica->settings.snapshot_rate_bytes, 0);
     cr_assert_eq(replica_snapshot_wait(kit.replica, 20000, &kit.error), LOOM_E_CANCELLED);
     cr_assert(retry_due(&kit.replica->snapshotter->retry, clock_boot_ms() + 1000), "not as late as after a failure");
     replica_set_snapshot_entries(kit.replica, 1);

@@ -16,11 +16,11 @@
 /* come - a token with this stamp; true: it has come before. */
 static bool come(struct request_dedup *dedup, const char *token, uint64_t stamp_ms, const char *reply)
 {
-    struct slice name = slice_of(token, strlen(token)), output;
+    struct loom_slice name = slice_of(token, strlen(token)), output;
 
     if (dedup_find(dedup, name, stamp_ms, &output)) {
         if (reply != NULL) cr_assert(slice_equal(output, slice_of(reply, strlen(reply))));
-        else cr_assert_null(output.at);
+        else cr_assert_null(output.data);
         return true;
     }
     cr_assert_eq(dedup_reserve(dedup), 0);
@@ -107,29 +107,29 @@ Test(dedup, is_forgotten_by_bytes)
 /* ---- captures -------------------------------------------------------------------------------- */
 
 struct pieces {
-    struct slice of[300];
+    struct loom_slice of[300];
     size_t n;
 };
 
 static void capture_pieces(struct dedup_copy *capture, struct pieces *ret)
 {
     char head[DEDUP_HEAD_BYTES];
-    struct slice body;
+    struct loom_slice body;
 
     ret->n = 0;
     while (dedup_copy_next(capture, head, &body)) {
-        char *at = mem_alloc(MEM_OTHER, sizeof head + body.bytes);
+        char *at = mem_alloc(MEM_OTHER, sizeof head + body.len);
 
         memcpy(at, head, sizeof head);
-        memcpy(at + sizeof head, body.at, body.bytes);
-        ret->of[ret->n++] = slice_of(at, sizeof head + body.bytes);
+        memcpy(at + sizeof head, body.data, body.len);
+        ret->of[ret->n++] = slice_of(at, sizeof head + body.len);
         cr_assert_lt(ret->n, 300);
     }
 }
 
 static void pieces_free(struct pieces *pieces)
 {
-    while (pieces->n > 0) mem_free(MEM_OTHER, (void *)(uintptr_t)pieces->of[--pieces->n].at);
+    while (pieces->n > 0) mem_free(MEM_OTHER, (void *)(uintptr_t)pieces->of[--pieces->n].data);
 }
 
 static void load(struct request_dedup *dedup, const struct pieces *pieces)
@@ -151,11 +151,11 @@ static void same(struct request_dedup *a, struct request_dedup *b)
         dedup_copy(k == 0 ? a : b, &capture);
         capture_pieces(&capture, &of[k]);
         for (size_t i = 0; i < of[k].n; i++) {
-            struct slice body = slice_of(of[k].of[i].at + DEDUP_HEAD_BYTES, of[k].of[i].bytes - DEDUP_HEAD_BYTES);
+            struct loom_slice body = slice_of(of[k].of[i].data + DEDUP_HEAD_BYTES, of[k].of[i].len - DEDUP_HEAD_BYTES);
 
-            all[k] = mem_realloc(MEM_OTHER, all[k], bytes[k] + body.bytes + 1);
-            memcpy(all[k] + bytes[k], body.at, body.bytes);
-            bytes[k] += body.bytes;
+            all[k] = mem_realloc(MEM_OTHER, all[k], bytes[k] + body.len + 1);
+            memcpy(all[k] + bytes[k], body.data, body.len);
+            bytes[k] += body.len;
         }
         pieces_free(&of[k]);
     }
@@ -220,7 +220,7 @@ Test(dedup, the_time_is_kept_when_nothing_else_is)
     struct request_dedup dedup = {0}, loaded = {0};
     struct dedup_copy capture;
     struct pieces pieces;
-    struct slice output;
+    struct loom_slice output;
 
     come(&dedup, "a", T0, ":1\r\n");
     dedup_find(&dedup, slice_of("b", 1), T0 + DEDUP_WINDOW_MS, &output);
@@ -247,12 +247,12 @@ Test(dedup, every_truncation_and_every_bit_is_survived)
     dedup_copy(&dedup, &capture);
     capture_pieces(&capture, &pieces);
     cr_assert_eq(pieces.n, 1);
-    size_t bytes = pieces.of[0].bytes, whole = 0;
+    size_t bytes = pieces.of[0].len, whole = 0;
 
     for (size_t n = 0; n < bytes; n++) {
         char *exact = mem_alloc(MEM_OTHER, n + 1);
 
-        memcpy(exact, pieces.of[0].at, n);
+        memcpy(exact, pieces.of[0].data, n);
         int rc = dedup_load(&loaded, slice_of(exact, n), &error);
 
         cr_expect(rc == 0 || rc == LOOM_E_CORRUPT);
@@ -262,7 +262,7 @@ Test(dedup, every_truncation_and_every_bit_is_survived)
     }
     cr_expect_eq(whole, 3);
     for (size_t bit = 0; bit < bytes * 8; bit++) {
-        char *at = (char *)(uintptr_t)pieces.of[0].at;
+        char *at = (char *)(uintptr_t)pieces.of[0].data;
         int rc;
 
         at[bit / 8] ^= (char)(1 << (bit % 8));

@@ -8,7 +8,7 @@ static struct stage stage;
 static char bytes[STAGE_HEADS_BYTES + 4];
 
 /* chunk_at - four of the eight bytes of a command's third argument. */
-static struct slice chunk_at(uint64_t id, uint64_t offset, uint64_t announced)
+static struct loom_slice chunk_at(uint64_t id, uint64_t offset, uint64_t announced)
 {
     struct staged_value value = {2, {"12345678", 8}, NULL};
     const struct staged all = {.id = id, .bytes = announced, .end = {1, 0, 8}, .n = 1, .values = &value};
@@ -20,7 +20,7 @@ static struct slice chunk_at(uint64_t id, uint64_t offset, uint64_t announced)
 Test(stage, a_command_gets_all_of_its_blob_or_nothing)
 {
     const struct command set = {.first_key = 1, .last_key = 1, .key_step = 1};
-    const struct slice argv[] = {{"set", 3}, {"key", 3}, {"", 0}};
+    const struct loom_slice argv[] = {{"set", 3}, {"key", 3}, {"", 0}};
     struct call call = {.command = &set, .argc = 3, .argv = argv};
 
     cr_assert_eq(stage_put(&stage, chunk_at(1, 0, 8), 0), 0);
@@ -30,7 +30,7 @@ Test(stage, a_command_gets_all_of_its_blob_or_nothing)
     staged_free_all(upload);
     cr_assert_eq(stage_put(&stage, chunk_at(1, 4, 8), 0), LOOM_E_INVALID);
     for (uint64_t i = 0; i < 4; i++) cr_assert_eq(stage_put(&stage, chunk_at(1, i / 2 * 4, 8), 0), 0);
-    const struct loom_blob *blob = stage.first->values[0].blob;
+    const struct blob *blob = stage.first->values[0].blob;
 
     cr_assert_eq(stage_fill(&stage, upload = stage_take(&stage, 1), &call, NULL), 0);
     staged_free_all(upload);
@@ -54,9 +54,9 @@ Test(stage, no_length_is_believed)
 {
     for (size_t bit = 0; bit < 8 * sizeof bytes; bit++) {
         for (uint64_t offset = 0; offset < 8; offset += 4) {
-            struct slice chunk = chunk_at(1, offset, 8);
+            struct loom_slice chunk = chunk_at(1, offset, 8);
 
-            stage_put(&stage, slice_of(chunk.at, bit / 8), 0);
+            stage_put(&stage, slice_of(chunk.data, bit / 8), 0);
             bytes[bit / 8] ^= (char)(1 << bit % 8);
             stage_put(&stage, chunk, 0);
             cr_assert(stage.first == NULL || stage.first->end.offset <= stage.first->bytes);

@@ -187,7 +187,7 @@ Test(queue, is_congested_by_what_is_in_progress)
                             .argc = 3,
                             .now_ms = kit.now_ms,
                             .silent = true};
-        struct slice argv[] = {slice_of("SET", 3), slice_of("k", 1), slice_of(value, 20000)};
+        struct loom_slice argv[] = {slice_of("SET", 3), slice_of("k", 1), slice_of(value, 20000)};
         struct store_key key;
         struct request *request;
 
