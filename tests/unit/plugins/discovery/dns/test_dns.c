@@ -322,12 +322,11 @@ Test(discovery_dns, a_silent_resolver_is_asked_again_and_given_up_in_time)
     uint64_t began_ms;
 
     r.fault = ANSWER_NEVER;
-    cr_assert_eq(start("timeout = 900ms\ntries = 3"), 0); /* c-ares 1.34 waits 250 ms at least */
+    cr_assert_eq(start("timeout = 900ms"), 0); /* c-ares 1.34 waits 250 ms at least */
     began_ms = h.now_ms;
     wait_for(0, 1);
     cr_assert_geq(h.now_ms - began_ms, 800);
-    cr_assert_geq(r.n_srv, 2);
-    cr_assert_leq(r.n_srv, 3);
+    cr_assert_eq(r.n_srv, 2);
 }
 
 static bool asked(void *arg)
@@ -339,7 +338,7 @@ static bool asked(void *arg)
 Test(discovery_dns, the_deadline_stands_though_the_resolver_library_would_wait)
 {
     r.fault = ANSWER_NEVER;
-    cr_assert_eq(start("timeout = 2s\ntries = 1"), 0);
+    cr_assert_eq(start("timeout = 2s"), 0);
     cr_assert(node_host_until(&h, DEADLINE_MS, asked, NULL));
     node_host_advance(&h, 1900);
     node_host_turn(&h, 0);
