@@ -113,7 +113,8 @@ int users_read(struct loom_slice text, const struct users *known, struct users *
         uint64_t created_version;
 
         if (!bytes_to_u64(cut_word(&line), &created_version)) return LOOM_E_INVALID;
-        struct user *user = users_find(known, cut_word(&line));
+        struct loom_slice rest = line; /* The line of a user includes its name. */
+        struct user *user = users_find(known, cut_word(&rest));
 
         if (user != NULL && user->created_version == created_version &&
             slice_equal(user->line, line))

@@ -100,7 +100,7 @@ static int restore_packed_value(struct loom_call *c, const struct loom_type *typ
         return LOOM_E_CORRUPT;
     int rc = loom_key_reserve(c, 0, value.len);
 
-    return rc != 0 ? rc : loom_value_set(c, 0, type, (value), 0);
+    return rc != 0 ? rc : loom_value_set(c, 0, type, value, 0);
 }
 
 /* An object may be far larger than its encoding, so a dry run decodes it too. */
