@@ -22,7 +22,7 @@ MODULE_HOOKS_MAX = 12
 LAYERS = {"base": 0, "protocol": 1, "plugin": 1, "store": 2, "command": 3, "config": 4, "server": 5}
 PUBLIC_KINDS = ("command", "discovery", "eviction", "exporter", "source", "storage")
 PREFIX = "__wrap_"  # of the executable's exports: see cmake/LoomBundled.cmake
-CYCLE_MAX, SERVER_CYCLE_MAX = 21, 8  # files
+CYCLE_MAX = 21  # files
 # wal.so must not define the functions of the Raft engine, the membership, the transport, forwarding or the checker.
 CLUSTER_ONLY = re.compile(r"(raft(?!_config_(en|de)code)|cluster|members?|link|peer|scatter|check)_")
 BUILD = pathlib.Path(sys.argv[1]).resolve() if len(sys.argv) == 2 else sys.exit(__doc__)
@@ -227,7 +227,7 @@ def rule_tools_contain_no_server():
 
 
 def rule_cycles_are_small():
-    """A cycle of references between files has at most CYCLE_MAX files, and fewer in core/server."""
+    """A cycle of references between files has at most CYCLE_MAX files."""
     uses = collections.defaultdict(set)
     for user, used in references():
         uses[user].add(used)
@@ -245,10 +245,9 @@ def rule_cycles_are_small():
         uses[user] = {used for used in uses[user] if not re.fullmatch(r"plugins/.*/module\.c", used)}
     cycles = {tuple(sorted(other for other in reachable(file) if file in reachable(other))) for file in objects()}
     print(f"the largest cycle has {max(map(len, cycles))} files")
-    for cycle in sorted(filter(None, cycles)):
-        limit = SERVER_CYCLE_MAX if cycle[0].startswith("core/server/") else CYCLE_MAX
-        if len(cycle) > limit:
-            yield f"a cycle has {len(cycle)} files, expected at most {limit}: {' '.join(cycle)}"
+    for cycle in sorted(cycles):
+        if len(cycle) > CYCLE_MAX:
+            yield f"a cycle has {len(cycle)} files, expected at most {CYCLE_MAX}: {' '.join(cycle)}"
 
 
 def rule_plugins_are_grouped_by_kind():
