@@ -61,13 +61,13 @@ struct watched_set {
     uint64_t name_bytes;
 };
 
-/* This struct is a watched key as it is stored in a log entry. A 64-bit fingerprint represents the
- * key's state at the time of WATCH. */
+/* This struct is a watched key of a transaction that has been submitted. A 64-bit fingerprint
+ * represents the key's state at the time of WATCH. */
 struct watched_fingerprint {
     struct loom_slice key;
     uint64_t fingerprint;
     uint8_t db;      /* The logical database number. */
-    bool by_version; /* True if the fingerprint is a version from the Raft log. */
+    bool by_version; /* True if the fingerprint is a version that the leader keeps. */
 };
 
 struct transaction {

@@ -6,7 +6,7 @@
  *
  *   #define CONFIG_VALUES struct wal_config
  *   CONFIG_DEF("persistence", "interval", MS, persistence.interval_ms, "1000ms", 1, MINUTE_MS,
- *              "The time between two syncs if sync = interval.", .apply = durable_apply), */
+ *              "The time between two syncs if sync = interval.", .apply = apply_to_wal), */
 #ifndef CORE_CONFIG_CONFIG_TABLE_H
 #define CORE_CONFIG_CONFIG_TABLE_H
 

@@ -6,7 +6,7 @@
 #include "core/store/effects.h"
 #include "core/store/types.h"
 
-/* ---- effects_buffer.c ------------------------------------------------------------------------ */
+/* ---- effects.c ------------------------------------------------------------------------------- */
 
 char *effects_buffer_grow(struct effects_buffer *b, size_t bytes);
 

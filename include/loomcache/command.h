@@ -1,6 +1,6 @@
 /* This header is the API for plugins that add commands, and the data types that these commands work
  * on. The bundled data types use the same API. Third-party command plugins are listed in the
- * setting [plugins] commands.
+ * setting [plugins] commands. args.h has the parsers for arguments.
  *
  * A command is defined by a struct loom_command: a name, the positions of its keys, the kind of
  * access to each key, and a function. The host parses the request, locks the partitions of the
@@ -53,7 +53,7 @@ struct loom_key_spec {
     /* If true, only the first half of the range is keys. In XREAD, the other half is ids. */
     bool first_half;
 
-    /* If `keyword` is not NULL, it is a keyword such as "store" or "streams". The host searches for
+    /* `keyword` is NULL, or a word such as "store" or "streams". The host searches for
      * it from the argument search_from onward, ignoring case. Then first, numkeys_index and last
      * (unless it is negative) are relative to the position of the keyword. */
     int8_t search_from;
@@ -291,8 +291,7 @@ struct loom_command_ops {
 struct loom_call {
     uint32_t struct_size;
 
-    /* True if the client uses RESP3. Only the format of the reply may depend on this field, because
-     * it is not available on other replicas. */
+    /* True if the client uses RESP3. Only the format of the reply should depend on this field. */
     bool resp3;
     /* The host's functions. The inline functions at the end of this file call them. */
     const struct loom_call_host *host;
@@ -886,7 +885,7 @@ static inline bool loom_interrupted(struct loom_call *call)
 
 /* loom_clock_skew_ms() returns the clock of call->now_ms minus the system clock, in milliseconds
  * and rounded to whole seconds. Subtract it from a stored Unix time before putting that time into a
- * reply. The result differs between nodes, so no write may depend on it. */
+ * reply. The result differs between nodes, so store times without this correction. */
 static inline int64_t loom_clock_skew_ms(struct loom_call *call)
 {
     return call->host->clock_skew_ms(call);

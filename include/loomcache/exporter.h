@@ -19,7 +19,7 @@
 enum loom_metric_kind { LOOM_METRIC_COUNTER = 1, LOOM_METRIC_GAUGE, LOOM_METRIC_HISTOGRAM };
 
 /* This struct holds one time series. Series with the same name are adjacent in a sample, and have
- * the same help text, unit and kind. */
+ * the same help text and kind. */
 struct loom_metric {
     uint32_t struct_size;
     uint32_t kind; /* A value of enum loom_metric_kind. */
@@ -46,7 +46,7 @@ struct loom_metric {
 struct loom_metrics {
     uint32_t struct_size;
 
-    /* [control] collect() collects the current values of all metrics. It returns an array of
+    /* [control] collect() reads the current values of all metrics. It returns an array of
      * pointers to the series, and stores their number in *ret_n.
      * Ownership: the array and all data that it points to are borrowed. They are valid until the
      * next call of collect(), or until fini(). Copy any data that are needed after the current

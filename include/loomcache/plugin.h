@@ -301,7 +301,7 @@ static inline void loom_counter_add(uint64_t *counter, uint64_t n)
  *   option_changed()    Notifies the plugin that the field of the LOOM_OPTION_LIVE option `option`
  *                       now has a new value. It runs on the same thread, or under the same lock, as
  *                       the other functions of the kind.
- *   reserved            Reserved for later versions. Leave it zeroed. */
+ *   reserved            Space for later versions. Leave it zeroed. */
 #define LOOM_OPS_HEAD                                                                              \
     uint32_t struct_size, instance_size, required_features, hints;                                 \
     const struct loom_option *options;                                                             \
@@ -348,8 +348,8 @@ LOOM_C_LINKAGE LOOM_EXPORT const struct loom_plugin *loom_plugin_entry(void);
 #define LOOM_PLUGIN_ENTRY "loom_plugin_entry"
 
 /* LOOM_PLUGIN() defines loom_plugin_entry(). Use it once per plugin, at file scope and without a
- * semicolon. The first three arguments are string literals. The remaining arguments are the
- * descriptors, each written with a LOOM_PROVIDES macro. */
+ * semicolon. The first three arguments are string literals (see struct loom_plugin). The remaining
+ * arguments are the descriptors, each written with a LOOM_PROVIDES macro. */
 #define LOOM_PLUGIN(vendor_, version_, license_, ...)                                              \
     LOOM_C_LINKAGE LOOM_EXPORT const struct loom_plugin *loom_plugin_entry(void)                   \
     {                                                                                              \

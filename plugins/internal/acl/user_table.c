@@ -45,7 +45,7 @@ void user_table_unwatch(struct user_table *table, struct user_watch *watch)
     watch->user = NULL;
 }
 
-/* user_table_publish() announces that users were replaced, by incrementing the generation. It
+/* directory_publish() announces that users were replaced, by incrementing the generation. It
  * releases `lock`, which the caller must hold. */
 static void directory_publish(struct user_table *table)
 {

@@ -15,7 +15,7 @@ struct entry {
     char user[64], from[64], description[AUDIT_MESSAGE_BYTES];
 };
 
-/* entry_fill() copies an event, as passed to the module's `audited` hook, into `entry`. Strings
+/* entry_fill() copies an event, as passed to the audit service's record(), into `entry`. Strings
  * that are too long are truncated. */
 void entry_fill(struct entry *entry, const struct audit_event *event);
 /* entry_format() writes the entry as members of a JSON object and returns the length. The output is

@@ -1,4 +1,4 @@
-/* This file defines the module "audit": the [audit] settings, its statistics, and the hook that
+/* This file defines the module "audit": the [audit] settings, its statistics, and the service that
  * receives audit events. */
 #include <string.h>
 #include <unistd.h>

@@ -95,7 +95,7 @@ int script_stop(struct script_run *run, enum unit_stop reason);
 /* script_count_error() adds run->last_error to the statistics, and clears it. */
 void script_count_error(struct script_run *run);
 
-/* These functions implement the members `run` and `may_run` of struct loom_script. */
+/* These functions implement the members `call` and `acl_check` of struct loom_script. */
 int script_call(struct loom_script *script, uint32_t argc, const struct loom_slice *argv,
                 bool resp3, struct loom_slice *ret);
 int script_may_call(struct loom_script *script, uint32_t argc, const struct loom_slice *argv);

@@ -265,7 +265,7 @@ struct submit_queue *cache_queue_open(struct cache_mode *cache, struct executor 
         s->sent.last = &s->sent.first;
     }
     q->queue->cache = cache->queues[q->queue->index] = q;
-    /* No other node repeats a command, so all commands of this node are available. */
+    /* Cache mode negotiates no epochs, so all commands of this node are available. */
     executor->epochs = epochs_newest();
     executor->leases_ms = cache->usable_until_ms;
     return q->queue;

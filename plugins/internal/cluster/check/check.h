@@ -1,7 +1,7 @@
 /* The consistency check verifies, in a running cluster, that the members of each data group hold
  * the same data. It compares a checksum of every applied entry. It also runs periodic scrubs, which
- * compare a digest of all data. README.md describes the design. A group on one node has these state
- * transitions:
+ * compare a digest of all data. wal/REPLICATION.md describes the design. A group on one node has
+ * these state transitions:
  *
  *   CONSISTENT  -> QUARANTINED  a majority of the voters agrees on another checksum or digest
  *   CONSISTENT  -> DISPUTED     members differ, and no majority agrees

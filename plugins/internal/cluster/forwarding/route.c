@@ -1,4 +1,5 @@
-/* This file decides where the requests of a group go. README.md describes forwarding sessions.
+/* This file decides where the requests of a group go. wal/REPLICATION.md describes forwarding
+ * sessions.
  * - If this node is the leader, the group's worker executes the requests (member_write.c).
  * - If another node is the leader, local requests are forwarded in one message. A follower serves
  *   most reads itself (follower.h).

@@ -1,6 +1,6 @@
 /* Each node reports the levels (placement/level.h) of all data groups to its peers. From these
- * reports and its own levels, a node derives the share of each group that it holds (group/share.h).
- * A new leader therefore knows its share at once.
+ * reports and its own levels, a node derives the share of each group that it holds
+ * (wal/write/share.h). A new leader therefore knows its share at once.
  *
  *   LINK_RECONCILE  u8 RECONCILE_LEVELS | u8 version (1) | u8 pool | u32 mask of all pools |
  *                   u8 n | n bytes of the policy's name |

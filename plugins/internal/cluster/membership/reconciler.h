@@ -131,7 +131,7 @@ void membership_table_tick(struct cluster *c, uint64_t now_ms);
 /* membership_table_leave() requests the removal of this node if it is scaled away. It returns true
  * while the node should wait for that removal, and must be called again. */
 bool membership_table_leave(struct cluster *c, uint64_t now_ms);
-/* membership_table_load() and membership_table_save() read and write the file `members`, which
+/* membership_table_read() and membership_table_save() read and write the file `members`, which
  * caches the membership table across restarts. */
 void membership_table_read(struct cluster *c);
 void membership_table_save(struct cluster *c, uint64_t now_ms);

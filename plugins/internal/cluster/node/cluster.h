@@ -6,7 +6,7 @@
  * can therefore run a dozen nodes in one thread through the same functions.
  *
  * Thread: The cluster thread is the thread that runs the cluster bus. It has its own submit queue,
- * which passes the commands that other nodes forward to the workers (group/worker.h). It never
+ * which passes the commands that other nodes forward to the workers (wal/write/worker.h). It never
  * waits for a partition lock, so that elections do not depend on the duration of a command.
  *
  * Times are values of clock_boot_ms() that the caller reads for each call.

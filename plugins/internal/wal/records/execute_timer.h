@@ -6,7 +6,7 @@
 
 #include "core/command/execute.h"
 
-/* Call execute_timer_start() before execute_apply(), and pass its result to execute_timer_ns()
+/* Call execute_timer_start() before a command runs, and pass its result to execute_timer_ns()
  * afterward, which returns the duration. Only a sample of the fast commands is timed. The others
  * are assigned the duration of the last sample. */
 uint64_t execute_timer_start(struct executor *x, const struct command *command);

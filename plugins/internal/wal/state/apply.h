@@ -15,7 +15,7 @@ struct applied {
  * in a cluster, the entry may change only the partitions of that group.
  * Errors: LOOM_E_CORRUPT, LOOM_E_NOMEM, or LOOM_E_CONFIG if the entry needs other plugins or
  * settings. The entry may then be partly applied.
- * Thread: the group's worker (group/worker.h) without the group's lock, or recovery. */
+ * Thread: the group's worker (write/worker.h) without the group's lock, or recovery. */
 int apply_log_entry(struct group *group, bool group_only, struct loom_slice payload,
                     struct applied *ret, struct error *error);
 

@@ -49,12 +49,12 @@ void dedup_clear(struct request_dedup *dedup);
 
 /* dedup_find() removes the entries that have expired at timestamp_ms and then looks up a token. It
  * returns true if the token is known. *ret_reply is then the stored reply, which is valid until the
- * next call. Its .at is NULL if the reply was too long to store. */
+ * next call. Its .data is NULL if the reply was too long to store. */
 bool dedup_find(struct request_dedup *dedup, struct loom_slice idempotency_key,
                 uint64_t timestamp_ms, struct loom_slice *ret_reply);
 /* dedup_reserve() allocates space for one more entry, or returns LOOM_E_NOMEM. dedup_add() stores a
  * token and its reply. It requires that dedup_find() returned false and that dedup_reserve()
- * succeeded. A reply that exceeds DEDUP_REPLY_MAX or has a NULL .at is recorded as too long. */
+ * succeeded. A reply that exceeds DEDUP_REPLY_MAX or has a NULL .data is recorded as too long. */
 int dedup_reserve(struct request_dedup *dedup);
 void dedup_add(struct request_dedup *dedup, struct loom_slice idempotency_key,
                struct loom_slice reply);

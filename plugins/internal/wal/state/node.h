@@ -52,7 +52,7 @@ struct levels {
     int64_t fitting_items;
 };
 
-/* This is a group's share of its members' limits (group/share.h). The group's lock protects it. */
+/* This is a group's share of its members' limits (write/share.h). The group's lock protects it. */
 struct group_share {
     uint32_t limited; /* The mask of the pools (pool.h) in which any of the levels applies. */
     uint32_t pools;   /* The pools that were in use when the shared pool's levels were computed. */
@@ -64,7 +64,7 @@ struct group_share {
     } of[STORE_POOLS];
 };
 
-/* This struct says which thread may change a group's data (group/worker.h). */
+/* This struct says which thread may change a group's data (write/worker.h). */
 struct worker {
     bool is_active;
     uint32_t queue;     /* Index of the submit queue that is woken first. */

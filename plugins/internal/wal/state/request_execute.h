@@ -1,6 +1,6 @@
 /* These functions execute a request in the same way as an in-memory node executes a command.
  *
- * Thread: the group's worker (group/worker.h), without the group's lock. */
+ * Thread: the group's worker (write/worker.h), without the group's lock. */
 #ifndef PLUGINS_INTERNAL_WAL_STATE_REQUEST_EXECUTE_H
 #define PLUGINS_INTERNAL_WAL_STATE_REQUEST_EXECUTE_H
 

@@ -24,7 +24,7 @@ struct history;
 struct raft;
 struct request_list;
 
-/* These functions rebuild the groups' Raft logs during recovery (recovery/history.h). */
+/* These functions rebuild the groups' Raft logs during recovery (cluster/node/history.h). */
 struct history_ops {
     struct history *(*open)(struct replica *r, struct error *error);
     int (*begin)(struct history *history, const struct snapshot_group *group, bool from_other_node,
@@ -66,7 +66,7 @@ struct sequencer {
     /* ---- with the group's lock held ---- */
     /* advance() releases the committed batches, and wakes a worker if there is work. */
     void (*advance)(struct submit_queue *queue, struct group *group);
-    /* work() does one step of the worker's work (group/worker.h), and returns false if there is
+    /* work() does one step of the worker's work (write/worker.h), and returns false if there is
      * none. It may release the lock meanwhile. */
     bool (*work)(struct submit_queue *queue, struct group *group);
     /* settle() returns true if a checkpoint may begin, because the data match position(). If

@@ -29,8 +29,7 @@
  * means no entry. */
 typedef uint32_t loom_ref;
 
-/* This is the 16-byte head of an entry. A policy may write only `policy` and the high 4 bits of
- * `touch`. */
+/* This is the 16-byte head of an entry. A policy may write only `policy` and `touch`. */
 typedef struct loom_entry {
     /* The low 24 bits are the length of the value part in bytes. The next 2 bits are the number of
      * optional fields. The high 6 bits are private to the host. */
@@ -38,8 +37,8 @@ typedef struct loom_entry {
     uint16_t key_bytes;
     uint8_t kind; /* The high 4 bits are the database. The low 4 bits are private to the host. */
 
-    /* The host counts hits in the low 4 bits (LOOM_TOUCH_COUNT). The high 4 bits belong to the
-     * policy. */
+    /* The host counts hits in the low 4 bits (LOOM_TOUCH_COUNT), and the policy may lower that
+     * count. The high 4 bits belong to the policy. */
     uint8_t touch;
     union {
         uint64_t raw;

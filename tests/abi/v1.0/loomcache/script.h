@@ -8,8 +8,8 @@
  * that it calls is checked against the ACL permissions of the client's user.
  *
  * A script runs once, on the node that executes the client's command, and only its effects are
- * logged. It need not be deterministic. A script that may run for long must poll the host about
- * every 10 to 20 ms, by calling poll().
+ * logged. It need not be deterministic. A script that may run for long must call poll() about
+ * every 10 to 20 ms.
  *
  * Errors: any function here that returns int may return LOOM_E_CANCELLED. It means that the script
  * has exceeded a limit, was killed, or ran out of memory. The host writes the error reply and rolls
@@ -76,7 +76,7 @@ struct loom_script {
      * command. */
     int (*acl_check)(struct loom_script *, uint32_t argc, const struct loom_slice *argv);
 
-    /* poll() polls the host, which checks for SCRIPT KILL and the timeout, and may send -BUSY
+    /* poll() lets the host check for SCRIPT KILL and the timeout. The host may also send -BUSY
      * replies to other clients.
      * Returns: 0, or LOOM_E_CANCELLED if the script must return.
      * Cost: about as much as reading the clock. */

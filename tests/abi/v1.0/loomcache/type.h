@@ -15,7 +15,7 @@
  * replica must arrive at the same data. Serialize numbers in little-endian byte order.
  *
  * Logging. The host logs a packed value or a new object by its content. It logs a change to an
- * existing object as the edits that the type describes, if the type has apply_edit(). Otherwise it
+ * existing object as the edits that the type records, if the type has apply_edit(). Otherwise it
  * logs the whole object at every change, and keeps a copy of the old object until the change
  * commits.
  *
@@ -85,8 +85,8 @@ struct loom_type {
      * snapshot that has a newer version. For a log entry, the plugin's epoch decides instead. */
     uint32_t version;
 
-    /* The name that TYPE returns and that snapshots contain: 1 to 31 characters of [a-z0-9_]. It
-     * must never change. */
+    /* The name that TYPE returns: 1 to 31 characters of [a-z0-9_]. Stored values identify their
+     * type as "name@vendor" (see struct loom_plugin), so the name must never change. */
     const char *name;
 
     /* [any-thread] validate() is optional. It validates a packed value from a snapshot, a log entry
@@ -149,7 +149,7 @@ struct loom_type {
      * invalid data; or the error of a host function. The key must be unchanged after any error. */
     int (*restore)(struct loom_call *call, struct loom_slice rdb);
 
-    /* The remaining fields are for objects with elements that expire individually, such as the
+    /* The next five fields are for objects with elements that expire individually, such as the
      * fields of a hash. The host removes expired elements in the background, in bounded steps that
      * are logged like writes. Until then, the type's commands must treat them as missing. While all
      * elements have an expiry time, commands must pass the latest to loom_object_set_last_expiry(),
