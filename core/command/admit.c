@@ -50,8 +50,9 @@ int admit_call(const struct call *call)
     return dry_run_admit(call->store, &dry, call->now_ms);
 }
 
-void admit_each_write(const struct call *exec, const struct transaction *t,
-                      void (*each)(void *arg, const struct call *call), void *arg)
+/* admit_queued() does a dry run of every queued command of the transaction t that may add data.
+ * `exec` is the call of EXEC. */
+static void admit_queued(const struct call *exec, const struct transaction *t, struct dry_run *dry)
 {
     struct session session = {0};
     struct call call = *exec;
@@ -66,13 +67,8 @@ void admit_each_write(const struct call *exec, const struct transaction *t,
         call.argc = q->argc;
         call.argv = q->argv;
         call.blobs = q->blobs;
-        each(arg, &call);
+        if (q->command->flags & COMMAND_GROWS) admit_dry_run(&call, dry);
     }
-}
-
-static void admit_queued(void *dry, const struct call *call)
-{
-    if (call->command->flags & COMMAND_GROWS) admit_dry_run(call, dry);
 }
 
 int admit_transaction(const struct call *exec, const struct transaction *t)
@@ -84,6 +80,6 @@ int admit_transaction(const struct call *exec, const struct transaction *t)
         watched_changed_now(&t->watched, exec->store, exec->now_ms)) /* EXEC will abort anyway. */
         return 0;
     dry_run_init(&dry);
-    admit_each_write(exec, t, admit_queued, &dry);
+    admit_queued(exec, t, &dry);
     return dry_run_admit(exec->store, &dry, exec->now_ms);
 }

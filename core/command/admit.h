@@ -24,9 +24,4 @@ static inline int64_t admit_argument_bytes(const struct call *call)
 int admit_call(const struct call *call);
 int admit_transaction(const struct call *exec, const struct transaction *t);
 
-/* admit_each_write() calls each() for every queued write command of the transaction t. It passes a
- * temporary call that is suitable for a dry run. `exec` is the call of EXEC. */
-void admit_each_write(const struct call *exec, const struct transaction *t,
-                      void (*each)(void *arg, const struct call *call), void *arg);
-
 #endif

@@ -17,7 +17,6 @@
 #define LOOP_READS_MAX 64 /* The maximum number of connections that are served as one batch. */
 
 struct conn;
-struct conn_requests; /* It is described in conn_requests.h. */
 
 /* The reasons for which a connection can be suspended (conn_suspend.h), and what ends them. */
 enum suspend_reason {

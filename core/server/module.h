@@ -13,7 +13,6 @@
 #include "core/server/statistics.h"
 
 struct client_ops;
-struct text;
 
 /* The steps of startup. All modules complete one step, in module order, before the next step
  * begins. A failure aborts the startup. */

@@ -148,8 +148,7 @@ void sample_deliver(struct partition *p, const struct index_key *key, const loom
                                   .expires_ms = e != NULL ? loom_entry_expires_ms(e) : 0,
                                   .kind = kind,
                                   .db = store_db_logical(p->store, key->db),
-                                  .is_reported = is_reported,
-                                  .is_applied = p->applies && kind > SAMPLE_MISS};
+                                  .is_reported = is_reported};
 
     sample_dispatch(p, &sample);
 }
@@ -167,7 +166,5 @@ void sample_clear(struct partition *p, int db)
 {
     uint8_t logical = db < 0 ? SAMPLE_ALL_DBS : store_db_logical(p->store, (uint8_t)db);
 
-    sample_dispatch(
-        p, &(struct sample){
-               .partition = p, .kind = SAMPLE_CLEAR, .db = logical, .is_applied = p->applies});
+    sample_dispatch(p, &(struct sample){.partition = p, .kind = SAMPLE_CLEAR, .db = logical});
 }

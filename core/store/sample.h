@@ -45,9 +45,6 @@ struct sample {
     /* True for a read that another node serves, and has reported to this node as the leader. That
      * node samples the same read with is_reported set to false. */
     bool is_reported;
-    /* True for a change that does not come from a command on this node, because a log record is
-     * applied or undone. */
-    bool is_applied;
 };
 
 struct sampler {

@@ -220,7 +220,6 @@ struct watch {
     char key[];
 };
 
-struct loom_type;
 /* waiters_wake() signals the first waiter of each matching queue after a write. `holds` is the type
  * of the key's new value, or NULL for a string or a removed key. */
 void waiters_wake(const struct watch *watch, const struct loom_type *holds);

@@ -180,7 +180,7 @@ int main(int argc, char **argv)
     int rc = candidates_open(&run.candidates, argv[1], &error);
 
     for (uint32_t i = 0; rc == 0 && i < CANDIDATES_BUNDLED; i++)
-        rc = candidates_add(&run.candidates, candidates_bundled[i], NULL, NULL, 0, &error);
+        rc = candidates_add(&run.candidates, candidates_bundled[i], NULL, 0, &error);
     if (rc != 0 || (run.store = store_open(&settings, policy_named(run.policy), &error)) == NULL)
         errx(1, "%s", error.text);
     struct request *requests = read_trace(settings.max_memory != 0, &n);

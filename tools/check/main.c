@@ -147,7 +147,7 @@ static int add_own_policies(const struct arguments *args, const char *file, stru
         if (plugin->kind != PLUGIN_EVICTION ||
             (args->only != NULL && strcmp(args->only, plugin->section) != 0))
             continue;
-        rc = candidates_add(list, plugin->name, NULL, settings,
+        rc = candidates_add(list, plugin->name, settings,
                             gather_settings(plugin, args->settings, settings), error);
     }
     if (rc == 0 && list->n == 0)

@@ -160,7 +160,7 @@ int trace_replay(const char *path, struct candidates *list, struct error *error)
     if (file.stream == NULL)
         return error_set(error, LOOM_E_IO, "cannot open %s: %s", path, strerror(errno));
     for (uint32_t i = 0; rc == 0 && i < CANDIDATES_BUNDLED; i++)
-        rc = candidates_add(list, candidates_bundled[i], NULL, NULL, 0, error);
+        rc = candidates_add(list, candidates_bundled[i], NULL, 0, error);
     /* All policies must see the same keys, so a crowded pass starts everything again. */
     for (uint32_t i = 0; rc == 0 && i < list->n; i = pass.is_crowded ? 0 : i + 1) {
         results[i].is_own = i < n_own;

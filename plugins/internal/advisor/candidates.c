@@ -62,17 +62,16 @@ static struct option_setting *copy_settings(const struct option_setting *from, s
     return copy;
 }
 
-int candidates_add(struct candidates *list, const char *name, const char *file,
-                   const struct option_setting *settings, size_t n_settings, struct error *error)
+int candidates_add(struct candidates *list, const char *name, const struct option_setting *settings,
+                   size_t n_settings, struct error *error)
 {
     struct store_policy policy = {.n_settings = n_settings};
 
     if (candidates_find(list, name) >= 0) return 0;
     if (list->n == CANDIDATES_MAX)
         return error_set(error, LOOM_E_LIMIT, "expected at most %u policies", CANDIDATES_MAX);
-    int rc = file != NULL ? registry_load(list->registry, file, error) : 0;
+    int rc = registry_find(list->registry, PLUGIN_EVICTION, name, &policy.plugin, error);
 
-    if (rc == 0) rc = registry_find(list->registry, PLUGIN_EVICTION, name, &policy.plugin, error);
     if (rc != 0) return rc;
     if ((policy.settings = copy_settings(settings, n_settings)) == NULL)
         return error_set(error, LOOM_E_NOMEM, "out of memory");

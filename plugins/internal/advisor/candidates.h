@@ -24,10 +24,10 @@ struct candidates { /* A zeroed struct is an empty list. */
 int candidates_open(struct candidates *list, const char *path, struct error *error);
 /* candidates_close() must follow the end of the simulations that use the list. */
 void candidates_close(struct candidates *list);
-/* candidates_add() loads a policy from `file`, or from the search path if that is NULL, and copies
- * the settings. It does nothing if the list has the name already. */
-int candidates_add(struct candidates *list, const char *name, const char *file,
-                   const struct option_setting *settings, size_t n_settings, struct error *error);
+/* candidates_add() loads a policy from the search path, and copies the settings. It does nothing if
+ * the list has the name already. */
+int candidates_add(struct candidates *list, const char *name, const struct option_setting *settings,
+                   size_t n_settings, struct error *error);
 /* candidates_find() returns the index of a policy, or -1. */
 int candidates_find(const struct candidates *list, const char *name);
 

@@ -96,7 +96,7 @@ int advisor_load_candidates(struct config *config, struct candidates *ret, struc
 
         /* The file may hold a newer build by now, which has not been checked. */
         if ((loaded != NULL && registry_share(ret->registry, loaded, error) != 0) ||
-            candidates_add(ret, name, NULL, settings, n, error) != 0)
+            candidates_add(ret, name, settings, n, error) != 0)
             LOG_INFO("advisor", "policy not simulated: %s", error->text);
     }
     return rc;

@@ -86,7 +86,7 @@ void discovery_close(struct server *server);
 
 /* sentinel_tick() publishes +switch-master to this node's subscribers when the leader of the first
  * group changes. */
-void sentinel_tick(struct server *server, uint64_t every_ms);
+void sentinel_tick(struct server *server);
 
 /* ---- shared by CLUSTER, LOOM.CLUSTER and SENTINEL -------------------------------------------- */
 

@@ -190,8 +190,9 @@ static int clustering_join(struct server *server, struct error *error)
 
 static void clustering_tick(struct server *server, uint64_t every_ms)
 {
+    (void)every_ms;
     show_replicas(server);
-    sentinel_tick(server, every_ms);
+    sentinel_tick(server);
 }
 
 static int clustering_start(struct server *server, struct error *error)

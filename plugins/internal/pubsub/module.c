@@ -93,7 +93,8 @@ static int pubsub_attach(struct server *server, struct error *error)
 
 static void pubsub_tick(struct server *server, uint64_t every_ms)
 {
-    outbox_tick(server, every_ms);
+    (void)every_ms;
+    outbox_tick(server);
     keyspace_tick(server);
     subscriber_counts_tick(counts_of(server), clock_boot_ms());
 }

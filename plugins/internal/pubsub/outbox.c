@@ -253,11 +253,10 @@ void outbox_dispatch(struct loop *loop)
     if (has_local) outbox_send_all(loop, b);
 }
 
-void outbox_tick(struct server *server, uint64_t every_ms)
+void outbox_tick(struct server *server)
 {
     struct broker *b = broker_of(server);
 
-    (void)every_ms;
     if (LOAD_RELAXED(b->n_clients) == 0 && LOAD_RELAXED(b->n_monitors) == 0) return;
     pthread_mutex_lock(&b->lock);
     for (uint32_t i = 0; i < LOAD_RELAXED(server->n_loops); i++) outbox_wake(b, server->loops[i]);

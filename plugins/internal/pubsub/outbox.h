@@ -34,6 +34,6 @@ void outbox_reclaim(struct conn *conn);
 void outbox_dispatch(struct loop *loop);
 /* outbox_tick() retries wakeups that failed because memory was exhausted. It takes the lock
  * itself. */
-void outbox_tick(struct server *server, uint64_t every_ms);
+void outbox_tick(struct server *server);
 
 #endif

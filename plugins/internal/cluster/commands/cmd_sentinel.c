@@ -174,12 +174,11 @@ static void run_ckquorum(struct call *call) { reply_with_view(call, form_quorum)
 
 /* ---- +switch-master -------------------------------------------------------------------------- */
 
-void sentinel_tick(struct server *server, uint64_t every_ms)
+void sentinel_tick(struct server *server)
 {
     struct clustering *own = clustering_of(server);
     char address[sizeof own->master_address], text[3 * sizeof address];
 
-    (void)every_ms;
     if (server->cluster == NULL || !LOAD_RELAXED(server->serving) ||
         cluster_leader(server->cluster, 0) == own->master_id)
         return;

@@ -35,9 +35,6 @@ int forward_receive(struct cluster *c, struct peer *peer, uint16_t channel, stru
                     struct error *error);
 /* forward_done() handles a finished request that forward_receive() created. */
 void forward_done(struct cluster *c, struct request *request);
-/* forward_forget() is called when such a request is freed unfinished during shutdown. Any thread
- * may call it. */
-void forward_forget(struct request *request);
 /* forward_send_replies() sends the finished replies that could not be sent earlier, for example
  * because the link was full. */
 void forward_send_replies(struct cluster *c);

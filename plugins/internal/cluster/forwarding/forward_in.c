@@ -67,7 +67,9 @@ static bool forwarded_count_down(struct forwarded_batch *batch)
     return __atomic_sub_fetch(&batch->n_left, 1, __ATOMIC_ACQ_REL) == 0;
 }
 
-void forward_forget(struct request *request)
+/* forward_forget() is called when such a request is freed unfinished during shutdown. Any thread
+ * may call it. */
+static void forward_forget(struct request *request)
 {
     struct slot *slot = request->owner;
 

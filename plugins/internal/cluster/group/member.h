@@ -235,8 +235,6 @@ int member_forget(struct submit_queue *queue, struct group *group, struct error 
 /* ---- member_write.c
  * --------------------------------------------------------------------------- */
 
-struct write_batch;
-
 /* member_may_execute() returns true if this node is the leader and may open a batch. */
 bool member_may_execute(const struct group *group);
 /* member_may_read() returns true if this node is the leader and may open a batch without writes. */

@@ -514,7 +514,7 @@ static void update_share(struct cluster *c, const struct pool_reports *s, struct
     bool trims = member_leads(group) && share_needs_trim(group);
 
     pthread_mutex_unlock(&group->lock);
-    if (trims) housekeeping_trim(c->queue, group, c->queue->now_ms);
+    if (trims) housekeeping_trim(c->queue, group);
 }
 
 static bool holds_group(const struct group *group)

@@ -77,7 +77,9 @@ static int check_same_slots(struct redo *redo, uint8_t a, uint8_t b)
     return a == b || dbs == 0 ? 0 : misplaced(redo, (uint8_t)__builtin_ctz(dbs));
 }
 
-int redo_mismatch(struct redo *redo, const struct effect_record *record)
+/* redo_mismatch() notes that the store does not have the state that a record expects. It returns
+ * 0. */
+static int redo_mismatch(struct redo *redo, const struct effect_record *record)
 {
     redo->mismatches += effect_check(record->key);
     redo->mismatches += redo->mismatches == 0;

@@ -41,8 +41,4 @@ int redo_apply(struct redo *redo, const struct effect_record *record, bool is_sa
  * LOOM_E_UNSUPPORTED for the record. Otherwise it returns 0. */
 int redo_check_type(const struct effect_record *record, struct error *error);
 
-/* redo_mismatch() notes that the store does not have the state that a record expects. It returns
- * 0. */
-int redo_mismatch(struct redo *redo, const struct effect_record *record);
-
 #endif

@@ -91,7 +91,7 @@ bool group_map_learn(struct group_map *map, uint32_t id, uint32_t depth)
     return is_new;
 }
 
-struct group_route group_map_route(struct group_map *map, uint32_t partition)
+static struct group_route group_map_route(struct group_map *map, uint32_t partition)
 {
     pthread_mutex_lock(&map->lock);
     struct group_route route = map->routes[partition];

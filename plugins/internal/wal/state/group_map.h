@@ -80,7 +80,6 @@ uint32_t group_map_id_at(const struct group_map *map, uint32_t partition, uint32
 /* group_map_learn() records that a group has reached a depth, which implies the splits of its
  * ancestors. These splits must be committed. It returns true if a route has changed. */
 bool group_map_learn(struct group_map *map, uint32_t id, uint32_t depth);
-struct group_route group_map_route(struct group_map *map, uint32_t partition);
 /* group_map_routed_depth() returns the greatest known depth of a data group, or -1 if the group is
  * not known to exist. */
 int group_map_routed_depth(struct group_map *map, uint32_t id);

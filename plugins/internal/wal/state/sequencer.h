@@ -22,7 +22,6 @@ struct cluster;
 struct group;
 struct history;
 struct raft;
-struct request_list;
 
 /* These functions rebuild the groups' Raft logs during recovery (cluster/node/history.h). */
 struct history_ops {

@@ -31,7 +31,7 @@ int staged_add(struct staged *staged, const struct staged_value *value)
     return 0;
 }
 
-void staged_clear(struct staged *staged)
+static void staged_clear(struct staged *staged)
 {
     for (uint32_t i = 0; i < staged->n; i++) blob_drop(staged->values[i].blob);
     mem_free(MEM_OTHER, staged->values);

@@ -57,7 +57,6 @@ struct staged {
 /* staged_add() appends a value and takes its own reference to the blob. It can fail with
  * LOOM_E_NOMEM. */
 int staged_add(struct staged *staged, const struct staged_value *value);
-void staged_clear(struct staged *staged);
 /* staged_chunk() encodes the chunk that begins at the cursor and advances the cursor to its end.
  * capacity must exceed STAGE_HEADS_BYTES. The function returns the chunk's length in bytes. */
 size_t staged_chunk(const struct staged *staged, struct staged_cursor *cursor, char *at,

@@ -45,7 +45,9 @@ struct request *submit_queue_request(struct submit_queue *queue, struct call *ca
     return request;
 }
 
-struct permissions *permissions_to_attach(const struct call *call)
+/* permissions_to_attach() returns the ACL permissions that restrict the scripts of this command or
+ * EXEC, or NULL if none are needed. */
+static struct permissions *permissions_to_attach(const struct call *call)
 {
     if (call->session->permissions == NULL) return NULL;
     if (!call_is_exec(call))

@@ -17,9 +17,6 @@ struct request *submit_queue_request(struct submit_queue *queue, struct call *ca
  * already been written. */
 struct request *submit_queue_exec(struct submit_queue *queue, struct call *call,
                                   struct group_set *ret_groups);
-/* permissions_to_attach() returns the ACL permissions that restrict the scripts of this command or
- * EXEC, or NULL if none are needed. */
-struct permissions *permissions_to_attach(const struct call *call);
 static inline bool call_is_exec(const struct call *call)
 {
     return !(call->command->flags & COMMAND_ROUTED);

@@ -19,9 +19,8 @@ bool housekeeping_request(struct submit_queue *queue, struct group *group, uint3
     return LOAD_RELAXED(group->housekeeping_is_behind);
 }
 
-void housekeeping_trim(struct submit_queue *queue, struct group *group, uint64_t now_ms)
+void housekeeping_trim(struct submit_queue *queue, struct group *group)
 {
-    (void)now_ms;
     if (replica_ready(group->replica) && replica_disk_fault(group->replica) == DISK_FAULT_NONE)
         housekeeping_request(queue, group, TRIM_BUDGET_US);
 }

@@ -13,7 +13,7 @@ bool housekeeping_request(struct submit_queue *queue, struct group *group, uint3
 /* housekeeping_trim() requests housekeeping if this node leads the group. Call it when the group
  * exceeds a new share (share.h), so that the other groups cannot overfill a member until the next
  * tick. It takes the group's lock. */
-void housekeeping_trim(struct submit_queue *queue, struct group *group, uint64_t now_ms);
+void housekeeping_trim(struct submit_queue *queue, struct group *group);
 
 /* housekeeping_execute() adds the removals to the open batch. The caller is the group's worker, and
  * does not hold the group's lock. */

@@ -23,7 +23,7 @@ static void load_candidates(void)
 
     cr_assert_eq(candidates_open(&candidates, plugins_path(), &error), 0);
     for (size_t i = 0; i < sizeof names / sizeof *names; i++)
-        cr_assert_eq(candidates_add(&candidates, names[i], NULL, NULL, 0, &error), 0, "%s", error.text);
+        cr_assert_eq(candidates_add(&candidates, names[i], NULL, 0, &error), 0, "%s", error.text);
 }
 
 static void close_candidates(void) { candidates_close(&candidates); }

@@ -14,7 +14,7 @@ static struct simulation *simulate_all(bool only_expiring)
 
     cr_assert_eq(candidates_open(&all, plugins_path(), &error), 0);
     for (uint32_t i = 0; i < CANDIDATES_BUNDLED; i++) {
-        cr_assert_eq(candidates_add(&all, candidates_bundled[i], NULL, NULL, 0, &error), 0, "%s", error.text);
+        cr_assert_eq(candidates_add(&all, candidates_bundled[i], NULL, 0, &error), 0, "%s", error.text);
         all.of[i].only_expiring = only_expiring;
         cr_assert_eq(simulation_set_policy(s, i, 1, &all.of[i], &error), 0, "%s", error.text);
     }
