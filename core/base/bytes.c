@@ -41,6 +41,16 @@ bool slice_take(struct loom_slice *rest, const char *text)
     return true;
 }
 
+struct loom_slice slice_cut(struct loom_slice *rest, char mark)
+{
+    const char *found = rest->len > 0 ? memchr(rest->data, mark, rest->len) : NULL;
+    struct loom_slice part = slice_of(rest->data, found ? (size_t)(found - rest->data) : rest->len);
+    size_t n = part.len + (found != NULL);
+
+    *rest = slice_of(rest->data + n, rest->len - n);
+    return part;
+}
+
 int slice_compare_nocase(struct loom_slice a, struct loom_slice b)
 {
     size_t n = a.len < b.len ? a.len : b.len;

@@ -26,6 +26,9 @@ bool slice_begins(struct loom_slice s, const char *text);
 /* slice_take() removes the prefix `text` from *rest and returns true. If *rest does not begin with
  * that prefix, it returns false. */
 bool slice_take(struct loom_slice *rest, const char *text);
+/* slice_cut() removes and returns the part of *rest before `mark`, and removes the mark too. If
+ * there is no mark, that part is all of *rest. */
+struct loom_slice slice_cut(struct loom_slice *rest, char mark);
 /* slice_compare_nocase() compares two slices like strcasecmp(). */
 int slice_compare_nocase(struct loom_slice a, struct loom_slice b);
 

@@ -5,6 +5,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/metric.h"
+#include "core/base/mutex.h"
 
 #define QUIET_MS 1000u /* One command of a script may run this long without reporting progress. */
 
@@ -45,12 +46,9 @@ void stall_report_progress(void)
 
 void stall_wait(pthread_mutex_t *lock)
 {
-    struct timespec until;
+    while (own.callback != NULL) {
+        const struct timespec until = deadline_after_ms(CLOCK_REALTIME, STALL_EVERY_MS);
 
-    while (own.callback != NULL && clock_gettime(CLOCK_REALTIME, &until) == 0) {
-        until.tv_nsec += STALL_EVERY_MS * 1000000l;
-        until.tv_sec += until.tv_nsec / 1000000000l;
-        until.tv_nsec %= 1000000000l;
         if (pthread_mutex_timedlock(lock, &until) == 0) return;
         uint64_t now_ms = clock_boot_ms();
 

@@ -231,6 +231,13 @@ struct call {
     uint8_t review; /* Bits of enum call_review, which a filter's before() may set. */
 };
 
+/* call_is_exec() returns true if a proposed call is EXEC, which is the only command that is
+ * proposed without being a read or a write itself. */
+static inline bool call_is_exec(const struct call *call)
+{
+    return !(call->command->flags & COMMAND_ROUTED);
+}
+
 /* A filter can ask to review the reply of a client's command (core/server/conn_review.h). With
  * REVIEW_MAY_RETRY, the reply may be the error CALL_RETRY, which means that the command has changed
  * nothing and can run again. */

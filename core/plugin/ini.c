@@ -37,16 +37,6 @@ static int fail_line(struct reading *r, const struct loom_slice *text, const cha
 
 static bool is_blank(char c) { return c == ' ' || c == '\t' || c == '\r'; }
 
-struct loom_slice ini_take_line(struct loom_slice *rest)
-{
-    const char *end = memchr(rest->data, '\n', rest->len);
-    struct loom_slice line = slice_of(rest->data, end ? (size_t)(end - rest->data) : rest->len);
-    size_t used = line.len + (end != NULL);
-
-    *rest = slice_of(rest->data + used, rest->len - used);
-    return line;
-}
-
 struct loom_slice ini_strip(struct loom_slice line)
 {
     while (line.len > 0 && is_blank(*line.data)) line = slice_of(line.data + 1, line.len - 1);
@@ -94,7 +84,7 @@ static char *next_line(char *ret, int size, void *from)
 
     if (r->rc != 0 || r->rest.len == 0) return NULL;
     r->line++;
-    line = ini_strip(ini_take_line(&r->rest));
+    line = ini_strip(slice_cut(&r->rest, '\n'));
     if (check_line(r, line, size > LINE_SLACK ? (size_t)(size - LINE_SLACK) : 0) != 0) return NULL;
     memcpy(ret, line.data, line.len);
     memcpy(ret + line.len, "\n", 2);
@@ -176,7 +166,7 @@ static void bad_line(struct reading *r, struct loom_slice text, int number)
 {
     struct loom_slice line = text;
 
-    for (int i = 0; i < number; i++) line = ini_strip(ini_take_line(&text));
+    for (int i = 0; i < number; i++) line = ini_strip(slice_cut(&text, '\n'));
     r->line = (uint32_t)number;
     fail_line(r, &line, "invalid line: expected \"key = value\" or \"[section]\"");
 }

@@ -61,8 +61,6 @@ const struct ini_entry *ini_find(const struct ini *ini, const char *section, con
 /* ini_read() reads up to INI_FILE_MAX + 1 bytes of the file into the buffer `at`, and stores their
  * number in *ret_bytes. It returns 0 or LOOM_E_IO. */
 int ini_read(const char *path, char *at, size_t *ret_bytes, struct error *error);
-/* ini_take_line() removes the first line from *rest, and returns it without its '\n'. */
-struct loom_slice ini_take_line(struct loom_slice *rest);
 /* ini_strip() returns the line without its comment and without surrounding whitespace. */
 struct loom_slice ini_strip(struct loom_slice line);
 

@@ -117,18 +117,12 @@ void throttle_reset(struct conn_requests *t)
 
 /* ---- large writes ---------------------------------------------------------------------------- */
 
-/* EXEC is the only command that is proposed without being a read or a write itself. */
-static bool ends_transaction(const struct call *call)
-{
-    return !(call->command->flags & COMMAND_ROUTED);
-}
-
 /* logged_bytes() returns the size of the arguments that the command puts into the WAL. */
 static uint64_t logged_bytes(const struct call *call)
 {
     const struct transaction *t = call->session->transaction;
 
-    if (ends_transaction(call))
+    if (call_is_exec(call))
         return t != NULL && (transaction_flags(call->session) & COMMAND_WRITE)
                    ? t->blob_bytes + t->scratch.held_bytes
                    : 0;
@@ -147,8 +141,8 @@ static void refuse_large_write(struct call *call, uint64_t bytes, uint64_t most)
              " can be logged. Split it, or give the container more memory",
              bytes, most);
     /* The executor counts the error of an EXEC itself, and discards it for a silent client. */
-    if (!ends_transaction(call)) stats_count_error(call->executor, NULL, slice_of_text(text));
-    if (ends_transaction(call) || !call->silent) reply_error(call->reply, "%s", text);
+    if (!call_is_exec(call)) stats_count_error(call->executor, NULL, slice_of_text(text));
+    if (call_is_exec(call) || !call->silent) reply_error(call->reply, "%s", text);
 }
 
 enum execute_action throttle_admit(struct conn_requests *t, struct call *call)
@@ -167,12 +161,12 @@ enum execute_action throttle_admit(struct conn_requests *t, struct call *call)
     uint64_t others = __atomic_fetch_add(&server->large_write_bytes, bytes, __ATOMIC_RELAXED);
 
     /* The executor cannot hold an EXEC, so a transaction gets all the space that there is. */
-    if (others <= most / 4 || (ends_transaction(call) && others + bytes <= most + most / 4)) {
+    if (others <= most / 4 || (call_is_exec(call) && others + bytes <= most + most / 4)) {
         t->large_bytes += bytes;
         return EXECUTE_NOW;
     }
     __atomic_fetch_sub(&server->large_write_bytes, bytes, __ATOMIC_RELAXED);
-    if (ends_transaction(call)) {
+    if (call_is_exec(call)) {
         reply_error(call->reply, "TRYAGAIN too many large writes are being logged: the transaction "
                                  "was discarded. Send it again");
         return EXECUTE_TAKEN;

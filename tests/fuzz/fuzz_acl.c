@@ -77,7 +77,7 @@ static void check_again(struct user *user)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     const struct loom_slice all = slice_of(size > 0 ? data : (const uint8_t *)"", size < INPUT_MAX ? size : INPUT_MAX);
-    struct loom_slice rest = all, rules = ini_take_line(&rest);
+    struct loom_slice rest = all, rules = slice_cut(&rest, '\n');
     struct permissions *permissions = NULL;
     struct error error = {0};
     struct user *user = NULL;

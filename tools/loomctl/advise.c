@@ -6,13 +6,7 @@
 
 static void print_report_lines(struct loom_slice text)
 {
-    for (const char *end = text.data + text.len, *line = text.data; line < end;) {
-        const char *newline = memchr(line, '\n', (size_t)(end - line));
-
-        if (newline == NULL) newline = end;
-        puts(PLAIN(ADVICE_LINE_BYTES, slice_of(line, (size_t)(newline - line))));
-        line = newline + 1;
-    }
+    while (text.len > 0) puts(PLAIN(ADVICE_LINE_BYTES, slice_cut(&text, '\n')));
 }
 
 int advise_run(struct link *link, const struct ctl_args *args, struct error *error)

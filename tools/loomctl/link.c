@@ -319,16 +319,11 @@ struct loom_slice link_text(const redisReply *map, const char *name)
 
 struct loom_slice link_value_in(struct loom_slice text, const char *name, char equals, char between)
 {
-    const char *at = text.data, *end = text.data + text.len;
-    size_t n = strlen(name);
+    while (text.len > 0) {
+        struct loom_slice field = slice_cut(&text, between);
 
-    while (at < end) {
-        const char *stop = memchr(at, between, (size_t)(end - at));
-        size_t bytes = (size_t)((stop ? stop : end) - at);
-
-        if (bytes > n && memcmp(at, name, n) == 0 && at[n] == equals)
-            return slice_of(at + n + 1, bytes - n - 1);
-        at += bytes + 1;
+        if (slice_take(&field, name) && field.len > 0 && field.data[0] == equals)
+            return slice_of(field.data + 1, field.len - 1);
     }
     return slice_of("", 0);
 }

@@ -175,7 +175,7 @@ static bool acl_state_apply_reply(struct acl *acl, const struct acl_request *rea
     uint64_t version;
 
     if (reply.type == ':' && reply.n == 0) return true;
-    if (reply.type != '$' || !bytes_to_u64(ini_take_line(&reply.text), &version)) return false;
+    if (reply.type != '$' || !bytes_to_u64(slice_cut(&reply.text, '\n'), &version)) return false;
     /* Ignore the reply if a write by this node has overtaken the read. Otherwise accept it even if
      * its version is older, which happens when an operator has continued the cluster from a replica
      * that lacked the latest entries. */

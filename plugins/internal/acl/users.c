@@ -109,7 +109,7 @@ int users_read(struct loom_slice text, const struct users *known, struct users *
     int rc = 0;
 
     while (rc == 0 && text.len > 0) {
-        struct loom_slice line = ini_take_line(&text);
+        struct loom_slice line = slice_cut(&text, '\n');
         uint64_t created_version;
 
         if (!bytes_to_u64(cut_word(&line), &created_version)) return LOOM_E_INVALID;
@@ -186,7 +186,7 @@ int users_load(const struct users_file *file, struct users *ret, struct error *e
         rc = error_set(error, LOOM_E_IO, "Error loading ACLs, opening file '%.300s': %s",
                        file->path, strerror(bytes < 0 ? (int)-bytes : EFBIG));
     for (uint32_t number = 1; rc == 0 && rest.len > 0; number++) {
-        rc = load_line(file, ini_take_line(&rest), ret, error);
+        rc = load_line(file, slice_cut(&rest, '\n'), ret, error);
         if (rc != 0) error_wrap(error, "%.200s:%u", file->path, number);
     }
     if (bytes > 0) explicit_bzero(all, (size_t)bytes);

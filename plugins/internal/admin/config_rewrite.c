@@ -51,7 +51,7 @@ static void draft_set(struct draft *draft, const struct config_key *key)
     snprintf(header, sizeof header, "[%s]", key->def.section);
     snprintf(setting, sizeof setting, "%s =%s%s", name, *key->text ? " " : "", key->text);
     while (rest.len > 0) {
-        struct loom_slice whole = ini_take_line(&rest), line = ini_strip(whole);
+        struct loom_slice whole = slice_cut(&rest, '\n'), line = ini_strip(whole);
         if (line.len > 0 && *line.data == '[') in_section = slice_equal_text(line, header);
         /* Skip blank lines, so that a new key goes after the section's last comment but before its
          * trailing blank lines. */

@@ -19,14 +19,10 @@ static void run_count(struct call *call) { reply_int(call->reply, (int64_t)comma
 /* find_by_name() finds a command, or a subcommand if the name has the form "config|get". */
 static const struct command *find_by_name(struct loom_slice name)
 {
-    const char *bar = name.len != 0 ? memchr(name.data, '|', name.len) : NULL;
-    const struct command *command;
-    size_t bytes;
+    struct loom_slice child = name, parent = slice_cut(&child, '|');
+    const struct command *command = command_find(parent);
 
-    if (bar == NULL) return command_find(name);
-    bytes = (size_t)(bar - name.data);
-    command = command_find(slice_of(name.data, bytes));
-    return command ? command_child(command, slice_of(bar + 1, name.len - bytes - 1)) : NULL;
+    return command != NULL && parent.len < name.len ? command_child(command, child) : command;
 }
 
 static void run_command_info(struct call *call)

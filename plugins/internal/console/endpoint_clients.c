@@ -53,16 +53,6 @@ void console_get_slowlog(struct console_request *request)
 
 /* ---- clients --------------------------------------------------------------------------------- */
 
-static struct loom_slice take_until(struct loom_slice *rest, char mark)
-{
-    const char *found = memchr(rest->data, mark, rest->len);
-    struct loom_slice part = slice_of(rest->data, found ? (size_t)(found - rest->data) : rest->len);
-    size_t n = part.len + (found != NULL);
-
-    *rest = slice_of(rest->data + n, rest->len - n);
-    return part;
-}
-
 static json_t *emit_client(struct loom_slice line, bool shows_all)
 {
     static const struct {
@@ -84,7 +74,7 @@ static json_t *emit_client(struct loom_slice line, bool shows_all)
     json_t *client = json_object();
 
     while (line.len > 0) {
-        struct loom_slice value = take_until(&line, ' '), name = take_until(&value, '=');
+        struct loom_slice value = slice_cut(&line, ' '), name = slice_cut(&value, '=');
 
         for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
             if (!slice_equal_text(name, fields[i].name)) continue;
@@ -124,7 +114,7 @@ static void emit_clients(struct console_request *request)
     json_t *clients = json_array();
 
     for (struct loom_slice lines = reply_token_text(list); lines.len > 0;) {
-        struct loom_slice line = take_until(&lines, '\n');
+        struct loom_slice line = slice_cut(&lines, '\n');
 
         if (is_own_connection(request, line)) continue;
         if (n++ < CLIENTS_SHOWN_MAX) json_push(&clients, emit_client(line, shows_all));

@@ -78,12 +78,8 @@ static void add_health_findings(struct diagnosis *diagnosis)
 static void add_memory_findings(struct diagnosis *diagnosis, struct loom_slice text)
 {
     while (text.len > 0) {
-        const char *newline = memchr(text.data, '\n', text.len);
-        struct loom_slice line =
-            slice_of(text.data, newline ? (size_t)(newline - text.data) : text.len);
-        size_t n = line.len + (newline != NULL);
+        struct loom_slice line = slice_cut(&text, '\n');
 
-        text = slice_of(text.data + n, text.len - n);
         if (slice_take(&line, " * ")) add_finding(diagnosis, "note", "memory", line);
     }
 }

@@ -15,17 +15,6 @@ static int form_byte(struct loom_slice text, size_t i)
     return form_digit(text.data[i]) * 16 + form_digit(text.data[i + 1]);
 }
 
-/* form_cut() removes and returns the part of *rest before `mark`, and removes the mark too. */
-static struct loom_slice form_cut(struct loom_slice *rest, char mark)
-{
-    const char *found = rest->len > 0 ? memchr(rest->data, mark, rest->len) : NULL;
-    struct loom_slice part = slice_of(rest->data, found ? (size_t)(found - rest->data) : rest->len);
-    size_t n = part.len + (found != NULL);
-
-    *rest = slice_of(rest->data + n, rest->len - n);
-    return part;
-}
-
 static bool form_decode(struct loom_slice text, char **to, struct loom_slice *ret)
 {
     char *start = *to;
@@ -48,7 +37,7 @@ bool form_parse(struct loom_slice text, struct form *ret)
     ret->n = 0;
     if (text.len > sizeof ret->decoded) return false;
     while (text.len > 0) {
-        struct loom_slice value = form_cut(&text, '&'), name = form_cut(&value, '=');
+        struct loom_slice value = slice_cut(&text, '&'), name = slice_cut(&value, '=');
         struct form_field field;
 
         if (name.len == 0) continue;

@@ -11,8 +11,7 @@ bool sha_of(struct loom_slice body, char ret[SHA_BYTES + 1])
     unsigned char digest[SHA_DIGEST_LENGTH];
 
     if (SHA1((const unsigned char *)body.data, body.len, digest) == NULL) return false;
-    for (size_t i = 0; i < SHA_BYTES; i++)
-        ret[i] = "0123456789abcdef"[digest[i / 2] >> (i % 2 ? 0 : 4) & 15];
+    bytes_to_hex(ret, digest, sizeof digest);
     ret[SHA_BYTES] = '\0';
     return true;
 }

@@ -4,6 +4,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "core/base/mutex.h"
 #include "plugins/internal/tiering/fetch.h"
 #include "plugins/internal/tiering/tier_private.h"
 
@@ -55,13 +56,9 @@ bool tier_hangs(const struct tier *tier, const uint64_t *since_ms)
 
 void tier_wait(struct tier *tier, pthread_cond_t *condition, uint32_t ms)
 {
-    struct timespec until;
+    const struct timespec until = deadline_after_ms(CLOCK_MONOTONIC, ms);
 
-    clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_nsec += ms * 1000000l;
-    until.tv_sec += until.tv_nsec / 1000000000;
-    until.tv_nsec %= 1000000000;
-    pthread_cond_timedwait(condition, &tier->lock, &until);
+    pthread_cond_clockwait(condition, &tier->lock, CLOCK_MONOTONIC, &until);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
@@ -185,7 +182,6 @@ static const struct tier_ops tier_table = {
 int tier_open(struct store *store, const struct tier_settings *settings, struct error *error)
 {
     struct tier *tier = mem_zalloc(MEM_OTHER, sizeof *tier);
-    pthread_condattr_t monotonic;
 
     ASSERT(settings->n_readers > 0 && settings->n_readers <= TIER_READERS_MAX);
     ASSERT(!settings->is_warm || !store_logged(store));
@@ -204,12 +200,9 @@ int tier_open(struct store *store, const struct tier_settings *settings, struct 
     tier->fetches.last = &tier->fetches.first;
     tier->background_reads.last = &tier->background_reads.first;
     pthread_mutex_init(&tier->lock, NULL);
-    pthread_condattr_init(&monotonic);
-    pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
-    pthread_cond_init(&tier->to_write, &monotonic);
-    pthread_cond_init(&tier->to_read, &monotonic);
-    pthread_cond_init(&tier->written, &monotonic);
-    pthread_condattr_destroy(&monotonic);
+    pthread_cond_init(&tier->to_write, NULL);
+    pthread_cond_init(&tier->to_read, NULL);
+    pthread_cond_init(&tier->written, NULL);
     store_extensions(store)->tier_state = tier;
     store_extensions(store)->tier = &tier_table;
     for (uint32_t i = 0; i < tier->n_partitions; i++) partition_quiet(&tier->partitions[i], false);

@@ -14,21 +14,14 @@
 
 /* ---- open and close -------------------------------------------------------------------------- */
 
-static int locks_open(struct wal *wal)
+static void locks_open(struct wal *wal)
 {
-    pthread_condattr_t attr;
-    int rc = pthread_condattr_init(&attr);
-
-    if (rc != 0) return LOOM_E_NOMEM;
-    pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
     mutex_init_adaptive(&wal->lock);
     mutex_init_adaptive(&wal->writing);
-    pthread_cond_init(&wal->wake, &attr);
-    pthread_cond_init(&wal->wake_writer, &attr);
-    pthread_cond_init(&wal->done, &attr);
-    pthread_cond_init(&wal->retired_less, &attr);
-    pthread_condattr_destroy(&attr);
-    return 0;
+    pthread_cond_init(&wal->wake, NULL);
+    pthread_cond_init(&wal->wake_writer, NULL);
+    pthread_cond_init(&wal->done, NULL);
+    pthread_cond_init(&wal->retired_less, NULL);
 }
 
 static void destroy(struct wal *wal)
@@ -65,11 +58,11 @@ static struct wal *create(const struct wal_settings *settings)
     wal->accepts = wal->reported_accepts = true;
     wal->space_bytes = wal->total_max_bytes = wal->copy_max_bytes = wal->copy_from = UINT64_MAX;
     wal->dir = mem_strdup(MEM_BUFFER, settings->dir);
-    if (wal->dir == NULL || locks_open(wal) != 0) {
-        mem_free(MEM_BUFFER, wal->dir);
+    if (wal->dir == NULL) {
         mem_free(MEM_BUFFER, wal);
         return NULL;
     }
+    locks_open(wal);
     wal->settings.dir = wal->dir;
     prepare_open(&wal->prepare, settings->disk, wal->dir, settings->reserve_bytes);
     return wal;
@@ -303,7 +296,7 @@ int wal_flush(struct wal *wal, uint64_t timeout_ms)
     if (wal->flush_to < target) wal->flush_to = target;
     pthread_cond_signal(&wal->wake);
     while (!wal->failed && wal_atomic_load(&wal->durable) < target && rc == 0)
-        rc = pthread_cond_timedwait(&wal->done, &wal->lock, &deadline);
+        rc = pthread_cond_clockwait(&wal->done, &wal->lock, CLOCK_MONOTONIC, &deadline);
     rc = wal_atomic_load(&wal->durable) >= target ? 0 : wal->failed ? LOOM_E_IO : LOOM_E_TIMEOUT;
     pthread_mutex_unlock(&wal->lock);
     return rc;

@@ -91,7 +91,7 @@ static void wait_until(struct wal *wal, uint64_t at_ms)
     wal->idle = true;
     wal_atomic_store(&wal->wakes_ms, at_ms);
     if (at_ms == WAL_NEVER) pthread_cond_wait(&wal->wake, &wal->lock);
-    else pthread_cond_timedwait(&wal->wake, &wal->lock, &at);
+    else pthread_cond_clockwait(&wal->wake, &wal->lock, CLOCK_MONOTONIC, &at);
     wal->idle = false;
 }
 

@@ -7,24 +7,11 @@
  *   zero padding to a multiple of 8 */
 #include <string.h>
 
+#include "core/base/pack.h"
 #include "plugins/internal/wal/records/raft_config.h"
 
 #define FORMAT 1
 #define CONFIG_HEAD_BYTES 9u
-
-static char *put_u64(char *at, uint64_t value)
-{
-    for (int i = 0; i < 8; i++) *at++ = (char)(value >> (8 * i));
-    return at;
-}
-
-static uint64_t get_u64(const char *at)
-{
-    uint64_t value = 0;
-
-    for (int i = 7; i >= 0; i--) value = value << 8 | (unsigned char)at[i];
-    return value;
-}
 
 static size_t padded_bytes(size_t bytes) { return (bytes + 7) & ~(size_t)7; }
 
@@ -42,12 +29,12 @@ size_t raft_config_encode(const struct raft_config *config, void *at, size_t cap
 
     memset(to, 0, bytes);
     *to++ = FORMAT;
-    to = put_u64(to, config->n);
+    to = le_put(to, config->n, 8);
     for (uint32_t i = 0; i < config->n; i++) {
         const struct raft_member *member = &config->members[i];
         size_t length = strlen(member->address) + 1;
 
-        to = put_u64(to, member->id);
+        to = le_put(to, member->id, 8);
         memcpy(to, member->address, length);
         to += length;
         *to++ = (char)member->role;
@@ -60,7 +47,7 @@ size_t raft_config_encode(const struct raft_config *config, void *at, size_t cap
 static const char *get_member(const char **at, const char *end, struct raft_member *ret)
 {
     if (end - *at < 8) return "ends inside a member's id";
-    ret->id = get_u64(*at);
+    ret->id = le_get(*at, 8);
     *at += 8;
     if (ret->id == 0) return "has a member with id 0";
 
@@ -111,7 +98,7 @@ int raft_config_decode(struct loom_slice payload, struct raft_config *ret, struc
     if (payload.len < CONFIG_HEAD_BYTES) why = "is too short";
     else if (payload.data[0] != FORMAT) why = "has an unknown format";
     else {
-        uint64_t n = get_u64(payload.data + 1);
+        uint64_t n = le_get(payload.data + 1, 8);
 
         if (n < 1 || n > RAFT_MEMBERS_MAX) why = "has an invalid number of members";
         else {

@@ -13,6 +13,7 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/base/mutex.h"
 #include "core/base/sm.h"
 #include "plugins/internal/wal/snapshot/prune.h"
 #include "plugins/internal/wal/snapshot/snapshotter_private.h"
@@ -32,17 +33,6 @@ static const struct sm_state states[] = {
 
 /* ---- the checkpoint -------------------------------------------------------------------------- */
 
-static struct timespec after_ms(uint64_t ms)
-{
-    struct timespec until;
-
-    clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_sec += (time_t)(ms / 1000);
-    until.tv_nsec += (long)(ms % 1000) * 1000000;
-    if (until.tv_nsec >= 1000000000) until.tv_sec++, until.tv_nsec -= 1000000000;
-    return until;
-}
-
 static int canceled_by_shutdown(struct error *error)
 {
     return error_set(error, LOOM_E_CANCELLED, "snapshot canceled: the node is shutting down");
@@ -51,10 +41,10 @@ static int canceled_by_shutdown(struct error *error)
 /* wait_ms() sleeps for `ms`, or until the snapshotter is stopped. */
 static void wait_ms(struct snapshotter *s, uint64_t ms)
 {
-    struct timespec until = after_ms(ms);
+    struct timespec until = deadline_after_ms(CLOCK_MONOTONIC, ms);
 
     pthread_mutex_lock(&s->lock);
-    if (!s->stop) pthread_cond_timedwait(&s->changed, &s->lock, &until);
+    if (!s->stop) pthread_cond_clockwait(&s->changed, &s->lock, CLOCK_MONOTONIC, &until);
     pthread_mutex_unlock(&s->lock);
 }
 
@@ -366,16 +356,12 @@ bool replica_snapshot_step(struct replica *r)
 int snapshotter_open(struct replica *r, struct error *error)
 {
     struct snapshotter *s = mem_zalloc(MEM_OTHER, sizeof *s);
-    pthread_condattr_t monotonic;
 
     if (s == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot start the snapshot thread: out of memory");
     s->r = r;
     pthread_mutex_init(&s->lock, NULL);
-    pthread_condattr_init(&monotonic);
-    pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
-    pthread_cond_init(&s->changed, &monotonic);
-    pthread_condattr_destroy(&monotonic);
+    pthread_cond_init(&s->changed, NULL);
     s->wal_position_at_last = wal_oldest(r->log);
     s->bound.older = s->bound.newest = r->recovered_from;
     s->spare = true;
@@ -562,10 +548,10 @@ int replica_snapshot_wait(struct replica *r, uint64_t timeout_ms, struct error *
     if (s == NULL)
         return error_set(error, LOOM_E_BUSY, "cannot wait for snapshot: the node is not ready yet");
     if (r->settings.inline_snapshots) replica_snapshot_step(r);
-    until = after_ms(timeout_ms);
+    until = deadline_after_ms(CLOCK_MONOTONIC, timeout_ms);
     pthread_mutex_lock(&s->lock);
     while (rc == 0 && !s->stop && s->state != SNAPSHOT_IDLE)
-        rc = pthread_cond_timedwait(&s->changed, &s->lock, &until);
+        rc = pthread_cond_clockwait(&s->changed, &s->lock, CLOCK_MONOTONIC, &until);
     if (rc != 0)
         rc = error_set(error, LOOM_E_TIMEOUT, "timed out waiting for the snapshot to finish");
     else if (s->result.code != 0) {

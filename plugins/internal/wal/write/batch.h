@@ -17,10 +17,7 @@ struct request *submit_queue_request(struct submit_queue *queue, struct call *ca
  * already been written. */
 struct request *submit_queue_exec(struct submit_queue *queue, struct call *call,
                                   struct group_set *ret_groups);
-static inline bool call_is_exec(const struct call *call)
-{
-    return !(call->command->flags & COMMAND_ROUTED);
-}
+
 /* here_or_held() decides how to execute a command that needs no request. The command runs
  * immediately unless its client has earlier requests in flight. */
 static inline enum execute_action here_or_held(const struct call *call)

@@ -4,6 +4,7 @@
 #include <time.h>
 
 #include "core/base/clock.h"
+#include "core/base/mutex.h"
 #include "plugins/internal/wal/state/delivery.h"
 #include "plugins/internal/wal/state/sequencer.h"
 
@@ -52,12 +53,8 @@ void worker_wake(struct group *group)
 bool worker_acquire(struct group *group, uint32_t wait_ms)
 {
     struct worker *worker = &group->worker;
-    struct timespec until;
+    const struct timespec until = deadline_after_ms(CLOCK_MONOTONIC, wait_ms);
 
-    clock_gettime(CLOCK_MONOTONIC, &until);
-    uint64_t ns = (uint64_t)until.tv_nsec + wait_ms * UINT64_C(1000000);
-
-    until = (struct timespec){until.tv_sec + (time_t)(ns / 1000000000), (long)(ns % 1000000000)};
     worker->n_waiting++;
     while (worker->is_active &&
            pthread_cond_clockwait(&worker->is_free, &group->lock, CLOCK_MONOTONIC, &until) == 0)
