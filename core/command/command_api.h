@@ -3,9 +3,7 @@
  *
  *   command_api.c         translates and registers commands; calls types for DUMP, RESTORE, OBJECT
  *   command_api_call.c    implements the host functions that a running command calls
- *   command_api_string.c  implements the host functions for strings
  *   command_api_plugin.c  validates third-party plugins, at load time and on every host call
- *   command_api_def.c     validates one command definition
  *   script_host.h         is the interface for commands that call other commands
  *
  * The memory limit is enforced in one of four ways:
@@ -104,14 +102,8 @@ static inline const struct epochs *command_api_epochs(const struct call *call)
 {
     return call->executor != NULL ? call->executor->epochs : epochs_newest();
 }
-/* command_api_def_fault() returns the reason why a command definition is invalid, or NULL if it is
- * valid. `parent` is NULL unless the definition is a subcommand. */
-const char *command_api_def_fault(const struct loom_command_ops *ops,
-                                  const struct loom_command *def,
-                                  const struct loom_command *parent);
 /* command_api_builds_value() returns true if the command reads keys and overwrites all others. */
 bool command_api_builds_value(const struct loom_command *def);
-bool command_api_name_is_valid(const char *name);
 /* command_api_plugin_self() returns the instance (`self`) of the third-party plugin that owns the
  * command set. */
 void *command_api_plugin_self(uint8_t set);
@@ -192,30 +184,6 @@ static inline loom_entry *command_api_find(struct command_api_call *api, uint32_
     api->found_key = key;
     return api->found = partition_find(command_api_key(api, key), look);
 }
-/* command_api_failed() replaces the reply with the error for the code rc, and returns rc. */
-int command_api_failed(struct command_api_call *api, int rc);
-/* command_api_put() stores a value in the key. The caller sets the fields value, blob and kind of
- * *put. On failure, the function writes an error reply and returns a negative code. */
-int command_api_put(struct command_api_call *api, uint32_t key, struct store_put *put,
-                    uint64_t expires_ms);
-
-/* These functions in command_api_string.c implement the corresponding members of struct
- * loom_call_host. */
-enum loom_keytype command_api_key_stat(struct loom_call *c, uint32_t key, enum loom_lookup as,
-                                       struct loom_key_info *ret);
-int command_api_string_get(struct loom_call *c, uint32_t key, enum loom_lookup as,
-                           struct loom_slice *ret);
-bool command_api_reply_value(struct loom_call *c, uint32_t key, enum loom_lookup as);
-bool command_api_reply_value_range(struct loom_call *c, uint32_t key, uint64_t from,
-                                   uint64_t bytes);
-int command_api_string_set_arg(struct loom_call *c, uint32_t key, uint32_t arg,
-                               uint64_t expires_ms);
-int command_api_string_build(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_t expires_ms,
-                             int (*fill)(struct loom_call *, char *, uint64_t, void *), void *arg);
-int command_api_string_edit(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_t from,
-                            uint64_t n, char **ret_at);
-int command_api_string_setrange_arg(struct loom_call *c, uint32_t key, uint64_t offset,
-                                    uint32_t arg);
 
 /* command_api_enter() calls the command's run() function. A third-party command runs with
  * validation of its host calls. */

@@ -19,7 +19,7 @@
  * directly. */
 #define PENDING_REPLY_FIELDS                                                                       \
     struct pending_reply *conn_next; /* The next reply of the connection. */                       \
-    struct held *reviewed;           /* A copy of the command (conn_review.h), or NULL. */         \
+    struct held *reviewed;           /* A copy of the command under review, or NULL. */            \
     void *owner;                                                                                   \
     void (*on_done)(void *owner,                                                                   \
                     struct pending_reply *pending); /* Set if the owner is not a client. */        \

@@ -125,17 +125,9 @@ static inline bool transaction_next(const struct transaction *t, struct transact
 
 /* ---- transaction.c -------------------------------------------------------------------------- */
 
-/* transaction_get() returns the session's transaction, and creates it if necessary. It returns NULL
- * if memory is exhausted. */
-struct transaction *transaction_get(struct session *session);
 /* transaction_flags() returns the union of the flags of all commands that the session has
  * queued. */
 uint32_t transaction_flags(const struct session *session);
-/* transaction_refuse() replies that the command is not allowed inside MULTI, and makes EXEC reply
- * -EXECABORT. */
-void transaction_refuse(struct call *call);
-/* transaction_trim() frees the session's transaction if neither MULTI nor WATCH is active. */
-void transaction_trim(struct session *session);
 /* transaction_add() copies a command into the queue. It does not check the per-client limits. The
  * caller does that for a client, and a transaction from the log has already passed them.
  * Errors: LOOM_E_NOMEM, or LOOM_E_INVALID if a key is too long. */
@@ -160,7 +152,7 @@ void transaction_destroy(struct transaction *t);
  * not hold a partition lock. */
 void transaction_free(struct session *session);
 
-/* ---- transaction_watch.c -------------------------------------------------------------------- */
+/* ---- watched keys ---------------------------------------------------------------------------- */
 
 /* watched_changed() returns true if a watched key was modified, deleted, created or has expired. It
  * detects only changes that this node can see without consulting the log. The caller holds the
@@ -182,9 +174,5 @@ bool transaction_watch_begin(struct call *call);
  * VERSIONS_NEVER means that it failed. The next EXEC is then aborted, because a pipelining client
  * may already have sent it. */
 void transaction_watch_complete(struct session *session, uint64_t version);
-
-/* These functions implement WATCH and UNWATCH. */
-void transaction_run_watch(struct call *call);
-void transaction_run_unwatch(struct call *call);
 
 #endif

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,10 +13,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "core/base/error.h"
 #include "core/base/hash.h"
 #include "core/plugin/builds.h"
 #include "core/plugin/elf.h"
-#include "core/plugin/trust.h"
 
 /* The build defines this relative path from the executable's directory to the installed plugins. */
 #ifndef LOOM_PLUGINS_FROM_BIN
@@ -30,6 +31,64 @@
 /* This is the size of struct loom_plugin in ABI 1.0. It is not sizeof, because the struct may grow
  * and old plugins must still load. */
 #define ABOUT_BYTES_1_0 40u
+
+/* ---- the owner and the permissions of the file ----------------------------------------------- */
+
+/* This check permits a plugin file to be loaded only if no other user could have created or
+ * modified it.
+ *
+ * The file and its directory must belong to root or to the user of this process. They may be
+ * group-writable only if the group is root's or this process's. They must not be world-writable,
+ * except for a directory with the sticky bit, such as /tmp. For a symbolic link, the same rules
+ * also apply to the directory that contains the link. Directories further up are not checked. */
+
+/* check_inode() checks the owner and the mode of one path. For a symbolic link, it checks only the
+ * owner, because the mode has no meaning. */
+static int check_inode(const char *path, struct error *error)
+{
+    struct stat st;
+
+    if (lstat(path, &st) != 0)
+        return error_set(error, LOOM_E_CONFIG, "the file cannot be opened: %s", strerror(errno));
+    bool is_own_group = st.st_gid == 0 || st.st_gid == getegid();
+    bool is_exempt = S_ISLNK(st.st_mode) || (S_ISDIR(st.st_mode) && (st.st_mode & S_ISVTX));
+
+    if (st.st_uid != 0 && st.st_uid != geteuid())
+        return error_set(error, LOOM_E_CONFIG,
+                         "the file is not trusted: %.150s belongs to user %u, expected root or the "
+                         "user of this process (%u). Fix it with chown",
+                         path, (unsigned)st.st_uid, (unsigned)geteuid());
+    if (!is_exempt && (st.st_mode & (is_own_group ? S_IWOTH : S_IWOTH | S_IWGRP)))
+        return error_set(error, LOOM_E_CONFIG,
+                         "the file is not trusted: other users can write %.150s (mode %04o). Fix "
+                         "it with chmod go-w",
+                         path, (unsigned)(st.st_mode & 07777));
+    return 0;
+}
+
+static int check_with_directory(const char *path, struct error *error)
+{
+    char dir[PATH_MAX + 1];
+    int rc = check_inode(path, error);
+
+    /* The trailing slash makes lstat() follow a symbolic link to the directory. */
+    snprintf(dir, sizeof dir, "%.*s", (int)(strrchr(path, '/') + 1 - path), path);
+    return rc != 0 ? rc : check_inode(dir, error);
+}
+
+/* trust_check() applies these rules to `path`, which must contain a '/'. It writes the path without
+ * symbolic links to ret[], and the caller must open that path. It may be called on any thread.
+ * Errors: LOOM_E_CONFIG, with a message that the caller prefixes with the plugin's path. */
+static int trust_check(const char *path, char ret[PATH_MAX], struct error *error)
+{
+    if (realpath(path, ret) == NULL)
+        return error_set(error, LOOM_E_CONFIG, "the file cannot be opened: %s", strerror(errno));
+    int rc = check_with_directory(path, error);
+
+    return rc != 0 ? rc : check_with_directory(ret, error);
+}
+
+/* ---- opening the file ------------------------------------------------------------------------ */
 
 /* find_entry() loads a shared object and looks up its entry function. `path` must contain a '/'.
  * The object is never unloaded, even on failure, because its constructors may have started threads

@@ -37,7 +37,7 @@ struct conn_filter_ops {
     /* try_send() sends without blocking, and returns false unless all bytes were sent. */
     bool (*try_send)(struct conn *conn, struct loom_slice bytes);
     void (*end)(struct conn *conn); /* end() signals the end of the output to the peer. */
-    /* These two functions are used while a busy script blocks the loop (busy_conns.h). peek()
+    /* These two functions are used while a busy script blocks the loop (busy_replies.c). peek()
      * returns the decoded input, which is valid until the next call. consume() drops the first
      * bytes of that input, and returns false if the connection is broken. */
     struct loom_slice (*peek)(struct conn *conn);

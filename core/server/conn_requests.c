@@ -12,12 +12,110 @@
 #include "core/server/conn_blocked.h"
 #include "core/server/conn_memory.h"
 #include "core/server/conn_priority.h"
-#include "core/server/conn_review.h"
 #include "core/server/conn_suspend.h"
 #include "core/server/login.h"
 #include "core/store/waiter.h"
 
 #define ROUNDS_MAX 1024
+
+/* ---- reviewing replies ----------------------------------------------------------------------- */
+
+/* A filter can review the reply of a command before it is sent (review() in filter.h). It
+ * may delay the reply, replace it, or have the command run again.
+ *
+ * A command that runs again must not be overtaken by later commands of its client. Only reads may
+ * therefore follow a read that may be retried, and they are retried with it. Nothing may follow a
+ * write that may be retried.
+ *
+ * Thread: the connection's loop.
+ * Cost: one copy of the command for each reviewed request. */
+
+static inline bool review_is_retry(struct pending_reply *request)
+{
+    return request->reviewed != NULL && pending_reply_starts_with(request, "-" CALL_RETRY);
+}
+
+/* review_may_follow() returns true if the call may be submitted after a read that may be retried.
+ * It then marks the call for review. */
+static bool review_may_follow(struct call *call)
+{
+    call->review |= REVIEW_MAY_RETRY;
+    return !(call->command->flags & (COMMAND_WRITE | COMMAND_BLOCKS | COMMAND_SCRIPT));
+}
+
+/* review_begin() attaches a copy of the call to its request, or frees it if that is NULL. */
+static void review_begin(struct conn_requests *t, const struct call *call, struct held *copy,
+                         struct pending_reply *request)
+{
+    if (request == NULL) {
+        held_free(copy);
+        return;
+    }
+    request->reviewed = copy;
+    copy->submitted_ms = clock_boot_ms();
+    copy->may_retry = call->review & REVIEW_MAY_RETRY;
+    t->n_retryable += copy->may_retry;
+    t->bytes += copy->bytes;
+    if (copy->may_retry && (call->command->flags & COMMAND_ROUTED) != COMMAND_READ)
+        call->session->waiting = SESSION_HELD;
+}
+
+/* review_hold() queues a command for its retry, before the commands that have not run at all. */
+static void review_hold(struct conn_requests *t, struct held *copy, const struct call *call)
+{
+    if (t->retry_at == NULL) {
+        t->retry_at = &t->held_first;
+        call->session->reply_skip_next = call->silent && !call->session->reply_off;
+    } else {
+        FILTERS_NOTIFY(&call->executor->filters, held, call);
+    }
+    if ((copy->next = *t->retry_at) == NULL) t->held_last = &copy->next;
+    *t->retry_at = copy;
+    t->retry_at = t->n_retryable > 0 ? &copy->next : NULL;
+    t->held_bytes += copy->bytes;
+    call->session->waiting = SESSION_HELD;
+    call->session->filtered = false;
+}
+
+/* review_request() reviews the connection's first request, which is complete. It returns false if
+ * the reply is delayed. If the stored reply must not be sent, it makes the request silent. */
+static bool review_request(struct conn_requests *t, struct pending_reply *request, struct reply *to)
+{
+    struct held *copy = request->reviewed;
+    struct loop *loop = t->conn->loop;
+    struct call call = {.command = command_resolve(copy->argc, copy->argv),
+                        .executor = &loop->executor,
+                        .store = loop->server->store,
+                        .session = &t->conn->session,
+                        .reply = to,
+                        .argc = copy->argc,
+                        .argv = copy->argv,
+                        .now_ms = loop->now_ms,
+                        .silent = request->silent,
+                        .review = copy->may_retry ? REVIEW_MAY_RETRY : REVIEW_MAY_DELAY};
+    enum reviewed_reply reply = copy->may_retry && review_is_retry(request) ? REVIEWED_RETRY
+                                : pending_reply_starts_with(request, "-")   ? REVIEWED_ERROR
+                                                                            : REVIEWED_SUCCESS;
+    size_t before = to->bytes;
+    enum review_result result =
+        t->retry_at != NULL ? REVIEW_RETRY : filters_review(&call, reply, copy->submitted_ms);
+
+    if (result == REVIEW_DELAY) {
+        suspend_begin(t, SUSPEND_CONDITION);
+        return false;
+    }
+    if (request->silent) reply_rewind(to, before);
+    request->silent |= result != REVIEW_SEND;
+    request->reviewed = NULL;
+    t->n_retryable -= copy->may_retry;
+    if (result == REVIEW_RETRY) {
+        review_hold(t, copy, &call);
+    } else {
+        t->bytes -= copy->bytes;
+        held_free(copy);
+    }
+    return true;
+}
 
 /* ---- hooks ----------------------------------------------------------------------------------- */
 
@@ -239,6 +337,75 @@ void requests_fence(struct conn *conn)
     conn->session.waiting = SESSION_HELD;
     /* The fence has already advanced, so wake the loop to call suspend_collect(). */
     if (!suspend_if_fenced(t, delayed)) uv_async_send(&loop->wake);
+}
+
+/* ---- the time limit for a full or stalled disk ----------------------------------------------- */
+
+/* timeout_reply() returns a completed request with the error for `request`, or NULL if memory ran
+ * out. */
+static struct pending_reply *timeout_reply(const struct loop *loop,
+                                           const struct pending_reply *request)
+{
+    struct reply reply = {0};
+
+    if (request->queue != NULL) return loop->server->request_ops->abandon(request);
+    reply_begin(&reply, 2, 0);
+    reply_error(&reply, "UNCERTAIN timed out waiting for a full or stalled disk: this command "
+                        "may or may not be executed");
+    struct pending_reply *error =
+        reply.failed ? NULL : pending_reply_new_done(&reply, request->silent);
+
+    reply_free(&reply);
+    return error;
+}
+
+/* abandon() replaces the unfinished request *at with an error reply. The request continues without
+ * a client. The function returns false if memory ran out. */
+static bool abandon(struct conn_requests *t, struct pending_reply **at)
+{
+    struct pending_reply *request = *at;
+    struct pending_reply *error = timeout_reply(t->conn->loop, request);
+
+    if (error == NULL) return false;
+    if (t->conn->priority != NULL) priority_client_answered(t->conn, request);
+    error->owner = t;
+    error->reviewed = request->reviewed;
+    error->conn_next = request->conn_next;
+    if (t->last == &request->conn_next) t->last = &error->conn_next;
+    t->bytes += error->bytes;
+    t->bytes -= request->bytes;
+    if (error->long_reply != NULL) t->reply_bytes += reply_waiting(error->long_reply);
+    request->owner = NULL;
+    *at = error;
+    return true;
+}
+
+static bool waits_for_wal(const struct conn_requests *t, const struct pending_reply *request)
+{
+    return request != NULL && !request->done &&
+           (request->queue != NULL || request == t->deferred_write);
+}
+
+/* timeout_abandon_overdue() is called at every tick. If a connection's first request has waited for
+ * request_ops.wait_limit_ms(), its unfinished requests that depend on the WAL get an error
+ * reply. */
+static void timeout_abandon_overdue(struct loop *loop)
+{
+    uint32_t limit_ms = loop->server->request_ops->wait_limit_ms(loop->queue);
+    struct conn *conn;
+
+    if (limit_ms == 0) return;
+    for (conn = LIST_FIRST(&loop->conns); conn != NULL; conn = LIST_NEXT(conn, link)) {
+        struct conn_requests *t = conn->requests;
+
+        if (t == NULL || !waits_for_wal(t, t->first)) continue;
+        if (t->waiting_since_ms == 0) t->waiting_since_ms = loop->now_ms;
+        if (loop->now_ms < t->waiting_since_ms + limit_ms) continue;
+        /* The next tick tries again if memory runs out. */
+        for (struct pending_reply **at = &t->first; *at != NULL; at = &(*at)->conn_next)
+            if (waits_for_wal(t, *at) && !abandon(t, at)) break;
+        suspend_schedule(t);
+    }
 }
 
 /* ---- answering ------------------------------------------------------------------------------- */

@@ -17,7 +17,7 @@ struct held {
     uint32_t argc;
     struct blob **blobs; /* The blobs of large arguments, or NULL if there are none. */
     size_t bytes;
-    uint64_t submitted_ms; /* This member and the next are only for conn_review.h. */
+    uint64_t submitted_ms; /* This member and the next are only for reviewed replies. */
     bool may_retry;
     struct loom_slice argv[];
 };
@@ -104,9 +104,5 @@ void throttle_resume_paused(struct loop *loop);
 void suspend_command(struct conn_requests *t);
 /* suspend_release() clears the postponed state after a held command has been run or proposed. */
 void suspend_release(struct conn_requests *t);
-/* timeout_abandon_overdue() is called at every tick. If a connection's first request has waited for
- * request_ops.wait_limit_ms(), its unfinished requests that depend on the WAL get an error
- * reply. */
-void timeout_abandon_overdue(struct loop *loop);
 
 #endif

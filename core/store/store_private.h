@@ -119,9 +119,7 @@ static inline void partition_revive(struct partition *p, loom_entry *e)
     if (e->size_flags & (ENTRY_CLAIMED | ENTRY_UNTRACKED)) partition_unclaim(p, e);
 }
 
-/* ---- compact.c and compact_move.c ------------------------------------------------------------ */
-
-void compact_count_move(struct partition *p, size_t bytes);
+/* ---- compact.c ------------------------------------------------------------------------------- */
 
 #define CHURN_BATCH_BYTES (32 << 10)
 void compact_note_churn(struct partition *p);
@@ -131,10 +129,6 @@ static inline void compact_count_churn(struct partition *p, int64_t bytes)
     p->churn_bytes += bytes < 0 ? -bytes : bytes;
     if (__builtin_expect(p->churn_bytes >= CHURN_BATCH_BYTES, 0)) compact_note_churn(p);
 }
-/* compact_arena() and compact_heap() each do one bounded step with the partition's lock held. They
- * return false if no work remains. */
-bool compact_arena(struct partition *p);
-bool compact_heap(struct partition *p);
 /* compact_allocation() implements relocate() of struct loom_heap. */
 void *compact_allocation(struct partition *p, void *at, size_t bytes, int64_t *budget);
 
@@ -223,12 +217,6 @@ struct watch {
 /* waiters_wake() signals the first waiter of each matching queue after a write. `holds` is the type
  * of the key's new value, or NULL for a string or a removed key. */
 void waiters_wake(const struct watch *watch, const struct loom_type *holds);
-/* waiter_enqueue() and waiter_dequeue() add a waiter to its queue and remove it. waiter->watch must
- * be set. */
-void waiter_enqueue(struct waiter *waiter);
-void waiter_dequeue(struct waiter *waiter);
-struct waiter *waiter_find(const struct watch *watch, uint64_t wait_id);
-void proxy_free(struct waiter *waiter);
 /* proxies_sweep() removes the proxies that have timed out, and the proxies of clients that did not
  * respond to a signal in time. */
 void proxies_sweep(struct partition *p, uint64_t now_ms);

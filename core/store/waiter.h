@@ -102,7 +102,7 @@ uint64_t waiter_priority_yield(struct waiter *waiter, struct partition *p, struc
                                uint64_t max_ms);
 void waiter_priority_leave(struct waiter *waiter);
 
-/* ---- proxies (waiter_proxy.c) ---------------------------------------------------------------- */
+/* ---- proxies --------------------------------------------------------------------------------- */
 
 /* proxies_set_grace() sets how long the client of a proxy may take to respond to a signal. After
  * that, all clients of its node lose their positions in that queue. Any thread may call it. */

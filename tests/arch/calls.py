@@ -27,11 +27,11 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
     ("wal", "standalone replica"),
     ("cluster/raft", "valid engine_log engine_state engine_replication engine_election engine_membership engine"),
     ("cluster/placement", "ring level plan members_codec members"),
-    ("cluster/transport", "message link link_in detector breaker peer_check peer"),
+    ("cluster/transport", "message link detector breaker peer_check peer"),
     ("cluster/group", "entry_cache membership_table forward_sessions member_post reads member_ready read_report "
                       "follower member_reload member_write split_data split member_apply member_advance member"),
     ("cluster/check", "digest check_voters check_evidence check_quarantine check_vote check_scrub check_report check"),
-    ("cluster/snapshot", "install_frame install_send install_receive install_load install trailing"),
+    ("cluster/snapshot", "install_frame install_send install_receive install trailing"),
     ("cluster/forwarding", "gather forward slow_command route pop_in_order upload submit_call scatter_classify scatter "
                            "reach divide reroute forward_in"),
     ("cluster/membership", "agreement unsharded cluster_file view scale addresses rejoin targets cluster_time log_loss "

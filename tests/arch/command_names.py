@@ -31,8 +31,7 @@ HOMONYMS = {  # file: its words that do not name a command there
     "core/plugin/descriptor.c": "command plugin",  # a kind of plugin
     "core/plugin/options.c": "time",  # a kind of option
     "core/server/audit.c": "command config plugin",  # kinds of audit events
-    "core/server/config_core.c": "debug info memory plugin shutdown",  # settings and their values
-    "core/server/config_redis.c": "pubsub",  # a class of clients
+    "core/server/config_core.c": "debug info memory plugin pubsub shutdown",  # settings and their values
 }
 
 STRING = r'"(?:\\.|[^"\\])*"'

@@ -2,13 +2,15 @@
  * their effects. It rolls some calls back, which must restore its values. A follower applies the
  * log entries of the other calls, and must then hold the same values. The leader is compacted and
  * removes expired elements. The follower repeatedly encodes and decodes its values, as a restart
- * from a snapshot would. */
-#include "tools/check/commands.h"
-
+ * from a snapshot would.
+ *
+ * Functions that return a text return NULL, or a description of the failure. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/mman.h>
 
+#include "core/base/hash.h"
 #include "core/base/mem.h"
 #include "core/command/command_api.h"
 #include "core/command/execute.h"
@@ -22,11 +24,48 @@
 #include "plugins/internal/keyspace/keyspace.h"
 #include "plugins/internal/scripting/script.h"
 #include "plugins/internal/wal/records/redo.h"
+#include "tools/check/conformance.h"
+#include "tools/check/damage.h"
+#include "tools/check/process.h"
+
+#define ARGUMENTS_MAX 12u
+#define PLUGIN_COMMANDS_MAX 512u
+#define PAIR_KEYS 4u
+
+struct replica {
+    struct store *store;
+    struct executor executor;
+    struct reply reply;
+};
+
+struct pair {
+    struct replica leader, follower;
+    struct store_log log;
+    struct effects fx;
+    struct plugin_instance *instance;
+    const struct command *commands[PLUGIN_COMMANDS_MAX];
+    size_t n_commands;
+    struct random random;
+    /* The current call is commands[drawn] with these arguments. */
+    size_t drawn;
+    struct loom_slice argv[ARGUMENTS_MAX];
+    uint32_t argc;
+    bool used_random; /* True if the latest call has used loom_random(). */
+    uint64_t now_ms;
+
+    /* The remaining members select a check, and may be zero. */
+    bool allocations_fail;
+    /* execute() runs the current call at the leader, instead of pair_execute(). */
+    const char *(*execute)(struct pair *pair, const struct command *command);
+    /* after_step() runs when the follower has applied the entry in fx.redo. */
+    const char *(*after_step)(struct pair *pair);
+    struct random before_draw; /* The state from which pair_draw_call() repeats the call. */
+};
 
 #define REPLY_BYTES_MAX (1u << 20)
 #define DIFFERENT "two replicas hold different values"
 
-const char *const pair_keys[PAIR_KEYS] = {"a", "b", "c", "d"};
+static const char *const pair_keys[PAIR_KEYS] = {"a", "b", "c", "d"};
 static const char *const words[] = {"0",
                                     "1",
                                     "2",
@@ -57,7 +96,7 @@ static void register_callees(const struct plugin *subject)
     command_api_register_bundled();
 }
 
-int pair_open(struct pair *pair, const struct subject *s, struct error *error)
+static int pair_open(struct pair *pair, const struct subject *s, struct error *error)
 {
     int rc = stub_host_open(s->plugin, s->settings, s->n_settings, &pair->instance, error);
 
@@ -105,7 +144,8 @@ static struct loom_slice draw_word(struct pair *pair, const struct command *comm
     return slice_of_text(words[random_below(&pair->random, COUNT(words))]);
 }
 
-const struct command *pair_draw_call(struct pair *pair)
+/* pair_draw_call() chooses the next call. It returns NULL if this step has none. */
+static const struct command *pair_draw_call(struct pair *pair)
 {
     /* The plugin is only a scripting language, and the checks cannot generate its scripts. */
     if (pair->n_commands == 0) return NULL;
@@ -129,7 +169,7 @@ const struct command *pair_draw_call(struct pair *pair)
 
 /* ---- the leader's effects -------------------------------------------------------------------- */
 
-void pair_execute(struct pair *pair, struct replica *r, const struct command *command)
+static void pair_execute(struct pair *pair, struct replica *r, const struct command *command)
 {
     struct session session;
     struct call call = {.command = command,
@@ -158,7 +198,8 @@ static void begin_entry(struct pair *pair)
     log_entry_begin(&pair->fx, epochs_newest());
 }
 
-const char *pair_apply(struct pair *pair, struct loom_slice bytes)
+/* pair_apply() applies a log entry to the follower. */
+static const char *pair_apply(struct pair *pair, struct loom_slice bytes)
 {
     struct log_entry entry;
     struct effect_record record = {0};
@@ -185,13 +226,14 @@ static const char *replicate(struct pair *pair)
 
 /* ---- values ---------------------------------------------------------------------------------- */
 
-loom_entry *pair_find_key(struct store *store, const char *name, struct store_key *ret_key)
+/* pair_find_key() also finds a key that has expired. */
+static loom_entry *pair_find_key(struct store *store, const char *name, struct store_key *ret_key)
 {
     store_key_make(store, slice_of_text(name), 0, ret_key);
     return key_index_find(&ret_key->partition->keys, &ret_key->key);
 }
 
-uint64_t pair_hash_keys(struct store *store)
+static uint64_t pair_hash_keys(struct store *store)
 {
     uint64_t sum = 0;
 
@@ -347,7 +389,8 @@ static const char *step_pair(struct pair *pair, uint64_t fail_at)
                                                                                       : DIFFERENT;
 }
 
-int pair_report(const struct pair *pair, const char *fault, struct error *error)
+/* pair_report() sets an error that names the current call, and returns its code. */
+static int pair_report(const struct pair *pair, const char *fault, struct error *error)
 {
     char line[300] = "";
 
@@ -369,7 +412,8 @@ static int close_pair(struct pair *pair, uint64_t before, struct error *error)
                      mem_used(MEM_BLOB) - before);
 }
 
-int pair_run(struct pair *pair, const struct subject *s, uint64_t n, struct error *error)
+/* pair_run() opens the replicas, runs n random calls, and closes the replicas. */
+static int pair_run(struct pair *pair, const struct subject *s, uint64_t n, struct error *error)
 {
     uint64_t before = mem_used(MEM_BLOB);
 
@@ -397,6 +441,272 @@ static int try_failing_calls(const struct subject *s, struct error *error)
 
     return pair_run(&pair, s, s->n_steps / 8, error);
 }
+
+/* ---- probes ---------------------------------------------------------------------------------- */
+
+/* These checks add to the random calls above. They find changes that bypass the log, values
+ * that work only in the process that wrote them, and input that a data type does not validate. */
+
+#define STEPS_PER_CALL 16u
+#define ENTRIES_BYTES_MAX (64l << 20) /* The second process receives about this much at most. */
+
+/* ---- declared access ------------------------------------------------------------------------- */
+
+/* hash_with_roots() also covers the members of a root that encode() does not write. */
+static uint64_t hash_with_roots(struct store *store)
+{
+    uint64_t hash = pair_hash_keys(store);
+    struct store_key key;
+
+    for (size_t k = 0; k < PAIR_KEYS; k++) {
+        loom_entry *e = pair_find_key(store, pair_keys[k], &key);
+
+        if (e != NULL && entry_type(e) == ENTRY_TYPE_OBJECT)
+            hash = hash_key(object_of(e)->data, object_of(e)->type->object_size, 0, hash);
+    }
+    return hash;
+}
+
+static const char *execute_between_hashes(struct pair *pair, const struct command *command)
+{
+    uint64_t before = hash_with_roots(pair->leader.store);
+    const struct effects_position start = effects_position(&pair->fx);
+
+    pair_execute(pair, &pair->leader, command);
+    const struct effects_position end = effects_position(&pair->fx);
+    bool has_effects = end.redo != start.redo || end.undo != start.undo;
+
+    if (has_effects || pair->fx.has_failed || hash_with_roots(pair->leader.store) == before)
+        return NULL;
+    return command->flags & COMMAND_WRITE
+               ? "a command changed a value without loom_object_modify(), "
+                 "so the change is not logged"
+               : "a command that only declares LOOM_KEY_READ changed a value";
+}
+
+static const char *compare_replicas(struct pair *pair)
+{
+    if (pair_hash_keys(pair->leader.store) == pair_hash_keys(pair->follower.store)) return NULL;
+    return "the log does not reproduce a change: check the calls of loom_object_modify() and "
+           "record_edit()";
+}
+
+static int probe_declared_access(const struct subject *s, struct error *error)
+{
+    static struct pair pair = {.execute = execute_between_hashes, .after_step = compare_replicas};
+
+    return pair_run(&pair, s, s->n_steps / STEPS_PER_CALL, error);
+}
+
+/* ---- a replica in another process ------------------------------------------------------------ */
+
+/* The first process writes is_unstable[] to a file, and then each step with its log entry. */
+static struct recorded_step {
+    struct random before_draw;
+    uint64_t now_ms, entry_bytes, values_hash;
+    uint64_t reply_hash; /* This is 0 unless the call is a read that can be repeated. */
+} step;
+/* A command is unstable if two replicas in one process gave different replies, which is allowed. */
+static bool is_unstable[PLUGIN_COMMANDS_MAX];
+static FILE *recording;
+
+/* hash_reply() ignores the order of the lines, which may depend on the seed of a hash table. */
+static uint64_t hash_reply(const struct reply *reply)
+{
+    uint64_t sum = 1;
+
+    for (size_t from = reply->start, i = from; i < reply->bytes; i++) {
+        if (reply->at[i] != '\n') continue;
+        sum += hash_key(reply->at + from, i - from, 0, 0);
+        from = i + 1;
+    }
+    return sum;
+}
+
+static const char *execute_reads_twice(struct pair *pair, const struct command *command)
+{
+    const uint32_t kinds = COMMAND_READ | COMMAND_WRITE | COMMAND_SCRIPT | COMMAND_BLOCKS;
+
+    pair_execute(pair, &pair->leader, command);
+    step.reply_hash = 0;
+    if ((command->flags & kinds) != COMMAND_READ || command->first_key == 0 || pair->used_random)
+        return NULL;
+    pair_execute(pair, &pair->follower, command);
+    step.reply_hash = hash_reply(&pair->leader.reply);
+    is_unstable[pair->drawn] |= step.reply_hash != hash_reply(&pair->follower.reply);
+    return NULL;
+}
+
+static const char *record_step(struct pair *pair)
+{
+    if (ftell(recording) > ENTRIES_BYTES_MAX) return NULL;
+    step.before_draw = pair->before_draw;
+    step.now_ms = pair->now_ms;
+    step.entry_bytes = pair->fx.redo.bytes;
+    step.values_hash = pair_hash_keys(pair->leader.store);
+    fwrite(&step, sizeof step, 1, recording);
+    fwrite(pair->fx.redo.at, 1, step.entry_bytes, recording);
+    return NULL;
+}
+
+static int probe_other_process(const struct subject *s, struct error *error)
+{
+    static struct pair pair = {.execute = execute_reads_twice, .after_step = record_step};
+
+    if ((recording = fdopen(memfd_create("entries", 0), "w+")) == NULL)
+        return error_set(error, LOOM_E_IO, "cannot create a file for the log entries");
+    fseek(recording, sizeof is_unstable, SEEK_SET);
+    if (pair_run(&pair, s, s->n_steps / STEPS_PER_CALL, error) != 0) return error->code;
+    fseek(recording, 0, SEEK_SET);
+    fwrite(is_unstable, sizeof is_unstable, 1, recording);
+    if (fflush(recording) != 0 || ferror(recording))
+        return error_set(error, LOOM_E_IO, "cannot write the log entries");
+    check_process_restart(s, fileno(recording));
+}
+
+static const char *replay_step(struct pair *pair, struct loom_slice entry)
+{
+    pair->random = step.before_draw;
+    pair->now_ms = step.now_ms;
+    const struct command *command = pair_draw_call(pair);
+
+    if (step.reply_hash != 0 && !is_unstable[pair->drawn]) {
+        pair_execute(pair, &pair->follower, command);
+        if (hash_reply(&pair->follower.reply) != step.reply_hash)
+            return "a read of the same value has a different reply in another process: it must not "
+                   "depend on an address, the process id or the system clock";
+    }
+    if (pair_apply(pair, entry) == NULL && pair_hash_keys(pair->follower.store) == step.values_hash)
+        return NULL;
+    return "a replica in another process holds different values: encode() and apply_edit() "
+           "must not depend on an address, the process id or the system clock";
+}
+
+int conformance_replay_commands(const struct subject *s, struct error *error)
+{
+    static struct pair pair;
+    const char *fault = NULL;
+
+    rewind(stdin);
+    if (fread(is_unstable, sizeof is_unstable, 1, stdin) != 1)
+        return error_set(error, LOOM_E_IO, "cannot read the log entries");
+    if (pair_open(&pair, s, error) != 0) return error->code;
+    while (fault == NULL && fread(&step, sizeof step, 1, stdin) == 1) {
+        char *entry = mem_alloc(MEM_BUFFER, step.entry_bytes);
+
+        conformance_progress();
+        fault = entry != NULL && fread(entry, step.entry_bytes, 1, stdin) == 1
+                    ? replay_step(&pair, slice_of(entry, step.entry_bytes))
+                    : "cannot read a log entry";
+        mem_free(MEM_BUFFER, entry);
+    }
+    return fault == NULL ? 0 : pair_report(&pair, fault, error);
+}
+
+/* ---- damaged input --------------------------------------------------------------------------- */
+
+static struct random damage;
+static const struct loom_type *own_type;
+static bool restore_has_failed;
+
+static void run_damaged_restore(struct call *call)
+{
+    struct object_buffer rdb = OBJECT_BUFFER;
+    uint16_t version;
+
+    if (partition_find(&call->keys[0], STORE_PEEK) != NULL &&
+        command_api_dump(call, own_type, &rdb.writer, &version) == 0 && rdb.bytes > 0) {
+        /* The first byte selects the type. */
+        struct loom_slice input = damage_copy(&damage, slice_of(rdb.at, rdb.bytes), 1);
+
+        conformance_activity("after restore() received a damaged payload");
+        restore_has_failed = command_api_restore(call, input) != 0;
+        conformance_activity(NULL);
+    }
+    mem_free(MEM_BUFFER, rdb.at);
+}
+
+static const struct command restore_defs[] = {
+    CMD_DEF("damaged-restore", run_damaged_restore, 2, COMMAND_WRITE | COMMAND_GROWS, "generic",
+            "1.0.0", "key", "Restores a damaged dump of the key.", CMD_KEYS(1, 1, 1)),
+    {.name = NULL},
+};
+
+/* A value that restore() accepts stays in the key, as it would on a node. It must therefore
+ * replicate, and survive the later commands. */
+static const char *execute_or_restore(struct pair *pair, const struct command *command)
+{
+    const char *name = pair_keys[random_below(&damage, PAIR_KEYS)];
+    struct store_key key;
+    loom_entry *e = pair_find_key(pair->leader.store, name, &key);
+    bool is_own = e != NULL && value_type(e) == own_type;
+    bool can_restore = is_own && own_type->dump != NULL && own_type->restore != NULL;
+
+    if (!can_restore || random_below(&damage, 4) != 0) {
+        pair_execute(pair, &pair->leader, command);
+        return NULL;
+    }
+    uint64_t before = pair_hash_keys(pair->leader.store);
+
+    pair->argc = 2;
+    pair->argv[0] = slice_of_text(restore_defs->name);
+    pair->argv[1] = slice_of_text(name);
+    restore_has_failed = false;
+    pair_execute(pair, &pair->leader, command_at(0));
+    if (!restore_has_failed || pair_hash_keys(pair->leader.store) == before) return NULL;
+    return "restore() changed the key, although it refused a damaged payload";
+}
+
+static const char *damage_edits(struct pair *pair, const struct object *object)
+{
+    struct effect_record record = {0};
+    struct log_entry entry;
+    const char *fault = NULL;
+    bool is_same_key;
+
+    if (own_type->apply_edit == NULL) return NULL;
+    if (log_entry_parse(slice_of(pair->fx.redo.at, pair->fx.redo.bytes), &entry,
+                        &(struct error){0}) != 0)
+        return NULL;
+    while (fault == NULL && log_entry_next(&entry.records, &record, &is_same_key) == 1)
+        if (record.kind == EFFECT_PATCH) fault = damage_patch(&damage, object, record.body);
+    return fault;
+}
+
+static const char *damage_one_value(struct pair *pair)
+{
+    const char *name = pair_keys[random_below(&damage, PAIR_KEYS)];
+    struct store_key key;
+    struct value_view view;
+    loom_entry *e = pair_find_key(pair->follower.store, name, &key);
+
+    if (e == NULL || value_type(e) != own_type) return NULL;
+    if (entry_type(e) == ENTRY_TYPE_OBJECT) {
+        const char *fault = damage_decode(&damage, object_of(e));
+
+        return fault != NULL ? fault : damage_edits(pair, object_of(e));
+    }
+    if (own_type->validate == NULL || value_read(key.partition, e, &view) != 0) return NULL;
+    conformance_activity("after validate() received a damaged value");
+    own_type->validate(damage_copy(&damage, slice_of(view.at, view.bytes), 0));
+    conformance_activity(NULL);
+    value_release(&view);
+    return NULL;
+}
+
+static int probe_damaged_input(const struct subject *s, struct error *error)
+{
+    static struct pair pair = {.execute = execute_or_restore, .after_step = damage_one_value};
+
+    own_type = ((const struct loom_command_ops *)s->plugin->ops)->type;
+    if (own_type == NULL) return error_set(error, 0, "the plugin has no data type");
+    random_seed(&damage, 1);
+    ASSERT(command_count() == 0);
+    command_register(restore_defs);
+    return pair_run(&pair, s, s->n_steps / STEPS_PER_CALL, error);
+}
+
+/* ---- the run --------------------------------------------------------------------------------- */
 
 const struct conformance_check command_checks[] = {
     {"keeps two replicas equal under random calls", try_replicas, true},

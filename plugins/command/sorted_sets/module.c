@@ -1,5 +1,5 @@
 /* This file defines the type "zset" and the command tables that the plugin registers. */
-#include "plugins/command/sorted_sets/geo.h"
+#include "plugins/command/sorted_sets/sorted_set.h"
 
 static const char *sorted_set_encoding(struct loom_call *call)
 {

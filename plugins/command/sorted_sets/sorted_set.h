@@ -35,7 +35,8 @@ enum put_outcome { PUT_REFUSED, PUT_SAME, PUT_UPDATED, PUT_ADDED };
 
 extern const struct loom_type sorted_sets_type;
 extern const struct loom_command sorted_set_member_commands[], sorted_set_range_commands[],
-    sorted_set_pop_commands[], sorted_set_combine_commands[];
+    sorted_set_pop_commands[], sorted_set_combine_commands[], geo_point_commands[],
+    geo_search_commands[];
 
 static inline int sorted_set_open(struct collection *set, struct loom_call *call, uint32_t key)
 {

@@ -19,7 +19,7 @@
 #include "plugins/command/common/collection.h"
 #include "plugins/command/streams/id.h"
 
-/* A chunk ends where a stream node of Valkey ends with the default settings (node_size.h), so that
+/* A chunk ends where a stream node of Valkey ends with the default settings (stream.c), so that
  * approximate trimming removes the same entries. */
 #define CHUNK_ENTRIES 100
 #define CHUNK_NODE_BYTES 4096

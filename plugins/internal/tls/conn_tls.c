@@ -1,16 +1,58 @@
-/* This file implements TLS for client connections, including the scheduling of handshakes. */
+/* This file implements TLS for client connections, including the scheduling of handshakes.
+ * Thread: the connection's loop. */
 #include "plugins/internal/tls/conn_tls.h"
 
 #include <errno.h>
 #include <netinet/in.h>
 #include <string.h>
 #include <sys/queue.h>
+#include <sys/socket.h>
 
 #include "core/base/mem.h"
+#include "core/server/conn.h"
 #include "core/server/conn_output.h"
 #include "core/server/conn_unauth.h"
 #include "core/server/login.h"
-#include "plugins/internal/tls/conn_tls_private.h"
+#include "plugins/internal/tls/certificates.h"
+
+/* The size of a socket read. Its plaintext, plus one record left incomplete by the previous read,
+ * must fit in the loop's read buffer. */
+#define READ_BYTES (LOOP_READ_BYTES - TLS_RECORD_BYTES - 1024)
+/* Lower bound on one thread's limit of unauthenticated sessions. */
+#define UNAUTHENTICATED_MIN 128u
+
+struct conn_filter {
+    struct conn *conn;
+    /* NULL until the first bytes from the client have been processed. */
+    struct tls_session *session;
+    TAILQ_ENTRY(conn_filter) in_queue, in_unauthenticated;
+    /* Time when the connection was queued, and time when its ClientHello was answered (0 until
+     * then). */
+    uint64_t queued_ms, answered_ms;
+    /* If not NULL, the connection is refused. It receives this error reply and is then closed. */
+    const char *refusal_reply;
+    /* Unprocessed plaintext that was decrypted from the first peeked_bytes in the socket. */
+    struct reply *peeked;
+    /* Number of bytes that were fed to the session with MSG_PEEK. They stay in the socket, so that
+     * the event loop reports it as readable. */
+    uint32_t peeked_bytes;
+    uint32_t revocation_generation; /* State for certificates_is_revoked(). */
+    bool is_queued, is_unauthenticated, may_be_plain, is_established;
+};
+
+TAILQ_HEAD(conn_tls_list, conn_filter);
+
+struct loop_filter {
+    /* Must be the first member, because the timer's close callback frees this struct. */
+    uv_timer_t timer;
+    /* Handshakes waiting to start (index 0) and handshakes in progress (index 1). */
+    struct conn_tls_list queues[2];
+    struct conn_tls_list unauthenticated;
+    bool begun_next; /* Index of the queue served last. The two queues alternate. */
+    uint32_t n_unauthenticated, n_refused;
+    uint64_t spent_ns, pause_until_ms;
+    char input[READ_BYTES];
+};
 
 #define ENCRYPT_IOVECS 16
 /* Maximum number of encrypt-and-send steps in one call of conn_tls_write(). */
@@ -101,7 +143,7 @@ static bool conn_tls_refuse(struct loop *loop, int fd, const char *refusal_reply
     return true;
 }
 
-void conn_tls_leave_queue(struct conn_filter *t)
+static void conn_tls_leave_queue(struct conn_filter *t)
 {
     if (t->is_queued) TAILQ_REMOVE(&t->conn->loop->filter->queues[t->session != NULL], t, in_queue);
     t->is_queued = false;
@@ -135,7 +177,7 @@ static void conn_tls_close(struct conn *conn)
     conn->loop->filter->n_refused -= conn->filter->refusal_reply != NULL;
 }
 
-void conn_tls_free_peeked(struct conn_filter *t)
+static void conn_tls_free_peeked(struct conn_filter *t)
 {
     if (t->peeked != NULL) reply_free(t->peeked);
     mem_free(MEM_BUFFER, t->peeked);
@@ -201,7 +243,7 @@ static size_t encrypt_chunk(struct conn_filter *t, const struct reply *reply, si
     return bytes;
 }
 
-bool conn_tls_has_output(const struct conn *conn)
+static bool conn_tls_has_output(const struct conn *conn)
 {
     return conn->filter->session != NULL && tls_output(conn->filter->session).len > 0;
 }
@@ -338,7 +380,7 @@ static void on_cipher_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffe
 
 /* conn_tls_log_in() logs the client in under its certificate's common name, if that is enabled. If
  * the name matches no user, the connection is unchanged and may still send AUTH. */
-void conn_tls_log_in(struct conn *conn)
+static void conn_tls_log_in(struct conn *conn)
 {
     char name[TLS_NAME_BYTES];
 
@@ -365,7 +407,7 @@ static void begin_serving_session(struct conn *conn)
     if (conn->queued) conn_serve_reads(conn->loop);
 }
 
-bool conn_tls_open_session(struct conn_filter *t)
+static bool conn_tls_open_session(struct conn_filter *t)
 {
     struct loop *loop = t->conn->loop;
 
@@ -379,7 +421,7 @@ bool conn_tls_open_session(struct conn_filter *t)
 
 /* conn_tls_start_grace_period() protects the session for GRACE_MS once its ClientHello has been
  * answered. An incomplete ClientHello gets no protection, because it costs an attacker nothing. */
-void conn_tls_start_grace_period(struct conn_filter *t)
+static void conn_tls_start_grace_period(struct conn_filter *t)
 {
     struct loop *loop = t->conn->loop;
 
@@ -489,7 +531,7 @@ static void on_handshakes_due(uv_timer_t *timer)
 /* conn_tls_try_plaintext() inspects the first bytes on a port where TLS is optional. It returns
  * true if the client sent plaintext, in which case the connection continues without the filter or
  * has been closed. */
-bool conn_tls_try_plaintext(struct conn *conn)
+static bool conn_tls_try_plaintext(struct conn *conn)
 {
     const char *refusal_reply = conn->filter->refusal_reply;
     char first[3];
@@ -542,6 +584,110 @@ static int conn_tls_start_reading(struct conn *conn)
     if (conn->filter->is_established) return uv_read_start(stream, on_cipher_alloc, on_cipher_read);
     return uv_read_start(stream, on_alloc_nothing, on_handshake_readable);
 }
+
+/* ---- while a script is busy ------------------------------------------------------------------ */
+
+/* This section reads from TLS connections, and performs their handshakes, while a script keeps the
+ * thread from its event loop. */
+
+#define PEEK_BYTES 16384u
+
+/* finish_handshake_while_busy() keeps the plaintext that followed the handshake. The peeked bytes
+ * stay in the socket until that plaintext is consumed. It returns false if memory is exhausted. */
+static bool finish_handshake_while_busy(struct conn_filter *t, size_t bytes)
+{
+    struct conn *conn = t->conn;
+    char text[4096];
+
+    if ((t->peeked = mem_zalloc(MEM_BUFFER, sizeof *t->peeked)) == NULL) return false;
+    t->peeked_bytes = (uint32_t)bytes;
+    for (ssize_t n; (n = tls_read(t->session, text, sizeof text)) > 0;)
+        reply_raw(t->peeked, text, (size_t)n);
+    t->is_established = true;
+    certificates_accepted(conn->loop->server->certificates, TLS_FOR_CLIENTS);
+    conn_tls_log_in(conn);
+    return true;
+}
+
+/* step_handshake_while_busy() is step_handshake() for a thread that a script keeps from its event
+ * loop. `input` holds the bytes at the front of the socket. It leaves refusals and the closing of
+ * connections to the event loop. */
+static void step_handshake_while_busy(struct conn *conn, char *input, size_t bytes)
+{
+    struct conn_filter *t = conn->filter;
+    bool is_plain = t->session == NULL && !tls_is_client_hello(slice_of(input, bytes));
+
+    if (t->refusal_reply != NULL || (is_plain && !t->may_be_plain) ||
+        (t->session == NULL && conn->loop->filter->n_unauthenticated >= UNAUTHENTICATED_MIN))
+        return;
+    conn_pause_reading(conn);
+    conn_tls_leave_queue(t);
+    if (is_plain && conn_tls_try_plaintext(conn)) return;
+    t->may_be_plain = false;
+    if (t->session != NULL || (!is_plain && conn_tls_open_session(t))) {
+        tls_feed(t->session, slice_of(input, bytes));
+        enum tls_result result = tls_handshake(t->session);
+        bool is_ok = result == TLS_DONE
+                         ? finish_handshake_while_busy(t, bytes)
+                         : recv(conn->fd, input, bytes, MSG_DONTWAIT) > 0 && result != TLS_FAILED;
+
+        tls_feed(t->session, (struct loom_slice){0});
+        conn_tls_start_grace_period(t);
+        if (tls_send(t->session, conn->fd) != 0 || conn_tls_has_output(conn) || !is_ok) {
+            conn->closing = CONN_FINISHING;
+            shutdown(conn->fd, SHUT_RDWR);
+        }
+    }
+    conn_resume_reading(conn);
+}
+
+static struct loom_slice conn_tls_peek(struct conn *conn)
+{
+    struct conn_filter *t = conn->filter;
+    char input[PEEK_BYTES], text[4096];
+    ssize_t n = recv(conn->fd, input, sizeof input, MSG_DONTWAIT | MSG_PEEK);
+
+    if (!t->is_established) {
+        if (n > 0) step_handshake_while_busy(conn, input, (size_t)n);
+        return (struct loom_slice){0};
+    }
+    if (n > (ssize_t)t->peeked_bytes) {
+        if (t->peeked == NULL && (t->peeked = mem_zalloc(MEM_BUFFER, sizeof *t->peeked)) == NULL)
+            return (struct loom_slice){0};
+        tls_feed(t->session, slice_of(input + t->peeked_bytes, (size_t)n - t->peeked_bytes));
+        t->peeked_bytes = (uint32_t)n;
+        while ((n = tls_read(t->session, text, sizeof text)) > 0)
+            reply_raw(t->peeked, text, (size_t)n);
+        tls_feed(t->session, (struct loom_slice){0});
+    }
+    if (t->peeked == NULL || t->peeked->at == NULL) return (struct loom_slice){0};
+    return slice_of(t->peeked->at + t->peeked->start, reply_waiting(t->peeked));
+}
+
+static bool conn_tls_consume(struct conn *conn, size_t bytes)
+{
+    struct conn_filter *t = conn->filter;
+    char dropped[PEEK_BYTES];
+
+    if (t->peeked == NULL) return true;
+    if (t->peeked->failed) {
+        conn_tls_free_peeked(t);
+        /* Input was lost, so the bytes that follow must not be parsed as commands. */
+        conn->closing = CONN_FINISHING;
+        return false;
+    }
+    if (bytes > 0) reply_cut(t->peeked, bytes);
+    if (reply_waiting(t->peeked) > 0) return true;
+    conn_tls_free_peeked(t);
+    /* Leave the bytes in the socket, so that the event loop notices the end of the session. */
+    if (tls_read(t->session, dropped, 0) != TLS_MORE) return true;
+    ssize_t n = recv(conn->fd, dropped, t->peeked_bytes, MSG_DONTWAIT);
+
+    if (n > 0) t->peeked_bytes -= (uint32_t)n;
+    return true;
+}
+
+/* ---- the filter ------------------------------------------------------------------------------ */
 
 const struct conn_filter_ops conn_tls_filter = {
     .open = conn_tls_open,

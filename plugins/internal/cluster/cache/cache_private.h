@@ -326,7 +326,7 @@ int cache_publish_metadata(struct cache_mode *cache, uint64_t unix_ms);
 void cache_send_metadata(struct cache_mode *cache, struct peer *peer);
 bool cache_receive_metadata(struct cache_mode *cache, struct unpack *u);
 
-/* ---- propose.c, forward.c and forward_in.c: the queue's thread ------------------------------- */
+/* ---- propose.c and forward.c: the queue's thread --------------------------------------------- */
 
 extern const struct sequencer sequencer_cache;
 

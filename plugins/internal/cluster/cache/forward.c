@@ -1,9 +1,49 @@
-/* This file sends requests to the owners of their groups, and takes the replies.
+/* This file sends requests to the owners of their groups, executes them there, and takes the
+ * replies.
  *
  * A write is never sent twice. If its connection closes, other clients may already have read and
  * overwritten its value, which a second execution would bring back. */
+#include "core/base/mem.h"
+#include "core/base/pack.h"
+#include "core/command/transaction.h"
+#include "core/protocol/reply.h"
+#include "core/store/extension.h"
+#include "plugins/internal/acl/permissions.h"
 #include "plugins/internal/cluster/cache/cache_private.h"
-#include "plugins/internal/cluster/cache/forward_frame.h"
+#include "plugins/internal/wal/records/transaction_log.h"
+#include "plugins/internal/wal/state/prefetch.h"
+
+/* Commands travel to the owner of their group in the following messages. A message has
+ * one batch for each of several groups. Its channel identifies the sender's submit queue.
+ *
+ *   LINK_FORWARD  u64 awaited version of the metadata | u32 bytes of the batches | batches |
+ *                 the records of all commands (plugins/internal/wal/records/forward_record.h)
+ *   batch         u16 group | u64 id | u64 generation | u32 n | n x (u8 flags | u64 client)
+ *
+ *   LINK_REPLY    u64 version of the metadata | results
+ *   result        u16 group | u64 id | u32 n | n x (u64 run time in ns | u32 bytes | reply)
+ *
+ * A result covers the first n commands of its batch. The others were not executed, and the sender
+ * routes them again. Integers are little-endian. */
+
+enum {
+    CACHE_NO_TOUCH = 1,
+    CACHE_PROTO3 = 2,
+    CACHE_TRACKS = 4,
+    CACHE_MONITORED = 8,
+    CACHE_REPEATED = 16
+};
+
+/* No command or reply is added to a message that has reached this size. */
+#define CACHE_MESSAGE_BYTES (4u << 20)
+
+/* cache_put() appends a number of the given width to a message. */
+static inline void cache_put(struct reply *message, uint64_t value, size_t bytes)
+{
+    char *at = reply_reserve(message, bytes);
+
+    if (at != NULL) reply_commit(message, le_put(at, value, bytes));
+}
 
 #define CLIENT_SLOTS 64u
 
@@ -223,4 +263,260 @@ void cache_recall(struct cache_queue *q)
         if (!peer_is_linked(peer) || LOAD_RELAXED(peer->epoch) != q->streams[i].epoch)
             recall_batch(q, i);
     }
+}
+
+/* ---- executing forwarded commands ------------------------------------------------------------ */
+
+/* This section executes the commands that other nodes forward, and sends the replies. An I/O thread
+ * does that, so that a slow command does not delay the leases. */
+
+#define REPLY_BYTES_MAX (LINK_MESSAGE_MAX - 2 * CACHE_MESSAGE_BYTES)
+
+/* An intake is the state of reading one message. */
+struct intake {
+    struct cache_queue *q;
+    struct unpack batches;
+    struct record_reader records;
+    uint64_t peer_id;
+    struct error error;
+    bool has_written;
+    bool awaits_values; /* True if a command may need a value from the storage backend. */
+};
+
+/* read_request() reads the next command into *ret, which borrows the arguments. It leaves
+ * ret->command NULL if this node lacks the command, and returns false for invalid input. */
+static bool read_request(struct intake *t, struct request *ret)
+{
+    static const struct loom_slice exec[] = {{"exec", 4}};
+    struct submit_queue *queue = t->q->queue;
+    uint8_t flags = unpack_u8(&t->batches);
+    struct record record = {0};
+
+    *ret = (struct request){.queue = queue,
+                            .client = unpack_u64(&t->batches),
+                            .node = t->peer_id,
+                            .proto = flags & CACHE_PROTO3 ? 3 : 2,
+                            .no_touch = flags & CACHE_NO_TOUCH,
+                            .tracks = flags & CACHE_TRACKS,
+                            .is_monitored = flags & CACHE_MONITORED,
+                            .repeated = flags & CACHE_REPEATED};
+    if (t->batches.bad || record_read(&t->records, &record, &t->error) != 1) return false;
+    if (record.permissions.len != 0 &&
+        permissions_parse(record.permissions, &ret->permissions) != 0)
+        return false;
+    if (record.kind == RECORD_COMMAND && record.db < STORE_DBS) {
+        const struct command *command = command_resolve(record.argc, record.argv);
+
+        if (command != NULL && (command->flags & COMMAND_ROUTED) && !dedup_is_command(command))
+            ret->command = command;
+        ret->db = record.db;
+        ret->argc = record.argc;
+        ret->argv = (struct loom_slice *)(uintptr_t)record.argv;
+        return true;
+    }
+    if (record.kind != RECORD_EXEC) return false;
+    struct call call = {.store = queue->replica->store, .session = &queue->session};
+    int rc = transaction_decode(&t->records, &record, &call, &ret->transaction, &t->error);
+
+    if (rc == 0) ret->command = command_find(exec[0]);
+    ret->argc = 1;
+    ret->argv = (struct loom_slice *)(uintptr_t)exec;
+    return rc == 0 || rc == LOOM_E_UNSUPPORTED;
+}
+
+static void release_forwarded(const struct request *request)
+{
+    if (request->permissions != NULL) permissions_drop(request->permissions);
+    if (request->transaction != NULL) transaction_destroy(request->transaction);
+}
+
+struct batch_head {
+    uint64_t id, generation;
+    uint32_t group, n;
+};
+
+static struct batch_head read_batch_head(struct unpack *u)
+{
+    uint32_t group = unpack_u16(u);
+    uint64_t id = unpack_u64(u), generation = unpack_u64(u);
+
+    return (struct batch_head){id, generation, group, unpack_u32(u)};
+}
+
+/* start_fetches() starts to read the values of a whole message from the storage backend, so that
+ * the reads overlap. It returns false if all values are known to be in memory. */
+static bool start_fetches(struct cache_queue *q, struct unpack batches, struct loom_slice records)
+{
+    struct store *store = q->queue->replica->store;
+    struct intake t = {.q = q, .batches = batches};
+    bool is_valid = true, may_miss = false;
+
+    record_read_begin(&t.records, records);
+    while (is_valid && !t.batches.bad && unpack_left(&t.batches) > 0) {
+        for (uint32_t n = read_batch_head(&t.batches).n; is_valid && n > 0; n--) {
+            struct request r;
+
+            is_valid = read_request(&t, &r);
+            if (r.transaction != NULL) may_miss = true;
+            else if (r.command != NULL)
+                may_miss |= store_tier(store)->fetch_ahead(store, r.command, r.argc, r.argv, r.db,
+                                                           q->queue->now_ms) != TIER_READY;
+            release_forwarded(&r);
+        }
+    }
+    record_reader_free(&t.records);
+    return may_miss;
+}
+
+static void await_values(const struct submit_queue *queue, const struct request *request)
+{
+    struct request of_peer = *request;
+    struct store *store = queue->replica->store;
+
+    /* No fetch starts during a write backlog, and none ends on a hung disk. Waiting would delay
+     * this thread once for every command. */
+    if (store_tier(store)->is_congested(store)) return;
+    of_peer.origin = REQUEST_OF_PEER;
+    prefetch_requests(store, &of_peer, 1, queue->now_ms);
+}
+
+/* answer_request() executes a request and appends its reply. It returns false if it did neither. */
+static bool answer_request(struct intake *t, uint32_t group, struct request *request)
+{
+    struct reply *reply = &t->q->queue->reply, *out = &t->q->out;
+    const char *error = NULL;
+
+    if (t->awaits_values) await_values(t->q->queue, request);
+    if (request->command == NULL)
+        error = "ERR the owner of the key lacks this command. It may run an older release";
+    else if (!cache_execute(t->q->queue, group, request)) return false;
+    else if (reply->failed == REPLY_NOMEM) error = REQUEST_NO_MEMORY;
+    else if (reply->failed || reply_waiting(reply) > REPLY_BYTES_MAX)
+        error = "OOM the command was executed, but its reply is too large to send between nodes";
+    t->has_written |= request->command != NULL && !(request->command->flags & COMMAND_READ);
+    if (error != NULL) {
+        reply_begin(reply, request->proto, 0);
+        reply_error(reply, "%s", error);
+    }
+    size_t bytes = reply_waiting(reply);
+
+    cache_put(out, request->took_ns, 8);
+    cache_put(out, bytes, 4);
+    char *at = reply_reserve(out, bytes);
+
+    if (at != NULL) reply_flatten(reply, 0, at, bytes);
+    if (at != NULL) reply_commit(out, at + bytes);
+    reply_begin(reply, 2, 0); /* This releases the values to which the reply refers. */
+    return true;
+}
+
+static bool serve_batch(struct intake *t, uint64_t now_ms)
+{
+    struct cache_mode *cache = t->q->cache;
+    struct reply *out = &t->q->out;
+    const struct batch_head head = read_batch_head(&t->batches);
+    uint32_t group = head.group, n_answered = 0;
+
+    if (t->batches.bad || group >= cache->n_groups) return false;
+    bool is_valid = true, may_execute = cache_has_generation(cache, group, head.generation, now_ms);
+
+    cache_put(out, group, 2);
+    cache_put(out, head.id, 8);
+    size_t count_at = out->bytes;
+
+    cache_put(out, 0, 4);
+    for (uint32_t i = 0; is_valid && i < head.n; i++) {
+        struct request request;
+
+        is_valid = read_request(t, &request);
+        may_execute = may_execute && is_valid && !out->failed && out->bytes < CACHE_MESSAGE_BYTES &&
+                      answer_request(t, group, &request);
+        n_answered += may_execute;
+        release_forwarded(&request);
+    }
+    if (!out->failed) le_put(out->at + count_at, n_answered, 4);
+    return is_valid;
+}
+
+/* The sender of a batch waits until it gets the result or loses the connection. */
+static void drop_connection(struct cache_queue *q, uint32_t peer)
+{
+    STORE_RELAXED(q->cache->nodes[peer].must_reconnect, true);
+}
+
+static void send_results(struct cache_queue *q, const struct cache_message *to,
+                         struct loom_slice bytes)
+{
+    struct peer *peer = &q->cache->cluster->peers[to->peer];
+    uint16_t channel = (uint16_t)(to->channel - LINK_CHANNEL_FORWARD + LINK_CHANNEL_REPLY);
+
+    if (LOAD_RELAXED(peer->epoch) != to->epoch || !peer_is_linked(peer)) return;
+    if (!peer_send(peer, LINK_REPLY, channel, &bytes, 1)) drop_connection(q, to->peer);
+    cluster_wake(q->cache->cluster);
+}
+
+/* hold_results() keeps the replies until the invalidations of their writes have been delivered. */
+static void hold_results(struct cache_queue *q, const struct cache_message *to, uint64_t wait_id)
+{
+    struct cache_message *held = mem_alloc(MEM_BUFFER, sizeof *held + q->out.bytes);
+
+    if (held == NULL) {
+        drop_connection(q, to->peer);
+        return;
+    }
+    *held = *to;
+    held->next = q->held;
+    held->wait_id = wait_id;
+    held->bytes = q->out.bytes;
+    memcpy(held->at, q->out.at, q->out.bytes);
+    q->held = held;
+}
+
+void cache_send_held(struct cache_queue *q)
+{
+    const struct fence *fence = store_fence(q->queue->replica->store);
+
+    /* The flag is set before the check, so that this thread is woken when the fence advances. */
+    if (q->held != NULL) __atomic_store_n(&q->cache->cluster->fenced, true, __ATOMIC_SEQ_CST);
+    for (struct cache_message **at = &q->held, *held; (held = *at) != NULL;) {
+        if (fence_holds(fence, held->wait_id)) {
+            at = &held->next;
+            continue;
+        }
+        *at = held->next;
+        send_results(q, held, slice_of(held->at, held->bytes));
+        mem_free(MEM_BUFFER, held);
+    }
+}
+
+void cache_serve(struct cache_queue *q, const struct cache_message *message)
+{
+    const struct peer *peer = &q->cache->cluster->peers[message->peer];
+    struct unpack u = unpack_of(slice_of(message->at, message->bytes));
+    struct intake t = {.q = q, .peer_id = LOAD_RELAXED(peer->id)};
+    uint64_t now_ms = clock_boot_ms();
+
+    /* The sender has given these commands up, and its clients may have sent newer writes. */
+    if (LOAD_RELAXED(peer->epoch) != message->epoch || !peer_is_linked(peer)) return;
+    cache_await_metadata(q->cache, unpack_u64(&u));
+    t.batches = unpack_of(unpack_slice(&u, unpack_u32(&u)));
+    const struct loom_slice records = unpack_rest(&u);
+
+    t.awaits_values =
+        store_has_tier(q->queue->replica->store) && start_fetches(q, t.batches, records);
+    record_read_begin(&t.records, records);
+    reply_begin(&q->out, 2, 0);
+    cache_put(&q->out, 0, 8);
+    while (!u.bad && unpack_left(&t.batches) > 0) u.bad = !serve_batch(&t, now_ms);
+    record_reader_free(&t.records);
+    uint64_t wait_id = t.has_written ? fence_wait_id(store_fence(q->queue->replica->store)) : 0;
+
+    if (u.bad || q->out.failed) {
+        drop_connection(q, message->peer);
+    } else {
+        le_put(q->out.at, LOAD_RELAXED(q->cache->metadata.version), 8);
+        if (wait_id != 0) hold_results(q, message, wait_id);
+        else send_results(q, message, slice_of(q->out.at, q->out.bytes));
+    }
+    reply_begin(&q->out, 2, 0); /* This frees a large buffer. */
 }

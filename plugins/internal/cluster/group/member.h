@@ -72,7 +72,7 @@ struct staleness {
     } offset;
 };
 
-/* The state of the group's data in the store (install_load.c). */
+/* The state of the group's data in the store (install_receive.c). */
 enum member_data {
     DATA_LIVE, /* The data matches the Raft log. */
     /* Another node's snapshot is partly loaded. No checkpoint may be taken meanwhile. */

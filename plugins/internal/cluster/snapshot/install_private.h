@@ -187,28 +187,6 @@ int receiving_on_message(struct installs *all, struct peer *peer, const struct i
                          uint64_t now_ms, struct error *error);
 void receiving_peer_lost(struct installs *all, const struct peer *peer);
 void receiving_free_all(struct installs *all);
-#define RECEIVING_BLOCKS                                                                           \
-    4u /* Number of blocks that the cluster thread reads per tick, about 1 MiB. */
-/* receiving_verify() verifies the next few blocks of a transfer in RECEIVING_CHECK. It frees `a` if
- * the file is corrupt. */
-void receiving_verify(struct installs *all, struct receiving *a, uint64_t now_ms);
-/* receiving_check_repair() returns 0 if the local log can continue from the repair snapshot, or
- * else the reason to refuse it. The caller holds the group's lock. */
-enum install_refusal receiving_check_repair(const struct group *group,
-                                            const struct install_offer *offer);
-/* receiving_check_range() returns 0 if the snapshot's range may replace the range that the group
- * has on this node, or else INSTALL_LATER. The caller holds the group's lock. */
-enum install_refusal receiving_check_range(struct group *group, const struct install_offer *offer);
-void receiving_set_state(struct receiving *a, enum receiving_state state, uint64_t now_ms);
-/* receiving_message() builds the InstallSnapshot message for the Raft engine from an offer. */
-struct raft_message receiving_message(const struct install_offer *offer, uint64_t peer);
-/* Closes the file and its reader. */
-void receiving_close(struct installs *all, struct receiving *a);
-/* receiving_drop() frees the transfer and deletes its file. receiving_refuse() sends the reason to
- * the sender and then does the same. An unfinished transfer must be refused, because a sender that
- * waits for a reply sends this node no snapshot of any other group. */
-void receiving_drop(struct installs *all, struct receiving *a);
-void receiving_refuse(struct installs *all, struct receiving *a, enum install_refusal why);
-uint64_t receiving_tick(struct installs *all, uint64_t now_ms); /* Defined in install_load.c. */
+uint64_t receiving_tick(struct installs *all, uint64_t now_ms);
 
 #endif

@@ -1,12 +1,13 @@
 /* This file executes requests, including LOOM.ONCE and the chunks of uploads (see
  * request_execute.h). */
 #include "plugins/internal/wal/state/request_execute.h"
-#include "core/command/transaction.h"
 
 #include <string.h>
 
+#include "core/base/clock.h"
+#include "core/command/execute.h"
+#include "core/command/transaction.h"
 #include "core/store/observer.h"
-#include "plugins/internal/wal/records/execute_timer.h"
 #include "plugins/internal/wal/records/transaction_log.h"
 #include "plugins/internal/wal/state/delivery.h"
 
@@ -111,6 +112,37 @@ static void execute_chunk(struct stage *stage, struct loom_slice chunk, struct c
         effects_add(effects_current,
                     &(struct effect_record){.kind = EFFECT_UPLOAD_CHUNK, .body = chunk});
     if (stage_succeeded(call, rc)) reply_ok(call->reply);
+}
+
+/* ---- measuring the duration ------------------------------------------------------------------ */
+
+/* The execute timer measures the duration of commands that a group's worker executes.
+ *
+ * Thread: the thread that owns the executor. */
+
+#define TIMED_EVERY 32u /* One in this many fast commands is timed. */
+#define SHORT_NS 20000u /* A slower sample is an outlier and is not used as an estimate. */
+
+/* Call execute_timer_start() before a command runs, and pass its result to execute_timer_ns()
+ * afterward, which returns the duration. Only a sample of the fast commands is timed. The others
+ * are assigned the duration of the last sample. */
+static uint64_t execute_timer_start(struct executor *x, const struct command *command)
+{
+    bool timed = !(command->flags & COMMAND_FAST) ||
+                 LOAD_RELAXED(x->slow_ns) < EXECUTE_TIME_ALL_NS || x->apply_ns == 0 ||
+                 ++x->n_untimed % TIMED_EVERY == 0;
+
+    return timed ? clock_monotonic_ns() : 0;
+}
+
+static uint64_t execute_timer_ns(struct executor *x, const struct command *command,
+                                 uint64_t start_ns)
+{
+    if (start_ns == 0) return x->apply_ns;
+    uint64_t ns = clock_monotonic_ns() - start_ns;
+
+    if ((command->flags & COMMAND_FAST) && ns < SHORT_NS) x->apply_ns = ns;
+    return ns;
 }
 
 /* ---- any request ----------------------------------------------------------------------------- */
