@@ -2,7 +2,6 @@
 #include "core/base/bytes.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 /* lower() folds only ASCII letters, because the encoding of bytes above 127 is up to the client. */

@@ -8,7 +8,6 @@
 #define CORE_BASE_JSON_H
 
 #include "core/base/bytes.h"
-#include "core/base/error.h"
 
 /* Every style escapes the quotation mark, the backslash, the control characters and DEL. */
 enum json_style {

@@ -2,7 +2,6 @@
 #include "core/command/admit.h"
 
 #include "core/command/transaction.h"
-#include "core/store/logged.h"
 #include "core/store/pool.h"
 
 /* admit_dry_run() adds the memory that a call with COMMAND_GROWS would need now to *dry. It locks

@@ -16,7 +16,6 @@
 
 #include <loomcache/command.h>
 
-#include "core/base/bytes.h"
 #include "core/command/epoch.h"
 #include "core/protocol/reply.h"
 #include "core/store/observer.h"

@@ -2,8 +2,6 @@
  * also calls data types for DUMP, RESTORE and OBJECT ENCODING. */
 #include "core/command/command_api.h"
 
-#include <string.h>
-
 #include "core/command/admit.h"
 #include "core/command/blocked_priority.h"
 #include "core/command/blocking.h"

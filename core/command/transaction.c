@@ -18,7 +18,6 @@
 #include "core/command/unit.h"
 #include "core/store/compact.h"
 #include "core/store/extension.h"
-#include "core/store/logged.h"
 
 /* ---- creation and destruction --------------------------------------------------------------- */
 

@@ -22,10 +22,8 @@
 
 #include <stdio.h>
 
-#include "core/base/bytes.h"
 #include "core/base/cgroup.h"
 #include "core/base/error.h"
-#include "core/base/log.h"
 #include "core/plugin/options.h"
 #include "core/plugin/registry.h"
 

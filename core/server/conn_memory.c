@@ -3,7 +3,6 @@
 #include "core/server/conn_memory.h"
 
 #include <inttypes.h>
-#include <sys/socket.h>
 
 #include "core/base/log.h"
 #include "core/base/mem.h"

@@ -2,8 +2,6 @@
  * held (see conn_requests.h). */
 #include "core/server/conn_requests.h"
 
-#include <string.h>
-
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/command/blocking.h"

@@ -3,7 +3,6 @@
 #include "core/server/loop.h"
 
 #include <stdio.h>
-#include <unistd.h>
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"

@@ -11,14 +11,12 @@
 #ifndef CORE_SERVER_SERVER_H
 #define CORE_SERVER_SERVER_H
 
-#include <pthread.h>
 #include <uv.h>
 
 #include "core/base/clock.h"
 #include "core/command/broadcast.h"
 #include "core/command/execute.h"
 #include "core/config/config.h"
-#include "core/store/store.h"
 
 #define SERVER_LOOPS_MAX 64
 #define SERVER_LISTENERS_MAX 16

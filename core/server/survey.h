@@ -8,7 +8,6 @@
 #ifndef CORE_SERVER_SURVEY_H
 #define CORE_SERVER_SURVEY_H
 
-#include "core/base/text.h"
 #include "core/server/module.h"
 
 #define SURVEY_TIMEOUT_MS 2000u

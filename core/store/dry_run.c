@@ -2,7 +2,6 @@
 #include "core/store/dry_run.h"
 
 #include "core/base/mem.h"
-#include "core/store/logged.h"
 #include "core/store/store_private.h"
 
 /* 1/64 of the limit is kept as a margin, because a policy's ghost list grows while it evicts. */

@@ -12,7 +12,6 @@
 #ifndef CORE_STORE_EFFECT_RECORD_H
 #define CORE_STORE_EFFECT_RECORD_H
 
-#include "core/base/bytes.h"
 #include "core/base/pack.h"
 
 /* The comments give the number and then the body. An expiry time of 0 means none. */

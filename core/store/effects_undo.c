@@ -5,7 +5,6 @@
 
 #include "core/base/blob.h"
 #include "core/base/mem.h"
-#include "core/store/element_expiry.h"
 #include "core/store/object.h"
 #include "core/store/store_private.h"
 

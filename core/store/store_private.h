@@ -3,11 +3,9 @@
 #ifndef CORE_STORE_STORE_PRIVATE_H
 #define CORE_STORE_STORE_PRIVATE_H
 
-#include "core/store/dry_run.h"
 #include "core/store/extension.h"
 #include "core/store/logged.h"
 #include "core/store/observer.h"
-#include "core/store/policy.h"
 #include "core/store/pool.h"
 #include "core/store/sample.h"
 #include "core/store/store.h"

@@ -16,8 +16,6 @@
 
 #include <loomcache/plugin.h>
 
-#include "core/base/bytes.h"
-
 #define RDB_VERSION_WRITTEN 9u /* Redis 5 and later can read this version. */
 /* Newest RDB version that may appear in a WAL entry. Newer payloads are rewritten first (see
  * normalize.h). */

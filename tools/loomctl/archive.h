@@ -19,7 +19,6 @@
 #include <stdbool.h>
 #include <sys/types.h>
 
-#include "core/base/bytes.h"
 #include "core/base/disk.h"
 #include "core/base/error.h"
 

@@ -3,8 +3,6 @@
 #ifndef TOOLS_LOOMCTL_ARCHIVE_PRIVATE_H
 #define TOOLS_LOOMCTL_ARCHIVE_PRIVATE_H
 
-#include <string.h>
-
 #include "core/base/pack.h"
 #include "tools/loomctl/archive.h"
 

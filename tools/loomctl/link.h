@@ -8,7 +8,6 @@
 #include <hiredis/hiredis.h>
 #include <stdbool.h>
 #include <stdint.h>
-#include <string.h>
 
 #include "core/base/bytes.h"
 #include "core/base/error.h"

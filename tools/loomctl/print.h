@@ -5,7 +5,6 @@
 
 #include <stdio.h>
 
-#include "core/base/bytes.h"
 #include "core/base/error.h"
 #include "plugins/internal/common/json_build.h"
 

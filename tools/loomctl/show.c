@@ -2,7 +2,6 @@
  * changes but no keys or values, because people copy the output into bug reports. */
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 
 #include "plugins/internal/wal/files/format.h"
 #include "plugins/internal/wal/records/log_entry.h"

@@ -7,7 +7,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/base/mem.h"
 #include "tools/loomctl/link.h"
 #include "tools/loomctl/print.h"
 

@@ -7,7 +7,6 @@
 #include <hiredis/hiredis.h>
 #include <stdbool.h>
 
-#include "core/base/bytes.h"
 #include "core/base/error.h"
 #include "core/base/text.h"
 

@@ -19,7 +19,6 @@
 #include <pthread.h>
 #include <setjmp.h>
 #include <signal.h>
-#include <string.h>
 
 #include <loomcache/script.h>
 

@@ -5,7 +5,6 @@
 #define PLUGINS_COMMAND_LUA_LIBRARY_H
 
 #include <math.h>
-#include <stdio.h>
 
 #include "plugins/command/lua/engine.h"
 

@@ -5,7 +5,6 @@
  * their code. SET looks at the old value with LOOM_LOOKUP_NOTOUCH, because the write already counts
  * as the command's one access. A command that returns the old value writes that reply first, while
  * the value still exists. If the write then fails, its error replaces the reply. */
-#include "plugins/command/common/argument.h"
 #include "plugins/command/strings/set_options.h"
 #include "plugins/command/strings/strings.h"
 

@@ -2,8 +2,6 @@
 #include "lines.h"
 
 #include <math.h>
-#include <stdarg.h>
-#include <stdio.h>
 #include <string.h>
 
 /* These numbers identify the values of a metric that are kept between samples. Bucket i of a

@@ -12,7 +12,6 @@
 #include "core/command/unit.h"
 #include "core/server/audit.h"
 #include "core/server/client_ops.h"
-#include "core/server/cmd_defs.h"
 #include "core/server/conn_filter.h"
 #include "core/server/conn_requests.h"
 #include "core/server/conn_unauth.h"

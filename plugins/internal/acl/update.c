@@ -5,7 +5,6 @@
 
 #include "core/base/mem.h"
 #include "core/server/audit.h"
-#include "core/server/cmd_defs.h"
 #include "core/server/conn_requests.h"
 #include "plugins/internal/acl/acl.h"
 

@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "core/base/text.h"
 #include "core/server/cmd_defs.h"
 #include "core/server/conn_blocked.h"
 #include "plugins/internal/admin/admin.h"

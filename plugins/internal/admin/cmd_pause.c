@@ -2,7 +2,6 @@
  * node's clients wait in order. Commands that have already started continue, including blocking
  * commands. */
 #include "core/command/transaction.h"
-#include "core/server/cmd_defs.h"
 #include "core/server/conn_requests.h"
 #include "plugins/internal/admin/admin.h"
 

@@ -9,7 +9,6 @@
 #include "core/base/clock.h"
 #include "core/command/command_api.h"
 #include "core/config/config.h"
-#include "core/server/config_core.h"
 #include "core/server/listen.h"
 #include "core/server/run.h"
 #include "plugins/internal/admin/admin.h"

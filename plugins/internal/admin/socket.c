@@ -7,7 +7,6 @@
 
 #include "core/server/audit.h"
 #include "core/server/listen.h"
-#include "core/server/loop.h"
 #include "plugins/internal/admin/admin.h"
 
 #define BACKLOG 64

@@ -1,5 +1,4 @@
 /* This file defines the cluster module and its startup and shutdown steps. */
-#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>

@@ -9,7 +9,6 @@
  * and the time from loom_object_set_last_expiry() (8 bytes, little endian). */
 #include "core/base/mem.h"
 #include "core/base/pack.h"
-#include "core/command/call.h"
 #include "core/command/command_api.h"
 #include "core/store/dry_run.h"
 #include "core/store/types.h"

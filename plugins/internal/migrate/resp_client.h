@@ -4,7 +4,6 @@
 #ifndef PLUGINS_INTERNAL_MIGRATE_RESP_CLIENT_H
 #define PLUGINS_INTERNAL_MIGRATE_RESP_CLIENT_H
 
-#include "core/base/bytes.h"
 #include "plugins/internal/tls/api.h"
 
 #define RESP_CLIENT_LINE_BYTES 1024

@@ -1,6 +1,5 @@
 /* This file implements SLOWLOG, which reports the slow commands recorded by events.h. */
 #include "core/server/cmd_defs.h"
-#include "core/server/server.h"
 #include "plugins/internal/monitoring/monitoring.h"
 
 #define GET_DEFAULT 10

@@ -19,9 +19,6 @@
 #ifndef PLUGINS_INTERNAL_MONITORING_HEALTH_H
 #define PLUGINS_INTERNAL_MONITORING_HEALTH_H
 
-#include <loomcache/http.h>
-
-#include "core/base/bytes.h"
 #include "core/server/conn.h"
 
 #define HEALTH_CONTENT_TYPE "application/json"

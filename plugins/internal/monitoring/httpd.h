@@ -11,7 +11,6 @@
 #ifndef PLUGINS_INTERNAL_MONITORING_HTTPD_H
 #define PLUGINS_INTERNAL_MONITORING_HTTPD_H
 
-#include <loomcache/http.h>
 #include <uv.h>
 
 #include "core/base/error.h"

@@ -1,8 +1,6 @@
 /* This file implements keyspace notifications and synchronizes their setting across the cluster. */
 #include "plugins/internal/pubsub/keyspace.h"
 
-#include <stdio.h>
-
 #include "core/base/mem.h"
 #include "core/base/pack.h"
 #include "plugins/internal/pubsub/broker.h"

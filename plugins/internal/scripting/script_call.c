@@ -2,11 +2,9 @@
 #include <stdio.h>
 
 #include "core/base/clock.h"
-#include "core/command/call.h"
 #include "core/command/pending_reply.h"
 #include "core/command/stats.h"
 #include "core/store/pool.h"
-#include "plugins/internal/acl/category.h"
 #include "plugins/internal/scripting/script.h"
 
 /* ---- may it run? ----------------------------------------------------------------------------- */

@@ -7,7 +7,6 @@
 #include "core/base/log.h"
 #include "core/server/conn_requests.h"
 #include "core/server/run.h"
-#include "core/store/logged.h"
 #include "plugins/internal/tiering/tier.h"
 #include "plugins/internal/tiering/tiering.h"
 

@@ -6,7 +6,6 @@
  * are tracked in advance. The node that runs the script reports each key that it reads, ahead of
  * any later invalidation. */
 #include "core/command/transaction.h"
-#include "core/store/logged.h"
 #include "plugins/internal/tracking/tracking.h"
 
 /* The tracking client for which this thread is running a command, unless that is a request. */

@@ -14,7 +14,6 @@
 #define PLUGINS_INTERNAL_WAL_REPLICA_H
 
 #include "core/command/execute.h"
-#include "core/store/store.h"
 #include "plugins/internal/wal/files/snapshot.h"
 #include "plugins/internal/wal/files/wal.h"
 

@@ -13,10 +13,8 @@
 #include <netinet/in.h>
 #include <sys/queue.h>
 
-#include "core/base/log.h"
 #include "core/base/random.h"
 #include "core/server/pace.h"
-#include "core/server/statistics.h"
 #include "core/server/waker.h"
 #include "plugins/internal/cluster/bus/bus.h"
 #include "plugins/internal/tls/api.h"

@@ -1,7 +1,6 @@
 /* This file tracks which nodes are alive, and which node has announced each lease. */
 #include <stdio.h>
 
-#include "core/base/log.h"
 #include "plugins/internal/cluster/cache/cache_private.h"
 #include "plugins/internal/cluster/membership/membership.h"
 #include "plugins/internal/cluster/membership/scale.h"

@@ -1,8 +1,6 @@
 /* This file divides a transaction among Raft groups, and combines the replies (divide.h). */
 #include "plugins/internal/cluster/forwarding/divide.h"
 
-#include <string.h>
-
 #include "core/base/mem.h"
 #include "core/base/random.h"
 #include "core/command/transaction.h"

@@ -5,7 +5,6 @@
  * the leader of the term that the batch names, and a node that is not and cannot become that leader
  * returns it (route.c). */
 #include <stdio.h>
-#include <string.h>
 
 #include "core/base/mem.h"
 #include "plugins/internal/acl/permissions.h"

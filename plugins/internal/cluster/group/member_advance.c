@@ -1,6 +1,5 @@
 /* This file advances one group on this node. It reports durable entries to the Raft engine, applies
  * committed entries and publishes the state that other threads read. */
-#include <inttypes.h>
 
 #include "core/store/waiter.h"
 #include "plugins/internal/cluster/check/check.h"

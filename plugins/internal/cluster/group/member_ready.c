@@ -4,7 +4,6 @@
 
 #include "core/base/log.h"
 #include "plugins/internal/cluster/group/split.h"
-#include "plugins/internal/wal/records/transaction_log.h"
 #include "plugins/internal/wal/write/group.h"
 
 #define BATCH_FRAMES_MAX 64u /* Maximum number of frames in one atomic batch of the WAL. */

@@ -13,7 +13,6 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_MEMBERSHIP_CLUSTER_TIME_H
 #define PLUGINS_INTERNAL_CLUSTER_MEMBERSHIP_CLUSTER_TIME_H
 
-#include "core/base/bytes.h"
 #include "core/base/error.h"
 
 struct cluster;

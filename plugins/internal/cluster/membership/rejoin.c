@@ -2,7 +2,6 @@
  * (cluster.auto_rejoin). The node requests that its files are set aside, and restarts. */
 #include "core/base/log.h"
 #include "plugins/internal/cluster/membership/membership.h"
-#include "plugins/internal/cluster/membership/scale.h"
 #include "plugins/internal/wal/recovery/set_aside.h"
 
 void cluster_forbid_rejoin(struct cluster *c) { STORE_RELAXED(c->settings.auto_rejoin, false); }

@@ -11,7 +11,6 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_NODE_HISTORY_H
 #define PLUGINS_INTERNAL_CLUSTER_NODE_HISTORY_H
 
-#include "plugins/internal/cluster/node/cluster_private.h"
 #include "plugins/internal/wal/state/apply.h"
 
 struct history;

@@ -15,7 +15,6 @@
 #include "plugins/internal/cluster/node/history.h"
 #include "plugins/internal/cluster/snapshot/install.h"
 #include "plugins/internal/cluster/snapshot/trailing.h"
-#include "plugins/internal/wal/records/transaction_log.h"
 #include "plugins/internal/wal/state/request_execute.h"
 #include "plugins/internal/wal/write/batch.h"
 #include "plugins/internal/wal/write/group.h"

@@ -3,7 +3,6 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_TRANSPORT_PEER_H
 #define PLUGINS_INTERNAL_CLUSTER_TRANSPORT_PEER_H
 
-#include "core/base/pack.h"
 #include "plugins/internal/cluster/node/cluster.h"
 #include "plugins/internal/cluster/transport/breaker.h"
 #include "plugins/internal/cluster/transport/detector.h"

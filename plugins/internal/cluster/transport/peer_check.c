@@ -8,7 +8,6 @@
 #include <strings.h>
 
 #include "core/base/bytes.h"
-#include "core/base/error.h"
 
 #define NAME_MAX_BYTES 253
 #define NAME_BUFFER_BYTES (NAME_MAX_BYTES + 8) /* Buffer size for a name with a port. */

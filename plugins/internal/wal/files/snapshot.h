@@ -14,7 +14,6 @@
 #ifndef PLUGINS_INTERNAL_WAL_FILES_SNAPSHOT_H
 #define PLUGINS_INTERNAL_WAL_FILES_SNAPSHOT_H
 
-#include "core/base/bytes.h"
 #include "core/base/disk.h"
 #include "core/base/error.h"
 #include "plugins/internal/wal/files/wal.h"

@@ -3,7 +3,6 @@
 #ifndef PLUGINS_INTERNAL_WAL_RECORDS_MISSING_TYPE_H
 #define PLUGINS_INTERNAL_WAL_RECORDS_MISSING_TYPE_H
 
-#include "core/base/bytes.h"
 #include "core/base/error.h"
 
 /* missing_type_error() sets a message that names the type and the remedy, and returns

@@ -2,12 +2,10 @@
 #include "plugins/internal/wal/records/redo.h"
 
 #include <inttypes.h>
-#include <string.h>
 
 #include "core/command/call.h"
 #include "core/command/command_api.h"
 #include "core/store/compact.h"
-#include "core/store/element_expiry.h"
 #include "core/store/extension.h"
 #include "core/store/logged.h"
 #include "core/store/object.h"

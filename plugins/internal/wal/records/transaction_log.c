@@ -9,7 +9,6 @@
 #include "core/command/execute.h"
 #include "core/command/transaction.h"
 #include "core/store/compact.h"
-#include "core/store/logged.h"
 #include "core/store/object.h"
 #include "core/store/types.h"
 #include "plugins/internal/wal/records/versions.h"

@@ -1,8 +1,6 @@
 /* This file implements the version table for WATCH (see versions.h). */
 #include "plugins/internal/wal/records/versions.h"
 
-#include <string.h>
-
 #include "core/base/hash.h"
 #include "core/base/mem.h"
 #include "core/base/random.h"

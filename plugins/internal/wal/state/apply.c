@@ -3,7 +3,6 @@
 
 #include <stdio.h>
 
-#include "core/base/buffer_poison.h"
 #include "core/store/observer.h"
 #include "plugins/internal/wal/records/checkpoint_load.h"
 #include "plugins/internal/wal/records/redo.h"

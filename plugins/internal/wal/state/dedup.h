@@ -22,7 +22,6 @@
 #ifndef PLUGINS_INTERNAL_WAL_STATE_DEDUP_H
 #define PLUGINS_INTERNAL_WAL_STATE_DEDUP_H
 
-#include "core/base/bytes.h"
 #include "core/base/error.h"
 #include "core/command/command.h"
 

@@ -3,8 +3,6 @@
 
 #include <string.h>
 
-#include "core/base/metric.h"
-
 void group_map_init(struct group_map *map, uint32_t n_initial, uint32_t n_partitions)
 {
     *map = (struct group_map){

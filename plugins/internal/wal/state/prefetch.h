@@ -7,7 +7,6 @@
 #ifndef PLUGINS_INTERNAL_WAL_STATE_PREFETCH_H
 #define PLUGINS_INTERNAL_WAL_STATE_PREFETCH_H
 
-#include "core/store/extension.h"
 #include "plugins/internal/wal/records/log_entry.h"
 #include "plugins/internal/wal/state/request.h"
 

@@ -8,7 +8,6 @@
 #include "plugins/internal/wal/snapshot/snapshotter.h"
 #include "plugins/internal/wal/state/wakeups.h"
 #include "plugins/internal/wal/write/batch.h"
-#include "plugins/internal/wal/write/group.h"
 #include "plugins/internal/wal/write/housekeeping.h"
 #include "plugins/internal/wal/write/worker.h"
 
