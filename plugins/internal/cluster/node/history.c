@@ -127,19 +127,48 @@ static bool past_grow(struct past *past)
     return true;
 }
 
-/* check_types() fails if the next entry needs a missing data type. The entry may be committed only
- * after recovery, when it is too late to refuse the start. A payload of several parts is checked
- * only when it is applied. */
-static int check_types(const struct history *h, const struct wal_frame *frame, struct error *error)
+/* join_parts() returns the payload that consists of n entries. If n > 1, it is a copy that the
+ * caller frees through *ret_copy. Without memory, it sets error, and the result's data is NULL. */
+static struct loom_slice join_parts(const struct raft_entry *entries, size_t n, char **ret_copy,
+                                    struct error *error)
 {
-    const struct past *past = &h->past[frame->group];
-    uint64_t n = past->n;
+    size_t bytes = 0;
 
-    if (frame->type != RAFT_COMMAND || frame->group == replica_membership_id(h->r)) return 0;
-    while (n > 0 && past->entries[n - 1].type == RAFT_CONFIG) n--;
-    if (n > 0 && past->entries[n - 1].type == RAFT_PART) return 0;
-    if (apply_check(frame->payload, error) != LOOM_E_CONFIG) return 0;
-    return error_wrap(error, "cannot replay group %u, entry %" PRIu64, frame->group, frame->index);
+    *ret_copy = NULL;
+    if (n == 1) return entries->payload;
+    for (size_t i = 0; i < n; i++)
+        if (entries[i].type != RAFT_CONFIG) bytes += entries[i].payload.len;
+    char *end = *ret_copy = mem_alloc(MEM_BUFFER, bytes + 1);
+
+    if (end == NULL)
+        error_set(error, LOOM_E_NOMEM, "cannot replay a log entry of %zu bytes: out of memory",
+                  bytes);
+    for (size_t i = 0; i < n && end != NULL; i++)
+        if (entries[i].type != RAFT_CONFIG)
+            end = mempcpy(end, entries[i].payload.data, entries[i].payload.len);
+    return slice_of(*ret_copy, bytes);
+}
+
+/* check_types() fails if the group's last entry completes a payload that needs a missing data type.
+ * The entry may be committed only after recovery, when it is too late to refuse the start. */
+static int check_types(const struct history *h, uint16_t group, struct error *error)
+{
+    const struct past *past = &h->past[group];
+    const struct raft_entry *last = &past->entries[past->n - 1], *first = last;
+    char *copy;
+
+    if (last->type != RAFT_COMMAND || group == replica_membership_id(h->r)) return 0;
+    while (first->index > past->applied + 1 && first[-1].term == last->term &&
+           (first[-1].type == RAFT_PART || first[-1].type == RAFT_CONFIG))
+        first--;
+    struct loom_slice payload = join_parts(first, (size_t)(last - first) + 1, &copy, error);
+
+    if (payload.data == NULL) return LOOM_E_NOMEM;
+    int rc = apply_check(payload, error);
+
+    mem_free(MEM_BUFFER, copy);
+    if (rc != LOOM_E_CONFIG) return 0;
+    return error_wrap(error, "cannot replay group %u, entry %" PRIu64, group, last->index);
 }
 
 static int add_entry(struct history *h, const struct wal_frame *frame, struct error *error)
@@ -173,7 +202,6 @@ static int add_entry(struct history *h, const struct wal_frame *frame, struct er
                          ", which was already committed",
                          frame->group, frame->index);
     past_truncate(past, frame->index - past->snapshot_index - 1);
-    if (check_types(h, frame, error) != 0) return LOOM_E_CONFIG;
     payload = copy_payload(frame->payload);
     if (payload == NULL || !past_grow(past)) {
         mem_free(MEM_BUFFER, payload);
@@ -184,7 +212,7 @@ static int add_entry(struct history *h, const struct wal_frame *frame, struct er
                             slice_of(payload, frame->payload.len)};
     past->positions[past->n] = frame->position;
     past->batch_positions[past->n++] = h->batch_position;
-    return 0;
+    return check_types(h, frame->group, error);
 }
 
 static int apply_payload(struct history *h, uint16_t group, uint64_t index,
@@ -214,24 +242,15 @@ static int apply_payload(struct history *h, uint16_t group, uint64_t index,
 static int apply_entries(struct history *h, uint16_t group, const struct raft_entry *entries,
                          size_t n, uint64_t *ret_stamp_ms, struct error *error)
 {
-    size_t bytes = 0;
+    char *copy;
 
     if (entries[n - 1].type != RAFT_COMMAND) return 0;
-    if (n == 1)
-        return apply_payload(h, group, entries->index, entries->payload, ret_stamp_ms, error);
-    for (size_t i = 0; i < n; i++) bytes += entries[i].payload.len;
-    char *joined = mem_alloc(MEM_BUFFER, bytes + 1), *end = joined;
+    struct loom_slice payload = join_parts(entries, n, &copy, error);
 
-    if (joined == NULL)
-        return error_set(error, LOOM_E_NOMEM,
-                         "cannot replay a log entry of %zu bytes: out of memory", bytes);
-    for (size_t i = 0; i < n; i++)
-        if (entries[i].type != RAFT_CONFIG && entries[i].payload.len != 0)
-            end = mempcpy(end, entries[i].payload.data, entries[i].payload.len);
-    int rc = apply_payload(h, group, entries[n - 1].index, slice_of(joined, (size_t)(end - joined)),
-                           ret_stamp_ms, error);
+    if (payload.data == NULL) return LOOM_E_NOMEM;
+    int rc = apply_payload(h, group, entries[n - 1].index, payload, ret_stamp_ms, error);
 
-    mem_free(MEM_BUFFER, joined);
+    mem_free(MEM_BUFFER, copy);
     return rc;
 }
 
