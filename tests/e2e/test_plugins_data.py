@@ -10,7 +10,7 @@ from kit.cluster import Cluster, lead
 from kit.durable import Durable, ask_all
 from kit.loomctl import outputs
 from kit.plugins import answer, stack
-from kit.refusal import EXIT_CONFIG, assert_message, assert_recovery_refused, assert_refused, fingerprint
+from kit.refusal import EXIT_CONFIG, assert_message, assert_recovery_refused, assert_refused, fingerprint, stored_data
 from kit.tier import BACKENDS, on_disk
 from kit.until import until
 from kit.wire import Refused
@@ -146,6 +146,79 @@ def test_a_cluster_restarts_without_a_plugin_that_it_merely_loaded(scene):
     cluster.start(0, **stack())
     assert answer(cluster.ready().nodes[0], "GET", 1) == b"1"
     cluster.stop_all()
+
+
+@pytest.mark.slow
+@pytest.mark.elections
+@pytest.mark.timeout(120)
+@pytest.mark.parametrize("save", ["SAVE", "BGSAVE"])
+def test_the_snapshot_of_a_follower_has_the_acknowledged_deletions(scene, save):
+    cluster = Cluster(scene, cluster__groups=2).start_all().calm()
+    for key in range(8):
+        answer(cluster.nodes[0], "HSET", key, "f", "v")
+    wires = [node.wire(limit_s=30) for node in cluster.nodes]
+    answer(cluster.nodes[0], "DEL", *range(8))
+    for wire in wires:
+        assert not isinstance(wire.ask(save), Refused)
+    until(lambda: all(b"rdb_bgsave_in_progress:0" in wire.ask("INFO", "persistence") for wire in wires), "snapshots")
+    cluster.stop_all()
+    cluster.options["plugins__disable"] = "hashes"
+    assert answer(cluster.start_all().nodes[0], "DBSIZE") == 0
+    cluster.stop_all()
+
+
+@pytest.mark.slow
+@pytest.mark.elections
+@pytest.mark.timeout(120)
+def test_a_member_without_a_quorum_saves_but_does_not_reply_ok(scene):
+    cluster = Cluster(scene, cluster__groups=1).start_all()
+    cluster.kill(1)
+    cluster.kill(2)
+    with cluster.nodes[0].wire(limit_s=30) as wire:
+        assert wire.ask("SAVE").startswith("ERR the snapshot was written but may lack acknowledged writes")
+        assert list(cluster.directory_of(0).glob("*.manifest"))
+        cluster.start(1)
+        assert answer(cluster.ready().nodes[0], "SAVE") == "OK"
+        cluster.kill(1)
+        assert wire.ask("BGSAVE") == "Background saving started"
+    cluster.stop(0)
+
+
+@pytest.mark.slow
+@pytest.mark.elections
+@pytest.mark.timeout(120)
+def test_a_member_checks_the_types_in_an_entry_of_several_parts(scene):
+    cluster = Cluster(scene, cluster__groups=1, **stack()).start_all().calm()
+    answer(cluster.nodes[0], "STACK.ALL", "s")
+    cluster.stop(2)  # Both other members must now store the entry.
+    answer(cluster.nodes[0], "SET", "a", 1)
+    with cluster.nodes[0].wire(limit_s=30) as wire:
+        # A script creates the values, because large arguments would be logged in entries of their own.
+        large = [("EVAL", "return redis.call('SET', KEYS[1], string.rep('x', 3e6))", 1, key) for key in "ab"]
+        assert ask_all(wire, [("MULTI",), large[0], ("STACK.PUSH", "s", 1), large[1], ("EXEC",)])[-1] == ["OK", 1, "OK"]
+    cluster.kill(0)
+    cluster.kill(1)
+    before = stored_data(cluster.directory_of(0))
+    assert_message(cluster.start(0, **dict.fromkeys(stack(), "")), EXIT_CONFIG, ("cannot replay", "type stack@Tests"))
+    assert stored_data(cluster.directory_of(0)) == before
+    assert answer(cluster.start_all().nodes[0], "STACK.ALL", "s") == [1]
+    cluster.stop_all()
+
+
+def test_the_remedy_for_an_expired_key_of_a_disabled_type(scene):
+    life = Durable(scene)
+    with life.start().wire() as wire:
+        assert wire.ask("DEBUG", "SET-ACTIVE-EXPIRE", 0) == "OK"
+        ask_all(wire, [("HSET", "h", "f", "v"), ("PEXPIRE", "h", 1)])
+        until(lambda: wire.ask("EXISTS", "h") == 0, "the key to expire")
+        assert wire.ask("SAVE") == "OK"
+    life.kill()
+    assert_recovery_refused(life, HASHES, "wait until expired keys", "SAVE on every node", plugins__disable="hashes")
+    with life.start().wire() as wire:
+        until(lambda: b"db0" not in wire.ask("INFO", "keyspace"), "the key to be removed")
+        assert wire.ask("SAVE") == "OK"
+    life.kill()
+    assert run(life, [("DBSIZE",)], plugins__disable="hashes") == [0]
 
 
 def test_a_type_is_replaced_with_or_without_a_snapshot(scene):

@@ -57,22 +57,16 @@ def test_a_cluster_uses_an_outside_bloom_filter(scene, mode):
 @pytest.mark.timeout(120)
 def test_an_existing_cluster_changes_its_bloom_filter(scene):
     cluster, outside = Cluster(scene, cluster__groups=1).start_all(), outside_bloom(scene)
-
-    def wait_for_keys(n):
-        for node in cluster.nodes:
-            with node.wire() as wire:
-                wire.ask("READONLY")
-                until(lambda wire=wire: wire.ask("EXISTS", "f") == n, "the member to apply the write")
-
     assert answer(cluster.nodes[0], "SET", "s", 1) == "OK" and answer(cluster.nodes[0], "BF.ADD", "f", "item") == 1
-    wait_for_keys(1)
+    with cluster.nodes[2].wire() as wire:
+        wire.ask("READONLY")
+        until(lambda: wire.ask("EXISTS", "f") == 1, "the member to apply the write")
     cluster.kill(2)
     before = stored_data(cluster.directory_of(2))
     assert_message(cluster.start(2, **outside), EXIT_CONFIG, ("type bloom", "replaced by a third-party plugin"))
     assert stored_data(cluster.directory_of(2)) == before
     cluster.start(2)
     answer(cluster.ready().nodes[0], "DEL", "f")
-    wait_for_keys(0)
     for node in cluster.nodes:
         answer(node, "SAVE")
     cluster.stop_all()

@@ -29,7 +29,7 @@ static bool begin_snapshot(struct call *call, const char *busy)
         call_error(call, "cannot save: %s", wal_why_off(server_of(call)));
         return false;
     }
-    int rc = replica_snapshot_start(replica, &error);
+    int rc = replica_snapshot_start_current(replica, &error);
 
     if (rc == LOOM_E_BUSY) call_error(call, "%s", busy);
     else if (rc != 0) call_error(call, "%s", error.text[0] != '\0' ? error.text : error_name(rc));
@@ -83,7 +83,8 @@ static void on_poll(uv_timer_t *timer)
 
     if (is_running && !stopping && !is_stalled) return;
     reply_begin(&reply, 2, 0);
-    if (status.snapshots > saving->n_taken) reply_ok(&reply);
+    if (status.snapshot_last_stale > saving->n_taken) reply_error(&reply, "ERR " SNAPSHOT_STALE);
+    else if (status.snapshots > saving->n_taken) reply_ok(&reply);
     else if (failed)
         reply_error(&reply, "ERR the snapshot failed: see the server log for the cause");
     else if (is_stalled)

@@ -100,6 +100,7 @@ struct replica_status {
     uint64_t snapshot_last_took_ms, snapshot_last_bytes, snapshot_last_records;
     bool snapshot_last_ok;
     uint64_t snapshots, snapshot_failures;
+    uint64_t snapshot_last_stale; /* Value of `snapshots` after the last stale snapshot, or 0. */
     /* Lock times of the last snapshot. lock_max is the longest time for which a partition's lock
      * was held. cut is the time for which all groups' locks were held at the start. The cpu values
      * exclude time spent waiting for a processor or a lock. */
@@ -165,6 +166,14 @@ void replica_set_snapshot_entries(struct replica *replica, uint64_t entries);
  * not block. */
 int replica_snapshot_start(struct replica *replica, struct error *error);
 int replica_snapshot_wait(struct replica *replica, uint64_t timeout_ms, struct error *error);
+
+/* replica_snapshot_start_current() is like replica_snapshot_start(), but the snapshot thread of a
+ * cluster member first waits for the writes that any node has acknowledged. If that times out, the
+ * snapshot is still taken, and is reported as stale. Do not use it with inline_snapshots. */
+int replica_snapshot_start_current(struct replica *replica, struct error *error);
+#define SNAPSHOT_STALE                                                                             \
+    "the snapshot was written but may lack acknowledged writes: this node could not catch up "     \
+    "with the cluster. Check `loomctl cluster status`, and run SAVE again"
 
 /* replica_snapshot_step() takes a requested snapshot synchronously, for use with inline_snapshots.
  * It returns false if no snapshot is requested, if the snapshot must wait, or if it failed. */

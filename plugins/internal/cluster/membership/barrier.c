@@ -1,5 +1,5 @@
 /* A barrier lets a node wait until it has applied every write that any node acknowledged before a
- * given moment. Backups use it.
+ * given moment. Backups and SAVE use it.
  *
  * For each of its groups, the node requests a barrier from the leader, which appends a no-op entry.
  * Once that entry is applied here, so are all earlier entries. Every write acknowledged before the

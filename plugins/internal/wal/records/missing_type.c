@@ -7,6 +7,10 @@
 #include "core/plugin/bundled.h"
 #include "core/store/types.h"
 
+#define HOW_TO_REMOVE                                                                              \
+    "To do without the type, start with its plugin, delete its keys, wait until expired keys "     \
+    "have been removed, and run SAVE on every node"
+
 static int missing_bundled_error(const struct bundled_entry *entry, struct error *error)
 {
     bool is_replaced = epoch_set_find(slice_of_text(entry->name)) >= 0;
@@ -14,8 +18,7 @@ static int missing_bundled_error(const struct bundled_entry *entry, struct error
     return error_set(
         error, LOOM_E_CONFIG,
         "missing data type: a value of type %s needs the bundled plugin %s (%s), which "
-        "is %s. Remove %s from [plugins] disable%s. To do without the type, first "
-        "delete its keys and run SAVE",
+        "is %s. Remove %s from [plugins] disable%s. " HOW_TO_REMOVE,
         entry->type, entry->name, entry->file,
         is_replaced ? "replaced by a third-party plugin" : "disabled", entry->name,
         is_replaced ? " and [plugins] commands" : "");
@@ -37,7 +40,6 @@ int missing_type_error(struct loom_slice id, uint8_t version, struct error *erro
     snprintf(text, sizeof text, "%.*s", CMD_SHOWN(id, TYPES_ID_MAX));
     return error_set(error, LOOM_E_CONFIG,
                      "missing data type: no loaded plugin reads a value of type %s. Add the plugin "
-                     "that wrote it to [plugins] commands. To do without the type, first delete "
-                     "its keys and run SAVE",
+                     "that wrote it to [plugins] commands. " HOW_TO_REMOVE,
                      PRINTABLE(sizeof text + 4, text));
 }

@@ -30,6 +30,7 @@ struct capture {
     /* Time for which the checkpoint held the locks of all groups, as elapsed time and as CPU
      * time. */
     uint64_t held_ns, held_cpu_ns;
+    bool is_stale; /* True if the node tried to catch up with the cluster first, and failed. */
     bool checkpoint_open;
     uint32_t timeout_ms; /* The time for which the next attempt waits for a busy group. */
 };

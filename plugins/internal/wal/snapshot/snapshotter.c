@@ -22,6 +22,8 @@
 #define STEP_BUDGET_US 100
 #define YIELD_NS 50000
 #define LOADING_MS 20
+#define CATCH_UP_MS 5000
+#define CATCH_UP_POLL_MS 2
 #define FLUSH_TIMEOUT_MS 60000
 
 static const struct sm_state states[] = {
@@ -65,6 +67,24 @@ static void publish_limits(struct snapshotter *s)
 }
 
 /* ---- beginning ------------------------------------------------------------------------------- */
+
+/* wait_for_cluster() returns true once this node has applied every write that was acknowledged
+ * before the call. The wait is limited, because a group may have no quorum, or may need this very
+ * snapshot to make progress. */
+static bool wait_for_cluster(struct snapshotter *s)
+{
+    const struct replica *r = s->r;
+
+    /* A barrier needs space in the WAL, which only the snapshot may be able to free. */
+    if (!wal_accepts(r->log)) return false;
+    uint64_t barrier = r->sequencer->barrier(r->cluster), until_ms = clock_boot_ms() + CATCH_UP_MS;
+
+    while (!r->sequencer->barrier_reached(r->cluster, barrier)) {
+        if (LOAD_RELAXED(s->stop) || clock_boot_ms() >= until_ms) return false;
+        wait_ms(s, CATCH_UP_POLL_MS);
+    }
+    return true;
+}
 
 /* snapshotter_begin() starts the checkpoint and writes the state of the groups other than their
  * keys. It first waits while a snapshot from another node is being loaded, because the data is
@@ -219,6 +239,7 @@ static void report_result(struct capture *t, const struct snapshot_totals *total
         status->snapshot_last_bytes = totals->disk_bytes;
         status->snapshot_last_records = totals->n_records;
         status->snapshots++;
+        if (t->is_stale) status->snapshot_last_stale = status->snapshots;
     } else {
         status->snapshot_failures++;
     }
@@ -230,6 +251,7 @@ static void report_result(struct capture *t, const struct snapshot_totals *total
                  t->cut.sequence, totals->n_records, totals->disk_bytes, took_ms);
     else if (rc == LOOM_E_CANCELLED) LOG_INFO("replica", "%s", error->text);
     else LOG_ERROR("replica", "snapshot failed: %s", error->text);
+    if (rc == 0 && t->is_stale) LOG_WARN("replica", SNAPSHOT_STALE);
 }
 
 /* wal_reached_checkpoint() waits until the WAL is durable up to the checkpoint, and returns false
@@ -251,10 +273,12 @@ static int snapshotter_take(struct snapshotter *s, struct error *error)
     struct replica *r = s->r;
     struct capture *t = &s->capture;
     struct snapshot_totals totals = {0};
+    bool is_stale = s->must_catch_up && !wait_for_cluster(s);
     uint64_t applied = LOAD_RELAXED(r->applied);
     int rc;
 
     *t = (struct capture){.r = r, .s = s, .started_ns = clock_monotonic_ns(), .expected_bytes = 1};
+    t->is_stale = is_stale;
     retention_prune(s); /* The new snapshot may need the disk space of old snapshots. */
     rc = snapshotter_begin(t, error);
     if (rc == 0) rc = write_all(t, error);
@@ -422,10 +446,11 @@ void snapshotter_free(struct replica *r)
 /* set_requested() requests a snapshot. The caller holds s->lock, and no snapshot is being written.
  * The status shows the snapshot as running immediately. Otherwise the requesting client could
  * mistake the time before it starts for its completion. */
-static void set_requested(struct snapshotter *s)
+static void set_requested(struct snapshotter *s, bool must_catch_up)
 {
     struct replica *r = s->r;
 
+    s->must_catch_up = must_catch_up;
     SM_MOVE(states, s->state, s->state == SNAPSHOT_RUNNING ? SNAPSHOT_AGAIN : SNAPSHOT_WANTED);
     if (s->state == SNAPSHOT_WANTED) {
         s->bound.running = wal_position(r->log);
@@ -485,12 +510,12 @@ void snapshotter_start_if_due(struct replica *r)
         retention_poll(s);
         resize_and_publish(s);
         if (s->state == SNAPSHOT_IDLE && retry_due(&s->retry, clock_boot_ms()) && is_due(s))
-            set_requested(s);
+            set_requested(s, false);
     }
     pthread_mutex_unlock(&s->lock);
 }
 
-int replica_snapshot_start(struct replica *r, struct error *error)
+static int start_on_demand(struct replica *r, bool must_catch_up, struct error *error)
 {
     struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
     bool busy;
@@ -506,10 +531,20 @@ int replica_snapshot_start(struct replica *r, struct error *error)
     if (!busy) {
         /* Reset the backoff, because the operator may have freed disk space. */
         s->retry = (struct retry){0};
-        set_requested(s);
+        set_requested(s, must_catch_up);
     }
     pthread_mutex_unlock(&s->lock);
     return busy ? error_set(error, LOOM_E_BUSY, "Background save already in progress") : 0;
+}
+
+int replica_snapshot_start(struct replica *r, struct error *error)
+{
+    return start_on_demand(r, false, error);
+}
+
+int replica_snapshot_start_current(struct replica *r, struct error *error)
+{
+    return start_on_demand(r, r->cluster != NULL, error);
 }
 
 bool snapshotter_request(struct replica *r)
@@ -520,7 +555,7 @@ bool snapshotter_request(struct replica *r)
     if (s == NULL) return false;
     pthread_mutex_lock(&s->lock);
     if (s->state == SNAPSHOT_IDLE && !s->stop && retry_due(&s->retry, clock_boot_ms())) {
-        set_requested(s);
+        set_requested(s, false);
         begun = true;
     }
     pthread_mutex_unlock(&s->lock);
