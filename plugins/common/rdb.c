@@ -72,21 +72,6 @@ static bool rdb_is_valid(struct loom_slice payload, bool newer)
 bool rdb_verify(struct loom_slice payload) { return rdb_is_valid(payload, false); }
 bool rdb_is_newer(struct loom_slice payload) { return rdb_is_valid(payload, true); }
 
-const char *rdb_type_name(struct loom_slice payload)
-{
-    /* A type has one RDB type number for each encoding that a release of Redis or Valkey has
-     * used. */
-    static const char *const names[] = {
-        [1] = "list",    [10] = "list",   [14] = "list",  [18] = "list",   [2] = "set",
-        [11] = "set",    [20] = "set",    [3] = "zset",   [5] = "zset",    [12] = "zset",
-        [17] = "zset",   [4] = "hash",    [9] = "hash",   [13] = "hash",   [16] = "hash",
-        [22] = "hash",   [24] = "hash",   [25] = "hash",  [15] = "stream", [19] = "stream",
-        [21] = "stream", [26] = "stream", [27] = "stream"};
-    uint8_t byte = payload.len > 0 ? (uint8_t)payload.data[0] : RDB_TYPE_STRING;
-
-    return byte < sizeof names / sizeof *names ? names[byte] : NULL;
-}
-
 bool rdb_is_plugin_value(struct loom_slice payload)
 {
     return payload.len > RDB_PLUGIN_HEAD_BYTES &&

@@ -57,10 +57,6 @@ bool rdb_is_newer(struct loom_slice payload);
  * RDB_VERSION_MAX. */
 bool rdb_verify(struct loom_slice payload);
 
-/* rdb_type_name() returns the name that TYPE would report for the payload's value, based on its
- * first byte. It returns NULL for a string, and for a type that no bundled plugin can restore. */
-const char *rdb_type_name(struct loom_slice payload);
-
 /* rdb_is_plugin_value() returns true if the payload begins with RDB_PLUGIN_HEAD. */
 bool rdb_is_plugin_value(struct loom_slice payload);
 

@@ -376,3 +376,12 @@ def test_a_warm_start_with_a_disabled_type(scene):
             assert fingerprint(directory, ignored=["loom.mdb-lock"]) == before
         assert ask_and_stop([("HGET", "h", "f"), ("DEL", "h")], plugins__disable=NO_SCRIPTS) == [b"v", 1]
         assert ask_and_stop([("GET", "s")], plugins__disable=ONLY_STRINGS) == [b"1"]
+
+
+@pytest.mark.parametrize("backend", BACKENDS)
+def test_a_warm_start_needs_only_the_types_that_it_has_stored(scene, backend):
+    options = on_disk(scene.directory / "values", backend)
+    for n, plugins in enumerate((stack(), {}, {**stack(), "plugins__disable": "bloom,streams"}), 1):
+        node = scene.node(**options, **plugins)
+        assert answer(node, "HINCRBY", "h", "f", 1) == n
+        node.stop()

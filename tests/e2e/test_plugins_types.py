@@ -5,6 +5,7 @@ from kit import where
 from kit.durable import Durable, ask_all
 from kit.loomctl import tool
 from kit.plugins import stack
+from kit.refusal import EXIT_CONFIG, assert_message
 from kit.tier import on_disk
 from kit.transfer import CRC, FAR_MS, do
 
@@ -48,6 +49,8 @@ def test_a_warm_start_keeps_fifteen_types_when_bloom_filters_are_added(scene):
     node = scene.node(**options, plugins__disable="bloom")
     write_all(node.wire())
     node.stop()
+    assert_message(scene.node(wait=False, **on_disk(scene.directory / "values", "file")), EXIT_CONFIG,
+                   ("warm start refused", "@Tests"))
     check_all(scene.node(**options).wire())
 
 

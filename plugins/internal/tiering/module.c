@@ -59,7 +59,6 @@ static int tiering_open(struct server *server, struct error *error)
                                      .timeout_ms = tiering_config(config)->timeout_ms,
                                      .woken = on_tier_woken,
                                      .loaded = on_tier_loaded,
-                                     .types_changed = tiering_check_types,
                                      .fatal = on_tier_fatal,
                                      .arg = server};
 

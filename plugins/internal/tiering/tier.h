@@ -42,10 +42,6 @@ struct tier_settings {
      * become free. loaded() is called once after a warm start. */
     void (*woken)(void *arg);
     void (*loaded)(void *arg, const struct error *failure);
-    /* types_changed() is called if a warm start finds non-string values and the previous run had a
-     * different set of data types. If it returns 0 or is NULL, all values are dropped. If it
-     * returns an error, the start fails and the values stay in the backend. */
-    int (*types_changed)(void *arg, struct error *error);
     /* fatal() is called if a Raft log entry cannot be applied because the backend has lost a value.
      * It must end the process immediately, because any further reply would reflect a state that
      * replaying the log does not produce. */

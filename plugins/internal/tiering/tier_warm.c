@@ -6,21 +6,34 @@
  * ends by writing a seal, which is a label with a checksum of all other labels. The next start
  * accepts the values if the checksum matches, and deletes the seal before it serves any client. */
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/plugin/bundled.h"
 #include "core/store/types.h"
 #include "plugins/internal/tiering/tier_private.h"
 
 #define SAVE_BUCKETS 16 /* Number of index buckets scanned between two write batches. */
 #define PROGRESS_MS 1000u
 
+/* Raise this version with any change to the seal or to struct label. */
+#define SEAL_FORMAT 2
+
+/* A label identifies its type by a number, which may differ with another build or other plugins. */
+struct sealed_type {
+    char id[TYPES_ID_MAX]; /* The result of types_id(), padded with zeros. */
+    uint8_t version;
+};
+
 struct __attribute__((packed)) seal {
     uint8_t version; /* Always LABEL_SEAL. */
+    uint8_t format;
     uint8_t db_map[STORE_DBS];
-    uint64_t types_hash, sum;
+    struct sealed_type types[TYPES_NUMBERS];
+    uint64_t sum; /* The sum of the hashes of all other labels and of the members above. */
 };
 
 static uint64_t hash_label(const char *label, uint32_t label_bytes, uint32_t value_bytes)
@@ -28,17 +41,20 @@ static uint64_t hash_label(const char *label, uint32_t label_bytes, uint32_t val
     return hash_key(label, label_bytes, 0, value_bytes);
 }
 
-/* hash_types() returns a hash of the registered data types. An entry identifies its type by a
- * number, which may differ with another build or other plugins. */
-static uint64_t hash_types(void)
+static uint64_t hash_seal(const struct seal *seal)
 {
-    uint64_t hash = 0;
+    return hash_label((const char *)seal, offsetof(struct seal, sum), 0);
+}
 
-    for (size_t i = 0; types_at(i) != NULL; i++)
-        if (!types_at(i)->never_packed)
-            hash = hash_key(types_id(types_at(i)).data, types_id(types_at(i)).len, 0,
-                            hash + types_at(i)->version);
-    return hash;
+/* list_types() enters the registered types into a zeroed array, by their numbers. */
+static void list_types(struct sealed_type ret[TYPES_NUMBERS])
+{
+    const struct loom_type *type;
+
+    for (size_t i = 0; (type = types_at(i)) != NULL; i++) {
+        memcpy(ret[types_kind(type)].id, types_id(type).data, types_id(type).len);
+        ret[types_kind(type)].version = (uint8_t)type->version;
+    }
 }
 
 /* ---- stopping -------------------------------------------------------------------------------- */
@@ -121,7 +137,7 @@ static void sum_values(struct tier *tier, struct saving *s)
 
 static int put_seal(struct tier *tier, uint64_t sum)
 {
-    struct seal seal = {.version = LABEL_SEAL, .types_hash = hash_types(), .sum = sum};
+    struct seal seal = {.version = LABEL_SEAL, .format = SEAL_FORMAT};
     char nothing = 0;
     struct loom_storage_io io = {.struct_size = sizeof io,
                                  .meta = (const char *)&seal,
@@ -129,6 +145,8 @@ static int put_seal(struct tier *tier, uint64_t sum)
                                  .value = &nothing};
 
     for (uint8_t db = 0; db < STORE_DBS; db++) seal.db_map[db] = store_db(tier->store, db);
+    list_types(seal.types);
+    seal.sum = sum + hash_seal(&seal);
     tier->ops->put(tier->instance->self, &(struct loom_storage_io *){&io}, 1);
     return io.result != 0 ? io.result : tier->ops->sync(tier->instance->self);
 }
@@ -164,12 +182,17 @@ int tier_save(struct store *store, uint32_t within_ms, uint64_t *ret_n_keys, str
 struct warm_scan {
     struct tier *tier;
     uint64_t sum, n_keys, logged_ms;
-    /* True if a value is not a string. Strings have the same type number with any set of types. */
-    bool has_typed_values;
+    uint32_t used_types; /* One bit for each type number that a value has. */
+    bool has_other_format, has_invalid_label;
     struct seal seal;
-    /* Location of the seal. Its `place` is 0 if no seal was found. */
+    /* Location of the seal. Its `location` is 0 if no seal was found. */
     struct loom_storage_io seal_io;
 };
+
+static uint8_t type_of_label(const struct label *label)
+{
+    return label->version != LABEL_VERSION ? label->version : label->kind & ENTRY_TYPE_MASK;
+}
 
 static int insert_found(const struct store_key *key, const struct loom_storage_io *io)
 {
@@ -178,11 +201,10 @@ static int insert_found(const struct store_key *key, const struct loom_storage_i
                                     .bytes = io->value_bytes,
                                     .crc = label->crc,
                                     .raw_bytes = label->raw_bytes};
-    const struct stored_value v = {
-        .at = &locator,
-        .bytes = sizeof locator,
-        .type = label->version != LABEL_VERSION ? label->version : label->kind & ENTRY_TYPE_MASK,
-        .expires_ms = label->expires_ms};
+    const struct stored_value v = {.at = &locator,
+                                   .bytes = sizeof locator,
+                                   .type = type_of_label(label),
+                                   .expires_ms = label->expires_ms};
     struct partition *p = key->partition;
     loom_entry *e;
 
@@ -207,16 +229,19 @@ static int on_found(void *to, const struct loom_storage_io *io)
 
     if (LOAD_RELAXED(f->tier->stopping)) return LOOM_E_CANCELLED;
     if (io->location == 0 || io->value_bytes > STORE_VALUE_MAX) return LOOM_E_CORRUPT;
-    if (io->meta_bytes == sizeof f->seal && (uint8_t)io->meta[0] == LABEL_SEAL &&
-        f->seal_io.location == 0) {
+    if (io->meta_bytes > 1 && (uint8_t)io->meta[0] == LABEL_SEAL && io->value_bytes == 0) {
+        f->has_other_format = io->meta_bytes != sizeof f->seal || io->meta[1] != SEAL_FORMAT;
+        if (f->has_other_format || f->seal_io.location != 0) return LOOM_E_CORRUPT;
         memcpy(&f->seal, io->meta, sizeof f->seal);
+        f->sum += hash_seal(&f->seal);
         f->seal_io = (struct loom_storage_io){sizeof *io, .location = io->location,
                                               .meta_bytes = sizeof f->seal};
         return 0;
     }
-    if (!label_key(f->tier->store, io, &key)) return LOOM_E_CORRUPT;
-    f->has_typed_values |=
-        (((const struct label *)io->meta)->kind & ENTRY_TYPE_MASK) >= ENTRY_TYPE_PACKED;
+    /* The scan continues, because only the seal can tell damage from another format. */
+    f->has_invalid_label |= !label_key(f->tier->store, io, &key);
+    if (f->has_invalid_label) return 0;
+    f->used_types |= 1u << type_of_label((const void *)io->meta);
     f->sum += hash_label(io->meta, io->meta_bytes, io->value_bytes);
     if (++f->n_keys % 4096 == 0 && clock_boot_ms() >= f->logged_ms + PROGRESS_MS) {
         f->logged_ms = clock_boot_ms();
@@ -229,10 +254,47 @@ static int on_found(void *to, const struct loom_storage_io *io)
     return rc;
 }
 
-static bool needs_other_types(const struct warm_scan *f)
+/* backend_location() returns the backend's option "dir", or its name if it has no such option. */
+static const char *backend_location(const struct tier *tier)
 {
-    return f->seal_io.location != 0 && f->seal.sum == f->sum && f->has_typed_values &&
-           f->seal.types_hash != hash_types();
+    for (size_t i = 0; i < tier->settings.n_options; i++)
+        if (strcmp(tier->settings.options[i].key, "dir") == 0)
+            return tier->settings.options[i].value;
+    return tier->settings.backend->name;
+}
+
+static int refuse_type(const struct tier *tier, const char *id, struct error *error)
+{
+    char plugin[100] = "";
+
+    BUNDLED_EACH (entry)
+        if (entry->type != NULL && strncmp(entry->type, id, TYPES_ID_MAX) == 0)
+            snprintf(plugin, sizeof plugin, " from the plugin %s (%s)", entry->name, entry->file);
+    return error_set(
+        error, LOOM_E_CONFIG,
+        "warm start refused: storage %.120s has values of type %.*s%s, but that type or one "
+        "before it has changed. Restore the plugins of the last run ([plugins] disable and "
+        "commands), or empty the directory. No value was changed",
+        backend_location(tier), (int)TYPES_ID_MAX, id, plugin);
+}
+
+/* check_readable() fails if the values are intact, but need another build or other plugins. */
+static int check_readable(const struct warm_scan *f, struct error *error)
+{
+    struct sealed_type loaded[TYPES_NUMBERS] = {0};
+
+    if (f->has_other_format)
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "unsupported version of the values in storage %.120s: expected version %d. "
+            "Use the build that wrote them, or empty the directory",
+            backend_location(f->tier), SEAL_FORMAT);
+    if (f->seal_io.location == 0 || f->seal.sum != f->sum) return 0;
+    list_types(loaded);
+    for (uint32_t i = 0; i < TYPES_NUMBERS; i++)
+        if ((f->used_types >> i & 1) && memcmp(&loaded[i], &f->seal.types[i], sizeof *loaded) != 0)
+            return refuse_type(f->tier, f->seal.types[i].id, error);
+    return 0;
 }
 
 /* load_if_own() loads a value of a database with its own limit, so that it counts for that limit. A
@@ -271,7 +333,6 @@ static const char *accept_recovered(struct tier *tier, struct warm_scan *f)
     if (f->seal_io.location == 0) return "the previous run did not shut down cleanly";
     if (f->seal.sum != f->sum || dbs != (1u << STORE_DBS) - 1)
         return "the stored values do not match the checksum written at the last shutdown";
-    if (needs_other_types(f)) return "the previous run had different data types";
     tier->ops->remove(tier->instance->self, &(struct loom_storage_io *){&f->seal_io}, 1);
     if (tier->ops->sync(tier->instance->self) != 0) return "cannot write to the backend";
     store_set_db_map(tier->store, f->seal.db_map);
@@ -317,9 +378,8 @@ int tier_recover(struct tier *tier, struct error *error)
 
     if (LOAD_RELAXED(tier->stopping))
         return error_set(error, LOOM_E_CANCELLED, "warm start canceled: the node is shutting down");
-    if (why == NULL && needs_other_types(&f) && tier->settings.types_changed != NULL &&
-        (rc = tier->settings.types_changed(tier->settings.arg, error)) != 0)
-        return rc;
+    if (check_readable(&f, error) != 0) return LOOM_E_CONFIG;
+    if (f.has_invalid_label) why = error_name(LOOM_E_CORRUPT);
     if (why == NULL && (f.n_keys > 0 || f.seal_io.location != 0)) why = accept_recovered(tier, &f);
     if (why != NULL) {
         LOG_WARN("storage", "warm start failed, discarding the values in the storage backend: %s",

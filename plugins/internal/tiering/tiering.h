@@ -23,10 +23,6 @@ extern const struct command_filter waiting_filter;
 /* waiting_before_sleep() starts the reads that the filter has queued. */
 void waiting_before_sleep(struct loop *loop);
 
-/* tiering_check_types(), in type_check.c, is the types_changed hook of tier.h. It
- * returns LOOM_E_CONFIG if a bundled data type is disabled or replaced. */
-int tiering_check_types(void *server, struct error *error);
-
 /* This function reports the backend's INFO fields, metrics and health problems. */
 void tiering_statistics(struct statistics_reader *f);
 
