@@ -285,6 +285,11 @@ static int check_table(const struct loom_command_ops *ops, struct epoch_set *set
                          "invalid command table: set it with LOOM_COMMANDS()");
     if (type != NULL && (type->struct_size < COMMAND_API_TYPE_BYTES_1_0 || type->name == NULL))
         return error_set(error, LOOM_E_CONFIG, "invalid data type: set its .struct_size and .name");
+    if (type != NULL && strlen(type->name) + 1 + strlen(set->vendor) > TYPES_ID_MAX)
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "invalid data type '%.40s@%.80s': expected at most %u bytes. Shorten the vendor",
+            type->name, set->vendor, TYPES_ID_MAX);
     if ((category != NULL &&
          (!command_api_name_is_valid(category) || strcmp(category, "all") == 0)) ||
         (ops->module_name != NULL && !command_api_name_is_valid(ops->module_name)))

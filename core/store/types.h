@@ -17,11 +17,11 @@
 #include "core/store/store.h"
 
 #define TYPES_NAME_MAX 31u
-#define TYPES_ID_MAX 63u /* A longer id is truncated. */
+#define TYPES_ID_MAX 63u
 #define TYPES_OWN_VENDOR "LoomCache"
 #define TYPES_NUMBERS 32u /* Every result of types_kind() is below this number. */
 
-/* types_register() adds a type during initialization.
+/* types_register() adds a type during initialization. Its id must fit into TYPES_ID_MAX.
  * Errors: LOOM_E_LIMIT if there are too many types. LOOM_E_INVALID if the name is taken or too
  * long, the version is above 255, an object type lacks a required function, or only some of the
  * members for expiring elements are set. */

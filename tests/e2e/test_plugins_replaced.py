@@ -1,5 +1,6 @@
 """This suite tests that a bundled plugin never blocks a third-party plugin, and that they never share data."""
 import shutil
+import subprocess
 
 import pytest
 
@@ -122,3 +123,17 @@ def test_plugins_of_other_kinds_are_replaced(scene):
         if "plugins__load" in options:
             assert "[plugins] load" in node.wire().ask("PLUGIN", "LOAD", "eviction_wtinylfu.so")
         node.stop()
+
+
+def test_sort_names_the_plugin_that_it_lacks(scene):
+    with scene.node(plugins__disable="lists").wire() as wire:
+        assert wire.ask("SADD", "s", 1) == 1
+        assert "needs the bundled plugin lists" in wire.ask("SORT", "s", "STORE", "d")
+
+
+def test_a_vendor_that_does_not_fit_into_the_stored_data_is_refused(scene):
+    fixtures, plugin = where.SOURCE / "tests/abi/fixtures", scene.directory / "long.so"
+    source = scene.file("long.c", (fixtures / "namesakes.c").read_text().replace("Outside", "v" * 58))
+    subprocess.check_call(["cc", "-shared", "-fPIC", "-I", where.SOURCE / "include", source, "-o", plugin])
+    node = scene.node(wait=False, plugins__disable="bloom", plugins__load=plugin, plugins__commands="bloom")
+    assert_message(node, EXIT_CONFIG, ("bloom@vvv", "at most 63 bytes"))

@@ -279,6 +279,9 @@ static bool input_restore(struct sort_input *s, struct loom_slice key, struct lo
 
     if (!input_key(s, key, &made)) return false;
     if (payload.len == 0) return input_run(s, &made, 2, del, &s->nested_reply);
+    if (types_find_id(slice_of_text("list")) == NULL)
+        return input_fail(s,
+                          "ERR SORT with STORE needs the bundled plugin lists, which is disabled");
     if (!input_run(s, &made, 5, restore, &s->nested_reply)) return false;
     observer_event(&made, LOOM_EVENT_LIST, "sortstore");
     return true;
