@@ -5,8 +5,8 @@
 #
 #   loom_command_plugin(ORDER n [TYPE name] [NEEDS ...] [LIBS ...])
 #       plugins/command/<name> uses only the public ABI. Its plugin.c has the entry function.
-#   loom_internal_plugin(ORDER n ABOUT "description" [REQUIRED] [LOGGED] [HOT] [NEEDS ...]
-#                        [SETTINGS ...] [LIBS ...])
+#   loom_internal_plugin(ORDER n ABOUT "description" [REQUIRED] [CLUSTER_REQUIRED] [HOT]
+#                        [NEEDS ...] [SETTINGS ...] [LIBS ...])
 #       plugins/internal/<name> defines `const struct module <name>_module`. It may use the symbols
 #       in core/exports.txt and in the exports.txt of each plugin that it NEEDS.
 #
@@ -14,10 +14,9 @@
 #   TYPE      The plugin defines the data type of this name.
 #   NEEDS     The listed plugins cannot be disabled while this plugin is enabled.
 #   REQUIRED  The plugin cannot be disabled.
-#   LOGGED    The WAL, a snapshot or a forwarded request may contain the plugin's data or
-#             commands. Set it on every internal
-#             plugin that has commands. The only exception is `cluster`, which has commands
-#             but is not LOGGED.
+#   CLUSTER_REQUIRED
+#             A cluster member cannot disable the plugin, because it notifies the clients of
+#             other nodes, who would not notice that the leader lacks it.
 #   HOT       A release compiles the plugin with -O3, like the core and the command plugins.
 #             Other internal plugins use -O2, which compiles faster.
 #   SETTINGS  These settings are refused while the plugin is disabled: "section", "section.key",
@@ -151,11 +150,11 @@ function(loom_command_plugin)
 endfunction()
 
 function(loom_internal_plugin)
-    cmake_parse_arguments(PARSE_ARGV 0 arg "REQUIRED;LOGGED;HOT"
+    cmake_parse_arguments(PARSE_ARGV 0 arg "REQUIRED;CLUSTER_REQUIRED;HOT"
                           "ORDER;ABOUT" "NEEDS;SETTINGS;LIBS")
     cmake_path(GET CMAKE_CURRENT_SOURCE_DIR FILENAME name)
     set(flags 0)
-    foreach(flag REQUIRED LOGGED)
+    foreach(flag REQUIRED CLUSTER_REQUIRED)
         if(arg_${flag})
             list(APPEND flags BUNDLED_${flag})
         endif()

@@ -25,7 +25,7 @@
 enum bundled_flag {
     BUNDLED_COMMANDS = 1, /* It uses the public command ABI.  All others are internal plugins. */
     BUNDLED_REQUIRED = 2, /* It cannot be disabled. */
-    BUNDLED_LOGGED = 4    /* Stored data or other nodes may need it. */
+    BUNDLED_CLUSTER_REQUIRED = 4 /* It cannot be disabled in a cluster. */
 };
 
 /* This struct describes one bundled plugin. `needs` and `settings` are comma-separated lists, which

@@ -1,3 +1,2 @@
-# The plugin is not LOGGED, because its commands are neither logged nor forwarded.
 loom_internal_plugin(ORDER 225 ABOUT "Estimates the miss ratios of other policies and limits."
     SETTINGS advisor LIBS PkgConfig::JANSSON)

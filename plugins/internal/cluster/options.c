@@ -71,23 +71,10 @@ static int imply_cluster(struct config *config, char *const *environment, struct
     return rc != 0 ? rc : imply_cache_mode(config, error);
 }
 
-/* is_optional_on_member() returns true for the internal plugins that only provide commands. A
- * leader that lacks one answers with an error. The others notify the clients of other nodes, who
- * would not notice that the leader lacks them. */
-static bool is_optional_on_member(const char *name)
-{
-    static const char *const names[] = {"hotkeys", "migrate", "monitoring", "scripting", "sort"};
-
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
-        if (strcmp(name, names[i]) == 0) return true;
-    return false;
-}
-
-static int check_logged_plugins(struct error *error)
+static int check_required_plugins(struct error *error)
 {
     BUNDLED_EACH (entry)
-        if ((entry->flags & BUNDLED_LOGGED) && bundled_is_left_out(entry) &&
-            !is_optional_on_member(entry->name))
+        if ((entry->flags & BUNDLED_CLUSTER_REQUIRED) && bundled_is_left_out(entry))
             return error_set(error, LOOM_E_CONFIG,
                              "invalid configuration: [cluster] enabled = true needs the bundled "
                              "plugin %s (%s), because every member must deliver all notifications. "
@@ -136,7 +123,7 @@ static int check_cluster(const struct config *config, struct error *error)
             "invalid configuration: [cluster] enabled = true needs [server] persistence_enabled = "
             "true. Without persistence, a node would lose acknowledged writes when it restarts. "
             "For a cache without disks, set [cluster] mode = cache");
-    if (check_logged_plugins(error) != 0) return LOOM_E_CONFIG;
+    if (check_required_plugins(error) != 0) return LOOM_E_CONFIG;
     if (own->heartbeat_ms > own->election_timeout_ms / 2)
         return error_set(error, LOOM_E_CONFIG,
                          "invalid configuration: [cluster] heartbeat = %s is more than half of "

@@ -1,2 +1,2 @@
 loom_internal_plugin(ORDER 215 ABOUT "Hot keys, big keys and key prefixes: HOTKEYS and LOOM.TOP."
-    LOGGED NEEDS acl SETTINGS hotkeys LIBS PkgConfig::JANSSON m)
+    NEEDS acl SETTINGS hotkeys LIBS PkgConfig::JANSSON m)

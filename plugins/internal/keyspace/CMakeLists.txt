@@ -1,2 +1,2 @@
 loom_internal_plugin(ORDER 115 ABOUT "Commands on keys of any type: DEL, EXPIRE, SCAN, DUMP."
-    REQUIRED LOGGED)
+    REQUIRED)

@@ -1,2 +1,2 @@
 loom_internal_plugin(ORDER 190 ABOUT "EVAL, SCRIPT, FCALL and FUNCTION, for any script language."
-    LOGGED NEEDS acl SETTINGS server.script_busy_after LIBS PkgConfig::CRYPTO)
+    NEEDS acl SETTINGS server.script_busy_after LIBS PkgConfig::CRYPTO)

@@ -1,1 +1,1 @@
-loom_internal_plugin(ORDER 200 ABOUT "SORT and SORT_RO." LOGGED)
+loom_internal_plugin(ORDER 200 ABOUT "SORT and SORT_RO.")

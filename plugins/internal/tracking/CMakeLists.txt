@@ -1,2 +1,2 @@
 loom_internal_plugin(ORDER 180 ABOUT "Invalidation messages for client-side caches."
-    LOGGED SETTINGS tracking)
+    CLUSTER_REQUIRED SETTINGS tracking)
