@@ -1,5 +1,7 @@
 """This suite tests that files of an older or a newer format version are refused, and are left untouched."""
+import ctypes
 import re
+import struct
 import subprocess
 
 import pytest
@@ -122,3 +124,30 @@ def test_the_saved_values_of_a_storage_backend(scene, backend):
         assert fingerprint(directory) == before
         renamed.rename(marker)
     assert len(present(scene.node(**options).wait_ready().wire(), range(10))) == 10
+
+
+def with_other_seal(saved, step):
+    """Returns an LMDB file in which the seal of the tier has another version, and a valid checksum."""
+    xxh64 = ctypes.CDLL("libxxhash.so.0").XXH64
+    xxh64.argtypes, xxh64.restype = (ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64), ctypes.c_uint32
+    start = re.search(b"\x81." + re.escape(bytes(range(16))), saved).start()  # The databases follow the version.
+    check, size, _ = struct.unpack_from("III", saved, start - 12)
+    seal = saved[start:start + size]
+    seed = next(location << 30 for location in range(100) if xxh64(seal, size, location << 30) == check)
+    other = bytes([seal[0], seal[1] + step]) + seal[2:]
+    return saved[:start - 12] + struct.pack("III", xxh64(other, size, seed), size, 0) + other + saved[start + size:]
+
+
+@pytest.mark.parametrize("step", STEPS)
+def test_the_labels_inside_a_storage_backend(scene, step):
+    options, file = on_disk(scene.directory / "values", "lmdb"), scene.directory / "values/loom.mdb"
+    node = scene.node(**options)
+    assert node.wire().ask("SET", "k", "v") == "OK"
+    node.stop()
+    saved = file.read_bytes()
+    changed = with_other_seal(saved, step)
+    file.write_bytes(changed)
+    assert_message(scene.node(wait=False, **options), EXIT_CONFIG, (UNSUPPORTED, file.parent))
+    assert file.read_bytes() == changed
+    file.write_bytes(saved)
+    assert scene.node(**options).wire().ask("GET", "k") == b"v"
