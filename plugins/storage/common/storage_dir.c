@@ -83,6 +83,7 @@ int storage_dir_check_version(const struct loom_host *host, const char *dir, con
     int rc = 0;
 
     if (listing == NULL) return 0; /* storage_dir_open() creates it, or reports the error. */
+    /* cppcheck-suppress readdirCalled ; No other thread uses this directory stream. */
     for (const struct dirent *entry; rc == 0 && (entry = readdir(listing)) != NULL;)
         if (is_other_version(entry->d_name, name))
             rc = host->set_error(
