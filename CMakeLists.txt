@@ -105,12 +105,14 @@ if(NOT LOOM_LTO_USED) # With LTO, this link is the longest step, so it must not 
     add_dependencies(loomcache ${bundled_plugins})
 endif()
 
-# This benchmark is also built only on request.
-if(EXISTS ${PROJECT_SOURCE_DIR}/tests/bench/advisor_replay.c)
-    add_executable(advisor_replay EXCLUDE_FROM_ALL tests/bench/advisor_replay.c)
-    target_link_libraries(advisor_replay PRIVATE
-        $<LINK_GROUP:RESCAN,loom_advisor,loom_internal_common,loom_manifest,loom_core>)
-endif()
+# These benchmarks are also built only on request.
+foreach(name advisor_replay checkpoint)
+    if(EXISTS ${PROJECT_SOURCE_DIR}/tests/bench/${name}.c)
+        add_executable(${name} EXCLUDE_FROM_ALL tests/bench/${name}.c)
+        set(libraries loom_advisor,loom_wal,loom_acl,loom_internal_common,loom_manifest,loom_core)
+        target_link_libraries(${name} PRIVATE $<LINK_GROUP:RESCAN,${libraries}>)
+    endif()
+endforeach()
 
 if(BUILD_TESTING OR LOOM_FUZZ)
     add_subdirectory(tests)

@@ -53,7 +53,8 @@ def inprocess(bench):
             "|---|---:|---:|---:|---:|---:|---:|\n")
     text += output_of([program, plugins, str(n), "16", "64", *POLICIES], 1200)
     text += output_of([program, plugins, str(n), "24", "512", "wtinylfu"], 600)
-    program = compile_one(bench, "path")
+    os.symlink(os.path.abspath(plugins), os.path.join(bench.directory, "plugins"))  # It loads the strings from there.
+    program = compile_one(bench, "path", [os.path.join(ROOT, "tests", "kit", "commands_kit.c")])
     text += ("\nThe command path without sockets:\n\n| command | items | value bytes | "
              "pipeline | minimum ns | median ns |\n|---|---:|---:|---:|---:|---:|\n")
     for value in ("64", "1024"):
