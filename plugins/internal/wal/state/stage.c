@@ -182,8 +182,16 @@ int stage_apply(struct stage *stage, struct loom_slice chunk, uint64_t timestamp
     (*at)->timestamp_ms = timestamp_ms;
     if (offset < (*at)->end.offset) return 0;
     if (offset > (*at)->end.offset) rc = LOOM_E_INVALID;
+    const struct staged before = **at;
+
     while (rc == 0 && unpack_left(&u) > 0) rc = stage_fragment(*at, &u);
-    if (rc != 0) drop_staged(stage, at);
+    if (rc == LOOM_E_NOMEM && offset != 0) {
+        /* This failure is not logged, so the next leader may still complete the upload. */
+        while ((*at)->n > before.n) blob_drop((*at)->values[--(*at)->n].blob);
+        (*at)->end = before.end;
+    } else if (rc != 0) {
+        drop_staged(stage, at);
+    }
     return rc;
 }
 

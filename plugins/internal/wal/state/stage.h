@@ -84,7 +84,7 @@ void stage_clear(struct stage *stage);
 void stage_expire(struct stage *stage, uint64_t timestamp_ms);
 /* stage_put() stores a chunk. A duplicate chunk changes nothing.
  * Errors: LOOM_E_LIMIT if the stage is full, LOOM_E_INVALID if the chunk does not continue the
- * staged data, and LOOM_E_NOMEM. */
+ * staged data, and LOOM_E_NOMEM, which leaves the staged data unchanged. */
 int stage_put(struct stage *stage, struct loom_slice chunk, uint64_t timestamp_ms);
 /* stage_apply() is like stage_put(), for a chunk from the log or a snapshot. It fails with
  * LOOM_E_LIMIT only if this upload alone exceeds STAGE_BYTES_MAX. */

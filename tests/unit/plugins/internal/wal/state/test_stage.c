@@ -39,6 +39,30 @@ Test(stage, a_command_gets_all_of_its_blob_or_nothing)
     cr_assert_eq(mem_used(MEM_BLOB), 0);
 }
 
+Test(stage, an_upload_continues_after_memory_has_run_out)
+{
+    struct staged_value values[] = {{2, {"123456", 6}, NULL}, {3, {"a", 1}, NULL}, {4, {"b", 1}, NULL}};
+    const struct staged all = {.id = 1, .bytes = 8, .end = {3, 0, 8}, .n = 3, .values = values};
+    struct staged_cursor cursor = {0};
+    char rest[200];
+    uint64_t k = 0;
+    int rc;
+
+    cr_assert_eq(stage_put(&stage, slice_of(bytes, staged_chunk(&all, &cursor, bytes, sizeof bytes)), 0), 0);
+    const struct loom_slice chunk = slice_of(rest, staged_chunk(&all, &cursor, rest, sizeof rest));
+
+    do {
+        mem_fail_at(++k);
+        rc = stage_put(&stage, chunk, 0);
+    } while (rc == LOOM_E_NOMEM);
+    mem_fail_at(0);
+    cr_assert(rc == 0 && k > 3);
+    cr_assert(stage.first->n == 3 && stage.first->end.offset == 8);
+    for (size_t i = 0; i < 3; i++) cr_assert(slice_equal(stage.first->values[i].bytes, values[i].bytes));
+    stage_clear(&stage);
+    cr_assert_eq(mem_used(MEM_BLOB), 0);
+}
+
 Test(stage, it_is_bounded)
 {
     cr_assert_eq(stage_put(&stage, chunk_at(1, 0, STAGE_BYTES_MAX - 7), 5), 0);
