@@ -79,18 +79,20 @@ struct conn {
     size_t pending_bytes, output_bytes;
     /* The client's own charge, and the atomic charge for the memory of modules (conn_memory.h). */
     uint32_t memory_kib, module_kib;
-    int fd; /* The socket. CLIENT LIST uses it from other threads, which must not access tcp. */
+    /* Other threads access the next four bytes. They fill a word of their own, because a compiler
+     * may read adjacent flags with one load, which would race with those threads. */
     uint8_t used_slots; /* See client_used_slots(). */
-    uint8_t closing;    /* An enum conn_state. */
-    bool http;     /* True after an HTTP response. Input is then discarded until the peer closes. */
-    bool ended;    /* True once the peer has shut down its sending side. */
-    bool draining; /* True if the connection closes after its next reply. */
-    bool queued;   /* True while its input is in loop->reads and has not been served. */
     /* True once the connection has been killed, although its loop may not have closed it yet. It is
      * written under the loop's conns_lock. */
     bool killed;
     bool is_evicted;      /* An atomic flag that is set when the client is chosen for eviction. */
     bool is_transferring; /* True if its memory consists of commands and replies in transit. */
+    int fd; /* The socket. CLIENT LIST uses it from other threads, which must not access tcp. */
+    uint8_t closing; /* An enum conn_state. */
+    bool http;     /* True after an HTTP response. Input is then discarded until the peer closes. */
+    bool ended;    /* True once the peer has shut down its sending side. */
+    bool draining; /* True if the connection closes after its next reply. */
+    bool queued;   /* True while its input is in loop->reads and has not been served. */
 };
 
 static inline struct conn *conn_of(struct session *session)
