@@ -40,6 +40,7 @@ def test_check_config_good(scene):
         assert code == 0, sentence
 
 
+@pytest.mark.needs_wal
 def test_the_installed_file_is_short_and_states_true_defaults(scene):
     rows = map(json.loads, said(scene, "--describe", "--json")[1].splitlines())
     defaults = {(row["section"], row["key"]): row["default"] for row in rows if row["type"] == "option"}
