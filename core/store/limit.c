@@ -13,7 +13,8 @@
 
 /* Maximum victims per lock acquisition. After that, another partition may be the largest. */
 #define REBALANCE_VICTIMS 128
-/* For a large write, a partition evicts at most 1/16 of its entries in one batch. */
+/* A partition evicts at most 1/16 of its entries in one batch. A small one would otherwise lose its
+ * newest entries while the others keep their oldest. */
 #define REBALANCE_PARTS 16
 
 /* A write is large if it exceeds 1/8 of a partition's fair share of its pool. */
@@ -362,8 +363,10 @@ static struct pool_part *pick_part(const struct pool *pool, uint32_t first, uint
         best = part;
         most = has;
     }
-    most = most / REBALANCE_PARTS + 1;
-    *ret_n_victims = evenly && most < REBALANCE_VICTIMS ? (uint32_t)most : REBALANCE_VICTIMS;
+    if (best == NULL) return NULL;
+    int64_t batch = LOAD_RELAXED(best->items.used) / REBALANCE_PARTS + 1;
+
+    *ret_n_victims = batch < REBALANCE_VICTIMS ? (uint32_t)batch : REBALANCE_VICTIMS;
     return best;
 }
 
