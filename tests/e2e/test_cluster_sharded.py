@@ -38,8 +38,10 @@ def test_memory_limit_and_readiness(scene):
     with cluster.nodes[0].wire(limit_s=30) as wire:
         write(wire, "old", 6000, 1000)
         write(wire, "new", 100, 1000)
-        until(lambda: 1.8 * MIB < max(info_number(node, "used_memory_dataset") for node in cluster.nodes) <= 2 * MIB,
-              "the fullest node to be at its limit")
+
+        def used():
+            return [info_number(node, "used_memory_dataset") for node in cluster.nodes]
+        until(lambda: 1.8 * MIB < max(used()) <= 2 * MIB, lambda: f"the fullest node to be at its limit: {used()}")
         assert wire.ask("EXISTS", *(f"new{i}" for i in range(100))) >= 98
 
     for i in holders(cluster, 1)[:2]:

@@ -85,7 +85,7 @@ int member_open(struct group *group, const struct member_boot *boot, struct erro
             return error_set(error, rc, "cannot load the Raft log of a group: out of memory");
     }
     group->last_index = m->cache.last;
-    group->applied = boot->applied;
+    STORE_RELAXED(group->applied, boot->applied);
     group->applied_term = boot->applied_term;
     m->election.vote = boot->boot.vote;
     m->lease.started_ms = clock_boot_ms();
@@ -457,7 +457,8 @@ int member_forget(struct submit_queue *queue, struct group *group, struct error 
     wal_append(r->log, &reset, 1);
     raft_close(group->raft);
     group->raft = NULL;
-    group->commit = group->applied = group->last_index = 0;
+    group->commit = group->last_index = 0;
+    STORE_RELAXED(group->applied, 0);
     member_drop_held(group->member);
     rc = member_open(group, &nothing, error);
     if (rc == 0) {

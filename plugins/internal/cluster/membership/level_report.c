@@ -15,7 +15,7 @@
 #include "plugins/internal/wal/write/share.h"
 
 #define FLAG_HAS_TIER 1u
-#define LEVELS_BYTES 24u
+#define LEVELS_BYTES 40u
 #define LEVELS_VERSION 1u
 /* A node's policy none protects a database for this long after its last report, which covers a
  * restart of that node. */
@@ -32,14 +32,20 @@
 
 _Static_assert(REPLICA_GROUPS_MAX <= LEVEL_GROUPS_MAX, "level_compute() must accept all groups");
 
+struct group_report {
+    struct levels levels;
+    uint64_t applied;   /* The node had applied at least this index when it measured used_bytes. */
+    int64_t used_bytes; /* The size of the node's copy of the group. */
+};
+
 struct level_report {
     uint64_t id;      /* Id of the node, or 0 if there is no report. */
     uint64_t time_ms; /* Time at which the report was computed or received. */
     bool has_tier;
     int64_t max_bytes, max_items;
-    uint32_t n_groups;     /* A report from before a split lacks the new groups. */
-    struct levels *groups; /* Indexed by the ordinal of a group (group_map.h). */
-    uint32_t pools;        /* The mask of the node's pools. */
+    uint32_t n_groups;           /* A report from before a split lacks the new groups. */
+    struct group_report *groups; /* Indexed by the ordinal of a group (group_map.h). */
+    uint32_t pools;              /* The mask of the node's pools. */
     /* The name of the policy of a database's own pool. It is empty if the pool follows the node's
      * policy and evicts any key. */
     char policy[POOL_POLICY_BYTES];
@@ -54,7 +60,7 @@ struct pool_reports {
     uint64_t combined_ms;           /* Time at which the shares were set. */
     /* This node's levels from the last time that each group had a leader. */
     struct levels when_led[REPLICA_GROUPS_MAX];
-    struct levels all[]; /* Storage for the `groups` of all reports. */
+    struct group_report all[]; /* Storage for the `groups` of all reports. */
 };
 
 struct level_reports {
@@ -159,7 +165,7 @@ static void compute_fitting(const struct cluster *c, const struct pool_reports *
 
     level_compute(items, own->n_groups, surplus > 0 ? limit : 0, levels);
     for (uint32_t i = 0; i < own->n_groups; i++) {
-        struct levels *group = &own->groups[i];
+        struct levels *group = &own->groups[i].levels;
 
         group->fitting_items = levels[i];
         if (!evicts_cold && group->bytes < bytes[i].used)
@@ -212,7 +218,9 @@ static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_
     for (uint32_t i = 0; i < n; i++) {
         uint32_t id = group_map_id(&c->replica->map, i);
 
+        own->groups[i].applied = LOAD_RELAXED(cluster_group_at(c, id)->applied);
         measure_group(routes, id, s->pool, &bytes[i], &items[i]);
+        own->groups[i].used_bytes = bytes[i].used;
         s->used_bytes += bytes[i].used;
         s->used_items += items[i].used;
         frozen[i] = !has_new_limits && !cluster_is_led(c, id);
@@ -221,16 +229,17 @@ static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_
         freeze_load(&items[i], s->when_led[i].items);
     }
     level_compute(bytes, n, pool_uses_tier(s->pool) ? 0 : own->max_bytes, levels);
-    for (uint32_t i = 0; i < n; i++) own->groups[i].bytes = levels[i];
+    for (uint32_t i = 0; i < n; i++) own->groups[i].levels.bytes = levels[i];
     level_compute(items, n, own->max_items, levels);
-    for (uint32_t i = 0; i < n; i++) own->groups[i].items = levels[i];
+    for (uint32_t i = 0; i < n; i++) own->groups[i].levels.items = levels[i];
     compute_fitting(c, s, bytes, items);
     for (uint32_t i = 0; i < n; i++) {
         uint32_t id = group_map_id(&c->replica->map, i);
 
         /* The keys of a group that this node has not heard of still count for its parent. */
-        if (routes[cluster_group_at(c, id)->first_partition].id != id) own->groups[i] = no_levels;
-        else if (!frozen[i]) s->when_led[i] = own->groups[i];
+        if (routes[cluster_group_at(c, id)->first_partition].id != id)
+            own->groups[i].levels = no_levels;
+        else if (!frozen[i]) s->when_led[i] = own->groups[i].levels;
     }
 }
 
@@ -273,9 +282,11 @@ static void send_own(struct cluster *c, const struct pool_reports *s)
     pack_u64(&p, (uint64_t)own->max_items);
     pack_u16(&p, (uint16_t)own->n_groups);
     for (uint32_t i = 0; i < own->n_groups; i++) {
-        pack_u64(&p, (uint64_t)own->groups[i].bytes);
-        pack_u64(&p, (uint64_t)own->groups[i].items);
-        pack_u64(&p, (uint64_t)own->groups[i].fitting_items);
+        pack_u64(&p, (uint64_t)own->groups[i].levels.bytes);
+        pack_u64(&p, (uint64_t)own->groups[i].levels.items);
+        pack_u64(&p, (uint64_t)own->groups[i].levels.fitting_items);
+        pack_u64(&p, own->groups[i].applied);
+        pack_u64(&p, (uint64_t)own->groups[i].used_bytes);
     }
     peers_send_control_all(c, LINK_RECONCILE, packed(&p));
 }
@@ -339,9 +350,11 @@ static void receive_levels(struct cluster *c, struct pool_reports *s, const stru
     if (s->pool->index == POOL_SHARED)
         STORE_RELAXED(c->peers[peer->index].memory_limit, memory_limit_of(head));
     for (uint32_t i = 0; i < n; i++) {
-        report->groups[i].bytes = unpack_level(u);
-        report->groups[i].items = unpack_level(u);
-        report->groups[i].fitting_items = unpack_level(u);
+        report->groups[i].levels.bytes = unpack_level(u);
+        report->groups[i].levels.items = unpack_level(u);
+        report->groups[i].levels.fitting_items = unpack_level(u);
+        report->groups[i].applied = unpack_u64(u);
+        report->groups[i].used_bytes = unpack_level(u);
     }
     s->changed = true;
 }
@@ -459,14 +472,31 @@ static void lower_to(int64_t *level, int64_t other)
 
 static bool is_at_least(int64_t limit, int64_t own) { return own != 0 && limit >= own; }
 
+/* has_same_keys() returns true if a member's report describes the keys that this leader has now. */
+static bool has_same_keys(const struct group *group, const struct group_report *copy)
+{
+    return member_leads(group) && !group->worker.is_active && group->head == NULL &&
+           copy->applied == group->applied && copy->applied == group->commit;
+}
+
+/* fit_larger_copy() lowers a group's share for a member that exceeds its level. Some of the excess
+ * may not shrink with the keys, so the next report can lead to another, smaller cut. */
+static void fit_larger_copy(const struct pool *pool, const struct group *group,
+                            const struct group_report *copy, struct levels *share)
+{
+    if (copy->used_bytes <= copy->levels.bytes || !has_same_keys(group, copy)) return;
+    int64_t own_bytes = pool_usage(pool, group->first_partition, group->n_partitions).bytes;
+
+    lower_to(&share->bytes, scaled(own_bytes, copy->levels.bytes, copy->used_bytes));
+}
+
 /* apply_report() lowers a group's share to a member's levels. Sizes in bytes are comparable only
  * between nodes without a storage backend. If this node holds all groups, a member with at least
- * the same limit cannot be fuller. This node's own figures are then more recent. */
+ * the same limit has no more keys. This node's own figures are then more recent. */
 static void apply_report(const struct level_report *own, const struct level_report *report,
                          uint32_t ordinal, bool holds_all, struct levels *share)
 {
-    if (ordinal >= report->n_groups) return;
-    const struct levels *levels = &report->groups[ordinal];
+    const struct levels *levels = &report->groups[ordinal].levels;
 
     if (own->has_tier || report->has_tier) lower_to(&share->fitting_items, levels->fitting_items);
     else if (!holds_all || !is_at_least(report->max_bytes, own->max_bytes))
@@ -480,7 +510,7 @@ static void apply_report(const struct level_report *own, const struct level_repo
 static struct levels own_levels(const struct pool_reports *s, uint32_t ordinal)
 {
     const struct level_report *own = &s->own;
-    struct levels levels = own->groups[ordinal];
+    struct levels levels = own->groups[ordinal].levels;
 
     if (own->n_groups == 1 || ordinal >= own->n_groups ||
         LOAD_RELAXED(part_in(s->pool, 0)->evicts) == EVICTS_NOTHING)
@@ -503,8 +533,11 @@ static void update_share(struct cluster *c, const struct pool_reports *s, struct
         const struct level_report *report =
             fresh_report(s, peer_of_id(c, config.members[i].id), now_ms);
 
-        if (report != NULL && (!is_shared || report->pools == s->own.pools))
-            apply_report(&s->own, report, ordinal, holds_all, &levels);
+        if (report == NULL || ordinal >= report->n_groups) continue;
+        if (is_shared && report->pools != s->own.pools) continue;
+        apply_report(&s->own, report, ordinal, holds_all, &levels);
+        if (!s->own.has_tier && !report->has_tier && pool_evicts(s->pool))
+            fit_larger_copy(s->pool, group, &report->groups[ordinal], &levels);
     }
     group->share.of[s->pool->index].levels = levels;
     group->share.limited &= s->own.pools & ~s->pool->bit;

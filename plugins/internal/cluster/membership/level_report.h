@@ -5,13 +5,19 @@
  *   LINK_RECONCILE  u8 RECONCILE_LEVELS | u8 version (1) | u8 pool | u32 mask of all pools |
  *                   u8 n | n bytes of the policy's name |
  *                   u8 flags | u64 max_memory | u64 max_items | u16 n |
- *                   n x (u64 bytes | u64 items | u64 fitting_items)     see struct levels
+ *                   n x (u64 bytes | u64 items | u64 fitting_items |    see struct levels
+ *                        u64 applied index | u64 used bytes)            the node's copy
  *   flags:          1 the node has a storage backend
  *
  * A report is sent at every heartbeat, and sooner if the node is filling up quickly. It includes
  * the groups that the node does not hold, so a learner counts before it receives any data. A member
  * that is unreachable or has sent no recent report does not count. Bytes after the last group are
  * ignored. A node sends one report for each of its pools (pool.h).
+ *
+ * The same keys take different amounts of memory on different nodes, because each has its own
+ * index, policy state and spare capacity. A member can therefore exceed its level although the
+ * leader does not. When both have applied the same entries, the leader cuts the group by the
+ * fraction that the member is over its level.
  *
  * The levels of the shared pool count only between nodes that have the same pools. A node that
  * lacks a pool would otherwise evict that database's keys to fit into the other node's remainder.

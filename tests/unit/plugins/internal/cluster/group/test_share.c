@@ -1,6 +1,7 @@
 /* These tests fill clusters that have more nodes than replicas. No node may exceed its limit, and no group may be
  * emptied for another. */
 #include "core/store/pool.h"
+#include "core/store/store_private.h"
 #include "plugins/internal/wal/write/share.h"
 #include "tests/kit/scratch.h"
 #include "tests/kit/store_kit.h"
@@ -243,6 +244,46 @@ Test(share, the_smallest_member_counts_while_it_is_alive)
     fill("more", 200, "");
     cr_expect_eq(items_in_group(0), items + 200);
     finish();
+}
+
+/* charge_followed() makes a node's copy of each group that it follows larger, as a larger index would. */
+static void charge_followed(const struct kit_node *node, int64_t bytes)
+{
+    DATA_GROUPS_EACH (i, node->replica) {
+        const struct group *group = cluster_group_at(node->cluster, i);
+
+        if (group->member->voters.belongs && !member_leads(group))
+            quota_account_common(store_partition(node->store, group->first_partition), bytes);
+    }
+}
+
+static void expect_larger_copies_to_fit(int64_t extra_bytes)
+{
+    for (uint32_t i = 0; i < kit.n; i++) charge_followed(&kit.nodes[i], extra_bytes);
+    cr_expect_eq(fill("k", 4000, "").n_refused, 0);
+    kit_run(&kit, 2000);
+    for (uint32_t i = 0; i < kit.n; i++) {
+        uint64_t bytes = store_used_bytes(kit.nodes[i].store);
+
+        cr_expect_leq(bytes, LIMIT, "%s is %lu bytes over its limit", kit.nodes[i].name, bytes - LIMIT);
+    }
+    cr_expect_geq(fullest(), 98, "too many keys were evicted");
+    expect_new_keys_to_stay("");
+    for (uint32_t i = 0; i < kit.n; i++) charge_followed(&kit.nodes[i], -extra_bytes);
+    finish();
+}
+
+Test(share, the_limit_holds_on_followers_whose_copies_are_larger)
+{
+    start_five((struct kit_setup){.max_memory = LIMIT});
+    expect_larger_copies_to_fit(LIMIT / 100);
+}
+
+Test(share, the_limit_holds_on_followers_whose_copy_of_the_only_group_is_larger)
+{
+    open_nodes(3, (struct kit_setup){.n_groups = 1, .max_memory = LIMIT});
+    start_nodes();
+    expect_larger_copies_to_fit(LIMIT / 10);
 }
 
 Test(share, a_joining_node_with_a_lower_limit_shrinks_only_its_own_groups)
