@@ -218,7 +218,8 @@ static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_
     for (uint32_t i = 0; i < n; i++) {
         uint32_t id = group_map_id(&c->replica->map, i);
 
-        own->groups[i].applied = LOAD_RELAXED(cluster_group_at(c, id)->applied);
+        own->groups[i].applied =
+            __atomic_load_n(&cluster_group_at(c, id)->applied, __ATOMIC_ACQUIRE);
         measure_group(routes, id, s->pool, &bytes[i], &items[i]);
         own->groups[i].used_bytes = bytes[i].used;
         s->used_bytes += bytes[i].used;
@@ -479,28 +480,35 @@ static bool has_same_keys(const struct group *group, const struct group_report *
            copy->applied == group->applied && copy->applied == group->commit;
 }
 
-/* fit_larger_copy() lowers a group's share for a member that exceeds its level. Some of the excess
- * may not shrink with the keys, so the next report can lead to another, smaller cut. */
-static void fit_larger_copy(const struct pool *pool, const struct group *group,
-                            const struct group_report *copy, struct levels *share)
+/* level_for_leader() restates a member's level in the bytes of the leader's copy. Some of the
+ * member's excess may not shrink with the keys, so its next report can lead to a smaller cut. */
+static int64_t level_for_leader(const struct pool *pool, const struct group *group,
+                                const struct group_report *copy)
 {
-    if (copy->used_bytes <= copy->levels.bytes || !has_same_keys(group, copy)) return;
+    int64_t level = copy->levels.bytes;
+
+    if (copy->used_bytes <= level || !has_same_keys(group, copy) || !pool_evicts(pool))
+        return level;
     int64_t own_bytes = pool_usage(pool, group->first_partition, group->n_partitions).bytes;
 
-    lower_to(&share->bytes, scaled(own_bytes, copy->levels.bytes, copy->used_bytes));
+    return own_bytes < copy->used_bytes ? scaled(own_bytes, level, copy->used_bytes) : level;
 }
 
 /* apply_report() lowers a group's share to a member's levels. Sizes in bytes are comparable only
  * between nodes without a storage backend. If this node holds all groups, a member with at least
- * the same limit has no more keys. This node's own figures are then more recent. */
-static void apply_report(const struct level_report *own, const struct level_report *report,
-                         uint32_t ordinal, bool holds_all, struct levels *share)
+ * the same limit has more keys only while it lags. This node's own figures are then more recent. */
+static void apply_report(const struct pool_reports *s, const struct level_report *report,
+                         const struct group *group, bool holds_all, struct levels *share)
 {
+    const struct level_report *own = &s->own;
+    uint32_t ordinal = group_map_ordinal(&group->replica->map, group->index);
+
+    if (ordinal >= report->n_groups) return;
     const struct levels *levels = &report->groups[ordinal].levels;
 
     if (own->has_tier || report->has_tier) lower_to(&share->fitting_items, levels->fitting_items);
     else if (!holds_all || !is_at_least(report->max_bytes, own->max_bytes))
-        lower_to(&share->bytes, levels->bytes);
+        lower_to(&share->bytes, level_for_leader(s->pool, group, &report->groups[ordinal]));
     if (!holds_all || !is_at_least(report->max_items, own->max_items))
         lower_to(&share->items, levels->items);
 }
@@ -533,11 +541,8 @@ static void update_share(struct cluster *c, const struct pool_reports *s, struct
         const struct level_report *report =
             fresh_report(s, peer_of_id(c, config.members[i].id), now_ms);
 
-        if (report == NULL || ordinal >= report->n_groups) continue;
-        if (is_shared && report->pools != s->own.pools) continue;
-        apply_report(&s->own, report, ordinal, holds_all, &levels);
-        if (!s->own.has_tier && !report->has_tier && pool_evicts(s->pool))
-            fit_larger_copy(s->pool, group, &report->groups[ordinal], &levels);
+        if (report != NULL && (!is_shared || report->pools == s->own.pools))
+            apply_report(s, report, group, holds_all, &levels);
     }
     group->share.of[s->pool->index].levels = levels;
     group->share.limited &= s->own.pools & ~s->pool->bit;

@@ -16,8 +16,8 @@
  *
  * The same keys take different amounts of memory on different nodes, because each has its own
  * index, policy state and spare capacity. A member can therefore exceed its level although the
- * leader does not. When both have applied the same entries, the leader cuts the group by the
- * fraction that the member is over its level.
+ * leader does not. If that level counts for the share and both have applied the same entries, the
+ * leader cuts the group by the fraction that the member is over its level.
  *
  * The levels of the shared pool count only between nodes that have the same pools. A node that
  * lacks a pool would otherwise evict that database's keys to fit into the other node's remainder.

@@ -101,7 +101,7 @@ void group_free_batches(struct group *group);
 /* group_applied() records that the log has been applied up to index. */
 static inline void group_applied(struct group *group, uint64_t index)
 {
-    STORE_RELAXED(group->applied, index);
+    __atomic_store_n(&group->applied, index, __ATOMIC_RELEASE);
     METRIC_ADD(group->n_entries, 1);
     __atomic_fetch_add(&group->replica->entries_since_snapshot, 1, __ATOMIC_RELAXED);
 }

@@ -8,8 +8,7 @@
  * has added to.
  *
  * A standalone node has no shares. The only group of a cluster has one only if another member has a
- * lower limit than the leader, has a storage backend, or is over its limit. The node's own limit
- * applies in all cases.
+ * lower limit than the leader, or a storage backend. The node's own limit applies in both cases.
  *
  * Thread: share_enforce() and share_trim() are for the group's worker while it records the open
  * batch, and use group->open_share. The caller of the other functions holds the group's lock. */

@@ -279,11 +279,31 @@ Test(share, the_limit_holds_on_followers_whose_copies_are_larger)
     expect_larger_copies_to_fit(LIMIT / 100);
 }
 
-Test(share, the_limit_holds_on_followers_whose_copy_of_the_only_group_is_larger)
+Test(share, the_limit_holds_on_followers_with_a_lower_limit_and_larger_copies)
 {
     open_nodes(3, (struct kit_setup){.n_groups = 1, .max_memory = LIMIT});
     start_nodes();
+    store_set_limits(leading(0)->replica->store, 2 * LIMIT, 0);
+    kit_run(&kit, 200);
     expect_larger_copies_to_fit(LIMIT / 10);
+}
+
+/* A follower that lags still holds the deleted keys of one group, which lowers its levels for the others. */
+Test(share, a_leader_that_holds_all_groups_does_not_evict_for_a_follower_with_the_same_limit)
+{
+    open_nodes(3, (struct kit_setup){.n_groups = 4, .max_memory = LIMIT});
+    start_nodes();
+    uint32_t hot = group_of_key("hot"), other = (hot + 1) % 4, i = 0;
+
+    fill("{hot}", 800, "");
+    while (kit.nodes[i].replica == leading(hot)->replica || kit.nodes[i].replica == leading(other)->replica) i++;
+    struct partition *stale = store_partition(kit.nodes[i].store, leading(other)->first_partition);
+
+    quota_account_common(stale, LIMIT);
+    kit_run(&kit, 500);
+    quota_account_common(stale, -LIMIT);
+    cr_expect_eq(items_in_group(hot), 800);
+    finish();
 }
 
 Test(share, a_joining_node_with_a_lower_limit_shrinks_only_its_own_groups)
