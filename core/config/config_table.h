@@ -197,6 +197,7 @@ void config_warn(struct config *config, const char *format, ...) LOOM_PRINTF(2, 
 /* The remaining declarations are helpers for the definitions in any table. */
 int config_verify_bind(const struct option_value *value, struct error *error);
 #define CONFIG_ACCEPTS_BIND "localhost, * or numeric addresses, separated by commas"
+int config_verify_id(const struct option_value *value, struct error *error);
 int config_verify_power_of_two(const struct option_value *value, struct error *error);
 #define CONFIG_ACCEPTS_POWER_OF_TWO "a power of two from 1 to 256"
 #define CONFIG_ID_LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"

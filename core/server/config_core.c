@@ -142,7 +142,7 @@ uint32_t config_threads(const struct config *config)
 
 /* --- checks ----------------------------------------------------------------------------------- */
 
-static int verify_id(const struct option_value *value, struct error *error)
+int config_verify_id(const struct option_value *value, struct error *error)
 {
     if (value->as.text[strspn(value->as.text, CONFIG_ID_LETTERS)] == '\0') return 0;
     return error_set(error, LOOM_E_CONFIG,
@@ -410,7 +410,8 @@ static const struct config_def defs[] = {
     CONFIG_DEF("node", "id", STR, node.id, "", 0, 64,
         "The name of this node, which is shown in logs and metrics. If empty, the host name is "
         "used.",
-        .verify = verify_id, .accepts = "up to 64 letters, digits, dots, dashes and underscores",
+        .verify = config_verify_id,
+        .accepts = "up to 64 letters, digits, dots, dashes and underscores",
         .if_empty = default_id),
 
     CONFIG_DEF("server", "enabled", BOOL, server.enabled, "true", 0, 0,

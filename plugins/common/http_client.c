@@ -27,11 +27,11 @@ void http_client_cancel(struct http_client *client)
     client->headers = NULL;
 }
 
-static long response_status(const struct http_client *client)
+long http_client_status(CURL *easy)
 {
     long status = 0;
 
-    curl_easy_getinfo(client->easy, CURLINFO_RESPONSE_CODE, &status);
+    curl_easy_getinfo(easy, CURLINFO_RESPONSE_CODE, &status);
     return status;
 }
 
@@ -62,7 +62,7 @@ static size_t on_response_data(char *at, size_t size, size_t n, void *arg)
 {
     struct http_client *client = arg;
     const struct http_client_request *request = &client->request;
-    bool has_lines = request->line != NULL && response_status(client) == 200;
+    bool has_lines = request->line != NULL && http_client_status(client->easy) == 200;
 
     for (const char *end = at + size * n; at < end;) {
         const char *newline = has_lines ? memchr(at, '\n', (size_t)(end - at)) : NULL;
@@ -79,7 +79,7 @@ static size_t on_response_data(char *at, size_t size, size_t n, void *arg)
 
 static void finish_request(struct http_client *client, CURLcode code)
 {
-    struct http_client_result result = {.status = response_status(client),
+    struct http_client_result result = {.status = http_client_status(client->easy),
                                         .body = client->response != NULL ? client->response : "",
                                         .body_bytes = client->response_bytes};
 

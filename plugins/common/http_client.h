@@ -83,5 +83,7 @@ CURLM *http_client_new_multi(void);
 /* http_client_configure() sets the connection options of `easy` from the request's ca_file,
  * timeout_ms and is_direct. It returns false if memory is exhausted. */
 bool http_client_configure(CURL *easy, const struct http_client_request *request);
+/* http_client_status() returns the HTTP status of the response, or 0 if none has arrived. */
+long http_client_status(CURL *easy);
 
 #endif

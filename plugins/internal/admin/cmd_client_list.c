@@ -15,16 +15,9 @@
 /* A set of IDs is a struct text used as an array of uint64_t. */
 static void ids_add(struct text *ids, uint64_t id) { text_add_bytes(ids, &id, sizeof id); }
 
-static int compare(const void *a, const void *b)
-{
-    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
-
-    return (x > y) - (x < y);
-}
-
 static bool ids_have(const struct text *sorted, uint64_t id)
 {
-    return bsearch(&id, sorted->at, sorted->used / sizeof id, sizeof id, compare) != NULL;
+    return bsearch(&id, sorted->at, sorted->used / sizeof id, sizeof id, bytes_compare_u64) != NULL;
 }
 
 /* ---- filters --------------------------------------------------------------------------------- */
@@ -84,7 +77,7 @@ static bool parse_ids(struct call *call, uint32_t *arg, struct text *ids)
     for (; *arg + 1 < call->argc && bytes_to_u64(call->argv[*arg + 1], &id); ++*arg)
         ids_add(ids, id);
     if (ids->failed) call_failed(call, LOOM_E_NOMEM);
-    else qsort(ids->at, ids->used / sizeof id, sizeof id, compare);
+    else qsort(ids->at, ids->used / sizeof id, sizeof id, bytes_compare_u64);
     return !ids->failed;
 }
 

@@ -143,13 +143,6 @@ char *chain_path(const char *dir, enum chain chain, uint64_t seq, char ret[PATH_
     return ret;
 }
 
-static int compare_seqs(const void *a, const void *b)
-{
-    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
-
-    return (x > y) - (x < y);
-}
-
 /* seq_of_file() returns the first seq encoded in a file name, or 0 if the file does not belong to
  * this chain. */
 static uint64_t seq_of_file(enum chain chain, const char *name)
@@ -183,7 +176,7 @@ int chain_list(const char *dir, enum chain chain, uint64_t **ret, size_t *ret_n,
         free(entries[i]);
     }
     free(entries);
-    if (all != NULL) qsort(all, *ret_n, sizeof *all, compare_seqs);
+    if (all != NULL) qsort(all, *ret_n, sizeof *all, bytes_compare_u64);
     *ret = all;
     return all != NULL
                ? 0

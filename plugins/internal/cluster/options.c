@@ -224,13 +224,6 @@ static int apply_exec_by_group(struct server *server, struct error *error)
     return 0;
 }
 
-static int verify_label(const struct option_value *value, struct error *error)
-{
-    if (value->as.text[strspn(value->as.text, CONFIG_ID_LETTERS)] == '\0') return 0;
-    return error_set(error, LOOM_E_CONFIG,
-                     "expected only letters, digits, dots, dashes and underscores");
-}
-
 #define ACCEPTS_LABEL "up to 63 letters, digits, dots, dashes and underscores"
 static const char *const role_choices[] = {"voter", "reader", NULL};
 static const char *const mode_choices[] = {"replicated", "cache", NULL};
@@ -243,12 +236,12 @@ static const struct config_def definitions[] = {
         "The availability zone of this node. With three or more zones, the voters of each Raft "
         "group are spread over them. HELLO and INFO report it as availability_zone. If it is "
         "empty, the discovery plugin may supply it.",
-        .verify = verify_label, .accepts = ACCEPTS_LABEL),
+        .verify = config_verify_id, .accepts = ACCEPTS_LABEL),
     CONFIG_DEF("node", "machine", STR, machine, "", 0, 63,
         "The machine on which this node runs. With fewer than three zones, the voters of each "
         "Raft group are spread over the machines. If it is empty, the discovery plugin may "
         "supply it.",
-        .verify = verify_label, .accepts = ACCEPTS_LABEL),
+        .verify = config_verify_id, .accepts = ACCEPTS_LABEL),
     CONFIG_DEF("node", "role", CHOICE, role, "voter", 0, 0,
         "In a cluster, a reader is a read replica: it holds a copy of all keys and serves reads, "
         "but never votes or leads.",

@@ -24,17 +24,9 @@ struct http_call {
 
 /* ---- responses ------------------------------------------------------------------------------- */
 
-static long status_of_request(const struct http_source_request *request)
-{
-    long status = 0;
-
-    curl_easy_getinfo(request->easy, CURLINFO_RESPONSE_CODE, &status);
-    return status;
-}
-
 static bool is_value_response(const struct http_source_request *request)
 {
-    long status = status_of_request(request);
+    long status = http_client_status(request->easy);
 
     return request->method == HTTP_SOURCE_GET && (status == 200 || status == 204);
 }
@@ -76,7 +68,7 @@ static void report_response(struct loom_source_batch *batch,
                             const struct http_source_request *request, CURLcode result)
 {
     const char *method = method_names[request->method];
-    long status = status_of_request(request);
+    long status = http_client_status(request->easy);
     int code = code_of_status(request, status);
     uint32_t i = request->row_index;
 

@@ -177,13 +177,6 @@ static int list_one(void *arg, const char *name)
     return 0;
 }
 
-static int by_number(const void *a, const void *b)
-{
-    const uint64_t *x = a, *y = b;
-
-    return *x < *y ? -1 : *x > *y;
-}
-
 int segment_list(struct disk *disk, const char *dir, uint64_t **ret_numbers, size_t *ret_n,
                  struct error *error)
 {
@@ -195,7 +188,8 @@ int segment_list(struct disk *disk, const char *dir, uint64_t **ret_numbers, siz
         return error_set(error, rc == -ENOMEM ? LOOM_E_NOMEM : LOOM_E_IO,
                          "cannot list data directory %s: %s", dir, strerror(-rc));
     }
-    if (listing.n > 0) qsort(listing.numbers, listing.n, sizeof *listing.numbers, by_number);
+    if (listing.n > 0)
+        qsort(listing.numbers, listing.n, sizeof *listing.numbers, bytes_compare_u64);
     *ret_numbers = listing.numbers;
     *ret_n = listing.n;
     return 0;
