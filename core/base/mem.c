@@ -9,6 +9,7 @@
 #include <sys/prctl.h>
 
 #include "core/base/buffer_poison.h"
+#include "core/base/mem_limit.h"
 
 /* jemalloc provides this function if it is linked in. It returns the size class of a request
  * without allocating. */
@@ -31,6 +32,26 @@ extern int mallctlbymib(const size_t *mib, size_t n, void *old, size_t *old_byte
 extern const char *malloc_conf;
 const char *malloc_conf = "background_thread:true,max_background_threads:1";
 
+static const struct {
+    const char *name;
+    enum mem_account account;
+} purposes[MEM_PURPOSES] = {
+    [MEM_OTHER] = {"other", MEM_ACCOUNT_SERVER},
+    [MEM_PLUGIN] = {"plugins", MEM_ACCOUNT_SERVER},
+    [MEM_CONFIG] = {"config", MEM_ACCOUNT_SERVER},
+    [MEM_METRIC] = {"metrics", MEM_ACCOUNT_SERVER},
+    [MEM_ENTRY] = {"entries", MEM_ACCOUNT_DATA},
+    [MEM_BLOB] = {"blobs", MEM_ACCOUNT_DATA},
+    [MEM_INDEX] = {"index", MEM_ACCOUNT_DATA},
+    [MEM_CONN] = {"connections", MEM_ACCOUNT_CLIENTS},
+    [MEM_BUFFER] = {"buffers", MEM_ACCOUNT_CLIENTS},
+    [MEM_EFFECT] = {"effects", MEM_ACCOUNT_WRITES},
+    [MEM_LOG] = {"log", MEM_ACCOUNT_WRITES},
+    [MEM_SCRIPT] = {"scripts", MEM_ACCOUNT_SCRIPTS},
+    [MEM_CHECKPOINT] = {"checkpoint", MEM_ACCOUNT_BACKGROUND},
+    [MEM_TASK] = {"tasks", MEM_ACCOUNT_BACKGROUND},
+};
+
 /* Every logged write allocates, so each thread counts in cache lines of its own. Threads beyond
  * this number share them. Only the sum over all shards is meaningful. */
 #define SHARDS 64u
@@ -38,6 +59,7 @@ static struct shard {
     int64_t bytes[MEM_PURPOSES];
 } __attribute__((aligned(64))) shards[SHARDS];
 static uint64_t n_counting_threads;
+static _Thread_local int64_t unreported_bytes; /* The change that the limit does not yet know. */
 
 static uint64_t fail_at; /* This is 0 unless a test injects a failure. */
 static uint64_t n_requests;
@@ -59,29 +81,69 @@ static void count(enum mem_purpose purpose, int64_t bytes)
     __atomic_fetch_add(&own->bytes[purpose], bytes, __ATOMIC_RELAXED);
 }
 
+static void report_change(void)
+{
+    mem_limit_add(unreported_bytes);
+    unreported_bytes = 0;
+}
+
+static void note_change(int64_t bytes)
+{
+    unreported_bytes += bytes;
+    if (unreported_bytes < -MEM_STEP_BYTES || unreported_bytes > MEM_STEP_BYTES) report_change();
+}
+
+static __attribute__((noinline)) bool take_from_limit(enum mem_purpose purpose, size_t bytes)
+{
+    enum mem_account account = purposes[purpose].account;
+
+    if (bytes > INT64_MAX / 8) return false;
+    report_change();
+    if (mem_is_refusable && (account == MEM_ACCOUNT_DATA || account == MEM_ACCOUNT_CLIENTS ||
+                             account == MEM_ACCOUNT_SCRIPTS))
+        return mem_limit_take((int64_t)bytes,
+                              bytes <= MEM_STEP_BYTES && account != MEM_ACCOUNT_SCRIPTS);
+    mem_limit_add((int64_t)bytes);
+    return true;
+}
+
+/* take_bytes() counts a request towards the limit, or returns false if it is refused. */
+static inline bool take_bytes(enum mem_purpose purpose, size_t bytes)
+{
+    if (bytes > (size_t)(MEM_STEP_BYTES - unreported_bytes)) return take_from_limit(purpose, bytes);
+    unreported_bytes += (int64_t)bytes;
+    return true;
+}
+
+/* count_allocated() replaces the size that was taken for an allocation with its real growth. */
+static inline void *count_allocated(enum mem_purpose purpose, void *at, size_t taken, size_t before)
+{
+    int64_t grown = at != NULL ? (int64_t)(malloc_usable_size(at) - before) : 0;
+
+    count(purpose, grown);
+    note_change(grown - (int64_t)taken);
+    return at;
+}
+
 void *mem_alloc(enum mem_purpose purpose, size_t bytes)
 {
-    void *at = mem_refuse() ? NULL : malloc(bytes ? bytes : 1);
-
-    if (at != NULL) count(purpose, (int64_t)malloc_usable_size(at));
-    return at;
+    if (mem_refuse() || !take_bytes(purpose, bytes)) return NULL;
+    return count_allocated(purpose, malloc(bytes ? bytes : 1), bytes, 0);
 }
 
 void *mem_zalloc(enum mem_purpose purpose, size_t bytes)
 {
-    void *at = mem_refuse() ? NULL : calloc(1, bytes ? bytes : 1);
-
-    if (at != NULL) count(purpose, (int64_t)malloc_usable_size(at));
-    return at;
+    if (mem_refuse() || !take_bytes(purpose, bytes)) return NULL;
+    return count_allocated(purpose, calloc(1, bytes ? bytes : 1), bytes, 0);
 }
 
 void *mem_realloc(enum mem_purpose purpose, void *at, size_t bytes)
 {
-    int64_t before = at ? (int64_t)malloc_usable_size(at) : 0;
-    void *to = mem_refuse() ? NULL : realloc(at, bytes ? bytes : 1);
+    /* A growing allocation may be copied, and then exists twice. */
+    size_t before = at ? malloc_usable_size(at) : 0, taken = bytes > before ? bytes : 0;
 
-    if (to != NULL) count(purpose, (int64_t)malloc_usable_size(to) - before);
-    return to;
+    if (mem_refuse() || !take_bytes(purpose, taken)) return NULL;
+    return count_allocated(purpose, realloc(at, bytes ? bytes : 1), taken, before);
 }
 
 void mem_free(enum mem_purpose purpose, void *at)
@@ -89,7 +151,7 @@ void mem_free(enum mem_purpose purpose, void *at)
     if (at == NULL) return;
     size_t bytes = malloc_usable_size(at);
 
-    count(purpose, -(int64_t)bytes);
+    mem_charge(purpose, -(int64_t)bytes);
     buffer_poison_freed(at, bytes);
     free(at);
 }
@@ -108,7 +170,18 @@ size_t mem_charge_of(size_t bytes)
     return (bytes + 15) & ~(size_t)15;
 }
 
-void mem_charge(enum mem_purpose purpose, int64_t bytes) { count(purpose, bytes); }
+void mem_charge(enum mem_purpose purpose, int64_t bytes)
+{
+    count(purpose, bytes);
+    note_change(bytes);
+}
+
+bool mem_try_charge(enum mem_purpose purpose, size_t bytes)
+{
+    if (!take_bytes(purpose, bytes)) return false;
+    count(purpose, (int64_t)bytes);
+    return true;
+}
 
 uint64_t mem_used(enum mem_purpose purpose)
 {
@@ -120,12 +193,31 @@ uint64_t mem_used(enum mem_purpose purpose)
     return bytes > 0 ? (uint64_t)bytes : 0;
 }
 
-const char *mem_purpose_name(enum mem_purpose purpose)
+uint64_t mem_account_used(enum mem_account account)
 {
-    static const char *const names[MEM_PURPOSES] = {
-        "other", "connections", "buffers", "blobs", "index", "plugins", "config", "metrics", "cut"};
+    uint64_t bytes = 0;
 
-    return names[purpose];
+    for (enum mem_purpose i = 0; i < MEM_PURPOSES; i++)
+        if (purposes[i].account == account) bytes += mem_used(i);
+    return bytes;
+}
+
+uint64_t mem_total_used(void)
+{
+    uint64_t bytes = 0;
+
+    for (enum mem_purpose i = 0; i < MEM_PURPOSES; i++) bytes += mem_used(i);
+    return bytes;
+}
+
+const char *mem_purpose_name(enum mem_purpose purpose) { return purposes[purpose].name; }
+
+const char *mem_account_name(enum mem_account account)
+{
+    static const char *const names[MEM_ACCOUNTS] = {"server", "data",    "clients",
+                                                    "writes", "scripts", "background"};
+
+    return names[account];
 }
 
 /* ---- fragmentation --------------------------------------------------------------------------- */
