@@ -173,7 +173,7 @@ void cache_link_down(struct cluster *c, uint32_t peer, uint64_t now_ms)
 static int pass_to_queue(struct cache_queue *q, const struct cache_message *head,
                          struct loom_slice payload, struct error *error)
 {
-    struct cache_message *message = mem_alloc(MEM_BUFFER, sizeof *message + payload.len);
+    struct cache_message *message = mem_alloc(MEM_LOG, sizeof *message + payload.len);
 
     if (message == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot accept forwarded commands: out of memory");
@@ -190,7 +190,7 @@ static int pass_to_queue(struct cache_queue *q, const struct cache_message *head
         message = NULL;
     }
     pthread_mutex_unlock(&q->queue->inbox_lock);
-    mem_free(MEM_BUFFER, message);
+    mem_free(MEM_LOG, message);
     submit_queue_wake_worker(q->queue);
     if (!is_full) return 0;
     return error_set(error, LOOM_E_LIMIT,

@@ -458,7 +458,7 @@ static void send_results(struct cache_queue *q, const struct cache_message *to,
 /* hold_results() keeps the replies until the invalidations of their writes have been delivered. */
 static void hold_results(struct cache_queue *q, const struct cache_message *to, uint64_t wait_id)
 {
-    struct cache_message *held = mem_alloc(MEM_BUFFER, sizeof *held + q->out.bytes);
+    struct cache_message *held = mem_alloc(MEM_LOG, sizeof *held + q->out.bytes);
 
     if (held == NULL) {
         drop_connection(q, to->peer);
@@ -485,7 +485,7 @@ void cache_send_held(struct cache_queue *q)
         }
         *at = held->next;
         send_results(q, held, slice_of(held->at, held->bytes));
-        mem_free(MEM_BUFFER, held);
+        mem_free(MEM_LOG, held);
     }
 }
 

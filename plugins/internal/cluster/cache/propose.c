@@ -231,7 +231,7 @@ void cache_queue_run(struct submit_queue *queue, uint64_t now_ms)
         next = messages->next;
         if (messages->kind == LINK_REPLY) cache_take_replies(q, messages);
         else cache_serve(q, messages);
-        mem_free(MEM_BUFFER, messages);
+        mem_free(MEM_LOG, messages);
     }
     cache_recall(q);
     cache_send_held(q);
@@ -275,7 +275,7 @@ static void free_messages(struct cache_message **list)
 {
     for (struct cache_message *message; (message = *list) != NULL;) {
         *list = message->next;
-        mem_free(MEM_BUFFER, message);
+        mem_free(MEM_LOG, message);
     }
 }
 

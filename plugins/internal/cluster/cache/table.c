@@ -88,7 +88,7 @@ void cache_adopt_draft(struct cache_mode *cache)
 void cache_send_table(struct cache_mode *cache, struct peer *peer)
 {
     const struct cache_table *table = &cache->table;
-    char *at = mem_alloc(MEM_BUFFER, sizeof *table);
+    char *at = mem_alloc(MEM_LOG, sizeof *table);
 
     if (at == NULL) return; /* The peer asks again. */
     struct pack p = pack_into(at, sizeof *table);
@@ -106,7 +106,7 @@ void cache_send_table(struct cache_mode *cache, struct peer *peer)
     }
     for (uint32_t i = 0; i < cache->n_groups; i++) pack_u64(&p, table->owners[i]);
     peer_send_control(peer, LINK_GOSSIP, packed(&p));
-    mem_free(MEM_BUFFER, at);
+    mem_free(MEM_LOG, at);
 }
 
 bool cache_receive_table(struct cache_mode *cache, struct unpack *u)

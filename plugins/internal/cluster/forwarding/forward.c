@@ -150,7 +150,7 @@ static bool batch_send(struct group *group, struct peer *peer, const struct forw
 {
     struct forward_sessions *all = &group->member->sessions;
     struct record_buffer *b = &group->buffer;
-    char *head = mem_alloc(MEM_BUFFER, FORWARD_HEAD_BYTES + (size_t)batch->n * (1 + 8 + 1)), *flags,
+    char *head = mem_alloc(MEM_LOG, FORWARD_HEAD_BYTES + (size_t)batch->n * (1 + 8 + 1)), *flags,
          *end;
 
     /* A request of a peer is returned to that peer, and is never forwarded again. */
@@ -180,7 +180,7 @@ static bool batch_send(struct group *group, struct peer *peer, const struct forw
     bool sent = !b->failed && peer_send(peer, LINK_FORWARD,
                                         (uint16_t)(LINK_CHANNEL_FORWARD + group->index), parts, 2);
 
-    mem_free(MEM_BUFFER, head);
+    mem_free(MEM_LOG, head);
     record_reset(b); /* Resetting the buffer releases its memory if it is large. */
     return sent;
 }

@@ -148,7 +148,7 @@ static bool send_next_replies(struct submit_queue *queue, struct peer *peer,
     struct slot *slots = &batch->slots[batch->n_replied];
     size_t bytes;
     uint32_t n = next_replies(queue, batch, &bytes);
-    char *all = mem_alloc(MEM_BUFFER, bytes), *at = all;
+    char *all = mem_alloc(MEM_LOG, bytes), *at = all;
 
     if (all == NULL) return false;
     at = le_put(le_put(at, batch->id, 8), n, 4);
@@ -157,7 +157,7 @@ static bool send_next_replies(struct submit_queue *queue, struct peer *peer,
     bool sent =
         peer_send(peer, LINK_REPLY, (uint16_t)(LINK_CHANNEL_REPLY + batch->group), &whole, 1);
 
-    mem_free(MEM_BUFFER, all);
+    mem_free(MEM_LOG, all);
     if (!sent) return false;
     for (uint32_t i = 0; i < n; i++)
         if (!slots[i].in_chunks) free_slot(&slots[i]);

@@ -123,7 +123,7 @@ bool upload_begin(struct submit_queue *queue, const struct call *call, struct re
 
     if (c == NULL || !request->logged || !upload_is_large(c, request->bytes)) return false;
     upload = mem_alloc(MEM_CONN, sizeof *upload);
-    struct staged *values = mem_zalloc(MEM_OTHER, sizeof *values);
+    struct staged *values = mem_zalloc(MEM_LOG, sizeof *values);
     uint64_t max_bytes = store_max_memory(queue->replica->store);
     bool is_out_of_memory = upload == NULL || values == NULL;
 

@@ -16,7 +16,7 @@ static void forget_payload(struct entry_cache *cache, struct cached_entry *at)
 {
     if (at->payload == NULL) return;
     cache->bytes -= at->bytes;
-    mem_free(MEM_BUFFER, at->payload);
+    mem_free(MEM_LOG, at->payload);
     at->payload = NULL;
 }
 
@@ -29,7 +29,7 @@ static void forget_range(struct entry_cache *cache, uint64_t from, uint64_t to)
 void entry_cache_free(struct entry_cache *cache)
 {
     forget_range(cache, cache->first, cache->last);
-    mem_free(MEM_BUFFER, cache->ring);
+    mem_free(MEM_LOG, cache->ring);
     wal_cursor_free(&cache->reading);
     entry_cache_init(cache, cache->bytes_max);
 }
@@ -49,11 +49,11 @@ static int cache_grow(struct entry_cache *cache)
     struct cached_entry *ring;
 
     if (n < cache->capacity) return 0;
-    ring = mem_alloc(MEM_BUFFER, capacity * sizeof *ring);
+    ring = mem_alloc(MEM_LOG, capacity * sizeof *ring);
     if (ring == NULL) return LOOM_E_NOMEM;
     for (uint64_t i = cache->first; i <= cache->last; i++)
         ring[i & (capacity - 1)] = *entry_cache_at(cache, i);
-    mem_free(MEM_BUFFER, cache->ring);
+    mem_free(MEM_LOG, cache->ring);
     cache->ring = ring;
     cache->capacity = capacity;
     return 0;
@@ -66,7 +66,7 @@ int entry_cache_append(struct entry_cache *cache, uint64_t term, uint8_t type,
 
     if (cache_grow(cache) != 0) return LOOM_E_NOMEM;
     if (payload.len > 0 && payload.data != NULL) {
-        copy = mem_alloc(MEM_BUFFER, payload.len);
+        copy = mem_alloc(MEM_LOG, payload.len);
         if (copy == NULL) return LOOM_E_NOMEM;
         memcpy(copy, payload.data, payload.len);
     }

@@ -152,7 +152,7 @@ static int take_payload(struct group *group, uint64_t first, uint64_t end, struc
     *ret = slice_of(entry_cache_at(cache, end)->payload, entry_cache_at(cache, end)->bytes);
     if (first == end && ret->data != NULL && is_pinned) return 0;
     for (uint64_t i = first; i <= end; i++) bytes += entry_cache_at(cache, i)->bytes;
-    if ((*ret_copy = mem_alloc(MEM_BUFFER, bytes + 1)) == NULL)
+    if ((*ret_copy = mem_alloc(MEM_LOG, bytes + 1)) == NULL)
         return error_set(error, LOOM_E_NOMEM, "out of memory while applying a log entry");
     *ret = slice_of(*ret_copy, 0);
     for (uint64_t i = first; rc == 0 && i <= end; i++) {
@@ -190,7 +190,7 @@ static int apply_entries(struct group *group, uint64_t first, uint64_t end, bool
     if (rc == 0 && !is_repeated) apply_notes(group, ret->notes, true);
     if (copy == NULL) return rc;
     pthread_mutex_unlock(&group->lock);
-    mem_free(MEM_BUFFER, copy);
+    mem_free(MEM_LOG, copy);
     stall_lock(&group->lock);
     return rc;
 }

@@ -168,10 +168,10 @@ static void move_uncommitted(struct group *group)
     /* Moves must make up only a small part of the WAL, even if all groups need them. */
     if (age < interval || age / (2 * replica_n_groups(r)) < bytes || bytes > MOVED_BYTES_MAX)
         return;
-    struct wal_frame *frames = mem_alloc(MEM_BUFFER, bytes);
+    struct wal_frame *frames = mem_alloc(MEM_LOG, bytes);
 
     if (frames != NULL) append_again(group, first, n, frames);
-    mem_free(MEM_BUFFER, frames);
+    mem_free(MEM_LOG, frames);
 }
 
 int trailing_trim(struct group *group, const struct snapshot_group *g, struct error *error)

@@ -82,7 +82,7 @@ struct link_out {
 
 struct link_out *link_out_new(uint64_t high_bytes)
 {
-    struct link_out *out = mem_zalloc(MEM_BUFFER, sizeof *out);
+    struct link_out *out = mem_zalloc(MEM_LOG, sizeof *out);
 
     ASSERT(high_bytes > 0 && high_bytes <= LINK_HIGH_MAX);
     if (out == NULL) return NULL;
@@ -94,7 +94,7 @@ struct link_out *link_out_new(uint64_t high_bytes)
 
 static void buffer_clear(struct buffer *buffer)
 {
-    mem_free(MEM_BUFFER, buffer->at);
+    mem_free(MEM_LOG, buffer->at);
     *buffer = (struct buffer){0};
 }
 
@@ -106,7 +106,7 @@ static void link_out_clear(struct link_out *out)
     for (uint32_t i = 0; i < LINK_CHANNELS_MAX; i++)
         for (struct message *m = out->channels[i].head, *next; m != NULL; m = next) {
             next = m->next;
-            mem_free(MEM_BUFFER, m);
+            mem_free(MEM_LOG, m);
         }
     memset(out->channels, 0, sizeof out->channels);
     out->ring = out->bulk = (struct link_ring){NO_CHANNEL, NO_CHANNEL};
@@ -119,7 +119,7 @@ void link_out_free(struct link_out *out)
     if (out == NULL) return;
     link_out_clear(out);
     pthread_mutex_destroy(&out->lock);
-    mem_free(MEM_BUFFER, out);
+    mem_free(MEM_LOG, out);
 }
 
 static void set_open(struct link_out *out, bool open)
@@ -167,7 +167,7 @@ static bool buffer_reserve(struct buffer *buffer, size_t bytes)
 
     if (buffer->capacity - buffer->tail >= bytes) return true;
     while (capacity - buffer->tail < bytes) capacity *= 2;
-    at = mem_realloc(MEM_BUFFER, buffer->at, capacity);
+    at = mem_realloc(MEM_LOG, buffer->at, capacity);
     if (at == NULL) return false;
     buffer->at = at;
     buffer->capacity = capacity;
@@ -271,12 +271,12 @@ bool link_put(struct link_out *out, uint8_t kind, uint16_t channel, const struct
         if (put_small(out, channel, (const char *)&head, bytes, parts, n_parts, &queued))
             return queued;
     }
-    message = mem_alloc(MEM_BUFFER, sizeof *message + bytes);
+    message = mem_alloc(MEM_LOG, sizeof *message + bytes);
     if (message == NULL) return false;
     *message = (struct message){.bytes = bytes, .kind = kind};
     copy_parts(message->payload, parts, n_parts);
     queued = put_message(out, channel, message);
-    if (!queued) mem_free(MEM_BUFFER, message);
+    if (!queued) mem_free(MEM_LOG, message);
     return queued;
 }
 
@@ -397,7 +397,7 @@ static struct message *message_done(struct link_out *out, struct channel *channe
     next = channel->head = done->next;
     pthread_mutex_unlock(&out->lock);
     __atomic_fetch_sub(&out->waiting_bytes, LINK_HEADER_BYTES + done->bytes, __ATOMIC_RELAXED);
-    mem_free(MEM_BUFFER, done);
+    mem_free(MEM_LOG, done);
     return next;
 }
 
@@ -481,15 +481,15 @@ struct feed {
     struct error *error;
 };
 
-struct link_in *link_in_new(void) { return mem_zalloc(MEM_BUFFER, sizeof(struct link_in)); }
+struct link_in *link_in_new(void) { return mem_zalloc(MEM_LOG, sizeof(struct link_in)); }
 
 void link_in_free(struct link_in *in)
 {
     if (in == NULL) return;
-    for (uint32_t i = 0; i < LINK_CHANNELS_MAX; i++) mem_free(MEM_BUFFER, in->partials[i].at);
-    mem_free(MEM_BUFFER, in->frame);
-    mem_free(MEM_BUFFER, in->unpacked);
-    mem_free(MEM_BUFFER, in);
+    for (uint32_t i = 0; i < LINK_CHANNELS_MAX; i++) mem_free(MEM_LOG, in->partials[i].at);
+    mem_free(MEM_LOG, in->frame);
+    mem_free(MEM_LOG, in->unpacked);
+    mem_free(MEM_LOG, in);
 }
 
 static int link_corrupt(const struct feed *feed, const char *reason)
@@ -546,7 +546,7 @@ static char *partial_reserve(struct partial *partial, uint32_t bytes)
 
     if (partial->capacity - partial->bytes >= bytes) return partial->at + partial->bytes;
     if (capacity > partial->total_bytes) capacity = partial->total_bytes;
-    at = mem_realloc(MEM_BUFFER, partial->at, capacity);
+    at = mem_realloc(MEM_LOG, partial->at, capacity);
     if (at == NULL) return NULL;
     partial->at = at;
     partial->capacity = (uint32_t)capacity;
@@ -561,7 +561,7 @@ static int partial_end(const struct feed *feed, struct partial *partial, uint16_
     *partial = (struct partial){0};
     feed->in->partial_bytes -= whole.total_bytes;
     rc = feed->each(feed->arg, whole.kind, channel, slice_of(whole.at, whole.bytes), feed->error);
-    mem_free(MEM_BUFFER, whole.at);
+    mem_free(MEM_LOG, whole.at);
     return rc;
 }
 
@@ -577,7 +577,7 @@ static int decompress_chunk(const struct feed *feed, struct loom_slice packed, c
 
     memcpy(&bytes, packed.data, sizeof bytes);
     if (to == NULL) {
-        if (in->unpacked == NULL) in->unpacked = mem_alloc(MEM_BUFFER, LINK_CHUNK_BYTES);
+        if (in->unpacked == NULL) in->unpacked = mem_alloc(MEM_LOG, LINK_CHUNK_BYTES);
         if (in->unpacked == NULL) return no_memory(feed, LINK_CHUNK_BYTES);
         to = in->unpacked;
     }
@@ -703,7 +703,7 @@ static int fill_partial(const struct feed *feed, struct loom_slice *bytes, size_
     size_t n = upto - in->frame_bytes;
 
     if (upto > in->frame_capacity) {
-        char *at = mem_realloc(MEM_BUFFER, in->frame, upto);
+        char *at = mem_realloc(MEM_LOG, in->frame, upto);
 
         if (at == NULL) return no_memory(feed, upto);
         in->frame = at;

@@ -131,7 +131,7 @@ int frame_unpack(const struct frame_head *head, const char *payload, char **scra
     if (raw_bytes > FRAME_LZ4_MAX || raw_bytes / FRAME_LZ4_RATIO_MAX > packed_bytes)
         return LOOM_E_CORRUPT;
     if (*capacity < raw_bytes) {
-        char *grown = mem_realloc(MEM_BUFFER, *scratch, raw_bytes);
+        char *grown = mem_realloc(MEM_LOG, *scratch, raw_bytes);
         if (grown == NULL) return LOOM_E_NOMEM;
         *scratch = grown;
         *capacity = raw_bytes;

@@ -21,8 +21,8 @@ void reader_close(struct reader *reader)
 {
     if (reader->fd >= 0) reader->disk->ops->close(reader->disk, reader->fd);
     reader->fd = -1;
-    mem_free(MEM_BUFFER, reader->at);
-    mem_free(MEM_BUFFER, reader->unpacked);
+    mem_free(MEM_LOG, reader->at);
+    mem_free(MEM_LOG, reader->unpacked);
     reader->at = reader->unpacked = NULL;
     reader->n = reader->capacity = reader->unpacked_capacity = 0;
 }
@@ -50,7 +50,7 @@ static int64_t view(struct reader *reader, uint64_t offset, uint64_t bytes, cons
     reader->n = have;
     if (reader->capacity < bytes + READ_BYTES && reader->capacity < size) {
         uint64_t ample = bytes + bytes / 2 + READ_BYTES, capacity = ample < size ? ample : size;
-        char *grown = mem_realloc(MEM_BUFFER, reader->at, capacity);
+        char *grown = mem_realloc(MEM_LOG, reader->at, capacity);
         if (grown == NULL)
             return error_set(error, LOOM_E_NOMEM,
                              "cannot read a WAL frame of %" PRIu64 " bytes: out of memory", bytes);

@@ -92,7 +92,7 @@ static int open_group_file(struct snapshot_reader *r)
                          " bytes; this snapshot cannot be used",
                          r->path, size, r->file.file_bytes);
     r->capacity = r->file.file_bytes < READ_BYTES ? (size_t)r->file.file_bytes : READ_BYTES;
-    r->buffer = mem_alloc(MEM_OTHER, r->capacity);
+    r->buffer = mem_alloc(MEM_TASK, r->capacity);
     return r->buffer != NULL ? 0 : reader_no_memory(r, r->capacity);
 }
 
@@ -119,9 +119,9 @@ static int gather_begin(struct snapshot_reader *r, const struct snapshot_block *
                                 "the continuation length of a block exceeds the rest of the file");
     r->gathered_bytes = 0;
     if (r->visitor.each == NULL || bytes <= r->gathered_capacity) return 0;
-    mem_free(MEM_OTHER, r->gathered);
+    mem_free(MEM_TASK, r->gathered);
     r->gathered_capacity = 0;
-    r->gathered = mem_alloc(MEM_OTHER, bytes);
+    r->gathered = mem_alloc(MEM_TASK, bytes);
     if (r->gathered == NULL) return reader_no_memory(r, bytes);
     r->gathered_capacity = bytes;
     return 0;
@@ -149,7 +149,7 @@ static int gather(struct snapshot_reader *r, const struct snapshot_block *block,
     rc = deliver_records(r, r->gathered, r->gathered_bytes, block->n_records);
     /* Large records are rare, so do not keep a large buffer. */
     if (r->gathered_capacity > READ_BYTES) {
-        mem_free(MEM_OTHER, r->gathered);
+        mem_free(MEM_TASK, r->gathered);
         r->gathered = NULL;
         r->gathered_capacity = 0;
     }
@@ -160,7 +160,7 @@ static int block_take(struct snapshot_reader *r, const struct snapshot_block *bl
                       const void *stored)
 {
     if (r->unpacked == NULL) {
-        r->unpacked = mem_alloc(MEM_OTHER, SNAPSHOT_BLOCK_BYTES);
+        r->unpacked = mem_alloc(MEM_TASK, SNAPSHOT_BLOCK_BYTES);
         if (r->unpacked == NULL) return reader_no_memory(r, SNAPSHOT_BLOCK_BYTES);
     }
     if (r->rest_bytes != 0 || block->rest_bytes != 0) return gather(r, block, stored);
@@ -239,7 +239,7 @@ int snapshot_reader_open(struct disk *disk, const char *path, const struct snaps
                                      uint64_t n, struct error *error),
                          void *arg, struct snapshot_reader **ret, struct error *error)
 {
-    struct snapshot_reader *r = mem_alloc(MEM_OTHER, sizeof *r + strlen(path) + 1);
+    struct snapshot_reader *r = mem_alloc(MEM_TASK, sizeof *r + strlen(path) + 1);
     int rc;
 
     if (r == NULL)
@@ -271,10 +271,10 @@ void snapshot_reader_close(struct snapshot_reader *r)
 {
     if (r == NULL) return;
     if (r->fd >= 0) r->disk->ops->close(r->disk, r->fd);
-    mem_free(MEM_OTHER, r->gathered);
-    mem_free(MEM_OTHER, r->unpacked);
-    mem_free(MEM_OTHER, r->buffer);
-    mem_free(MEM_OTHER, r);
+    mem_free(MEM_TASK, r->gathered);
+    mem_free(MEM_TASK, r->unpacked);
+    mem_free(MEM_TASK, r->buffer);
+    mem_free(MEM_TASK, r);
 }
 
 int snapshot_file_read(struct disk *disk, const char *path, const struct snapshot_file *file,

@@ -8,7 +8,7 @@
 
 void wal_buffer_free(struct wal_buffer *buffer)
 {
-    mem_free(MEM_BUFFER, buffer->at);
+    mem_free(MEM_LOG, buffer->at);
     *buffer = (struct wal_buffer){0};
 }
 
@@ -22,7 +22,7 @@ static int segments_grow(struct wal *wal)
     struct segment *grown;
 
     if (wal->n_segments < wal->segments_capacity) return 0;
-    grown = mem_realloc(MEM_BUFFER, wal->segments, capacity * sizeof *grown);
+    grown = mem_realloc(MEM_LOG, wal->segments, capacity * sizeof *grown);
     if (grown == NULL) return LOOM_E_NOMEM;
     wal->segments = grown;
     wal->segments_capacity = capacity;

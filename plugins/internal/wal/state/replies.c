@@ -16,7 +16,7 @@
 static void kept_free(struct kept_session *kept)
 {
     reply_free(&kept->bytes);
-    mem_free(MEM_BUFFER, kept->all);
+    mem_free(MEM_LOG, kept->all);
     *kept = (struct kept_session){
         .id = kept->id, .applied = kept->applied, .forgotten = kept->applied, .used = kept->used};
 }
@@ -32,7 +32,7 @@ static void kept_close(struct kept_session *kept, uint64_t number)
         kept->first = 0;
     } else if (kept->end == kept->capacity) {
         size_t capacity = 2 * kept->capacity + 16;
-        struct kept_reply *all = mem_realloc(MEM_BUFFER, kept->all, capacity * sizeof *all);
+        struct kept_reply *all = mem_realloc(MEM_LOG, kept->all, capacity * sizeof *all);
 
         if (all != NULL) kept->all = all, kept->capacity = capacity;
     }
@@ -150,7 +150,7 @@ void replies_sweep(struct replies *replies)
 void replies_copy_drop(struct replies *copy)
 {
     if (copy != NULL) replies_clear(copy);
-    mem_free(MEM_BUFFER, copy);
+    mem_free(MEM_LOG, copy);
 }
 
 static int by_recent_use(const void *a, const void *b)
@@ -160,7 +160,7 @@ static int by_recent_use(const void *a, const void *b)
 
 int replies_copy(const struct replies *replies, struct replies **ret)
 {
-    struct replies *copy = replies->n > 0 ? mem_zalloc(MEM_BUFFER, sizeof *copy) : NULL;
+    struct replies *copy = replies->n > 0 ? mem_zalloc(MEM_LOG, sizeof *copy) : NULL;
     bool failed = replies->n > 0 && copy == NULL;
 
     for (uint32_t i = 0; !failed && i < replies->n; i++) {
@@ -170,7 +170,7 @@ int replies_copy(const struct replies *replies, struct replies **ret)
         *to = *from;
         to->first = 0;
         to->end = to->capacity = from->end - from->first;
-        to->all = mem_alloc(MEM_BUFFER, (to->capacity + 1) * sizeof *to->all);
+        to->all = mem_alloc(MEM_LOG, (to->capacity + 1) * sizeof *to->all);
         if (to->all != NULL && to->end > 0)
             memcpy(to->all, from->all + from->first, to->end * sizeof *to->all);
         to->bytes = (struct reply){0};

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "core/base/clock.h"
+#include "core/base/mem_limit.h"
 #include "core/command/execute.h"
 #include "core/command/transaction.h"
 #include "core/store/observer.h"
@@ -168,11 +169,13 @@ static void execute_command(struct replica *r, struct request *request, struct c
     uint64_t start_ns = execute_timer_start(call->executor, request->command);
 
     int db = store_mismatched(r->store) != 0 ? mismatched_db(r->store, request) : -1;
+    bool was_refusable = mem_set_refusable(true);
 
     if (db >= 0) reply_error(call->reply, REQUEST_MISMATCHED, db, db);
     else if (request->transaction != NULL) transaction_execute(call, request->transaction);
     else if (key != NULL && dedup_is_command(request->command)) execute_once(r, call, key);
     else execute_detached(call->executor, call, key);
+    mem_set_refusable(was_refusable);
     request->took_ns = execute_timer_ns(call->executor, request->command, start_ns);
 }
 

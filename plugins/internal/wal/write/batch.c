@@ -1,6 +1,7 @@
 /* This file creates requests and batches them by group. */
 #include "plugins/internal/wal/write/batch.h"
 
+#include "core/base/mem_limit.h"
 #include "core/command/transaction.h"
 #include "plugins/internal/acl/permissions.h"
 #include "plugins/internal/wal/records/transaction_log.h"
@@ -107,7 +108,11 @@ void submit_queue_flush(struct submit_queue *queue, uint32_t i, uint64_t now_ms)
     ASSERT(requests.first->queue == queue && !requests.first->done);
     queue->batch += 2;
     if (queue->now_ms < now_ms) queue->now_ms = now_ms;
+    /* A full batch is flushed in the middle of a client's command, but holds those of others. */
+    bool was_refusable = mem_set_refusable(false);
+
     queue->replica->sequencer->submit(queue, &queue->replica->groups[i], &requests);
+    mem_set_refusable(was_refusable);
 }
 
 void submit_queue_add(struct submit_queue *queue, struct request *request, uint32_t group,

@@ -50,7 +50,7 @@ bool group_open_batch(struct submit_queue *queue, struct group *group)
 {
     struct replica *r = group->replica;
     struct write_batch *batch =
-        group->spares != NULL ? group->spares : mem_zalloc(MEM_CONN, sizeof *batch);
+        group->spares != NULL ? group->spares : mem_zalloc(MEM_LOG, sizeof *batch);
 
     ASSERT(group->worker.is_active && group->open == NULL);
     if (batch == NULL) return false;
@@ -82,7 +82,7 @@ static void batch_free(struct write_batch *batch)
 {
     staged_free_all(batch->uploads);
     effects_free(&batch->effects);
-    mem_free(MEM_CONN, batch);
+    mem_free(MEM_LOG, batch);
 }
 
 /* batch_end() disposes of a batch that is not queued, and publishes that it is resolved. */
