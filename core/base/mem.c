@@ -6,6 +6,7 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/prctl.h>
 
 #include "core/base/buffer_poison.h"
@@ -32,6 +33,8 @@ extern int mallctlbymib(const size_t *mib, size_t n, void *old, size_t *old_byte
 extern const char *malloc_conf;
 const char *malloc_conf = "background_thread:true,max_background_threads:1";
 
+#define PIECE_BYTES (256u << 10)
+
 static const struct {
     const char *name;
     enum mem_account account;
@@ -45,6 +48,7 @@ static const struct {
     [MEM_INDEX] = {"index", MEM_ACCOUNT_DATA},
     [MEM_CONN] = {"connections", MEM_ACCOUNT_CLIENTS},
     [MEM_BUFFER] = {"buffers", MEM_ACCOUNT_CLIENTS},
+    [MEM_SOCKET] = {"sockets", MEM_ACCOUNT_CLIENTS},
     [MEM_EFFECT] = {"effects", MEM_ACCOUNT_WRITES},
     [MEM_LOG] = {"log", MEM_ACCOUNT_WRITES},
     [MEM_SCRIPT] = {"scripts", MEM_ACCOUNT_SCRIPTS},
@@ -101,8 +105,7 @@ static __attribute__((noinline)) bool take_from_limit(enum mem_purpose purpose, 
     report_change();
     if (mem_is_refusable && (account == MEM_ACCOUNT_DATA || account == MEM_ACCOUNT_CLIENTS ||
                              account == MEM_ACCOUNT_SCRIPTS))
-        return mem_limit_take((int64_t)bytes,
-                              bytes <= MEM_STEP_BYTES && account != MEM_ACCOUNT_SCRIPTS);
+        return mem_limit_take((int64_t)bytes);
     mem_limit_add((int64_t)bytes);
     return true;
 }
@@ -137,13 +140,34 @@ void *mem_zalloc(enum mem_purpose purpose, size_t bytes)
     return count_allocated(purpose, calloc(1, bytes ? bytes : 1), bytes, 0);
 }
 
+/* move_in_pieces() is a realloc() that returns the old pages to the kernel while it copies. */
+static void *move_in_pieces(char *at, size_t old_bytes, size_t bytes)
+{
+    char *to = malloc(bytes);
+    size_t n = -(uintptr_t)at % PIECE_BYTES;
+
+    if (to == NULL) return NULL;
+    memcpy(to, at, n);
+    for (; n + PIECE_BYTES <= old_bytes; n += PIECE_BYTES) {
+        memcpy(to + n, at + n, PIECE_BYTES);
+        madvise(at + n, PIECE_BYTES, MADV_DONTNEED);
+    }
+    memcpy(to + n, at + n, old_bytes - n);
+    free(at);
+    return to;
+}
+
 void *mem_realloc(enum mem_purpose purpose, void *at, size_t bytes)
 {
     /* A growing allocation may be copied, and then exists twice. */
     size_t before = at ? malloc_usable_size(at) : 0, taken = bytes > before ? bytes : 0;
+    bool is_tight = before >= 4 * PIECE_BYTES && taken != 0 && !mem_is_available(2 * taken);
 
+    if (is_tight) taken -= before;
     if (mem_refuse() || !take_bytes(purpose, taken)) return NULL;
-    return count_allocated(purpose, realloc(at, bytes ? bytes : 1), taken, before);
+    void *to = is_tight ? move_in_pieces(at, before, bytes) : realloc(at, bytes ? bytes : 1);
+
+    return count_allocated(purpose, to, taken, before);
 }
 
 void mem_free(enum mem_purpose purpose, void *at)
@@ -181,6 +205,12 @@ bool mem_try_charge(enum mem_purpose purpose, size_t bytes)
     if (!take_bytes(purpose, bytes)) return false;
     count(purpose, (int64_t)bytes);
     return true;
+}
+
+void mem_transfer(enum mem_purpose from, enum mem_purpose to, uint64_t bytes)
+{
+    count(to, (int64_t)bytes);
+    count(from, -(int64_t)bytes);
 }
 
 uint64_t mem_used(enum mem_purpose purpose)

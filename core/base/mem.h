@@ -14,7 +14,7 @@
 #include <stdint.h>
 
 enum mem_account {
-    MEM_ACCOUNT_SERVER, /* Memory that no client can make grow. */
+    MEM_ACCOUNT_SERVER, /* The configuration, the threads and the plugins. */
     MEM_ACCOUNT_DATA,
     MEM_ACCOUNT_CLIENTS,
     MEM_ACCOUNT_WRITES, /* Uncommitted writes, and what is needed to undo them. */
@@ -36,6 +36,7 @@ enum mem_purpose {
     /* Clients. */
     MEM_CONN,   /* Connections and their sessions. */
     MEM_BUFFER, /* Query and output buffers, and the temporary memory of commands. */
+    MEM_SOCKET, /* Replies in the kernel, which charges a container for them. */
     /* Writes. */
     MEM_EFFECT, /* Redo and undo records. */
     MEM_LOG,    /* Log entries and messages on their way to the disk or to other nodes. */
@@ -52,7 +53,7 @@ enum mem_purpose {
 void *mem_alloc(enum mem_purpose purpose, size_t bytes);
 void *mem_zalloc(enum mem_purpose purpose, size_t bytes);
 /* mem_realloc() resizes an allocation, and `at` may be NULL. On failure it returns NULL and the
- * allocation is unchanged. */
+ * allocation is unchanged. A large allocation needs only its growth to be available. */
 void *mem_realloc(enum mem_purpose purpose, void *at, size_t bytes);
 void mem_free(enum mem_purpose purpose, void *at);
 char *mem_strdup(enum mem_purpose purpose, const char *text);
@@ -64,6 +65,8 @@ size_t mem_charge_of(size_t bytes);
 void mem_charge(enum mem_purpose purpose, int64_t bytes);
 /* mem_try_charge() does the same beforehand, and returns false where mem_alloc() would refuse. */
 bool mem_try_charge(enum mem_purpose purpose, size_t bytes);
+/* mem_transfer() moves a charge to another purpose. */
+void mem_transfer(enum mem_purpose from, enum mem_purpose to, uint64_t bytes);
 uint64_t mem_used(enum mem_purpose purpose);
 uint64_t mem_account_used(enum mem_account account);
 uint64_t mem_total_used(void);

@@ -14,7 +14,7 @@
 _Thread_local bool mem_is_refusable;
 
 static struct {
-    int64_t available_bytes;
+    _Alignas(64) int64_t available_bytes;
     /* Freed pages stay resident for seconds, so only growth counts towards the next measurement. */
     int64_t until_measurement_bytes;
     struct mem_limit figures;
@@ -22,6 +22,9 @@ static struct {
     int statm_fd;
     int64_t previous_unaccounted_bytes;
 } process = {UNLIMITED_BYTES, UNLIMITED_BYTES, .lock = PTHREAD_MUTEX_INITIALIZER, .statm_fd = -1};
+
+/* Every write reads this flag, so it does not share a cache line with the figures that change. */
+static _Alignas(64) bool is_process_full;
 
 static int64_t at_least(int64_t bytes, int64_t least) { return bytes > least ? bytes : least; }
 
@@ -48,7 +51,8 @@ static void measure_process(int64_t coming_bytes)
     struct mem_waste waste = {0};
     /* Another allocator, such as a sanitizer's, does not tell which resident pages are free. */
     int64_t resident = mem_measure_waste(&waste) ? anonymous_bytes() : 0;
-    int64_t now = at_least(resident - (int64_t)(waste.dirty_bytes + mem_total_used()), 0);
+    int64_t sockets = (int64_t)mem_used(MEM_SOCKET);
+    int64_t now = at_least(resident + sockets - (int64_t)(waste.dirty_bytes + mem_total_used()), 0);
     /* Pages that another thread is purging look unaccounted, so growth must be seen twice. */
     int64_t previous = process.previous_unaccounted_bytes, lower = now < previous ? now : previous;
 
@@ -56,7 +60,7 @@ static void measure_process(int64_t coming_bytes)
                        __ATOMIC_RELAXED);
     STORE_RELAXED(process.figures.unaccounted_bytes, (uint64_t)lower);
     process.previous_unaccounted_bytes = now;
-    int64_t left = limit == 0 ? UNLIMITED_BYTES : limit - reserve - coming_bytes;
+    int64_t left = limit == 0 ? UNLIMITED_BYTES : limit - reserve - sockets - coming_bytes;
 
     if (resident > left && (int64_t)waste.dirty_bytes > reserve / 8) {
         mem_purge();
@@ -65,6 +69,22 @@ static void measure_process(int64_t coming_bytes)
     /* Memory that is allocated but still unwritten will become resident without notice. */
     STORE_RELAXED(process.until_measurement_bytes, at_least((left - resident) / 2, reserve / 8));
 }
+
+static void check_fullness(void)
+{
+    int64_t available = mem_available_bytes();
+    int64_t margin = (int64_t)LOAD_RELAXED(process.figures.reserve_bytes) / 2;
+    bool is_full = available < -margin;
+
+    if (!is_full && available < margin)
+        is_full = available + (int64_t)(mem_account_used(MEM_ACCOUNT_CLIENTS) +
+                                        mem_account_used(MEM_ACCOUNT_WRITES) +
+                                        mem_account_used(MEM_ACCOUNT_SCRIPTS)) <
+                  margin;
+    if (is_full != mem_is_full()) STORE_RELAXED(is_process_full, is_full);
+}
+
+bool mem_is_full(void) { return LOAD_RELAXED(is_process_full); }
 
 void mem_limit_set(uint64_t limit_bytes, uint64_t reserve_bytes)
 {
@@ -77,6 +97,7 @@ void mem_limit_set(uint64_t limit_bytes, uint64_t reserve_bytes)
     /* Starting from the exact sum drops what exited threads had not yet reported. */
     STORE_RELAXED(process.available_bytes,
                   limit_bytes == 0 ? UNLIMITED_BYTES : (int64_t)(limit_bytes - taken));
+    check_fullness();
     pthread_mutex_unlock(&process.lock);
 }
 
@@ -102,10 +123,12 @@ void mem_limit_add(int64_t bytes)
 {
     __atomic_fetch_sub(&process.available_bytes, bytes, __ATOMIC_RELAXED);
     if (bytes > 0) note_growth(bytes);
+    check_fullness();
 }
 
-bool mem_limit_take(int64_t bytes, bool is_small)
+bool mem_limit_take(int64_t bytes)
 {
+    bool is_small = bytes <= MEM_STEP_BYTES;
     int64_t least = is_small ? -(int64_t)(LOAD_RELAXED(process.figures.reserve_bytes) / 4) : 0;
     int64_t available = mem_available_bytes();
 

@@ -40,6 +40,10 @@ static inline bool mem_is_available(uint64_t bytes)
     return mem_available_bytes() >= (int64_t)bytes;
 }
 
+/* mem_is_full() returns true if commands that add data must be refused: half of the reserve is in
+ * use, or the data leaves the clients less than that. It costs one load. */
+bool mem_is_full(void);
+
 /* mem_set_refusable() declares whether the allocations of this thread may be refused from now on.
  * It returns the previous state, which the caller restores. */
 extern _Thread_local bool mem_is_refusable;
@@ -55,6 +59,6 @@ static inline bool mem_set_refusable(bool is_refusable)
  * counts an allocation unless it would need the reserve. A small allocation may use a quarter of
  * the reserve, so that a greedy client fails before its neighbors do. */
 void mem_limit_add(int64_t bytes);
-bool mem_limit_take(int64_t bytes, bool is_small);
+bool mem_limit_take(int64_t bytes);
 
 #endif

@@ -4,6 +4,7 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/command/blocking.h"
 #include "core/command/stats.h"
 #include "core/server/client_ops.h"
@@ -568,11 +569,14 @@ static void process_connection(struct conn_requests *t)
 
 static void process_ready(struct loop *loop)
 {
+    bool was_refusable = mem_set_refusable(true);
+
     for (struct conn_requests *t; (t = LIST_FIRST(&loop->ready)) != NULL;) {
         LIST_REMOVE(t, ready_link);
         t->ready = false;
         if (t->conn->closing != CONN_CLOSED) process_connection(t);
     }
+    mem_set_refusable(was_refusable);
 }
 
 void requests_process(struct loop *loop)

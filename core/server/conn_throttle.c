@@ -70,16 +70,14 @@ bool requests_sweep_throttled(struct conn *conn, uint64_t unread_ms)
 /* window_for() returns how many replies of this size fit in an eighth of the budget. */
 static uint32_t window_for(const struct conn_requests *t, size_t reply_bytes)
 {
-    uint64_t budget = LOAD_RELAXED(t->conn->loop->server->limits.client_memory_max);
-    uint64_t n = budget / 8 / reply_bytes;
+    uint64_t n = conn_memory_budget(t->conn->loop->server) / 8 / reply_bytes;
 
-    return budget == 0 || n > 2 * REQUESTS_MAX ? 2 * REQUESTS_MAX : n > 0 ? (uint32_t)n : 1;
+    return n > 2 * REQUESTS_MAX ? 2 * REQUESTS_MAX : n > 0 ? (uint32_t)n : 1;
 }
 
 static bool has_window(const struct conn_requests *t, const struct command *command)
 {
-    return (!(command->flags & COMMAND_WRITE) || t->has_large_replies) &&
-           LOAD_RELAXED(t->conn->loop->server->limits.client_memory_max) != 0;
+    return !(command->flags & COMMAND_WRITE) || t->has_large_replies;
 }
 
 void throttle_proposed(struct conn_requests *t, const struct command *command)

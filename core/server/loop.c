@@ -185,6 +185,7 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
 
     loop->server = server;
     loop->reply.extend = conn_memory_extend;
+    loop->reply_step_bytes = CONN_REPLY_STEP_BYTES;
     loop->posted_tail = &loop->posted;
     TAILQ_INIT(&loop->unauth.list);
     TAILQ_INIT(&loop->woken);
@@ -304,7 +305,7 @@ struct loop_request {
 
 int loop_post(struct loop *loop, void (*run)(struct loop *loop, void *arg), void *arg)
 {
-    struct loop_request *request = mem_alloc(MEM_CONN, sizeof *request);
+    struct loop_request *request = mem_alloc(MEM_OTHER, sizeof *request);
 
     if (request == NULL) return LOOM_E_NOMEM;
     *request = (struct loop_request){NULL, run, arg};
@@ -335,7 +336,7 @@ void loop_run_posted(struct loop *loop)
         struct loop_request *next = request->next;
 
         request->run(loop, request->arg);
-        mem_free(MEM_CONN, request);
+        mem_free(MEM_OTHER, request);
         request = next;
     }
 }
@@ -356,6 +357,6 @@ bool loop_run_posted_early(struct loop *loop, void (*run)(struct loop *loop, voi
     pthread_mutex_unlock(&loop->post_lock);
     if (request == NULL) return false;
     run(loop, request->arg);
-    mem_free(MEM_CONN, request);
+    mem_free(MEM_OTHER, request);
     return true;
 }

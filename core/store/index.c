@@ -7,6 +7,7 @@
 #include <emmintrin.h>
 #endif
 
+#include "core/base/mem.h"
 #include "core/store/prefetch.h"
 
 #define SLOT_MASK 0xfffu /* The mask has one bit per slot of a bucket. */
@@ -61,6 +62,12 @@ static inline __attribute__((always_inline)) uint32_t match(const struct bucket 
 
 static size_t array_bytes(uint32_t bits) { return sizeof(struct bucket) << bits; }
 
+static void array_charge(struct key_index *t, int64_t bytes)
+{
+    mem_charge(MEM_INDEX, bytes);
+    t->env.charge(t->env.arg, bytes);
+}
+
 static struct bucket *array_take(struct key_index *t, uint32_t bits)
 {
     if (t->maps[bits] == NULL) {
@@ -94,7 +101,7 @@ int key_index_open(struct key_index *t, const struct key_index_env *env)
 
     if (at == NULL) return LOOM_E_NOMEM;
     array_set(t, at, KEY_INDEX_BITS_MIN);
-    env->charge(env->arg, (int64_t)array_bytes(t->bits));
+    array_charge(t, (int64_t)array_bytes(t->bits));
     return 0;
 }
 
@@ -102,7 +109,7 @@ void key_index_close(struct key_index *t)
 {
     for (uint32_t bits = 0; bits <= KEY_INDEX_BITS_MAX; bits++)
         if (t->maps[bits] != NULL) munmap(t->maps[bits], array_bytes(bits));
-    if (t->at != NULL) t->env.charge(t->env.arg, -(int64_t)array_bytes(t->bits));
+    if (t->at != NULL) array_charge(t, -(int64_t)array_bytes(t->bits));
 }
 
 /* ---- chains ------------------------------------------------------------------------------- */
@@ -247,7 +254,7 @@ static void chain_free_links(struct key_index *t, const struct bucket *first)
 static void rehash_done(struct key_index *t)
 {
     array_drop(t->at, 0, array_bytes(t->bits));
-    t->env.charge(t->env.arg, -(int64_t)array_bytes(t->bits));
+    array_charge(t, -(int64_t)array_bytes(t->bits));
     array_set(t, t->to, t->to_bits);
     t->to = NULL;
     t->moved = 0;
@@ -259,7 +266,7 @@ static void rehash_start(struct key_index *t, uint32_t bits)
 
     /* Without address space for a new array, the chains just get longer. */
     if (to == NULL) return;
-    t->env.charge(t->env.arg, (int64_t)array_bytes(bits));
+    array_charge(t, (int64_t)array_bytes(bits));
     t->to = to;
     t->to_bits = bits;
     t->moved = 0;
@@ -326,12 +333,12 @@ void key_index_clear(struct key_index *t)
         for (uint32_t i = 0; t->n_overflow > 0 && i < 1u << bits; i++)
             chain_free_links(t, &array[i]);
         array_drop(array, 0, array_bytes(bits));
-        t->env.charge(t->env.arg, -(int64_t)array_bytes(bits));
+        array_charge(t, -(int64_t)array_bytes(bits));
     }
     t->to = NULL;
     t->moved = 0;
     t->n_items = 0;
-    t->env.charge(t->env.arg, (int64_t)array_bytes(KEY_INDEX_BITS_MIN));
+    array_charge(t, (int64_t)array_bytes(KEY_INDEX_BITS_MIN));
     array_set(t, t->maps[KEY_INDEX_BITS_MIN], KEY_INDEX_BITS_MIN);
 }
 

@@ -7,6 +7,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/base/mutex.h"
 #include "core/store/effects_private.h"
 #include "core/store/object.h"
@@ -383,12 +384,8 @@ void store_set_pools(struct store *store, uint64_t max_memory, const uint64_t ma
 
 bool store_can_write(const struct store *store)
 {
-    return !__atomic_load_n(&store->refuse_writes, __ATOMIC_RELAXED);
-}
-
-void store_set_write_guard(struct store *store, bool refuse)
-{
-    __atomic_store_n(&store->refuse_writes, refuse, __ATOMIC_RELAXED);
+    (void)store;
+    return !mem_is_full();
 }
 
 void store_set_compress(struct store *store, enum store_compress compress, uint64_t min_bytes)

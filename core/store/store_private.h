@@ -37,7 +37,6 @@ struct store {
     uint64_t compress_min;
     uint8_t db_map[STORE_DBS];      /* Map from logical to physical databases. */
     uint32_t unsharded, mismatched; /* See store_set_unsharded(). The second is atomic. */
-    uint8_t refuse_writes;
     bool logged;
     uint8_t compact;               /* Relaxed atomic with a value of enum store_compact. */
     bool is_compaction_due;        /* Relaxed atomic. True if writers must compact. */

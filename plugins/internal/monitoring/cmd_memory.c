@@ -80,7 +80,8 @@ static void run_memory_doctor(struct call *call)
 
     store_stats(call->store, &stats);
     if (!store_can_write(call->store))
-        text_add(&text, " * Writes are refused: the resident memory exceeds storage.rss_max.\n");
+        text_add(&text,
+                 " * Writes are refused: the process has reached server.process_memory_max.\n");
     if (stats.oom > 0)
         text_add(&text,
                  " * %llu writes were refused because the memory limit was reached and nothing "

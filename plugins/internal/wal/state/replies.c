@@ -114,7 +114,7 @@ static struct kept_session *replies_use(struct replies *replies, uint64_t sessio
  * charged on one node only. */
 static bool may_keep(const struct kept_session *kept, const struct reply *reply)
 {
-    uint64_t most = pending_reply_limit() / 3, bytes = reply->bytes - reply->start;
+    uint64_t most = pending_reply_limit() / 12, bytes = reply->bytes - reply->start;
 
     return bytes <= SHORT_REPLY_BYTES || most == 0 ||
            kept->bytes.bytes - kept->bytes.start + bytes <= most;

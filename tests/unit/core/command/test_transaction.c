@@ -7,6 +7,7 @@
 
 #include "core/base/blob.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/command/transaction.h"
 #include "tests/unit/core/command/fixture.h"
 
@@ -217,17 +218,17 @@ Test(transaction, of_a_session)
 
 Test(transaction, growth_is_refused_when_the_machine_is_full)
 {
-    store_set_write_guard(f.store, true);
+    mem_limit_set(1, 0);
     FIXTURE_STEPS(&f, {"MULTI", OK}, {"GET a", QUEUED}, {"DEL a", QUEUED}, {"EXEC", ARRAY("2") NIL INT("0")},
                   {"MULTI", OK}, {"SET a 1", OOM}, {"EXEC", ABORTED});
-    store_set_write_guard(f.store, false);
+    mem_limit_set(0, 0);
     FIXTURE_STEPS(&f, {"MULTI", OK}, {"SET a 1", QUEUED});
-    store_set_write_guard(f.store, true);
+    mem_limit_set(1, 0);
     FIXTURE_STEPS(&f,
                   {"EXEC", ERROR("EXECABORT Transaction discarded because of: OOM command not "
                                  "allowed when used memory > 'maxmemory'.")},
                   {"MULTI", OK}, {"EXEC", ARRAY("0")});
-    store_set_write_guard(f.store, false);
+    mem_limit_set(0, 0);
     FIXTURE_STEPS(&f, {"EXISTS a", INT("0")});
 }
 

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "plugins/internal/admin/describe.h"
 #include "plugins/internal/monitoring/metrics.h"
 #include "tests/unit/core/server/http_kit.h"
@@ -222,7 +223,7 @@ Test(metrics, the_store_is_seen)
     cr_assert_gt(value("loomcache_arena_bytes", "state=\"used\""), 0);
     cr_assert_geq(value("loomcache_arena_bytes", "state=\"span\""), value("loomcache_arena_bytes", "state=\"used\""));
     cr_assert_eq(value("loomcache_writes_refused", ""), 0);
-    store_set_write_guard(kit.server.store, true);
+    mem_limit_set(1, 0);
     cr_assert_eq(value("loomcache_writes_refused", ""), 1);
 }
 

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/command/transaction.h"
 #include "plugins/internal/wal/records/transaction_log.h"
 #include "tests/unit/core/command/fixture.h"
@@ -512,7 +513,7 @@ Test(transaction_log, nothing_is_answered_before_requests)
                                           "SELECT 1", "OBJECT HELP", "SET a 1", "APPEND a 1", "WATCH a"};
 
     here.executor.hooks = (struct execute_hooks){.propose = count_proposed, .hold = count_held};
-    store_set_write_guard(here.store, true);
+    mem_limit_set(1, 0);
     for (size_t i = 0; i < sizeof at_once / sizeof *at_once; i++) {
         here.session.waiting = SESSION_REQUESTS;
         cr_expect_str_eq(fixture_say(&here, at_once[i]), "", "%s", at_once[i]);
@@ -539,7 +540,7 @@ Test(transaction_log, a_skip_waits_with_its_command)
     here.session.waiting = SESSION_CLEAR;
     hooks.way = EXECUTE_NOW;
     here.executor.hooks.propose = NULL;
-    store_set_write_guard(here.store, false);
+    mem_limit_set(0, 0);
     cr_expect_str_eq(fixture_say(&here, "GET a"), "");
     cr_expect_str_eq(fixture_say(&here, "GET a"), NIL);
 }
