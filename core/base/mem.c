@@ -97,14 +97,43 @@ static void note_change(int64_t bytes)
     if (unreported_bytes < -MEM_STEP_BYTES || unreported_bytes > MEM_STEP_BYTES) report_change();
 }
 
+static _Thread_local uint64_t guaranteed_bytes; /* 0 if this thread has no guarantee. */
+static uint64_t all_guaranteed_bytes;           /* The atomic sum of the large guarantees. */
+
+bool mem_guarantee(uint64_t bytes)
+{
+    guaranteed_bytes = bytes > MEM_STEP_BYTES ? bytes : MEM_STEP_BYTES;
+    if (bytes <= MEM_STEP_BYTES ||
+        mem_is_available(__atomic_add_fetch(&all_guaranteed_bytes, bytes, __ATOMIC_RELAXED)) ||
+        !mem_is_refusable)
+        return true;
+    mem_guarantee_end();
+    return false;
+}
+
+void mem_guarantee_end(void)
+{
+    if (guaranteed_bytes > MEM_STEP_BYTES)
+        __atomic_fetch_sub(&all_guaranteed_bytes, guaranteed_bytes, __ATOMIC_RELAXED);
+    guaranteed_bytes = 0;
+}
+
+static bool is_guaranteed(enum mem_purpose purpose, size_t bytes)
+{
+    return guaranteed_bytes != 0 &&
+           (purpose == MEM_ENTRY || purpose == MEM_INDEX ||
+            bytes <= (purpose == MEM_BLOB ? guaranteed_bytes : MEM_STEP_BYTES));
+}
+
 static __attribute__((noinline)) bool take_from_limit(enum mem_purpose purpose, size_t bytes)
 {
     enum mem_account account = purposes[purpose].account;
 
     if (bytes > INT64_MAX / 8) return false;
     report_change();
-    if (mem_is_refusable && (account == MEM_ACCOUNT_DATA || account == MEM_ACCOUNT_CLIENTS ||
-                             account == MEM_ACCOUNT_SCRIPTS))
+    if (mem_is_refusable && !is_guaranteed(purpose, bytes) &&
+        (account == MEM_ACCOUNT_DATA || account == MEM_ACCOUNT_CLIENTS ||
+         account == MEM_ACCOUNT_SCRIPTS))
         return mem_limit_take((int64_t)bytes);
     mem_limit_add((int64_t)bytes);
     return true;

@@ -55,6 +55,12 @@ static inline bool mem_set_refusable(bool is_refusable)
     return was;
 }
 
+/* mem_guarantee() is for a change that can neither stop halfway nor be rolled back. It returns
+ * false if `bytes` are not available, beside the guarantees to other threads. Otherwise, until
+ * mem_guarantee_end(), only large buffers and single allocations above `bytes` are refused. */
+bool mem_guarantee(uint64_t bytes);
+void mem_guarantee_end(void);
+
 /* Only mem.c calls these two. mem_limit_add() counts a change of the accounts. mem_limit_take()
  * counts an allocation unless it would need the reserve. A small allocation may use a quarter of
  * the reserve, so that a greedy client fails before its neighbors do. */

@@ -37,7 +37,10 @@ bool call_syntax_error(struct call *call) { return call_error(call, "syntax erro
 
 bool call_failed(struct call *call, int code)
 {
-    if (code == LOOM_E_NOMEM && call->executor != NULL) call->executor->n_nomem++;
+    if (code == LOOM_E_NOMEM && call->executor != NULL) {
+        call->executor->n_nomem++;
+        if (effects_are_recorded()) effects_fail_for_memory(effects_current);
+    }
     if (code == LOOM_E_NOMEM) reply_error(call->reply, REQUEST_NO_MEMORY);
     else if (code == LOOM_E_NOSPACE)
         reply_error(call->reply, "OOM command not allowed when used memory > 'maxmemory'.");

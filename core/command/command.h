@@ -50,7 +50,7 @@ enum command_flag {
     /* The command has COMMAND_GROWS, and may store far more bytes than its arguments contain. */
     COMMAND_EXPANDS = 1 << 20,
     COMMAND_NORMALIZED = 1 << 21, /* An argument may be rewritten on arrival (normalize.h). */
-    /* The command must not run while EXEC holds its locks, so it runs before the rest of the
+    /* The command must not run while EXEC holds its locks, so it runs after the rest of the
      * transaction. */
     COMMAND_UNLOCKED = 1 << 25,
     COMMAND_BLOCKS = 1 << 14, /* The command may reply with a would-block marker (blocking.h). */

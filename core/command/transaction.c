@@ -200,11 +200,26 @@ static struct call queued_call(const struct call *exec, const struct queued *q)
                          .detached = exec->detached};
 }
 
-static void run_queued(struct call *exec, struct transaction *t, const struct queued *q)
+/* is_deferred() returns true for a command such as CONFIG SET or SUBSCRIBE, which runs only once
+ * the transaction can no longer be rolled back. */
+static bool is_deferred(const struct transaction *t, const struct queued *q)
+{
+    const struct command *def = q->command;
+
+    return t->defers && !q->has_reply && def->first_key == 0 && def->shape != SHAPE_CHOOSES_DB &&
+           !(def->flags &
+             (COMMAND_ROUTED | COMMAND_PUBLISHES | COMMAND_INSPECTS | COMMAND_ALL_KEYS));
+}
+
+static void run_queued(struct call *exec, struct transaction *t, struct queued *q)
 {
     struct call call = queued_call(exec, q);
     struct key_positions positions;
 
+    if (is_deferred(t, q)) {
+        q->reply_at = reply_waiting(call.reply);
+        return;
+    }
     if (q->has_reply) {
         reply_raw(call.reply, q->argv[0].data, q->argv[0].len);
         return;
@@ -225,20 +240,24 @@ static void run_queued(struct call *exec, struct transaction *t, const struct qu
 
 bool (*transaction_guard)(struct call *exec, const struct transaction *t);
 
-void transaction_run(struct call *exec, struct transaction *t)
+bool transaction_run(struct call *exec, struct transaction *t)
 {
     const size_t reply_start = exec->reply->bytes;
     const uint8_t db = exec->session->db;
     struct unit unit;
 
-    if (transaction_guard != NULL && !transaction_guard(exec, t)) return;
-    unit_begin(&unit, exec, UNIT_TRANSACTION, t->flags & COMMAND_WRITE);
+    if (transaction_guard != NULL && !transaction_guard(exec, t)) return false;
+    /* A read can time out, and the messages before it must then not have been sent. */
+    bool holds_messages = (t->flags & COMMAND_PUBLISHES) && (t->flags & COMMAND_READ);
+
+    unit_begin(&unit, exec, UNIT_TRANSACTION, (t->flags & COMMAND_WRITE) || holds_messages);
     reply_array(exec->reply, t->n_commands);
-    for (const struct queued *q = t->first; q != NULL && unit.stop == UNIT_RUNS; q = q->next) {
+    for (struct queued *q = t->first; q != NULL && unit.stop == UNIT_RUNS; q = q->next) {
         run_queued(exec, t, q);
         unit_after_command(q->command);
     }
     if (unit_end(&unit, reply_start) != UNIT_RUNS) exec->session->db = db;
+    return unit.stop == UNIT_RUNS;
 }
 
 int transaction_run_early(struct call *exec, struct transaction *t, struct queued *q)
@@ -276,41 +295,54 @@ int transaction_set_error(struct transaction *t, struct queued *q, const char *e
     return 0;
 }
 
-/* run_unlocked() runs the queued commands that have COMMAND_UNLOCKED, such as CONFIG. If a watched
- * key has already changed, it returns LOOM_E_CANCELLED instead. */
-static int run_unlocked(struct call *exec, struct transaction *t)
+/* run_deferred() runs the deferred commands, and inserts their replies. The reply of EXEC begins at
+ * the position `start`, where reply_waiting() was `offset`. */
+static void run_deferred(struct call *exec, struct transaction *t, size_t start, size_t offset)
 {
-    int rc = 0;
+    struct reply *reply = exec->reply, rest = {0};
+    struct queued *q = t->first;
 
-    if (watched_changed_now(&t->watched, exec->store, exec->now_ms)) return LOOM_E_CANCELLED;
-    for (struct queued *q = t->first; rc == 0 && q != NULL; q = q->next)
-        if (q->command->flags & COMMAND_UNLOCKED) rc = transaction_run_early(exec, t, q);
-    return rc;
+    while (q != NULL && !is_deferred(t, q)) q = q->next;
+    if (q == NULL) return;
+    reply_begin(&rest, reply->proto, 0);
+    if (!reply->failed) reply_copy(&rest, reply, offset, reply_waiting(reply) - offset);
+    if (!reply->failed) reply_rewind(reply, start);
+    for (; q != NULL; q = q->next) {
+        struct call call = queued_call(exec, q);
+
+        if (!is_deferred(t, q)) continue;
+        if (!reply->failed && !rest.failed) reply_move_front(reply, &rest, q->reply_at - offset);
+        offset = q->reply_at;
+        execute_locked(exec->executor, &call);
+    }
+    if (rest.failed) reply->failed = rest.failed;
+    else reply_move_front(reply, &rest, reply_waiting(&rest));
+    reply_free(&rest);
 }
 
 static void run_all(struct call *exec, struct transaction *t)
 {
+    const size_t start = exec->reply->bytes, offset = reply_waiting(exec->reply);
     struct partition_set set = t->partitions;
-    int rc = admit_transaction(exec, t) != 0 ? LOOM_E_NOSPACE : 0;
 
-    if (rc == 0 && (t->flags & COMMAND_UNLOCKED)) rc = run_unlocked(exec, t);
-    if (rc != 0 && rc != LOOM_E_CANCELLED) {
-        call_failed(exec, rc);
+    if (admit_transaction(exec, t) != 0) {
+        call_failed(exec, LOOM_E_NOSPACE);
         return;
     }
-    if (t->locks_all) partition_set_all(&set, exec->store);
+    /* Other threads must not evict for a transaction that may still be rolled back. */
+    if (t->locks_all || dry_run_owed_pools != 0) partition_set_all(&set, exec->store);
     watched_partitions(&t->watched, &set);
     partition_set_lock(&set, exec->store, exec->now_ms);
-    bool changed = rc != 0 || watched_changed(&t->watched, exec->now_ms);
+    bool changed = watched_changed(&t->watched, exec->now_ms);
 
     watched_clear(&t->watched, exec->now_ms, true);
-    if (changed) {
-        reply_null_array(exec->reply);
-    } else {
-        transaction_run(exec, t);
-    }
+    t->defers = t->flags & (COMMAND_WRITE | COMMAND_SCRIPT | COMMAND_UNLOCKED);
+    if (changed) reply_null_array(exec->reply);
+    bool has_run = !changed && transaction_run(exec, t);
+
     partition_set_unlock(&set, exec->store);
     store_finish_write(exec->store, exec->now_ms);
+    if (has_run) run_deferred(exec, t, start, offset);
 }
 
 static void run_exec(struct call *call)

@@ -27,6 +27,9 @@ extern struct unit_limits {
     uint64_t max_logged_bytes;
 } unit_limits;
 
+#define UNIT_NO_MEMORY                                                                             \
+    "it ran out of memory. Split it into smaller parts, or raise server.process_memory_max"
+
 /* unit_log_is_full() returns true if the last command has recorded more than the log can take. */
 static inline bool unit_log_is_full(const struct effects *fx)
 {

@@ -11,6 +11,8 @@
 /* This limit keeps the sum over the commands of a transaction from overflowing. */
 #define RESERVE_BYTES_MAX (1ull << 40)
 
+_Thread_local uint32_t dry_run_owed_pools;
+
 /* ---- counting -------------------------------------------------------------------------------- */
 
 static int64_t dry_run_charge(const loom_entry *e)
@@ -209,7 +211,7 @@ int dry_run_admit(struct store *store, const struct dry_run *dry, uint64_t now_m
     }
     POOLS_EACH (i, large) {
         protect_keys(&store->pools[i], dry, now_ms);
-        quota_make_space(&store->pools[i], dry->sizes[i].bytes, now_ms);
+        if (!pool_has_space(&store->pools[i], dry->sizes[i].bytes)) dry_run_owed_pools |= 1u << i;
     }
     return 0;
 }

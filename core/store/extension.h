@@ -51,6 +51,11 @@ struct tier_ops {
     struct blob *(*hold)(struct partition *p, loom_entry *e);
     bool (*is_hold)(const struct blob *blob);
     int (*read_hold)(const struct blob *hold, char *to);
+    /* keep() is hold() for an undo record, and is_hold() is true for its result too. Instead of
+     * reading the value, restore() makes it that of the key again. *e is the key's entry or NULL,
+     * before and after the call. The only error is LOOM_E_NOMEM. */
+    struct blob *(*keep)(struct partition *p, loom_entry *e);
+    int (*restore)(const struct store_key *key, struct blob *kept, loom_entry **e);
     /* read_later() queues a background read of the value of e. done() is called once, without any
      * lock, and borrows the bytes. Its rc is a result of read_hold() or LOOM_E_CANCELLED. If the
      * function returns LOOM_E_NOMEM, done() is not called. */

@@ -155,7 +155,7 @@ static bool evict_one(struct pool_part *part, struct loom_evict_request *request
     bool is_fallback;
 
     /* A pool that is no longer in use has no entries and no policy. */
-    if (part->items.used == 0) return false;
+    if (part->items.used == 0 || effects_have_failed()) return false;
     if (protected_keys_active(part->pool, p->now_ms)) {
         if ((e = partition_claim(part, request)) == NULL) return false;
         hash = entry_hash(p, e);
@@ -224,7 +224,9 @@ int quota_acquire_for(struct pool_part *part, int64_t bytes, int64_t items, enum
 
         request->bytes = (uint64_t)lack_bytes;
         request->items = (uint64_t)lack_items;
-        if (mode == QUOTA_EVICT && !is_under_share && evict_one(part, request)) continue;
+        if (mode == QUOTA_EVICT && !is_under_share && !(dry_run_owed_pools & pool->bit) &&
+            evict_one(part, request))
+            continue;
         if (lack_bytes > 0) borrow(&part->bytes, &pool->free_bytes, lack_bytes);
         if (lack_items > 0) borrow(&part->items, &pool->free_items, lack_items);
         return 0;
@@ -444,17 +446,26 @@ static void evict_refused(struct pool *pool, uint64_t now_ms)
 /* This function is not inlined, so that every write does not pay for its stack frame. */
 static __attribute__((noinline)) void quota_rebalance(struct store *store, uint64_t now_ms)
 {
+    uint32_t owed = dry_run_owed_pools;
+
+    dry_run_owed_pools = 0;
+    if (effects_have_failed()) return;
     if (store_has_tier(store)) store_tier(store)->rebalance(store, now_ms);
     POOLS_EACH (i, store_pools(store)) {
         if (!is_over_limit(&store->pools[i], 0)) continue;
         evict_refused(&store->pools[i], now_ms);
-        quota_collect(&store->pools[i], 0, REBALANCE_CALL_VICTIMS, now_ms);
+        /* Other threads may refill the freed space, so even a large write has a limit. */
+        int64_t n = owed >> i & 1 ? pool_usage(&store->pools[i], 0, store->n_partitions).items
+                                  : REBALANCE_CALL_VICTIMS;
+
+        quota_collect(&store->pools[i], 0, (uint64_t)n, now_ms);
     }
 }
 
 void store_rebalance(struct store *store, uint64_t now_ms)
 {
-    if (__builtin_expect(((uintptr_t)store_tier(store) | LOAD_RELAXED(store->own_pools)) != 0 ||
+    if (__builtin_expect(((uintptr_t)store_tier(store) |
+                          (LOAD_RELAXED(store->own_pools) | dry_run_owed_pools)) != 0 ||
                              is_over_limit(&store->pools[POOL_SHARED], 0),
                          0))
         quota_rebalance(store, now_ms);
@@ -532,14 +543,6 @@ bool pool_is_full(const struct pool *pool)
 
     return (max_bytes != 0 && usage.bytes >= max_bytes && !pool_uses_tier(pool)) ||
            (max_items != 0 && usage.items >= max_items);
-}
-
-/* Other threads may refill the freed space, so the number of victims is limited to the current
- * number of entries. */
-void quota_make_space(struct pool *pool, int64_t bytes, uint64_t now_ms)
-{
-    quota_collect(pool, bytes, (uint64_t)pool_usage(pool, 0, pool->store->n_partitions).items,
-                  now_ms);
 }
 
 /* ---- setting limits -------------------------------------------------------------------------- */

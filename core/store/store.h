@@ -17,7 +17,7 @@
  * becomes negative. store_rebalance() then evicts from the largest partition before the reply is
  * sent. As a result, one large value can use nearly all memory, partitions converge to equal
  * shares, and only writes in flight can exceed the limit. For a large write, all partitions make
- * space in advance (dry_run.h).
+ * space afterward (dry_run.h).
  *
  * Ownership: the store copies the keys and values that are passed in, and takes its own reference
  * to blobs. An entry, its key and a view of its value are borrowed and stay valid until the
@@ -191,6 +191,7 @@ struct partition {
     bool frozen;
     /* True if the lock was taken by partition_apply(), which ignores all limits. */
     bool applies;
+    bool undoes; /* True while a change is being rolled back. */
     /* The mask of the pools in which the lock holder may neither evict nor be refused. */
     uint32_t ignores_limit;
     /* The following members are needed for a cache hit and are mostly read. */

@@ -100,10 +100,6 @@ void quota_account_timers(struct partition *p, int sign);
 /* quota_release() returns a part's unused quota to the pool if it is more than a small reserve. */
 void quota_release(struct pool_part *part);
 
-/* quota_make_space() evicts from all partitions until the pool has `bytes` free.
- * The caller holds no lock. */
-void quota_make_space(struct pool *pool, int64_t bytes, uint64_t now_ms);
-
 /* partition_claim() claims the next eviction victim that is not protected by a large write. The
  * caller evicts or unclaims it before unlocking. It returns NULL if there is no victim. */
 loom_entry *partition_claim(struct pool_part *part, struct loom_evict_request *request);

@@ -2,6 +2,7 @@
  * between LoomCache and Redis. */
 #include "core/base/blob.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/command/call.h"
 #include "core/command/command_api.h"
 #include "core/command/normalize.h"
@@ -189,7 +190,10 @@ static void restore_typed(struct call *call, const struct restore *restore)
     loom_entry *e =
         expires_ms != 0 && key->partition->dry_run == NULL ? partition_find(key, STORE_PEEK) : NULL;
 
+    bool was_refusable = mem_set_refusable(false); /* The old value is gone already. */
+
     if (e != NULL && expires_ms > call->now_ms) rc = partition_expire(key, e, expires_ms, NULL);
+    mem_set_refusable(was_refusable);
     if (e != NULL && (expires_ms <= call->now_ms || rc != 0)) partition_remove(key, e);
     if (rc == 0) notify_restored(call, restore, true);
     if (rc != 0) call_failed(call, rc);

@@ -5,6 +5,7 @@
 #include "core/base/mem.h"
 #include "core/command/call.h"
 #include "core/command/session.h"
+#include "core/store/effects.h"
 #include "core/store/pool.h"
 #include "core/store/types.h"
 #include "plugins/internal/keyspace/keyspace.h"
@@ -19,7 +20,7 @@ static void run_del(struct call *call)
 {
     int64_t n = 0;
 
-    for (uint32_t i = 0; i < call->n_keys; i++) {
+    for (uint32_t i = 0; i < call->n_keys && !effects_have_failed(); i++) {
         loom_entry *e = partition_find(&call->keys[i], STORE_PEEK);
         if (e == NULL) continue;
         partition_remove(&call->keys[i], e);

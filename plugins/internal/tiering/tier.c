@@ -98,8 +98,8 @@ static void tier_close(struct store *store)
     /* Entries that are freed from now on leave their values in the backend. */
     store_extensions(store)->tier = NULL;
     store_extensions(store)->tier_state = NULL;
-    mem_free(MEM_OTHER, tier->released.all);
-    mem_free(MEM_OTHER, tier->retired.all);
+    mem_free(MEM_TASK, tier->released.all);
+    mem_free(MEM_TASK, tier->retired.all);
     pthread_cond_destroy(&tier->to_write);
     pthread_cond_destroy(&tier->to_read);
     pthread_cond_destroy(&tier->written);
@@ -167,6 +167,8 @@ static const struct tier_ops tier_table = {
     .hold = tier_hold,
     .is_hold = tier_is_hold,
     .read_hold = tier_read_hold,
+    .keep = kept_new,
+    .restore = kept_restore,
     .read_later = tier_read_later,
     .fetch = tier_fetch,
     .fetch_budget_bytes = tier_fetch_budget_bytes,

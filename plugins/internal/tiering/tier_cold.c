@@ -4,6 +4,7 @@
  *
  *   shortfall = headroom - pool - memory that queued writes will free */
 #include "core/base/clock.h"
+#include "core/base/mem_limit.h"
 #include "plugins/internal/tiering/tier_private.h"
 
 #define HEADROOM_MAX_BYTES (32 << 20)
@@ -258,11 +259,13 @@ static void demote(struct partition *p, loom_entry *e)
 {
     const struct locator *locator = entry_locator(e);
     bool is_stored = locator != NULL && locator->place != 0;
+    bool was_refusable = mem_set_refusable(false); /* Demotion frees more than it takes. */
 
     if (e == p->refused) STORE_RELAXED(p->refused, NULL);
     if (!is_stored &&
         (locator != NULL ? !locator->is_writing : entry_value(e).bytes >= VALUE_MIN_BYTES))
         e = tier_offload(p, e);
+    mem_set_refusable(was_refusable);
     cold_add(p, e);
     /* The entry is marked as cold first, so that its former policy is not notified of its size. */
     if (is_stored) locator_attach(p, e, NULL);

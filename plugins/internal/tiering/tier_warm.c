@@ -206,20 +206,10 @@ static int insert_found(const struct store_key *key, const struct loom_storage_i
                                    .type = type_of_label(label),
                                    .expires_ms = label->expires_ms};
     struct partition *p = key->partition;
-    loom_entry *e;
 
     if (v.type == ENTRY_TYPE_OBJECT || key_index_find(&p->keys, &key->key) != NULL)
         return LOOM_E_CORRUPT;
-    if (partition_install(key, NULL, &v, QUOTA_BORROW, &e) != 0) return LOOM_E_NOMEM;
-    e->size_flags |= ENTRY_OUTLINE;
-    value_account(p, e, 1);
-    if (part_of_entry(p, e) == &p->shared) {
-        policy_remove(p, e, key->key.hash, LOOM_REMOVAL_DELETED);
-        cold_add(p, e);
-    }
-    TIER_COUNT(tier_of(p->store), stored_bytes, locator_stored_bytes(p, e));
-    TIER_COUNT(tier_of(p->store), counts.n_values, 1);
-    return 0;
+    return locator_insert(key, &v) != NULL ? 0 : LOOM_E_NOMEM;
 }
 
 static int on_found(void *to, const struct loom_storage_io *io)

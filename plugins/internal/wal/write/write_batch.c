@@ -111,6 +111,7 @@ static void execute_write(struct submit_queue *queue, struct group *group, struc
 
     if (upload != NULL) upload->next = batch->uploads, batch->uploads = upload;
     effects_current = fx;
+    fx->command = &before;
     fx->grown_dbs = 0;
     request_execute(queue, request, upload, batch->start_ms);
     bool fits = group->open_share.limited == 0 ||
@@ -119,9 +120,14 @@ static void execute_write(struct submit_queue *queue, struct group *group, struc
     bool is_too_large = fx->has_failed || (has_undo && unit_log_is_full(fx));
 
     effects_current = NULL;
+    fx->command = NULL;
     if (is_too_large || (!fits && has_undo)) {
         reply_begin(&queue->reply, request->proto, 0);
-        reply_error(&queue->reply, is_too_large ? TOO_LARGE : REQUEST_OVER_LIMIT);
+        reply_error(&queue->reply, !is_too_large ? REQUEST_OVER_LIMIT
+                                   : fx->lacks_memory
+                                       ? "OOM the command was rolled back: " UNIT_NO_MEMORY
+                                       : TOO_LARGE);
+        fx->lacks_memory = false;
         roll_back(group, &before);
         /* The followers must drop the upload too. */
         if (upload != NULL)

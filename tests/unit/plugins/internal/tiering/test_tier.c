@@ -243,6 +243,59 @@ ParameterizedTest(char *policy, tier, SLOW_holds_what_a_store_without_a_limit_do
     workload_close(&t.tiered);
 }
 
+static void remember_entry(void *arg, loom_entry *e) { *(loom_entry **)arg = e; }
+
+/* remove_all() deletes every key of a locked partition. */
+static void remove_all(struct partition *p)
+{
+    for (uint64_t cursor = 0; p->stats.n_items > 0;) {
+        loom_entry *e = NULL;
+
+        cursor = key_index_scan(&p->keys, cursor, remember_entry, &e);
+        if (e != NULL) partition_remove(&(struct store_key){entry_key(p, e), p, 0}, e);
+    }
+}
+
+Test(tier, a_rollback_reads_nothing_even_after_compaction)
+{
+    struct effects_savepoint savepoint;
+    struct partition_set all = {{0}};
+    struct effects fx = {0};
+    struct twins t;
+
+    open_twins(&t, "lru");
+    struct store *store = t.tiered.store;
+    struct tier *tier = tier_of(store);
+
+    while (status_of(store).n_values < 100) step_twins(&t, 500);
+    tier_halt(store);
+    while (tier_write_step(tier)) continue;
+    const struct tier_status before = status_of(store);
+
+    partition_set_all(&all, store);
+    partition_set_lock(&all, store, t.tiered.now_ms);
+    effects_begin(&savepoint, &fx, store);
+    for (uint32_t i = 0; i < 4; i++) remove_all(store_partition(store, i));
+    partition_set_unlock(&all, store);
+    while (tier_write_step(tier)) continue;
+    for (int i = 0; i < 100000 && tier->released.n < 20; i++) tier->ops->tick(tier->instance->self);
+    cr_assert_geq(tier->released.n, 20, "the backend has moved too few of the kept values");
+    while (tier_write_step(tier)) continue;
+    partition_set_lock(&all, store, t.tiered.now_ms);
+    cr_assert(effects_roll_back(&savepoint));
+    effects_end(&savepoint);
+    partition_set_unlock(&all, store);
+    effects_free(&fx);
+    cr_assert(status_of(store).n_reads == before.n_reads && tier->kept.n == 0 && mem_used(MEM_EFFECT) == 0);
+    tier->stopping = false;
+    cr_assert_eq(tier_start(store, NULL), 0);
+    expect_alike(&t);
+    verify_and_close(store);
+    store_close(t.plain.store);
+    workload_close(&t.plain);
+    workload_close(&t.tiered);
+}
+
 Test(tier, keeps_its_sums_whichever_allocation_fails)
 {
     struct twins t;
