@@ -42,7 +42,7 @@ class Client:
         return int(least * (most / least) ** min(max(self.rng.uniform(-0.1, 1.2), 0), 1))
 
     def any_node(self):
-        return self.routes.choice(self.run.deployment.nodes() or self.run.scene.nodes)
+        return self.routes.choice(self.run.deployment.nodes() or [self.run.deployment.latest])
 
     def close(self):
         """Closes the connection, so that the next command goes to a random node."""

@@ -59,7 +59,8 @@ class Deployment:
         self.cluster = Cluster(scene, NODES_MAX, network=self.network)
         self.members = list(range(config.nodes))
         self.running = {}  # These nodes must not exit.
-        self.lock = threading.RLock()
+        self.latest = None
+        self.lock, self.starting = threading.RLock(), threading.Lock()
         self.limit_bytes, self.peak_bytes, self.cpu_ticks = None, 0, {}
 
     def nodes(self):
@@ -72,6 +73,13 @@ class Deployment:
         return ",".join(f"{self.cluster.name(i)}={self.cluster.host(i)}:{self.cluster.ports[i]}" for i in self.members)
 
     def start(self, i):
+        with self.starting:
+            node = self.launch(i)
+        node.name = f"{self.cluster.name(i)} ({node.err_path.name})"
+        self.note(f"started {node.name}")
+        self.running[i] = self.latest = node
+
+    def launch(self, i):
         config = self.config
         options = {**config.settings(), "server__persistence_enabled": "true" if config.has_wal else None,
                    "persistence__dir": self.path(i) if config.has_wal else None,
@@ -81,13 +89,9 @@ class Deployment:
         if config.cgroup_mib:
             options["prefix"] = cgroup.with_memory(self.scene, config.cgroup_mib * MIB, len(self.scene.nodes))
         if config.has_peers:
-            node = self.cluster.start(i, **options, discovery_DOT_static__nodes=self.discovery_list(),
+            return self.cluster.start(i, **options, discovery_DOT_static__nodes=self.discovery_list(),
                                       cluster__mode="cache" if config.mode == "cache" else None)
-        else:
-            node = self.scene.node(wait=False, **options, server__port=self.cluster.ports[i])
-        node.name = f"{self.cluster.name(i)} ({node.err_path.name})"
-        self.note(f"started {node.name}")
-        self.running[i] = node
+        return self.scene.node(wait=False, **options, server__port=self.cluster.ports[i])
 
     def stop(self, i, is_graceful=False):
         node = self.running.pop(i)
@@ -141,6 +145,8 @@ class Deployment:
         for node in self.nodes() if self.config.has_peers else ():
             seen = view(node)
             states = [peer["state"] for peer in seen["nodes"]]
+            if "preferred leader" in seen["progress"] and self.config.mode == "cluster":
+                ask(node, "LOOM.CLUSTER", "REBALANCE")  # A transfer by an operator lasts until this command.
             if seen["progress"] or states.count("up") != len(self.members) - 1:
                 raise Unavailable(f"{node.name}: {seen['progress']} {states}")
         return self.is_serving()

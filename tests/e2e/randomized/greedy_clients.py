@@ -17,14 +17,14 @@ KEY, COPY = "{large}a", "{large}b"
 # Each type has a command that adds element i with a value, commands with large replies, and changes.
 TYPES = {
     "string": (lambda i, value: ("APPEND", KEY, value),
-               [("GET", KEY), ("GETRANGE", KEY, 1, -1), ("MGET", *[KEY] * 50), ("GETEX", KEY, "PERSIST")],
+               [("GET", KEY), ("GETRANGE", KEY, 1, -1), ("MGET", KEY, KEY), ("GETEX", KEY, "PERSIST")],
                [("SETBIT", KEY, 9, 1), ("BITOP", "NOT", KEY, KEY), ("BITOP", "XOR", COPY, KEY, COPY),
                 ("APPEND", KEY, "x"), ("LCS", KEY, KEY)]),
     "list": (lambda i, value: ("RPUSH", KEY, value), [("LRANGE", KEY, 0, -1), ("SORT", KEY, "ALPHA")],
              [("LMOVE", KEY, KEY, "LEFT", "RIGHT"), ("SORT", KEY, "ALPHA", "STORE", COPY), ("LTRIM", KEY, 1, -2)]),
-    "hash": (lambda i, value: ("HSET", KEY, i, value), [("HGETALL", KEY), ("HRANDFIELD", KEY, -9999, "WITHVALUES")],
+    "hash": (lambda i, value: ("HSET", KEY, i, value), [("HGETALL", KEY), ("HVALS", KEY)],
              [("HINCRBY", KEY, "n", 1), ("HPEXPIRE", KEY, 50, "FIELDS", 1, 0)]),
-    "set": (lambda i, value: ("SADD", KEY, b"%d" % i + value), [("SUNION", KEY, COPY), ("SRANDMEMBER", KEY, -9999)],
+    "set": (lambda i, value: ("SADD", KEY, b"%d" % i + value), [("SUNION", KEY, COPY), ("SMEMBERS", KEY)],
             [("SUNIONSTORE", COPY, KEY, COPY), ("SPOP", KEY, 9)]),
     "zset": (lambda i, value: ("ZADD", KEY, i, b"%d" % i + value), [("ZRANGE", KEY, 0, -1), ("ZUNION", 2, KEY, KEY)],
              [("ZUNIONSTORE", KEY, 2, KEY, COPY), ("ZRANGESTORE", COPY, KEY, 0, -1), ("ZINCRBY", KEY, 1, "m")]),
@@ -72,7 +72,7 @@ def large_value(run, client, n_bytes):
     """Creates KEY with a random type, and yields its reads and its changes."""
     kind = client.rng.choice(["string"] * 3 + list(TYPES))
     add, reads, changes = TYPES[kind]
-    n = client.size(1, 3000)
+    n = client.size(1, min(n_bytes // 1000, 3000))
     run.note(f"a {kind} of {n_bytes} bytes in {n} parts")
     if kind == "string" and n > 10:
         client.ask(MAIN, "SETRANGE", KEY, n_bytes, "x")
@@ -83,9 +83,8 @@ def large_value(run, client, n_bytes):
     client.ask(MAIN, "DEL", KEY, COPY)
 
 
-@contextlib.contextmanager
-def crowd(run, client, n, data):
-    """Opens n connections to one node, each of which sends the data and reads nothing."""
+def crowd(run, client, n, data, meanwhile=()):
+    """Opens n connections to one node, each of which sends the data and reads nothing. Then runs commands."""
     node = client.any_node()
     run.note(f"{n} clients send {len(data)} bytes to {node.name}: {data[:90]}")
     with contextlib.ExitStack() as stack:
@@ -100,7 +99,7 @@ def crowd(run, client, n, data):
                 with contextlib.suppress(OSError):
                     one.sendall(data)
                 run.count("checked", "greedy connections")
-        yield
+        client.pipeline(MAIN, meanwhile)
         run.sleep(client.rng.uniform(0.3, 1.5))
 
 
@@ -118,9 +117,24 @@ def many_keys(run, client):
 def unread_replies(run, client):
     n_bytes = client.size(4000, MIB)
     with large_value(run, client, n_bytes) as (reads, _):
-        data = command(*client.rng.choice(reads)) * (2 + 2 * MIB // n_bytes)
-        with crowd(run, client, client.rng.choice((10, 300, 1000)), data):
-            pass
+        n = client.rng.choice((10, 300, 1000))
+        crowd(run, client, n, command(*client.rng.choice(reads)) * (1 + 3 * run.deployment.limit_bytes // n // n_bytes))
+
+
+@greedy
+def huge_reply(run, client):
+    """Requests one small value so often in one command that the reply may exceed the node's memory."""
+    value = noise(client.size(4000, 100_000))
+    n = client.size(run.max_memory // 2, 2 * run.deployment.limit_bytes) // len(value)
+    write, read = client.rng.choice((
+        (("SET", KEY, value), ("MGET", *[KEY] * n)), (("SADD", KEY, value), ("SRANDMEMBER", KEY, -n)),
+        (("HSET", KEY, "f", value), ("HMGET", KEY, *"f" * n)), (("ZADD", KEY, 1, value), ("ZRANDMEMBER", KEY, -n)),
+        (("SET", KEY, value),
+         ("EVAL", f"local t, v = {{}}, redis.call('GET', KEYS[1]) for i = 1, {n} do t[i] = v end return t", 1, KEY))))
+    commands = client.rng.choice(([read], [("MULTI",), write, read, ("EXEC",)]))
+    client.ask(MAIN, *write)
+    crowd(run, client, client.size(1, 4), b"".join(command(*words) for words in commands))
+    client.ask(MAIN, "DEL", KEY)
 
 
 @greedy
@@ -133,16 +147,14 @@ def unfinished_requests(run, client):
         lambda: b"*%d\r\n" % n_bytes + b"$1\r\nk\r\n" * (n_bytes // 30),
         lambda: command("MULTI") + write * (n_bytes // len(write)),
         lambda: command("BLPOP", "absent", 0) + command("ECHO", noise(n_bytes))))()
-    with crowd(run, client, n, data):
-        pass
+    crowd(run, client, n, data)
 
 
 @greedy
 def many_writers(run, client):
     n, write = client.size(4, 500), command("SET", COPY, noise(client.size(2000, 4 * MIB)))
     n = min(n, 4 * run.max_memory // len(write))
-    with crowd(run, client, n, write * (1 + run.max_memory // n // len(write))):
-        pass
+    crowd(run, client, n, write * (1 + run.max_memory // n // len(write)))
     client.ask(MAIN, "DEL", COPY)
 
 
@@ -151,9 +163,9 @@ def idle_listeners(run, client):
     names = [f"{{large}}{i:0100}" for i in range(client.size(1, 200))]
     words = client.rng.choice((("SUBSCRIBE", "news", *names), ("PSUBSCRIBE", "n*"), ("MONITOR",), ("WATCH", *names),
                                ("BLPOP", *names, 0), ("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "{large}")))
-    with crowd(run, client, client.size(5, 500), command("HELLO", 3) + command(*words)):
-        message = noise(client.size(4000, MIB))
-        client.pipeline(MAIN, [("PUBLISH", "news", message), ("SET", COPY, 1)] * (2 * MIB // len(message)))
+    message = noise(client.size(4000, MIB))
+    crowd(run, client, client.size(5, 500), command("HELLO", 3) + command(*words),
+          [("PUBLISH", "news", message), ("SET", COPY, 1)] * (2 * MIB // len(message)))
     client.ask(MAIN, "DEL", COPY)
 
 
@@ -163,8 +175,7 @@ def huge_value(run, client):
         commands = client.rng.choices(changes, k=3) + client.rng.choice(MOVES)
         run.note(commands)
         client.pipeline(MAIN, commands)
-        with crowd(run, client, 3, command(*client.rng.choice(reads))):
-            pass
+        crowd(run, client, 3, command(*client.rng.choice(reads)))
 
 
 @greedy
@@ -211,6 +222,5 @@ def extreme_arguments(run, client):
             words[at] = noise(client.size(1000, 2 * MIB))
         else:
             words += [word[:99] for word in words[-2:]] * client.size(10, 5000)
-    with crowd(run, client, 1, b"".join(command(*words) for words in [("SELECT", OTHER_SCRATCH), *commands])):
-        pass
+    crowd(run, client, 1, b"".join(command(*words) for words in [("SELECT", OTHER_SCRATCH), *commands]))
     client.ask(OTHER_SCRATCH, "FLUSHDB")

@@ -7,6 +7,7 @@ from randomized import operation
 from randomized.client import failed, is_transient
 from randomized.configurations import CACHE, MAIN, MODELED, evicting_policy
 from randomized.deployment import Unavailable, ask, control, info, view
+from randomized.faults import restart_nodes
 from randomized.greedy_clients import ABORTS, DAMAGES, delete, fill, lua
 from randomized.model import now
 
@@ -241,6 +242,7 @@ def remove_node(run, client):
                       or not ask(other, "LOOM.CLUSTER", "REMOVE", name), f"the removal of {name}")
         deployment.stop(i, is_graceful=True)
         deployment.erase(i)
-        for node in deployment.nodes():
-            run.retry(ask, node, "PLUGIN", "SWAP", "discovery", "static", "nodes", deployment.discovery_list())
+        for k in () if is_replicated(run.config) else deployment.members:  # They must read the shorter list.
+            run.until(deployment.is_serving, f"service without {name}")
+            restart_nodes(run, [k], is_graceful=True)
         run.until(deployment.is_calm, f"the groups to move away from {name}")

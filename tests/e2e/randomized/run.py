@@ -39,6 +39,7 @@ class Run:
         self.began, self.ended = time.monotonic(), threading.Event()
         self.turn, self.is_quiet, self.n_active = threading.Condition(), False, 0
         self.deployment = self.valkey_port = self.max_memory = None
+        self.is_interrupted = False
         self.is_empty = False  # A node without a WAL has restarted.
 
     # --- for the parts of the test ---
@@ -226,6 +227,7 @@ class Run:
             self.spawn("operations", self.direct)
             while not self.ended.wait(0.1):
                 self.deployment.check_processes()
+                assert not self.is_interrupted, "the run was interrupted"
                 assert time.monotonic() < self.began + self.seconds + OVERTIME_S, "the run does not end"
         if self.failure is not None:
             self.scene.save_logs(log_directory)
@@ -233,4 +235,6 @@ class Run:
             for node in self.deployment.nodes() if self.deployment else ():
                 with contextlib.suppress(Exception), node.wire(limit_s=1) as wire:
                     (log_directory / f"info{node.err_path.suffix}").write_bytes(wire.ask("INFO"))
+        if self.deployment:
+            self.deployment.starting.acquire()  # No other thread may start a node from now on.
         self.scene.kill()
