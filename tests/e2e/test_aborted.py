@@ -45,6 +45,15 @@ def test_the_index_of_a_rolled_back_script_evicts_nothing(start):
     assert wire.ask("DBSIZE") == 6000
 
 
+def test_a_write_that_needs_more_than_the_volatile_keys_evicts_none(scene):
+    wire = scene.node(storage__max_memory="8MiB").wire()
+    assert wire.ask("CONFIG", "SET", "maxmemory-policy", "volatile-lru") == "OK"
+    fill(wire, 5000, "v" * 1000)
+    assert wire.ask("SETEX", "volatile", 1000, "v" * 2_000_000) == "OK"
+    assert wire.ask("SETRANGE", "new", 5_000_000, "x").startswith("OOM") and wire.ask("DBSIZE") == 5001
+    assert wire.ask("SETRANGE", "new", 1_500_000, "x") == 1_500_001 and wire.ask("EXISTS", "volatile") == 0
+
+
 @pytest.mark.slow
 @kinds.on(kinds.in_memory, kinds.durable)
 def test_offloaded_values_survive_a_rollback(start, tmp_path):

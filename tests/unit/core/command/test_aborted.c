@@ -88,6 +88,20 @@ Test(aborted, old_values_belong_to_the_account_of_writes)
     cr_assert(mem_used(MEM_EFFECT) < 10000 && mem_used(MEM_BLOB) == 0);
 }
 
+Test(aborted, a_key_that_cannot_be_restored_costs_no_other)
+{
+    struct effects_savepoint savepoint;
+
+    fixture_open(&node, NULL);
+    ask("MSET a 1 b 2");
+    effects_begin(&savepoint, &node.executor.effects, node.store);
+    ask("DEL a b");
+    mem_fail_at(1);
+    cr_assert(effects_roll_back(&savepoint));
+    effects_end(&savepoint);
+    cr_assert_str_eq(ask("MGET a b"), ARRAY("2") BULK("1", "1") NIL);
+}
+
 Test(aborted, a_transaction_without_memory_is_rolled_back_but_can_delete)
 {
     fixture_open(&node, NULL);
