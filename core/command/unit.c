@@ -136,19 +136,14 @@ enum unit_stop unit_poll(void)
     return UNIT_RUNS;
 }
 
-/* is_too_large() returns true if u must stop. If u cannot be rolled back, the function takes back
- * only the command that has filled the log entry, so that the earlier changes can be logged. */
+/* is_too_large() returns true if u must stop. */
 static bool is_too_large(struct unit *u, struct effects *fx)
 {
     if (!mem_is_available(0) &&
         effects_size_since(fx, &u->savepoint.position) > EFFECTS_ALWAYS_BYTES)
         effects_fail_for_memory(fx);
     u->has_filled_log = unit_log_is_full(fx);
-    if (!can_stop(u)) {
-        if (!u->has_filled_log) u->after_command.position = effects_position(fx);
-        else if (effects_roll_back(&u->after_command)) fx->has_failed = false;
-        return u->has_filled_log;
-    }
+    if (!can_stop(u)) return u->has_filled_log;
     const struct unit *from =
         u->outer != NULL && u->outer->has_savepoint && can_stop(u->outer) ? u->outer : u;
     uint64_t max_bytes = LOAD_RELAXED(unit_limits.max_bytes);

@@ -54,7 +54,6 @@ struct unit {
     bool has_savepoint, has_filled_log;
     uint32_t n_commands;
     struct effects_savepoint savepoint;
-    struct effects_savepoint after_command; /* It is set once the unit has lost its undo. */
     /* Only the outermost unit uses these members. */
     uint64_t polled_ms;
     struct slow_unit slow;

@@ -13,6 +13,7 @@
 #include "core/server/conn_priority.h"
 #include "core/server/conn_suspend.h"
 #include "core/server/login.h"
+#include "core/store/flush.h"
 #include "core/store/waiter.h"
 
 #define ROUNDS_MAX 1024
@@ -584,6 +585,7 @@ void requests_process(struct loop *loop)
     for (int i = 0; i < ROUNDS_MAX; i++) {
         if (loop->queue != NULL) loop->server->request_ops->flush(loop->queue, loop->now_ms);
         if (LIST_EMPTY(&loop->ready)) break;
+        flush_complete(loop->server->store);
         process_ready(loop);
     }
     /* Handle the remaining connections in the next event-loop iteration. */

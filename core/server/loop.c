@@ -16,6 +16,7 @@
 #include "core/server/timekeeping.h"
 #include "core/server/watchdog.h"
 #include "core/store/compact.h"
+#include "core/store/flush.h"
 #include "core/store/object.h"
 
 /* The number of allocations freed per step. Each costs one or two cache misses, so a step takes
@@ -74,12 +75,14 @@ static void sweep_idle(struct loop *loop)
     loop->idle_cursor = conn;
 }
 
-/* on_reclaim() frees large deleted values and compacts memory in small steps, so that the thread
- * can serve clients between the steps. */
+/* on_reclaim() frees large deleted values and flushed keys, and compacts memory in small steps, so
+ * that the thread can serve clients between the steps. */
 static void on_reclaim(uv_timer_t *timer)
 {
     struct loop *loop = timer->data;
-    bool has_more = objects_reclaim(RECLAIM_STEP);
+    bool has_more =
+        objects_reclaim(RECLAIM_STEP) ||
+        flush_reclaim(loop->server->store, loop->index, LOAD_RELAXED(loop->server->n_loops));
 
     has_more |= store_compact(loop->server->store, loop->index, LOAD_RELAXED(loop->server->n_loops),
                               loop->now_ms);

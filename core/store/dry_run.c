@@ -251,6 +251,7 @@ int dry_run_admit(struct store *store, const struct dry_run *dry, uint64_t now_m
     }
     POOLS_EACH (i, large) {
         protect_keys(&store->pools[i], dry, now_ms);
+        flush_make_space(store, dry->sizes[i].bytes);
         if (!pool_has_space(&store->pools[i], dry->sizes[i].bytes)) dry_run_owed_pools |= 1u << i;
     }
     return 0;

@@ -41,6 +41,9 @@ char *effects_buffer_grow(struct effects *fx, struct effects_buffer *b, size_t b
     }
     char *at = mem_realloc(MEM_EFFECT, b->at, capacity);
 
+    /* An undo record must not be lost for want of spare capacity. */
+    if (at == NULL && b == &fx->undo)
+        at = mem_realloc(MEM_EFFECT, b->at, capacity = b->bytes + bytes + 1);
     if (at == NULL) return NULL;
     b->at = at;
     b->capacity = capacity;

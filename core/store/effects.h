@@ -14,9 +14,8 @@
  * as a whole or as its difference from the old value. A large object is logged as the edits that
  * its type describes (loomcache/type.h), or else as a whole.
  *
- * Some changes have no undo: FLUSHALL and FLUSHDB, and any change for which the undo record cannot
- * be allocated. Without a log, neither has a change to a large object of a type that can neither
- * describe nor share it.
+ * A change has no undo if the operating system refuses the memory for its record. Without a log,
+ * neither has a change to a large object of a type that can neither describe nor share it.
  *
  * The records belong to the account of writes (mem.h). If a command's records need more memory than
  * is available, has_failed is set, and the owner rolls the command back. Undo records are still
@@ -86,6 +85,8 @@ struct effects {
     uint64_t charged_bytes;  /* The part of it that has been moved to the account of writes. */
     const loom_entry *moved; /* The source of a RENAME or MOVE, which is about to be removed. */
     uint64_t removed_bytes;  /* The part of effects_bytes() that is due to removed keys. */
+    struct flushed *flushed; /* The flushed tables that the undo records keep, newest first. */
+    uint64_t flushed_bytes;
     struct effects_edit edit;
     struct effects_buffer changing;   /* The objects that the running command is changing. */
     struct effects_buffer watches;    /* An array of struct effects_watch. */

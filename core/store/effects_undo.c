@@ -112,6 +112,7 @@ static struct undo *undo_pop(struct effects *fx)
 
 void undo_discard(struct effects *fx, const struct effects_position *from)
 {
+    if (fx->flushed != NULL) flush_release(fx, from->undo);
     /* Every referenced blob counts for at least one retained byte. */
     if (fx->retained_bytes == 0 && fx->undo.bytes > from->undo) fx->undo.bytes = from->undo;
     if (fx->retained_bytes != 0)

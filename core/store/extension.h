@@ -100,9 +100,10 @@ struct mark_ops {
     /* before_change() runs before an unmarked entry is changed or removed. It may take a reference
      * to the value, but must not change the partition. The store marks the entry. */
     void (*before_change)(struct partition *p, loom_entry *e);
-    /* before_clear() runs before partition_clear() removes n entries. If is_bulk is true,
-     * before_change() does not run for them. */
-    void (*before_clear)(struct partition *p, uint64_t n, bool is_bulk);
+    /* before_clear() runs before partition_clear() removes entries. A flush does not call it. */
+    void (*before_clear)(struct partition *p);
+    /* is_busy() returns true if flushed entries should wait for the scan while memory allows. */
+    bool (*is_busy)(const struct partition *p);
     /* close() frees the slot's state during store_close(). */
     void (*close)(struct store *store);
 };
@@ -111,6 +112,15 @@ struct mark_ops {
 static inline void partition_unmark_all(struct partition *p, enum mark_slot slot)
 {
     p->marks ^= ENTRY_MARK(slot);
+    p->unscanned[slot] = p->keys.flushed;
+}
+/* mark_scan() is key_index_scan() including the entries flushed since partition_unmark_all(). */
+static inline uint64_t mark_scan(struct partition *p, enum mark_slot slot, uint64_t cursor,
+                                 void (*each)(void *arg, loom_entry *e), void *arg)
+{
+    uint64_t tables = p->keys.live | (p->keys.flushed & ~p->unscanned[slot]);
+
+    return key_index_scan_tables(&p->keys, tables, cursor, each, arg);
 }
 static inline bool entry_is_marked(const struct partition *p, const loom_entry *e,
                                    enum mark_slot slot)
@@ -148,6 +158,7 @@ struct store_extensions {
     bool tier_handles_limit;
     const struct mark_ops *marks[MARK_SLOTS];
     void *mark_states[MARK_SLOTS];
+    int64_t flushed_bytes; /* Relaxed atomic. The store's flushed entries and tables (flush.h). */
 };
 static inline struct store_extensions *store_extensions(const struct store *store)
 {
@@ -198,9 +209,9 @@ bool protected_keys_has(const struct pool *pool, uint64_t hash);
  * part. */
 int partition_install(const struct store_key *key, loom_entry *old, const struct stored_value *v,
                       enum quota_mode mode, loom_entry **ret);
-/* partition_recharge() adds `bytes`, which may be negative, to the size of a part's entries, even
+/* partition_recharge() adds `bytes`, which may be negative, to the size of a database, even
  * if that exceeds the limit. */
-void partition_recharge(struct pool_part *part, int64_t bytes);
+void partition_recharge(struct partition *p, uint8_t db, int64_t bytes);
 /* partition_evict() removes an eviction victim. The policy sees the removal as a deletion, unless
  * its evict() returned the entry and the entry is still claimed. */
 void partition_evict(struct partition *p, loom_entry *e, uint64_t hash);

@@ -29,7 +29,7 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
     ("cluster/placement", "ring level plan members_codec members"),
     ("cluster/transport", "message link detector breaker peer_check peer"),
     ("cluster/group", "entry_cache membership_table forward_sessions member_post reads member_ready read_report "
-                      "follower member_reload member_write split_data split member_apply member_advance member"),
+                      "follower member_write split_data split member_apply member_advance member"),
     ("cluster/check", "digest check_voters check_evidence check_quarantine check_vote check_scrub check_report check"),
     ("cluster/snapshot", "install_frame install_send install_receive install trailing"),
     ("cluster/forwarding", "gather forward slow_command route pop_in_order upload submit_call scatter_classify scatter "
@@ -46,7 +46,6 @@ UPWARD = {  # This maps each caller to its callees.
     "member_post": "install_send",
     "reads": "follower",
     "follower": "member_advance check",
-    "member_reload": "member_apply",
     "split": "member member_advance check",
     "member_apply": "check",
     "member_advance": "check",

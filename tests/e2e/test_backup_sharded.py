@@ -244,13 +244,13 @@ def test_flushdb_does_not_fail_a_backup(scene):
     fill(node)
     with node.wire(limit_s=60) as wire:
         assert wire.ask("SELECT", 1) == "OK"
-        # At this rate, the snapshot would take 20 s.
-        assert set(ask_all(wire, [("SET", i, os.urandom(100_000)) for i in range(200)])) == {"OK"}
+        # At this rate, the snapshot takes 4 s.
+        assert set(ask_all(wire, [("SET", i, os.urandom(20_000)) for i in range(200)])) == {"OK"}
         with subprocess.Popen([where.build() / "loomctl", "-p", str(cluster.ports[0]), "backup", file]) as backup:
             scene.cleanups.append(backup.kill)
             until(lambda: is_writing_keys(cluster.directory_of(0)), "the snapshot to write keys", 30)
             assert wire.ask("FLUSHDB") == "OK"
             assert backup.wait(50) == 0
-    node.wait_log("snapshot aborted")
+    assert "snapshot aborted" not in node.log()
     cluster.stop_all()
     check_backup(scene, file)

@@ -8,12 +8,13 @@ import pytest
 
 from kit.cluster import Cluster
 from kit.durable import Durable
+from kit.plugins import stack
 from kit.until import until
 from kit.wire import Refused, command
 
 WRITES = """redis.call('incr', 'n') redis.call('del', 'old') redis.call('rpush', 'list', 'x')
 redis.call('publish', 'news', 'undone') """
-ENDLESS = WRITES + "while true do end"
+ENDLESS = WRITES + "redis.call('flushall') while true do end"
 SPINS = "redis.log(redis.LOG_WARNING, 'spinning ' .. %s) " + ENDLESS
 GROWS = WRITES + "for i = 1, 1e9 do redis.call('set', 'new' .. i, string.rep('x', 1000)) end"
 LIBRARY = "#!lua name=l\nredis.register_function('spin', function() " + SPINS % "'FUNCTION'" + " end)"
@@ -239,16 +240,18 @@ def test_a_command_that_is_read_together_with_a_script_is_answered(scene):
 
 @pytest.mark.slow
 @pytest.mark.elections("2s")
-def test_a_script_without_undo_is_not_repeated_and_its_node_gives_up(scene):
-    cluster, (leader, origin, third) = start_cluster(scene, server__command_timeout="500ms")
+@pytest.mark.pause_points
+def test_a_stuck_script_is_not_repeated_and_its_node_gives_up(scene, pauses):
+    """The node has a plugin of a third party, which might never return."""
+    cluster, (leader, origin, third) = start_cluster(scene, server__command_timeout="500ms", env=pauses.env,
+                                                     **stack("stack"))
     runner, other = origin.wire(limit_s=60), third.wire(limit_s=60)
     assert runner.ask("SET", "k", "kept") == "OK"
-    runner.send(command("EVAL", "redis.call('flushall') redis.log(3, 'has flushed') while true do end", 0))
-    leader.wait_log("has flushed")  # Until then, the script can be killed.
-    until(lambda: other.ask("SCRIPT", "KILL").startswith("UNKILLABLE"), "the refusal to kill")
-    assert runner.reply().startswith("TRYAGAIN the command had no effect") and other.ask("GET", "k") == b"kept"
-    leader.wait_log("Handing over group 0")
-    until(lambda: leader.process.poll() is not None, "the old leader to exit")
+    with pauses.at("pause-script-after-log"):
+        runner.send(command("EVAL", "redis.call('del', 'k') redis.log(redis.LOG_DEBUG, '')", 0))
+        assert runner.reply().startswith("TRYAGAIN the command had no effect") and other.ask("GET", "k") == b"kept"
+        leader.wait_log("Handing over group 0")
+        until(lambda: leader.process.poll() is not None, "the old leader to exit")
     assert "twice server.command_timeout" in leader.log() and leader.process.returncode == 4
     leader.kill()
 

@@ -238,16 +238,16 @@ static void list_partition(struct persistent_listing *listing)
 {
     struct partition *p = listing->partition;
     uint64_t cursor = 0;
-    bool has_more = true;
+    uint8_t db = 0;
 
-    while (has_more && listing->n_visits < LISTING_VISITS_MAX) {
+    while (db < STORE_DBS && listing->n_visits < LISTING_VISITS_MAX) {
         uint32_t until = listing->n_visits + LISTING_LOCKED_VISITS;
 
         stall_lock(&p->lock); /* The partition keeps its time. */
         do {
-            cursor = partition_scan(p, cursor, list_if_persistent, listing);
-            has_more = cursor != 0 && cursor << 32 < listing->feed->hash_below;
-        } while (has_more && ++listing->n_visits < until);
+            cursor = partition_scan(p, db, cursor, list_if_persistent, listing);
+            if (cursor == 0 || cursor << 32 >= listing->feed->hash_below) cursor = 0, db++;
+        } while (db < STORE_DBS && ++listing->n_visits < until);
         partition_unlock(p);
     }
 }

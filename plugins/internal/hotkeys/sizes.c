@@ -165,7 +165,7 @@ static void advance_pass(struct sizes *s, const struct sizes_input *input, uint3
             s->cursor = 0;
         } else {
             partition_lock(p, input->now_ms);
-            do s->cursor = partition_scan(p, s->cursor, tally_entry, s);
+            do s->cursor = partition_scan(p, -1, s->cursor, tally_entry, s);
             while (s->cursor != 0 && ++s->n_visited < until);
             partition_unlock(p);
         }
@@ -261,8 +261,9 @@ static void pack_big_keys(const struct sizes *s, const struct biggest lists[ORDE
             struct partition *p = store_partition(s->store, key->partition);
 
             partition_lock(p, now_ms);
-            partition_scan(p, key->hash >> 32, pack_if_wanted,
-                           &(struct big_key_search){p, key->hash, answer});
+            for (uint8_t db = 0; db < STORE_DBS; db++)
+                partition_scan(p, db, key->hash >> 32, pack_if_wanted,
+                               &(struct big_key_search){p, key->hash, answer});
             partition_unlock(p);
         }
 }

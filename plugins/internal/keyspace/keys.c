@@ -292,7 +292,7 @@ static bool swap_fits(struct store *store, uint8_t a, uint8_t b)
     for (uint32_t i = 0; i < store_n_partitions(store); i++) {
         uint64_t cursor = 0;
 
-        do cursor = partition_scan(store_partition(store, i), cursor, add_swap_size, &sizes);
+        do cursor = partition_scan(store_partition(store, i), -1, cursor, add_swap_size, &sizes);
         while (cursor != 0);
     }
     return pool_can_grow(store_pool(store, a), sizes.bytes[1] - sizes.bytes[0]) &&
@@ -313,7 +313,6 @@ static void run_swapdb(struct call *call)
     reply_ok(call->reply);
 }
 
-/* ASYNC and SYNC behave the same, because freeing an entry takes well under a microsecond. */
 static void flush(struct call *call, int db)
 {
     if (call->argc > 2 || (call->argc == 2 && !slice_is(call->argv[1], "async") &&
@@ -321,7 +320,8 @@ static void flush(struct call *call, int db)
         call_syntax_error(call);
         return;
     }
-    store_flush(call->store, call_first(call), call_end(call) - call_first(call), db);
+    store_flush(call->store, call_first(call), call_end(call) - call_first(call), db,
+                call->argc == 1 || slice_is(call->argv[1], "sync"));
     reply_ok(call->reply);
 }
 

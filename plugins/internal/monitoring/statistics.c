@@ -205,7 +205,7 @@ static void memory_statistics(struct statistics_reader *f)
         statistics_line(f, "mem_allocator:jemalloc-%.*s", (int)strcspn(version, "-"), version);
     else statistics_line(f, "mem_allocator:libc");
     STATISTIC(f, "active_defrag_running", sample_compaction(f->server->store).is_running);
-    statistics_zeros(f, "lazyfree_pending_objects");
+    STATISTIC(f, "lazyfree_pending_objects", sample_store(f->server->store).stats.n_flushed);
 }
 
 /* ---- clients and their commands -------------------------------------------------------------- */

@@ -56,10 +56,12 @@ loom_entry *cold_victim(struct partition *p)
 {
     const struct policy *policy = p->shared.policy;
 
-    for (uint32_t n = 0; p->shared.evicts != EVICTS_NOTHING && n < PASSED_MAX && n < p->tier.cold.n;
-         n++) {
+    for (uint32_t n = 0;
+         p->shared.evicts != EVICTS_NOTHING && n < PASSED_MAX && n < p->tier.cold.n;) {
         loom_entry *e = loom_entry_at(&p->space, p->tier.cold.oldest);
 
+        if (flush_detach(p, e, LOOM_REMOVAL_CLEARED)) continue;
+        n++;
         if ((!policy->only_expiring || (e->size_flags & ENTRY_EXPIRES)) &&
             !entry_is_kept(p->store, e) &&
             !(protected_keys_active(p->shared.pool, p->now_ms) &&
@@ -116,10 +118,21 @@ static int64_t stored_excess_bytes(const struct tier *tier, int64_t part)
     return LOAD_RELAXED(tier->stored_bytes) - (capacity - capacity / part);
 }
 
+/* has_many_flushed() returns true if more than 1/64 of the entries are flushed. The tier's totals
+ * include them, so no key is evicted for the tier until they have been freed. */
+static bool has_many_flushed(const struct store *store)
+{
+    struct partition_stats stats = {0};
+
+    if (LOAD_RELAXED(store_extensions(store)->flushed_bytes) > 0) store_stats(store, &stats);
+    return stats.n_flushed > stats.n_items / 64;
+}
+
 /* tier_has_surplus() returns true if cold keys must be evicted. It costs O(partitions) relaxed
  * loads. */
 static bool tier_has_surplus(const struct store *store)
 {
+    if (has_many_flushed(store)) return false;
     return stored_excess_bytes(tier_of(store), 16) > 0 ||
            (shortfall_bytes(store) > 0 && cold_excess_bytes(store) > 0);
 }
@@ -135,6 +148,7 @@ int64_t tier_surplus_items(const struct store *store)
 {
     struct tier_status status;
 
+    if (has_many_flushed(store)) return 0;
     tier_status(store, &status);
     int64_t for_backend = items_for(stored_excess_bytes(tier_of(store), 16),
                                     (int64_t)status.n_values, (int64_t)status.stored_bytes);
@@ -244,7 +258,7 @@ static loom_entry *take_hot_victim(struct partition *p)
 
     /* Under a volatile-* policy, keys with and without a TTL are demoted in proportion to their
      * numbers. */
-    if (random_below(&p->random, (uint64_t)part->items.used - p->tier.cold.n) < n_known)
+    if (n_known > 0 && random_below(&p->random, part_hot_items(part)) < n_known)
         hand.found = policy_victim(part, &request, &hash, &is_fallback);
     if (hand.found == NULL) is_fallback = true;
     for (int n = 0; hand.found == NULL && n < CLOCK_BUCKETS; n++)
@@ -342,7 +356,7 @@ static uint32_t demote_some(struct tier *tier, struct partition *p, uint64_t now
     uint32_t n = 0;
 
     partition_lock(p, now_ms);
-    uint64_t n_hot = (uint64_t)p->shared.items.used - p->tier.cold.n;
+    uint64_t n_hot = p->shared.items.used > 0 ? part_hot_items(&p->shared) : 0;
     /* After this many entries, another partition may have the most hot data. */
     uint64_t n_most = n_hot / 16 + 1;
 
@@ -441,6 +455,7 @@ bool tier_balance(struct tier *tier, uint64_t now_ms)
     bool is_able = true, was_behind = tier_is_behind(store);
     uint32_t n_steps = 0;
 
+    if (stored_excess_bytes(tier, 16) > 0) flush_reclaim(store, 0, 1);
     if (shortfall_bytes(store) > 0 || stored_excess_bytes(tier, 16) > 0)
         is_able = free_memory(tier, now_ms, &n_steps);
     bool handles_limit = (is_able || LOAD_RELAXED(tier->writing_bytes) > 0) &&

@@ -13,7 +13,7 @@ void locator_attach(struct partition *p, loom_entry *e, struct blob *blob)
     blob_drop(locator->blob);
     locator->blob = blob;
     grown += (int64_t)entry_charge(e);
-    partition_recharge(part_of_entry(p, e), grown);
+    partition_recharge(p, loom_entry_db(e), grown);
     policy_reweigh(p, e, grown);
 }
 

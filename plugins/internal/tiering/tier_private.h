@@ -14,6 +14,7 @@
 
 #include "core/base/index.h"
 #include "core/store/extension.h"
+#include "core/store/flush.h"
 #include "core/store/logged.h"
 #include "plugins/internal/tiering/tier.h"
 

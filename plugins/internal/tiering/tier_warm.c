@@ -160,6 +160,12 @@ int tier_save(struct store *store, uint32_t within_ms, uint64_t *ret_n_keys, str
     struct saving *s = mem_zalloc(MEM_OTHER, sizeof *s);
 
     if (s == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
+    /* The values of flushed keys must leave the backend. */
+    for (struct partition *p = tier->partitions; p < tier->partitions + tier->n_partitions; p++) {
+        partition_lock(p, clock_unix_ms());
+        flush_drain(p);
+        partition_unlock(p);
+    }
     /* Clear any earlier write failure to try once more. */
     STORE_RELAXED(tier->counts.write_failure, 0);
     write_all(tier);

@@ -292,6 +292,14 @@ int tier_moved(const struct loom_host *host, const struct loom_storage_io *from,
     stall_lock(&key.partition->lock);
     loom_entry *e = locator_find(&key);
 
+    /* A flushed key may come back, and would then keep the old location in use permanently. */
+    TABLES_EACH (i, key.partition->keys.flushed) {
+        loom_entry *old = key_table_find(key.partition->keys.tables[i], &key.key);
+
+        if (old != NULL && entry_locator(old) != NULL &&
+            entry_locator(old)->place == from->location)
+            e = old;
+    }
     if (kept_move(tier, from->location, to)) {
         tier_release(tier, (struct drop){from->location, from->meta_bytes, from->value_bytes});
         rc = 0;

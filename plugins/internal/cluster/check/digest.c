@@ -253,7 +253,7 @@ static void scan_bucket(struct partition *p, int64_t *budget)
 {
     struct partition_digest *d = digest_in(p);
     struct unmarked u = {.p = p};
-    uint64_t next = key_index_scan(&p->keys, d->cursor, unmarked_each, &u);
+    uint64_t next = mark_scan(p, MARK_DIGEST, d->cursor, unmarked_each, &u);
     uint32_t i = 0;
 
     while (i < u.n && *budget > 0) *budget -= digest_add_entry(p, u.all[i++]);
@@ -306,8 +306,8 @@ uint64_t digest_work(const struct partition *p)
     uint64_t stored_bytes = tier != NULL ? tier->stored_bytes(p->store) : 0;
 
     return stored_bytes / store_n_partitions(p->store) +
-           LOAD_RELAXED(p->stats.n_items) * ENTRY_WORK + LOAD_RELAXED(p->stats.used_bytes) +
-           LOAD_RELAXED(p->stats.raw_bytes);
+           (LOAD_RELAXED(p->stats.n_items) + LOAD_RELAXED(p->stats.n_flushed)) * ENTRY_WORK +
+           LOAD_RELAXED(p->stats.used_bytes) + LOAD_RELAXED(p->stats.raw_bytes);
 }
 
 bool digest_end(struct partition *p, struct digest_range ret[DIGEST_RANGES])
@@ -324,12 +324,19 @@ bool digest_end(struct partition *p, struct digest_range ret[DIGEST_RANGES])
 
 /* ---- attaching to the store ------------------------------------------------------------------ */
 
-static void digest_before_change(struct partition *p, loom_entry *e) { digest_add_entry(p, e); }
-
-static void digest_before_clear(struct partition *p, uint64_t n, bool is_bulk)
+static void digest_before_change(struct partition *p, loom_entry *e)
 {
-    (void)n;
-    if (is_bulk && digest_in(p)->walking) digest_in(p)->lost = true;
+    if (!digest_in(p)->lost) digest_add_entry(p, e);
+}
+
+static void digest_before_clear(struct partition *p)
+{
+    digest_in(p)->lost |= digest_in(p)->walking;
+}
+
+static bool digest_is_busy(const struct partition *p)
+{
+    return digest_in(p)->large != NULL || digest_in(p)->n_reading >= READING_MAX;
 }
 
 static void digest_close(struct store *store)
@@ -346,6 +353,7 @@ int digest_attach(struct store *store)
 {
     static const struct mark_ops ops = {.before_change = digest_before_change,
                                         .before_clear = digest_before_clear,
+                                        .is_busy = digest_is_busy,
                                         .close = digest_close};
 
     if (digest_state(store) != NULL) return 0;

@@ -195,7 +195,7 @@ static void search_slot(const struct call *call, struct search *search)
         call_lock(call, p);
         search->db = store_db(call->store, 0);
         for (uint32_t i = 0; i < STEPS_PER_LOCK; i++) {
-            cursor = partition_scan(p, cursor, search_each, search);
+            cursor = partition_scan(p, -1, cursor, search_each, search);
             if (cursor == 0) break;
         }
         call_unlock(call, p);

@@ -145,7 +145,6 @@ void member_close(struct group *group)
     request_free_all(follower_take(&m->follower));
     for (uint32_t i = 0; i <= CLUSTER_NODES_MAX; i++) request_free_all(m->sessions.of[i].first);
     member_drop_held(m);
-    snapshot_reader_close(m->reload.reader);
     entry_cache_free(&m->cache);
     mem_free(MEM_OTHER, m);
     group->member = NULL;

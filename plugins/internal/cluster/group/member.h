@@ -78,29 +78,18 @@ enum member_data {
     /* Another node's snapshot is partly loaded. No checkpoint may be taken meanwhile. */
     DATA_LOADING,
     /* Another node's snapshot is fully loaded, but no local snapshot contains it yet. */
-    DATA_UNSAVED,
-    DATA_RELOADING /* The data is being rebuilt from the local snapshot and log. */
+    DATA_UNSAVED
 };
 
 /* A job is work on the group's data that another thread leaves to the worker, because it needs
  * partition locks or takes time in proportion to the data. */
 enum member_job {
     JOB_CLEAR = 1,   /* Remove the keys of a group that this node has left. */
-    JOB_RELOAD = 2,  /* Do the next step of a reload. */
-    JOB_INSTALL = 4, /* Load the next part of another node's snapshot. */
-    JOB_SCRUB = 8,   /* Do the next step of a scrub. */
-    JOB_SEARCH = 16, /* Continue the search for the key that makes two digests differ. */
-    JOB_READS = 32,  /* Pass the reads that followers have reported to the eviction policy. */
-    JOB_SPLIT = 64   /* Halve a group of which this node has no replica. */
-};
-
-/* The progress of a reload (member_reload.c). The group's worker uses it. */
-struct reload {
-    uint32_t n_cleared; /* Number of partitions that are empty. */
-    struct snapshot_file file;
-    struct snapshot_reader *reader;
-    bool is_loaded; /* True once the snapshot is loaded. */
-    uint64_t index; /* The last entry that the rebuilt data contains. */
+    JOB_INSTALL = 2, /* Load the next part of another node's snapshot. */
+    JOB_SCRUB = 4,   /* Do the next step of a scrub. */
+    JOB_SEARCH = 8,  /* Continue the search for the key that makes two digests differ. */
+    JOB_READS = 16,  /* Pass the reads that followers have reported to the eviction policy. */
+    JOB_SPLIT = 32   /* Halve a group of which this node has no replica. */
 };
 
 /* A leadership transfer that waits for the leader's batches to be committed (member.c). */
@@ -139,7 +128,6 @@ struct member {
     struct reads reads;
     struct follower follower;
     struct forward_sessions sessions;
-    struct reload reload;
     struct handover handover;
     struct wanted_barrier wanted_barrier;
     struct member_split split;
@@ -262,18 +250,9 @@ void member_pass_committed(struct submit_queue *queue, struct group *group);
  * some such entries, and returns false if there are none. The lock is released meanwhile. */
 bool member_has_entries(const struct group *group);
 bool member_apply(struct submit_queue *queue, struct group *group);
-/* member_apply_again() applies some of the entries after *index for a reload, and advances *index.
- * The caller is the group's worker, and the lock is released meanwhile. */
-int member_apply_again(struct group *group, uint64_t *index, struct error *error);
-
-/* ---- member_reload.c: for the group's worker
- * --------------------------------------------------- */
-
-/* member_begin_reload() gives up data that hold changes which cannot be undone. It marks all
- * batches as undone. The member votes, appends and forwards until member_reload_step(), which
- * releases the lock meanwhile, has rebuilt the data. */
-void member_begin_reload(struct group *group);
-void member_reload_step(struct group *group);
+/* member_undo() is group_undo_batches() with an error message. It fails only if the operating
+ * system has refused memory or a data type is faulty. The node must then stop. */
+int member_undo(struct group *group, struct error *error);
 
 /* ---- member_ready.c, member_post.c ----------------------------------------------------------- */
 

@@ -144,19 +144,17 @@ static int take_payload(struct group *group, uint64_t first, uint64_t end, struc
                         char **ret_copy, struct error *error)
 {
     struct entry_cache *cache = &group->member->cache;
-    bool is_pinned =
-        first > group->applied; /* The cache may free an applied payload at any time. */
     size_t bytes = 0;
     int rc = 0;
 
     *ret = slice_of(entry_cache_at(cache, end)->payload, entry_cache_at(cache, end)->bytes);
-    if (first == end && ret->data != NULL && is_pinned) return 0;
+    if (first == end && ret->data != NULL) return 0;
     for (uint64_t i = first; i <= end; i++) bytes += entry_cache_at(cache, i)->bytes;
     if ((*ret_copy = mem_alloc(MEM_LOG, bytes + 1)) == NULL)
         return error_set(error, LOOM_E_NOMEM, "out of memory while applying a log entry");
     *ret = slice_of(*ret_copy, 0);
     for (uint64_t i = first; rc == 0 && i <= end; i++) {
-        bool is_stable = is_pinned && entry_cache_at(cache, i)->payload != NULL;
+        bool is_stable = entry_cache_at(cache, i)->payload != NULL;
         struct loom_slice part;
 
         if (entry_cache_at(cache, i)->type == RAFT_CONFIG) continue;
@@ -195,20 +193,14 @@ static int apply_entries(struct group *group, uint64_t first, uint64_t end, bool
     return rc;
 }
 
-int member_apply_again(struct group *group, uint64_t *index, struct error *error)
+int member_undo(struct group *group, struct error *error)
 {
-    int rc = 0;
+    int rc = group_undo_batches(group);
 
-    for (uint32_t n = 0; rc == 0 && n < STEP_ENTRIES_MAX && *index < group->applied; n++) {
-        struct applied applied;
-        bool has_payload;
-        uint64_t end = end_after(group, *index, &has_payload);
-
-        ASSERT(end > *index && end <= group->applied);
-        if (has_payload) rc = apply_entries(group, *index + 1, end, true, &applied, error);
-        *index = end;
-    }
-    return rc;
+    if (rc == 0) return 0;
+    return error_set(error, rc,
+                     "cannot roll back the uncommitted writes of group %u: %s. Restart the node",
+                     group->index, error_name(rc == LOOM_E_STATE ? LOOM_E_NOMEM : rc));
 }
 
 /* apply_payload() applies the payload that ends at index `end`. If it belongs to an undone batch of
@@ -239,13 +231,9 @@ static void drop_lost_batches(struct group *group)
 static int apply_next(struct submit_queue *queue, struct group *group, uint64_t end,
                       bool has_payload, struct error *error)
 {
-    int rc = 0;
+    int rc = member_undo(group, error);
 
-    ASSERT(group->open == NULL);
-    if (group_undo_batches(group) != 0) {
-        member_begin_reload(group);
-        return 0;
-    }
+    if (rc != 0) return rc;
     if (has_payload) rc = apply_payload(queue, group, end, error);
     else if ((rc = split_apply(group, end, error)) == 0) applied_through(group, end, 0);
     drop_lost_batches(group);

@@ -353,7 +353,7 @@ static int redo_flush(struct redo *redo, const struct effect_record *record)
 
     if (!spans(redo) || n == 0 || is_outside_group) return LOOM_E_CORRUPT;
     store_flush(redo->store, (uint32_t)first, (uint32_t)n,
-                record->db == EFFECT_ALL_DBS ? -1 : record->db);
+                record->db == EFFECT_ALL_DBS ? -1 : record->db, false);
     return 0;
 }
 

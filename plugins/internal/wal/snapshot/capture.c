@@ -109,10 +109,6 @@ static bool pause_groups(struct capture *t)
     struct replica *r = t->r;
     bool is_paused = true;
 
-    /* A reload may take long, and the other groups must not pause for it. */
-    DATA_GROUPS_EACH (i, r)
-        if (r->cluster != NULL && r->sequencer->section->group_is_reloading(&r->groups[i]))
-            return false;
     t->timeout_ms = 2 * t->timeout_ms + TIMEOUT_MS;
     if (t->timeout_ms > TIMEOUT_MAX_MS) t->timeout_ms = TIMEOUT_MAX_MS;
     for (uint32_t i = 0; is_paused && i < replica_n_ids(r); i++) {

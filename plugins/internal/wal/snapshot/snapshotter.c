@@ -58,7 +58,7 @@ static void publish_limits(struct snapshotter *s)
     enum bound_mode mode = retry_due(&s->retry, now_ms) ? BOUND_IDLE : BOUND_DELAYED;
 
     if (s->state != SNAPSHOT_IDLE) mode = BOUND_SNAPSHOT;
-    /* The pause is set after a failure, but not after a snapshot that FLUSHALL canceled. */
+    /* The pause is set after a failure, but not after a snapshot that was canceled. */
     bool has_failed = s->retry.pause_ms != 0 && mode != BOUND_IDLE;
     bool is_disabled = s->stop || LOAD_RELAXED(r->snapshot_entries) == 0;
 

@@ -163,8 +163,8 @@ struct replica {
     /* The active command epochs. Access them with epochs_load() and epochs_raise(). */
     struct epochs epochs;
     uint64_t n_undone; /* Number of write batches that were undone (atomic). */
-    /* Numbers of reloads of a group, and of reads that waited for a commit (atomic). */
-    uint64_t n_reloads, n_waiting_reads;
+    /* Number of reads that waited for a commit (atomic). */
+    uint64_t n_waiting_reads;
     uint64_t newest_timestamp_ms; /* Newest timestamp among the recovered entries (atomic). */
     /* Numbers of applied requests and of replayed entries (atomic). */
     uint64_t applied, replayed;
@@ -245,10 +245,8 @@ static inline uint64_t group_timestamp(struct group *group, uint64_t now_ms)
  * loads one section. It fails with LOOM_E_CORRUPT or LOOM_E_NOMEM. */
 int group_load_section(struct group *group, struct loom_slice section, struct error *error);
 void group_clear_sections(struct group *group);
-/* The group's worker calls the next two functions without the group's lock.
- * group_clear_worker_sections() clears all sections except the kept replies. */
-void group_clear_worker_sections(struct group *group);
-/* group_clear_partition() removes all keys from the group's i-th partition. */
+/* group_clear_partition() removes all keys from the group's i-th partition. The group's worker
+ * calls it without the group's lock. */
 void group_clear_partition(struct group *group, uint32_t i);
 /* group_clear() empties all sections and partitions of the group during recovery. */
 void group_clear(struct group *group);

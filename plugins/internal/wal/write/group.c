@@ -4,6 +4,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/stall.h"
+#include "core/store/flush.h"
 #include "plugins/internal/wal/records/log_entry.h"
 #include "plugins/internal/wal/state/apply.h"
 
@@ -137,7 +138,7 @@ struct write_batch *group_close_batch(struct group *group)
         batch_end(group, batch);
         return NULL;
     }
-    batch->bytes += effects_bytes(&batch->effects);
+    batch->bytes += effects_bytes(&batch->effects) + batch->effects.flushed_bytes;
     group->unresolved_bytes += batch->bytes;
     ASSERT(*group->tail == NULL && batch->effects.number == group->last_batch);
     *group->tail = batch;
@@ -172,6 +173,7 @@ void group_release_batch(struct submit_queue *queue, struct group *group)
     apply_notes(group, slice_of(batch->effects.notes.at, batch->effects.notes.bytes), false);
     if (batch->local.number != 0) STORE_RELAXED(group->released_number, batch->local.number);
     effects_send_held(&batch->effects);
+    if (batch->effects.flushed != NULL) flush_release(&batch->effects, 0);
     remove_oldest(group);
     __atomic_fetch_add(&group->replica->applied, request_count(requests), __ATOMIC_RELAXED);
     request_deliver_all(queue, requests);

@@ -209,8 +209,8 @@ struct request *write_batch_execute(struct submit_queue *queue, struct group *gr
 
     if (group->stage.first != NULL) stage_expire(&group->stage, batch->start_ms);
     queue->executor->epochs = &batch->epochs;
-    for (uint32_t n = 0;
-         requests != NULL && !fx->has_failed && effects_bytes(fx) + batch->bytes < BATCH_BYTES_MAX;
+    for (uint32_t n = 0; requests != NULL && !fx->has_failed &&
+                         effects_bytes(fx) + fx->flushed_bytes + batch->bytes < BATCH_BYTES_MAX;
          n++) {
         if (n % PREFETCH_REQUESTS == 0 && store_has_tier(fx->store))
             prefetch_requests(fx->store, requests, PREFETCH_REQUESTS, batch->start_ms);

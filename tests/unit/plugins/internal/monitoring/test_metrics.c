@@ -155,8 +155,8 @@ Test(metrics, every_name_is_documented_and_every_def_is_sampled)
         /* The end-to-end suite advisor sends the traffic that this metric needs. */
         bool needs_traffic = strcmp(defs[i].name, "loomcache_advisor_miss_ratio") == 0;
 
-        of_disk |= fnmatch("loomcache_@(storage_!(failing)|rolled_back_*|group_reloads_*|reads_waited_*)", defs[i].name,
-                           FNM_EXTMATCH) == 0;
+        of_disk |=
+            fnmatch("loomcache_@(storage_!(failing)|rolled_back_*|reads_waited_*)", defs[i].name, FNM_EXTMATCH) == 0;
         cr_assert_eq(seen[i], !of_disk && !of_cluster && !of_option && !needs_traffic, "%s is %s", defs[i].name,
                      seen[i] ? "sampled, without a disk, a cluster, TLS or a source" : "not sampled");
     }

@@ -135,7 +135,7 @@ static void step_twins(struct twins *t, uint32_t n)
         workload_step(&t->plain);
         workload_step(&t->tiered);
         partition_lock(p, t->tiered.now_ms);
-        partition_scan(p, (uint32_t)(t->tiered.random.s[0] >> 32), fetch_each, name);
+        partition_scan(p, -1, (uint32_t)(t->tiered.random.s[0] >> 32), fetch_each, name);
         partition_unlock(p);
         store_key_make(store, slice_of(name, strlen(name)), (uint8_t)(i / 4 % 3), &key);
         tier_fetch(&key, &(int64_t){1}, t->tiered.now_ms);
@@ -205,6 +205,47 @@ Test(tier, compaction_moves_cold_entries_during_checkpoints_digests_and_swaps)
     expect_alike(&t);
     store_compact_stats(t.tiered.store, &moved);
     cr_assert_gt(moved.n_moved, 500);
+    verify_and_close(t.tiered.store);
+    store_close(t.plain.store);
+    workload_close(&t.plain);
+    workload_close(&t.tiered);
+}
+
+/* flush_twins() flushes both stores. If is_undone is true, it flushes only one, lets the tier work, and rolls back. */
+static void flush_twins(struct twins *t, int db, bool is_undone)
+{
+    struct store *store = t->tiered.store;
+    struct partition_set all = {{0}};
+    struct effects fx = {.store = store};
+
+    if (!is_undone) store_flush(t->plain.store, 0, 4, db, false);
+    partition_set_all(&all, store);
+    partition_set_lock(&all, store, t->tiered.now_ms);
+    effects_current = &fx;
+    store_flush(store, 0, 4, db, false);
+    effects_current = NULL;
+    partition_set_unlock(&all, store);
+    while (LOAD_RELAXED(tier_of(store)->writing_bytes) != 0) sched_yield();
+    store_compact(store, 0, 1, t->tiered.now_ms);
+    partition_set_lock(&all, store, t->tiered.now_ms);
+    if (is_undone) cr_assert_eq(effects_undo(&fx, &(struct effects_position){0}), 0);
+    partition_set_unlock(&all, store);
+    effects_free(&fx);
+}
+
+Test(tier, flushes_and_their_rollback_keep_values_and_accounts)
+{
+    struct twins t;
+
+    open_twins(&t, "s3fifo");
+    store_set_compact(t.tiered.store, STORE_COMPACT_EAGER);
+    for (int round = 0; round < 30; round++) {
+        step_twins(&t, 150);
+        flush_twins(&t, round % 4 - 1, round % 9 != 8);
+    }
+    swap_to(&t, "lru", false);
+    expect_alike(&t);
+    while (LOAD_RELAXED(store_extensions(t.tiered.store)->flushed_bytes) > 0) flush_reclaim(t.tiered.store, 0, 1);
     verify_and_close(t.tiered.store);
     store_close(t.plain.store);
     workload_close(&t.plain);

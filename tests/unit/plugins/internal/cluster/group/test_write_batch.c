@@ -1,4 +1,4 @@
-/* This file tests write batches in a cluster: their commit, their rollback and the reload that replaces a rollback. */
+/* This file tests write batches in a cluster: their commit and their rollback. */
 #include <signal.h>
 
 #include "core/base/mem.h"
@@ -170,7 +170,7 @@ Test(write_batch, a_truncated_batch_is_undone_and_its_command_runs_once)
     return_as_follower();
     until_answered(&kit, &writer, 1);
     cr_assert_str_eq(writer.output, ":2\r\n");
-    cr_assert(leader->replica->n_undone == 1 && leader->replica->n_reloads == 0);
+    cr_assert(leader->replica->n_undone == 1);
     assert_same_data();
 }
 
@@ -322,16 +322,16 @@ static void lose_a_flush(void)
     KIT_WHILE(&kit, writer.n == 0);
     cr_assert_eq(writer.output[0], '-');
     return_as_follower();
-    cr_assert(leader->replica->n_reloads == 1 && has(leader, "old"));
+    cr_assert(leader->replica->n_undone == 1 && has(leader, "old"));
 }
 
-Test(write_batch, a_lost_flush_reloads_the_group_from_its_log)
+Test(write_batch, a_lost_flush_is_undone)
 {
     lose_a_flush();
     assert_same_data();
 }
 
-Test(write_batch, a_lost_flush_reloads_the_group_from_its_snapshot_and_log)
+Test(write_batch, a_lost_flush_is_undone_after_a_snapshot)
 {
     answer_of(&writer, "LOOM.ONCE token INCR old");
     take_snapshot(leader);
@@ -353,36 +353,11 @@ Test(write_batch, an_abandoned_flush_does_not_block_a_snapshot)
     execute_alone("FLUSHALL");
     KIT_WHILE(&kit, !group->head->is_abandoned);
     cr_assert_eq(replica_snapshot_start(leader->replica, &(struct error){0}), 0);
-    cr_assert_not(replica_snapshot_step(leader->replica));
-    cr_assert_eq(leader->replica->n_reloads, 1);
-    KIT_WHILE(&kit, member_installing(group->member));
+    cr_assert(replica_snapshot_step(leader->replica));
     cr_assert(has(leader, "old"));
     take_snapshot(leader);
     return_as_follower();
     assert_same_data();
-}
-
-Test(write_batch, a_reloading_member_votes_appends_and_hands_over)
-{
-    struct group *group = group_of(second);
-
-    kit_crash(&kit, third->index);
-    cr_assert_str_eq(answer_of(&writer, "SET new 1"), "+OK\r\n");
-    second->has_no_worker = true;
-    pthread_mutex_lock(&group->lock);
-    member_begin_reload(group);
-    pthread_mutex_unlock(&group->lock);
-    begin(second, &reader);
-    second->queue->is_worker = false;
-    cr_assert_str_eq(answer_of(&reader, "INCR new"), ":2\r\n");
-    /* Only the reloading member now has the last writes, so it must win the election. */
-    kit_crash(&kit, leader->index);
-    kit_start(&kit, third->index);
-    KIT_WHILE(&kit, !member_leads(group_of(third)));
-    cr_assert(has(third, "new") && member_installing(group->member));
-    second->has_no_worker = false;
-    KIT_WHILE(&kit, member_installing(group->member) || !has(second, "new"));
-    cr_assert(has(second, "old"));
 }
 
 Test(write_batch, a_handover_waits_for_the_batches)
@@ -493,14 +468,13 @@ static const char *transaction_of(const char *const *lines)
     return answer_of(&writer, "EXEC");
 }
 
-Test(write_batch, a_transaction_without_undo_stops_before_the_entry_is_full)
+Test(write_batch, a_transaction_that_flushes_and_fills_the_entry_is_rolled_back)
 {
     unit_limits.max_logged_bytes = 150;
     const char *said = transaction_of((const char *[]){"FLUSHDB", "SET kept 1", PARTS_COMMAND, "SET later 1", NULL});
 
-    cr_assert_not_null(strstr(said, "-OOM the transaction was stopped halfway"), "%s", said);
-    KIT_WHILE(&kit, !has(second, "kept"));
-    cr_assert(has(leader, "kept") && !has(leader, "old") && !has(leader, "a") && !has(leader, "later"));
+    cr_assert_not_null(strstr(said, "-OOM the command was rolled back"), "%s", said);
+    cr_assert(!has(leader, "kept") && has(leader, "old") && !has(leader, "a") && !has(leader, "later"));
     assert_same_data();
 }
 
