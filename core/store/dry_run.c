@@ -162,7 +162,7 @@ static bool dry_run_fits(const struct pool *pool, const struct dry_run_size *siz
         quota_release_all(part);
         pthread_mutex_unlock(&part->partition->lock);
     }
-    if (max == 0 || used + size->bytes <= max) return true;
+    if (max == 0 || used + size->bytes <= max + LOAD_RELAXED(pool->grace_bytes)) return true;
     int64_t lacking_bytes = used < max ? used + size->bytes - max : size->bytes;
 
     return fixed + size->whole_bytes <= max - max / MARGIN_PARTS &&
@@ -232,7 +232,8 @@ int dry_run_reserve(const struct store_key *key, const loom_entry *e, uint64_t b
     struct pool_usage used = pool_usage(pool, 0, pool->store->n_partitions);
     int64_t max_bytes = LOAD_RELAXED(pool->max_bytes), max_items = LOAD_RELAXED(pool->max_items);
 
-    if (max_bytes != 0 && used.bytes + grown > max_bytes) return refuse_value(key);
+    if (max_bytes != 0 && used.bytes + grown > max_bytes + LOAD_RELAXED(pool->grace_bytes))
+        return refuse_value(key);
     return e == NULL && max_items != 0 && used.items >= max_items ? refuse_value(key) : 0;
 }
 

@@ -156,6 +156,8 @@ struct store_extensions {
     void *tier_state;
     /* Relaxed atomic. True while the tier can free memory, so that the limit needs no evictions. */
     bool tier_handles_limit;
+    bool has_set_restore;   /* Relaxed atomic. True if this node has set a phase itself. */
+    uint64_t restore_stamp; /* See restore.h. */
     const struct mark_ops *marks[MARK_SLOTS];
     void *mark_states[MARK_SLOTS];
     int64_t flushed_bytes; /* Relaxed atomic. The store's flushed entries and tables (flush.h). */
@@ -194,7 +196,7 @@ void quota_release_all(struct pool_part *part);
 /* quota_range() returns the number of partitions in which the calling thread may evict for the
  * pool's limit, and stores the first in *ret_first. */
 uint32_t quota_range(const struct pool *pool, uint32_t *ret_first);
-/* entry_is_kept() returns true if store_keep_dbs() protects e. */
+/* entry_is_kept() returns true if store_keep_dbs() or a restore protects e. */
 bool entry_is_kept(const struct store *store, const loom_entry *e);
 /* protected_keys_active() returns true while the keys of the last large write are protected from
  * eviction. protected_keys_has() tests whether a hash belongs to one of them. */

@@ -237,7 +237,8 @@ static void return_to_pool(struct quota *q, int64_t *pool, int64_t max, int64_t 
 {
     int64_t slack = q->granted - (q->used > 0 ? q->used : 0);
 
-    if (max == 0 || slack <= keep) return;
+    /* A table that a policy has allocated while it evicted may exceed the quota. */
+    if (max == 0 || (keep == 0 ? slack == 0 : slack <= keep)) return;
     STORE_RELAXED(q->granted, q->granted - slack);
     __atomic_fetch_add(pool, slack, __ATOMIC_RELAXED);
 }
@@ -521,6 +522,7 @@ bool pool_evicts(const struct pool *pool)
     uint8_t evicts = LOAD_RELAXED(pool_part_at(pool, 0)->evicts);
     bool only_expiring = evicts == EVICTS_EXPIRING, is_empty = true;
 
+    if (store_restore_phase(pool->store) == RESTORE_LOADING) return false;
     if (evicts == EVICTS_NOTHING || (!only_expiring && LOAD_RELAXED(pool->store->kept_dbs) == 0))
         return evicts == EVICTS_ALL;
     for (uint32_t i = 0; i < pool->store->n_partitions; i++) {
@@ -547,6 +549,39 @@ bool pool_is_full(const struct pool *pool)
 
 /* ---- setting limits -------------------------------------------------------------------------- */
 
+static pthread_mutex_t grace_lock = PTHREAD_MUTEX_INITIALIZER; /* No lock is taken under it. */
+
+static void pool_set_grace(struct pool *pool, enum restore_phase phase)
+{
+    int64_t bytes = LOAD_RELAXED(pool->max_bytes) / RESTORE_GRACE_PARTS * phase;
+    int64_t items = LOAD_RELAXED(pool->max_items) / RESTORE_GRACE_PARTS / 4 * phase;
+
+    __atomic_fetch_add(&pool->free_bytes, bytes - pool->grace_bytes, __ATOMIC_SEQ_CST);
+    __atomic_fetch_add(&pool->free_items, items - pool->grace_items, __ATOMIC_SEQ_CST);
+    STORE_RELAXED(pool->grace_bytes, bytes);
+    STORE_RELAXED(pool->grace_items, items);
+}
+
+void store_merge_restore(struct store *store, uint64_t stamp)
+{
+    pthread_mutex_lock(&grace_lock);
+    if (stamp > store->ext.restore_stamp && RESTORE_PHASE(stamp) <= RESTORE_LOADED) {
+        /* Eviction must be off for as long as the grace is the smaller one. */
+        if (RESTORE_PHASE(stamp) == RESTORE_LOADING) STORE_RELAXED(store->ext.restore_stamp, stamp);
+        POOLS_EACH (i, store_pools(store)) pool_set_grace(&store->pools[i], RESTORE_PHASE(stamp));
+        STORE_RELAXED(store->ext.restore_stamp, stamp);
+    }
+    pthread_mutex_unlock(&grace_lock);
+}
+
+void store_set_restore(struct store *store, enum restore_phase phase, uint64_t now_ms)
+{
+    uint64_t next_ms = store_restore_stamp(store) / 4 + 1;
+
+    STORE_RELAXED(store->ext.has_set_restore, true);
+    store_merge_restore(store, (now_ms > next_ms ? now_ms : next_ms) * 4 + phase);
+}
+
 static void pool_reset(struct pool *pool, int64_t max_bytes, int64_t max_items)
 {
     const struct store *store = pool->store;
@@ -568,8 +603,11 @@ static void pool_reset(struct pool *pool, int64_t max_bytes, int64_t max_items)
         max_items -= part->items.used;
         policy_resize(part);
     }
-    STORE_RELAXED(pool->free_bytes, max_bytes);
-    STORE_RELAXED(pool->free_items, max_items);
+    pthread_mutex_lock(&grace_lock);
+    STORE_RELAXED(pool->free_bytes, max_bytes + pool->grace_bytes);
+    STORE_RELAXED(pool->free_items, max_items + pool->grace_items);
+    pool_set_grace(pool, store_restore_phase(store));
+    pthread_mutex_unlock(&grace_lock);
 }
 
 void pools_reset(struct store *store)

@@ -201,6 +201,10 @@ void partition_evict(struct partition *p, loom_entry *e, uint64_t hash)
     remove_lapsed(p, e, hash, from_policy ? LOOM_REMOVAL_EVICTED : LOOM_REMOVAL_DELETED,
                   EVENT_EVICTED);
     METRIC_ADD(p->stats.evictions, 1);
+    if (store_restore_phase(p->store) == RESTORE_LOADED && !store_writer.replays)
+        store_set_restore(p->store, RESTORE_OFF, 0);
+    /* An index that is left to the ticks would take the place of all keys under a lowered limit. */
+    if (p->stats.evictions % 16 == 0) key_index_step(&p->keys, 2 * INDEX_TICK_BUCKETS);
 }
 
 void partition_remove_expired(void *arg, loom_entry *e)

@@ -354,7 +354,8 @@ loom_entry *policy_victim(struct pool_part *part, struct loom_evict_request *req
     loom_entry *e;
 
     *ret_is_fallback = false;
-    if (part->evicts == EVICTS_NOTHING) return NULL;
+    if (part->evicts == EVICTS_NOTHING || store_restore_phase(p->store) == RESTORE_LOADING)
+        return NULL;
     /* The policy cannot tell kept keys from others, so it is not asked while there are any. */
     if (LOAD_RELAXED(p->store->kept_dbs) != 0 && pool_part_kept(part, false) > 0)
         return search_on(policy, &e, 1) == 1 ? as_fallback(p, e, ret_hash, ret_is_fallback) : NULL;

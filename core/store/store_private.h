@@ -8,6 +8,7 @@
 #include "core/store/logged.h"
 #include "core/store/observer.h"
 #include "core/store/pool.h"
+#include "core/store/restore.h"
 #include "core/store/sample.h"
 #include "core/store/store.h"
 

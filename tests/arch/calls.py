@@ -23,7 +23,7 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
     ("wal/write", "group worker share write_batch housekeeping batch"),
     ("wal/snapshot", "pins retry bound capture prune retention snapshotter"),
     ("wal/write", "submit_queue"),
-    ("wal/recovery", "set_aside unusable_snapshots regroup identity recover"),
+    ("wal/recovery", "set_aside unusable_snapshots fit regroup identity recover"),
     ("wal", "standalone replica"),
     ("cluster/raft", "valid engine_log engine_state engine_replication engine_election engine_membership engine"),
     ("cluster/placement", "ring level plan members_codec members"),

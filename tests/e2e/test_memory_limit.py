@@ -121,3 +121,15 @@ def test_expiry_keeps_up(start):
             write(wire, 50_000, "v" * 50, "PX", 1000, prefix=f"{second}:")
             assert wire.ask("DBSIZE") <= 110_000, second
             time.sleep(max(0, began + 1 - time.monotonic()))
+
+
+@pytest.mark.parametrize("policy", ["wtinylfu", "lirs", *(pytest.param(name, marks=pytest.mark.long)
+                                                          for name in ("s3fifo", "arc", "twoq", "gdsf"))])
+def test_the_tables_shrink_with_a_lowered_limit(scene, policy):
+    wire = scene.node(storage__max_memory="8MiB", eviction__policy=policy).wire(limit_s=60)
+    script = "for i = ARGV[1], ARGV[1] + 999 do redis.call('GET', i) redis.call('SET', i, 1) end"
+    for first in range(0, 300_000, 1000):
+        assert wire.ask("EVAL", script, 0, first) is None
+    assert wire.ask("CONFIG", "SET", "maxmemory", "1mb") == "OK"
+    until(lambda: int(wire.ask("INFO", "memory").split(b"used_memory:")[1].split()[0]) <= 1 << 20, "the evictions")
+    assert wire.ask("DBSIZE") > 7000

@@ -1,18 +1,26 @@
 /* This file implements the pipelined writes that feed.h describes. */
 #include "tools/loomctl/feed.h"
 
+#include <inttypes.h>
 #include <time.h>
 
 #include "core/base/clock.h"
+#include "plugins/common/rdb.h"
+#include "tools/loomctl/print.h"
 
 #define RETRY_TIMEOUT_NS 60000000000ull
 #define PAUSE_NS 100000000L
+/* A full target gets this many tries without progress, because it may be resizing an index, moving
+ * values to its tier, or short of memory for other reasons than its data. */
+#define FULL_TRIES_MAX 10
+#define KEY_OVERHEAD_BYTES 40u
 #define DB_UNKNOWN UINT64_MAX
 
 struct feed_write {
     uint64_t db, n_replies;
-    size_t at, bytes; /* Location of the write's RESP bytes in feed->wire. */
-    bool restores, selects, expects_key;
+    size_t at, bytes;      /* Location of the write's RESP bytes in feed->wire. */
+    uint64_t memory_bytes; /* An estimate of the memory that the write needs. */
+    bool restores, selects, expects_key, is_keyless;
     bool after_select; /* True if a SELECT was sent first, whose reply must be skipped. */
     bool done;
     char origin[FEED_ORIGIN_BYTES];
@@ -47,6 +55,7 @@ static bool may_repeat(const struct feed_write *write, const redisReply *reply)
     if (reply->type != REDIS_REPLY_ERROR) return false;
     return slice_begins(bulk_of(reply), "TRYAGAIN") ||
            slice_begins(bulk_of(reply), "CLUSTERDOWN") ||
+           (write->restores && slice_begins(bulk_of(reply), "OOM")) ||
            (write->restores && slice_begins(bulk_of(reply), "UNCERTAIN"));
 }
 
@@ -80,12 +89,20 @@ static int handle_outcome(struct feed *feed, struct feed_write *write, const red
             feed_skip(feed, write->origin,
                       "the key has already expired or been evicted on the target");
         feed->n_done++;
+        feed->done_bytes += write->memory_bytes;
     } else if (feed->partial && write->restores &&
                slice_begins(bulk_of(refusal), "ERR Bad data format")) {
         feed_skip(feed, write->origin, "the node cannot read this value");
     } else {
         int rc = link_refused(feed->link, refusal, feed->error);
 
+        if (slice_begins(bulk_of(refusal), "OOM")) {
+            snprintf(feed->refusal, sizeof feed->refusal, "%s", PLAIN(90, bulk_of(refusal)));
+            feed->full_db = write->db;
+            if (!write->restores)
+                error_wrap(feed->error, "the target is too small. Raise its limit to at "
+                                        "least the used_memory of the source, or use --evict");
+        }
         return may_repeat(write, reply) ? 0 : rc;
     }
     write->done = true;
@@ -114,8 +131,9 @@ static int send_write(struct feed *feed, struct feed_write *write)
 static int try_batch(struct feed *feed, const struct feed_write **ret_undone)
 {
     struct feed_write *first = writes_of(feed), *end = first + count_writes(feed);
-    int rc = 0;
+    int rc = first->is_keyless ? 0 : evictions_suspend(&feed->evictions, feed->link, feed->error);
 
+    *feed->refusal = '\0';
     *ret_undone = NULL;
     for (struct feed_write *c = first; rc == 0 && c < end; c++)
         if (!c->done) rc = send_write(feed, c);
@@ -136,14 +154,28 @@ static int try_batch(struct feed *feed, const struct feed_write **ret_undone)
     return rc;
 }
 
-int feed_flush(struct feed *feed)
+static void leave_out(struct feed *feed, const struct feed_write *write)
 {
-    uint64_t began_ns = clock_monotonic_ns();
+    feed->n_left++;
+    feed->left_bytes += write->memory_bytes;
+}
+
+static int send_batch(struct feed *feed)
+{
+    uint64_t began_ns = clock_monotonic_ns(), n_done = feed->n_done, n_tries = 0;
     const struct feed_write *undone;
     int rc;
 
     if (feed->writes.used == 0) return feed->rc;
     while ((rc = try_batch(feed, &undone)) == 0 && undone != NULL) {
+        n_tries = *feed->refusal != '\0' && feed->n_done == n_done ? n_tries + 1 : 0;
+        n_done = feed->n_done;
+        if (n_tries == FULL_TRIES_MAX) {
+            for (; undone < writes_of(feed) + count_writes(feed); undone++)
+                if (!undone->done) leave_out(feed, undone);
+            rc = evictions_resume(&feed->evictions, feed->link, feed->error);
+            break;
+        }
         if (clock_monotonic_ns() - began_ns > RETRY_TIMEOUT_NS) {
             rc =
                 error_wrap(feed->error, "timed out after retrying %s for a minute", undone->origin);
@@ -153,6 +185,49 @@ int feed_flush(struct feed *feed)
     }
     feed->writes.used = feed->wire.used = 0;
     return feed->rc = rc;
+}
+
+static uint64_t ask_used_bytes(struct feed *feed)
+{
+    uint64_t bytes = 0;
+
+    link_ask_info(feed->link, "memory", "used_memory", &bytes, &(struct error){0});
+    return bytes;
+}
+
+/* report_full() corrects the estimate by the memory that the written keys have really taken. A
+ * sixteenth of all keys is added, because the target has used its grace. */
+static int report_full(struct feed *feed)
+{
+    double grown = (double)ask_used_bytes(feed) - (double)feed->start_bytes;
+    double done = (double)feed->done_bytes, left = (double)feed->left_bytes;
+    double ratio = feed->done_bytes > FEED_BATCH_BYTES / 8 && grown > done ? grown / done : 1;
+
+    return error_set(feed->error, LOOM_E_NOSPACE,
+                     "the target is too small: %" PRIu64 " more keys need about %" PRIu64
+                     " MiB more memory. Raise storage.max_memory, storage.max_items, the limit of "
+                     "database %" PRIu64 " or of the storage backend, or use --evict (%s)",
+                     feed->n_left, ((uint64_t)(ratio * (left + (left + done) / 16)) >> 20) + 1,
+                     feed->full_db, feed->refusal);
+}
+
+int feed_flush(struct feed *feed)
+{
+    if (send_batch(feed) == 0 && feed->n_left > 0) feed->rc = report_full(feed);
+    return feed->rc;
+}
+
+int feed_begin(struct feed *feed, bool may_evict)
+{
+    feed->start_bytes = ask_used_bytes(feed);
+    return evictions_begin(&feed->evictions, feed->link, may_evict, feed->error);
+}
+
+int feed_check(struct feed *feed)
+{
+    int rc = feed_flush(feed);
+
+    return rc != 0 ? rc : evictions_check(&feed->evictions, feed->link, feed->n_done, feed->error);
 }
 
 /* add_write() adds a write to the batch. Its RESP bytes are the end of feed->wire, starting at
@@ -165,7 +240,7 @@ static int add_write(struct feed *feed, struct feed_write *write, const char *or
     if (feed->wire.failed || feed->writes.failed)
         return error_set(feed->error, LOOM_E_NOMEM, "%s: out of memory", origin);
     if (count_writes(feed) < FEED_BATCH_WRITES && feed->wire.used < FEED_BATCH_BYTES) return 0;
-    return feed_flush(feed);
+    return send_batch(feed);
 }
 
 static void add_command(struct text *wire, size_t n_words, const struct loom_slice *words)
@@ -187,7 +262,16 @@ int feed_restore(struct feed *feed, const struct feed_key *key)
     const struct loom_slice words[] = {
         slice_of_text("RESTORE"), key->name, expiry, key->payload, slice_of_text("REPLACE"),
         slice_of_text("ABSTTL")};
+    struct rdb_string string;
+    bool is_string =
+        key->payload.len > RDB_TAIL_BYTES && rdb_parse(key->payload, UINT32_MAX, &string) == 0;
 
+    write.memory_bytes =
+        KEY_OVERHEAD_BYTES + key->name.len + (is_string ? string.bytes : key->payload.len);
+    if (feed->n_left > 0) {
+        leave_out(feed, &write);
+        return 0;
+    }
     add_command(&feed->wire, key->absolute && key->expiry_ms != 0 ? 6 : 5, words);
     return add_write(feed, &write, key->origin);
 }
@@ -208,12 +292,19 @@ int feed_libraries(struct feed *feed, struct loom_slice payload, const char *ori
 {
     const struct loom_slice words[] = {slice_of_text("FUNCTION"), slice_of_text("RESTORE"), payload,
                                        slice_of_text("REPLACE")};
+
+    return feed_run(feed, 4, words, origin);
+}
+
+int feed_run(struct feed *feed, size_t n_words, const struct loom_slice *words, const char *origin)
+{
     int rc = feed_flush(feed);
     const uint64_t n_keys = feed->n_done;
-    struct feed_write write = {.db = feed->db, .n_replies = 1, .at = feed->wire.used};
+    struct feed_write write = {
+        .db = feed->db, .n_replies = 1, .at = feed->wire.used, .is_keyless = true};
 
     if (rc != 0) return rc;
-    add_command(&feed->wire, 4, words);
+    add_command(&feed->wire, n_words, words);
     rc = add_write(feed, &write, origin);
     if (rc == 0) rc = feed_flush(feed);
     feed->n_done = n_keys;
@@ -222,6 +313,8 @@ int feed_libraries(struct feed *feed, struct loom_slice payload, const char *ori
 
 void feed_close(struct feed *feed)
 {
+    /* After a failure, the reply may be that of an earlier write. It is ignored anyway. */
+    evictions_resume(&feed->evictions, feed->link, &(struct error){0});
     text_free(&feed->writes);
     text_free(&feed->wire);
 }

@@ -5,6 +5,9 @@
  * - A RESTORE is always retried. It replaces the key, so order and repetition do not matter.
  * - Another command is retried only if neither it nor any later command was executed.
  *
+ * If the target stays full, the feed only measures the remaining keys, and feed_flush() reports how
+ * much memory they need.
+ *
  * Any other error reply is a failure, whose message begins with the write's origin. Other writes in
  * the same batch may have been executed.
  * Cost: memory for twice FEED_BATCH_BYTES plus the largest write. */
@@ -12,6 +15,7 @@
 #define TOOLS_LOOMCTL_FEED_H
 
 #include "core/base/text.h"
+#include "tools/loomctl/evictions.h"
 #include "tools/loomctl/link.h"
 #include "tools/loomctl/progress_bar.h"
 
@@ -26,10 +30,16 @@ struct feed {
         *progress; /* The progress bar to clear before a line is printed, or NULL. */
     bool partial;  /* True to report and skip values that the node cannot read. */
     uint64_t n_done, n_skipped;
+    struct evictions evictions;
     /* The remaining members are private, and must be zero initially. */
     struct text writes, wire;
     int rc;
-    uint64_t db; /* The link's database after all sent commands have run. */
+    /* The target's used_memory at the start, and the estimated sizes of the keys that it has taken
+     * and of those that it has not. */
+    uint64_t start_bytes, done_bytes, left_bytes, n_left;
+    uint64_t full_db;
+    char refusal[96]; /* The OOM reply to a write of the last batch, or "". */
+    uint64_t db;      /* The link's database after all sent commands have run. */
 };
 
 struct feed_key {
@@ -52,6 +62,10 @@ struct feed_commands {
     const char *origin;
 };
 
+/* feed_begin() precedes the first write. Unless may_evict is true, the target then refuses writes
+ * instead of evicting. feed_check() flushes the feed, and fails if it has evicted anyway. */
+int feed_begin(struct feed *feed, bool may_evict);
+int feed_check(struct feed *feed);
 /* feed_restore() and feed_send() copy their arguments into the batch, and send the batch when it is
  * full. Call feed_flush() when switching from one function to the other. */
 int feed_restore(struct feed *feed, const struct feed_key *key);
@@ -59,6 +73,8 @@ int feed_send(struct feed *feed, const struct feed_commands *commands);
 /* feed_libraries() immediately sends a payload of FUNCTION DUMP. It replaces libraries of the same
  * names. */
 int feed_libraries(struct feed *feed, struct loom_slice payload, const char *origin);
+/* feed_run() immediately sends a command that writes no key. */
+int feed_run(struct feed *feed, size_t n_words, const struct loom_slice *words, const char *origin);
 /* feed_flush() sends the batch, and returns 0 once all writes have been executed. After a failure
  * it keeps returning the error. */
 int feed_flush(struct feed *feed);

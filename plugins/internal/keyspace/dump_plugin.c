@@ -1,4 +1,5 @@
-/* This file implements DUMP and RESTORE for the data types that have no dump().
+/* This file implements DUMP and RESTORE for the data types that have no dump(). RESTORE accepts
+ * this format for every type, because `loomctl restore` builds it from the records of a backup.
  *
  * The value is framed like a value of a Redis module, so that any RDB reader can find its end.
  * After RDB_PLUGIN_HEAD, it consists of tagged strings:
@@ -149,7 +150,7 @@ int restore_plugin_value(struct call *call, struct loom_slice rdb)
     const struct loom_type *type = types_find_id(name);
     unsigned version = (uint8_t)metadata.data[0];
 
-    if (type == NULL || type->dump != NULL || version > type->version) {
+    if (type == NULL || version > type->version) {
         call_error(call,
                    "Bad data format: no loaded plugin reads version %u of the type '%.*s'. "
                    "Load the plugin that wrote the value",

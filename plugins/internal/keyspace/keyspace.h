@@ -8,12 +8,24 @@
 #define PLUGINS_INTERNAL_KEYSPACE_KEYSPACE_H
 
 #include "core/command/command.h"
+#include "core/store/pool.h"
 
 extern const struct command keyspace_key_commands[];
 extern const struct command keyspace_expire_commands[];
 extern const struct command keyspace_scan_commands[];
 extern const struct command keyspace_dump_commands[];
 extern const struct command keyspace_object_commands[];
+extern const struct command keyspace_restoring_commands[];
+
+/* restoring_tick() ends the phases of a restore. One thread calls it periodically, without locks
+ * and with a struct that is initially zero. */
+struct restoring {
+    uint64_t stamp, age_ms;
+    struct restored_amount {
+        int64_t used, max;
+    } bytes[STORE_POOLS], items[STORE_POOLS];
+};
+void restoring_tick(struct restoring *restoring, struct store *store, uint64_t every_ms);
 
 /* command_memory_usage() runs MEMORY USAGE, for the plugin that registers MEMORY. */
 void command_memory_usage(struct call *call);

@@ -5,6 +5,7 @@
  *   shortfall = headroom - pool - memory that queued writes will free */
 #include "core/base/clock.h"
 #include "core/base/mem_limit.h"
+#include "core/store/restore.h"
 #include "plugins/internal/tiering/tier_private.h"
 
 #define HEADROOM_MAX_BYTES (32 << 20)
@@ -133,6 +134,8 @@ static bool has_many_flushed(const struct store *store)
 static bool tier_has_surplus(const struct store *store)
 {
     if (has_many_flushed(store)) return false;
+    /* The space that is normally kept free is the grace of a restore. */
+    if (store_restore_phase(store) != RESTORE_OFF) return false;
     return stored_excess_bytes(tier_of(store), 16) > 0 ||
            (shortfall_bytes(store) > 0 && cold_excess_bytes(store) > 0);
 }
@@ -148,7 +151,7 @@ int64_t tier_surplus_items(const struct store *store)
 {
     struct tier_status status;
 
-    if (has_many_flushed(store)) return 0;
+    if (!tier_has_surplus(store)) return 0;
     tier_status(store, &status);
     int64_t for_backend = items_for(stored_excess_bytes(tier_of(store), 16),
                                     (int64_t)status.n_values, (int64_t)status.stored_bytes);

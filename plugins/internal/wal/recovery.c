@@ -4,10 +4,11 @@
 
 #include "core/base/log.h"
 #include "core/server/timekeeping.h"
-#include "core/store/extension.h"
+#include "plugins/internal/wal/recovery/fit.h"
 #include "plugins/internal/wal/wal_plugin.h"
 
 #define PROGRESS_MS 1000
+#define EVICTING_MS 100
 /* Recovery is stuck after this many reports without progress. One entry can take long to replay. */
 #define IDLE_REPORTS_MAX 300
 
@@ -54,7 +55,22 @@ bool recovery_is_stuck(const struct server *server)
     return LOAD_RELAXED(wal_plugin_of(server)->recovery.n_idle_reports) >= IDLE_REPORTS_MAX;
 }
 
-static void report_recovered(const struct recovery *r)
+static void on_evicting(uv_timer_t *timer)
+{
+    const struct recovery *r = timer->data;
+    struct partition_stats stats;
+
+    if (fit_check(r->server->store, RESTORE_OFF, NULL) != 0) return;
+    store_stats(r->server->store, &stats);
+    uv_timer_stop(timer);
+    LOG_WARN("persistence",
+             "loaded data reduced to the limits: %" PRIu64 " keys were evicted, and %" PRIu64
+             " are left",
+             stats.evictions > r->n_evictions ? stats.evictions - r->n_evictions : 0,
+             stats.n_items);
+}
+
+static void report_recovered(struct recovery *r)
 {
     const struct server *server = r->server;
     struct replica_status status;
@@ -66,15 +82,10 @@ static void report_recovered(const struct recovery *r)
              "recovery complete: %" PRIu64 " keys in %u Raft group%s, persistence.dir = %s",
              stats.n_items, status.n_groups, status.n_groups == 1 ? "" : "s",
              wal_config(server->config)->persistence.dir);
-    uint64_t used = store_used_bytes(server->store), limit = store_max_memory(server->store);
-    bool exceeds_limit = limit != 0 && used > limit;
-
-    if (status.restored_ms != 0 && exceeds_limit && !store_has_tier(server->store))
-        LOG_WARN("persistence",
-                 "restored data exceed storage.max_memory: %" PRIu64 " of %" PRIu64
-                 " bytes are used, so keys are evicted or writes are refused. Restore the backup "
-                 "again with a higher limit, or in parts (loomctl restore --part)",
-                 used, limit);
+    if (status.excess[0] == '\0') return;
+    LOG_WARN("persistence", "loaded data exceed a limit, so keys are evicted: %s", status.excess);
+    r->n_evictions = status.n_replayed_evictions;
+    uv_timer_start(&r->progress, on_evicting, EVICTING_MS, EVICTING_MS);
 }
 
 /* ---- the recovery thread --------------------------------------------------------------------- */

@@ -82,6 +82,9 @@ struct replica_status {
     /* On the first start from a restored backup, the time at which the backup was taken. Otherwise
      * 0. */
     uint64_t restored_ms;
+    /* The limit that the recovered data exceeded, or "", and the evictions that the WAL held. */
+    char excess[160];
+    uint64_t n_replayed_evictions;
     uint32_t n_groups, n_initial_groups; /* The current number, and that of the first start. */
     uint64_t applied;                    /* Number of requests applied. */
     /* Numbers of batches rolled back, and of reads that waited for a

@@ -8,17 +8,27 @@
 
 const struct split *scatter_split_of(const struct command *command)
 {
-    static const struct split splits[] = {
-        {"mget", BY_KEYS, GATHER_VALUES},           {"mset", BY_KEYS, GATHER_OK},
-        {"del", BY_KEYS, GATHER_NUMBERS},           {"unlink", BY_KEYS, GATHER_NUMBERS},
-        {"exists", BY_KEYS, GATHER_NUMBERS},        {"touch", BY_KEYS, GATHER_NUMBERS},
-        {"dbsize", BY_GROUPS, GATHER_NUMBERS},      {"loom.evicted", BY_GROUPS, GATHER_NUMBERS},
-        {"keys", BY_GROUPS, GATHER_LISTS},          {"flushall", BY_GROUPS, GATHER_OK},
-        {"flushdb", BY_GROUPS, GATHER_OK},          {"randomkey", BY_GROUPS, GATHER_ANY},
-        {"scan", BY_CURSOR, GATHER_SAME},           {"script|load", BY_ALL_GROUPS, GATHER_SAME},
-        {"script|flush", BY_ALL_GROUPS, GATHER_OK}, {"script|exists", BY_ALL_GROUPS, GATHER_EVERY},
-        {"function|load", BY_GROUPS, GATHER_SAME},  {"function|delete", BY_GROUPS, GATHER_OK},
-        {"function|flush", BY_GROUPS, GATHER_OK},   {"function|restore", BY_GROUPS, GATHER_OK}};
+    static const struct split splits[] = {{"mget", BY_KEYS, GATHER_VALUES},
+                                          {"mset", BY_KEYS, GATHER_OK},
+                                          {"del", BY_KEYS, GATHER_NUMBERS},
+                                          {"unlink", BY_KEYS, GATHER_NUMBERS},
+                                          {"exists", BY_KEYS, GATHER_NUMBERS},
+                                          {"touch", BY_KEYS, GATHER_NUMBERS},
+                                          {"dbsize", BY_GROUPS, GATHER_NUMBERS},
+                                          {"loom.evicted", BY_GROUPS, GATHER_NUMBERS},
+                                          {"keys", BY_GROUPS, GATHER_LISTS},
+                                          {"flushall", BY_GROUPS, GATHER_OK},
+                                          {"flushdb", BY_GROUPS, GATHER_OK},
+                                          {"randomkey", BY_GROUPS, GATHER_ANY},
+                                          {"scan", BY_CURSOR, GATHER_SAME},
+                                          {"script|load", BY_ALL_GROUPS, GATHER_SAME},
+                                          {"script|flush", BY_ALL_GROUPS, GATHER_OK},
+                                          {"script|exists", BY_ALL_GROUPS, GATHER_EVERY},
+                                          {"function|load", BY_GROUPS, GATHER_SAME},
+                                          {"function|delete", BY_GROUPS, GATHER_OK},
+                                          {"function|flush", BY_GROUPS, GATHER_OK},
+                                          {"function|restore", BY_GROUPS, GATHER_OK},
+                                          {"loom.restoring", BY_ALL_GROUPS, GATHER_OK}};
 
     for (size_t i = 0; i < sizeof splits / sizeof splits[0]; i++)
         if (strcmp(splits[i].name, command->name) == 0) return &splits[i];

@@ -16,6 +16,7 @@
 #include "plugins/internal/cluster/group/split.h"
 #include "plugins/internal/wal/state/apply.h"
 #include "plugins/internal/wal/write/group.h"
+#include "plugins/internal/wal/write/share.h"
 
 #define STEP_ENTRIES_MAX 64u /* Maximum number of entries in one step of the worker. */
 
@@ -214,6 +215,7 @@ static int apply_payload(struct submit_queue *queue, struct group *group, uint64
 
     if (rc != 0) return rc;
     applied_through(group, end, applied.mismatches);
+    if (end % SHARE_SAMPLE_ENTRIES == 0) share_sample(group, end, group->applied_term);
     if (is_own) release_oldest(queue, group);
     else __atomic_fetch_add(&group->replica->applied, applied.n_records, __ATOMIC_RELAXED);
     return 0;

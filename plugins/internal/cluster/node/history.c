@@ -615,6 +615,13 @@ static int history_detach(struct history *h, uint64_t *ret_stamp_ms, struct erro
     return rc;
 }
 
+bool history_is_sole_copy(const struct history *h)
+{
+    for (uint32_t i = 0; i < replica_n_ids(h->r); i++)
+        if (force_is_sole_voter(h->r->cluster, i)) return true;
+    return h->single_until == UINT64_MAX;
+}
+
 int history_start(struct history *h, uint64_t *ret_stamp_ms, struct error *error)
 {
     bool restored;

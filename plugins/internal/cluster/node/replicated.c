@@ -309,6 +309,7 @@ static bool replicated_is_loading(const struct group *group)
 static const struct history_ops replicated_history = {.open = history_open,
                                                       .begin = history_begin,
                                                       .frame = history_frame,
+                                                      .is_sole_copy = history_is_sole_copy,
                                                       .start = history_start,
                                                       .close = history_close};
 

@@ -12,7 +12,9 @@
 #include "core/base/mem.h"
 #include "plugins/internal/cluster/check/check.h"
 #include "plugins/internal/cluster/snapshot/install_private.h"
+#include "plugins/internal/wal/files/load_memory.h"
 #include "plugins/internal/wal/records/checkpoint_load.h"
+#include "plugins/internal/wal/recovery/fit.h"
 #include "plugins/internal/wal/snapshot/snapshotter.h"
 
 /* Number of blocks that the cluster thread reads per tick, about 1 MiB. */
@@ -539,6 +541,19 @@ static void load_finish(struct installs *all, struct receiving *a, uint64_t now_
     __atomic_fetch_sub(&all->n_loading, 1, __ATOMIC_RELAXED);
 }
 
+/* check_restored_fit() keeps a new member from causing the eviction of restored keys. The leader
+ * cannot foresee that for a storage tier, or for a limit that only this node has. */
+static int check_restored_fit(const struct group *group, struct error *error)
+{
+    const struct store *store = group->replica->store;
+
+    if (store_restore_phase(store) != RESTORE_LOADED || group->member->voters.self ||
+        fit_check(store, RESTORE_LOADED, error) == 0)
+        return 0;
+    return error_wrap(error, "node too small for the restored keys. Raise its limits, or accept "
+                             "evictions with LOOM.RESTORING OFF");
+}
+
 void install_load_step(struct group *group)
 {
     struct cluster *c = cluster_of(group);
@@ -563,8 +578,10 @@ void install_load_step(struct group *group)
         rc = snapshot_reader_open(group->replica->disk, a->path, &a->offer.file, load_block, c,
                                   &a->reader, &why);
     stall_lock(&group->lock);
+    if (rc == 0 && !more) rc = check_restored_fit(group, &why);
     /* The group is now only partly loaded, so the node must stop. A restart recovers the old
      * data. */
+    if (rc == LOOM_E_NOMEM) load_memory_error(0, 0, a->offer.file.raw_bytes, &why);
     if (rc != 0) {
         error_set(&error, why.code, "cannot load received snapshot of group %u: %s", group->index,
                   why.text);

@@ -6,6 +6,7 @@
 
 #include "core/base/buffer_poison.h"
 #include "core/base/mem.h"
+#include "plugins/internal/wal/files/load_memory.h"
 #include "plugins/internal/wal/files/snapshot_private.h"
 
 #define READ_BYTES (1u << 20) /* Size of the read-ahead buffer. */
@@ -121,7 +122,8 @@ static int gather_begin(struct snapshot_reader *r, const struct snapshot_block *
     if (r->visitor.each == NULL || bytes <= r->gathered_capacity) return 0;
     mem_free(MEM_TASK, r->gathered);
     r->gathered_capacity = 0;
-    r->gathered = mem_alloc(MEM_TASK, bytes);
+    r->gathered =
+        bytes <= LOAD_SMALL_BYTES || load_has_memory(bytes) ? mem_alloc(MEM_TASK, bytes) : NULL;
     if (r->gathered == NULL) return reader_no_memory(r, bytes);
     r->gathered_capacity = bytes;
     return 0;

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "core/store/observer.h"
+#include "plugins/internal/wal/files/load_memory.h"
 #include "plugins/internal/wal/records/checkpoint_load.h"
 #include "plugins/internal/wal/records/redo.h"
 #include "plugins/internal/wal/state/prefetch.h"
@@ -87,6 +88,11 @@ int apply_log_entry(struct group *group, bool group_only, struct loom_slice payl
         r->store, &entry, &r->epochs, .first_partition = group_only ? group->first_partition : 0,
         .n_partitions = group_only ? group->n_partitions : store_n_partitions(r->store)};
 
+    /* The leader of a running member has made space for the entry, unless the member lags. */
+    redo.is_recovery = !replica_ready(r);
+    if (redo.is_recovery && !load_find_memory(payload.len))
+        return record_failed(LOOM_E_NOMEM, &record, 0, payload.len, error);
+    if (!store_can_load(r->store, 0)) return load_memory_error(0, 0, payload.len, error);
     /* An upload is kept for longer than at the leader, which decides whether it is still usable. */
     if (entry.timestamp_ms > STAGE_IDLE_MS)
         stage_expire(&group->stage, entry.timestamp_ms - STAGE_IDLE_MS);

@@ -64,6 +64,16 @@ struct group_share {
     } of[STORE_POOLS];
 };
 
+/* These are the sizes of this node's copy of a group after some recent entries (share_sample()). */
+#define SIZE_SAMPLES 8u
+struct size_samples {
+    uint32_t newest;
+    struct size_sample {
+        uint64_t index, term; /* The index is 0 if there is no sample. */
+        int64_t bytes[STORE_POOLS];
+    } all[SIZE_SAMPLES];
+};
+
 /* This struct says which thread may change a group's data (write/worker.h). */
 struct worker {
     bool is_active;
@@ -128,6 +138,7 @@ struct group {
      * members. */
     struct replies replies;
     struct group_share share;
+    struct size_samples sizes;
     struct group_share open_share; /* [worker] The share when the open batch began. */
 };
 

@@ -30,6 +30,7 @@ struct history_ops {
                  struct error *error);
     int (*frame)(struct history *history, const struct wal_frame *frame, bool last,
                  uint64_t *ret_stamp_ms, struct error *error);
+    bool (*is_sole_copy)(const struct history *history);
     int (*start)(struct history *history, uint64_t *ret_stamp_ms, struct error *error);
     void (*close)(struct history *history);
 };

@@ -70,6 +70,19 @@ bool share_note_change(struct group *group)
     return has_changed;
 }
 
+void share_sample(struct group *group, uint64_t index, uint64_t term)
+{
+    struct size_samples *sizes = &group->sizes;
+
+    if (sizes->all[sizes->newest].index != index)
+        sizes->newest = (sizes->newest + 1) % SIZE_SAMPLES;
+    struct size_sample *sample = &sizes->all[sizes->newest];
+
+    *sample = (struct size_sample){.index = index, .term = term};
+    POOLS_EACH (i, store_pools(group->replica->store))
+        sample->bytes[i] = group_usage(group, i).bytes;
+}
+
 /* trim_pool() returns false if it ran out of victims. */
 static bool trim_pool(struct group *group, uint32_t index, uint64_t n_most)
 {
