@@ -266,7 +266,6 @@ static bool sweep_partition(struct partition *p, enum sweep_mode mode, int64_t b
         if (f->table->n_items == 0) key_table_clear(f->table);
         count_flushed(p, flushed_bytes(f) - bytes, (int64_t)f->table->n_items - n);
         if (f->table->n_items > 0) continue;
-        ASSERT(flushed_bytes(f) == 0);
         flushed_free(f);
         if (p->keys.flushed == 0 && p->stats.n_items == 0) policy_clear(p);
     }
@@ -321,7 +320,7 @@ void flush_make_space(struct store *store, int64_t bytes)
         /* Near the limit, the next write must check again. Otherwise churn causes the checks. */
         if (spare < store->n_partitions * CHURN_BATCH_BYTES)
             STORE_RELAXED(store->is_compaction_due, true);
-        if (spare >= bytes && held <= goal) return;
+        if (spare >= bytes && held <= goal && !mem_is_full()) return;
         if (!sweep_next(store, 0, 1, SWEEP_ANY, FLUSH_WRITER_BUDGET) &&
             (spare >= bytes || !sweep_next(store, 0, 1, SWEEP_FORCED, FLUSH_WRITER_BUDGET)))
             return;

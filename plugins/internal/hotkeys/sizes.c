@@ -89,7 +89,7 @@ static void tally_entry(void *arg, loom_entry *e)
     const struct index_key key = entry_key(p, e);
 
     s->n_visited++;
-    if (key.hash >> 32 < s->cursor) return; /* The index has shrunk, and repeats this key. */
+    if (key.hash >> 32 < (uint32_t)s->cursor) return; /* A table that has shrunk repeats keys. */
     struct loom_slice prefix = prefix_of(s->rule, slice_of(key.at, key.bytes));
     uint64_t bytes = entry_charge(e), n_elements = elements_of(e, p->now_ms);
     uint32_t id = prefix_id(s->rule, prefix, key.db);
@@ -204,9 +204,10 @@ struct sizes_status sizes_refresh(struct sizes *s, const struct sizes_input *inp
     uint64_t n_keys, mark = data_mark(s, input, &n_keys);
     uint32_t n_partitions = store_n_partitions(s->store);
     bool is_small = n_keys <= SIZES_REPORT_KEYS;
+    uint32_t n_first_buckets = (1u << KEY_INDEX_BITS_MIN) + (STORE_DBS << KEY_INDEX_BITS_SMALL);
     /* The pass over a small store must also get through its buckets, which may be nearly empty. */
     uint32_t budget =
-        is_small ? 3 * SIZES_REPORT_KEYS + (n_partitions << KEY_INDEX_BITS_MIN) : SIZES_REPORT_KEYS;
+        is_small ? 3 * SIZES_REPORT_KEYS + n_partitions * n_first_buckets : SIZES_REPORT_KEYS;
     struct sizes_status status = {.permille = 1000};
 
     follow_leadership(s, input);
@@ -224,7 +225,8 @@ struct sizes_status sizes_refresh(struct sizes *s, const struct sizes_input *inp
     }
     if (s->current != NULL)
         status.permille =
-            (uint16_t)((s->partition->index * 1000u + (s->cursor * 1000 >> 32)) / n_partitions);
+            (uint16_t)((s->partition->index * 1000u + ((uint32_t)s->cursor * 1000ull >> 32)) /
+                       n_partitions);
     return status;
 }
 
