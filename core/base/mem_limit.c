@@ -12,11 +12,16 @@
 #define UNLIMITED_BYTES (INT64_MAX / 4)
 
 _Thread_local bool mem_is_refusable;
+_Thread_local uint32_t mem_wait_ms;
+static _Thread_local int64_t own_prepaid_bytes;
 
 static struct {
     _Alignas(64) int64_t available_bytes;
     /* Freed pages stay resident for seconds, so only growth counts towards the next measurement. */
     int64_t until_measurement_bytes;
+    /* The sum of all threads' prepaid bytes, and the largest amounts that mem_prepay() has lacked
+     * since the last two calls of mem_limit_set() and since the last one. */
+    int64_t prepaid_bytes, wanted_bytes, newly_wanted_bytes;
     struct mem_limit figures;
     pthread_mutex_t lock; /* It is held during a measurement, and protects the members below. */
     int statm_fd;
@@ -92,8 +97,11 @@ void mem_limit_set(uint64_t limit_bytes, uint64_t reserve_bytes)
     STORE_RELAXED(process.figures.limit_bytes, limit_bytes);
     STORE_RELAXED(process.figures.reserve_bytes, reserve_bytes);
     measure_process(0);
-    uint64_t taken = mem_total_used() + process.figures.unaccounted_bytes + reserve_bytes;
+    uint64_t taken = mem_total_used() + process.figures.unaccounted_bytes + reserve_bytes +
+                     (uint64_t)LOAD_RELAXED(process.prepaid_bytes);
 
+    STORE_RELAXED(process.wanted_bytes, LOAD_RELAXED(process.newly_wanted_bytes));
+    STORE_RELAXED(process.newly_wanted_bytes, 0);
     /* Starting from the exact sum drops what exited threads had not yet reported. */
     STORE_RELAXED(process.available_bytes,
                   limit_bytes == 0 ? UNLIMITED_BYTES : (int64_t)(limit_bytes - taken));
@@ -109,7 +117,10 @@ struct mem_limit mem_limit_get(void)
                               LOAD_RELAXED(f->unaccounted_bytes), LOAD_RELAXED(f->n_refusals)};
 }
 
-int64_t mem_available_bytes(void) { return LOAD_RELAXED(process.available_bytes); }
+int64_t mem_available_bytes(void)
+{
+    return LOAD_RELAXED(process.available_bytes) - LOAD_RELAXED(process.wanted_bytes);
+}
 
 static void note_growth(int64_t bytes)
 {
@@ -119,9 +130,54 @@ static void note_growth(int64_t bytes)
     pthread_mutex_unlock(&process.lock);
 }
 
+/* take_above() takes bytes unless less than `least` would be left. */
+static bool take_above(int64_t bytes, int64_t least)
+{
+    int64_t available = LOAD_RELAXED(process.available_bytes);
+
+    while (available - least >= bytes)
+        if (__atomic_compare_exchange_n(&process.available_bytes, &available, available - bytes,
+                                        true, __ATOMIC_RELAXED, __ATOMIC_RELAXED))
+            return true;
+    return false;
+}
+
+bool mem_prepay(uint64_t bytes, uint32_t wait_ms)
+{
+    int64_t n = (int64_t)bytes, reserve = (int64_t)LOAD_RELAXED(process.figures.reserve_bytes);
+
+    for (; !take_above(n, -reserve / (n > MEM_LARGE_BYTES ? 8 : 2)); usleep(1000)) {
+        if (n > LOAD_RELAXED(process.wanted_bytes)) STORE_RELAXED(process.wanted_bytes, n);
+        if (n > LOAD_RELAXED(process.newly_wanted_bytes))
+            STORE_RELAXED(process.newly_wanted_bytes, n);
+        if (wait_ms-- == 0) return false;
+    }
+    if (n >= LOAD_RELAXED(process.wanted_bytes)) {
+        STORE_RELAXED(process.wanted_bytes, 0);
+        STORE_RELAXED(process.newly_wanted_bytes, 0);
+    }
+    own_prepaid_bytes += n;
+    __atomic_fetch_add(&process.prepaid_bytes, n, __ATOMIC_RELAXED);
+    return true;
+}
+
+static void return_prepaid(int64_t bytes)
+{
+    if (bytes > own_prepaid_bytes) bytes = own_prepaid_bytes;
+    if (bytes <= 0) return;
+    own_prepaid_bytes -= bytes;
+    __atomic_fetch_sub(&process.prepaid_bytes, bytes, __ATOMIC_RELAXED);
+    __atomic_fetch_add(&process.available_bytes, bytes, __ATOMIC_RELAXED);
+}
+
+void mem_prepay_end(void) { return_prepaid(own_prepaid_bytes); }
+
 void mem_limit_add(int64_t bytes)
 {
+    if (mem_wait_ms != 0 && bytes > MEM_LARGE_BYTES && !mem_prepay((uint64_t)bytes, mem_wait_ms))
+        mem_wait_ms = 0;
     __atomic_fetch_sub(&process.available_bytes, bytes, __ATOMIC_RELAXED);
+    return_prepaid(bytes);
     if (bytes > 0) note_growth(bytes);
     check_fullness();
 }
@@ -129,16 +185,13 @@ void mem_limit_add(int64_t bytes)
 bool mem_limit_take(int64_t bytes)
 {
     bool is_small = bytes <= MEM_STEP_BYTES;
-    int64_t least = is_small ? -(int64_t)(LOAD_RELAXED(process.figures.reserve_bytes) / 4) : 0;
-    int64_t available = mem_available_bytes();
+    int64_t least = is_small ? -(int64_t)(LOAD_RELAXED(process.figures.reserve_bytes) / 4)
+                             : LOAD_RELAXED(process.wanted_bytes);
 
-    do {
-        if (available - least < bytes) {
-            __atomic_fetch_add(&process.figures.n_refusals, 1, __ATOMIC_RELAXED);
-            return false;
-        }
-    } while (!__atomic_compare_exchange_n(&process.available_bytes, &available, available - bytes,
-                                          true, __ATOMIC_RELAXED, __ATOMIC_RELAXED));
+    if (!take_above(bytes, least)) {
+        __atomic_fetch_add(&process.figures.n_refusals, 1, __ATOMIC_RELAXED);
+        return false;
+    }
     note_growth(bytes);
     return true;
 }

@@ -19,6 +19,7 @@
 #include <stdint.h>
 
 #define MEM_STEP_BYTES (64 << 10)
+#define MEM_LARGE_BYTES (1 << 20)
 
 struct mem_limit {
     uint64_t limit_bytes; /* 0 means no limit, which is the initial state. */
@@ -33,7 +34,7 @@ void mem_limit_set(uint64_t limit_bytes, uint64_t reserve_bytes);
 struct mem_limit mem_limit_get(void);
 
 /* mem_available_bytes() is negative while the reserve is in use, and huge without a limit. It costs
- * one load. */
+ * two loads. */
 int64_t mem_available_bytes(void);
 static inline bool mem_is_available(uint64_t bytes)
 {
@@ -60,6 +61,16 @@ static inline bool mem_set_refusable(bool is_refusable)
  * mem_guarantee_end(), only large buffers and single allocations above `bytes` are refused. */
 bool mem_guarantee(uint64_t bytes);
 void mem_guarantee_end(void);
+
+/* mem_prepay() sets memory aside for this thread's next allocations, for work that can wait but not
+ * fail. It may use a part of the reserve. If it still lacks the memory after wait_ms, it returns
+ * false. The amount then counts as unavailable for a moment, which makes clients give memory back.
+ * mem_prepay_end() returns the rest. */
+bool mem_prepay(uint64_t bytes, uint32_t wait_ms);
+void mem_prepay_end(void);
+/* While this is not 0, each large allocation of the thread first waits in mem_prepay(). A wait that
+ * times out resets it to 0. */
+extern _Thread_local uint32_t mem_wait_ms;
 
 /* Only mem.c calls these two. mem_limit_add() counts a change of the accounts. mem_limit_take()
  * counts an allocation unless it would need the reserve. A small allocation may use a quarter of

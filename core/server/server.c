@@ -59,7 +59,6 @@ int server_apply_limits(struct server *server, struct error *error)
     STORE_RELAXED(limits->process_memory_max, config->server.process_memory_bytes);
     STORE_RELAXED(limits->client_memory_max, config->server.client_memory_bytes);
     STORE_RELAXED(limits->transfer_max, sizing_transfer_max(config));
-    STORE_RELAXED(limits->logged_write_max, sizing_logged_write_max(config));
     pending_reply_set_limit(config->server.process_memory_bytes);
     process_apply_limit(server);
     STORE_RELAXED(unit_limits.timeout_ms, config->server.command_timeout_ms);

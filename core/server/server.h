@@ -34,7 +34,6 @@ struct server_limits {
     uint64_t query_buffer_max, bulk_max, inline_max, output_buffer_max;
     uint64_t process_memory_max;
     uint64_t client_memory_max, transfer_max; /* They are described in conn_memory.h. */
-    uint64_t logged_write_max;                /* See sizing_logged_write_max(). */
     /* The soft limits for output. Index 0 is for ordinary clients, and index 1 for subscribers. */
     uint64_t output_soft_max[2];
     uint32_t output_soft_ms[2];
@@ -68,7 +67,6 @@ struct server {
     uint64_t next_client_id;    /* An atomic counter for client ids. */
     uint32_t n_clients;         /* The atomic number of open connections. */
     uint64_t client_memory_kib; /* The atomic sum of the charges of all clients (conn_memory.h). */
-    uint64_t large_write_bytes; /* The atomic size of the large writes that wait for the WAL. */
     char run_id[41];
     /* The client listeners (listen.h), or NULL once shutdown has begun. */
     struct listeners *listeners;

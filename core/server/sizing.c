@@ -17,7 +17,6 @@
 #define LOG_CACHE_MIN (32 * MIB)
 #define LOG_CACHE_PER_GROUP (8 * MIB)
 #define TRANSACTION_MIN (64 * MIB)
-#define LOGGED_WRITE_MIN (8 * MIB)
 
 static uint64_t clamp_bytes(uint64_t bytes, uint64_t least, uint64_t most)
 {
@@ -125,7 +124,9 @@ uint64_t sizing_kernel_share(const struct config *config)
 
 uint64_t sizing_reserve(const struct config *config)
 {
-    return clamp_bytes(config->server.process_memory_bytes / 16, 0, GIB);
+    /* A cluster node also needs space for the messages that its peers have in flight. */
+    return clamp_bytes(config->server.process_memory_bytes / (config_is_clustered(config) ? 8 : 16),
+                       0, GIB);
 }
 
 uint64_t sizing_transaction_max(const struct config *config)
@@ -142,17 +143,6 @@ uint64_t sizing_transfer_max(const struct config *config)
 
     if (bytes < config->server.client_memory_bytes) bytes = config->server.client_memory_bytes;
     return bytes + bytes / 8; /* The eighth is for the protocol's framing. */
-}
-
-uint64_t sizing_logged_write_max(const struct config *config)
-{
-    uint64_t limit = config->cgroup.memory_bytes;
-    uint64_t others = total_without_clients(config, config->storage.max_memory_bytes);
-
-    if (limit == 0) return 0;
-    /* The copies are the request, the log entry and the WAL's buffer. The last quarter is for
-     * the other clients. */
-    return clamp_bytes(limit > others ? (limit - others) / 4 : 0, LOGGED_WRITE_MIN, UINT64_MAX);
 }
 
 bool sizing_misfit(const struct config *config, char *ret, size_t capacity)

@@ -24,10 +24,6 @@ uint64_t sizing_transaction_max(const struct config *config);
  * value. It is enough for any value that fits in storage.max_memory, whatever the value of
  * server.client_memory_max is. */
 uint64_t sizing_transfer_max(const struct config *config);
-/* sizing_logged_write_max() returns the size of the largest command or transaction that a node with
- * a WAL accepts, or 0 for no limit. Such a write exists several times while it is being logged, and
- * all copies must fit in the container. */
-uint64_t sizing_logged_write_max(const struct config *config);
 /* sizing_log_cache() returns the memory in which a cluster node keeps the recent log entries of all
  * its data groups. */
 uint64_t sizing_log_cache(uint64_t max_memory, uint32_t n_groups);

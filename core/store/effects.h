@@ -87,6 +87,7 @@ struct effects {
     uint64_t removed_bytes;  /* The part of effects_bytes() that is due to removed keys. */
     struct flushed *flushed; /* The flushed tables that the undo records keep, newest first. */
     uint64_t flushed_bytes;
+    uint64_t edited_bytes; /* The size of the largest edited string. The owner clears it. */
     struct effects_edit edit;
     struct effects_buffer changing;   /* The objects that the running command is changing. */
     struct effects_buffer watches;    /* An array of struct effects_watch. */

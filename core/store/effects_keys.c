@@ -272,6 +272,7 @@ int effects_edit(const struct store_key *key, loom_entry *e, uint64_t bytes, uin
     if (bytes > old_bytes) effects_count_growth(fx, key, bytes - old_bytes);
     hazard_mark(fx, key->key.hash);
     if (fx->log == NULL) return 0;
+    if (bytes > fx->edited_bytes) fx->edited_bytes = bytes;
     /* The edit has evicted its own key, and has then stored the value again. */
     if (e != NULL && key->partition->stats.inserts != n_inserts)
         effects_add_for(key, EFFECT_STRING, expires_ms, slice_of(*ret_at, bytes));

@@ -84,11 +84,11 @@ def test_large_logged_writes_fit_in_the_container(scene):
     node = wal_node(scene, prefix=in_256_mib(scene))
     with contextlib.ExitStack() as stack:
         wire, *others = wires = [stack.enter_context(node.wire()) for _ in range(3)]
-        wire.send(command("SET", "a", 1) + command("SET", "a", b"v" * (60 * MIB)) + command("GET", "a"))
-        assert wire.reply() == "OK" and wire.reply().startswith("OOM write too large") and wire.reply() == b"1"
-        wire.send(command("MULTI") + command("SET", "a", b"v" * MIB) * 40 + command("EXEC"))
-        assert [wire.reply() for _ in range(42)][-1].startswith("OOM write too large")
-        assert wire.ask("GET", "a") == b"1"
+        wire.send(command("MULTI") + command("SET", "a", b"v" * MIB) * 25 + command("EXEC"))
+        assert [wire.reply() for _ in range(27)][-1] == ["OK"] * 25
+        assert wire.ask("SET", "a", b"v" * (50 * MIB)) == "OK"
+        assert wire.ask("SET", "a", b"w" * (55 * MIB)).startswith("OOM the command was rolled back")
+        assert wire.ask("STRLEN", "a") == 50 * MIB and wire.ask("DEL", "a") == 1
         request = command("SET", "a", b"v" * (20 * MIB))
         for part in (request[:-1], request[-1:]):
             for each in wires:

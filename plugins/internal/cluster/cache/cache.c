@@ -1,5 +1,6 @@
 /* This file opens and closes cache mode, runs its timers and dispatches the frames of peers. */
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/base/random.h"
 #include "plugins/internal/cluster/cache/cache_private.h"
 #include "plugins/internal/cluster/membership/addresses.h"
@@ -173,8 +174,10 @@ void cache_link_down(struct cluster *c, uint32_t peer, uint64_t now_ms)
 static int pass_to_queue(struct cache_queue *q, const struct cache_message *head,
                          struct loom_slice payload, struct error *error)
 {
-    struct cache_message *message = mem_alloc(MEM_LOG, sizeof *message + payload.len);
+    struct cache_message *message =
+        link_prepay(payload.len) ? mem_alloc(MEM_LOG, sizeof *message + payload.len) : NULL;
 
+    mem_prepay_end();
     if (message == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot accept forwarded commands: out of memory");
     *message = *head;

@@ -2,6 +2,7 @@
 #include "plugins/internal/cluster/forwarding/divide.h"
 
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/base/random.h"
 #include "core/command/transaction.h"
 #include "plugins/internal/acl/category.h"
@@ -510,7 +511,12 @@ static void gather_division(struct submit_queue *queue, struct division *d)
         whole->took_ns += d->parts[i].request->took_ns;
         open_reply(&d->parts[i], whole->proto);
     }
-    if (failed != NULL ? !take_piece(failed, &queue->reply) : !gather_commands(d, &queue->reply)) {
+    bool was_refusable = mem_set_refusable(true);
+    bool is_gathered =
+        failed != NULL ? take_piece(failed, &queue->reply) : gather_commands(d, &queue->reply);
+
+    mem_set_refusable(was_refusable);
+    if (!is_gathered) {
         fail_whole(queue, whole,
                    "UNCERTAIN the transaction was executed in several Raft groups, "
                    "but their replies could not be combined");

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "plugins/internal/cluster/forwarding/pop_in_order.h"
 #include "plugins/internal/cluster/forwarding/upload.h"
 #include "plugins/internal/cluster/group/member.h"
@@ -474,7 +475,10 @@ static void gather_parts(struct submit_queue *queue, struct scatter *scatter)
     }
     if (gather.kind == GATHER_ANY) random_entropy(&gather.draw, sizeof gather.draw);
     pending_reply_begin(&queue->reply, parent->proto);
+    bool was_refusable = mem_set_refusable(true);
+
     gather_replies(&gather, &queue->reply);
+    mem_set_refusable(was_refusable);
     request_keep_reply(parent, &queue->reply);
     for (uint32_t i = 0; i < scatter->n_parts; i++) reply_free(&gather.parts[i]);
     mem_free(MEM_BUFFER, gather.parts);

@@ -118,6 +118,14 @@ struct member_split {
     uint64_t campaign_until_ms, campaign_ms;
 };
 
+/* The worker's wait for the memory to apply an entry or to load a snapshot (member_apply.c). */
+struct memory_wait {
+    uint64_t until_ms; /* The end of the wait, or 0 if the last attempt has succeeded. */
+    uint64_t retry_ms; /* The time of the next attempt, or 0 if it is due. */
+    uint32_t jobs;     /* The jobs that become due at retry_ms. */
+    bool has_timed_out;
+};
+
 struct member {
     struct entry_cache cache;
     struct voters voters;
@@ -131,6 +139,7 @@ struct member {
     struct handover handover;
     struct wanted_barrier wanted_barrier;
     struct member_split split;
+    struct memory_wait memory_wait;
     bool awaits_tick;      /* True from a full-size part until the next member_tick(). */
     uint32_t jobs;         /* The bits of enum member_job that are due. */
     enum member_data data; /* Other threads read this atomically. */
@@ -144,7 +153,8 @@ struct member {
     bool is_applying;       /* True while the worker applies the next entry. */
     /* Time at which a follower wakes a worker for its committed entries, or 0 (atomic). */
     uint64_t apply_due_ms;
-    uint64_t hinted; /* Commit index last written to the WAL in a WAL_COMMIT frame. */
+    uint64_t hinted;       /* Commit index last written to the WAL in a WAL_COMMIT frame. */
+    uint64_t hinted_bytes; /* The value of cache.appended_bytes at that time. */
 };
 
 static inline struct cluster *cluster_of(const struct group *g) { return g->replica->cluster; }
@@ -187,6 +197,9 @@ int member_bootstrap(struct group *group, const struct raft_config *config, uint
 /* member_advance() reports durable entries to the engine, releases committed batches, and wakes a
  * worker if there is work. If queue is NULL, nothing is released. It never releases the lock. */
 void member_advance(struct submit_queue *queue, struct group *group);
+/* member_prepay() calls mem_prepay() for the worker's next step. If it returns false, the step must
+ * be left for later. Otherwise the caller calls mem_prepay_end() after the step. */
+bool member_prepay(struct group *group, uint64_t bytes);
 /* member_is_drained() returns true if no batch of this leader is being executed or awaits its
  * commit. */
 bool member_is_drained(const struct group *group);

@@ -8,17 +8,22 @@
 #include <inttypes.h>
 #include <sched.h>
 
+#include "core/base/clock.h"
+#include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/base/stall.h"
 #include "core/store/observer.h"
 #include "plugins/internal/cluster/check/check.h"
 #include "plugins/internal/cluster/group/membership_table.h"
 #include "plugins/internal/cluster/group/split.h"
+#include "plugins/internal/wal/files/headroom.h"
+#include "plugins/internal/wal/records/log_entry.h"
 #include "plugins/internal/wal/state/apply.h"
 #include "plugins/internal/wal/write/group.h"
 #include "plugins/internal/wal/write/share.h"
 
 #define STEP_ENTRIES_MAX 64u /* Maximum number of entries in one step of the worker. */
+#define MEMORY_RETRY_MS 5u
 
 bool member_is_paused(const struct group *group)
 {
@@ -242,6 +247,62 @@ static int apply_next(struct submit_queue *queue, struct group *group, uint64_t 
     return rc;
 }
 
+static void retry_later(struct group *group)
+{
+    group->member->memory_wait.retry_ms = clock_boot_ms() + MEMORY_RETRY_MS;
+    __atomic_store_n(&group->waiting, 1, __ATOMIC_RELEASE);
+    cluster_wake(cluster_of(group));
+}
+
+bool member_prepay(struct group *group, uint64_t bytes)
+{
+    struct memory_wait *wait = &group->member->memory_wait;
+
+    if ((bytes <= MEM_STEP_BYTES && mem_is_available(bytes)) || mem_prepay(bytes, 0)) {
+        wait->until_ms = 0;
+        wait->has_timed_out = false;
+        return true;
+    }
+    uint64_t now_ms = clock_boot_ms();
+
+    if (wait->until_ms == 0) wait->until_ms = now_ms + HEADROOM_WAIT_MS;
+    if (now_ms < wait->until_ms) {
+        retry_later(group);
+        return false;
+    }
+    /* Waiting forever would also hold up the entries that remove data. */
+    if (!wait->has_timed_out)
+        LOG_WARN("replica",
+                 "not enough memory for replicated data: group %u needs %" PRIu64
+                 " bytes, and may now exceed server.process_memory_max. Give this node "
+                 "as much memory as the other members",
+                 group->index, bytes);
+    return wait->has_timed_out = true;
+}
+
+/* prepay_payload() calls member_prepay() for the payload that ends at index `end`. */
+static bool prepay_payload(struct group *group, uint64_t end)
+{
+    struct entry_cache *cache = &group->member->cache;
+    struct loom_slice start = {0};
+    struct error error;
+    uint64_t bytes = 0;
+
+    if (group->member->memory_wait.retry_ms != 0) return false;
+    for (uint64_t i = group->applied + 1; i <= end; i++) {
+        bytes += entry_cache_at(cache, i)->bytes;
+        if (entry_cache_at(cache, i)->payload != NULL ||
+            !LOAD_RELAXED(group->replica->disk_stalled))
+            continue;
+        retry_later(group); /* The read would block with the group's lock held. */
+        return false;
+    }
+    /* take_payload() reports a failure. */
+    entry_cache_payload(cache, group->replica->log, group->index, group->applied + 1, &start,
+                        &error);
+    return member_prepay(group, bytes + log_entry_growth_bytes(start));
+}
+
 bool member_apply(struct submit_queue *queue, struct group *group)
 {
     struct member *m = group->member;
@@ -251,10 +312,12 @@ bool member_apply(struct submit_queue *queue, struct group *group)
 
     for (uint64_t end; n < STEP_ENTRIES_MAX && (end = next_end(group, &has_payload)) != 0; n++) {
         ASSERT(group->worker.is_active && !m->is_applying);
+        if (has_payload && !prepay_payload(group, end)) break;
         m->is_applying = true;
         int rc = apply_next(queue, group, end, has_payload, &error);
 
         m->is_applying = false;
+        mem_prepay_end();
         if (rc != 0) {
             error_wrap(&error, "cannot apply Raft log entry: group %u, entry %" PRIu64,
                        group->index, end);

@@ -223,6 +223,12 @@ static void post_append(struct group *group, const struct peer *peer,
     do {
         uint32_t n = left > 0 ? chunk_length(cache, index + 1, left) : 0;
 
+        /* The peer rejects this heartbeat after it has read the queue, and so requests the rest. */
+        if (n > 0 && link_out_is_backlogged(peer->out, entry_cache_at(cache, index + 1)->bytes)) {
+            post_chunk(group, message, index + left, entry_cache_at(cache, index + left)->term, 0);
+            sent->epoch = 0;
+            return;
+        }
         /* The peer would reject the remaining entries after a gap. */
         if (!post_chunk(group, message, index, term, n)) {
             sent->epoch = 0;

@@ -218,7 +218,7 @@ uint64_t cluster_self(const struct cluster *cluster);
 bool cluster_leads(struct cluster *cluster, const struct partition *p);
 uint64_t cluster_leaders_version(const struct cluster *cluster);
 void cluster_fence_cleared(struct cluster *cluster);
-const char *cluster_broadcast_refusal(struct cluster *cluster);
+const char *cluster_broadcast_refusal(struct cluster *cluster, size_t message_bytes);
 
 /* ---- status for INFO, CLUSTER, health checks and metrics (any thread) ------------------------ */
 

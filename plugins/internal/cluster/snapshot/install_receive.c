@@ -10,6 +10,7 @@
 #include "core/base/crc32c.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "plugins/internal/cluster/check/check.h"
 #include "plugins/internal/cluster/snapshot/install_private.h"
 #include "plugins/internal/wal/files/load_memory.h"
@@ -562,6 +563,11 @@ void install_load_step(struct group *group)
     bool more = true;
     int rc = 0;
 
+    if (a->reader != NULL && group->n_partitions > 0 &&
+        !member_prepay(group, snapshot_reader_pending_bytes(a->reader))) {
+        group->member->memory_wait.jobs |= JOB_INSTALL;
+        return;
+    }
     /* The whole old range has been cleared, so the children of the missed splits start empty. */
     while (rc == 0 && a->next_partition >= group->n_partitions &&
            group->depth < a->offer.splits.depth)
@@ -577,6 +583,7 @@ void install_load_step(struct group *group)
     else
         rc = snapshot_reader_open(group->replica->disk, a->path, &a->offer.file, load_block, c,
                                   &a->reader, &why);
+    mem_prepay_end();
     stall_lock(&group->lock);
     if (rc == 0 && !more) rc = check_restored_fit(group, &why);
     /* The group is now only partly loaded, so the node must stop. A restart recovers the old

@@ -19,6 +19,7 @@
 #include "core/base/crc32c.h"
 #include "core/base/mem.h"
 #include "core/base/mutex.h"
+#include "plugins/internal/wal/files/headroom.h"
 
 _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
                "frame headers are copied without byte swapping");
@@ -40,6 +41,10 @@ _Static_assert(sizeof(struct link_header) == LINK_HEADER_BYTES,
 /* A larger buffer is freed when it becomes empty. */
 #define BUFFER_KEEP_BYTES (UINT64_C(4) << 20)
 #define BUFFER_MIN_BYTES (UINT64_C(16) << 10)
+#define BACKLOG_MIN_BYTES (UINT64_C(1) << 20)
+/* Raft messages are smaller than this. A larger message holds one large command or reply. */
+#define HUGE_BYTES (UINT64_C(4) << 20)
+#define PREPAY_WAIT_MS 200u
 #define NO_CHANNEL LINK_CHANNELS_MAX
 
 struct buffer {
@@ -141,11 +146,22 @@ uint64_t link_out_bytes(const struct link_out *out)
 
 bool link_waiting(const struct link_out *out) { return link_out_bytes(out) > 0; }
 
-bool link_out_full(const struct link_out *out) { return link_out_bytes(out) > out->high_bytes; }
+static uint64_t high_watermark(const struct link_out *out)
+{
+    return headroom_part(4, 4 * BACKLOG_MIN_BYTES, out->high_bytes);
+}
+
+bool link_out_full(const struct link_out *out) { return link_out_bytes(out) > high_watermark(out); }
+
+bool link_out_is_backlogged(const struct link_out *out, size_t bytes)
+{
+    return link_out_bytes(out) / (bytes < LINK_COMPRESS_MIN ? 2 : 1) >
+           headroom_part(16, BACKLOG_MIN_BYTES, UINT64_MAX);
+}
 
 bool link_out_half_full(const struct link_out *out)
 {
-    return link_out_bytes(out) > out->high_bytes / 2;
+    return link_out_bytes(out) > high_watermark(out) / 2;
 }
 
 /* ---- queueing -------------------------------------------------------------------------------- */
@@ -271,6 +287,7 @@ bool link_put(struct link_out *out, uint8_t kind, uint16_t channel, const struct
         if (put_small(out, channel, (const char *)&head, bytes, parts, n_parts, &queued))
             return queued;
     }
+    if (bytes > HUGE_BYTES && !headroom_fits(bytes)) return false;
     message = mem_alloc(MEM_LOG, sizeof *message + bytes);
     if (message == NULL) return false;
     *message = (struct message){.bytes = bytes, .kind = kind};
@@ -289,7 +306,9 @@ static bool link_refill(struct link_out *out)
     struct buffer empty = out->draining;
 
     if (empty.head < empty.tail) return true;
-    if (empty.capacity > BUFFER_KEEP_BYTES) buffer_clear(&empty);
+    if (empty.capacity > LINK_CHUNK_BYTES &&
+        empty.capacity > headroom_part(128, 0, BUFFER_KEEP_BYTES))
+        buffer_clear(&empty);
     empty.head = empty.tail = 0;
     pthread_mutex_lock(&out->lock);
     out->draining = out->gathering;
@@ -537,6 +556,11 @@ static int partial_begin(const struct feed *feed, struct partial *partial, uint8
     return 0;
 }
 
+bool link_prepay(uint64_t bytes)
+{
+    return bytes <= HUGE_BYTES || mem_prepay(bytes, PREPAY_WAIT_MS);
+}
+
 /* partial_reserve() grows the message buffer for `bytes` more bytes and returns the position to
  * write them at. It returns NULL if memory is exhausted. */
 static char *partial_reserve(struct partial *partial, uint32_t bytes)
@@ -545,8 +569,12 @@ static char *partial_reserve(struct partial *partial, uint32_t bytes)
     char *at;
 
     if (partial->capacity - partial->bytes >= bytes) return partial->at + partial->bytes;
-    if (capacity > partial->total_bytes) capacity = partial->total_bytes;
+    /* Further doubling would need space for two large buffers at once. */
+    if (capacity > partial->total_bytes || capacity > 2 * HUGE_BYTES)
+        capacity = partial->total_bytes;
+    if (!link_prepay(capacity)) return NULL;
     at = mem_realloc(MEM_LOG, partial->at, capacity);
+    mem_prepay_end();
     if (at == NULL) return NULL;
     partial->at = at;
     partial->capacity = (uint32_t)capacity;

@@ -269,6 +269,11 @@ int snapshot_reader_step(struct snapshot_reader *r, bool *ret_more, struct error
 
 uint64_t snapshot_reader_at(const struct snapshot_reader *r) { return at(r); }
 
+uint64_t snapshot_reader_pending_bytes(const struct snapshot_reader *r)
+{
+    return r->rest_bytes != 0 && r->rest_bytes <= SNAPSHOT_BLOCK_BYTES ? r->gathered_capacity : 0;
+}
+
 void snapshot_reader_close(struct snapshot_reader *r)
 {
     if (r == NULL) return;

@@ -7,6 +7,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/mutex.h"
+#include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/files/wal_private.h"
 
 #define BUFFER_BYTES_MIN (64u << 10)
@@ -169,6 +170,9 @@ static bool reserve(struct wal_buffer *buffer, uint64_t bytes)
 
     if (buffer->used + bytes <= buffer->capacity) return true;
     while (capacity < buffer->used + bytes) capacity *= 2;
+    /* The writer of a large frame has checked only that the frame itself fits in memory. */
+    if (bytes > WAL_BUFFER_KEEP_BYTES && bytes > buffer->used)
+        capacity = buffer->used + bytes + BUFFER_BYTES_MIN;
     grown = mem_realloc(MEM_LOG, buffer->at, capacity);
     if (grown == NULL) return false;
     buffer->at = grown;
@@ -255,7 +259,8 @@ uint64_t wal_append_deferred(struct wal *wal, struct wal_frame *frames, size_t n
         scratch_bytes += frame_pack_scratch_bytes(frames[i].payload);
     }
     if (n > FRAMES_ON_STACK) packed = mem_alloc(MEM_LOG, n * sizeof *packed);
-    if (scratch_bytes > 0 && pack_now(wal)) scratch = mem_alloc(MEM_LOG, scratch_bytes);
+    if (scratch_bytes > 0 && pack_now(wal) && headroom_fits(3 * scratch_bytes))
+        scratch = mem_alloc(MEM_LOG, scratch_bytes);
     if (packed != NULL) {
         for (size_t i = 0; i < n; i++) {
             used += frame_pack(frames[i].payload, scratch ? scratch + used : NULL, &packed[i]);
@@ -312,6 +317,13 @@ uint64_t wal_oldest(const struct wal *wal) { return wal_atomic_load(&wal->oldest
 const struct wal_stats *wal_stats(const struct wal *wal) { return &wal->stats; }
 
 bool wal_accepts(const struct wal *wal) { return __atomic_load_n(&wal->accepts, __ATOMIC_RELAXED); }
+
+bool wal_is_behind(const struct wal *wal)
+{
+    uint64_t written = wal_atomic_load(&wal->written);
+
+    return wal_position(wal) - written > headroom_part(8, 2 * WAL_BUFFER_KEEP_BYTES, UINT64_MAX);
+}
 
 void wal_release(struct wal *wal, uint64_t position)
 {

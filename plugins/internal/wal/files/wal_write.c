@@ -4,6 +4,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/files/wal_private.h"
 
 void wal_buffer_free(struct wal_buffer *buffer)
@@ -218,7 +219,8 @@ static bool swap(struct wal *wal)
 {
     struct wal_buffer empty = wal->write;
 
-    if (empty.capacity > WAL_BUFFER_KEEP_BYTES && empty.used < empty.capacity / 4)
+    if (empty.capacity > WAL_BUFFER_KEEP_BYTES &&
+        (empty.used < empty.capacity / 4 || !mem_is_available(32 * empty.capacity)))
         wal_buffer_free(&empty);
     empty.used = 0;
     pthread_mutex_lock(&wal->lock);

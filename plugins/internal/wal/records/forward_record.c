@@ -19,6 +19,7 @@ static char *reserve(struct record_buffer *b, size_t bytes)
         char *at;
 
         while (to < b->bytes + bytes) to *= 2;
+        if (bytes > KEEP_BYTES && bytes > b->bytes) to = b->bytes + bytes + KEEP_BYTES;
         at = b->failed ? NULL : mem_realloc(MEM_LOG, b->at, to);
         if (at == NULL) {
             b->failed = true;

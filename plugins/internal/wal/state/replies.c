@@ -5,11 +5,9 @@
 
 #include "core/base/mem.h"
 #include "core/base/pack.h"
-#include "core/command/pending_reply.h"
 #include "plugins/internal/wal/state/request.h"
 
 #define CHUNK_HEAD_BYTES 12u
-#define SHORT_REPLY_BYTES 256u /* A reply of at most this size is always kept. */
 
 /* ---- one session ----------------------------------------------------------------------------- */
 
@@ -109,17 +107,6 @@ static struct kept_session *replies_use(struct replies *replies, uint64_t sessio
     return kept;
 }
 
-/* may_keep() returns false if the session's replies would need more than a third of the memory that
- * this node allows for the replies of clients. Every member keeps them, although the client is
- * charged on one node only. */
-static bool may_keep(const struct kept_session *kept, const struct reply *reply)
-{
-    uint64_t most = pending_reply_limit() / 12, bytes = reply->bytes - reply->start;
-
-    return bytes <= SHORT_REPLY_BYTES || most == 0 ||
-           kept->bytes.bytes - kept->bytes.start + bytes <= most;
-}
-
 void replies_add(struct replies *replies, const struct record_number *numbered,
                  const struct reply *reply)
 {
@@ -130,7 +117,7 @@ void replies_add(struct replies *replies, const struct record_number *numbered,
     kept->applied = numbered->number;
     replies_forget(kept, numbered->acknowledged);
     if (numbered->number <= kept->forgotten) return;
-    if (reply->failed || reply_waiting(reply) == 0 || !may_keep(kept, reply))
+    if (reply->failed || reply_waiting(reply) == 0)
         reply_error(
             &kept->bytes,
             "ERR the command was executed but its reply could not be stored; do not retry it");

@@ -7,6 +7,7 @@
 #include "core/command/arguments.h"
 #include "core/command/transaction.h"
 #include "plugins/internal/acl/permissions.h"
+#include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/records/forward_record.h"
 #include "plugins/internal/wal/records/transaction_log.h"
 #include "plugins/internal/wal/state/delivery.h"
@@ -66,6 +67,20 @@ void request_set_transaction(struct request *request, struct transaction *transa
     request->transaction = transaction;
     request->logged = true;
     request->bytes += transaction_bytes(transaction);
+}
+
+bool request_can_be_sent(const struct request *request)
+{
+    size_t bytes = request_sent_bytes(request);
+
+    return bytes <= MEM_LARGE_BYTES || headroom_fits(3 * bytes);
+}
+
+size_t request_sent_bytes(const struct request *request)
+{
+    size_t uploaded = request->uploaded != NULL ? request->uploaded->bytes : 0;
+
+    return request->bytes > uploaded ? request->bytes - uploaded : 0;
 }
 
 void request_encode(const struct request *request, uint64_t acknowledged, struct record_buffer *to)

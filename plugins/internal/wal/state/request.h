@@ -19,6 +19,14 @@ struct staged;
 #define REQUEST_LOADING "LOADING LoomCache is loading the dataset in memory"
 
 #define REQUEST_NOT_LOGGED "OOM cannot append this write to the WAL: out of memory"
+#define REQUEST_NOT_SENT                                                                           \
+    "OOM the command was not executed: the copies for sending it between "                         \
+    "nodes do not fit in server.process_memory_max. Send less data at a "                          \
+    "time"
+#define REQUEST_REPLY_NOT_SENT                                                                     \
+    "OOM the command was executed, but the copies for sending its reply "                          \
+    "between nodes do not fit in server.process_memory_max. Request less "                         \
+    "data at a time"
 /* Both arguments are the number of the database. */
 #define REQUEST_MISMATCHED                                                                         \
     "TRYAGAIN database %d is unavailable until all nodes "                                         \
@@ -158,6 +166,11 @@ static inline bool request_may_be_slow(const struct request *request)
 {
     return request->command != NULL && !(request->command->flags & COMMAND_FAST);
 }
+/* request_can_be_sent() returns true if there is memory to encode a request and to queue the
+ * message. The receiver needs no more than that. */
+bool request_can_be_sent(const struct request *request);
+/* request_sent_bytes() returns the size of a request without its uploaded values. */
+size_t request_sent_bytes(const struct request *request);
 /* request_encode() appends the request's records to `to` for forwarding.
  * acknowledged has the same meaning as in struct record_number. */
 void request_encode(const struct request *request, uint64_t acknowledged, struct record_buffer *to);

@@ -9,6 +9,7 @@
 #include "core/command/execute.h"
 #include "core/command/transaction.h"
 #include "core/store/observer.h"
+#include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/records/transaction_log.h"
 #include "plugins/internal/wal/state/delivery.h"
 
@@ -76,6 +77,10 @@ static void execute_once(struct replica *r, struct call *call, struct store_key 
         reply_error(call->reply, "%s", why);
     } else if (dedup_find(dedup, token, call->now_ms, &stored)) {
         dedup_reply(call->reply, proto, stored);
+    } else if (dedup->bytes > headroom_part(4 * replica_n_groups(r), MEM_STEP_BYTES, UINT64_MAX)) {
+        reply_error(call->reply,
+                    "OOM the tokens of LOOM.ONCE do not fit in server.process_memory_max. "
+                    "Try again when some have expired");
     } else if (dedup_reserve(dedup) != 0 || !reserve_reply(call->reply)) {
         call_failed(call, LOOM_E_NOMEM);
     } else {
@@ -99,8 +104,7 @@ static bool stage_succeeded(struct call *call, int rc)
     if (rc == LOOM_E_NOMEM) call_failed(call, rc);
     else if (rc != 0)
         reply_error(call->reply, "TRYAGAIN %s",
-                    rc == LOOM_E_LIMIT ? "too many large values are being written at the same time"
-                                       : "the upload of a large value timed out");
+                    rc == LOOM_E_LIMIT ? STAGE_FULL : "the upload of a large value timed out");
     return rc == 0;
 }
 

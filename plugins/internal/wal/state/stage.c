@@ -6,6 +6,7 @@
 #include "core/base/pack.h"
 #include "core/command/arguments.h"
 #include "core/command/transaction.h"
+#include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/records/checkpoint.h"
 
 #define FRAGMENT_HEAD_BYTES 12u
@@ -203,7 +204,16 @@ int stage_put(struct stage *stage, struct loom_slice chunk, uint64_t timestamp_m
 
     if (is_new && (stage->n >= STAGE_UPLOADS_MAX || stage->bytes + bytes > STAGE_BYTES_MAX))
         return LOOM_E_LIMIT;
-    return stage_apply(stage, chunk, timestamp_ms);
+    /* The followers also stage the uploads of other leaders, so further uploads need ample
+     * space. */
+    if (is_new && stage->n > 0 && !mem_is_available(2 * (stage->bytes + bytes)))
+        return LOOM_E_LIMIT;
+    if (is_new && !headroom_fits(bytes)) return LOOM_E_NOMEM;
+    bool was_refusable = mem_set_refusable(true);
+    int rc = stage_apply(stage, chunk, timestamp_ms);
+
+    mem_set_refusable(was_refusable);
+    return rc;
 }
 
 /* ---- inserting values into commands ---------------------------------------------------------- */

@@ -5,6 +5,7 @@
 #include "core/base/random.h"
 #include "core/command/unit.h"
 #include "plugins/internal/cluster/check/check.h"
+#include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/write/group.h"
 #include "plugins/internal/wal/write/worker.h"
 #include "tests/kit/scratch.h"
@@ -504,4 +505,62 @@ Test(write_batch, a_follower_frees_the_cached_parts_that_it_has_copied)
     worker_release(group);
     pthread_mutex_unlock(&group->lock);
     cr_assert(has(second, "e"));
+}
+
+/* ---- scarce memory ------------------------------------------------------------------------------------------- */
+
+/* leave_available() sets the limit that the three nodes share. The large charge hides the unaccounted memory. */
+static void leave_available(uint64_t bytes)
+{
+    mem_charge(MEM_OTHER, INT64_C(1) << 36);
+    mem_limit_set(mem_total_used() + bytes + (8u << 20), 8u << 20);
+}
+
+Test(write_batch, a_follower_asks_for_the_memory_of_a_short_entry_with_a_large_result)
+{
+    ask(leader, &writer, "SETRANGE large 8000000 x");
+    leave_available(4u << 20);
+    until_answered(&kit, &writer, 1);
+    KIT_WHILE(&kit, group_of(second)->commit < group_of(leader)->commit);
+    kit_run(&kit, 200);
+    cr_assert(!has(second, "large") && !mem_is_available(0));
+    leave_available(32u << 20);
+    KIT_WHILE(&kit, !has(second, "large") || !has(third, "large"));
+    cr_assert(mem_is_available(8u << 20) && !group_of(second)->member->memory_wait.has_timed_out);
+}
+
+Test(write_batch, a_follower_does_not_wait_for_memory_forever)
+{
+    ask(leader, &writer, "SETRANGE large 8000000 x");
+    leave_available(0);
+    kit_run(&kit, HEADROOM_WAIT_MS + 1000);
+    cr_assert(has(second, "large"));
+    cr_assert_str_eq(answer_of(&reader, "DEL large"), ":1\r\n");
+    KIT_WHILE(&kit, has(second, "large"));
+}
+
+Test(write_batch, a_large_forwarded_reply_is_refused_without_memory)
+{
+    cr_assert_str_eq(answer_of(&writer, "SETRANGE large 8000000 x"), ":8000001\r\n");
+    KIT_WHILE(&kit, !has(second, "large") || !has(third, "large"));
+    leave_available(6u << 20);
+    ask(second, &writer, "GETEX large PERSIST");
+    until_answered(&kit, &writer, 1);
+    cr_assert_str_eq(writer.output, "-" REQUEST_REPLY_NOT_SENT "\r\n");
+}
+
+Test(write_batch, a_member_catches_up_within_the_available_memory)
+{
+    cr_assert_str_eq(answer_of(&writer, "SETRANGE large 499999 x"), ":500000\r\n");
+    kit_isolate(&kit, third->index, true);
+    uint64_t before = mem_used(MEM_LOG), most = 0;
+
+    leave_available(16u << 20);
+    for (int i = 0; i < 40; i++) cr_assert_str_eq(answer_of(&writer, "BITOP NOT large large"), ":500000\r\n");
+    cr_assert_gt(group_of(leader)->member->hinted + 10, group_of(leader)->commit, "recovery would hold all entries");
+    kit_isolate(&kit, third->index, false);
+    KIT_WHILE(&kit, (most = mem_used(MEM_LOG) > most ? mem_used(MEM_LOG) : most,
+                     group_of(third)->applied < group_of(leader)->applied));
+    cr_assert_lt(most, before + (16u << 20));
+    assert_same_data();
 }
