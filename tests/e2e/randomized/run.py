@@ -233,7 +233,7 @@ class Run:
             self.scene.save_logs(log_directory)
             (log_directory / "events").write_text("\n".join([str(self.config), *self.events]))
             for node in self.deployment.nodes() if self.deployment else ():
-                with contextlib.suppress(Exception), node.wire(limit_s=1) as wire:
+                with contextlib.suppress(Exception), node.wire(limit_s=5) as wire:
                     (log_directory / f"info{node.err_path.suffix}").write_bytes(wire.ask("INFO"))
         if self.deployment:
             self.deployment.starting.acquire()  # No other thread may start a node from now on.
