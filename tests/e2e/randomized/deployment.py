@@ -60,6 +60,7 @@ class Deployment:
         self.members = list(range(config.nodes))
         self.running = {}  # These nodes must not exit.
         self.latest = None
+        self.changed_settings = {}  # These override the configuration when a node starts.
         self.lock, self.starting = threading.RLock(), threading.Lock()
         self.limit_bytes, self.peak_bytes, self.cpu_ticks = None, 0, {}
 
@@ -81,7 +82,8 @@ class Deployment:
 
     def launch(self, i):
         config = self.config
-        options = {**config.settings(), "server__persistence_enabled": "true" if config.has_wal else None,
+        options = {**config.settings(), **self.changed_settings,
+                   "server__persistence_enabled": "true" if config.has_wal else None,
                    "persistence__dir": self.path(i) if config.has_wal else None,
                    "env": preloaded(sync_hangs=self.path(i, ".stall"), write_hangs=self.path(i, ".stall"))}
         if config.storage__backend:

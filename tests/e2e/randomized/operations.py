@@ -185,13 +185,17 @@ def backup_and_restore(run, client):
         for i in deployment.members:
             deployment.stop(i)
             deployment.erase(i)
-        first, *others = deployment.members
-        control(client.any_node(), "restore", file, deployment.path(first))
-        deployment.start(first)
-        run.until(deployment.is_serving, "the restored node")
-        for i in others:
+        # With up to three nodes, each holds all keys, so one of them can start from the backup.
+        from_directory = len(deployment.members) <= 3 and client.rng.random() < 0.5
+        if from_directory:
+            control(client.any_node(), "restore", file, deployment.path(deployment.members[0]))
+            deployment.start(deployment.members[0])
+            run.until(deployment.is_serving, "the restored node")
+        for i in deployment.members[from_directory:]:
             deployment.start(i)
         run.settle()
+        if not from_directory:
+            run.note(control(client.any_node(), "restore", file))
 
 
 @operation(when=is_replicated)
@@ -201,6 +205,7 @@ def split(run, client):
         return False
     run.until(lambda: len(view(node := client.any_node())["groups"]) >= n
               or not ask(node, "LOOM.CLUSTER", "GROUPS", n), f"the split into {n} groups")
+    run.deployment.changed_settings["cluster__groups"] = n  # A restore needs a new cluster of this shape.
     return True
 
 
