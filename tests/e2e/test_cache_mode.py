@@ -51,6 +51,12 @@ def loomctl(node, *words):
                           timeout=60, check=False)
 
 
+def force(node, missing):
+    until(lambda: f"waits for {missing}" in doctor(node), "the node to name the missing node", 60)
+    done = loomctl(node, "cluster", "recover", "--unsafe", "--yes")
+    assert done.returncode == 0, done.stderr
+
+
 def fill(node, value):
     until(lambda: set(pipeline(node, [("SET", key, value) for key in KEYS])) == {"OK"}, "all writes to succeed", 60)
 
@@ -155,6 +161,7 @@ def test_nodes_come_and_go_and_no_older_value_returns(scene):
     cluster = cache_cluster(scene, 4, cluster__cache_lease="800ms")
     for i in range(3):
         cluster.start(i)
+    force(cluster.nodes[0], "node-4")
     balanced(cluster)
     first = cluster.nodes[0]
     until(lambda: pipeline(first, [("FUNCTION", "LOAD", "REPLACE", LIBRARY)]) == [b"lib"], "the library to load")
@@ -181,8 +188,7 @@ def test_nodes_come_and_go_and_no_older_value_returns(scene):
 
 @pytest.mark.slow
 @pytest.mark.elections
-def test_the_doctor_reports_a_listed_node_that_was_dropped(scene):
-    """The first three nodes expect three voters, so the fourth replaces a dead one."""
+def test_the_doctor_reports_a_listed_node_that_is_dead(scene):
     cluster = cache_cluster(scene, 4, cluster__cache_lease="800ms")
     three = ", ".join(f"{cluster.name(i)}=localhost:{cluster.ports[i]}" for i in range(3))
     for i in range(3):
@@ -191,7 +197,6 @@ def test_the_doctor_reports_a_listed_node_that_was_dropped(scene):
     cluster.start(3)
     balanced(cluster)
     cluster.kill(1)
-    # If node-4 coordinates, it expects four voters, and node-2 stays a member.
     balanced(cluster)
     first = cluster.nodes[0]
     until(lambda: "node unreachable: node-2" in loomctl(first, "cluster", "doctor").stdout, "a report", 60)
@@ -201,6 +206,27 @@ def test_the_doctor_reports_a_listed_node_that_was_dropped(scene):
 
 def doctor(node):
     return loomctl(node, "cluster", "doctor").stdout
+
+
+@pytest.mark.slow
+@pytest.mark.elections
+def test_a_restarted_node_waits_for_a_silent_voter(scene):
+    """Neither the names nor the addresses in the list are those that the nodes announce."""
+    cluster = cache_cluster(scene, cluster__cache_lease="800ms", cluster__wait="200ms", server__bind="127.0.0.1")
+    cluster.options["discovery_DOT_static__nodes"] = ", ".join(
+        f"alias-{i}=127.0.0.1:{port}" for i, port in enumerate(cluster.ports))
+    balanced(cluster.start_all())
+    fill(cluster.nodes[0], "old")
+    cluster.pause(2)
+    cluster.kill(1)
+    restarted = cluster.start(1)
+    restarted.wait_log("too many voters are lost or restarted: this node waits for alias-2")
+    assert "CLUSTERDOWN" in pipeline(restarted, [("SET", "key", 1)])[0]
+    force(cluster.nodes[0], "alias-2")
+    fill(restarted, "new")
+    cluster.resume(2)
+    balanced(cluster)
+    assert b"old" not in values(cluster.nodes[2])
 
 
 def srv_names(cluster, n):
@@ -226,11 +252,12 @@ def test_the_doctor_reports_dead_nodes_that_are_listed_by_address(scene):
     cluster = cache_cluster(scene, 4, server__bind="127.0.0.1")
 
     def start(i):
-        """Every node lists three nodes, so that the fourth replaces a dead voter. It knows only its own name."""
+        """Every node lists three nodes, and knows only its own name."""
         cluster.start(i, discovery_DOT_static__nodes=", ".join(
             f"{cluster.name(k) if k == i else f'address-{k}'}=127.0.0.1:{cluster.ports[k]}" for k in (0, 1, max(i, 2))))
     for i in (0, 2):
         start(i)
+    force(cluster.nodes[0], "address-1")
     balanced(cluster)
     first = cluster.nodes[0]
     assert "nodes missing: discovery lists 3 nodes, but only 2" in doctor(first)
@@ -238,8 +265,7 @@ def test_the_doctor_reports_dead_nodes_that_are_listed_by_address(scene):
         start(i)
     balanced(cluster)
     cluster.kill(1)
-    until(lambda: "node-2" not in cluster.status(0)["nodes"], "the dead node to be dropped", 60)
-    assert "node unreachable: node-2" in doctor(first)
+    until(lambda: "node unreachable: node-2" in doctor(first), "a report", 60)
     start(1)
     until(lambda: "unreachable" not in (text := doctor(first)) and "missing" not in text, "the report to end", 60)
 

@@ -196,6 +196,8 @@ static int on_message(void *arg, uint8_t kind, uint16_t channel, struct loom_sli
     if (kind != LINK_HELLO)
         return error_set(error, LOOM_E_CORRUPT, "invalid first message: expected a hello");
     if (conn->tls != NULL && bus_tls_authorize(conn, payload, error) != 0) return error->code;
+    if (conn->dial != NULL && bus->calls->answered != NULL)
+        bus->calls->answered(bus->cluster, &conn->dial->target, payload);
     if (conn->unauthenticated && bus->settings.has_secret)
         return validate_hello(conn, payload, error);
     return accept_hello(conn, payload, error);

@@ -111,6 +111,7 @@ static void run_cache_timers(struct cache_mode *cache, uint64_t now_ms)
     cache->ran_ms = now_ms;
     cache->next_tick_ms = now_ms + TICK_MS;
     addresses_tick(cache->cluster, now_ms);
+    cache_read_discovery(cache);
     cache_update_eligibility(cache, now_ms);
     cache_compare_metadata(cache, now_ms);
     cache_coordinate(cache, now_ms);

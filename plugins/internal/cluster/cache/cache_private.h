@@ -52,7 +52,8 @@ struct cache_table {
     struct cache_version version;
     /* The version in which the voters or the coordinator last changed. */
     struct cache_version voters_version;
-    uint64_t voters_id; /* A random number that changes only with the voters. */
+    /* This number changes only with the voters. It is cache_founders_id() at first, then random. */
+    uint64_t voters_id;
     uint8_t cluster_id[16];
     uint32_t n_members, n_voters;
     struct cache_member members[CLUSTER_NODES_MAX];
@@ -64,9 +65,13 @@ struct cache_table {
 
 /* Bits of cache_node.flags. */
 enum {
-    CACHE_STARTED = 1,  /* All leases that the node granted before its start have expired. */
-    CACHE_ELIGIBLE = 2, /* The node also reaches enough nodes, so it grants leases. */
-    CACHE_STOPPING = 4
+    CACHE_STARTED = 1,  /* The grants of an earlier process or for another cluster have expired. */
+    CACHE_ELIGIBLE = 2, /* The node is admitted and reaches a majority, so it grants leases. */
+    CACHE_STOPPING = 4,
+    CACHE_ADMITTED = 8,     /* The process has once had proof that its voters were current. */
+    CACHE_REACHES_ALL = 16, /* The node reaches all voters, and all nodes that it has discovered. */
+    CACHE_UNLISTED = 32,    /* The discovery list of another node omits the node. */
+    CACHE_OF_CLUSTER = CACHE_ELIGIBLE | CACHE_ADMITTED /* These apply only within one cluster. */
 };
 
 /* This is the last known state of a node, from its heartbeats. */
@@ -75,8 +80,10 @@ struct cache_node {
     uint64_t process;     /* A random number for each start of the node. */
     uint64_t received_ms; /* Time of the last heartbeat, or 0 (relaxed atomic). */
     uint64_t metadata_version;
-    uint8_t flags;
+    uint64_t agreed_until_ms;    /* Until then, a reply with the same voters counts. */
+    uint8_t flags, agreed_flags; /* They are from the last heartbeat, and from that reply. */
     bool is_voter;
+    bool omits_us;       /* True if the node's discovery list does not name this node. */
     bool must_reconnect; /* True if a reply for the node could not be queued (relaxed atomic). */
 };
 
@@ -106,6 +113,7 @@ struct cache_heartbeat {
     uint64_t term; /* The term in which the sender wants to coordinate. */
     uint64_t metadata_version;
     struct cache_version version, voters_version;
+    uint8_t cluster_id[16];
     uint8_t flags;
     bool wants[CACHE_LEASES_MAX];
     uint64_t generations[CACHE_LEASES_MAX]; /* It is 0 unless the sender holds the lease. */
@@ -115,7 +123,9 @@ struct cache_heartbeat {
 struct cache_grants {
     uint64_t process, sequence, sent_ms; /* These are copied from the heartbeat. */
     uint64_t term;                       /* The highest term that the sender has granted. */
-    uint64_t series[CACHE_LEASES_MAX];   /* It is 0 if the lease is not granted. */
+    uint8_t agreed_flags; /* The sender's flags if it has the same voters, and otherwise 0. */
+    uint8_t omits_you;
+    uint64_t series[CACHE_LEASES_MAX]; /* It is 0 if the lease is not granted. */
 };
 
 /* ---- the state that I/O threads use ---------------------------------------------------------- */
@@ -198,7 +208,9 @@ struct cache_mode {
     struct cache_table table;
     uint64_t routes_version; /* It is also read atomically. */
     bool needs_clearing;     /* It is also read atomically. */
-    char problem[200];       /* The reason why this node is not eligible, or empty. */
+    bool is_forced; /* True after cache_force_formation(). It is only accessed atomically. */
+    uint32_t n_listed_voters; /* This number counts this node as listed. It is also atomic. */
+    char problem[256];        /* The reason why this node is not eligible, or empty. */
 
     /* The remaining members belong to the cluster thread. */
     struct cache_node nodes[CACHE_NODES];
@@ -208,15 +220,13 @@ struct cache_mode {
     struct cache_table draft;                      /* Space for the next table. */
     uint64_t sequence, last_series;
     uint64_t granted_term, term;
-    /* A lease needs the grants of more than half of this number of nodes (see nodes.c). */
-    uint32_t n_expected;
-    bool was_eligible;
+    uint64_t voters_sequence;   /* The first heartbeat with the current voters. */
+    uint32_t n_expected;        /* Lost voters are not removed below this number. */
     struct cluster_scale scale; /* A copy of cluster->scale. */
-    uint32_t n_discovered, n_discovered_max;
-    uint64_t discovery_digest, discovery_changed_ms;
-    uint64_t started_ms, ran_ms, next_tick_ms;
+    uint64_t started_ms, ran_ms, next_tick_ms, next_log_ms;
+    uint64_t disagreed_ms; /* The last time at which the nodes were not ready to form a cluster. */
     uint64_t resumed_ms;   /* The last time at which this thread continued after a pause. */
-    uint64_t majority_ms;  /* The last time at which most voters were alive. */
+    uint64_t majority_ms;  /* The last time at which this node was eligible. */
     uint64_t vacant_ms;    /* The time since which no coordinator is known. */
     uint64_t campaign_ms;  /* The time at which this node asked to become the coordinator. */
     uint64_t confirmed_ms; /* The time at which a majority had the current voters, or 0. */
@@ -244,11 +254,12 @@ static inline bool cache_may_use(const struct cache_mode *cache, uint32_t group,
 }
 static inline void cache_announce_soon(struct cache_mode *cache) { cache->next_heartbeat_ms = 0; }
 
-/* ---- nodes.c: the cluster thread ------------------------------------------------------------- */
+/* ---- nodes.c and admission.c: the cluster thread --------------------------------------------- */
 
 /* cache_node_has() returns true if a node is alive and has announced all of the flags. */
 bool cache_node_has(const struct cache_mode *cache, uint32_t node, uint8_t flags, uint64_t now_ms);
 uint32_t cache_count_nodes(const struct cache_mode *cache, uint8_t flags, uint64_t now_ms);
+void cache_read_discovery(struct cache_mode *cache);
 /* cache_update_eligibility() decides whether this node may grant leases. */
 void cache_update_eligibility(struct cache_mode *cache, uint64_t now_ms);
 /* cache_set_route() records a node's generation of a group, or 0 if it does not hold the lease. */
@@ -279,6 +290,18 @@ bool cache_receive_grants(struct cache_mode *cache, struct peer *peer, struct un
 /* ---- table.c and coordinator.c: the cluster thread ------------------------------------------- */
 
 struct cache_member *cache_table_find(struct cache_table *table, uint64_t id);
+static inline bool cache_is_own_cluster(const struct cache_mode *cache, const uint8_t id[16])
+{
+    return memcmp(id, cache->table.cluster_id, 16) == 0;
+}
+/* cache_prefers_table() returns true if this node should adopt the table of a node with `flags`. */
+bool cache_prefers_table(const struct cache_mode *cache, const uint8_t cluster_id[16],
+                         struct cache_version version, uint8_t flags);
+/* cache_founders_id() returns a digest of the processes of a table's voters that are alive. */
+uint64_t cache_founders_id(const struct cache_mode *cache, struct cache_table *table,
+                           uint64_t now_ms);
+/* cache_form() adopts the first table of a new cluster. If that is forced, only this node votes. */
+void cache_form(struct cache_mode *cache, bool is_forced, uint64_t now_ms);
 /* cache_adopt_draft() makes cache->draft the table. */
 void cache_adopt_draft(struct cache_mode *cache);
 void cache_send_table(struct cache_mode *cache, struct peer *peer);

@@ -147,7 +147,7 @@ static void expire_waiting(struct cache_queue *q, uint32_t group, uint64_t now_m
 {
     struct cache_mode *cache = q->cache;
     struct request_list *waiting = &q->streams[group].waiting;
-    char why[300];
+    char why[400];
 
     for (struct request *t = waiting->first; t != NULL; t = t->next)
         if (t->until_ms == 0) t->until_ms = now_ms + cache->cluster->settings.wait_ms;
