@@ -318,6 +318,28 @@ def test_users_libraries_and_scripts_outlive_their_owner(scene):
           "every group to have the script and the library")
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("n_threads", [1, 2])
+def test_every_node_replies_busy_and_can_kill_a_script(scene, n_threads):
+    cluster = cache_cluster(scene, server__threads=n_threads, server__script_busy_after="100ms").start_all()
+
+    def steps():
+        group = pipeline(cluster.nodes[0], [("CLUSTER", "KEYSLOT", "key")])[0] * 64 // 16384
+        owner = cluster.nodes[[cluster.name(i) for i in range(3)].index(balanced(cluster)[group])]
+        for i, origin in enumerate(cluster.nodes):
+            with origin.wire(limit_s=60) as script:
+                script.send(command("EVAL", "redis.call('set', KEYS[1], 1) while true do end", 1, "key"))
+                try:
+                    until(lambda: pipeline(owner, [("PING",)]) != ["PONG"], "the script to run")
+                    for node in cluster.nodes * n_threads:
+                        assert str(pipeline(node, [("GET", "key")])[0]).startswith("BUSY")
+                finally:
+                    until(lambda: pipeline(cluster.nodes[i - 1], [("SCRIPT", "KILL")]) == ["OK"], "the kill")
+                assert "killed" in script.reply()
+            until(lambda: pipeline(origin, [("GET", "key")]) == [None], "the group to serve again")
+    while_stable(cluster, steps)
+
+
 def test_a_write_invalidates_tracked_keys_on_other_nodes(scene):
     cluster = cache_cluster(scene, cluster__cache_lease="800ms").start_all()
     balanced(cluster)

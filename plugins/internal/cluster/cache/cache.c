@@ -108,6 +108,8 @@ static void update_leases(struct cache_mode *cache, uint64_t now_ms)
 static void run_cache_timers(struct cache_mode *cache, uint64_t now_ms)
 {
     if (now_ms > cache->ran_ms + cache->lease_ms / 2) cache->resumed_ms = now_ms;
+    /* A longer gap means that the whole process was paused. */
+    cache_watch_threads(cache, now_ms - cache->ran_ms < TICK_MS ? now_ms - cache->ran_ms : TICK_MS);
     cache->ran_ms = now_ms;
     cache->next_tick_ms = now_ms + TICK_MS;
     addresses_tick(cache->cluster, now_ms);
@@ -190,7 +192,7 @@ static int pass_to_queue(struct cache_queue *q, const struct cache_message *head
     if (is_open && !is_full) {
         *q->inbox_end = message;
         q->inbox_end = &message->next;
-        q->inbox_bytes += payload.len;
+        STORE_RELAXED(q->inbox_bytes, q->inbox_bytes + payload.len);
         message = NULL;
     }
     pthread_mutex_unlock(&q->queue->inbox_lock);

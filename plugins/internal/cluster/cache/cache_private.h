@@ -7,6 +7,7 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_CACHE_CACHE_PRIVATE_H
 #define PLUGINS_INTERNAL_CLUSTER_CACHE_CACHE_PRIVATE_H
 
+#include "core/command/unit.h"
 #include "plugins/internal/cluster/cache/cache.h"
 #include "plugins/internal/cluster/node/cluster_private.h"
 #include "plugins/internal/wal/state/delivery.h"
@@ -16,7 +17,8 @@
 /* cache->nodes has the indexes of cluster->peers, and one more element for this node. */
 #define CACHE_SELF CLUSTER_NODES_MAX
 #define CACHE_NODES (CLUSTER_NODES_MAX + 1)
-#define CACHE_RETRY_MS 10u /* A command that cannot be sent is tried again at this interval. */
+#define CACHE_STALLED_MS 100u /* A thread or a batch without progress for this long is stalled. */
+#define CACHE_RETRY_MS 10u    /* A command that cannot be sent is tried again at this interval. */
 
 /* The first byte of a LINK_GOSSIP message is one of these types. Unknown types are ignored. */
 enum cache_message_type {
@@ -83,7 +85,8 @@ struct cache_node {
     uint64_t agreed_until_ms;    /* Until then, a reply with the same voters counts. */
     uint8_t flags, agreed_flags; /* They are from the last heartbeat, and from that reply. */
     bool is_voter;
-    bool omits_us;       /* True if the node's discovery list does not name this node. */
+    uint8_t busy;  /* 1 plus the kind of the unit that stalls a thread, or 0 (relaxed atomic). */
+    bool omits_us; /* True if the node's discovery list does not name this node. */
     bool must_reconnect; /* True if a reply for the node could not be queued (relaxed atomic). */
 };
 
@@ -114,7 +117,7 @@ struct cache_heartbeat {
     uint64_t metadata_version;
     struct cache_version version, voters_version;
     uint8_t cluster_id[16];
-    uint8_t flags;
+    uint8_t flags, busy;
     bool wants[CACHE_LEASES_MAX];
     uint64_t generations[CACHE_LEASES_MAX]; /* It is 0 unless the sender holds the lease. */
 };
@@ -176,7 +179,7 @@ struct cache_queue {
     /* A group has at most one batch in flight, so a refused batch cannot be overtaken. */
     struct cache_stream {
         struct request_list waiting, sent;
-        uint64_t batch, epoch, retry_ms, checked_ms;
+        uint64_t batch, epoch, sent_ms, retry_ms, checked_ms;
         uint32_t peer;
     } streams[CACHE_GROUPS_MAX];
     struct group_set waiting, sent; /* The groups whose lists are not empty. */
@@ -189,7 +192,9 @@ struct cache_queue {
     bool needs_retry; /* True if the cluster thread must wake this thread soon (relaxed atomic). */
     /* queue->inbox_lock protects the received messages. */
     struct cache_message *inbox, **inbox_end;
-    uint64_t inbox_bytes;
+    uint64_t inbox_bytes; /* It is also read atomically. */
+    uint64_t n_steps; /* It rises, and is odd while the thread handles messages (relaxed atomic). */
+    uint64_t watched_steps, stalled_ms; /* The cluster thread owns these two members. */
 };
 
 struct cache_mode {
@@ -366,6 +371,17 @@ void cache_recall(struct cache_queue *q);
 /* cache_serve() executes forwarded commands and sends their replies. */
 void cache_serve(struct cache_queue *q, const struct cache_message *message);
 void cache_send_held(struct cache_queue *q);
+/* cache_refuse() replies to all forwarded commands of a message with an error. [any-thread] */
+void cache_refuse(struct cache_queue *q, const struct cache_message *message, const char *error);
+
+/* ---- slow_thread.c --------------------------------------------------------------------------- */
+
+/* cache_await_partition() returns NULL once p is unlocked, or else a -BUSY error. [I/O thread] */
+const char *cache_await_partition(struct partition *p);
+/* cache_pop_message() takes the oldest message from the inbox, or returns NULL. [any-thread] */
+struct cache_message *cache_pop_message(struct cache_queue *q, bool only_commands);
+/* cache_watch_threads() refuses the commands that wait for a stalled thread. [cluster thread] */
+void cache_watch_threads(struct cache_mode *cache, uint64_t elapsed_ms);
 
 /* ---- status.c -------------------------------------------------------------------------------- */
 

@@ -128,6 +128,7 @@ static void send_batches(struct cache_queue *q, struct peer *peer, struct group_
         if (q->routes[i].node != peer->index) continue;
         q->streams[i].peer = peer->index;
         q->streams[i].epoch = epoch;
+        q->streams[i].sent_ms = now_ms;
         n_requests += add_batch(q, i);
         group_set_remove(groups, i);
         group_set_add(&added, i);
@@ -507,6 +508,33 @@ void cache_send_held(struct cache_queue *q)
         send_results(q, held, slice_of(held->at, held->bytes));
         mem_free(MEM_LOG, held);
     }
+}
+
+void cache_refuse(struct cache_queue *q, const struct cache_message *message, const char *error)
+{
+    struct unpack u = unpack_of(slice_of(message->at, message->bytes));
+    struct reply out = {0};
+
+    unpack_u64(&u);
+    struct unpack batches = unpack_of(unpack_slice(&u, unpack_u32(&u)));
+
+    cache_put(&out, LOAD_RELAXED(q->cache->metadata.version), 8);
+    while (!batches.bad && unpack_left(&batches) > 0) {
+        const struct batch_head head = read_batch_head(&batches);
+
+        unpack_slice(&batches, (size_t)head.n * (1 + 8));
+        cache_put(&out, head.group, 2);
+        cache_put(&out, head.id, 8);
+        cache_put(&out, head.n, 4);
+        for (uint32_t i = 0; !batches.bad && i < head.n; i++) {
+            cache_put(&out, 0, 8);
+            cache_put(&out, strlen(error) + strlen("-\r\n"), 4);
+            reply_error(&out, "%s", error);
+        }
+    }
+    if (u.bad || batches.bad || out.failed) drop_connection(q, message->peer);
+    else send_results(q, message, slice_of(out.at, out.bytes));
+    reply_free(&out);
 }
 
 void cache_serve(struct cache_queue *q, const struct cache_message *message)

@@ -2,7 +2,7 @@
  * messages, after a byte with their type:
  *
  *   HEARTBEAT  u64 process | u64 sequence | u64 time | u64 term | u64 version of the metadata |
- *              version of the table | version of the voters | cluster id[16] | u8 flags |
+ *              version of the table | version of the voters | cluster id[16] | u8 flags | u8 busy |
  *              u16 n | n x (u16 wanted lease | u64 generation, or 0 if it is not held)
  *   GRANTS     u64 process | u64 sequence | u64 time | u64 highest granted term |
  *              u8 flags, or 0 with other voters | u8 discovery omits the receiver |
@@ -31,6 +31,7 @@ static const struct pack_field heartbeat_fields[] = {HEARTBEAT_FIELD(process, 8)
                                                      HEARTBEAT_FIELD(voters_version, 16),
                                                      HEARTBEAT_FIELD(cluster_id, 16),
                                                      HEARTBEAT_FIELD(flags, 1),
+                                                     HEARTBEAT_FIELD(busy, 1),
                                                      {0}};
 #define GRANTS_FIELD(name, bytes) {offsetof(struct cache_grants, name), bytes}
 static const struct pack_field grants_fields[] = {GRANTS_FIELD(process, 8),
@@ -82,7 +83,8 @@ void cache_send_heartbeat(struct cache_mode *cache, uint64_t now_ms)
                                 .metadata_version = cache->announced_metadata,
                                 .version = cache->table.version,
                                 .voters_version = cache->table.voters_version,
-                                .flags = self->flags};
+                                .flags = self->flags,
+                                .busy = self->busy};
     uint64_t interval_ms = cache->lease_ms / HEARTBEATS_PER_LEASE;
     struct cache_grants grants;
     char at[MESSAGE_BYTES];
@@ -133,6 +135,8 @@ static void record_sender(struct cache_mode *cache, const struct peer *peer,
     node->id = peer->id;
     node->process = h->process;
     node->flags = flags;
+    STORE_RELAXED(node->busy, h->busy);
+    if (h->busy != 0) cache_wake_queues(cache);
     STORE_RELAXED(cache->cluster->peers[peer->index].stopping, (h->flags & CACHE_STOPPING) != 0);
     node->is_voter = member != NULL && member->is_voter;
     STORE_RELAXED(node->received_ms, now_ms);
