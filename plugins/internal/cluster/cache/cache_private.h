@@ -336,10 +336,6 @@ bool cache_execute(struct submit_queue *queue, uint32_t group, struct request *r
  * SCRIPT FLUSH, which run in every group. */
 bool cache_is_metadata_write(const struct command *command);
 bool cache_may_change_metadata(const struct command *command);
-/* A cluster client sends FUNCTION LOAD and FUNCTION DELETE to every node. cache_answer_repeated()
- * writes the reply of a success to queue->reply, and returns true, if group 0 already has the
- * result of such a request. [I/O thread] */
-bool cache_answer_repeated(struct submit_queue *queue, const struct request *request);
 /* cache_await_metadata() records that another node has this version. [any-thread] */
 void cache_await_metadata(struct cache_mode *cache, uint64_t version);
 /* cache_compare_metadata() updates confirmed_version and current_until_ms. [cluster thread] */

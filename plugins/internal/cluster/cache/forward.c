@@ -32,7 +32,7 @@ enum {
     CACHE_PROTO3 = 2,
     CACHE_TRACKS = 4,
     CACHE_MONITORED = 8,
-    CACHE_REPEATED = 16
+    CACHE_FANNED_OUT = 16
 };
 
 #define CACHE_MESSAGE_BYTES (4u << 20)
@@ -98,7 +98,7 @@ static uint32_t add_batch(struct cache_queue *q, uint32_t group)
         cache_put(&q->out,
                   (t->no_touch ? CACHE_NO_TOUCH : 0) | (t->proto == 3 ? CACHE_PROTO3 : 0) |
                       (t->tracks ? CACHE_TRACKS : 0) | (t->is_monitored ? CACHE_MONITORED : 0) |
-                      (t->repeated ? CACHE_REPEATED : 0),
+                      (t->is_fanned_out ? CACHE_FANNED_OUT : 0),
                   1);
         cache_put(&q->out, t->client, 8);
         request_encode(t, 0, &q->records);
@@ -318,7 +318,7 @@ static bool read_request(struct intake *t, struct request *ret)
                             .no_touch = flags & CACHE_NO_TOUCH,
                             .tracks = flags & CACHE_TRACKS,
                             .is_monitored = flags & CACHE_MONITORED,
-                            .repeated = flags & CACHE_REPEATED};
+                            .is_fanned_out = flags & CACHE_FANNED_OUT};
     if (t->batches.bad || record_read(&t->records, &record, &t->error) != 1) return false;
     if (record.permissions.len != 0 &&
         permissions_parse(record.permissions, &ret->permissions) != 0)

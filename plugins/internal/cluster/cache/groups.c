@@ -102,7 +102,6 @@ static void execute_and_publish(struct submit_queue *queue, struct request *requ
     struct cache_mode *cache = cache_queue_of(queue)->cache;
     uint64_t sum = cache_metadata_sum(cache, queue->now_ms);
 
-    if (request->repeated && cache_answer_repeated(queue, request)) return;
     request_execute(queue, request, NULL, queue->now_ms);
     if (cache_metadata_sum(cache, queue->now_ms) == sum ||
         cache_publish_metadata(cache, queue->now_ms) == 0)

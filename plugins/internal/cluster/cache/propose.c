@@ -62,7 +62,7 @@ static enum execute_action propose_metadata_write(struct submit_queue *queue, st
 {
     submit_call(queue, call, NULL, 0, ret);
     if (*ret == NULL) return EXECUTE_TAKEN;
-    (*ret)->repeated = strict; /* A cluster client sends the command to every node. */
+    (*ret)->is_fanned_out = strict;
     call->session->in_steps = true;
     return EXECUTE_TAKEN;
 }
@@ -115,7 +115,7 @@ static bool cache_owns(const struct group *group)
     return cache_may_use(cache_of(group->replica->cluster), group->index, clock_boot_ms());
 }
 
-/* cache_has_keys() chooses the groups for the FLUSHALL of a cluster client. It must not depend on
+/* cache_has_keys() chooses the groups for the KEYS of a cluster client. It must not depend on
  * the lease, because a lease that has expired may resume with its keys. */
 static bool cache_has_keys(const struct group *group)
 {

@@ -172,7 +172,7 @@ static bool batch_send(struct group *group, struct peer *peer, const struct forw
         flags[i] |=
             (char)((r->is_suspect ? FORWARD_SUSPECT : 0) | (r->tracks ? FORWARD_TRACKS : 0));
         if (r->tracks || request_may_be_slow(r)) {
-            flags[i] |= FORWARD_NAMED;
+            flags[i] |= (char)(FORWARD_NAMED | (r->is_fanned_out ? FORWARD_FANNED_OUT : 0));
             end = le_put(end, r->client | (r->is_monitored ? FORWARD_MONITORED : 0), 8);
         }
         request_encode(r, all->batches->acknowledged, b);

@@ -436,6 +436,7 @@ static int take_one(struct intake *t, uint8_t flags, struct slot *slot, struct e
     request->is_monitored = request->client & FORWARD_MONITORED;
     request->client &= ~FORWARD_MONITORED;
     request->is_suspect = flags & FORWARD_SUSPECT;
+    request->is_fanned_out = flags & FORWARD_FANNED_OUT;
     request->tracks = flags & FORWARD_TRACKS;
     request->follows = flags & FORWARD_FOLLOWS;
     request->from = (uint8_t)(1 + t->batch->peer);

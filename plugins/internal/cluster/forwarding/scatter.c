@@ -36,6 +36,7 @@ struct scatter {
 struct plan {
     uint32_t n_parts;
     struct request *again; /* The request that is to become the parent, or NULL for a new one. */
+    bool is_fanned_out;    /* As in struct request. */
     struct partition_set scope; /* For SCAN, as in struct scatter. */
     uint16_t groups[2 * REPLICA_GROUPS_MAX];
     uint32_t n_keys[REPLICA_GROUPS_MAX]; /* Number of keys in each part. */
@@ -104,6 +105,7 @@ static enum execute_action scatter_send(struct submit_queue *queue, struct call 
         struct request *request = scatter->parts[i].request;
 
         adopt_part(scatter, i, request, plan->groups[i]);
+        request->is_fanned_out = plan->is_fanned_out;
         if (plan->again != NULL) inherit(request, parent);
         if (upload_begin(queue, call, request, plan->groups[i])) continue;
         submit_queue_count(queue, request);
@@ -360,10 +362,10 @@ struct group_set scatter_scope(const struct submit_queue *queue, bool strict)
 }
 
 static enum execute_action by_groups(struct submit_queue *queue, struct call *call,
-                                     const struct split *split, struct group_set scope,
+                                     const struct split *split, struct group_set scope, bool strict,
                                      struct request *again, struct request **ret)
 {
-    struct plan plan = {.again = again};
+    struct plan plan = {.again = again, .is_fanned_out = strict};
 
     for (uint32_t i = group_set_next(&scope, 0); i < REPLICA_IDS_MAX;
          i = group_set_next(&scope, i + 1)) {
@@ -386,7 +388,7 @@ enum execute_action scatter_propose(struct submit_queue *queue, struct call *cal
     const struct group_set scope = scatter_scope(queue, strict && split->by != BY_ALL_GROUPS);
 
     if (split->by == BY_CURSOR) return by_cursor(queue, call, split, scope, ret);
-    return by_groups(queue, call, split, scope, NULL, ret);
+    return by_groups(queue, call, split, scope, strict, NULL, ret);
 }
 
 /* ---- after a split of the group -------------------------------------------------------------- */
@@ -421,7 +423,9 @@ static void split_again(struct submit_queue *queue, struct request *request, str
 
     if (split == NULL) made = pop_begin(queue, request) ? request : NULL;
     else if (split->by == BY_KEYS) by_keys(queue, call, split, request, &made);
-    else by_groups(queue, call, split, scatter_scope_of(request), request, &made);
+    else
+        by_groups(queue, call, split, scatter_scope_of(request), request->is_fanned_out, request,
+                  &made);
     if (made == request) return;
     if (made != NULL) request_free(made);
     scatter_send_again(queue, request, request->group, REQUEST_NO_MEMORY);

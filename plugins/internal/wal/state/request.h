@@ -68,6 +68,8 @@ struct request {
     bool has_own_reply;
     bool concludes; /* True if the result changes the client's session. See request_conclude(). */
     bool no_touch;
+    /* True if the client sends this command to every node, so that its result may exist already. */
+    bool is_fanned_out;
     /* True if the client uses tracking. The executing node then receives the client's id. */
     bool tracks;
     bool is_monitored; /* True if the node of the client has a MONITOR. */

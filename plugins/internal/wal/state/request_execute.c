@@ -223,6 +223,7 @@ void request_execute(struct submit_queue *queue, struct request *request, struct
     session->db = request->db;
     session->proto = request->proto;
     session->no_touch = request->no_touch;
+    session->cluster_client = request->is_fanned_out;
     session->permissions = request->permissions;
     pending_reply_begin(&queue->reply, request->proto);
     if (request->chunk_bytes != 0)
