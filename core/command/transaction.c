@@ -260,26 +260,6 @@ bool transaction_run(struct call *exec, struct transaction *t)
     return unit.stop == UNIT_RUNS;
 }
 
-int transaction_run_early(struct call *exec, struct transaction *t, struct queued *q)
-{
-    struct call call = queued_call(exec, q);
-    struct reply side = {0};
-    int rc = 0;
-
-    call.reply = &side;
-    reply_begin(&side, exec->reply->proto, 0);
-    execute_locked(exec->executor, &call);
-    size_t bytes = reply_waiting(&side);
-    char *text = scratch_take(&t->scratch, bytes + 1);
-
-    if (text == NULL || side.failed || side.n_blobs > 0) rc = LOOM_E_NOMEM;
-    else if (bytes != 0) memcpy(text, side.at + side.start, bytes);
-    q->has_reply = true;
-    q->argv[0] = slice_of(text, bytes);
-    reply_free(&side);
-    return rc;
-}
-
 int transaction_set_error(struct transaction *t, struct queued *q, const char *error)
 {
     char *text = scratch_take(&t->scratch, strlen(error) + 4);

@@ -140,10 +140,6 @@ bool transaction_run(struct call *exec, struct transaction *t);
 /* A module may set this function during startup. transaction_run() calls it first. If it returns
  * false, it has written the reply, and no command runs. */
 extern bool (*transaction_guard)(struct call *exec, const struct transaction *t);
-/* transaction_run_early() runs the queued command q now, before the others and with no lock held.
- * It saves the reply, which transaction_run() later writes at the command's position. It returns 0
- * or LOOM_E_NOMEM. */
-int transaction_run_early(struct call *exec, struct transaction *t, struct queued *q);
 /* transaction_set_error() makes `error` the reply of the queued command q, which then does not run.
  * The text must begin with the error code. The function returns 0 or LOOM_E_NOMEM. */
 int transaction_set_error(struct transaction *t, struct queued *q, const char *error);

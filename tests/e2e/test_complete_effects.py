@@ -31,13 +31,43 @@ def change_all_groups(nodes):
     assert "already exists" in pipeline(nodes[0], [("FUNCTION", "LOAD", LIBRARY)])[0]
 
 
+def abort_transactions(nodes):
+    local = [("CONFIG", "SET", "slowlog-max-len", 7), ("CLIENT", "SETNAME", "changed"), ("SELECT", 2)]
+    state = [("CONFIG", "GET", "slowlog-max-len"), ("CLIENT", "GETNAME"), ("GET", "key")]
+    for node in nodes:
+        assert pipeline(node, [("CONFIG", "SET", "slowlog-max-len", 9, "server.command_timeout", "100ms")]) == ["OK"]
+    for node in nodes:
+        with node.wire(limit_s=60) as wire:
+            for cause in ("watch", "timeout"):
+                assert cause != "watch" or wire.ask("WATCH", "key") == "OK"
+                assert pipeline(node, [("SET", "key", 1)]) == ["OK"]
+                last = ("SET", "other", 1) if cause == "watch" else ("EVAL", "while true do end", 1, "key")
+                replies = ask_all(wire, [("MULTI",), *local, ("SUBSCRIBE", "news"), last, ("EXEC",), *state])
+                assert replies[-4] is None if cause == "watch" else "timed out" in replies[-4]
+                assert replies[-3:] == [[b"slowlog-max-len", b"9"], None, b"1"]
+    for node in nodes:
+        assert pipeline(node, [("CONFIG", "SET", "server.command_timeout", "60s")]) == ["OK"]
+    large = b"x" * 100_000
+    for node in nodes:
+        replies = pipeline(node, [("MULTI",), *local, ("SET", "key", large), ("MGET", "key", "none"), ("PING",),
+                                  ("EXEC",), *state])
+        assert replies[-4:] == [["OK"] * 4 + [[large, None], "PONG"], [b"slowlog-max-len", b"7"], b"changed", large]
+
+
+@pytest.mark.needs_wal
+def test_with_a_log(scene):
+    abort_transactions([Durable(scene).start()])
+
+
 @pytest.mark.needs_wal
 def test_sharded(scene):
     nodes = Cluster(scene, cluster__groups=8, cluster__exec_by_group="true").start_all().calm().nodes
     change_all_groups(nodes)
+    abort_transactions(nodes)
 
 
 @pytest.mark.slow
 def test_cache_mode(scene):
     cluster = cache_cluster(scene).start_all()
     while_stable(cluster, lambda: change_all_groups(cluster.nodes))
+    while_stable(cluster, lambda: abort_transactions(cluster.nodes))

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/command/arguments.h"
 #include "core/command/transaction.h"
@@ -150,6 +151,28 @@ struct request *request_new_timeout(const struct request *pending)
     return error;
 }
 
+static void conclude_exec(struct request *request, struct session *session)
+{
+    struct reply executed = {0}, complete = {0};
+    const struct call exec = {.executor = request->queue->executor,
+                              .store = request->queue->replica->store,
+                              .session = session,
+                              .reply = &complete,
+                              .now_ms = clock_unix_ms()};
+    bool is_skipped = request->silent && !session->reply_off;
+
+    request->silent = false;
+    request_take_reply(request, &executed);
+    pending_reply_begin(&complete, session->proto);
+    transaction_conclude(&exec, request->transaction, &executed);
+    if (executed.failed) complete.failed = executed.failed;
+    request_keep_reply(request, &complete);
+    /* As in the executor, the mode is read again, because CLIENT REPLY may have changed it. */
+    request->silent = is_skipped || session->reply_off;
+    reply_free(&executed);
+    reply_free(&complete);
+}
+
 void request_conclude(struct request *request, struct session *session)
 {
     static const char ok[] = "+OK\r\n";
@@ -159,8 +182,8 @@ void request_conclude(struct request *request, struct session *session)
     /* The error from request_new_timeout() has the command EXEC, but no transaction. */
     if (request->transaction != NULL ||
         (request->command != NULL && !(request->command->flags & COMMAND_WATCHES))) {
-        if (!request_reply_starts_with(request, "*") || request_reply_starts_with(request, "*-1"))
-            STORE_RELAXED(session->db, request->db);
+        if (request_reply_starts_with(request, "*") && !request_reply_starts_with(request, "*-1"))
+            conclude_exec(request, session);
         return;
     }
     if (request->inline_reply_bytes > 3 && request_reply_starts_with(request, ":") &&

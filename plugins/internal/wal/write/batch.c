@@ -62,9 +62,6 @@ struct request *submit_queue_exec(struct submit_queue *queue, struct call *call,
                                   struct group_set *ret_groups)
 {
     struct partition_set partitions;
-    uint8_t db = call->session->db;
-    bool was_off = call->session->reply_off;
-    /* The permissions are taken first, because an AUTH in the transaction may change them. */
     struct permissions *permissions = permissions_hold(permissions_to_attach(call));
     struct transaction *t = transaction_take(call, &partitions);
 
@@ -72,9 +69,6 @@ struct request *submit_queue_exec(struct submit_queue *queue, struct call *call,
         permissions_drop(permissions);
         return NULL;
     }
-    /* As in the executor, the reply mode is evaluated again, because the transaction may have
-     * contained CLIENT REPLY. */
-    call->silent = (call->silent && !was_off) || call->session->reply_off;
     struct request *request = request_new(queue, call, NULL);
 
     if (request == NULL) {
@@ -89,10 +83,8 @@ struct request *submit_queue_exec(struct submit_queue *queue, struct call *call,
     *ret_groups = queue_groups_of(queue, &partitions);
     if (group_set_next(ret_groups, 0) == REPLICA_IDS_MAX) group_set_add(ret_groups, 0);
     request->follows = call->session->waiting != SESSION_CLEAR;
-    request->db = db;
-    /* If the transaction contains a SELECT, the database of later commands depends on whether the
-     * transaction runs. */
-    request->concludes = call->session->db != db;
+    /* Later commands depend on the local commands, such as SELECT. */
+    request->concludes = transaction_has_local_commands(t);
     if (request->concludes) call->session->waiting = SESSION_HELD;
     return request;
 }

@@ -121,6 +121,15 @@ static const char *apply_here(void)
     cr_assert_not_null(taken);
     reply_begin(&here.reply, 2, 0);
     transaction_execute(&exec, taken);
+    if (*shown(&here) == '*' && strcmp(here.text, NULL_ARRAY) != 0) {
+        struct reply executed = {0};
+
+        reply_move_rest(&executed, &here.reply, 0);
+        exec.session = &here.session;
+        exec.detached = false;
+        transaction_conclude(&exec, taken, &executed);
+        reply_free(&executed);
+    }
     transaction_destroy(taken);
     taken = NULL;
     return shown(&here);
@@ -234,7 +243,7 @@ Test(transaction_log, both_nodes_and_a_plain_one_agree)
     }
 }
 
-/* Reads and writes are sent as commands. A command that has run on the client's node is sent as its reply. */
+/* Reads and writes are sent as commands. A local command is sent as a placeholder for its reply. */
 Test(transaction_log, what_the_entry_holds)
 {
     struct record_reader r = {0};
@@ -259,12 +268,12 @@ Test(transaction_log, what_the_entry_holds)
     record_reader_free(&r);
 }
 
-/* Side commands run when EXEC comes, on the client's session, even if its client is gone later. */
+/* Side commands run on the client's session, and only after the others. */
 Test(transaction_log, side_commands_run_on_their_session)
 {
     FIXTURE_STEPS(&here, {"SELECT 2", OK}, {"MULTI", OK}, {"WHOAMI", QUEUED}, {"SET a 1", QUEUED}, {"SELECT 5", QUEUED},
                   {"WHOAMI", QUEUED}, {"SET b 1", QUEUED}, {"EXEC", ""});
-    here.session.db = 9;
+    cr_expect_eq(here.session.db, 2);
     cr_expect_str_eq(apply_here(),
                      ARRAY("5") ERROR("ERR session 1 database 2") OK OK ERROR("ERR session 1 database 5") OK);
     FIXTURE_STEPS(&here, {"SELECT 2", OK}, {"EXISTS a b", INT("1")}, {"SELECT 5", OK}, {"EXISTS a b", INT("1")},
