@@ -127,7 +127,7 @@ static void try_to_form(struct cache_mode *cache, uint64_t now_ms, char *awaited
     for (uint32_t i = 0; i < CACHE_SELF; i++)
         rank += cache->nodes[i].id < cache->replica->self && cache_node_has(cache, i, 0, now_ms);
     if (cache->table.n_voters > 0 &&
-        cache->table.voters_id == cache_founders_id(cache, &cache->table, now_ms)) {
+        cache->table.voters_id == cache_bootstrap_id(cache, &cache->table, now_ms)) {
         if (!(cache->nodes[CACHE_SELF].flags & CACHE_ADMITTED)) admit_self(cache, now_ms);
     } else if (n_alive < n_needed) {
         snprintf(awaited, capacity, "%u nodes (%s), and reaches %u", n_needed,

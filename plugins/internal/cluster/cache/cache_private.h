@@ -54,7 +54,7 @@ struct cache_table {
     struct cache_version version;
     /* The version in which the voters or the coordinator last changed. */
     struct cache_version voters_version;
-    /* This number changes only with the voters. It is cache_founders_id() at first, then random. */
+    /* This number changes only with the voters. It is cache_bootstrap_id() at first, then random. */
     uint64_t voters_id;
     uint8_t cluster_id[16];
     uint32_t n_members, n_voters;
@@ -302,9 +302,9 @@ static inline bool cache_is_own_cluster(const struct cache_mode *cache, const ui
 /* cache_prefers_table() returns true if this node should adopt the table of a node with `flags`. */
 bool cache_prefers_table(const struct cache_mode *cache, const uint8_t cluster_id[16],
                          struct cache_version version, uint8_t flags);
-/* cache_founders_id() returns a digest of the processes of a table's voters that are alive. */
-uint64_t cache_founders_id(const struct cache_mode *cache, struct cache_table *table,
-                           uint64_t now_ms);
+/* cache_bootstrap_id() returns a digest of the processes of a table's voters that are alive. */
+uint64_t cache_bootstrap_id(const struct cache_mode *cache, struct cache_table *table,
+                            uint64_t now_ms);
 /* cache_form() adopts the first table of a new cluster. If that is forced, only this node votes. */
 void cache_form(struct cache_mode *cache, bool is_forced, uint64_t now_ms);
 /* cache_adopt_draft() makes cache->draft the table. */

@@ -243,8 +243,8 @@ static void choose_term(struct cache_mode *cache)
     cache->term = unix_ms > term ? unix_ms : term + 1;
 }
 
-uint64_t cache_founders_id(const struct cache_mode *cache, struct cache_table *table,
-                           uint64_t now_ms)
+uint64_t cache_bootstrap_id(const struct cache_mode *cache, struct cache_table *table,
+                            uint64_t now_ms)
 {
     uint64_t sum = 0;
 
@@ -272,7 +272,7 @@ void cache_form(struct cache_mode *cache, bool is_forced, uint64_t now_ms)
     list_members(cache, now_ms);
     if (is_forced) set_voter(draft, &draft->members[0], true);
     while (!is_forced && add_voter(cache, now_ms)) continue;
-    draft->voters_id = cache_founders_id(cache, draft, now_ms);
+    draft->voters_id = cache_bootstrap_id(cache, draft, now_ms);
     assign_groups(cache, now_ms);
     commit_draft(cache);
 }

@@ -1,9 +1,9 @@
-/* This file keeps commands from waiting without a limit for a slow command at their owner. A command
- * can wait in three places, and gets -BUSY in each after server.script_busy_after:
+/* This file keeps commands from waiting without a limit for a slow command at their owner. A
+ * command can wait in three places, and gets -BUSY in each after server.script_busy_after:
  *
  *   for the lock of its partition     Its own thread replies.
  *   in the inbox of a stalled thread  The cluster thread replies.
- *   behind a batch that is in flight  Its own node replies, because the owner's heartbeats say so. */
+ *   behind a batch that is in flight  Its own node replies, once the owner reports the stall. */
 #include "core/base/mem.h"
 #include "core/base/mutex.h"
 #include "core/base/stall.h"

@@ -159,9 +159,9 @@ bool cache_receive_table(struct cache_mode *cache, struct unpack *u)
     if (!cache_prefers_table(cache, table->cluster_id, table->version, flags)) return true;
     if (!cache_is_own_cluster(cache, table->cluster_id) &&
         (cache->nodes[CACHE_SELF].flags & CACHE_ELIGIBLE))
-        LOG_WARN(
-            "cluster",
-            "second cluster found: this node discards its keys and joins the newer cluster. Reads may have returned overwritten values. Make discovery list all nodes");
+        LOG_WARN("cluster", "second cluster found: this node discards its keys and "
+                            "joins the newer cluster. Reads may have returned "
+                            "overwritten values. Make discovery list all nodes");
     cache_adopt_draft(cache);
     return true;
 }

@@ -236,9 +236,9 @@ static void diagnose_dropped_nodes(struct findings *f, const struct topology *t,
                "would keep a cluster from forming. Start them, or take them out of the lists",
                n_listed, n_known);
     if (t->view.lists_too_few)
-        report(
-            f,
-            "warn discovery incomplete: it lists fewer than half of the voters, so nodes that restart during a partition could form a second cluster. List all nodes, or the same three on every node");
+        report(f, "warn discovery incomplete: it lists fewer than half of the voters, so nodes "
+                  "that restart during a partition could form a second cluster. List all "
+                  "nodes, or the same three on every node");
 }
 
 /* The number of groups that have one kind of problem, and the first such group. */

@@ -21,7 +21,8 @@
  * Cluster-aware clients (the parameter `strict`) send each command to the responsible node. Their
  * keys must be in one group, and a read without keys covers only the groups that this node
  * leads. A node that leads no group appears to them as a replica and replies for the whole
- * cluster. A write without keys covers all groups at every node, because a leadership may move to a node that the client has already visited. */
+ * cluster. A write without keys covers all groups at every node, because a leadership may move
+ * to a node that the client has already visited. */
 #ifndef PLUGINS_INTERNAL_CLUSTER_FORWARDING_SCATTER_H
 #define PLUGINS_INTERNAL_CLUSTER_FORWARDING_SCATTER_H
 

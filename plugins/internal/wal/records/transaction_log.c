@@ -15,7 +15,8 @@
 #include "plugins/internal/wal/records/versions.h"
 
 #define FINGERPRINT_ABSENT 0u
-/* Commands with one of these flags run on the group's worker. transaction_conclude() runs the others. */
+/* Commands with one of these flags run on the group's worker. transaction_conclude() runs the
+ * others. */
 #define RUN_BY_WORKER (COMMAND_READ | COMMAND_WRITE | COMMAND_PUBLISHES | COMMAND_INSPECTS)
 /* Commands with one of these flags may touch any key of the transaction's group. */
 #define USES_WHOLE_GROUP (COMMAND_SCRIPT | COMMAND_INSPECTS)

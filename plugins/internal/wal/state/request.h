@@ -144,7 +144,8 @@ void request_keep_reply(struct request *request, struct reply *reply);
     pending_reply_starts_with(&(request)->head, prefix)
 #define request_reply(request, to) pending_reply_append_to(&(request)->head, to)
 /* request_conclude() updates the client's session from the request's result. The owner calls it
- * before request_reply(). WATCH records the returned version. An EXEC that has succeeded runs its local commands (transaction_log.h). */
+ * before request_reply(). WATCH records the returned version. An EXEC that has succeeded runs its
+ * local commands (transaction_log.h). */
 void request_conclude(struct request *request, struct session *session);
 /* request_take_reply() appends the request's reply to `to` and clears it, so that the request can
  * store a new reply. */
