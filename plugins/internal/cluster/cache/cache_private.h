@@ -54,7 +54,7 @@ struct cache_table {
     struct cache_version version;
     /* The version in which the voters or the coordinator last changed. */
     struct cache_version voters_version;
-    /* This number changes only with the voters. It is cache_bootstrap_id() at first, then random. */
+    /* This changes only with the voters. It is cache_bootstrap_id() at first, then random. */
     uint64_t voters_id;
     uint8_t cluster_id[16];
     uint32_t n_members, n_voters;
