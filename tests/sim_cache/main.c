@@ -153,6 +153,22 @@ static void divide_for_long(uint32_t side)
     start_all();
 }
 
+/* outgrow_first_nodes() cuts off some of the first nodes, before or after the cluster grows. Then either they restart,
+ * or the others do. Random faults seldom meet in this way. */
+static void outgrow_first_nodes(void)
+{
+    uint32_t side = first_nodes(1 + draw(3));
+
+    if (draw(2)) {
+        add_nodes(N_NODES);
+        run_for(12000);
+    }
+    cut(side, true, 12000);
+    add_nodes(2 + draw(3));
+    restart_some(draw(2) ? side : ~side);
+    run_for(9000);
+}
+
 static void inject_fault(void)
 {
     uint32_t i = draw(sim.n_joined), mask = draw(1u << sim.n_nodes), ms = draw(2) ? draw(2500) : draw(7000);
@@ -295,6 +311,7 @@ static void run_seed(uint64_t seed)
     }
     start_all();
     settle("its start");
+    if (sim.n_joined < sim.n_nodes && draw(2)) outgrow_first_nodes();
     for (uint32_t i = 0; i < N_FAULTS; i++) {
         inject_fault();
         run_for(draw(5000));
