@@ -170,6 +170,17 @@ def test_a_restart_under_a_lower_limit_logs_its_evictions(scene):
 
 
 @pytest.mark.slow
+@pytest.mark.elections
+def test_a_member_under_a_lower_limit_logs_its_evictions(scene):
+    cluster = Cluster(scene, **NO_SYNC).start_all()
+    fill(cluster.nodes[0], 3000)
+    cluster.kill(2)
+    cluster.start(2, storage__max_memory="2MiB").wait_log("loaded data reduced to the limits")
+    assert 1500 < count(cluster.ready().nodes[0]) < 3000
+    cluster.stop_all()
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("n, is_saved", [(1500, True), (1500, False),
                                          *(pytest.param(1, saved, marks=pytest.mark.long) for saved in (True, False))])
 def test_a_restart_in_a_smaller_container_says_what_it_needs(scene, n, is_saved):

@@ -13,6 +13,7 @@
 /* A full target gets this many tries without progress, because it may be resizing an index, moving
  * values to its tier, or short of memory for other reasons than its data. */
 #define FULL_TRIES_MAX 10
+#define PROCESS_PER_WRITE 10u /* A node accepts a write of about a tenth of its process. */
 #define KEY_OVERHEAD_BYTES 40u
 #define DB_UNKNOWN UINT64_MAX
 
@@ -144,6 +145,12 @@ static int try_batch(struct feed *feed, const struct feed_write **ret_undone)
         rc = receive_outcome(feed, c, &reply);
         if (rc == 0 && reply != NULL) rc = handle_outcome(feed, c, reply);
         freeReplyObject(reply);
+        /* A node closes the connection if it has no memory to read a request. A large write ends
+         * its batch. */
+        if (rc == LOOM_E_IO && end[-1].bytes > 8 * FEED_BATCH_BYTES)
+            return error_wrap(
+                feed->error, "%s has %zu MiB, for which the target may need %zu MiB of memory",
+                end[-1].origin, end[-1].bytes >> 20, PROCESS_PER_WRITE * (end[-1].bytes >> 20));
         if (rc != 0) return error_wrap(feed->error, "%s", c->origin);
         if (!c->done && *ret_undone == NULL) *ret_undone = c;
         if (c->done && !c->restores && *ret_undone != NULL)
@@ -170,6 +177,11 @@ static int send_batch(struct feed *feed)
     while ((rc = try_batch(feed, &undone)) == 0 && undone != NULL) {
         n_tries = *feed->refusal != '\0' && feed->n_done == n_done ? n_tries + 1 : 0;
         n_done = feed->n_done;
+        /* Any other OOM error names the limit that this one key exceeds. */
+        if (n_tries == FULL_TRIES_MAX && strstr(feed->refusal, "'maxmemory'") == NULL) {
+            rc = error_wrap(feed->error, "the target is too small for %s", undone->origin);
+            break;
+        }
         if (n_tries == FULL_TRIES_MAX) {
             for (; undone < writes_of(feed) + count_writes(feed); undone++)
                 if (!undone->done) leave_out(feed, undone);

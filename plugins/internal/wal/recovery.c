@@ -9,6 +9,7 @@
 
 #define PROGRESS_MS 1000
 #define EVICTING_MS 100
+#define CATCH_UP_NS 30000000000u
 /* Recovery is stuck after this many reports without progress. One entry can take long to replay. */
 #define IDLE_REPORTS_MAX 300
 
@@ -55,19 +56,25 @@ bool recovery_is_stuck(const struct server *server)
     return LOAD_RELAXED(wal_plugin_of(server)->recovery.n_idle_reports) >= IDLE_REPORTS_MAX;
 }
 
+/* on_evicting() logs the evictions after a start. A member applies its newest entries only when it
+ * hears from the leader, so it may exceed a limit although the recovered data did not. */
 static void on_evicting(uv_timer_t *timer)
 {
-    const struct recovery *r = timer->data;
+    struct recovery *r = timer->data;
     struct partition_stats stats;
 
     if (fit_check(r->server->store, RESTORE_OFF, NULL) != 0) return;
     store_stats(r->server->store, &stats);
+    uint64_t n = stats.evictions > r->n_evictions ? stats.evictions - r->n_evictions : 0;
+
+    if (n == 0 && clock_monotonic_ns() - r->seen_ns < CATCH_UP_NS) return;
     uv_timer_stop(timer);
-    LOG_WARN("persistence",
-             "loaded data reduced to the limits: %" PRIu64 " keys were evicted, and %" PRIu64
-             " are left",
-             stats.evictions > r->n_evictions ? stats.evictions - r->n_evictions : 0,
-             stats.n_items);
+    if (n > 0)
+        LOG_INFO("persistence",
+                 "loaded data reduced to the limits: %" PRIu64
+                 " keys were evicted since the start, "
+                 "and %" PRIu64 " are left",
+                 n, stats.n_items);
 }
 
 static void report_recovered(struct recovery *r)
@@ -82,8 +89,10 @@ static void report_recovered(struct recovery *r)
              "recovery complete: %" PRIu64 " keys in %u Raft group%s, persistence.dir = %s",
              stats.n_items, status.n_groups, status.n_groups == 1 ? "" : "s",
              wal_config(server->config)->persistence.dir);
-    if (status.excess[0] == '\0') return;
-    LOG_WARN("persistence", "loaded data exceed a limit, so keys are evicted: %s", status.excess);
+    if (status.excess[0] != '\0')
+        LOG_WARN("persistence", "loaded data exceed a limit, so keys are evicted: %s",
+                 status.excess);
+    else if (server->cluster == NULL || status.all_bytes == 0) return;
     r->n_evictions = status.n_replayed_evictions;
     uv_timer_start(&r->progress, on_evicting, EVICTING_MS, EVICTING_MS);
 }

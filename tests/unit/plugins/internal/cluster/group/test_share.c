@@ -300,10 +300,10 @@ Test(share, copies_are_compared_while_the_group_is_never_idle)
     open_nodes(3, (struct kit_setup){.n_groups = 1, .max_memory = LIMIT});
     start_nodes();
     fill("k", 2000, "");
-    for (uint32_t i = 0; i < kit.n; i++) charge_followed(&kit.nodes[i], LIMIT / 10);
-    for (uint32_t i = 0; i < 500; i++) {
+    for (uint32_t i = 0; i < 700; i++) {
         char line[500];
 
+        for (uint32_t k = 0; i == 200 && k < kit.n; k++) charge_followed(&kit.nodes[k], LIMIT / 10);
         snprintf(line, sizeof line, "SET busy%u %0*d", i, VALUE_BYTES, 0);
         cr_assert_str_eq(reply_to(line), "+OK\r\n");
     }
