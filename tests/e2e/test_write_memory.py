@@ -118,7 +118,7 @@ def borrow_everything(stack, node):
         send_only(stack.enter_context(node.wire()), command("SET", "incomplete", b"i" * (5 * MIB))[:-10], limit_s=1)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_follower_takes_memory_back_from_its_clients(scene):
     cluster = start_cluster(scene, "replicated")
     leader, follower = (cluster.nodes[i] for i in leader_and_follower(cluster))
