@@ -39,7 +39,7 @@ def history_is_linearizable(run, client):
 def data_is_within_its_limit(run, client):
     """Without eviction, a script may leave more data, as in Redis. A follower may need more than its leader."""
     limit = run.max_memory * (1.25 if run.config.mode == "cluster" else 1.07)  # A restore may exceed it by 1/16.
-    run.until(lambda: all(info(node)[run.used_field] <= limit for node in run.deployment.nodes()),
+    run.until(lambda: all(info(node)["used_memory"] <= limit for node in run.deployment.nodes()),
               "used_memory to be within maxmemory")
 
 

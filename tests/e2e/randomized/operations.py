@@ -37,6 +37,7 @@ def keeping_keys(run, client, action):
     """Checks that a block inside run.quiet() loses no key and adds none, whatever the eviction policy is."""
     began, generations = now(), run.retry(run.deployment.generations)
     before = kept_keys(client)
+    run.note(f"used_memory is {[run.retry(info, node)['used_memory'] for node in run.deployment.nodes()]}")
     yield
     after = kept_keys(client)
     assert after <= before, f"keys appeared after {action}: {sorted(after - before)[:5]}"

@@ -171,7 +171,7 @@ class Run:
         figures = self.retry(info, self.deployment.nodes()[0])
         self.max_memory = figures["maxmemory"]
         self.commands = [name.decode() for name in self.retry(ask, self.deployment.nodes()[0], "COMMAND", "LIST")]
-        self.used_field = "used_memory" if "process_memory_max" in figures else "used_memory_dataset"
+        # The formula is for a build without that field, on which the test shows the faults that the limit prevents.
         self.deployment.limit_bytes = figures.get("process_memory_max") or (
             self.max_memory * 11 // 8 + figures["maxmemory_clients"] * 3 // 2
             + 32 * MIB * (1 + self.config.has_wal + 2 * self.config.has_peers))
