@@ -55,6 +55,9 @@ def aborted_command(run, client):
     effects = [("PUBLISH", "aborted", "message"), ("CONFIG", "SET", "slowlog-max-len", 7)]
     with run.quiet(), client.any_node().wire() as listener:
         listener.ask("PSUBSCRIBE", "*aborted*")
+        # A policy's tables can grow beyond the limit, and the next write to the partition then evicts, as in Redis.
+        for db in MODELED:
+            delete(client, db, fill(client, db, 60_000, 150))
         client.insist(MAIN, "DEL", "{0}watched")
         replies = client.pipeline(MAIN, [("WATCH", "{0}watched"), ("SET", "{0}watched", 1)])
         run.settle()
