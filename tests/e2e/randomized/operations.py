@@ -251,7 +251,11 @@ def remove_node(run, client):
                       or not ask(other, "LOOM.CLUSTER", "REMOVE", name), f"the removal of {name}")
         deployment.stop(i, is_graceful=True)
         deployment.erase(i)
-        for k in () if is_replicated(run.config) else deployment.members:  # They must read the shorter list.
+        if not is_replicated(run.config):
             run.until(deployment.is_serving, f"service without {name}")
-            restart_nodes(run, [k], is_graceful=True)
+            # A node reads the shorter list when it starts. Until all have, the stopped node counts as a voter that is
+            # down, so a small cluster does not serve during these restarts.
+            for k in deployment.members:
+                restart_nodes(run, [k], is_graceful=True)
+                run.sleep(client.rng.uniform(0, 1.5))
         run.until(deployment.is_calm, f"the groups to move away from {name}")
