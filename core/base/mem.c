@@ -194,8 +194,11 @@ void *mem_realloc(enum mem_purpose purpose, void *at, size_t bytes)
 
     if (is_tight) taken -= before;
     if (mem_refuse() || !take_bytes(purpose, taken)) return NULL;
+    /* A long copy overlaps with mem_limit_set(), which forgets bytes that no purpose counts. */
+    count(purpose, (int64_t)taken);
     void *to = is_tight ? move_in_pieces(at, before, bytes) : realloc(at, bytes ? bytes : 1);
 
+    count(purpose, -(int64_t)taken);
     return count_allocated(purpose, to, taken, before);
 }
 
