@@ -1,6 +1,7 @@
 """This module has the work of an operator. Clients and faults continue meanwhile, except inside run.quiet()."""
 import contextlib
 
+from kit.cluster import Cluster
 from kit.pressure import MIB
 from kit.wire import Closed
 from randomized import operation
@@ -236,6 +237,19 @@ def add_node(run, client):
     return True
 
 
+def shorten_discovery_lists(run):
+    """Restarts the nodes of a cache cluster, as its guide prescribes after one node has stopped permanently."""
+    deployment = run.deployment
+    run.until(deployment.is_serving, "service without the stopped node")
+    if len(deployment.members) < 4:  # The stopped node is still a voter, so one restart would leave no majority.
+        restart_nodes(run, deployment.members, is_graceful=True)
+        return
+    for i in deployment.members:
+        run.sleep(4)
+        restart_nodes(run, [i], is_graceful=True)
+        run.until(lambda: Cluster.is_ready(deployment.running[i]), "a node with a shorter list to be ready")
+
+
 @operation(when=lambda config: config.has_peers)
 def remove_node(run, client):
     deployment = run.deployment
@@ -252,10 +266,5 @@ def remove_node(run, client):
         deployment.stop(i, is_graceful=True)
         deployment.erase(i)
         if not is_replicated(run.config):
-            run.until(deployment.is_serving, f"service without {name}")
-            # A node reads the shorter list when it starts. Until all have, the stopped node counts as a voter that is
-            # down, so a small cluster does not serve during these restarts.
-            for k in deployment.members:
-                restart_nodes(run, [k], is_graceful=True)
-                run.sleep(client.rng.uniform(0, 1.5))
+            shorten_discovery_lists(run)
         run.until(deployment.is_calm, f"the groups to move away from {name}")
