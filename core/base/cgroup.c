@@ -74,13 +74,14 @@ static void read_directory(const char *dir, struct cgroup_limits *limits)
         limits->memory_bytes = lower_limit(limits->memory_bytes, read_number(dir, names[i], 0));
     limits->memory_bytes =
         lower_limit(limits->memory_bytes, read_memory_stat(dir, "hierarchical_memory_limit"));
-    if (limits->memory_bytes != before && strlen(dir) < sizeof limits->memory_dir)
-        strcpy(limits->memory_dir, dir);
+    if (limits->memory_bytes == before) return;
+    limits->counts_sockets = read_number(dir, "memory.max", 0) != 0;
+    if (strlen(dir) < sizeof limits->memory_dir) strcpy(limits->memory_dir, dir);
 }
 
 uint64_t cgroup_socket_bytes(const struct cgroup_limits *limits)
 {
-    return limits->memory_bytes != 0 ? read_memory_stat(limits->memory_dir, "sock") : 0;
+    return limits->counts_sockets ? read_memory_stat(limits->memory_dir, "sock") : 0;
 }
 
 /* list_has() returns true if the comma-separated list contains the word. */

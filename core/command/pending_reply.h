@@ -13,7 +13,8 @@
 #include "core/command/execute.h"
 
 #define REQUEST_INLINE_REPLY_BYTES 120 /* A reply up to this size is stored inside the struct. */
-#define REQUEST_NO_MEMORY "OOM out of system memory while executing this command"
+#define REQUEST_NO_MEMORY                                                                          \
+    "OOM not enough free memory for this command. Retry it, or raise server.process_memory_max"
 
 /* These members are a macro so that a request can begin with the same members and access them
  * directly. */

@@ -12,7 +12,9 @@
 #include "core/server/conn_output.h"
 #include "core/server/conn_requests.h"
 
-#define BACKLOG_MIN_BYTES (32u << 10) /* A client with fewer unsent bytes is never throttled. */
+/* A client is throttled at this many unsent bytes, or at fewer if memory is very scarce. */
+#define BACKLOG_BYTES (64u << 10)
+#define BACKLOG_MIN_BYTES (4u << 10)
 #define BUDGET_MIN_BYTES (2 << 20)
 #define EVICTIONS_MAX 64 /* The most evictions in one step. The next tick continues. */
 
@@ -103,13 +105,13 @@ void conn_memory_evict(struct conn *conn)
 
     if (conn->closing == CONN_CLOSED) return;
     METRIC_ADD(conn->loop->stats.evicted_clients, 1);
-    LOG_WARN(
-        "server",
-        "client memory limit exceeded: disconnecting client %" PRIu64 ", which holds %" PRIu64
-        " bytes. All clients hold %" PRIu64 " bytes, and may hold %" PRIu64
-        ". Make the client read its replies and send smaller requests, or raise server.%s_memory_max",
-        conn->session.id, conn_memory_bytes(conn), charged_total(server), budget,
-        budget == LOAD_RELAXED(server->limits.client_memory_max) ? "client" : "process");
+    LOG_WARN("server",
+             "client memory limit exceeded: disconnecting client %" PRIu64 ", which holds %" PRIu64
+             " bytes. All clients hold %" PRIu64 " bytes, and may hold %" PRIu64
+             ". Make the client read its replies and send smaller requests, or raise "
+             "server.%s_memory_max",
+             conn->session.id, conn_memory_bytes(conn), charged_total(server), budget,
+             budget == LOAD_RELAXED(server->limits.client_memory_max) ? "client" : "process");
     /* After an ordinary close, the kernel would keep the unsent bytes for minutes. */
     if (conn->output != NULL)
         setsockopt(conn->fd, SOL_SOCKET, SO_LINGER, &(struct linger){1, 0}, sizeof(struct linger));
@@ -183,6 +185,12 @@ void conn_memory_tick(struct server *server)
     for (int i = 0; i < EVICTIONS_MAX && mark_largest(server, budget); i++) continue;
 }
 
+static size_t reply_step_for(const struct server *server, uint64_t budget)
+{
+    if (charged_total(server) <= budget / 4) return CONN_REPLY_STEP_BYTES;
+    return charged_total(server) <= budget / 3 ? BACKLOG_BYTES : BACKLOG_MIN_BYTES;
+}
+
 void conn_memory_update(struct conn *conn)
 {
     struct server *server = conn->loop->server;
@@ -191,8 +199,7 @@ void conn_memory_update(struct conn *conn)
     bool has_grown = charge_conn(conn, 0);
     uint64_t budget = conn_memory_budget(server);
 
-    conn->loop->reply_step_bytes =
-        charged_total(server) > budget / 4 ? BACKLOG_MIN_BYTES : CONN_REPLY_STEP_BYTES;
+    conn->loop->reply_step_bytes = reply_step_for(server, budget);
     if (has_grown && charged_total(server) > budget) {
         conn_memory_tick(server);
         if (charged_total(server) >
@@ -211,8 +218,9 @@ bool conn_memory_is_scarce(const struct server *server)
 
 static bool must_read_first(const struct conn *conn, size_t building)
 {
-    return conn->output_bytes + building >= BACKLOG_MIN_BYTES && !conn->session.no_evict &&
-           conn->blocked == NULL && conn_memory_is_scarce(conn->loop->server);
+    return conn->output_bytes + building >= conn->loop->reply_step_bytes &&
+           !conn->session.no_evict && conn->blocked == NULL &&
+           conn_memory_is_scarce(conn->loop->server);
 }
 
 bool conn_memory_is_backlogged(const struct conn *conn)

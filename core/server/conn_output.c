@@ -183,7 +183,7 @@ void output_keep(struct conn *conn, struct reply *reply, size_t written)
         }
         output->conn = conn;
         output->read_ms = loop->now_ms;
-        if (loop->server->config->cgroup.memory_bytes != 0)
+        if (loop->server->config->cgroup.counts_sockets)
             output->kernel_bytes = kernel_queue_bytes(conn);
         mem_charge(MEM_SOCKET, (int64_t)output->kernel_bytes);
         conn->output = output;

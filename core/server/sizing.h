@@ -12,7 +12,7 @@
 #define SIZING_SNAPSHOT_MAX (UINT64_C(64) << 20)
 
 /* The next three functions compute the value "auto" of a setting (see config_table.h). The first is
- * for storage.max_memory, and the second is for server.process_memory_max. sizing_share() is for any
+ * for storage.max_memory, and the second is for server.process_memory_max. sizing_share() is for a
  * smaller use of memory: it returns 1/16 of storage.max_memory, at least 1 MiB and at most `most`.
  * Without a memory limit it returns `most`. */
 uint64_t sizing_max_memory(const struct config *config);

@@ -49,7 +49,7 @@ static void run_stats(struct call *call)
     reply_pair_int(reply, "startup.allocated", m.startup);
     reply_pair_int(reply, "replication.backlog", 0);
     reply_pair_int(reply, "clients.slaves", 0);
-    reply_pair_int(reply, "clients.normal", m.clients);
+    reply_pair_int(reply, "clients.normal", m.accounts[MEM_ACCOUNT_CLIENTS]);
     reply_pair_int(reply, "cluster.links", 0);
     reply_pair_int(reply, "aof.buffer", 0);
     reply_pair_int(reply, "overhead.total", m.used - m.dataset);

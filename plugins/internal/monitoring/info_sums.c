@@ -93,6 +93,20 @@ static uint64_t info_rss_bytes(struct info_history *history)
     return LOAD_RELAXED(history->rss_bytes);
 }
 
+/* A value that was deleted while clients still read it was allocated as data, but is now theirs. */
+static void read_accounts(const struct server *server, struct info_memory *m)
+{
+    uint64_t values = m->arena_used + mem_used(MEM_BLOB) + mem_used(MEM_INDEX);
+    uint64_t charged = LOAD_RELAXED(server->client_memory_kib) << 10;
+    uint64_t held = values > m->dataset ? values - m->dataset : 0;
+
+    for (enum mem_account i = 0; i < MEM_ACCOUNTS; i++) m->accounts[i] = mem_account_used(i);
+    if (held > charged) held = charged;
+    if (held > m->accounts[MEM_ACCOUNT_DATA]) return;
+    m->accounts[MEM_ACCOUNT_DATA] -= held;
+    m->accounts[MEM_ACCOUNT_CLIENTS] += held;
+}
+
 struct info_memory info_memory(const struct server *server)
 {
     struct info_history *history = &monitoring_of(server)->history;
@@ -114,7 +128,7 @@ struct info_memory info_memory(const struct server *server)
     if (m.dataset > m.used) m.dataset = m.used;
     if (m.arena_spans < m.arena_used) m.arena_spans = m.arena_used;
     m.active = m.used - m.arena_used + m.arena_spans;
-    m.clients = mem_account_used(MEM_ACCOUNT_CLIENTS);
+    read_accounts(server, &m);
     pthread_mutex_lock(&history->lock);
     if (history->startup == 0) history->startup = m.used;
     if (m.used > history->peak) history->peak = m.used;

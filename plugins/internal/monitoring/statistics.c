@@ -136,7 +136,7 @@ static void limit_statistics(struct statistics_reader *f)
                            : config_redis_policy(f->server->config, policy));
 }
 
-static void account_statistics(struct statistics_reader *f)
+static void account_statistics(struct statistics_reader *f, const struct info_memory *m)
 {
     const struct mem_limit limit = mem_limit_get();
     int64_t available = limit.limit_bytes != 0 ? mem_available_bytes() : 0;
@@ -149,7 +149,7 @@ static void account_statistics(struct statistics_reader *f)
         char field[48];
 
         snprintf(field, sizeof field, "mem_account_%s", mem_account_name(i));
-        STATISTIC(f, field, mem_account_used(i), LABELS("account", mem_account_name(i)),
+        STATISTIC(f, field, m->accounts[i], LABELS("account", mem_account_name(i)),
                   GAUGE("loomcache_memory_account_bytes", "Allocated memory, by account."));
     }
     STATISTIC(f, "mem_unaccounted", limit.unaccounted_bytes,
@@ -170,6 +170,7 @@ static void memory_statistics(struct statistics_reader *f)
     const struct info_memory m = info_memory(f->server);
     uint64_t beyond_start = m.used > m.startup ? m.used - m.startup : 0;
     uint64_t charged = LOAD_RELAXED(f->server->client_memory_kib) << 10;
+    uint64_t clients = m.accounts[MEM_ACCOUNT_CLIENTS];
     const char *version;
 
     STATISTIC(f, "used_memory", m.dataset, .unit = STATISTIC_SIZE);
@@ -187,13 +188,13 @@ static void memory_statistics(struct statistics_reader *f)
     STATISTIC(f, "allocator_resident", m.rss);
     STATISTIC(f, "total_system_memory", pages * page, .unit = STATISTIC_SIZE);
     limit_statistics(f);
-    account_statistics(f);
+    account_statistics(f, &m);
     statistics_line(f, "allocator_frag_ratio:%.2f", info_ratio(m.arena_spans, m.arena_used));
     STATISTIC(f, "allocator_frag_bytes", m.active - m.used);
     statistics_line(f, "mem_fragmentation_ratio:%.2f", info_ratio(m.rss, m.used));
     STATISTIC(f, "mem_fragmentation_bytes", (int64_t)(m.rss - m.used));
     statistics_zeros(f, "mem_not_counted_for_evict mem_replication_backlog mem_clients_slaves");
-    STATISTIC(f, "mem_clients_normal", m.clients > charged ? m.clients : charged);
+    STATISTIC(f, "mem_clients_normal", clients > charged ? clients : charged);
     STATISTIC(f, "mem_clients_charged", charged,
               GAUGE("loomcache_client_memory_bytes",
                     "Memory that counts towards server.client_memory_max."));
@@ -494,7 +495,7 @@ static void limit_problems(struct statistics_reader *f)
     if (server->store != NULL && !store_can_write(server->store))
         statistics_problem(
             f, PROBLEM_WARNING,
-            "the process has reached server.process_memory_max: writes that need memory are refused");
+            "the process has reached server.process_memory_max: growing writes are refused");
     if (max > 0 && LOAD_RELAXED(server->n_clients) >= max)
         statistics_problem(f, PROBLEM_WARNING,
                            "all %u client connections (server.max_clients) are in use", max);
