@@ -53,7 +53,7 @@ static const struct {
     [MEM_LOG] = {"log", MEM_ACCOUNT_WRITES},
     [MEM_SCRIPT] = {"scripts", MEM_ACCOUNT_SCRIPTS},
     [MEM_CHECKPOINT] = {"checkpoint", MEM_ACCOUNT_BACKGROUND},
-    [MEM_TASK] = {"tasks", MEM_ACCOUNT_BACKGROUND},
+    [MEM_BACKGROUND] = {"background", MEM_ACCOUNT_BACKGROUND},
 };
 
 /* Every logged write allocates, so each thread counts in cache lines of its own. Threads beyond
@@ -63,6 +63,8 @@ static struct shard {
     int64_t bytes[MEM_PURPOSES];
 } __attribute__((aligned(64))) shards[SHARDS];
 static uint64_t n_counting_threads;
+static pthread_key_t shard_key;
+static _Thread_local struct shard *own_shard;
 static _Thread_local int64_t unreported_bytes; /* The change that the limit does not yet know. */
 
 static uint64_t fail_at; /* This is 0 unless a test injects a failure. */
@@ -76,19 +78,35 @@ bool mem_refuse(void)
     return k == __atomic_load_n(&fail_at, __ATOMIC_RELAXED);
 }
 
-static void count(enum mem_purpose purpose, int64_t bytes)
-{
-    static _Thread_local struct shard *own;
-
-    if (__builtin_expect(own == NULL, 0))
-        own = &shards[__atomic_fetch_add(&n_counting_threads, 1, __ATOMIC_RELAXED) % SHARDS];
-    __atomic_fetch_add(&own->bytes[purpose], bytes, __ATOMIC_RELAXED);
-}
-
 static void report_change(void)
 {
     mem_limit_add(unreported_bytes);
     unreported_bytes = 0;
+}
+
+/* A later destructor that frees memory takes a shard again, and so this one runs again. */
+static void report_at_thread_exit(void *shard)
+{
+    (void)shard;
+    report_change();
+    own_shard = NULL;
+}
+
+static void create_shard_key(void) { pthread_key_create(&shard_key, report_at_thread_exit); }
+
+static __attribute__((noinline, cold)) void take_shard(void)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+
+    own_shard = &shards[__atomic_fetch_add(&n_counting_threads, 1, __ATOMIC_RELAXED) % SHARDS];
+    pthread_once(&once, create_shard_key);
+    pthread_setspecific(shard_key, own_shard);
+}
+
+static void count(enum mem_purpose purpose, int64_t bytes)
+{
+    if (__builtin_expect(own_shard == NULL, 0)) take_shard();
+    __atomic_fetch_add(&own_shard->bytes[purpose], bytes, __ATOMIC_RELAXED);
 }
 
 static void note_change(int64_t bytes)
@@ -194,7 +212,7 @@ void *mem_realloc(enum mem_purpose purpose, void *at, size_t bytes)
 
     if (is_tight) taken -= before;
     if (mem_refuse() || !take_bytes(purpose, taken)) return NULL;
-    /* A long copy overlaps with mem_limit_set(), which forgets bytes that no purpose counts. */
+    /* A measurement during a long copy must not take the new pages for unaccounted memory. */
     count(purpose, (int64_t)taken);
     void *to = is_tight ? move_in_pieces(at, before, bytes) : realloc(at, bytes ? bytes : 1);
 

@@ -44,7 +44,7 @@ enum mem_purpose {
     MEM_SCRIPT,
     /* Background work. */
     MEM_CHECKPOINT, /* Records and pre-images of a checkpoint. */
-    MEM_TASK,       /* Snapshot files, the storage tier, sources and the advisor. */
+    MEM_BACKGROUND, /* Snapshot files, the storage tier, sources and the advisor. */
     MEM_PURPOSES
 };
 

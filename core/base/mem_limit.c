@@ -19,9 +19,9 @@ static struct {
     _Alignas(64) int64_t available_bytes;
     /* Freed pages stay resident for seconds, so only growth counts towards the next measurement. */
     int64_t until_measurement_bytes;
-    /* The sum of all threads' prepaid bytes, and the largest amounts that mem_prepay() has lacked
+    /* The largest amounts that mem_prepay() has lacked
      * since the last two calls of mem_limit_set() and since the last one. */
-    int64_t prepaid_bytes, wanted_bytes, newly_wanted_bytes;
+    int64_t wanted_bytes, newly_wanted_bytes;
     struct mem_limit figures;
     pthread_mutex_t lock; /* It is held during a measurement, and protects the members below. */
     int statm_fd;
@@ -91,20 +91,25 @@ static void check_fullness(void)
 
 bool mem_is_full(void) { return LOAD_RELAXED(is_process_full); }
 
+static int64_t usable_bytes(uint64_t limit_bytes, uint64_t reserve_bytes)
+{
+    return limit_bytes == 0 || limit_bytes > UNLIMITED_BYTES
+               ? UNLIMITED_BYTES
+               : (int64_t)(limit_bytes - reserve_bytes);
+}
+
 void mem_limit_set(uint64_t limit_bytes, uint64_t reserve_bytes)
 {
     pthread_mutex_lock(&process.lock);
+    int64_t before = usable_bytes(process.figures.limit_bytes, process.figures.reserve_bytes);
+
+    __atomic_fetch_add(&process.available_bytes, usable_bytes(limit_bytes, reserve_bytes) - before,
+                       __ATOMIC_RELAXED);
     STORE_RELAXED(process.figures.limit_bytes, limit_bytes);
     STORE_RELAXED(process.figures.reserve_bytes, reserve_bytes);
     measure_process(0);
-    uint64_t taken = mem_total_used() + process.figures.unaccounted_bytes + reserve_bytes +
-                     (uint64_t)LOAD_RELAXED(process.prepaid_bytes);
-
     STORE_RELAXED(process.wanted_bytes, LOAD_RELAXED(process.newly_wanted_bytes));
     STORE_RELAXED(process.newly_wanted_bytes, 0);
-    /* Starting from the exact sum drops what exited threads had not yet reported. */
-    STORE_RELAXED(process.available_bytes,
-                  limit_bytes == 0 ? UNLIMITED_BYTES : (int64_t)(limit_bytes - taken));
     check_fullness();
     pthread_mutex_unlock(&process.lock);
 }
@@ -157,7 +162,6 @@ bool mem_prepay(uint64_t bytes, uint32_t wait_ms)
         STORE_RELAXED(process.newly_wanted_bytes, 0);
     }
     own_prepaid_bytes += n;
-    __atomic_fetch_add(&process.prepaid_bytes, n, __ATOMIC_RELAXED);
     return true;
 }
 
@@ -166,7 +170,6 @@ static void return_prepaid(int64_t bytes)
     if (bytes > own_prepaid_bytes) bytes = own_prepaid_bytes;
     if (bytes <= 0) return;
     own_prepaid_bytes -= bytes;
-    __atomic_fetch_sub(&process.prepaid_bytes, bytes, __ATOMIC_RELAXED);
     __atomic_fetch_add(&process.available_bytes, bytes, __ATOMIC_RELAXED);
 }
 

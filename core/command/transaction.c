@@ -12,6 +12,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/command/admit.h"
 #include "core/command/arguments.h"
 #include "core/command/execute.h"
@@ -168,8 +169,7 @@ void transaction_queue(struct call *call)
     int rc = 0;
 
     /* An aborted transaction never runs, so no further commands are stored for it. */
-    if ((call->command->flags & COMMAND_GROWS) && !store_can_write(call->store))
-        rc = LOOM_E_NOSPACE;
+    if ((call->command->flags & COMMAND_GROWS) && mem_is_full()) rc = LOOM_E_NOSPACE;
     else if (!t->aborted) rc = over_limit(t, call) ? LOOM_E_LIMIT : transaction_add(t, call);
     if (rc == LOOM_E_LIMIT)
         call_error(call, "transaction is too large (the limits are %u commands and %u bytes)",
@@ -336,9 +336,9 @@ static void run_exec(struct call *call)
     }
     if (t->aborted) {
         reply_error(call->reply, "EXECABORT Transaction discarded because of previous errors.");
-    } else if ((t->flags & COMMAND_GROWS) && !store_can_write(call->store)) {
+    } else if ((t->flags & COMMAND_GROWS) && mem_is_full()) {
         reply_error(call->reply, "EXECABORT Transaction discarded because of: OOM command not "
-                                 "allowed when used memory > 'maxmemory'.");
+                                 "allowed when used memory > 'server.process_memory_max'.");
     } else {
         const struct execute_hooks *hooks = &call->executor->hooks;
 

@@ -374,9 +374,8 @@ static void serve(struct conn *conn, struct loom_slice input)
         close = true;
         break;
     case RESP_NOMEM:
-        reply_fatal_error(
-            conn,
-            "OOM out of memory while reading the command. Send a smaller one, or raise server.process_memory_max");
+        reply_fatal_error(conn, "OOM out of memory while reading the command. Send a smaller one, "
+                                "or raise server.process_memory_max");
         close = true;
         break;
     default: break;

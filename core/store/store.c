@@ -381,12 +381,6 @@ void store_set_pools(struct store *store, uint64_t max_memory, const uint64_t ma
 
 /* ---- settings while running ------------------------------------------------------------------ */
 
-bool store_can_write(const struct store *store)
-{
-    (void)store;
-    return !mem_is_full();
-}
-
 void store_set_compress(struct store *store, enum store_compress compress, uint64_t min_bytes)
 {
     __atomic_store_n(&store->compress, compress, __ATOMIC_RELAXED);

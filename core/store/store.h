@@ -322,10 +322,6 @@ void store_swap_dbs(struct store *store, uint8_t a, uint8_t b);
  * costs a few loads when there is nothing to do. */
 void store_rebalance(struct store *store, uint64_t now_ms);
 
-/* store_can_write() returns false while the memory of the process is full. The caller
- * then refuses writes that add data with -OOM. */
-bool store_can_write(const struct store *store);
-
 void store_set_limits(struct store *store, uint64_t max_memory, uint64_t max_items);
 void store_set_compress(struct store *store, enum store_compress compress, uint64_t min_bytes);
 

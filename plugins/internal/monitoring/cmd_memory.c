@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "core/base/mem_limit.h"
 #include "core/base/text.h"
 #include "core/server/cmd_defs.h"
 #include "plugins/internal/keyspace/keyspace.h"
@@ -79,7 +80,7 @@ static void run_memory_doctor(struct call *call)
     struct text text = {0};
 
     store_stats(call->store, &stats);
-    if (!store_can_write(call->store))
+    if (mem_is_full())
         text_add(&text,
                  " * Writes are refused: the process has reached server.process_memory_max.\n");
     if (stats.oom > 0)

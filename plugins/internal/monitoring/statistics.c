@@ -35,7 +35,7 @@ static struct store_sample sample_store(const struct store *store)
     sample.max_bytes = store_max_memory(store);
     sample.max_items = store_max_items(store);
     sample.n_partitions = store_n_partitions(store);
-    sample.refuses_writes = !store_can_write(store);
+    sample.refuses_writes = mem_is_full();
     return sample;
 }
 
@@ -492,7 +492,7 @@ static void limit_problems(struct statistics_reader *f)
     const struct server *server = f->server;
     uint32_t max = LOAD_RELAXED(server->limits.max_clients);
 
-    if (server->store != NULL && !store_can_write(server->store))
+    if (mem_is_full())
         statistics_problem(
             f, PROBLEM_WARNING,
             "the process has reached server.process_memory_max: growing writes are refused");

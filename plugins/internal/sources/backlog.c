@@ -34,7 +34,7 @@ static struct backlog_item *backlog_find(const struct source *source, struct loo
 static struct backlog_item *backlog_add(struct source *source, struct loom_slice name,
                                         uint16_t partition)
 {
-    struct backlog_item *item = mem_zalloc(MEM_TASK, sizeof *item + name.len);
+    struct backlog_item *item = mem_zalloc(MEM_BACKGROUND, sizeof *item + name.len);
 
     if (item != NULL) item->node.hash = sources_hash(name);
     if (item == NULL || index_add(&source->backlog.by_name, &item->node) != 0) {
@@ -58,7 +58,7 @@ static void backlog_remove(struct source *source, struct backlog_item *item)
     index_remove(&source->backlog.by_name, &item->node);
     TAILQ_REMOVE(&source->backlog.by_age, item, by_age);
     TAILQ_REMOVE(&source->backlog.of[item->partition], item, in_partition);
-    mem_free(MEM_TASK, item);
+    mem_free(MEM_BACKGROUND, item);
 }
 
 static bool leads_partition(const struct partition *p)

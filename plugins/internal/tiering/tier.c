@@ -98,8 +98,8 @@ static void tier_close(struct store *store)
     /* Entries that are freed from now on leave their values in the backend. */
     store_extensions(store)->tier = NULL;
     store_extensions(store)->tier_state = NULL;
-    mem_free(MEM_TASK, tier->released.all);
-    mem_free(MEM_TASK, tier->retired.all);
+    mem_free(MEM_BACKGROUND, tier->released.all);
+    mem_free(MEM_BACKGROUND, tier->retired.all);
     pthread_cond_destroy(&tier->to_write);
     pthread_cond_destroy(&tier->to_read);
     pthread_cond_destroy(&tier->written);

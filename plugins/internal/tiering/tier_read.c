@@ -146,12 +146,12 @@ static void hold_destroy(struct blob *blob)
     pthread_mutex_lock(&hold->tier->lock);
     hold->tier->n_holds[hold->generation]--;
     pthread_mutex_unlock(&hold->tier->lock);
-    mem_free(MEM_TASK, hold);
+    mem_free(MEM_BACKGROUND, hold);
 }
 
 struct blob *tier_hold(struct partition *p, loom_entry *e)
 {
-    struct tier_hold *hold = mem_alloc(MEM_TASK, sizeof *hold);
+    struct tier_hold *hold = mem_alloc(MEM_BACKGROUND, sizeof *hold);
 
     if (hold == NULL) return NULL;
     *hold = hold_of(p, e);
@@ -172,10 +172,10 @@ bool tier_is_hold(const struct blob *blob)
 
 static struct tier_read *read_new(struct partition *p, loom_entry *e, size_t name_bytes)
 {
-    struct tier_read *read = mem_zalloc(MEM_TASK, sizeof *read + name_bytes);
+    struct tier_read *read = mem_zalloc(MEM_BACKGROUND, sizeof *read + name_bytes);
 
     if (read == NULL || (read->hold = (void *)tier_hold(p, e)) != NULL) return read;
-    mem_free(MEM_TASK, read);
+    mem_free(MEM_BACKGROUND, read);
     return NULL;
 }
 
@@ -341,7 +341,7 @@ static void read_end(struct tier_read *read, int rc)
     else read->done(read->arg, 0, slice_of(blob_data(read->value), read->value->bytes));
     blob_drop(read->value);
     blob_drop(&read->hold->blob);
-    mem_free(MEM_TASK, read);
+    mem_free(MEM_BACKGROUND, read);
 }
 
 /* take_reads() dequeues one reader's share of the pending reads, so that all readers use the disk

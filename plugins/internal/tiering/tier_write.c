@@ -59,10 +59,10 @@ loom_entry *tier_offload(struct partition *p, loom_entry *e)
     loom_entry *to = NULL;
 
     if (TIER_COUNT(tier, stored_bytes, charge) + charge <= LOAD_RELAXED(tier->capacity_bytes))
-        write = mem_alloc(MEM_TASK, sizeof *write + sizeof(struct label) + e->key_bytes);
+        write = mem_alloc(MEM_BACKGROUND, sizeof *write + sizeof(struct label) + e->key_bytes);
     if (write == NULL || (to = with_locator(p, e)) == NULL) {
         TIER_COUNT(tier, stored_bytes, -charge);
-        mem_free(MEM_TASK, write);
+        mem_free(MEM_BACKGROUND, write);
         return e;
     }
     struct locator *locator = entry_locator(to);
@@ -92,7 +92,7 @@ void tier_release(struct tier *tier, struct drop drop)
     pthread_mutex_lock(&tier->lock);
     if (drops->n == drops->capacity) {
         size_t capacity = 2 * drops->capacity + TIER_BATCH;
-        struct drop *all = mem_realloc(MEM_TASK, drops->all, capacity * sizeof *all);
+        struct drop *all = mem_realloc(MEM_BACKGROUND, drops->all, capacity * sizeof *all);
 
         if (all != NULL) *drops = (struct drops){all, drops->n, capacity};
     }
@@ -111,7 +111,7 @@ static bool may_drop(struct tier *tier)
 {
     pthread_mutex_lock(&tier->lock);
     if (tier->retired.n == 0 && tier->released.n > 0) {
-        mem_free(MEM_TASK, tier->retired.all);
+        mem_free(MEM_BACKGROUND, tier->retired.all);
         tier->retired = tier->released;
         tier->released = (struct drops){0};
         tier->generation ^= 1;
@@ -182,7 +182,7 @@ static void finish_write(struct tier *tier, struct tier_write *write)
     count_writing(tier, write, -1);
     pthread_mutex_unlock(&p->lock);
     blob_drop(write->blob);
-    mem_free(MEM_TASK, write);
+    mem_free(MEM_BACKGROUND, write);
 }
 
 /* check_batch() records and logs the result of a write batch. If the disk is full before the

@@ -93,7 +93,7 @@ static int64_t hash_chunk(struct digest_value *v)
 
 static bool hash_later(struct partition *p, const struct digest_value *v)
 {
-    struct digest_value *large = mem_alloc(MEM_TASK, sizeof *large);
+    struct digest_value *large = mem_alloc(MEM_BACKGROUND, sizeof *large);
 
     if (large == NULL) return false;
     *large = *v;
@@ -109,7 +109,7 @@ static void drop_first_large(struct partition *p)
 
     digest_in(p)->large = large->next;
     blob_drop(large->blob);
-    mem_free(MEM_TASK, large);
+    mem_free(MEM_BACKGROUND, large);
 }
 
 /* This is a request to hash an offloaded value on one of the storage tier's reader threads. */
@@ -143,20 +143,20 @@ static void hash_read(void *arg, int rc, struct loom_slice stored)
     range->weighted += own.weighted;
     digest_in(r->p)->n_reading--;
     pthread_mutex_unlock(&r->p->lock);
-    mem_free(MEM_TASK, r);
+    mem_free(MEM_BACKGROUND, r);
 }
 
 static void hash_offloaded(struct partition *p, loom_entry *e, const struct digest_value *v)
 {
     struct digest_reading *r =
-        digest_in(p)->n_reading < READING_HARD_MAX ? mem_alloc(MEM_TASK, sizeof *r) : NULL;
+        digest_in(p)->n_reading < READING_HARD_MAX ? mem_alloc(MEM_BACKGROUND, sizeof *r) : NULL;
 
     if (r != NULL) *r = (struct digest_reading){*v, p, entry_type(e)};
     if (r != NULL && store_tier(p->store)->read_later(p, e, hash_read, r) == 0) {
         digest_in(p)->n_reading++;
         return;
     }
-    mem_free(MEM_TASK, r);
+    mem_free(MEM_BACKGROUND, r);
     skip_unreadable(p, LOOM_E_NOMEM);
 }
 
@@ -346,7 +346,7 @@ static void digest_close(struct store *store)
 
         while (digest_in(p)->large != NULL) drop_first_large(p);
     }
-    mem_free(MEM_TASK, digest_state(store));
+    mem_free(MEM_BACKGROUND, digest_state(store));
 }
 
 int digest_attach(struct store *store)
@@ -358,7 +358,7 @@ int digest_attach(struct store *store)
 
     if (digest_state(store) != NULL) return 0;
     struct store_digest *state = mem_zalloc(
-        MEM_TASK, sizeof *state + store_n_partitions(store) * sizeof state->partitions[0]);
+        MEM_BACKGROUND, sizeof *state + store_n_partitions(store) * sizeof state->partitions[0]);
 
     if (state == NULL) return LOOM_E_NOMEM;
     store_extensions(store)->mark_states[MARK_DIGEST] = state;

@@ -46,7 +46,7 @@ static void receiving_drop(struct installs *all, struct receiving *a)
     pthread_mutex_lock(&all->lock);
     all->receiving[a->offer.file.group] = NULL;
     pthread_mutex_unlock(&all->lock);
-    mem_free(MEM_TASK, a);
+    mem_free(MEM_BACKGROUND, a);
 }
 
 static void receiving_refuse(struct installs *all, struct receiving *a, enum install_refusal why)
@@ -194,7 +194,7 @@ static enum install_refusal receiving_begin(struct installs *all, struct peer *p
                                             const struct install_frame *frame, uint64_t now_ms)
 {
     struct disk *disk = all->c->replica->disk;
-    struct receiving *a = mem_zalloc(MEM_TASK, sizeof *a);
+    struct receiving *a = mem_zalloc(MEM_BACKGROUND, sizeof *a);
     uint32_t group = frame->offer.file.group;
 
     if (a == NULL) return INSTALL_LATER;
@@ -211,7 +211,7 @@ static enum install_refusal receiving_begin(struct installs *all, struct peer *p
     if (a->fd < 0) {
         LOG_WARN("replica", "cannot create snapshot transfer file %s: %s", a->path,
                  strerror(-a->fd));
-        mem_free(MEM_TASK, a);
+        mem_free(MEM_BACKGROUND, a);
         return INSTALL_NO_SPACE;
     }
     a->touched_ms = now_ms;

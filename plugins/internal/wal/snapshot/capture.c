@@ -198,14 +198,14 @@ static int write_stage(struct capture *t, uint16_t group, struct error *error)
 static int write_replies(struct capture *t, uint16_t group, struct error *error)
 {
     if (t->replies[group] == NULL) return 0;
-    char *section = mem_alloc(MEM_TASK, REPLIES_SECTION_BYTES);
+    char *section = mem_alloc(MEM_BACKGROUND, REPLIES_SECTION_BYTES);
     int rc = section != NULL
                  ? 0
                  : error_set(error, LOOM_E_NOMEM, "cannot write snapshot: out of memory");
 
     for (size_t bytes; rc == 0 && (bytes = replies_save(t->replies[group], section)) > 0;)
         rc = write_section(t, group, slice_of("", 0), slice_of(section, bytes), error);
-    mem_free(MEM_TASK, section);
+    mem_free(MEM_BACKGROUND, section);
     return rc;
 }
 

@@ -1,5 +1,6 @@
 /* This file tests the memory limit of the process. */
 #include <criterion/criterion.h>
+#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -41,6 +42,24 @@ Test(mem_limit, small_allocations_are_refused_later)
 
     while (bytes < 64 * MIB && mem_try_charge(MEM_CONN, 100)) bytes += 100;
     cr_assert(llabs(mem_available_bytes() + 2 * MIB) < MIB / 2 && !mem_is_full());
+}
+
+static void *allocate_little(void *unused)
+{
+    (void)unused;
+    return mem_alloc(MEM_BUFFER, MEM_STEP_BYTES / 2);
+}
+
+Test(mem_limit, exited_threads_have_reported_their_allocations)
+{
+    for (int i = 0; i < 100; i++) {
+        pthread_t thread;
+        void *at;
+
+        cr_assert(pthread_create(&thread, NULL, allocate_little, NULL) == 0 && pthread_join(thread, &at) == 0);
+        mem_free(MEM_BUFFER, at);
+    }
+    cr_assert(llabs(mem_available_bytes() - 16 * MIB) < MIB / 2);
 }
 
 Test(mem_limit, large_allocation_grows_without_space_for_a_copy)

@@ -539,12 +539,12 @@ Test(rss, writes_are_refused_while_the_process_is_too_large)
     size_t at;
 
     process_watch_memory(&kit.server);
-    UNTIL(!store_can_write(kit.server.store));
+    UNTIL(mem_is_full());
     cr_assert_eq(config_set(kit.server.config, &much, 1, &at, &error), 0, "%s", error.text);
-    UNTIL(store_can_write(kit.server.store));
+    UNTIL(!mem_is_full());
     cr_assert_eq(config_set(kit.server.config, &little, 1, &at, &error), 0, "%s", error.text);
-    UNTIL(!store_can_write(kit.server.store));
+    UNTIL(mem_is_full());
     cr_assert_eq(config_set(kit.server.config, &off, 1, &at, &error), 0, "%s", error.text);
-    UNTIL(store_can_write(kit.server.store));
+    UNTIL(!mem_is_full());
     uv_close((uv_handle_t *)&kit.server.memory_timer, NULL);
 }
