@@ -6,6 +6,7 @@
 #include "core/command/admit.h"
 #include "core/command/blocked_priority.h"
 #include "core/command/blocking.h"
+#include "core/command/call.h"
 #include "core/command/script_host.h"
 #include "core/store/extension.h"
 #include "core/store/types.h"

@@ -7,7 +7,6 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
-#include "core/base/mem_limit.h"
 #include "core/base/mutex.h"
 #include "core/store/effects_private.h"
 #include "core/store/element_expiry.h"

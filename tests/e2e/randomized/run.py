@@ -9,7 +9,6 @@ import time
 import traceback
 
 from kit import valkey
-from kit.pressure import MIB
 from kit.scene import Scene
 from kit.until import until
 from randomized import check, checks, fault, faults, greedy, operation, operations, workload  # noqa: F401
@@ -171,10 +170,7 @@ class Run:
         figures = self.retry(info, self.deployment.nodes()[0])
         self.max_memory = figures["maxmemory"]
         self.commands = [name.decode() for name in self.retry(ask, self.deployment.nodes()[0], "COMMAND", "LIST")]
-        # The formula is for a build without that field, on which the test shows the faults that the limit prevents.
-        self.deployment.limit_bytes = figures.get("process_memory_max") or (
-            self.max_memory * 11 // 8 + figures["maxmemory_clients"] * 3 // 2
-            + 32 * MIB * (1 + self.config.has_wal + 2 * self.config.has_peers))
+        self.deployment.limit_bytes = figures["process_memory_max"]
 
     def lacks(self, kind):
         return self.decks[kind] and self.counts[kind].total() < max(self.seconds // 15, 1)
