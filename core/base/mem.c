@@ -78,7 +78,7 @@ bool mem_refuse(void)
     return k == __atomic_load_n(&fail_at, __ATOMIC_RELAXED);
 }
 
-static void report_change(void)
+void mem_report_change(void)
 {
     mem_limit_add(unreported_bytes);
     unreported_bytes = 0;
@@ -88,7 +88,7 @@ static void report_change(void)
 static void report_at_thread_exit(void *shard)
 {
     (void)shard;
-    report_change();
+    mem_report_change();
     own_shard = NULL;
 }
 
@@ -112,7 +112,8 @@ static void count(enum mem_purpose purpose, int64_t bytes)
 static void note_change(int64_t bytes)
 {
     unreported_bytes += bytes;
-    if (unreported_bytes < -MEM_STEP_BYTES || unreported_bytes > MEM_STEP_BYTES) report_change();
+    if (unreported_bytes < -MEM_STEP_BYTES || unreported_bytes > MEM_STEP_BYTES)
+        mem_report_change();
 }
 
 static _Thread_local uint64_t guaranteed_bytes; /* 0 if this thread has no guarantee. */
@@ -148,7 +149,7 @@ static __attribute__((noinline)) bool take_from_limit(enum mem_purpose purpose, 
     enum mem_account account = purposes[purpose].account;
 
     if (bytes > INT64_MAX / 8) return false;
-    report_change();
+    mem_report_change();
     if (mem_is_refusable && !is_guaranteed(purpose, bytes) &&
         (account == MEM_ACCOUNT_DATA || account == MEM_ACCOUNT_CLIENTS ||
          account == MEM_ACCOUNT_SCRIPTS))

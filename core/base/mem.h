@@ -67,6 +67,8 @@ void mem_charge(enum mem_purpose purpose, int64_t bytes);
 bool mem_try_charge(enum mem_purpose purpose, size_t bytes);
 /* mem_transfer() moves a charge to another purpose. */
 void mem_transfer(enum mem_purpose from, enum mem_purpose to, uint64_t bytes);
+/* mem_report_change() passes the last few changes of this thread on to the limit. */
+void mem_report_change(void);
 uint64_t mem_used(enum mem_purpose purpose);
 uint64_t mem_account_used(enum mem_account account);
 uint64_t mem_total_used(void);

@@ -100,6 +100,7 @@ static int64_t usable_bytes(uint64_t limit_bytes, uint64_t reserve_bytes)
 
 void mem_limit_set(uint64_t limit_bytes, uint64_t reserve_bytes)
 {
+    mem_report_change();
     pthread_mutex_lock(&process.lock);
     int64_t before = usable_bytes(process.figures.limit_bytes, process.figures.reserve_bytes);
 

@@ -108,10 +108,11 @@ void conn_memory_evict(struct conn *conn)
     LOG_WARN("server",
              "client memory limit exceeded: disconnecting client %" PRIu64 ", which holds %" PRIu64
              " bytes. All clients hold %" PRIu64 " bytes, and may hold %" PRIu64
-             ". Make the client read its replies and send smaller requests, or raise "
-             "server.%s_memory_max",
+             ". Make the client read its replies and send smaller requests, or raise %s",
              conn->session.id, conn_memory_bytes(conn), charged_total(server), budget,
-             budget == LOAD_RELAXED(server->limits.client_memory_max) ? "client" : "process");
+             budget == LOAD_RELAXED(server->limits.client_memory_max)
+                 ? "server.client_memory_max"
+                 : "server.process_memory_max");
     /* After an ordinary close, the kernel would keep the unsent bytes for minutes. */
     if (conn->output != NULL)
         setsockopt(conn->fd, SOL_SOCKET, SO_LINGER, &(struct linger){1, 0}, sizeof(struct linger));

@@ -220,13 +220,15 @@ Test(transaction, growth_is_refused_when_the_machine_is_full)
 {
     mem_limit_set(1, 0);
     FIXTURE_STEPS(&f, {"MULTI", OK}, {"GET a", QUEUED}, {"DEL a", QUEUED}, {"EXEC", ARRAY("2") NIL INT("0")},
-                  {"MULTI", OK}, {"SET a 1", OOM}, {"EXEC", ABORTED});
+                  {"MULTI", OK},
+                  {"SET a 1", ERROR("OOM command not allowed when used memory > 'server.process_memory_max'.")},
+                  {"EXEC", ABORTED});
     mem_limit_set(0, 0);
     FIXTURE_STEPS(&f, {"MULTI", OK}, {"SET a 1", QUEUED});
     mem_limit_set(1, 0);
     FIXTURE_STEPS(&f,
                   {"EXEC", ERROR("EXECABORT Transaction discarded because of: OOM command not "
-                                 "allowed when used memory > 'maxmemory'.")},
+                                 "allowed when used memory > 'server.process_memory_max'.")},
                   {"MULTI", OK}, {"EXEC", ARRAY("0")});
     mem_limit_set(0, 0);
     FIXTURE_STEPS(&f, {"EXISTS a", INT("0")});

@@ -534,7 +534,8 @@ Test(transaction_log, nothing_is_answered_before_requests)
     fixture_say(&here, "GET a");
     cr_expect(hooks.n_proposed == 2 && here.session.waiting == SESSION_REQUESTS);
     here.session.waiting = SESSION_CLEAR;
-    cr_expect_str_eq(fixture_say(&here, "SET a 1"), OOM);
+    cr_expect_str_eq(fixture_say(&here, "SET a 1"),
+                     ERROR("OOM command not allowed when used memory > 'server.process_memory_max'."));
 }
 
 /* CLIENT REPLY SKIP is for the next command, however late that is run. */
