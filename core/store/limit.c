@@ -178,7 +178,7 @@ bool quota_can_fit(const struct pool_part *part, int64_t bytes, enum quota_mode 
     int64_t max = LOAD_RELAXED(part->pool->max_bytes);
 
     return max == 0 || bytes <= max || mode == QUOTA_BORROW ||
-           (part->partition->ignores_limit & part->pool->bit);
+           ((part->partition->borrows | part->partition->ignores_limit) & part->pool->bit);
 }
 
 static int count_refusal(struct pool_part *part)

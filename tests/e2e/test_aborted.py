@@ -45,6 +45,15 @@ def test_the_index_of_a_rolled_back_script_evicts_nothing(start):
     assert wire.ask("DBSIZE") == 6000
 
 
+@kinds.on(kinds.in_memory, slow=[kinds.durable])
+def test_a_value_above_the_limit_is_restored(start):
+    wire = start(eviction__policy="none").wire()
+    assert wire.ask("RPUSH", "list", *["v" * 1000] * 3000) == 3000
+    assert wire.ask("CONFIG", "SET", "maxmemory", "2mb") == "OK"
+    assert "aborted" in wire.ask("EVAL", "redis.call('LTRIM', 'list', 0, 999) return #string.rep('x', 4e8)", 0)
+    assert wire.ask("LLEN", "list") == 3000
+
+
 def test_a_write_that_needs_more_than_the_volatile_keys_evicts_none(scene):
     wire = scene.node(storage__max_memory="8MiB").wire()
     assert wire.ask("CONFIG", "SET", "maxmemory-policy", "volatile-lru") == "OK"
