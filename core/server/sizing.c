@@ -14,6 +14,7 @@
 #define PROCESS_BYTES (32 * MIB) /* The code, the stacks, and the store's fixed overhead. */
 #define WAL_BYTES (32 * MIB)     /* The buffers for writing the WAL and snapshots. */
 #define CLUSTER_BYTES (32 * MIB) /* Kept replies and the queues for peers. */
+#define CONTAINER_MIN (48 * MIB) /* Each I/O thread needs 1 MiB more. */
 #define LOG_CACHE_MIN (32 * MIB)
 #define LOG_CACHE_PER_GROUP (8 * MIB)
 #define TRANSACTION_MIN (64 * MIB)
@@ -166,6 +167,22 @@ bool sizing_misfit(const struct config *config, char *ret, size_t capacity)
                  max_memory / MIB, need / MIB + 1, limit / MIB);
     else return false;
     return true;
+}
+
+int sizing_check(const struct config *config, struct error *error)
+{
+    uint64_t cgroup = config->cgroup.memory_bytes, limit = sizing_given_limit(config);
+    uint64_t least = CONTAINER_MIN + config_threads(config) * MIB +
+                     (config_is_clustered(config) ? CLUSTER_BYTES : 0);
+
+    if (cgroup == 0 || (cgroup >= least && limit != 0 && limit <= cgroup)) return 0;
+    if (cgroup >= least && sizing_misfit(config, error->text, sizeof error->text))
+        return error->code = LOOM_E_CONFIG;
+    return error_set(error, LOOM_E_CONFIG,
+                     "container is too small: the cgroup allows %" PRIu64
+                     " MiB, but this node needs "
+                     "%" PRIu64 " MiB with server.threads = %u. Give it more memory",
+                     cgroup / MIB, least / MIB, config_threads(config));
 }
 
 void sizing_log(const struct config *config, uint32_t n_threads)

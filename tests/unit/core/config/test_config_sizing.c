@@ -96,6 +96,29 @@ Test(config_sizing, derived_limits_fit_and_explicit_ones_are_checked)
     config_free(c);
 }
 
+static void expect_start(const char *memory_max, const char *setting, const char *reason)
+{
+    struct error error = {0};
+
+    put_v2(memory_max);
+    put("c g/pod/cpu.max", "200000 100000\n");
+    struct config *c = load_good(NULL, NULL, setting);
+
+    cr_expect_eq(sizing_check(c, &error), *reason != '\0' ? LOOM_E_CONFIG : 0);
+    cr_expect(strstr(error.text, reason) != NULL, "%s", error.text);
+    config_free(c);
+}
+
+Test(config_sizing, a_node_that_cannot_stay_within_its_container_does_not_start)
+{
+    expect_start("33554432\n", NULL, "container is too small");
+    expect_start("67108864\n", NULL, "");
+    expect_start("67108864\n", "server.threads=32", "needs 80 MiB");
+    expect_start("67108864\n", "server.process_memory_max=1MiB", "");
+    expect_start("67108864\n", "server.process_memory_max=1GiB", "does not fit in the container");
+    expect_start("max\n", "server.process_memory_max=0", "");
+}
+
 Test(config_sizing, derived_settings_follow_max_memory)
 {
     config_cgroup_root = "nowhere";
