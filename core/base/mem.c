@@ -117,10 +117,13 @@ static void note_change(int64_t bytes)
 }
 
 static _Thread_local uint64_t guaranteed_bytes; /* 0 if this thread has no guarantee. */
-static uint64_t all_guaranteed_bytes;           /* The atomic sum of the large guarantees. */
+static _Thread_local bool is_growth_unknown;
+static uint64_t all_guaranteed_bytes; /* The atomic sum of the large guarantees. */
 
 bool mem_guarantee(uint64_t bytes)
 {
+    if (mem_is_full() && mem_is_exhausted() && mem_is_refusable) return false;
+    is_growth_unknown = bytes == 0;
     guaranteed_bytes = bytes > MEM_STEP_BYTES ? bytes : MEM_STEP_BYTES;
     if (bytes <= MEM_STEP_BYTES ||
         mem_is_available(__atomic_add_fetch(&all_guaranteed_bytes, bytes, __ATOMIC_RELAXED)) ||
@@ -139,7 +142,7 @@ void mem_guarantee_end(void)
 
 static bool is_guaranteed(enum mem_purpose purpose, size_t bytes)
 {
-    return guaranteed_bytes != 0 &&
+    return guaranteed_bytes != 0 && !(is_growth_unknown && mem_is_exhausted()) &&
            (purpose == MEM_ENTRY || purpose == MEM_INDEX ||
             bytes <= (purpose == MEM_BLOB ? guaranteed_bytes : MEM_STEP_BYTES));
 }

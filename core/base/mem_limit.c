@@ -57,7 +57,9 @@ static void measure_process(int64_t coming_bytes)
     /* Another allocator, such as a sanitizer's, does not tell which resident pages are free. */
     int64_t resident = mem_measure_waste(&waste) ? anonymous_bytes() : 0;
     int64_t sockets = (int64_t)mem_used(MEM_SOCKET);
-    int64_t now = at_least(resident + sockets - (int64_t)(waste.dirty_bytes + mem_total_used()), 0);
+    /* Allocations that are still unwritten would hide the fragmentation. */
+    int64_t now = at_least(resident + sockets - (int64_t)(waste.dirty_bytes + mem_total_used()),
+                           (int64_t)waste.sparse_bytes);
     /* Pages that another thread is purging look unaccounted, so growth must be seen twice. */
     int64_t previous = process.previous_unaccounted_bytes, lower = now < previous ? now : previous;
 
@@ -90,6 +92,12 @@ static void check_fullness(void)
 }
 
 bool mem_is_full(void) { return LOAD_RELAXED(is_process_full); }
+
+bool mem_is_exhausted(void)
+{
+    return LOAD_RELAXED(process.available_bytes) <
+           -(int64_t)(LOAD_RELAXED(process.figures.reserve_bytes) / 4 * 3);
+}
 
 static int64_t usable_bytes(uint64_t limit_bytes, uint64_t reserve_bytes)
 {

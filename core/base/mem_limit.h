@@ -44,6 +44,8 @@ static inline bool mem_is_available(uint64_t bytes)
 /* mem_is_full() returns true if commands that add data must be refused: half of the reserve is in
  * use, or the data leaves the clients less than that. It costs one load. */
 bool mem_is_full(void);
+/* mem_is_exhausted() returns true if the reserve is so low that nothing is buffered for clients. */
+bool mem_is_exhausted(void);
 
 /* mem_set_refusable() declares whether the allocations of this thread may be refused from now on.
  * It returns the previous state, which the caller restores. */
@@ -58,7 +60,8 @@ static inline bool mem_set_refusable(bool is_refusable)
 
 /* mem_guarantee() is for a change that can neither stop halfway nor be rolled back. It returns
  * false if `bytes` are not available, beside the guarantees to other threads. Otherwise, until
- * mem_guarantee_end(), only large buffers and single allocations above `bytes` are refused. */
+ * mem_guarantee_end(), only large buffers and single allocations above `bytes` are refused. 0 means
+ * that the growth is unknown, and that guarantee holds only until mem_is_exhausted(). */
 bool mem_guarantee(uint64_t bytes);
 void mem_guarantee_end(void);
 

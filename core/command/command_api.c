@@ -47,7 +47,7 @@ static const struct store_key *written_key(const struct call *call)
 }
 
 /* enter_write() runs a write that may consist of several changes. Unless it can be rolled back, it
- * is refused before the first of them or not at all. A removal is never refused. */
+ * is refused before the first of them or not at all. A removal may use most of the reserve. */
 static void enter_write(struct command_api_call *api)
 {
     struct call *call = api->call;

@@ -47,13 +47,19 @@ uint64_t conn_memory_bytes(const struct conn *conn)
     return ((uint64_t)LOAD_RELAXED(conn->memory_kib) + LOAD_RELAXED(conn->module_kib)) << 10;
 }
 
+/* is_exempt() returns true for CLIENT NO-EVICT, unless the process is short of memory. */
+static bool is_exempt(const struct conn *conn)
+{
+    return LOAD_RELAXED(conn->session.no_evict) && mem_is_available(0);
+}
+
 /* set_charge() sets the charge for everything except the modules' memory. It returns true if the
  * charge has grown. */
 static bool set_charge(struct conn *conn, uint64_t bytes)
 {
     struct server *server = conn->loop->server;
     uint32_t before = conn->memory_kib;
-    uint64_t kib = conn->session.no_evict ? 0 : bytes >> 10;
+    uint64_t kib = is_exempt(conn) ? 0 : bytes >> 10;
 
     if (kib > UINT32_MAX) kib = UINT32_MAX;
     if (kib == before) return false;
@@ -141,7 +147,7 @@ static void find_largest(void *arg, struct conn *conn)
     struct largest_client *largest = arg;
     uint64_t bytes = conn_memory_bytes(conn);
 
-    if (LOAD_RELAXED(conn->is_evicted) || LOAD_RELAXED(conn->session.no_evict)) return;
+    if (LOAD_RELAXED(conn->is_evicted) || is_exempt(conn)) return;
     largest->total_bytes += bytes;
     if (bytes <= largest->bytes) return;
     largest->id = conn->session.id;
@@ -268,7 +274,8 @@ void conn_memory_sweep(struct conn *conn, uint64_t quiet_ms)
     uint64_t budget = conn_memory_budget(conn->loop->server);
     uint64_t unread_ms = conn->output != NULL ? output_unread_ms(conn) : quiet_ms;
 
-    if (conn->memory_kib != 0 || conn->output != NULL || LOAD_RELAXED(conn->is_evicted))
+    if (conn->memory_kib != 0 || conn->output != NULL || conn->session.no_evict ||
+        LOAD_RELAXED(conn->is_evicted))
         conn_memory_update(conn);
     if (conn->closing == CONN_CLOSED || conn->session.no_evict) return;
     bool is_in_the_way = requests_sweep_throttled(conn, unread_ms) &&

@@ -3,7 +3,7 @@
  * what the other accounts leave, and at most server.client_memory_max. A client is charged for
  * its incomplete command, its transaction, its held commands and pending requests, its unsent
  * replies with the large values that they refer to, and whatever modules keep for it. A client with
- * CLIENT NO-EVICT is not charged. The node defends the budget in three steps.
+ * CLIENT NO-EVICT is charged only while the reserve is needed. The budget is defended in steps.
  *
  * 1. Backpressure starts at a quarter of the budget. The commands of a client with unsent replies
  *    are held until it has read them (requests_throttle()). The node goes on reading from such a

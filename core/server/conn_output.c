@@ -8,6 +8,7 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/server/conn_filter.h"
 #include "core/server/conn_memory.h"
 #include "core/server/conn_requests.h"
@@ -193,7 +194,8 @@ void output_keep(struct conn *conn, struct reply *reply, size_t written)
     size_t bytes = unsent_bytes(output);
 
     STORE_RELAXED(conn->output_bytes, bytes);
-    if (output->sending.failed || output->waiting.failed) {
+    if (output->sending.failed || output->waiting.failed ||
+        (mem_is_exhausted() && conn_memory_is_scarce(loop->server))) {
         conn_memory_evict(conn);
     } else if (bytes > LOAD_RELAXED(loop->server->limits.output_buffer_max)) {
         METRIC_ADD(loop->stats.output_overruns, 1);

@@ -13,6 +13,7 @@
 #include "core/server/sizing.h"
 
 #define MEASURE_INTERVAL_MS 100
+#define SOCKET_BYTES UINT64_C(2048) /* The kernel's memory for a socket, without its buffers. */
 
 /* uv_resident_set_memory() is avoided because it closes its file with a raw system call.
  * ThreadSanitizer does not see that call, and reports a race with the next user of the
@@ -55,6 +56,8 @@ static void on_memory_timer(uv_timer_t *timer)
     struct server *server = timer->data;
     uint64_t socket_bytes = cgroup_socket_bytes(&server->config->cgroup);
 
+    if (server->config->cgroup.memory_bytes != 0)
+        socket_bytes += SOCKET_BYTES * LOAD_RELAXED(server->n_clients);
     config_lock(server->config);
     server->socket_bytes = socket_bytes;
     process_apply_limit(server);

@@ -3,6 +3,7 @@
  *
  * Iteration is in scan.c, and expiry is in expire.c. */
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/command/call.h"
 #include "core/command/session.h"
 #include "core/store/effects.h"
@@ -137,6 +138,10 @@ static void rename_key(struct call *call, bool only_new)
     }
     if (only_new && (same_name(call) || partition_find(to, STORE_PEEK) != NULL)) {
         reply_int(call->reply, 0);
+        return;
+    }
+    if (to->key.bytes > from->key.bytes && mem_is_full()) {
+        call_failed(call, LOOM_E_NOSPACE); /* The longer name adds data. */
         return;
     }
     rc =
