@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "core/base/clock.h"
+#include "core/base/mem_limit.h"
 #include "core/store/access.h"
 #include "core/store/effects_private.h"
 #include "core/store/element_expiry.h"
@@ -503,6 +504,9 @@ int partition_expire_plain(const struct store_key *key, loom_entry *e, uint64_t 
 int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expires_ms,
                      loom_entry **ret)
 {
+    /* Gaining or losing an expiry time moves the entry, and the arenas never refuse memory. */
+    if (mem_is_exhausted() && mem_is_refusable && !expires_ms != !loom_entry_expires_ms(e))
+        return LOOM_E_NOMEM;
     return (effects_are_recorded() ? effects_expire : partition_expire_plain)(key, e, expires_ms,
                                                                               ret);
 }

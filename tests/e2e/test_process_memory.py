@@ -162,6 +162,15 @@ def test_longer_names_are_data(scene):
         assert replies[0] == "OK" and replies[-1].startswith("OOM") and wire.ask("DBSIZE") == 2000
 
 
+def test_expiry_times_are_data(scene):
+    wire = scene.node().wire()
+    assert wire.ask("SET", "lasting", "v") == wire.ask("SET", "expiring", "v", "EX", 1000) == "OK"
+    assert wire.ask("CONFIG", "SET", "server.process_memory_max", "1MiB") == "OK"
+    assert str(wire.ask("EXPIRE", "lasting", 1000)).startswith("OOM") and wire.ask("TTL", "lasting") == -1
+    assert wire.ask("GETEX", "lasting", "EX", 1000).startswith("OOM")
+    assert wire.ask("EXPIRE", "expiring", 2000) == wire.ask("EXPIRE", "lasting", 0) == 1
+
+
 def test_consumers_of_a_stream_are_data(scene):
     with within_small_limit(scene.node(**SMALL, eviction__policy="none")) as connect:
         wire = connect()
