@@ -187,6 +187,22 @@ def test_a_restarted_node_waits_for_a_silent_voter(scene):
     assert b"old" not in values(cluster.nodes[2])
 
 
+@pytest.mark.slow
+@pytest.mark.elections
+@pytest.mark.parametrize("end", ["stop", "kill"])
+def test_four_nodes_shrink_to_three_in_a_rolling_restart(scene, end):
+    cluster = cache_cluster(scene, 4, cluster__cache_lease="800ms").start_all()
+    three = ", ".join(f"{cluster.name(i)}=localhost:{cluster.ports[i]}" for i in range(3))
+    balanced(cluster)
+    getattr(cluster, end)(3)
+    for i in range(3):
+        cluster.stop(i)
+        fill(cluster.nodes[(i + 1) % 3], i)
+        cluster.start(i, discovery_DOT_static__nodes=three)
+        balanced(cluster)
+    until(lambda: "node-4" not in doctor(cluster.nodes[0]), "the fourth node to be forgotten", 60)
+
+
 def srv_names(cluster, n):
     """Lists the first n nodes as SRV records do: under names that are not their node ids."""
     return ", ".join(f"{cluster.name(i)}.cache.example=127.0.0.1:{cluster.ports[i]}" for i in range(n))

@@ -270,6 +270,71 @@ static uint32_t stop_scaled_away(uint32_t count)
     return n_up;
 }
 
+/* start_anew() forms a cluster of the first n nodes, with numbered names and complete lists. */
+static void start_anew(uint32_t n)
+{
+    for (uint32_t i = 0; i < sim.n_nodes; i++) {
+        node_end(&sim.nodes[i], false);
+        snprintf(sim.nodes[i].name, sizeof sim.nodes[i].name, "n%u", i);
+    }
+    sim.lists = LISTS_COMPLETE;
+    sim.n_joined = n;
+    list_everywhere(first_nodes(n));
+    memset(sim.cut_until_ms, 0, sizeof sim.cut_until_ms);
+    start_all();
+    settle("its second start");
+}
+
+/* terminate() stops a node as SIGTERM does. */
+static void terminate(struct node *node)
+{
+    for (uint64_t end_ms = sim.now_ms + RESUME_MS; sim.now_ms < end_ms && sim.wrong[0] == '\0'; run_for(50)) {
+        sim.current = node;
+        if (cache_release_all(node->cluster, clock_boot_ms()) == 0) break;
+    }
+    node_end(node, true);
+}
+
+/* shorten_lists() stops all but three nodes, and restarts these in turn with the shorter list. A cluster of four must
+ * continue, even if the fourth node has crashed. A larger one must form again without an operator. */
+static void shorten_lists(void)
+{
+    uint32_t n = draw(2) ? 4 : sim.n_nodes, kept = first_nodes(n);
+
+    start_anew(n);
+    while (__builtin_popcount(kept) > 3) kept &= ~(1u << draw(n));
+    for (uint32_t i = 0; i < n; i++) {
+        if (kept >> i & 1) continue;
+        if (n == 4 && draw(2)) node_end(&sim.nodes[i], false);
+        else terminate(&sim.nodes[i]);
+    }
+    run_for(draw(2) ? 200 : 200 + draw(4000));
+    for (uint32_t i = 0; i < n; i++) {
+        if (!(kept >> i & 1)) continue;
+        terminate(&sim.nodes[i]);
+        node_discover(&sim.nodes[i], kept);
+        node_boot(&sim.nodes[i]);
+        if (n == 4) settle("a restart with a shorter list");
+        else run_for(draw(3000));
+    }
+    settle("all lists were shortened");
+}
+
+/* outgrow_suspended_seed() adds nodes while a seed is suspended. Then the seeds restart behind a partition. */
+static void outgrow_suspended_seed(void)
+{
+    start_anew(3);
+    sim.lists = LISTS_SEEDS;
+    add_nodes(1);
+    settle("the start of a fourth node");
+    terminate(&sim.nodes[draw(3)]);
+    while (sim.n_joined < sim.n_nodes) node_boot(&sim.nodes[sim.n_joined++]);
+    run_for(8000);
+    cut(first_nodes(3), true, 7000);
+    restart_some(first_nodes(3));
+    run_for(6000);
+}
+
 /* scale_down() starts a cluster with numbered names, and stops any number of its nodes at once. Without a partition,
  * the others must serve although discovery still lists all nodes. */
 static void scale_down(void)
@@ -277,12 +342,7 @@ static void scale_down(void)
     const struct cluster_scale scale = {.prefix = "n", .count = 1 + draw(sim.n_nodes - 1)};
     bool has_partition = draw(2);
 
-    sim.lists = LISTS_COMPLETE;
-    list_everywhere(first_nodes(sim.n_nodes));
-    memset(sim.cut_until_ms, 0, sizeof sim.cut_until_ms);
-    for (uint32_t i = 0; i < sim.n_nodes; i++) snprintf(sim.nodes[i].name, sizeof sim.nodes[i].name, "n%u", i);
-    start_all();
-    settle("its second start");
+    start_anew(sim.n_nodes);
     for (uint32_t i = 0; i < sim.n_nodes; i++) cluster_scaled(sim.nodes[i].cluster, &scale);
     for (uint64_t end_ms = sim.now_ms + 120000; sim.wrong[0] == '\0' && stop_scaled_away(scale.count) > 0;) {
         if (has_partition && draw(100) == 0) cut(draw(1u << sim.n_nodes), draw(2), draw(4000));
@@ -292,7 +352,6 @@ static void scale_down(void)
     if (has_partition) list_everywhere(first_nodes(scale.count));
     if (has_partition) force_formation();
     settle("a scale-down");
-    for (uint32_t i = 0; i < sim.n_nodes; i++) node_end(&sim.nodes[i], false);
 }
 
 static void run_seed(uint64_t seed)
@@ -322,8 +381,10 @@ static void run_seed(uint64_t seed)
     settle("the faults");
     lose_one_node();
     if (sim.lists != LISTS_SEEDS) replace_most_nodes();
+    if (sim.lists == LISTS_COMPLETE) scale_down();
+    else if (sim.lists == LISTS_SEEDS && sim.n_nodes > 5) outgrow_suspended_seed();
+    else if (sim.n_nodes > 3) shorten_lists();
     for (uint32_t i = 0; i < sim.n_nodes; i++) node_end(&sim.nodes[i], false);
-    if (seed % 4 == 0) scale_down();
 }
 
 int main(int argc, char **argv)
@@ -348,7 +409,7 @@ int main(int argc, char **argv)
         if (repeats && seed == from && sim.wrong[0] == '\0') run_seed(seed);
         if (sim.digest != digest) report_wrong("the same seed went another way");
         printf("%s seed %" PRIu64 ": %u nodes, lists of kind %u\n", sim.wrong[0] ? "not ok" : "ok    ", seed,
-               sim.n_nodes, (unsigned)sim.lists);
+               sim.n_nodes, (unsigned)(seed % LISTS));
         if (sim.wrong[0] != '\0') printf("       %s\n", sim.wrong);
         fflush(stdout);
         n_bad += sim.wrong[0] != '\0';

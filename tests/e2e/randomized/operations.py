@@ -241,13 +241,10 @@ def shorten_discovery_lists(run):
     """Restarts the nodes of a cache cluster, as its guide prescribes after one node has stopped permanently."""
     deployment = run.deployment
     run.until(deployment.is_serving, "service without the stopped node")
-    if len(deployment.members) < 4:  # The stopped node is still a voter, so one restart would leave no majority.
-        restart_nodes(run, deployment.members, is_graceful=True)
-        return
     for i in deployment.members:
-        run.sleep(4)
         restart_nodes(run, [i], is_graceful=True)
         run.until(lambda: Cluster.is_ready(deployment.running[i]), "a node with a shorter list to be ready")
+        run.until(deployment.is_serving, "service after a restart with a shorter list")
 
 
 @operation(when=lambda config: config.has_peers)

@@ -66,18 +66,17 @@ static void admit_self(struct cache_mode *cache, uint64_t now_ms)
 /* missing_voter() returns a voter that is silent and has not announced its stop, or NULL. */
 static const char *missing_voter(const struct cache_mode *cache, uint64_t now_ms)
 {
-    /* A new node has missed the announcements. It relies on an admitted node, which must agree. */
+    /* A new node may have missed announcements. It relies on an admitted node, which must agree. */
     if (!(cache->nodes[CACHE_SELF].flags & CACHE_ADMITTED) &&
         cache_count_nodes(cache, CACHE_ADMITTED, now_ms) > 0)
         return NULL;
     for (uint32_t i = 0; i < cache->table.n_members; i++) {
         const struct cache_member *member = &cache->table.members[i];
-        bool is_missing = member->is_voter;
+        bool is_missing =
+            (member->is_voter || member->is_suspended) && !cache_member_has_stopped(cache, member);
 
         for (uint32_t k = 0; is_missing && k < CACHE_NODES; k++)
-            if (cache->nodes[k].id == member->id)
-                is_missing = !cache_node_has(cache, k, 0, now_ms) &&
-                             !(cache->nodes[k].flags & CACHE_STOPPING);
+            if (cache->nodes[k].id == member->id) is_missing = !cache_node_has(cache, k, 0, now_ms);
         if (is_missing) return member->name;
     }
     return NULL;

@@ -159,8 +159,9 @@ uint32_t cache_release_all(struct cluster *c, uint64_t now_ms)
     cache->nodes[CACHE_SELF].flags |= CACHE_STOPPING;
     cache_announce_soon(cache);
     run_cache_timers(cache, now_ms);
-    /* A node that is scaled away keeps granting leases until the others no longer need its vote. */
-    return cache->nodes[CACHE_SELF].is_voter && cluster_is_scaled_away(c) &&
+    /* The node keeps granting leases until the others no longer need its vote. */
+    return cache->nodes[CACHE_SELF].is_voter &&
+           (cluster_is_scaled_away(c) || cache_can_suspend(cache, now_ms)) &&
            now_ms < cache->majority_ms + LEAVE_LEASES * cache->lease_ms;
 }
 

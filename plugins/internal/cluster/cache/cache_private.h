@@ -19,6 +19,8 @@
 #define CACHE_NODES (CLUSTER_NODES_MAX + 1)
 #define CACHE_STALLED_MS 100u /* A thread or a batch without progress for this long is stalled. */
 #define CACHE_RETRY_MS 10u    /* A command that cannot be sent is tried again at this interval. */
+/* Of this number of voters, one that is down or stopping is suspended (rule 11 in README.md). */
+#define CACHE_SUSPEND_AT_VOTERS 4u
 
 /* The first byte of a LINK_GOSSIP message is one of these types. Unknown types are ignored. */
 enum cache_message_type {
@@ -47,6 +49,8 @@ struct cache_member {
     char name[CLUSTER_NAME_BYTES], host[CLUSTER_NAME_BYTES];
     uint16_t peer_port, client_port;
     bool is_voter;
+    bool is_suspended; /* True for a former fourth voter, which is added before other nodes. */
+    bool has_stopped;  /* The result of cache_member_has_stopped() at the sender of the table. */
 };
 
 /* A zeroed table means that this node knows no cluster yet. */
@@ -264,6 +268,8 @@ static inline void cache_announce_soon(struct cache_mode *cache) { cache->next_h
 /* cache_node_has() returns true if a node is alive and has announced all of the flags. */
 bool cache_node_has(const struct cache_mode *cache, uint32_t node, uint8_t flags, uint64_t now_ms);
 uint32_t cache_count_nodes(const struct cache_mode *cache, uint8_t flags, uint64_t now_ms);
+/* cache_member_has_stopped() returns true if a member's last known heartbeat announced its stop. */
+bool cache_member_has_stopped(const struct cache_mode *cache, const struct cache_member *member);
 void cache_read_discovery(struct cache_mode *cache);
 /* cache_update_eligibility() decides whether this node may grant leases. */
 void cache_update_eligibility(struct cache_mode *cache, uint64_t now_ms);
@@ -311,6 +317,9 @@ void cache_form(struct cache_mode *cache, bool is_forced, uint64_t now_ms);
 void cache_adopt_draft(struct cache_mode *cache);
 void cache_send_table(struct cache_mode *cache, struct peer *peer);
 bool cache_receive_table(struct cache_mode *cache, struct unpack *u);
+/* cache_can_suspend() returns true if a suspension would let the cluster lose another voter.
+ * A suspended node that has returned counts as a voter, because it is about to be added. */
+bool cache_can_suspend(const struct cache_mode *cache, uint64_t now_ms);
 /* cache_coordinate() asks for the coordinator's lease if it is vacant, and updates the table if
  * this node holds it. */
 void cache_coordinate(struct cache_mode *cache, uint64_t now_ms);

@@ -23,7 +23,8 @@ static void describe_member_node(const struct cache_mode *cache, uint32_t node,
     const struct cluster *c = cache->cluster;
     const struct peer *peer = node != CACHE_SELF ? &c->peers[node] : NULL;
 
-    *ret = (struct cache_member){.id = cache->nodes[node].id, .is_voter = ret->is_voter};
+    *ret = (struct cache_member){
+        .id = cache->nodes[node].id, .is_voter = ret->is_voter, .is_suspended = ret->is_suspended};
     snprintf(ret->name, sizeof ret->name, "%s", peer ? peer->name : c->replica->node_id);
     snprintf(ret->host, sizeof ret->host, "%s", peer ? peer->host : c->settings.host);
     ret->peer_port = peer ? peer->peer_port : c->settings.peer_port;
@@ -40,20 +41,34 @@ static bool member_has(const struct cache_mode *cache, const struct cache_member
     return false;
 }
 
-/* list_members() makes the members of the draft its voters and the nodes that are alive. */
+static bool member_is_listed(const struct cache_mode *cache, const struct cache_member *m)
+{
+    return targets_include(cache->cluster, m->id, m->name, m->host, m->peer_port);
+}
+
+static bool stays_member(const struct cache_mode *cache, const struct cache_member *m,
+                         uint64_t now_ms)
+{
+    return m->is_voter || member_has(cache, m, 0, now_ms) ||
+           (m->is_suspended && member_is_listed(cache, m) &&
+            !scale_excludes(&cache->scale, m->name));
+}
+
+/* list_members() drops the lost members that are not needed, and adds the nodes that are alive. */
 static void list_members(struct cache_mode *cache, uint64_t now_ms)
 {
     struct cache_table *draft = &cache->draft;
 
     for (uint32_t i = draft->n_members; i-- > 0;)
-        if (!draft->members[i].is_voter && !member_has(cache, &draft->members[i], 0, now_ms))
+        if (!stays_member(cache, &draft->members[i], now_ms))
             draft->members[i] = draft->members[--draft->n_members];
     for (uint32_t i = 0; i < CACHE_NODES; i++) {
         if (!cache_node_has(cache, i, 0, now_ms)) continue;
         struct cache_member *member = cache_table_find(draft, cache->nodes[i].id);
 
         if (member == NULL && draft->n_members == CLUSTER_NODES_MAX) continue;
-        if (member == NULL) (member = &draft->members[draft->n_members++])->is_voter = false;
+        if (member == NULL)
+            *(member = &draft->members[draft->n_members++]) = (struct cache_member){0};
         describe_member_node(cache, i, member);
     }
 }
@@ -70,11 +85,13 @@ static bool is_fit(const struct cache_mode *cache, const struct cache_member *me
 static void set_voter(struct cache_table *draft, struct cache_member *member, bool is_voter)
 {
     member->is_voter = is_voter;
+    member->is_suspended = false;
     draft->n_voters = is_voter ? draft->n_voters + 1 : draft->n_voters - 1;
     random_entropy(&draft->voters_id, sizeof draft->voters_id);
 }
 
-/* keeps_majority() returns true if most voters are still alive after one that is alive has left. */
+/* keeps_majority() returns true if most voters are still alive after one that is alive has left,
+ * or after one that is lost was added. */
 static bool keeps_majority(const struct cache_mode *cache, uint64_t now_ms)
 {
     const struct cache_table *draft = &cache->draft;
@@ -104,9 +121,7 @@ static bool is_dispensable(const struct cache_mode *cache, const struct cache_me
     uint32_t n_voters = cache->draft.n_voters;
 
     if (!member_has(cache, voter, 0, now_ms))
-        return is_scaled_away || (n_voters > cache->n_expected &&
-                                  !targets_include(cache->cluster, voter->id, voter->name,
-                                                   voter->host, voter->peer_port));
+        return is_scaled_away || (n_voters > cache->n_expected && !member_is_listed(cache, voter));
     bool leaves = is_scaled_away && member_has(cache, voter, CACHE_STOPPING, now_ms);
     bool is_surplus = n_voters > voters_max_with_unlisted(cache) &&
                       member_has(cache, voter, CACHE_UNLISTED, now_ms);
@@ -118,19 +133,46 @@ static bool is_dispensable(const struct cache_mode *cache, const struct cache_me
 static bool add_voter(struct cache_mode *cache, uint64_t now_ms)
 {
     struct cache_table *draft = &cache->draft;
-    struct cache_member *chosen = NULL;
+    struct cache_member *chosen = NULL, *suspended = NULL;
 
     for (struct cache_member *m = draft->members; m < draft->members + draft->n_members; m++) {
+        if (m->is_suspended) suspended = m;
         if (m->is_voter || !is_fit(cache, m, now_ms)) continue;
         if (!member_has(cache, m, CACHE_UNLISTED, now_ms) ||
             (chosen == NULL && draft->n_voters < voters_max_with_unlisted(cache)))
             chosen = m;
     }
+    /* If other nodes took the place of a listed node, they could outvote the listed nodes. */
+    if (chosen != NULL && suspended != NULL)
+        chosen =
+            is_fit(cache, suspended, now_ms) || keeps_majority(cache, now_ms) ? suspended : NULL;
     if (chosen != NULL) set_voter(draft, chosen, true);
     return chosen != NULL;
 }
 
-/* change_one_voter() removes a voter, or else adds a node. */
+static bool member_stays_up(const struct cache_mode *cache, const struct cache_member *m,
+                            uint64_t now_ms)
+{
+    return member_has(cache, m, 0, now_ms) && !cache_member_has_stopped(cache, m);
+}
+
+bool cache_can_suspend(const struct cache_mode *cache, uint64_t now_ms)
+{
+    const struct cache_table *table = &cache->table;
+    uint32_t n_voters = 0, n_staying = 0;
+
+    for (const struct cache_member *m = table->members; m < table->members + table->n_members;
+         m++) {
+        bool stays = member_stays_up(cache, m, now_ms);
+
+        n_voters += m->is_voter || (m->is_suspended && stays);
+        n_staying += stays && (m->is_suspended ||
+                               (m->is_voter && member_has(cache, m, CACHE_ELIGIBLE, now_ms)));
+    }
+    return n_voters == CACHE_SUSPEND_AT_VOTERS && 2 * n_staying >= n_voters;
+}
+
+/* change_one_voter() removes a voter, or else adds a node, or else suspends a voter. */
 static void change_one_voter(struct cache_mode *cache, uint64_t now_ms)
 {
     struct cache_table *draft = &cache->draft;
@@ -141,7 +183,14 @@ static void change_one_voter(struct cache_mode *cache, uint64_t now_ms)
         set_voter(draft, m, false);
         return;
     }
-    add_voter(cache, now_ms);
+    if (add_voter(cache, now_ms)) return;
+    if (draft->n_voters != CACHE_SUSPEND_AT_VOTERS || !cache_can_suspend(cache, now_ms)) return;
+    for (struct cache_member *m = draft->members; m < end; m++) {
+        if (!m->is_voter || member_stays_up(cache, m, now_ms)) continue;
+        set_voter(draft, m, false);
+        m->is_suspended = true;
+        return;
+    }
 }
 
 /* ---- owners ---------------------------------------------------------------------------------- */

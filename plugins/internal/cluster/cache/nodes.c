@@ -19,6 +19,13 @@ uint32_t cache_count_nodes(const struct cache_mode *cache, uint8_t flags, uint64
     return n;
 }
 
+bool cache_member_has_stopped(const struct cache_mode *cache, const struct cache_member *member)
+{
+    for (uint32_t i = 0; i < CACHE_NODES; i++)
+        if (cache->nodes[i].id == member->id) return cache->nodes[i].flags & CACHE_STOPPING;
+    return member->has_stopped;
+}
+
 void cache_read_discovery(struct cache_mode *cache)
 {
     struct cluster *c = cache->cluster;

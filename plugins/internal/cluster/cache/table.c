@@ -2,7 +2,7 @@
  * heartbeat names a newer version, and receives this LINK_GOSSIP message:
  *
  *   TABLE  version | version of the voters | u64 id of the voters | cluster id[16] | u16 n |
- *          n x (u64 id | u8 is voter | u16 peer port | u16 client port | name | host) |
+ *          n x (u64 id | u8 state | u16 peer port | u16 client port | name | host) |
  *          for each group: u64 id of the owner | u8 flags of the sender */
 #include <stdio.h>
 
@@ -11,6 +11,9 @@
 #include "plugins/internal/cluster/cache/cache_private.h"
 
 LOOM_STATIC_ASSERT(MEMBERS_MAX >= CLUSTER_NODES_MAX, "show_members() copies every member");
+
+/* The state of a member has these bits. */
+enum { TABLE_VOTER = 1, TABLE_SUSPENDED = 2, TABLE_STOPPED = 4 };
 
 #define TABLE_FIELD(name, bytes) {offsetof(struct cache_table, name), bytes}
 static const struct pack_field table_fields[] = {
@@ -123,7 +126,9 @@ void cache_send_table(struct cache_mode *cache, struct peer *peer)
     for (const struct cache_member *m = table->members; m < table->members + table->n_members;
          m++) {
         pack_u64(&p, m->id);
-        pack_u8(&p, m->is_voter);
+        pack_u8(&p, (uint8_t)((m->is_voter ? TABLE_VOTER : 0) |
+                              (m->is_suspended ? TABLE_SUSPENDED : 0) |
+                              (cache_member_has_stopped(cache, m) ? TABLE_STOPPED : 0)));
         pack_u16(&p, m->peer_port);
         pack_u16(&p, m->client_port);
         pack_text(&p, m->name);
@@ -144,7 +149,11 @@ bool cache_receive_table(struct cache_mode *cache, struct unpack *u)
     if (table->n_members > CLUSTER_NODES_MAX) return false;
     for (struct cache_member *m = table->members; m < table->members + table->n_members; m++) {
         m->id = unpack_u64(u);
-        m->is_voter = unpack_u8(u) != 0;
+        uint8_t state = unpack_u8(u);
+
+        m->is_voter = state & TABLE_VOTER;
+        m->is_suspended = !m->is_voter && (state & TABLE_SUSPENDED);
+        m->has_stopped = state & TABLE_STOPPED;
         m->peer_port = unpack_u16(u);
         m->client_port = unpack_u16(u);
         unpack_text(u, m->name, sizeof m->name);
