@@ -89,6 +89,8 @@ def test_any_node_accepts_any_command(scene):
                 ("SELECT", 1), ("FLUSHDB",), ("CLUSTER", "SLOTS"), ("MSETNX", "a", 1, "b", 2), ("RENAME", "a", "c"),
                 ("EVAL", "return redis.call('mget', 'b', 'c')", 0), *(("EXISTS", key) for key in KEYS)])[3:] \
                 == [1, "OK", [b"2", b"1"], *[0] * len(KEYS)]
+            assert pipeline(node, [("SELECT", 1), ("EVAL", "return redis.call('flushdb')", 0), ("DBSIZE",)]) \
+                == ["OK", "OK", 0]
 
     def tools():
         text = loomctl(first, "cluster", "status").stdout

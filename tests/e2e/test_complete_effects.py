@@ -4,6 +4,7 @@ import pytest
 from kit.cache_cluster import cache_cluster, pipeline, while_stable
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
+from kit.until import until
 
 KEYS = [f"key:{i}" for i in range(300)]
 LIBRARY = "#!lua name=lib\nredis.register_function('name', function(keys) return keys[1] end)"
@@ -21,6 +22,8 @@ def change_all_groups(nodes):
         assert set(pipeline(node, [("SET", key, 1) for key in KEYS])) == {"OK"}
         assert aware(node, *flush) in ("OK", ["OK"])
         assert pipeline(node, [("DBSIZE",)]) == [0]
+    for flush in ("FLUSHALL", "FLUSHDB"):
+        assert "outside of a script" in aware(nodes[0], ("EVAL", "return redis.call(ARGV[1])", 0, flush))
     assert aware(nodes[0], ("FUNCTION", "LOAD", LIBRARY)) == b"lib"
     dump = aware(nodes[0], ("FUNCTION", "DUMP"))
     for words, reply, n in ((("DELETE", "lib"), "OK", 0), (("RESTORE", dump), "OK", len(KEYS)), (("FLUSH",), "OK", 0),
@@ -64,6 +67,17 @@ def test_sharded(scene):
     nodes = Cluster(scene, cluster__groups=8, cluster__exec_by_group="true").start_all().calm().nodes
     change_all_groups(nodes)
     abort_transactions(nodes)
+
+
+@pytest.mark.needs_wal
+def test_a_cluster_client_does_not_overlook_a_group_without_a_leader(scene):
+    """The slot map names a running node for such a group, so only an error shows the client that keys are missing."""
+    cluster = Cluster(scene, cluster__groups=4, cluster__replicas=1).start_all()
+    until(lambda: set(cluster.calm().status(0)["leaders"]) == set(map(cluster.name, range(3))), "all nodes to lead", 60)
+    cluster.kill(2)
+    for read in ([("DBSIZE",)], [("KEYS", "*")], [("SCAN", 0)], [("MULTI",), ("DBSIZE",), ("EXEC",)]):
+        until(lambda read=read: "CLUSTERDOWN" in str(pipeline(cluster.nodes[0], [("CLUSTER", "SLOTS"), *read])[-1]),
+              f"{read} to fail")
 
 
 @pytest.mark.slow

@@ -190,6 +190,7 @@ static void add_to_all(struct division *d, const struct call *call)
     const struct group_set scope =
         split->by == BY_ALL_GROUPS && !d->is_again ? scatter_scope(d->queue, false) : d->scope;
 
+    if (!d->is_again && scatter_misses_group(d->queue, &scope)) d->error = SCATTER_NO_LEADER;
     for (uint32_t i = group_set_next(&scope, 0); i < REPLICA_IDS_MAX;
          i = group_set_next(&scope, i + 1)) {
         add_piece(d, i, call);

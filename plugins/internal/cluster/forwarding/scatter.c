@@ -8,6 +8,7 @@
 #include "plugins/internal/cluster/forwarding/pop_in_order.h"
 #include "plugins/internal/cluster/forwarding/upload.h"
 #include "plugins/internal/cluster/group/member.h"
+#include "plugins/internal/cluster/node/cluster_private.h"
 #include "plugins/internal/wal/write/batch.h"
 
 #define COUNT_DEFAULT 10
@@ -361,6 +362,24 @@ struct group_set scatter_scope(const struct submit_queue *queue, bool strict)
     return group_set_count(&led) > 0 ? led : all;
 }
 
+bool scatter_misses_group(const struct submit_queue *queue, const struct group_set *scope)
+{
+    struct cluster *c = queue->replica->cluster;
+    bool misses = false;
+
+    if (c == NULL || group_set_count(scope) == queue->routes.n_groups) return false;
+    pthread_mutex_lock(&c->lock);
+    for (uint32_t i = 0; !misses && i < queue->replica->map.n_partitions; i++) {
+        uint32_t group = queue->routes.of[i].id;
+        uint64_t leader = c->leaders[group].id;
+
+        misses =
+            !group_set_has(scope, group) && (leader == 0 || !peer_is_linked(peer_of_id(c, leader)));
+    }
+    pthread_mutex_unlock(&c->lock);
+    return misses;
+}
+
 static enum execute_action by_groups(struct submit_queue *queue, struct call *call,
                                      const struct split *split, struct group_set scope, bool strict,
                                      struct request *again, struct request **ret)
@@ -387,6 +406,8 @@ enum execute_action scatter_propose(struct submit_queue *queue, struct call *cal
     if (split->by == BY_KEYS) return by_keys(queue, call, split, NULL, ret);
     const struct group_set scope = scatter_scope(queue, strict && split->by != BY_ALL_GROUPS);
 
+    if (scatter_misses_group(queue, &scope))
+        return submit_queue_refuse(queue, call, SCATTER_NO_LEADER, ret);
     if (split->by == BY_CURSOR) return by_cursor(queue, call, split, scope, ret);
     return by_groups(queue, call, split, scope, strict, NULL, ret);
 }
