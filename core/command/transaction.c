@@ -111,6 +111,8 @@ static int gather_partitions(struct transaction *t, const struct call *call)
     }
     /* A malformed command has no keys here. It replies with a syntax error when it runs. */
     command_key_positions(command, call->argc, call->argv, &positions);
+    if (positions.n > 1 && (command->flags & COMMAND_EXPANDS) && (t->flags & COMMAND_WRITE))
+        t->has_unknown_size = true;
     if (positions.n > t->keys_capacity) {
         void *keys = mem_realloc(MEM_CONN, t->keys, positions.n * sizeof *t->keys);
 
@@ -201,14 +203,15 @@ static struct call queued_call(const struct call *exec, const struct queued *q)
 }
 
 /* is_deferred() returns true for a command such as CONFIG SET or SUBSCRIBE, which runs only once
- * the transaction can no longer be rolled back. */
+ * the transaction can no longer be rolled back. A report must not overtake CONFIG. */
 static bool is_deferred(const struct transaction *t, const struct queued *q)
 {
     const struct command *def = q->command;
 
+    if ((def->flags & COMMAND_REPORTS) && !(t->flags & COMMAND_UNLOCKED)) return false;
     return t->defers && !q->has_reply && def->first_key == 0 && def->shape != SHAPE_CHOOSES_DB &&
-           !(def->flags &
-             (COMMAND_ROUTED | COMMAND_PUBLISHES | COMMAND_INSPECTS | COMMAND_ALL_KEYS));
+           !(def->flags & (COMMAND_ROUTED | COMMAND_PUBLISHES | COMMAND_INSPECTS |
+                           COMMAND_ALL_KEYS | COMMAND_MODIFIER));
 }
 
 static void run_queued(struct call *exec, struct transaction *t, struct queued *q)
@@ -218,6 +221,7 @@ static void run_queued(struct call *exec, struct transaction *t, struct queued *
 
     if (is_deferred(t, q)) {
         q->reply_at = reply_waiting(call.reply);
+        q->db = call.session->db;
         return;
     }
     if (q->has_reply) {
@@ -281,6 +285,7 @@ static void run_deferred(struct call *exec, struct transaction *t, size_t start,
 {
     struct reply *reply = exec->reply, rest = {0};
     struct queued *q = t->first;
+    const uint8_t db = exec->session->db;
 
     while (q != NULL && !is_deferred(t, q)) q = q->next;
     if (q == NULL) return;
@@ -293,8 +298,12 @@ static void run_deferred(struct call *exec, struct transaction *t, size_t start,
         if (!is_deferred(t, q)) continue;
         if (!reply->failed && !rest.failed) reply_move_front(reply, &rest, q->reply_at - offset);
         offset = q->reply_at;
+        call.locked = !(t->flags & COMMAND_UNLOCKED) ||
+                      !(q->command->flags & (COMMAND_UNLOCKED | COMMAND_OWN_LOCKS));
+        STORE_RELAXED(call.session->db, q->db);
         execute_locked(exec->executor, &call);
     }
+    STORE_RELAXED(exec->session->db, db);
     if (rest.failed) reply->failed = rest.failed;
     else reply_move_front(reply, &rest, reply_waiting(&rest));
     reply_free(&rest);
@@ -310,7 +319,9 @@ static void run_all(struct call *exec, struct transaction *t)
         return;
     }
     /* Other threads must not evict for a transaction that may still be rolled back. */
-    if (t->locks_all || dry_run_owed_pools != 0) partition_set_all(&set, exec->store);
+    if (t->locks_all || dry_run_owed_pools != 0 ||
+        (t->has_unknown_size && LOAD_RELAXED(store_pool(exec->store, 0)->large_bytes) != INT64_MAX))
+        partition_set_all(&set, exec->store);
     watched_partitions(&t->watched, &set);
     partition_set_lock(&set, exec->store, exec->now_ms);
     bool changed = watched_changed(&t->watched, exec->now_ms);
@@ -320,9 +331,11 @@ static void run_all(struct call *exec, struct transaction *t)
     if (changed) reply_null_array(exec->reply);
     bool has_run = !changed && transaction_run(exec, t);
 
+    /* No client may react to the writes before a SUBSCRIBE has taken effect. */
+    if (has_run && !(t->flags & COMMAND_UNLOCKED)) run_deferred(exec, t, start, offset);
     partition_set_unlock(&set, exec->store);
     store_finish_write(exec->store, exec->now_ms);
-    if (has_run) run_deferred(exec, t, start, offset);
+    if (has_run && (t->flags & COMMAND_UNLOCKED)) run_deferred(exec, t, start, offset);
 }
 
 static void run_exec(struct call *call)

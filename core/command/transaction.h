@@ -77,6 +77,7 @@ struct transaction {
     bool locks_all; /* True if some command needs the locks of all partitions. */
     /* True if such a command also accesses data, like FLUSHALL and unlike UNWATCH. */
     bool accesses_all;
+    bool has_unknown_size; /* True if it may copy its own writes, which a dry run cannot see. */
     bool defers; /* True if transaction_run() skips the commands that a rollback cannot undo. */
     /* For ACL checks: the database of the last queued SELECT plus 1, or 0 if there was none. */
     uint8_t selected;

@@ -215,6 +215,7 @@ void effects_removing(struct partition *p, loom_entry *e, uint64_t hash, enum ef
     if (described_heap(e) != NULL) described_heap(e)->record_edit = NULL;
     size_t position = undo_add_value(fx, p, &key.key, e);
 
+    if (position != UNDO_NOWHERE) undo_at(fx, position)->reason = (uint8_t)reason;
     hazard_mark(fx, hash);
     effects_add_for(&key, EFFECT_DELETE, reason, slice_of("", 0));
     if (e != fx->moved) {

@@ -40,6 +40,7 @@ enum undo_kind {
  * the records are read backward. The position of a record is the offset of the struct. */
 struct undo {
     uint8_t kind, db, type; /* db is physical, and type is a ENTRY_TYPE_* value. */
+    uint8_t reason;         /* The enum effect_reason of a removal. */
     uint16_t key_bytes;
     uint64_t bytes; /* The size of the payload. */
     union {

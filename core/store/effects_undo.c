@@ -226,6 +226,7 @@ static int undo_apply(struct effects *fx, struct undo *undo)
         return undo->callback(undo->arg, slice_of(undo_payload(undo), undo->bytes));
     store_key_make_physical(
         fx->store, slice_of(undo_payload(named) + named->bytes, named->key_bytes), named->db, &key);
+    struct pool_part *part = key.partition->part_of[key.key.db];
     uint32_t borrowed = key.partition->borrows;
 
     key.partition->borrows = POOLS_ALL;
@@ -233,7 +234,13 @@ static int undo_apply(struct effects *fx, struct undo *undo)
     int rc = restore_key(&key, undo);
 
     if (rc != 0) rc = give_up_key(&key, rc);
-    quota_release_all(key.partition->part_of[key.key.db]);
+    /* The statistics may have been reset since the eviction. */
+    if (undo->reason == EFFECT_EVICTED && part->evictions > 0 &&
+        key.partition->stats.evictions > 0) {
+        METRIC_ADD(part->evictions, UINT64_MAX);
+        METRIC_ADD(key.partition->stats.evictions, UINT64_MAX);
+    }
+    quota_release_all(part);
     key.partition->undoes = false;
     key.partition->borrows = borrowed;
     return rc;

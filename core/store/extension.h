@@ -82,6 +82,7 @@ struct tier_ops {
      * full or cold entries use too much memory. It costs O(partitions). */
     int64_t (*surplus_items)(const struct store *store);
     uint64_t (*stored_bytes)(const struct store *store);
+    int64_t (*spare_bytes)(const struct store *store); /* The capacity that no entry uses. */
     /* store_close() calls halt(), which ends all background reads. It then closes the marks, whose
      * owners drop their holds, and calls close(), which detaches and frees the tier. */
     void (*halt)(struct store *store);

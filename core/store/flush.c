@@ -309,6 +309,12 @@ bool flush_reclaim(struct store *store, uint32_t first, uint32_t stride)
     return sweep_next(store, first, stride, SWEEP_ANY, FLUSH_STEP_BUDGET);
 }
 
+bool flush_force(struct store *store)
+{
+    return sweep_next(store, 0, 1, SWEEP_ANY, FLUSH_WRITER_BUDGET) ||
+           sweep_next(store, 0, 1, SWEEP_FORCED, 1);
+}
+
 void flush_make_space(struct store *store, int64_t bytes)
 {
     int64_t held = LOAD_RELAXED(store->ext.flushed_bytes);

@@ -19,6 +19,8 @@ void flush_drain(struct partition *p);
 /* The caller of the remaining functions holds no lock. flush_reclaim() frees entries of one of the
  * partitions first + k * stride for about 0.3 ms, and returns false if there was nothing to do. */
 bool flush_reclaim(struct store *store, uint32_t first, uint32_t stride);
+/* flush_force() is a small step in any partition, which does not wait for a checkpoint. */
+bool flush_force(struct store *store);
 /* flush_make_space() frees twice as much as has been written, and more until the rest and `bytes`
  * fit in the unused memory. */
 void flush_make_space(struct store *store, int64_t bytes);

@@ -1,5 +1,6 @@
 """This suite tests that a command that is rolled back costs no keys and no memory."""
 import hashlib
+import threading
 
 import pytest
 
@@ -15,6 +16,11 @@ def fill(wire, n, value):
         assert [wire.reply() for _ in range(100)] == ["OK"] * 100
 
 
+def transact(wire, *queued):
+    wire.send(b"".join(command(*each) for each in (["MULTI"], *queued, ["EXEC"])))
+    return [wire.reply() for _ in range(len(queued) + 2)][-1]
+
+
 def test_commands_without_undo_run_only_if_their_transaction_lasts(scene):
     wire = scene.node(server__transaction_max="1MiB").wire()
     sha = hashlib.sha1(b"return 7").hexdigest()
@@ -24,8 +30,7 @@ def test_commands_without_undo_run_only_if_their_transaction_lasts(scene):
         queued = [("CONFIG", "SET", "slowlog-max-len", 7), ("SELECT", 1), ("SCRIPT", "LOAD", "return 7"),
                   ("EVALSHA", sha, 0), ("FUNCTION", "LOAD", library), ("CLIENT", "SETNAME", "new"),
                   ("SETRANGE", "k", offset, "x"), ("GET", "k"), ("PING",), ("DEL", "k")]
-        wire.send(b"".join(command(*each) for each in (["MULTI"], *queued, ["EXEC"])))
-        return [wire.reply() for _ in range(len(queued) + 2)][-1]
+        return transact(wire, *queued)
 
     def effects():
         return {wire.ask("CONFIG", "GET", "slowlog-max-len")[1] == b"7", b" db=1 " in wire.ask("CLIENT", "INFO"),
@@ -73,3 +78,50 @@ def test_offloaded_values_survive_a_rollback(start, tmp_path):
         script = f"for i = 0, 299 do local k = 'k' .. i redis.call({change}) end redis.call('setrange', 'x', 9e6, 1)"
         assert wire.ask("EVAL", script, 0).startswith(ROLLED_BACK)
     assert wire.ask("DBSIZE") == 300 and all(wire.ask("GET", f"k{i}") == b"v" * 100_000 for i in range(300))
+
+
+def test_info_reports_on_its_position_in_a_transaction(scene):
+    wire = scene.node().wire()
+    assert b"db0:keys=1," in transact(wire, ("SET", "a", 1), ("INFO", "keyspace"), ("SET", "b", 1))[1]
+    assert b"maxmemory:9000000" in transact(wire, ("CONFIG", "SET", "maxmemory", 9_000_000), ("INFO", "memory"))[1]
+
+
+@kinds.on(kinds.in_memory, kinds.durable)
+def test_a_deferred_command_has_its_own_database(start):
+    wire = start(storage__max_memory="16MiB", database_DOT_1__max_memory="4MiB").wire()
+    queued = ("SELECT", 1), ("CONFIG", "SET", "maxmemory", "8mb"), ("SELECT", 2), ("SET", "k", 1)
+    assert transact(wire, *queued) == ["OK"] * 4 and wire.ask("GET", "k") == b"1"
+    assert int(wire.ask("CONFIG", "GET", "maxmemory")[1]) == 16 << 20
+
+
+def test_no_message_arrives_inside_the_reply_of_exec(scene):
+    wire = scene.node().wire()
+    wire.ask("HELLO", 3)
+    wire.ask("SUBSCRIBE", "news")
+    for last in ("SET", "k", 1), ("CONFIG", "RESETSTAT"):
+        reply = transact(wire, ("PUBLISH", "news", "x"), ("UNSUBSCRIBE", "other"), last)
+        assert reply == [1, [b"unsubscribe", b"other", 1], "OK"] and wire.reply() == [b"message", b"news", b"x"]
+
+
+@kinds.on(kinds.in_memory, slow=[kinds.durable])
+def test_copies_of_a_new_key_evict_nothing(start):
+    node = start(storage__max_memory="16MiB", server__transaction_max="12MiB", server__threads=2)
+    wire, other, done = node.wire(), node.wire(), threading.Event()
+    fill(wire, 13500, "v" * 1000)
+
+    def overwrite():
+        while not done.is_set():
+            other.ask("SET", "k1", "v" * 1000)
+
+    # The reads give the other thread time to notice that the node is above its limit.
+    queued = [("SETRANGE", "{a}", 400_000, "x"), *[("COPY", "{a}", "{a}%d" % i) for i in range(20)],
+              *[("BITCOUNT", "{a}")] * 500, *[("COPY", "{a}", "{a}%d" % i) for i in range(20, 40)]]
+    writer = threading.Thread(target=overwrite)
+    writer.start()
+    try:
+        assert all(transact(wire, *queued).startswith(ROLLED_BACK) for _ in range(3))
+    finally:
+        done.set()
+        writer.join()
+    assert wire.ask("DBSIZE") == 13500
+    assert b"evicted_keys:0" in wire.ask("INFO", "stats")

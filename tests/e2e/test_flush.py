@@ -1,5 +1,8 @@
 """This suite tests when the memory of flushed keys is freed."""
+import os
 import re
+
+import pytest
 
 from kit.kinds import clustered, durable, in_memory, on
 from kit.until import until
@@ -41,3 +44,23 @@ def test_fields_expire_after_their_flush_was_rolled_back(scene):
     assert "rolled back" in wire.ask("EVAL", script, 0, *range(2000))
     until(lambda: b"expired_fields:0" not in wire.ask("INFO", "everything"), "the field to be removed")
     until(lambda: wire.ask("HLEN", "restored") == 999, "the other fields to remain")
+
+
+@pytest.mark.slow
+@on(durable)
+def test_a_snapshot_does_not_keep_the_tier_full(start, tmp_path):
+    wire = start(storage__backend="file", storage_DOT_file__dir=tmp_path, storage__max_memory="8MiB",
+                 storage__max_stored="64MiB", storage__timeout="60s", eviction__policy="none", snapshot__rate="1MiB",
+                 persistence__sync="never").wire()
+    value = os.urandom(10_000)
+
+    def fill():
+        for first in range(0, 4000, 20):
+            wire.send(b"".join(command("SET", i, value) for i in range(first, first + 20)))
+            assert {wire.reply() for _ in range(20)} == {"OK"}
+
+    fill()
+    wire.ask("BGSAVE")
+    until(lambda: b"storage_reads:0" not in wire.ask("INFO", "everything"), "the snapshot to read the tier")
+    assert wire.ask("FLUSHALL", "ASYNC") == "OK"
+    fill()

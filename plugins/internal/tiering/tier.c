@@ -156,6 +156,13 @@ static uint64_t tier_stored_bytes(const struct store *store)
 
 /* ---- attaching to the store ------------------------------------------------------------------ */
 
+static int64_t tier_spare_bytes(const struct store *store)
+{
+    const struct tier *tier = tier_of(store);
+
+    return LOAD_RELAXED(tier->capacity_bytes) - LOAD_RELAXED(tier->stored_bytes);
+}
+
 static const struct tier_ops tier_table = {
     .remove_cold = cold_remove,
     .promote = cold_promote,
@@ -177,6 +184,7 @@ static const struct tier_ops tier_table = {
     .rebalance = tier_rebalance,
     .surplus_items = tier_surplus_items,
     .stored_bytes = tier_stored_bytes,
+    .spare_bytes = tier_spare_bytes,
     .halt = tier_halt,
     .close = tier_close,
 };

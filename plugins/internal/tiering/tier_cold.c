@@ -8,6 +8,7 @@
 #include "core/store/restore.h"
 #include "plugins/internal/tiering/tier_private.h"
 
+#define FLUSH_STEPS 128u
 #define HEADROOM_MAX_BYTES (32 << 20)
 /* This much is demoted beyond the shortfall, so that backend writes are batched. */
 #define AHEAD_MAX_BYTES (256 << 10)
@@ -458,7 +459,9 @@ bool tier_balance(struct tier *tier, uint64_t now_ms)
     bool is_able = true, was_behind = tier_is_behind(store);
     uint32_t n_steps = 0;
 
-    if (stored_excess_bytes(tier, 16) > 0) flush_reclaim(store, 0, 1);
+    /* Flushed values must not cost live keys their space, even while a snapshot needs them. */
+    for (uint32_t n = 0; n < FLUSH_STEPS && stored_excess_bytes(tier, 16) > 0; n++)
+        if (!flush_force(store)) break;
     if (shortfall_bytes(store) > 0 || stored_excess_bytes(tier, 16) > 0)
         is_able = free_memory(tier, now_ms, &n_steps);
     bool handles_limit = (is_able || LOAD_RELAXED(tier->writing_bytes) > 0) &&

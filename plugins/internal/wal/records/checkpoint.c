@@ -521,8 +521,12 @@ int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_r
 
 bool checkpoint_full(const struct store *store)
 {
-    return LOAD_RELAXED(checkpoint_of(store)->waiting_bytes) >
-           LOAD_RELAXED(checkpoint_of(store)->bound);
+    uint64_t bytes = LOAD_RELAXED(checkpoint_of(store)->waiting_bytes);
+
+    if (bytes == 0) return false;
+    /* The pre-image of an offloaded value occupies space that the tier already counts as free. */
+    return bytes > LOAD_RELAXED(checkpoint_of(store)->bound) ||
+           (store_has_tier(store) && (int64_t)bytes > store_tier(store)->spare_bytes(store) / 4);
 }
 
 void checkpoint_set_bound(struct store *store, uint64_t bytes)
