@@ -1,10 +1,12 @@
 """This suite tests that a restore keeps every key or stops, and that a node survives a start under lower limits."""
 import os
+import random
 import re
+import subprocess
 
 import pytest
 
-from kit import cgroup
+from kit import cgroup, where
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all, save
 from kit.loomctl import tool
@@ -70,6 +72,78 @@ def test_everything_goes_back_into_a_running_node(scene):
                  ("HPEXPIRETIME", "hash", "FIELDS", 2, 0, 1), ("LRANGE", "list", 0, -1), ("ZRANGE", "zset", 0, -1)]
     assert ask_all(new.wire(), questions) == ask_all(old.wire(), questions)
     assert "already has 17 keys" in tool("restore", scene.directory / "backup", port=new.port, code=1)
+
+
+def large_keys(scene):
+    """Returns a node with keys of all types that need several parts."""
+    node = durable(scene, "old").start()
+    commands = [("SELECT", 1), ("BF.RESERVE", "bloom", 0.0001, 400_000), ("BF.MADD", "bloom", *range(2000))]
+    for i in range(12):
+        words = [f"{i * 100 + k:0500}" for k in range(100)]
+        pairs = [part for word in words for part in (word, 1)]
+        commands += [("RPUSH", "list", *words * 5), ("SADD", "set", *words), ("ZADD", "zset", *pairs[::-1]),
+                     ("HSETEX", "hash", "EX", 9000, "FIELDS", 100, *pairs), ("XADD", "stream", "*", *pairs),
+                     ("APPEND", "string", os.urandom(MIB))]
+    ask_all(node.wire(), [*commands, ("EXPIRE", "set", 9000), ("EXPIRE", "string", 9000)])
+    return node
+
+
+def contents(node):
+    keys = "bloom", "list", "set", "zset", "hash", "stream", "string"
+    return ask_all(node.wire(), [("SELECT", 1), ("DEBUG", "DIGEST"), *(("PEXPIRETIME", key) for key in keys)])
+
+
+@pytest.mark.slow
+def test_keys_that_fit_into_no_request_go_back_in_parts(scene):
+    old = large_keys(scene)
+    new = durable(scene, "new", server__bulk_max="1MiB", storage__max_memory="32MiB",
+                  server__process_memory_max="160MiB")
+    file = backup_of(scene, old)
+    new.start()
+    for options in ((), ("--yes",)):
+        assert "7 keys" in tool("restore", file, *options, port=new.node.port)
+    assert contents(new.node) == contents(old)
+    new.node.kill()
+    assert contents(new.start()) == contents(old)
+
+
+def test_a_failed_restore_leaves_no_part_of_a_key(scene):
+    old, new = durable(scene, "old").start(), scene.node(storage__max_memory="2MiB")
+    old.wire().ask("RPUSH", "list", *[b"v" * 1000] * 3000)
+    assert "1 more keys need" in tool("restore", backup_of(scene, old), port=new.port, code=1)
+    assert count(new) == 0
+
+
+def test_keys_that_vanish_during_a_restore_are_reported(scene):
+    """The target is full, so that loomctl is still at work when the keys vanish."""
+    old, new = durable(scene, "old").start(), scene.node(storage__max_items=600)
+    fill(old, 1000, value=b"v")
+    words = [where.build() / "loomctl", "-p", str(new.port), "restore", backup_of(scene, old)]
+    wire = new.wire()
+
+    def is_reported():
+        wire.ask("FLUSHALL")
+        with subprocess.Popen(words, stderr=subprocess.PIPE) as restore:
+            until(lambda: wire.ask("DBSIZE") >= 500, "the first keys")
+            wire.ask("FLUSHALL")
+            said = restore.communicate()[1]
+        assert restore.returncode == 1
+        return b"keys are missing: database 0" in said
+    until(is_reported, "the flush to precede the last retry")
+
+
+@pytest.mark.long
+def test_a_tier_with_small_values_takes_its_own_backup_and_no_more(scene):
+    def node(name, limit="2MiB"):
+        return durable(scene, name, **on_disk(scene.directory / f"{name}-tier", storage__max_memory=limit,
+                                              storage__max_stored="16MiB"))
+    old, rng = node("old").start(), random.Random(1)
+    ask_all(old.wire(), [("SET", f"k{i}", "v" * rng.randrange(200), "EX", 9000) for i in range(24800)])
+    file, offline, online = backup_of(scene, old), node("offline"), node("online").start()
+    tool("restore", file, offline.directory)
+    tool("restore", file, port=online.port)
+    assert count(offline.start()) == count(online) >= count(old)
+    assert "the target is too small" in tool("restore", file, port=node("small", "1800KiB").start().port, code=1)
 
 
 @pytest.mark.parametrize("db, setting, value", [(0, "storage.max_memory", "2MiB"), (0, "storage.max_items", 1000),

@@ -10,6 +10,7 @@
 #define PAUSE_NS 100000000L
 #define SETTLE_NS 250000000L
 #define SETTLE_ROUNDS_MAX 8
+#define SKEW_MS 60000u /* The clocks of the nodes may differ by this much. */
 #define RENEW_NS 1000000000u
 
 /* ask_groups() waits for leaders, because the writes are retried during an election too. `operand`
@@ -70,7 +71,11 @@ static int ask_node_count(struct link *link, uint64_t *ret, struct error *error)
 int evictions_begin(struct evictions *evictions, struct link *link, bool are_allowed,
                     struct error *error)
 {
-    *evictions = (struct evictions){.are_allowed = are_allowed};
+    uint64_t now_us = clock_unix_ms() * 1000;
+
+    *evictions = (struct evictions){.are_allowed = are_allowed, .began_ns = clock_monotonic_ns()};
+    link_ask_info(link, "server", "server_time_usec", &now_us, &(struct error){0});
+    evictions->began_ms = now_us / 1000;
     /* Redis has only the counter in INFO. */
     if (ask_cluster_count(link, &evictions->n_before, error) == 0)
         evictions->scope = EVICTIONS_OF_CLUSTER;
@@ -102,6 +107,38 @@ int evictions_resume(struct evictions *evictions, struct link *link, struct erro
     return ask_groups(link, "LOOM.RESTORING", "END", NULL, error);
 }
 
+void evictions_expect(struct evictions *evictions, uint64_t db, uint64_t until_ms)
+{
+    if (db < WALK_DATABASES && until_ms > evictions->began_ms)
+        evictions->n_lasting[db][63 - __builtin_clzll(until_ms - evictions->began_ms)]++;
+}
+
+/* check_lasting() forgets the expected keys, because later commands may delete them. */
+static int check_lasting(struct evictions *evictions, struct link *link, struct error *error)
+{
+    for (unsigned db = 0; db < WALK_DATABASES; db++) {
+        uint64_t passed_ms = (clock_monotonic_ns() - evictions->began_ns) / 1000000 + SKEW_MS;
+        uint64_t n_expected = 0, n = 0;
+        char digits[12];
+
+        for (int i = 64 - __builtin_clzll(passed_ms); i < 64; i++)
+            n_expected += evictions->n_lasting[db][i];
+        if (n_expected == 0) continue;
+        snprintf(digits, sizeof digits, "%u", db);
+        if (link_run(link, WORDS("SELECT", digits), error) != 0 ||
+            ask_groups(link, "DBSIZE", NULL, &n, error) != 0)
+            return error_wrap(error, "cannot count the written keys, which only --evict allows");
+        if (n < n_expected)
+            return error_set(
+                error, LOOM_E_NOSPACE,
+                "keys are missing: database %u has %" PRIu64 " keys instead of at least %" PRIu64
+                ". A client has deleted them, or a node in cache mode has stopped or joined. Repeat the command",
+                db, n, n_expected);
+    }
+    memset(evictions->n_lasting, 0, sizeof evictions->n_lasting);
+    return 0;
+}
+
 int evictions_check(struct evictions *evictions, struct link *link, uint64_t n_written,
                     struct error *error)
 {
@@ -116,7 +153,8 @@ int evictions_check(struct evictions *evictions, struct link *link, uint64_t n_w
                           n_written);
     /* CONFIG RESETSTAT and a restart lower the counter. */
     evictions->n = n > evictions->n_before ? n - evictions->n_before : 0;
-    if (evictions->n == 0 || evictions->are_allowed) return 0;
+    if (evictions->are_allowed) return 0;
+    if (evictions->n == 0) return check_lasting(evictions, link, error);
     return error_set(error, LOOM_E_NOSPACE,
                      "the target is too small: %" PRIu64 " keys were evicted from %s while %" PRIu64
                      " were written. Raise storage.max_memory or storage.max_items, or use "

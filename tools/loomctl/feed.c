@@ -14,7 +14,13 @@
  * values to its tier, or short of memory for other reasons than its data. */
 #define FULL_TRIES_MAX 10
 #define PROCESS_PER_WRITE 10u /* A node accepts a write of about a tenth of its process. */
+/* The leaders of a cluster admit writes at the same time, so a batch can exceed a limit by its own
+ * size. This fraction of the limit keeps that within the grace. */
+#define BATCH_PARTS 128
 #define KEY_OVERHEAD_BYTES 40u
+#define INCOMPLETE_TTL_MS 600000
+#define TYPE_EXPIRING_HASH_FIRST 22 /* The RDB types of hashes with expiring fields. */
+#define TYPE_EXPIRING_HASH_LAST 25
 #define DB_UNKNOWN UINT64_MAX
 
 struct feed_write {
@@ -22,6 +28,8 @@ struct feed_write {
     size_t at, bytes;      /* Location of the write's RESP bytes in feed->wire. */
     uint64_t memory_bytes; /* An estimate of the memory that the write needs. */
     bool restores, selects, expects_key, is_keyless;
+    bool is_part, has_more;
+    uint64_t lasts_ms; /* The key must exist until this Unix time. It is 0 if that is unknown. */
     bool after_select; /* True if a SELECT was sent first, whose reply must be skipped. */
     bool done;
     char origin[FEED_ORIGIN_BYTES];
@@ -54,6 +62,9 @@ static const redisReply *find_refusal(const redisReply *reply)
 static bool may_repeat(const struct feed_write *write, const redisReply *reply)
 {
     if (reply->type != REDIS_REPLY_ERROR) return false;
+    if (write->is_part &&
+        (slice_begins(bulk_of(reply), "UNCERTAIN") || strstr(reply->str, "was executed") != NULL))
+        return false;
     return slice_begins(bulk_of(reply), "TRYAGAIN") ||
            slice_begins(bulk_of(reply), "CLUSTERDOWN") ||
            (write->restores && slice_begins(bulk_of(reply), "OOM")) ||
@@ -85,11 +96,15 @@ static int handle_outcome(struct feed *feed, struct feed_write *write, const red
 {
     const redisReply *refusal = find_refusal(reply);
 
+    if (refusal != NULL && write->is_part && feed->evictions.are_allowed &&
+        slice_begins(bulk_of(refusal), "ERR no such key"))
+        refusal = NULL; /* The earlier parts have been evicted. */
     if (refusal == NULL) {
         if (write->expects_key && reply->type == REDIS_REPLY_INTEGER && reply->integer == 0)
             feed_skip(feed, write->origin,
                       "the key has already expired or been evicted on the target");
-        feed->n_done++;
+        feed->n_done += !write->has_more;
+        evictions_expect(&feed->evictions, write->db, write->lasts_ms);
         feed->done_bytes += write->memory_bytes;
     } else if (feed->partial && write->restores &&
                slice_begins(bulk_of(refusal), "ERR Bad data format")) {
@@ -163,7 +178,7 @@ static int try_batch(struct feed *feed, const struct feed_write **ret_undone)
 
 static void leave_out(struct feed *feed, const struct feed_write *write)
 {
-    feed->n_left++;
+    feed->n_left += !write->has_more;
     feed->left_bytes += write->memory_bytes;
 }
 
@@ -225,12 +240,17 @@ static int report_full(struct feed *feed)
 
 int feed_flush(struct feed *feed)
 {
-    if (send_batch(feed) == 0 && feed->n_left > 0) feed->rc = report_full(feed);
+    if (send_batch(feed) == 0 && feed_is_full(feed)) feed->rc = report_full(feed);
     return feed->rc;
 }
 
 int feed_begin(struct feed *feed, bool may_evict)
 {
+    uint64_t limit = 0;
+
+    link_ask_info(feed->link, "memory", "maxmemory", &limit, &(struct error){0});
+    limit /= BATCH_PARTS;
+    feed->batch_bytes = limit != 0 && limit < FEED_BATCH_BYTES ? limit : FEED_BATCH_BYTES;
     feed->start_bytes = ask_used_bytes(feed);
     return evictions_begin(&feed->evictions, feed->link, may_evict, feed->error);
 }
@@ -239,6 +259,7 @@ int feed_check(struct feed *feed)
 {
     int rc = feed_flush(feed);
 
+    feed->db = DB_UNKNOWN;
     return rc != 0 ? rc : evictions_check(&feed->evictions, feed->link, feed->n_done, feed->error);
 }
 
@@ -251,7 +272,7 @@ static int add_write(struct feed *feed, struct feed_write *write, const char *or
     if (!feed->wire.failed) text_add_bytes(&feed->writes, write, sizeof *write);
     if (feed->wire.failed || feed->writes.failed)
         return error_set(feed->error, LOOM_E_NOMEM, "%s: out of memory", origin);
-    if (count_writes(feed) < FEED_BATCH_WRITES && feed->wire.used < FEED_BATCH_BYTES) return 0;
+    if (count_writes(feed) < FEED_BATCH_WRITES && feed->wire.used < feed->batch_bytes) return 0;
     return send_batch(feed);
 }
 
@@ -265,27 +286,79 @@ static void add_command(struct text *wire, size_t n_words, const struct loom_sli
     }
 }
 
-int feed_restore(struct feed *feed, const struct feed_key *key)
+/* lasts_until() leaves out relative times. They come from a SCAN, which may return a key twice. */
+static uint64_t lasts_until(const struct feed_record *record)
 {
-    struct feed_write write = {
-        .db = key->db, .n_replies = 1, .at = feed->wire.used, .restores = true};
-    char digits[24];
-    const struct loom_slice expiry = slice_of(digits, bytes_from_i64(digits, key->expiry_ms));
-    const struct loom_slice words[] = {
-        slice_of_text("RESTORE"), key->name, expiry, key->payload, slice_of_text("REPLACE"),
-        slice_of_text("ABSTTL")};
+    const struct feed_key *key = &record->key;
+    uint8_t type = key->payload.len > 0 ? (uint8_t)key->payload.data[0] : 0;
+
+    if (!key->absolute || record->has_more || record->may_end_early ||
+        (type >= TYPE_EXPIRING_HASH_FIRST && type <= TYPE_EXPIRING_HASH_LAST))
+        return 0;
+    return key->expiry_ms != 0 ? (uint64_t)key->expiry_ms : UINT64_MAX;
+}
+
+static int add_restore(struct feed *feed, const char *command, const struct feed_record *record)
+{
+    const struct feed_key *key = &record->key;
+    struct feed_write write = {.db = key->db,
+                               .n_replies = 1,
+                               .at = feed->wire.used,
+                               .restores = true,
+                               .is_part = record->continues || record->has_more,
+                               .has_more = record->has_more,
+                               .lasts_ms = lasts_until(record)};
+    char expiry[24], offset[24];
+    int64_t expiry_ms = record->has_more ? INCOMPLETE_TTL_MS : key->expiry_ms;
+    struct loom_slice words[8] = {slice_of_text(command), key->name,
+                                  slice_of(expiry, bytes_from_i64(expiry, expiry_ms)),
+                                  key->payload};
+    size_t n = 4;
     struct rdb_string string;
     bool is_string =
         key->payload.len > RDB_TAIL_BYTES && rdb_parse(key->payload, UINT32_MAX, &string) == 0;
 
     write.memory_bytes =
         KEY_OVERHEAD_BYTES + key->name.len + (is_string ? string.bytes : key->payload.len);
-    if (feed->n_left > 0) {
+    if (feed_is_full(feed)) {
         leave_out(feed, &write);
         return 0;
     }
-    add_command(&feed->wire, key->absolute && key->expiry_ms != 0 ? 6 : 5, words);
+    if (record->continues) words[n++] = slice_of_text("APPEND");
+    else if (!record->has_offset) words[n++] = slice_of_text("REPLACE");
+    if (key->absolute && expiry_ms != 0 && !record->has_more) words[n++] = slice_of_text("ABSTTL");
+    if (record->has_offset) {
+        words[n++] = slice_of_text("OFFSET");
+        words[n++] = slice_of(offset, bytes_from_u64(offset, record->offset));
+    }
+    add_command(&feed->wire, n, words);
     return add_write(feed, &write, key->origin);
+}
+
+int feed_restore(struct feed *feed, const struct feed_key *key)
+{
+    return add_restore(feed, "RESTORE", &(struct feed_record){.key = *key});
+}
+
+/* remove_key() stands in for REPLACE, which would need memory for two large strings. */
+static int remove_key(struct feed *feed, const struct feed_key *key)
+{
+    struct feed_write write = {
+        .db = key->db, .n_replies = 1, .at = feed->wire.used, .restores = true, .has_more = true};
+
+    add_command(&feed->wire, 2, (struct loom_slice[]){slice_of_text("DEL"), key->name});
+    int rc = add_write(feed, &write, key->origin);
+
+    return rc != 0 ? rc : send_batch(feed);
+}
+
+int feed_record(struct feed *feed, const struct feed_record *record)
+{
+    bool begins_string = record->has_offset && !record->continues && !feed_is_full(feed);
+    int rc = begins_string ? remove_key(feed, &record->key) : 0;
+
+    if (rc == 0) rc = add_restore(feed, "LOOM.RESTORE", record);
+    return rc == 0 && (record->continues || record->has_more) ? send_batch(feed) : rc;
 }
 
 int feed_send(struct feed *feed, const struct feed_commands *commands)

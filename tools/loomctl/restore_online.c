@@ -1,10 +1,12 @@
 /* This file implements `loomctl restore FILE`, which sends a backup to a running node or cluster.
  * Every key goes to its own group, so no node has to hold more than its share.
  *
- * Each record (plugins/internal/wal/records/checkpoint.h) becomes a RESTORE. loomctl loads no data
+ * Each record (plugins/internal/wal/records/checkpoint.h) becomes a LOOM.RESTORE. loomctl loads no data
  * types, so it passes their bytes on in the format of plugins/internal/keyspace/dump_plugin.c. The
  * chunks of an object lie between other records, and the last one is not marked. A first pass
- * therefore counts them. It also sends the scripts and the function libraries. */
+ * therefore counts them. It also sends the scripts and the function libraries.
+ *
+ * A key that has grown through many writes may not fit into one, so it is sent in parts. */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -25,14 +27,21 @@
 #include "tools/loomctl/print.h"
 #include "tools/loomctl/walk.h"
 
+#define PART_BYTES (256u << 10)
+/* A string is split only above this fraction of the target's memory, because a string that arrives
+ * in parts is not compressed, and may move to the storage tier and back between them. */
+#define WHOLE_STRING_PARTS 16
 #define PLACEMENT_POLLS 300
 #define PLACEMENT_PAUSE_US 100000
 
-/* This is an object of several chunks, or a script or library that has been sent. */
+/* This is a key of several chunks or parts, or a script or library that has been sent. */
 struct named_item {
     uint32_t space; /* A database, or STORE_DBS plus the kind of the metadata. */
     struct loom_slice name;
-    uint64_t n_chunks, expires_ms; /* n_chunks counts the chunks that are still to come. */
+    uint64_t n_chunks; /* The number of chunks that are still to come. */
+    uint64_t expires_ms, ends_ms;
+    size_t head_bytes;  /* The beginning of the payload that all parts share, or 0 for no parts. */
+    bool is_incomplete; /* True if the target may have only some of the parts. */
     struct text payload;
 };
 
@@ -41,7 +50,8 @@ struct online_restore {
     struct progress_bar progress;
     bool sends_keys; /* False in the first pass. */
     uint64_t done_bytes, all_bytes;
-    void *items; /* A tsearch() tree of struct named_item. */
+    uint64_t process_bytes; /* The target's server.process_memory_max, or 0. */
+    void *items;            /* A tsearch() tree of struct named_item. */
     struct text payload, users;
 };
 
@@ -142,19 +152,22 @@ static void payload_add_tagged(struct text *to, struct loom_slice bytes)
     text_add_bytes(to, bytes.data, bytes.len);
 }
 
+/* payload_add_type() ends with the 8 bytes of ends_ms. */
+static void payload_add_type(struct text *to, const struct checkpoint_record *record)
+{
+    char metadata[10] = {(char)record->missing_version, record->kind == CHECKPOINT_OBJECT};
+
+    le_put(metadata + 2, record->ends_ms, 8);
+    text_add_bytes(to, RDB_PLUGIN_HEAD, RDB_PLUGIN_HEAD_BYTES - 1);
+    payload_add_tagged(to, record->missing_type);
+    payload_add_tagged(to, slice_of(metadata, sizeof metadata));
+}
+
 /* payload_add_record() returns false if the value is invalid. */
 static bool payload_add_record(struct text *to, const struct checkpoint_record *record)
 {
     struct unpack u = unpack_of(record->value);
 
-    if (record->kind == CHECKPOINT_PACKED || record->kind == CHECKPOINT_OBJECT) {
-        char metadata[10] = {(char)record->missing_version, record->kind == CHECKPOINT_OBJECT};
-
-        le_put(metadata + 2, record->ends_ms, 8);
-        text_add_bytes(to, RDB_PLUGIN_HEAD, RDB_PLUGIN_HEAD_BYTES - 1);
-        payload_add_tagged(to, record->missing_type);
-        payload_add_tagged(to, slice_of(metadata, sizeof metadata));
-    }
     if (record->kind >= CHECKPOINT_PACKED) {
         payload_add_tagged(to, record->value);
         return true;
@@ -173,12 +186,103 @@ static bool payload_add_record(struct text *to, const struct checkpoint_record *
            LZ4_decompress_safe(u.at, at, (int)unpack_left(&u), (int)bytes) == (int)bytes;
 }
 
+/* send_payload() seals and sends a payload, and empties it. It sets the member `key` of `part`. */
+static int send_payload(struct online_restore *r, const struct checkpoint_record *record,
+                        struct text *payload, struct feed_record part)
+{
+    char origin[FEED_ORIGIN_BYTES];
+
+    if (record->kind >= CHECKPOINT_PACKED) text_add_bytes(payload, "", 1);
+    if (text_extend(payload, RDB_TAIL_BYTES) == NULL || payload->failed)
+        return restore_no_memory(r->feed.error);
+    rdb_seal(payload->at, payload->used - RDB_TAIL_BYTES, 0);
+    snprintf(origin, sizeof origin, "database %u, key \"%s\"", record->db, PLAIN(80, record->key));
+    part.key = (struct feed_key){
+        record->db, record->key, text_bytes(payload), (int64_t)record->expires_ms, true, origin};
+    part.may_end_early = record->ends_ms != 0;
+    int rc = feed_record(&r->feed, &part);
+
+    payload->used = 0;
+    return rc;
+}
+
+static int send_part(struct online_restore *r, const struct checkpoint_record *record,
+                     struct named_item *item, struct feed_record part)
+{
+    bool is_sent = !feed_is_full(&r->feed);
+
+    part.continues = item->is_incomplete;
+    item->is_incomplete |= is_sent && part.has_more;
+    int rc = send_payload(r, record, &item->payload, part);
+
+    if (part.has_more) return rc;
+    if (rc == 0 && !feed_is_full(&r->feed)) item->is_incomplete = false;
+    text_free(&item->payload);
+    return rc;
+}
+
+/* remove_incomplete() ignores errors, because an incomplete key also expires. */
+static void remove_incomplete(const void *node, VISIT visit, void *link)
+{
+    const struct named_item *item = *(struct named_item *const *)node;
+    struct error error;
+    redisReply *reply = NULL;
+    char db[12];
+
+    if ((visit != postorder && visit != leaf) || !item->is_incomplete) return;
+    snprintf(db, sizeof db, "%u", item->space);
+    if (link_run(link, WORDS("SELECT", db), &error) == 0 &&
+        link_send(link, 2, (struct loom_slice[]){slice_of_text("DEL"), item->name}, &error) == 0)
+        link_receive(link, &reply, &error);
+    freeReplyObject(reply);
+}
+
+static int restore_large_string(struct online_restore *r, const struct checkpoint_record *record)
+{
+    struct named_item *item = named_item_add(r, record->db, record->key);
+    int rc = item != NULL ? 0 : restore_no_memory(r->feed.error);
+
+    for (size_t end = record->value.len, offset; item != NULL && rc == 0 && end > 0; end = offset) {
+        offset = end > PART_BYTES ? end - PART_BYTES : 0;
+        payload_add_head(&item->payload, RDB_TYPE_STRING, end - offset);
+        text_add_bytes(&item->payload, record->value.data + offset, end - offset);
+        rc = send_part(
+            r, record, item,
+            (struct feed_record){.has_more = offset > 0, .has_offset = true, .offset = offset});
+    }
+    return rc;
+}
+
+static int restore_chunk(struct online_restore *r, struct checkpoint_record record,
+                         struct named_item *object)
+{
+    struct text *payload = &object->payload;
+    bool has_more = object->n_chunks-- > 0;
+
+    if (record.kind == CHECKPOINT_OBJECT) {
+        payload_add_type(payload, &record);
+        object->expires_ms = record.expires_ms;
+        object->ends_ms = record.ends_ms;
+        /* Only the bundled types, whose ids name no vendor, can be continued. */
+        if (memchr(record.missing_type.data, '@', record.missing_type.len) == NULL)
+            object->head_bytes = payload->used;
+    }
+    payload_add_tagged(payload, record.value);
+    if (payload->failed) return restore_no_memory(r->feed.error);
+    if (has_more && (object->head_bytes == 0 || payload->used < PART_BYTES)) return 0;
+    record.expires_ms = object->expires_ms;
+    record.ends_ms = has_more ? 0 : object->ends_ms;
+    if (object->head_bytes != 0) le_put(payload->at + object->head_bytes - 8, record.ends_ms, 8);
+    int rc = send_part(r, &record, object, (struct feed_record){.has_more = has_more});
+
+    if (has_more) payload->used = object->head_bytes;
+    return rc;
+}
+
 static int restore_record(struct online_restore *r, const struct checkpoint_record *record)
 {
     struct named_item *object =
         record->kind >= CHECKPOINT_OBJECT ? named_item_find(r, record->db, record->key) : NULL;
-    struct text *payload = object != NULL ? &object->payload : &r->payload;
-    char origin[FEED_ORIGIN_BYTES];
 
     if (!r->sends_keys) {
         if (record->kind != CHECKPOINT_OBJECT_CHUNK) return 0;
@@ -187,22 +291,13 @@ static int restore_record(struct online_restore *r, const struct checkpoint_reco
         object->n_chunks++;
         return 0;
     }
-    if (!payload_add_record(payload, record)) return restore_bad_record(r->feed.error);
-    if (object != NULL && record->kind == CHECKPOINT_OBJECT)
-        object->expires_ms = record->expires_ms;
-    if (object != NULL && object->n_chunks-- > 0) return 0;
-    if (record->kind >= CHECKPOINT_PACKED) text_add_bytes(payload, "", 1);
-    if (text_extend(payload, RDB_TAIL_BYTES) == NULL || payload->failed)
-        return restore_no_memory(r->feed.error);
-    rdb_seal(payload->at, payload->used - RDB_TAIL_BYTES, 0);
-    snprintf(origin, sizeof origin, "database %u, key \"%s\"", record->db, PLAIN(80, record->key));
-    int64_t expires_ms = (int64_t)(object != NULL ? object->expires_ms : record->expires_ms);
-    int rc = feed_restore(&r->feed, &(struct feed_key){record->db, record->key, text_bytes(payload),
-                                                       expires_ms, true, origin});
-
-    payload->used = 0;
-    if (object != NULL) text_free(payload);
-    return rc;
+    if (object != NULL) return restore_chunk(r, *record, object);
+    if (record->kind == ENTRY_TYPE_STRING && r->process_bytes != 0 &&
+        record->value.len > PART_BYTES + r->process_bytes / WHOLE_STRING_PARTS)
+        return restore_large_string(r, record);
+    if (record->kind >= CHECKPOINT_PACKED) payload_add_type(&r->payload, record);
+    if (!payload_add_record(&r->payload, record)) return restore_bad_record(r->feed.error);
+    return send_payload(r, record, &r->payload, (struct feed_record){0});
 }
 
 /* ---- scripts, functions and users ------------------------------------------------------------ */
@@ -312,6 +407,7 @@ static int restore_snapshot(struct online_restore *r, struct disk *disk, const c
     }
     progress_bar_clear(&r->progress);
     if (rc == 0) rc = feed_check(&r->feed);
+    if (rc != 0) twalk_r(r->items, remove_incomplete, r->feed.link);
     /* The user of this connection comes last, because it may lose its permissions. */
     if (rc == 0) rc = restore_users(r, false);
     if (rc == 0) rc = restore_users(r, true);
@@ -392,6 +488,7 @@ int restore_online(int fd, const char *file, struct link *link, const struct ctl
     if (rc == 0) rc = await_placement(link, error);
     if (rc == 0) rc = link_prepare_bulk(link, error);
     if (rc == 0) rc = check_no_sources(link, error);
+    if (rc == 0) rc = link_ask_info(link, "memory", "process_memory_max", &r.process_bytes, error);
     if (rc == 0) rc = feed_begin(&r.feed, args->evict);
     if (rc == 0 && !args->yes) rc = walk_check_empty(link, error);
     if (rc == 0) rc = restore_snapshot(&r, archive_disk_of(archive), file, &found);

@@ -36,6 +36,11 @@ const char *command_encoding(struct call *call, loom_entry *e);
 /* These functions implement DUMP and RESTORE for key 0 if its type has no dump(). `rdb` begins with
  * RDB_PLUGIN_HEAD. On failure, they write an error reply and return a negative code. */
 int dump_plugin_value(struct call *call, const struct loom_type *type, struct loom_writer *to);
-int restore_plugin_value(struct call *call, struct loom_slice rdb);
+enum payload_use {
+    PAYLOAD_OF_DUMP,
+    PAYLOAD_OF_BACKUP, /* Types with dump() are accepted too. */
+    PAYLOAD_APPENDED   /* The same, and the chunks continue the key's object. */
+};
+int restore_plugin_value(struct call *call, struct loom_slice rdb, enum payload_use use);
 
 #endif

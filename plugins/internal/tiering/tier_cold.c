@@ -304,6 +304,10 @@ static bool may_demote(const struct tier *tier)
     if (stored_excess_bytes(tier, 64) >= 0 || tier_hangs(tier, &tier->writer_since_ms) ||
         clock_boot_ms() < LOAD_RELAXED(tier->paused_until_ms))
         return false;
+    /* A restore must not succeed with far more cold keys than the node will keep after it. */
+    if (store_restore_phase(store) == RESTORE_LOADING && !is_far_over(store) &&
+        LOAD_RELAXED(tier->partitions[0].shared.evicts) == EVICTS_ALL)
+        return cold_excess_bytes(store) < tier_headroom_bytes(store) * 3 / 2;
     /* In a logged store, cold entries are evicted later, through the Raft log. Until then, demotion
      * must not take all the small values away from the policy. */
     return !store_logged(store) || !pool_evicts(tier->pool) || is_far_over(store) ||

@@ -20,6 +20,7 @@ SESSIONS = [[shlex.split(call) for call in line.split(";")] for line in (
     "BF.RESERVE @b 0.01 100; BF.ADD @b a; BF.MADD @b b c; BF.INSERT @b ITEMS d; BF.EXISTS @b a; BF.MEXISTS @b a e; "
     "BF.CARD @b; BF.INFO @b; BF.DEBUG @b; BF.SCANDUMP @b 0; BF.LOADCHUNK @c 1 PREVIOUS; DEL @b @c",
     "SADD @e a b; DUMP @e; RESTORE @r 50 PREVIOUS REPLACE; MIGRATE 127.0.0.1 1 @absent 0 10",
+    "SET @s v; DUMP @s; LOOM.RESTORE @s 0 PREVIOUS APPEND OFFSET 9",
     "SCAN 0 COUNT 100; KEYS *a; RANDOMKEY; DBSIZE; LOOM.EVICTED; SWAPDB 3 4; SELECT 4; FLUSHDB ASYNC",
     "WATCH @s; UNWATCH; MULTI; SET @s v; DISCARD; LOOM.ONCE @token INCR @n; WAIT 0 1; WAITAOF 0 0 1",
     f"SCRIPT LOAD 'return 1'; EVALSHA {SHA} 1 @s; EVALSHA_RO {SHA} 1 @s; EVAL_RO 'return 2' 1 @s; SCRIPT FLUSH",

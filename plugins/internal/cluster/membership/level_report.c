@@ -711,6 +711,8 @@ static void update_share(struct cluster *c, const struct pool_reports *s, struct
             apply_report(s, report, group, holds_all, &levels);
     }
     group->share.of[s->pool->index].levels = levels;
+    group->share.of[s->pool->index].has_grace =
+        RESTORE_PHASE(s->own.restore_stamp) == RESTORE_LOADED;
     group->share.limited &= s->own.pools & ~s->pool->bit;
     if (memcmp(&levels, &no_levels, sizeof levels) != 0) group->share.limited |= s->pool->bit;
     if (is_shared) group->share.pools = s->own.pools;

@@ -15,7 +15,8 @@ static int fit_check_tier(const struct store *store, struct pool_usage used, boo
     int64_t surplus = store_tier(store)->surplus_items(store);
     int64_t all_bytes = (int64_t)store_tier(store)->stored_bytes(store) + used.bytes;
 
-    if (!is_over && surplus <= grace * used.items / RESTORE_GRACE_PARTS) return 0;
+    /* A running node evicts its cold keys in steps of a tenth, so its backup can have that many. */
+    if (!is_over && surplus <= (grace != RESTORE_OFF ? used.items / 8 : 0)) return 0;
     /* Cold keys may use two thirds of the memory, and a backend keeps 1/16 free. */
     return error_set(error, LOOM_E_CONFIG,
                      "the keys need up to %" PRId64

@@ -512,3 +512,16 @@ Test(share, a_leader_without_the_sections_does_not_evict_for_a_member_that_has_t
     for (uint32_t i = 0; i < kit.n; i++) cr_assert_eq(cluster_pool_difference(kit.nodes[i].cluster, text), 0);
     kit_close(&kit);
 }
+
+Test(share, the_end_of_a_restore_evicts_nothing_for_the_old_levels)
+{
+    start_five((struct kit_setup){.max_memory = LIMIT});
+    fill("k", 256, "");
+    struct group *group = leading(0);
+
+    group->share.of[POOL_SHARED].levels.bytes = 1;
+    cr_assert(share_needs_trim(group));
+    store_set_restore(group->replica->store, RESTORE_LOADED, 1);
+    cr_expect_not(share_needs_trim(group));
+    kit_close(&kit);
+}
