@@ -240,6 +240,7 @@ loom_test(bench_chart "static;quick" 60 ${here}/bench/chart --check)
 loom_test(mutation_table "static;quick" 60 ${here}/mutation/raft --table)
 loom_test(mutation_table_cache "static;quick" 60 ${here}/mutation/cache --table)
 loom_test(mutation_table_effects "static;quick" 60 ${here}/mutation/effects --table)
+loom_test(mutation_table_random "static;quick" 60 ${here}/mutation/randomized --table)
 loom_test(docs quick 60 ${here}/arch/docs ${PROJECT_BINARY_DIR})
 loom_test(examples slow 300 ${PROJECT_SOURCE_DIR}/examples/check ${PROJECT_BINARY_DIR})
 

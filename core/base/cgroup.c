@@ -36,6 +36,19 @@ static uint64_t read_number(const char *dir, const char *name, int word)
     return n < UNLIMITED_FROM ? n : 0;
 }
 
+static uint64_t read_memory_stat(const char *dir, const char *wanted)
+{
+    FILE *stat = open_in(dir, "memory.stat");
+    char name[64], value[32];
+    uint64_t n = 0;
+
+    if (stat == NULL) return 0;
+    while (fscanf(stat, "%63s %31s", name, value) == 2)
+        if (strcmp(name, wanted) == 0) n = strtoull(value, NULL, 10);
+    fclose(stat);
+    return n < UNLIMITED_FROM ? n : 0;
+}
+
 static uint64_t lower_limit(uint64_t a, uint64_t b) { return a == 0 || (b != 0 && b < a) ? b : a; }
 
 static uint64_t cpus_of(uint64_t quota_us, uint64_t period_us)
@@ -54,20 +67,21 @@ static void read_directory(const char *dir, struct cgroup_limits *limits)
     uint64_t v2 = cpus_of(read_number(dir, "cpu.max", 0), read_number(dir, "cpu.max", 1));
     uint64_t v1 =
         cpus_of(read_number(dir, "cpu.cfs_quota_us", 0), read_number(dir, "cpu.cfs_period_us", 0));
-    FILE *stat = open_in(dir, "memory.stat");
-    char name[64], value[32];
+    uint64_t before = limits->memory_bytes;
 
     limits->n_cpus = (uint32_t)lower_limit(limits->n_cpus, lower_limit(v1, v2));
     for (size_t i = 0; i < sizeof names / sizeof *names; i++)
         limits->memory_bytes = lower_limit(limits->memory_bytes, read_number(dir, names[i], 0));
-    if (stat == NULL) return;
-    while (fscanf(stat, "%63s %31s", name, value) == 2) {
-        uint64_t n = strtoull(value, NULL, 10);
+    limits->memory_bytes =
+        lower_limit(limits->memory_bytes, read_memory_stat(dir, "hierarchical_memory_limit"));
+    if (limits->memory_bytes == before) return;
+    limits->counts_sockets = read_number(dir, "memory.max", 0) != 0;
+    if (strlen(dir) < sizeof limits->memory_dir) strcpy(limits->memory_dir, dir);
+}
 
-        if (strcmp(name, "hierarchical_memory_limit") == 0 && n < UNLIMITED_FROM)
-            limits->memory_bytes = lower_limit(limits->memory_bytes, n);
-    }
-    fclose(stat);
+uint64_t cgroup_socket_bytes(const struct cgroup_limits *limits)
+{
+    return limits->counts_sockets ? read_memory_stat(limits->memory_dir, "sock") : 0;
 }
 
 /* list_has() returns true if the comma-separated list contains the word. */

@@ -6,9 +6,11 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/prctl.h>
 
 #include "core/base/buffer_poison.h"
+#include "core/base/mem_limit.h"
 
 /* jemalloc provides this function if it is linked in. It returns the size class of a request
  * without allocating. */
@@ -31,6 +33,29 @@ extern int mallctlbymib(const size_t *mib, size_t n, void *old, size_t *old_byte
 extern const char *malloc_conf;
 const char *malloc_conf = "background_thread:true,max_background_threads:1";
 
+#define PIECE_BYTES (256u << 10)
+
+static const struct {
+    const char *name;
+    enum mem_account account;
+} purposes[MEM_PURPOSES] = {
+    [MEM_OTHER] = {"other", MEM_ACCOUNT_SERVER},
+    [MEM_PLUGIN] = {"plugins", MEM_ACCOUNT_SERVER},
+    [MEM_CONFIG] = {"config", MEM_ACCOUNT_SERVER},
+    [MEM_METRIC] = {"metrics", MEM_ACCOUNT_SERVER},
+    [MEM_ENTRY] = {"entries", MEM_ACCOUNT_DATA},
+    [MEM_BLOB] = {"blobs", MEM_ACCOUNT_DATA},
+    [MEM_INDEX] = {"index", MEM_ACCOUNT_DATA},
+    [MEM_CONN] = {"connections", MEM_ACCOUNT_CLIENTS},
+    [MEM_BUFFER] = {"buffers", MEM_ACCOUNT_CLIENTS},
+    [MEM_SOCKET] = {"sockets", MEM_ACCOUNT_CLIENTS},
+    [MEM_EFFECT] = {"effects", MEM_ACCOUNT_WRITES},
+    [MEM_LOG] = {"log", MEM_ACCOUNT_WRITES},
+    [MEM_SCRIPT] = {"scripts", MEM_ACCOUNT_SCRIPTS},
+    [MEM_CHECKPOINT] = {"checkpoint", MEM_ACCOUNT_BACKGROUND},
+    [MEM_BACKGROUND] = {"background", MEM_ACCOUNT_BACKGROUND},
+};
+
 /* Every logged write allocates, so each thread counts in cache lines of its own. Threads beyond
  * this number share them. Only the sum over all shards is meaningful. */
 #define SHARDS 64u
@@ -38,6 +63,9 @@ static struct shard {
     int64_t bytes[MEM_PURPOSES];
 } __attribute__((aligned(64))) shards[SHARDS];
 static uint64_t n_counting_threads;
+static pthread_key_t shard_key;
+static _Thread_local struct shard *own_shard;
+static _Thread_local int64_t unreported_bytes; /* The change that the limit does not yet know. */
 
 static uint64_t fail_at; /* This is 0 unless a test injects a failure. */
 static uint64_t n_requests;
@@ -50,38 +78,150 @@ bool mem_refuse(void)
     return k == __atomic_load_n(&fail_at, __ATOMIC_RELAXED);
 }
 
+void mem_report_change(void)
+{
+    mem_limit_add(unreported_bytes);
+    unreported_bytes = 0;
+}
+
+/* A later destructor that frees memory takes a shard again, and so this one runs again. */
+static void report_at_thread_exit(void *shard)
+{
+    (void)shard;
+    mem_report_change();
+    own_shard = NULL;
+}
+
+static void create_shard_key(void) { pthread_key_create(&shard_key, report_at_thread_exit); }
+
+static __attribute__((noinline, cold)) void take_shard(void)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+
+    own_shard = &shards[__atomic_fetch_add(&n_counting_threads, 1, __ATOMIC_RELAXED) % SHARDS];
+    pthread_once(&once, create_shard_key);
+    pthread_setspecific(shard_key, own_shard);
+}
+
 static void count(enum mem_purpose purpose, int64_t bytes)
 {
-    static _Thread_local struct shard *own;
+    if (__builtin_expect(own_shard == NULL, 0)) take_shard();
+    __atomic_fetch_add(&own_shard->bytes[purpose], bytes, __ATOMIC_RELAXED);
+}
 
-    if (__builtin_expect(own == NULL, 0))
-        own = &shards[__atomic_fetch_add(&n_counting_threads, 1, __ATOMIC_RELAXED) % SHARDS];
-    __atomic_fetch_add(&own->bytes[purpose], bytes, __ATOMIC_RELAXED);
+static void note_change(int64_t bytes)
+{
+    unreported_bytes += bytes;
+    if (unreported_bytes < -MEM_STEP_BYTES || unreported_bytes > MEM_STEP_BYTES)
+        mem_report_change();
+}
+
+static _Thread_local uint64_t guaranteed_bytes; /* 0 if this thread has no guarantee. */
+static _Thread_local bool is_growth_unknown;
+static uint64_t all_guaranteed_bytes; /* The atomic sum of the large guarantees. */
+
+bool mem_guarantee(uint64_t bytes)
+{
+    if (mem_is_full() && mem_is_exhausted() && mem_is_refusable) return false;
+    is_growth_unknown = bytes == 0;
+    guaranteed_bytes = bytes > MEM_STEP_BYTES ? bytes : MEM_STEP_BYTES;
+    if (bytes <= MEM_STEP_BYTES ||
+        mem_is_available(__atomic_add_fetch(&all_guaranteed_bytes, bytes, __ATOMIC_RELAXED)) ||
+        !mem_is_refusable)
+        return true;
+    mem_guarantee_end();
+    return false;
+}
+
+void mem_guarantee_end(void)
+{
+    if (guaranteed_bytes > MEM_STEP_BYTES)
+        __atomic_fetch_sub(&all_guaranteed_bytes, guaranteed_bytes, __ATOMIC_RELAXED);
+    guaranteed_bytes = 0;
+}
+
+static bool is_guaranteed(enum mem_purpose purpose, size_t bytes)
+{
+    return guaranteed_bytes != 0 && !(is_growth_unknown && mem_is_exhausted()) &&
+           (purpose == MEM_ENTRY || purpose == MEM_INDEX ||
+            bytes <= (purpose == MEM_BLOB ? guaranteed_bytes : MEM_STEP_BYTES));
+}
+
+static __attribute__((noinline)) bool take_from_limit(enum mem_purpose purpose, size_t bytes)
+{
+    enum mem_account account = purposes[purpose].account;
+
+    if (bytes > INT64_MAX / 8) return false;
+    mem_report_change();
+    if (mem_is_refusable && !is_guaranteed(purpose, bytes) &&
+        (account == MEM_ACCOUNT_DATA || account == MEM_ACCOUNT_CLIENTS ||
+         account == MEM_ACCOUNT_SCRIPTS))
+        return mem_limit_take((int64_t)bytes);
+    mem_limit_add((int64_t)bytes);
+    return true;
+}
+
+/* take_bytes() counts a request towards the limit, or returns false if it is refused. */
+static inline bool take_bytes(enum mem_purpose purpose, size_t bytes)
+{
+    if (bytes > (size_t)(MEM_STEP_BYTES - unreported_bytes)) return take_from_limit(purpose, bytes);
+    unreported_bytes += (int64_t)bytes;
+    return true;
+}
+
+/* count_allocated() replaces the size that was taken for an allocation with its real growth. */
+static inline void *count_allocated(enum mem_purpose purpose, void *at, size_t taken, size_t before)
+{
+    int64_t grown = at != NULL ? (int64_t)(malloc_usable_size(at) - before) : 0;
+
+    count(purpose, grown);
+    note_change(grown - (int64_t)taken);
+    return at;
 }
 
 void *mem_alloc(enum mem_purpose purpose, size_t bytes)
 {
-    void *at = mem_refuse() ? NULL : malloc(bytes ? bytes : 1);
-
-    if (at != NULL) count(purpose, (int64_t)malloc_usable_size(at));
-    return at;
+    if (mem_refuse() || !take_bytes(purpose, bytes)) return NULL;
+    return count_allocated(purpose, malloc(bytes ? bytes : 1), bytes, 0);
 }
 
 void *mem_zalloc(enum mem_purpose purpose, size_t bytes)
 {
-    void *at = mem_refuse() ? NULL : calloc(1, bytes ? bytes : 1);
+    if (mem_refuse() || !take_bytes(purpose, bytes)) return NULL;
+    return count_allocated(purpose, calloc(1, bytes ? bytes : 1), bytes, 0);
+}
 
-    if (at != NULL) count(purpose, (int64_t)malloc_usable_size(at));
-    return at;
+/* move_in_pieces() is a realloc() that returns the old pages to the kernel while it copies. */
+static void *move_in_pieces(char *at, size_t old_bytes, size_t bytes)
+{
+    char *to = malloc(bytes);
+    size_t n = -(uintptr_t)at % PIECE_BYTES;
+
+    if (to == NULL) return NULL;
+    memcpy(to, at, n);
+    for (; n + PIECE_BYTES <= old_bytes; n += PIECE_BYTES) {
+        memcpy(to + n, at + n, PIECE_BYTES);
+        madvise(at + n, PIECE_BYTES, MADV_DONTNEED);
+    }
+    memcpy(to + n, at + n, old_bytes - n);
+    free(at);
+    return to;
 }
 
 void *mem_realloc(enum mem_purpose purpose, void *at, size_t bytes)
 {
-    int64_t before = at ? (int64_t)malloc_usable_size(at) : 0;
-    void *to = mem_refuse() ? NULL : realloc(at, bytes ? bytes : 1);
+    /* A growing allocation may be copied, and then exists twice. */
+    size_t before = at ? malloc_usable_size(at) : 0, taken = bytes > before ? bytes : 0;
+    bool is_tight = before >= 4 * PIECE_BYTES && taken != 0 && !mem_is_available(2 * taken);
 
-    if (to != NULL) count(purpose, (int64_t)malloc_usable_size(to) - before);
-    return to;
+    if (is_tight) taken -= before;
+    if (mem_refuse() || !take_bytes(purpose, taken)) return NULL;
+    /* A measurement during a long copy must not take the new pages for unaccounted memory. */
+    count(purpose, (int64_t)taken);
+    void *to = is_tight ? move_in_pieces(at, before, bytes) : realloc(at, bytes ? bytes : 1);
+
+    count(purpose, -(int64_t)taken);
+    return count_allocated(purpose, to, taken, before);
 }
 
 void mem_free(enum mem_purpose purpose, void *at)
@@ -89,7 +229,7 @@ void mem_free(enum mem_purpose purpose, void *at)
     if (at == NULL) return;
     size_t bytes = malloc_usable_size(at);
 
-    count(purpose, -(int64_t)bytes);
+    mem_charge(purpose, -(int64_t)bytes);
     buffer_poison_freed(at, bytes);
     free(at);
 }
@@ -108,7 +248,24 @@ size_t mem_charge_of(size_t bytes)
     return (bytes + 15) & ~(size_t)15;
 }
 
-void mem_charge(enum mem_purpose purpose, int64_t bytes) { count(purpose, bytes); }
+void mem_charge(enum mem_purpose purpose, int64_t bytes)
+{
+    count(purpose, bytes);
+    note_change(bytes);
+}
+
+bool mem_try_charge(enum mem_purpose purpose, size_t bytes)
+{
+    if (!take_bytes(purpose, bytes)) return false;
+    count(purpose, (int64_t)bytes);
+    return true;
+}
+
+void mem_transfer(enum mem_purpose from, enum mem_purpose to, uint64_t bytes)
+{
+    count(to, (int64_t)bytes);
+    count(from, -(int64_t)bytes);
+}
 
 uint64_t mem_used(enum mem_purpose purpose)
 {
@@ -120,12 +277,31 @@ uint64_t mem_used(enum mem_purpose purpose)
     return bytes > 0 ? (uint64_t)bytes : 0;
 }
 
-const char *mem_purpose_name(enum mem_purpose purpose)
+uint64_t mem_account_used(enum mem_account account)
 {
-    static const char *const names[MEM_PURPOSES] = {
-        "other", "connections", "buffers", "blobs", "index", "plugins", "config", "metrics", "cut"};
+    uint64_t bytes = 0;
 
-    return names[purpose];
+    for (enum mem_purpose i = 0; i < MEM_PURPOSES; i++)
+        if (purposes[i].account == account) bytes += mem_used(i);
+    return bytes;
+}
+
+uint64_t mem_total_used(void)
+{
+    uint64_t bytes = 0;
+
+    for (enum mem_purpose i = 0; i < MEM_PURPOSES; i++) bytes += mem_used(i);
+    return bytes;
+}
+
+const char *mem_purpose_name(enum mem_purpose purpose) { return purposes[purpose].name; }
+
+const char *mem_account_name(enum mem_account account)
+{
+    static const char *const names[MEM_ACCOUNTS] = {"server", "data",    "clients",
+                                                    "writes", "scripts", "background"};
+
+    return names[account];
 }
 
 /* ---- fragmentation --------------------------------------------------------------------------- */

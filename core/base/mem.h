@@ -1,7 +1,8 @@
-/* These heap functions count memory by purpose and support fault injection.
+/* These heap functions count memory by purpose, enforce the limit of the process (mem_limit.h) and
+ * support fault injection.
  *
- * The core allocates everything here except entries, which live in their partition's arena. Each
- * allocation has a purpose, so that `INFO memory` and the metrics can report where memory is used.
+ * Each allocation has a purpose, and each purpose belongs to an account. An allocation counts with
+ * the size that the allocator has reserved for it. `INFO memory` and the metrics show the sums.
  * Tests make the k-th allocation fail with mem_fail_at().
  *
  * Thread: any. The per-purpose counters are relaxed atomics. */
@@ -12,16 +13,38 @@
 #include <stddef.h>
 #include <stdint.h>
 
+enum mem_account {
+    MEM_ACCOUNT_SERVER, /* The configuration, the threads and the plugins. */
+    MEM_ACCOUNT_DATA,
+    MEM_ACCOUNT_CLIENTS,
+    MEM_ACCOUNT_WRITES, /* Uncommitted writes, and what is needed to undo them. */
+    MEM_ACCOUNT_SCRIPTS,
+    MEM_ACCOUNT_BACKGROUND,
+    MEM_ACCOUNTS
+};
+
 enum mem_purpose {
+    /* The server. */
     MEM_OTHER = 0,
-    MEM_CONN,   /* Connections and their sessions. */
-    MEM_BUFFER, /* Query and output buffers. */
-    MEM_BLOB,   /* Large values. */
-    MEM_INDEX,  /* Lookup tables for entries. */
     MEM_PLUGIN, /* Memory that plugins allocate through the plugin API. */
     MEM_CONFIG,
     MEM_METRIC,
+    /* Data. */
+    MEM_ENTRY, /* The arenas, which hold keys and small values. */
+    MEM_BLOB,  /* Large values and objects. */
+    MEM_INDEX, /* Lookup tables for entries. */
+    /* Clients. */
+    MEM_CONN,   /* Connections and their sessions. */
+    MEM_BUFFER, /* Query and output buffers, and the temporary memory of commands. */
+    MEM_SOCKET, /* Replies in the kernel, which charges a container for them. */
+    /* Writes. */
+    MEM_EFFECT, /* Redo and undo records. */
+    MEM_LOG,    /* Log entries and messages on their way to the disk or to other nodes. */
+    /* Scripts. */
+    MEM_SCRIPT,
+    /* Background work. */
     MEM_CHECKPOINT, /* Records and pre-images of a checkpoint. */
+    MEM_BACKGROUND, /* Snapshot files, the storage tier, sources and the advisor. */
     MEM_PURPOSES
 };
 
@@ -30,7 +53,7 @@ enum mem_purpose {
 void *mem_alloc(enum mem_purpose purpose, size_t bytes);
 void *mem_zalloc(enum mem_purpose purpose, size_t bytes);
 /* mem_realloc() resizes an allocation, and `at` may be NULL. On failure it returns NULL and the
- * allocation is unchanged. */
+ * allocation is unchanged. A large allocation needs only its growth to be available. */
 void *mem_realloc(enum mem_purpose purpose, void *at, size_t bytes);
 void mem_free(enum mem_purpose purpose, void *at);
 char *mem_strdup(enum mem_purpose purpose, const char *text);
@@ -40,8 +63,17 @@ size_t mem_charge_of(size_t bytes);
 
 /* mem_charge() accounts for memory that was obtained elsewhere, such as from mmap(). */
 void mem_charge(enum mem_purpose purpose, int64_t bytes);
+/* mem_try_charge() does the same beforehand, and returns false where mem_alloc() would refuse. */
+bool mem_try_charge(enum mem_purpose purpose, size_t bytes);
+/* mem_transfer() moves a charge to another purpose. */
+void mem_transfer(enum mem_purpose from, enum mem_purpose to, uint64_t bytes);
+/* mem_report_change() passes the last few changes of this thread on to the limit. */
+void mem_report_change(void);
 uint64_t mem_used(enum mem_purpose purpose);
+uint64_t mem_account_used(enum mem_account account);
+uint64_t mem_total_used(void);
 const char *mem_purpose_name(enum mem_purpose purpose);
+const char *mem_account_name(enum mem_account account);
 
 /* This struct describes the memory that the allocator holds beyond the allocations. */
 struct mem_waste {

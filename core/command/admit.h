@@ -19,7 +19,7 @@ static inline int64_t admit_argument_bytes(const struct call *call)
     return (int64_t)bytes;
 }
 
-/* admit_call() and admit_transaction() evict keys in advance if the command or transaction is a
+/* admit_call() and admit_transaction() call dry_run_admit() if the command or transaction may be a
  * large write. They return 0, or LOOM_E_NOSPACE if the write must be refused. */
 int admit_call(const struct call *call);
 int admit_transaction(const struct call *exec, const struct transaction *t);

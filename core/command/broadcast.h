@@ -75,7 +75,7 @@ struct broadcast_ops {
     bool (*is_formed)(const struct cluster *cluster);
     /* refusal() returns the error reply for a client if a message would not reach some node that is
      * considered alive. It returns NULL if all such nodes are reachable. */
-    const char *(*refusal)(struct cluster *cluster);
+    const char *(*refusal)(struct cluster *cluster, size_t message_bytes);
     /* fence_cleared() notifies the cluster that the store's fence has been cleared, so that replies
      * to other nodes that were waiting for the fence can be sent. */
     void (*fence_cleared)(struct cluster *cluster);

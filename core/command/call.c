@@ -8,6 +8,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "core/base/mem_limit.h"
 #include "core/command/pending_reply.h"
 
 bool call_error(struct call *call, const char *format, ...)
@@ -37,10 +38,14 @@ bool call_syntax_error(struct call *call) { return call_error(call, "syntax erro
 
 bool call_failed(struct call *call, int code)
 {
-    if (code == LOOM_E_NOMEM && call->executor != NULL) call->executor->n_nomem++;
+    if (code == LOOM_E_NOMEM && call->executor != NULL) {
+        call->executor->n_nomem++;
+        if (effects_are_recorded()) effects_fail_for_memory(effects_current);
+    }
     if (code == LOOM_E_NOMEM) reply_error(call->reply, REQUEST_NO_MEMORY);
     else if (code == LOOM_E_NOSPACE)
-        reply_error(call->reply, "OOM command not allowed when used memory > 'maxmemory'.");
+        reply_error(call->reply, "OOM command not allowed when used memory > '%s'.",
+                    mem_is_full() ? "server.process_memory_max" : "maxmemory");
     else if (code == LOOM_E_IO) reply_error(call->reply, CALL_IOERR);
     else if (code == LOOM_E_LIMIT)
         call_error(call, "string exceeds maximum allowed size (proto-max-bulk-len)");

@@ -50,10 +50,12 @@ enum command_flag {
     /* The command has COMMAND_GROWS, and may store far more bytes than its arguments contain. */
     COMMAND_EXPANDS = 1 << 20,
     COMMAND_NORMALIZED = 1 << 21, /* An argument may be rewritten on arrival (normalize.h). */
-    /* The command must not run while EXEC holds its locks, so it runs before the rest of the
+    /* The command must not run while EXEC holds its locks, so it runs after the rest of the
      * transaction. */
     COMMAND_UNLOCKED = 1 << 25,
-    COMMAND_BLOCKS = 1 << 14, /* The command may reply with a would-block marker (blocking.h). */
+    COMMAND_REPORTS = 1 << 17,  /* The command only reports on the node, as INFO does. */
+    COMMAND_MODIFIER = 1 << 19, /* Inside EXEC, it affects only the rest of the transaction. */
+    COMMAND_BLOCKS = 1 << 14,   /* The command may reply with a would-block marker (blocking.h). */
     /* The command is allowed for a RESP2 client that has subscriptions. */
     COMMAND_SUBSCRIBED = 1 << 27,
     /* The command publishes a message. In a transaction, it runs where the writes run, and the

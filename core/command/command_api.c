@@ -2,16 +2,20 @@
  * also calls data types for DUMP, RESTORE and OBJECT ENCODING. */
 #include "core/command/command_api.h"
 
+#include "core/base/mem_limit.h"
 #include "core/command/admit.h"
 #include "core/command/blocked_priority.h"
 #include "core/command/blocking.h"
+#include "core/command/call.h"
 #include "core/command/script_host.h"
+#include "core/store/extension.h"
 #include "core/store/types.h"
 
 /* This is the limit for the subcommands of all commands together, including the terminator of each
  * list. */
 #define CHILDREN_MAX 256u
-#define ELEMENT_BYTES 8 /* The estimated memory overhead of each argument, in bytes. */
+#define ELEMENT_BYTES 8             /* The estimated memory overhead of each argument, in bytes. */
+#define GUARANTEED_ELEMENT_BYTES 48 /* An upper estimate of the same. */
 
 const struct script_host *script_host;
 
@@ -42,6 +46,28 @@ static const struct store_key *written_key(const struct call *call)
     return &call->keys[last ? call->n_keys - 1 : 0];
 }
 
+/* enter_write() runs a write that may consist of several changes. Unless it can be rolled back, it
+ * is refused before the first of them or not at all. A removal may use most of the reserve. */
+static void enter_write(struct command_api_call *api)
+{
+    struct call *call = api->call;
+    bool grows = call->command->flags & COMMAND_GROWS;
+    uint64_t bytes = 0;
+
+    if (grows && ((effects_are_recorded() && effects_current->command != NULL) ||
+                  command_api_is_dry_run(api))) {
+        command_api_enter(api);
+        return;
+    }
+    /* A collection's pages may be half empty, while a large string keeps its argument's blob. */
+    for (uint32_t i = 1; grows && i < call->argc; i++)
+        if (!api->evicts || call_blob(call, i) == NULL)
+            bytes += 2 * call->argv[i].len + GUARANTEED_ELEMENT_BYTES;
+    if (mem_guarantee(bytes)) command_api_enter(api);
+    else loom_reply_nomem(&api->public);
+    mem_guarantee_end();
+}
+
 static void run_type_command(struct call *call)
 {
     struct command_api_call api;
@@ -56,8 +82,12 @@ static void run_type_command(struct call *call)
         return;
     command_api_call_begin(&api, call, call->command->set);
     if (builds) command_api_call_set_limits(&api);
-    command_api_enter(&api);
+    if ((call->command->flags & COMMAND_WRITE) && !builds) enter_write(&api);
+    else command_api_enter(&api);
     command_api_call_end(&api);
+    /* The space that a failed command has made must serve the next write to any partition. */
+    if (api.failed && call->n_keys > 0)
+        quota_release_all(written_key(call)->partition->part_of[written_key(call)->key.db]);
     if (call->wait_id != 0 && !api.blocked) blocking_served(call);
 }
 
@@ -73,13 +103,14 @@ __attribute__((no_stack_protector)) static void run_bundled_string_command(struc
     command_api_call_end(&api);
 }
 
-static void run_plugin_string_command(struct call *call)
+static void run_string_command(struct call *call)
 {
     struct command_api_call api;
 
     command_api_call_begin(&api, call, call->command->set);
     api.evicts = true;
-    command_api_plugin_run(&api);
+    if (call->command->flags & COMMAND_WRITE) enter_write(&api);
+    else command_api_enter(&api);
     command_api_call_end(&api);
 }
 
@@ -123,7 +154,8 @@ static void make_script(struct command *def)
 static void make_strings(struct command *def)
 {
     if (def->api_def->run == NULL) return;
-    def->run = def->set == EPOCH_OWN_SET ? run_bundled_string_command : run_plugin_string_command;
+    def->run = def->set == EPOCH_OWN_SET && def->key_step != 2 ? run_bundled_string_command
+                                                               : run_string_command;
 }
 
 static struct command translate_def(const struct loom_command *from,

@@ -11,6 +11,7 @@
 #include "core/command/script_host.h"
 #include "core/store/dry_run.h"
 #include "core/store/effects.h"
+#include "core/store/extension.h"
 #include "core/store/pool.h"
 #include "core/store/types.h"
 
@@ -99,6 +100,9 @@ static struct call *begin_error(struct command_api_call *api)
 /* command_api_failed() replaces the reply with the error for the code rc, and returns rc. */
 static int command_api_failed(struct command_api_call *api, int rc)
 {
+    /* Other keys would be evicted for the quota that the failed write has taken. */
+    for (uint32_t i = 0; rc == LOOM_E_NOMEM && i < api->public.n_keys; i++)
+        quota_release_all(api->call->keys[i].partition->part_of[api->call->keys[i].key.db]);
     call_failed(begin_error(api), rc);
     return rc;
 }
@@ -711,7 +715,7 @@ const struct loom_call_host command_api_host = {
 void command_api_call_set_limits(struct command_api_call *api)
 {
     const struct pool *pool = pool_of_key(&api->call->keys[0]);
-    uint64_t max_bytes = (uint64_t)pool->max_bytes;
+    uint64_t max_bytes = (uint64_t)(pool->max_bytes + LOAD_RELAXED(pool->grace_bytes));
 
     if (max_bytes == 0) return;
     api->build_max_bytes = api->scratch_left_bytes = max_bytes;

@@ -5,6 +5,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/command/admit.h"
 #include "core/command/blocked_priority.h"
 #include "core/command/blocking.h"
@@ -310,7 +311,7 @@ static bool can_join_pending(const struct call *call)
            !session_is_resp2_subscriber(call->session) && command != NULL &&
            (command->flags & (COMMAND_READ | COMMAND_WRITE)) &&
            !(command->flags & (COMMAND_SUBCOMMANDS | COMMAND_OWN_LOCKS)) &&
-           (!(command->flags & COMMAND_GROWS) || store_can_write(call->store)) &&
+           (!(command->flags & COMMAND_GROWS) || !mem_is_full()) &&
            command_takes(command, call->argc);
 }
 
@@ -430,7 +431,7 @@ __attribute__((no_stack_protector)) static void run_checked(struct executor *x, 
         }
         return;
     }
-    if ((command->flags & COMMAND_GROWS) && !store_can_write(x->store)) {
+    if ((command->flags & COMMAND_GROWS) && mem_is_full()) {
         call_failed(call, LOOM_E_NOSPACE);
         return;
     }
@@ -492,8 +493,7 @@ run_after_blocked_clients(struct executor *x, struct call *call, struct prepared
 
 void execute_detached(struct executor *x, struct call *call, struct store_key *key)
 {
-    if ((call->command->flags & COMMAND_GROWS) &&
-        (!store_can_write(x->store) || admit_call(call) != 0)) {
+    if ((call->command->flags & COMMAND_GROWS) && (mem_is_full() || admit_call(call) != 0)) {
         call_failed(call, LOOM_E_NOSPACE);
     } else if (key == NULL) {
         execute_call(x, call);

@@ -13,7 +13,8 @@
 #include "core/command/execute.h"
 
 #define REQUEST_INLINE_REPLY_BYTES 120 /* A reply up to this size is stored inside the struct. */
-#define REQUEST_NO_MEMORY "OOM out of system memory while executing this command"
+#define REQUEST_NO_MEMORY                                                                          \
+    "OOM not enough free memory for this command. Retry it, or raise server.process_memory_max"
 
 /* These members are a macro so that a request can begin with the same members and access them
  * directly. */
@@ -47,20 +48,15 @@ struct pending_reply {
 struct pending_reply *pending_reply_new_done(struct reply *reply, bool silent);
 /* pending_reply_store() moves the contents of *reply into the pending reply. */
 void pending_reply_store(struct pending_reply *pending, struct reply *reply);
-/* The buffered bytes of all stored replies have a common limit, because a whole batch of requests
- * is answered before any connection can be charged. pending_reply_store_one() stores the reply of
- * one command, or an -OOM error if that reply would exceed the common limit or has exceeded its
- * own. A limit of 0 means none. The atomic counter *others_kib is the memory that the clients hold
- * already, which shares the limit. [any-thread] */
+/* A whole batch of requests is answered before any connection can be charged.
+ * pending_reply_store_one() therefore stores the reply of one command only if memory is available,
+ * and otherwise an -OOM error. The limit is for a single reply, and 0 means none. [any-thread] */
 void pending_reply_store_one(struct pending_reply *pending, struct reply *reply);
-void pending_reply_set_limit(uint64_t bytes, const uint64_t *others_kib);
+void pending_reply_set_limit(uint64_t bytes);
 uint64_t pending_reply_limit(void);
 /* pending_reply_begin() is reply_begin() for a reply that will be stored. That reply fails as soon
- * as it outgrows the common limit. */
+ * as it outgrows the limit. */
 void pending_reply_begin(struct reply *reply, int proto);
-/* pending_reply_growth_bytes() returns the size of the copy that exists for a moment if the buffer
- * must grow to hold `buffered` bytes and one more step, and otherwise 0. */
-size_t pending_reply_growth_bytes(const struct reply *reply, size_t buffered, size_t step);
 /* pending_reply_peek() returns the stored reply, even if it is silent. The result is borrowed and
  * read-only. */
 struct reply pending_reply_peek(struct pending_reply *pending);

@@ -149,7 +149,7 @@ static uint64_t shares_of(const struct queued *q)
 }
 
 /* count_queued() counts the queued commands of a transaction. It skips commands that access no
- * data, because they ran on this node and were counted then. */
+ * data, because they run on this node and are counted then. */
 static void count_queued(const struct call *exec, const struct transaction *t,
                          struct reply_cursor *cursor, uint64_t ns)
 {

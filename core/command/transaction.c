@@ -12,6 +12,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/command/admit.h"
 #include "core/command/arguments.h"
 #include "core/command/execute.h"
@@ -110,6 +111,8 @@ static int gather_partitions(struct transaction *t, const struct call *call)
     }
     /* A malformed command has no keys here. It replies with a syntax error when it runs. */
     command_key_positions(command, call->argc, call->argv, &positions);
+    if (positions.n > 1 && (command->flags & COMMAND_EXPANDS) && (t->flags & COMMAND_WRITE))
+        t->has_unknown_size = true;
     if (positions.n > t->keys_capacity) {
         void *keys = mem_realloc(MEM_CONN, t->keys, positions.n * sizeof *t->keys);
 
@@ -168,8 +171,7 @@ void transaction_queue(struct call *call)
     int rc = 0;
 
     /* An aborted transaction never runs, so no further commands are stored for it. */
-    if ((call->command->flags & COMMAND_GROWS) && !store_can_write(call->store))
-        rc = LOOM_E_NOSPACE;
+    if ((call->command->flags & COMMAND_GROWS) && mem_is_full()) rc = LOOM_E_NOSPACE;
     else if (!t->aborted) rc = over_limit(t, call) ? LOOM_E_LIMIT : transaction_add(t, call);
     if (rc == LOOM_E_LIMIT)
         call_error(call, "transaction is too large (the limits are %u commands and %u bytes)",
@@ -200,11 +202,28 @@ static struct call queued_call(const struct call *exec, const struct queued *q)
                          .detached = exec->detached};
 }
 
-static void run_queued(struct call *exec, struct transaction *t, const struct queued *q)
+/* is_deferred() returns true for a command such as CONFIG SET or SUBSCRIBE, which runs only once
+ * the transaction can no longer be rolled back. A report must not overtake CONFIG. */
+static bool is_deferred(const struct transaction *t, const struct queued *q)
+{
+    const struct command *def = q->command;
+
+    if ((def->flags & COMMAND_REPORTS) && !(t->flags & COMMAND_UNLOCKED)) return false;
+    return t->defers && !q->has_reply && def->first_key == 0 && def->shape != SHAPE_CHOOSES_DB &&
+           !(def->flags & (COMMAND_ROUTED | COMMAND_PUBLISHES | COMMAND_INSPECTS |
+                           COMMAND_ALL_KEYS | COMMAND_MODIFIER));
+}
+
+static void run_queued(struct call *exec, struct transaction *t, struct queued *q)
 {
     struct call call = queued_call(exec, q);
     struct key_positions positions;
 
+    if (is_deferred(t, q)) {
+        q->reply_at = reply_waiting(call.reply);
+        q->db = call.session->db;
+        return;
+    }
     if (q->has_reply) {
         reply_raw(call.reply, q->argv[0].data, q->argv[0].len);
         return;
@@ -225,40 +244,24 @@ static void run_queued(struct call *exec, struct transaction *t, const struct qu
 
 bool (*transaction_guard)(struct call *exec, const struct transaction *t);
 
-void transaction_run(struct call *exec, struct transaction *t)
+bool transaction_run(struct call *exec, struct transaction *t)
 {
     const size_t reply_start = exec->reply->bytes;
     const uint8_t db = exec->session->db;
     struct unit unit;
 
-    if (transaction_guard != NULL && !transaction_guard(exec, t)) return;
-    unit_begin(&unit, exec, UNIT_TRANSACTION, t->flags & COMMAND_WRITE);
+    if (transaction_guard != NULL && !transaction_guard(exec, t)) return false;
+    /* A read can time out, and the messages before it must then not have been sent. */
+    bool holds_messages = (t->flags & COMMAND_PUBLISHES) && (t->flags & COMMAND_READ);
+
+    unit_begin(&unit, exec, UNIT_TRANSACTION, (t->flags & COMMAND_WRITE) || holds_messages);
     reply_array(exec->reply, t->n_commands);
-    for (const struct queued *q = t->first; q != NULL && unit.stop == UNIT_RUNS; q = q->next) {
+    for (struct queued *q = t->first; q != NULL && unit.stop == UNIT_RUNS; q = q->next) {
         run_queued(exec, t, q);
         unit_after_command(q->command);
     }
     if (unit_end(&unit, reply_start) != UNIT_RUNS) exec->session->db = db;
-}
-
-int transaction_run_early(struct call *exec, struct transaction *t, struct queued *q)
-{
-    struct call call = queued_call(exec, q);
-    struct reply side = {0};
-    int rc = 0;
-
-    call.reply = &side;
-    reply_begin(&side, exec->reply->proto, 0);
-    execute_locked(exec->executor, &call);
-    size_t bytes = reply_waiting(&side);
-    char *text = scratch_take(&t->scratch, bytes + 1);
-
-    if (text == NULL || side.failed || side.n_blobs > 0) rc = LOOM_E_NOMEM;
-    else if (bytes != 0) memcpy(text, side.at + side.start, bytes);
-    q->has_reply = true;
-    q->argv[0] = slice_of(text, bytes);
-    reply_free(&side);
-    return rc;
+    return unit.stop == UNIT_RUNS;
 }
 
 int transaction_set_error(struct transaction *t, struct queued *q, const char *error)
@@ -276,41 +279,63 @@ int transaction_set_error(struct transaction *t, struct queued *q, const char *e
     return 0;
 }
 
-/* run_unlocked() runs the queued commands that have COMMAND_UNLOCKED, such as CONFIG. If a watched
- * key has already changed, it returns LOOM_E_CANCELLED instead. */
-static int run_unlocked(struct call *exec, struct transaction *t)
+/* run_deferred() runs the deferred commands, and inserts their replies. The reply of EXEC begins at
+ * the position `start`, where reply_waiting() was `offset`. */
+static void run_deferred(struct call *exec, struct transaction *t, size_t start, size_t offset)
 {
-    int rc = 0;
+    struct reply *reply = exec->reply, rest = {0};
+    struct queued *q = t->first;
+    const uint8_t db = exec->session->db;
 
-    if (watched_changed_now(&t->watched, exec->store, exec->now_ms)) return LOOM_E_CANCELLED;
-    for (struct queued *q = t->first; rc == 0 && q != NULL; q = q->next)
-        if (q->command->flags & COMMAND_UNLOCKED) rc = transaction_run_early(exec, t, q);
-    return rc;
+    while (q != NULL && !is_deferred(t, q)) q = q->next;
+    if (q == NULL) return;
+    reply_begin(&rest, reply->proto, 0);
+    if (!reply->failed) reply_copy(&rest, reply, offset, reply_waiting(reply) - offset);
+    if (!reply->failed) reply_rewind(reply, start);
+    for (; q != NULL; q = q->next) {
+        struct call call = queued_call(exec, q);
+
+        if (!is_deferred(t, q)) continue;
+        if (!reply->failed && !rest.failed) reply_move_front(reply, &rest, q->reply_at - offset);
+        offset = q->reply_at;
+        call.locked = !(t->flags & COMMAND_UNLOCKED) ||
+                      !(q->command->flags & (COMMAND_UNLOCKED | COMMAND_OWN_LOCKS));
+        STORE_RELAXED(call.session->db, q->db);
+        execute_locked(exec->executor, &call);
+    }
+    STORE_RELAXED(exec->session->db, db);
+    if (rest.failed) reply->failed = rest.failed;
+    else reply_move_front(reply, &rest, reply_waiting(&rest));
+    reply_free(&rest);
 }
 
 static void run_all(struct call *exec, struct transaction *t)
 {
+    const size_t start = exec->reply->bytes, offset = reply_waiting(exec->reply);
     struct partition_set set = t->partitions;
-    int rc = admit_transaction(exec, t) != 0 ? LOOM_E_NOSPACE : 0;
 
-    if (rc == 0 && (t->flags & COMMAND_UNLOCKED)) rc = run_unlocked(exec, t);
-    if (rc != 0 && rc != LOOM_E_CANCELLED) {
-        call_failed(exec, rc);
+    if (admit_transaction(exec, t) != 0) {
+        call_failed(exec, LOOM_E_NOSPACE);
         return;
     }
-    if (t->locks_all) partition_set_all(&set, exec->store);
+    /* Other threads must not evict for a transaction that may still be rolled back. */
+    if (t->locks_all || dry_run_owed_pools != 0 ||
+        (t->has_unknown_size && LOAD_RELAXED(store_pool(exec->store, 0)->large_bytes) != INT64_MAX))
+        partition_set_all(&set, exec->store);
     watched_partitions(&t->watched, &set);
     partition_set_lock(&set, exec->store, exec->now_ms);
-    bool changed = rc != 0 || watched_changed(&t->watched, exec->now_ms);
+    bool changed = watched_changed(&t->watched, exec->now_ms);
 
     watched_clear(&t->watched, exec->now_ms, true);
-    if (changed) {
-        reply_null_array(exec->reply);
-    } else {
-        transaction_run(exec, t);
-    }
+    t->defers = t->flags & (COMMAND_WRITE | COMMAND_SCRIPT | COMMAND_UNLOCKED);
+    if (changed) reply_null_array(exec->reply);
+    bool has_run = !changed && transaction_run(exec, t);
+
+    /* No client may react to the writes before a SUBSCRIBE has taken effect. */
+    if (has_run && !(t->flags & COMMAND_UNLOCKED)) run_deferred(exec, t, start, offset);
     partition_set_unlock(&set, exec->store);
     store_finish_write(exec->store, exec->now_ms);
+    if (has_run && (t->flags & COMMAND_UNLOCKED)) run_deferred(exec, t, start, offset);
 }
 
 static void run_exec(struct call *call)
@@ -324,9 +349,9 @@ static void run_exec(struct call *call)
     }
     if (t->aborted) {
         reply_error(call->reply, "EXECABORT Transaction discarded because of previous errors.");
-    } else if ((t->flags & COMMAND_GROWS) && !store_can_write(call->store)) {
+    } else if ((t->flags & COMMAND_GROWS) && mem_is_full()) {
         reply_error(call->reply, "EXECABORT Transaction discarded because of: OOM command not "
-                                 "allowed when used memory > 'maxmemory'.");
+                                 "allowed when used memory > 'server.process_memory_max'.");
     } else {
         const struct execute_hooks *hooks = &call->executor->hooks;
 

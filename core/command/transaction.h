@@ -27,7 +27,8 @@ struct queued {
     uint32_t argc;
     /* The command's database, for use after the transaction is detached from its session. */
     uint8_t db;
-    bool has_reply; /* True if the command has already run. argv[0] then holds its reply. */
+    bool has_reply;  /* True if the command has already run. argv[0] then holds its reply. */
+    size_t reply_at; /* For a deferred command, the reply_waiting() at which its reply belongs. */
     struct loom_slice argv[];
 };
 
@@ -76,6 +77,8 @@ struct transaction {
     bool locks_all; /* True if some command needs the locks of all partitions. */
     /* True if such a command also accesses data, like FLUSHALL and unlike UNWATCH. */
     bool accesses_all;
+    bool has_unknown_size; /* True if it may copy its own writes, which a dry run cannot see. */
+    bool defers; /* True if transaction_run() skips the commands that a rollback cannot undo. */
     /* For ACL checks: the database of the last queued SELECT plus 1, or 0 if there was none. */
     uint8_t selected;
     uint32_t flags; /* The union of the flags of all queued commands. */
@@ -133,15 +136,11 @@ uint32_t transaction_flags(const struct session *session);
  * Errors: LOOM_E_NOMEM, or LOOM_E_INVALID if a key is too long. */
 int transaction_add(struct transaction *t, const struct call *call);
 /* transaction_run() runs the queued commands in order, and writes an array with one reply for each.
- * The caller holds all locks that they need. */
-void transaction_run(struct call *exec, struct transaction *t);
+ * The caller holds all locks that they need. It returns false if it wrote an error instead. */
+bool transaction_run(struct call *exec, struct transaction *t);
 /* A module may set this function during startup. transaction_run() calls it first. If it returns
  * false, it has written the reply, and no command runs. */
 extern bool (*transaction_guard)(struct call *exec, const struct transaction *t);
-/* transaction_run_early() runs the queued command q now, before the others and with no lock held.
- * It saves the reply, which transaction_run() later writes at the command's position. It returns 0
- * or LOOM_E_NOMEM. */
-int transaction_run_early(struct call *exec, struct transaction *t, struct queued *q);
 /* transaction_set_error() makes `error` the reply of the queued command q, which then does not run.
  * The text must begin with the error code. The function returns 0 or LOOM_E_NOMEM. */
 int transaction_set_error(struct transaction *t, struct queued *q, const char *error);

@@ -6,6 +6,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/log.h"
+#include "core/base/mem_limit.h"
 #include "core/base/stall.h"
 #include "core/command/execute.h"
 #include "core/plugin/attribution.h"
@@ -135,16 +136,14 @@ enum unit_stop unit_poll(void)
     return UNIT_RUNS;
 }
 
-/* is_too_large() returns true if u must stop. If u cannot be rolled back, the function takes back
- * only the command that has filled the log entry, so that the earlier changes can be logged. */
+/* is_too_large() returns true if u must stop. */
 static bool is_too_large(struct unit *u, struct effects *fx)
 {
+    if (!mem_is_available(0) &&
+        effects_size_since(fx, &u->savepoint.position) > EFFECTS_ALWAYS_BYTES)
+        effects_fail_for_memory(fx);
     u->has_filled_log = unit_log_is_full(fx);
-    if (!can_stop(u)) {
-        if (!u->has_filled_log) u->after_command.position = effects_position(fx);
-        else if (effects_roll_back(&u->after_command)) fx->has_failed = false;
-        return u->has_filled_log;
-    }
+    if (!can_stop(u)) return u->has_filled_log;
     const struct unit *from =
         u->outer != NULL && u->outer->has_savepoint && can_stop(u->outer) ? u->outer : u;
     uint64_t max_bytes = LOAD_RELAXED(unit_limits.max_bytes);
@@ -158,7 +157,7 @@ enum unit_stop unit_after_command(const struct command *def)
     struct unit *u = unit_current;
 
     if (u->stop == UNIT_RUNS && u->has_savepoint && is_too_large(u, effects_current))
-        u->stop = UNIT_TOO_LARGE;
+        u->stop = effects_current->lacks_memory ? UNIT_NOMEM : UNIT_TOO_LARGE;
     return (def->flags & COMMAND_FAST) && ++u->n_commands % POLL_EVERY != 0 ? u->stop : unit_poll();
 }
 
@@ -173,6 +172,7 @@ void unit_begin(struct unit *u, const struct call *call, enum unit_kind kind, bo
         u->polled_ms = u->slow.since_ms + 1;
     }
     if (writes) effects_begin(&u->savepoint, &call->executor->effects, call->store);
+    if (u->savepoint.is_outermost) effects_current->command = &u->savepoint.position;
     unit_current = u;
 }
 
@@ -192,7 +192,7 @@ static void reply_stopped(const struct unit *u, bool is_undone)
             is_undone                     ? "the command was rolled back"
             : u->kind == UNIT_TRANSACTION ? "the transaction was stopped halfway"
                                           : "the script was stopped halfway",
-            u->stop == UNIT_NOMEM ? "it ran out of memory"
+            u->stop == UNIT_NOMEM ? UNIT_NO_MEMORY
             : u->has_filled_log
                 ? "its changes cannot be recorded in one log entry. Split it into smaller parts"
                 : "its changes exceed server.transaction_max. Split it into smaller parts");

@@ -27,6 +27,9 @@ extern struct unit_limits {
     uint64_t max_logged_bytes;
 } unit_limits;
 
+#define UNIT_NO_MEMORY                                                                             \
+    "it ran out of memory. Split it into smaller parts, or raise server.process_memory_max"
+
 /* unit_log_is_full() returns true if the last command has recorded more than the log can take. */
 static inline bool unit_log_is_full(const struct effects *fx)
 {
@@ -51,7 +54,6 @@ struct unit {
     bool has_savepoint, has_filled_log;
     uint32_t n_commands;
     struct effects_savepoint savepoint;
-    struct effects_savepoint after_command; /* It is set once the unit has lost its undo. */
     /* Only the outermost unit uses these members. */
     uint64_t polled_ms;
     struct slow_unit slow;

@@ -70,6 +70,7 @@ struct config {
         uint64_t output_buffer_max_bytes; /* Live. */
         uint64_t transaction_max_bytes;   /* Live. 0 means no limit. */
         uint32_t command_timeout_ms;      /* Live. 0 disables the timeout. */
+        uint64_t process_memory_bytes;    /* Live. 0 means no limit. */
         uint64_t client_memory_bytes;     /* Live. 0 means no limit. */
         /* Live. These are the soft limits for the output of ordinary clients and of subscribers. */
         uint64_t output_soft_bytes, subscriber_soft_bytes;
@@ -88,7 +89,6 @@ struct config {
         uint64_t max_memory_bytes; /* Live. 0 means no limit. */
         uint32_t max_items;        /* Live. 0 means no limit. */
         bool compact;              /* Live. */
-        uint64_t rss_max_bytes;    /* Live. 0 means no limit. */
         uint32_t partitions;       /* A power of two from 1 to 256. */
         uint32_t compress;         /* Live. It is an enum config_compress. */
         bool track_access;

@@ -229,8 +229,7 @@ static int percent_of(const char *text)
 
 const char *config_derived_form(const struct config_def *def, const char *text)
 {
-    if (def->automatic == NULL) return NULL;
-    if (strcasecmp(text, AUTO) == 0) return AUTO;
+    if (def->automatic != NULL && strcasecmp(text, AUTO) == 0) return AUTO;
     return def->takes_percent && percent_of(text) >= 0 ? text : NULL;
 }
 

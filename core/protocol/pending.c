@@ -8,6 +8,7 @@
 #include "core/base/blob.h"
 #include "core/base/error.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/protocol/inline.h"
 
 #define BATCH_ERROR_BYTES sizeof(((struct resp_batch *)NULL)->error)
@@ -24,6 +25,7 @@ struct resp_pending *pending_new(void)
 
 void pending_free(struct resp_pending *p)
 {
+    if (p->moved_bytes != 0) mem_transfer(MEM_BUFFER, MEM_BLOB, p->moved_bytes);
     if (p->blobs != NULL)
         for (uint32_t i = 0; i < p->n_args; i++) blob_drop(p->blobs[i]);
     blob_drop(p->blob);
@@ -92,6 +94,10 @@ static bool blob_grow(struct resp_pending *p)
     if (capacity + DIRECT_READ_MIN_BYTES > all || p->n_body >= all / 8) capacity = all;
     blob = p->blob ? blob_resize(p->blob, capacity) : blob_new(capacity);
     if (blob == NULL) return false;
+    uint64_t grown = capacity - (p->blob ? p->blob_capacity : 0);
+
+    mem_transfer(MEM_BLOB, MEM_BUFFER, grown);
+    p->moved_bytes += grown;
     p->blob = blob;
     p->blob_capacity = capacity;
     p->body = blob_data(blob);
@@ -282,7 +288,11 @@ bool resp_read_buffer(struct resp_pending *p, char **ret_at, size_t *ret_bytes)
     all = p->body_bytes + 2;
     if (all - p->n_body < DIRECT_READ_MIN_BYTES) return false;
     /* If the blob cannot grow, resp_parse() will fail in the same way and report the error. */
-    if (p->n_body == p->blob_capacity && !blob_grow(p)) return false;
+    bool was_refusable = mem_set_refusable(true);
+    bool has_space = p->n_body < p->blob_capacity || blob_grow(p);
+
+    mem_set_refusable(was_refusable);
+    if (!has_space) return false;
     *ret_at = p->body + p->n_body;
     *ret_bytes = p->blob_capacity - p->n_body;
     return true;

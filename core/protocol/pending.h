@@ -38,6 +38,7 @@ struct resp_pending {
     struct blob *blob;
     uint64_t blob_capacity; /* The blob grows as bytes arrive. */
     uint64_t blobs_bytes;   /* The total length of the complete arguments that are in blobs. */
+    uint64_t moved_bytes;   /* The blobs count as buffers until the command has run. */
     struct scratch scratch;
 };
 

@@ -10,6 +10,7 @@
 #include "core/base/buffer_poison.h"
 #include "core/base/error.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 
 #define KEEP_BYTES (256u << 10) /* A buffer of up to this size is kept for reuse. */
 #define KEEP_BLOBS 64u
@@ -53,17 +54,15 @@ static bool fits_limit(struct reply *reply, size_t bytes, size_t blob_bytes)
     return limit != 0;
 }
 
-/* next_capacity() returns the size to which a full buffer grows. Growing may copy the buffer, which
- * doubles its memory for a moment. A buffer near its final limit therefore grows to that limit at
- * once, which costs only address space. */
+/* next_capacity() returns the size to which a full buffer grows. All of it counts towards the
+ * memory limit, so the steps are smaller near that limit. */
 static size_t next_capacity(const struct reply *reply)
 {
-    size_t capacity = reply->capacity < FIRST_BYTES ? FIRST_BYTES : reply->capacity * 2;
-    size_t most = reply->extend != NULL ? reply->expected_max : reply->limit;
+    size_t now = reply->capacity, most = reply->extend != NULL ? 0 : reply->limit;
+    size_t capacity = now < FIRST_BYTES ? FIRST_BYTES : now * 2;
 
-    if (most == 0) return capacity;
-    if (reply->extend != NULL && capacity > most / 2) return reply->start + most;
-    return capacity < reply->start + most ? capacity : reply->start + most;
+    if (now >= KEEP_BYTES && !mem_is_available(4 * now)) capacity = mem_charge_of(now + now / 8);
+    return most == 0 || capacity < reply->start + most ? capacity : reply->start + most;
 }
 
 char *reply_grow(struct reply *reply, size_t bytes)

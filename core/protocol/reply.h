@@ -42,9 +42,8 @@ struct reply {
     size_t limit; /* Maximum for reply_waiting(), or 0 for no limit. */
     /* If extend is not NULL, reaching the limit does not fail the reply at once. extend() receives
      * the sizes that the reply needs with and without its blobs, and returns a higher limit, or 0
-     * to refuse. It may also set expected_max, the size beyond which it will refuse. */
+     * to refuse. */
     size_t (*extend)(struct reply *reply, size_t waiting, size_t buffered);
-    size_t expected_max;
     struct reply_blob *blobs;
     uint32_t blob_start, n_blobs, blobs_capacity;
     size_t blob_bytes; /* Number of unsent bytes in blobs. */

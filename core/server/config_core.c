@@ -256,24 +256,19 @@ static int apply_compaction(struct server *server, struct error *error)
     return 0;
 }
 
-static int apply_client_memory(struct server *server, struct error *error)
+static int apply_process_memory(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
     char warning[512];
 
-    /* A derived budget that is about to follow storage.max_memory may still have its old value. */
-    bool is_current = strcmp(config_find(config, "server.client_memory_max")->text, "auto") != 0 ||
-                      config->server.client_memory_bytes == sizing_client_memory(config);
-
-    if (is_current && sizing_misfit(config, warning, sizeof warning))
-        LOG_WARN("config", "%s", warning);
+    if (sizing_misfit(config, warning, sizeof warning)) LOG_WARN("config", "%s", warning);
     return server_apply_limits(server, error);
 }
 
 static int apply_max_memory(struct server *server, struct error *error)
 {
     apply_store_limits(server, error);
-    return apply_client_memory(server, error);
+    return apply_process_memory(server, error);
 }
 
 static int apply_compression(struct server *server, struct error *error)
@@ -493,14 +488,20 @@ static const struct config_def defs[] = {
         "means no limit.",
         .automatic = sizing_transaction_max, .accepts = "auto, or a size such as 256MiB",
         .apply = server_apply_limits),
-    CONFIG_DEF("server", "client_memory_max", SIZE, server.client_memory_bytes, "auto", 0,
+    CONFIG_DEF("server", "process_memory_max", SIZE, server.process_memory_bytes, "auto", 0,
+        1024 * TIB_BYTES,
+        "The memory limit of the whole process. Clients, scripts and uncommitted writes share what "
+        "the data leaves free. auto is the limit of the container, or else follows from "
+        "storage.max_memory. 0 means no limit.",
+        .automatic = sizing_process_memory, .accepts = "auto, or a size such as 2GiB",
+        .apply = apply_process_memory),
+    CONFIG_DEF("server", "client_memory_max", SIZE, server.client_memory_bytes, "0", 0,
         1024 * TIB_BYTES,
         "The memory that all clients together may hold in buffers and queues. Above it, the "
-        "largest client is disconnected. auto derives it from storage.max_memory. 0 means no "
-        "limit.",
-        .automatic = sizing_client_memory, .takes_percent = true,
-        .accepts = "auto, a size such as 256MiB, or a percentage of storage.max_memory",
-        .apply = apply_client_memory, .redis = "maxmemory-clients",
+        "largest client is disconnected. With 0, only server.process_memory_max limits them.",
+        .takes_percent = true,
+        .accepts = "a size such as 256MiB, or a percentage of storage.max_memory",
+        .apply = server_apply_limits, .redis = "maxmemory-clients",
         .get = config_get_client_memory),
     CONFIG_DEF("server", "idle_timeout", MS, server.idle_timeout_ms, "0", 0, 30 * DAY_MS,
         "A client that has sent nothing for this long is disconnected. 0 disables the timeout.",
@@ -544,10 +545,6 @@ static const struct config_def defs[] = {
     CONFIG_DEF("storage", "max_items", U32, storage.max_items, "0", 0, UINT32_MAX,
         "The maximum number of stored items. 0 means no limit.",
         .apply = apply_store_limits),
-    CONFIG_DEF("storage", "rss_max", SIZE, storage.rss_max_bytes, "0", 0, 1024 * TIB_BYTES,
-        "Writes are refused while the resident memory (RSS) of the process exceeds this size. 0 "
-        "means no limit.",
-        .apply = config_read_on_use),
     CONFIG_DEF("storage", "compact", BOOL, storage.compact, "true", 0, 0,
         "Whether values are moved out of sparsely used pages, so that the resident memory follows "
         "the size of the data.",

@@ -20,6 +20,7 @@
 #include "core/base/buffer_poison.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/command/stats.h"
 #include "core/command/transaction.h"
 #include "core/server/client_ops.h"
@@ -36,7 +37,7 @@
 /* The maximum number of direct writes per flush. Any remainder goes to the connection's output
  * buffer. */
 #define WRITE_ROUNDS 16
-#define UNSENT_BYTES_MAX (128 << 10)
+#define UNSENT_BYTES_MAX (32 << 10)
 
 /* ---- opening and closing --------------------------------------------------------------------- */
 
@@ -188,12 +189,12 @@ static void flush(struct conn *conn)
     size_t written = 0, total = reply_waiting(reply);
 
     if (reply->failed) {
-        if (LOAD_RELAXED(conn->is_evicted)) conn_memory_evict(conn);
+        if (LOAD_RELAXED(conn->is_evicted) || reply->failed == REPLY_NOMEM) conn_memory_evict(conn);
         if (conn->closing == CONN_CLOSED) return;
         METRIC_ADD(conn->loop->stats.output_overruns, 1);
         LOG_WARN("server",
                  "client disconnected: id %" PRIu64
-                 ": cannot buffer a reply. It exceeded server.output_buffer_max, or memory ran out",
+                 ": cannot buffer a reply. It exceeded server.output_buffer_max",
                  conn->session.id);
         conn_close(conn, "reply exceeded the output buffer limit");
         return;
@@ -239,7 +240,7 @@ static __attribute__((noinline)) void settle_memory(struct conn *conn)
 
 bool conn_begin_reply(struct conn *conn)
 {
-    const size_t limit = CONN_REPLY_STEP_BYTES; /* conn_memory_extend() raises it. */
+    const size_t limit = conn->loop->reply_step_bytes; /* conn_memory_extend() raises it. */
 
     conn->loop->reply_target = conn;
     reply_begin(&conn->loop->reply, conn->session.proto, limit);
@@ -373,7 +374,8 @@ static void serve(struct conn *conn, struct loom_slice input)
         close = true;
         break;
     case RESP_NOMEM:
-        reply_fatal_error(conn, "OOM out of memory while reading the command");
+        reply_fatal_error(conn, "OOM out of memory while reading the command. Send a smaller one, "
+                                "or raise server.process_memory_max");
         close = true;
         break;
     default: break;
@@ -387,7 +389,10 @@ static void serve(struct conn *conn, struct loom_slice input)
 
 static void serve_counted(struct conn *conn, struct loom_slice input)
 {
+    bool was_refusable = mem_set_refusable(true);
+
     serve(conn, input);
+    mem_set_refusable(was_refusable);
     /* The input is in the loop's read buffer, and must not be used after this point. */
     buffer_poison((char *)(uintptr_t)input.data, input.len);
     if (conn->closing == CONN_CLOSED) return;
@@ -536,7 +541,7 @@ static void set_socket_options(const struct server *server, int fd)
 
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
     /* The kernel charges a container for socket buffers. A client that never reads would pin
-     * several megabytes there, outside server.client_memory_max. */
+     * several megabytes there. */
     if (server->config->cgroup.memory_bytes != 0)
         setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){UNSENT_BYTES_MAX}, sizeof(int));
     if (seconds == 0) return;

@@ -6,30 +6,51 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/command/pending_reply.h"
+#include "core/base/mem_limit.h"
 #include "core/command/transaction.h"
 #include "core/server/conn_blocked.h"
 #include "core/server/conn_output.h"
 #include "core/server/conn_requests.h"
 
-#define BACKLOG_MIN_BYTES (64u << 10) /* A client with fewer unsent bytes is never throttled. */
-#define EVICTIONS_MAX 64              /* The most evictions in one step. The next tick continues. */
+/* A client is throttled at this many unsent bytes, or at fewer if memory is very scarce. */
+#define BACKLOG_BYTES (64u << 10)
+#define BACKLOG_MIN_BYTES (4u << 10)
+#define BUDGET_MIN_BYTES (2 << 20)
+#define EVICTIONS_MAX 64 /* The most evictions in one step. The next tick continues. */
 
 /* ---- charging -------------------------------------------------------------------------------- */
-
-static uint64_t budget_of(const struct server *server)
-{
-    return LOAD_RELAXED(server->limits.client_memory_max);
-}
 
 static uint64_t charged_total(const struct server *server)
 {
     return LOAD_RELAXED(server->client_memory_kib) << 10;
 }
 
+uint64_t conn_memory_budget(const struct server *server)
+{
+    uint64_t most = LOAD_RELAXED(server->limits.client_memory_max);
+    int64_t available = mem_available_bytes(), charged = (int64_t)charged_total(server);
+    int64_t budget = (charged + available) / 4 * 3;
+
+    if (budget < charged) {
+        /* Writes and scripts soon return their memory, so it counts towards the free quarter. */
+        uint64_t lent = mem_account_used(MEM_ACCOUNT_WRITES) + mem_used(MEM_SCRIPT);
+
+        budget += (int64_t)lent / 4 * 3;
+        if (budget > charged + available) budget = charged + available;
+    }
+    if (budget < BUDGET_MIN_BYTES) budget = BUDGET_MIN_BYTES;
+    return most != 0 && most < (uint64_t)budget ? most : (uint64_t)budget;
+}
+
 uint64_t conn_memory_bytes(const struct conn *conn)
 {
     return ((uint64_t)LOAD_RELAXED(conn->memory_kib) + LOAD_RELAXED(conn->module_kib)) << 10;
+}
+
+/* is_exempt() returns true for CLIENT NO-EVICT, unless the process is short of memory. */
+static bool is_exempt(const struct conn *conn)
+{
+    return LOAD_RELAXED(conn->session.no_evict) && mem_is_available(0);
 }
 
 /* set_charge() sets the charge for everything except the modules' memory. It returns true if the
@@ -38,13 +59,12 @@ static bool set_charge(struct conn *conn, uint64_t bytes)
 {
     struct server *server = conn->loop->server;
     uint32_t before = conn->memory_kib;
-    uint64_t kib = conn->session.no_evict ? 0 : bytes >> 10;
+    uint64_t kib = is_exempt(conn) ? 0 : bytes >> 10;
 
     if (kib > UINT32_MAX) kib = UINT32_MAX;
     if (kib == before) return false;
     STORE_RELAXED(conn->memory_kib, (uint32_t)kib);
     __atomic_fetch_add(&server->client_memory_kib, kib - before, __ATOMIC_RELAXED);
-    if (kib < before) __atomic_fetch_add(&server->released_kib, before - kib, __ATOMIC_RELAXED);
     return kib > before;
 }
 
@@ -68,38 +88,18 @@ static bool charge_conn(struct conn *conn, uint64_t building)
     return set_charge(conn, moving + kept);
 }
 
-/* purge_released() returns the memory that clients have freed to the kernel. The allocator would
- * keep it for seconds, and for one thread only, so a container could be charged for the budget once
- * for each thread. */
-static void purge_released(struct server *server)
-{
-    uint64_t most = budget_of(server) / 8;
-    struct mem_waste waste;
-
-    if (LOAD_RELAXED(server->released_kib) << 10 <= most / 2 || most == 0 ||
-        server->config->cgroup.memory_bytes == 0)
-        return;
-    STORE_RELAXED(server->released_kib, 0);
-    if (!mem_measure_waste(&waste) || waste.dirty_bytes > most) mem_purge();
-}
-
-void conn_memory_release(struct conn *conn)
-{
-    if (conn->memory_kib == 0) return;
-    set_charge(conn, 0);
-    purge_released(conn->loop->server);
-}
+void conn_memory_release(struct conn *conn) { set_charge(conn, 0); }
 
 bool conn_memory_add(struct conn *conn, size_t old_bytes, size_t new_bytes)
 {
     struct server *server = conn->loop->server;
-    uint64_t kib = (uint64_t)(new_bytes >> 10) - (old_bytes >> 10), budget = budget_of(server);
+    uint64_t kib = (uint64_t)(new_bytes >> 10) - (old_bytes >> 10),
+             budget = conn_memory_budget(server);
 
     if (kib == 0) return true;
     __atomic_fetch_add(&conn->module_kib, (uint32_t)kib, __ATOMIC_RELAXED);
     __atomic_fetch_add(&server->client_memory_kib, kib, __ATOMIC_RELAXED);
-    return budget == 0 || LOAD_RELAXED(conn->session.no_evict) ||
-           charged_total(server) <= budget + budget / 4;
+    return LOAD_RELAXED(conn->session.no_evict) || charged_total(server) <= budget + budget / 4;
 }
 
 /* ---- evicting -------------------------------------------------------------------------------- */
@@ -107,15 +107,22 @@ bool conn_memory_add(struct conn *conn, size_t old_bytes, size_t new_bytes)
 void conn_memory_evict(struct conn *conn)
 {
     struct server *server = conn->loop->server;
+    uint64_t budget = conn_memory_budget(server);
 
     if (conn->closing == CONN_CLOSED) return;
     METRIC_ADD(conn->loop->stats.evicted_clients, 1);
     LOG_WARN("server",
              "client memory limit exceeded: disconnecting client %" PRIu64 ", which holds %" PRIu64
-             " bytes. All clients hold %" PRIu64 " bytes, and server.client_memory_max is %" PRIu64
-             ". Make the client read its replies and send smaller requests, or raise the limit",
-             conn->session.id, conn_memory_bytes(conn), charged_total(server), budget_of(server));
-    conn_close(conn, "evicted because of server.client_memory_max");
+             " bytes. All clients hold %" PRIu64 " bytes, and may hold %" PRIu64
+             ". Make the client read its replies and send smaller requests, or raise %s",
+             conn->session.id, conn_memory_bytes(conn), charged_total(server), budget,
+             budget == LOAD_RELAXED(server->limits.client_memory_max)
+                 ? "server.client_memory_max"
+                 : "server.process_memory_max");
+    /* After an ordinary close, the kernel would keep the unsent bytes for minutes. */
+    if (conn->output != NULL)
+        setsockopt(conn->fd, SOL_SOCKET, SO_LINGER, &(struct linger){1, 0}, sizeof(struct linger));
+    conn_close(conn, "evicted because of its memory");
 }
 
 /* limit_during_transfer() returns the limit for all clients while one of them transfers this many
@@ -123,9 +130,9 @@ void conn_memory_evict(struct conn *conn)
 static uint64_t limit_during_transfer(const struct server *server, uint64_t limit,
                                       uint64_t transfer_bytes)
 {
-    uint64_t others = budget_of(server) / 8 + CONN_REPLY_STEP_BYTES;
+    uint64_t others = conn_memory_budget(server) / 8 + CONN_REPLY_STEP_BYTES;
 
-    if (transfer_bytes > LOAD_RELAXED(server->limits.transfer_max)) return limit;
+    if (transfer_bytes > LOAD_RELAXED(server->limits.transfer_max) || mem_is_full()) return limit;
     return transfer_bytes + others > limit ? transfer_bytes + others : limit;
 }
 
@@ -140,7 +147,7 @@ static void find_largest(void *arg, struct conn *conn)
     struct largest_client *largest = arg;
     uint64_t bytes = conn_memory_bytes(conn);
 
-    if (LOAD_RELAXED(conn->is_evicted) || LOAD_RELAXED(conn->session.no_evict)) return;
+    if (LOAD_RELAXED(conn->is_evicted) || is_exempt(conn)) return;
     largest->total_bytes += bytes;
     if (bytes <= largest->bytes) return;
     largest->id = conn->session.id;
@@ -179,25 +186,33 @@ static bool mark_largest(struct server *server, uint64_t budget)
 
 void conn_memory_tick(struct server *server)
 {
-    uint64_t budget = budget_of(server);
+    uint64_t budget = conn_memory_budget(server);
 
-    if (budget == 0 || charged_total(server) <= budget) return;
+    if (charged_total(server) <= budget) return;
     for (int i = 0; i < EVICTIONS_MAX && mark_largest(server, budget); i++) continue;
+}
+
+static size_t reply_step_for(const struct server *server, uint64_t budget)
+{
+    if (charged_total(server) <= budget / 4) return CONN_REPLY_STEP_BYTES;
+    return charged_total(server) <= budget / 3 ? BACKLOG_BYTES : BACKLOG_MIN_BYTES;
 }
 
 void conn_memory_update(struct conn *conn)
 {
     struct server *server = conn->loop->server;
-    uint64_t budget = budget_of(server);
 
     if (conn->closing == CONN_CLOSED) return;
-    if (charge_conn(conn, 0) && budget != 0 && charged_total(server) > budget) {
+    bool has_grown = charge_conn(conn, 0);
+    uint64_t budget = conn_memory_budget(server);
+
+    conn->loop->reply_step_bytes = reply_step_for(server, budget);
+    if (has_grown && charged_total(server) > budget) {
         conn_memory_tick(server);
         if (charged_total(server) >
             limit_during_transfer(server, budget + budget / 8, conn_memory_bytes(conn)))
             conn->loop->defers_reads = true;
     }
-    purge_released(server);
     if (LOAD_RELAXED(conn->is_evicted)) conn_memory_evict(conn);
 }
 
@@ -205,13 +220,14 @@ void conn_memory_update(struct conn *conn)
 
 bool conn_memory_is_scarce(const struct server *server)
 {
-    return budget_of(server) != 0 && charged_total(server) > budget_of(server) / 4;
+    return charged_total(server) > conn_memory_budget(server) / 4;
 }
 
 static bool must_read_first(const struct conn *conn, size_t building)
 {
-    return conn->output_bytes + building >= BACKLOG_MIN_BYTES && !conn->session.no_evict &&
-           conn->blocked == NULL && conn_memory_is_scarce(conn->loop->server);
+    return conn->output_bytes + building >= conn->loop->reply_step_bytes &&
+           !conn->session.no_evict && conn->blocked == NULL &&
+           conn_memory_is_scarce(conn->loop->server);
 }
 
 bool conn_memory_is_backlogged(const struct conn *conn)
@@ -224,16 +240,13 @@ bool conn_memory_is_backlogged(const struct conn *conn)
 static bool may_build(struct conn *conn, size_t waiting, size_t buffered)
 {
     struct server *server = conn->loop->server;
-    uint64_t budget = budget_of(server);
+    uint64_t budget = conn_memory_budget(server);
 
-    if (budget == 0 || conn->session.no_evict) return true;
+    if (conn->session.no_evict) return true;
     charge_conn(conn, buffered);
-    if (waiting > LOAD_RELAXED(server->limits.transfer_max)) return false;
-    if (buffered <= CONN_REPLY_STEP_BYTES) return true;
-    /* Each growth of the buffer frees the previous one. Locks are held, but a purge costs less than
-     * building the replies that made it necessary. */
-    purge_released(server);
-    return charged_total(server) <= limit_during_transfer(server, budget + budget / 4, buffered);
+    if (waiting > budget && waiting > LOAD_RELAXED(server->limits.transfer_max)) return false;
+    return buffered <= CONN_REPLY_STEP_BYTES ||
+           charged_total(server) <= limit_during_transfer(server, budget + budget / 4, buffered);
 }
 
 size_t conn_memory_extend(struct reply *reply, size_t waiting, size_t buffered)
@@ -241,35 +254,34 @@ size_t conn_memory_extend(struct reply *reply, size_t waiting, size_t buffered)
     struct loop *loop = (struct loop *)(void *)((char *)reply - offsetof(struct loop, reply));
     const struct server *server = loop->server;
     struct conn *conn = loop->reply_target;
-    uint64_t most = LOAD_RELAXED(server->limits.output_buffer_max), budget = budget_of(server);
+    uint64_t most = LOAD_RELAXED(server->limits.output_buffer_max),
+             budget = conn_memory_budget(server);
     uint64_t limit = waiting + CONN_REPLY_STEP_BYTES;
 
     if (waiting > most) return 0;
     if (conn == NULL || conn->closing == CONN_CLOSED) return most;
-    buffered += pending_reply_growth_bytes(reply, buffered, CONN_REPLY_STEP_BYTES);
     if (!may_build(conn, waiting, buffered)) STORE_RELAXED(conn->is_evicted, true);
     if (LOAD_RELAXED(conn->is_evicted)) return 0;
     /* Blobs count for backpressure, because they are charged as soon as they wait for a socket. */
     if (must_read_first(conn, waiting) ||
-        (budget != 0 && waiting > budget / 4 && !conn->session.no_evict && conn->blocked == NULL))
+        (waiting > budget / 4 && !conn->session.no_evict && conn->blocked == NULL))
         requests_throttle(conn);
-    uint64_t transfer_max = LOAD_RELAXED(server->limits.transfer_max);
-
-    reply->expected_max = budget != 0 && transfer_max < most ? transfer_max : 0;
     return limit < most ? limit : most;
 }
 
 void conn_memory_sweep(struct conn *conn, uint64_t quiet_ms)
 {
-    uint64_t budget = budget_of(conn->loop->server);
+    uint64_t budget = conn_memory_budget(conn->loop->server);
     uint64_t unread_ms = conn->output != NULL ? output_unread_ms(conn) : quiet_ms;
 
-    if (conn->memory_kib != 0 || conn->output != NULL || LOAD_RELAXED(conn->is_evicted))
+    if (conn->memory_kib != 0 || conn->output != NULL || conn->session.no_evict ||
+        LOAD_RELAXED(conn->is_evicted))
         conn_memory_update(conn);
-    if (conn->closing == CONN_CLOSED || conn->session.no_evict || budget == 0) return;
-    bool is_throttled = requests_sweep_throttled(conn, unread_ms);
+    if (conn->closing == CONN_CLOSED || conn->session.no_evict) return;
+    bool is_in_the_way = requests_sweep_throttled(conn, unread_ms) &&
+                         charged_total(conn->loop->server) > budget / 4 * 3;
     bool is_oversized = conn_memory_bytes(conn) > budget && !requests_are_pending(conn);
 
-    if ((is_throttled || is_oversized) && unread_ms > CONN_STALL_MS && quiet_ms > CONN_STALL_MS)
+    if ((is_in_the_way || is_oversized) && unread_ms > CONN_STALL_MS && quiet_ms > CONN_STALL_MS)
         conn_memory_evict(conn);
 }

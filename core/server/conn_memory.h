@@ -1,14 +1,17 @@
-/* All clients share one budget for their memory, server.client_memory_max. A client is charged for
+/* The allocator refuses memory that the process does not have (mem_limit.h). This component acts
+ * earlier, and decides which client must wait or go. The budget of all clients is three quarters of
+ * what the other accounts leave, and at most server.client_memory_max. A client is charged for
  * its incomplete command, its transaction, its held commands and pending requests, its unsent
  * replies with the large values that they refer to, and whatever modules keep for it. A client with
- * CLIENT NO-EVICT is not charged. The node defends the budget in three steps.
+ * CLIENT NO-EVICT is charged only while the reserve is needed. The budget is defended in steps.
  *
  * 1. Backpressure starts at a quarter of the budget. The commands of a client with unsent replies
  *    are held until it has read them (requests_throttle()). The node goes on reading from such a
  *    client if necessary, because the client may write its whole pipeline before it reads.
  * 2. Above the budget, the largest client is evicted, which means disconnected. The exception is a
  *    client that transfers one large value, which may use limits.transfer_max. A client that makes
- *    no progress for CONN_STALL_MS is evicted if it is throttled or relies on that exception.
+ *    no progress for CONN_STALL_MS is evicted if it relies on that exception, or if it is
+ *    throttled while three quarters of the budget are in use.
  * 3. A command that is writing its reply holds locks, so it cannot evict others. Its reply fails if
  *    the total would exceed the budget by a quarter, and its own client is evicted.
  *
@@ -26,6 +29,8 @@
 /* A reply grows to this size without being charged, and then in steps of at least this size. */
 #define CONN_REPLY_STEP_BYTES (256u << 10)
 
+/* conn_memory_budget() returns the present budget in bytes. It is never 0. [any-thread] */
+uint64_t conn_memory_budget(const struct server *server);
 /* conn_memory_update() measures the connection and enforces the budget. It may close this
  * connection, and the caller must hold no lock. */
 void conn_memory_update(struct conn *conn);

@@ -8,6 +8,7 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/server/conn_filter.h"
 #include "core/server/conn_memory.h"
 #include "core/server/conn_requests.h"
@@ -23,6 +24,7 @@ struct conn_output {
     /* The last time at which the client was seen to read, and the bytes that libuv and the kernel
      * held for it then. */
     uint64_t read_ms, queued_bytes;
+    size_t kernel_bytes;   /* The size of the full socket buffer, if a container pays for it. */
     uint64_t over_soft_ms; /* The time since which the soft limit is exceeded, or 0. */
 };
 
@@ -31,13 +33,27 @@ static size_t unsent_bytes(const struct conn_output *output)
     return reply_waiting(&output->sending) + reply_waiting(&output->waiting);
 }
 
+static size_t reply_memory(const struct reply *reply)
+{
+    return reply->capacity + reply->blobs_capacity * sizeof *reply->blobs + reply->blob_bytes;
+}
+
+static size_t kernel_queue_bytes(const struct conn *conn)
+{
+    int bytes = 0;
+
+    ioctl(conn->fd, SIOCOUTQ, &bytes);
+    return (size_t)bytes;
+}
+
 size_t output_memory(const struct conn *conn)
 {
     const struct conn_output *output = conn->output;
 
     if (output == NULL) return 0;
     const struct reply *sending = &output->sending;
-    size_t bytes = unsent_bytes(output) + sending->start + output->encrypted.capacity;
+    size_t bytes = reply_memory(sending) + reply_memory(&output->waiting) +
+                   output->encrypted.capacity + output->kernel_bytes;
 
     if (sending->blob_start == sending->n_blobs) return bytes;
     /* Many clients may be reading the same large value, so they share the charge for the blob that
@@ -61,10 +77,8 @@ void output_sweep(struct conn *conn)
     struct conn_output *output = conn->output;
     bool class = session_is_subscribed(&conn->session);
     uint64_t soft_max = LOAD_RELAXED(limits->output_soft_max[class]);
-    int in_kernel = 0;
-
-    ioctl(conn->fd, SIOCOUTQ, &in_kernel);
-    uint64_t queued = uv_stream_get_write_queue_size((uv_stream_t *)&conn->tcp) + (size_t)in_kernel;
+    uint64_t queued =
+        uv_stream_get_write_queue_size((uv_stream_t *)&conn->tcp) + kernel_queue_bytes(conn);
 
     if (queued != output->queued_bytes) output->read_ms = conn->loop->now_ms;
     output->queued_bytes = queued;
@@ -88,6 +102,7 @@ void output_free(struct conn *conn)
     reply_free(&conn->output->sending);
     reply_free(&conn->output->waiting);
     reply_free(&conn->output->encrypted);
+    mem_charge(MEM_SOCKET, -(int64_t)conn->output->kernel_bytes);
     mem_free(MEM_BUFFER, conn->output);
     conn->output = NULL;
 }
@@ -169,6 +184,9 @@ void output_keep(struct conn *conn, struct reply *reply, size_t written)
         }
         output->conn = conn;
         output->read_ms = loop->now_ms;
+        if (loop->server->config->cgroup.counts_sockets)
+            output->kernel_bytes = kernel_queue_bytes(conn);
+        mem_charge(MEM_SOCKET, (int64_t)output->kernel_bytes);
         conn->output = output;
     }
     if (reply != NULL)
@@ -176,8 +194,9 @@ void output_keep(struct conn *conn, struct reply *reply, size_t written)
     size_t bytes = unsent_bytes(output);
 
     STORE_RELAXED(conn->output_bytes, bytes);
-    if (output->sending.failed || output->waiting.failed) {
-        conn_close(conn, "out of memory for the output buffer");
+    if (output->sending.failed || output->waiting.failed ||
+        (mem_is_exhausted() && conn_memory_is_scarce(loop->server))) {
+        conn_memory_evict(conn);
     } else if (bytes > LOAD_RELAXED(loop->server->limits.output_buffer_max)) {
         METRIC_ADD(loop->stats.output_overruns, 1);
         LOG_WARN("server",

@@ -4,6 +4,7 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/command/blocking.h"
 #include "core/command/stats.h"
 #include "core/server/client_ops.h"
@@ -12,6 +13,7 @@
 #include "core/server/conn_priority.h"
 #include "core/server/conn_suspend.h"
 #include "core/server/login.h"
+#include "core/store/flush.h"
 #include "core/store/waiter.h"
 
 #define ROUNDS_MAX 1024
@@ -150,12 +152,10 @@ static enum execute_action on_propose(void *arg, struct call *call, const struct
         return EXECUTE_TAKEN;
     }
     if (t->n_retryable != 0 && !review_may_follow(call)) return EXECUTE_HOLD;
-    if ((action = throttle_admit(t, call)) != EXECUTE_NOW) return action;
     struct held *copy = NULL;
 
     if (call->review != 0 && (copy = held_new(call)) == NULL) {
         if (t->first != NULL) return EXECUTE_HOLD;
-        throttle_drained(t);
         call_failed(call, LOOM_E_NOMEM);
         return EXECUTE_TAKEN;
     }
@@ -163,7 +163,6 @@ static enum execute_action on_propose(void *arg, struct call *call, const struct
     else if (waiters_expected(call->store)) priority_client_announce(t->conn, call, key);
     action = loop->server->request_ops->propose(loop->queue, call, key, &request);
     if (copy != NULL) review_begin(t, call, copy, request);
-    if (request == NULL && t->first == NULL) throttle_drained(t);
     if (t->conn->priority != NULL) priority_client_proposed(t->conn, request);
     if (action == EXECUTE_TAKEN && request != NULL) {
         requests_append(t, request);
@@ -492,7 +491,6 @@ static bool send_completed(struct conn_requests *t, struct reply *reply)
         if (!keeps_waiting(t->conn, request, reply)) pending_reply_append_to(request, reply);
         release_request(loop, request);
     }
-    if (t->first == NULL) throttle_drained(t);
     return t->first == NULL;
 }
 
@@ -568,11 +566,14 @@ static void process_connection(struct conn_requests *t)
 
 static void process_ready(struct loop *loop)
 {
+    bool was_refusable = mem_set_refusable(true);
+
     for (struct conn_requests *t; (t = LIST_FIRST(&loop->ready)) != NULL;) {
         LIST_REMOVE(t, ready_link);
         t->ready = false;
         if (t->conn->closing != CONN_CLOSED) process_connection(t);
     }
+    mem_set_refusable(was_refusable);
 }
 
 void requests_process(struct loop *loop)
@@ -580,6 +581,7 @@ void requests_process(struct loop *loop)
     for (int i = 0; i < ROUNDS_MAX; i++) {
         if (loop->queue != NULL) loop->server->request_ops->flush(loop->queue, loop->now_ms);
         if (LIST_EMPTY(&loop->ready)) break;
+        flush_complete(loop->server->store);
         process_ready(loop);
     }
     /* Handle the remaining connections in the next event-loop iteration. */
@@ -691,7 +693,6 @@ void requests_drop(struct conn *conn)
     blocked_end(conn);
     priority_client_end(conn);
     suspend_remove(t);
-    throttle_drained(t);
     for (struct pending_reply *request = t->first, *next; request != NULL; request = next) {
         next = request->conn_next;
         if (request->reviewed != NULL) held_free(request->reviewed);

@@ -46,7 +46,6 @@ struct conn_requests {
     size_t bytes;           /* The memory of the requests and held commands, without replies. */
     size_t held_bytes;      /* The part of `bytes` that belongs to held commands. */
     size_t reply_bytes;     /* The memory of the replies of completed requests. */
-    size_t large_bytes;     /* Its part of server->large_write_bytes. */
     bool keeps_reading;     /* True if a throttled client must not be paused. */
     bool has_large_replies; /* True if the window applies to writes too. */
     bool ready; /* True while it is in loop->ready, the list of connections to process. */
@@ -90,12 +89,6 @@ void suspend_remove(struct conn_requests *t);
 void throttle_proposed(struct conn_requests *t, const struct command *command);
 void throttle_answered(struct conn_requests *t, const struct pending_reply *request);
 void throttle_reset(struct conn_requests *t);
-/* In a container, the copies that the WAL makes of large writes must fit in memory.
- * throttle_admit() returns EXECUTE_NOW if the command may be proposed. It returns EXECUTE_HOLD
- * while too many large writes are pending, and EXECUTE_TAKEN if it has refused the write.
- * throttle_drained() must be called when the connection has no request left. */
-enum execute_action throttle_admit(struct conn_requests *t, struct call *call);
-void throttle_drained(struct conn_requests *t);
 /* throttle_resume_paused() resumes reading from each paused connection that now has a small enough
  * backlog. At least one connection must be paused. */
 void throttle_resume_paused(struct loop *loop);

@@ -1,11 +1,6 @@
 /* This file applies backpressure to a connection (see conn_requests.h and conn_memory.h). It holds
  * the commands of a client that has not read its replies, limits the number of requests whose
  * replies may be large, and stops reading from a client that has too many commands waiting. */
-#include <inttypes.h>
-
-#include "core/command/arguments.h"
-#include "core/command/stats.h"
-#include "core/command/transaction.h"
 #include "core/server/conn_memory.h"
 #include "core/server/conn_suspend.h"
 
@@ -21,7 +16,6 @@
 #define ASSUMED_REPLY_BYTES (1u << 20)
 /* A write that adds no data, such as GETDEL or LPOP, may return a copied value of this size. */
 #define ASSUMED_WRITE_REPLY_BYTES (16u << 10)
-#define LARGE_WRITE_BYTES (256u << 10)
 
 /* ---- holding commands until the client has read ---------------------------------------------- */
 
@@ -70,16 +64,14 @@ bool requests_sweep_throttled(struct conn *conn, uint64_t unread_ms)
 /* window_for() returns how many replies of this size fit in an eighth of the budget. */
 static uint32_t window_for(const struct conn_requests *t, size_t reply_bytes)
 {
-    uint64_t budget = LOAD_RELAXED(t->conn->loop->server->limits.client_memory_max);
-    uint64_t n = budget / 8 / reply_bytes;
+    uint64_t n = conn_memory_budget(t->conn->loop->server) / 8 / reply_bytes;
 
-    return budget == 0 || n > 2 * REQUESTS_MAX ? 2 * REQUESTS_MAX : n > 0 ? (uint32_t)n : 1;
+    return n > 2 * REQUESTS_MAX ? 2 * REQUESTS_MAX : n > 0 ? (uint32_t)n : 1;
 }
 
 static bool has_window(const struct conn_requests *t, const struct command *command)
 {
-    return (!(command->flags & COMMAND_WRITE) || t->has_large_replies) &&
-           LOAD_RELAXED(t->conn->loop->server->limits.client_memory_max) != 0;
+    return !(command->flags & COMMAND_WRITE) || t->has_large_replies;
 }
 
 void throttle_proposed(struct conn_requests *t, const struct command *command)
@@ -113,76 +105,6 @@ void throttle_reset(struct conn_requests *t)
     if (t->window < most) return;
     t->window = most;
     t->has_large_replies = false;
-}
-
-/* ---- large writes ---------------------------------------------------------------------------- */
-
-/* logged_bytes() returns the size of the arguments that the command puts into the WAL. */
-static uint64_t logged_bytes(const struct call *call)
-{
-    const struct transaction *t = call->session->transaction;
-
-    if (call_is_exec(call))
-        return t != NULL && (transaction_flags(call->session) & COMMAND_WRITE)
-                   ? t->blob_bytes + t->scratch.held_bytes
-                   : 0;
-    if (!(call->command->flags & COMMAND_WRITE)) return 0;
-    struct arguments_size size = arguments_size(call);
-
-    return size.bytes + size.blob_bytes;
-}
-
-static void refuse_large_write(struct call *call, uint64_t bytes, uint64_t most)
-{
-    char text[256];
-
-    snprintf(text, sizeof text,
-             "OOM write too large for the container: it has %" PRIu64 " bytes, and at most %" PRIu64
-             " can be logged. Split it, or give the container more memory",
-             bytes, most);
-    /* The executor counts the error of an EXEC itself, and discards it for a silent client. */
-    if (!call_is_exec(call)) stats_count_error(call->executor, NULL, slice_of_text(text));
-    if (call_is_exec(call) || !call->silent) reply_error(call->reply, "%s", text);
-}
-
-enum execute_action throttle_admit(struct conn_requests *t, struct call *call)
-{
-    struct server *server = t->conn->loop->server;
-    uint64_t most = LOAD_RELAXED(server->limits.logged_write_max);
-    uint64_t bytes = most != 0 ? logged_bytes(call) : 0;
-
-    /* A blocked client that reruns its command was admitted before. */
-    if (bytes < LARGE_WRITE_BYTES || t->conn->blocked != NULL) return EXECUTE_NOW;
-    if (bytes > most) {
-        if (t->first != NULL) return EXECUTE_HOLD; /* The earlier replies come first. */
-        refuse_large_write(call, bytes, most);
-        return EXECUTE_TAKEN;
-    }
-    uint64_t others = __atomic_fetch_add(&server->large_write_bytes, bytes, __ATOMIC_RELAXED);
-
-    /* The executor cannot hold an EXEC, so a transaction gets all the space that there is. */
-    if (others <= most / 4 || (call_is_exec(call) && others + bytes <= most + most / 4)) {
-        t->large_bytes += bytes;
-        return EXECUTE_NOW;
-    }
-    __atomic_fetch_sub(&server->large_write_bytes, bytes, __ATOMIC_RELAXED);
-    if (call_is_exec(call)) {
-        reply_error(call->reply, "TRYAGAIN too many large writes are being logged: the transaction "
-                                 "was discarded. Send it again");
-        return EXECUTE_TAKEN;
-    }
-    suspend_begin(t, SUSPEND_CONDITION);
-    return EXECUTE_HOLD;
-}
-
-void throttle_drained(struct conn_requests *t)
-{
-    struct server *server = t->conn->loop->server;
-
-    if (t->large_bytes == 0) return;
-    __atomic_fetch_sub(&server->large_write_bytes, t->large_bytes, __ATOMIC_RELAXED);
-    t->large_bytes = 0;
-    requests_wake(server);
 }
 
 /* ---- pausing the input ----------------------------------------------------------------------- */

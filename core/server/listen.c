@@ -13,12 +13,14 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/config/config_table.h"
 #include "core/server/conn_filter.h"
 #include "core/server/conn_unauth.h"
 #include "core/server/loop.h"
 
 #define ACCEPTS_PER_ITERATION 128
+#define CLIENTS_ALWAYS_ACCEPTED 64 /* An operator must be able to reach a node without memory. */
 /* The maximum number of excess connections queued for one loop. Each uses a descriptor beyond
  * server.max_clients. */
 #define EXCESS_MAX 8
@@ -181,6 +183,10 @@ static void accept_some(struct listener *listener)
         if (fd < 0 && (errno == ECONNABORTED || errno == EINTR)) continue;
         if (fd < 0) return;
         METRIC_ADD(server->stats.connections_received, 1);
+        if (LOAD_RELAXED(server->n_clients) >= CLIENTS_ALWAYS_ACCEPTED && !mem_is_available(0)) {
+            listen_refuse(server, fd, "-ERR max number of clients reached: out of memory\r\n");
+            continue;
+        }
         /* Queued excess connections count too, so that a new connection cannot take a freed slot
          * ahead of them. */
         if (LOAD_RELAXED(server->n_clients) + excess_count(server) >=

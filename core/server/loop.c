@@ -16,6 +16,7 @@
 #include "core/server/timekeeping.h"
 #include "core/server/watchdog.h"
 #include "core/store/compact.h"
+#include "core/store/flush.h"
 #include "core/store/object.h"
 
 /* The number of allocations freed per step. Each costs one or two cache misses, so a step takes
@@ -74,12 +75,14 @@ static void sweep_idle(struct loop *loop)
     loop->idle_cursor = conn;
 }
 
-/* on_reclaim() frees large deleted values and compacts memory in small steps, so that the thread
- * can serve clients between the steps. */
+/* on_reclaim() frees large deleted values and flushed keys, and compacts memory in small steps, so
+ * that the thread can serve clients between the steps. */
 static void on_reclaim(uv_timer_t *timer)
 {
     struct loop *loop = timer->data;
-    bool has_more = objects_reclaim(RECLAIM_STEP);
+    bool has_more =
+        objects_reclaim(RECLAIM_STEP) ||
+        flush_reclaim(loop->server->store, loop->index, LOAD_RELAXED(loop->server->n_loops));
 
     has_more |= store_compact(loop->server->store, loop->index, LOAD_RELAXED(loop->server->n_loops),
                               loop->now_ms);
@@ -185,6 +188,7 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
 
     loop->server = server;
     loop->reply.extend = conn_memory_extend;
+    loop->reply_step_bytes = CONN_REPLY_STEP_BYTES;
     loop->posted_tail = &loop->posted;
     TAILQ_INIT(&loop->unauth.list);
     TAILQ_INIT(&loop->woken);
@@ -304,7 +308,7 @@ struct loop_request {
 
 int loop_post(struct loop *loop, void (*run)(struct loop *loop, void *arg), void *arg)
 {
-    struct loop_request *request = mem_alloc(MEM_CONN, sizeof *request);
+    struct loop_request *request = mem_alloc(MEM_OTHER, sizeof *request);
 
     if (request == NULL) return LOOM_E_NOMEM;
     *request = (struct loop_request){NULL, run, arg};
@@ -335,7 +339,7 @@ void loop_run_posted(struct loop *loop)
         struct loop_request *next = request->next;
 
         request->run(loop, request->arg);
-        mem_free(MEM_CONN, request);
+        mem_free(MEM_OTHER, request);
         request = next;
     }
 }
@@ -356,6 +360,6 @@ bool loop_run_posted_early(struct loop *loop, void (*run)(struct loop *loop, voi
     pthread_mutex_unlock(&loop->post_lock);
     if (request == NULL) return false;
     run(loop, request->arg);
-    mem_free(MEM_CONN, request);
+    mem_free(MEM_OTHER, request);
     return true;
 }

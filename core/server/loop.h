@@ -71,6 +71,7 @@ struct loop {
     struct reply reply; /* The reply buffer that all connections of the loop share. */
     /* The connection for which reply is being written, or NULL. */
     struct conn *reply_target;
+    size_t reply_step_bytes; /* A reply is first checked at this size (conn_memory.h). */
     uv_check_t iteration_end;
     /* This handle is active after a module has called loop_before_sleep(). */
     uv_prepare_t before_sleep;

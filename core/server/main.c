@@ -46,7 +46,7 @@ static int run_node(const struct config_args *args)
     server.config = config;
 
     enter_sandbox(config);
-    if (server_apply_log(&server, &error) != 0 ||
+    if (sizing_check(config, &error) != 0 || server_apply_log(&server, &error) != 0 ||
         watchdog_start(config->plugins.watchdog_ms, config->plugins.slow_ms, &error) != 0) {
         code = report_failure(&error);
         config_free(config);

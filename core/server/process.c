@@ -1,7 +1,6 @@
 /* This file measures and limits the resident memory, and restarts the process (see process.h). */
 #include "core/server/process.h"
 
-#include <inttypes.h>
 #include <limits.h>
 #include <signal.h>
 #include <stdio.h>
@@ -9,11 +8,12 @@
 
 #include "core/base/disk.h"
 #include "core/base/log.h"
+#include "core/base/mem.h"
+#include "core/base/mem_limit.h"
+#include "core/server/sizing.h"
 
-#define RSS_INTERVAL_MS 100
-/* Writes are accepted again only below 98 % of the limit, so that a node near the limit does not
- * switch at every check. */
-#define RSS_RELEASE(max) ((max) - (max) / 50)
+#define MEASURE_INTERVAL_MS 100
+#define SOCKET_BYTES UINT64_C(2048) /* The kernel's memory for a socket, without its buffers. */
 
 /* uv_resident_set_memory() is avoided because it closes its file with a raw system call.
  * ThreadSanitizer does not see that call, and reports a race with the next user of the
@@ -29,35 +29,53 @@ uint64_t process_rss_bytes(void)
     return n_pages * (uint64_t)sysconf(_SC_PAGESIZE);
 }
 
-static void on_rss(uv_timer_t *timer)
-{
-    struct server *server = timer->data;
-    struct store *store = server->store;
-    struct config *config = server->config;
-    bool guarded = !store_can_write(store), refuse;
-    uint64_t max, rss;
+static uint64_t excess_of(uint64_t bytes, uint64_t most) { return bytes > most ? bytes - most : 0; }
 
-    config_lock(config);
-    max = config->storage.rss_max_bytes;
-    config_unlock(config);
-    if (max == 0 && !guarded) return;
-    rss = max == 0 ? 0 : process_rss_bytes();
-    refuse = rss > (guarded ? RSS_RELEASE(max) : max);
-    if (refuse == guarded) return;
-    store_set_write_guard(store, refuse);
-    if (refuse)
-        LOG_WARN("server",
-                 "resident memory limit exceeded: the process uses %" PRIu64
-                 " bytes, and storage.rss_max is %" PRIu64 ". Writes that need memory are refused",
-                 rss, max);
-    else LOG_INFO("server", "resident memory is below storage.rss_max again: writes are accepted");
+void process_apply_limit(const struct server *server)
+{
+    const struct config *config = server->config;
+    const struct mem_limit now = mem_limit_get();
+    uint64_t kernel = sizing_kernel_share(config);
+    uint64_t limit = config->server.process_memory_bytes - kernel;
+    uint64_t sockets = excess_of(server->socket_bytes, mem_used(MEM_SOCKET) + kernel / 2);
+
+    limit -= sockets < limit / 2 ? sockets : limit / 2;
+    /* A limit that follows a lowered storage.max_memory falls only as fast as the data shrinks. */
+    if (limit != 0 && sizing_given_limit(config) == 0 && server->store != NULL) {
+        uint64_t above = now.limit_bytes != 0 ? excess_of(now.limit_bytes, limit) : UINT64_MAX;
+        uint64_t data = excess_of(mem_account_used(MEM_ACCOUNT_DATA) + now.unaccounted_bytes,
+                                  config->storage.max_memory_bytes / 4 * 5);
+
+        limit += data < above ? data : above;
+    }
+    mem_limit_set(limit, sizing_reserve(config));
 }
 
-void process_guard_rss(struct server *server)
+static void on_memory_timer(uv_timer_t *timer)
 {
-    uv_timer_init(&server->uv, &server->rss_guard);
-    server->rss_guard.data = server;
-    uv_timer_start(&server->rss_guard, on_rss, 0, RSS_INTERVAL_MS);
+    struct server *server = timer->data;
+    uint64_t socket_bytes = cgroup_socket_bytes(&server->config->cgroup);
+
+    if (server->config->cgroup.memory_bytes != 0)
+        socket_bytes += SOCKET_BYTES * LOAD_RELAXED(server->n_clients);
+    config_lock(server->config);
+    server->socket_bytes = socket_bytes;
+    process_apply_limit(server);
+    config_unlock(server->config);
+    if (mem_is_full() == server->was_full) return;
+    server->was_full = !server->was_full;
+    if (server->was_full)
+        LOG_WARN("server", "process memory limit reached: writes that add data are refused. See "
+                           "the accounts in INFO memory, and raise server.process_memory_max or "
+                           "lower storage.max_memory");
+    else LOG_INFO("server", "process memory is available again: writes are accepted");
+}
+
+void process_watch_memory(struct server *server)
+{
+    uv_timer_init(&server->uv, &server->memory_timer);
+    server->memory_timer.data = server;
+    uv_timer_start(&server->memory_timer, on_memory_timer, 0, MEASURE_INTERVAL_MS);
 }
 
 static char **kept_argv;

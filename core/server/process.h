@@ -8,9 +8,12 @@
 /* process_rss_bytes() returns the resident set size, or 0 if it cannot be read. It takes about 10
  * us. */
 uint64_t process_rss_bytes(void);
-/* process_guard_rss() starts the timer server->rss_guard, which makes the store refuse writes while
- * the resident set exceeds storage.rss_max. The caller closes the timer. [control] */
-void process_guard_rss(struct server *server);
+/* process_apply_limit() passes server.process_memory_max to the allocator (mem_limit.h). The caller
+ * holds the lock of the configuration. */
+void process_apply_limit(const struct server *server);
+/* process_watch_memory() starts server->memory_timer, which repeats that call. The caller closes
+ * the timer. [control] */
+void process_watch_memory(struct server *server);
 
 /* process_keep_arguments() saves the argv of main() for process_restart(). [init] */
 void process_keep_arguments(char **argv);

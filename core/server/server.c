@@ -56,11 +56,11 @@ int server_apply_limits(struct server *server, struct error *error)
     STORE_RELAXED(limits->output_soft_ms[0], config->server.output_soft_ms);
     STORE_RELAXED(limits->output_soft_max[1], config->server.subscriber_soft_bytes);
     STORE_RELAXED(limits->output_soft_ms[1], config->server.subscriber_soft_ms);
+    STORE_RELAXED(limits->process_memory_max, config->server.process_memory_bytes);
     STORE_RELAXED(limits->client_memory_max, config->server.client_memory_bytes);
     STORE_RELAXED(limits->transfer_max, sizing_transfer_max(config));
-    STORE_RELAXED(limits->logged_write_max, sizing_logged_write_max(config));
-    pending_reply_set_limit(config->server.client_memory_bytes != 0 ? limits->transfer_max : 0,
-                            &server->client_memory_kib);
+    pending_reply_set_limit(config->server.process_memory_bytes);
+    process_apply_limit(server);
     STORE_RELAXED(unit_limits.timeout_ms, config->server.command_timeout_ms);
     STORE_RELAXED(unit_limits.max_bytes, config->server.transaction_max_bytes);
     STORE_RELAXED(limits->args_max, config->server.args_max);
@@ -260,7 +260,7 @@ int server_open(struct server *server, struct config *config, struct error *erro
     if (rc == 0) rc = start_loops(server, error);
     if (rc == 0) rc = modules_start(server, MODULE_ATTACH, error);
     if (rc == 0) __atomic_store_n(&server->is_attached, true, __ATOMIC_RELEASE);
-    if (rc == 0) process_guard_rss(server);
+    if (rc == 0) process_watch_memory(server);
     if (rc == 0) config_on_change(config, server_apply, server);
     if (rc == 0) config_on_reload(config, server);
     return rc;
@@ -277,7 +277,7 @@ void server_close(struct server *server)
     config_on_reload(server->config, NULL);
     listeners_close(server->listeners);
     server->listeners = NULL;
-    if (server->rss_guard.data != NULL) uv_close((uv_handle_t *)&server->rss_guard, NULL);
+    if (server->memory_timer.data != NULL) uv_close((uv_handle_t *)&server->memory_timer, NULL);
     plugins_stop(server);
     modules_stop(server, MODULE_DETACH);
     /* The WAL thread wakes the loops, and the loops wake each other. No loop is therefore freed

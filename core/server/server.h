@@ -32,8 +32,8 @@ struct listeners;
 struct server_limits {
     uint32_t max_clients;
     uint64_t query_buffer_max, bulk_max, inline_max, output_buffer_max;
+    uint64_t process_memory_max;
     uint64_t client_memory_max, transfer_max; /* They are described in conn_memory.h. */
-    uint64_t logged_write_max;                /* See sizing_logged_write_max(). */
     /* The soft limits for output. Index 0 is for ordinary clients, and index 1 for subscribers. */
     uint64_t output_soft_max[2];
     uint32_t output_soft_ms[2];
@@ -67,8 +67,6 @@ struct server {
     uint64_t next_client_id;    /* An atomic counter for client ids. */
     uint32_t n_clients;         /* The atomic number of open connections. */
     uint64_t client_memory_kib; /* The atomic sum of the charges of all clients (conn_memory.h). */
-    uint64_t released_kib;      /* The atomic sum of the charges returned since the last purge. */
-    uint64_t large_write_bytes; /* The atomic size of the large writes that wait for the WAL. */
     char run_id[41];
     /* The client listeners (listen.h), or NULL once shutdown has begun. */
     struct listeners *listeners;
@@ -95,7 +93,10 @@ struct server {
     uint32_t n_command_plugins, next_to_swap;
     bool plugins_changed; /* An atomic flag that is set when node-wide plugins must be updated. */
     uv_timer_t plugins_timer;
-    uv_timer_t rss_guard; /* The timer that enforces storage.rss_max (process.h). */
+    /* The timer of process_watch_memory(), and what it last saw. */
+    uv_timer_t memory_timer;
+    uint64_t socket_bytes;
+    bool was_full;
     /* The ACL module's functions (login.h). They are set in MODULE_PREPARE. */
     const struct login_ops *logins;
     /* An atomic flag that is true if new connections must log in. It is first set in

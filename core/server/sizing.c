@@ -14,10 +14,10 @@
 #define PROCESS_BYTES (32 * MIB) /* The code, the stacks, and the store's fixed overhead. */
 #define WAL_BYTES (32 * MIB)     /* The buffers for writing the WAL and snapshots. */
 #define CLUSTER_BYTES (32 * MIB) /* Kept replies and the queues for peers. */
+#define CONTAINER_MIN (48 * MIB) /* Each I/O thread needs 1 MiB more. */
 #define LOG_CACHE_MIN (32 * MIB)
 #define LOG_CACHE_PER_GROUP (8 * MIB)
 #define TRANSACTION_MIN (64 * MIB)
-#define LOGGED_WRITE_MIN (8 * MIB)
 
 static uint64_t clamp_bytes(uint64_t bytes, uint64_t least, uint64_t most)
 {
@@ -68,53 +68,66 @@ static uint64_t total_without_clients(const struct config *config, uint64_t max_
     return bytes;
 }
 
-/* total_with() returns the whole formula. The clients get half as much again as their budget,
- * because an evicted client frees its memory only when its thread runs next, and the allocator
- * keeps some of the freed memory. */
-static uint64_t total_with(const struct config *config, uint64_t max_memory, uint64_t clients)
+/* clients_for() returns the space for clients, which holds the largest possible value. */
+static uint64_t clients_for(const struct config *config, uint64_t max_memory)
 {
-    return total_without_clients(config, max_memory) + clients + clients / 2;
+    uint64_t usual =
+        max_memory > 8 * GIB ? max_memory / 8 : clamp_bytes(max_memory, CLIENT_MEMORY_MIN, GIB);
+
+    if (config_is_derived(config_find(config, "server.client_memory_max"))) return usual;
+    return clamp_bytes(usual, config->server.client_memory_bytes, UINT64_MAX);
 }
 
-uint64_t sizing_total(const struct config *config)
+/* total_for() returns the limit of the process that belongs to this storage.max_memory. */
+static uint64_t total_for(const struct config *config, uint64_t max_memory)
 {
-    return total_with(config, config->storage.max_memory_bytes, config->server.client_memory_bytes);
+    return total_without_clients(config, max_memory) + clients_for(config, max_memory) / 2 * 3;
 }
 
-/* clients_for() returns the full budget of the clients, which holds the largest possible value. */
-static uint64_t clients_for(uint64_t max_memory)
+uint64_t sizing_given_limit(const struct config *config)
 {
-    return max_memory > 8 * GIB ? max_memory / 8 : clamp_bytes(max_memory, CLIENT_MEMORY_MIN, GIB);
+    if (config_is_derived(config_find(config, "server.process_memory_max")))
+        return config->cgroup.memory_bytes;
+    return config->server.process_memory_bytes;
 }
 
 uint64_t sizing_max_memory(const struct config *config)
 {
-    const struct config_key *clients = config_find(config, "server.client_memory_max");
-    uint64_t fixed = config_is_derived(clients) ? 0 : config->server.client_memory_bytes;
-    uint64_t limit = config->cgroup.memory_bytes, fits = MAX_MEMORY_MIN / MIB, over = limit / MIB;
+    uint64_t limit = sizing_given_limit(config), fits = MAX_MEMORY_MIN / MIB, over = limit / MIB;
 
     if (limit == 0) return MAX_MEMORY_PLAIN;
     /* The total grows with max_memory, so a binary search finds the largest size that fits. */
     while (fits + 1 < over) {
-        uint64_t middle = fits + (over - fits) / 2, usual = clients_for(middle * MIB);
+        uint64_t middle = fits + (over - fits) / 2;
 
-        if (total_with(config, middle * MIB, fixed > usual ? fixed : usual) <= limit) fits = middle;
+        if (total_for(config, middle * MIB) <= limit) fits = middle;
         else over = middle;
     }
     /* In a tiny container the fixed parts leave nothing. sizing_misfit() then reports that. */
     return clamp_bytes(fits * MIB, limit / 8 / MIB * MIB, UINT64_MAX);
 }
 
-uint64_t sizing_client_memory(const struct config *config)
+uint64_t sizing_process_memory(const struct config *config)
 {
-    uint64_t max_memory = config->storage.max_memory_bytes, limit = config->cgroup.memory_bytes;
-    uint64_t others = total_without_clients(config, max_memory);
+    uint64_t max_memory = config->storage.max_memory_bytes;
+    uint32_t n_threads = config_threads(config);
 
-    if (limit == 0) return max_memory == 0 ? 0 : clients_for(max_memory);
-    if (max_memory == 0) return clients_for(limit / 4);
-    uint64_t left = limit > others ? (limit - others) / 3 * 2 / MIB * MIB : 0;
+    if (config->cgroup.memory_bytes != 0 || max_memory == 0) return config->cgroup.memory_bytes;
+    return (total_for(config, max_memory) / MIB + (n_threads > 16 ? n_threads - 16 : 0)) * MIB;
+}
 
-    return clamp_bytes(left, CLIENT_MEMORY_MIN / 2, clients_for(max_memory));
+uint64_t sizing_kernel_share(const struct config *config)
+{
+    uint64_t limit = config->server.process_memory_bytes;
+
+    return clamp_bytes(limit / 16, limit < 64 * MIB ? limit / 4 : 16 * MIB, GIB);
+}
+
+uint64_t sizing_reserve(const struct config *config)
+{
+    /* A cluster node also needs space for the messages that its peers have in flight. */
+    return clamp_bytes(config->server.process_memory_bytes / (config_is_clustered(config) ? 8 : 16),
+                       0, GIB);
 }
 
 uint64_t sizing_transaction_max(const struct config *config)
@@ -133,33 +146,43 @@ uint64_t sizing_transfer_max(const struct config *config)
     return bytes + bytes / 8; /* The eighth is for the protocol's framing. */
 }
 
-uint64_t sizing_logged_write_max(const struct config *config)
-{
-    uint64_t limit = config->cgroup.memory_bytes;
-    uint64_t others = total_without_clients(config, config->storage.max_memory_bytes);
-
-    if (limit == 0 || config->server.client_memory_bytes == 0) return 0;
-    /* The copies are the request, the log entry and the WAL's buffer. The last quarter is for
-     * the other clients. */
-    return clamp_bytes(limit > others ? (limit - others) / 4 : 0, LOGGED_WRITE_MIN, UINT64_MAX);
-}
-
 bool sizing_misfit(const struct config *config, char *ret, size_t capacity)
 {
-    uint64_t limit = config->cgroup.memory_bytes, max_memory = config->storage.max_memory_bytes;
-    bool is_unlimited = max_memory == 0 || config->server.client_memory_bytes == 0;
-    char need[48] = "any amount";
+    uint64_t limit = sizing_given_limit(config), max_memory = config->storage.max_memory_bytes;
+    uint64_t need = total_without_clients(config, max_memory) + CLIENT_MEMORY_MIN;
+    uint64_t cgroup = config->cgroup.memory_bytes;
 
-    if (limit == 0 || (!is_unlimited && sizing_total(config) <= limit)) return false;
-    if (!is_unlimited)
-        snprintf(need, sizeof need, "%" PRIu64 " MiB", (sizing_total(config) + MIB - 1) / MIB);
-    snprintf(ret, capacity,
-             "memory limit does not fit in the container: with storage.max_memory = %" PRIu64
-             " MiB and server.client_memory_max = %" PRIu64 " MiB the node can need %s, but its "
-             "cgroup allows %" PRIu64 " MiB, so the kernel may kill it. Give the container more "
-             "memory, or lower these settings or set them to auto",
-             max_memory / MIB, config->server.client_memory_bytes / MIB, need, limit / MIB);
+    if (cgroup != 0 && (limit == 0 || limit > cgroup))
+        snprintf(ret, capacity,
+                 "memory limit does not fit in the container: server.process_memory_max exceeds "
+                 "the %" PRIu64 " MiB that the cgroup allowed at startup, so the kernel may kill "
+                 "the node. Set it to auto",
+                 cgroup / MIB);
+    else if (limit != 0 && max_memory != 0 && need > limit)
+        snprintf(ret, capacity,
+                 "memory limit does not fit in the container: storage.max_memory = %" PRIu64
+                 " MiB needs %" PRIu64 " MiB, but server.process_memory_max is %" PRIu64
+                 " MiB, so the node may refuse writes instead of evicting keys. Give it more "
+                 "memory, or lower storage.max_memory or set it to auto",
+                 max_memory / MIB, need / MIB + 1, limit / MIB);
+    else return false;
     return true;
+}
+
+int sizing_check(const struct config *config, struct error *error)
+{
+    uint64_t cgroup = config->cgroup.memory_bytes, limit = sizing_given_limit(config);
+    uint64_t least = CONTAINER_MIN + config_threads(config) * MIB +
+                     (config_is_clustered(config) ? CLUSTER_BYTES : 0);
+
+    if (cgroup == 0 || (cgroup >= least && limit != 0 && limit <= cgroup)) return 0;
+    if (cgroup >= least && sizing_misfit(config, error->text, sizeof error->text))
+        return error->code = LOOM_E_CONFIG;
+    return error_set(error, LOOM_E_CONFIG,
+                     "container is too small: the cgroup allows %" PRIu64
+                     " MiB, but this node needs "
+                     "%" PRIu64 " MiB with server.threads = %u. Give it more memory",
+                     cgroup / MIB, least / MIB, config_threads(config));
 }
 
 void sizing_log(const struct config *config, uint32_t n_threads)
@@ -170,11 +193,9 @@ void sizing_log(const struct config *config, uint32_t n_threads)
     if (cgroup->memory_bytes != 0)
         LOG_INFO("server",
                  "container memory limit: the cgroup allows %" PRIu64
-                 " MiB. storage.max_memory is %" PRIu64
-                 " MiB (%s), and server.client_memory_max is %" PRIu64 " MiB",
+                 " MiB. storage.max_memory is %" PRIu64 " MiB (%s)",
                  cgroup->memory_bytes / MIB, config->storage.max_memory_bytes / MIB,
-                 is_derived ? "derived from that limit" : "set explicitly",
-                 config->server.client_memory_bytes / MIB);
+                 is_derived ? "derived from that limit" : "set explicitly");
     if (cgroup->n_cpus != 0)
         LOG_INFO("server",
                  "container CPU quota: the cgroup allows %u processors. server.threads is %u (%s)",

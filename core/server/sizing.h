@@ -1,6 +1,5 @@
-/* This header derives the defaults for memory and threads from the limits of the container, and the
- * defaults for all other memory from storage.max_memory. docs/guides/sizing.md has the formula for
- * the total, which sizing_total() implements.
+/* This header derives the limits for memory from each other and from the container.
+ * docs/guides/sizing.md has the formula.
  *
  * Thread: any, under the rules for reading live settings (config.h). */
 #ifndef CORE_SERVER_SIZING_H
@@ -13,11 +12,11 @@
 #define SIZING_SNAPSHOT_MAX (UINT64_C(64) << 20)
 
 /* The next three functions compute the value "auto" of a setting (see config_table.h). The first is
- * for storage.max_memory, and the second is for server.client_memory_max. sizing_share() is for any
+ * for storage.max_memory, and the second is for server.process_memory_max. sizing_share() is for a
  * smaller use of memory: it returns 1/16 of storage.max_memory, at least 1 MiB and at most `most`.
  * Without a memory limit it returns `most`. */
 uint64_t sizing_max_memory(const struct config *config);
-uint64_t sizing_client_memory(const struct config *config);
+uint64_t sizing_process_memory(const struct config *config);
 uint64_t sizing_share(const struct config *config, uint64_t most);
 /* sizing_transaction_max() computes the value "auto" of server.transaction_max. */
 uint64_t sizing_transaction_max(const struct config *config);
@@ -25,18 +24,20 @@ uint64_t sizing_transaction_max(const struct config *config);
  * value. It is enough for any value that fits in storage.max_memory, whatever the value of
  * server.client_memory_max is. */
 uint64_t sizing_transfer_max(const struct config *config);
-/* sizing_logged_write_max() returns the size of the largest command or transaction that a node with
- * a WAL accepts, or 0 for no limit. Such a write exists several times while it is being logged, and
- * all copies must fit in the container. */
-uint64_t sizing_logged_write_max(const struct config *config);
 /* sizing_log_cache() returns the memory in which a cluster node keeps the recent log entries of all
  * its data groups. */
 uint64_t sizing_log_cache(uint64_t max_memory, uint32_t n_groups);
-/* sizing_total() returns the most resident memory that the node needs. */
-uint64_t sizing_total(const struct config *config);
+/* sizing_given_limit() returns server.process_memory_max, or 0 if it follows storage.max_memory. */
+uint64_t sizing_given_limit(const struct config *config);
+/* Two parts of server.process_memory_max are set aside: one for code, socket buffers and the page
+ * cache, and the reserve (mem_limit.h). */
+uint64_t sizing_kernel_share(const struct config *config);
+uint64_t sizing_reserve(const struct config *config);
 /* sizing_misfit() returns true, and writes a warning to ret, if the node can need more memory than
  * its container has. */
 bool sizing_misfit(const struct config *config, char *ret, size_t capacity);
+/* sizing_check() fails if a node must not start, because it would not stay within its container. */
+int sizing_check(const struct config *config, struct error *error);
 /* sizing_log() logs the limits of the container, if it has any, and the settings that follow. */
 void sizing_log(const struct config *config, uint32_t n_threads);
 

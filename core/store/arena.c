@@ -140,6 +140,7 @@ void arena_close(struct arena *arena)
     if (arena->base == NULL) return;
     for (uint32_t unit = SLOT_UNITS; unit < arena->n_slots * SLOT_UNITS; unit++)
         mem_free(MEM_OTHER, arena->units[unit].words);
+    mem_charge(MEM_ENTRY, -(int64_t)arena->resident_bytes);
     ASAN_SHOW(arena->base, (size_t)arena->n_slots_committed * SLOT_BYTES);
     munmap(arena->base, arena->reserved_bytes);
     munmap(arena->units, (uint64_t)arena->n_slots_max * SLOT_UNITS * sizeof(struct arena_unit));
@@ -188,6 +189,7 @@ static void pages_use(struct arena *arena, uint32_t slot, uint32_t pages)
     if (pages == 0) return;
     arena->units[slot].resident |= pages;
     METRIC_ADD(arena->resident_bytes, pages_bytes(pages));
+    mem_charge(MEM_ENTRY, pages_bytes(pages));
 }
 
 /* pages_purge() returns the given pages of a slot to the operating system. It returns the number of
@@ -199,6 +201,7 @@ static uint32_t pages_purge(struct arena *arena, uint32_t slot, uint32_t pages)
     uint32_t n = 0;
 
     METRIC_ADD(arena->resident_bytes, -(uint64_t)pages_bytes((uint32_t)left));
+    mem_charge(MEM_ENTRY, -(int64_t)pages_bytes((uint32_t)left));
     arena->units[slot].resident &= ~pages;
     for (; left != 0; n++) {
         size_t page = (size_t)getpagesize(), first = (size_t)__builtin_ctzll(left);

@@ -52,6 +52,8 @@ static uint64_t compact_arena_waste_bytes(const struct partition *p)
 
 static bool compact_has_wasteful_arena(const struct partition *p)
 {
+    if (LOAD_RELAXED(p->keys.flushed) != 0 && LOAD_RELAXED(p->compaction.grace_bytes) > 0)
+        return false;
     return compact_arena_waste_bytes(p) >
            compact_tolerated_bytes(p->store, LOAD_RELAXED(p->arena.used_bytes),
                                    ARENA_SLACK_BYTES / p->store->n_partitions);
@@ -81,6 +83,11 @@ void compact_note_churn(struct partition *p)
     int64_t bytes = p->churn_bytes;
 
     p->churn_bytes = 0;
+    if (LOAD_RELAXED(store->ext.flushed_bytes) > 0) {
+        METRIC_ADD(p->compaction.grace_bytes, -bytes);
+        __atomic_fetch_add(&store->flush_owed_bytes, bytes, __ATOMIC_RELAXED);
+        STORE_RELAXED(store->is_compaction_due, true);
+    }
     if (LOAD_RELAXED(store->compact) == STORE_COMPACT_OFF) return;
     bool is_owed = LOAD_RELAXED(c->n_in_heap_pass) != 0 || compact_has_wasteful_arena(p);
 
@@ -193,31 +200,33 @@ static void check_heap(struct store *store, uint64_t now_ms)
 
 /* ---- moving in the arena --------------------------------------------------------------------- */
 
-/* is_overflow_bucket() distinguishes the two kinds of blocks. A block of a bucket's size is an
- * entry only if the index finds it under its key. */
-static bool is_overflow_bucket(struct partition *p, const loom_entry *e, size_t bytes)
+static struct key_table *holder_of(struct partition *p, const loom_entry *e)
 {
-    if (bytes != sizeof(struct bucket)) return false;
-    if (loom_entry_bytes(e) > bytes) return true;
     const struct index_key key = entry_key(p, e);
 
-    return key_index_find(&p->keys, &key) != e;
+    return key_index_holder(&p->keys, &key, e);
 }
 
+/* A block is an entry if the index finds it under its key, and otherwise an overflow bucket. */
 static void block_moved(void *arg, void *from, void *to, size_t bytes)
 {
     struct partition *p = arg;
+    struct key_table *t = loom_entry_bytes(from) <= bytes ? holder_of(p, from) : NULL;
 
     compact_count_move(p, bytes);
-    if (is_overflow_bucket(p, from, bytes)) {
-        key_index_link_moved(&p->keys, from, to);
+    if (t == NULL) {
+        const struct bucket *link = to;
+        uint32_t i = 0;
+
+        while (link->tag[i] == 0) i++;
+        key_table_link_moved(holder_of(p, loom_entry_at(&p->space, link->ref[i])), from, to);
         return;
     }
-    key_index_replace(&p->keys, from, to, entry_hash(p, to));
+    key_table_replace(t, from, to, entry_hash(p, to));
     if (from == p->refused) STORE_RELAXED(p->refused, (loom_entry *)to);
     if (entry_is_cold(to))
         loom_list_moved(&p->space, &p->tier.cold, loom_entry_ref(&p->space, from), to);
-    else policy_move(p, from, to);
+    else if (!(((loom_entry *)to)->size_flags & ENTRY_CLAIMED)) policy_move(p, from, to);
 }
 
 /* compact_arena() and compact_heap() each do one bounded step with the partition's lock held. They
@@ -278,8 +287,10 @@ static void keep_if_next(void *arg, loom_entry *e)
 
 static bool has_heap_values(const struct partition *p)
 {
-    return (uint64_t)p->entry_bytes + p->keys.n_overflow * sizeof(struct bucket) >
-           p->arena.used_bytes;
+    uint64_t n = 0;
+
+    TABLES_EACH (i, p->keys.live | p->keys.flushed) n += p->keys.tables[i]->n_overflow;
+    return (uint64_t)p->entry_bytes + n * sizeof(struct bucket) > p->arena.used_bytes;
 }
 
 static bool compact_heap(struct partition *p)
@@ -290,7 +301,8 @@ static bool compact_heap(struct partition *p)
         struct next_value next = {.p = p};
 
         if (budget <= 0) return true;
-        uint64_t cursor = key_index_scan(&p->keys, c->next_hash >> 32, keep_if_next, &next);
+        uint64_t cursor =
+            key_table_scan(p->keys.of[c->next_db], c->next_hash >> 32, keep_if_next, &next);
 
         /* After the first visit, the entries of a bucket are in the processor's cache. */
         budget -= 1 + (next.e == NULL ? next.n_seen : 0);
@@ -301,9 +313,9 @@ static bool compact_heap(struct partition *p)
             return true;
         }
         c->next_hash = next.e != NULL ? next.hash + 1 : cursor << 32;
-        if (c->next_hash == 0) break;
+        if (c->next_hash == 0 && ++c->next_db == STORE_DBS) break;
     }
-    c->next_hash = c->object_cursor = 0;
+    c->next_db = c->next_hash = c->object_cursor = 0;
     return false;
 }
 
@@ -329,10 +341,8 @@ static enum step_result step_locked(struct partition *p)
         __atomic_fetch_sub(&p->store->compaction.n_in_heap_pass, 1, __ATOMIC_RELEASE);
         return STEP_HEAP;
     }
-    STORE_RELAXED(c->has_oversized_index, key_index_is_oversized(&p->keys));
-    if (!c->has_oversized_index) return STEP_NO_WORK;
-    key_index_step(&p->keys, INDEX_STEP_BUCKETS);
-    return STEP_INDEX;
+    STORE_RELAXED(c->has_oversized_index, key_index_step(&p->keys, INDEX_STEP_BUCKETS));
+    return c->has_oversized_index ? STEP_INDEX : STEP_NO_WORK;
 }
 
 /* The lock is only tried, because a script may hold it for a long time. The partition's time is not
@@ -405,6 +415,8 @@ static __attribute__((noinline)) void compact_for_writer(struct store *store, ui
     struct store_compaction *c = &store->compaction;
 
     STORE_RELAXED(store->is_compaction_due, false);
+    flush_make_space(store, 0);
+    flush_complete(store);
     int64_t owed = __atomic_exchange_n(&c->owed_bytes, 0, __ATOMIC_RELAXED);
 
     if (LOAD_RELAXED(store->compact) == STORE_COMPACT_OFF) return;

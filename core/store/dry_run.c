@@ -11,6 +11,8 @@
 /* This limit keeps the sum over the commands of a transaction from overflowing. */
 #define RESERVE_BYTES_MAX (1ull << 40)
 
+_Thread_local uint32_t dry_run_owed_pools;
+
 /* ---- counting -------------------------------------------------------------------------------- */
 
 static int64_t dry_run_charge(const loom_entry *e)
@@ -107,6 +109,44 @@ bool protected_keys_has(const struct pool *pool, uint64_t hash)
     return false;
 }
 
+struct victim_search {
+    struct pool_part *part;
+    int64_t lacking_bytes;
+};
+
+static void count_victim(void *arg, loom_entry *e)
+{
+    struct victim_search *search = arg;
+    struct partition *p = search->part->partition;
+
+    if (part_of_entry(p, e) == search->part && !entry_is_kept(p->store, e) &&
+        (search->part->evicts == EVICTS_ALL || (e->size_flags & ENTRY_EXPIRES)))
+        search->lacking_bytes -= (int64_t)entry_charge(e);
+}
+
+/* has_victims() returns false if only some keys may be evicted, and they hold less than `bytes`. It
+ * scans the keys until it has found enough, so it lets a small excess pass. */
+static bool has_victims(const struct pool *pool, int64_t bytes)
+{
+    struct victim_search search = {pool_part_at(pool, 0), bytes};
+
+    if (bytes <= LOAD_RELAXED(pool->large_bytes) ||
+        (LOAD_RELAXED(search.part->evicts) == EVICTS_ALL &&
+         LOAD_RELAXED(pool->store->kept_dbs) == 0))
+        return true;
+    for (uint32_t i = 0; i < pool->store->n_partitions && search.lacking_bytes > 0; i++) {
+        struct partition *p = (search.part = pool_part_at(pool, i))->partition;
+        uint64_t cursor = 0;
+
+        do {
+            stall_lock(&p->lock);
+            cursor = key_index_scan(&p->keys, cursor, count_victim, &search);
+            pthread_mutex_unlock(&p->lock);
+        } while (cursor != 0 && search.lacking_bytes > 0);
+    }
+    return search.lacking_bytes <= 0;
+}
+
 /* dry_run_fits() returns true if the write would fit after every evictable entry had been
  * evicted. */
 static bool dry_run_fits(const struct pool *pool, const struct dry_run_size *size)
@@ -122,9 +162,11 @@ static bool dry_run_fits(const struct pool *pool, const struct dry_run_size *siz
         quota_release_all(part);
         pthread_mutex_unlock(&part->partition->lock);
     }
-    if (max == 0 || used + size->bytes <= max) return true;
-    return (pool_evicts(pool) || pool_uses_tier(pool)) &&
-           fixed + size->whole_bytes <= max - max / MARGIN_PARTS;
+    if (max == 0 || used + size->bytes <= max + LOAD_RELAXED(pool->grace_bytes)) return true;
+    int64_t lacking_bytes = used < max ? used + size->bytes - max : size->bytes;
+
+    return fixed + size->whole_bytes <= max - max / MARGIN_PARTS &&
+           (pool_uses_tier(pool) || (pool_evicts(pool) && has_victims(pool, lacking_bytes)));
 }
 
 static void protect_keys(struct pool *pool, const struct dry_run *dry, uint64_t now_ms)
@@ -190,7 +232,8 @@ int dry_run_reserve(const struct store_key *key, const loom_entry *e, uint64_t b
     struct pool_usage used = pool_usage(pool, 0, pool->store->n_partitions);
     int64_t max_bytes = LOAD_RELAXED(pool->max_bytes), max_items = LOAD_RELAXED(pool->max_items);
 
-    if (max_bytes != 0 && used.bytes + grown > max_bytes) return refuse_value(key);
+    if (max_bytes != 0 && used.bytes + grown > max_bytes + LOAD_RELAXED(pool->grace_bytes))
+        return refuse_value(key);
     return e == NULL && max_items != 0 && used.items >= max_items ? refuse_value(key) : 0;
 }
 
@@ -209,7 +252,8 @@ int dry_run_admit(struct store *store, const struct dry_run *dry, uint64_t now_m
     }
     POOLS_EACH (i, large) {
         protect_keys(&store->pools[i], dry, now_ms);
-        quota_make_space(&store->pools[i], dry->sizes[i].bytes, now_ms);
+        flush_make_space(store, dry->sizes[i].bytes);
+        if (!pool_has_space(&store->pools[i], dry->sizes[i].bytes)) dry_run_owed_pools |= 1u << i;
     }
     return 0;
 }

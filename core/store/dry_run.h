@@ -1,4 +1,4 @@
-/* A dry run measures how much a command would add to the store. It is used to make space for large
+/* A dry run measures how much a command would add to the store. It is used to admit large
  * writes.
  *
  * While a dry run is attached to a locked partition, lookups do not count as accesses and nothing
@@ -7,9 +7,9 @@
  * its conditions are not duplicated elsewhere.
  *
  * A write is large if its own partition cannot free enough memory alone. All partitions then evict
- * before the write runs. Its keys are protected from eviction for a few seconds, or until the next
- * large write to its pool. A large write is therefore either kept or refused, however the eviction
- * policy treats new entries. */
+ * after the write, so that a write that fails costs no key. Its keys are protected from eviction
+ * for a few seconds, or until the next large write to its pool. A large write is therefore either
+ * kept or refused, however the eviction policy treats new entries. */
 #ifndef CORE_STORE_DRY_RUN_H
 #define CORE_STORE_DRY_RUN_H
 
@@ -43,9 +43,11 @@ static inline void dry_run_init(struct dry_run *dry)
 void dry_run_attach_all(struct store *store, const struct partition_set *set, struct dry_run *dry);
 
 /* dry_run_admit() admits a write and, in each pool in which the write is large, protects its keys
- * from eviction and evicts until the write fits. The caller holds no lock. It returns
- * LOOM_E_NOSPACE, without evicting, if the write could not be kept. */
+ * from eviction. The caller holds no lock, and calls store_rebalance() after the write. It returns
+ * LOOM_E_NOSPACE if the write could not be kept. */
 int dry_run_admit(struct store *store, const struct dry_run *dry, uint64_t now_ms);
+/* This is the mask of the pools in which this thread's admitted write has yet to make space. */
+extern _Thread_local uint32_t dry_run_owed_pools;
 /* dry_run_protect() protects one key like the keys of a large write. The caller holds its lock. */
 void dry_run_protect(const struct store_key *key);
 /* dry_run_value_max() returns about the size of the largest value that the key's pool could keep,

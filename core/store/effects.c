@@ -7,6 +7,7 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/store/observer.h"
 
 #define FIRST_BYTES 2048u
@@ -16,21 +17,59 @@
 
 _Thread_local struct effects *effects_current;
 
-char *effects_buffer_grow(struct effects_buffer *b, size_t bytes)
+/* may_record() returns true if the running command may add `bytes` to its records, for which it
+ * needs `needed_bytes` of memory. */
+static bool may_record(const struct effects *fx, size_t bytes, size_t needed_bytes)
 {
-    size_t capacity = b->bytes + bytes + b->bytes / 2 + FIRST_BYTES;
-    char *at = mem_realloc(MEM_BUFFER, b->at, capacity);
+    const struct effects_position *from = fx->command;
 
+    return from == NULL || mem_is_available(needed_bytes) ||
+           effects_bytes(fx) - fx->retained_bytes + bytes <=
+               from->redo + from->notes + from->undo + from->held + EFFECTS_ALWAYS_BYTES;
+}
+
+char *effects_buffer_grow(struct effects *fx, struct effects_buffer *b, size_t bytes)
+{
+    size_t spare = b->bytes / (b->bytes < 4 * KEEP_BYTES ? 2 : 8);
+    size_t capacity = mem_charge_of(b->bytes + bytes + spare + FIRST_BYTES);
+    bool is_logged = b == &fx->redo || b == &fx->notes;
+
+    /* The log makes a copy of its records. */
+    if (!may_record(fx, bytes, capacity - b->capacity + (is_logged ? b->bytes + bytes : 0))) {
+        effects_fail_for_memory(fx);
+        if (is_logged || b == &fx->held) return NULL;
+    }
+    char *at = mem_realloc(MEM_EFFECT, b->at, capacity);
+
+    /* An undo record must not be lost for want of spare capacity. */
+    if (at == NULL && b == &fx->undo)
+        at = mem_realloc(MEM_EFFECT, b->at, capacity = b->bytes + bytes + 1);
     if (at == NULL) return NULL;
     b->at = at;
     b->capacity = capacity;
     return at + b->bytes;
 }
 
+void effects_retain(struct effects *fx, int64_t bytes)
+{
+    uint64_t retained = fx->retained_bytes += (uint64_t)bytes;
+
+    if (retained < fx->charged_bytes) {
+        mem_transfer(MEM_EFFECT, MEM_BLOB, fx->charged_bytes - retained);
+        fx->charged_bytes = retained;
+    } else if (retained - fx->charged_bytes > MEM_STEP_BYTES) {
+        /* A blob that several keys share is retained once for each, but was allocated only once. */
+        uint64_t wanted = retained - fx->charged_bytes, most = mem_used(MEM_BLOB);
+
+        mem_transfer(MEM_BLOB, MEM_EFFECT, wanted < most ? wanted : most);
+        fx->charged_bytes += wanted < most ? wanted : most;
+    }
+}
+
 void effects_keep_watch(struct effects_watch saved)
 {
     struct effects *fx = effects_current;
-    char *at = fx != NULL ? effects_buffer_reserve(&fx->watches, sizeof saved) : NULL;
+    char *at = fx != NULL ? effects_buffer_reserve(fx, &fx->watches, sizeof saved) : NULL;
 
     if (at == NULL) return;
     memcpy(at, &saved, sizeof saved);
@@ -41,7 +80,7 @@ static void buffer_empty(struct effects_buffer *b, size_t keep_bytes)
 {
     b->bytes = 0;
     if (b->capacity <= keep_bytes) return;
-    mem_free(MEM_BUFFER, b->at);
+    mem_free(MEM_EFFECT, b->at);
     *b = (struct effects_buffer){0};
 }
 
@@ -54,7 +93,8 @@ static void effects_empty(struct effects *fx, size_t keep_bytes)
     buffer_empty(&fx->held, keep_bytes);
     buffer_empty(&fx->changing, keep_bytes);
     buffer_empty(&fx->watches, keep_bytes);
-    fx->has_failed = false;
+    fx->has_failed = fx->lacks_memory = fx->has_moved_blob = false;
+    fx->command = NULL;
 }
 
 void effects_reset(struct effects *fx) { effects_empty(fx, KEEP_BYTES); }
@@ -62,14 +102,13 @@ void effects_free(struct effects *fx) { effects_empty(fx, 0); }
 
 void effects_truncate(struct effects *fx, const struct effects_position *from)
 {
-    undo_discard(fx, from->undo);
+    undo_discard(fx, from);
     fx->redo.bytes = from->redo;
     fx->notes.bytes = from->notes;
     fx->held.bytes = from->held;
     fx->watches.bytes = from->watches;
     fx->n_losses = from->n_losses;
     fx->added_bytes = from->added_bytes;
-    fx->retained_bytes = from->retained_bytes;
     fx->removed_bytes = from->removed_bytes;
     fx->logged_kinds = 0;
     fx->last_key = NULL;
@@ -77,8 +116,8 @@ void effects_truncate(struct effects *fx, const struct effects_position *from)
 
 void effects_drop_undo(struct effects *fx)
 {
-    undo_discard(fx, 0);
-    fx->retained_bytes = fx->removed_bytes = 0;
+    undo_discard(fx, &(struct effects_position){0});
+    fx->removed_bytes = 0;
 }
 
 uint64_t effects_size_since(const struct effects *fx, const struct effects_position *from)
@@ -99,7 +138,7 @@ char *effects_add(struct effects *fx, const struct effect_record *record)
 
     if (fx->log == NULL) return NULL;
     bool fits = fx->redo.bytes + fx->notes.bytes + bytes <= EFFECTS_BYTES_MAX;
-    char *at = fits ? effects_buffer_reserve(b, bytes) : NULL;
+    char *at = fits ? effects_buffer_reserve(fx, b, bytes) : NULL;
 
     if (b == &fx->redo) fx->last_key = NULL;
     if (at == NULL) {
@@ -118,7 +157,7 @@ char *effects_add(struct effects *fx, const struct effect_record *record)
 
 void effects_append(struct effects *fx, struct loom_slice bytes)
 {
-    char *at = effects_buffer_reserve(&fx->redo, bytes.len);
+    char *at = effects_buffer_reserve(fx, &fx->redo, bytes.len);
 
     fx->has_failed |= at == NULL;
     if (at == NULL || bytes.len == 0) return;
@@ -155,12 +194,12 @@ bool effects_hold(effects_callback *send, void *arg, const struct loom_slice *pa
 
     if (fx == NULL) return false;
     for (size_t i = 0; i < n_parts; i++) held.bytes += parts[i].len;
-    char *at = effects_buffer_reserve(&fx->held, sizeof held + effects_aligned(held.bytes));
+    char *at = effects_buffer_reserve(fx, &fx->held, sizeof held + effects_aligned(held.bytes));
 
     if (at == NULL) {
         /* Without a log, nothing can hide the change, so the message may be sent at once. */
         fx->has_failed |= fx->log != NULL;
-        return fx->log != NULL;
+        return fx->has_failed;
     }
     at = mempcpy(at, &held, sizeof held);
     for (size_t i = 0; i < n_parts; i++)

@@ -14,9 +14,12 @@
  * as a whole or as its difference from the old value. A large object is logged as the edits that
  * its type describes (loomcache/type.h), or else as a whole.
  *
- * Some changes have no undo: FLUSHALL and FLUSHDB, and any change for which the undo record cannot
- * be allocated. Without a log, neither has a change to a large object of a type that can neither
- * describe nor share it.
+ * A change has no undo if the operating system refuses the memory for its record. Without a log,
+ * neither has a change to a large object of a type that can neither describe nor share it.
+ *
+ * The records belong to the account of writes (mem.h). If a command's records need more memory than
+ * is available, has_failed is set, and the owner rolls the command back. Undo records are still
+ * added until then, so a loop over many keys must test effects_have_failed().
  *
  * Thread: one thread at a time uses a struct effects. */
 #ifndef CORE_STORE_EFFECTS_H
@@ -27,6 +30,8 @@
 
 /* The redo records and notes of one batch may not exceed this size, which fits in one WAL frame. */
 #define EFFECTS_BYTES_MAX (896u << 20)
+/* A command may always record this much, so that keys can be deleted on a full node. */
+#define EFFECTS_ALWAYS_BYTES (256u << 10)
 
 struct effects_buffer {
     char *at;
@@ -47,7 +52,7 @@ struct effects_edit {
     size_t undo_at;
 };
 
-/* A zeroed struct is empty. The owner sets the members up to n_named. */
+/* A zeroed struct is empty. The owner sets the members up to `command`. */
 struct effects {
     struct store *store;
     struct store_log *log; /* NULL if only undo records and held messages are needed. */
@@ -64,16 +69,25 @@ struct effects {
     /* Values that the replicas already have. EFFECT_NAMED refers to them by their index. */
     struct blob *const *named;
     uint32_t n_named;
+    /* The start of the running command. While it is NULL, the records may draw on the reserve. */
+    const struct effects_position *command;
 
     /* True if a redo record, a note or a held message was lost. The command must be rolled back. */
     bool has_failed;
+    bool lacks_memory;     /* True if it has failed for lack of memory. The owner clears it. */
+    bool has_moved_blob;   /* True if an undo record references a blob that another key now has. */
     uint32_t logged_kinds; /* The types that are known to have an EFFECT_EPOCH in `redo`. */
     struct effects_buffer redo, notes, undo, held;
     uint64_t n_losses;    /* The number of changes that have no undo. */
     uint64_t added_bytes; /* The bytes that were added to the store. Removals do not count. */
     uint32_t grown_dbs; /* The mask of the physical databases that got them. The owner clears it. */
     uint64_t retained_bytes; /* The size of the old values that the undo records reference. */
+    uint64_t charged_bytes;  /* The part of it that has been moved to the account of writes. */
+    const loom_entry *moved; /* The source of a RENAME or MOVE, which is about to be removed. */
     uint64_t removed_bytes;  /* The part of effects_bytes() that is due to removed keys. */
+    struct flushed *flushed; /* The flushed tables that the undo records keep, newest first. */
+    uint64_t flushed_bytes;
+    uint64_t edited_bytes; /* The size of the largest edited string. The owner clears it. */
     struct effects_edit edit;
     struct effects_buffer changing;   /* The objects that the running command is changing. */
     struct effects_buffer watches;    /* An array of struct effects_watch. */
@@ -92,6 +106,18 @@ static inline bool effects_are_logged(void)
     return effects_are_recorded() && effects_current->log != NULL;
 }
 
+static inline bool effects_have_failed(void)
+{
+    return effects_are_recorded() && effects_current->command != NULL &&
+           effects_current->has_failed;
+}
+
+/* effects_fail_for_memory() makes the running command fail, if fx->command is set. */
+static inline void effects_fail_for_memory(struct effects *fx)
+{
+    if (fx->command != NULL) fx->has_failed = fx->lacks_memory = true;
+}
+
 /* effects_bytes() returns the memory that the records use or keep allocated. */
 static inline uint64_t effects_bytes(const struct effects *fx)
 {
@@ -106,14 +132,15 @@ static inline struct effects_position effects_position(const struct effects *fx)
 }
 
 /* effects_size_since() returns the amount that server.transaction_max limits: the bytes recorded or
- * the bytes added to the store, whichever is larger. Removing keys is free. */
+ * the bytes added to the store, whichever is larger. Deleting keys is free. */
 uint64_t effects_size_since(const struct effects *fx, const struct effects_position *from);
 
 /* effects_undo() takes back the changes after a position, newest first. It keeps the redo records,
  * the notes and the held messages. It wakes blocked clients and updates the eviction policy, but
  * evicts nothing and notifies no observer. The caller holds the lock of every changed partition.
+ * Values in the storage tier stay there. Without a log, a key that cannot be restored is removed.
  * Errors: LOOM_E_STATE if some change has no undo, and nothing has changed then. After any other
- * error, the data are partly restored and must not be used. */
+ * error, the data differ from the log and must not be used. */
 int effects_undo(struct effects *fx, const struct effects_position *from);
 
 /* effects_truncate() discards everything that was recorded after a position. */
@@ -148,8 +175,8 @@ static inline bool effects_can_roll_back(const struct effects_savepoint *savepoi
 }
 
 /* effects_roll_back() calls effects_undo() and effects_truncate() for the savepoint, which stays
- * open. It returns false, and changes nothing, if a change has no undo. It ends the process if the
- * undo fails halfway, because the data are then inconsistent. */
+ * open. It returns false, and changes nothing, if a change has no undo. With a log, it ends the
+ * process if malloc() or a type's apply_edit() fails, because only a restart recovers the data. */
 bool effects_roll_back(const struct effects_savepoint *savepoint);
 
 /* ---- for other components, while effects are recorded ---------------------------------------- */

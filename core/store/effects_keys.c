@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "core/base/mem_limit.h"
 #include "core/store/logged.h"
 #include "core/store/object.h"
 #include "core/store/store_private.h"
@@ -22,7 +23,7 @@ char *effects_add_sized(const struct store_key *key, enum effect_kind kind, uint
     struct effects *fx = effects_current;
 
     if (effects_add_for(key, kind, number, slice_of(NULL, 0)) == NULL) return NULL;
-    if (effects_buffer_reserve(&fx->redo, SIZED_BYTES + bytes) == NULL) {
+    if (effects_buffer_reserve(fx, &fx->redo, SIZED_BYTES + bytes) == NULL) {
         fx->has_failed = true;
         return NULL;
     }
@@ -154,6 +155,14 @@ static struct loom_heap *described_heap(loom_entry *e)
     return is_described ? &object_of(e)->heap : NULL;
 }
 
+/* note_move() prepares for the removal of the key from which e has its value. */
+static void note_move(struct effects *fx, const struct store_key *from, const loom_entry *e)
+{
+    fx->moved = key_index_find(&from->partition->keys, &from->key);
+    if (fx->moved != NULL && entry_is_offloaded(fx->moved))
+        effects_retain(fx, (int64_t)entry_charge(e));
+}
+
 int effects_put(const struct store_key *key, const struct store_put *put, loom_entry **ret)
 {
     struct effects *fx = effects_current;
@@ -171,7 +180,8 @@ int effects_put(const struct store_key *key, const struct store_put *put, loom_e
     /* An eviction without an undo record may have removed the old value. */
     if (fx->n_losses != n_losses) undo_position = UNDO_NOWHERE;
     /* RENAME and MOVE borrow the memory until they remove the source. COPY does not. */
-    if (entry_charge(e) > old_bytes && !(put->from != NULL && put->borrow))
+    if (put->from != NULL && put->borrow) note_move(fx, put->from, e);
+    else if (entry_charge(e) > old_bytes)
         effects_count_growth(fx, key, entry_charge(e) - old_bytes);
     hazard_mark(fx, key->key.hash);
     record_stored(fx, key, put, e, undo_position);
@@ -203,10 +213,22 @@ void effects_removing(struct partition *p, loom_entry *e, uint64_t hash, enum ef
     uint64_t before = effects_bytes(fx);
 
     if (described_heap(e) != NULL) described_heap(e)->record_edit = NULL;
-    undo_add_value(fx, p, &key.key, e);
+    size_t position = undo_add_value(fx, p, &key.key, e);
+
+    if (position != UNDO_NOWHERE) undo_at(fx, position)->reason = (uint8_t)reason;
     hazard_mark(fx, hash);
     effects_add_for(&key, EFFECT_DELETE, reason, slice_of("", 0));
-    fx->removed_bytes += effects_bytes(fx) - before;
+    if (e != fx->moved) {
+        fx->removed_bytes += effects_bytes(fx) - before;
+        return;
+    }
+    const struct blob *blob = entry_value(e).blob;
+
+    fx->moved = NULL;
+    /* The blob costs nothing until its new key changes. A compressed value has been copied. */
+    if (position == UNDO_NOWHERE || blob == NULL || LOAD_RELAXED(blob->refs) <= 2) return;
+    effects_retain(fx, 1 - (int64_t)value_blob_charge(blob));
+    fx->has_moved_blob = true;
 }
 
 /* ---- edited strings -------------------------------------------------------------------------- */
@@ -217,9 +239,15 @@ static size_t undo_add_range(struct effects *fx, const struct store_key *key, lo
 {
     const struct stored_value old = e != NULL ? entry_value(e) : (struct stored_value){0};
 
+    if (e != NULL && old.at == NULL)
+        effects_retain(fx, (int64_t)old.bytes); /* The edit loads it. */
     if (old.at == NULL || old.type != ENTRY_TYPE_STRING || bytes < old.bytes)
         return undo_add_value(fx, key->partition, &key->key, e);
     uint64_t n_old = from >= old.bytes ? 0 : old.bytes - from < n ? old.bytes - from : n;
+
+    /* The edit then copies the blob, which the allocator may refuse, unlike an undo record. */
+    if (undo_may_share(fx, old.blob) || (n_old > UNDO_SHRINK_BYTES && !mem_is_available(n_old)))
+        return undo_add_value(fx, key->partition, &key->key, e);
     size_t position = undo_add(
         fx, &key->key,
         (struct undo){.kind = UNDO_RANGE, .bytes = n_old, .number = old.bytes, .offset = from});
@@ -245,6 +273,7 @@ int effects_edit(const struct store_key *key, loom_entry *e, uint64_t bytes, uin
     if (bytes > old_bytes) effects_count_growth(fx, key, bytes - old_bytes);
     hazard_mark(fx, key->key.hash);
     if (fx->log == NULL) return 0;
+    if (bytes > fx->edited_bytes) fx->edited_bytes = bytes;
     /* The edit has evicted its own key, and has then stored the value again. */
     if (e != NULL && key->partition->stats.inserts != n_inserts)
         effects_add_for(key, EFFECT_STRING, expires_ms, slice_of(*ret_at, bytes));

@@ -33,7 +33,7 @@ static struct changing *changing_end(const struct effects *fx)
 
 static bool changing_add(struct effects *fx, const struct changing *changing)
 {
-    char *at = effects_buffer_reserve(&fx->changing, sizeof *changing);
+    char *at = effects_buffer_reserve(fx, &fx->changing, sizeof *changing);
 
     if (at == NULL) return false;
     memcpy(at, changing, sizeof *changing);
@@ -90,7 +90,7 @@ static void heap_keep(struct loom_heap *heap)
     undo.blob = &copy->blob;
     changing->undo_at = UNDO_NOWHERE;
     /* The copy shares its memory with the object, except for the part that is being removed. */
-    if (undo_add(fx, &key->key, undo) != UNDO_NOWHERE) fx->retained_bytes++;
+    if (undo_add(fx, &key->key, undo) != UNDO_NOWHERE) effects_retain(fx, 1);
     else blob_drop(undo.blob);
 }
 
@@ -107,6 +107,9 @@ static size_t undo_add_object(struct effects *fx, const struct store_key *key, l
     const struct object *object = object_of(e);
     uint64_t retained_bytes = fx->retained_bytes;
 
+    if (is_described(fx, object->type) && undo_may_share(fx, &object->blob))
+        effects_retain(fx, object->type->shallow_copy != NULL ? SMALL_OBJECT_BYTES
+                                                              : (int64_t)object->charge);
     if (is_described(fx, object->type))
         return undo_add(fx, &key->key,
                         (struct undo){.kind = UNDO_OBJECT, .number = object->ends_ms});
@@ -118,7 +121,7 @@ static size_t undo_add_object(struct effects *fx, const struct store_key *key, l
     /* A shared copy keeps only the part of the old object that the command replaces. */
     if (object->type->shallow_copy != NULL &&
         fx->retained_bytes > retained_bytes + SMALL_OBJECT_BYTES)
-        fx->retained_bytes = retained_bytes + SMALL_OBJECT_BYTES;
+        effects_retain(fx, (int64_t)(retained_bytes + SMALL_OBJECT_BYTES - fx->retained_bytes));
     return UNDO_NOWHERE;
 }
 
@@ -128,7 +131,7 @@ int effects_change(const struct store_key *key, loom_entry **e, struct object **
     struct changing changing = {.key = key, .is_described = is_described(fx, object_of(*e)->type)};
 
     effects_finish_edit(fx);
-    if (effects_buffer_reserve(&fx->changing, sizeof changing) == NULL) return LOOM_E_NOMEM;
+    if (effects_buffer_reserve(fx, &fx->changing, sizeof changing) == NULL) return LOOM_E_NOMEM;
     changing.undo_at = undo_add_object(fx, key, *e);
     int rc = partition_change_plain(key, e, ret);
 
@@ -154,7 +157,8 @@ static void redo_write(struct loom_writer *to, const void *at, size_t bytes)
 {
     struct effects *fx = ((struct redo_writer *)(void *)to)->fx;
 
-    if (fx->redo.bytes < EFFECTS_BYTES_MAX) effects_append(fx, slice_of(at, bytes));
+    if (!fx->has_failed && fx->redo.bytes < EFFECTS_BYTES_MAX)
+        effects_append(fx, slice_of(at, bytes));
     else fx->has_failed = true;
 }
 
@@ -225,6 +229,13 @@ static void finish_object(struct effects *fx, const struct changing *changing)
     object->heap.record_edit = NULL;
     if (object->heap_bytes > changing->old_bytes)
         effects_count_growth(fx, key, object->heap_bytes - changing->old_bytes);
+    else if (changing->is_described && changing->undo_at == UNDO_NOWHERE) {
+        /* The copy of heap_keep() has the removed elements, and the pages that were unshared. */
+        uint64_t bytes = changing->old_bytes - object->heap_bytes;
+
+        effects_retain(fx, (int64_t)bytes + SMALL_OBJECT_BYTES);
+        fx->removed_bytes += bytes;
+    }
     if (e == NULL || entry_type(e) != ENTRY_TYPE_OBJECT) return;
     if (changing->is_described) {
         /* A new object under the same key has a record of its own. */

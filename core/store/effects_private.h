@@ -8,13 +8,17 @@
 
 /* ---- effects.c ------------------------------------------------------------------------------- */
 
-char *effects_buffer_grow(struct effects_buffer *b, size_t bytes);
+char *effects_buffer_grow(struct effects *fx, struct effects_buffer *b, size_t bytes);
 
 /* effects_buffer_reserve() returns space for `bytes` at the end of b, or NULL if there is none. */
-static inline char *effects_buffer_reserve(struct effects_buffer *b, size_t bytes)
+static inline char *effects_buffer_reserve(struct effects *fx, struct effects_buffer *b,
+                                           size_t bytes)
 {
-    return b->capacity - b->bytes > bytes ? b->at + b->bytes : effects_buffer_grow(b, bytes);
+    return b->capacity - b->bytes > bytes ? b->at + b->bytes : effects_buffer_grow(fx, b, bytes);
 }
+
+/* effects_retain() adds `bytes`, which may be negative, to fx->retained_bytes. */
+void effects_retain(struct effects *fx, int64_t bytes);
 
 static inline size_t effects_aligned(size_t bytes) { return (bytes + 7) & ~(size_t)7; }
 
@@ -36,6 +40,7 @@ enum undo_kind {
  * the records are read backward. The position of a record is the offset of the struct. */
 struct undo {
     uint8_t kind, db, type; /* db is physical, and type is a ENTRY_TYPE_* value. */
+    uint8_t reason;         /* The enum effect_reason of a removal. */
     uint16_t key_bytes;
     uint64_t bytes; /* The size of the payload. */
     union {
@@ -61,6 +66,12 @@ static inline char *undo_payload(struct undo *undo)
     return (char *)undo - effects_aligned(undo->bytes + undo->key_bytes);
 }
 
+/* undo_may_share() returns true if changing a stored blob leaves the old one to an undo record. */
+static inline bool undo_may_share(const struct effects *fx, const struct blob *blob)
+{
+    return fx->has_moved_blob && blob != NULL && LOAD_RELAXED(blob->refs) > 1;
+}
+
 /* undo_add() appends a record for a key, which may be NULL, and returns its position. The caller
  * fills in the payload. If memory is exhausted, it counts a loss and returns UNDO_NOWHERE. */
 size_t undo_add(struct effects *fx, const struct index_key *key, struct undo undo);
@@ -77,7 +88,7 @@ struct loom_slice undo_old_value(const struct effects *fx, size_t position);
 void undo_shrink(struct effects *fx, const struct index_key *key, struct loom_slice next);
 
 /* undo_discard() frees the records after a position. */
-void undo_discard(struct effects *fx, size_t from);
+void undo_discard(struct effects *fx, const struct effects_position *from);
 
 /* ---- effects_keys.c -------------------------------------------------------------------------- */
 

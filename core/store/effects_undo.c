@@ -2,11 +2,16 @@
 #include "core/store/effects_private.h"
 
 #include <string.h>
+#include <sys/mman.h>
 
 #include "core/base/blob.h"
+#include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/store/object.h"
 #include "core/store/store_private.h"
+
+#define RELEASE_BYTES (1u << 20) /* A rollback frees its records in pieces of this size. */
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
@@ -15,7 +20,7 @@ size_t undo_add(struct effects *fx, const struct index_key *key, struct undo und
     undo.db = key != NULL ? key->db : 0;
     undo.key_bytes = key != NULL ? key->bytes : 0;
     size_t bytes = effects_aligned(undo.bytes + undo.key_bytes);
-    char *at = effects_buffer_reserve(&fx->undo, bytes + sizeof undo);
+    char *at = effects_buffer_reserve(fx, &fx->undo, bytes + sizeof undo);
 
     if (at == NULL) {
         fx->n_losses++;
@@ -36,12 +41,12 @@ size_t undo_add_value(struct effects *fx, struct partition *p, const struct inde
 
     if (v.blob != NULL) undo.blob = blob_hold(v.blob);
     else if (v.at != NULL) undo.bytes = v.bytes;
-    else if ((undo.blob = store_tier(p->store)->hold(p, e)) == NULL)
+    else if ((undo.blob = store_tier(p->store)->keep(p, e)) == NULL)
         return fx->n_losses++, UNDO_NOWHERE;
     size_t position = undo_add(fx, key, undo);
 
     if (position == UNDO_NOWHERE) blob_drop(undo.blob);
-    else if (undo.blob != NULL) fx->retained_bytes += 1 + (v.blob ? value_blob_charge(v.blob) : 0);
+    else if (undo.blob != NULL) effects_retain(fx, (int64_t)value_blob_charge(undo.blob));
     else memcpy(undo_payload(undo_at(fx, position)), v.at, undo.bytes);
     return position;
 }
@@ -61,8 +66,8 @@ void undo_shrink(struct effects *fx, const struct index_key *key, struct loom_sl
 {
     size_t position = fx->undo.bytes - sizeof(struct undo);
     const struct undo was = *undo_at(fx, position);
-    char *delta =
-        effects_buffer_reserve(&fx->undo, effect_delta_bound(undo_old_value(fx, position).len));
+    size_t bound = effect_delta_bound(undo_old_value(fx, position).len);
+    char *delta = mem_is_available(bound) ? effects_buffer_reserve(fx, &fx->undo, bound) : NULL;
 
     if (delta == NULL) return;
     const struct loom_slice old = undo_old_value(fx, position);
@@ -74,7 +79,7 @@ void undo_shrink(struct effects *fx, const struct index_key *key, struct loom_sl
     if (effects_aligned(bytes + key->bytes) + sizeof was >=
         fx->undo.capacity - (size_t)(payload - fx->undo.at))
         return;
-    if (was.blob != NULL) fx->retained_bytes -= 1 + value_blob_charge(was.blob);
+    if (was.blob != NULL) effects_retain(fx, -(int64_t)value_blob_charge(was.blob));
     blob_drop(was.blob);
     memmove(payload, delta, bytes);
     fx->undo.bytes = (size_t)(payload - fx->undo.at);
@@ -105,11 +110,14 @@ static struct undo *undo_pop(struct effects *fx)
     return undo;
 }
 
-void undo_discard(struct effects *fx, size_t from)
+void undo_discard(struct effects *fx, const struct effects_position *from)
 {
+    if (fx->flushed != NULL) flush_release(fx, from->undo);
     /* Every referenced blob counts for at least one retained byte. */
-    if (fx->retained_bytes == 0 && fx->undo.bytes > from) fx->undo.bytes = from;
-    while (fx->undo.bytes > from) {
+    if (fx->retained_bytes == 0 && fx->undo.bytes > from->undo) fx->undo.bytes = from->undo;
+    if (fx->retained_bytes != 0)
+        effects_retain(fx, (int64_t)(from->retained_bytes - fx->retained_bytes));
+    while (fx->undo.bytes > from->undo) {
         const struct undo *undo = undo_pop(fx);
 
         if (undo->kind == UNDO_VALUE) blob_drop(undo->blob);
@@ -118,20 +126,23 @@ void undo_discard(struct effects *fx, size_t from)
 
 /* ---- applying -------------------------------------------------------------------------------- */
 
+static int restore_offloaded(const struct store_key *key, loom_entry *e, struct undo *undo)
+{
+    int rc = store_tier(key->partition->store)->restore(key, undo->blob, &e);
+
+    if (rc == 0 && e != NULL) watch_changed(key->partition, e, key->key.hash, false);
+    blob_drop(undo->blob);
+    return rc;
+}
+
 static int restore_value(const struct store_key *key, loom_entry *e, struct undo *undo)
 {
-    const struct store *store = key->partition->store;
     struct value_view view = {.at = undo_payload(undo), .bytes = undo->bytes, .blob = undo->blob};
-    int rc = 0;
 
+    if (blob_is_tier_hold(key->partition->store, undo->blob))
+        return restore_offloaded(key, e, undo);
     if (undo->blob != NULL) view.at = blob_data(undo->blob), view.bytes = undo->blob->bytes;
-    if (blob_is_tier_hold(store, undo->blob)) {
-        view.blob = NULL;
-        view.at = view.unpacked = mem_alloc(MEM_BUFFER, view.bytes + 1);
-        rc = view.at != NULL ? store_tier(store)->read_hold(undo->blob, view.unpacked)
-                             : LOOM_E_NOMEM;
-    }
-    if (rc == 0) rc = value_unpack(undo->type, &view);
+    int rc = value_unpack(undo->type, &view);
     const struct store_put put = {.value = {view.at, view.bytes},
                                   .blob = view.blob,
                                   .expires_ms = undo->number,
@@ -177,13 +188,33 @@ static int restore_key(const struct store_key *key, struct undo *undo)
     if (undo->kind == UNDO_VALUE) return restore_value(key, e, undo);
     if (e == NULL) return undo->kind == UNDO_ABSENT ? 0 : LOOM_E_CORRUPT;
     switch (undo->kind) {
-    case UNDO_ABSENT: partition_remove(key, e); return 0;
+    case UNDO_ABSENT:
+        partition_remove(key, e);
+        /* An index that stayed large would take the place of other keys. */
+        key_index_step(&key->partition->keys, 4);
+        return 0;
     case UNDO_DELTA:
         return partition_put_delta(key, e, slice_of(undo_payload(undo), undo->bytes), undo->number);
     case UNDO_EXPIRY: return partition_expire(key, e, undo->number, NULL);
     case UNDO_RANGE: return restore_range(key, e, undo);
     default: return restore_object(key, e, undo);
     }
+}
+
+/* give_up_key() confines the error rc of restore_key() to the key. It returns rc if it cannot,
+ * because a logged store may remove a key only through its log. */
+static int give_up_key(const struct store_key *key, int rc)
+{
+    loom_entry *e = key_index_find(&key->partition->keys, &key->key);
+    bool is_unreadable = rc == LOOM_E_IO && e != NULL && entry_is_offloaded(e);
+
+    if (key->partition->log != NULL && !is_unreadable) return rc;
+    if (e == NULL && rc == LOOM_E_CORRUPT) return 0; /* The key has been given up already. */
+    LOG_ERROR("store", "cannot roll back a key: %s. Its value is lost", error_name(rc));
+    /* The value has the change, so it must stay unreadable even if the backend recovers. */
+    if (is_unreadable) entry_locator(e)->crc++;
+    else if (e != NULL) partition_remove(key, e);
+    return 0;
 }
 
 static int undo_apply(struct effects *fx, struct undo *undo)
@@ -195,13 +226,35 @@ static int undo_apply(struct effects *fx, struct undo *undo)
         return undo->callback(undo->arg, slice_of(undo_payload(undo), undo->bytes));
     store_key_make_physical(
         fx->store, slice_of(undo_payload(named) + named->bytes, named->key_bytes), named->db, &key);
+    struct pool_part *part = key.partition->part_of[key.key.db];
     uint32_t borrowed = key.partition->borrows;
 
     key.partition->borrows = POOLS_ALL;
+    key.partition->undoes = true;
     int rc = restore_key(&key, undo);
 
+    if (rc != 0) rc = give_up_key(&key, rc);
+    /* The statistics may have been reset since the eviction. */
+    if (undo->reason == EFFECT_EVICTED && part->evictions > 0 &&
+        key.partition->stats.evictions > 0) {
+        METRIC_ADD(part->evictions, UINT64_MAX);
+        METRIC_ADD(key.partition->stats.evictions, UINT64_MAX);
+    }
+    quota_release_all(part);
+    key.partition->undoes = false;
     key.partition->borrows = borrowed;
     return rc;
+}
+
+/* undo_release() returns the pages of applied records to the kernel, because the values that they
+ * held are in the store again. It returns the new end of the resident records. */
+static size_t undo_release(const struct effects *fx, size_t end)
+{
+    if (end - fx->undo.bytes < 2 * RELEASE_BYTES) return end;
+    size_t from = fx->undo.bytes + -(uintptr_t)(fx->undo.at + fx->undo.bytes) % RELEASE_BYTES;
+
+    madvise(fx->undo.at + from, (end - from) / RELEASE_BYTES * RELEASE_BYTES, MADV_DONTNEED);
+    return from;
 }
 
 int effects_undo(struct effects *fx, const struct effects_position *from)
@@ -214,7 +267,12 @@ int effects_undo(struct effects *fx, const struct effects_position *from)
     if (fx->log != NULL) __atomic_fetch_add(&fx->log->n_rollbacks, 1, __ATOMIC_SEQ_CST);
     effects_current = NULL;
     store_writer.is_muted = true;
-    while (rc == 0 && fx->undo.bytes > from->undo) rc = undo_apply(fx, undo_pop(fx));
+    bool was_refusable = mem_set_refusable(false);
+
+    for (size_t end = fx->undo.bytes; rc == 0 && fx->undo.bytes > from->undo;
+         end = undo_release(fx, end))
+        rc = undo_apply(fx, undo_pop(fx));
+    mem_set_refusable(was_refusable);
     store_writer.is_muted = was_muted;
     effects_current = current;
     return rc;

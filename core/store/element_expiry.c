@@ -196,15 +196,17 @@ static loom_entry *first_due(struct partition *p, struct store_key *ret_key)
 {
     struct index_key key;
 
-    if (!element_timer_first_due(p, &key)) return NULL;
-    *ret_key =
-        (struct store_key){.key = key,
-                           .partition = p,
-                           .slot = store_slot(p->store, slice_of(key.at, key.bytes), key.db)};
-    loom_entry *e = key_index_find(&p->keys, &key);
+    for (uint32_t n = 0; n < RESCAN_BUCKETS && element_timer_first_due(p, &key); n++) {
+        loom_entry *e = key_index_find(&p->keys, &key);
 
-    ASSERT(e != NULL && entry_type(e) == ENTRY_TYPE_OBJECT);
-    return e;
+        *ret_key =
+            (struct store_key){key, p, store_slot(p->store, slice_of(key.at, key.bytes), key.db)};
+        if (e != NULL && entry_type(e) == ENTRY_TYPE_OBJECT) return e;
+        /* The object has been flushed. */
+        quota_account_fixed(p->part_of[key.db], -timer_charge(p->timers.heap[0]));
+        timer_free(p, p->timers.heap[0]);
+    }
+    return NULL;
 }
 
 int element_expiry_step(const struct store_key *key, loom_entry *e)

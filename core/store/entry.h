@@ -21,6 +21,8 @@
  * marks a fallback victim that the core chose because the policy returned none. On its own, it
  * marks a cold entry (extension.h), and the tier uses the policy word. */
 #define ENTRY_UNTRACKED 0x80000000u
+/* An entry that changes its pool or is flushed has both flags while it is in no list. */
+#define ENTRY_DETACHED (ENTRY_CLAIMED | ENTRY_UNTRACKED)
 
 /* These are the value types and encodings in the low 4 bits of loom_entry.kind. */
 #define ENTRY_TYPE_STRING 0u /* The value is an uncompressed string. */

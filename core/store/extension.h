@@ -51,6 +51,11 @@ struct tier_ops {
     struct blob *(*hold)(struct partition *p, loom_entry *e);
     bool (*is_hold)(const struct blob *blob);
     int (*read_hold)(const struct blob *hold, char *to);
+    /* keep() is hold() for an undo record, and is_hold() is true for its result too. Instead of
+     * reading the value, restore() makes it that of the key again. *e is the key's entry or NULL,
+     * before and after the call. The only error is LOOM_E_NOMEM. */
+    struct blob *(*keep)(struct partition *p, loom_entry *e);
+    int (*restore)(const struct store_key *key, struct blob *kept, loom_entry **e);
     /* read_later() queues a background read of the value of e. done() is called once, without any
      * lock, and borrows the bytes. Its rc is a result of read_hold() or LOOM_E_CANCELLED. If the
      * function returns LOOM_E_NOMEM, done() is not called. */
@@ -77,6 +82,7 @@ struct tier_ops {
      * full or cold entries use too much memory. It costs O(partitions). */
     int64_t (*surplus_items)(const struct store *store);
     uint64_t (*stored_bytes)(const struct store *store);
+    int64_t (*spare_bytes)(const struct store *store); /* The capacity that no entry uses. */
     /* store_close() calls halt(), which ends all background reads. It then closes the marks, whose
      * owners drop their holds, and calls close(), which detaches and frees the tier. */
     void (*halt)(struct store *store);
@@ -95,9 +101,10 @@ struct mark_ops {
     /* before_change() runs before an unmarked entry is changed or removed. It may take a reference
      * to the value, but must not change the partition. The store marks the entry. */
     void (*before_change)(struct partition *p, loom_entry *e);
-    /* before_clear() runs before partition_clear() removes n entries. If is_bulk is true,
-     * before_change() does not run for them. */
-    void (*before_clear)(struct partition *p, uint64_t n, bool is_bulk);
+    /* before_clear() runs before partition_clear() removes entries. A flush does not call it. */
+    void (*before_clear)(struct partition *p);
+    /* is_busy() returns true if flushed entries should wait for the scan while memory allows. */
+    bool (*is_busy)(const struct partition *p);
     /* close() frees the slot's state during store_close(). */
     void (*close)(struct store *store);
 };
@@ -106,6 +113,15 @@ struct mark_ops {
 static inline void partition_unmark_all(struct partition *p, enum mark_slot slot)
 {
     p->marks ^= ENTRY_MARK(slot);
+    p->unscanned[slot] = p->keys.flushed;
+}
+/* mark_scan() is key_index_scan() including the entries flushed since partition_unmark_all(). */
+static inline uint64_t mark_scan(struct partition *p, enum mark_slot slot, uint64_t cursor,
+                                 void (*each)(void *arg, loom_entry *e), void *arg)
+{
+    uint64_t tables = p->keys.live | (p->keys.flushed & ~p->unscanned[slot]);
+
+    return key_index_scan_tables(&p->keys, tables, cursor, each, arg);
 }
 static inline bool entry_is_marked(const struct partition *p, const loom_entry *e,
                                    enum mark_slot slot)
@@ -141,8 +157,11 @@ struct store_extensions {
     void *tier_state;
     /* Relaxed atomic. True while the tier can free memory, so that the limit needs no evictions. */
     bool tier_handles_limit;
+    bool has_set_restore;   /* Relaxed atomic. True if this node has set a phase itself. */
+    uint64_t restore_stamp; /* See restore.h. */
     const struct mark_ops *marks[MARK_SLOTS];
     void *mark_states[MARK_SLOTS];
+    int64_t flushed_bytes; /* Relaxed atomic. The store's flushed entries and tables (flush.h). */
 };
 static inline struct store_extensions *store_extensions(const struct store *store)
 {
@@ -178,7 +197,7 @@ void quota_release_all(struct pool_part *part);
 /* quota_range() returns the number of partitions in which the calling thread may evict for the
  * pool's limit, and stores the first in *ret_first. */
 uint32_t quota_range(const struct pool *pool, uint32_t *ret_first);
-/* entry_is_kept() returns true if store_keep_dbs() protects e. */
+/* entry_is_kept() returns true if store_keep_dbs() or a restore protects e. */
 bool entry_is_kept(const struct store *store, const loom_entry *e);
 /* protected_keys_active() returns true while the keys of the last large write are protected from
  * eviction. protected_keys_has() tests whether a hash belongs to one of them. */
@@ -193,9 +212,9 @@ bool protected_keys_has(const struct pool *pool, uint64_t hash);
  * part. */
 int partition_install(const struct store_key *key, loom_entry *old, const struct stored_value *v,
                       enum quota_mode mode, loom_entry **ret);
-/* partition_recharge() adds `bytes`, which may be negative, to the size of a part's entries, even
+/* partition_recharge() adds `bytes`, which may be negative, to the size of a database, even
  * if that exceeds the limit. */
-void partition_recharge(struct pool_part *part, int64_t bytes);
+void partition_recharge(struct partition *p, uint8_t db, int64_t bytes);
 /* partition_evict() removes an eviction victim. The policy sees the removal as a deletion, unless
  * its evict() returned the entry and the entry is still claimed. */
 void partition_evict(struct partition *p, loom_entry *e, uint64_t hash);

@@ -1,4 +1,4 @@
-/* This file implements the hash table of a partition (see index.h). */
+/* This file implements the hash tables of a partition (see index.h). */
 #include "core/store/index.h"
 
 #include <string.h>
@@ -7,6 +7,7 @@
 #include <emmintrin.h>
 #endif
 
+#include "core/base/mem.h"
 #include "core/store/prefetch.h"
 
 #define SLOT_MASK 0xfffu /* The mask has one bit per slot of a bucket. */
@@ -28,7 +29,7 @@
  * threads. */
 #define DROP_BUCKETS (16 * PAGE_BUCKETS)
 
-/* Arrays are page-aligned, so the low bits of the hint can hold the array's size. */
+/* Arrays are aligned, so the low bits of the hint can hold the array's size. */
 #define HINT_BITS 63u
 
 static uint8_t tag_of(uint64_t hash)
@@ -61,8 +62,22 @@ static inline __attribute__((always_inline)) uint32_t match(const struct bucket 
 
 static size_t array_bytes(uint32_t bits) { return sizeof(struct bucket) << bits; }
 
-static struct bucket *array_take(struct key_index *t, uint32_t bits)
+static void table_charge(struct key_table *t, int64_t bytes)
 {
+    t->charged_bytes += bytes;
+    if (t->env.charge != NULL) t->env.charge(t->env.arg, bytes);
+}
+
+static void array_charge(struct key_table *t, int64_t bytes)
+{
+    mem_charge(MEM_INDEX, bytes);
+    table_charge(t, bytes);
+}
+
+static struct bucket *array_take(struct key_table *t, uint32_t bits)
+{
+    if (bits == KEY_INDEX_BITS_SMALL)
+        return (void *)(t->small + (-(uintptr_t)t->small & HINT_BITS));
     if (t->maps[bits] == NULL) {
         void *at = mmap(NULL, array_bytes(bits), PROT_READ | PROT_WRITE,
                         MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
@@ -73,46 +88,46 @@ static struct bucket *array_take(struct key_index *t, uint32_t bits)
     return t->maps[bits];
 }
 
-/* array_drop() returns the pages in the given byte range to the kernel but keeps the mapping. */
+/* array_drop() returns the pages in the given byte range to the kernel but keeps the mapping. The
+ * smallest arrays are only zeroed. */
 static void array_drop(struct bucket *at, size_t from_bytes, size_t to_bytes)
 {
-    if (to_bytes > from_bytes)
-        madvise((char *)at + from_bytes, to_bytes - from_bytes, MADV_DONTNEED);
+    if (to_bytes <= array_bytes(KEY_INDEX_BITS_MIN)) memset(at, 0, to_bytes);
+    else madvise((char *)at + from_bytes, to_bytes - from_bytes, MADV_DONTNEED);
 }
 
-static void array_set(struct key_index *t, struct bucket *at, uint32_t bits)
+static void array_set(struct key_table *t, struct bucket *at, uint32_t bits)
 {
     t->at = at;
     t->bits = bits;
     __atomic_store_n(&t->hint, (uintptr_t)at | bits, __ATOMIC_RELAXED);
 }
 
-int key_index_open(struct key_index *t, const struct key_index_env *env)
+int key_table_open(struct key_table *t, const struct key_index_env *env, uint32_t first_bits)
 {
-    t->env = *env;
-    struct bucket *at = array_take(t, KEY_INDEX_BITS_MIN);
+    struct bucket *at = array_take(t, first_bits);
 
     if (at == NULL) return LOOM_E_NOMEM;
-    array_set(t, at, KEY_INDEX_BITS_MIN);
-    env->charge(env->arg, (int64_t)array_bytes(t->bits));
+    t->env = *env;
+    array_set(t, at, t->first_bits = first_bits);
     return 0;
 }
 
-void key_index_close(struct key_index *t)
+void key_table_close(struct key_table *t)
 {
     for (uint32_t bits = 0; bits <= KEY_INDEX_BITS_MAX; bits++)
         if (t->maps[bits] != NULL) munmap(t->maps[bits], array_bytes(bits));
-    if (t->at != NULL) t->env.charge(t->env.arg, -(int64_t)array_bytes(t->bits));
+    mem_charge(MEM_INDEX, (int64_t)(t->n_overflow * sizeof(struct bucket)) - t->charged_bytes);
 }
 
 /* ---- chains ------------------------------------------------------------------------------- */
 
-static struct bucket *next_of(const struct key_index *t, const struct bucket *b)
+static struct bucket *next_of(const struct key_table *t, const struct bucket *b)
 {
     return b->more ? (struct bucket *)(void *)loom_entry_at(&t->env.space, b->more) : NULL;
 }
 
-static struct bucket *chain_grow(struct key_index *t, struct bucket *last)
+static struct bucket *chain_grow(struct key_table *t, struct bucket *last)
 {
     struct bucket *b = t->env.link_new(t->env.arg);
 
@@ -120,18 +135,18 @@ static struct bucket *chain_grow(struct key_index *t, struct bucket *last)
     memset(b, 0, sizeof *b);
     last->more = loom_entry_ref(&t->env.space, (loom_entry *)(void *)b);
     t->n_overflow++;
-    t->env.charge(t->env.arg, (int64_t)sizeof *b);
+    table_charge(t, (int64_t)sizeof *b);
     return b;
 }
 
-static void chain_free(struct key_index *t, struct bucket *b)
+static void chain_free(struct key_table *t, struct bucket *b)
 {
     t->env.link_free(t->env.arg, b);
     t->n_overflow--;
-    t->env.charge(t->env.arg, -(int64_t)sizeof *b);
+    table_charge(t, -(int64_t)sizeof *b);
 }
 
-static int chain_put(struct key_index *t, struct bucket *b, uint8_t tag, loom_ref ref)
+static int chain_put(struct key_table *t, struct bucket *b, uint8_t tag, loom_ref ref)
 {
     uint32_t empty;
 
@@ -152,7 +167,7 @@ static int chain_put(struct key_index *t, struct bucket *b, uint8_t tag, loom_re
 }
 
 /* bucket_for() returns the first bucket of the chain for hash, in the old or the new array. */
-static inline struct bucket *bucket_for(const struct key_index *t, uint64_t hash)
+static inline struct bucket *bucket_for(const struct key_table *t, uint64_t hash)
 {
     uint32_t i = index_of(hash, t->bits);
 
@@ -168,7 +183,7 @@ struct slot {
 };
 
 /* slot_of() finds e in the chain that starts at b. The result has a NULL bucket if e is absent. */
-static struct slot slot_of(struct key_index *t, struct bucket *b, const loom_entry *e,
+static struct slot slot_of(struct key_table *t, struct bucket *b, const loom_entry *e,
                            uint64_t hash)
 {
     for (struct bucket *before = NULL; b != NULL; before = b, b = next_of(t, b)) {
@@ -182,7 +197,7 @@ static struct slot slot_of(struct key_index *t, struct bucket *b, const loom_ent
 }
 
 /* slot_clear() empties a slot. An overflow bucket that has become empty is freed. */
-static inline void slot_clear(struct key_index *t, struct slot slot)
+static inline void slot_clear(struct key_table *t, struct slot slot)
 {
     slot.b->tag[slot.i] = 0;
     if (slot.before != NULL && match(slot.b, 0) == SLOT_MASK) {
@@ -192,7 +207,7 @@ static inline void slot_clear(struct key_index *t, struct slot slot)
 }
 
 /* An overflow bucket is never empty, so any of its entries leads to its chain. */
-void key_index_link_moved(struct key_index *t, const void *from, void *to)
+void key_table_link_moved(struct key_table *t, const void *from, void *to)
 {
     const struct bucket *link = to;
     loom_ref ref = link->ref[__builtin_ctz(~match(link, 0))];
@@ -206,7 +221,7 @@ void key_index_link_moved(struct key_index *t, const void *from, void *to)
 
 /* copy_bucket() copies a chain into the new array. If memory runs out, it undoes the partial
  * copy. */
-static int copy_bucket(struct key_index *t, struct bucket *from)
+static int copy_bucket(struct key_table *t, struct bucket *from)
 {
     bool undo = false;
     uint32_t n_done = 0;
@@ -236,7 +251,7 @@ again:
 }
 
 /* chain_free_links() frees all overflow buckets that follow `first`. */
-static void chain_free_links(struct key_index *t, const struct bucket *first)
+static void chain_free_links(struct key_table *t, const struct bucket *first)
 {
     for (struct bucket *b = next_of(t, first), *next; b != NULL; b = next) {
         next = next_of(t, b);
@@ -244,22 +259,24 @@ static void chain_free_links(struct key_index *t, const struct bucket *first)
     }
 }
 
-static void rehash_done(struct key_index *t)
+static void rehash_done(struct key_table *t)
 {
     array_drop(t->at, 0, array_bytes(t->bits));
-    t->env.charge(t->env.arg, -(int64_t)array_bytes(t->bits));
+    array_charge(t, -(int64_t)array_bytes(t->bits));
     array_set(t, t->to, t->to_bits);
     t->to = NULL;
     t->moved = 0;
 }
 
-static void rehash_start(struct key_index *t, uint32_t bits)
+static void rehash_start(struct key_table *t, uint32_t bits)
 {
+    if (bits < KEY_INDEX_BITS_MIN)
+        bits = bits > t->bits ? KEY_INDEX_BITS_MIN : KEY_INDEX_BITS_SMALL;
     struct bucket *to = bits <= KEY_INDEX_BITS_MAX ? array_take(t, bits) : NULL;
 
     /* Without address space for a new array, the chains just get longer. */
     if (to == NULL) return;
-    t->env.charge(t->env.arg, (int64_t)array_bytes(bits));
+    array_charge(t, (int64_t)array_bytes(bits));
     t->to = to;
     t->to_bits = bits;
     t->moved = 0;
@@ -268,32 +285,32 @@ static void rehash_start(struct key_index *t, uint32_t bits)
 /* touch_page() writes to a page of the new array before the page is first read. A page that is read
  * first is mapped twice, and the second mapping interrupts every processor that runs one of our
  * threads. That accounted for a third of the cost of filling a table. */
-static void touch_page(struct key_index *t)
+static void touch_page(struct key_table *t)
 {
     uint32_t first = index_of((uint64_t)t->moved << (64 - t->bits), t->to_bits);
-    /* When shrinking, two old buckets merge into one new bucket. */
-    bool begun = t->to_bits < t->bits && t->moved % 2 != 0;
+    /* When shrinking, several old buckets merge into one new bucket. */
+    bool begun = t->to_bits < t->bits && t->moved % (1u << (t->bits - t->to_bits)) != 0;
 
     if (first % PAGE_BUCKETS == 0 && !begun) *(volatile uint8_t *)t->to[first].tag = 0;
 }
 
-static void prefetch_entries(const struct key_index *t, const struct bucket *b)
+static void prefetch_entries(const struct key_table *t, const struct bucket *b)
 {
     for (uint32_t i = 0; i < KEY_INDEX_BUCKET_SLOTS; i++)
         if (b->tag[i] != 0) __builtin_prefetch(loom_entry_at(&t->env.space, b->ref[i]));
 }
 
-bool key_index_is_oversized(const struct key_index *t)
+static bool key_table_is_oversized(const struct key_table *t)
 {
     uint64_t slots = (uint64_t)KEY_INDEX_BUCKET_SLOTS << t->bits;
 
-    return t->bits > KEY_INDEX_BITS_MIN && t->n_items * 100 <= slots * SHRINK_PCT;
+    return t->bits > t->first_bits && t->n_items * 100 <= slots * SHRINK_PCT;
 }
 
-void key_index_step(struct key_index *t, uint32_t n_buckets)
+void key_table_step(struct key_table *t, uint32_t n_buckets)
 {
     if (t->to == NULL) {
-        if (!key_index_is_oversized(t)) return;
+        if (!key_table_is_oversized(t)) return;
         rehash_start(t, t->bits - 1);
         if (t->to == NULL) return;
     }
@@ -314,9 +331,7 @@ void key_index_step(struct key_index *t, uint32_t n_buckets)
     }
 }
 
-/* key_index_clear() frees the overflow buckets and all but one page of the array. The caller frees
- * the entries. */
-void key_index_clear(struct key_index *t)
+void key_table_clear(struct key_table *t)
 {
     for (int which = 0; which < 2; which++) {
         struct bucket *array = which ? t->to : t->at;
@@ -326,18 +341,18 @@ void key_index_clear(struct key_index *t)
         for (uint32_t i = 0; t->n_overflow > 0 && i < 1u << bits; i++)
             chain_free_links(t, &array[i]);
         array_drop(array, 0, array_bytes(bits));
-        t->env.charge(t->env.arg, -(int64_t)array_bytes(bits));
+        array_charge(t, -(int64_t)array_bytes(bits));
     }
     t->to = NULL;
     t->moved = 0;
     t->n_items = 0;
-    t->env.charge(t->env.arg, (int64_t)array_bytes(KEY_INDEX_BITS_MIN));
-    array_set(t, t->maps[KEY_INDEX_BITS_MIN], KEY_INDEX_BITS_MIN);
+    array_charge(t, (int64_t)array_bytes(t->first_bits));
+    array_set(t, array_take(t, t->first_bits), t->first_bits);
 }
 
 /* ---- entries ------------------------------------------------------------------------------- */
 
-loom_entry *key_index_find(struct key_index *t, const struct index_key *key)
+loom_entry *key_table_find(struct key_table *t, const struct index_key *key)
 {
     const uint8_t tag = tag_of(key->hash);
 
@@ -353,19 +368,19 @@ loom_entry *key_index_find(struct key_index *t, const struct index_key *key)
     return NULL;
 }
 
-int key_index_insert(struct key_index *t, loom_entry *e, uint64_t hash)
+int key_table_insert(struct key_table *t, loom_entry *e, uint64_t hash)
 {
     uint64_t slots = (uint64_t)KEY_INDEX_BUCKET_SLOTS << t->bits;
 
     if (t->to == NULL && t->n_items * 100 >= slots * GROW_PCT) rehash_start(t, t->bits + 1);
-    if (t->to != NULL) key_index_step(t, MOVE_PER_INSERT);
+    if (t->to != NULL) key_table_step(t, MOVE_PER_INSERT);
     int rc = chain_put(t, bucket_for(t, hash), tag_of(hash), loom_entry_ref(&t->env.space, e));
 
     if (rc == 0) t->n_items++;
     return rc;
 }
 
-void key_index_replace(struct key_index *t, const loom_entry *old, const loom_entry *e,
+void key_table_replace(struct key_table *t, const loom_entry *old, const loom_entry *e,
                        uint64_t hash)
 {
     struct slot slot = slot_of(t, bucket_for(t, hash), old, hash);
@@ -373,7 +388,7 @@ void key_index_replace(struct key_index *t, const loom_entry *old, const loom_en
     if (slot.b != NULL) slot.b->ref[slot.i] = loom_entry_ref(&t->env.space, e);
 }
 
-void key_index_remove(struct key_index *t, const loom_entry *e, uint64_t hash)
+void key_table_remove(struct key_table *t, const loom_entry *e, uint64_t hash)
 {
     struct slot slot = slot_of(t, bucket_for(t, hash), e, hash);
 
@@ -382,7 +397,7 @@ void key_index_remove(struct key_index *t, const loom_entry *e, uint64_t hash)
     slot_clear(t, slot);
 }
 
-uint64_t key_index_scan(struct key_index *t, uint64_t cursor,
+uint64_t key_table_scan(struct key_table *t, uint64_t cursor,
                         void (*each)(void *arg, loom_entry *e), void *arg)
 {
     /* The shift discards any extra high bits in a cursor from a client. */
@@ -412,7 +427,7 @@ uint64_t key_index_scan(struct key_index *t, uint64_t cursor,
 }
 
 /* draw_slot() returns the entry in a randomly chosen slot, or NULL if that slot is empty. */
-static loom_entry *draw_slot(struct key_index *t, uint64_t random)
+static loom_entry *draw_slot(struct key_table *t, uint64_t random)
 {
     const struct bucket *b = bucket_for(t, random);
     uint32_t slot = (uint32_t)(random & 0xffff) % (2 * KEY_INDEX_BUCKET_SLOTS);
@@ -434,7 +449,7 @@ static uint64_t mix(uint64_t x)
     return x ^ (x >> 31);
 }
 
-size_t key_index_sample(struct key_index *t, uint64_t random, loom_entry **ret, size_t n)
+size_t key_table_sample(struct key_table *t, uint64_t random, loom_entry **ret, size_t n)
 {
     size_t found = 0;
 
@@ -446,6 +461,101 @@ size_t key_index_sample(struct key_index *t, uint64_t random, loom_entry **ret, 
         if (e != NULL) ret[found++] = e;
     }
     return found;
+}
+
+/* ---- all tables of a partition --------------------------------------------------------------- */
+
+static struct bucket no_buckets[2];
+static struct key_table no_table = {.at = no_buckets, .bits = 1, .hint = (uintptr_t)no_buckets + 1};
+
+/* The first arrays of all databases are charged as one page. */
+void key_index_open(struct key_index *x, const struct key_index_env *env)
+{
+    x->env = *env;
+    for (uint32_t db = 0; db < KEY_INDEX_DBS; db++) x->of[db] = &no_table;
+    env->charge(env->arg, (int64_t)array_bytes(KEY_INDEX_BITS_MIN));
+}
+
+void key_index_close(struct key_index *x)
+{
+    for (uint32_t i = 0; i < KEY_INDEX_TABLES && x->tables[i] != NULL; i++) {
+        key_table_close(x->tables[i]);
+        mem_free(MEM_INDEX, x->tables[i]);
+    }
+}
+
+void key_index_assign(struct key_index *x, uint8_t db, struct key_table *t)
+{
+    if (x->of[db] != &no_table) x->live ^= 1ull << x->of[db]->number;
+    if (t != NULL) x->live |= 1ull << t->number;
+    __atomic_store_n(&x->of[db], t != NULL ? t : &no_table, __ATOMIC_RELEASE);
+}
+
+/* Most applications use only database 0. The others start small, so that all fit a low limit. */
+static __attribute__((noinline)) int key_index_add_table(struct key_index *x, uint8_t db)
+{
+    uint8_t number = (uint8_t)__builtin_ctzll(~(x->live | x->flushed));
+    struct key_table **t = &x->tables[number];
+
+    if (*t == NULL && (*t = mem_zalloc(MEM_INDEX, sizeof **t)) == NULL) return LOOM_E_NOMEM;
+    int rc = key_table_open(*t, &x->env, db == 0 ? KEY_INDEX_BITS_MIN : KEY_INDEX_BITS_SMALL);
+
+    (*t)->number = number;
+    if (rc == 0) key_index_assign(x, db, *t);
+    return rc;
+}
+
+int key_index_insert(struct key_index *x, loom_entry *e, const struct index_key *key)
+{
+    if (x->of[key->db] == &no_table && key_index_add_table(x, key->db) != 0) return LOOM_E_NOMEM;
+    return key_table_insert(x->of[key->db], e, key->hash);
+}
+
+struct key_table *key_index_holder(struct key_index *x, const struct index_key *key,
+                                   const loom_entry *e)
+{
+    if (key_index_find(x, key) == e) return x->of[key->db];
+    TABLES_EACH (i, x->flushed)
+        if (key_table_find(x->tables[i], key) == e) return x->tables[i];
+    return NULL;
+}
+
+uint64_t key_index_scan_tables(struct key_index *x, uint64_t tables, uint64_t cursor,
+                               void (*each)(void *arg, loom_entry *e), void *arg)
+{
+    if ((tables &= UINT64_MAX << (cursor >> 32)) == 0) return 0;
+    uint64_t i = (uint64_t)__builtin_ctzll(tables);
+    uint64_t next = key_table_scan(x->tables[i], i == cursor >> 32 ? cursor : 0, each, arg);
+
+    return next != 0 ? i << 32 | next : tables >> i > 1 ? (i + 1) << 32 : 0;
+}
+
+size_t key_index_sample(struct key_index *x, uint64_t random, loom_entry **ret, size_t n)
+{
+    uint64_t n_items = 0, before = 0;
+    size_t found = 0;
+
+    TABLES_EACH (i, x->live) n_items += x->tables[i]->n_items;
+    /* This is systematic sampling: n evenly spaced points from a random offset choose the
+     * tables. */
+    TABLES_EACH (i, n_items != 0 ? x->live : 0) {
+        before += x->tables[i]->n_items;
+        size_t until = before == n_items ? n : (before * n + random % n_items) / n_items;
+
+        found += key_table_sample(x->tables[i], random, ret + found, until - found);
+    }
+    return found;
+}
+
+bool key_index_step(struct key_index *x, uint32_t n_buckets)
+{
+    bool is_oversized = false;
+
+    TABLES_EACH (i, x->live) {
+        key_table_step(x->tables[i], n_buckets);
+        is_oversized |= key_table_is_oversized(x->tables[i]);
+    }
+    return is_oversized;
 }
 
 /* Prefetching runs without the lock, so it may read a bucket or an entry while another thread
@@ -460,7 +570,7 @@ size_t key_index_sample(struct key_index *t, uint64_t random, loom_entry **ret, 
 #define PREFETCHES 1
 #endif
 
-static const struct bucket *hinted_bucket(const struct key_index *t, uint64_t hash)
+static const struct bucket *hinted_bucket(const struct key_table *t, uint64_t hash)
 {
     uintptr_t hint = __atomic_load_n(&t->hint, __ATOMIC_RELAXED);
     const struct bucket *array = (const struct bucket *)(hint & ~(uintptr_t)HINT_BITS);
@@ -481,7 +591,7 @@ static inline void prefetch_value(const loom_entry *e)
 
 void prefetch_bucket(const struct store_key *key)
 {
-    if (PREFETCHES) __builtin_prefetch(hinted_bucket(&key->partition->keys, key->key.hash));
+    if (PREFETCHES) __builtin_prefetch(hinted_bucket(prefetch_table(key), key->key.hash));
 }
 
 /* Without -mprfchw, the compiler's prefetch leaves a line shared with the core that wrote it. */
@@ -500,7 +610,7 @@ void prefetch_lookups(struct prefetch *all, size_t n)
 {
     if (!PREFETCHES) return;
     for (struct prefetch *p = all; p < all + n; p++) {
-        p->at = hinted_bucket(&p->partition->keys, p->hash);
+        p->at = hinted_bucket(p->at, p->hash);
         __builtin_prefetch(p->at);
         prefetch_for_write(p->counter);
     }
@@ -510,7 +620,7 @@ void prefetch_lookups(struct prefetch *all, size_t n)
 
         p->at = NULL;
         if (found == 0) continue;
-        p->at = loom_entry_at(&p->partition->keys.env.space, b->ref[__builtin_ctz(found)]);
+        p->at = loom_entry_at(&p->partition->space, b->ref[__builtin_ctz(found)]);
         __builtin_prefetch(p->at);
         __builtin_prefetch((const char *)p->at + 64);
     }
@@ -518,29 +628,4 @@ void prefetch_lookups(struct prefetch *all, size_t n)
         prefetch_for_write(&p->partition->lock);
         if (p->at != NULL) prefetch_value(p->at);
     }
-}
-
-bool key_index_verify(struct key_index *t, size_t n_resident)
-{
-    uint64_t n = 0, n_overflow = 0;
-
-    for (int which = 0; which < 2; which++) {
-        struct bucket *array = which ? t->to : t->at;
-
-        if (array == NULL) continue;
-        for (uint32_t i = 0; i < 1u << (which ? t->to_bits : t->bits); i++) {
-            for (struct bucket *b = &array[i]; b != NULL; b = next_of(t, b)) {
-                n_overflow += b != &array[i];
-                for (uint32_t k = 0; k < KEY_INDEX_BUCKET_SLOTS; k++) {
-                    if (b->tag[k] == 0) continue;
-                    uint64_t hash =
-                        t->env.hash(t->env.arg, loom_entry_at(&t->env.space, b->ref[k]));
-
-                    if (b->tag[k] != tag_of(hash)) return false;
-                    n++;
-                }
-            }
-        }
-    }
-    return n == t->n_items && n == n_resident && n_overflow == t->n_overflow;
 }

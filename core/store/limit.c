@@ -155,7 +155,7 @@ static bool evict_one(struct pool_part *part, struct loom_evict_request *request
     bool is_fallback;
 
     /* A pool that is no longer in use has no entries and no policy. */
-    if (part->items.used == 0) return false;
+    if (part->items.used == 0 || effects_have_failed()) return false;
     if (protected_keys_active(part->pool, p->now_ms)) {
         if ((e = partition_claim(part, request)) == NULL) return false;
         hash = entry_hash(p, e);
@@ -178,7 +178,7 @@ bool quota_can_fit(const struct pool_part *part, int64_t bytes, enum quota_mode 
     int64_t max = LOAD_RELAXED(part->pool->max_bytes);
 
     return max == 0 || bytes <= max || mode == QUOTA_BORROW ||
-           (part->partition->ignores_limit & part->pool->bit);
+           ((part->partition->borrows | part->partition->ignores_limit) & part->pool->bit);
 }
 
 static int count_refusal(struct pool_part *part)
@@ -224,7 +224,9 @@ int quota_acquire_for(struct pool_part *part, int64_t bytes, int64_t items, enum
 
         request->bytes = (uint64_t)lack_bytes;
         request->items = (uint64_t)lack_items;
-        if (mode == QUOTA_EVICT && !is_under_share && evict_one(part, request)) continue;
+        if (mode == QUOTA_EVICT && !is_under_share && !(dry_run_owed_pools & pool->bit) &&
+            evict_one(part, request))
+            continue;
         if (lack_bytes > 0) borrow(&part->bytes, &pool->free_bytes, lack_bytes);
         if (lack_items > 0) borrow(&part->items, &pool->free_items, lack_items);
         return 0;
@@ -235,7 +237,8 @@ static void return_to_pool(struct quota *q, int64_t *pool, int64_t max, int64_t 
 {
     int64_t slack = q->granted - (q->used > 0 ? q->used : 0);
 
-    if (max == 0 || slack <= keep) return;
+    /* A table that a policy has allocated while it evicted may exceed the quota. */
+    if (max == 0 || (keep == 0 ? slack == 0 : slack <= keep)) return;
     STORE_RELAXED(q->granted, q->granted - slack);
     __atomic_fetch_add(pool, slack, __ATOMIC_RELAXED);
 }
@@ -444,17 +447,26 @@ static void evict_refused(struct pool *pool, uint64_t now_ms)
 /* This function is not inlined, so that every write does not pay for its stack frame. */
 static __attribute__((noinline)) void quota_rebalance(struct store *store, uint64_t now_ms)
 {
+    uint32_t owed = dry_run_owed_pools;
+
+    dry_run_owed_pools = 0;
+    if (effects_have_failed()) return;
     if (store_has_tier(store)) store_tier(store)->rebalance(store, now_ms);
     POOLS_EACH (i, store_pools(store)) {
         if (!is_over_limit(&store->pools[i], 0)) continue;
         evict_refused(&store->pools[i], now_ms);
-        quota_collect(&store->pools[i], 0, REBALANCE_CALL_VICTIMS, now_ms);
+        /* Other threads may refill the freed space, so even a large write has a limit. */
+        int64_t n = owed >> i & 1 ? pool_usage(&store->pools[i], 0, store->n_partitions).items
+                                  : REBALANCE_CALL_VICTIMS;
+
+        quota_collect(&store->pools[i], 0, (uint64_t)n, now_ms);
     }
 }
 
 void store_rebalance(struct store *store, uint64_t now_ms)
 {
-    if (__builtin_expect(((uintptr_t)store_tier(store) | LOAD_RELAXED(store->own_pools)) != 0 ||
+    if (__builtin_expect(((uintptr_t)store_tier(store) |
+                          (LOAD_RELAXED(store->own_pools) | dry_run_owed_pools)) != 0 ||
                              is_over_limit(&store->pools[POOL_SHARED], 0),
                          0))
         quota_rebalance(store, now_ms);
@@ -510,6 +522,7 @@ bool pool_evicts(const struct pool *pool)
     uint8_t evicts = LOAD_RELAXED(pool_part_at(pool, 0)->evicts);
     bool only_expiring = evicts == EVICTS_EXPIRING, is_empty = true;
 
+    if (store_restore_phase(pool->store) == RESTORE_LOADING) return false;
     if (evicts == EVICTS_NOTHING || (!only_expiring && LOAD_RELAXED(pool->store->kept_dbs) == 0))
         return evicts == EVICTS_ALL;
     for (uint32_t i = 0; i < pool->store->n_partitions; i++) {
@@ -534,15 +547,40 @@ bool pool_is_full(const struct pool *pool)
            (max_items != 0 && usage.items >= max_items);
 }
 
-/* Other threads may refill the freed space, so the number of victims is limited to the current
- * number of entries. */
-void quota_make_space(struct pool *pool, int64_t bytes, uint64_t now_ms)
+/* ---- setting limits -------------------------------------------------------------------------- */
+
+static pthread_mutex_t grace_lock = PTHREAD_MUTEX_INITIALIZER; /* No lock is taken under it. */
+
+static void pool_set_grace(struct pool *pool, enum restore_phase phase)
 {
-    quota_collect(pool, bytes, (uint64_t)pool_usage(pool, 0, pool->store->n_partitions).items,
-                  now_ms);
+    int64_t bytes = LOAD_RELAXED(pool->max_bytes) / RESTORE_GRACE_PARTS * phase;
+    int64_t items = LOAD_RELAXED(pool->max_items) / RESTORE_GRACE_PARTS / 4 * phase;
+
+    __atomic_fetch_add(&pool->free_bytes, bytes - pool->grace_bytes, __ATOMIC_SEQ_CST);
+    __atomic_fetch_add(&pool->free_items, items - pool->grace_items, __ATOMIC_SEQ_CST);
+    STORE_RELAXED(pool->grace_bytes, bytes);
+    STORE_RELAXED(pool->grace_items, items);
 }
 
-/* ---- setting limits -------------------------------------------------------------------------- */
+void store_merge_restore(struct store *store, uint64_t stamp)
+{
+    pthread_mutex_lock(&grace_lock);
+    if (stamp > store->ext.restore_stamp && RESTORE_PHASE(stamp) <= RESTORE_LOADED) {
+        /* Eviction must be off for as long as the grace is the smaller one. */
+        if (RESTORE_PHASE(stamp) == RESTORE_LOADING) STORE_RELAXED(store->ext.restore_stamp, stamp);
+        POOLS_EACH (i, store_pools(store)) pool_set_grace(&store->pools[i], RESTORE_PHASE(stamp));
+        STORE_RELAXED(store->ext.restore_stamp, stamp);
+    }
+    pthread_mutex_unlock(&grace_lock);
+}
+
+void store_set_restore(struct store *store, enum restore_phase phase, uint64_t now_ms)
+{
+    uint64_t next_ms = store_restore_stamp(store) / 4 + 1;
+
+    STORE_RELAXED(store->ext.has_set_restore, true);
+    store_merge_restore(store, (now_ms > next_ms ? now_ms : next_ms) * 4 + phase);
+}
 
 static void pool_reset(struct pool *pool, int64_t max_bytes, int64_t max_items)
 {
@@ -565,8 +603,11 @@ static void pool_reset(struct pool *pool, int64_t max_bytes, int64_t max_items)
         max_items -= part->items.used;
         policy_resize(part);
     }
-    STORE_RELAXED(pool->free_bytes, max_bytes);
-    STORE_RELAXED(pool->free_items, max_items);
+    pthread_mutex_lock(&grace_lock);
+    STORE_RELAXED(pool->free_bytes, max_bytes + pool->grace_bytes);
+    STORE_RELAXED(pool->free_items, max_items + pool->grace_items);
+    pool_set_grace(pool, store_restore_phase(store));
+    pthread_mutex_unlock(&grace_lock);
 }
 
 void pools_reset(struct store *store)

@@ -307,7 +307,7 @@ void partition_settle(const struct store_key *key, struct object *object)
     struct pool_part *part = p->part_of[key->key.db];
 
     object->charge = object->heap_bytes;
-    partition_recharge(part, grown);
+    partition_recharge(p, key->key.db, grown);
     /* The entry is looked up only if a policy needs it. */
     if (part->policy->ops.size_changed != NULL || part->former != NULL)
         policy_reweigh(p, key_index_find(&p->keys, &key->key), grown);

@@ -39,9 +39,9 @@ struct observers {
     void *read_arg;
     /* These two callbacks follow the contents of the index at once, also while changes are applied
      * or undone. entry() reports an entry that was added, reallocated or removed. cleared() reports
-     * that all entries of the partition were removed. Setting both enables them. */
+     * that all entries of a physical database were removed. Setting both enables them. */
     void (*entry)(const struct partition *p, const loom_entry *e, bool is_removed);
-    void (*cleared)(const struct partition *p);
+    void (*cleared)(const struct partition *p, uint8_t db);
 };
 /* store_observers() returns the store's callbacks. Fill them in during initialization, before
  * enabling any notification. */

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "core/base/clock.h"
+#include "core/base/mem_limit.h"
 #include "core/store/access.h"
 #include "core/store/effects_private.h"
 #include "core/store/element_expiry.h"
@@ -105,40 +106,33 @@ loom_entry *partition_find(const struct store_key *key, enum store_lookup_mode l
 
 static void count_items(struct partition *p, const loom_entry *e, int sign)
 {
-    uint8_t db = loom_entry_db(e);
-
-    METRIC_ADD(p->stats.n_items, (uint64_t)(int64_t)sign);
-    METRIC_ADD(p->db_items[db], (uint64_t)(int64_t)sign);
-    if (e->size_flags & ENTRY_EXPIRES) {
-        METRIC_ADD(p->stats.n_expiring, (uint64_t)(int64_t)sign);
-        METRIC_ADD(p->db_expiring[db], (uint64_t)(int64_t)sign);
-        METRIC_ADD(p->part_of[db]->n_expiring, (uint64_t)(int64_t)sign);
-    }
+    partition_count_keys(p, loom_entry_db(e), sign, e->size_flags & ENTRY_EXPIRES ? sign : 0);
 }
 
-static void use_entry(struct pool_part *part, int64_t bytes, int64_t items)
+static void use_entry(struct partition *p, uint8_t db, int64_t bytes, int64_t items)
 {
-    part->partition->entry_bytes += bytes;
-    compact_count_churn(part->partition, bytes);
-    quota_account(part, bytes, items);
+    p->entry_bytes += bytes;
+    p->db_bytes[db] += bytes;
+    compact_count_churn(p, bytes);
+    quota_account(p->part_of[db], bytes, items);
 }
 
-void partition_recharge(struct pool_part *part, int64_t bytes)
+void partition_recharge(struct partition *p, uint8_t db, int64_t bytes)
 {
-    if (bytes > 0) quota_acquire(part, bytes, 0, QUOTA_BORROW);
-    use_entry(part, bytes, 0);
+    if (bytes > 0) quota_acquire(p->part_of[db], bytes, 0, QUOTA_BORROW);
+    use_entry(p, db, bytes, 0);
 }
 
 static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enum loom_removal why)
 {
-    struct pool_part *part = part_of_entry(p, e);
+    uint8_t db = loom_entry_db(e);
     int64_t charged = (int64_t)entry_charge(e);
 
     entry_before_change(p, e);
     if (e == p->pinned) p->pinned = NULL;
     if (e == p->refused) STORE_RELAXED(p->refused, NULL);
     ASSERT(!p->frozen);
-    key_index_remove(&p->keys, e, hash);
+    key_table_remove(p->keys.of[db], e, hash);
     if ((e->size_flags & ENTRY_CLAIMED) && why != LOOM_REMOVAL_EVICTED) partition_unclaim(p, e);
     if (__builtin_expect(entry_is_cold(e), 0)) store_tier(p->store)->remove_cold(p, e);
     else policy_remove(p, e, hash, why);
@@ -150,7 +144,7 @@ static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enu
     count_items(p, e, -1);
     observer_entry(p, e, true);
     entry_release(p, e);
-    use_entry(part, -charged, -1);
+    use_entry(p, db, -charged, -1);
 }
 
 void partition_remove(const struct store_key *key, loom_entry *e)
@@ -164,6 +158,19 @@ void partition_remove(const struct store_key *key, loom_entry *e)
     sample_removal(key->partition, e, key->key.hash, SAMPLE_DELETE);
     remove_hashed(key->partition, e, key->key.hash, LOOM_REMOVAL_DELETED);
     METRIC_ADD(key->partition->stats.deletes, 1);
+}
+
+void partition_remove_flushed(void *p, loom_entry *e)
+{
+    const struct index_key key = entry_key(p, e);
+
+    if (effects_are_recorded()) {
+        uint64_t before = effects_bytes(effects_current);
+
+        undo_add_value(effects_current, p, &key, e);
+        effects_current->removed_bytes += effects_bytes(effects_current) - before;
+    }
+    remove_hashed(p, e, key.hash, LOOM_REMOVAL_CLEARED);
 }
 
 /* remove_lapsed() removes an expired or evicted entry. The removal is not attributed to the current
@@ -195,6 +202,10 @@ void partition_evict(struct partition *p, loom_entry *e, uint64_t hash)
     remove_lapsed(p, e, hash, from_policy ? LOOM_REMOVAL_EVICTED : LOOM_REMOVAL_DELETED,
                   EVENT_EVICTED);
     METRIC_ADD(p->stats.evictions, 1);
+    if (store_restore_phase(p->store) == RESTORE_LOADED && !store_writer.replays)
+        store_set_restore(p->store, RESTORE_OFF, 0);
+    /* An index that is left to the ticks would take the place of all keys under a lowered limit. */
+    if (p->stats.evictions % 16 == 0) key_index_step(&p->keys, 2 * INDEX_TICK_BUCKETS);
 }
 
 void partition_remove_expired(void *arg, loom_entry *e)
@@ -215,7 +226,7 @@ static int insert(const struct store_key *key, const struct stored_value *v, int
     loom_entry *e = entry_create(p, &key->key, v);
 
     if (e == NULL) return LOOM_E_NOMEM;
-    if (key_index_insert(&p->keys, e, key->key.hash) != 0) {
+    if (key_index_insert(&p->keys, e, &key->key) != 0) {
         entry_release(p, e);
         return LOOM_E_NOMEM;
     }
@@ -226,7 +237,7 @@ static int insert(const struct store_key *key, const struct stored_value *v, int
     policy_insert(p, e, key->key.hash);
     METRIC_ADD(p->stats.inserts, 1);
     count_items(p, e, 1);
-    use_entry(part_of_entry(p, e), charge, 1);
+    use_entry(p, key->key.db, charge, 1);
     observer_entry(p, e, false);
     if (v->type == ENTRY_TYPE_OBJECT) object_schedule(p, e, key->key.hash);
     *ret = e;
@@ -249,7 +260,7 @@ static int replace(const struct store_key *key, loom_entry *old, const struct st
     e->touch = old->touch;
     if (__builtin_expect(p->tracks_access, 0)) access_set(p, e, access_get(p, old));
     e->size_flags |= p->marks | (old->size_flags & ENTRY_SIDE);
-    key_index_replace(&p->keys, old, e, key->key.hash);
+    key_table_replace(p->keys.of[key->key.db], old, e, key->key.hash);
     if (reinsert) policy_insert(p, e, key->key.hash);
     else policy_move(p, old, e);
     if (v->type == ENTRY_TYPE_OBJECT || entry_type(old) == ENTRY_TYPE_OBJECT)
@@ -260,7 +271,7 @@ static int replace(const struct store_key *key, loom_entry *old, const struct st
     if (old->size_flags & ENTRY_OUTLINE) compact_count_churn(p, (int64_t)entry_charge(old));
     entry_release(p, old);
     count_items(p, e, 1);
-    use_entry(part_of_entry(p, e), grown, 0);
+    use_entry(p, key->key.db, grown, 0);
     observer_entry(p, e, false);
     if (!reinsert) policy_reweigh(p, e, grown);
     *ret = e;
@@ -380,7 +391,7 @@ int partition_reserve(const struct store_key *key, uint64_t bytes)
     }
     struct pool_part *part = p->part_of[key->key.db];
 
-    if (p->ignores_limit & part->pool->bit) return 0;
+    if ((p->ignores_limit | p->borrows | dry_run_owed_pools) & part->pool->bit) return 0;
     bool is_new = part->pool->max_items != 0 && partition_find(key, STORE_PEEK) == NULL;
 
     return quota_acquire(part, (int64_t)bytes, is_new, QUOTA_EVICT);
@@ -430,10 +441,10 @@ loom_entry *locator_rebuild(struct partition *p, loom_entry *e, const struct loc
     to->touch = e->touch;
     if (p->tracks_access) access_set(p, to, access_get(p, e));
     if (e == p->refused) STORE_RELAXED(p->refused, to);
-    key_index_replace(&p->keys, e, to, key.hash);
+    key_table_replace(p->keys.of[key.db], e, to, key.hash);
     /* The locator has taken over the old entry's blob, if it had one. */
     arena_free(&p->arena, e, loom_entry_bytes(e));
-    partition_recharge(part_of_entry(p, to), (int64_t)entry_charge(to) - was);
+    partition_recharge(p, key.db, (int64_t)entry_charge(to) - was);
     return to;
 }
 
@@ -493,113 +504,11 @@ int partition_expire_plain(const struct store_key *key, loom_entry *e, uint64_t 
 int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expires_ms,
                      loom_entry **ret)
 {
+    /* Gaining or losing an expiry time moves the entry, and the arenas never refuse memory. */
+    if (mem_is_exhausted() && mem_is_refusable && !expires_ms != !loom_entry_expires_ms(e))
+        return LOOM_E_NOMEM;
     return (effects_are_recorded() ? effects_expire : partition_expire_plain)(key, e, expires_ms,
                                                                               ret);
-}
-
-/* ---- clearing -------------------------------------------------------------------------------- */
-
-#define COLLECT_MAX 256
-
-/* This struct collects the entries at one scan position, so that they can be removed after
- * key_index_scan() returns. */
-struct collect {
-    int db;                 /* Database to match, or negative for all. */
-    const uint64_t *now_ms; /* If not NULL, only entries expired by this time match. */
-    uint64_t n_seen, n_expiring, n_wanted;
-    uint32_t n;
-    bool more; /* True if some entries did not fit, so the position must be scanned again. */
-    loom_entry *entries[COLLECT_MAX];
-};
-
-static void collect_each(void *arg, loom_entry *e)
-{
-    struct collect *c = arg;
-    bool has_ttl = (e->size_flags & ENTRY_EXPIRES) != 0;
-
-    c->n_seen++;
-    c->n_expiring += has_ttl;
-    if (c->db >= 0 && loom_entry_db(e) != c->db) return;
-    if (c->now_ms != NULL && !(has_ttl && entry_expired(e, *c->now_ms))) return;
-    c->n_wanted++;
-    if (c->n < COLLECT_MAX) c->entries[c->n++] = e;
-    else c->more = true;
-}
-
-/* collect_bucket() collects the matching entries at cursor and returns the next cursor. */
-static uint64_t collect_bucket(struct partition *p, uint64_t cursor, struct collect *c)
-{
-    c->n = 0;
-    c->more = false;
-    return key_index_scan(&p->keys, cursor, collect_each, c);
-}
-
-static void clear_each(struct partition *p, int db)
-{
-    struct collect c = {.db = db};
-    uint64_t cursor = 0;
-
-    do {
-        uint64_t next = collect_bucket(p, cursor, &c);
-
-        for (uint32_t i = 0; i < c.n; i++)
-            remove_hashed(p, c.entries[i], entry_hash(p, c.entries[i]), LOOM_REMOVAL_CLEARED);
-        if (!c.more) cursor = next;
-    } while (c.more || cursor != 0);
-}
-
-static void free_each(void *p, loom_entry *e) { entry_release(p, e); }
-
-void partition_free_entries(struct partition *p)
-{
-    uint64_t cursor = 0;
-
-    do cursor = key_index_scan(&p->keys, cursor, free_each, p);
-    while (cursor != 0);
-    key_index_clear(&p->keys);
-    quota_account_timers(p, -1);
-    element_expiry_clear(p);
-}
-
-static void clear_all(struct partition *p)
-{
-    ASSERT(!p->frozen);
-    watch_bump_all(p);
-    if (p->store->observers.cleared != NULL) p->store->observers.cleared(p);
-    STORE_RELAXED(p->refused, NULL);
-    partition_free_entries(p);
-    p->tier.cold = (struct loom_list){0};
-    STORE_RELAXED(p->tier.n_cold, 0);
-    STORE_RELAXED(p->tier.cold_bytes, 0);
-    STORE_RELAXED(p->stats.n_items, 0);
-    STORE_RELAXED(p->stats.n_expiring, 0);
-    STORE_RELAXED(p->stats.raw_bytes, 0);
-    STORE_RELAXED(p->stats.packed_bytes, 0);
-    for (uint32_t db = 0; db < STORE_DBS; db++) {
-        STORE_RELAXED(p->db_items[db], 0);
-        STORE_RELAXED(p->db_expiring[db], 0);
-    }
-    POOLS_EACH (i, store_pools(p->store)) {
-        struct pool_part *part = p->parts[i];
-        int64_t n = part->items.used, keys_bytes = i == POOL_SHARED ? 0 : n * POOL_KEY_BYTES;
-
-        STORE_RELAXED(part->n_expiring, 0);
-        use_entry(part, part->fixed_bytes + keys_bytes - part->bytes.used, -n);
-    }
-}
-
-void partition_clear(struct partition *p, int db)
-{
-    uint64_t n = db < 0 ? p->stats.n_items : p->db_items[db];
-
-    sample_clear(p, db);
-    bool is_bulk = n == p->stats.n_items && policy_clear(p);
-
-    for (enum mark_slot slot = 0; slot < MARK_SLOTS; slot++)
-        if (p->store->ext.marks[slot] != NULL)
-            p->store->ext.marks[slot]->before_clear(p, n, is_bulk);
-    if (is_bulk) clear_all(p);
-    else if (n > 0) clear_each(p, db);
 }
 
 /* ---- visiting the unexpired entries ---------------------------------------------------------- */
@@ -617,11 +526,12 @@ static void visit_live(void *arg, loom_entry *e)
     if (!entry_expired(e, visit->p->now_ms)) visit->each(visit->arg, e);
 }
 
-uint64_t partition_scan(struct partition *p, uint64_t cursor,
+uint64_t partition_scan(struct partition *p, int db, uint64_t cursor,
                         void (*each)(void *arg, loom_entry *e), void *arg)
 {
     struct visit visit = {p, each, arg};
 
+    if (db >= 0) return key_table_scan(p->keys.of[db], cursor, visit_live, &visit);
     return key_index_scan(&p->keys, cursor, visit_live, &visit);
 }
 
@@ -630,33 +540,47 @@ loom_entry *partition_random(struct partition *p, uint8_t db)
     for (int tries = 0; tries < 128; tries++) {
         loom_entry *e;
 
-        if (key_index_sample(&p->keys, random_next(&p->random), &e, 1) == 0) return NULL;
-        if (loom_entry_db(e) == db && !entry_expired(e, p->now_ms)) return e;
+        if (key_table_sample(p->keys.of[db], random_next(&p->random), &e, 1) == 0) return NULL;
+        if (!entry_expired(e, p->now_ms)) return e;
     }
     return NULL;
 }
 
 /* ---- periodic maintenance -------------------------------------------------------------------- */
 
-uint64_t partition_expired(struct partition *p, uint32_t budget_us, uint64_t n_most,
-                           void (*each)(void *arg, loom_entry *e), void *arg)
+struct expiry_scan {
+    struct partition *p;
+    uint64_t n_seen, n_expiring, n_expired;
+};
+
+static void expire_each(void *arg, loom_entry *e)
 {
-    struct collect c = {.db = -1, .now_ms = &p->now_ms};
-    uint64_t end_ns = clock_monotonic_ns() + budget_us * 1000ull, n = 0;
+    struct expiry_scan *c = arg;
 
-    for (uint64_t steps = 1; budget_us > 0 && p->stats.n_expiring > 0 && n < n_most; steps++) {
-        uint64_t next = collect_bucket(p, p->expire_cursor, &c);
-        uint32_t i = 0;
+    c->n_seen++;
+    if (!(e->size_flags & ENTRY_EXPIRES)) return;
+    c->n_expiring++;
+    if (!entry_expired(e, c->p->now_ms)) return;
+    c->n_expired++;
+    partition_remove_expired(c->p, e);
+}
 
-        for (; i < c.n && n < n_most; i++, n++) each(arg, c.entries[i]);
-        if (c.more || i < c.n) continue;
-        p->expire_cursor = next;
-        if (next == 0 || (steps % 16 == 0 && clock_monotonic_ns() > end_ns)) break;
+uint64_t partition_expired(struct partition *p, uint32_t budget_us)
+{
+    struct expiry_scan c = {.p = p};
+    uint64_t end_ns = clock_monotonic_ns() + budget_us * 1000ull, tables = 0;
+
+    for (uint32_t db = 0; db < STORE_DBS; db++)
+        if (p->db_expiring[db] > 0) tables |= 1ull << p->keys.of[db]->number;
+    for (uint64_t steps = 1; budget_us > 0 && p->stats.n_expiring > 0; steps++) {
+        p->expire_cursor =
+            key_index_scan_tables(&p->keys, tables, p->expire_cursor, expire_each, &c);
+        if (p->expire_cursor == 0 || (steps % 16 == 0 && clock_monotonic_ns() > end_ns)) break;
     }
     /* Active expiry is behind if more than a tenth of the keys with a TTL have expired (the
      * threshold of Redis), and they are over 1 % of all keys scanned. It is never behind at the end
      * of a full scan, because another scan would find nothing new. */
-    STORE_RELAXED(p->expire_behind, p->expire_cursor != 0 && c.n_wanted * 10 > c.n_expiring &&
-                                        c.n_wanted * 100 > c.n_seen);
-    return n;
+    STORE_RELAXED(p->expire_behind, p->expire_cursor != 0 && c.n_expired * 10 > c.n_expiring &&
+                                        c.n_expired * 100 > c.n_seen);
+    return c.n_expired;
 }

@@ -52,7 +52,7 @@ static size_t search_on(struct policy *policy, loom_entry **ret, size_t n)
 static size_t policy_sample(struct policy *policy, loom_entry **ret, size_t n)
 {
     struct partition *p = policy->partition;
-    bool has_all = policy->n_items == p->stats.n_items;
+    bool has_all = policy->n_items == p->stats.n_items && p->keys.flushed == 0;
     size_t kept = 0;
 
     if (policy->n_items == 0) return 0;
@@ -230,28 +230,13 @@ void policy_touch(struct partition *p, loom_entry *e, uint64_t hash)
         SLOW_POLICY_CALL(policy->ops.accessed(policy->self, e, hash));
 }
 
-static bool can_clear(const struct policy *policy)
+void policy_clear(struct partition *p)
 {
-    return policy == NULL || policy->ops.cleared != NULL;
-}
-
-static void clear_one(struct policy *policy)
-{
-    if (policy == NULL) return;
-    policy->n_items = 0;
-    SLOW_POLICY_CALL(policy->ops.cleared(policy->self));
-}
-
-bool policy_clear(struct partition *p)
-{
-    POOLS_EACH (i, store_pools(p->store))
-        if (!can_clear(p->parts[i]->policy) || !can_clear(p->parts[i]->former)) return false;
     POOLS_EACH (i, store_pools(p->store)) {
-        clear_one(p->parts[i]->policy);
-        clear_one(p->parts[i]->former);
-        STORE_RELAXED(p->parts[i]->n_unmoved, 0);
+        const struct policy *policy = p->parts[i]->policy;
+
+        if (policy->ops.cleared != NULL) SLOW_POLICY_CALL(policy->ops.cleared(policy->self));
     }
-    return true;
 }
 
 /* ---- victims --------------------------------------------------------------------------------- */
@@ -305,7 +290,7 @@ static bool is_resident(struct partition *p, const loom_entry *e, uint64_t *ret_
     const struct index_key key = entry_key(p, e);
 
     *ret_hash = key.hash;
-    return key_index_find(&p->keys, &key) == e;
+    return key_index_find(&p->keys, &key) == e || key_index_holder(&p->keys, &key, e) != NULL;
 }
 
 static loom_entry *request_victim(struct policy *policy, struct loom_evict_request *request,
@@ -320,6 +305,17 @@ static loom_entry *request_victim(struct policy *policy, struct loom_evict_reque
         return e;
     count_fault(policy);
     return NULL;
+}
+
+static loom_entry *live_victim(struct policy *policy, struct loom_evict_request *request,
+                               uint64_t *ret_hash)
+{
+    loom_entry *e;
+
+    do e = request_victim(policy, request, ret_hash);
+    while (e != NULL && policy->part->n_flushed > 0 &&
+           flush_detach(policy->partition, e, LOOM_REMOVAL_EVICTED));
+    return e;
 }
 
 /* sample_victim() picks a random victim when the policy returns none. A faulty policy can thus
@@ -358,16 +354,16 @@ loom_entry *policy_victim(struct pool_part *part, struct loom_evict_request *req
     loom_entry *e;
 
     *ret_is_fallback = false;
-    if (part->evicts == EVICTS_NOTHING) return NULL;
+    if (part->evicts == EVICTS_NOTHING || store_restore_phase(p->store) == RESTORE_LOADING)
+        return NULL;
     /* The policy cannot tell kept keys from others, so it is not asked while there are any. */
     if (LOAD_RELAXED(p->store->kept_dbs) != 0 && pool_part_kept(part, false) > 0)
         return search_on(policy, &e, 1) == 1 ? as_fallback(p, e, ret_hash, ret_is_fallback) : NULL;
-    if ((e = request_victim(policy, request, ret_hash)) != NULL || request->reject) return e;
+    if ((e = live_victim(policy, request, ret_hash)) != NULL || request->reject) return e;
     /* If the new policy evicts only keys with a TTL, the former policy must not supply other
      * keys. */
     if (former != NULL && policy->only_expiring && !former->only_expiring) former = NULL;
-    if (former != NULL &&
-        ((e = request_victim(former, request, ret_hash)) != NULL || request->reject))
+    if (former != NULL && ((e = live_victim(former, request, ret_hash)) != NULL || request->reject))
         return e;
     e = sample_victim(policy);
     if (e == NULL && former != NULL) e = sample_victim(former);
@@ -378,7 +374,6 @@ loom_entry *policy_victim(struct pool_part *part, struct loom_evict_request *req
 
 static void swap_begin(struct pool_part *part)
 {
-    struct partition *p = part->partition;
     struct policy *former = part->policy;
 
     part->policy = part->next;
@@ -387,8 +382,7 @@ static void swap_begin(struct pool_part *part)
     part->policy->side = former->side ^ ENTRY_SIDE;
     former->drained = (former->ops.hints & LOOM_HINT_UNORDERED) != 0;
     part->swap_cursor = 0;
-    STORE_RELAXED(part->n_unmoved,
-                  (uint64_t)part->items.used - (part == &p->shared ? p->tier.cold.n : 0));
+    STORE_RELAXED(part->n_unmoved, part_hot_items(part));
     STORE_RELAXED(part->swapping, true);
     policy_publish(part);
 }
@@ -428,7 +422,8 @@ static void move_some(struct pool_part *part)
     uint64_t hash;
 
     if (part->former->drained) {
-        part->swap_cursor = key_index_scan(&p->keys, part->swap_cursor, move_unclaimed, part);
+        part->swap_cursor = key_index_scan_tables(&p->keys, p->keys.live | p->keys.flushed,
+                                                  part->swap_cursor, move_unclaimed, part);
         return;
     }
     loom_entry *e = request_victim(part->former, &request, &hash);

@@ -67,6 +67,15 @@ static inline struct pool_part *part_of_entry(const struct partition *p, const l
     return p->part_of[loom_entry_db(e)];
 }
 
+/* part_hot_items() counts the entries that are neither cold nor detached. */
+static inline uint64_t part_hot_items(const struct pool_part *part)
+{
+    const struct partition *p = part->partition;
+
+    return (uint64_t)(part->items.used + part->n_flushed) -
+           (part == &p->shared ? p->tier.cold.n : 0);
+}
+
 /* policy_of() returns the policy that an entry belongs to, or NULL if it belongs to none. */
 static inline struct policy *policy_of(const struct partition *p, const loom_entry *e)
 {
@@ -145,9 +154,8 @@ void policy_touch(struct partition *p, loom_entry *e, uint64_t hash);
  * function returns NULL if there is no victim or if the policy set request->refuse. */
 loom_entry *policy_victim(struct pool_part *part, struct loom_evict_request *request,
                           uint64_t *ret_hash, bool *ret_is_fallback);
-/* policy_clear() notifies the policies that all entries are about to be removed. It returns false
- * if a policy has no cleared() callback and must be notified of each entry. */
-bool policy_clear(struct partition *p);
+/* policy_clear() makes the policies of an empty partition forget their history. */
+void policy_clear(struct partition *p);
 /* policy_resize() passes changed memory and item limits to the part's policies. */
 void policy_resize(struct pool_part *part);
 

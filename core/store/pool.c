@@ -47,7 +47,7 @@ bool entry_is_kept(const struct store *store, const loom_entry *e)
 {
     POOLS_EACH (logical, LOAD_RELAXED(store->kept_dbs))
         if (LOAD_RELAXED(store->db_map[logical]) == loom_entry_db(e)) return true;
-    return false;
+    return store_restore_phase(store) == RESTORE_LOADING;
 }
 
 int64_t pool_part_kept(const struct pool_part *part, bool only_expiring)

@@ -25,9 +25,10 @@
 /* The members after `bit` are relaxed atomics. */
 struct pool {
     struct store *store;
-    uint32_t index, bit;          /* bit is 1 << index, for masks of pools. */
-    int64_t max_bytes, max_items; /* The limits, or 0 for unlimited. */
-    int64_t large_bytes;          /* The size above which a write is large (dry_run.h). */
+    uint32_t index, bit;              /* bit is 1 << index, for masks of pools. */
+    int64_t max_bytes, max_items;     /* The limits, or 0 for unlimited. */
+    int64_t grace_bytes, grace_items; /* The pool may exceed them by this much (restore.h). */
+    int64_t large_bytes;              /* The size above which a write is large (dry_run.h). */
     /* The most recently chosen policy, as in struct store_policy. */
     const struct plugin *plugin;
     bool only_expiring;

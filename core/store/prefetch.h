@@ -11,13 +11,19 @@ struct prefetch {
     const struct partition *partition;
     uint64_t hash;
     const struct access_bucket *counter;
-    const void *at; /* The index bucket, and later the entry or NULL. */
+    const void *at; /* The table, later the bucket, and then the entry or NULL. */
 };
+
+static inline const struct key_table *prefetch_table(const struct store_key *key)
+{
+    return __atomic_load_n(&key->partition->keys.of[key->key.db], __ATOMIC_ACQUIRE);
+}
 
 static inline void prefetch_init(struct prefetch *ret, const struct store_key *key,
                                  enum access_kind kind)
 {
     ret->partition = key->partition;
+    ret->at = prefetch_table(key);
     ret->hash = key->key.hash;
     ret->counter = &key->partition->counted[kind][counter_bucket(key->key.hash)];
 }

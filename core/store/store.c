@@ -9,6 +9,7 @@
 #include "core/base/mem.h"
 #include "core/base/mutex.h"
 #include "core/store/effects_private.h"
+#include "core/store/element_expiry.h"
 #include "core/store/object.h"
 #include "core/store/store_private.h"
 
@@ -56,17 +57,26 @@ static int partition_open(struct partition *p, struct store *store, uint16_t ind
     p->space.base = p->arena.base;
     const struct key_index_env env = {p->space, link_new, link_free, hash_for_index, charge, p};
 
-    if (key_index_open(&p->keys, &env) != 0)
-        return error_set(error, LOOM_E_NOMEM,
-                         "cannot create the key index of a partition: out of memory (4 KiB)");
+    key_index_open(&p->keys, &env);
     return 0;
 }
+
+static void scan_whole(struct partition *p, uint64_t tables, void (*each)(void *arg, loom_entry *e),
+                       void *arg)
+{
+    for (uint64_t at = 0; (at = key_index_scan_tables(&p->keys, tables, at, each, arg)) != 0;)
+        continue;
+}
+
+static void free_each(void *p, loom_entry *e) { entry_release(p, e); }
 
 static void partition_close(struct partition *p)
 {
     proxies_sweep(p, UINT64_MAX);
     POOLS_EACH (i, POOLS_ALL) policy_close(p->parts[i]);
-    if (p->keys.at != NULL) partition_free_entries(p);
+    scan_whole(p, p->keys.live | p->keys.flushed, free_each, p);
+    TABLES_EACH (i, p->keys.flushed) mem_free(MEM_INDEX, p->flushed[i]);
+    element_expiry_clear(p);
     key_index_close(&p->keys);
     ASSERT(p->watches.n == 0);
     arena_close(&p->arena);
@@ -225,19 +235,18 @@ void store_swap_dbs(struct store *store, uint8_t a, uint8_t b)
     observer_changed_all(store->partitions);
 }
 
-void store_flush(struct store *store, uint32_t first, uint32_t n, int db)
+void store_flush(struct store *store, uint32_t first, uint32_t n, int db, bool is_sync)
 {
     int physical = db < 0 ? db : store_db(store, (uint8_t)db);
     uint64_t n_keys = 0;
 
     for (struct partition *p = &store->partitions[first]; p < &store->partitions[first + n]; p++) {
         n_keys += db < 0 ? p->stats.n_items : p->db_items[physical];
-        partition_clear(p, physical);
+        partition_flush(p, physical, is_sync);
     }
     if (effects_are_recorded() && n_keys > 0) {
         uint64_t slots = ((uint64_t)first << 16 | n) << store->slot_shift;
 
-        effects_current->n_losses++;
         effects_add(effects_current,
                     &(struct effect_record){.kind = EFFECT_FLUSH,
                                             .db = db < 0 ? EFFECT_ALL_DBS : (uint8_t)db,
@@ -267,9 +276,6 @@ void store_key_make_physical(const struct store *store, struct loom_slice name, 
 
 /* ---- moving databases between pools ---------------------------------------------------------- */
 
-/* While a database changes its pool, its entries have both flags and belong to no policy. */
-#define ENTRY_DETACHED (ENTRY_CLAIMED | ENTRY_UNTRACKED)
-
 struct move {
     struct partition *p;
     uint32_t dbs; /* The mask of the physical databases that change their pool. */
@@ -288,6 +294,7 @@ static void detach_each(void *arg, loom_entry *e)
     const struct move *move = arg;
 
     if (!(move->dbs >> loom_entry_db(e) & 1) || (e->size_flags & ENTRY_CLAIMED)) return;
+    if (flush_detach(move->p, e, LOOM_REMOVAL_CLEARED)) return;
     if (e == move->p->refused) STORE_RELAXED(move->p->refused, NULL);
     if (entry_is_cold(e)) store_tier(move->p->store)->remove_cold(move->p, e);
     else policy_remove(move->p, e, entry_hash(move->p, e), LOOM_REMOVAL_CLEARED);
@@ -305,15 +312,6 @@ static void attach_each(void *arg, loom_entry *e)
     move_charge(move->p, e, 1);
 }
 
-static void move_all(struct move *move, void (*each)(void *arg, loom_entry *e))
-{
-    uint64_t cursor = 0;
-
-    if (move->dbs == 0) return;
-    do cursor = key_index_scan(&move->p->keys, cursor, each, move);
-    while (cursor != 0);
-}
-
 /* pools_assign() moves the keys of each database into the pool of its logical number, and returns
  * true if it moved any. The caller holds all locks. */
 static bool pools_assign(struct store *store)
@@ -329,13 +327,14 @@ static bool pools_assign(struct store *store)
             uint8_t db = store->db_map[logical];
 
             wanted[db] = p->parts[store->pool_of[logical]->index];
-            if (wanted[db] != p->part_of[db] && p->db_items[db] > 0) move.dbs |= 1u << db;
+            if (wanted[db] != p->part_of[db] && (p->db_items[db] > 0 || p->keys.flushed != 0))
+                move.dbs |= 1u << db;
         }
-        move_all(&move, detach_each);
+        if (move.dbs != 0) scan_whole(p, p->keys.live | p->keys.flushed, detach_each, &move);
         if (move.dbs != 0) quota_account_timers(p, -1);
         memcpy(p->part_of, wanted, sizeof wanted);
         if (move.dbs != 0) quota_account_timers(p, 1);
-        move_all(&move, attach_each);
+        if (move.dbs != 0) scan_whole(p, p->keys.live, attach_each, &move);
         has_moved |= move.dbs != 0;
     }
     return has_moved;
@@ -380,16 +379,6 @@ void store_set_pools(struct store *store, uint64_t max_memory, const uint64_t ma
 }
 
 /* ---- settings while running ------------------------------------------------------------------ */
-
-bool store_can_write(const struct store *store)
-{
-    return !__atomic_load_n(&store->refuse_writes, __ATOMIC_RELAXED);
-}
-
-void store_set_write_guard(struct store *store, bool refuse)
-{
-    __atomic_store_n(&store->refuse_writes, refuse, __ATOMIC_RELAXED);
-}
 
 void store_set_compress(struct store *store, enum store_compress compress, uint64_t min_bytes)
 {

@@ -17,7 +17,7 @@
  * becomes negative. store_rebalance() then evicts from the largest partition before the reply is
  * sent. As a result, one large value can use nearly all memory, partitions converge to equal
  * shares, and only writes in flight can exceed the limit. For a large write, all partitions make
- * space in advance (dry_run.h).
+ * space afterward (dry_run.h).
  *
  * Ownership: the store copies the keys and values that are passed in, and takes its own reference
  * to blobs. An entry, its key and a view of its value are borrowed and stay valid until the
@@ -74,6 +74,7 @@ struct partition_stats {
     uint64_t expired_elements; /* Number of expired elements that were removed from objects. */
     uint64_t oom;              /* Number of writes refused because of the limit. */
     uint64_t n_items, n_expiring;
+    uint64_t n_flushed;    /* Number of flushed entries that have not been freed (flush.h). */
     uint64_t used_bytes;   /* Size of entries, blobs and index, as counted against the limit. */
     uint64_t raw_bytes;    /* Original size of the compressed values. */
     uint64_t packed_bytes; /* Stored size of the compressed values. */
@@ -104,6 +105,7 @@ struct pool_part {
     /* The part of bytes.used that eviction does not free, such as the index. */
     int64_t fixed_bytes;
     uint64_t n_expiring, evictions, oom;
+    int64_t n_flushed;   /* The flushed entries that are not detached. `items` excludes them. */
     struct policy *next; /* The policy to switch to after the current swap. */
     uint64_t swap_cursor;
     uint64_t n_unmoved; /* The number of entries that the swap has yet to move. */
@@ -124,10 +126,11 @@ struct partition_tier {
 
 /* This is a partition's state of compaction (compact.h). */
 struct partition_compaction {
-    /* The position of the heap pass: the hash of the next key, and the cursor in its object. */
-    uint64_t next_hash, object_cursor;
+    /* The position of the heap pass: the next key, and the cursor in its object. */
+    uint64_t next_db, next_hash, object_cursor;
     /* The remaining members are relaxed atomics. */
     bool is_in_heap_pass, has_oversized_index;
+    int64_t grace_bytes; /* The churn until which an arena with flushed entries is left alone. */
     uint64_t n_moved, moved_bytes, cpu_ns, step_max_ns;
 };
 
@@ -191,6 +194,7 @@ struct partition {
     bool frozen;
     /* True if the lock was taken by partition_apply(), which ignores all limits. */
     bool applies;
+    bool undoes; /* True while a change is being rolled back. */
     /* The mask of the pools in which the lock holder may neither evict nor be refused. */
     uint32_t ignores_limit;
     /* The following members are needed for a cache hit and are mostly read. */
@@ -221,6 +225,7 @@ struct partition {
     loom_entry *pinned;
     uint64_t db_items[STORE_DBS]; /* Number of keys per physical database. */
     uint64_t db_expiring[STORE_DBS];
+    int64_t db_bytes[STORE_DBS];
     uint64_t expire_cursor;
     /* Relaxed atomic. True if the last active expiry step left expired keys or elements. */
     bool expire_behind;
@@ -234,6 +239,8 @@ struct partition {
     struct arena arena;
     /* Prefetching reads the index without the lock. */
     struct key_index keys __attribute__((aligned(64)));
+    struct flushed *flushed[KEY_INDEX_TABLES]; /* The state of each flushed table. */
+    uint64_t unscanned[2]; /* For each mark slot, the tables that were flushed before its scan. */
     struct partition_tier tier;
     struct element_timers timers;
     struct partition_compaction compaction;
@@ -314,11 +321,6 @@ void store_swap_dbs(struct store *store, uint8_t a, uint8_t b);
  * storage tier frees memory first. If the pool is still negative, the largest partitions evict. It
  * costs a few loads when there is nothing to do. */
 void store_rebalance(struct store *store, uint64_t now_ms);
-
-/* store_can_write() returns false while the resident set size exceeds storage.rss_max. The caller
- * then refuses writes that add data with -OOM. */
-bool store_can_write(const struct store *store);
-void store_set_write_guard(struct store *store, bool refuse);
 
 void store_set_limits(struct store *store, uint64_t max_memory, uint64_t max_items);
 void store_set_compress(struct store *store, enum store_compress compress, uint64_t min_bytes);
@@ -452,16 +454,18 @@ int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expire
 void partition_remove(const struct store_key *key, loom_entry *e);
 
 /* partition_clear() deletes all keys of one physical database, or of all databases if db is
- * negative. */
+ * negative, and frees them. It is for data that are being replaced, and cancels a checkpoint. */
 void partition_clear(struct partition *p, int db);
 
 /* store_flush() implements FLUSHDB and FLUSHALL for partitions [first, first + n), which the caller
- * has locked. db is a logical database, or negative for all. */
-void store_flush(struct store *store, uint32_t first, uint32_t n, int db);
+ * has locked. db is a logical database, or negative for all. flush.h describes the cost and
+ * is_sync. */
+void store_flush(struct store *store, uint32_t first, uint32_t n, int db, bool is_sync);
 
 /* partition_scan() calls each() for a bounded number of unexpired entries and returns the next
- * cursor (see key_index_scan()). each() must not change the partition. */
-uint64_t partition_scan(struct partition *p, uint64_t cursor,
+ * cursor (see key_table_scan()). db is a physical database, or negative for all. each() must not
+ * change the partition. */
+uint64_t partition_scan(struct partition *p, int db, uint64_t cursor,
                         void (*each)(void *arg, loom_entry *e), void *arg);
 /* partition_random() returns a random entry of a physical database, or NULL if sampling found
  * none. */

@@ -4,9 +4,11 @@
 #define CORE_STORE_STORE_PRIVATE_H
 
 #include "core/store/extension.h"
+#include "core/store/flush.h"
 #include "core/store/logged.h"
 #include "core/store/observer.h"
 #include "core/store/pool.h"
+#include "core/store/restore.h"
 #include "core/store/sample.h"
 #include "core/store/store.h"
 
@@ -37,7 +39,6 @@ struct store {
     uint64_t compress_min;
     uint8_t db_map[STORE_DBS];      /* Map from logical to physical databases. */
     uint32_t unsharded, mismatched; /* See store_set_unsharded(). The second is atomic. */
-    uint8_t refuse_writes;
     bool logged;
     uint8_t compact;               /* Relaxed atomic with a value of enum store_compact. */
     bool is_compaction_due;        /* Relaxed atomic. True if writers must compact. */
@@ -51,6 +52,8 @@ struct store {
     uint32_t kept_dbs;    /* Relaxed atomic, set by store_keep_dbs(). */
     struct store_log log; /* A logged store uses this log until others are attached. */
     struct observers observers;
+    uint32_t n_sync_flushes, n_completed_flushes; /* Atomics for flush_complete(). */
+    int64_t flush_owed_bytes; /* Atomic. The churn since the last flush_make_space(). */
     struct fence fence __attribute__((aligned(64)));
     struct pool pools[STORE_POOLS];
     struct store_compaction compaction __attribute__((aligned(64)));
@@ -101,10 +104,6 @@ void quota_account_timers(struct partition *p, int sign);
 /* quota_release() returns a part's unused quota to the pool if it is more than a small reserve. */
 void quota_release(struct pool_part *part);
 
-/* quota_make_space() evicts from all partitions until the pool has `bytes` free.
- * The caller holds no lock. */
-void quota_make_space(struct pool *pool, int64_t bytes, uint64_t now_ms);
-
 /* partition_claim() claims the next eviction victim that is not protected by a large write. The
  * caller evicts or unclaims it before unlocking. It returns NULL if there is no victim. */
 loom_entry *partition_claim(struct pool_part *part, struct loom_evict_request *request);
@@ -144,14 +143,23 @@ void dry_run_grow(const struct store_key *key, const loom_entry *e, uint64_t byt
 
 #define INDEX_TICK_BUCKETS 64 /* Number of buckets that one maintenance tick rehashes. */
 
-/* partition_expired() calls each() for at most n_most expired entries and returns their number.
- * each() may remove its entry. Each call is a bounded step that resumes the previous scan. */
-uint64_t partition_expired(struct partition *p, uint32_t budget_us, uint64_t n_most,
-                           void (*each)(void *arg, loom_entry *e), void *arg);
+/* partition_expired() continues the scan that removes expired keys, and returns their number. */
+uint64_t partition_expired(struct partition *p, uint32_t budget_us);
 
-/* partition_free_entries() frees all entries. It notifies neither the policy nor the observers, and
- * it updates no counters. */
-void partition_free_entries(struct partition *p);
+/* partition_flush() flushes a physical database, or all if db is negative (flush.c). Where that
+ * removes keys one by one, it uses the scan callback partition_remove_flushed(). */
+void partition_flush(struct partition *p, int db, bool is_sync);
+void partition_remove_flushed(void *p, loom_entry *e);
+static inline void partition_count_keys(struct partition *p, uint8_t db, int64_t n,
+                                        int64_t n_expiring)
+{
+    METRIC_ADD(p->stats.n_items, (uint64_t)n);
+    METRIC_ADD(p->db_items[db], (uint64_t)n);
+    if (n_expiring == 0) return;
+    METRIC_ADD(p->stats.n_expiring, (uint64_t)n_expiring);
+    METRIC_ADD(p->db_expiring[db], (uint64_t)n_expiring);
+    METRIC_ADD(p->part_of[db]->n_expiring, (uint64_t)n_expiring);
+}
 void partition_touch(struct partition *p, loom_entry *e, uint64_t hash);
 /* entry_expire() sets the expiry field of the entry itself. Unlike partition_expire(), it updates
  * neither the object, the checksum nor the watchers. *e may move. */
@@ -240,8 +248,8 @@ static inline void watch_changed(struct partition *p, loom_entry *e, uint64_t ha
     if (__builtin_expect(LOAD_RELAXED(p->notifies_changes), 0))
         observer_notify_change(p, &(struct loom_slice){loom_entry_key(e), e->key_bytes});
 }
-/* watch_bump_all() invalidates the watches of all existing keys, before these are removed. */
-void watch_bump_all(struct partition *p);
+/* watch_bump_all() invalidates the watches of the keys of a database before it is flushed. */
+void watch_bump_all(struct partition *p, uint8_t db);
 /* watch_swap_dbs() invalidates the watches of two physical databases and moves each to the other
  * database. Blocked clients thus keep their logical database and their order. */
 void watch_swap_dbs(struct partition *p, uint8_t a, uint8_t b);

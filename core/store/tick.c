@@ -10,8 +10,7 @@
 /* remove_due() removes expired keys and elements, and returns the number of keys. */
 static uint64_t remove_due(struct partition *p, uint32_t budget_us)
 {
-    uint64_t n =
-        p->frozen ? 0 : partition_expired(p, budget_us, UINT64_MAX, partition_remove_expired, p);
+    uint64_t n = p->frozen ? 0 : partition_expired(p, budget_us);
 
     if (element_expiry_tick(p, budget_us)) STORE_RELAXED(p->expire_behind, true);
     return n;
@@ -45,8 +44,7 @@ uint64_t store_tick(struct store *store, uint32_t partition, uint64_t now_ms, ui
 
     partition_lock(p, now_ms);
     uint64_t start_ns = clock_monotonic_ns();
-    key_index_step(&p->keys, INDEX_TICK_BUCKETS);
-    STORE_RELAXED(p->compaction.has_oversized_index, key_index_is_oversized(&p->keys));
+    STORE_RELAXED(p->compaction.has_oversized_index, key_index_step(&p->keys, INDEX_TICK_BUCKETS));
     removed = remove_due(p, budget_us);
     proxies_sweep(p, now_ms);
     POOLS_EACH (i, store_pools(store)) quota_release(p->parts[i]);

@@ -84,13 +84,14 @@ void watch_bump(struct partition *p, loom_entry *e, uint64_t hash, bool leaving)
     if (w->queues != NULL) waiters_wake(w, leaving ? NULL : value_type(e));
 }
 
-void watch_bump_all(struct partition *p)
+void watch_bump_all(struct partition *p, uint8_t db)
 {
     for (size_t i = 0; i < p->watches.n_chains; i++)
         for (struct index_node *node = p->watches.chains[i]; node != NULL; node = node->next) {
             struct watch *w = (struct watch *)node;
 
-            if (watch_entry(p, w) != NULL) watch_invalidate(w);
+            if (w->db != db || watch_entry(p, w) == NULL) continue;
+            watch_invalidate(w);
             waiters_wake(w, NULL);
         }
 }

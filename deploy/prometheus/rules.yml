@@ -48,8 +48,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanize1024 }}B of memory, over 1.5 times storage.max_memory"
           description: >-
-            Connections, buffers or a snapshot use the extra memory. Check loomcache_memory_bytes by
-            purpose. A container with a memory limit near this size may be killed.
+            Connections, buffers or a snapshot use the extra memory. Check loomcache_memory_account_bytes.
+            At server.process_memory_max, the node refuses commands.
 
       - alert: LoomcacheEvictionStorm
         expr: >-

@@ -89,11 +89,9 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     bool is_to_t1 = a->newcomer == 0 || a->came_from == NOWHERE;
 
     queues_removed(self, e, hash, why);
-    if (why != LOOM_REMOVAL_EVICTED) {
-        ghost_shrink(&a->ghosts[T1], (uint64_t)n);
-        ghost_shrink(&a->ghosts[T2], (uint64_t)n);
-        return;
-    }
+    ghost_shrink(&a->ghosts[T1], (uint64_t)n);
+    ghost_shrink(&a->ghosts[T2], (uint64_t)n);
+    if (why != LOOM_REMOVAL_EVICTED) return;
     ghost_remember(&a->ghosts[queues_of(e)], hash);
     trim(&a->ghosts[T1], n - a->queues.lists[T1].n - is_to_t1);
     trim(&a->ghosts[T2], n - a->ghosts[T1].n);

@@ -75,9 +75,9 @@ static void inserted(void *self, loom_entry *e, uint64_t hash)
 static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal why)
 {
     struct s3fifo *s = self;
+    ghost_shrink(&s->ghost, *s->env->n_items);
     if (why != LOOM_REMOVAL_EVICTED) {
         loom_list_remove(&s->env->space, queue_of(s, e), e);
-        ghost_shrink(&s->ghost, *s->env->n_items);
     } else if (!(e->touch & IN_MAIN)) {
         ghost_remember(&s->ghost, hash);
         ghost_trim(&s->ghost, s->ghost_limit + GHOST_SLACK);

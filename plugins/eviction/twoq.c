@@ -49,7 +49,7 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     struct twoq *t = self;
 
     queues_removed(self, e, hash, why);
-    if (why != LOOM_REMOVAL_EVICTED) ghost_shrink(&t->a1_out, *t->queues.env->n_items);
+    ghost_shrink(&t->a1_out, *t->queues.env->n_items);
     if (why != LOOM_REMOVAL_EVICTED || queues_of(e) != A1_IN) return;
     ghost_remember(&t->a1_out, hash);
     ghost_trim(&t->a1_out, t->capacity / 2 + GHOST_SLACK);

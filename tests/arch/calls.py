@@ -23,18 +23,18 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
     ("wal/write", "group worker share write_batch housekeeping batch"),
     ("wal/snapshot", "pins retry bound capture prune retention snapshotter"),
     ("wal/write", "submit_queue"),
-    ("wal/recovery", "set_aside unusable_snapshots regroup identity recover"),
+    ("wal/recovery", "set_aside unusable_snapshots fit regroup identity recover"),
     ("wal", "standalone replica"),
     ("cluster/raft", "valid engine_log engine_state engine_replication engine_election engine_membership engine"),
     ("cluster/placement", "ring level plan members_codec members"),
     ("cluster/transport", "message link detector breaker peer_check peer"),
     ("cluster/group", "entry_cache membership_table forward_sessions member_post reads member_ready read_report "
-                      "follower member_reload member_write split_data split member_apply member_advance member"),
+                      "follower member_write split_data split member_apply member_advance member"),
     ("cluster/check", "digest check_voters check_evidence check_quarantine check_vote check_scrub check_report check"),
     ("cluster/snapshot", "install_frame install_send install_receive install trailing"),
     ("cluster/forwarding", "gather forward slow_command route pop_in_order upload submit_call scatter_classify scatter "
                            "reach divide reroute forward_in"),
-    ("cluster/membership", "agreement unsharded cluster_file view scale addresses rejoin targets cluster_time log_loss "
+    ("cluster/membership", "agreement unsharded cluster_file view scale rejoin targets addresses cluster_time log_loss "
                            "level_report table_changes join bootstrap gossip hello barrier membership_change log_ends "
                            "lost_groups force_new_cluster reconciler admin"),
     ("cluster/node", "history replicated cluster"),
@@ -46,7 +46,6 @@ UPWARD = {  # This maps each caller to its callees.
     "member_post": "install_send",
     "reads": "follower",
     "follower": "member_advance check",
-    "member_reload": "member_apply",
     "split": "member member_advance check",
     "member_apply": "check",
     "member_advance": "check",

@@ -8,6 +8,7 @@ is unspecified. Periodically, each server restores the other's DUMP payloads, an
 the first difference, the script prints the preceding commands and exits with code 1.
 """
 import argparse
+import contextlib
 import importlib
 import pathlib
 import random
@@ -62,7 +63,10 @@ class Client:
             return line
         n = int(line[1:-2])
         if line[0] in b"$=":
-            return line + self.file.read(n + 2)
+            body = self.file.read(n + 2)
+            if len(body) < n + 2:
+                raise EOFError("the connection was closed")
+            return line + body
         return line, [self.reply() for _ in range(2 * n if line[:1] == b"%" else n)]
 
     def ask(self, *command):
@@ -73,8 +77,10 @@ class Client:
 class Comparison:
     """A Comparison covers one data type in one protocol version. Its methods raise Differs."""
 
-    def __init__(self, port, peer_port, name, seed, resp=2):
-        self.ours, self.theirs = Client(port, resp), Client(peer_port, resp)
+    def __init__(self, port, peer_port, name, seed, resp=2, place=contextlib.nullcontext()):
+        with place:  # This is the node's network namespace.
+            self.ours = Client(port, resp)
+        self.theirs = Client(peer_port, resp)
         said = re.search(rb"(?:valkey_version:|redis_version:(?!.*valkey_version))(\d+)\.(\d+)",
                          self.theirs.ask("INFO", "server"), re.DOTALL)
         self.words = importlib.import_module(f"generators.{name}").Generator(seed, tuple(map(int, said.groups())))
@@ -106,10 +112,12 @@ class Comparison:
         self.theirs.send(commands)
         for command in commands:
             self.history.append(command)
-            ours, theirs = self.ours.reply(), self.theirs.reply()
-            if ours != theirs and not self.words.is_mended_since(theirs):
-                self.expect_same("the replies differ", self.words.canonical(command, ours),
-                                 self.words.canonical(command, theirs))
+            self.compare(command, self.ours.reply(), self.theirs.reply())
+
+    def compare(self, command, ours, theirs):
+        if ours != theirs and not self.words.is_mended_since(theirs):
+            self.expect_same("the replies differ", self.words.canonical(command, ours),
+                             self.words.canonical(command, theirs))
 
     def compare_contents(self):
         self.both([self.words.contents(key) for key in self.words.KEYS])

@@ -3,7 +3,6 @@ groups."""
 import contextlib
 import os
 import pathlib
-import shutil
 import subprocess
 
 import pytest
@@ -77,43 +76,6 @@ def test_restore_with_other_numbers_of_groups(scene):
     new.stop_all()
 
 
-@pytest.mark.slow
-@pytest.mark.elections
-@pytest.mark.timeout(240)
-def test_a_backup_that_no_node_can_hold(scene):
-    """The steps are those of the guide. The new cluster has the same settings as the old one."""
-    small, file, scratch = {"storage__max_memory": "16MiB"}, scene.directory / "backup", scene.directory / "scratch"
-    source = scene.node(server__persistence_enabled="true", persistence__dir=scratch, cluster__groups=4, **NO_SYNC)
-    fill(source)
-    with source.wire(limit_s=60) as wire:
-        for i in range(10):
-            assert set(ask_all(wire, [("SET", f"big{i}:{k}", os.urandom(10000)) for k in range(180)])) == {"OK"}
-    tool("backup", file, port=source.port)
-    source.stop()
-    new = Cluster(scene, 2, cluster__replicas=1, **small, **NO_SYNC)
-    for part in ("0/2", "3/2", "2", "1/1025"):
-        assert "expected K/N" in tool("restore", file, new.directory_of(0), "--part", part, code=2)
-    tool("restore", file, new.directory_of(0))
-    for _ in range(2):  # A supervisor restarts the node, which must not make it evict.
-        refused = new.start(0)
-        assert refused.ended() == 2 and "loomctl restore --part 1/3" in refused.log(), refused.log()
-    shutil.rmtree(new.directory_of(0))
-    tool("restore", file, new.directory_of(0), "--part", "1/2")
-    new.start(0)
-    new.ready().start(1)
-    until(lambda: new.status(0)["nodes"]["node-1"]["groups"] == 3, "groups to move to the second node", 60)
-    new.ready().calm(60)
-    shutil.rmtree(scratch)
-    tool("restore", file, scratch, "--part", "2/2", "--groups", 1)
-    source = scene.node(server__persistence_enabled="true", persistence__dir=scratch, **small)
-    until(lambda: "recovery complete" in source.log(), "the part to be loaded", 60)
-    tool("copy", "localhost", new.ports[0], port=source.port)
-    check(new.nodes[1])
-    with new.nodes[1].wire(limit_s=60) as wire:
-        assert wire.ask("DBSIZE") == KEYS + 1 + 1800
-    new.stop_all()
-
-
 def test_through_a_pipe(scene):
     node = scene.node(server__persistence_enabled="true", persistence__dir=scene.directory / "data")
     fill(node)
@@ -133,6 +95,10 @@ def test_through_a_pipe(scene):
     assert not (scene.directory / "cut").exists()
     assert ctl("restore", "-", scene.directory / "whole", "--groups", 4, data=done.stdout).returncode == 0
     check_standalone(scene, scene.directory / "whole")
+    running = scene.node()
+    assert ctl("-p", running.port, "restore", "-", data=done.stdout[:-1]).returncode == 1
+    assert ctl("-p", running.port, "restore", "-", data=done.stdout).returncode == 0
+    check(running)
 
 
 @pytest.mark.long
@@ -244,13 +210,13 @@ def test_flushdb_does_not_fail_a_backup(scene):
     fill(node)
     with node.wire(limit_s=60) as wire:
         assert wire.ask("SELECT", 1) == "OK"
-        # At this rate, the snapshot would take 20 s.
-        assert set(ask_all(wire, [("SET", i, os.urandom(100_000)) for i in range(200)])) == {"OK"}
+        # At this rate, the snapshot takes 4 s.
+        assert set(ask_all(wire, [("SET", i, os.urandom(20_000)) for i in range(200)])) == {"OK"}
         with subprocess.Popen([where.build() / "loomctl", "-p", str(cluster.ports[0]), "backup", file]) as backup:
             scene.cleanups.append(backup.kill)
             until(lambda: is_writing_keys(cluster.directory_of(0)), "the snapshot to write keys", 30)
             assert wire.ask("FLUSHDB") == "OK"
             assert backup.wait(50) == 0
-    node.wait_log("snapshot aborted")
+    assert "snapshot aborted" not in node.log()
     cluster.stop_all()
     check_backup(scene, file)

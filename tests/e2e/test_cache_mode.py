@@ -10,7 +10,8 @@ import pytest
 
 from kit import browser as browsers
 from kit import tier, where
-from kit.cluster import Cluster, status
+from kit.cache_cluster import balanced, cache_cluster, pipeline, while_stable
+from kit.cluster import status
 from kit.durable import ask_all
 from kit.network import Network
 from kit.until import until
@@ -20,35 +21,15 @@ KEYS = [f"key:{i}" for i in range(300)]
 LIBRARY = "#!lua name=lib\nredis.register_function('name', function(keys) return keys[1] end)"
 
 
-def cache_cluster(scene, n=3, **options):
-    return Cluster(scene, n, **{"cluster__mode": "cache", "server__persistence_enabled": None, "persistence__dir": None,
-                                "persistence__segment_size": None, "cluster__enabled": None,
-                                **options})
-
-
-def balanced(cluster):
-    """Waits until all running nodes agree that each of them owns an equal share, and returns the owners."""
-    running = [i for i, node in enumerate(cluster.nodes) if node is not None]
-
-    def owners():
-        views = [cluster.status(i)["leaders"] for i in running]
-        shares = [views[0].count(cluster.name(i)) for i in running]
-        return all(view == views[0] for view in views) and sum(shares) == 64 and max(shares) - min(shares) <= 1 \
-            and views[0]
-    cluster.ready()
-    until(owners, "the groups to be spread evenly", 60)
-    return cluster.status(running[0])["leaders"]
-
-
-def pipeline(node, commands):
-    with node.wire(limit_s=60) as wire:
-        wire.send(b"".join(command(*words) for words in commands))
-        return [wire.reply() for _ in commands]
-
-
 def loomctl(node, *words):
     return subprocess.run([where.build() / "loomctl", "-p", str(node.port), *words], capture_output=True, text=True,
                           timeout=60, check=False)
+
+
+def force(node, missing):
+    until(lambda: f"waits for {missing}" in doctor(node), "the node to name the missing node", 60)
+    done = loomctl(node, "cluster", "recover", "--unsafe", "--yes")
+    assert done.returncode == 0, done.stderr
 
 
 def fill(node, value):
@@ -57,23 +38,6 @@ def fill(node, value):
 
 def values(node):
     return pipeline(node, [("GET", key) for key in KEYS])
-
-
-def generations(cluster):
-    return [(cluster.status(i)["leaders"], cluster.status(i)["terms"]) for i in range(3)]
-
-
-def while_stable(cluster, steps):
-    """Runs the steps. A failure counts only if no group has changed its owner meanwhile."""
-    for _ in range(5):
-        balanced(cluster)
-        before = generations(cluster)
-        try:
-            return steps()
-        except AssertionError:
-            if generations(cluster) == before:
-                raise
-    raise AssertionError("the groups kept changing their owners")
 
 
 def use_commands(a, b):
@@ -125,6 +89,8 @@ def test_any_node_accepts_any_command(scene):
                 ("SELECT", 1), ("FLUSHDB",), ("CLUSTER", "SLOTS"), ("MSETNX", "a", 1, "b", 2), ("RENAME", "a", "c"),
                 ("EVAL", "return redis.call('mget', 'b', 'c')", 0), *(("EXISTS", key) for key in KEYS)])[3:] \
                 == [1, "OK", [b"2", b"1"], *[0] * len(KEYS)]
+            assert pipeline(node, [("SELECT", 1), ("EVAL", "return redis.call('flushdb')", 0), ("DBSIZE",)]) \
+                == ["OK", "OK", 0]
 
     def tools():
         text = loomctl(first, "cluster", "status").stdout
@@ -155,6 +121,7 @@ def test_nodes_come_and_go_and_no_older_value_returns(scene):
     cluster = cache_cluster(scene, 4, cluster__cache_lease="800ms")
     for i in range(3):
         cluster.start(i)
+    force(cluster.nodes[0], "node-4")
     balanced(cluster)
     first = cluster.nodes[0]
     until(lambda: pipeline(first, [("FUNCTION", "LOAD", "REPLACE", LIBRARY)]) == [b"lib"], "the library to load")
@@ -181,8 +148,7 @@ def test_nodes_come_and_go_and_no_older_value_returns(scene):
 
 @pytest.mark.slow
 @pytest.mark.elections
-def test_the_doctor_reports_a_listed_node_that_was_dropped(scene):
-    """The first three nodes expect three voters, so the fourth replaces a dead one."""
+def test_the_doctor_reports_a_listed_node_that_is_dead(scene):
     cluster = cache_cluster(scene, 4, cluster__cache_lease="800ms")
     three = ", ".join(f"{cluster.name(i)}=localhost:{cluster.ports[i]}" for i in range(3))
     for i in range(3):
@@ -191,7 +157,6 @@ def test_the_doctor_reports_a_listed_node_that_was_dropped(scene):
     cluster.start(3)
     balanced(cluster)
     cluster.kill(1)
-    # If node-4 coordinates, it expects four voters, and node-2 stays a member.
     balanced(cluster)
     first = cluster.nodes[0]
     until(lambda: "node unreachable: node-2" in loomctl(first, "cluster", "doctor").stdout, "a report", 60)
@@ -201,6 +166,43 @@ def test_the_doctor_reports_a_listed_node_that_was_dropped(scene):
 
 def doctor(node):
     return loomctl(node, "cluster", "doctor").stdout
+
+
+@pytest.mark.slow
+@pytest.mark.elections
+def test_a_restarted_node_waits_for_a_silent_voter(scene):
+    """Neither the names nor the addresses in the list are those that the nodes announce."""
+    cluster = cache_cluster(scene, cluster__cache_lease="800ms", cluster__wait="200ms", server__bind="127.0.0.1")
+    cluster.options["discovery_DOT_static__nodes"] = ", ".join(
+        f"alias-{i}=127.0.0.1:{port}" for i, port in enumerate(cluster.ports))
+    balanced(cluster.start_all())
+    fill(cluster.nodes[0], "old")
+    cluster.pause(2)
+    cluster.kill(1)
+    restarted = cluster.start(1)
+    restarted.wait_log("too many voters are lost or restarted: this node waits for alias-2")
+    assert "CLUSTERDOWN" in pipeline(restarted, [("SET", "key", 1)])[0]
+    force(cluster.nodes[0], "alias-2")
+    fill(restarted, "new")
+    cluster.resume(2)
+    balanced(cluster)
+    assert b"old" not in values(cluster.nodes[2])
+
+
+@pytest.mark.slow
+@pytest.mark.elections
+@pytest.mark.parametrize("end", ["stop", "kill"])
+def test_four_nodes_shrink_to_three_in_a_rolling_restart(scene, end):
+    cluster = cache_cluster(scene, 4, cluster__cache_lease="800ms").start_all()
+    three = ", ".join(f"{cluster.name(i)}=localhost:{cluster.ports[i]}" for i in range(3))
+    balanced(cluster)
+    getattr(cluster, end)(3)
+    for i in range(3):
+        cluster.stop(i)
+        fill(cluster.nodes[(i + 1) % 3], i)
+        cluster.start(i, discovery_DOT_static__nodes=three)
+        balanced(cluster)
+    until(lambda: "node-4" not in doctor(cluster.nodes[0]), "the fourth node to be forgotten", 60)
 
 
 def srv_names(cluster, n):
@@ -226,11 +228,12 @@ def test_the_doctor_reports_dead_nodes_that_are_listed_by_address(scene):
     cluster = cache_cluster(scene, 4, server__bind="127.0.0.1")
 
     def start(i):
-        """Every node lists three nodes, so that the fourth replaces a dead voter. It knows only its own name."""
+        """Every node lists three nodes, and knows only its own name."""
         cluster.start(i, discovery_DOT_static__nodes=", ".join(
             f"{cluster.name(k) if k == i else f'address-{k}'}=127.0.0.1:{cluster.ports[k]}" for k in (0, 1, max(i, 2))))
     for i in (0, 2):
         start(i)
+    force(cluster.nodes[0], "address-1")
     balanced(cluster)
     first = cluster.nodes[0]
     assert "nodes missing: discovery lists 3 nodes, but only 2" in doctor(first)
@@ -238,8 +241,7 @@ def test_the_doctor_reports_dead_nodes_that_are_listed_by_address(scene):
         start(i)
     balanced(cluster)
     cluster.kill(1)
-    until(lambda: "node-2" not in cluster.status(0)["nodes"], "the dead node to be dropped", 60)
-    assert "node unreachable: node-2" in doctor(first)
+    until(lambda: "node unreachable: node-2" in doctor(first), "a report", 60)
     start(1)
     until(lambda: "unreachable" not in (text := doctor(first)) and "missing" not in text, "the report to end", 60)
 
@@ -290,6 +292,28 @@ def test_users_libraries_and_scripts_outlive_their_owner(scene):
     calls = [words for key in KEYS for words in (("EVALSHA", sha, 1, key), ("FCALL", "name", 1, key))]
     until(lambda: pipeline(restarted, calls) == [reply for key in KEYS for reply in (7, key.encode())],
           "every group to have the script and the library")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("n_threads", [1, 2])
+def test_every_node_replies_busy_and_can_kill_a_script(scene, n_threads):
+    cluster = cache_cluster(scene, server__threads=n_threads, server__script_busy_after="100ms").start_all()
+
+    def steps():
+        group = pipeline(cluster.nodes[0], [("CLUSTER", "KEYSLOT", "key")])[0] * 64 // 16384
+        owner = cluster.nodes[[cluster.name(i) for i in range(3)].index(balanced(cluster)[group])]
+        for i, origin in enumerate(cluster.nodes):
+            with origin.wire(limit_s=60) as script:
+                script.send(command("EVAL", "redis.call('set', KEYS[1], 1) while true do end", 1, "key"))
+                try:
+                    until(lambda: pipeline(owner, [("PING",)]) != ["PONG"], "the script to run")
+                    for node in cluster.nodes * n_threads:
+                        assert str(pipeline(node, [("GET", "key")])[0]).startswith("BUSY")
+                finally:
+                    until(lambda: pipeline(cluster.nodes[i - 1], [("SCRIPT", "KILL")]) == ["OK"], "the kill")
+                assert "killed" in script.reply()
+            until(lambda: pipeline(origin, [("GET", "key")]) == [None], "the group to serve again")
+    while_stable(cluster, steps)
 
 
 def test_a_write_invalidates_tracked_keys_on_other_nodes(scene):

@@ -84,11 +84,11 @@ def test_large_logged_writes_fit_in_the_container(scene):
     node = wal_node(scene, prefix=in_256_mib(scene))
     with contextlib.ExitStack() as stack:
         wire, *others = wires = [stack.enter_context(node.wire()) for _ in range(3)]
-        wire.send(command("SET", "a", 1) + command("SET", "a", b"v" * (60 * MIB)) + command("GET", "a"))
-        assert wire.reply() == "OK" and wire.reply().startswith("OOM write too large") and wire.reply() == b"1"
-        wire.send(command("MULTI") + command("SET", "a", b"v" * MIB) * 40 + command("EXEC"))
-        assert [wire.reply() for _ in range(42)][-1].startswith("OOM write too large")
-        assert wire.ask("GET", "a") == b"1"
+        wire.send(command("MULTI") + command("SET", "a", b"v" * MIB) * 25 + command("EXEC"))
+        assert [wire.reply() for _ in range(27)][-1] == ["OK"] * 25
+        assert wire.ask("SET", "a", b"v" * (50 * MIB)) == "OK"
+        assert wire.ask("SET", "a", b"w" * (55 * MIB)).startswith("OOM the command was rolled back")
+        assert wire.ask("STRLEN", "a") == 50 * MIB and wire.ask("DEL", "a") == 1
         request = command("SET", "a", b"v" * (20 * MIB))
         for part in (request[:-1], request[-1:]):
             for each in wires:
@@ -135,13 +135,17 @@ def test_every_kind_of_memory_counts(scene):
 
 
 @pytest.mark.slow
-def test_client_that_never_reads_is_evicted(scene):
-    node = scene.node(storage__max_memory="32MiB")
-    with node.wire() as wire:
-        assert wire.ask("SET", "k", b"v" * 10_000) == "OK"
-        with send_only(node.wire(), command("GET", "k") * 50_000):
-            await_evictions(node, 1)
-    assert info(node, "used_memory_peak") < 64 * MIB
+def test_stalled_client_is_evicted_only_if_memory_is_needed(scene):
+    spare, tight = scene.node(storage__max_memory="32MiB"), scene.node(server__client_memory_max="16MiB")
+    with spare.wire() as kept, tight.wire() as stalled, tight.wire() as other:
+        other.send(command("MULTI") + command("SET", "k", b"q" * 100_000) * 130)
+        assert [other.reply() for _ in range(131)][-1] == "QUEUED"
+        for wire, n in ((kept, 20_000), (stalled, 2000)):
+            assert wire.ask("SET", "k", b"v" * 10_000) == "OK"
+            wire.send(command("GET", "k") * n)
+        await_evictions(tight, 1)
+        assert len(other.ask("EXEC")) == 130 and info(spare, "allocator_allocated") < 64 * MIB
+        assert all(len(kept.reply()) == 10_000 for _ in range(20_000))
 
 
 def test_any_stored_value_can_be_read(scene):

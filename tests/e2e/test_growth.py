@@ -107,20 +107,19 @@ def test_a_split_waits_for_an_election(scene):
 
 @pytest.mark.defaults("snapshot.entries")
 @pytest.mark.long
-def test_the_snapshot_after_a_split_is_repeated(scene):
-    """FLUSHDB aborts that snapshot. Until another one is complete, a node that must reload a group stops."""
+def test_the_snapshot_after_a_split_survives_a_flush(scene):
     cluster = Cluster(scene, 1, cluster__expect=1, snapshot__rate="1MiB").start_all()
     node = cluster.nodes[0]
     with node.wire() as wire:
-        # At this rate, the snapshot would take 20 s.
-        assert pipeline(wire, [("SET", i, os.urandom(100_000)) for i in range(BATCH)]) == ["OK"] * BATCH
+        # At this rate, the snapshot takes 4 s.
+        assert pipeline(wire, [("SET", i, os.urandom(20_000)) for i in range(BATCH)]) == ["OK"] * BATCH
         split(node, 2)
         until(lambda: b"rdb_bgsave_in_progress:1" in wire.ask("INFO", "persistence")
               and any(path.stat().st_size > 30_000 for path in cluster.directory_of(0).rglob("*.part")),
               "the snapshot to write keys")
         assert wire.ask("FLUSHDB") == "OK"
-    node.wait_log("snapshot aborted")
-    until(lambda: "snapshot complete" in node.log().partition("snapshot aborted")[2], "another snapshot", 30)
+        until(lambda: b"rdb_bgsave_in_progress:0" in wire.ask("INFO", "persistence"), "the snapshot to end", 40)
+    assert "snapshot complete" in node.log() and "snapshot aborted" not in node.log()
     cluster.stop_all()
 
 

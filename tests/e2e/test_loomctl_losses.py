@@ -1,6 +1,5 @@
 """This suite tests how loomctl import and loomctl copy report keys that do not end up in the target."""
 import re
-import signal
 
 import pytest
 
@@ -20,40 +19,46 @@ def rdb_of_strings(scene):
     return file
 
 
-def evicted_in(message):
-    return int(re.search(r"the target is too small: (\d+) keys were evicted", message)[1])
+def refused_in(message):
+    return int(re.search(r"the target is too small: (\d+) more keys need about \d+ MiB", message)[1])
 
 
-def test_evictions_fail_an_import_and_a_copy(scene):
+def test_an_import_and_a_copy_evict_only_on_request(scene):
     file, large, small = rdb_of_strings(scene), scene.node(), scene.node(storage__max_items=500)
     wire = small.wire()
     assert rows(large, "import", file) == [{"keys": N_KEYS, "left_out": 0}]
     for node, *words in ((small, "import", file), (large, "copy", "127.0.0.1", small.port)):
-        assert evicted_in(ctl(node, *words, code=1)[1]) == N_KEYS - wire.ask("DBSIZE")
+        before = wire.ask("LOOM.EVICTED")
+        assert refused_in(ctl(node, *words, code=1)[1]) == N_KEYS - wire.ask("DBSIZE")
+        assert wire.ask("LOOM.EVICTED") == before
         do(wire, ("FLUSHALL",))
-        assert rows(node, *words, "--partial")[0]["evicted"] == N_KEYS - wire.ask("DBSIZE")
+        assert rows(node, *words, "--evict")[0]["evicted"] == N_KEYS - wire.ask("DBSIZE")
         do(wire, ("FLUSHALL",))
 
 
 @pytest.mark.slow
-def test_evictions_fail_an_import_from_a_server(scene):
+def test_an_import_from_a_server_does_not_evict(scene):
     port, small = valkey.start(scene), scene.node(storage__max_items=500)
     with Wire(port) as source:
         do(source, ("CONFIG", "SET", "repl-diskless-sync-delay", 0))
         process, said = follow(scene, small.port, port)
+        until(lambda: "following" in said.read_text(), "the full synchronization", 60)
         do(source, *(("SET", i, "v") for i in range(N_KEYS)))
-        process.send_signal(signal.SIGINT)
-        assert process.wait(60) == 1 and evicted_in(said.read_text()) == N_KEYS - small.wire().ask("DBSIZE")
-        assert evicted_in(ctl(small, "import", "--from", f"127.0.0.1:{port}", "--yes", code=1)[1]) > 0
+        assert process.wait(60) == 1 and "the target is too small" in said.read_text()
+        assert refused_in(ctl(small, "import", "--from", f"127.0.0.1:{port}", "--yes", code=1)[1]) > 0
+    assert small.wire().ask("LOOM.EVICTED") == 0
 
 
 @pytest.mark.needs_wal
-def test_evictions_are_counted_in_every_group(scene):
+def test_evictions_are_prevented_or_counted_in_every_group(scene):
     cluster = Cluster(scene, cluster__groups=4, cluster__replicas=1, storage__max_items=300)
     node = cluster.start_all().ready().calm().nodes[0]
     wire = node.wire()
     until(lambda: wire.ask("LOOM.EVICTED") == 0, "the newest protocol to be active")
-    n_evicted = evicted_in(ctl(node, "import", rdb_of_strings(scene), code=1)[1])
+    assert refused_in(ctl(node, "import", rdb_of_strings(scene), code=1)[1]) == N_KEYS - wire.ask("DBSIZE")
+    assert wire.ask("LOOM.EVICTED") == 0
+    do(wire, ("FLUSHALL",))
+    n_evicted = rows(node, "import", rdb_of_strings(scene), "--evict")[0]["evicted"]
     n_evicted_here = int(re.search(rb"evicted_keys:(\d+)", wire.ask("INFO", "stats"))[1])
     # A slow node may still evict after the import has ended.
     assert n_evicted_here < n_evicted <= N_KEYS - wire.ask("DBSIZE")

@@ -4,6 +4,7 @@ import time
 
 import pytest
 
+from kit import pressure, where
 from kit.kinds import clustered, durable, durable_in_groups, in_memory, on
 from kit.until import until
 from kit.wire import command
@@ -121,3 +122,32 @@ def test_expiry_keeps_up(start):
             write(wire, 50_000, "v" * 50, "PX", 1000, prefix=f"{second}:")
             assert wire.ask("DBSIZE") <= 110_000, second
             time.sleep(max(0, began + 1 - time.monotonic()))
+
+
+@pytest.mark.parametrize("policy", ["wtinylfu", "lirs", *(pytest.param(name, marks=pytest.mark.long)
+                                                          for name in ("s3fifo", "arc", "twoq", "gdsf"))])
+def test_the_tables_shrink_with_a_lowered_limit(scene, policy):
+    wire = scene.node(storage__max_memory="8MiB", eviction__policy=policy).wire(limit_s=60)
+    script = "for i = ARGV[1], ARGV[1] + 999 do redis.call('GET', i) redis.call('SET', i, 1) end"
+    for first in range(0, 300_000, 1000):
+        assert wire.ask("EVAL", script, 0, first) is None
+    assert wire.ask("CONFIG", "SET", "maxmemory", "1mb") == "OK"
+    until(lambda: int(wire.ask("INFO", "memory").split(b"used_memory:")[1].split()[0]) <= 1 << 20, "the evictions")
+    assert wire.ask("DBSIZE") > 7000
+
+
+@pytest.mark.slow
+@pytest.mark.needs_wal
+def test_a_growing_reply_stays_within_the_process_limit(scene):
+    """The node recomputes its available memory periodically, and so also while it copies a large buffer."""
+    node = durable(scene, storage__max_memory=64 * MIB, persistence__sync="never")
+    wire, greedy = node.wire(), [node.wire() for _ in range(4)]
+    pressure.fill(wire, "key", 20_000, 34 * MIB)
+    for one in greedy:
+        one.send(command("MULTI") + command("ZADD", "z", 1, "x" * 25_000) + command("ZRANDMEMBER", "z", -16_000)
+                 + command("EXEC") + command("QUIT"))
+    for one in greedy:
+        one.is_closed()
+    with open(f"/proc/{node.process.pid}/status", encoding="ascii") as status:
+        peak_bytes = int(status.read().split("VmHWM:")[1].split()[0]) * 1024
+    assert where.sanitized() or peak_bytes < figure(wire, "process_memory_max") - 8 * MIB  # The reserve stays free.

@@ -295,15 +295,15 @@ def test_out_of_memory(scene):
     assert node.metrics()["loomcache_oom_total"] >= 2
 
 
-def test_rss_guard(scene):
-    node = scene.node(storage__rss_max="1MiB")
+def test_full_process_refuses_writes(scene):
+    node = scene.node(server__process_memory_max="1MiB")
     with node.wire() as wire:
         answer = until(lambda: wire.ask("SET", "k", "v") != "OK" and wire.ask("SET", "k", "v"),
                        "the guard to refuse a write")
         assert answer.startswith("OOM "), answer
         assert wire.ask("GET", "absent") is None and wire.ask("DEL", "k") in (0, 1)
-        assert "rss_max" in node.http("/health")[1]
-        assert wire.ask("CONFIG", "SET", "storage.rss_max", 0) == "OK"
+        assert "process_memory_max" in node.http("/health")[1]
+        assert wire.ask("CONFIG", "SET", "server.process_memory_max", 0) == "OK"
         until(lambda: wire.ask("SET", "k", "v") == "OK", "writes to be allowed again")
 
 

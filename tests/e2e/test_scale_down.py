@@ -271,6 +271,8 @@ def test_cache_mode_keeps_serving_from_five_nodes_to_one(scene):
     cluster.declare(1, 1)
     cluster.kill(1)
     cluster.kill(2)
+    cluster.nodes[0].wait_log("this node waits for the voter")  # The killed nodes might only be cut off.
+    assert cluster.pipeline([("LOOM.CLUSTER", "RECOVER", "UNSAFE")]) == ["OK"]
     cluster.has_members(1)
     cluster.fill()
 

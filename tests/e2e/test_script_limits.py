@@ -6,15 +6,15 @@ import time
 
 import pytest
 
-from kit import where
 from kit.cluster import Cluster
 from kit.durable import Durable
+from kit.plugins import stack
 from kit.until import until
 from kit.wire import Refused, command
 
 WRITES = """redis.call('incr', 'n') redis.call('del', 'old') redis.call('rpush', 'list', 'x')
 redis.call('publish', 'news', 'undone') """
-ENDLESS = WRITES + "while true do end"
+ENDLESS = WRITES + "redis.call('flushall') while true do end"
 SPINS = "redis.log(redis.LOG_WARNING, 'spinning ' .. %s) " + ENDLESS
 GROWS = WRITES + "for i = 1, 1e9 do redis.call('set', 'new' .. i, string.rep('x', 1000)) end"
 LIBRARY = "#!lua name=l\nredis.register_function('spin', function() " + SPINS % "'FUNCTION'" + " end)"
@@ -48,8 +48,7 @@ def is_unchanged(wire):
 
 
 def check_rollbacks(nodes):
-    # A command finds its keys before it can be interrupted, and a leader exits if that takes three seconds.
-    n = 5000 if "thread" in where.sanitized() else 50_000
+    n = 50_000
     slow_bitop = ("BITOP", "XOR", "out", *["wide"] * 2 * n)
     wire, listener = nodes[-1].wire(), nodes[-1].wire()
     assert listener.ask("SUBSCRIBE", "news") and wire.ask("MSET", "n", 1, "old", "kept") == "OK"
@@ -62,13 +61,17 @@ def check_rollbacks(nodes):
     configure(nodes, "server.transaction_max", "auto")
     assert "script aborted" in wire.ask("EVAL", WRITES + "string.rep('x', 3e8)", 0) and is_unchanged(wire)
     assert wire.ask("SADD", "set", *range(5000)) == wire.ask("ZUNIONSTORE", "zset", 1, "set") == 5000
+    assert wire.ask("PFADD", "sketch", *range(5000)) == wire.ask("SADD", "long", "a" * 400_000) == 1
+    assert wire.ask("SSCAN", "long", 0, "MATCH", "*" + "?" * 200_000 + "b*").startswith("ERR pattern is too long")
     configure(nodes, "server.command_timeout", "50ms")
     for words in (("EVAL", ENDLESS, 0), ("EVAL_RO", "while true do end", 0), slow_bitop,
+                  ("PFMERGE", "out", *["sketch"] * 2 * n),
                   ("SUNIONSTORE", "out", *["set"] * n), ("ZINTERSTORE", "out", n, *["zset"] * n),
                   ("SORT", "set", *["GET", "k*"] * 20_000, "STORE", "out")):
         said = wire.ask(*words)
         assert str(said).startswith(TIMED_OUT) and is_unchanged(wire), (words[0], said)
     assert transaction(wire, ("INCR", "n"), slow_bitop).startswith(TIMED_OUT) and is_unchanged(wire)
+    assert transaction(wire, ("PUBLISH", "news", "undone"), ("EVAL_RO", "while true do end", 0)).startswith(TIMED_OUT)
     nodes[0].wait_log(f"command exceeded server.command_timeout: bitop of client {wire.ask('CLIENT', 'ID')} ")
     configure(nodes, "server.command_timeout", "30s")
     assert "oops" in wire.ask("EVAL", "redis.call('incr', 'm') redis.call('publish', 'news', 'sent') error('oops')", 0)
@@ -237,18 +240,34 @@ def test_a_command_that_is_read_together_with_a_script_is_answered(scene):
 
 @pytest.mark.slow
 @pytest.mark.elections("2s")
-def test_a_script_without_undo_is_not_repeated_and_its_node_gives_up(scene):
-    cluster, (leader, origin, third) = start_cluster(scene, server__command_timeout="500ms")
+@pytest.mark.pause_points
+def test_a_stuck_script_is_not_repeated_and_its_node_gives_up(scene, pauses):
+    """The node has a plugin of a third party, which might never return."""
+    cluster, (leader, origin, third) = start_cluster(scene, server__command_timeout="500ms", env=pauses.env,
+                                                     **stack("stack"))
     runner, other = origin.wire(limit_s=60), third.wire(limit_s=60)
     assert runner.ask("SET", "k", "kept") == "OK"
-    runner.send(command("EVAL", "redis.call('flushall') redis.log(3, 'has flushed') while true do end", 0))
-    leader.wait_log("has flushed")  # Until then, the script can be killed.
-    until(lambda: other.ask("SCRIPT", "KILL").startswith("UNKILLABLE"), "the refusal to kill")
-    assert runner.reply().startswith("TRYAGAIN the command had no effect") and other.ask("GET", "k") == b"kept"
-    leader.wait_log("Handing over group 0")
-    until(lambda: leader.process.poll() is not None, "the old leader to exit")
+    with pauses.at("pause-script-after-log"):
+        runner.send(command("EVAL", "redis.call('del', 'k') redis.log(redis.LOG_DEBUG, '')", 0))
+        assert runner.reply().startswith("TRYAGAIN the command had no effect") and other.ask("GET", "k") == b"kept"
+        leader.wait_log("Handing over group 0")
+        until(lambda: leader.process.poll() is not None, "the old leader to exit")
     assert "twice server.command_timeout" in leader.log() and leader.process.returncode == 4
     leader.kill()
+
+
+@pytest.mark.slow
+@pytest.mark.pause_points
+@pytest.mark.elections("2s")
+def test_a_leader_outlasts_a_bundled_command_that_it_cannot_interrupt(scene, pauses):
+    cluster, (leader, origin, _) = start_cluster(scene, server__command_timeout="100ms", env=pauses.env)
+    runner = origin.wire()
+    with pauses.at("pause-script-after-log"):
+        runner.send(command("EVAL", "redis.call('set', 'k', 1) redis.log(redis.LOG_DEBUG, '') while true do end", 0))
+        leader.wait_log("The node waits for it")
+    assert isinstance(runner.reply(), Refused)
+    until(lambda: leader.wire().ask("EXISTS", "k") == 0, "the former leader to serve")
+    cluster.stop_all()
 
 
 @pytest.mark.defaults("cluster.wait")

@@ -78,7 +78,7 @@ def test_a_planned_transfer_waits_for_a_script(scene):
     cluster.stop_all()
 
 
-def test_a_leader_that_loses_a_flush_reloads_its_data(scene):
+def test_a_leader_that_loses_a_flush_rolls_it_back(scene):
     cluster = start(scene)
     node = cluster.nodes[0]
     with connect(cluster, 0) as wire:
@@ -94,9 +94,7 @@ def test_a_leader_that_loses_a_flush_reloads_its_data(scene):
         until(lambda: cluster.is_ready(cluster.nodes[1]), "a new leader", 60)
         cluster.resume(0)
         assert wire.reply() == "OK"  # The new leader has executed the command.
-    node.wait_log("reload complete")
-    metrics = node.metrics()
-    assert metrics["loomcache_group_reloads_total"] == 1 and metrics["loomcache_rolled_back_batches_total"] >= 1
+    until(lambda: node.metrics()["loomcache_rolled_back_batches_total"] >= 1, "the rollback")
     cluster.stop_all()
 
 

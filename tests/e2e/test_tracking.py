@@ -64,6 +64,19 @@ def a_read_after_an_own_write_is_tracked(node, writer):
         assert writer.ask("SET", "mine", 2) == "OK" and reader.news() == ["mine"], commands
 
 
+def caching_applies_to_the_rest_of_its_transaction(node, writer):
+    for mode, word, tracked in ("OPTIN", "YES", ["inside"]), ("OPTOUT", "NO", ["earlier", "later"]):
+        reader = Reader(node, mode)
+        commands = [("MULTI",), ("SET", "{t}", 1), ("GET", "{t}earlier"), ("CLIENT", "CACHING", word),
+                    ("GET", "{t}inside"), ("EXEC",), ("GET", "{t}later")]
+        reader.wire.send(b"".join(command(*words) for words in commands))
+        assert [reader.reply() for _ in commands][-2][2] == "OK"
+        for key in "earlier", "inside", "later":
+            assert writer.ask("SET", "{t}" + key, 1) == "OK"
+        assert reader.news() == ["{t}" + key for key in tracked]
+        reader.wire.close()
+
+
 def modes(node, writer):
     plain, optin, optout = Reader(node), Reader(node, "OPTIN"), Reader(node, "OPTOUT", "NOLOOP")
     bcast = Reader(node, "BCAST", "PREFIX", "a", "PREFIX", "h")
@@ -87,6 +100,7 @@ def modes(node, writer):
     until(lambda: "brief" in optout.news(), "the key that expires to be invalidated")
 
     a_read_after_an_own_write_is_tracked(node, writer)
+    caching_applies_to_the_rest_of_its_transaction(node, writer)
 
     receiver, redirected = node.wire(), node.wire()
     number = receiver.ask("CLIENT", "ID")

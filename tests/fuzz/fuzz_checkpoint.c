@@ -10,6 +10,7 @@
 #include "core/store/policy.h"
 #include "plugins/internal/wal/records/checkpoint.h"
 #include "plugins/internal/wal/records/checkpoint_load.h"
+#include "tests/kit/index_kit.h"
 
 #define INPUT_MAX (64u << 10)
 
@@ -87,7 +88,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     ASSERT(rc == 0 || rc == LOOM_E_CORRUPT || rc == LOOM_E_CONFIG);
     ASSERT((rc != 0) == (error.text[0] != '\0'));
     if (rc == 0) ASSERT(p->stats.n_items == data[0]);
-    ASSERT(key_index_verify(&p->keys, p->stats.n_items));
+    for (uint32_t db = 0; db < STORE_DBS; db++) ASSERT(key_table_verify(p->keys.of[db], p->db_items[db]));
     ASSERT(p->shared.policy->ops.verify(p->shared.policy->self, p->stats.n_items));
     if (rc == 0) check_round(store, data[0], size - 1);
     store_close(store);

@@ -140,6 +140,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         must(memcmp(&whole, &cut, sizeof whole) == 0, "the same messages, however they are cut");
     }
     free(bytes);
-    must(mem_used(MEM_BUFFER) == 0, "nothing is left");
+    must(mem_used(MEM_LOG) == 0, "nothing is left");
     return 0;
 }

@@ -251,6 +251,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     raft_close(run.raft);
     for (size_t i = 0; i <= ENTRIES; i++) free(run.payloads[i]);
-    must(mem_used(MEM_OTHER) == 0, "everything is given back");
+    must(mem_used(MEM_LOG) == 0, "everything is given back");
     return 0;
 }

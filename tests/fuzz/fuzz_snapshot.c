@@ -140,7 +140,7 @@ static void try_manifest(const uint8_t *data, size_t bytes, bool right)
             files[i] = *snapshot_manifest_file(&found, found.cut.groups[i].group);
         must(snapshot_manifest_encode(&found.cut, files, found.taken_ms, &again) == 0);
         must(again.len == bytes && memcmp(again.data, text, bytes) == 0);
-        mem_free(MEM_OTHER, (void *)again.data);
+        mem_free(MEM_BACKGROUND, (void *)again.data);
         snapshot_found_free(&found);
     }
     free(text);
@@ -148,7 +148,7 @@ static void try_manifest(const uint8_t *data, size_t bytes, bool right)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    uint64_t before = mem_used(MEM_OTHER);
+    uint64_t before = mem_used(MEM_BACKGROUND);
     uint8_t *copy;
 
     if (size == 0) return 0;
@@ -161,6 +161,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         try_file(copy, size - 1, (data[0] & 2) != 0);
         free(copy);
     }
-    must(mem_used(MEM_OTHER) == before);
+    must(mem_used(MEM_BACKGROUND) == before);
     return 0;
 }

@@ -143,7 +143,7 @@ static void check_accounts(struct partition *p)
     uint64_t cursor = 0;
     int64_t sum = 0;
 
-    do cursor = key_index_scan(&p->keys, cursor, add_charge, &sum);
+    do cursor = key_index_scan_tables(&p->keys, p->keys.live | p->keys.flushed, cursor, add_charge, &sum);
     while (cursor != 0);
     ASSERT(sum == p->entry_bytes);
 }

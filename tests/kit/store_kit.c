@@ -10,6 +10,7 @@
 #include "core/plugin/registry.h"
 #include "plugins/internal/cluster/check/digest.h"
 #include "plugins/internal/wal/records/checkpoint.h"
+#include "tests/kit/index_kit.h"
 
 const char *const store_kit_policies[] = {"s3fifo", "sieve",  "lru",  "lru_sampled", "lfu",
                                           "fifo",   "random", "none", NULL};
@@ -73,13 +74,14 @@ bool store_kit_verify(struct store *store)
         int64_t n_counted = 0;
 
         partition_lock(p, p->now_ms);
-        if (!key_index_verify(&p->keys, n)) {
+        for (uint32_t db = 0; db < STORE_DBS; db++) {
+            if (key_table_verify(p->keys.of[db], p->db_items[db])) continue;
             fprintf(stderr, "partition %u: the index does not hold its %zu items\n", i, n);
             good = false;
         }
         POOLS_EACH (k, store_pools(store)) {
             const struct pool_part *part = p->parts[k];
-            size_t n_hot = (size_t)part->items.used - (k == POOL_SHARED ? p->tier.cold.n : 0);
+            size_t n_hot = part_hot_items(part);
 
             n_counted += part->items.used;
             if (part->policy->only_expiring || part->former != NULL) n_hot = part->policy->n_items;

@@ -43,7 +43,7 @@ static const char *const count_names[SIM_COUNTS] = {[COUNT_ROLLBACKS] = "rollbac
                                                     [COUNT_SNAPSHOT_ROLLBACKS] = "rollbacks for a snapshot",
                                                     [COUNT_SURVIVING_BATCHES] =
                                                         "batches committed after a leader change",
-                                                    [COUNT_RELOADS] = "group reloads",
+                                                    [COUNT_ISOLATED_FLUSHES] = "isolated flushes",
                                                     [COUNT_BATCHES_IN_PARTS] = "batches in several parts",
                                                     [COUNT_UNFINISHED_BATCHES] = "leaders killed between two parts",
                                                     [COUNT_PAUSED_WORKERS] = "paused workers",

@@ -28,7 +28,7 @@ static const char *const strings[] = {
     "TYPE @", "RENAME @ @", "RENAMENX @ @", "COPY @ @ DB % REPLACE", "MOVE @ %", "SELECT %", "SWAPDB 1 2", "FLUSHDB",
     "FLUSHALL", "EXPIRE @ 1", "PEXPIRE @ #", "EXPIREAT @ !", "PEXPIREAT @ ~", "PERSIST @", "TTL @", "PTTL @",
     "EXPIRETIME @", "PEXPIRETIME @", "SCAN 0 COUNT #", "KEYS *", "RANDOMKEY", "DBSIZE",
-    "LOOM.EVICTED", "DUMP @",
+    "LOOM.EVICTED", "DUMP @", "LOOM.RESTORE @ 0 & APPEND OFFSET #",
     "RESTORE @ 0 & REPLACE", "OBJECT ENCODING @", "OBJECT REFCOUNT @", "OBJECT FREQ @", "OBJECT IDLETIME @",
     "MEMORY USAGE @", "LOOM.ONCE # INCR @", "LOOM.UNWAIT # @l", "DELIFEQ @ $",
     "DELEX @", "DELEX @ IFNE $", "DELEX @ IFDNE 0123456789abcdef", "DIGEST @", "SET @ $ IFNE $",

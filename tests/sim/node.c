@@ -20,9 +20,8 @@ static void on_fatal(void *arg, const struct error *error)
     if (node->sim->setup.verbose) fprintf(stderr, "%s: fatal: %s\n", node->name, error->text);
     /* A node that is already being stopped may fail to flush its WAL to a full disk. */
     if (node->broken && (error->code == LOOM_E_NOSPACE || error->code == LOOM_E_IO)) return;
-    /* A node may stop only if it loses power, or if it must reload a group right after a split. */
-    if (!disk_sim_dark(node->disk) && strstr(error->text, "no snapshot has been taken since its split") == NULL)
-        sim_wrong(node->sim, "%s ended itself: %s", node->name, error->text);
+    /* A node may stop only if it loses power. */
+    if (!disk_sim_dark(node->disk)) sim_wrong(node->sim, "%s ended itself: %s", node->name, error->text);
     node->broken = true;
 }
 
@@ -296,7 +295,6 @@ static void count(struct sim_node *node)
     store_stats(node->store, &stats);
     node->sim->result->evicted += stats.evictions;
     node->sim->result->expired += stats.expired;
-    node->sim->result->counts[COUNT_RELOADS] += node->replica->n_reloads;
     cluster_view(node->cluster, &view);
     node->sim->result->elections += view.elections;
     node->sim->result->forwards += view.forwards;

@@ -45,7 +45,7 @@ static uint64_t digest_of_state(const struct group *g)
         uint64_t cursor = 0;
 
         s.p = store_partition(g->replica->store, g->first_partition + i);
-        if ((s.n_left = s.p->keys.n_items) == 0) continue;
+        if ((s.n_left = s.p->stats.n_items) == 0) continue;
         do cursor = key_index_scan(&s.p->keys, cursor, sum_entry, &s);
         while (cursor != 0 && s.n_left > 0);
     }
@@ -82,7 +82,7 @@ void replicas_compare_group(struct sim_node *node, const struct group *g)
     struct sim_state now;
 
     if (member_leads(g) && raft_term(g->raft) > sim->terms[g->index]) sim->terms[g->index] = raft_term(g->raft);
-    if (!position_of(node, g, &now) || g->member->data == DATA_LOADING || g->member->data == DATA_RELOADING ||
+    if (!position_of(node, g, &now) || g->member->data == DATA_LOADING ||
         (now.index == seen->index && now.term == seen->term && g->replica->n_undone == seen->n_undone))
         return;
     seen->index = now.index, seen->term = now.term, seen->n_undone = g->replica->n_undone;

@@ -68,7 +68,7 @@ enum sim_count {
     COUNT_ROLLBACKS,          /* A former leader undid its batches. */
     COUNT_SNAPSHOT_ROLLBACKS, /* A leader undid its batches for a snapshot. */
     COUNT_SURVIVING_BATCHES,  /* A batch was committed after its leader was deposed. */
-    COUNT_RELOADS,            /* A member reloaded a group, because a batch had no undo. */
+    COUNT_ISOLATED_FLUSHES,   /* A leader was cut off with an uncommitted flush. */
     COUNT_BATCHES_IN_PARTS,
     COUNT_UNFINISHED_BATCHES, /* A leader was killed between two parts of a batch. */
     COUNT_PAUSED_WORKERS,

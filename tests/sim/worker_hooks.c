@@ -93,11 +93,15 @@ void __wrap_request_execute(struct submit_queue *queue, struct request *request,
     if (request->logged && sim->setup.faults.no_memory != 0 && sim_below(sim, 10000) < sim->setup.faults.no_memory)
         mem_fail_at(k = 1 + sim_below(sim, ALLOCATIONS_MAX));
     __real_request_execute(queue, request, upload, now_ms);
+    /* The node will probably have to undo the flush. */
+    if (request->logged && sim->setup.faults.no_memory != 0 && effects_current->flushed != NULL &&
+        sim_below(sim, 8) == 0) {
+        sim->result->counts[COUNT_ISOLATED_FLUSHES]++;
+        sim_isolate(node);
+    }
     if (k == 0) return;
     sim->result->counts[COUNT_FAILED_ALLOCATIONS] += mem_count() >= k;
     mem_fail_at(0);
-    /* The node must reload the group if it loses a batch that has no undo. */
-    if (effects_current->n_losses > 0 && sim_below(sim, 8) == 0) sim_isolate(node);
 }
 
 void __wrap_write_batch_seal(struct submit_queue *queue, struct group *group)
@@ -169,9 +173,7 @@ int __wrap_apply_log_entry(struct group *group, bool group_only, struct loom_sli
     pause_at(thread->node, NULL, STEP_APPLY);
     int rc = __real_apply_log_entry(group, group_only, payload, ret, error);
 
-    /* A reload applies old entries again. */
-    if (rc == 0 && group->member->data != DATA_RELOADING)
-        replicas_check_time(thread->node, group, ret->timestamp_ms, ret->timestamp_ms);
+    if (rc == 0) replicas_check_time(thread->node, group, ret->timestamp_ms, ret->timestamp_ms);
     pause_at(thread->node, NULL, STEP_APPLIED);
     return rc;
 }

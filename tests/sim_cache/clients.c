@@ -10,7 +10,7 @@
 #include "core/command/execute.h"
 #include "tests/sim_cache/sim_cache.h"
 
-#define OPERATIONS_MAX 65536u
+#define OPERATIONS_MAX 262144u
 
 enum kind { SET, GET, DEL };
 
@@ -130,6 +130,7 @@ static void begin_operation(struct thread *thread, uint32_t key)
 /* A client does not wait for all replies, so a group without an owner does not keep it from the others. */
 void client_step(struct thread *thread)
 {
+    if (n_operations + 3 > OPERATIONS_MAX) report_wrong("the history is full: raise OPERATIONS_MAX");
     if (thread->n_pending > 64 || n_operations + 3 > OPERATIONS_MAX || draw(12) != 0) return;
     for (uint32_t n = 1 + draw(3), key = draw(N_KEYS); n > 0; n--)
         begin_operation(thread, draw(2) ? key : draw(N_KEYS));

@@ -52,11 +52,10 @@ static void run_for(uint64_t ms)
     for (uint64_t end_ms = sim.now_ms + ms; sim.now_ms < end_ms && sim.wrong[0] == '\0';) step();
 }
 
-/* is_settled() returns true if all running nodes vote and have their share of the groups. */
+/* is_settled() returns true if enough nodes vote, and all running nodes have their share of the groups. */
 static bool is_settled(void)
 {
-    uint32_t n_up = 0, least = N_GROUPS, most = 0;
-    bool all_vote = true;
+    uint32_t n_up = 0, least = N_GROUPS, most = 0, n_voters = 0;
 
     for (struct node *node = sim.nodes; node < sim.nodes + sim.n_nodes; node++) {
         uint32_t n = 0;
@@ -65,10 +64,10 @@ static bool is_settled(void)
         for (uint32_t group = 0; group < N_GROUPS; group++) n += node_may_use(node, group);
         least = n < least ? n : least;
         most = n > most ? n : most;
-        all_vote &= node->cache->nodes[CACHE_SELF].is_voter;
+        n_voters += node->cache->nodes[CACHE_SELF].is_voter;
         n_up++;
     }
-    return n_up > 0 && all_vote && most - least <= 1;
+    return n_up > 0 && (n_voters == n_up || (sim.lists == LISTS_SEEDS && n_voters >= 4)) && most - least <= 1;
 }
 
 static void settle(const char *after)
@@ -91,10 +90,38 @@ static void cut(uint32_t mask, bool both_ways, uint64_t ms)
                 sim.cut_until_ms[i][k] = sim.now_ms + ms;
 }
 
+static uint32_t first_nodes(uint32_t n) { return (1u << n) - 1; }
+
+static void list_everywhere(uint32_t listed)
+{
+    for (uint32_t i = 0; i < sim.n_nodes; i++) node_discover(&sim.nodes[i], listed);
+}
+
+/* Three nodes that start and know only each other are a new installation by definition (cluster.expect). So either all
+ * erratic lists name the first three nodes, or only two nodes have lists without any rule. */
+static void change_list(uint32_t i, uint32_t listed)
+{
+    if (sim.n_nodes > 3 && sim.has_common_nodes) listed |= first_nodes(3);
+    else if (sim.n_nodes > 3 && i >= 2) listed = first_nodes(sim.n_joined);
+    node_discover(&sim.nodes[i], listed);
+}
+
 static void start_all(void)
 {
-    for (struct node *node = sim.nodes; node < sim.nodes + sim.n_nodes; node++)
-        if (!node->is_up) node_boot(node);
+    for (uint32_t i = 0; i < sim.n_joined; i++) {
+        struct node *node = &sim.nodes[i];
+
+        if (node->is_up) continue;
+        if (sim.lists == LISTS_SEEDS) node_discover(node, first_nodes(3));
+        else if (node->listed == 0 || draw(2)) node_discover(node, first_nodes(sim.n_joined));
+        node_boot(node);
+    }
+}
+
+static void add_nodes(uint32_t n)
+{
+    sim.n_joined = sim.n_joined + n < sim.n_nodes ? sim.n_joined + n : sim.n_nodes;
+    start_all();
 }
 
 static void restart_some(uint32_t mask)
@@ -106,14 +133,48 @@ static void restart_some(uint32_t mask)
     start_all();
 }
 
-/* If discovery lists only some nodes, a majority must not forget the voters while it is cut off (see the guide). Nodes
- * then only join, instead of restarting. */
-static void inject_fault(uint32_t *n_joined)
+/* divide_for_long() gives each side of a partition the time to change its voters, or to form a cluster. Nodes restart
+ * meanwhile, and some of them return on the other side. */
+static void divide_for_long(uint32_t side)
 {
-    uint32_t i = draw(*n_joined), mask = draw(1u << sim.n_nodes), ms = draw(2) ? draw(2500) : draw(7000);
-    bool may_restart = sim.n_listed == sim.n_nodes;
+    for (uint32_t round = 0; round < 2; round++) {
+        uint32_t ms = 5000 + draw(10000), moved = 1u << draw(sim.n_joined);
 
-    switch (draw(11)) {
+        memset(sim.cut_until_ms, 0, sizeof sim.cut_until_ms);
+        cut(side, true, ms + 3000);
+        for (uint32_t i = 0; sim.lists == LISTS_ERRATIC && i < sim.n_joined; i++)
+            if (draw(4) != 0) change_list(i, side >> i & 1 ? side : ~side);
+        add_nodes(draw(5));
+        if (draw(2)) restart_some(draw(2) ? side : draw(1u << sim.n_nodes));
+        run_for(ms);
+        node_end(&sim.nodes[__builtin_ctz(moved)], draw(2));
+        side ^= moved;
+    }
+    start_all();
+}
+
+/* outgrow_first_nodes() cuts off some of the first nodes, before or after the cluster grows. Then either they restart,
+ * or the others do. Random faults seldom meet in this way. */
+static void outgrow_first_nodes(void)
+{
+    uint32_t side = first_nodes(1 + draw(3));
+
+    if (draw(2)) {
+        add_nodes(N_NODES);
+        run_for(12000);
+    }
+    cut(side, true, 12000);
+    add_nodes(2 + draw(3));
+    restart_some(draw(2) ? side : ~side);
+    run_for(9000);
+}
+
+static void inject_fault(void)
+{
+    uint32_t i = draw(sim.n_joined), mask = draw(1u << sim.n_nodes), ms = draw(2) ? draw(2500) : draw(7000);
+
+    if (sim.lists == LISTS_ERRATIC) change_list(draw(sim.n_joined), draw(1u << sim.n_nodes));
+    switch (draw(sim.lists == LISTS_COMPLETE ? 11 : 14)) {
     case 0: sim.nodes[i].paused_until_ms = sim.now_ms + ms; break;
     case 1: cut(1u << i, true, ms); break;
     case 2: cut(mask, draw(2), ms); break;
@@ -124,24 +185,28 @@ static void inject_fault(uint32_t *n_joined)
     case 5: /* The other nodes take over the groups of a paused node, and then forget that. */
         sim.nodes[i].paused_until_ms = sim.now_ms + 4000 + ms;
         run_for(4000);
-        if (may_restart) restart_some(((1u << sim.n_nodes) - 1) & ~(1u << i));
+        restart_some(((1u << sim.n_nodes) - 1) & ~(1u << i));
         break;
     case 7:
     case 8: /* Two nodes compete for a lease, and the nodes between them forget which of them has it. */
         mask = draw(sim.n_nodes);
         sim.cut_until_ms[i][mask] = sim.cut_until_ms[mask][i] = sim.now_ms + 4000 + ms;
         run_for(3000);
-        if (may_restart) restart_some(((1u << sim.n_nodes) - 1) & ~(1u << i | 1u << mask));
+        restart_some(((1u << sim.n_nodes) - 1) & ~(1u << i | 1u << mask));
         break;
-    case 6:
-        if (may_restart) node_end(&sim.nodes[i], draw(2));
-        else if (*n_joined < sim.n_nodes) node_boot(&sim.nodes[(*n_joined)++]);
-        break;
-    default:
-        if (may_restart) restart_some(mask);
-        else
-            for (uint32_t n = 1 + draw(4); n > 0 && *n_joined < sim.n_nodes; n--) node_boot(&sim.nodes[(*n_joined)++]);
+    case 6: node_end(&sim.nodes[i], draw(2)); break;
+    case 9:
+    case 10: restart_some(mask); break;
+    case 11: add_nodes(1 + draw(4)); break;
+    default: divide_for_long(draw(2) ? mask : first_nodes(1 + draw(3)));
     }
+}
+
+/* force_formation() is the operator's remedy once the missing nodes are known to have stopped. */
+static void force_formation(void)
+{
+    run_for(3 * LEASE_MS);
+    sim.counts[COUNT_FORCED] += cache_force_formation(sim.nodes[0].cluster, &(struct error){0}) == 0;
 }
 
 static void lose_one_node(void)
@@ -164,27 +229,31 @@ static void replace_first_node(void)
     node_end(node, false);
     node->name[0] = 'r';
     node_boot(node);
-    for (uint32_t i = 0; i < sim.n_nodes; i++) node_discover(&sim.nodes[i]);
+    list_everywhere(first_nodes(sim.n_nodes));
     for (uint64_t end_ms = sim.now_ms + RECOVER_MS; sim.wrong[0] == '\0' && !node->cache->nodes[CACHE_SELF].is_voter;) {
         step();
         if (sim.now_ms > end_ms) report_wrong("a node with a new name does not become a voter");
     }
 }
 
-/* Most nodes return under new names, as the pods of a Deployment do, so the old voters never have a majority again. */
+/* Most nodes return under new names, as the pods of a Deployment do, so the old voters never have a majority again.
+ * Unless they have announced their stop, that looks like a partition. */
 static void replace_most_nodes(void)
 {
+    bool is_graceful = draw(2);
+
     start_all();
     run_for(2 * RESUME_MS); /* The last cut ends meanwhile. */
     settle("the return of a node");
-    if (draw(4) == 0) replace_first_node();
+    if (!is_graceful && draw(2)) replace_first_node();
     for (uint32_t i = 1 + draw((sim.n_nodes - 1) / 2); i < sim.n_nodes; i++) {
-        node_end(&sim.nodes[i], false);
+        node_end(&sim.nodes[i], is_graceful);
         sim.nodes[i].name[0] = 'r';
     }
     run_for(draw(8000));
     start_all();
-    for (uint32_t i = 0; i < sim.n_nodes; i++) node_discover(&sim.nodes[i]);
+    list_everywhere(first_nodes(sim.n_nodes));
+    if (!is_graceful) force_formation();
     settle("the replacement of most nodes");
 }
 
@@ -201,30 +270,88 @@ static uint32_t stop_scaled_away(uint32_t count)
     return n_up;
 }
 
+/* start_anew() forms a cluster of the first n nodes, with numbered names and complete lists. */
+static void start_anew(uint32_t n)
+{
+    for (uint32_t i = 0; i < sim.n_nodes; i++) {
+        node_end(&sim.nodes[i], false);
+        snprintf(sim.nodes[i].name, sizeof sim.nodes[i].name, "n%u", i);
+    }
+    sim.lists = LISTS_COMPLETE;
+    sim.n_joined = n;
+    list_everywhere(first_nodes(n));
+    memset(sim.cut_until_ms, 0, sizeof sim.cut_until_ms);
+    start_all();
+    settle("its second start");
+}
+
+/* terminate() stops a node as SIGTERM does. */
+static void terminate(struct node *node)
+{
+    for (uint64_t end_ms = sim.now_ms + RESUME_MS; sim.now_ms < end_ms && sim.wrong[0] == '\0'; run_for(50)) {
+        sim.current = node;
+        if (cache_release_all(node->cluster, clock_boot_ms()) == 0) break;
+    }
+    node_end(node, true);
+}
+
+/* shorten_lists() stops all but three nodes, and restarts these in turn with the shorter list. A cluster of four must
+ * continue, even if the fourth node has crashed. A larger one must form again without an operator. */
+static void shorten_lists(void)
+{
+    uint32_t n = draw(2) ? 4 : sim.n_nodes, kept = first_nodes(n);
+
+    start_anew(n);
+    while (__builtin_popcount(kept) > 3) kept &= ~(1u << draw(n));
+    for (uint32_t i = 0; i < n; i++) {
+        if (kept >> i & 1) continue;
+        if (n == 4 && draw(2)) node_end(&sim.nodes[i], false);
+        else terminate(&sim.nodes[i]);
+    }
+    run_for(draw(2) ? 200 : 200 + draw(4000));
+    for (uint32_t i = 0; i < n; i++) {
+        if (!(kept >> i & 1)) continue;
+        terminate(&sim.nodes[i]);
+        node_discover(&sim.nodes[i], kept);
+        node_boot(&sim.nodes[i]);
+        if (n == 4) settle("a restart with a shorter list");
+        else run_for(draw(3000));
+    }
+    settle("all lists were shortened");
+}
+
+/* outgrow_suspended_seed() adds nodes while a seed is suspended. Then the seeds restart behind a partition. */
+static void outgrow_suspended_seed(void)
+{
+    start_anew(3);
+    sim.lists = LISTS_SEEDS;
+    add_nodes(1);
+    settle("the start of a fourth node");
+    terminate(&sim.nodes[draw(3)]);
+    while (sim.n_joined < sim.n_nodes) node_boot(&sim.nodes[sim.n_joined++]);
+    run_for(8000);
+    cut(first_nodes(3), true, 7000);
+    restart_some(first_nodes(3));
+    run_for(6000);
+}
+
 /* scale_down() starts a cluster with numbered names, and stops any number of its nodes at once. Without a partition,
  * the others must serve although discovery still lists all nodes. */
 static void scale_down(void)
 {
     const struct cluster_scale scale = {.prefix = "n", .count = 1 + draw(sim.n_nodes - 1)};
     bool has_partition = draw(2);
-    uint32_t n_listed = sim.n_listed;
 
-    sim.n_listed = sim.n_nodes;
-    memset(sim.cut_until_ms, 0, sizeof sim.cut_until_ms);
-    for (uint32_t i = 0; i < sim.n_nodes; i++) snprintf(sim.nodes[i].name, sizeof sim.nodes[i].name, "n%u", i);
-    start_all();
-    settle("its second start");
+    start_anew(sim.n_nodes);
     for (uint32_t i = 0; i < sim.n_nodes; i++) cluster_scaled(sim.nodes[i].cluster, &scale);
     for (uint64_t end_ms = sim.now_ms + 120000; sim.wrong[0] == '\0' && stop_scaled_away(scale.count) > 0;) {
         if (has_partition && draw(100) == 0) cut(draw(1u << sim.n_nodes), draw(2), draw(4000));
         run_for(50);
         if (sim.now_ms > end_ms) report_wrong("the nodes that were scaled away do not leave");
     }
-    if (has_partition) sim.n_listed = scale.count;
-    for (uint32_t i = 0; i < scale.count; i++) node_discover(&sim.nodes[i]);
+    if (has_partition) list_everywhere(first_nodes(scale.count));
+    if (has_partition) force_formation();
     settle("a scale-down");
-    for (uint32_t i = 0; i < sim.n_nodes; i++) node_end(&sim.nodes[i], false);
-    sim.n_listed = n_listed;
 }
 
 static void run_seed(uint64_t seed)
@@ -233,33 +360,38 @@ static void run_seed(uint64_t seed)
     random_seed(&sim.random, seed);
     sim.now_ms = 10000;
     sim.n_nodes = 3 + draw(N_NODES - 2);
-    sim.n_listed = seed % 3 == 0 ? 3 : sim.n_nodes;
+    sim.lists = seed % LISTS;
+    sim.n_joined = sim.lists == LISTS_COMPLETE ? sim.n_nodes : 3;
+    sim.has_common_nodes = draw(2);
     clients_reset();
     for (uint32_t i = 0; i < sim.n_nodes; i++) {
         snprintf(sim.nodes[i].name, sizeof sim.nodes[i].name, "n%u-%u", i, draw(1000));
         sim.nodes[i].rate_percent = draw(2) ? 90 + 20 * draw(2) : 90 + draw(21);
     }
-    uint32_t n_joined = sim.n_listed;
-
-    for (uint32_t i = 0; i < n_joined; i++) node_boot(&sim.nodes[i]);
+    start_all();
     settle("its start");
+    if (sim.n_joined < sim.n_nodes && draw(2)) outgrow_first_nodes();
     for (uint32_t i = 0; i < N_FAULTS; i++) {
-        inject_fault(&n_joined);
+        inject_fault();
         run_for(draw(5000));
     }
-    start_all();
+    add_nodes(N_NODES);
+    if (sim.lists != LISTS_SEEDS) list_everywhere(first_nodes(sim.n_nodes));
     run_for(14000); /* The last fault ends meanwhile. */
     settle("the faults");
     lose_one_node();
-    if (sim.n_listed == sim.n_nodes) replace_most_nodes();
+    if (sim.lists != LISTS_SEEDS) replace_most_nodes();
+    if (sim.lists == LISTS_COMPLETE) scale_down();
+    else if (sim.lists == LISTS_SEEDS && sim.n_nodes > 5) outgrow_suspended_seed();
+    else if (sim.n_nodes > 3) shorten_lists();
     for (uint32_t i = 0; i < sim.n_nodes; i++) node_end(&sim.nodes[i], false);
-    if (seed % 4 == 0) scale_down();
 }
 
 int main(int argc, char **argv)
 {
     static const char *const names[COUNTS] = {"reads with a value", "new generations",   "resumed generations",
-                                              "uncertain writes",   "changes of voters", "restarts of a majority"};
+                                              "uncertain writes",   "changes of voters", "restarts of a majority",
+                                              "changes of a list",  "forced formations"};
     bool repeats = strcmp(argv[argc - 1], "-1") != 0;
     uint64_t from = argc > 1 ? strtoull(argv[1], NULL, 10) : 1, counts[COUNTS] = {0}, n_bad = 0, all_ms = 0;
     uint64_t to = argc - !repeats > 2 ? strtoull(argv[2], NULL, 10) : from;
@@ -276,8 +408,8 @@ int main(int argc, char **argv)
 
         if (repeats && seed == from && sim.wrong[0] == '\0') run_seed(seed);
         if (sim.digest != digest) report_wrong("the same seed went another way");
-        printf("%s seed %" PRIu64 ": %u nodes, %u listed\n", sim.wrong[0] ? "not ok" : "ok    ", seed, sim.n_nodes,
-               sim.n_listed);
+        printf("%s seed %" PRIu64 ": %u nodes, lists of kind %u\n", sim.wrong[0] ? "not ok" : "ok    ", seed,
+               sim.n_nodes, (unsigned)(seed % LISTS));
         if (sim.wrong[0] != '\0') printf("       %s\n", sim.wrong);
         fflush(stdout);
         n_bad += sim.wrong[0] != '\0';

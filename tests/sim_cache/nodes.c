@@ -108,17 +108,21 @@ static void receive_bytes(struct node *node, uint32_t from)
 
 /* ---- nodes ------------------------------------------------------------------------------------------------------- */
 
-void node_discover(struct node *node)
+void node_discover(struct node *node, uint32_t listed)
 {
     struct cluster_target targets[N_NODES] = {0};
+    uint32_t n = 0;
 
+    sim.counts[COUNT_NEW_LISTS] += node->listed != 0 && node->listed != listed;
+    node->listed = listed;
     sim.current = node;
-    for (uint32_t i = 0; i < sim.n_listed; i++) {
-        strcpy(targets[i].name, sim.nodes[i].name);
-        strcpy(targets[i].host, sim.nodes[i].name);
-        targets[i].port = 17654;
+    for (uint32_t i = 0; i < sim.n_nodes; i++) {
+        if (!(listed >> i & 1)) continue;
+        strcpy(targets[n].name, sim.nodes[i].name);
+        strcpy(targets[n].host, sim.nodes[i].name);
+        targets[n++].port = 17654;
     }
-    cluster_discovered(node->cluster, targets, sim.n_listed);
+    if (node->is_up) cluster_discovered(node->cluster, targets, n);
 }
 
 void node_boot(struct node *node)
@@ -150,9 +154,9 @@ void node_boot(struct node *node)
     }
     if (rc == 0) rc = cache_attach(node->cache, &settings, &node->cluster, &error);
     ASSERT(rc == 0);
-    node_discover(node);
     cache_start(node->cluster, NULL, clock_boot_ms());
     node->is_up = true;
+    node_discover(node, node->listed);
     node->paused_until_ms = 0;
 }
 

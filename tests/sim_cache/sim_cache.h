@@ -42,6 +42,7 @@ struct node {
     char name[16];
     bool is_up, is_woken;
     uint32_t rate_percent;
+    uint32_t listed; /* The bits of the nodes that discovery reports to this node. */
     uint64_t paused_until_ms, next_ms;
     struct store *store;
     struct cache_mode *cache;
@@ -57,13 +58,26 @@ enum count {
     COUNT_UNCERTAIN,
     COUNT_VOTER_CHANGES,
     COUNT_MAJORITIES,
+    COUNT_NEW_LISTS,
+    COUNT_FORCED,
     COUNTS
+};
+
+/* The seed chooses how discovery behaves. */
+enum lists {
+    LISTS_COMPLETE,
+    LISTS_SEEDS,   /* All lists name the first three nodes. */
+    LISTS_STATIC,  /* Nodes are added. A node that restarts gets the longer list, or keeps its own. */
+    LISTS_ERRATIC, /* Lists change at any time, often to the nodes on their side of a partition. */
+    LISTS
 };
 
 extern struct simulation {
     struct random random;
     uint64_t now_ms;
-    uint32_t n_nodes, n_listed;
+    uint32_t n_nodes, n_joined;
+    enum lists lists;
+    bool has_common_nodes; /* See change_list(). */
     struct node nodes[N_NODES], *current;
     uint64_t cut_until_ms[N_NODES][N_NODES]; /* No packet travels from the first node to the second until then. */
     uint64_t written_ms[N_KEYS];             /* The start of the last acknowledged write of each key. */
@@ -76,10 +90,9 @@ void report_wrong(const char *format, ...) LOOM_PRINTF(1, 2);
 
 /* nodes.c */
 uint64_t node_clock_us(void *unused);
-void node_discover(struct node *node); /* Reports the first sim.n_listed nodes to the node. */
 void node_boot(struct node *node);
 /* node_discover() gives a node the current names of the listed nodes. */
-void node_discover(struct node *node);
+void node_discover(struct node *node, uint32_t listed);
 void node_end(struct node *node, bool is_graceful);
 void nodes_step(void);
 /* node_may_use() returns true if the node would now execute a command of the group. */

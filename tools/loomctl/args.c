@@ -52,16 +52,16 @@ static const struct flag {
      .commands = {"wal repair"}},
     {"--yes", NULL,
      "wal repair, cluster groups, cluster restart-lost, cluster recover: skip the confirmation; "
-     "import --from: allow a node that has keys",
+     "import --from, restore: allow a node that has keys",
      INTO(yes),
      .commands = {"wal repair", "cluster groups", "cluster recover", "cluster restart-lost",
-                  "import"}},
+                  "import", "restore"}},
     {"--group", "N", "wal show: print only the frames of this Raft group", INTO(group), .min = 0,
      .max = UINT16_MAX, .commands = {"wal show"}},
     {"--groups", "N", "restore: number of Raft groups, a power of two (default: as in the backup)",
      INTO(groups), .min = 1, .max = GROUPS_MAX, .commands = {"restore"}},
-    {"--part", "K/N", "restore: keep only the K-th of N equal parts of the keys", INTO(part),
-     .commands = {"restore"}},
+    {"--evict", NULL, "restore, import, copy: let a target that is too small evict keys",
+     INTO(evict), .commands = {"restore", "import", "copy"}},
     {"--from", "POSITION | HOST:PORT",
      "wal show: start at this position; import: replicate from this Redis or Valkey server",
      INTO(source), .commands = {"wal show", "import"}},
@@ -73,9 +73,8 @@ static const struct flag {
      INTO(unsafe), .commands = {"cluster recover", "cluster restart-lost"}},
     {"--partial", NULL,
      "backup, cluster recover: use only the Raft groups on this node; import, export: skip "
-     "unsupported records; import, copy: accept evictions; audit verify: allow deleted older files",
-     INTO(partial),
-     .commands = {"backup", "cluster recover", "import", "export", "copy", "audit verify"}},
+     "unsupported records; audit verify: allow deleted older files",
+     INTO(partial), .commands = {"backup", "cluster recover", "import", "export", "audit verify"}},
     {"--unconfirmed", NULL, "backup: leave the metric of the last backup to confirm-backup",
      INTO(unconfirmed), .commands = {"backup"}},
     {"--key-file", "FILE", "audit verify: file that contains the value of audit.key",
@@ -163,11 +162,18 @@ static int take_password(struct ctl_args *args, char *value, struct error *error
     return 0;
 }
 
+bool ctl_is_offline(const struct ctl_args *args)
+{
+    /* Without a directory, a backup is restored into the connected node. */
+    return args->command->offline &&
+           !(strcmp(args->command->name, "restore") == 0 && args->n_words == 1);
+}
+
 static int take_password_file(struct ctl_args *args, struct error *error)
 {
     static char text[PASSWORD_MAX + 1];
     const char *file = getenv("LOOMCTL_PASSWORD_FILE");
-    bool needs_password = args->password == NULL && !args->command->offline;
+    bool needs_password = args->password == NULL && !ctl_is_offline(args);
 
     if (!needs_password || file == NULL || *file == '\0') return 0;
     args->password = text;

@@ -46,7 +46,7 @@ struct ctl_args {
     bool unconfirmed; /* True if a backup does not count as successful before confirm-backup. */
     int32_t group;    /* Raft group for `wal show`; -1 means all groups. */
     uint32_t groups;  /* The value of --groups for `restore`, or 0. */
-    const char *part; /* The value of --part for `restore`, or NULL. */
+    bool evict;       /* True if the target of `restore`, `import` or `copy` may evict keys. */
     /* First position and number of frames for `wal show`. A limit of 0 means the default. */
     uint64_t from, limit;
     const char *source;            /* The value of --from, or NULL. */
@@ -60,6 +60,8 @@ struct ctl_args {
  * borrows argv, and the caller frees nothing. A password in argv is overwritten, so that it does
  * not stay visible in the process list. Without -a, the password comes from LOOMCTL_PASSWORD. */
 int ctl_args_parse(int argc, char **argv, struct ctl_args *ret, struct error *error);
+/* ctl_is_offline() returns true if the command needs no connection with these operands. */
+bool ctl_is_offline(const struct ctl_args *args);
 void ctl_usage(FILE *out);
 /* ctl_parse_seconds() returns true if the word is a number from 1 to max_s, and stores it in
  * *ret. */

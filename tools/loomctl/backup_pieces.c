@@ -258,7 +258,7 @@ static uint64_t describe_files(struct backup_pieces *p)
 static int encode_manifest(const struct backup_pieces *p, struct loom_slice *text,
                            struct error *error)
 {
-    mem_free(MEM_OTHER, (void *)(uintptr_t)text->data);
+    mem_free(MEM_BACKGROUND, (void *)(uintptr_t)text->data);
     *text = slice_of(NULL, 0);
     if (snapshot_manifest_encode(&p->cut, p->files, p->taken_ms, text) == 0) return 0;
     return error_set(error, LOOM_E_NOMEM, "cannot write the manifest: out of memory");
@@ -292,7 +292,7 @@ int backup_pieces_write(struct backup_sources *sources, struct backup_pieces *p,
     if (rc == 0) rc = archive_member(&c.writer, name, manifest.len, error);
     if (rc == 0) rc = archive_data(&c.writer, manifest.data, manifest.len, error);
     if (rc == 0) rc = archive_end(&c.writer, ret, error);
-    mem_free(MEM_OTHER, (void *)(uintptr_t)manifest.data);
+    mem_free(MEM_BACKGROUND, (void *)(uintptr_t)manifest.data);
     text_free(&c.input);
     return rc;
 }

@@ -411,9 +411,24 @@ static int confirm(const struct link *link, const struct ctl_args *args, struct 
     return print_question("To continue, type: alone\n", "alone\n", error);
 }
 
+static int recover_cache(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    int rc = 0;
+
+    if (!args->yes)
+        rc = print_question(
+            "The node will form a new, empty cluster with the nodes that it reaches.\n"
+            "If other nodes still serve keys, reads can return overwritten values.\n"
+            "To continue, type: form\n",
+            "form\n", error);
+    if (rc == 0) rc = link_run(link, WORDS("LOOM.CLUSTER", "RECOVER", "UNSAFE"), error);
+    return rc != 0 ? rc : print_done(args->json, "OK. The node is forming a new cluster.");
+}
+
 int cluster_run_recover(struct link *link, const struct ctl_args *args, struct error *error)
 {
     const char *partial = args->partial ? "PARTIAL" : NULL;
+    redisReply *status = NULL;
     int rc;
 
     if (!args->unsafe)
@@ -421,6 +436,11 @@ int cluster_run_recover(struct link *link, const struct ctl_args *args, struct e
             error, LOOM_E_CONFIG,
             "cluster recover requires --unsafe: it permanently discards writes that only the lost "
             "nodes have, and those nodes must never be started with their old data");
+    bool is_cache = ask_cluster(link, "STATUS", &status, &(struct error){0}) == 0 &&
+                    slice_is(link_text(status, "mode"), "cache");
+
+    freeReplyObject(status);
+    if (is_cache) return recover_cache(link, args, error);
     rc = confirm(link, args, error);
     if (rc == 0) rc = link_run(link, WORDS("LOOM.CLUSTER", "RECOVER", "UNSAFE", partial), error);
     if (rc != 0) return rc;

@@ -91,6 +91,9 @@ int backup_run(struct link *link, const struct ctl_args *args, struct error *err
 int backup_confirm(struct link *link, const struct ctl_args *args, struct error *error);
 /* backup_restore() implements `loomctl restore FILE DIR`. DIR must be empty or absent. */
 int backup_restore(struct link *link, const struct ctl_args *args, struct error *error);
+/* restore_online() is backup_restore() without a directory. fd may be a pipe. */
+int restore_online(int fd, const char *file, struct link *link, const struct ctl_args *args,
+                   struct error *error);
 
 /* ---- copy.c, follow.c, export.c: moving keys between servers --------------------------------- */
 

@@ -19,7 +19,6 @@ struct copy {
     struct walk walk;
     struct link to;
     struct feed feed;
-    struct evictions evictions;
     uint64_t bytes;
 };
 
@@ -34,7 +33,7 @@ static int copy_key(void *arg, const struct walk_key *key)
                                                      key->expiry_ms, false, origin});
 }
 
-static int copy_all(struct copy *c)
+static int copy_all(struct copy *c, bool may_evict)
 {
     struct error *error = c->walk.error;
     redisReply *libraries = NULL;
@@ -43,14 +42,14 @@ static int copy_all(struct copy *c)
     if (rc == 0) rc = link_prepare_bulk(&c->to, error);
     if (rc == 0) rc = walk_count(&c->walk);
     if (rc != 0) return rc;
-    evictions_begin(&c->evictions, &c->to);
     interrupt_watch();
     c->feed = (struct feed){.link = &c->to, .error = error};
-    rc = walk_libraries(&c->walk, &libraries);
+    rc = feed_begin(&c->feed, may_evict);
+    if (rc == 0) rc = walk_libraries(&c->walk, &libraries);
     if (libraries != NULL) rc = feed_libraries(&c->feed, bulk_of(libraries), "function libraries");
     freeReplyObject(libraries);
     if (rc == 0) rc = walk_run(&c->walk, "copying");
-    if (rc == 0) rc = feed_flush(&c->feed);
+    if (rc == 0) rc = feed_check(&c->feed);
     feed_close(&c->feed);
     if (rc == 0) return 0;
     return error_wrap(error, "copy failed after %" PRIu64 " of %" PRIu64 " keys", c->feed.n_done,
@@ -77,15 +76,14 @@ int copy_run(struct link *link, const struct ctl_args *args, struct error *error
     if (link_open(&c.to, args->words[0], (uint16_t)port, password, error) != 0)
         /* A refused password must not give the exit code for invalid usage. */
         return error->code = LOOM_E_IO;
-    rc = copy_all(&c);
-    if (rc == 0) rc = evictions_check(&c.evictions, &c.to, c.feed.n_done, args->partial, error);
+    rc = copy_all(&c, args->evict);
     link_close(&c.to);
     if (rc != 0) return rc;
     if (args->json)
-        print_json(evictions_json(&c.evictions, JSON_OF({"keys", json_of_u64(c.feed.n_done)},
-                                                        {"bytes", json_of_u64(c.bytes)})));
+        print_json(evictions_json(&c.feed.evictions, JSON_OF({"keys", json_of_u64(c.feed.n_done)},
+                                                             {"bytes", json_of_u64(c.bytes)})));
     else
         printf("%" PRIu64 " keys, %s, copied to %s%s\n", c.feed.n_done, print_bytes(c.bytes).text,
-               c.to.where, evictions_suffix(&c.evictions).text);
+               c.to.where, evictions_suffix(&c.feed.evictions).text);
     return 0;
 }

@@ -3,7 +3,11 @@
  * While a cluster has no leader (-TRYAGAIN, -CLUSTERDOWN, -UNCERTAIN), the feed retries for up to a
  * minute:
  * - A RESTORE is always retried. It replaces the key, so order and repetition do not matter.
+ * - A part of a key is retried only if it was not executed.
  * - Another command is retried only if neither it nor any later command was executed.
+ *
+ * If the target stays full, the feed only measures the remaining keys, and feed_flush() reports how
+ * much memory they need.
  *
  * Any other error reply is a failure, whose message begins with the write's origin. Other writes in
  * the same batch may have been executed.
@@ -12,6 +16,7 @@
 #define TOOLS_LOOMCTL_FEED_H
 
 #include "core/base/text.h"
+#include "tools/loomctl/evictions.h"
 #include "tools/loomctl/link.h"
 #include "tools/loomctl/progress_bar.h"
 
@@ -26,10 +31,16 @@ struct feed {
         *progress; /* The progress bar to clear before a line is printed, or NULL. */
     bool partial;  /* True to report and skip values that the node cannot read. */
     uint64_t n_done, n_skipped;
+    struct evictions evictions;
     /* The remaining members are private, and must be zero initially. */
     struct text writes, wire;
     int rc;
-    uint64_t db; /* The link's database after all sent commands have run. */
+    /* The target's used_memory at the start, and the estimated sizes of the keys that it has taken
+     * and of those that it has not. */
+    uint64_t start_bytes, done_bytes, left_bytes, n_left;
+    uint64_t full_db, batch_bytes;
+    char refusal[96]; /* The OOM reply to a write of the last batch, or "". */
+    uint64_t db;      /* The link's database after all sent commands have run. */
 };
 
 struct feed_key {
@@ -38,6 +49,15 @@ struct feed_key {
     int64_t expiry_ms; /* 0 means no expiry. */
     bool absolute;     /* True if expiry_ms is a Unix time, false if it is a time to live. */
     const char *origin;
+};
+
+/* A record of a backup, or a part of one (LOOM.RESTORE). */
+struct feed_record {
+    struct feed_key key;
+    bool continues, has_more; /* True if there is an earlier part, and a later one. */
+    bool has_offset;          /* True for a part of a string. */
+    uint64_t offset;
+    bool may_end_early; /* True if all elements have an expiry time. */
 };
 
 /* One command, or a whole transaction. */
@@ -52,13 +72,24 @@ struct feed_commands {
     const char *origin;
 };
 
+/* feed_begin() precedes the first write. Unless may_evict is true, the target then refuses writes
+ * instead of evicting. feed_check() flushes the feed, and fails if keys are missing anyway. */
+int feed_begin(struct feed *feed, bool may_evict);
+int feed_check(struct feed *feed);
 /* feed_restore() and feed_send() copy their arguments into the batch, and send the batch when it is
  * full. Call feed_flush() when switching from one function to the other. */
 int feed_restore(struct feed *feed, const struct feed_key *key);
+/* feed_record() is like feed_restore(), but sends a part at once. An incomplete key expires after
+ * ten minutes, in case loomctl is killed. */
+int feed_record(struct feed *feed, const struct feed_record *record);
+/* feed_is_full() returns true once the feed only measures its keys. */
+static inline bool feed_is_full(const struct feed *feed) { return feed->left_bytes > 0; }
 int feed_send(struct feed *feed, const struct feed_commands *commands);
 /* feed_libraries() immediately sends a payload of FUNCTION DUMP. It replaces libraries of the same
  * names. */
 int feed_libraries(struct feed *feed, struct loom_slice payload, const char *origin);
+/* feed_run() immediately sends a command that writes no key. */
+int feed_run(struct feed *feed, size_t n_words, const struct loom_slice *words, const char *origin);
 /* feed_flush() sends the batch, and returns 0 once all writes have been executed. After a failure
  * it keeps returning the error. */
 int feed_flush(struct feed *feed);

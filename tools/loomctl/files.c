@@ -318,6 +318,6 @@ int files_verify(struct link *link, const struct ctl_args *args, struct error *e
         verify.wal_end_position = 0; /* The end moves while the node runs, so it is not checked. */
     if (rc == 0) verify_end(&verify);
     if (rc == 0) verify_owner(&verify);
-    mem_free(MEM_BUFFER, verify.segments);
+    mem_free(MEM_LOG, verify.segments);
     return rc != 0 ? rc : report_result(&verify, error);
 }

@@ -35,7 +35,6 @@ struct follow {
     struct link source, aside;
     struct input input;
     struct feed feed;
-    struct evictions evictions;
     struct progress_bar progress;
     struct error *error;
     bool has_sync_started, streaming, ending, ended;
@@ -358,11 +357,6 @@ static int follow_command(struct follow *f)
 
 /* ---- the command ----------------------------------------------------------------------------- */
 
-static int check_evictions(struct follow *f)
-{
-    return evictions_check(&f->evictions, f->feed.link, f->n_keys, f->feed.partial, f->error);
-}
-
 static int follow_source(struct follow *f)
 {
     int rc = request_full_sync(f);
@@ -372,9 +366,9 @@ static int follow_source(struct follow *f)
     if (rc != 0)
         return error_wrap(f->error, "import from %s failed after %" PRIu64 " keys", f->source.where,
                           f->n_keys);
-    if ((rc = check_evictions(f)) != 0) return rc;
+    if ((rc = feed_check(&f->feed)) != 0) return rc;
     fprintf(stderr, "%" PRIu64 " keys imported%s; following %s until Ctrl-C\n", f->n_keys,
-            evictions_suffix(&f->evictions).text, f->source.where);
+            evictions_suffix(&f->feed.evictions).text, f->source.where);
     f->shift = f->taken - f->input.offset;
     f->streaming = true;
     /* The source sends no commands until it gets the first acknowledgement. */
@@ -382,29 +376,13 @@ static int follow_source(struct follow *f)
     progress_bar_begin(&f->progress, "following");
     while (rc == 0) rc = follow_command(f);
     progress_bar_clear(&f->progress);
-    if (f->ended) return check_evictions(f);
+    if (f->ended) return feed_check(&f->feed);
     if (f->input.ended && catch_up(f) == 0)
         error_set(f->error, LOOM_E_IO, "the source closed the connection");
     return error_wrap(
         f->error,
         "replication from %s stopped, and the target lacks the writes after offset %" PRIu64,
         f->source.where, f->applied);
-}
-
-/* The target must be empty. A key that the source lacks would remain, and replicated commands would
- * modify its old value. */
-static int check_no_keys(struct link *link, struct error *error)
-{
-    struct walk walk = {.from = link, .error = error};
-    int rc = walk_count(&walk);
-
-    if (rc == 0 && walk.n_expected > 0)
-        return error_set(
-            error, LOOM_E_INVALID,
-            "cannot import into %s: it already has %" PRIu64
-            " keys, and any that the source lacks would remain. Run FLUSHALL on it, or use --yes",
-            link->where, walk.n_expected);
-    return rc == 0 ? link_run(link, WORDS("SELECT", "0"), error) : rc;
 }
 
 static int open_source(struct follow *f, const char *address)
@@ -444,9 +422,9 @@ int follow_run(struct link *link, const struct ctl_args *args, struct error *err
     int rc = open_source(&f, args->source);
 
     if (rc == 0) rc = link_prepare_bulk(link, error);
-    if (rc == 0 && !args->yes) rc = check_no_keys(link, error);
+    if (rc == 0 && !args->yes) rc = walk_check_empty(link, error);
+    if (rc == 0) rc = feed_begin(&f.feed, args->evict);
     if (rc == 0) {
-        evictions_begin(&f.evictions, link);
         f.input.fd = f.source.redis->fd;
         f.reported_ns = clock_monotonic_ns();
         interrupt_watch();
@@ -459,14 +437,15 @@ int follow_run(struct link *link, const struct ctl_args *args, struct error *err
     text_free(&f.transaction);
     if (rc != 0) return rc;
     if (args->json)
-        print_json(evictions_json(&f.evictions, JSON_OF({"keys", json_of_u64(f.n_keys)},
-                                                        {"commands", json_of_u64(f.n_commands)},
-                                                        {"left_out", json_of_u64(f.feed.n_skipped)},
-                                                        {"offset", json_of_u64(f.applied)})));
+        print_json(
+            evictions_json(&f.feed.evictions, JSON_OF({"keys", json_of_u64(f.n_keys)},
+                                                      {"commands", json_of_u64(f.n_commands)},
+                                                      {"left_out", json_of_u64(f.feed.n_skipped)},
+                                                      {"offset", json_of_u64(f.applied)})));
     else
         printf("%" PRIu64 " keys and %" PRIu64 " commands imported, %" PRIu64
                " skipped%s; caught up with the source at offset %" PRIu64 "\n",
-               f.n_keys, f.n_commands, f.feed.n_skipped, evictions_suffix(&f.evictions).text,
+               f.n_keys, f.n_commands, f.feed.n_skipped, evictions_suffix(&f.feed.evictions).text,
                f.applied);
     return 0;
 }

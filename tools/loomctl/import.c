@@ -141,7 +141,7 @@ static int check_rdb(struct input *input, uint64_t all_bytes, struct feed *feed)
                      n_unsupported);
 }
 
-static int import_file(int fd, const char *name, struct feed *feed, struct evictions *evictions)
+static int import_file(int fd, const char *name, struct feed *feed, bool may_evict)
 {
     struct input input = {.fd = fd};
     struct stat about;
@@ -155,10 +155,10 @@ static int import_file(int fd, const char *name, struct feed *feed, struct evict
     if (lseek(fd, 0, SEEK_SET) != 0)
         return error_set(feed->error, LOOM_E_IO, "cannot seek in %s: %s", name, strerror(errno));
     input = (struct input){.fd = fd};
-    evictions_begin(evictions, feed->link);
+    if (feed_begin(feed, may_evict) != 0) return feed->error->code;
     interrupt_watch();
     if (import_keys(&input, (uint64_t)about.st_size, feed, &(uint64_t){0}) == 0)
-        return evictions_check(evictions, feed->link, feed->n_done, feed->partial, feed->error);
+        return feed_check(feed);
     return error_wrap(feed->error, "import of %s failed after %" PRIu64 " keys", name,
                       feed->n_done);
 }
@@ -167,7 +167,6 @@ int import_run(struct link *link, const struct ctl_args *args, struct error *err
 {
     const char *name = args->words[0];
     struct progress_bar progress;
-    struct evictions evictions = {0};
     struct feed feed = {
         .link = link, .error = error, .progress = &progress, .partial = args->partial};
     int fd, rc = link_prepare_bulk(link, error);
@@ -175,15 +174,16 @@ int import_run(struct link *link, const struct ctl_args *args, struct error *err
     if (rc != 0) return rc;
     fd = open(name, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     if (fd < 0) return error_set(error, LOOM_E_IO, "cannot open %s: %s", name, strerror(errno));
-    rc = import_file(fd, name, &feed, &evictions);
+    rc = import_file(fd, name, &feed, args->evict);
     close(fd);
     feed_close(&feed);
     if (rc != 0) return rc;
     if (args->json)
-        print_json(evictions_json(&evictions, JSON_OF({"keys", json_of_u64(feed.n_done)},
-                                                      {"left_out", json_of_u64(feed.n_skipped)})));
+        print_json(
+            evictions_json(&feed.evictions, JSON_OF({"keys", json_of_u64(feed.n_done)},
+                                                    {"left_out", json_of_u64(feed.n_skipped)})));
     else
         printf("%" PRIu64 " keys imported into %s, %" PRIu64 " skipped%s\n", feed.n_done,
-               link->where, feed.n_skipped, evictions_suffix(&evictions).text);
+               link->where, feed.n_skipped, evictions_suffix(&feed.evictions).text);
     return 0;
 }

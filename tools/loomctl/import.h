@@ -2,7 +2,7 @@
  *
  * It replaces keys of the same name and keeps other keys, so a failed import can be run again. It
  * reports unsupported records on standard error, and fails because of them unless feed->partial is
- * set. The same applies to evictions that it causes. It reports and skips empty collections. */
+ * set. It reports and skips empty collections. */
 #ifndef TOOLS_LOOMCTL_IMPORT_H
 #define TOOLS_LOOMCTL_IMPORT_H
 

@@ -18,7 +18,7 @@ static int run(const struct ctl_args *args)
 {
     struct error error = {0};
     struct link link = {.tls = args->tls, .user = args->user};
-    bool offline = args->command->offline;
+    bool offline = ctl_is_offline(args);
     int code = CTL_OK;
 
     if (!offline && link_open(&link, args->host, args->port, args->password, &error) != 0) {

@@ -147,7 +147,7 @@ static int quarantine_all(struct repair *repair, struct error *error)
 
     while (rc == 0 && n-- > 0)
         rc = segment_quarantine(repair->disk, repair->dir, numbers[n], error);
-    mem_free(MEM_BUFFER, numbers);
+    mem_free(MEM_LOG, numbers);
     if (rc != 0) return rc;
     rc = repair->disk->ops->sync_dir(repair->disk, repair->dir);
     return rc == 0

@@ -78,14 +78,13 @@ static int remove_unpacked(void *dir, const char *name)
     return 0;
 }
 
-/* write_request() writes the file that passes --groups and --part to the node (regroup.h). */
+/* write_request() writes the file that passes --groups and --evict to the node (regroup.h). */
 static int write_request(const char *dir, const struct regroup_request *request,
                          struct error *error)
 {
-    if (request->n_groups == 0 && request->n_parts == 1) return 0;
+    if (request->n_groups == 0 && !request->may_evict) return 0;
     char text[96];
-    int bytes = snprintf(text, sizeof text, REGROUP_FORMAT, request->n_groups, request->part,
-                         request->n_parts);
+    int bytes = snprintf(text, sizeof text, REGROUP_FORMAT, request->n_groups, request->may_evict);
     int rc = disk_replace(disk_real(), dir, REGROUP_FILE, text, (size_t)bytes, NULL);
 
     return rc == 0 ? 0 : restore_failed(dir, "cannot write the file " REGROUP_FILE, -rc, error);
@@ -131,29 +130,19 @@ static void report_restore(const char *dir, const struct snapshot_found *found,
            " groups, %s, taken at %s\nStart a node with persistence.dir = %s\n",
            dir, found->totals.n_records, n_groups, print_bytes(found->totals.disk_bytes).text,
            print_time(found->taken_ms).text, dir);
-    if (args->part != NULL) printf("The node will keep only part %s of the keys.\n", args->part);
 }
 
 static int parse_request(const struct ctl_args *args, struct regroup_request *ret,
                          struct error *error)
 {
-    const char *text = args->part != NULL ? args->part : "1/1", *slash = strchr(text, '/');
-    uint64_t part, n_parts;
-
     if ((args->groups & (args->groups - 1)) != 0)
         return error_set(error, LOOM_E_CONFIG,
                          "invalid value for --groups: expected a power of two, not %u",
                          args->groups);
-    bool is_fraction = slash != NULL &&
-                       bytes_to_u64(slice_of(text, (size_t)(slash - text)), &part) &&
-                       bytes_to_u64(slice_of_text(slash + 1), &n_parts);
-    bool is_in_range = is_fraction && part > 0 && part <= n_parts && n_parts <= REGROUP_PARTS_MAX;
-
-    if (!is_in_range)
+    if (args->groups != 0 && args->n_words == 1)
         return error_set(error, LOOM_E_CONFIG,
-                         "invalid value for --part: expected K/N with 1 <= K <= N <= %u, not %.40s",
-                         REGROUP_PARTS_MAX, text);
-    *ret = (struct regroup_request){args->groups, (uint32_t)part, (uint32_t)n_parts};
+                         "--groups needs a directory: a running cluster keeps its groups");
+    *ret = (struct regroup_request){args->groups, args->evict};
     return 0;
 }
 
@@ -162,15 +151,19 @@ int backup_restore(struct link *link, const struct ctl_args *args, struct error 
     bool is_pipe = strcmp(args->words[0], "-") == 0;
     const char *file = is_pipe ? standard_input : args->words[0], *dir = args->words[1];
     struct snapshot_found found = {0};
-    bool existed = access(dir, F_OK) == 0;
+    bool existed = link == NULL && access(dir, F_OK) == 0;
     struct regroup_request request = {0};
     int fd, rc = parse_request(args, &request, error);
 
-    (void)link;
     if (rc != 0) return rc;
     fd = is_pipe ? dup(STDIN_FILENO) : open(file, O_RDONLY | O_CLOEXEC);
     if (fd < 0) return restore_failed(file, "cannot read the file", errno, error);
     interrupt_watch();
+    if (link != NULL) {
+        rc = restore_online(fd, file, link, args, error);
+        close(fd);
+        return rc;
+    }
     rc = check_empty(dir, error);
     if (rc == 0 && !is_pipe) rc = backup_check(fd, file, &found, error);
     if (rc == 0) rc = unpack_locked(fd, file, dir, &request, &found, error);

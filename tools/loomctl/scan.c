@@ -158,7 +158,7 @@ int scan_wal(struct disk *disk, const char *dir, uint64_t segment, uint64_t offs
     int rc = segment_list(disk, dir, &numbers, &n, error);
 
     if (rc == 0) rc = scan_numbers(&scan, numbers, n, segment, offset, error);
-    mem_free(MEM_BUFFER, numbers);
+    mem_free(MEM_LOG, numbers);
     return rc;
 }
 

@@ -9,6 +9,7 @@
 #include "core/base/pack.h"
 #include "plugins/command/common/argument.h"
 #include "plugins/command/common/collection.h"
+#include "plugins/command/common/edit.h"
 
 #define NUMBERS_BYTES (3 * VARINT_BYTES)
 
@@ -100,6 +101,7 @@ int collection_decode(void *object, struct loom_heap *heap, struct loom_slice ch
     struct tree *tree = &owner.root->trees[(uint8_t)chunk.data[0]];
     struct unpack rest = unpack_of(slice_of(chunk.data + 1, chunk.len - 1));
     tree_seek(tree, tree->count, &end);
+    end.sequence = (uint8_t)chunk.data[0];
     while (rest.at < rest.end) {
         if (!varint_take(&rest.at, rest.end, &step) || !varint_take(&rest.at, rest.end, &name) ||
             !varint_take(&rest.at, rest.end, &value) || (name | value) > UINT32_MAX ||
@@ -108,6 +110,8 @@ int collection_decode(void *object, struct loom_heap *heap, struct loom_slice ch
         order += step;
         struct element element = {order, {rest.at, name}, {rest.at + name, value}};
         if (tree_insert(&owner, &end, &element) != 0) return LOOM_E_NOMEM;
+        /* LOOM.RESTORE appends chunks to a stored collection. */
+        if (heap->record_edit != NULL) edit_describe_insert(heap, &end);
         end.rank++;
         end.index++;
         end.offset += end.size;

@@ -11,6 +11,10 @@
 #define EXACT_BITS 46
 /* Up to this many integers are returned in one reply, as Redis does for an intset. */
 #define FEW_NUMBERS 512
+/* With ? or a character class, a match costs up to the product of the two lengths (glob.h). These
+ * products take about a millisecond and a second. */
+#define POLL_PRODUCT (UINT64_C(1) << 26)
+#define PRODUCT_MAX (UINT64_C(1) << 36)
 
 struct scan {
     struct loom_call *call;
@@ -137,7 +141,7 @@ static uint64_t reply_range(struct scan *scan, struct scan_range *range, struct 
 {
     struct loom_call *call = scan->call;
     char digits[INT_TEXT_BYTES];
-    uint64_t n = 0;
+    uint64_t n = 0, product = 0;
 
     for (uint64_t i = 0; i < range->n && !loom_reply_is_full(call);
          i++, cursor_next(&range->from)) {
@@ -147,6 +151,10 @@ static uint64_t reply_range(struct scan *scan, struct scan_range *range, struct 
 
         if (scan->shape->should_skip != NULL && scan->shape->should_skip(&scan->collection, e))
             continue;
+        if ((product += name.len * scan->pattern.len) > POLL_PRODUCT) {
+            if (loom_interrupted(call)) break;
+            product = 0;
+        }
         if (glob != NULL && !glob_match(glob, name)) continue;
         loom_reply_bulk(call, name.data, name.len);
         if (scan->values)
@@ -161,6 +169,16 @@ static uint64_t reply_range(struct scan *scan, struct scan_range *range, struct 
 static struct glob *compile_pattern(struct loom_call *call, const struct scan *scan)
 {
     struct loom_slice pattern = scan->pattern;
+
+    if (pattern.len * scan->longest > PRODUCT_MAX &&
+        (memchr(pattern.data, '?', pattern.len) != NULL ||
+         memchr(pattern.data, '[', pattern.len) != NULL)) {
+        loom_reply_error(
+            call,
+            "ERR pattern is too long for a name of %zu bytes: with ? or [, the limit is %zu bytes",
+            scan->longest, (size_t)(PRODUCT_MAX / scan->longest));
+        return NULL;
+    }
     size_t bytes = glob_bytes(pattern, scan->longest);
     void *memory = loom_temp_alloc(call, bytes);
 

@@ -14,6 +14,7 @@
 /* A state is kept for the next run if its heap has at most KEPT_BYTES, plus KEPT_PER_CODE_BYTE for
  * each byte of cached source code. */
 #define KEPT_BYTES (4u << 20)
+#define ALWAYS_KEPT_BYTES (512u << 10) /* A larger state is dropped if memory is scarce. */
 #define KEPT_PER_CODE_BYTE 8u
 #define COMPILED_MAX (ENGINE_SLOTS / 4 * 3)
 
@@ -79,7 +80,7 @@ static bool engine_keeps_state(const struct engine *e)
 
     return e->run.end == 0 && !e->run.is_spoiled && e->n_compiled < COMPILED_MAX &&
            bytes <= KEPT_BYTES + KEPT_PER_CODE_BYTE * e->code_bytes &&
-           bytes <= e->run.memory_bytes / 4;
+           (bytes <= ALWAYS_KEPT_BYTES || e->run.script->account_memory(0) == 0);
 }
 
 /* engine_push_compiled() pushes the function for the source, and compiles it if it is not cached.
@@ -177,7 +178,6 @@ static bool engine_evaluate(struct engine *e)
 {
     const struct loom_script_code *source = e->run.source;
 
-    heap_allow(e->heap, e->run.memory_bytes);
     if (e->lua == NULL) engine_create_state(e);
     if (!engine_push_compiled(e, source)) return false;
     if (source->is_library && !engine_load_library(e)) return false;
@@ -199,9 +199,14 @@ static bool engine_guard(struct engine *e)
 
     if (run->end == ENGINE_OUT_OF_HEAP) run->script->roll_back(run->script);
     if (run->end == ENGINE_NOMEM) loom_reply_nomem(run->call);
+    else if (run->end == ENGINE_OUT_OF_HEAP && heap_was_refused(e->heap))
+        loom_reply_error(run->call,
+                         "OOM script aborted: it holds %zu MiB, and needs more than the node has "
+                         "free. Process less data at once, or raise server.process_memory_max",
+                         heap_used(e->heap) >> 20);
     else if (run->end == ENGINE_OUT_OF_HEAP)
-        loom_reply_error(run->call, "ERR script aborted: it exceeded the memory limit of %zu MiB",
-                         run->memory_bytes >> 20);
+        loom_reply_error(run->call, "ERR script aborted: it exceeded the memory limit of %u MiB",
+                         HEAP_BYTES >> 20);
     else if (run->end == ENGINE_FFI_LITERAL)
         loom_reply_error(run->call, "ERR Error compiling script: malformed number: the suffixes "
                                     "LL, ULL and i are not part of Lua 5.1");
@@ -230,8 +235,9 @@ static struct engine *engine_take_idle(void)
     return e;
 }
 
-static struct engine *engine_acquire(struct loom_heap *memory)
+static struct engine *engine_acquire(const struct loom_script *script)
 {
+    struct loom_heap *memory = script->heap;
     struct engine *e = engine_take_idle();
 
     if (e != NULL) return e;
@@ -240,7 +246,7 @@ static struct engine *engine_acquire(struct loom_heap *memory)
     /* Do not clear argv, so that its rarely used pages stay untouched. */
     memset(e, 0, offsetof(struct engine, argv));
     e->memory = memory;
-    e->heap = heap_open();
+    e->heap = heap_open(script->account_memory);
     if (e->heap != NULL) return e;
     memory->free(memory, e, sizeof *e);
     return NULL;
@@ -258,20 +264,18 @@ static void engine_release(struct engine *e)
 static bool engine_use(struct loom_call *call, const struct loom_script_code *source,
                        bool only_compiles)
 {
-    struct engine *e = engine_acquire(call->script->heap);
+    struct engine *e = engine_acquire(call->script);
 
     if (e == NULL) {
         loom_reply_nomem(call);
         return false;
     }
-    const uint64_t allowed_bytes = call->script->memory_bytes;
     bool compiled = false;
 
     e->run = (struct run){.call = call,
                           .script = call->script,
                           .source = source,
                           .stack = __builtin_frame_address(0),
-                          .memory_bytes = allowed_bytes < HEAP_BYTES ? allowed_bytes : HEAP_BYTES,
                           .only_compiles = only_compiles};
     if (ticker_start(engine_on_tick, e)) compiled = engine_guard(e);
     else

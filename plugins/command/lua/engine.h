@@ -45,8 +45,7 @@ struct run {
     struct loom_call *call;
     struct loom_script *script; /* Same as call->script. */
     const struct loom_script_code *source;
-    const char *stack;   /* The position of the C stack at the start. */
-    size_t memory_bytes; /* The limit of the heap's growth. */
+    const char *stack; /* The position of the C stack at the start. */
     uint32_t n_commands;
     bool has_begun;
     bool is_spoiled; /* True if the state must be discarded after this run. */

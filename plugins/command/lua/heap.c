@@ -13,7 +13,7 @@
 #define LOW_TRIES 4096u
 #define LARGE_BYTES (1u << 20)
 #define PAGE_BYTES_MAX (64u << 10)
-#define HEAP_KEPT_BYTES (2u << 20)
+#define CHARGE_STEP_BYTES (64u << 10)
 /* Size classes are this far apart up to SMALL_BYTES. Above that, there are four per doubling. */
 #define STEP_BYTES 16u
 #define SMALL_SHIFT 9u
@@ -24,10 +24,12 @@
 struct heap {
     /* These are byte offsets from the header, and 0 marks an empty free list. */
     uint32_t top, free[CLASSES];
-    size_t used_bytes, limit_bytes;
+    size_t used_bytes, charged_bytes;
+    int (*account_memory)(int64_t bytes);
+    bool was_refused;
 } __attribute__((aligned(STEP_BYTES)));
 
-struct heap *heap_open(void)
+struct heap *heap_open(int (*account_memory)(int64_t bytes))
 {
     for (uintptr_t i = 0; i < LOW_TRIES; i++) {
         void *hint = (void *)(i == 0 ? 0 : LOW_ADDRESS + i * RANGE_BYTES);
@@ -36,7 +38,7 @@ struct heap *heap_open(void)
 
         if (heap == MAP_FAILED) return NULL;
         if ((uintptr_t)heap + RANGE_BYTES <= ADDRESS_END) {
-            heap_clear(heap);
+            *heap = (struct heap){.top = sizeof *heap, .account_memory = account_memory};
             return heap;
         }
         heap_close(heap);
@@ -51,14 +53,28 @@ void heap_close(struct heap *heap)
 
 void heap_clear(struct heap *heap)
 {
-    if (heap->top > HEAP_KEPT_BYTES)
-        madvise((char *)heap + HEAP_KEPT_BYTES, heap->top - HEAP_KEPT_BYTES, MADV_DONTNEED);
-    *heap = (struct heap){.top = sizeof *heap};
+    heap->account_memory(-(int64_t)heap->charged_bytes);
+    if (heap->top > PAGE_BYTES_MAX)
+        madvise((char *)heap + PAGE_BYTES_MAX, heap->top - PAGE_BYTES_MAX, MADV_DONTNEED);
+    *heap = (struct heap){.top = sizeof *heap, .account_memory = heap->account_memory};
 }
 
 size_t heap_used(const struct heap *heap) { return heap->used_bytes; }
 
-void heap_allow(struct heap *heap, size_t bytes) { heap->limit_bytes = heap->used_bytes + bytes; }
+bool heap_was_refused(const struct heap *heap) { return heap->was_refused; }
+
+/* heap_charge() asks the host for a block and some more. A large heap takes larger steps, which the
+ * host refuses first. */
+static bool heap_charge(struct heap *heap, size_t block_bytes)
+{
+    size_t bytes = heap->used_bytes < LARGE_BYTES ? CHARGE_STEP_BYTES : 4 * CHARGE_STEP_BYTES;
+
+    if (bytes < block_bytes) bytes = block_bytes;
+    if (heap->used_bytes + block_bytes > HEAP_BYTES) return false;
+    heap->was_refused = heap->account_memory((int64_t)bytes) != 0;
+    if (!heap->was_refused) heap->charged_bytes += bytes;
+    return !heap->was_refused;
+}
 
 /* heap_class() returns the size class for 1 to HEAP_BYTES bytes, and stores the block size of that
  * class in *ret_bytes. */
@@ -82,7 +98,8 @@ static void *heap_take(struct heap *heap, uint32_t class, uint32_t block_bytes)
     const uint32_t offset = heap->free[class];
 
     if (offset == 0 || block_bytes >= LARGE_BYTES) {
-        if (block_bytes > heap->limit_bytes - heap->used_bytes) return NULL;
+        if (heap->used_bytes + block_bytes > heap->charged_bytes && !heap_charge(heap, block_bytes))
+            return NULL;
         if (offset == 0 && block_bytes > RANGE_BYTES - heap->top) return NULL;
         heap->used_bytes += block_bytes;
     }
@@ -104,6 +121,8 @@ static void heap_give(struct heap *heap, char *at, uint32_t class, uint32_t bloc
         madvise(at + before, (block_bytes - before) / PAGE_BYTES_MAX * PAGE_BYTES_MAX,
                 MADV_DONTNEED);
         heap->used_bytes -= block_bytes;
+        heap->charged_bytes -= block_bytes;
+        heap->account_memory(-(int64_t)block_bytes);
     }
     memcpy(at, &heap->free[class], sizeof heap->free[0]);
     heap->free[class] = (uint32_t)(at - (char *)heap);

@@ -12,22 +12,25 @@
 #ifndef PLUGINS_COMMAND_LUA_HEAP_H
 #define PLUGINS_COMMAND_LUA_HEAP_H
 
+#include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 /* The largest block, and the most memory that a script may use whatever the host allows. */
 #define HEAP_BYTES (256u << 20)
 
 struct heap;
 
-/* heap_open() returns NULL if it cannot reserve the address space. */
-struct heap *heap_open(void);
+/* heap_open() returns NULL if it cannot reserve the address space. The heap charges its memory with
+ * account_memory() (loomcache/script.h), and must be cleared before it is closed. */
+struct heap *heap_open(int (*account_memory)(int64_t bytes));
 void heap_close(struct heap *heap);
 /* heap_clear() frees all blocks, and returns most pages to the kernel. */
 void heap_clear(struct heap *heap);
 /* heap_used() returns the number of bytes that may be resident. It includes small free blocks. */
 size_t heap_used(const struct heap *heap);
-/* heap_allow() lets heap_used() grow by this many bytes from its present value. */
-void heap_allow(struct heap *heap, size_t bytes);
+/* heap_was_refused() returns true if the heap is full because the host had no memory. */
+bool heap_was_refused(const struct heap *heap);
 /* heap_resize() has the semantics of lua_Alloc. If `bytes` is not 0, a NULL result means that the
  * heap is full. */
 void *heap_resize(struct heap *heap, void *at, size_t old_bytes, size_t bytes);

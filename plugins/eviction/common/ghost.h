@@ -47,10 +47,10 @@ bool ghost_take(struct ghost *ghost, uint64_t hash);
 /* ghost_clear() empties the list and frees all of its memory. */
 void ghost_clear(struct ghost *ghost);
 /* ghost_shrink() empties a large list that is out of proportion to the policy's n_items entries, as
- * it is after a mass deletion. Call it when an entry is removed without being evicted. */
+ * it is after a mass deletion or under a lowered limit. Call it when an entry is removed. */
 static inline void ghost_shrink(struct ghost *ghost, uint64_t n_items)
 {
-    if (ghost->n_heads > 4096 && ghost->n_heads / 16 > n_items) ghost_clear(ghost);
+    if (ghost->n_heads > 1024 && ghost->n_heads / 16 > n_items) ghost_clear(ghost);
 }
 /* ghost_verify() returns true if the counters match the queue. It takes O(n) time. */
 bool ghost_verify(const struct ghost *ghost);

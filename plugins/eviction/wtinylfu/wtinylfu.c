@@ -81,15 +81,14 @@ static int init(void *self, const struct loom_host *host, const struct loom_evic
     return queues_init(self, host, env);
 }
 
-/* A cache line of the sketch serves eight entries. A large sketch is freed when seven of eight
- * entries have been deleted, and grows again when evictions resume. */
+/* A cache line of the sketch serves eight entries. A large sketch is freed when three of four
+ * entries are gone, and grows again when evictions resume. */
 static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal why)
 {
     struct wtinylfu *w = self;
 
     queues_removed(self, e, hash, why);
-    if (why != LOOM_REMOVAL_EVICTED && w->sketch.n_lines > 1024 &&
-        w->sketch.n_lines > *w->queues.env->n_items)
+    if (w->sketch.n_lines > 64 && w->sketch.n_lines > *w->queues.env->n_items / 2)
         sketch_clear(&w->sketch);
 }
 

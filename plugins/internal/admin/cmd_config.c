@@ -1,6 +1,6 @@
 /* This file implements CONFIG, which reads and changes settings on a running node.
  *
- * Inside MULTI, CONFIG runs before the other commands. EXEC holds partition locks, and a change of
+ * Inside MULTI, CONFIG runs after the other commands. EXEC holds partition locks, and a change of
  * the memory limit takes them while it holds the configuration lock.
  *
  * In a database with its own limit, Redis' names maxmemory and maxmemory-policy stand for the

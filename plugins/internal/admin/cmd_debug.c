@@ -160,7 +160,7 @@ static void run_digest(struct call *call)
 
         digest.partition = p;
         call_lock(call, p);
-        do cursor = partition_scan(p, cursor, digest_entry, &digest);
+        do cursor = partition_scan(p, -1, cursor, digest_entry, &digest);
         while (cursor != 0);
         call_unlock(call, p);
     }

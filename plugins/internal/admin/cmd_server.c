@@ -98,7 +98,7 @@ static const struct command module_subcommands[] = {
 #define FAST (COMMAND_FAST | COMMAND_LOADING)
 
 const struct command server_commands[] = {
-    DEFINE("time", run_time, 1, FAST, "2.6.0", "",
+    DEFINE("time", run_time, 1, FAST | COMMAND_REPORTS, "2.6.0", "",
            "Returns the Unix time as seconds and microseconds."),
     DEFINE("lolwut", run_lolwut, -1, COMMAND_FAST, "5.0.0", "[VERSION version]",
            "Returns the version.", .acl.categories = LOOM_CATEGORY_READ),

@@ -144,7 +144,7 @@ static void copy_persistent_keys(struct advisor *a, uint64_t now_ms)
 struct advisor *advisor_new(struct store *store, const struct candidates *candidates,
                             bool only_expiring, void (*on_backlog)(void *arg), void *arg)
 {
-    struct advisor *a = mem_alloc(MEM_PLUGIN, sizeof *a);
+    struct advisor *a = mem_alloc(MEM_BACKGROUND, sizeof *a);
 
     if (a == NULL) return NULL;
     *a = (struct advisor){.candidates = candidates,
@@ -166,7 +166,7 @@ void advisor_free(struct advisor *a)
     if (a == NULL) return;
     feed_free(a->feed);
     simulation_free(a->simulation);
-    mem_free(MEM_PLUGIN, a);
+    mem_free(MEM_BACKGROUND, a);
 }
 
 /* ---- the rate and the budget ----------------------------------------------------------------- */

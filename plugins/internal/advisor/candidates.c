@@ -23,7 +23,7 @@ int candidates_open(struct candidates *list, const char *path, struct error *err
 void candidates_close(struct candidates *list)
 {
     for (uint32_t i = 0; i < list->n; i++)
-        mem_free(MEM_PLUGIN, (void *)(uintptr_t)list->of[i].settings);
+        mem_free(MEM_BACKGROUND, (void *)(uintptr_t)list->of[i].settings);
     registry_destroy(list->registry);
     *list = (struct candidates){0};
 }
@@ -49,7 +49,7 @@ static struct option_setting *copy_settings(const struct option_setting *from, s
     size_t bytes = (n + 1) * sizeof *from;
 
     for (size_t i = 0; i < n; i++) bytes += strlen(from[i].key) + strlen(from[i].value) + 2;
-    struct option_setting *copy = mem_alloc(MEM_PLUGIN, bytes);
+    struct option_setting *copy = mem_alloc(MEM_BACKGROUND, bytes);
 
     if (copy == NULL) return NULL;
     char *at = (char *)(copy + n);

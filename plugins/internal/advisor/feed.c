@@ -158,7 +158,7 @@ static void count_reads(struct feed *feed, struct feed_batch *batch)
 
 struct feed *feed_new(struct store *store, void (*on_backlog)(void *arg), void *arg)
 {
-    struct feed *feed = mem_zalloc(MEM_PLUGIN, sizeof *feed);
+    struct feed *feed = mem_zalloc(MEM_BACKGROUND, sizeof *feed);
 
     if (feed == NULL) return NULL;
     feed->store = store;
@@ -166,8 +166,8 @@ struct feed *feed_new(struct store *store, void (*on_backlog)(void *arg), void *
     feed->on_backlog = on_backlog;
     feed->arg = arg;
     pthread_mutex_init(&feed->lock, NULL);
-    feed->queue = mem_alloc(MEM_PLUGIN, FEED_BYTES / 2);
-    feed->spare = mem_alloc(MEM_PLUGIN, FEED_BYTES / 2);
+    feed->queue = mem_alloc(MEM_BACKGROUND, FEED_BYTES / 2);
+    feed->spare = mem_alloc(MEM_BACKGROUND, FEED_BYTES / 2);
     if (feed->queue != NULL && feed->spare != NULL) return feed;
     feed_free(feed);
     return NULL;
@@ -178,9 +178,9 @@ void feed_free(struct feed *feed)
     if (feed == NULL) return;
     feed_select(feed, 0, 0);
     pthread_mutex_destroy(&feed->lock);
-    mem_free(MEM_PLUGIN, feed->queue);
-    mem_free(MEM_PLUGIN, feed->spare);
-    mem_free(MEM_PLUGIN, feed);
+    mem_free(MEM_BACKGROUND, feed->queue);
+    mem_free(MEM_BACKGROUND, feed->spare);
+    mem_free(MEM_BACKGROUND, feed);
 }
 
 void feed_select(struct feed *feed, uint64_t hash_below, uint32_t excluded_dbs)
@@ -238,16 +238,16 @@ static void list_partition(struct persistent_listing *listing)
 {
     struct partition *p = listing->partition;
     uint64_t cursor = 0;
-    bool has_more = true;
+    uint8_t db = 0;
 
-    while (has_more && listing->n_visits < LISTING_VISITS_MAX) {
+    while (db < STORE_DBS && listing->n_visits < LISTING_VISITS_MAX) {
         uint32_t until = listing->n_visits + LISTING_LOCKED_VISITS;
 
         stall_lock(&p->lock); /* The partition keeps its time. */
         do {
-            cursor = partition_scan(p, cursor, list_if_persistent, listing);
-            has_more = cursor != 0 && cursor << 32 < listing->feed->hash_below;
-        } while (has_more && ++listing->n_visits < until);
+            cursor = partition_scan(p, db, cursor, list_if_persistent, listing);
+            if (cursor == 0 || cursor << 32 >= listing->feed->hash_below) cursor = 0, db++;
+        } while (db < STORE_DBS && ++listing->n_visits < until);
         partition_unlock(p);
     }
 }

@@ -8,10 +8,10 @@ LOOM_STATIC_ASSERT(sizeof(struct ghost_entry) % 8 == 0, "a loom_ref counts units
 int ghost_table_open(struct ghost_table *table)
 {
     *table = (struct ghost_table){
-        .entries = mem_alloc(MEM_PLUGIN, GHOST_ENTRIES_MAX * sizeof *table->entries),
-        .keys = mem_alloc(MEM_PLUGIN, GHOST_KEYS_MAX * sizeof *table->keys),
-        .deadlines_ms = mem_alloc(MEM_PLUGIN, GHOST_KEYS_MAX * sizeof *table->deadlines_ms),
-        .buckets = mem_zalloc(MEM_PLUGIN, GHOST_KEYS_MAX * sizeof *table->buckets),
+        .entries = mem_alloc(MEM_BACKGROUND, GHOST_ENTRIES_MAX * sizeof *table->entries),
+        .keys = mem_alloc(MEM_BACKGROUND, GHOST_KEYS_MAX * sizeof *table->keys),
+        .deadlines_ms = mem_alloc(MEM_BACKGROUND, GHOST_KEYS_MAX * sizeof *table->deadlines_ms),
+        .buckets = mem_zalloc(MEM_BACKGROUND, GHOST_KEYS_MAX * sizeof *table->buckets),
         .entries_end = 1,
         .keys_end = 1};
     return table->entries && table->keys && table->deadlines_ms && table->buckets ? 0
@@ -20,10 +20,10 @@ int ghost_table_open(struct ghost_table *table)
 
 void ghost_table_close(struct ghost_table *table)
 {
-    mem_free(MEM_PLUGIN, table->entries);
-    mem_free(MEM_PLUGIN, table->keys);
-    mem_free(MEM_PLUGIN, table->deadlines_ms);
-    mem_free(MEM_PLUGIN, table->buckets);
+    mem_free(MEM_BACKGROUND, table->entries);
+    mem_free(MEM_BACKGROUND, table->keys);
+    mem_free(MEM_BACKGROUND, table->deadlines_ms);
+    mem_free(MEM_BACKGROUND, table->buckets);
     *table = (struct ghost_table){0};
 }
 

@@ -64,7 +64,7 @@ static bool reserve_position(struct miniature *m)
 {
     if (m->n_tracked < m->tracked_capacity) return true;
     uint32_t capacity = m->tracked_capacity + m->tracked_capacity / 2 + 256;
-    uint32_t *grown = mem_realloc(MEM_PLUGIN, m->tracked, capacity * sizeof *grown);
+    uint32_t *grown = mem_realloc(MEM_BACKGROUND, m->tracked, capacity * sizeof *grown);
 
     if (grown == NULL) return false;
     m->tracked = grown;
@@ -290,7 +290,7 @@ void miniature_stop(struct miniature *m)
         ghost_entry_remove(table, entry, m->index);
         m->n_entries--;
     }
-    mem_free(MEM_PLUGIN, m->tracked);
+    mem_free(MEM_BACKGROUND, m->tracked);
     m->tracked = NULL;
     m->tracked_capacity = 0;
     m->n_tracked = m->used_bytes = 0;

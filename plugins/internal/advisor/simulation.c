@@ -12,7 +12,7 @@
 
 struct simulation *simulation_new(bool may_refuse)
 {
-    struct simulation *s = mem_zalloc(MEM_PLUGIN, sizeof *s);
+    struct simulation *s = mem_zalloc(MEM_BACKGROUND, sizeof *s);
 
     if (s == NULL) return NULL;
     s->shared.may_refuse = may_refuse;
@@ -26,7 +26,7 @@ void simulation_free(struct simulation *s)
     if (s == NULL) return;
     MINIATURES_EACH (s, m) miniature_stop(m);
     ghost_table_close(&s->shared.table);
-    mem_free(MEM_PLUGIN, s);
+    mem_free(MEM_BACKGROUND, s);
 }
 
 int simulation_set_policy(struct simulation *s, uint32_t i, double scale,

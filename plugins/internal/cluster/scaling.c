@@ -106,6 +106,14 @@ static void begin_step(struct scaling *own, enum scaling_step step, uint32_t lim
     own->step_until_ms = clock_boot_ms() + limit_ms;
 }
 
+/* In cache mode, a change of the voters may have to wait for an election and for earlier leases. */
+static uint32_t transfer_limit_ms(const struct server *server)
+{
+    uint32_t lease_ms = cluster_config(server->config)->cache_lease_ms;
+
+    return SCALING_TRANSFER_MS + (config_is_cache(server->config) ? 2 * lease_ms : 0);
+}
+
 uint32_t scaling_begin_stop(struct shutdown *s)
 {
     struct scaling *own = scaling_of(s->server);
@@ -114,13 +122,14 @@ uint32_t scaling_begin_stop(struct shutdown *s)
     shutdown_set_outcome(s,
                          standalone ? "this node is the only voter" : "this node leads no groups");
     if (!own->is_reported || s->server->cluster == NULL) {
-        begin_step(own, SCALING_TRANSFERRING, SCALING_TRANSFER_MS);
-        return SCALING_TRANSFER_MS;
+        begin_step(own, SCALING_TRANSFERRING, transfer_limit_ms(s->server));
+        return transfer_limit_ms(s->server);
     }
     begin_step(own, SCALING_ASKING, ASK_MS);
     own->stopped_ms = clock_boot_ms();
     refresh_scale(s->server);
-    return ASK_MS + cluster_config(s->server->config)->leave_timeout_ms + SCALING_TRANSFER_MS;
+    return ASK_MS + cluster_config(s->server->config)->leave_timeout_ms +
+           transfer_limit_ms(s->server);
 }
 
 /* decide_departure() ends the step SCALING_ASKING once an answer is newer than the stop. */
@@ -145,7 +154,7 @@ static void decide_departure(struct shutdown *s, bool late)
         shutdown_set_outcome(s, "this node was scaled away, and has left the cluster");
         begin_step(own, SCALING_LEAVING, limit_ms);
     } else {
-        begin_step(own, SCALING_TRANSFERRING, SCALING_TRANSFER_MS);
+        begin_step(own, SCALING_TRANSFERRING, transfer_limit_ms(s->server));
     }
 }
 
@@ -160,7 +169,7 @@ static void watch_departure(struct shutdown *s, bool late)
                  "have removed it. If a group has no leader, scale up again");
     shutdown_set_outcome(s, "this node stopped before it had left the cluster");
     scaling_forget(s->server);
-    begin_step(scaling_of(s->server), SCALING_TRANSFERRING, SCALING_TRANSFER_MS);
+    begin_step(scaling_of(s->server), SCALING_TRANSFERRING, transfer_limit_ms(s->server));
 }
 
 /* The first call of bus_transfer() makes the bus thread start the removal or the transfers. */

@@ -32,13 +32,13 @@ static uint64_t item_fingerprint(const struct metadata_item *item)
 
 static void item_drop(struct metadata_item *item)
 {
-    if (__atomic_sub_fetch(&item->refs, 1, __ATOMIC_ACQ_REL) == 0) mem_free(MEM_OTHER, item);
+    if (__atomic_sub_fetch(&item->refs, 1, __ATOMIC_ACQ_REL) == 0) mem_free(MEM_SCRIPT, item);
 }
 
 static struct metadata_item *item_new(unsigned kind, struct loom_slice name, struct loom_slice body)
 {
     struct metadata_item *item =
-        mem_alloc(MEM_OTHER, sizeof *item + HEAD_BYTES + name.len + body.len);
+        mem_alloc(MEM_SCRIPT, sizeof *item + HEAD_BYTES + name.len + body.len);
     const char head[HEAD_BYTES] = {METADATA_TAG, (char)kind, (char)name.len, (char)(name.len >> 8)};
 
     if (item == NULL) return NULL;

@@ -89,7 +89,7 @@ static void tally_entry(void *arg, loom_entry *e)
     const struct index_key key = entry_key(p, e);
 
     s->n_visited++;
-    if (key.hash >> 32 < s->cursor) return; /* The index has shrunk, and repeats this key. */
+    if (key.hash >> 32 < (uint32_t)s->cursor) return; /* A table that has shrunk repeats keys. */
     struct loom_slice prefix = prefix_of(s->rule, slice_of(key.at, key.bytes));
     uint64_t bytes = entry_charge(e), n_elements = elements_of(e, p->now_ms);
     uint32_t id = prefix_id(s->rule, prefix, key.db);
@@ -165,7 +165,7 @@ static void advance_pass(struct sizes *s, const struct sizes_input *input, uint3
             s->cursor = 0;
         } else {
             partition_lock(p, input->now_ms);
-            do s->cursor = partition_scan(p, s->cursor, tally_entry, s);
+            do s->cursor = partition_scan(p, -1, s->cursor, tally_entry, s);
             while (s->cursor != 0 && ++s->n_visited < until);
             partition_unlock(p);
         }
@@ -204,9 +204,10 @@ struct sizes_status sizes_refresh(struct sizes *s, const struct sizes_input *inp
     uint64_t n_keys, mark = data_mark(s, input, &n_keys);
     uint32_t n_partitions = store_n_partitions(s->store);
     bool is_small = n_keys <= SIZES_REPORT_KEYS;
+    uint32_t n_first_buckets = (1u << KEY_INDEX_BITS_MIN) + (STORE_DBS << KEY_INDEX_BITS_SMALL);
     /* The pass over a small store must also get through its buckets, which may be nearly empty. */
     uint32_t budget =
-        is_small ? 3 * SIZES_REPORT_KEYS + (n_partitions << KEY_INDEX_BITS_MIN) : SIZES_REPORT_KEYS;
+        is_small ? 3 * SIZES_REPORT_KEYS + n_partitions * n_first_buckets : SIZES_REPORT_KEYS;
     struct sizes_status status = {.permille = 1000};
 
     follow_leadership(s, input);
@@ -224,7 +225,8 @@ struct sizes_status sizes_refresh(struct sizes *s, const struct sizes_input *inp
     }
     if (s->current != NULL)
         status.permille =
-            (uint16_t)((s->partition->index * 1000u + (s->cursor * 1000 >> 32)) / n_partitions);
+            (uint16_t)((s->partition->index * 1000u + ((uint32_t)s->cursor * 1000ull >> 32)) /
+                       n_partitions);
     return status;
 }
 
@@ -261,8 +263,9 @@ static void pack_big_keys(const struct sizes *s, const struct biggest lists[ORDE
             struct partition *p = store_partition(s->store, key->partition);
 
             partition_lock(p, now_ms);
-            partition_scan(p, key->hash >> 32, pack_if_wanted,
-                           &(struct big_key_search){p, key->hash, answer});
+            for (uint8_t db = 0; db < STORE_DBS; db++)
+                partition_scan(p, db, key->hash >> 32, pack_if_wanted,
+                               &(struct big_key_search){p, key->hash, answer});
             partition_unlock(p);
         }
 }

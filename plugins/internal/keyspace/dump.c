@@ -1,7 +1,14 @@
 /* This file implements DUMP and RESTORE. Payloads use Redis' RDB format (rdb.h), so values can move
- * between LoomCache and Redis. */
+ * between LoomCache and Redis.
+ *
+ * LOOM.RESTORE is the variant for `loomctl restore`. It also takes the internal encodings of a
+ * backup (dump_plugin.c), and takes a large value in parts, each of which is a small write:
+ * - APPEND continues an existing key, and replaces its expiry time.
+ * - OFFSET gives the position of a part of a string. The last part comes first, so that the string
+ *   is allocated once. */
 #include "core/base/blob.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/command/call.h"
 #include "core/command/command_api.h"
 #include "core/command/normalize.h"
@@ -73,7 +80,9 @@ static void run_dump(struct call *call)
 /* ---- RESTORE -------------------------------------------------------------------------------- */
 
 struct restore {
-    bool replace, absolute;
+    bool replace, absolute, has_offset;
+    enum payload_use use;
+    int64_t offset;
     uint64_t expires_ms;
     struct access access;
 };
@@ -105,6 +114,11 @@ static bool parse_options(struct call *call, struct restore *ret)
             ret->replace = true;
         } else if (slice_is(name, "absttl")) {
             ret->absolute = true;
+        } else if (ret->use != PAYLOAD_OF_DUMP && slice_is(name, "append")) {
+            ret->use = PAYLOAD_APPENDED;
+        } else if (ret->use != PAYLOAD_OF_DUMP && has_value && slice_is(name, "offset")) {
+            if (!call_i64(call, ++i, &ret->offset)) return false;
+            ret->has_offset = true;
         } else if (has_value && !frequency && slice_is(name, "idletime")) {
             if (!parse_usage(call, ++i, true, &ret->access)) return false;
             idle = true;
@@ -115,6 +129,8 @@ static bool parse_options(struct call *call, struct restore *ret)
             return call_syntax_error(call);
         }
     }
+    if (ret->offset < 0 || (ret->replace && (ret->has_offset || ret->use == PAYLOAD_APPENDED)))
+        return call_syntax_error(call);
     return true;
 }
 
@@ -177,34 +193,71 @@ static void reply_restored(struct call *call, const struct restore *restore)
     reply_ok(call->reply);
 }
 
-static void restore_typed(struct call *call, const struct restore *restore)
+/* finish_restored() sets the expiry time of a value that has been stored, and replies. */
+static void finish_restored(struct call *call, const struct restore *restore)
 {
     uint64_t expires_ms = restore->expires_ms;
     const struct store_key *key = &call->keys[0];
-    struct loom_slice rdb = slice_of(call->argv[3].data, call->argv[3].len - RDB_TAIL_BYTES);
-    int rc =
-        rdb_is_plugin_value(rdb) ? restore_plugin_value(call, rdb) : command_api_restore(call, rdb);
+    bool has_expired = expires_ms != 0 && expires_ms <= call->now_ms;
+    loom_entry *e = key->partition->dry_run == NULL ? partition_find(key, STORE_PEEK) : NULL;
+    int rc = 0;
+    bool was_refusable = mem_set_refusable(false); /* The old value is gone already. */
 
-    if (rc != 0) return;
-    loom_entry *e =
-        expires_ms != 0 && key->partition->dry_run == NULL ? partition_find(key, STORE_PEEK) : NULL;
-
-    if (e != NULL && expires_ms > call->now_ms) rc = partition_expire(key, e, expires_ms, NULL);
-    if (e != NULL && (expires_ms <= call->now_ms || rc != 0)) partition_remove(key, e);
+    if (e != NULL && !has_expired && (expires_ms != 0 || restore->use == PAYLOAD_APPENDED))
+        rc = partition_expire(key, e, expires_ms, NULL);
+    mem_set_refusable(was_refusable);
+    if (e != NULL && (has_expired || rc != 0)) partition_remove(key, e);
     if (rc == 0) notify_restored(call, restore, true);
     if (rc != 0) call_failed(call, rc);
     else reply_restored(call, restore);
 }
 
-static void run_restore(struct call *call)
+static void restore_typed(struct call *call, const struct restore *restore)
 {
-    struct restore restore = {.access.count = ACCESS_COUNT_NEW};
+    struct loom_slice rdb = slice_of(call->argv[3].data, call->argv[3].len - RDB_TAIL_BYTES);
+    bool appends = restore->use == PAYLOAD_APPENDED;
+    int rc = appends ? partition_reserve(&call->keys[0], rdb.len) : 0;
+
+    if (rc != 0) call_failed(call, rc);
+    else if (restore->has_offset || (appends && !rdb_is_plugin_value(rdb)))
+        call_error(call, "Bad data format");
+    else if (appends && partition_find(&call->keys[0], STORE_PEEK) == NULL)
+        call_error(call, "no such key"); /* The reservation has evicted it. */
+    else if ((rdb_is_plugin_value(rdb) ? restore_plugin_value(call, rdb, restore->use)
+                                       : command_api_restore(call, rdb)) == 0)
+        finish_restored(call, restore);
+}
+
+static void restore_string_part(struct call *call, const struct restore *restore,
+                                struct loom_slice part)
+{
+    uint64_t offset = (uint64_t)restore->offset, end = offset + part.len;
+    struct command_api_call api;
+    struct loom_key_info info;
+    char *at;
+
+    command_api_call_begin(&api, call, EPOCH_OWN_SET);
+    loom_key_stat(&api.public, 0, LOOM_LOOKUP_NOTOUCH, &info);
+    int rc =
+        loom_string_edit(&api.public, 0, end > info.len ? end : info.len, offset, part.len, &at);
+
+    if (rc == 0) memcpy(at + offset, part.data, part.len);
+    command_api_call_end(&api);
+    if (rc == 0) finish_restored(call, restore);
+}
+
+static void restore_as(struct call *call, enum payload_use use)
+{
+    struct restore restore = {.use = use, .access.count = ACCESS_COUNT_NEW};
     struct rdb_string string;
     int rc;
 
     if (!parse_options(call, &restore)) return;
-    if (!restore.replace && partition_find(&call->keys[0], STORE_PEEK) != NULL) {
-        reply_error(call->reply, "BUSYKEY Target key name already exists.");
+    bool appends = restore.use == PAYLOAD_APPENDED;
+
+    if (!restore.replace && (partition_find(&call->keys[0], STORE_PEEK) != NULL) != appends) {
+        if (appends) call_error(call, "no such key");
+        else reply_error(call->reply, "BUSYKEY Target key name already exists.");
         return;
     }
     if (!parse_ttl(call, &restore)) return;
@@ -217,11 +270,20 @@ static void run_restore(struct call *call)
         restore_typed(call, &restore);
         return;
     }
-    if (rc == 0) rc = store_restored(call, &restore, &string);
+    if (rc == 0 && restore.has_offset && !string.packed) {
+        restore_string_part(call, &restore, string.stored);
+        return;
+    }
+    if (rc == 0)
+        rc = appends || restore.has_offset ? LOOM_E_CORRUPT
+                                           : store_restored(call, &restore, &string);
     if (rc == LOOM_E_UNSUPPORTED || rc == LOOM_E_CORRUPT) call_error(call, "Bad data format");
     else if (rc != 0) call_failed(call, rc);
     else reply_restored(call, &restore);
 }
+
+static void run_restore(struct call *call) { restore_as(call, PAYLOAD_OF_DUMP); }
+static void run_loom_restore(struct call *call) { restore_as(call, PAYLOAD_OF_BACKUP); }
 
 /* normalize_restore() gives the payload an RDB version that every LoomCache release accepts. That
  * is safe because an encoding is the same in all versions that have it, and RESTORE validates the
@@ -258,5 +320,14 @@ const struct command keyspace_dump_commands[] = {
             "Creates a key from a value that DUMP serialized in LoomCache or Redis.",
             CMD_KEYS(1, 1, 1), LOOM_PERMS(LOOM_PERM_WRITE),
             .acl.categories = LOOM_CATEGORY_DANGEROUS, .normalize = normalize_restore),
+    /* COMMAND_ADMIN would write every key to the audit log. */
+    CMD_DEF(
+        "loom.restore", run_loom_restore, -4,
+        COMMAND_WRITE | COMMAND_GROWS | COMMAND_EXPANDS | COMMAND_NORMALIZED | COMMAND_NO_SCRIPT,
+        "generic", "1.0.0", "key ttl serialized-value [REPLACE | APPEND] [ABSTTL] [OFFSET offset]",
+        "Creates or continues a key from the records of a backup, for loomctl restore.",
+        CMD_KEYS(1, 1, 1), LOOM_PERMS(LOOM_PERM_WRITE),
+        .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS,
+        .normalize = normalize_restore),
     {.name = NULL},
 };

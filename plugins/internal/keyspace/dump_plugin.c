@@ -1,4 +1,6 @@
-/* This file implements DUMP and RESTORE for the data types that have no dump().
+/* This file implements DUMP and RESTORE for the data types that have no dump(). LOOM.RESTORE accepts
+ * this format for every type, because `loomctl restore` builds it from the records of a backup.
+ * RESTORE does not, because decode() of a collection does not check that its sequences agree.
  *
  * The value is framed like a value of a Redis module, so that any RDB reader can find its end.
  * After RDB_PLUGIN_HEAD, it consists of tagged strings:
@@ -125,6 +127,29 @@ static int restore_chunks(struct command_api_call *api, const struct loom_type *
     return rc == 0 && ends_ms != 0 ? loom_object_set_last_expiry(c, 0, ends_ms) : rc;
 }
 
+/* Only the bundled types record their edits in decode(). */
+static int append_chunks(struct command_api_call *api, const struct loom_type *type,
+                         struct loom_slice rest, uint64_t ends_ms)
+{
+    struct loom_call *c = &api->public;
+    struct loom_value value;
+    struct loom_object object;
+    struct loom_slice chunk;
+    int rc = loom_value_get(c, 0, type, &value);
+
+    if (rc != 0) return rc;
+    if (value.object == NULL || ends_ms > INT64_MAX ||
+        command_api_set_of_type(type) != EPOCH_OWN_SET)
+        return LOOM_E_CORRUPT;
+    if ((rc = loom_object_modify(c, 0, &object)) != 0) return rc;
+    while (rc == 0 && !is_end_tag(rest))
+        rc = take_tagged_string(&rest, &chunk) ? type->decode(object.data, object.heap, chunk)
+                                               : LOOM_E_CORRUPT;
+    if (rc == 0) return loom_object_set_last_expiry(c, 0, ends_ms);
+    loom_key_delete(c, 0); /* A retry must not add the first chunks a second time. */
+    return rc == LOOM_E_NOMEM ? loom_reply_nomem(c) : rc;
+}
+
 /* is_type_active() returns true if every member has a command of the type, and so has the type. */
 static bool is_type_active(const struct call *call, const struct loom_type *type)
 {
@@ -135,7 +160,7 @@ static bool is_type_active(const struct call *call, const struct loom_type *type
     return false;
 }
 
-int restore_plugin_value(struct call *call, struct loom_slice rdb)
+int restore_plugin_value(struct call *call, struct loom_slice rdb, enum payload_use use)
 {
     const size_t first_tag = RDB_PLUGIN_HEAD_BYTES - 1;
     struct loom_slice rest = slice_of(rdb.data + first_tag, rdb.len - first_tag), name, metadata;
@@ -149,7 +174,7 @@ int restore_plugin_value(struct call *call, struct loom_slice rdb)
     const struct loom_type *type = types_find_id(name);
     unsigned version = (uint8_t)metadata.data[0];
 
-    if (type == NULL || type->dump != NULL || version > type->version) {
+    if (type == NULL || (type->dump != NULL && use == PAYLOAD_OF_DUMP) || version > type->version) {
         call_error(call,
                    "Bad data format: no loaded plugin reads version %u of the type '%.*s'. "
                    "Load the plugin that wrote the value",
@@ -161,8 +186,10 @@ int restore_plugin_value(struct call *call, struct loom_slice rdb)
         return LOOM_E_STATE;
     }
     command_api_call_begin(&api, call, command_api_set_of_type(type));
-    int rc = metadata.data[1] != 0 ? restore_chunks(&api, type, rest, le_get(metadata.data + 2, 8))
-                                   : restore_packed_value(&api.public, type, rest);
+    uint64_t ends_ms = le_get(metadata.data + 2, 8);
+    int rc = use == PAYLOAD_APPENDED ? append_chunks(&api, type, rest, ends_ms)
+             : metadata.data[1] != 0 ? restore_chunks(&api, type, rest, ends_ms)
+                                     : restore_packed_value(&api.public, type, rest);
 
     command_api_call_end(&api);
     if (rc != 0 && !api.failed) call_error(call, "Bad data format");

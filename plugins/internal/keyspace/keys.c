@@ -3,8 +3,10 @@
  *
  * Iteration is in scan.c, and expiry is in expire.c. */
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/command/call.h"
 #include "core/command/session.h"
+#include "core/store/effects.h"
 #include "core/store/pool.h"
 #include "core/store/types.h"
 #include "plugins/internal/keyspace/keyspace.h"
@@ -19,7 +21,7 @@ static void run_del(struct call *call)
 {
     int64_t n = 0;
 
-    for (uint32_t i = 0; i < call->n_keys; i++) {
+    for (uint32_t i = 0; i < call->n_keys && !effects_have_failed(); i++) {
         loom_entry *e = partition_find(&call->keys[i], STORE_PEEK);
         if (e == NULL) continue;
         partition_remove(&call->keys[i], e);
@@ -136,6 +138,10 @@ static void rename_key(struct call *call, bool only_new)
     }
     if (only_new && (same_name(call) || partition_find(to, STORE_PEEK) != NULL)) {
         reply_int(call->reply, 0);
+        return;
+    }
+    if (to->key.bytes > from->key.bytes && mem_is_full()) {
+        call_failed(call, LOOM_E_NOSPACE); /* The longer name adds data. */
         return;
     }
     rc =
@@ -291,7 +297,7 @@ static bool swap_fits(struct store *store, uint8_t a, uint8_t b)
     for (uint32_t i = 0; i < store_n_partitions(store); i++) {
         uint64_t cursor = 0;
 
-        do cursor = partition_scan(store_partition(store, i), cursor, add_swap_size, &sizes);
+        do cursor = partition_scan(store_partition(store, i), -1, cursor, add_swap_size, &sizes);
         while (cursor != 0);
     }
     return pool_can_grow(store_pool(store, a), sizes.bytes[1] - sizes.bytes[0]) &&
@@ -312,7 +318,6 @@ static void run_swapdb(struct call *call)
     reply_ok(call->reply);
 }
 
-/* ASYNC and SYNC behave the same, because freeing an entry takes well under a microsecond. */
 static void flush(struct call *call, int db)
 {
     if (call->argc > 2 || (call->argc == 2 && !slice_is(call->argv[1], "async") &&
@@ -320,7 +325,8 @@ static void flush(struct call *call, int db)
         call_syntax_error(call);
         return;
     }
-    store_flush(call->store, call_first(call), call_end(call) - call_first(call), db);
+    store_flush(call->store, call_first(call), call_end(call) - call_first(call), db,
+                call->argc == 1 || slice_is(call->argv[1], "sync"));
     reply_ok(call->reply);
 }
 

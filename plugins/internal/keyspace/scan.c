@@ -210,7 +210,7 @@ static uint64_t scan_partition(struct call *call, struct scan *scan, struct part
     call_lock(call, p);
     scan->db = physical_db(call);
     do {
-        cursor = partition_scan(p, cursor, scan_each, scan);
+        cursor = partition_scan(p, scan->db, cursor, scan_each, scan);
         scan->n_steps++;
     } while (cursor != 0 && (!scan_enough(scan) || cursor % INDEX_STEP != 0));
     call_unlock(call, p);
@@ -276,7 +276,7 @@ static void run_keys(struct call *call)
         if (call->reply->failed) break;
         call_lock(call, p);
         scan.db = physical_db(call);
-        do cursor = partition_scan(p, cursor, scan_each, &scan);
+        do cursor = partition_scan(p, scan.db, cursor, scan_each, &scan);
         while (cursor != 0 && !call->reply->failed &&
                (++n_steps % POLL_STEPS != 0 || !unit_poll()));
         call_unlock(call, p);
@@ -364,7 +364,7 @@ static bool reply_searched(struct call *call, struct partition *p)
         call_lock(call, p);
         search.db = physical_db(call);
         for (uint32_t i = 0; i < SEARCH_STEPS_PER_LOCK && search.found == NULL; i++) {
-            cursor = partition_scan(p, cursor, search_each, &search);
+            cursor = partition_scan(p, search.db, cursor, search_each, &search);
             if (cursor == 0) break;
         }
         if (search.found != NULL)

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "core/base/mem_limit.h"
 #include "core/base/text.h"
 #include "core/server/cmd_defs.h"
 #include "plugins/internal/keyspace/keyspace.h"
@@ -49,7 +50,7 @@ static void run_stats(struct call *call)
     reply_pair_int(reply, "startup.allocated", m.startup);
     reply_pair_int(reply, "replication.backlog", 0);
     reply_pair_int(reply, "clients.slaves", 0);
-    reply_pair_int(reply, "clients.normal", m.clients);
+    reply_pair_int(reply, "clients.normal", m.accounts[MEM_ACCOUNT_CLIENTS]);
     reply_pair_int(reply, "cluster.links", 0);
     reply_pair_int(reply, "aof.buffer", 0);
     reply_pair_int(reply, "overhead.total", m.used - m.dataset);
@@ -79,8 +80,9 @@ static void run_memory_doctor(struct call *call)
     struct text text = {0};
 
     store_stats(call->store, &stats);
-    if (!store_can_write(call->store))
-        text_add(&text, " * Writes are refused: the resident memory exceeds storage.rss_max.\n");
+    if (mem_is_full())
+        text_add(&text,
+                 " * Writes are refused: the process has reached server.process_memory_max.\n");
     if (stats.oom > 0)
         text_add(&text,
                  " * %llu writes were refused because the memory limit was reached and nothing "

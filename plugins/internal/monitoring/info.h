@@ -8,6 +8,7 @@
 #ifndef PLUGINS_INTERNAL_MONITORING_INFO_H
 #define PLUGINS_INTERNAL_MONITORING_INFO_H
 
+#include "core/base/mem.h"
 #include "core/server/loop.h"
 
 #define INFO_SAMPLES 32
@@ -25,7 +26,7 @@ struct info_history {
     pthread_mutex_t lock;
     struct info_sample samples[INFO_SAMPLES];
     uint32_t n, next;
-    uint64_t peak, startup;
+    uint64_t peak, dataset_peak, startup;
     /* The connection counters at the last CONFIG RESETSTAT. */
     uint64_t received_before, rejected_before;
 };
@@ -67,10 +68,10 @@ struct info_memory {
     uint64_t peak;    /* The highest sampled value of used. */
     uint64_t startup; /* The value of used at the first sample. */
     /* The bytes that count toward the memory limit: entries, blobs, index and eviction policies. */
-    uint64_t dataset;
-    uint64_t active;  /* The value of used plus the free space in the pages that hold entries. */
-    uint64_t clients; /* The bytes of connections and their buffers. */
-    uint64_t rss;     /* The resident set size, which is read at most every 100 ms. */
+    uint64_t dataset, dataset_peak;
+    uint64_t active; /* The value of used plus the free space in the pages that hold entries. */
+    uint64_t accounts[MEM_ACCOUNTS];
+    uint64_t rss; /* The resident set size, which is read at most every 100 ms. */
     /* The bytes used by entries, and the bytes of the pages that hold them. */
     uint64_t arena_used, arena_spans;
 };

@@ -93,6 +93,20 @@ static uint64_t info_rss_bytes(struct info_history *history)
     return LOAD_RELAXED(history->rss_bytes);
 }
 
+/* A value that was deleted while clients still read it was allocated as data, but is now theirs. */
+static void read_accounts(const struct server *server, struct info_memory *m)
+{
+    uint64_t values = m->arena_used + mem_used(MEM_BLOB) + mem_used(MEM_INDEX);
+    uint64_t charged = LOAD_RELAXED(server->client_memory_kib) << 10;
+    uint64_t held = values > m->dataset ? values - m->dataset : 0;
+
+    for (enum mem_account i = 0; i < MEM_ACCOUNTS; i++) m->accounts[i] = mem_account_used(i);
+    if (held > charged) held = charged;
+    if (held > m->accounts[MEM_ACCOUNT_DATA]) return;
+    m->accounts[MEM_ACCOUNT_DATA] -= held;
+    m->accounts[MEM_ACCOUNT_CLIENTS] += held;
+}
+
 struct info_memory info_memory(const struct server *server)
 {
     struct info_history *history = &monitoring_of(server)->history;
@@ -105,20 +119,23 @@ struct info_memory info_memory(const struct server *server)
         m.arena_used += LOAD_RELAXED(arena->used_bytes);
         m.arena_spans += LOAD_RELAXED(arena->span_bytes);
     }
-    for (int i = 0; i < MEM_PURPOSES; i++) m.used += mem_used((enum mem_purpose)i);
-    m.used += m.arena_used;
+    m.used = m.arena_used;
+    for (enum mem_purpose i = 0; i < MEM_PURPOSES; i++)
+        if (i != MEM_ENTRY && i != MEM_SOCKET) m.used += mem_used(i);
     m.dataset = store_used_bytes(server->store);
     /* The counters were read at different moments while other threads changed them, so make them
      * consistent. */
     if (m.dataset > m.used) m.dataset = m.used;
     if (m.arena_spans < m.arena_used) m.arena_spans = m.arena_used;
     m.active = m.used - m.arena_used + m.arena_spans;
-    m.clients = mem_used(MEM_CONN) + mem_used(MEM_BUFFER);
+    read_accounts(server, &m);
     pthread_mutex_lock(&history->lock);
     if (history->startup == 0) history->startup = m.used;
     if (m.used > history->peak) history->peak = m.used;
+    if (m.dataset > history->dataset_peak) history->dataset_peak = m.dataset;
     m.startup = history->startup;
     m.peak = history->peak;
+    m.dataset_peak = history->dataset_peak;
     pthread_mutex_unlock(&history->lock);
     return m;
 }
@@ -244,7 +261,7 @@ int info_reset(struct server *server, struct loop *own)
     }
     pthread_mutex_lock(&history->lock);
     history->n = history->next = 0;
-    history->peak = 0;
+    history->peak = history->dataset_peak = 0;
     history->received_before = LOAD_RELAXED(server->stats.connections_received);
     history->rejected_before = LOAD_RELAXED(server->stats.connections_rejected);
     pthread_mutex_unlock(&history->lock);

@@ -262,7 +262,8 @@ static void monitoring_close(struct server *server)
 }
 
 static const struct command monitoring_commands[] = {
-    CMD_DEF("info", info_run, -1, COMMAND_LOADING, "server", "1.0.0", "[section [section ...]]",
+    CMD_DEF("info", info_run, -1, COMMAND_LOADING | COMMAND_REPORTS, "server", "1.0.0",
+            "[section [section ...]]",
             "Returns information and statistics about the node, as name:value lines grouped in "
             "sections.",
             .acl.categories = LOOM_CATEGORY_DANGEROUS),

@@ -10,6 +10,7 @@
 
 #include "core/base/log_output.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/plugin/attribution.h"
 #include "core/plugin/host.h"
 #include "core/store/compact.h"
@@ -34,7 +35,7 @@ static struct store_sample sample_store(const struct store *store)
     sample.max_bytes = store_max_memory(store);
     sample.max_items = store_max_items(store);
     sample.n_partitions = store_n_partitions(store);
-    sample.refuses_writes = !store_can_write(store);
+    sample.refuses_writes = mem_is_full();
     return sample;
 }
 
@@ -135,19 +136,48 @@ static void limit_statistics(struct statistics_reader *f)
                            : config_redis_policy(f->server->config, policy));
 }
 
+static void account_statistics(struct statistics_reader *f, const struct info_memory *m)
+{
+    const struct mem_limit limit = mem_limit_get();
+    int64_t available = limit.limit_bytes != 0 ? mem_available_bytes() : 0;
+
+    STATISTIC(f, "process_memory_max", LOAD_RELAXED(f->server->limits.process_memory_max),
+              .unit = STATISTIC_SIZE,
+              GAUGE("loomcache_process_memory_max_bytes",
+                    "The limit server.process_memory_max. 0 means no limit."));
+    for (enum mem_account i = 0; i < MEM_ACCOUNTS; i++) {
+        char field[48];
+
+        snprintf(field, sizeof field, "mem_account_%s", mem_account_name(i));
+        STATISTIC(f, field, m->accounts[i], LABELS("account", mem_account_name(i)),
+                  GAUGE("loomcache_memory_account_bytes", "Allocated memory, by account."));
+    }
+    STATISTIC(f, "mem_unaccounted", limit.unaccounted_bytes,
+              GAUGE("loomcache_memory_unaccounted_bytes",
+                    "Resident memory in no account: fragmentation, stacks and libraries."));
+    STATISTIC(f, "mem_reserve", limit.reserve_bytes);
+    STATISTIC(f, "mem_available", available > 0 ? available : 0,
+              GAUGE("loomcache_memory_available_bytes",
+                    "Memory that clients, scripts and writes can still take. 0 without a limit."));
+    STATISTIC(f, "mem_refused_allocations", limit.n_refusals,
+              COUNTER("loomcache_memory_refusals_total",
+                      "Allocations refused because of server.process_memory_max."));
+}
+
 static void memory_statistics(struct statistics_reader *f)
 {
     uint64_t pages = (uint64_t)sysconf(_SC_PHYS_PAGES), page = (uint64_t)sysconf(_SC_PAGESIZE);
     const struct info_memory m = info_memory(f->server);
     uint64_t beyond_start = m.used > m.startup ? m.used - m.startup : 0;
     uint64_t charged = LOAD_RELAXED(f->server->client_memory_kib) << 10;
+    uint64_t clients = m.accounts[MEM_ACCOUNT_CLIENTS];
     const char *version;
 
-    STATISTIC(f, "used_memory", m.used, .unit = STATISTIC_SIZE);
+    STATISTIC(f, "used_memory", m.dataset, .unit = STATISTIC_SIZE);
     STATISTIC(f, "used_memory_rss", m.rss, .unit = STATISTIC_SIZE,
               GAUGE("loomcache_rss_bytes", "Resident memory of the process."));
-    STATISTIC(f, "used_memory_peak", m.peak, .unit = STATISTIC_SIZE);
-    statistics_line(f, "used_memory_peak_perc:%.2f%%", 100 * info_ratio(m.used, m.peak));
+    STATISTIC(f, "used_memory_peak", m.dataset_peak, .unit = STATISTIC_SIZE);
+    statistics_line(f, "used_memory_peak_perc:%.2f%%", 100 * info_ratio(m.dataset, m.dataset_peak));
     STATISTIC(f, "used_memory_overhead", m.used - m.dataset);
     STATISTIC(f, "used_memory_startup", m.startup);
     STATISTIC(f, "used_memory_dataset", m.dataset);
@@ -158,13 +188,13 @@ static void memory_statistics(struct statistics_reader *f)
     STATISTIC(f, "allocator_resident", m.rss);
     STATISTIC(f, "total_system_memory", pages * page, .unit = STATISTIC_SIZE);
     limit_statistics(f);
+    account_statistics(f, &m);
     statistics_line(f, "allocator_frag_ratio:%.2f", info_ratio(m.arena_spans, m.arena_used));
     STATISTIC(f, "allocator_frag_bytes", m.active - m.used);
     statistics_line(f, "mem_fragmentation_ratio:%.2f", info_ratio(m.rss, m.used));
     STATISTIC(f, "mem_fragmentation_bytes", (int64_t)(m.rss - m.used));
-    STATISTIC(f, "mem_not_counted_for_evict", m.used - m.dataset);
-    statistics_zeros(f, "mem_replication_backlog mem_clients_slaves");
-    STATISTIC(f, "mem_clients_normal", m.clients > charged ? m.clients : charged);
+    statistics_zeros(f, "mem_not_counted_for_evict mem_replication_backlog mem_clients_slaves");
+    STATISTIC(f, "mem_clients_normal", clients > charged ? clients : charged);
     STATISTIC(f, "mem_clients_charged", charged,
               GAUGE("loomcache_client_memory_bytes",
                     "Memory that counts towards server.client_memory_max."));
@@ -176,7 +206,7 @@ static void memory_statistics(struct statistics_reader *f)
         statistics_line(f, "mem_allocator:jemalloc-%.*s", (int)strcspn(version, "-"), version);
     else statistics_line(f, "mem_allocator:libc");
     STATISTIC(f, "active_defrag_running", sample_compaction(f->server->store).is_running);
-    statistics_zeros(f, "lazyfree_pending_objects");
+    STATISTIC(f, "lazyfree_pending_objects", sample_store(f->server->store).stats.n_flushed);
 }
 
 /* ---- clients and their commands -------------------------------------------------------------- */
@@ -249,7 +279,7 @@ static void general_statistics(struct statistics_reader *f)
         COUNTER("loomcache_evictions_total", "Keys evicted because of the memory or item limit."));
     STATISTIC(f, "evicted_clients", info_totals(server).evicted_clients,
               COUNTER("loomcache_evicted_clients_total",
-                      "Clients disconnected because of server.client_memory_max."));
+                      "Clients disconnected because they held too much memory."));
     STATISTIC(
         f, "keyspace_hits", s.hits,
         COUNTER("loomcache_cache_hits_total", "Key lookups by read commands that found the key."));
@@ -433,8 +463,8 @@ static void loomcache_statistics(struct statistics_reader *f)
         COUNTER("loomcache_oom_total", "Writes refused because not enough memory was available."));
     STATISTIC(f, "writes_refused", store.refuses_writes,
               GAUGE("loomcache_writes_refused",
-                    "1 while writes are refused because the resident memory "
-                    "exceeds storage.rss_max, otherwise 0."));
+                    "1 while writes are refused because the process "
+                    "has reached server.process_memory_max, otherwise 0."));
     STATISTIC(f, "protocol_errors", t.protocol_errors,
               COUNTER("loomcache_protocol_errors_total",
                       "Connections closed because of malformed requests."));
@@ -462,10 +492,10 @@ static void limit_problems(struct statistics_reader *f)
     const struct server *server = f->server;
     uint32_t max = LOAD_RELAXED(server->limits.max_clients);
 
-    if (server->store != NULL && !store_can_write(server->store))
+    if (mem_is_full())
         statistics_problem(
             f, PROBLEM_WARNING,
-            "the resident memory exceeds storage.rss_max: writes that need memory are refused");
+            "the process has reached server.process_memory_max: growing writes are refused");
     if (max > 0 && LOAD_RELAXED(server->n_clients) >= max)
         statistics_problem(f, PROBLEM_WARNING,
                            "all %u client connections (server.max_clients) are in use", max);
@@ -495,8 +525,7 @@ static void purpose_statistics(struct statistics_reader *f)
 
         snprintf(field, sizeof field, "memory_%s", mem_purpose_name(i));
         STATISTIC(f, field, mem_used(i), LABELS("purpose", mem_purpose_name(i)),
-                  GAUGE("loomcache_memory_bytes",
-                        "Memory used for other purposes than entries, by purpose."));
+                  GAUGE("loomcache_memory_bytes", "Allocated memory, by purpose."));
     }
 }
 

@@ -4,6 +4,7 @@
 #include "core/base/blob.h"
 #include "core/base/glob.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/server/conn_memory.h"
 #include "plugins/internal/pubsub/outbox.h"
 
@@ -223,6 +224,9 @@ static void topic_deliver(struct broker *b, const struct topic *topic, struct pu
     p->n_remote += topic->n_remote;
     p->n_receivers += topic->n_subscriptions;
     if (topic->n_subscriptions == 0 || p->only_counts) return;
+    /* A subscriber whose message is refused is closed, so a large one need not use the reserve. */
+    bool was_refusable = mem_set_refusable(p->text.len > MEM_STEP_BYTES);
+
     if (p->shared == NULL && p->text.len >= SHARED_BYTES_MIN) {
         /* If this allocation fails, each subscriber gets its own copy. */
         p->shared = blob_new(p->text.len);
@@ -235,6 +239,7 @@ static void topic_deliver(struct broker *b, const struct topic *topic, struct pu
         if (same->len > 0) reply_raw(out, same->data, same->len);
         else *same = push_write(out, topic, p);
     }
+    mem_set_refusable(was_refusable);
 }
 
 static void patterns_deliver(struct broker *b, struct publication *p)

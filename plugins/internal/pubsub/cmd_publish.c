@@ -61,7 +61,7 @@ static void publish_message(struct call *call, enum topic_kind kind)
         return;
     }
     const char *refusal = server->cluster != NULL && !call->detached
-                              ? server->broadcast->refusal(server->cluster)
+                              ? server->broadcast->refusal(server->cluster, text.len)
                               : NULL;
 
     if (refusal != NULL) {

@@ -2,6 +2,7 @@
 #include "plugins/internal/pubsub/keyspace.h"
 
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/base/pack.h"
 #include "plugins/internal/pubsub/broker.h"
 
@@ -148,8 +149,12 @@ static void publish_on(struct broker *b, const char *kind, uint8_t db, struct lo
 {
     char small[256], *at = small;
 
-    if (tail.len > sizeof small - CHANNEL_HEAD_BYTES)
+    if (tail.len > sizeof small - CHANNEL_HEAD_BYTES) {
+        bool was_refusable = mem_set_refusable(false); /* No subscriber would notice the loss. */
+
         at = mem_alloc(MEM_BUFFER, CHANNEL_HEAD_BYTES + tail.len);
+        mem_set_refusable(was_refusable);
+    }
     if (at == NULL) {
         __atomic_fetch_add(&b->n_dropped, 1, __ATOMIC_RELAXED);
         return;

@@ -7,6 +7,7 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/server/conn_memory.h"
 #include "core/server/conn_requests.h"
 
@@ -153,6 +154,14 @@ static void outbox_wake(struct broker *b, struct loop *loop)
         mailbox->posted = loop_post(loop, outbox_send_all, b) == 0;
 }
 
+/* outbox_evict() makes the outbox fail. The subscriber's thread then closes the client. */
+static void outbox_evict(struct subscriber *s)
+{
+    STORE_RELAXED(s->conn->is_evicted, true);
+    s->outbox.failed = REPLY_OVER_LIMIT;
+    s->outbox.end = s->outbox.bytes;
+}
+
 struct reply *outbox_open(struct broker *b, struct subscriber *s)
 {
     struct conn *conn = s->conn;
@@ -166,15 +175,13 @@ struct reply *outbox_open(struct broker *b, struct subscriber *s)
         if (!b->wakes_later) outbox_wake(b, conn->loop);
     }
     if (s->outbox.capacity != s->outbox_charge) {
-        /* The subscriber's thread closes a client whose outbox has failed. */
         if (!conn_memory_add(conn, s->outbox_charge, s->outbox.capacity) &&
-            s->outbox.capacity > OUTBOX_SMALL_BYTES) {
-            STORE_RELAXED(conn->is_evicted, true);
-            s->outbox.failed = REPLY_OVER_LIMIT;
-            s->outbox.end = s->outbox.bytes;
-        }
+            s->outbox.capacity > OUTBOX_SMALL_BYTES)
+            outbox_evict(s);
         s->outbox_charge = s->outbox.capacity;
     }
+    /* The charge lacks shared messages, and the newest message of each of many subscribers. */
+    if (mem_is_exhausted()) outbox_evict(s);
     s->outbox.proto = LOAD_RELAXED(conn->session.proto);
     return &s->outbox;
 }

@@ -133,7 +133,7 @@ void busy_kill(struct call *call)
     else if (all.kinds & bit)
         reply_error(call->reply,
                     "UNKILLABLE Sorry the script already executed write commands against the "
-                    "dataset that cannot be rolled back, such as FLUSHALL. Wait for it to end, or "
+                    "dataset that cannot be rolled back. Wait for it to end, or "
                     "restart the node that runs it.");
     else if (all.kinds != 0)
         reply_error(call->reply, "%s", unit_busy_text(is_function ? UNIT_SCRIPT : UNIT_FUNCTION));

@@ -28,6 +28,19 @@ static struct metadata_item *first_library(const struct metadata *c)
     return c->queues[METADATA_LIBRARY].oldest;
 }
 
+/* A cluster client sends a change to every node, and each node applies it to all groups. It is then
+ * no error that the result exists already. */
+static bool is_fanned_out(const struct call *call)
+{
+    return call->detached && call->session->cluster_client;
+}
+
+static bool is_conflict(const struct call *call, const struct metadata_item *old,
+                        struct loom_slice body)
+{
+    return old != NULL && !(is_fanned_out(call) && slice_equal(old->body, body));
+}
+
 /* ---- adding libraries ------------------------------------------------------------------------ */
 
 static int staging_failed(struct call *call, int rc)
@@ -46,7 +59,8 @@ static bool staging_add(struct library_staging *staging, struct loom_slice body,
 
     if (!script_parse_library(staging->call, body, 0, &script, &name)) return false;
     if (metadata_find(&staging->libraries, METADATA_LIBRARY, name) != NULL ||
-        (taken != NULL && metadata_find(taken, METADATA_LIBRARY, name) != NULL))
+        (taken != NULL &&
+         is_conflict(staging->call, metadata_find(taken, METADATA_LIBRARY, name), body)))
         return call_error(staging->call, "Library '%.*s' already exists", CMD_SHOWN(name, 128));
     return staging_failed(staging->call,
                           metadata_add(&staging->libraries, METADATA_LIBRARY, name, body)) == 0 &&
@@ -62,7 +76,8 @@ static int staging_check(const struct library_staging *staging, const struct met
         const struct metadata_item *old = metadata_find(c, at->kind, at->name);
 
         if (old == NULL) continue;
-        if (old->kind == METADATA_LIBRARY && staging->policy == FUNCTION_REPLACE) {
+        if (old->kind == METADATA_LIBRARY &&
+            (staging->policy == FUNCTION_REPLACE || !is_conflict(staging->call, old, at->body))) {
             bytes -= metadata_library_bytes(old);
         } else if (old->kind == METADATA_LIBRARY) {
             call_error(staging->call, "Library %.*s already exists", CMD_SHOWN(at->name, 128));
@@ -189,7 +204,7 @@ static void run_function_delete(struct call *call)
     struct loom_slice name = call->argv[2];
 
     if (!script_cache_is_all_locked(call)) return;
-    if (metadata_find(metadata_of(call), METADATA_LIBRARY, name) == NULL)
+    if (metadata_find(metadata_of(call), METADATA_LIBRARY, name) == NULL && !is_fanned_out(call))
         call_error(call, "Library not found");
     else if (script_cache_update(call, function_delete, &name) == 0) reply_ok(call->reply);
 }

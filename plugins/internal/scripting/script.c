@@ -5,6 +5,7 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/base/pause_point.h"
 #include "core/command/script_host.h"
 #include "core/protocol/reply_reader.h"
@@ -120,24 +121,24 @@ static void script_log(struct loom_script *script, enum loom_log_level level, co
     PAUSE_POINT("pause-script-after-log");
 }
 
-/* script_memory_bytes() returns a quarter of the node's memory limit, within fixed bounds. */
-static uint64_t script_memory_bytes(const struct store *store)
+static int script_account_memory(int64_t bytes)
 {
-    const uint64_t least = 16u << 20, most = 256u << 20, bytes = store_max_memory(store) / 4;
-
-    return bytes == 0 || bytes > most ? most : bytes < least ? least : bytes;
+    if (bytes > 0) return mem_try_charge(MEM_SCRIPT, (size_t)bytes) ? 0 : LOOM_E_NOMEM;
+    if (bytes == 0) return mem_is_available(4 * mem_used(MEM_SCRIPT)) ? 0 : LOOM_E_NOMEM;
+    mem_charge(MEM_SCRIPT, bytes);
+    return 0;
 }
 
 static void *script_alloc(struct loom_heap *heap, size_t bytes)
 {
     (void)heap;
-    return mem_alloc(MEM_OTHER, bytes);
+    return mem_alloc(MEM_SCRIPT, bytes);
 }
 
 static void script_free(struct loom_heap *heap, void *at, size_t bytes)
 {
     (void)heap, (void)bytes;
-    mem_free(MEM_OTHER, at);
+    mem_free(MEM_SCRIPT, at);
 }
 
 /* ---- a run ----------------------------------------------------------------------------------- */
@@ -165,7 +166,7 @@ bool script_begin(struct script_run *run, struct call *call, uint8_t set,
                                        .seed = script_reseed,
                                        .log = script_log,
                                        .roll_back = script_roll_back,
-                                       .memory_bytes = script_memory_bytes(call->store)};
+                                       .account_memory = script_account_memory};
     command_api_call_begin(&run->api_call, call, set);
     run->api_call.public.script = &run->public;
     run->api_call.public.n_keys = 0;

@@ -41,6 +41,26 @@ static bool nested_is_callable(const struct call *call, const struct command *de
     return false;
 }
 
+/* is_partial_flush() returns true for a flush that would leave keys in other groups, in a script
+ * that has not chosen its group. Every node runs such a script in the same group. */
+static bool is_partial_flush(const struct script_run *run, const struct command *def)
+{
+    const struct call *script = run->api_call.call;
+    uint8_t db = run->session.db;
+    struct key_positions keys;
+
+    if (!(def->flags & COMMAND_ALL_KEYS) || !(def->flags & COMMAND_WRITE) || def->first_key != 0 ||
+        call_end(script) - call_first(script) == store_n_partitions(script->store))
+        return false;
+    if (def->shape != SHAPE_ALL_DBS && (store_unsharded(script->store) >> db & 1)) {
+        uint32_t i = store_partition_of_slot(script->store, STORE_UNSHARDED_SLOT(db))->index;
+
+        return i < call_first(script) || i >= call_end(script);
+    }
+    command_key_positions(script->command, script->argc, script->argv, &keys);
+    return keys.n == 0;
+}
+
 /* nested_refusal() returns an error message if the command may not run in this script, and NULL
  * otherwise. */
 static const char *nested_refusal(const struct script_run *run, const struct command *def)
@@ -57,6 +77,9 @@ static const char *nested_refusal(const struct script_run *run, const struct com
     if (def->shape == SHAPE_TWO_DBS &&
         call_end(call) - call_first(call) < store_n_partitions(call->store))
         return "SWAPDB is not supported in a cluster with more than one Raft group";
+    if (is_partial_flush(run, def))
+        return "Script attempted to flush the keys of another Raft group. Send FLUSHALL or "
+               "FLUSHDB outside of a script";
     return NULL;
 }
 

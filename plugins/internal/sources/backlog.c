@@ -34,7 +34,7 @@ static struct backlog_item *backlog_find(const struct source *source, struct loo
 static struct backlog_item *backlog_add(struct source *source, struct loom_slice name,
                                         uint16_t partition)
 {
-    struct backlog_item *item = mem_zalloc(MEM_OTHER, sizeof *item + name.len);
+    struct backlog_item *item = mem_zalloc(MEM_BACKGROUND, sizeof *item + name.len);
 
     if (item != NULL) item->node.hash = sources_hash(name);
     if (item == NULL || index_add(&source->backlog.by_name, &item->node) != 0) {
@@ -58,7 +58,7 @@ static void backlog_remove(struct source *source, struct backlog_item *item)
     index_remove(&source->backlog.by_name, &item->node);
     TAILQ_REMOVE(&source->backlog.by_age, item, by_age);
     TAILQ_REMOVE(&source->backlog.of[item->partition], item, in_partition);
-    mem_free(MEM_OTHER, item);
+    mem_free(MEM_BACKGROUND, item);
 }
 
 static bool leads_partition(const struct partition *p)
@@ -92,8 +92,9 @@ static void backlog_on_entry(const struct partition *p, const loom_entry *e, boo
     pthread_mutex_unlock(&sources.lock);
 }
 
-static void backlog_on_cleared(const struct partition *p)
+static void backlog_on_cleared(const struct partition *p, uint8_t db)
 {
+    if (db != store_db(p->store, sources.state_db)) return;
     pthread_mutex_lock(&sources.lock);
     SOURCES_EACH (source) {
         for (struct backlog_item *item = TAILQ_FIRST(&source->backlog.of[p->index]), *next;
@@ -120,7 +121,7 @@ void backlog_close(struct store *store)
     store_observers(store)->entry = NULL;
     store_observers(store)->cleared = NULL;
     for (uint32_t i = 0; i < store_n_partitions(store); i++)
-        backlog_on_cleared(store_partition(store, i));
+        backlog_on_cleared(store_partition(store, i), store_db(store, sources.state_db));
 }
 
 bool backlog_has_any(uint32_t first, uint32_t end)

@@ -5,7 +5,7 @@
 
 static struct job *job_new(struct source *source, struct loom_slice key, uint64_t since_ms)
 {
-    struct job *job = mem_alloc(MEM_OTHER, sizeof *job + key.len);
+    struct job *job = mem_alloc(MEM_BACKGROUND, sizeof *job + key.len);
 
     if (job == NULL) return NULL;
     *job = (struct job){.source = source,
@@ -31,7 +31,7 @@ struct job *job_join_load(struct source *source, struct loom_slice key, uint64_t
         return NULL;
     job->node.hash = hash;
     if (index_add(&source->loads, &job->node) != 0) {
-        mem_free(MEM_OTHER, job);
+        mem_free(MEM_BACKGROUND, job);
         return NULL;
     }
     job->is_load = true;
@@ -83,5 +83,5 @@ void job_release(struct job *job)
 {
     if (--job->n_refs > 0) return;
     mem_free(MEM_BUFFER, job->value);
-    mem_free(MEM_OTHER, job);
+    mem_free(MEM_BACKGROUND, job);
 }

@@ -156,7 +156,7 @@ void mark_remove_all(struct partition *p, uint8_t db)
 
     while (p->db_expiring[found.physical_db] > 0) {
         found.n = 0;
-        uint64_t next = partition_scan(p, cursor, collect_mark, &found);
+        uint64_t next = partition_scan(p, found.physical_db, cursor, collect_mark, &found);
 
         for (uint32_t i = 0; i < found.n; i++) {
             loom_entry *e = found.entries[i];

@@ -160,8 +160,8 @@ static void add_if_needed(void *w, const struct source_key *key)
     if (key->uses & KEY_LOADS) wait_add_key(w, key);
 }
 
-/* transaction_can_repeat() returns false if a command such as SELECT may have run already, because
- * it runs before the transaction is submitted. */
+/* transaction_can_repeat() returns false if a command such as CONFIG may have run already. It
+ * does not run together with the commands that access data. */
 static bool transaction_can_repeat(const struct transaction *t)
 {
     for (const struct queued *q = t->first; q != NULL; q = q->next)

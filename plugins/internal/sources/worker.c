@@ -27,7 +27,7 @@ void worker_wait(pthread_cond_t *condition, uint64_t ms)
 struct work_item *worker_add_item(struct worker_thread *worker, struct loom_slice key)
 {
     struct work_item *item =
-        worker_is_full(worker) ? NULL : mem_zalloc(MEM_OTHER, sizeof *item + key.len + 1);
+        worker_is_full(worker) ? NULL : mem_zalloc(MEM_BACKGROUND, sizeof *item + key.len + 1);
 
     if (item == NULL) return NULL;
     item->worker = worker;
@@ -260,7 +260,7 @@ static void *worker_main(void *arg)
         ITEMS_EACH (item, worker) {
             mem_free(MEM_BUFFER, item->reply_buffer);
             mem_free(MEM_BUFFER, item->value);
-            mem_free(MEM_OTHER, item);
+            mem_free(MEM_BACKGROUND, item);
         }
         worker->n_items = 0;
     }
@@ -272,15 +272,15 @@ static void *worker_main(void *arg)
 static void worker_free(struct worker_thread *worker)
 {
     mem_free(MEM_PLUGIN, worker->plugin_state);
-    mem_free(MEM_OTHER, worker->items);
-    mem_free(MEM_OTHER, worker->rows);
-    mem_free(MEM_OTHER, worker);
+    mem_free(MEM_BACKGROUND, worker->items);
+    mem_free(MEM_BACKGROUND, worker->rows);
+    mem_free(MEM_BACKGROUND, worker);
 }
 
 bool worker_spawn(struct source *source, void (*step)(struct worker_thread *worker))
 {
     static uint32_t n_started;
-    struct worker_thread *worker = mem_alloc(MEM_OTHER, sizeof *worker);
+    struct worker_thread *worker = mem_alloc(MEM_BACKGROUND, sizeof *worker);
     size_t array_bytes = source->settings.batch_max * sizeof(void *);
 
     if (worker == NULL) return false;
@@ -290,8 +290,8 @@ bool worker_spawn(struct source *source, void (*step)(struct worker_thread *work
                                .step = step,
                                .plugin_state = mem_zalloc(MEM_PLUGIN, source->ops->worker_size + 1),
                                .loop = sources.server->loops[n_started++ % sources.server->n_loops],
-                               .items = mem_alloc(MEM_OTHER, array_bytes),
-                               .rows = mem_alloc(MEM_OTHER, array_bytes),
+                               .items = mem_alloc(MEM_BACKGROUND, array_bytes),
+                               .rows = mem_alloc(MEM_BACKGROUND, array_bytes),
                                .is_answered = PTHREAD_COND_INITIALIZER};
     if (worker->plugin_state == NULL || worker->items == NULL || worker->rows == NULL ||
         pthread_create(&worker->thread, NULL, worker_main, worker) != 0) {

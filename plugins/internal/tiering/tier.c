@@ -98,8 +98,8 @@ static void tier_close(struct store *store)
     /* Entries that are freed from now on leave their values in the backend. */
     store_extensions(store)->tier = NULL;
     store_extensions(store)->tier_state = NULL;
-    mem_free(MEM_OTHER, tier->released.all);
-    mem_free(MEM_OTHER, tier->retired.all);
+    mem_free(MEM_BACKGROUND, tier->released.all);
+    mem_free(MEM_BACKGROUND, tier->retired.all);
     pthread_cond_destroy(&tier->to_write);
     pthread_cond_destroy(&tier->to_read);
     pthread_cond_destroy(&tier->written);
@@ -156,6 +156,13 @@ static uint64_t tier_stored_bytes(const struct store *store)
 
 /* ---- attaching to the store ------------------------------------------------------------------ */
 
+static int64_t tier_spare_bytes(const struct store *store)
+{
+    const struct tier *tier = tier_of(store);
+
+    return LOAD_RELAXED(tier->capacity_bytes) - LOAD_RELAXED(tier->stored_bytes);
+}
+
 static const struct tier_ops tier_table = {
     .remove_cold = cold_remove,
     .promote = cold_promote,
@@ -167,6 +174,8 @@ static const struct tier_ops tier_table = {
     .hold = tier_hold,
     .is_hold = tier_is_hold,
     .read_hold = tier_read_hold,
+    .keep = kept_new,
+    .restore = kept_restore,
     .read_later = tier_read_later,
     .fetch = tier_fetch,
     .fetch_budget_bytes = tier_fetch_budget_bytes,
@@ -175,6 +184,7 @@ static const struct tier_ops tier_table = {
     .rebalance = tier_rebalance,
     .surplus_items = tier_surplus_items,
     .stored_bytes = tier_stored_bytes,
+    .spare_bytes = tier_spare_bytes,
     .halt = tier_halt,
     .close = tier_close,
 };

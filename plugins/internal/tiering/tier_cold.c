@@ -4,8 +4,11 @@
  *
  *   shortfall = headroom - pool - memory that queued writes will free */
 #include "core/base/clock.h"
+#include "core/base/mem_limit.h"
+#include "core/store/restore.h"
 #include "plugins/internal/tiering/tier_private.h"
 
+#define FLUSH_STEPS 128u
 #define HEADROOM_MAX_BYTES (32 << 20)
 /* This much is demoted beyond the shortfall, so that backend writes are batched. */
 #define AHEAD_MAX_BYTES (256 << 10)
@@ -55,10 +58,12 @@ loom_entry *cold_victim(struct partition *p)
 {
     const struct policy *policy = p->shared.policy;
 
-    for (uint32_t n = 0; p->shared.evicts != EVICTS_NOTHING && n < PASSED_MAX && n < p->tier.cold.n;
-         n++) {
+    for (uint32_t n = 0;
+         p->shared.evicts != EVICTS_NOTHING && n < PASSED_MAX && n < p->tier.cold.n;) {
         loom_entry *e = loom_entry_at(&p->space, p->tier.cold.oldest);
 
+        if (flush_detach(p, e, LOOM_REMOVAL_CLEARED)) continue;
+        n++;
         if ((!policy->only_expiring || (e->size_flags & ENTRY_EXPIRES)) &&
             !entry_is_kept(p->store, e) &&
             !(protected_keys_active(p->shared.pool, p->now_ms) &&
@@ -115,10 +120,23 @@ static int64_t stored_excess_bytes(const struct tier *tier, int64_t part)
     return LOAD_RELAXED(tier->stored_bytes) - (capacity - capacity / part);
 }
 
+/* has_many_flushed() returns true if more than 1/64 of the entries are flushed. The tier's totals
+ * include them, so no key is evicted for the tier until they have been freed. */
+static bool has_many_flushed(const struct store *store)
+{
+    struct partition_stats stats = {0};
+
+    if (LOAD_RELAXED(store_extensions(store)->flushed_bytes) > 0) store_stats(store, &stats);
+    return stats.n_flushed > stats.n_items / 64;
+}
+
 /* tier_has_surplus() returns true if cold keys must be evicted. It costs O(partitions) relaxed
  * loads. */
 static bool tier_has_surplus(const struct store *store)
 {
+    if (has_many_flushed(store)) return false;
+    /* The space that is normally kept free is the grace of a restore. */
+    if (store_restore_phase(store) != RESTORE_OFF) return false;
     return stored_excess_bytes(tier_of(store), 16) > 0 ||
            (shortfall_bytes(store) > 0 && cold_excess_bytes(store) > 0);
 }
@@ -134,6 +152,7 @@ int64_t tier_surplus_items(const struct store *store)
 {
     struct tier_status status;
 
+    if (!tier_has_surplus(store)) return 0;
     tier_status(store, &status);
     int64_t for_backend = items_for(stored_excess_bytes(tier_of(store), 16),
                                     (int64_t)status.n_values, (int64_t)status.stored_bytes);
@@ -243,7 +262,7 @@ static loom_entry *take_hot_victim(struct partition *p)
 
     /* Under a volatile-* policy, keys with and without a TTL are demoted in proportion to their
      * numbers. */
-    if (random_below(&p->random, (uint64_t)part->items.used - p->tier.cold.n) < n_known)
+    if (n_known > 0 && random_below(&p->random, part_hot_items(part)) < n_known)
         hand.found = policy_victim(part, &request, &hash, &is_fallback);
     if (hand.found == NULL) is_fallback = true;
     for (int n = 0; hand.found == NULL && n < CLOCK_BUCKETS; n++)
@@ -258,11 +277,13 @@ static void demote(struct partition *p, loom_entry *e)
 {
     const struct locator *locator = entry_locator(e);
     bool is_stored = locator != NULL && locator->place != 0;
+    bool was_refusable = mem_set_refusable(false); /* Demotion frees more than it takes. */
 
     if (e == p->refused) STORE_RELAXED(p->refused, NULL);
     if (!is_stored &&
         (locator != NULL ? !locator->is_writing : entry_value(e).bytes >= VALUE_MIN_BYTES))
         e = tier_offload(p, e);
+    mem_set_refusable(was_refusable);
     cold_add(p, e);
     /* The entry is marked as cold first, so that its former policy is not notified of its size. */
     if (is_stored) locator_attach(p, e, NULL);
@@ -283,6 +304,10 @@ static bool may_demote(const struct tier *tier)
     if (stored_excess_bytes(tier, 64) >= 0 || tier_hangs(tier, &tier->writer_since_ms) ||
         clock_boot_ms() < LOAD_RELAXED(tier->paused_until_ms))
         return false;
+    /* A restore must not succeed with far more cold keys than the node will keep after it. */
+    if (store_restore_phase(store) == RESTORE_LOADING && !is_far_over(store) &&
+        LOAD_RELAXED(tier->partitions[0].shared.evicts) == EVICTS_ALL)
+        return cold_excess_bytes(store) < tier_headroom_bytes(store) * 3 / 2;
     /* In a logged store, cold entries are evicted later, through the Raft log. Until then, demotion
      * must not take all the small values away from the policy. */
     return !store_logged(store) || !pool_evicts(tier->pool) || is_far_over(store) ||
@@ -339,7 +364,7 @@ static uint32_t demote_some(struct tier *tier, struct partition *p, uint64_t now
     uint32_t n = 0;
 
     partition_lock(p, now_ms);
-    uint64_t n_hot = (uint64_t)p->shared.items.used - p->tier.cold.n;
+    uint64_t n_hot = p->shared.items.used > 0 ? part_hot_items(&p->shared) : 0;
     /* After this many entries, another partition may have the most hot data. */
     uint64_t n_most = n_hot / 16 + 1;
 
@@ -438,6 +463,9 @@ bool tier_balance(struct tier *tier, uint64_t now_ms)
     bool is_able = true, was_behind = tier_is_behind(store);
     uint32_t n_steps = 0;
 
+    /* Flushed values must not cost live keys their space, even while a snapshot needs them. */
+    for (uint32_t n = 0; n < FLUSH_STEPS && stored_excess_bytes(tier, 16) > 0; n++)
+        if (!flush_force(store)) break;
     if (shortfall_bytes(store) > 0 || stored_excess_bytes(tier, 16) > 0)
         is_able = free_memory(tier, now_ms, &n_steps);
     bool handles_limit = (is_able || LOAD_RELAXED(tier->writing_bytes) > 0) &&

@@ -13,7 +13,7 @@ void locator_attach(struct partition *p, loom_entry *e, struct blob *blob)
     blob_drop(locator->blob);
     locator->blob = blob;
     grown += (int64_t)entry_charge(e);
-    partition_recharge(part_of_entry(p, e), grown);
+    partition_recharge(p, loom_entry_db(e), grown);
     policy_reweigh(p, e, grown);
 }
 
@@ -42,9 +42,28 @@ void locator_release(struct partition *p, loom_entry *e)
     if (locator->place == 0) return;
     TIER_COUNT(tier, stored_bytes, -locator_stored_bytes(p, e));
     TIER_COUNT(tier, counts.n_values, UINT64_MAX);
-    tier_release(tier, (struct drop){locator->place, (uint32_t)sizeof(struct label) + e->key_bytes,
-                                     locator->bytes});
+    if (!kept_adopt(tier, locator->place))
+        tier_release(tier,
+                     (struct drop){locator->place, (uint32_t)sizeof(struct label) + e->key_bytes,
+                                   locator->bytes});
     locator->place = 0;
+}
+
+loom_entry *locator_insert(const struct store_key *key, const struct stored_value *v)
+{
+    struct partition *p = key->partition;
+    loom_entry *e;
+
+    if (partition_install(key, NULL, v, QUOTA_BORROW, &e) != 0) return NULL;
+    e->size_flags |= ENTRY_OUTLINE;
+    value_account(p, e, 1);
+    if (part_of_entry(p, e) == &p->shared) {
+        policy_remove(p, e, key->key.hash, LOOM_REMOVAL_DELETED);
+        cold_add(p, e);
+    }
+    TIER_COUNT(tier_of(p->store), stored_bytes, locator_stored_bytes(p, e));
+    TIER_COUNT(tier_of(p->store), counts.n_values, 1);
+    return e;
 }
 
 loom_entry *locator_find(const struct store_key *key)

@@ -12,7 +12,9 @@
 
 #include <loomcache/storage.h>
 
+#include "core/base/index.h"
 #include "core/store/extension.h"
+#include "core/store/flush.h"
 #include "core/store/logged.h"
 #include "plugins/internal/tiering/tier.h"
 
@@ -79,6 +81,7 @@ struct tier {
     struct read_queue fetches, background_reads;
     uint32_t n_reading;
     struct drops released;
+    struct index kept; /* The locations that undo records need (tier_kept.c). */
     uint32_t generation, n_holds[2];
 
     /* Only the writer thread uses the following members. */
@@ -146,6 +149,9 @@ int locator_load(struct partition *p, loom_entry *e);
 /* locator_stored_bytes() returns the backend space that the value of e uses. */
 int64_t locator_stored_bytes(const struct partition *p, const loom_entry *e);
 void locator_release(struct partition *p, loom_entry *e);
+/* locator_insert() adds a key that is absent, with a value that the backend has. v->at is the
+ * locator. It returns the entry, or NULL if memory is exhausted. */
+loom_entry *locator_insert(const struct store_key *key, const struct stored_value *v);
 /* label_of() writes the label and the key of an entry that has a locator to ret, which must be
  * large enough for both. It returns their total length. */
 uint32_t label_of(loom_entry *e, char *ret);
@@ -155,6 +161,17 @@ bool label_key(const struct store *store, const struct loom_storage_io *io, stru
 /* locator_find() returns the key's entry, or NULL if the key is absent or the entry has no
  * locator. */
 loom_entry *locator_find(const struct store_key *key);
+
+/* ---- tier_kept.c ----------------------------------------------------------------------------- */
+
+struct blob *kept_new(struct partition *p, loom_entry *e);
+int kept_restore(const struct store_key *key, struct blob *blob, loom_entry **e);
+void kept_destroy(struct blob *blob);
+/* kept_adopt() returns true if an undo record takes over a location that its entry releases. */
+bool kept_adopt(struct tier *tier, uint64_t location);
+/* kept_move() returns true if an undo record has taken over the location `from`, which becomes
+ * `to`. The caller holds the lock of the value's partition. */
+bool kept_move(struct tier *tier, uint64_t from, uint64_t to);
 
 /* ---- tier_write.c ---------------------------------------------------------------------------- */
 

@@ -7,6 +7,7 @@
 #include "core/base/crc32c.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "plugins/internal/tiering/tier_private.h"
 
 #define FETCHES_MAX 4096u /* Maximum number of fetches queued for the reader threads. */
@@ -105,14 +106,15 @@ static bool is_recovering(const struct tier *tier)
 
 /* read_to_apply() reads a value that a Raft log entry needs, without a timeout. The command
  * succeeds on the other replicas and must not fail here, so repeated read errors end the
- * process. */
-static int read_to_apply(const struct tier_hold *hold, char *to)
+ * process. A rollback gives up the key instead. */
+static int read_to_apply(const struct partition *p, const struct tier_hold *hold, char *to)
 {
     const struct tier_settings *s = &hold->tier->settings;
     struct error why;
 
     for (uint32_t n = 0; n < APPLY_TRIES; n++)
         if (tier_read_hold(&hold->blob, to) == 0) return 0;
+    if (p->undoes) return LOOM_E_IO;
     error_set(
         &why, LOOM_E_IO,
         "cannot apply a Raft log entry: storage backend %s has lost a value that the entry needs",
@@ -129,7 +131,7 @@ int tier_read_locked(struct partition *p, loom_entry *e, char *to)
     if (!p->applies && (is_recovering(tier) || tier_hangs(tier, &tier->readers_since_ms)))
         return LOOM_E_IO;
     TIER_COUNT(tier, counts.n_locked_reads, 1);
-    int rc = p->applies ? read_to_apply(&hold, to) : tier_read_hold(&hold.blob, to);
+    int rc = p->applies ? read_to_apply(p, &hold, to) : tier_read_hold(&hold.blob, to);
 
     stall_report_progress();
     return rc == 0 ? 0 : LOOM_E_IO;
@@ -144,12 +146,12 @@ static void hold_destroy(struct blob *blob)
     pthread_mutex_lock(&hold->tier->lock);
     hold->tier->n_holds[hold->generation]--;
     pthread_mutex_unlock(&hold->tier->lock);
-    mem_free(MEM_BUFFER, hold);
+    mem_free(MEM_BACKGROUND, hold);
 }
 
 struct blob *tier_hold(struct partition *p, loom_entry *e)
 {
-    struct tier_hold *hold = mem_alloc(MEM_BUFFER, sizeof *hold);
+    struct tier_hold *hold = mem_alloc(MEM_BACKGROUND, sizeof *hold);
 
     if (hold == NULL) return NULL;
     *hold = hold_of(p, e);
@@ -161,16 +163,19 @@ struct blob *tier_hold(struct partition *p, loom_entry *e)
     return &hold->blob;
 }
 
-bool tier_is_hold(const struct blob *blob) { return blob->destroy == hold_destroy; }
+bool tier_is_hold(const struct blob *blob)
+{
+    return blob->destroy == hold_destroy || blob->destroy == kept_destroy;
+}
 
 /* ---- queueing -------------------------------------------------------------------------------- */
 
 static struct tier_read *read_new(struct partition *p, loom_entry *e, size_t name_bytes)
 {
-    struct tier_read *read = mem_zalloc(MEM_BUFFER, sizeof *read + name_bytes);
+    struct tier_read *read = mem_zalloc(MEM_BACKGROUND, sizeof *read + name_bytes);
 
     if (read == NULL || (read->hold = (void *)tier_hold(p, e)) != NULL) return read;
-    mem_free(MEM_BUFFER, read);
+    mem_free(MEM_BACKGROUND, read);
     return NULL;
 }
 
@@ -248,7 +253,11 @@ static enum tier_value fetch_begin(const struct store_key *key, loom_entry *e,
     if (LOAD_RELAXED(tier->fetches.n) >= FETCHES_MAX || tier_is_behind(tier->store) ||
         LOAD_RELAXED(tier->fetching_bytes) >= tier_fetch_budget_bytes(tier->store))
         return TIER_PENDING;
-    struct tier_read *read = read_new(key->partition, e, key->key.bytes);
+    uint64_t fetching_bytes = (uint64_t)LOAD_RELAXED(tier->fetching_bytes);
+    bool fits = mem_is_available(fetching_bytes + locator->bytes);
+
+    if (!fits && fetching_bytes != 0) return TIER_PENDING;
+    struct tier_read *read = fits ? read_new(key->partition, e, key->key.bytes) : NULL;
 
     /* Without memory for a fetch, the command reads the value itself and gets any error. */
     if (read == NULL) return TIER_READY;
@@ -307,7 +316,8 @@ static void finish_fetch(struct tier_read *read, int rc)
     struct locator *locator = e != NULL ? entry_locator(e) : NULL;
 
     if (locator != NULL) locator->is_fetching = false;
-    if (locator != NULL && locator->blob == NULL && locator->place == read->hold->location) {
+    if (locator != NULL && locator->blob == NULL && locator->place == read->hold->location &&
+        locator->crc == read->hold->crc) {
         bool is_lost = rc == LOOM_E_IO || rc == LOOM_E_CORRUPT;
 
         if (rc == 0 && entry_is_cold(e)) {
@@ -331,7 +341,7 @@ static void read_end(struct tier_read *read, int rc)
     else read->done(read->arg, 0, slice_of(blob_data(read->value), read->value->bytes));
     blob_drop(read->value);
     blob_drop(&read->hold->blob);
-    mem_free(MEM_BUFFER, read);
+    mem_free(MEM_BACKGROUND, read);
 }
 
 /* take_reads() dequeues one reader's share of the pending reads, so that all readers use the disk

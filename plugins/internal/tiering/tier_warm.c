@@ -160,6 +160,12 @@ int tier_save(struct store *store, uint32_t within_ms, uint64_t *ret_n_keys, str
     struct saving *s = mem_zalloc(MEM_OTHER, sizeof *s);
 
     if (s == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
+    /* The values of flushed keys must leave the backend. */
+    for (struct partition *p = tier->partitions; p < tier->partitions + tier->n_partitions; p++) {
+        partition_lock(p, clock_unix_ms());
+        flush_drain(p);
+        partition_unlock(p);
+    }
     /* Clear any earlier write failure to try once more. */
     STORE_RELAXED(tier->counts.write_failure, 0);
     write_all(tier);
@@ -206,20 +212,10 @@ static int insert_found(const struct store_key *key, const struct loom_storage_i
                                    .type = type_of_label(label),
                                    .expires_ms = label->expires_ms};
     struct partition *p = key->partition;
-    loom_entry *e;
 
     if (v.type == ENTRY_TYPE_OBJECT || key_index_find(&p->keys, &key->key) != NULL)
         return LOOM_E_CORRUPT;
-    if (partition_install(key, NULL, &v, QUOTA_BORROW, &e) != 0) return LOOM_E_NOMEM;
-    e->size_flags |= ENTRY_OUTLINE;
-    value_account(p, e, 1);
-    if (part_of_entry(p, e) == &p->shared) {
-        policy_remove(p, e, key->key.hash, LOOM_REMOVAL_DELETED);
-        cold_add(p, e);
-    }
-    TIER_COUNT(tier_of(p->store), stored_bytes, locator_stored_bytes(p, e));
-    TIER_COUNT(tier_of(p->store), counts.n_values, 1);
-    return 0;
+    return locator_insert(key, &v) != NULL ? 0 : LOOM_E_NOMEM;
 }
 
 static int on_found(void *to, const struct loom_storage_io *io)

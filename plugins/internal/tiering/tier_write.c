@@ -59,10 +59,10 @@ loom_entry *tier_offload(struct partition *p, loom_entry *e)
     loom_entry *to = NULL;
 
     if (TIER_COUNT(tier, stored_bytes, charge) + charge <= LOAD_RELAXED(tier->capacity_bytes))
-        write = mem_alloc(MEM_BUFFER, sizeof *write + sizeof(struct label) + e->key_bytes);
+        write = mem_alloc(MEM_BACKGROUND, sizeof *write + sizeof(struct label) + e->key_bytes);
     if (write == NULL || (to = with_locator(p, e)) == NULL) {
         TIER_COUNT(tier, stored_bytes, -charge);
-        mem_free(MEM_BUFFER, write);
+        mem_free(MEM_BACKGROUND, write);
         return e;
     }
     struct locator *locator = entry_locator(to);
@@ -92,7 +92,7 @@ void tier_release(struct tier *tier, struct drop drop)
     pthread_mutex_lock(&tier->lock);
     if (drops->n == drops->capacity) {
         size_t capacity = 2 * drops->capacity + TIER_BATCH;
-        struct drop *all = mem_realloc(MEM_OTHER, drops->all, capacity * sizeof *all);
+        struct drop *all = mem_realloc(MEM_BACKGROUND, drops->all, capacity * sizeof *all);
 
         if (all != NULL) *drops = (struct drops){all, drops->n, capacity};
     }
@@ -111,7 +111,7 @@ static bool may_drop(struct tier *tier)
 {
     pthread_mutex_lock(&tier->lock);
     if (tier->retired.n == 0 && tier->released.n > 0) {
-        mem_free(MEM_OTHER, tier->retired.all);
+        mem_free(MEM_BACKGROUND, tier->retired.all);
         tier->retired = tier->released;
         tier->released = (struct drops){0};
         tier->generation ^= 1;
@@ -182,7 +182,7 @@ static void finish_write(struct tier *tier, struct tier_write *write)
     count_writing(tier, write, -1);
     pthread_mutex_unlock(&p->lock);
     blob_drop(write->blob);
-    mem_free(MEM_BUFFER, write);
+    mem_free(MEM_BACKGROUND, write);
 }
 
 /* check_batch() records and logs the result of a write batch. If the disk is full before the
@@ -292,7 +292,18 @@ int tier_moved(const struct loom_host *host, const struct loom_storage_io *from,
     stall_lock(&key.partition->lock);
     loom_entry *e = locator_find(&key);
 
-    if (e != NULL && entry_locator(e)->place == from->location) {
+    /* A flushed key may come back, and would then keep the old location in use permanently. */
+    TABLES_EACH (i, key.partition->keys.flushed) {
+        loom_entry *old = key_table_find(key.partition->keys.tables[i], &key.key);
+
+        if (old != NULL && entry_locator(old) != NULL &&
+            entry_locator(old)->place == from->location)
+            e = old;
+    }
+    if (kept_move(tier, from->location, to)) {
+        tier_release(tier, (struct drop){from->location, from->meta_bytes, from->value_bytes});
+        rc = 0;
+    } else if (e != NULL && entry_locator(e)->place == from->location) {
         tier_release(tier,
                      (struct drop){from->location, from->meta_bytes, entry_locator(e)->bytes});
         entry_locator(e)->place = to;

@@ -9,7 +9,9 @@
 #include <sys/socket.h>
 
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/server/conn.h"
+#include "core/server/conn_memory.h"
 #include "core/server/conn_output.h"
 #include "core/server/conn_unauth.h"
 #include "core/server/login.h"
@@ -36,6 +38,7 @@ struct conn_filter {
     /* Number of bytes that were fed to the session with MSG_PEEK. They stay in the socket, so that
      * the event loop reports it as readable. */
     uint32_t peeked_bytes;
+    uint32_t charged_bytes;         /* The latest result of tls_memory_bytes(), or 0. */
     uint32_t revocation_generation; /* State for certificates_is_revoked(). */
     bool is_queued, is_unauthenticated, may_be_plain, is_established;
 };
@@ -68,6 +71,47 @@ struct loop_filter {
 /* Maximum number of refused connections per thread that are kept open to receive their error
  * message. */
 #define REFUSED_MAX 8u
+/* An operator must be able to reach a node without memory. */
+#define SESSIONS_ALWAYS_BYTES (1u << 20)
+/* One thread's limit of unauthenticated sessions while memory is scarce. */
+#define UNAUTHENTICATED_SCARCE_MAX 8u
+
+/* ---- memory ---------------------------------------------------------------------------------- */
+
+static uint64_t all_sessions_bytes; /* The atomic sum of charged_bytes. */
+
+/* sessions_fit() returns true if `factor` times the memory of all sessions is still available.
+ * Idle sessions are never evicted, so they must leave space for commands and data. */
+static bool sessions_fit(uint32_t factor)
+{
+    uint64_t bytes = LOAD_RELAXED(all_sessions_bytes);
+
+    return bytes < SESSIONS_ALWAYS_BYTES || mem_is_available(factor * bytes);
+}
+
+static uint32_t above_idle(uint32_t bytes) { return bytes != 0 ? bytes - TLS_IDLE_BYTES : 0; }
+
+static void set_session_charge(struct conn_filter *t, uint32_t bytes)
+{
+    int64_t growth = (int64_t)bytes - t->charged_bytes;
+
+    mem_charge(MEM_CONN, growth);
+    __atomic_fetch_add(&all_sessions_bytes, (uint64_t)growth, __ATOMIC_RELAXED);
+    conn_memory_add(t->conn, above_idle(t->charged_bytes), above_idle(bytes));
+    t->charged_bytes = bytes;
+}
+
+/* charge_session() counts OpenSSL's memory after input. It may close the connection. */
+static void charge_session(struct conn_filter *t)
+{
+    uint32_t before = t->charged_bytes, bytes = tls_memory_bytes(t->session);
+
+    if (bytes == before) return;
+    set_session_charge(t, bytes);
+    if (bytes < before || !mem_is_exhausted() || sessions_fit(1)) return;
+    conn_memory_evict(t->conn);
+    t->conn->loop->defers_reads = true; /* The session is freed at the end of the iteration. */
+}
 
 /* ---- opening and closing --------------------------------------------------------------------- */
 
@@ -171,7 +215,11 @@ static void conn_tls_end(struct conn *conn)
 
 static void conn_tls_close(struct conn *conn)
 {
+    struct tls_session *session = conn->filter->session;
+
     conn_tls_end(conn);
+    /* One event-loop iteration may close thousands of clients, so the output is freed at once. */
+    if (session != NULL) tls_sent(session, tls_output(session).len);
     conn_tls_leave_queue(conn->filter);
     unlist_unauthenticated(conn->filter);
     conn->loop->filter->n_refused -= conn->filter->refusal_reply != NULL;
@@ -188,6 +236,7 @@ static void conn_tls_free(struct conn *conn)
 {
     conn_tls_free_peeked(conn->filter);
     tls_session_close(conn->filter->session);
+    set_session_charge(conn->filter, 0);
     mem_free(MEM_CONN, conn->filter);
     conn->filter = NULL;
 }
@@ -345,6 +394,7 @@ static void deliver_plaintext(struct conn *conn)
     }
     tls_feed(t->session, (struct loom_slice){0});
     send_protocol_output(conn);
+    charge_session(t);
     if (conn->closing != CONN_OPEN) return;
     if (n == TLS_ENDED) conn_received(conn, UV_EOF, &buffer);
     else if (n == TLS_FAILED) conn_close(conn, tls_failure(t->session));
@@ -411,8 +461,10 @@ static bool conn_tls_open_session(struct conn_filter *t)
 {
     struct loop *loop = t->conn->loop;
 
+    if (!sessions_fit(1)) return false;
     t->session = certificates_session(loop->server->certificates, TLS_FOR_CLIENTS, TLS_ROLE_SERVER);
     if (t->session == NULL) return false;
+    set_session_charge(t, tls_memory_bytes(t->session));
     t->is_unauthenticated = true;
     TAILQ_INSERT_HEAD(&loop->filter->unauthenticated, t, in_unauthenticated);
     loop->filter->n_unauthenticated++;
@@ -447,7 +499,8 @@ static void step_handshake(struct conn_filter *t)
     } else if (t->session == NULL && !tls_is_client_hello(slice_of(input, (size_t)n))) {
         refuse_session(conn, "the client sent plaintext to a port that requires TLS");
     } else if (t->session == NULL && !conn_tls_open_session(t)) {
-        conn_close(conn, "cannot create a TLS session: out of memory");
+        refuse_session(conn, "no memory for another TLS session. Open fewer connections, or raise "
+                             "server.process_memory_max");
     } else {
         tls_feed(t->session, slice_of(input, (size_t)n));
         enum tls_result result = tls_handshake(t->session);
@@ -469,7 +522,8 @@ static bool reserve_session_slot(struct loop *loop)
     uint32_t share = CONN_TLS_UNAUTHENTICATED_MAX / (n_loops > 0 ? n_loops : 1);
     struct conn_filter *oldest = TAILQ_FIRST(&state->unauthenticated);
 
-    if (state->n_unauthenticated < share || state->n_unauthenticated < UNAUTHENTICATED_MIN)
+    if (share < UNAUTHENTICATED_MIN) share = UNAUTHENTICATED_MIN;
+    if (state->n_unauthenticated < (sessions_fit(2) ? share : UNAUTHENTICATED_SCARCE_MAX))
         return true;
     if (oldest->is_established && oldest->conn->session.authenticated)
         unlist_unauthenticated(oldest);

@@ -16,6 +16,9 @@
  *   once that is a second old.
  * - A connection is closed if its handshake takes longer than CONN_TLS_HANDSHAKE_MS.
  *
+ * OpenSSL's memory counts in the account of the clients. A new session is refused when the sessions
+ * hold more memory than is still available.
+ *
  * Thread: the connection's I/O thread. */
 #ifndef PLUGINS_INTERNAL_TLS_CONN_TLS_H
 #define PLUGINS_INTERNAL_TLS_CONN_TLS_H

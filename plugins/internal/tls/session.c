@@ -17,6 +17,9 @@
 #define HELLO_BYTES_MAX 16384u
 /* Limit on unsent output that is caused by reading, such as alerts. */
 #define PROVOKED_BYTES 4096u
+/* The sizes of OpenSSL's buffers for an incomplete record, and for a handshake. */
+#define RECORD_BUFFER_BYTES (20u << 10)
+#define HANDSHAKE_BUFFERS_BYTES (64u << 10)
 
 struct tls_session {
     SSL *ssl;
@@ -224,10 +227,18 @@ enum tls_result tls_handshake(struct tls_session *s)
         return fail(s);
     }
     s->established = true;
+    s->needs_input = false;
     return TLS_DONE;
 }
 
 bool tls_is_established(const struct tls_session *s) { return s->established; }
+
+uint32_t tls_memory_bytes(const struct tls_session *s)
+{
+    if (s->established && !s->needs_input) return TLS_IDLE_BYTES;
+    /* An incomplete KeyUpdate message returns an established session to the handshake state. */
+    return TLS_IDLE_BYTES + (SSL_in_init(s->ssl) ? HANDSHAKE_BUFFERS_BYTES : RECORD_BUFFER_BYTES);
+}
 
 /* tls_read() avoids calling OpenSSL when no data is available, and inspects OpenSSL's error queue
  * only after a failure. Each of these costs as much as processing a small record. */

@@ -25,6 +25,7 @@
 /* Maximum plaintext size of a record. tls_read() can return this much more than was just fed. */
 #define TLS_RECORD_BYTES 16384u
 #define TLS_HANDSHAKE_BYTES_MAX 65536u
+#define TLS_IDLE_BYTES (16u << 10) /* The memory that OpenSSL holds for an idle session. */
 #define TLS_NAME_BYTES 256
 
 enum tls_role { TLS_ROLE_SERVER, TLS_ROLE_CLIENT };
@@ -59,6 +60,9 @@ void tls_feed(struct tls_session *session, struct loom_slice bytes);
  * remain for tls_read(). */
 enum tls_result tls_handshake(struct tls_session *session);
 bool tls_is_established(const struct tls_session *session);
+/* tls_memory_bytes() estimates the memory that OpenSSL holds for the session, outside the counted
+ * heap. It is at least TLS_IDLE_BYTES. */
+uint32_t tls_memory_bytes(const struct tls_session *session);
 /* tls_read() decrypts up to `capacity` bytes. It first completes the handshake if necessary.
  * Returns: the number of bytes, or TLS_MORE, TLS_ENDED or TLS_FAILED. */
 ssize_t tls_read(struct tls_session *session, char *at, size_t capacity);

@@ -335,7 +335,7 @@ static void run_trackinginfo(struct call *call)
 
 const struct command command_defs_tracking[] = {
     SUBCOMMAND(
-        "caching", run_caching, 3, 0, "6.0.0", "<YES | NO>",
+        "caching", run_caching, 3, COMMAND_MODIFIER, "6.0.0", "<YES | NO>",
         "Controls whether the keys of the next command are tracked in OPTIN or OPTOUT mode."),
     SUBCOMMAND("getredir", run_getredir, 2, 0, "6.0.0", "",
                "Returns the id of the client that receives this connection's invalidations, 0 "

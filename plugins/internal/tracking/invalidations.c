@@ -5,12 +5,15 @@
  * can determine its RESP version. Each record in before_replies is covered by a sequence number of
  * the store's fence. The fence holds back the replies to writes until that thread has sent the
  * record. */
+#include "core/base/mem_limit.h"
 #include "core/server/conn_requests.h"
 #include "plugins/internal/tracking/tracking.h"
 
 /* Size limit of a receiver's buffer. On overflow, its records are replaced by one invalidation of
  * all keys. */
 #define INVALIDATIONS_BYTES_MAX (4u << 20)
+/* The limit while no memory is available. One write can have thousands of receivers. */
+#define INVALIDATIONS_SCARCE_BYTES_MAX 256u
 
 enum invalidation_kind { INVALIDATE_KEY, INVALIDATE_ALL, REDIRECT_BROKEN };
 
@@ -70,7 +73,7 @@ void fence_tick(struct tracking *t, uint64_t now_ms)
 
 static void invalidation_write(struct reply *to, struct invalidation record, const void *at)
 {
-    to->limit = INVALIDATIONS_BYTES_MAX;
+    to->limit = mem_is_available(0) ? INVALIDATIONS_BYTES_MAX : INVALIDATIONS_SCARCE_BYTES_MAX;
     reply_raw(to, &record, sizeof record);
     reply_raw(to, at, record.bytes);
 }

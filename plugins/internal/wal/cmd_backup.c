@@ -21,7 +21,7 @@
 
 #define NAME_MAX_BYTES 128
 #define BARRIER_MS 30000u /* Time that the node may take to catch up with the cluster. */
-/* FLUSHDB and FLUSHALL abort a snapshot. A backup starts at most this many. */
+/* A snapshot is aborted if the node discards a group. A backup starts at most this many. */
 #define SNAPSHOTS_MAX 5u
 
 static uint64_t now_ms(void) { return clock_monotonic_ns() / 1000000; }

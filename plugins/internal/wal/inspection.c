@@ -24,7 +24,6 @@ struct inspection {
     uint64_t began_ms;
     uint64_t n_rollbacks;            /* The number of rollbacks before the command ran. */
     uint64_t marks[REPLICA_IDS_MAX]; /* The newest batch of each group after it ran. */
-    bool saw_reload;
     struct loom_slice argv[];
 };
 
@@ -36,22 +35,11 @@ static uint64_t count_rollbacks(const struct replica *r)
     return n;
 }
 
-/* A group is reloaded if its batches have no undo. Their changes stay until the reload clears the
- * keys. */
-static bool any_group_reloads(const struct replica *r)
-{
-    if (r->cluster == NULL) return false;
-    DATA_GROUPS_EACH (i, r)
-        if (replica_sequencer(r)->section->group_is_reloading(&r->groups[i])) return true;
-    return false;
-}
-
 static void inspection_execute(struct inspection *in)
 {
     const struct replica *r = in->loop->server->replica;
 
     in->n_rollbacks = count_rollbacks(r);
-    in->saw_reload = any_group_reloads(r);
     pending_reply_begin(&in->reply, in->session.proto);
     execute_call(&in->loop->executor, &in->call);
     for (uint32_t i = 0; i < replica_ids_max(r); i++)
@@ -65,12 +53,12 @@ static bool inspection_is_resolved(const struct inspection *in)
     DATA_GROUPS_EACH (i, r)
         if (in->marks[i] > __atomic_load_n(&r->groups[i].log.resolved, __ATOMIC_ACQUIRE))
             return false;
-    return !any_group_reloads(r);
+    return true;
 }
 
 static bool inspection_is_committed(const struct inspection *in)
 {
-    return inspection_is_resolved(in) && !in->saw_reload &&
+    return inspection_is_resolved(in) &&
            in->n_rollbacks == count_rollbacks(in->loop->server->replica);
 }
 

@@ -4,10 +4,12 @@
 
 #include "core/base/log.h"
 #include "core/server/timekeeping.h"
-#include "core/store/extension.h"
+#include "plugins/internal/wal/recovery/fit.h"
 #include "plugins/internal/wal/wal_plugin.h"
 
 #define PROGRESS_MS 1000
+#define EVICTING_MS 100
+#define CATCH_UP_NS 30000000000u
 /* Recovery is stuck after this many reports without progress. One entry can take long to replay. */
 #define IDLE_REPORTS_MAX 300
 
@@ -54,7 +56,28 @@ bool recovery_is_stuck(const struct server *server)
     return LOAD_RELAXED(wal_plugin_of(server)->recovery.n_idle_reports) >= IDLE_REPORTS_MAX;
 }
 
-static void report_recovered(const struct recovery *r)
+/* on_evicting() logs the evictions after a start. A member applies its newest entries only when it
+ * hears from the leader, so it may exceed a limit although the recovered data did not. */
+static void on_evicting(uv_timer_t *timer)
+{
+    struct recovery *r = timer->data;
+    struct partition_stats stats;
+
+    if (fit_check(r->server->store, RESTORE_OFF, NULL) != 0) return;
+    store_stats(r->server->store, &stats);
+    uint64_t n = stats.evictions > r->n_evictions ? stats.evictions - r->n_evictions : 0;
+
+    if (n == 0 && clock_monotonic_ns() - r->seen_ns < CATCH_UP_NS) return;
+    uv_timer_stop(timer);
+    if (n > 0)
+        LOG_INFO("persistence",
+                 "loaded data reduced to the limits: %" PRIu64
+                 " keys were evicted since the start, "
+                 "and %" PRIu64 " are left",
+                 n, stats.n_items);
+}
+
+static void report_recovered(struct recovery *r)
 {
     const struct server *server = r->server;
     struct replica_status status;
@@ -66,15 +89,12 @@ static void report_recovered(const struct recovery *r)
              "recovery complete: %" PRIu64 " keys in %u Raft group%s, persistence.dir = %s",
              stats.n_items, status.n_groups, status.n_groups == 1 ? "" : "s",
              wal_config(server->config)->persistence.dir);
-    uint64_t used = store_used_bytes(server->store), limit = store_max_memory(server->store);
-    bool exceeds_limit = limit != 0 && used > limit;
-
-    if (status.restored_ms != 0 && exceeds_limit && !store_has_tier(server->store))
-        LOG_WARN("persistence",
-                 "restored data exceed storage.max_memory: %" PRIu64 " of %" PRIu64
-                 " bytes are used, so keys are evicted or writes are refused. Restore the backup "
-                 "again with a higher limit, or in parts (loomctl restore --part)",
-                 used, limit);
+    if (status.excess[0] != '\0')
+        LOG_WARN("persistence", "loaded data exceed a limit, so keys are evicted: %s",
+                 status.excess);
+    else if (server->cluster == NULL || status.all_bytes == 0) return;
+    r->n_evictions = status.n_replayed_evictions;
+    uv_timer_start(&r->progress, on_evicting, EVICTING_MS, EVICTING_MS);
 }
 
 /* ---- the recovery thread --------------------------------------------------------------------- */

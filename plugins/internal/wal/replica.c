@@ -154,7 +154,6 @@ void replica_status(const struct replica *r, struct replica_status *ret)
     ret->n_initial_groups = r->map.n_initial;
     ret->applied = LOAD_RELAXED(r->applied);
     ret->n_undone = LOAD_RELAXED(r->n_undone);
-    ret->n_reloads = LOAD_RELAXED(r->n_reloads);
     ret->n_waiting_reads = LOAD_RELAXED(r->n_waiting_reads);
     ret->replayed_entries = LOAD_RELAXED(r->replayed);
     ret->entries_since_snapshot = LOAD_RELAXED(r->entries_since_snapshot);

@@ -82,11 +82,14 @@ struct replica_status {
     /* On the first start from a restored backup, the time at which the backup was taken. Otherwise
      * 0. */
     uint64_t restored_ms;
+    /* The limit that the recovered data exceeded, or "", and the evictions that the WAL held. */
+    char excess[160];
+    uint64_t n_replayed_evictions;
     uint32_t n_groups, n_initial_groups; /* The current number, and that of the first start. */
     uint64_t applied;                    /* Number of requests applied. */
-    /* Numbers of batches rolled back, of reloads of a group, and of reads that waited for a
+    /* Numbers of batches rolled back, and of reads that waited for a
      * commit. */
-    uint64_t n_undone, n_reloads, n_waiting_reads;
+    uint64_t n_undone, n_waiting_reads;
     uint64_t in_flight_bytes; /* Bytes appended to the WAL that are not yet durable. */
     bool accepts_writes;      /* True if the WAL accepts writes, that is, it has no disk fault. */
     enum disk_fault disk_fault;

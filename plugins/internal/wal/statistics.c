@@ -169,10 +169,6 @@ static void report_batch_stats(struct statistics_reader *f, const struct replica
               COUNTER("loomcache_rolled_back_batches_total",
                       "Batches of uncommitted writes that were rolled back, after a change of "
                       "leader or for a snapshot."));
-    STATISTIC(f, "group_reloads", s->n_reloads,
-              COUNTER("loomcache_group_reloads_total",
-                      "Times that a Raft group was reloaded from disk, because uncommitted writes "
-                      "could not be rolled back in memory."));
     STATISTIC(
         f, "reads_waited_for_commit", s->n_waiting_reads,
         COUNTER("loomcache_reads_waited_for_commit_total",

@@ -19,6 +19,7 @@ struct recovery {
     uint64_t seen_entries, seen_ns; /* Entry count and time of the last progress report. */
     /* Progress at the last report, and the number of reports since it last changed (atomic). */
     uint64_t seen_bytes, n_idle_reports;
+    uint64_t n_evictions; /* The store's count of evictions when recovery ended. */
     int rc; /* Result of recovery. The recovery thread owns rc and error until it is joined. */
     struct error error;
 };

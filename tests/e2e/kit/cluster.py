@@ -169,7 +169,10 @@ def as_map(flat):
 
 def status(wire):
     """Returns the reply of LOOM.CLUSTER STATUS as a dict with the nodes, groups and operations in progress."""
-    flat = wire.ask("LOOM.CLUSTER", "STATUS")
+    return parse_status(wire.ask("LOOM.CLUSTER", "STATUS"))
+
+
+def parse_status(flat):
     maps = {name: [as_map(item) for item in flat[flat.index(name.encode()) + 1]]
             for name in ("nodes", "groups")}
     return {**as_map(flat), **maps}
@@ -278,10 +281,14 @@ class Clients:
     def check(self):
         """Asserts that the history is linearizable, so that no acknowledged write was lost and no read was stale."""
         assert self.problem is None, self.problem
-        checker = where.build() / "tests" / "lincheck"
-        done = subprocess.run([checker], input="\n".join(self.lines), capture_output=True, text=True,
-                              timeout=120, check=False)
-        assert done.returncode == 0, done.stdout[-4000:] + done.stderr
+        check_history(self.lines)
+
+
+def check_history(lines):
+    """Asserts that a history in the format of tests/tools/lincheck.c is linearizable."""
+    done = subprocess.run([where.build() / "tests" / "lincheck"], input="\n".join(lines), capture_output=True,
+                          text=True, timeout=120, check=False)
+    assert done.returncode == 0, done.stdout[-4000:] + done.stderr
 
 
 def three(scene, **options):

@@ -16,7 +16,7 @@
   {{- $_ := set $ini "cluster" (dict "enabled" true "port" 17654 "expect" .expect "replicas" $v.cluster.replicas
     "auto_rejoin" true "leave_timeout" (printf "%ds" (sub $v.terminationGracePeriodSeconds 90))) }}
 {{- else if eq $v.architecture "cache" }}
-  {{- /* A node keeps this number while it runs, and needs a majority of it even after a scale-down. */}}
+  {{- /* A cluster needs this many nodes to form, unless discovery reports the scale. */}}
   {{- $_ := set $ini "cluster" (dict "mode" "cache" "port" 17654 "expect" (min $v.replicaCount 3 | max 1)) }}
 {{- end }}
 {{- $exporters := list }}

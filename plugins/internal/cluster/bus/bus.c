@@ -295,7 +295,7 @@ static int init(struct bus *bus, struct error *error)
 {
     int rc;
 
-    bus->read_buffer = mem_alloc(MEM_BUFFER, BUS_READ_BYTES);
+    bus->read_buffer = mem_alloc(MEM_LOG, BUS_READ_BYTES);
     bus->hello_queue = link_out_new(HELLO_QUEUE_BYTES);
     if (bus->read_buffer == NULL || bus->hello_queue == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot initialize the cluster bus: out of memory");
@@ -411,7 +411,7 @@ void bus_close(struct bus *bus)
     bus_dial_free(bus);
     bus_writes_free(bus);
     link_out_free(bus->hello_queue);
-    mem_free(MEM_BUFFER, bus->read_buffer);
+    mem_free(MEM_LOG, bus->read_buffer);
     mem_free(MEM_OTHER, bus->discovered);
     pthread_mutex_destroy(&bus->lock);
     mem_free(MEM_OTHER, bus);

@@ -38,6 +38,9 @@ struct bus_calls {
                                               bool outbound, uint64_t now_ms, uint32_t *ret_peer,
                                               struct error *error);
     void (*peer_address)(struct cluster *cluster, uint32_t peer, const char *ip); /* Optional. */
+    /* This function is optional too. */
+    void (*answered)(struct cluster *cluster, const struct cluster_target *target,
+                     struct loom_slice hello);
     void (*link_up)(struct cluster *cluster, uint32_t peer, uint64_t now_ms);
     void (*link_down)(struct cluster *cluster, uint32_t peer, uint64_t now_ms);
     struct link_out *(*out)(struct cluster *cluster, uint32_t peer);

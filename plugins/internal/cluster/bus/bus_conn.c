@@ -23,12 +23,12 @@ _Static_assert(BUS_WRITE_BYTES >= LINK_FRAME_MAX, "link_take() needs space for a
 
 struct bus_conn *bus_conn_new(struct bus *bus, struct bus_dial *dial)
 {
-    struct bus_conn *conn = mem_zalloc(MEM_CONN, sizeof *conn);
+    struct bus_conn *conn = mem_zalloc(MEM_LOG, sizeof *conn);
 
     if (conn != NULL) conn->in = link_in_new();
     if (conn == NULL || conn->in == NULL || uv_tcp_init(&bus->uv, &conn->tcp) != 0) {
         if (conn != NULL) link_in_free(conn->in);
-        mem_free(MEM_CONN, conn);
+        mem_free(MEM_LOG, conn);
         return NULL;
     }
     conn->bus = bus;
@@ -52,9 +52,9 @@ static void on_closed(uv_handle_t *handle)
 
     LIST_REMOVE(conn, link);
     link_in_free(conn->in);
-    mem_free(MEM_CONN, conn->hello);
+    mem_free(MEM_LOG, conn->hello);
     if (conn->tls != NULL) tls_of(conn)->session_close(conn->tls);
-    mem_free(MEM_CONN, conn);
+    mem_free(MEM_LOG, conn);
 }
 
 /* describe_peer() formats the peer for a log line, for example "node-2 at 10.0.0.2". */
@@ -156,7 +156,7 @@ static int validate_hello(struct bus_conn *conn, struct loom_slice hello, struct
 {
     if (cluster_validate_hello(conn->bus->cluster, hello, error) != 0)
         return refuse_unauthenticated(conn, error);
-    conn->hello = mem_alloc(MEM_CONN, hello.len);
+    conn->hello = mem_alloc(MEM_LOG, hello.len);
     if (conn->hello == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot store the hello message: out of memory");
     memcpy(conn->hello, hello.data, hello.len);
@@ -174,7 +174,7 @@ static int validate_proof(struct bus_conn *conn, uint8_t kind, struct loom_slice
             ? accept_hello(conn, hello, error)
             : refuse_unauthenticated(conn, error);
 
-    mem_free(MEM_CONN, conn->hello);
+    mem_free(MEM_LOG, conn->hello);
     conn->hello = NULL;
     return rc;
 }
@@ -196,6 +196,8 @@ static int on_message(void *arg, uint8_t kind, uint16_t channel, struct loom_sli
     if (kind != LINK_HELLO)
         return error_set(error, LOOM_E_CORRUPT, "invalid first message: expected a hello");
     if (conn->tls != NULL && bus_tls_authorize(conn, payload, error) != 0) return error->code;
+    if (conn->dial != NULL && bus->calls->answered != NULL)
+        bus->calls->answered(bus->cluster, &conn->dial->target, payload);
     if (conn->unauthenticated && bus->settings.has_secret)
         return validate_hello(conn, payload, error);
     return accept_hello(conn, payload, error);
@@ -278,7 +280,7 @@ static struct bus_write *write_get(struct bus *bus)
 {
     struct bus_write *write = bus->writes;
 
-    if (write == NULL) return mem_alloc(MEM_BUFFER, sizeof *write);
+    if (write == NULL) return mem_alloc(MEM_LOG, sizeof *write);
     bus->writes = write->next;
     bus->n_writes--;
     return write;
@@ -287,7 +289,7 @@ static struct bus_write *write_get(struct bus *bus)
 static void write_put(struct bus *bus, struct bus_write *write)
 {
     if (bus->n_writes == BUS_WRITES_KEPT) {
-        mem_free(MEM_BUFFER, write);
+        mem_free(MEM_LOG, write);
         return;
     }
     write->next = bus->writes;
@@ -297,7 +299,7 @@ static void write_put(struct bus *bus, struct bus_write *write)
 
 void bus_writes_free(struct bus *bus)
 {
-    while (bus->writes != NULL) mem_free(MEM_BUFFER, write_get(bus));
+    while (bus->writes != NULL) mem_free(MEM_LOG, write_get(bus));
 }
 
 static void on_written(uv_write_t *req, int status)

@@ -180,7 +180,7 @@ static void add_target(struct bus *bus, const struct cluster_target *target)
     while (dial != NULL && !same(&dial->target, target)) dial = dial->next;
     /* The limit is doubled, because attempts for former targets may still be in progress. */
     if (dial == NULL && bus->n_dials < 2 * BUS_DIALS_MAX) {
-        dial = mem_zalloc(MEM_CONN, sizeof *dial);
+        dial = mem_zalloc(MEM_LOG, sizeof *dial);
         if (dial == NULL) return;
         dial->bus = bus;
         dial->backoff_ms = BACKOFF_MIN_MS;
@@ -211,7 +211,7 @@ static void refresh_targets(struct bus *bus)
         }
         *at = dial->next;
         bus->n_dials--;
-        mem_free(MEM_CONN, dial);
+        mem_free(MEM_LOG, dial);
     }
 }
 
@@ -268,7 +268,7 @@ void bus_dial_free(struct bus *bus)
 {
     for (struct bus_dial *dial = bus->dials, *next; dial != NULL; dial = next) {
         next = dial->next;
-        mem_free(MEM_CONN, dial);
+        mem_free(MEM_LOG, dial);
     }
     bus->dials = NULL;
 }

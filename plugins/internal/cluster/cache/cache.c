@@ -1,5 +1,6 @@
 /* This file opens and closes cache mode, runs its timers and dispatches the frames of peers. */
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/base/random.h"
 #include "plugins/internal/cluster/cache/cache_private.h"
 #include "plugins/internal/cluster/membership/addresses.h"
@@ -107,9 +108,12 @@ static void update_leases(struct cache_mode *cache, uint64_t now_ms)
 static void run_cache_timers(struct cache_mode *cache, uint64_t now_ms)
 {
     if (now_ms > cache->ran_ms + cache->lease_ms / 2) cache->resumed_ms = now_ms;
+    /* A longer gap means that the whole process was paused. */
+    cache_watch_threads(cache, now_ms - cache->ran_ms < TICK_MS ? now_ms - cache->ran_ms : TICK_MS);
     cache->ran_ms = now_ms;
     cache->next_tick_ms = now_ms + TICK_MS;
     addresses_tick(cache->cluster, now_ms);
+    cache_read_discovery(cache);
     cache_update_eligibility(cache, now_ms);
     cache_compare_metadata(cache, now_ms);
     cache_coordinate(cache, now_ms);
@@ -155,8 +159,9 @@ uint32_t cache_release_all(struct cluster *c, uint64_t now_ms)
     cache->nodes[CACHE_SELF].flags |= CACHE_STOPPING;
     cache_announce_soon(cache);
     run_cache_timers(cache, now_ms);
-    /* A node that is scaled away keeps granting leases until the others no longer need its vote. */
-    return cache->nodes[CACHE_SELF].is_voter && cluster_is_scaled_away(c) &&
+    /* The node keeps granting leases until the others no longer need its vote. */
+    return cache->nodes[CACHE_SELF].is_voter &&
+           (cluster_is_scaled_away(c) || cache_can_suspend(cache, now_ms)) &&
            now_ms < cache->majority_ms + LEAVE_LEASES * cache->lease_ms;
 }
 
@@ -173,8 +178,10 @@ void cache_link_down(struct cluster *c, uint32_t peer, uint64_t now_ms)
 static int pass_to_queue(struct cache_queue *q, const struct cache_message *head,
                          struct loom_slice payload, struct error *error)
 {
-    struct cache_message *message = mem_alloc(MEM_BUFFER, sizeof *message + payload.len);
+    struct cache_message *message =
+        link_prepay(payload.len) ? mem_alloc(MEM_LOG, sizeof *message + payload.len) : NULL;
 
+    mem_prepay_end();
     if (message == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot accept forwarded commands: out of memory");
     *message = *head;
@@ -186,11 +193,11 @@ static int pass_to_queue(struct cache_queue *q, const struct cache_message *head
     if (is_open && !is_full) {
         *q->inbox_end = message;
         q->inbox_end = &message->next;
-        q->inbox_bytes += payload.len;
+        STORE_RELAXED(q->inbox_bytes, q->inbox_bytes + payload.len);
         message = NULL;
     }
     pthread_mutex_unlock(&q->queue->inbox_lock);
-    mem_free(MEM_BUFFER, message);
+    mem_free(MEM_LOG, message);
     submit_queue_wake_worker(q->queue);
     if (!is_full) return 0;
     return error_set(error, LOOM_E_LIMIT,

@@ -24,6 +24,10 @@ int cache_attach(struct cache_mode *cache, const struct cluster_settings *settin
 /* cache_mode_close() also frees the cluster. All queues must be closed. It accepts NULL. */
 void cache_mode_close(struct cache_mode *cache);
 
+/* cache_force_formation() makes this node form a cluster without the nodes that it waits for, once
+ * its grants have expired. It returns LOOM_E_STATE if the node has a majority. [any-thread] */
+int cache_force_formation(struct cluster *c, struct error *error);
+
 /* cache_copy_users() implements copy_users() of struct broadcast_ops. [any-thread] */
 bool cache_copy_users(struct cluster *c, struct metadata *to);
 
@@ -35,7 +39,7 @@ int cache_frame(struct cluster *c, uint32_t peer, uint8_t kind, uint16_t channel
 void cache_link_down(struct cluster *c, uint32_t peer, uint64_t now_ms);
 uint64_t cache_run_once(struct cluster *c, uint64_t now_ms);
 /* cache_release_all() gives up all leases, so that other nodes need not wait for them to expire.
- * It returns 0. */
+ * It returns 1 while the node should stay for a change of the voters, and otherwise 0. */
 uint32_t cache_release_all(struct cluster *c, uint64_t now_ms);
 
 /* ---- the I/O threads: request_ops.h describes these functions -------------------------------- */

@@ -7,6 +7,7 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_CACHE_CACHE_PRIVATE_H
 #define PLUGINS_INTERNAL_CLUSTER_CACHE_CACHE_PRIVATE_H
 
+#include "core/command/unit.h"
 #include "plugins/internal/cluster/cache/cache.h"
 #include "plugins/internal/cluster/node/cluster_private.h"
 #include "plugins/internal/wal/state/delivery.h"
@@ -16,7 +17,10 @@
 /* cache->nodes has the indexes of cluster->peers, and one more element for this node. */
 #define CACHE_SELF CLUSTER_NODES_MAX
 #define CACHE_NODES (CLUSTER_NODES_MAX + 1)
-#define CACHE_RETRY_MS 10u /* A command that cannot be sent is tried again at this interval. */
+#define CACHE_STALLED_MS 100u /* A thread or a batch without progress for this long is stalled. */
+#define CACHE_RETRY_MS 10u    /* A command that cannot be sent is tried again at this interval. */
+/* Of this number of voters, one that is down or stopping is suspended (rule 11 in README.md). */
+#define CACHE_SUSPEND_AT_VOTERS 4u
 
 /* The first byte of a LINK_GOSSIP message is one of these types. Unknown types are ignored. */
 enum cache_message_type {
@@ -45,6 +49,8 @@ struct cache_member {
     char name[CLUSTER_NAME_BYTES], host[CLUSTER_NAME_BYTES];
     uint16_t peer_port, client_port;
     bool is_voter;
+    bool is_suspended; /* True for a former fourth voter, which is added before other nodes. */
+    bool has_stopped;  /* The result of cache_member_has_stopped() at the sender of the table. */
 };
 
 /* A zeroed table means that this node knows no cluster yet. */
@@ -52,7 +58,8 @@ struct cache_table {
     struct cache_version version;
     /* The version in which the voters or the coordinator last changed. */
     struct cache_version voters_version;
-    uint64_t voters_id; /* A random number that changes only with the voters. */
+    /* This changes only with the voters. It is cache_bootstrap_id() at first, then random. */
+    uint64_t voters_id;
     uint8_t cluster_id[16];
     uint32_t n_members, n_voters;
     struct cache_member members[CLUSTER_NODES_MAX];
@@ -64,9 +71,13 @@ struct cache_table {
 
 /* Bits of cache_node.flags. */
 enum {
-    CACHE_STARTED = 1,  /* All leases that the node granted before its start have expired. */
-    CACHE_ELIGIBLE = 2, /* The node also reaches enough nodes, so it grants leases. */
-    CACHE_STOPPING = 4
+    CACHE_STARTED = 1,  /* The grants of an earlier process or for another cluster have expired. */
+    CACHE_ELIGIBLE = 2, /* The node is admitted and reaches a majority, so it grants leases. */
+    CACHE_STOPPING = 4,
+    CACHE_ADMITTED = 8,     /* The process has once had proof that its voters were current. */
+    CACHE_REACHES_ALL = 16, /* The node reaches all voters, and all nodes that it has discovered. */
+    CACHE_UNLISTED = 32,    /* The discovery list of another node omits the node. */
+    CACHE_OF_CLUSTER = CACHE_ELIGIBLE | CACHE_ADMITTED /* These apply only within one cluster. */
 };
 
 /* This is the last known state of a node, from its heartbeats. */
@@ -75,8 +86,11 @@ struct cache_node {
     uint64_t process;     /* A random number for each start of the node. */
     uint64_t received_ms; /* Time of the last heartbeat, or 0 (relaxed atomic). */
     uint64_t metadata_version;
-    uint8_t flags;
+    uint64_t agreed_until_ms;    /* Until then, a reply with the same voters counts. */
+    uint8_t flags, agreed_flags; /* They are from the last heartbeat, and from that reply. */
     bool is_voter;
+    uint8_t busy;  /* 1 plus the kind of the unit that stalls a thread, or 0 (relaxed atomic). */
+    bool omits_us; /* True if the node's discovery list does not name this node. */
     bool must_reconnect; /* True if a reply for the node could not be queued (relaxed atomic). */
 };
 
@@ -106,7 +120,8 @@ struct cache_heartbeat {
     uint64_t term; /* The term in which the sender wants to coordinate. */
     uint64_t metadata_version;
     struct cache_version version, voters_version;
-    uint8_t flags;
+    uint8_t cluster_id[16];
+    uint8_t flags, busy;
     bool wants[CACHE_LEASES_MAX];
     uint64_t generations[CACHE_LEASES_MAX]; /* It is 0 unless the sender holds the lease. */
 };
@@ -115,7 +130,9 @@ struct cache_heartbeat {
 struct cache_grants {
     uint64_t process, sequence, sent_ms; /* These are copied from the heartbeat. */
     uint64_t term;                       /* The highest term that the sender has granted. */
-    uint64_t series[CACHE_LEASES_MAX];   /* It is 0 if the lease is not granted. */
+    uint8_t agreed_flags; /* The sender's flags if it has the same voters, and otherwise 0. */
+    uint8_t omits_you;
+    uint64_t series[CACHE_LEASES_MAX]; /* It is 0 if the lease is not granted. */
 };
 
 /* ---- the state that I/O threads use ---------------------------------------------------------- */
@@ -166,7 +183,7 @@ struct cache_queue {
     /* A group has at most one batch in flight, so a refused batch cannot be overtaken. */
     struct cache_stream {
         struct request_list waiting, sent;
-        uint64_t batch, epoch, retry_ms, checked_ms;
+        uint64_t batch, epoch, sent_ms, retry_ms, checked_ms;
         uint32_t peer;
     } streams[CACHE_GROUPS_MAX];
     struct group_set waiting, sent; /* The groups whose lists are not empty. */
@@ -179,7 +196,9 @@ struct cache_queue {
     bool needs_retry; /* True if the cluster thread must wake this thread soon (relaxed atomic). */
     /* queue->inbox_lock protects the received messages. */
     struct cache_message *inbox, **inbox_end;
-    uint64_t inbox_bytes;
+    uint64_t inbox_bytes; /* It is also read atomically. */
+    uint64_t n_steps; /* It rises, and is odd while the thread handles messages (relaxed atomic). */
+    uint64_t watched_steps, stalled_ms; /* The cluster thread owns these two members. */
 };
 
 struct cache_mode {
@@ -198,7 +217,9 @@ struct cache_mode {
     struct cache_table table;
     uint64_t routes_version; /* It is also read atomically. */
     bool needs_clearing;     /* It is also read atomically. */
-    char problem[200];       /* The reason why this node is not eligible, or empty. */
+    bool is_forced; /* True after cache_force_formation(). It is only accessed atomically. */
+    uint32_t n_listed_voters; /* This number counts this node as listed. It is also atomic. */
+    char problem[256];        /* The reason why this node is not eligible, or empty. */
 
     /* The remaining members belong to the cluster thread. */
     struct cache_node nodes[CACHE_NODES];
@@ -208,15 +229,13 @@ struct cache_mode {
     struct cache_table draft;                      /* Space for the next table. */
     uint64_t sequence, last_series;
     uint64_t granted_term, term;
-    /* A lease needs the grants of more than half of this number of nodes (see nodes.c). */
-    uint32_t n_expected;
-    bool was_eligible;
+    uint64_t voters_sequence;   /* The first heartbeat with the current voters. */
+    uint32_t n_expected;        /* Lost voters are not removed below this number. */
     struct cluster_scale scale; /* A copy of cluster->scale. */
-    uint32_t n_discovered, n_discovered_max;
-    uint64_t discovery_digest, discovery_changed_ms;
-    uint64_t started_ms, ran_ms, next_tick_ms;
+    uint64_t started_ms, ran_ms, next_tick_ms, next_log_ms;
+    uint64_t disagreed_ms; /* The last time at which the nodes were not ready to form a cluster. */
     uint64_t resumed_ms;   /* The last time at which this thread continued after a pause. */
-    uint64_t majority_ms;  /* The last time at which most voters were alive. */
+    uint64_t majority_ms;  /* The last time at which this node was eligible. */
     uint64_t vacant_ms;    /* The time since which no coordinator is known. */
     uint64_t campaign_ms;  /* The time at which this node asked to become the coordinator. */
     uint64_t confirmed_ms; /* The time at which a majority had the current voters, or 0. */
@@ -244,11 +263,14 @@ static inline bool cache_may_use(const struct cache_mode *cache, uint32_t group,
 }
 static inline void cache_announce_soon(struct cache_mode *cache) { cache->next_heartbeat_ms = 0; }
 
-/* ---- nodes.c: the cluster thread ------------------------------------------------------------- */
+/* ---- nodes.c and admission.c: the cluster thread --------------------------------------------- */
 
 /* cache_node_has() returns true if a node is alive and has announced all of the flags. */
 bool cache_node_has(const struct cache_mode *cache, uint32_t node, uint8_t flags, uint64_t now_ms);
 uint32_t cache_count_nodes(const struct cache_mode *cache, uint8_t flags, uint64_t now_ms);
+/* cache_member_has_stopped() returns true if a member's last known heartbeat announced its stop. */
+bool cache_member_has_stopped(const struct cache_mode *cache, const struct cache_member *member);
+void cache_read_discovery(struct cache_mode *cache);
 /* cache_update_eligibility() decides whether this node may grant leases. */
 void cache_update_eligibility(struct cache_mode *cache, uint64_t now_ms);
 /* cache_set_route() records a node's generation of a group, or 0 if it does not hold the lease. */
@@ -279,10 +301,25 @@ bool cache_receive_grants(struct cache_mode *cache, struct peer *peer, struct un
 /* ---- table.c and coordinator.c: the cluster thread ------------------------------------------- */
 
 struct cache_member *cache_table_find(struct cache_table *table, uint64_t id);
+static inline bool cache_is_own_cluster(const struct cache_mode *cache, const uint8_t id[16])
+{
+    return memcmp(id, cache->table.cluster_id, 16) == 0;
+}
+/* cache_prefers_table() returns true if this node should adopt the table of a node with `flags`. */
+bool cache_prefers_table(const struct cache_mode *cache, const uint8_t cluster_id[16],
+                         struct cache_version version, uint8_t flags);
+/* cache_bootstrap_id() returns a digest of the processes of a table's voters that are alive. */
+uint64_t cache_bootstrap_id(const struct cache_mode *cache, struct cache_table *table,
+                            uint64_t now_ms);
+/* cache_form() adopts the first table of a new cluster. If that is forced, only this node votes. */
+void cache_form(struct cache_mode *cache, bool is_forced, uint64_t now_ms);
 /* cache_adopt_draft() makes cache->draft the table. */
 void cache_adopt_draft(struct cache_mode *cache);
 void cache_send_table(struct cache_mode *cache, struct peer *peer);
 bool cache_receive_table(struct cache_mode *cache, struct unpack *u);
+/* cache_can_suspend() returns true if a suspension would let the cluster lose another voter.
+ * A suspended node that has returned counts as a voter, because it is about to be added. */
+bool cache_can_suspend(const struct cache_mode *cache, uint64_t now_ms);
 /* cache_coordinate() asks for the coordinator's lease if it is vacant, and updates the table if
  * this node holds it. */
 void cache_coordinate(struct cache_mode *cache, uint64_t now_ms);
@@ -308,10 +345,6 @@ bool cache_execute(struct submit_queue *queue, uint32_t group, struct request *r
  * SCRIPT FLUSH, which run in every group. */
 bool cache_is_metadata_write(const struct command *command);
 bool cache_may_change_metadata(const struct command *command);
-/* A cluster client sends FUNCTION LOAD and FUNCTION DELETE to every node. cache_answer_repeated()
- * writes the reply of a success to queue->reply, and returns true, if group 0 already has the
- * result of such a request. [I/O thread] */
-bool cache_answer_repeated(struct submit_queue *queue, const struct request *request);
 /* cache_await_metadata() records that another node has this version. [any-thread] */
 void cache_await_metadata(struct cache_mode *cache, uint64_t version);
 /* cache_compare_metadata() updates confirmed_version and current_until_ms. [cluster thread] */
@@ -343,6 +376,17 @@ void cache_recall(struct cache_queue *q);
 /* cache_serve() executes forwarded commands and sends their replies. */
 void cache_serve(struct cache_queue *q, const struct cache_message *message);
 void cache_send_held(struct cache_queue *q);
+/* cache_refuse() replies to all forwarded commands of a message with an error. [any-thread] */
+void cache_refuse(struct cache_queue *q, const struct cache_message *message, const char *error);
+
+/* ---- slow_thread.c --------------------------------------------------------------------------- */
+
+/* cache_await_partition() returns NULL once p is unlocked, or else a -BUSY error. [I/O thread] */
+const char *cache_await_partition(struct partition *p);
+/* cache_pop_message() takes the oldest message from the inbox, or returns NULL. [any-thread] */
+struct cache_message *cache_pop_message(struct cache_queue *q, bool only_commands);
+/* cache_watch_threads() refuses the commands that wait for a stalled thread. [cluster thread] */
+void cache_watch_threads(struct cache_mode *cache, uint64_t elapsed_ms);
 
 /* ---- status.c -------------------------------------------------------------------------------- */
 

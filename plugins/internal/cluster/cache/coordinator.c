@@ -10,12 +10,10 @@
 #include "core/base/log.h"
 #include "core/base/random.h"
 #include "plugins/internal/cluster/cache/cache_private.h"
+#include "plugins/internal/cluster/membership/membership.h"
 #include "plugins/internal/cluster/membership/scale.h"
 
-/* A new cluster waits this many leases for cluster.expect nodes before it starts with fewer. */
-#define BOOTSTRAP_LEASES 2u
-/* Voters that discovery no longer lists are given up after this many leases without a majority. */
-#define REPLACE_LEASES 4u
+#define SEEDS 3u /* A list that omits nodes is assumed to name this many. */
 
 /* ---- members and voters ---------------------------------------------------------------------- */
 
@@ -25,7 +23,8 @@ static void describe_member_node(const struct cache_mode *cache, uint32_t node,
     const struct cluster *c = cache->cluster;
     const struct peer *peer = node != CACHE_SELF ? &c->peers[node] : NULL;
 
-    *ret = (struct cache_member){.id = cache->nodes[node].id, .is_voter = ret->is_voter};
+    *ret = (struct cache_member){
+        .id = cache->nodes[node].id, .is_voter = ret->is_voter, .is_suspended = ret->is_suspended};
     snprintf(ret->name, sizeof ret->name, "%s", peer ? peer->name : c->replica->node_id);
     snprintf(ret->host, sizeof ret->host, "%s", peer ? peer->host : c->settings.host);
     ret->peer_port = peer ? peer->peer_port : c->settings.peer_port;
@@ -42,20 +41,34 @@ static bool member_has(const struct cache_mode *cache, const struct cache_member
     return false;
 }
 
-/* list_members() makes the members of the draft its voters and the nodes that are alive. */
+static bool member_is_listed(const struct cache_mode *cache, const struct cache_member *m)
+{
+    return targets_include(cache->cluster, m->id, m->name, m->host, m->peer_port);
+}
+
+static bool stays_member(const struct cache_mode *cache, const struct cache_member *m,
+                         uint64_t now_ms)
+{
+    return m->is_voter || member_has(cache, m, 0, now_ms) ||
+           (m->is_suspended && member_is_listed(cache, m) &&
+            !scale_excludes(&cache->scale, m->name));
+}
+
+/* list_members() drops the lost members that are not needed, and adds the nodes that are alive. */
 static void list_members(struct cache_mode *cache, uint64_t now_ms)
 {
     struct cache_table *draft = &cache->draft;
 
     for (uint32_t i = draft->n_members; i-- > 0;)
-        if (!draft->members[i].is_voter && !member_has(cache, &draft->members[i], 0, now_ms))
+        if (!stays_member(cache, &draft->members[i], now_ms))
             draft->members[i] = draft->members[--draft->n_members];
     for (uint32_t i = 0; i < CACHE_NODES; i++) {
         if (!cache_node_has(cache, i, 0, now_ms)) continue;
         struct cache_member *member = cache_table_find(draft, cache->nodes[i].id);
 
         if (member == NULL && draft->n_members == CLUSTER_NODES_MAX) continue;
-        if (member == NULL) (member = &draft->members[draft->n_members++])->is_voter = false;
+        if (member == NULL)
+            *(member = &draft->members[draft->n_members++]) = (struct cache_member){0};
         describe_member_node(cache, i, member);
     }
 }
@@ -63,39 +76,103 @@ static void list_members(struct cache_mode *cache, uint64_t now_ms)
 static bool is_fit(const struct cache_mode *cache, const struct cache_member *member,
                    uint64_t now_ms)
 {
-    return member_has(cache, member, CACHE_ELIGIBLE, now_ms) &&
+    bool is_forming = !cache_is_own_cluster(cache, cache->draft.cluster_id);
+
+    return member_has(cache, member, is_forming ? CACHE_STARTED : CACHE_ELIGIBLE, now_ms) &&
            !member_has(cache, member, CACHE_STOPPING, now_ms);
 }
 
 static void set_voter(struct cache_table *draft, struct cache_member *member, bool is_voter)
 {
     member->is_voter = is_voter;
+    member->is_suspended = false;
     draft->n_voters = is_voter ? draft->n_voters + 1 : draft->n_voters - 1;
     random_entropy(&draft->voters_id, sizeof draft->voters_id);
 }
 
-/* keeps_majority() returns true if most voters are still alive after one that is alive has left. */
+/* keeps_majority() returns true if most voters are still alive after one that is alive has left,
+ * or after one that is lost was added. */
 static bool keeps_majority(const struct cache_mode *cache, uint64_t now_ms)
 {
     const struct cache_table *draft = &cache->draft;
     uint32_t n_alive = 0;
 
     for (uint32_t i = 0; i < draft->n_members; i++)
-        n_alive += draft->members[i].is_voter && member_has(cache, &draft->members[i], 0, now_ms);
+        n_alive += draft->members[i].is_voter &&
+                   member_has(cache, &draft->members[i], CACHE_ADMITTED, now_ms);
     return 2 * n_alive > draft->n_voters + 1;
 }
 
-/* is_dispensable() returns true for a voter that is lost or leaves. A lost voter stays as long as
- * the cluster expects it to return. */
+/* Nodes that some list omits vote only up to this number of voters. The listed nodes thus stay a
+ * majority, so that the cluster cannot continue while they restart and form another one. */
+static uint32_t voters_max_with_unlisted(const struct cache_mode *cache)
+{
+    uint32_t expect = cache->cluster->settings.expect;
+
+    return 2 * (expect < SEEDS ? expect : SEEDS) - 1;
+}
+
+/* is_dispensable() returns true for a voter that is lost, leaves or is not listed. A lost voter
+ * stays as long as the cluster expects it to return. */
 static bool is_dispensable(const struct cache_mode *cache, const struct cache_member *voter,
                            uint64_t now_ms)
 {
-    if (!member_has(cache, voter, 0, now_ms)) return cache->draft.n_voters > cache->n_expected;
-    return member_has(cache, voter, CACHE_STOPPING, now_ms) &&
-           scale_excludes(&cache->scale, voter->name) && keeps_majority(cache, now_ms);
+    bool is_scaled_away = scale_excludes(&cache->scale, voter->name);
+    uint32_t n_voters = cache->draft.n_voters;
+
+    if (!member_has(cache, voter, 0, now_ms))
+        return is_scaled_away || (n_voters > cache->n_expected && !member_is_listed(cache, voter));
+    bool leaves = is_scaled_away && member_has(cache, voter, CACHE_STOPPING, now_ms);
+    bool is_surplus = n_voters > voters_max_with_unlisted(cache) &&
+                      member_has(cache, voter, CACHE_UNLISTED, now_ms);
+
+    return (leaves || is_surplus) && keeps_majority(cache, now_ms);
 }
 
-/* change_one_voter() removes a voter, or else adds a node. */
+/* add_voter() prefers a node that all lists name. It returns false if no further node may vote. */
+static bool add_voter(struct cache_mode *cache, uint64_t now_ms)
+{
+    struct cache_table *draft = &cache->draft;
+    struct cache_member *chosen = NULL, *suspended = NULL;
+
+    for (struct cache_member *m = draft->members; m < draft->members + draft->n_members; m++) {
+        if (m->is_suspended) suspended = m;
+        if (m->is_voter || !is_fit(cache, m, now_ms)) continue;
+        if (!member_has(cache, m, CACHE_UNLISTED, now_ms) ||
+            (chosen == NULL && draft->n_voters < voters_max_with_unlisted(cache)))
+            chosen = m;
+    }
+    /* If other nodes took the place of a listed node, they could outvote the listed nodes. */
+    if (chosen != NULL && suspended != NULL)
+        chosen =
+            is_fit(cache, suspended, now_ms) || keeps_majority(cache, now_ms) ? suspended : NULL;
+    if (chosen != NULL) set_voter(draft, chosen, true);
+    return chosen != NULL;
+}
+
+static bool member_stays_up(const struct cache_mode *cache, const struct cache_member *m,
+                            uint64_t now_ms)
+{
+    return member_has(cache, m, 0, now_ms) && !cache_member_has_stopped(cache, m);
+}
+
+bool cache_can_suspend(const struct cache_mode *cache, uint64_t now_ms)
+{
+    const struct cache_table *table = &cache->table;
+    uint32_t n_voters = 0, n_staying = 0;
+
+    for (const struct cache_member *m = table->members; m < table->members + table->n_members;
+         m++) {
+        bool stays = member_stays_up(cache, m, now_ms);
+
+        n_voters += m->is_voter || (m->is_suspended && stays);
+        n_staying += stays && (m->is_suspended ||
+                               (m->is_voter && member_has(cache, m, CACHE_ELIGIBLE, now_ms)));
+    }
+    return n_voters == CACHE_SUSPEND_AT_VOTERS && 2 * n_staying >= n_voters;
+}
+
+/* change_one_voter() removes a voter, or else adds a node, or else suspends a voter. */
 static void change_one_voter(struct cache_mode *cache, uint64_t now_ms)
 {
     struct cache_table *draft = &cache->draft;
@@ -106,23 +183,14 @@ static void change_one_voter(struct cache_mode *cache, uint64_t now_ms)
         set_voter(draft, m, false);
         return;
     }
+    if (add_voter(cache, now_ms)) return;
+    if (draft->n_voters != CACHE_SUSPEND_AT_VOTERS || !cache_can_suspend(cache, now_ms)) return;
     for (struct cache_member *m = draft->members; m < end; m++) {
-        if (m->is_voter || !is_fit(cache, m, now_ms)) continue;
-        set_voter(draft, m, true);
+        if (!m->is_voter || member_stays_up(cache, m, now_ms)) continue;
+        set_voter(draft, m, false);
+        m->is_suspended = true;
         return;
     }
-}
-
-/* begin_cluster() makes the draft the first table of a cluster. All eligible nodes vote. */
-static void begin_cluster(struct cache_mode *cache, uint64_t now_ms)
-{
-    struct cache_table *draft = &cache->draft;
-
-    memset(draft, 0, sizeof *draft);
-    random_entropy(draft->cluster_id, sizeof draft->cluster_id);
-    list_members(cache, now_ms);
-    for (struct cache_member *m = draft->members; m < draft->members + draft->n_members; m++)
-        if (member_has(cache, m, CACHE_ELIGIBLE, now_ms)) set_voter(draft, m, true);
 }
 
 /* ---- owners ---------------------------------------------------------------------------------- */
@@ -201,20 +269,13 @@ static void commit_draft(struct cache_mode *cache)
 
 static void update_table(struct cache_mode *cache, uint64_t now_ms)
 {
-    if (cache->table.n_voters == 0) {
-        if (cache_count_nodes(cache, CACHE_ELIGIBLE, now_ms) < cache->n_expected &&
-            now_ms < cache->campaign_ms + BOOTSTRAP_LEASES * cache->lease_ms)
-            return;
-        begin_cluster(cache, now_ms);
-    } else {
-        /* After a pause of this node, the other nodes only seem to be silent. */
-        if (now_ms < cache->resumed_ms + cache->lease_ms / 2) return;
-        cache->draft = cache->table;
-        list_members(cache, now_ms);
-        if (cache->table.version.term == cache->term && cache->confirmed_ms != 0 &&
-            now_ms >= cache->confirmed_ms + cache_grant_ms(cache))
-            change_one_voter(cache, now_ms);
-    }
+    /* After a pause of this node, the other nodes only seem to be silent. */
+    if (now_ms < cache->resumed_ms + cache->lease_ms / 2) return;
+    cache->draft = cache->table;
+    list_members(cache, now_ms);
+    if (cache->table.version.term == cache->term && cache->confirmed_ms != 0 &&
+        now_ms >= cache->confirmed_ms + cache_grant_ms(cache))
+        change_one_voter(cache, now_ms);
     assign_groups(cache, now_ms);
     if (cache->draft.n_voters > 0) commit_draft(cache);
 }
@@ -231,44 +292,38 @@ static void choose_term(struct cache_mode *cache)
     cache->term = unix_ms > term ? unix_ms : term + 1;
 }
 
-/* voters_are_replaced() returns true if most voters are lost and discovery confirms that: it once
- * listed as many nodes as there are voters, it has changed, and all nodes that it lists now are
- * here. This happens when most pods are deleted at once, or return under new names. One more
- * voter is allowed, because a new node is added before its lost predecessor is removed. That voter
- * alone is never a majority. */
-static bool voters_are_replaced(const struct cache_mode *cache, uint64_t now_ms)
+uint64_t cache_bootstrap_id(const struct cache_mode *cache, struct cache_table *table,
+                            uint64_t now_ms)
 {
-    uint64_t wait_ms = (uint64_t)REPLACE_LEASES * cache->lease_ms;
+    uint64_t sum = 0;
 
-    return now_ms >= cache->majority_ms + wait_ms && cache->discovery_changed_ms != 0 &&
-           cache->discovery_changed_ms + wait_ms >= cache->majority_ms &&
-           cache->n_discovered_max + 1 >= cache->table.n_voters &&
-           cache_count_nodes(cache, CACHE_ELIGIBLE, now_ms) >= cache->n_discovered;
+    for (uint32_t i = 0; i < CACHE_NODES; i++) {
+        const struct cache_member *member = cache_table_find(table, cache->nodes[i].id);
+
+        if (member != NULL && member->is_voter && cache_node_has(cache, i, 0, now_ms))
+            sum += cache->nodes[i].process;
+    }
+    return sum;
 }
 
-/* choose_unique_term() chooses a term whose remainder is this node's rank by id. Several nodes may
- * replace the voters at once without an election, and neither would adopt a table that has the
- * version of its own. */
-static void choose_unique_term(struct cache_mode *cache, uint64_t now_ms)
+void cache_form(struct cache_mode *cache, bool is_forced, uint64_t now_ms)
 {
+    struct cache_table *draft = &cache->draft;
+
+    if (is_forced || cache->table.n_voters > 0)
+        LOG_WARN("cluster", "forming a new, empty cluster: %s",
+                 is_forced ? "an operator has forced it"
+                           : "too many voters have stopped or restarted");
     choose_term(cache);
-    cache->term += CACHE_NODES - cache->term % CACHE_NODES;
-    for (uint32_t i = 0; i < CACHE_SELF; i++)
-        cache->term +=
-            cache->nodes[i].id < cache->replica->self && cache_node_has(cache, i, 0, now_ms);
-}
-
-static void replace_voters(struct cache_mode *cache, uint64_t now_ms)
-{
-    LOG_WARN("cluster",
-             "voters replaced: most of the %u voters are lost and discovery no longer lists them. "
-             "The remaining nodes start a new, empty cluster",
-             cache->table.n_voters);
-    choose_unique_term(cache, now_ms);
-    begin_cluster(cache, now_ms);
+    memset(draft, 0, sizeof *draft);
+    random_entropy(draft->cluster_id, sizeof draft->cluster_id);
+    describe_member_node(cache, CACHE_SELF, &draft->members[draft->n_members++]);
+    list_members(cache, now_ms);
+    if (is_forced) set_voter(draft, &draft->members[0], true);
+    while (!is_forced && add_voter(cache, now_ms)) continue;
+    draft->voters_id = cache_bootstrap_id(cache, draft, now_ms);
     assign_groups(cache, now_ms);
     commit_draft(cache);
-    cache->majority_ms = now_ms;
 }
 
 /* campaign() asks for the vacant lease. Nodes ask in the order of their ids, so that they seldom
@@ -306,9 +361,6 @@ void cache_coordinate(struct cache_mode *cache, uint64_t now_ms)
     } else if (!may_ask || lease->generation != 0) {
         cache_want(cache, cache->n_groups, false);
         cache->vacant_ms = now_ms;
-    } else if (voters_are_replaced(cache, now_ms)) {
-        cache_want(cache, cache->n_groups, false);
-        replace_voters(cache, now_ms);
     } else if (!lease->is_wanted) {
         campaign(cache, now_ms);
     } else if (now_ms >= cache->campaign_ms + cache->lease_ms / 2 ||

@@ -10,6 +10,7 @@
 #include "core/store/extension.h"
 #include "plugins/internal/acl/permissions.h"
 #include "plugins/internal/cluster/cache/cache_private.h"
+#include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/records/transaction_log.h"
 #include "plugins/internal/wal/state/prefetch.h"
 
@@ -31,11 +32,21 @@ enum {
     CACHE_PROTO3 = 2,
     CACHE_TRACKS = 4,
     CACHE_MONITORED = 8,
-    CACHE_REPEATED = 16
+    CACHE_FANNED_OUT = 16
 };
 
-/* No command or reply is added to a message that has reached this size. */
 #define CACHE_MESSAGE_BYTES (4u << 20)
+
+/* is_message_full() returns true if no command or reply may be added to a message of this size.
+ * Each I/O thread can have a message in flight for each group, and the receiver must hold them
+ * all. */
+static bool is_message_full(const struct cache_queue *q, size_t bytes)
+{
+    return bytes >= MEM_STEP_BYTES &&
+           bytes >=
+               headroom_part(4 * q->cache->n_groups * LOAD_RELAXED(q->queue->replica->n_queues), 0,
+                             CACHE_MESSAGE_BYTES);
+}
 
 /* cache_put() appends a number of the given width to a message. */
 static inline void cache_put(struct reply *message, uint64_t value, size_t bytes)
@@ -76,13 +87,18 @@ static uint32_t add_batch(struct cache_queue *q, uint32_t group)
     size_t count_at = q->out.bytes;
 
     cache_put(&q->out, 0, 4);
-    for (; s->waiting.first != NULL && q->records.bytes < CACHE_MESSAGE_BYTES; n++) {
+    while (s->waiting.first != NULL && !is_message_full(q, q->records.bytes)) {
         struct request *t = request_pop(&s->waiting.first);
 
+        if (!request_can_be_sent(t)) {
+            request_fail(q->queue, t, REQUEST_NOT_SENT);
+            continue;
+        }
+        n++;
         cache_put(&q->out,
                   (t->no_touch ? CACHE_NO_TOUCH : 0) | (t->proto == 3 ? CACHE_PROTO3 : 0) |
                       (t->tracks ? CACHE_TRACKS : 0) | (t->is_monitored ? CACHE_MONITORED : 0) |
-                      (t->repeated ? CACHE_REPEATED : 0),
+                      (t->is_fanned_out ? CACHE_FANNED_OUT : 0),
                   1);
         cache_put(&q->out, t->client, 8);
         request_encode(t, 0, &q->records);
@@ -107,11 +123,12 @@ static void send_batches(struct cache_queue *q, struct peer *peer, struct group_
     reply_begin(&q->out, 2, 0);
     cache_put(&q->out, own > seen ? own : seen, 8);
     cache_put(&q->out, 0, 4);
-    for (uint32_t i = group_set_next(groups, 0); i < n && q->records.bytes < CACHE_MESSAGE_BYTES;
+    for (uint32_t i = group_set_next(groups, 0); i < n && !is_message_full(q, q->records.bytes);
          i = group_set_next(groups, i + 1)) {
         if (q->routes[i].node != peer->index) continue;
         q->streams[i].peer = peer->index;
         q->streams[i].epoch = epoch;
+        q->streams[i].sent_ms = now_ms;
         n_requests += add_batch(q, i);
         group_set_remove(groups, i);
         group_set_add(&added, i);
@@ -198,7 +215,9 @@ static bool take_result(struct cache_queue *q, uint32_t peer, uint64_t version, 
 
         request->took_ns = took_ns;
         pending_reply_begin(&q->queue->reply, request->proto);
-        reply_raw(&q->queue->reply, reply.data, reply.len);
+        if (reply.len <= MEM_STEP_BYTES || headroom_fits(reply.len))
+            reply_raw(&q->queue->reply, reply.data, reply.len);
+        else reply_error(&q->queue->reply, REQUEST_REPLY_NOT_SENT);
         cache_finish(q, request, version);
     }
     if (is_awaited && n == 0) s->retry_ms = clock_boot_ms() + CACHE_RETRY_MS;
@@ -299,7 +318,7 @@ static bool read_request(struct intake *t, struct request *ret)
                             .no_touch = flags & CACHE_NO_TOUCH,
                             .tracks = flags & CACHE_TRACKS,
                             .is_monitored = flags & CACHE_MONITORED,
-                            .repeated = flags & CACHE_REPEATED};
+                            .is_fanned_out = flags & CACHE_FANNED_OUT};
     if (t->batches.bad || record_read(&t->records, &record, &t->error) != 1) return false;
     if (record.permissions.len != 0 &&
         permissions_parse(record.permissions, &ret->permissions) != 0)
@@ -393,6 +412,8 @@ static bool answer_request(struct intake *t, uint32_t group, struct request *req
     else if (reply->failed == REPLY_NOMEM) error = REQUEST_NO_MEMORY;
     else if (reply->failed || reply_waiting(reply) > REPLY_BYTES_MAX)
         error = "OOM the command was executed, but its reply is too large to send between nodes";
+    else if (reply_waiting(reply) > MEM_STEP_BYTES && !headroom_fits(3 * reply_waiting(reply)))
+        error = REQUEST_REPLY_NOT_SENT;
     t->has_written |= request->command != NULL && !(request->command->flags & COMMAND_READ);
     if (error != NULL) {
         reply_begin(reply, request->proto, 0);
@@ -429,8 +450,8 @@ static bool serve_batch(struct intake *t, uint64_t now_ms)
         struct request request;
 
         is_valid = read_request(t, &request);
-        may_execute = may_execute && is_valid && !out->failed && out->bytes < CACHE_MESSAGE_BYTES &&
-                      answer_request(t, group, &request);
+        may_execute = may_execute && is_valid && !out->failed &&
+                      !is_message_full(t->q, out->bytes) && answer_request(t, group, &request);
         n_answered += may_execute;
         release_forwarded(&request);
     }
@@ -458,7 +479,7 @@ static void send_results(struct cache_queue *q, const struct cache_message *to,
 /* hold_results() keeps the replies until the invalidations of their writes have been delivered. */
 static void hold_results(struct cache_queue *q, const struct cache_message *to, uint64_t wait_id)
 {
-    struct cache_message *held = mem_alloc(MEM_BUFFER, sizeof *held + q->out.bytes);
+    struct cache_message *held = mem_alloc(MEM_LOG, sizeof *held + q->out.bytes);
 
     if (held == NULL) {
         drop_connection(q, to->peer);
@@ -485,8 +506,35 @@ void cache_send_held(struct cache_queue *q)
         }
         *at = held->next;
         send_results(q, held, slice_of(held->at, held->bytes));
-        mem_free(MEM_BUFFER, held);
+        mem_free(MEM_LOG, held);
     }
+}
+
+void cache_refuse(struct cache_queue *q, const struct cache_message *message, const char *error)
+{
+    struct unpack u = unpack_of(slice_of(message->at, message->bytes));
+    struct reply out = {0};
+
+    unpack_u64(&u);
+    struct unpack batches = unpack_of(unpack_slice(&u, unpack_u32(&u)));
+
+    cache_put(&out, LOAD_RELAXED(q->cache->metadata.version), 8);
+    while (!batches.bad && unpack_left(&batches) > 0) {
+        const struct batch_head head = read_batch_head(&batches);
+
+        unpack_slice(&batches, (size_t)head.n * (1 + 8));
+        cache_put(&out, head.group, 2);
+        cache_put(&out, head.id, 8);
+        cache_put(&out, head.n, 4);
+        for (uint32_t i = 0; !batches.bad && i < head.n; i++) {
+            cache_put(&out, 0, 8);
+            cache_put(&out, strlen(error) + strlen("-\r\n"), 4);
+            reply_error(&out, "%s", error);
+        }
+    }
+    if (u.bad || batches.bad || out.failed) drop_connection(q, message->peer);
+    else send_results(q, message, slice_of(out.at, out.bytes));
+    reply_free(&out);
 }
 
 void cache_serve(struct cache_queue *q, const struct cache_message *message)

@@ -102,7 +102,6 @@ static void execute_and_publish(struct submit_queue *queue, struct request *requ
     struct cache_mode *cache = cache_queue_of(queue)->cache;
     uint64_t sum = cache_metadata_sum(cache, queue->now_ms);
 
-    if (request->repeated && cache_answer_repeated(queue, request)) return;
     request_execute(queue, request, NULL, queue->now_ms);
     if (cache_metadata_sum(cache, queue->now_ms) == sum ||
         cache_publish_metadata(cache, queue->now_ms) == 0)
@@ -116,7 +115,13 @@ bool cache_execute(struct submit_queue *queue, uint32_t group, struct request *r
     struct cache_mode *cache = cache_queue_of(queue)->cache;
     struct transaction *t = request->transaction;
     bool uses_metadata = (t != NULL ? t->flags : request->command->flags) & COMMAND_SCRIPT;
+    const char *busy = cache_await_partition(store_partition(cache->replica->store, group));
 
+    if (busy != NULL) {
+        reply_begin(&queue->reply, request->proto, 0);
+        reply_error(&queue->reply, "%s", busy);
+        return true;
+    }
     /* A series of SCRIPT LOAD must not wait in every group for the copy of each new version. */
     if (uses_metadata && group != 0)
         uses_metadata = strcmp(request->command->name, "script|load") != 0;

@@ -2,16 +2,18 @@
  * messages, after a byte with their type:
  *
  *   HEARTBEAT  u64 process | u64 sequence | u64 time | u64 term | u64 version of the metadata |
- *              version of the table | version of the voters | u8 flags |
+ *              version of the table | version of the voters | cluster id[16] | u8 flags | u8 busy |
  *              u16 n | n x (u16 wanted lease | u64 generation, or 0 if it is not held)
  *   GRANTS     u64 process | u64 sequence | u64 time | u64 highest granted term |
+ *              u8 flags, or 0 with other voters | u8 discovery omits the receiver |
  *              u16 n | n x (u16 granted lease | u64 series)
  *   version    u64 term | u64 serial
  *
  * Later releases may add fields at the end. */
 #include "plugins/internal/cluster/cache/cache_private.h"
+#include "plugins/internal/cluster/membership/membership.h"
 
-#define MESSAGE_BYTES (96u + 10u * CACHE_LEASES_MAX)
+#define MESSAGE_BYTES (112u + 10u * CACHE_LEASES_MAX)
 #define HEARTBEATS_PER_LEASE 8u
 #define INTERVAL_MAX_MS 250u
 #define INTERVAL_ASKING_MS 40u /* This interval applies while a wanted lease is not held. */
@@ -27,16 +29,23 @@ static const struct pack_field heartbeat_fields[] = {HEARTBEAT_FIELD(process, 8)
                                                      HEARTBEAT_FIELD(metadata_version, 8),
                                                      HEARTBEAT_FIELD(version, 16),
                                                      HEARTBEAT_FIELD(voters_version, 16),
+                                                     HEARTBEAT_FIELD(cluster_id, 16),
                                                      HEARTBEAT_FIELD(flags, 1),
+                                                     HEARTBEAT_FIELD(busy, 1),
                                                      {0}};
-#define GRANTS_FIELD(name) {offsetof(struct cache_grants, name), 8}
-static const struct pack_field grants_fields[] = {
-    GRANTS_FIELD(process), GRANTS_FIELD(sequence), GRANTS_FIELD(sent_ms), GRANTS_FIELD(term), {0}};
+#define GRANTS_FIELD(name, bytes) {offsetof(struct cache_grants, name), bytes}
+static const struct pack_field grants_fields[] = {GRANTS_FIELD(process, 8),
+                                                  GRANTS_FIELD(sequence, 8),
+                                                  GRANTS_FIELD(sent_ms, 8),
+                                                  GRANTS_FIELD(term, 8),
+                                                  GRANTS_FIELD(agreed_flags, 1),
+                                                  GRANTS_FIELD(omits_you, 1),
+                                                  {0}};
 
 /* pack_leases() writes the numbers of the leases in `wants`. If that is NULL, it writes the numbers
- * that are not 0. It returns their count. */
-static uint16_t pack_leases(const struct cache_mode *cache, struct pack *p, const bool *wants,
-                            const uint64_t *numbers)
+ * that are not 0. */
+static void pack_leases(const struct cache_mode *cache, struct pack *p, const bool *wants,
+                        const uint64_t *numbers)
 {
     char *count = p->at;
     uint16_t n = 0;
@@ -49,7 +58,6 @@ static uint16_t pack_leases(const struct cache_mode *cache, struct pack *p, cons
         n++;
     }
     le_put(count, n, 2);
-    return n;
 }
 
 static bool unpack_leases(const struct cache_mode *cache, struct unpack *u, bool *wants,
@@ -75,12 +83,14 @@ void cache_send_heartbeat(struct cache_mode *cache, uint64_t now_ms)
                                 .metadata_version = cache->announced_metadata,
                                 .version = cache->table.version,
                                 .voters_version = cache->table.voters_version,
-                                .flags = self->flags};
+                                .flags = self->flags,
+                                .busy = self->busy};
     uint64_t interval_ms = cache->lease_ms / HEARTBEATS_PER_LEASE;
     struct cache_grants grants;
     char at[MESSAGE_BYTES];
     struct pack p = pack_into(at, sizeof at);
 
+    memcpy(h.cluster_id, cache->table.cluster_id, sizeof h.cluster_id);
     if (interval_ms > INTERVAL_MAX_MS) interval_ms = INTERVAL_MAX_MS;
     for (uint32_t i = 0; i <= cache->n_groups; i++) {
         const struct cache_lease *lease = &cache->leases[i];
@@ -105,25 +115,33 @@ static void record_sender(struct cache_mode *cache, const struct peer *peer,
                           const struct cache_heartbeat *h, uint64_t now_ms)
 {
     struct cache_node *node = &cache->nodes[peer->index];
+    bool is_own = cache_is_own_cluster(cache, h->cluster_id);
+    uint8_t flags = is_own ? h->flags : (uint8_t)(h->flags & ~CACHE_OF_CLUSTER);
 
     if (node->process != h->process) {
+        node->agreed_until_ms = 0;
+        node->omits_us = false;
         for (uint32_t i = 0; i <= cache->n_groups; i++)
             cache->leases[i].votes[peer->index] = (struct cache_vote){0};
         cache_announce_soon(cache);
     }
     const struct cache_member *member = cache_table_find(&cache->table, peer->id);
 
-    if (node->flags != h->flags || node->metadata_version != h->metadata_version)
+    if (node->flags != flags && !(cache->nodes[CACHE_SELF].flags & CACHE_ELIGIBLE))
+        cache_announce_soon(cache); /* The reply may now admit this node. */
+    if (node->flags != flags || node->metadata_version != h->metadata_version)
         cache->next_tick_ms = 0;
     node->metadata_version = h->metadata_version;
     node->id = peer->id;
     node->process = h->process;
-    node->flags = h->flags;
+    node->flags = flags;
+    STORE_RELAXED(node->busy, h->busy);
+    if (h->busy != 0) cache_wake_queues(cache);
     STORE_RELAXED(cache->cluster->peers[peer->index].stopping, (h->flags & CACHE_STOPPING) != 0);
     node->is_voter = member != NULL && member->is_voter;
     STORE_RELAXED(node->received_ms, now_ms);
     for (uint32_t i = 0; i <= cache->n_groups; i++)
-        cache_set_route(cache, i, peer->index, h->generations[i]);
+        cache_set_route(cache, i, peer->index, is_own ? h->generations[i] : 0);
 }
 
 static void request_newer(struct peer *peer, uint8_t type, uint64_t *next_ms, uint64_t now_ms,
@@ -145,7 +163,7 @@ bool cache_receive_heartbeat(struct cache_mode *cache, struct peer *peer, struct
     unpack_fields(u, heartbeat_fields, &h);
     if (!unpack_leases(cache, u, h.wants, h.generations) || h.process == 0) return false;
     record_sender(cache, peer, &h, now_ms);
-    if (cache_version_is_newer(h.version, cache->table.version))
+    if (cache_prefers_table(cache, h.cluster_id, h.version, h.flags))
         request_newer(peer, CACHE_GET_TABLE, &cache->next_table_request_ms, now_ms,
                       TABLE_REQUEST_MS);
     if (h.metadata_version > LOAD_RELAXED(cache->metadata.version)) {
@@ -154,22 +172,34 @@ bool cache_receive_heartbeat(struct cache_mode *cache, struct peer *peer, struct
                       METADATA_REQUEST_MS);
     }
     cache_grant(cache, &h, now_ms, &grants);
+    grants.omits_you =
+        cache->cluster->discovered != NULL &&
+        !targets_include(cache->cluster, peer->id, peer->name, peer->host, peer->peer_port);
     pack_u8(&p, CACHE_GRANTS);
     pack_fields(&p, grants_fields, &grants);
-    if (pack_leases(cache, &p, NULL, grants.series) > 0 || h.wants[cache->n_groups])
-        peer_send_control(peer, LINK_GOSSIP, packed(&p));
+    pack_leases(cache, &p, NULL, grants.series);
+    peer_send_control(peer, LINK_GOSSIP, packed(&p));
     return true;
 }
 
 bool cache_receive_grants(struct cache_mode *cache, struct peer *peer, struct unpack *u,
                           uint64_t now_ms)
 {
+    struct cache_node *node = &cache->nodes[peer->index];
     struct cache_grants grants = {0};
 
     unpack_fields(u, grants_fields, &grants);
     if (!unpack_leases(cache, u, NULL, grants.series)) return false;
     /* Until its first heartbeat, the peer's index may describe another node. */
-    if (cache->nodes[peer->index].id == peer->id && grants.sent_ms <= now_ms)
-        cache_count_grants(cache, peer->index, &grants, now_ms);
+    if (node->id != peer->id || grants.sent_ms > now_ms ||
+        grants.process != cache->nodes[CACHE_SELF].process)
+        return true;
+    node->omits_us = grants.omits_you;
+    if (grants.sequence >= cache->voters_sequence) {
+        node->agreed_flags = grants.agreed_flags;
+        node->agreed_until_ms = grants.sent_ms + cache->lease_ms;
+        if (!(cache->nodes[CACHE_SELF].flags & CACHE_ELIGIBLE)) cache->next_tick_ms = 0;
+    }
+    cache_count_grants(cache, peer->index, &grants, now_ms);
     return true;
 }

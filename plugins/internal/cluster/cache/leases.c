@@ -16,18 +16,22 @@ static bool may_grant(const struct cache_mode *cache, const struct cache_heartbe
     if (!is_renewal && now_ms < grant->until_ms) return false;
     /* Successive coordinators have rising terms, so that a later table is never replaced. */
     return group < cache->n_groups || h->term > cache->granted_term ||
-           (h->term == cache->granted_term && is_renewal);
+           (h->term == cache->granted_term && (is_renewal || h->generations[group] == h->term));
 }
 
 void cache_grant(struct cache_mode *cache, const struct cache_heartbeat *h, uint64_t now_ms,
                  struct cache_grants *ret)
 {
     struct cache_version own = cache->table.voters_version;
-    bool is_open = (cache->nodes[CACHE_SELF].flags & CACHE_ELIGIBLE) &&
-                   own.term == h->voters_version.term && own.serial == h->voters_version.serial;
+    uint8_t flags = cache->nodes[CACHE_SELF].flags;
+    bool agrees = (h->flags & CACHE_STARTED) && cache_is_own_cluster(cache, h->cluster_id) &&
+                  own.term == h->voters_version.term && own.serial == h->voters_version.serial;
+    bool is_open = agrees && (flags & CACHE_ELIGIBLE);
 
-    *ret = (struct cache_grants){
-        .process = h->process, .sequence = h->sequence, .sent_ms = h->sent_ms};
+    *ret = (struct cache_grants){.process = h->process,
+                                 .sequence = h->sequence,
+                                 .sent_ms = h->sent_ms,
+                                 .agreed_flags = agrees ? flags : 0};
     for (uint32_t i = 0; i <= cache->n_groups; i++) {
         struct cache_grant *grant = &cache->grants[i];
 
@@ -53,18 +57,16 @@ void cache_grant(struct cache_mode *cache, const struct cache_heartbeat *h, uint
 static bool has_quorum(const struct cache_mode *cache, const struct cache_lease *lease,
                        uint64_t until_ms, bool only_unbroken)
 {
-    uint32_t n_nodes = 0, n_voters = 0;
+    uint32_t n_voters = 0;
 
     for (uint32_t i = 0; i < CACHE_NODES; i++) {
         const struct cache_vote *vote = &lease->votes[i];
 
         if (vote->until_ms < until_ms || (only_unbroken && vote->series != vote->held_series))
             continue;
-        n_nodes++;
         n_voters += cache->nodes[i].is_voter;
     }
-    return 2 * n_nodes > cache->n_expected &&
-           (cache->table.n_voters == 0 || 2 * n_voters > cache->table.n_voters);
+    return 2 * n_voters > cache->table.n_voters;
 }
 
 /* may_resume() returns true if no other node can have held the lease since it expired. */
@@ -96,7 +98,7 @@ void cache_count_grants(struct cache_mode *cache, uint32_t node, const struct ca
 {
     uint64_t until_ms = grants->sent_ms + cache->lease_ms;
 
-    if (grants->process != cache->nodes[CACHE_SELF].process || until_ms <= now_ms) return;
+    if (until_ms <= now_ms) return;
     if (grants->term > cache->newest_generations[cache->n_groups])
         cache->newest_generations[cache->n_groups] = grants->term;
     for (uint32_t i = 0; i <= cache->n_groups; i++) {
@@ -139,6 +141,9 @@ void cache_forget_votes(struct cache_mode *cache)
         lease->first_sequence = cache->sequence + 1;
         for (uint32_t k = 0; k < CACHE_NODES; k++) lease->votes[k].until_ms = 0;
     }
+    for (uint32_t i = 0; i < CACHE_SELF; i++) cache->nodes[i].agreed_until_ms = 0;
+    cache->nodes[CACHE_SELF].flags &= (uint8_t)~CACHE_REACHES_ALL;
+    cache->voters_sequence = cache->sequence + 1;
     cache->confirmed_ms = 0;
     cache_announce_soon(cache);
 }

@@ -27,34 +27,6 @@ bool cache_may_change_metadata(const struct command *command)
            ((command->flags & COMMAND_WRITE) && strncmp(command->name, "script|", 7) == 0);
 }
 
-static const struct metadata_item *library_with_code(const struct metadata *m,
-                                                     struct loom_slice code)
-{
-    for (const struct metadata_item *at = m->queues[METADATA_LIBRARY].oldest; at != NULL;
-         at = at->newer)
-        if (at->kind == METADATA_LIBRARY && slice_equal(at->body, code)) return at;
-    return NULL;
-}
-
-bool cache_answer_repeated(struct submit_queue *queue, const struct request *request)
-{
-    struct partition *p = store_partition(queue->replica->store, 0);
-    const struct metadata_item *library = NULL;
-    bool is_deleted = false;
-
-    if (request->argc != 3) return false;
-    partition_lock(p, queue->now_ms);
-    if (strcmp(request->command->name, "function|load") == 0)
-        library = library_with_code(p->metadata, request->argv[2]);
-    else if (strcmp(request->command->name, "function|delete") == 0)
-        is_deleted = metadata_find(p->metadata, METADATA_LIBRARY, request->argv[2]) == NULL;
-    pending_reply_begin(&queue->reply, request->proto);
-    if (library != NULL) reply_bulk(&queue->reply, library->name.data, library->name.len);
-    if (is_deleted) reply_ok(&queue->reply);
-    partition_unlock(p);
-    return library != NULL || is_deleted;
-}
-
 /* ---- versions -------------------------------------------------------------------------------- */
 
 /* The wait is limited, because the only node that has the version may be lost. */

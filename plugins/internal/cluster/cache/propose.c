@@ -17,6 +17,7 @@
 /* Above these limits on the requests in flight, the queue reports congestion. */
 #define QUEUE_REQUESTS_MAX 65536u
 #define QUEUE_BYTES_MAX (128ull << 20)
+#define RUN_MESSAGES_MAX 256u /* A thread returns to its own clients after this many messages. */
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
@@ -61,7 +62,7 @@ static enum execute_action propose_metadata_write(struct submit_queue *queue, st
 {
     submit_call(queue, call, NULL, 0, ret);
     if (*ret == NULL) return EXECUTE_TAKEN;
-    (*ret)->repeated = strict; /* A cluster client sends the command to every node. */
+    (*ret)->is_fanned_out = strict;
     call->session->in_steps = true;
     return EXECUTE_TAKEN;
 }
@@ -114,7 +115,7 @@ static bool cache_owns(const struct group *group)
     return cache_may_use(cache_of(group->replica->cluster), group->index, clock_boot_ms());
 }
 
-/* cache_has_keys() chooses the groups for the FLUSHALL of a cluster client. It must not depend on
+/* cache_has_keys() chooses the groups for the KEYS of a cluster client. It must not depend on
  * the lease, because a lease that has expired may resume with its keys. */
 static bool cache_has_keys(const struct group *group)
 {
@@ -147,7 +148,7 @@ static void expire_waiting(struct cache_queue *q, uint32_t group, uint64_t now_m
 {
     struct cache_mode *cache = q->cache;
     struct request_list *waiting = &q->streams[group].waiting;
-    char why[300];
+    char why[400];
 
     for (struct request *t = waiting->first; t != NULL; t = t->next)
         if (t->until_ms == 0) t->until_ms = now_ms + cache->cluster->settings.wait_ms;
@@ -158,6 +159,15 @@ static void expire_waiting(struct cache_queue *q, uint32_t group, uint64_t now_m
     pthread_mutex_unlock(&cache->lock);
     while (waiting->first != NULL && waiting->first->until_ms <= now_ms)
         request_fail(q->queue, request_pop(&waiting->first), why);
+}
+
+/* refuse_if_stalled() fails the requests that wait behind a batch for a busy owner. */
+static void refuse_if_stalled(struct cache_queue *q, struct cache_stream *s, uint64_t now_ms)
+{
+    uint8_t busy = LOAD_RELAXED(q->cache->nodes[s->peer].busy);
+
+    while (busy != 0 && now_ms >= s->sent_ms + CACHE_STALLED_MS && s->waiting.first != NULL)
+        request_fail(q->queue, request_pop(&s->waiting.first), unit_busy_text(busy - 1));
 }
 
 /* dispatch() reads the clock after the requests have arrived, as the leases require. */
@@ -171,8 +181,8 @@ static void dispatch(struct cache_queue *q)
     copy_routes(q);
     for (uint32_t i = group_set_next(&q->waiting, 0); i < n;
          i = group_set_next(&q->waiting, i + 1)) {
-        if (group_set_has(&q->sent, i)) continue;
-        if (cache_may_use(q->cache, i, now_ms)) execute_waiting(q, i);
+        if (group_set_has(&q->sent, i)) refuse_if_stalled(q, &q->streams[i], now_ms);
+        else if (cache_may_use(q->cache, i, now_ms)) execute_waiting(q, i);
         else if (now_ms >= q->streams[i].retry_ms && owner_of(q, i) != NULL)
             group_set_add(&remote, i);
     }
@@ -217,22 +227,21 @@ void cache_queue_flush(struct submit_queue *queue, uint64_t now_ms)
 void cache_queue_run(struct submit_queue *queue, uint64_t now_ms)
 {
     struct cache_queue *q = cache_queue_of(queue);
+    struct cache_message *message;
+    uint32_t n = 0;
 
     queue->now_ms = now_ms;
     cache_clear_groups(q->cache, now_ms);
-    pthread_mutex_lock(&queue->inbox_lock);
-    struct cache_message *messages = q->inbox;
-
-    q->inbox = NULL;
-    q->inbox_end = &q->inbox;
-    q->inbox_bytes = 0;
-    pthread_mutex_unlock(&queue->inbox_lock);
-    for (struct cache_message *next; messages != NULL; messages = next) {
-        next = messages->next;
-        if (messages->kind == LINK_REPLY) cache_take_replies(q, messages);
-        else cache_serve(q, messages);
-        mem_free(MEM_BUFFER, messages);
+    STORE_RELAXED(q->n_steps, q->n_steps + 1);
+    /* The other messages stay in the inbox, where they can be refused if this one is slow. */
+    for (; n < RUN_MESSAGES_MAX && (message = cache_pop_message(q, false)) != NULL; n++) {
+        if (message->kind == LINK_REPLY) cache_take_replies(q, message);
+        else cache_serve(q, message);
+        mem_free(MEM_LOG, message);
+        STORE_RELAXED(q->n_steps, q->n_steps + 2);
     }
+    STORE_RELAXED(q->n_steps, q->n_steps + 1);
+    if (n == RUN_MESSAGES_MAX) submit_queue_wake_worker(queue);
     cache_recall(q);
     cache_send_held(q);
     cache_queue_flush(queue, now_ms);
@@ -275,7 +284,7 @@ static void free_messages(struct cache_message **list)
 {
     for (struct cache_message *message; (message = *list) != NULL;) {
         *list = message->next;
-        mem_free(MEM_BUFFER, message);
+        mem_free(MEM_LOG, message);
     }
 }
 

@@ -27,6 +27,7 @@ static void amend_view(struct cluster *c, struct cluster_view *view)
     for (uint32_t i = 0; i < cache->n_groups; i++)
         if (!is_served(cache, i, now_ms) && n++ == 0) first = i;
     view->is_cache = true;
+    view->lists_too_few = 2 * LOAD_RELAXED(cache->n_listed_voters) < cache->table.n_voters;
     view->replicas = 1;
     view->n_leaderless = n;
     view->ready = cache->problem[0] == '\0' && n < cache->n_groups;

@@ -2,8 +2,8 @@
  * heartbeat names a newer version, and receives this LINK_GOSSIP message:
  *
  *   TABLE  version | version of the voters | u64 id of the voters | cluster id[16] | u16 n |
- *          n x (u64 id | u8 is voter | u16 peer port | u16 client port | name | host) |
- *          for each group: u64 id of the owner */
+ *          n x (u64 id | u8 state | u16 peer port | u16 client port | name | host) |
+ *          for each group: u64 id of the owner | u8 flags of the sender */
 #include <stdio.h>
 
 #include "core/base/log.h"
@@ -11,6 +11,9 @@
 #include "plugins/internal/cluster/cache/cache_private.h"
 
 LOOM_STATIC_ASSERT(MEMBERS_MAX >= CLUSTER_NODES_MAX, "show_members() copies every member");
+
+/* The state of a member has these bits. */
+enum { TABLE_VOTER = 1, TABLE_SUSPENDED = 2, TABLE_STOPPED = 4 };
 
 #define TABLE_FIELD(name, bytes) {offsetof(struct cache_table, name), bytes}
 static const struct pack_field table_fields[] = {
@@ -66,8 +69,33 @@ static void log_changes(struct cache_mode *cache)
     if (settings->members_changed != NULL) settings->members_changed(settings->owner, text);
 }
 
+bool cache_prefers_table(const struct cache_mode *cache, const uint8_t cluster_id[16],
+                         struct cache_version version, uint8_t flags)
+{
+    int order = memcmp(cluster_id, cache->table.cluster_id, 16);
+
+    /* A cluster that works is not given up for one that does not. */
+    if (order != 0 && ((flags ^ cache->nodes[CACHE_SELF].flags) & CACHE_ELIGIBLE))
+        return flags & CACHE_ELIGIBLE;
+    return cache_version_is_newer(version, cache->table.version) ||
+           (order > 0 && !cache_version_is_newer(cache->table.version, version));
+}
+
+/* leave_cluster() gives up the keys and the admission, as a restart would. */
+static void leave_cluster(struct cache_mode *cache)
+{
+    for (uint32_t i = 0; i <= cache->n_groups; i++) {
+        cache_want(cache, i, false);
+        cache_set_route(cache, i, cache->routes[i].node, 0);
+    }
+    for (uint32_t i = 0; i < CACHE_NODES; i++) cache->nodes[i].flags &= (uint8_t)~CACHE_OF_CLUSTER;
+    cache->nodes[CACHE_SELF].flags &= (uint8_t)~CACHE_STARTED;
+    cache_forget_votes(cache);
+}
+
 void cache_adopt_draft(struct cache_mode *cache)
 {
+    if (!cache_is_own_cluster(cache, cache->draft.cluster_id)) leave_cluster(cache);
     if (cache_version_is_newer(cache->draft.voters_version, cache->table.voters_version) ||
         cache_version_is_newer(cache->table.voters_version, cache->draft.voters_version))
         cache_forget_votes(cache);
@@ -88,7 +116,7 @@ void cache_adopt_draft(struct cache_mode *cache)
 void cache_send_table(struct cache_mode *cache, struct peer *peer)
 {
     const struct cache_table *table = &cache->table;
-    char *at = mem_alloc(MEM_BUFFER, sizeof *table);
+    char *at = mem_alloc(MEM_LOG, sizeof *table);
 
     if (at == NULL) return; /* The peer asks again. */
     struct pack p = pack_into(at, sizeof *table);
@@ -98,15 +126,18 @@ void cache_send_table(struct cache_mode *cache, struct peer *peer)
     for (const struct cache_member *m = table->members; m < table->members + table->n_members;
          m++) {
         pack_u64(&p, m->id);
-        pack_u8(&p, m->is_voter);
+        pack_u8(&p, (uint8_t)((m->is_voter ? TABLE_VOTER : 0) |
+                              (m->is_suspended ? TABLE_SUSPENDED : 0) |
+                              (cache_member_has_stopped(cache, m) ? TABLE_STOPPED : 0)));
         pack_u16(&p, m->peer_port);
         pack_u16(&p, m->client_port);
         pack_text(&p, m->name);
         pack_text(&p, m->host);
     }
     for (uint32_t i = 0; i < cache->n_groups; i++) pack_u64(&p, table->owners[i]);
+    pack_u8(&p, cache->nodes[CACHE_SELF].flags);
     peer_send_control(peer, LINK_GOSSIP, packed(&p));
-    mem_free(MEM_BUFFER, at);
+    mem_free(MEM_LOG, at);
 }
 
 bool cache_receive_table(struct cache_mode *cache, struct unpack *u)
@@ -118,7 +149,11 @@ bool cache_receive_table(struct cache_mode *cache, struct unpack *u)
     if (table->n_members > CLUSTER_NODES_MAX) return false;
     for (struct cache_member *m = table->members; m < table->members + table->n_members; m++) {
         m->id = unpack_u64(u);
-        m->is_voter = unpack_u8(u) != 0;
+        uint8_t state = unpack_u8(u);
+
+        m->is_voter = state & TABLE_VOTER;
+        m->is_suspended = !m->is_voter && (state & TABLE_SUSPENDED);
+        m->has_stopped = state & TABLE_STOPPED;
         m->peer_port = unpack_u16(u);
         m->client_port = unpack_u16(u);
         unpack_text(u, m->name, sizeof m->name);
@@ -127,7 +162,15 @@ bool cache_receive_table(struct cache_mode *cache, struct unpack *u)
         if (m->id == 0 || cache_table_find(table, m->id) != m) return false;
     }
     for (uint32_t i = 0; i < cache->n_groups; i++) table->owners[i] = unpack_u64(u);
+    uint8_t flags = unpack_u8(u);
+
     if (u->bad || table->n_voters == 0) return false;
-    if (cache_version_is_newer(table->version, cache->table.version)) cache_adopt_draft(cache);
+    if (!cache_prefers_table(cache, table->cluster_id, table->version, flags)) return true;
+    if (!cache_is_own_cluster(cache, table->cluster_id) &&
+        (cache->nodes[CACHE_SELF].flags & CACHE_ELIGIBLE))
+        LOG_WARN("cluster", "second cluster found: this node discards its keys and "
+                            "joins the newer cluster. Reads may have returned "
+                            "overwritten values. Make discovery list all nodes");
+    cache_adopt_draft(cache);
     return true;
 }

@@ -154,7 +154,7 @@ bool check_may_lead(const struct group *group, uint64_t id)
     struct check *check = check_of(group);
     const struct check_voter *voter = check != NULL ? check_voter_of(check, id) : NULL;
 
-    return voter == NULL || (voter->state != CHECK_QUARANTINED && !voter->is_reloading);
+    return voter == NULL || voter->state != CHECK_QUARANTINED;
 }
 
 void check_replaced(struct group *group)

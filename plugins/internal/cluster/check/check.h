@@ -89,7 +89,7 @@ bool check_awaits_snapshot(const struct group *group);
 /* check_may_send_snapshot() returns false if this node's data may be wrong. Copying such data to
  * another member could give it a majority. */
 bool check_may_send_snapshot(const struct group *group, const struct peer *to);
-/* check_may_lead() returns false if member id has reported that it is quarantined or reloading. */
+/* check_may_lead() returns false if member id has reported that it is quarantined. */
 bool check_may_lead(const struct group *group, uint64_t id);
 /* check_split() is called when a group has been halved, with the locks of both halves held. The
  * child takes over its part of a running scrub. If it has the parent's keys, it also inherits a

@@ -30,7 +30,7 @@ struct check_voter {
     uint64_t id;
     struct check_sums sums;
     enum check_state state;
-    bool scrubbing, asks_scrub, is_reloading;
+    bool scrubbing, asks_scrub;
     bool forced; /* True if an operator has instructed the voter to install our copy. */
     uint64_t confirmed_index; /* The voter's value of check.confirmed_index. */
     /* The voter's checksums before this index have been compared with ours. */
@@ -173,7 +173,7 @@ void quarantine_forget_sums(struct check *check);
 void quarantine_set_state(struct check *check, enum check_state state, uint64_t index,
                           const char *why);
 /* quarantine_poll() advances the repair of a quarantined group. It returns the id of the member to
- * which leadership must be transferred, because this leader is quarantined or reloading, or 0. */
+ * which leadership must be transferred, because this leader is quarantined, or 0. */
 uint64_t quarantine_poll(struct check *check);
 
 /* ---- check_evidence.c ------------------------------------------------------------------------ */

@@ -90,8 +90,7 @@ static uint64_t best_successor(struct check *check)
     uint64_t id = 0;
 
     for (uint32_t i = 0; i < n; i++)
-        if (!voters[i]->is_reloading &&
-            (id == 0 || raft_match_index(raft, voters[i]->id) > raft_match_index(raft, id)))
+        if (id == 0 || raft_match_index(raft, voters[i]->id) > raft_match_index(raft, id))
             id = voters[i]->id;
     return id;
 }
@@ -107,8 +106,7 @@ uint64_t quarantine_poll(struct check *check)
         quarantine_set_state(check, CHECK_CONSISTENT, 0, "no other copy of the group remains");
     bool is_quarantined = check->state == CHECK_QUARANTINED;
 
-    if (raft_state(group->raft) == RAFT_LEADER)
-        return is_quarantined || group->member->data == DATA_RELOADING ? best_successor(check) : 0;
+    if (raft_state(group->raft) == RAFT_LEADER) return is_quarantined ? best_successor(check) : 0;
     if (is_quarantined && !check->forced)
         choose_source(check, voters, check_voters(check, true, voters));
     return 0;

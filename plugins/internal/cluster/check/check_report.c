@@ -20,8 +20,7 @@ enum {
     REPORT_ASKS_SCRUB = 2,
     /* The sender requests the receiver's snapshot, up to at least wanted_index. */
     REPORT_WANTS_SNAPSHOT = 4,
-    REPORT_FORCED = 8, /* An operator ordered that snapshot request. */
-    REPORT_RELOADING = 16
+    REPORT_FORCED = 8 /* An operator ordered that snapshot request. */
 };
 
 size_t check_report_bytes_max(const struct checks *all)
@@ -38,7 +37,6 @@ static void pack_state(const struct check *check, const struct check_voter *to, 
     uint8_t flags = 0;
 
     if (check->scrub.index != 0) flags |= REPORT_SCRUBBING;
-    if (check->group->member->data == DATA_RELOADING) flags |= REPORT_RELOADING;
     if (check->scrub.asked) flags |= REPORT_ASKS_SCRUB;
     if (check->source == to->id && !member_installing(check->group->member))
         flags |= REPORT_WANTS_SNAPSHOT | (check->forced ? REPORT_FORCED : 0);
@@ -140,7 +138,6 @@ static void take_group_report(struct check *check, struct check_voter *from,
     from->state = (enum check_state)report->state;
     from->scrubbing = report->flags & REPORT_SCRUBBING;
     from->asks_scrub = report->flags & REPORT_ASKS_SCRUB;
-    from->is_reloading = report->flags & REPORT_RELOADING;
     from->forced = report->flags & REPORT_FORCED;
     from->confirmed_index = report->confirmed_index;
     if (from->state == CHECK_QUARANTINED) sums->first = sums->end = sums->scrub_index = 0;

@@ -4,15 +4,15 @@
 
 bool check_sums_open(const struct checks *all, struct check_sums *sums)
 {
-    sums->ring = mem_alloc(MEM_OTHER, all->ring_entries * sizeof *sums->ring);
-    sums->ranges = mem_zalloc(MEM_OTHER, all->n_ranges * sizeof *sums->ranges);
+    sums->ring = mem_alloc(MEM_BACKGROUND, all->ring_entries * sizeof *sums->ring);
+    sums->ranges = mem_zalloc(MEM_BACKGROUND, all->n_ranges * sizeof *sums->ranges);
     return sums->ring != NULL && sums->ranges != NULL;
 }
 
 void check_sums_close(struct check_sums *sums)
 {
-    mem_free(MEM_OTHER, sums->ring);
-    mem_free(MEM_OTHER, sums->ranges);
+    mem_free(MEM_BACKGROUND, sums->ring);
+    mem_free(MEM_BACKGROUND, sums->ranges);
 }
 
 void check_sum_add(const struct checks *all, struct check_sums *sums, uint64_t index, uint32_t sum)
@@ -26,7 +26,7 @@ void check_sum_add(const struct checks *all, struct check_sums *sums, uint64_t i
 void check_voter_drop(struct check_voter **at)
 {
     if (*at != NULL) check_sums_close(&(*at)->sums);
-    mem_free(MEM_OTHER, *at);
+    mem_free(MEM_BACKGROUND, *at);
     *at = NULL;
 }
 
@@ -54,7 +54,7 @@ struct check_voter *check_voter_of(struct check *check, uint64_t id)
 
     if (*at != NULL && (!votes || (*at)->id != id)) check_voter_drop(at);
     if (*at != NULL || !votes) return *at;
-    *at = mem_zalloc(MEM_OTHER, sizeof **at);
+    *at = mem_zalloc(MEM_BACKGROUND, sizeof **at);
     if (*at != NULL && check_sums_open(check->all, &(*at)->sums)) (*at)->id = id;
     else check_voter_drop(at);
     return *at;

@@ -93,7 +93,7 @@ static int64_t hash_chunk(struct digest_value *v)
 
 static bool hash_later(struct partition *p, const struct digest_value *v)
 {
-    struct digest_value *large = mem_alloc(MEM_OTHER, sizeof *large);
+    struct digest_value *large = mem_alloc(MEM_BACKGROUND, sizeof *large);
 
     if (large == NULL) return false;
     *large = *v;
@@ -109,7 +109,7 @@ static void drop_first_large(struct partition *p)
 
     digest_in(p)->large = large->next;
     blob_drop(large->blob);
-    mem_free(MEM_OTHER, large);
+    mem_free(MEM_BACKGROUND, large);
 }
 
 /* This is a request to hash an offloaded value on one of the storage tier's reader threads. */
@@ -143,20 +143,20 @@ static void hash_read(void *arg, int rc, struct loom_slice stored)
     range->weighted += own.weighted;
     digest_in(r->p)->n_reading--;
     pthread_mutex_unlock(&r->p->lock);
-    mem_free(MEM_OTHER, r);
+    mem_free(MEM_BACKGROUND, r);
 }
 
 static void hash_offloaded(struct partition *p, loom_entry *e, const struct digest_value *v)
 {
     struct digest_reading *r =
-        digest_in(p)->n_reading < READING_HARD_MAX ? mem_alloc(MEM_OTHER, sizeof *r) : NULL;
+        digest_in(p)->n_reading < READING_HARD_MAX ? mem_alloc(MEM_BACKGROUND, sizeof *r) : NULL;
 
     if (r != NULL) *r = (struct digest_reading){*v, p, entry_type(e)};
     if (r != NULL && store_tier(p->store)->read_later(p, e, hash_read, r) == 0) {
         digest_in(p)->n_reading++;
         return;
     }
-    mem_free(MEM_OTHER, r);
+    mem_free(MEM_BACKGROUND, r);
     skip_unreadable(p, LOOM_E_NOMEM);
 }
 
@@ -253,7 +253,7 @@ static void scan_bucket(struct partition *p, int64_t *budget)
 {
     struct partition_digest *d = digest_in(p);
     struct unmarked u = {.p = p};
-    uint64_t next = key_index_scan(&p->keys, d->cursor, unmarked_each, &u);
+    uint64_t next = mark_scan(p, MARK_DIGEST, d->cursor, unmarked_each, &u);
     uint32_t i = 0;
 
     while (i < u.n && *budget > 0) *budget -= digest_add_entry(p, u.all[i++]);
@@ -306,8 +306,8 @@ uint64_t digest_work(const struct partition *p)
     uint64_t stored_bytes = tier != NULL ? tier->stored_bytes(p->store) : 0;
 
     return stored_bytes / store_n_partitions(p->store) +
-           LOAD_RELAXED(p->stats.n_items) * ENTRY_WORK + LOAD_RELAXED(p->stats.used_bytes) +
-           LOAD_RELAXED(p->stats.raw_bytes);
+           (LOAD_RELAXED(p->stats.n_items) + LOAD_RELAXED(p->stats.n_flushed)) * ENTRY_WORK +
+           LOAD_RELAXED(p->stats.used_bytes) + LOAD_RELAXED(p->stats.raw_bytes);
 }
 
 bool digest_end(struct partition *p, struct digest_range ret[DIGEST_RANGES])
@@ -324,12 +324,19 @@ bool digest_end(struct partition *p, struct digest_range ret[DIGEST_RANGES])
 
 /* ---- attaching to the store ------------------------------------------------------------------ */
 
-static void digest_before_change(struct partition *p, loom_entry *e) { digest_add_entry(p, e); }
-
-static void digest_before_clear(struct partition *p, uint64_t n, bool is_bulk)
+static void digest_before_change(struct partition *p, loom_entry *e)
 {
-    (void)n;
-    if (is_bulk && digest_in(p)->walking) digest_in(p)->lost = true;
+    if (!digest_in(p)->lost) digest_add_entry(p, e);
+}
+
+static void digest_before_clear(struct partition *p)
+{
+    digest_in(p)->lost |= digest_in(p)->walking;
+}
+
+static bool digest_is_busy(const struct partition *p)
+{
+    return digest_in(p)->large != NULL || digest_in(p)->n_reading >= READING_MAX;
 }
 
 static void digest_close(struct store *store)
@@ -339,18 +346,19 @@ static void digest_close(struct store *store)
 
         while (digest_in(p)->large != NULL) drop_first_large(p);
     }
-    mem_free(MEM_OTHER, digest_state(store));
+    mem_free(MEM_BACKGROUND, digest_state(store));
 }
 
 int digest_attach(struct store *store)
 {
     static const struct mark_ops ops = {.before_change = digest_before_change,
                                         .before_clear = digest_before_clear,
+                                        .is_busy = digest_is_busy,
                                         .close = digest_close};
 
     if (digest_state(store) != NULL) return 0;
     struct store_digest *state = mem_zalloc(
-        MEM_OTHER, sizeof *state + store_n_partitions(store) * sizeof state->partitions[0]);
+        MEM_BACKGROUND, sizeof *state + store_n_partitions(store) * sizeof state->partitions[0]);
 
     if (state == NULL) return LOOM_E_NOMEM;
     store_extensions(store)->mark_states[MARK_DIGEST] = state;

@@ -179,7 +179,7 @@ static void search_each(void *arg, loom_entry *e)
 {
     struct search *search = arg;
 
-    if (search->n >= search->max || loom_entry_db(e) != search->db) return;
+    if (search->n >= search->max) return;
     if (hash_slot(loom_entry_key(e), e->key_bytes) != search->slot) return;
     if (search->reply != NULL) reply_bulk(search->reply, loom_entry_key(e), e->key_bytes);
     search->n++;
@@ -195,7 +195,7 @@ static void search_slot(const struct call *call, struct search *search)
         call_lock(call, p);
         search->db = store_db(call->store, 0);
         for (uint32_t i = 0; i < STEPS_PER_LOCK; i++) {
-            cursor = partition_scan(p, cursor, search_each, search);
+            cursor = partition_scan(p, search->db, cursor, search_each, search);
             if (cursor == 0) break;
         }
         call_unlock(call, p);

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "plugins/internal/cluster/cache/cache.h"
 #include "plugins/internal/cluster/check/check.h"
 #include "plugins/internal/cluster/clustering.h"
 #include "plugins/internal/cluster/membership/membership.h"
@@ -319,7 +320,7 @@ static void run_recover(struct call *call)
 {
     struct error error = {0};
 
-    if (!require_replication(call)) return;
+    if (!require_cluster(call)) return;
     bool partial = call->argc == 4 && slice_is(call->argv[3], "partial");
 
     if (call->argc > 4 || (call->argc == 4 && !partial)) {
@@ -331,7 +332,12 @@ static void run_recover(struct call *call)
                          "lost nodes have. Add UNSAFE to proceed");
         return;
     }
-    reply_outcome(call, cluster_recover_unsafe(server_of(call)->cluster, partial, &error), &error);
+    struct cluster *c = server_of(call)->cluster;
+
+    reply_outcome(call,
+                  is_replicated(server_of(call)) ? cluster_recover_unsafe(c, partial, &error)
+                                                 : cache_force_formation(c, &error),
+                  &error);
 }
 
 static void run_restart_lost(struct call *call)

@@ -233,8 +233,12 @@ static void diagnose_dropped_nodes(struct findings *f, const struct topology *t,
     if (n_listed > n_known)
         report(f,
                "warn nodes missing: discovery lists %zu nodes, but only %zu are known. The others "
-               "count toward the majority. Start them, or take them out of the lists",
+               "would keep a cluster from forming. Start them, or take them out of the lists",
                n_listed, n_known);
+    if (t->view.lists_too_few)
+        report(f, "warn discovery incomplete: it lists fewer than half of the voters, so nodes "
+                  "that restart during a partition could form a second cluster. List all "
+                  "nodes, or the same three on every node");
 }
 
 /* The number of groups that have one kind of problem, and the first such group. */

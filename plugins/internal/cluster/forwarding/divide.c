@@ -2,6 +2,7 @@
 #include "plugins/internal/cluster/forwarding/divide.h"
 
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/base/random.h"
 #include "core/command/transaction.h"
 #include "plugins/internal/acl/category.h"
@@ -189,6 +190,7 @@ static void add_to_all(struct division *d, const struct call *call)
     const struct group_set scope =
         split->by == BY_ALL_GROUPS && !d->is_again ? scatter_scope(d->queue, false) : d->scope;
 
+    if (!d->is_again && scatter_misses_group(d->queue, &scope)) d->error = SCATTER_NO_LEADER;
     for (uint32_t i = group_set_next(&scope, 0); i < REPLICA_IDS_MAX;
          i = group_set_next(&scope, i + 1)) {
         add_piece(d, i, call);
@@ -510,7 +512,12 @@ static void gather_division(struct submit_queue *queue, struct division *d)
         whole->took_ns += d->parts[i].request->took_ns;
         open_reply(&d->parts[i], whole->proto);
     }
-    if (failed != NULL ? !take_piece(failed, &queue->reply) : !gather_commands(d, &queue->reply)) {
+    bool was_refusable = mem_set_refusable(true);
+    bool is_gathered =
+        failed != NULL ? take_piece(failed, &queue->reply) : gather_commands(d, &queue->reply);
+
+    mem_set_refusable(was_refusable);
+    if (!is_gathered) {
         fail_whole(queue, whole,
                    "UNCERTAIN the transaction was executed in several Raft groups, "
                    "but their replies could not be combined");

@@ -9,8 +9,10 @@
 
 #include "core/base/blob.h"
 #include "core/base/mem.h"
+#include "plugins/internal/wal/files/headroom.h"
 
 #define BATCHES_MAX 1024u /* Maximum number of batches in flight for one group. */
+#define WINDOW_BYTES_MIN (256u << 10)
 /* After this time without a reply, the leader may be waiting for an acknowledgment of its kept
  * replies. */
 #define ACKNOWLEDGE_AFTER_MS 10u
@@ -19,7 +21,7 @@
 struct forward_batch {
     struct forward_batch *next;
     uint64_t id; /* Batch id. The id modulo REPLICA_IDS_MAX is the group. */
-    uint64_t sent_ms;
+    uint64_t sent_ms, bytes;
     /* Sequence number that can be acknowledged once all earlier batches have their replies. */
     uint64_t acknowledged;
     uint32_t n, n_left;
@@ -54,6 +56,7 @@ static struct request *batch_end(struct forward_sessions *all, struct forward_ba
     *at = batch->next;
     if (all->last_batch == batch) all->last_batch = before;
     STORE_RELAXED(all->n_batches, all->n_batches - 1);
+    all->batch_bytes -= batch->bytes;
     blob_drop(batch->large);
     mem_free(MEM_CONN, batch);
     return left.first;
@@ -150,7 +153,7 @@ static bool batch_send(struct group *group, struct peer *peer, const struct forw
 {
     struct forward_sessions *all = &group->member->sessions;
     struct record_buffer *b = &group->buffer;
-    char *head = mem_alloc(MEM_BUFFER, FORWARD_HEAD_BYTES + (size_t)batch->n * (1 + 8 + 1)), *flags,
+    char *head = mem_alloc(MEM_LOG, FORWARD_HEAD_BYTES + (size_t)batch->n * (1 + 8 + 1)), *flags,
          *end;
 
     /* A request of a peer is returned to that peer, and is never forwarded again. */
@@ -169,7 +172,7 @@ static bool batch_send(struct group *group, struct peer *peer, const struct forw
         flags[i] |=
             (char)((r->is_suspect ? FORWARD_SUSPECT : 0) | (r->tracks ? FORWARD_TRACKS : 0));
         if (r->tracks || request_may_be_slow(r)) {
-            flags[i] |= FORWARD_NAMED;
+            flags[i] |= (char)(FORWARD_NAMED | (r->is_fanned_out ? FORWARD_FANNED_OUT : 0));
             end = le_put(end, r->client | (r->is_monitored ? FORWARD_MONITORED : 0), 8);
         }
         request_encode(r, all->batches->acknowledged, b);
@@ -180,7 +183,7 @@ static bool batch_send(struct group *group, struct peer *peer, const struct forw
     bool sent = !b->failed && peer_send(peer, LINK_FORWARD,
                                         (uint16_t)(LINK_CHANNEL_FORWARD + group->index), parts, 2);
 
-    mem_free(MEM_BUFFER, head);
+    mem_free(MEM_LOG, head);
     record_reset(b); /* Resetting the buffer releases its memory if it is large. */
     return sent;
 }
@@ -195,13 +198,19 @@ static const struct request *first_kept(const struct request *requests)
     return requests;
 }
 
+uint64_t forward_window_bytes(const struct group *group)
+{
+    return headroom_part(16 * replica_n_groups(group->replica), WINDOW_BYTES_MIN, UINT64_MAX);
+}
+
 struct request *forward_send(struct group *group, struct request *requests, uint64_t now_ms)
 {
     struct cluster *c = cluster_of(group);
     struct forward_sessions *all = &group->member->sessions;
     struct peer *peer = target_peer(group);
     uint32_t n = request_count(requests);
-    bool has_capacity = peer != NULL && all->n_batches != BATCHES_MAX;
+    bool has_capacity = peer != NULL && all->n_batches != BATCHES_MAX &&
+                        all->batch_bytes <= forward_window_bytes(group);
 
     if (n == 0 || !has_capacity || !may_send(peer, now_ms)) return requests;
     struct forward_batch *batch = mem_alloc(MEM_CONN, sizeof *batch + n * sizeof(struct request *));
@@ -212,8 +221,11 @@ struct request *forward_send(struct group *group, struct request *requests, uint
         .sent_ms = now_ms,
         .acknowledged = first_kept(requests)->number - 1,
         .n = n};
-    for (struct request *request = requests; request != NULL; request = request->next)
+    for (struct request *request = requests; request != NULL; request = request->next) {
         batch->requests[batch->n_left++] = request;
+        batch->bytes += request_sent_bytes(request);
+    }
+    all->batch_bytes += batch->bytes;
     *(all->last_batch != NULL ? &all->last_batch->next : &all->batches) = batch;
     all->last_batch = batch;
     STORE_RELAXED(all->n_batches, all->n_batches + 1);
@@ -308,7 +320,7 @@ static bool read_replies(struct group *group, struct forward_batch *batch, uint3
 }
 
 /* read_chunk() reads one chunk of a large reply. It returns false if the chunk is malformed. After
- * a gap, or if memory is exhausted, the reply is treated as lost. */
+ * a gap, the reply is treated as lost. */
 static bool read_chunk(struct submit_queue *queue, struct forward_batch *batch, struct unpack *u)
 {
     uint32_t i = unpack_u32(u), bytes = unpack_u32(u), offset = unpack_u32(u);
@@ -319,9 +331,10 @@ static bool read_chunk(struct submit_queue *queue, struct forward_batch *batch, 
     if (batch->requests[i] == NULL) return true;
     if (offset == 0 && (batch->large == NULL || batch->large_request != i)) {
         blob_drop(batch->large);
-        batch->large = blob_new(bytes);
+        batch->large = headroom_fits(bytes) ? blob_new(bytes) : NULL;
         batch->large_request = i;
         batch->large_bytes = 0;
+        if (batch->large == NULL) request_fail(queue, batch_take(batch, i), REQUEST_REPLY_NOT_SENT);
     }
     if (batch->large == NULL || batch->large_request != i || batch->large_bytes != offset)
         return true;

@@ -12,6 +12,9 @@
  * previous target return to their session and are sent again. The function returns false if the
  * switch must wait. */
 bool forward_set_target(struct group *group, struct forward_target target, uint64_t now_ms);
+/* forward_window_bytes() returns the size of the requests that this node may have in flight to the
+ * group's leader, which must hold them until it has executed them. */
+uint64_t forward_window_bytes(const struct group *group);
 /* forward_send() sends requests to the current target in one message. It returns the requests if
  * they cannot be sent now, and otherwise NULL. */
 struct request *forward_send(struct group *group, struct request *requests, uint64_t now_ms);

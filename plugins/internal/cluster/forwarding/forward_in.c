@@ -7,9 +7,11 @@
 #include <stdio.h>
 
 #include "core/base/mem.h"
+#include "core/command/arguments.h"
 #include "plugins/internal/acl/permissions.h"
 #include "plugins/internal/cluster/forwarding/forward.h"
 #include "plugins/internal/cluster/forwarding/upload.h"
+#include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/records/transaction_log.h"
 #include "plugins/internal/wal/state/request_execute.h"
 #include "plugins/internal/wal/write/batch.h"
@@ -18,7 +20,7 @@
 /* Header size of a reply message. Each reply in it has its own header too. */
 #define HEAD_BYTES 12u
 #define REPLY_HEAD_MAX_BYTES (5u + FORWARD_TIME_BYTES) /* Maximum header size of one reply. */
-#define MESSAGE_BYTES_MAX (16u << 20) /* Size limit of a message with several replies. */
+#define MESSAGE_BYTES_MAX (1u << 20) /* Size limit of a message with several replies. */
 #define CHUNK_IOVECS 64
 /* Chunks wait while the link has more than this many bytes queued. */
 #define CHUNK_BACKLOG_BYTES (8u << 20)
@@ -148,7 +150,10 @@ static bool send_next_replies(struct submit_queue *queue, struct peer *peer,
     struct slot *slots = &batch->slots[batch->n_replied];
     size_t bytes;
     uint32_t n = next_replies(queue, batch, &bytes);
-    char *all = mem_alloc(MEM_BUFFER, bytes), *at = all;
+
+    /* The size 0 gives replies priority over large log entries, which could starve them. */
+    if (bytes >= LINK_COMPRESS_MIN && link_out_is_backlogged(peer->out, 0)) return false;
+    char *all = mem_alloc(MEM_LOG, bytes), *at = all;
 
     if (all == NULL) return false;
     at = le_put(le_put(at, batch->id, 8), n, 4);
@@ -157,7 +162,7 @@ static bool send_next_replies(struct submit_queue *queue, struct peer *peer,
     bool sent =
         peer_send(peer, LINK_REPLY, (uint16_t)(LINK_CHANNEL_REPLY + batch->group), &whole, 1);
 
-    mem_free(MEM_BUFFER, all);
+    mem_free(MEM_LOG, all);
     if (!sent) return false;
     for (uint32_t i = 0; i < n; i++)
         if (!slots[i].in_chunks) free_slot(&slots[i]);
@@ -185,7 +190,7 @@ static void send_reply_chunk(const struct cluster *c, struct peer *peer,
         if (parts[1 + i].len > available) parts[1 + i].len = available;
         bytes += parts[1 + i].len;
     }
-    if (link_out_bytes(peer->out) > CHUNK_BACKLOG_BYTES ||
+    if (link_out_bytes(peer->out) > CHUNK_BACKLOG_BYTES || link_out_is_backlogged(peer->out, 0) ||
         !peer_send(peer, LINK_REPLY, LINK_CHANNEL_LARGE_REPLY, parts, 1 + n))
         return;
     reply_cut(reply, bytes);
@@ -277,7 +282,8 @@ struct intake {
     struct unpack clients; /* Client ids of the requests that have FORWARD_NAMED. */
     struct unpack depths;  /* It is empty if all depths are 0. */
     uint32_t depth;        /* The depth of the request that is being read. */
-    uint64_t peer_id, term;
+    bool is_repeated;      /* True if that request may have been executed. */
+    uint64_t peer_id, term, message_bytes;
     struct record_number numbered; /* The last session id and sequence number read. */
 };
 
@@ -291,6 +297,20 @@ static struct request *new_refusal(struct intake *t, const char *why)
     reply_begin(&queue->reply, t->session.proto, 0);
     reply_error(&queue->reply, "ERR forwarded command refused by leader '%s': %s",
                 t->c->replica->node_id, why);
+    return request_new_completed(queue, &queue->reply, false);
+}
+
+/* new_oversized() creates a request with the error for a command that does not fit in memory. */
+static struct request *new_oversized(struct intake *t)
+{
+    struct submit_queue *queue = t->c->queue;
+
+    reply_begin(&queue->reply, t->session.proto, 0);
+    reply_error(&queue->reply, "%s",
+                t->is_repeated
+                    ? "UNCERTAIN the leader has no memory for this resent command: it may or "
+                      "may not have been executed"
+                    : REQUEST_NOT_SENT);
     return request_new_completed(queue, &queue->reply, false);
 }
 
@@ -323,6 +343,10 @@ static struct request *new_request(struct intake *t, const struct record *record
         if (group_map_id_at(&t->c->replica->map, key.partition->index, t->depth) != t->group->index)
             return new_refusal(t, "the key belongs to another group");
     }
+    size_t bytes = arguments_size(&call).bytes;
+
+    /* A refusal needs as much memory as a small request. */
+    if (bytes > sizeof(struct request) && !headroom_fits(bytes)) return new_oversized(t);
     struct request *request = request_new(queue, &call, of);
 
     if (request == NULL) return NULL;
@@ -343,9 +367,16 @@ static struct request *new_exec(struct intake *t, const struct record *record, s
                         .command = command_find(argv[0])};
     struct transaction *transaction;
     struct request *request;
+    /* The size is unknown until the transaction has been copied, but the message limits it. */
+    if (!link_prepay(t->message_bytes)) return NULL;
     int rc = transaction_decode(&t->reader, record, &call, &transaction, error);
 
+    mem_prepay_end();
     if (rc != 0) return rc == LOOM_E_UNSUPPORTED ? new_refusal(t, error->text) : NULL;
+    if (transaction_bytes(transaction) > MEM_STEP_BYTES && !headroom_fits(0)) {
+        transaction_destroy(transaction);
+        return new_oversized(t);
+    }
     request = request_new(queue, &call, NULL);
     if (request == NULL) {
         transaction_destroy(transaction);
@@ -378,6 +409,7 @@ static int take_one(struct intake *t, uint8_t flags, struct slot *slot, struct e
     t->session.db = record.db;
     t->session.proto = flags & FORWARD_PROTO3 ? 3 : 2;
     t->session.no_touch = flags & FORWARD_NO_TOUCH;
+    t->is_repeated = flags & FORWARD_REPEATED;
     error->code = 0;
     if (record.kind == RECORD_COMMAND && record.db < STORE_DBS) request = new_request(t, &record);
     else if (record.kind == RECORD_EXEC) request = new_exec(t, &record, error);
@@ -404,6 +436,7 @@ static int take_one(struct intake *t, uint8_t flags, struct slot *slot, struct e
     request->is_monitored = request->client & FORWARD_MONITORED;
     request->client &= ~FORWARD_MONITORED;
     request->is_suspect = flags & FORWARD_SUSPECT;
+    request->is_fanned_out = flags & FORWARD_FANNED_OUT;
     request->tracks = flags & FORWARD_TRACKS;
     request->follows = flags & FORWARD_FOLLOWS;
     request->from = (uint8_t)(1 + t->batch->peer);
@@ -450,7 +483,8 @@ int forward_receive(struct cluster *c, struct peer *peer, uint16_t channel, stru
                          "invalid forwarded batch: channel %u does not belong to a data group",
                          channel);
     uint32_t n = in.len >= FORWARD_HEAD_BYTES ? (uint32_t)le_get(in.data + 16, 4) : 0;
-    struct intake t = {.c = c, .group = cluster_group_at(c, group), .peer_id = peer->id};
+    struct intake t = {
+        .c = c, .group = cluster_group_at(c, group), .peer_id = peer->id, .message_bytes = in.len};
     size_t head_bytes = FORWARD_HEAD_BYTES + 2 * (size_t)n;
     int rc = 0;
 

@@ -15,6 +15,7 @@
 #include "plugins/internal/cluster/forwarding/forward.h"
 #include "plugins/internal/cluster/forwarding/reroute.h"
 #include "plugins/internal/cluster/forwarding/slow_command.h"
+#include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/state/request_execute.h"
 #include "plugins/internal/wal/write/worker.h"
 
@@ -148,7 +149,9 @@ static enum route_decision route_decision(const struct step *step,
     if (step->busy != NULL && !(request->repeated && request->once)) return DECISION_BUSY;
     if (step->writes_wait && request->logged) return DECISION_WAIT;
     if (request->from == FORWARD_SESSION_LOCAL && !step->open) return DECISION_WAIT;
-    if (request->from == FORWARD_SESSION_LOCAL && !step->leads) return DECISION_PROCEED;
+    if (request->from == FORWARD_SESSION_LOCAL && !step->leads)
+        return request->repeated && !request_can_be_sent(request) ? DECISION_WAIT
+                                                                  : DECISION_PROCEED;
     if (step->boot_ms < step->group->member->sessions.retry_ms) return DECISION_WAIT;
     if (!step->executes || request->term > raft_term(step->group->raft)) return DECISION_WAIT;
     return leader_decision(step->group, session, request);
@@ -230,6 +233,11 @@ static void step_take(struct step *step, struct forward_session *session, struct
         request_fail(step->queue, request, step->refusal);
         return;
     }
+    /* A request that may have been executed must get its true reply. */
+    if (!step->leads && !request->repeated && !request_can_be_sent(request)) {
+        request_fail(step->queue, request, REQUEST_NOT_SENT);
+        return;
+    }
     /* The write after this read is refused too, so its reply need not be logged. */
     if (step->refusal != NULL) request->once = false;
     if (step->leads && request_is_numbered(request)) {
@@ -245,7 +253,10 @@ static void step_take(struct step *step, struct forward_session *session, struct
 
 static bool step_is_full(const struct step *step)
 {
-    return step->n == STEP_REQUESTS_MAX || step->bytes > STEP_BYTES_MAX;
+    return step->n == STEP_REQUESTS_MAX ||
+           (step->bytes > MEM_STEP_BYTES &&
+            (step->bytes > STEP_BYTES_MAX ||
+             (!step->leads && step->bytes > forward_window_bytes(step->group) / 2)));
 }
 
 static void step_through(struct step *step, struct forward_session *session)

@@ -4,9 +4,11 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "plugins/internal/cluster/forwarding/pop_in_order.h"
 #include "plugins/internal/cluster/forwarding/upload.h"
 #include "plugins/internal/cluster/group/member.h"
+#include "plugins/internal/cluster/node/cluster_private.h"
 #include "plugins/internal/wal/write/batch.h"
 
 #define COUNT_DEFAULT 10
@@ -35,6 +37,7 @@ struct scatter {
 struct plan {
     uint32_t n_parts;
     struct request *again; /* The request that is to become the parent, or NULL for a new one. */
+    bool is_fanned_out;    /* As in struct request. */
     struct partition_set scope; /* For SCAN, as in struct scatter. */
     uint16_t groups[2 * REPLICA_GROUPS_MAX];
     uint32_t n_keys[REPLICA_GROUPS_MAX]; /* Number of keys in each part. */
@@ -103,6 +106,7 @@ static enum execute_action scatter_send(struct submit_queue *queue, struct call 
         struct request *request = scatter->parts[i].request;
 
         adopt_part(scatter, i, request, plan->groups[i]);
+        request->is_fanned_out = plan->is_fanned_out;
         if (plan->again != NULL) inherit(request, parent);
         if (upload_begin(queue, call, request, plan->groups[i])) continue;
         submit_queue_count(queue, request);
@@ -358,11 +362,29 @@ struct group_set scatter_scope(const struct submit_queue *queue, bool strict)
     return group_set_count(&led) > 0 ? led : all;
 }
 
+bool scatter_misses_group(const struct submit_queue *queue, const struct group_set *scope)
+{
+    struct cluster *c = queue->replica->cluster;
+    bool misses = false;
+
+    if (c == NULL || group_set_count(scope) == queue->routes.n_groups) return false;
+    pthread_mutex_lock(&c->lock);
+    for (uint32_t i = 0; !misses && i < queue->replica->map.n_partitions; i++) {
+        uint32_t group = queue->routes.of[i].id;
+        uint64_t leader = c->leaders[group].id;
+
+        misses =
+            !group_set_has(scope, group) && (leader == 0 || !peer_is_linked(peer_of_id(c, leader)));
+    }
+    pthread_mutex_unlock(&c->lock);
+    return misses;
+}
+
 static enum execute_action by_groups(struct submit_queue *queue, struct call *call,
-                                     const struct split *split, struct group_set scope,
+                                     const struct split *split, struct group_set scope, bool strict,
                                      struct request *again, struct request **ret)
 {
-    struct plan plan = {.again = again};
+    struct plan plan = {.again = again, .is_fanned_out = strict};
 
     for (uint32_t i = group_set_next(&scope, 0); i < REPLICA_IDS_MAX;
          i = group_set_next(&scope, i + 1)) {
@@ -384,8 +406,10 @@ enum execute_action scatter_propose(struct submit_queue *queue, struct call *cal
     if (split->by == BY_KEYS) return by_keys(queue, call, split, NULL, ret);
     const struct group_set scope = scatter_scope(queue, strict && split->by != BY_ALL_GROUPS);
 
+    if (scatter_misses_group(queue, &scope))
+        return submit_queue_refuse(queue, call, SCATTER_NO_LEADER, ret);
     if (split->by == BY_CURSOR) return by_cursor(queue, call, split, scope, ret);
-    return by_groups(queue, call, split, scope, NULL, ret);
+    return by_groups(queue, call, split, scope, strict, NULL, ret);
 }
 
 /* ---- after a split of the group -------------------------------------------------------------- */
@@ -420,7 +444,9 @@ static void split_again(struct submit_queue *queue, struct request *request, str
 
     if (split == NULL) made = pop_begin(queue, request) ? request : NULL;
     else if (split->by == BY_KEYS) by_keys(queue, call, split, request, &made);
-    else by_groups(queue, call, split, scatter_scope_of(request), request, &made);
+    else
+        by_groups(queue, call, split, scatter_scope_of(request), request->is_fanned_out, request,
+                  &made);
     if (made == request) return;
     if (made != NULL) request_free(made);
     scatter_send_again(queue, request, request->group, REQUEST_NO_MEMORY);
@@ -474,7 +500,10 @@ static void gather_parts(struct submit_queue *queue, struct scatter *scatter)
     }
     if (gather.kind == GATHER_ANY) random_entropy(&gather.draw, sizeof gather.draw);
     pending_reply_begin(&queue->reply, parent->proto);
+    bool was_refusable = mem_set_refusable(true);
+
     gather_replies(&gather, &queue->reply);
+    mem_set_refusable(was_refusable);
     request_keep_reply(parent, &queue->reply);
     for (uint32_t i = 0; i < scatter->n_parts; i++) reply_free(&gather.parts[i]);
     mem_free(MEM_BUFFER, gather.parts);

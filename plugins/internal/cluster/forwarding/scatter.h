@@ -19,9 +19,10 @@
  * - EXEC is divided as divide.h describes, and BLPOP and similar commands as pop_in_order.h does.
  *
  * Cluster-aware clients (the parameter `strict`) send each command to the responsible node. Their
- * keys must be in one group, and a command without keys covers only the groups that this node
+ * keys must be in one group, and a read without keys covers only the groups that this node
  * leads. A node that leads no group appears to them as a replica and replies for the whole
- * cluster. */
+ * cluster. A write without keys covers all groups at every node, because a leadership may move
+ * to a node that the client has already visited. */
 #ifndef PLUGINS_INTERNAL_CLUSTER_FORWARDING_SCATTER_H
 #define PLUGINS_INTERNAL_CLUSTER_FORWARDING_SCATTER_H
 
@@ -71,6 +72,8 @@ void scatter_forget(struct request *request);
 /* ---- for the commands of a transaction (divide.h) -------------------------------------------- */
 
 #define SCATTER_CROSSSLOT "CROSSSLOT Keys in request don't hash to the same slot"
+#define SCATTER_NO_LEADER                                                                          \
+    "CLUSTERDOWN a group has no reachable leader, so the result would be incomplete. Try again"
 
 /* These are the ways to split a command. BY_ALL_GROUPS covers every group even for a cluster-aware
  * client. */
@@ -86,6 +89,9 @@ struct split {
 const struct split *scatter_split_of(const struct command *command);
 /* scatter_scope() returns the groups that a command without keys covers. */
 struct group_set scatter_scope(const struct submit_queue *queue, bool strict);
+/* scatter_misses_group() returns true if no reachable peer leads some group outside of `scope`.
+ * A client that asks every node would miss that group, so it gets SCATTER_NO_LEADER. */
+bool scatter_misses_group(const struct submit_queue *queue, const struct group_set *scope);
 /* scatter_stays_in_db() is for a command without keys. It returns true if db is unsharded and the
  * command needs only the group of that database. */
 bool scatter_stays_in_db(const struct replica *r, const struct command *command, uint8_t db);

@@ -8,17 +8,27 @@
 
 const struct split *scatter_split_of(const struct command *command)
 {
-    static const struct split splits[] = {
-        {"mget", BY_KEYS, GATHER_VALUES},           {"mset", BY_KEYS, GATHER_OK},
-        {"del", BY_KEYS, GATHER_NUMBERS},           {"unlink", BY_KEYS, GATHER_NUMBERS},
-        {"exists", BY_KEYS, GATHER_NUMBERS},        {"touch", BY_KEYS, GATHER_NUMBERS},
-        {"dbsize", BY_GROUPS, GATHER_NUMBERS},      {"loom.evicted", BY_GROUPS, GATHER_NUMBERS},
-        {"keys", BY_GROUPS, GATHER_LISTS},          {"flushall", BY_GROUPS, GATHER_OK},
-        {"flushdb", BY_GROUPS, GATHER_OK},          {"randomkey", BY_GROUPS, GATHER_ANY},
-        {"scan", BY_CURSOR, GATHER_SAME},           {"script|load", BY_ALL_GROUPS, GATHER_SAME},
-        {"script|flush", BY_ALL_GROUPS, GATHER_OK}, {"script|exists", BY_ALL_GROUPS, GATHER_EVERY},
-        {"function|load", BY_GROUPS, GATHER_SAME},  {"function|delete", BY_GROUPS, GATHER_OK},
-        {"function|flush", BY_GROUPS, GATHER_OK},   {"function|restore", BY_GROUPS, GATHER_OK}};
+    static const struct split splits[] = {{"mget", BY_KEYS, GATHER_VALUES},
+                                          {"mset", BY_KEYS, GATHER_OK},
+                                          {"del", BY_KEYS, GATHER_NUMBERS},
+                                          {"unlink", BY_KEYS, GATHER_NUMBERS},
+                                          {"exists", BY_KEYS, GATHER_NUMBERS},
+                                          {"touch", BY_KEYS, GATHER_NUMBERS},
+                                          {"dbsize", BY_GROUPS, GATHER_NUMBERS},
+                                          {"loom.evicted", BY_GROUPS, GATHER_NUMBERS},
+                                          {"keys", BY_GROUPS, GATHER_LISTS},
+                                          {"flushall", BY_ALL_GROUPS, GATHER_OK},
+                                          {"flushdb", BY_ALL_GROUPS, GATHER_OK},
+                                          {"randomkey", BY_GROUPS, GATHER_ANY},
+                                          {"scan", BY_CURSOR, GATHER_SAME},
+                                          {"script|load", BY_ALL_GROUPS, GATHER_SAME},
+                                          {"script|flush", BY_ALL_GROUPS, GATHER_OK},
+                                          {"script|exists", BY_ALL_GROUPS, GATHER_EVERY},
+                                          {"function|load", BY_ALL_GROUPS, GATHER_SAME},
+                                          {"function|delete", BY_ALL_GROUPS, GATHER_OK},
+                                          {"function|flush", BY_ALL_GROUPS, GATHER_OK},
+                                          {"function|restore", BY_ALL_GROUPS, GATHER_OK},
+                                          {"loom.restoring", BY_ALL_GROUPS, GATHER_OK}};
 
     for (size_t i = 0; i < sizeof splits / sizeof splits[0]; i++)
         if (strcmp(splits[i].name, command->name) == 0) return &splits[i];
@@ -111,8 +121,9 @@ enum scatter_where scatter_classify(const struct submit_queue *queue, const stru
     /* SWAPDB uses all slots and cannot be divided, so a split would break it. */
     if (call->command->shape == SHAPE_TWO_DBS)
         store_note_cross_slot(r->store, call->session->db, call->command->name, call->now_ms);
-    /* A cluster-aware client adds up the replies of all nodes, so only a script may ignore that. */
-    bool may_use_one_group = !has_keys && (!strict || (call->command->flags & COMMAND_SCRIPT));
+    /* A cluster-aware client adds up the replies of all nodes, so a read must not ignore that. */
+    bool may_use_one_group =
+        !has_keys && (!strict || (call->command->flags & (COMMAND_SCRIPT | COMMAND_WRITE)));
 
     if (may_use_one_group && scatter_stays_in_db(r, call->command, call->session->db)) {
         *ret_group = queue_group_of_slot(queue, STORE_UNSHARDED_SLOT(call->session->db));

@@ -147,6 +147,18 @@ static uint64_t watch_worker(struct group *group, uint64_t now_ms)
     return peer_reachable(peer_of_id(cluster_of(group), id)) ? id : 0;
 }
 
+/* may_never_return() returns true if the running command can reach the code of a third party. A
+ * bundled command ends by itself, and a client must not be able to stop a node with a slow one. */
+static bool may_never_return(const struct group *group)
+{
+    const char *name = LOAD_RELAXED(group->worker.command_name);
+    const struct command *command = command_find(slice_of(name, strcspn(name, "|")));
+
+    return command != NULL && epoch_set_at(EPOCH_OWN_SET + 1) != NULL &&
+           (command->set != EPOCH_OWN_SET || command->api_def == NULL ||
+            (command->flags & COMMAND_SCRIPT));
+}
+
 static void give_up_group(struct cluster *c, struct group *group, uint64_t successor, uint64_t ms,
                           uint64_t now_ms)
 {
@@ -154,7 +166,14 @@ static void give_up_group(struct cluster *c, struct group *group, uint64_t succe
     struct error error;
 
     if (timeout_ms == 0 || ms < timeout_ms + HANDOVER_AFTER_MS) return;
-    if (ms >= 2 * timeout_ms && ms >= timeout_ms + 3 * HANDOVER_AFTER_MS) {
+    bool is_overdue = ms >= 2 * timeout_ms && ms >= timeout_ms + 3 * HANDOVER_AFTER_MS;
+
+    if (is_overdue && !may_never_return(group)) {
+        LOG_WARN("cluster",
+                 "command does not return: %s has run in group %u for %" PRIu64
+                 " ms. The node waits for it",
+                 LOAD_RELAXED(group->worker.command_name), group->index, ms);
+    } else if (is_overdue) {
         error_set(&error, LOOM_E_STATE,
                   "command does not return: %s has run in group %u for %" PRIu64
                   " ms, at least twice server.command_timeout. Restart the node",

@@ -12,10 +12,14 @@
 #define LARGE_CHUNKS 4u
 /* Maximum number of values in a chunk. Values too small for this stay in their command. */
 #define VALUES_PER_CHUNK 1024u
+/* An upload that must wait for others tries to begin this many times. Each attempt takes one
+ * commit, as does each chunk of the others. */
+#define ATTEMPTS_MAX 1024u
 
 struct upload {
     struct request *request;
     struct staged_cursor sent; /* Position after the chunk in flight. */
+    uint32_t n_attempts;
 };
 
 size_t upload_chunk_bytes(const struct cluster *c)
@@ -95,7 +99,9 @@ static void refuse_upload(struct submit_queue *queue, struct upload *upload, con
 static void upload_chunk(struct submit_queue *queue, struct upload *upload)
 {
     const struct request *request = upload->request;
-    size_t capacity = STAGE_HEADS_BYTES + upload_chunk_bytes(queue->replica->cluster);
+    bool is_waiting = upload->n_attempts > 0 && upload->sent.offset == 0;
+    size_t capacity =
+        STAGE_HEADS_BYTES + (is_waiting ? 1 : upload_chunk_bytes(queue->replica->cluster));
     struct request *chunk = request_new_chunk(queue, slice_of(NULL, capacity));
 
     if (chunk == NULL) {
@@ -123,7 +129,7 @@ bool upload_begin(struct submit_queue *queue, const struct call *call, struct re
 
     if (c == NULL || !request->logged || !upload_is_large(c, request->bytes)) return false;
     upload = mem_alloc(MEM_CONN, sizeof *upload);
-    struct staged *values = mem_zalloc(MEM_OTHER, sizeof *values);
+    struct staged *values = mem_zalloc(MEM_LOG, sizeof *values);
     uint64_t max_bytes = store_max_memory(queue->replica->store);
     bool is_out_of_memory = upload == NULL || values == NULL;
 
@@ -156,6 +162,7 @@ void upload_done(struct submit_queue *queue, struct request *chunk)
     uint32_t group = upload->request->group;
     bool staged = request_reply_starts_with(chunk, "+OK"),
          lost = request_reply_starts_with(chunk, "-UNCERTAIN");
+    bool must_wait = request_reply_starts_with(chunk, "-TRYAGAIN " STAGE_FULL);
 
     reply_begin(&queue->reply, upload->request->proto, 0);
     request_reply(chunk, &queue->reply);
@@ -165,6 +172,9 @@ void upload_done(struct submit_queue *queue, struct request *chunk)
         refuse_upload(queue, upload,
                       "TRYAGAIN the leader was lost while a large value was being sent; "
                       "the command was not executed");
+    } else if (must_wait && ++upload->n_attempts < ATTEMPTS_MAX) {
+        upload->sent = (struct staged_cursor){0};
+        upload_chunk(queue, upload);
     } else if (!staged) { /* The chunk's error becomes the command's reply. */
         request_keep_reply(upload->request, &queue->reply);
         submit_queue_count(queue, upload->request);

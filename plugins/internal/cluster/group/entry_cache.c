@@ -9,14 +9,18 @@
 
 void entry_cache_init(struct entry_cache *cache, uint64_t bytes_max)
 {
-    *cache = (struct entry_cache){.first = 1, .last = 0, .kept_from = 1, .bytes_max = bytes_max};
+    *cache = (struct entry_cache){.first = 1,
+                                  .last = 0,
+                                  .kept_from = 1,
+                                  .bytes_max = bytes_max,
+                                  .affordable_bytes = UINT64_MAX};
 }
 
 static void forget_payload(struct entry_cache *cache, struct cached_entry *at)
 {
     if (at->payload == NULL) return;
     cache->bytes -= at->bytes;
-    mem_free(MEM_BUFFER, at->payload);
+    mem_free(MEM_LOG, at->payload);
     at->payload = NULL;
 }
 
@@ -29,7 +33,7 @@ static void forget_range(struct entry_cache *cache, uint64_t from, uint64_t to)
 void entry_cache_free(struct entry_cache *cache)
 {
     forget_range(cache, cache->first, cache->last);
-    mem_free(MEM_BUFFER, cache->ring);
+    mem_free(MEM_LOG, cache->ring);
     wal_cursor_free(&cache->reading);
     entry_cache_init(cache, cache->bytes_max);
 }
@@ -49,11 +53,11 @@ static int cache_grow(struct entry_cache *cache)
     struct cached_entry *ring;
 
     if (n < cache->capacity) return 0;
-    ring = mem_alloc(MEM_BUFFER, capacity * sizeof *ring);
+    ring = mem_alloc(MEM_LOG, capacity * sizeof *ring);
     if (ring == NULL) return LOOM_E_NOMEM;
     for (uint64_t i = cache->first; i <= cache->last; i++)
         ring[i & (capacity - 1)] = *entry_cache_at(cache, i);
-    mem_free(MEM_BUFFER, cache->ring);
+    mem_free(MEM_LOG, cache->ring);
     cache->ring = ring;
     cache->capacity = capacity;
     return 0;
@@ -65,12 +69,13 @@ int entry_cache_append(struct entry_cache *cache, uint64_t term, uint8_t type,
     char *copy = NULL;
 
     if (cache_grow(cache) != 0) return LOOM_E_NOMEM;
-    if (payload.len > 0 && payload.data != NULL) {
-        copy = mem_alloc(MEM_BUFFER, payload.len);
+    if (payload.len > 0 && payload.data != NULL && !entry_cache_is_overfull(cache)) {
+        copy = mem_alloc(MEM_LOG, payload.len);
         if (copy == NULL) return LOOM_E_NOMEM;
         memcpy(copy, payload.data, payload.len);
     }
     cache->last++;
+    cache->appended_bytes += payload.len;
     *entry_cache_at(cache, cache->last) =
         (struct cached_entry){.term = term,
                               .position = position,
@@ -102,8 +107,10 @@ void entry_cache_release(struct entry_cache *cache, uint64_t before)
 
 void entry_cache_trim(struct entry_cache *cache, uint64_t keep)
 {
-    while (cache->bytes > cache->bytes_max && cache->kept_from < keep &&
-           cache->kept_from <= cache->last)
+    if (cache->reading.capacity + cache->reading.unpacked_capacity > cache->affordable_bytes)
+        wal_cursor_free(&cache->reading);
+    while ((cache->bytes > cache->bytes_max || cache->bytes > cache->affordable_bytes) &&
+           cache->kept_from < keep && cache->kept_from <= cache->last)
         forget_payload(cache, entry_cache_at(cache, cache->kept_from++));
 }
 

@@ -27,8 +27,11 @@ struct entry_cache {
     struct cached_entry *ring; /* Ring buffer. Its capacity is a power of two. */
     uint64_t capacity;
     uint64_t first, last; /* Range of cached indexes. The cache is empty if last == first - 1. */
-    uint64_t kept_from;   /* Payloads from this index on are in memory. */
+    uint64_t kept_from;   /* No payload before this index is in memory. */
     uint64_t bytes, bytes_max;
+    uint64_t
+        affordable_bytes; /* A second limit, which the owner derives from the available memory. */
+    uint64_t appended_bytes;   /* Total size of all payloads that were ever appended. */
     struct wal_cursor reading; /* Buffer with the frame that was last read back from the WAL. */
 };
 
@@ -37,18 +40,24 @@ void entry_cache_free(struct entry_cache *cache);
 /* entry_cache_reset() empties the cache. The next entry gets index last + 1. */
 void entry_cache_reset(struct entry_cache *cache, uint64_t last);
 /* entry_cache_append() adds the entry with index last + 1 and copies its payload. If payload.data
- * is NULL, the payload is only on disk. position is the WAL position of the entry's frame.
- * batch_position is the start of the atomic batch that contains the frame, and recovery can begin
- * only there. The function returns LOOM_E_NOMEM if memory is exhausted. */
+ * is NULL or the cache is overfull, the payload is only on disk. position is the WAL position of
+ * the entry's frame. batch_position is the start of the atomic batch that contains the frame, and
+ * recovery can begin only there. The function returns LOOM_E_NOMEM if memory is exhausted. */
 int entry_cache_append(struct entry_cache *cache, uint64_t term, uint8_t type,
                        struct loom_slice payload, uint64_t position, uint64_t batch_position);
 /* entry_cache_truncate() removes the entries from index `from` on. */
 void entry_cache_truncate(struct entry_cache *cache, uint64_t from);
 /* entry_cache_release() removes the entries before index `before`. */
 void entry_cache_release(struct entry_cache *cache, uint64_t before);
-/* entry_cache_trim() frees the oldest payloads while the cache exceeds bytes_max. It never frees
+/* entry_cache_trim() frees the oldest payloads while the cache exceeds a limit. It never frees
  * the payloads from index `keep` on. */
 void entry_cache_trim(struct entry_cache *cache, uint64_t keep);
+/* entry_cache_is_overfull() returns true if even payloads that are still needed must not be
+ * kept. */
+static inline bool entry_cache_is_overfull(const struct entry_cache *cache)
+{
+    return cache->bytes / 2 > cache->affordable_bytes;
+}
 static inline bool entry_cache_has(const struct entry_cache *cache, uint64_t index)
 {
     return index >= cache->first && index <= cache->last;

@@ -62,7 +62,8 @@ struct forward_sessions {
     struct forward_target refused;
     /* The batches in flight to another node, oldest first (forward.c). */
     struct forward_batch *batches, *last_batch;
-    uint32_t n_batches; /* Number of batches in flight. Other threads read it atomically. */
+    uint64_t batch_bytes; /* Size of the requests in these batches. */
+    uint32_t n_batches;   /* Number of batches in flight. Other threads read it atomically. */
     /* Times at which route_poll() next checks the batches and sweeps the kept replies. Only the
      * cluster thread uses them. */
     uint64_t check_ms, sweep_ms;

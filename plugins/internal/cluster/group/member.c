@@ -145,7 +145,6 @@ void member_close(struct group *group)
     request_free_all(follower_take(&m->follower));
     for (uint32_t i = 0; i <= CLUSTER_NODES_MAX; i++) request_free_all(m->sessions.of[i].first);
     member_drop_held(m);
-    snapshot_reader_close(m->reload.reader);
     entry_cache_free(&m->cache);
     mem_free(MEM_OTHER, m);
     group->member = NULL;
@@ -355,11 +354,16 @@ static void continue_handover(struct group *group, uint64_t now_ms)
 
 void member_tick(struct submit_queue *queue, struct group *group, uint64_t now_ms)
 {
+    struct memory_wait *wait = &group->member->memory_wait;
     struct raft_update update;
     struct error error;
 
     stall_lock(&group->lock);
     group->member->awaits_tick = false;
+    if (now_ms >= wait->retry_ms) {
+        group->member->jobs |= wait->jobs;
+        wait->retry_ms = wait->jobs = 0;
+    }
     if (group->raft != NULL && now_ms >= group->member->election.deadline_ms) {
         if (raft_tick(group->raft, now_ms, &update, &error) != 0)
             replica_broken(group->replica, &error);

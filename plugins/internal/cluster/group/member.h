@@ -78,29 +78,18 @@ enum member_data {
     /* Another node's snapshot is partly loaded. No checkpoint may be taken meanwhile. */
     DATA_LOADING,
     /* Another node's snapshot is fully loaded, but no local snapshot contains it yet. */
-    DATA_UNSAVED,
-    DATA_RELOADING /* The data is being rebuilt from the local snapshot and log. */
+    DATA_UNSAVED
 };
 
 /* A job is work on the group's data that another thread leaves to the worker, because it needs
  * partition locks or takes time in proportion to the data. */
 enum member_job {
     JOB_CLEAR = 1,   /* Remove the keys of a group that this node has left. */
-    JOB_RELOAD = 2,  /* Do the next step of a reload. */
-    JOB_INSTALL = 4, /* Load the next part of another node's snapshot. */
-    JOB_SCRUB = 8,   /* Do the next step of a scrub. */
-    JOB_SEARCH = 16, /* Continue the search for the key that makes two digests differ. */
-    JOB_READS = 32,  /* Pass the reads that followers have reported to the eviction policy. */
-    JOB_SPLIT = 64   /* Halve a group of which this node has no replica. */
-};
-
-/* The progress of a reload (member_reload.c). The group's worker uses it. */
-struct reload {
-    uint32_t n_cleared; /* Number of partitions that are empty. */
-    struct snapshot_file file;
-    struct snapshot_reader *reader;
-    bool is_loaded; /* True once the snapshot is loaded. */
-    uint64_t index; /* The last entry that the rebuilt data contains. */
+    JOB_INSTALL = 2, /* Load the next part of another node's snapshot. */
+    JOB_SCRUB = 4,   /* Do the next step of a scrub. */
+    JOB_SEARCH = 8,  /* Continue the search for the key that makes two digests differ. */
+    JOB_READS = 16,  /* Pass the reads that followers have reported to the eviction policy. */
+    JOB_SPLIT = 32   /* Halve a group of which this node has no replica. */
 };
 
 /* A leadership transfer that waits for the leader's batches to be committed (member.c). */
@@ -129,6 +118,14 @@ struct member_split {
     uint64_t campaign_until_ms, campaign_ms;
 };
 
+/* The worker's wait for the memory to apply an entry or to load a snapshot (member_apply.c). */
+struct memory_wait {
+    uint64_t until_ms; /* The end of the wait, or 0 if the last attempt has succeeded. */
+    uint64_t retry_ms; /* The time of the next attempt, or 0 if it is due. */
+    uint32_t jobs;     /* The jobs that become due at retry_ms. */
+    bool has_timed_out;
+};
+
 struct member {
     struct entry_cache cache;
     struct voters voters;
@@ -139,10 +136,10 @@ struct member {
     struct reads reads;
     struct follower follower;
     struct forward_sessions sessions;
-    struct reload reload;
     struct handover handover;
     struct wanted_barrier wanted_barrier;
     struct member_split split;
+    struct memory_wait memory_wait;
     bool awaits_tick;      /* True from a full-size part until the next member_tick(). */
     uint32_t jobs;         /* The bits of enum member_job that are due. */
     enum member_data data; /* Other threads read this atomically. */
@@ -156,7 +153,8 @@ struct member {
     bool is_applying;       /* True while the worker applies the next entry. */
     /* Time at which a follower wakes a worker for its committed entries, or 0 (atomic). */
     uint64_t apply_due_ms;
-    uint64_t hinted; /* Commit index last written to the WAL in a WAL_COMMIT frame. */
+    uint64_t hinted;       /* Commit index last written to the WAL in a WAL_COMMIT frame. */
+    uint64_t hinted_bytes; /* The value of cache.appended_bytes at that time. */
 };
 
 static inline struct cluster *cluster_of(const struct group *g) { return g->replica->cluster; }
@@ -199,6 +197,9 @@ int member_bootstrap(struct group *group, const struct raft_config *config, uint
 /* member_advance() reports durable entries to the engine, releases committed batches, and wakes a
  * worker if there is work. If queue is NULL, nothing is released. It never releases the lock. */
 void member_advance(struct submit_queue *queue, struct group *group);
+/* member_prepay() calls mem_prepay() for the worker's next step. If it returns false, the step must
+ * be left for later. Otherwise the caller calls mem_prepay_end() after the step. */
+bool member_prepay(struct group *group, uint64_t bytes);
 /* member_is_drained() returns true if no batch of this leader is being executed or awaits its
  * commit. */
 bool member_is_drained(const struct group *group);
@@ -262,18 +263,9 @@ void member_pass_committed(struct submit_queue *queue, struct group *group);
  * some such entries, and returns false if there are none. The lock is released meanwhile. */
 bool member_has_entries(const struct group *group);
 bool member_apply(struct submit_queue *queue, struct group *group);
-/* member_apply_again() applies some of the entries after *index for a reload, and advances *index.
- * The caller is the group's worker, and the lock is released meanwhile. */
-int member_apply_again(struct group *group, uint64_t *index, struct error *error);
-
-/* ---- member_reload.c: for the group's worker
- * --------------------------------------------------- */
-
-/* member_begin_reload() gives up data that hold changes which cannot be undone. It marks all
- * batches as undone. The member votes, appends and forwards until member_reload_step(), which
- * releases the lock meanwhile, has rebuilt the data. */
-void member_begin_reload(struct group *group);
-void member_reload_step(struct group *group);
+/* member_undo() is group_undo_batches() with an error message. It fails only if the operating
+ * system has refused memory or a data type is faulty. The node must then stop. */
+int member_undo(struct group *group, struct error *error);
 
 /* ---- member_ready.c, member_post.c ----------------------------------------------------------- */
 

@@ -4,10 +4,15 @@
 #include "core/store/waiter.h"
 #include "plugins/internal/cluster/check/check.h"
 #include "plugins/internal/cluster/group/member.h"
+#include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/write/group.h"
 #include "plugins/internal/wal/write/worker.h"
 
-#define HINT_EVERY 1024u /* Number of entries between two WAL_COMMIT frames. */
+/* Recovery keeps the entries after the last WAL_COMMIT frame in memory. Such a frame is written
+ * after this many entries of the group, or this many bytes divided among the groups. */
+#define HINT_EVERY 1024u
+#define HINT_EVERY_BYTES (4u << 20)
+#define CACHE_BYTES_MIN (64u << 10)
 /* A follower applies its committed entries after this time, or once there are this many. */
 #define APPLY_DELAY_MS 4u
 #define APPLY_DELAY_ENTRIES 64u
@@ -38,7 +43,12 @@ static void write_hint(struct group *group)
     struct member *m = group->member;
     struct wal_frame frame = {.kind = WAL_COMMIT, .group = group->index, .index = group->commit};
 
-    if (group->commit < m->hinted + HINT_EVERY) return;
+    if (group->commit <= m->hinted) return;
+    if (group->commit < m->hinted + HINT_EVERY &&
+        m->cache.appended_bytes <
+            m->hinted_bytes + HINT_EVERY_BYTES / replica_n_groups(group->replica))
+        return;
+    m->hinted_bytes = m->cache.appended_bytes;
     wal_append_deferred(group->replica->log, &frame, 1);
     m->hinted = group->commit;
 }
@@ -68,6 +78,10 @@ static bool entries_are_due(struct group *group)
     struct member *m = group->member;
     bool has_entries = member_has_entries(group);
 
+    if (m->memory_wait.retry_ms != 0) {
+        STORE_RELAXED(m->apply_due_ms, m->memory_wait.retry_ms);
+        return false;
+    }
     if (!has_entries || !may_apply_later(group)) {
         STORE_RELAXED(m->apply_due_ms, 0);
         return has_entries;
@@ -112,7 +126,8 @@ static void member_publish(struct group *group)
         STORE_RELAXED(m->staleness.fresh_ms, m->staleness.sent_ms);
     bool has_work = needs_worker(group);
     bool waiting = has_work || m->outbox.held != NULL || member_unproposed(group) != NULL ||
-                   raft_persisted_index(group->raft) < group->last_index || m->handover.id != 0;
+                   raft_persisted_index(group->raft) < group->last_index || m->handover.id != 0 ||
+                   m->memory_wait.retry_ms != 0;
 
     __atomic_store_n(&group->waiting, waiting || group->applied < group->commit, __ATOMIC_RELEASE);
     if (has_work) worker_wake(group);
@@ -129,10 +144,22 @@ static void assert_indexes(const struct group *group)
     ASSERT(cache->first <= cache->kept_from && cache->kept_from <= cache->last + 1);
 }
 
-void member_advance(struct submit_queue *queue, struct group *group)
+/* trim_cache() frees applied payloads. If memory is scarce, it also frees those that will have to
+ * be read back from the WAL, unless the worker may be reading one. */
+static void trim_cache(struct group *group)
 {
     struct member *m = group->member;
+    struct entry_cache *cache = &m->cache;
 
+    cache->affordable_bytes =
+        headroom_part(8 * replica_n_groups(group->replica), CACHE_BYTES_MIN, UINT64_MAX);
+    entry_cache_trim(
+        cache, (member_is_paused(group) && !m->is_applying ? group->commit : group->applied) + 1);
+    if (!m->is_applying && entry_cache_is_overfull(cache)) entry_cache_trim(cache, cache->last + 1);
+}
+
+void member_advance(struct submit_queue *queue, struct group *group)
+{
     report_durable(group);
     member_send_held(group);
     /* A quarantined member's replies may be wrong, so its requests go to another member. */
@@ -145,10 +172,7 @@ void member_advance(struct submit_queue *queue, struct group *group)
     }
     if (!raft_ready(group->raft)) member_recall(group);
     write_hint(group);
-    /* The worker may be reading the payload of an entry that is not applied yet. */
-    entry_cache_trim(&m->cache,
-                     (member_is_paused(group) && !m->is_applying ? group->commit : group->applied) +
-                         1);
+    trim_cache(group);
     assert_indexes(group);
     member_publish(group);
 }

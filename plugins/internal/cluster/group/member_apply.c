@@ -8,16 +8,22 @@
 #include <inttypes.h>
 #include <sched.h>
 
+#include "core/base/clock.h"
+#include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/base/stall.h"
 #include "core/store/observer.h"
 #include "plugins/internal/cluster/check/check.h"
 #include "plugins/internal/cluster/group/membership_table.h"
 #include "plugins/internal/cluster/group/split.h"
+#include "plugins/internal/wal/files/headroom.h"
+#include "plugins/internal/wal/records/log_entry.h"
 #include "plugins/internal/wal/state/apply.h"
 #include "plugins/internal/wal/write/group.h"
+#include "plugins/internal/wal/write/share.h"
 
 #define STEP_ENTRIES_MAX 64u /* Maximum number of entries in one step of the worker. */
+#define MEMORY_RETRY_MS 5u
 
 bool member_is_paused(const struct group *group)
 {
@@ -144,19 +150,17 @@ static int take_payload(struct group *group, uint64_t first, uint64_t end, struc
                         char **ret_copy, struct error *error)
 {
     struct entry_cache *cache = &group->member->cache;
-    bool is_pinned =
-        first > group->applied; /* The cache may free an applied payload at any time. */
     size_t bytes = 0;
     int rc = 0;
 
     *ret = slice_of(entry_cache_at(cache, end)->payload, entry_cache_at(cache, end)->bytes);
-    if (first == end && ret->data != NULL && is_pinned) return 0;
+    if (first == end && ret->data != NULL) return 0;
     for (uint64_t i = first; i <= end; i++) bytes += entry_cache_at(cache, i)->bytes;
-    if ((*ret_copy = mem_alloc(MEM_BUFFER, bytes + 1)) == NULL)
+    if ((*ret_copy = mem_alloc(MEM_LOG, bytes + 1)) == NULL)
         return error_set(error, LOOM_E_NOMEM, "out of memory while applying a log entry");
     *ret = slice_of(*ret_copy, 0);
     for (uint64_t i = first; rc == 0 && i <= end; i++) {
-        bool is_stable = is_pinned && entry_cache_at(cache, i)->payload != NULL;
+        bool is_stable = entry_cache_at(cache, i)->payload != NULL;
         struct loom_slice part;
 
         if (entry_cache_at(cache, i)->type == RAFT_CONFIG) continue;
@@ -190,25 +194,19 @@ static int apply_entries(struct group *group, uint64_t first, uint64_t end, bool
     if (rc == 0 && !is_repeated) apply_notes(group, ret->notes, true);
     if (copy == NULL) return rc;
     pthread_mutex_unlock(&group->lock);
-    mem_free(MEM_BUFFER, copy);
+    mem_free(MEM_LOG, copy);
     stall_lock(&group->lock);
     return rc;
 }
 
-int member_apply_again(struct group *group, uint64_t *index, struct error *error)
+int member_undo(struct group *group, struct error *error)
 {
-    int rc = 0;
+    int rc = group_undo_batches(group);
 
-    for (uint32_t n = 0; rc == 0 && n < STEP_ENTRIES_MAX && *index < group->applied; n++) {
-        struct applied applied;
-        bool has_payload;
-        uint64_t end = end_after(group, *index, &has_payload);
-
-        ASSERT(end > *index && end <= group->applied);
-        if (has_payload) rc = apply_entries(group, *index + 1, end, true, &applied, error);
-        *index = end;
-    }
-    return rc;
+    if (rc == 0) return 0;
+    return error_set(error, rc,
+                     "cannot roll back the uncommitted writes of group %u: %s. Restart the node",
+                     group->index, error_name(rc == LOOM_E_STATE ? LOOM_E_NOMEM : rc));
 }
 
 /* apply_payload() applies the payload that ends at index `end`. If it belongs to an undone batch of
@@ -222,6 +220,7 @@ static int apply_payload(struct submit_queue *queue, struct group *group, uint64
 
     if (rc != 0) return rc;
     applied_through(group, end, applied.mismatches);
+    if (end % SHARE_SAMPLE_ENTRIES == 0) share_sample(group, end, group->applied_term);
     if (is_own) release_oldest(queue, group);
     else __atomic_fetch_add(&group->replica->applied, applied.n_records, __ATOMIC_RELAXED);
     return 0;
@@ -239,17 +238,69 @@ static void drop_lost_batches(struct group *group)
 static int apply_next(struct submit_queue *queue, struct group *group, uint64_t end,
                       bool has_payload, struct error *error)
 {
-    int rc = 0;
+    int rc = member_undo(group, error);
 
-    ASSERT(group->open == NULL);
-    if (group_undo_batches(group) != 0) {
-        member_begin_reload(group);
-        return 0;
-    }
+    if (rc != 0) return rc;
     if (has_payload) rc = apply_payload(queue, group, end, error);
     else if ((rc = split_apply(group, end, error)) == 0) applied_through(group, end, 0);
     drop_lost_batches(group);
     return rc;
+}
+
+static void retry_later(struct group *group)
+{
+    group->member->memory_wait.retry_ms = clock_boot_ms() + MEMORY_RETRY_MS;
+    __atomic_store_n(&group->waiting, 1, __ATOMIC_RELEASE);
+    cluster_wake(cluster_of(group));
+}
+
+bool member_prepay(struct group *group, uint64_t bytes)
+{
+    struct memory_wait *wait = &group->member->memory_wait;
+
+    if ((bytes <= MEM_STEP_BYTES && mem_is_available(bytes)) || mem_prepay(bytes, 0)) {
+        wait->until_ms = 0;
+        wait->has_timed_out = false;
+        return true;
+    }
+    uint64_t now_ms = clock_boot_ms();
+
+    if (wait->until_ms == 0) wait->until_ms = now_ms + HEADROOM_WAIT_MS;
+    if (now_ms < wait->until_ms) {
+        retry_later(group);
+        return false;
+    }
+    /* Waiting forever would also hold up the entries that remove data. */
+    if (!wait->has_timed_out)
+        LOG_WARN("replica",
+                 "not enough memory for replicated data: group %u needs %" PRIu64
+                 " bytes, and may now exceed server.process_memory_max. Give this node "
+                 "as much memory as the other members",
+                 group->index, bytes);
+    return wait->has_timed_out = true;
+}
+
+/* prepay_payload() calls member_prepay() for the payload that ends at index `end`. */
+static bool prepay_payload(struct group *group, uint64_t end)
+{
+    struct entry_cache *cache = &group->member->cache;
+    struct loom_slice start = {0};
+    struct error error;
+    uint64_t bytes = 0;
+
+    if (group->member->memory_wait.retry_ms != 0) return false;
+    for (uint64_t i = group->applied + 1; i <= end; i++) {
+        bytes += entry_cache_at(cache, i)->bytes;
+        if (entry_cache_at(cache, i)->payload != NULL ||
+            !LOAD_RELAXED(group->replica->disk_stalled))
+            continue;
+        retry_later(group); /* The read would block with the group's lock held. */
+        return false;
+    }
+    /* take_payload() reports a failure. */
+    entry_cache_payload(cache, group->replica->log, group->index, group->applied + 1, &start,
+                        &error);
+    return member_prepay(group, bytes + log_entry_growth_bytes(start));
 }
 
 bool member_apply(struct submit_queue *queue, struct group *group)
@@ -261,10 +312,12 @@ bool member_apply(struct submit_queue *queue, struct group *group)
 
     for (uint64_t end; n < STEP_ENTRIES_MAX && (end = next_end(group, &has_payload)) != 0; n++) {
         ASSERT(group->worker.is_active && !m->is_applying);
+        if (has_payload && !prepay_payload(group, end)) break;
         m->is_applying = true;
         int rc = apply_next(queue, group, end, has_payload, &error);
 
         m->is_applying = false;
+        mem_prepay_end();
         if (rc != 0) {
             error_wrap(&error, "cannot apply Raft log entry: group %u, entry %" PRIu64,
                        group->index, end);

@@ -30,7 +30,7 @@ static void drop_oldest(struct member *m)
     if (m->outbox.held == NULL) m->outbox.held_last = &m->outbox.held;
     m->outbox.n_held--;
     m->outbox.held_bytes -= h->bytes;
-    mem_free(MEM_BUFFER, h);
+    mem_free(MEM_LOG, h);
 }
 
 void member_drop_held(struct member *m)
@@ -48,7 +48,7 @@ static bool outbox_hold(struct member *m, uint64_t peer, const struct loom_slice
     size_t bytes = 0;
 
     for (size_t i = 0; i < n; i++) bytes += parts[i].len;
-    struct held_message *h = mem_alloc(MEM_BUFFER, sizeof *h + bytes);
+    struct held_message *h = mem_alloc(MEM_LOG, sizeof *h + bytes);
 
     if (h == NULL) return false; /* The message is treated as lost in transit. */
     *h = (struct held_message){.peer = peer, .bytes = bytes};
@@ -223,6 +223,12 @@ static void post_append(struct group *group, const struct peer *peer,
     do {
         uint32_t n = left > 0 ? chunk_length(cache, index + 1, left) : 0;
 
+        /* The peer rejects this heartbeat after it has read the queue, and so requests the rest. */
+        if (n > 0 && link_out_is_backlogged(peer->out, entry_cache_at(cache, index + 1)->bytes)) {
+            post_chunk(group, message, index + left, entry_cache_at(cache, index + left)->term, 0);
+            sent->epoch = 0;
+            return;
+        }
         /* The peer would reject the remaining entries after a gap. */
         if (!post_chunk(group, message, index, term, n)) {
             sent->epoch = 0;

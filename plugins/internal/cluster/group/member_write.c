@@ -6,6 +6,7 @@
 #include "plugins/internal/cluster/group/split.h"
 #include "plugins/internal/wal/write/group.h"
 #include "plugins/internal/wal/write/housekeeping.h"
+#include "plugins/internal/wal/write/share.h"
 
 /* A payload of more than twice this size is proposed in parts of this size. */
 #define PART_BYTES (1u << 20)
@@ -56,7 +57,8 @@ bool member_propose_next(struct group *group)
     const struct loom_slice part =
         slice_of(payload->at + batch->proposed_bytes, is_last ? left : part_bytes);
 
-    if (member_submit(group, is_last ? RAFT_COMMAND : RAFT_PART, part) != 0) {
+    if (wal_is_behind(group->replica->log) ||
+        member_submit(group, is_last ? RAFT_COMMAND : RAFT_PART, part) != 0) {
         group->member->sessions.retry_ms = clock_boot_ms() + RETRY_MS;
         return false;
     }
@@ -66,6 +68,7 @@ bool member_propose_next(struct group *group)
     uint64_t index = raft_last_index(group->raft);
 
     if (batch->first_index == 0) batch->first_index = index;
+    if (is_last && index % SHARE_SAMPLE_ENTRIES == 0) share_sample(group, index, batch->term);
     if (is_last) batch->index = index;
     else if (part.len >= PART_BYTES) await_tick(group);
     return true;

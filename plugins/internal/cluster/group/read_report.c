@@ -70,7 +70,7 @@ static void key_list_add(struct key_list *list, uint8_t db, struct loom_slice na
 
     if (bytes > list->capacity - list->bytes) {
         uint32_t capacity = list->bytes + list->bytes / 4 + bytes + 256;
-        char *grown = mem_realloc(MEM_BUFFER, list->at, capacity);
+        char *grown = mem_realloc(MEM_LOG, list->at, capacity);
 
         if (grown == NULL) return;
         list->at = grown;
@@ -121,9 +121,9 @@ void read_report_close(struct cluster *c)
     if (report == NULL) return;
     if (report->is_enabled) store_enable_reads(c->replica->store, false, 0);
     for (uint32_t i = 0; i < store_n_partitions(c->replica->store); i++)
-        for (size_t kind = 0; kind < 2; kind++) mem_free(MEM_BUFFER, report->of[i].lists[kind].at);
+        for (size_t kind = 0; kind < 2; kind++) mem_free(MEM_LOG, report->of[i].lists[kind].at);
     for (uint32_t i = 0; i < replica_ids_max(c->replica); i++)
-        for (size_t kind = 0; kind < 2; kind++) mem_free(MEM_BUFFER, report->deferred[i][kind].at);
+        for (size_t kind = 0; kind < 2; kind++) mem_free(MEM_LOG, report->deferred[i][kind].at);
     mem_free(MEM_OTHER, report);
     c->read_report = NULL;
 }
@@ -172,7 +172,7 @@ static void report_partition(struct cluster *c, uint32_t i)
     for (size_t kind = 0; kind < 2; kind++) {
         if (taken[kind].bytes > 0)
             key_list_send(c, group_of_partition(c->replica, i), kind, &taken[kind]);
-        mem_free(MEM_BUFFER, taken[kind].at);
+        mem_free(MEM_LOG, taken[kind].at);
     }
 }
 
@@ -254,7 +254,7 @@ void read_report_record_deferred(struct group *group, uint64_t unix_ms)
             partition_record_read(&key, kind == READ_REPORT_MISSES);
             partition_unlock(key.partition);
         }
-        mem_free(MEM_BUFFER, taken[kind].at);
+        mem_free(MEM_LOG, taken[kind].at);
     }
     stall_lock(&group->lock);
 }

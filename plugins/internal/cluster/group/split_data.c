@@ -14,7 +14,7 @@ static int copy_tokens(const struct group *from, struct group *to, struct error 
 
     dedup_copy(&from->dedup, &copy);
     while (rc == 0 && dedup_copy_next(&copy, head, &body)) {
-        char *section = mem_alloc(MEM_BUFFER, sizeof head + body.len);
+        char *section = mem_alloc(MEM_LOG, sizeof head + body.len);
 
         if (section == NULL) {
             rc = error_set(error, LOOM_E_NOMEM, "cannot copy the LOOM.ONCE table: out of memory");
@@ -22,7 +22,7 @@ static int copy_tokens(const struct group *from, struct group *to, struct error 
         }
         memcpy(mempcpy(section, head, sizeof head), body.data, body.len);
         rc = dedup_load(&to->dedup, slice_of(section, sizeof head + body.len), error);
-        mem_free(MEM_BUFFER, section);
+        mem_free(MEM_LOG, section);
     }
     dedup_copy_drop(&copy);
     return rc;

@@ -39,6 +39,26 @@ static struct peer *next_informant(struct cluster *c)
     return NULL;
 }
 
+/* missing_name() returns the name of the i-th node that this node needs, "" if that is connected,
+ * or NULL after the last. Cache mode needs all discovered nodes before it has members. The caller
+ * holds c->lock. */
+static const char *missing_name(struct cluster *c, uint32_t i)
+{
+    if (i < c->members->n)
+        return node_is_present(c, c->members->all[i].id) ? "" : c->members->all[i].name;
+    if (c->cache == NULL || i - c->members->n >= c->n_discovered) return NULL;
+    const struct cluster_target *target = &c->discovered[i - c->members->n];
+
+    return targets_is_running(c, target) ? "" : target->name;
+}
+
+static bool is_needed_name(struct cluster *c, const char *name)
+{
+    for (size_t i = 0; c->cache != NULL && i < c->n_discovered; i++)
+        if (strcmp(c->discovered[i].name, name) == 0) return true;
+    return members_named(c->members, name) != NULL;
+}
+
 void addresses_tick(struct cluster *c, uint64_t now_ms)
 {
     if (now_ms < c->addresses.next_ms) return;
@@ -53,10 +73,10 @@ void addresses_tick(struct cluster *c, uint64_t now_ms)
 
         pack_u8(&p, BOOTSTRAP_MSG_ASK_ADDRESS);
         pthread_mutex_lock(&c->lock);
-        bool is_over = i >= c->members->n;
-        bool is_missing = !is_over && !node_is_present(c, c->members->all[i].id);
+        const char *name = missing_name(c, i);
+        bool is_over = name == NULL, is_missing = !is_over && *name != '\0';
 
-        if (is_missing) pack_text(&p, c->members->all[i].name);
+        if (is_missing) pack_text(&p, name);
         pthread_mutex_unlock(&c->lock);
         if (is_over) return;
         if (is_missing) peer_send_control(informant, LINK_BOOTSTRAP, packed(&p));
@@ -103,7 +123,7 @@ static void learn_address(struct cluster *c, struct unpack *u)
         if (is_same || at->until_ms < slot->until_ms) slot = at;
         if (is_same) break;
     }
-    if (members_named(c->members, new.name) != NULL) *slot = new;
+    if (is_needed_name(c, new.name)) *slot = new;
     pthread_mutex_unlock(&c->lock);
 }
 

@@ -323,6 +323,18 @@ int cluster_validate_hello(struct cluster *c, struct loom_slice payload, struct 
     return hello_check(c, payload, &(struct hello){0}, error);
 }
 
+void cluster_target_answered(struct cluster *c, const struct cluster_target *target,
+                             struct loom_slice payload)
+{
+    struct error ignored = {0};
+    struct hello h;
+
+    if (hello_parse(c, payload, &h, &ignored) != 0 || check_mode(c, &h, &ignored) != 0) return;
+    pthread_mutex_lock(&c->lock);
+    targets_set_answered(c, target, h.id);
+    pthread_mutex_unlock(&c->lock);
+}
+
 /* ---- duplicate connections ------------------------------------------------------------------- */
 
 /* new_link_wins() returns true if a new connection should replace the existing connection to the

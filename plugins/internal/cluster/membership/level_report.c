@@ -8,19 +8,20 @@
 #include <stdlib.h>
 
 #include "core/base/mem.h"
-#include "core/store/extension.h"
+#include "core/store/restore.h"
 #include "plugins/internal/cluster/membership/reconciler.h"
 #include "plugins/internal/cluster/placement/level.h"
 #include "plugins/internal/wal/write/housekeeping.h"
 #include "plugins/internal/wal/write/share.h"
 
 #define FLAG_HAS_TIER 1u
-#define LEVELS_BYTES 40u
+#define LEVELS_BYTES 72u
 #define LEVELS_VERSION 1u
 /* A node's policy none protects a database for this long after its last report, which covers a
  * restart of that node. */
 #define KEPT_MS 60000u
-#define REPORT_BYTES_MAX (28u + POOL_POLICY_BYTES + REPLICA_GROUPS_MAX * LEVELS_BYTES)
+#define FIT_WARNING_MS 30000u
+#define REPORT_BYTES_MAX (36u + POOL_POLICY_BYTES + REPLICA_GROUPS_MAX * LEVELS_BYTES)
 /* A report is sent early when the usage has changed by 1/8 of its distance from the limit, and by
  * at least 1/1024 of the limit. */
 #define DISTANCE_PARTS 8
@@ -34,8 +35,15 @@ _Static_assert(REPLICA_GROUPS_MAX <= LEVEL_GROUPS_MAX, "level_compute() must acc
 
 struct group_report {
     struct levels levels;
-    uint64_t applied;   /* The node had applied at least this index when it measured used_bytes. */
-    int64_t used_bytes; /* The size of the node's copy of the group. */
+    /* The node had applied at least this index when it measured its copy of the group. It is 0
+     * while the copy is being replaced. */
+    uint64_t applied;
+    int64_t used_bytes, used_items;
+    uint64_t sample_index, sample_term; /* The node's newest sample (share_sample()). */
+    int64_t sample_bytes;
+    /* The bytes by which the node's copy was larger than this node's copy of the same keys, which
+     * may be negative, and its size at that time. They are not sent. */
+    int64_t overhead_bytes, compared_bytes;
 };
 
 struct level_report {
@@ -43,6 +51,10 @@ struct level_report {
     uint64_t time_ms; /* Time at which the report was computed or received. */
     bool has_tier;
     int64_t max_bytes, max_items;
+    uint64_t restore_stamp;
+    /* These are sums over the groups, and are not sent. See outdated_in() and overhead_bytes. */
+    struct levels outdated;
+    int64_t overhead_bytes;
     uint32_t n_groups;           /* A report from before a split lacks the new groups. */
     struct group_report *groups; /* Indexed by the ordinal of a group (group_map.h). */
     uint32_t pools;              /* The mask of the node's pools. */
@@ -60,6 +72,11 @@ struct pool_reports {
     uint64_t combined_ms;           /* Time at which the shares were set. */
     /* This node's levels from the last time that each group had a leader. */
     struct levels when_led[REPLICA_GROUPS_MAX];
+    /* For each group, the most advanced copy that any node has reported. */
+    struct newest_copy {
+        uint64_t applied;
+        int64_t bytes, items; /* The bytes are those that this node's copy would have. */
+    } newest[REPLICA_GROUPS_MAX];
     struct group_report all[]; /* Storage for the `groups` of all reports. */
 };
 
@@ -76,6 +93,7 @@ struct level_reports {
         uint64_t time_ms;
     } lossless[CLUSTER_NODES_MAX];
     uint32_t kept_dbs; /* The databases that this node keeps only because of a peer's policy. */
+    uint64_t next_warning_ms;
 };
 
 static const struct levels no_levels = {LEVEL_NONE, LEVEL_NONE, LEVEL_NONE};
@@ -142,6 +160,7 @@ static void measure_group(const struct group_route *routes, uint32_t id, const s
         if (LOAD_RELAXED(p->evicts) == EVICTS_ALL) n_fixed = 0;
         if (LOAD_RELAXED(p->evicts) == EVICTS_EXPIRING)
             n_fixed = n_expiring < items ? items - n_expiring : 0;
+        if (store_restore_phase(pool->store) == RESTORE_LOADING) n_fixed = items;
         ret_bytes->used += bytes;
         ret_bytes->fixed += scaled(bytes, n_fixed, items);
         ret_items->used += items;
@@ -185,12 +204,49 @@ static bool limits_changed(const struct pool_reports *s)
 {
     return LOAD_RELAXED(s->pool->max_bytes) != s->own.max_bytes ||
            LOAD_RELAXED(s->pool->max_items) != s->own.max_items ||
-           store_pools(s->pool->store) != s->own.pools;
+           store_pools(s->pool->store) != s->own.pools ||
+           store_restore_phase(s->pool->store) != RESTORE_PHASE(s->own.restore_stamp);
 }
 
 static int64_t memory_limit_of(const struct level_report *report)
 {
     return report->has_tier ? 0 : report->max_bytes;
+}
+
+/* graced_bytes() and graced_items() return a node's limits with the grace of a restore. */
+static int64_t graced(int64_t max, int64_t parts, const struct level_report *report)
+{
+    return max > LEVEL_NONE / 2 ? max : max + max / parts * RESTORE_PHASE(report->restore_stamp);
+}
+
+static int64_t graced_bytes(const struct level_report *report)
+{
+    return graced(report->max_bytes, RESTORE_GRACE_PARTS, report);
+}
+
+static int64_t graced_items(const struct level_report *report)
+{
+    return graced(report->max_items, 4 * RESTORE_GRACE_PARTS, report);
+}
+
+/* note_position() sets the applied index and the sample in this node's report about a group. A
+ * group that has applied nothing since the last report gets a new sample. */
+static void note_position(const struct pool *pool, struct group *group, struct group_report *own)
+{
+    stall_lock(&group->lock);
+    bool is_whole = group->member != NULL && !member_installing(group->member) &&
+                    LOAD_RELAXED(group->member->voters.belongs);
+    bool is_idle =
+        own->applied == group->applied && !group->worker.is_active && group->head == NULL;
+
+    if (is_whole && is_idle) share_sample(group, group->applied, group->applied_term);
+    const struct size_sample *sample = &group->sizes.all[group->sizes.newest];
+
+    own->applied = is_whole ? group->applied : 0;
+    own->sample_index = is_whole ? sample->index : 0;
+    own->sample_term = sample->term;
+    own->sample_bytes = sample->bytes[pool->index];
+    pthread_mutex_unlock(&group->lock);
 }
 
 static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_ms)
@@ -207,6 +263,7 @@ static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_
     own->time_ms = now_ms;
     own->has_tier = store_has_tier(store) && s->pool->index == POOL_SHARED;
     own->pools = store_pools(store);
+    own->restore_stamp = store_restore_stamp(store);
     own->max_bytes = LOAD_RELAXED(s->pool->max_bytes);
     own->max_items = LOAD_RELAXED(s->pool->max_items);
     pool_policy(s->pool, own->policy);
@@ -218,10 +275,10 @@ static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_
     for (uint32_t i = 0; i < n; i++) {
         uint32_t id = group_map_id(&c->replica->map, i);
 
-        own->groups[i].applied =
-            __atomic_load_n(&cluster_group_at(c, id)->applied, __ATOMIC_ACQUIRE);
+        note_position(s->pool, cluster_group_at(c, id), &own->groups[i]);
         measure_group(routes, id, s->pool, &bytes[i], &items[i]);
         own->groups[i].used_bytes = bytes[i].used;
+        own->groups[i].used_items = items[i].used;
         s->used_bytes += bytes[i].used;
         s->used_items += items[i].used;
         frozen[i] = !has_new_limits && !cluster_is_led(c, id);
@@ -229,9 +286,9 @@ static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_
         freeze_load(&bytes[i], s->when_led[i].bytes);
         freeze_load(&items[i], s->when_led[i].items);
     }
-    level_compute(bytes, n, pool_uses_tier(s->pool) ? 0 : own->max_bytes, levels);
+    level_compute(bytes, n, pool_uses_tier(s->pool) ? 0 : graced_bytes(own), levels);
     for (uint32_t i = 0; i < n; i++) own->groups[i].levels.bytes = levels[i];
-    level_compute(items, n, own->max_items, levels);
+    level_compute(items, n, graced_items(own), levels);
     for (uint32_t i = 0; i < n; i++) own->groups[i].levels.items = levels[i];
     compute_fitting(c, s, bytes, items);
     for (uint32_t i = 0; i < n; i++) {
@@ -281,6 +338,7 @@ static void send_own(struct cluster *c, const struct pool_reports *s)
     pack_u8(&p, own->has_tier ? FLAG_HAS_TIER : 0);
     pack_u64(&p, (uint64_t)own->max_bytes);
     pack_u64(&p, (uint64_t)own->max_items);
+    pack_u64(&p, own->restore_stamp);
     pack_u16(&p, (uint16_t)own->n_groups);
     for (uint32_t i = 0; i < own->n_groups; i++) {
         pack_u64(&p, (uint64_t)own->groups[i].levels.bytes);
@@ -288,6 +346,10 @@ static void send_own(struct cluster *c, const struct pool_reports *s)
         pack_u64(&p, (uint64_t)own->groups[i].levels.fitting_items);
         pack_u64(&p, own->groups[i].applied);
         pack_u64(&p, (uint64_t)own->groups[i].used_bytes);
+        pack_u64(&p, (uint64_t)own->groups[i].used_items);
+        pack_u64(&p, own->groups[i].sample_index);
+        pack_u64(&p, own->groups[i].sample_term);
+        pack_u64(&p, (uint64_t)own->groups[i].sample_bytes);
     }
     peers_send_control_all(c, LINK_RECONCILE, packed(&p));
 }
@@ -297,6 +359,12 @@ static int64_t unpack_level(struct unpack *u)
     uint64_t level = unpack_u64(u);
 
     return level < LEVEL_NONE ? (int64_t)level : LEVEL_NONE;
+}
+
+/* unpack_size() limits a size, so that sums over all groups cannot overflow. */
+static int64_t unpack_size(struct unpack *u)
+{
+    return (int64_t)(unpack_u64(u) & ((1ull << 50) - 1));
 }
 
 /* keep_lossless() stops this node from evicting a database that has the policy none on a peer. */
@@ -333,6 +401,22 @@ static void note_lossless(struct cluster *c, const struct peer *peer, uint32_t p
     keep_lossless(c, head->time_ms);
 }
 
+/* compare_copy() updates the overhead of a peer's copy if this node has a sample of the same
+ * entry. A copy that only lags therefore never looks larger. */
+static void compare_copy(const struct pool *pool, struct group *group, struct group_report *copy)
+{
+    stall_lock(&group->lock);
+    for (const struct size_sample *own = group->sizes.all; own < group->sizes.all + SIZE_SAMPLES;
+         own++) {
+        if (own->index != copy->sample_index || own->term != copy->sample_term ||
+            own->bytes[pool->index] == 0)
+            continue;
+        copy->overhead_bytes = copy->sample_bytes - own->bytes[pool->index];
+        copy->compared_bytes = copy->sample_bytes;
+    }
+    pthread_mutex_unlock(&group->lock);
+}
+
 /* receive_levels() reads a report from its flags on. head has the preceding fields. */
 static void receive_levels(struct cluster *c, struct pool_reports *s, const struct peer *peer,
                            struct level_report *head, struct unpack *u)
@@ -344,18 +428,34 @@ static void receive_levels(struct cluster *c, struct pool_reports *s, const stru
     head->has_tier = unpack_u8(u) & FLAG_HAS_TIER;
     head->max_bytes = unpack_level(u);
     head->max_items = unpack_level(u);
+    head->restore_stamp = unpack_u64(u);
     uint32_t n = head->n_groups = unpack_u16(u);
 
     if (u->bad || n > c->replica->map.n_partitions || unpack_left(u) < n * LEVELS_BYTES) return;
+    bool is_comparable = head->max_bytes != 0 && !head->has_tier && !s->own.has_tier &&
+                         head->pools == s->own.pools && n == s->own.n_groups &&
+                         report->id == head->id && report->n_groups == n;
+
     *report = *head;
+    store_merge_restore(c->replica->store, head->restore_stamp);
     if (s->pool->index == POOL_SHARED)
         STORE_RELAXED(c->peers[peer->index].memory_limit, memory_limit_of(head));
     for (uint32_t i = 0; i < n; i++) {
-        report->groups[i].levels.bytes = unpack_level(u);
-        report->groups[i].levels.items = unpack_level(u);
-        report->groups[i].levels.fitting_items = unpack_level(u);
-        report->groups[i].applied = unpack_u64(u);
-        report->groups[i].used_bytes = unpack_level(u);
+        struct group_report *copy = &report->groups[i];
+
+        copy->levels.bytes = unpack_level(u);
+        copy->levels.items = unpack_level(u);
+        copy->levels.fitting_items = unpack_level(u);
+        copy->applied = unpack_u64(u);
+        copy->used_bytes = unpack_size(u);
+        copy->used_items = unpack_size(u);
+        copy->sample_index = unpack_u64(u);
+        copy->sample_term = unpack_u64(u);
+        copy->sample_bytes = unpack_size(u);
+        if (is_comparable && copy->sample_index != 0 && s->own.groups[i].applied != 0)
+            compare_copy(s->pool, cluster_group_at(c, group_map_id(&c->replica->map, i)), copy);
+        else copy->overhead_bytes = 0;
+        report->overhead_bytes += copy->overhead_bytes;
     }
     s->changed = true;
 }
@@ -473,44 +573,105 @@ static void lower_to(int64_t *level, int64_t other)
 
 static bool is_at_least(int64_t limit, int64_t own) { return own != 0 && limit >= own; }
 
-/* has_same_keys() returns true if a member's report describes the keys that this leader has now. */
-static bool has_same_keys(const struct group *group, const struct group_report *copy)
+static int64_t positive(int64_t amount) { return amount > 0 ? amount : 0; }
+
+/* outdated_in() returns the amounts by which a node's copy of a group will shrink when the node has
+ * caught up. */
+static struct levels outdated_in(const struct pool_reports *s, const struct level_report *report,
+                                 uint32_t i)
 {
-    return member_leads(group) && !group->worker.is_active && group->head == NULL &&
-           copy->applied == group->applied && copy->applied == group->commit;
+    const struct group_report *copy = &report->groups[i];
+    const struct newest_copy *newest = &s->newest[i];
+
+    if (copy->applied >= newest->applied) return (struct levels){0};
+    return (struct levels){.bytes =
+                               positive(copy->used_bytes - copy->overhead_bytes - newest->bytes),
+                           .items = positive(copy->used_items - newest->items)};
 }
 
-/* level_for_leader() restates a member's level in the bytes of the leader's copy. Some of the
- * member's excess may not shrink with the keys, so its next report can lead to a smaller cut. */
-static int64_t level_for_leader(const struct pool *pool, const struct group *group,
-                                const struct group_report *copy)
+static void note_newest(struct pool_reports *s, struct level_report *report)
 {
-    int64_t level = copy->levels.bytes;
+    if (report->has_tier != s->own.has_tier || report->pools != s->own.pools) return;
+    for (uint32_t i = 0; i < report->n_groups; i++) {
+        const struct group_report *copy = &report->groups[i];
 
-    if (copy->used_bytes <= level || !has_same_keys(group, copy) || !pool_evicts(pool))
-        return level;
-    int64_t own_bytes = pool_usage(pool, group->first_partition, group->n_partitions).bytes;
+        if (copy->applied > s->newest[i].applied)
+            s->newest[i] = (struct newest_copy){
+                copy->applied, copy->used_bytes - copy->overhead_bytes, copy->used_items};
+    }
+}
 
-    return own_bytes < copy->used_bytes ? scaled(own_bytes, level, copy->used_bytes) : level;
+static void sum_outdated(struct pool_reports *s, struct level_report *report)
+{
+    report->outdated = (struct levels){0};
+    for (uint32_t i = 0; i < report->n_groups; i++) {
+        struct levels outdated = outdated_in(s, report, i);
+
+        report->outdated.bytes += outdated.bytes;
+        report->outdated.items += outdated.items;
+    }
+}
+
+static void each_report(struct cluster *c, struct pool_reports *s, uint64_t now_ms,
+                        void (*visit)(struct pool_reports *s, struct level_report *report))
+{
+    visit(s, &s->own);
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++)
+        if (fresh_report(s, &c->peers[i], now_ms) != NULL) visit(s, &s->peers[i]);
+}
+
+static void raise_by(int64_t *level, int64_t amount, int64_t limit)
+{
+    if (*level < limit) *level += amount < limit - *level ? amount : limit - *level;
+}
+
+/* current_levels() returns a node's levels for a group, plus the space that its other groups will
+ * release. Nothing must be evicted for keys that the node holds only because it lags. */
+static struct levels current_levels(const struct pool_reports *s, const struct level_report *report,
+                                    uint32_t ordinal)
+{
+    struct levels levels = report->groups[ordinal].levels, here = outdated_in(s, report, ordinal);
+
+    raise_by(&levels.bytes, report->outdated.bytes - here.bytes, graced_bytes(report));
+    raise_by(&levels.items, report->outdated.items - here.items, graced_items(report));
+    raise_by(&levels.fitting_items, report->outdated.items - here.items, LEVEL_NONE);
+    return levels;
+}
+
+/* level_for_leader() restates a member's level in the bytes of the leader's copy. The overhead is
+ * assumed to shrink with the keys, but not to grow with them. An error thus evicts too little, and
+ * the next comparison corrects it. */
+static int64_t level_for_leader(const struct group_report *copy, int64_t level)
+{
+    if (copy->overhead_bytes <= 0 || level == LEVEL_NONE) return level;
+    if (level >= copy->compared_bytes) return level - copy->overhead_bytes;
+    return level - scaled(copy->overhead_bytes, level, copy->compared_bytes);
 }
 
 /* apply_report() lowers a group's share to a member's levels. Sizes in bytes are comparable only
  * between nodes without a storage backend. If this node holds all groups, a member with at least
- * the same limit has more keys only while it lags. This node's own figures are then more recent. */
+ * as much space has more keys only while it lags. This node's own figures are then more recent. */
 static void apply_report(const struct pool_reports *s, const struct level_report *report,
                          const struct group *group, bool holds_all, struct levels *share)
 {
     const struct level_report *own = &s->own;
     uint32_t ordinal = group_map_ordinal(&group->replica->map, group->index);
+    bool lacks_grace = RESTORE_PHASE(own->restore_stamp) == RESTORE_LOADED &&
+                       RESTORE_PHASE(report->restore_stamp) != RESTORE_LOADED;
 
-    if (ordinal >= report->n_groups) return;
-    const struct levels *levels = &report->groups[ordinal].levels;
+    if (ordinal >= report->n_groups || lacks_grace) return;
+    struct levels levels = current_levels(s, report, ordinal);
+    int64_t space = report->max_bytes;
 
-    if (own->has_tier || report->has_tier) lower_to(&share->fitting_items, levels->fitting_items);
-    else if (!holds_all || !is_at_least(report->max_bytes, own->max_bytes))
-        lower_to(&share->bytes, level_for_leader(s->pool, group, &report->groups[ordinal]));
+    if (pool_evicts(s->pool)) {
+        levels.bytes = level_for_leader(&report->groups[ordinal], levels.bytes);
+        space -= positive(report->overhead_bytes);
+    }
+    if (own->has_tier || report->has_tier) lower_to(&share->fitting_items, levels.fitting_items);
+    else if (!holds_all || !is_at_least(space, own->max_bytes))
+        lower_to(&share->bytes, levels.bytes);
     if (!holds_all || !is_at_least(report->max_items, own->max_items))
-        lower_to(&share->items, levels->items);
+        lower_to(&share->items, levels.items);
 }
 
 /* own_levels() returns the levels that this node imposes on a group. It imposes none if the group
@@ -518,11 +679,12 @@ static void apply_report(const struct pool_reports *s, const struct level_report
 static struct levels own_levels(const struct pool_reports *s, uint32_t ordinal)
 {
     const struct level_report *own = &s->own;
-    struct levels levels = own->groups[ordinal].levels;
 
     if (own->n_groups == 1 || ordinal >= own->n_groups ||
         LOAD_RELAXED(part_in(s->pool, 0)->evicts) == EVICTS_NOTHING)
         return no_levels;
+    struct levels levels = current_levels(s, own, ordinal);
+
     if (!own->has_tier) levels.fitting_items = LEVEL_NONE;
     return levels;
 }
@@ -541,10 +703,16 @@ static void update_share(struct cluster *c, const struct pool_reports *s, struct
         const struct level_report *report =
             fresh_report(s, peer_of_id(c, config.members[i].id), now_ms);
 
+        /* A new member that is too small for restored keys stops (install_receive.c). */
+        if (report != NULL && RESTORE_PHASE(s->own.restore_stamp) == RESTORE_LOADED &&
+            config.members[i].role != RAFT_VOTER && !peer_of_id(c, report->id)->labels.is_reader)
+            continue;
         if (report != NULL && (!is_shared || report->pools == s->own.pools))
             apply_report(s, report, group, holds_all, &levels);
     }
     group->share.of[s->pool->index].levels = levels;
+    group->share.of[s->pool->index].has_grace =
+        RESTORE_PHASE(s->own.restore_stamp) == RESTORE_LOADED;
     group->share.limited &= s->own.pools & ~s->pool->bit;
     if (memcmp(&levels, &no_levels, sizeof levels) != 0) group->share.limited |= s->pool->bit;
     if (is_shared) group->share.pools = s->own.pools;
@@ -581,10 +749,75 @@ static double estimate_bytes(struct cluster *c, const struct pool *pool)
     return least * c->replica->map.n_partitions;
 }
 
-enum plan_fit level_report_fit(struct cluster *c, const struct peer *peer, uint64_t now_ms)
+static bool is_placed_on(struct cluster *c, uint32_t group, uint64_t node)
 {
+    const uint64_t *ids;
+    uint32_t n = reconciler_placement(c, group, &ids);
+
+    for (uint32_t i = 0; i < n; i++)
+        if (ids[i] == node) return true;
+    return false;
+}
+
+/* restored_keys_fit() returns true if a peer has space in one pool for the groups that it holds and
+ * for those that it will get. */
+static bool restored_keys_fit(struct cluster *c, const struct pool_reports *s,
+                              const struct peer *peer, uint64_t now_ms)
+{
+    const struct level_report *report = &s->peers[peer->index];
+    const struct store *store = s->pool->store;
+    int64_t bytes = 0, items = 0, limit = memory_limit_of(report);
+
+    for (uint32_t i = 0; i < report->n_groups; i++) {
+        bool gets =
+            peer->labels.is_reader || is_placed_on(c, group_map_id(&c->replica->map, i), peer->id);
+
+        bytes += gets ? s->newest[i].bytes : report->groups[i].used_bytes;
+        items += gets ? s->newest[i].items : report->groups[i].used_items;
+    }
+    if (s->own.has_tier && s->used_items > 0)
+        bytes += scaled((int64_t)store_tier(store)->stored_bytes(store),
+                        items < s->used_items ? items : s->used_items, s->used_items);
+    if ((limit == 0 || bytes - limit <= limit / RESTORE_GRACE_PARTS) &&
+        (report->max_items == 0 || items <= graced_items(report)))
+        return true;
+    if (now_ms < c->level_reports->next_warning_ms) return false;
+    char name[40] = "the shared limit";
+
+    if (s->pool->index != POOL_SHARED)
+        snprintf(name, sizeof name, "the limit of database %u", s->pool->index - 1);
+    c->level_reports->next_warning_ms = now_ms + FIT_WARNING_MS;
+    LOG_WARN("cluster",
+             "node too small for the restored keys: %s needs %" PRId64 " MiB of memory for %" PRId64
+             " keys under %s. Raise its limits, or accept evictions with LOOM.RESTORING OFF",
+             peer->name, (bytes >> 20) + 1, items, name);
+    return false;
+}
+
+static enum plan_fit fit_after_restore(struct cluster *c, const struct peer *peer, uint64_t now_ms)
+{
+    const struct level_report *shared =
+        fresh_report(c->level_reports->of[POOL_SHARED], peer, now_ms);
+
+    POOLS_EACH (i, store_pools(c->replica->store) & shared->pools) {
+        const struct pool_reports *s = c->level_reports->of[i];
+
+        if (s == NULL || s->combined_ms == 0 || fresh_report(s, peer, now_ms) == NULL)
+            return PLAN_FIT_UNKNOWN;
+        if (!restored_keys_fit(c, s, peer, now_ms)) return PLAN_FIT_TOO_SMALL;
+    }
+    return PLAN_FIT_ENOUGH;
+}
+
+enum plan_fit level_report_fit(struct cluster *c, const struct peer *peer, bool is_reader,
+                               uint64_t now_ms)
+{
+    bool is_restored = store_restore_phase(c->replica->store) != RESTORE_OFF;
+
+    if (!is_reader && !is_restored) return PLAN_FIT_ENOUGH;
     if (fresh_report(c->level_reports->of[POOL_SHARED], peer, now_ms) == NULL)
         return PLAN_FIT_UNKNOWN;
+    if (is_restored) return fit_after_restore(c, peer, now_ms);
     POOLS_EACH (i, store_pools(c->replica->store)) {
         const struct pool_reports *s = c->level_reports->of[i];
         const struct level_report *report = s != NULL ? fresh_report(s, peer, now_ms) : NULL;
@@ -600,18 +833,16 @@ enum plan_fit level_report_fit(struct cluster *c, const struct peer *peer, uint6
  * from a group. Its copy does not grow during that time. */
 static bool keeps_group(struct cluster *c, uint32_t group)
 {
-    const uint64_t *ids;
-    uint32_t n = reconciler_placement(c, group, &ids);
-
-    for (uint32_t i = 0; i < n; i++)
-        if (ids[i] == c->replica->self) return holds_group(cluster_group_at(c, group));
-    return false;
+    return is_placed_on(c, group, c->replica->self) && holds_group(cluster_group_at(c, group));
 }
 
 static void update_shares(struct cluster *c, struct pool_reports *s, uint64_t now_ms)
 {
     bool holds_all = true;
 
+    memset(s->newest, 0, sizeof s->newest);
+    each_report(c, s, now_ms, note_newest);
+    each_report(c, s, now_ms, sum_outdated);
     DATA_GROUPS_EACH (i, c->replica)
         if (replica_n_groups(c->replica) > 1 && cluster_has_group(c, i))
             holds_all &= keeps_group(c, i);

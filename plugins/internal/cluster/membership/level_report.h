@@ -4,9 +4,10 @@
  *
  *   LINK_RECONCILE  u8 RECONCILE_LEVELS | u8 version (1) | u8 pool | u32 mask of all pools |
  *                   u8 n | n bytes of the policy's name |
- *                   u8 flags | u64 max_memory | u64 max_items | u16 n |
+ *                   u8 flags | u64 max_memory | u64 max_items | u64 restore stamp | u16 n |
  *                   n x (u64 bytes | u64 items | u64 fitting_items |    see struct levels
- *                        u64 applied index | u64 used bytes)            the node's copy
+ *                        u64 applied index | u64 bytes | u64 items |    the node's copy
+ *                        u64 index | u64 term | u64 bytes)              its newest sample
  *   flags:          1 the node has a storage backend
  *
  * A report is sent at every heartbeat, and sooner if the node is filling up quickly. It includes
@@ -16,8 +17,8 @@
  *
  * The same keys take different amounts of memory on different nodes, because each has its own
  * index, policy state and spare capacity. A member can therefore exceed its level although the
- * leader does not. If that level counts for the share and both have applied the same entries, the
- * leader cuts the group by the fraction that the member is over its level.
+ * leader does not. The leader compares the sizes of both copies after the same entry, and lowers
+ * the member's level by the difference.
  *
  * The levels of the shared pool count only between nodes that have the same pools. A node that
  * lacks a pool would otherwise evict that database's keys to fit into the other node's remainder.
@@ -37,8 +38,10 @@ void level_reports_close(struct cluster *c);
  * share. It takes the groups' locks. It returns the time at which it must be called again. */
 uint64_t level_reports_tick(struct cluster *c, uint64_t now_ms);
 /* level_report_fit() estimates whether the peer's memory limits suffice for a copy of all keys of
- * the cluster. It takes the groups' locks. */
-enum plan_fit level_report_fit(struct cluster *c, const struct peer *peer, uint64_t now_ms);
+ * the cluster, as a read replica needs. A voter always fits, except after a restore, when it must
+ * have space for its groups. It takes the groups' locks. */
+enum plan_fit level_report_fit(struct cluster *c, const struct peer *peer, bool is_reader,
+                               uint64_t now_ms);
 /* level_report_receive() stores a peer's report. It ignores a malformed one. */
 void level_report_receive(struct cluster *c, const struct peer *peer, struct unpack *u,
                           uint64_t now_ms);

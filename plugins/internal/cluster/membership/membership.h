@@ -33,6 +33,17 @@ struct node_labels targets_labels(const struct cluster *c, const struct peer *pe
                                   const struct node_labels *listed);
 /* targets_n_discovered() counts only this node and the nodes that discovery lists. */
 uint32_t targets_n_discovered(struct cluster *c);
+/* targets_set_answered() sets answered_id for a discovered address. The caller holds c->lock. */
+void targets_set_answered(struct cluster *c, const struct cluster_target *address, uint64_t id);
+/* targets_is_running() returns true if the target is this node or a connected peer. Either may have
+ * taken over the address of a dead node. */
+bool targets_is_running(const struct cluster *c, const struct cluster_target *target);
+/* targets_include() returns true for this node and for one that discovery lists. */
+bool targets_include(struct cluster *c, uint64_t id, const char *name, const char *host,
+                     uint16_t port);
+/* targets_first_absent() returns a discovered node that is neither this one nor a peer whose
+ * element of is_alive is true, or NULL. Both functions run on the cluster thread. */
+const struct cluster_target *targets_first_absent(const struct cluster *c, const bool *is_alive);
 
 /* ---- bootstrap.c, join.c --------------------------------------------------------------------- */
 

@@ -133,13 +133,14 @@ static bool view_group(struct group *group, const struct plan_desired *desired, 
     return leads;
 }
 
-/* view_fits() keeps out a read replica that would make the leader evict keys to fit into it. */
+/* view_fits() keeps out a node that would make the leader evict keys to fit into it. */
 static void view_fits(struct cluster *c, const struct plan_desired *desired, uint64_t now_ms,
                       struct plan_view *view)
 {
     for (struct plan_node *at = view->nodes; at < view->nodes + view->n; at++)
-        if (at->role == PLAN_OUTSIDE && at->linked && plan_is_reader(desired, at->id))
-            at->fit = level_report_fit(c, peer_of_id(c, at->id), now_ms);
+        if (at->role == PLAN_OUTSIDE && at->linked)
+            at->fit =
+                level_report_fit(c, peer_of_id(c, at->id), plan_is_reader(desired, at->id), now_ms);
 }
 
 /* ---- one step -------------------------------------------------------------------------------- */
@@ -271,7 +272,7 @@ bool membership_tick(struct cluster *c, bool fresh, uint64_t now_ms)
             view.plan.steady = unthrottled || now_ms - change->unsteady_ms > STEADY_MS;
             view.plan.may_add = unthrottled || n_moving < MOVING_MAX;
             view.plan.may_transfer = unthrottled || !transferred;
-            view_fits(c, &desired, now_ms, &view.plan);
+            if (i != replica_membership_id(c->replica)) view_fits(c, &desired, now_ms, &view.plan);
             plan = plan_group(&view.plan, &desired);
             take_step(cluster_group_at(c, i), &view, plan, now_ms);
             change->report = report_of(&view, &desired, plan, now_ms);

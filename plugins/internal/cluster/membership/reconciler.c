@@ -141,7 +141,7 @@ static void pack_report(const struct cluster *c, struct pack *p)
 
 static void send_report(struct cluster *c, uint64_t now_ms)
 {
-    char *at = mem_alloc(MEM_BUFFER, REPORT_BYTES);
+    char *at = mem_alloc(MEM_LOG, REPORT_BYTES);
 
     if (at == NULL) return;
     struct pack p = pack_into(at, REPORT_BYTES);
@@ -149,7 +149,7 @@ static void send_report(struct cluster *c, uint64_t now_ms)
     pack_report(c, &p);
     receive_report(c, &(struct unpack){at + 1, p.at, false}, now_ms);
     peers_send_control_all(c, LINK_RECONCILE, packed(&p));
-    mem_free(MEM_BUFFER, at);
+    mem_free(MEM_LOG, at);
     c->reconciler->next_report_ms = now_ms + REPORT_EVERY_MS;
 }
 

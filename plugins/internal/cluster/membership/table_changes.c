@@ -34,7 +34,7 @@ static struct group *membership_group(const struct cluster *c)
 
 void membership_table_read(struct cluster *c)
 {
-    char *at = mem_alloc(MEM_BUFFER, TABLE_FILE_BYTES);
+    char *at = mem_alloc(MEM_LOG, TABLE_FILE_BYTES);
     ssize_t bytes =
         disk_read_file(c->replica->disk, c->replica->dir, TABLE_FILE, at, TABLE_FILE_BYTES);
     struct error error;
@@ -50,7 +50,7 @@ void membership_table_read(struct cluster *c)
                      c->replica->dir);
         c->reconciler->saved_epoch = c->members->epoch;
     }
-    mem_free(MEM_BUFFER, at);
+    mem_free(MEM_LOG, at);
 }
 
 /* notify_members_changed() passes a description of the members to the members_changed callback,
@@ -87,7 +87,7 @@ void membership_table_save(struct cluster *c, uint64_t now_ms)
         LOAD_RELAXED(c->replica->disk_stalled))
         return;
     if (bootstrap_state(c) == BOOTSTRAP_FORMED) s->next_save_ms = now_ms + SAVE_EVERY_MS;
-    at = mem_alloc(MEM_BUFFER, TABLE_FILE_BYTES);
+    at = mem_alloc(MEM_LOG, TABLE_FILE_BYTES);
     if (at == NULL) return;
     pthread_mutex_lock(&c->lock);
     n = members_encode(c->members, at + 8, MEMBERS_BYTES_MAX);
@@ -101,7 +101,7 @@ void membership_table_save(struct cluster *c, uint64_t now_ms)
     else
         LOG_WARN("cluster", "cannot write membership file %s/%s: %s", c->replica->dir, TABLE_FILE,
                  strerror(-rc));
-    mem_free(MEM_BUFFER, at);
+    mem_free(MEM_LOG, at);
 }
 
 void membership_table_send(struct cluster *c, struct peer *peer, uint64_t now_ms)
@@ -112,14 +112,14 @@ void membership_table_send(struct cluster *c, struct peer *peer, uint64_t now_ms
     if (peer->members_sent_ms != 0 && now_ms - peer->members_sent_ms < MEMBERS_EVERY_MS &&
         peer->bootstrap != BOOTSTRAP_ACCEPTED)
         return;
-    at = mem_alloc(MEM_BUFFER, MEMBERS_BYTES_MAX);
+    at = mem_alloc(MEM_LOG, MEMBERS_BYTES_MAX);
     if (at == NULL) return;
     peer->members_sent_ms = now_ms;
     pthread_mutex_lock(&c->lock);
     part = slice_of(at, members_encode(c->members, at, MEMBERS_BYTES_MAX));
     pthread_mutex_unlock(&c->lock);
     peer_send_control(peer, LINK_MEMBERS, part);
-    mem_free(MEM_BUFFER, at);
+    mem_free(MEM_LOG, at);
 }
 
 /* ---- proposing ------------------------------------------------------------------------------- */

@@ -9,9 +9,18 @@
 /* This node reconnects to a non-member for this long after the connection was lost. */
 #define REMEMBER_MS 600000u
 
+void targets_set_answered(struct cluster *c, const struct cluster_target *address, uint64_t id)
+{
+    for (size_t i = 0; id != 0 && i < c->n_discovered; i++)
+        if (c->discovered[i].port == address->port &&
+            strcmp(c->discovered[i].host, address->host) == 0)
+            c->discovered[i].answered_id = id;
+}
+
 void cluster_discovered(struct cluster *c, const struct cluster_target *all, size_t n)
 {
     struct cluster_target *copy = mem_alloc(MEM_OTHER, (n > 0 ? n : 1) * sizeof *copy), *old;
+    size_t n_old = c->n_discovered;
 
     if (copy == NULL) return; /* Without memory, keep the previous list. */
     if (n > 0) memcpy(copy, all, n * sizeof *copy);
@@ -19,6 +28,7 @@ void cluster_discovered(struct cluster *c, const struct cluster_target *all, siz
     old = c->discovered;
     c->discovered = copy;
     c->n_discovered = n;
+    for (size_t i = 0; i < n_old; i++) targets_set_answered(c, &old[i], old[i].answered_id);
     pthread_mutex_unlock(&c->lock);
     mem_free(MEM_OTHER, old);
     cluster_wake(c);
@@ -80,7 +90,8 @@ static bool lists_node(const struct cluster_target *target, const char *name, co
 
 static bool lists_this_node(const struct cluster *c, const struct cluster_target *target)
 {
-    return lists_node(target, c->replica->node_id, c->settings.host, c->settings.peer_port);
+    return target->answered_id == c->replica->self ||
+           lists_node(target, c->replica->node_id, c->settings.host, c->settings.peer_port);
 }
 
 uint32_t targets_n_discovered(struct cluster *c)
@@ -203,17 +214,58 @@ size_t cluster_targets(struct cluster *c, struct cluster_target *ret, size_t cap
 
 static bool lists_peer(const struct cluster_target *target, const struct peer *peer)
 {
-    return lists_node(target, peer->name, peer->host, peer->peer_port) ||
+    return (target->answered_id != 0 && target->answered_id == peer->id) ||
+           lists_node(target, peer->name, peer->host, peer->peer_port) ||
            lists_node(target, peer->name, peer->ip, peer->peer_port);
 }
 
-/* is_running() returns true if the target is this node or a connected peer. Either may have taken
- * over the address of a dead node. */
-static bool is_running(const struct cluster *c, const struct cluster_target *target)
+bool targets_is_running(const struct cluster *c, const struct cluster_target *target)
 {
     for (const struct peer *peer = c->peers; peer < c->peers + c->n_peers; peer++)
         if (LOAD_RELAXED(peer->link) != PEER_DOWN && lists_peer(target, peer)) return true;
     return lists_this_node(c, target);
+}
+
+bool targets_include(struct cluster *c, uint64_t id, const char *name, const char *host,
+                     uint16_t port)
+{
+    const struct peer *peer = peer_of_id(c, id);
+
+    for (size_t i = 0; i < c->n_discovered; i++) {
+        const struct cluster_target *target = &c->discovered[i];
+        bool matches =
+            peer != NULL ? lists_peer(target, peer) : lists_node(target, name, host, port);
+
+        if (matches && (peer_is_linked(peer) || !targets_is_running(c, target))) return true;
+    }
+    return id == c->replica->self;
+}
+
+static bool is_target_alive(const struct cluster *c, const struct cluster_target *target,
+                            const bool *is_alive)
+{
+    for (uint32_t i = 0; i < c->n_peers; i++)
+        if (is_alive[i] && lists_peer(target, &c->peers[i])) return true;
+    return lists_this_node(c, target);
+}
+
+const struct cluster_target *targets_first_absent(const struct cluster *c, const bool *is_alive)
+{
+    for (size_t i = 0; i < c->n_discovered; i++) {
+        const struct cluster_target *absent = NULL;
+        uint32_t n_nodes = nodes_of(c, i), n_alive[2] = {0, 0};
+
+        for (size_t k = i; n_nodes > 0 && k < c->n_discovered; k++) {
+            const struct cluster_target *target = &c->discovered[k];
+
+            if (strcmp(target->name, c->discovered[i].name) != 0) continue;
+            if (is_target_alive(c, target, is_alive)) n_alive[strchr(target->host, ':') != NULL]++;
+            else absent = target;
+        }
+        /* The nodes of a name need to answer in only one address family. */
+        if (n_alive[0] < n_nodes && n_alive[1] < n_nodes) return absent;
+    }
+    return NULL;
 }
 
 bool cluster_next_lost_target(struct cluster *c, size_t *cursor, struct cluster_target *ret)
@@ -225,7 +277,8 @@ bool cluster_next_lost_target(struct cluster *c, size_t *cursor, struct cluster_
         const struct peer *peer = &c->peers[(*cursor)++];
 
         for (size_t i = 0; !found && peer->id != 0 && i < c->n_discovered; i++) {
-            found = lists_peer(&c->discovered[i], peer) && !is_running(c, &c->discovered[i]);
+            found =
+                lists_peer(&c->discovered[i], peer) && !targets_is_running(c, &c->discovered[i]);
             if (!found) continue;
             *ret = c->discovered[i];
             memcpy(ret->name, peer->name, sizeof ret->name);

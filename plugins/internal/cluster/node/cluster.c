@@ -17,6 +17,7 @@
 #include "plugins/internal/cluster/membership/addresses.h"
 #include "plugins/internal/cluster/membership/level_report.h"
 #include "plugins/internal/cluster/snapshot/install.h"
+#include "plugins/internal/wal/files/headroom.h"
 
 /* Limit on WAL bytes that are buffered in memory but not yet durable. */
 #define WAL_BUFFERED_MAX_BYTES (16u << 20)
@@ -273,13 +274,14 @@ void cluster_fence_cleared(struct cluster *c)
     if (__atomic_load_n(&c->fenced, __ATOMIC_SEQ_CST)) cluster_wake(c);
 }
 
-const char *cluster_broadcast_refusal(struct cluster *c)
+const char *cluster_broadcast_refusal(struct cluster *c, size_t message_bytes)
 {
     if (bootstrap_state(c) != BOOTSTRAP_FORMED) return "CLUSTERDOWN the cluster has not formed yet";
     if (cluster_is_removed(c)) return "CLUSTERDOWN " CLUSTER_REMOVED;
     for (uint32_t i = 0; i < cluster_n_peers(c); i++)
         if (peer_reachable(&c->peers[i]) && link_out_full(c->peers[i].out))
             return "TRYAGAIN cannot broadcast: the output queue to another node is full";
+    if (!headroom_fits(message_bytes * (1 + cluster_n_peers(c)))) return REQUEST_NOT_SENT;
     return NULL;
 }
 
@@ -343,6 +345,7 @@ static bool wal_is_backed_up(struct cluster *c)
     const struct wal *log = c->replica->log;
     uint64_t position = wal_position(log);
 
+    if (wal_is_behind(log)) return true;
     if (wal_accepts(log)) {
         c->full_at = 0;
         return LOAD_RELAXED(c->replica->disk_stalled) &&

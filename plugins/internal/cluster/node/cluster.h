@@ -157,7 +157,12 @@ struct cluster_target {
     bool dials;
     /* True for a member, which is retried often. False for a node that only discovery has found. */
     bool wanted;
+    uint64_t answered_id; /* The node that last answered at this address, or 0. */
 };
+/* cluster_target_answered() records which node has sent a hello from a target's address. Discovery
+ * may list a node, also this one, under any alias. [cluster thread] */
+void cluster_target_answered(struct cluster *cluster, const struct cluster_target *target,
+                             struct loom_slice hello);
 /* cluster_discovered() replaces the set of nodes that the discovery plugin has found. The caller
  * has already validated them. The set may include this node. [cluster thread] */
 void cluster_discovered(struct cluster *cluster, const struct cluster_target *all, size_t n);
@@ -218,7 +223,7 @@ uint64_t cluster_self(const struct cluster *cluster);
 bool cluster_leads(struct cluster *cluster, const struct partition *p);
 uint64_t cluster_leaders_version(const struct cluster *cluster);
 void cluster_fence_cleared(struct cluster *cluster);
-const char *cluster_broadcast_refusal(struct cluster *cluster);
+const char *cluster_broadcast_refusal(struct cluster *cluster, size_t message_bytes);
 
 /* ---- status for INFO, CLUSTER, health checks and metrics (any thread) ------------------------ */
 
@@ -263,6 +268,7 @@ struct cluster_view {
     bool ready;  /* True if this node is a member and reaches the leader of some data group. */
     uint32_t replicas;     /* The number of voters that each data group should have. */
     bool is_cache;         /* True in cache mode, where the leader of a group is its owner. */
+    bool lists_too_few;    /* In cache mode: discovery lists fewer than half of the voters. */
     uint64_t generations;  /* In cache mode: how often this node has begun a group empty. */
     uint32_t n_leaderless; /* Number of groups without a reachable leader. */
     char why[256]; /* Reason why there is no quorum, for -CLUSTERDOWN and the health checks. */

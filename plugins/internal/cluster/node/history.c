@@ -55,7 +55,7 @@ struct history *history_open(struct replica *r, struct error *error)
 
 static void drop_payload(struct raft_entry *entry)
 {
-    mem_free(MEM_BUFFER, (void *)(uintptr_t)entry->payload.data);
+    mem_free(MEM_LOG, (void *)(uintptr_t)entry->payload.data);
     entry->payload.data = NULL;
 }
 
@@ -67,10 +67,10 @@ static void past_truncate(struct past *past, uint64_t n)
 static void past_free(struct past *past)
 {
     past_truncate(past, 0);
-    mem_free(MEM_BUFFER, past->entries);
-    mem_free(MEM_BUFFER, past->positions);
-    mem_free(MEM_BUFFER, past->batch_positions);
-    mem_free(MEM_BUFFER, past->config);
+    mem_free(MEM_LOG, past->entries);
+    mem_free(MEM_LOG, past->positions);
+    mem_free(MEM_LOG, past->batch_positions);
+    mem_free(MEM_LOG, past->config);
     memset(past, 0, sizeof *past);
 }
 
@@ -83,7 +83,7 @@ void history_close(struct history *h)
 
 static char *copy_payload(struct loom_slice bytes)
 {
-    char *at = mem_alloc(MEM_BUFFER, bytes.len + 1);
+    char *at = mem_alloc(MEM_LOG, bytes.len + 1);
 
     if (at != NULL && bytes.len > 0) memcpy(at, bytes.data, bytes.len);
     return at;
@@ -115,12 +115,12 @@ static bool past_grow(struct past *past)
     void *entries, *positions, *batch_positions;
 
     if (past->n < past->capacity) return true;
-    entries = mem_realloc(MEM_BUFFER, past->entries, capacity * sizeof *past->entries);
+    entries = mem_realloc(MEM_LOG, past->entries, capacity * sizeof *past->entries);
     if (entries != NULL) past->entries = entries;
-    positions = mem_realloc(MEM_BUFFER, past->positions, capacity * sizeof *past->positions);
+    positions = mem_realloc(MEM_LOG, past->positions, capacity * sizeof *past->positions);
     if (positions != NULL) past->positions = positions;
     batch_positions =
-        mem_realloc(MEM_BUFFER, past->batch_positions, capacity * sizeof *past->batch_positions);
+        mem_realloc(MEM_LOG, past->batch_positions, capacity * sizeof *past->batch_positions);
     if (batch_positions != NULL) past->batch_positions = batch_positions;
     if (entries == NULL || positions == NULL || batch_positions == NULL) return false;
     past->capacity = capacity;
@@ -138,7 +138,7 @@ static struct loom_slice join_parts(const struct raft_entry *entries, size_t n, 
     if (n == 1) return entries->payload;
     for (size_t i = 0; i < n; i++)
         if (entries[i].type != RAFT_CONFIG) bytes += entries[i].payload.len;
-    char *end = *ret_copy = mem_alloc(MEM_BUFFER, bytes + 1);
+    char *end = *ret_copy = mem_alloc(MEM_LOG, bytes + 1);
 
     if (end == NULL)
         error_set(error, LOOM_E_NOMEM, "cannot replay a log entry of %zu bytes: out of memory",
@@ -166,7 +166,7 @@ static int check_types(const struct history *h, uint16_t group, struct error *er
     if (payload.data == NULL) return LOOM_E_NOMEM;
     int rc = apply_check(payload, error);
 
-    mem_free(MEM_BUFFER, copy);
+    mem_free(MEM_LOG, copy);
     if (rc != LOOM_E_CONFIG) return 0;
     return error_wrap(error, "cannot replay group %u, entry %" PRIu64, group, last->index);
 }
@@ -204,7 +204,7 @@ static int add_entry(struct history *h, const struct wal_frame *frame, struct er
     past_truncate(past, frame->index - past->snapshot_index - 1);
     payload = copy_payload(frame->payload);
     if (payload == NULL || !past_grow(past)) {
-        mem_free(MEM_BUFFER, payload);
+        mem_free(MEM_LOG, payload);
         return error_set(error, LOOM_E_NOMEM, "recovery failed: out of memory");
     }
     past->entries[past->n] =
@@ -250,7 +250,7 @@ static int apply_entries(struct history *h, uint16_t group, const struct raft_en
     if (payload.data == NULL) return LOOM_E_NOMEM;
     int rc = apply_payload(h, group, entries[n - 1].index, payload, ret_stamp_ms, error);
 
-    mem_free(MEM_BUFFER, copy);
+    mem_free(MEM_LOG, copy);
     return rc;
 }
 
@@ -335,7 +335,7 @@ static void past_fold(struct past *past)
         struct raft_entry *entry = &past->entries[i];
 
         if (entry->type != RAFT_CONFIG) continue;
-        mem_free(MEM_BUFFER, past->config);
+        mem_free(MEM_LOG, past->config);
         past->config = (char *)(uintptr_t)entry->payload.data;
         past->config_bytes = entry->payload.len;
         past->config_index = entry->index;
@@ -613,6 +613,13 @@ static int history_detach(struct history *h, uint64_t *ret_stamp_ms, struct erro
     }
     mem_free(MEM_OTHER, frames);
     return rc;
+}
+
+bool history_is_sole_copy(const struct history *h)
+{
+    for (uint32_t i = 0; i < replica_n_ids(h->r); i++)
+        if (force_is_sole_voter(h->r->cluster, i)) return true;
+    return h->single_until == UINT64_MAX;
 }
 
 int history_start(struct history *h, uint64_t *ret_stamp_ms, struct error *error)

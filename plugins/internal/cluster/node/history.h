@@ -25,6 +25,9 @@ int history_begin(struct history *history, const struct snapshot_group *group, b
  * batch. *ret_stamp_ms is raised to the newest timestamp that is applied. */
 int history_frame(struct history *history, const struct wal_frame *frame, bool last,
                   uint64_t *ret_stamp_ms, struct error *error);
+/* history_is_sole_copy() returns true if the node's data will be the only copy of new groups,
+ * because it was standalone until now, or because of an unsafe recovery. */
+bool history_is_sole_copy(const struct history *history);
 /* history_start() starts every group from its recovered state, after the whole WAL has been read
  * and opened. If an unsafe recovery is pending (force_new_cluster.c), it first makes this node the
  * only member of the affected groups. */

@@ -66,7 +66,6 @@ static bool run_jobs(struct submit_queue *queue, struct group *group)
     group->member->jobs &= JOB_CLEAR;
     if (jobs & JOB_CLEAR) clear_keys(group);
     if (jobs & JOB_SPLIT) split_empty_group(group);
-    if (jobs & JOB_RELOAD) member_reload_step(group);
     if (jobs & JOB_INSTALL) install_load_step(group);
     if (jobs & JOB_SCRUB) check_scrub_step(group);
     if (jobs & JOB_SEARCH) check_search_step(group);
@@ -96,14 +95,11 @@ static bool replicated_work(struct submit_queue *queue, struct group *group)
 static bool replicated_settle(struct group *group, bool may_undo)
 {
     const struct member *m = group->member;
+    struct error error;
 
-    if (m != NULL && (m->data == DATA_RELOADING || (m->jobs & JOB_CLEAR))) return false;
-    int rc = may_undo ? group_undo_batches(group) : 0;
-
-    /* A leader waits until a batch without undo is committed. A former leader must not wait: it may
-     * need a snapshot from another node, and cannot install one before its own is complete. */
-    if (rc != 0 && (rc != LOOM_E_STATE || group->head->is_abandoned)) {
-        member_begin_reload(group);
+    if (m != NULL && (m->jobs & JOB_CLEAR)) return false;
+    if (may_undo && member_undo(group, &error) != 0) {
+        replica_broken(group->replica, &error);
         return false;
     }
     return !group_has_changes(group);
@@ -310,23 +306,16 @@ static bool replicated_is_loading(const struct group *group)
     return group->member != NULL && group->member->data == DATA_LOADING;
 }
 
-static bool replicated_is_reloading(const struct group *group)
-{
-    const struct member *m = __atomic_load_n(&group->member, __ATOMIC_ACQUIRE);
-
-    return m != NULL && LOAD_RELAXED(m->data) == DATA_RELOADING;
-}
-
 static const struct history_ops replicated_history = {.open = history_open,
                                                       .begin = history_begin,
                                                       .frame = history_frame,
+                                                      .is_sole_copy = history_is_sole_copy,
                                                       .start = history_start,
                                                       .close = history_close};
 
 static const struct snapshot_section_ops replicated_section = {
     .capture = membership_table_capture,
     .load = membership_table_load,
-    .group_is_reloading = replicated_is_reloading,
     .group_is_loading = replicated_is_loading,
     .installs_loading = installs_loading,
     .installs_pending = installs_pending};

@@ -34,6 +34,7 @@ const char *plan_text(enum plan_step step)
         [PLAN_WAIT_CHECK] = "waits with its split until its replicas are consistent",
         [PLAN_WAIT_READER_MEMORY] =
             "does not add a read replica whose memory limit is too small for all keys",
+        [PLAN_WAIT_MEMORY] = "does not add a node whose limits are too small for the restored keys",
     };
 
     return texts[step];
@@ -101,6 +102,7 @@ enum need {
     NEED_REMOVE_LEARNER,
     NEED_VOTE,
     NEED_ADD,
+    NEED_MEMORY, /* Adding the node would evict restored keys. */
     /* The node is disconnected. No voter that may return is removed before its replacement is a
      * voter. */
     NEED_RETURN,
@@ -127,6 +129,7 @@ static enum need need_of(const struct plan_view *view, const struct plan_node *n
                    ? NEED_ADD_READER
                    : NEED_NOTHING;
     if (!wanted) return NEED_REMOVE_LEARNER;
+    if (node->fit != PLAN_FIT_ENOUGH) return NEED_MEMORY;
     return !node->linked ? NEED_RETURN : node->role == PLAN_LEARNER ? NEED_VOTE : NEED_ADD;
 }
 
@@ -150,6 +153,9 @@ static struct plan plan_members(const struct plan_view *view, const struct plan_
         return safe_change(view, PLAN_REMOVE, node);
     if (!node->linked) return (struct plan){PLAN_WAIT_NODE, node->id};
     if (first == NEED_END_CATCH_UP) return (struct plan){PLAN_WAIT_CATCH_UP, node->id};
+    if (first == NEED_MEMORY)
+        return (struct plan){
+            node->fit == PLAN_FIT_UNKNOWN ? PLAN_WAIT_MEMBERSHIP : PLAN_WAIT_MEMORY, node->id};
     if (first == NEED_ADD)
         return view->may_add ? safe_change(view, PLAN_ADD, node)
                              : (struct plan){PLAN_WAIT_OTHER_GROUPS, node->id};

@@ -31,13 +31,13 @@
 
 enum plan_role { PLAN_OUTSIDE, PLAN_LEARNER, PLAN_VOTER };
 
-/* Whether a node has enough memory for all keys, as a read replica needs. */
+/* Whether a node has enough memory for the keys that it would get. */
 enum plan_fit { PLAN_FIT_ENOUGH, PLAN_FIT_UNKNOWN, PLAN_FIT_TOO_SMALL };
 
 struct plan_node {
     uint64_t id;
     enum plan_role role;
-    enum plan_fit fit; /* It is set only for a read replica that is not a member yet. */
+    enum plan_fit fit; /* It is set only for a node that is not a member yet. */
     enum raft_catch_up catching;
     uint64_t lag; /* Number of log entries that the node lacks. */
     bool linked;
@@ -101,6 +101,7 @@ enum plan_step {
     PLAN_SPLIT,
     PLAN_WAIT_CHECK,
     PLAN_WAIT_READER_MEMORY,
+    PLAN_WAIT_MEMORY,
     PLAN_STEPS
 };
 

@@ -8,7 +8,7 @@
 
 int raft_open(const struct raft_settings *settings, struct raft **ret, struct error *error)
 {
-    struct raft *raft = mem_alloc(MEM_OTHER, sizeof *raft);
+    struct raft *raft = mem_alloc(MEM_LOG, sizeof *raft);
 
     ASSERT(settings->self != 0 && settings->address[0] != 0);
     ASSERT(settings->heartbeat_ms > 0 && settings->election_ms > settings->heartbeat_ms);
@@ -26,10 +26,10 @@ void raft_close(struct raft *raft)
 {
     if (raft == NULL) return;
     engine_log_truncate(&raft->log, 1);
-    mem_free(MEM_OTHER, raft->log.terms.at);
-    mem_free(MEM_OTHER, raft->log.configs.at);
-    mem_free(MEM_OTHER, raft->entries);
-    mem_free(MEM_OTHER, raft);
+    mem_free(MEM_LOG, raft->log.terms.at);
+    mem_free(MEM_LOG, raft->log.configs.at);
+    mem_free(MEM_LOG, raft->entries);
+    mem_free(MEM_LOG, raft);
 }
 
 static bool load_log(struct engine_log *log, const struct raft_boot *boot)

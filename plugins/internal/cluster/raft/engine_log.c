@@ -18,14 +18,14 @@ static bool marks_add(struct marks *marks, uint64_t index, uint64_t term, struct
     char *copy = NULL;
 
     if (marks->n == marks->capacity) {
-        void *at = mem_realloc(MEM_OTHER, marks->at, (2 * marks->n + 4) * sizeof *marks->at);
+        void *at = mem_realloc(MEM_LOG, marks->at, (2 * marks->n + 4) * sizeof *marks->at);
 
         if (at == NULL) return false;
         marks->at = at;
         marks->capacity = 2 * marks->n + 4;
     }
     if (payload.len > 0) {
-        if ((copy = mem_alloc(MEM_OTHER, payload.len)) == NULL) return false;
+        if ((copy = mem_alloc(MEM_LOG, payload.len)) == NULL) return false;
         memcpy(copy, payload.data, payload.len);
     }
     marks->at[marks->n++] =
@@ -35,7 +35,7 @@ static bool marks_add(struct marks *marks, uint64_t index, uint64_t term, struct
 
 static void marks_remove(struct marks *marks, size_t i)
 {
-    mem_free(MEM_OTHER, (void *)(uintptr_t)marks->at[i].payload.data);
+    mem_free(MEM_LOG, (void *)(uintptr_t)marks->at[i].payload.data);
     memmove(marks->at + i, marks->at + i + 1, (--marks->n - i) * sizeof *marks->at);
 }
 

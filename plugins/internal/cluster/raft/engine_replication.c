@@ -16,8 +16,8 @@ static void append_entries(struct raft *raft, const struct raft_entry *entries, 
 {
     ASSERT(raft->update.n_entries == 0);
     if (n > raft->entries_capacity) {
-        mem_free(MEM_OTHER, raft->entries);
-        raft->entries = mem_alloc(MEM_OTHER, n * sizeof *entries);
+        mem_free(MEM_LOG, raft->entries);
+        raft->entries = mem_alloc(MEM_LOG, n * sizeof *entries);
         raft->entries_capacity = raft->entries != NULL ? n : 0;
     }
     for (size_t i = 0; i < n && raft->entries != NULL; i++) {

@@ -81,7 +81,7 @@ void installs_close(struct cluster *c)
 }
 
 /* save_splits() requests a snapshot after a split, and again if that one is aborted or fails. Until
- * a snapshot has the halves of a split, they can be neither sent nor reloaded. */
+ * a snapshot has the halves of a split, they cannot be sent. */
 static void save_splits(struct cluster *c)
 {
     struct replica *r = c->replica;

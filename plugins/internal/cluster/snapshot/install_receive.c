@@ -10,9 +10,12 @@
 #include "core/base/crc32c.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "plugins/internal/cluster/check/check.h"
 #include "plugins/internal/cluster/snapshot/install_private.h"
+#include "plugins/internal/wal/files/load_memory.h"
 #include "plugins/internal/wal/records/checkpoint_load.h"
+#include "plugins/internal/wal/recovery/fit.h"
 #include "plugins/internal/wal/snapshot/snapshotter.h"
 
 /* Number of blocks that the cluster thread reads per tick, about 1 MiB. */
@@ -43,7 +46,7 @@ static void receiving_drop(struct installs *all, struct receiving *a)
     pthread_mutex_lock(&all->lock);
     all->receiving[a->offer.file.group] = NULL;
     pthread_mutex_unlock(&all->lock);
-    mem_free(MEM_OTHER, a);
+    mem_free(MEM_BACKGROUND, a);
 }
 
 static void receiving_refuse(struct installs *all, struct receiving *a, enum install_refusal why)
@@ -191,7 +194,7 @@ static enum install_refusal receiving_begin(struct installs *all, struct peer *p
                                             const struct install_frame *frame, uint64_t now_ms)
 {
     struct disk *disk = all->c->replica->disk;
-    struct receiving *a = mem_zalloc(MEM_OTHER, sizeof *a);
+    struct receiving *a = mem_zalloc(MEM_BACKGROUND, sizeof *a);
     uint32_t group = frame->offer.file.group;
 
     if (a == NULL) return INSTALL_LATER;
@@ -208,7 +211,7 @@ static enum install_refusal receiving_begin(struct installs *all, struct peer *p
     if (a->fd < 0) {
         LOG_WARN("replica", "cannot create snapshot transfer file %s: %s", a->path,
                  strerror(-a->fd));
-        mem_free(MEM_OTHER, a);
+        mem_free(MEM_BACKGROUND, a);
         return INSTALL_NO_SPACE;
     }
     a->touched_ms = now_ms;
@@ -539,6 +542,19 @@ static void load_finish(struct installs *all, struct receiving *a, uint64_t now_
     __atomic_fetch_sub(&all->n_loading, 1, __ATOMIC_RELAXED);
 }
 
+/* check_restored_fit() keeps a new member from causing the eviction of restored keys. The leader
+ * cannot foresee that for a storage tier, or for a limit that only this node has. */
+static int check_restored_fit(const struct group *group, struct error *error)
+{
+    const struct store *store = group->replica->store;
+
+    if (store_restore_phase(store) != RESTORE_LOADED || group->member->voters.self ||
+        fit_check(store, RESTORE_LOADED, error) == 0)
+        return 0;
+    return error_wrap(error, "node too small for the restored keys. Raise its limits, or accept "
+                             "evictions with LOOM.RESTORING OFF");
+}
+
 void install_load_step(struct group *group)
 {
     struct cluster *c = cluster_of(group);
@@ -547,6 +563,11 @@ void install_load_step(struct group *group)
     bool more = true;
     int rc = 0;
 
+    if (a->reader != NULL && group->n_partitions > 0 &&
+        !member_prepay(group, snapshot_reader_pending_bytes(a->reader))) {
+        group->member->memory_wait.jobs |= JOB_INSTALL;
+        return;
+    }
     /* The whole old range has been cleared, so the children of the missed splits start empty. */
     while (rc == 0 && a->next_partition >= group->n_partitions &&
            group->depth < a->offer.splits.depth)
@@ -562,9 +583,12 @@ void install_load_step(struct group *group)
     else
         rc = snapshot_reader_open(group->replica->disk, a->path, &a->offer.file, load_block, c,
                                   &a->reader, &why);
+    mem_prepay_end();
     stall_lock(&group->lock);
+    if (rc == 0 && !more) rc = check_restored_fit(group, &why);
     /* The group is now only partly loaded, so the node must stop. A restart recovers the old
      * data. */
+    if (rc == LOOM_E_NOMEM) load_memory_error(0, 0, a->offer.file.raw_bytes, &why);
     if (rc != 0) {
         error_set(&error, why.code, "cannot load received snapshot of group %u: %s", group->index,
                   why.text);

@@ -50,7 +50,7 @@ void install_request_send(struct cluster *c, struct group *group,
     pthread_mutex_lock(&all->lock);
     s = sending_find(all, peer, group->index);
     if (s == NULL) {
-        s = new = mem_zalloc(MEM_OTHER, sizeof *s);
+        s = new = mem_zalloc(MEM_BACKGROUND, sizeof *s);
         if (s != NULL) {
             s->peer = peer;
             s->group = group->index;
@@ -152,7 +152,7 @@ static void sending_free(struct installs *all, struct sending *s)
     while (*at != s) at = &(*at)->next;
     __atomic_store_n(at, s->next, __ATOMIC_RELEASE);
     pthread_mutex_unlock(&all->lock);
-    mem_free(MEM_OTHER, s);
+    mem_free(MEM_BACKGROUND, s);
 }
 
 void sending_free_all(struct installs *all)
@@ -233,7 +233,7 @@ static int open_file(struct installs *all, struct sending *s, struct error *erro
 static int sending_prepare(struct installs *all, struct sending *s, struct error *error)
 {
     struct replica *r = all->c->replica;
-    struct snapshot_found *found = mem_alloc(MEM_OTHER, SNAPSHOT_FOUND_MAX * sizeof *found);
+    struct snapshot_found *found = mem_alloc(MEM_BACKGROUND, SNAPSHOT_FOUND_MAX * sizeof *found);
     const struct snapshot_found *chosen;
     const struct snapshot_group *g;
     uint64_t index;
@@ -257,7 +257,7 @@ static int sending_prepare(struct installs *all, struct sending *s, struct error
         rc = open_file(all, s, error);
     }
     for (size_t i = 0; i < n; i++) snapshot_found_free(&found[i]);
-    mem_free(MEM_OTHER, found);
+    mem_free(MEM_BACKGROUND, found);
     if (rc == LOOM_E_STATE) snapshotter_request(r);
     return rc;
 }

@@ -5,6 +5,7 @@
 
 #include "core/base/mem.h"
 #include "plugins/internal/cluster/snapshot/install.h"
+#include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/snapshot/bound.h"
 
 /* Some entries before a snapshot are kept, so that a slightly lagging member does not need the
@@ -166,12 +167,13 @@ static void move_uncommitted(struct group *group)
     for (size_t i = 0; i < n; i++)
         bytes += sizeof(struct wal_frame) + entry_cache_at(cache, first + i)->bytes;
     /* Moves must make up only a small part of the WAL, even if all groups need them. */
-    if (age < interval || age / (2 * replica_n_groups(r)) < bytes || bytes > MOVED_BYTES_MAX)
+    if (age < interval || age / (2 * replica_n_groups(r)) < bytes ||
+        bytes > headroom_part(3, MEM_LARGE_BYTES, MOVED_BYTES_MAX))
         return;
-    struct wal_frame *frames = mem_alloc(MEM_BUFFER, bytes);
+    struct wal_frame *frames = mem_alloc(MEM_LOG, bytes);
 
     if (frames != NULL) append_again(group, first, n, frames);
-    mem_free(MEM_BUFFER, frames);
+    mem_free(MEM_LOG, frames);
 }
 
 int trailing_trim(struct group *group, const struct snapshot_group *g, struct error *error)

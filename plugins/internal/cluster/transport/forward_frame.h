@@ -35,8 +35,9 @@ enum {
     FORWARD_NAMED = 8,
     FORWARD_REPEATED = 16,
     FORWARD_SUSPECT =
-        32,             /* The leader may return a kept reply, but must not execute the command. */
-    FORWARD_TRACKS = 64 /* The client uses tracking. */
+        32,              /* The leader may return a kept reply, but must not execute the command. */
+    FORWARD_TRACKS = 64, /* The client uses tracking. */
+    FORWARD_FANNED_OUT = 128 /* The client sends the command to every node. */
 };
 /* This bit of a client id is set if the client's node has a MONITOR. */
 #define FORWARD_MONITORED (UINT64_C(1) << 63)

@@ -19,6 +19,7 @@
 #include "core/base/crc32c.h"
 #include "core/base/mem.h"
 #include "core/base/mutex.h"
+#include "plugins/internal/wal/files/headroom.h"
 
 _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
                "frame headers are copied without byte swapping");
@@ -40,6 +41,10 @@ _Static_assert(sizeof(struct link_header) == LINK_HEADER_BYTES,
 /* A larger buffer is freed when it becomes empty. */
 #define BUFFER_KEEP_BYTES (UINT64_C(4) << 20)
 #define BUFFER_MIN_BYTES (UINT64_C(16) << 10)
+#define BACKLOG_MIN_BYTES (UINT64_C(1) << 20)
+/* Raft messages are smaller than this. A larger message holds one large command or reply. */
+#define HUGE_BYTES (UINT64_C(4) << 20)
+#define PREPAY_WAIT_MS 200u
 #define NO_CHANNEL LINK_CHANNELS_MAX
 
 struct buffer {
@@ -82,7 +87,7 @@ struct link_out {
 
 struct link_out *link_out_new(uint64_t high_bytes)
 {
-    struct link_out *out = mem_zalloc(MEM_BUFFER, sizeof *out);
+    struct link_out *out = mem_zalloc(MEM_LOG, sizeof *out);
 
     ASSERT(high_bytes > 0 && high_bytes <= LINK_HIGH_MAX);
     if (out == NULL) return NULL;
@@ -94,7 +99,7 @@ struct link_out *link_out_new(uint64_t high_bytes)
 
 static void buffer_clear(struct buffer *buffer)
 {
-    mem_free(MEM_BUFFER, buffer->at);
+    mem_free(MEM_LOG, buffer->at);
     *buffer = (struct buffer){0};
 }
 
@@ -106,7 +111,7 @@ static void link_out_clear(struct link_out *out)
     for (uint32_t i = 0; i < LINK_CHANNELS_MAX; i++)
         for (struct message *m = out->channels[i].head, *next; m != NULL; m = next) {
             next = m->next;
-            mem_free(MEM_BUFFER, m);
+            mem_free(MEM_LOG, m);
         }
     memset(out->channels, 0, sizeof out->channels);
     out->ring = out->bulk = (struct link_ring){NO_CHANNEL, NO_CHANNEL};
@@ -119,7 +124,7 @@ void link_out_free(struct link_out *out)
     if (out == NULL) return;
     link_out_clear(out);
     pthread_mutex_destroy(&out->lock);
-    mem_free(MEM_BUFFER, out);
+    mem_free(MEM_LOG, out);
 }
 
 static void set_open(struct link_out *out, bool open)
@@ -141,11 +146,22 @@ uint64_t link_out_bytes(const struct link_out *out)
 
 bool link_waiting(const struct link_out *out) { return link_out_bytes(out) > 0; }
 
-bool link_out_full(const struct link_out *out) { return link_out_bytes(out) > out->high_bytes; }
+static uint64_t high_watermark(const struct link_out *out)
+{
+    return headroom_part(4, 4 * BACKLOG_MIN_BYTES, out->high_bytes);
+}
+
+bool link_out_full(const struct link_out *out) { return link_out_bytes(out) > high_watermark(out); }
+
+bool link_out_is_backlogged(const struct link_out *out, size_t bytes)
+{
+    return link_out_bytes(out) / (bytes < LINK_COMPRESS_MIN ? 2 : 1) >
+           headroom_part(16, BACKLOG_MIN_BYTES, UINT64_MAX);
+}
 
 bool link_out_half_full(const struct link_out *out)
 {
-    return link_out_bytes(out) > out->high_bytes / 2;
+    return link_out_bytes(out) > high_watermark(out) / 2;
 }
 
 /* ---- queueing -------------------------------------------------------------------------------- */
@@ -167,7 +183,7 @@ static bool buffer_reserve(struct buffer *buffer, size_t bytes)
 
     if (buffer->capacity - buffer->tail >= bytes) return true;
     while (capacity - buffer->tail < bytes) capacity *= 2;
-    at = mem_realloc(MEM_BUFFER, buffer->at, capacity);
+    at = mem_realloc(MEM_LOG, buffer->at, capacity);
     if (at == NULL) return false;
     buffer->at = at;
     buffer->capacity = capacity;
@@ -271,12 +287,13 @@ bool link_put(struct link_out *out, uint8_t kind, uint16_t channel, const struct
         if (put_small(out, channel, (const char *)&head, bytes, parts, n_parts, &queued))
             return queued;
     }
-    message = mem_alloc(MEM_BUFFER, sizeof *message + bytes);
+    if (bytes > HUGE_BYTES && !headroom_fits(bytes)) return false;
+    message = mem_alloc(MEM_LOG, sizeof *message + bytes);
     if (message == NULL) return false;
     *message = (struct message){.bytes = bytes, .kind = kind};
     copy_parts(message->payload, parts, n_parts);
     queued = put_message(out, channel, message);
-    if (!queued) mem_free(MEM_BUFFER, message);
+    if (!queued) mem_free(MEM_LOG, message);
     return queued;
 }
 
@@ -289,7 +306,9 @@ static bool link_refill(struct link_out *out)
     struct buffer empty = out->draining;
 
     if (empty.head < empty.tail) return true;
-    if (empty.capacity > BUFFER_KEEP_BYTES) buffer_clear(&empty);
+    if (empty.capacity > LINK_CHUNK_BYTES &&
+        empty.capacity > headroom_part(128, 0, BUFFER_KEEP_BYTES))
+        buffer_clear(&empty);
     empty.head = empty.tail = 0;
     pthread_mutex_lock(&out->lock);
     out->draining = out->gathering;
@@ -397,7 +416,7 @@ static struct message *message_done(struct link_out *out, struct channel *channe
     next = channel->head = done->next;
     pthread_mutex_unlock(&out->lock);
     __atomic_fetch_sub(&out->waiting_bytes, LINK_HEADER_BYTES + done->bytes, __ATOMIC_RELAXED);
-    mem_free(MEM_BUFFER, done);
+    mem_free(MEM_LOG, done);
     return next;
 }
 
@@ -481,15 +500,15 @@ struct feed {
     struct error *error;
 };
 
-struct link_in *link_in_new(void) { return mem_zalloc(MEM_BUFFER, sizeof(struct link_in)); }
+struct link_in *link_in_new(void) { return mem_zalloc(MEM_LOG, sizeof(struct link_in)); }
 
 void link_in_free(struct link_in *in)
 {
     if (in == NULL) return;
-    for (uint32_t i = 0; i < LINK_CHANNELS_MAX; i++) mem_free(MEM_BUFFER, in->partials[i].at);
-    mem_free(MEM_BUFFER, in->frame);
-    mem_free(MEM_BUFFER, in->unpacked);
-    mem_free(MEM_BUFFER, in);
+    for (uint32_t i = 0; i < LINK_CHANNELS_MAX; i++) mem_free(MEM_LOG, in->partials[i].at);
+    mem_free(MEM_LOG, in->frame);
+    mem_free(MEM_LOG, in->unpacked);
+    mem_free(MEM_LOG, in);
 }
 
 static int link_corrupt(const struct feed *feed, const char *reason)
@@ -537,6 +556,11 @@ static int partial_begin(const struct feed *feed, struct partial *partial, uint8
     return 0;
 }
 
+bool link_prepay(uint64_t bytes)
+{
+    return bytes <= HUGE_BYTES || mem_prepay(bytes, PREPAY_WAIT_MS);
+}
+
 /* partial_reserve() grows the message buffer for `bytes` more bytes and returns the position to
  * write them at. It returns NULL if memory is exhausted. */
 static char *partial_reserve(struct partial *partial, uint32_t bytes)
@@ -545,8 +569,12 @@ static char *partial_reserve(struct partial *partial, uint32_t bytes)
     char *at;
 
     if (partial->capacity - partial->bytes >= bytes) return partial->at + partial->bytes;
-    if (capacity > partial->total_bytes) capacity = partial->total_bytes;
-    at = mem_realloc(MEM_BUFFER, partial->at, capacity);
+    /* Further doubling would need space for two large buffers at once. */
+    if (capacity > partial->total_bytes || capacity > 2 * HUGE_BYTES)
+        capacity = partial->total_bytes;
+    if (!link_prepay(capacity)) return NULL;
+    at = mem_realloc(MEM_LOG, partial->at, capacity);
+    mem_prepay_end();
     if (at == NULL) return NULL;
     partial->at = at;
     partial->capacity = (uint32_t)capacity;
@@ -561,7 +589,7 @@ static int partial_end(const struct feed *feed, struct partial *partial, uint16_
     *partial = (struct partial){0};
     feed->in->partial_bytes -= whole.total_bytes;
     rc = feed->each(feed->arg, whole.kind, channel, slice_of(whole.at, whole.bytes), feed->error);
-    mem_free(MEM_BUFFER, whole.at);
+    mem_free(MEM_LOG, whole.at);
     return rc;
 }
 
@@ -577,7 +605,7 @@ static int decompress_chunk(const struct feed *feed, struct loom_slice packed, c
 
     memcpy(&bytes, packed.data, sizeof bytes);
     if (to == NULL) {
-        if (in->unpacked == NULL) in->unpacked = mem_alloc(MEM_BUFFER, LINK_CHUNK_BYTES);
+        if (in->unpacked == NULL) in->unpacked = mem_alloc(MEM_LOG, LINK_CHUNK_BYTES);
         if (in->unpacked == NULL) return no_memory(feed, LINK_CHUNK_BYTES);
         to = in->unpacked;
     }
@@ -703,7 +731,7 @@ static int fill_partial(const struct feed *feed, struct loom_slice *bytes, size_
     size_t n = upto - in->frame_bytes;
 
     if (upto > in->frame_capacity) {
-        char *at = mem_realloc(MEM_BUFFER, in->frame, upto);
+        char *at = mem_realloc(MEM_LOG, in->frame, upto);
 
         if (at == NULL) return no_memory(feed, upto);
         in->frame = at;

@@ -102,9 +102,13 @@ bool link_accepts(const struct link_out *out, uint8_t kind);
  * [locked] */
 size_t link_take(struct link_out *out, char *to, size_t capacity);
 bool link_waiting(const struct link_out *out); /* True if anything is queued. [any-thread] */
-/* link_out_full() returns true above the high watermark. Senders that can wait should then do so.
- * [any-thread] */
+/* link_out_full() returns true above the high watermark, or earlier if memory is scarce. Senders
+ * that can wait should then do so. [any-thread] */
 bool link_out_full(const struct link_out *out);
+/* link_out_is_backlogged() returns true if the queue uses so much of the available memory that a
+ * log entry or a reply of this size should wait. That happens before the queue is full, and later
+ * for small messages than for large messages. [any-thread] */
+bool link_out_is_backlogged(const struct link_out *out, size_t bytes);
 /* link_out_half_full() returns true above half of the high watermark. [any-thread] */
 bool link_out_half_full(const struct link_out *out);
 /* link_out_bytes() returns the number of queued bytes. A large message counts in full until its
@@ -112,6 +116,11 @@ bool link_out_half_full(const struct link_out *out);
 uint64_t link_out_bytes(const struct link_out *out);
 
 /* ---- receiving ------------------------------------------------------------------------------- */
+
+/* link_prepay() calls mem_prepay() for a large message that has arrived or is arriving. It waits
+ * only briefly, because the thread also sends heartbeats. On failure, the connection must be
+ * closed. */
+bool link_prepay(uint64_t bytes);
 
 /* A link_in reassembles the messages that arrive on one connection. */
 struct link_in;

@@ -51,7 +51,7 @@ static int unpack_entries(struct unpack *u, struct message_in *in, struct error 
         return error_set(error, LOOM_E_INVALID, "invalid Raft message: too many entries (%u)",
                          append->n);
     if (append->n > in->capacity) {
-        void *at = mem_realloc(MEM_OTHER, in->entries, append->n * sizeof *in->entries);
+        void *at = mem_realloc(MEM_LOG, in->entries, append->n * sizeof *in->entries);
 
         if (at == NULL)
             return error_set(error, LOOM_E_NOMEM, "cannot parse a Raft message: out of memory");
@@ -72,7 +72,7 @@ static int unpack_entries(struct unpack *u, struct message_in *in, struct error 
 
 void message_in_free(struct message_in *in)
 {
-    mem_free(MEM_OTHER, in->entries);
+    mem_free(MEM_LOG, in->entries);
     *in = (struct message_in){0};
 }
 

@@ -6,6 +6,7 @@
 
 #include "core/base/crc32c.h"
 #include "core/base/mem.h"
+#include "plugins/internal/wal/files/load_memory.h"
 
 _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
                "frames are stored in native byte order, which must be little-endian");
@@ -131,7 +132,8 @@ int frame_unpack(const struct frame_head *head, const char *payload, char **scra
     if (raw_bytes > FRAME_LZ4_MAX || raw_bytes / FRAME_LZ4_RATIO_MAX > packed_bytes)
         return LOOM_E_CORRUPT;
     if (*capacity < raw_bytes) {
-        char *grown = mem_realloc(MEM_BUFFER, *scratch, raw_bytes);
+        if (raw_bytes > LOAD_SMALL_BYTES && !load_has_memory(raw_bytes)) return LOOM_E_NOMEM;
+        char *grown = mem_realloc(MEM_LOG, *scratch, raw_bytes);
         if (grown == NULL) return LOOM_E_NOMEM;
         *scratch = grown;
         *capacity = raw_bytes;

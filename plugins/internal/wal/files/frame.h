@@ -102,7 +102,7 @@ bool frame_is_mark(const struct frame_head *head);
  * checksum in head. */
 bool frame_payload_good(const struct frame_head *head, const char *payload);
 /* frame_unpack() restores the frame as it was appended. A compressed payload is decompressed into
- * *scratch, which has *capacity bytes and grows with mem_realloc(MEM_BUFFER). Otherwise
+ * *scratch, which has *capacity bytes and grows with mem_realloc(MEM_LOG). Otherwise
  * ret->payload points to payload.
  * Errors: LOOM_E_CORRUPT if decompression fails; LOOM_E_NOMEM. */
 int frame_unpack(const struct frame_head *head, const char *payload, char **scratch,

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "plugins/internal/wal/files/load_memory.h"
 
 #define READ_BYTES (1u << 20)
 #define SECTOR_BYTES 512u
@@ -21,8 +22,8 @@ void reader_close(struct reader *reader)
 {
     if (reader->fd >= 0) reader->disk->ops->close(reader->disk, reader->fd);
     reader->fd = -1;
-    mem_free(MEM_BUFFER, reader->at);
-    mem_free(MEM_BUFFER, reader->unpacked);
+    mem_free(MEM_LOG, reader->at);
+    mem_free(MEM_LOG, reader->unpacked);
     reader->at = reader->unpacked = NULL;
     reader->n = reader->capacity = reader->unpacked_capacity = 0;
 }
@@ -50,7 +51,8 @@ static int64_t view(struct reader *reader, uint64_t offset, uint64_t bytes, cons
     reader->n = have;
     if (reader->capacity < bytes + READ_BYTES && reader->capacity < size) {
         uint64_t ample = bytes + bytes / 2 + READ_BYTES, capacity = ample < size ? ample : size;
-        char *grown = mem_realloc(MEM_BUFFER, reader->at, capacity);
+        bool fits = bytes <= LOAD_SMALL_BYTES || load_has_memory(capacity);
+        char *grown = fits ? mem_realloc(MEM_LOG, reader->at, capacity) : NULL;
         if (grown == NULL)
             return error_set(error, LOOM_E_NOMEM,
                              "cannot read a WAL frame of %" PRIu64 " bytes: out of memory", bytes);

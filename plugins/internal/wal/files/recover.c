@@ -246,7 +246,7 @@ int recover_repair(const struct wal_settings *settings, struct recovered *recove
 
 void recover_free(struct recovered *recovered)
 {
-    mem_free(MEM_BUFFER, recovered->segments);
-    mem_free(MEM_BUFFER, recovered->orphans);
+    mem_free(MEM_LOG, recovered->segments);
+    mem_free(MEM_LOG, recovered->orphans);
     *recovered = (struct recovered){0};
 }

@@ -64,7 +64,7 @@ int recover_short(const char *dir, uint64_t number, uint64_t end, uint64_t from,
 
 /* This struct is the result of recovery, from which wal_open() continues. */
 struct recovered {
-    /* Segments in ascending order without gaps, allocated as MEM_BUFFER. */
+    /* Segments in ascending order without gaps, allocated as MEM_LOG. */
     struct segment *segments;
     size_t n;
     uint64_t end; /* Position at which the WAL ends. */

@@ -113,7 +113,7 @@ static int open_all(struct reading *reading, const uint64_t *numbers, size_t n, 
     struct error *error = reading->error;
     struct recovered *into = reading->into;
 
-    into->segments = mem_zalloc(MEM_BUFFER, (n ? n : 1) * sizeof *into->segments);
+    into->segments = mem_zalloc(MEM_LOG, (n ? n : 1) * sizeof *into->segments);
     if (into->segments == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot list the WAL segments: out of memory");
     *ret_start = n;
@@ -156,7 +156,7 @@ static int leave_orphans(struct recovered *into, const uint64_t *numbers, size_t
                          struct error *error)
 {
     if (first == n) return 0;
-    into->orphans = mem_alloc(MEM_BUFFER, (n - first) * sizeof *into->orphans);
+    into->orphans = mem_alloc(MEM_LOG, (n - first) * sizeof *into->orphans);
     if (into->orphans == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot list the WAL segments: out of memory");
     memcpy(into->orphans, numbers + first, (n - first) * sizeof *into->orphans);
@@ -235,7 +235,7 @@ int recover_read(const struct wal_settings *settings, const struct wal_recovery 
     if (rc == 0 && recovery->from > ret->end)
         rc = recover_short(settings->dir, numbers[n - 1], ret->end, recovery->from, error);
 out:
-    mem_free(MEM_BUFFER, numbers);
+    mem_free(MEM_LOG, numbers);
     if (rc != 0) recover_free(ret);
     return rc;
 }

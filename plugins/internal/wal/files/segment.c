@@ -168,7 +168,7 @@ static int list_one(void *arg, const char *name)
     if (number == 0) return 0;
     if (listing->n == listing->capacity) {
         size_t capacity = listing->capacity ? listing->capacity * 2 : 64;
-        uint64_t *grown = mem_realloc(MEM_BUFFER, listing->numbers, capacity * sizeof *grown);
+        uint64_t *grown = mem_realloc(MEM_LOG, listing->numbers, capacity * sizeof *grown);
         if (grown == NULL) return -ENOMEM;
         listing->numbers = grown;
         listing->capacity = capacity;
@@ -184,7 +184,7 @@ int segment_list(struct disk *disk, const char *dir, uint64_t **ret_numbers, siz
     int rc = disk->ops->list(disk, dir, list_one, &listing);
 
     if (rc != 0) {
-        mem_free(MEM_BUFFER, listing.numbers);
+        mem_free(MEM_LOG, listing.numbers);
         return error_set(error, rc == -ENOMEM ? LOOM_E_NOMEM : LOOM_E_IO,
                          "cannot list data directory %s: %s", dir, strerror(-rc));
     }
@@ -238,7 +238,7 @@ int segment_quarantine(struct disk *disk, const char *dir, uint64_t number, stru
 int segment_quarantine_copy(struct disk *disk, const char *dir, uint64_t number, int fd,
                             uint64_t bytes, struct error *error)
 {
-    char path[SEGMENT_PATH_BYTES], *chunk = mem_alloc(MEM_BUFFER, COPY_BYTES);
+    char path[SEGMENT_PATH_BYTES], *chunk = mem_alloc(MEM_LOG, COPY_BYTES);
     uint64_t at = 0;
     ssize_t n = 0;
     int to, rc;
@@ -261,6 +261,6 @@ int segment_quarantine_copy(struct disk *disk, const char *dir, uint64_t number,
         rc = LOOM_E_IO;
     }
 out:
-    mem_free(MEM_BUFFER, chunk);
+    mem_free(MEM_LOG, chunk);
     return rc;
 }

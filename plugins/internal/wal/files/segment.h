@@ -61,7 +61,7 @@ int segment_open(struct disk *disk, const char *dir, uint64_t number, enum disk_
 int segment_read_header(struct disk *disk, const char *dir, uint64_t number, struct segment *ret,
                         struct error *error);
 /* segment_list() returns the numbers of the segments in dir in ascending order. Free *ret_numbers
- * with mem_free(MEM_BUFFER).
+ * with mem_free(MEM_LOG).
  * Errors: LOOM_E_IO, LOOM_E_NOMEM. */
 int segment_list(struct disk *disk, const char *dir, uint64_t **ret_numbers, size_t *ret_n,
                  struct error *error);

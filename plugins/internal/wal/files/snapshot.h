@@ -158,6 +158,9 @@ int snapshot_reader_open(struct disk *disk, const char *path, const struct snaps
 int snapshot_reader_step(struct snapshot_reader *reader, bool *ret_more, struct error *error);
 /* snapshot_reader_at() returns the number of file bytes processed so far. */
 uint64_t snapshot_reader_at(const struct snapshot_reader *reader);
+/* snapshot_reader_pending_bytes() returns the size of the large records that the next step may
+ * deliver, or 0. */
+uint64_t snapshot_reader_pending_bytes(const struct snapshot_reader *reader);
 void snapshot_reader_close(struct snapshot_reader *reader);
 
 /* ---- removing -------------------------------------------------------------------------------- */

@@ -121,7 +121,7 @@ static int manifest_take(struct disk *disk, int fd, const char *path, uint64_t s
         return error_set(error, LOOM_E_CORRUPT,
                          "invalid snapshot manifest %s: offset %u: the file is too long", path,
                          SNAPSHOT_MANIFEST_MAX);
-    char *text = mem_alloc(MEM_OTHER, (size_t)size);
+    char *text = mem_alloc(MEM_BACKGROUND, (size_t)size);
 
     if (text == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot read snapshot manifest %s: out of memory",
@@ -131,7 +131,7 @@ static int manifest_take(struct disk *disk, int fd, const char *path, uint64_t s
                  ? snapshot_disk_failed(error, path, 0, "read", (int)n)
                  : snapshot_manifest_decode(slice_of(text, (size_t)n), path, sequence, ret, error);
 
-    mem_free(MEM_OTHER, text);
+    mem_free(MEM_BACKGROUND, text);
     return rc;
 }
 
@@ -219,7 +219,7 @@ static int remove_wanted(struct disk *disk, const char *dir,
     char path[SNAPSHOT_PATH_BYTES];
     int n_removed = 0, rc = 0;
 
-    names.at = mem_alloc(MEM_OTHER, NAMES_MAX * sizeof *names.at);
+    names.at = mem_alloc(MEM_BACKGROUND, NAMES_MAX * sizeof *names.at);
     if (names.at == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot scan %s for snapshot files: out of memory",
                          dir);
@@ -235,7 +235,7 @@ static int remove_wanted(struct disk *disk, const char *dir,
             else rc = 0, n_removed++;
         }
     }
-    mem_free(MEM_OTHER, names.at);
+    mem_free(MEM_BACKGROUND, names.at);
     if (rc == 0 && n_removed > 0) {
         rc = disk->ops->sync_dir(disk, dir);
         if (rc != 0) rc = snapshot_disk_failed(error, dir, 0, "sync the directory", rc);

@@ -70,7 +70,7 @@ int snapshot_manifest_encode(const struct snapshot_cut *cut, const struct snapsh
 
     for (uint32_t i = 0; i < cut->n_groups; i++)
         text.capacity += TEXT_BYTES + 2 * cut->groups[i].config.len;
-    text.at = mem_alloc(MEM_OTHER, text.capacity);
+    text.at = mem_alloc(MEM_BACKGROUND, text.capacity);
     if (text.at == NULL) return LOOM_E_NOMEM;
     manifest_append(&text, "%s%u\nsequence %" PRIu64 "\nnode ", first_words, SNAPSHOT_VERSION,
                     cut->sequence);
@@ -319,13 +319,13 @@ int snapshot_manifest_decode(struct loom_slice text, const char *name, uint64_t 
     take_last_line(&c);
     if (c.rc != 0) return c.rc;
     /* Two hexadecimal digits decode to one byte. */
-    manifest = mem_zalloc(MEM_OTHER, sizeof *manifest + text.len / 2);
+    manifest = mem_zalloc(MEM_BACKGROUND, sizeof *manifest + text.len / 2);
     if (manifest == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot read snapshot manifest %s: out of memory",
                          name);
     take_all(&c, manifest, sequence, &found);
     if (c.rc != 0) {
-        mem_free(MEM_OTHER, manifest);
+        mem_free(MEM_BACKGROUND, manifest);
         return c.rc;
     }
     found.cut.groups = manifest->groups;
@@ -337,7 +337,7 @@ int snapshot_manifest_decode(struct loom_slice text, const char *name, uint64_t 
 
 void snapshot_found_free(struct snapshot_found *found)
 {
-    mem_free(MEM_OTHER, found->memory);
+    mem_free(MEM_BACKGROUND, found->memory);
     found->memory = NULL;
     found->cut.groups = NULL;
     found->cut.n_groups = 0;

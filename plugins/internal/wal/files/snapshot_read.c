@@ -6,6 +6,7 @@
 
 #include "core/base/buffer_poison.h"
 #include "core/base/mem.h"
+#include "plugins/internal/wal/files/load_memory.h"
 #include "plugins/internal/wal/files/snapshot_private.h"
 
 #define READ_BYTES (1u << 20) /* Size of the read-ahead buffer. */
@@ -92,7 +93,7 @@ static int open_group_file(struct snapshot_reader *r)
                          " bytes; this snapshot cannot be used",
                          r->path, size, r->file.file_bytes);
     r->capacity = r->file.file_bytes < READ_BYTES ? (size_t)r->file.file_bytes : READ_BYTES;
-    r->buffer = mem_alloc(MEM_OTHER, r->capacity);
+    r->buffer = mem_alloc(MEM_BACKGROUND, r->capacity);
     return r->buffer != NULL ? 0 : reader_no_memory(r, r->capacity);
 }
 
@@ -119,9 +120,11 @@ static int gather_begin(struct snapshot_reader *r, const struct snapshot_block *
                                 "the continuation length of a block exceeds the rest of the file");
     r->gathered_bytes = 0;
     if (r->visitor.each == NULL || bytes <= r->gathered_capacity) return 0;
-    mem_free(MEM_OTHER, r->gathered);
+    mem_free(MEM_BACKGROUND, r->gathered);
     r->gathered_capacity = 0;
-    r->gathered = mem_alloc(MEM_OTHER, bytes);
+    r->gathered = bytes <= LOAD_SMALL_BYTES || load_has_memory(bytes)
+                      ? mem_alloc(MEM_BACKGROUND, bytes)
+                      : NULL;
     if (r->gathered == NULL) return reader_no_memory(r, bytes);
     r->gathered_capacity = bytes;
     return 0;
@@ -149,7 +152,7 @@ static int gather(struct snapshot_reader *r, const struct snapshot_block *block,
     rc = deliver_records(r, r->gathered, r->gathered_bytes, block->n_records);
     /* Large records are rare, so do not keep a large buffer. */
     if (r->gathered_capacity > READ_BYTES) {
-        mem_free(MEM_OTHER, r->gathered);
+        mem_free(MEM_BACKGROUND, r->gathered);
         r->gathered = NULL;
         r->gathered_capacity = 0;
     }
@@ -160,7 +163,7 @@ static int block_take(struct snapshot_reader *r, const struct snapshot_block *bl
                       const void *stored)
 {
     if (r->unpacked == NULL) {
-        r->unpacked = mem_alloc(MEM_OTHER, SNAPSHOT_BLOCK_BYTES);
+        r->unpacked = mem_alloc(MEM_BACKGROUND, SNAPSHOT_BLOCK_BYTES);
         if (r->unpacked == NULL) return reader_no_memory(r, SNAPSHOT_BLOCK_BYTES);
     }
     if (r->rest_bytes != 0 || block->rest_bytes != 0) return gather(r, block, stored);
@@ -239,7 +242,7 @@ int snapshot_reader_open(struct disk *disk, const char *path, const struct snaps
                                      uint64_t n, struct error *error),
                          void *arg, struct snapshot_reader **ret, struct error *error)
 {
-    struct snapshot_reader *r = mem_alloc(MEM_OTHER, sizeof *r + strlen(path) + 1);
+    struct snapshot_reader *r = mem_alloc(MEM_BACKGROUND, sizeof *r + strlen(path) + 1);
     int rc;
 
     if (r == NULL)
@@ -267,14 +270,19 @@ int snapshot_reader_step(struct snapshot_reader *r, bool *ret_more, struct error
 
 uint64_t snapshot_reader_at(const struct snapshot_reader *r) { return at(r); }
 
+uint64_t snapshot_reader_pending_bytes(const struct snapshot_reader *r)
+{
+    return r->rest_bytes != 0 && r->rest_bytes <= SNAPSHOT_BLOCK_BYTES ? r->gathered_capacity : 0;
+}
+
 void snapshot_reader_close(struct snapshot_reader *r)
 {
     if (r == NULL) return;
     if (r->fd >= 0) r->disk->ops->close(r->disk, r->fd);
-    mem_free(MEM_OTHER, r->gathered);
-    mem_free(MEM_OTHER, r->unpacked);
-    mem_free(MEM_OTHER, r->buffer);
-    mem_free(MEM_OTHER, r);
+    mem_free(MEM_BACKGROUND, r->gathered);
+    mem_free(MEM_BACKGROUND, r->unpacked);
+    mem_free(MEM_BACKGROUND, r->buffer);
+    mem_free(MEM_BACKGROUND, r);
 }
 
 int snapshot_file_read(struct disk *disk, const char *path, const struct snapshot_file *file,

@@ -94,7 +94,7 @@ static int cut_copy(const struct snapshot_cut *from, struct snapshot_cut *ret)
     char *config;
 
     for (uint32_t i = 0; i < from->n_groups; i++) bytes += from->groups[i].config.len;
-    groups = mem_alloc(MEM_OTHER, bytes);
+    groups = mem_alloc(MEM_BACKGROUND, bytes);
     if (groups == NULL) return LOOM_E_NOMEM;
     config = (char *)(groups + from->n_groups);
     for (uint32_t i = 0; i < from->n_groups; i++) {
@@ -116,25 +116,25 @@ static void writer_free(struct snapshot_writer *w)
 {
     for (uint32_t i = 0; w->parts != NULL && i < w->cut.n_groups; i++) {
         if (w->parts[i].fd >= 0) w->disk->ops->close(w->disk, w->parts[i].fd);
-        mem_free(MEM_OTHER, w->parts[i].buffer);
+        mem_free(MEM_BACKGROUND, w->parts[i].buffer);
     }
-    mem_free(MEM_OTHER, w->parts);
-    mem_free(MEM_OTHER, (void *)w->cut.groups);
-    mem_free(MEM_OTHER, w->dir);
-    mem_free(MEM_OTHER, w->lz4);
-    mem_free(MEM_OTHER, w->out);
-    mem_free(MEM_OTHER, w);
+    mem_free(MEM_BACKGROUND, w->parts);
+    mem_free(MEM_BACKGROUND, (void *)w->cut.groups);
+    mem_free(MEM_BACKGROUND, w->dir);
+    mem_free(MEM_BACKGROUND, w->lz4);
+    mem_free(MEM_BACKGROUND, w->out);
+    mem_free(MEM_BACKGROUND, w);
 }
 
 static int writer_make(struct disk *disk, const char *dir, const struct snapshot_cut *cut,
                        struct snapshot_writer **ret)
 {
-    struct snapshot_writer *w = mem_zalloc(MEM_OTHER, sizeof *w);
+    struct snapshot_writer *w = mem_zalloc(MEM_BACKGROUND, sizeof *w);
 
     if (w == NULL) return LOOM_E_NOMEM;
     w->disk = disk;
     if (cut_copy(cut, &w->cut) != 0) goto out;
-    w->parts = mem_zalloc(MEM_OTHER, cut->n_groups * sizeof *w->parts);
+    w->parts = mem_zalloc(MEM_BACKGROUND, cut->n_groups * sizeof *w->parts);
     if (w->parts == NULL) goto out;
     for (uint32_t i = 0; i < cut->n_groups; i++) {
         struct snapshot_file *file = &w->parts[i].file;
@@ -144,9 +144,9 @@ static int writer_make(struct disk *disk, const char *dir, const struct snapshot
         file->sequence = cut->sequence;
         memcpy(file->node_uuid, cut->node_uuid, sizeof file->node_uuid);
     }
-    w->dir = mem_strdup(MEM_OTHER, dir);
-    w->lz4 = mem_alloc(MEM_OTHER, (size_t)LZ4_sizeofState());
-    w->out = mem_alloc(MEM_OTHER, OUT_BYTES);
+    w->dir = mem_strdup(MEM_BACKGROUND, dir);
+    w->lz4 = mem_alloc(MEM_BACKGROUND, (size_t)LZ4_sizeofState());
+    w->out = mem_alloc(MEM_BACKGROUND, OUT_BYTES);
     if (w->dir == NULL || w->lz4 == NULL || w->out == NULL) goto out;
     *ret = w;
     return 0;
@@ -333,7 +333,7 @@ static int flush(struct snapshot_writer *w, struct part *part)
 static void buffer_free(struct snapshot_writer *w, struct part *part)
 {
     w->buffers_bytes -= part->capacity;
-    mem_free(MEM_OTHER, part->buffer);
+    mem_free(MEM_BACKGROUND, part->buffer);
     part->buffer = NULL;
     part->capacity = 0;
 }
@@ -360,7 +360,7 @@ static int buffer_grow(struct snapshot_writer *w, struct part *part, uint32_t by
         if (rc != 0) return rc;
         buffer_free(w, largest);
     }
-    buffer = mem_realloc(MEM_OTHER, part->buffer, capacity);
+    buffer = mem_realloc(MEM_BACKGROUND, part->buffer, capacity);
     if (buffer == NULL) return writer_no_memory(w, capacity);
     w->buffers_bytes += capacity - part->capacity;
     part->buffer = buffer;
@@ -469,7 +469,7 @@ static int dir_sync(struct snapshot_writer *w)
 static int manifest_write(struct snapshot_writer *w, const char *path, struct loom_slice text)
 {
     struct snapshot_found found;
-    char *again = mem_alloc(MEM_OTHER, text.len);
+    char *again = mem_alloc(MEM_BACKGROUND, text.len);
     int fd = -1, rc;
     ssize_t n;
 
@@ -496,13 +496,13 @@ static int manifest_write(struct snapshot_writer *w, const char *path, struct lo
     if (rc == 0) snapshot_found_free(&found);
 out:
     if (fd >= 0) w->disk->ops->close(w->disk, fd);
-    mem_free(MEM_OTHER, again);
+    mem_free(MEM_BACKGROUND, again);
     return rc;
 }
 
 static int manifest_publish(struct snapshot_writer *w)
 {
-    struct snapshot_file *files = mem_alloc(MEM_OTHER, w->cut.n_groups * sizeof *files);
+    struct snapshot_file *files = mem_alloc(MEM_BACKGROUND, w->cut.n_groups * sizeof *files);
     char from[SNAPSHOT_PATH_BYTES], to[SNAPSHOT_PATH_BYTES];
     struct loom_slice text = {0};
     int rc;
@@ -510,7 +510,7 @@ static int manifest_publish(struct snapshot_writer *w)
     if (files == NULL) return writer_no_memory(w, w->cut.n_groups * sizeof *files);
     for (uint32_t i = 0; i < w->cut.n_groups; i++) files[i] = w->parts[i].file;
     rc = snapshot_manifest_encode(&w->cut, files, clock_unix_ms(), &text);
-    mem_free(MEM_OTHER, files);
+    mem_free(MEM_BACKGROUND, files);
     if (rc != 0) return writer_no_memory(w, SNAPSHOT_NAME_BYTES);
     writer_path(w, SNAPSHOT_NAME_MANIFEST_PART, 0, from);
     writer_path(w, SNAPSHOT_NAME_MANIFEST, 0, to);
@@ -521,7 +521,7 @@ static int manifest_publish(struct snapshot_writer *w)
         else snapshot_disk_failed(&w->failed, to, 0, "rename the temporary manifest", rc);
     }
     if (rc == 0) rc = dir_sync(w);
-    mem_free(MEM_OTHER, (void *)text.data);
+    mem_free(MEM_BACKGROUND, (void *)text.data);
     return rc;
 }
 

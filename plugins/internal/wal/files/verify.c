@@ -238,7 +238,7 @@ int wal_verify(struct disk *disk, const char *dir, uint64_t from,
     if (rc != 0) return rc;
     v.numbers = numbers;
     rc = verify_all(&v, error);
-    mem_free(MEM_BUFFER, numbers);
+    mem_free(MEM_LOG, numbers);
     if (rc == 0 && v.n_faults == 0 && ret_end != NULL) *ret_end = v.end;
     if (rc != 0 || v.n_faults + v.n_covered == 0) return rc;
     if (error != NULL) *error = v.n_faults > 0 ? v.first : v.covered;
@@ -309,6 +309,6 @@ int wal_truncate(struct disk *disk, const char *dir, uint64_t segment, uint64_t 
     if (rc == 0) rc = sync_directory(disk, path, error);
     if (rc == 0) rc = sync_directory(disk, dir, error);
 out:
-    mem_free(MEM_BUFFER, numbers);
+    mem_free(MEM_LOG, numbers);
     return rc;
 }

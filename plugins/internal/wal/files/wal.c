@@ -7,6 +7,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/mutex.h"
+#include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/files/wal_private.h"
 
 #define BUFFER_BYTES_MIN (64u << 10)
@@ -41,14 +42,14 @@ static void destroy(struct wal *wal)
     pthread_cond_destroy(&wal->retired_less);
     wal_buffer_free(&wal->append);
     wal_buffer_free(&wal->write);
-    mem_free(MEM_BUFFER, wal->segments);
-    mem_free(MEM_BUFFER, wal->dir);
-    mem_free(MEM_BUFFER, wal);
+    mem_free(MEM_LOG, wal->segments);
+    mem_free(MEM_LOG, wal->dir);
+    mem_free(MEM_LOG, wal);
 }
 
 static struct wal *create(const struct wal_settings *settings)
 {
-    struct wal *wal = mem_zalloc(MEM_BUFFER, sizeof *wal);
+    struct wal *wal = mem_zalloc(MEM_LOG, sizeof *wal);
 
     if (wal == NULL) return NULL;
     wal->settings = *settings;
@@ -57,9 +58,9 @@ static struct wal *create(const struct wal_settings *settings)
     wal->interval_ms = settings->interval_ms;
     wal->accepts = wal->reported_accepts = true;
     wal->space_bytes = wal->total_max_bytes = wal->copy_max_bytes = wal->copy_from = UINT64_MAX;
-    wal->dir = mem_strdup(MEM_BUFFER, settings->dir);
+    wal->dir = mem_strdup(MEM_LOG, settings->dir);
     if (wal->dir == NULL) {
-        mem_free(MEM_BUFFER, wal);
+        mem_free(MEM_LOG, wal);
         return NULL;
     }
     locks_open(wal);
@@ -169,7 +170,10 @@ static bool reserve(struct wal_buffer *buffer, uint64_t bytes)
 
     if (buffer->used + bytes <= buffer->capacity) return true;
     while (capacity < buffer->used + bytes) capacity *= 2;
-    grown = mem_realloc(MEM_BUFFER, buffer->at, capacity);
+    /* The writer of a large frame has checked only that the frame itself fits in memory. */
+    if (bytes > WAL_BUFFER_KEEP_BYTES && bytes > buffer->used)
+        capacity = buffer->used + bytes + BUFFER_BYTES_MIN;
+    grown = mem_realloc(MEM_LOG, buffer->at, capacity);
     if (grown == NULL) return false;
     buffer->at = grown;
     buffer->capacity = capacity;
@@ -254,8 +258,9 @@ uint64_t wal_append_deferred(struct wal *wal, struct wal_frame *frames, size_t n
         ASSERT(frames[i].kind >= WAL_ENTRY && frames[i].kind <= WAL_COMMIT);
         scratch_bytes += frame_pack_scratch_bytes(frames[i].payload);
     }
-    if (n > FRAMES_ON_STACK) packed = mem_alloc(MEM_BUFFER, n * sizeof *packed);
-    if (scratch_bytes > 0 && pack_now(wal)) scratch = mem_alloc(MEM_BUFFER, scratch_bytes);
+    if (n > FRAMES_ON_STACK) packed = mem_alloc(MEM_LOG, n * sizeof *packed);
+    if (scratch_bytes > 0 && pack_now(wal) && headroom_fits(3 * scratch_bytes))
+        scratch = mem_alloc(MEM_LOG, scratch_bytes);
     if (packed != NULL) {
         for (size_t i = 0; i < n; i++) {
             used += frame_pack(frames[i].payload, scratch ? scratch + used : NULL, &packed[i]);
@@ -269,8 +274,8 @@ uint64_t wal_append_deferred(struct wal *wal, struct wal_frame *frames, size_t n
         pthread_cond_signal(&wal->wake);
         pthread_mutex_unlock(&wal->lock);
     }
-    mem_free(MEM_BUFFER, scratch);
-    if (packed != few) mem_free(MEM_BUFFER, packed);
+    mem_free(MEM_LOG, scratch);
+    if (packed != few) mem_free(MEM_LOG, packed);
     return position;
 }
 
@@ -312,6 +317,13 @@ uint64_t wal_oldest(const struct wal *wal) { return wal_atomic_load(&wal->oldest
 const struct wal_stats *wal_stats(const struct wal *wal) { return &wal->stats; }
 
 bool wal_accepts(const struct wal *wal) { return __atomic_load_n(&wal->accepts, __ATOMIC_RELAXED); }
+
+bool wal_is_behind(const struct wal *wal)
+{
+    uint64_t written = wal_atomic_load(&wal->written);
+
+    return wal_position(wal) - written > headroom_part(8, 2 * WAL_BUFFER_KEEP_BYTES, UINT64_MAX);
+}
 
 void wal_release(struct wal *wal, uint64_t position)
 {

@@ -214,6 +214,9 @@ uint64_t wal_stored_position(const struct wal *wal);
 /* wal_accepts() returns true if the disk has space for more frames. Space is set aside for frames
  * that were accepted before it began to return false. It costs one relaxed load. */
 bool wal_accepts(const struct wal *wal);
+/* wal_is_behind() returns true if the unwritten frames use so much of the available memory that
+ * further entries should wait. [any-thread] */
+bool wal_is_behind(const struct wal *wal);
 /* wal_refusal() sets *why to the reason why wal_accepts() has just returned false. The space()
  * callback receives the same reason later.
  * Thread: any. */

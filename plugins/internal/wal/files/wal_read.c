@@ -16,8 +16,8 @@
 void wal_cursor_free(struct wal_cursor *reading)
 {
     if (reading->open) reading->disk->ops->close(reading->disk, reading->fd);
-    mem_free(MEM_BUFFER, reading->at);
-    mem_free(MEM_BUFFER, reading->unpacked);
+    mem_free(MEM_LOG, reading->at);
+    mem_free(MEM_LOG, reading->unpacked);
     *reading = (struct wal_cursor){0};
 }
 
@@ -26,7 +26,7 @@ static int reserve_reading(struct wal_cursor *reading, size_t bytes)
     char *grown;
 
     if (bytes <= reading->capacity) return 0;
-    grown = mem_realloc(MEM_BUFFER, reading->at, bytes);
+    grown = mem_realloc(MEM_LOG, reading->at, bytes);
     if (grown == NULL) return LOOM_E_NOMEM;
     reading->at = grown;
     reading->capacity = bytes;

@@ -4,11 +4,12 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/files/wal_private.h"
 
 void wal_buffer_free(struct wal_buffer *buffer)
 {
-    mem_free(MEM_BUFFER, buffer->at);
+    mem_free(MEM_LOG, buffer->at);
     *buffer = (struct wal_buffer){0};
 }
 
@@ -22,7 +23,7 @@ static int segments_grow(struct wal *wal)
     struct segment *grown;
 
     if (wal->n_segments < wal->segments_capacity) return 0;
-    grown = mem_realloc(MEM_BUFFER, wal->segments, capacity * sizeof *grown);
+    grown = mem_realloc(MEM_LOG, wal->segments, capacity * sizeof *grown);
     if (grown == NULL) return LOOM_E_NOMEM;
     wal->segments = grown;
     wal->segments_capacity = capacity;
@@ -218,7 +219,8 @@ static bool swap(struct wal *wal)
 {
     struct wal_buffer empty = wal->write;
 
-    if (empty.capacity > WAL_BUFFER_KEEP_BYTES && empty.used < empty.capacity / 4)
+    if (empty.capacity > WAL_BUFFER_KEEP_BYTES &&
+        (empty.used < empty.capacity / 4 || !mem_is_available(32 * empty.capacity)))
         wal_buffer_free(&empty);
     empty.used = 0;
     pthread_mutex_lock(&wal->lock);

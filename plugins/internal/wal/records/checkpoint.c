@@ -256,7 +256,7 @@ static bool tidy_partition(struct partition *p, uint32_t budget_us, uint64_t now
     struct hold hold = hold_begin();
 
     for (uint32_t n = 1; part->stale; n++) {
-        part->cursor = key_index_scan(&p->keys, part->cursor, mark_each, p);
+        part->cursor = mark_scan(p, MARK_CHECKPOINT, part->cursor, mark_each, p);
         if (part->cursor == 0) part->stale = false;
         if (n % CLOCK_VISITS != 0) continue;
         if (clock_monotonic_ns() - hold.start_ns > budget_us * 1000ull) break;
@@ -321,7 +321,7 @@ static void partition_end(struct partition *p)
     STORE_RELAXED(part->n_waiting, 0);
     part->is_running = false;
     /* If the scan did not finish, the marks from the cursor onward must be reset. */
-    part->stale = !part->scanned && p->stats.n_items != 0;
+    part->stale = !part->scanned && p->entry_bytes != 0;
     pthread_mutex_unlock(&p->lock);
     checkpoint_objects_free(objects);
     checkpoint_objects_free(part->encoding);
@@ -340,10 +340,11 @@ void checkpoint_end(struct store *store)
 
 /* ---- attaching to the store ------------------------------------------------------------------ */
 
-static void checkpoint_before_clear(struct partition *p, uint64_t n, bool is_bulk)
+static bool checkpoint_is_busy(const struct partition *p) { return checkpoint_in(p)->is_running; }
+
+static void checkpoint_before_clear(struct partition *p)
 {
-    (void)is_bulk;
-    if (n > 0 && checkpoint_in(p)->is_running) checkpoint_fail(p->store, LOOM_E_CANCELLED);
+    if (checkpoint_in(p)->is_running) checkpoint_fail(p->store, LOOM_E_CANCELLED);
 }
 
 static void checkpoint_close(struct store *store)
@@ -356,6 +357,7 @@ int checkpoint_attach(struct store *store)
 {
     static const struct mark_ops ops = {.before_change = checkpoint_preimage,
                                         .before_clear = checkpoint_before_clear,
+                                        .is_busy = checkpoint_is_busy,
                                         .close = checkpoint_close};
 
     if (checkpoint_of(store) != NULL) return 0;
@@ -462,7 +464,7 @@ static void write_residents(struct step *s)
     for (uint32_t n_visits = 1; !s->stop && !checkpoint->scanned; n_visits++) {
         s->n_found = 0;
         s->overflow = false;
-        uint64_t next = key_index_scan(&s->p->keys, checkpoint->cursor, found_each, s);
+        uint64_t next = mark_scan(s->p, MARK_CHECKPOINT, checkpoint->cursor, found_each, s);
         uint32_t i = 0;
 
         while (i < s->n_found && !s->stop && write_entry(s, s->found[i])) i++;
@@ -519,8 +521,12 @@ int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_r
 
 bool checkpoint_full(const struct store *store)
 {
-    return LOAD_RELAXED(checkpoint_of(store)->waiting_bytes) >
-           LOAD_RELAXED(checkpoint_of(store)->bound);
+    uint64_t bytes = LOAD_RELAXED(checkpoint_of(store)->waiting_bytes);
+
+    if (bytes == 0) return false;
+    /* The pre-image of an offloaded value occupies space that the tier already counts as free. */
+    return bytes > LOAD_RELAXED(checkpoint_of(store)->bound) ||
+           (store_has_tier(store) && (int64_t)bytes > store_tier(store)->spare_bytes(store) / 4);
 }
 
 void checkpoint_set_bound(struct store *store, uint64_t bytes)

@@ -9,8 +9,8 @@
  *
  * A store runs one checkpoint at a time. It costs one bit per entry, plus memory for the pre-images
  * that checkpoint_step() has not collected yet. That memory is counted and bounded: while
- * checkpoint_full() is true, the I/O threads delay writes. Clearing a whole partition (FLUSHALL)
- * cancels the checkpoint, because the old entries no longer exist.
+ * checkpoint_full() is true, the I/O threads delay writes. A flush leaves its entries to the scan.
+ * Only partition_clear(), with which a node discards its copy of a group, cancels the checkpoint.
  *
  * A record has this format in the snapshot file (integers are little-endian, varints are LEB128):
  *

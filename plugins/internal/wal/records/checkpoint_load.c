@@ -13,10 +13,12 @@
 #include "core/store/extension.h"
 #include "core/store/object.h"
 #include "core/store/prefetch.h"
+#include "plugins/internal/wal/files/load_memory.h"
 #include "plugins/internal/wal/records/checkpoint_record.h"
 #include "plugins/internal/wal/records/missing_type.h"
 
 #define BATCH 32
+#define RECLAIM_ALLOCATIONS 1024u
 
 struct loaded {
     struct store_key key;
@@ -220,6 +222,22 @@ int misplaced_error(const struct store *store, uint8_t db, struct error *error)
         db, db, is_sharded ? "true" : "false", is_sharded ? "false" : "true");
 }
 
+bool load_find_memory(uint64_t bytes)
+{
+    while (!load_has_memory(bytes))
+        if (!objects_reclaim(RECLAIM_ALLOCATIONS)) return false;
+    return true;
+}
+
+bool store_can_load(const struct store *store, uint64_t bytes)
+{
+    if (load_has_memory(bytes)) return true;
+    uint64_t max = store_max_memory(store), used = store_used_bytes(store) + bytes;
+    bool is_small = used <= mem_limit_get().limit_bytes / 2 && (max == 0 || used <= max + max / 8);
+
+    return is_small || load_find_memory(bytes);
+}
+
 int checkpoint_load(struct store *store, struct loom_slice records, uint64_t n,
                     int (*other)(void *arg, struct loom_slice bytes, struct error *error),
                     void *arg, struct error *error)
@@ -245,6 +263,8 @@ int checkpoint_load_group(struct store *store, uint32_t first, uint32_t n_partit
                      .error = error};
     int rc = 0;
 
+    if (!store_can_load(store, records.len))
+        return error_set(error, LOOM_E_NOMEM, "cannot load snapshot records: out of memory");
     while (rc == 0 && l.n_done < n) {
         rc = parse_batch(&l);
         if (rc == 0) rc = insert_batch(&l);

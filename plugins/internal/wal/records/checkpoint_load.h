@@ -22,6 +22,12 @@ int checkpoint_load_group(struct store *store, uint32_t first, uint32_t n_partit
                           int (*other)(void *arg, struct loom_slice bytes, struct error *error),
                           void *arg, struct error *error);
 
+/* load_find_memory() is load_has_memory(), but first frees deleted data that wait to be freed. */
+bool load_find_memory(uint64_t bytes);
+/* store_can_load() returns false if the process has no memory for this much more data, and the
+ * size of the data is the reason. Any other shortage passes, and must not stop a member. */
+bool store_can_load(const struct store *store, uint64_t bytes);
+
 /* misplaced_error() describes data that were written with another value of the setting `sharded`
  * for their database, and returns LOOM_E_CONFIG. No file records that setting. A node instead
  * refuses every key that its own setting would move to another Raft group. */

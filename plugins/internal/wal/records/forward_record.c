@@ -19,7 +19,8 @@ static char *reserve(struct record_buffer *b, size_t bytes)
         char *at;
 
         while (to < b->bytes + bytes) to *= 2;
-        at = b->failed ? NULL : mem_realloc(MEM_BUFFER, b->at, to);
+        if (bytes > KEEP_BYTES && bytes > b->bytes) to = b->bytes + bytes + KEEP_BYTES;
+        at = b->failed ? NULL : mem_realloc(MEM_LOG, b->at, to);
         if (at == NULL) {
             b->failed = true;
             return NULL;
@@ -76,7 +77,7 @@ void record_reset(struct record_buffer *b)
 
 void record_free(struct record_buffer *b)
 {
-    mem_free(MEM_BUFFER, b->at);
+    mem_free(MEM_LOG, b->at);
     *b = (struct record_buffer){0};
 }
 
@@ -183,7 +184,7 @@ int record_read_inner(struct record_reader *r, struct record *ret, struct error 
     if (!has_count || argc > RECORD_ARGS_MAX || argc > (uint64_t)(r->end - r->at))
         return corrupt(r, "a command has an invalid number of arguments", error);
     if (argc > r->argv_capacity) {
-        void *to = mem_realloc(MEM_BUFFER, r->argv, argc * sizeof *r->argv);
+        void *to = mem_realloc(MEM_LOG, r->argv, argc * sizeof *r->argv);
 
         if (to == NULL)
             return error_set(error, LOOM_E_NOMEM,
@@ -303,7 +304,7 @@ int record_read_watched(struct record_reader *r, uint8_t *ret_db, struct loom_sl
 
 void record_reader_free(struct record_reader *r)
 {
-    mem_free(MEM_BUFFER, r->argv);
+    mem_free(MEM_LOG, r->argv);
     r->argv = NULL;
     r->argv_capacity = 0;
 }

@@ -40,6 +40,27 @@ void log_entry_finish(struct effects *fx, uint64_t timestamp_ms, uint8_t flags)
     if (!fx->has_failed) le_put(le_put(fx->redo.at + TIMESTAMP_OFFSET, timestamp_ms, 8), flags, 1);
 }
 
+/* There are eight stepes for each doubling, from 128 KiB to 7.5 GiB. */
+static uint64_t growth_step_bytes(uint32_t step)
+{
+    return (UINT64_C(8) + step % 8) << (14 + step / 8);
+}
+
+uint8_t log_entry_growth_flags(uint64_t bytes)
+{
+    uint32_t step = 0;
+
+    while (step < UINT8_MAX >> 1 && growth_step_bytes(step) < bytes) step++;
+    return (uint8_t)(step << 1);
+}
+
+uint64_t log_entry_growth_bytes(struct loom_slice payload)
+{
+    uint32_t step = payload.len >= HEAD_BYTES ? (uint8_t)payload.data[HEAD_BYTES - 1] >> 1 : 0;
+
+    return step != 0 ? growth_step_bytes(step) : 0;
+}
+
 int log_entry_parse(struct loom_slice payload, struct log_entry *ret, struct error *error)
 {
     struct unpack u = unpack_of(payload);

@@ -19,6 +19,11 @@
 /* Some command of the batch has changed several keys or the metadata. A replica must then lock all
  * partitions of the log, so that no reader sees a part of that command. */
 #define LOG_ENTRY_SPANS 1u
+/* The other seven bits of the flags state how much memory a replica allocates for the changes, on a
+ * logarithmic scale. log_entry_growth_flags() encodes that amount. log_entry_growth_bytes() decodes
+ * it from the start of a payload, rounded up. Small amounts become 0. */
+uint8_t log_entry_growth_flags(uint64_t bytes);
+uint64_t log_entry_growth_bytes(struct loom_slice payload);
 
 /* log_entry_begin() writes the header into the empty redo buffer of fx. log_entry_finish()
  * completes the header and appends the notes, so that the redo buffer is the payload. Both set

@@ -12,6 +12,7 @@
 #include "core/store/types.h"
 #include "core/store/waiter.h"
 #include "plugins/internal/common/metadata.h"
+#include "plugins/internal/wal/files/load_memory.h"
 #include "plugins/internal/wal/records/missing_type.h"
 
 /* ---- locks ----------------------------------------------------------------------------------- */
@@ -252,6 +253,10 @@ static int redo_splice(struct redo *redo, const struct effect_record *record)
     if (u.bad || bytes > STORE_VALUE_MAX || !effect_runs_apply(unpack_rest(&u), NULL, bytes))
         return LOOM_E_CORRUPT;
     if (e != NULL && !call_is_string(e)) return redo_mismatch(redo, record);
+    /* A record of a few bytes can create a large string. */
+    if (redo->is_recovery && (e == NULL || bytes > 2 * entry_value(e).bytes) &&
+        !load_has_memory(bytes))
+        return LOOM_E_NOMEM;
     int rc = partition_edit(&redo->key, e, bytes, &at);
 
     if (rc != 0) return rc;
@@ -353,7 +358,7 @@ static int redo_flush(struct redo *redo, const struct effect_record *record)
 
     if (!spans(redo) || n == 0 || is_outside_group) return LOOM_E_CORRUPT;
     store_flush(redo->store, (uint32_t)first, (uint32_t)n,
-                record->db == EFFECT_ALL_DBS ? -1 : record->db);
+                record->db == EFFECT_ALL_DBS ? -1 : record->db, false);
     return 0;
 }
 

@@ -26,6 +26,7 @@ struct redo {
     struct partition *locked; /* The only locked partition, unless the entry spans several. */
     struct object *object;    /* The object that the latest record has patched, or NULL. */
     uint8_t misplaced_db;
+    bool is_recovery; /* Set by the caller. If true, a value grows only while memory lasts. */
 };
 
 /* redo_begin() and redo_end() enclose the records of an entry. Partitions are locked in between. */

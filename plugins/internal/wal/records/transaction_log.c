@@ -8,14 +8,15 @@
 #include "core/command/admit.h"
 #include "core/command/execute.h"
 #include "core/command/transaction.h"
+#include "core/protocol/reply_reader.h"
 #include "core/store/compact.h"
 #include "core/store/object.h"
 #include "core/store/types.h"
 #include "plugins/internal/wal/records/versions.h"
 
 #define FINGERPRINT_ABSENT 0u
-/* Commands with one of these flags run on the group's worker. run_sides() runs the others
- * earlier. */
+/* Commands with one of these flags run on the group's worker. transaction_conclude() runs the
+ * others. */
 #define RUN_BY_WORKER (COMMAND_READ | COMMAND_WRITE | COMMAND_PUBLISHES | COMMAND_INSPECTS)
 /* Commands with one of these flags may touch any key of the transaction's group. */
 #define USES_WHOLE_GROUP (COMMAND_SCRIPT | COMMAND_INSPECTS)
@@ -96,19 +97,64 @@ static void transaction_partitions(const struct call *exec, struct partition_set
         partition_set_all(ret, exec->store);
 }
 
-/* run_sides() immediately runs the queued commands that touch no data, such as SELECT, PING, CLIENT
- * and INFO. They need the client's session, which may be closed or belong to another thread when
- * the worker executes the transaction. */
-static int run_sides(struct call *exec, struct transaction *t)
-{
-    int rc = 0;
+/* The worker writes this reply for a local command. Its address identifies such a command. */
+static const char local_placeholder[] = "+OK\r\n";
 
-    for (struct queued *q = t->first; rc == 0 && q != NULL; q = q->next) {
-        q->db = exec->session->db;
-        if (!q->has_reply && !(q->command->flags & RUN_BY_WORKER))
-            rc = transaction_run_early(exec, t, q);
+static bool is_local_command(const struct queued *q)
+{
+    return q->argv[0].data == local_placeholder;
+}
+
+static void defer_local_commands(struct transaction *t, uint8_t db)
+{
+    for (struct queued *q = t->first; q != NULL; q = q->next) {
+        q->db = db;
+        if (q->has_reply || (q->command->flags & RUN_BY_WORKER)) continue;
+        db = command_db_after(q->command, q->argv, db);
+        q->has_reply = true;
+        q->argv[0] = slice_of_text(local_placeholder);
     }
-    return rc;
+}
+
+bool transaction_has_local_commands(const struct transaction *t)
+{
+    for (const struct queued *q = t->first; q != NULL; q = q->next)
+        if (is_local_command(q)) return true;
+    return false;
+}
+
+/* move_tokens() moves the first token of `from` to `to`, and its elements if is_deep is true. */
+static void move_tokens(struct reply *to, struct reply *from, bool is_deep)
+{
+    for (uint64_t n_left = 1; n_left > 0 && from->start < from->bytes; n_left--) {
+        struct loom_slice rest = slice_of(from->at + from->start, from->bytes - from->start);
+        const struct reply_token token = reply_read_head(&rest);
+        size_t bytes =
+            from->bytes - from->start - rest.len + (token.has_body ? (size_t)token.n + 2 : 0);
+
+        if (!reply_token_is_valid(token) || bytes > reply_waiting(from)) return;
+        if (is_deep) n_left += token.n_elements;
+        reply_move_front(to, from, bytes);
+    }
+}
+
+void transaction_conclude(const struct call *exec, struct transaction *t, struct reply *executed)
+{
+    move_tokens(exec->reply, executed, false);
+    for (struct queued *q = t->first; q != NULL; q = q->next) {
+        size_t before = exec->reply->bytes;
+        struct call call = *exec;
+
+        move_tokens(exec->reply, executed, true);
+        if (!is_local_command(q)) continue;
+        reply_rewind(exec->reply, before);
+        q->argv[0] = slice_of(q->command->name, strcspn(q->command->name, "|"));
+        call.command = q->command;
+        call.argc = q->argc;
+        call.argv = q->argv;
+        call.blobs = q->blobs;
+        execute_locked(exec->executor, &call);
+    }
 }
 
 struct transaction *transaction_take(struct call *exec, struct partition_set *ret_set)
@@ -125,15 +171,14 @@ struct transaction *transaction_take(struct call *exec, struct partition_set *re
     if (!changed) rc = keep_fingerprints(exec, t);
     watched_clear(&t->watched, exec->now_ms, true);
     partition_set_unlock(&watched, exec->store);
-    /* The queued commands must run outside MULTI. */
     STORE_RELAXED(exec->session->transaction, NULL);
-    if (!changed && rc == 0) rc = run_sides(exec, t);
     if (changed) reply_null_array(exec->reply);
     else if (rc != 0) call_failed(exec, rc);
     if (changed || rc != 0) {
         transaction_destroy(t);
         return NULL;
     }
+    defer_local_commands(t, exec->session->db);
     t->in_multi = false;
     t->partitions = *ret_set;
     return t;
@@ -159,7 +204,7 @@ static void encode_watched(const struct transaction *t, struct record_buffer *b)
     }
 }
 
-/* A command that has already run is encoded as an empty command name followed by its reply. */
+/* A command that has its reply is encoded as an empty command name followed by its reply. */
 void transaction_encode(const struct transaction *t, struct record_buffer *b)
 {
     encode_watched(t, b);
@@ -197,7 +242,7 @@ static int decode_watched(struct record_reader *r, uint32_t n, struct call *exec
     return 0;
 }
 
-/* add_executed() queues the stored reply of a command that already ran on the client's node. */
+/* add_executed() queues the stored reply of a command that the worker does not run. */
 static int add_executed(struct transaction *t, struct call *call, const struct record *inner,
                         struct error *error)
 {

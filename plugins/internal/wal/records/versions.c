@@ -48,13 +48,13 @@ static int generation_add(struct versions *v, struct versions_generation *g,
         struct versions_generation to = {.n = g->n,
                                          .capacity = g->capacity ? 2 * g->capacity : CAPACITY_MIN};
 
-        to.slots = mem_zalloc(MEM_OTHER, to.capacity * sizeof *to.slots);
+        to.slots = mem_zalloc(MEM_LOG, to.capacity * sizeof *to.slots);
         if (to.slots == NULL) return LOOM_E_NOMEM;
         random_entropy(&to.multiplier, sizeof to.multiplier);
         to.multiplier |= 1;
         for (uint32_t i = 0; i < g->capacity; i++)
             if (g->slots[i].since != 0) *generation_probe(&to, g->slots[i].key) = g->slots[i];
-        mem_free(MEM_OTHER, g->slots);
+        mem_free(MEM_LOG, g->slots);
         *g = to;
     }
     *generation_probe(g, slot.key) = slot;
@@ -113,8 +113,8 @@ static void generation_remove_db(struct versions *v, struct versions_generation 
 
 void versions_clear(struct versions *v)
 {
-    mem_free(MEM_OTHER, v->young.slots);
-    mem_free(MEM_OTHER, v->old.slots);
+    mem_free(MEM_LOG, v->young.slots);
+    mem_free(MEM_LOG, v->old.slots);
     versions_init(v);
 }
 
@@ -128,7 +128,7 @@ static int versions_note(struct watch_table *table, struct loom_slice name, uint
     if (slot.since == 0) slot.since = ++v->table.clock << 1 | (exists ? EXISTS : 0);
     generation_remove(v, &v->old, slot.key);
     if (v->young.n == VERSIONS_GENERATION_KEYS) {
-        mem_free(MEM_OTHER, v->old.slots);
+        mem_free(MEM_LOG, v->old.slots);
         v->table.n_keys -= v->old.n;
         v->old = v->young;
         v->young = (struct versions_generation){0};

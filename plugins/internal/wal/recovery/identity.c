@@ -147,7 +147,7 @@ static int check_no_wal(const struct replica *r, struct error *error)
     size_t n = 0;
     int rc = segment_list(r->disk, r->dir, &numbers, &n, error);
 
-    mem_free(MEM_BUFFER, numbers);
+    mem_free(MEM_LOG, numbers);
     if (rc != 0 || n == 0) return rc;
     return error_set(error, LOOM_E_CORRUPT,
                      "missing node file %s/" FILE_NAME ": it identifies the owner of the WAL. "

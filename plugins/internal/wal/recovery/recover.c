@@ -12,7 +12,11 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/store/restore.h"
+#include "plugins/internal/wal/files/load_memory.h"
 #include "plugins/internal/wal/records/checkpoint_load.h"
+#include "plugins/internal/wal/recovery/fit.h"
+#include "plugins/internal/wal/recovery/regroup.h"
 #include "plugins/internal/wal/recovery/unusable_snapshots.h"
 #include "plugins/internal/wal/snapshot/snapshotter.h"
 #include "plugins/internal/wal/state/apply.h"
@@ -38,6 +42,10 @@ struct recovery {
     uint64_t used;            /* Sequence number of the loaded snapshot, or 0. */
     struct error skip_reason; /* The reason why the first unusable snapshot was skipped. */
     uint64_t started_ns;
+    bool is_backup;   /* True if the loaded snapshot comes from a backup. */
+    bool has_request; /* True if the options of `loomctl restore` have been read. */
+    bool is_out_of_memory;
+    uint64_t wal_bytes, replayed_bytes; /* The payloads that have been read, and replayed. */
 };
 
 static void set_progress(struct replica *r, enum replica_phase phase, uint64_t done, uint64_t all)
@@ -135,7 +143,9 @@ static int load_snapshot(struct recovery *recovery, const struct snapshot_found 
     load_groups(&load);
     for (uint32_t i = 0; i < n; i++) pthread_join(threads[i], NULL);
     if (load.rc != 0 && error != NULL) *error = load.error;
-    return load.rc;
+    return load.rc == LOOM_E_NOMEM
+               ? load_memory_error(0, load.bytes, found->totals.raw_bytes, error)
+               : load.rc;
 }
 
 /* is_from_other_node() returns true if another node took the snapshot. The data directory was then
@@ -166,6 +176,7 @@ static int adopt_snapshot(struct recovery *recovery, const struct snapshot_found
             rc = r->sequencer->history->begin(recovery->history, g, is_from_other_node(r, found),
                                               error);
     }
+    recovery->is_backup = is_from_other_node(r, found);
     recovery->position = found->cut.position;
     recovery->stamp_ms = found->cut.timestamp_ms;
     pthread_mutex_lock(&r->status_lock);
@@ -316,6 +327,21 @@ static int replay_frame(void *arg, const struct wal_frame *frame, uint64_t posit
     }
 }
 
+/* replay_or_measure() goes on reading after memory has run out, to find out how much is needed. */
+static int replay_or_measure(void *arg, const struct wal_frame *frame, uint64_t position, bool last,
+                             struct error *error)
+{
+    struct recovery *recovery = arg;
+    bool fits = !recovery->is_out_of_memory && load_find_memory(frame->payload.len);
+    int rc = fits ? replay_frame(arg, frame, position, last, error) : LOOM_E_NOMEM;
+
+    recovery->wal_bytes += frame->payload.len;
+    if (rc == 0) recovery->replayed_bytes = recovery->wal_bytes;
+    if (rc != LOOM_E_NOMEM || mem_limit_get().limit_bytes == 0) return rc;
+    recovery->is_out_of_memory = true;
+    return check_cancelled(recovery->r, error);
+}
+
 static void on_replayed(void *arg, uint64_t done, uint64_t all)
 {
     set_progress(((struct recovery *)arg)->r, REPLICA_REPLAYING, done, all);
@@ -367,8 +393,10 @@ static int open_wal(struct recovery *recovery, struct error *error)
                                     .fatal = on_fatal,
                                     .space = on_space,
                                     .arg = r};
-    const struct wal_recovery from = {
-        .from = recovery->position, .each = replay_frame, .progress = on_replayed, .arg = recovery};
+    const struct wal_recovery from = {.from = recovery->position,
+                                      .each = replay_or_measure,
+                                      .progress = on_replayed,
+                                      .arg = recovery};
     struct wal_report report = {0};
 
     r->recovered_from = recovery->position;
@@ -377,8 +405,11 @@ static int open_wal(struct recovery *recovery, struct error *error)
     settings.sync = s->sync;
     settings.interval_ms = s->interval_ms;
     pthread_mutex_unlock(&r->status_lock);
+    uint64_t start_bytes = mem_account_used(MEM_ACCOUNT_DATA);
     int rc = wal_open(&settings, &from, &r->log, &report, error);
 
+    if (rc == LOOM_E_NOMEM || (rc == 0 && recovery->is_out_of_memory))
+        return load_memory_error(start_bytes, recovery->replayed_bytes, recovery->wal_bytes, error);
     if (rc == LOOM_E_CONFIG) return error_wrap(error, "data directory %.120s", r->dir);
     if (rc != 0) return rc;
     pthread_mutex_lock(&r->status_lock);
@@ -469,6 +500,38 @@ static void quarantine_skipped(struct recovery *recovery)
              r->dir);
 }
 
+/* protect_restored() refuses to evict the keys of a backup, or the keys with which this node forms
+ * a cluster. Nothing has been written yet, so the next start comes to the same result. */
+static int protect_restored(struct recovery *recovery, struct error *error)
+{
+    struct replica *r = recovery->r;
+    bool is_backup = recovery->is_backup && r->replayed == 0;
+    bool is_sole_copy = recovery->history != NULL && (recovery->used != 0 || r->replayed != 0) &&
+                        r->sequencer->history->is_sole_copy(recovery->history);
+    struct regroup_request request = {0};
+    int rc = is_backup ? regroup_requested(r, 0, &request, error) : 0;
+
+    recovery->has_request = is_backup;
+    if (rc != 0 || request.may_evict || !(is_backup || is_sole_copy)) return rc;
+    struct error why;
+
+    fit_settle(r->store);
+    if (fit_check(r->store, RESTORE_LOADING, &why) == 0) {
+        store_set_restore(r->store, RESTORE_LOADED, recovery->stamp_ms);
+        return 0;
+    }
+    if (!is_backup)
+        return error_set(error, LOOM_E_CONFIG,
+                         "cannot form a cluster without evicting: %.160s. Raise the limit. To "
+                         "evict keys, lower it again when the node is running",
+                         why.text);
+    return error_set(error, LOOM_E_CONFIG,
+                     "backup too large for this node: %.160s. Raise the limit, or start an empty "
+                     "cluster and run `loomctl restore FILE` without a directory. To accept "
+                     "evictions, restore again with --evict",
+                     why.text);
+}
+
 static void recovery_finished(struct recovery *recovery)
 {
     struct replica *r = recovery->r;
@@ -476,9 +539,16 @@ static void recovery_finished(struct recovery *recovery)
 
     STORE_RELAXED(r->newest_timestamp_ms, recovery->stamp_ms);
     r->sequence = recovery->sequence;
-    /* Replay borrows quota. Its unused part would make a store that is just full evict keys. */
-    store_set_limits(r->store, store_max_memory(r->store), store_max_items(r->store));
+    fit_settle(r->store);
+    if (recovery->has_request) regroup_forget(r);
+    struct partition_stats stats;
+    struct error excess = {0};
+
+    store_stats(r->store, &stats);
+    if (store_restore_phase(r->store) == RESTORE_OFF) fit_check(r->store, RESTORE_OFF, &excess);
     pthread_mutex_lock(&r->status_lock);
+    snprintf(r->status.excess, sizeof r->status.excess, "%.159s", excess.text);
+    r->status.n_replayed_evictions = stats.evictions;
     r->status.recovery_ms = took_ms;
     r->status.percent = 100;
     pthread_mutex_unlock(&r->status_lock);
@@ -511,10 +581,12 @@ int replica_recover(struct replica *r, struct error *error)
         replica_set_phase(r, REPLICA_REPLAYING);
         rc = open_wal(recovery, error);
     }
+    if (rc == 0) rc = protect_restored(recovery, error);
     if (rc == 0)
         rc = recovery->history != NULL
                  ? r->sequencer->history->start(recovery->history, &recovery->stamp_ms, error)
                  : start_groups(recovery, error);
+    if (rc == LOOM_E_NOMEM) rc = load_memory_error(0, 0, 0, error);
     /* Do this only now that all data of the skipped snapshots has been recovered. */
     if (rc == 0) quarantine_skipped(recovery);
     if (rc == 0) rc = snapshotter_open(r, error);

@@ -6,10 +6,8 @@
 #include <limits.h>
 #include <stdio.h>
 
-#include "core/base/crc32c.h"
 #include "core/base/log.h"
 #include "core/store/extension.h"
-#include "core/store/pool.h"
 #include "plugins/internal/wal/records/checkpoint_record.h"
 #include "plugins/internal/wal/records/missing_type.h"
 #include "plugins/internal/wal/state/node.h"
@@ -18,9 +16,7 @@ struct regrouping {
     const struct replica *r;
     const char *name; /* Name of the manifest, for error messages. */
     struct snapshot_writer *writer;
-    const struct regroup_request *request;
     uint32_t n_to;
-    uint64_t bytes; /* A lower bound of the memory that the copied keys need. */
     /* The new groups from `first` to `end` - 1 inherit the sections of the file being read. */
     uint32_t first, end;
 };
@@ -30,23 +26,23 @@ int regroup_requested(const struct replica *r, uint32_t n_from, struct regroup_r
 {
     char text[96] = "";
     ssize_t bytes = disk_read_file(r->disk, r->dir, REGROUP_FILE, text, sizeof text - 1);
-    unsigned n = 0;
+    unsigned n = 0, evicts = 0;
 
-    *ret = (struct regroup_request){.n_groups = n_from, .part = 1, .n_parts = 1};
+    *ret = (struct regroup_request){.n_groups = n_from};
     if (bytes == -ENOENT) return 0;
     if (bytes < 0)
         return error_set(error, LOOM_E_IO, "cannot read restore file %s/" REGROUP_FILE ": %s",
                          r->dir, strerror((int)-bytes));
-    bool is_malformed = sscanf(text, REGROUP_FORMAT, &n, &ret->part, &ret->n_parts) != 3;
+    bool is_malformed = sscanf(text, REGROUP_FORMAT, &n, &evicts) != 2;
     bool has_invalid_groups = n != 0 && !group_count_is_valid(n);
-    bool has_invalid_part = ret->part == 0 || ret->part > ret->n_parts;
 
-    if (is_malformed || has_invalid_groups || has_invalid_part)
+    if (is_malformed || has_invalid_groups)
         return error_set(error, LOOM_E_CORRUPT,
                          "invalid restore file %s/" REGROUP_FILE ": expected a number of groups "
-                         "that is a power of two up to %u, and a part. Restore the backup again",
+                         "that is a power of two up to %u. Restore the backup again",
                          r->dir, REPLICA_GROUPS_MAX);
     if (n != 0) ret->n_groups = n;
+    ret->may_evict = evicts != 0;
     return 0;
 }
 
@@ -96,10 +92,6 @@ static int regroup_block(void *arg, uint16_t group, struct loom_slice records, u
             rc = regroup_section(g, whole, section, error);
             continue;
         }
-        if (crc32c(0, record.key.data, record.key.len) % g->request->n_parts + 1 !=
-            g->request->part)
-            continue;
-        g->bytes += sizeof(loom_entry) + record.key.len + record.value.len;
         store_key_make(g->r->store, record.key, record.db, &key);
         rc =
             snapshot_add(g->writer, (uint16_t)(key.slot / (HASH_SLOTS / g->n_to)), whole, 1, error);
@@ -131,32 +123,12 @@ static int regroup_files(struct regrouping *g, const struct snapshot_found *foun
     return rc;
 }
 
-/* check_fit() fails if the node would evict restored keys at once. A sharded cluster holds more
- * than one node can, so this would otherwise happen with the very settings of the old cluster. */
-static int check_fit(const struct regrouping *g, struct error *error)
-{
-    const struct store *store = g->r->store;
-    uint64_t limit = store_max_memory(store);
-    bool fits = limit == 0 || g->bytes <= limit;
-
-    if (fits || store_has_tier(store) ||
-        LOAD_RELAXED(store_partition(store, 0)->parts[POOL_SHARED]->evicts) == EVICTS_NOTHING)
-        return 0;
-    return error_set(error, LOOM_E_CONFIG,
-                     "backup too large for this node: its keys need at least %" PRIu64
-                     " MiB, but storage.max_memory is %" PRIu64
-                     " MiB, so keys would be evicted. Raise the limit, or restore the backup in "
-                     "parts, beginning with loomctl restore --part 1/%" PRIu64,
-                     (g->bytes >> 20) + 1, limit >> 20,
-                     2 * g->bytes * g->request->n_parts / limit + 1);
-}
-
 static int regroup_write(const struct replica *r, const struct snapshot_found *found,
                          uint32_t n_from, const struct regroup_request *request,
                          struct error *error)
 {
     const uint32_t n_to = request->n_groups;
-    struct regrouping g = {.r = r, .name = found->name, .request = request, .n_to = n_to};
+    struct regrouping g = {.r = r, .name = found->name, .n_to = n_to};
     struct snapshot_group groups[REPLICA_GROUPS_MAX];
     const struct snapshot_group *model = found->cut.groups;
     struct snapshot_cut cut = {.sequence = found->cut.sequence + 1,
@@ -180,7 +152,6 @@ static int regroup_write(const struct replica *r, const struct snapshot_found *f
 
     if (rc != 0) return rc;
     rc = regroup_files(&g, found, n_from, error);
-    if (rc == 0 && (n_from > 1 || request->n_parts > 1)) rc = check_fit(&g, error);
     if (rc == 0) return snapshot_commit(g.writer, &totals, error);
     snapshot_abort(g.writer);
     return rc;
@@ -189,10 +160,9 @@ static int regroup_write(const struct replica *r, const struct snapshot_found *f
 int regroup(const struct replica *r, const struct snapshot_found *found, size_t n_found,
             uint32_t n_from, const struct regroup_request *request, struct error *error)
 {
-    char path[PATH_MAX];
     int rc = 0;
 
-    if (n_from > 1 || request->n_groups > 1 || request->n_parts > 1) {
+    if (n_from > 1 || request->n_groups > 1) {
         LOG_INFO("replica",
                  "rewriting the restored snapshot: %" PRIu64 " records, from %u to %u groups",
                  found->totals.n_records, n_from, request->n_groups);
@@ -207,8 +177,13 @@ int regroup(const struct replica *r, const struct snapshot_found *found, size_t 
     if (rc != 0)
         return error_set(error, rc, "cannot delete the restored snapshot in %s: %s", r->dir,
                          error_name(rc));
-    /* Only a directory without a node file is regrouped, so a request that stays has no effect. */
+    return 0;
+}
+
+void regroup_forget(const struct replica *r)
+{
+    char path[PATH_MAX];
+
     snprintf(path, sizeof path, "%s/" REGROUP_FILE, r->dir);
     (void)r->disk->ops->unlink(r->disk, path);
-    return 0;
 }

@@ -3,13 +3,11 @@
  * number of groups, or other unsharded databases. A group's file is later sent to other members as
  * it is, so loading the keys into the right partitions would not be enough.
  *
- * `loomctl restore` passes its options --groups and --part in the file `restore`:
+ * `loomctl restore` passes its options --groups and --evict in the file `restore`:
  *
  *   loomcache restore 1
  *   groups 16              0 means as many as the backup has
- *   part 2/4               only the keys whose CRC-32C leaves the remainder 1 when divided by 4
- *
- * A part does not depend on slots, so the parts are equally large and the same on every node.
+ *   evict 0                1 allows the node to evict the keys that do not fit (fit.h)
  *
  * Thread: the thread that opens the replica. */
 #ifndef PLUGINS_INTERNAL_WAL_RECOVERY_REGROUP_H
@@ -18,8 +16,7 @@
 #include "plugins/internal/wal/replica.h"
 
 #define REGROUP_FILE "restore"
-#define REGROUP_FORMAT "loomcache restore 1\ngroups %u\npart %u/%u\n"
-#define REGROUP_PARTS_MAX 1024u
+#define REGROUP_FORMAT "loomcache restore 1\ngroups %u\nevict %u\n"
 
 static inline bool group_count_is_valid(uint32_t n)
 {
@@ -28,7 +25,7 @@ static inline bool group_count_is_valid(uint32_t n)
 
 struct regroup_request {
     uint32_t n_groups;
-    uint32_t part, n_parts; /* part counts from 1. */
+    bool may_evict;
 };
 
 /* regroup_requested() reads the request. Without one, *ret asks for all keys in n_from groups.
@@ -36,12 +33,13 @@ struct regroup_request {
 int regroup_requested(const struct replica *r, uint32_t n_from, struct regroup_request *ret,
                       struct error *error);
 /* regroup() replaces the n_found snapshots in `found` with a copy of the first, which has n_from
- * data groups, and then deletes the request. The copy has no membership group. The old files are
+ * data groups. The copy has no membership group. The old files are
  * deleted last, so the function can be repeated after a crash.
- * Errors: those of snapshot_load() and snapshot_commit(), and LOOM_E_CONFIG if the node would have
- * to evict keys of a backup with several groups. The directory is then unchanged.
+ * Errors: those of snapshot_load() and snapshot_commit().
  * Cost: one pass over the data, and disk space for a second snapshot. */
 int regroup(const struct replica *r, const struct snapshot_found *found, size_t n_found,
             uint32_t n_from, const struct regroup_request *request, struct error *error);
+/* regroup_forget() deletes the request, once the node has started. */
+void regroup_forget(const struct replica *r);
 
 #endif

@@ -56,7 +56,7 @@ static int wal_is_complete(struct disk *disk, const char *dir, bool *ret, struct
     if (rc != 0) return rc;
     if (n > 0) rc = segment_read_header(disk, dir, numbers[0], &segment, error);
     *ret = n > 0 && rc == 0 && segment.first == 0;
-    mem_free(MEM_BUFFER, numbers);
+    mem_free(MEM_LOG, numbers);
     return rc;
 }
 

@@ -109,10 +109,6 @@ static bool pause_groups(struct capture *t)
     struct replica *r = t->r;
     bool is_paused = true;
 
-    /* A reload may take long, and the other groups must not pause for it. */
-    DATA_GROUPS_EACH (i, r)
-        if (r->cluster != NULL && r->sequencer->section->group_is_reloading(&r->groups[i]))
-            return false;
     t->timeout_ms = 2 * t->timeout_ms + TIMEOUT_MS;
     if (t->timeout_ms > TIMEOUT_MAX_MS) t->timeout_ms = TIMEOUT_MAX_MS;
     for (uint32_t i = 0; is_paused && i < replica_n_ids(r); i++) {
@@ -202,14 +198,14 @@ static int write_stage(struct capture *t, uint16_t group, struct error *error)
 static int write_replies(struct capture *t, uint16_t group, struct error *error)
 {
     if (t->replies[group] == NULL) return 0;
-    char *section = mem_alloc(MEM_BUFFER, REPLIES_SECTION_BYTES);
+    char *section = mem_alloc(MEM_BACKGROUND, REPLIES_SECTION_BYTES);
     int rc = section != NULL
                  ? 0
                  : error_set(error, LOOM_E_NOMEM, "cannot write snapshot: out of memory");
 
     for (size_t bytes; rc == 0 && (bytes = replies_save(t->replies[group], section)) > 0;)
         rc = write_section(t, group, slice_of("", 0), slice_of(section, bytes), error);
-    mem_free(MEM_BUFFER, section);
+    mem_free(MEM_BACKGROUND, section);
     return rc;
 }
 

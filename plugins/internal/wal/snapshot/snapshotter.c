@@ -15,6 +15,7 @@
 #include "core/base/mem.h"
 #include "core/base/mutex.h"
 #include "core/base/sm.h"
+#include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/snapshot/prune.h"
 #include "plugins/internal/wal/snapshot/snapshotter_private.h"
 
@@ -58,7 +59,7 @@ static void publish_limits(struct snapshotter *s)
     enum bound_mode mode = retry_due(&s->retry, now_ms) ? BOUND_IDLE : BOUND_DELAYED;
 
     if (s->state != SNAPSHOT_IDLE) mode = BOUND_SNAPSHOT;
-    /* The pause is set after a failure, but not after a snapshot that FLUSHALL canceled. */
+    /* The pause is set after a failure, but not after a snapshot that was canceled. */
     bool has_failed = s->retry.pause_ms != 0 && mode != BOUND_IDLE;
     bool is_disabled = s->stop || LOAD_RELAXED(r->snapshot_entries) == 0;
 
@@ -184,6 +185,7 @@ static int write_step(struct capture *t, uint32_t partition, struct error *error
     uint32_t budget_us = r->settings.inline_snapshots ? UINT32_MAX : STEP_BUDGET_US;
     int more, rc = 0;
 
+    if (t->records.capacity > 2 * MEM_LARGE_BYTES) checkpoint_records_free(&t->records);
     t->records.bytes = 0;
     t->records.n = 0;
     more =
@@ -200,7 +202,7 @@ static int write_step(struct capture *t, uint32_t partition, struct error *error
     return rc != 0 ? rc : more;
 }
 
-static int write_all(struct capture *t, struct error *error)
+static int write_partitions(struct capture *t, struct error *error)
 {
     uint32_t n = store_n_partitions(t->r->store), n_left = n;
     bool done[STORE_PARTITIONS_MAX] = {false};
@@ -218,6 +220,16 @@ static int write_all(struct capture *t, struct error *error)
         show_progress(t);
     }
     return 0;
+}
+
+/* A large value is copied without a lock, so the copy can wait until clients have made space. */
+static int write_all(struct capture *t, struct error *error)
+{
+    mem_wait_ms = t->r->settings.inline_snapshots ? 0 : HEADROOM_WAIT_MS;
+    int rc = write_partitions(t, error);
+
+    mem_wait_ms = 0;
+    return rc;
 }
 
 /* ---- committing the snapshot ----------------------------------------------------------------- */

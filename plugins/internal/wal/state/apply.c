@@ -4,9 +4,13 @@
 #include <stdio.h>
 
 #include "core/store/observer.h"
+#include "plugins/internal/wal/files/headroom.h"
+#include "plugins/internal/wal/files/load_memory.h"
 #include "plugins/internal/wal/records/checkpoint_load.h"
 #include "plugins/internal/wal/records/redo.h"
 #include "plugins/internal/wal/state/prefetch.h"
+
+#define SHORT_REPLY_BYTES 256u /* A reply of at most this size is always kept. */
 
 /* ---- records --------------------------------------------------------------------------------- */
 
@@ -87,6 +91,11 @@ int apply_log_entry(struct group *group, bool group_only, struct loom_slice payl
         r->store, &entry, &r->epochs, .first_partition = group_only ? group->first_partition : 0,
         .n_partitions = group_only ? group->n_partitions : store_n_partitions(r->store)};
 
+    /* The leader of a running member has made space for the entry, unless the member lags. */
+    redo.is_recovery = !replica_ready(r);
+    if (redo.is_recovery && !load_find_memory(payload.len))
+        return record_failed(LOOM_E_NOMEM, &record, 0, payload.len, error);
+    if (!store_can_load(r->store, 0)) return load_memory_error(0, 0, payload.len, error);
     /* An upload is kept for longer than at the leader, which decides whether it is still usable. */
     if (entry.timestamp_ms > STAGE_IDLE_MS)
         stage_expire(&group->stage, entry.timestamp_ms - STAGE_IDLE_MS);
@@ -116,6 +125,18 @@ static void publish_event(const struct group *group, const struct effect_record 
                                                note->db});
 }
 
+/* may_keep_reply() returns false if a session's replies would use too much memory. Every member
+ * keeps them, although the client is charged on one node only. */
+static bool may_keep_reply(struct group *group, const struct record_number *numbered, size_t bytes)
+{
+    if (bytes <= SHORT_REPLY_BYTES) return true;
+    struct kept_session *kept = replies_of(&group->replies, numbered->session_id);
+
+    replies_forget(kept, numbered->acknowledged);
+    return (kept != NULL ? reply_waiting(&kept->bytes) : 0) + bytes <=
+           headroom_part(8 * replica_n_groups(group->replica), 0, UINT64_MAX);
+}
+
 void apply_notes(struct group *group, struct loom_slice notes, bool with_events)
 {
     struct record_number numbered = {0};
@@ -128,6 +149,7 @@ void apply_notes(struct group *group, struct loom_slice notes, bool with_events)
                 (struct record_number){le_get(note.body.data, 8), .acknowledged = note.number};
         if (note.kind != EFFECT_REPLY || numbered.session_id == 0) continue;
         numbered.number = note.number;
+        if (!may_keep_reply(group, &numbered, note.body.len)) note.body.len = 0;
         replies_add(
             &group->replies, &numbered,
             &(struct reply){.at = (char *)(uintptr_t)note.body.data, .bytes = note.body.len});

@@ -59,7 +59,7 @@ static void chunk_drop(struct dedup_chunk *chunk)
     while (chunk != NULL && __atomic_sub_fetch(&chunk->n_holds, 1, __ATOMIC_ACQ_REL) == 0) {
         struct dedup_chunk *next = chunk->next;
 
-        mem_free(MEM_OTHER, chunk);
+        mem_free(MEM_LOG, chunk);
         chunk = next;
     }
 }
@@ -113,14 +113,14 @@ static int slots_grow(struct request_dedup *dedup)
 {
     const char **old = dedup->slots;
     size_t n_old = dedup->n_slots, n = n_old != 0 ? n_old * 2 : SLOTS_MIN;
-    const char **slots = mem_zalloc(MEM_OTHER, n * sizeof *slots);
+    const char **slots = mem_zalloc(MEM_LOG, n * sizeof *slots);
 
     if (slots == NULL) return LOOM_E_NOMEM;
     dedup->slots = slots;
     dedup->n_slots = n;
     for (size_t i = 0; i < n_old; i++)
         if (old[i] != NULL) slots[slot_find(dedup, idempotency_key_of(old[i]))] = old[i];
-    mem_free(MEM_OTHER, old);
+    mem_free(MEM_LOG, old);
     return 0;
 }
 
@@ -129,7 +129,7 @@ static int slots_grow(struct request_dedup *dedup)
 void dedup_clear(struct request_dedup *dedup)
 {
     chunk_drop(dedup->first);
-    mem_free(MEM_OTHER, dedup->slots);
+    mem_free(MEM_LOG, dedup->slots);
     *dedup = (struct request_dedup){0};
 }
 
@@ -174,7 +174,7 @@ int dedup_reserve(struct request_dedup *dedup)
     if (dedup->slots == NULL) random_entropy(&dedup->seed, sizeof dedup->seed);
     if (dedup->n * 2 + 2 > dedup->n_slots && slots_grow(dedup) != 0) return LOOM_E_NOMEM;
     if (dedup->last != NULL && CHUNK_BYTES - dedup->last->used >= ENTRY_MAX) return 0;
-    chunk = mem_alloc(MEM_OTHER, sizeof *chunk);
+    chunk = mem_alloc(MEM_LOG, sizeof *chunk);
     if (chunk == NULL) return LOOM_E_NOMEM;
     chunk->next = NULL;
     chunk->n_holds = 1;

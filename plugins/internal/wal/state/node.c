@@ -190,7 +190,7 @@ int group_load_section(struct group *group, struct loom_slice section, struct er
     }
 }
 
-void group_clear_worker_sections(struct group *group)
+void group_clear_sections(struct group *group)
 {
     /* A leader may be repaired within its term, and must not give out a version twice. */
     uint64_t versions_clock = group->versions.table.clock;
@@ -200,11 +200,6 @@ void group_clear_worker_sections(struct group *group)
     group->versions.table.clock = versions_clock;
     stage_clear(&group->stage);
     metadata_clear(&group->metadata);
-}
-
-void group_clear_sections(struct group *group)
-{
-    group_clear_worker_sections(group);
     replies_clear(&group->replies);
 }
 

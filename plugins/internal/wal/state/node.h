@@ -60,8 +60,19 @@ struct group_share {
     bool is_one_of_many;
     struct pool_share {
         struct levels levels;
+        bool has_grace; /* True if the levels were computed in the phase RESTORE_LOADED. */
         int64_t noted_bytes, noted_items; /* The size that share_note_change() last noted. */
     } of[STORE_POOLS];
+};
+
+/* These are the sizes of this node's copy of a group after some recent entries (share_sample()). */
+#define SIZE_SAMPLES 8u
+struct size_samples {
+    uint32_t newest;
+    struct size_sample {
+        uint64_t index, term; /* The index is 0 if there is no sample. */
+        int64_t bytes[STORE_POOLS];
+    } all[SIZE_SAMPLES];
 };
 
 /* This struct says which thread may change a group's data (write/worker.h). */
@@ -128,6 +139,7 @@ struct group {
      * members. */
     struct replies replies;
     struct group_share share;
+    struct size_samples sizes;
     struct group_share open_share; /* [worker] The share when the open batch began. */
 };
 
@@ -163,8 +175,8 @@ struct replica {
     /* The active command epochs. Access them with epochs_load() and epochs_raise(). */
     struct epochs epochs;
     uint64_t n_undone; /* Number of write batches that were undone (atomic). */
-    /* Numbers of reloads of a group, and of reads that waited for a commit (atomic). */
-    uint64_t n_reloads, n_waiting_reads;
+    /* Number of reads that waited for a commit (atomic). */
+    uint64_t n_waiting_reads;
     uint64_t newest_timestamp_ms; /* Newest timestamp among the recovered entries (atomic). */
     /* Numbers of applied requests and of replayed entries (atomic). */
     uint64_t applied, replayed;
@@ -245,10 +257,8 @@ static inline uint64_t group_timestamp(struct group *group, uint64_t now_ms)
  * loads one section. It fails with LOOM_E_CORRUPT or LOOM_E_NOMEM. */
 int group_load_section(struct group *group, struct loom_slice section, struct error *error);
 void group_clear_sections(struct group *group);
-/* The group's worker calls the next two functions without the group's lock.
- * group_clear_worker_sections() clears all sections except the kept replies. */
-void group_clear_worker_sections(struct group *group);
-/* group_clear_partition() removes all keys from the group's i-th partition. */
+/* group_clear_partition() removes all keys from the group's i-th partition. The group's worker
+ * calls it without the group's lock. */
 void group_clear_partition(struct group *group, uint32_t i);
 /* group_clear() empties all sections and partitions of the group during recovery. */
 void group_clear(struct group *group);

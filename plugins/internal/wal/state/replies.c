@@ -5,18 +5,16 @@
 
 #include "core/base/mem.h"
 #include "core/base/pack.h"
-#include "core/command/pending_reply.h"
 #include "plugins/internal/wal/state/request.h"
 
 #define CHUNK_HEAD_BYTES 12u
-#define SHORT_REPLY_BYTES 256u /* A reply of at most this size is always kept. */
 
 /* ---- one session ----------------------------------------------------------------------------- */
 
 static void kept_free(struct kept_session *kept)
 {
     reply_free(&kept->bytes);
-    mem_free(MEM_BUFFER, kept->all);
+    mem_free(MEM_LOG, kept->all);
     *kept = (struct kept_session){
         .id = kept->id, .applied = kept->applied, .forgotten = kept->applied, .used = kept->used};
 }
@@ -32,7 +30,7 @@ static void kept_close(struct kept_session *kept, uint64_t number)
         kept->first = 0;
     } else if (kept->end == kept->capacity) {
         size_t capacity = 2 * kept->capacity + 16;
-        struct kept_reply *all = mem_realloc(MEM_BUFFER, kept->all, capacity * sizeof *all);
+        struct kept_reply *all = mem_realloc(MEM_LOG, kept->all, capacity * sizeof *all);
 
         if (all != NULL) kept->all = all, kept->capacity = capacity;
     }
@@ -109,17 +107,6 @@ static struct kept_session *replies_use(struct replies *replies, uint64_t sessio
     return kept;
 }
 
-/* may_keep() returns false if the session's replies would need more than a third of the memory that
- * this node allows for the replies of clients. Every member keeps them, although the client is
- * charged on one node only. */
-static bool may_keep(const struct kept_session *kept, const struct reply *reply)
-{
-    uint64_t most = pending_reply_limit() / 3, bytes = reply->bytes - reply->start;
-
-    return bytes <= SHORT_REPLY_BYTES || most == 0 ||
-           kept->bytes.bytes - kept->bytes.start + bytes <= most;
-}
-
 void replies_add(struct replies *replies, const struct record_number *numbered,
                  const struct reply *reply)
 {
@@ -130,7 +117,7 @@ void replies_add(struct replies *replies, const struct record_number *numbered,
     kept->applied = numbered->number;
     replies_forget(kept, numbered->acknowledged);
     if (numbered->number <= kept->forgotten) return;
-    if (reply->failed || reply_waiting(reply) == 0 || !may_keep(kept, reply))
+    if (reply->failed || reply_waiting(reply) == 0)
         reply_error(
             &kept->bytes,
             "ERR the command was executed but its reply could not be stored; do not retry it");
@@ -150,7 +137,7 @@ void replies_sweep(struct replies *replies)
 void replies_copy_drop(struct replies *copy)
 {
     if (copy != NULL) replies_clear(copy);
-    mem_free(MEM_BUFFER, copy);
+    mem_free(MEM_LOG, copy);
 }
 
 static int by_recent_use(const void *a, const void *b)
@@ -160,7 +147,7 @@ static int by_recent_use(const void *a, const void *b)
 
 int replies_copy(const struct replies *replies, struct replies **ret)
 {
-    struct replies *copy = replies->n > 0 ? mem_zalloc(MEM_BUFFER, sizeof *copy) : NULL;
+    struct replies *copy = replies->n > 0 ? mem_zalloc(MEM_LOG, sizeof *copy) : NULL;
     bool failed = replies->n > 0 && copy == NULL;
 
     for (uint32_t i = 0; !failed && i < replies->n; i++) {
@@ -170,7 +157,7 @@ int replies_copy(const struct replies *replies, struct replies **ret)
         *to = *from;
         to->first = 0;
         to->end = to->capacity = from->end - from->first;
-        to->all = mem_alloc(MEM_BUFFER, (to->capacity + 1) * sizeof *to->all);
+        to->all = mem_alloc(MEM_LOG, (to->capacity + 1) * sizeof *to->all);
         if (to->all != NULL && to->end > 0)
             memcpy(to->all, from->all + from->first, to->end * sizeof *to->all);
         to->bytes = (struct reply){0};

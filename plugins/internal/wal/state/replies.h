@@ -58,7 +58,7 @@ void replies_clear(struct replies *replies);
 struct kept_session *replies_of(struct replies *replies, uint64_t session_id);
 /* replies_add() records that a command has been applied and keeps its reply. It discards the
  * replies that the command acknowledges.
- * An error is kept instead of a long reply that would exceed the session's share of the memory.
+ * An error is kept instead of an empty or failed reply.
  * The function never fails: if memory is exhausted, it discards the session's replies. */
 void replies_add(struct replies *replies, const struct record_number *numbered,
                  const struct reply *reply);

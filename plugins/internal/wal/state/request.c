@@ -3,10 +3,12 @@
 
 #include <string.h>
 
+#include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/command/arguments.h"
 #include "core/command/transaction.h"
 #include "plugins/internal/acl/permissions.h"
+#include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/records/forward_record.h"
 #include "plugins/internal/wal/records/transaction_log.h"
 #include "plugins/internal/wal/state/delivery.h"
@@ -66,6 +68,20 @@ void request_set_transaction(struct request *request, struct transaction *transa
     request->transaction = transaction;
     request->logged = true;
     request->bytes += transaction_bytes(transaction);
+}
+
+bool request_can_be_sent(const struct request *request)
+{
+    size_t bytes = request_sent_bytes(request);
+
+    return bytes <= MEM_LARGE_BYTES || headroom_fits(3 * bytes);
+}
+
+size_t request_sent_bytes(const struct request *request)
+{
+    size_t uploaded = request->uploaded != NULL ? request->uploaded->bytes : 0;
+
+    return request->bytes > uploaded ? request->bytes - uploaded : 0;
 }
 
 void request_encode(const struct request *request, uint64_t acknowledged, struct record_buffer *to)
@@ -135,6 +151,28 @@ struct request *request_new_timeout(const struct request *pending)
     return error;
 }
 
+static void conclude_exec(struct request *request, struct session *session)
+{
+    struct reply executed = {0}, complete = {0};
+    const struct call exec = {.executor = request->queue->executor,
+                              .store = request->queue->replica->store,
+                              .session = session,
+                              .reply = &complete,
+                              .now_ms = clock_unix_ms()};
+    bool is_skipped = request->silent && !session->reply_off;
+
+    request->silent = false;
+    request_take_reply(request, &executed);
+    pending_reply_begin(&complete, session->proto);
+    transaction_conclude(&exec, request->transaction, &executed);
+    if (executed.failed) complete.failed = executed.failed;
+    request_keep_reply(request, &complete);
+    /* As in the executor, the mode is read again, because CLIENT REPLY may have changed it. */
+    request->silent = is_skipped || session->reply_off;
+    reply_free(&executed);
+    reply_free(&complete);
+}
+
 void request_conclude(struct request *request, struct session *session)
 {
     static const char ok[] = "+OK\r\n";
@@ -144,8 +182,8 @@ void request_conclude(struct request *request, struct session *session)
     /* The error from request_new_timeout() has the command EXEC, but no transaction. */
     if (request->transaction != NULL ||
         (request->command != NULL && !(request->command->flags & COMMAND_WATCHES))) {
-        if (!request_reply_starts_with(request, "*") || request_reply_starts_with(request, "*-1"))
-            STORE_RELAXED(session->db, request->db);
+        if (request_reply_starts_with(request, "*") && !request_reply_starts_with(request, "*-1"))
+            conclude_exec(request, session);
         return;
     }
     if (request->inline_reply_bytes > 3 && request_reply_starts_with(request, ":") &&

@@ -19,6 +19,14 @@ struct staged;
 #define REQUEST_LOADING "LOADING LoomCache is loading the dataset in memory"
 
 #define REQUEST_NOT_LOGGED "OOM cannot append this write to the WAL: out of memory"
+#define REQUEST_NOT_SENT                                                                           \
+    "OOM the command was not executed: the copies for sending it between "                         \
+    "nodes do not fit in server.process_memory_max. Send less data at a "                          \
+    "time"
+#define REQUEST_REPLY_NOT_SENT                                                                     \
+    "OOM the command was executed, but the copies for sending its reply "                          \
+    "between nodes do not fit in server.process_memory_max. Request less "                         \
+    "data at a time"
 /* Both arguments are the number of the database. */
 #define REQUEST_MISMATCHED                                                                         \
     "TRYAGAIN database %d is unavailable until all nodes "                                         \
@@ -60,6 +68,8 @@ struct request {
     bool has_own_reply;
     bool concludes; /* True if the result changes the client's session. See request_conclude(). */
     bool no_touch;
+    /* True if the client sends this command to every node, so that its result may exist already. */
+    bool is_fanned_out;
     /* True if the client uses tracking. The executing node then receives the client's id. */
     bool tracks;
     bool is_monitored; /* True if the node of the client has a MONITOR. */
@@ -134,8 +144,8 @@ void request_keep_reply(struct request *request, struct reply *reply);
     pending_reply_starts_with(&(request)->head, prefix)
 #define request_reply(request, to) pending_reply_append_to(&(request)->head, to)
 /* request_conclude() updates the client's session from the request's result. The owner calls it
- * before request_reply(). WATCH records the returned version. An EXEC that did not run undoes any
- * SELECT in its transaction. */
+ * before request_reply(). WATCH records the returned version. An EXEC that has succeeded runs its
+ * local commands (transaction_log.h). */
 void request_conclude(struct request *request, struct session *session);
 /* request_take_reply() appends the request's reply to `to` and clears it, so that the request can
  * store a new reply. */
@@ -158,6 +168,11 @@ static inline bool request_may_be_slow(const struct request *request)
 {
     return request->command != NULL && !(request->command->flags & COMMAND_FAST);
 }
+/* request_can_be_sent() returns true if there is memory to encode a request and to queue the
+ * message. The receiver needs no more than that. */
+bool request_can_be_sent(const struct request *request);
+/* request_sent_bytes() returns the size of a request without its uploaded values. */
+size_t request_sent_bytes(const struct request *request);
 /* request_encode() appends the request's records to `to` for forwarding.
  * acknowledged has the same meaning as in struct record_number. */
 void request_encode(const struct request *request, uint64_t acknowledged, struct record_buffer *to);

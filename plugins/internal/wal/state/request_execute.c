@@ -5,9 +5,11 @@
 #include <string.h>
 
 #include "core/base/clock.h"
+#include "core/base/mem_limit.h"
 #include "core/command/execute.h"
 #include "core/command/transaction.h"
 #include "core/store/observer.h"
+#include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/records/transaction_log.h"
 #include "plugins/internal/wal/state/delivery.h"
 
@@ -75,6 +77,10 @@ static void execute_once(struct replica *r, struct call *call, struct store_key 
         reply_error(call->reply, "%s", why);
     } else if (dedup_find(dedup, token, call->now_ms, &stored)) {
         dedup_reply(call->reply, proto, stored);
+    } else if (dedup->bytes > headroom_part(4 * replica_n_groups(r), MEM_STEP_BYTES, UINT64_MAX)) {
+        reply_error(call->reply,
+                    "OOM the tokens of LOOM.ONCE do not fit in server.process_memory_max. "
+                    "Try again when some have expired");
     } else if (dedup_reserve(dedup) != 0 || !reserve_reply(call->reply)) {
         call_failed(call, LOOM_E_NOMEM);
     } else {
@@ -98,8 +104,7 @@ static bool stage_succeeded(struct call *call, int rc)
     if (rc == LOOM_E_NOMEM) call_failed(call, rc);
     else if (rc != 0)
         reply_error(call->reply, "TRYAGAIN %s",
-                    rc == LOOM_E_LIMIT ? "too many large values are being written at the same time"
-                                       : "the upload of a large value timed out");
+                    rc == LOOM_E_LIMIT ? STAGE_FULL : "the upload of a large value timed out");
     return rc == 0;
 }
 
@@ -168,11 +173,13 @@ static void execute_command(struct replica *r, struct request *request, struct c
     uint64_t start_ns = execute_timer_start(call->executor, request->command);
 
     int db = store_mismatched(r->store) != 0 ? mismatched_db(r->store, request) : -1;
+    bool was_refusable = mem_set_refusable(true);
 
     if (db >= 0) reply_error(call->reply, REQUEST_MISMATCHED, db, db);
     else if (request->transaction != NULL) transaction_execute(call, request->transaction);
     else if (key != NULL && dedup_is_command(request->command)) execute_once(r, call, key);
     else execute_detached(call->executor, call, key);
+    mem_set_refusable(was_refusable);
     request->took_ns = execute_timer_ns(call->executor, request->command, start_ns);
 }
 
@@ -216,6 +223,7 @@ void request_execute(struct submit_queue *queue, struct request *request, struct
     session->db = request->db;
     session->proto = request->proto;
     session->no_touch = request->no_touch;
+    session->cluster_client = request->is_fanned_out;
     session->permissions = request->permissions;
     pending_reply_begin(&queue->reply, request->proto);
     if (request->chunk_bytes != 0)

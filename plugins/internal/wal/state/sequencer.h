@@ -30,6 +30,7 @@ struct history_ops {
                  struct error *error);
     int (*frame)(struct history *history, const struct wal_frame *frame, bool last,
                  uint64_t *ret_stamp_ms, struct error *error);
+    bool (*is_sole_copy)(const struct history *history);
     int (*start)(struct history *history, uint64_t *ret_stamp_ms, struct error *error);
     void (*close)(struct history *history);
 };
@@ -39,8 +40,6 @@ struct snapshot_section_ops {
     /* They save and load the records of the membership group (group/membership_table.h). */
     int (*capture)(struct cluster *c, struct checkpoint_records *records, struct error *error);
     int (*load)(struct cluster *c, struct loom_slice records, struct error *error);
-    /* group_is_reloading() returns true while the data is being rebuilt. It needs no lock. */
-    bool (*group_is_reloading)(const struct group *group);
     /* group_is_loading() returns true if the group holds only a part of a received snapshot. The
      * caller holds the group's lock. snapshot/install.h describes the other two functions. */
     bool (*group_is_loading)(const struct group *group);

@@ -6,6 +6,7 @@
 #include "core/base/pack.h"
 #include "core/command/arguments.h"
 #include "core/command/transaction.h"
+#include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/records/checkpoint.h"
 
 #define FRAGMENT_HEAD_BYTES 12u
@@ -20,7 +21,7 @@ int staged_add(struct staged *staged, const struct staged_value *value)
     if (staged->n == staged->capacity) {
         uint32_t capacity = staged->capacity * 2 + 1;
         struct staged_value *values =
-            mem_realloc(MEM_OTHER, staged->values, capacity * sizeof *values);
+            mem_realloc(MEM_LOG, staged->values, capacity * sizeof *values);
 
         if (values == NULL) return LOOM_E_NOMEM;
         staged->values = values;
@@ -34,8 +35,8 @@ int staged_add(struct staged *staged, const struct staged_value *value)
 static void staged_clear(struct staged *staged)
 {
     for (uint32_t i = 0; i < staged->n; i++) blob_drop(staged->values[i].blob);
-    mem_free(MEM_OTHER, staged->values);
-    mem_free(MEM_OTHER, staged->named);
+    mem_free(MEM_LOG, staged->values);
+    mem_free(MEM_LOG, staged->named);
     *staged = (struct staged){0};
 }
 
@@ -104,7 +105,7 @@ static struct staged **find_staged(struct stage *stage, uint64_t id)
 static int begin_staged(struct stage *stage, struct staged **end, uint64_t id, uint64_t bytes)
 {
     if (bytes > STAGE_BYTES_MAX) return LOOM_E_LIMIT;
-    *end = mem_alloc(MEM_OTHER, sizeof **end);
+    *end = mem_alloc(MEM_LOG, sizeof **end);
     if (*end == NULL) return LOOM_E_NOMEM;
     **end = (struct staged){.id = id, .bytes = bytes};
     stage->n++;
@@ -120,7 +121,7 @@ static void drop_staged(struct stage *stage, struct staged **at)
     stage->n--;
     stage->bytes -= staged->bytes;
     staged_clear(staged);
-    mem_free(MEM_OTHER, staged);
+    mem_free(MEM_LOG, staged);
 }
 
 void stage_clear(struct stage *stage)
@@ -203,7 +204,16 @@ int stage_put(struct stage *stage, struct loom_slice chunk, uint64_t timestamp_m
 
     if (is_new && (stage->n >= STAGE_UPLOADS_MAX || stage->bytes + bytes > STAGE_BYTES_MAX))
         return LOOM_E_LIMIT;
-    return stage_apply(stage, chunk, timestamp_ms);
+    /* The followers also stage the uploads of other leaders, so further uploads need ample
+     * space. */
+    if (is_new && stage->n > 0 && !mem_is_available(2 * (stage->bytes + bytes)))
+        return LOOM_E_LIMIT;
+    if (is_new && !headroom_fits(bytes)) return LOOM_E_NOMEM;
+    bool was_refusable = mem_set_refusable(true);
+    int rc = stage_apply(stage, chunk, timestamp_ms);
+
+    mem_set_refusable(was_refusable);
+    return rc;
 }
 
 /* ---- inserting values into commands ---------------------------------------------------------- */
@@ -290,7 +300,7 @@ void stage_put_back(struct stage *stage, struct staged *list)
 
 void staged_free_all(struct staged *list)
 {
-    for (struct staged *staged; (staged = list) != NULL; mem_free(MEM_OTHER, staged)) {
+    for (struct staged *staged; (staged = list) != NULL; mem_free(MEM_LOG, staged)) {
         list = staged->next;
         staged_clear(staged);
     }
@@ -306,7 +316,7 @@ int staged_name(struct staged *staged, struct blob *const **ret, uint32_t *ret_n
     *ret_n = 0;
     if (!is_complete(staged)) return 0;
     if (staged->named == NULL)
-        staged->named = mem_alloc(MEM_OTHER, (staged->n + 1) * sizeof(struct blob *));
+        staged->named = mem_alloc(MEM_LOG, (staged->n + 1) * sizeof(struct blob *));
     if (staged->named == NULL) return LOOM_E_NOMEM;
     for (uint32_t i = 0; i < staged->n; i++) staged->named[i] = staged->values[i].blob;
     *ret = staged->named;

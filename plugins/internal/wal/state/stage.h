@@ -27,6 +27,7 @@
 #define STAGE_UPLOADS_MAX 1024u
 #define STAGE_IDLE_MS 60000u  /* An upload that receives no chunk for this long is discarded. */
 #define STAGE_HEADS_BYTES 36u /* Header size of a chunk with one fragment. */
+#define STAGE_FULL "too many large values are being written at the same time"
 
 struct checkpoint_records;
 struct queued;

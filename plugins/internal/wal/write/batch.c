@@ -1,6 +1,7 @@
 /* This file creates requests and batches them by group. */
 #include "plugins/internal/wal/write/batch.h"
 
+#include "core/base/mem_limit.h"
 #include "core/command/transaction.h"
 #include "plugins/internal/acl/permissions.h"
 #include "plugins/internal/wal/records/transaction_log.h"
@@ -61,9 +62,6 @@ struct request *submit_queue_exec(struct submit_queue *queue, struct call *call,
                                   struct group_set *ret_groups)
 {
     struct partition_set partitions;
-    uint8_t db = call->session->db;
-    bool was_off = call->session->reply_off;
-    /* The permissions are taken first, because an AUTH in the transaction may change them. */
     struct permissions *permissions = permissions_hold(permissions_to_attach(call));
     struct transaction *t = transaction_take(call, &partitions);
 
@@ -71,9 +69,6 @@ struct request *submit_queue_exec(struct submit_queue *queue, struct call *call,
         permissions_drop(permissions);
         return NULL;
     }
-    /* As in the executor, the reply mode is evaluated again, because the transaction may have
-     * contained CLIENT REPLY. */
-    call->silent = (call->silent && !was_off) || call->session->reply_off;
     struct request *request = request_new(queue, call, NULL);
 
     if (request == NULL) {
@@ -88,10 +83,8 @@ struct request *submit_queue_exec(struct submit_queue *queue, struct call *call,
     *ret_groups = queue_groups_of(queue, &partitions);
     if (group_set_next(ret_groups, 0) == REPLICA_IDS_MAX) group_set_add(ret_groups, 0);
     request->follows = call->session->waiting != SESSION_CLEAR;
-    request->db = db;
-    /* If the transaction contains a SELECT, the database of later commands depends on whether the
-     * transaction runs. */
-    request->concludes = call->session->db != db;
+    /* Later commands depend on the local commands, such as SELECT. */
+    request->concludes = transaction_has_local_commands(t);
     if (request->concludes) call->session->waiting = SESSION_HELD;
     return request;
 }
@@ -107,7 +100,11 @@ void submit_queue_flush(struct submit_queue *queue, uint32_t i, uint64_t now_ms)
     ASSERT(requests.first->queue == queue && !requests.first->done);
     queue->batch += 2;
     if (queue->now_ms < now_ms) queue->now_ms = now_ms;
+    /* A full batch is flushed in the middle of a client's command, but holds those of others. */
+    bool was_refusable = mem_set_refusable(false);
+
     queue->replica->sequencer->submit(queue, &queue->replica->groups[i], &requests);
+    mem_set_refusable(was_refusable);
 }
 
 void submit_queue_add(struct submit_queue *queue, struct request *request, uint32_t group,

@@ -4,13 +4,13 @@
 
 #include "core/base/mem.h"
 #include "core/base/stall.h"
+#include "core/store/flush.h"
+#include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/records/log_entry.h"
 #include "plugins/internal/wal/state/apply.h"
 
-/* No batch is opened while the unresolved batches of a group use more than this much memory, or
- * more than the group's part of 1/UNRESOLVED_PARTS of the memory limit. */
-#define UNRESOLVED_BYTES_MAX (64u << 20)
-#define UNRESOLVED_PARTS 8u
+#define WINDOW_BYTES_MIN (64u << 10)
+#define WINDOW_BYTES_MAX (64u << 20)
 /* In a cluster, only the worker frees a batch that uses more memory than this. */
 #define GARBAGE_BYTES_MIN (1u << 20)
 #define SPARES_MAX 4u /* The number of empty batches that are kept for their buffers. */
@@ -20,14 +20,19 @@ void group_refuse_all(struct submit_queue *queue, struct request *requests)
     while (requests != NULL) request_fail(queue, request_pop(&requests), REQUEST_NOT_LOGGED);
 }
 
-bool group_has_capacity(const struct group *group)
+/* The WAL, the log cache and the links make further copies, so the batches get only an eighth. */
+uint64_t group_window_bytes(const struct group *group)
 {
     const struct replica *r = group->replica;
-    uint64_t part = store_max_memory(r->store) / UNRESOLVED_PARTS /
-                    (r->cluster != NULL ? replica_n_groups(r) : 1);
 
-    return group->unresolved_bytes <=
-           (part != 0 && part < UNRESOLVED_BYTES_MAX ? part : UNRESOLVED_BYTES_MAX);
+    return headroom_part(8 * (r->cluster != NULL ? replica_n_groups(r) : 1), WINDOW_BYTES_MIN,
+                         WINDOW_BYTES_MAX);
+}
+
+bool group_has_capacity(const struct group *group)
+{
+    return group->unresolved_bytes <= WINDOW_BYTES_MIN ||
+           group->unresolved_bytes <= group_window_bytes(group);
 }
 
 /* copy_share() copies the group's share for a batch that is being opened. It returns the mask of
@@ -50,7 +55,7 @@ bool group_open_batch(struct submit_queue *queue, struct group *group)
 {
     struct replica *r = group->replica;
     struct write_batch *batch =
-        group->spares != NULL ? group->spares : mem_zalloc(MEM_CONN, sizeof *batch);
+        group->spares != NULL ? group->spares : mem_zalloc(MEM_LOG, sizeof *batch);
 
     ASSERT(group->worker.is_active && group->open == NULL);
     if (batch == NULL) return false;
@@ -82,7 +87,7 @@ static void batch_free(struct write_batch *batch)
 {
     staged_free_all(batch->uploads);
     effects_free(&batch->effects);
-    mem_free(MEM_CONN, batch);
+    mem_free(MEM_LOG, batch);
 }
 
 /* batch_end() disposes of a batch that is not queued, and publishes that it is resolved. */
@@ -101,7 +106,8 @@ static void batch_end(struct group *group, struct write_batch *batch)
     }
     staged_free_all(batch->uploads);
     batch->uploads = NULL;
-    if (group->n_spares == SPARES_MAX) {
+    if (group->n_spares == SPARES_MAX || (batch->bytes > WINDOW_BYTES_MIN / SPARES_MAX &&
+                                          batch->bytes > group_window_bytes(group) / SPARES_MAX)) {
         batch_free(batch);
         return;
     }
@@ -137,7 +143,7 @@ struct write_batch *group_close_batch(struct group *group)
         batch_end(group, batch);
         return NULL;
     }
-    batch->bytes += effects_bytes(&batch->effects);
+    batch->bytes += effects_bytes(&batch->effects) + batch->effects.flushed_bytes;
     group->unresolved_bytes += batch->bytes;
     ASSERT(*group->tail == NULL && batch->effects.number == group->last_batch);
     *group->tail = batch;
@@ -172,6 +178,7 @@ void group_release_batch(struct submit_queue *queue, struct group *group)
     apply_notes(group, slice_of(batch->effects.notes.at, batch->effects.notes.bytes), false);
     if (batch->local.number != 0) STORE_RELAXED(group->released_number, batch->local.number);
     effects_send_held(&batch->effects);
+    if (batch->effects.flushed != NULL) flush_release(&batch->effects, 0);
     remove_oldest(group);
     __atomic_fetch_add(&group->replica->applied, request_count(requests), __ATOMIC_RELAXED);
     request_deliver_all(queue, requests);

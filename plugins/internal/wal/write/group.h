@@ -31,6 +31,7 @@ struct write_batch {
     uint64_t start_ms;          /* No request of the batch ran at an earlier time. */
     size_t head_bytes;          /* The size of the payload's header. */
     uint64_t bytes;             /* The batch's part of group->unresolved_bytes. */
+    uint64_t staged_bytes;      /* The size of the group's uploads before the batch. */
     uint64_t session_id;        /* The forwarding session of the latest note. */
     struct record_number local; /* The highest number among the requests of local clients. */
     uint8_t flags;              /* The flags of the log entry. */
@@ -64,6 +65,10 @@ void write_batch_unlock(const struct write_batch *batch);
 
 /* ---- group.c: with the group's lock held
  * ------------------------------------------------------ */
+
+/* group_window_bytes() returns the memory that the group's unresolved batches may use at the
+ * moment. It needs no lock. */
+uint64_t group_window_bytes(const struct group *group);
 
 /* group_has_capacity() returns false while the unresolved batches use too much memory to open
  * another. */

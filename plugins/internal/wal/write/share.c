@@ -3,6 +3,8 @@
 
 #include <stdlib.h>
 
+#include "core/store/restore.h"
+
 /* Maximum number of victims for one write. Housekeeping evicts the rest. */
 #define WRITE_VICTIMS_MAX 8192u
 
@@ -41,13 +43,20 @@ static struct amount excess_over(const struct group *group, const struct group_s
                                (max->items < max->fitting_items ? max->items : max->fitting_items)};
 }
 
+/* Eviction resumes at the end of a restore, but the levels rise only a moment later. */
+static bool awaits_grace(const struct group *group, const struct pool_share *share)
+{
+    return !share->has_grace && store_restore_phase(group->replica->store) == RESTORE_LOADED;
+}
+
 bool share_needs_trim(const struct group *group)
 {
     POOLS_EACH (i, limited_pools(group, &group->share)) {
         if (!pool_evicts(group_pool(group, i))) continue;
         struct amount excess = excess_over(group, &group->share, i);
 
-        if (excess.bytes > 0 || excess.items > 0) return true;
+        if ((excess.bytes > 0 || excess.items > 0) && !awaits_grace(group, &group->share.of[i]))
+            return true;
     }
     return false;
 }
@@ -70,6 +79,19 @@ bool share_note_change(struct group *group)
     return has_changed;
 }
 
+void share_sample(struct group *group, uint64_t index, uint64_t term)
+{
+    struct size_samples *sizes = &group->sizes;
+
+    if (sizes->all[sizes->newest].index != index)
+        sizes->newest = (sizes->newest + 1) % SIZE_SAMPLES;
+    struct size_sample *sample = &sizes->all[sizes->newest];
+
+    *sample = (struct size_sample){.index = index, .term = term};
+    POOLS_EACH (i, store_pools(group->replica->store))
+        sample->bytes[i] = group_usage(group, i).bytes;
+}
+
 /* trim_pool() returns false if it ran out of victims. */
 static bool trim_pool(struct group *group, uint32_t index, uint64_t n_most)
 {
@@ -77,7 +99,8 @@ static bool trim_pool(struct group *group, uint32_t index, uint64_t n_most)
     struct amount excess = excess_over(group, &group->open_share, index);
 
     if (excess.bytes <= 0 && excess.items <= 0) return true;
-    return pool_evicts(pool) &&
+    if (!pool_evicts(pool)) return false;
+    return awaits_grace(group, &group->open_share.of[index]) ||
            pool_evict_from(pool, group->first_partition, group->n_partitions, excess.bytes,
                            excess.items, n_most, group->open->start_ms);
 }

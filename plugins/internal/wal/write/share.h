@@ -43,4 +43,10 @@ bool share_needs_trim(const struct group *group);
  * they compute their levels from the entries that they have applied. */
 bool share_note_change(struct group *group);
 
+/* share_sample() records the size of the group, whose data must be exactly those after this entry.
+ * All members do so at every SHARE_SAMPLE_ENTRIES-th entry and while the group is idle. They can
+ * therefore compare their copies of the same keys, however busy the group is. */
+#define SHARE_SAMPLE_ENTRIES 32u
+void share_sample(struct group *group, uint64_t index, uint64_t term);
+
 #endif

@@ -4,6 +4,7 @@
 #include <time.h>
 
 #include "core/base/clock.h"
+#include "core/base/mem_limit.h"
 #include "core/base/mutex.h"
 #include "plugins/internal/wal/state/delivery.h"
 #include "plugins/internal/wal/state/sequencer.h"
@@ -17,6 +18,7 @@ void worker_run(struct submit_queue *queue, struct group *group)
     const struct sequencer *sequencer = group->replica->sequencer;
     struct worker *worker = &group->worker;
     bool works = queue->is_worker && !worker->is_active && worker->n_waiting == 0, has_more = works;
+    bool was_refusable = mem_set_refusable(false);
 
     if (works) {
         worker->is_active = true;
@@ -26,6 +28,7 @@ void worker_run(struct submit_queue *queue, struct group *group)
     sequencer->advance(queue, group);
     for (uint32_t n = 0; has_more && n < STEPS_MAX && worker->n_waiting == 0; n++)
         if ((has_more = sequencer->work(queue, group))) sequencer->advance(queue, group);
+    mem_set_refusable(was_refusable);
     if (!works) return;
     /* Only a worker has an open batch. */
     ASSERT(worker->is_active && group->open == NULL);

@@ -3,6 +3,7 @@
 
 #include "core/command/unit.h"
 #include "core/store/prefetch.h"
+#include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/records/log_entry.h"
 #include "plugins/internal/wal/records/transaction_log.h"
 #include "plugins/internal/wal/state/prefetch.h"
@@ -15,6 +16,7 @@
  * replies. */
 #define KEPT_REPLY_BYTES_MAX (16u << 20)
 #define TOO_LARGE "OOM the command was rolled back: its changes cannot be recorded in one log entry"
+#define SMALL_BYTES (16u << 10) /* A reply up to this size is logged even if memory is scarce. */
 
 /* ---- undo ------------------------------------------------------------------------------------ */
 
@@ -92,8 +94,9 @@ static void hold_reply(struct group *group, struct request *request)
         return;
     }
     const struct reply reply = request_peek_reply(request);
-    size_t bytes =
-        reply.failed || reply_waiting(&reply) > KEPT_REPLY_BYTES_MAX ? 0 : reply_waiting(&reply);
+    size_t bytes = reply.failed ? 0 : reply_waiting(&reply);
+
+    if (bytes > SMALL_BYTES && bytes > headroom_part(8, 0, KEPT_REPLY_BYTES_MAX)) bytes = 0;
     char *at = note_reply(batch, &numbered, bytes);
 
     if (at != NULL) reply_flatten(&reply, 0, at, bytes);
@@ -111,6 +114,7 @@ static void execute_write(struct submit_queue *queue, struct group *group, struc
 
     if (upload != NULL) upload->next = batch->uploads, batch->uploads = upload;
     effects_current = fx;
+    fx->command = &before;
     fx->grown_dbs = 0;
     request_execute(queue, request, upload, batch->start_ms);
     bool fits = group->open_share.limited == 0 ||
@@ -119,9 +123,14 @@ static void execute_write(struct submit_queue *queue, struct group *group, struc
     bool is_too_large = fx->has_failed || (has_undo && unit_log_is_full(fx));
 
     effects_current = NULL;
+    fx->command = NULL;
     if (is_too_large || (!fits && has_undo)) {
         reply_begin(&queue->reply, request->proto, 0);
-        reply_error(&queue->reply, is_too_large ? TOO_LARGE : REQUEST_OVER_LIMIT);
+        reply_error(&queue->reply, !is_too_large ? REQUEST_OVER_LIMIT
+                                   : fx->lacks_memory
+                                       ? "OOM the command was rolled back: " UNIT_NO_MEMORY
+                                       : TOO_LARGE);
+        fx->lacks_memory = false;
         roll_back(group, &before);
         /* The followers must drop the upload too. */
         if (upload != NULL)
@@ -200,11 +209,15 @@ struct request *write_batch_execute(struct submit_queue *queue, struct group *gr
 {
     struct write_batch *batch = group->open;
     struct effects *fx = &batch->effects;
+    uint64_t most_bytes =
+        requests != NULL && requests->next != NULL ? group_window_bytes(group) : BATCH_BYTES_MAX;
 
+    if (most_bytes > BATCH_BYTES_MAX) most_bytes = BATCH_BYTES_MAX;
     if (group->stage.first != NULL) stage_expire(&group->stage, batch->start_ms);
+    batch->staged_bytes = group->stage.bytes;
     queue->executor->epochs = &batch->epochs;
-    for (uint32_t n = 0;
-         requests != NULL && !fx->has_failed && effects_bytes(fx) + batch->bytes < BATCH_BYTES_MAX;
+    for (uint32_t n = 0; requests != NULL && !fx->has_failed &&
+                         effects_bytes(fx) + fx->flushed_bytes + batch->bytes < most_bytes;
          n++) {
         if (n % PREFETCH_REQUESTS == 0 && store_has_tier(fx->store))
             prefetch_requests(fx->store, requests, PREFETCH_REQUESTS, batch->start_ms);
@@ -239,6 +252,22 @@ static void refuse_batch(struct submit_queue *queue, struct group *group)
     batch->has_entry = false;
 }
 
+/* take_growth() estimates the memory that a follower allocates for the data of the open batch. A
+ * new value exists beside the value that it replaces, and an edited string may have to be copied.
+ * An upload counts when it begins, and not when it is consumed. */
+static uint64_t take_growth(struct group *group)
+{
+    struct effects *fx = &group->open->effects;
+    uint64_t most = store_max_memory(fx->store), bytes = fx->added_bytes;
+
+    if (fx->retained_bytes > fx->removed_bytes) bytes += fx->retained_bytes - fx->removed_bytes;
+    if (bytes < fx->edited_bytes) bytes = fx->edited_bytes;
+    if (most != 0 && bytes > most) bytes = most;
+    fx->edited_bytes = 0;
+    bytes += group->stage.bytes;
+    return bytes > group->open->staged_bytes ? bytes - group->open->staged_bytes : 0;
+}
+
 void write_batch_seal(struct submit_queue *queue, struct group *group)
 {
     struct write_batch *batch = group->open;
@@ -252,6 +281,7 @@ void write_batch_seal(struct submit_queue *queue, struct group *group)
     /* In a cluster, only a committed entry proves that a reply comes from the current leader. */
     batch->has_entry =
         fx->redo.bytes > batch->head_bytes || (is_cluster && batch->requests.first != NULL);
+    if (is_cluster) batch->flags |= log_entry_growth_flags(take_growth(group));
     if (batch->has_entry) log_entry_finish(fx, LOAD_RELAXED(group->log.clock_ms), batch->flags);
     if (fx->has_failed) refuse_batch(queue, group);
 }

@@ -89,9 +89,12 @@ struct loom_script {
      * script. */
     void (*log)(struct loom_script *, enum loom_log_level level, const char *line);
 
-    /* The number of bytes that the script may allocate for its own variables. The host derives it
-     * from the node's memory limit, and the language enforces it. */
-    uint64_t memory_bytes;
+    /* account_memory() counts memory that the language obtains without `heap`, such as from mmap().
+     * Call it before the memory is used, and with a negative size after it is freed. It returns
+     * LOOM_E_NOMEM, and counts nothing, if the node has no such amount available. With a size of 0,
+     * that error asks the language to drop its caches. The function stays valid after the run, and
+     * any thread may call it. Cost: an atomic addition. */
+    int (*account_memory)(int64_t bytes);
 
     /* roll_back() undoes the script's writes so far and drops its messages, unless it has made a
      * change without undo. A language calls it when it aborts a script for a limit of its own. */

@@ -7,6 +7,7 @@
 
 #include "core/base/blob.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/command/transaction.h"
 #include "tests/unit/core/command/fixture.h"
 
@@ -217,17 +218,19 @@ Test(transaction, of_a_session)
 
 Test(transaction, growth_is_refused_when_the_machine_is_full)
 {
-    store_set_write_guard(f.store, true);
+    mem_limit_set(1, 0);
     FIXTURE_STEPS(&f, {"MULTI", OK}, {"GET a", QUEUED}, {"DEL a", QUEUED}, {"EXEC", ARRAY("2") NIL INT("0")},
-                  {"MULTI", OK}, {"SET a 1", OOM}, {"EXEC", ABORTED});
-    store_set_write_guard(f.store, false);
+                  {"MULTI", OK},
+                  {"SET a 1", ERROR("OOM command not allowed when used memory > 'server.process_memory_max'.")},
+                  {"EXEC", ABORTED});
+    mem_limit_set(0, 0);
     FIXTURE_STEPS(&f, {"MULTI", OK}, {"SET a 1", QUEUED});
-    store_set_write_guard(f.store, true);
+    mem_limit_set(1, 0);
     FIXTURE_STEPS(&f,
                   {"EXEC", ERROR("EXECABORT Transaction discarded because of: OOM command not "
-                                 "allowed when used memory > 'maxmemory'.")},
+                                 "allowed when used memory > 'server.process_memory_max'.")},
                   {"MULTI", OK}, {"EXEC", ARRAY("0")});
-    store_set_write_guard(f.store, false);
+    mem_limit_set(0, 0);
     FIXTURE_STEPS(&f, {"EXISTS a", INT("0")});
 }
 
@@ -374,10 +377,10 @@ static bool transaction_fails(uint64_t k)
     mem_fail_at(0);
     if (no_multi) cr_assert_str_eq(reply, ERROR("ERR EXEC without MULTI"));
     else if (spoiled) cr_assert_str_eq(reply, ABORTED);
+    else if (strstr(reply, "-OOM the command was rolled back") == reply) spoiled = true;
     else cr_assert_eq(strncmp(reply, "*4\r\n", 4), 0, "k %lu: %s", k, reply);
     if (spoiled) cr_assert_str_eq(fixture_say(&f, "DBSIZE"), INT("0"));
-    if (!spoiled && !no_multi && strstr(reply, "-OOM") == NULL)
-        cr_assert_str_eq(fixture_say(&f, "EXISTS c d k12"), INT("3"));
+    if (!spoiled && !no_multi) cr_assert_str_eq(fixture_say(&f, "EXISTS c d k12"), INT("3"));
     FIXTURE_STEPS(&f, {"UNWATCH", OK});
     cr_assert_null(f.session.transaction);
     return failed;

@@ -79,14 +79,14 @@ Test(config, precedence)
 
 Test(config, units_and_words)
 {
-    struct config *c = load_good("[storage]\nmax_memory = 64mb\ncompress = LZ4\nrss_max = 2g\n"
-                                 "[server]\nidle_timeout = 5min\nslowlog_threshold = 500us\n"
+    struct config *c = load_good("[storage]\nmax_memory = 64mb\ncompress = LZ4\n[server]\nprocess_memory_max = 2g\n"
+                                 "idle_timeout = 5min\nslowlog_threshold = 500us\n"
                                  "[log]\nlevel = Debug\nformat = json\n"
                                  "[node]\nid = node-1.example_x\n"
                                  "[shutdown]\ndrain = 2s\n",
                                  NULL, NULL);
 
-    cr_expect(c->storage.max_memory_bytes == 64u << 20 && c->storage.rss_max_bytes == 2ull << 30);
+    cr_expect(c->storage.max_memory_bytes == 64u << 20 && c->server.process_memory_bytes == 2ull << 30);
     cr_expect(c->storage.compress == CONFIG_COMPRESS_LZ4 && c->log.format == LOG_JSON);
     cr_expect(c->server.idle_timeout_ms == 300000 && monitoring_config(c)->slowlog_threshold_us == 500);
     cr_expect(c->log.level == LOOM_LOG_DEBUG && c->shutdown.drain_ms == 2000);

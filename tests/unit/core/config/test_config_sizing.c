@@ -55,6 +55,16 @@ Test(config_sizing, v2_takes_the_lowest_limit_of_all_ancestors)
     cr_expect(cgroup_read("nowhere").memory_bytes == 0);
 }
 
+Test(config_sizing, socket_buffers_are_those_of_the_limited_cgroup)
+{
+    put_v2("536870912\n");
+    put("c g/pod/node/memory.stat", "anon 1\nsock 4096\n");
+    put("c g/pod/memory.stat", "anon 1\nsock 8192\nshmem 0\n");
+    const struct cgroup_limits limits = cgroup_read("root");
+
+    cr_expect_eq(cgroup_socket_bytes(&limits), 8192);
+}
+
 Test(config_sizing, v1_in_a_container_that_mounts_only_its_own_cgroup)
 {
     put("proc/self/cgroup", "5:cpuset:/docker/a\n4:memory:/docker/a\n3:cpu,cpuacct:/docker/a\n0::/\n");
@@ -75,24 +85,47 @@ Test(config_sizing, derived_limits_fit_and_explicit_ones_are_checked)
     put("c g/pod/cpu.max", "100000 100000\n");
     struct config *c = load_good(NULL, NULL, NULL);
 
-    cr_expect(c->storage.max_memory_bytes == 79 * MIB && c->server.client_memory_bytes == 79 * MIB);
-    cr_expect(sizing_total(c) <= 256 * MIB && c->n_warnings == 0 && config_threads(c) == 1);
+    cr_expect(c->storage.max_memory_bytes == 79 * MIB && c->server.process_memory_bytes == 256 * MIB);
+    cr_expect(c->n_warnings == 0 && config_threads(c) == 1);
     config_free(c);
     c = load_good(NULL, NULL, "storage.max_memory=128MiB");
-    cr_expect(c->server.client_memory_bytes == 37 * MIB && c->n_warnings == 0);
+    cr_expect(c->server.process_memory_bytes == 256 * MIB && c->n_warnings == 0);
     config_free(c);
     c = load_good(NULL, NULL, "storage.max_memory=200MiB");
     cr_expect(c->n_warnings == 1 && strstr(c->warnings[0], "does not fit in the container") != NULL);
     config_free(c);
 }
 
+static void expect_start(const char *memory_max, const char *setting, const char *reason)
+{
+    struct error error = {0};
+
+    put_v2(memory_max);
+    put("c g/pod/cpu.max", "200000 100000\n");
+    struct config *c = load_good(NULL, NULL, setting);
+
+    cr_expect_eq(sizing_check(c, &error), *reason != '\0' ? LOOM_E_CONFIG : 0);
+    cr_expect(strstr(error.text, reason) != NULL, "%s", error.text);
+    config_free(c);
+}
+
+Test(config_sizing, a_node_that_cannot_stay_within_its_container_does_not_start)
+{
+    expect_start("33554432\n", NULL, "container is too small");
+    expect_start("67108864\n", NULL, "");
+    expect_start("67108864\n", "server.threads=32", "needs 80 MiB");
+    expect_start("67108864\n", "server.process_memory_max=1MiB", "");
+    expect_start("67108864\n", "server.process_memory_max=1GiB", "does not fit in the container");
+    expect_start("max\n", "server.process_memory_max=0", "");
+}
+
 Test(config_sizing, derived_settings_follow_max_memory)
 {
     config_cgroup_root = "nowhere";
-    struct config *c = load_good(NULL, NULL, NULL);
+    struct config *c = load_good(NULL, NULL, "server.threads=2");
 
     cr_expect(set(c, "maxmemory", "160mb") == 0);
-    cr_expect_str_eq(get(c, "server.client_memory_max"), "160MiB");
+    cr_expect_str_eq(get(c, "server.process_memory_max"), "482MiB");
     cr_expect_str_eq(get(c, "tracking.max_memory"), "10MiB");
     cr_expect(set(c, "maxmemory-clients", "10%") == 0 && c->server.client_memory_bytes == 16 * MIB);
     cr_expect(set(c, "maxmemory", "320mb") == 0 && c->server.client_memory_bytes == 32 * MIB);
@@ -100,6 +133,7 @@ Test(config_sizing, derived_settings_follow_max_memory)
     cr_expect(set(c, "maxmemory-clients", "1m") == 0 && set(c, "maxmemory", "auto") == 0);
     cr_expect(c->server.client_memory_bytes == 1000000 && c->storage.max_memory_bytes == 1024 * MIB);
     cr_expect(set(c, "maxmemory-clients", "101%") == LOOM_E_CONFIG);
+    cr_expect(set(c, "server.process_memory_max", "256MiB") == 0 && c->storage.max_memory_bytes == 79 * MIB);
     config_free(c);
 }
 

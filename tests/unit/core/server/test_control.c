@@ -11,6 +11,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/server/host_services.h"
 #include "core/server/process.h"
 #include "plugins/internal/cluster/clustering.h"
@@ -471,10 +472,10 @@ Test(health, gives_reasons_while_it_serves)
 {
     must_start();
     kit.server.serving = true;
-    store_set_write_guard(kit.server.store, true);
+    mem_limit_set(1, 0);
     kit.server.limits.max_clients = kit.server.n_clients = 7;
     cr_assert_eq(get(health_port, GET("/health")), 200, "a restart would not help");
-    cr_assert_not_null(strstr(body(), "exceeds storage.rss_max"), "%s", body());
+    cr_assert_not_null(strstr(body(), "reached server.process_memory_max"), "%s", body());
     cr_assert_not_null(strstr(body(), "all 7 client connections"), "%s", body());
 }
 
@@ -526,24 +527,24 @@ Test(health_open, is_fine_with_one)
 
 /* ---- the guard on memory -------------------------------------------------------------------- */
 
-static void open_guarded(void) { open_with((const char *const[]){"storage.rss_max=1MiB", NULL}); }
+static void open_guarded(void) { open_with((const char *const[]){"server.process_memory_max=64KiB", NULL}); }
 TestSuite(rss, .init = open_guarded, .fini = close_all);
 
 Test(rss, writes_are_refused_while_the_process_is_too_large)
 {
-    const struct config_pair off = {slice_of("storage.rss_max", 15), slice_of("0", 1)};
-    const struct config_pair much = {slice_of("storage.rss_max", 15), slice_of("1000GiB", 7)};
-    const struct config_pair little = {slice_of("storage.rss_max", 15), slice_of("1MiB", 4)};
+    const struct config_pair off = {slice_of_text("server.process_memory_max"), slice_of("0", 1)};
+    const struct config_pair much = {slice_of_text("server.process_memory_max"), slice_of("1000GiB", 7)};
+    const struct config_pair little = {slice_of_text("server.process_memory_max"), slice_of("64KiB", 5)};
     struct error error = {0};
     size_t at;
 
-    process_guard_rss(&kit.server);
-    UNTIL(!store_can_write(kit.server.store));
+    process_watch_memory(&kit.server);
+    UNTIL(mem_is_full());
     cr_assert_eq(config_set(kit.server.config, &much, 1, &at, &error), 0, "%s", error.text);
-    UNTIL(store_can_write(kit.server.store));
+    UNTIL(!mem_is_full());
     cr_assert_eq(config_set(kit.server.config, &little, 1, &at, &error), 0, "%s", error.text);
-    UNTIL(!store_can_write(kit.server.store));
+    UNTIL(mem_is_full());
     cr_assert_eq(config_set(kit.server.config, &off, 1, &at, &error), 0, "%s", error.text);
-    UNTIL(store_can_write(kit.server.store));
-    uv_close((uv_handle_t *)&kit.server.rss_guard, NULL);
+    UNTIL(!mem_is_full());
+    uv_close((uv_handle_t *)&kit.server.memory_timer, NULL);
 }

@@ -178,7 +178,7 @@ Test(compact, a_mass_deletion_returns_the_arena_and_the_index)
     store_tick(store, 0, NOW_MS, 0);
     while (store_compact(store, 0, 1, NOW_MS)) continue;
     cr_assert_lt(resident_bytes(store), 8 * MIB);
-    cr_assert_leq(store->partitions[0].keys.bits, 11);
+    cr_assert_leq(store->partitions[0].keys.of[0]->bits, 11);
     for (uint32_t i = 0; i < 120000; i += 50) cr_assert_neq(use_key(store, i, false), 0);
     cr_assert(store_kit_verify(store));
     store_close(store);

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/store/index.h"
+#include "tests/kit/index_kit.h"
 
 #define ENTRIES 40000
 #define SPACE_BYTES (64u << 20)
@@ -14,7 +14,7 @@ static size_t used_bytes;
 static bool refuse;
 static int64_t charged;
 static struct bucket *freed; /* links of chains, for reuse */
-static struct key_index table;
+static struct key_table table;
 static loom_entry *entries[ENTRIES];
 static uint32_t n_seen[ENTRIES];
 
@@ -59,13 +59,13 @@ static void set_up(void)
     space = aligned_alloc(64, SPACE_BYTES);
     used_bytes = 64;
     env.space.base = space;
-    cr_assert_eq(key_index_open(&table, &env), 0);
+    cr_assert_eq(key_table_open(&table, &env, KEY_INDEX_BITS_MIN), 0);
 }
 
 static void tear_down(void)
 {
-    key_index_clear(&table);
-    key_index_close(&table);
+    key_table_clear(&table);
+    key_table_close(&table);
     cr_assert_eq(charged, 0, "%ld bytes are still charged", charged);
     free(space);
 }
@@ -89,7 +89,7 @@ static loom_entry *look(uint32_t i)
 {
     const struct index_key key = {.at = &i, .hash = entries[i]->policy.raw, .bytes = sizeof i};
 
-    return key_index_find(&table, &key);
+    return key_table_find(&table, &key);
 }
 
 static uint64_t scatter(uint64_t i)
@@ -109,11 +109,11 @@ static void see(void *arg, loom_entry *e)
 
 Test(index, finds_what_is_there_and_nothing_else)
 {
-    for (uint32_t i = 0; i < ENTRIES; i++) cr_assert_eq(key_index_insert(&table, make(i, scatter(i)), scatter(i)), 0);
-    cr_assert(key_index_verify(&table, ENTRIES));
-    for (uint32_t i = 0; i < ENTRIES; i += 2) key_index_remove(&table, entries[i], scatter(i));
+    for (uint32_t i = 0; i < ENTRIES; i++) cr_assert_eq(key_table_insert(&table, make(i, scatter(i)), scatter(i)), 0);
+    cr_assert(key_table_verify(&table, ENTRIES));
+    for (uint32_t i = 0; i < ENTRIES; i += 2) key_table_remove(&table, entries[i], scatter(i));
     for (uint32_t i = 0; i < ENTRIES; i++) cr_assert_eq(look(i), i % 2 ? entries[i] : NULL, "entry %u", i);
-    cr_assert(key_index_verify(&table, ENTRIES / 2));
+    cr_assert(key_table_verify(&table, ENTRIES / 2));
 }
 
 Test(index, one_bucket_can_hold_them_all)
@@ -121,12 +121,12 @@ Test(index, one_bucket_can_hold_them_all)
     for (uint32_t i = 0; i < 500; i++) {
         uint64_t hash = 0x1234000000000000u + i;
 
-        cr_assert_eq(key_index_insert(&table, make(i, hash), hash), 0);
+        cr_assert_eq(key_table_insert(&table, make(i, hash), hash), 0);
     }
-    cr_assert(key_index_verify(&table, 500));
+    cr_assert(key_table_verify(&table, 500));
     for (uint32_t i = 0; i < 500; i++) cr_assert_eq(look(i), entries[i]);
-    for (uint32_t i = 0; i < 500; i++) key_index_remove(&table, entries[i], entries[i]->policy.raw);
-    cr_assert(key_index_verify(&table, 0));
+    for (uint32_t i = 0; i < 500; i++) key_table_remove(&table, entries[i], entries[i]->policy.raw);
+    cr_assert(key_table_verify(&table, 0));
     cr_assert_eq(table.n_overflow, 0, "links of chains were kept");
 }
 
@@ -139,10 +139,10 @@ Test(index, a_move_without_memory_is_undone)
         uint64_t hash = (uint64_t)(i % 8) << 58 | scatter(i) >> 30;
 
         refuse = i > 614 && i % 7 != 0; /* growth begins at 80 % of 768 */
-        if (key_index_insert(&table, make(n, hash), hash) == 0) n++;
+        if (key_table_insert(&table, make(n, hash), hash) == 0) n++;
         else n_refused++;
         refuse = false;
-        cr_assert(key_index_verify(&table, n), "after %u inserts, %u refused", n, n_refused);
+        cr_assert(key_table_verify(&table, n), "after %u inserts, %u refused", n, n_refused);
     }
     cr_assert_gt(n_refused, 0);
     for (uint32_t i = 0; i < n; i++) cr_assert_eq(look(i), entries[i], "entry %u of %u is lost", i, n);
@@ -153,11 +153,11 @@ static uint32_t churn(uint32_t n, uint32_t stay, uint32_t turn, uint32_t round)
 {
     if (turn / 150 % 2 == 0) {
         for (int k = 0; k < 40 && n < ENTRIES; k++, n++)
-            key_index_insert(&table, entries[n] ? entries[n] : make(n, scatter(n)), scatter(n));
+            key_table_insert(&table, entries[n] ? entries[n] : make(n, scatter(n)), scatter(n));
         return n;
     }
-    for (int k = 0; k < 90 && n > stay; k++) n--, key_index_remove(&table, entries[n], scatter(n));
-    key_index_step(&table, 1 + round % 9); /* odd ones stop in the middle of a pair of buckets */
+    for (int k = 0; k < 90 && n > stay; k++) n--, key_table_remove(&table, entries[n], scatter(n));
+    key_table_step(&table, 1 + round % 9); /* odd ones stop in the middle of a pair of buckets */
     return n;
 }
 
@@ -167,46 +167,46 @@ Test(index, scan_misses_nothing_while_the_table_changes)
     const uint32_t stay = 300;
     uint32_t n = 0, n_shrunk = 0;
 
-    for (; n < stay; n++) key_index_insert(&table, make(n, scatter(n)), scatter(n));
+    for (; n < stay; n++) key_table_insert(&table, make(n, scatter(n)), scatter(n));
     for (uint32_t round = 0; round < 40; round++) {
         uint64_t cursor = 0;
 
         memset(n_seen, 0, sizeof n_seen);
         for (uint32_t turn = round; turn == round || cursor != 0; turn++) {
-            cursor = key_index_scan(&table, cursor, see, NULL);
+            cursor = key_table_scan(&table, cursor, see, NULL);
             n = churn(n, stay, turn, round);
             n_shrunk += table.to != NULL && table.to_bits < table.bits && table.moved % 2;
         }
         for (uint32_t i = 0; i < stay; i++) cr_assert_geq(n_seen[i], 1, "round %u: entry %u was passed over", round, i);
     }
     cr_assert_gt(n_shrunk, 100, "the test did not shrink the table under the scans");
-    cr_assert(key_index_verify(&table, n));
+    cr_assert(key_table_verify(&table, n));
 }
 
 Test(index, shrinks_when_it_is_nearly_empty)
 {
-    for (uint32_t i = 0; i < ENTRIES; i++) key_index_insert(&table, make(i, scatter(i)), scatter(i));
+    for (uint32_t i = 0; i < ENTRIES; i++) key_table_insert(&table, make(i, scatter(i)), scatter(i));
     uint32_t bits = table.bits;
 
-    for (uint32_t i = 100; i < ENTRIES; i++) key_index_remove(&table, entries[i], scatter(i));
-    for (int i = 0; i < 10000; i++) key_index_step(&table, 64);
+    for (uint32_t i = 100; i < ENTRIES; i++) key_table_remove(&table, entries[i], scatter(i));
+    for (int i = 0; i < 10000; i++) key_table_step(&table, 64);
     cr_assert_lt(table.bits, bits);
     cr_assert_eq(table.bits, KEY_INDEX_BITS_MIN);
     for (uint32_t i = 0; i < 100; i++) cr_assert_eq(look(i), entries[i]);
-    cr_assert(key_index_verify(&table, 100));
+    cr_assert(key_table_verify(&table, 100));
 }
 
 /* A scan across the place where the old array ends and the new one begins, for every such place. */
 Test(index, scan_passes_the_boundary_wherever_it_is)
 {
-    for (uint32_t i = 0; i < 1500; i++) key_index_insert(&table, make(i, scatter(i)), scatter(i));
-    for (uint32_t i = 60; i < 1500; i++) key_index_remove(&table, entries[i], scatter(i));
+    for (uint32_t i = 0; i < 1500; i++) key_table_insert(&table, make(i, scatter(i)), scatter(i));
+    for (uint32_t i = 60; i < 1500; i++) key_table_remove(&table, entries[i], scatter(i));
     for (uint32_t step = 0; step < 400; step++) {
         uint64_t cursor = 0;
 
-        key_index_step(&table, 1);
+        key_table_step(&table, 1);
         memset(n_seen, 0, sizeof n_seen);
-        do cursor = key_index_scan(&table, cursor, see, NULL);
+        do cursor = key_table_scan(&table, cursor, see, NULL);
         while (cursor != 0);
         for (uint32_t i = 0; i < 60; i++) cr_assert_geq(n_seen[i], 1, "step %u: entry %u", step, i);
     }

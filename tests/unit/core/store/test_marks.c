@@ -12,13 +12,13 @@ static void see(enum mark_slot slot, loom_entry *e)
 
 static void see_first(struct partition *p, loom_entry *e) { (void)p, see(0, e); }
 static void see_second(struct partition *p, loom_entry *e) { (void)p, see(1, e); }
-static void count_cleared(struct partition *p, uint64_t n, bool is_bulk) { (void)p, (void)is_bulk, n_cleared += n; }
+static void count_cleared(struct partition *p) { n_cleared += p->stats.n_items; }
 static void count_closed(struct store *store) { (void)store, n_closed++; }
 
 Test(marks, each_owner_sees_an_unmarked_entry_once_before_it_changes)
 {
-    static const struct mark_ops ops[] = {{see_first, count_cleared, count_closed},
-                                          {see_second, count_cleared, count_closed}};
+    static const struct mark_ops ops[] = {{see_first, count_cleared, NULL, count_closed},
+                                          {see_second, count_cleared, NULL, count_closed}};
     const struct store_policy policy = store_kit_policy("fifo");
     struct store *store = store_open(&(struct store_settings){.n_partitions = 1, .inline_max = 16384}, &policy, NULL);
     struct partition *p = store_partition(store, 0);

@@ -9,6 +9,7 @@
 #include "core/plugin/registry.h"
 #include "core/store/compact.h"
 #include "core/store/effects.h"
+#include "core/store/flush.h"
 #include "core/store/store_private.h"
 #include "plugins/internal/tiering/tier.h"
 #include "tests/kit/store_kit.h"
@@ -65,7 +66,8 @@ static void recount_entry(void *arg, loom_entry *e)
     if (pool != POOL_SHARED && entry_is_cold(e)) cr_assert_fail("an entry of pool %u is cold", pool);
 }
 
-static void audit_partition(struct partition *p, int64_t granted[STORE_POOLS])
+/* audit_partition() returns the memory that no pool counts. */
+static int64_t audit_partition(struct partition *p, int64_t granted[STORE_POOLS])
 {
     struct recount r = {.p = p};
     int64_t used = 0, prepaid = 0;
@@ -85,17 +87,18 @@ static void audit_partition(struct partition *p, int64_t granted[STORE_POOLS])
     }
     /* The pools count more than the partition uses only if the own pools pay more than the index costs. */
     if (p->common_bytes < 0) prepaid = -p->common_bytes;
-    cr_assert_eq(used, (int64_t)p->stats.used_bytes + prepaid);
+    return (int64_t)p->stats.used_bytes + prepaid - used;
 }
 
 static void audit(struct model *m)
 {
-    int64_t granted[STORE_POOLS] = {0}, limits = 0;
+    int64_t granted[STORE_POOLS] = {0}, limits = 0, flushed = 0;
     struct partition_set all = {{0}};
 
     partition_set_all(&all, m->store);
     partition_set_lock(&all, m->store, m->now_ms);
-    for (uint32_t i = 0; i < PARTITIONS; i++) audit_partition(store_partition(m->store, i), granted);
+    for (uint32_t i = 0; i < PARTITIONS; i++) flushed += audit_partition(store_partition(m->store, i), granted);
+    cr_assert_eq(flushed, store_extensions(m->store)->flushed_bytes);
     POOLS_EACH (i, store_pools(m->store)) {
         const struct pool *pool = store_pool_at(m->store, i);
 
@@ -197,7 +200,7 @@ static void use_key_alone(struct model *m)
 {
     uint8_t db = (uint8_t)draw(m, DBS);
     struct pool_usage before[DBS];
-    bool is_settled[DBS];
+    bool is_settled[DBS], has_flushed = store_extensions(m->store)->flushed_bytes > 0;
 
     for (uint8_t k = 0; k < DBS; k++) {
         before[k] = usage_of(store_pool(m->store, k));
@@ -208,6 +211,8 @@ static void use_key_alone(struct model *m)
     for (uint8_t k = 0; k < DBS; k++) {
         struct pool_usage after = usage_of(store_pool(m->store, k));
 
+        /* Any write may free flushed entries, and the arrays of their policy then shrink. */
+        if (has_flushed && after.bytes < before[k].bytes) after.bytes = before[k].bytes;
         if (is_settled[k] && memcmp(&before[k], &after, sizeof after) != 0)
             cr_assert_fail("an operation in database %u changed the pool of database %u", db, k);
     }
@@ -227,7 +232,7 @@ static void swap_in_model(struct model *m, uint8_t a, uint8_t b)
     m->n_swaps += store_pool(m->store, a) != store_pool(m->store, b);
 }
 
-/* roll_back_some() writes to several databases and swaps two of them, and then takes all of that back. */
+/* roll_back_some() writes to several databases, flushes and swaps them, and then takes all of that back. */
 static void roll_back_some(struct model *m)
 {
     struct effects own = {0};
@@ -238,6 +243,7 @@ static void roll_back_some(struct model *m)
         struct store_key key;
         char name[16];
 
+        if (draw(m, 40) == 0) store_flush(m->store, 0, PARTITIONS, (int)draw(m, DBS + 1) - 1, false);
         if (n == 20) store_swap_dbs(m->store, (uint8_t)draw(m, DBS), (uint8_t)draw(m, DBS));
         make_key(m, (uint8_t)draw(m, DBS), (uint32_t)draw(m, KEYS), name, &key);
         struct store_put put = {.value = {value, draw(m, 3000)}, .old = partition_find(&key, STORE_PEEK)};
@@ -265,7 +271,7 @@ static void change_databases(struct model *m)
     } else if (dice < 90) {
         roll_back_some(m);
     } else {
-        store_flush(m->store, 0, PARTITIONS, dice < 98 ? a : -1);
+        store_flush(m->store, 0, PARTITIONS, dice < 98 ? a : -1, false);
         if (dice < 98) memset(m->lengths[a], 0, sizeof m->lengths[a]);
         else memset(m->lengths, 0, sizeof m->lengths);
     }
@@ -305,6 +311,7 @@ static void run_model(struct store *store, uint64_t seed)
         else if (dice < 20) store_swap_step(store, (uint32_t)draw(m, PARTITIONS), m->now_ms);
         else if (dice < 25) store_compact(store, 0, 1, m->now_ms);
         else if (dice < 30) store_tick(store, (uint32_t)draw(m, PARTITIONS), m->now_ms, 0);
+        else if (dice < 32) flush_reclaim(store, (uint32_t)draw(m, PARTITIONS), PARTITIONS);
         else use_key_alone(m);
         if (dice < 7) expose_keys(m);
         if (dice < 7 || step % AUDIT_STEPS == 0) audit(m);

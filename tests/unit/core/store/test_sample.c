@@ -67,7 +67,7 @@ Test(sample, describes_each_kind_of_operation)
     run_step(store, SET, 2, NOW_MS + 10);
     run_step(store, DEL, 2, NOW_MS + 10);
     partition_lock(store_partition(store, 0), NOW_MS);
-    store_flush(store, 0, 1, 3);
+    store_flush(store, 0, 1, 3, false);
     partition_unlock(store_partition(store, 0));
     cr_assert(t.last.kind == SAMPLE_CLEAR && t.last.db == 3);
     cr_assert_arr_eq(t.n_by_hash, ((uint64_t[]){2, 1, 3, 1, 0, 1, 1, 1}), sizeof t.n_by_hash);

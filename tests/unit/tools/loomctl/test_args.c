@@ -80,7 +80,7 @@ Test(args, refused)
         {"wal repair", "expected loomctl wal repair DIR --truncate-at"},
         {"backup", "expected loomctl backup FILE"},
         {"backup a b", "expected loomctl backup FILE"},
-        {"restore a", "expected loomctl restore FILE DIR"},
+        {"restore", "expected loomctl restore FILE [DIR]"},
         {"wal repair d --truncate-at", "--truncate-at needs a value"},
         {"wal repair d --yes=1", "--yes takes no value"},
         {"wal verify d --yes", "--yes applies to loomctl wal repair, not to loomctl wal verify"},

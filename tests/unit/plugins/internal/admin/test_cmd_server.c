@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/base/mem_limit.h"
 #include "core/server/module.h"
 #include "plugins/internal/admin/introspect_syntax.h"
 #include "tests/unit/core/server/cmd_kit.h"
@@ -232,8 +233,8 @@ Test(cmd_server, memory)
     cr_expect_gt(strlen(cmd_body(&kit, "MEMORY MALLOC-STATS")), 100);
     CMD_STEPS(&kit, {"MEMORY USAGE nosuch", "$-1\r\n"}, {"MEMORY PURGE", OK},
               {"MEMORY DOCTOR", "$31\r\nNo memory problems were found.\n\r\n"});
-    store_set_write_guard(kit.server.store, true);
-    cr_expect_not_null(strstr(cmd_body(&kit, "MEMORY DOCTOR"), "storage.rss_max"));
+    mem_limit_set(1, 0);
+    cr_expect_not_null(strstr(cmd_body(&kit, "MEMORY DOCTOR"), "server.process_memory_max"));
     cr_expect_gt(cmd_failures(&kit, "MEMORY DOCTOR"), 0);
     cmd_kit_close(&kit);
 }

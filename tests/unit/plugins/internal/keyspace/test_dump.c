@@ -63,6 +63,21 @@ static void expect_value(const char *key, struct loom_slice value)
     free(got);
 }
 
+Test(dump, only_loom_restore_takes_internal_encodings)
+{
+    static const char list[] = RDB_PLUGIN_HEAD "\4list\5\12\1\1\0\0\0\0\0\0\0\0\5\5\0\0\1\0a";
+    char at[sizeof list + RDB_TAIL_BYTES];
+    struct loom_slice payload = payload_of(memcpy(at, list, sizeof list), sizeof list, 9);
+    struct loom_slice argv[] = {{"LOOM.RESTORE", 12}, {"k", 1}, {"0", 1}, payload, {"APPEND", 6}};
+
+    cr_expect_not_null(strstr(restore("k", payload, NULL), "Bad data format"));
+    cr_expect_str_eq(fixture_run(&f, 5, argv, NULL), ERROR("ERR no such key"));
+    cr_expect_str_eq(fixture_run(&f, 4, argv, NULL), OK);
+    cr_expect_str_eq(fixture_run(&f, 5, argv, NULL), OK);
+    cr_expect_str_eq(restore("k", payload, "APPEND"), ERROR("ERR syntax error"));
+    cr_expect_str_eq(fixture_say(&f, "LLEN k"), INT("2"));
+}
+
 /* ---- what Redis wrote ----------------------------------------------------------------------- */
 
 static const struct {

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "plugins/internal/admin/describe.h"
 #include "plugins/internal/monitoring/metrics.h"
 #include "tests/unit/core/server/http_kit.h"
@@ -154,8 +155,8 @@ Test(metrics, every_name_is_documented_and_every_def_is_sampled)
         /* The end-to-end suite advisor sends the traffic that this metric needs. */
         bool needs_traffic = strcmp(defs[i].name, "loomcache_advisor_miss_ratio") == 0;
 
-        of_disk |= fnmatch("loomcache_@(storage_!(failing)|rolled_back_*|group_reloads_*|reads_waited_*)", defs[i].name,
-                           FNM_EXTMATCH) == 0;
+        of_disk |=
+            fnmatch("loomcache_@(storage_!(failing)|rolled_back_*|reads_waited_*)", defs[i].name, FNM_EXTMATCH) == 0;
         cr_assert_eq(seen[i], !of_disk && !of_cluster && !of_option && !needs_traffic, "%s is %s", defs[i].name,
                      seen[i] ? "sampled, without a disk, a cluster, TLS or a source" : "not sampled");
     }
@@ -222,7 +223,7 @@ Test(metrics, the_store_is_seen)
     cr_assert_gt(value("loomcache_arena_bytes", "state=\"used\""), 0);
     cr_assert_geq(value("loomcache_arena_bytes", "state=\"span\""), value("loomcache_arena_bytes", "state=\"used\""));
     cr_assert_eq(value("loomcache_writes_refused", ""), 0);
-    store_set_write_guard(kit.server.store, true);
+    mem_limit_set(1, 0);
     cr_assert_eq(value("loomcache_writes_refused", ""), 1);
 }
 

@@ -81,14 +81,15 @@ Test(eval, values_and_replies)
                   "*6\r\n%1\r\n$1\r\na\r\n:1\r\n~1\r\n$1\r\na\r\n,0.5\r\n#f\r\n(1\r\n=5\r\ntxt:a\r\n"});
 }
 
-Test(eval, a_script_that_is_too_large_is_rolled_back_unless_it_has_no_undo)
+Test(eval, a_script_that_is_too_large_is_rolled_back)
 {
     unit_limits.max_bytes = 10000;
     SCRIPT_STEPS(
         {"redis.call('set', 'k', 1)", "$-1"},
         {"redis.call('incr', 'k') redis.pcall('setrange', 'large', 20000, 'x')", "-OOM the command was rolled"},
         {"return redis.call('get', 'k') .. redis.call('dbsize')", "$2\r\n11\r\n"},
-        {"redis.call('flushall') return redis.call('setrange', 'large', 20000, 'x')", ":20001\r\n"});
+        {"redis.call('flushall') return redis.call('setrange', 'large', 20000, 'x')", "-OOM the command was rolled"},
+        {"return redis.call('get', 'k') .. redis.call('dbsize')", "$2\r\n11\r\n"});
     unit_limits.max_bytes = 0;
 }
 

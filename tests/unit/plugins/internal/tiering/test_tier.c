@@ -135,7 +135,7 @@ static void step_twins(struct twins *t, uint32_t n)
         workload_step(&t->plain);
         workload_step(&t->tiered);
         partition_lock(p, t->tiered.now_ms);
-        partition_scan(p, (uint32_t)(t->tiered.random.s[0] >> 32), fetch_each, name);
+        partition_scan(p, -1, (uint32_t)(t->tiered.random.s[0] >> 32), fetch_each, name);
         partition_unlock(p);
         store_key_make(store, slice_of(name, strlen(name)), (uint8_t)(i / 4 % 3), &key);
         tier_fetch(&key, &(int64_t){1}, t->tiered.now_ms);
@@ -211,6 +211,47 @@ Test(tier, compaction_moves_cold_entries_during_checkpoints_digests_and_swaps)
     workload_close(&t.tiered);
 }
 
+/* flush_twins() flushes both stores. If is_undone is true, it flushes only one, lets the tier work, and rolls back. */
+static void flush_twins(struct twins *t, int db, bool is_undone)
+{
+    struct store *store = t->tiered.store;
+    struct partition_set all = {{0}};
+    struct effects fx = {.store = store};
+
+    if (!is_undone) store_flush(t->plain.store, 0, 4, db, false);
+    partition_set_all(&all, store);
+    partition_set_lock(&all, store, t->tiered.now_ms);
+    effects_current = &fx;
+    store_flush(store, 0, 4, db, false);
+    effects_current = NULL;
+    partition_set_unlock(&all, store);
+    while (LOAD_RELAXED(tier_of(store)->writing_bytes) != 0) sched_yield();
+    store_compact(store, 0, 1, t->tiered.now_ms);
+    partition_set_lock(&all, store, t->tiered.now_ms);
+    if (is_undone) cr_assert_eq(effects_undo(&fx, &(struct effects_position){0}), 0);
+    partition_set_unlock(&all, store);
+    effects_free(&fx);
+}
+
+Test(tier, flushes_and_their_rollback_keep_values_and_accounts)
+{
+    struct twins t;
+
+    open_twins(&t, "s3fifo");
+    store_set_compact(t.tiered.store, STORE_COMPACT_EAGER);
+    for (int round = 0; round < 30; round++) {
+        step_twins(&t, 150);
+        flush_twins(&t, round % 4 - 1, round % 9 != 8);
+    }
+    swap_to(&t, "lru", false);
+    expect_alike(&t);
+    while (LOAD_RELAXED(store_extensions(t.tiered.store)->flushed_bytes) > 0) flush_reclaim(t.tiered.store, 0, 1);
+    verify_and_close(t.tiered.store);
+    store_close(t.plain.store);
+    workload_close(&t.plain);
+    workload_close(&t.tiered);
+}
+
 ParameterizedTestParameters(tier, SLOW_holds_what_a_store_without_a_limit_does)
 {
     static char policies[][16] = {"s3fifo", "lru", "lru_sampled", "wtinylfu", "ttl", "none"};
@@ -238,6 +279,59 @@ ParameterizedTest(char *policy, tier, SLOW_holds_what_a_store_without_a_limit_do
     cr_assert_gt(status_of(t.tiered.store).n_reads, status_of(t.tiered.store).n_locked_reads);
     cr_assert_eq(status_of(t.tiered.store).n_read_errors, 0);
     verify_and_close(t.tiered.store);
+    store_close(t.plain.store);
+    workload_close(&t.plain);
+    workload_close(&t.tiered);
+}
+
+static void remember_entry(void *arg, loom_entry *e) { *(loom_entry **)arg = e; }
+
+/* remove_all() deletes every key of a locked partition. */
+static void remove_all(struct partition *p)
+{
+    for (uint64_t cursor = 0; p->stats.n_items > 0;) {
+        loom_entry *e = NULL;
+
+        cursor = key_index_scan(&p->keys, cursor, remember_entry, &e);
+        if (e != NULL) partition_remove(&(struct store_key){entry_key(p, e), p, 0}, e);
+    }
+}
+
+Test(tier, a_rollback_reads_nothing_even_after_compaction)
+{
+    struct effects_savepoint savepoint;
+    struct partition_set all = {{0}};
+    struct effects fx = {0};
+    struct twins t;
+
+    open_twins(&t, "lru");
+    struct store *store = t.tiered.store;
+    struct tier *tier = tier_of(store);
+
+    while (status_of(store).n_values < 100) step_twins(&t, 500);
+    tier_halt(store);
+    while (tier_write_step(tier)) continue;
+    const struct tier_status before = status_of(store);
+
+    partition_set_all(&all, store);
+    partition_set_lock(&all, store, t.tiered.now_ms);
+    effects_begin(&savepoint, &fx, store);
+    for (uint32_t i = 0; i < 4; i++) remove_all(store_partition(store, i));
+    partition_set_unlock(&all, store);
+    while (tier_write_step(tier)) continue;
+    for (int i = 0; i < 100000 && tier->released.n < 20; i++) tier->ops->tick(tier->instance->self);
+    cr_assert_geq(tier->released.n, 20, "the backend has moved too few of the kept values");
+    while (tier_write_step(tier)) continue;
+    partition_set_lock(&all, store, t.tiered.now_ms);
+    cr_assert(effects_roll_back(&savepoint));
+    effects_end(&savepoint);
+    partition_set_unlock(&all, store);
+    effects_free(&fx);
+    cr_assert(status_of(store).n_reads == before.n_reads && tier->kept.n == 0 && mem_used(MEM_EFFECT) == 0);
+    tier->stopping = false;
+    cr_assert_eq(tier_start(store, NULL), 0);
+    expect_alike(&t);
+    verify_and_close(store);
     store_close(t.plain.store);
     workload_close(&t.plain);
     workload_close(&t.tiered);

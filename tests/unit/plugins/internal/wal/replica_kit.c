@@ -185,7 +185,7 @@ uint64_t describe_node(struct node *node)
 
         capture.partition = p;
         partition_lock(p, clock_unix_ms());
-        do cursor = partition_scan(p, cursor, add_entry, &capture);
+        do cursor = partition_scan(p, -1, cursor, add_entry, &capture);
         while (cursor != 0);
         partition_unlock(p);
     }

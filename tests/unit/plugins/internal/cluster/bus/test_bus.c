@@ -259,8 +259,7 @@ static void close_two(void)
 {
     node_close(&a);
     node_close(&b);
-    cr_expect_eq(mem_used(MEM_CONN), 0);
-    cr_expect_eq(mem_used(MEM_BUFFER), 0);
+    cr_expect_eq(mem_used(MEM_LOG), 0);
 }
 
 TestSuite(bus, .init = open_two, .fini = close_two, .timeout = 60);
@@ -328,8 +327,8 @@ Test(bus, a_peer_that_does_not_read_is_waited_for_within_bounds)
     cr_assert(link_out_full(a.cluster.outs[2]));
     waiting = link_out_bytes(a.cluster.outs[2]); /* from here on only less */
     /* One buffer is filled while the other one is sent: each may be as large as what waits. */
-    cr_assert_lt(mem_used(MEM_BUFFER), 2 * waiting + (12u << 20), "%" PRIu64 " bytes, %" PRIu64 " wait",
-                 mem_used(MEM_BUFFER), waiting);
+    cr_assert_lt(mem_used(MEM_LOG), 2 * waiting + (12u << 20), "%" PRIu64 " bytes, %" PRIu64 " wait", mem_used(MEM_LOG),
+                 waiting);
     __atomic_store_n(&b.cluster.hold, false, __ATOMIC_RELEASE);
     until(n_bytes_of(&b, 1) == sent);
 }

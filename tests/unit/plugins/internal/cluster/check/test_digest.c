@@ -111,6 +111,25 @@ Test(digest, the_last_byte_of_a_large_value_counts_and_its_key_is_found)
     store_close(store);
 }
 
+Test(digest, includes_what_was_flushed_meanwhile)
+{
+    struct store *store = open_logged("fifo", (struct store_settings){.n_partitions = 1, .inline_max = 16384});
+    struct partition *p = store_partition(store, 0);
+    struct digest_range before[DIGEST_RANGES], after[DIGEST_RANGES];
+
+    change(store, 1, 1000);
+    digest(store, 0, before);
+    digest_begin(p, STAMP_MS);
+    partition_apply(p, STAMP_MS);
+    store_flush(store, 0, 1, -1, false);
+    partition_unlock(p);
+    cr_assert(digest_step(p, &(int64_t){INT64_MAX}) && digest_end(p, after));
+    cr_assert_arr_eq(before, after, sizeof before);
+    digest(store, 0, after);
+    for (uint32_t i = 0; i < DIGEST_RANGES; i++) cr_assert_eq(after[i].sum, 0);
+    store_close(store);
+}
+
 Test(digest, there_is_none_of_what_was_cleared_meanwhile)
 {
     struct store *store = open_logged("fifo", (struct store_settings)STORE_KIT_SETTINGS);

@@ -366,14 +366,14 @@ Test(route, what_waits_for_a_full_disk_is_bounded)
     struct kit_node *leader = open_three(&kit), *to = other(&kit, leader);
     struct group *group = cluster_group_at(leader->cluster, 0);
     struct member *m = group->member;
-    uint64_t position = m->outbox.meta_position, before = mem_used(MEM_BUFFER);
+    uint64_t position = m->outbox.meta_position, before = mem_used(MEM_LOG);
     const struct raft_message message = {
         .kind = RAFT_VOTE_RESULT, .peer = to->replica->self, .term = raft_term(group->raft)};
 
     m->outbox.meta_position = UINT64_MAX; /* it will not be */
     for (int i = 0; i < 100000; i++) member_send(group, &message);
     cr_assert(m->outbox.n_held > 0 && m->outbox.n_held <= 1024, "%zu messages", m->outbox.n_held);
-    cr_assert_lt(mem_used(MEM_BUFFER), before + (1u << 20));
+    cr_assert_lt(mem_used(MEM_LOG), before + (1u << 20));
     m->outbox.meta_position = position;
     member_send_held(group);
     cr_assert(m->outbox.held == NULL && m->outbox.n_held == 0 && m->outbox.held_bytes == 0);

@@ -397,8 +397,7 @@ Test(scatter, who_knows_the_nodes_asks_each_for_its_own)
     lead(0xa);
     says("FLUSHALL", "+OK\r\n");
     strict = false;
-    snprintf(want, sizeof want, ":%d\r\n", n[0] + n[2]);
-    says("DBSIZE", want);
+    says("DBSIZE", ":0\r\n"); /* A write covers the groups of the other nodes too. */
     stop();
 }
 

@@ -288,23 +288,56 @@ Test(share, the_limit_holds_on_followers_with_a_lower_limit_and_larger_copies)
     expect_larger_copies_to_fit(LIMIT / 10);
 }
 
-/* A follower that lags still holds the deleted keys of one group, which lowers its levels for the others. */
-Test(share, a_leader_that_holds_all_groups_does_not_evict_for_a_follower_with_the_same_limit)
+Test(share, the_limit_holds_on_followers_with_the_same_limit_and_larger_copies)
 {
-    open_nodes(3, (struct kit_setup){.n_groups = 4, .max_memory = LIMIT});
+    open_nodes(3, (struct kit_setup){.n_groups = 1, .max_memory = LIMIT});
     start_nodes();
-    uint32_t hot = group_of_key("hot"), other = (hot + 1) % 4, i = 0;
+    expect_larger_copies_to_fit(LIMIT / 10);
+}
 
-    fill("{hot}", 800, "");
-    while (kit.nodes[i].replica == leading(hot)->replica || kit.nodes[i].replica == leading(other)->replica) i++;
-    struct partition *stale = store_partition(kit.nodes[i].store, leading(other)->first_partition);
+Test(share, copies_are_compared_while_the_group_is_never_idle)
+{
+    open_nodes(3, (struct kit_setup){.n_groups = 1, .max_memory = LIMIT});
+    start_nodes();
+    fill("k", 2000, "");
+    for (uint32_t i = 0; i < 700; i++) {
+        char line[500];
 
-    quota_account_common(stale, LIMIT);
-    kit_run(&kit, 500);
-    quota_account_common(stale, -LIMIT);
-    cr_expect_eq(items_in_group(hot), 800);
+        for (uint32_t k = 0; i == 200 && k < kit.n; k++) charge_followed(&kit.nodes[k], LIMIT / 10);
+        snprintf(line, sizeof line, "SET busy%u %0*d", i, VALUE_BYTES, 0);
+        cr_assert_str_eq(reply_to(line), "+OK\r\n");
+    }
+    cr_expect(fullest() >= 98 && fullest() <= 100, "the fullest node is at %lu %%", fullest());
+    for (uint32_t i = 0; i < kit.n; i++) charge_followed(&kit.nodes[i], -(LIMIT / 10));
     finish();
 }
+
+/* A follower that lags still holds the deleted keys of one group, which lowers its levels for the others. */
+static void expect_no_eviction_for_lag(uint64_t follower_limit)
+{
+    open_nodes(3, (struct kit_setup){.n_groups = 2, .max_memory = LIMIT});
+    start_nodes();
+    struct kit_node *follower = kit.nodes;
+
+    while (follower->replica == leading(0)->replica || follower->replica == leading(1)->replica) follower++;
+    for (struct kit_node *node = kit.nodes; node < kit.nodes + kit.n; node++)
+        store_set_limits(node->store, node == follower ? follower_limit : LIMIT, 0);
+    cr_assert_neq(group_of_key("a"), group_of_key("b"));
+    fill("{a}", 800, "");
+    struct group *stale = cluster_group_at(follower->cluster, group_of_key("a"));
+
+    stale->worker.is_active = true;
+    cr_assert_str_eq(reply_to("FLUSHALL"), "+OK\r\n");
+    kit_run(&kit, 200);
+    fill("{b}", 800, "");
+    cr_expect_eq(items_of(follower, 0, 16), 1600);
+    cr_expect_eq(items_in_group(group_of_key("b")), 800);
+    stale->worker.is_active = false;
+    finish();
+}
+
+Test(share, nothing_is_evicted_for_a_lagging_follower_with_the_same_limit) { expect_no_eviction_for_lag(LIMIT); }
+Test(share, nothing_is_evicted_for_a_lagging_follower_with_a_lower_limit) { expect_no_eviction_for_lag(LIMIT - 1000); }
 
 Test(share, a_joining_node_with_a_lower_limit_shrinks_only_its_own_groups)
 {
@@ -477,5 +510,18 @@ Test(share, a_leader_without_the_sections_does_not_evict_for_a_member_that_has_t
     divide(&kit.nodes[2], LIMIT);
     kit_run(&kit, 500);
     for (uint32_t i = 0; i < kit.n; i++) cr_assert_eq(cluster_pool_difference(kit.nodes[i].cluster, text), 0);
+    kit_close(&kit);
+}
+
+Test(share, the_end_of_a_restore_evicts_nothing_for_the_old_levels)
+{
+    start_five((struct kit_setup){.max_memory = LIMIT});
+    fill("k", 256, "");
+    struct group *group = leading(0);
+
+    group->share.of[POOL_SHARED].levels.bytes = 1;
+    cr_assert(share_needs_trim(group));
+    store_set_restore(group->replica->store, RESTORE_LOADED, 1);
+    cr_expect_not(share_needs_trim(group));
     kit_close(&kit);
 }

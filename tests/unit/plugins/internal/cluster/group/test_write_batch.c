@@ -1,10 +1,11 @@
-/* This file tests write batches in a cluster: their commit, their rollback and the reload that replaces a rollback. */
+/* This file tests write batches in a cluster: their commit and their rollback. */
 #include <signal.h>
 
 #include "core/base/mem.h"
 #include "core/base/random.h"
 #include "core/command/unit.h"
 #include "plugins/internal/cluster/check/check.h"
+#include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/write/group.h"
 #include "plugins/internal/wal/write/worker.h"
 #include "tests/kit/scratch.h"
@@ -170,7 +171,7 @@ Test(write_batch, a_truncated_batch_is_undone_and_its_command_runs_once)
     return_as_follower();
     until_answered(&kit, &writer, 1);
     cr_assert_str_eq(writer.output, ":2\r\n");
-    cr_assert(leader->replica->n_undone == 1 && leader->replica->n_reloads == 0);
+    cr_assert(leader->replica->n_undone == 1);
     assert_same_data();
 }
 
@@ -322,16 +323,16 @@ static void lose_a_flush(void)
     KIT_WHILE(&kit, writer.n == 0);
     cr_assert_eq(writer.output[0], '-');
     return_as_follower();
-    cr_assert(leader->replica->n_reloads == 1 && has(leader, "old"));
+    cr_assert(leader->replica->n_undone == 1 && has(leader, "old"));
 }
 
-Test(write_batch, a_lost_flush_reloads_the_group_from_its_log)
+Test(write_batch, a_lost_flush_is_undone)
 {
     lose_a_flush();
     assert_same_data();
 }
 
-Test(write_batch, a_lost_flush_reloads_the_group_from_its_snapshot_and_log)
+Test(write_batch, a_lost_flush_is_undone_after_a_snapshot)
 {
     answer_of(&writer, "LOOM.ONCE token INCR old");
     take_snapshot(leader);
@@ -353,36 +354,11 @@ Test(write_batch, an_abandoned_flush_does_not_block_a_snapshot)
     execute_alone("FLUSHALL");
     KIT_WHILE(&kit, !group->head->is_abandoned);
     cr_assert_eq(replica_snapshot_start(leader->replica, &(struct error){0}), 0);
-    cr_assert_not(replica_snapshot_step(leader->replica));
-    cr_assert_eq(leader->replica->n_reloads, 1);
-    KIT_WHILE(&kit, member_installing(group->member));
+    cr_assert(replica_snapshot_step(leader->replica));
     cr_assert(has(leader, "old"));
     take_snapshot(leader);
     return_as_follower();
     assert_same_data();
-}
-
-Test(write_batch, a_reloading_member_votes_appends_and_hands_over)
-{
-    struct group *group = group_of(second);
-
-    kit_crash(&kit, third->index);
-    cr_assert_str_eq(answer_of(&writer, "SET new 1"), "+OK\r\n");
-    second->has_no_worker = true;
-    pthread_mutex_lock(&group->lock);
-    member_begin_reload(group);
-    pthread_mutex_unlock(&group->lock);
-    begin(second, &reader);
-    second->queue->is_worker = false;
-    cr_assert_str_eq(answer_of(&reader, "INCR new"), ":2\r\n");
-    /* Only the reloading member now has the last writes, so it must win the election. */
-    kit_crash(&kit, leader->index);
-    kit_start(&kit, third->index);
-    KIT_WHILE(&kit, !member_leads(group_of(third)));
-    cr_assert(has(third, "new") && member_installing(group->member));
-    second->has_no_worker = false;
-    KIT_WHILE(&kit, member_installing(group->member) || !has(second, "new"));
-    cr_assert(has(second, "old"));
 }
 
 Test(write_batch, a_handover_waits_for_the_batches)
@@ -493,14 +469,13 @@ static const char *transaction_of(const char *const *lines)
     return answer_of(&writer, "EXEC");
 }
 
-Test(write_batch, a_transaction_without_undo_stops_before_the_entry_is_full)
+Test(write_batch, a_transaction_that_flushes_and_fills_the_entry_is_rolled_back)
 {
     unit_limits.max_logged_bytes = 150;
     const char *said = transaction_of((const char *[]){"FLUSHDB", "SET kept 1", PARTS_COMMAND, "SET later 1", NULL});
 
-    cr_assert_not_null(strstr(said, "-OOM the transaction was stopped halfway"), "%s", said);
-    KIT_WHILE(&kit, !has(second, "kept"));
-    cr_assert(has(leader, "kept") && !has(leader, "old") && !has(leader, "a") && !has(leader, "later"));
+    cr_assert_not_null(strstr(said, "-OOM the command was rolled back"), "%s", said);
+    cr_assert(!has(leader, "kept") && has(leader, "old") && !has(leader, "a") && !has(leader, "later"));
     assert_same_data();
 }
 
@@ -530,4 +505,62 @@ Test(write_batch, a_follower_frees_the_cached_parts_that_it_has_copied)
     worker_release(group);
     pthread_mutex_unlock(&group->lock);
     cr_assert(has(second, "e"));
+}
+
+/* ---- scarce memory ------------------------------------------------------------------------------------------- */
+
+/* leave_available() sets the limit that the three nodes share. The large charge hides the unaccounted memory. */
+static void leave_available(uint64_t bytes)
+{
+    mem_charge(MEM_OTHER, INT64_C(1) << 36);
+    mem_limit_set(mem_total_used() + bytes + (8u << 20), 8u << 20);
+}
+
+Test(write_batch, a_follower_asks_for_the_memory_of_a_short_entry_with_a_large_result)
+{
+    ask(leader, &writer, "SETRANGE large 8000000 x");
+    leave_available(4u << 20);
+    until_answered(&kit, &writer, 1);
+    KIT_WHILE(&kit, group_of(second)->commit < group_of(leader)->commit);
+    kit_run(&kit, 200);
+    cr_assert(!has(second, "large") && !mem_is_available(0));
+    leave_available(32u << 20);
+    KIT_WHILE(&kit, !has(second, "large") || !has(third, "large"));
+    cr_assert(mem_is_available(8u << 20) && !group_of(second)->member->memory_wait.has_timed_out);
+}
+
+Test(write_batch, a_follower_does_not_wait_for_memory_forever)
+{
+    ask(leader, &writer, "SETRANGE large 8000000 x");
+    leave_available(0);
+    kit_run(&kit, HEADROOM_WAIT_MS + 1000);
+    cr_assert(has(second, "large"));
+    cr_assert_str_eq(answer_of(&reader, "DEL large"), ":1\r\n");
+    KIT_WHILE(&kit, has(second, "large"));
+}
+
+Test(write_batch, a_large_forwarded_reply_is_refused_without_memory)
+{
+    cr_assert_str_eq(answer_of(&writer, "SETRANGE large 8000000 x"), ":8000001\r\n");
+    KIT_WHILE(&kit, !has(second, "large") || !has(third, "large"));
+    leave_available(6u << 20);
+    ask(second, &writer, "GETEX large PERSIST");
+    until_answered(&kit, &writer, 1);
+    cr_assert_str_eq(writer.output, "-" REQUEST_REPLY_NOT_SENT "\r\n");
+}
+
+Test(write_batch, a_member_catches_up_within_the_available_memory)
+{
+    cr_assert_str_eq(answer_of(&writer, "SETRANGE large 499999 x"), ":500000\r\n");
+    kit_isolate(&kit, third->index, true);
+    uint64_t before = mem_used(MEM_LOG), most = 0;
+
+    leave_available(16u << 20);
+    for (int i = 0; i < 40; i++) cr_assert_str_eq(answer_of(&writer, "BITOP NOT large large"), ":500000\r\n");
+    cr_assert_gt(group_of(leader)->member->hinted + 10, group_of(leader)->commit, "recovery would hold all entries");
+    kit_isolate(&kit, third->index, false);
+    KIT_WHILE(&kit, (most = mem_used(MEM_LOG) > most ? mem_used(MEM_LOG) : most,
+                     group_of(third)->applied < group_of(leader)->applied));
+    cr_assert_lt(most, before + (16u << 20));
+    assert_same_data();
 }

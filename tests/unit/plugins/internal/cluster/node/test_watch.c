@@ -107,7 +107,7 @@ Test(watch, a_repair_of_the_leader_does_not_repeat_a_version)
 {
     says(&here, "WATCH k", "+OK");
     says(&there, "SET k 1", "+OK");
-    for (uint32_t i = 0; i < 3; i++) group_clear_worker_sections(group_of(&kit.nodes[i]));
+    for (uint32_t i = 0; i < 3; i++) group_clear_sections(group_of(&kit.nodes[i]));
     says(&there, "WATCH k", "+OK");
     exec_says(&here, "GET k", "*-1");
     exec_says(&there, "GET k", "*1");

@@ -218,7 +218,7 @@ Test(raft_rules, replication_takes_no_memory)
 
 Test(raft_rules, want_of_memory_stops_the_group_permanently_and_nothing_leaks)
 {
-    uint64_t used = mem_used(MEM_OTHER), k = 1;
+    uint64_t used = mem_used(MEM_LOG), k = 1;
     struct one one;
 
     for (int rc = LOOM_E_NOMEM; rc != 0; k++) {
@@ -231,7 +231,7 @@ Test(raft_rules, want_of_memory_stops_the_group_permanently_and_nothing_leaks)
         cr_assert(rc == 0 || rc == LOOM_E_NOMEM, "%s", one.error.text);
         cr_assert_eq(one_tick(&one), rc);
         raft_close(one.raft);
-        cr_assert_eq(mem_used(MEM_OTHER), used);
+        cr_assert_eq(mem_used(MEM_LOG), used);
     }
     cr_assert_gt(k, 8);
 }

@@ -118,7 +118,7 @@ Test(link, small_messages_come_as_they_were_put)
     link_out_free(out);
     link_in_free(in);
     free(heard);
-    cr_assert_eq(mem_used(MEM_BUFFER), 0);
+    cr_assert_eq(mem_used(MEM_LOG), 0);
 }
 
 Test(link, every_length_around_the_edges_arrives_whole_however_it_is_cut)
@@ -253,7 +253,7 @@ Test(link, nothing_is_kept_for_another_connection)
     link_out_free(out);
     free(large);
     free(frames);
-    cr_assert_eq(mem_used(MEM_BUFFER), 0);
+    cr_assert_eq(mem_used(MEM_LOG), 0);
 }
 
 Test(link, what_waits_is_bounded)
@@ -344,7 +344,7 @@ Test(link, what_is_cut_off_at_any_byte_waits)
         link_in_free(in);
     }
     free(heard);
-    cr_assert_eq(mem_used(MEM_BUFFER), 0);
+    cr_assert_eq(mem_used(MEM_LOG), 0);
 }
 
 /* A frame as an unauthenticated peer would make it, with a checksum that fits. */
@@ -414,7 +414,7 @@ Test(link, an_unauthenticated_peer_is_refused)
     }
     free(at);
     free(heard);
-    cr_assert_eq(mem_used(MEM_BUFFER), 0);
+    cr_assert_eq(mem_used(MEM_LOG), 0);
 }
 
 Test(link, the_limit_holds_before_anything_is_kept)
@@ -454,7 +454,7 @@ Test(link, half_arrived_messages_are_bounded_together)
     while (rc == 0 && n < 20) rc = feed(in, forged(at, LINK_RAFT, 5, n++, payload, 5), heard, &error);
     cr_assert_eq(rc, LOOM_E_LIMIT);
     cr_assert_eq(n, 6);
-    cr_assert_leq(mem_used(MEM_BUFFER), 7u << 20); /* announced is not believed */
+    cr_assert_leq(mem_used(MEM_LOG), 7u << 20); /* announced is not believed */
     link_in_free(in);
     free(heard);
 }
@@ -512,7 +512,7 @@ Test(link, without_memory_nothing_is_half_done)
     }
     free(large);
     free(heard);
-    cr_assert_eq(mem_used(MEM_BUFFER), 0);
+    cr_assert_eq(mem_used(MEM_LOG), 0);
 }
 
 /* ---- threads ------------------------------------------------------------------------------ */

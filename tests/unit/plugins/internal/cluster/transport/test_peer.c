@@ -340,7 +340,7 @@ Test(peer, monitor_lines_leave_space_for_other_messages)
 
     cr_assert(cluster_send(c, to, BROADCAST_MONITOR, &line, 1));
     while (cluster_send(c, to, BROADCAST_MONITOR, &line, 1)) continue;
-    cr_assert_null(cluster_broadcast_refusal(c));
+    cr_assert_null(cluster_broadcast_refusal(c, 1));
     cr_assert(cluster_send(c, to, BROADCAST_MESSAGE, &line, 1));
     kit_close(&kit);
 }

@@ -522,7 +522,7 @@ Test(archive, every_call_is_the_last) { every_call(EIO, true, LOOM_E_IO); }
 Test(archive, every_allocation_fails_once)
 {
     struct fake_disk *fake = fake_disk_new();
-    uint64_t before = mem_used(MEM_OTHER), asked;
+    uint64_t before = mem_total_used(), asked;
 
     make_buffer();
     for (uint64_t k = 1;; k++) {
@@ -533,7 +533,7 @@ Test(archive, every_allocation_fails_once)
         rc = unpack(&fake->disk, "/d", &error);
         asked = mem_count();
         mem_fail_at(0);
-        cr_assert_eq(mem_used(MEM_OTHER), before);
+        cr_assert_eq(mem_total_used(), before);
         if (asked < k) break;
         cr_assert_eq(rc, LOOM_E_NOMEM, "%s", error.text);
         cr_assert_eq(fake_disk_count(fake, ""), 0);

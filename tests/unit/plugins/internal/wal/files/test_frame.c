@@ -63,7 +63,7 @@ Test(frame, comes_back_as_it_was)
             cr_assert_eq((head.flags & FRAME_LZ4) != 0, !noise && bytes >= FRAME_LZ4_MIN);
         }
     }
-    mem_free(MEM_BUFFER, scratch);
+    mem_free(MEM_LOG, scratch);
 }
 
 Test(frame, is_good_in_one_place_only)
@@ -115,7 +115,7 @@ Test(frame, lies_about_a_payload_are_found)
             cr_assert_leq(capacity, 64 * FRAME_LZ4_RATIO_MAX + FRAME_LZ4_RATIO_MAX);
         }
     }
-    mem_free(MEM_BUFFER, scratch);
+    mem_free(MEM_LOG, scratch);
 }
 
 Test(frame, a_segment_header_with_any_bit_flipped_is_refused)

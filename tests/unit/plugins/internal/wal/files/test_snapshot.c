@@ -50,7 +50,7 @@ static void round_trip(struct disk *disk, const char *dir, const struct content 
     struct snapshot_found found[SNAPSHOT_FOUND_MAX];
     struct snapshot_totals totals = {0};
     struct error error = {0};
-    uint64_t before = mem_used(MEM_OTHER), done = 0, n_records = 0, bytes = 0;
+    uint64_t before = mem_used(MEM_BACKGROUND), done = 0, n_records = 0, bytes = 0;
     size_t n;
 
     cr_assert_eq(content_write(content, disk, dir, 42, piece_bytes, &totals, &error), 0, "%s", error.text);
@@ -70,7 +70,7 @@ static void round_trip(struct disk *disk, const char *dir, const struct content 
     cr_assert_eq(done, totals.disk_bytes);
     cr_assert_eq(content_load(content, disk, dir, &found[0], &error), 0, "%s", error.text);
     snapshot_found_free(&found[0]);
-    cr_assert_eq(mem_used(MEM_OTHER), before, "memory is left");
+    cr_assert_eq(mem_used(MEM_BACKGROUND), before, "memory is left");
 }
 
 static const struct {
@@ -199,7 +199,7 @@ Test(snapshot, bounds_memory_and_what_the_disk_is_owed)
     struct snapshot_totals totals;
     const size_t bytes = 8000;
     static char records[1 << 20];
-    uint64_t before = mem_used(MEM_OTHER), most = 0;
+    uint64_t before = mem_used(MEM_BACKGROUND), most = 0;
     struct error error;
 
     noise(records, sizeof records, 1);
@@ -210,7 +210,7 @@ Test(snapshot, bounds_memory_and_what_the_disk_is_owed)
         cr_assert_eq(snapshot_add(writer, (uint16_t)(i % n_groups),
                                   slice_of(records + i * bytes % (sizeof records - bytes), bytes), 1, &error),
                      0);
-        now = mem_used(MEM_OTHER) - before;
+        now = mem_used(MEM_BACKGROUND) - before;
         if (now > most) most = now;
     }
     cr_assert_gt(snapshot_written(writer), 60u * n_groups * bytes / 2);
@@ -220,7 +220,7 @@ Test(snapshot, bounds_memory_and_what_the_disk_is_owed)
     cr_assert_lt(fake->unsynced_max, (4u << 20) + SNAPSHOT_BLOCK_BYTES + 64);
     cr_assert_lt(fake->unsynced_all_max, (16u << 20) + SNAPSHOT_BLOCK_BYTES + 64);
     cr_assert_lt(fake->write_max, SNAPSHOT_BLOCK_BYTES + 64u);
-    cr_assert_eq(mem_used(MEM_OTHER), before);
+    cr_assert_eq(mem_used(MEM_BACKGROUND), before);
     fake_disk_free(fake);
 }
 

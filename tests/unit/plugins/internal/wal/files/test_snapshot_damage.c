@@ -335,12 +335,12 @@ Test(snapshot_damage, forged_blocks)
 
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         struct error error = {0};
-        uint64_t before = mem_used(MEM_OTHER);
+        uint64_t before = mem_used(MEM_BACKGROUND);
         int rc = read_forged(cases[i].blocks, cases[i].n, &error);
 
         cr_assert_eq(rc, cases[i].why != NULL ? LOOM_E_CORRUPT : 0, "case %zu: %s", i, error.text);
         if (cases[i].why != NULL) cr_assert(strstr(error.text, cases[i].why), "case %zu: %s", i, error.text);
-        cr_assert_eq(mem_used(MEM_OTHER), before);
+        cr_assert_eq(mem_used(MEM_BACKGROUND), before);
     }
 }
 

@@ -167,7 +167,7 @@ Test(snapshot_faults, what_was_written_is_looked_at_again)
 
 Test(snapshot_faults, every_allocation_fails_once)
 {
-    uint64_t before = mem_used(MEM_OTHER);
+    uint64_t before = mem_used(MEM_BACKGROUND);
 
     for (uint64_t k = 1;; k++) {
         struct error error = {0};
@@ -178,7 +178,7 @@ Test(snapshot_faults, every_allocation_fails_once)
         rc = attempt(0, 0, false, &error);
         asked = mem_count();
         mem_fail_at(0);
-        cr_assert_eq(mem_used(MEM_OTHER), before, "allocation %llu: memory is left", (unsigned long long)k);
+        cr_assert_eq(mem_used(MEM_BACKGROUND), before, "allocation %llu: memory is left", (unsigned long long)k);
         if (asked < k) break;
         cr_assert_eq(rc, LOOM_E_NOMEM, "allocation %llu: %d %s", (unsigned long long)k, rc, error.text);
         cr_assert(strstr(error.text, "memory"), "%s", error.text);
@@ -198,7 +198,7 @@ Test(snapshot_faults, every_allocation_fails_once)
         asked = mem_count();
         mem_fail_at(0);
         for (size_t i = 0; i < n; i++) snapshot_found_free(&all[i]);
-        cr_assert_eq(mem_used(MEM_OTHER), before);
+        cr_assert_eq(mem_used(MEM_BACKGROUND), before);
         cr_assert_eq(rc, asked < k ? 0 : LOOM_E_NOMEM, "allocation %llu: %d", (unsigned long long)k, rc);
         if (asked < k) break;
     }

@@ -400,12 +400,12 @@ Test(log, gives_memory_back_after_a_burst)
     kit.settings.sync = WAL_SYNC_NEVER;
     kit_start(&kit);
     for (uint64_t i = 1; i <= 99; i += 2) kit_append_sized(&kit, i, 200000);
-    cr_assert_geq(mem_used(MEM_BUFFER), 50 * 200000u);
+    cr_assert_geq(mem_used(MEM_LOG), 50 * 200000u);
     for (uint64_t i = 100; i <= 110; i++) {
         cr_assert_eq(wal_write(kit.log), 0);
         kit_append(&kit, i, 1);
     }
-    used = mem_used(MEM_BUFFER);
+    used = mem_used(MEM_LOG);
     cr_assert_leq(used, 3u << 20, "%lu", used);
     kit_stop(&kit);
 }

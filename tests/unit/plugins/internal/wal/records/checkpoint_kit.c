@@ -65,7 +65,7 @@ void store_image_take(struct store *store, struct store_image *ret)
         uint64_t cursor = 0;
 
         partition_lock(t.p, 0); /* at a time when nothing has expired */
-        do cursor = partition_scan(t.p, cursor, take_each, &t);
+        do cursor = partition_scan(t.p, -1, cursor, take_each, &t);
         while (cursor != 0);
         partition_unlock(t.p);
     }

@@ -9,6 +9,7 @@
 #include "checkpoint_kit.h"
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "core/store/flush.h"
 
 /* one_cut - under a workload.  Ends as dice have it: finished, given up, or cancelled. */
 static void one_cut(struct workload *w, bool whole)
@@ -70,6 +71,48 @@ ParameterizedTest(char name[16], checkpoint, SLOW_under_writes) { many_cuts(name
 
 ParameterizedTestParameters(checkpoint, SLOW_under_eviction) { return policies(); }
 ParameterizedTest(char name[16], checkpoint, SLOW_under_eviction) { many_cuts(name, 3 << 20, STORE_COMPRESS_LZ4); }
+
+/* flush_somehow() flushes, writes, perhaps takes that back, and perhaps frees some of the flushed entries. */
+static void flush_somehow(struct workload *w, struct checkpoint_run *run)
+{
+    struct effects own = {0};
+    struct effects_savepoint savepoint;
+
+    effects_begin(&savepoint, &own, w->store);
+    store_flush(w->store, 0, CHECKPOINT_KIT_PARTITIONS, (int)random_below(&w->random, 5) - 1, false);
+    cr_assert_eq(workload_put(w, "key:1", slice_of("new", 3), 0), 0);
+    cr_assert_geq(checkpoint_run_step(run, &w->random, 500, 1000), 0);
+    if (random_below(&w->random, 4) != 0) cr_assert(effects_roll_back(&savepoint));
+    effects_end(&savepoint);
+    effects_free(&own);
+    if (random_below(&w->random, 4) == 0) flush_reclaim(w->store, 0, 1);
+    if (random_below(&w->random, 16) == 0) flush_drain(store_partition(w->store, 1));
+}
+
+Test(checkpoint, survives_flushes_and_their_rollback)
+{
+    struct store *store = store_kit_open("lru", &(struct store_settings){.n_partitions = 8, .inline_max = 16384}, NULL);
+    struct store_image before;
+    struct checkpoint_run run;
+    struct workload w;
+
+    workload_open(&w, store, 4000, 1);
+    for (int round = 0; round < 20; round++) {
+        for (int n = 0; n < 3000; n++) workload_step(&w);
+        store_flush(store, 0, CHECKPOINT_KIT_PARTITIONS, round % 4, false);
+        store_image_take(store, &before);
+        checkpoint_run_begin(&run, store);
+        for (int step = 0; run.n_done < CHECKPOINT_KIT_PARTITIONS && (round % 5 != 0 || step < 20); step++) {
+            for (int n = 0; n < 10; n++) workload_step(&w);
+            flush_somehow(&w, &run);
+        }
+        checkpoint_run_end(&run, round % 5 != 0 ? &before : NULL);
+        store_image_free(&before);
+        cr_assert(store_kit_verify(store));
+    }
+    workload_close(&w);
+    store_close(store);
+}
 
 static struct store *filled(struct workload *w, uint32_t n_partitions, uint32_t n_keys, uint64_t large)
 {

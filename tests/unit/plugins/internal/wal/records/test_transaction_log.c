@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/command/transaction.h"
 #include "plugins/internal/wal/records/transaction_log.h"
 #include "tests/unit/core/command/fixture.h"
@@ -120,6 +121,15 @@ static const char *apply_here(void)
     cr_assert_not_null(taken);
     reply_begin(&here.reply, 2, 0);
     transaction_execute(&exec, taken);
+    if (*shown(&here) == '*' && strcmp(here.text, NULL_ARRAY) != 0) {
+        struct reply executed = {0};
+
+        reply_move_rest(&executed, &here.reply, 0);
+        exec.session = &here.session;
+        exec.detached = false;
+        transaction_conclude(&exec, taken, &executed);
+        reply_free(&executed);
+    }
     transaction_destroy(taken);
     taken = NULL;
     return shown(&here);
@@ -233,7 +243,7 @@ Test(transaction_log, both_nodes_and_a_plain_one_agree)
     }
 }
 
-/* Reads and writes are sent as commands. A command that has run on the client's node is sent as its reply. */
+/* Reads and writes are sent as commands. A local command is sent as a placeholder for its reply. */
 Test(transaction_log, what_the_entry_holds)
 {
     struct record_reader r = {0};
@@ -258,12 +268,12 @@ Test(transaction_log, what_the_entry_holds)
     record_reader_free(&r);
 }
 
-/* Side commands run when EXEC comes, on the client's session, even if its client is gone later. */
+/* Side commands run on the client's session, and only after the others. */
 Test(transaction_log, side_commands_run_on_their_session)
 {
     FIXTURE_STEPS(&here, {"SELECT 2", OK}, {"MULTI", OK}, {"WHOAMI", QUEUED}, {"SET a 1", QUEUED}, {"SELECT 5", QUEUED},
                   {"WHOAMI", QUEUED}, {"SET b 1", QUEUED}, {"EXEC", ""});
-    here.session.db = 9;
+    cr_expect_eq(here.session.db, 2);
     cr_expect_str_eq(apply_here(),
                      ARRAY("5") ERROR("ERR session 1 database 2") OK OK ERROR("ERR session 1 database 5") OK);
     FIXTURE_STEPS(&here, {"SELECT 2", OK}, {"EXISTS a b", INT("1")}, {"SELECT 5", OK}, {"EXISTS a b", INT("1")},
@@ -512,7 +522,7 @@ Test(transaction_log, nothing_is_answered_before_requests)
                                           "SELECT 1", "OBJECT HELP", "SET a 1", "APPEND a 1", "WATCH a"};
 
     here.executor.hooks = (struct execute_hooks){.propose = count_proposed, .hold = count_held};
-    store_set_write_guard(here.store, true);
+    mem_limit_set(1, 0);
     for (size_t i = 0; i < sizeof at_once / sizeof *at_once; i++) {
         here.session.waiting = SESSION_REQUESTS;
         cr_expect_str_eq(fixture_say(&here, at_once[i]), "", "%s", at_once[i]);
@@ -524,7 +534,8 @@ Test(transaction_log, nothing_is_answered_before_requests)
     fixture_say(&here, "GET a");
     cr_expect(hooks.n_proposed == 2 && here.session.waiting == SESSION_REQUESTS);
     here.session.waiting = SESSION_CLEAR;
-    cr_expect_str_eq(fixture_say(&here, "SET a 1"), OOM);
+    cr_expect_str_eq(fixture_say(&here, "SET a 1"),
+                     ERROR("OOM command not allowed when used memory > 'server.process_memory_max'."));
 }
 
 /* CLIENT REPLY SKIP is for the next command, however late that is run. */
@@ -539,7 +550,7 @@ Test(transaction_log, a_skip_waits_with_its_command)
     here.session.waiting = SESSION_CLEAR;
     hooks.way = EXECUTE_NOW;
     here.executor.hooks.propose = NULL;
-    store_set_write_guard(here.store, false);
+    mem_limit_set(0, 0);
     cr_expect_str_eq(fixture_say(&here, "GET a"), "");
     cr_expect_str_eq(fixture_say(&here, "GET a"), NIL);
 }

@@ -238,15 +238,39 @@ Test(snapshotter, does_not_begin_for_little)
     replica_kit_free(&kit);
 }
 
-/* Everything is cleared: there is nothing to keep; the next one is good. */
-Test(snapshotter, is_cancelled_by_flushall)
+Test(snapshotter, survives_flushes_and_swaps)
 {
     open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .segment_bytes = 1u << 20});
     fill(1000, 4000);
     kit.replica->settings.snapshot_rate_bytes = 100000;
     cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0);
     UNTIL(is_checkpoint_in_progress());
+    says(0, "SWAPDB 0 1", "+OK\r\n");
     says(0, "FLUSHALL", "+OK\r\n");
+    says(0, "SET a 1", "+OK\r\n");
+    STORE_RELAXED(kit.replica->settings.snapshot_rate_bytes, 0);
+    cr_assert_eq(replica_snapshot_wait(kit.replica, 20000, &kit.error), 0);
+    cr_assert_eq(status().snapshot_last_records, 1000);
+    same_after_restart();
+    replica_kit_free(&kit);
+}
+
+/* discard_data() does what a node does when it leaves a group. The flush keeps the WAL in line with the data. */
+static void discard_data(void)
+{
+    says(0, "FLUSHALL", "+OK\r\n");
+    for (uint32_t i = 0; i < kit.replica->groups[0].n_partitions; i++) group_clear_partition(kit.replica->groups, i);
+}
+
+/* Everything is cleared: there is nothing to keep; the next one is good. */
+Test(snapshotter, is_cancelled_if_the_data_are_discarded)
+{
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .segment_bytes = 1u << 20});
+    fill(1000, 4000);
+    kit.replica->settings.snapshot_rate_bytes = 100000;
+    cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0);
+    UNTIL(is_checkpoint_in_progress());
+    discard_data();
     cr_assert_eq(replica_snapshot_wait(kit.replica, 20000, &kit.error), LOOM_E_CANCELLED);
     cr_assert(strstr(kit.error.text, "cleared") != NULL, "%s", kit.error.text);
     cr_assert_eq(n_files(".manifest"), 0);
@@ -379,7 +403,7 @@ Test(snapshotter, may_use_the_reserve_when_changes_are_refused)
     replica_kit_free(&kit);
 }
 
-Test(snapshotter, waits_a_moment_after_a_flushall)
+Test(snapshotter, waits_a_moment_after_a_cancellation)
 {
     open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .segment_bytes = 1u << 20});
     fill(1000, 4000);
@@ -388,7 +412,7 @@ Test(snapshotter, waits_a_moment_after_a_flushall)
     UNTIL(is_checkpoint_in_progress());
     uint64_t flushed_ns = clock_monotonic_ns(); /* The pause begins after this time. */
 
-    says(0, "FLUSHALL", "+OK\r\n");
+    discard_data();
     STORE_RELAXED(kit.replica->settings.snapshot_rate_bytes, 0);
     cr_assert_eq(replica_snapshot_wait(kit.replica, 20000, &kit.error), LOOM_E_CANCELLED);
     cr_assert(retry_due(&kit.replica->snapshotter->retry, clock_boot_ms() + 1000), "not as late as after a failure");

@@ -12,7 +12,7 @@ static void clear_all(void)
 {
     replies_clear(&replies);
     replies_clear(&loaded);
-    cr_assert_eq(mem_used(MEM_BUFFER), 0);
+    cr_assert_eq(mem_used(MEM_LOG), 0);
 }
 
 TestSuite(replies, .fini = clear_all, .timeout = 60);
@@ -45,7 +45,7 @@ Test(replies, each_is_kept_until_it_is_acknowledged)
         cr_assert(has(&replies, 7, n, 2 + n % 13) && !has(&replies, 7, n - 1, 0) && !has(&replies, 7, n - 100, 0));
         cr_assert(n < 298 || has(&replies, 7, n - 98, 2 + (n - 98) % 13));
     }
-    cr_assert_lt(mem_used(MEM_BUFFER), 8192);
+    cr_assert_lt(mem_used(MEM_LOG), 8192);
 }
 
 Test(replies, one_mark_stands_for_the_replies_that_their_own_node_has)

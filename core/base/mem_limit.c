@@ -1,0 +1,209 @@
+/* This file keeps the process within its memory limit (see mem_limit.h). */
+#include "core/base/mem_limit.h"
+
+#include <fcntl.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "core/base/mem.h"
+#include "core/base/metric.h"
+
+#define UNLIMITED_BYTES (INT64_MAX / 4)
+
+_Thread_local bool mem_is_refusable;
+_Thread_local uint32_t mem_wait_ms;
+static _Thread_local int64_t own_prepaid_bytes;
+
+static struct {
+    _Alignas(64) int64_t available_bytes;
+    /* Freed pages stay resident for seconds, so only growth counts towards the next measurement. */
+    int64_t until_measurement_bytes;
+    /* The largest amounts that mem_prepay() has lacked
+     * since the last two calls of mem_limit_set() and since the last one. */
+    int64_t wanted_bytes, newly_wanted_bytes;
+    struct mem_limit figures;
+    pthread_mutex_t lock; /* It is held during a measurement, and protects the members below. */
+    int statm_fd;
+    int64_t previous_unaccounted_bytes;
+} process = {UNLIMITED_BYTES, UNLIMITED_BYTES, .lock = PTHREAD_MUTEX_INITIALIZER, .statm_fd = -1};
+
+/* Every write reads this flag, so it does not share a cache line with the figures that change. */
+static _Alignas(64) bool is_process_full;
+
+static int64_t at_least(int64_t bytes, int64_t least) { return bytes > least ? bytes : least; }
+
+/* anonymous_bytes() returns the resident memory that the kernel cannot reclaim, or 0 if that is
+ * unknown. The file stays open, because clients may use up the descriptors. */
+static int64_t anonymous_bytes(void)
+{
+    char text[128] = "";
+    long resident, shared;
+
+    if (process.statm_fd < 0) process.statm_fd = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
+    if (pread(process.statm_fd, text, sizeof text - 1, 0) <= 0 ||
+        sscanf(text, "%*s %ld %ld", &resident, &shared) != 2)
+        return 0;
+    return (resident - shared) * sysconf(_SC_PAGESIZE);
+}
+
+/* measure_process() updates the unaccounted memory, and returns free pages to the kernel if
+ * `coming_bytes` would not fit beside them. */
+static void measure_process(int64_t coming_bytes)
+{
+    int64_t limit = (int64_t)process.figures.limit_bytes;
+    int64_t reserve = (int64_t)process.figures.reserve_bytes;
+    struct mem_waste waste = {0};
+    /* Another allocator, such as a sanitizer's, does not tell which resident pages are free. */
+    int64_t resident = mem_measure_waste(&waste) ? anonymous_bytes() : 0;
+    int64_t sockets = (int64_t)mem_used(MEM_SOCKET);
+    /* Allocations that are still unwritten would hide the fragmentation. */
+    int64_t now = at_least(resident + sockets - (int64_t)(waste.dirty_bytes + mem_total_used()),
+                           (int64_t)waste.sparse_bytes);
+    /* Pages that another thread is purging look unaccounted, so growth must be seen twice. */
+    int64_t previous = process.previous_unaccounted_bytes, lower = now < previous ? now : previous;
+
+    __atomic_fetch_sub(&process.available_bytes, lower - (int64_t)process.figures.unaccounted_bytes,
+                       __ATOMIC_RELAXED);
+    STORE_RELAXED(process.figures.unaccounted_bytes, (uint64_t)lower);
+    process.previous_unaccounted_bytes = now;
+    int64_t left = limit == 0 ? UNLIMITED_BYTES : limit - reserve - sockets - coming_bytes;
+
+    if (resident > left && (int64_t)waste.dirty_bytes > reserve / 8) {
+        mem_purge();
+        resident = anonymous_bytes();
+    }
+    /* Memory that is allocated but still unwritten will become resident without notice. */
+    STORE_RELAXED(process.until_measurement_bytes, at_least((left - resident) / 2, reserve / 8));
+}
+
+static void check_fullness(void)
+{
+    int64_t available = mem_available_bytes();
+    int64_t margin = (int64_t)LOAD_RELAXED(process.figures.reserve_bytes) / 2;
+    bool is_full = available < -margin;
+
+    if (!is_full && available < margin)
+        is_full = available + (int64_t)(mem_account_used(MEM_ACCOUNT_CLIENTS) +
+                                        mem_account_used(MEM_ACCOUNT_WRITES) +
+                                        mem_account_used(MEM_ACCOUNT_SCRIPTS)) <
+                  margin;
+    if (is_full != mem_is_full()) STORE_RELAXED(is_process_full, is_full);
+}
+
+bool mem_is_full(void) { return LOAD_RELAXED(is_process_full); }
+
+bool mem_is_exhausted(void)
+{
+    return LOAD_RELAXED(process.available_bytes) <
+           -(int64_t)(LOAD_RELAXED(process.figures.reserve_bytes) / 4 * 3);
+}
+
+static int64_t usable_bytes(uint64_t limit_bytes, uint64_t reserve_bytes)
+{
+    return limit_bytes == 0 || limit_bytes > UNLIMITED_BYTES
+               ? UNLIMITED_BYTES
+               : (int64_t)(limit_bytes - reserve_bytes);
+}
+
+void mem_limit_set(uint64_t limit_bytes, uint64_t reserve_bytes)
+{
+    mem_report_change();
+    pthread_mutex_lock(&process.lock);
+    int64_t before = usable_bytes(process.figures.limit_bytes, process.figures.reserve_bytes);
+
+    __atomic_fetch_add(&process.available_bytes, usable_bytes(limit_bytes, reserve_bytes) - before,
+                       __ATOMIC_RELAXED);
+    STORE_RELAXED(process.figures.limit_bytes, limit_bytes);
+    STORE_RELAXED(process.figures.reserve_bytes, reserve_bytes);
+    measure_process(0);
+    STORE_RELAXED(process.wanted_bytes, LOAD_RELAXED(process.newly_wanted_bytes));
+    STORE_RELAXED(process.newly_wanted_bytes, 0);
+    check_fullness();
+    pthread_mutex_unlock(&process.lock);
+}
+
+struct mem_limit mem_limit_get(void)
+{
+    const struct mem_limit *f = &process.figures;
+
+    return (struct mem_limit){LOAD_RELAXED(f->limit_bytes), LOAD_RELAXED(f->reserve_bytes),
+                              LOAD_RELAXED(f->unaccounted_bytes), LOAD_RELAXED(f->n_refusals)};
+}
+
+int64_t mem_available_bytes(void)
+{
+    return LOAD_RELAXED(process.available_bytes) - LOAD_RELAXED(process.wanted_bytes);
+}
+
+static void note_growth(int64_t bytes)
+{
+    if (__atomic_sub_fetch(&process.until_measurement_bytes, bytes, __ATOMIC_RELAXED) >= 0) return;
+    pthread_mutex_lock(&process.lock);
+    measure_process(bytes);
+    pthread_mutex_unlock(&process.lock);
+}
+
+/* take_above() takes bytes unless less than `least` would be left. */
+static bool take_above(int64_t bytes, int64_t least)
+{
+    int64_t available = LOAD_RELAXED(process.available_bytes);
+
+    while (available - least >= bytes)
+        if (__atomic_compare_exchange_n(&process.available_bytes, &available, available - bytes,
+                                        true, __ATOMIC_RELAXED, __ATOMIC_RELAXED))
+            return true;
+    return false;
+}
+
+bool mem_prepay(uint64_t bytes, uint32_t wait_ms)
+{
+    int64_t n = (int64_t)bytes, reserve = (int64_t)LOAD_RELAXED(process.figures.reserve_bytes);
+
+    for (; !take_above(n, -reserve / (n > MEM_LARGE_BYTES ? 8 : 2)); usleep(1000)) {
+        if (n > LOAD_RELAXED(process.wanted_bytes)) STORE_RELAXED(process.wanted_bytes, n);
+        if (n > LOAD_RELAXED(process.newly_wanted_bytes))
+            STORE_RELAXED(process.newly_wanted_bytes, n);
+        if (wait_ms-- == 0) return false;
+    }
+    if (n >= LOAD_RELAXED(process.wanted_bytes)) {
+        STORE_RELAXED(process.wanted_bytes, 0);
+        STORE_RELAXED(process.newly_wanted_bytes, 0);
+    }
+    own_prepaid_bytes += n;
+    return true;
+}
+
+static void return_prepaid(int64_t bytes)
+{
+    if (bytes > own_prepaid_bytes) bytes = own_prepaid_bytes;
+    if (bytes <= 0) return;
+    own_prepaid_bytes -= bytes;
+    __atomic_fetch_add(&process.available_bytes, bytes, __ATOMIC_RELAXED);
+}
+
+void mem_prepay_end(void) { return_prepaid(own_prepaid_bytes); }
+
+void mem_limit_add(int64_t bytes)
+{
+    if (mem_wait_ms != 0 && bytes > MEM_LARGE_BYTES && !mem_prepay((uint64_t)bytes, mem_wait_ms))
+        mem_wait_ms = 0;
+    __atomic_fetch_sub(&process.available_bytes, bytes, __ATOMIC_RELAXED);
+    return_prepaid(bytes);
+    if (bytes > 0) note_growth(bytes);
+    check_fullness();
+}
+
+bool mem_limit_take(int64_t bytes)
+{
+    bool is_small = bytes <= MEM_STEP_BYTES;
+    int64_t least = is_small ? -(int64_t)(LOAD_RELAXED(process.figures.reserve_bytes) / 4)
+                             : LOAD_RELAXED(process.wanted_bytes);
+
+    if (!take_above(bytes, least)) {
+        __atomic_fetch_add(&process.figures.n_refusals, 1, __ATOMIC_RELAXED);
+        return false;
+    }
+    note_growth(bytes);
+    return true;
+}

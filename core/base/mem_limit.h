@@ -1,0 +1,84 @@
+/* All accounts of the counted heap (mem.h) share one limit for the process.
+ *
+ *   |<------------------------------ limit ------------------------------>|
+ *   | the accounts | unaccounted |        available        |   reserve    |
+ *
+ * Unaccounted memory is resident, but in no account: fragmentation, stacks and the heaps of
+ * libraries. It is measured, so an allocation that nobody counts still reduces what is available.
+ *
+ * The allocator refuses memory only on a thread that has declared, with mem_set_refusable(), that
+ * its work can fail cleanly, and only for the accounts of data, clients and scripts. Everything
+ * else draws on the reserve, as a rollback and the application of committed entries do. Code that
+ * lets such memory grow asks mem_is_available() first, and waits or refuses by itself.
+ *
+ * Cost: a thread updates the shared figure once for every MEM_STEP_BYTES. Thread: any. */
+#ifndef CORE_BASE_MEM_LIMIT_H
+#define CORE_BASE_MEM_LIMIT_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#define MEM_STEP_BYTES (64 << 10)
+#define MEM_LARGE_BYTES (1 << 20)
+
+struct mem_limit {
+    uint64_t limit_bytes; /* 0 means no limit, which is the initial state. */
+    uint64_t reserve_bytes;
+    uint64_t unaccounted_bytes;
+    uint64_t n_refusals;
+};
+
+/* mem_limit_set() sets the limit and measures the resident memory, which takes tens of
+ * microseconds. Call it periodically. */
+void mem_limit_set(uint64_t limit_bytes, uint64_t reserve_bytes);
+struct mem_limit mem_limit_get(void);
+
+/* mem_available_bytes() is negative while the reserve is in use, and huge without a limit. It costs
+ * two loads. */
+int64_t mem_available_bytes(void);
+static inline bool mem_is_available(uint64_t bytes)
+{
+    return mem_available_bytes() >= (int64_t)bytes;
+}
+
+/* mem_is_full() returns true if commands that add data must be refused: half of the reserve is in
+ * use, or the data leaves the clients less than that. It costs one load. */
+bool mem_is_full(void);
+/* mem_is_exhausted() returns true if the reserve is so low that nothing is buffered for clients. */
+bool mem_is_exhausted(void);
+
+/* mem_set_refusable() declares whether the allocations of this thread may be refused from now on.
+ * It returns the previous state, which the caller restores. */
+extern _Thread_local bool mem_is_refusable;
+static inline bool mem_set_refusable(bool is_refusable)
+{
+    bool was = mem_is_refusable;
+
+    mem_is_refusable = is_refusable;
+    return was;
+}
+
+/* mem_guarantee() is for a change that can neither stop halfway nor be rolled back. It returns
+ * false if `bytes` are not available, beside the guarantees to other threads. Otherwise, until
+ * mem_guarantee_end(), only large buffers and single allocations above `bytes` are refused. 0 means
+ * that the growth is unknown, and that guarantee holds only until mem_is_exhausted(). */
+bool mem_guarantee(uint64_t bytes);
+void mem_guarantee_end(void);
+
+/* mem_prepay() sets memory aside for this thread's next allocations, for work that can wait but not
+ * fail. It may use a part of the reserve. If it still lacks the memory after wait_ms, it returns
+ * false. The amount then counts as unavailable for a moment, which makes clients give memory back.
+ * mem_prepay_end() returns the rest. */
+bool mem_prepay(uint64_t bytes, uint32_t wait_ms);
+void mem_prepay_end(void);
+/* While this is not 0, each large allocation of the thread first waits in mem_prepay(). A wait that
+ * times out resets it to 0. */
+extern _Thread_local uint32_t mem_wait_ms;
+
+/* Only mem.c calls these two. mem_limit_add() counts a change of the accounts. mem_limit_take()
+ * counts an allocation unless it would need the reserve. A small allocation may use a quarter of
+ * the reserve, so that a greedy client fails before its neighbors do. */
+void mem_limit_add(int64_t bytes);
+bool mem_limit_take(int64_t bytes);
+
+#endif

@@ -1,0 +1,90 @@
+"""This module has the final checks. Deployment.check_processes() checks the memory and the exits all the time."""
+import re
+
+from compare_redis import Differs
+
+from kit.cluster import check_history
+from randomized import check
+from randomized.comparison import compare_with_valkey
+from randomized.configurations import FLUSHED, MAIN, MODELED
+from randomized.deployment import Unavailable, info, view
+from randomized.greedy_clients import noise
+from randomized.workloads import read_registers
+
+
+@check
+def every_node_returns_the_model(run, client):
+    for node in run.deployment.nodes():
+        for db in MODELED:
+            some = [register for register in run.model.registers if register.db == db]
+            run.until(lambda: client.connect(db, node) and read_registers(run, client, some), f"a read at {node.name}")
+
+
+@check
+def values_are_intact(run, client):
+    for db in MODELED:
+        keys = client.insist(db, "KEYS", "kept:bulk:*")
+        for key in client.rng.sample(keys, min(len(keys), 50)):
+            value = client.insist(db, "GET", key)
+            assert value in (None, noise(int(key.rpartition(b":")[2]))), f"a value is damaged: {key}: {value[:40]}"
+
+
+@check
+def history_is_linearizable(run, client):
+    check_history(run.model.history)
+    run.count("checked", "linearizable operations", len(run.model.history))
+
+
+@check(when=lambda config: config.evicts(MAIN))
+def data_is_within_its_limit(run, client):
+    """Without eviction, a script may leave more data, as in Redis. A follower may need more than its leader."""
+    limit = run.max_memory * (1.25 if run.config.mode == "cluster" else 1.07)  # A restore may exceed it by 1/16.
+    run.until(lambda: all(info(node)["used_memory"] <= limit for node in run.deployment.nodes()),
+              "used_memory to be within maxmemory")
+
+
+@check(when=lambda config: config.has_wal)
+def snapshots_end(run, client):
+    run.until(lambda: not any(info(node)["rdb_bgsave_in_progress"] for node in run.deployment.nodes()), "the snapshots")
+
+
+@check(when=lambda config: config.mode == "cluster")
+def replicas_agree(run, client):
+    """Compares each key on the voters of its group. The nodes must not have found and repaired a difference either."""
+    def differences(db):
+        groups, keys = view(client.any_node())["groups"], client.insist(db, "KEYS", "*")
+        copies = []
+        for node in run.deployment.nodes():
+            client.connect(db, node)
+            copies.append(client.insist(db, "DEBUG", "DIGEST-VALUE", "absent", *keys)[1:])
+        for key, *digests in zip(keys, *copies):
+            present = [digest for digest in digests if int(digest, 16)]
+            if len(set(present)) != 1 or len(present) != len(groups[0]["voters"]):
+                raise Unavailable(f"{key[:80]} in database {db} has the digests {digests}")
+        run.count("checked", "keys with equal replicas", len(keys))
+    for db in range(FLUSHED + 1):
+        run.until(lambda: not differences(db), "the replicas to agree")
+    run.until(lambda: sum(info(node)["items"] for node in run.deployment.nodes())
+              == 3 * sum(client.insist(db, "DBSIZE") for db in range(FLUSHED + 1)), "three copies of each key")
+    for node in run.scene.nodes:
+        found = re.search(r".*(quarantined|disputed).*", node.log())
+        assert not found, f"replicas diverged: {node.name}: {found[0]}"
+
+
+@check
+def empty_nodes_work(run, client):
+    """After a flush, nothing explains a refusal or an eviction, so replies must equal Valkey's in every mode."""
+    def has_compared():
+        generations = run.deployment.generations()
+        try:
+            counts.append(compare_with_valkey(run, client, MAIN))
+        except Differs:
+            if generations == run.retry(run.deployment.generations):
+                raise
+        return sum(counts) > 500
+    counts = []
+    client.insist(MAIN, "FLUSHALL", "SYNC")
+    client.insist(MAIN, "SET", "last", noise(100_000))
+    run.settle()
+    run.until(has_compared, "a comparison with Valkey")
+    run.count("checked", "replies like Valkey's", sum(counts))

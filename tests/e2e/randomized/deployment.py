@@ -1,0 +1,159 @@
+"""This module starts, stops and observes the nodes of a run, in the same way for every mode."""
+import contextlib
+import pathlib
+import re
+import shutil
+import threading
+
+from kit import cgroup, loomctl
+from kit.cluster import Cluster, parse_status
+from kit.network import Network
+from kit.preload import preloaded
+from kit.pressure import MIB
+from kit.wire import Closed, Refused
+
+NODES_MAX = 5
+ASK_S = 20
+
+
+class Unavailable(Exception):
+    """A node did not give the expected reply. Run.until() tries again."""
+
+
+def ask(node, *words):
+    """Sends one command on a new connection, and raises Unavailable for any failure."""
+    try:
+        with node.wire(limit_s=ASK_S) as wire:
+            reply = wire.ask(*words)
+    except (Closed, OSError) as error:
+        reply = Refused(repr(error))
+    if isinstance(reply, Refused):
+        raise Unavailable(f"{node.name}: {words}: {reply}")
+    return reply
+
+
+def info(node):
+    return {name: int(value) if value.isdigit() else value
+            for name, value in re.findall(r"^(\w+):(.*)\r", ask(node, "INFO").decode(), re.M)}
+
+
+def view(node):
+    return parse_status(ask(node, "LOOM.CLUSTER", "STATUS"))
+
+
+def control(node, *words):
+    """Runs loomctl, and raises Unavailable if it fails."""
+    with node.place:
+        done = loomctl.run(*words, port=node.port)
+    if done.returncode != 0:
+        raise Unavailable(f"loomctl {words}: {done.stdout}{done.stderr}")
+    return done.stdout
+
+
+class Deployment:
+    """Nodes have the numbers from 0 to NODES_MAX - 1. A thread holds `lock` while it starts or stops any of them."""
+
+    def __init__(self, scene, config, note):
+        self.scene, self.config, self.note = scene, config, note
+        self.network = Network(scene, NODES_MAX) if config.has_peers else None
+        self.cluster = Cluster(scene, NODES_MAX, network=self.network)
+        self.members = list(range(config.nodes))
+        self.running = {}  # These nodes must not exit.
+        self.latest = None
+        self.changed_settings = {}  # These override the configuration when a node starts.
+        self.lock, self.starting = threading.RLock(), threading.Lock()
+        self.limit_bytes, self.peak_bytes, self.cpu_ticks = None, 0, {}
+
+    def nodes(self):
+        return [node for _, node in sorted(self.running.copy().items())]
+
+    def path(self, i, suffix=""):
+        return self.cluster.directory_of(i).with_suffix(suffix)
+
+    def discovery_list(self):
+        return ",".join(f"{self.cluster.name(i)}={self.cluster.host(i)}:{self.cluster.ports[i]}" for i in self.members)
+
+    def start(self, i):
+        with self.starting:
+            node = self.launch(i)
+        node.name = f"{self.cluster.name(i)} ({node.err_path.name})"
+        self.note(f"started {node.name}")
+        self.running[i] = self.latest = node
+
+    def launch(self, i):
+        config = self.config
+        options = {**config.settings(), **self.changed_settings,
+                   "server__persistence_enabled": "true" if config.has_wal else None,
+                   "persistence__dir": self.path(i) if config.has_wal else None,
+                   "env": preloaded(sync_hangs=self.path(i, ".stall"), write_hangs=self.path(i, ".stall"))}
+        if config.storage__backend:
+            options[f"storage_DOT_{config.storage__backend}__dir"] = self.path(i, ".tier")
+        if config.cgroup_mib:
+            options["prefix"] = cgroup.with_memory(self.scene, config.cgroup_mib * MIB, len(self.scene.nodes))
+        if config.has_peers:
+            return self.cluster.start(i, **options, discovery_DOT_static__nodes=self.discovery_list(),
+                                      cluster__mode="cache" if config.mode == "cache" else None)
+        return self.scene.node(wait=False, **options, server__port=self.cluster.ports[i])
+
+    def stop(self, i, is_graceful=False):
+        node = self.running.pop(i)
+        self.note(f"{'stopping' if is_graceful else 'killing'} {node.name}")
+        self.check_memory(node)
+        assert node.process.poll() is None, self.exit_message(node)
+        if is_graceful:
+            node.process.terminate()
+            assert node.ended(90) == 0, self.exit_message(node)
+        node.kill()
+        node.check_log()
+
+    def erase(self, i):
+        for suffix in ("", ".tier"):
+            shutil.rmtree(self.path(i, suffix), ignore_errors=True)
+
+    def add(self, n):
+        """Starts up to n empty nodes, and returns their numbers."""
+        added = [i for i in range(NODES_MAX) if i not in self.members][:n]
+        self.members = self.members + added
+        for i in added:
+            self.start(i)
+        return added
+
+    @staticmethod
+    def exit_message(node):
+        last_line = node.log().rstrip().rpartition("\n")[2]
+        return f"a node exited: {node.name}, with status {node.process.returncode}: {last_line}"
+
+    def check_memory(self, node):
+        # The kernel can reclaim the pages of the file that LMDB maps, but it counts them in the peak.
+        field = "RssAnon" if self.config.storage__backend == "lmdb" else "VmHWM"
+        with contextlib.suppress(OSError):
+            process = pathlib.Path(f"/proc/{node.process.pid}")
+            self.cpu_ticks[node.name] = sum(map(int, (process / "stat").read_text().rpartition(")")[2].split()[11:13]))
+            for kib in re.findall(rf"{field}:\s*(\d+)", (process / "status").read_text()):
+                self.peak_bytes = max(self.peak_bytes, int(kib) << 10)
+                assert not self.limit_bytes or int(kib) << 10 <= self.limit_bytes, \
+                    f"memory limit exceeded: {node.name} had {int(kib) >> 10} of {self.limit_bytes // MIB} MiB"
+
+    def check_processes(self):
+        for node in self.nodes():
+            self.check_memory(node)
+            assert node.process.poll() is None or node not in self.nodes(), self.exit_message(node)
+
+    def is_serving(self):
+        return all(ask(node, "DBSIZE") >= 0 for node in self.nodes())
+
+    def is_calm(self):
+        """Returns True if all members serve and no group is moving. Raises Unavailable with the reason otherwise."""
+        for node in self.nodes() if self.config.has_peers else ():
+            seen = view(node)
+            states = [peer["state"] for peer in seen["nodes"]]
+            if "preferred leader" in seen["progress"] and self.config.mode == "cluster":
+                ask(node, "LOOM.CLUSTER", "REBALANCE")  # A transfer by an operator lasts until this command.
+            if seen["progress"] or states.count("up") != len(self.members) - 1:
+                raise Unavailable(f"{node.name}: {seen['progress']} {states}")
+        return self.is_serving()
+
+    def generations(self):
+        """Returns a value that changes whenever a group starts empty in cache mode."""
+        return [[(group["leader"], group["term"]) for group in view(node)["groups"]]
+                for node in self.nodes() if self.config.mode == "cache"]

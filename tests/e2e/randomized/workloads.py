@@ -1,0 +1,144 @@
+"""This module has the clients that run all the time. Each yields the number of seconds until its next step."""
+import importlib
+import itertools
+
+from compare_redis import TYPES, Differs
+
+from kit.oracle import piece
+from randomized import workload
+from randomized.client import failed, is_transient, is_unknown
+from randomized.commands import SESSIONS
+from randomized.comparison import compare_with_valkey, drawn
+from randomized.configurations import FLUSHED, MODELED, QUEUE, SCRATCH
+from randomized.model import Register, now
+
+SET_ALL = "for _, key in ipairs(KEYS) do redis.call('SET', key, ARGV[1]) end return {ok = 'OK'}"
+
+
+def read_registers(run, client, some):
+    """Reads registers of one database, and returns True if the node replied with their values."""
+    began, keys = now(), [register.key for register in some]
+    reply = client.ask(some[0].db, "MGET" if keys[1:] else "GET", *keys)
+    if failed(reply):
+        assert is_transient(reply), f"unexpected error: reading {keys}: {reply}"
+        return False
+    for register, value in zip(some, reply if keys[1:] else [reply], strict=True):
+        register.read(value, began)
+    run.count("checked", "reads", len(some))
+    return True
+
+
+def write_registers(run, client, some, value):
+    db, keys, began = some[0].db, [register.key for register in some], now()
+    sets = [("SET", key, value) for key in keys]
+    way = client.rng.choice(("SET", "MSET", "EXEC", "EVAL", "DEL"))
+    match way:
+        case "SET":
+            reply = client.pipeline(db, sets)
+        case "MSET":
+            reply = client.ask(db, "MSET", *(word for key in keys for word in (key, value)))
+        case "EXEC":
+            reply = client.transaction(db, sets)
+        case "EVAL":
+            reply = client.ask(db, "EVAL", SET_ALL, len(keys), *keys, value)
+        case _:
+            reply, value = client.ask(db, "DEL", *keys), None
+    for register, one in zip(some, reply if isinstance(reply, list) else [reply] * len(some), strict=True):
+        register.events.append(f"{run.clock()} {way} of {value and value[:12]} at {client.node.name}: {one}")
+        if not failed(one):
+            assert one == "OK" or way == "DEL", f"unexpected reply: {register.events[-1]}"
+            register.wrote(value, began)
+            run.count("checked", "writes")
+        elif is_unknown(one):
+            register.unknown.append(value)
+        else:
+            assert is_transient(one), f"unexpected error: {register.events[-1]}"
+
+
+@workload
+def registers(run, client):
+    """Writes keys in every way and through every node. Some keys rest for long, and so become cold."""
+    rng = client.rng
+    slots = [[Register(run.model, db, f"kept:{{{tag}}}:{i}") for i in range(3)] for tag in range(30) for db in MODELED]
+    for step in itertools.count():
+        some = rng.sample(slots[client.size(1, len(slots)) - 1], rng.randint(1, 3))
+        if rng.random() < 0.5:
+            write_registers(run, client, some, piece(0, step, client.size(1, 30_000)))
+        elif not read_registers(run, client, some) or rng.random() < 0.2:
+            client.close()
+        yield 0.008
+
+
+def contend(run, client, number):
+    """Records a history of keys that several clients share. It omits misses, which the registers check."""
+    for step in itertools.count():
+        key, value, began = f"shared{client.rng.randrange(3)}", f"{number}.{step}", now()
+        if client.rng.random() < 0.4:
+            reply = client.ask(QUEUE, "SET", key, value)
+            if is_unknown(reply):
+                run.model.history.append(f"{number} {key} write {value} ? {began} -")
+            elif not failed(reply):
+                run.model.history.append(f"{number} {key} write {value} ok {began} {now()}")
+        elif isinstance(reply := client.ask(QUEUE, "GET", key), bytes):
+            run.model.history.append(f"{number} {key} read {reply.decode()} {began} {now()}")
+        if failed(reply) or step % 20 == 0:
+            client.close()
+        yield 0.025
+
+
+@workload
+def first_contender(run, client):
+    return contend(run, client, 1)
+
+
+@workload
+def second_contender(run, client):
+    return contend(run, client, 2)
+
+
+@workload
+def data_types(run, client):
+    while True:
+        db, began = client.rng.choice((QUEUE, *MODELED)), now()
+        try:
+            run.count("checked", "replies like Valkey's", compare_with_valkey(run, client, db))
+        except Differs:
+            if not run.model.may_lose(db, began, has_ttl=True):
+                raise
+            run.count("checked", "differences that a permitted loss may explain")
+        yield 0.4
+
+
+def any_generator(rng):
+    """Returns a generator that also draws the commands that are newer than the installed Valkey."""
+    return importlib.import_module(f"generators.{rng.choice(TYPES)}").Generator(rng.random(), (9, 1))
+
+
+@workload
+def other_commands(run, client):
+    """Sends the commands that have no model."""
+    rng = client.rng
+    for session in itertools.cycle(rng.sample(SESSIONS, len(SESSIONS))):
+        client.pipeline(SCRATCH, drawn(any_generator(rng), 15))
+        tag, reply = f"{{{rng.randrange(20)}}}", None
+        for words in session:
+            previous = reply[-1] if reply and isinstance(reply, list) else reply
+            reply = client.ask(SCRATCH, *(previous if word == "PREVIOUS" else tag + word if word[0] == "@" else word
+                                          for word in words))
+            if is_transient(reply):
+                break
+        client.close()
+        yield 0.3
+
+
+@workload
+def frequent_flushes(run, client):
+    pause_s = client.rng.choice((0.02, 0.1, 3))
+    for step in itertools.count():
+        key = f"flushed{step}"
+        replies = [client.ask(FLUSHED, *words) for words in
+                   (("SET", key, 1), ("FLUSHDB", client.rng.choice(("SYNC", "ASYNC"))), ("EXISTS", key))]
+        assert replies != ["OK", "OK", 1], f"a key survived a flush: {key} at {client.node.name}"
+        if step % 10 == 0:
+            client.close()
+        yield pause_s

@@ -1,0 +1,127 @@
+"""This suite tests that a command that is rolled back costs no keys and no memory."""
+import hashlib
+import threading
+
+import pytest
+
+from kit import kinds
+from kit.wire import command
+
+ROLLED_BACK = "OOM the command was rolled back"
+
+
+def fill(wire, n, value):
+    for first in range(0, n, 100):
+        wire.send(b"".join(command("SET", f"k{i}", value) for i in range(first, first + 100)))
+        assert [wire.reply() for _ in range(100)] == ["OK"] * 100
+
+
+def transact(wire, *queued):
+    wire.send(b"".join(command(*each) for each in (["MULTI"], *queued, ["EXEC"])))
+    return [wire.reply() for _ in range(len(queued) + 2)][-1]
+
+
+def test_commands_without_undo_run_only_if_their_transaction_lasts(scene):
+    wire = scene.node(server__transaction_max="1MiB").wire()
+    sha = hashlib.sha1(b"return 7").hexdigest()
+    library = "#!lua name=l\nredis.register_function('f', function() end)"
+
+    def run(offset):
+        queued = [("CONFIG", "SET", "slowlog-max-len", 7), ("SELECT", 1), ("SCRIPT", "LOAD", "return 7"),
+                  ("EVALSHA", sha, 0), ("FUNCTION", "LOAD", library), ("CLIENT", "SETNAME", "new"),
+                  ("SETRANGE", "k", offset, "x"), ("GET", "k"), ("PING",), ("DEL", "k")]
+        return transact(wire, *queued)
+
+    def effects():
+        return {wire.ask("CONFIG", "GET", "slowlog-max-len")[1] == b"7", b" db=1 " in wire.ask("CLIENT", "INFO"),
+                wire.ask("SCRIPT", "EXISTS", sha) == [1], wire.ask("FUNCTION", "LIST") != [],
+                wire.ask("CLIENT", "GETNAME") == b"new"}
+
+    assert run(2_000_000).startswith(ROLLED_BACK) and effects() == {False}
+    assert run(99_999) == ["OK", "OK", sha.encode(), 7, b"l", "OK", 100_000, bytes(99_999) + b"x", "PONG", 1]
+    assert effects() == {True}
+
+
+@kinds.on(kinds.in_memory, slow=[kinds.durable])
+def test_the_index_of_a_rolled_back_script_evicts_nothing(start):
+    wire = start(storage__max_memory="8MiB", server__transaction_max="16MiB").wire()
+    fill(wire, 6000, "v" * 1000)
+    assert wire.ask("EVAL", "for i = 1, 1e9 do redis.call('set', i, '') end", 0).startswith(ROLLED_BACK)
+    assert wire.ask("DBSIZE") == 6000
+
+
+@kinds.on(kinds.in_memory, slow=[kinds.durable])
+def test_a_value_above_the_limit_is_restored(start):
+    wire = start(eviction__policy="none").wire()
+    assert wire.ask("RPUSH", "list", *["v" * 1000] * 3000) == 3000
+    assert wire.ask("CONFIG", "SET", "maxmemory", "2mb") == "OK"
+    assert "aborted" in wire.ask("EVAL", "redis.call('LTRIM', 'list', 0, 999) return #string.rep('x', 4e8)", 0)
+    assert wire.ask("LLEN", "list") == 3000
+
+
+def test_a_write_that_needs_more_than_the_volatile_keys_evicts_none(scene):
+    wire = scene.node(storage__max_memory="8MiB").wire()
+    assert wire.ask("CONFIG", "SET", "maxmemory-policy", "volatile-lru") == "OK"
+    fill(wire, 5000, "v" * 1000)
+    assert wire.ask("SETEX", "volatile", 1000, "v" * 2_000_000) == "OK"
+    assert wire.ask("SETRANGE", "new", 5_000_000, "x").startswith("OOM") and wire.ask("DBSIZE") == 5001
+    assert wire.ask("SETRANGE", "new", 1_500_000, "x") == 1_500_001 and wire.ask("EXISTS", "volatile") == 0
+
+
+@pytest.mark.slow
+@kinds.on(kinds.in_memory, kinds.durable)
+def test_offloaded_values_survive_a_rollback(start, tmp_path):
+    wire = start(storage__backend="file", storage_DOT_file__dir=tmp_path, storage__max_memory="8MiB",
+                 storage__max_stored="256MiB", server__transaction_max="8MiB").wire()
+    fill(wire, 300, "v" * 100_000)
+    for change in "'del', k", "'set', k, 1", "'append', k, 1", "'rename', k, i", "'expire', k, 1000":
+        script = f"for i = 0, 299 do local k = 'k' .. i redis.call({change}) end redis.call('setrange', 'x', 9e6, 1)"
+        assert wire.ask("EVAL", script, 0).startswith(ROLLED_BACK)
+    assert wire.ask("DBSIZE") == 300 and all(wire.ask("GET", f"k{i}") == b"v" * 100_000 for i in range(300))
+
+
+def test_info_reports_on_its_position_in_a_transaction(scene):
+    wire = scene.node().wire()
+    assert b"db0:keys=1," in transact(wire, ("SET", "a", 1), ("INFO", "keyspace"), ("SET", "b", 1))[1]
+    assert b"maxmemory:9000000" in transact(wire, ("CONFIG", "SET", "maxmemory", 9_000_000), ("INFO", "memory"))[1]
+
+
+@kinds.on(kinds.in_memory, kinds.durable)
+def test_a_deferred_command_has_its_own_database(start):
+    wire = start(storage__max_memory="16MiB", database_DOT_1__max_memory="4MiB").wire()
+    queued = ("SELECT", 1), ("CONFIG", "SET", "maxmemory", "8mb"), ("SELECT", 2), ("SET", "k", 1)
+    assert transact(wire, *queued) == ["OK"] * 4 and wire.ask("GET", "k") == b"1"
+    assert int(wire.ask("CONFIG", "GET", "maxmemory")[1]) == 16 << 20
+
+
+def test_no_message_arrives_inside_the_reply_of_exec(scene):
+    wire = scene.node().wire()
+    wire.ask("HELLO", 3)
+    wire.ask("SUBSCRIBE", "news")
+    for last in ("SET", "k", 1), ("CONFIG", "RESETSTAT"):
+        reply = transact(wire, ("PUBLISH", "news", "x"), ("UNSUBSCRIBE", "other"), last)
+        assert reply == [1, [b"unsubscribe", b"other", 1], "OK"] and wire.reply() == [b"message", b"news", b"x"]
+
+
+@kinds.on(kinds.in_memory, slow=[kinds.durable])
+def test_copies_of_a_new_key_evict_nothing(start):
+    node = start(storage__max_memory="16MiB", server__transaction_max="12MiB", server__threads=2)
+    wire, other, done = node.wire(), node.wire(), threading.Event()
+    fill(wire, 13500, "v" * 1000)
+
+    def overwrite():
+        while not done.is_set():
+            other.ask("SET", "k1", "v" * 1000)
+
+    # The reads give the other thread time to notice that the node is above its limit.
+    queued = [("SETRANGE", "{a}", 400_000, "x"), *[("COPY", "{a}", "{a}%d" % i) for i in range(20)],
+              *[("BITCOUNT", "{a}")] * 500, *[("COPY", "{a}", "{a}%d" % i) for i in range(20, 40)]]
+    writer = threading.Thread(target=overwrite)
+    writer.start()
+    try:
+        assert all(transact(wire, *queued).startswith(ROLLED_BACK) for _ in range(3))
+    finally:
+        done.set()
+        writer.join()
+    assert wire.ask("DBSIZE") == 13500
+    assert b"evicted_keys:0" in wire.ask("INFO", "stats")

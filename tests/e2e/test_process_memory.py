@@ -1,0 +1,189 @@
+"""This suite tests server.process_memory_max, the limit that all accounts of memory share."""
+import contextlib
+import os
+import pathlib
+import re
+
+import pytest
+
+from kit import where
+from kit.pki import Authority
+from kit.pressure import MIB, fill, send_only
+from kit.until import until
+from kit.wire import Closed, command
+
+HOLD_MIB = "local t = {} for i = 1, ARGV[1] * 4 do t[i] = i .. string.rep('x', 260000) end return #t / 4"
+
+
+def figures(wire):
+    return {name: int(n) for name, n in re.findall(r"^(\w+):(\d+)\r", wire.ask("INFO").decode(), re.M)}
+
+
+def resident_bytes(node, field):
+    return int(re.search(rf"{field}:\s*(\d+)", pathlib.Path(f"/proc/{node.process.pid}/status").read_text())[1]) << 10
+
+
+@pytest.fixture
+def full(scene):
+    """Yields a node of 128 MiB whose data is at its limit, and a connection."""
+    if where.sanitized():
+        pytest.skip("a sanitizer has its own allocator")
+    node = scene.node(server__process_memory_max="128MiB")
+    with node.wire() as wire:
+        fill(wire, "small", 1000, 20 * MIB)
+        fill(wire, "large", 50_000, 20 * MIB)
+        assert wire.ask("SET", "k", b"v" * 10_000) == "OK"
+        yield node, wire
+
+
+def has_kept_its_limit(node):
+    return resident_bytes(node, "VmHWM") <= 128 * MIB
+
+
+def test_accounts_add_up_to_the_resident_memory(full):
+    node, wire = full
+    with node.wire() as other:
+        other.send(command("MULTI") + command("SET", "k", b"q" * 1000) * 20_000)
+        assert [other.reply() for _ in range(20_001)][-1] == "QUEUED"
+        assert wire.ask("CONFIG", "SET", "advisor.enabled", "no") == "OK"  # Its tables are mostly unwritten.
+
+        def is_close():
+            wire.ask("MEMORY", "PURGE")
+            total = sum(n for name, n in figures(wire).items() if name.startswith("mem_account_"))
+            return abs(resident_bytes(node, "RssAnon") - total) < total / 8
+        until(is_close, "the accounts to match the resident memory")
+        now = figures(wire)
+    assert 0.9 * now["maxmemory"] < now["used_memory"] <= now["maxmemory"] and now["mem_account_clients"] > 19 * MIB
+
+
+def test_script_borrows_free_memory_and_evicts_nothing(full):
+    node, wire = full
+    keys = wire.ask("DBSIZE")
+    assert wire.ask("EVAL", HOLD_MIB, 0, 40) == 40
+    refusal = wire.ask("EVAL", "redis.call('DEL', 'k') " + HOLD_MIB, 0, 200)
+    assert refusal.startswith("OOM") and "server.process_memory_max" in refusal
+    assert wire.ask("DBSIZE") == keys and figures(wire)["mem_account_scripts"] < 4 * MIB and has_kept_its_limit(node)
+
+
+@pytest.mark.parametrize("first", [("PING",), ("CLIENT", "NO-EVICT", "ON")], ids=["ordinary", "exempt"])
+def test_many_clients_that_do_not_read(full, first):
+    node, wire = full
+    keys = wire.ask("DBSIZE")
+    with contextlib.ExitStack() as stack:
+        for _ in range(60):
+            send_only(stack.enter_context(node.wire(receive_bytes=4096)),
+                      command(*first) + command("MGET", *["k"] * 700))
+        until(lambda: figures(wire)["evicted_clients"] >= 45, "most clients to be evicted")
+    assert wire.ask("DBSIZE") == keys and has_kept_its_limit(node)
+
+
+def test_data_without_a_limit_is_refused_and_stays_readable(full):
+    node, wire = full
+    assert wire.ask("CONFIG", "SET", "maxmemory", 0) == "OK"
+    value = b"v" * 10_000
+    n = next(i for i in range(20_000) if wire.ask("SET", i, value) != "OK")
+    assert n > 4000 and wire.ask("MGET", *range(100)) == [value] * 100
+    assert wire.ask("DEL", *range(n)) == n and has_kept_its_limit(node)
+    until(lambda: wire.ask("SET", "k", "v") == "OK", "writes to be accepted again")
+
+
+def test_derived_limit_waits_for_the_data_to_shrink(scene):
+    with scene.node(storage__max_memory="256MiB", eviction__policy="none").wire() as wire:
+        fill(wire, "k", 10_000, 100 * MIB)
+        assert wire.ask("CONFIG", "SET", "maxmemory", "1mb") == "OK"
+        assert len(wire.ask("MGET", *[f"k{i}" for i in range(1000)])) == 1000
+
+
+SMALL = {"server__process_memory_max": "32MiB", "server__threads": 1, "advisor__enabled": "false"}
+
+
+@contextlib.contextmanager
+def within_small_limit(node):
+    """Yields a function that opens a connection to a node with the settings SMALL, and checks the peak afterwards."""
+    if where.sanitized():
+        pytest.skip("a sanitizer has its own allocator")
+    with contextlib.ExitStack() as stack:
+        yield lambda: stack.enter_context(node.wire())
+    code_bytes = resident_bytes(node, "VmRSS") - resident_bytes(node, "RssAnon")
+    assert resident_bytes(node, "VmHWM") - code_bytes <= 32 * MIB
+
+
+def test_one_write_with_many_tracking_clients(scene):
+    with within_small_limit(scene.node(**SMALL)) as connect:
+        readers, key = [connect() for _ in range(700)], b"k" * 60_000
+        for reader in readers:
+            reader.ask("HELLO", 3)
+            assert reader.ask("CLIENT", "TRACKING", "ON", "BCAST") == "OK"
+        assert connect().ask("HSET", key, "f", "v") == 1
+        for reader in readers:
+            with contextlib.suppress(Closed, ConnectionError):
+                assert reader.reply()[1] in ([key], None)
+
+
+def test_one_event_with_many_subscribers(scene):
+    with within_small_limit(scene.node(**SMALL)) as connect:
+        wire, subscribers = connect(), [connect() for _ in range(700)]
+        assert wire.ask("CONFIG", "SET", "notify-keyspace-events", "KA") == "OK"
+        for subscriber in subscribers:
+            subscriber.ask("PSUBSCRIBE", "*")
+        assert wire.ask("HSET", b"k" * 60_000, "f", "v") == 1
+        for subscriber in subscribers:
+            with contextlib.suppress(Closed, ConnectionError):
+                assert subscriber.reply()[3] == b"hset"
+
+
+def test_exempt_client_gives_way_when_the_process_has_no_memory(scene):
+    node = scene.node(**{**SMALL, "server__process_memory_max": "128MiB"})
+    with node.wire() as wire, node.wire() as exempt:
+        exempt.send(command("CLIENT", "NO-EVICT", "ON") + command("MULTI") + command("SET", "k", b"q" * 3000) * 10_000)
+        assert [exempt.reply() for _ in range(10_002)][-1] == "QUEUED"
+        assert wire.ask("CONFIG", "SET", "server.process_memory_max", "32MiB") == "OK"
+        until(lambda: wire.ask("SET", "k", "v") == "OK", "writes to be accepted again")
+
+
+@pytest.mark.slow
+def test_tls_sessions_with_incomplete_records(scene):
+    with within_small_limit(Authority(scene).node(**SMALL)) as connect:
+        wire, others = connect(), []
+        with contextlib.suppress(Closed, OSError):
+            while len(others) < 900:
+                others.append(connect())
+        assert 200 < len(others) < 900 and wire.ask("SET", "k", b"v" * 100_000) == "OK"
+        for other in others:
+            os.write(other.socket.fileno(), b"\x17\3\3\x40\0" + b"x" * 16_000)
+        until(lambda: figures(wire)["evicted_clients"] > 0, "clients to be evicted")
+
+
+def test_longer_names_are_data(scene):
+    with within_small_limit(scene.node(**SMALL, eviction__policy="none")) as connect:
+        wire = connect()
+        assert wire.ask("MSET", *[word for i in range(2000) for word in (i, "v")]) == "OK"
+        replies = [wire.ask("RENAME", i, f"{i:020000}") for i in range(2000)]
+        assert replies[0] == "OK" and replies[-1].startswith("OOM") and wire.ask("DBSIZE") == 2000
+
+
+def test_expiry_times_are_data(scene):
+    wire = scene.node().wire()
+    assert wire.ask("SET", "lasting", "v") == wire.ask("SET", "expiring", "v", "EX", 1000) == "OK"
+    assert wire.ask("CONFIG", "SET", "server.process_memory_max", "1MiB") == "OK"
+    assert str(wire.ask("EXPIRE", "lasting", 1000)).startswith("OOM") and wire.ask("TTL", "lasting") == -1
+    assert wire.ask("GETEX", "lasting", "EX", 1000).startswith("OOM")
+    assert wire.ask("EXPIRE", "expiring", 2000) == wire.ask("EXPIRE", "lasting", 0) == 1
+
+
+def test_consumers_of_a_stream_are_data(scene):
+    with within_small_limit(scene.node(**SMALL, eviction__policy="none")) as connect:
+        wire = connect()
+        assert wire.ask("XGROUP", "CREATE", "s", "g", "$", "MKSTREAM") == "OK"
+        replies = [wire.ask("XREADGROUP", "GROUP", "g", f"{i:015000}", "STREAMS", "s", ">") for i in range(2500)]
+        assert replies[0] is None and replies[-1].startswith("OOM") and wire.ask("DEL", "s") == 1
+        until(lambda: wire.ask("SET", "k", "v") == "OK", "writes to be accepted again")
+
+
+def test_removal_that_copies_a_sorted_set_for_its_undo(scene):
+    with within_small_limit(scene.node(**SMALL, storage__max_memory=0)) as connect:
+        wire = connect()
+        for i in range(70):
+            assert wire.ask("ZADD", "z", *[word for j in range(100) for word in (0, os.urandom(900))]) == 100
+        refusal = wire.ask("EVAL", "return redis.call('ZREMRANGEBYRANK', 'z', 1, -2)", 0)
+        assert str(refusal).startswith("OOM") and wire.ask("ZCARD", "z") == 7000
