@@ -325,6 +325,7 @@ static void collect(struct replica_kit_queue *queue)
 
         if (sent->request != NULL) {
             reply_begin(&queue->reply, sent->request->proto, 0);
+            request_conclude(sent->request, &queue->session);
             request_reply(sent->request, &queue->reply);
             sent->text = text_of(&queue->reply);
             request_free(sent->request);

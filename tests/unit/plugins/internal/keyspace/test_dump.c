@@ -12,9 +12,11 @@
 
 static struct fixture f;
 static void open_node(void) { fixture_open(&f, NULL); }
+static void open_node_with_types(void) { fixture_open(&f, &(struct fixture_setup){.types = true}); }
 static void close_node(void) { fixture_close(&f); }
 
 TestSuite(dump, .init = open_node, .fini = close_node);
+TestSuite(loom_restore, .init = open_node_with_types, .fini = close_node);
 TestSuite(rdb);
 
 #define BAD_SUM ERROR("ERR DUMP payload version or checksum are wrong")
@@ -63,7 +65,7 @@ static void expect_value(const char *key, struct loom_slice value)
     free(got);
 }
 
-Test(dump, only_loom_restore_takes_internal_encodings)
+Test(loom_restore, takes_internal_encodings_unlike_restore)
 {
     static const char list[] = RDB_PLUGIN_HEAD "\4list\5\12\1\1\0\0\0\0\0\0\0\0\5\5\0\0\1\0a";
     char at[sizeof list + RDB_TAIL_BYTES];
