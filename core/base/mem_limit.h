@@ -4,7 +4,7 @@
  *   | the accounts | unaccounted |        available        |   reserve    |
  *
  * Unaccounted memory is resident, but in no account: fragmentation, stacks and the heaps of
- * libraries. It is measured, so an allocation that nobody counts still reduces what is available.
+ * libraries. It is measured, so an uncounted allocation still reduces what is available.
  *
  * The allocator refuses memory only on a thread that has declared, with mem_set_refusable(), that
  * its work can fail cleanly, and only for the accounts of data, clients and scripts. Everything

@@ -33,9 +33,9 @@ uint64_t conn_memory_budget(const struct server *server)
 
     if (budget < charged) {
         /* Writes and scripts soon return their memory, so it counts towards the free quarter. */
-        uint64_t lent = mem_account_used(MEM_ACCOUNT_WRITES) + mem_used(MEM_SCRIPT);
+        uint64_t borrowed = mem_account_used(MEM_ACCOUNT_WRITES) + mem_used(MEM_SCRIPT);
 
-        budget += (int64_t)lent / 4 * 3;
+        budget += (int64_t)borrowed / 4 * 3;
         if (budget > charged + available) budget = charged + available;
     }
     if (budget < BUDGET_MIN_BYTES) budget = BUDGET_MIN_BYTES;

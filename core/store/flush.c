@@ -20,8 +20,8 @@
 struct flushed {
     struct partition *p;
     struct key_table *table;
-    int64_t entry_bytes;
-    uint64_t n_expiring, cursor;
+    int64_t entry_bytes, n_expiring;
+    uint64_t cursor;
     uint8_t db;
     bool is_sync;
     bool has_undo; /* Atomic. While it is true, the struct effects owns the remaining members. */
@@ -42,12 +42,12 @@ static void count_flushed(struct partition *p, int64_t bytes, int64_t items)
 }
 
 /* count_live() moves a table's figures out of its database (sign -1) or back (sign 1). */
-static void count_live(const struct flushed *f, int sign)
+static void count_live(const struct flushed *f, int64_t sign)
 {
     struct partition *p = f->p;
     int64_t n = sign * (int64_t)f->table->n_items;
 
-    partition_count_keys(p, f->db, n, sign * (int64_t)f->n_expiring);
+    partition_count_keys(p, f->db, n, sign * f->n_expiring);
     p->db_bytes[f->db] += sign * f->entry_bytes;
     p->part_of[f->db]->n_flushed -= n;
     if (sign > 0) quota_acquire(p->part_of[f->db], flushed_bytes(f), n, QUOTA_BORROW);
@@ -178,7 +178,13 @@ static void flush_db(struct partition *p, uint8_t db, bool is_sync)
     watch_bump_all(p, db);
     if (p->store->observers.cleared != NULL) p->store->observers.cleared(p, db);
     if (p->refused != NULL && loom_entry_db(p->refused) == db) STORE_RELAXED(p->refused, NULL);
-    *f = (struct flushed){p, t, p->db_bytes[db], p->db_expiring[db], .db = db, is_sync, true};
+    *f = (struct flushed){.p = p,
+                          .table = t,
+                          .entry_bytes = p->db_bytes[db],
+                          .n_expiring = (int64_t)p->db_expiring[db],
+                          .db = db,
+                          .is_sync = is_sync,
+                          .has_undo = true};
     if (p->keys.flushed == 0) STORE_RELAXED(p->compaction.grace_bytes, p->entry_bytes / 16);
     p->flushed[t->number] = f;
     STORE_RELAXED(p->keys.flushed, p->keys.flushed | 1ull << t->number);

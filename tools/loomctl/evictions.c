@@ -132,7 +132,8 @@ static int check_lasting(struct evictions *evictions, struct link *link, struct 
             return error_set(
                 error, LOOM_E_NOSPACE,
                 "keys are missing: database %u has %" PRIu64 " keys instead of at least %" PRIu64
-                ". A client has deleted them, or a node in cache mode has stopped or joined. Repeat the command",
+                ". A client has deleted them, or a node in cache mode has stopped or joined. "
+                "Repeat the command",
                 db, n, n_expected);
     }
     memset(evictions->n_lasting, 0, sizeof evictions->n_lasting);

@@ -36,7 +36,8 @@ int evictions_resume(struct evictions *evictions, struct link *link, struct erro
 void evictions_expect(struct evictions *evictions, uint64_t db, uint64_t until_ms);
 /* evictions_check() resumes eviction and updates evictions->n. n_written is the number of keys for
  * its message. It may select another database.
- * Errors: LOOM_E_NOSPACE if keys were evicted or lost without permission, and the errors of the link. */
+ * Errors: LOOM_E_NOSPACE if keys were evicted or lost without permission, and the errors of the
+ * link. */
 int evictions_check(struct evictions *evictions, struct link *link, uint64_t n_written,
                     struct error *error);
 /* evictions_suffix() returns the count as the end of a summary line. The text

@@ -1,9 +1,9 @@
 /* This file implements `loomctl restore FILE`, which sends a backup to a running node or cluster.
  * Every key goes to its own group, so no node has to hold more than its share.
  *
- * Each record (plugins/internal/wal/records/checkpoint.h) becomes a LOOM.RESTORE. loomctl loads no data
- * types, so it passes their bytes on in the format of plugins/internal/keyspace/dump_plugin.c. The
- * chunks of an object lie between other records, and the last one is not marked. A first pass
+ * Each record (plugins/internal/wal/records/checkpoint.h) becomes a LOOM.RESTORE. loomctl loads no
+ * data types, so it passes their bytes on in the format of plugins/internal/keyspace/dump_plugin.c.
+ * The chunks of an object lie between other records, and the last one is not marked. A first pass
  * therefore counts them. It also sends the scripts and the function libraries.
  *
  * A key that has grown through many writes may not fit into one, so it is sent in parts. */

@@ -1,6 +1,7 @@
-/* This file implements DUMP and RESTORE for the data types that have no dump(). LOOM.RESTORE accepts
- * this format for every type, because `loomctl restore` builds it from the records of a backup.
- * RESTORE does not, because decode() of a collection does not check that its sequences agree.
+/* This file implements DUMP and RESTORE for the data types that have no dump(). LOOM.RESTORE
+ * accepts this format for every type, because `loomctl restore` builds it from the records of a
+ * backup. RESTORE does not, because decode() of a collection does not check that its sequences
+ * agree.
  *
  * The value is framed like a value of a Redis module, so that any RDB reader can find its end.
  * After RDB_PLUGIN_HEAD, it consists of tagged strings:

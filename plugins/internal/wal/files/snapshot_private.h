@@ -107,8 +107,8 @@ int snapshot_file_read(struct disk *disk, const char *path, const struct snapsho
 
 /* ---- the manifest: snapshot_manifest.c ------------------------------------------------------- */
 
-/* snapshot_manifest_encode() returns the manifest's text in *ret, allocated as MEM_BACKGROUND. files has
- * one element for each group in cut.
+/* snapshot_manifest_encode() returns the manifest's text in *ret, allocated as MEM_BACKGROUND.
+ * files has one element for each group in cut.
  * Errors: LOOM_E_NOMEM. */
 int snapshot_manifest_encode(const struct snapshot_cut *cut, const struct snapshot_file *files,
                              uint64_t taken_ms, struct loom_slice *ret);
