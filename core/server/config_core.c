@@ -261,6 +261,7 @@ static int apply_process_memory(struct server *server, struct error *error)
     const struct config *config = server->config;
     char warning[512];
 
+    if (sizing_check(config, error) != 0) return error->code;
     if (sizing_misfit(config, warning, sizeof warning)) LOG_WARN("config", "%s", warning);
     return server_apply_limits(server, error);
 }

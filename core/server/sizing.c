@@ -163,8 +163,11 @@ bool sizing_misfit(const struct config *config, char *ret, size_t capacity)
                  "memory limit does not fit in the container: storage.max_memory = %" PRIu64
                  " MiB needs %" PRIu64 " MiB, but server.process_memory_max is %" PRIu64
                  " MiB, so the node may refuse writes instead of evicting keys. Give it more "
-                 "memory, or lower storage.max_memory or set it to auto",
-                 max_memory / MIB, need / MIB + 1, limit / MIB);
+                 "memory%s",
+                 max_memory / MIB, need / MIB + 1, limit / MIB,
+                 max_memory > sizing_max_memory(config)
+                     ? ", or lower storage.max_memory or set it to auto"
+                     : "");
     else return false;
     return true;
 }

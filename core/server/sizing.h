@@ -36,7 +36,7 @@ uint64_t sizing_reserve(const struct config *config);
 /* sizing_misfit() returns true, and writes a warning to ret, if the node can need more memory than
  * its container has. */
 bool sizing_misfit(const struct config *config, char *ret, size_t capacity);
-/* sizing_check() fails if a node must not start, because it would not stay within its container. */
+/* sizing_check() fails if the node would not stay within its container with these settings. */
 int sizing_check(const struct config *config, struct error *error);
 /* sizing_log() logs the limits of the container, if it has any, and the settings that follow. */
 void sizing_log(const struct config *config, uint32_t n_threads);

@@ -174,6 +174,9 @@ def test_defaults_follow_the_container(scene):
     with node.wire() as wire:
         assert setting(wire, "storage.max_memory") == ("352MiB" if where.sanitized() else "79MiB")
         assert "derived from that limit" in node.log() and "does not fit" not in node.log()
+        for value in ("0", "2GiB"):
+            assert "the kernel may kill" in wire.ask("CONFIG", "SET", "server.process_memory_max", value)
+        assert setting(wire, "storage.max_memory") == ("352MiB" if where.sanitized() else "79MiB")
         assert wire.ask("CONFIG", "SET", "maxmemory", "1gb") == "OK"
         node.wait_log("memory limit does not fit in the container")
     assert "memory limit does not fit in the container" in scene.node(prefix=memory, storage__max_memory="1GiB").log()

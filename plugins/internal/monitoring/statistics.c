@@ -198,9 +198,11 @@ static void memory_statistics(struct statistics_reader *f)
     STATISTIC(f, "mem_clients_charged", charged,
               GAUGE("loomcache_client_memory_bytes",
                     "Memory that counts towards server.client_memory_max."));
-    STATISTIC(f, "maxmemory_clients", LOAD_RELAXED(f->server->limits.client_memory_max),
-              GAUGE("loomcache_client_memory_max_bytes",
-                    "The limit server.client_memory_max. 0 means no limit."));
+    STATISTIC(
+        f, "maxmemory_clients", LOAD_RELAXED(f->server->limits.client_memory_max),
+        GAUGE(
+            "loomcache_client_memory_max_bytes",
+            "The limit server.client_memory_max. With 0, only the limit of the process applies."));
     statistics_zeros(f, "mem_cluster_links mem_aof_buffer");
     if (mallctl != NULL && mallctl("version", &version, &(size_t){sizeof version}, NULL, 0) == 0)
         statistics_line(f, "mem_allocator:jemalloc-%.*s", (int)strcspn(version, "-"), version);

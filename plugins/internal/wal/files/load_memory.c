@@ -1,8 +1,6 @@
 /* This file keeps a load within the memory of the process (see load_memory.h). */
 #include "plugins/internal/wal/files/load_memory.h"
 
-#include <inttypes.h>
-
 #include "core/base/mem.h"
 #include "core/base/metric.h"
 
@@ -33,9 +31,9 @@ int load_memory_error(uint64_t start_bytes, uint64_t done_bytes, uint64_t all_by
 
     rest = rest > record / 2 ? rest + record / 2 : record;
     return error_set(error, LOOM_E_CONFIG,
-                     "not enough memory to load the data: the process needs about %.0f MiB, but "
-                     "its limit is %" PRIu64 " MiB. Raise the memory of its container, or "
+                     "not enough memory to load the data: the process needs about %.0f MiB. "
+                     "Raise the memory of its container, or "
                      "server.process_memory_max. To shrink the data, then lower "
                      "storage.max_memory, and run SAVE on every node after the evictions",
-                     1.25 * ((double)limit + rest) / (1 << 20), limit >> 20);
+                     1.25 * ((double)limit + rest) / (1 << 20));
 }
