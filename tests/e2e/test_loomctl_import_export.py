@@ -259,6 +259,7 @@ def test_a_command_is_repeated_only_where_that_is_safe(scene, pauses, monkeypatc
         for first, second, n_sent, words in ((b"-CLUSTERDOWN", b"-TRYAGAIN", 4, ""),
                                              (b"-CLUSTERDOWN", b":1", 2, "cannot retry"),
                                              (b"-UNCERTAIN", b":1", 2, "UNCERTAIN")):
+            do(source, ("FLUSHALL",))  # The fake node keeps no keys, so the import would miss them.
             replies = iter([first + b"\r\n", second + b"\r\n"])
             port, received = pretend(scene, lambda words, left=replies: words[0] == b"INCR" and next(left, None))
             process, said = follow(scene, port, source_port)
