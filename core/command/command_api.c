@@ -23,9 +23,8 @@ const struct script_host *script_host;
 
 /* reserve_memory() evicts keys for the estimated growth of the command. It returns false if the
  * command must not run, either because it was refused or because this is a dry run. */
-static bool reserve_memory(struct call *call, const struct store_key *key)
+static bool reserve_memory(struct call *call, const struct store_key *key, uint64_t bytes)
 {
-    uint64_t bytes = (uint64_t)admit_argument_bytes(call);
     /* A single element may be as large as all arguments together, and it must fit into one snapshot
      * record. */
     int rc = bytes > STORE_VALUE_MAX ? LOOM_E_LIMIT
@@ -47,23 +46,21 @@ static const struct store_key *written_key(const struct call *call)
 }
 
 /* enter_write() runs a write that may consist of several changes. Unless it can be rolled back, it
- * is refused before the first of them or not at all. A removal may use most of the reserve. */
-static void enter_write(struct command_api_call *api)
+ * is refused before the first of them or not at all. A removal may use most of the reserve.
+ * copied_bytes is the size of the arguments that the command may copy into the store. */
+static inline void enter_write(struct command_api_call *api, uint64_t copied_bytes)
 {
     struct call *call = api->call;
     bool grows = call->command->flags & COMMAND_GROWS;
-    uint64_t bytes = 0;
 
     if (grows && ((effects_are_recorded() && effects_current->command != NULL) ||
                   command_api_is_dry_run(api))) {
         command_api_enter(api);
         return;
     }
-    /* A collection's pages may be half empty, while a large string keeps its argument's blob. */
-    for (uint32_t i = 1; grows && i < call->argc; i++)
-        if (!api->evicts || call_blob(call, i) == NULL)
-            bytes += 2 * call->argv[i].len + GUARANTEED_ELEMENT_BYTES;
-    if (mem_guarantee(bytes)) command_api_enter(api);
+    /* The factor is for the pages of a collection, which may be half empty. */
+    if (mem_guarantee(grows ? 2 * copied_bytes + call->argc * GUARANTEED_ELEMENT_BYTES : 0))
+        command_api_enter(api);
     else loom_reply_nomem(&api->public);
     mem_guarantee_end();
 }
@@ -75,14 +72,15 @@ static void run_type_command(struct call *call)
     if (call->may_yield && !call->locked && priority_yields_locked(call)) return;
     /* With only one key, the command either has no source key or stores nothing. */
     bool builds = (call->command->flags & COMMAND_EXPANDS) && call->n_keys > 1;
+    bool grows = call->command->flags & COMMAND_GROWS;
+    uint64_t bytes = grows ? (uint64_t)admit_argument_bytes(call) : 0;
 
-    if ((call->command->flags & COMMAND_GROWS) && call->n_keys > 0 &&
-        call->command->api_def->growth != LOOM_GROWTH_DECLARED &&
-        !reserve_memory(call, written_key(call)))
+    if (grows && call->n_keys > 0 && call->command->api_def->growth != LOOM_GROWTH_DECLARED &&
+        !reserve_memory(call, written_key(call), bytes))
         return;
     command_api_call_begin(&api, call, call->command->set);
     if (builds) command_api_call_set_limits(&api);
-    if ((call->command->flags & COMMAND_WRITE) && !builds) enter_write(&api);
+    if ((call->command->flags & COMMAND_WRITE) && !builds) enter_write(&api, bytes);
     else command_api_enter(&api);
     command_api_call_end(&api);
     /* The space that a failed command has made must serve the next write to any partition. */
@@ -106,10 +104,14 @@ __attribute__((no_stack_protector)) static void run_bundled_string_command(struc
 static void run_string_command(struct call *call)
 {
     struct command_api_call api;
+    uint64_t copied_bytes = 0;
 
+    /* A large string keeps the blob of its argument. */
+    for (uint32_t i = 1; i < call->argc; i++)
+        if (call_blob(call, i) == NULL) copied_bytes += call->argv[i].len;
     command_api_call_begin(&api, call, call->command->set);
     api.evicts = true;
-    if (call->command->flags & COMMAND_WRITE) enter_write(&api);
+    if (call->command->flags & COMMAND_WRITE) enter_write(&api, copied_bytes);
     else command_api_enter(&api);
     command_api_call_end(&api);
 }
@@ -273,7 +275,8 @@ int command_api_restore(struct call *call, struct loom_slice rdb)
     struct command_api_call api = {0};
     int rc = LOOM_E_UNSUPPORTED;
 
-    if (!reserve_memory(call, &call->keys[0])) return LOOM_E_CANCELLED;
+    if (!reserve_memory(call, &call->keys[0], (uint64_t)admit_argument_bytes(call)))
+        return LOOM_E_CANCELLED;
     for (size_t i = 0; rc == LOOM_E_UNSUPPORTED && (type = types_at(i)) != NULL; i++) {
         uint8_t set = command_api_set_of_type(type);
 
