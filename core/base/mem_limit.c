@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <pthread.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 #include "core/base/mem.h"
@@ -26,6 +27,8 @@ static struct {
     pthread_mutex_t lock; /* It is held during a measurement, and protects the members below. */
     int statm_fd;
     int64_t previous_unaccounted_bytes;
+    struct mem_waste waste;
+    int64_t resident_bytes, used_bytes; /* Their values when the waste was measured. */
 } process = {UNLIMITED_BYTES, UNLIMITED_BYTES, .lock = PTHREAD_MUTEX_INITIALIZER, .statm_fd = -1};
 
 /* Every write reads this flag, so it does not share a cache line with the figures that change. */
@@ -47,15 +50,27 @@ static int64_t anonymous_bytes(void)
     return (resident - shared) * sysconf(_SC_PAGESIZE);
 }
 
+/* measure_resident() updates process.waste, and returns the resident memory. It returns 0 with
+ * another allocator, such as a sanitizer's, which does not report its free pages. */
+static int64_t measure_resident(int64_t used)
+{
+    /* Asking the allocator costs far more than reading the size of the process. */
+    if (llabs(used - process.used_bytes) > MEM_STEP_BYTES ||
+        anonymous_bytes() != process.resident_bytes) {
+        process.resident_bytes = mem_measure_waste(&process.waste) ? anonymous_bytes() : 0;
+        process.used_bytes = used;
+    }
+    return process.resident_bytes;
+}
+
 /* measure_process() updates the unaccounted memory, and returns free pages to the kernel if
  * `coming_bytes` would not fit beside them. */
 static void measure_process(int64_t coming_bytes)
 {
     int64_t limit = (int64_t)process.figures.limit_bytes;
     int64_t reserve = (int64_t)process.figures.reserve_bytes;
-    struct mem_waste waste = {0};
-    /* Another allocator, such as a sanitizer's, does not tell which resident pages are free. */
-    int64_t resident = mem_measure_waste(&waste) ? anonymous_bytes() : 0;
+    int64_t resident = measure_resident((int64_t)mem_total_used());
+    const struct mem_waste waste = process.waste;
     int64_t sockets = (int64_t)mem_used(MEM_SOCKET);
     /* Allocations that are still unwritten would hide the fragmentation. */
     int64_t now = at_least(resident + sockets - (int64_t)(waste.dirty_bytes + mem_total_used()),
