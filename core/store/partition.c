@@ -392,6 +392,9 @@ int partition_reserve(const struct store_key *key, uint64_t bytes)
     struct pool_part *part = p->part_of[key->key.db];
 
     if ((p->ignores_limit | p->borrows | dry_run_owed_pools) & part->pool->bit) return 0;
+    /* The quota that the partition already has is usually enough. */
+    if (part->pool->max_items == 0 && part->bytes.used + (int64_t)bytes <= part->bytes.granted)
+        return 0;
     bool is_new = part->pool->max_items != 0 && partition_find(key, STORE_PEEK) == NULL;
 
     return quota_acquire(part, (int64_t)bytes, is_new, QUOTA_EVICT);
