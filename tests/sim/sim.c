@@ -135,15 +135,15 @@ static void hand_over(struct sim *sim, uint32_t index)
     }
 }
 
-void sim_isolate(struct sim_node *node) { sim_isolate_for(node, 1500000); }
+void sim_isolate(struct sim_node *node) { sim_isolate_for(node, 1 + sim_below(node->sim, 1500000)); }
 
-void sim_isolate_for(struct sim_node *node, uint64_t within_us)
+void sim_isolate_for(struct sim_node *node, uint64_t us)
 {
     struct sim *sim = node->sim;
     uint32_t a = node->index;
 
     for (uint32_t i = 0; i < sim->setup.n_nodes; i++) sim->deaf[a][i] = sim->deaf[i][a] = i != a;
-    heal_later(sim, ISOLATE, a, a, within_us);
+    sim_at(sim, us, (struct sim_event){.kind = EVENT_HEAL, .other = ISOLATE, .node = a});
 }
 
 static void fail_zone(struct sim *sim, uint32_t zone)

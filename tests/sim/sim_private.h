@@ -218,7 +218,7 @@ void sim_run_for(struct sim *sim, uint64_t duration_us);
 void sim_hand_over(struct sim *sim, uint32_t group);
 /* sim_isolate() partitions a node from all others for up to a few election timeouts. */
 void sim_isolate(struct sim_node *node);
-void sim_isolate_for(struct sim_node *node, uint64_t within_us);
+void sim_isolate_for(struct sim_node *node, uint64_t us);
 
 static inline uint64_t node_unix_ms(const struct sim_node *node)
 {

@@ -44,7 +44,7 @@ void splits_event(struct sim *sim)
 
     if (sim->n_splits == sim_max_groups(sim) - sim->setup.n_groups) return;
     sim_at(sim, ASK_US, (struct sim_event){.kind = EVENT_SPLIT});
-    if (sim->n_splits == 0 && !sim->calm && sim_below(sim, 8) == 0) sim_isolate_for(node, LAG_US);
+    if (sim->n_splits == 0 && !sim->calm && sim_below(sim, 8) == 0) sim_isolate_for(node, 1 + sim_below(sim, LAG_US));
     if (!node->up || node->broken || node->paused) return;
     /* The second doubling is requested either together with the first, or while that is in progress. */
     bool is_first = sim->n_splits == 0 && sim->setup.seed % 4 == 0;
