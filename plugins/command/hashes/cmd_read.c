@@ -68,12 +68,19 @@ static void reply_all(struct loom_call *call, enum parts parts)
 
     if (hashes_open(&hash, call) != 0) return;
     bool small = collection_is_packed(&hash.all), some_expired = hashes_expired(&hash) > 0;
-    if (parts == BOTH) loom_reply_map(call, hashes_count(&hash));
-    else loom_reply_array(call, hashes_count(&hash));
+    enum loom_reply kind = parts == BOTH ? LOOM_REPLY_MAP : LOOM_REPLY_ARRAY;
+    /* The sequences of a corrupt hash may disagree on the number of expired fields. */
+    size_t deferred = some_expired ? loom_reply_defer_len(call) : 0;
+    uint64_t n = 0;
+
+    if (!some_expired) loom_reply_begin(call, kind, hashes_count(&hash));
     for (collection_seek(&hash.all, HASH_VALUES, 0, &at);
-         at.valid && (small || !loom_reply_is_full(call)); cursor_next(&at))
-        if (!some_expired || !hashes_is_expired(&hash.all, &at.element))
-            reply_parts(call, &at.element, parts);
+         at.valid && (small || !loom_reply_is_full(call)); cursor_next(&at)) {
+        if (some_expired && hashes_is_expired(&hash.all, &at.element)) continue;
+        reply_parts(call, &at.element, parts);
+        n++;
+    }
+    if (some_expired) loom_reply_set_len(call, deferred, kind, n);
 }
 
 static void run_hgetall(struct loom_call *call) { reply_all(call, BOTH); }

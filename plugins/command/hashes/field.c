@@ -21,10 +21,20 @@ int hashes_open(struct hash *hash, struct loom_call *call)
     return rc;
 }
 
+/* LOOM.RESTORE appends the sequences one after another. No field expires until all have arrived,
+ * because its removal would miss the elements that are still to come. */
+static bool is_complete(const struct collection *all)
+{
+    uint64_t n = collection_count(all, HASH_QUEUE);
+
+    return n == collection_count(all, HASH_TIMES) && n <= collection_count(all, HASH_VALUES);
+}
+
 static uint64_t count_until(struct collection *all, uint64_t now_ms)
 {
     struct cursor at;
 
+    if (!is_complete(all)) return 0;
     collection_find(all, HASH_QUEUE, now_ms + 1, nothing, &at);
     return at.rank;
 }
@@ -218,7 +228,7 @@ static int sweep(struct collection *all, uint64_t now_ms, uint64_t limit, uint64
     struct field field;
     struct cursor first;
 
-    for (*ret_n = 0; *ret_n < limit; ++*ret_n) {
+    for (*ret_n = 0; *ret_n < limit && is_complete(all); ++*ret_n) {
         if (!collection_seek(all, HASH_QUEUE, 0, &first) || first.element.order > now_ms) break;
         field.wanted =
             (struct element){collection_hash(first.element.name), first.element.name, nothing};
@@ -253,7 +263,10 @@ int hashes_remove_expired(void *object, struct loom_heap *heap, uint64_t now_ms,
     uint64_t n;
 
     collection_of_object(&all, object, heap);
-    return sweep(&all, now_ms, limit, &n);
+    /* An empty collection cannot be saved. The last field expires together with the key. */
+    uint64_t n_spare = collection_count(&all, HASH_VALUES) - 1;
+
+    return sweep(&all, now_ms, limit < n_spare ? limit : n_spare, &n);
 }
 
 /* ---- the beginning and the end of a write ---------------------------------------------------- */

@@ -144,3 +144,48 @@ Test(field_expiry, recovers_from_any_failed_allocation)
         cr_assert_eq(n_expired(), expected, "allocation %d", (int)k);
     }
 }
+
+/* restore_chunk() sends one chunk (plugins/command/common/encode.c) of the hash k with LOOM.RESTORE. */
+static void restore_chunk(const char *chunk, size_t bytes, const char *option)
+{
+    static const char head[] = RDB_PLUGIN_HEAD "\4hash\5\12\1\1\0\0\0\0\0\0\0\0\5";
+    char at[128] = "";
+
+    memcpy(at, head, sizeof head);
+    at[sizeof head - 1] = (char)bytes;
+    memcpy(at + sizeof head, chunk, bytes);
+    struct loom_slice argv[] = {{"LOOM.RESTORE", 12},
+                                {"k", 1},
+                                {"0", 1},
+                                {at, rdb_seal(at, sizeof head + bytes + 1, 0)},
+                                {option, strlen(option)}};
+
+    cr_assert_str_eq(fixture_run(&f, 5, argv, NULL), "+OK\r\n");
+}
+#define RESTORE_CHUNK(chunk, option) restore_chunk(chunk, sizeof chunk - 1, option)
+
+/* In these chunks, the fields a and b have the orders 1 and 2, and a has expired at the time 1. */
+#define VALUES_CHUNK "\0\1\1\1ax\1\1\1by"
+#define QUEUE_CHUNK "\1\1\1\0a"
+#define TIMES_CHUNK "\2\1\1\10a\1\0\0\0\0\0\0\0"
+
+Test(field_expiry, waits_for_the_last_part_of_a_restored_hash)
+{
+    RESTORE_CHUNK(VALUES_CHUNK, "REPLACE");
+    RESTORE_CHUNK(QUEUE_CHUNK, "APPEND");
+    cr_expect_str_eq(pass(1), "");
+    STEPS({"HKEYS k", "*2 a b"});
+    RESTORE_CHUNK(TIMES_CHUNK, "APPEND");
+    STEPS({"HKEYS k", "*1 b"});
+}
+
+Test(field_expiry, survives_sequences_that_disagree)
+{
+    RESTORE_CHUNK(VALUES_CHUNK, "REPLACE");
+    RESTORE_CHUNK("\1\1\1\0a\0\1\0b\0\1\0c", "APPEND");
+    STEPS({"HLEN k", ":2"}, {"HRANDFIELD k 5", "*2 a b"});
+    RESTORE_CHUNK(VALUES_CHUNK, "REPLACE");
+    RESTORE_CHUNK(QUEUE_CHUNK, "APPEND");
+    RESTORE_CHUNK("\2\1\1\0c", "APPEND");
+    STEPS({"HKEYS k", "*2 a b"});
+}
