@@ -176,6 +176,31 @@ def test_a_full_node_keeps_its_keys_until_clients_add_more(scene):
         until(lambda node=node: used_memory(node) <= limit, "the limit to apply again")
 
 
+def test_restored_keys_outlast_a_restart_until_clients_add_more(scene):
+    old, new = durable(scene, "old").start(), durable(scene, "new", storage__max_items=2990)
+    fill(old, 3000, value=b"v")
+    tool("restore", backup_of(scene, old), port=new.start().port)
+    marker = new.directory / "restored"
+    until(marker.exists, "the protection to be saved")
+    assert "so keys are evicted" not in new.restart().log()
+    assert count(new.node) == 3000
+    fill(new.node, 100, prefix="new")
+    until(lambda: count(new.node) <= 2990 and not marker.exists(), "the limit to apply again")
+
+
+@pytest.mark.slow
+@pytest.mark.elections
+def test_restored_keys_outlast_a_restart_of_all_nodes(scene):
+    old, new = durable(scene, "old").start(), Cluster(scene, storage__max_items=2990, **NO_SYNC).start_all()
+    fill(old, 3000, value=b"v")
+    tool("restore", backup_of(scene, old), port=new.ports[0])
+    until(lambda: all((new.directory_of(i) / "restored").exists() for i in range(3)), "the protection to be saved")
+    new.stop_all()
+    assert new.start_all().nodes[0].wire().ask("SET", "k0", "w") == "OK"
+    assert count(new.nodes[0]) == 3000
+    new.stop_all()
+
+
 @pytest.mark.slow
 @pytest.mark.elections
 @pytest.mark.timeout(240)

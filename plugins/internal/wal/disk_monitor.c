@@ -1,6 +1,11 @@
 /* This file runs the timer that watches the disk of the data directory, and logs when the disk
- * stalls and when it responds again. The timer itself never calls the disk. */
+ * stalls and when it responds again. It also saves whether restored keys are protected. The timer
+ * itself never calls the disk. */
+#include <errno.h>
+
+#include "core/base/disk_bounded.h"
 #include "core/base/log.h"
+#include "core/store/restore.h"
 #include "plugins/internal/wal/state/sequencer.h"
 #include "plugins/internal/wal/wal_plugin.h"
 
@@ -8,6 +13,29 @@
 /* The disk is probed this often. With the default of persistence.stall_timeout, a stall of an idle
  * disk is reported after at most 4.5 s. */
 #define PROBE_MS 500
+#define PROTECTION_FILE "restored"
+#define SAVE_WAIT_MS 100
+
+bool disk_monitor_load_protection(struct server *server)
+{
+    char byte;
+
+    return wal_plugin_of(server)->disk_monitor.is_protection_saved =
+               disk_read_file(disk_real(), wal_data_dir(server), PROTECTION_FILE, &byte, 1) >= 0;
+}
+
+/* Restored keys may exceed a limit slightly, so a restart without the protection would evict some.
+ * A failed attempt is repeated at the next observation. */
+static void save_protection(struct server *server, struct disk_monitor *monitor)
+{
+    bool is_protected = store_restore_phase(server->store) != RESTORE_OFF;
+
+    if (is_protected == monitor->is_protection_saved || !replica_ready(server->replica)) return;
+    int rc = disk_bounded_replace(wal_data_dir(server), PROTECTION_FILE, is_protected ? "" : NULL,
+                                  0, SAVE_WAIT_MS);
+
+    if (rc == 0 || rc == -ETIMEDOUT) monitor->is_protection_saved = is_protected;
+}
 
 /* share_file_faults() lets the other members know of faults outside the data directory. */
 static void share_file_faults(struct server *server)
@@ -29,6 +57,7 @@ static void on_observe(uv_timer_t *timer)
     uint64_t now_ms = uv_now(&server->uv);
     bool is_stalled = replica_watch_disk(server->replica, now_ms, timeout_ms);
 
+    if (!is_stalled) save_protection(server, monitor);
     if (now_ms >= monitor->next_probe_ms && !LOAD_RELAXED(server->stopping)) {
         monitor->next_probe_ms = now_ms + PROBE_MS;
         replica_probe_disk(server->replica);

@@ -111,6 +111,7 @@ static int open_replica(struct server *server, struct error *error)
         .dir = own->persistence.dir,
         .disk = copy_watch_disk(),
         .watch_copies = true,
+        .has_restored_keys = disk_monitor_load_protection(server),
         .node_id = config->node.id,
         .n_groups = own->groups,
         .cache_bytes = sizing_log_cache(config->storage.max_memory_bytes, own->groups),

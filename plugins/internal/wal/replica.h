@@ -42,6 +42,8 @@ struct replica_settings {
     /* If true, the files that a copy of the directory needs are kept while it runs. disk must then
      * be copy_watch_disk(). */
     bool watch_copies;
+    /* True if restored keys were protected (core/store/restore.h) when the node last ran. */
+    bool has_restored_keys;
     /* Memory limit for the old values (pre-images) that a running snapshot must keep. */
     uint64_t snapshot_memory_bytes;
     /* Limit in bytes per second for writing snapshots. 0 means unlimited. */

@@ -28,7 +28,8 @@ struct disk_monitor {
     uv_timer_t timer; /* Its data is NULL unless the timer is open. */
     uint64_t next_probe_ms;
     bool is_stalled;
-    uint64_t n_stalls; /* Atomic. */
+    bool is_protection_saved; /* True if the file `restored` exists. */
+    uint64_t n_stalls;        /* Atomic. */
 };
 
 struct wal_plugin { /* This is the state of the wal plugin. */
@@ -67,6 +68,9 @@ const char *recovery_phase_name(enum replica_phase phase);
  * called even if the monitor was never started. */
 void disk_monitor_start(struct server *server);
 void disk_monitor_stop(struct server *server);
+/* disk_monitor_load_protection() returns true if the data directory has the file `restored`. The
+ * monitor keeps that file for as long as restored keys are protected (core/store/restore.h). */
+bool disk_monitor_load_protection(struct server *server);
 
 /* inspection_run() implements request_ops.inspect(). */
 void inspection_run(void *loop, struct call *call);

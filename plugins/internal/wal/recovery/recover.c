@@ -532,6 +532,16 @@ static int protect_restored(struct recovery *recovery, struct error *error)
                      why.text);
 }
 
+/* resume_protection() continues the protection of restored keys after a restart, unless a limit has
+ * been lowered. Its stamp is older than that of any peer. A member grows while it catches up, which
+ * must not end the protection, so it acts like a node that has only heard of the restore. */
+static void resume_protection(struct replica *r)
+{
+    if (!r->settings.has_restored_keys || fit_check(r->store, RESTORE_LOADED, NULL) != 0) return;
+    if (r->cluster != NULL) store_merge_restore(r->store, RESTORE_LOADED);
+    else store_set_restore(r->store, RESTORE_LOADED, 0);
+}
+
 static void recovery_finished(struct recovery *recovery)
 {
     struct replica *r = recovery->r;
@@ -540,6 +550,7 @@ static void recovery_finished(struct recovery *recovery)
     STORE_RELAXED(r->newest_timestamp_ms, recovery->stamp_ms);
     r->sequence = recovery->sequence;
     fit_settle(r->store);
+    resume_protection(r);
     if (recovery->has_request) regroup_forget(r);
     struct partition_stats stats;
     struct error excess = {0};
