@@ -159,6 +159,7 @@ struct store_extensions {
     bool tier_handles_limit;
     bool has_set_restore;   /* Relaxed atomic. True if this node has set a phase itself. */
     uint64_t restore_stamp; /* See restore.h. */
+    int64_t cluster_items;  /* Relaxed atomic. The number of keys in all Raft groups, or 0. */
     const struct mark_ops *marks[MARK_SLOTS];
     void *mark_states[MARK_SLOTS];
     int64_t flushed_bytes; /* Relaxed atomic. The store's flushed entries and tables (flush.h). */

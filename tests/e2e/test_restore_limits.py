@@ -11,7 +11,7 @@ from kit.cluster import Cluster
 from kit.durable import Durable, ask_all, save
 from kit.loomctl import tool
 from kit.tier import on_disk
-from kit.unreplicated import LIBRARY, NO_SYNC
+from kit.unreplicated import LIBRARY, NO_SYNC, sharded
 from kit.until import until
 
 pytestmark = pytest.mark.needs_wal
@@ -198,6 +198,27 @@ def test_restored_keys_outlast_a_restart_of_all_nodes(scene):
     new.stop_all()
     assert new.start_all().nodes[0].wire().ask("SET", "k0", "w") == "OK"
     assert count(new.nodes[0]) == 3000
+    new.stop_all()
+
+
+@pytest.mark.slow
+@pytest.mark.elections
+def test_restored_keys_outlast_new_replicas_until_clients_add_more(scene):
+    old, new = durable(scene, "old").start(), sharded(scene, storage__max_items=2990)
+    fill(old, 3000, value=b"v")
+    tool("restore", backup_of(scene, old), port=new.ports[0])
+    wire = new.nodes[0].wire()
+
+    def let_two_seconds_pass():
+        """A node looks for growth at each tick, from one second after the restore."""
+        assert wire.ask("BLPOP", "nothing", 2) is None
+    let_two_seconds_pass()
+    tool("cluster", "replicas", 3, port=new.ports[0])
+    until(lambda: all(len(voters) == 3 for voters in new.status(0)["voters"]), "the new replicas", 60)
+    let_two_seconds_pass()
+    assert count(new.nodes[0]) == 3000
+    fill(new.nodes[0], 30, prefix="new")
+    until(lambda: count(new.nodes[0]) <= 2990, "the limit to apply again")
     new.stop_all()
 
 

@@ -21,6 +21,7 @@ extern const struct command keyspace_restoring_commands[];
  * and with a struct that is initially zero. */
 struct restoring {
     uint64_t stamp, age_ms;
+    int64_t cluster_items; /* The size of the cluster at the end of the restore. */
     struct restored_amount {
         int64_t used, max;
     } bytes[STORE_POOLS], items[STORE_POOLS];

@@ -46,9 +46,14 @@ void restoring_tick(struct restoring *r, struct store *store, uint64_t every_ms)
         store_set_restore(store, RESTORE_LOADED, 0);
     }
     if (RESTORE_PHASE(stamp) != RESTORE_LOADED) return;
-    /* A node that has only heard of the restore also grows by receiving the restored keys. */
-    bool is_settled =
-        r->age_ms >= SETTLE_MS && LOAD_RELAXED(store_extensions(store)->has_set_restore);
+    int64_t cluster_items = LOAD_RELAXED(store_extensions(store)->cluster_items);
+
+    if (r->age_ms < SETTLE_MS) r->cluster_items = cluster_items;
+    /* A member also grows when it catches up or receives a group, but the cluster does not. A node
+     * that has only heard of the restore may not have known the size of the cluster. */
+    bool is_settled = r->age_ms >= SETTLE_MS &&
+                      LOAD_RELAXED(store_extensions(store)->has_set_restore) &&
+                      (cluster_items == 0 || cluster_items > r->cluster_items);
     bool ends = false;
 
     POOLS_EACH (i, store_pools(store)) {

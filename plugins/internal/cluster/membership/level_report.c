@@ -879,12 +879,16 @@ uint64_t level_reports_tick(struct cluster *c, uint64_t now_ms)
 
     keep_lossless(c, now_ms);
     if (!cluster_belongs(c)) return next_ms;
+    int64_t n_items = 0;
+
     POOLS_EACH (i, store_pools(c->replica->store)) {
         struct pool_reports *s = reports_of(c, i);
         uint64_t due_ms = s != NULL ? tick_pool(c, s, heartbeat_ms, now_ms) : next_ms;
 
         if (due_ms < next_ms) next_ms = due_ms;
+        for (uint32_t k = 0; s != NULL && k < s->own.n_groups; k++) n_items += s->newest[k].items;
     }
+    STORE_RELAXED(store_extensions(c->replica->store)->cluster_items, n_items);
     if (c->level_reports->of[POOL_SHARED]->combined_ms == now_ms) compare_pools(c, now_ms);
     return next_ms;
 }
