@@ -315,6 +315,21 @@ def test_a_restart_in_a_smaller_container_says_what_it_needs(scene, n, is_saved)
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("is_saved", [True, False])
+@pytest.mark.parametrize("commands", [
+    [("BF.RESERVE", "large", 0.0001, 50_000_000)],
+    [("BF.RESERVE", f"small{i}", 0.0001, 100_000) for i in range(500)],
+    [("BF.RESERVE", "growing", 0.0001, 2000, "EXPANSION", 25_000), ("BF.MADD", "growing", *range(2100))],
+], ids=["large", "small", "growing"])
+def test_a_restart_checks_the_memory_for_values_with_small_records(scene, commands, is_saved):
+    node = durable(scene, "data")
+    ask_all(node.start().wire(), commands)
+    assert not is_saved or save(node.node.wire(limit_s=60)) == "OK"
+    node.stop()
+    assert "the process needs about" in refusal(node.start(wait=False, prefix=cgroup.with_memory(scene, 96 * MIB)))
+
+
+@pytest.mark.slow
 @pytest.mark.elections
 def test_a_member_stops_before_a_received_snapshot_kills_it(scene):
     cluster = Cluster(scene, 2, cluster__expect=1, eviction__policy="none", **NO_SYNC)

@@ -65,15 +65,44 @@ static int load_failed(const struct load *l, const struct loaded *one, uint64_t 
                      (unsigned long long)one->value.bytes);
 }
 
-static int load_chunk(struct object *object, struct loom_slice chunk)
+/* The callers of object_load() have checked the memory for a record of ordinary density. */
+#define ORDINARY_GROWTH 8u
+
+static _Thread_local struct load_guard {
+    const struct store *store;
+    void *(*alloc)(struct loom_heap *heap, size_t bytes);
+    uint64_t bytes, unchecked_bytes;
+} load_guard;
+
+static void *guarded_alloc(struct loom_heap *heap, size_t bytes)
 {
-    return object->type->decode(object->data, &object->heap, chunk);
+    struct load_guard *g = &load_guard;
+
+    g->bytes += bytes;
+    bool fits = g->bytes <= g->unchecked_bytes || load_has_memory(bytes) ||
+                store_can_load(g->store, g->bytes);
+
+    return fits ? g->alloc(heap, bytes) : NULL;
 }
 
-static int load_object(const struct checkpoint_record *record, struct stored_value *ret)
+int object_load(const struct store *store, struct object *object,
+                int (*load)(void *object, struct loom_heap *heap, struct loom_slice record),
+                struct loom_slice record)
+{
+    load_guard = (struct load_guard){store, object->heap.alloc, 0, ORDINARY_GROWTH * record.len};
+    object->heap.alloc = guarded_alloc;
+    int rc = load(object->data, &object->heap, record);
+
+    object->heap.alloc = load_guard.alloc;
+    return rc;
+}
+
+static int load_object(const struct store *store, const struct checkpoint_record *record,
+                       struct stored_value *ret)
 {
     struct object *object = object_new(record->type, 0);
-    int rc = object != NULL ? load_chunk(object, record->value) : LOOM_E_NOMEM;
+    int rc = object != NULL ? object_load(store, object, record->type->decode, record->value)
+                            : LOOM_E_NOMEM;
 
     if (rc != 0) {
         if (object != NULL) blob_drop(&object->blob);
@@ -104,7 +133,7 @@ static int load_prepare(struct load *l, const struct checkpoint_record *record, 
     one->type = record->type;
     one->chunk = record->kind == CHECKPOINT_OBJECT_CHUNK ? record->value : slice_of(NULL, 0);
     if (record->kind == CHECKPOINT_OBJECT_CHUNK) return 0;
-    if (record->kind == CHECKPOINT_OBJECT) return load_object(record, &one->value);
+    if (record->kind == CHECKPOINT_OBJECT) return load_object(l->store, record, &one->value);
     if (record->kind == CHECKPOINT_PACKED) one->value.type = types_kind(record->type);
     if (record->value.len <= store_inline_max(l->store)) return 0;
     struct blob *blob = blob_new(record->value.len);
@@ -157,7 +186,7 @@ static int insert_chunk(struct load *l, const struct loaded *one, uint64_t i, lo
     if (e == NULL || entry_type(e) != ENTRY_TYPE_OBJECT || value_type(e) != one->type)
         return load_corrupt(l, i, one->offset, "the record continues a value that does not exist");
     if (object_own(&one->key, &e, &object) != 0) return load_failed(l, one, i, LOOM_E_NOMEM);
-    int rc = load_chunk(object, one->chunk);
+    int rc = object_load(l->store, object, object->type->decode, one->chunk);
 
     partition_settle(&one->key, object);
     if (rc == 0) object_schedule(one->key.partition, e, one->key.key.hash);

@@ -3,6 +3,7 @@
 #ifndef PLUGINS_INTERNAL_WAL_RECORDS_CHECKPOINT_LOAD_H
 #define PLUGINS_INTERNAL_WAL_RECORDS_CHECKPOINT_LOAD_H
 
+#include "core/store/object.h"
 #include "plugins/internal/wal/records/checkpoint.h"
 
 /* checkpoint_load() inserts n snapshot records into an empty store in bulk. It runs no commands and
@@ -27,6 +28,12 @@ bool load_find_memory(uint64_t bytes);
 /* store_can_load() returns false if the process has no memory for this much more data, and the
  * size of the data is the reason. Any other shortage passes, and must not stop a member. */
 bool store_can_load(const struct store *store, uint64_t bytes);
+/* object_load() passes a record to decode() or apply_edit() of an object's type. A few bytes can
+ * create a large object, such as an empty Bloom filter, so it fails with LOOM_E_NOMEM as soon as
+ * store_can_load() returns false. */
+int object_load(const struct store *store, struct object *object,
+                int (*load)(void *object, struct loom_heap *heap, struct loom_slice record),
+                struct loom_slice record);
 
 /* misplaced_error() describes data that were written with another value of the setting `sharded`
  * for their database, and returns LOOM_E_CONFIG. No file records that setting. A node instead

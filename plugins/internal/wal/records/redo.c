@@ -13,6 +13,7 @@
 #include "core/store/waiter.h"
 #include "plugins/internal/common/metadata.h"
 #include "plugins/internal/wal/files/load_memory.h"
+#include "plugins/internal/wal/records/checkpoint_load.h"
 #include "plugins/internal/wal/records/missing_type.h"
 
 /* ---- locks ----------------------------------------------------------------------------------- */
@@ -167,7 +168,7 @@ static int redo_object(struct redo *redo, const struct effect_record *record)
     do {
         struct loom_slice chunk = unpack_slice(&u, unpack_u32(&u));
 
-        rc = u.bad ? LOOM_E_CORRUPT : type->decode(object->data, &object->heap, chunk);
+        rc = u.bad ? LOOM_E_CORRUPT : object_load(redo->store, object, type->decode, chunk);
     } while (rc == 0 && unpack_left(&u) > 0);
     object->charge = object->heap_bytes;
     if (rc == 0)
@@ -288,7 +289,7 @@ static int redo_patch(struct redo *redo, const struct effect_record *record)
     if ((redo->object = object) == NULL) return redo_mismatch(redo, record);
     if (record->kind == EFFECT_PATCH_END) return redo_patch_end(redo, record);
     if (object->type->apply_edit == NULL) return redo_mismatch(redo, record);
-    int rc = object->type->apply_edit(object->data, &object->heap, record->body);
+    int rc = object_load(redo->store, object, object->type->apply_edit, record->body);
 
     return rc == 0 || rc == LOOM_E_NOMEM ? rc : redo_mismatch(redo, record);
 }
