@@ -230,7 +230,6 @@ static int undo_apply(struct effects *fx, struct undo *undo)
     uint32_t borrowed = key.partition->borrows;
 
     key.partition->borrows = POOLS_ALL;
-    key.partition->undoes = true;
     int rc = restore_key(&key, undo);
 
     if (rc != 0) rc = give_up_key(&key, rc);
@@ -241,7 +240,6 @@ static int undo_apply(struct effects *fx, struct undo *undo)
         METRIC_ADD(key.partition->stats.evictions, UINT64_MAX);
     }
     quota_release_all(part);
-    key.partition->undoes = false;
     key.partition->borrows = borrowed;
     return rc;
 }

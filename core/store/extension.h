@@ -56,9 +56,12 @@ struct tier_ops {
      * before and after the call. The only error is LOOM_E_NOMEM. */
     struct blob *(*keep)(struct partition *p, loom_entry *e);
     int (*restore)(const struct store_key *key, struct blob *kept, loom_entry **e);
+    /* lose() gives a key a value that cannot be read, and has the type, the uncompressed size and
+     * the expiry time of v. The only error is LOOM_E_NOMEM. */
+    int (*lose)(const struct store_key *key, const struct stored_value *v);
     /* read_later() queues a background read of the value of e. done() is called once, without any
      * lock, and borrows the bytes. Its rc is a result of read_hold() or LOOM_E_CANCELLED. If the
-     * function returns LOOM_E_NOMEM, done() is not called. */
+     * function returns LOOM_E_NOMEM or LOOM_E_CORRUPT, done() is not called. */
     int (*read_later)(struct partition *p, loom_entry *e,
                       void (*done)(void *arg, int rc, struct loom_slice value), void *arg);
 
@@ -157,6 +160,7 @@ struct store_extensions {
     void *tier_state;
     /* Relaxed atomic. True while the tier can free memory, so that the limit needs no evictions. */
     bool tier_handles_limit;
+    bool tier_has_damage;   /* Atomic. The tier sets it, and the plugin that repairs clears it. */
     bool has_set_restore;   /* Relaxed atomic. True if this node has set a phase itself. */
     uint64_t restore_stamp; /* See restore.h. */
     int64_t cluster_items;  /* Relaxed atomic. The number of keys in all Raft groups, or 0. */

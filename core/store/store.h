@@ -194,7 +194,6 @@ struct partition {
     bool frozen;
     /* True if the lock was taken by partition_apply(), which ignores all limits. */
     bool applies;
-    bool undoes; /* True while a change is being rolled back. */
     /* The mask of the pools in which the lock holder may neither evict nor be refused. */
     uint32_t ignores_limit;
     /* The following members are needed for a cache hit and are mostly read. */

@@ -3,13 +3,14 @@
 The plugin tests/abi/fixtures/moody.c is the backend that fails on demand.
 """
 import contextlib
+import os
 import random
 
 import pytest
 from compare_redis import TYPES, Comparison
 
 from kit import valkey
-from kit.cluster import Cluster
+from kit.cluster import Cluster, lead
 from kit.durable import Durable, ask_all
 from kit.loomctl import ctl
 from kit.small_disk import MIB, SmallDisk
@@ -302,6 +303,84 @@ def test_members_fetch_before_an_edit(scene):
         with node.wire() as wire:
             assert wire.ask("GETRANGE", 2475, 0, 5) == b"edited"
             assert info(wire, "storage_locked_reads") < info(wire, "storage_reads") / 2
+
+
+def damage(directory, values):
+    """Changes one byte of each of these values in the files of the backend."""
+    n_found = 0
+    for path in directory.iterdir():
+        with open(path, "r+b") as file:
+            content = file.read()
+            for each in values:
+                if (at := content.find(each)) >= 0:
+                    n_found += os.pwrite(file.fileno(), bytes([content[at] ^ 1]), at)
+    assert n_found == len(values)
+
+
+EDITS = [("APPEND", 0, "x"), ("RENAME", 1, "{1}to"), ("APPEND", "{1}to", "x"), ("COPY", 2, "{2}to"), ("DEL", 2),
+         ("HSET", "hash", "new", 1)]
+EDITED = {0: value(0) + b"x", 1: None, "{1}to": value(1) + b"x", 2: None, "{2}to": value(2)}
+
+
+def start_with_damage(scene, damaged, **options):
+    """Returns a cluster in which some followers have damaged copies of the first values, which were then edited."""
+    cluster = Cluster(scene, persistence__sync="never", eviction__policy="fifo", **options)
+    for i in range(3):
+        cluster.start(i, **on_disk(scene.directory / f"values-{i}") if i in damaged else {})
+    cluster.ready().calm()
+    with cluster.nodes[0].wire() as wire:
+        assert wire.ask("HSET", "hash", *[value(-i, 60) for i in range(4)]) == 2
+        fill(wire, range(2000))
+        for i in damaged:
+            with cluster.nodes[i].wire() as other:
+                assert other.ask("DBSIZE") == 2001
+                until(lambda other=other: info(other, "storage_values") > 900, "values to move to disk")
+            damage(scene.directory / f"values-{i}", [value(-1, 60), *map(value, range(40))])
+        for group in range(len(cluster.status(0)["leaders"])):
+            until(lambda group=group: wire.ask("LOOM.CLUSTER", "TRANSFER", group, cluster.name(0))
+                  and cluster.status(0)["leaders"][group] == cluster.name(0), "the intact node to lead")
+        assert not any(isinstance(said, Refused) for said in ask_all(wire, EDITS))
+    return cluster
+
+
+def has_edits(node):
+    """Returns true if the node serves all edited values. Until then it may fail to, but must not answer wrongly."""
+    with node.wire() as wire:
+        said = ask_all(wire, [(name, key) for key in EDITED for name in ("GET", "STRLEN")] + [("HLEN", "hash")])
+    right = [each for edited in EDITED.values() for each in (edited, len(edited or b""))] + [3]
+    assert all(isinstance(one, Refused) or one == each for one, each in zip(said, right)), said
+    return said == right
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(120)
+def test_a_follower_replaces_damaged_values(scene):
+    """Both groups are damaged, and the snapshot that completes the repair of one needs the values of the other."""
+    cluster = start_with_damage(scene, [2], cluster__groups=2)
+    node = cluster.nodes[2]
+    until(lambda: has_edits(node) and node.metrics()["loomcache_check_reinstalls_total"] == 2, "the repair", 60)
+    with node.wire() as wire:
+        assert len(present(wire, range(3, 2000))) == 1997
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(120)
+def test_damaged_copies_do_not_outvote_the_intact_copy(scene):
+    cluster = start_with_damage(scene, [1, 2], server__transaction_max="1MiB")
+    until(lambda: cluster.nodes[0].metrics()["loomcache_check_divergences_total"] > 0, "a scrub")
+    assert "quarantined" not in cluster.nodes[0].log()
+    assert [has_edits(node) for node in cluster.nodes] == [True, False, False]
+    lead(cluster, 2)
+    with cluster.nodes[2].wire() as wire:
+        script = "redis.call('del', 0) redis.call('set', '{1}to', 1) redis.call('setrange', 'large', 2e6, 'x')"
+        assert "rolled back" in wire.ask("EVAL", script, 0) and not has_edits(cluster.nodes[2])
+        assert wire.ask("SET", "{2}to", value(2)) == "OK" and wire.ask("GET", "{2}to") == value(2)
+    lead(cluster, 0)
+    cluster.stop(1)
+    cluster.start(1, **on_disk(scene.directory / "values-1"))
+    cluster.ready()
+    until(lambda: cluster.nodes[2].metrics()["loomcache_check_reinstalls_total"] == 1, "the repair", 60)
+    until(lambda: all(map(has_edits, cluster.nodes)), "every node to serve the values")
 
 
 @pytest.mark.slow

@@ -2,7 +2,6 @@
  * starts either empty or warm. A warm start reloads the keys that the previous run saved in the
  * backend. */
 #include <inttypes.h>
-#include <unistd.h>
 
 #include "core/base/log.h"
 #include "core/server/conn_requests.h"
@@ -32,16 +31,6 @@ static void on_tier_loaded(void *server, const struct error *failure)
     uv_async_send(&tiering_of(server)->loaded);
 }
 
-static void on_tier_fatal(void *server, const struct error *why)
-{
-    (void)server;
-    LOG_ERROR("storage",
-              "fatal storage error: %s. The node exits immediately; a restart rebuilds the stored "
-              "values from the WAL",
-              why->text);
-    _exit(EXIT_BROKEN);
-}
-
 static void on_loaded_async(uv_async_t *loaded)
 {
     const struct error *failure = &tiering_of(loaded->data)->failure;
@@ -59,7 +48,6 @@ static int tiering_open(struct server *server, struct error *error)
                                      .timeout_ms = tiering_config(config)->timeout_ms,
                                      .woken = on_tier_woken,
                                      .loaded = on_tier_loaded,
-                                     .fatal = on_tier_fatal,
                                      .arg = server};
 
     if (settings.backend == NULL) return 0;

@@ -176,6 +176,7 @@ static const struct tier_ops tier_table = {
     .read_hold = tier_read_hold,
     .keep = kept_new,
     .restore = kept_restore,
+    .lose = locator_lose,
     .read_later = tier_read_later,
     .fetch = tier_fetch,
     .fetch_budget_bytes = tier_fetch_budget_bytes,

@@ -42,10 +42,6 @@ struct tier_settings {
      * become free. loaded() is called once after a warm start. */
     void (*woken)(void *arg);
     void (*loaded)(void *arg, const struct error *failure);
-    /* fatal() is called if a Raft log entry cannot be applied because the backend has lost a value.
-     * It must end the process immediately, because any further reply would reflect a state that
-     * replaying the log does not produce. */
-    void (*fatal)(void *arg, const struct error *why);
     void *arg;
 };
 

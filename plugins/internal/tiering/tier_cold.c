@@ -276,7 +276,7 @@ static loom_entry *take_hot_victim(struct partition *p)
 static void demote(struct partition *p, loom_entry *e)
 {
     const struct locator *locator = entry_locator(e);
-    bool is_stored = locator != NULL && locator->place != 0;
+    bool is_stored = locator != NULL && (locator->place != 0 || locator_is_lost(locator));
     bool was_refusable = mem_set_refusable(false); /* Demotion frees more than it takes. */
 
     if (e == p->refused) STORE_RELAXED(p->refused, NULL);

@@ -59,7 +59,7 @@ void kept_destroy(struct blob *blob)
     pthread_mutex_lock(&kept->tier->lock);
     kept_unlist(kept);
     pthread_mutex_unlock(&kept->tier->lock);
-    if (kept->has_adopted)
+    if (kept->has_adopted && !locator_is_lost(&kept->locator))
         tier_release(kept->tier,
                      (struct drop){kept->locator.place, kept->label_bytes, kept->locator.bytes});
     mem_free(MEM_BLOB, kept);
@@ -67,7 +67,7 @@ void kept_destroy(struct blob *blob)
 
 struct blob *kept_new(struct partition *p, loom_entry *e)
 {
-    bool was_refusable = mem_set_refusable(false), is_listed = false;
+    bool was_refusable = mem_set_refusable(false), is_kept = false;
     struct kept *kept = mem_alloc(MEM_BLOB, sizeof *kept);
 
     if (kept != NULL) {
@@ -78,12 +78,13 @@ struct blob *kept_new(struct partition *p, loom_entry *e)
                               .type = entry_type_number(e),
                               .locator = *entry_locator(e)};
         kept->locator.is_fetching = kept->locator.is_awaited = false;
+        kept->has_adopted = locator_is_lost(&kept->locator);
         pthread_mutex_lock(&kept->tier->lock);
-        is_listed = kept_list(kept);
+        is_kept = kept->has_adopted || kept_list(kept);
         pthread_mutex_unlock(&kept->tier->lock);
     }
     mem_set_refusable(was_refusable);
-    if (is_listed) return &kept->blob;
+    if (is_kept) return &kept->blob;
     mem_free(MEM_BLOB, kept);
     return NULL;
 }

@@ -61,9 +61,27 @@ loom_entry *locator_insert(const struct store_key *key, const struct stored_valu
         policy_remove(p, e, key->key.hash, LOOM_REMOVAL_DELETED);
         cold_add(p, e);
     }
+    if (locator_is_lost(v->at)) return e;
     TIER_COUNT(tier_of(p->store), stored_bytes, locator_stored_bytes(p, e));
     TIER_COUNT(tier_of(p->store), counts.n_values, 1);
     return e;
+}
+
+int locator_lose(const struct store_key *key, const struct stored_value *v)
+{
+    const struct locator locator = {.bytes = (uint32_t)v->bytes};
+    struct partition *p = key->partition;
+    loom_entry *e = key_index_find(&p->keys, &key->key);
+
+    if (e != NULL) partition_remove(key, e);
+    e = locator_insert(key, &(struct stored_value){.at = &locator,
+                                                   .bytes = sizeof locator,
+                                                   .type = v->type,
+                                                   .expires_ms = v->expires_ms});
+    if (e == NULL) return LOOM_E_NOMEM;
+    if (p->watches.n > 0) watch_bump(p, e, key->key.hash, false);
+    tier_report_damage(tier_of(p->store));
+    return 0;
 }
 
 loom_entry *locator_find(const struct store_key *key)

@@ -104,6 +104,11 @@ static inline bool tier_has_limit(const struct store *store)
     return LOAD_RELAXED(tier_of(store)->pool->max_bytes) != 0;
 }
 
+static inline void tier_report_damage(struct tier *tier)
+{
+    STORE_RELAXED(store_extensions(tier->store)->tier_has_damage, true);
+}
+
 #define TIER_COUNT(tier, field, n) __atomic_fetch_add(&(tier)->field, n, __ATOMIC_RELAXED)
 
 /* ---- tier.c ---------------------------------------------------------------------------------- */
@@ -152,6 +157,13 @@ void locator_release(struct partition *p, loom_entry *e);
 /* locator_insert() adds a key that is absent, with a value that the backend has. v->at is the
  * locator. It returns the entry, or NULL if memory is exhausted. */
 loom_entry *locator_insert(const struct store_key *key, const struct stored_value *v);
+int locator_lose(const struct store_key *key, const struct stored_value *v);
+/* locator_is_lost() returns true for the result of locator_lose(), which has its value neither in
+ * memory nor in the backend. */
+static inline bool locator_is_lost(const struct locator *locator)
+{
+    return locator->place == 0 && locator->blob == NULL;
+}
 /* label_of() writes the label and the key of an entry that has a locator to ret, which must be
  * large enough for both. It returns their total length. */
 uint32_t label_of(loom_entry *e, char *ret);

@@ -1,6 +1,5 @@
 /* This file reads values from the storage backend. Reader threads fetch values for waiting
  * commands, and other threads can read a value synchronously. */
-#include <stdlib.h>
 #include <string.h>
 
 #include "core/base/clock.h"
@@ -15,7 +14,7 @@
 /* Beyond this size, a batch gains less from saved wake-ups than from a second thread. */
 #define PARALLEL_BYTES (256 << 10)
 #define AT_ONCE_MAX_BYTES (64u << 10) /* Copying more would delay the caller's other clients. */
-#define APPLY_TRIES 3u
+#define APPLY_TRIES 3u /* A Raft log entry that cannot read its old value loses the new one. */
 
 /* A hold keeps a location in the backend from being dropped while the hold exists. */
 struct tier_hold {
@@ -95,32 +94,17 @@ int tier_read_hold(const struct blob *blob, char *to)
     const struct tier_hold *hold = (const void *)blob;
     struct loom_storage_io io = io_of(hold, to);
 
-    get_values(hold->tier, &(struct loom_storage_io *){&io}, 1);
-    return check_read(hold, to, io.result);
+    if (hold->location == 0) io.result = LOOM_E_CORRUPT;
+    else get_values(hold->tier, &(struct loom_storage_io *){&io}, 1);
+    int rc = check_read(hold, to, io.result);
+
+    if (rc == LOOM_E_CORRUPT) tier_report_damage(hold->tier);
+    return rc;
 }
 
 static bool is_recovering(const struct tier *tier)
 {
     return __atomic_load_n(&tier->is_recovering, __ATOMIC_ACQUIRE);
-}
-
-/* read_to_apply() reads a value that a Raft log entry needs, without a timeout. The command
- * succeeds on the other replicas and must not fail here, so repeated read errors end the
- * process. A rollback gives up the key instead. */
-static int read_to_apply(const struct partition *p, const struct tier_hold *hold, char *to)
-{
-    const struct tier_settings *s = &hold->tier->settings;
-    struct error why;
-
-    for (uint32_t n = 0; n < APPLY_TRIES; n++)
-        if (tier_read_hold(&hold->blob, to) == 0) return 0;
-    if (p->undoes) return LOOM_E_IO;
-    error_set(
-        &why, LOOM_E_IO,
-        "cannot apply a Raft log entry: storage backend %s has lost a value that the entry needs",
-        s->backend->name);
-    s->fatal(s->arg, &why);
-    abort();
 }
 
 int tier_read_locked(struct partition *p, loom_entry *e, char *to)
@@ -131,8 +115,10 @@ int tier_read_locked(struct partition *p, loom_entry *e, char *to)
     if (!p->applies && (is_recovering(tier) || tier_hangs(tier, &tier->readers_since_ms)))
         return LOOM_E_IO;
     TIER_COUNT(tier, counts.n_locked_reads, 1);
-    int rc = p->applies ? read_to_apply(p, &hold, to) : tier_read_hold(&hold.blob, to);
+    int rc = tier_read_hold(&hold.blob, to);
 
+    for (uint32_t n = 1; rc != 0 && p->applies && n < APPLY_TRIES; n++)
+        rc = tier_read_hold(&hold.blob, to);
     stall_report_progress();
     return rc == 0 ? 0 : LOOM_E_IO;
 }
@@ -199,6 +185,7 @@ void tier_wake_reader(struct store *store)
 int tier_read_later(struct partition *p, loom_entry *e,
                     void (*done)(void *arg, int rc, struct loom_slice value), void *arg)
 {
+    if (locator_is_lost(entry_locator(e))) return LOOM_E_CORRUPT;
     struct tier_read *read = read_new(p, e, 0);
 
     if (read == NULL) return LOOM_E_NOMEM;
@@ -245,6 +232,7 @@ static enum tier_value fetch_begin(const struct store_key *key, loom_entry *e,
     struct tier *tier = tier_of(key->partition->store);
     struct locator *locator = entry_locator(e);
 
+    if (locator_is_lost(locator)) return TIER_FAILED;
     if (locator->is_fetching) return TIER_PENDING;
     if (locator->is_unreadable) {
         locator->is_unreadable = false; /* The next command tries the fetch again. */
@@ -320,6 +308,7 @@ static void finish_fetch(struct tier_read *read, int rc)
         locator->crc == read->hold->crc) {
         bool is_lost = rc == LOOM_E_IO || rc == LOOM_E_CORRUPT;
 
+        if (rc == LOOM_E_CORRUPT) tier_report_damage(tier_of(p->store));
         if (rc == 0 && entry_is_cold(e)) {
             /* The policy sees the fetch as a miss followed by an insert. */
             policy_miss(&read->key);

@@ -50,7 +50,7 @@ def snapshots_end(run, client):
 
 @check(when=lambda config: config.mode == "cluster")
 def replicas_agree(run, client):
-    """Compares each key on the voters of its group. The nodes must not have found and repaired a difference either."""
+    """Compares each key on the voters of its group. Only a damaged node may have repaired a difference."""
     def differences(db):
         groups, keys = view(client.any_node())["groups"], client.insist(db, "KEYS", "*")
         copies = []
@@ -68,7 +68,7 @@ def replicas_agree(run, client):
               == 3 * sum(client.insist(db, "DBSIZE") for db in range(FLUSHED + 1)), "three copies of each key")
     for node in run.scene.nodes:
         found = re.search(r".*(quarantined|disputed).*", node.log())
-        assert not found, f"replicas diverged: {node.name}: {found[0]}"
+        assert not found or node.name.split()[0] in run.damaged, f"replicas diverged: {node.name}: {found[0]}"
 
 
 @check

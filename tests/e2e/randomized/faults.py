@@ -5,7 +5,7 @@ import os
 from randomized import fault
 from randomized.client import failed
 from randomized.configurations import MAIN, MODELED
-from randomized.deployment import NODES_MAX
+from randomized.deployment import NODES_MAX, ask
 from randomized.model import Loss, now
 
 
@@ -90,15 +90,26 @@ def disk_stall(run, client):
     switch.unlink()
 
 
-@fault(when=lambda config: config.storage__backend == "file" and not config.has_wal)
+@fault(when=lambda config: config.storage__backend == "file")
 def damaged_tier(run, client):
-    """The node drops a damaged value when it reads it, which can be at any later time."""
-    run.model.losses.append(Loss(MODELED, now()))
-    n_damaged = 0
-    for path in run.deployment.path(any_member(run, client), ".tier").iterdir():
+    """Without a WAL, the node drops a damaged value when it reads it, which can be at any later time.
+
+    With a WAL it loses nothing. A restart then repairs the values that no command has read, before the next fault.
+    """
+    if not run.config.has_wal:
+        run.model.losses.append(Loss(MODELED, now()))
+    member, n_damaged = any_member(run, client), 0
+    run.damaged.add(run.deployment.cluster.name(member))
+    for path in run.deployment.path(member, ".tier").iterdir():
         with contextlib.suppress(FileNotFoundError), open(path, "r+b") as file:
             if (n_bytes := path.stat().st_size) > 100_000:
                 n_damaged += os.pwrite(file.fileno(), b"!", client.rng.randrange(50_000, n_bytes))
+    if run.config.has_wal:
+        run.sleep(client.rng.uniform(1, 4))
+        restart_nodes(run, [member])
+    if run.config.mode == "cluster":
+        run.until(lambda: all(ask(node, "LOOM.CLUSTER", "CHECK")[0].startswith(b"ok")
+                              for node in run.deployment.nodes()), "the repair of the damaged values")
     return n_damaged > 0
 
 

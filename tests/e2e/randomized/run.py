@@ -40,6 +40,7 @@ class Run:
         self.deployment = self.valkey_port = self.max_memory = None
         self.is_interrupted = False
         self.is_empty = False  # A node without a WAL has restarted.
+        self.damaged = set()  # The names of the nodes whose storage tier was damaged.
 
     # --- for the parts of the test ---
 

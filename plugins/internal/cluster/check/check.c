@@ -3,6 +3,7 @@
 #include "plugins/internal/cluster/check/check_private.h"
 
 #include "core/base/mem.h"
+#include "core/store/extension.h"
 
 /* The size of the checksum rings limits how far members may lag and still compare every entry. The
  * first value is the total for all groups, and the second is the minimum for each group. */
@@ -97,12 +98,27 @@ static void check_group(struct check *check, uint64_t now_ms)
     if (rc != 0 && rc != LOOM_E_BUSY && rc != LOOM_E_STATE) replica_broken(group->replica, &error);
 }
 
+/* scrub_after_damage() starts the repair of a value that the storage tier has lost, because this
+ * node cannot take a snapshot until then. A repair or a dispute in progress ends first. */
+static void scrub_after_damage(struct cluster *c)
+{
+    bool *has_damage = &store_extensions(c->replica->store)->tier_has_damage;
+    struct check_view view;
+
+    if (!LOAD_RELAXED(*has_damage)) return;
+    check_view(c, &view);
+    if (view.n_quarantined + view.n_disputed > 0) return;
+    STORE_RELAXED(*has_damage, false);
+    check_request_scrub(c);
+}
+
 uint64_t checks_poll(struct cluster *c, uint64_t now_ms)
 {
     struct checks *all = c->checks;
 
     if (now_ms >= all->next_check_ms) {
         all->next_check_ms = now_ms + c->settings.heartbeat_ms;
+        scrub_after_damage(c);
         DATA_GROUPS_EACH (i, c->replica) check_group(&all->groups[i], now_ms);
     }
     evidence_save(all, now_ms);

@@ -217,6 +217,8 @@ static void scrub_confirms(struct check *check, struct check_voter **voters, uin
     check->entry_vote.index = 0;
     for (uint32_t i = 0; i < n; i++) voters[i]->compared_end = index;
     quarantine_set_state(check, CHECK_CONSISTENT, 0, "a majority has the same digest as this node");
+    /* The others may have counted a vote that this member cast before a restart repaired it. */
+    check->scrub.asked = true;
 }
 
 static void count_scrub(struct check *check, struct check_voter **voters, uint32_t n,

@@ -119,11 +119,18 @@ struct digest_reading {
     uint8_t type;
 };
 
-/* skip_unreadable() handles a value that could not be read. A corrupt value is omitted, which makes
- * the digest differ from other replicas. Any other error invalidates the digest. */
-static void skip_unreadable(struct partition *p, int rc)
+/* skip_unreadable() handles a value that could not be read. A corrupt value gets a random hash, so
+ * that replicas which have lost the same key cannot outvote an intact one. Any other error
+ * invalidates the digest. */
+static void skip_unreadable(struct partition *p, const struct digest_value *v, int rc)
 {
+    uint64_t hash;
+
     digest_in(p)->lost |= rc != LOOM_E_CORRUPT;
+    if (rc != LOOM_E_CORRUPT) return;
+    random_entropy(&hash, sizeof hash);
+    v->range->sum += hash;
+    v->range->weighted += hash * v->weight;
 }
 
 static void hash_read(void *arg, int rc, struct loom_slice stored)
@@ -138,7 +145,7 @@ static void hash_read(void *arg, int rc, struct loom_slice stored)
     while (rc == 0 && !r->value.done) hash_chunk(&r->value);
     value_release(&view);
     stall_lock(&r->p->lock);
-    if (rc != 0) skip_unreadable(r->p, rc);
+    if (rc != 0) skip_unreadable(r->p, &r->value, rc);
     range->sum += own.sum;
     range->weighted += own.weighted;
     digest_in(r->p)->n_reading--;
@@ -152,12 +159,14 @@ static void hash_offloaded(struct partition *p, loom_entry *e, const struct dige
         digest_in(p)->n_reading < READING_HARD_MAX ? mem_alloc(MEM_BACKGROUND, sizeof *r) : NULL;
 
     if (r != NULL) *r = (struct digest_reading){*v, p, entry_type(e)};
-    if (r != NULL && store_tier(p->store)->read_later(p, e, hash_read, r) == 0) {
+    int rc = r != NULL ? store_tier(p->store)->read_later(p, e, hash_read, r) : LOOM_E_NOMEM;
+
+    if (rc == 0) {
         digest_in(p)->n_reading++;
         return;
     }
     mem_free(MEM_BACKGROUND, r);
-    skip_unreadable(p, LOOM_E_NOMEM);
+    skip_unreadable(p, v, rc);
 }
 
 /* hash_resident() hashes a value that is in memory, or queues it if it is large. It returns the
@@ -169,7 +178,7 @@ static int64_t hash_resident(struct partition *p, loom_entry *e, struct digest_v
     int rc = value_read(p, e, &view);
 
     if (rc != 0) {
-        skip_unreadable(p, rc);
+        skip_unreadable(p, v, rc);
         return 0;
     }
     v->blob = view.blob;

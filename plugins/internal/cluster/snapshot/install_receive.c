@@ -540,6 +540,7 @@ static void load_finish(struct installs *all, struct receiving *a, uint64_t now_
     receiving_set_state(a, RECEIVING_LOADED, now_ms);
     pthread_mutex_unlock(&group->lock);
     __atomic_fetch_sub(&all->n_loading, 1, __ATOMIC_RELAXED);
+    snapshotter_forget_failure(all->c->replica); /* The replaced data may have caused it. */
 }
 
 /* check_restored_fit() keeps a new member from causing the eviction of restored keys. The leader
@@ -697,7 +698,9 @@ static void receiving_step(struct installs *all, struct receiving *a, uint64_t n
 static void accept_all(struct installs *all, const struct tally *tally, uint64_t now_ms)
 {
     bool awaits_more = tally->n_coming > 0 && now_ms < tally->first_ready_ms + BATCH_WAIT_MS;
-    bool is_due = tally->n_ready > 0 && tally->n_loading + tally->n_loaded == 0 && !awaits_more;
+    /* The snapshot that the loaded groups wait for may fail until another group is repaired. */
+    bool awaits_snapshot = tally->n_loaded > 0 && !snapshotter_has_failed(all->c->replica);
+    bool is_due = tally->n_ready > 0 && tally->n_loading == 0 && !awaits_snapshot && !awaits_more;
 
     if (!is_due || !snapshotter_idle(all->c->replica) || LOAD_RELAXED(all->c->replica->stopping))
         return;

@@ -101,6 +101,19 @@ static int put(struct redo *redo, const struct effect_record *record, struct sto
                                               : LOOM_E_CORRUPT;
 }
 
+/* lose_value() handles a record that needs the value of e, which the storage tier cannot read. The
+ * result is unreadable too, and is right in every other respect. Commands that need it fail, and so
+ * do snapshots. The WAL therefore keeps the record until the value is replaced or recovered. */
+static int lose_value(struct redo *redo, loom_entry *e, uint64_t bytes, uint64_t expires_ms)
+{
+    const struct stored_value lost = {.bytes = bytes,
+                                      .type = call_is_string(e) ? ENTRY_TYPE_STRING
+                                                                : entry_type_number(e),
+                                      .expires_ms = expires_ms};
+
+    return store_tier(redo->store)->lose(&redo->key, &lost);
+}
+
 /* A newer build of a third-party plugin writes the format of the entry's epoch, which this build
  * supports. Its version is therefore accepted, so that the plugin can be upgraded node by node. */
 static int take_type(struct unpack *u, const struct loom_type **ret)
@@ -197,6 +210,7 @@ static int redo_link(struct redo *redo, const struct effect_record *record)
     if (e == NULL || e == stored_entry(&redo->key)) return redo_mismatch(redo, record);
     int rc = value_read(from.partition, e, &view);
 
+    if (rc == LOOM_E_IO) return lose_value(redo, e, value_bytes(e), record->number);
     if (rc != 0) return rc;
     rc = put(
         redo, record,
@@ -240,6 +254,15 @@ static int redo_delta(struct redo *redo, const struct effect_record *record)
     int rc = e != NULL ? partition_put_delta(&redo->key, e, record->body, record->number)
                        : LOOM_E_CORRUPT;
 
+    if (rc == LOOM_E_IO) {
+        struct unpack u = unpack_of(record->body);
+        uint64_t bytes;
+
+        unpack_slice(&u, EFFECT_CHECK_BYTES);
+        if (u.bad || !varint_take(&u.at, u.end, &bytes) || bytes > STORE_VALUE_MAX)
+            return LOOM_E_CORRUPT;
+        return lose_value(redo, e, bytes, record->number);
+    }
     return rc == LOOM_E_CORRUPT ? redo_mismatch(redo, record) : rc;
 }
 
@@ -260,6 +283,7 @@ static int redo_splice(struct redo *redo, const struct effect_record *record)
         return LOOM_E_NOMEM;
     int rc = partition_edit(&redo->key, e, bytes, &at);
 
+    if (rc == LOOM_E_IO) return lose_value(redo, e, bytes, loom_entry_expires_ms(e));
     if (rc != 0) return rc;
     effect_runs_apply(unpack_rest(&u), at, bytes);
     if (bytes > EFFECT_SPLICE_CHECKED_BYTES) bytes = EFFECT_SPLICE_CHECKED_BYTES;

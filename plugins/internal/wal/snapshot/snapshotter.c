@@ -190,6 +190,11 @@ static int write_step(struct capture *t, uint32_t partition, struct error *error
     t->records.n = 0;
     more =
         checkpoint_step(r->store, partition, &t->records, STEP_BYTES, budget_us, clock_unix_ms());
+    if (more == LOOM_E_CORRUPT || more == LOOM_E_IO)
+        return error_set(error, more,
+                         "cannot read a value from the storage backend: %s. If this persists, "
+                         "restart the node, which recovers the value from the WAL",
+                         error_name(more));
     if (more < 0)
         return error_set(error, more, "snapshot aborted: %s",
                          more == LOOM_E_CANCELLED
@@ -584,6 +589,28 @@ bool snapshotter_idle(struct replica *r)
     idle = s->state == SNAPSHOT_IDLE;
     pthread_mutex_unlock(&s->lock);
     return idle;
+}
+
+bool snapshotter_has_failed(struct replica *r)
+{
+    struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
+
+    if (s == NULL) return false;
+    pthread_mutex_lock(&s->lock);
+    bool has_failed = s->retry.pause_ms != 0;
+
+    pthread_mutex_unlock(&s->lock);
+    return has_failed;
+}
+
+void snapshotter_forget_failure(struct replica *r)
+{
+    struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
+
+    if (s == NULL) return;
+    pthread_mutex_lock(&s->lock);
+    s->retry = (struct retry){0};
+    pthread_mutex_unlock(&s->lock);
 }
 
 int replica_snapshot_wait(struct replica *r, uint64_t timeout_ms, struct error *error)
