@@ -248,9 +248,12 @@ static size_t undo_add_range(struct effects *fx, const struct store_key *key, lo
     /* The edit then copies the blob, which the allocator may refuse, unlike an undo record. */
     if (undo_may_share(fx, old.blob) || (n_old > UNDO_SHRINK_BYTES && !mem_is_available(n_old)))
         return undo_add_value(fx, key->partition, &key->key, e);
-    size_t position = undo_add(
-        fx, &key->key,
-        (struct undo){.kind = UNDO_RANGE, .bytes = n_old, .number = old.bytes, .offset = from});
+    struct undo undo = {.kind = UNDO_RANGE, .bytes = n_old, .number = old.bytes, .offset = from};
+
+    undo.has_new_blob =
+        old.blob != NULL && (bytes > blob_capacity(old.blob) || LOAD_RELAXED(old.blob->refs) > 1 ||
+                             entry_locator(e) != NULL);
+    size_t position = undo_add(fx, &key->key, undo);
 
     if (position != UNDO_NOWHERE && n_old != 0)
         memcpy(undo_payload(undo_at(fx, position)), (const char *)old.at + from, n_old);

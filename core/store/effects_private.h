@@ -42,7 +42,8 @@ struct undo {
     uint8_t kind, db, type; /* db is physical, and type is a ENTRY_TYPE_* value. */
     uint8_t reason;         /* The enum effect_reason of a removal. */
     uint16_t key_bytes;
-    uint64_t bytes; /* The size of the payload. */
+    bool has_new_blob; /* True if the edit of an UNDO_RANGE copies the string to a larger blob. */
+    uint64_t bytes;    /* The size of the payload. */
     union {
         uint64_t number;
         int (*callback)(void *arg, struct loom_slice payload);

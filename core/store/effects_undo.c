@@ -162,6 +162,7 @@ static int restore_range(const struct store_key *key, loom_entry *e, struct undo
     int rc = partition_edit(key, e, undo->number, &at);
 
     if (rc == 0 && undo->bytes != 0) memcpy(at + undo->offset, undo_payload(undo), undo->bytes);
+    if (rc == 0 && undo->has_new_blob) value_trim(key);
     return rc;
 }
 
@@ -191,6 +192,7 @@ static int restore_key(const struct store_key *key, struct undo *undo)
     case UNDO_ABSENT:
         partition_remove(key, e);
         /* An index that stayed large would take the place of other keys. */
+        key_table_undo_growth(key->partition->keys.of[key->key.db]);
         key_index_step(&key->partition->keys, 4);
         return 0;
     case UNDO_DELTA:

@@ -331,6 +331,17 @@ void key_table_step(struct key_table *t, uint32_t n_buckets)
     }
 }
 
+void key_table_undo_growth(struct key_table *t)
+{
+    uint32_t bits = t->bits > KEY_INDEX_BITS_MIN ? t->bits - 1 : KEY_INDEX_BITS_SMALL;
+    uint64_t n_full = (((uint64_t)KEY_INDEX_BUCKET_SLOTS << bits) * GROW_PCT + 99) / 100;
+
+    if (t->n_items != n_full || t->bits == t->first_bits) return;
+    if (t->to != NULL) key_table_step(t, UINT32_MAX);
+    if (t->to == NULL && t->bits > bits) rehash_start(t, bits);
+    if (t->to != NULL) key_table_step(t, UINT32_MAX);
+}
+
 void key_table_clear(struct key_table *t)
 {
     for (int which = 0; which < 2; which++) {

@@ -98,6 +98,9 @@ size_t key_table_sample(struct key_table *t, uint64_t random, loom_entry **ret, 
 /* key_table_step() rehashes up to n_buckets buckets. It starts shrinking the table if the load is
  * low. */
 void key_table_step(struct key_table *t, uint32_t n_buckets);
+/* key_table_undo_growth() follows the removal of an entry in a rollback. If that entry has made the
+ * table grow, it shrinks the table at once, which costs about as much as the insertions did. */
+void key_table_undo_growth(struct key_table *t);
 /* key_table_link_moved() updates the chain of an overflow bucket that was copied to `to`. */
 void key_table_link_moved(struct key_table *t, const void *from, void *to);
 

@@ -172,6 +172,8 @@ int partition_put_plain(const struct store_key *key, const struct store_put *put
 int partition_expire_plain(const struct store_key *key, loom_entry *e, uint64_t expires_ms,
                            loom_entry **ret);
 int partition_edit_plain(const struct store_key *key, loom_entry *e, uint64_t bytes, char **ret_at);
+/* value_trim() frees the spare capacity of an uncompressed string, if a copy fits in memory. */
+void value_trim(const struct store_key *key);
 int partition_change_plain(const struct store_key *key, loom_entry **e, struct object **ret);
 
 /* ---- logged.c -------------------------------------------------------------------------------- */

@@ -5,6 +5,7 @@
 
 #include "core/base/blob.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/store/effects_private.h"
 #include "core/store/object.h"
 #include "core/store/store_private.h"
@@ -227,6 +228,18 @@ static int edit_moving(const struct store_key *key, loom_entry **e, uint64_t byt
     if (rc == 0) rc = edit_install(key, e, blob);
     blob_drop(blob);
     return rc;
+}
+
+void value_trim(const struct store_key *key)
+{
+    loom_entry *e = key_index_find(&key->partition->keys, &key->key);
+    const struct stored_value v = entry_value(e);
+    struct blob *blob = mem_is_available(v.bytes) ? blob_new(v.bytes) : NULL;
+
+    if (blob == NULL) return;
+    memcpy(blob_data(blob), v.at, v.bytes);
+    edit_install(key, &e, blob);
+    blob_drop(blob);
 }
 
 int partition_edit_plain(const struct store_key *key, loom_entry *e, uint64_t bytes, char **ret_at)

@@ -5,6 +5,7 @@ import threading
 import pytest
 
 from kit import kinds
+from kit.tier import info
 from kit.wire import command
 
 ROLLED_BACK = "OOM the command was rolled back"
@@ -48,6 +49,25 @@ def test_the_index_of_a_rolled_back_script_evicts_nothing(start):
     fill(wire, 6000, "v" * 1000)
     assert wire.ask("EVAL", "for i = 1, 1e9 do redis.call('set', i, '') end", 0).startswith(ROLLED_BACK)
     assert wire.ask("DBSIZE") == 6000
+
+
+@kinds.on(kinds.in_memory, slow=[kinds.durable])
+def test_a_rollback_frees_the_space_into_which_a_string_has_grown(start):
+    wire = start(storage__max_memory="8MiB", server__transaction_max="4MiB").wire()
+    fill(wire, 300, "v" * 20_000)
+    script = "for i = 0, 299 do redis.call('setrange', 'k' .. i, 1e5, 'x') end"
+    assert wire.ask("EVAL", script, 0).startswith(ROLLED_BACK)
+    assert wire.ask("SET", "k0", "v" * 20_000) == "OK" and wire.ask("DBSIZE") == 300
+    assert {wire.ask("MEMORY", "USAGE", f"k{i}") for i in range(10)} == {wire.ask("MEMORY", "USAGE", "k0")}
+    assert wire.ask("GET", "k1") == b"v" * 20_000
+
+
+def test_a_rollback_shrinks_the_index_again(scene):
+    wire = scene.node(server__transaction_max="4MiB", storage__partitions=1).wire()
+    fill(wire, 6000, "v")
+    before = info(wire, "used_memory_dataset")
+    assert wire.ask("EVAL", "for i = 1, 1e9 do redis.call('set', i, '') end", 0).startswith(ROLLED_BACK)
+    assert info(wire, "used_memory_dataset") < before * 1.05
 
 
 @kinds.on(kinds.in_memory, slow=[kinds.durable])
