@@ -337,3 +337,17 @@ def test_a_pause_a_partition_and_a_failover(scene):
 @pytest.mark.long
 def test_with_nodes_that_have_no_replica(scene):
     troubled(scene, 5, 5)
+
+
+@pytest.mark.slow
+def test_a_flush_leaves_a_large_table_to_the_background(scene):
+    node = scene.node(tracking__max_memory="64MiB")
+    reader, writer = Reader(node), node.wire()
+    for first in range(0, 200_000, 10_000):
+        reader.ask("EXISTS", *range(first, first + 10_000))
+    writer.send(command("FLUSHALL", "ASYNC") + command("INFO", "stats"))
+    assert writer.reply() == "OK" and b"tracking_total_keys:0" not in writer.reply()
+    assert reader.news() == [None] and reader.ask("GET", 199_999) is None
+    assert writer.ask("SET", 199_998, "v") == "OK"
+    until(lambda: fact(writer, "tracking_total_keys") == 1, "the flushed keys to leave the table")
+    assert writer.ask("SET", 199_999, "v") == "OK" and reader.news() == ["199999"]

@@ -5,8 +5,7 @@
 #include "plugins/internal/tracking/tracking.h"
 
 #define TICK_MS 50u
-/* Number of keys that are trimmed before the lock is released for other threads. */
-#define TRIM_BATCH 1024u
+#define TRIMS_PER_TICK 16u
 
 extern const struct module tracking_module;
 
@@ -103,6 +102,11 @@ static void on_timer(uv_timer_t *timer)
     struct tracking *t = timer->data;
 
     if (t->server->cluster != NULL && LOAD_RELAXED(t->server->serving)) nodes_tick(t);
+    for (uint32_t n = 0, more = true; more && n < TRIMS_PER_TICK; n++) {
+        pthread_mutex_lock(&t->lock);
+        more = table_trim(t, TRIM_BATCH);
+        pthread_mutex_unlock(&t->lock);
+    }
     pthread_mutex_lock(&t->lock);
     tracking_observe(t);
     invalidations_wake(t); /* Retry wakeups that failed because memory was exhausted. */

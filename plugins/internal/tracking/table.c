@@ -44,17 +44,29 @@ static uint64_t subject_bytes(size_t name_bytes)
 }
 #define INTEREST_BYTES (mem_charge_of(sizeof(struct interest)) + 2 * sizeof(void *))
 
-static struct subject *subject_find(const struct tracking *t, struct loom_slice name,
-                                    bool is_prefix)
+/* Removing all keys at once would block a flush for long, so they stay until table_trim() or a
+ * lookup meets them. Their readers have received an invalidation of all keys. */
+static bool subject_is_obsolete(const struct tracking *t, const struct subject *subject)
+{
+    return !subject->is_prefix && subject->n_flushes != t->n_flushes;
+}
+
+static void subject_invalidate(struct tracking *t, struct subject *subject,
+                               const struct loom_slice *key, uint64_t writer);
+
+static struct subject *subject_find(struct tracking *t, struct loom_slice name, bool is_prefix)
 {
     uint64_t hash = hash_key(name.data, name.len, is_prefix, t->seed);
 
     for (struct index_node *node = index_chain(&t->subjects, hash); node; node = node->next) {
         struct subject *subject = (struct subject *)node;
 
-        if (node->hash == hash && subject->is_prefix == is_prefix &&
-            slice_equal(subject_name(subject), name))
-            return subject;
+        if (node->hash != hash || subject->is_prefix != is_prefix ||
+            !slice_equal(subject_name(subject), name))
+            continue;
+        if (!subject_is_obsolete(t, subject)) return subject;
+        subject_invalidate(t, subject, NULL, 0);
+        break;
     }
     return NULL;
 }
@@ -76,6 +88,7 @@ static struct subject *subject_new(struct tracking *t, struct loom_slice name, b
 
     if (subject == NULL) return NULL;
     subject->node.hash = hash_key(name.data, name.len, is_prefix, t->seed);
+    subject->n_flushes = t->n_flushes;
     subject->bytes = (uint16_t)name.len;
     subject->is_prefix = is_prefix;
     memcpy(subject->name, name.data, name.len);
@@ -171,11 +184,15 @@ static void subject_invalidate(struct tracking *t, struct subject *subject,
 bool table_trim(struct tracking *t, uint32_t n)
 {
     for (; t->n_keys > 0; n--) {
-        if (t->used_bytes <= t->max_bytes && (t->max_keys == 0 || t->n_keys <= t->max_keys)) break;
-        if (n == 0) return true;
         struct subject *oldest = TAILQ_FIRST(&t->keys);
+        const struct loom_slice name = subject_name(oldest);
+        bool is_obsolete = subject_is_obsolete(t, oldest);
 
-        subject_invalidate(t, oldest, (struct loom_slice[]){subject_name(oldest)}, 0);
+        if (!is_obsolete && t->used_bytes <= t->max_bytes &&
+            (t->max_keys == 0 || t->n_keys <= t->max_keys))
+            break;
+        if (n == 0) return true;
+        subject_invalidate(t, oldest, is_obsolete ? NULL : &name, 0);
     }
     return false;
 }
@@ -188,7 +205,8 @@ void table_invalidate(struct tracking *t, const struct loom_slice *key, uint64_t
     if (key == NULL) {
         LIST_FOREACH (reader, &t->readers, of_readers)
             invalidation_add(t, reader, NULL, 0, reader->id == writer);
-        while (!TAILQ_EMPTY(&t->keys)) subject_invalidate(t, TAILQ_FIRST(&t->keys), NULL, 0);
+        t->n_flushes++;
+        table_trim(t, TRIM_BATCH);
         return;
     }
     if (t->n_keys > 0 && (subject = subject_find(t, *key, false)) != NULL)

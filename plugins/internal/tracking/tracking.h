@@ -41,6 +41,7 @@ struct subject {
     struct index_node node;      /* Must be the first member. */
     TAILQ_ENTRY(subject) by_age; /* Entry in tracking->keys. Prefixes do not use it. */
     struct interest_list interests;
+    uint32_t n_flushes; /* A key is obsolete if this differs from tracking->n_flushes. */
     uint16_t bytes;
     bool is_prefix;
     char name[];
@@ -154,7 +155,8 @@ struct tracking {
     uint64_t leaders_version; /* The lease is valid only while the cluster reports this version. */
     /* Time of the last ASK, and time since which a first reader has been waiting for answers. */
     uint64_t asked_ms, waiting_since_ms;
-    uv_timer_t timer; /* Only the control thread uses the timer. */
+    uint32_t n_flushes; /* The number of times that all keys were invalidated. */
+    uv_timer_t timer;   /* Only the control thread uses the timer. */
     /* The following members may be read with LOAD_RELAXED() without the lock. */
     uint64_t n_readers, n_keys, n_items, n_prefixes, used_bytes;
     uint64_t n_invalidations, n_drops, n_timeouts;
@@ -169,6 +171,8 @@ void tracking_observe(struct tracking *t);
 /* ---- table.c --------------------------------------------------------------------------------- */
 
 #define TRIM_PER_KEY 2u /* The argument of table_trim() after one key has been added. */
+/* Number of keys that are trimmed before the lock is released for other threads. */
+#define TRIM_BATCH 1024u
 
 static inline struct loom_slice subject_name(const struct subject *subject)
 {
@@ -182,8 +186,8 @@ struct tracker *tracker_get(struct tracking *t, struct conn *conn);
  * Errors: LOOM_E_NOMEM, or LOOM_E_LIMIT if prefixes alone exceed tracking.max_memory. */
 int table_add(struct tracking *t, struct tracker *reader, struct loom_slice name, bool is_prefix);
 void table_remove(struct tracking *t, struct interest *interest);
-/* table_trim() invalidates up to n of the oldest keys while the table exceeds its limits. It
- * returns true if more keys must be removed. */
+/* table_trim() invalidates up to n of the oldest keys while they are obsolete or the table exceeds
+ * its limits. It returns true if more keys must be removed. */
 bool table_trim(struct tracking *t, uint32_t n);
 /* table_invalidate() queues an invalidation for every reader that tracks `key`, and stops tracking
  * that key. A NULL key invalidates all keys of all readers. `writer` is the id of the local client
