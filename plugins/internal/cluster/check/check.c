@@ -98,16 +98,31 @@ static void check_group(struct check *check, uint64_t now_ms)
     if (rc != 0 && rc != LOOM_E_BUSY && rc != LOOM_E_STATE) replica_broken(group->replica, &error);
 }
 
+/* can_be_outvoted() returns false if a scrub of a damaged copy would end in a dispute, which stops
+ * the transfers that a returning voter needs. It also returns false during a repair. */
+static bool can_be_outvoted(struct check *check)
+{
+    struct check_voter *voters[RAFT_MEMBERS_MAX];
+    struct group *group = check->group;
+
+    stall_lock(&group->lock);
+    bool can =
+        group->member == NULL || group->raft == NULL || !check_takes_part(check) ||
+        (check_is_consistent(group) && check_voters(check, true, voters) >= check_majority(check));
+
+    pthread_mutex_unlock(&group->lock);
+    return can;
+}
+
 /* scrub_after_damage() starts the repair of a value that the storage tier has lost, because this
- * node cannot take a snapshot until then. A repair or a dispute in progress ends first. */
+ * node cannot take a snapshot until then. */
 static void scrub_after_damage(struct cluster *c)
 {
     bool *has_damage = &store_extensions(c->replica->store)->tier_has_damage;
-    struct check_view view;
 
     if (!LOAD_RELAXED(*has_damage)) return;
-    check_view(c, &view);
-    if (view.n_quarantined + view.n_disputed > 0) return;
+    DATA_GROUPS_EACH (i, c->replica)
+        if (!can_be_outvoted(&c->checks->groups[i])) return;
     STORE_RELAXED(*has_damage, false);
     check_request_scrub(c);
 }
