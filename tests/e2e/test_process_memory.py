@@ -3,10 +3,14 @@ import contextlib
 import os
 import pathlib
 import re
+import socket
 
 import pytest
 
 from kit import where
+from kit.cache_cluster import balanced, cache_cluster
+from kit.cluster import Cluster
+from kit.console import API
 from kit.pki import Authority
 from kit.pressure import MIB, fill, send_only
 from kit.until import until
@@ -151,7 +155,8 @@ def test_tls_sessions_with_incomplete_records(scene):
         assert 200 < len(others) < 900 and wire.ask("SET", "k", b"v" * 100_000) == "OK"
         for other in others:
             os.write(other.socket.fileno(), b"\x17\3\3\x40\0" + b"x" * 16_000)
-        until(lambda: figures(wire)["evicted_clients"] > 0, "clients to be evicted")
+        # INFO may be refused until the evictions have freed memory.
+        until(lambda: re.search(r"evicted_clients:[1-9]", str(wire.ask("INFO"))), "clients to be evicted")
 
 
 def test_longer_names_are_data(scene):
@@ -187,3 +192,27 @@ def test_removal_that_copies_a_sorted_set_for_its_undo(scene):
             assert wire.ask("ZADD", "z", *[word for j in range(100) for word in (0, os.urandom(900))]) == 100
         refusal = wire.ask("EVAL", "return redis.call('ZREMRANGEBYRANK', 'z', 1, -2)", 0)
         assert str(refusal).startswith("OOM") and wire.ask("ZCARD", "z") == 7000
+
+
+def repeat(wire, requests):
+    """Sends the requests in pipelines, and returns the replies."""
+    replies = []
+    for first in range(0, len(requests), 100):
+        wire.send(b"".join(requests[first:first + 100]))
+        replies += [wire.reply() for _ in requests[first:first + 100]]
+    return replies
+
+
+def test_long_slow_log(scene):
+    with within_small_limit(scene.node(**SMALL, server__slowlog_len=100_000, server__slowlog_threshold=0)) as connect:
+        wire = connect()
+        repeat(wire, [command("EXISTS", *[b"k" * 128] * 31)] * 8000)
+        assert wire.ask("SLOWLOG", "LEN") > 128 and wire.ask("SET", "k", "v") == "OK"
+
+
+def test_long_acl_log(scene):
+    with within_small_limit(scene.node(**SMALL, acl__log_max=100_000)) as connect:
+        wire, denied = connect(), connect()
+        assert wire.ask("ACL", "SETUSER", "u", "on", "nopass", "+get") == denied.ask("AUTH", "u", "any") == "OK"
+        repeat(denied, [command("GET", i) for i in range(26_000)])
+        assert len(wire.ask("ACL", "LOG", 200)) == 200 and wire.ask("SET", "k", "v") == "OK"

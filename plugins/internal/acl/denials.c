@@ -5,8 +5,10 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/base/metric.h"
 
+#define LIMIT_PARTS 32u /* The list may use one of this many parts of the process's memory. */
 #define MERGE_WINDOW_MS 60000u
 #define MERGE_SEARCH_MAX                                                                           \
     10u /* Number of newest entries that are searched for an identical denial. */
@@ -51,7 +53,7 @@ static void entry_remove(struct denials *denials, struct denial_entry *entry)
     mem_free(MEM_OTHER, entry);
 }
 
-static void denials_trim(struct denials *denials, uint32_t n_max)
+static void denials_trim(struct denials *denials, uint64_t n_max)
 {
     while (denials->n > n_max) entry_remove(denials, TAILQ_LAST(&denials->entries, denial_list));
 }
@@ -72,6 +74,7 @@ static void denials_insert(struct denials *denials, struct denial_entry *entry)
     TAILQ_INSERT_HEAD(&denials->entries, entry, link);
     denials->n++;
     denials_trim(denials, LOAD_RELAXED(denials->n_max));
+    denials_trim(denials, mem_limit_part(LIMIT_PARTS) / mem_charge_of(sizeof *entry));
 }
 
 void denials_add(struct denials *denials, const struct denial *denial)

@@ -5,14 +5,18 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/base/metric.h"
 #include "core/command/execute.h"
+
+#define LIMIT_PARTS 32u /* A ring may use one of this many parts of the process's memory. */
 
 void event_ring_trim(struct event_ring *ring, uint32_t n)
 {
     for (; ring->n > n; ring->n--) {
         struct event *oldest = ring->oldest;
         ring->oldest = oldest->newer;
+        ring->bytes -= mem_charge_of(sizeof *oldest + oldest->detail_bytes);
         mem_free(MEM_OTHER, oldest);
     }
     if (ring->n > 0) ring->oldest->older = NULL;
@@ -30,7 +34,9 @@ static void event_ring_push(struct event_ring *ring, uint32_t max, int64_t unix_
     if (ring->n++ > 0) ring->newest->newer = event;
     else ring->oldest = event;
     ring->newest = event;
+    ring->bytes += mem_charge_of(sizeof *event + detail.len);
     event_ring_trim(ring, max);
+    while (ring->bytes > mem_limit_part(LIMIT_PARTS)) event_ring_trim(ring, ring->n - 1);
 }
 
 uint64_t events_configure(struct events *events, int64_t slow_us, uint32_t slow_max,

@@ -3,7 +3,8 @@
  * Both keep their newest events in bounded lists of the same type, struct event_ring. The slow log
  * has one ring. Its events contain the command, truncated so that 128 events never use more than
  * about 700 KiB. The latency monitor has one ring per kind of spike ("command", "expire-cycle"),
- * and keeps only the worst spike of each second. An event is dropped if memory runs out.
+ * and keeps only the worst spike of each second. An event is dropped if memory runs out, and the
+ * oldest events are dropped if a long ring exceeds its part of the process's memory.
  *
  * Thread: [any-thread]. Code that reads the rings must hold the lock.
  * Cost: one relaxed load for an event below the threshold. */
@@ -35,6 +36,7 @@ struct event_ring {
     const char *name; /* The kind of latency spike, or NULL while the ring is unused. */
     struct event *newest, *oldest;
     uint32_t n;
+    uint64_t bytes;
     int64_t next_id;
     int64_t worst_us; /* The longest duration since the ring was last empty. */
 };
