@@ -216,3 +216,13 @@ def test_long_acl_log(scene):
         assert wire.ask("ACL", "SETUSER", "u", "on", "nopass", "+get") == denied.ask("AUTH", "u", "any") == "OK"
         repeat(denied, [command("GET", i) for i in range(26_000)])
         assert len(wire.ask("ACL", "LOG", 200)) == 200 and wire.ask("SET", "k", "v") == "OK"
+
+
+@pytest.mark.slow
+def test_users_with_many_short_rules(scene):
+    selectors = ["(" + " ".join(f"~{i}" for i in range(33)) + ")"] * 256
+    with within_small_limit(scene.node(**SMALL)) as connect:
+        wire = connect()
+        replies = [wire.ask("ACL", "SETUSER", i, *selectors) for i in range(50)]
+        assert replies[0] == "OK" and replies[-1].startswith("OOM")
+        assert wire.ask("SET", "k", "v") == "OK" and wire.ask("ACL", "DELUSER", 0) == 1

@@ -4,11 +4,13 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/server/audit.h"
 #include "core/server/conn_requests.h"
 #include "plugins/internal/acl/acl.h"
 
 #define FIRST_ARG 2u
+#define PARSED_PER_TEXT_BYTE 16u /* Short rules take this much more memory once they are parsed. */
 
 struct acl_update *acl_update_new(const struct call *call, enum acl_update_kind kind)
 {
@@ -130,6 +132,10 @@ bool acl_update_compute(struct acl_update *update, struct user_table *table,
     users_write(user_table_shared(table), &old);
     *ret_differs = !slice_equal(text_bytes(&old), text_bytes(ret));
     if (rc == 0 && (ret->failed || old.failed)) rc = LOOM_E_NOMEM;
+    /* The allocator never refuses the memory of users, because every node must apply them. */
+    if (rc == 0 && ret->used > USER_LINE_MAX && ret->used > old.used &&
+        !mem_is_available(PARSED_PER_TEXT_BYTE * ret->used))
+        rc = LOOM_E_NOMEM;
     if (rc == 0 && ret->used > USERS_TEXT_MAX && ret->used > old.used)
         rc = error_set(
             error, LOOM_E_LIMIT,
