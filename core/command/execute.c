@@ -19,6 +19,8 @@
 #include "core/store/observer.h"
 #include "core/store/waiter.h"
 
+#define KEPT_KEYS_MAX 4096u
+
 /* ---- statistics ------------------------------------------------------------------------------ */
 
 /* These are the commands of a batch that were timed individually, and their total time. */
@@ -48,6 +50,14 @@ bool executor_keys(struct executor *x, uint32_t n)
     x->keys = to;
     x->keys_capacity = n;
     return true;
+}
+
+void executor_trim(struct executor *x)
+{
+    if (x->keys_capacity <= KEPT_KEYS_MAX) return;
+    mem_free(MEM_BUFFER, x->keys);
+    x->keys = NULL;
+    x->keys_capacity = 0;
 }
 
 void executor_close(struct executor *x)

@@ -128,6 +128,8 @@ void executor_close(struct executor *x);
  * The array is used by a command with several keys, and by a command that a script calls (the
  * script itself does not use it). The function returns false if memory is exhausted. */
 bool executor_keys(struct executor *x, uint32_t n);
+/* executor_trim() frees that array if it is large. Call it periodically, between commands. */
+void executor_trim(struct executor *x);
 
 static inline bool executor_has_lease(const struct executor *x, const struct store_key *key)
 {

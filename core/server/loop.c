@@ -131,6 +131,7 @@ static void on_tick(uv_timer_t *timer)
     if (loop->index == 0) timekeeping_tick(server);
     on_housekeeping(timer);
     sweep_idle(loop);
+    executor_trim(&loop->executor);
     if (loop->index == 0) conn_memory_tick(server);
     on_reclaim(&loop->reclaim);
     resume_connections(loop);

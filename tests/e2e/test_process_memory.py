@@ -226,3 +226,9 @@ def test_users_with_many_short_rules(scene):
         replies = [wire.ask("ACL", "SETUSER", i, *selectors) for i in range(50)]
         assert replies[0] == "OK" and replies[-1].startswith("OOM")
         assert wire.ask("SET", "k", "v") == "OK" and wire.ask("ACL", "DELUSER", 0) == 1
+
+
+def test_command_with_many_keys_returns_its_memory(scene):
+    wire = scene.node().wire()
+    assert wire.ask("EXISTS", *["k"] * 200_000) == 0
+    until(lambda: figures(wire)["mem_account_clients"] < 4 * MIB, "the memory for the keys to be freed")

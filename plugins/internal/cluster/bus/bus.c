@@ -145,6 +145,7 @@ static void run_queue(struct bus *bus)
     uint32_t budget_us = LOAD_RELAXED(server->expire_paused) ? 0 : pace_budget_us(&bus->pace);
 
     pace_stepped(&bus->pace, submit_queue_tick(bus->queue, steady_ms, budget_us));
+    executor_trim(&bus->executor);
     timekeeping_agree(server, bus->cluster, cluster_time_tick);
     bus->next_tick_ms = bus->now_ms + (bus->pace.has_backlog ? PACE_BACKLOG_MS : BUS_TICK_MS);
 }
