@@ -232,3 +232,38 @@ def test_command_with_many_keys_returns_its_memory(scene):
     wire = scene.node().wire()
     assert wire.ask("EXISTS", *["k"] * 200_000) == 0
     until(lambda: figures(wire)["mem_account_clients"] < 4 * MIB, "the memory for the keys to be freed")
+
+
+def library(name, n_bytes):
+    return f"#!lua name={name}\nredis.register_function('{name}', function() return 1 end) --" + "x" * n_bytes
+
+
+def test_cached_scripts_leave_memory_to_run_scripts(scene):
+    with within_small_limit(scene.node(**SMALL)) as connect:
+        wire = connect()
+        shas = [wire.ask("SCRIPT", "LOAD", f"return {i} --" + "x" * 100_000) for i in range(170)]
+        loaded = [wire.ask("FUNCTION", "LOAD", library(f"f{i}", 100_000)) for i in range(170)]
+        assert loaded[0] == b"f0" and "library size limit exceeded" in loaded[-1]
+        assert wire.ask("EVALSHA", shas[-1], 0) == 169 and wire.ask("EVAL", HOLD_MIB, 0, 4) == 4
+        assert wire.ask("SCRIPT", "FLUSH") == wire.ask("FUNCTION", "FLUSH") == "OK"
+
+
+@pytest.mark.slow
+@pytest.mark.needs_wal
+def test_script_caches_of_all_groups_share_one_limit(scene):
+    cluster = Cluster(scene, cluster__groups=16, server__process_memory_max="128MiB", persistence__sync="never")
+    wire = cluster.start_all().nodes[0].wire()
+    assert [wire.ask("EVAL", f"return {i} --" + "x" * 300_000, 1, i) for i in range(400)] == list(range(400))
+    assert all(figures(node.wire())["mem_account_scripts"] < 32 * MIB for node in cluster.nodes)
+
+
+@pytest.mark.slow
+def test_cache_mode_limits_what_it_copies_into_each_group(scene):
+    cluster = cache_cluster(scene, server__process_memory_max="128MiB").start_all()
+    balanced(cluster)
+    wire = cluster.nodes[0].wire()
+    assert "library size limit exceeded" in wire.ask("FUNCTION", "LOAD", library("f", 8 * MIB))
+    for i in range(15):
+        wire.ask("SCRIPT", "LOAD", f"return {i} --" + "x" * 150_000)
+        repeat(wire, [command("EVAL", "return 1", 1, key) for key in range(200)])
+    assert all(figures(node.wire())["mem_account_scripts"] < 20 * MIB for node in cluster.nodes)

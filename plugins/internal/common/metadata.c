@@ -6,11 +6,13 @@
 
 #include "core/base/hash.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/base/metric.h"
 #include "core/store/effects.h"
 #include "core/store/logged.h"
 
 #define HEAD_BYTES 4u
+#define LIMIT_PARTS 8u
 
 void metadata_install(struct metadata *c, struct store *store)
 {
@@ -180,41 +182,83 @@ void metadata_remove(struct metadata *c, struct metadata_item *item)
 
 /* metadata_can_fit() returns true if an item of this size can be added, evicting scripts if
  * necessary. A script from EVAL may not evict scripts from SCRIPT LOAD. */
-static bool metadata_can_fit(const struct metadata *c, enum metadata_kind kind, uint64_t bytes)
+static bool metadata_can_fit(const struct metadata *c, enum metadata_kind kind, uint64_t bytes,
+                             uint64_t max_bytes)
 {
     uint64_t used = kind_is_script(kind) ? 0 : c->library_bytes;
 
-    if (kind == METADATA_EVAL && c->script_bytes + bytes > METADATA_BYTES_MAX) {
+    if (kind == METADATA_EVAL && c->script_bytes + bytes > max_bytes) {
         used = c->script_bytes;
         for (const struct metadata_item *at = c->queues[kind].oldest; at != NULL; at = at->newer)
             used -= item_bytes(at);
     }
-    return used + bytes <= METADATA_BYTES_MAX;
+    return used + bytes <= max_bytes;
+}
+
+uint64_t metadata_max_bytes(const struct store *store)
+{
+    uint64_t n_groups = 0;
+
+    for (uint32_t i = 0; store != NULL && i < store_n_partitions(store); i++)
+        n_groups += LOAD_RELAXED(store_partition(store, i)->metadata) != NULL;
+    uint64_t bytes = mem_limit_part(LIMIT_PARTS * (n_groups > 0 ? n_groups : 1));
+
+    return bytes < METADATA_BYTES_MAX ? bytes : METADATA_BYTES_MAX;
+}
+
+static void metadata_evict_script(struct metadata *c)
+{
+    metadata_remove(c, c->queues[c->n[METADATA_EVAL] > 0 ? METADATA_EVAL : METADATA_LOAD].oldest);
+    METRIC_ADD(c->n_evicted, 1);
+}
+
+void metadata_trim_scripts(struct metadata *c, uint64_t max_bytes)
+{
+    while (c->script_bytes > max_bytes) metadata_evict_script(c);
+}
+
+/* metadata_reuse() returns true if the script is cached already, and marks it as used. */
+static bool metadata_reuse(struct metadata *c, enum metadata_kind kind, struct metadata_item *known)
+{
+    if (known == NULL || known->kind < kind) return false;
+    metadata_touch(c, known);
+    return true;
+}
+
+/* metadata_insert() adds an item, which replaces `known` unless that is NULL. */
+static int metadata_insert(struct metadata *c, enum metadata_kind kind, struct loom_slice name,
+                           struct loom_slice body, struct metadata_item *known, uint64_t max_bytes)
+{
+    uint64_t bytes = METADATA_ITEM_BYTES + name.len + body.len;
+
+    if (name.len > METADATA_NAME_MAX || !metadata_can_fit(c, kind, bytes, max_bytes))
+        return LOOM_E_LIMIT;
+    struct metadata_item *item = item_new(kind, name, body);
+
+    if (item == NULL) return LOOM_E_NOMEM;
+    metadata_remove(c, known);
+    if (kind_is_script(kind)) metadata_trim_scripts(c, max_bytes - bytes);
+    if (kind == METADATA_EVAL && c->n[kind] >= METADATA_EVALS_MAX) metadata_evict_script(c);
+    metadata_link(c, item);
+    return 0;
 }
 
 int metadata_add(struct metadata *c, enum metadata_kind kind, struct loom_slice name,
                  struct loom_slice body)
 {
     struct metadata_item *known = kind_is_script(kind) ? metadata_find(c, kind, name) : NULL;
-    uint64_t bytes = METADATA_ITEM_BYTES + name.len + body.len;
 
-    if (known != NULL && known->kind >= kind) {
-        metadata_touch(c, known);
-        return 0;
-    }
-    if (name.len > METADATA_NAME_MAX || !metadata_can_fit(c, kind, bytes)) return LOOM_E_LIMIT;
-    struct metadata_item *item = item_new(kind, name, body);
+    if (metadata_reuse(c, kind, known)) return 0;
+    return metadata_insert(c, kind, name, body, known, METADATA_BYTES_MAX);
+}
 
-    if (item == NULL) return LOOM_E_NOMEM;
-    metadata_remove(c, known);
-    while (kind_is_script(kind) && (c->script_bytes + bytes > METADATA_BYTES_MAX ||
-                                    (kind == METADATA_EVAL && c->n[kind] >= METADATA_EVALS_MAX))) {
-        metadata_remove(c,
-                        c->queues[c->n[METADATA_EVAL] > 0 ? METADATA_EVAL : METADATA_LOAD].oldest);
-        METRIC_ADD(c->n_evicted, 1);
-    }
-    metadata_link(c, item);
-    return 0;
+int metadata_add_script(struct metadata *c, const struct store *store, enum metadata_kind kind,
+                        struct loom_slice name, struct loom_slice body)
+{
+    struct metadata_item *known = metadata_find(c, kind, name);
+
+    if (metadata_reuse(c, kind, known)) return 0;
+    return metadata_insert(c, kind, name, body, known, metadata_max_bytes(store));
 }
 
 static void metadata_clear_users(struct metadata *c)

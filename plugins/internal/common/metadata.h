@@ -2,8 +2,8 @@
  * the function libraries and the ACL users.
  *
  *   EVAL      [least recently used] ... [newest]   at most METADATA_EVALS_MAX; evicted first
- *   LOAD      [least recently used] ... [newest]   with EVAL, at most METADATA_BYTES_MAX
- *   LIBRARY   library, its functions, library      another METADATA_BYTES_MAX; never evicted
+ *   LOAD      [least recently used] ... [newest]   with EVAL, at most metadata_max_bytes()
+ *   LIBRARY   library, its functions, library      as much again; never evicted
  *   USERS     one text, written and read by plugins/internal/acl; in the first Raft group only
  *
  * An in-memory store has one instance, which the plugin acl owns. With a Raft log, each Raft group
@@ -89,6 +89,16 @@ struct metadata_item *metadata_find(const struct metadata *c, enum metadata_kind
  * case. */
 int metadata_add(struct metadata *c, enum metadata_kind kind, struct loom_slice name,
                  struct loom_slice body);
+/* metadata_max_bytes() returns how much a command may make an instance hold of scripts, and of
+ * libraries. It is at most METADATA_BYTES_MAX, and all instances of the store share an eighth of
+ * the process's limit. `store` is NULL for a single instance. The result can differ between
+ * nodes, so the log and snapshots are applied without it. The cost is O(partitions). */
+uint64_t metadata_max_bytes(const struct store *store);
+/* metadata_add_script() is metadata_add() for a client's script, within metadata_max_bytes(). */
+int metadata_add_script(struct metadata *c, const struct store *store, enum metadata_kind kind,
+                        struct loom_slice name, struct loom_slice body);
+/* metadata_trim_scripts() evicts scripts until the rest use at most max_bytes. */
+void metadata_trim_scripts(struct metadata *c, uint64_t max_bytes);
 /* metadata_touch() makes a script the most recently used. */
 void metadata_touch(struct metadata *c, struct metadata_item *script);
 /* metadata_remove() removes a script, or a library together with its functions. */

@@ -97,7 +97,8 @@ static void eval_cache_script(struct call *call)
     char sha[SHA_BYTES + 1];
 
     if (sha_of(call->argv[1], sha))
-        metadata_add(metadata_of(call), METADATA_EVAL, slice_of(sha, SHA_BYTES), call->argv[1]);
+        metadata_add_script(metadata_of(call), call->store, METADATA_EVAL, slice_of(sha, SHA_BYTES),
+                            call->argv[1]);
 }
 
 static void run_evalsha(struct call *call)

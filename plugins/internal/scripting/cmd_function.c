@@ -67,6 +67,14 @@ static bool staging_add(struct library_staging *staging, struct loom_slice body,
            functions_compile(staging->call, &script, &staging->libraries);
 }
 
+/* The limit may have fallen since the libraries were loaded, so only growth is refused. */
+static int staging_fits(const struct library_staging *staging, const struct metadata *c,
+                        uint64_t bytes)
+{
+    if (bytes <= c->library_bytes || bytes <= metadata_max_bytes(staging->call->store)) return 0;
+    return staging_failed(staging->call, LOOM_E_LIMIT);
+}
+
 static int staging_check(const struct library_staging *staging, const struct metadata *c)
 {
     uint64_t bytes = staging->libraries.library_bytes + c->library_bytes;
@@ -89,14 +97,16 @@ static int staging_check(const struct library_staging *staging, const struct met
             return LOOM_E_INVALID;
         }
     }
-    return bytes <= METADATA_BYTES_MAX ? 0 : staging_failed(staging->call, LOOM_E_LIMIT);
+    return staging_fits(staging, c, bytes);
 }
 
 static int staging_commit(struct metadata *c, void *arg)
 {
     struct library_staging *staging = arg;
     const struct metadata_item *first = first_library(&staging->libraries);
-    int rc = staging->policy == FUNCTION_FLUSH ? 0 : staging_check(staging, c);
+    int rc = staging->policy == FUNCTION_FLUSH
+                 ? staging_fits(staging, c, staging->libraries.library_bytes)
+                 : staging_check(staging, c);
 
     for (const struct metadata_item *at = first; rc == 0 && at != NULL; at = at->newer)
         rc = staging_failed(staging->call,

@@ -27,8 +27,8 @@ static void script_reply_loaded(struct call *call, int rc, const char *sha)
     if (rc == 0) reply_text(call->reply, sha);
     else if (rc != LOOM_E_LIMIT) call_failed(call, rc);
     else
-        call_error(call, "script too large: the script cache holds at most %u MiB",
-                   METADATA_BYTES_MAX >> 20);
+        call_error(call, "script too large: the script cache holds at most %u KiB on this node",
+                   (unsigned)(metadata_max_bytes(call->store) >> 10));
 }
 
 /* script_flush_on_arrival() clears the local caches of all nodes (local_scripts.h), because no log
@@ -48,22 +48,28 @@ static int script_flush_on_arrival(struct call *call, struct normalized *n)
 
 /* ---- the replicated script cache ------------------------------------------------------------- */
 
-static int script_add(struct metadata *c, void *name_and_body)
-{
-    const struct loom_slice *parts = name_and_body;
+struct loaded_script {
+    const struct call *call;
+    char sha[SHA_BYTES + 1];
+};
 
-    return metadata_add(c, METADATA_LOAD, parts[0], parts[1]);
+static int script_add(struct metadata *c, void *arg)
+{
+    const struct loaded_script *s = arg;
+
+    return metadata_add_script(c, s->call->store, METADATA_LOAD, slice_of(s->sha, SHA_BYTES),
+                               s->call->argv[2]);
 }
 
 static void run_load(struct call *call)
 {
-    char sha[SHA_BYTES + 1];
-    struct loom_slice parts[] = {slice_of(sha, SHA_BYTES), call->argv[2]};
+    struct loaded_script s = {.call = call};
 
     if (!script_compiles(call)) return;
-    script_reply_loaded(
-        call, sha_of(parts[1], sha) ? script_cache_update(call, script_add, parts) : LOOM_E_NOMEM,
-        sha);
+    script_reply_loaded(call,
+                        sha_of(call->argv[2], s.sha) ? script_cache_update(call, script_add, &s)
+                                                     : LOOM_E_NOMEM,
+                        s.sha);
 }
 
 static void run_exists(struct call *call)

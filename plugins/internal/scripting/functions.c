@@ -2,7 +2,7 @@
 #include "plugins/internal/scripting/functions.h"
 
 #define TOO_LARGE                                                                                  \
-    "ERR library size limit exceeded: all libraries together can use at most %u MiB. Remove some " \
+    "ERR library size limit exceeded: all libraries together can use at most %u KiB. Remove some " \
     "with FUNCTION DELETE"
 
 const char *const functions_flags[FUNCTIONS_FLAGS] = {"no-writes", "allow-oom", "allow-stale",
@@ -75,7 +75,7 @@ static int functions_add(struct loom_call *call, const struct loom_script_code *
     int rc =
         metadata_add(to, METADATA_FUNCTION, functions_lower(name, lower), slice_of(body, bytes));
 
-    if (rc == LOOM_E_LIMIT) return loom_reply_error(call, TOO_LARGE, METADATA_BYTES_MAX >> 20);
+    if (rc == LOOM_E_LIMIT) return loom_reply_error(call, TOO_LARGE, METADATA_BYTES_MAX >> 10);
     return rc != 0 ? loom_reply_nomem(call) : 0;
 }
 
@@ -94,5 +94,5 @@ bool functions_compile(struct call *call, const struct script *library, struct m
 void functions_failed(struct call *call, int rc)
 {
     if (rc != LOOM_E_LIMIT) call_failed(call, rc);
-    else reply_error(call->reply, TOO_LARGE, METADATA_BYTES_MAX >> 20);
+    else reply_error(call->reply, TOO_LARGE, (unsigned)(metadata_max_bytes(call->store) >> 10));
 }

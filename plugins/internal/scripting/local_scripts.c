@@ -35,7 +35,7 @@ int local_scripts_add(struct local_scripts *cache, struct loom_slice body, enum 
 {
     if (!sha_of(body, ret_sha)) return LOOM_E_NOMEM;
     pthread_mutex_lock(&cache->lock);
-    int rc = metadata_add(&cache->store, kind, slice_of(ret_sha, SHA_BYTES), body);
+    int rc = metadata_add_script(&cache->store, NULL, kind, slice_of(ret_sha, SHA_BYTES), body);
 
     pthread_mutex_unlock(&cache->lock);
     return rc;

@@ -116,6 +116,7 @@ bool cache_install_metadata(struct cache_mode *cache, uint32_t group, uint64_t u
     if (version != all->installed[group]) {
         metadata_clear_libraries(p->metadata);
         rc = add_sections(p->metadata, encoded, false);
+        metadata_trim_scripts(p->metadata, metadata_max_bytes(p->store));
         if (rc == 0 && group == 0) rc = add_sections(p->metadata, encoded, true);
     }
     if (rc == 0) STORE_RELAXED(all->installed[group], version);
