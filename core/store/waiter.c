@@ -3,6 +3,7 @@
 #include "core/store/waiter.h"
 
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/store/store_private.h"
 #include "core/store/types.h"
 
@@ -171,7 +172,9 @@ static struct waiter *find_wait_id(const struct store_key *key, uint64_t wait_id
 static struct proxy *proxy_new(const struct store_key *key)
 {
     struct partition *p = key->partition;
-    bool under_limit = p->waiting.n_proxies < PROXIES_MAX / store_n_partitions(p->store);
+    uint64_t n = (uint64_t)p->waiting.n_proxies * store_n_partitions(p->store);
+    /* No client is charged for the names, so those of all partitions must leave as much free. */
+    bool under_limit = n < PROXIES_MAX && (n == 0 || mem_is_available(n * key->key.bytes));
     struct proxy *proxy = under_limit ? mem_zalloc(MEM_CONN, sizeof *proxy) : NULL;
 
     if (proxy == NULL || (proxy->waiter.watch = partition_watch(key)) == NULL) {

@@ -267,3 +267,39 @@ def test_cache_mode_limits_what_it_copies_into_each_group(scene):
         wire.ask("SCRIPT", "LOAD", f"return {i} --" + "x" * 150_000)
         repeat(wire, [command("EVAL", "return 1", 1, key) for key in range(200)])
     assert all(figures(node.wire())["mem_account_scripts"] < 20 * MIB for node in cluster.nodes)
+
+
+@pytest.fixture
+def large_and_small(scene):
+    """Yields two nodes of a cluster. The first has the memory for many clients, and the second has not."""
+    if where.sanitized():
+        pytest.skip("a sanitizer has its own allocator")
+    cluster = Cluster(scene, storage__max_memory="8MiB", persistence__sync="never")
+    for i, limit in enumerate(("1GiB", "1GiB", "128MiB")):
+        cluster.start(i, server__process_memory_max=limit)
+    yield cluster.ready().nodes[0], cluster.nodes[2]
+
+
+@pytest.mark.slow
+@pytest.mark.needs_wal
+def test_subscriptions_at_another_node(large_and_small):
+    large, small = large_and_small
+    subscribers, wire = [large.wire() for _ in range(4)], small.wire()
+    assert subscribers[0].ask("SUBSCRIBE", "first")[2] == 1
+    until(lambda: wire.ask("PUBSUB", "NUMSUB", "first")[1] == 1, "the subscription to be known")
+    for i in range(300):
+        subscribers[i % 4].ask("PSUBSCRIBE", f"{i}*" + "a?" * 20_000)
+    assert subscribers[0].ask("UNSUBSCRIBE", "first")[0] == b"unsubscribe"
+    until(lambda: small.wire().ask("PUBSUB", "NUMSUB", "first")[1] == 0, "all counts to arrive")
+    assert has_kept_its_limit(small)
+
+
+@pytest.mark.slow
+@pytest.mark.needs_wal
+def test_blocked_clients_at_another_node(large_and_small):
+    large, small = large_and_small
+    wire, blocked = large.wire(), [large.wire() for _ in range(100)]
+    for i, other in enumerate(blocked):
+        other.send(command("BLPOP", *[f"{{{i}}}{j:060000}" for j in range(15)], 0))
+        until(lambda i=i: figures(wire)["blocked_clients"] > i, "the client to block")
+    assert small.wire().ask("SET", "k", "v") == "OK" and figures(small.wire())["mem_account_clients"] < 48 * MIB

@@ -3,6 +3,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/base/pack.h"
 
 #define DIGEST_INTERVAL_MS 1000u
@@ -171,7 +172,8 @@ static int receive_count(struct subscriber_counts *c, struct counts_node *at, st
     const struct loom_slice name = unpack_rest(u);
 
     if (u->bad || kind > TOPIC_SHARD || name.len > BROKER_NAME_MAX) return LOOM_E_INVALID;
-    struct topic *topic = broker_topic(c->broker, kind, name);
+    struct topic *topic = n > 0 && mem_is_available(0) ? broker_topic(c->broker, kind, name)
+                                                       : broker_find(c->broker, kind, name);
     struct remote_count *count = topic != NULL ? remote_count_find(c, at, topic) : NULL;
 
     if (count == NULL && topic != NULL) count = remote_count_create(c, at, topic);
