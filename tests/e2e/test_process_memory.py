@@ -303,3 +303,18 @@ def test_blocked_clients_at_another_node(large_and_small):
         other.send(command("BLPOP", *[f"{{{i}}}{j:060000}" for j in range(15)], 0))
         until(lambda i=i: figures(wire)["blocked_clients"] > i, "the client to block")
     assert small.wire().ask("SET", "k", "v") == "OK" and figures(small.wire())["mem_account_clients"] < 48 * MIB
+
+
+@pytest.mark.slow
+def test_console_responses_that_are_not_read(scene):
+    node = scene.node(**SMALL)
+    with within_small_limit(node) as connect, contextlib.ExitStack() as stack:
+        wire = connect()
+        assert wire.ask("RPUSH", "list", *[b"\1" * 1000] * 200) == 200
+        for _ in range(50):
+            browser = stack.enter_context(socket.socket())
+            browser.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 1460)  # Otherwise the kernel takes it all.
+            browser.connect(("127.0.0.1", node.health_port))
+            browser.sendall(f"GET {API}key?key=list&count=200 HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n".encode())
+            with contextlib.suppress(ConnectionError):
+                assert browser.recv(12) in (b"HTTP/1.1 200", b"HTTP/1.1 503", b"")

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/protocol/reply_reader.h"
 #include "plugins/internal/acl/acl.h"
 #include "plugins/internal/console/origin.h"
@@ -154,7 +155,10 @@ static enum channel_state channel_receive(struct channel *channel)
     if (n < 0 && (errno == EAGAIN || errno == EINTR)) return CHANNEL_WAITING;
     if (n <= 0) return CHANNEL_BROKEN;
     if (replies->used + (size_t)n > CHANNEL_REPLIES_BYTES) return CHANNEL_TOO_LARGE;
+    bool was_refusable = mem_set_refusable(true);
+
     text_add_bytes(replies, buffer, (size_t)n);
+    mem_set_refusable(was_refusable);
     if (replies->failed) return CHANNEL_BROKEN;
     struct loom_slice rest =
         slice_of(replies->at + channel->scanned_bytes, replies->used - channel->scanned_bytes);

@@ -11,6 +11,7 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/base/socket_peer.h"
 #include "core/config/config.h"
 #include "core/plugin/slow.h"
@@ -276,8 +277,11 @@ static void httpd_on_idle(uv_idle_t *idle)
     struct httpd_client *client = TAILQ_FIRST(&httpd->queue);
 
     if (client != NULL) {
+        bool was_refusable = mem_set_refusable(true); /* Many large responses may be unread. */
+
         client_leave_queue(client);
         client->page->route.handle(client->page->route.arg, &client->exchange);
+        mem_set_refusable(was_refusable);
     }
     if (TAILQ_EMPTY(&httpd->queue)) uv_idle_stop(idle);
 }
