@@ -3,17 +3,24 @@
 
 #include "core/base/hash.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
+#include "core/base/metric.h"
 #include "core/base/random.h"
 #include "core/store/effects.h"
 
 #define CAPACITY_MIN 16u
 #define DB_MASK UINT64_C(15)
 #define EXISTS UINT64_C(1)
+/* All tables share the first part of the process's limit. Any generation may use the second. */
+#define ALL_TABLES_PARTS 8u
+#define GENERATION_PARTS 2048u
 
 struct versions_slot {
     uint64_t key;   /* Hash of the key name, with the database in the DB_MASK bits. */
     uint64_t since; /* clock << 1 | EXISTS, or 0 if the slot is free. */
 };
+
+static uint64_t all_bytes; /* The atomic size of the tables of all groups. */
 
 static uint64_t key_of_name(struct loom_slice name, uint8_t db)
 {
@@ -41,10 +48,33 @@ static uint64_t generation_since(const struct versions_generation *g, uint64_t k
     return g->n > 0 ? generation_probe(g, key)->since : 0;
 }
 
+static uint64_t generation_bytes(const struct versions_generation *g)
+{
+    return g->capacity * sizeof *g->slots;
+}
+
+static void generation_free(struct versions_generation *g)
+{
+    __atomic_fetch_sub(&all_bytes, generation_bytes(g), __ATOMIC_RELAXED);
+    mem_free(MEM_LOG, g->slots);
+}
+
+static bool generation_must_grow(const struct versions_generation *g)
+{
+    return 2 * (g->n + 1) > g->capacity;
+}
+
+static bool generation_is_full(const struct versions_generation *g)
+{
+    return g->n >= VERSIONS_GENERATION_KEYS ||
+           (generation_must_grow(g) && 2 * generation_bytes(g) > mem_limit_part(GENERATION_PARTS) &&
+            LOAD_RELAXED(all_bytes) + generation_bytes(g) > mem_limit_part(ALL_TABLES_PARTS));
+}
+
 static int generation_add(struct versions *v, struct versions_generation *g,
                           struct versions_slot slot)
 {
-    if (2 * (g->n + 1) > g->capacity) {
+    if (generation_must_grow(g)) {
         struct versions_generation to = {.n = g->n,
                                          .capacity = g->capacity ? 2 * g->capacity : CAPACITY_MIN};
 
@@ -54,7 +84,8 @@ static int generation_add(struct versions *v, struct versions_generation *g,
         to.multiplier |= 1;
         for (uint32_t i = 0; i < g->capacity; i++)
             if (g->slots[i].since != 0) *generation_probe(&to, g->slots[i].key) = g->slots[i];
-        mem_free(MEM_LOG, g->slots);
+        __atomic_fetch_add(&all_bytes, generation_bytes(&to), __ATOMIC_RELAXED);
+        generation_free(g);
         *g = to;
     }
     *generation_probe(g, slot.key) = slot;
@@ -113,8 +144,8 @@ static void generation_remove_db(struct versions *v, struct versions_generation 
 
 void versions_clear(struct versions *v)
 {
-    mem_free(MEM_LOG, v->young.slots);
-    mem_free(MEM_LOG, v->old.slots);
+    generation_free(&v->young);
+    generation_free(&v->old);
     versions_init(v);
 }
 
@@ -127,8 +158,8 @@ static int versions_note(struct watch_table *table, struct loom_slice name, uint
     slot.since = generation_since(&v->old, slot.key);
     if (slot.since == 0) slot.since = ++v->table.clock << 1 | (exists ? EXISTS : 0);
     generation_remove(v, &v->old, slot.key);
-    if (v->young.n == VERSIONS_GENERATION_KEYS) {
-        mem_free(MEM_LOG, v->old.slots);
+    if (generation_is_full(&v->young)) {
+        generation_free(&v->old);
         v->table.n_keys -= v->old.n;
         v->old = v->young;
         v->young = (struct versions_generation){0};

@@ -19,7 +19,8 @@
 
 #include "core/store/extension.h"
 
-/* A watched key is discarded only after at least this many other keys were added. */
+/* A watched key is discarded only after at least this many other keys were added. Fewer suffice
+ * once the tables of all groups use an eighth of the process's limit: about 2,000 in 256 MiB. */
 #define VERSIONS_GENERATION_KEYS 131072u
 
 struct versions_slot;

@@ -1,6 +1,8 @@
 /* This file tests the versions of watched keys and their limit. */
 #include <criterion/criterion.h>
 
+#include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/store/effects.h"
 #include "plugins/internal/wal/records/versions.h"
 
@@ -44,4 +46,22 @@ Test(versions, a_restored_key_is_counted)
     cr_assert(versions_unchanged(&v, name, 0, v.table.clock));
     effects_free(&fx);
     versions_clear(&v);
+}
+
+Test(versions, the_tables_of_all_groups_share_a_part_of_the_limit)
+{
+    enum { GROUPS = 16, KEYS = 70000, RECENT = 500 };
+    static struct versions all[GROUPS];
+    uint32_t n_wrong = 0;
+
+    mem_limit_set(64 << 20, 0);
+    for (struct versions *v = all; v < all + GROUPS; v++) {
+        versions_init(v);
+        for (uint32_t i = 0; i < KEYS; i++) n_wrong += v->table.add(&v->table, slice_of(&i, 4), 0, true) != 0;
+        for (uint32_t i = KEYS - RECENT; i < KEYS; i++) n_wrong += !versions_unchanged(v, slice_of(&i, 4), 0, i + 1);
+    }
+    cr_expect_eq(n_wrong, 0);
+    cr_expect_lt(mem_used(MEM_LOG), 12 << 20);
+    for (struct versions *v = all; v < all + GROUPS; v++) versions_clear(v);
+    mem_limit_set(0, 0);
 }
