@@ -318,3 +318,11 @@ def test_console_responses_that_are_not_read(scene):
             browser.sendall(f"GET {API}key?key=list&count=200 HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n".encode())
             with contextlib.suppress(ConnectionError):
                 assert browser.recv(12) in (b"HTTP/1.1 200", b"HTTP/1.1 503", b"")
+
+
+def test_members_that_share_the_scores_of_long_members_are_added_together(scene):
+    with within_small_limit(scene.node(**SMALL, storage__max_memory=0)) as connect:
+        wire = connect()
+        repeat(wire, [command("ZADD", "z", i, os.urandom(1000)) for i in range(7000)])
+        reply = wire.ask("ZADD", "z", *[word for i in range(7000) for word in (i, i)])
+        assert wire.ask("ZCARD", "z") == (14_000 if reply == 7000 else 7000)

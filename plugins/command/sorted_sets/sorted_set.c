@@ -221,7 +221,10 @@ static int insert_scored(struct collection *set, struct member member)
         cursor_next(&at);
     }
     if (shares && find_nameless(set, (struct member){beside.name, member.score}, &nameless)) {
-        char *name = loom_temp_alloc(set->call, beside.name.len);
+        /* Temporary memory adds up over a command, and could be refused after its first change. */
+        char small[COLLECTION_PACKED_BYTES];
+        char *name =
+            beside.name.len <= sizeof small ? small : loom_temp_alloc(set->call, beside.name.len);
         if (!name) return LOOM_E_NOMEM;
         beside.name.data = memcpy(name, beside.name.data, beside.name.len);
         int rc = store_full_name(set, (struct member){beside.name, member.score});
