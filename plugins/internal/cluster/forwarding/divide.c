@@ -446,12 +446,15 @@ static bool take_piece(struct exec_part *part, struct reply *to)
 
 /* gather_command() writes the reply to the command at *plan, and advances *plan. `pieces` has space
  * for two replies of each part. */
-static bool gather_command(struct division *d, const uint32_t **plan, struct reply *pieces,
-                           struct reply *to)
+static bool gather_command(struct division *d, const struct command *command, const uint32_t **plan,
+                           struct reply *pieces, struct reply *to)
 {
     const uint32_t *at = *plan, n = at[1], n_order = at[2 + n];
-    struct gather gather = {
-        .kind = (enum gather_kind)at[0], .parts = pieces, .n_parts = n, .n_order = n_order};
+    struct gather gather = {.kind = (enum gather_kind)at[0],
+                            .is_write = command->flags & COMMAND_WRITE,
+                            .parts = pieces,
+                            .n_parts = n,
+                            .n_order = n_order};
 
     *plan = at + 3 + n + n_order;
     if (n == 1) return take_piece(&d->parts[at[2]], to);
@@ -480,7 +483,7 @@ static bool gather_commands(struct division *d, struct reply *to)
     reply_array(to, t->n_commands);
     for (const struct queued *q = t->first; is_valid && q != NULL; q = q->next)
         if (q->has_reply) reply_raw(to, q->argv[0].data, q->argv[0].len);
-        else is_valid = gather_command(d, &plan, pieces, to);
+        else is_valid = gather_command(d, q->command, &plan, pieces, to);
     for (uint32_t i = 0; pieces != NULL && i < 2 * d->n_parts; i++) reply_free(&pieces[i]);
     mem_free(MEM_BUFFER, pieces);
     return is_valid;

@@ -144,18 +144,36 @@ static void gather_any(const struct gather *m, struct reply *to)
     reply_move_rest(to, &m->parts[at], 0);
 }
 
+static bool part_is_error(const struct reply *part)
+{
+    return part->bytes > part->start && part->at[part->start] == '-';
+}
+
 /* first_failed_part() returns the first part with a failed buffer, else the first error reply, else
  * NULL. */
 static struct reply *first_failed_part(const struct gather *m)
 {
     for (uint32_t i = 0; i < m->n_parts; i++)
         if (m->parts[i].failed != REPLY_NO_FAILURE) return &m->parts[i];
-    for (uint32_t i = 0; i < m->n_parts; i++) {
-        const struct reply *part = &m->parts[i];
-
-        if (part->bytes > part->start && part->at[part->start] == '-') return &m->parts[i];
-    }
+    for (uint32_t i = 0; i < m->n_parts; i++)
+        if (part_is_error(&m->parts[i])) return &m->parts[i];
     return NULL;
+}
+
+static struct loom_slice part_text(const struct reply *part)
+{
+    return slice_of(part->at + part->start, part->bytes - part->start);
+}
+
+/* is_partial_write() returns true if the error `bad` would hide the effect of another part. */
+static bool is_partial_write(const struct gather *m, const struct reply *bad)
+{
+    if (!m->is_write || bad->failed != REPLY_NO_FAILURE || part_text(bad).len < sizeof "-\r\n")
+        return false;
+    for (const struct reply *part = m->parts; part < m->parts + m->n_parts; part++)
+        if (part != bad && (!part_is_error(part) || slice_begins(part_text(part), "-UNCERTAIN")))
+            return true;
+    return false;
 }
 
 static bool by_kind(const struct gather *m, struct reply *to)
@@ -179,7 +197,11 @@ void gather_replies(const struct gather *m, struct reply *to)
     struct reply *bad = first_failed_part(m);
     size_t before = to->bytes;
 
-    if (bad != NULL) {
+    if (bad != NULL && is_partial_write(m, bad)) {
+        reply_error(to, "%.*s (in one Raft group; the command may have taken effect in others)",
+                    (int)(part_text(bad).len < 400 ? part_text(bad).len - 3 : 397),
+                    part_text(bad).data + 1);
+    } else if (bad != NULL) {
         reply_move_rest(to, bad, 0);
     } else if (!by_kind(m, to)) {
         reply_rewind(to, before);

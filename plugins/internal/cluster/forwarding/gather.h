@@ -23,6 +23,7 @@ enum gather_kind {
 
 struct gather {
     enum gather_kind kind;
+    bool is_write;
     struct reply *parts; /* Replies of the parts. Gathering consumes them. */
     uint32_t n_parts;
     /* For GATHER_VALUES, the index of the part that supplies each value. */
@@ -32,9 +33,10 @@ struct gather {
 };
 
 /* gather_replies() appends the combined reply to `to`. If any part is an error, the first such
- * error is the result. Parts may come from other nodes, so a malformed part also produces an error.
- * If a part's buffer failed (out of memory or over the size limit), the whole reply fails.
- * Cost: Values are copied once. Blobs are moved, not copied. */
+ * error is the result. For a write, it also states whether other parts may have had an effect.
+ * Parts may come from other nodes, so a malformed part also produces an error. If a part's buffer
+ * failed (out of memory or over the size limit), the whole reply fails. Cost: Values are copied
+ * once. Blobs are moved, not copied. */
 void gather_replies(const struct gather *gather, struct reply *to);
 
 /* gather_take_array() consumes the array header at the front of a reply and returns the array's

@@ -484,6 +484,7 @@ static void gather_parts(struct submit_queue *queue, struct scatter *scatter)
 {
     struct request *parent = scatter->parent;
     struct gather gather = {.kind = scatter->gather,
+                            .is_write = scatter->parts[0].request->logged,
                             .n_parts = scatter->n_parts,
                             .order = scatter->order,
                             .n_order = scatter->n_keys};

@@ -66,6 +66,17 @@ Test(gather, the_first_error_wins)
     cr_assert_str_eq(MERGED(GATHER_LISTS, 3, "*1\r\n$1\r\na\r\n", "-ERR x\r\n"), "-ERR x\r\n");
 }
 
+#define WRITTEN(...)                                                                                                   \
+    merged((struct gather){.kind = GATHER_OK, .is_write = true}, 2, (const char *const[]){__VA_ARGS__, NULL})
+#define PARTLY " (in one Raft group; the command may have taken effect in others)\r\n"
+
+Test(gather, the_error_of_a_write_does_not_hide_the_other_parts)
+{
+    cr_assert_str_eq(WRITTEN("+OK\r\n", "-OOM rolled back\r\n"), "-OOM rolled back" PARTLY);
+    cr_assert_str_eq(WRITTEN("-CLUSTERDOWN no\r\n", "-UNCERTAIN lost\r\n"), "-CLUSTERDOWN no" PARTLY);
+    cr_assert_str_eq(WRITTEN("-OOM full\r\n", "-CLUSTERDOWN no\r\n"), "-OOM full\r\n");
+}
+
 Test(gather, values_come_in_the_order_of_the_keys)
 {
     static const uint16_t order[] = {1, 0, 2, 0, 1};
