@@ -117,13 +117,14 @@ static void note_change(int64_t bytes)
 }
 
 static _Thread_local uint64_t guaranteed_bytes; /* 0 if this thread has no guarantee. */
-static _Thread_local bool is_growth_unknown;
+static _Thread_local bool is_growth_unknown, is_guarantee_exceeded;
 static uint64_t all_guaranteed_bytes; /* The atomic sum of the large guarantees. */
 
 bool mem_guarantee(uint64_t bytes)
 {
     if (mem_is_full() && mem_is_exhausted() && mem_is_refusable) return false;
     is_growth_unknown = bytes == 0;
+    is_guarantee_exceeded = false;
     guaranteed_bytes = bytes > MEM_STEP_BYTES ? bytes : MEM_STEP_BYTES;
     if (bytes <= MEM_STEP_BYTES ||
         mem_is_available(__atomic_add_fetch(&all_guaranteed_bytes, bytes, __ATOMIC_RELAXED)) ||
@@ -140,6 +141,8 @@ void mem_guarantee_end(void)
     guaranteed_bytes = 0;
 }
 
+bool mem_guarantee_was_exceeded(void) { return is_guarantee_exceeded; }
+
 static bool is_guaranteed(enum mem_purpose purpose, size_t bytes)
 {
     return guaranteed_bytes != 0 && !(is_growth_unknown && mem_is_exhausted()) &&
@@ -155,8 +158,12 @@ static __attribute__((noinline)) bool take_from_limit(enum mem_purpose purpose, 
     mem_report_change();
     if (mem_is_refusable && !is_guaranteed(purpose, bytes) &&
         (account == MEM_ACCOUNT_DATA || account == MEM_ACCOUNT_CLIENTS ||
-         account == MEM_ACCOUNT_SCRIPTS))
-        return mem_limit_take((int64_t)bytes);
+         account == MEM_ACCOUNT_SCRIPTS)) {
+        bool is_taken = mem_limit_take((int64_t)bytes);
+
+        is_guarantee_exceeded |= !is_taken;
+        return is_taken;
+    }
     mem_limit_add((int64_t)bytes);
     return true;
 }

@@ -72,6 +72,8 @@ static inline bool mem_set_refusable(bool is_refusable)
  * that the growth is unknown, and that guarantee holds only until mem_is_exhausted(). */
 bool mem_guarantee(uint64_t bytes);
 void mem_guarantee_end(void);
+/* mem_guarantee_was_exceeded() returns true after such a refusal. */
+bool mem_guarantee_was_exceeded(void);
 
 /* mem_prepay() sets memory aside for this thread's next allocations, for work that can wait but not
  * fail. It may use a part of the reserve. If it still lacks the memory after wait_ms, it returns

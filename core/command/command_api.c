@@ -63,6 +63,9 @@ static inline void enter_write(struct command_api_call *api, uint64_t copied_byt
         command_api_enter(api);
     else loom_reply_nomem(&api->public);
     mem_guarantee_end();
+    if (api->failed && grows && api->held_objects != NULL && mem_guarantee_was_exceeded())
+        command_api_host.reply_error(&api->public,
+                                     "OOM the command was stopped halfway: " UNIT_NO_MEMORY);
 }
 
 static void run_type_command(struct call *call)
