@@ -64,3 +64,16 @@ def test_a_snapshot_does_not_keep_the_tier_full(start, tmp_path):
     until(lambda: b"storage_reads:0" not in wire.ask("INFO", "everything"), "the snapshot to read the tier")
     assert wire.ask("FLUSHALL", "ASYNC") == "OK"
     fill()
+
+
+@pytest.mark.timing
+@pytest.mark.parametrize("name", ["FLUSHALL", "FLUSHDB"])
+@on(in_memory, durable)
+def test_five_million_keys_are_flushed_within_five_milliseconds(start, name):
+    wire = start(storage__max_memory="1GiB", persistence__sync="never").wire(limit_s=60)
+    for first in range(0, 5_000_000, 100_000):
+        wire.ask("EVAL", "for i = ARGV[1] + 1, ARGV[1] + 1e5 do redis.call('set', i, i) end", 0, first)
+    assert wire.ask("DBSIZE") == 5_000_000 and wire.ask("CONFIG", "RESETSTAT") == "OK"
+    assert wire.ask(name, "ASYNC") == "OK" and wire.ask("DBSIZE") == 0
+    until(lambda: unfreed(wire.ask("INFO", "memory")) == 0, "the keys to be freed in the background", 60)
+    assert int(re.search(rb"cmdstat_flush\w+:calls=1,usec=(\d+)", wire.ask("INFO", "commandstats"))[1]) < 5000
