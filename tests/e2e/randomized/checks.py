@@ -37,8 +37,8 @@ def history_is_linearizable(run, client):
 
 @check(when=lambda config: config.evicts(MAIN))
 def data_is_within_its_limit(run, client):
-    """Without eviction, a script may leave more data, as in Redis. A follower may need more than its leader."""
-    limit = run.max_memory * (1.25 if run.config.mode == "cluster" else 1.07)  # A restore may exceed it by 1/16.
+    """Without eviction, a script may leave more data, as in Redis. Restored keys may exceed the limit by 1/16."""
+    limit = run.max_memory * (1.07 if run.counts["operations"]["backup_and_restore"] else 1.01)
     run.until(lambda: all(info(node)["used_memory"] <= limit for node in run.deployment.nodes()),
               "used_memory to be within maxmemory")
 
