@@ -1,6 +1,7 @@
 """Tests the source http against an HTTP server that records its requests."""
 import http.server
 import itertools
+import pathlib
 import re
 import socket
 import ssl
@@ -118,6 +119,44 @@ def test_a_body_is_complete_and_bounded(scene):
     assert "value_max" in load_error(wire, "r:65537")
     assert "value_max" in load_error(wire, "r:endless200")
     assert "status 500" in load_error(wire, "r:endless500")
+
+
+def test_large_bodies_of_a_batch_are_received_in_turn(scene):
+    def body(name):
+        return b"%06d" % int(name) * int(name)
+
+    def respond(request):
+        whole = body(request.id)
+        chunks = (whole[at:at + 3000] for at in range(0, len(whole) + 3000, 3000))
+        request.wfile.write(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
+                            + b"".join(b"%x\r\n%s\r\n" % (len(chunk), chunk) for chunk in chunks))
+    wire = Service(scene, respond).connect(value_max=300_000)
+    sizes = range(49_976, 50_024, 2)
+    wire.ask("EXISTS", *(f"r:{n}" for n in sizes))
+    for n in sizes:
+        if n <= 50_000:
+            assert wire.ask("GET", f"r:{n}") == body(n)
+        else:
+            assert "value_max" in load_error(wire, f"r:{n}")
+
+
+def test_unfinished_bodies_take_little_memory(scene):
+    if where.sanitized():
+        pytest.skip("a sanitizer has its own allocator")
+    barrier, body = threading.Barrier(64, timeout=30), b"x" * 1_000_000
+
+    def respond(request):
+        barrier.wait()
+        request.close_connection = True
+        request.reply(200, body, missing_bytes=1)
+
+    def peak_kib():
+        status = pathlib.Path(f"/proc/{scene.nodes[0].process.pid}/status").read_text()
+        return int(re.search(r"VmHWM:\s*(\d+)", status)[1])
+    wire = Service(scene, respond).connect(concurrency=64)
+    before_kib = peak_kib()
+    assert "the HTTP request failed" in wire.ask("EXISTS", *(f"r:{i}" for i in range(64)))
+    assert peak_kib() - before_kib < 20_000
 
 
 def test_a_silent_server_does_not_hold_a_thread(scene):

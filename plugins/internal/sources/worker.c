@@ -5,6 +5,7 @@
 #include <stdarg.h>
 
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/protocol/reply_reader.h"
 #include "core/server/conn_requests.h"
 
@@ -213,6 +214,8 @@ static void on_row_found(struct loom_source_batch *batch, uint32_t index, const 
     struct work_item *item = item_of_row(batch, index);
 
     if (item->result != ITEM_CALLED) return;
+    bool was_refusable = mem_set_refusable(true);
+
     if (bytes > max_bytes) {
         item_fail(item, ITEM_INVALID, "the value has %zu bytes, but value_max is %" PRIu64, bytes,
                   max_bytes);
@@ -227,6 +230,7 @@ static void on_row_found(struct loom_source_batch *batch, uint32_t index, const 
         if (ttl_ms != 0 && ttl_ms < ROW_TTL_MIN_MS) item->ttl_ms = ROW_TTL_MIN_MS;
         item->result = ITEM_FOUND;
     }
+    mem_set_refusable(was_refusable);
 }
 
 uint32_t worker_call(struct worker_thread *worker,

@@ -10,6 +10,8 @@
 
 /* A body that is not a value is read only so that the connection can be used again. */
 #define DISCARDED_MAX_BYTES 65536
+/* The host cannot refuse the memory of unfinished values, so a thread keeps little of it. */
+#define UNFINISHED_MAX_BYTES (512u << 10)
 #define TIMEOUT_MESSAGE "the HTTP server did not reply within the timeout"
 
 static const char *const method_names[] = {"GET", "PUT", "DELETE"};
@@ -20,6 +22,8 @@ struct http_call {
     struct loom_source_batch *batch;
     bool is_load;
     uint32_t n_started, n_finished; /* These count rows. */
+    /* One request at a time may receive its whole value. The others share UNFINISHED_MAX_BYTES. */
+    const struct http_source_request *unbounded;
 };
 
 /* ---- responses ------------------------------------------------------------------------------- */
@@ -31,6 +35,20 @@ static bool is_value_response(const struct http_source_request *request)
     return request->method == HTTP_SOURCE_GET && (status == 200 || status == 204);
 }
 
+static bool must_pause(const struct http_source_request *request, size_t bytes)
+{
+    struct http_call *call = request->call;
+
+    for (uint32_t i = 0; i < call->source->concurrency; i++) {
+        const struct http_source_request *other = &call->worker->requests[i];
+
+        if (other != call->unbounded && other->value != NULL) bytes += other->body_bytes;
+    }
+    if (bytes <= UNFINISHED_MAX_BYTES) return false;
+    if (call->unbounded == NULL) call->unbounded = request;
+    return call->unbounded != request;
+}
+
 static size_t on_row_data(char *at, size_t size, size_t n, void *arg)
 {
     struct http_source_request *request = arg;
@@ -39,6 +57,8 @@ static size_t on_row_data(char *at, size_t size, size_t n, void *arg)
 
     request->is_too_large = total > (is_value ? request->value_max_bytes : DISCARDED_MAX_BYTES);
     if (request->is_too_large || bytes == 0) return 0;
+    request->is_paused = is_value && must_pause(request, bytes);
+    if (request->is_paused) return CURL_WRITEFUNC_PAUSE;
     if (is_value && total > request->value_capacity) {
         size_t capacity =
             2 * total < request->value_max_bytes ? 2 * total : request->value_max_bytes;
@@ -151,6 +171,7 @@ static void end_row_request(struct http_call *call, struct http_source_request *
     curl_easy_cleanup(request->easy);
     curl_slist_free_all(request->headers);
     free(request->value);
+    if (call->unbounded == request) call->unbounded = NULL;
     memset(request, 0, sizeof *request);
     call->n_finished++;
 }
@@ -166,6 +187,7 @@ static void start_next_row(struct http_call *call, struct http_source_request *r
         char url[URL_BYTES];
         const char *refusal = url_template_expand(call->source->url, row->id, row->id_bytes, url);
 
+        request->call = call;
         request->row_index = i;
         request->value_max_bytes = call->source->value_max_bytes;
         if (call->is_load) request->method = HTTP_SOURCE_GET;
@@ -179,8 +201,30 @@ static void start_next_row(struct http_call *call, struct http_source_request *r
 
 /* ---- batches --------------------------------------------------------------------------------- */
 
+static void finish_row(struct http_call *call, struct http_source_request *request, CURLcode result)
+{
+    report_response(call->batch, request, result);
+    end_row_request(call, request);
+    start_next_row(call, request);
+}
+
+/* libcurl delivers the withheld data at once, and does not remember an error of that delivery. */
+static void resume_requests(struct http_call *call)
+{
+    for (uint32_t i = 0; i < call->source->concurrency; i++) {
+        struct http_source_request *request = &call->worker->requests[i];
+
+        if (!request->is_paused) continue;
+        request->is_paused = false;
+        CURLcode result = curl_easy_pause(request->easy, CURLPAUSE_CONT);
+
+        if (result != CURLE_OK) finish_row(call, request, result);
+    }
+}
+
 static void collect_responses(struct http_call *call)
 {
+    uint32_t n_seen = call->n_finished;
     const CURLMsg *message;
     int n_left;
 
@@ -189,9 +233,11 @@ static void collect_responses(struct http_call *call)
 
         if (message->msg != CURLMSG_DONE) continue;
         curl_easy_getinfo(message->easy_handle, CURLINFO_PRIVATE, &request);
-        report_response(call->batch, request, message->data.result);
-        end_row_request(call, request);
-        start_next_row(call, request);
+        finish_row(call, request, message->data.result);
+    }
+    while (n_seen != call->n_finished) {
+        n_seen = call->n_finished;
+        resume_requests(call);
     }
 }
 

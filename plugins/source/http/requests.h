@@ -23,10 +23,11 @@ struct http_source {
 
 struct http_source_request {
     CURL *easy; /* This is NULL if the slot is free. */
+    struct http_call *call;
     struct curl_slist *headers;
     uint32_t row_index;
     enum { HTTP_SOURCE_GET, HTTP_SOURCE_PUT, HTTP_SOURCE_DELETE } method;
-    bool is_too_large;
+    bool is_too_large, is_paused;
     char *value;
     size_t body_bytes, value_capacity, value_max_bytes;
     char error[CURL_ERROR_SIZE];
