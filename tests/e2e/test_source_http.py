@@ -14,6 +14,7 @@ from kit import source_plugin, where
 from kit.pki import Authority
 from kit.source_plugin import configuration_error, load_error, rejected_ids, write
 from kit.until import until
+from kit.wire import command
 
 
 class Request(http.server.BaseHTTPRequestHandler):
@@ -138,6 +139,20 @@ def test_large_bodies_of_a_batch_are_received_in_turn(scene):
             assert wire.ask("GET", f"r:{n}") == body(n)
         else:
             assert "value_max" in load_error(wire, f"r:{n}")
+
+
+def test_queued_loads_take_only_free_memory(scene):
+    is_over = threading.Event()
+    scene.cleanups.append(is_over.set)
+    service = Service(scene, lambda request: is_over.wait() and request.reply(404))
+    wire = service.connect(timeout="60s")
+    assert wire.ask("CONFIG", "SET", "server.process_memory_max", "64MiB") == "OK"
+    with scene.nodes[0].wire() as other:
+        other.send(command("EXISTS", *(f"r:{i:02000}" for i in range(13_000))))
+        until(lambda: service.requests, "the loads to begin")
+    until(lambda: "mem_account" in str(wire.ask("INFO")), "INFO to have memory again")
+    assert int(re.search(rb"mem_account_background:(\d+)", wire.ask("INFO"))[1]) < 20 << 20
+    is_over.set()
 
 
 def test_unfinished_bodies_take_little_memory(scene):

@@ -2,6 +2,10 @@
 #include "plugins/internal/sources/job.h"
 
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
+
+/* The limit while no memory is free. A load outlasts its clients, so evicting them is no help. */
+#define SCARCE_LOADS_MAX 64u
 
 static struct job *job_new(struct source *source, struct loom_slice key, uint64_t since_ms)
 {
@@ -27,7 +31,8 @@ struct job *job_join_load(struct source *source, struct loom_slice key, uint64_t
         job->n_refs++;
         return job;
     }
-    if (source->loads.n >= JOB_LOADS_MAX || (job = job_new(source, key, clock_boot_ms())) == NULL)
+    if (source->loads.n >= (mem_is_available(0) ? JOB_LOADS_MAX : SCARCE_LOADS_MAX) ||
+        (job = job_new(source, key, clock_boot_ms())) == NULL)
         return NULL;
     job->node.hash = hash;
     if (index_add(&source->loads, &job->node) != 0) {
