@@ -327,7 +327,7 @@ static void run_all(struct call *exec, struct transaction *t)
     bool changed = watched_changed(&t->watched, exec->now_ms);
 
     watched_clear(&t->watched, exec->now_ms, true);
-    t->defers = t->flags & (COMMAND_WRITE | COMMAND_SCRIPT | COMMAND_UNLOCKED);
+    t->defers = t->flags & (COMMAND_READ | COMMAND_WRITE | COMMAND_SCRIPT | COMMAND_UNLOCKED);
     if (changed) reply_null_array(exec->reply);
     bool has_run = !changed && transaction_run(exec, t);
 

@@ -43,6 +43,15 @@ def test_commands_without_undo_run_only_if_their_transaction_lasts(scene):
     assert effects() == {True}
 
 
+def test_a_transaction_of_reads_that_times_out_leaves_its_connection_unchanged(scene):
+    wire = scene.node().wire()
+    assert wire.ask("SETRANGE", "k", 8_000_000, "x") == 8_000_001
+    assert wire.ask("CONFIG", "SET", "server.command_timeout", "20ms") == "OK"
+    assert "had no effect" in transact(wire, ("CLIENT", "SETNAME", "new"), ("SUBSCRIBE", "news"),
+                                       *[("BITCOUNT", "k")] * 2000)
+    assert wire.ask("CLIENT", "GETNAME") is None
+
+
 @kinds.on(kinds.in_memory, slow=[kinds.durable])
 def test_the_index_of_a_rolled_back_script_evicts_nothing(start):
     wire = start(storage__max_memory="8MiB", server__transaction_max="16MiB").wire()
