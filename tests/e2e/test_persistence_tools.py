@@ -153,6 +153,19 @@ def test_backup_protocol(scene):
     until(lambda: not isinstance(wires[4].ask("LOOM.BACKUP", "BEGIN"), Refused), "a place to become free")
 
 
+def test_a_backup_does_not_need_a_pause_between_snapshots(scene):
+    wire = keeper(scene, snapshot__rate="1MiB").wire()
+    assert wire.ask("SET", "k", os.urandom(200_000)) == "OK"
+    states = []
+    for _ in range(3):
+        until(lambda: b"rdb_bgsave_in_progress:0" in wire.ask("INFO", "persistence"), "the end of the snapshot")
+        wire.send(command("BGSAVE") + command("LOOM.BACKUP", "BEGIN"))
+        assert wire.reply() == "Background saving started"
+        states.append(wire.reply()[1])
+    # The first snapshot began before the backup, and is too old for it.
+    assert states == [b"pending", b"pending", b"ready"]
+
+
 @pytest.mark.slow
 def test_restore_refused(scene):
     node = keeper(scene)

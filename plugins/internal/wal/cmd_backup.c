@@ -255,27 +255,43 @@ static int catch_up(struct backup *backup, struct error *error)
                      BARRIER_MS / 1000);
 }
 
+/* next_snapshot() returns the value that replica_status.snapshots cannot reach without a snapshot
+ * that is requested from now on. */
+static uint64_t next_snapshot(struct replica *replica)
+{
+    struct replica_status status;
+
+    replica_status(replica, &status);
+    return status.snapshots + status.snapshot_running + 1;
+}
+
 /* advance() takes the next step toward a pinned snapshot without blocking. It returns 0 when the
  * snapshot is pinned, LOOM_E_TIMEOUT while it is not ready, or another code with error set. A
- * snapshot that was already running at BEGIN is too old, so a new one is started after it. */
+ * snapshot that was already running at BEGIN is too old. Any later one will do, also one of
+ * another client, because snapshots may follow each other without a pause. */
 static int advance(struct backup *backup, struct error *error)
 {
     struct replica *replica = backup->server->replica;
     bool is_member = backup->server->cluster != NULL;
+    struct replica_status status;
     int rc;
 
     if (backup->sequence == 0) {
+        backup->started |= backup->wanted != 0 && next_snapshot(replica) > backup->wanted;
         if (!backup->started) {
             rc = is_member && !backup->is_partial ? catch_up(backup, error) : 0;
             if (rc == 0) rc = record_groups(backup, error);
             if (rc != 0) return rc;
+            backup->wanted = next_snapshot(replica);
             rc = replica_snapshot_start(replica, error);
             backup->started = rc == 0;
             return rc == 0 || rc == LOOM_E_BUSY ? LOOM_E_TIMEOUT : rc;
         }
-        rc = replica_snapshot_wait(replica, 0, error);
+        replica_status(replica, &status);
+        rc = status.snapshots >= backup->wanted ? 0 : replica_snapshot_wait(replica, 0, error);
         if (rc == LOOM_E_CANCELLED && ++backup->n_aborted < SNAPSHOTS_MAX) {
             backup->started = false;
+            backup->wanted = 0;
             return LOOM_E_TIMEOUT;
         }
         if (rc != 0) return rc;
