@@ -9,7 +9,7 @@ from kit import where
 from kit.cluster import Clients, Cluster, as_map
 from kit.durable import ask_all
 from kit.until import until
-from kit.wire import Refused
+from kit.wire import Refused, command
 
 pytestmark = pytest.mark.races
 
@@ -201,3 +201,32 @@ def test_without_persistence_it_does_not_start(scene):
     node = scene.node(wait=False, cluster__enabled="true", server__persistence_enabled="false")
     assert node.ended() != 0
     assert "persistence" in node.log(), node.log()
+
+
+@pytest.mark.long
+@pytest.mark.elections("2s")
+@pytest.mark.timeout(180)
+def test_local_snapshots_do_not_keep_a_received_one_waiting(scene):
+    cluster = Cluster(scene, persistence__retain=0)
+    cluster.start_all()
+    cluster.ready()
+    cluster.stop(0)
+    cluster.ready()
+    for i in range(2):
+        for node in cluster.nodes[1:]:
+            with node.wire(limit_s=60) as wire:
+                assert wire.ask("SET", "k", i) == "OK" and wire.ask("SAVE") == "OK"
+    cluster.stop_all()  # A restarted leader has no log entries from before its snapshot.
+    cluster.start(0)
+    cluster.nodes[0].wait_log("recovery complete")
+    with cluster.nodes[0].wire(limit_s=60) as wire:
+        def is_installed():
+            wire.send(command("BGSAVE") * 2000)
+            assert all(wire.reply() for _ in range(2000))
+            return "snapshot installed: group" in cluster.nodes[0].log()
+
+        until(lambda: wire.ask("BGSAVE") == "Background saving started", "the first snapshot", 60)
+        cluster.start(1)
+        cluster.start(2)
+        while not is_installed():  # A pause would let the installation begin.
+            assert cluster.nodes[0].log().count("snapshot complete") < 6

@@ -480,8 +480,8 @@ static void receiving_accept(struct installs *all, struct receiving *a, uint64_t
      * checkpoint of the old data could be mistaken for the repaired data. */
     if (receiving_check_range(group, &a->offer) != 0) why = INSTALL_LATER;
     else if (a->offer.term == INSTALL_TERM_REPAIR)
-        why = snapshotter_idle(group->replica) ? receiving_check_repair(group, &a->offer)
-                                               : INSTALL_LATER;
+        why = snapshotter_pause(group->replica) ? receiving_check_repair(group, &a->offer)
+                                                : INSTALL_LATER;
     else if (raft_term(group->raft) > a->offer.term) why = INSTALL_STALE;
     else if (!offer_to_engine(group, a, now_ms)) why = INSTALL_NOT_NEEDED;
     if (why == 0) {
@@ -702,7 +702,7 @@ static void accept_all(struct installs *all, const struct tally *tally, uint64_t
     bool awaits_snapshot = tally->n_loaded > 0 && !snapshotter_has_failed(all->c->replica);
     bool is_due = tally->n_ready > 0 && tally->n_loading == 0 && !awaits_snapshot && !awaits_more;
 
-    if (!is_due || !snapshotter_idle(all->c->replica) || LOAD_RELAXED(all->c->replica->stopping))
+    if (!is_due || !snapshotter_pause(all->c->replica) || LOAD_RELAXED(all->c->replica->stopping))
         return;
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
         if (all->receiving[i] != NULL && all->receiving[i]->state == RECEIVING_READY &&

@@ -23,6 +23,7 @@
 #define STEP_BUDGET_US 100
 #define YIELD_NS 50000
 #define LOADING_MS 20
+#define PAUSE_MS 500 /* This spans several calls of snapshotter_pause(). */
 #define CATCH_UP_MS 5000
 #define CATCH_UP_POLL_MS 2
 #define FLUSH_TIMEOUT_MS 60000
@@ -373,8 +374,11 @@ static void *snapshotter_main(void *arg)
     pthread_setname_np(pthread_self(), "snapshot");
     pthread_mutex_lock(&s->lock);
     while (!s->stop) {
-        if (s->state == SNAPSHOT_WANTED) take_requested(s);
-        else pthread_cond_wait(&s->changed, &s->lock);
+        const struct timespec until = deadline_after_ms(CLOCK_MONOTONIC, LOADING_MS);
+
+        if (s->state != SNAPSHOT_WANTED) pthread_cond_wait(&s->changed, &s->lock);
+        else if (clock_boot_ms() >= s->paused_until_ms) take_requested(s);
+        else pthread_cond_clockwait(&s->changed, &s->lock, CLOCK_MONOTONIC, &until);
     }
     pthread_mutex_unlock(&s->lock);
     return NULL;
@@ -589,6 +593,21 @@ bool snapshotter_idle(struct replica *r)
     idle = s->state == SNAPSHOT_IDLE;
     pthread_mutex_unlock(&s->lock);
     return idle;
+}
+
+bool snapshotter_pause(struct replica *r)
+{
+    struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
+    uint64_t now_ms = clock_boot_ms();
+
+    if (s == NULL) return false;
+    pthread_mutex_lock(&s->lock);
+    bool is_paused =
+        s->state == SNAPSHOT_IDLE || (s->state == SNAPSHOT_WANTED && now_ms < s->paused_until_ms);
+
+    if (!is_paused && !r->settings.inline_snapshots) s->paused_until_ms = now_ms + PAUSE_MS;
+    pthread_mutex_unlock(&s->lock);
+    return is_paused;
 }
 
 bool snapshotter_has_failed(struct replica *r)

@@ -18,6 +18,9 @@ void snapshotter_start_if_due(struct replica *r); /* Starts an automatic snapsho
 bool snapshotter_request(struct replica *r);
 bool snapshotter_idle(struct replica *r);
 void snapshotter_pin(struct replica *r, uint64_t owner, uint64_t sequence, uint64_t lease_ms);
+/* snapshotter_pause() returns true if no snapshot is being taken. Otherwise it briefly delays the
+ * next one, so that a caller that keeps trying succeeds after the current one. [any-thread] */
+bool snapshotter_pause(struct replica *r);
 /* snapshotter_has_failed() returns true if automatic snapshots are delayed because the last one
  * failed. snapshotter_forget_failure() ends that delay. [any-thread] */
 bool snapshotter_has_failed(struct replica *r);

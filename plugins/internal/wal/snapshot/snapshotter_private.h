@@ -25,6 +25,8 @@ struct snapshotter {
     struct error result;    /* Result of the last snapshot. */
     struct retry retry;     /* Backoff for automatic snapshots. */
     struct capture capture; /* The snapshot in progress. Only the snapshot thread uses it. */
+    /* A requested snapshot does not begin before this time. */
+    uint64_t paused_until_ms;
     struct pins pins;
     struct bound bound;
     struct copy_watch *copies; /* NULL if copies of the directory are not detected. */
