@@ -152,7 +152,7 @@ class Kubernetes:
         def is_settled():
             now = json.loads(self.loomctl("--json", "cluster", "status"))
             return sorted(node["name"] for node in now["nodes"]) == sorted(names) and not now["progress"]
-        until(is_settled, f"the cluster to consist of {names}", limit_s)
+        until(is_settled, lambda: f"the cluster to consist of {names}: {self.loomctl('cluster', 'status')}", limit_s)
 
     def events(self):
         """Returns an (event, pod) pair for every event so far."""

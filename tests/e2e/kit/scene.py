@@ -150,3 +150,5 @@ class Scene:
         directory.mkdir(parents=True)
         for node in self.nodes:
             shutil.copy(node.err_path, directory)
+        for log in self.directory.glob("state/*.log"):  # These are the logs of the pods in kit/kubernetes.py.
+            shutil.copy(log, directory)
