@@ -371,8 +371,7 @@ loom_entry *key_table_find(struct key_table *t, const struct index_key *key)
         for (uint32_t bits = match(b, tag); bits != 0; bits &= bits - 1) {
             loom_entry *e = loom_entry_at(&t->env.space, b->ref[__builtin_ctz(bits)]);
 
-            if (e->key_bytes == key->bytes && loom_entry_db(e) == key->db &&
-                memcmp(loom_entry_key(e), key->at, key->bytes) == 0)
+            if (e->key_bytes == key->bytes && memcmp(loom_entry_key(e), key->at, key->bytes) == 0)
                 return e;
         }
     }

@@ -80,6 +80,7 @@ void key_table_close(struct key_table *t);
 /* key_table_clear() empties the table and shrinks it to its first size. It does not free the
  * entries. */
 void key_table_clear(struct key_table *t);
+/* key_table_find() ignores key->db, because a table holds the keys of one database. */
 loom_entry *key_table_find(struct key_table *t, const struct index_key *key);
 /* key_table_insert() adds an entry. Its key must be absent. It returns 0 or LOOM_E_NOMEM. */
 int key_table_insert(struct key_table *t, loom_entry *e, uint64_t hash);
