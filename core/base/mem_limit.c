@@ -54,13 +54,14 @@ static int64_t anonymous_bytes(void)
  * another allocator, such as a sanitizer's, which does not report its free pages. */
 static int64_t measure_resident(int64_t used)
 {
+    int64_t resident = anonymous_bytes(), reserve = (int64_t)process.figures.reserve_bytes;
+    int64_t change = llabs(resident - process.resident_bytes) + llabs(used - process.used_bytes);
+    bool is_small = resident < reserve && process.resident_bytes < reserve;
+
     /* Asking the allocator costs far more than reading the size of the process. */
-    if (llabs(used - process.used_bytes) > MEM_STEP_BYTES ||
-        anonymous_bytes() != process.resident_bytes) {
-        process.resident_bytes = mem_measure_waste(&process.waste) ? anonymous_bytes() : 0;
-        process.used_bytes = used;
-    }
-    return process.resident_bytes;
+    if (process.resident_bytes != 0 && (is_small || change < reserve / 32)) return resident;
+    process.used_bytes = used;
+    return process.resident_bytes = mem_measure_waste(&process.waste) ? anonymous_bytes() : 0;
 }
 
 /* measure_process() updates the unaccounted memory, and returns free pages to the kernel if
