@@ -468,7 +468,8 @@ bool tier_balance(struct tier *tier, uint64_t now_ms)
         if (!flush_force(store)) break;
     if (shortfall_bytes(store) > 0 || stored_excess_bytes(tier, 16) > 0)
         is_able = free_memory(tier, now_ms, &n_steps);
-    bool handles_limit = (is_able || LOAD_RELAXED(tier->writing_bytes) > 0) &&
+    bool handles_limit = (is_able || LOAD_RELAXED(tier->writing_bytes) > 0 ||
+                          clock_boot_ms() < LOAD_RELAXED(tier->held_until_ms)) &&
                          LOAD_RELAXED(tier->counts.write_failure) == 0 &&
                          !tier_hangs(tier, &tier->writer_since_ms);
 

@@ -66,6 +66,7 @@ struct tier {
     /* Writes pause until this time after a failure. This and the following times come from
      * clock_boot_ms(). */
     uint64_t paused_until_ms;
+    uint64_t held_until_ms; /* Until then, the backend counts as full only because of readers. */
     /* Time when the writer entered the backend, or 0 if it is not in a call. */
     uint64_t writer_since_ms;
     /* Time since which reads are pending and none has completed, or 0 if none is pending. */

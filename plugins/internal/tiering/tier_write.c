@@ -194,6 +194,12 @@ static void check_batch(struct tier *tier, int failure)
     uint64_t now_ms = clock_boot_ms();
     bool was_full = tier->counts.write_failure == LOOM_E_NOSPACE;
 
+    /* Space that readers still hold will be free soon, so clients wait instead of being refused. */
+    if (failure == LOOM_E_NOSPACE && tier->retired.n > 0) {
+        STORE_RELAXED(tier->held_until_ms, now_ms + PAUSE_MS);
+        STORE_RELAXED(tier->paused_until_ms, now_ms + TICK_MS);
+        return;
+    }
     if (failure != 0 && LOAD_RELAXED(tier->counts.write_failure) == 0)
         LOG_ERROR("storage", "cannot write to storage backend %s (%s): values stay in memory", name,
                   failure == LOOM_E_NOSPACE ? "the backend is full" : error_name(failure));
@@ -202,7 +208,7 @@ static void check_batch(struct tier *tier, int failure)
     STORE_RELAXED(tier->counts.write_failure, failure);
     if (failure == 0) return;
     STORE_RELAXED(tier->paused_until_ms, now_ms + (failure == LOOM_E_NOSPACE ? TICK_MS : PAUSE_MS));
-    if (failure != LOOM_E_NOSPACE || !was_full || tier->retired.n > 0) return;
+    if (failure != LOOM_E_NOSPACE || !was_full) return;
     int64_t stored_bytes = LOAD_RELAXED(tier->stored_bytes);
 
     if (stored_bytes < tier->capacity_bytes) STORE_RELAXED(tier->capacity_bytes, stored_bytes);
