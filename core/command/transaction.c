@@ -318,7 +318,7 @@ static void run_all(struct call *exec, struct transaction *t)
         call_failed(exec, LOOM_E_NOSPACE);
         return;
     }
-    /* Other threads must not evict for a transaction that may still be rolled back. */
+    /* Nothing is evicted for an open transaction, so only one may exceed the limit by much. */
     if (t->locks_all || dry_run_owed_pools != 0 ||
         (t->has_unknown_size && LOAD_RELAXED(store_pool(exec->store, 0)->large_bytes) != INT64_MAX))
         partition_set_all(&set, exec->store);

@@ -9,6 +9,7 @@
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
 #include "core/store/observer.h"
+#include "core/store/store_private.h"
 
 #define FIRST_BYTES 2048u
 #define KEEP_BYTES (256u << 10) /* effects_reset() frees a buffer that is larger. */
@@ -237,12 +238,14 @@ void effects_begin(struct effects_savepoint *ret, struct effects *own, struct st
         effects_current = own;
     }
     ret->position = effects_position(effects_current);
+    quota_defer();
 }
 
 void effects_end(const struct effects_savepoint *savepoint)
 {
     struct effects *fx = effects_current;
 
+    quota_settle(fx->store);
     if (!savepoint->is_outermost) return;
     effects_current = NULL;
     effects_send_held(fx);

@@ -165,7 +165,7 @@ struct effects_savepoint {
 
 /* effects_begin() starts a savepoint. If nothing is being recorded, as in an in-memory store, it
  * records into `own`, which must be empty. effects_end() ends the savepoint. For the outermost one
- * it sends the held messages and resets `own`. */
+ * it sends the held messages and resets `own`. Other threads evict for the changes only then. */
 void effects_begin(struct effects_savepoint *ret, struct effects *own, struct store *store);
 void effects_end(const struct effects_savepoint *savepoint);
 

@@ -23,6 +23,35 @@
 /* Maximum victims per store_rebalance() call, which takes a few milliseconds. */
 #define REBALANCE_CALL_VICTIMS 8192
 
+/* This is the quota that the open savepoints of this thread have returned to each pool. It is
+ * negative if they have taken more. */
+static _Thread_local struct {
+    uint32_t depth, pools;
+    int64_t bytes[STORE_POOLS], items[STORE_POOLS];
+} deferred;
+
+void quota_defer(void) { deferred.depth++; }
+
+void quota_settle(struct store *store)
+{
+    if (--deferred.depth != 0) return;
+    POOLS_EACH (i, deferred.pools) {
+        __atomic_fetch_add(&store->pools[i].free_bytes, deferred.bytes[i], __ATOMIC_RELAXED);
+        __atomic_fetch_add(&store->pools[i].free_items, deferred.items[i], __ATOMIC_RELAXED);
+        deferred.bytes[i] = deferred.items[i] = 0;
+    }
+    deferred.pools = 0;
+}
+
+/* balance_of() returns the counter on which this thread books changes of *free, which is a member
+ * of the pool. A pool that refuses writes must see them at once, to stay within its limit. */
+static int64_t *balance_of(const struct pool *pool, int64_t *free)
+{
+    if (__builtin_expect(deferred.depth == 0, 1) || !pool_evicts(pool)) return free;
+    deferred.pools |= pool->bit;
+    return &(free == &pool->free_bytes ? deferred.bytes : deferred.items)[pool->index];
+}
+
 /* chunk_of() returns the amount that a partition takes from the pool at a time. Taking chunks
  * reduces contention on the pool's cache line. */
 static int64_t chunk_of(int64_t max, uint32_t n_partitions)
@@ -32,33 +61,41 @@ static int64_t chunk_of(int64_t max, uint32_t n_partitions)
     return chunk < 1 ? 1 : chunk > 65536 ? 65536 : chunk;
 }
 
+/* borrow() moves an amount, which may be negative, from *free to the quota. */
+static void borrow(const struct pool *pool, struct quota *q, int64_t *free, int64_t amount)
+{
+    STORE_RELAXED(q->granted, q->granted + amount);
+    __atomic_fetch_sub(balance_of(pool, free), amount, __ATOMIC_RELAXED);
+}
+
 /* grow() raises the quota from a limited pool so that `need` more fits. It returns 0 on success,
  * or the missing amount if the pool has too little. */
-static int64_t grow(const struct store *store, struct quota *q, int64_t *pool, int64_t max,
+static int64_t grow(const struct pool *pool, struct quota *q, int64_t *free, int64_t max,
                     int64_t need)
 {
     int64_t lacking = q->used + need - q->granted;
 
     if (lacking <= 0 || need <= 0) return 0;
-    int64_t chunk = chunk_of(max, store->n_partitions);
+    const int64_t *own = balance_of(pool, free);
 
-    for (int64_t have = LOAD_RELAXED(*pool); have >= lacking;) {
+    if (own != free) {
+        if (LOAD_RELAXED(*free) + *own < lacking) return lacking;
+        borrow(pool, q, free, lacking);
+        return 0;
+    }
+    int64_t chunk = chunk_of(max, pool->store->n_partitions);
+
+    for (int64_t have = LOAD_RELAXED(*free); have >= lacking;) {
         int64_t take = lacking > chunk ? lacking : chunk;
 
         if (take > have) take = have;
-        if (__atomic_compare_exchange_n(pool, &have, have - take, false, __ATOMIC_RELAXED,
+        if (__atomic_compare_exchange_n(free, &have, have - take, false, __ATOMIC_RELAXED,
                                         __ATOMIC_RELAXED)) {
             STORE_RELAXED(q->granted, q->granted + take);
             return 0;
         }
     }
     return lacking;
-}
-
-static void borrow(struct quota *q, int64_t *pool, int64_t lacking)
-{
-    STORE_RELAXED(q->granted, q->granted + lacking);
-    __atomic_fetch_sub(pool, lacking, __ATOMIC_RELAXED);
 }
 
 /* quota_under_share() returns true if `used` is less than half of a partition's fair share. */
@@ -208,12 +245,12 @@ int quota_acquire_for(struct pool_part *part, int64_t bytes, int64_t items, enum
     if (!quota_can_fit(part, bytes, mode)) return count_refusal(part);
     for (;;) {
         int64_t lack_bytes =
-            max_bytes == 0 ? 0 : grow(store, &part->bytes, &pool->free_bytes, max_bytes, bytes);
+            max_bytes == 0 ? 0 : grow(pool, &part->bytes, &pool->free_bytes, max_bytes, bytes);
         int64_t lack_items =
-            max_items == 0 ? 0 : grow(store, &part->items, &pool->free_items, max_items, items);
+            max_items == 0 ? 0 : grow(pool, &part->items, &pool->free_items, max_items, items);
 
         if (lack_bytes > 0 && pool_uses_tier(pool)) {
-            borrow(&part->bytes, &pool->free_bytes, lack_bytes);
+            borrow(pool, &part->bytes, &pool->free_bytes, lack_bytes);
             lack_bytes = 0;
         }
         if (lack_bytes == 0 && lack_items == 0) return 0;
@@ -227,20 +264,20 @@ int quota_acquire_for(struct pool_part *part, int64_t bytes, int64_t items, enum
         if (mode == QUOTA_EVICT && !is_under_share && !(dry_run_owed_pools & pool->bit) &&
             evict_one(part, request))
             continue;
-        if (lack_bytes > 0) borrow(&part->bytes, &pool->free_bytes, lack_bytes);
-        if (lack_items > 0) borrow(&part->items, &pool->free_items, lack_items);
+        if (lack_bytes > 0) borrow(pool, &part->bytes, &pool->free_bytes, lack_bytes);
+        if (lack_items > 0) borrow(pool, &part->items, &pool->free_items, lack_items);
         return 0;
     }
 }
 
-static void return_to_pool(struct quota *q, int64_t *pool, int64_t max, int64_t keep)
+static void return_to_pool(const struct pool *pool, struct quota *q, int64_t *free, int64_t max,
+                           int64_t keep)
 {
     int64_t slack = q->granted - (q->used > 0 ? q->used : 0);
 
     /* A table that a policy has allocated while it evicted may exceed the quota. */
     if (max == 0 || (keep == 0 ? slack == 0 : slack <= keep)) return;
-    STORE_RELAXED(q->granted, q->granted - slack);
-    __atomic_fetch_add(pool, slack, __ATOMIC_RELAXED);
+    borrow(pool, q, free, -slack);
 }
 
 void quota_release(struct pool_part *part)
@@ -249,16 +286,16 @@ void quota_release(struct pool_part *part)
     int64_t max_bytes = LOAD_RELAXED(pool->max_bytes), max_items = LOAD_RELAXED(pool->max_items);
     uint32_t n = pool->store->n_partitions;
 
-    return_to_pool(&part->bytes, &pool->free_bytes, max_bytes, 2 * chunk_of(max_bytes, n));
-    return_to_pool(&part->items, &pool->free_items, max_items, 2 * chunk_of(max_items, n));
+    return_to_pool(pool, &part->bytes, &pool->free_bytes, max_bytes, 2 * chunk_of(max_bytes, n));
+    return_to_pool(pool, &part->items, &pool->free_items, max_items, 2 * chunk_of(max_items, n));
 }
 
 void quota_release_all(struct pool_part *part)
 {
     struct pool *pool = part->pool;
 
-    return_to_pool(&part->bytes, &pool->free_bytes, LOAD_RELAXED(pool->max_bytes), 0);
-    return_to_pool(&part->items, &pool->free_items, LOAD_RELAXED(pool->max_items), 0);
+    return_to_pool(pool, &part->bytes, &pool->free_bytes, LOAD_RELAXED(pool->max_bytes), 0);
+    return_to_pool(pool, &part->items, &pool->free_items, LOAD_RELAXED(pool->max_items), 0);
 }
 
 static inline void use_quota(struct pool_part *part, int64_t bytes, int64_t items)
@@ -604,8 +641,11 @@ static void pool_reset(struct pool *pool, int64_t max_bytes, int64_t max_items)
         policy_resize(part);
     }
     pthread_mutex_lock(&grace_lock);
-    STORE_RELAXED(pool->free_bytes, max_bytes + pool->grace_bytes);
-    STORE_RELAXED(pool->free_items, max_items + pool->grace_items);
+    deferred.bytes[pool->index] = deferred.items[pool->index] = 0; /* SWAPDB may be in a script. */
+    __atomic_fetch_add(balance_of(pool, &pool->free_bytes),
+                       max_bytes + pool->grace_bytes - pool->free_bytes, __ATOMIC_RELAXED);
+    __atomic_fetch_add(balance_of(pool, &pool->free_items),
+                       max_items + pool->grace_items - pool->free_items, __ATOMIC_RELAXED);
     pool_set_grace(pool, store_restore_phase(store));
     pthread_mutex_unlock(&grace_lock);
 }

@@ -101,6 +101,11 @@ void quota_account_common(struct partition *p, int64_t bytes);
  * quota_account_timers() charges the element timers to their pools. A sign of -1 undoes it. */
 void quota_account_fixed(struct pool_part *part, int64_t bytes);
 void quota_account_timers(struct partition *p, int sign);
+/* Between quota_defer() and quota_settle(), which nest, other threads do not see the quota that
+ * this thread takes from a pool that evicts. They therefore neither evict nor demote for changes
+ * that may still be rolled back. The caller holds a partition's lock throughout. */
+void quota_defer(void);
+void quota_settle(struct store *store);
 /* quota_release() returns a part's unused quota to the pool if it is more than a small reserve. */
 void quota_release(struct pool_part *part);
 

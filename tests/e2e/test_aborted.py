@@ -1,11 +1,13 @@
 """This suite tests that a command that is rolled back costs no keys and no memory."""
 import hashlib
+import os
 import threading
 
 import pytest
 
 from kit import kinds
 from kit.tier import info
+from kit.until import until
 from kit.wire import command
 
 ROLLED_BACK = "OOM the command was rolled back"
@@ -107,6 +109,20 @@ def test_offloaded_values_survive_a_rollback(start, tmp_path):
         script = f"for i = 0, 299 do local k = 'k' .. i redis.call({change}) end redis.call('setrange', 'x', 9e6, 1)"
         assert wire.ask("EVAL", script, 0).startswith(ROLLED_BACK)
     assert wire.ask("DBSIZE") == 300 and all(wire.ask("GET", f"k{i}") == b"v" * 100_000 for i in range(300))
+
+
+@kinds.on(kinds.in_memory, slow=[kinds.durable])
+def test_a_full_tier_evicts_nothing_for_a_script_that_is_still_running(start, tmp_path):
+    wire = start(storage__backend="lmdb", storage_DOT_lmdb__dir=tmp_path, storage__max_memory="8MiB",
+                 storage__max_stored="16MiB", server__transaction_max="4MiB", server__threads=2,
+                 server__command_timeout="300ms").wire()
+    fill(wire, 1200, os.urandom(27_000))
+    until(lambda: info(wire, "used_memory") <= 15 << 19 and info(wire, "storage_failing") == 0
+          and info(wire, "storage_bytes") <= info(wire, "storage_capacity") * 15 // 16, "the tier to settle")
+    before = wire.ask("DBSIZE")
+    script = "for i = 1, 8 do redis.call('setrange', i, 4e5, 'x') end while true do end"
+    assert before < 1200 and all("had no effect" in wire.ask("EVAL", script, 0) for _ in range(3))
+    assert wire.ask("DBSIZE") == before
 
 
 def test_info_reports_on_its_position_in_a_transaction(scene):
