@@ -68,6 +68,28 @@ static inline void enter_write(struct command_api_call *api, uint64_t copied_byt
                                      "OOM the command was stopped halfway: " UNIT_NO_MEMORY);
 }
 
+/* needs_undo() returns true if a write of several elements could outgrow its guarantee and run out
+ * of memory. That takes copies of what the value already holds, which its partition bounds. */
+static bool needs_undo(const struct call *call)
+{
+    if (call->argc <= 4 || effects_are_recorded() || call->n_keys == 0) return false;
+    const struct partition *p = written_key(call)->partition;
+
+    return !mem_is_available(2 * p->stats.used_bytes) && p->dry_run == NULL &&
+           unit_current == NULL && call->command->set == EPOCH_OWN_SET;
+}
+
+static __attribute__((cold, noinline)) void run_with_undo(struct call *call)
+{
+    size_t reply_start = call->reply->bytes;
+    struct unit unit;
+
+    unit_begin(&unit, call, UNIT_COMMAND, true);
+    call->command->run(call);
+    if (unit.stop == UNIT_RUNS && effects_have_failed()) unit.stop = UNIT_NOMEM;
+    unit_end(&unit, reply_start);
+}
+
 static void run_type_command(struct call *call)
 {
     struct command_api_call api;
@@ -78,6 +100,10 @@ static void run_type_command(struct call *call)
     bool grows = call->command->flags & COMMAND_GROWS;
     uint64_t bytes = grows ? (uint64_t)admit_argument_bytes(call) : 0;
 
+    if (grows && !builds && needs_undo(call)) {
+        run_with_undo(call);
+        return;
+    }
     if (grows && call->n_keys > 0 && call->command->api_def->growth != LOOM_GROWTH_DECLARED &&
         !reserve_memory(call, written_key(call), bytes))
         return;

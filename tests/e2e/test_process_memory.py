@@ -328,10 +328,11 @@ def test_members_that_share_the_scores_of_long_members_are_added_together(scene)
         assert wire.ask("ZCARD", "z") == (14_000 if reply == 7000 else 7000)
 
 
-def test_a_write_that_exceeds_its_guarantee_does_not_deny_its_effect(scene):
+def test_a_write_that_needs_far_more_than_its_arguments_is_rolled_back(scene):
     """Each new member makes the set store a second copy of the long member that has the same score."""
     with within_small_limit(scene.node(**SMALL, storage__max_memory=0)) as connect:
         wire = connect()
         assert repeat(wire, [command("ZADD", "z", i, os.urandom(100_000)) for i in range(80)]) == [1] * 80
         reply = wire.ask("ZADD", "z", *[word for i in range(80) for word in (i, i)])
-        assert reply.startswith("OOM the command was stopped halfway") and 80 < wire.ask("ZCARD", "z") < 160
+        assert reply.startswith("OOM the command was rolled back") and wire.ask("ZCARD", "z") == 80
+        assert wire.ask("ZADD", "z", 100, "a", 101, "b") == 2
