@@ -205,6 +205,29 @@ def test_four_nodes_shrink_to_three_in_a_rolling_restart(scene, end):
     until(lambda: "node-4" not in doctor(cluster.nodes[0]), "the fourth node to be forgotten", 60)
 
 
+@pytest.mark.long
+@pytest.mark.elections
+def test_a_stopping_voter_waits_for_a_node_that_is_about_to_vote(scene):
+    cluster = cache_cluster(scene, 4)
+
+    def start(i, listed):
+        return cluster.start(i, discovery_DOT_static__nodes=", ".join(
+            f"{cluster.name(k)}=localhost:{cluster.ports[k]}" for k in listed))
+    for i in range(3):
+        start(i, range(3))
+    balanced(cluster)
+    start(3, range(4)).wait_log("of which 4 vote")
+    balanced(cluster)
+    cluster.pause(3)
+    until(lambda: "of which 3 vote" in cluster.nodes[0].log().rpartition("of which 4 vote")[2], "three voters", 60)
+    cluster.resume(3)
+    balanced(cluster)
+    cluster.stop(0)
+    cluster.stop(1)
+    start(1, (1, 2, 3))
+    balanced(cluster)
+
+
 def srv_names(cluster, n):
     """Lists the first n nodes as SRV records do: under names that are not their node ids."""
     return ", ".join(f"{cluster.name(i)}.cache.example=127.0.0.1:{cluster.ports[i]}" for i in range(n))

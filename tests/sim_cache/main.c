@@ -14,8 +14,9 @@
 #include "tests/sim_cache/sim_cache.h"
 
 #define N_FAULTS 12u
-#define RESUME_MS 5000u   /* Writes must resume within this time after the loss of a node. */
-#define RECOVER_MS 20000u /* The cluster must serve all groups within this time after the last fault. */
+#define RESUME_MS 5000u                /* Writes must resume within this time after the loss of a node. */
+#define RECOVER_MS 20000u              /* The cluster must serve all groups within this time after the last fault. */
+#define STOP_MS (2000u + 3 * LEASE_MS) /* This is the limit of a graceful stop in scaling.c. */
 
 struct simulation sim;
 
@@ -288,11 +289,24 @@ static void start_anew(uint32_t n)
 /* terminate() stops a node as SIGTERM does. */
 static void terminate(struct node *node)
 {
-    for (uint64_t end_ms = sim.now_ms + RESUME_MS; sim.now_ms < end_ms && sim.wrong[0] == '\0'; run_for(50)) {
+    for (uint64_t end_ms = sim.now_ms + STOP_MS; sim.now_ms < end_ms && sim.wrong[0] == '\0'; run_for(50)) {
         sim.current = node;
         if (cache_release_all(node->cluster, clock_boot_ms()) == 0) break;
     }
     node_end(node, true);
+}
+
+/* restart_in_turn() gives the kept nodes a list of only themselves. */
+static void restart_in_turn(uint32_t kept, bool must_serve, const char *after)
+{
+    for (uint32_t i = 0; i < sim.n_nodes; i++) {
+        if (!(kept >> i & 1)) continue;
+        terminate(&sim.nodes[i]);
+        node_discover(&sim.nodes[i], kept);
+        node_boot(&sim.nodes[i]);
+        if (must_serve) settle(after);
+        else run_for(draw(3000));
+    }
 }
 
 /* shorten_lists() stops all but three nodes, and restarts these in turn with the shorter list. A cluster of four must
@@ -309,14 +323,7 @@ static void shorten_lists(void)
         else terminate(&sim.nodes[i]);
     }
     run_for(draw(2) ? 200 : 200 + draw(4000));
-    for (uint32_t i = 0; i < n; i++) {
-        if (!(kept >> i & 1)) continue;
-        terminate(&sim.nodes[i]);
-        node_discover(&sim.nodes[i], kept);
-        node_boot(&sim.nodes[i]);
-        if (n == 4) settle("a restart with a shorter list");
-        else run_for(draw(3000));
-    }
+    restart_in_turn(kept, n == 4, "a restart with a shorter list");
     settle("all lists were shortened");
 }
 
@@ -354,6 +361,109 @@ static void scale_down(void)
     settle("a scale-down");
 }
 
+/* await_contact() returns as soon as each of the first n nodes has a heartbeat of all of them. */
+static void await_contact(uint32_t n)
+{
+    uint64_t end_ms = sim.now_ms + RECOVER_MS;
+
+    for (uint32_t i = 0; i < n && sim.wrong[0] == '\0';) {
+        sim.current = &sim.nodes[i];
+        if (cache_count_nodes(sim.current->cache, 0, clock_boot_ms()) >= n) i++;
+        else step();
+        if (sim.now_ms > end_ms) report_wrong("the nodes do not reach each other");
+    }
+}
+
+/* remove_voter() stops one of the first three of four nodes, and at once begins to restart the others. */
+static void remove_voter(const char *after)
+{
+    uint32_t i = draw(3);
+
+    terminate(&sim.nodes[i]);
+    run_for(70);
+    restart_in_turn(first_nodes(4) & ~(1u << i), true, after);
+}
+
+/* The fourth node loses its vote behind a partition, and has not regained it when a voter stops. */
+static void stop_before_voter_is_added(void)
+{
+    start_anew(3);
+    add_nodes(1);
+    if (draw(4) == 3) list_everywhere(first_nodes(4)); /* A listed node is suspended instead of removed. */
+    settle("the start of a fourth node");
+    run_for(LEASE_MS);
+    cut(1u << 3, draw(2), RECOVER_MS);
+    for (uint32_t i = 0; i < RECOVER_MS / STEP_MS && sim.nodes[0].cache->table.n_voters > 3; i++) step();
+    memset(sim.cut_until_ms, 0, sizeof sim.cut_until_ms);
+    await_contact(4);
+    run_for(draw(1000));
+    remove_voter("a stop before a voter was added");
+}
+
+static void stop_before_majority_returns(void)
+{
+    start_anew(4);
+    cut(first_nodes(2), true, 2 * LEASE_MS);
+    run_for(2 * LEASE_MS - draw(300));
+    remove_voter("a stop at the end of a partition");
+}
+
+static void stop_before_voter_is_admitted(void)
+{
+    start_anew(3);
+    terminate(&sim.nodes[0]);
+    node_boot(&sim.nodes[0]);
+    await_contact(3);
+    run_for(draw(1000));
+    terminate(&sim.nodes[1 + draw(2)]);
+    settle("a stop before a restarted voter was admitted");
+}
+
+/* A new node makes the coordinator add the suspended voter again, which a stopping voter must prevent. */
+static void restart_while_node_joins(void)
+{
+    start_anew(4);
+    terminate(&sim.nodes[0]);
+    run_for(2 * LEASE_MS);
+    node_boot(&sim.nodes[sim.n_joined++]);
+    run_for(LEASE_MS - draw(1000));
+    node_end(&sim.nodes[1], true);
+    run_for(LEASE_MS);
+    node_boot(&sim.nodes[1]);
+    settle("a restart while a node joined");
+}
+
+/* stop_without_delay() stops a healthy cluster, at once or in turn. Only one of four voters has a reason to wait. */
+static void stop_without_delay(void)
+{
+    uint32_t n = 3 + draw(sim.n_nodes - 2), pause_ms = draw(2) * draw(2500);
+
+    start_anew(n);
+    run_for(LEASE_MS);
+    for (uint32_t i = 0; (n == 4 || pause_ms == 0) && i < n; i++) {
+        sim.current = &sim.nodes[i];
+        cache_release_all(sim.current->cluster, clock_boot_ms());
+    }
+    for (uint32_t i = 0; i < n; i++) {
+        uint64_t start_ms = sim.now_ms;
+
+        terminate(&sim.nodes[i]);
+        if (sim.now_ms > start_ms + 300) report_wrong("node %u of %u delays a full stop", i + 1, n);
+        run_for(pause_ms);
+    }
+}
+
+/* stop_gracefully() stops voters at moments at which the cluster needs them for a little longer. */
+static void stop_gracefully(uint64_t seed)
+{
+    static void (*const cases[])(void) = {restart_while_node_joins, stop_before_voter_is_added,
+                                          stop_before_voter_is_admitted, stop_before_majority_returns,
+                                          stop_without_delay};
+
+    while (sim.n_nodes < 5) sim.nodes[sim.n_nodes++].rate_percent = 100;
+    cases[seed % (sizeof cases / sizeof *cases)]();
+}
+
 static void run_seed(uint64_t seed)
 {
     memset(&sim, 0, sizeof sim);
@@ -384,6 +494,7 @@ static void run_seed(uint64_t seed)
     if (sim.lists == LISTS_COMPLETE) scale_down();
     else if (sim.lists == LISTS_SEEDS && sim.n_nodes > 5) outgrow_suspended_seed();
     else if (sim.n_nodes > 3) shorten_lists();
+    stop_gracefully(seed);
     for (uint32_t i = 0; i < sim.n_nodes; i++) node_end(&sim.nodes[i], false);
 }
 

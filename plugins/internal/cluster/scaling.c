@@ -106,12 +106,13 @@ static void begin_step(struct scaling *own, enum scaling_step step, uint32_t lim
     own->step_until_ms = clock_boot_ms() + limit_ms;
 }
 
-/* In cache mode, a change of the voters may have to wait for an election and for earlier leases. */
+/* In cache mode, a node may wait for an election and for two changes of the voters. Each change
+ * waits until the earlier leases have expired. */
 static uint32_t transfer_limit_ms(const struct server *server)
 {
     uint32_t lease_ms = cluster_config(server->config)->cache_lease_ms;
 
-    return SCALING_TRANSFER_MS + (config_is_cache(server->config) ? 2 * lease_ms : 0);
+    return SCALING_TRANSFER_MS + (config_is_cache(server->config) ? 3 * lease_ms : 0);
 }
 
 uint32_t scaling_begin_stop(struct shutdown *s)

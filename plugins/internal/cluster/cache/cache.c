@@ -161,7 +161,7 @@ uint32_t cache_release_all(struct cluster *c, uint64_t now_ms)
     run_cache_timers(cache, now_ms);
     /* The node keeps granting leases until the others no longer need its vote. */
     return cache->nodes[CACHE_SELF].is_voter &&
-           (cluster_is_scaled_away(c) || cache_can_suspend(cache, now_ms)) &&
+           (cluster_is_scaled_away(c) || cache_needs_own_vote(cache, now_ms)) &&
            now_ms < cache->majority_ms + LEAVE_LEASES * cache->lease_ms;
 }
 

@@ -317,9 +317,9 @@ void cache_form(struct cache_mode *cache, bool is_forced, uint64_t now_ms);
 void cache_adopt_draft(struct cache_mode *cache);
 void cache_send_table(struct cache_mode *cache, struct peer *peer);
 bool cache_receive_table(struct cache_mode *cache, struct unpack *u);
-/* cache_can_suspend() returns true if a suspension would let the cluster lose another voter.
- * A suspended node that has returned counts as a voter, because it is about to be added. */
-bool cache_can_suspend(const struct cache_mode *cache, uint64_t now_ms);
+/* cache_needs_own_vote() returns true if this stopping voter should stay, because an admission or a
+ * change of the voters is due that lets the cluster lose more voters. It overwrites the draft. */
+bool cache_needs_own_vote(struct cache_mode *cache, uint64_t now_ms);
 /* cache_coordinate() asks for the coordinator's lease if it is vacant, and updates the table if
  * this node holds it. */
 void cache_coordinate(struct cache_mode *cache, uint64_t now_ms);

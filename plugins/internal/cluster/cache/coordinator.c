@@ -129,8 +129,8 @@ static bool is_dispensable(const struct cache_mode *cache, const struct cache_me
     return (leaves || is_surplus) && keeps_majority(cache, now_ms);
 }
 
-/* add_voter() prefers a node that all lists name. It returns false if no further node may vote. */
-static bool add_voter(struct cache_mode *cache, uint64_t now_ms)
+/* next_voter() prefers a node that all lists name. It returns NULL if no further node may vote. */
+static struct cache_member *next_voter(struct cache_mode *cache, uint64_t now_ms)
 {
     struct cache_table *draft = &cache->draft;
     struct cache_member *chosen = NULL, *suspended = NULL;
@@ -142,12 +142,13 @@ static bool add_voter(struct cache_mode *cache, uint64_t now_ms)
             (chosen == NULL && draft->n_voters < voters_max_with_unlisted(cache)))
             chosen = m;
     }
-    /* If other nodes took the place of a listed node, they could outvote the listed nodes. */
-    if (chosen != NULL && suspended != NULL)
-        chosen =
-            is_fit(cache, suspended, now_ms) || keeps_majority(cache, now_ms) ? suspended : NULL;
-    if (chosen != NULL) set_voter(draft, chosen, true);
-    return chosen != NULL;
+    if (chosen == NULL || suspended == NULL) return chosen;
+    /* If other nodes took the place of a listed node, they could outvote the listed nodes. A node
+     * that has stopped still seems to be alive for one lease, so it must not make the majority. */
+    bool may_add_lost =
+        keeps_majority(cache, now_ms) && cache_count_nodes(cache, CACHE_STOPPING, now_ms) == 0;
+
+    return may_add_lost || is_fit(cache, suspended, now_ms) ? suspended : NULL;
 }
 
 static bool member_stays_up(const struct cache_mode *cache, const struct cache_member *m,
@@ -156,7 +157,9 @@ static bool member_stays_up(const struct cache_mode *cache, const struct cache_m
     return member_has(cache, m, 0, now_ms) && !cache_member_has_stopped(cache, m);
 }
 
-bool cache_can_suspend(const struct cache_mode *cache, uint64_t now_ms)
+/* can_suspend() returns true if a suspension would let the cluster lose another voter.
+ * A suspended node that has returned counts as a voter, because it is about to be added. */
+static bool can_suspend(const struct cache_mode *cache, uint64_t now_ms)
 {
     const struct cache_table *table = &cache->table;
     uint32_t n_voters = 0, n_staying = 0;
@@ -172,25 +175,68 @@ bool cache_can_suspend(const struct cache_mode *cache, uint64_t now_ms)
     return n_voters == CACHE_SUSPEND_AT_VOTERS && 2 * n_staying >= n_voters;
 }
 
+/* next_change() returns a voter to remove, or else a node to add, or else NULL. */
+static struct cache_member *next_change(struct cache_mode *cache, uint64_t now_ms)
+{
+    struct cache_table *draft = &cache->draft;
+
+    for (struct cache_member *m = draft->members; m < draft->members + draft->n_members; m++)
+        if (m->is_voter && is_dispensable(cache, m, now_ms)) return m;
+    return next_voter(cache, now_ms);
+}
+
 /* change_one_voter() removes a voter, or else adds a node, or else suspends a voter. */
 static void change_one_voter(struct cache_mode *cache, uint64_t now_ms)
 {
     struct cache_table *draft = &cache->draft;
-    struct cache_member *end = draft->members + draft->n_members;
+    struct cache_member *changed = next_change(cache, now_ms);
 
-    for (struct cache_member *m = draft->members; m < end; m++) {
-        if (!m->is_voter || !is_dispensable(cache, m, now_ms)) continue;
-        set_voter(draft, m, false);
+    if (changed != NULL) {
+        set_voter(draft, changed, !changed->is_voter);
         return;
     }
-    if (add_voter(cache, now_ms)) return;
-    if (draft->n_voters != CACHE_SUSPEND_AT_VOTERS || !cache_can_suspend(cache, now_ms)) return;
-    for (struct cache_member *m = draft->members; m < end; m++) {
+    if (draft->n_voters != CACHE_SUSPEND_AT_VOTERS || !can_suspend(cache, now_ms)) return;
+    for (struct cache_member *m = draft->members; m < draft->members + draft->n_members; m++) {
         if (!m->is_voter || member_stays_up(cache, m, now_ms)) continue;
         set_voter(draft, m, false);
         m->is_suspended = true;
         return;
     }
+}
+
+/* may_suspend_later() returns true if can_suspend() would hold once the silent voters return. */
+static bool may_suspend_later(const struct cache_mode *cache)
+{
+    const struct cache_table *table = &cache->table;
+    uint32_t n = 0;
+
+    for (const struct cache_member *m = table->members; m < table->members + table->n_members; m++)
+        n += m->is_voter && !cache_member_has_stopped(cache, m);
+    return table->n_voters == CACHE_SUSPEND_AT_VOTERS && 2 * n >= table->n_voters;
+}
+
+bool cache_needs_own_vote(struct cache_mode *cache, uint64_t now_ms)
+{
+    uint32_t n_staying = 0, n_eligible = 0, n_voting = 0;
+
+    if (can_suspend(cache, now_ms)) return true;
+    if (!cache_node_has(cache, CACHE_SELF, CACHE_ADMITTED, now_ms)) return false;
+    if (may_suspend_later(cache)) return true;
+    for (uint32_t i = 0; i < CACHE_SELF; i++) {
+        if (!cache_node_has(cache, i, 0, now_ms) || (cache->nodes[i].flags & CACHE_STOPPING))
+            continue;
+        bool is_eligible = cache->nodes[i].flags & CACHE_ELIGIBLE;
+
+        n_staying++;
+        n_eligible += is_eligible;
+        n_voting += is_eligible && cache->nodes[i].is_voter;
+    }
+    /* Waiting achieves nothing without a majority, or for a single node. */
+    if (!cache_node_has(cache, CACHE_SELF, CACHE_ELIGIBLE, now_ms) || n_staying < 2) return false;
+    if (2 * n_voting > cache->table.n_voters + 2) return false; /* Another voter can stop too. */
+    cache->draft = cache->table;
+    list_members(cache, now_ms);
+    return n_eligible < n_staying || next_change(cache, now_ms) != NULL;
 }
 
 /* ---- owners ---------------------------------------------------------------------------------- */
@@ -320,7 +366,8 @@ void cache_form(struct cache_mode *cache, bool is_forced, uint64_t now_ms)
     describe_member_node(cache, CACHE_SELF, &draft->members[draft->n_members++]);
     list_members(cache, now_ms);
     if (is_forced) set_voter(draft, &draft->members[0], true);
-    while (!is_forced && add_voter(cache, now_ms)) continue;
+    for (struct cache_member *m; !is_forced && (m = next_voter(cache, now_ms)) != NULL;)
+        set_voter(draft, m, true);
     draft->voters_id = cache_bootstrap_id(cache, draft, now_ms);
     assign_groups(cache, now_ms);
     commit_draft(cache);
