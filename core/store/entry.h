@@ -61,8 +61,9 @@ struct __attribute__((packed, may_alias)) locator {
     struct blob *blob; /* The value, or NULL if it is not in memory. */
     uint32_t crc;      /* CRC-32C of the value, valid once it has a location. */
     uint32_t bytes : 30, is_writing : 1, is_fetching : 1;
-    uint32_t raw_bytes : 29; /* Uncompressed size, if the value is compressed. */
-    uint32_t is_awaited : 1; /* True if the value was fetched and no command has read it yet. */
+    uint32_t raw_bytes : 28;    /* Uncompressed size, if the value is compressed. */
+    uint32_t awaits_repair : 1; /* True if a snapshot has found this value unreadable. */
+    uint32_t is_awaited : 1;    /* True if the value was fetched and no command has read it yet. */
     /* True if the last fetch failed and no command has received the error yet. */
     uint32_t is_unreadable : 1;
     /* True if the label in the backend has an outdated expiry time. */

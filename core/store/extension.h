@@ -51,6 +51,10 @@ struct tier_ops {
     struct blob *(*hold)(struct partition *p, loom_entry *e);
     bool (*is_hold)(const struct blob *blob);
     int (*read_hold)(const struct blob *hold, char *to);
+    /* locate() returns the location, the checksum and the length of the value of a hold(). */
+    struct locator (*locate)(const struct blob *hold);
+    /* repair() replaces the offloaded value of e with an intact copy, unless memory is too full. */
+    void (*repair)(struct partition *p, loom_entry *e, struct blob *value);
     /* keep() is hold() for an undo record, and is_hold() is true for its result too. Instead of
      * reading the value, restore() makes it that of the key again. *e is the key's entry or NULL,
      * before and after the call. The only error is LOOM_E_NOMEM. */

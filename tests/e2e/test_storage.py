@@ -11,7 +11,7 @@ from compare_redis import TYPES, Comparison
 
 from kit import valkey
 from kit.cluster import Cluster, lead
-from kit.durable import Durable, ask_all
+from kit.durable import Durable, ask_all, save
 from kit.loomctl import ctl
 from kit.small_disk import MIB, SmallDisk
 from kit.tier import BACKENDS, MEMORY, Moody, fill, info, on_disk, present, value
@@ -212,9 +212,8 @@ def test_unreadable_value_under_a_log(scene):
         said = ask_all(wire, [("SET", "a", "v"), ("APPEND", 0, "x"), ("GET", 1),
                               ("MULTI",), ("APPEND", 2, "x"), ("EXEC",)])
         assert [str(one).split()[0] for one in said] == ["OK", "IOERR", "IOERR", "OK", "QUEUED", "EXECABORT"], said
-        assert isinstance(wire.ask("SAVE"), Refused)
+        assert save(wire) == "OK"  # The WAL has the values.
         moody.calm()
-        until(lambda: wire.ask("SAVE") == "OK", "a snapshot")
         assert present(wire, range(2000)) == list(range(2000))
         moody.become("get_lies")
         # A script reads values under its lock. A failed read is an error of the script, and nothing is logged.
@@ -317,6 +316,61 @@ def damage(directory, values):
     assert n_found == len(values)
 
 
+def offload_all(wire):
+    """With the policy fifo, these keys push all earlier values to the backend."""
+    fill(wire, range(10_000, 11_500))
+    until(lambda: info(wire, "used_memory_dataset") <= MEMORY, "values to move to disk")
+
+
+def test_a_snapshot_rebuilds_damaged_values(scene):
+    """Each value has another history in the previous snapshot and the WAL."""
+    life = Durable(scene, **on_disk(scene.directory / "values", eviction__policy="fifo", storage__compress="lz4"),
+                   persistence__sync="never", cluster__groups=2)
+    zeros, fields = bytes(2000), [value(-i, 60) for i in range(4)]
+    expected = {0: value(0), 1: value(1) + b"x", "moved": value(2) + b"y", 3: bytes(9) + value(3), 4: value(4),
+                "packed": value(5) + zeros, "packed later": value(6) + zeros, "swapped": value(7)}
+    with life.start().wire() as wire:
+        fill(wire, range(3))
+        ask_all(wire, [("SET", 3, "old"), ("SET", "packed", expected["packed"]), ("HSET", "hash", *fields[:2]),
+                       ("SET", "swapped", "other"), ("SELECT", 1), ("SET", "swapped", value(7)), ("SELECT", 0)])
+        assert save(wire) == "OK"
+        ask_all(wire, [("APPEND", 1, "x"), ("RENAME", 2, "via"), ("APPEND", "via", "y"), ("RENAME", "via", "moved"),
+                       ("DEL", 3, "swapped"), ("SETRANGE", 3, 9, value(3)), ("HSET", "hash", *fields[2:]),
+                       ("SET", "packed later", expected["packed later"]), ("SWAPDB", 1, 2), ("SELECT", 2),
+                       ("MOVE", "swapped", 0), ("SET", 4, "old"), ("FLUSHDB",), ("APPEND", 4, value(4)),
+                       ("MOVE", 4, 0), ("SELECT", 0)])
+        offload_all(wire)
+        damage(scene.directory / "values", [fields[1], *(value(i)[100:200] for i in range(8))])
+        assert save(wire) == "OK"
+        assert "unreadable values rebuilt: 9 values" in life.node.log()
+        assert wire.ask("MGET", *expected) == [*expected.values()] and wire.ask("HGETALL", "hash") == fields
+    with life.restart().wire() as wire:
+        assert wire.ask("MGET", *expected) == [*expected.values()] and wire.ask("HGETALL", "hash") == fields
+
+
+def test_a_failed_read_starts_the_repair(scene):
+    life = Durable(scene, **on_disk(scene.directory / "values", eviction__policy="fifo"), persistence__sync="never",
+                   snapshot__entries=10_000)
+    with life.start().wire() as wire:
+        fill(wire, [0])
+        offload_all(wire)
+        damage(scene.directory / "values", [value(0)])
+        assert wire.ask("GET", 0).startswith("IOERR")
+        until(lambda: wire.ask("GET", 0) == value(0), "the repair")
+
+
+def test_a_value_without_an_intact_copy_is_named(scene):
+    life = Durable(scene, **on_disk(scene.directory / "values", eviction__policy="fifo"), persistence__sync="never")
+    with life.start().wire() as wire:
+        assert wire.ask("SET", "unlucky", value(0)) == "OK" and save(wire) == "OK"
+        offload_all(wire)
+        damage(scene.directory / "values", [value(0)])
+        next(life.directory.glob("*.snap")).write_bytes(b"")
+        assert isinstance(save(wire), Refused)
+        assert "unreadable value blocks snapshots: database 0, key 'unlucky'" in life.node.log()
+        assert wire.ask("DEL", "unlucky") == 1 and save(wire) == "OK"
+
+
 EDITS = [("APPEND", 0, "x"), ("RENAME", 1, "{1}to"), ("APPEND", "{1}to", "x"), ("COPY", 2, "{2}to"), ("DEL", 2),
          ("HSET", "hash", "new", 1)]
 EDITED = {0: value(0) + b"x", 1: None, "{1}to": value(1) + b"x", 2: None, "{2}to": value(2)}
@@ -361,6 +415,25 @@ def test_a_follower_replaces_damaged_values(scene):
     until(lambda: has_edits(node) and node.metrics()["loomcache_check_reinstalls_total"] == 2, "the repair", 60)
     with node.wire() as wire:
         assert len(present(wire, range(3, 2000))) == 1997
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(120)
+def test_read_errors_start_the_repair_of_a_member(scene):
+    moody, cluster = Moody(scene), Cluster(scene, persistence__sync="never")
+    for i in range(3):
+        cluster.start(i, **moody.options if i == 2 else {})
+    cluster.ready().calm()
+    node = cluster.nodes[2]
+    with node.wire() as wire:
+        fill(wire, range(2000))
+        until(lambda: info(wire, "storage_values") > 900, "values to move to disk")
+        moody.become("get_fails")
+        assert isinstance(save(wire), Refused) and "unreadable value blocks snapshots" in node.log()
+        until(lambda: "quarantined" in node.log(), "the member to be outvoted")
+        moody.calm()
+        until(lambda: node.metrics()["loomcache_check_reinstalls_total"] == 1, "the repair", 60)
+        assert len(present(wire, range(2000))) == 2000
 
 
 @pytest.mark.slow

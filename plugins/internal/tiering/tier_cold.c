@@ -99,6 +99,16 @@ static bool is_far_over(const struct store *store)
            LOAD_RELAXED(tier_of(store)->pool->free_bytes) < -tier_headroom_bytes(store);
 }
 
+/* The entry ends up as after a failed write, so its next demotion stores the value again. */
+void cold_repair(struct partition *p, loom_entry *e, struct blob *value)
+{
+    if (is_far_over(p->store)) return;
+    if (entry_is_cold(e)) cold_promote(p, e);
+    locator_release(p, e);
+    locator_attach(p, e, blob_hold(value));
+    entry_locator(e)->awaits_repair = entry_locator(e)->is_unreadable = false;
+}
+
 /* cold_excess_bytes() returns the amount by which cold entries exceed two thirds of the memory
  * limit. */
 static int64_t cold_excess_bytes(const struct store *store)

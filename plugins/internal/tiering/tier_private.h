@@ -136,6 +136,7 @@ loom_entry *cold_victim(struct partition *p);
 loom_entry *tier_next_victim(struct pool_part *part, struct loom_evict_request *request,
                              uint64_t *ret_hash, bool *ret_is_fallback);
 bool cold_demote_stored(struct partition *p, loom_entry *e, uint64_t hash, bool is_fallback);
+void cold_repair(struct partition *p, loom_entry *e, struct blob *value);
 /* tier_balance() does a bounded step of demoting entries. Unless the store is logged, it also
  * evicts surplus cold entries. The caller holds no lock. It returns true if more work remains. */
 bool tier_balance(struct tier *tier, uint64_t now_ms);
@@ -208,6 +209,7 @@ int tier_read_locked(struct partition *p, loom_entry *e, char *to);
 struct blob *tier_hold(struct partition *p, loom_entry *e);
 bool tier_is_hold(const struct blob *blob);
 int tier_read_hold(const struct blob *hold, char *to);
+struct locator tier_locate_hold(const struct blob *hold);
 int tier_read_later(struct partition *p, loom_entry *e,
                     void (*done)(void *arg, int rc, struct loom_slice value), void *arg);
 void tier_reads_cancel(struct tier *tier);

@@ -14,7 +14,9 @@
 /* Beyond this size, a batch gains less from saved wake-ups than from a second thread. */
 #define PARALLEL_BYTES (256 << 10)
 #define AT_ONCE_MAX_BYTES (64u << 10) /* Copying more would delay the caller's other clients. */
-#define APPLY_TRIES 3u /* A Raft log entry that cannot read its old value loses the new one. */
+/* A Raft log entry that cannot read its old value loses the new one, and a digest that cannot read
+ * a value gets the member quarantined. Both therefore try this often. */
+#define READ_TRIES 3u
 
 /* A hold keeps a location in the backend from being dropped while the hold exists. */
 struct tier_hold {
@@ -98,7 +100,7 @@ int tier_read_hold(const struct blob *blob, char *to)
     else get_values(hold->tier, &(struct loom_storage_io *){&io}, 1);
     int rc = check_read(hold, to, io.result);
 
-    if (rc == LOOM_E_CORRUPT) tier_report_damage(hold->tier);
+    if (rc == LOOM_E_CORRUPT || rc == LOOM_E_IO) tier_report_damage(hold->tier);
     return rc;
 }
 
@@ -117,7 +119,7 @@ int tier_read_locked(struct partition *p, loom_entry *e, char *to)
     TIER_COUNT(tier, counts.n_locked_reads, 1);
     int rc = tier_read_hold(&hold.blob, to);
 
-    for (uint32_t n = 1; rc != 0 && p->applies && n < APPLY_TRIES; n++)
+    for (uint32_t n = 1; rc != 0 && p->applies && n < READ_TRIES; n++)
         rc = tier_read_hold(&hold.blob, to);
     stall_report_progress();
     return rc == 0 ? 0 : LOOM_E_IO;
@@ -152,6 +154,14 @@ struct blob *tier_hold(struct partition *p, loom_entry *e)
 bool tier_is_hold(const struct blob *blob)
 {
     return blob->destroy == hold_destroy || blob->destroy == kept_destroy;
+}
+
+struct locator tier_locate_hold(const struct blob *blob)
+{
+    const struct tier_hold *hold = (const void *)blob;
+
+    return (struct locator){
+        .place = hold->location, .crc = hold->crc, .bytes = (uint32_t)blob->bytes};
 }
 
 /* ---- queueing -------------------------------------------------------------------------------- */
@@ -308,7 +318,7 @@ static void finish_fetch(struct tier_read *read, int rc)
         locator->crc == read->hold->crc) {
         bool is_lost = rc == LOOM_E_IO || rc == LOOM_E_CORRUPT;
 
-        if (rc == LOOM_E_CORRUPT) tier_report_damage(tier_of(p->store));
+        if (is_lost) tier_report_damage(tier_of(p->store));
         if (rc == 0 && entry_is_cold(e)) {
             /* The policy sees the fetch as a miss followed by an insert. */
             policy_miss(&read->key);
@@ -375,8 +385,16 @@ static void serve_reads(struct tier *tier, struct tier_read **reads, size_t n_ta
         reads[n++] = read;
     }
     if (n > 0) get_values(tier, all, n);
-    for (size_t i = 0; i < n; i++)
-        read_end(reads[i], check_read(reads[i]->hold, blob_data(reads[i]->value), ios[i].result));
+    for (size_t i = 0; i < n; i++) {
+        int rc = check_read(reads[i]->hold, blob_data(reads[i]->value), ios[i].result);
+
+        for (uint32_t k = 1; rc == LOOM_E_IO && reads[i]->done != NULL && k < READ_TRIES; k++) {
+            ios[i] = io_of(reads[i]->hold, blob_data(reads[i]->value));
+            get_values(tier, &all[i], 1);
+            rc = check_read(reads[i]->hold, blob_data(reads[i]->value), ios[i].result);
+        }
+        read_end(reads[i], rc);
+    }
 }
 
 void *tier_reader_main(void *arg)

@@ -119,15 +119,17 @@ struct digest_reading {
     uint8_t type;
 };
 
-/* skip_unreadable() handles a value that could not be read. A corrupt value gets a random hash, so
- * that replicas which have lost the same key cannot outvote an intact one. Any other error
- * invalidates the digest. */
+/* skip_unreadable() handles a value that could not be read. After corruption or an I/O error the
+ * value gets a random hash, so that replicas which have lost the same key cannot outvote an intact
+ * one. Any other error invalidates the digest. */
 static void skip_unreadable(struct partition *p, const struct digest_value *v, int rc)
 {
     uint64_t hash;
 
-    digest_in(p)->lost |= rc != LOOM_E_CORRUPT;
-    if (rc != LOOM_E_CORRUPT) return;
+    if (rc != LOOM_E_CORRUPT && rc != LOOM_E_IO) {
+        digest_in(p)->lost = true;
+        return;
+    }
     random_entropy(&hash, sizeof hash);
     v->range->sum += hash;
     v->range->weighted += hash * v->weight;

@@ -251,6 +251,7 @@ const struct wal_stats *wal_stats(const struct wal *wal);
  * Thread: only the thread that owns the struct. */
 struct wal_cursor {
     struct wal_frame frame; /* The last frame read. Its payload is valid until the next call. */
+    uint64_t next;          /* The position after that frame. */
     struct disk *disk;
     uint64_t segment, first; /* Number and first position of the open segment. */
     uint32_t seed;

@@ -48,6 +48,7 @@ static int unpack(struct wal_cursor *reading, const char *at, const struct frame
         return error_set(error, LOOM_E_CORRUPT,
                          "corrupt WAL frame at position %" PRIu64 ": invalid payload", position);
     reading->frame.position = position;
+    reading->next = position + frame_bytes(head->stored_bytes);
     return 0;
 }
 

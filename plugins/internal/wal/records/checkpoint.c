@@ -47,6 +47,8 @@ struct store_checkpoint {
     uint8_t logical[STORE_DBS];
     uint64_t bound, waiting_bytes, waiting_bytes_max;
     uint64_t lock_max_ns, lock_max_cpu_ns;
+    int (*on_unreadable)(void *arg, const struct checkpoint_unreadable *record);
+    void *arg;
     struct partition_checkpoint partitions[];
 };
 #define CHECKPOINT_BOUND_DEFAULT (64ull << 20)
@@ -287,6 +289,7 @@ int checkpoint_begin(struct store *store)
     if (!__atomic_compare_exchange_n(&checkpoint->in_progress, &idle, 1, false, __ATOMIC_ACQUIRE,
                                      __ATOMIC_RELAXED))
         return LOOM_E_BUSY;
+    checkpoint->on_unreadable = NULL;
     STORE_RELAXED(checkpoint->failed, 0);
     STORE_RELAXED(checkpoint->waiting_bytes_max, 0);
     STORE_RELAXED(checkpoint->lock_max_ns, 0);
@@ -478,6 +481,33 @@ static void write_residents(struct step *s)
     }
 }
 
+void checkpoint_on_unreadable(struct store *store,
+                              int (*each)(void *arg, const struct checkpoint_unreadable *record),
+                              void *arg)
+{
+    checkpoint_of(store)->on_unreadable = each;
+    checkpoint_of(store)->arg = arg;
+}
+
+static int collect_chunk(struct step *s, const struct checkpoint_chunk *chunk)
+{
+    const struct store_checkpoint *checkpoint = checkpoint_of(s->p->store);
+    int rc = checkpoint_chunk_fetch(s->p->store, chunk, s->records);
+
+    if ((rc != LOOM_E_CORRUPT && rc != LOOM_E_IO) || checkpoint->on_unreadable == NULL) return rc;
+    const char *end = chunk->at + chunk->bytes;
+    const struct checkpoint_unreadable record = {
+        .rc = rc,
+        .partition = s->p->index,
+        .kind = chunk->last.kind,
+        .db = chunk->last.db,
+        .head = slice_of(end - chunk->last.head_bytes, chunk->last.head_bytes),
+        .key = slice_of(end - chunk->last.key_bytes, chunk->last.key_bytes),
+        .hold = chunk->blob};
+
+    return checkpoint->on_unreadable(checkpoint->arg, &record);
+}
+
 int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_records *records,
                     size_t max_bytes, uint32_t budget_us, uint64_t now_ms)
 {
@@ -509,7 +539,7 @@ int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_r
     hold_end(checkpoint_of(store), &hold);
     partition_unlock(s.p);
     for (struct checkpoint_chunk *chunk = s.taken; chunk != NULL && s.rc == 0; chunk = chunk->next)
-        s.rc = checkpoint_chunk_fetch(store, chunk, records);
+        s.rc = collect_chunk(&s, chunk);
     checkpoint_chunks_free(s.taken);
     if (s.rc == 0)
         s.rc = checkpoint_objects_write(&checkpoint->encoding, records, s.before + s.max_bytes);

@@ -61,6 +61,19 @@ int checkpoint_begin(struct store *store);
  * any error. */
 int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_records *records,
                     size_t max_bytes, uint32_t budget_us, uint64_t now_ms);
+/* This struct describes a record whose value the storage tier could not read. */
+struct checkpoint_unreadable {
+    int rc; /* LOOM_E_CORRUPT or LOOM_E_IO. */
+    uint32_t partition;
+    uint8_t kind, db;
+    struct loom_slice head, key; /* head is the serialized record without its value. */
+    const struct blob *hold;
+};
+/* checkpoint_on_unreadable() sets a callback for such records of the running checkpoint. It is
+ * called without a lock. If it returns 0, checkpoint_step() leaves the record out and continues. */
+void checkpoint_on_unreadable(struct store *store,
+                              int (*each)(void *arg, const struct checkpoint_unreadable *record),
+                              void *arg);
 /* checkpoint_end() ends a finished or abandoned checkpoint. It frees the pre-images and stops
  * recording new pre-images. It does not visit the entries. */
 void checkpoint_end(struct store *store);

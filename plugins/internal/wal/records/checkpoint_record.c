@@ -248,7 +248,10 @@ int checkpoint_chunks_add(struct checkpoint_chunk **list, const struct checkpoin
     }
     chunk->bytes += checkpoint_record_pack(record, blob == NULL, chunk->at + chunk->bytes);
     chunk->n++;
-    if (blob != NULL) chunk->blob = blob_hold(blob);
+    if (blob == NULL) return 0;
+    chunk->blob = blob_hold(blob);
+    chunk->last = (struct checkpoint_chunk_tail){(uint32_t)bytes, (uint32_t)record->key.len,
+                                                 record->kind, record->db};
     return 0;
 }
 
@@ -276,7 +279,11 @@ int checkpoint_chunk_fetch(const struct store *store, const struct checkpoint_ch
         if (blob_is_tier_hold(store, chunk->blob))
             rc = store_tier(store)->read_hold(chunk->blob, to);
         else memcpy(to, blob_data(chunk->blob), chunk->blob->bytes);
-        if (rc != 0) return rc;
+        if (rc != 0) {
+            records->bytes -= chunk->last.head_bytes;
+            records->n += chunk->n - 1;
+            return rc;
+        }
         records->bytes += chunk->blob->bytes;
     }
     records->n += chunk->n;

@@ -55,6 +55,10 @@ struct checkpoint_chunk {
     struct blob *blob;
     size_t bytes, capacity;
     uint64_t n;
+    struct checkpoint_chunk_tail {
+        uint32_t head_bytes, key_bytes;
+        uint8_t kind, db;
+    } last; /* This describes the record whose value is in the blob. */
     char at[];
 };
 void checkpoint_chunks_free(struct checkpoint_chunk *list);
@@ -69,7 +73,7 @@ uint64_t checkpoint_chunk_charge(const struct checkpoint_chunk *chunk);
 /* checkpoint_chunk_bytes() returns the serialized size of the chunk's records. */
 size_t checkpoint_chunk_bytes(const struct checkpoint_chunk *chunk);
 /* checkpoint_chunk_fetch() appends the chunk's records to records. It returns the errors of
- * value_read(). */
+ * value_read(). If the last value is unreadable, it still appends the other records. */
 int checkpoint_chunk_fetch(const struct store *store, const struct checkpoint_chunk *chunk,
                            struct checkpoint_records *records);
 

@@ -37,6 +37,7 @@ void capture_free(struct capture *t)
     DATA_GROUPS_EACH (i, t->r) drop_sections(t, i);
     checkpoint_records_free(&t->membership);
     checkpoint_records_free(&t->records);
+    salvage_clear(&t->salvage);
 }
 
 /* record_group() records the position and the Raft configuration of one group. The caller holds the

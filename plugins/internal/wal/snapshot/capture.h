@@ -7,6 +7,7 @@
 #ifndef PLUGINS_INTERNAL_WAL_SNAPSHOT_CAPTURE_H
 #define PLUGINS_INTERNAL_WAL_SNAPSHOT_CAPTURE_H
 
+#include "plugins/internal/wal/snapshot/salvage.h"
 #include "plugins/internal/wal/state/node.h"
 
 struct capture {
@@ -26,6 +27,7 @@ struct capture {
     struct replies *replies[REPLICA_IDS_MAX];
     struct snapshot_writer *writer;
     struct checkpoint_records records;
+    struct salvage salvage;
     uint64_t started_ns, raw_bytes, expected_bytes;
     /* Time for which the checkpoint held the locks of all groups, as elapsed time and as CPU
      * time. */

@@ -15,6 +15,7 @@
 #include "core/base/mem.h"
 #include "core/base/mutex.h"
 #include "core/base/sm.h"
+#include "core/store/extension.h"
 #include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/snapshot/prune.h"
 #include "plugins/internal/wal/snapshot/snapshotter_private.h"
@@ -36,11 +37,6 @@ static const struct sm_state states[] = {
 };
 
 /* ---- the checkpoint -------------------------------------------------------------------------- */
-
-static int canceled_by_shutdown(struct error *error)
-{
-    return error_set(error, LOOM_E_CANCELLED, "snapshot canceled: the node is shutting down");
-}
 
 /* wait_ms() sleeps for `ms`, or until the snapshotter is stopped. */
 static void wait_ms(struct snapshotter *s, uint64_t ms)
@@ -99,13 +95,14 @@ static int snapshotter_begin(struct capture *t, struct error *error)
 
     /* An aborted checkpoint leaves marks in the store. Clear them in small steps. */
     while (!checkpoint_tidy(r->store, STEP_BUDGET_US, clock_unix_ms()))
-        if (LOAD_RELAXED(t->s->stop)) return canceled_by_shutdown(error);
+        if (LOAD_RELAXED(t->s->stop)) return snapshotter_canceled(error);
     while ((rc = capture_begin(t, &loading, error)) == 0 && loading) {
         if (r->settings.inline_snapshots || LOAD_RELAXED(t->s->stop))
-            return canceled_by_shutdown(error);
+            return snapshotter_canceled(error);
         wait_ms(t->s, LOADING_MS);
     }
     if (rc != 0) return rc;
+    checkpoint_on_unreadable(r->store, salvage_note, t);
     t->expected_bytes = store_used_bytes(r->store) + 1;
     rc = snapshot_begin(r->disk, r->dir, &t->cut, &t->writer, error);
     if (rc == 0) snapshot_set_reserve(t->writer, prune_leave_bytes(r));
@@ -193,8 +190,7 @@ static int write_step(struct capture *t, uint32_t partition, struct error *error
         checkpoint_step(r->store, partition, &t->records, STEP_BYTES, budget_us, clock_unix_ms());
     if (more == LOOM_E_CORRUPT || more == LOOM_E_IO)
         return error_set(error, more,
-                         "cannot read a value from the storage backend: %s. If this persists, "
-                         "restart the node, which recovers the value from the WAL",
+                         "cannot read a value from the storage backend: %s. " SNAPSHOT_UNREADABLE,
                          error_name(more));
     if (more < 0)
         return error_set(error, more, "snapshot aborted: %s",
@@ -205,6 +201,7 @@ static int write_step(struct capture *t, uint32_t partition, struct error *error
     if (t->records.n > 0)
         rc = snapshot_add(t->writer, group, slice_of(t->records.at, t->records.bytes), t->records.n,
                           error);
+    if (rc == 0 && salvage_is_full(&t->salvage)) rc = salvage_write(t, error);
     return rc != 0 ? rc : more;
 }
 
@@ -221,11 +218,11 @@ static int write_partitions(struct capture *t, struct error *error)
             if (rc == 0) done[i] = true, n_left--;
             yield_briefly(t);
             limit_rate(t);
-            if (LOAD_RELAXED(t->s->stop)) return canceled_by_shutdown(error);
+            if (LOAD_RELAXED(t->s->stop)) return snapshotter_canceled(error);
         }
         show_progress(t);
     }
-    return 0;
+    return salvage_write(t, error);
 }
 
 /* A large value is copied without a lock, so the copy can wait until clients have made space. */
@@ -318,6 +315,9 @@ static int snapshotter_take(struct snapshotter *s, struct error *error)
         s->applied_at_last = applied;
         s->bound.older = s->bound.newest;
         s->bound.newest = s->bound.running;
+        if (t->salvage.n_rounds == 0) s->repairs = (struct retry){0};
+        else retry_failed(&s->repairs, clock_boot_ms());
+        if (r->cluster == NULL) STORE_RELAXED(store_extensions(r->store)->tier_has_damage, false);
         pthread_mutex_unlock(&s->lock);
     }
     report_result(t, &totals, rc, error);
@@ -514,6 +514,10 @@ static bool is_due(struct snapshotter *s)
     if (!wal_accepts(r->log))
         return s->spare || position - wal_oldest(r->log) > r->settings.segment_bytes;
     if (position >= LOAD_RELAXED(r->limits.snapshot_at)) return true;
+    /* The snapshot of a standalone node repairs unreadable values (salvage.h). */
+    if (r->cluster == NULL && LOAD_RELAXED(store_extensions(r->store)->tier_has_damage) &&
+        retry_due(&s->repairs, clock_boot_ms()))
+        return true;
     DATA_GROUPS_EACH (i, r)
         if (LOAD_RELAXED(r->groups[i].n_entries) >= every) return snapshot_pays_off(s);
     return false;

@@ -24,6 +24,7 @@ struct snapshotter {
     bool must_catch_up;     /* True if the requested snapshot first waits for the cluster. */
     struct error result;    /* Result of the last snapshot. */
     struct retry retry;     /* Backoff for automatic snapshots. */
+    struct retry repairs;   /* Backoff for the snapshots that damage in the storage tier starts. */
     struct capture capture; /* The snapshot in progress. Only the snapshot thread uses it. */
     /* A requested snapshot does not begin before this time. */
     uint64_t paused_until_ms;
@@ -38,6 +39,15 @@ struct snapshotter {
     uint64_t applied_at_last;      /* Number of commands applied at the last checkpoint. */
     bool spare; /* True if old snapshots may exist that are kept only while disk space allows. */
 };
+
+#define SNAPSHOT_UNREADABLE                                                                        \
+    "The keys are logged above. Overwrite or delete them, or restart the node, which recovers "    \
+    "them from the WAL"
+
+static inline int snapshotter_canceled(struct error *error)
+{
+    return error_set(error, LOOM_E_CANCELLED, "snapshot canceled: the node is shutting down");
+}
 
 /* retention_open() starts to watch for copies of the data directory. A failure is only logged. */
 void retention_open(struct snapshotter *s);
