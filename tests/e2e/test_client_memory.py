@@ -66,6 +66,23 @@ def test_deep_pipelines_work_in_a_cluster(scene):
     assert_deep_pipelines_work(follower_of(cluster))
 
 
+@pytest.mark.slow
+def test_a_pause_of_the_leader_loses_no_reply(scene):
+    """The reply is too large for the log, so the leader could not return it for a resent command."""
+    cluster, value = Cluster(scene, persistence__sync="never"), b"v" * (17 * MIB)
+    cluster.start_all()
+    follower, name = follower_of(cluster), cluster.status(0)["leaders"][0]
+    leader = next(node for i, node in enumerate(cluster.nodes) if cluster.name(i) == name)
+    with follower.wire() as wire:
+        assert wire.ask("SET", "k", value) == "OK"
+        leader.pause()
+        wire.send(command("GETDEL", "k"))
+        until(lambda: follower.metrics()[f'loomcache_peer_phi{{peer="{name}"}}'] >= 1000, "a lasting suspicion")
+        leader.resume()
+        reply = wire.reply()
+        assert reply == value, reply[:100]
+
+
 def test_deep_pipelines_of_writes_get_their_replies(scene):
     node, value = wal_node(scene, storage__max_memory="32MiB"), b"v" * 15_000
     with node.wire() as wire:

@@ -137,6 +137,21 @@ bool forward_set_target(struct group *group, struct forward_target target, uint6
     return true;
 }
 
+bool forward_awaits_suspect(struct group *group, struct forward_target target, uint64_t now_ms)
+{
+    struct forward_sessions *all = &group->member->sessions;
+    uint64_t wait_ms = cluster_of(group)->settings.wait_ms;
+
+    if (all->batches == NULL || memcmp(&target, &all->target, sizeof target) != 0) return false;
+    if (all->suspected_ms != 0) return now_ms < all->suspected_ms + wait_ms;
+    all->suspected_ms = now_ms;
+    /* The deadlines count from now, so that a later recall does not double the wait. */
+    for (struct forward_batch *b = all->batches; b != NULL; b = b->next)
+        for (uint32_t i = 0; i < b->n; i++)
+            if (b->requests[i] != NULL) forward_mark_repeated(b->requests[i], now_ms + wait_ms);
+    return true;
+}
+
 /* ---- sending --------------------------------------------------------------------------------- */
 
 static bool may_send(struct peer *peer, uint64_t now_ms)

@@ -12,6 +12,10 @@
  * previous target return to their session and are sent again. The function returns false if the
  * switch must wait. */
 bool forward_set_target(struct group *group, struct forward_target target, uint64_t now_ms);
+/* forward_awaits_suspect() returns true if the batches in flight should go on waiting for a target
+ * that is suspected. Sending them to the same leader again would gain nothing, and would lose the
+ * replies that are too large for the log. They wait no longer than they would wait for a leader. */
+bool forward_awaits_suspect(struct group *group, struct forward_target target, uint64_t now_ms);
 /* forward_window_bytes() returns the size of the requests that this node may have in flight to the
  * group's leader, which must hold them until it has executed them. */
 uint64_t forward_window_bytes(const struct group *group);

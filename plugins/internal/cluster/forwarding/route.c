@@ -36,8 +36,10 @@
 
 /* route_target() returns the current destination of this node's commands. A leader that temporarily
  * accepts no commands, as a new leader does, remains the target. It either lets the commands wait
- * or returns them. The caller holds the group's lock. */
-static struct forward_target route_target(const struct group *group)
+ * or returns them. A suspected leader remains the target only for the commands in flight. The
+ * caller holds the group's lock. */
+static struct forward_target route_target(struct group *group, uint64_t boot_ms,
+                                          bool *ret_is_suspected)
 {
     const struct forward_sessions *all = &group->member->sessions;
 
@@ -48,9 +50,13 @@ static struct forward_target route_target(const struct group *group)
     if (hint.id == 0 && hint.term == all->target.term) hint.id = all->target.id;
     const struct peer *peer = peer_of_id(cluster_of(group), hint.id);
 
-    if (!peer_reachable(peer) || (hint.id == all->refused.id && hint.term == all->refused.term))
+    if (!peer_is_linked(peer) || (hint.id == all->refused.id && hint.term == all->refused.term))
         return (struct forward_target){0};
-    return (struct forward_target){hint.id, hint.term, LOAD_RELAXED(peer->epoch)};
+    const struct forward_target target = {hint.id, hint.term, LOAD_RELAXED(peer->epoch)};
+
+    if (peer_reachable(peer)) return target;
+    *ret_is_suspected = forward_awaits_suspect(group, target, boot_ms);
+    return *ret_is_suspected ? target : (struct forward_target){0};
 }
 
 /* ---- one request ----------------------------------------------------------------------------- */
@@ -328,9 +334,11 @@ static bool route_step(struct submit_queue *queue, struct group *group, bool exe
 
     step.taken.last = &step.taken.first;
     step.leads = member_leads(group);
-    const struct forward_target target = route_target(group);
+    bool is_suspected = false;
+    const struct forward_target target = route_target(group, boot_ms, &is_suspected);
 
-    step.open = forward_set_target(group, target, boot_ms) && target.id != 0 &&
+    if (!is_suspected) all->suspected_ms = 0;
+    step.open = forward_set_target(group, target, boot_ms) && target.id != 0 && !is_suspected &&
                 boot_ms >= all->retry_ms && !group->member->follower.is_running;
     if (step.leads) step_check_wal(&step, why, sizeof why);
     if (step.leads && group->open != NULL) step.busy = slow_command_refusal(group);

@@ -30,6 +30,16 @@ struct request *forward_sessions_pop(struct forward_sessions *all, struct forwar
     return request_pop(&session->first);
 }
 
+void forward_mark_repeated(struct request *request, uint64_t until_ms)
+{
+    /* The new deadline is capped. Otherwise a node that was suspended for days could resend
+     * commands after the other members have discarded their replies. */
+    uint64_t latest_ms = request->until_ms + FORWARD_REPLY_TIMEOUT_MS;
+
+    if (!request->repeated) request->until_ms = until_ms < latest_ms ? until_ms : latest_ms;
+    request->repeated = true;
+}
+
 void forward_sessions_put_back(struct group *group, struct request *requests, bool was_sent)
 {
     if (requests == NULL) return;
@@ -38,17 +48,12 @@ void forward_sessions_put_back(struct group *group, struct request *requests, bo
 
     while (requests != NULL) {
         struct request *request = request_pop(&requests);
-        /* The new deadline is capped. Otherwise a node that was suspended for days could resend
-         * commands after the other members have discarded their replies. */
-        uint64_t latest_ms = request->until_ms + FORWARD_REPLY_TIMEOUT_MS;
         ASSERT(!request->done);
         bool was_slow =
             request->took_ns >= FORWARD_SLOW_MS * UINT64_C(1000000) && request_may_be_slow(request);
 
         if (was_slow && group->raft != NULL && !raft_ready(group->raft)) request->is_suspect = true;
-        if (was_sent && !request->repeated)
-            request->until_ms = until_ms < latest_ms ? until_ms : latest_ms;
-        request->repeated |= was_sent;
+        if (was_sent) forward_mark_repeated(request, until_ms);
         insert_in_order(all, request);
         all->of[request->from].put_back = request;
     }

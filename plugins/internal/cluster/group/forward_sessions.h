@@ -57,6 +57,8 @@ struct forward_sessions {
     /* The last time at which the target was known to be executing a slow batch. Deadlines count
      * from then. */
     uint64_t slow_ms;
+    /* The time since which batches are in flight to a suspected target, or 0. */
+    uint64_t suspected_ms;
     struct slow_watch_state watch;
     /* A node that has replied that it is not the leader of that term. It never will be. */
     struct forward_target refused;
@@ -73,6 +75,9 @@ struct forward_sessions {
  * session. */
 void forward_sessions_add(struct forward_sessions *all, struct request *request);
 struct request *forward_sessions_pop(struct forward_sessions *all, struct forward_session *session);
+/* forward_mark_repeated() notes that a request may have been executed without a reply. The first
+ * call gives the request a new deadline, which is at most until_ms. */
+void forward_mark_repeated(struct request *request, uint64_t until_ms);
 /* forward_sessions_put_back() returns requests to their original positions in their sessions.
  * was_sent is true if they may have run or may still run. Their deadline for finding a leader then
  * restarts, but only the first time. */
