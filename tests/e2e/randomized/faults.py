@@ -94,7 +94,8 @@ def disk_stall(run, client):
 def damaged_tier(run, client):
     """Without a WAL, the node drops a damaged value when it reads it, which can be at any later time.
 
-    With a WAL it loses nothing. A restart then repairs the values that no command has read, before the next fault.
+    With a WAL it loses nothing. A snapshot or a restart repairs the values that no command has read, before the next
+    fault.
     """
     if not run.config.has_wal:
         run.model.losses.append(Loss(MODELED, now()))
@@ -106,7 +107,11 @@ def damaged_tier(run, client):
                 n_damaged += os.pwrite(file.fileno(), b"!", client.rng.randrange(50_000, n_bytes))
     if run.config.has_wal:
         run.sleep(client.rng.uniform(1, 4))
-        restart_nodes(run, [member])
+        if client.rng.random() < 0.3:
+            restart_nodes(run, [member])
+        else:
+            run.until(lambda: client.connect(MAIN, run.deployment.running[member]) and client.ask(MAIN, "SAVE") == "OK",
+                      "a snapshot after damage to the tier")
     if run.config.mode == "cluster":
         run.until(lambda: all(ask(node, "LOOM.CLUSTER", "CHECK")[0].startswith(b"ok")
                               for node in run.deployment.nodes()), "the repair of the damaged values")
