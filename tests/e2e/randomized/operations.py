@@ -6,7 +6,7 @@ from kit.pressure import MIB
 from kit.wire import Closed
 from randomized import operation
 from randomized.client import failed, is_transient
-from randomized.configurations import CACHE, MAIN, MODELED, evicting_policy
+from randomized.configurations import CACHE, FLUSHED, MAIN, MODELED, evicting_policy
 from randomized.deployment import Unavailable, ask, control, info, view
 from randomized.faults import restart_nodes
 from randomized.greedy_clients import ABORTS, DAMAGES, delete, fill, lua
@@ -166,6 +166,34 @@ def snapshot(run, client):
         return False
     n_aborted = node.log().count("snapshot aborted")
     run.until(has_ended, f"a snapshot of {node.name}")
+    return node in run.deployment.nodes()
+
+
+@operation(when=lambda config: config.has_wal)
+def snapshot_during_flushes(run, client):
+    """Flushes follow each other so closely that even a short snapshot overlaps with one.
+
+    Only a member that discards its copy of a group may cancel a snapshot.
+    """
+    node = client.any_node()
+
+    def counts():
+        log = node.log()
+        return log.count("snapshot complete"), log.count("snapshot aborted: the data was cleared")
+
+    def has_ended():
+        if client.connect(FLUSHED, node):
+            client.ask(FLUSHED, "BGSAVE")
+            client.pipeline(FLUSHED, [("SET", "flushed", 1), ("FLUSHDB", client.routes.choice(("SYNC", "ASYNC")))])
+            for _ in range(30):
+                if not client.wire or failed(client.ask(FLUSHED, "FLUSHDB", "ASYNC")):
+                    break
+                run.sleep(0.003)
+        n_complete, n_canceled = (n - n_before for n, n_before in zip(counts(), before))
+        assert n_canceled < (10 if run.config.has_peers else 1), f"snapshots do not finish: {node.name}"
+        return n_complete >= 3 or node not in run.deployment.nodes()
+    before = counts()
+    run.until(has_ended, f"snapshots of {node.name} during flushes")
     return node in run.deployment.nodes()
 
 
