@@ -54,8 +54,6 @@ def wal_node(scene, **options):
 
 
 def in_256_mib(scene, name="memory"):
-    if where.sanitized():
-        pytest.skip("a sanitizer needs more memory than the container has")
     return cgroup.with_memory(scene, 256 * MIB, name)
 
 

@@ -14,6 +14,8 @@ from kit.until import until
 from kit.wire import Refused
 
 LIMIT = 4 << 20
+# A transaction of that size and its log record barely fit into the default limit, and not with a sanitizer's allocator.
+ROOM_FOR_30_MB = {"server__process_memory_max": "256MiB"}
 ADDS = {"hash": lambda key, i, text: ("HSET", key, i, text), "list": lambda key, i, text: ("RPUSH", key, text),
         "set": lambda key, i, text: ("SADD", key, f"{i}{text}"),
         "zset": lambda key, i, text: ("ZADD", key, i, f"{i}{text}"),
@@ -98,7 +100,7 @@ def test_nothing_is_built_beyond_the_limit(scene, start):
 def test_what_is_filled_and_multiplied_at_once_is_bounded(scene, start):
     """A dry run cannot estimate the memory of these commands, because their source is still empty."""
     members = [f"{k:01000}" for k in range(300)]
-    node = start(storage__max_memory=LIMIT)
+    node = start(storage__max_memory=LIMIT, **ROOM_FOR_30_MB)
     with node.wire(limit_s=60) as wire:
         for fill, build in ((("SADD", "from", *members), lambda to: ("SUNIONSTORE", to, "from")),
                             (("SADD", "from", *members), lambda to: ("ZUNIONSTORE", to, 1, "from")),
@@ -108,17 +110,18 @@ def test_what_is_filled_and_multiplied_at_once_is_bounded(scene, start):
             wire.ask("FLUSHALL")
             targets = [f"to{i}" for i in range(100)]
             said = ask_all(wire, [("MULTI",), fill, *map(build, targets), ("EXISTS", *targets), ("EXEC",)])[-1]
-            assert not any(map(is_oom, said[1:-1])), build("to")
+            assert isinstance(said, list) and not any(map(is_oom, said[1:-1])), (build("to"), said)
             until(lambda: info(wire, "used_memory_dataset") <= LIMIT, "the excess to be evicted")
             assert not is_oom(wire.ask(*build("again")))
 
 
 @pytest.mark.slow
 def test_replay_builds_what_was_built_whatever_the_limit_is_now(scene):
-    node = Durable(scene, storage__max_memory=LIMIT)
+    node = Durable(scene, storage__max_memory=LIMIT, **ROOM_FOR_30_MB)
     with node.start().wire(limit_s=60) as wire:
-        ask_all(wire, [("MULTI",), ("SADD", "from", *(f"{k:01000}" for k in range(300))),
-                       *(("SUNIONSTORE", f"to{i}", "from") for i in range(100)), ("EXEC",)])
+        said = ask_all(wire, [("MULTI",), ("SADD", "from", *(f"{k:01000}" for k in range(300))),
+                              *(("SUNIONSTORE", f"to{i}", "from") for i in range(100)), ("EXEC",)])
+        assert said[-1] == [300] * 101
         until(lambda: info(wire, "used_memory_dataset") <= LIMIT, "the excess to be evicted")
         keys = sorted(wire.ask("KEYS", "*"))
     node.kill()

@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from kit import cgroup, pressure, where
+from kit import cgroup, pressure
 from kit.cluster import Cluster
 from kit.pressure import MIB, send_only
 from kit.until import until
@@ -17,8 +17,6 @@ CLUSTERS = {"replicated": {}, "sharded": {"cluster__groups": 4},
 
 
 def container(scene, name):
-    if where.sanitized():
-        pytest.skip("a sanitizer needs more memory than the container has")
     return cgroup.with_memory(scene, 256 * MIB, name)
 
 

@@ -4,7 +4,7 @@ import pathlib
 
 import pytest
 
-from kit import programs
+from kit import programs, where
 from kit.until import until
 
 ROOT = pathlib.Path("/sys/fs/cgroup")
@@ -52,6 +52,8 @@ def _entering(procs):
 
 def with_memory(scene, n_bytes, name="memory"):
     """Returns a command prefix that runs a program with this much memory and no swap."""
+    if where.sanitized() and n_bytes < 1 << 30:
+        pytest.skip("a sanitizer needs more memory than the container has")
     return _entering(_limited(scene, "memory", name,
                               {"memory.limit_in_bytes": n_bytes, "memory.memsw.limit_in_bytes": n_bytes},
                               {"memory.max": n_bytes, "memory.swap.max": 0}))
