@@ -125,7 +125,7 @@ def test_nodes_come_and_go_and_no_older_value_returns(scene):
     balanced(cluster)
     first = cluster.nodes[0]
     until(lambda: pipeline(first, [("FUNCTION", "LOAD", "REPLACE", LIBRARY)]) == [b"lib"], "the library to load")
-    cluster.start(3)
+    cluster.start(3).wait_log("of which 4 vote")  # A forced cluster begins with one voter, and gains one per lease.
     balanced(cluster)
     fill(first, "old")
     with cluster.nodes[1].wire(limit_s=60) as waiting:
