@@ -125,7 +125,7 @@ def test_nodes_come_and_go_and_no_older_value_returns(scene):
     balanced(cluster)
     first = cluster.nodes[0]
     until(lambda: pipeline(first, [("FUNCTION", "LOAD", "REPLACE", LIBRARY)]) == [b"lib"], "the library to load")
-    cluster.start(3)
+    cluster.start(3).wait_log("of which 4 vote")  # A forced cluster begins with one voter, and gains one per lease.
     balanced(cluster)
     fill(first, "old")
     with cluster.nodes[1].wire(limit_s=60) as waiting:
@@ -203,6 +203,29 @@ def test_four_nodes_shrink_to_three_in_a_rolling_restart(scene, end):
         cluster.start(i, discovery_DOT_static__nodes=three)
         balanced(cluster)
     until(lambda: "node-4" not in doctor(cluster.nodes[0]), "the fourth node to be forgotten", 60)
+
+
+@pytest.mark.long
+@pytest.mark.elections
+def test_a_stopping_voter_waits_for_a_node_that_is_about_to_vote(scene):
+    cluster = cache_cluster(scene, 4)
+
+    def start(i, listed):
+        return cluster.start(i, discovery_DOT_static__nodes=", ".join(
+            f"{cluster.name(k)}=localhost:{cluster.ports[k]}" for k in listed))
+    for i in range(3):
+        start(i, range(3))
+    balanced(cluster)
+    start(3, range(4)).wait_log("of which 4 vote")
+    balanced(cluster)
+    cluster.pause(3)
+    until(lambda: "of which 3 vote" in cluster.nodes[0].log().rpartition("of which 4 vote")[2], "three voters", 60)
+    cluster.resume(3)
+    balanced(cluster)
+    cluster.stop(0)
+    cluster.stop(1)
+    start(1, (1, 2, 3))
+    balanced(cluster)
 
 
 def srv_names(cluster, n):
