@@ -21,7 +21,7 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
     ("wal/state", "group_map dedup dedup_command stage replies node request wakeups delivery request_execute prefetch "
                   "apply"),
     ("wal/write", "group worker share write_batch housekeeping batch"),
-    ("wal/snapshot", "pins retry bound capture prune retention snapshotter"),
+    ("wal/snapshot", "pins retry bound salvage capture prune retention snapshotter"),
     ("wal/write", "submit_queue"),
     ("wal/recovery", "set_aside unusable_snapshots fit regroup identity recover"),
     ("wal", "standalone replica"),
