@@ -20,10 +20,10 @@
 struct changing {
     const struct store_key *key;
     struct object *object;
-    uint64_t old_bytes;
+    uint64_t old_bytes, disowned_bytes; /* The latter is object_disowned_bytes in heap_keep(). */
     /* The position of the object's UNDO_OBJECT, or UNDO_NOWHERE if no inverse edits are needed. */
     size_t undo_at;
-    bool is_described, is_new;
+    bool is_described, is_new, is_kept;
 };
 
 static struct changing *changing_end(const struct effects *fx)
@@ -89,6 +89,8 @@ static void heap_keep(struct loom_heap *heap)
     undo.number = loom_entry_expires_ms(e);
     undo.blob = &copy->blob;
     changing->undo_at = UNDO_NOWHERE;
+    changing->disowned_bytes = object_disowned_bytes;
+    changing->is_kept = true;
     /* The copy shares its memory with the object, except for the part that is being removed. */
     if (undo_add(fx, &key->key, undo) != UNDO_NOWHERE) effects_retain(fx, 1);
     else blob_drop(undo.blob);
@@ -190,7 +192,7 @@ void effects_object_stored(const struct store_key *key, loom_entry *e, bool is_c
     struct object *object = object_of(e);
 
     if (!is_changing) log_object(fx, key, e);
-    else if (changing_add(fx, &(struct changing){key, object, object->heap_bytes, UNDO_NOWHERE,
+    else if (changing_add(fx, &(struct changing){key, object, object->heap_bytes, 0, UNDO_NOWHERE,
                                                  .is_new = true}))
         blob_hold(&object->blob);
     else fx->has_failed = true;
@@ -229,12 +231,14 @@ static void finish_object(struct effects *fx, const struct changing *changing)
     object->heap.record_edit = NULL;
     if (object->heap_bytes > changing->old_bytes)
         effects_count_growth(fx, key, object->heap_bytes - changing->old_bytes);
-    else if (changing->is_described && changing->undo_at == UNDO_NOWHERE) {
-        /* The copy of heap_keep() has the removed elements, and the pages that were unshared. */
-        uint64_t bytes = changing->old_bytes - object->heap_bytes;
+    if (changing->is_kept) {
+        /* The copy has the removed elements, large overwritten values, and a few pages. */
+        uint64_t shrunk =
+            changing->old_bytes > object->heap_bytes ? changing->old_bytes - object->heap_bytes : 0;
+        uint64_t disowned = object_disowned_bytes - changing->disowned_bytes;
 
-        effects_retain(fx, (int64_t)bytes + SMALL_OBJECT_BYTES);
-        fx->removed_bytes += bytes;
+        effects_retain(fx, (int64_t)(disowned > shrunk ? disowned : shrunk) + SMALL_OBJECT_BYTES);
+        fx->removed_bytes += shrunk;
     }
     if (e == NULL || entry_type(e) != ENTRY_TYPE_OBJECT) return;
     if (changing->is_described) {

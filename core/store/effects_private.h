@@ -6,6 +6,9 @@
 #include "core/store/effects.h"
 #include "core/store/types.h"
 
+/* The total size of the large allocations that objects have given up on this thread (object.c). */
+extern _Thread_local uint64_t object_disowned_bytes;
+
 /* ---- effects.c ------------------------------------------------------------------------------- */
 
 char *effects_buffer_grow(struct effects *fx, struct effects_buffer *b, size_t bytes);

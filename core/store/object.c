@@ -7,6 +7,7 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/store/effects_private.h"
 #include "core/store/element_expiry.h"
 #include "core/store/store_private.h"
@@ -21,6 +22,8 @@
 #define GENERATION_BITS 20 /* Generations stay unique for up to 2^20 writes per millisecond. */
 
 /* ---- the object heap ------------------------------------------------------------------------- */
+
+_Thread_local uint64_t object_disowned_bytes;
 
 static struct object *heap_owner(struct loom_heap *heap)
 {
@@ -43,6 +46,7 @@ static void *heap_alloc(struct loom_heap *heap, size_t bytes)
 
 static void heap_disown(struct loom_heap *heap, size_t bytes)
 {
+    if (bytes > MEM_LARGE_BYTES) object_disowned_bytes += bytes;
     heap_owner(heap)->heap_bytes -= mem_charge_of(bytes);
 }
 

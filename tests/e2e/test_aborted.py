@@ -125,6 +125,15 @@ def test_a_full_tier_evicts_nothing_for_a_script_that_is_still_running(start, tm
     assert wire.ask("DBSIZE") == before
 
 
+def test_overwritten_large_fields_count_toward_the_limit_and_return(scene):
+    wire, old = scene.node(server__transaction_max="8MiB").wire(), os.urandom(2 << 20)
+    assert wire.ask("HSET", "h", "small", 1, "large", old) == 2
+    script = ("redis.call('hset', 'h', 'small', 2) "
+              "for i = 1, 9 do redis.call('hset', 'h', 'large', string.rep(i, 2^21)) end")
+    assert wire.ask("EVAL", script, 0).startswith(ROLLED_BACK)
+    assert wire.ask("HMGET", "h", "small", "large") == [b"1", old]
+
+
 def test_info_reports_on_its_position_in_a_transaction(scene):
     wire = scene.node().wire()
     assert b"db0:keys=1," in transact(wire, ("SET", "a", 1), ("INFO", "keyspace"), ("SET", "b", 1))[1]

@@ -336,3 +336,14 @@ def test_a_write_that_needs_far_more_than_its_arguments_is_rolled_back(scene):
         reply = wire.ask("ZADD", "z", *[word for i in range(80) for word in (i, i)])
         assert reply.startswith("OOM the command was rolled back") and wire.ask("ZCARD", "z") == 80
         assert wire.ask("ZADD", "z", 100, "a", 101, "b") == 2
+
+
+def test_overwriting_large_fields_needs_no_memory_for_undo(scene):
+    with within_small_limit(scene.node(**SMALL, storage__max_memory=0)) as connect:
+        wire = connect()
+        assert wire.ask("HSET", "h", "a", os.urandom(4 * MIB)) == 1
+        for i in range(300):
+            if wire.ask("SET", i, os.urandom(100_000)) != "OK":
+                break
+        assert wire.ask("DEL", *range(10)) == 10
+        assert wire.ask("HSET", "h", "a", "x", "b", "y") == 1 and wire.ask("HGET", "h", "a") == b"x"

@@ -419,12 +419,26 @@ int cursor_insert(struct cursor *cursor, const struct element *element)
     return 0;
 }
 
+/* keep_if_many() asks the host to keep a shared copy of the trees if the n elements at the cursor
+ * are many or large. It estimates their size from the first element and from the average. */
+static void keep_if_many(const struct cursor *cursor, uint64_t n)
+{
+    const struct collection *c = cursor->collection;
+    uint64_t first_bytes = cursor->element.name.len + cursor->element.value.len;
+
+    if (c->prepared) return;
+    if (n > MANY_ELEMENTS || first_bytes > MANY_BYTES ||
+        (n > 1 && c->owner.root->bytes / cursor->tree->count * n > MANY_BYTES))
+        c->owner.heap->save_for_undo(c->owner.heap);
+}
+
 /* The change is described first, because it destroys the old value. After a failure, the opposite
  * change cancels that description. */
 static int set_described_value(struct cursor *cursor, struct loom_slice value)
 {
     struct collection *c = cursor->collection;
 
+    keep_if_many(cursor, 1);
     edit_describe_value(c->owner.heap, cursor, cursor->element.value, value);
     if (tree_set_value(&c->owner, cursor, value) == 0) return 0;
     edit_describe_value(c->owner.heap, cursor, value, cursor->element.value);
@@ -464,19 +478,6 @@ int cursor_extend_value(struct cursor *cursor, struct loom_slice head, struct lo
     memcpy(at, head.data, head.len);
     memcpy(at + old_bytes, tail.data, tail.len);
     return 1;
-}
-
-/* keep_if_many() asks the host to keep a shared copy of the trees if the n elements at the cursor
- * are many or large. It estimates their size from the first element and from the average. */
-static void keep_if_many(const struct cursor *cursor, uint64_t n)
-{
-    const struct collection *c = cursor->collection;
-    uint64_t first_bytes = cursor->element.name.len + cursor->element.value.len;
-
-    if (c->prepared) return;
-    if (n > MANY_ELEMENTS || first_bytes > MANY_BYTES ||
-        (n > 1 && c->owner.root->bytes / cursor->tree->count * n > MANY_BYTES))
-        c->owner.heap->save_for_undo(c->owner.heap);
 }
 
 /* describe_removal() makes sure that the removal of n elements cannot fail, and describes it. */
