@@ -436,6 +436,25 @@ def test_read_errors_start_the_repair_of_a_member(scene):
         assert len(present(wire, range(2000))) == 2000
 
 
+@pytest.mark.timeout(120)
+@pytest.mark.parametrize("is_brief", [pytest.param(True, id="brief", marks=pytest.mark.slow),
+                                      pytest.param(False, id="lasting", marks=pytest.mark.long)])
+def test_read_errors_on_all_members_leave_no_dispute(scene, is_brief):
+    moody = Moody(scene)
+    cluster = Cluster(scene, persistence__sync="never", **moody.options).start_all().calm()
+    wires = [node.wire() for node in cluster.nodes]
+    fill(wires[0], range(2000))
+    until(lambda: all(info(wire, "storage_values") > 900 for wire in wires), "values to move to disk")
+    moody.become("get_fails")
+    assert wires[0].ask("GET", 0).startswith("IOERR")
+    until(lambda: all(info(wire, "storage_read_errors") > 900 for wire in wires), "a scrub")
+    until(lambda: is_brief or all("disputed" in node.log() for node in cluster.nodes), "a dispute", 30)
+    moody.calm()
+    until(lambda: all(node.metrics()["loomcache_check_scrubs_total"] for node in cluster.nodes), "an agreement", 30)
+    assert not any(("disputed" if is_brief else "quarantined") in node.log() for node in cluster.nodes)
+    assert len(present(wires[0], range(2000))) == 2000
+
+
 @pytest.mark.slow
 @pytest.mark.timeout(120)
 def test_damaged_copies_do_not_outvote_the_intact_copy(scene):

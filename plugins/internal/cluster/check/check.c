@@ -79,6 +79,28 @@ void checks_close(struct cluster *c)
 
 /* ---- periodic work --------------------------------------------------------------------------- */
 
+/* can_be_outvoted() returns false if a scrub of a damaged copy would end in a dispute, which stops
+ * the transfers that a returning voter needs. It also returns false during a repair. */
+static bool can_be_outvoted(struct check *check)
+{
+    struct check_voter *voters[RAFT_MEMBERS_MAX];
+    const struct group *group = check->group;
+
+    return group->member == NULL || group->raft == NULL || !check_takes_part(check) ||
+           (check_is_consistent(group) &&
+            check_voters(check, true, voters) >= check_majority(check));
+}
+
+/* scrub_after_io_errors() repeats a scrub that could not read all values. That either starts the
+ * repair, or ends a dispute that the errors have caused. */
+static void scrub_after_io_errors(struct check *check, uint64_t now_ms)
+{
+    struct scrub *scrub = &check->scrub;
+
+    if (scrub->retry.pause_ms != 0 && scrub->index == 0 && retry_due(&scrub->retry, now_ms))
+        scrub->asked |= check->state == CHECK_DISPUTED || can_be_outvoted(check);
+}
+
 static void check_group(struct check *check, uint64_t now_ms)
 {
     struct group *group = check->group;
@@ -89,6 +111,7 @@ static void check_group(struct check *check, uint64_t now_ms)
     if (group->member != NULL && group->raft != NULL) {
         check_votes_count(check, now_ms);
         transfer_target = quarantine_poll(check);
+        scrub_after_io_errors(check, now_ms);
         scrub_propose_if_due(check, now_ms);
     }
     pthread_mutex_unlock(&group->lock);
@@ -98,22 +121,6 @@ static void check_group(struct check *check, uint64_t now_ms)
     if (rc != 0 && rc != LOOM_E_BUSY && rc != LOOM_E_STATE) replica_broken(group->replica, &error);
 }
 
-/* can_be_outvoted() returns false if a scrub of a damaged copy would end in a dispute, which stops
- * the transfers that a returning voter needs. It also returns false during a repair. */
-static bool can_be_outvoted(struct check *check)
-{
-    struct check_voter *voters[RAFT_MEMBERS_MAX];
-    struct group *group = check->group;
-
-    stall_lock(&group->lock);
-    bool can =
-        group->member == NULL || group->raft == NULL || !check_takes_part(check) ||
-        (check_is_consistent(group) && check_voters(check, true, voters) >= check_majority(check));
-
-    pthread_mutex_unlock(&group->lock);
-    return can;
-}
-
 /* scrub_after_damage() starts the repair of a value that the storage tier has lost, because this
  * node cannot take a snapshot until then. */
 static void scrub_after_damage(struct cluster *c)
@@ -121,8 +128,15 @@ static void scrub_after_damage(struct cluster *c)
     bool *has_damage = &store_extensions(c->replica->store)->tier_has_damage;
 
     if (!LOAD_RELAXED(*has_damage)) return;
-    DATA_GROUPS_EACH (i, c->replica)
-        if (!can_be_outvoted(&c->checks->groups[i])) return;
+    DATA_GROUPS_EACH (i, c->replica) {
+        struct check *check = &c->checks->groups[i];
+
+        stall_lock(&check->group->lock);
+        bool can = can_be_outvoted(check);
+
+        pthread_mutex_unlock(&check->group->lock);
+        if (!can) return;
+    }
     STORE_RELAXED(*has_damage, false);
     check_request_scrub(c);
 }

@@ -16,6 +16,7 @@
 #include "plugins/internal/cluster/check/check.h"
 #include "plugins/internal/cluster/check/digest.h"
 #include "plugins/internal/cluster/group/member.h"
+#include "plugins/internal/wal/snapshot/retry.h"
 
 /* check_sums holds one member's checksums of its newest entries, and its newest digest. */
 struct check_sums {
@@ -73,6 +74,7 @@ struct check {
         bool asked; /* True if this member requests an immediate scrub. */
         /* True if the scrub in progress covers data that has since been quarantined or replaced. */
         bool obsolete;
+        struct retry retry; /* Backoff after I/O errors. It is zero if the last scrub had none. */
     } scrub;
     struct partition *searched; /* Partition being searched for the key that differs, or NULL. */
     struct digest_search search;

@@ -124,6 +124,15 @@ void scrub_begin(struct check *check, uint64_t index)
     cluster_wake(check->all->c);
 }
 
+/* scrub_note_errors() returns false if the digest must not count. I/O errors may pass, and may hit
+ * several members at once, so they count only if they are still there after the first pause. */
+static bool scrub_note_errors(struct scrub *scrub, bool has_io_errors, uint64_t now_ms)
+{
+    if (!has_io_errors) scrub->retry = (struct retry){0};
+    else if (retry_due(&scrub->retry, now_ms)) retry_failed(&scrub->retry, now_ms);
+    return scrub->retry.pause_ms != RETRY_FIRST_MS;
+}
+
 /* scrub_end() publishes the digest in `ranges`, unless it is not whole. */
 static void scrub_end(struct check *check, const struct digest_range *ranges, bool whole,
                       uint64_t now_ms)
@@ -157,16 +166,19 @@ void check_scrub_step(struct group *group)
     struct digest_range ranges[DIGEST_RANGES] = {{0}};
     uint64_t now_ms = clock_boot_ms();
     int64_t budget = STEP_WORK;
-    bool holds = false, done = true, whole = true;
+    bool holds = false, done = true, whole = true, has_io_errors = false;
 
     pthread_mutex_unlock(&group->lock);
     for (uint32_t i = 0; i < group->n_partitions; i++)
         holds |= !digest_step_held(scrub_partition(check, i), &budget);
     for (uint32_t i = 0; done && i < group->n_partitions; i++)
         done = digest_step(scrub_partition(check, i), &budget);
-    for (uint32_t i = 0; done && i < group->n_partitions; i++)
+    for (uint32_t i = 0; done && i < group->n_partitions; i++) {
         whole &= digest_end(scrub_partition(check, i), ranges);
+        has_io_errors |= digest_has_io_errors(scrub_partition(check, i));
+    }
     stall_lock(&group->lock);
+    if (done) whole &= scrub_note_errors(scrub, has_io_errors, now_ms);
     scrub->work_left -= scrub->work_left < STEP_WORK ? scrub->work_left : STEP_WORK;
     if (done) scrub_end(check, ranges, whole, now_ms);
     else if (budget > 0) STORE_RELAXED(scrub->step_ms, now_ms + BACKEND_MS);

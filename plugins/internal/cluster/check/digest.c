@@ -32,7 +32,7 @@ struct partition_digest {
     uint64_t cursor, timestamp_ms;
     /* Map from physical to logical databases when the digest began. */
     uint8_t logical[STORE_DBS];
-    bool walking, lost;
+    bool walking, lost, has_io_errors;
 };
 
 /* Each element of both arrays is protected by the lock of its partition. */
@@ -130,6 +130,7 @@ static void skip_unreadable(struct partition *p, const struct digest_value *v, i
         digest_in(p)->lost = true;
         return;
     }
+    digest_in(p)->has_io_errors |= rc == LOOM_E_IO;
     random_entropy(&hash, sizeof hash);
     v->range->sum += hash;
     v->range->weighted += hash * v->weight;
@@ -241,7 +242,7 @@ void digest_begin(struct partition *p, uint64_t stamp_ms)
     partition_unmark_all(p, MARK_DIGEST);
     d->timestamp_ms = stamp_ms;
     d->walking = p->stats.n_items > 0;
-    d->lost = false;
+    d->lost = d->has_io_errors = false;
     pthread_mutex_unlock(&p->lock);
 }
 
@@ -331,6 +332,15 @@ bool digest_end(struct partition *p, struct digest_range ret[DIGEST_RANGES])
     whole = !digest_in(p)->lost;
     pthread_mutex_unlock(&p->lock);
     return whole;
+}
+
+bool digest_has_io_errors(struct partition *p)
+{
+    lock_for_digest(p);
+    bool has = digest_in(p)->has_io_errors;
+
+    pthread_mutex_unlock(&p->lock);
+    return has;
 }
 
 /* ---- attaching to the store ------------------------------------------------------------------ */

@@ -45,6 +45,8 @@ bool digest_step_held(struct partition *p, int64_t *budget);
 /* digest_end() copies the partition's ranges to their positions in ret. It returns false if the
  * digest is invalid because the partition was cleared in the meantime or memory was exhausted. */
 bool digest_end(struct partition *p, struct digest_range ret[DIGEST_RANGES]);
+/* digest_has_io_errors() returns true if the storage backend has failed a read of the digest. */
+bool digest_has_io_errors(struct partition *p);
 
 /* This is the state of a search for the key that makes two digests differ. If two digests of a
  * range differ in one entry, the difference of their weighted sums equals the difference of their
