@@ -447,7 +447,7 @@ static int write_wanted(struct capture *t, const struct wanted *w, struct blob *
 int salvage_write(struct capture *t, struct error *error)
 {
     struct salvage *s = &t->salvage;
-    struct error why = {.text = "the replay did not produce them"};
+    struct error why = {.text = "the replay did not produce them, or lacked the memory for them"};
     uint64_t n_rebuilt = 0, n_missing = 0;
 
     if (s->wanted == NULL) return 0;
