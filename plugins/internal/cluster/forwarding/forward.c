@@ -358,10 +358,14 @@ static bool read_chunk(struct submit_queue *queue, struct forward_batch *batch, 
     batch->large_bytes += (uint32_t)chunk.len;
     if (batch->large_bytes < bytes) return true;
     struct request *request = batch_take(batch, i);
+    bool was_refusable = mem_set_refusable(true); /* A reply of short strings is copied whole. */
 
     reply_begin(&queue->reply, request->proto, 0);
     reply_relay(&queue->reply, batch->large);
+    mem_set_refusable(was_refusable);
     request_keep_reply(request, &queue->reply);
+    blob_drop(batch->large);
+    batch->large = NULL;
     request_deliver(queue, request);
     return true;
 }
