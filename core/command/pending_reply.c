@@ -6,17 +6,29 @@
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
 
-#define SMALL_REPLY_BYTES 1024u /* A reply of at most this size always fits. */
+#define SMALL_REPLY_BYTES 1024u /* A reply of at most this size may use the reserve. */
 
 static uint64_t stored_max;
 
 void pending_reply_set_limit(uint64_t bytes) { STORE_RELAXED(stored_max, bytes); }
 uint64_t pending_reply_limit(void) { return LOAD_RELAXED(stored_max); }
 
+/* owns_blob() returns true if a blob exists only for this reply, as that of DUMP does. */
+static bool owns_blob(const struct reply *reply)
+{
+    for (uint32_t i = reply->blob_start; i < reply->n_blobs; i++)
+        if (LOAD_RELAXED(reply->blobs[i].blob->refs) == 1) return true;
+    return false;
+}
+
 static bool may_store_reply(const struct reply *reply)
 {
-    return reply->failed == REPLY_NO_FAILURE &&
-           (reply->bytes - reply->start <= SMALL_REPLY_BYTES || mem_is_available(0));
+    size_t bytes = reply->bytes - reply->start;
+
+    if (reply->failed != REPLY_NO_FAILURE) return false;
+    if (bytes > SMALL_REPLY_BYTES || owns_blob(reply)) return mem_is_available(0);
+    return bytes <= REQUEST_INLINE_REPLY_BYTES || reply->at[reply->start] == '-' ||
+           !mem_is_exhausted();
 }
 
 void pending_reply_begin(struct reply *reply, int proto)
