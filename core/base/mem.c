@@ -168,10 +168,19 @@ static __attribute__((noinline)) bool take_from_limit(enum mem_purpose purpose, 
     return true;
 }
 
+/* Only one request in each step is normally checked, so that a full node still serves commands.
+ * Thousands of clients could keep all the others, as waiting commands or subscriptions. */
+static __attribute__((noinline, cold)) bool connections_hoard(void)
+{
+    return mem_used(MEM_CONN) > mem_limit_get().reserve_bytes / 4;
+}
+
 /* take_bytes() counts a request towards the limit, or returns false if it is refused. */
 static inline bool take_bytes(enum mem_purpose purpose, size_t bytes)
 {
-    if (bytes > (size_t)(MEM_STEP_BYTES - unreported_bytes)) return take_from_limit(purpose, bytes);
+    if (bytes > (size_t)(MEM_STEP_BYTES - unreported_bytes) ||
+        (purpose == MEM_CONN && mem_is_full() && connections_hoard()))
+        return take_from_limit(purpose, bytes);
     unreported_bytes += (int64_t)bytes;
     return true;
 }

@@ -213,6 +213,8 @@ void conn_memory_update(struct conn *conn)
             limit_during_transfer(server, budget + budget / 8, conn_memory_bytes(conn)))
             conn->loop->defers_reads = true;
     }
+    /* The requests of a closed client still use memory, but are no longer charged. */
+    if (has_grown && !mem_is_available(0)) conn->loop->defers_reads = true;
     if (LOAD_RELAXED(conn->is_evicted)) conn_memory_evict(conn);
 }
 

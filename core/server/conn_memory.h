@@ -16,7 +16,8 @@
  *    the total would exceed the budget by a quarter, and its own client is evicted.
  *
  * An evicted client frees its memory at the end of an event-loop iteration. While the total exceeds
- * the budget by an eighth, a loop therefore stops reading for the rest of its iteration.
+ * the budget by an eighth, or the reserve is in use, a loop therefore stops reading for the rest of
+ * its iteration.
  *
  * Cost: a client that holds less than 1 KiB between two reads causes no atomic operation.
  * Thread: the connection's loop, unless stated otherwise. */

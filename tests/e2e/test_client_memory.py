@@ -1,6 +1,9 @@
 """This suite tests the memory budget of all clients, and the defaults that a node derives from its container."""
 import contextlib
+import os
+import pathlib
 import re
+import resource
 
 import pytest
 
@@ -8,7 +11,7 @@ from kit import cgroup, pressure, where
 from kit.cluster import Cluster
 from kit.pressure import MIB, send_only
 from kit.until import until
-from kit.wire import command
+from kit.wire import Closed, command
 
 
 def info(node, field):
@@ -50,7 +53,7 @@ def follower_of(cluster):
 
 def wal_node(scene, **options):
     return scene.node(server__persistence_enabled="true", persistence__dir=scene.directory / "wal",
-                      persistence__sync="never", **options)
+                      **{"persistence__sync": "never", **options})
 
 
 def in_256_mib(scene, name="memory"):
@@ -62,6 +65,40 @@ def test_deep_pipelines_work_in_a_cluster(scene):
     cluster = Cluster(scene, storage__max_memory="32MiB", persistence__sync="never")
     cluster.start_all()
     assert_deep_pipelines_work(follower_of(cluster))
+
+
+def assert_peaks_within_limit(cluster):
+    for node in cluster.nodes:
+        peak_kib = int(re.search(r"VmHWM:\s*(\d+)", pathlib.Path(f"/proc/{node.process.pid}/status").read_text())[1])
+        assert where.sanitized() or peak_kib << 10 < info(node, "process_memory_max"), node.port
+
+
+@pytest.mark.slow
+def test_forwarded_dumps_stay_within_the_limit_of_the_leader(scene):
+    cluster = Cluster(scene, storage__max_memory="16MiB", persistence__sync="never", server__threads=1)
+    follower = follower_of(cluster.start_all())
+    assert follower.wire().ask("SET", "k", os.urandom(41_000)) == "OK"
+    wires = [follower.wire() for _ in range(900)]
+    follower.pause()
+    for wire in wires:
+        wire.send(command("SET", "other", 1) + command("DUMP", "k") * 14)
+    follower.resume()
+    for wire in wires:
+        with contextlib.suppress(Closed, OSError):
+            wire.reply()
+    assert_peaks_within_limit(cluster)
+
+
+@pytest.mark.slow
+def test_a_follower_copies_a_large_reply_only_if_it_fits(scene):
+    cluster = Cluster(scene, storage__max_memory="16MiB", persistence__sync="never")
+    follower = follower_of(cluster.start_all())
+    wire = follower.wire(limit_s=60)
+    assert wire.ask("RPUSH", "list", *[b"e" * 2500] * 100) == 100
+    assert wire.ask("CONFIG", "SET", "server.process_memory_max", "96MiB") == "OK"
+    wire.send(command("MULTI") + command("INCR", "n") + command("LRANGE", "list", 0, -1) * 200 + command("EXEC"))
+    assert [wire.reply() for _ in range(203)][-1].startswith("OOM the command was executed")
+    assert_peaks_within_limit(cluster)
 
 
 @pytest.mark.slow
@@ -211,6 +248,23 @@ def assert_survives(node):
 @pytest.mark.slow
 def test_survives_in_256_mib(scene):
     assert_survives(scene.node(prefix=in_256_mib(scene)))
+
+
+@pytest.mark.slow
+def test_survives_short_commands_of_many_clients_in_256_mib(scene):
+    """Each waiting command is a small allocation, which is ten times larger than the command."""
+    node = wal_node(scene, prefix=in_256_mib(scene), server__threads=8, persistence__sync="always")
+    pressure.fill(node.wire(), "k", 10_000, 120 * MIB)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    wires = [node.wire() for _ in range(3000)]
+    assert wires[0].ask("SET", "v", b"v" * 100) == "OK"
+    for wire in wires:
+        send_only(wire, command("GETEX", "v", "PERSIST") * 500)
+    for wire in wires:
+        with contextlib.suppress(Closed, OSError):
+            wire.reply()
+        wire.close()
+    until(lambda: info(node, "mem_clients_charged") == 0, "all charges to be returned")
 
 
 @pytest.mark.long

@@ -159,6 +159,14 @@ def many_writers(run, client):
 
 
 @greedy
+def short_commands(run, client):
+    """A node keeps many times more memory for each of these commands than the client has sent."""
+    words = client.rng.choice((("DEL",), ("GETEX",), ("TTL",), ("SUBSCRIBE",), ("PSUBSCRIBE",), ("WATCH",)))
+    first = client.rng.choice((b"", command("MULTI"), command("BLPOP", "absent", 0)))
+    crowd(run, client, client.size(100, 1000), first + b"".join(command(*words, f"{{s}}{i}") for i in range(2000)))
+
+
+@greedy
 def idle_listeners(run, client):
     names = [f"{{large}}{i:0100}" for i in range(client.size(1, 200))]
     words = client.rng.choice((("SUBSCRIBE", "news", *names), ("PSUBSCRIBE", "n*"), ("MONITOR",), ("WATCH", *names),
