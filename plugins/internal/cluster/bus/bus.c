@@ -407,7 +407,13 @@ void bus_close(struct bus *bus)
         submit_queue_close(bus->queue);
         executor_close(&bus->executor);
     }
-    if (!close_loop(bus)) return;
+    if (!close_loop(bus)) {
+        /* A leak checker must see that this memory is kept on purpose. */
+        static struct bus *volatile awaits_lookup __attribute__((unused));
+
+        awaits_lookup = bus;
+        return;
+    }
     waker_free(&bus->waker);
     bus_dial_free(bus);
     bus_writes_free(bus);
