@@ -14,8 +14,8 @@ from kit.until import until
 from kit.wire import Refused
 
 LIMIT = 4 << 20
-# A transaction of that size and its log record barely fit into the default limit, and not with a sanitizer's allocator.
-ROOM_FOR_30_MB = {"server__process_memory_max": "256MiB"}
+# Transactions of 30 to 60 MB and the copies of their log records do not fit in the default limit of such a small node.
+LARGE_PROCESS = {"server__process_memory_max": "1GiB"}
 ADDS = {"hash": lambda key, i, text: ("HSET", key, i, text), "list": lambda key, i, text: ("RPUSH", key, text),
         "set": lambda key, i, text: ("SADD", key, f"{i}{text}"),
         "zset": lambda key, i, text: ("ZADD", key, i, f"{i}{text}"),
@@ -100,7 +100,7 @@ def test_nothing_is_built_beyond_the_limit(scene, start):
 def test_what_is_filled_and_multiplied_at_once_is_bounded(scene, start):
     """A dry run cannot estimate the memory of these commands, because their source is still empty."""
     members = [f"{k:01000}" for k in range(300)]
-    node = start(storage__max_memory=LIMIT, **ROOM_FOR_30_MB)
+    node = start(storage__max_memory=LIMIT, **LARGE_PROCESS)
     with node.wire(limit_s=60) as wire:
         for fill, build in ((("SADD", "from", *members), lambda to: ("SUNIONSTORE", to, "from")),
                             (("SADD", "from", *members), lambda to: ("ZUNIONSTORE", to, 1, "from")),
@@ -117,7 +117,7 @@ def test_what_is_filled_and_multiplied_at_once_is_bounded(scene, start):
 
 @pytest.mark.slow
 def test_replay_builds_what_was_built_whatever_the_limit_is_now(scene):
-    node = Durable(scene, storage__max_memory=LIMIT, **ROOM_FOR_30_MB)
+    node = Durable(scene, storage__max_memory=LIMIT, **LARGE_PROCESS)
     with node.start().wire(limit_s=60) as wire:
         said = ask_all(wire, [("MULTI",), ("SADD", "from", *(f"{k:01000}" for k in range(300))),
                               *(("SUNIONSTORE", f"to{i}", "from") for i in range(100)), ("EXEC",)])
