@@ -119,7 +119,7 @@ static bool all_groups_have_leaders(struct cluster *c)
     struct cluster_view view;
 
     cluster_view(c, &view);
-    return view.quorum;
+    return view.formed && view.n_leaderless == 0 && !cluster_is_removed(c);
 }
 
 static void send_log_ends(struct cluster *c)

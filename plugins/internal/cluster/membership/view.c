@@ -77,7 +77,7 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
 
     ret->n_leaderless = n;
     ret->ready &= !is_unconfirmed;
-    ret->quorum = ret->formed && n == 0 && !cluster_is_removed(c);
+    ret->quorum = ret->formed && n == 0 && !cluster_is_removed(c) && !is_unconfirmed;
     if (bootstrap_state(c) == BOOTSTRAP_NONE && knows_only_readers(c))
         snprintf(ret->why, sizeof ret->why,
                  "the cluster has not formed yet: every connected node has node.role = reader. "
