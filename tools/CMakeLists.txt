@@ -24,7 +24,7 @@ set_property(SOURCE check/clock_shift.c PROPERTY COMPILE_OPTIONS -fno-lto)
 
 # The build itself runs loomcache-stamp, so it is built without sanitizers. Some sanitizers need a
 # special launcher.
-set(sources plugin/elf.c base/crc32c.c base/disk.c base/error.c)
+set(sources plugin/elf.c base/crc32c.c base/error.c)
 list(TRANSFORM sources PREPEND ${PROJECT_SOURCE_DIR}/core/)
 add_executable(loomcache-stamp stamp/main.c ${sources})
 target_link_libraries(loomcache-stamp PRIVATE loom_flags Threads::Threads)

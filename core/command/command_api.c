@@ -1,5 +1,4 @@
-/* This file translates the commands of the plugin API to internal definitions and runs them. It
- * also calls data types for DUMP, RESTORE and OBJECT ENCODING. */
+/* This file translates the commands of the plugin API to internal definitions and runs them. */
 #include "core/command/command_api.h"
 
 #include "core/base/mem_limit.h"
@@ -21,9 +20,7 @@ const struct script_host *script_host;
 
 /* ---- running --------------------------------------------------------------------------------- */
 
-/* reserve_memory() evicts keys for the estimated growth of the command. It returns false if the
- * command must not run, either because it was refused or because this is a dry run. */
-static bool reserve_memory(struct call *call, const struct store_key *key, uint64_t bytes)
+bool command_api_reserve(struct call *call, const struct store_key *key, uint64_t bytes)
 {
     /* A single element may be as large as all arguments together, and it must fit into one snapshot
      * record. */
@@ -68,8 +65,14 @@ static inline void enter_write(struct command_api_call *api, uint64_t copied_byt
                                      "OOM the command was stopped halfway: " UNIT_NO_MEMORY);
 }
 
-/* needs_undo() returns true if a write of several elements could outgrow its guarantee and run out
- * of memory. That takes copies of what the value already holds, which its partition bounds. */
+/* needs_undo() returns true if a write must record undo, so that it can be rolled back if memory
+ * runs out after some of its elements have been written.
+ *
+ * enter_write() guarantees memory only in proportion to the arguments. A write can need more if it
+ * copies what the value already holds, for example to grow a table. No value is larger than its
+ * partition, so there is no such risk while twice the partition's size is available. A command with
+ * at most four arguments counts as a single change. A dry run changes nothing, and an enclosing
+ * unit or the WAL decides about undo by itself. Third-party commands never run this way. */
 static bool needs_undo(const struct call *call)
 {
     if (call->argc <= 4 || effects_are_recorded() || call->n_keys == 0) return false;
@@ -105,7 +108,7 @@ static void run_type_command(struct call *call)
         return;
     }
     if (grows && call->n_keys > 0 && call->command->api_def->growth != LOOM_GROWTH_DECLARED &&
-        !reserve_memory(call, written_key(call), bytes))
+        !command_api_reserve(call, written_key(call), bytes))
         return;
     command_api_call_begin(&api, call, call->command->set);
     if (builds) command_api_call_set_limits(&api);
@@ -265,56 +268,5 @@ int command_api_register(const struct loom_command_ops *ops, uint8_t set)
         for (const struct loom_command *def = ops->commands[i]; rc == 0 && def->name != NULL;
              def = command_api_next_def(ops, def))
             rc = register_def(def, ops, table_group(ops, i), set);
-    return rc;
-}
-
-/* ---- calls from built-in commands to a data type -------------------------------------------- */
-
-const char *command_api_encoding(struct call *call, const struct loom_type *type)
-{
-    struct command_api_call api;
-
-    if (type->encoding == NULL) return type->name;
-    command_api_call_begin(&api, call, command_api_set_of_type(type));
-    api.only_peeks = true;
-    const char *name = type->encoding(&api.public);
-
-    command_api_call_end(&api);
-    return api.failed ? NULL : name;
-}
-
-int command_api_dump(struct call *call, const struct loom_type *type, struct loom_writer *to,
-                     uint16_t *ret_rdb_version)
-{
-    struct command_api_call api;
-
-    command_api_call_begin(&api, call, command_api_set_of_type(type));
-    api.only_peeks = true; /* DUMP has already counted the access. */
-    int rc = type->dump(&api.public, to);
-
-    command_api_call_end(&api);
-    if (rc < 0 && !api.failed) call_failed(call, rc);
-    if (rc >= 0) *ret_rdb_version = (uint16_t)rc;
-    return rc < 0 ? rc : 0;
-}
-
-int command_api_restore(struct call *call, struct loom_slice rdb)
-{
-    const struct loom_type *type;
-    struct command_api_call api = {0};
-    int rc = LOOM_E_UNSUPPORTED;
-
-    if (!reserve_memory(call, &call->keys[0], (uint64_t)admit_argument_bytes(call)))
-        return LOOM_E_CANCELLED;
-    for (size_t i = 0; rc == LOOM_E_UNSUPPORTED && (type = types_at(i)) != NULL; i++) {
-        uint8_t set = command_api_set_of_type(type);
-
-        command_api_call_begin(&api, call, set);
-        command_api_call_set_limits(&api);
-        if (type->restore != NULL && (set == EPOCH_OWN_SET || api.public.epoch != 0))
-            rc = type->restore(&api.public, rdb);
-        command_api_call_end(&api);
-    }
-    if (rc != 0 && !api.failed) call_error(call, "Bad data format");
     return rc;
 }

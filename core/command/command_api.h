@@ -1,7 +1,7 @@
 /* This header implements the plugin API for commands (loomcache/command.h). It translates the
  * commands of a plugin to internal command definitions.
  *
- *   command_api.c         translates and registers commands; calls types for DUMP, RESTORE, OBJECT
+ *   command_api.c         translates, registers and runs commands
  *   command_api_call.c    implements the host functions that a running command calls
  *   command_api_plugin.c  validates third-party plugins, at load time and on every host call
  *   script_host.h         is the interface for commands that call other commands
@@ -39,18 +39,7 @@ int command_api_register_bundled(void);
  * during startup. On failure, it returns LOOM_E_CONFIG and sets *error. */
 int command_api_register_plugin(struct plugin_instance *instance, struct error *error);
 
-/* command_api_encoding() and command_api_dump() call the type's encoding() or dump() for key 0 of
- * the call, which must hold a value of that type. dump() must not be NULL. On failure, they write
- * an error reply and return NULL or a negative code. */
-const char *command_api_encoding(struct call *call, const struct loom_type *type);
-int command_api_dump(struct call *call, const struct loom_type *type, struct loom_writer *to,
-                     uint16_t *ret_rdb_version);
-/* command_api_restore() stores the RDB-encoded value in key 0. It tries the restore() function of
- * each type until one recognizes the data. On failure, it writes an error reply and returns a
- * negative code. */
-int command_api_restore(struct call *call, struct loom_slice rdb);
-
-/* ---- internal to the files listed above ----------------------------------------------------- */
+/* ---- for the files listed above, and for internal plugins that call a type or a language ----- */
 
 #define COMMAND_API_NO_KEY UINT32_MAX
 
@@ -150,6 +139,9 @@ static inline void command_api_call_begin(struct command_api_call *api, struct c
     api->build_max_bytes = api->scratch_left_bytes = UINT64_MAX;
     api->call = call;
 }
+/* command_api_reserve() evicts keys for the estimated growth of the command. It returns false if
+ * the command must not run, either because it was refused or because this is a dry run. */
+bool command_api_reserve(struct call *call, const struct store_key *key, uint64_t bytes);
 /* command_api_call_set_limits() limits the memory of a command that builds a new value. Call it
  * after command_api_call_begin(). */
 void command_api_call_set_limits(struct command_api_call *api);

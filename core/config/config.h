@@ -10,9 +10,8 @@
  *
  * A setting is called live if it can change while the node runs. A live setting has a setter.
  *
- * Thread: loading is single-threaded. Afterwards any thread may call config_get(), config_set() and
- * config_reload(), which take the lock. The fields of struct config follow two
- * rules.
+ * Thread: loading is single-threaded. Afterwards any thread may call config_set() and
+ * config_reload(), which take the lock. The fields of struct config follow two rules.
  * - Any thread may read a field that is not live, because it never changes.
  * - A live field may be read only in a setter, or between config_lock() and config_unlock(). For
  *   hot paths, the setter copies the value to an atomic variable. A live string is freed by the
@@ -276,10 +275,6 @@ struct config_pair {
  * the index of the offending pair. */
 int config_set(struct config *config, const struct config_pair *pairs, size_t n_pairs,
                size_t *ret_at, struct error *error);
-/* config_get() implements CONFIG GET. It calls each() once for every LoomCache or Redis name that
- * matches the glob. It returns 0 or LOOM_E_NOMEM. */
-int config_get(struct config *config, struct loom_slice glob,
-               void (*each)(void *arg, const char *name, const char *value), void *arg);
 /* config_reload() rereads the configuration file, as for SIGHUP. It considers only keys that have
  * changed in the file since it was last read, so other keys keep any value from CONFIG SET. It
  * applies the changed keys that are live. If the file has an error, it applies nothing. report()

@@ -9,7 +9,6 @@
 #include <unistd.h>
 
 #include "core/base/crc32c.h"
-#include "core/base/disk.h"
 
 #define PROGRAM_HEADERS_MAX 64 /* A typical shared object has about ten. */
 
@@ -19,11 +18,16 @@ extern const ElfW(Ehdr) __ehdr_start __attribute__((visibility("hidden")));
 
 static int read_at(int fd, void *at, size_t bytes, uint64_t offset, struct error *error)
 {
-    ssize_t n = disk_read_all(disk_real(), fd, offset, at, bytes);
+    for (size_t done = 0; done < bytes;) {
+        ssize_t n = pread(fd, (char *)at + done, bytes - done, (off_t)(offset + done));
 
-    if (n < 0) return error_set(error, LOOM_E_IO, "the file cannot be read: %s", strerror((int)-n));
-    if ((size_t)n < bytes)
-        return error_set(error, LOOM_E_CONFIG, "the file was truncated while it was being read");
+        if (n > 0) done += (size_t)n;
+        else if (n == 0)
+            return error_set(error, LOOM_E_CONFIG,
+                             "the file was truncated while it was being read");
+        else if (errno != EINTR)
+            return error_set(error, LOOM_E_IO, "the file cannot be read: %s", strerror(errno));
+    }
     return 0;
 }
 

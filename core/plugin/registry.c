@@ -11,7 +11,6 @@
 #include <sys/stat.h>
 
 #include "core/base/bytes.h"
-#include "core/base/disk.h"
 #include "core/base/mem.h"
 #include "core/plugin/attribution.h"
 #include "core/plugin/builds.h"
@@ -305,15 +304,19 @@ struct guess {
     char near[OPTION_KEY_MAX]; /* The most similar name, or "" if there is none. */
 };
 
-static int guess_by_file(void *arg, const char *file)
+static void guess_by_files(struct guess *guess, const char *dir)
 {
-    struct guess *guess = arg;
+    struct dirent **entries = NULL;
     char name[OPTION_KEY_MAX];
     enum plugin_kind kind;
+    int n = scandir(dir, &entries, NULL, NULL);
 
-    if (parse_file_name(file, &kind, name) && kind == guess->kind)
-        bytes_suggest(guess->name, name, guess->near, sizeof guess->near);
-    return 0;
+    for (int i = 0; i < n; i++) {
+        if (parse_file_name(entries[i]->d_name, &kind, name) && kind == guess->kind)
+            bytes_suggest(guess->name, name, guess->near, sizeof guess->near);
+        free(entries[i]);
+    }
+    free(entries);
 }
 
 bool registry_has(const struct registry *registry, enum plugin_kind kind, const char *name)
@@ -338,8 +341,7 @@ static int refuse_absent(const struct registry *registry, enum plugin_kind kind,
     for (size_t i = 0; i < registry->n_plugins; i++)
         if (registry->plugins[i]->kind == kind)
             bytes_suggest(name, registry->plugins[i]->name, guess.near, sizeof guess.near);
-    for (size_t i = 0; i < registry->n_dirs; i++)
-        disk_real()->ops->list(disk_real(), registry->dirs[i], guess_by_file, &guess);
+    for (size_t i = 0; i < registry->n_dirs; i++) guess_by_files(&guess, registry->dirs[i]);
     return error_set(error, LOOM_E_CONFIG, "cannot find %s \"%s\" (%s) in %.250s%s%s%s%s",
                      plugin_kind_noun(kind), shown, file, registry->path, DID_YOU_MEAN(guess.near),
                      *guess.near ? "" : ". Install it there, or choose another one");

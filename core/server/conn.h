@@ -148,12 +148,6 @@ void conn_read_buffer(struct conn *conn, uv_buf_t *ret);
 void conn_received(struct conn *conn, ssize_t n, const uv_buf_t *buffer);
 void conn_pause_reading(struct conn *conn);
 void conn_resume_reading(struct conn *conn);
-/* conn_describe() writes the connection's line for CLIENT LIST, without a newline, and returns its
- * length. Any thread may call it while holding the loop's conns_lock. */
-size_t conn_describe(struct conn *conn, char *at, size_t capacity);
-/* conn_flags() writes the letters of the "flags" field of CLIENT LIST, and returns ret. */
-#define CONN_FLAGS_BYTES 8
-const char *conn_flags(const struct conn *conn, char ret[CONN_FLAGS_BYTES]);
 /* conn_kill() closes the connection with this id, on any loop. It returns false if there is no such
  * connection. Any thread may call it, and the connection is freed asynchronously. To close the
  * caller's own connection, set session.close_after_reply instead. */

@@ -1,12 +1,10 @@
-/* This file measures and limits the resident memory, and restarts the process (see process.h). */
+/* This file limits the resident memory, and restarts the process (see process.h). */
 #include "core/server/process.h"
 
 #include <limits.h>
 #include <signal.h>
-#include <stdio.h>
 #include <unistd.h>
 
-#include "core/base/disk.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
@@ -14,20 +12,6 @@
 
 #define MEASURE_INTERVAL_MS 100
 #define SOCKET_BYTES UINT64_C(2048) /* The kernel's memory for a socket, without its buffers. */
-
-/* uv_resident_set_memory() is avoided because it closes its file with a raw system call.
- * ThreadSanitizer does not see that call, and reports a race with the next user of the
- * descriptor. */
-uint64_t process_rss_bytes(void)
-{
-    unsigned long long n_pages;
-    char line[128] = "";
-
-    if (disk_read_file(disk_real(), "/proc/self", "statm", line, sizeof line - 1) <= 0 ||
-        sscanf(line, "%*u %llu", &n_pages) != 1)
-        return 0;
-    return n_pages * (uint64_t)sysconf(_SC_PAGESIZE);
-}
 
 static uint64_t excess_of(uint64_t bytes, uint64_t most) { return bytes > most ? bytes - most : 0; }
 

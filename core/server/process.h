@@ -1,13 +1,10 @@
-/* This header has functions that measure, limit and restart the current process. Each costs a few
- * system calls, and any thread may call them unless marked otherwise. */
+/* This header has functions that limit and restart the current process. Each costs a few system
+ * calls, and any thread may call them unless marked otherwise. */
 #ifndef CORE_SERVER_PROCESS_H
 #define CORE_SERVER_PROCESS_H
 
 #include "core/server/server.h"
 
-/* process_rss_bytes() returns the resident set size, or 0 if it cannot be read. It takes about 10
- * us. */
-uint64_t process_rss_bytes(void);
 /* process_apply_limit() passes server.process_memory_max to the allocator (mem_limit.h). The caller
  * holds the lock of the configuration. */
 void process_apply_limit(const struct server *server);

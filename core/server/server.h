@@ -62,7 +62,8 @@ struct server {
     struct clock_steady clocks[2];
     /* The offset of each clock from the system clock at the last check (timekeeping.h). */
     int64_t known_skew_s[2];
-    const char *clock_dir;      /* The directory in which the offset of clocks[1] is saved. */
+    /* This function saves the offset of clocks[1] (see timekeeping_resume()). */
+    bool (*save_skew)(struct server *server, int64_t skew_s);
     uint32_t clock;             /* The atomic index of the active element of clocks. */
     uint64_t next_client_id;    /* An atomic counter for client ids. */
     uint32_t n_clients;         /* The atomic number of open connections. */

@@ -3,7 +3,7 @@
  *
  * This header declares the small services that the core uses. Others have their own headers, such
  * as login.h. A service whose id begins with "loom." is an extension for plugins on the public API
- * (host_services.h). */
+ * (plugins/internal/common/host_services.h). */
 #ifndef CORE_SERVER_SERVICE_H
 #define CORE_SERVER_SERVICE_H
 

@@ -1,24 +1,14 @@
-/* This file tracks and saves the skew between the steady clock and the system clock (see
- * timekeeping.h). */
+/* This file tracks the skew between the steady clock and the system clock (see timekeeping.h). */
 #include "core/server/timekeeping.h"
 
-#include <errno.h>
 #include <inttypes.h>
-#include <stdio.h>
-#include <string.h>
 
-#include "core/base/disk_bounded.h"
 #include "core/base/log.h"
 
-#define CLOCK_FILE "clock"
-#define CLOCK_HEAD "loomcache clock 1 skew_s "
-#define SKEW_MAX_S (INT64_C(1) << 40)
 /* A warning is logged if the WAL's newest timestamp is further ahead of the clock than this. */
 #define AHEAD_MS 1000
 /* Clock readings count as simultaneous if they are at most this far apart. */
 #define READING_MS 50
-/* An I/O thread saves the skew, and waits at most this long for the disk. */
-#define SAVE_WAIT_MS 100
 
 struct moment {
     /* loop_ms is on the monotonic clock that the event loops use. */
@@ -49,47 +39,10 @@ int64_t timekeeping_skew_s(const struct executor *x)
     return skew_at(server_clock(x->owner), moment_now());
 }
 
-/* ---- across restarts ------------------------------------------------------------------------- */
-
-/* skew_load() returns the saved skew in seconds. It returns 0 if the file does not exist, which
- * means that the system clock was never set. */
-static int64_t skew_load(const char *dir)
+void timekeeping_resume(struct server *server, int64_t skew_s, uint64_t timestamp_ms,
+                        bool (*save_skew)(struct server *server, int64_t skew_s))
 {
-    const size_t head = strlen(CLOCK_HEAD);
-    char line[64] = "";
-    ssize_t n = disk_read_file(disk_real(), dir, CLOCK_FILE, line, sizeof line - 1);
-    int64_t skew_s;
-
-    if (n == -ENOENT) return 0;
-    if (n > 0 && strncmp(line, CLOCK_HEAD, head) == 0 &&
-        bytes_to_i64(slice_of(line + head, strcspn(line + head, "\n")), &skew_s) &&
-        skew_s > -SKEW_MAX_S && skew_s < SKEW_MAX_S)
-        return skew_s;
-    LOG_WARN("persistence",
-             "cannot load the clock offset: %s/" CLOCK_FILE " is not a readable version 1 file. "
-             "If the system clock was ever changed, keys may expire early or late by that amount",
-             dir);
-    return 0;
-}
-
-/* skew_save() returns false if it must be called again, because the disk is busy. */
-static bool skew_save(const char *dir, int64_t skew_s)
-{
-    char line[64];
-    int n = snprintf(line, sizeof line, CLOCK_HEAD "%" PRId64 "\n", skew_s);
-    int rc = disk_bounded_replace(dir, CLOCK_FILE, line, (size_t)n, SAVE_WAIT_MS);
-
-    if (rc != 0 && rc != -ETIMEDOUT && rc != -EBUSY)
-        LOG_WARN("persistence",
-                 "cannot save the clock offset to %s/" CLOCK_FILE ": %s. After a restart, keys "
-                 "may expire early or late by the amount that the system clock was changed",
-                 dir, strerror(-rc));
-    return rc != -EBUSY;
-}
-
-void timekeeping_resume(struct server *server, const char *dir, uint64_t timestamp_ms)
-{
-    int64_t skew_ms = skew_load(dir) * 1000;
+    int64_t skew_ms = skew_s * 1000;
     const struct moment now = moment_now();
     uint64_t steady_ms = (int64_t)now.wall_ms + skew_ms > 0 ? now.wall_ms + (uint64_t)skew_ms : 1;
 
@@ -97,7 +50,7 @@ void timekeeping_resume(struct server *server, const char *dir, uint64_t timesta
      * resulting skew is not saved, because the current clock may be the wrong one. */
     clock_steady_init(&server->clocks[1], steady_ms, now.loop_ms, timestamp_ms);
     server->known_skew_s[1] = skew_at(&server->clocks[1], now);
-    server->clock_dir = dir;
+    server->save_skew = save_skew;
     __atomic_store_n(&server->clock, 1, __ATOMIC_RELEASE);
     if (timestamp_ms > steady_ms + AHEAD_MS)
         LOG_WARN("persistence",
@@ -115,7 +68,7 @@ void timekeeping_tick(struct server *server)
 
     clock_steady_slew(&server->clocks[which], now.wall_ms + (uint64_t)skew_s * 1000, now.loop_ms);
     if (skew_s == server->known_skew_s[which]) return;
-    if (which == 1 && !skew_save(server->clock_dir, skew_s)) return;
+    if (which == 1 && !server->save_skew(server, skew_s)) return;
     server->known_skew_s[which] = skew_s;
     LOG_INFO("server",
              "clock change detected: the node's time now differs from the system clock by %+" PRId64

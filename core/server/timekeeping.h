@@ -8,9 +8,8 @@
  * the skew. The skew is in whole seconds so that a client reads back exactly the time that it set,
  * in any unit and on any node.
  *
- * A node with persistence writes each new skew to the file `clock`, so that the times in its WAL
- * keep their meaning after a restart. The file has one line, such as "loomcache clock 1 skew_s
- * -3600". */
+ * A node with persistence saves each new skew, so that the times in its WAL keep their meaning
+ * after a restart. */
 #ifndef CORE_SERVER_TIMEKEEPING_H
 #define CORE_SERVER_TIMEKEEPING_H
 
@@ -19,10 +18,12 @@
 /* timekeeping_skew_s() returns the steady clock minus the system clock, in seconds. It reads three
  * clocks. [any-thread] */
 int64_t timekeeping_skew_s(const struct executor *x);
-/* timekeeping_resume() restarts the steady clock after recovery. It loads the skew from dir, and
- * ensures that the time is not earlier than timestamp_ms, the newest timestamp in the data.
- * [control] */
-void timekeeping_resume(struct server *server, const char *dir, uint64_t timestamp_ms);
+/* timekeeping_resume() restarts the steady clock after recovery, with the saved skew. It ensures
+ * that the time is not earlier than timestamp_ms, the newest timestamp in the data. From then on,
+ * timekeeping_tick() passes each new skew to save_skew(), and repeats the call at the next tick if
+ * it returns false. [control] */
+void timekeeping_resume(struct server *server, int64_t skew_s, uint64_t timestamp_ms,
+                        bool (*save_skew)(struct server *server, int64_t skew_s));
 /* timekeeping_tick() gradually corrects the steady clock. If the skew has changed, it saves the new
  * value, waits for the disk and logs the change.
  * Thread: the first I/O thread. */

@@ -8,7 +8,7 @@ set_target_properties(loom_common PROPERTIES INTERPROCEDURAL_OPTIMIZATION OFF)
 # Only this file needs loom_common_base, which internal plugins do not link.
 set_source_files_properties(../command/common/scan.c PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
-# Plugins on the public ABI cannot call the core, so they get a copy of these two files.
-loom_plugin_library(loom_common_base
-    ${PROJECT_SOURCE_DIR}/core/base/bytes.c ${PROJECT_SOURCE_DIR}/core/base/glob.c)
+# Plugins on the public ABI cannot call the core, so they get a copy of bytes.c. Internal plugins
+# get glob.c from loom_internal_common.
+loom_plugin_library(loom_common_base ${PROJECT_SOURCE_DIR}/core/base/bytes.c glob.c)
 set_target_properties(loom_common loom_common_base PROPERTIES C_VISIBILITY_PRESET hidden)

@@ -4,9 +4,9 @@
  * agree. */
 #include <string.h>
 
-#include "core/base/glob.h"
 #include "core/plugin/ini.h"
 #include "core/server/run.h"
+#include "plugins/common/glob.h"
 #include "plugins/internal/acl/users.h"
 
 #define INPUT_MAX 4096u

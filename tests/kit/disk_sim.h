@@ -9,7 +9,7 @@
 #ifndef TESTS_KIT_DISK_SIM_H
 #define TESTS_KIT_DISK_SIM_H
 
-#include "core/base/disk.h"
+#include "plugins/internal/common/disk.h"
 
 enum disk_sim_call {
     SIM_OPEN,

@@ -22,6 +22,7 @@
 #include "core/store/types.h"
 #include "plugins/internal/common/stub_host.h"
 #include "plugins/internal/keyspace/keyspace.h"
+#include "plugins/internal/keyspace/type_call.h"
 #include "plugins/internal/scripting/script.h"
 #include "plugins/internal/wal/records/redo.h"
 #include "tools/check/conformance.h"
@@ -615,12 +616,12 @@ static void run_damaged_restore(struct call *call)
     uint16_t version;
 
     if (partition_find(&call->keys[0], STORE_PEEK) != NULL &&
-        command_api_dump(call, own_type, &rdb.writer, &version) == 0 && rdb.bytes > 0) {
+        type_call_dump(call, own_type, &rdb.writer, &version) == 0 && rdb.bytes > 0) {
         /* The first byte selects the type. */
         struct loom_slice input = damage_copy(&damage, slice_of(rdb.at, rdb.bytes), 1);
 
         conformance_activity("after restore() received a damaged payload");
-        restore_has_failed = command_api_restore(call, input) != 0;
+        restore_has_failed = type_call_restore(call, input) != 0;
         conformance_activity(NULL);
     }
     mem_free(MEM_BUFFER, rdb.at);

@@ -19,8 +19,8 @@
 #include <stdbool.h>
 #include <sys/types.h>
 
-#include "core/base/disk.h"
 #include "core/base/error.h"
+#include "plugins/internal/common/disk.h"
 
 #define ARCHIVE_NAME_BYTES 80u
 #define ARCHIVE_CHUNK_BYTES (256u << 10) /* Maximum size of one chunk. */

@@ -9,8 +9,8 @@
 #ifndef TOOLS_LOOMCTL_ARCHIVE_DISK_H
 #define TOOLS_LOOMCTL_ARCHIVE_DISK_H
 
-#include "core/base/disk.h"
 #include "core/base/error.h"
+#include "plugins/internal/common/disk.h"
 
 struct archive_disk;
 /* archive_disk_open() indexes the archive in fd, a regular file that the caller keeps open. name

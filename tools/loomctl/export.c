@@ -12,11 +12,11 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "core/base/disk.h"
 #include "core/base/hash.h"
 #include "core/base/index.h"
 #include "core/base/pack.h"
 #include "plugins/common/rdb.h"
+#include "plugins/internal/common/disk.h"
 #include "tools/loomctl/interrupt.h"
 #include "tools/loomctl/part_file.h"
 #include "tools/loomctl/print.h"

@@ -7,7 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/base/disk.h"
+#include "plugins/internal/common/disk.h"
 
 static int io_failed(const char *name, const char *failure, int errno_, struct error *error)
 {

@@ -6,9 +6,9 @@
 #include <unistd.h>
 
 #include "core/base/clock.h"
-#include "core/base/disk.h"
 #include "core/command/broadcast.h"
 #include "plugins/internal/advisor/trace_block.h"
+#include "plugins/internal/common/disk.h"
 #include "tools/loomctl/commands.h"
 #include "tools/loomctl/interrupt.h"
 #include "tools/loomctl/part_file.h"

@@ -4,8 +4,8 @@
  * set. All cursors are below 2^53, because some clients store a cursor in a double. */
 #include "plugins/command/common/scan.h"
 
-#include "core/base/glob.h"
 #include "plugins/command/common/argument.h"
+#include "plugins/common/glob.h"
 
 #define ZERO (UINT64_C(1) << 52) /* Scan cursor of the integer 0. */
 #define EXACT_BITS 46

@@ -11,11 +11,11 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/base/disk_bounded.h"
 #include "core/base/log.h"
 #include "core/protocol/reply_reader.h"
 #include "core/server/conn_requests.h"
 #include "plugins/internal/acl/acl.h"
+#include "plugins/internal/acl/disk_bounded.h"
 #include "plugins/internal/common/metadata.h"
 
 #define MARK_FILE "users"

@@ -18,6 +18,7 @@
 #include "core/server/module.h"
 #include "plugins/internal/acl/acl.h"
 #include "plugins/internal/acl/password.h"
+#include "plugins/internal/common/conn_describe.h"
 
 #define CLIENT_BYTES 768
 #define ERROR_BYTES (REFUSAL_TEXT_BYTES + 16)

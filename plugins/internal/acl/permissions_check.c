@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/base/glob.h"
 #include "core/base/metric.h"
+#include "plugins/common/glob.h"
 
 enum { RESULT_UNKNOWN, RESULT_ALLOWED, RESULT_REFUSED };
 

@@ -7,6 +7,7 @@
 #include "core/server/cmd_defs.h"
 #include "core/server/conn_blocked.h"
 #include "plugins/internal/admin/admin.h"
+#include "plugins/internal/common/conn_describe.h"
 
 /* ---- names ----------------------------------------------------------------------------------- */
 

@@ -9,6 +9,7 @@
 #include "core/server/cmd_defs.h"
 #include "core/server/login.h"
 #include "plugins/internal/admin/admin.h"
+#include "plugins/internal/common/conn_describe.h"
 
 /* ---- client IDs ------------------------------------------------------------------------------ */
 

@@ -16,6 +16,7 @@
 #include "core/server/conn.h"
 #include "core/store/pool.h"
 #include "plugins/internal/admin/admin.h"
+#include "plugins/internal/admin/config_get.h"
 
 /* ---- GET ------------------------------------------------------------------------------------- */
 

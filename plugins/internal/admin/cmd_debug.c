@@ -8,12 +8,12 @@
 
 #include <loomcache/args.h>
 
-#include "core/base/glob.h"
 #include "core/base/hash.h"
 #include "core/base/mem.h"
 #include "core/server/cmd_defs.h"
 #include "core/server/server.h"
 #include "core/store/types.h"
+#include "plugins/common/glob.h"
 #include "plugins/internal/keyspace/keyspace.h"
 
 #define SLEEP_MAX_S 60

@@ -11,8 +11,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/base/disk_bounded.h"
 #include "core/base/mem.h"
+#include "plugins/internal/acl/disk_bounded.h"
 #include "plugins/internal/admin/admin.h"
 
 /* The maximum number of bytes that one key adds, including a new section header. */

@@ -4,7 +4,7 @@
 
 #include <string.h>
 
-#include "core/base/glob.h"
+#include "plugins/common/glob.h"
 #include "plugins/internal/acl/category.h"
 
 static void run_command(struct call *call)

@@ -7,8 +7,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "core/base/disk.h"
 #include "core/base/mem.h"
+#include "plugins/internal/common/disk.h"
 
 void chain_writer_close(struct chain_writer *writer)
 {

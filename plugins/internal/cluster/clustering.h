@@ -16,7 +16,6 @@
 #define PLUGINS_INTERNAL_CLUSTER_CLUSTERING_H
 
 #include "core/server/cmd_defs.h"
-#include "core/server/host_services.h"
 #include "core/server/module.h"
 #include "core/server/request_ops.h"
 #include "core/server/server.h"
@@ -26,6 +25,7 @@
 #include "plugins/internal/cluster/peers.h"
 #include "plugins/internal/cluster/scaling.h"
 #include "plugins/internal/cluster/surveys.h"
+#include "plugins/internal/common/host_services.h"
 
 /* One running instance of a discovery plugin. */
 struct discovery {

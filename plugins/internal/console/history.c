@@ -4,7 +4,7 @@
 #include <math.h>
 
 #include "core/base/mem.h"
-#include "core/server/process.h"
+#include "plugins/internal/common/process_rss.h"
 
 #define UNKNOWN ((double)NAN) /* json_of_decimal() converts this value to null. */
 

@@ -16,6 +16,7 @@
 #include "core/store/types.h"
 #include "plugins/common/rdb.h"
 #include "plugins/internal/keyspace/keyspace.h"
+#include "plugins/internal/keyspace/type_call.h"
 
 #define DUMP_SMALL_BYTES 1024u
 
@@ -43,7 +44,7 @@ static void dump_typed(struct call *call, const struct loom_type *type)
     static const char tail[RDB_TAIL_BYTES];
     struct object_buffer rdb = OBJECT_BUFFER;
     uint16_t version = 0;
-    int rc = type->dump != NULL ? command_api_dump(call, type, &rdb.writer, &version)
+    int rc = type->dump != NULL ? type_call_dump(call, type, &rdb.writer, &version)
                                 : dump_plugin_value(call, type, &rdb.writer);
 
     if (rc == 0) {
@@ -224,7 +225,7 @@ static void restore_typed(struct call *call, const struct restore *restore)
     else if (appends && partition_find(&call->keys[0], STORE_PEEK) == NULL)
         call_error(call, "no such key"); /* The reservation has evicted it. */
     else if ((rdb_is_plugin_value(rdb) ? restore_plugin_value(call, rdb, restore->use)
-                                       : command_api_restore(call, rdb)) == 0)
+                                       : type_call_restore(call, rdb)) == 0)
         finish_restored(call, restore);
 }
 

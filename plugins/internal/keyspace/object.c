@@ -3,10 +3,10 @@
  * OBJECT ENCODING reports the encoding that Redis would have chosen, because the tests of client
  * libraries check it. LoomCache does not use Redis' encodings internally. */
 #include "core/command/call.h"
-#include "core/command/command_api.h"
 #include "core/store/access.h"
 #include "core/store/types.h"
 #include "plugins/internal/keyspace/keyspace.h"
+#include "plugins/internal/keyspace/type_call.h"
 
 #define EMBSTR_MAX_BYTES 44u
 
@@ -17,7 +17,7 @@ const char *command_encoding(struct call *call, loom_entry *e)
     int64_t number;
     int rc;
 
-    if (!call_is_string(e)) return command_api_encoding(call, value_type(e));
+    if (!call_is_string(e)) return type_call_encoding(call, value_type(e));
     if (value_bytes(e) > EMBSTR_MAX_BYTES) return "raw";
     if ((rc = value_read(p, e, &view)) != 0) {
         call_failed(call, rc);

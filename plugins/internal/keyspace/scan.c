@@ -19,11 +19,11 @@
  * partitions. The mark identifies the store. A store with another mark restarts the partition, so
  * keys may be returned twice but none is missed. Two stores have the same mark with a probability
  * of 2^-25. */
-#include "core/base/glob.h"
 #include "core/command/command.h"
 #include "core/command/session.h"
 #include "core/command/unit.h"
 #include "core/store/types.h"
+#include "plugins/common/glob.h"
 #include "plugins/internal/keyspace/keyspace.h"
 
 #define CURSOR_BITS 40

@@ -6,7 +6,7 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/command/stats.h"
-#include "core/server/process.h"
+#include "plugins/internal/common/process_rss.h"
 #include "plugins/internal/monitoring/monitoring.h"
 
 #define SAMPLE_EVERY_NS 100000000ull

@@ -3,8 +3,8 @@
 #ifndef PLUGINS_INTERNAL_MONITORING_MONITORING_H
 #define PLUGINS_INTERNAL_MONITORING_MONITORING_H
 
-#include "core/server/host_services.h"
 #include "core/server/module.h"
+#include "plugins/internal/common/host_services.h"
 #include "plugins/internal/monitoring/events.h"
 #include "plugins/internal/monitoring/httpd.h"
 #include "plugins/internal/monitoring/info.h"

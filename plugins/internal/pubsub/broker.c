@@ -2,10 +2,10 @@
 #include "plugins/internal/pubsub/broker.h"
 
 #include "core/base/blob.h"
-#include "core/base/glob.h"
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
 #include "core/server/conn_memory.h"
+#include "plugins/common/glob.h"
 #include "plugins/internal/pubsub/outbox.h"
 
 /* An ioredis Cluster gives its subscriber connections a name with this prefix. */

@@ -1,7 +1,7 @@
 /* This file implements PUBLISH and SPUBLISH, including the broadcast to other nodes, and PUBSUB. */
-#include "core/base/glob.h"
 #include "core/command/call.h"
 #include "core/server/cmd_defs.h"
+#include "plugins/common/glob.h"
 #include "plugins/internal/pubsub/pubsub.h"
 
 #define HEAD_BYTES 3u

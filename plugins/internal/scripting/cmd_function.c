@@ -4,11 +4,11 @@
  * after all checks have passed, so a failed command changes nothing. */
 #include <ctype.h>
 
-#include "core/base/glob.h"
 #include "core/base/mem.h"
 #include "core/command/call.h"
 #include "core/server/cmd_defs.h"
 #include "core/store/pool.h"
+#include "plugins/common/glob.h"
 #include "plugins/common/rdb.h"
 #include "plugins/internal/scripting/functions.h"
 #include "plugins/internal/scripting/scripting.h"

@@ -10,10 +10,10 @@
 #include <sys/stat.h>
 
 #include "core/base/clock.h"
-#include "core/base/disk.h"
 #include "core/base/mem.h"
 #include "core/server/audit.h"
 #include "core/server/cmd_defs.h"
+#include "plugins/internal/common/disk.h"
 #include "plugins/internal/wal/files/copy_watch.h"
 #include "plugins/internal/wal/state/node.h"
 #include "plugins/internal/wal/state/sequencer.h"

@@ -3,9 +3,9 @@
  * itself never calls the disk. */
 #include <errno.h>
 
-#include "core/base/disk_bounded.h"
 #include "core/base/log.h"
 #include "core/store/restore.h"
+#include "plugins/internal/acl/disk_bounded.h"
 #include "plugins/internal/wal/state/sequencer.h"
 #include "plugins/internal/wal/wal_plugin.h"
 

@@ -3,7 +3,7 @@
 #include <inttypes.h>
 
 #include "core/base/log.h"
-#include "core/server/timekeeping.h"
+#include "plugins/internal/wal/clock_file.h"
 #include "plugins/internal/wal/recovery/fit.h"
 #include "plugins/internal/wal/wal_plugin.h"
 
@@ -118,8 +118,7 @@ static void on_ended(uv_async_t *ended)
     r->running = false;
     uv_timer_stop(&r->progress);
     if (r->rc == 0) {
-        timekeeping_resume(server, wal_data_dir(server),
-                           replica_newest_timestamp_ms(server->replica));
+        clock_file_resume(server, replica_newest_timestamp_ms(server->replica));
         report_recovered(r);
     }
     server_loaded(server, r->rc == 0 ? NULL : &r->error);

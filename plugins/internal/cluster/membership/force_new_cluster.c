@@ -30,7 +30,7 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/base/sm.h"
+#include "plugins/internal/common/sm.h"
 
 #define SEND_INTERVAL_MS 1000u
 /* A group must be without a leader for this many election timeouts before recovery is allowed. */

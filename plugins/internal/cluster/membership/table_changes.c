@@ -10,10 +10,10 @@
 
 #include "core/base/clock.h"
 #include "core/base/crc32c.h"
-#include "core/base/disk.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "plugins/internal/cluster/membership/scale.h"
+#include "plugins/internal/common/disk.h"
 
 #define TABLE_FILE "members"
 #define FILE_MAGIC "LMEM"

@@ -2,8 +2,8 @@
  * provides the query functions. */
 #include <string.h>
 
-#include "core/base/sm.h"
 #include "plugins/internal/cluster/raft/engine.h"
+#include "plugins/internal/common/sm.h"
 
 /* engine_become() enters a state. It restarts the election timer with a new random timeout (3.4)
  * and resets the progress of all members. */

@@ -38,9 +38,9 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_SNAPSHOT_INSTALL_PRIVATE_H
 #define PLUGINS_INTERNAL_CLUSTER_SNAPSHOT_INSTALL_PRIVATE_H
 
-#include "core/base/sm.h"
 #include "plugins/internal/cluster/group/split.h"
 #include "plugins/internal/cluster/snapshot/install.h"
+#include "plugins/internal/common/sm.h"
 
 #define INSTALL_CHUNK_BYTES (256u << 10)
 /* Maximum number of unacknowledged bytes. */

@@ -6,7 +6,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/mutex.h"
-#include "core/base/sm.h"
+#include "plugins/internal/common/sm.h"
 
 #define HIGH_BYTES (16u << 20) /* High watermark of the send queue for one peer. */
 /* The slot of a non-member can be reused after it has been disconnected for this long. */

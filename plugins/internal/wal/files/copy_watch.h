@@ -16,8 +16,8 @@
 #ifndef PLUGINS_INTERNAL_WAL_FILES_COPY_WATCH_H
 #define PLUGINS_INTERNAL_WAL_FILES_COPY_WATCH_H
 
-#include "core/base/disk.h"
 #include "core/base/error.h"
+#include "plugins/internal/common/disk.h"
 
 struct copy_watch;
 enum copy_change { COPY_UNCHANGED, COPY_BEGAN, COPY_ENDED };

@@ -11,7 +11,7 @@
 #ifndef PLUGINS_INTERNAL_WAL_FILES_DISK_WATCH_H
 #define PLUGINS_INTERNAL_WAL_FILES_DISK_WATCH_H
 
-#include "core/base/disk.h"
+#include "plugins/internal/common/disk.h"
 
 /* Calls beyond this number of simultaneous calls are not observed. */
 #define DISK_WATCH_SLOTS 8

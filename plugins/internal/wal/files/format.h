@@ -10,8 +10,8 @@
 #ifndef PLUGINS_INTERNAL_WAL_FILES_FORMAT_H
 #define PLUGINS_INTERNAL_WAL_FILES_FORMAT_H
 
-#include "core/base/disk.h"
 #include "core/base/error.h"
+#include "plugins/internal/common/disk.h"
 
 #define SEGMENT_VERSION 2u
 #define SNAPSHOT_VERSION 3u /* The version of the manifest and of the group files. */

@@ -6,8 +6,8 @@
 #ifndef PLUGINS_INTERNAL_WAL_FILES_SEGMENT_H
 #define PLUGINS_INTERNAL_WAL_FILES_SEGMENT_H
 
-#include "core/base/disk.h"
 #include "core/base/error.h"
+#include "plugins/internal/common/disk.h"
 #include "plugins/internal/wal/files/format.h"
 #include "plugins/internal/wal/files/frame.h"
 

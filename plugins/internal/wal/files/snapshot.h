@@ -14,8 +14,8 @@
 #ifndef PLUGINS_INTERNAL_WAL_FILES_SNAPSHOT_H
 #define PLUGINS_INTERNAL_WAL_FILES_SNAPSHOT_H
 
-#include "core/base/disk.h"
 #include "core/base/error.h"
+#include "plugins/internal/common/disk.h"
 #include "plugins/internal/wal/files/wal.h"
 
 /* This is the maximum number of record bytes in one block, before compression. A larger

@@ -36,9 +36,9 @@
 #define PLUGINS_INTERNAL_WAL_FILES_WAL_H
 
 #include "core/base/bytes.h"
-#include "core/base/disk.h"
 #include "core/base/error.h"
 #include "core/base/metric.h"
+#include "plugins/internal/common/disk.h"
 
 #define WAL_GROUPS_MAX 257u        /* Up to 256 data groups plus the membership group. */
 #define WAL_PAYLOAD_MAX (1u << 30) /* Largest payload of one frame, in bytes. */

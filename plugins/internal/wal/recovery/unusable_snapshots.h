@@ -8,8 +8,8 @@
 #ifndef PLUGINS_INTERNAL_WAL_RECOVERY_UNUSABLE_SNAPSHOTS_H
 #define PLUGINS_INTERNAL_WAL_RECOVERY_UNUSABLE_SNAPSHOTS_H
 
-#include "core/base/disk.h"
 #include "core/base/error.h"
+#include "plugins/internal/common/disk.h"
 
 /* unusable_snapshots_skip() logs the reason why a snapshot cannot be used. `why` is a struct error,
  * which keeps the first reason. */

@@ -10,6 +10,7 @@
 
 #include "core/base/mem.h"
 #include "plugins/internal/admin/admin.h"
+#include "plugins/internal/admin/config_get.h"
 #include "plugins/internal/monitoring/options.h"
 #include "plugins/internal/wal/options.h"
 #include "tests/kit/scratch.h"

@@ -7,6 +7,7 @@
 
 #include "core/plugin/bundled.h"
 #include "core/server/module.h"
+#include "plugins/internal/admin/config_get.h"
 #include "tests/kit/scratch.h"
 
 struct error set_error;

@@ -2,8 +2,8 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-#include "core/base/glob.h"
 #include "core/base/mem.h"
+#include "plugins/common/glob.h"
 #include "plugins/internal/pubsub/pubsub.h"
 #include "tests/unit/core/server/cmd_kit.h"
 

@@ -3,7 +3,7 @@
 #ifndef TESTS_UNIT_PLUGINS_INTERNAL_WAL_FILES_FAKE_DISK_H
 #define TESTS_UNIT_PLUGINS_INTERNAL_WAL_FILES_FAKE_DISK_H
 
-#include "core/base/disk.h"
+#include "plugins/internal/common/disk.h"
 
 #define FAKE_FILES_MAX 1200
 #define FAKE_NAME_BYTES 120

@@ -3,7 +3,7 @@
 #include <criterion/redirect.h>
 #include <signal.h>
 
-#include "core/base/sm.h"
+#include "plugins/internal/common/sm.h"
 
 enum valve { OPEN, SHUT, LOCKED };
 static const struct sm_state valve_states[] = {

@@ -5,8 +5,8 @@
  * linear in the length of the pattern, and matching is linear in the length of the text. Only a
  * segment between two stars that contains ? or a character class costs more: one step per text byte
  * for every 64 tokens in the segment. */
-#ifndef CORE_BASE_GLOB_H
-#define CORE_BASE_GLOB_H
+#ifndef PLUGINS_COMMON_GLOB_H
+#define PLUGINS_COMMON_GLOB_H
 
 #include "core/base/bytes.h"
 

@@ -3,12 +3,12 @@
  * the extensions of the modules. An extension's functions get the struct from plugin_host_arg().
  *
  * Thread: [control], except for the post() function of "loom.loop/1". */
-#ifndef CORE_SERVER_HOST_SERVICES_H
-#define CORE_SERVER_HOST_SERVICES_H
+#ifndef PLUGINS_INTERNAL_COMMON_HOST_SERVICES_H
+#define PLUGINS_INTERNAL_COMMON_HOST_SERVICES_H
 
 #include "core/plugin/host.h"
-#include "core/server/ext_loop.h"
 #include "core/server/server.h"
+#include "plugins/internal/common/ext_loop.h"
 
 struct host_services {
     struct plugin_instance *instance; /* The plugin instance, or NULL if the struct is empty. */

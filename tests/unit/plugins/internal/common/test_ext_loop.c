@@ -9,7 +9,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
-#include "core/server/ext_loop.h"
+#include "plugins/internal/common/ext_loop.h"
 #include "tests/unit/core/server/http_kit.h"
 
 static uv_loop_t uv;

@@ -4,8 +4,8 @@
  * performs transitions and asserts the invariant. A transition that the table does not allow is a
  * programming error and aborts the process. Input must therefore be validated against the state
  * before it causes a transition. */
-#ifndef CORE_BASE_SM_H
-#define CORE_BASE_SM_H
+#ifndef PLUGINS_INTERNAL_COMMON_SM_H
+#define PLUGINS_INTERNAL_COMMON_SM_H
 
 #include <stdint.h>
 #include <stdio.h>

@@ -6,8 +6,8 @@
  * ext_loop_close().
  *
  * Thread: [control], except for ext_loop_post(). */
-#ifndef CORE_SERVER_EXT_LOOP_H
-#define CORE_SERVER_EXT_LOOP_H
+#ifndef PLUGINS_INTERNAL_COMMON_EXT_LOOP_H
+#define PLUGINS_INTERNAL_COMMON_EXT_LOOP_H
 
 #include <loomcache/loop.h>
 #include <uv.h>

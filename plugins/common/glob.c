@@ -4,7 +4,7 @@
  * stars. The first segment must match at the start of the text, and the last segment at its end.
  * Every other segment is matched at its earliest occurrence, because a later match could only leave
  * less text for the remaining segments. */
-#include "core/base/glob.h"
+#include "plugins/common/glob.h"
 
 #include <string.h>
 

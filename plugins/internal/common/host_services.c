@@ -1,5 +1,5 @@
 /* This file opens, updates and closes node-wide plugin instances (see host_services.h). */
-#include "core/server/host_services.h"
+#include "plugins/internal/common/host_services.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -1,7 +1,7 @@
 /* This file has the functions of glob.h that use the core's allocator. They are kept out of glob.c,
  * because plugins on the public ABI compile that file and cannot call the allocator. */
-#include "core/base/glob.h"
 #include "core/base/mem.h"
+#include "plugins/common/glob.h"
 
 struct glob *glob_compile(struct loom_slice pattern, size_t text_max_bytes, bool nocase)
 {

@@ -6,8 +6,8 @@
  * a directory descriptor.
  *
  * Thread: any, but only one thread at a time may use a descriptor. */
-#ifndef CORE_BASE_DISK_H
-#define CORE_BASE_DISK_H
+#ifndef PLUGINS_INTERNAL_COMMON_DISK_H
+#define PLUGINS_INTERNAL_COMMON_DISK_H
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -1,6 +1,6 @@
 /* This file implements the disk operations on the real file system, and the helpers that work with
  * any struct disk (see disk.h). */
-#include "core/base/disk.h"
+#include "plugins/internal/common/disk.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -232,26 +232,6 @@ ssize_t disk_read_file(struct disk *disk, const char *dir, const char *name, cha
 
     disk->ops->close(disk, fd);
     return bytes;
-}
-
-int disk_zero(struct disk *disk, int fd, uint64_t from, uint64_t to)
-{
-    static const char zeros[256 << 10];
-    int rc = 0;
-
-    while (from < to && rc == 0) {
-        size_t bytes = to - from < sizeof zeros ? (size_t)(to - from) : sizeof zeros;
-        rc = disk_write_all(disk, fd, from, zeros, bytes);
-        from += bytes;
-    }
-    return rc;
-}
-
-int disk_fill(struct disk *disk, int fd, uint64_t from, uint64_t to)
-{
-    int rc = disk_zero(disk, fd, from, to);
-
-    return rc != 0 ? rc : disk->ops->sync(disk, fd);
 }
 
 static int write_new(struct disk *disk, const char *path, const void *at, size_t bytes)

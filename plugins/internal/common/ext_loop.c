@@ -3,7 +3,7 @@
  * A waiter is a timer or a watch, and occupies one slot of an array. Its id combines a sequence
  * number with the slot index. Ending a waiter empties the slot and closes the libuv handle, so no
  * more callbacks run. The memory is freed when the handle has closed. */
-#include "core/server/ext_loop.h"
+#include "plugins/internal/common/ext_loop.h"
 
 #include <pthread.h>
 

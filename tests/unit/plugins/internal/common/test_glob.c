@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/base/glob.h"
+#include "plugins/common/glob.h"
 
 static struct loom_slice text(const char *at) { return slice_of(at, strlen(at)); }
 

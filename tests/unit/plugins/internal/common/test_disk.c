@@ -8,7 +8,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "core/base/disk.h"
+#include "plugins/internal/common/disk.h"
 #include "tests/kit/disk_sim.h"
 #include "tests/kit/scratch.h"
 

@@ -1,0 +1,55 @@
+/* This file calls data types on behalf of the commands of this plugin (see type_call.h). */
+#include "plugins/internal/keyspace/type_call.h"
+
+#include "core/command/admit.h"
+#include "core/command/call.h"
+#include "core/store/types.h"
+
+const char *type_call_encoding(struct call *call, const struct loom_type *type)
+{
+    struct command_api_call api;
+
+    if (type->encoding == NULL) return type->name;
+    command_api_call_begin(&api, call, command_api_set_of_type(type));
+    api.only_peeks = true;
+    const char *name = type->encoding(&api.public);
+
+    command_api_call_end(&api);
+    return api.failed ? NULL : name;
+}
+
+int type_call_dump(struct call *call, const struct loom_type *type, struct loom_writer *to,
+                   uint16_t *ret_rdb_version)
+{
+    struct command_api_call api;
+
+    command_api_call_begin(&api, call, command_api_set_of_type(type));
+    api.only_peeks = true; /* DUMP has already counted the access. */
+    int rc = type->dump(&api.public, to);
+
+    command_api_call_end(&api);
+    if (rc < 0 && !api.failed) call_failed(call, rc);
+    if (rc >= 0) *ret_rdb_version = (uint16_t)rc;
+    return rc < 0 ? rc : 0;
+}
+
+int type_call_restore(struct call *call, struct loom_slice rdb)
+{
+    const struct loom_type *type;
+    struct command_api_call api = {0};
+    int rc = LOOM_E_UNSUPPORTED;
+
+    if (!command_api_reserve(call, &call->keys[0], (uint64_t)admit_argument_bytes(call)))
+        return LOOM_E_CANCELLED;
+    for (size_t i = 0; rc == LOOM_E_UNSUPPORTED && (type = types_at(i)) != NULL; i++) {
+        uint8_t set = command_api_set_of_type(type);
+
+        command_api_call_begin(&api, call, set);
+        command_api_call_set_limits(&api);
+        if (type->restore != NULL && (set == EPOCH_OWN_SET || api.public.epoch != 0))
+            rc = type->restore(&api.public, rdb);
+        command_api_call_end(&api);
+    }
+    if (rc != 0 && !api.failed) call_error(call, "Bad data format");
+    return rc;
+}
