@@ -168,8 +168,13 @@ static __attribute__((noinline)) bool take_from_limit(enum mem_purpose purpose, 
     return true;
 }
 
-/* Only one request in each step is normally checked, so that a full node still serves commands.
- * Thousands of clients could keep all the others, as waiting commands or subscriptions. */
+/* connections_hoard() returns true if connections hold more than a quarter of the reserve.
+ *
+ * A thread normally checks the limit only once for every MEM_STEP_BYTES and grants the small
+ * allocations in between, so that a full node still serves commands. That is harmless for memory
+ * that is freed soon. Connections keep theirs, as waiting commands or subscriptions, so thousands
+ * of clients could use up the reserve with unchecked allocations. On a full node, take_bytes()
+ * therefore checks every allocation for a connection while this function returns true. */
 static __attribute__((noinline, cold)) bool connections_hoard(void)
 {
     return mem_used(MEM_CONN) > mem_limit_get().reserve_bytes / 4;

@@ -20,7 +20,11 @@
 struct changing {
     const struct store_key *key;
     struct object *object;
-    uint64_t old_bytes, disowned_bytes; /* The latter is object_disowned_bytes in heap_keep(). */
+    uint64_t old_bytes; /* The object's heap_bytes before the change. */
+    /* The value of object_disowned_bytes when heap_keep() made a copy for undo. The counter's
+     * increase since then is the size of the large allocations that the object has given up, and
+     * that only the copy keeps alive. */
+    uint64_t disowned_bytes;
     /* The position of the object's UNDO_OBJECT, or UNDO_NOWHERE if no inverse edits are needed. */
     size_t undo_at;
     bool is_described, is_new, is_kept;
