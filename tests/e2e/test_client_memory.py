@@ -68,9 +68,12 @@ def test_deep_pipelines_work_in_a_cluster(scene):
 
 
 def assert_peaks_within_limit(cluster):
+    """Call this last. Under a sanitizer the test has then run, but is reported as skipped."""
+    if where.sanitized():
+        pytest.skip("a sanitizer adds its own memory to the peak of the process")
     for node in cluster.nodes:
         peak_kib = int(re.search(r"VmHWM:\s*(\d+)", pathlib.Path(f"/proc/{node.process.pid}/status").read_text())[1])
-        assert where.sanitized() or peak_kib << 10 < info(node, "process_memory_max"), node.port
+        assert peak_kib << 10 < info(node, "process_memory_max"), node.port
 
 
 @pytest.mark.slow
