@@ -38,6 +38,15 @@ if(EXISTS ${PROJECT_SOURCE_DIR}/docs/man)
     install(FILES docs/man/loomcache.1 docs/man/loomctl.1 DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
     install(FILES docs/man/loomcache.ini.5 DESTINATION ${CMAKE_INSTALL_MANDIR}/man5)
 endif()
+# Debian's zsh searches vendor-completions under /usr, and site-functions under /usr/local.
+install(FILES deploy/completion/loomctl.bash RENAME loomctl
+        DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions)
+install(CODE "set(directory site-functions)
+if(CMAKE_INSTALL_PREFIX STREQUAL /usr)
+    set(directory vendor-completions)
+endif()
+file(INSTALL \"${PROJECT_SOURCE_DIR}/deploy/completion/loomctl.zsh\" RENAME _loomctl
+     DESTINATION \"\${CMAKE_INSTALL_PREFIX}/${CMAKE_INSTALL_DATADIR}/zsh/\${directory}\")")
 install(CODE "set(loom_original \"${PROJECT_SOURCE_DIR}/config/loomcache.ini\")
 set(loom_unit \"${PROJECT_SOURCE_DIR}/deploy/systemd/loomcache.service.in\")")
 install(SCRIPT cmake/LoomInstallConfig.cmake)

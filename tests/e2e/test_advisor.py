@@ -212,7 +212,7 @@ def test_auto_needs_the_plugin(scene):
 def record(node, path, reader, writer=None):
     """Records at least 6000 events with loomctl."""
     part = path.with_name(path.name + ".part")
-    with subprocess.Popen([where.build() / "loomctl", "-p", str(node.port), "trace", path, "600"], text=True,
+    with subprocess.Popen([where.build() / "loomctl", "-p", str(node.port), "trace", path, "--duration=10min"], text=True,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
         try:
             read_until(lambda: process.poll() is not None or part.exists() and part.stat().st_size > 30 * 12_000,
@@ -242,7 +242,7 @@ def test_a_trace_is_recorded_and_replayed(scene):
     table = replayed(path, FIXTURES / "wrong.so", "how=refuse")
     assert table["lru"][2] > .8 and table["lirs"][2] < .5 and table["lru"][3] < .3 and "wrong" in table, table
     assert "invalid eviction victim" in check("--trace", path, FIXTURES / "wrong.so", "how=nonsense").stderr
-    assert loomctl(node, "trace", path, 1).returncode == 1 and path.read_bytes() == data
+    assert loomctl(node, "trace", path, "--duration", "1s").returncode == 1 and path.read_bytes() == data
     for damaged, words in [(data[:-1], "expected"), (data[:8] + b"\2" + data[9:], "version 2"),
                            (data[:70] + bytes([data[70] ^ 1]) + data[71:], "checksum"), (b"text", "loomctl trace")]:
         path.write_bytes(damaged)

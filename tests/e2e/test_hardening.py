@@ -135,9 +135,9 @@ def test_the_admin_socket(scene):
         assert wire.ask("AUTH", "secret") == "OK" and wire.ask("SET", "k", "v") == "OK"
         for words in (["CONFIG", "GET", "*"], ["SHUTDOWN"], ["DEBUG", "SLEEP", 0], ["MONITOR"]):
             assert "allowed only on server.admin_socket" in wire.ask(*words), words
-        ctl(node, "-h", path, "ping", code=1)
+        ctl(None, "-h", path, "ping", code=1)
         # This works although the node has reached its client limit.
-        ctl(node, "-h", path, "-a", "secret", "config", "set", "timeout", 99)
+        ctl(None, "-h", path, "-a", "secret", "config", "set", "timeout", 99)
         assert f"unix/uid={os.geteuid()}/pid=" in node.log()
     with socket.socket(socket.AF_UNIX) as local:
         local.connect(str(path))

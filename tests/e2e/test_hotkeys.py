@@ -249,7 +249,7 @@ def test_loomctl_top(scene):
     text, _ = ctl(node, "top")
     assert text.startswith("31 keys, ") and text.count(HOSTILE_SHOWN) == 3 and "\x1b" not in text, text
     assert " 6000  list " in text and "(other prefixes)" in text, text
-    _, first, second = on_terminal(node, "top", "1", "--count", "2").split("\x1b[H\x1b[2J")
+    _, first, second = on_terminal(node, "top", "--interval", "100ms", "--count", "2").split("\x1b[H\x1b[2J")
     lines = second.replace("\x1b[1m", "").replace("\x1b[0m", "").split("\r\n")
     assert HOSTILE_SHOWN in first and len(lines) <= 24 and max(map(len, lines)) <= 80 and "\x1b" not in "".join(lines)
     assert "at most 100 rows" in ctl(node, "top", "--limit", 101, code=2)[1]

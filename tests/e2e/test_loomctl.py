@@ -81,13 +81,13 @@ def test_ctl_lists(scene):
     wire = node.wire()
     wire.ask("CLIENT", "SETNAME", "loom")
     wire.ask("SET", "k", b'\x00\xff"\xc3\xa9\x1b[2J')
-    slow = rows(node, "slowlog", 50)
+    slow = rows(node, "slowlog", "--limit", 50)
     mine = [row for row in slow if row["command"][0] == "SET"]
     assert mine and mine[0]["command"] == ["SET", "k", '\x00\ufffd"é\x1b[2J'], slow
     assert mine[0]["name"] == "loom" and abs(mine[0]["time"] - time.time()) < 100, mine
-    text = ctl(node, "slowlog", 50)[0]
+    text = ctl(node, "slowlog", "--limit", 50)[0]
     assert "\x1b" not in text and "\\x1b[2J" in text, text
-    assert len(ctl(node, "slowlog", 1)[0].splitlines()) == 2
+    assert len(ctl(node, "slowlog", "--limit", 1)[0].splitlines()) == 2
     clients = rows(node, "clients")
     assert [row["name"] for row in clients if row["name"]] == ["loom"] and len(clients) == 2
     assert "loom" in ctl(node, "clients")[0]
@@ -110,7 +110,7 @@ def test_ctl_password_hidden(scene):
     """Once loomctl is running, the password is not visible in the process list."""
     node = scene.node(server__requirepass=SECRET)
     with subprocess.Popen([str(where.build() / "loomctl"), "-p", str(node.port), "-a", SECRET,
-                           "watch", "60", "--json"], stdout=subprocess.PIPE) as process:
+                           "watch", "--interval=1min", "--json"], stdout=subprocess.PIPE) as process:
         assert json.loads(process.stdout.readline())["items"] == 0
         with open(f"/proc/{process.pid}/cmdline", "rb") as words:
             said = words.read()
@@ -138,7 +138,7 @@ def test_ctl_errors(scene):
         ctl(port, *words, code=2)
     node = scene.node()
     for seconds in ("0", "x", "-1"):
-        ctl(node, "watch", seconds, code=2)
+        ctl(node, "watch", "--interval", seconds, code=2)
     assert "status" in ctl(port, "--help")[0]
     version = ctl(port, "--version")[0].split()[1]
     assert rows(node, "status")[0]["version"] == version
@@ -146,8 +146,8 @@ def test_ctl_errors(scene):
 
 def test_ctl_watch_shutdown(scene):
     node = scene.node()
-    assert len(rows(node, "watch", 1, "--count", 2)) == 2
-    assert ctl(node, "watch", 1, "--count", 1)[0].count("ops/s") == 1
+    assert len(rows(node, "watch", "--interval", "100ms", "--count", 2)) == 2
+    assert ctl(node, "watch", "--count", 1)[0].count("ops/s") == 1
     assert "shutting down" in ctl(node, "shutdown")[0]
     assert node.ended() == 0, node.log()
     ctl(node, "ping", code=1)

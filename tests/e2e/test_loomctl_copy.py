@@ -33,7 +33,7 @@ def test_sixteen_groups_become_one(scene):
     target = new.ready().nodes[0].wire(limit_s=30)
     fill(source, 1200)
     assert source.ask("SET", "large", hashlib.shake_128().digest(5 << 20)) == "OK"
-    assert rows(old.nodes[1], "copy", "127.0.0.1", new.ports[0])[0]["keys"] == 1201
+    assert rows(old.nodes[1], "copy", f"127.0.0.1:{new.ports[0]}")[0]["keys"] == 1201
     check_same(source, target)
     assert len(new.status(0)["leaders"]) == 1
     old.stop_all()
@@ -48,7 +48,7 @@ def test_all_databases_again_and_again(scene):
         assert source.ask("SELECT", db) == "OK"
         fill(source, db + 1)
     for _ in range(2):
-        said = ctl(old, "copy", "127.0.0.1", new.port, env={"LOOMCTL_TARGET_PASSWORD": SECRET})[0]
+        said = ctl(old, "copy", f"127.0.0.1:{new.port}", env={"LOOMCTL_TARGET_PASSWORD": SECRET})[0]
         assert said.startswith("25 keys"), said
     for db in range(16):
         assert source.ask("SELECT", db) == target.ask("SELECT", db) == "OK"
@@ -58,10 +58,10 @@ def test_all_databases_again_and_again(scene):
 def test_what_cannot_be_copied_is_said(scene):
     old, small = scene.node(), scene.node(eviction__policy="none", storage__max_items=100)
     fill(old.wire(), 500)
-    said = ctl(old, "copy", "127.0.0.1", small.port, code=1)[1]
+    said = ctl(old, "copy", f"127.0.0.1:{small.port}", code=1)[1]
     assert "of 500 keys" in said and "OOM" in said, said
-    assert "invalid port" in ctl(old, "copy", "127.0.0.1", "http", code=2)[1]
-    assert "redirects" in ctl(scene.node(cluster__routing="redirect"), "copy", "127.0.0.1", old.port, code=1)[1]
+    assert "expected HOST:PORT" in ctl(old, "copy", "127.0.0.1:http", code=2)[1]
+    assert "redirects" in ctl(scene.node(cluster__routing="redirect"), "copy", f"127.0.0.1:{old.port}", code=1)[1]
 
 
 @pytest.mark.elections("2s")

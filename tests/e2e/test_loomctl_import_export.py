@@ -141,7 +141,7 @@ def test_what_cannot_be_held_is_named(scene):
     exported, copied, again = scene.directory / "exported.rdb", scene.node(), scene.node()
     ctl(node, "export", exported)
     ctl(again, "import", exported)
-    ctl(node, "copy", "127.0.0.1", copied.port)
+    ctl(node, "copy", f"127.0.0.1:{copied.port}")
     assert [each.wire().ask("FCALL", "f", 0) for each in (node, again, copied)] == [1] * 3
     do(source, ("DEL", "long" * 20000))
     check_same(source, node.wire())

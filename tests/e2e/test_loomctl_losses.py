@@ -27,7 +27,7 @@ def test_an_import_and_a_copy_evict_only_on_request(scene):
     file, large, small = rdb_of_strings(scene), scene.node(), scene.node(storage__max_items=500)
     wire = small.wire()
     assert rows(large, "import", file) == [{"keys": N_KEYS, "left_out": 0}]
-    for node, *words in ((small, "import", file), (large, "copy", "127.0.0.1", small.port)):
+    for node, *words in ((small, "import", file), (large, "copy", f"127.0.0.1:{small.port}")):
         before = wire.ask("LOOM.EVICTED")
         assert refused_in(ctl(node, *words, code=1)[1]) == N_KEYS - wire.ask("DBSIZE")
         assert wire.ask("LOOM.EVICTED") == before

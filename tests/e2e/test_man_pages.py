@@ -49,8 +49,10 @@ def test_every_flag_and_command_has_its_place():
         usage = said(program, "--help")
         for flag in set(re.findall(r"(?<![\w-])--[a-z][a-z-]+", usage)):
             assert flag in page, f"{program} {flag}"
-    for command in re.findall(r"^  ([a-z]+(?: [a-z]+)?)\b", said("loomctl", "--help"), re.M):
-        assert command in words_of("loomctl.1"), command
+    page = words_of("loomctl.1")
+    for command in map(json.loads, said("loomctl", "help", "--json").splitlines()):
+        for text in (command["usage"], *command["examples"], *(row["help"] for row in command["options"])):
+            assert text in page, text
 
 
 def test_the_guides_show_commands_that_exist(scene):
@@ -64,7 +66,9 @@ def test_the_guides_show_commands_that_exist(scene):
             r"^(?:\w+=\S+ )*(?:kubectl exec \S+ -- |docker exec \S+ )?loomctl ([^#|>&;\n]+)", script, re.M)}
     assert len(found) > 5, found
     for guide, line in found:
-        words = shlex.split(re.sub(r"-([hp]) \S+", "", line))
-        done = subprocess.run([where.build() / "loomctl", "-p", "1", *words], capture_output=True, text=True,
+        words = shlex.split(re.sub(r"(?<!\S)(-[hp]|--host|--port) \S+", "", line))
+        # The commands that work on files refuse a port.
+        port = [] if "\nConnection options:" not in said("loomctl", *words, "--help") else ["-p", "1"]
+        done = subprocess.run([where.build() / "loomctl", *port, *words], capture_output=True, text=True,
                               check=False, timeout=20, cwd=scene.directory, stdin=subprocess.DEVNULL)
         assert done.returncode != 2, f"{guide}: loomctl {line}: {done.stderr}"

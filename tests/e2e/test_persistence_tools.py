@@ -256,7 +256,7 @@ def test_wal_show(scene):
                     "--group", group)[0].splitlines()]
     assert mine and all(row["group"] == group for row in mine) and len(mine) < len(rows)
     middle = rows[len(rows) // 2]["position"]
-    rest = outputs("wal", "show", scene.directory / "data", "--json", "--limit", 1, "--from", middle)[0]
+    rest = outputs("wal", "show", scene.directory / "data", "--json", "--limit", 1, "--start", middle)[0]
     assert json.loads(rest)["position"] == middle, rest
 
 

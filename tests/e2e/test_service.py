@@ -123,6 +123,7 @@ def test_the_package_has_what_a_service_needs(scene):
     plugins = {path.name for path in (where.build() / "plugins").glob("*.so")}
     assert plugins <= {path.rsplit("/", 1)[1] for path in files if "/loomcache/plugins/" in path}
     for path in ("/usr/lib/systemd/system/loomcache.service", "/usr/share/man/man1/loomcache.1",
+                 "/usr/share/bash-completion/completions/loomctl", "/usr/share/zsh/vendor-completions/_loomctl",
                  *asked("--info", deb, "conffiles").split()):
         assert path in files, path
     assert not [path for path in files if path.startswith(("/usr/local", "/opt", "/var", "/run"))]

@@ -260,7 +260,7 @@ def test_loomctl_believes_only_a_good_node(scene):
     with node.wire(tls=ca.client(own)) as wire:
         assert wire.ask("SET", "large", value) == "OK"
     target = ca.node()
-    assert run(loomctl, "-p", node.port, "copy", "localhost", target.port, env=variables)[0] == 0
+    assert run(loomctl, "-p", node.port, "copy", f"localhost:{target.port}", env=variables)[0] == 0
     with target.wire() as wire:
         assert wire.ask("GET", "large") == value
     for why, certificate in (("has expired", ca.issue(days=-1)), ("mismatch", ca.issue(hosts=["other"])),

@@ -207,7 +207,7 @@ static void inject_fault(void)
 static void force_formation(void)
 {
     run_for(3 * LEASE_MS);
-    sim.counts[COUNT_FORCED] += cache_force_formation(sim.nodes[0].cluster, &(struct error){0}) == 0;
+    sim.counts[COUNT_FORCED] += cache_force_formation(sim.nodes[0].cluster, false, &(struct error){0}) == 0;
 }
 
 static void lose_one_node(void)

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "tools/loomctl/cluster_confirm.h"
 #include "tools/loomctl/link.h"
 #include "tools/loomctl/print.h"
 #include "tools/loomctl/text_table.h"
@@ -392,46 +393,13 @@ int cluster_run_drain(struct link *link, const struct ctl_args *args, struct err
                             "it restarts, or until you run: loomctl cluster drain NAME off");
 }
 
-/* confirm() prints the risks of a forced recovery, and asks the operator to confirm. */
-static int confirm(const struct link *link, const struct ctl_args *args, struct error *error)
-{
-    if (args->yes) return 0;
-    fprintf(
-        stderr,
-        "%s will continue alone, with its own data, in every Raft group that has lost its "
-        "majority.\n"
-        "  - Writes that only other nodes have are lost, including acknowledged writes.\n"
-        "  - If the membership group has also lost its majority, this node becomes a new cluster "
-        "and\n"
-        "    all other members are removed permanently. Delete their data directories before you\n"
-        "    start them again. They then join as new nodes.\n"
-        "  - If the other nodes are running and only unreachable from here, there will be two\n"
-        "    clusters, and each will have writes that the other lacks.\n",
-        link->where);
-    return print_question("To continue, type: alone\n", "alone\n", error);
-}
-
-static int recover_cache(struct link *link, const struct ctl_args *args, struct error *error)
-{
-    int rc = 0;
-
-    if (!args->yes)
-        rc = print_question(
-            "The node will form a new, empty cluster with the nodes that it reaches.\n"
-            "If other nodes still serve keys, reads can return overwritten values.\n"
-            "To continue, type: form\n",
-            "form\n", error);
-    if (rc == 0) rc = link_run(link, WORDS("LOOM.CLUSTER", "RECOVER", "UNSAFE"), error);
-    return rc != 0 ? rc : print_done(args->json, "OK. The node is forming a new cluster.");
-}
-
 int cluster_run_recover(struct link *link, const struct ctl_args *args, struct error *error)
 {
     const char *partial = args->partial ? "PARTIAL" : NULL;
     redisReply *status = NULL;
     int rc;
 
-    if (!args->unsafe)
+    if (!args->unsafe && !args->dry_run)
         return error_set(
             error, LOOM_E_CONFIG,
             "cluster recover requires --unsafe: it permanently discards writes that only the lost "
@@ -440,10 +408,13 @@ int cluster_run_recover(struct link *link, const struct ctl_args *args, struct e
                     slice_is(link_text(status, "mode"), "cache");
 
     freeReplyObject(status);
-    if (is_cache) return recover_cache(link, args, error);
-    rc = confirm(link, args, error);
+    if (is_cache && args->partial)
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid option: --partial does not apply to cache mode");
+    rc = cluster_confirm_recover(link, args, error);
     if (rc == 0) rc = link_run(link, WORDS("LOOM.CLUSTER", "RECOVER", "UNSAFE", partial), error);
     if (rc != 0) return rc;
+    if (is_cache) return print_done(args->json, "OK. The node is forming a new cluster.");
     return print_done(args->json,
                       "OK. The node is exiting, and will run as a single-node cluster after a "
                       "restart. Delete the lost nodes' data directories before they join it.");

@@ -2,6 +2,7 @@
 
 #include "tools/loomctl/commands.h"
 #include "tools/loomctl/args.h"
+#include "tools/loomctl/cluster_confirm.h"
 #include "tools/loomctl/files.h"
 #include "tools/loomctl/import.h"
 #include "tools/loomctl/link.h"
@@ -20,115 +21,263 @@ static int run_simple(struct link *link, const struct ctl_args *args, struct err
     return rc == 0 ? print_done(args->json, command->done) : rc;
 }
 
-static int run_shutdown(struct link *link, const struct ctl_args *args, struct error *error)
+static int run_cluster_remove(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    int rc = link_shutdown(link, error);
+    int rc = cluster_confirm_remove(link, args, error);
 
-    return rc == 0
-               ? print_done(args->json, "OK. The node closed the connection and is shutting down.")
-               : rc;
+    return rc != 0 ? rc : run_simple(link, args, error);
+}
+
+static int run_cluster_reinstall(struct link *link, const struct ctl_args *args,
+                                 struct error *error)
+{
+    int rc = cluster_confirm_reinstall(link, args, error);
+
+    return rc != 0 ? rc : run_simple(link, args, error);
+}
+
+static int check_import(const struct ctl_args *args, struct error *error)
+{
+    if ((*args->other.host != '\0') != (args->n_words == 1)) return 0;
+    return error_set(error, LOOM_E_CONFIG, "invalid arguments: expected loomctl import %s",
+                     args->command->operands);
 }
 
 static int run_import(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    if ((args->source != NULL) == (args->n_words == 1))
-        return error_set(error, LOOM_E_CONFIG, "invalid arguments: expected loomctl import %s",
-                         args->command->operands);
-    return args->source != NULL ? follow_run(link, args, error) : import_run(link, args, error);
+    return args->n_words == 0 ? follow_run(link, args, error) : import_run(link, args, error);
 }
 
-#define ONLINE(name, operands, help, n_min, n_max, run)                                            \
-    {name, operands, help, n_min, n_max, false, run, {NULL}, NULL}
-#define OFFLINE(name, operands, help, n_min, n_max, run)                                           \
-    {name, operands, help, n_min, n_max, true, run, {NULL}, NULL}
-#define SIMPLE(name, operands, help, n, command, subcommand, done)                                 \
-    {name, operands, help, n, n, false, run_simple, {command, subcommand}, done}
+/* COMMAND() sets the members that every row needs. SENDS() is for a command that only forwards its
+ * operands. CONFIRMED is the options of a command that uses confirm.h. */
+#define COMMAND(name_, operands_, n_min_, n_max_, run_, summary_)                                  \
+    .name = name_, .operands = operands_, .n_min = n_min_, .n_max = n_max_, .run = run_,           \
+    .summary = summary_
+#define SENDS(command, subcommand, done_) .server_command = {command, subcommand}, .done = done_
+#define OPTION(name_, help_) {.name = name_, .help = help_}
+#define SHARED(name_) {.name = name_}
+#define CONFIRMED SHARED("--dry-run"), SHARED("--yes")
+#define ABOUT_DIR                                                                                  \
+    "DIR is a node's data directory (persistence.dir). The default is LOOMCACHE_PERSISTENCE_DIR, " \
+    "or else ./data."
 
 const struct ctl_command ctl_commands[] = {
-    ONLINE("status", "", "show the node's memory, hit ratio and load", 0, 0, status_run),
-    ONLINE("watch", "[SECONDS]", "show the status every SECONDS (default 2)", 0, 1, status_watch),
-    ONLINE("advise", "", "estimate the misses of other policies and limits, and recommend one", 0,
-           0, advise_run),
-    ONLINE("trace", "FILE [SECONDS]",
-           "record sampled key hashes for SECONDS (default 60), for loomcache-check", 1, 2,
-           trace_run),
-    ONLINE("top", "[SECONDS]", "show the hot keys, big keys and key prefixes; live on a terminal",
-           0, 1, top_run),
-    SIMPLE("ping", "", "check that the node responds", 0, "PING", NULL, "PONG"),
-    ONLINE("plugins", "", "list the loaded plugins with their options and counters", 0, 0,
-           list_plugins),
-    ONLINE("plugin swap", "KIND NAME",
-           "replace the eviction, discovery or exporter plugin on each node", 2, 2,
-           plugin_run_swap),
-    ONLINE("config get", "PATTERN", "show matching settings, such as 'storage.*', except passwords",
-           1, 1, list_config),
-    SIMPLE("config set", "KEY VALUE", "change a setting on the running node", 2, "CONFIG", "SET",
+    {.heading = "Inspecting a node",
+     COMMAND("status", "", 0, 0, status_run, "show the node's memory, hit ratio and load"),
+     .examples = {"loomctl status", "loomctl status -h cache-1:7654",
+                  "loomctl status -h '[::1]:7654' --json"}},
+    {COMMAND("watch", "", 0, 0, status_watch, "show the status repeatedly"),
+     .options = {SHARED("--interval"), SHARED("--count")},
+     .examples = {"loomctl watch", "loomctl watch --interval 10s --count 6 --json"}},
+    {COMMAND("ping", "", 0, 0, run_simple, "check that the node responds"),
+     SENDS("PING", NULL, "PONG"),
+     .examples = {"loomctl ping -h cache-1:7654", "loomctl ping -h /run/loomcache/admin.sock"}},
+    {COMMAND("top", "", 0, 0, top_run, "show the hot keys, big keys and key prefixes"),
+     .details =
+         "On a terminal, the tables are refreshed until you press Ctrl-C. Otherwise they are "
+         "printed once, unless --interval or --count is given.",
+     .options = {SHARED("--interval"), SHARED("--count"), SHARED("--local"),
+                 OPTION("--limit", "show at most N rows per table, up to 100")},
+     .examples = {"loomctl top", "loomctl top --local --limit 5 --interval 10s"}},
+    {COMMAND("slowlog", "", 0, 0, list_slowlog, "show the most recent slow commands"),
+     .options = {OPTION("--limit", "show at most N commands (default 10)")},
+     .examples = {"loomctl slowlog --limit 50"}},
+    {COMMAND("clients", "", 0, 0, list_clients, "list the connected clients"),
+     .examples = {"loomctl clients"}},
+    {COMMAND("advise", "", 0, 0, advise_run, "compare eviction policies and memory limits"),
+     .details = "The node estimates the misses of other policies and limits, and recommends one.",
+     .examples = {"loomctl advise"}},
+    {COMMAND("trace", "FILE", 1, 1, trace_run, "record sampled key hashes for loomcache-check"),
+     .details = "FILE must not exist. Ctrl-C ends the recording early, and keeps the file.",
+     .options = {OPTION("--duration", "time to record for (default 1min)")},
+     .examples = {"loomctl trace monday.trace --duration 10min"}},
+
+    {.heading = "Managing a node",
+     COMMAND("config get", "PATTERN", 1, 1, list_config,
+             "show the matching settings, except passwords"),
+     .examples = {"loomctl config get 'storage.*'"}},
+    {COMMAND("config set", "KEY VALUE", 2, 2, run_simple, "change a setting on the running node"),
+     SENDS("CONFIG", "SET",
            "OK. The change lasts until a restart. To keep it, run: loomctl config rewrite"),
-    SIMPLE("config rewrite", "", "write the node's current settings to its configuration file", 0,
-           "CONFIG", "REWRITE", "OK"),
-    ONLINE("slowlog", "[COUNT]", "show the COUNT most recent slow commands (default 10)", 0, 1,
-           list_slowlog),
-    ONLINE("clients", "", "list the connected clients", 0, 0, list_clients),
-    ONLINE("cluster status", "", "show the nodes, Raft groups, leaders and operations in progress",
-           0, 0, cluster_show_status),
-    ONLINE("cluster members", "", "list the members of the cluster", 0, 0, cluster_show_members),
-    ONLINE("cluster add", "", "explain how to add a node, and count the nodes that are joining", 0,
-           0, cluster_run_add),
-    SIMPLE("cluster remove", "NAME", "remove a member permanently; run this before you stop it", 1,
-           "LOOM.CLUSTER", "REMOVE",
+     .examples = {"loomctl config set storage.max_memory 2GiB"}},
+    {COMMAND("config rewrite", "", 0, 0, run_simple,
+             "write the current settings to the node's file"),
+     SENDS("CONFIG", "REWRITE", "OK"), .examples = {"loomctl config rewrite"}},
+    {COMMAND("plugins", "", 0, 0, list_plugins, "list the plugins with their options and counters"),
+     .examples = {"loomctl plugins"}},
+    {COMMAND("plugin swap", "KIND NAME", 2, 2, plugin_run_swap, "replace a plugin on each node"),
+     .details = "KIND is eviction, discovery or exporter.",
+     .choices = "eviction discovery exporter", .has_no_json = true,
+     .examples = {"loomctl plugin swap eviction sieve"}},
+    {COMMAND("plugin new", "KIND NAME", 2, 2, plugin_run_new,
+             "create a directory with the source of a new plugin"),
+     .details = "KIND is eviction, command, discovery, exporter, storage or source.",
+     .choices = "eviction command discovery exporter storage source", .offline = true,
+     .has_no_json = true, .examples = {"loomctl plugin new eviction mine"}},
+    {COMMAND("shutdown", "", 0, 0, shutdown_run, "stop the node"),
+     .details =
+         "On a terminal, loomctl asks for confirmation if the node has keys and no persistence.",
+     .options = {CONFIRMED},
+     .examples = {"loomctl shutdown --dry-run", "loomctl shutdown -h cache-1:7654"}},
+
+    {.heading = "Managing a cluster",
+     COMMAND("cluster status", "", 0, 0, cluster_show_status,
+             "show the nodes, Raft groups and changes in progress"),
+     .examples = {"loomctl cluster status"}},
+    {COMMAND("cluster members", "", 0, 0, cluster_show_members, "list the members of the cluster"),
+     .examples = {"loomctl cluster members --json"}},
+    {COMMAND("cluster doctor", "", 0, 0, cluster_run_doctor, "diagnose the cluster"),
+     .details = "The exit code is 1 if there is a problem.",
+     .examples = {"loomctl cluster doctor"}},
+    {COMMAND("cluster add", "", 0, 0, cluster_run_add,
+             "explain how to add a node, and count joining nodes"),
+     .examples = {"loomctl cluster add"}},
+    {COMMAND("cluster remove", "NAME", 1, 1, run_cluster_remove, "remove a member permanently"),
+     SENDS("LOOM.CLUSTER", "REMOVE",
            "OK. Its Raft groups are moving to other nodes. Stop it when loomctl cluster status "
            "no longer lists it."),
-    ONLINE("cluster groups", "N", "split the Raft groups until there are N, to use more nodes", 1,
-           1, cluster_run_groups),
-    SIMPLE("cluster transfer", "GROUP NAME", "transfer the leadership of a Raft group to a member",
-           2, "LOOM.CLUSTER", "TRANSFER", "OK. Check the result with: loomctl cluster status"),
-    ONLINE("cluster replicas", "N", "change the number of voters of each Raft group", 1, 1,
-           cluster_run_replicas),
-    ONLINE("cluster drain", "NAME [off]",
-           "move all leaderships away from a member, for example before a restart", 1, 2,
-           cluster_run_drain),
-    SIMPLE("cluster rebalance", "", "spread Raft groups and leaders evenly over the nodes", 0,
-           "LOOM.CLUSTER", "REBALANCE",
+     .details =
+         "Run this command before you stop the member. On a terminal, loomctl asks for confirmation.",
+     .options = {CONFIRMED},
+     .examples = {"loomctl cluster remove node-4 --dry-run", "loomctl cluster remove node-4"}},
+    {COMMAND("cluster groups", "N", 1, 1, cluster_run_groups,
+             "split the Raft groups into N, to use more nodes"),
+     .details =
+         "N is a power of two. Groups are never merged, so loomctl asks for confirmation on a "
+         "terminal. A script needs --yes if the split may break requests of applications.",
+     .options = {CONFIRMED},
+     .examples = {"loomctl cluster groups 16 --dry-run", "loomctl cluster groups 16"}},
+    {COMMAND("cluster replicas", "N", 1, 1, cluster_run_replicas,
+             "change the number of voters of each Raft group"),
+     .details = "On a terminal, loomctl asks for confirmation before it lowers the number.",
+     .options = {CONFIRMED},
+     .examples = {"loomctl cluster replicas 5", "loomctl cluster replicas 1 --dry-run"}},
+    {COMMAND("cluster transfer", "GROUP NAME", 2, 2, run_simple,
+             "make a member the leader of a Raft group"),
+     SENDS("LOOM.CLUSTER", "TRANSFER", "OK. Check the result with: loomctl cluster status"),
+     .examples = {"loomctl cluster transfer 0 node-2"}},
+    {COMMAND("cluster drain", "NAME [off]", 1, 2, cluster_run_drain,
+             "move all leaderships away from a member"),
+     .details =
+         "The member leads no group until it restarts, or until you repeat the command with off.",
+     .examples = {"loomctl cluster drain node-2", "loomctl cluster drain node-2 off"}},
+    {COMMAND("cluster rebalance", "", 0, 0, run_simple,
+             "spread Raft groups and leaders evenly over the nodes"),
+     SENDS("LOOM.CLUSTER", "REBALANCE",
            "OK. Rebalancing continues in the background. Follow it with: loomctl cluster status"),
-    ONLINE("cluster doctor", "", "diagnose the cluster; the exit code is 1 if there is a problem",
-           0, 0, cluster_run_doctor),
-    ONLINE("cluster check", "", "show whether this node's data differs from the other replicas", 0,
-           0, cluster_run_check),
-    SIMPLE("cluster scrub", "", "start a comparison of all data between the replicas", 0,
-           "LOOM.CLUSTER", "SCRUB", "OK. See each node's result with: loomctl cluster check"),
-    SIMPLE("cluster reinstall", "GROUP NAME",
-           "replace a group's replicas with one member's copy, if no majority agrees", 2,
-           "LOOM.CLUSTER", "REINSTALL",
+     .examples = {"loomctl cluster rebalance"}},
+
+    {.heading = "Repairing a cluster",
+     COMMAND("cluster check", "", 0, 0, cluster_run_check,
+             "show whether this node differs from other replicas"),
+     .examples = {"loomctl cluster check -h cache-2:7654"}},
+    {COMMAND("cluster scrub", "", 0, 0, run_simple,
+             "start a comparison of all data between the replicas"),
+     SENDS("LOOM.CLUSTER", "SCRUB", "OK. See each node's result with: loomctl cluster check"),
+     .examples = {"loomctl cluster scrub"}},
+    {COMMAND("cluster reinstall", "GROUP NAME", 2, 2, run_cluster_reinstall,
+             "replace this node's copy of a group with a member's"),
+     SENDS("LOOM.CLUSTER", "REINSTALL",
            "OK. The copy continues in the background. Follow it with: loomctl cluster check"),
-    ONLINE("cluster recover", "--unsafe",
-           "force a new cluster after the permanent loss of a majority", 0, 0, cluster_run_recover),
-    ONLINE("cluster restart-lost", "--unsafe",
-           "restart without keys the Raft groups whose replicas are all lost", 0, 0,
-           cluster_run_restart_lost),
-    ONLINE("shutdown", "", "stop the node", 0, 0, run_shutdown),
-    ONLINE("backup", "FILE", "back up the node or cluster to a new file, or to a pipe if FILE is -",
-           1, 1, backup_run),
-    ONLINE("confirm-backup", "", "record that a backup made with --unconfirmed is safely stored", 0,
-           0, backup_confirm),
-    ONLINE("copy", "HOST PORT", "copy all keys of all databases to another node or cluster", 2, 2,
-           copy_run),
-    ONLINE("import", "FILE | --from HOST:PORT",
-           "import keys from an RDB file, or from a running Redis or Valkey server", 0, 1,
-           run_import),
-    ONLINE("export", "FILE", "write all keys to a new RDB file for Redis or Valkey", 1, 1,
-           export_run),
-    OFFLINE("plugin new", "KIND NAME", "create a directory with the source of a new plugin", 2, 2,
-            plugin_run_new),
-    OFFLINE("restore", "FILE [DIR]",
-            "restore a backup into the running cluster, or into an empty DIR; FILE may be -", 1, 2,
-            backup_restore),
-    OFFLINE("audit verify", "DIR", "check the audit log in DIR (audit.dir) for tampering", 1, 1,
-            audit_run_verify),
-    OFFLINE("wal verify", "[DIR | FILE]",
-            "verify the write-ahead log (WAL) and snapshots in DIR, or a backup file", 0, 1,
-            files_verify),
-    OFFLINE("wal show", "[DIR]", "print the frames of the WAL, one per line", 0, 1, files_show),
-    OFFLINE("wal repair", "DIR --truncate-at SEGMENT:OFFSET",
-            "truncate the WAL at that position; the node must be stopped", 1, 1, files_repair),
+     .details = "Use this command if the replicas differ and no majority agrees. On a terminal, "
+                "loomctl asks for confirmation.",
+     .options = {CONFIRMED}, .examples = {"loomctl cluster reinstall 0 node-1 -h cache-2:7654"}},
+    {COMMAND("cluster recover", "--unsafe", 0, 0, cluster_run_recover,
+             "continue after the permanent loss of a majority"),
+     .details =
+         "Run this command on a surviving node. It asks for confirmation, so a script needs --yes.",
+     .options = {SHARED("--unsafe"), OPTION("--partial", "keep only the Raft groups on this node"),
+                 CONFIRMED},
+     .examples = {"loomctl cluster recover --dry-run", "loomctl cluster recover --unsafe"}},
+    {COMMAND("cluster restart-lost", "--unsafe", 0, 0, cluster_run_restart_lost,
+             "restart without keys the groups that have no replica"),
+     .details = "The command asks for confirmation, so a script needs --yes.",
+     .options = {SHARED("--unsafe"), CONFIRMED},
+     .examples = {"loomctl cluster restart-lost --dry-run",
+                  "loomctl cluster restart-lost --unsafe"}},
+
+    {.heading = "Backing up and moving keys",
+     COMMAND("backup", "FILE", 1, 1, backup_run, "back up the node or cluster to a new file"),
+     .details = "If FILE is -, the backup goes to standard output.",
+     .options = {OPTION("--partial", "back up only the Raft groups on this node"),
+                 OPTION("--unconfirmed", "leave the metric of the last backup to confirm-backup")},
+     .examples = {"loomctl backup monday.loom", "loomctl backup - | gzip >monday.loom.gz"}},
+    {COMMAND("confirm-backup", "", 0, 0, backup_confirm,
+             "record that an unconfirmed backup is safely stored"),
+     .examples = {"loomctl confirm-backup"}},
+    {COMMAND("restore", "FILE [DIR]", 1, 2, backup_restore,
+             "restore a backup into a cluster or an empty directory"),
+     .check = backup_check_restore, .offline_operands = 2,
+     .details =
+         "With DIR, loomctl creates a data directory, and uses no node. Without DIR, it replaces "
+         "keys and ACL users in the running node or cluster, and asks for confirmation on a "
+         "terminal. If FILE is -, the backup comes from standard input.",
+     .options = {OPTION("--groups",
+                        "number of Raft groups in DIR, a power of two (default: as in the backup)"),
+                 SHARED("--evict"), SHARED("--dry-run"),
+                 OPTION("--yes", "do not ask; a script needs this if the target has keys")},
+     .examples = {"loomctl restore monday.loom --dry-run",
+                  "loomctl restore monday.loom -h cache-1:7654",
+                  "loomctl restore monday.loom /var/lib/loomcache/data"}},
+    {COMMAND("copy", "HOST:PORT", 1, 1, copy_run, "copy all keys to another node or cluster"),
+     .details =
+         "Keys of the same names are replaced. On a terminal, loomctl asks for confirmation if "
+         "the target has keys. LOOMCTL_TARGET_PASSWORD is the target's password, if that differs.",
+     .options = {SHARED("--evict"), CONFIRMED},
+     .examples = {"loomctl -h old-1:7654 copy new-1:7654 --dry-run",
+                  "loomctl copy '[2001:db8::7]:7654'"}},
+    {COMMAND("import", "FILE | --from HOST:PORT", 0, 1, run_import,
+             "import keys from an RDB file, Redis or Valkey"),
+     .check = check_import,
+     .details =
+         "Keys of the same names are replaced. On a terminal, loomctl asks for confirmation if "
+         "the target has keys. LOOMCTL_SOURCE_PASSWORD is the password for --from.",
+     .options = {OPTION("--from", "replicate from this Redis or Valkey server until Ctrl-C"),
+                 OPTION("--partial", "skip unsupported records"), SHARED("--evict"),
+                 SHARED("--dry-run"),
+                 OPTION("--yes",
+                        "do not ask; with --from, a script needs this if the target has keys")},
+     .examples = {"loomctl import dump.rdb --dry-run", "loomctl import --from redis-1:6379"}},
+    {COMMAND("export", "FILE", 1, 1, export_run,
+             "write all keys to a new RDB file for Redis or Valkey"),
+     .options = {OPTION("--partial", "skip unsupported records")},
+     .examples = {"loomctl export dump.rdb"}},
+
+    {.heading = "Checking and repairing files",
+     COMMAND("wal verify", "[DIR | FILE]", 0, 1, files_verify,
+             "verify a data directory or a backup file"),
+     .details = "The command reads the write-ahead log (WAL) and the snapshots. " ABOUT_DIR,
+     .offline = true,
+     .examples = {"loomctl wal verify /var/lib/loomcache/data", "loomctl wal verify monday.loom"}},
+    {COMMAND("wal show", "[DIR]", 0, 1, files_show, "print the frames of the WAL, one per line"),
+     .details = ABOUT_DIR, .offline = true,
+     .options = {OPTION("--start", "begin at this position of the WAL"),
+                 OPTION("--group", "print only the frames of this Raft group"),
+                 OPTION("--limit", "print at most N frames (default 100)")},
+     .examples = {"loomctl wal show data --group 0 --start 4096 --limit 20"}},
+    {COMMAND("wal repair", "DIR --truncate-at SEGMENT:OFFSET", 1, 1, files_repair,
+             "truncate the WAL of a stopped node"),
+     .details = "loomctl wal verify prints the position of the damage. The command asks for "
+                "confirmation, so a script needs --yes.",
+     .offline = true, .options = {OPTION("--truncate-at", "the first byte to discard"), CONFIRMED},
+     .examples = {"loomctl wal repair data --truncate-at 1:280 --dry-run"}},
+    {COMMAND("audit verify", "DIR", 1, 1, audit_run_verify,
+             "check the audit log in DIR (audit.dir) for tampering"),
+     .offline = true,
+     .options = {OPTION("--key-file", "file that contains the value of audit.key"),
+                 OPTION("--anchor",
+                        "expected last records, from audit_anchor in INFO or from an earlier run"),
+                 OPTION("--partial", "allow deleted older files")},
+     .examples = {"loomctl audit verify /var/lib/loomcache/audit --key-file audit.key"}},
+
+    {.heading = "Getting help",
+     COMMAND("help", "[COMMAND]", 0, 2, help_run, "show the options and examples of a command"),
+     .offline = true,
+     .examples = {"loomctl help cluster", "loomctl help cluster remove", "loomctl backup -h"}},
+    {COMMAND("completion", "SHELL", 1, 1, completion_run,
+             "print the completion script for bash or zsh"),
+     .details = "make install and the Debian package install both scripts.", .choices = "bash zsh",
+     .offline = true, .has_no_json = true,
+     .examples = {"source <(loomctl completion bash)", "source <(loomctl completion zsh)"}},
     {0},
 };

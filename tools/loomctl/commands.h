@@ -5,11 +5,23 @@
 
 #include "tools/loomctl/args.h"
 
+/* ---- help.c, completion.c: help and shell completion ----------------------------------------- */
+
+int help_run(struct link *link, const struct ctl_args *args, struct error *error);
+int completion_run(struct link *link, const struct ctl_args *args, struct error *error);
+/* completion_offer() implements `loomctl __complete`. It reads the words up to the cursor from
+ * standard input, one per line. It prints each offer as a line, with a tab and a description. */
+void completion_offer(void);
+
+/* ---- shutdown.c: stopping a node ------------------------------------------------------------- */
+
+int shutdown_run(struct link *link, const struct ctl_args *args, struct error *error);
+
 /* ---- status.c: the status of one node -------------------------------------------------------- */
 
 /* status_run() implements `loomctl status`. */
 int status_run(struct link *link, const struct ctl_args *args, struct error *error);
-/* status_watch() implements `loomctl watch [SECONDS] [--count N]`. It prints the status repeatedly
+/* status_watch() implements `loomctl watch`. It prints the status repeatedly
  * until the count is reached, an error occurs or standard output is closed. */
 int status_watch(struct link *link, const struct ctl_args *args, struct error *error);
 
@@ -17,14 +29,14 @@ int status_watch(struct link *link, const struct ctl_args *args, struct error *e
 
 /* advise_run() implements `loomctl advise`. Too little traffic is not an error. */
 int advise_run(struct link *link, const struct ctl_args *args, struct error *error);
-/* trace_run() implements `loomctl trace FILE [SECONDS]`. It records on every member of a cluster.
+/* trace_run() implements `loomctl trace FILE`. It records on every member of a cluster.
  * FILE must not exist. A signal ends the recording early, and keeps the file. */
 int trace_run(struct link *link, const struct ctl_args *args, struct error *error);
 
 /* ---- top.c: hot keys, big keys and prefixes -------------------------------------------------- */
 
-/* top_run() implements `loomctl top [SECONDS]`. It refreshes a terminal until it is interrupted.
- * Otherwise it prints once, unless SECONDS or --count is given. */
+/* top_run() implements `loomctl top`. It refreshes a terminal until it is interrupted.
+ * Otherwise it prints once, unless --interval or --count is given. */
 int top_run(struct link *link, const struct ctl_args *args, struct error *error);
 
 /* ---- lists.c: commands that print tables ----------------------------------------------------- */
@@ -91,13 +103,18 @@ int backup_run(struct link *link, const struct ctl_args *args, struct error *err
 int backup_confirm(struct link *link, const struct ctl_args *args, struct error *error);
 /* backup_restore() implements `loomctl restore FILE DIR`. DIR must be empty or absent. */
 int backup_restore(struct link *link, const struct ctl_args *args, struct error *error);
+/* backup_check_restore() rejects the options that do not apply to the given form of restore. */
+int backup_check_restore(const struct ctl_args *args, struct error *error);
+/* restore_spool() replaces a pipe with a temporary file, so that the backup can be verified before
+ * it is used. It leaves a file as it is. */
+int restore_spool(int fd, const char *file, struct error *error);
 /* restore_online() is backup_restore() without a directory. fd may be a pipe. */
 int restore_online(int fd, const char *file, struct link *link, const struct ctl_args *args,
                    struct error *error);
 
 /* ---- copy.c, follow.c, export.c: moving keys between servers --------------------------------- */
 
-/* copy_run() implements `loomctl copy HOST PORT`. The target's password is LOOMCTL_TARGET_PASSWORD
+/* copy_run() implements `loomctl copy HOST:PORT`. The target's password is LOOMCTL_TARGET_PASSWORD
  * if that is set, and otherwise the source's password. */
 int copy_run(struct link *link, const struct ctl_args *args, struct error *error);
 /* follow_run() implements `loomctl import --from HOST:PORT`. The source's password is

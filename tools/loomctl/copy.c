@@ -33,7 +33,7 @@ static int copy_key(void *arg, const struct walk_key *key)
                                                      key->expiry_ms, false, origin});
 }
 
-static int copy_all(struct copy *c, bool may_evict)
+static int copy_all(struct copy *c, const struct ctl_args *args)
 {
     struct error *error = c->walk.error;
     redisReply *libraries = NULL;
@@ -41,17 +41,19 @@ static int copy_all(struct copy *c, bool may_evict)
 
     if (rc == 0) rc = link_prepare_bulk(&c->to, error);
     if (rc == 0) rc = walk_count(&c->walk);
+    c->feed = (struct feed){.link = &c->to, .error = error};
+    if (rc == 0) rc = feed_confirm(&c->feed, args, FEED_MERGES);
     if (rc != 0) return rc;
     interrupt_watch();
-    c->feed = (struct feed){.link = &c->to, .error = error};
-    rc = feed_begin(&c->feed, may_evict);
+    rc = feed_begin(&c->feed, args);
     if (rc == 0) rc = walk_libraries(&c->walk, &libraries);
     if (libraries != NULL) rc = feed_libraries(&c->feed, bulk_of(libraries), "function libraries");
     freeReplyObject(libraries);
     if (rc == 0) rc = walk_run(&c->walk, "copying");
     if (rc == 0) rc = feed_check(&c->feed);
+    if (rc == 0 && args->dry_run) rc = feed_report_dry_run(&c->feed, args, FEED_MERGES);
     feed_close(&c->feed);
-    if (rc == 0) return 0;
+    if (rc >= 0) return rc;
     return error_wrap(error, "copy failed after %" PRIu64 " of %" PRIu64 " keys", c->feed.n_done,
                       c->walk.n_expected);
 }
@@ -60,23 +62,18 @@ int copy_run(struct link *link, const struct ctl_args *args, struct error *error
 {
     const char *password = getenv("LOOMCTL_TARGET_PASSWORD");
     struct copy c = {.walk = {.from = link, .visit = copy_key, .arg = &c, .error = error}};
-    uint64_t port;
     int rc;
 
-    if (!bytes_to_u64(slice_of_text(args->words[1]), &port) || port == 0 || port > UINT16_MAX)
-        return error_set(error, LOOM_E_CONFIG,
-                         "invalid port: expected a number from 1 to 65535, not %.40s",
-                         args->words[1]);
     c.to.user = getenv("LOOMCTL_TARGET_USER");
     if (c.to.user == NULL && password == NULL) c.to.user = args->user;
     if (password == NULL) password = args->password;
     c.to.tls = args->tls;
     c.to.tls.sni = NULL;
     link_tls_from_environment(&c.to.tls, "LOOMCTL_TARGET");
-    if (link_open(&c.to, args->words[0], (uint16_t)port, password, error) != 0)
+    if (link_open(&c.to, args->other.host, args->other.port, password, error) != 0)
         /* A refused password must not give the exit code for invalid usage. */
         return error->code = LOOM_E_IO;
-    rc = copy_all(&c, args->evict);
+    rc = copy_all(&c, args);
     link_close(&c.to);
     if (rc != 0) return rc;
     if (args->json)

@@ -103,6 +103,8 @@ static int handle_outcome(struct feed *feed, struct feed_write *write, const red
         if (write->expects_key && reply->type == REDIS_REPLY_INTEGER && reply->integer == 0)
             feed_skip(feed, write->origin,
                       "the key has already expired or been evicted on the target");
+        if (feed->is_dry_run && reply->integer > 0 && feed->n_replaced++ < FEED_NAMED_MAX)
+            text_add(&feed->replaced, "%s%s", feed->replaced.used > 0 ? "; " : "", write->origin);
         feed->n_done += !write->has_more;
         evictions_expect(&feed->evictions, write->db, write->lasts_ms);
         feed->done_bytes += write->memory_bytes;
@@ -147,7 +149,9 @@ static int send_write(struct feed *feed, struct feed_write *write)
 static int try_batch(struct feed *feed, const struct feed_write **ret_undone)
 {
     struct feed_write *first = writes_of(feed), *end = first + count_writes(feed);
-    int rc = first->is_keyless ? 0 : evictions_suspend(&feed->evictions, feed->link, feed->error);
+    int rc = first->is_keyless || feed->is_dry_run
+                 ? 0
+                 : evictions_suspend(&feed->evictions, feed->link, feed->error);
 
     *feed->refusal = '\0';
     *ret_undone = NULL;
@@ -244,15 +248,16 @@ int feed_flush(struct feed *feed)
     return feed->rc;
 }
 
-int feed_begin(struct feed *feed, bool may_evict)
+int feed_begin(struct feed *feed, const struct ctl_args *args)
 {
     uint64_t limit = 0;
 
+    feed->is_dry_run = args->dry_run;
     link_ask_info(feed->link, "memory", "maxmemory", &limit, &(struct error){0});
     limit /= BATCH_PARTS;
     feed->batch_bytes = limit != 0 && limit < FEED_BATCH_BYTES ? limit : FEED_BATCH_BYTES;
     feed->start_bytes = ask_used_bytes(feed);
-    return evictions_begin(&feed->evictions, feed->link, may_evict, feed->error);
+    return evictions_begin(&feed->evictions, feed->link, args->evict, feed->error);
 }
 
 int feed_check(struct feed *feed)
@@ -260,7 +265,8 @@ int feed_check(struct feed *feed)
     int rc = feed_flush(feed);
 
     feed->db = DB_UNKNOWN;
-    return rc != 0 ? rc : evictions_check(&feed->evictions, feed->link, feed->n_done, feed->error);
+    if (rc != 0 || feed->is_dry_run) return rc;
+    return evictions_check(&feed->evictions, feed->link, feed->n_done, feed->error);
 }
 
 /* add_write() adds a write to the batch. Its RESP bytes are the end of feed->wire, starting at
@@ -298,6 +304,17 @@ static uint64_t lasts_until(const struct feed_record *record)
     return key->expiry_ms != 0 ? (uint64_t)key->expiry_ms : UINT64_MAX;
 }
 
+/* add_exists() stands in for a write in a dry run. Only the last part of a key is looked up. */
+static int add_exists(struct feed *feed, struct feed_write *write, const struct feed_key *key)
+{
+    if (write->has_more) {
+        feed->done_bytes += write->memory_bytes;
+        return 0;
+    }
+    add_command(&feed->wire, 2, (struct loom_slice[]){slice_of_text("EXISTS"), key->name});
+    return add_write(feed, write, key->origin);
+}
+
 static int add_restore(struct feed *feed, const char *command, const struct feed_record *record)
 {
     const struct feed_key *key = &record->key;
@@ -324,6 +341,7 @@ static int add_restore(struct feed *feed, const char *command, const struct feed
         leave_out(feed, &write);
         return 0;
     }
+    if (feed->is_dry_run) return add_exists(feed, &write, key);
     if (record->continues) words[n++] = slice_of_text("APPEND");
     else if (!record->has_offset) words[n++] = slice_of_text("REPLACE");
     if (key->absolute && expiry_ms != 0 && !record->has_more) words[n++] = slice_of_text("ABSTTL");
@@ -354,7 +372,8 @@ static int remove_key(struct feed *feed, const struct feed_key *key)
 
 int feed_record(struct feed *feed, const struct feed_record *record)
 {
-    bool begins_string = record->has_offset && !record->continues && !feed_is_full(feed);
+    bool begins_string =
+        record->has_offset && !record->continues && !feed_is_full(feed) && !feed->is_dry_run;
     int rc = begins_string ? remove_key(feed, &record->key) : 0;
 
     if (rc == 0) rc = add_restore(feed, "LOOM.RESTORE", record);
@@ -389,6 +408,13 @@ int feed_run(struct feed *feed, size_t n_words, const struct loom_slice *words, 
         .db = feed->db, .n_replies = 1, .at = feed->wire.used, .is_keyless = true};
 
     if (rc != 0) return rc;
+    if (feed->is_dry_run) {
+        struct text *all = &feed->keyless;
+
+        if (all->used == 0 || memmem(all->at, all->used, origin, strlen(origin)) == NULL)
+            text_add(all, "%s%s", all->used > 0 ? ", " : "", origin);
+        return 0;
+    }
     add_command(&feed->wire, n_words, words);
     rc = add_write(feed, &write, origin);
     if (rc == 0) rc = feed_flush(feed);
@@ -402,4 +428,6 @@ void feed_close(struct feed *feed)
     evictions_resume(&feed->evictions, feed->link, &(struct error){0});
     text_free(&feed->writes);
     text_free(&feed->wire);
+    text_free(&feed->replaced);
+    text_free(&feed->keyless);
 }

@@ -9,6 +9,8 @@
  * If the target stays full, the feed only measures the remaining keys, and feed_flush() reports how
  * much memory they need.
  *
+ * In a dry run, the feed sends EXISTS in place of each key, and nothing else.
+ *
  * Any other error reply is a failure, whose message begins with the write's origin. Other writes in
  * the same batch may have been executed.
  * Cost: memory for twice FEED_BATCH_BYTES plus the largest write. */
@@ -16,6 +18,7 @@
 #define TOOLS_LOOMCTL_FEED_H
 
 #include "core/base/text.h"
+#include "tools/loomctl/args.h"
 #include "tools/loomctl/evictions.h"
 #include "tools/loomctl/link.h"
 #include "tools/loomctl/progress_bar.h"
@@ -23,6 +26,7 @@
 #define FEED_BATCH_WRITES 512u
 #define FEED_BATCH_BYTES (1u << 20)
 #define FEED_ORIGIN_BYTES 192
+#define FEED_NAMED_MAX 5u /* A dry run names this many of the keys that it would replace. */
 
 struct feed {
     struct link *link; /* The link must start in database 0, and only the feed may use it. */
@@ -31,6 +35,7 @@ struct feed {
         *progress; /* The progress bar to clear before a line is printed, or NULL. */
     bool partial;  /* True to report and skip values that the node cannot read. */
     uint64_t n_done, n_skipped;
+    bool is_dry_run; /* feed_begin() sets this. */
     struct evictions evictions;
     /* The remaining members are private, and must be zero initially. */
     struct text writes, wire;
@@ -41,6 +46,10 @@ struct feed {
     uint64_t full_db, batch_bytes;
     char refusal[96]; /* The OOM reply to a write of the last batch, or "". */
     uint64_t db;      /* The link's database after all sent commands have run. */
+    /* The findings of a dry run: the keys that exist, the origins of the first of them, and the
+     * distinct origins of the commands without a key. */
+    uint64_t n_replaced;
+    struct text replaced, keyless;
 };
 
 struct feed_key {
@@ -72,10 +81,19 @@ struct feed_commands {
     const char *origin;
 };
 
-/* feed_begin() precedes the first write. Unless may_evict is true, the target then refuses writes
- * instead of evicting. feed_check() flushes the feed, and fails if keys are missing anyway. */
-int feed_begin(struct feed *feed, bool may_evict);
+/* feed_begin() precedes the first write. Without --evict, the target then refuses writes instead
+ * of evicting. feed_check() flushes the feed, and fails if keys are missing anyway. */
+int feed_begin(struct feed *feed, const struct ctl_args *args);
 int feed_check(struct feed *feed);
+/* feed_confirm() is the confirmation (confirm.h) before feed_begin(). It does nothing in a dry run,
+ * which ends with feed_report_dry_run() after feed_check(). That returns CONFIRM_DRY_RUN. */
+enum feed_kind {
+    FEED_MERGES,        /* The operator is asked if the target has keys or function libraries. */
+    FEED_MIRRORS,       /* In addition, a script needs --yes if the target has keys. */
+    FEED_MIRRORS_USERS, /* In addition, ACL users are replaced, so the operator is always asked. */
+};
+int feed_confirm(struct feed *feed, const struct ctl_args *args, enum feed_kind kind);
+int feed_report_dry_run(struct feed *feed, const struct ctl_args *args, enum feed_kind kind);
 /* feed_restore() and feed_send() copy their arguments into the batch, and send the batch when it is
  * full. Call feed_flush() when switching from one function to the other. */
 int feed_restore(struct feed *feed, const struct feed_key *key);

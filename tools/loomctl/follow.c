@@ -21,7 +21,6 @@
 #include "tools/loomctl/import.h"
 #include "tools/loomctl/interrupt.h"
 #include "tools/loomctl/print.h"
-#include "tools/loomctl/walk.h"
 
 #define TICK_MS 100
 #define REPORT_NS 500000000ull
@@ -366,7 +365,7 @@ static int follow_source(struct follow *f)
     if (rc != 0)
         return error_wrap(f->error, "import from %s failed after %" PRIu64 " keys", f->source.where,
                           f->n_keys);
-    if ((rc = feed_check(&f->feed)) != 0) return rc;
+    if ((rc = feed_check(&f->feed)) != 0 || f->feed.is_dry_run) return rc;
     fprintf(stderr, "%" PRIu64 " keys imported%s; following %s until Ctrl-C\n", f->n_keys,
             evictions_suffix(&f->feed.evictions).text, f->source.where);
     f->shift = f->taken - f->input.offset;
@@ -385,25 +384,16 @@ static int follow_source(struct follow *f)
         f->source.where, f->applied);
 }
 
-static int open_source(struct follow *f, const char *address)
+static int open_source(struct follow *f, const struct link_address *address)
 {
-    const char *colon = strrchr(address, ':'), *password = getenv("LOOMCTL_SOURCE_PASSWORD");
-    char host[256];
-    uint64_t port;
-    bool is_address =
-        colon != NULL && colon != address && bytes_to_u64(slice_of_text(colon + 1), &port);
-
-    if (!is_address || port == 0 || port > UINT16_MAX)
-        return error_set(f->error, LOOM_E_CONFIG,
-                         "invalid value for --from: expected HOST:PORT, not %.60s", address);
-    int brackets = address[0] == '[' && colon[-1] == ']';
+    const char *password = getenv("LOOMCTL_SOURCE_PASSWORD");
 
     f->source.user = f->aside.user = getenv("LOOMCTL_SOURCE_USER");
-    snprintf(host, sizeof host, "%.*s", (int)(colon - address) - 2 * brackets, address + brackets);
     link_tls_from_environment(&f->source.tls, "LOOMCTL_SOURCE");
     f->aside.tls = f->source.tls;
-    if (link_open(&f->source, host, (uint16_t)port, password, f->error) == 0 &&
-        link_open(&f->aside, host, (uint16_t)port, password, f->error) == 0 && ask_newest(f) == 0)
+    if (link_open(&f->source, address->host, address->port, password, f->error) == 0 &&
+        link_open(&f->aside, address->host, address->port, password, f->error) == 0 &&
+        ask_newest(f) == 0)
         return 0;
     if (strstr(f->error->text, "authentication required") != NULL)
         error_set(f->error, LOOM_E_IO, "authentication required by %s: set LOOMCTL_SOURCE_PASSWORD",
@@ -419,17 +409,18 @@ int follow_run(struct link *link, const struct ctl_args *args, struct error *err
         .input = {.wait = await_source, .arg = &f},
         .feed = {.link = link, .error = error, .progress = &f.progress, .partial = args->partial},
         .error = error};
-    int rc = open_source(&f, args->source);
+    int rc = open_source(&f, &args->other);
 
     if (rc == 0) rc = link_prepare_bulk(link, error);
-    if (rc == 0 && !args->yes) rc = walk_check_empty(link, error);
-    if (rc == 0) rc = feed_begin(&f.feed, args->evict);
+    if (rc == 0) rc = feed_confirm(&f.feed, args, FEED_MIRRORS);
+    if (rc == 0) rc = feed_begin(&f.feed, args);
     if (rc == 0) {
         f.input.fd = f.source.redis->fd;
         f.reported_ns = clock_monotonic_ns();
         interrupt_watch();
         rc = follow_source(&f);
     }
+    if (rc == 0 && args->dry_run) rc = feed_report_dry_run(&f.feed, args, FEED_MIRRORS);
     link_close(&f.source);
     link_close(&f.aside);
     feed_close(&f.feed);

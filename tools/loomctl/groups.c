@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include "tools/loomctl/commands.h"
+#include "tools/loomctl/confirm.h"
 #include "tools/loomctl/interrupt.h"
 #include "tools/loomctl/print.h"
 #include "tools/loomctl/progress_bar.h"
@@ -99,24 +100,33 @@ static void print_cross_slot(const struct cross_slot_report *report)
     }
 }
 
-/* confirm_split() reports the requests that the split would break. It asks for confirmation if
- * there are any, or if a node's counts are unknown. */
-static int confirm_split(struct link *link, const struct ctl_args *args, struct error *error)
+/* confirm_split() reports the requests that the split would break. A script needs --yes if there
+ * are any, or if a node's counts are unknown. */
+static int confirm_split(struct link *link, const struct ctl_args *args, uint64_t n_before,
+                         uint64_t n, struct error *error)
 {
+    struct confirmation confirmation = {.word = "split", .is_harmless = n == n_before};
     struct cross_slot_report report;
+
+    if (n == n_before) {
+        text_add(&confirmation.effects, "The number of groups will stay %" PRIu64 ".\n", n);
+        return confirm_effects(&confirmation, args, error);
+    }
     int rc = ask_cross_slot(link, &report, error);
 
     if (rc != 0) return rc;
-    if (report.n > 0) {
-        print_cross_slot(&report);
-    } else if (report.n_silent == 0) {
+    confirmation.needs_yes = report.n > 0 || report.n_silent > 0;
+    if (report.n > 0) print_cross_slot(&report);
+    else if (report.n_silent == 0)
         fputs("Since the nodes started, no application has sent a request that a split would "
               "break.\n",
               stderr);
-        return 0;
-    }
-    if (args->yes) return 0;
-    return print_question("A split cannot be undone. To continue, type: split\n", "split\n", error);
+    text_add(&confirmation.effects,
+             "The number of groups will change from %" PRIu64 " to %" PRIu64
+             ". Groups are never merged.\n"
+             "Requests with keys in several slots, which will mostly fail: %" PRIu64 " so far.\n",
+             n_before, n, report.n);
+    return confirm_effects(&confirmation, args, error);
 }
 
 /* ---- the split ------------------------------------------------------------------------------- */
@@ -193,7 +203,7 @@ int cluster_run_groups(struct link *link, const struct ctl_args *args, struct er
 
     /* The operator is not asked to confirm a request that is invalid, or has been made before. */
     if (rc == 0) rc = link_run(link, WORDS("LOOM.CLUSTER", "GROUPS", n_text, "CHECK"), error);
-    if (rc == 0 && n > now.n_wished) rc = confirm_split(link, args, error);
+    if (rc == 0) rc = confirm_split(link, args, now.n_wished, n, error);
     if (rc == 0) rc = cluster_request_change(link, "GROUPS", n_text, error);
     if (rc != 0) return rc;
     interrupt_watch();

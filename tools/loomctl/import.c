@@ -141,7 +141,7 @@ static int check_rdb(struct input *input, uint64_t all_bytes, struct feed *feed)
                      n_unsupported);
 }
 
-static int import_file(int fd, const char *name, struct feed *feed, bool may_evict)
+static int import_file(int fd, const char *name, struct feed *feed, const struct ctl_args *args)
 {
     struct input input = {.fd = fd};
     struct stat about;
@@ -155,7 +155,8 @@ static int import_file(int fd, const char *name, struct feed *feed, bool may_evi
     if (lseek(fd, 0, SEEK_SET) != 0)
         return error_set(feed->error, LOOM_E_IO, "cannot seek in %s: %s", name, strerror(errno));
     input = (struct input){.fd = fd};
-    if (feed_begin(feed, may_evict) != 0) return feed->error->code;
+    if (feed_confirm(feed, args, FEED_MERGES) != 0 || feed_begin(feed, args) != 0)
+        return feed->error->code;
     interrupt_watch();
     if (import_keys(&input, (uint64_t)about.st_size, feed, &(uint64_t){0}) == 0)
         return feed_check(feed);
@@ -174,7 +175,8 @@ int import_run(struct link *link, const struct ctl_args *args, struct error *err
     if (rc != 0) return rc;
     fd = open(name, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     if (fd < 0) return error_set(error, LOOM_E_IO, "cannot open %s: %s", name, strerror(errno));
-    rc = import_file(fd, name, &feed, args->evict);
+    rc = import_file(fd, name, &feed, args);
+    if (rc == 0 && args->dry_run) rc = feed_report_dry_run(&feed, args, FEED_MERGES);
     close(fd);
     feed_close(&feed);
     if (rc != 0) return rc;

@@ -2,6 +2,7 @@
  * message. */
 #include "tools/loomctl/link.h"
 
+#include <arpa/inet.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -28,7 +29,7 @@ static int broken(const struct link *link, int code, struct error *error)
     if (redis->err == REDIS_ERR_IO && code == ECONNREFUSED)
         return error_set(error, LOOM_E_IO,
                          "cannot connect to %s: connection refused. Check that loomcache is "
-                         "running, and that -h and -p match its server.bind and server.port",
+                         "running, and that the address matches its server.bind and server.port",
                          link->where);
     if (redis->err == REDIS_ERR_IO && (code == EAGAIN || code == ETIMEDOUT))
         return error_set(
@@ -134,12 +135,52 @@ static int link_tls_begin(struct link *link, const char *host, struct error *err
     return rc == 0 ? 0 : error_wrap(error, "%s", link->where);
 }
 
+/* An IPv6 address may end with a zone, as in fe80::1%eth0. */
+static bool is_ipv6(struct loom_slice host)
+{
+    struct loom_slice address = slice_cut(&host, '%');
+    char text[INET6_ADDRSTRLEN + 1];
+
+    snprintf(text, sizeof text, "%.*s", (int)address.len, address.data);
+    return inet_pton(AF_INET6, text, &(struct in6_addr){0}) == 1;
+}
+
+int link_address_parse(const char *text, bool needs_port, struct link_address *ret,
+                       struct error *error)
+{
+    struct loom_slice host = slice_of_text(text), rest = slice_of("", 0);
+    const char *bracket = *text == '[' ? strchr(text, ']') : NULL;
+    bool is_valid = true;
+    uint64_t port = 0;
+
+    if (bracket != NULL) {
+        host = slice_of(text + 1, (size_t)(bracket - text) - 1);
+        rest = slice_of_text(bracket + 1);
+        is_valid = is_ipv6(host);
+    } else if (*text != '/' && !is_ipv6(host)) {
+        host.len = strcspn(text, ":/@[] ");
+        rest = slice_of_text(text + host.len);
+    }
+    if (rest.len > 0 || (needs_port && *text != '/'))
+        is_valid &=
+            slice_take(&rest, ":") && bytes_to_u64(rest, &port) && port >= 1 && port <= UINT16_MAX;
+    /* The text is not repeated, because a URL may contain a password. */
+    if (!is_valid || host.len == 0 || host.len >= sizeof ret->host)
+        return error_set(error, LOOM_E_CONFIG,
+                         "expected HOST:PORT with a port from 1 to 65535, such as cache-1:7654 or "
+                         "[::1]:7654, or the absolute path of a Unix socket");
+    snprintf(ret->host, sizeof ret->host, "%.*s", (int)host.len, host.data);
+    ret->port = (uint16_t)port;
+    return 0;
+}
+
 int link_open(struct link *link, const char *host, uint16_t port, const char *password,
               struct error *error)
 {
     int rc = 0;
 
-    snprintf(link->where, sizeof link->where, "%.120s port %u", host, port);
+    snprintf(link->where, sizeof link->where,
+             strchr(host, ':') != NULL ? "[%.120s]:%u" : "%.120s:%u", host, port);
     errno = 0;
     if (*host == '/') snprintf(link->where, sizeof link->where, "%.120s", host);
     link->redis = *host == '/' ? redisConnectUnixWithTimeout(host, timeval_of(LINK_CONNECT_MS))

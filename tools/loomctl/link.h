@@ -17,6 +17,16 @@
 #define LINK_BULK_REPLY_MS 120000 /* A value may have millions of elements. */
 #define LINK_WORDS_MAX 8
 
+struct link_address {
+    char host[256]; /* A name, an IP address without brackets, or the path of a Unix socket. */
+    uint16_t port;  /* This is 0 if the address has no port. */
+};
+
+/* link_address_parse() accepts HOST:PORT, [IPV6]:PORT and an absolute path. Unless needs_port is
+ * true, it also accepts HOST, IPV6 and [IPV6]. Errors: LOOM_E_CONFIG. */
+int link_address_parse(const char *text, bool needs_port, struct link_address *ret,
+                       struct error *error);
+
 struct link_tls { /* The strings are borrowed, and NULL if not given. */
     bool on;
     const char *cacert; /* If this is NULL, the system's CA certificates are used. */
@@ -34,7 +44,7 @@ struct link {
     struct tls_relay *relay;
     redisContext *redis;
     const char *user; /* Set this before link_open(). NULL means the default user. */
-    char where[160];  /* "HOST port PORT", for error messages. */
+    char where[160];  /* "HOST:PORT" or the path of a Unix socket, for messages. */
 };
 
 static inline struct loom_slice bulk_of(const redisReply *reply)

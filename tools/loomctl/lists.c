@@ -100,10 +100,12 @@ int list_slowlog(struct link *link, const struct ctl_args *args, struct error *e
         {"id", COLUMN_NUMBER, NULL},           {"time", COLUMN_TIME, NULL},
         {"microseconds", COLUMN_NUMBER, NULL}, {"client", COLUMN_TEXT, NULL},
         {"name", COLUMN_TEXT, NULL},           {"command", COLUMN_WORDS, NULL}};
-    const char *const *words = WORDS("SLOWLOG", "GET", args->n_words > 0 ? args->words[0] : "10");
     struct text_table table = TEXT_TABLE_OF(columns);
     redisReply *list = NULL;
-    int rc = link_ask_for(link, REDIS_REPLY_ARRAY, words, &list, error);
+    char limit[24];
+
+    snprintf(limit, sizeof limit, "%u", args->limit != 0 ? (unsigned)args->limit : 10);
+    int rc = link_ask_for(link, REDIS_REPLY_ARRAY, WORDS("SLOWLOG", "GET", limit), &list, error);
 
     for (size_t i = 0; rc == 0 && i < list->elements; i++)
         rc = add_slow(&table, link, list->element[i], error);

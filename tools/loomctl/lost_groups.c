@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "tools/loomctl/cluster_confirm.h"
+#include "tools/loomctl/confirm.h"
 #include "tools/loomctl/feed.h"
 #include "tools/loomctl/interrupt.h"
 #include "tools/loomctl/print.h"
@@ -13,26 +15,12 @@
 #define RETRY_PAUSE_MS 250
 #define ATTEMPTS_MAX 480 /* Two minutes. A node first waits for ten election timeouts. */
 
-static int confirm_restart(const struct ctl_args *args, struct error *error)
-{
-    if (!args->unsafe)
-        return error_set(error, LOOM_E_CONFIG,
-                         "cluster restart-lost requires --unsafe: it permanently gives up the keys "
-                         "of the groups that no reachable node holds");
-    if (args->yes) return 0;
-    fputs("Every Raft group of which no reachable node has a replica will restart without keys.\n"
-          "  - The lost nodes are removed permanently. Their data cannot be added again.\n"
-          "  - If group 0 is lost, so are the function libraries and all changes by ACL commands.\n"
-          "    Each node then uses the users and passwords in its own configuration.\n",
-          stderr);
-    return print_question("To continue, type: empty\n", "empty\n", error);
-}
-
-/* ask_restart() returns the restarted groups, or the name of the node that must restart them. */
-static int ask_restart(struct link *link, redisReply **ret, struct error *error)
+/* ask_restart() returns the restarted groups, or the name of the node that must restart them.
+ * `how` is UNSAFE or CHECK. */
+static int ask_restart(struct link *link, const char *how, redisReply **ret, struct error *error)
 {
     for (unsigned attempt = 1;; attempt++) {
-        int rc = link_ask(link, WORDS("LOOM.CLUSTER", "RESTART-LOST", "UNSAFE"), ret, error);
+        int rc = link_ask(link, WORDS("LOOM.CLUSTER", "RESTART-LOST", how), ret, error);
 
         if (rc != LOOM_E_INVALID || strstr(error->text, "TRYAGAIN") == NULL ||
             attempt == ATTEMPTS_MAX)
@@ -41,6 +29,23 @@ static int ask_restart(struct link *link, redisReply **ret, struct error *error)
         if ((rc = interrupt_check(error)) != 0) return rc;
         usleep(RETRY_PAUSE_MS * 1000);
     }
+}
+
+static int confirm_restart(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    redisReply *groups = NULL;
+
+    if (!args->unsafe && !args->dry_run)
+        return error_set(error, LOOM_E_CONFIG,
+                         "cluster restart-lost requires --unsafe: it permanently gives up the keys "
+                         "of the groups that no reachable node holds");
+    if (!confirm_is_wanted(args))
+        return confirm_effects(&(struct confirmation){.needs_yes = true}, args, error);
+    int rc = ask_restart(link, "CHECK", &groups, error);
+
+    if (rc == 0) rc = cluster_confirm_restart(link, args, groups, error);
+    freeReplyObject(groups);
+    return rc;
 }
 
 static int open_named(struct link *link, const struct ctl_args *args, struct loom_slice name,
@@ -119,15 +124,15 @@ int cluster_run_restart_lost(struct link *link, const struct ctl_args *args, str
 {
     struct link oldest = {.tls = args->tls, .user = args->user};
     redisReply *reply = NULL;
-    int rc = confirm_restart(args, error);
+    int rc = confirm_restart(link, args, error);
 
     interrupt_watch();
-    if (rc == 0) rc = ask_restart(link, &reply, error);
+    if (rc == 0) rc = ask_restart(link, "UNSAFE", &reply, error);
     if (rc == 0 && reply->type == REDIS_REPLY_STRING) {
         rc = open_named(link, args, bulk_of(reply), &oldest, error);
         freeReplyObject(reply);
         reply = NULL;
-        if (rc == 0) rc = ask_restart(&oldest, &reply, error);
+        if (rc == 0) rc = ask_restart(&oldest, "UNSAFE", &reply, error);
         link_close(&oldest);
     }
     if (rc == 0 && reply->type != REDIS_REPLY_ARRAY)

@@ -4,7 +4,8 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "tools/loomctl/args.h"
+#include "tools/loomctl/commands.h"
+#include "tools/loomctl/confirm.h"
 #include "tools/loomctl/link.h"
 #include "tools/loomctl/print.h"
 
@@ -21,11 +22,14 @@ static int run(const struct ctl_args *args)
     bool offline = ctl_is_offline(args);
     int code = CTL_OK;
 
-    if (!offline && link_open(&link, args->host, args->port, args->password, &error) != 0) {
+    if (!offline &&
+        link_open(&link, args->node.host, args->node.port, args->password, &error) != 0) {
         print_failure(&error);
         return CTL_FAILED;
     }
-    if (args->command->run(offline ? NULL : &link, args, &error) != 0) code = print_failure(&error);
+    int rc = args->command->run(offline ? NULL : &link, args, &error);
+
+    if (rc != 0 && rc != CONFIRM_DRY_RUN) code = print_failure(&error);
     link_close(&link);
     return code;
 }
@@ -50,9 +54,9 @@ int main(int argc, char **argv)
     if (!reserve_standard_streams()) return CTL_FAILED;
     /* A closed connection or pipe must give an error message instead of killing the program. */
     signal(SIGPIPE, SIG_IGN);
-    if (ctl_args_parse(argc, argv, &args, &error) != 0) return print_failure(&error);
-    if (args.help) ctl_usage(stdout);
-    else if (args.version) printf("loomctl %s\n", LOOM_VERSION);
+    if (argc == 2 && strcmp(argv[1], "__complete") == 0) completion_offer();
+    else if (ctl_args_parse(argc, argv, &args, &error) != 0) return print_failure(&error);
+    else if (args.command == NULL) printf("loomctl %s\n", LOOM_VERSION);
     else code = run(&args);
     if (print_json_has_failed()) {
         fputs("loomctl: cannot print the result as JSON: out of memory\n", stderr);

@@ -2,9 +2,7 @@
 #include "tools/loomctl/print.h"
 
 #include <inttypes.h>
-#include <string.h>
 #include <time.h>
-#include <unistd.h>
 
 static bool is_json_incomplete;
 
@@ -42,19 +40,6 @@ int print_done(bool json, const char *text)
     if (json) print_json(JSON_OF({"ok", json_true()}));
     else puts(text);
     return 0;
-}
-
-int print_question(const char *question, const char *wanted, struct error *error)
-{
-    char answer[16] = "";
-
-    if (!isatty(STDIN_FILENO))
-        return error_set(error, LOOM_E_CANCELLED,
-                         "cannot ask for confirmation, because standard input is not a terminal; "
-                         "nothing was changed. Use --yes to confirm");
-    fputs(question, stderr);
-    if (fgets(answer, sizeof answer, stdin) != NULL && strcmp(answer, wanted) == 0) return 0;
-    return error_set(error, LOOM_E_CANCELLED, "cancelled; nothing was changed");
 }
 
 struct printed print_bytes(uint64_t bytes)

@@ -20,9 +20,6 @@ char *print_plain(char *at, size_t capacity, struct loom_slice text);
 #define PLAIN(capacity, text) print_plain((char[capacity]){0}, capacity, text)
 /* print_done() reports a command's success, with text or as JSON. It returns 0. */
 int print_done(bool json, const char *text);
-/* print_question() prints a question to standard error, and reads one line. It returns
- * LOOM_E_CANCELLED unless standard input is a terminal and the line equals wanted. */
-int print_question(const char *question, const char *wanted, struct error *error);
 struct printed {
     char text[32];
 };

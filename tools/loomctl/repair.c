@@ -11,6 +11,7 @@
 #include "core/base/mem.h"
 #include "plugins/internal/wal/files/segment.h"
 #include "plugins/internal/wal/files/snapshot.h"
+#include "tools/loomctl/confirm.h"
 #include "tools/loomctl/files.h"
 #include "tools/loomctl/print.h"
 #include "tools/loomctl/progress_bar.h"
@@ -20,7 +21,7 @@ struct repair {
     struct progress_bar progress; /* progress_bar_callback() needs this to be the first member. */
     struct disk *disk;
     const char *dir;
-    bool json, yes;
+    const struct ctl_args *args;
     uint64_t segment, offset; /* The first byte to discard. */
     uint64_t position;        /* The WAL position of that byte. */
     /* Position and number of the newest valid snapshot. */
@@ -114,25 +115,35 @@ static int count_loss(struct repair *repair, struct error *error)
 
 /* ---- confirmation ---------------------------------------------------------------------------- */
 
-static void print_loss(const struct repair *repair)
+static int confirm_repair(const struct repair *repair, struct error *error)
 {
-    if (repair->json) return;
+    struct confirmation confirmation = {.needs_yes = true};
+    struct text *effects = &confirmation.effects;
+
     if (repair->whole)
-        printf("%s: snapshot %" PRIu64 " covers the WAL up to position %" PRIu64
-               ", past the truncation point.\nThe whole WAL will be moved away, and the node will "
-               "start from the snapshot.\n",
-               repair->dir, repair->snapshot_sequence, repair->snapshot_position);
+        text_add(
+            effects,
+            "%s: snapshot %" PRIu64 " covers the WAL up to position %" PRIu64
+            ", past the truncation point.\nThe whole WAL will be moved away, and the node will "
+            "start from the snapshot.\n",
+            repair->dir, repair->snapshot_sequence, repair->snapshot_position);
     else
-        printf("%s: the WAL will be truncated at %016" PRIx64 ".dat, offset %" PRIu64 ".\n",
-               repair->dir, repair->segment, repair->offset);
-    printf("Data that will be lost: %" PRIu64 " readable frames, %s", repair->n_frames,
-           print_bytes(repair->bytes).text);
+        text_add(effects,
+                 "%s: the WAL will be truncated at %016" PRIx64 ".dat, offset %" PRIu64 ".\n",
+                 repair->dir, repair->segment, repair->offset);
+    text_add(effects, "Data that will be lost: %" PRIu64 " readable frames, %s", repair->n_frames,
+             print_bytes(repair->bytes).text);
     if (repair->last_ms != 0)
-        printf(", written from %s to %s", print_time(repair->first_ms).text,
-               print_time(repair->last_ms).text);
-    printf("%s\nThe removed data is kept in %s/" SEGMENT_QUARANTINE "\n",
-           repair->n_faults > 0 ? ", and some unreadable data" : "", repair->dir);
-    fflush(stdout);
+        text_add(effects, ", written from %s to %s", print_time(repair->first_ms).text,
+                 print_time(repair->last_ms).text);
+    text_add(effects, "%s\nThe removed data is kept in %s/" SEGMENT_QUARANTINE "\n",
+             repair->n_faults > 0 ? ", and some unreadable data" : "", repair->dir);
+    /* The output of a script also records the loss. */
+    if (!confirm_is_wanted(repair->args) && !repair->args->json && !effects->failed) {
+        fwrite(effects->at, 1, effects->used, stdout);
+        fflush(stdout);
+    }
+    return confirm_effects(&confirmation, repair->args, error);
 }
 
 /* ---- truncation ------------------------------------------------------------------------------ */
@@ -157,7 +168,7 @@ static int quarantine_all(struct repair *repair, struct error *error)
 
 static void report_repair(const struct repair *repair)
 {
-    if (!repair->json) {
+    if (!repair->args->json) {
         printf("Repair complete. Start the node and check its data before you "
                "delete " SEGMENT_QUARANTINE "/\n");
         return;
@@ -176,9 +187,7 @@ static int do_repair(struct repair *repair, struct error *error)
 
     if (rc == 0) rc = find_position(repair, error);
     if (rc == 0) rc = count_loss(repair, error);
-    if (rc != 0) return rc;
-    print_loss(repair);
-    if (!repair->yes) rc = print_question("Continue? [yes/no] ", "yes\n", error);
+    if (rc == 0) rc = confirm_repair(repair, error);
     if (rc != 0) return rc;
     rc = repair->whole
              ? quarantine_all(repair, error)
@@ -189,8 +198,7 @@ static int do_repair(struct repair *repair, struct error *error)
 
 int files_repair(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    struct repair repair = {
-        .disk = disk_real(), .dir = args->words[0], .json = args->json, .yes = args->yes};
+    struct repair repair = {.disk = disk_real(), .dir = args->words[0], .args = args};
     int lock, rc;
 
     (void)link;

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "tools/loomctl/cluster_confirm.h"
 #include "tools/loomctl/commands.h"
 #include "tools/loomctl/interrupt.h"
 #include "tools/loomctl/print.h"
@@ -52,8 +53,9 @@ int cluster_run_replicas(struct link *link, const struct ctl_args *args, struct 
         return error_set(error, LOOM_E_CONFIG,
                          "invalid number of replicas '%.40s': expected a number, such as 3",
                          n_text);
-    int rc = cluster_request_change(link, "REPLICAS", n_text, error);
+    int rc = cluster_confirm_replicas(link, args, n, error);
 
+    if (rc == 0) rc = cluster_request_change(link, "REPLICAS", n_text, error);
     interrupt_watch();
     if (rc == 0) rc = await_replicas(link, n_text, n, error);
     if (rc != 0) return rc;

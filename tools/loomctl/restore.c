@@ -10,6 +10,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <libgen.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -18,6 +19,7 @@
 #include "tools/loomctl/archive.h"
 #include "tools/loomctl/backup_check.h"
 #include "tools/loomctl/commands.h"
+#include "tools/loomctl/confirm.h"
 #include "tools/loomctl/interrupt.h"
 #include "tools/loomctl/print.h"
 #include "tools/loomctl/progress_bar.h"
@@ -132,8 +134,7 @@ static void report_restore(const char *dir, const struct snapshot_found *found,
            print_time(found->taken_ms).text, dir);
 }
 
-static int parse_request(const struct ctl_args *args, struct regroup_request *ret,
-                         struct error *error)
+int backup_check_restore(const struct ctl_args *args, struct error *error)
 {
     if ((args->groups & (args->groups - 1)) != 0)
         return error_set(error, LOOM_E_CONFIG,
@@ -142,8 +143,45 @@ static int parse_request(const struct ctl_args *args, struct regroup_request *re
     if (args->groups != 0 && args->n_words == 1)
         return error_set(error, LOOM_E_CONFIG,
                          "--groups needs a directory: a running cluster keeps its groups");
-    *ret = (struct regroup_request){args->groups, args->evict};
+    if (args->yes && args->n_words == 2)
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "invalid option: --yes does not apply to a directory, which must be empty");
     return 0;
+}
+
+/* check_writable() returns 0 if this user may write to the directory, or create it. */
+static int check_writable(const char *dir, bool exists, struct error *error)
+{
+    char path[4096], *nearest = path;
+
+    snprintf(path, sizeof path, "%s", dir);
+    if (!exists) nearest = dirname(path);
+    if (access(nearest, W_OK | X_OK) == 0) return 0;
+    return restore_failed(nearest, "cannot write to the directory", errno, error);
+}
+
+static int restore_dry_run(int fd, const char *file, const struct ctl_args *args,
+                           struct error *error)
+{
+    const char *dir = args->words[1];
+    bool exists = access(dir, F_OK) == 0;
+    struct confirmation confirmation = {0};
+    struct snapshot_found found = {0};
+    int rc = exists ? check_empty(dir, error) : 0;
+
+    if (rc == 0) rc = check_writable(dir, exists, error);
+    if (rc == 0) rc = restore_spool(fd, file, error);
+    if (rc == 0) rc = backup_check(fd, file, &found, error);
+    if (rc == 0) {
+        text_add(&confirmation.effects,
+                 "%s will receive %" PRIu64 " records in %" PRIu32 " groups, %s, taken at %s.\n",
+                 dir, found.totals.n_records, args->groups != 0 ? args->groups : found.cut.n_groups,
+                 print_bytes(found.totals.disk_bytes).text, print_time(found.taken_ms).text);
+        rc = confirm_effects(&confirmation, args, error);
+    }
+    snapshot_found_free(&found);
+    return rc;
 }
 
 int backup_restore(struct link *link, const struct ctl_args *args, struct error *error)
@@ -152,15 +190,14 @@ int backup_restore(struct link *link, const struct ctl_args *args, struct error 
     const char *file = is_pipe ? standard_input : args->words[0], *dir = args->words[1];
     struct snapshot_found found = {0};
     bool existed = link == NULL && access(dir, F_OK) == 0;
-    struct regroup_request request = {0};
-    int fd, rc = parse_request(args, &request, error);
+    const struct regroup_request request = {args->groups, args->evict};
+    int rc, fd = is_pipe ? dup(STDIN_FILENO) : open(file, O_RDONLY | O_CLOEXEC);
 
-    if (rc != 0) return rc;
-    fd = is_pipe ? dup(STDIN_FILENO) : open(file, O_RDONLY | O_CLOEXEC);
     if (fd < 0) return restore_failed(file, "cannot read the file", errno, error);
     interrupt_watch();
-    if (link != NULL) {
-        rc = restore_online(fd, file, link, args, error);
+    if (link != NULL || args->dry_run) {
+        rc = link != NULL ? restore_online(fd, file, link, args, error)
+                          : restore_dry_run(fd, file, args, error);
         close(fd);
         return rc;
     }

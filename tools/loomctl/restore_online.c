@@ -25,7 +25,6 @@
 #include "tools/loomctl/feed.h"
 #include "tools/loomctl/interrupt.h"
 #include "tools/loomctl/print.h"
-#include "tools/loomctl/walk.h"
 
 #define PART_BYTES (256u << 10)
 /* A string is split only above this fraction of the target's memory, because a string that arrives
@@ -343,21 +342,22 @@ static int restore_users(struct online_restore *r, bool own)
     for (struct loom_slice rest = text_bytes(&r->users); rc == 0 && rest.len > 0;) {
         struct loom_slice line = cut_at(&rest, '\n');
         struct text words = {0};
+        char origin[FEED_ORIGIN_BYTES];
 
         cut_at(&line, ' ');
         const struct loom_slice head[] = {slice_of_text("ACL"), slice_of_text("SETUSER"),
                                           cut_at(&line, ' '), slice_of_text("reset")};
 
         if (slice_equal(head[2], slice_of_text(self)) != own) continue;
+        snprintf(origin, sizeof origin, "ACL user \"%s\"", PLAIN(80, head[2]));
         text_add_bytes(&words, head, sizeof head);
         while (line.len > 0) {
             struct loom_slice rule = cut_at(&line, ' ');
 
             text_add_bytes(&words, &rule, sizeof rule);
         }
-        rc = words.failed
-                 ? restore_no_memory(r->feed.error)
-                 : feed_run(&r->feed, words.used / sizeof *head, (void *)words.at, "an ACL user");
+        rc = words.failed ? restore_no_memory(r->feed.error)
+                          : feed_run(&r->feed, words.used / sizeof *head, (void *)words.at, origin);
         text_free(&words);
     }
     return rc;
@@ -407,7 +407,7 @@ static int restore_snapshot(struct online_restore *r, struct disk *disk, const c
     }
     progress_bar_clear(&r->progress);
     if (rc == 0) rc = feed_check(&r->feed);
-    if (rc != 0) twalk_r(r->items, remove_incomplete, r->feed.link);
+    if (rc != 0 && !r->feed.is_dry_run) twalk_r(r->items, remove_incomplete, r->feed.link);
     /* The user of this connection comes last, because it may lose its permissions. */
     if (rc == 0) rc = restore_users(r, false);
     if (rc == 0) rc = restore_users(r, true);
@@ -416,9 +416,7 @@ static int restore_snapshot(struct online_restore *r, struct disk *disk, const c
                : error_wrap(r->feed.error, "restore failed after %" PRIu64 " keys", r->feed.n_done);
 }
 
-/* spool_pipe() replaces a pipe with a temporary file, because the backup is verified before any of
- * it is sent. */
-static int spool_pipe(int fd, const char *file, struct error *error)
+int restore_spool(int fd, const char *file, struct error *error)
 {
     if (lseek(fd, 0, SEEK_CUR) == 0) return 0;
     const char *dir = getenv("TMPDIR");
@@ -481,7 +479,7 @@ int restore_online(int fd, const char *file, struct link *link, const struct ctl
     struct online_restore r = {.feed = {.link = link, .error = error, .progress = &r.progress}};
     struct snapshot_found found = {0};
     struct archive_disk *archive = NULL;
-    int rc = spool_pipe(fd, file, error);
+    int rc = restore_spool(fd, file, error);
 
     if (rc == 0) rc = backup_check(fd, file, &found, error);
     if (rc == 0) rc = archive_disk_open(fd, file, &archive, error);
@@ -489,9 +487,10 @@ int restore_online(int fd, const char *file, struct link *link, const struct ctl
     if (rc == 0) rc = link_prepare_bulk(link, error);
     if (rc == 0) rc = check_no_sources(link, error);
     if (rc == 0) rc = link_ask_info(link, "memory", "process_memory_max", &r.process_bytes, error);
-    if (rc == 0) rc = feed_begin(&r.feed, args->evict);
-    if (rc == 0 && !args->yes) rc = walk_check_empty(link, error);
+    if (rc == 0) rc = feed_confirm(&r.feed, args, FEED_MIRRORS_USERS);
+    if (rc == 0) rc = feed_begin(&r.feed, args);
     if (rc == 0) rc = restore_snapshot(&r, archive_disk_of(archive), file, &found);
+    if (rc == 0 && args->dry_run) rc = feed_report_dry_run(&r.feed, args, FEED_MIRRORS_USERS);
     if (rc == 0 && args->json)
         print_json(
             evictions_json(&r.feed.evictions, JSON_OF({"keys", json_of_u64(r.feed.n_done)},

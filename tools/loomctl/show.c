@@ -129,7 +129,7 @@ static int on_frame(void *arg, const struct scan_frame *f, struct error *error)
     const char *kind;
 
     (void)error;
-    if (f->position < args->from) return 0;
+    if (f->position < args->start) return 0;
     if (args->group >= 0 && f->frame.group != args->group) return 0;
     if (show->left-- == 0) {
         fprintf(stderr, "More frames follow. Use --from %" PRIu64 ", or a larger --limit.\n",
@@ -153,7 +153,7 @@ int files_show(struct link *link, const struct ctl_args *args, struct error *err
 {
     struct show show = {args, args->limit != 0 ? args->limit : DEFAULT_LIMIT};
     const struct scan_visitor visitor = {
-        .each = on_frame, .end = on_end, .arg = &show, .from = args->from};
+        .each = on_frame, .end = on_end, .arg = &show, .from = args->start};
     int rc = format_check_directory(disk_real(), files_dir(args), error);
 
     (void)link;

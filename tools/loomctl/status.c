@@ -2,6 +2,7 @@
 #include "tools/loomctl/commands.h"
 
 #include <inttypes.h>
+#include <poll.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -9,8 +10,7 @@
 #include "tools/loomctl/print.h"
 
 #define BAR_CELLS 24
-#define WATCH_S 2
-#define WATCH_MAX_S 86400
+#define WATCH_MS 2000
 
 struct status {
     struct loom_slice node, version, policy; /* All slices are borrowed from the replies. */
@@ -207,14 +207,8 @@ int status_run(struct link *link, const struct ctl_args *args, struct error *err
 
 int status_watch(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    uint64_t every_s = WATCH_S;
     bool screen = !args->json && isatty(STDOUT_FILENO);
-    const char *word = args->n_words > 0 ? args->words[0] : NULL;
 
-    if (word != NULL && !ctl_parse_seconds(word, WATCH_MAX_S, &every_s))
-        return error_set(error, LOOM_E_CONFIG,
-                         "invalid interval for watch: expected 1 to %d seconds, not %.40s",
-                         WATCH_MAX_S, word);
     for (uint32_t n = 1;; n++) {
         int rc;
         if (screen) fputs("\033[H\033[2J", stdout);
@@ -223,7 +217,7 @@ int status_watch(struct link *link, const struct ctl_args *args, struct error *e
         /* main() reports the error, for example that the reader has closed the pipe. */
         if (fflush(stdout) != 0 || print_json_has_failed()) return 0;
         if (args->count != 0 && n == args->count) return 0;
-        sleep((unsigned)every_s);
+        poll(NULL, 0, args->interval_ms != 0 ? (int)args->interval_ms : WATCH_MS);
         if (!screen && !args->json) putchar('\n');
     }
 }

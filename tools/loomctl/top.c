@@ -1,4 +1,5 @@
 /* This file implements `loomctl top`, which shows the reply of LOOM.TOP. */
+#include <poll.h>
 #include <stdio.h>
 #include <sys/ioctl.h>
 #include <unistd.h>
@@ -6,8 +7,7 @@
 #include "tools/loomctl/commands.h"
 #include "tools/loomctl/print.h"
 
-#define INTERVAL_S 2
-#define INTERVAL_MAX_S 3600
+#define INTERVAL_MS 2000
 #define ROWS_DEFAULT 10
 #define ROWS_MAX 100
 #define OTHER_LINES 14 /* The lines of a screen that are not rows of the four tables. */
@@ -220,15 +220,9 @@ static int show_top(struct link *link, const struct ctl_args *args, struct error
 
 int top_run(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    const char *word = args->n_words > 0 ? args->words[0] : NULL;
     bool is_screen = fit_view(args).is_screen;
-    uint32_t count = args->count == 0 && word == NULL && !is_screen ? 1 : args->count;
-    uint64_t every_s = INTERVAL_S;
+    uint32_t count = args->count == 0 && args->interval_ms == 0 && !is_screen ? 1 : args->count;
 
-    if (word != NULL && !ctl_parse_seconds(word, INTERVAL_MAX_S, &every_s))
-        return error_set(error, LOOM_E_CONFIG,
-                         "invalid interval for top: expected 1 to %d seconds, not %.40s",
-                         INTERVAL_MAX_S, word);
     if (args->limit > ROWS_MAX)
         return error_set(error, LOOM_E_CONFIG,
                          "invalid value for --limit: loomctl top shows at most %d rows per table",
@@ -238,7 +232,7 @@ int top_run(struct link *link, const struct ctl_args *args, struct error *error)
 
         /* If the reader has closed the pipe, main() reports the error. */
         if (rc != 0 || fflush(stdout) != 0 || n == count) return rc;
-        sleep((unsigned)every_s);
+        poll(NULL, 0, args->interval_ms != 0 ? (int)args->interval_ms : INTERVAL_MS);
         if (!is_screen && !args->json) putchar('\n');
     }
 }

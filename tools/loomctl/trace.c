@@ -14,8 +14,7 @@
 #include "tools/loomctl/part_file.h"
 #include "tools/loomctl/print.h"
 
-#define TRACE_S 60u
-#define TRACE_MAX_S 86400u
+#define TRACE_MS 60000u
 #define ROUND_US 10000u
 
 struct traced_node {
@@ -165,13 +164,13 @@ static int record_round(struct tracing *t, bool is_last, struct error *error)
     return rc;
 }
 
-static int record_for(struct tracing *t, uint64_t seconds, struct error *error)
+static int record_for(struct tracing *t, uint32_t duration_ms, struct error *error)
 {
-    uint64_t end_ms = clock_boot_ms() + seconds * 1000;
+    uint64_t end_ms = clock_boot_ms() + duration_ms;
     int rc = 0;
 
-    fprintf(stderr, "Recording one in %u keys for %" PRIu64 " s. Press Ctrl-C to end earlier.\n",
-            t->head.one_in, seconds);
+    fprintf(stderr, "Recording one in %u keys for %g s. Press Ctrl-C to end earlier.\n",
+            t->head.one_in, duration_ms / 1000.0);
     for (bool is_last = false; rc == 0 && !is_last;) {
         usleep(ROUND_US);
         is_last = interrupt_is_noted() || clock_boot_ms() >= end_ms;
@@ -201,17 +200,13 @@ static void print_trace_summary(const struct tracing *t, bool json)
 int trace_run(struct link *link, const struct ctl_args *args, struct error *error)
 {
     struct tracing t = {.file = {.name = args->words[0], .fd = -1}};
-    uint64_t seconds = TRACE_S;
 
-    if (args->n_words > 1 && !ctl_parse_seconds(args->words[1], TRACE_MAX_S, &seconds))
-        return error_set(error, LOOM_E_CONFIG, "invalid duration: expected 1 to %u seconds",
-                         TRACE_MAX_S);
     interrupt_watch();
     int rc = part_file_open(&t.file, error);
 
     if (rc == 0) rc = open_traced_nodes(&t, link, args, error);
     if (rc == 0) rc = start_recording(&t, error);
-    if (rc == 0) rc = record_for(&t, seconds, error);
+    if (rc == 0) rc = record_for(&t, args->duration_ms != 0 ? args->duration_ms : TRACE_MS, error);
     if (rc == 0) rc = part_file_commit(&t.file, error);
     if (rc == 0) print_trace_summary(&t, args->json);
     part_file_close(&t.file);

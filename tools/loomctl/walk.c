@@ -1,8 +1,6 @@
 /* This file implements the walk over all keys that walk.h describes. */
 #include "tools/loomctl/walk.h"
 
-#include <inttypes.h>
-
 #include "plugins/common/rdb.h"
 #include "tools/loomctl/interrupt.h"
 
@@ -168,20 +166,6 @@ int walk_count(struct walk *w)
         w->n_expected += (uint64_t)w->n_keys[db];
     }
     return 0;
-}
-
-int walk_check_empty(struct link *link, struct error *error)
-{
-    struct walk walk = {.from = link, .error = error};
-    int rc = walk_count(&walk);
-
-    if (rc == 0 && walk.n_expected > 0)
-        return error_set(
-            error, LOOM_E_INVALID,
-            "cannot load keys into %s: it already has %" PRIu64
-            " keys, and any that the source lacks would remain. Run FLUSHALL on it, or use --yes",
-            link->where, walk.n_expected);
-    return rc == 0 ? link_run(link, WORDS("SELECT", "0"), error) : rc;
 }
 
 int walk_run(struct walk *w, const char *label)

@@ -35,8 +35,6 @@ struct walk {
 };
 
 int walk_count(struct walk *walk);
-/* walk_check_empty() fails if the node or its cluster has any key. It selects database 0. */
-int walk_check_empty(struct link *link, struct error *error);
 /* walk_run() visits the keys, and shows a progress bar with the given label. Call walk_count()
  * first. Ctrl-C stops the walk (see interrupt.h). */
 int walk_run(struct walk *walk, const char *label);

@@ -9,10 +9,10 @@ SECRET = "correct-horse-battery"
 
 
 def ctl(node, *args, code=0, env=None):
-    """Runs loomctl and returns (standard output, standard error)."""
-    port = node if isinstance(node, int) else node.port
+    """Runs loomctl and returns (standard output, standard error). node is a node, a port or None."""
+    at = [] if node is None else ["-p", str(node if isinstance(node, int) else node.port)]
     kept = {k: v for k, v in os.environ.items() if not k.startswith("LOOMC")}
-    done = subprocess.run([str(where.build() / "loomctl"), "-p", str(port), *map(str, args)],
+    done = subprocess.run([str(where.build() / "loomctl"), *at, *map(str, args)],
                           env={**kept, **(env or {})}, stdin=subprocess.DEVNULL, timeout=240 if where.sanitized()
                           else 30,
                           capture_output=True, check=False)

@@ -136,7 +136,7 @@ static void try_to_form(struct cache_mode *cache, uint64_t now_ms, char *awaited
     }
 }
 
-int cache_force_formation(struct cluster *c, struct error *error)
+int cache_force_formation(struct cluster *c, bool only_check, struct error *error)
 {
     struct cache_mode *cache = cache_of(c);
 
@@ -147,7 +147,7 @@ int cache_force_formation(struct cluster *c, struct error *error)
     if (!has_problem)
         return error_set(error, LOOM_E_STATE,
                          "recovery refused: this node reaches a majority of the voters");
-    STORE_RELAXED(cache->is_forced, true);
+    if (!only_check) STORE_RELAXED(cache->is_forced, true);
     return 0;
 }
 

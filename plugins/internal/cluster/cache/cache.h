@@ -25,8 +25,9 @@ int cache_attach(struct cache_mode *cache, const struct cluster_settings *settin
 void cache_mode_close(struct cache_mode *cache);
 
 /* cache_force_formation() makes this node form a cluster without the nodes that it waits for, once
- * its grants have expired. It returns LOOM_E_STATE if the node has a majority. [any-thread] */
-int cache_force_formation(struct cluster *c, struct error *error);
+ * its grants have expired. It returns LOOM_E_STATE if the node has a majority. If only_check is
+ * true, nothing changes. [any-thread] */
+int cache_force_formation(struct cluster *c, bool only_check, struct error *error);
 
 /* cache_copy_users() implements copy_users() of struct broadcast_ops. [any-thread] */
 bool cache_copy_users(struct cluster *c, struct metadata *to);

@@ -43,8 +43,9 @@ bool check_evidence(struct cluster *c, uint32_t i, char ret[CHECK_EVIDENCE_BYTES
 void check_request_scrub(struct cluster *c);
 /* check_request_reinstall() applies an operator's decision that node `source` has the correct copy
  * of a group. This node installs that copy. If source is this node, the group becomes consistent
- * again. The function fails with LOOM_E_INVALID or LOOM_E_STATE. */
-int check_request_reinstall(struct cluster *c, uint32_t group, uint64_t source,
+ * again. If only_check is true, nothing changes. The function fails with LOOM_E_INVALID or
+ * LOOM_E_STATE. */
+int check_request_reinstall(struct cluster *c, uint32_t group, uint64_t source, bool only_check,
                             struct error *error);
 
 /* ---- for the rest of the plugin -------------------------------------------------------------- */

@@ -114,7 +114,8 @@ uint64_t quarantine_poll(struct check *check)
 
 /* ---- an operator decides --------------------------------------------------------------------- */
 
-static int reinstall_from(struct check *check, uint64_t source, struct error *error)
+static int reinstall_from(struct check *check, uint64_t source, bool only_check,
+                          struct error *error)
 {
     const struct group *group = check->group;
     const struct check_voter *voter = check_voter_of(check, source);
@@ -130,6 +131,7 @@ static int reinstall_from(struct check *check, uint64_t source, struct error *er
             "cannot reinstall group %u: a snapshot is already being installed on this node",
             group->index);
     if (source == group->replica->self) {
+        if (only_check) return 0;
         quarantine_forget_sums(check);
         quarantine_set_state(check, CHECK_CONSISTENT, 0, "an operator chose this node's copy");
         return 0;
@@ -139,6 +141,7 @@ static int reinstall_from(struct check *check, uint64_t source, struct error *er
             error, LOOM_E_STATE,
             "invalid source for the reinstall: the node %s group %u. Choose another member",
             voter == NULL ? "is not a voter of" : "has a quarantined copy of", group->index);
+    if (only_check) return 0;
     quarantine_set_state(check, CHECK_QUARANTINED, check->differs_index,
                          "an operator chose another member's copy");
     check->source = source;
@@ -146,14 +149,15 @@ static int reinstall_from(struct check *check, uint64_t source, struct error *er
     return 0;
 }
 
-int check_request_reinstall(struct cluster *c, uint32_t group, uint64_t source, struct error *error)
+int check_request_reinstall(struct cluster *c, uint32_t group, uint64_t source, bool only_check,
+                            struct error *error)
 {
     int rc;
 
     if (!replica_is_data_group(c->replica, group))
         return error_set(error, LOOM_E_INVALID, "cannot reinstall group %u: no such group", group);
     stall_lock(&cluster_group_at(c, group)->lock);
-    rc = reinstall_from(&c->checks->groups[group], source, error);
+    rc = reinstall_from(&c->checks->groups[group], source, only_check, error);
     pthread_mutex_unlock(&cluster_group_at(c, group)->lock);
     return rc;
 }

@@ -14,18 +14,32 @@
 
 /* ---- STATUS, MEMBERS ----------------------------------------------------------------------- */
 
+/* accept_check() returns true if the call has n_words words, and at most the word CHECK after them.
+ * With that word, a subcommand only validates the request. Otherwise it replies with an error. */
+static bool accept_check(struct call *call, uint32_t n_words)
+{
+    if (call->argc <= n_words + (uint32_t)slice_is(call->argv[call->argc - 1], "check"))
+        return true;
+    call_syntax_error(call);
+    return false;
+}
+
 static void cmd_cluster_replicas(struct call *call)
 {
     struct error error = {0};
     int64_t n;
 
-    if (!require_replication(call)) return;
+    if (!require_replication(call) || !accept_check(call, 3)) return;
     if (!bytes_to_i64(call->argv[2], &n) || n < 1 || n > RING_REPLICAS_MAX) {
         call_error(call, "invalid number of replicas: expected a number from 1 to %d",
                    RING_REPLICAS_MAX);
         return;
     }
-    reply_outcome(call, cluster_set_replicas(server_of(call)->cluster, (uint32_t)n, &error),
+    struct cluster *c = server_of(call)->cluster;
+
+    reply_outcome(call,
+                  call->argc > 3 ? cluster_check_replicas(c, (uint32_t)n, &error)
+                                 : cluster_set_replicas(c, (uint32_t)n, &error),
                   &error);
 }
 
@@ -35,10 +49,8 @@ static void cmd_cluster_groups(struct call *call)
     struct error error = {0};
     uint64_t n;
 
-    if (!require_replication(call)) return;
-    if (call->argc > 3 + (uint32_t)slice_is(call->argv[call->argc - 1], "check"))
-        call_syntax_error(call);
-    else if (!bytes_to_u64(call->argv[2], &n) || n == 0 || n > REPLICA_GROUPS_MAX)
+    if (!require_replication(call) || !accept_check(call, 3)) return;
+    if (!bytes_to_u64(call->argv[2], &n) || n == 0 || n > REPLICA_GROUPS_MAX)
         call_error(call, "invalid number of groups: expected 1 to %u", REPLICA_GROUPS_MAX);
     else reply_outcome(call, cluster_set_groups(c, (uint32_t)n, call->argc > 3, &error), &error);
 }
@@ -211,9 +223,14 @@ static void run_remove(struct call *call)
     char name[CLUSTER_NAME_BYTES];
     struct error error = {0};
 
-    if (!require_replication(call)) return;
+    if (!require_replication(call) || !accept_check(call, 3)) return;
+    struct cluster *c = server_of(call)->cluster;
+
     text_of(call->argv[2], name);
-    reply_outcome(call, cluster_leave(server_of(call)->cluster, name, &error), &error);
+    reply_outcome(call,
+                  call->argc > 3 ? cluster_check_leave(c, name, &error)
+                                 : cluster_leave(c, name, &error),
+                  &error);
 }
 
 /* may_lead() returns true if the named node is a voter of the group, or if the voters are unknown.
@@ -300,9 +317,10 @@ static void run_reinstall(struct call *call)
     char name[CLUSTER_NAME_BYTES];
     struct error error = {0};
     int64_t group;
-    struct topology *t =
-        require_replication(call) && parse_group(call, &group) ? topology_for_call(call) : NULL;
     int rc;
+
+    if (!require_replication(call) || !accept_check(call, 4) || !parse_group(call, &group)) return;
+    struct topology *t = topology_for_call(call);
 
     if (t == NULL) return;
     const struct cluster_node *source = topology_named(t, text_of(call->argv[3], name));
@@ -311,9 +329,28 @@ static void run_reinstall(struct call *call)
         rc = error_set(&error, LOOM_E_INVALID, "unknown node: no cluster member is named '%s'",
                        name);
     else
-        rc = check_request_reinstall(server_of(call)->cluster, (uint32_t)group, source->id, &error);
+        rc = check_request_reinstall(server_of(call)->cluster, (uint32_t)group, source->id,
+                                     call->argc > 4, &error);
     reply_outcome(call, rc, &error);
     topology_free(t);
+}
+
+static void reply_lost_groups(struct call *call, const struct lost_groups *lost)
+{
+    reply_array(call->reply, lost->n);
+    for (uint32_t i = 0; i < lost->n; i++) reply_int(call->reply, lost->ids[i]);
+}
+
+static void check_recover(struct call *call, bool partial)
+{
+    struct cluster *c = server_of(call)->cluster;
+    struct lost_groups lost = {0};
+    struct error error = {0};
+    int rc = is_replicated(server_of(call)) ? cluster_check_recover(c, partial, &lost, &error)
+                                            : cache_force_formation(c, true, &error);
+
+    if (rc == 0) reply_lost_groups(call, &lost);
+    else reply_outcome(call, rc, &error);
 }
 
 static void run_recover(struct call *call)
@@ -327,6 +364,10 @@ static void run_recover(struct call *call)
         call_syntax_error(call);
         return;
     }
+    if (slice_is(call->argv[2], "check")) {
+        check_recover(call, partial);
+        return;
+    }
     if (!slice_is(call->argv[2], "unsafe")) {
         call_error(call, "confirmation required: RECOVER permanently discards writes that only the "
                          "lost nodes have. Add UNSAFE to proceed");
@@ -336,7 +377,7 @@ static void run_recover(struct call *call)
 
     reply_outcome(call,
                   is_replicated(server_of(call)) ? cluster_recover_unsafe(c, partial, &error)
-                                                 : cache_force_formation(c, &error),
+                                                 : cache_force_formation(c, false, &error),
                   &error);
 }
 
@@ -344,22 +385,24 @@ static void run_restart_lost(struct call *call)
 {
     struct error error = {0};
     struct lost_groups lost;
+    bool only_check = slice_is(call->argv[2], "check");
 
     if (!require_replication(call)) return;
-    if (!slice_is(call->argv[2], "unsafe")) {
+    if (!only_check && !slice_is(call->argv[2], "unsafe")) {
         call_error(call, "confirmation required: RESTART-LOST permanently gives up the keys of "
                          "lost groups. Add UNSAFE to proceed");
         return;
     }
-    int rc = cluster_restart_lost(server_of(call)->cluster, &lost, &error);
+    struct cluster *c = server_of(call)->cluster;
+    int rc = only_check ? cluster_check_restart_lost(c, &lost, &error)
+                        : cluster_restart_lost(c, &lost, &error);
 
     if (rc != 0) {
         reply_error(call->reply, "%s %s", rc == LOOM_E_BUSY ? "TRYAGAIN" : "ERR", error.text);
     } else if (*lost.node != '\0') {
         reply_text(call->reply, lost.node);
     } else {
-        reply_array(call->reply, lost.n);
-        for (uint32_t i = 0; i < lost.n; i++) reply_int(call->reply, lost.ids[i]);
+        reply_lost_groups(call, &lost);
     }
 }
 
@@ -381,22 +424,23 @@ const struct command loom_cluster_subcommands[] = {
                "Reports replicas on this node that differ from other members."),
     SUBCOMMAND("scrub", run_scrub, 2, "",
                "Starts comparing the data of this node's groups with the other members."),
-    SUBCOMMAND("reinstall", run_reinstall, 4, "group name",
+    SUBCOMMAND("reinstall", run_reinstall, -4, "group name [CHECK]",
                "Replaces this node's diverged copy of a group with that of the named member."),
-    SUBCOMMAND("remove", run_remove, 3, "name", "Removes a member from the cluster permanently."),
+    SUBCOMMAND("remove", run_remove, -3, "name [CHECK]",
+               "Removes a member from the cluster permanently."),
     SUBCOMMAND("transfer", run_transfer, 4, "group name",
                "Transfers the leadership of a group to a member."),
     SUBCOMMAND("drain", run_drain, 4, "name <ON | OFF>",
                "Moves all leadership away from a member, until OFF."),
     SUBCOMMAND("rebalance", run_rebalance, 2, "",
                "Moves each group's leadership to its preferred leader."),
-    SUBCOMMAND("replicas", cmd_cluster_replicas, 3, "count",
+    SUBCOMMAND("replicas", cmd_cluster_replicas, -3, "count [CHECK]",
                "Changes the number of voters of each group."),
     SUBCOMMAND("groups", cmd_cluster_groups, -3, "count [CHECK]",
                "Splits the Raft groups until there are this many. This cannot be undone."),
-    SUBCOMMAND("recover", run_recover, -3, "UNSAFE [PARTIAL]",
+    SUBCOMMAND("recover", run_recover, -3, "<UNSAFE | CHECK> [PARTIAL]",
                "Forces this node to continue without the lost members. May lose writes."),
-    SUBCOMMAND("restart-lost", run_restart_lost, 3, "UNSAFE",
+    SUBCOMMAND("restart-lost", run_restart_lost, 3, "<UNSAFE | CHECK>",
                "Restarts lost groups without keys, or returns the name of the node that can."),
     SUBCOMMAND("help", cmd_help, 2, "", "Lists the subcommands."),
     CMD_END,

@@ -32,21 +32,26 @@ static uint64_t node_named(struct cluster *c, const char *name, struct error *er
     return id;
 }
 
+int cluster_check_leave(struct cluster *c, const char *name, struct error *error)
+{
+    uint64_t id = node_named(c, name, error);
+
+    if (id == 0) return LOOM_E_INVALID;
+    pthread_mutex_lock(&c->lock);
+    uint32_t n_left = members_n_voting(c->members, id);
+    pthread_mutex_unlock(&c->lock);
+    if (n_left > 0) return 0;
+    return error_set(error, LOOM_E_STATE,
+                     "cannot remove '%s': it is the last node, and one node must hold the data",
+                     name);
+}
+
 int cluster_leave(struct cluster *c, const char *name, struct error *error)
 {
     struct members_command command = {.kind = MEMBERS_LEAVE, .id = node_named(c, name, error)};
-    uint32_t n_left;
-    int rc;
+    int rc = command.id != 0 ? cluster_check_leave(c, name, error) : LOOM_E_INVALID;
 
-    if (command.id == 0) return LOOM_E_INVALID;
-    pthread_mutex_lock(&c->lock);
-    n_left = members_n_voting(c->members, command.id);
-    pthread_mutex_unlock(&c->lock);
-    if (n_left == 0)
-        return error_set(error, LOOM_E_STATE,
-                         "cannot remove '%s': it is the last node, and one node must hold the data",
-                         name);
-    rc = membership_table_propose(c, &command, error);
+    if (rc == 0) rc = membership_table_propose(c, &command, error);
     if (rc != 0) return rc;
     command = (struct members_command){.kind = MEMBERS_AUDIT, .at_ms = clock_unix_ms()};
     snprintf(command.text, sizeof command.text, "removal of %s requested on node %s", name,
@@ -172,10 +177,8 @@ int cluster_rebalance(struct cluster *c, struct error *error)
     return 0;
 }
 
-int cluster_set_replicas(struct cluster *c, uint32_t replicas, struct error *error)
+int cluster_check_replicas(struct cluster *c, uint32_t replicas, struct error *error)
 {
-    struct members_command command = {.kind = MEMBERS_REPLICAS, .value = replicas};
-
     pthread_mutex_lock(&c->lock);
     uint32_t n_voting = members_n_voting(c->members, 0), before = c->members->replicas;
     pthread_mutex_unlock(&c->lock);
@@ -184,8 +187,15 @@ int cluster_set_replicas(struct cluster *c, uint32_t replicas, struct error *err
                          "cannot change the number of replicas: %u replicas need as many voting "
                          "nodes, but the cluster has %u. Add nodes first",
                          replicas, n_voting);
-    int rc = membership_table_propose(c, &command, error);
+    return 0;
+}
 
+int cluster_set_replicas(struct cluster *c, uint32_t replicas, struct error *error)
+{
+    struct members_command command = {.kind = MEMBERS_REPLICAS, .value = replicas};
+    int rc = cluster_check_replicas(c, replicas, error);
+
+    if (rc == 0) rc = membership_table_propose(c, &command, error);
     if (rc != 0) return rc;
     command = (struct members_command){.kind = MEMBERS_AUDIT, .at_ms = clock_unix_ms()};
     snprintf(command.text, sizeof command.text, "%u replicas requested on node %s", replicas,

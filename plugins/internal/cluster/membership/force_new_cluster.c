@@ -219,14 +219,14 @@ static int check_peer(struct cluster *c, const struct peer *peer, struct error *
 
 /* check_lost() returns 0 if an unreachable voter has been removed from the membership table and so
  * can never return. If the voter is LEAVING, the function proposes its removal and returns
- * LOOM_E_BUSY. */
+ * LOOM_E_BUSY, unless only_check is true. */
 static int check_lost(struct cluster *c, uint32_t i, const struct raft_member *member,
-                      struct error *error)
+                      bool only_check, struct error *error)
 {
     struct members_command command = {.kind = MEMBERS_REMOVE, .id = member->id};
     enum member_state state = membership_table_state(c, member->id);
 
-    if (state == MEMBER_REMOVED) return 0;
+    if (state == MEMBER_REMOVED || (state == MEMBER_LEAVING && only_check)) return 0;
     if (state != MEMBER_LEAVING)
         return error_set(error, LOOM_E_STATE,
                          "unsafe recovery refused: group %u is waiting for node '%s'. If its disk "
@@ -253,7 +253,7 @@ static bool is_read_replica(struct cluster *c, uint64_t id)
 /* check_forced_group() returns 0 if this node may become the only member of a leaderless group.
  * This requires that the group can never regain a majority, and that this node has the most
  * up-to-date log. If two logs are equal, the node with the smaller id is chosen. */
-static int check_forced_group(struct cluster *c, uint32_t i, struct error *error)
+static int check_forced_group(struct cluster *c, uint32_t i, bool only_check, struct error *error)
 {
     struct group *group = cluster_group_at(c, i);
     uint32_t n_voters = 0, n_present = 0;
@@ -274,7 +274,8 @@ static int check_forced_group(struct cluster *c, uint32_t i, struct error *error
         bool is_absent_learner = !present && member->role != RAFT_VOTER;
 
         if (self || (is_absent_learner && !is_read_replica(c, member->id))) continue;
-        rc = present ? compare_logs(c, peer, i, &more, error) : check_lost(c, i, member, error);
+        rc = present ? compare_logs(c, peer, i, &more, error)
+                     : check_lost(c, i, member, only_check, error);
         bool is_better_survivor =
             present && (more > 0 || (more == 0 && member->id < c->replica->self));
 
@@ -293,7 +294,8 @@ static int check_forced_group(struct cluster *c, uint32_t i, struct error *error
 
 /* choose_forced_groups() stores in *ret the groups that this node may recover. If there are none,
  * it returns the error for one of the groups. */
-static int choose_forced_groups(struct cluster *c, struct group_set *ret, struct error *error)
+static int choose_forced_groups(struct cluster *c, bool only_check, struct group_set *ret,
+                                struct error *error)
 {
     int rc = error_set(error, LOOM_E_STATE,
                        "unsafe recovery refused: this node is not a member of any group that has "
@@ -304,7 +306,7 @@ static int choose_forced_groups(struct cluster *c, struct group_set *ret, struct
         const struct member *m = cluster_group_at(c, i)->member;
 
         if (cluster_is_led(c, i) || m == NULL || !LOAD_RELAXED(m->voters.belongs)) continue;
-        if (check_forced_group(c, i, error) == 0) group_set_add(ret, i);
+        if (check_forced_group(c, i, only_check, error) == 0) group_set_add(ret, i);
         else rc = error->code;
     }
     return group_set_count(ret) > 0 ? 0 : rc;
@@ -380,13 +382,14 @@ static int check_membership_group(struct cluster *c, struct error *error)
 
 /* check_all() returns 0 if this node may run an unsafe recovery, and stores the affected groups in
  * *ret. An empty set means all groups, as a new cluster. */
-static int check_all(struct cluster *c, bool partial, struct group_set *ret, struct error *error)
+static int check_all(struct cluster *c, bool partial, bool only_check, struct group_set *ret,
+                     struct error *error)
 {
     int rc = check_self(c, error);
 
     if (rc != 0) return rc;
     if (cluster_is_led(c, replica_membership_id(c->replica)))
-        return choose_forced_groups(c, ret, error);
+        return choose_forced_groups(c, only_check, ret, error);
     rc = check_membership_group(c, error);
     if (rc != 0 || partial) return rc;
     rc = check_groups(c, error);
@@ -424,7 +427,7 @@ int cluster_recover_unsafe(struct cluster *c, bool partial, struct error *error)
     int rc = force_begin(c, error);
 
     if (rc != 0) return rc;
-    rc = check_all(c, partial, &groups, error);
+    rc = check_all(c, partial, false, &groups, error);
     force_decide(c, rc == 0, &groups, false);
     return rc;
 }
@@ -437,10 +440,30 @@ int cluster_restart_lost(struct cluster *c, struct lost_groups *ret, struct erro
     if (rc != 0) return rc;
     *ret = (struct lost_groups){0};
     rc = check_self(c, error);
-    if (rc == 0) rc = lost_groups_choose(c, ret, error);
+    if (rc == 0) rc = lost_groups_choose(c, false, ret, error);
     for (uint32_t i = 0; i < ret->n; i++) group_set_add(&groups, ret->ids[i]);
     force_decide(c, rc == 0 && ret->n > 0, &groups, true);
     return rc;
+}
+
+int cluster_check_recover(struct cluster *c, bool partial, struct lost_groups *ret,
+                          struct error *error)
+{
+    struct group_set groups = {0};
+    int rc = check_all(c, partial, true, &groups, error);
+
+    *ret = (struct lost_groups){0};
+    DATA_GROUPS_EACH (i, c->replica)
+        if (group_set_has(&groups, i)) ret->ids[ret->n++] = (uint16_t)i;
+    return rc;
+}
+
+int cluster_check_restart_lost(struct cluster *c, struct lost_groups *ret, struct error *error)
+{
+    int rc = check_self(c, error);
+
+    *ret = (struct lost_groups){0};
+    return rc != 0 ? rc : lost_groups_choose(c, true, ret, error);
 }
 
 /* force_save() writes the decision to the file `cluster`. If it creates a new cluster id, messages

@@ -51,8 +51,9 @@ static int check_no_survivor(struct cluster *c, const struct members_node *node,
 }
 
 /* check_members() returns 0 if all members are reachable and none has data of a leaderless group.
- * Once nothing else is in the way, it removes the unreachable members that are leaving. */
-static int check_members(struct cluster *c, struct error *error)
+ * Once nothing else is in the way, it removes the unreachable members that are leaving, unless
+ * only_check is true. */
+static int check_members(struct cluster *c, bool only_check, struct error *error)
 {
     struct members_node node, leaving = {0};
 
@@ -69,14 +70,15 @@ static int check_members(struct cluster *c, struct error *error)
                            node.name);
         if (rc != 0) return rc;
     }
-    if (leaving.id == 0) return 0;
+    if (leaving.id == 0 || only_check) return 0;
     membership_table_propose(c, &(struct members_command){.kind = MEMBERS_REMOVE, .id = leaving.id},
                              NULL);
     return error_set(error, LOOM_E_BUSY, REFUSED "the lost member '%s' is still being removed",
                      leaving.name);
 }
 
-int lost_groups_choose(struct cluster *c, struct lost_groups *ret, struct error *error)
+int lost_groups_choose(struct cluster *c, bool only_check, struct lost_groups *ret,
+                       struct error *error)
 {
     struct members_node oldest = {0};
     int rc;
@@ -85,10 +87,10 @@ int lost_groups_choose(struct cluster *c, struct lost_groups *ret, struct error 
         return error_set(error, LOOM_E_BUSY,
                          REFUSED "the membership group has no leader. If it has lost its majority, "
                                  "use loomctl cluster recover --unsafe");
-    if ((rc = check_members(c, error)) != 0) return rc;
+    if ((rc = check_members(c, only_check, error)) != 0) return rc;
     for (uint32_t i = 0; nth_member(c, i, &oldest); i++)
         if (!oldest.labels.is_reader) break;
-    if (oldest.id != c->replica->self) {
+    if (oldest.id != c->replica->self && !only_check) {
         snprintf(ret->node, sizeof ret->node, "%s", oldest.name);
         return 0;
     }
@@ -97,7 +99,7 @@ int lost_groups_choose(struct cluster *c, struct lost_groups *ret, struct error 
 
         if (depth < 0 || cluster_is_led(c, i)) continue;
         /* A node without a replica has not followed the group's splits. */
-        if (split_reach(c, i, (uint32_t)depth)) ret->ids[ret->n++] = (uint16_t)i;
+        if (only_check || split_reach(c, i, (uint32_t)depth)) ret->ids[ret->n++] = (uint16_t)i;
         else rc = error_set(error, LOOM_E_BUSY, REFUSED "group %u is still being opened", i);
     }
     return rc;

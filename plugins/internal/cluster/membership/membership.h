@@ -129,7 +129,8 @@ int force_command(struct cluster *c, char *at, struct error *error);
 /* lost_groups_choose() makes the checks of cluster_restart_lost(). The cluster thread then calls
  * lost_groups_restart(). lost_groups_confirm() clears c->is_unconfirmed once this node's membership
  * table is as new as that of the membership group's leader. */
-int lost_groups_choose(struct cluster *c, struct lost_groups *ret, struct error *error);
+int lost_groups_choose(struct cluster *c, bool only_check, struct lost_groups *ret,
+                       struct error *error);
 void lost_groups_restart(struct cluster *c, const struct group_set *groups);
 void lost_groups_confirm(struct cluster *c);
 /* force_tick() tracks leaderless groups and carries out a granted unsafe recovery. */

@@ -318,6 +318,8 @@ uint64_t cluster_barrier_index(struct cluster *cluster, uint32_t group);
 
 /* cluster_leave() starts the removal of the named node. Its groups move to other nodes first. */
 int cluster_leave(struct cluster *cluster, const char *name, struct error *error);
+/* cluster_check_leave() makes the checks of cluster_leave(), and changes nothing. */
+int cluster_check_leave(struct cluster *cluster, const char *name, struct error *error);
 /* cluster_transfer() makes the named node the leader of a group, at least temporarily. */
 int cluster_transfer(struct cluster *cluster, uint32_t group, const char *name,
                      struct error *error);
@@ -326,6 +328,8 @@ int cluster_transfer(struct cluster *cluster, uint32_t group, const char *name,
 int cluster_drain(struct cluster *cluster, const char *name, bool on, struct error *error);
 /* cluster_set_replicas() changes the number of voters of each group. */
 int cluster_set_replicas(struct cluster *cluster, uint32_t replicas, struct error *error);
+/* cluster_check_replicas() makes the checks of cluster_set_replicas(), and changes nothing. */
+int cluster_check_replicas(struct cluster *cluster, uint32_t replicas, struct error *error);
 /* cluster_rebalance() transfers each group to its preferred leader immediately. */
 int cluster_rebalance(struct cluster *cluster, struct error *error);
 /* cluster_set_groups() requests that the data groups are split until there are n. The request is
@@ -374,6 +378,13 @@ struct lost_groups {
     uint16_t ids[REPLICA_GROUPS_MAX];
 };
 int cluster_restart_lost(struct cluster *cluster, struct lost_groups *ret, struct error *error);
+/* cluster_check_recover() and cluster_check_restart_lost() make the checks of these two functions
+ * on any member, and change nothing. They return the affected groups, as if the unreachable members
+ * that are leaving had been removed. A recovery of no groups forms a new cluster. */
+int cluster_check_recover(struct cluster *cluster, bool partial, struct lost_groups *ret,
+                          struct error *error);
+int cluster_check_restart_lost(struct cluster *cluster, struct lost_groups *ret,
+                               struct error *error);
 #define CLUSTER_UNCONFIRMED                                                                        \
     "this node has not confirmed its membership since it started: it is waiting for "              \
     "the leader of the membership group"

@@ -180,7 +180,8 @@ Test(check, a_disputed_copy_is_not_handed_out)
     kit_start(&kit, third);
     kit_run(&kit, 10000);
     cr_assert(view_on(leader).n_disputed == 1 && !kit_has(&kit, third, "c"));
-    cr_assert_eq(check_request_reinstall(kit.nodes[leader].cluster, 0, kit.nodes[follower].replica->self, &error), 0);
+    cr_assert_eq(
+        check_request_reinstall(kit.nodes[leader].cluster, 0, kit.nodes[follower].replica->self, false, &error), 0);
     UNTIL(kit_has(&kit, third, "c") && view_on(follower).n_disputed == 0)
     cr_assert(*value_on(leader, "a") == '1' && *value_on(third, "a") == '1');
     kit_close(&kit);
