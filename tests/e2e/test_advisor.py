@@ -212,8 +212,8 @@ def test_auto_needs_the_plugin(scene):
 def record(node, path, reader, writer=None):
     """Records at least 6000 events with loomctl."""
     part = path.with_name(path.name + ".part")
-    with subprocess.Popen([where.build() / "loomctl", "-p", str(node.port), "trace", path, "--duration=10min"], text=True,
-                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
+    with subprocess.Popen([where.build() / "loomctl", "-p", str(node.port), "trace", path, "--duration=10min"],
+                          text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
         try:
             read_until(lambda: process.poll() is not None or part.exists() and part.stat().st_size > 30 * 12_000,
                        "the trace", reader, writer)

@@ -21,7 +21,7 @@ KEY = "a-key-of-the-audit-record"
 
 
 def verify(directory, *more, code=0):
-    return ctl(1, "audit", "verify", directory, *more, code=code)[0]
+    return ctl(None, "audit", "verify", directory, *more, code=code)[0]
 
 
 def info(wire, field):

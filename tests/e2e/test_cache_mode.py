@@ -14,6 +14,7 @@ from kit.cache_cluster import balanced, cache_cluster, pipeline, while_stable
 from kit.cluster import status
 from kit.durable import ask_all
 from kit.network import Network
+from kit.loomctl import declined
 from kit.until import until
 from kit.wire import Refused, command
 
@@ -28,6 +29,7 @@ def loomctl(node, *words):
 
 def force(node, missing):
     until(lambda: f"waits for {missing}" in doctor(node), "the node to name the missing node", 60)
+    assert "will form a new, empty cluster" in declined(node, "cluster", "recover", "--unsafe")
     done = loomctl(node, "cluster", "recover", "--unsafe", "--yes")
     assert done.returncode == 0, done.stderr
 

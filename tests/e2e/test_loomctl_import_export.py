@@ -213,6 +213,8 @@ def test_following_ends_with_a_reason(scene):
                   "WRONGTYPE"):
         assert words in said.read_text(), said.read_text()
     assert "--yes" in ctl(node, "import", "--from", f"127.0.0.1:{port}", code=1)[1]
+    effects = ctl(node, "import", "--from", f"127.0.0.1:{port}", "--dry-run")[0]
+    assert "keys will be replaced, such as" in effects and node.wire().ask("GET", "list") == b"another type", effects
     process, said = follow(scene, node.port, port, "--yes")
     do(source, ("CLIENT", "KILL", "TYPE", "replica"))
     assert process.wait(30) == 1 and "stopped, and the target lacks" in said.read_text(), said.read_text()

@@ -4,7 +4,7 @@ import shutil
 import pytest
 
 from kit.cluster import Cluster
-from kit.loomctl import run, rows, tool
+from kit.loomctl import declined, run, rows, tool
 from kit.until import until
 
 pytestmark = [pytest.mark.elections, pytest.mark.slow]
@@ -68,6 +68,9 @@ def test_the_last_survivor_goes_on(scene):
         shutil.rmtree(scene.directory / cluster.name(i))
     last = cluster.nodes[0]
     until(lambda: last.http("/readyz")[0] == 503, "the survivor to miss the others")
+    until(lambda: run("cluster", "recover", "--dry-run", port=last.port).returncode == 0, "a dry run", 60)
+    effects = declined(last, "cluster", "recover", "--unsafe")
+    assert "removed permanently:" in effects and all(f"'{cluster.name(i)}'" in effects for i in (1, 2)), effects
     assert "--unsafe" in tool("cluster", "recover", port=cluster.ports[0], code=2)
     assert "cannot ask for confirmation" in tool("cluster", "recover", "--unsafe", port=cluster.ports[0], code=1)
     said = until(lambda: recovers(cluster.ports[0]), "the survivor to be sure that leaders are gone")

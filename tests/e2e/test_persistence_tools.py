@@ -10,7 +10,7 @@ import threading
 import pytest
 
 from kit import where
-from kit.loomctl import outputs
+from kit.loomctl import declined, outputs
 from kit.until import until
 from kit.wire import Refused, command
 
@@ -228,7 +228,11 @@ def test_wal_verify_repair(scene):
     place = printed[0].split("--truncate-at")[1].split()[0].strip("'\"`.,;")
     _, said = outputs("wal", "repair", directory, "--truncate-at", place, code=1)
     assert "--yes" in said, said
+    before = {path: path.read_bytes() for path in directory.rglob("*") if path.name != "lock"}
+    effects = declined(None, "wal", "repair", directory, "--truncate-at", place)
+    assert before == {path: path.read_bytes() for path in directory.rglob("*") if path.name != "lock"}
     out, _ = outputs("wal", "repair", directory, "--truncate-at", place, "--yes")
+    assert effects.startswith(out.split("Repair complete")[0]), (effects, out)
     lost = int(re.search(r"will be lost: (\d+) readable frames", out)[1])
     assert (directory / "quarantine").exists(), out
     outputs("wal", "verify", directory)

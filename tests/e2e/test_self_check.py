@@ -5,7 +5,7 @@ import re
 import pytest
 
 from kit.cluster import Clients, Cluster
-from kit.loomctl import ctl
+from kit.loomctl import ctl, declined
 from kit.until import until
 from kit.wire import Refused
 
@@ -117,6 +117,8 @@ def test_without_a_majority_nothing_is_overwritten_until_an_operator_chooses(sce
     before = copies(cluster)
     assert len(set(before)) == 3
     assert "no cluster member is named" in ctl(first, "cluster", "reinstall", 0, "nobody", code=1)[1]
+    assert "install the copy of node 'node-1'" in declined(first, "cluster", "reinstall", 0, "node-1")
+    assert first.metrics()[DIVERGENT % "disputed"] == 1
     ctl(first, "cluster", "reinstall", 0, "node-1")
     await_reinstall(first)
     await_reinstall(second)  # This is automatic, because a majority now agrees.

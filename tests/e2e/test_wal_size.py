@@ -131,7 +131,7 @@ def test_slow_tar(scene):
             assert min(rounds_of(other.start())) >= began
             other.kill()
     durable.kill()  # The directory now has a gap after the segments that were kept for the copy.
-    ctl(durable.node, "wal", "verify", durable.directory)
+    ctl(None, "wal", "verify", durable.directory)
     assert rounds_of(durable.start()) == [n - 1] * N_KEYS
 
 

@@ -1,5 +1,5 @@
-/* These functions are the confirmations (confirm.h) of the cluster commands. The node validates each
- * request with the CHECK form of LOOM.CLUSTER, so the operator is never asked in vain. Each
+/* These functions are the confirmations (confirm.h) of the cluster commands. The node validates
+ * each request with the CHECK form of LOOM.CLUSTER, so the operator is never asked in vain. Each
  * function returns 0 if the command may proceed. */
 #ifndef TOOLS_LOOMCTL_CLUSTER_CONFIRM_H
 #define TOOLS_LOOMCTL_CLUSTER_CONFIRM_H

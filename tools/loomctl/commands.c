@@ -137,7 +137,7 @@ const struct ctl_command ctl_commands[] = {
            "OK. Its Raft groups are moving to other nodes. Stop it when loomctl cluster status "
            "no longer lists it."),
      .details =
-         "Run this command before you stop the member. On a terminal, loomctl asks for confirmation.",
+         "Run this before you stop the member. On a terminal, loomctl asks for confirmation.",
      .options = {CONFIRMED},
      .examples = {"loomctl cluster remove node-4 --dry-run", "loomctl cluster remove node-4"}},
     {COMMAND("cluster groups", "N", 1, 1, cluster_run_groups,

@@ -397,7 +397,7 @@ int feed_libraries(struct feed *feed, struct loom_slice payload, const char *ori
     const struct loom_slice words[] = {slice_of_text("FUNCTION"), slice_of_text("RESTORE"), payload,
                                        slice_of_text("REPLACE")};
 
-    return feed_run(feed, 4, words, origin);
+    return feed_run(feed, 4, words, feed->is_dry_run ? "function libraries" : origin);
 }
 
 int feed_run(struct feed *feed, size_t n_words, const struct loom_slice *words, const char *origin)

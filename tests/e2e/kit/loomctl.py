@@ -1,6 +1,7 @@
 """This module runs loomctl."""
 import json
 import os
+import pty
 import subprocess
 
 from kit import where
@@ -51,3 +52,24 @@ def outputs(*args, code=0, port=None, **how):
     out, err = done.stdout.decode(), done.stderr.decode()
     assert done.returncode == code, f"loomctl {args}: exit code {done.returncode}: {out}{err}"
     return out, err
+
+
+def answering(answer, node, *args, code=0):
+    """Runs loomctl with a terminal as standard input, on which `answer` has been typed. Returns all output."""
+    master, slave = pty.openpty()
+    with open(master, "wb", buffering=0) as keyboard, open(slave, "rb", buffering=0) as terminal:
+        keyboard.write(f"{answer}\n".encode())
+        at = [] if node is None else ["-p", str(node.port)]
+        done = subprocess.run([where.build() / "loomctl", *at, *map(str, args)], stdin=terminal, text=True, timeout=120,
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
+    assert done.returncode == code, f"loomctl {args}: exit code {done.returncode}: {done.stdout}"
+    return done.stdout
+
+
+def declined(node, *args):
+    """Checks that loomctl asks on a terminal, and that its question has the effects of the dry run. Returns these."""
+    effects, = rows(node, *args, "--dry-run")
+    question = answering("no", node, *args, code=1)
+    assert "cannot be undone" in question and "cancelled; nothing was changed" in question, question
+    assert effects["dry_run"] and effects["effects"][0] in question, (effects, question)
+    return "\n".join(effects["effects"])

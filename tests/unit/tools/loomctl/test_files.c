@@ -374,7 +374,7 @@ Test(files, show, .init = cr_redirect_stdout)
     cr_assert_eq(show(&args, &text), 1 + N_FRAMES / 3);
     args.json = true;
     args.group = -1;
-    args.from = positions[200];
+    args.start = positions[200];
     cr_assert_eq(show(&args, &text), N_FRAMES - 200);
     snprintf(expected, sizeof expected, "{\"position\":%llu,", (unsigned long long)positions[200]);
     cr_assert_eq(strncmp(text, expected, strlen(expected)), 0, "%s", text);

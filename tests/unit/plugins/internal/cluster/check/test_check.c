@@ -178,6 +178,10 @@ Test(check, a_disputed_copy_is_not_handed_out)
     restart_from_snapshot(leader);
     restart_from_snapshot(follower);
     kit_start(&kit, third);
+    for (uint32_t i = 0; i < 2; i++) /* A request that is only checked must leave the dispute as it is. */
+        cr_assert_eq(check_request_reinstall(kit.nodes[leader].cluster, 0,
+                                             kit.nodes[i == 0 ? leader : follower].replica->self, true, &error),
+                     0, "%s", error.text);
     kit_run(&kit, 10000);
     cr_assert(view_on(leader).n_disputed == 1 && !kit_has(&kit, third, "c"));
     cr_assert_eq(

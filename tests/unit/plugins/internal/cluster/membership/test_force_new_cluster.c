@@ -218,6 +218,24 @@ static void force(struct kit *kit)
     cr_assert_gt(n_forced, 0);
 }
 
+/* check_only() asks every survivor which groups it would recover. The lost members must stay in the table. */
+static void check_only(struct kit *kit)
+{
+    uint32_t n_groups = 0;
+
+    kit_run(kit, 5000);
+    for (uint32_t i = 0; i < 5; i++) {
+        struct lost_groups lost;
+
+        if (kit->nodes[i].up && cluster_check_recover(kit->nodes[i].cluster, false, &lost, &(struct error){0}) == 0)
+            n_groups += lost.n;
+    }
+    cr_assert_gt(n_groups, 0);
+    kit_run(kit, 1000);
+    for (uint32_t i = 0; i < 5; i++)
+        cr_assert(!kit->nodes[i].up || (!kit->nodes[i].dead && kit->nodes[i].cluster->members->n == 5));
+}
+
 static void open_five(struct kit *kit, uint32_t ret_lost[2])
 {
     kit_open(kit, 5, (struct kit_setup){.n_groups = 8, .expect = 5, .replicas = 3});
@@ -264,6 +282,7 @@ Test(force_new_cluster, two_that_were_removed_while_down_serve_nobody)
     kit_run(&kit, 3000);
     for (int i = 0; i < 2; i++)
         cr_assert_eq(cluster_leave(kit.nodes[other].cluster, kit.nodes[lost[i]].name, &error), 0, "%s", error.text);
+    check_only(&kit);
     force(&kit);
     kit_until(&kit, kit_settled, 60000);
     for (int i = 0; i < 2; i++) kit_start(&kit, lost[i]);
