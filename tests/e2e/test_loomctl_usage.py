@@ -1,6 +1,7 @@
 """This suite tests the help of loomctl, its addresses, and its completion in real shells."""
 import os
 import pty
+import re
 import select
 import subprocess
 
@@ -19,8 +20,8 @@ def test_every_way_to_ask_for_help():
         text = ctl(None, "help", *words)[0]
         assert text == ctl(None, *words, "-h")[0] == ctl(None, "--help", *words)[0] and command["usage"] in overview
         assert text.startswith(f"Usage: loomctl {command['usage']}") and command["examples"][0] in text, text
-        listed = [line.split(", --")[-1].lstrip(" -").split()[0] for line in text.splitlines() if line.startswith("  -")]
-        assert sorted(f"--{name}" for name in listed) == sorted(row["name"] for row in command["options"]), text
+        listed = re.findall(r"^  (?:-\w, )?(--[\w-]+)", text, re.M)
+        assert sorted(listed) == sorted(row["name"] for row in command["options"]), text
     cluster = ctl(None, "cluster", code=2)[0]
     assert cluster == ctl(None, "help", "cluster")[0] == ctl(None, "cluster", "-h")[0]
     assert "cluster remove NAME" in cluster and "backup" not in cluster, cluster

@@ -71,7 +71,8 @@ def test_an_emptied_node_and_the_return_of_its_disk(scene):
     cluster.start(lost)
     until(lambda: "loomctl cluster restart-lost" in run("cluster", "doctor", port=cluster.ports[kept]).stdout,
           "the doctor to name the command", 60)
-    until(lambda: run("cluster", "restart-lost", "--dry-run", port=cluster.ports[other]).returncode == 0, "a dry run", 120)
+    until(lambda: run("cluster", "restart-lost", "--dry-run", port=cluster.ports[other]).returncode == 0,
+          "a dry run", 120)
     effects = declined(cluster.nodes[other], *RESTART[:3])
     assert f"of 8 groups will restart without keys: {', '.join(map(str, groups))}.\n" in effects, effects
     assert restart(cluster, other) == groups

@@ -68,7 +68,7 @@ def test_the_guides_show_commands_that_exist(scene):
     for guide, line in found:
         words = shlex.split(re.sub(r"(?<!\S)(-[hp]|--host|--port) \S+", "", line))
         # The commands that work on files refuse a port.
-        port = [] if "\nConnection options:" not in said("loomctl", *words, "--help") else ["-p", "1"]
+        port = [] if "\nConnection options:" not in said("loomctl", "--help", *words) else ["-p", "1"]
         done = subprocess.run([where.build() / "loomctl", *port, *words], capture_output=True, text=True,
                               check=False, timeout=20, cwd=scene.directory, stdin=subprocess.DEVNULL)
         assert done.returncode != 2, f"{guide}: loomctl {line}: {done.stderr}"

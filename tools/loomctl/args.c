@@ -128,15 +128,22 @@ bool ctl_is_offline(const struct ctl_args *args)
 
 #define SUGGESTION_BYTES 64
 
-/* suggest_word() is bytes_suggest(), but also accepts an abbreviation. */
+/* is_evidently() returns true if the word abbreviates the candidate, or has two of its letters
+ * swapped. The edit distance rates both as distant. */
+static bool is_evidently(const char *word, const char *candidate)
+{
+    size_t n = 0;
+
+    while (word[n] != '\0' && word[n] == candidate[n]) n++;
+    if (word[n] == '\0') return n >= strspn(word, "-") + 3;
+    return candidate[n] != '\0' && word[n] == candidate[n + 1] && word[n + 1] == candidate[n] &&
+           strcmp(word + n + 2, candidate + n + 2) == 0;
+}
+
 static void suggest_word(const char *word, const char *candidate, char best[SUGGESTION_BYTES])
 {
-    size_t n = strlen(word);
-    bool is_long_enough = n >= strspn(word, "-") + 3;
-
-    if (is_long_enough && strncmp(word, best, n) == 0) return;
-    if (is_long_enough && strncmp(word, candidate, n) == 0)
-        snprintf(best, SUGGESTION_BYTES, "%s", candidate);
+    if (is_evidently(word, best)) return;
+    if (is_evidently(word, candidate)) snprintf(best, SUGGESTION_BYTES, "%s", candidate);
     else bytes_suggest(word, candidate, best, SUGGESTION_BYTES);
 }
 
