@@ -65,6 +65,7 @@ def test_the_guides_show_commands_that_exist(scene):
         found |= {(guide.name, line.strip()) for line in re.findall(
             r"^(?:\w+=\S+ )*(?:kubectl exec \S+ -- |docker exec \S+ )?loomctl ([^#|>&;\n]+)", script, re.M)}
     assert len(found) > 5, found
+    scene.file("audit.key", "k" * 32)  # An example of the reference reads this file.
     for guide, line in found:
         words = shlex.split(re.sub(r"(?<!\S)(-[hp]|--host|--port) \S+", "", line))
         # The commands that work on files refuse a port.
