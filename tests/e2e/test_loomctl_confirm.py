@@ -4,6 +4,7 @@ import pytest
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
 from kit.loomctl import answering, ctl, declined, rows, tool
+from kit.tier import on_disk
 from kit.unreplicated import LIBRARY
 from kit.until import until
 
@@ -13,10 +14,11 @@ QUESTION = "cannot be undone"
 def test_shutdown(scene):
     node, empty = scene.node(), scene.node()
     ask_all(node.wire(), [("MSET", "a", 1, "b", 2), ("ACL", "SETUSER", "guest", "on", "nopass", "+info")])
-    assert "no persistence, so its 2 keys will be lost" in declined(node, "shutdown")
+    assert "no persistence, so its 2 keys will be lost." in declined(node, "shutdown")
     assert "NOPERM" in ctl(node, "--user", "guest", "shutdown", "--dry-run", code=1)[1]
     assert QUESTION in answering("", node, "shutdown", code=1) and node.wire().ask("DBSIZE") == 2
     assert QUESTION in answering("y", node, "shutdown") and node.ended() == 0
+    assert "warm restart" in ctl(scene.node(**on_disk(scene.directory / "tier")), "shutdown", "--dry-run")[0]
     assert QUESTION not in answering("no", empty, "shutdown") and empty.ended() == 0
 
 

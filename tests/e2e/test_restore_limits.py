@@ -102,6 +102,7 @@ def test_keys_that_fit_into_no_request_go_back_in_parts(scene):
     new.start()
     for options in ((), ("--yes",)):
         assert "7 keys" in tool("restore", file, *options, port=new.node.port)
+    assert "7 of the target's 7 keys will be replaced" in tool("restore", file, "--dry-run", port=new.node.port)
     assert contents(new.node) == contents(old)
     new.node.kill()
     assert contents(new.start()) == contents(old)

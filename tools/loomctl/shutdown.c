@@ -28,6 +28,19 @@ static int check_may_shut_down(struct link *link, struct error *error)
     return rc == LOOM_E_INVALID && strstr(error->text, "No shutdown in progress") != NULL ? 0 : rc;
 }
 
+/* If the setting cannot be read, the node counts as having no such backend. */
+static bool has_disk_backend(struct link *link)
+{
+    redisReply *reply = NULL;
+
+    link_ask(link, WORDS("CONFIG", "GET", "storage.backend"), &reply, &(struct error){0});
+    struct loom_slice name = link_text(reply, "storage.backend");
+    bool has = name.len > 0 && !slice_is(name, "memory");
+
+    freeReplyObject(reply);
+    return has;
+}
+
 static int confirm_shutdown(struct link *link, const struct ctl_args *args, struct error *error)
 {
     struct confirmation confirmation = {0};
@@ -45,10 +58,12 @@ static int confirm_shutdown(struct link *link, const struct ctl_args *args, stru
         bool is_persistent = link_info_field(bulk_of(info), "wal_sync").len > 0;
 
         confirmation.is_harmless = is_persistent || n_keys == 0;
-        text_add(effects,
-                 is_persistent ? "It has persistence, so its %" PRIu64 " keys will be kept.\n"
-                               : "It has no persistence, so its %" PRIu64 " keys will be lost.\n",
-                 n_keys);
+        text_add(effects, "It has %s, so its %" PRIu64 " keys will be %s.\n",
+                 is_persistent ? "persistence" : "no persistence", n_keys,
+                 is_persistent ? "kept"
+                 : has_disk_backend(link)
+                     ? "lost, unless its storage backend saves them for a warm restart"
+                     : "lost");
     }
     freeReplyObject(info);
     return confirm_effects(&confirmation, args, error);
