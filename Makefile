@@ -110,8 +110,7 @@ bench: build
 	@tests/bench/run $(RELEASE) $(ARGS)
 
 ## bench-policies  Measure each eviction policy (miss ratio, CPU, memory), the longest pause
-##                 during a policy change, the overhead of the plugin API, the advisor's error
-##                 and the results of eviction.policy = auto.
+##                 during a policy change, the overhead of the plugin API and the advisor's error.
 bench-policies: build
 	@scripts/setup bench
 	@cmake --build $(RELEASE) --target policy_cost policy_misses advisor_replay

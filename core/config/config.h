@@ -130,8 +130,7 @@ struct config {
     /* The eviction plugins that databases have chosen for themselves, or NULL. */
     const struct plugin *database_policies[CONFIG_DATABASES];
     size_t n_exporters, n_commands;
-    bool only_expiring;  /* True for a volatile-* policy, which evicts only keys with a TTL. */
-    bool is_policy_auto; /* An atomic copy of the result of config_policy_is_auto(). */
+    bool only_expiring; /* True for a volatile-* policy, which evicts only keys with a TTL. */
 
     /* Warnings from loading, for example about unknown LOOMCACHE_ variables. They are logged once
      * the log is open. */
@@ -141,8 +140,6 @@ struct config {
     /* A plugin's setting that opens a second client port, or NULL. The plugin's prepare() sets
      * it. */
     const struct config_key *second_port;
-    /* True if a plugin implements eviction.policy = auto. The plugin's prepare() sets it. */
-    bool has_policy_chooser;
     struct config_state *state;
 };
 
@@ -237,10 +234,7 @@ int config_load_file(struct config *config, const char *file, struct error *erro
 /* config_policy_plugin() returns the name of the plugin that implements a value of eviction.policy,
  * for example "lru" for "volatile-lru". */
 const char *config_policy_plugin(const char *policy);
-/* config_policy_is_auto() returns true if eviction.policy leaves the choice to a plugin. */
-bool config_policy_is_auto(const struct config *config);
-/* config_find_policy() loads the plugin for the current value of eviction.policy. For auto, that is
- * the plugin in use if it evicts, and otherwise the default policy. */
+/* config_find_policy() loads the plugin for the current value of eviction.policy. */
 int config_find_policy(struct config *config, const struct plugin **ret, bool *ret_only_expiring,
                        struct error *error);
 /* config_choose_node_wide() selects the discovery plugin and the exporters that the keys currently

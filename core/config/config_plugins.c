@@ -12,8 +12,6 @@
 
 #define VOLATILE "volatile-"
 #define ALLKEYS "allkeys-"
-#define AUTO "auto"
-#define AUTO_FIRST_POLICY "wtinylfu"
 
 /* ---- keys ------------------------------------------------------------------------------------ */
 
@@ -116,6 +114,10 @@ bool config_uses(const struct config *config, const struct plugin *plugin)
 int config_load_plugin(struct config *config, enum plugin_kind kind, const char *name,
                        const struct plugin **ret, struct error *error)
 {
+    if (kind == PLUGIN_EVICTION && strcmp(name, "auto") == 0)
+        return error_set(error, LOOM_E_CONFIG,
+                         "there is no automatic choice of the eviction policy. Name a policy, such "
+                         "as wtinylfu. loomctl advise compares the policies on your traffic");
     int rc = registry_find(config->registry, kind, name, ret, error);
 
     /* During startup the keys are created later, after the plugins' environment variables have been
@@ -132,38 +134,19 @@ const char *config_policy_of_redis(const char *name)
     return strncasecmp(name, ALLKEYS, strlen(ALLKEYS)) == 0 ? name + strlen(ALLKEYS) : name;
 }
 
-static const char *plugin_or_auto(const char *policy)
+const char *config_policy_plugin(const char *policy)
 {
     bool only_expiring = strncmp(policy, VOLATILE, strlen(VOLATILE)) == 0;
 
     return only_expiring ? policy + strlen(VOLATILE) : config_policy_of_redis(policy);
 }
 
-const char *config_policy_plugin(const char *policy)
-{
-    return strcmp(plugin_or_auto(policy), AUTO) == 0 ? AUTO_FIRST_POLICY : plugin_or_auto(policy);
-}
-
-bool config_policy_is_auto(const struct config *config)
-{
-    return strcmp(plugin_or_auto(config->eviction.policy), AUTO) == 0;
-}
-
 int config_find_policy(struct config *config, const struct plugin **ret, bool *ret_only_expiring,
                        struct error *error)
 {
     const char *name = config->eviction.policy;
-    const struct plugin *used = config->eviction_plugin;
 
     *ret_only_expiring = strncmp(name, VOLATILE, strlen(VOLATILE)) == 0;
-    STORE_RELAXED(config->is_policy_auto, config_policy_is_auto(config));
-    if (config_policy_is_auto(config) && !config->has_policy_chooser)
-        return error_set(error, LOOM_E_CONFIG,
-                         "the plugin that chooses a policy is disabled. Name a policy, or remove "
-                         "advisor from [plugins] disable");
-    if (config_policy_is_auto(config) && used != NULL &&
-        ((const struct loom_eviction_ops *)used->ops)->evict != NULL)
-        name = used->name;
     return config_load_plugin(config, PLUGIN_EVICTION, config_policy_plugin(name), ret, error);
 }
 

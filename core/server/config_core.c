@@ -578,8 +578,7 @@ static const struct config_def defs[] = {
     CONFIG_DEF("eviction", "policy", STR, eviction.policy, "wtinylfu", 0, CONFIG_POLICY_BYTES - 1,
         "The eviction plugin that chooses the keys to evict at the memory limit. With none, "
         "nothing is evicted and writes fail. With volatile-NAME, only keys with a TTL are "
-        "evicted. With auto, the node changes to the policy that the advisor estimates to be the "
-        "best. Redis' policy names are accepted too.",
+        "evicted. Redis' policy names are accepted too.",
         .apply = plugins_apply_policy, .redis = "maxmemory-policy", .get = get_policy,
         .set = set_policy),
 

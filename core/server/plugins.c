@@ -26,27 +26,11 @@ struct store_policy plugins_policy(const struct config *config)
     return choice;
 }
 
-int plugins_swap_policy(struct server *server, const struct plugin *plugin, bool only_expiring,
-                        struct error *error)
-{
-    struct config *config = server->config;
-    struct store_policy choice = {.plugin = plugin, .only_expiring = only_expiring};
-    char name[CONFIG_POLICY_BYTES];
-
-    choice.settings = config_settings(config, PLUGIN_EVICTION, plugin->name, &choice.n_settings);
-    int rc = store_swap_policy(server->store, &choice, error);
-
-    if (rc != 0) return rc;
-    __atomic_store_n(&config->eviction_plugin, plugin, __ATOMIC_RELEASE);
-    STORE_RELAXED(config->only_expiring, only_expiring);
-    LOG_INFO("plugin", "eviction policy changed: now %s", config_policy(config, name));
-    return 0;
-}
-
 int plugins_apply_policy(struct server *server, struct error *error)
 {
     struct config *config = server->config;
     struct store_policy choice = {0};
+    char name[CONFIG_POLICY_BYTES];
     int rc = config_find_policy(config, &choice.plugin, &choice.only_expiring, error);
 
     if (rc != 0) return rc;
@@ -56,7 +40,12 @@ int plugins_apply_policy(struct server *server, struct error *error)
         config_settings(config, PLUGIN_EVICTION, choice.plugin->name, &choice.n_settings);
     rc = plugin_check(choice.plugin, choice.settings, choice.n_settings, error);
     if (rc == 0) rc = preflight_run(choice.plugin, choice.settings, choice.n_settings, error);
-    return rc == 0 ? plugins_swap_policy(server, choice.plugin, choice.only_expiring, error) : rc;
+    if (rc == 0) rc = store_swap_policy(server->store, &choice, error);
+    if (rc != 0) return rc;
+    __atomic_store_n(&config->eviction_plugin, choice.plugin, __ATOMIC_RELEASE);
+    STORE_RELAXED(config->only_expiring, choice.only_expiring);
+    LOG_INFO("plugin", "eviction policy changed: now %s", config_policy(config, name));
+    return 0;
 }
 
 int plugins_apply_node_wide(struct server *server, struct error *error)

@@ -25,11 +25,6 @@ void plugins_close(struct server *server);
  * configuration's lock must be held. */
 struct store_policy plugins_policy(const struct config *config);
 
-/* plugins_swap_policy() starts a swap to a plugin that has passed its checks. It leaves
- * eviction.policy unchanged, which suits the value auto. The configuration's lock must be held. */
-int plugins_swap_policy(struct server *server, const struct plugin *plugin, bool only_expiring,
-                        struct error *error);
-
 /* plugins_revert_setting() handles a node-wide plugin that failed to start. It logs the error, and
  * sets the key back to `running`, the names of the plugins that still run. [control] */
 void plugins_revert_setting(struct server *server, const char *key, const char *running,

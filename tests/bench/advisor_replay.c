@@ -3,14 +3,12 @@
  *   advisor_replay PLUGIN_DIR POLICY < TRACE [NAME=NUMBER]...
  *
  * Each line of the trace is a numeric key, a comma and the size of its value. A miss writes the key.
- * POLICY may be auto.
  *
  *   items, bytes   the limits of the store; with bytes, values have their size from the trace
  *   ttl_ms         the mean TTL; each key has its own, from a half to one and a half times this number
  *   advise         1 runs the advisor
  *   per_s          the requests per second of the simulated clock, which determine the advisor's CPU budget
  *   cpu_percent    the setting advisor.cpu_percent
- *   verbose        1 prints each swap
  *   seed           the hash seed
  *
  * tests/bench/advisor uses this program. */
@@ -19,7 +17,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/store/policy.h"
 #include "plugins/internal/advisor/advisor.h"
 
 #define START_MS 1700000000000ul
@@ -36,8 +33,8 @@ static struct {
     struct candidates candidates;
     struct advisor *advisor;
     const char *policy;
-    bool advises, is_auto, has_backlog;
-    uint64_t now_ms, ttl_ms, cpu_ns, n_events, memory_bytes, n_swaps;
+    bool advises, has_backlog;
+    uint64_t now_ms, ttl_ms, cpu_ns, n_events, memory_bytes;
 } run;
 
 static uint64_t argument(const char *name, uint64_t preset)
@@ -61,8 +58,7 @@ static void note_backlog(void *arg) { *(bool *)arg = true; }
 static void step_advisor(void)
 {
     const struct advisor_input input = {advisor_scope_of(run.store), run.policy, (uint32_t)argument("cpu_percent", 1),
-                                        run.is_auto, run.now_ms};
-    struct auto_swap swap;
+                                        run.now_ms};
 
     run.has_backlog = false;
     if (run.advisor == NULL && advisor_scope_fill(&input.scope) < ADVISOR_START_FILL) return;
@@ -74,15 +70,6 @@ static void step_advisor(void)
     run.cpu_ns += costs.cpu_ns;
     run.n_events += costs.n_events;
     if (costs.memory_bytes > run.memory_bytes) run.memory_bytes = costs.memory_bytes;
-    if (!run.is_auto || !advisor_choose(run.advisor, &swap)) return;
-    if (store_swap_policy(run.store, policy_named(swap.to), NULL) != 0) errx(1, "cannot swap to %s", swap.to);
-    for (uint32_t i = 0; i < store_n_partitions(run.store); i++)
-        while (store_swap_step(run.store, i, run.now_ms)) continue;
-    run.policy = policy_named(swap.to)->plugin->name;
-    run.n_swaps++;
-    if (argument("verbose", 0) != 0)
-        warnx("after %lu ms: %s (%.4f) to %s (%.4f)", run.now_ms - START_MS, swap.from, swap.from_ratio, swap.to,
-              swap.to_ratio);
 }
 
 /* serve() returns true for a miss. */
@@ -120,7 +107,7 @@ static struct request *read_trace(bool has_sizes, size_t *ret_n)
 
         requests[*ret_n] = (struct request){key, bytes < VALUE_BYTES_MAX ? (uint32_t)bytes : VALUE_BYTES_MAX};
     }
-    if (*ret_n < 3) errx(2, "the trace is too short");
+    if (*ret_n == 0) errx(2, "the trace is empty");
     return requests;
 }
 
@@ -129,9 +116,8 @@ static void print_estimates(void)
     static struct estimates e;
 
     if (run.advisor != NULL) advisor_estimate(run.advisor, &e);
-    printf(",\"cpu_ns\":%lu,\"events\":%lu,\"memory_bytes\":%lu,\"swaps\":%lu,\"rate\":%g,"
-           "\"policy\":\"%s\",\"policies\":{",
-           run.cpu_ns, run.n_events, run.memory_bytes, run.n_swaps, e.rate, run.policy);
+    printf(",\"cpu_ns\":%lu,\"events\":%lu,\"memory_bytes\":%lu,\"rate\":%g,\"policies\":{", run.cpu_ns, run.n_events,
+           run.memory_bytes, e.rate);
     for (uint32_t i = 0; i < e.n_policies; i++)
         printf("%s\"%s\":%.5f", i > 0 ? "," : "", e.policies[i].name, e.policies[i].miss_ratio);
     printf("},\"curve\":[");
@@ -142,21 +128,19 @@ static void print_estimates(void)
 static void replay(const struct request *requests, size_t n)
 {
     uint64_t ticked_ms = START_MS, per_s = argument("per_s", 50000);
-    uint64_t n_misses = 0, n_late_misses = 0;
+    uint64_t n_misses = 0;
 
     for (size_t i = 0; i < n; i++) {
         run.now_ms = START_MS + i * 1000 / per_s;
         bool is_miss = serve(requests[i]), is_tick = run.now_ms >= ticked_ms + TICK_MS;
 
         n_misses += is_miss;
-        n_late_misses += is_miss && i >= n - n / 3;
         if (is_tick) ticked_ms = run.now_ms;
         for (uint32_t k = 0; is_tick && k < store_n_partitions(run.store); k++)
             store_tick(run.store, k, run.now_ms, 1000);
         if (run.advises && (is_tick || run.has_backlog || i + 1 == n)) step_advisor();
     }
-    printf("{\"seconds\":%g,\"miss_ratio\":%.5f,\"last_third\":%.5f", (double)n / (double)per_s,
-           (double)n_misses / (double)n, (double)n_late_misses / (double)(n / 3));
+    printf("{\"seconds\":%g,\"miss_ratio\":%.5f", (double)n / (double)per_s, (double)n_misses / (double)n);
     if (run.advises) print_estimates();
     puts("}");
 }
@@ -168,9 +152,8 @@ int main(int argc, char **argv)
 
     if (argc < 4) errx(2, "usage: advisor_replay PLUGIN_DIR POLICY NAME=NUMBER... < TRACE");
     run.arguments = argv + 3;
-    run.is_auto = strcmp(argv[2], "auto") == 0;
-    run.advises = run.is_auto || argument("advise", 0) != 0;
-    run.policy = run.is_auto ? candidates_bundled[0] : argv[2];
+    run.advises = argument("advise", 0) != 0;
+    run.policy = argv[2];
     run.ttl_ms = argument("ttl_ms", 0);
     const struct store_settings settings = {.n_partitions = 16,
                                             .max_memory = argument("bytes", 0),

@@ -1,4 +1,4 @@
-"""This suite tests the advisor, eviction.policy = auto and traces, on one node and on a cluster.
+"""This suite tests the advisor and traces, on one node and on a cluster.
 
 Most tests read 600 keys in a loop from a cache of 500. LRU then always misses, LIRS misses about a fifth of the reads,
 and twice the memory holds all keys. These differences are far larger than any error of the estimates."""
@@ -15,7 +15,6 @@ from kit import where
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
 from kit.until import until
-from kit.wire import command
 
 # The full CPU budget keeps a slow build from pausing the simulations.
 SMALL = {"storage__max_items": 500, "storage__partitions": 4, "eviction__policy": "lru", "advisor__cpu_percent": 100}
@@ -126,7 +125,7 @@ def test_keys_without_a_ttl_take_up_space_under_a_volatile_policy(scene):
 
 
 def test_a_recommended_limit_includes_the_limits_of_databases(scene):
-    wire = scene.node(storage__max_memory="64MiB", database_DOT_1__max_memory="63MiB", eviction__policy="auto",
+    wire = scene.node(storage__max_memory="64MiB", database_DOT_1__max_memory="63MiB", eviction__policy="lirs",
                       advisor__cpu_percent=100).wire()
 
     def recommended():
@@ -162,48 +161,14 @@ def test_another_policy_is_simulated_only_if_it_is_listed_and_passes_its_check(s
     read_until(lambda: "random_c" in ratios(report(wire)), "the listed policy", wire)
 
 
-# ---- auto ------------------------------------------------------------------------------------------------------------
-
-
-@pytest.mark.slow
-def test_auto_swaps_logs_why_and_keeps_the_interval(scene):
-    node = scene.node(**SMALL)
-    wire = node.wire()
-    assert wire.ask("CONFIG", "SET", "eviction.policy", "auto") == "OK" and info(wire, "eviction_policy") == "lru"
-    assert "needs [advisor] enabled" in wire.ask("CONFIG", "SET", "advisor.enabled", "false")
-    read_until(lambda: report(wire)["nodes"][0]["last_swap"], "the swap", wire)
-    node.wait_log("auto changed the eviction policy: in the simulation of the recent reads")
-    assert report(wire)["auto"] and report(wire)["policy"] != "lru"
-    assert wire.ask("CONFIG", "GET", "eviction.policy")[1] == b"auto"
-
-    for policy in ("lru", "auto"):
-        assert wire.ask("CONFIG", "SET", "eviction.policy", policy) == "OK"
-    n_events = int(info(wire, "advisor_events"))
-    read_until(lambda: int(info(wire, "advisor_events")) > n_events + 40_000, "more evidence", wire)
-    assert info(wire, "advisor_swaps") == "1" and info(wire, "eviction_policy") == "lru"
-    assert wire.ask("CONFIG", "SET", "advisor.swap_interval", 0) == "OK"
-    read_until(lambda: info(wire, "eviction_policy") != "lru", "the second swap", wire)
-
-
-def test_a_swap_that_waits_for_a_script_does_not_block_signals(scene):
-    node = scene.node(**SMALL, server__command_timeout=0)
-    wire = node.wire()
-    assert wire.ask("CONFIG", "SET", "eviction.policy", "auto") == "OK"
-    ask_all(wire, [("SET", i, "v") for i in range(400)])
-    until(lambda: info(wire, "advisor_memory") != "0", "the simulations")
-    wire.send(command("EVAL", "for i = 1, 1e15 do if not redis.call('GET', i % 600) then redis.call('SET', i % 600, 1) "
-                      "end if i == 5e5 then redis.log(redis.LOG_WARNING, 'enough evidence') end end", 0))
-    until(lambda: "enough evidence" in node.log(), "the script", 120)
-    node.process.send_signal(signal.SIGTERM)
-    node.wait_log("shutdown 2/")
-    node.kill()
-    scene.nodes.remove(node)
-
-
-def test_auto_needs_the_plugin(scene):
-    assert info(scene.node(eviction__policy="auto").wire(), "eviction_policy") == "wtinylfu"
-    node = scene.node(wait=False, eviction__policy="auto", plugins__disable="advisor")
-    assert node.ended() == 2 and "remove advisor from [plugins] disable" in node.log(), node.log()
+def test_the_policy_auto_is_refused_with_a_pointer_to_the_advisor(scene):
+    wire = scene.node().wire()
+    for words in [("CONFIG", "SET", "eviction.policy", "auto"), ("CONFIG", "SET", "maxmemory-policy", "volatile-auto"),
+                  ("PLUGIN", "SWAP", "eviction", "auto")]:
+        assert "loomctl advise" in wire.ask(*words)
+    assert info(wire, "eviction_policy") == "wtinylfu"
+    node = scene.node(wait=False, eviction__policy="auto")
+    assert node.ended() == 2 and "loomctl advise" in node.log(), node.log()
 
 
 # ---- traces ----------------------------------------------------------------------------------------------------------
@@ -273,16 +238,13 @@ def started(scene, **options):
 
 
 @pytest.mark.slow
-def test_a_cluster_counts_readonly_reads_and_its_followers_adopt_the_choice(scene):
+def test_a_cluster_counts_readonly_reads(scene):
     cluster, wires = started(scene, cluster__groups=1)
     follower = 1 if cluster.status(0)["leaders"][0] == cluster.name(0) else 0
     reader = cluster.nodes[follower].wire(limit_s=60)
     assert reader.ask("READONLY") == "OK"
     read_until(lambda: all(shows_the_loop(report(wire)) for wire in wires), "estimates on all nodes", reader, wires[0])
     until(lambda: "following" in [report(wire, "LOCAL")["nodes"][0]["state"] for wire in wires], "a follower's state")
-    for wire in wires:
-        assert wire.ask("CONFIG", "SET", "eviction.policy", "auto") == "OK"
-    read_until(lambda: all(info(wire, "eviction_policy") != "lru" for wire in wires), "swaps", reader, wires[0])
 
 
 @pytest.mark.slow

@@ -211,7 +211,7 @@ def test_invalid_sections_are_refused_with_file_and_line(scene):
              "bad.ini:7: [database.2] max_memory = 2MiB: the limits of the databases add up to 5242880 bytes"),
             (FILE.format(node=4, queue=0, policy="none"), "bad.ini:5: [database.1] policy = none: a database needs"),
             (FILE.format(node=4, queue=1, policy="siev"), "bad.ini:5: [database.1] policy = siev: "),
-            (FILE.format(node=4, queue=1, policy="auto"), "bad.ini:5: [database.1] policy = auto: expected the name"),
+            (FILE.format(node=4, queue=1, policy="auto"), "bad.ini:5: [database.1] policy = auto: there is no auto"),
             ("[database.16]\nmax_memory = 1MiB\n", "bad.ini:2: unknown section [database.16]"),
             ("[plugins]\ndisable = pools\n[database.1]\nmax_memory = 1MiB\n", "needs plugin pools")):
         path = scene.file("bad.ini", text)

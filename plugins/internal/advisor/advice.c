@@ -200,9 +200,9 @@ static void recommend(struct advice *advice)
 {
     const struct estimates *total = &advice->total;
     double halving_loss = total->curve[CURVE_CURRENT - 1] - total->current_ratio;
-    bool has_better_policy = !total->is_auto && total->n_policies > 0 &&
-                             saves_enough(total->current_ratio, total->policies[0].miss_ratio,
-                                          POLICY_GAIN_OF_READS, POLICY_GAIN_OF_MISSES);
+    bool has_better_policy =
+        total->n_policies > 0 && saves_enough(total->current_ratio, total->policies[0].miss_ratio,
+                                              POLICY_GAIN_OF_READS, POLICY_GAIN_OF_MISSES);
     /* With a volatile- policy, a lower limit can make the node refuse writes. */
     bool may_halve = total->has_curve && !total->only_expiring && total->fill >= HALVING_FILL;
     bool is_loss_small = halving_loss <= HALVING_LOSS_OF_READS &&
@@ -216,9 +216,7 @@ static void recommend(struct advice *advice)
     else if (may_halve && is_loss_small) recommend_memory(advice, CURVE_CURRENT - 1);
     else advice->action = ADVICE_KEEP;
     if (advice->action != ADVICE_KEEP) return;
-    MESSAGE(advice, "Keep the settings. %s%s.",
-            total->is_auto ? "The node chooses its policy automatically"
-                           : "No other policy would miss clearly less",
+    MESSAGE(advice, "Keep the settings. No other policy would miss clearly less%s.",
             total->has_curve ? ", and more memory would gain little" : "");
 }
 

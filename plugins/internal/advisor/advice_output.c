@@ -62,27 +62,13 @@ static json_t *recommendation_json(const struct advice *advice)
     return json_null();
 }
 
-static json_t *swap_json(const struct auto_swap *swap)
-{
-    if (swap->time_ms == 0) return json_null();
-    json_t *reason = swap->from_ratio > 0
-                         ? json_sprintf("The new policy missed %.1f %% of the recent reads in the "
-                                        "simulation, and the old one missed %.1f %%.",
-                                        100 * swap->to_ratio, 100 * swap->from_ratio)
-                         : json_of_string("The node adopted the choice of the busiest leader.");
-
-    return JSON_OF({"time_ms", json_of_u64(swap->time_ms)}, {"from", json_of_string(swap->from)},
-                   {"to", json_of_string(swap->to)}, {"reason", reason});
-}
-
 static json_t *node_json(const struct estimates *node)
 {
     return JSON_OF({"name", json_of_string(node->node)},
                    {"state", json_of_string(advice_state_name(node->state))},
-                   {"policy", json_of_string(node->policy)}, {"auto", json_boolean(node->is_auto)},
+                   {"policy", json_of_string(node->policy)},
                    {"reads", json_of_decimal(node->n_reads, 0)},
-                   {"sample_rate", json_of_decimal(node->rate, 9)},
-                   {"last_swap", swap_json(&node->last_swap)});
+                   {"sample_rate", json_of_decimal(node->rate, 9)});
 }
 
 void advice_write_json(const struct advice *advice, bool is_cluster, struct text *out)
@@ -96,7 +82,6 @@ void advice_write_json(const struct advice *advice, bool is_cluster, struct text
         {"scope", json_of_string(is_cluster ? "cluster" : "node")},
         {"state", json_of_string(advice_state_name(total->state))},
         {"message", json_of_string(advice->message)}, {"policy", json_of_string(total->policy)},
-        {"auto", json_boolean(total->is_auto)},
         {"only_expiring", json_boolean(total->only_expiring)},
         {"max_memory", json_of_u64(total->max_bytes)}, {"max_items", json_of_u64(total->max_items)},
         {"progress", json_of_decimal(total->progress, 3)},
@@ -150,9 +135,9 @@ static void add_tables(const struct estimates *total, struct text *out)
 
     for (uint32_t i = 0; total->has_curve && i < CURVE_POINTS; i++)
         if (total->curve[i] > highest) highest = total->curve[i];
-    text_add(out, "The cache missed %.1f %% of %.0f reads with %s%s%s. The advisor sampled %.0f.\n",
+    text_add(out, "The cache missed %.1f %% of %.0f reads with %s%s. The advisor sampled %.0f.\n",
              100 * total->miss_ratio, total->n_reads, total->only_expiring ? "volatile-" : "",
-             total->policy, total->is_auto ? " (auto)" : "", total->n_sampled_reads);
+             total->policy, total->n_sampled_reads);
     text_add(out, "\n%-22s %8s  %7s\n", "POLICY", "MISSES", "CHANGE");
     for (const struct policy_estimate *p = total->policies; p < total->policies + total->n_policies;
          p++)

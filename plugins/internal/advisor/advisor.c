@@ -14,7 +14,6 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/store/logged.h"
-#include "plugins/internal/advisor/chooser.h"
 #include "plugins/internal/advisor/simulation.h"
 
 /* The rate is chosen so that a miniature with the present limit holds `target` entries. The target
@@ -29,8 +28,7 @@
 /* Unused CPU time is saved for this long. A part of the budget is kept for these savings and for
  * the costs outside advisor_step(). */
 #define SAVINGS_MS 15000.0
-#define AUTO_SAVINGS_MS 120000.0 /* A pause during a burst of traffic would delay a swap. */
-#define RESUME_MS 2500.0         /* A pause lasts until the time of this period has been saved. */
+#define RESUME_MS 2500.0 /* A pause lasts until the time of this period has been saved. */
 #define BUDGET_USED 0.8
 #define QUEUEING_NS 50u /* The CPU time that an I/O thread spends on one event. */
 
@@ -63,7 +61,6 @@ struct advisor {
     bool only_expiring;
     struct feed *feed;
     struct simulation *simulation; /* It has the candidates, and then the points of the curve. */
-    const char *policy;            /* The name of the plugin in use. */
     int current;                   /* The candidate in use, or -1 if that policy is not one. */
     struct advisor_scope scope;    /* The scope for which the simulation was last sized. */
     double rate, target, n_entries, listed_rate;
@@ -71,7 +68,6 @@ struct advisor {
     double credit_ns;
     bool is_paused;
     struct tally tally;
-    struct chooser chooser;
 };
 
 /* ---- miniatures ------------------------------------------------------------------------------ */
@@ -85,14 +81,6 @@ static uint32_t miniature_of_point(const struct advisor *a, uint32_t point)
 static bool is_running(const struct advisor *a, uint32_t i)
 {
     return i < a->simulation->n_miniatures && a->simulation->miniatures[i].instance != NULL;
-}
-
-static uint32_t running_candidates(const struct advisor *a)
-{
-    uint32_t mask = 0;
-
-    for (uint32_t i = 0; i < a->candidates->n; i++) mask |= (uint32_t)is_running(a, i) << i;
-    return mask;
 }
 
 static bool simulates_current(const struct advisor *a)
@@ -114,8 +102,6 @@ static void follow_policy(struct advisor *a, const char *name)
 {
     int current = candidates_find(a->candidates, name);
 
-    if (a->policy != NULL && strcmp(a->policy, name) != 0) chooser_note_swap(&a->chooser);
-    a->policy = name;
     if (current == a->current) return;
     a->current = current;
     a->tally.n_curve_reads = a->tally.n_curve_seen_reads = 0;
@@ -225,7 +211,7 @@ static double affordable_entries(double savings_left)
 static void keep_budget(struct advisor *a, const struct advisor_input *input, uint64_t spent_ns)
 {
     double ns_per_ms = input->cpu_percent * 1e4 * BUDGET_USED;
-    double savings_ns = (input->is_auto ? AUTO_SAVINGS_MS : SAVINGS_MS) * ns_per_ms;
+    double savings_ns = SAVINGS_MS * ns_per_ms;
     double earned_ns =
         a->stepped_ms == 0 ? savings_ns : (double)(input->now_ms - a->stepped_ms) * ns_per_ms;
 
@@ -314,23 +300,6 @@ static void count_sampled_reads(struct advisor *a)
         t->of_scale[i] += (double)counts->n_misses[miniature_of_point(a, i)] / a->rate;
 }
 
-static uint32_t current_for_chooser(const struct advisor *a)
-{
-    return simulates_current(a) ? (uint32_t)a->current : CHOOSER_REAL;
-}
-
-static void inform_chooser(struct advisor *a)
-{
-    const struct simulation_counts *counts = &a->simulation->counts;
-    const struct chooser_input input = {.n_reads = counts->n_reads,
-                                        .n_real_misses = counts->n_real_misses,
-                                        .n_misses = counts->n_misses,
-                                        .running_mask = running_candidates(a),
-                                        .current = current_for_chooser(a)};
-
-    if (counts->n_reads > 0) chooser_add(&a->chooser, &input);
-}
-
 struct advisor_costs advisor_step(struct advisor *a, const struct advisor_input *input)
 {
     uint64_t began_ns = clock_thread_ns();
@@ -342,7 +311,6 @@ struct advisor_costs advisor_step(struct advisor *a, const struct advisor_input 
     age_tally(a, input->now_ms);
     count_real_reads(a, &batch, &input->scope);
     count_sampled_reads(a);
-    inform_chooser(a);
     a->simulation->counts = (struct simulation_counts){0};
     follow_policy(a, input->policy);
     struct advisor_costs costs = {.n_events = batch.n_events,
@@ -356,11 +324,7 @@ struct advisor_costs advisor_step(struct advisor *a, const struct advisor_input 
     return costs;
 }
 
-void advisor_reset(struct advisor *a)
-{
-    a->tally = (struct tally){0};
-    a->chooser = (struct chooser){0};
-}
+void advisor_reset(struct advisor *a) { a->tally = (struct tally){0}; }
 
 /* ---- results --------------------------------------------------------------------------------- */
 
@@ -398,18 +362,4 @@ void advisor_estimate(const struct advisor *a, struct estimates *ret)
         ret->curve[i] = shifted_ratio(
             ret->current_ratio, t->of_scale[i] - t->of_scale[CURVE_CURRENT], t->n_curve_seen_reads);
     }
-}
-
-bool advisor_choose(const struct advisor *a, struct auto_swap *ret)
-{
-    const struct chooser *chooser = &a->chooser;
-    uint32_t from = current_for_chooser(a),
-             to = chooser_choice(chooser, running_candidates(a), from);
-
-    if (to == from) return false;
-    snprintf(ret->from, sizeof ret->from, "%s", a->policy);
-    snprintf(ret->to, sizeof ret->to, "%s", a->candidates->of[to].plugin->name);
-    ret->from_ratio = chooser->n_misses[from] / chooser->n_reads;
-    ret->to_ratio = chooser->n_misses[to] / chooser->n_reads;
-    return true;
 }

@@ -15,9 +15,8 @@
 /* This struct describes the real cache at one step. */
 struct advisor_input {
     struct advisor_scope scope; /* It must have a limit, and this node must lead a part of it. */
-    const char *policy;         /* The name of the plugin in use. The advisor keeps this pointer. */
+    const char *policy;         /* The name of the plugin in use. */
     uint32_t cpu_percent;       /* The budget, as a percentage of one core. */
-    bool is_auto;               /* True if the caller uses advisor_choose(). */
     uint64_t now_ms;            /* A monotonic time. */
 };
 
@@ -41,8 +40,5 @@ void advisor_reset(struct advisor *advisor);
 
 /* advisor_estimate() sets the state, the rate, the progress, the counts and the ratios in *ret. */
 void advisor_estimate(const struct advisor *advisor, struct estimates *ret);
-/* advisor_choose() returns true if auto should change the policy now. It then sets everything in
- * *ret except the time. */
-bool advisor_choose(const struct advisor *advisor, struct auto_swap *ret);
 
 #endif

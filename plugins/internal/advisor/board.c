@@ -71,24 +71,3 @@ struct estimates *board_copy(struct board *board, bool local, uint64_t now_ms, s
     pthread_mutex_unlock(&board->lock);
     return all;
 }
-
-bool board_leader_choice(struct board *board, uint64_t now_ms, const char *policy,
-                         char ret[ESTIMATES_NAME_BYTES])
-{
-    const struct estimates *busiest = NULL;
-    bool is_chosen = false;
-
-    if (LOAD_RELAXED(board->n_peers) == 0) return false;
-    pthread_mutex_lock(&board->lock);
-    for (uint32_t i = 0; i < board->n_peers; i++) {
-        const struct estimates *e = board->peers[i].estimates;
-
-        if (!is_recent(&board->peers[i], now_ms) || !e->is_auto || e->last_swap.time_ms == 0)
-            continue;
-        is_chosen |= strcmp(e->policy, policy) == 0;
-        if (busiest == NULL || e->n_reads > busiest->n_reads) busiest = e;
-    }
-    if (busiest != NULL) memcpy(ret, busiest->policy, ESTIMATES_NAME_BYTES);
-    pthread_mutex_unlock(&board->lock);
-    return busiest != NULL && !is_chosen;
-}

@@ -32,10 +32,5 @@ void board_receive(struct board *board, struct loom_slice message, uint64_t now_
 /* board_copy() returns this node's estimates, followed by those of the other nodes unless `local`
  * is true. The caller frees the array with MEM_OTHER. It is NULL if memory is exhausted. */
 struct estimates *board_copy(struct board *board, bool local, uint64_t now_ms, size_t *ret_n);
-/* board_leader_choice() stores the policy that auto uses on the node with the most reads. It
- * returns false if there is no such node, or if auto has chosen `policy` on any node. Leaders are
- * usually about equally busy, and a follower would otherwise alternate between their policies. */
-bool board_leader_choice(struct board *board, uint64_t now_ms, const char *policy,
-                         char ret[ESTIMATES_NAME_BYTES]);
 
 #endif

@@ -22,28 +22,18 @@ static double unpack_ratio(struct unpack *u)
 
 void estimates_pack(struct pack *p, const struct estimates *e)
 {
-    const double ratios[] = {e->fill,
-                             e->progress,
-                             e->rate,
-                             e->miss_ratio,
-                             e->current_ratio,
-                             e->last_swap.from_ratio,
-                             e->last_swap.to_ratio};
+    const double ratios[] = {e->fill, e->progress, e->rate, e->miss_ratio, e->current_ratio};
 
     pack_u8(p, ESTIMATES_VERSION);
     pack_text(p, e->node);
     pack_text(p, e->policy);
     pack_u8(p, (uint8_t)e->state);
-    pack_u8(p, (uint8_t)(e->is_auto | e->only_expiring << 1 | e->has_curve << 2 |
-                         e->is_bound_by_items << 3));
+    pack_u8(p, (uint8_t)(e->only_expiring | e->has_curve << 1 | e->is_bound_by_items << 2));
     pack_u64(p, e->max_bytes);
     pack_u64(p, e->max_items);
     pack_u64(p, e->reserved_bytes);
     pack_u64(p, (uint64_t)e->n_reads);
     pack_u64(p, (uint64_t)e->n_sampled_reads);
-    pack_u64(p, e->last_swap.time_ms);
-    pack_text(p, e->last_swap.from);
-    pack_text(p, e->last_swap.to);
     for (size_t i = 0; i < sizeof ratios / sizeof *ratios; i++) pack_ratio(p, ratios[i]);
     for (uint32_t i = 0; i < CURVE_POINTS; i++) pack_ratio(p, e->curve[i]);
     pack_u8(p, (uint8_t)e->n_policies);
@@ -56,13 +46,7 @@ void estimates_pack(struct pack *p, const struct estimates *e)
 bool estimates_unpack(struct loom_slice message, struct estimates *e)
 {
     struct unpack u = unpack_of(message);
-    double *const ratios[] = {&e->fill,
-                              &e->progress,
-                              &e->rate,
-                              &e->miss_ratio,
-                              &e->current_ratio,
-                              &e->last_swap.from_ratio,
-                              &e->last_swap.to_ratio};
+    double *const ratios[] = {&e->fill, &e->progress, &e->rate, &e->miss_ratio, &e->current_ratio};
 
     *e = (struct estimates){0};
     if (unpack_u8(&u) != ESTIMATES_VERSION) return false;
@@ -72,18 +56,14 @@ bool estimates_unpack(struct loom_slice message, struct estimates *e)
 
     if (state >= ADVISOR_STATES) return false;
     e->state = state;
-    e->is_auto = flags & 1;
-    e->only_expiring = flags & 2;
-    e->has_curve = flags & 4;
-    e->is_bound_by_items = flags & 8;
+    e->only_expiring = flags & 1;
+    e->has_curve = flags & 2;
+    e->is_bound_by_items = flags & 4;
     e->max_bytes = unpack_u64(&u);
     e->max_items = unpack_u64(&u);
     e->reserved_bytes = unpack_u64(&u);
     e->n_reads = (double)unpack_u64(&u);
     e->n_sampled_reads = (double)unpack_u64(&u);
-    e->last_swap.time_ms = unpack_u64(&u);
-    unpack_text(&u, e->last_swap.from, sizeof e->last_swap.from);
-    unpack_text(&u, e->last_swap.to, sizeof e->last_swap.to);
     for (size_t i = 0; i < sizeof ratios / sizeof *ratios; i++) *ratios[i] = unpack_ratio(&u);
     for (uint32_t i = 0; i < CURVE_POINTS; i++) e->curve[i] = unpack_ratio(&u);
     if ((e->n_policies = unpack_u8(&u)) > CANDIDATES_MAX) return false;

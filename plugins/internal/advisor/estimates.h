@@ -30,18 +30,10 @@ struct policy_estimate {
     double miss_ratio;
 };
 
-/* This struct describes the last swap that auto has made. time_ms is 0 if there was none. */
-struct auto_swap {
-    uint64_t time_ms;
-    char from[ESTIMATES_NAME_BYTES], to[ESTIMATES_NAME_BYTES];
-    /* The recent miss ratios of both policies, or 0 if the node has followed a leader's choice. */
-    double from_ratio, to_ratio;
-};
-
 struct estimates {
     char node[ESTIMATES_NAME_BYTES], policy[ESTIMATES_NAME_BYTES];
     enum advisor_state state;
-    bool is_auto, only_expiring;
+    bool only_expiring;
     uint64_t max_bytes, max_items;
     uint64_t reserved_bytes; /* The databases' own limits, which max_bytes does not include. */
     bool is_bound_by_items;  /* True if the cache is nearer to max_items than to max_bytes. */
@@ -56,7 +48,6 @@ struct estimates {
     struct policy_estimate policies[CANDIDATES_MAX];
     bool has_curve;
     double curve[CURVE_POINTS];
-    struct auto_swap last_swap;
 };
 
 void estimates_pack(struct pack *p, const struct estimates *estimates);

@@ -203,9 +203,6 @@ static void advisor_statistics(struct statistics_reader *f)
     STATISTIC(f, "advisor_memory", LOAD_RELAXED(w->memory_bytes),
               GAUGE("loomcache_advisor_memory_bytes",
                     "Memory of the advisor's simulations, which is outside the memory limit."));
-    STATISTIC(f, "advisor_swaps", LOAD_RELAXED(w->n_swaps),
-              COUNTER("loomcache_advisor_swaps_total",
-                      "Changes of the eviction policy that eviction.policy = auto has made."));
 }
 
 /* ---- hooks ----------------------------------------------------------------------------------- */

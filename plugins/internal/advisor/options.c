@@ -35,16 +35,6 @@ static bool list_names(const struct config *config, struct names *ret)
     return true;
 }
 
-bool advisor_allows(const struct config *config, const char *name)
-{
-    struct names names;
-
-    list_names(config, &names);
-    for (uint32_t i = 0; i < names.n; i++)
-        if (strcmp(names.of[i], name) == 0) return true;
-    return false;
-}
-
 static int check_one_listed(struct config *config, const char *name, struct error *error)
 {
     const struct plugin *plugin;
@@ -136,13 +126,6 @@ int advisor_apply_enabled(struct server *server, struct error *error)
     return 0;
 }
 
-static int offer_auto(struct config *config, char *const *environment, struct error *error)
-{
-    (void)environment, (void)error;
-    config->has_policy_chooser = true;
-    return 0;
-}
-
 static int check_advisor(const struct config *config, struct error *error)
 {
     struct names names;
@@ -152,10 +135,6 @@ static int check_advisor(const struct config *config, struct error *error)
                          "too many policies in [advisor] policies: expected at most %u besides the "
                          "bundled ones",
                          CANDIDATES_LISTED_MAX);
-    if (config_policy_is_auto(config) && !advisor_config(config)->enabled)
-        return error_set(error, LOOM_E_CONFIG,
-                         "invalid configuration: [eviction] policy = auto needs [advisor] enabled "
-                         "= true. Enable the advisor, or name a policy");
     return 0;
 }
 
@@ -168,20 +147,15 @@ static const struct config_def defs[] = {
         .apply = advisor_apply_enabled),
     CONFIG_DEF("advisor", "policies", STR, policies, "", 0, 1024,
         "Up to five eviction plugins that are simulated in addition to the bundled ones, "
-        "separated by commas. They run inside the node, and auto may choose them.",
+        "separated by commas. They run inside the node.",
         .apply = advisor_check_listed),
     CONFIG_DEF("advisor", "cpu_percent", U32, cpu_percent, "1", 1, 100,
         "The CPU time that the simulations may use, as a percentage of one core. If that is too "
         "little, they sample fewer keys and then pause.",
         .apply = config_read_on_use),
-    CONFIG_DEF("advisor", "swap_interval", MS, swap_interval_ms, "10min", 0, 7 * DAY_MS,
-        "The minimum time between two changes of the policy with [eviction] policy = auto.",
-        .apply = config_read_on_use),
     {0},
 };
 /* clang-format on */
 
-const struct config_table advisor_options = {.defs = defs,
-                                             .values_bytes = sizeof(struct advisor_config),
-                                             .prepare = offer_auto,
-                                             .check = check_advisor};
+const struct config_table advisor_options = {
+    .defs = defs, .values_bytes = sizeof(struct advisor_config), .check = check_advisor};

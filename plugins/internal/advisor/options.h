@@ -9,7 +9,7 @@
 struct advisor_config {
     bool enabled;
     const char *policies;
-    uint32_t cpu_percent, swap_interval_ms;
+    uint32_t cpu_percent;
     bool is_enabled; /* An atomic copy of `enabled`, which needs no lock. */
 };
 
@@ -24,8 +24,6 @@ static inline const struct advisor_config *advisor_config(const struct config *c
 int advisor_apply_enabled(struct server *server, struct error *error);
 /* advisor_check_listed() loads the policies of advisor.policies and runs their pre-flight check. */
 int advisor_check_listed(struct server *server, struct error *error);
-/* advisor_allows() returns true if the policy is bundled or listed. */
-bool advisor_allows(const struct config *config, const char *name);
 
 /* advisor_load_candidates() opens the list and fills it. It logs and skips a policy that cannot be
  * loaded. advisor_candidates_digest() returns a number that changes when that list would. */

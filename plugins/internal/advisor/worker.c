@@ -1,23 +1,15 @@
-/* This file connects the advisor to a node: its thread, its settings and its policy swaps (see
- * worker.h). */
+/* This file connects the advisor to a node: its thread and its settings (see worker.h). */
 #include "plugins/internal/advisor/worker.h"
 
 #include <string.h>
 
 #include "core/base/log.h"
-#include "core/server/plugins.h"
 #include "core/store/extension.h"
-#include "core/store/policy.h"
 #include "plugins/internal/advisor/options.h"
 
 static const struct plugin *policy_in_use(const struct server *server)
 {
     return __atomic_load_n(&server->config->eviction_plugin, __ATOMIC_ACQUIRE);
-}
-
-static bool is_auto(const struct advisor_worker *w)
-{
-    return LOAD_RELAXED(w->server->config->is_policy_auto);
 }
 
 /* state_of_node() returns ADVISOR_COLLECTING if the node should simulate, and otherwise the reason
@@ -48,7 +40,7 @@ static void describe_node(const struct advisor_worker *w, struct estimates *e)
 
     if (state != ADVISOR_COLLECTING || e->max_bytes != scope.max_bytes ||
         e->max_items != scope.max_items)
-        *e = (struct estimates){.state = state, .last_swap = e->last_swap};
+        *e = (struct estimates){.state = state};
     if (e->state != ADVISOR_READY) e->state = state;
     if (strcmp(e->policy, policy) != 0) {
         e->has_curve = false;
@@ -58,7 +50,6 @@ static void describe_node(const struct advisor_worker *w, struct estimates *e)
     }
     snprintf(e->node, sizeof e->node, "%s", config->node.id);
     snprintf(e->policy, sizeof e->policy, "%s", policy);
-    e->is_auto = is_auto(w);
     e->only_expiring = LOAD_RELAXED(config->only_expiring);
     e->max_bytes = scope.max_bytes;
     e->max_items = scope.max_items;
@@ -140,84 +131,11 @@ static uint32_t prepare_simulation(struct advisor_worker *w)
     return cpu_percent;
 }
 
-static bool may_swap(const struct advisor_worker *w, const struct auto_swap *swap)
-{
-    const struct config *config = w->server->config;
-    uint32_t interval_ms = advisor_config(config)->swap_interval_ms;
-
-    return config_policy_is_auto(config) && !LOAD_RELAXED(w->server->stopping) &&
-           strcmp(config->eviction_plugin->name, swap->from) == 0 &&
-           advisor_allows(config, swap->to) && store_swap_left(w->server->store) == 0 &&
-           (w->swapped_ms == 0 || clock_boot_ms() - w->swapped_ms >= interval_ms);
-}
-
-static void log_swap(const struct auto_swap *swap)
-{
-    if (swap->from_ratio > 0)
-        LOG_INFO("advisor",
-                 "auto changed the eviction policy: in the simulation of the recent reads, %s "
-                 "missed %.1f %% and %s missed %.1f %%",
-                 swap->to, 100 * swap->to_ratio, swap->from, 100 * swap->from_ratio);
-    else
-        LOG_INFO("advisor",
-                 "auto changed the eviction policy: this node leads no Raft group, and the busiest "
-                 "leader has chosen %s instead of %s",
-                 swap->to, swap->from);
-}
-
-/* wait_for_scripts() returns once each partition has been unlocked. A swap must not wait for a long
- * script with the configuration locked, because the node could then not even handle a signal. */
-static void wait_for_scripts(struct store *store)
-{
-    for (uint32_t i = 0; i < store_n_partitions(store); i++) {
-        stall_lock(&store_partition(store, i)->lock);
-        partition_unlock(store_partition(store, i));
-    }
-}
-
-static void swap_if_allowed(struct advisor_worker *w, struct auto_swap *swap)
-{
-    struct config *config = w->server->config;
-    const struct plugin *plugin;
-    struct error error;
-
-    wait_for_scripts(w->server->store);
-    config_lock(config);
-    if (!may_swap(w, swap)) {
-        config_unlock(config);
-        return;
-    }
-    int rc = config_load_plugin(config, PLUGIN_EVICTION, swap->to, &plugin, &error);
-
-    if (rc == 0) rc = plugins_swap_policy(w->server, plugin, config->only_expiring, &error);
-    config_unlock(config);
-    w->swapped_ms = clock_boot_ms();
-    if (rc != 0) {
-        LOG_WARN("advisor", "auto cannot change the eviction policy to %s: %s", swap->to,
-                 error.text);
-        return;
-    }
-    log_swap(swap);
-    swap->time_ms = clock_unix_ms();
-    w->last_swap = *swap;
-    METRIC_ADD(w->n_swaps, 1);
-}
-
-/* follows_leader() returns true if a node without a simulation should adopt a leader's policy, so
- * that it has a good one after a failover. */
-static bool follows_leader(struct advisor_worker *w, enum advisor_state state,
-                           struct auto_swap *ret)
-{
-    if (state != ADVISOR_FOLLOWING || !is_auto(w)) return false;
-    snprintf(ret->from, sizeof ret->from, "%s", policy_in_use(w->server)->name);
-    return board_leader_choice(&w->board, clock_boot_ms(), ret->from, ret->to);
-}
-
 static void simulate_events(struct advisor_worker *w, bool must_reset, struct estimates *ret)
 {
     uint32_t cpu_percent = prepare_simulation(w);
     const struct advisor_input input = {advisor_scope_of(w->server->store),
-                                        policy_in_use(w->server)->name, cpu_percent, is_auto(w),
+                                        policy_in_use(w->server)->name, cpu_percent,
                                         clock_boot_ms()};
 
     if (w->advisor == NULL || state_of_node(w, &input.scope) != ADVISOR_COLLECTING) return;
@@ -238,14 +156,9 @@ static void work_once(struct advisor_worker *w, bool must_reset)
     const struct advisor_scope scope = advisor_scope_of(w->server->store);
     enum advisor_state state = state_of_node(w, &scope);
     struct estimates estimates = {0};
-    struct auto_swap swap = {0};
 
     if (state == ADVISOR_COLLECTING) simulate_events(w, must_reset, &estimates);
     else end_simulation(w);
-    if (w->advisor != NULL ? is_auto(w) && advisor_choose(w->advisor, &swap)
-                           : follows_leader(w, state, &swap))
-        swap_if_allowed(w, &swap);
-    estimates.last_swap = w->last_swap;
     board_set_own(&w->board, &estimates);
     STORE_RELAXED(w->cpu_ns, clock_thread_ns());
 }
@@ -320,8 +233,7 @@ void advisor_worker_tick(struct advisor_worker *w)
     const struct advisor_scope scope = advisor_scope_of(w->server->store);
     enum advisor_state state = state_of_node(w, &scope);
     bool is_simulating = LOAD_RELAXED(w->is_simulating);
-    bool has_work = is_simulating != (state == ADVISOR_COLLECTING) ||
-                    follows_leader(w, state, &(struct auto_swap){0});
+    bool has_work = is_simulating != (state == ADVISOR_COLLECTING);
 
     if (is_simulating) {
         uint64_t activity = activity_of(w->server, &scope), now_ms = clock_boot_ms();

@@ -1,5 +1,4 @@
-/* The worker runs a node's advisor on a thread of its own, and makes the swaps of
- * eviction.policy = auto.
+/* The worker runs a node's advisor on a thread of its own.
  *
  * The thread starts when there is first something to simulate, and has no timer. The node's tick
  * wakes it if the store has had traffic or the state has changed. A backlog of events wakes it too.
@@ -27,14 +26,13 @@ struct advisor_worker { /* A zeroed struct is a worker that has not started. */
 
     /* The thread writes these relaxed atomics. */
     bool is_simulating;
-    uint64_t cpu_ns, n_events, n_dropped, memory_bytes, n_swaps;
+    uint64_t cpu_ns, n_events, n_dropped, memory_bytes;
 
     /* The thread owns these members. */
     struct candidates candidates;
     struct advisor *advisor;
-    uint64_t candidates_digest, swapped_ms;
+    uint64_t candidates_digest;
     bool only_expiring;
-    struct auto_swap last_swap;
 };
 
 /* advisor_worker_tick() wakes or starts the thread if necessary, and sends the estimates to the

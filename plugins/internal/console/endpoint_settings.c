@@ -68,7 +68,7 @@ static struct loom_slice take_loaded_policy(struct loom_slice *replies)
 static void emit_policies(struct console_request *request)
 {
     const struct text *files = &request->console->policies;
-    struct loom_slice names[2 * POLICIES_MAX + 1];
+    struct loom_slice names[2 * POLICIES_MAX];
     char current[CONFIG_POLICY_BYTES];
     struct reply_token list;
     size_t n = 0;
@@ -76,7 +76,6 @@ static void emit_policies(struct console_request *request)
     if (!console_take_reply(request, &list)) return;
     for (size_t at = 0; !files->failed && at < files->used; at += names[n++].len + 1)
         names[n] = WORD(files->at + at);
-    if (command_find(WORD("loom.advisor")) != NULL) names[n++] = WORD("auto");
     for (uint64_t i = 0; i < list.n_elements && n < sizeof names / sizeof *names; i++) {
         names[n] = take_loaded_policy(&request->replies);
         n += names[n].len > 0;

@@ -42,15 +42,6 @@ static int check_sections(const struct config *config, struct error *error)
                                LOOM_E_CONFIG, error);
 }
 
-static int verify_policy(const struct option_value *value, struct error *error)
-{
-    const char *prefix_end = strchr(value->as.text, '-');
-
-    if (strcmp(prefix_end != NULL ? prefix_end + 1 : value->as.text, "auto") != 0) return 0;
-    return error_set(error, LOOM_E_CONFIG,
-                     "expected the name of a policy, or an empty value to follow eviction.policy");
-}
-
 /* Only [database.1] is described, as the example for all sixteen sections. */
 /* clang-format off */
 #define DATABASE_DEFS(n)                                                                           \
@@ -62,7 +53,7 @@ static int verify_policy(const struct option_value *value, struct error *error)
     CONFIG_DEF("database." #n, "policy", STR, policy[n], "", 0, CONFIG_POLICY_BYTES - 1,           \
         "The eviction policy of this database, named as in eviction.policy. It needs max_memory. " \
         "If empty, the database follows eviction.policy.",                                         \
-        .verify = verify_policy, .apply = pools_apply, .with_section = true,                       \
+        .apply = pools_apply, .with_section = true,                       \
         .is_hidden = n != 1),                                                                      \
     CONFIG_DEF("database." #n, "sharded", BOOL, is_sharded[n], "true", 0, 0,                       \
         "If false, a cluster keeps all keys of this database in one Raft group, so that "          \

@@ -15,7 +15,6 @@ const STATE_TITLES = {
   disabled: "The advisor is disabled",
 };
 const POLICY_NOTES = {
-  auto: "The node will follow the advisor, and swap the policy whenever another is clearly better.",
   none: "The node will evict nothing, and will refuse writes when its memory is full.",
 };
 
@@ -76,8 +75,7 @@ function figures(report) {
 
   return tiles(
     { label: "Policy", figure: report.policy,
-      detail: (report.auto ? "Chosen automatically" : "Set by eviction.policy")
-        + (report.only_expiring ? ", for keys with a TTL" : "") },
+      detail: report.only_expiring ? "For keys with a TTL" : "For all keys" },
     { label: "Measured miss ratio", figure: format.percent(report.miss_ratio),
       detail: `${format.count(report.reads)} reads` },
     { label: "Best estimate", figure: format.percent(best?.miss_ratio),
@@ -90,12 +88,11 @@ function policiesTable({ current, policies }, report) {
   const simulated = report?.policies.map((policy) => policy.name) ?? [];
   const rows = [...new Set([...simulated, ...policies])];
   const worst = Math.max(...simulated.map((name) => estimateOf(report, name)));
-  const active = [withoutPrefix(current), report?.auto && "auto", report?.auto && report.policy];
+  const isSet = (name) => name === withoutPrefix(current);
   const isBest = (name) => name === simulated[0];
   const colorOf = (name) =>
-    (active.includes(name) ? "series-1" : isBest(name) ? "series-2" : "series-other");
+    (isSet(name) ? "series-1" : isBest(name) ? "series-2" : "series-other");
   // In a cluster, another node may have missed the swap to the current policy, or restarted since.
-  const isSet = (name) => name === (report?.auto ? "auto" : withoutPrefix(current));
   const swapButton = (name) => session().can.swap_policy && policies.includes(name)
     && (session().cluster || !isSet(name))
     && h("button.button.small", {
@@ -104,9 +101,9 @@ function policiesTable({ current, policies }, report) {
       onclick: () => confirmSwap(name, current, report),
     }, isSet(name) ? "Repeat" : "Swap");
 
-  return table({ label: "Policies", rows, key: String, isSelected: (n) => active.includes(n) },
+  return table({ label: "Policies", rows, key: String, isSelected: isSet },
     { title: "Policy", cell: (name) => h(".row", h("strong", name),
-      active.includes(name) && badge("note", "in use"), isBest(name) && badge("ok", "best")) },
+      isSet(name) && badge("note", "in use"), isBest(name) && badge("ok", "best")) },
     simulated.length > 0 && [
       { title: "Estimated miss ratio", class: "bar", cell: (name) => (simulated.includes(name)
         ? metered(format.percent(estimateOf(report, name)), estimateOf(report, name) / worst,
@@ -159,17 +156,12 @@ function curveView(report) {
 }
 
 function nodesCard({ nodes }) {
-  const swapText = ({ last_swap: swap }) => (swap
-    ? `${format.dateTime(swap.time_ms)}, from ${swap.from}: ${swap.reason}` : format.MISSING);
-
-  if (nodes.length < 2 && !nodes[0]?.last_swap) return null;
+  if (nodes.length < 2) return null;
   return card({ title: "Policy of each node", name: "nodes" },
     table({ label: "Policy of each node", rows: nodes },
       { title: "Node", cell: (node) => node.name || session().node },
-      { title: "Policy", cell: (node) => [node.policy ?? format.MISSING, node.auto && " (auto)"] },
-      textColumn("Advisor", "state"),
-      nodes.some((node) => node.last_swap)
-        && { title: "Last automatic swap", class: "wrap", cell: swapText }));
+      textColumn("Policy", "policy"),
+      textColumn("Advisor", "state")));
 }
 
 export default {

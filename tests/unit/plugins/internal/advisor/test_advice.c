@@ -4,7 +4,6 @@
 #include "core/base/mem.h"
 #include "plugins/internal/advisor/advice.h"
 #include "plugins/internal/advisor/board.h"
-#include "plugins/internal/advisor/chooser.h"
 #include "plugins/internal/advisor/trace_recorder.h"
 
 static struct estimates ready(double n_reads, double lru, double arc)
@@ -44,8 +43,6 @@ Test(advice, recommends_one_change_only_if_it_is_worth_it)
     cr_assert_str_eq(command_for(node), "CONFIG SET eviction.policy arc");
     node.only_expiring = true;
     cr_assert_str_eq(command_for(node), "CONFIG SET eviction.policy volatile-arc");
-    node.is_auto = true;
-    cr_assert_str_eq(command_for(node), "CONFIG SET storage.max_memory 2000");
     node = ready(1e6, 0.3, 0.3);
     node.curve[1] = 0.3;
     cr_assert_str_eq(command_for(node), "CONFIG SET storage.max_memory 500");
@@ -91,54 +88,6 @@ Test(board, keeps_only_complete_and_recent_messages)
     mem_free(MEM_OTHER, board_copy(&board, false, 1 + BOARD_EXPIRY_MS, &n));
     cr_assert_eq(n, 1);
     board_free(&board);
-}
-
-Test(board, lets_a_follower_keep_the_choice_of_any_leader)
-{
-    const struct estimates leaders[] = {
-        {.node = "a", .policy = "arc", .is_auto = true, .n_reads = 1000, .last_swap.time_ms = 1},
-        {.node = "b", .policy = "lirs", .is_auto = true, .n_reads = 1001, .last_swap.time_ms = 1}};
-    static struct board board;
-    char message[ESTIMATES_PACKED_BYTES], choice[ESTIMATES_NAME_BYTES];
-
-    for (size_t i = 0; i < 2; i++) {
-        struct pack p = pack_into(message, sizeof message);
-
-        estimates_pack(&p, &leaders[i]);
-        board_receive(&board, packed(&p), 1);
-    }
-    cr_assert(board_leader_choice(&board, 1, "lru", choice) && strcmp(choice, "lirs") == 0);
-    cr_assert_not(board_leader_choice(&board, 1, "arc", choice));
-    board_free(&board);
-}
-
-/* count_swaps() gives the chooser 1000 batches of 1000 reads. The better of two policies changes after each period. */
-static uint32_t count_swaps(uint64_t n_better, uint64_t n_worse, uint32_t period)
-{
-    struct chooser chooser = {0};
-    uint32_t current = 0, n_swaps = 0;
-
-    for (uint32_t i = 0; i < 1000; i++) {
-        uint64_t n_misses[2] = {n_worse, n_worse};
-
-        n_misses[1 - i / period % 2] = n_better;
-        chooser_add(&chooser, &(struct chooser_input){
-                                  .n_reads = 1000, .n_misses = n_misses, .running_mask = 3, .current = current});
-        if (chooser_choice(&chooser, 3, current) == current) continue;
-        current = 1 - current;
-        chooser_note_swap(&chooser);
-        n_swaps++;
-    }
-    return n_swaps;
-}
-
-Test(chooser, follows_lasting_differences_and_does_not_flap)
-{
-    cr_assert_eq(count_swaps(290, 300, 1000), 1);
-    cr_assert_eq(count_swaps(200, 300, 250), 4);
-    cr_assert_eq(count_swaps(1, 3, 1000), 1);
-    cr_assert_eq(count_swaps(298, 300, 1000), 0);
-    cr_assert_eq(count_swaps(280, 300, 5), 0);
 }
 
 /* The expected value is the reference implementation's test vector for eight bytes. */

@@ -59,7 +59,7 @@ static bool look_aside(struct store *store, const struct workload *w, uint32_t n
 static void step(struct advisor *advisor, struct store *store, uint32_t excluded_dbs)
 {
     static uint64_t now_ms;
-    struct advisor_input input = {advisor_scope_of(store), "lru", 100, false, now_ms += 1000};
+    struct advisor_input input = {advisor_scope_of(store), "lru", 100, now_ms += 1000};
 
     input.scope.excluded_dbs = excluded_dbs;
     cr_assert_leq(advisor_step(advisor, &input).memory_bytes, 16u << 20);
@@ -148,7 +148,7 @@ Test(advisor, pauses_when_its_cpu_time_is_used_up_and_resumes_later)
     const struct workload w = {0};
     struct store *store = open_cache("lru", 0, 100);
     struct advisor *advisor = advisor_new(store, &candidates, false, NULL, NULL);
-    struct advisor_input input = {advisor_scope_of(store), "lru", 1, false, 1};
+    struct advisor_input input = {advisor_scope_of(store), "lru", 1, 1};
     uint64_t n_events = 1;
     uint32_t number = 0;
 
