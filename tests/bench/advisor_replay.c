@@ -9,6 +9,7 @@
  *   advise         1 runs the advisor
  *   per_s          the requests per second of the simulated clock, which determine the advisor's CPU budget
  *   cpu_percent    the setting advisor.cpu_percent
+ *   counted        the miss ratio covers only this many requests at the end
  *   seed           the hash seed
  *
  * tests/bench/advisor uses this program. */
@@ -116,8 +117,8 @@ static void print_estimates(void)
     static struct estimates e;
 
     if (run.advisor != NULL) advisor_estimate(run.advisor, &e);
-    printf(",\"cpu_ns\":%lu,\"events\":%lu,\"memory_bytes\":%lu,\"rate\":%g,\"policies\":{", run.cpu_ns, run.n_events,
-           run.memory_bytes, e.rate);
+    printf(",\"cpu_ns\":%lu,\"events\":%lu,\"memory_bytes\":%lu,\"rate\":%g,\"reads\":%.0f,\"ready\":%d,\"policies\":{",
+           run.cpu_ns, run.n_events, run.memory_bytes, e.rate, e.n_reads, e.state == ADVISOR_READY);
     for (uint32_t i = 0; i < e.n_policies; i++)
         printf("%s\"%s\":%.5f", i > 0 ? "," : "", e.policies[i].name, e.policies[i].miss_ratio);
     printf("},\"curve\":[");
@@ -128,19 +129,19 @@ static void print_estimates(void)
 static void replay(const struct request *requests, size_t n)
 {
     uint64_t ticked_ms = START_MS, per_s = argument("per_s", 50000);
-    uint64_t n_misses = 0;
+    uint64_t n_misses = 0, n_counted = argument("counted", n);
 
     for (size_t i = 0; i < n; i++) {
         run.now_ms = START_MS + i * 1000 / per_s;
         bool is_miss = serve(requests[i]), is_tick = run.now_ms >= ticked_ms + TICK_MS;
 
-        n_misses += is_miss;
+        n_misses += is_miss && i + n_counted >= n;
         if (is_tick) ticked_ms = run.now_ms;
         for (uint32_t k = 0; is_tick && k < store_n_partitions(run.store); k++)
             store_tick(run.store, k, run.now_ms, 1000);
         if (run.advises && (is_tick || run.has_backlog || i + 1 == n)) step_advisor();
     }
-    printf("{\"seconds\":%g,\"miss_ratio\":%.5f", (double)n / (double)per_s, (double)n_misses / (double)n);
+    printf("{\"seconds\":%g,\"miss_ratio\":%.5f", (double)n / (double)per_s, (double)n_misses / (double)n_counted);
     if (run.advises) print_estimates();
     puts("}");
 }

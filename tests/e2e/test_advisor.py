@@ -3,8 +3,10 @@
 Most tests read 600 keys in a loop from a cache of 500. LRU then always misses, LIRS misses about a fifth of the reads,
 and twice the memory holds all keys. These differences are far larger than any error of the estimates."""
 import contextlib
+import itertools
 import json
 import pathlib
+import random
 import signal
 import struct
 import subprocess
@@ -12,7 +14,8 @@ import subprocess
 import pytest
 
 from kit import where
-from kit.cluster import Cluster
+from kit.cache_cluster import cache_cluster
+from kit.cluster import Cluster, lead
 from kit.durable import Durable, ask_all
 from kit.until import until
 
@@ -22,12 +25,12 @@ KEYS = [f"secret-name-{i}" for i in range(600)]
 FIXTURES = where.build() / "tests" / "fixtures"
 
 
-def read_loop(reader, writer=None, keys=KEYS):
+def read_loop(reader, writer=None, keys=KEYS, value="secret-value"):
     """Reads each key once and writes the missing ones. A cluster may refuse some commands for a moment."""
     for at in range(0, len(keys), 50):
         batch = keys[at:at + 50]
         values = ask_all(reader, [("GET", key) for key in batch])
-        ask_all(writer or reader, [("SET", key, "secret-value") for key, value in zip(batch, values) if value is None])
+        ask_all(writer or reader, [("SET", key, value) for key, found in zip(batch, values) if found is None])
 
 
 def report(wire, *words):
@@ -49,7 +52,7 @@ def shows_the_loop(advice):
 
 
 def read_until(condition, what, reader, writer=None):
-    until(lambda: read_loop(reader, writer) or condition(), what, 120)
+    until(lambda: read_loop(reader, writer, KEYS * 3) or condition(), what, 120)
 
 
 def loomctl(node, *words):
@@ -89,6 +92,8 @@ def check_advice(node):
     assert 0 < int(info(wire, "advisor_memory")) < 16 << 20 and wire.ask("PLUGIN", "LIST") == plugins
     assert wire.ask(*advice["recommendation"]["command"].split()) == "OK"
     assert report(wire)["policy"] == advice["recommendation"]["policy"] != "lru"
+    assert report(wire)["state"] == "collecting"
+    read_until(lambda: report(wire)["state"] != "collecting", "the estimates for the new policy", wire)
     assert wire.ask("CONFIG", "RESETSTAT") == "OK"
     until(lambda: report(wire)["state"] == "collecting", "the reset")
 
@@ -125,14 +130,14 @@ def test_keys_without_a_ttl_take_up_space_under_a_volatile_policy(scene):
 
 
 def test_a_recommended_limit_includes_the_limits_of_databases(scene):
-    wire = scene.node(storage__max_memory="64MiB", database_DOT_1__max_memory="63MiB", eviction__policy="lirs",
+    """The reads are uniformly random, so no policy is better than another."""
+    wire = scene.node(storage__max_memory="64MiB", database_DOT_1__max_memory="63MiB", eviction__policy="lru",
                       advisor__cpu_percent=100).wire()
 
     def recommended():
-        for key in KEYS:
-            if not wire.ask("STRLEN", key):
-                wire.ask("SET", key, "v" * 2500)
-        return (report(wire)["recommendation"] or {}).get("command")
+        read_loop(wire, keys=random.choices(KEYS, k=2000), value="v" * 2500)
+        advice = report(wire)["recommendation"] or {}
+        return advice.get("action") == "memory" and advice["command"]
     assert until(recommended, "a recommendation", 60) in [f"CONFIG SET storage.max_memory {n << 20}" for n in (65, 67)]
     assert "leaves out the databases" in report(wire)["message"]
 
@@ -169,6 +174,72 @@ def test_the_policy_auto_is_refused_with_a_pointer_to_the_advisor(scene):
     assert info(wire, "eviction_policy") == "wtinylfu"
     node = scene.node(wait=False, eviction__policy="auto")
     assert node.ended() == 2 and "loomctl advise" in node.log(), node.log()
+
+
+# ---- evidence --------------------------------------------------------------------------------------------------------
+
+
+def check_no_early_advice(wire):
+    """Reads all keys of a full cache in a loop. LRU with half of the limit misses each of these reads."""
+    states = []
+
+    def advice():
+        read_loop(wire, keys=KEYS[:480])
+        said = report(wire)
+        states.append(said["state"])
+        assert (said["recommendation"] is None) == (said["state"] != "ready"), said
+        return said["recommendation"] and said
+    said = until(advice, "advice", 120)
+    assert len(states) * 480 >= 12_000 and said["recommendation"]["action"] == "keep", (states, said)
+    assert said["curve"][1]["miss_ratio"] > .97, said
+
+
+def test_no_early_advice_after_a_restart(scene):
+    durable = Durable(scene, **SMALL)
+    read_loop(durable.start().wire(), keys=KEYS[:480])
+    check_no_early_advice(durable.restart().wire())
+
+
+def test_provisional_figures_are_marked_in_every_output(scene):
+    """The advisor is enabled on a full node. It later sees a flush."""
+    node = scene.node(**SMALL, advisor__enabled="false")
+    wire = node.wire()
+
+    def check_marks():
+        advice, text, metrics = report(wire), loomctl(node, "advise").stdout, node.metrics()
+        assert advice["state"] == info(wire, "advisor_state") == "provisional" and advice["recommendation"] is None
+        assert advice["policies"] and advice["curve"] and "provisional" in advice["message"]
+        assert text.startswith("PROVISIONAL") and "To apply" not in text, text
+        assert metrics["loomcache_advisor_provisional"] == 1
+
+    read_loop(wire, keys=KEYS[:480])
+    assert wire.ask("CONFIG", "SET", "advisor.enabled", "true") == "OK"
+    until(lambda: info(wire, "advisor_memory") != "0", "the simulations")
+    read_loop(wire, keys=KEYS[:480] * 6)
+    until(lambda: report(wire)["state"] != "collecting", "the first figures")
+    check_marks()
+    read_until(lambda: report(wire)["state"] == "ready", "advice", wire)
+    assert node.metrics()["loomcache_advisor_provisional"] == 0 and "PROVISIONAL" not in loomctl(node, "advise").stdout
+    assert wire.ask("FLUSHALL") == "OK"
+    check_marks()
+
+
+def test_advice_to_halve_the_limit_predicts_its_cost(scene):
+    """A tenth of the reads are for new keys, and the others for 45 hot keys."""
+    wire, new = scene.node(**SMALL, storage__max_memory=0).wire(), itertools.count()
+
+    def miss_ratio():
+        before = int(info(wire, "keyspace_misses"))
+        read_loop(wire, keys=[key for _ in range(20) for key in [*KEYS[:45], *itertools.islice(new, 5)]])
+        return (int(info(wire, "keyspace_misses")) - before) / 1000
+
+    def halving():
+        miss_ratio()
+        advice = report(wire)["recommendation"] or {}
+        return advice.get("scale") == .5 and advice
+    advice = until(halving, "advice to halve the limit", 120)
+    assert wire.ask(*advice["command"].split()) == "OK" and report(wire)["recommendation"] is None
+    assert abs(miss_ratio() - advice["miss_ratio"]) < .03
 
 
 # ---- traces ----------------------------------------------------------------------------------------------------------
@@ -248,6 +319,29 @@ def test_a_cluster_counts_readonly_reads(scene):
 
 
 @pytest.mark.slow
+def test_no_early_advice_from_a_new_leader(scene):
+    cluster, wires = started(scene, cluster__groups=1)
+    lead(cluster, 0)
+    read_loop(wires[0], keys=KEYS[:480])
+    lead(cluster, 1)
+    check_no_early_advice(wires[2])
+
+
+@pytest.mark.slow
+def test_advice_in_cache_mode_waits_for_every_owner(scene):
+    cluster = cache_cluster(scene, **SMALL)
+    cluster.start_all()
+    cluster.ready()
+    wire = cluster.nodes[0].wire(limit_s=60)
+
+    def states_behind_advice():
+        read_loop(wire, keys=KEYS * 3)
+        advice = report(wire)
+        return advice["recommendation"] and [node["state"] for node in advice["nodes"]]
+    assert until(states_behind_advice, "advice", 120) == ["ready"] * 3
+
+
+@pytest.mark.slow
 @pytest.mark.elections
 def test_a_cluster_combines_the_groups_of_all_leaders(scene):
     cluster, wires = started(scene, cluster__groups=4)
@@ -272,4 +366,4 @@ def test_the_report_mentions_databases_with_their_own_limit(scene):
     with scene.node(storage__max_memory="32MiB").wire() as wire:
         assert "own limit" not in report(wire)["message"]
         assert wire.ask("CONFIG", "SET", "database.1.max_memory", "8MiB") == "OK"
-        assert report(wire)["message"].endswith(". The advisor ignores the databases that have their own limit.")
+        assert report(wire)["message"].count("the databases that have their own limit.") == 1

@@ -139,7 +139,7 @@ def test_advice(scene):
             if wire.ask("GET", key) is None:
                 wire.ask("SET", key, "value")
         report = json.loads(wire.ask("LOOM.ADVISOR", "REPORT"))
-        return report["curve"] and report["recommendation"]["action"] == "policy"
+        return report["state"] == "ready" and report["recommendation"]["action"] == "policy"
 
     with node.wire() as wire:
         until(lambda: is_recommended(wire), "a recommendation", 120)
@@ -150,6 +150,12 @@ def test_advice(scene):
     policy = browser.texts("dialog code")[0]
     browser.click("dialog [type=submit]", until_seen="body:not(:has(dialog))")
     assert setting(node, "eviction.policy") == policy != "lru"
+    with node.wire() as wire:
+        until(lambda: is_recommended(wire) or json.loads(wire.ask("LOOM.ADVISOR", "REPORT"))["curve"], "new figures")
+        assert wire.ask("FLUSHALL") == "OK"
+    browser.see(".banner", "The estimates are provisional")
+    browser.see("[data-card=curve] h2", "(provisional)")
+    browser.see("[data-card=policies] th", "(provisional)")
     browser.check()
 
 

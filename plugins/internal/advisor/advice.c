@@ -2,6 +2,7 @@
 #include "plugins/internal/advisor/advice.h"
 
 #include <inttypes.h>
+#include <math.h>
 #include <stdio.h>
 
 #include "plugins/internal/advisor/advisor.h"
@@ -15,14 +16,22 @@
 #define HALVING_FILL 0.9
 #define HALVING_LOSS_OF_READS 0.002
 #define HALVING_LOSS_OF_MISSES 0.05
+#define HALVING_ERROR_MAX 0.02 /* See estimates_error(). */
+#define HALVING_COVERAGE 0.9   /* The nodes with evidence must lead this part of the keys. */
+/* Advice does not wait for a node that leads less than this part of its keys. */
+#define NEGLIGIBLE_SHARE 0.05
 
 #define MESSAGE(advice, ...) snprintf((advice)->message, sizeof(advice)->message, __VA_ARGS__)
+#define APPEND(advice, ...)                                                                        \
+    snprintf((advice)->message + strlen((advice)->message),                                        \
+             sizeof(advice)->message - strlen((advice)->message), __VA_ARGS__)
 
 const char *advice_state_name(enum advisor_state state)
 {
     switch (state) {
     case ADVISOR_FILLING:
     case ADVISOR_COLLECTING: return "collecting";
+    case ADVISOR_PROVISIONAL: return "provisional";
     case ADVISOR_READY: return "ready";
     case ADVISOR_FOLLOWING: return "following";
     case ADVISOR_NO_LIMIT: return "no_limit";
@@ -39,10 +48,10 @@ uint64_t advice_limit(uint64_t limit, uint32_t point)
 
 /* ---- combining ------------------------------------------------------------------------------- */
 
-/* weight_of() is positive for a node whose estimates are ready. */
+/* weight_of() is positive for a node that has figures. */
 static double weight_of(const struct estimates *node)
 {
-    return node->state == ADVISOR_READY ? node->n_reads + 1 : 0;
+    return estimates_have_figures(node) ? node->n_reads + 1 : 0;
 }
 
 /* combine_policy() returns false if a node with estimates lacks the policy. */
@@ -91,15 +100,45 @@ static void combine_ratios(struct advice *advice, const struct estimates *busies
 
 static bool is_simulating(const struct estimates *node)
 {
-    return node->state == ADVISOR_COLLECTING || node->state == ADVISOR_READY;
+    return node->state == ADVISOR_COLLECTING || estimates_have_figures(node);
 }
 
-/* The result is ready once the nodes with estimates have most of the reads. */
+/* assess_nodes() limits the result to the weakest evidence of any node. A new leader has few reads
+ * so far, so its share of the reads cannot show how much it matters. */
+static void assess_nodes(struct advice *advice)
+{
+    const struct estimates *own = advice->nodes;
+    struct estimates *total = &advice->total;
+    double coverage = 0;
+
+    for (const struct estimates *node = own; node < own + advice->n_nodes; node++) {
+        /* The estimates of another node can be older than a change of the settings. */
+        bool is_outdated =
+            strcmp(node->policy, own->policy) != 0 || node->only_expiring != own->only_expiring;
+
+        total->supports_halving &= node->max_bytes == own->max_bytes &&
+                                   node->max_items == own->max_items && node->fill >= HALVING_FILL;
+        if (!is_simulating(node)) continue;
+        total->supports_halving &= node->supports_halving;
+        coverage += node->led_share;
+        if (node->led_share < NEGLIGIBLE_SHARE) continue;
+        total->progress = fmin(total->progress, is_outdated ? 0 : node->progress);
+        if (node->observed_s < total->observed_s) total->observed_s = node->observed_s;
+        if (total->doubt == DOUBT_NONE) total->doubt = node->doubt;
+        if (total->state == ADVISOR_READY && (is_outdated || node->state != ADVISOR_READY))
+            total->state = ADVISOR_PROVISIONAL;
+    }
+    total->supports_halving &= coverage >= HALVING_COVERAGE;
+}
+
+/* The result has figures once the nodes with figures have most of the reads. */
 static void combine_nodes(struct advice *advice)
 {
     const struct estimates *busiest = advice->nodes;
-    double weight = 0, n_reads = 0, n_sampled_reads = 0, progress = 0;
+    double weight = 0, n_reads = 0, n_sampled_reads = 0;
 
+    advice->total = advice->nodes[0];
+    if (advice->total.state == ADVISOR_NO_EVICTION) return;
     for (const struct estimates *node = advice->nodes; node < advice->nodes + advice->n_nodes;
          node++) {
         if (!is_simulating(node)) continue;
@@ -107,19 +146,18 @@ static void combine_nodes(struct advice *advice)
         weight += weight_of(node);
         n_reads += node->n_reads;
         n_sampled_reads += node->n_sampled_reads;
-        progress += node->progress * node->n_reads;
     }
     advice->total = *busiest;
     advice->total.n_reads = n_reads;
     advice->total.n_sampled_reads = n_sampled_reads;
-    advice->total.progress = weight > n_reads / 2 ? 1 : n_reads > 0 ? progress / n_reads : 0;
+    assess_nodes(advice);
     if (weight > n_reads / 2) {
         combine_ratios(advice, busiest, weight);
         return;
     }
     advice->total.n_policies = 0;
     advice->total.has_curve = false;
-    if (busiest->state == ADVISOR_READY) advice->total.state = ADVISOR_COLLECTING;
+    if (estimates_have_figures(busiest)) advice->total.state = ADVISOR_COLLECTING;
     if (busiest->state == ADVISOR_FOLLOWING)
         advice->total.state =
             busiest->fill < ADVISOR_START_FILL ? ADVISOR_FILLING : ADVISOR_COLLECTING;
@@ -137,6 +175,13 @@ static void explain_absence(struct advice *advice)
         [ADVISOR_TIERED] = "The advisor does not run with a storage backend, because the memory "
                            "limit does not determine the misses there.",
         [ADVISOR_DISABLED] = "The advisor is disabled. Set advisor.enabled to true to get advice."};
+    static const char *const doubts[ADVISOR_DOUBTS] = {
+        [DOUBT_NONE] = "",
+        [DOUBT_UNKNOWN_KEYS] = " The cache has keys that the simulations have not seen, as after a "
+                               "restart or a failover. If this lasts, raise advisor.cpu_percent.",
+        [DOUBT_CHANGING] = " The cache is filling up, or has recently been emptied or loaded.",
+        [DOUBT_MISMATCH] =
+            " The simulation of the policy in use does not match the measured miss ratio."};
     const struct estimates *total = &advice->total;
 
     if (total->state == ADVISOR_FILLING)
@@ -149,12 +194,21 @@ static void explain_absence(struct advice *advice)
                 "There is not enough traffic yet. The advisor has sampled %d %% of the reads that "
                 "it needs.",
                 (int)(100 * total->progress));
+    else if (total->state == ADVISOR_PROVISIONAL)
+        MESSAGE(advice,
+                "The figures are provisional, so there is no advice yet. The advisor has sampled "
+                "%d %% of the reads that it needs.%s",
+                (int)(100 * total->progress), doubts[total->doubt]);
     else MESSAGE(advice, "%s", reasons[total->state]);
 }
 
-static bool saves_enough(double from, double to, double of_reads, double of_misses)
+/* A gain counts only as far as it exceeds the error. */
+static bool saves_enough(const struct estimates *total, double to, double of_reads,
+                         double of_misses)
 {
-    return from - to >= of_reads && from - to >= of_misses * from;
+    double gain = total->current_ratio - to - estimates_error(total);
+
+    return gain >= of_reads && gain >= of_misses * total->current_ratio;
 }
 
 static void recommend_policy(struct advice *advice)
@@ -184,6 +238,11 @@ static void recommend_memory(struct advice *advice, uint32_t point)
             : point > CURVE_CURRENT + 1 ? "Quadruple the limit, if the machine has the memory."
                                         : "Double the limit, if the machine has the memory.",
             100 * total->curve[point], 100 * total->current_ratio);
+    if (point < CURVE_CURRENT)
+        APPEND(advice,
+               " This evicts half of the data, and holds only if the traffic of the last %" PRIu64
+               " min is typical.",
+               total->observed_s / 60 + 1);
     snprintf(advice->command, sizeof advice->command, "CONFIG SET storage.%s %" PRIu64,
              by_items ? "max_items" : "max_memory",
              by_items && limit > UINT32_MAX ? UINT32_MAX : limit);
@@ -191,9 +250,8 @@ static void recommend_memory(struct advice *advice, uint32_t point)
 
 static bool gains_from_memory(const struct estimates *total, uint32_t point)
 {
-    return total->has_curve &&
-           saves_enough(total->current_ratio, total->curve[point], MEMORY_GAIN_OF_READS,
-                        MEMORY_GAIN_OF_MISSES * (point - CURVE_CURRENT));
+    return total->has_curve && saves_enough(total, total->curve[point], MEMORY_GAIN_OF_READS,
+                                            MEMORY_GAIN_OF_MISSES * (point - CURVE_CURRENT));
 }
 
 static void recommend(struct advice *advice)
@@ -201,11 +259,12 @@ static void recommend(struct advice *advice)
     const struct estimates *total = &advice->total;
     double halving_loss = total->curve[CURVE_CURRENT - 1] - total->current_ratio;
     bool has_better_policy =
-        total->n_policies > 0 && saves_enough(total->current_ratio, total->policies[0].miss_ratio,
+        total->n_policies > 0 && saves_enough(total, total->policies[0].miss_ratio,
                                               POLICY_GAIN_OF_READS, POLICY_GAIN_OF_MISSES);
     /* With a volatile- policy, a lower limit can make the node refuse writes. */
-    bool may_halve = total->has_curve && !total->only_expiring && total->fill >= HALVING_FILL;
-    bool is_loss_small = halving_loss <= HALVING_LOSS_OF_READS &&
+    bool may_halve = total->supports_halving && !total->only_expiring &&
+                     estimates_error(total) <= HALVING_ERROR_MAX;
+    bool is_loss_small = total->has_curve && halving_loss <= HALVING_LOSS_OF_READS &&
                          halving_loss <= HALVING_LOSS_OF_MISSES * total->current_ratio;
 
     if (has_better_policy) recommend_policy(advice);
@@ -218,6 +277,9 @@ static void recommend(struct advice *advice)
     if (advice->action != ADVICE_KEEP) return;
     MESSAGE(advice, "Keep the settings. No other policy would miss clearly less%s.",
             total->has_curve ? ", and more memory would gain little" : "");
+    if (is_loss_small && total->fill >= HALVING_FILL)
+        APPEND(advice, " A lower limit would have missed little more, but the traffic so far does "
+                       "not show that the application can do without the evicted keys.");
 }
 
 void advice_make(const struct estimates *nodes, size_t n_nodes, struct advice *ret)
@@ -226,9 +288,6 @@ void advice_make(const struct estimates *nodes, size_t n_nodes, struct advice *r
     combine_nodes(ret);
     if (ret->total.state == ADVISOR_READY) recommend(ret);
     else explain_absence(ret);
-    size_t used = strlen(ret->message);
-
     if (ret->total.reserved_bytes != 0)
-        snprintf(ret->message + used, sizeof ret->message - used,
-                 " This report leaves out the databases that have their own limit.");
+        APPEND(ret, " This report leaves out the databases that have their own limit.");
 }

@@ -18,7 +18,7 @@ struct advice {
     struct estimates total;
     enum advice_action action; /* ADVICE_NONE unless total.state is ADVISOR_READY. */
     uint32_t point;            /* For ADVICE_MEMORY, the recommended point of the curve. */
-    char message[400];
+    char message[512];
     char command[160]; /* The command that applies the recommendation, or "". */
 };
 

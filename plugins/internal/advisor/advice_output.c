@@ -87,7 +87,7 @@ void advice_write_json(const struct advice *advice, bool is_cluster, struct text
         {"progress", json_of_decimal(total->progress, 3)},
         {"reads", json_of_decimal(total->n_reads, 0)},
         {"sampled_reads", json_of_decimal(total->n_sampled_reads, 0)},
-        {"miss_ratio", total->state == ADVISOR_READY ? ratio_json(total->miss_ratio) : json_null()},
+        {"miss_ratio", estimates_have_figures(total) ? ratio_json(total->miss_ratio) : json_null()},
         {"policies", policies_json(total)}, {"curve", curve_json(total)},
         {"recommendation", recommendation_json(advice)}, {"nodes", nodes});
 
@@ -135,6 +135,8 @@ static void add_tables(const struct estimates *total, struct text *out)
 
     for (uint32_t i = 0; total->has_curve && i < CURVE_POINTS; i++)
         if (total->curve[i] > highest) highest = total->curve[i];
+    if (total->state == ADVISOR_PROVISIONAL)
+        text_add(out, "PROVISIONAL: do not act on these figures yet.\n");
     text_add(out, "The cache missed %.1f %% of %.0f reads with %s%s. The advisor sampled %.0f.\n",
              100 * total->miss_ratio, total->n_reads, total->only_expiring ? "volatile-" : "",
              total->policy, total->n_sampled_reads);
@@ -151,7 +153,7 @@ void advice_write_text(const struct advice *advice, bool is_cluster, struct text
 {
     const struct estimates *total = &advice->total;
 
-    if (total->state == ADVISOR_READY) add_tables(total, out);
+    if (estimates_have_figures(total)) add_tables(total, out);
     text_add(out, "%s\n", advice->message);
     if (advice->action == ADVICE_POLICY)
         text_add(out, "To apply this, run: loomctl plugin swap eviction %s%s\n",

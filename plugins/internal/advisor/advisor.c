@@ -8,12 +8,12 @@
 #include "plugins/internal/advisor/advisor.h"
 
 #include <stdio.h>
-#include <string.h>
 
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/store/logged.h"
+#include "plugins/internal/advisor/evidence.h"
 #include "plugins/internal/advisor/simulation.h"
 
 /* The rate is chosen so that a miniature with the present limit holds `target` entries. The target
@@ -34,27 +34,11 @@
 
 #define LISTING_MS 10000u /* The keys without a TTL are read from the store at this interval. */
 
-#define READY_PER_ENTRY 2.0 /* Estimates need this many sampled reads for each entry. */
-#define READY_MIN 2000.0
-/* Counts are halved after this time or this many sampled reads, unless too few would remain. */
-#define HALF_LIFE_MS 900000u
-#define HALF_LIFE_READS 2e6
-#define SPARE_FACTOR 16
-#define EARLY_READS_PER_ENTRY 32
+/* A miniature resembles the real cache if their numbers of keys agree within this factor. */
+#define KEYS_TOLERANCE 1.25
+#define MISMATCH_ERROR 0.1 /* The figures stay provisional above this estimates_error(). */
 
 LOOM_STATIC_ASSERT(CANDIDATES_MAX + CURVE_POINTS - 1 <= MINIATURES_MAX, "too many miniatures");
-
-/* Misses of miniatures are divided by the rate, so that periods with different rates add up. */
-struct tally {
-    double n_reads, n_misses; /* All real reads, including those during a pause. */
-    double n_sampled_reads;
-    double n_seen_reads; /* The real reads that the miniatures had a chance to see. */
-    double of_candidate[CANDIDATES_MAX];
-    double of_used; /* The baseline, for whichever policy was in use. */
-    /* These cover only the time since the policy last changed. */
-    double n_curve_reads, n_curve_seen_reads, of_scale[CURVE_POINTS];
-    uint64_t halved_ms;
-};
 
 struct advisor {
     const struct candidates *candidates;
@@ -67,7 +51,7 @@ struct advisor {
     uint64_t stepped_ms, strained_ms, listed_ms;
     double credit_ns;
     bool is_paused;
-    struct tally tally;
+    struct advisor_evidence evidence;
 };
 
 /* ---- miniatures ------------------------------------------------------------------------------ */
@@ -104,8 +88,7 @@ static void follow_policy(struct advisor *a, const char *name)
 
     if (current == a->current) return;
     a->current = current;
-    a->tally.n_curve_reads = a->tally.n_curve_seen_reads = 0;
-    memset(a->tally.of_scale, 0, sizeof a->tally.of_scale);
+    advisor_reset(a);
     for (uint32_t point = 0; current >= 0 && point < CURVE_POINTS; point++)
         if (point != CURVE_CURRENT)
             start_miniature(a, miniature_of_point(a, point), curve_scales[point],
@@ -175,7 +158,6 @@ static void fit_simulation(struct advisor *a, const struct advisor_scope *scope)
                              scope->max_items != a->scope.max_items ||
                              scope->excluded_dbs != a->scope.excluded_dbs;
 
-    if (a->rate != 0 && has_scope_changed) advisor_reset(a);
     /* A cache that has just been emptied says little about the size of its future entries. */
     if (a->rate == 0 || advisor_scope_fill(scope) >= ADVISOR_START_FILL) {
         if (differs(rate, a->rate, RATE_TOLERANCE)) a->rate = rate;
@@ -183,6 +165,7 @@ static void fit_simulation(struct advisor *a, const struct advisor_scope *scope)
             share = scope->led_share;
         a->n_entries = n_entries * a->rate;
     }
+    if (has_scope_changed || share != a->scope.led_share) advisor_reset(a);
     a->scope = *scope;
     a->scope.led_share = share;
     simulation_resize(a->simulation, feed_threshold(a->rate), a->rate,
@@ -231,73 +214,38 @@ static void keep_budget(struct advisor *a, const struct advisor_input *input, ui
 
 /* ---- counting -------------------------------------------------------------------------------- */
 
-static double reads_needed(const struct advisor *a)
-{
-    return READY_PER_ENTRY * a->n_entries > READY_MIN ? READY_PER_ENTRY * a->n_entries : READY_MIN;
-}
-
-static void halve_tally(struct tally *t, bool with_curve)
-{
-    t->n_reads /= 2;
-    t->n_misses /= 2;
-    t->n_sampled_reads /= 2;
-    t->n_seen_reads /= 2;
-    t->of_used /= 2;
-    for (uint32_t i = 0; i < CANDIDATES_MAX; i++) t->of_candidate[i] /= 2;
-    if (!with_curve) return;
-    t->n_curve_reads /= 2;
-    t->n_curve_seen_reads /= 2;
-    for (uint32_t i = 0; i < CURVE_POINTS; i++) t->of_scale[i] /= 2;
-}
-
-static void age_tally(struct advisor *a, uint64_t now_ms)
-{
-    struct tally *t = &a->tally;
-    double spare = SPARE_FACTOR * reads_needed(a);
-
-    if (t->halved_ms == 0) t->halved_ms = now_ms;
-    if (t->n_sampled_reads < HALF_LIFE_READS &&
-        (now_ms - t->halved_ms < HALF_LIFE_MS || t->n_sampled_reads < spare))
-        return;
-    halve_tally(t, t->n_curve_reads > spare);
-    t->halved_ms = now_ms;
-}
-
-static void count_real_reads(struct advisor *a, const struct feed_batch *batch,
-                             const struct advisor_scope *scope)
-{
-    double n_reads = (double)(batch->n_hits + batch->n_misses), n_events = batch->n_events + 1.0;
-    double n_seen = n_reads * n_events / (n_events + (double)batch->n_dropped);
-    bool is_first = a->rate == 0;
-    struct tally *t = &a->tally;
-
-    /* The first batch has the reads before the simulation began. They belong to the estimates if
-     * the cache has only just filled, because all policies have missed equally often until then. */
-    if (is_first && n_reads > EARLY_READS_PER_ENTRY * entries_at_limit(scope)) return;
-    t->n_reads += n_reads;
-    t->n_misses += (double)batch->n_misses;
-    if (is_first || a->is_paused) return;
-    t->n_seen_reads += n_seen;
-    t->n_curve_seen_reads += n_seen;
-}
-
-static void count_sampled_reads(struct advisor *a)
+static void count_misses(const struct advisor *a, struct tally *ret)
 {
     const struct simulation_counts *counts = &a->simulation->counts;
-    struct tally *t = &a->tally;
 
-    if (counts->n_reads == 0) return;
-    t->n_sampled_reads += (double)counts->n_reads;
     for (uint32_t i = 0; i < a->candidates->n; i++)
-        t->of_candidate[i] += (double)counts->n_misses[i] / a->rate;
-    if (!simulates_current(a)) {
-        t->of_used += (double)counts->n_real_misses / a->rate;
-        return;
-    }
-    t->of_used += (double)(counts->n_misses[a->current] + counts->n_real_misses) / 2 / a->rate;
-    t->n_curve_reads += (double)counts->n_reads;
+        ret->of_candidate[i] = (double)counts->n_misses[i] / a->rate;
+    ret->of_used = (double)counts->n_real_misses / a->rate;
+    if (!simulates_current(a)) return;
+    ret->of_used = (ret->of_used + ret->of_candidate[a->current]) / 2;
     for (uint32_t i = 0; i < CURVE_POINTS; i++)
-        t->of_scale[i] += (double)counts->n_misses[miniature_of_point(a, i)] / a->rate;
+        ret->of_scale[i] = (double)counts->n_misses[miniature_of_point(a, i)] / a->rate;
+}
+
+static void count_batch(struct advisor *a, const struct feed_batch *batch,
+                        const struct advisor_input *input)
+{
+    const struct simulation_counts *counts = &a->simulation->counts;
+    double n_reads = (double)(batch->n_hits + batch->n_misses), n_events = batch->n_events + 1.0;
+    double n_seen = a->is_paused ? 0 : n_reads * n_events / (n_events + (double)batch->n_dropped);
+    struct tally step = {.n_reads = n_reads,
+                         .n_misses = (double)batch->n_misses,
+                         .n_seen_reads = n_seen,
+                         .n_sampled_reads = (double)counts->n_reads,
+                         .n_expected_reads = n_seen * a->rate,
+                         .n_sampled_misses = (double)counts->n_real_misses,
+                         .n_unknown_hits = (double)counts->n_unknown_hits,
+                         .n_new_keys = (double)counts->n_new_keys};
+
+    count_misses(a, &step);
+    advisor_evidence_add(
+        &a->evidence, &step,
+        &(struct evidence_input){a->n_entries, advisor_scope_fill(&input->scope), input->now_ms});
 }
 
 struct advisor_costs advisor_step(struct advisor *a, const struct advisor_input *input)
@@ -308,9 +256,8 @@ struct advisor_costs advisor_step(struct advisor *a, const struct advisor_input 
     const struct feed_batch batch = feed_take(a->feed);
 
     for (uint32_t i = 0; i < batch.n_events; i++) simulation_apply(a->simulation, &batch.events[i]);
-    age_tally(a, input->now_ms);
-    count_real_reads(a, &batch, &input->scope);
-    count_sampled_reads(a);
+    /* The first batch has the reads before the simulation began. */
+    if (a->rate != 0) count_batch(a, &batch, input);
     a->simulation->counts = (struct simulation_counts){0};
     follow_policy(a, input->policy);
     struct advisor_costs costs = {.n_events = batch.n_events,
@@ -324,7 +271,7 @@ struct advisor_costs advisor_step(struct advisor *a, const struct advisor_input 
     return costs;
 }
 
-void advisor_reset(struct advisor *a) { a->tally = (struct tally){0}; }
+void advisor_reset(struct advisor *a) { a->evidence = (struct advisor_evidence){0}; }
 
 /* ---- results --------------------------------------------------------------------------------- */
 
@@ -334,18 +281,26 @@ static double shifted_ratio(double ratio, double n_more_misses, double n_reads)
     return ratio < 0 ? 0 : ratio < 1 ? ratio : 1;
 }
 
+/* The numbers of keys differ if the real cache has keys that the miniatures have never seen, or if
+ * large values that are not in the sample take up much of its memory. */
+static bool resembles_cache(const struct advisor *a)
+{
+    double n_keys = (double)a->scope.n_items * a->scope.led_share * a->rate;
+
+    return !differs((double)a->simulation->miniatures[a->current].n_entries, n_keys,
+                    KEYS_TOLERANCE);
+}
+
 void advisor_estimate(const struct advisor *a, struct estimates *ret)
 {
-    const struct tally *t = &a->tally;
+    const struct tally all = advisor_evidence_assess(&a->evidence, ret), *t = &all;
 
     ret->rate = a->rate;
     ret->n_reads = t->n_reads;
     ret->n_sampled_reads = t->n_sampled_reads;
-    ret->progress = t->n_sampled_reads < reads_needed(a) ? t->n_sampled_reads / reads_needed(a) : 1;
-    ret->state = ret->progress >= 1 && t->n_reads > 0 ? ADVISOR_READY : ADVISOR_COLLECTING;
     ret->n_policies = 0;
     ret->has_curve = false;
-    if (ret->state != ADVISOR_READY) return;
+    if (!estimates_have_figures(ret)) return;
     ret->current_ratio = ret->miss_ratio = t->n_misses / t->n_reads;
     for (uint32_t i = 0; i < a->candidates->n; i++) {
         if (!is_running(a, i)) continue;
@@ -356,10 +311,15 @@ void advisor_estimate(const struct advisor *a, struct estimates *ret)
             shifted_ratio(ret->miss_ratio, t->of_candidate[i] - t->of_used, t->n_seen_reads);
         if ((int)i == a->current) ret->current_ratio = policy->miss_ratio;
     }
-    ret->has_curve = simulates_current(a) && t->n_curve_reads >= READY_MIN / 2;
+    ret->has_curve = simulates_current(a);
     for (uint32_t i = 0; ret->has_curve && i < CURVE_POINTS; i++) {
         ret->has_curve = is_running(a, miniature_of_point(a, i));
-        ret->curve[i] = shifted_ratio(
-            ret->current_ratio, t->of_scale[i] - t->of_scale[CURVE_CURRENT], t->n_curve_seen_reads);
+        ret->curve[i] = shifted_ratio(ret->current_ratio,
+                                      t->of_scale[i] - t->of_scale[CURVE_CURRENT], t->n_seen_reads);
     }
+    if (ret->state == ADVISOR_READY && estimates_error(ret) > MISMATCH_ERROR) {
+        ret->state = ADVISOR_PROVISIONAL;
+        ret->doubt = DOUBT_MISMATCH;
+    }
+    ret->supports_halving &= ret->state == ADVISOR_READY && ret->has_curve && resembles_cache(a);
 }

@@ -38,7 +38,7 @@ struct advisor_costs advisor_step(struct advisor *advisor, const struct advisor_
 /* advisor_reset() forgets the counts, and keeps the contents of the miniatures. */
 void advisor_reset(struct advisor *advisor);
 
-/* advisor_estimate() sets the state, the rate, the progress, the counts and the ratios in *ret. */
+/* advisor_estimate() sets the rate, counts, ratios and assessment (evidence.h) in *ret. */
 void advisor_estimate(const struct advisor *advisor, struct estimates *ret);
 
 #endif

@@ -22,18 +22,22 @@ static double unpack_ratio(struct unpack *u)
 
 void estimates_pack(struct pack *p, const struct estimates *e)
 {
-    const double ratios[] = {e->fill, e->progress, e->rate, e->miss_ratio, e->current_ratio};
+    const double ratios[] = {e->fill, e->led_share,  e->progress,
+                             e->rate, e->miss_ratio, e->current_ratio};
 
     pack_u8(p, ESTIMATES_VERSION);
     pack_text(p, e->node);
     pack_text(p, e->policy);
     pack_u8(p, (uint8_t)e->state);
-    pack_u8(p, (uint8_t)(e->only_expiring | e->has_curve << 1 | e->is_bound_by_items << 2));
+    pack_u8(p, (uint8_t)e->doubt);
+    pack_u8(p, (uint8_t)(e->only_expiring | e->has_curve << 1 | e->is_bound_by_items << 2 |
+                         e->supports_halving << 3));
     pack_u64(p, e->max_bytes);
     pack_u64(p, e->max_items);
     pack_u64(p, e->reserved_bytes);
     pack_u64(p, (uint64_t)e->n_reads);
     pack_u64(p, (uint64_t)e->n_sampled_reads);
+    pack_u64(p, e->observed_s);
     for (size_t i = 0; i < sizeof ratios / sizeof *ratios; i++) pack_ratio(p, ratios[i]);
     for (uint32_t i = 0; i < CURVE_POINTS; i++) pack_ratio(p, e->curve[i]);
     pack_u8(p, (uint8_t)e->n_policies);
@@ -46,24 +50,28 @@ void estimates_pack(struct pack *p, const struct estimates *e)
 bool estimates_unpack(struct loom_slice message, struct estimates *e)
 {
     struct unpack u = unpack_of(message);
-    double *const ratios[] = {&e->fill, &e->progress, &e->rate, &e->miss_ratio, &e->current_ratio};
+    double *const ratios[] = {&e->fill, &e->led_share,  &e->progress,
+                              &e->rate, &e->miss_ratio, &e->current_ratio};
 
     *e = (struct estimates){0};
     if (unpack_u8(&u) != ESTIMATES_VERSION) return false;
     unpack_text(&u, e->node, sizeof e->node);
     unpack_text(&u, e->policy, sizeof e->policy);
-    uint8_t state = unpack_u8(&u), flags = unpack_u8(&u);
+    uint8_t state = unpack_u8(&u), doubt = unpack_u8(&u), flags = unpack_u8(&u);
 
-    if (state >= ADVISOR_STATES) return false;
+    if (state >= ADVISOR_STATES || doubt >= ADVISOR_DOUBTS) return false;
     e->state = state;
+    e->doubt = doubt;
     e->only_expiring = flags & 1;
     e->has_curve = flags & 2;
     e->is_bound_by_items = flags & 4;
+    e->supports_halving = flags & 8;
     e->max_bytes = unpack_u64(&u);
     e->max_items = unpack_u64(&u);
     e->reserved_bytes = unpack_u64(&u);
     e->n_reads = (double)unpack_u64(&u);
     e->n_sampled_reads = (double)unpack_u64(&u);
+    e->observed_s = unpack_u64(&u);
     for (size_t i = 0; i < sizeof ratios / sizeof *ratios; i++) *ratios[i] = unpack_ratio(&u);
     for (uint32_t i = 0; i < CURVE_POINTS; i++) e->curve[i] = unpack_ratio(&u);
     if ((e->n_policies = unpack_u8(&u)) > CANDIDATES_MAX) return false;

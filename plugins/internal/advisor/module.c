@@ -3,7 +3,6 @@
 #include "core/server/module.h"
 #include "core/base/mem.h"
 #include "core/server/cmd_defs.h"
-#include "core/store/pool.h"
 #include "plugins/internal/advisor/advice.h"
 #include "plugins/internal/advisor/options.h"
 #include "plugins/internal/advisor/trace_recorder.h"
@@ -36,12 +35,6 @@ static void reply_advice(struct call *call,
     out->failed = nodes == NULL;
     if (nodes == NULL) return;
     advice_make(nodes, n, &advice);
-    if (store_pools(server->store) != 1u << POOL_SHARED) {
-        size_t used = strlen(advice.message);
-
-        snprintf(advice.message + used, sizeof advice.message - used,
-                 " The advisor ignores the databases that have their own limit.");
-    }
     write(&advice, !local && server->cluster != NULL, out);
     mem_free(MEM_OTHER, nodes);
 }
@@ -181,6 +174,10 @@ static void report_estimates(struct statistics_reader *f, struct advisor_worker 
     if (nodes != NULL) advice_make(nodes, n, &advice);
     mem_free(MEM_OTHER, nodes);
     statistics_line(f, "advisor_state:%s", advice_state_name(total->state));
+    STATISTIC(f, NULL, total->state != ADVISOR_READY,
+              GAUGE("loomcache_advisor_provisional",
+                    "1 while loomcache_advisor_miss_ratio is provisional or absent, and 0 once the "
+                    "evidence supports advice."));
     STATISTICS_EACH (f, i, total->n_policies)
         add_ratio_metric(f, total->policies[i].name, CURVE_CURRENT, total->policies[i].miss_ratio);
     for (uint32_t i = 0; total->has_curve && i < CURVE_POINTS; i++)

@@ -187,6 +187,8 @@ static void apply_to_key(struct simulation *s, const struct advisor_event *event
         s->counts.n_reads++;
         s->counts.n_real_misses += event->kind != ADVISOR_HIT;
     }
+    s->counts.n_unknown_hits += is_unknown && event->kind == ADVISOR_HIT;
+    s->counts.n_new_keys += is_unknown && event->kind == ADVISOR_WRITE;
     switch (event->kind) {
     case ADVISOR_LATE_MISS: apply_late_miss(s, key); break;
     case ADVISOR_WRITE: apply_write(s, key, event); break;
@@ -220,7 +222,10 @@ void simulation_set_persistent(struct simulation *s, const struct advisor_event 
     for (uint32_t i = 1; i < table->keys_end; i++)
         if (table->keys[i].n_refs > 0 && table->deadlines_ms[i] == 0)
             remove_everywhere(s, &table->keys[i], LOOM_REMOVAL_CLEARED);
+    uint64_t n_new_keys = s->counts.n_new_keys;
+
     for (uint32_t i = 0; i < n; i++) apply_to_key(s, &writes[i]);
+    s->counts.n_new_keys = n_new_keys;
     s->cleared_db = 0;
 }
 

@@ -11,7 +11,8 @@
  *   miss         hit         Ignore the client's write, which would not have happened.
  *
  * A miniature that has not evicted yet would contain every key that the real cache had before the
- * simulation began. The first real hit on such a key therefore counts as a hit.
+ * simulation began. The first real hit on such a key therefore counts as a hit. That is
+ * a guess, so the caller must not trust counts that include many such hits.
  *
  * Thread: one at a time. */
 #ifndef PLUGINS_INTERNAL_ADVISOR_SIMULATION_H
@@ -22,6 +23,8 @@
 /* The counts of sampled reads. The caller may reset them at any time. */
 struct simulation_counts {
     uint64_t n_reads, n_real_misses;
+    /* The real hits and the writes of keys that no miniature contained. */
+    uint64_t n_unknown_hits, n_new_keys;
     uint64_t n_misses[MINIATURES_MAX];
 };
 

@@ -1,10 +1,12 @@
 /* This file connects the advisor to a node: its thread and its settings (see worker.h). */
 #include "plugins/internal/advisor/worker.h"
 
+#include <math.h>
 #include <string.h>
 
 #include "core/base/log.h"
 #include "core/store/extension.h"
+#include "plugins/internal/advisor/evidence.h"
 #include "plugins/internal/advisor/options.h"
 
 static const struct plugin *policy_in_use(const struct server *server)
@@ -30,27 +32,30 @@ static enum advisor_state state_of_node(const struct advisor_worker *w,
 }
 
 /* describe_node() brings the worker's estimates up to date. They become invalid if the policy or a
- * limit has changed since they were computed. */
+ * limit has changed since they were computed, and provisional if the cache has been flushed. */
 static void describe_node(const struct advisor_worker *w, struct estimates *e)
 {
     const struct config *config = w->server->config;
     const struct advisor_scope scope = advisor_scope_of(w->server->store);
     const char *policy = policy_in_use(w->server)->name;
     enum advisor_state state = state_of_node(w, &scope);
+    bool only_expiring = LOAD_RELAXED(config->only_expiring);
+    bool is_outdated = e->max_bytes != scope.max_bytes || e->max_items != scope.max_items ||
+                       e->only_expiring != only_expiring || strcmp(e->policy, policy) != 0;
 
-    if (state != ADVISOR_COLLECTING || e->max_bytes != scope.max_bytes ||
-        e->max_items != scope.max_items)
-        *e = (struct estimates){.state = state};
-    if (e->state != ADVISOR_READY) e->state = state;
-    if (strcmp(e->policy, policy) != 0) {
-        e->has_curve = false;
-        for (uint32_t i = 0; i < e->n_policies; i++)
-            if (strcmp(e->policies[i].name, policy) == 0)
-                e->current_ratio = e->policies[i].miss_ratio;
+    if (state != ADVISOR_COLLECTING || is_outdated) *e = (struct estimates){0};
+    if (!estimates_have_figures(e)) {
+        e->state = state;
+    } else if (fabs(advisor_scope_fill(&scope) - e->fill) > EVIDENCE_FILL_TOLERANCE) {
+        e->state = ADVISOR_PROVISIONAL;
+        e->doubt = DOUBT_CHANGING;
+        e->progress = 0;
+        e->supports_halving = false;
     }
     snprintf(e->node, sizeof e->node, "%s", config->node.id);
     snprintf(e->policy, sizeof e->policy, "%s", policy);
-    e->only_expiring = LOAD_RELAXED(config->only_expiring);
+    e->only_expiring = only_expiring;
+    e->led_share = scope.led_share;
     e->max_bytes = scope.max_bytes;
     e->max_items = scope.max_items;
     e->reserved_bytes = scope.reserved_bytes;
@@ -144,6 +149,8 @@ static void simulate_events(struct advisor_worker *w, bool must_reset, struct es
     if (must_reset) advisor_reset(w->advisor);
     advisor_estimate(w->advisor, ret);
     snprintf(ret->policy, sizeof ret->policy, "%s", input.policy);
+    ret->only_expiring = w->only_expiring;
+    ret->fill = advisor_scope_fill(&input.scope);
     ret->max_bytes = input.scope.max_bytes;
     ret->max_items = input.scope.max_items;
     METRIC_ADD(w->n_events, costs.n_events);
@@ -199,10 +206,11 @@ void advisor_worker_stop(struct advisor_worker *w)
 
 /* ---- the tick -------------------------------------------------------------------------------- */
 
-/* activity_of() returns a number that changes with the traffic, the policy and the limits. */
+/* activity_of() returns a number that changes with the traffic, the keys and the settings. */
 static uint64_t activity_of(const struct server *server, const struct advisor_scope *scope)
 {
-    uint64_t sum = (uintptr_t)policy_in_use(server) + scope->max_bytes + scope->max_items;
+    uint64_t sum = (uintptr_t)policy_in_use(server) + scope->max_bytes + scope->max_items +
+                   scope->n_items + LOAD_RELAXED(server->config->only_expiring);
 
     for (uint32_t i = 0; i < store_n_partitions(server->store); i++) {
         const struct partition *p = store_partition(server->store, i);
@@ -215,7 +223,8 @@ static uint64_t activity_of(const struct server *server, const struct advisor_sc
     return sum;
 }
 
-static void send_estimates(struct advisor_worker *w)
+/* send_estimates() sends a new state at once, so that no node keeps giving outdated advice. */
+static void send_estimates(struct advisor_worker *w, uint64_t now_ms)
 {
     char message[ESTIMATES_PACKED_BYTES];
     struct pack p = pack_into(message, sizeof message);
@@ -223,6 +232,9 @@ static void send_estimates(struct advisor_worker *w)
 
     board_get_own(&w->board, &own);
     describe_node(w, &own);
+    if (own.state == w->sent_state && now_ms - w->sent_ms < BOARD_SEND_MS) return;
+    w->sent_state = own.state;
+    w->sent_ms = now_ms;
     estimates_pack(&p, &own);
     w->server->broadcast->to_all(w->server->cluster, BROADCAST_ESTIMATES,
                                  (struct loom_slice[]){packed(&p)}, 1);
@@ -236,14 +248,11 @@ void advisor_worker_tick(struct advisor_worker *w)
     bool has_work = is_simulating != (state == ADVISOR_COLLECTING);
 
     if (is_simulating) {
-        uint64_t activity = activity_of(w->server, &scope), now_ms = clock_boot_ms();
+        uint64_t activity = activity_of(w->server, &scope);
 
         has_work |= activity != w->activity;
         w->activity = activity;
-        if (w->server->cluster != NULL && now_ms - w->sent_ms >= BOARD_SEND_MS) {
-            w->sent_ms = now_ms;
-            send_estimates(w);
-        }
+        if (w->server->cluster != NULL) send_estimates(w, clock_boot_ms());
     }
     if (!has_work) return;
     wake_worker(w);

@@ -23,6 +23,7 @@ struct advisor_worker { /* A zeroed struct is a worker that has not started. */
     pthread_t thread;
     bool has_thread;
     uint64_t activity, sent_ms;
+    enum advisor_state sent_state;
 
     /* The thread writes these relaxed atomics. */
     bool is_simulating;

@@ -11,6 +11,7 @@ import { table, textColumn } from "./table.js";
 
 const STATE_TITLES = {
   collecting: "The advisor needs more traffic",
+  provisional: "The estimates are provisional",
   no_limit: "This node has no memory limit",
   disabled: "The advisor is disabled",
 };
@@ -22,6 +23,9 @@ function limitText({ max_memory: bytes, max_items: items }) {
   if (items > 0) return `${format.count(items)} keys`;
   return bytes > 0 ? format.bytes(bytes) : "None";
 }
+
+const isProvisional = (report) => report?.state === "provisional";
+const marked = (report, title) => (isProvisional(report) ? `${title} (provisional)` : title);
 
 const estimateOf = (report, name) =>
   report?.policies.find((policy) => policy.name === name)?.miss_ratio;
@@ -46,7 +50,8 @@ function confirmSwap(policy, current, report) {
         ". The swap keeps all keys, and lasts until a node restarts. ", POLICY_NOTES[policy]),
       before !== undefined && after !== undefined && name !== current
         && h("p", "The estimated miss ratio changes ",
-          `from ${format.percent(before)} to `, h("strong", format.percent(after)), "."),
+          `from ${format.percent(before)} to `, h("strong", format.percent(after)), ".",
+          isProvisional(report) && " These figures are provisional."),
     ],
     run: async () => {
       await api.post("policy", { name });
@@ -78,7 +83,7 @@ function figures(report) {
       detail: report.only_expiring ? "For keys with a TTL" : "For all keys" },
     { label: "Measured miss ratio", figure: format.percent(report.miss_ratio),
       detail: `${format.count(report.reads)} reads` },
-    { label: "Best estimate", figure: format.percent(best?.miss_ratio),
+    { label: marked(report, "Best estimate"), figure: format.percent(best?.miss_ratio),
       detail: best ? `With ${best.name}` : "No estimate yet" },
     { label: "Limit", figure: limitText(report),
       detail: `${format.count(report.sampled_reads)} reads sampled` });
@@ -89,7 +94,7 @@ function policiesTable({ current, policies }, report) {
   const rows = [...new Set([...simulated, ...policies])];
   const worst = Math.max(...simulated.map((name) => estimateOf(report, name)));
   const isSet = (name) => name === withoutPrefix(current);
-  const isBest = (name) => name === simulated[0];
+  const isBest = (name) => name === simulated[0] && !isProvisional(report);
   const colorOf = (name) =>
     (isSet(name) ? "series-1" : isBest(name) ? "series-2" : "series-other");
   // In a cluster, another node may have missed the swap to the current policy, or restarted since.
@@ -105,10 +110,11 @@ function policiesTable({ current, policies }, report) {
     { title: "Policy", cell: (name) => h(".row", h("strong", name),
       isSet(name) && badge("note", "in use"), isBest(name) && badge("ok", "best")) },
     simulated.length > 0 && [
-      { title: "Estimated miss ratio", class: "bar", cell: (name) => (simulated.includes(name)
-        ? metered(format.percent(estimateOf(report, name)), estimateOf(report, name) / worst,
-          colorOf(name))
-        : h("span.muted", "Not simulated")) },
+      { title: marked(report, "Estimated miss ratio"), class: "bar",
+        cell: (name) => (simulated.includes(name)
+          ? metered(format.percent(estimateOf(report, name)), estimateOf(report, name) / worst,
+            colorOf(name))
+          : h("span.muted", "Not simulated")) },
       { title: "Change", class: "number optional", cell: (name) => name !== report.policy
         && format.points(estimateOf(report, name) - estimateOf(report, report.policy)) },
     ],
@@ -122,8 +128,7 @@ function curveView(report) {
       title: "There is no curve yet",
       action: report.state === "collecting" && h(".progress",
         meter(report.progress), `${format.percent(report.progress, 0)} collected`),
-    }, "The curve shows how the miss ratio would change with more or less memory.",
-    report.state === "ready" && " It starts again after a swap.");
+    }, "The curve shows how the miss ratio would change with more or less memory.");
   }
   const position = (point) => Math.log2(point.scale);
   const limitAt = (x) => limitText(report.curve.find((point) => position(point) === x) ?? {});
@@ -176,7 +181,8 @@ export default {
       report && [advice(report, policies.data?.current), figures(report)],
       h(".columns.top", { key: "columns" },
         h(".stack",
-          card({ title: "Miss ratio by memory", name: "curve" }, loaded(advisor, curveView)),
+          card({ title: marked(report, "Miss ratio by memory"), name: "curve" },
+            loaded(advisor, curveView)),
           report && nodesCard(report)),
         card({ title: "Policies", name: "policies" },
           policies.error && report ? policiesTable({ current: report.policy, policies: [] }, report)

@@ -13,6 +13,8 @@ static struct estimates ready(double n_reads, double lru, double arc)
                               .state = ADVISOR_READY,
                               .max_bytes = 1000,
                               .fill = 1,
+                              .led_share = 1,
+                              .supports_halving = true,
                               .n_reads = n_reads,
                               .miss_ratio = lru,
                               .current_ratio = lru,
@@ -57,7 +59,8 @@ Test(advice, recommends_one_change_only_if_it_is_worth_it)
 
 Test(advice, weighs_each_node_by_its_reads)
 {
-    struct estimates nodes[] = {{.state = ADVISOR_FOLLOWING}, ready(1e6, 0.4, 0.2), ready(3e6, 0.2, 0.24)};
+    struct estimates nodes[] = {
+        {.policy = "lru", .state = ADVISOR_FOLLOWING}, ready(1e6, 0.4, 0.2), ready(3e6, 0.2, 0.24)};
     struct advice advice;
 
     advice_make(nodes, 3, &advice);
@@ -67,6 +70,43 @@ Test(advice, weighs_each_node_by_its_reads)
     nodes[2].state = ADVISOR_COLLECTING;
     advice_make(nodes, 3, &advice);
     cr_assert(advice.action == ADVICE_NONE && strstr(advice.message, "not enough traffic") != NULL);
+}
+
+Test(advice, is_withheld_as_far_as_the_simulation_differs_from_the_real_cache)
+{
+    struct estimates node = ready(1e6, 0.3, 0.28);
+
+    node.curve[1] = 0.3;
+    node.miss_ratio = 0.285;
+    cr_assert_str_eq(command_for(node), "");
+    node.policies[1].miss_ratio = 0.2;
+    cr_assert_str_eq(command_for(node), "CONFIG SET eviction.policy arc");
+}
+
+/* The first node is a follower, and the other two lead half of the keys each. */
+Test(advice, needs_current_evidence_from_every_leader)
+{
+    const enum advice_action expected[] = {ADVICE_MEMORY, ADVICE_NONE, ADVICE_NONE, ADVICE_NONE,
+                                           ADVICE_KEEP,   ADVICE_KEEP, ADVICE_KEEP, ADVICE_KEEP};
+
+    for (size_t i = 0; i < sizeof expected / sizeof *expected; i++) {
+        struct estimates nodes[3];
+        struct advice advice;
+
+        for (size_t k = 0; k < 3; k++) {
+            nodes[k] = ready(k == 1 ? 1e6 : 10, 0.3, 0.3);
+            nodes[k].curve[1] = 0.3;
+            nodes[k].led_share = 0.5;
+        }
+        nodes[0].state = i == 1 ? ADVISOR_NO_EVICTION : ADVISOR_FOLLOWING;
+        if (i == 2) nodes[2].state = ADVISOR_COLLECTING;
+        if (i == 3) strcpy(nodes[0].policy, "arc");
+        if (i == 4) nodes[0].max_bytes /= 2;
+        if (i == 5) nodes[0].fill = 0;
+        if (i == 6) nodes[2].supports_halving = false;
+        advice_make(nodes, i == 7 ? 2 : 3, &advice);
+        cr_assert_eq(advice.action, expected[i], "case %zu: %s", i, advice.message);
+    }
 }
 
 Test(board, keeps_only_complete_and_recent_messages)
@@ -84,6 +124,7 @@ Test(board, keeps_only_complete_and_recent_messages)
     struct estimates *all = board_copy(&board, false, BOARD_EXPIRY_MS, &n);
 
     cr_assert(n == 2 && all[1].policies[1].miss_ratio == 0.25 && all[1].has_curve && all[1].max_bytes == 1000);
+    cr_assert(all[1].supports_halving && all[1].led_share == 1);
     mem_free(MEM_OTHER, all);
     mem_free(MEM_OTHER, board_copy(&board, false, 1 + BOARD_EXPIRY_MS, &n));
     cr_assert_eq(n, 1);

@@ -65,8 +65,9 @@ static void step(struct advisor *advisor, struct store *store, uint32_t excluded
     cr_assert_leq(advisor_step(advisor, &input).memory_bytes, 16u << 20);
 }
 
-/* replay_skewed() returns the miss ratio, and closes the store. If ret is not NULL, it runs an advisor. */
-static double replay_skewed(struct store *store, const struct workload *w, struct estimates *ret)
+/* replay_skewed() returns the miss ratio of the last n_counted reads, and closes the store. If ret is not NULL, it runs
+ * an advisor. */
+static double replay_skewed(struct store *store, const struct workload *w, double n_counted, struct estimates *ret)
 {
     struct advisor *advisor = ret != NULL ? advisor_new(store, &candidates, false, NULL, NULL) : NULL;
     struct random random;
@@ -76,7 +77,7 @@ static double replay_skewed(struct store *store, const struct workload *w, struc
     for (uint32_t i = 1; i <= w->n_requests; i++) {
         uint64_t number = random_below(&random, 1 + random_below(&random, 1 + random_below(&random, w->n_keys)));
 
-        n_misses += look_aside(store, w, (uint32_t)number, 0, START_MS + i / 10);
+        n_misses += look_aside(store, w, (uint32_t)number, 0, START_MS + i / 10) && i > w->n_requests - n_counted;
         if (i % 500 != 0) continue;
         store_tick(store, 0, START_MS + i / 10, 10000000);
         if (advisor != NULL) step(advisor, store, 0);
@@ -84,17 +85,17 @@ static double replay_skewed(struct store *store, const struct workload *w, struc
     if (advisor != NULL) advisor_estimate(advisor, ret);
     advisor_free(advisor);
     store_close(store);
-    return (double)n_misses / w->n_requests;
+    return (double)n_misses / n_counted;
 }
 
 static void check_estimates(const struct workload *w, uint64_t max_bytes, uint64_t max_items)
 {
     struct estimates e = {0};
 
-    replay_skewed(open_cache("lru", max_bytes, max_items), w, &e);
+    replay_skewed(open_cache("lru", max_bytes, max_items), w, 1, &e);
     cr_assert(e.state == ADVISOR_READY && e.n_policies == candidates.n && e.has_curve);
     for (uint32_t i = 0; i < e.n_policies; i++) {
-        double truth = replay_skewed(open_cache(e.policies[i].name, max_bytes, max_items), w, NULL);
+        double truth = replay_skewed(open_cache(e.policies[i].name, max_bytes, max_items), w, e.n_reads, NULL);
 
         cr_assert_float_eq(e.policies[i].miss_ratio, truth, 0.02, "%s: %f for %f", e.policies[i].name,
                            e.policies[i].miss_ratio, truth);
@@ -102,7 +103,8 @@ static void check_estimates(const struct workload *w, uint64_t max_bytes, uint64
     for (uint32_t i = 0; i < CURVE_POINTS; i += 2) {
         double scale = curve_scales[i];
         double truth = replay_skewed(
-            open_cache("lru", (uint64_t)((double)max_bytes * scale), (uint64_t)((double)max_items * scale)), w, NULL);
+            open_cache("lru", (uint64_t)((double)max_bytes * scale), (uint64_t)((double)max_items * scale)), w,
+            e.n_reads, NULL);
 
         cr_assert_float_eq(e.curve[i], truth, 0.02, "scale %g: %f for %f", scale, e.curve[i], truth);
     }
@@ -110,7 +112,7 @@ static void check_estimates(const struct workload *w, uint64_t max_bytes, uint64
 
 Test(advisor, estimates_from_a_sample_of_the_keys)
 {
-    check_estimates(&(struct workload){.n_requests = 60000, .n_keys = 40000}, 0, 5000);
+    check_estimates(&(struct workload){.n_requests = 80000, .n_keys = 40000}, 0, 5000);
 }
 
 Test(advisor, estimates_with_sizes_and_ttls)
@@ -138,7 +140,7 @@ Test(advisor, ignores_excluded_databases)
         if (i % 1000 == 0) step(advisor, store, 1 << 5);
     }
     advisor_estimate(advisor, &e);
-    cr_assert(e.state == ADVISOR_READY && e.n_sampled_reads == 20000 && e.miss_ratio < 0.1 && e.curve[0] < 0.1);
+    cr_assert(e.state == ADVISOR_READY && e.n_sampled_reads <= 20000 && e.miss_ratio < 0.1 && e.curve[0] < 0.1);
     advisor_free(advisor);
     store_close(store);
 }
