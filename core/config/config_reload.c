@@ -56,7 +56,9 @@ static size_t reload_span(const struct reload *r, size_t first, size_t n)
 {
     size_t end = first;
 
-    while (end < n && r->changes[end].key->def.with_section) end++;
+    while (end < n && r->changes[end].key->def.with_section &&
+           strcmp(r->changes[end].key->def.section, r->changes[first].key->def.section) == 0)
+        end++;
     return end > first ? end - first : 1;
 }
 

@@ -429,8 +429,10 @@ static const struct config_def defs[] = {
         .redis = "protected-mode", .get = get_protected),
     CONFIG_DEF("server", "requirepass", STR, server.requirepass, "", 0, 512,
         "The password of the default user, or sha256: followed by its hash. If empty, no "
-        "password is required. Use requirepass_file to read the password from a file.",
-        .secret = true, .encode = encode_password, .apply = apply_password, .redis = "requirepass"),
+        "password is required. Use requirepass_file to read the password from a file. "
+        "In a cluster, SIGHUP can change it, but CONFIG SET cannot.",
+        .secret = true, .encode = encode_password, .apply = apply_password, .always_applied = true,
+        .redis = "requirepass"),
     CONFIG_DEF("server", "persistence_enabled", BOOL, server.persistence_enabled, "false", 0, 0,
         "Whether the data is stored on disk, in persistence.dir. If false, it is kept only in "
         "memory.",

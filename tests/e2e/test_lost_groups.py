@@ -98,6 +98,21 @@ def test_an_emptied_node_and_the_return_of_its_disk(scene):
     cluster.stop_all()
 
 
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+def test_the_group_with_the_acl_users_is_lost(scene):
+    cluster = sharded(scene)
+    wait_for_deleted_replicas(cluster)
+    assert cluster.nodes[0].wire().ask("ACL", "SETUSER", "app", "on") == "OK"
+    lost = holder(cluster, 0)
+    cluster.kill(lost)
+    shutil.rmtree(cluster.directory_of(lost))
+    cluster.start(lost)
+    assert 0 in restart(cluster, (lost + 1) % 3)
+    for node in cluster.ready().nodes:
+        until(lambda node=node: node.wire().ask("ACL", "USERS") == [b"default"], "the users of the files")
+
+
 @pytest.mark.long
 @pytest.mark.timeout(300)
 def test_every_node_in_turn(scene):

@@ -103,6 +103,19 @@ def test_the_key_is_named_and_the_copy_serves_nobody(scene):
     cluster.stop_all()
 
 
+def test_the_key_is_not_named_to_an_unconfirmed_user(scene):
+    cluster = start(scene, "500ms")
+    with cluster.nodes[0].wire() as wire:
+        until(lambda: wire.ask("ACL", "SETUSER", "app", "on") == "OK", "the user to be created")
+    flip(cluster.nodes[2])
+    assert "victim" in await_reinstall(cluster.nodes[2])
+    cluster.kill(0)
+    cluster.kill(1)
+    until(lambda: cluster.nodes[2].metrics()["loomcache_acl_users_confirmed"] == 0, "the lease to expire")
+    said = ctl(cluster.nodes[2], "cluster", "check")[0]
+    assert "evidence withheld" in said and "victim" not in said, said
+
+
 def test_without_a_majority_nothing_is_overwritten_until_an_operator_chooses(scene):
     cluster = start(scene, 0)
     good, first, second = cluster.nodes

@@ -100,18 +100,19 @@ def test_a_node_that_is_cut_off_or_stands_still(scene):
 
     network.cut(2)
     setuser(roots[0], "cut", "resetpass -@all")
-    assert cut.ask("GET", "k").startswith(UNSURE) and cut.ask("PING").startswith(UNSURE)
-    assert cluster.nodes[2].wire().ask("AUTH", "cut", "x").startswith(UNSURE)
+    assert cut.ask("GET", "k").startswith(UNSURE) and cut.ask("SLOWLOG", "GET").startswith(UNSURE)
+    late = login(cluster.nodes[2], "cut")  # The last known users may log in, but only for diagnosis.
+    assert late.ask("PING") == "PONG" and late.ask("READONLY").startswith(UNSURE)
     assert info(login(cluster.nodes[2], "root"), "acl_users_confirmed") == 0
     network.heal()
-    assert answered(cut, "GET", "k").startswith("NOPERM")
+    assert answered(cut, "GET", "k").startswith("NOPERM") and late.ask("PING").startswith("NOAUTH")
     assert answered(cluster.nodes[2].wire(), "AUTH", "cut", "x") == WRONG
 
     assert answered(still, "PING") == "PONG"
     cluster.pause(1)  # By the time this node resumes, the name belongs to a different user.
     assert answered(roots[0], "ACL", "DELUSER", "still") in (0, 1)
     setuser(roots[0], "still", "on >other ~* &* +@all")
-    still.send(command("PING"))
+    still.send(command("GET", "k"))
     cluster.resume(1)
     with contextlib.suppress(Closed):
         assert still.reply().startswith((UNSURE, "NOAUTH"))

@@ -17,9 +17,7 @@
 /* The first version that contains users. */
 #define VERSION_FIRST 2u
 #define ACL_NO_EXPIRY UINT64_MAX
-#define USERS_UNCONFIRMED                                                                          \
-    "CLUSTERDOWN cannot confirm the ACL users with a majority of the cluster: only users defined " \
-    "in [users] are served"
+#define USERS_UNCONFIRMED "CLUSTERDOWN cannot confirm the ACL users with a majority of the cluster"
 
 /* All times in this header come from clock_monotonic_ns(). */
 
@@ -110,6 +108,8 @@ struct acl_state {
     /* True if the marker file `users` exists in the data directory, which records that the log
      * stores users. */
     bool has_users_marker;
+    /* The fingerprint of the ACL state that a member has stored in that file. */
+    uint64_t marker_fingerprint;
     /* True if a change of that file has timed out, and so may have happened later. */
     bool is_marker_uncertain;
     /* True if the marker file `users-asked` exists, which records that this node once read from the
@@ -126,6 +126,8 @@ struct acl_state {
     /* Atomic. True if the node has never confirmed the ACL state and uses the users from its own
      * files in the meantime. */
     bool is_provisional;
+    /* Atomic. True if the copy is the last one that this node has confirmed, or a newer one. */
+    bool is_last_known;
 };
 
 /* acl_state_open() reads the settings and the marker files before clients are accepted.
@@ -207,9 +209,10 @@ void update_queue_submit(struct call *call, enum acl_update_kind kind);
 
 extern const struct login_ops auth_ops;
 /* auth_resume() continues, on a new connection, a login that was checked and audited earlier. It
- * takes over the caller's reference. The next command checks the login against the current users.
+ * takes over the caller's reference. `fingerprint` is that of the login (user.h). The next command
+ * checks the login against the current users.
  * Thread: the connection's I/O thread. */
-void auth_resume(struct conn *conn, struct user *user);
+void auth_resume(struct conn *conn, struct user *user, uint64_t fingerprint);
 /* auth_sweep() rechecks every connection of the loop against the current users. It closes
  * connections whose user was deleted and subscribers that lost a permission in use.
  * Thread: the I/O thread of that loop. */

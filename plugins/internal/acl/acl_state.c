@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "core/base/log.h"
+#include "core/base/mem.h"
 #include "core/protocol/reply_reader.h"
 #include "core/server/conn_requests.h"
 #include "plugins/internal/acl/acl.h"
@@ -19,6 +20,8 @@
 #include "plugins/internal/common/metadata.h"
 
 #define MARK_FILE "users"
+#define MARK_HEAD "The write-ahead log in this directory contains ACL users.\n"
+#define MARK_BYTES_MAX (METADATA_BYTES_MAX + 256u)
 #define ASKED_FILE "users-asked"
 #define READS_PER_LEASE 3u
 #define NS_PER_MS 1000000u
@@ -94,20 +97,37 @@ static bool acl_request_take(struct acl_request *request)
 
 /* update_users_marker() creates or removes the marker file that records that the log stores users.
  * A starting node needs this information before it has replayed its log or reached another node, to
- * decide whether the users in its own files are authoritative. */
-static int update_users_marker(struct acl_state *state, bool has_users)
+ * decide whether the users in its own files are authoritative.
+ *
+ * A member adds the version and the users, because it may have no replica of group 0. After a
+ * restart without a majority, they are its last known users. */
+static void update_users_marker(struct acl *acl)
 {
-    static const char text[] = "The write-ahead log in this directory contains ACL users.\n";
-    int rc;
+    struct acl_state *state = &acl->state;
+    bool has_users = state->version != 0;
+    uint64_t fingerprint = acl->server->cluster != NULL ? state->fingerprint : 0;
+    struct text text = {0};
 
     if (state->data_dir == NULL) state->has_users_marker = has_users;
-    if (state->has_users_marker == has_users && !state->is_marker_uncertain) return 0;
-    rc = disk_bounded_replace(state->data_dir, MARK_FILE, has_users ? text : NULL, sizeof text - 1,
-                              DISK_BOUNDED_WAIT_MS);
-    if (rc != 0 && rc != -ETIMEDOUT) return rc;
+    if (state->data_dir == NULL ||
+        (state->has_users_marker == has_users && state->marker_fingerprint == fingerprint &&
+         !state->is_marker_uncertain))
+        return;
+    text_add(&text, MARK_HEAD);
+    if (fingerprint != 0) {
+        text_add(&text, "%" PRIu64 " %" PRIu64 "\n", state->version, fingerprint);
+        text_add_bytes(&text, state->text.at, state->text.used);
+    }
+    int rc = text.failed
+                 ? -ENOMEM
+                 : disk_bounded_replace(state->data_dir, MARK_FILE, has_users ? text.at : NULL,
+                                        text.used, DISK_BOUNDED_WAIT_MS);
+
+    text_free(&text);
+    if (rc != 0 && rc != -ETIMEDOUT) return;
     state->is_marker_uncertain = rc != 0;
     state->has_users_marker = rc == 0 && has_users;
-    return rc;
+    state->marker_fingerprint = fingerprint;
 }
 
 /* write_asked_marker() records that this member has read from the cluster that the log stores no
@@ -158,7 +178,8 @@ static void acl_state_renew_lease(struct acl *acl, uint64_t since_ns)
     uint64_t was_ns = state->lease_expiry_ns;
 
     /* Until the marker file is written, this node does not announce its version to other nodes. */
-    update_users_marker(state, state->version != 0);
+    update_users_marker(acl);
+    __atomic_store_n(&state->is_last_known, true, __ATOMIC_RELEASE);
     if (was_ns != ACL_NO_EXPIRY && was_ns > until_ns) return;
     STORE_RELAXED(state->unconfirmed_ns, 0);
     __atomic_store_n(&state->lease_expiry_ns, until_ns, __ATOMIC_RELEASE);
@@ -379,6 +400,46 @@ static void warn_if_file_ignored(struct user_table *table)
     pthread_mutex_unlock(&table->edit_lock);
 }
 
+/* install_marked_users() activates the users in the contents of the marker file, unless the store
+ * has newer ones. It returns false if the contents are invalid. */
+static bool install_marked_users(struct acl *acl, struct loom_slice text)
+{
+    uint64_t version, fingerprint;
+
+    if (!slice_take(&text, MARK_HEAD)) return false;
+    if (text.len == 0) return acl->state.version != 0; /* The node was standalone. */
+    if (!bytes_to_u64(slice_cut(&text, ' '), &version) ||
+        !bytes_to_u64(slice_cut(&text, '\n'), &fingerprint) ||
+        fingerprint != acl_state_fingerprint(version, text))
+        return false;
+    acl->state.marker_fingerprint = fingerprint;
+    if (version <= acl->state.version) return true;
+    pthread_mutex_lock(&acl->user_table.edit_lock);
+    int rc = acl_state_install(acl, version, text);
+
+    pthread_mutex_unlock(&acl->user_table.edit_lock);
+    return rc == 0;
+}
+
+/* load_last_known() returns true if it has restored the last users that this member knew. */
+static bool load_last_known(struct acl *acl)
+{
+    char path[PATH_MAX], *all = mem_alloc(MEM_CONFIG, MARK_BYTES_MAX);
+
+    snprintf(path, sizeof path, "%s/" MARK_FILE, acl->state.data_dir);
+    ssize_t bytes = all != NULL ? users_read_file(path, all, MARK_BYTES_MAX) : -ENOMEM;
+    bool is_loaded = bytes >= 0 && install_marked_users(acl, slice_of(all, (size_t)bytes));
+
+    mem_free(MEM_CONFIG, all);
+    if (!is_loaded)
+        LOG_WARN(
+            "acl",
+            "cannot read the last known ACL users: %s: %s. Until this node reaches a majority, "
+            "it accepts only the credentials of its own configuration",
+            path, bytes < 0 ? strerror((int)-bytes) : "the contents are invalid");
+    return is_loaded;
+}
+
 int acl_state_load(struct acl *acl, struct error *error)
 {
     struct acl_state *state = &acl->state;
@@ -387,6 +448,10 @@ int acl_state_load(struct acl *acl, struct error *error)
     if (state->data_dir == NULL) return 0;
     if (!acl_state_read_local(acl))
         return error_set(error, LOOM_E_CORRUPT, "cannot load the ACL users stored in the WAL");
+    if (cluster != NULL)
+        __atomic_store_n(&state->is_last_known,
+                         state->has_users_marker ? load_last_known(acl) : state->version != 0,
+                         __ATOMIC_RELEASE);
     warn_if_file_ignored(&acl->user_table);
     bool has_users = state->has_users_marker || state->version != 0;
 

@@ -18,10 +18,21 @@
 #include "core/server/module.h"
 #include "plugins/internal/acl/acl.h"
 #include "plugins/internal/acl/password.h"
+#include "plugins/internal/acl/unconfirmed.h"
 #include "plugins/internal/common/conn_describe.h"
 
 #define CLIENT_BYTES 768
 #define ERROR_BYTES (REFUSAL_TEXT_BYTES + 16)
+/* Diagnosis waits at most this long for a lease, whatever cluster.wait is. */
+#define DIAGNOSIS_WAIT_NS UINT64_C(3000000000)
+/* This value of authorize_from_ns marks a call that the last known users have authorized. It is in
+ * the past, so the next call is checked again. */
+#define AUTHORIZED_UNCONFIRMED 1u
+
+static const char only_diagnosis[] = USERS_UNCONFIRMED
+    ": only diagnosis is available. Anything else, including backup and recovery, needs a "
+    "credential from this node's own configuration. Use server.requirepass or [users], or add one "
+    "and send SIGHUP";
 
 /* ---- a connection's user --------------------------------------------------------------------- */
 
@@ -77,10 +88,14 @@ static bool conn_login_is_stale(struct acl *acl, const struct conn *conn)
 {
     const struct conn_login *login = &conn->login;
 
-    if (login->is_verified || login->is_local_user) return false;
+    if (login->is_verified) return false;
+    /* A reload may have made the user local. Its new credential must not fall to this client. */
+    if (login->is_local_user)
+        return login->fingerprint == 0 ? !user_is_open(login->user)
+                                       : !user_admits(login->user, login->fingerprint);
     if (login->fingerprint == 0) return user_table_default_is_restricted(&acl->user_table);
     return LOAD_RELAXED(acl->state.version) >= VERSION_FIRST &&
-           login->fingerprint != user_login_fingerprint(login->user);
+           !user_admits(login->user, login->fingerprint);
 }
 
 /* subscriber_may_stay() returns false if the login of a subscriber cannot be trusted any more. A
@@ -242,7 +257,7 @@ static enum execute_action auth_wait_for_lease(struct acl *acl, struct call *cal
     if (acl_is_in_cache_cluster(acl->server) && LOAD_RELAXED(acl->state.is_provisional))
         return auth_refuse(call, "CLUSTERDOWN this node has not reached a majority of the cluster "
                                  "since its start. Run loomctl cluster status");
-    return auth_refuse(call, USERS_UNCONFIRMED);
+    return auth_refuse(call, only_diagnosis);
 }
 
 /* ---- commands -------------------------------------------------------------------------------- */
@@ -259,6 +274,38 @@ static bool may_use_file_users(const struct acl *acl, bool needs_data)
     if (acl_is_in_cache_cluster(acl->server)) return !needs_data;
     return !needs_data || cluster == NULL || !LOAD_RELAXED(acl->server->serving) ||
            !acl->server->broadcast->is_formed(cluster);
+}
+
+/* may_use_last_known() returns true if the node has been without a lease for longer than a failover
+ * takes, and may therefore fall back on the last users that it knew. */
+static bool may_use_last_known(const struct acl *acl)
+{
+    uint64_t unconfirmed_ns = LOAD_RELAXED(acl->state.unconfirmed_ns);
+
+    return __atomic_load_n(&acl->state.is_last_known, __ATOMIC_ACQUIRE) &&
+           (unconfirmed_ns >= acl->state.wait_ns || unconfirmed_ns >= DIAGNOSIS_WAIT_NS);
+}
+
+/* may_run_unconfirmed() returns true if the last known users may decide about the call. */
+static bool may_run_unconfirmed(struct acl *acl, const struct call *call)
+{
+    if (!may_use_last_known(acl)) return false;
+    enum unconfirmed_use use = unconfirmed_use_of(call->command);
+
+    if (use != UNCONFIRMED_RECOVERY) return use == UNCONFIRMED_DIAGNOSIS;
+    /* A revoked user gains nothing from a command that needs no credential at all. */
+    struct user *anyone = user_table_open_default(&acl->user_table);
+    bool is_open =
+        anyone != NULL && permissions_allow(anyone->permissions, call->command, call->argc,
+                                            call->argv, call->session->db, &(struct refusal){0});
+
+    user_drop(anyone);
+    return is_open;
+}
+
+bool auth_is_unconfirmed(const struct call *call)
+{
+    return call->session->authorize_from_ns == AUTHORIZED_UNCONFIRMED;
 }
 
 static bool accesses_data(const struct call *call)
@@ -345,12 +392,14 @@ static enum execute_action auth_authorize(struct call *call)
     if (conn->login.is_trusted) conn->session.authorize_from_ns = ACL_NO_EXPIRY;
     if (conn->login.is_trusted || (call->command->flags & COMMAND_NO_AUTH)) return EXECUTE_NOW;
     if (!conn_refresh_user(acl, conn)) return refuse_unauthenticated(call, true);
+    conn->session.authorize_from_ns = 0;
     if (conn->login.is_local_user) until_ns = ACL_NO_EXPIRY;
     if (until_ns == ACL_NO_EXPIRY || clock_monotonic_ns() < until_ns) {
         if (conn_login_is_stale(acl, conn)) return refuse_unauthenticated(call, false);
         conn->login.is_verified = true;
-    } else if (may_kill_without_lease(acl, call)) {
+    } else if (may_kill_without_lease(acl, call) || may_run_unconfirmed(acl, call)) {
         if (conn_login_is_stale(acl, conn)) return refuse_unauthenticated(call, false);
+        until_ns = conn->session.authorize_from_ns = AUTHORIZED_UNCONFIRMED;
     } else if (!may_use_file_users(acl, accesses_data(call))) {
         if (until_ns != LOAD_RELAXED(acl->state.lease_expiry_ns)) return auth_authorize(call);
         enum execute_action way = auth_wait_for_lease(acl, call);
@@ -381,13 +430,13 @@ static bool auth_permits(const struct call *call)
 
 /* ---- logins ---------------------------------------------------------------------------------- */
 
-void auth_resume(struct conn *conn, struct user *user)
+void auth_resume(struct conn *conn, struct user *user, uint64_t fingerprint)
 {
     conn_set_user(conn, user);
     /* No user table has generation 0, so the next command looks up the user again. */
     conn->login.generation = 0;
     conn->login.is_verified = conn->login.is_lookup_pending = false;
-    conn->login.fingerprint = user_login_fingerprint(user);
+    conn->login.fingerprint = fingerprint;
     conn->session.authenticated = true;
     unauth_remove(conn);
 }
@@ -395,7 +444,8 @@ void auth_resume(struct conn *conn, struct user *user)
 /* conn_log_in() logs the connection in as `user` and takes over the caller's reference. `method`
  * names the credential for the audit log. It returns false if the audit log cannot accept the
  * event. */
-static bool conn_log_in(struct conn *conn, struct user *user, bool has_lease, const char *method)
+static bool conn_log_in(struct conn *conn, struct user *user, uint64_t fingerprint,
+                        bool is_verified, const char *method)
 {
     const struct audit_event event = {AUDIT_LOGIN, AUDIT_ACCEPTED, &conn->session,
                                       .user = user_name(user)};
@@ -405,18 +455,20 @@ static bool conn_log_in(struct conn *conn, struct user *user, bool has_lease, co
         user_drop(user);
         return false;
     }
-    auth_resume(conn, user);
-    conn->login.is_verified = has_lease;
+    auth_resume(conn, user, fingerprint);
+    conn->login.is_verified = is_verified;
     return true;
 }
 
 static bool auth_by_certificate(struct conn *conn, struct loom_slice name)
 {
     struct acl *acl = acl_of(conn->loop->server);
-    bool has_lease = acl_state_has_lease(&acl->state, clock_monotonic_ns());
-    struct user *user = user_table_find(&acl->user_table, name, NULL);
+    bool has_lease = acl_state_has_lease(&acl->state, clock_monotonic_ns()), is_local;
+    struct user *user = user_table_find(&acl->user_table, name, &is_local);
 
-    if (user != NULL && user->is_on) return conn_log_in(conn, user, has_lease, "certificate");
+    if (user != NULL && user->is_on)
+        return conn_log_in(conn, user, user_login_fingerprint(user), has_lease || is_local,
+                           "certificate");
     user_drop(user);
     conn->login.is_lookup_pending = !has_lease;
     return false;
@@ -449,19 +501,29 @@ static bool auth_by_password(struct call *call, struct loom_slice name, struct l
     uint64_t key = throttle_key(&acl->throttle, &from, user != NULL ? name : slice_of("", 0));
 
     /* A client must be able to log in to kill a script. The next lease verifies its login. */
-    if (!has_lease && !is_local && !may_use_file_users(acl, user == NULL) &&
-        (user == NULL || slow_leader_ms(acl) == 0)) {
+    bool is_unconfirmed = !has_lease && !is_local && !may_use_file_users(acl, user == NULL) &&
+                          (user == NULL || slow_leader_ms(acl) == 0);
+
+    if (is_unconfirmed && !may_use_last_known(acl)) {
         auth_wait_for_lease(acl, call);
     } else if (attempt_may_begin(acl, call, name, key)) {
         if (user_accepts_password(user, password)) {
-            if (conn_log_in(conn, user, has_lease, "password")) return true;
+            if (conn_log_in(conn, user, user_password_fingerprint(user, password),
+                            has_lease || is_local, "password"))
+                return true;
             reply_error(call->reply, AUDIT_REFUSAL);
             return false;
         }
         throttle_count_failure(&acl->throttle, key, clock_boot_ms());
         record_denial(call, (struct denial){DENIED_AUTH, call->locked ? "multi" : "toplevel",
                                             slice_of_text("AUTH"), .user = name});
-        reply_error(call->reply, "WRONGPASS invalid username-password pair or user is disabled.");
+        /* The majority may know a newer password, so a client must not give this one up. */
+        if (is_unconfirmed)
+            reply_error(call->reply, USERS_UNCONFIRMED
+                        ", and the last known users do not accept this username-password pair");
+        else
+            reply_error(call->reply,
+                        "WRONGPASS invalid username-password pair or user is disabled.");
     }
     user_drop(user);
     return false;
@@ -477,7 +539,7 @@ static bool auth_user_exists(struct server *server, struct loom_slice name)
 
 static int auth_set_password(struct server *server, struct error *error)
 {
-    int rc = user_table_set_password(&acl_of(server)->user_table, error);
+    int rc = user_table_set_password(&acl_of(server)->user_table, "server.requirepass", error);
 
     update_queue_wake(acl_of(server));
     return rc;

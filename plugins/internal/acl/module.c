@@ -13,7 +13,7 @@ struct acl *acl_of(const struct server *server) { return module_state(server, &a
 /* ---- settings -------------------------------------------------------------------------------- */
 
 struct acl_config {
-    const char *file;
+    const char *file, *second_password;
     /* These settings can be changed at run time. */
     uint32_t pubsub_default, log_max, login_delay_ms;
 };
@@ -35,12 +35,22 @@ static int acl_apply(struct server *server, struct error *error)
     return 0;
 }
 
+static int apply_second_password(struct server *server, struct error *error)
+{
+    static const char name[] = "server.second_password";
+
+    if (error == NULL) return 0; /* A refused change has not been activated. */
+    if (config_find(server->config, name)->origin == CONFIG_FROM_CLIENT)
+        return error_set(error, LOOM_E_CONFIG, "set it in the configuration, and send SIGHUP");
+    return user_table_set_password(&acl_of(server)->user_table, name, error);
+}
+
 static int acl_reloaded(struct server *server, const struct ini *sources, struct error *error)
 {
-    int rc = user_table_set_local(&acl_of(server)->user_table, sources, error);
+    int rc = user_table_reload(&acl_of(server)->user_table, sources, error);
 
     update_queue_wake(acl_of(server));
-    return rc != 0 ? error_wrap(error, "cannot reload [users]") : 0;
+    return rc;
 }
 
 static const char *const pubsub_choices[] = {"resetchannels", "allchannels", NULL};
@@ -48,6 +58,11 @@ static const char *const pubsub_choices[] = {"resetchannels", "allchannels", NUL
 #define CONFIG_VALUES struct acl_config
 /* clang-format off */
 static const struct config_def acl_settings[] = {
+    CONFIG_DEF("server", "second_password", STR, second_password, "", 0, 512,
+        "Another password of the default user, for use while server.requirepass is being "
+        "replaced. It has the same format. Use second_password_file to read it from a file. "
+        "SIGHUP can change it, but CONFIG SET cannot.",
+        .secret = true, .apply = apply_second_password, .always_applied = true),
     CONFIG_DEF("acl", "file", STR, file, "", 0, 1024,
         "The path of an ACL file in the Redis format. Empty means that no file is used. Users "
         "that exist only on this node can instead be defined in a [users] section, as name = "
@@ -101,7 +116,13 @@ static void warn_of_default(struct user_table *table, const struct config *confi
     if (user != table->builtin && *config->server.requirepass != '\0')
         LOG_WARN("acl", "server.requirepass is ignored: the default user is defined in [users], in "
                         "the ACL file or by ACL SETUSER. Set the password there");
-    if (user == table->builtin && users_find(user_table_shared(table), USER_DEFAULT) != NULL)
+    bool is_overridden =
+        user == table->builtin && users_find(user_table_shared(table), USER_DEFAULT) != NULL;
+
+    if (is_overridden && user_table_has_local_password(table))
+        LOG_WARN("acl", "shared default user ignored: in a cluster, server.requirepass takes "
+                        "precedence over the ACL file and over ACL SETUSER default");
+    else if (is_overridden)
         LOG_WARN("acl", "replicated default user ignored: it has no password and other machines "
                         "can connect to this node. This node uses server.requirepass instead");
     pthread_mutex_unlock(&table->edit_lock);

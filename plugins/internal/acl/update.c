@@ -48,6 +48,11 @@ void acl_update_free(struct acl_update *update)
 static int check_not_local(const struct user_table *table, struct loom_slice name,
                            struct error *error)
 {
+    if (slice_equal(name, USER_DEFAULT) && user_table_has_local_password(table))
+        return error_set(
+            error, LOOM_E_INVALID,
+            "User 'default' is defined by server.requirepass of this member and cannot "
+            "be changed by a command: edit the configuration of every node");
     if (users_find(&table->local, name) == NULL) return 0;
     return error_set(error, LOOM_E_INVALID,
                      "User '%.*s' is defined in [users] of this node's configuration and cannot be "
@@ -126,6 +131,8 @@ bool acl_update_compute(struct acl_update *update, struct user_table *table,
     int rc = make_users(update, table, created_version, &users);
     const struct user *new_default = users_find(&users, USER_DEFAULT);
 
+    if (rc == 0 && new_default != NULL && new_default != old_default)
+        rc = check_not_local(table, USER_DEFAULT, error);
     if (rc == 0 && new_default != old_default)
         rc = user_table_check_open(table, new_default, error);
     users_write(&users, ret);

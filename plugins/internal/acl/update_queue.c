@@ -210,7 +210,7 @@ static const char *current_obstacle(struct acl *acl, const struct acl_update *up
     if (cluster != NULL && !acl->server->broadcast->is_formed(cluster))
         return "TRYAGAIN cannot change users yet: the cluster has not formed";
     if (!acl_state_has_lease(state, now_ns) || state->refresh_after_ns != 0)
-        return USERS_UNCONFIRMED;
+        return USERS_UNCONFIRMED ": no user can be changed now";
     if (state->version != VERSION_ANNOUNCED || update->kind == ACL_UPDATE_SAVE) return NULL;
     return state->has_users_marker && others_have(acl, VERSION_ANNOUNCED, update->began_ns)
                ? NULL

@@ -37,6 +37,26 @@ uint64_t user_login_fingerprint(const struct user *user)
            1;
 }
 
+static uint64_t hash_fingerprint(const char *hash)
+{
+    return hash_key(hash, LOGIN_HASH_BYTES, 1, 0) | 1;
+}
+
+uint64_t user_password_fingerprint(const struct user *user, struct loom_slice password)
+{
+    char hash[LOGIN_HASH_BYTES];
+
+    return !user->needs_no_password && password_hash(password, hash) ? hash_fingerprint(hash)
+                                                                     : user_login_fingerprint(user);
+}
+
+bool user_admits(const struct user *user, uint64_t fingerprint)
+{
+    for (uint32_t i = 0; user->is_on && i < user->n_hashes; i++)
+        if (hash_fingerprint(user_hash_at(user, i).data) == fingerprint) return true;
+    return user_login_fingerprint(user) == fingerprint;
+}
+
 /* ---- formatting selectors -------------------------------------------------------------------- */
 
 static void write_word(struct text *to, bool is_first, const char *prefix, struct loom_slice word)

@@ -80,6 +80,13 @@ bool user_accepts_password(const struct user *user, struct loom_slice password);
  * enabled flag, the nopass flag and the password hashes. */
 uint64_t user_login_fingerprint(const struct user *user);
 
+/* user_password_fingerprint() returns the fingerprint of a login with a password that the user
+ * accepts. It is the user's own fingerprint if the user needs no password. */
+uint64_t user_password_fingerprint(const struct user *user, struct loom_slice password);
+/* user_admits() returns true if a login with this fingerprint is valid for the user. A login with
+ * a password remains valid while other passwords are added and removed. */
+bool user_admits(const struct user *user, uint64_t fingerprint);
+
 /* These functions append one part of a selector to `to`, in the format of ACL GETUSER. */
 void selector_write_commands(const struct selector *selector, struct text *to);
 void selector_write_keys(const struct selector *selector, struct text *to);

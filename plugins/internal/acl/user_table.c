@@ -12,6 +12,8 @@ static struct user *user_table_lookup(struct user_table *table, struct loom_slic
 {
     struct user *user = users_find(&table->local, name);
 
+    if (user == NULL && slice_equal(name, USER_DEFAULT) && user_table_has_local_password(table))
+        user = table->builtin;
     if (ret_is_local != NULL) *ret_is_local = user != NULL;
     if (user == NULL) user = users_find(user_table_shared(table), name);
     if (!slice_equal(name, USER_DEFAULT)) return user;
@@ -23,13 +25,15 @@ static struct user *user_table_lookup(struct user_table *table, struct loom_slic
 /* check_watch() requires `lock` to be held. */
 static void check_watch(struct user_table *table, struct user_watch *watch)
 {
-    if (!user_continues_login(user_table_lookup(table, user_name(watch->user), NULL), watch->user))
+    if (!user_continues_login(user_table_lookup(table, user_name(watch->user), NULL), watch->user,
+                              watch->fingerprint))
         STORE_RELAXED(watch->is_revoked, true);
 }
 
-void user_table_watch(struct user_table *table, struct user_watch *watch, struct user *user)
+void user_table_watch(struct user_table *table, struct user_watch *watch, struct user *user,
+                      uint64_t fingerprint)
 {
-    *watch = (struct user_watch){.user = user_hold(user)};
+    *watch = (struct user_watch){.user = user_hold(user), .fingerprint = fingerprint};
     pthread_mutex_lock(&table->lock);
     LIST_INSERT_HEAD(&table->watches, watch, link);
     check_watch(table, watch);
@@ -80,6 +84,7 @@ int user_table_list(struct user_table *table, struct users *ret)
     int rc = users_put(ret, table->builtin);
 
     if (rc == 0) rc = users_put_all(ret, user_table_shared(table));
+    if (rc == 0 && user_table_has_local_password(table)) rc = users_put(ret, table->builtin);
     if (rc == 0) rc = users_put_all(ret, &table->local);
     pthread_mutex_unlock(&table->lock);
     return rc;
@@ -93,6 +98,16 @@ bool user_table_default_is_restricted(struct user_table *table)
 
     pthread_mutex_unlock(&table->lock);
     return is_closed;
+}
+
+struct user *user_table_open_default(struct user_table *table)
+{
+    pthread_mutex_lock(&table->lock);
+    struct user *user = user_table_lookup(table, USER_DEFAULT, NULL);
+
+    user = user_is_open(table->builtin) && user_is_open(user) ? user_hold(user) : NULL;
+    pthread_mutex_unlock(&table->lock);
+    return user;
 }
 
 unsigned user_table_options(const struct user_table *table)
@@ -127,50 +142,82 @@ int user_table_set_replicated(struct user_table *table, const struct loom_slice 
 
 /* ---- server.requirepass ---------------------------------------------------------------------- */
 
-/* with_password() creates a copy of `old` that has server.requirepass as its only password. If old
- * is NULL, it creates a default user with all permissions. */
+/* password_rule() writes the rule that adds a configured password, and returns it. */
+static struct loom_slice password_rule(const char *password, char ret[OPTION_TEXT_MAX + 1])
+{
+    const size_t prefix_bytes = strlen(LOGIN_HASH_PREFIX);
+    bool is_hashed = strncmp(password, LOGIN_HASH_PREFIX, prefix_bytes) == 0 &&
+                     strlen(password) == prefix_bytes + LOGIN_HASH_BYTES;
+
+    snprintf(ret, OPTION_TEXT_MAX + 1, "%c%s", is_hashed ? '#' : '>',
+             is_hashed ? password + prefix_bytes : password);
+    return slice_of_text(ret);
+}
+
+/* with_password() creates a copy of `old` that has only the configured passwords. If old is NULL,
+ * it creates a default user with all permissions. */
 static int with_password(const struct user_table *table, const struct user *old, struct user **ret,
                          struct error *error)
 {
-    const char *password = table->server->config->server.requirepass;
-    const size_t prefix_bytes = strlen(LOGIN_HASH_PREFIX);
-    char word[OPTION_TEXT_MAX + 1] = "nopass";
+    const struct config *config = table->server->config;
+    const char *first = config->server.requirepass;
+    const char *second = config_find(config, "server.second_password")->text;
+    bool is_off = *first == '\0' && *second == '\0' && table->is_exposed;
+    char texts[2][OPTION_TEXT_MAX + 1];
+    struct loom_slice words[7] = {slice_of_text(is_off ? "off" : "on"), slice_of_text("~*"),
+                                  slice_of_text("&*"), slice_of_text("+@all")};
+    struct user_rules rules = {USER_DEFAULT, words, old != NULL ? 0 : 4, .is_quiet = true};
 
-    if (strncmp(password, LOGIN_HASH_PREFIX, prefix_bytes) == 0 &&
-        strlen(password) == prefix_bytes + LOGIN_HASH_BYTES)
-        snprintf(word, sizeof word, "#%s", password + prefix_bytes);
-    else if (*password != '\0') snprintf(word, sizeof word, ">%s", password);
-    const struct loom_slice words[] = {
-        slice_of_text("resetpass"),
-        slice_of_text(word),
-        slice_of_text(*password == '\0' && table->is_exposed ? "off" : "on"),
-        slice_of_text("~*"),
-        slice_of_text("&*"),
-        slice_of_text("+@all")};
-    const struct user_rules rules = {USER_DEFAULT, words, old != NULL ? 2 : 6, .is_quiet = true};
+    words[rules.n_words++] = slice_of_text("nopass"); /* The first password ends nopass. */
+    if (*first != '\0') words[rules.n_words++] = password_rule(first, texts[0]);
+    if (*second != '\0') words[rules.n_words++] = password_rule(second, texts[1]);
     int rc = user_apply_rules(old, &rules, ret, error);
 
-    explicit_bzero(word, sizeof word);
+    explicit_bzero(texts, sizeof texts);
     return rc;
 }
 
-int user_table_set_password(struct user_table *table, struct error *error)
+/* check_password_applies() refuses a new password that would have no effect. */
+static int check_password_applies(struct user_table *table, struct error *error)
 {
-    struct user *builtin = NULL, *changed = NULL, *previous;
     int rc = 0;
 
     pthread_mutex_lock(&table->edit_lock);
-    struct user *shared = users_find(user_table_shared(table), USER_DEFAULT);
-
     if (users_find(&table->local, USER_DEFAULT) != NULL)
         rc = error_set(error, LOOM_E_CONFIG,
-                       "cannot set server.requirepass: the default user is defined in [users]. "
-                       "Change its password there");
-    else if (shared != NULL && table->has_replicated && table->server->request_ops != NULL)
+                       "cannot set the password: the default user is defined in [users]. Change "
+                       "its password there");
+    else if (!config_is_clustered(table->server->config) && table->server->request_ops != NULL &&
+             users_find(&table->replicated, USER_DEFAULT) != NULL)
         rc = error_set(error, LOOM_E_CONFIG,
-                       "cannot set server.requirepass: the default user is managed by ACL "
-                       "commands. Use ACL SETUSER default");
-    if (rc == 0) rc = with_password(table, NULL, &builtin, error);
+                       "cannot set the password: the default user is managed by ACL commands. Use "
+                       "ACL SETUSER default");
+    pthread_mutex_unlock(&table->edit_lock);
+    return rc;
+}
+
+/* passwords_are_active() returns true if the built-in user has the configured passwords. */
+static bool passwords_are_active(const struct user_table *table)
+{
+    struct user *user = NULL;
+    bool is_equal = with_password(table, NULL, &user, &(struct error){0}) == 0 &&
+                    slice_equal(user->line, table->builtin->line);
+
+    user_drop(user);
+    return is_equal;
+}
+
+static int activate_password(struct user_table *table, struct error *error)
+{
+    struct user *builtin = NULL, *changed = NULL, *previous;
+
+    pthread_mutex_lock(&table->edit_lock);
+    /* A member's password takes precedence over the shared users, and does not change them. */
+    struct user *shared = config_is_clustered(table->server->config)
+                              ? NULL
+                              : users_find(user_table_shared(table), USER_DEFAULT);
+    int rc = with_password(table, NULL, &builtin, error);
+
     /* A NULL error means that CONFIG SET is being rolled back, so restore the previous
      * passwords. */
     if (error == NULL) changed = user_hold(table->replaced);
@@ -191,6 +238,28 @@ int user_table_set_password(struct user_table *table, struct error *error)
     user_drop(builtin);
     user_drop(changed);
     return rc;
+}
+
+int user_table_set_password(struct user_table *table, const char *name, struct error *error)
+{
+    const struct config *config = table->server->config;
+    bool is_from_client = config_find(config, name)->origin == CONFIG_FROM_CLIENT;
+
+    /* No reply could promise more: a member that restarts or joins later reads its own file. */
+    if (is_from_client && config_is_clustered(config))
+        return error_set(error, LOOM_E_CONFIG,
+                         "the password would change on this member only. Set it in the "
+                         "configuration of every node, and send SIGHUP. If no node has a password "
+                         "there, ACL SETUSER default also reaches all members");
+    if (passwords_are_active(table)) return 0;
+    int rc = check_password_applies(table, error);
+
+    if (rc != 0) return rc;
+    if (is_from_client || error == NULL) return activate_password(table, error);
+    /* A reload sets the two passwords one after the other. A password that moves from one setting
+     * to the other must not be refused in between. */
+    table->has_new_password = true;
+    return 0;
 }
 
 /* ---- [users] --------------------------------------------------------------------------------- */
@@ -269,7 +338,8 @@ static void audit_local_changes(const struct user_table *table, const struct use
     }
 }
 
-int user_table_set_local(struct user_table *table, const struct ini *sources, struct error *error)
+static int user_table_set_local(struct user_table *table, const struct ini *sources,
+                                struct error *error)
 {
     struct users local = {0};
     int rc =
@@ -279,7 +349,8 @@ int user_table_set_local(struct user_table *table, const struct ini *sources, st
     const struct user *user = users_find(&local, USER_DEFAULT);
 
     /* Removing the local default user makes the shared default user active. */
-    if (user == NULL && users_find(&table->local, USER_DEFAULT) != NULL)
+    if (user == NULL && users_find(&table->local, USER_DEFAULT) != NULL &&
+        !user_table_has_local_password(table))
         user = users_find(user_table_shared(table), USER_DEFAULT);
     if (rc == 0) rc = user_table_check_open(table, user, error);
     if (rc == 0) {
@@ -292,6 +363,16 @@ int user_table_set_local(struct user_table *table, const struct ini *sources, st
     pthread_mutex_unlock(&table->edit_lock);
     users_free(&local);
     return rc;
+}
+
+int user_table_reload(struct user_table *table, const struct ini *sources, struct error *error)
+{
+    if (table->has_new_password && activate_password(table, error) != 0)
+        return error_wrap(error, "cannot activate the new password");
+    table->has_new_password = false;
+    int rc = user_table_set_local(table, sources, error);
+
+    return rc != 0 ? error_wrap(error, "cannot reload [users]") : 0;
 }
 
 /* ---- startup and shutdown -------------------------------------------------------------------- */

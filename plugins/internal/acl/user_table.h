@@ -4,6 +4,8 @@
  *   shared   Users in the ACL file or, once a command has modified users, the replicated users.
  *   default  The built-in user with all permissions and server.requirepass as its password.
  *
+ * On a member of a cluster, a built-in user that has a password is a local user.
+ *
  * Thread: any. The locks are taken in the order: configuration lock, edit_lock, lock. No other lock
  * is taken while they are held. */
 #ifndef PLUGINS_INTERNAL_ACL_USER_TABLE_H
@@ -21,8 +23,9 @@
 /* A watch detects any change that ends a login, even if a later change restores the user. */
 struct user_watch {
     LIST_ENTRY(user_watch) link;
-    struct user *user; /* The user as it was at the login. */
-    bool is_revoked;   /* Atomic. */
+    struct user *user;    /* The user as it was at the login. */
+    uint64_t fingerprint; /* The fingerprint of the login (user.h). */
+    bool is_revoked;      /* Atomic. */
 };
 
 struct user_table {
@@ -38,6 +41,9 @@ struct user_table {
     /* True if `replicated` supersedes `from_file`. */
     bool has_replicated;
     struct user *builtin;
+    /* True if a reload has changed a password that is not active yet. The configuration lock
+     * protects it. */
+    bool has_new_password;
     /* The shared default user as it was before the last change of requirepass, kept for
      * rollback. */
     struct user *replaced;
@@ -60,23 +66,35 @@ int user_table_list(struct user_table *table, struct users *ret);
  * that is disabled or needs a password. */
 bool user_table_default_is_restricted(struct user_table *table);
 
+/* user_table_open_default() returns a new reference to the default user if neither the node's
+ * configuration nor the shared users require a password for it. Otherwise it returns NULL. */
+struct user *user_table_open_default(struct user_table *table);
+
 /* user_table_watch() starts a watch, which holds a reference to `user`. The table sets is_revoked
  * as soon as user_continues_login() is false for the active user of that name. Every watch must be
  * ended with user_table_unwatch() before the table is closed. */
-void user_table_watch(struct user_table *table, struct user_watch *watch, struct user *user);
+void user_table_watch(struct user_table *table, struct user_watch *watch, struct user *user,
+                      uint64_t fingerprint);
 void user_table_unwatch(struct user_table *table, struct user_watch *watch);
-/* user_continues_login() returns true if a login as `earlier` is also valid for `user`, which may
- * be NULL. That requires the same user, with the same passwords and the same enabled flag. */
-static inline bool user_continues_login(const struct user *user, const struct user *earlier)
+/* user_continues_login() returns true if a login as `earlier` with this fingerprint is also valid
+ * for `user`, which may be NULL. */
+static inline bool user_continues_login(const struct user *user, const struct user *earlier,
+                                        uint64_t fingerprint)
 {
-    return user == earlier || (user != NULL && user->created_version == earlier->created_version &&
-                               user_login_fingerprint(user) == user_login_fingerprint(earlier));
+    return user != NULL && user->created_version == earlier->created_version &&
+           user_admits(user, fingerprint);
 }
 
-/* The next four functions require edit_lock to be held. */
+/* The next five functions require edit_lock to be held. */
 static inline struct users *user_table_shared(struct user_table *table)
 {
     return table->has_replicated ? &table->replicated : &table->from_file;
+}
+/* user_table_has_local_password() returns true if the built-in user is a local user. `lock` may be
+ * held instead. */
+static inline bool user_table_has_local_password(const struct user_table *table)
+{
+    return config_is_clustered(table->server->config) && table->builtin->n_hashes > 0;
 }
 /* user_table_options() returns the enum permissions_option bits for new users. */
 unsigned user_table_options(const struct user_table *table);
@@ -89,11 +107,11 @@ int user_table_check_open(const struct user_table *table, const struct user *use
  * Errors: LOOM_E_INVALID or LOOM_E_NOMEM, in which case the table is unchanged. */
 int user_table_set_replicated(struct user_table *table, const struct loom_slice *text);
 
-/* These two functions apply a new value of server.requirepass and a new [users] section. The caller
- * must hold the configuration lock. If `error` is NULL, user_table_set_password() rolls back its
- * previous call. */
-int user_table_set_password(struct user_table *table, struct error *error);
-int user_table_set_local(struct user_table *table, const struct ini *sources, struct error *error);
+/* user_table_set_password() is the setter of the password setting `name`. If `error` is NULL, it
+ * rolls back its previous call. user_table_reload() applies the passwords and the [users] section
+ * after a reload. The caller of both must hold the configuration lock. */
+int user_table_set_password(struct user_table *table, const char *name, struct error *error);
+int user_table_reload(struct user_table *table, const struct ini *sources, struct error *error);
 /* user_table_check_entry() validates one entry of [users]. It accepts unknown commands and
  * categories, because it runs before plugins have registered their commands. */
 int user_table_check_entry(const struct ini_entry *entry, struct error *error);

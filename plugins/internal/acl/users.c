@@ -161,14 +161,12 @@ static int load_line(const struct users_file *file, struct loom_slice line, stru
     return rc;
 }
 
-/* read_whole() reads up to FILE_MAX + 1 bytes, so that the caller can detect an oversized file. It
- * returns the number of bytes read, or -errno. */
-static ssize_t read_whole(const char *path, char *to)
+ssize_t users_read_file(const char *path, char *to, size_t bytes)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
 
     if (fd < 0) return -errno;
-    ssize_t n = disk_read_all(disk_real(), fd, 0, to, FILE_MAX + 1);
+    ssize_t n = disk_read_all(disk_real(), fd, 0, to, bytes);
 
     close(fd);
     return n;
@@ -176,8 +174,8 @@ static ssize_t read_whole(const char *path, char *to)
 
 int users_load(const struct users_file *file, struct users *ret, struct error *error)
 {
-    char *all = mem_alloc(MEM_CONFIG, FILE_MAX + 1);
-    ssize_t bytes = all != NULL ? read_whole(file->path, all) : -ENOMEM;
+    char *all = mem_alloc(MEM_CONFIG, FILE_MAX + 1); /* One more byte reveals a larger file. */
+    ssize_t bytes = all != NULL ? users_read_file(file->path, all, FILE_MAX + 1) : -ENOMEM;
     struct loom_slice rest = slice_of(all, bytes > 0 ? (size_t)bytes : 0);
     int rc = 0;
 

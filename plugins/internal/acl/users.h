@@ -8,6 +8,8 @@
 #ifndef PLUGINS_INTERNAL_ACL_USERS_H
 #define PLUGINS_INTERNAL_ACL_USERS_H
 
+#include <sys/types.h>
+
 #include "plugins/internal/acl/user.h"
 
 /* Maximum size in bytes of all users in the replicated format. */
@@ -33,6 +35,9 @@ void users_write(const struct users *users, struct text *to);
  * free even on failure. Unchanged users are shared with `known` instead of being parsed again.
  * Errors: LOOM_E_INVALID or LOOM_E_NOMEM. */
 int users_read(struct loom_slice text, const struct users *known, struct users *ret);
+
+/* users_read_file() reads up to `bytes` bytes of a file. It returns their number, or -errno. */
+ssize_t users_read_file(const char *path, char *to, size_t bytes);
 
 struct users_file {
     const char *path;

@@ -15,6 +15,7 @@
 #include "core/server/cmd_defs.h"
 #include "core/server/conn.h"
 #include "core/store/pool.h"
+#include "plugins/internal/acl/unconfirmed.h"
 #include "plugins/internal/admin/admin.h"
 #include "plugins/internal/admin/config_get.h"
 
@@ -25,6 +26,7 @@ struct config_matches {
     const struct pool *pool; /* The pool of the client's database. */
     struct text names;       /* The names already in the reply, each NUL-terminated. */
     uint64_t n;
+    bool hides_password;
 };
 
 static bool seen(const struct config_matches *matches, const char *name)
@@ -49,6 +51,8 @@ static void get_one(void *arg, const char *name, const char *value)
     } else if (pool->index != POOL_SHARED && strcmp(name, "maxmemory-policy") == 0) {
         value = config_policy_for_redis(pool_policy(pool, own));
     }
+    if (matches->hides_password && *value != '\0' && strstr(name, "requirepass") != NULL)
+        value = "******";
     text_add_bytes(&matches->names, name, strlen(name) + 1);
     reply_text(matches->reply, name);
     reply_text(matches->reply, value);
@@ -58,7 +62,8 @@ static void get_one(void *arg, const char *name, const char *value)
 static void run_get(struct call *call)
 {
     struct config_matches matches = {.reply = call->reply,
-                                     .pool = store_pool(call->store, call->session->db)};
+                                     .pool = store_pool(call->store, call->session->db),
+                                     .hides_password = auth_is_unconfirmed(call)};
     size_t before = call->reply->bytes;
     size_t header_at = reply_later(call->reply);
     int rc = 0;

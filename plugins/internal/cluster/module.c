@@ -157,6 +157,7 @@ static int clustering_join(struct server *server, struct error *error)
         .auto_rejoin = own->auto_rejoin,
         .restart = process_restart,
         .secret = *own->secret != '\0' ? own->secret : NULL,
+        .second_secret = own->second_secret,
         .wake = bus_wake,
         .arg = bus,
         .members_changed = report_members,

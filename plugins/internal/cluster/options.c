@@ -123,6 +123,10 @@ static int check_cluster(const struct config *config, struct error *error)
             "invalid configuration: [cluster] enabled = true needs [server] persistence_enabled = "
             "true. Without persistence, a node would lose acknowledged writes when it restarts. "
             "For a cache without disks, set [cluster] mode = cache");
+    if (*own->secret == '\0' && *own->second_secret != '\0')
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid configuration: [cluster] second_secret is set, but secret is "
+                         "empty. Set secret");
     if (check_required_plugins(error) != 0) return LOOM_E_CONFIG;
     if (own->heartbeat_ms > own->election_timeout_ms / 2)
         return error_set(error, LOOM_E_CONFIG,
@@ -224,6 +228,23 @@ static int apply_exec_by_group(struct server *server, struct error *error)
     return 0;
 }
 
+static int apply_secrets(struct server *server, struct error *error)
+{
+    const struct config *config = server->config;
+    const struct cluster_config *own = cluster_config(config);
+
+    if (server->cluster == NULL) return 0;
+    if (config_find(config, "cluster.secret")->origin == CONFIG_FROM_CLIENT ||
+        config_find(config, "cluster.second_secret")->origin == CONFIG_FROM_CLIENT)
+        return error_set(error, LOOM_E_CONFIG,
+                         "each node reads the cluster secret from its own configuration. Change it "
+                         "there, and send SIGHUP");
+    if (cluster_set_secrets(server->cluster, own->secret, own->second_secret)) return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "a reload can replace the secret, but cannot add or remove it. Restart all "
+                     "nodes");
+}
+
 #define ACCEPTS_LABEL "up to 63 letters, digits, dots, dashes and underscores"
 static const char *const role_choices[] = {"voter", "reader", NULL};
 static const char *const mode_choices[] = {"replicated", "cache", NULL};
@@ -318,8 +339,13 @@ static const struct config_def definitions[] = {
         "to a standalone node."),
     CONFIG_DEF("cluster", "secret", STR, secret, "", 0, 512,
         "Nodes must prove that they have this shared secret before they can connect. Empty "
-        "means that any node can join. Use secret_file to read it from a file.",
-        .secret = true),
+        "means that any node can join. Use secret_file to read it from a file. SIGHUP "
+        "can replace a secret, but CONFIG SET cannot.",
+        .secret = true, .apply = apply_secrets, .always_applied = true, .with_section = true),
+    CONFIG_DEF("cluster", "second_secret", STR, second_secret, "", 0, 512,
+        "Another secret, for use while cluster.secret is being replaced. Two nodes connect if "
+        "they have one secret in common. Use second_secret_file to read it from a file.",
+        .secret = true, .apply = apply_secrets, .always_applied = true, .with_section = true),
     {0},
 };
 /* clang-format on */

@@ -29,8 +29,9 @@ struct cluster_config {
     uint32_t scrub_interval_ms;   /* 0 disables periodic scrubs. */
     uint64_t transfer_rate_bytes; /* Bytes per second, or 0 for no limit. */
     bool lease;
-    bool exec_by_group;         /* This setting is live. */
-    const char *secret;         /* Shared secret, or "" for none. */
+    bool exec_by_group; /* This setting is live. */
+    const char *secret; /* Shared secret, or "" for none. */
+    const char *second_secret;
     const char *zone, *machine; /* The names in [node], or "" if unknown. */
     uint32_t role;              /* An enum config_role value. */
     uint32_t n_listed;          /* Number of nodes in LOOMCACHE_NODES. This is not a setting. */

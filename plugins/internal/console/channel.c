@@ -32,6 +32,7 @@ struct channel_end {
     int fd;
     struct sockaddr_storage peer;
     struct user *user;
+    uint64_t fingerprint;
     bool by_certificate, is_login;
 };
 
@@ -51,7 +52,8 @@ static void channel_serve_end(struct loop *loop, void *arg)
         if (end->is_login) conn->session.authenticated = false;
         if (end->by_certificate && !loop->server->logins->as(conn, user_name(end->user)))
             conn_close(conn, "the user of the console's client certificate cannot log in");
-        if (!end->by_certificate && end->user != NULL) auth_resume(conn, user_hold(end->user));
+        if (!end->by_certificate && end->user != NULL)
+            auth_resume(conn, user_hold(end->user), end->fingerprint);
     }
     user_drop(end->user);
     mem_free(MEM_OTHER, end);
@@ -63,8 +65,12 @@ static bool channel_post_end(struct loop *loop, int fd, const struct channel_set
     struct channel_end *end = mem_alloc(MEM_OTHER, sizeof *end);
 
     if (end != NULL) {
-        *end = (struct channel_end){fd, *settings->peer, user_hold(settings->user),
-                                    settings->by_certificate, settings->is_login};
+        *end = (struct channel_end){fd,
+                                    *settings->peer,
+                                    user_hold(settings->user),
+                                    settings->fingerprint,
+                                    settings->by_certificate,
+                                    settings->is_login};
         if (loop_post(loop, channel_serve_end, end) == 0) return true;
         user_drop(settings->user);
     }

@@ -25,8 +25,9 @@ struct channels { /* A zeroed struct has no channels. */
 struct channel_settings {
     struct server *server;
     const struct sockaddr_storage *peer;
-    struct user *user;   /* The user whose login is continued, or NULL for a new connection. */
-    bool by_certificate; /* If true, the connection logs in as `user` instead, which is audited. */
+    struct user *user;    /* The user whose login is continued, or NULL for a new connection. */
+    uint64_t fingerprint; /* The fingerprint of that login. */
+    bool by_certificate;  /* If true, the connection logs in as `user` instead, which is audited. */
     bool is_login; /* If true, the connection starts unauthenticated even without a password. */
     bool is_trusted;
     /* ready() is called once per batch, when channel_state() is no longer CHANNEL_WAITING. */

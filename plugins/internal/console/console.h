@@ -49,6 +49,7 @@ struct console_request {
     enum console_access access;
     struct user *user;       /* The user that runs the commands, or NULL with CONSOLE_NONE. */
     struct loom_slice token; /* The token of the session, or an empty slice without a session. */
+    uint64_t fingerprint;    /* The fingerprint of the login as `user`. */
     bool by_certificate;     /* True if the client certificate names the user. */
     /* True if the peer may use a user that has no password for more than figures. */
     bool may_be_open;

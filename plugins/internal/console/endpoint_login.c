@@ -26,14 +26,17 @@ static struct user *find_login_user(const struct console_request *request)
 
 static void start_session(struct console_request *request, struct user *user)
 {
+    struct loom_slice password = form_get(&request->form, "password", "");
+
     /* The user may have changed since AUTH, and the session must record the definition that accepts
      * the password. */
-    if (!user_accepts_password(user, form_get(&request->form, "password", ""))) {
+    if (!user_accepts_password(user, password)) {
         console_fail(request, 401, "wrong_password", "login failed: the user has just changed");
         return;
     }
     if (refuse_open_user(request, user)) return;
-    const struct console_login *login = logins_add(&request->console->logins, user);
+    const struct console_login *login =
+        logins_add(&request->console->logins, user, user_password_fingerprint(user, password));
 
     if (login == NULL) {
         console_fail(request, 503, "unavailable", "cannot start a session: out of memory");

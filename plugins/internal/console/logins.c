@@ -11,7 +11,8 @@ void logins_end(struct console_logins *logins, struct console_login *login)
     *login = (struct console_login){0};
 }
 
-struct console_login *logins_add(struct console_logins *logins, struct user *user)
+struct console_login *logins_add(struct console_logins *logins, struct user *user,
+                                 uint64_t fingerprint)
 {
     uint8_t entropy[LOGINS_TOKEN_BYTES / 2];
 
@@ -31,7 +32,7 @@ struct console_login *logins_add(struct console_logins *logins, struct user *use
     struct console_login *login = n_own >= LOGINS_PER_USER_MAX ? oldest_own : oldest;
 
     logins_end(logins, login);
-    user_table_watch(logins->users, &login->watch, user);
+    user_table_watch(logins->users, &login->watch, user, fingerprint);
     login->used_ns = clock_monotonic_ns();
     random_entropy(entropy, sizeof entropy);
     bytes_to_hex(login->token, entropy, sizeof entropy);
@@ -66,11 +67,12 @@ void logins_free(struct console_logins *logins)
     logins->all = NULL;
 }
 
-struct user *logins_current_user(struct server *server, const struct user *earlier)
+struct user *logins_current_user(struct server *server, const struct user *earlier,
+                                 uint64_t fingerprint)
 {
     struct user *user = user_table_find(&acl_of(server)->user_table, user_name(earlier), NULL);
 
-    if (user_continues_login(user, earlier)) return user;
+    if (user_continues_login(user, earlier, fingerprint)) return user;
     user_drop(user);
     return NULL;
 }

@@ -24,7 +24,8 @@ struct console_logins {
 };
 
 /* logins_add() starts a session and returns it, or NULL if memory ran out. */
-struct console_login *logins_add(struct console_logins *logins, struct user *user);
+struct console_login *logins_add(struct console_logins *logins, struct user *user,
+                                 uint64_t fingerprint);
 /* logins_find() returns the session with this token and marks it as used. It returns NULL if there
  * is none, if the session has been unused for timeout_ms, or if its watch was revoked. */
 struct console_login *logins_find(struct console_logins *logins, struct loom_slice token,
@@ -33,7 +34,8 @@ void logins_end(struct console_logins *logins, struct console_login *login);
 void logins_free(struct console_logins *logins);
 
 /* logins_current_user() returns a new reference to the current definition of a user. It returns
- * NULL if the user has been deleted since, or if its passwords or its enabled flag have changed. */
-struct user *logins_current_user(struct server *server, const struct user *earlier);
+ * NULL if the user has been deleted since, or no longer admits the login with this fingerprint. */
+struct user *logins_current_user(struct server *server, const struct user *earlier,
+                                 uint64_t fingerprint);
 
 #endif

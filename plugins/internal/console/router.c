@@ -137,12 +137,14 @@ static bool identify_user(struct console_request *request)
             logins_find(&console->logins, token, console->config->session_timeout_ms);
 
         if (login == NULL) return false;
-        request->user = logins_current_user(request->server, login->watch.user);
+        request->user =
+            logins_current_user(request->server, login->watch.user, login->watch.fingerprint);
         if (request->user == NULL) {
             logins_end(&console->logins, login);
             return false;
         }
         request->token = token;
+        request->fingerprint = login->watch.fingerprint;
     } else if ((request->user = certificate_user(request->server, exchange->tls)) != NULL) {
         request->by_certificate = true;
     } else {
@@ -154,6 +156,7 @@ static bool identify_user(struct console_request *request)
             return true;
         }
     }
+    if (request->token.len == 0) request->fingerprint = user_login_fingerprint(request->user);
     bool is_proven =
         request->by_certificate || !request->user->needs_no_password || request->may_be_open;
 
@@ -300,6 +303,7 @@ static void send_commands(struct console_request *request)
     const struct channel_settings settings = {.server = request->server,
                                               .peer = &request->exchange->peer,
                                               .user = has_user ? request->user : NULL,
+                                              .fingerprint = request->fingerprint,
                                               .by_certificate = has_user && request->by_certificate,
                                               .is_login = request->is_login,
                                               .is_trusted = request->access == CONSOLE_FULL &&

@@ -4,7 +4,7 @@
 
 bool console_refresh_user(struct console_request *request)
 {
-    struct user *user = logins_current_user(request->server, request->user);
+    struct user *user = logins_current_user(request->server, request->user, request->fingerprint);
 
     if (user == NULL) {
         console_fail(request, 401, "login_required",

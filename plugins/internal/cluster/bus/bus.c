@@ -193,6 +193,17 @@ static void close_silent(struct bus *bus)
     }
 }
 
+/* review_secrets() closes the connections to peers that have none of this node's new secrets. */
+static void review_secrets(struct bus *bus)
+{
+    struct error error;
+
+    if (!bus->settings.has_secret || !cluster_take_secrets(bus->cluster)) return;
+    for (uint32_t i = 0; i < CLUSTER_NODES_MAX; i++)
+        if (bus->links[i] != NULL && cluster_review_proof(bus->cluster, i, &error) != 0)
+            bus_conn_close(bus->links[i], error.text);
+}
+
 static bool all_written(const struct bus *bus)
 {
     for (uint32_t i = 0; i < CLUSTER_NODES_MAX; i++) {
@@ -233,6 +244,7 @@ static uint64_t run_timers(struct bus *bus)
     close_handshake_timeouts(bus);
     close_silent(bus);
     bus_tls_review(bus);
+    review_secrets(bus);
     if (!__atomic_load_n(&bus->stopping, __ATOMIC_ACQUIRE)) return bus_dial_tick(bus);
     if (advance_shutdown(bus)) uv_stop(&bus->uv);
     return bus->now_ms + 10;

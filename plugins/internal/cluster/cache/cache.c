@@ -4,6 +4,7 @@
 #include "core/base/random.h"
 #include "plugins/internal/cluster/cache/cache_private.h"
 #include "plugins/internal/cluster/membership/addresses.h"
+#include "plugins/internal/cluster/membership/membership.h"
 
 #define TICK_MS 100u
 /* A node that leaves gives up after this many leases without a majority. */
@@ -232,8 +233,8 @@ int cache_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t channe
     const struct cache_message head = {
         .peer = index, .kind = kind, .channel = channel, .epoch = peer->epoch};
 
-    /* The proof of cluster.secret is the only frame that is valid in this state. */
-    if (!peer_is_linked(peer))
+    /* The proof of cluster.secret is the only valid frame until the peer is linked. */
+    if (!peer_is_linked(peer) || hello_is_proof(kind, payload))
         return cluster_frame(c, index, kind, channel, payload, now_ms, error);
     if (LOAD_RELAXED(cache->nodes[index].must_reconnect))
         return error_set(error, LOOM_E_IO,

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "core/base/hash.h"
+#include "plugins/internal/acl/unconfirmed.h"
 #include "plugins/internal/cluster/check/check.h"
 #include "plugins/internal/cluster/clustering.h"
 #include "plugins/internal/cluster/commands/topology.h"
@@ -345,8 +346,14 @@ void cmd_cluster_check(struct call *call)
                "ok no divergence detected on this node: %" PRIu64 " entry checksums and %" PRIu64
                " scrubs have matched since startup",
                view.n_compared, view.n_scrubs);
-    for (uint32_t i = 0; check_evidence(server_of(call)->cluster, i, line); i++)
+    for (uint32_t i = 0; check_evidence(server_of(call)->cluster, i, line); i++) {
+        if (auth_is_unconfirmed(call)) {
+            report(&f, "note evidence withheld: it may name keys, and this node cannot confirm "
+                       "your user. Use a credential from the node's own configuration");
+            break;
+        }
         report(&f, "note %s", line);
+    }
     reply_array_at(call->reply, header, f.n);
 }
 

@@ -21,6 +21,11 @@
  * (cluster_validate_hello()). Otherwise an attacker could make one node answer the nonce of
  * another.
  *
+ * A node with cluster.second_secret sends two proofs in one message, and one valid proof suffices.
+ * When a reload changes its secrets, a node sends new proofs over its connections, and checks the
+ * stored proofs of each peer again. A connection therefore lasts exactly as long as the two nodes
+ * have a secret in common.
+ *
  * Without TLS, later messages are neither encrypted nor authenticated. The secret keeps out
  * unauthorized nodes, but not an attacker on the network path. */
 #include "plugins/internal/cluster/membership/membership.h"
@@ -37,7 +42,6 @@
 #define FLAG_LEASE 2u
 #define FLAG_EMPTY 4u
 #define FLAG_REMOVED 8u
-#define PROOF_BYTES 32u
 #define PROOF_LABEL "loomcache peer 1"
 /* A connection of this age cannot be one of two that were opened simultaneously. */
 #define SETTLED_MS 3000u
@@ -81,7 +85,7 @@ size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_
 {
     const struct cluster_settings *s = &c->settings;
     const struct replica *r = c->replica;
-    uint32_t flags = (s->secret != NULL ? FLAG_SECRET : 0) | (s->lease ? FLAG_LEASE : 0) |
+    uint32_t flags = (c->has_secret ? FLAG_SECRET : 0) | (s->lease ? FLAG_LEASE : 0) |
                      (LOAD_RELAXED(c->pristine) ? FLAG_EMPTY : 0) |
                      (cluster_is_removed(c) ? FLAG_REMOVED : 0);
     struct pack p = pack_into(at, capacity);
@@ -199,12 +203,11 @@ static int check_settings(const struct cluster *c, const struct hello *h, struct
 {
     const struct cluster_settings *s = &c->settings;
 
-    if (((h->flags & FLAG_SECRET) != 0) != (s->secret != NULL))
+    if (((h->flags & FLAG_SECRET) != 0) != c->has_secret)
         return error_set(error, LOOM_E_INVALID,
                          "cluster.secret mismatch: peer '%s' has %s secret, but this node has %s. "
                          "The setting must be the same on all nodes",
-                         h->name, s->secret != NULL ? "no" : "a",
-                         s->secret != NULL ? "one" : "none");
+                         h->name, c->has_secret ? "no" : "a", c->has_secret ? "one" : "none");
     if (h->election_ms != s->election_ms && (s->lease || (h->flags & FLAG_LEASE)))
         return error_set(error, LOOM_E_INVALID,
                          "election timeout mismatch: peer '%s' uses %u ms, but this node uses %u "
@@ -406,10 +409,9 @@ enum cluster_hello_result cluster_accept_hello(struct cluster *c, struct loom_sl
 
 /* compute_proof() computes the proof that node `from` sends to node `to`. It returns false if
  * OpenSSL is out of memory or lacks SHA-256, in which case no peer can authenticate. */
-static bool compute_proof(const struct cluster *c, uint64_t from, uint64_t to,
-                          const uint8_t nonce[16], uint8_t ret[PROOF_BYTES])
+static bool compute_proof(const char *secret, uint64_t from, uint64_t to, const uint8_t nonce[16],
+                          uint8_t ret[PROOF_BYTES])
 {
-    const char *secret = c->settings.secret;
     char text[sizeof PROOF_LABEL + 32];
     struct pack p = pack_into(text, sizeof text);
 
@@ -421,22 +423,57 @@ static bool compute_proof(const struct cluster *c, uint64_t from, uint64_t to,
                 packed(&p).len, ret, NULL) != NULL;
 }
 
-/* is_proof() returns true if `message` is the correct response of node `from` to our nonce. */
-static bool is_proof(const struct cluster *c, uint64_t from, const uint8_t nonce[16],
-                     struct loom_slice message)
+bool hello_is_proof(uint8_t kind, struct loom_slice payload)
 {
-    uint8_t expected[1 + PROOF_BYTES] = {BOOTSTRAP_MSG_PROOF};
+    return kind == LINK_BOOTSTRAP && payload.len > 0 && *payload.data == BOOTSTRAP_MSG_PROOF;
+}
 
-    return compute_proof(c, from, c->replica->self, nonce, expected + 1) &&
-           bytes_equal_secret(message, slice_of(expected, sizeof expected));
+/* proofs_of() returns the proofs in a message, or no proofs if the message is malformed. */
+static struct peer_proofs proofs_of(struct loom_slice message, const uint8_t nonce[16])
+{
+    struct peer_proofs proofs = {0};
+
+    memcpy(proofs.nonce, nonce, 16);
+    if (hello_is_proof(LINK_BOOTSTRAP, message) && message.len % PROOF_BYTES == 1 &&
+        message.len - 1 <= sizeof proofs.all) {
+        memcpy(proofs.all, message.data + 1, message.len - 1);
+        proofs.n = message.len / PROOF_BYTES;
+    }
+    return proofs;
+}
+
+/* proves_a_secret() returns true if node `from` has proven one of this node's secrets. */
+static bool proves_a_secret(const struct cluster *c, uint64_t from,
+                            const struct peer_proofs *proofs)
+{
+    uint8_t expected[PROOF_BYTES];
+    bool is_proven = false;
+
+    for (size_t i = 0; i < SECRETS_MAX && *c->secrets[i] != '\0'; i++) {
+        if (!compute_proof(c->secrets[i], from, c->replica->self, proofs->nonce, expected))
+            continue;
+        for (size_t k = 0; k < proofs->n; k++)
+            is_proven |= bytes_equal_secret(slice_of(proofs->all[k], PROOF_BYTES),
+                                            slice_of(expected, PROOF_BYTES));
+    }
+    return is_proven;
+}
+
+static int refuse_proofs(const char *name, struct error *error)
+{
+    return error_set(error, LOOM_E_INVALID,
+                     "peer authentication failed: '%s' has a different cluster.secret", name);
 }
 
 void hello_prove(struct cluster *c, struct peer *peer)
 {
-    uint8_t proof[1 + PROOF_BYTES] = {BOOTSTRAP_MSG_PROOF};
-    const struct loom_slice message = slice_of(proof, sizeof proof);
+    uint8_t proofs[1 + SECRETS_MAX * PROOF_BYTES] = {BOOTSTRAP_MSG_PROOF};
+    struct loom_slice message = slice_of(proofs, 1);
 
-    compute_proof(c, c->replica->self, peer->id, peer->nonce, proof + 1);
+    for (size_t i = 0; i < SECRETS_MAX && *c->secrets[i] != '\0'; i++) {
+        compute_proof(c->secrets[i], c->replica->self, peer->id, peer->nonce, proofs + message.len);
+        message.len += PROOF_BYTES;
+    }
     link_put(peer->out, LINK_BOOTSTRAP, LINK_CHANNEL_CONTROL, &message, 1);
 }
 
@@ -445,21 +482,58 @@ int hello_receive_proof(struct cluster *c, struct peer *peer, struct loom_slice 
 {
     static const uint8_t spent[16];
 
-    if (c->settings.secret == NULL || peer_is_linked(peer)) return 0;
+    if (!c->has_secret) return 0;
+    if (peer_is_linked(peer)) {
+        peer->proofs = proofs_of(message, peer->proofs.nonce);
+        return proves_a_secret(c, peer->id, &peer->proofs) ? 0 : refuse_proofs(peer->name, error);
+    }
     for (size_t i = 0; i < sizeof c->nonces / sizeof c->nonces[0]; i++) {
-        if (memcmp(c->nonces[i], spent, 16) == 0 || !is_proof(c, peer->id, c->nonces[i], message))
+        peer->proofs = proofs_of(message, c->nonces[i]);
+        if (memcmp(c->nonces[i], spent, 16) == 0 || !proves_a_secret(c, peer->id, &peer->proofs))
             continue;
         memset(c->nonces[i], 0, 16);
         hello_accept(c, peer, now_ms);
         return 0;
     }
-    return error_set(error, LOOM_E_INVALID,
-                     "peer authentication failed: '%s' has a different cluster.secret", peer->name);
+    return refuse_proofs(peer->name, error);
+}
+
+bool cluster_set_secrets(struct cluster *c, const char *secret, const char *second)
+{
+    if (c->has_secret != (*secret != '\0')) return false;
+    pthread_mutex_lock(&c->lock);
+    snprintf(c->new_secrets[0], SECRET_BYTES, "%s", secret);
+    snprintf(c->new_secrets[1], SECRET_BYTES, "%s", second);
+    STORE_RELAXED(c->has_new_secrets, true);
+    pthread_mutex_unlock(&c->lock);
+    return true;
+}
+
+bool cluster_take_secrets(struct cluster *c)
+{
+    if (!LOAD_RELAXED(c->has_new_secrets)) return false;
+    pthread_mutex_lock(&c->lock);
+    memcpy(c->secrets, c->new_secrets, sizeof c->secrets);
+    STORE_RELAXED(c->has_new_secrets, false);
+    pthread_mutex_unlock(&c->lock);
+    return true;
+}
+
+int cluster_review_proof(struct cluster *c, uint32_t index, struct error *error)
+{
+    struct peer *peer = &c->peers[index];
+
+    if (peer_is_linked(peer) && !proves_a_secret(c, peer->id, &peer->proofs))
+        return refuse_proofs(peer->name, error);
+    hello_prove(c, peer);
+    cluster_wake(c);
+    return 0;
 }
 
 int cluster_validate_proof(struct cluster *c, struct loom_slice hello, const uint8_t nonce[16],
                            uint8_t kind, struct loom_slice payload, struct error *error)
 {
+    const struct peer_proofs proofs = proofs_of(payload, nonce);
     struct hello h;
 
     if (hello_parse(c, hello, &h, error) != 0) return LOOM_E_INVALID;
@@ -468,9 +542,7 @@ int cluster_validate_proof(struct cluster *c, struct loom_slice hello, const uin
             error, LOOM_E_INVALID,
             "peer authentication failed: '%s' sent another message before proving cluster.secret",
             h.name);
-    if (!is_proof(c, h.id, nonce, payload))
-        return error_set(error, LOOM_E_INVALID,
-                         "peer authentication failed: '%s' has a different cluster.secret", h.name);
+    if (!proves_a_secret(c, h.id, &proofs)) return refuse_proofs(h.name, error);
     /* Hello messages to many unauthenticated connections may have evicted the nonce from the
      * table. */
     for (size_t i = 0; i < sizeof c->nonces / sizeof c->nonces[0]; i++)

@@ -40,12 +40,15 @@ int cluster_open(struct replica *replica, const struct cluster_settings *setting
     /* The active epochs are read from the data directory later. */
     replica->epochs = (struct epochs){{0}};
     peers_open_all(c);
-    bool has_secret = settings->secret != NULL && settings->secret[0] != '\0';
-
     c->settings = *settings;
     c->settings.host = c->host = mem_strdup(MEM_OTHER, settings->host);
-    c->settings.secret = c->secret = has_secret ? mem_strdup(MEM_OTHER, settings->secret) : NULL;
-    if (c->host == NULL || (has_secret && c->secret == NULL))
+    c->settings.secret = c->settings.second_secret = NULL;
+    c->has_secret = settings->secret != NULL && *settings->secret != '\0';
+    if (c->has_secret)
+        cluster_set_secrets(c, settings->secret,
+                            settings->second_secret != NULL ? settings->second_secret : "");
+    cluster_take_secrets(c);
+    if (c->host == NULL)
         rc = error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
     if (rc == 0 && !cluster_is_cache(c)) rc = replica_attach_logs(replica, error);
     if (rc == 0) rc = rounds_open(c, error);
@@ -86,7 +89,6 @@ void cluster_close(struct cluster *c)
     message_in_free(&c->in);
     pthread_mutex_destroy(&c->lock);
     mem_free(MEM_OTHER, c->host);
-    mem_free(MEM_OTHER, c->secret);
     c->replica->cluster = NULL;
     c->replica->sequencer = &sequencer_standalone;
     mem_free(MEM_OTHER, c);
@@ -308,7 +310,7 @@ void cluster_link_up(struct cluster *c, uint32_t i, uint64_t now_ms)
     peer->connected_ms = now_ms;
     __atomic_fetch_add(&peer->epoch, 1, __ATOMIC_RELAXED);
     peer_set_link(peer, PEER_AUTHENTICATING);
-    if (c->settings.secret != NULL) {
+    if (c->has_secret) {
         hello_prove(c, peer);
         cluster_wake(c);
     } else {
@@ -408,7 +410,7 @@ int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t chan
 {
     struct peer *peer = &c->peers[index];
     struct unpack u = unpack_of(payload);
-    bool proof = kind == LINK_BOOTSTRAP && payload.len > 0 && *payload.data == BOOTSTRAP_MSG_PROOF;
+    bool proof = hello_is_proof(kind, payload);
 
     ASSERT(index < c->n_peers);
     if (!(proof ? peer_admits(peer, kind) : peer_is_linked(peer)))

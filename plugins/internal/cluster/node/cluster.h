@@ -62,8 +62,9 @@ struct cluster_settings {
     bool redirect; /* True if all clients get MOVED instead of having their commands forwarded. */
     bool exec_by_group; /* See forwarding/divide.h. It is a relaxed atomic. */
     bool auto_rejoin;   /* See membership/rejoin.c. It is a relaxed atomic. */
-    /* Secret that all members share, or NULL if peers are not authenticated. */
-    const char *secret;
+    /* The initial secret, or NULL if peers are not authenticated, and an optional second secret.
+     * Two nodes connect if they have one secret in common. */
+    const char *secret, *second_secret;
     /* wake() must cause cluster_run_once() to be called soon on the cluster thread, because output
      * or other work is pending. Any thread may call it. */
     void (*wake)(void *arg);
@@ -130,6 +131,15 @@ int cluster_validate_hello(struct cluster *cluster, struct loom_slice hello, str
 int cluster_validate_proof(struct cluster *cluster, struct loom_slice hello,
                            const uint8_t nonce[16], uint8_t kind, struct loom_slice payload,
                            struct error *error);
+/* cluster_set_secrets() replaces the secrets. `second` may be empty. It returns false if the node
+ * would get its first secret or lose its last. Any thread may call it.
+ *
+ * The change takes effect when cluster_take_secrets() returns true. cluster_review_proof() must
+ * then be called for each connected peer. It proves the new secrets to the peer, or returns
+ * LOOM_E_INVALID if the peer has proven none of them. The connection must then be closed. */
+bool cluster_set_secrets(struct cluster *cluster, const char *secret, const char *second);
+bool cluster_take_secrets(struct cluster *cluster);
+int cluster_review_proof(struct cluster *cluster, uint32_t peer, struct error *error);
 /* cluster_link_up() reports that data queued in the peer's link_out is sent over the new connection
  * from now on. cluster_link_down() reports that the connection has closed and that its unsent data
  * is lost. */

@@ -14,6 +14,7 @@
 #include "plugins/internal/cluster/transport/protocol.h"
 
 #define CLUSTER_GROUPS_MAX REPLICA_IDS_MAX
+#define SECRET_BYTES 513u /* The size of the longest cluster.secret, with its NUL. */
 
 /* In BOOTSTRAP_NONE the node belongs to no cluster. In BOOTSTRAP_ACCEPTED it has voted for a
  * cluster, or belongs to a cluster that does not serve clients yet. In BOOTSTRAP_FORMED the cluster
@@ -33,7 +34,12 @@ struct cluster {
     struct cache_mode *cache;
     const struct cluster_view_ops *view_ops;
     struct cluster_settings settings;
-    char *host, *secret;
+    char *host;
+    bool has_secret; /* True if peers are authenticated. It never changes. */
+    /* The secrets in use, which belong to the cluster thread, and their replacement, which `lock`
+     * protects. An empty string means that there is no such secret. */
+    char secrets[SECRETS_MAX][SECRET_BYTES], new_secrets[SECRETS_MAX][SECRET_BYTES];
+    bool has_new_secrets;       /* Atomic. */
     struct submit_queue *queue; /* Submit queue of the cluster thread. */
     struct message_in in; /* The Raft message being parsed. Only the cluster thread uses it. */
     bool started;

@@ -14,6 +14,15 @@
 
 enum peer_link { PEER_DOWN, PEER_AUTHENTICATING, PEER_LINKED };
 
+#define SECRETS_MAX 2u
+#define PROOF_BYTES 32u
+
+/* A peer's proof of each of its secrets, and the nonce of this node that they answer. */
+struct peer_proofs {
+    uint8_t nonce[16], all[SECRETS_MAX][PROOF_BYTES];
+    size_t n;
+};
+
 /* The epochs (core/command/epoch.h) that a peer reported in its hello message, for each command
  * plugin that this node has too. */
 struct peer_epochs {
@@ -50,6 +59,7 @@ struct peer {
     uint8_t bootstrap;      /* The peer's enum bootstrap_state. */
     uint8_t cluster_id[16]; /* Id of the peer's cluster. Not valid with BOOTSTRAP_NONE. */
     uint8_t nonce[16];      /* Nonce from the peer's hello message. */
+    struct peer_proofs proofs;
     /* Number of groups in the peer's data directory, and its cluster.replicas setting. */
     uint32_t n_groups, replicas;
     uint32_t n_partitions;     /* The peer's storage.partitions, or 0 before its hello. */

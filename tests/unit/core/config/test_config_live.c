@@ -458,7 +458,8 @@ Test(config_live, reload_keeps_secrets_out_of_the_log)
     struct config *c = live("[cluster]\nsecret = old\n");
 
     cr_expect(eq(str, (char *)reload(c, "[cluster]\nsecret = new\n"),
-                 "2 configuration reload: [cluster] secret = *** cannot be applied without a restart\n"));
+                 "3 configuration reload: [cluster] secret = *** cannot be applied: [cluster] secret has no effect, "
+                 "because [cluster] enabled is false\n"));
     config_free(c);
 }
 
