@@ -220,6 +220,7 @@ struct call {
     /* True if a read was not run, because it would have seen an uncommitted write. */
     bool met_hazard;
     bool is_from_script; /* True if a script has called the command. */
+    bool is_queued;      /* True if EXEC runs the command. */
     bool silent;         /* True if the client has suppressed this reply with CLIENT REPLY. */
     /* True if the session belongs to no connection, because the call runs for the log or for
      * another node. */

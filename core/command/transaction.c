@@ -199,6 +199,7 @@ static struct call queued_call(const struct call *exec, const struct queued *q)
                          .now_ms = exec->now_ms,
                          .first_partition = exec->first_partition,
                          .n_partitions = exec->n_partitions,
+                         .is_queued = true,
                          .detached = exec->detached};
 }
 

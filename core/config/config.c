@@ -142,9 +142,13 @@ static int config_batch_stage(const struct config *config, struct config_batch *
                        key->def.is_permanent
                            ? "after the first start"
                            : "at run time. Set it in the configuration file and restart the node");
+    if (rc == 0 && batch->n == CONFIG_DEFS_MAX)
+        rc = error_set(error, LOOM_E_LIMIT, "too many settings in one change");
     for (size_t i = 0; i < batch->n && rc == 0; i++)
         if (batch->changes[i].key == key)
             rc = error_set(error, LOOM_E_CONFIG, "the same setting is given twice");
+    if (rc == 0 && config_needs_agreement(config, key) && !config->state->is_agreed)
+        rc = error_set(error, CONFIG_E_AGREEMENT, "%s is a cluster-wide setting", key->name);
     if (rc == 0 && is_live) {
         batch->pair_of[batch->n] = at;
         batch->changes[batch->n++] = change;
@@ -189,19 +193,15 @@ static int config_batch_add(const struct config *config, struct config_batch *ba
     return rc;
 }
 
+/* set_pairs() needs the lock. */
 static int set_pairs(struct config *config, const struct config_pair *pairs, size_t n_pairs,
-                     bool renews, size_t *ret_at, struct error *error)
+                     bool renews, const struct config_trial *trial, size_t *ret_at,
+                     struct error *error)
 {
     struct config_batch batch = {0};
     size_t at;
     int rc = 0;
 
-    if (n_pairs > PAIRS_MAX) {
-        *ret_at = PAIRS_MAX;
-        return error_set(error, LOOM_E_LIMIT, "expected at most %d settings in one command",
-                         PAIRS_MAX);
-    }
-    config_lock(config);
     for (at = 0; renews && at < n_pairs && rc == 0; at++)
         if ((rc = config_renew_named(config, &pairs[at], error)) != 0) *ret_at = at;
     for (at = 0; at < n_pairs && rc == 0; at++) {
@@ -212,9 +212,10 @@ static int set_pairs(struct config *config, const struct config_pair *pairs, siz
         rc = config_commit(config, batch.changes, batch.n, CONFIG_FROM_CLIENT, &at, error);
         if (rc != 0) *ret_at = batch.pair_of[at];
     }
-    if (rc != 0) config_settle_builds(config, rc, error);
+    for (size_t i = 0; rc == 0 && trial != NULL && i < batch.n; i++)
+        trial->staged(trial->arg, batch.changes[i].key, batch.changes[i].text);
+    if (rc != 0 || trial != NULL) config_settle_builds(config, LOOM_E_CANCELLED, error);
     else if ((rc = config_settle_builds(config, 0, error)) != 0) *ret_at = n_pairs - 1;
-    config_unlock(config);
     for (size_t i = 0; i < batch.n; i++) mem_free(MEM_CONFIG, batch.changes[i].text);
     return rc;
 }
@@ -222,12 +223,38 @@ static int set_pairs(struct config *config, const struct config_pair *pairs, siz
 int config_set(struct config *config, const struct config_pair *pairs, size_t n_pairs,
                size_t *ret_at, struct error *error)
 {
-    return set_pairs(config, pairs, n_pairs, true, ret_at, error);
+    if (n_pairs > PAIRS_MAX) {
+        *ret_at = PAIRS_MAX;
+        return error_set(error, LOOM_E_LIMIT, "expected at most %d settings in one command",
+                         PAIRS_MAX);
+    }
+    config_lock(config);
+    int rc = set_pairs(config, pairs, n_pairs, true, NULL, ret_at, error);
+
+    config_unlock(config);
+    return rc;
+}
+
+int config_set_agreed(struct config *config, const struct config_pair *pairs, size_t n_pairs,
+                      const struct config_trial *trial, size_t *ret_at, struct error *error)
+{
+    config_lock(config);
+    config->state->is_agreed = true;
+    config->state->is_trial = trial != NULL;
+    int rc = set_pairs(config, pairs, n_pairs, true, trial, ret_at, error);
+
+    config->state->is_agreed = config->state->is_trial = false;
+    config_unlock(config);
+    return rc;
 }
 
 int config_set_loaded(struct config *config, const struct config_pair *pair, struct error *error)
 {
-    return set_pairs(config, pair, 1, false, &(size_t){0}, error);
+    config_lock(config);
+    int rc = set_pairs(config, pair, 1, false, NULL, &(size_t){0}, error);
+
+    config_unlock(config);
+    return rc;
 }
 
 uint32_t config_second_port(const struct config *config)

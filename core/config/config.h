@@ -266,13 +266,25 @@ struct config_pair {
 };
 /* config_set() implements CONFIG SET. It applies all pairs or none. A name is either LoomCache's
  * ("server.max_clients") or Redis' ("maxclients"), and is case-insensitive. On an error, *ret_at is
- * the index of the offending pair. */
+ * the index of the offending pair. CONFIG_E_AGREEMENT means that the pairs include a key for which
+ * config_needs_agreement() is true. */
 int config_set(struct config *config, const struct config_pair *pairs, size_t n_pairs,
                size_t *ret_at, struct error *error);
+#define CONFIG_E_AGREEMENT LOOM_E_CANCELLED
+
+/* config_set_agreed() is config_set() for the cluster plugin, which may change every live key. With
+ * a trial, it only checks that the change would succeed, and passes each key to staged() with the
+ * canonical text of its new value. */
+struct config_trial {
+    void (*staged)(void *arg, const struct config_key *key, const char *text);
+    void *arg;
+};
+int config_set_agreed(struct config *config, const struct config_pair *pairs, size_t n_pairs,
+                      const struct config_trial *trial, size_t *ret_at, struct error *error);
 /* config_reload() rereads the configuration file, as for SIGHUP. It considers only keys that have
  * changed in the file since it was last read, so other keys keep any value from CONFIG SET. It
- * applies the changed keys that are live. If the file has an error, it applies nothing. report()
- * receives one message for each key that was applied, was refused or needs a restart. */
+ * applies the changed keys that are live and need no agreement. If the file has an error, it
+ * applies nothing. report() receives one message for each key that has changed. */
 int config_reload(struct config *config,
                   void (*report)(void *arg, enum loom_log_level level, const char *message),
                   void *arg, struct error *error);

@@ -70,6 +70,7 @@ static int switch_build(struct config *config, size_t i, const struct plugin *bu
             key->loaded = loaded[k];
             key->def.section = build->section;
             key->def.option = build->options[k];
+            key->def.scope = config_scope_of(build, &build->options[k]);
             key->def.secret |= (build->options[k].flags & LOOM_OPTION_SECRET) != 0;
             snprintf(key->name, sizeof key->name, "%.60s.%.47s", build->section,
                      build->options[k].key);

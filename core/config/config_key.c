@@ -128,7 +128,8 @@ int config_correct_text(struct config *config, const char *name, const char *tex
 bool config_is_live(const struct config *config, const struct config_key *key)
 {
     if (key->plugin == NULL) return key->def.apply != NULL;
-    return (key->def.option.flags & LOOM_OPTION_LIVE) || !config_uses(config, key->plugin);
+    return key->def.scope == CONFIG_CLUSTER_WIDE || (key->def.option.flags & LOOM_OPTION_LIVE) ||
+           !config_uses(config, key->plugin);
 }
 
 const char *config_why_unused(const struct config *config, const struct config_key *key)
@@ -166,14 +167,25 @@ int config_verify(struct config *config, struct config_change *changes, size_t n
     return rc;
 }
 
-static int config_notify_change(const struct config_state *state,
-                                const struct config_change *change, struct error *error)
+static int config_try_key(const struct config *config, const struct config_key *key,
+                          struct error *error)
 {
+    if (key->plugin != NULL && config_uses(config, key->plugin))
+        return config_check_plugin(config, key->plugin, error);
+    return key->def.can_apply != NULL ? key->def.can_apply(config->state->server, error) : 0;
+}
+
+static int config_notify_change(const struct config *config, const struct config_change *change,
+                                struct error *error)
+{
+    const struct config_state *state = config->state;
+
     if (state->on_change == NULL) return 0;
     /* A rollback passes no error, and must not try a new build again. */
     if (option_equal(&change->value, &change->key->value) && !change->key->def.always_applied &&
         (error == NULL || !state->selects_renewed[change->key - state->keys]))
         return 0;
+    if (state->is_trial) return error != NULL ? config_try_key(config, change->key, error) : 0;
     return state->on_change(state->arg, change->key, error);
 }
 
@@ -199,8 +211,8 @@ int config_commit(struct config *config, struct config_change *changes, size_t n
         for (size_t i = 0; i < n; i++)
             if (changes[i].key->def.with_section == is_first) order[n_ordered++] = i;
     while (n_notified < n_ordered && rc == 0)
-        rc = config_notify_change(config->state, &changes[order[n_notified++]], error);
-    if (rc == 0) {
+        rc = config_notify_change(config, &changes[order[n_notified++]], error);
+    if (rc == 0 && !config->state->is_trial) {
         config_derive(config);
         return 0;
     }
@@ -208,8 +220,7 @@ int config_commit(struct config *config, struct config_change *changes, size_t n
         config_swap(&changes[i]);
         changes[i].key->origin = old_origins[i];
     }
-    for (size_t i = 0; i < n_notified; i++)
-        config_notify_change(config->state, &changes[order[i]], NULL);
+    for (size_t i = 0; i < n_notified; i++) config_notify_change(config, &changes[order[i]], NULL);
     *ret_at = order[n_notified - 1];
     return rc;
 }

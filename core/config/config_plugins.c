@@ -15,11 +15,18 @@
 
 /* ---- keys ------------------------------------------------------------------------------------ */
 
+enum config_scope config_scope_of(const struct plugin *plugin, const struct loom_option *option)
+{
+    if (option->flags & LOOM_OPTION_SECRET) return CONFIG_LOCAL;
+    return plugin->kind == PLUGIN_EVICTION ? CONFIG_CLUSTER_WIDE : CONFIG_LOCAL;
+}
+
 static int adopt_key(struct config *config, const struct plugin *plugin, struct config_plugin *own,
                      const struct loom_option *option, struct error *error)
 {
     const struct config_def def = {.section = plugin->section,
                                    .option = *option,
+                                   .scope = config_scope_of(plugin, option),
                                    .secret = (option->flags & LOOM_OPTION_SECRET) != 0};
     struct config_key *key = config_insert_key(config->state, config->state->n_keys, &def);
 

@@ -35,6 +35,7 @@ struct config_state {
     bool selects_renewed
         [CONFIG_KEYS_MAX]; /* True for the keys that select plugins of their kinds. */
     bool is_loaded;
+    bool is_agreed, is_trial;    /* These flags describe the config_set_agreed() in progress. */
     const struct ini *reloading; /* The sources of the reload in progress, or NULL. */
     char working_dir[PATH_MAX];
     int (*on_change)(void *arg, const struct config_key *key, struct error *error);
@@ -104,8 +105,6 @@ void config_swap(struct config_change *change);
 /* config_is_live() returns true if the key may change now. Every option of a plugin may change
  * while the plugin is not in use. */
 bool config_is_live(const struct config *config, const struct config_key *key);
-/* config_why_unused() returns the result of the why_unused() hook of the key's table, or NULL. */
-const char *config_why_unused(const struct config *config, const struct config_key *key);
 /* config_verify() runs the check() of every table as if the changes had been applied. */
 int config_verify(struct config *config, struct config_change *changes, size_t n,
                   struct error *error);

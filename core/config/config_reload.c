@@ -36,7 +36,11 @@ static int reload_stage(struct reload *r, struct error *error)
         const char *text = config_source_text(&r->sources, &key->def, &r->origins[r->n]);
         int rc = config_stage(key, text, change, error);
         if (rc != 0) return rc;
-        if (strcmp(change->text, key->loaded) == 0) {
+        /* The cluster may use other values than the file, which must be valid by itself. */
+        bool is_in_doubt = config_needs_agreement(r->config, key) &&
+                           (key->origin | r->origins[r->n]) != CONFIG_FROM_DEFAULT;
+
+        if (strcmp(change->text, key->loaded) == 0 && !is_in_doubt) {
             /* Record the origin even though the value is unchanged. A required option may be set to
              * exactly its example value, and must then count as set. */
             if (key->plugin != NULL && key->origin == CONFIG_FROM_DEFAULT)
@@ -48,6 +52,45 @@ static int reload_stage(struct reload *r, struct error *error)
         r->n++;
     }
     return config_verify(r->config, live, n_live, error);
+}
+
+static int reload_remember(struct config_key *key, const char *text, struct error *error)
+{
+    char *loaded = mem_strdup(MEM_CONFIG, text);
+
+    if (loaded == NULL) return config_no_memory(error);
+    mem_free(MEM_CONFIG, key->loaded);
+    key->loaded = loaded;
+    return 0;
+}
+
+/* reload_defer() takes the keys that need an agreement out of the changes. The cluster plugin finds
+ * their new values in `loaded`. */
+static int reload_defer(struct reload *r, struct error *error)
+{
+    size_t n_left = 0;
+    char message[512];
+    int rc = 0;
+
+    for (size_t i = 0; i < r->n; i++) {
+        struct config_change change = r->changes[i];
+
+        if (!config_needs_agreement(r->config, change.key)) {
+            r->origins[n_left] = r->origins[i];
+            r->changes[n_left++] = change;
+            continue;
+        }
+        snprintf(message, sizeof message,
+                 "configuration reload: [%s] %s = %.200s takes effect when a majority of the "
+                 "members has it",
+                 change.key->def.section, change.key->def.option.key, change.text);
+        if (rc == 0 && strcmp(change.text, change.key->loaded) != 0 &&
+            (rc = reload_remember(change.key, change.text, error)) == 0)
+            r->report(r->arg, LOOM_LOG_INFO, message);
+        mem_free(MEM_CONFIG, change.text);
+    }
+    r->n = n_left;
+    return rc;
 }
 
 /* reload_span() returns the number of changes, starting at `first`, that must be applied together,
@@ -90,11 +133,7 @@ static int reload_apply(struct reload *r, size_t first, size_t n, struct error *
         r->report(r->arg, level, message);
         if (level != LOOM_LOG_INFO) continue;
         key->origin = r->origins[first + i];
-        char *loaded = mem_strdup(MEM_CONFIG, text);
-
-        if (loaded == NULL) return config_no_memory(error);
-        mem_free(MEM_CONFIG, key->loaded);
-        key->loaded = loaded;
+        if (reload_remember(key, text, error) != 0) return LOOM_E_NOMEM;
     }
     return why.code == LOOM_E_NOMEM ? config_no_memory(error) : 0;
 }
@@ -180,6 +219,7 @@ int config_reload(struct config *config,
     if (rc == 0) rc = config_check_plugins(config, &r.sources, error);
     if (rc == 0) rc = config_adopt_plugins(config, error);
     if (rc == 0) rc = reload_stage(&r, error);
+    if (rc == 0) rc = reload_defer(&r, error);
     if (rc == 0) rc = reload_apply_all(&r, error);
     if (config_settle_builds(config, rc, &refusal) != rc) report_old_build(&r, &refusal);
     for (size_t i = 0; i < config->state->n_tables && rc == 0; i++) {

@@ -31,6 +31,13 @@ struct config_translation {
     bool has_only_also;                   /* If true, text is ignored. */
 };
 
+/* The scope of a setting matters only in a cluster. */
+enum config_scope {
+    CONFIG_LOCAL,       /* Each node has its own value. */
+    CONFIG_LOCAL_ALIKE, /* The same, but the doctor reports members with different values. */
+    CONFIG_CLUSTER_WIDE /* The members agree on one value. The setting must be live. */
+};
+
 /* The definition of one setting. All members after option are optional. */
 struct config_def {
     const char *section;
@@ -61,6 +68,10 @@ struct config_def {
      * value. A non-zero result refuses the change, and apply() is then called again with the old
      * value. */
     int (*apply)(struct server *server, struct error *error);
+    /* can_apply() replaces apply() when a cluster-wide change is only tried. It must fail if
+     * apply() would, and must not change the behavior of the node. */
+    int (*can_apply)(struct server *server, struct error *error);
+    enum config_scope scope;
     /* If true, apply() runs even if the value is unchanged, for example to reread a file. */
     bool always_applied;
     /* If true, SIGHUP applies the key together with the adjacent keys that also have this flag. */
@@ -174,6 +185,16 @@ struct config_key *config_find_in(const struct config *config, const char *secti
 struct config_key *config_key_at(const struct config *config, size_t index);
 /* config_is_derived() returns true if the key is set to "auto" or to a percentage. */
 bool config_is_derived(const struct config_key *key);
+/* config_needs_agreement() returns true for a cluster-wide key of a member of a cluster. Such a key
+ * changes only through the cluster plugin, so its `loaded` may differ from its value. */
+static inline bool config_needs_agreement(const struct config *config, const struct config_key *key)
+{
+    return key->def.scope == CONFIG_CLUSTER_WIDE && config_is_clustered(config);
+}
+/* config_why_unused() returns the result of the why_unused() hook of the key's table, or NULL. */
+const char *config_why_unused(const struct config *config, const struct config_key *key);
+/* config_scope_of() returns the scope of a plugin's option. */
+enum config_scope config_scope_of(const struct plugin *plugin, const struct loom_option *option);
 /* config_imply() changes the default of a key. location names the setting that caused the change,
  * and appears in error messages. */
 int config_imply(struct config *config, const char *name, const char *value, const char *location,

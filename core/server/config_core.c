@@ -449,7 +449,7 @@ static const struct config_def defs[] = {
     CONFIG_DEF("server", "bulk_max", SIZE, server.bulk_max_bytes, "512MiB", MIB_BYTES,
         512 * MIB_BYTES,
         "The maximum size of one command argument, and therefore of one value.",
-        .apply = server_apply_limits, .redis = "proto-max-bulk-len"),
+        .apply = server_apply_limits, .redis = "proto-max-bulk-len", .scope = CONFIG_LOCAL_ALIKE),
     CONFIG_DEF("server", "args_max", U32, server.args_max, "1048576", 1024, 16777216,
         "The maximum number of arguments of one command, including its name.",
         .apply = server_apply_limits, .is_hidden = true),
@@ -483,14 +483,14 @@ static const struct config_def defs[] = {
     CONFIG_DEF("server", "command_timeout", MS, server.command_timeout_ms, "30s", 0, DAY_MS,
         "A script, a transaction or a command that runs for longer than this is interrupted and "
         "rolled back. 0 means no limit.",
-        .apply = server_apply_limits),
+        .apply = server_apply_limits, .scope = CONFIG_CLUSTER_WIDE),
     CONFIG_DEF("server", "transaction_max", SIZE, server.transaction_max_bytes, "auto", 0,
         TIB_BYTES,
         "A script or a transaction is rolled back if it adds more data than this, or if the "
         "records of its changes are larger. auto is storage.max_memory, but from 64MiB to 1GiB. 0 "
         "means no limit.",
         .automatic = sizing_transaction_max, .accepts = "auto, or a size such as 256MiB",
-        .apply = server_apply_limits),
+        .apply = server_apply_limits, .scope = CONFIG_CLUSTER_WIDE),
     CONFIG_DEF("server", "process_memory_max", SIZE, server.process_memory_bytes, "auto", 0,
         1024 * TIB_BYTES,
         "The memory limit of the whole process. Clients, scripts and uncommitted writes share what "
@@ -537,7 +537,8 @@ static const struct config_def defs[] = {
 
     CONFIG_DEF("storage", "backend", STR, storage.backend, "memory", 0, OPTION_KEY_MAX - 1,
         "The storage plugin (such as file or lmdb) that holds the values that do not fit in "
-        "memory. With memory, no storage plugin is used."),
+        "memory. With memory, no storage plugin is used.",
+        .scope = CONFIG_LOCAL_ALIKE),
     CONFIG_DEF("storage", "max_memory", SIZE, storage.max_memory_bytes, "auto", 0,
         1024 * TIB_BYTES,
         "The memory limit for stored items, including the allocator's overhead. 0 means no limit. "
@@ -547,7 +548,7 @@ static const struct config_def defs[] = {
         .apply = apply_max_memory, .redis = "maxmemory"),
     CONFIG_DEF("storage", "max_items", U32, storage.max_items, "0", 0, UINT32_MAX,
         "The maximum number of stored items. 0 means no limit.",
-        .apply = apply_store_limits),
+        .apply = apply_store_limits, .scope = CONFIG_LOCAL_ALIKE),
     CONFIG_DEF("storage", "compact", BOOL, storage.compact, "true", 0, 0,
         "Whether values are moved out of sparsely used pages, so that the resident memory follows "
         "the size of the data.",
@@ -582,7 +583,7 @@ static const struct config_def defs[] = {
         "nothing is evicted and writes fail. With volatile-NAME, only keys with a TTL are "
         "evicted. Redis' policy names are accepted too.",
         .apply = plugins_apply_policy, .redis = "maxmemory-policy", .get = get_policy,
-        .set = set_policy),
+        .set = set_policy, .can_apply = plugins_can_apply_policy, .scope = CONFIG_CLUSTER_WIDE),
 
     CONFIG_DEF("discovery", "plugin", STR, discovery.plugin, "static", 0, OPTION_KEY_MAX - 1,
         "The discovery plugin that supplies the addresses of the other nodes.",
@@ -608,7 +609,8 @@ static const struct config_def defs[] = {
         "is searched for in plugins.path."),
     CONFIG_DEF("plugins", "commands", STR, plugins.commands, "", 0, 1024,
         "The plugins that add commands and data types, separated by commas. A cluster uses a "
-        "plugin only if all of its nodes have it."),
+        "plugin only if all of its nodes have it.",
+        .scope = CONFIG_LOCAL_ALIKE),
     CONFIG_DEF("plugins", "watchdog", MS, plugins.watchdog_ms, "10s", 0, DAY_MS,
         "The node exits if one call into a plugin has used this much CPU time. 0 disables the "
         "limit."),

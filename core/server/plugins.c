@@ -8,6 +8,7 @@
 #include "core/plugin/preflight.h"
 #include "core/server/module.h"
 #include "core/store/policy.h"
+#include "core/store/pool.h"
 
 #define SWAP_POLL_MS 100u
 /* The number of steps of a policy swap per timer callback. The control thread then gets 1 ms for
@@ -26,22 +27,35 @@ struct store_policy plugins_policy(const struct config *config)
     return choice;
 }
 
+/* choose_policy() finds and checks the configured policy. It returns 1 if that is in use. */
+static int choose_policy(struct config *config, struct store_policy *ret, struct error *error)
+{
+    int rc = config_find_policy(config, &ret->plugin, &ret->only_expiring, error);
+
+    if (rc != 0) return rc;
+    if (ret->plugin == config->eviction_plugin && ret->only_expiring == config->only_expiring)
+        return 1;
+    ret->settings = config_settings(config, PLUGIN_EVICTION, ret->plugin->name, &ret->n_settings);
+    rc = plugin_check(ret->plugin, ret->settings, ret->n_settings, error);
+    return rc != 0 ? rc : preflight_run(ret->plugin, ret->settings, ret->n_settings, error);
+}
+
+int plugins_can_apply_policy(struct server *server, struct error *error)
+{
+    int rc = choose_policy(server->config, &(struct store_policy){0}, error);
+
+    return rc < 0 ? rc : 0;
+}
+
 int plugins_apply_policy(struct server *server, struct error *error)
 {
     struct config *config = server->config;
     struct store_policy choice = {0};
     char name[CONFIG_POLICY_BYTES];
-    int rc = config_find_policy(config, &choice.plugin, &choice.only_expiring, error);
+    int rc = choose_policy(config, &choice, error);
 
-    if (rc != 0) return rc;
-    if (choice.plugin == config->eviction_plugin && choice.only_expiring == config->only_expiring)
-        return 0;
-    choice.settings =
-        config_settings(config, PLUGIN_EVICTION, choice.plugin->name, &choice.n_settings);
-    rc = plugin_check(choice.plugin, choice.settings, choice.n_settings, error);
-    if (rc == 0) rc = preflight_run(choice.plugin, choice.settings, choice.n_settings, error);
     if (rc == 0) rc = store_swap_policy(server->store, &choice, error);
-    if (rc != 0) return rc;
+    if (rc != 0) return rc < 0 ? rc : 0;
     __atomic_store_n(&config->eviction_plugin, choice.plugin, __ATOMIC_RELEASE);
     STORE_RELAXED(config->only_expiring, choice.only_expiring);
     LOG_INFO("plugin", "eviction policy changed: now %s", config_policy(config, name));
@@ -56,6 +70,23 @@ int plugins_apply_node_wide(struct server *server, struct error *error)
     return rc;
 }
 
+/* restart_policy() swaps a policy with a new instance of itself, which has the present options. */
+static int restart_policy(struct server *server, const struct plugin *plugin, struct error *error)
+{
+    struct store_policy choice = {.plugin = plugin};
+    int rc = 0;
+
+    choice.settings =
+        config_settings(server->config, PLUGIN_EVICTION, plugin->name, &choice.n_settings);
+    POOLS_EACH (i, store_pools(server->store)) {
+        struct pool *pool = store_pool_at(server->store, i);
+
+        choice.only_expiring = pool->only_expiring;
+        if (rc == 0 && pool->plugin == plugin) rc = pool_set_policy(pool, &choice, error);
+    }
+    return rc;
+}
+
 int plugins_apply_option(struct server *server, const struct config_key *key, struct error *error)
 {
     const struct plugin *plugin = key->plugin;
@@ -63,11 +94,12 @@ int plugins_apply_option(struct server *server, const struct config_key *key, st
 
     /* An unused plugin is validated later, when it is selected. By then all of its keys have been
      * set. */
-    if (!(option->flags & LOOM_OPTION_LIVE) || !config_uses(server->config, plugin)) return 0;
+    if (!config_uses(server->config, plugin)) return 0;
     int rc = config_check_plugin(server->config, plugin, error);
 
     if (rc != 0) return rc;
     if (plugin->kind != PLUGIN_EVICTION) STORE_RELAXED(server->plugins_changed, true);
+    else if (!(option->flags & LOOM_OPTION_LIVE)) return restart_policy(server, plugin, error);
     else if (store_change_option(server->store, plugin, option, &key->value) != 0)
         return error_set(error, LOOM_E_NOMEM, "cannot allocate memory for the new value");
     return 0;

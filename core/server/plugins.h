@@ -32,6 +32,7 @@ void plugins_revert_setting(struct server *server, const char *key, const char *
 
 /* These functions are setters of configuration keys (see config_table.h). */
 int plugins_apply_policy(struct server *server, struct error *error);
+int plugins_can_apply_policy(struct server *server, struct error *error);
 int plugins_apply_node_wide(struct server *server, struct error *error);
 int plugins_apply_option(struct server *server, const struct config_key *key, struct error *error);
 

@@ -24,29 +24,27 @@ def test_replicas(scene):
     cluster = Cluster(scene, 1, cluster__expect=1)
     node = cluster.start(0, cluster__replicas=1)
     cluster.ready()
-    assert "cannot be changed after the first start" in changed(node, "cluster.replicas", 3)
+    assert "need as many voting nodes" in changed(node, "cluster.replicas", 3)
     cluster.stop(0)
     node = cluster.start(0, cluster__replicas=3)
-    assert node.ended() == 2 and "cannot change cluster.replicas" in node.log(), node.log()
-    node = cluster.start(0)  # Without the setting, the node adopts the cluster's value.
-    cluster.ready()
-    assert shown(node, "cluster.replicas") == "1" and "cluster.replicas adopted" in node.log()
-    cluster.nodes.append(None)
-    cluster.ports.append(scene.port_with_peer())
-    cluster.start(1, cluster__replicas=5).wait_log("it has 1 replicas, but cluster.replicas is 5")
-    cluster.kill(1)
-    joiner = cluster.start(1)
-    cluster.ready()
-    until(lambda: shown(joiner, "cluster.replicas") == "1", "the new member to show the cluster's value")
+    node.wait_log("change of cluster-wide settings postponed: a majority of the files has cluster.replicas")
+    assert shown(node, "cluster.replicas") == "1"
+    for i in (1, 2):
+        cluster.nodes.append(None)
+        cluster.ports.append(scene.port_with_peer())
+        joiner = cluster.start(i, cluster__replicas=5 if i == 1 else 3)
+        cluster.ready()
+        until(lambda i=i, joiner=joiner: shown(joiner, "cluster.replicas") == ("1" if i == 1 else "3"), "the value")
+    until(lambda: len(cluster.status(0)["voters"][0]) == 3, "three voters", 60)
 
 
 def test_reload_of_permanent_settings(scene):
-    path = scene.file("node.ini", "[cluster]\nreplicas = 3\n")
+    path = scene.file("node.ini", "[cluster]\ngroups = 1\n")
     node = scene.node(path)
-    path.write_text("[cluster]\nreplicas = 5\n")
+    path.write_text("[cluster]\ngroups = 4\n")
     node.process.send_signal(signal.SIGHUP)
-    node.wait_log("replicas = 5 cannot be applied: the first start has fixed this setting")
-    assert shown(node, "cluster.replicas") == "3"
+    node.wait_log("groups = 4 cannot be applied: the first start has fixed this setting")
+    assert shown(node, "cluster.groups") == "1"
 
 
 def test_groups_of_the_directory(scene):

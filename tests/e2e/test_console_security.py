@@ -182,32 +182,24 @@ def test_a_swap_changes_every_node(scene):
     def policies(n=3):
         return [Console(one).get("policies")["current"] for one in cluster.nodes[:n]]
 
-    def swap_fails(name, reason):
-        """A busy node can answer too late, so the swap is repeated until only node-3 fails."""
-        def is_named():
-            error = ann.call("POST", "policy", name=name)["error"]
-            return (error["code"] == "incomplete" and "2 of 3 nodes" in error["message"]
-                    and error["message"].endswith(f"ready: node-3 ({reason})"))
-
-        until(is_named, f"node-3 to be named with {reason}", 60)
-
     assert bob.error("POST", "policy", name="arc") == "forbidden"
     assert ann.error("POST", "policy", name="absent") == "refused" and policies() == ["lru"] * 3
     until(lambda: ann.error("POST", "policy", name="volatile-arc") is None, "all nodes to confirm the swap", 60)
     assert policies() == ["volatile-arc"] * 3
-    for directory in directories:
+    for directory in directories[1:]:
         line = until(lambda directory=directory: [
             one for one in audit_log.lines(directory)
-            if one["what"] == "plugin|swap eviction volatile-arc cluster, through node-1"], "the record")[0]
+            if one["what"] == "config|set eviction.policy volatile-arc, through node-1"], "the record")[0]
         assert line["user"] == "ann" and line["from"].startswith("127.0.0.7:"), line
 
     cluster.kill(2)
-    swap_fails("sieve", "unreachable")
+    until(lambda: ann.error("POST", "policy", name="sieve") is None, "the majority to confirm the swap", 60)
     assert policies(2) == ["sieve"] * 2
     cluster.start(2, server__admin_socket=scene.directory / "admin.sock", server__admin_socket_only="true")
-    swap_fails("fifo", "server.admin_socket_only is set")
     cluster.ready()
-    assert Console(cluster.nodes[2]).get("overview")["policy"] == "lru"
+    refusal = ann.call("POST", "policy", name="fifo")["error"]["message"]
+    assert "node-3 cannot apply it: server.admin_socket_only" in refusal
+    assert policies(2) == ["sieve"] * 2 and Console(cluster.nodes[2]).get("overview")["policy"] == "sieve"
 
 
 def test_the_admin_socket_is_not_bypassed(scene):

@@ -144,10 +144,6 @@ def test_a_cluster_node_after_node(scene):
                       eviction_DOT_wrong__how="nonsense").start_all()
     with cluster.calm().nodes[0].wire() as wire:
         assert set(fill(wire, range(1000))) == {"OK"}
-        first = as_map(wire.ask("LOOM.CLUSTER", "MEMBERS")[0])["port"]
-        for node in (node for node in cluster.nodes if node.port != first):  # These nodes would accept the change.
-            with node.wire() as other:
-                assert other.ask("CONFIG", "SET", "eviction.wrong.how", "nothing") == "OK"
         done = swap_all(cluster, "eviction", "wrong")
         assert done.returncode != 0 and "the policy does not hold" in done.stderr, done
         assert not any("eviction policy changed: now wrong" in node.log() for node in cluster.nodes)

@@ -2,7 +2,6 @@
 
 In most tests, database 1 is a queue that must lose nothing, and database 2 is a cache that must evict.
 """
-import json
 import signal
 import threading
 
@@ -322,17 +321,22 @@ def test_a_queue_survives_changes_of_the_node_and_its_section_together(scene):
 def test_a_leader_without_the_section_keeps_the_queue(scene):
     cluster = Cluster(scene, 3, cluster__groups=1, storage__max_memory=2 * MIB, eviction__policy="lru", **SHARDED)
     leader = cluster.start(0)
-    others = [cluster.start(i, database_DOT_1__max_memory=MIB, database_DOT_1__policy="none") for i in (1, 2)]
+    for i in (1, 2):
+        cluster.start(i, database_DOT_1__max_memory=MIB, database_DOT_1__policy="none")
     cluster.ready().calm(90)
-    leader.wait_log("eviction suspended: database 1")
     lead(cluster, 0)
     queue, other = select(leader, QUEUE), select(leader, 0)
     jobs = write(queue, "job", 500)
     assert len(jobs) == 500 and len(write(other, "cached", 3000)) == 3000
     assert n_present(queue, jobs) == 500 and n_present(other, [f"cached{i}" for i in range(3000)]) < 3000
 
-    for node in others:
-        assert node.wire().ask("CONFIG", "SET", "database.1.max_memory", 0, "database.1.policy", "") == "OK"
+    # The node returns with too little memory for the section.
+    assert queue.ask("CONFIG", "SET", "database.1.max_memory", 2 * MIB) == "OK"
+    cluster.stop(0)
+    leader = cluster.start(0, storage__max_memory=MIB)
+    leader.wait_log("eviction suspended: database 1")
+    until(lambda: cluster.nodes[1].wire().ask("CONFIG", "SET", "database.1.max_memory", 0, "database.1.policy", "")
+          == "OK", "the removal of the section")
     leader.wait_log("eviction is no longer suspended: database 1")
 
 
@@ -361,11 +365,7 @@ def test_on_a_sharded_cluster(scene):
     until(are_within_limits, "the evicting databases to be within their limits after the failover")
 
     # The node returns with another policy for the queue.
-    assert survivor.metrics()["loomcache_cluster_database_mismatches"] == 0
     returned = cluster.start(lost, database_DOT_1__policy="volatile-lru")
-    words = "database limits differ: database 1 has max_memory 1048576 and policy none on this node, but "
-    survivor.wait_log(words)
-    until(lambda: any(words in reason for reason in json.loads(survivor.http("/health")[1])["reasons"]), "a warning")
-    until(lambda: f"bad {words}" in str(survivor.wire().ask("LOOM.CLUSTER", "DOCTOR")), "the doctor's finding")
-    until(lambda: returned.wire().ask("CONFIG", "SET", "database.1.policy", "none") == "OK", "the correction")
-    until(lambda: survivor.metrics()["loomcache_cluster_database_mismatches"] == 0, "the warning to end")
+    cluster.ready()
+    assert pool(returned.wire(), QUEUE)["policy"] == "none"
+    until(lambda: "database.1.policy = volatile-lru" in str(survivor.wire().ask("LOOM.DOCTOR")), "the doctor's finding")

@@ -46,6 +46,7 @@ const struct ctl_flag ctl_flags[] = {
     {"--duration", "DURATION", NULL, INTO(duration_ms), DURATION},
     {"--count", "N", "stop after N refreshes", INTO(count), NUMBER(1, UINT32_MAX)},
     {"--limit", "N", NULL, INTO(limit), NUMBER(1, LIMIT_MAX)},
+    {"--all", NULL, NULL, INTO(all)},
     {"--local", NULL, "show only this node instead of the cluster", INTO(local)},
     {"--truncate-at", "SEGMENT:OFFSET", NULL, INTO(truncate_at)},
     {"--start", "POSITION", NULL, INTO(start), NUMBER(0, UINT64_MAX)},

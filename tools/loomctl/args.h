@@ -79,6 +79,7 @@ struct ctl_args {
     uint32_t interval_ms, duration_ms; /* 0 means the command's default. */
     const char *truncate_at;           /* SEGMENT:OFFSET for `wal repair`, or NULL. */
     bool yes, dry_run;                 /* See confirm.h. */
+    bool all;                          /* True if --all was given to `config`. */
     bool local;                        /* True if --local was given to `top`. */
     bool unsafe;                       /* True if --unsafe was given to `cluster recover`. */
     bool partial;                      /* True to accept an incomplete result instead of failing. */

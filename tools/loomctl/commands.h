@@ -39,6 +39,13 @@ int trace_run(struct link *link, const struct ctl_args *args, struct error *erro
  * Otherwise it prints once, unless --interval or --count is given. */
 int top_run(struct link *link, const struct ctl_args *args, struct error *error);
 
+/* ---- config.c: the origins of settings, and differences between nodes ------------------------ */
+
+int config_show(struct link *link, const struct ctl_args *args, struct error *error);
+int config_show_diff(struct link *link, const struct ctl_args *args, struct error *error);
+/* config_run_set() sends CONFIG SET, and says where and for how long the change applies. */
+int config_run_set(struct link *link, const struct ctl_args *args, struct error *error);
+
 /* ---- lists.c: commands that print tables ----------------------------------------------------- */
 
 int list_plugins(struct link *link, const struct ctl_args *args, struct error *error);

@@ -68,7 +68,7 @@ auth:
     userSecret: ""
 
 cluster:
-  # -- The number of copies of each key when the cluster forms. Use an odd number. The chart refuses
+  # -- The number of copies of each key. Use an odd number. The chart refuses
   # a smaller `replicaCount`, except 0.
   # @schema {minimum: 1, maximum: 7}
   replicas: 3

@@ -71,7 +71,8 @@ static const struct config_def acl_settings[] = {
     CONFIG_DEF("acl", "pubsub_default", CHOICE, pubsub_default, "resetchannels", 0, 0,
         "The pub/sub channels that a new user may access: none (resetchannels) or all "
         "(allchannels).",
-        .option.choices = pubsub_choices, .apply = acl_apply, .redis = "acl-pubsub-default"),
+        .option.choices = pubsub_choices, .apply = acl_apply, .redis = "acl-pubsub-default",
+        .scope = CONFIG_LOCAL_ALIKE),
     CONFIG_DEF("acl", "log_max", U32, log_max, "128", 0, 100000,
         "The maximum number of entries that ACL LOG keeps. 0 keeps no entries.",
         .apply = acl_apply, .redis = "acllog-max-len"),

@@ -5,6 +5,7 @@
 #include "core/server/conn.h"
 #include "core/server/module.h"
 #include "plugins/internal/admin/socket.h"
+#include "plugins/internal/cluster/settings/api.h"
 
 extern const struct command connection_commands[], server_commands[];
 extern const struct command client_subcommands[], config_subcommands[], debug_subcommands[],
@@ -33,8 +34,15 @@ void client_unpause(struct call *call);
 extern const struct command_filter pause_filter;
 void pause_tick(struct server *server, uint64_t every_ms);
 
-/* This hook of the module runs this node's part of PLUGIN SWAP with CLUSTER. */
-void plugin_swap_surveyed(struct server *server, struct loom_slice question, struct text *answer);
+/* admin_settings() returns a service that exists on every member of a cluster. */
+static inline const struct settings_service *admin_settings(void)
+{
+    return service_find(SERVICE_SETTINGS);
+}
+
+/* These functions implement LOOM.CONFIG, and answer its survey on each node. */
+void origins_run(struct call *call);
+void origins_surveyed(struct server *server, struct loom_slice question, struct text *answer);
 
 /* config_rewrite() implements CONFIG REWRITE. It writes the values changed by CONFIG SET to the
  * configuration file, and preserves comments and order. The file is replaced atomically by a

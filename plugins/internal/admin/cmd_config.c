@@ -141,6 +141,7 @@ static void run_set(struct call *call)
         translate_for_database(&pairs[i], call->session->db, own);
     code = config_set(server_of(call)->config, pairs, n, &at, &error);
     if (code == 0) reply_ok(call->reply);
+    else if (code == CONFIG_E_AGREEMENT) admin_settings()->set(call, pairs, n);
     else reply_refused(call, call->argv[2 + 2 * (at < n ? at : n - 1)], code, &error);
     mem_free(MEM_CONFIG, pairs);
 }

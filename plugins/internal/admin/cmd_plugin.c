@@ -6,21 +6,16 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/base/pack.h"
 #include "core/config/config_table.h"
 #include "core/plugin/attribution.h"
 #include "core/plugin/builds.h"
 #include "core/plugin/bundled.h"
 #include "core/plugin/host.h"
 #include "core/plugin/options.h"
-#include "core/server/audit.h"
 #include "core/server/cmd_defs.h"
-#include "core/server/login.h"
-#include "core/server/survey.h"
 #include "plugins/internal/admin/admin.h"
 
 #define SWAP_OPTIONS_MAX 32u
-#define SWAP_FORMAT 1u
 
 /* ---- sums over the instances ----------------------------------------------------------------- */
 
@@ -227,13 +222,15 @@ static void run_plugin_load(struct call *call)
 }
 
 /* swap_plugin() sets the plugin's options and the setting that selects it in one atomic CONFIG
- * SET. `options` has n_words words, which are alternately a key and a value. */
-static int swap_plugin(struct config *config, enum plugin_kind kind, const char *name,
+ * SET. `options` has n_words words, which are alternately a key and a value. With
+ * CONFIG_E_AGREEMENT, the cluster plugin has taken the command over. */
+static int swap_plugin(struct call *call, enum plugin_kind kind, const char *name,
                        const struct loom_slice *options, uint32_t n_words, struct error *error)
 {
     static const char *const choosers[PLUGIN_KINDS] = {[PLUGIN_EVICTION] = "eviction.policy",
                                                        [PLUGIN_DISCOVERY] = "discovery.plugin",
                                                        [PLUGIN_EXPORTER] = "exporter.plugins"};
+    struct config *config = server_of(call)->config;
     struct config_pair pairs[SWAP_OPTIONS_MAX + 1];
     char keys[SWAP_OPTIONS_MAX][CONFIG_NAME_MAX];
     const struct plugin *plugin = NULL;
@@ -257,88 +254,8 @@ static int swap_plugin(struct config *config, enum plugin_kind kind, const char 
     pairs[n++] = (struct config_pair){slice_of_text(choosers[kind]), slice_of_text(name)};
     if (rc == 0 && (rc = config_set(config, pairs, n, &at, error)) != 0 && at + 1 < n)
         error_wrap(error, "%s", keys[at]);
+    if (rc == CONFIG_E_AGREEMENT) admin_settings()->set(call, pairs, n);
     return rc;
-}
-
-/* With CLUSTER, a swap that has succeeded on this node is repeated on the others by a survey:
- *
- *   question   u8 SWAP_FORMAT | policy | this node's name | the client's address | the user's name
- *   answer     empty after a success, or else the reason for the failure
- *
- * Only the client's node checks the ACL, as it does for a forwarded command. */
-static int swap_for_peer(struct server *server, struct loom_slice question, struct error *error)
-{
-    char name[OPTION_KEY_MAX * 2], origin[256], from[64];
-    struct unpack u = unpack_of(question);
-    uint8_t format = unpack_u8(&u);
-
-    unpack_text(&u, name, sizeof name);
-    unpack_text(&u, origin, sizeof origin);
-    unpack_text(&u, from, sizeof from);
-    if (u.bad || format != SWAP_FORMAT || name[strspn(name, CONFIG_ID_LETTERS)] != '\0')
-        return error_set(error, LOOM_E_UNSUPPORTED, "unsupported");
-    bool is_own = strcmp(origin, server->config->node.id) == 0;
-    bool is_denied = !is_own && admin_socket_is_exclusive(server->config);
-    struct audit_event event = {AUDIT_PLUGIN, is_denied ? AUDIT_DENIED : AUDIT_ACCEPTED,
-                                .user = unpack_rest(&u), .from = from};
-
-    if (is_own) event.outcome = AUDIT_DONE;
-    if (!audit_report(server, &event, "plugin|swap eviction %s cluster, through %s", name, origin))
-        return error_set(error, LOOM_E_IO, AUDIT_REFUSAL);
-    if (is_denied) return error_set(error, LOOM_E_UNSUPPORTED, "server.admin_socket_only is set");
-    int rc = is_own ? 0 : swap_plugin(server->config, PLUGIN_EVICTION, name, NULL, 0, error);
-
-    event.outcome = AUDIT_FAILED;
-    if (rc != 0) audit_report(server, &event, "plugin|swap: ERR");
-    return rc;
-}
-
-void plugin_swap_surveyed(struct server *server, struct loom_slice question, struct text *answer)
-{
-    struct error error;
-
-    if (swap_for_peer(server, question, &error) != 0) text_add(answer, "%s", error.text);
-}
-
-static void finish_cluster_swap(struct call *call, const struct survey *survey)
-{
-    struct text failed = {0};
-    size_t n_failed = 0;
-
-    for (size_t i = 0; i < survey->n_answers; i++) {
-        const struct survey_answer *answer = &survey->answers[i];
-        struct loom_slice why =
-            answer->failure != NULL ? slice_of_text(answer->failure) : answer->bytes;
-
-        if (why.len == 0) continue;
-        /* An error reply is cut after 512 bytes, so long reasons must not displace later names. */
-        text_add(&failed, "%s%s (%.*s)", n_failed++ > 0 ? ", " : "", answer->node,
-                 CMD_SHOWN(why, 12 + 360 / survey->n_answers));
-    }
-    if (n_failed == 0) reply_ok(call->reply);
-    else
-        call_error(call,
-                   "swap incomplete: %zu of %zu nodes have confirmed the new policy. Repeat the "
-                   "swap when the others are ready: %.*s",
-                   survey->n_answers - n_failed, survey->n_answers,
-                   CMD_SHOWN(text_bytes(&failed), 512));
-    text_free(&failed);
-}
-
-static void swap_on_other_nodes(struct call *call, const char *name)
-{
-    struct conn *conn = conn_of(call->session);
-    const char *user = login_name(conn);
-    char question[1024], from[64];
-    struct pack p = pack_into(question, sizeof question);
-
-    conn_peer(conn, from, sizeof from);
-    pack_u8(&p, SWAP_FORMAT);
-    pack_text(&p, name);
-    pack_text(&p, server_of(call)->config->node.id);
-    pack_text(&p, from);
-    pack_bytes(&p, user, strnlen(user, 256));
-    survey_run(call, &admin_module, packed(&p), false, finish_cluster_swap);
 }
 
 static void run_plugin_swap(struct call *call)
@@ -349,24 +266,19 @@ static void run_plugin_swap(struct call *call)
 
     if (!take_word(call, 2, kind_name) || !take_word(call, 3, name)) return;
     for (char *c = kind_name; *c != '\0'; c++) *c = (char)tolower((unsigned char)*c);
-    bool is_for_cluster =
-        call->argc == 5 && slice_is(call->argv[4], "cluster") && strcmp(kind_name, "eviction") == 0;
-    uint32_t n_words = is_for_cluster ? 0 : call->argc - 4;
+    uint32_t n_words = call->argc - 4;
 
     if (!plugin_kind_of(kind_name, &kind) || n_words % 2 != 0 || n_words > 2 * SWAP_OPTIONS_MAX) {
         call_error(call,
                    "invalid arguments for PLUGIN SWAP: expected eviction, discovery or exporter, a "
-                   "plugin name, and up to %u options with their values. Only an eviction policy "
-                   "without options accepts CLUSTER",
+                   "plugin name, and up to %u options with their values",
                    SWAP_OPTIONS_MAX);
         return;
     }
-    struct server *server = server_of(call);
+    int rc = swap_plugin(call, kind, name, call->argv + 4, n_words, &error);
 
-    if (swap_plugin(server->config, kind, name, call->argv + 4, n_words, &error) != 0)
-        call_error(call, "%s", error.text);
-    else if (is_for_cluster && server->cluster != NULL) swap_on_other_nodes(call, name);
-    else reply_ok(call->reply);
+    if (rc == 0) reply_ok(call->reply);
+    else if (rc != CONFIG_E_AGREEMENT) call_error(call, "%s", error.text);
 }
 
 /* These commands are not allowed in MULTI, because the configuration lock must be taken before
@@ -385,9 +297,9 @@ const struct command plugin_subcommands[] = {
     SUBCOMMAND("load", run_plugin_load, 3, 0, "file",
                "Loads a shared object from plugins.path, so that its plugins can be selected."),
     SUBCOMMAND("swap", run_plugin_swap, -4, COMMAND_NO_SLOWLOG,
-               "kind name [CLUSTER | option value [option value ...]]",
-               "Replaces this node's eviction policy, discovery plugin or exporter. CLUSTER "
-               "replaces the eviction policy of every node."),
+               "kind name [option value [option value ...]]",
+               "Replaces the eviction policy of every node, or this node's discovery plugin or "
+               "exporter."),
     CMD_END,
 };
 

@@ -276,7 +276,8 @@ static bool config_describe_def(FILE *out, enum describe_format format,
                                            .option = &def->option,
                                            .form = def->accepts,
                                            .redis = true_alias ? def->redis : NULL,
-                                           .live = def->apply != NULL};
+                                           .live = def->apply != NULL,
+                                           .scope = def->scope};
 
     return def->is_hidden || describe_option(out, format, &option);
 }

@@ -7,6 +7,11 @@
 
 /* --- writing ---------------------------------------------------------------------------------- */
 
+const char *describe_scope(enum config_scope scope)
+{
+    return scope == CONFIG_CLUSTER_WIDE ? "cluster" : scope == CONFIG_LOCAL ? "node" : "alike";
+}
+
 bool describe_option(FILE *out, enum describe_format format, const struct describe_option *option)
 {
     char own[160], env[160];
@@ -20,7 +25,7 @@ bool describe_option(FILE *out, enum describe_format format, const struct descri
         if (option->redis != NULL) fprintf(out, ", CONFIG %s", option->redis);
         fprintf(out, ", %s%s%s\n", option->live ? "at run time" : "at start",
                 o->flags & LOOM_OPTION_REQUIRED ? ", required" : "",
-                o->flags & LOOM_OPTION_CLUSTER_WIDE ? ", cluster-wide" : "");
+                option->scope == CONFIG_CLUSTER_WIDE ? ", cluster-wide" : "");
         return true;
     }
     json_t *line =
@@ -31,7 +36,7 @@ bool describe_option(FILE *out, enum describe_format format, const struct descri
 
     if (option->redis != NULL) json_put(&line, "redis", json_of_string(option->redis));
     if (o->flags & LOOM_OPTION_REQUIRED) json_put(&line, "required", json_true());
-    if (o->flags & LOOM_OPTION_CLUSTER_WIDE) json_put(&line, "cluster", json_true());
+    json_put(&line, "scope", json_of_string(describe_scope(option->scope)));
     json_put(&line, "live", json_boolean(option->live));
     return json_print(line, out);
 }
@@ -101,11 +106,12 @@ int describe_plugin(FILE *out, enum describe_format format, const struct plugin 
     bool ok = describe_head(out, format, plugin);
 
     for (size_t i = 0; i < n; i++) {
-        ok &= describe_option(
-            out, format,
-            &(struct describe_option){.section = plugin->section,
-                                      .option = &table[i],
-                                      .live = (table[i].flags & LOOM_OPTION_LIVE) != 0});
+        struct describe_option option = {.section = plugin->section,
+                                         .option = &table[i],
+                                         .scope = config_scope_of(plugin, &table[i])};
+
+        option.live = (table[i].flags & LOOM_OPTION_LIVE) || option.scope == CONFIG_CLUSTER_WIDE;
+        ok &= describe_option(out, format, &option);
         examples[i] = (struct option_setting){table[i].key, table[i].default_value, "default"};
     }
     int rc = stub_host_open(plugin, examples, n, &instance, error);

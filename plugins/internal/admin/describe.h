@@ -12,7 +12,7 @@
 
 #include <stdio.h>
 
-#include "core/config/config.h"
+#include "core/config/config_table.h"
 
 enum describe_format { DESCRIBE_TEXT, DESCRIBE_JSON };
 
@@ -24,7 +24,11 @@ struct describe_option {
     const char *form;
     const char *redis; /* The name of the setting in Redis, or NULL. */
     bool live;         /* True if the setting can be changed at run time. */
+    enum config_scope scope;
 };
+/* describe_scope() returns the word for a scope in JSON and in the reply of LOOM.CONFIG. */
+const char *describe_scope(enum config_scope scope);
+
 struct describe_metric {
     /* `labels` lists the label names, such as "command,le". It is "" if there are none. */
     const char *name, *kind, *help, *labels;

@@ -12,7 +12,7 @@ const struct module admin_module = {
     .stop = {[MODULE_CANCEL] = admin_socket_close, [MODULE_DETACH] = admin_socket_close},
     .tick = pause_tick,
     .filters = {&pause_filter, &admin_socket_filter},
-    .surveyed = plugin_swap_surveyed,
+    .surveyed = origins_surveyed,
     .services =
         (const struct service[]){
             {SERVICE_COMMAND_LINE, &(const struct command_line_service){command_line_run}}, {0}},

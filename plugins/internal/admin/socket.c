@@ -148,7 +148,8 @@ static const struct config_def socket_settings[] = {
         "The users that may connect to admin_socket: owner (file mode 0600) or group (0660).",
         .option.choices = access_choices),
     CONFIG_DEF("server", "admin_socket_only", BOOL, is_exclusive, "false", 0, 0,
-               "Whether administrative commands (@admin) are accepted only on admin_socket."),
+               "Whether administrative commands (@admin) are accepted only on admin_socket.",
+               .scope = CONFIG_LOCAL_ALIKE),
     {0},
 };
 

@@ -63,7 +63,8 @@ static const struct config_def audit_settings[] = {
         "server log."),
     CONFIG_DEF("audit", "required", BOOL, required, "false", 0, 0,
         "If true, a login or an administrative command is refused unless its audit log entry has "
-        "been written to disk."),
+        "been written to disk.",
+        .scope = CONFIG_LOCAL_ALIKE),
     CONFIG_DEF("audit", "key", STR, key, "", 0, 512,
         "The secret HMAC key that signs audit log lines, so that they cannot be forged without "
         "it. If it is empty, a plain hash is used. Set key_file instead to read the key from a "

@@ -36,7 +36,6 @@ struct discovery {
 };
 
 struct clustering {           /* The state of the cluster module. */
-    uint32_t shown_replicas;  /* The value last given to cluster.replicas (atomic). */
     struct bus *bus;          /* The cluster bus, or NULL on a standalone node. */
     struct cache_mode *cache; /* NULL except in cache mode. */
     struct request_ops cache_ops;
@@ -51,6 +50,7 @@ struct clustering {           /* The state of the cluster module. */
     struct scaling scaling;
     struct copies copies;
     struct surveys surveys;
+    struct settings *settings;   /* The cluster-wide settings, or NULL on a standalone node. */
     bool has_suggested_redirect; /* Atomic. */
     bool has_sentinel_clients;   /* True once a client has sent a SENTINEL command. Atomic. */
     /* Id of the last announced Sentinel master. Only the first I/O thread uses it. */

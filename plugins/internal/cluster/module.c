@@ -10,6 +10,7 @@
 #include "plugins/internal/cluster/clustering.h"
 #include "plugins/internal/cluster/membership/cluster_file.h"
 #include "plugins/internal/cluster/options.h"
+#include "plugins/internal/cluster/settings/settings.h"
 #include "plugins/internal/tls/api.h"
 #include "plugins/internal/wal/options.h"
 
@@ -119,49 +120,36 @@ static void report_members(void *server, const char *description)
                  description);
 }
 
-/* show_replicas() makes CONFIG GET show the cluster's number of replicas, which a node adopts if
- * it has not been given one. */
-static void show_replicas(struct server *server)
-{
-    uint32_t n = is_replicated(server) ? cluster_replicas(server->cluster) : 0;
-
-    if (n == 0 ||
-        __atomic_exchange_n(&clustering_of(server)->shown_replicas, n, __ATOMIC_RELAXED) == n)
-        return;
-    config_correct(server->config, "cluster.replicas", n, NULL);
-}
-
 static int clustering_join(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
     const struct cluster_config *own = cluster_config(config);
     struct bus *bus = clustering_of(server)->bus;
     char host[CLUSTER_NAME_BYTES];
-    struct cluster_settings settings = {
-        .host = host,
-        .client_port = (uint16_t)config_client_port(config),
-        .expect = own->expect,
-        .replicas = own->replicas,
-        .requires_replicas = config_find(config, "cluster.replicas")->origin != CONFIG_FROM_DEFAULT,
-        .election_ms = own->election_timeout_ms,
-        .heartbeat_ms = own->heartbeat_ms,
-        .wait_ms = own->wait_ms,
-        .max_staleness_ms = own->max_staleness_ms,
-        .replace_after_ms = own->replace_after_ms,
-        .scrub_interval_ms = own->scrub_interval_ms,
-        .transfer_rate_bytes = own->transfer_rate_bytes,
-        .cache_lease_ms = config_is_cache(config) ? own->cache_lease_ms : 0,
-        .lease = own->lease,
-        .redirect = own->routing == CONFIG_ROUTING_REDIRECT,
-        .exec_by_group = own->exec_by_group,
-        .auto_rejoin = own->auto_rejoin,
-        .restart = process_restart,
-        .secret = *own->secret != '\0' ? own->secret : NULL,
-        .second_secret = own->second_secret,
-        .wake = bus_wake,
-        .arg = bus,
-        .members_changed = report_members,
-        .owner = server};
+    struct cluster_settings settings = {.host = host,
+                                        .client_port = (uint16_t)config_client_port(config),
+                                        .expect = own->expect,
+                                        .replicas = own->replicas,
+                                        .election_ms = own->election_timeout_ms,
+                                        .heartbeat_ms = own->heartbeat_ms,
+                                        .wait_ms = own->wait_ms,
+                                        .max_staleness_ms = own->max_staleness_ms,
+                                        .replace_after_ms = own->replace_after_ms,
+                                        .scrub_interval_ms = own->scrub_interval_ms,
+                                        .transfer_rate_bytes = own->transfer_rate_bytes,
+                                        .cache_lease_ms =
+                                            config_is_cache(config) ? own->cache_lease_ms : 0,
+                                        .lease = own->lease,
+                                        .redirect = own->routing == CONFIG_ROUTING_REDIRECT,
+                                        .exec_by_group = own->exec_by_group,
+                                        .auto_rejoin = own->auto_rejoin,
+                                        .restart = process_restart,
+                                        .secret = *own->secret != '\0' ? own->secret : NULL,
+                                        .second_secret = own->second_secret,
+                                        .wake = bus_wake,
+                                        .arg = bus,
+                                        .members_changed = report_members,
+                                        .owner = server};
 
     snprintf(settings.labels.zone, MEMBERS_LABEL_BYTES, "%s", own->zone);
     snprintf(settings.labels.machine, MEMBERS_LABEL_BYTES, "%s", own->machine);
@@ -179,7 +167,7 @@ static int clustering_join(struct server *server, struct error *error)
     if (config_is_cache(config))
         rc = cache_attach(clustering_of(server)->cache, &settings, &server->cluster, error);
     else rc = cluster_open(server->replica, &settings, &server->cluster, error);
-    if (rc == 0) show_replicas(server);
+    if (rc == 0) rc = settings_open(server, error);
     if (rc == 0) scaling_publish(server);
     if (rc == 0) rc = bus_attach(bus, server->cluster, error);
     if (rc == 0)
@@ -191,7 +179,6 @@ static int clustering_join(struct server *server, struct error *error)
 static void clustering_tick(struct server *server, uint64_t every_ms)
 {
     (void)every_ms;
-    show_replicas(server);
     sentinel_tick(server);
 }
 
@@ -203,7 +190,7 @@ static int clustering_start(struct server *server, struct error *error)
     if (is_replicated(server))
         cluster_listen(server->cluster, BROADCAST_WAIT, copies_receive, server);
     surveys_start(server);
-    return bus_start(bus, error);
+    return settings_start(server, error) != 0 ? error->code : bus_start(bus, error);
 }
 
 /* ---- stopping -------------------------------------------------------------------------------- */
@@ -244,6 +231,12 @@ static const struct shutdown_phase cluster_phases[] = {
     {0},
 };
 
+static void clustering_detach(struct server *server)
+{
+    settings_stop(server);
+    discovery_close(server);
+}
+
 static void clustering_halt(struct server *server)
 {
     struct bus *bus = clustering_of(server)->bus;
@@ -255,6 +248,7 @@ static void clustering_halt(struct server *server)
 
 static void clustering_close(struct server *server)
 {
+    settings_close(server);
     if (is_replicated(server)) cluster_close(server->cluster);
     cache_mode_close(clustering_of(server)->cache);
     server->cluster = NULL;
@@ -269,15 +263,18 @@ const struct module cluster_module = {
                                                 command_defs_wait, NULL},
     .statistics = cluster_statistics,
     .phases = cluster_phases,
+    .filters = {&settings_filter},
+    .services = (const struct service[]){{SERVICE_SETTINGS, &settings_service}, {0}},
     .tick = clustering_tick,
     .start = {[MODULE_PREPARE] = clustering_prepare,
               [MODULE_OPEN] = clustering_open,
               [MODULE_ATTACH] = clustering_join,
+              [MODULE_LOAD] = settings_restore,
               [MODULE_SERVE] = clustering_start},
     .surveyed = cross_slot_surveyed,
     .plugins_changed = discovery_swap,
     .stop = {[MODULE_CANCEL] = clustering_cancel,
-             [MODULE_DETACH] = discovery_close,
+             [MODULE_DETACH] = clustering_detach,
              [MODULE_HALT] = clustering_halt,
              [MODULE_CLOSE] = clustering_close},
 };

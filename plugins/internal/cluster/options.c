@@ -245,6 +245,11 @@ static int apply_secrets(struct server *server, struct error *error)
                      "nodes");
 }
 
+static int can_apply_replicas(struct server *server, struct error *error)
+{
+    return cluster_check_replicas(server->cluster, cluster_config(server->config)->replicas, error);
+}
+
 #define ACCEPTS_LABEL "up to 63 letters, digits, dots, dashes and underscores"
 static const char *const role_choices[] = {"voter", "reader", NULL};
 static const char *const mode_choices[] = {"replicated", "cache", NULL};
@@ -282,9 +287,8 @@ static const struct config_def definitions[] = {
     CONFIG_DEF("cluster", "expect", U32, expect, "3", 1, 128,
         "This many nodes must be connected to each other before a new cluster is bootstrapped."),
     CONFIG_DEF("cluster", "replicas", U32, replicas, "3", 1, 7,
-        "Each Raft group is replicated on this many nodes. Use an odd number. After the cluster "
-        "has formed, change it with loomctl cluster replicas.",
-        .is_permanent = true),
+        "Each Raft group is replicated on this many nodes. Use an odd number.",
+        .apply = config_read_on_use, .can_apply = can_apply_replicas, .scope = CONFIG_CLUSTER_WIDE),
     CONFIG_DEF("cluster", "port", U32, port, "0", 0, 65535,
         "Other nodes connect to this TCP port. 0 means [server] port plus 10000, which is the "
         "port that other nodes try by default."),
@@ -299,17 +303,19 @@ static const struct config_def definitions[] = {
     CONFIG_DEF("cluster", "routing", CHOICE, routing, "forward", 0, 0,
         "Selects how a command for a key on another node is handled: forward sends it to that "
         "node, and redirect replies with MOVED.",
-        .option.choices = routing_choices),
+        .option.choices = routing_choices, .scope = CONFIG_LOCAL_ALIKE),
     CONFIG_DEF("cluster", "exec_by_group", BOOL, exec_by_group, "false", 0, 0,
         "Divides a transaction or a blocking pop whose keys are in several Raft groups among these "
         "groups, instead of refusing it with CROSSSLOT. It is then atomic only within each group. "
         "The default is true in cache mode.",
-        .apply = apply_exec_by_group),
+        .apply = apply_exec_by_group, .scope = CONFIG_CLUSTER_WIDE),
     CONFIG_DEF("cluster", "election_timeout", MS, election_timeout_ms, "300ms", 50, MINUTE_MS,
         "A follower starts an election after this long without a message from its leader. Use "
-        "the same value on every node."),
+        "the same value on every node.",
+        .scope = CONFIG_LOCAL_ALIKE),
     CONFIG_DEF("cluster", "heartbeat", MS, heartbeat_ms, "100ms", 10, MINUTE_MS,
-        "A leader sends heartbeats at this interval. It must be at most half of election_timeout."),
+        "A leader sends heartbeats at this interval. It must be at most half of election_timeout.",
+        .scope = CONFIG_LOCAL_ALIKE),
     CONFIG_DEF("cluster", "wait", MS, wait_ms, "3s", 0, 10 * MINUTE_MS,
         "A command waits this long for a leader before it fails with CLUSTERDOWN. 0 means that "
         "it does not wait."),
@@ -317,7 +323,8 @@ static const struct config_def definitions[] = {
         "After READONLY, a follower serves reads only if its data is at most this old."),
     CONFIG_DEF("cluster", "replace_after", MS, replace_after_ms, "0", 0, 30 * DAY_MS,
         "A member that is unreachable for this long is removed, and its groups move to other "
-        "nodes. 0 disables this."),
+        "nodes. 0 disables this.",
+        .scope = CONFIG_LOCAL_ALIKE),
     CONFIG_DEF("cluster", "leave_timeout", MS, leave_timeout_ms, "4min", 0, DAY_MS,
         "If discovery reports that a stopping node has been scaled away, the node waits this long "
         "for its groups to move to other nodes. 0 disables the removal of such nodes."),
@@ -333,10 +340,12 @@ static const struct config_def definitions[] = {
         .verify = wal_verify_rate, .accepts = WAL_ACCEPTS_RATE),
     CONFIG_DEF("cluster", "lease", BOOL, lease, "false", 0, 0,
         "Lets a leader serve reads without contacting a majority. This is safe only if the "
-        "clocks of all nodes run at the same rate."),
+        "clocks of all nodes run at the same rate.",
+        .scope = CONFIG_LOCAL_ALIKE),
     CONFIG_DEF("cluster", "sentinel_name", STR, sentinel_name, "mymaster", 1, 127,
         "Clients that are configured for Redis Sentinel use this master name. It also applies "
-        "to a standalone node."),
+        "to a standalone node.",
+        .scope = CONFIG_LOCAL_ALIKE),
     CONFIG_DEF("cluster", "secret", STR, secret, "", 0, 512,
         "Nodes must prove that they have this shared secret before they can connect. Empty "
         "means that any node can join. Use secret_file to read it from a file. SIGHUP "

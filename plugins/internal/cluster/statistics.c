@@ -5,6 +5,7 @@
 #include "plugins/internal/cluster/check/check.h"
 #include "plugins/internal/cluster/clustering.h"
 #include "plugins/internal/cluster/commands/topology.h"
+#include "plugins/internal/cluster/settings/settings.h"
 
 static void replication_statistics(struct statistics_reader *f)
 {
@@ -172,27 +173,12 @@ static void divergence_statistics(struct statistics_reader *f)
                       "majority had the same data as this node."));
 }
 
-static void difference_statistics(struct statistics_reader *f)
-{
-    struct cluster *cluster = f->server->cluster;
-    char difference[CLUSTER_DIFFERENCE_BYTES];
-
-    if (!statistics_if(f, cluster != NULL)) return;
-    uint32_t n = cluster != NULL ? cluster_pool_difference(cluster, difference) : 0;
-
-    STATISTIC(
-        f, "loom_cluster_database_mismatches", n,
-        GAUGE("loomcache_cluster_database_mismatches",
-              "Number of reachable nodes whose [database.N] sections differ from this node's."));
-    if (n > 0) statistics_problem(f, PROBLEM_WARNING, CLUSTER_DIFFERENCE_FORMAT, difference);
-}
-
 const struct statistics_source cluster_statistics[] = {
     {STATISTICS_REPLICATION, .report = replication_statistics},
     {STATISTICS_CLUSTER, .report = view_statistics, .health = true},
     {STATISTICS_CLUSTER, .report = cross_slot_statistics},
     {STATISTICS_CLUSTER, .report = peer_statistics},
     {STATISTICS_CLUSTER, .report = divergence_statistics},
-    {STATISTICS_CLUSTER, .report = difference_statistics, .health = true},
+    {STATISTICS_CLUSTER, .report = settings_statistics, .health = true},
     {0},
 };

@@ -102,7 +102,7 @@ void console_post_policy(struct console_request *request)
     struct loom_slice name;
 
     if (!console_required(request, "name", &name)) return;
-    ASK(request, WORD("PLUGIN"), WORD("SWAP"), WORD("eviction"), name, WORD("CLUSTER"));
+    ASK(request, WORD("PLUGIN"), WORD("SWAP"), WORD("eviction"), name);
     console_then(request, console_confirm);
 }
 

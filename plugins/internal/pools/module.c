@@ -123,6 +123,13 @@ int pools_apply(struct server *server, struct error *error)
     return rc;
 }
 
+int pools_can_apply(struct server *server, struct error *error)
+{
+    struct store_policy choices[STORE_DBS];
+
+    return choose_policies(server->config, true, choices, error);
+}
+
 static int pools_check_config(const struct config *config, struct error *error)
 {
     struct store_policy choices[STORE_DBS];

@@ -24,6 +24,7 @@ static inline const struct pools_config *pools_config(const struct config *confi
 const char *pools_key_name(uint32_t db, const char *key, char ret[CONFIG_NAME_MAX]);
 /* pools_apply() is the setter of all keys. It makes the store's pools match the configuration. */
 int pools_apply(struct server *server, struct error *error);
+int pools_can_apply(struct server *server, struct error *error);
 void pools_statistics(struct statistics_reader *f);
 
 #endif

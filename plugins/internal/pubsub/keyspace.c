@@ -1,4 +1,4 @@
-/* This file implements keyspace notifications and synchronizes their setting across the cluster. */
+/* This file implements keyspace notifications. */
 #include "plugins/internal/pubsub/keyspace.h"
 
 #include "core/base/mem.h"
@@ -6,10 +6,9 @@
 #include "core/base/pack.h"
 #include "plugins/internal/pubsub/broker.h"
 
-#define BROADCAST_INTERVAL_MS 1000u
 #define CHANNEL_HEAD_BYTES 24u /* Space for the longest channel prefix, "__keyspace@15__:". */
 
-enum { KEYSPACE_SETTING = 1, KEYSPACE_APPLIED, KEYSPACE_MISSED };
+enum { KEYSPACE_APPLIED = 1, KEYSPACE_MISSED };
 enum { ON_KEYSPACE = 1 << 16, ON_KEYEVENT = 1 << 17 };
 #define CLASSES_ALL (0xff | EVENT_EXPIRED | EVENT_EVICTED)
 
@@ -78,68 +77,10 @@ static void update_store_events(struct server *server)
         store_enable_events(server->store, flags & (ON_KEYSPACE | ON_KEYEVENT) ? flags : 0);
 }
 
-/* ---- one setting for a cluster: the newest wins ---------------------------------------------- */
-
-/* True while this thread applies a setting received from another node. */
-static _Thread_local bool adopting;
-
-static void broadcast_setting(struct server *server)
-{
-    struct keyspace *k = keyspace_of(server);
-    char at[16];
-    struct pack p = pack_into(at, sizeof at);
-
-    pack_u8(&p, KEYSPACE_SETTING);
-    /* Read the timestamp first, so that the flags are at least as new. */
-    pack_u64(&p, __atomic_load_n(&k->timestamp_us, __ATOMIC_ACQUIRE));
-    pack_u32(&p, LOAD_RELAXED(k->flags));
-    server->broadcast->to_all(server->cluster, BROADCAST_EVENTS, (struct loom_slice[]){packed(&p)},
-                              1);
-    STORE_RELAXED(k->sent_ms, clock_boot_ms());
-}
-
 void keyspace_apply(struct server *server, const char *letters)
 {
-    struct keyspace *k = keyspace_of(server);
-    uint64_t now_us = clock_unix_us(), timestamp_us = LOAD_RELAXED(k->timestamp_us);
-
-    STORE_RELAXED(k->flags, flags_parse(letters));
+    STORE_RELAXED(keyspace_of(server)->flags, flags_parse(letters));
     update_store_events(server);
-    if (adopting || server->cluster == NULL) return;
-    __atomic_store_n(&k->timestamp_us, now_us > timestamp_us ? now_us : timestamp_us + 1,
-                     __ATOMIC_RELEASE);
-    broadcast_setting(server);
-}
-
-void keyspace_tick(struct server *server)
-{
-    const struct keyspace *k = keyspace_of(server);
-
-    if (LOAD_RELAXED(k->timestamp_us) != 0 &&
-        clock_boot_ms() >= LOAD_RELAXED(k->sent_ms) + BROADCAST_INTERVAL_MS)
-        broadcast_setting(server);
-}
-
-static void receive_setting(struct server *server, uint64_t timestamp_us, uint32_t flags)
-{
-    static const char name[] = "server.keyspace_events";
-    struct keyspace *k = keyspace_of(server);
-    uint64_t local_us = LOAD_RELAXED(k->timestamp_us);
-    char letters[N_LETTERS + 1];
-    struct error error = {0};
-    size_t at;
-
-    if (timestamp_us < local_us || (timestamp_us == local_us && flags <= LOAD_RELAXED(k->flags)))
-        return;
-    flags_format(flags, letters);
-    const struct config_pair pair = {slice_of(name, sizeof name - 1),
-                                     slice_of(letters, strlen(letters))};
-
-    adopting = true;
-    /* If this fails, the sender's next broadcast causes another attempt. */
-    if (config_set(server->config, &pair, 1, &at, &error) == 0)
-        __atomic_store_n(&k->timestamp_us, timestamp_us, __ATOMIC_RELEASE);
-    adopting = false;
 }
 
 /* ---- events ---------------------------------------------------------------------------------- */
@@ -204,12 +145,7 @@ static int keyspace_receive(void *arg, struct loom_slice payload)
     struct unpack u = unpack_of(payload);
     uint8_t type = unpack_u8(&u);
 
-    if (type == KEYSPACE_SETTING) {
-        uint64_t timestamp_us = unpack_u64(&u);
-        uint32_t flags = unpack_u32(&u);
-
-        if (!u.bad) receive_setting(server, timestamp_us, flags);
-    } else if (type == KEYSPACE_APPLIED || type == KEYSPACE_MISSED) {
+    if (type == KEYSPACE_APPLIED || type == KEYSPACE_MISSED) {
         uint8_t db = unpack_u8(&u);
         const struct loom_slice name = unpack_slice(&u, unpack_u8(&u)), key = unpack_rest(&u);
 

@@ -4,7 +4,6 @@
  * Every member of a Raft group applies every entry, so each node publishes to its own subscribers
  * only. Information that some nodes would otherwise miss is sent to them as BROADCAST_EVENTS:
  *
- *   u8 KEYSPACE_SETTING | u64 timestamp | u32 flags      on CONFIG SET, and again every second
  *   u8 KEYSPACE_APPLIED | u8 db | u8 bytes | name | key  from the leader to non-members
  *   u8 KEYSPACE_MISSED  | u8 db | u8 bytes | name | key  from the node that ran a read to all
  */
@@ -19,24 +18,20 @@
 struct keyspace {
     /* The enabled event classes, and whether they go to keyspace or keyevent channels. */
     uint32_t flags;
-    /* Time of the newest known CONFIG SET of these flags in the cluster, or 0. */
-    uint64_t timestamp_us;
-    uint64_t sent_ms; /* Time when the setting was last broadcast to the other nodes. */
-    bool is_live;     /* True once recovery is complete. */
+    bool is_live; /* True once recovery is complete. */
 };
 struct keyspace *keyspace_of(const struct server *server);
 
 /* These are the callbacks of the setting server.keyspace_events (config_table.h). keyspace_apply()
- * activates a new value and broadcasts it to the other nodes. */
+ * activates a new value. */
 int keyspace_verify(const struct option_value *value, struct error *error);
 void keyspace_get(const struct config *config, const struct config_key *key, char *ret);
 int keyspace_set(const char *value, struct config_translation *ret, struct error *error);
 void keyspace_apply(struct server *server, const char *letters);
 
 /* keyspace_attach() registers for the store's events during startup. keyspace_serve() enables
- * notifications after recovery. keyspace_tick() rebroadcasts the setting once per second. */
+ * notifications after recovery. */
 void keyspace_attach(struct server *server, const char *letters);
 int keyspace_serve(struct server *server, struct error *error);
-void keyspace_tick(struct server *server);
 
 #endif

@@ -67,10 +67,11 @@ static const struct config_def pubsub_settings[] = {
         .apply = pubsub_apply_limit),
     CONFIG_DEF("server", "keyspace_events", STR, keyspace_events, "", 0, 0,
         "The keyspace notifications to publish, as the letters of Redis' notify-keyspace-events. "
-        "Empty disables notifications. CONFIG SET on one node changes this setting on all nodes.",
+        "Empty disables notifications.",
         .verify = keyspace_verify, .accepts = "any letters from " KEYSPACE_LETTERS,
         .apply = pubsub_apply_events,
-        .redis = "notify-keyspace-events", .get = keyspace_get, .set = keyspace_set),
+        .redis = "notify-keyspace-events", .get = keyspace_get, .set = keyspace_set,
+        .scope = CONFIG_CLUSTER_WIDE),
     {0},
 };
 /* clang-format on */
@@ -95,7 +96,6 @@ static void pubsub_tick(struct server *server, uint64_t every_ms)
 {
     (void)every_ms;
     outbox_tick(server);
-    keyspace_tick(server);
     subscriber_counts_tick(counts_of(server), clock_boot_ms());
 }
 

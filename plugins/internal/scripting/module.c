@@ -41,7 +41,7 @@ static const struct config_def scripting_settings[] = {
         "If a script, a transaction or a command runs for longer than this, other clients get a "
         "-BUSY error until it ends. 0 makes them wait instead.",
         .apply = scripting_apply_options, .redis = "busy-reply-threshold",
-        .redis_old_name = "lua-time-limit", .set = set_milliseconds),
+        .redis_old_name = "lua-time-limit", .set = set_milliseconds, .scope = CONFIG_CLUSTER_WIDE),
     {0},
 };
 /* clang-format on */

@@ -160,11 +160,12 @@ static const struct config_def defs[] = {
         "When the WAL is synced to disk (fsync): always, before each write is acknowledged; "
         "interval, every persistence.interval; never, when the kernel decides.",
         .option.choices = sync_choices, .apply = apply_to_wal, .redis = "appendfsync",
-        .get = get_appendfsync, .set = set_appendfsync, .settable = is_persistent),
+        .get = get_appendfsync, .set = set_appendfsync, .settable = is_persistent,
+        .scope = CONFIG_CLUSTER_WIDE),
     CONFIG_DEF("persistence", "interval", MS, persistence.interval_ms, "1000ms", 1, MINUTE_MS,
         "Time between syncs of the WAL with sync = interval. A power failure can lose the "
         "writes of this period.",
-        .apply = apply_to_wal),
+        .apply = apply_to_wal, .scope = CONFIG_CLUSTER_WIDE),
     CONFIG_DEF("persistence", "segment_size", SIZE, persistence.segment_bytes, "64MiB", MIB_BYTES,
         GIB_BYTES,
         "Size of one WAL segment file. The disk space for each segment is allocated in advance. "

@@ -39,18 +39,17 @@ class Cluster:
     def directory_of(self, i):
         return self.directory / self.name(i)
 
-    def start(self, i, **more):
+    def start(self, i, *args, **more):
         peers = ", ".join(f"{self.name(k)}={self.host(k)}:{port}" for k, port in enumerate(self.ports))
         place = self.network.all[i] if self.network is not None else contextlib.nullcontext()
         with place:
             node = self.scene.node(
-                wait=False, **{"server__persistence_enabled": "true", "node__id": self.name(i),
-                               "persistence__dir": self.directory_of(i),
-                               "persistence__segment_size": "1MiB", "cluster__enabled": "true",
-                               "cluster__expect": 3, "cluster__host": self.host(i),
-                               "discovery__plugin": "static",
-                               "discovery_DOT_static__nodes": peers, **self.options, **more,
-                               "server__port": self.ports[i]})
+                *args, wait=False,
+                **{"server__persistence_enabled": "true", "node__id": self.name(i),
+                   "persistence__dir": self.directory_of(i), "persistence__segment_size": "1MiB",
+                   "cluster__enabled": "true", "cluster__expect": 3, "cluster__host": self.host(i),
+                   "discovery__plugin": "static", "discovery_DOT_static__nodes": peers, **self.options, **more,
+                   "server__port": self.ports[i]})
         node.place = place
         self.nodes[i] = node
         return node

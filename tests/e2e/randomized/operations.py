@@ -124,8 +124,13 @@ def flush(run, client):
 @operation(when=lambda config: config.evicts(MAIN))
 def swap_policy(run, client):
     policy = evicting_policy(client.rng)
-    run.until(lambda: [ask(node, "PLUGIN", "SWAP", "eviction", policy) for node in run.deployment.nodes()
-                       if info(node)["eviction_policy"] != policy] or True, f"the swap to {policy}")
+
+    def is_swapped():
+        if all(info(node)["eviction_policy"] == policy for node in run.deployment.nodes()):
+            return True
+        ask(client.any_node(), "PLUGIN", "SWAP", "eviction", policy)  # One node is enough, also in a cluster.
+        return False
+    run.until(is_swapped, f"the swap to {policy}")
     run.until(lambda: not any(info(node)["eviction_swap_left"] for node in run.deployment.nodes()), "the swap to end")
 
 

@@ -9,6 +9,7 @@
 #include "plugins/internal/cluster/clustering.h"
 #include "plugins/internal/cluster/membership/membership.h"
 #include "plugins/internal/cluster/placement/ring.h"
+#include "plugins/internal/cluster/settings/settings.h"
 
 #define INSTALLS_SHOWN 8
 
@@ -26,6 +27,7 @@ static bool accept_check(struct call *call, uint32_t n_words)
 
 static void cmd_cluster_replicas(struct call *call)
 {
+    const struct config_pair pair = {slice_of_text("cluster.replicas"), call->argv[2]};
     struct error error = {0};
     int64_t n;
 
@@ -35,12 +37,10 @@ static void cmd_cluster_replicas(struct call *call)
                    RING_REPLICAS_MAX);
         return;
     }
-    struct cluster *c = server_of(call)->cluster;
-
-    reply_outcome(call,
-                  call->argc > 3 ? cluster_check_replicas(c, (uint32_t)n, &error)
-                                 : cluster_set_replicas(c, (uint32_t)n, &error),
-                  &error);
+    if (call->argc == 3) settings_service.set(call, &pair, 1);
+    else
+        reply_outcome(call, cluster_check_replicas(server_of(call)->cluster, (uint32_t)n, &error),
+                      &error);
 }
 
 static void cmd_cluster_groups(struct call *call)

@@ -362,7 +362,6 @@ void cmd_cluster_doctor(struct call *call)
     struct topology *t = topology_for_call(call);
     struct findings f = {.reply = call->reply};
     struct check_view checks;
-    char difference[CLUSTER_DIFFERENCE_BYTES];
 
     if (t == NULL) return;
     size_t header = reply_later(call->reply);
@@ -376,8 +375,6 @@ void cmd_cluster_doctor(struct call *call)
         f.n += doctor_readers(t, call->reply);
         diagnose_balance(&f, t);
     }
-    if (cluster_pool_difference(server_of(call)->cluster, difference) > 0)
-        report(&f, "bad " CLUSTER_DIFFERENCE_FORMAT, difference);
     check_view(server_of(call)->cluster, &checks);
     diagnose_replicas(&f, &checks);
     if (checks.n_divergences > 0)

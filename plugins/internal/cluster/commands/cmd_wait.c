@@ -74,7 +74,7 @@ static void wait_for(struct call *call, uint64_t n_wanted, bool on_disk, int64_t
     uint32_t n = call->locked && is_replicated(server) ? 0 : waiting_count(&first);
 
     if (!is_replicated(server) && n_wanted > 1) n_wanted = server->replica != NULL;
-    if (n >= n_wanted || call->locked || call->reply != &loop->reply) {
+    if (n >= n_wanted || !requests_may_defer(call)) {
         reply_copies(call->reply, on_disk, n);
         return;
     }

@@ -63,14 +63,12 @@ struct survey {
 
 static bool is_compatible(struct cluster *c, const struct peer *peer, uint64_t now_ms)
 {
-    uint32_t n_groups = c->replica->map.n_initial, replicas = c->settings.replicas;
-
-    if (peer->n_groups == n_groups && peer->replicas == replicas) return true;
+    if (peer->n_groups == c->replica->map.n_initial) return true;
     if (may_warn(c, now_ms))
         LOG_WARN("cluster",
-                 "cannot bootstrap: peer '%s' has %u groups with %u replicas, but this node has %u "
-                 "with %u. cluster.groups and cluster.replicas must be the same on all nodes",
-                 peer->name, peer->n_groups, peer->replicas, n_groups, replicas);
+                 "cannot bootstrap: peer '%s' has %u groups, but this node has %u. cluster.groups "
+                 "must be the same on all nodes",
+                 peer->name, peer->n_groups, c->replica->map.n_initial);
     return false;
 }
 

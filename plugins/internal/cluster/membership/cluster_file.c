@@ -30,7 +30,6 @@ static size_t write_text(const struct cluster_file *file, char *at, size_t capac
     if (file->state != CLUSTER_FILE_NOTHING)
         n += (size_t)snprintf(at + n, capacity - n, "id %s\ngroups %u\nreplicas %u\n", id,
                               file->n_groups, file->replicas);
-    if (file->has_changed_replicas) n += (size_t)snprintf(at + n, capacity - n, "resized\n");
     if (file->protocol != 0)
         n += (size_t)snprintf(at + n, capacity - n, "protocol %u\n", file->protocol);
     for (uint32_t i = EPOCH_OWN_SET + 1; epoch_set_at(i) != NULL; i++)
@@ -80,7 +79,6 @@ static bool parse_line(const char *line, struct cluster_file *ret)
     }
     if (sscanf(line, "groups %u", &ret->n_groups) == 1) return true;
     if (sscanf(line, "replicas %u", &ret->replicas) == 1) return true;
-    if (strcmp(line, "resized") == 0) return ret->has_changed_replicas = true;
     if (sscanf(line, "protocol %u", &ret->protocol) == 1) return true;
     if (strncmp(line, "commands ", 9) == 0) return parse_epoch(line, ret);
     if (sscanf(line, "single %" SCNu64, &ret->single_until) == 1) return true;
@@ -158,14 +156,6 @@ static int cluster_file_read(const struct replica *r, struct cluster_file *ret, 
     return rc;
 }
 
-static bool replicas_differ(const struct cluster *c)
-{
-    const struct cluster_file *file = c->identity_file;
-
-    return file->state != CLUSTER_FILE_NOTHING && file->replicas != 0 &&
-           file->replicas != c->settings.replicas;
-}
-
 int cluster_file_open(struct cluster *c, struct error *error)
 {
     int rc;
@@ -180,17 +170,6 @@ int cluster_file_open(struct cluster *c, struct error *error)
     if (c->identity_file == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot load the cluster file: out of memory");
     rc = cluster_file_read(c->replica, c->identity_file, error);
-    bool has_conflicting_replicas = c->settings.requires_replicas && replicas_differ(c) &&
-                                    !c->identity_file->has_changed_replicas;
-
-    if (rc == 0 && has_conflicting_replicas)
-        return error_set(error, LOOM_E_CONFIG,
-                         "cannot change cluster.replicas: the cluster in %s was created with %u "
-                         "replicas, but %u are configured. Set it to %u, or remove the setting. "
-                         "To change the number, run loomctl cluster replicas N. If that was done "
-                         "while this node was down, start it once without the setting",
-                         c->replica->dir, c->identity_file->replicas, c->settings.replicas,
-                         c->identity_file->replicas);
     if (rc == 0) cluster_file_publish(c);
     return rc;
 }
@@ -228,11 +207,8 @@ void cluster_file_publish(struct cluster *c)
     bool open = file->state == CLUSTER_FILE_STARTED;
     const uint8_t *id = has_id ? file->id : none;
 
-    if (replicas_differ(c)) {
-        LOG_INFO("cluster", "cluster.replicas adopted from the cluster: %u instead of %u",
-                 file->replicas, c->settings.replicas);
+    if (file->state != CLUSTER_FILE_NOTHING && file->replicas != 0)
         STORE_RELAXED(c->settings.replicas, file->replicas);
-    }
     /* Once this node is a member, other threads read c->id without a lock, so an unchanged id must
      * not be rewritten. */
     if (memcmp(c->id, id, 16) != 0) memcpy(c->id, id, 16);
@@ -299,7 +275,6 @@ void cluster_file_adopt_replicas(struct cluster *c, uint64_t now_ms)
     struct cluster_file next = *c->identity_file;
 
     next.replicas = replicas;
-    next.has_changed_replicas = true;
     if (!cluster_file_update(c, CLUSTER_FILE_STARTED, &next))
         c->next_protocol_ms = now_ms + RETRY_MS;
 }

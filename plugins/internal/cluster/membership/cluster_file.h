@@ -7,7 +7,6 @@
  *   id 0123...          the cluster id
  *   groups 16
  *   replicas 3
- *   resized             an operator has changed the number of replicas
  *   protocol 9          the active peer protocol version (protocol.h), once it is known
  *   commands json 2     the active epoch of a command plugin (agreement.c)
  *   single 81920        the WAL position up to which the node was standalone; absent if never
@@ -43,9 +42,6 @@ struct cluster_file {
     struct epochs epochs; /* Active epochs of the command plugins that this node has loaded. */
     /* True if the file on disk has further epochs, which must not return with their plugin. */
     bool has_stale_epochs;
-    /* True if an operator has changed the number of replicas. It then overrides the setting, so
-     * that a node with its old configuration still starts. */
-    bool has_changed_replicas;
 };
 
 /* cluster_file_check_protocol() returns LOOM_E_CONFIG if the file in `dir` records a peer protocol

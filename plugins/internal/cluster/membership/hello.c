@@ -2,7 +2,7 @@
  * the peer, checks that it is compatible, and decides which of two duplicate connections is kept.
  *
  *   LINK_HELLO  "LOOM" | u16 version | u16 oldest | u16 flags | u64 id | uuid[16] |
- *               cluster id[16] | u8 formed | u16 groups | u16 replicas | u16 peer port |
+ *               cluster id[16] | u8 formed | u16 groups | u16 peer port |
  *               u16 client port | u32 election_ms | u32 heartbeat_ms | nonce[16] | name | host |
  *               u8 n | n x u64 id of a connected peer | command plugins (agreement.c) |
  *               u16 bytes | tagged fields (fields.h)
@@ -52,7 +52,7 @@ struct hello {
     uint64_t id;
     uint8_t uuid[16], cluster_id[16], nonce[16];
     uint8_t bootstrap;
-    uint16_t n_groups, replicas, peer_port, client_port;
+    uint16_t n_groups, peer_port, client_port;
     uint32_t election_ms, heartbeat_ms;
     char name[CLUSTER_NAME_BYTES], host[CLUSTER_NAME_BYTES];
     uint16_t protocol; /* Protocol version that is active in the sender's cluster. */
@@ -100,7 +100,6 @@ size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_
     pack_bytes(&p, c->id, 16);
     pack_u8(&p, (uint8_t)bootstrap_state(c));
     pack_u16(&p, (uint16_t)r->map.n_initial);
-    pack_u16(&p, (uint16_t)s->replicas);
     pack_u16(&p, s->peer_port);
     pack_u16(&p, s->client_port);
     pack_u32(&p, s->election_ms);
@@ -153,7 +152,6 @@ static int hello_parse(const struct cluster *c, struct loom_slice payload, struc
     unpack_bytes(&u, ret->cluster_id, 16);
     ret->bootstrap = unpack_u8(&u);
     ret->n_groups = unpack_u16(&u);
-    ret->replicas = unpack_u16(&u);
     ret->peer_port = unpack_u16(&u);
     ret->client_port = unpack_u16(&u);
     ret->election_ms = unpack_u32(&u);
@@ -374,7 +372,6 @@ static void hello_record(struct cluster *c, struct peer *peer, const struct hell
     memcpy(peer->nonce, h->nonce, 16);
     peer->pristine = (h->flags & FLAG_EMPTY) != 0;
     peer->n_groups = h->n_groups;
-    peer->replicas = h->replicas;
     peer->n_partitions = (uint32_t)field_number(h->fields, HELLO_FIELD_PARTITIONS, 0);
     peer->unsharded_dbs = unsharded_of(h);
     peer->labels = h->labels;

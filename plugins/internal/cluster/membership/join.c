@@ -78,20 +78,6 @@ static struct peer *choose_member(struct cluster *c, uint64_t attempt)
     return n_members > 0 ? members[attempt % n_members] : NULL;
 }
 
-/* replicas_match() returns false, and logs the reason, if joining the peer's cluster would override
- * this node's cluster.replicas. */
-static bool replicas_match(const struct cluster *c, const struct peer *peer)
-{
-    if (!c->settings.requires_replicas || cluster_belongs(c) ||
-        peer->replicas == c->settings.replicas)
-        return true;
-    LOG_ERROR("cluster",
-              "cannot join the cluster of '%s': it has %u replicas, but cluster.replicas is %u on "
-              "this node. Set it to %u, or remove the setting",
-              peer->name, peer->replicas, c->settings.replicas, peer->replicas);
-    return false;
-}
-
 void join_tick(struct cluster *c, uint64_t now_ms)
 {
     struct peer *peer = choose_member(c, now_ms / JOIN_RETRY_MS);
@@ -110,7 +96,6 @@ void join_tick(struct cluster *c, uint64_t now_ms)
         adopt_group_count(c, peer);
     } else if (!known && now_ms >= c->next_join_ms) {
         c->next_join_ms = now_ms + JOIN_RETRY_MS;
-        if (!replicas_match(c, peer)) return;
         peer_send(peer, LINK_JOIN, LINK_CHANNEL_CONTROL, NULL, 0);
     } else if (known && !cluster_belongs(c) &&
                cluster_file_update(c,

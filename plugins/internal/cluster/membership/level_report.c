@@ -82,11 +82,6 @@ struct pool_reports {
 
 struct level_reports {
     struct pool_reports *of[STORE_POOLS]; /* NULL until this node first uses the pool. */
-    /* The number of nodes whose pools differ from this node's, and a description of the first. The
-     * lock protects changes, and reads by other threads. */
-    pthread_mutex_t lock;
-    uint32_t n_differing;
-    char difference[CLUSTER_DIFFERENCE_BYTES];
     /* For each peer, the mask of the pools that have the policy none, as of time_ms. */
     struct {
         uint32_t pools;
@@ -116,7 +111,6 @@ static struct pool_reports *reports_of(struct cluster *c, uint32_t pool)
 int level_reports_open(struct cluster *c, struct error *error)
 {
     c->level_reports = mem_zalloc(MEM_OTHER, sizeof *c->level_reports);
-    if (c->level_reports != NULL) pthread_mutex_init(&c->level_reports->lock, NULL);
     if (c->level_reports != NULL && reports_of(c, POOL_SHARED) != NULL) return 0;
     return error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
 }
@@ -125,7 +119,6 @@ void level_reports_close(struct cluster *c)
 {
     if (c->level_reports == NULL) return;
     for (uint32_t i = 0; i < STORE_POOLS; i++) mem_free(MEM_OTHER, c->level_reports->of[i]);
-    pthread_mutex_destroy(&c->level_reports->lock);
     mem_free(MEM_OTHER, c->level_reports);
 }
 
@@ -493,77 +486,6 @@ static const struct level_report *fresh_report(const struct pool_reports *s,
                : NULL;
 }
 
-/* ---- nodes with different pools -------------------------------------------------------------- */
-
-/* describe_pool() describes a node's settings of one database. report is NULL if it has none. */
-static const char *describe_pool(const struct level_report *report, char *ret, size_t bytes)
-{
-    if (report == NULL) return "no limit of its own";
-    snprintf(ret, bytes, "max_memory %" PRId64 " and %s%s", report->max_bytes,
-             *report->policy != '\0' ? "policy " : "the node's policy", report->policy);
-    return ret;
-}
-
-/* find_difference() returns true if a peer's pools differ from this node's, and describes the
- * first difference. */
-static bool find_difference(const struct level_reports *all, const struct peer *peer,
-                            uint64_t now_ms, char ret[CLUSTER_DIFFERENCE_BYTES])
-{
-    const struct level_report *shared = fresh_report(all->of[POOL_SHARED], peer, now_ms);
-    uint32_t here = all->of[POOL_SHARED]->own.pools;
-    char texts[2][POOL_POLICY_BYTES + 48];
-
-    POOLS_EACH (i, shared != NULL ? (here | shared->pools) & ~(1u << POOL_SHARED) : 0) {
-        bool is_here = here >> i & 1, is_there = shared->pools >> i & 1;
-
-        if (is_here && (all->of[i] == NULL || all->of[i]->own.time_ms == 0)) continue;
-        const struct level_report *own = is_here ? &all->of[i]->own : NULL;
-        const struct level_report *other =
-            is_here && is_there ? fresh_report(all->of[i], peer, now_ms) : NULL;
-        bool may_be_equal = other == NULL || (other->max_bytes == own->max_bytes &&
-                                              strcmp(other->policy, own->policy) == 0);
-
-        if (is_here && is_there && may_be_equal) continue;
-        snprintf(ret, CLUSTER_DIFFERENCE_BYTES,
-                 "database %u has %s on this node, but %s on node %.64s", i - 1,
-                 describe_pool(own, texts[0], sizeof texts[0]),
-                 is_here ? describe_pool(other, texts[1], sizeof texts[1]) : "one", peer->name);
-        return true;
-    }
-    return false;
-}
-
-static void compare_pools(struct cluster *c, uint64_t now_ms)
-{
-    struct level_reports *all = c->level_reports;
-    char first[CLUSTER_DIFFERENCE_BYTES] = "", later[CLUSTER_DIFFERENCE_BYTES] = "";
-    uint32_t n = 0;
-
-    for (uint32_t i = 0; i < cluster_n_peers(c); i++)
-        n += find_difference(all, &c->peers[i], now_ms, n == 0 ? first : later);
-    if (n == all->n_differing && strcmp(first, all->difference) == 0) return;
-    if (n == 0)
-        LOG_INFO("cluster", "database limits agree: no reachable node differs from this one");
-    else if (strcmp(first, all->difference) != 0)
-        LOG_WARN("cluster", CLUSTER_DIFFERENCE_FORMAT, first);
-    pthread_mutex_lock(&all->lock);
-    all->n_differing = n;
-    memcpy(all->difference, first, sizeof first);
-    pthread_mutex_unlock(&all->lock);
-}
-
-uint32_t cluster_pool_difference(struct cluster *c, char ret[CLUSTER_DIFFERENCE_BYTES])
-{
-    struct level_reports *all = c->level_reports;
-
-    pthread_mutex_lock(&all->lock);
-    uint32_t n = all->n_differing;
-
-    memcpy(ret, all->difference, CLUSTER_DIFFERENCE_BYTES);
-    pthread_mutex_unlock(&all->lock);
-    return n;
-}
-
 /* ---- shares ---------------------------------------------------------------------------------- */
 
 static void lower_to(int64_t *level, int64_t other)
@@ -889,6 +811,5 @@ uint64_t level_reports_tick(struct cluster *c, uint64_t now_ms)
         for (uint32_t k = 0; s != NULL && k < s->own.n_groups; k++) n_items += s->newest[k].items;
     }
     STORE_RELAXED(store_extensions(c->replica->store)->cluster_items, n_items);
-    if (c->level_reports->of[POOL_SHARED]->combined_ms == now_ms) compare_pools(c, now_ms);
     return next_ms;
 }

@@ -166,7 +166,7 @@ void reconciler_receive(struct cluster *c, struct peer *peer, struct unpack *u, 
 int reconciler_receive_members(struct cluster *c, struct peer *peer, struct loom_slice payload,
                                struct error *error); /* Handles a LINK_MEMBERS message. */
 /* reconciler_drained() returns true if this node must not lead any group, because an operator
- * drained it or its disk is full or stalled. */
+ * drained it, its disk is full or stalled, or it cannot apply the cluster-wide settings. */
 bool reconciler_drained(const struct cluster *c);
 /* membership_table_command() builds a command of the given kind with all details of `peer`, or of
  * this node if `peer` is NULL. The cluster fields come from the file `cluster`. For MEMBERS_DETACH,

@@ -37,9 +37,6 @@ struct cluster_settings {
     uint16_t client_port; /* Port reported in CLUSTER SLOTS and MOVED replies. */
     uint32_t expect;      /* Number of nodes required to bootstrap the cluster. */
     uint32_t replicas;    /* Number of members of each Raft group. */
-    /* If true, the node refuses to belong to a cluster with another number of replicas. Otherwise
-     * it adopts that number. */
-    bool requires_replicas;
     struct node_labels labels; /* The zone, machine and role of this node. */
     bool discovers_labels;     /* True if discovery supplies the zones and machines of nodes. */
     /* Election timeout and heartbeat interval. They must be equal on all nodes. */
@@ -336,10 +333,10 @@ int cluster_transfer(struct cluster *cluster, uint32_t group, const char *name,
 /* cluster_drain() with on set makes the named node give up leadership of all groups. This lasts
  * until the call is reversed or the node restarts. */
 int cluster_drain(struct cluster *cluster, const char *name, bool on, struct error *error);
-/* cluster_set_replicas() changes the number of voters of each group. */
-int cluster_set_replicas(struct cluster *cluster, uint32_t replicas, struct error *error);
-/* cluster_check_replicas() makes the checks of cluster_set_replicas(), and changes nothing. */
+/* cluster_set_replicas() changes the number of voters of each group. cluster_check_replicas() only
+ * validates the number. */
 int cluster_check_replicas(struct cluster *cluster, uint32_t replicas, struct error *error);
+int cluster_set_replicas(struct cluster *cluster, uint32_t replicas, struct error *error);
 /* cluster_rebalance() transfers each group to its preferred leader immediately. */
 int cluster_rebalance(struct cluster *cluster, struct error *error);
 /* cluster_set_groups() requests that the data groups are split until there are n. The request is
@@ -412,13 +409,5 @@ uint32_t cluster_transfer_all(struct cluster *cluster, uint64_t now_ms);
 /* A read replica counts as too small only if the keys exceed its limit by more than this factor.
  * Their size is an estimate, and a full cache must accept a read replica of its own size. */
 #define CLUSTER_READER_MARGIN 1.1
-
-/* cluster_pool_difference() returns the number of reachable nodes whose [database.N] sections
- * differ from this node's. It describes the first difference, for CLUSTER_DIFFERENCE_FORMAT.
- * [any-thread] */
-#define CLUSTER_DIFFERENCE_BYTES 360u
-#define CLUSTER_DIFFERENCE_FORMAT                                                                  \
-    "database limits differ: %s. Give all nodes the same [database.N] sections"
-uint32_t cluster_pool_difference(struct cluster *c, char ret[CLUSTER_DIFFERENCE_BYTES]);
 
 #endif

@@ -100,6 +100,7 @@ struct cluster {
     /* WAL position at which the WAL stopped accepting writes, or 0 while it accepts them. */
     uint64_t full_at;
     uint8_t file_faults;   /* This node's enum file_fault bits (relaxed atomic). */
+    bool lacks_settings;   /* True if the cluster-wide settings cannot be applied (atomic). */
     uint64_t next_join_ms; /* Time of the next join attempt (join.c). */
     uint64_t listen_until_ms, next_warning_ms; /* Timers of bootstrap.c. */
     /* State of a forced recovery after the loss of a majority (force_new_cluster.c). */

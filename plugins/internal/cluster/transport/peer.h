@@ -60,8 +60,7 @@ struct peer {
     uint8_t cluster_id[16]; /* Id of the peer's cluster. Not valid with BOOTSTRAP_NONE. */
     uint8_t nonce[16];      /* Nonce from the peer's hello message. */
     struct peer_proofs proofs;
-    /* Number of groups in the peer's data directory, and its cluster.replicas setting. */
-    uint32_t n_groups, replicas;
+    uint32_t n_groups;         /* Number of groups in the peer's data directory. */
     uint32_t n_partitions;     /* The peer's storage.partitions, or 0 before its hello. */
     struct node_labels labels; /* The labels in the peer's hello message. */
     bool is_reader;            /* A copy of labels.is_reader for other threads. Relaxed atomic. */

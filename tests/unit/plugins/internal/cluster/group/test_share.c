@@ -490,26 +490,13 @@ Test(share, each_database_stays_within_its_own_limit_on_every_node)
 
 Test(share, a_leader_without_the_sections_does_not_evict_for_a_member_that_has_them)
 {
-    char text[CLUSTER_DIFFERENCE_BYTES];
 
     open_nodes(3, (struct kit_setup){.max_memory = 4 * LIMIT});
     start_nodes();
-    cr_assert_eq(cluster_pool_difference(kit.nodes[0].cluster, text), 0);
     divide(&kit.nodes[2], 3 * LIMIT - LIMIT / 16);
     kit_run(&kit, 500);
     cr_assert_eq(fill_db(QUEUE_DB, "job", 2800).n_refused, 0);
     cr_assert_eq(copies_in(QUEUE_DB), 3 * 2800);
-    cr_assert_eq(cluster_pool_difference(kit.nodes[0].cluster, text), 1);
-    cr_assert(strstr(text, "database 1 has no limit of its own on this node, but one on node ") == text, "%s", text);
-    cr_assert_eq(cluster_pool_difference(kit.nodes[2].cluster, text), 2);
-
-    for (uint32_t i = 0; i < 2; i++) divide(&kit.nodes[i], LIMIT);
-    kit_run(&kit, 500);
-    cr_assert_eq(cluster_pool_difference(kit.nodes[0].cluster, text), 1);
-    cr_assert(strstr(text, "524288 and policy none on this node, but max_memory 1540096 and") != NULL, "%s", text);
-    divide(&kit.nodes[2], LIMIT);
-    kit_run(&kit, 500);
-    for (uint32_t i = 0; i < kit.n; i++) cr_assert_eq(cluster_pool_difference(kit.nodes[i].cluster, text), 0);
     kit_close(&kit);
 }
 

@@ -1,0 +1,27 @@
+/* This header connects the cluster-wide settings (README.md) to the cluster module. Its functions
+ * do nothing on a standalone node.
+ *
+ * Thread: [control]. */
+#ifndef PLUGINS_INTERNAL_CLUSTER_SETTINGS_SETTINGS_H
+#define PLUGINS_INTERNAL_CLUSTER_SETTINGS_SETTINGS_H
+
+#include "plugins/internal/cluster/settings/api.h"
+
+extern const struct settings_service settings_service;
+/* The filter holds commands until a starting node has the cluster's settings. */
+extern const struct command_filter settings_filter;
+
+/* settings_open() reads the settings in the data directory, before clients are accepted.
+ * settings_restore() applies them, once the setters of the configuration run. */
+int settings_open(struct server *server, struct error *error);
+int settings_restore(struct server *server, struct error *error);
+/* settings_start() starts the thread. Call it before the cluster bus starts. */
+int settings_start(struct server *server, struct error *error);
+/* settings_stop() ends the thread and the waiting commands, while the I/O threads still run. */
+void settings_stop(struct server *server);
+/* settings_close() frees the state, after the cluster bus has ended. */
+void settings_close(struct server *server);
+/* settings_statistics() reports a node that waits for the settings as not ready. [any-thread] */
+void settings_statistics(struct statistics_reader *reader);
+
+#endif

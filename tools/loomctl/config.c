@@ -1,0 +1,230 @@
+/* This file implements `loomctl config`, `config diff` and `config set`, from the reply of
+ * LOOM.CONFIG. */
+#include <string.h>
+
+#include "tools/loomctl/commands.h"
+#include "tools/loomctl/link.h"
+#include "tools/loomctl/print.h"
+#include "tools/loomctl/text_table.h"
+
+#define COMPARED_NODES_MAX 256
+
+static int ask_settings(struct link *link, bool is_local, redisReply **ret, struct error *error)
+{
+    int rc = link_ask(link, WORDS("LOOM.CONFIG", is_local ? "LOCAL" : NULL), ret, error);
+    bool is_valid = rc == 0 && (*ret)->type == REDIS_REPLY_ARRAY && (*ret)->elements > 0;
+
+    for (size_t i = 0; is_valid && i < (*ret)->elements; i++)
+        is_valid = link_field((*ret)->element[i], "settings", REDIS_REPLY_ARRAY) != NULL;
+    return rc != 0 || is_valid ? rc : link_unexpected(link, "LOOM.CONFIG", error);
+}
+
+static const redisReply *settings_of_node(const redisReply *nodes, size_t i)
+{
+    return link_field(nodes->element[i], "settings", REDIS_REPLY_ARRAY);
+}
+
+/* setting_named() finds a setting by its LoomCache name or its Redis name, or returns NULL. */
+static const redisReply *setting_named(const redisReply *settings, struct loom_slice name)
+{
+    for (size_t i = 0; i < settings->elements; i++)
+        if (slice_compare_nocase(link_text(settings->element[i], "name"), name) == 0 ||
+            slice_compare_nocase(link_text(settings->element[i], "redis_name"), name) == 0)
+            return settings->element[i];
+    return NULL;
+}
+
+static bool has_pending_value(const redisReply *setting)
+{
+    return link_text(setting, "pending_until").len > 0;
+}
+
+/* ---- config ---------------------------------------------------------------------------------- */
+
+int config_show(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    static const struct text_table_column columns[] = {
+        {"key", COLUMN_TEXT, "name"},   {"value", COLUMN_TEXT, NULL},
+        {"scope", COLUMN_TEXT, NULL},   {"origin", COLUMN_TEXT, NULL},
+        {"pending", COLUMN_TEXT, NULL}, {"until", COLUMN_TEXT, "pending_until"}};
+    struct text_table table = TEXT_TABLE_OF(columns);
+    redisReply *nodes = NULL;
+    int rc = ask_settings(link, true, &nodes, error);
+
+    for (size_t i = 0; rc == 0 && i < settings_of_node(nodes, 0)->elements; i++) {
+        const redisReply *setting = settings_of_node(nodes, 0)->element[i];
+
+        if (args->all || has_pending_value(setting) ||
+            !slice_is(link_text(setting, "origin"), "default"))
+            rc = text_table_add_map(&table, setting, error);
+    }
+    rc = text_table_end(&table, rc, args->json);
+    if (rc == 0 && !args->all && !args->json)
+        puts("All other settings have their defaults. To list them too, add --all.");
+    freeReplyObject(nodes);
+    return rc;
+}
+
+/* ---- config diff ----------------------------------------------------------------------------- */
+
+struct difference_table {
+    const redisReply *nodes;
+    struct text_table table;
+    struct text names; /* The cells of the column `nodes`. They are linked once all are written. */
+    size_t n_serious;
+};
+
+/* A node lacks the options of a plugin that it has not loaded, which equals having the defaults. */
+static bool is_same_setting(const redisReply *a, const redisReply *b)
+{
+    static const char *const fields[] = {"value", "pending", "pending_until"};
+
+    if (a == NULL || b == NULL)
+        return a == b || slice_is(link_text(a != NULL ? a : b, "origin"), "default");
+    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++)
+        if (!slice_equal(link_text(a, fields[i]), link_text(b, fields[i]))) return false;
+    return true;
+}
+
+static bool has_answered(const redisReply *nodes, size_t i)
+{
+    return link_text(nodes->element[i], "failure").len == 0;
+}
+
+/* add_variant() adds a row for node `first` and the later nodes that have the same setting. */
+static int add_variant(struct difference_table *d, const redisReply *example, size_t first,
+                       bool *is_listed, struct error *error)
+{
+    struct loom_slice name = link_text(example, "name");
+    const redisReply *own = setting_named(settings_of_node(d->nodes, first), name);
+    size_t start = d->names.used;
+
+    for (size_t i = first; i < d->nodes->elements; i++) {
+        struct loom_slice node = link_text(d->nodes->element[i], "node");
+
+        if (is_listed[i] || !has_answered(d->nodes, i) ||
+            !is_same_setting(own, setting_named(settings_of_node(d->nodes, i), name)))
+            continue;
+        is_listed[i] = true;
+        text_add(&d->names, "%s%.*s", i > first ? ", " : "", (int)node.len, node.data);
+    }
+    const struct text_table_cell row[] = {
+        {.text = name},
+        {.text = link_text(example, "scope")},
+        {.text = own != NULL ? link_text(own, "value") : slice_of_text("(absent)")},
+        {.text = own != NULL ? link_text(own, "pending") : slice_of("", 0)},
+        {.text.len = d->names.used - start, .number = (int64_t)start}};
+
+    return text_table_add(&d->table, row, error);
+}
+
+static int add_difference(struct difference_table *d, const redisReply *example,
+                          struct error *error)
+{
+    struct loom_slice name = link_text(example, "name");
+    bool is_listed[COMPARED_NODES_MAX] = {false}, differs = false;
+    int rc = 0;
+
+    for (size_t i = 0; i < d->nodes->elements; i++)
+        differs |= has_answered(d->nodes, i) &&
+                   !is_same_setting(example, setting_named(settings_of_node(d->nodes, i), name));
+    d->n_serious += differs && !slice_is(link_text(example, "scope"), "node");
+    for (size_t i = 0; differs && rc == 0 && i < d->nodes->elements && i < COMPARED_NODES_MAX; i++)
+        if (!is_listed[i] && has_answered(d->nodes, i))
+            rc = add_variant(d, example, i, is_listed, error);
+    return rc;
+}
+
+/* add_differences() visits each setting once, at the first node that has it. */
+static int add_differences(struct difference_table *d, bool are_local, struct error *error)
+{
+    int rc = 0;
+
+    for (size_t i = 0; i < d->nodes->elements; i++)
+        for (size_t k = 0; rc == 0 && k < settings_of_node(d->nodes, i)->elements; k++) {
+            const redisReply *setting = settings_of_node(d->nodes, i)->element[k];
+            size_t first = 0;
+
+            while (!setting_named(settings_of_node(d->nodes, first), link_text(setting, "name")))
+                first++;
+            if (first == i && slice_is(link_text(setting, "scope"), "node") == are_local)
+                rc = add_difference(d, setting, error);
+        }
+    return rc;
+}
+
+static int check_differences(const struct difference_table *d, struct error *error)
+{
+    for (size_t i = 0; i < d->nodes->elements; i++)
+        if (!has_answered(d->nodes, i))
+            return error_set(error, LOOM_E_STATE, "the comparison is incomplete: %s: %s",
+                             PLAIN(140, link_text(d->nodes->element[i], "node")),
+                             PLAIN(40, link_text(d->nodes->element[i], "failure")));
+    if (d->n_serious == 0) return 0;
+    return error_set(error, LOOM_E_STATE,
+                     "settings differ: %zu should be the same on all members. They have the scope "
+                     "cluster or alike. Edit the files, and reload or restart the nodes",
+                     d->n_serious);
+}
+
+int config_show_diff(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    static const struct text_table_column columns[] = {{"key", COLUMN_TEXT, NULL},
+                                                       {"scope", COLUMN_TEXT, NULL},
+                                                       {"value", COLUMN_TEXT, NULL},
+                                                       {"pending", COLUMN_TEXT, NULL},
+                                                       {"nodes", COLUMN_TEXT, NULL}};
+    redisReply *nodes = NULL;
+    int rc = ask_settings(link, false, &nodes, error);
+    struct difference_table d = {.nodes = nodes, .table = TEXT_TABLE_OF(columns)};
+
+    if (rc == 0) rc = add_differences(&d, true, error);
+    if (rc == 0) rc = add_differences(&d, false, error);
+    if (rc == 0 && d.names.failed) rc = error_set(error, LOOM_E_NOMEM, "out of memory");
+    for (size_t i = 1; rc == 0 && i <= d.table.n_rows; i++) {
+        struct text_table_cell *names =
+            (struct text_table_cell *)(void *)d.table.cells.at + i * d.table.n_columns - 1;
+
+        names->text.data = d.names.at + names->number;
+    }
+    rc = text_table_end(&d.table, rc, args->json);
+    if (rc == 0) rc = check_differences(&d, error);
+    if (rc == 0 && !args->json)
+        printf("No setting differs that should be the same on the %zu node%s.\n", nodes->elements,
+               nodes->elements > 1 ? "s" : "");
+    text_free(&d.names);
+    freeReplyObject(nodes);
+    return rc;
+}
+
+/* ---- config set ------------------------------------------------------------------------------ */
+
+static const char *describe_change(const redisReply *settings, const char *key)
+{
+    const redisReply *setting = setting_named(settings, slice_of_text(key));
+    const redisReply *cluster = setting_named(settings, slice_of_text("cluster.enabled"));
+
+    if (setting == NULL) return "OK";
+    if (slice_begins(link_text(setting, "origin"), "CONFIG SET at "))
+        return "OK. The change applies to all members, also to those that are down. It lasts "
+               "until the setting changes in a majority of their files.";
+    if (cluster != NULL && slice_is(link_text(cluster, "value"), "true"))
+        return "OK. The setting is local, so the other members are unchanged. The change lasts "
+               "until this node restarts. To keep it, run: loomctl config rewrite";
+    return "OK. The change lasts until a restart. To keep it, run: loomctl config rewrite";
+}
+
+int config_run_set(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    redisReply *nodes = NULL;
+    int rc = link_run(link, WORDS("CONFIG", "SET", args->words[0], args->words[1]), error);
+
+    if (rc != 0) return rc;
+    /* The user may lack the right to this command, and the change has happened anyway. */
+    bool is_known = ask_settings(link, true, &nodes, &(struct error){0}) == 0;
+
+    rc = print_done(args->json,
+                    is_known ? describe_change(settings_of_node(nodes, 0), args->words[0]) : "OK");
+    freeReplyObject(nodes);
+    return rc;
+}
