@@ -35,19 +35,11 @@ struct config_batch {
 
 bool config_redis_size(const char *text, uint64_t *ret)
 {
-    static const struct {
-        const char *name;
-        uint64_t factor;
-    } units[] = {{"", 1},          {"b", 1},         {"k", 1000},       {"kb", 1 << 10},
-                 {"m", 1000000},   {"mb", 1 << 20},  {"g", 1000000000}, {"gb", 1 << 30},
-                 {"kib", 1 << 10}, {"mib", 1 << 20}, {"gib", 1 << 30}};
-    size_t n_digits = strspn(text, "0123456789");
+    struct option_value value = {0};
+    int rc = option_parse(&(struct loom_option){.type = LOOM_OPT_SIZE}, text, &value, NULL);
 
-    if (!bytes_to_u64(slice_of(text, n_digits), ret)) return false;
-    for (size_t i = 0; i < sizeof units / sizeof *units; i++)
-        if (strcasecmp(text + n_digits, units[i].name) == 0)
-            return !__builtin_mul_overflow(*ret, units[i].factor, ret);
-    return false;
+    *ret = value.as.integer;
+    return rc == 0;
 }
 
 /* config_translate_for() converts the Redis value of one key. A setting that Redis' name cannot
@@ -57,13 +49,16 @@ static int config_translate_for(const struct config *config, const struct config
                                 struct error *error)
 {
     const struct config_def *def = &key->def;
-    uint64_t bytes;
+    uint64_t n;
 
     if (def->set != NULL && (def->settable == NULL || def->settable(config)))
         return def->set(value, ret, error);
     if (def->set == NULL && (def->get == NULL || def->takes_percent)) {
-        if (def->option.type == LOOM_OPT_SIZE && config_redis_size(value, &bytes))
-            snprintf(ret->text, sizeof ret->text, "%" PRIu64, bytes);
+        bool is_size = def->option.type == LOOM_OPT_SIZE;
+
+        /* Under a Redis name, a number needs no unit. */
+        if ((is_size || def->option.type == LOOM_OPT_MS) && bytes_to_u64(slice_of_text(value), &n))
+            snprintf(ret->text, sizeof ret->text, "%" PRIu64 "%s", n, is_size ? "B" : "ms");
         return 0;
     }
     def->get(config, key, ret->text);
@@ -248,13 +243,10 @@ int config_set_agreed(struct config *config, const struct config_pair *pairs, si
     return rc;
 }
 
-int config_set_loaded(struct config *config, const struct config_pair *pair, struct error *error)
+int config_set_loaded(struct config *config, const struct config_pair *pairs, size_t n_pairs,
+                      size_t *ret_at, struct error *error)
 {
-    config_lock(config);
-    int rc = set_pairs(config, pair, 1, false, NULL, &(size_t){0}, error);
-
-    config_unlock(config);
-    return rc;
+    return set_pairs(config, pairs, n_pairs, false, NULL, ret_at, error);
 }
 
 uint32_t config_second_port(const struct config *config)

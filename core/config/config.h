@@ -43,6 +43,7 @@ enum node_mode {
 #define CONFIG_ADDRESSES_MAX 16
 #define CONFIG_WARNINGS_MAX 64
 
+struct server;
 struct config_key;   /* It is defined in config_table.h. */
 struct config_state; /* It is defined in config_private.h. */
 
@@ -171,7 +172,8 @@ struct config_args {
     /* The "section.key=value" arguments. If a key is repeated, the last value wins. */
     const char *sets[CONFIG_ARGS_MAX];
     size_t n_sets;
-    char port_set[32]; /* Storage for --port N, converted to "server.port=N". */
+    char port_set[32];         /* Storage for --port N, converted to "server.port=N". */
+    struct ini_errors *errors; /* It collects all errors. With NULL, the first ends the loading. */
 };
 /* config_args_parse() parses the command line. *ret borrows the strings of argv. It returns
  * LOOM_E_CONFIG for a usage error. */
@@ -228,9 +230,6 @@ int config_load_plugin(struct config *config, enum plugin_kind kind, const char 
                        const struct plugin **ret, struct error *error);
 /* config_adopt_plugins() creates the missing keys for the options of all loaded plugins. */
 int config_adopt_plugins(struct config *config, struct error *error);
-/* config_load_file() loads a plugin file with registry_load(), and creates keys for its options. It
- * adds the file to plugins.load, so that CONFIG REWRITE saves it. */
-int config_load_file(struct config *config, const char *file, struct error *error);
 /* config_policy_plugin() returns the name of the plugin that implements a value of eviction.policy,
  * for example "lru" for "volatile-lru". */
 const char *config_policy_plugin(const char *policy);
@@ -238,8 +237,10 @@ const char *config_policy_plugin(const char *policy);
 int config_find_policy(struct config *config, const struct plugin **ret, bool *ret_only_expiring,
                        struct error *error);
 /* config_choose_node_wide() selects the discovery plugin and the exporters that the keys currently
- * name. It changes nothing unless all of them pass their checks. */
-int config_choose_node_wide(struct config *config, struct error *error);
+ * name, and calls start(). The selection is unchanged if a check or start() fails. */
+int config_choose_node_wide(struct config *config,
+                            int (*start)(struct server *server, struct error *error),
+                            struct error *error);
 /* config_policy() returns the name of the active eviction policy, such as "sieve" or
  * "volatile-lru". config_redis_policy() returns Redis' name for the policy if there is one. Neither
  * needs the lock. */
@@ -258,6 +259,7 @@ void config_on_change(struct config *config,
                                        struct error *error),
                       void *arg);
 
+/* A thread that holds the lock may take it again, as a plugin does that a setter starts. */
 void config_lock(struct config *config);
 void config_unlock(struct config *config);
 

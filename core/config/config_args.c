@@ -1,12 +1,16 @@
 /* This file parses the command line of loomcache and prints its --help text. */
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "core/base/bytes.h"
 #include "core/config/config.h"
 
 static int take_file(struct config_args *args, const char *file, struct error *error)
 {
+    if (strchr(file, '=') != NULL && access(file, F_OK) != 0)
+        return error_set(error, LOOM_E_CONFIG, "invalid command line: expected --set before %.*s",
+                         (int)strcspn(file, "="), file);
     if (args->file != NULL)
         return error_set(
             error, LOOM_E_CONFIG,
@@ -21,6 +25,9 @@ static int take_set(struct config_args *args, const char *set, struct error *err
     if (args->n_sets == CONFIG_ARGS_MAX)
         return error_set(error, LOOM_E_CONFIG, "invalid command line: more than %d --set options",
                          CONFIG_ARGS_MAX);
+    if (strchr(set, '=') == NULL) /* The next argument is then probably a value, not a file. */
+        return error_set(error, LOOM_E_CONFIG, "invalid command line: --set %.*s needs =VALUE",
+                         (int)strcspn(set, " :"), set);
     args->sets[args->n_sets++] = set;
     return 0;
 }
@@ -93,8 +100,8 @@ static int unknown_flag(const char *arg, struct error *error)
 
     for (size_t i = 0; i < FLAGS; i++)
         bytes_suggest(arg, flags[i].name, suggestion, sizeof suggestion);
-    return error_set(error, LOOM_E_CONFIG, "invalid command line: unknown option %s%s%s%s%s",
-                     PRINTABLE(64, arg), DID_YOU_MEAN(suggestion),
+    return error_set(error, LOOM_E_CONFIG, "invalid command line: unknown option %.*s%s%s%s%s",
+                     (int)strcspn(arg, "= "), PRINTABLE(64, arg), DID_YOU_MEAN(suggestion),
                      *suggestion ? "" : "; see --help");
 }
 

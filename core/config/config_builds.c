@@ -173,39 +173,3 @@ int config_settle_builds(struct config *config, int rc, struct error *error)
     }
     return rc;
 }
-
-int config_load_file(struct config *config, const char *file, struct error *error)
-{
-    struct config_key *key = config_find(config, "plugins.load");
-    char files[OPTION_TEXT_MAX + PATH_MAX];
-    struct config_change change = {0};
-
-    snprintf(files, sizeof files, "%s%s%s", key->text, *key->text ? ", " : "", file);
-    if (!option_lists_word(key->text, file) && config_stage(key, files, &change, error) != 0)
-        return error_wrap(error, "cannot add %s to [plugins] load", file);
-    int rc = registry_load(config->registry, file, error);
-
-    if (rc == 0) rc = config_adopt_plugins(config, error);
-    if (rc == 0) rc = config_settle_builds(config, config_renew_file(config, file, error), error);
-    if (rc == 0 && change.key != NULL) {
-        config_swap(&change);
-        key->origin = CONFIG_FROM_CLIENT;
-    }
-    mem_free(MEM_CONFIG, change.text);
-    return rc;
-}
-
-void config_restore_build(struct config *config, const struct plugin *build)
-{
-    config_lock(config);
-    for (size_t i = 0; i < registry_count(config->registry); i++) {
-        const struct plugin *failed = registry_at(config->registry, i);
-
-        if (failed == build || strcmp(failed->section, build->section) != 0) continue;
-        switch_back(config, i, build);
-        if (config->discovery_plugin == failed) config->discovery_plugin = build;
-        for (size_t k = 0; k < config->n_exporters; k++)
-            if (config->exporter_plugins[k] == failed) config->exporter_plugins[k] = build;
-    }
-    config_unlock(config);
-}

@@ -4,7 +4,7 @@
  * of the old builds. The setters then see a plugin that is not in use, and check and swap it like
  * any other. config_settle_builds() ends the change.
  *
- * Thread: any, with the lock held from the first call to the last, unless stated otherwise. */
+ * Thread: any, with the lock held from the first call to the last. */
 #ifndef CORE_CONFIG_CONFIG_BUILDS_H
 #define CORE_CONFIG_CONFIG_BUILDS_H
 
@@ -18,10 +18,8 @@ int config_renew_file(struct config *config, const char *file, struct error *err
  * a failure it restores the old builds. It returns rc, or the error of a setter. */
 int config_settle_builds(struct config *config, int rc, struct error *error);
 
-/* The next two functions undo a swap whose node-wide plugin did not start, and take the lock
- * themselves. config_restore_build() makes a former build current again. config_set_loaded() is a
- * config_set() that loads no new build. */
-void config_restore_build(struct config *config, const struct plugin *build);
-int config_set_loaded(struct config *config, const struct config_pair *pair, struct error *error);
+/* config_set_loaded() is a config_set() that renews no plugin itself. */
+int config_set_loaded(struct config *config, const struct config_pair *pairs, size_t n_pairs,
+                      size_t *ret_at, struct error *error);
 
 #endif

@@ -104,10 +104,7 @@ int config_check_disabled_entry(const struct config *config, const struct ini_en
 
     if (owner == NULL || config_find_in(config, entry->section, entry->key) != NULL) return 0;
     refuse_setting(owner, error);
-    /* The message omits the value, because only the disabled plugin defines whether it is a
-     * secret. */
-    return error_wrap(error, "%.200s: [%s] %s", entry->location, PRINTABLE(64, entry->section),
-                      PRINTABLE(64, entry->key));
+    return option_wrap(error, entry->location, PRINTABLE(64, entry->section), entry->key, NULL);
 }
 
 int config_check_disabled_variable(const struct config *config, const char *variable,

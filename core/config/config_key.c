@@ -6,6 +6,7 @@
 
 #include "core/base/mem.h"
 #include "core/config/config_private.h"
+#include "core/plugin/builds.h"
 
 void config_lock(struct config *config) { pthread_mutex_lock(&config->state->lock); }
 void config_unlock(struct config *config) { pthread_mutex_unlock(&config->state->lock); }
@@ -105,10 +106,10 @@ void config_swap(struct config_change *change)
 
 int config_correct(struct config *config, const char *name, uint64_t value, struct error *error)
 {
-    char text[24];
+    struct option_value typed = {config_find(config, name)->def.option.type, .as.integer = value};
+    char text[32];
 
-    snprintf(text, sizeof text, "%" PRIu64, value);
-    return config_correct_text(config, name, text, error);
+    return config_correct_text(config, name, option_format(&typed, text, sizeof text), error);
 }
 
 int config_correct_text(struct config *config, const char *name, const char *text,
@@ -128,6 +129,7 @@ int config_correct_text(struct config *config, const char *name, const char *tex
 bool config_is_live(const struct config *config, const struct config_key *key)
 {
     if (key->plugin == NULL) return key->def.apply != NULL;
+    if (plugin_is_node_wide(key->plugin)) return true; /* A new instance replaces the old one. */
     return key->def.scope == CONFIG_CLUSTER_WIDE || (key->def.option.flags & LOOM_OPTION_LIVE) ||
            !config_uses(config, key->plugin);
 }
@@ -160,9 +162,10 @@ int config_verify(struct config *config, struct config_change *changes, size_t n
     int rc;
 
     for (size_t i = 0; i < n; i++) config_swap(&changes[i]);
-    rc = config_check_fixed_settings(config, error);
+    rc = config_collect(config, config_check_fixed_settings(config, error), error);
     for (size_t i = 0; i < state->n_tables && rc == 0; i++)
-        if (state->tables[i]->check != NULL) rc = state->tables[i]->check(config, error);
+        if (state->tables[i]->check != NULL)
+            rc = config_collect(config, state->tables[i]->check(config, error), error);
     for (size_t i = 0; i < n; i++) config_swap(&changes[i]);
     return rc;
 }

@@ -72,9 +72,9 @@ int config_add_table(struct config *config, const struct config_table *table, st
     return 0;
 }
 
-int config_load_key(struct config_key *key, const struct ini *sources, struct error *error)
+int config_load_key(struct config_key *key, const struct config_state *state, struct error *error)
 {
-    const char *text = config_source_text(sources, &key->def, &key->origin);
+    const char *text = config_source_text(&state->sources, &key->def, &key->origin);
     bool derived = *text == '\0' && key->def.if_empty != NULL;
     char machine_default[OPTION_TEXT_MAX];
     struct config_change change = {0};
@@ -82,6 +82,9 @@ int config_load_key(struct config_key *key, const struct ini *sources, struct er
 
     if (derived) key->def.if_empty(machine_default, (size_t)key->def.option.max + 1);
     rc = config_stage(key, derived ? machine_default : text, &change, error);
+    /* An invalid value has been reported. The default lets the remaining checks run. */
+    if (rc == LOOM_E_CONFIG && state->errors != NULL && state->errors->n > 0)
+        rc = config_stage(key, key->def.option.default_value, &change, error);
     if (rc != 0) return rc;
     config_swap(&change);
     key->loaded = mem_strdup(MEM_CONFIG, derived ? "" : key->text);
@@ -143,20 +146,6 @@ static bool config_add_constants(struct config *config)
 
 /* --- loading and freeing ---------------------------------------------------------------------- */
 
-/* warn_unused() warns if a key that has no effect was given a value other than its default. */
-static void warn_unused(struct config *config, const struct config_key *key)
-{
-    const char *why = key->origin != CONFIG_FROM_DEFAULT ? config_why_unused(config, key) : NULL;
-    struct option_value preset = {0};
-
-    if (why == NULL || strcmp(key->text, key->def.option.default_value) == 0 ||
-        (option_parse(&key->def.option, key->def.option.default_value, &preset, NULL) == 0 &&
-         option_equal(&preset, &key->value)))
-        return;
-    config_warn(config, "setting without effect: [%s] %s is ignored, because %s", key->def.section,
-                key->def.option.key, why);
-}
-
 static int config_fill(struct config *config, const struct config_owner *owner,
                        const struct config_args *args, char *const *environment,
                        struct error *error)
@@ -176,15 +165,12 @@ static int config_fill(struct config *config, const struct config_owner *owner,
     if (rc == 0) rc = config_read_secrets(config, &state->sources, error);
     if (rc == 0) rc = config_check_entries(config, &state->sources, error);
     for (size_t i = 0; i < state->n_defs && rc == 0; i++)
-        rc = config_load_key(&state->keys[i], &state->sources, error);
+        rc = config_load_key(&state->keys[i], state, error);
     config->node.mode = config->server.persistence_enabled ? NODE_DURABLE : NODE_MEMORY;
     for (size_t i = 0; i < state->n_tables && rc == 0; i++)
         if (tables[i]->loaded != NULL) tables[i]->loaded(config);
     if (rc == 0) config_derive(config);
     if (rc == 0) rc = config_verify(config, NULL, 0, error);
-    for (size_t i = state->n_tables; i-- > 0 && rc == 0;)
-        if (tables[i]->warn != NULL) tables[i]->warn(config);
-    for (size_t i = 0; i < state->n_defs && rc == 0; i++) warn_unused(config, &state->keys[i]);
 
     if (rc == 0) rc = config_choose_plugins(config, error);
     if (rc == 0) rc = config_read_plugin_variables(config, environment, error);
@@ -194,6 +180,13 @@ static int config_fill(struct config *config, const struct config_owner *owner,
     if (rc == 0 && !config_add_constants(config)) rc = config_no_memory(error);
     if (rc == 0) rc = config_adopt_plugins(config, error);
     if (rc == 0) rc = config_check_chosen(config, error);
+    for (size_t i = 0; i < state->n_tables && rc == 0; i++)
+        if (tables[i]->check_sections != NULL)
+            rc = tables[i]->check_sections(config, args->errors, error);
+    rc = ini_errors_end(args->errors, rc, error);
+    for (size_t i = state->n_tables; i-- > 0 && rc == 0;)
+        if (tables[i]->warn != NULL) tables[i]->warn(config);
+    state->errors = NULL;
     state->is_loaded = true;
     return rc;
 }
@@ -203,11 +196,15 @@ int config_open(const struct config_owner *owner, const struct config_args *args
 {
     static char *const none[] = {NULL};
     struct config *config = mem_zalloc(MEM_CONFIG, sizeof *config + sizeof *config->state);
+    pthread_mutexattr_t recursive;
     int rc;
 
     if (config == NULL) return config_no_memory(error);
     config->state = (void *)(config + 1);
-    pthread_mutex_init(&config->state->lock, NULL);
+    config->state->errors = args->errors;
+    pthread_mutexattr_init(&recursive);
+    pthread_mutexattr_settype(&recursive, PTHREAD_MUTEX_RECURSIVE);
+    pthread_mutex_init(&config->state->lock, &recursive);
     if (getcwd(config->state->working_dir, PATH_MAX) == NULL)
         strcpy(config->state->working_dir, "/");
     rc = config_fill(config, owner, args, environment ? environment : none, error);

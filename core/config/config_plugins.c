@@ -7,6 +7,7 @@
 #include "core/base/mem.h"
 #include "core/base/metric.h"
 #include "core/config/config_private.h"
+#include "core/plugin/builds.h"
 #include "core/plugin/host.h"
 #include "core/plugin/preflight.h"
 
@@ -27,6 +28,7 @@ static int adopt_key(struct config *config, const struct plugin *plugin, struct 
     const struct config_def def = {.section = plugin->section,
                                    .option = *option,
                                    .scope = config_scope_of(plugin, option),
+                                   .with_section = plugin_is_node_wide(plugin),
                                    .secret = (option->flags & LOOM_OPTION_SECRET) != 0};
     struct config_key *key = config_insert_key(config->state, config->state->n_keys, &def);
 
@@ -36,7 +38,7 @@ static int adopt_key(struct config *config, const struct plugin *plugin, struct 
             "too many settings: the core and the plugins together exceed the limit of %d",
             CONFIG_KEYS_MAX);
     key->plugin = plugin;
-    int rc = config_load_key(key, &config->state->sources, error);
+    int rc = config_load_key(key, config->state, error);
 
     if (rc != 0) config_drop_key(config->state);
     else own->n_keys++;
@@ -211,7 +213,9 @@ static int validate_node_wide(const struct config *c, const struct plugin *plugi
     return rc != 0 || config_uses(c, plugin) ? rc : preflight_run(plugin, settings, n, error);
 }
 
-int config_choose_node_wide(struct config *c, struct error *error)
+int config_choose_node_wide(struct config *c,
+                            int (*start)(struct server *server, struct error *error),
+                            struct error *error)
 {
     const struct plugin *discovery, *exporters[CONFIG_EXPORTERS_MAX];
     size_t n;
@@ -223,10 +227,21 @@ int config_choose_node_wide(struct config *c, struct error *error)
                          &n, error);
     for (size_t i = 0; rc == 0 && i < n; i++) rc = validate_node_wide(c, exporters[i], error);
     if (rc != 0) return rc;
+    const struct config before = *c;
+
     c->discovery_plugin = discovery;
     c->n_exporters = n;
     for (size_t i = 0; i < n; i++) c->exporter_plugins[i] = exporters[i];
-    return 0;
+    if ((rc = start(c->state->server, error)) == 0) return 0;
+    c->discovery_plugin = before.discovery_plugin;
+    c->n_exporters = before.n_exporters;
+    memcpy(c->exporter_plugins, before.exporter_plugins, sizeof c->exporter_plugins);
+    return rc;
+}
+
+static int collect_choice(const struct config *c, const char *key, int rc, struct error *error)
+{
+    return config_collect(c, config_wrap_error(c, key, rc, error), error);
 }
 
 int config_choose_plugins(struct config *c, struct error *error)
@@ -237,22 +252,21 @@ int config_choose_plugins(struct config *c, struct error *error)
 
     if (rc == LOOM_E_CONFIG) return config_wrap_error(c, "plugins.path", rc, error);
     while (rc == 0 && option_next_word(&files, file, sizeof file))
-        rc = config_wrap_error(c, "plugins.load", registry_load(c->registry, file, error), error);
+        rc = collect_choice(c, "plugins.load", registry_load(c->registry, file, error), error);
     if (rc != 0) return rc;
-    if (strcmp(c->storage.backend, "memory") != 0 &&
-        (rc = config_load_plugin(c, PLUGIN_STORAGE, c->storage.backend, &c->storage_plugin, error)))
-        return config_wrap_error(c, "storage.backend", rc, error);
-    if ((rc = config_find_policy(c, &c->eviction_plugin, &c->only_expiring, error)))
-        return config_wrap_error(c, "eviction.policy", rc, error);
-    if ((rc = config_load_plugin(c, PLUGIN_DISCOVERY, c->discovery.plugin, &c->discovery_plugin,
-                                 error)))
-        return config_wrap_error(c, "discovery.plugin", rc, error);
-    if ((rc = choose_list(c, PLUGIN_EXPORTER, c->exporter.plugins, CONFIG_EXPORTERS_MAX,
-                          c->exporter_plugins, &c->n_exporters, error)))
-        return config_wrap_error(c, "exporter.plugins", rc, error);
+    if (strcmp(c->storage.backend, "memory") != 0)
+        rc = config_load_plugin(c, PLUGIN_STORAGE, c->storage.backend, &c->storage_plugin, error);
+    if ((rc = collect_choice(c, "storage.backend", rc, error)) != 0) return rc;
+    rc = config_find_policy(c, &c->eviction_plugin, &c->only_expiring, error);
+    if ((rc = collect_choice(c, "eviction.policy", rc, error)) != 0) return rc;
+    rc = config_load_plugin(c, PLUGIN_DISCOVERY, c->discovery.plugin, &c->discovery_plugin, error);
+    if ((rc = collect_choice(c, "discovery.plugin", rc, error)) != 0) return rc;
+    rc = choose_list(c, PLUGIN_EXPORTER, c->exporter.plugins, CONFIG_EXPORTERS_MAX,
+                     c->exporter_plugins, &c->n_exporters, error);
+    if ((rc = collect_choice(c, "exporter.plugins", rc, error)) != 0) return rc;
     rc = choose_list(c, PLUGIN_COMMAND, c->plugins.commands, CONFIG_COMMANDS_MAX,
                      c->command_plugins, &c->n_commands, error);
-    return config_wrap_error(c, "plugins.commands", rc, error);
+    return collect_choice(c, "plugins.commands", rc, error);
 }
 
 int config_check_chosen(const struct config *config, struct error *error)
@@ -262,7 +276,8 @@ int config_check_chosen(const struct config *config, struct error *error)
     for (size_t i = 0; rc == 0 && i < registry_count(config->registry); i++) {
         const struct plugin *plugin = registry_at(config->registry, i);
 
-        if (config_uses(config, plugin)) rc = config_check_plugin(config, plugin, error);
+        if (config_uses(config, plugin))
+            rc = config_collect(config, config_check_plugin(config, plugin, error), error);
     }
     return rc;
 }

@@ -37,11 +37,18 @@ struct config_state {
     bool is_loaded;
     bool is_agreed, is_trial;    /* These flags describe the config_set_agreed() in progress. */
     const struct ini *reloading; /* The sources of the reload in progress, or NULL. */
+    struct ini_errors *errors;   /* The errors of the sources that are being checked, or NULL. */
     char working_dir[PATH_MAX];
     int (*on_change)(void *arg, const struct config_key *key, struct error *error);
     void *arg;
     struct server *server; /* The node that was passed to config_on_reload(). */
 };
+
+/* config_collect() lets the check of the sources continue after an error (see ini_errors_add()). */
+static inline int config_collect(const struct config *config, int rc, struct error *error)
+{
+    return ini_errors_add(config->state->errors, rc, error);
+}
 
 /* --- config_bundled.c ------------------------------------------------------------------------- */
 
@@ -68,7 +75,7 @@ int config_check_fixed_settings(const struct config *config, struct error *error
 struct config_key *config_insert_key(struct config_state *state, size_t at,
                                      const struct config_def *def);
 /* config_load_key() gives a key its initial value, from the sources or from its default. */
-int config_load_key(struct config_key *key, const struct ini *sources, struct error *error);
+int config_load_key(struct config_key *key, const struct config_state *state, struct error *error);
 /* config_drop_key() removes and frees the last key. */
 void config_drop_key(struct config_state *state);
 

@@ -35,6 +35,7 @@ static int reload_stage(struct reload *r, struct error *error)
         struct config_change *change = &r->changes[r->n];
         const char *text = config_source_text(&r->sources, &key->def, &r->origins[r->n]);
         int rc = config_stage(key, text, change, error);
+        if (rc == LOOM_E_CONFIG && state->errors->n > 0) continue; /* It has been reported. */
         if (rc != 0) return rc;
         /* The cluster may use other values than the file, which must be valid by itself. */
         bool is_in_doubt = config_needs_agreement(r->config, key) &&
@@ -94,7 +95,7 @@ static int reload_defer(struct reload *r, struct error *error)
 }
 
 /* reload_span() returns the number of changes, starting at `first`, that must be applied together,
- * such as a certificate and its private key. */
+ * such as a certificate and its private key, or the options of an exporter. */
 static size_t reload_span(const struct reload *r, size_t first, size_t n)
 {
     size_t end = first;
@@ -128,8 +129,8 @@ static int reload_apply(struct reload *r, size_t first, size_t n, struct error *
         const char *text = level == LOOM_LOG_INFO ? key->text : changes[i].text;
 
         snprintf(message, sizeof message, "configuration reload: [%s] %s = %.200s %s%.300s",
-                 key->def.section, key->def.option.key, key->def.secret ? "***" : text, outcome,
-                 why.text);
+                 key->def.section, key->def.option.key, key->def.secret ? "***" : MASKED(text),
+                 outcome, why.text);
         r->report(r->arg, level, message);
         if (level != LOOM_LOG_INFO) continue;
         key->origin = r->origins[first + i];
@@ -203,12 +204,14 @@ int config_reload(struct config *config,
 {
     const struct ini *at_start = &config->state->sources;
     struct reload r = {.config = config, .report = report, .arg = arg};
+    struct ini_errors errors = {.report = report, .arg = arg};
     struct error refusal;
     int rc;
 
     config_lock(config);
     config->state->reloading = &r.sources;
-    rc = at_start->file ? ini_load(at_start->file, &r.sources, error) : 0;
+    config->state->errors = &errors;
+    rc = at_start->file ? ini_load(at_start->file, &errors, &r.sources, error) : 0;
     for (size_t i = 0; i < at_start->n && rc == 0; i++)
         if (at_start->entries[i].rank != CONFIG_FROM_FILE &&
             at_start->entries[i].line != CONFIG_SECRET_LINE)
@@ -219,6 +222,8 @@ int config_reload(struct config *config,
     if (rc == 0) rc = config_check_plugins(config, &r.sources, error);
     if (rc == 0) rc = config_adopt_plugins(config, error);
     if (rc == 0) rc = reload_stage(&r, error);
+    rc = ini_errors_end(&errors, rc, error);
+    config->state->errors = NULL;
     if (rc == 0) rc = reload_defer(&r, error);
     if (rc == 0) rc = reload_apply_all(&r, error);
     if (config_settle_builds(config, rc, &refusal) != rc) report_old_build(&r, &refusal);

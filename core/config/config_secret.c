@@ -65,8 +65,11 @@ int config_read_secrets(const struct config *config, struct ini *sources, struct
         bool is_outranked = plain != NULL && plain->rank >= entry->rank && *plain->value != '\0';
 
         rc = is_outranked ? 0 : secret_read(entry->value, text, sizeof text, error);
-        if (rc != 0)
+        if (rc != 0) {
             error_wrap(error, "%.150s: [%s] %s", entry->location, entry->section, entry->key);
+            rc = config_collect(config, rc, error);
+            strcpy(text, "this-text-lets-the-remaining-checks-run");
+        }
         if (rc == 0 && !is_outranked)
             rc = ini_add(sources,
                          &(struct ini_entry){entry->section, own, text, entry->location,

@@ -36,7 +36,9 @@ int config_wrap_error(const struct config *config, const char *name, int rc, str
     const char *section = key->def.section, *own = key->def.option.key;
     const struct ini_entry *entry = ini_find(&config->state->sources, section, own);
 
-    if (rc != 0) option_wrap(error, entry ? entry->location : "default", section, own, key->text);
+    if (rc != 0)
+        option_wrap(error, entry ? entry->location : "default", section, own,
+                    key->def.secret ? "***" : key->text);
     return rc;
 }
 
@@ -48,9 +50,10 @@ int config_locate_error(const struct config *config, const char *name, int rc, s
 
     if (!config->state->is_loaded) return config_wrap_error(config, name, rc, error);
     const struct ini_entry *entry = sources != NULL ? ini_find(sources, section, own) : NULL;
+    const char *shown = key->def.secret ? "***" : MASKED(key->text);
 
-    if (rc != 0 && entry != NULL) option_wrap(error, entry->location, section, own, key->text);
-    else if (rc != 0) error_wrap(error, "[%s] %s = %s", section, own, key->text);
+    if (rc != 0 && entry != NULL) option_wrap(error, entry->location, section, own, shown);
+    else if (rc != 0) error_wrap(error, "[%s] %s = %s", section, own, shown);
     return rc;
 }
 
@@ -192,7 +195,8 @@ int config_read_bundled_variables(struct config *config, char *const *environmen
     for (; *environment != NULL && rc == 0; environment++) {
         if (!variable_parse(config->state, *environment, &var) || var.service_link) continue;
         if (var.def == NULL && *var.value != '\0')
-            rc = config_check_disabled_variable(config, var.name, error);
+            rc = config_collect(config, config_check_disabled_variable(config, var.name, error),
+                                error);
         else if (var.def != NULL &&
                  config_find_in(config, var.def->section, var.def->option.key)->values != config)
             rc = variable_add(config, &var, var.def->section, var.key, error);
@@ -212,7 +216,8 @@ int config_read_plugin_variables(struct config *config, char *const *environment
             continue; /* The env discovery plugin reads these two variables itself. */
         /* A disabled plugin's variable gets here only if it is empty or optional. */
         if (config_disabled_owner(var.name) != NULL) continue;
-        if (!var.service_link) rc = variable_add_for_plugin(config, &var, error);
+        if (!var.service_link)
+            rc = config_collect(config, variable_add_for_plugin(config, &var, error), error);
         else
             config_warn(config,
                         "ignoring environment variable %s: its value looks like a Kubernetes "
@@ -235,9 +240,9 @@ static int config_read_set(struct ini *sources, const char *set, struct error *e
     if (dot == NULL || dot == set || equals == dot + 1 || (size_t)(dot - set) >= sizeof section ||
         equals - dot > OPTION_KEY_MAX)
         return error_set(error, LOOM_E_CONFIG,
-                         "invalid command line: --set %s: expected section.key=value, such as "
+                         "invalid command line: --set %.*s: expected section.key=value, such as "
                          "--set server.port=7654",
-                         PRINTABLE(64, set));
+                         (int)strspn(set, CONFIG_ID_LETTERS), set);
     snprintf(section, sizeof section, "%.*s", (int)(dot - set), set);
     snprintf(key, sizeof key, "%.*s", (int)(equals - dot - 1), dot + 1);
     struct ini_entry entry = {section, key, equals + 1, "command line", CONFIG_FROM_COMMAND_LINE,
@@ -249,14 +254,15 @@ static int config_read_set(struct ini *sources, const char *set, struct error *e
 int config_read_sources(struct config *config, const struct config_args *args,
                         char *const *environment, struct error *error)
 {
-    int rc = args->file ? ini_load(args->file, &config->state->sources, error) : 0;
+    int rc = args->file ? ini_load(args->file, args->errors, &config->state->sources, error) : 0;
     struct variable var;
 
     for (; *environment != NULL && rc == 0; environment++)
         if (variable_parse(config->state, *environment, &var) && var.def != NULL)
             rc = variable_add(config, &var, var.def->section, var.key, error);
     for (size_t i = 0; i < args->n_sets && rc == 0; i++)
-        rc = config_read_set(&config->state->sources, args->sets[i], error);
+        rc = config_collect(config, config_read_set(&config->state->sources, args->sets[i], error),
+                            error);
     return rc;
 }
 
@@ -294,7 +300,7 @@ static int section_unknown(const struct config_state *state, const struct ini_en
 static int config_check_entry(const struct config_state *state, const struct ini_entry *entry,
                               struct error *error)
 {
-    const struct config_def *found = NULL;
+    const struct config_def *found = NULL, *meant = NULL;
     char suggestion[CONFIG_NAME_MAX] = "";
     struct option_value value;
     bool has_section = false;
@@ -310,19 +316,25 @@ static int config_check_entry(const struct config_state *state, const struct ini
     }
     for (size_t i = 0; i < state->n_defs; i++) {
         const struct config_def *def = &state->keys[i].def;
+        if (def->redis != NULL && strcmp(def->redis, entry->key) == 0) meant = def;
         if (strcmp(def->section, entry->section) != 0) continue;
         has_section = true;
         if (strcmp(def->option.key, entry->key) == 0) found = def;
         else bytes_suggest(entry->key, def->option.key, suggestion, sizeof suggestion);
     }
     if (!has_section) return section_unknown(state, entry, error);
-    if (found == NULL && *suggestion != '\0')
+    if (found == NULL && meant != NULL)
+        error_set(error, LOOM_E_CONFIG, "unknown key; this setting of Redis is [%s] %s",
+                  meant->section, meant->option.key);
+    else if (found == NULL && *suggestion != '\0')
         error_set(error, LOOM_E_CONFIG, "unknown key; did you mean %s?", suggestion);
     else if (found == NULL)
         error_set(error, LOOM_E_CONFIG, "unknown key; `loomcache --describe` lists all keys");
     else if (config_def_parse(found, entry->value, &value, error) == 0) return 0;
     option_wrap(error, entry->location, entry->section, entry->key,
-                found != NULL && found->secret ? "***" : entry->value);
+                found == NULL   ? NULL
+                : found->secret ? "***"
+                                : entry->value);
     return LOOM_E_CONFIG;
 }
 
@@ -332,12 +344,15 @@ int config_check_entries(const struct config *config, const struct ini *sources,
     enum plugin_kind kind;
     int rc = 0;
 
-    for (size_t i = 0; i < sources->n && rc == 0; i++)
-        rc = config_check_disabled_entry(config, &sources->entries[i], error);
-    for (size_t i = 0; i < sources->n && rc == 0; i++)
-        if (config_section_plugin(sources->entries[i].section, &kind) == NULL &&
-            !config_is_secret_file(config, &sources->entries[i]))
-            rc = config_check_entry(config->state, &sources->entries[i], error);
+    for (size_t i = 0; i < sources->n && rc == 0; i++) {
+        const struct ini_entry *entry = &sources->entries[i];
+
+        rc = config_check_disabled_entry(config, entry, error);
+        if (rc == 0 && config_section_plugin(entry->section, &kind) == NULL &&
+            !config_is_secret_file(config, entry))
+            rc = config_check_entry(config->state, entry, error);
+        rc = config_collect(config, rc, error);
+    }
     return rc;
 }
 
@@ -353,10 +368,13 @@ int config_check_plugins(const struct config *config, const struct ini *sources,
         const struct option_setting setting = {entry->key, entry->value, entry->location};
         const char *name = config_section_plugin(entry->section, &kind);
         /* The section of a source has a name of its own, and the sources plugin validates it. */
-        if (name == NULL || kind == PLUGIN_SOURCE || config_is_secret_file(config, entry)) continue;
+        if (name == NULL || kind == PLUGIN_SOURCE || config_is_secret_file(config, entry) ||
+            config_check_disabled_entry(config, entry, NULL) != 0)
+            continue;
         rc = registry_find(config->registry, kind, name, &plugin, error);
         if (rc == 0) rc = options_apply(plugin->options, entry->section, &setting, 1, NULL, error);
         else error_wrap(error, "%.200s: [%.100s]", entry->location, entry->section);
+        rc = config_collect(config, rc, error);
     }
     return rc;
 }

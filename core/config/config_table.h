@@ -115,10 +115,12 @@ struct config_table {
     size_t values_bytes;           /* The size of the struct that holds the values. */
     /* Each of these hooks may be NULL. prepare() runs before any key has a value, and may call
      * config_imply(). check() validates conditions across keys, at startup and before each change.
-     * warn() runs once, and may call config_warn(). */
+     * warn() runs once, when the configuration is complete, and may call config_warn(). */
     int (*prepare)(struct config *config, char *const *environment, struct error *error);
     int (*check)(const struct config *config, struct error *error);
     void (*warn)(struct config *config);
+    /* check_sections() validates entries that are not keys, and adds to `errors`, at startup. */
+    int (*check_sections)(struct config *config, struct ini_errors *errors, struct error *error);
     /* loaded() runs once, as soon as all keys have their values. It may set config->node.mode. */
     void (*loaded)(struct config *config);
     /* why_unused() returns the reason why a key of this table has no effect on this node, or NULL.

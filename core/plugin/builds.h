@@ -8,13 +8,18 @@
 
 #include "core/plugin/registry.h"
 
+/* plugin_is_node_wide() returns true for the kinds whose instance runs on the control thread. */
+static inline bool plugin_is_node_wide(const struct plugin *plugin)
+{
+    return plugin->kind == PLUGIN_DISCOVERY || plugin->kind == PLUGIN_EXPORTER;
+}
+
 /* Code is never unloaded, so a registry accepts only this many builds beyond the first ones. */
 #define BUILDS_MAX 100
 
 static inline bool plugin_can_swap(const struct plugin *plugin)
 {
-    return plugin->kind == PLUGIN_EVICTION || plugin->kind == PLUGIN_DISCOVERY ||
-           plugin->kind == PLUGIN_EXPORTER;
+    return plugin->kind == PLUGIN_EVICTION || plugin_is_node_wide(plugin);
 }
 
 /* plugin_file_use_copies() makes the process run third-party plugins from copies in memory.

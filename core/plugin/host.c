@@ -36,7 +36,8 @@ static void host_log(const struct loom_host *host, enum loom_log_level level, co
     va_start(args, format);
     vsnprintf(line, sizeof line, format, args);
     va_end(args);
-    log_line(&instance->log_sites[level], level, instance_section(instance), "%s", line);
+    log_line(&instance->log_sites[level], level, instance_section(instance), "%s",
+             option_mask(line));
 }
 
 static int host_set_error(const struct loom_host *host, int code, const char *key,
@@ -51,6 +52,7 @@ static int host_set_error(const struct loom_host *host, int code, const char *ke
     va_start(args, format);
     vsnprintf(instance->last_error.text, sizeof instance->last_error.text, format, args);
     va_end(args);
+    option_mask(instance->last_error.text);
     return code;
 }
 

@@ -71,7 +71,6 @@ struct plugin_instance {
     /* The size of `self` plus all memory that the plugin has allocated or charged. Read it with
      * LOAD_RELAXED(). */
     int64_t used_bytes;
-    bool is_starting; /* An atomic flag of a node-wide instance until its init() has succeeded. */
     struct log_site log_sites[4]; /* The state of the log's rate limit for each level. */
     /* Owned copies of the values of string options, by option index. */
     char *strings[OPTIONS_MAX];

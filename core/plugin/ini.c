@@ -1,94 +1,80 @@
-/* This file implements the INI parser. It passes one preprocessed line at a time to inih, so that
- * the build options of inih (line length, continuation lines, comments, line numbers) have no
- * effect. */
+/* This file implements the INI parser (see ini.h). */
 #include "core/plugin/ini.h"
 
 #include <errno.h>
-#include <ini.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "core/base/mem.h"
 #include "core/plugin/options.h"
 
-/* Debian's build of inih lets a program set the maximum line length through this variable. Other
- * builds lack it and have a fixed limit of 200 bytes. */
-extern int ini_max_line __attribute__((weak));
-
-#define LINE_SLACK 2 /* The bytes that are needed for '\n' and NUL. */
-
 struct reading {
-    struct loom_slice rest; /* The text that has not been read yet. */
-    uint32_t line;          /* The number of the last line that was passed to inih. */
-    struct ini *ini;
-    struct error *error;
-    int rc; /* The LOOM_E_* code of the first error, or 0. */
+    struct ini ini;
+    uint32_t line;
+    char section[INI_NAME_MAX];
+    bool is_section_invalid; /* If true, the keys are skipped, because the header had the error. */
 };
 
-static int fail_line(struct reading *r, const struct loom_slice *text, const char *why)
+int ini_errors_add(struct ini_errors *errors, int rc, struct error *error)
 {
-    char copy[64];
-
-    snprintf(copy, sizeof copy, "%.*s", (int)text->len, text->data);
-    r->rc = error_set(r->error, LOOM_E_CONFIG, "%.300s:%u: \"%s\": %s", r->ini->file, r->line,
-                      PRINTABLE(64, copy), why);
-    return r->rc;
-}
-
-static bool is_blank(char c) { return c == ' ' || c == '\t' || c == '\r'; }
-
-struct loom_slice ini_strip(struct loom_slice line)
-{
-    while (line.len > 0 && is_blank(*line.data)) line = slice_of(line.data + 1, line.len - 1);
-    if (line.len > 0 && (*line.data == ';' || *line.data == '#')) line.len = 0;
-    for (size_t i = 1; i < line.len; i++)
-        if (line.data[i] == ';' && is_blank(line.data[i - 1])) line.len = i;
-    while (line.len > 0 && is_blank(line.data[line.len - 1])) line.len--;
-    return line;
-}
-
-/* check_line() rejects malformed lines that inih would accept without an error. */
-static int check_line(struct reading *r, struct loom_slice line, size_t max_bytes)
-{
-    const char *end;
-
-    for (size_t i = 0; i < line.len; i++) {
-        unsigned char c = (unsigned char)line.data[i];
-        if ((c < 0x20 && c != '\t') || c == 0x7f)
-            return fail_line(
-                r, &line,
-                "invalid control character in this line; the configuration must be a text file");
-    }
-    if (line.len > max_bytes)
-        return fail_line(
-            r, &line,
-            "the line is too long: the limit is 4093 bytes, or less with some builds of inih");
-    if (line.len == 0 || *line.data != '[') return 0;
-    end = memchr(line.data, ']', line.len);
-    if (end == NULL) return fail_line(r, &line, "invalid section header: the closing ] is missing");
-    if (end == line.data + 1)
-        return fail_line(r, &line, "invalid section header: the name is empty");
-    if (end != line.data + line.len - 1)
-        return fail_line(r, &line, "invalid section header: no text may follow the closing ]");
-    if ((size_t)(end - line.data - 1) >= INI_NAME_MAX)
-        return fail_line(r, &line, "invalid section header: the name is longer than 48 bytes");
+    if (errors == NULL || rc != LOOM_E_CONFIG) return rc;
+    if (errors->n == INI_ERRORS_MAX)
+        return error_set(error, rc, "too many errors: only the first %d are shown", INI_ERRORS_MAX);
+    if (errors->n++ > 0) errors->report(errors->arg, LOOM_LOG_ERROR, errors->last.text);
+    errors->last = *error;
     return 0;
 }
 
-/* next_line() replaces fgets() for inih. Each call returns one complete line of at most size - 1
- * bytes. */
-static char *next_line(char *ret, int size, void *from)
+int ini_errors_end(struct ini_errors *errors, int rc, struct error *error)
 {
-    struct reading *r = from;
-    struct loom_slice line;
+    if (errors == NULL || errors->n == 0) return rc;
+    if (rc == 0) return error_set(error, LOOM_E_CONFIG, "%s", errors->last.text);
+    errors->report(errors->arg, LOOM_LOG_ERROR, errors->last.text);
+    return rc;
+}
 
-    if (r->rc != 0 || r->rest.len == 0) return NULL;
-    r->line++;
-    line = ini_strip(slice_cut(&r->rest, '\n'));
-    if (check_line(r, line, size > LINE_SLACK ? (size_t)(size - LINE_SLACK) : 0) != 0) return NULL;
-    memcpy(ret, line.data, line.len);
-    memcpy(ret + line.len, "\n", 2);
-    return ret;
+static bool is_blank(char c) { return c == ' ' || c == '\t' || c == '\r'; }
+static bool is_comment_mark(char c) { return c == ';' || c == '#'; }
+static bool is_quote(char c) { return c == '"' || c == '\''; }
+
+static struct loom_slice trim_blanks(struct loom_slice text)
+{
+    while (text.len > 0 && is_blank(*text.data)) text = slice_of(text.data + 1, text.len - 1);
+    while (text.len > 0 && is_blank(text.data[text.len - 1])) text.len--;
+    return text;
+}
+
+/* value_of_line() returns the text after the first '=' or ':', and stores the text before it. The
+ * result's address is NULL if the line has neither. */
+static struct loom_slice value_of_line(struct loom_slice line, struct loom_slice *ret_key)
+{
+    size_t n = 0;
+
+    while (n < line.len && line.data[n] != '=' && line.data[n] != ':') n++;
+    *ret_key = trim_blanks(slice_of(line.data, n));
+    if (n == line.len) return (struct loom_slice){0};
+    return trim_blanks(slice_of(line.data + n + 1, line.len - n - 1));
+}
+
+/* closing_quote() returns the end of the quoted text with which the value begins, or NULL. */
+static const char *closing_quote(struct loom_slice value)
+{
+    if (value.len == 0 || !is_quote(*value.data)) return NULL;
+    return memchr(value.data + 1, *value.data, value.len - 1);
+}
+
+struct loom_slice ini_strip(struct loom_slice line)
+{
+    while (slice_take(&line, "\xef\xbb\xbf")) continue;
+    line = trim_blanks(line);
+    if (line.len > 0 && is_comment_mark(*line.data)) line.len = 0;
+    const char *quote = closing_quote(value_of_line(line, &(struct loom_slice){0}));
+
+    for (size_t i = quote != NULL ? (size_t)(quote - line.data) : 1; i < line.len; i++)
+        if (is_comment_mark(line.data[i]) && is_blank(line.data[i - 1]) &&
+            (i + 1 == line.len || is_blank(line.data[i + 1]) || *line.data == '['))
+            line.len = i;
+    return trim_blanks(line);
 }
 
 int ini_add(struct ini *ini, const struct ini_entry *entry, struct error *error)
@@ -114,89 +100,98 @@ int ini_add(struct ini *ini, const struct ini_entry *entry, struct error *error)
     return 0;
 }
 
-static int take_entry(struct reading *r, const char *section, const char *key, const char *value)
+/* The next two functions return NULL, or the reason why their text is invalid. */
+static const char *read_header(struct reading *r, struct loom_slice line)
 {
-    struct loom_slice shown = slice_of_text(key);
-    const struct ini_entry *before;
-    char why[80], location[400];
+    const char *end = memchr(line.data, ']', line.len);
 
-    if (*section == '\0')
-        return fail_line(r, &shown, "invalid setting: it must follow a [section] header");
-    if (*key == '\0') return fail_line(r, &shown, "invalid setting: expected \"key = value\"");
-    if (shown.len >= INI_NAME_MAX)
-        return fail_line(r, &shown, "invalid setting: the key is longer than 48 bytes");
-    if (r->ini->n >= INI_ENTRIES_MAX)
-        return fail_line(r, &shown, "too many settings: the file has more than 1024 keys");
-    before = ini_find(r->ini, section, key);
-    if (before != NULL) {
-        snprintf(why, sizeof why,
-                 "duplicate key: it is already set in line %u; remove one of the two",
-                 before->line);
-        return fail_line(r, &shown, why);
+    r->is_section_invalid = true;
+    if (end == NULL) return "invalid section header: the closing ] is missing";
+    if (end != line.data + line.len - 1)
+        return "invalid section header: no text may follow the closing ]";
+    if (line.len == 2 || line.len - 2 >= INI_NAME_MAX)
+        return "invalid section header: expected a name of 1 to 48 bytes";
+    snprintf(r->section, sizeof r->section, "%.*s", (int)line.len - 2, line.data + 1);
+    r->is_section_invalid = false;
+    return NULL;
+}
+
+static const char *read_setting(const struct reading *r, struct loom_slice line,
+                                struct loom_slice *ret_key, struct loom_slice *ret_value)
+{
+    struct loom_slice value = *ret_value = value_of_line(line, ret_key);
+
+    if (value.data == NULL || ret_key->len == 0 || slice_begins(value, "=") ||
+        memchr(ret_key->data, ' ', ret_key->len) || memchr(ret_key->data, '\t', ret_key->len))
+        return "invalid line: expected \"key = value\" or \"[section]\"";
+    if (*r->section == '\0') return "invalid setting: it must follow a [section] header";
+    if (ret_key->len >= INI_NAME_MAX) return "invalid setting: the key is longer than 48 bytes";
+    if (value.len >= OPTION_TEXT_MAX) return "invalid setting: the value is longer than 4095 bytes";
+    if (value.len > 0 && is_quote(*value.data)) {
+        if (closing_quote(value) != value.data + value.len - 1)
+            return "invalid quotes: a value that begins with a quote must end at the next one";
+        *ret_value = slice_of(value.data + 1, value.len - 2);
+        return NULL;
     }
-    snprintf(location, sizeof location, "%.380s:%u", r->ini->file, r->line);
-    r->rc =
-        ini_add(r->ini, &(struct ini_entry){section, key, value, location, INI_RANK_FILE, r->line},
-                r->error);
-    return r->rc;
+    /* In the rules of a user, '#' begins the hash of a password. */
+    for (const char *c = value.data; c < value.data + value.len; c++)
+        if (is_blank(c[-1]) && (*c == ';' || (*c == '#' && strcmp(r->section, "users") != 0)))
+            return "ambiguous ; or # after a space: put a space after it to begin a comment, or "
+                   "put the whole value in quotes";
+    return NULL;
 }
 
-/* on_entry() is the callback that inih calls for each setting. It returns 1 on success and 0 on
- * error. */
-static int on_entry(void *to, const char *section, const char *key, const char *value
-#if INI_HANDLER_LINENO
-                    ,
-                    int line
-#endif
-)
+static int read_line(struct reading *r, struct loom_slice whole, struct error *error)
 {
-    struct reading *r = to;
+    struct loom_slice line = ini_strip(whole), key = {0}, value = {0};
+    char location[400], key_text[INI_NAME_MAX], value_text[OPTION_TEXT_MAX];
+    const char *why = NULL;
 
-#if INI_HANDLER_LINENO
-    (void)line; /* This number equals r->line. */
-#endif
-    /* Some builds of inih report a new section with a NULL key. */
-    if (r->rc != 0 || key == NULL) return 1;
-    if (value == NULL) return 0; /* The line has no '='. inih then returns its number. */
-    return take_entry(r, section, key, value) == 0;
+    if (slice_begins(line, "[")) why = read_header(r, line);
+    else if (line.len > 0 && !r->is_section_invalid) why = read_setting(r, line, &key, &value);
+    whole = trim_blanks(whole);
+    for (const char *c = whole.data; c < whole.data + whole.len; c++)
+        if (((unsigned char)*c < 0x20 && *c != '\t') || *c == 0x7f)
+            why = "invalid control character: expected UTF-8 text whose lines end with LF or CRLF";
+    if (why == NULL && key.len == 0) return 0;
+    snprintf(location, sizeof location, "%.380s:%u", r->ini.file, r->line);
+    if (why != NULL) return error_set(error, LOOM_E_CONFIG, "%s: %s", location, why);
+    snprintf(key_text, sizeof key_text, "%.*s", (int)key.len, key.data);
+    snprintf(value_text, sizeof value_text, "%.*s", (int)value.len, value.data);
+    const struct ini_entry *before = ini_find(&r->ini, r->section, key_text);
+    const struct ini_entry entry = {r->section, key_text,      value_text,
+                                    location,   INI_RANK_FILE, r->line};
+
+    if (r->ini.n == INI_ENTRIES_MAX)
+        return error_set(error, LOOM_E_CONFIG, "%s: too many settings: the limit is 1024",
+                         location);
+    if (before == NULL) return ini_add(&r->ini, &entry, error);
+    error_set(error, LOOM_E_CONFIG, "duplicate key: remove it or the one in line %u", before->line);
+    return option_wrap(error, location, r->section, key_text, NULL);
 }
 
-/* bad_line() sets the error for the line with the given number, which inih could not parse. */
-static void bad_line(struct reading *r, struct loom_slice text, int number)
+static int read_text(const char *name, struct loom_slice text, struct ini_errors *errors,
+                     struct ini *ret, struct error *error)
 {
-    struct loom_slice line = text;
+    struct reading r = {0};
+    int rc = 0;
 
-    for (int i = 0; i < number; i++) line = ini_strip(slice_cut(&text, '\n'));
-    r->line = (uint32_t)number;
-    fail_line(r, &line, "invalid line: expected \"key = value\" or \"[section]\"");
+    if (text.len > INI_FILE_MAX)
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid configuration file %.300s: it is larger than 1 MiB", name);
+    if ((r.ini.file = mem_strdup(MEM_CONFIG, name)) == NULL)
+        return error_set(error, LOOM_E_NOMEM, "out of memory reading %s", name);
+    for (r.line = 1; rc == 0 && text.len > 0; r.line++)
+        rc = ini_errors_add(errors, read_line(&r, slice_cut(&text, '\n'), error), error);
+    if (rc != 0) ini_free(&r.ini);
+    else *ret = r.ini;
+    return rc;
 }
 
 int ini_load_text(const char *name, const void *at, size_t bytes, struct ini *ret,
                   struct error *error)
 {
-    struct ini ini = {0};
-    struct loom_slice text = slice_of(at, bytes);
-    struct reading r = {.ini = &ini, .error = error};
-    int rc;
-
-    if (bytes > INI_FILE_MAX)
-        return error_set(error, LOOM_E_CONFIG,
-                         "invalid configuration file %.300s: it is larger than 1 MiB", name);
-    if ((ini.file = mem_strdup(MEM_CONFIG, name)) == NULL)
-        return error_set(error, LOOM_E_NOMEM, "out of memory reading %s", name);
-    /* All leading byte order marks are skipped here. inih would skip one itself, and check_line()
-     * must see the same text as inih. */
-    while (text.len >= 3 && memcmp(text.data, "\xef\xbb\xbf", 3) == 0)
-        text = slice_of(text.data + 3, text.len - 3);
-    if (&ini_max_line != NULL) ini_max_line = INI_LINE_MAX;
-    r.rest = text;
-    rc = ini_parse_stream(next_line, &r, on_entry, &r);
-    if (r.rc == LOOM_E_NOMEM || (r.rc == 0 && rc < 0))
-        r.rc = error_set(error, LOOM_E_NOMEM, "out of memory reading %.300s", name);
-    else if (r.rc == 0 && rc > 0) bad_line(&r, text, rc);
-    if (r.rc != 0) ini_free(&ini);
-    else *ret = ini;
-    return r.rc;
+    return read_text(name, slice_of(at, bytes), NULL, ret, error);
 }
 
 int ini_read(const char *path, char *at, size_t *ret_bytes, struct error *error)
@@ -212,7 +207,7 @@ int ini_read(const char *path, char *at, size_t *ret_bytes, struct error *error)
     return rc;
 }
 
-int ini_load(const char *path, struct ini *ret, struct error *error)
+int ini_load(const char *path, struct ini_errors *errors, struct ini *ret, struct error *error)
 {
     char *text = mem_alloc(MEM_CONFIG, INI_FILE_MAX + 1);
     size_t bytes = 0;
@@ -220,7 +215,7 @@ int ini_load(const char *path, struct ini *ret, struct error *error)
 
     if (text == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory reading %.300s", path);
     rc = ini_read(path, text, &bytes, error);
-    if (rc == 0) rc = ini_load_text(path, text, bytes, ret, error);
+    if (rc == 0) rc = read_text(path, slice_of(text, bytes), errors, ret, error);
     mem_free(MEM_CONFIG, text);
     return rc;
 }

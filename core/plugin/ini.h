@@ -2,16 +2,15 @@
  * Settings from the environment or the command line can be added to the list with a higher rank, so
  * that they override the file.
  *
- * The library inih splits the lines. This code handles everything that depends on the build options
- * of inih, so that a file has the same meaning on every system. Whitespace before a key is ignored,
- * and there are no continuation lines. A line that begins with ';' or '#' is a comment, and " ;"
- * starts a comment at the end of a line. A byte order mark is skipped.
+ * A line is "[section]" or "key = value", and there are no continuation lines. A line that begins
+ * with ';' or '#' is a comment. After a value, these characters begin a comment if they stand
+ * between whitespace. A value may be enclosed in single or double quotes, which have no escapes.
+ * Whitespace around a line and a byte order mark are skipped.
  *
- * The following are errors, which are reported with the file and line: a line that is too long, a
- * key outside any [section], text after the ']' of a section, a duplicate key in a section, control
- * characters (as in a binary file), and more than INI_FILE_MAX bytes or INI_ENTRIES_MAX keys.
+ * Anything that could be read in two ways is an error, such as a duplicate key or "a ;b". Errors
+ * name the file and the line, but never quote the line, because it may contain a secret.
  *
- * Thread: only one at a time, because the settings of inih are global. */
+ * Thread: any. */
 #ifndef CORE_PLUGIN_INI_H
 #define CORE_PLUGIN_INI_H
 
@@ -24,9 +23,7 @@
 #define INI_FILE_MAX (1u << 20)
 #define INI_ENTRIES_MAX 1024
 #define INI_NAME_MAX 49 /* The maximum size of a section name or key, including the NUL. */
-/* This line limit is requested from inih. A build of inih with a fixed limit refuses shorter
- * lines. */
-#define INI_LINE_MAX 4096
+#define INI_ERRORS_MAX 50
 
 #define INI_RANK_FILE 1
 
@@ -43,11 +40,25 @@ struct ini {
     size_t n;
 };
 
-/* ini_load() reads and parses a file into *ret. On success, the caller must release *ret with
- * ini_free().
+/* This struct lets a reader continue after an error, so that the operator sees all errors at once.
+ * report() receives each error except the last, which ini_errors_end() returns. */
+struct ini_errors {
+    void (*report)(void *arg, enum loom_log_level level, const char *message);
+    void *arg;
+    size_t n;
+    struct error last;
+};
+/* ini_errors_add() takes the result of a check. It records LOOM_E_CONFIG and returns 0, unless
+ * `errors` is NULL or has INI_ERRORS_MAX errors. It returns any other result unchanged. */
+int ini_errors_add(struct ini_errors *errors, int rc, struct error *error);
+/* ini_errors_end() returns rc if it is not 0, and otherwise the last recorded error, or 0. */
+int ini_errors_end(struct ini_errors *errors, int rc, struct error *error);
+
+/* ini_load() reads and parses a file into *ret. It adds invalid lines to `errors`, and skips them.
+ * On success, the caller must release *ret with ini_free().
  * Errors: LOOM_E_IO if the file cannot be read, LOOM_E_CONFIG if it is invalid, or LOOM_E_NOMEM. */
-int ini_load(const char *path, struct ini *ret, struct error *error);
-/* ini_load_text() is like ini_load() for text in memory. Messages use `name` as the file name. */
+int ini_load(const char *path, struct ini_errors *errors, struct ini *ret, struct error *error);
+/* ini_load_text() parses text in memory up to the first error. `name` appears in messages. */
 int ini_load_text(const char *name, const void *at, size_t bytes, struct ini *ret,
                   struct error *error);
 void ini_free(struct ini *ini); /* ini_free() frees the entries. It accepts a zeroed struct. */

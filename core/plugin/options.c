@@ -2,7 +2,6 @@
 #include "core/plugin/options.h"
 
 #include <ctype.h>
-#include <errno.h>
 #include <float.h>
 #include <inttypes.h>
 #include <math.h>
@@ -13,54 +12,74 @@
 
 #include "core/base/bytes.h"
 
+/* A smaller number without a unit, as in "max_memory = 512", is unlikely to mean bytes. */
+#define BARE_SIZE_MIN 65536
+#define DIGITS "0123456789"
+
 struct unit {
     const char *name;
     uint64_t factor;
 };
 /* The units for output come first, from largest to smallest, because option_format() uses the first
- * unit that divides the value. */
+ * unit that divides the value. As in Redis, k, m and g are powers of 1000, and kb, mb and gb are
+ * powers of 1024. */
 static const struct unit size_units[] = {{"TiB", 1ull << 40},
                                          {"GiB", 1ull << 30},
                                          {"MiB", 1ull << 20},
                                          {"KiB", 1ull << 10},
+                                         {"B", 1},
                                          {"", 1},
-                                         {"b", 1},
-                                         {"k", 1ull << 10},
-                                         {"kb", 1ull << 10},
-                                         {"m", 1ull << 20},
-                                         {"mb", 1ull << 20},
-                                         {"g", 1ull << 30},
-                                         {"gb", 1ull << 30},
-                                         {"t", 1ull << 40},
+                                         {"Ti", 1ull << 40},
+                                         {"Gi", 1ull << 30},
+                                         {"Mi", 1ull << 20},
+                                         {"Ki", 1ull << 10},
                                          {"tb", 1ull << 40},
+                                         {"gb", 1ull << 30},
+                                         {"mb", 1ull << 20},
+                                         {"kb", 1ull << 10},
+                                         {"t", 1000000000000},
+                                         {"g", 1000000000},
+                                         {"m", 1000000},
+                                         {"k", 1000},
                                          {NULL, 0}};
 static const struct unit ms_units[] = {{"d", 86400000}, {"h", 3600000}, {"min", 60000}, {"s", 1000},
-                                       {"ms", 1},       {"", 1},        {NULL, 0}};
+                                       {"ms", 1},       {"m", 60000},   {NULL, 0}};
 static const struct unit us_units[] = {{"d", 86400000000}, {"h", 3600000000}, {"min", 60000000},
                                        {"s", 1000000},     {"ms", 1000},      {"us", 1},
-                                       {NULL, 0}};
+                                       {"m", 60000000},    {NULL, 0}};
 static const struct unit no_units[] = {{"", 1}, {NULL, 0}};
 
 /* --- text to value ---------------------------------------------------------------------------- */
 
-/* parse_with_unit() parses decimal digits followed by one of the given units. The value 0 needs no
- * unit. */
+/* parse_with_unit() parses a decimal number followed by one of the given units. The value 0 needs
+ * no unit. Only a size is rounded, down to whole bytes, and never to 0. */
 static bool parse_with_unit(const char *text, const struct unit *units, uint64_t *ret)
 {
-    char *at;
+    const struct unit *unit = units;
+    size_t n = strspn(text, DIGITS), n_decimals = text[n] == '.' ? strspn(text + n + 1, DIGITS) : 0;
+    const char *name = text + n + (n_decimals > 0 ? n_decimals + 1 : 0);
+    uint64_t part = 0, scale = 1;
 
-    if (!isdigit((unsigned char)*text)) return false;
-    errno = 0;
-    uint64_t value = strtoull(text, &at, 10);
+    if (!bytes_to_u64(slice_of(text, n), ret) || n_decimals > 6) return false;
+    for (size_t i = 1; i <= n_decimals; i++, scale *= 10)
+        part = part * 10 + (uint64_t)(text[n + i] - '0');
+    name += strspn(name, " ");
+    while (unit->name != NULL && strcasecmp(name, unit->name) != 0) unit++;
+    if (unit->name == NULL) return *ret == 0 && part == 0 && *name == '\0';
+    part *= unit->factor;
+    if (part % scale != 0 && (units != size_units || part < scale)) return false;
+    return !__builtin_mul_overflow(*ret, unit->factor, ret) &&
+           !__builtin_add_overflow(*ret, part / scale, ret);
+}
 
-    if (errno != 0) return false;
-    while (*at == ' ') at++;
-    for (; units->name != NULL; units++)
-        if (strcasecmp(at, units->name) == 0) break;
-    if (units->name == NULL && !(value == 0 && *at == '\0')) return false;
-    if (units->name != NULL && value > UINT64_MAX / units->factor) return false;
-    *ret = units->name ? value * units->factor : 0;
-    return true;
+/* lacks_unit() is true for a plain number as a time, or as a small limit of memory or disk. */
+static bool lacks_unit(const struct loom_option *option, const char *text)
+{
+    double number = text[strspn(text, DIGITS ". ")] == '\0' ? strtod(text, NULL) : 0;
+
+    if (option->type == LOOM_OPT_SIZE)
+        return number > 0 && number < BARE_SIZE_MIN && option->max > UINT32_MAX + 1.0;
+    return number > 0 && (option->type == LOOM_OPT_MS || option->type == OPTION_US);
 }
 
 static bool parse_boolean(const char *text, bool *ret)
@@ -161,6 +180,10 @@ int option_parse(const struct loom_option *option, const char *text, struct opti
     struct option_value value = {.type = option->type};
     char form[160];
 
+    if (lacks_unit(option, text))
+        return error_set(error, LOOM_E_CONFIG, "expected a unit after the number: %s",
+                         option->type == LOOM_OPT_SIZE ? "B, KiB, MiB, GiB or TiB"
+                                                       : "ms, s, m, h or d");
     if (!parse_any(option, text, &value) || !in_range(option, &value))
         return error_set(error, LOOM_E_CONFIG, "expected %s",
                          option_accepts(option, form, sizeof form));
@@ -181,11 +204,42 @@ char *option_printable(const char *text, char *at, size_t bytes)
     return at;
 }
 
+/* mask_span() replaces the bytes from `from` to `end` with at most three stars. */
+static void mask_span(char *from, const char *end)
+{
+    size_t n = end - from < 3 ? (size_t)(end - from) : 3;
+
+    memmove((char *)memset(from, '*', n) + n, end, strlen(end) + 1);
+}
+
+char *option_mask(char *text)
+{
+    char *scheme = strstr(text, "://"), *at = strrchr(text, '@'), *word = at;
+
+    while (word != NULL && word > text && word[-1] != ' ') word--;
+    if (scheme != NULL && at != NULL && scheme < at) mask_span(scheme + 3, at);
+    else if (at != NULL && memchr(word, ':', (size_t)(at - word)) != NULL) mask_span(word, at);
+    char *query = strchr(text, '?');
+
+    if (query != NULL && memchr(query, '=', strcspn(query, " ")) != NULL)
+        mask_span(query + 1, query + strcspn(query, " "));
+    return text;
+}
+
 int option_wrap(struct error *error, const char *location, const char *section, const char *key,
                 const char *value)
 {
-    return error_wrap(error, "%.160s: [%.100s] %s = %s", location, section,
-                      PRINTABLE(OPTION_KEY_MAX + 4, key), PRINTABLE(64, value));
+    char *shown = MASKED(value != NULL ? value : "");
+    char *next = strchr(shown + strcspn(shown, " "), '=');
+
+    /* A missing line break may have joined another setting to the value. */
+    if (next != NULL) mask_span(next + 1, next + strlen(next));
+    if (error != NULL) option_mask(error->text);
+    /* No key has capital letters, but the second line of an encoded secret looks like one. */
+    if (!value && strlen(key) >= 8 && strpbrk(key, "ABCDEFGHIJKLMNOPQRSTUVWXYZ")) key = "***";
+    return error_wrap(error, "%.160s: [%.100s] %s%s%s", location, section,
+                      PRINTABLE(OPTION_KEY_MAX + 4, key), value != NULL ? " = " : "",
+                      PRINTABLE(64, shown));
 }
 
 char *option_env_name(const char *section, const char *key, char *at, size_t bytes)
@@ -259,7 +313,9 @@ bool option_is_default(const struct loom_option *option, const struct option_val
 static void format_with_unit(uint64_t value, const struct unit *units, char *at, size_t bytes)
 {
     while (units->factor > 1 && (value == 0 || value % units->factor != 0)) units++;
-    snprintf(at, bytes, "%" PRIu64 "%s", value / units->factor, value == 0 ? "" : units->name);
+    bool is_bare = value == 0 || (*units->name == 'B' && value >= BARE_SIZE_MIN);
+
+    snprintf(at, bytes, "%" PRIu64 "%s", value / units->factor, is_bare ? "" : units->name);
 }
 
 static void format_real(double value, char *at, size_t bytes)
@@ -458,7 +514,8 @@ int options_apply(const struct loom_option *table, const char *section,
         int rc = option ? option_parse(option, s->value, &value, error)
                         : options_unknown(table, s->key, error);
         if (rc != 0) {
-            option_wrap(error, s->location, section, s->key, option_shown(option, s->value));
+            option_wrap(error, s->location, section, s->key,
+                        option ? option_shown(option, s->value) : NULL);
             return rc;
         }
         if (instance != NULL) option_store(option, instance, &value);

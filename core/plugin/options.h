@@ -4,8 +4,8 @@
  * units and ranges. Configuration files, environment variables and their precedence are handled
  * elsewhere. The accepted formats are:
  *
- *   U32    16                        SIZE   4096, 64k, 64KiB, 64mb, 1g   (powers of 1024)
- *   BOOL   true false yes no on off  MS     250, 250ms, 2s, 5min, 1h, 7d
+ *   U32    16                        SIZE   512B, 64KiB, 512Mi, 1.5GiB, 64mb, 1g, 1048576
+ *   BOOL   true false yes no on off  MS     0, 250ms, 1.5s, 5m, 5min, 1h, 7d
  *          1 0                       FLOAT  0.9, 1e-3
  *   STR    any text without control characters, at most OPTION_TEXT_MAX - 1 bytes
  *
@@ -50,7 +50,7 @@ struct option_value {
 int option_parse(const struct loom_option *option, const char *text, struct option_value *ret,
                  struct error *error);
 /* option_wrap() prefixes the error message with "location: [section] key = value: ", and returns
- * the error's code. */
+ * the error's code. If the key is unknown, the value might be a secret, so pass NULL to omit it. */
 int option_wrap(struct error *error, const char *location, const char *section, const char *key,
                 const char *value);
 
@@ -60,6 +60,10 @@ static inline const char *option_shown(const struct loom_option *option, const c
 {
     return option != NULL && (option->flags & LOOM_OPTION_SECRET) && *value != '\0' ? "***" : value;
 }
+/* option_mask() replaces the credentials and the query of a URL in `text` with stars, and returns
+ * `text`. MASKED() does the same with a temporary copy of a value. */
+char *option_mask(char *text);
+#define MASKED(value) option_mask(PRINTABLE(OPTION_TEXT_MAX, value))
 /* option_setting_find() returns the last setting with this key, or NULL if there is none. */
 const struct option_setting *option_setting_find(const struct option_setting *settings, size_t n,
                                                  const char *key);

@@ -86,7 +86,7 @@ static int translate_group(char words[4][32], struct config_translation *ret, st
         /* The hard limit for subscribers does not exist if their plugin is disabled. */
         if (config_find(ret->config, class_settings[kind][i]) == NULL) continue;
         snprintf(ret->also_texts[at], sizeof ret->also_texts[at], "%" PRIu64 "%s", n[i],
-                 i == 2 ? "s" : "");
+                 i == 2 ? "s" : "B");
         ret->also[at] = (struct config_pair){slice_of_text(class_settings[kind][i]),
                                              slice_of_text(ret->also_texts[at])};
     }
@@ -602,8 +602,8 @@ static const struct config_def defs[] = {
         "The bundled plugins that are not loaded, separated by commas, for example lua, tls, "
         "cluster."),
     CONFIG_DEF("plugins", "optional_variables", STR, plugins.optional_variables, "", 0, 1024,
-        "The environment variables, separated by commas, that are ignored instead of refused if "
-        "their plugin is disabled. This is meant for the defaults of a container image."),
+        "The environment variables, separated by commas, that are silently ignored if their plugin "
+        "is disabled or unused. This is meant for the defaults of a container image."),
     CONFIG_DEF("plugins", "load", STR, plugins.load, "", 0, 2048,
         "Additional plugin files to load, separated by commas. Each is a path, or a name that "
         "is searched for in plugins.path."),

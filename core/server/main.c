@@ -15,9 +15,15 @@
 
 extern char **environ;
 
+static void print_error(void *arg, enum loom_log_level level, const char *message)
+{
+    (void)arg, (void)level;
+    fprintf(stderr, "loomcache: %s\n", message);
+}
+
 static int report_failure(const struct error *error)
 {
-    fprintf(stderr, "loomcache: %s\n", error->text);
+    print_error(NULL, LOOM_LOG_ERROR, error->text);
     return error->code == LOOM_E_CONFIG ? EXIT_CONFIG : EXIT_START;
 }
 
@@ -90,6 +96,7 @@ int main(int argc, char **argv)
 
     process_keep_arguments(argv);
     if (config_args_parse(argc, argv, &args, &error) != 0) return report_failure(&error);
+    args.errors = &(struct ini_errors){.report = print_error};
     switch (args.mode) {
     case CONFIG_HELP: config_usage(stdout); return 0;
     case CONFIG_VERSION: printf("loomcache %s\n", LOOM_VERSION); return 0;

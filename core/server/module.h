@@ -65,9 +65,9 @@ struct module {
     /* check_config() makes the checks for --check-config that a startup would make, such as reading
      * files. It runs without a server. */
     int (*check_config)(const struct config *config, struct error *error);
-    /* plugins_changed() runs after the selection of node-wide plugins or one of their options has
-     * changed (plugins.h). */
-    void (*plugins_changed)(struct server *server);
+    /* plugins_changed() starts and stops the module's node-wide plugins to match the settings. If
+     * it fails, the settings are rolled back and it runs again (plugins.h). */
+    int (*plugins_changed)(struct server *server, struct error *error);
 
     /* The following hooks run on the I/O threads. An ordinary command calls none of them. */
     /* tick() runs with the periodic housekeeping of the first I/O thread. */

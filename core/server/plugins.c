@@ -4,7 +4,7 @@
 
 #include "core/base/log.h"
 #include "core/command/command_api.h"
-#include "core/config/config_builds.h"
+#include "core/plugin/builds.h"
 #include "core/plugin/preflight.h"
 #include "core/server/module.h"
 #include "core/store/policy.h"
@@ -62,12 +62,34 @@ int plugins_apply_policy(struct server *server, struct error *error)
     return 0;
 }
 
+static pthread_t control_thread;
+
+static int update_node_wide(struct server *server, struct error *error)
+{
+    int rc = 0;
+
+    MODULES_EACH (module)
+        if (rc == 0 && module->plugins_changed != NULL) rc = module->plugins_changed(server, error);
+    return rc;
+}
+
 int plugins_apply_node_wide(struct server *server, struct error *error)
 {
-    int rc = config_choose_node_wide(server->config, error);
+    if (!pthread_equal(pthread_self(), control_thread))
+        return error_set(error, LOOM_E_STATE, "change this setting in a command of its own");
+    return config_choose_node_wide(server->config, update_node_wide, error);
+}
 
-    if (rc == 0) STORE_RELAXED(server->plugins_changed, true);
-    return rc;
+/* restart_plugin() replaces a running instance with one that has the present options. A rollback
+ * passes no error, and needs no pre-flight check. */
+static int restart_plugin(struct server *server, const struct plugin *plugin, struct error *error)
+{
+    size_t n;
+    const struct option_setting *all =
+        config_settings(server->config, plugin->kind, plugin->name, &n);
+    int rc = error != NULL ? preflight_run(plugin, all, n, error) : 0;
+
+    return rc != 0 ? rc : plugins_apply_node_wide(server, error);
 }
 
 /* restart_policy() swaps a policy with a new instance of itself, which has the present options. */
@@ -98,6 +120,8 @@ int plugins_apply_option(struct server *server, const struct config_key *key, st
     int rc = config_check_plugin(server->config, plugin, error);
 
     if (rc != 0) return rc;
+    if (plugin_is_node_wide(plugin) && !(option->flags & LOOM_OPTION_LIVE))
+        return restart_plugin(server, plugin, error);
     if (plugin->kind != PLUGIN_EVICTION) STORE_RELAXED(server->plugins_changed, true);
     else if (!(option->flags & LOOM_OPTION_LIVE)) return restart_policy(server, plugin, error);
     else if (store_change_option(server->store, plugin, option, &key->value) != 0)
@@ -107,15 +131,12 @@ int plugins_apply_option(struct server *server, const struct config_key *key, st
 
 /* ---- the control thread's part --------------------------------------------------------------- */
 
-void plugins_revert_setting(struct server *server, const char *key, const char *running,
-                            const struct error *why)
+int plugins_settle(struct server *server, struct error *error)
 {
-    const struct config_pair pair = {slice_of_text(key), slice_of_text(running)};
-    struct error error;
+    int rc = update_node_wide(server, error);
 
-    LOG_ERROR("plugin", "plugin swap failed: %s. %s remains \"%s\"", why->text, key, running);
-    if (config_set_loaded(server->config, &pair, &error) != 0)
-        LOG_ERROR("plugin", "%s", error.text);
+    if (rc != 0) LOG_ERROR("plugin", "a configured plugin is not running: %s", error->text);
+    return rc;
 }
 
 static void on_plugins_timer(uv_timer_t *timer)
@@ -124,7 +145,7 @@ static void on_plugins_timer(uv_timer_t *timer)
     uint32_t n = store_n_partitions(server->store), n_steps = 0;
 
     if (__atomic_exchange_n(&server->plugins_changed, false, __ATOMIC_RELAXED))
-        MODULES_NOTIFY(plugins_changed, server);
+        plugins_settle(server, &(struct error){0});
     for (uint32_t i = 0; i < n && n_steps < STEPS_PER_ITERATION; i++) {
         server->next_to_swap = (server->next_to_swap + 1) % n;
         n_steps += store_swap_step(server->store, server->next_to_swap, clock_unix_ms());
@@ -156,6 +177,7 @@ int plugins_open(struct server *server, struct error *error)
 {
     int rc = 0;
 
+    control_thread = pthread_self();
     server->plugin_now_ms = clock_unix_ms();
     for (size_t i = 0; rc == 0 && i < server->config->n_commands; i++)
         rc = open_commands(server, server->config->command_plugins[i], error);

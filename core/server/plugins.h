@@ -3,10 +3,10 @@
  *
  * A swap is a change of eviction.policy, discovery.plugin or exporter.plugins, so CONFIG SET,
  * PLUGIN SWAP and SIGHUP all use these functions. The setter loads the plugin, calls its
- * validate_options(), and runs a pre-flight check in a separate process (preflight.h). A new
- * eviction policy is started before the setter returns. The control thread does the rest. It moves
- * the entries to the new policy in steps (store/policy.h), and notifies the modules, which start
- * and stop their node-wide plugins to match the settings. */
+ * validate_options(), and runs a pre-flight check in a separate process (preflight.h). The new
+ * plugin is started before the setter returns, so a failure rolls the whole change back. The
+ * control thread then moves the entries to a new eviction policy in steps (store/policy.h). Only
+ * that thread can change the settings of discovery plugins and exporters, which live on it. */
 #ifndef CORE_SERVER_PLUGINS_H
 #define CORE_SERVER_PLUGINS_H
 
@@ -25,10 +25,9 @@ void plugins_close(struct server *server);
  * configuration's lock must be held. */
 struct store_policy plugins_policy(const struct config *config);
 
-/* plugins_revert_setting() handles a node-wide plugin that failed to start. It logs the error, and
- * sets the key back to `running`, the names of the plugins that still run. [control] */
-void plugins_revert_setting(struct server *server, const char *key, const char *running,
-                            const struct error *why);
+/* plugins_settle() makes the node-wide plugins match the settings, and logs a failure. After a
+ * change, it restarts a plugin that was stopped for a replacement that then failed. [control] */
+int plugins_settle(struct server *server, struct error *error);
 
 /* These functions are setters of configuration keys (see config_table.h). */
 int plugins_apply_policy(struct server *server, struct error *error);

@@ -12,6 +12,7 @@
 #include "core/server/loop.h"
 #include "core/server/module.h"
 #include "core/server/notify.h"
+#include "core/server/plugins.h"
 #include "core/server/shutdown.h"
 #include "core/server/watchdog.h"
 
@@ -88,6 +89,7 @@ static void on_hangup(uv_signal_t *handle, int number)
         event.outcome = AUDIT_FAILED;
         audit_report(runner->server, &event, "SIGHUP: the configuration is invalid");
     }
+    plugins_settle(runner->server, &error);
     MODULES_NOTIFY(reload, runner->server);
 }
 

@@ -33,7 +33,7 @@ def main(directory):
             assert wire.ask("PLUGIN", "SWAP", "discovery", "listfile_rs", "path", str(others)) == "OK"
             node.wait_log("2 peers")
             assert wire.ask("PLUGIN", "SWAP", "exporter", "mine", "port", port) == "OK"
-            until(lambda: wire.ask("PLUGIN", "INFO", "prometheus")[15] == 0, "the old exporter to end")
+            assert wire.ask("CONFIG", "GET", "exporter.plugins")[1] == b"prometheus,mine"
             page = json.loads(node.http("/metrics.json", port)[1])
             assert page["loomcache_plugin_mine_evicted_bytes_total kind='eviction'"]
             assert wire.ask("CONFIG", "SET", "exporter.mine.prefix", "process_") == "OK"

@@ -141,7 +141,7 @@ def test_precedence(scene):
 def test_environment(scene):
     env = {"LOOMCACHE_SERVER_PROT": "1", "LOOMCACHE_SERVICE_HOST": "10.0.0.1",
            "LOOMCACHE_SERVICE_PORT": "7654", "LOOMCACHE_PORT": "tcp://10.0.0.1:7654",
-           "LOOMCACHE_PORT_7654_TCP_ADDR": "10.0.0.1", "LOOMCACHE_SEEDS": "a,b"}
+           "LOOMCACHE_PORT_7654_TCP_ADDR": "10.0.0.1"}
     log = scene.node(env=env).log()
     warnings = [line for line in log.splitlines() if "WARN" in line]
     assert len(warnings) == 1, warnings

@@ -127,20 +127,23 @@ def test_settings_of_a_disabled_plugin_are_refused(scene):
                                          f"plugins.disable={disabled}"], text=True).splitlines()
         return {(row["section"], row["key"]) for row in map(json.loads, lines) if row["type"] == "option"}
 
+    required = {"file": ("--set", "storage.file.dir=values")}  # Its absence would be a second error.
+
     def check(name, section, key, value):
         expected = f"needs plugin {name} ({file_of(name)}), which is disabled. Remove the setting, or remove {name} "
         file = scene.file("node.ini", f"[plugins]\ndisable = {with_dependents(name)}\n[{section}]\n{key} = {value}\n")
-        said = refusal(scene, file)
+        said = refusal(scene, file, *required.get(value, ()))
         assert expected in said and f"node.ini:4: [{section}] {key}" in said and "hunter2" not in said, said
         variable = f"LOOMCACHE_{section}_{key}".upper().replace(".", "_")
-        said = refusal(scene, "--set", f"plugins.disable={with_dependents(name)}", env={variable: value})
+        said = refusal(scene, "--set", f"plugins.disable={with_dependents(name)}", *required.get(value, ()),
+                       env={variable: value})
         assert expected in said and variable in said, said
     for name in (name for name in INTERNAL_PLUGINS if name not in REQUIRED):
         for section, key in settings(NEEDED_BY.get(name, "")) - settings(with_dependents(name)):
             check(name, section, key, "hunter2")
     for name, section, key, value in [
             ("wal", "server", "persistence_enabled", "true"), ("tiering", "storage", "backend", "file"),
-            ("cluster", "discovery", "plugin", "dns"), ("cluster", "discovery.dns", "name", "peers"),
+            ("cluster", "discovery", "plugin", "env"), ("cluster", "discovery.dns", "name", "peers"),
             ("monitoring", "exporter", "plugins", "prometheus"), ("monitoring", "exporter.prometheus", "port", "1")]:
         check(name, section, key, value)
     assert "needs plugin cluster" in refusal(scene, "--set", "plugins.disable=cluster", env={"LOOMCACHE_NODES": "a"})

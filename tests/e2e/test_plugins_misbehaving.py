@@ -128,9 +128,8 @@ def test_a_swap_to_what_fails_its_trial_leaves_the_old_one(scene):
         assert "missing required setting [eviction.wrong] how" in wire.ask("CONFIG", "SET", "eviction.policy", "wrong")
         assert wire.ask("CONFIG", "GET", "eviction.policy")[1] == b"wtinylfu" and set(fill(wire, 200)) == {"OK"}
         assert "SIGSEGV; stack: init() of exporter" in wire.ask("PLUGIN", "SWAP", "exporter", "dying")
-        assert wire.ask("PLUGIN", "SWAP", "exporter", "wrong") == "OK"  # Only its init() fails.
-        until(lambda: wire.ask("CONFIG", "GET", "exporter.plugins")[1] == b"prometheus", "the swap to be taken back")
-        assert "it does not like it here" in node.log() and node.metrics()
+        assert "it does not like it here" in wire.ask("PLUGIN", "SWAP", "exporter", "wrong")  # Only its init() fails.
+        assert wire.ask("CONFIG", "GET", "exporter.plugins")[1] == b"prometheus" and node.metrics()
 
 
 def test_check_config_names_file_line_and_option_but_no_secret(scene):

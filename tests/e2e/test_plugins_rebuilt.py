@@ -92,6 +92,12 @@ def test_a_faulty_build_leaves_the_old_one(scene):
         assert done.returncode != 0 and "not start" in done.stderr, done
         author.runs(kind, "1")
         assert author.ask("CONFIG", "GET", f"{kind}.mine.option*") == [f"{kind}.mine.option_a".encode(), b"9"]
+    n_refusals = author.node.log().count("previous build of a plugin is still in use")
+    author.node.process.send_signal(signal.SIGHUP)
+    until(lambda: author.node.log().count("previous build of a plugin is still in use") > n_refusals, "the reload")
+    assert "not start" in author.ask("PLUGIN", "LOAD", "mine.so")
+    for kind in KINDS:
+        author.runs(kind, "1")
     author.build("2")
     for kind in KINDS:
         assert author.ask("PLUGIN", "SWAP", kind, "mine") == "OK"

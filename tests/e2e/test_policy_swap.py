@@ -108,7 +108,7 @@ def test_refusals_change_nothing_and_the_file_follows(scene):
             assert why in wire.ask("PLUGIN", "SWAP", *words), words
         assert "invalid name" in wire.ask("PLUGIN", "LOAD", "/lib/x.so")
         assert wire.ask("PLUGIN", "LOAD", "eviction_arc.so") == "OK"
-        assert "cannot be changed" in wire.ask("CONFIG", "SET", "exporter.prometheus.path", "/other")
+        assert "path = other" in wire.ask("CONFIG", "SET", "exporter.prometheus.path", "other")
         assert info(wire, "maxmemory_policy") == "allkeys-lru"
         swap(wire, "lfu", "samples", 9)
         assert wire.ask("CONFIG", "SET", "eviction.lfu.samples", 11) == "OK" and wire.ask("CONFIG", "REWRITE") == "OK"
@@ -148,10 +148,10 @@ def test_a_cluster_node_after_node(scene):
         assert done.returncode != 0 and "the policy does not hold" in done.stderr, done
         assert not any("eviction policy changed: now wrong" in node.log() for node in cluster.nodes)
         done = swap_all(cluster, "exporter", "wrong")
-        assert done.returncode != 0 and "did not start" in done.stderr, done
+        assert done.returncode != 0 and "it does not like it here" in done.stderr, done
         assert sum("does not like it here" in node.log() for node in cluster.nodes) == 1
         done = swap_all(cluster, "exporter", "statsd")
-        assert done.returncode == 0 and done.stdout.count("exporter is statsd") == 3, done
+        assert done.returncode == 0 and done.stdout.count("exporter statsd is running") == 3, done
         done = swap_all(cluster, "eviction", "arc")
         assert done.returncode == 0 and done.stdout.count("eviction is arc") == 3, done
         assert set(fill(wire, range(1000, 2000))) == {"OK"}

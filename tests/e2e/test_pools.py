@@ -306,7 +306,7 @@ def test_a_queue_survives_changes_of_the_node_and_its_section_together(scene):
         assert info(queue)["maxmemory_policy"] == "noeviction"
         reload(within.format("none"), "[database.1] policy = none was applied")
         reload(without, "[eviction] policy = none was applied")
-        adding = ("eviction.policy", "lru", "database.1.max_memory", 1000, "database.1.policy")
+        adding = ("eviction.policy", "lru", "database.1.max_memory", "1000B", "database.1.policy")
         removing = ("database.1.max_memory", 0, "database.1.policy", "", "eviction.policy")
         for words in ((*adding, "noen"), (*adding, "none"), (*removing, "noen"), (*removing, "none")):
             assert (other.ask("CONFIG", "SET", *words) == "OK") == (words[-1] == "none")

@@ -52,15 +52,20 @@ static void check_values(const struct ini_entry *entry)
 /* Written out plainly, the same entries are read. */
 static void check_again(const struct ini *ini, size_t size)
 {
-    size_t capacity = size + ini->n * (INI_NAME_MAX + 8) + 1, used = 0;
+    size_t capacity = size + ini->n * (INI_NAME_MAX + 10) + 1, used = 0;
     char *text = malloc(capacity);
     struct error error = {0};
     struct ini again;
 
     ASSERT(text != NULL);
-    for (size_t i = 0; i < ini->n; i++)
-        used += (size_t)snprintf(text + used, capacity - used, "[%s]\n%s=%s\n", ini->entries[i].section,
-                                 ini->entries[i].key, ini->entries[i].value);
+    for (size_t i = 0; i < ini->n; i++) {
+        const struct ini_entry *entry = &ini->entries[i];
+        /* A value with both kinds of quotes cannot have been quoted. */
+        const char *quote = !strchr(entry->value, '"') ? "\"" : !strchr(entry->value, '\'') ? "'" : "";
+
+        used += (size_t)snprintf(text + used, capacity - used, "[%s]\n%s=%s%s%s\n", entry->section, entry->key, quote,
+                                 entry->value, quote);
+    }
     ASSERT(used < capacity);
     ASSERT(ini_load_text("again.ini", text, used, &again, &error) == 0);
     ASSERT(again.n == ini->n);

@@ -128,54 +128,23 @@ int plugin_run_new(struct link *link, const struct ctl_args *args, struct error 
 
 /* ---- swap ------------------------------------------------------------------------------------ */
 
-/* ask_unstarted() sets *ret to 1 while an exporter or discovery plugin has not started. Such a
- * plugin starts after the reply to PLUGIN SWAP, and the node reverts the setting, or returns to
- * the previous build, if the start fails. */
-static int ask_unstarted(struct link *link, const char *kind, const char *name, uint64_t *ret,
-                         struct error *error)
-{
-    const char *key = strcasecmp(kind, "exporter") == 0 ? "exporter.plugins" : "discovery.plugin";
-    char full[128];
-    redisReply *info = NULL, *setting = NULL;
-
-    snprintf(full, sizeof full, "%s.%s", kind, name);
-    int rc = link_ask(link, WORDS("PLUGIN", "INFO", full), &info, error);
-
-    if (rc == 0) rc = link_ask(link, WORDS("CONFIG", "GET", key), &setting, error);
-    const redisReply *n = rc == 0 ? link_field(info, "instances", REDIS_REPLY_INTEGER) : NULL;
-    const redisReply *chosen = rc == 0 ? link_field(setting, key, REDIS_REPLY_STRING) : NULL;
-
-    if (n == NULL || chosen == NULL)
-        rc = rc != 0 ? rc : link_unexpected(link, "PLUGIN INFO", error);
-    else if (strcmp(chosen->str, name) != 0 ||
-             link_field(info, "file-changed", REDIS_REPLY_INTEGER) != NULL)
-        rc = error_set(error, LOOM_E_CONFIG,
-                       "swap failed on %s: %s %s did not start. See the node's log for the reason",
-                       link->where, kind, name);
-    else *ret = n->integer == 0;
-    freeReplyObject(info);
-    freeReplyObject(setting);
-    return rc;
-}
-
 static int swap_at_node(struct link *link, const struct ctl_args *args, struct error *error)
 {
     bool is_policy = strcasecmp(args->words[0], "eviction") == 0;
-    uint64_t left = 1;
+    uint64_t left = is_policy; /* Any other plugin has started when the node replies. */
     int rc = link_run(link, WORDS("PLUGIN", "SWAP", args->words[0], args->words[1]), error);
 
     for (uint32_t n = 0; rc == 0 && left > 0; n++) {
         if (n == SWAP_POLLS_MAX)
             return error_set(error, LOOM_E_TIMEOUT, "swap timed out on %s", link->where);
         usleep(POLL_INTERVAL_US);
-        rc = is_policy ? link_ask_info(link, "loomcache", "eviction_swap_left", &left, error)
-                       : ask_unstarted(link, args->words[0], args->words[1], &left, error);
-        bool is_moving = rc == 0 && is_policy && left > 0;
-
-        if (is_moving && n % 10 == 9)
+        rc = link_ask_info(link, "loomcache", "eviction_swap_left", &left, error);
+        if (rc == 0 && left > 0 && n % 10 == 9)
             fprintf(stderr, "%s: %" PRIu64 " entries left to move\n", link->where, left);
     }
-    if (rc == 0) printf("%s: %s is %s\n", link->where, args->words[0], args->words[1]);
+    if (rc == 0 && strcasecmp(args->words[0], "exporter") == 0)
+        printf("%s: exporter %s is running\n", link->where, args->words[1]);
+    else if (rc == 0) printf("%s: %s is %s\n", link->where, args->words[0], args->words[1]);
     return rc;
 }
 

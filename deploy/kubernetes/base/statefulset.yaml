@@ -65,6 +65,9 @@ spec:
           value: loomcache-headless
         - name: LOOMCACHE_DISCOVERY_KUBERNETES_SERVICE
           value: loomcache-headless
+        - name: LOOMCACHE_PLUGINS_OPTIONAL_VARIABLES
+          value: LOOMCACHE_DISCOVERY_DNS_NAME, LOOMCACHE_DISCOVERY_KUBERNETES_SERVICE, LOOMCACHE_NODES,
+            LOOMCACHE_HEALTH_BIND, LOOMCACHE_EXPORTER_PROMETHEUS_BIND, LOOMCACHE_PERSISTENCE_DIR
         - name: LOOMCACHE_NODES
           value: loomcache-0=loomcache-0.loomcache-headless:7654, loomcache-1=loomcache-1.loomcache-headless:7654,
             loomcache-2=loomcache-2.loomcache-headless:7654

@@ -243,8 +243,11 @@ static int parse_element(struct peers *peers, struct element *e, const char *at,
 {
     int rc;
 
-    set_printable_text(e, at, bytes);
+    bool has_login = memchr(at, '@', bytes) != NULL;
+
+    set_printable_text(e, has_login ? "***" : at, has_login ? strlen("***") : bytes);
     e->port = 0;
+    if (has_login) return REFUSE(e, "an address cannot have a user name or a password");
     if (bytes == 0) return REFUSE(e, "there is nothing between the commas");
     if (bytes >= sizeof e->text) return REFUSE(e, "the element is too long");
     snprintf(e->text, sizeof e->text, "%.*s", (int)bytes, at);

@@ -4,6 +4,7 @@
 
 #include "core/server/conn.h"
 #include "core/server/module.h"
+#include "plugins/internal/admin/control.h"
 #include "plugins/internal/admin/socket.h"
 #include "plugins/internal/cluster/settings/api.h"
 
@@ -21,6 +22,7 @@ struct pause { /* The module's state for CLIENT PAUSE. The deadline is server->p
 struct admin {
     struct pause pause;
     struct admin_socket socket;
+    struct control_queue control;
 };
 
 static inline struct admin *admin_of(const struct server *server)
@@ -46,8 +48,13 @@ void origins_surveyed(struct server *server, struct loom_slice question, struct 
 
 /* config_rewrite() implements CONFIG REWRITE. It writes the values changed by CONFIG SET to the
  * configuration file, and preserves comments and order. The file is replaced atomically by a
- * rename. */
+ * rename. If the environment or the command line overrides a written value, it returns an error
+ * that names the key, although the file has been written. */
 int config_rewrite(struct config *config, struct error *error);
+/* These functions warn about the settings that other settings leave without effect, at startup and
+ * after SIGHUP (config_unused.c). */
+void unused_settings_warn(struct config *config);
+void unused_settings_log(struct server *server);
 /* command_line_run() implements command_line_service.run() of core/server/service.h. */
 int command_line_run(const struct config_args *args, struct config *config, FILE *out,
                      struct error *error);

@@ -113,7 +113,7 @@ static void translate_for_database(struct config_pair *pair, uint8_t db, struct 
         to->value[i] = (char)tolower((unsigned char)pair->value.data[i]);
     to->value[pair->value.len] = '\0';
     if (!is_policy && !config_redis_size(to->value, &bytes)) return;
-    if (!is_policy) snprintf(to->value, sizeof to->value, "%" PRIu64, bytes);
+    if (!is_policy) snprintf(to->value, sizeof to->value, "%" PRIu64 "B", bytes);
     pair->value = slice_of_text(to->value);
 }
 
@@ -139,7 +139,7 @@ static void run_set(struct call *call)
     for (size_t i = 0; i < n && store_pool(call->store, call->session->db)->index != POOL_SHARED;
          i++)
         translate_for_database(&pairs[i], call->session->db, own);
-    code = config_set(server_of(call)->config, pairs, n, &at, &error);
+    code = control_set(server_of(call), pairs, n, &at, &error);
     if (code == 0) reply_ok(call->reply);
     else if (code == CONFIG_E_AGREEMENT) admin_settings()->set(call, pairs, n);
     else reply_refused(call, call->argv[2 + 2 * (at < n ? at : n - 1)], code, &error);

@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/config/config_table.h"
+#include "core/config/config_builds.h"
 #include "core/plugin/attribution.h"
 #include "core/plugin/builds.h"
 #include "core/plugin/bundled.h"
@@ -52,8 +52,7 @@ static void gather(void *arg, const struct plugin_instance *instance)
     struct gathered *g = arg;
     int64_t bytes = LOAD_RELAXED(instance->used_bytes);
 
-    /* loomctl takes an instance as proof that a swap has succeeded. */
-    if (instance->plugin != g->plugin || LOAD_RELAXED(instance->is_starting)) return;
+    if (instance->plugin != g->plugin) return;
     g->n_instances++;
     g->n_faults += LOAD_RELAXED(instance->n_faults);
     if (bytes > 0) g->bytes += (uint64_t)bytes;
@@ -87,7 +86,7 @@ static void reply_options(struct reply *reply, const struct config *config,
         const struct config_key *key = config_find_in(config, plugin->section, option->key);
 
         reply_pair_text(reply, option->key,
-                        option_shown(option, key ? key->text : option->default_value));
+                        MASKED(option_shown(option, key ? key->text : option->default_value)));
     }
 }
 
@@ -205,20 +204,64 @@ static int check_started(const struct config *config, const char *file, struct e
     return 0;
 }
 
+/* load_file() also adds the file to plugins.load, so that CONFIG REWRITE saves it. */
+static int load_file(struct config *config, void *arg, struct error *error)
+{
+    const char *file = arg;
+    char files[OPTION_TEXT_MAX + OPTION_KEY_MAX * 2 + 2];
+    int rc = 0;
+
+    config_lock(config);
+    struct config_key *key = config_find(config, "plugins.load");
+    bool is_new = !option_lists_word(key->text, file);
+
+    snprintf(files, sizeof files, "%s%s%s", key->text, *key->text ? ", " : "", file);
+    if (is_new && option_parse(&key->def.option, files, &(struct option_value){0}, error) != 0)
+        rc = error_wrap(error, "cannot add %s to [plugins] load", file);
+    if (rc == 0) rc = registry_load(config->registry, file, error);
+    if (rc == 0) rc = config_adopt_plugins(config, error);
+    if (rc == 0) rc = config_settle_builds(config, config_renew_file(config, file, error), error);
+    if (rc == 0 && is_new && (rc = config_correct_text(config, key->name, files, error)) == 0)
+        key->origin = CONFIG_FROM_CLIENT;
+    if (rc == 0) rc = check_started(config, file, error);
+    config_unlock(config);
+    return rc;
+}
+
 static void run_plugin_load(struct call *call)
 {
-    struct config *config = server_of(call)->config;
     char file[OPTION_KEY_MAX * 2];
     struct error error;
 
     if (!take_word(call, 2, file)) return;
-    config_lock(config);
-    int rc = config_load_file(config, file, &error);
-
-    if (rc == 0) rc = check_started(config, file, &error);
-    config_unlock(config);
-    if (rc == 0) reply_ok(call->reply);
+    if (control_run(server_of(call), load_file, file, &error) == 0) reply_ok(call->reply);
     else call_error(call, "%s", error.text);
+}
+
+/* The pairs of a swap. The last one selects the plugin. */
+struct swap_pairs {
+    struct config_pair *all;
+    size_t n, *ret_at;
+};
+
+/* set_node_wide() adds an exporter to the others, and renews only the named plugin. */
+static int set_node_wide(struct config *config, void *arg, struct error *error)
+{
+    const struct swap_pairs *pairs = arg;
+    struct config_pair *choice = &pairs->all[pairs->n - 1];
+    char names[OPTION_TEXT_MAX];
+
+    config_lock(config);
+    const char *listed = config->exporter.plugins, *name = choice->value.data;
+    bool is_new = !option_lists_word(listed, name);
+    int rc = config_renew_named(config, choice, error);
+
+    snprintf(names, sizeof names, "%s%s%s", listed, is_new && *listed != '\0' ? "," : "",
+             is_new ? name : "");
+    if (slice_is(choice->name, "exporter.plugins")) choice->value = slice_of_text(names);
+    if (rc == 0) rc = config_set_loaded(config, pairs->all, pairs->n, pairs->ret_at, error);
+    config_unlock(config);
+    return rc;
 }
 
 /* swap_plugin() sets the plugin's options and the setting that selects it in one atomic CONFIG
@@ -234,7 +277,7 @@ static int swap_plugin(struct call *call, enum plugin_kind kind, const char *nam
     struct config_pair pairs[SWAP_OPTIONS_MAX + 1];
     char keys[SWAP_OPTIONS_MAX][CONFIG_NAME_MAX];
     const struct plugin *plugin = NULL;
-    size_t n = 0, at;
+    size_t n = 0, at = SWAP_OPTIONS_MAX;
 
     if (choosers[kind] == NULL)
         return error_set(
@@ -252,8 +295,11 @@ static int swap_plugin(struct call *call, enum plugin_kind kind, const char *nam
         pairs[n] = (struct config_pair){slice_of_text(keys[n]), options[i + 1]};
     }
     pairs[n++] = (struct config_pair){slice_of_text(choosers[kind]), slice_of_text(name)};
-    if (rc == 0 && (rc = config_set(config, pairs, n, &at, error)) != 0 && at + 1 < n)
-        error_wrap(error, "%s", keys[at]);
+    if (rc == 0 && kind == PLUGIN_EVICTION) rc = config_set(config, pairs, n, &at, error);
+    else if (rc == 0)
+        rc =
+            control_run(server_of(call), set_node_wide, &(struct swap_pairs){pairs, n, &at}, error);
+    if (rc != 0 && at + 1 < n) error_wrap(error, "%s", keys[at]);
     if (rc == CONFIG_E_AGREEMENT) admin_settings()->set(call, pairs, n);
     return rc;
 }
@@ -298,8 +344,8 @@ const struct command plugin_subcommands[] = {
                "Loads a shared object from plugins.path, so that its plugins can be selected."),
     SUBCOMMAND("swap", run_plugin_swap, -4, COMMAND_NO_SLOWLOG,
                "kind name [option value [option value ...]]",
-               "Replaces the eviction policy of every node, or this node's discovery plugin or "
-               "exporter."),
+               "Replaces the eviction policy of every node, or this node's discovery plugin, or "
+               "starts one exporter beside the others."),
     CMD_END,
 };
 

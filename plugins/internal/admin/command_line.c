@@ -258,10 +258,12 @@ static int check_configuration(const struct config_args *args, const struct conf
                                FILE *out, struct error *error)
 {
     /* The commands come first, because ACL rules name them. */
-    if (check_commands(config, error) != 0) return LOOM_E_CONFIG;
+    int rc = check_commands(config, error);
+
     MODULES_EACH (module)
-        if (module->check_config != NULL && module->check_config(config, error) != 0)
-            return LOOM_E_CONFIG;
+        if (rc == 0 && module->check_config != NULL && module->check_config(config, error) != 0)
+            rc = ini_errors_add(args->errors, LOOM_E_CONFIG, error);
+    if (ini_errors_end(args->errors, rc, error) != 0) return LOOM_E_CONFIG;
     fprintf(out, "%s: valid (eviction %s, storage %s, discovery %s, %zu exporters)\n",
             args->file ? args->file : "defaults", config->eviction_plugin->name,
             config->storage.backend, config->discovery_plugin->name, config->n_exporters);

@@ -41,15 +41,30 @@ static bool line_sets_key(struct loom_slice line, const char *name)
     return slice_equal_text(ini_strip(slice_of(line.data, n)), name);
 }
 
-static void draft_set(struct draft *draft, const struct config_key *key)
+/* quote_for() returns the quote that a value needs in the file, or "" if it needs none. */
+static const char *quote_for(const char *value)
+{
+    if (*value == '\0' || (strchr(" ;#='\"", *value) == NULL && value[strlen(value) - 1] != ' ' &&
+                           strstr(value, " ;") == NULL && strstr(value, " #") == NULL))
+        return "";
+    return strchr(value, '"') != NULL ? "'" : "\"";
+}
+
+static int draft_set(struct draft *draft, const struct config_key *key, struct error *error)
 {
     const char *name = key->def.option.key, *section_end = NULL, *comment_end = NULL, *at;
     char header[2 * OPTION_KEY_MAX], setting[OPTION_TEXT_MAX + 64], added[LINE_MAX_BYTES];
     struct loom_slice rest = slice_of(draft->at, draft->bytes);
     bool in_section = false;
 
+    if (*quote_for(key->text) == '\'' && strchr(key->text, '\'') != NULL)
+        return error_set(error, LOOM_E_CONFIG,
+                         "cannot write the value of [%s] %s to an INI file: it needs quotes, but "
+                         "contains both kinds of quotes",
+                         key->def.section, name);
     snprintf(header, sizeof header, "[%s]", key->def.section);
-    snprintf(setting, sizeof setting, "%s =%s%s", name, *key->text ? " " : "", key->text);
+    snprintf(setting, sizeof setting, "%s =%s%s%s%s", name, *key->text ? " " : "",
+             quote_for(key->text), key->text, quote_for(key->text));
     while (rest.len > 0) {
         struct loom_slice whole = slice_cut(&rest, '\n'), line = ini_strip(whole);
         if (line.len > 0 && *line.data == '[') in_section = slice_equal_text(line, header);
@@ -61,7 +76,7 @@ static void draft_set(struct draft *draft, const struct config_key *key)
             comment_end = rest.data;
         if (!line_sets_key(line, name)) continue;
         draft_replace(draft, line, setting);
-        return;
+        return 0;
     }
     at = comment_end ? comment_end : section_end ? section_end : rest.data;
     const char *line_end = at > draft->at && at[-1] != '\n' ? "\n" : "";
@@ -70,6 +85,7 @@ static void draft_set(struct draft *draft, const struct config_key *key)
     if (section_end != NULL) snprintf(added, sizeof added, "%s%s\n", line_end, setting);
     else snprintf(added, sizeof added, "%s%s%s\n%s\n", line_end, gap, header, setting);
     draft_replace(draft, slice_of(at, 0), added);
+    return 0;
 }
 
 /* draft_read_back() parses the new text, and verifies that it yields every changed value. */
@@ -84,9 +100,7 @@ static int draft_read_back(const struct draft *draft, const struct config *confi
         if (key->origin != CONFIG_FROM_CLIENT || key->def.section == NULL) continue;
         const struct ini_entry *entry = ini_find(&ini, key->def.section, key->def.option.key);
         if (entry != NULL && strcmp(entry->value, key->text) == 0) continue;
-        rc = error_set(error, LOOM_E_CONFIG,
-                       "cannot write the value of [%s] %s to an INI file: leading or trailing "
-                       "whitespace, or a ';' after whitespace, would be lost",
+        rc = error_set(error, LOOM_E_CONFIG, "cannot write the value of [%s] %s to an INI file",
                        key->def.section, key->def.option.key);
     }
     ini_free(&ini);
@@ -102,21 +116,64 @@ static int draft_install(const struct draft *draft, const char *path, struct err
     return error_set(error, LOOM_E_IO, "cannot %s %.300s: %s", step, path, strerror(-rc));
 }
 
-/* rewrite_adopt() marks a rewritten value as coming from the file. The next reload then sees no
- * change, unless the environment or the command line overrides the key. */
-static int rewrite_adopt(struct config_key *key, const struct ini *sources, struct error *error)
+/* overriding_entry() returns the entry of the environment or the command line that gives the key
+ * another value at the next start, or NULL. */
+static const struct ini_entry *overriding_entry(const struct config *config,
+                                                const struct config_key *key)
 {
-    if (key->origin != CONFIG_FROM_CLIENT || key->def.section == NULL) return 0;
-    const struct ini_entry *entry = ini_find(sources, key->def.section, key->def.option.key);
+    const struct ini_entry *entry =
+        ini_find(config_sources(config), key->def.section, key->def.option.key);
+    struct option_value value;
 
-    if (entry == NULL || entry->rank == CONFIG_FROM_FILE) {
-        char *copy = mem_strdup(MEM_CONFIG, key->text);
-        if (copy == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
-        mem_free(MEM_CONFIG, key->loaded);
-        key->loaded = copy;
-    }
+    if (entry == NULL || entry->rank <= CONFIG_FROM_FILE || strcmp(entry->value, key->text) == 0)
+        return NULL;
+    bool is_equal = option_parse(&key->def.option, entry->value, &value, NULL) == 0 &&
+                    option_equal(&value, &key->value);
+
+    return is_equal ? NULL : entry;
+}
+
+/* rewrite_adopt() marks a rewritten value as coming from the file. The next reload then sees no
+ * change. */
+static int rewrite_adopt(struct config_key *key, struct error *error)
+{
+    char *copy = mem_strdup(MEM_CONFIG, key->text);
+
+    if (copy == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
+    mem_free(MEM_CONFIG, key->loaded);
+    key->loaded = copy;
     key->origin = CONFIG_FROM_FILE;
     return 0;
+}
+
+/* rewrite_finish() adopts the written values, and fails if a restart would lose one of them. Such a
+ * key remains a client's change, so that the next rewrite reports it again. The reply is an error,
+ * because client libraries either compare a status with "OK" or discard it. */
+static int rewrite_finish(struct config *config, struct error *error)
+{
+    struct config_key *key;
+    char list[340] = "";
+    size_t n = 0, used = 0;
+
+    for (size_t i = 0; (key = config_key_at(config, i)) != NULL; i++) {
+        if (key->origin != CONFIG_FROM_CLIENT || key->def.section == NULL) continue;
+        const struct ini_entry *entry = overriding_entry(config, key);
+
+        if (entry == NULL && rewrite_adopt(key, error) != 0) return LOOM_E_NOMEM;
+        /* A replicated cluster keeps the agreed value across restarts. */
+        if (entry == NULL ||
+            (config_needs_agreement(config, key) && config->node.mode == NODE_REPLICATED))
+            continue;
+        if (used < sizeof list)
+            used += (size_t)snprintf(list + used, sizeof list - used, "%s%s (%s)",
+                                     n > 0 ? ", " : "", key->name, entry->location);
+        n++;
+    }
+    if (n == 0) return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "the file was written, but a restart will override %zu of its values: %s%s. "
+                     "Change or remove these overrides",
+                     n, list, used < sizeof list ? "" : "...");
 }
 
 int config_rewrite(struct config *config, struct error *error)
@@ -137,11 +194,11 @@ int config_rewrite(struct config *config, struct error *error)
     config_lock(config);
     rc = ini_read(path, draft.at, &draft.bytes, error);
     for (size_t i = 0; rc == 0 && (key = config_key_at(config, i)) != NULL; i++)
-        if (key->origin == CONFIG_FROM_CLIENT && key->def.section != NULL) draft_set(&draft, key);
+        if (key->origin == CONFIG_FROM_CLIENT && key->def.section != NULL)
+            rc = draft_set(&draft, key, error);
     if (rc == 0) rc = draft_read_back(&draft, config, error);
     if (rc == 0) rc = draft_install(&draft, path, error);
-    for (size_t i = 0; rc == 0 && (key = config_key_at(config, i)) != NULL; i++)
-        rc = rewrite_adopt(key, config_sources(config), error);
+    if (rc == 0) rc = rewrite_finish(config, error);
     config_unlock(config);
     mem_free(MEM_CONFIG, draft.at);
     return rc;

@@ -1,6 +1,7 @@
 /* This file prints the output of `loomcache --describe` as text or JSON (see describe.h). */
 #include "plugins/internal/admin/describe.h"
 
+#include "core/plugin/builds.h"
 #include "core/server/module.h"
 #include "plugins/internal/common/json_build.h"
 #include "plugins/internal/common/stub_host.h"
@@ -110,7 +111,8 @@ int describe_plugin(FILE *out, enum describe_format format, const struct plugin 
                                          .option = &table[i],
                                          .scope = config_scope_of(plugin, &table[i])};
 
-        option.live = (table[i].flags & LOOM_OPTION_LIVE) || option.scope == CONFIG_CLUSTER_WIDE;
+        option.live = (table[i].flags & LOOM_OPTION_LIVE) || option.scope == CONFIG_CLUSTER_WIDE ||
+                      plugin_is_node_wide(plugin);
         ok &= describe_option(out, format, &option);
         examples[i] = (struct option_setting){table[i].key, table[i].default_value, "default"};
     }

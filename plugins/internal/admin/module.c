@@ -2,14 +2,21 @@
 #include "plugins/internal/admin/admin.h"
 #include "plugins/internal/admin/introspect.h"
 
+static void admin_close(struct server *server)
+{
+    admin_socket_close(server);
+    control_close(server);
+}
+
 const struct module admin_module = {
     .name = "admin",
     .commands = (const struct command *const[]){connection_commands, server_commands,
                                                 introspect_commands, NULL},
     .state_bytes = sizeof(struct admin),
     .options = &admin_socket_options,
-    .start = {[MODULE_OPEN] = admin_socket_open},
-    .stop = {[MODULE_CANCEL] = admin_socket_close, [MODULE_DETACH] = admin_socket_close},
+    .start = {[MODULE_OPEN] = admin_socket_open, [MODULE_ATTACH] = control_open},
+    .stop = {[MODULE_CANCEL] = admin_close, [MODULE_DETACH] = admin_close},
+    .reload = unused_settings_log,
     .tick = pause_tick,
     .filters = {&pause_filter, &admin_socket_filter},
     .surveyed = origins_surveyed,

@@ -97,7 +97,7 @@ void origins_surveyed(struct server *server, struct loom_slice question, struct 
     text_add(answer, ORIGINS_FORMAT);
     config_lock(config);
     /* A file that cannot be parsed has no pending values. A reload reports its error. */
-    if (config_file(config) != NULL && ini_load(config_file(config), &file, &ignored) != 0)
+    if (config_file(config) != NULL && ini_load(config_file(config), NULL, &file, &ignored) != 0)
         file = (struct ini){0};
     for (size_t i = 0; (key = config_key_at(config, i)) != NULL; i++)
         if (key->def.section != NULL) add_origin_row(server, &file, key, answer);

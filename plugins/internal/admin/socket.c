@@ -156,4 +156,5 @@ static const struct config_def socket_settings[] = {
 const struct config_table admin_socket_options = {.defs = socket_settings,
                                                   .values_bytes = sizeof(struct socket_config),
                                                   .check = check_socket_config,
+                                                  .warn = unused_settings_warn,
                                                   .why_unused = socket_why_unused};

@@ -33,6 +33,9 @@ struct discovery {
     struct loom_discovery_sink sink; /* The plugin borrows this until its fini() is called. */
     bool is_new;    /* True until the plugin has delivered its first list of peers. */
     bool has_scale; /* True once the plugin has reported a scale. */
+    /* During a swap, a list that init() delivers waits in `early` until init() has succeeded. */
+    bool is_starting, has_early;
+    struct peers early;
 };
 
 struct clustering {           /* The state of the cluster module. */
@@ -81,7 +84,7 @@ static inline bool is_replicated(const struct server *server)
 int discovery_open(struct server *server, struct error *error);
 /* discovery_swap() applies a change of the discovery plugin or its settings. It starts a second
  * instance, which takes over when it delivers its first list of peers. */
-void discovery_swap(struct server *server);
+int discovery_swap(struct server *server, struct error *error);
 void discovery_close(struct server *server);
 
 /* sentinel_tick() publishes +switch-master to this node's subscribers when the leader of the first

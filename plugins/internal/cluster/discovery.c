@@ -6,9 +6,7 @@
 #include "core/base/hash.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/config/config_builds.h"
 #include "core/plugin/slow.h"
-#include "core/server/plugins.h"
 #include "plugins/internal/cluster/clustering.h"
 #include "plugins/internal/cluster/options.h"
 #include "plugins/internal/cluster/transport/peer_check.h"
@@ -108,6 +106,11 @@ static void on_peers_found(void *to, const struct loom_peer *all, size_t n)
     struct clustering *c = clustering_of(server);
 
     if (from != c->active && !from->is_new) return;
+    if (from->is_starting) {
+        cluster_peers_free(&from->early);
+        from->has_early = peers_copy(&from->early, all, n);
+        return;
+    }
     if (from->is_new && c->active != NULL) STORE_RELAXED(server->plugins_changed, true);
     if (from->is_new && !from->has_scale) scaling_forget(server);
     /* The old instance is closed later by discovery_swap(), not from within this callback. */
@@ -149,7 +152,6 @@ static int start_discovery(struct server *server, struct discovery *d, const str
                            struct error *error)
 {
     const struct loom_discovery_ops *ops = plugin->ops;
-    struct discovery *before = clustering_of(server)->active;
     int rc = host_services_open(&d->services, server, plugin, error);
 
     if (rc != 0) return rc;
@@ -160,13 +162,14 @@ static int start_discovery(struct server *server, struct discovery *d, const str
                                            .ctx = d};
     d->has_scale = false;
     d->is_new = true;
+    d->is_starting = clustering_of(server)->active != NULL;
     SLOW_CALL(rc = ops->init(d->services.instance->self, &d->services.instance->host, &d->sink));
-    if (rc == 0) {
-        host_services_started(&d->services);
-        return 0;
-    }
-    clustering_of(server)->active = before;
-    return host_services_failed(&d->services, rc, error);
+    if (rc != 0 && clustering_of(server)->active == d) clustering_of(server)->active = NULL;
+    d->is_starting = false;
+    if (rc == 0 && d->has_early) on_peers_found(d, d->early.all, d->early.n);
+    d->has_early = false;
+    cluster_peers_free(&d->early);
+    return rc == 0 ? 0 : host_services_failed(&d->services, rc, error);
 }
 
 int discovery_open(struct server *server, struct error *error)
@@ -179,32 +182,37 @@ int discovery_open(struct server *server, struct error *error)
     return rc;
 }
 
-void discovery_swap(struct server *server)
+static bool is_configured(const struct discovery *d, const struct plugin *wanted)
 {
+    return plugin_of(d) == wanted && !host_services_is_stale(&d->services);
+}
+
+int discovery_swap(struct server *server, struct error *error)
+{
+    const struct plugin *wanted = server->config->discovery_plugin;
     struct clustering *c = clustering_of(server);
     struct discovery *old = c->active;
-    struct error error;
 
-    if (old == NULL) return;
+    if (old == NULL) return 0;
     struct discovery *other = &c->discoveries[old == &c->discoveries[0]];
 
-    config_lock(server->config);
-    const struct plugin *wanted = server->config->discovery_plugin;
-
-    config_unlock(server->config);
     old->is_new = false;
-    host_services_update(&old->services);
-    if (plugin_of(other) == wanted && other->is_new && !host_services_is_stale(&other->services)) {
+    if (other->is_new && is_configured(other, wanted)) {
         host_services_update(&other->services);
-        return;
+        return 0;
     }
     host_services_close(&other->services);
-    if (plugin_of(old) == wanted && !host_services_is_stale(&old->services)) return;
-    if (start_discovery(server, other, wanted, &error) == 0) return;
-    config_restore_build(server->config, plugin_of(old));
-    /* Accept the current settings as applied, or the swap would be retried forever. */
-    old->services.digest = host_services_digest(&old->services);
-    plugins_revert_setting(server, "discovery.plugin", plugin_of(old)->name, &error);
+    if (is_configured(old, wanted)) {
+        host_services_update(&old->services);
+        return 0;
+    }
+    int rc = start_discovery(server, other, wanted, error);
+
+    if (rc == 0 && other->is_new)
+        LOG_INFO("discovery",
+                 "discovery plugin started: %s takes over from %s with its first list of peers",
+                 wanted->name, plugin_of(old)->name);
+    return rc;
 }
 
 void discovery_close(struct server *server)

@@ -84,9 +84,8 @@ static const char *copy_label(char ret[MEMBERS_LABEL_BYTES], const char *text)
     return ret;
 }
 
-/* copy_peers() copies the valid peers and their strings into one allocation. It returns false if
- * memory is exhausted. */
-static bool copy_peers(struct peers *set, const struct loom_peer *all, size_t n)
+/* The peers and their strings share one allocation. */
+bool peers_copy(struct peers *set, const struct loom_peer *all, size_t n)
 {
     size_t bytes = 0, n_good = 0;
     char *texts;
@@ -183,7 +182,7 @@ int peers_set(struct peers *peers, const struct loom_peer *all, size_t n)
     struct peers new;
     struct changes changes;
 
-    if (!copy_peers(&new, all, n)) return LOOM_E_NOMEM;
+    if (!peers_copy(&new, all, n)) return LOOM_E_NOMEM;
     if (new.n < n)
         LOG_WARN("discovery",
                  "invalid peers ignored: %zu of %zu are duplicates, lack a valid name or host, or "

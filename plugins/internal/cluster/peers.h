@@ -17,6 +17,9 @@ struct peers { /* A zeroed struct is an empty list. */
  * duplicates, peers beyond PEERS_MAX, and peers with a missing or overlong name or host, and logs
  * their number. If it returns LOOM_E_NOMEM, the old list is unchanged. */
 int peers_set(struct peers *peers, const struct loom_peer *all, size_t n);
+/* peers_copy() fills a new list in the same way, but logs nothing. It returns false if memory ran
+ * out. */
+bool peers_copy(struct peers *set, const struct loom_peer *all, size_t n);
 void cluster_peers_free(struct peers *peers);
 
 #endif

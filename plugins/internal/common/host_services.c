@@ -62,6 +62,25 @@ static struct plugin_instance *withdraw_services(struct host_services *services)
     return instance;
 }
 
+static uint32_t host_services_digest(const struct host_services *services)
+{
+    const struct loom_option *options = services->instance->plugin->options;
+    struct config *config = services->server->config;
+    uint32_t crc = 0;
+
+    config_lock(config);
+    for (size_t i = 0; i < options_count(options); i++) {
+        if (options[i].flags & LOOM_OPTION_LIVE) continue;
+        const struct config_key *key =
+            config_find_in(config, services->instance->plugin->section, options[i].key);
+        const char *text = key != NULL ? key->text : ""; /* A new build may lack the option. */
+
+        crc = crc32c(crc, text, strlen(text) + 1);
+    }
+    config_unlock(config);
+    return crc;
+}
+
 int host_services_open(struct host_services *services, struct server *server,
                        const struct plugin *plugin, struct error *error)
 {
@@ -79,30 +98,15 @@ int host_services_open(struct host_services *services, struct server *server,
         config_settings(server->config, plugin->kind, plugin->name, &n);
 
     if (rc == 0) rc = plugin_instance_create(plugin, settings, n, &env, &services->instance, error);
-    if (rc == 0) services->instance->is_starting = true;
     config_unlock(server->config);
     if (rc == 0) services->digest = host_services_digest(services);
     else withdraw_services(services);
     return rc;
 }
 
-uint32_t host_services_digest(const struct host_services *services)
+bool host_services_is_stale(const struct host_services *services)
 {
-    const struct loom_option *options = services->instance->plugin->options;
-    struct config *config = services->server->config;
-    uint32_t crc = 0;
-
-    config_lock(config);
-    for (size_t i = 0; i < options_count(options); i++) {
-        if (options[i].flags & LOOM_OPTION_LIVE) continue;
-        const struct config_key *key =
-            config_find_in(config, services->instance->plugin->section, options[i].key);
-        const char *text = key != NULL ? key->text : ""; /* A new build may lack the option. */
-
-        crc = crc32c(crc, text, strlen(text) + 1);
-    }
-    config_unlock(config);
-    return crc;
+    return services->digest != host_services_digest(services);
 }
 
 int host_services_failed(struct host_services *services, int code, struct error *error)

@@ -14,8 +14,7 @@ struct host_services {
     struct plugin_instance *instance; /* The plugin instance, or NULL if the struct is empty. */
     struct server *server;
     struct ext_loop *loop;
-    /* A checksum of the options that cannot change at run time, taken when the instance was
-     * opened. */
+    /* A checksum of the options without LOOM_OPTION_LIVE, taken when the instance was opened. */
     uint32_t digest;
 };
 
@@ -24,21 +23,12 @@ struct host_services {
  * the same address until it is closed. */
 int host_services_open(struct host_services *services, struct server *server,
                        const struct plugin *plugin, struct error *error);
-/* host_services_started() records that init() has succeeded. */
-static inline void host_services_started(const struct host_services *services)
-{
-    STORE_RELAXED(services->instance->is_starting, false);
-}
 /* host_services_failed() cleans up after init() has failed with code. It copies the plugin's
  * message to error, destroys the instance and its services, and returns a negative code. */
 int host_services_failed(struct host_services *services, int code, struct error *error);
-/* host_services_digest() computes the digest from the current configuration. Such options can
- * change while the plugin is deselected but its instance is still running. */
-uint32_t host_services_digest(const struct host_services *services);
-static inline bool host_services_is_stale(const struct host_services *services)
-{
-    return services->digest != host_services_digest(services);
-}
+/* host_services_is_stale() returns true if an option has changed that only a new instance can
+ * apply. */
+bool host_services_is_stale(const struct host_services *services);
 /* host_services_update() applies the configured values of the options that can change at run
  * time. */
 void host_services_update(struct host_services *services);

@@ -3,11 +3,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/config/config_builds.h"
 #include "core/plugin/slow.h"
 #include "core/server/cmd_defs.h"
 #include "core/server/conn.h"
-#include "core/server/plugins.h"
 #include "plugins/internal/monitoring/api.h"
 #include "plugins/internal/monitoring/health.h"
 #include "plugins/internal/monitoring/info.h"
@@ -141,20 +139,21 @@ static const struct loom_metric *const *sample_for_exporter(void *server, size_t
 
 #define EXPORTER_SLOTS (2 * CONFIG_EXPORTERS_MAX)
 
-/* find_exporter() returns the slot of the plugin's running instance, or NULL if there is none. If
- * plugin is NULL, it returns a free slot. */
-static struct host_services *find_exporter(struct server *server, const struct plugin *plugin)
+/* find_exporter() returns the slot of the running exporter with this name, or NULL.
+ * For the name "", it returns a free slot. */
+static struct host_services *find_exporter(struct server *server, const char *name)
 {
     struct host_services *all = monitoring_of(server)->exporters;
 
     for (size_t i = 0; i < EXPORTER_SLOTS; i++)
-        if ((all[i].instance != NULL ? all[i].instance->plugin : NULL) == plugin) return &all[i];
+        if (strcmp(all[i].instance != NULL ? all[i].instance->plugin->name : "", name) == 0)
+            return &all[i];
     return NULL;
 }
 
 static int open_exporter(struct server *server, const struct plugin *plugin, struct error *error)
 {
-    struct host_services *exporter = find_exporter(server, NULL);
+    struct host_services *exporter = find_exporter(server, "");
     const struct loom_exporter_ops *ops = plugin->ops;
     int rc = host_services_open(exporter, server, plugin, error);
 
@@ -162,7 +161,6 @@ static int open_exporter(struct server *server, const struct plugin *plugin, str
     struct plugin_instance *instance = exporter->instance;
 
     SLOW_CALL(rc = ops->init(instance->self, &instance->host, &monitoring_of(server)->source));
-    if (rc == 0) host_services_started(exporter);
     return rc == 0 ? 0 : host_services_failed(exporter, rc, error);
 }
 
@@ -182,50 +180,32 @@ static void keep_exporters(struct server *server, const struct plugin *const *ke
 
 static void close_exporters(struct server *server) { keep_exporters(server, NULL, 0); }
 
-static bool has_new_build(const struct plugin *plugin, const struct plugin *const *wanted, size_t n)
+/* swap_exporters() starts the newly configured exporters before it stops those that are no longer
+ * configured. An exporter with a new build or new options may need the port of its old instance, so
+ * that instance stops first. After a failure, the next call restarts it. */
+static int swap_exporters(struct server *server, struct error *error)
 {
-    while (n-- > 0)
-        if (wanted[n] != plugin && strcmp(wanted[n]->name, plugin->name) == 0) return true;
-    return false;
-}
-
-/* swap_exporters() starts the newly configured exporters before it stops the old exporters. If one
- * fails to start, the old set keeps running and the setting is reverted. Two builds of one exporter
- * need the same port, so the old build stops first, and starts again after a failure. */
-static void swap_exporters(struct server *server)
-{
-    const struct plugin *old[EXPORTER_SLOTS], *wanted[CONFIG_EXPORTERS_MAX];
-    char names[EXPORTER_SLOTS * OPTION_KEY_MAX] = "";
-    size_t n_old = 0, bytes = 0;
-    struct error error, why;
+    const struct plugin *const *wanted = server->config->exporter_plugins;
+    const size_t n = server->config->n_exporters;
+    struct host_services *started[CONFIG_EXPORTERS_MAX];
+    size_t n_started = 0;
     int rc = 0;
 
-    config_lock(server->config);
-    size_t n = server->config->n_exporters;
+    /* The first pass starts the additional exporters, whose failure then disturbs no other. */
+    for (int replaces = 0; replaces < 2; replaces++)
+        for (size_t i = 0; rc == 0 && i < n; i++) {
+            struct host_services *old = find_exporter(server, wanted[i]->name);
 
-    memcpy(wanted, server->config->exporter_plugins, sizeof wanted);
-    config_unlock(server->config);
-    for (size_t i = 0; i < EXPORTER_SLOTS; i++) {
-        struct host_services *exporter = &monitoring_of(server)->exporters[i];
-
-        if (exporter->instance == NULL) continue;
-        const struct plugin *plugin = exporter->instance->plugin;
-        bool is_rebuilt = has_new_build(plugin, wanted, n);
-
-        if (is_rebuilt || host_services_is_stale(exporter)) host_services_close(exporter);
-        if (exporter->instance == NULL && !is_rebuilt) continue;
-        old[n_old++] = plugin;
-        bytes += (size_t)sprintf(names + bytes, "%s%s", bytes > 0 ? "," : "", plugin->name);
-    }
-    for (size_t i = 0; rc == 0 && i < n; i++)
-        if (find_exporter(server, wanted[i]) == NULL) rc = open_exporter(server, wanted[i], &error);
-    keep_exporters(server, rc == 0 ? wanted : old, rc == 0 ? n : n_old);
-    for (size_t i = 0; rc != 0 && i < n_old; i++) {
-        config_restore_build(server->config, old[i]);
-        if (find_exporter(server, old[i]) == NULL && open_exporter(server, old[i], &why) != 0)
-            LOG_ERROR("plugin", "cannot restart the previous build of an exporter: %s", why.text);
-    }
-    if (rc != 0) plugins_revert_setting(server, "exporter.plugins", names, &error);
+            if ((old != NULL) != replaces) continue;
+            if (old != NULL && old->instance->plugin == wanted[i] && !host_services_is_stale(old))
+                continue;
+            if (old != NULL) host_services_close(old);
+            rc = open_exporter(server, wanted[i], error);
+            if (rc == 0) started[n_started++] = find_exporter(server, wanted[i]->name);
+        }
+    if (rc == 0) keep_exporters(server, wanted, n);
+    while (rc != 0 && n_started > 0) host_services_close(started[--n_started]);
+    return rc;
 }
 
 /* ---- the module ------------------------------------------------------------------------------ */

@@ -284,6 +284,40 @@ static int limit_state_database(struct config *config, struct error *error)
 
 /* ---- all sections ---------------------------------------------------------------------------- */
 
+/* check_source_entry() checks an entry on its own, without reading the file of a secret. */
+static int check_source_entry(struct config *config, const struct ini_entry *entry,
+                              struct error *error)
+{
+    const struct ini_entry *name = ini_find(config_sources(config), entry->section, "plugin");
+    struct option_setting setting = {entry->key, entry->value, entry->location};
+    const struct plugin *plugin;
+
+    if (entry != name && options_find(host_options, entry->key) != NULL)
+        return options_apply(host_options, entry->section, &setting, 1, NULL, error);
+    if (name == NULL) return 0;
+    if (config_load_plugin(config, PLUGIN_SOURCE, name->value, &plugin, error) != 0)
+        return entry != name
+                   ? 0
+                   : option_wrap(error, name->location, name->section, name->key, name->value);
+    if (entry == name || secret_of_file(plugin, entry->key) != NULL) return 0;
+    if (resolve_setting(plugin, &setting, (char[OPTION_TEXT_MAX]){0}, error) != 0)
+        return option_wrap(error, entry->location, entry->section, entry->key, NULL);
+    return options_apply(plugin->options, entry->section, &setting, 1, NULL, error);
+}
+
+/* check_source_entries() lets these errors be reported together with those of other sections. */
+static int check_source_entries(struct config *config, struct ini_errors *errors,
+                                struct error *error)
+{
+    const struct ini *ini = config_sources(config);
+    int rc = 0;
+
+    for (size_t i = 0; rc == 0 && i < ini->n; i++)
+        if (is_source_section(ini->entries[i].section))
+            rc = ini_errors_add(errors, check_source_entry(config, &ini->entries[i], error), error);
+    return rc;
+}
+
 int sources_configure(struct config *config, const uint64_t *now_ms, struct error *error)
 {
     const struct sources_config *own = config_values(config, &sources_options);
@@ -352,4 +386,5 @@ static const struct config_def defs[] = {
 const struct config_table sources_options = {.defs = defs,
                                              .values_bytes = sizeof(struct sources_config),
                                              .check = check_state_database,
+                                             .check_sections = check_source_entries,
                                              .reloaded = sources_reloaded};

@@ -62,9 +62,9 @@ dot in its name, so that --set configuration.eviction.lfu.KEY=VALUE works. */}}
 {{- end }}
 {{- end }}
 
-{{/* Helm reads numbers as floats, and would print 1000000 as 1e+06. */}}
+{{/* Helm reads numbers as floats, and would print 1000000 as 1e+06. Quotes keep a text from becoming a comment. */}}
 {{- define "loomcache.iniValue" -}}
-{{ if kindIs "slice" . }}{{ join ", " . }}{{ else if kindIs "float64" . }}{{ toJson . }}{{ else }}{{ . }}{{ end }}
+{{ if kindIs "slice" . }}{{ join ", " . }}{{ else if kindIs "float64" . }}{{ toJson . }}{{ else if regexMatch "(^| )[;#]" (toString .) }}{{ if contains "\"" . }}'{{ . }}'{{ else }}"{{ . }}"{{ end }}{{ else }}{{ . }}{{ end }}
 {{- end }}
 
 {{/* Renders the ACL users as lines of "NAME RULES", without their passwords. */}}

@@ -85,6 +85,11 @@ spec:
             - {name: LOOMCACHE_DISCOVERY_PLUGIN, value: {{ .Values.cluster.discovery }}}
             - {name: LOOMCACHE_DISCOVERY_DNS_NAME, value: {{ include "loomcache.podDomain" . }}}
             - {name: LOOMCACHE_DISCOVERY_KUBERNETES_SERVICE, value: {{ $fullname }}-headless}
+            # Only one discovery plugin is used. The list repeats the optional variables of the image.
+            - name: LOOMCACHE_PLUGINS_OPTIONAL_VARIABLES
+              value: >-
+                LOOMCACHE_DISCOVERY_DNS_NAME, LOOMCACHE_DISCOVERY_KUBERNETES_SERVICE, LOOMCACHE_NODES,
+                LOOMCACHE_HEALTH_BIND, LOOMCACHE_EXPORTER_PROMETHEUS_BIND, LOOMCACHE_PERSISTENCE_DIR
             {{- end }}
             {{- if .Values.auth.enabled }}
             {{- $file := print "/etc/loomcache-password/" (include "loomcache.secretPasswordKey" .) }}

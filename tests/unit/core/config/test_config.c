@@ -79,7 +79,7 @@ Test(config, precedence)
 
 Test(config, units_and_words)
 {
-    struct config *c = load_good("[storage]\nmax_memory = 64mb\ncompress = LZ4\n[server]\nprocess_memory_max = 2g\n"
+    struct config *c = load_good("[storage]\nmax_memory = 64mb\ncompress = LZ4\n[server]\nprocess_memory_max = 2Gi\n"
                                  "idle_timeout = 5min\nslowlog_threshold = 500us\n"
                                  "[log]\nlevel = Debug\nformat = json\n"
                                  "[node]\nid = node-1.example_x\n"
@@ -120,7 +120,7 @@ Test(config, names_from_the_handbook)
     static char *const environment[] = {"LOOMCACHE_NODE_ID=n7",
                                         "LOOMCACHE_HEALTH_PORT=1",
                                         "LOOMCACHE_SERVER_THREADS=3",
-                                        "LOOMCACHE_STORAGE_MAX_MEMORY=5m",
+                                        "LOOMCACHE_STORAGE_MAX_MEMORY=5Mi",
                                         "LOOMCACHE_STORAGE_MAX_ITEMS=7",
                                         "LOOMCACHE_SERVER_PERSISTENCE_ENABLED=false",
                                         "LOOMCACHE_SERVER_ENABLED=false",
@@ -157,7 +157,7 @@ Test(config, plugins_with_underscores)
 
     snprintf(path, sizeof path, "plugins.path=%s:%s", fixture_path(""), plugins_path());
     c = load_good(NULL, environment, path);
-    cr_assert(c->n_warnings == 0, "%s", c->warnings[0]);
+    cr_assert(c->n_warnings == 1 && strstr(c->warnings[0], "[eviction.lru_sampled] samples is ignored") != NULL);
     cr_expect(eq(str, (char *)config_settings(c, PLUGIN_EVICTION, "lru_sampled", &n)->value, "7"));
     config_free(c);
 }
@@ -210,9 +210,8 @@ static const struct {
     const char *file, *want; /* want: %s stands for the file's path */
 } bad_files[] = {
     {"[server]\nport = 70000\n", "%s:2: [server] port = 70000: expected a whole number from 0 to 65535"},
-    {"[server]\n\nprot = 1\n", "%s:3: [server] prot = 1: unknown key; did you mean port?"},
-    {"[server]\nzzzzzzzzzzz = 1\n",
-     "%s:2: [server] zzzzzzzzzzz = 1: unknown key; `loomcache --describe` lists all keys"},
+    {"[server]\n\nprot = 1\n", "%s:3: [server] prot: unknown key; did you mean port?"},
+    {"[server]\nzzzzzzzzzzz = 1\n", "%s:2: [server] zzzzzzzzzzz: unknown key; `loomcache --describe` lists all keys"},
     {"[serve]\nport = 1\n", "%s:2: unknown section [serve]; did you mean [server]?"},
     {"[qqqqqqqqq]\nport = 1\n", "%s:2: unknown section [qqqqqqqqq]. A plugin's section must be named "
                                 "[eviction.<name>], [storage.<name>], [discovery.<name>], "
@@ -234,8 +233,7 @@ static const struct {
      "%s:2: [persistence] interval = 0: expected a time from 1ms to 1min, such as 1000ms"},
     {"[persistence]\nsegment_size = 512KiB\n",
      "%s:2: [persistence] segment_size = 512KiB: expected a size from 1MiB to 1GiB, such as 64MiB"},
-    {"[persistence]\nretain_time = 1s\n",
-     "%s:2: [persistence] retain_time = 1s: unknown key; did you mean retain_size?"},
+    {"[persistence]\nretain_time = 1s\n", "%s:2: [persistence] retain_time: unknown key; did you mean retain_size?"},
     {"[snapshot]\nrate = 1KiB\n",
      "%s:2: [snapshot] rate = 1KiB: expected 0 (no limit), or at least 1MiB per second. At a lower rate a "
      "snapshot would not finish before the next is due"},
@@ -277,13 +275,12 @@ static const struct {
      "port conflict: [server] port and [health] port are both 8080 on 127.0.0.1. Change one of them, or set the "
      "health port to 0 (the client port also answers GET /health)"},
     {"[eviction.toy]\nn = 65\n", "%s:2: [eviction.toy] n = 65: expected a whole number from 1 to 64"},
-    {"[eviction.toy]\nsmal_ratio = 1\n", "%s:2: [eviction.toy] smal_ratio = 1: unknown key; did you mean small_ratio?"},
-    {"[discovery.toy]\nx = 1\n", "%s:2: [discovery.toy] x = 1: unknown key; this section has no settings"},
-    {"[server]\nport = 1\nport = 2\n",
-     "%s:3: \"port\": duplicate key: it is already set in line 2; remove one of the two"},
+    {"[eviction.toy]\nsmal_ratio = 1\n", "%s:2: [eviction.toy] smal_ratio: unknown key; did you mean small_ratio?"},
+    {"[discovery.toy]\nx = 1\n", "%s:2: [discovery.toy] x: unknown key; this section has no settings"},
+    {"[server]\nport = 1\nport = 2\n", "%s:3: [server] port: duplicate key: remove it or the one in line 2"},
     {"[log]\nlevel = loud\n", "%s:2: [log] level = loud: expected debug, info, warn or error"},
     {"[server]\nslowlog_threshold = 5\n",
-     "%s:2: [server] slowlog_threshold = 5: expected a time such as 500us or 10ms, or off"},
+     "%s:2: [server] slowlog_threshold = 5: expected a unit after the number: ms, s, m, h or d"},
 };
 
 Test(config, bad_files)
@@ -312,7 +309,7 @@ Test(config, errors_in_other_places_name_those)
     cr_expect(eq(str, (char *)refusal(NULL, NULL, "server.port=x"),
                  "command line: [server] port = x: expected a whole number from 0 to 65535"));
     cr_expect(eq(str, (char *)refusal(NULL, NULL, "port=1"),
-                 "invalid command line: --set port=1: expected section.key=value, such as --set "
+                 "invalid command line: --set port: expected section.key=value, such as --set "
                  "server.port=7654"));
     cr_expect(strstr(refusal(NULL, NULL, "server.port"), "expected section.key=value") != NULL);
     cr_expect(strstr(refusal(NULL, NULL, ".port=1"), "expected section.key=value") != NULL);

@@ -492,10 +492,12 @@ Test(config_live, reload_of_a_bad_file_applies_nothing)
     struct config *c = live("[server]\nbind = *\nrequirepass = x\nmax_clients = 5\n");
 
     cr_expect(strstr(reload(c, "[server]\nbind = *\nrequirepass = x\nmax_clients = 6\nprt = 1\n"),
-                     "t.ini:5: [server] prt = 1: unknown key") != NULL);
+                     "t.ini:5: [server] prt: unknown key") != NULL);
     cr_expect(strstr(reload(c, "[server]\nbind = *\nmax_clients = 6\n"), "refusing to accept remote clients") != NULL);
-    cr_expect(strstr(reload(c, "[eviction.toy]\nn = 99\n"), "t.ini:2: [eviction.toy] n = 99") != NULL);
-    cr_expect(strstr(reload(c, "[eviction.absent]\nn = 99\n"), "cannot find eviction policy") != NULL);
+    cr_expect(strstr(reload(c, "[server]\nrequirepass = x\n[eviction.toy]\nn = 99\n"),
+                     "t.ini:4: [eviction.toy] n = 99") != NULL);
+    cr_expect(strstr(reload(c, "[server]\nrequirepass = x\n[eviction.absent]\nn = 99\n"),
+                     "cannot find eviction policy") != NULL);
     unlink(scratch_path("t.ini"));
     struct error error = {0};
     cr_expect(config_reload(c, say, NULL, &error) == LOOM_E_IO);
@@ -611,7 +613,7 @@ Test(config_live, rewrite_keeps_line_ends_of_windows)
 
 Test(config_live, rewrite_refuses_what_would_not_come_back)
 {
-    static const char *const values[] = {" x", "x ", "x ;y", ";x", "a\xc2\xa0 ;"};
+    static const char *const values[] = {" x'\"", "'x\"", "x ;'\""};
     const char *before = "[server]\nmax_clients = 5\n";
     struct config *c = live(before);
     struct error error = {0};
@@ -624,6 +626,8 @@ Test(config_live, rewrite_refuses_what_would_not_come_back)
     }
     cr_assert(set(c, "requirepass", "x;y=#z") == 0);
     cr_expect(eq(str, (char *)rewritten(c), "[server]\nmax_clients = 5\nrequirepass = x;y=#z\n"));
+    cr_assert(set(c, "requirepass", "x ;y ") == 0);
+    cr_expect(eq(str, (char *)rewritten(c), "[server]\nmax_clients = 5\nrequirepass = \"x ;y \"\n"));
     config_free(c);
 }
 

@@ -53,46 +53,59 @@ Test(ini, sections_keys_and_lines)
     expect("[eviction.s3fifo]\nsmall_ratio = 0.1\n", "eviction.s3fifo/small_ratio=0.1@2;");
 }
 
+#define INVALID_LINE "invalid line: expected \"key = value\" or \"[section]\""
+#define AMBIGUOUS                                                                                                      \
+    "t.ini:2: ambiguous ; or # after a space: put a space after it to begin a comment, or put the whole value in quotes"
+#define CONTROL "invalid control character: expected UTF-8 text whose lines end with LF or CRLF"
+
 Test(ini, comments)
 {
-    expect("[a] ; first\nx = 1 ; one\n  # two\n\t; three\n", "a/x=1@2;");
+    expect("[a] ;first\nx = 1 ; one\n  # two\n\t; three\n", "a/x=1@2;");
     expect("[a]\nx = 1;2\n", "a/x=1;2@2;");
-    expect("[a]\nx = ;2\n", "a/x=@2;");
-    expect("[a]\nx = a#b # c\n", "a/x=a#b # c@2;");
+    expect("[a]\nx = ; 2\n", "a/x=@2;");
+    expect("[a]\nx = a#b # c\n", "a/x=a#b@2;");
+    expect("[a]\nx = ;2\n", AMBIGUOUS);
+    expect("[a]\nx = a #b\n", AMBIGUOUS);
+    expect("[users]\nx = on #5e88 ~* # mine\n", "users/x=on #5e88 ~*@2;");
+}
+
+Test(ini, quotes)
+{
+    expect("[a]\nx = \" a ; b\" ; \"c\"\ny = '\"'\nz = \"\"\n", "a/x= a ; b@2;a/y=\"@3;a/z=@4;");
+    expect("[a]\nx = it's \"b\"\n", "a/x=it's \"b\"@2;");
+    expect("[a]\nx = \"a\" b\n", "t.ini:2: invalid quotes: a value that begins with a quote must end at the next one");
+    expect("[a]\nx = \"\n", "t.ini:2: invalid quotes: a value that begins with a quote must end at the next one");
 }
 
 Test(ini, indentation_does_not_continue_the_line_before)
 {
     expect("[a]\n  x = 1\n  y = 2\n", "a/x=1@2;a/y=2@3;");
-    expect("[a]\nx = 1\n  more\n", "t.ini:3: \"more\": invalid line: expected \"key = value\" or \"[section]\"");
+    expect("[a]\nx = 1\n  more\n", "t.ini:3: " INVALID_LINE);
 }
 
 Test(ini, refusals_name_file_and_line)
 {
-    expect("port = 1\n", "t.ini:1: \"port\": invalid setting: it must follow a [section] header");
-    expect("[a]\nx = 1\n[b]\n[a]\nx = 2\n",
-           "t.ini:5: \"x\": duplicate key: it is already set in line 2; remove one of the two");
-    expect("[a\n", "t.ini:1: \"[a\": invalid section header: the closing ] is missing");
-    expect("[]\n", "t.ini:1: \"[]\": invalid section header: the name is empty");
-    expect("[a] x = 1\n", "t.ini:1: \"[a] x = 1\": invalid section header: no text may follow the closing ]");
-    expect("\n[a]\nfoo\n", "t.ini:3: \"foo\": invalid line: expected \"key = value\" or \"[section]\"");
-    expect("[a]\n= 1\n", "t.ini:2: \"\": invalid setting: expected \"key = value\"");
-    expect("[a]\nx = 1\nfoo bar\ny = 2\nbaz\n",
-           "t.ini:3: \"foo bar\": invalid line: expected \"key = value\" or \"[section]\"");
+    expect("port = 1\n", "t.ini:1: invalid setting: it must follow a [section] header");
+    expect("[a]\nx = 1\n[b]\n[a]\nx = 2\n", "t.ini:5: [a] x: duplicate key: remove it or the one in line 2");
+    expect("[a\n", "t.ini:1: invalid section header: the closing ] is missing");
+    expect("[]\n", "t.ini:1: invalid section header: expected a name of 1 to 48 bytes");
+    expect("[a] x = 1\n", "t.ini:1: invalid section header: no text may follow the closing ]");
+    expect("\n[a]\nfoo\n", "t.ini:3: " INVALID_LINE);
+    expect("[a]\n= 1\n", "t.ini:2: " INVALID_LINE);
+    expect("[a]\nx == 1\n", "t.ini:2: " INVALID_LINE);
+    expect("[a]\nx = 1\nfoo bar\ny = 2\nbaz\n", "t.ini:3: " INVALID_LINE);
 }
 
-Test(ini, binary_files_are_refused_and_shown_tame)
+Test(ini, binary_files_are_refused)
 {
     static const char elf[] = "\x7f"
                               "ELF\x02\x01\x01\0\0\0";
     static const char nul[] = "[a]\nx = 1\0two\n";
 
-    cr_expect(
-        eq(str, (char *)parse(elf, sizeof elf),
-           "t.ini:1: \"?ELF???\": invalid control character in this line; the configuration must be a text file"));
-    cr_expect(strstr(parse(nul, sizeof nul - 1), "t.ini:2: \"x = 1\": invalid control") != NULL);
-    expect("[a]\nx = \x1b[31m\n", "t.ini:2: \"x = ?[31m\": invalid control character in this line; "
-                                  "the configuration must be a text file");
+    cr_expect(eq(str, (char *)parse(elf, sizeof elf), "t.ini:1: " CONTROL));
+    cr_expect(eq(str, (char *)parse(nul, sizeof nul - 1), "t.ini:2: " CONTROL));
+    expect("[a]\nx = \x1b[31m\n", "t.ini:2: " CONTROL);
+    expect("# A comment would otherwise hide the whole file.\r[a]\rx = 1\r", "t.ini:1: " CONTROL);
 }
 
 Test(ini, names_are_bounded)
@@ -106,12 +119,11 @@ Test(ini, names_are_bounded)
     name[INI_NAME_MAX - 1] = 'n';
     name[INI_NAME_MAX] = '\0';
     snprintf(text, sizeof text, "[%s]\n", name);
-    cr_expect(strstr(parse(text, strlen(text)), "header: the name is longer than 48 bytes") != NULL);
+    cr_expect(strstr(parse(text, strlen(text)), "header: expected a name of 1 to 48 bytes") != NULL);
     snprintf(text, sizeof text, "[a]\n%s = 1\n", name);
     cr_expect(strstr(parse(text, strlen(text)), "the key is longer than 48 bytes") != NULL);
 }
 
-/* inih's own limit may be 200: what it cannot hold must be refused, never split in two. */
 Test(ini, long_lines_are_whole_or_refused)
 {
     for (size_t n = 150; n < 6000; n += 7) {
@@ -127,9 +139,9 @@ Test(ini, long_lines_are_whole_or_refused)
             cr_assert(strcmp(ini.entries[0].value, value) == 0);
             ini_free(&ini);
         } else {
-            cr_assert(n > 190 && strstr(error.text, "t.ini:2: ") == error.text, "%s", error.text);
+            cr_assert(n >= 4096 && strstr(error.text, "t.ini:2: ") == error.text, "%s", error.text);
         }
-        cr_assert(n < 4090 ? true : rc != 0);
+        cr_assert(n < 4096 ? true : rc != 0);
         free(text);
         free(value);
     }
@@ -144,7 +156,7 @@ Test(ini, files_are_bounded)
     cr_expect(eq(str, (char *)parse(text, INI_FILE_MAX), ""));
     cr_expect(strstr(parse(text, INI_FILE_MAX + 1), "larger than 1 MiB") != NULL);
     for (int i = 0; i < INI_ENTRIES_MAX + 1; i++) used += (size_t)sprintf(text + used, "k%d = 1\n", i);
-    cr_expect(strstr(parse(text, used), "t.ini:1026: \"k1024\": too many settings: the file has more") != NULL);
+    cr_expect(strstr(parse(text, used), "t.ini:1026: too many settings") != NULL);
     free(text);
 }
 
@@ -154,16 +166,16 @@ Test(ini, files)
     struct error error = {0};
     struct ini ini;
 
-    cr_assert(ini_load(path, &ini, &error) == 0, "%s", error.text);
+    cr_assert(ini_load(path, NULL, &ini, &error) == 0, "%s", error.text);
     cr_expect(eq(sz, ini.n, 1));
     cr_expect(eq(str, ini.file, (char *)path));
     cr_expect(ini_find(&ini, "a", "x") == &ini.entries[0]);
     cr_expect(ini_find(&ini, "a", "y") == NULL);
     cr_expect(ini_find(&ini, "b", "x") == NULL);
     ini_free(&ini);
-    cr_assert(eq(int, ini_load(scratch_path("absent.ini"), &ini, &error), LOOM_E_IO));
+    cr_assert(eq(int, ini_load(scratch_path("absent.ini"), NULL, &ini, &error), LOOM_E_IO));
     cr_expect(strstr(error.text, "absent.ini: No such file") != NULL);
-    cr_assert(eq(int, ini_load(scratch_dir(), &ini, &error), LOOM_E_IO));
+    cr_assert(eq(int, ini_load(scratch_dir(), NULL, &ini, &error), LOOM_E_IO));
     cr_expect(strstr(error.text, "it is a directory") != NULL);
 }
 
@@ -177,7 +189,7 @@ Test(ini, every_allocation_may_fail)
 
     do {
         mem_fail_at(++k);
-        rc = ini_load(path, &ini, &error);
+        rc = ini_load(path, NULL, &ini, &error);
         cr_assert(rc == 0 || rc == LOOM_E_NOMEM, "%d", rc);
         if (rc != 0) cr_assert(eq(u64, mem_used(MEM_CONFIG), used));
     } while (rc != 0 && k < 100);

@@ -58,25 +58,34 @@ static void expect(const char *key, const char *const (*cases)[2])
     }
 }
 
-Test(options, sizes_take_powers_of_1024)
+Test(options, sizes_take_the_units_of_redis_and_kubernetes)
 {
     static const char *const cases[][2] = {{"0", "0"},
-                                           {"1", "1"},
-                                           {"1023", "1023"},
+                                           {"1", "1B"},
+                                           {"1023", "1023B"},
+                                           {"65537", "65537"},
+                                           {"512Mi", "512MiB"},
+                                           {"1.5GiB", "1536MiB"},
+                                           {"0.1KiB", "102B"},
+                                           {"0.0001KiB", "!"},
+                                           {"1.5", "!"},
+                                           {"1.GiB", "!"},
+                                           {"1,5GiB", "!"},
+                                           {"16777215.999999TiB", "18446744073708452104"},
                                            {"1024", "1KiB"},
-                                           {"64k", "64KiB"},
-                                           {"64K", "64KiB"},
+                                           {"64k", "64000B"},
+                                           {"64Ki", "64KiB"},
                                            {"64kb", "64KiB"},
                                            {"64KiB", "64KiB"},
                                            {"64kib", "64KiB"},
                                            {"64mb", "64MiB"},
                                            {"64MiB", "64MiB"},
-                                           {"1g", "1GiB"},
+                                           {"1g", "1000000000"},
                                            {"1 GiB", "1GiB"},
                                            {"1024MiB", "1GiB"},
                                            {"1025MiB", "1025MiB"},
-                                           {"3t", "3TiB"},
-                                           {"5b", "5"},
+                                           {"3tb", "3TiB"},
+                                           {"5b", "5B"},
                                            {"18446744073709551615", "18446744073709551615"},
                                            {"16777215TiB", "16777215TiB"},
                                            {"16777216TiB", "!"},
@@ -85,7 +94,7 @@ Test(options, sizes_take_powers_of_1024)
                                            {" 1", "!"},
                                            {"-1", "!"},
                                            {"+1", "!"},
-                                           {"1.5g", "!"},
+                                           {"1.5g", "1500000000"},
                                            {"1x", "!"},
                                            {"1mm", "!"},
                                            {"g", "!"},
@@ -98,10 +107,10 @@ Test(options, sizes_take_powers_of_1024)
 Test(options, times_take_units_up_to_days)
 {
     static const char *const cases[][2] = {{"0", "0"},
-                                           {"250", "250ms"},
+                                           {"250", "!"},
                                            {"250ms", "250ms"},
                                            {"2s", "2s"},
-                                           {"2000", "2s"},
+                                           {"2000ms", "2s"},
                                            {"90s", "90s"},
                                            {"5min", "5min"},
                                            {"300s", "5min"},
@@ -109,12 +118,14 @@ Test(options, times_take_units_up_to_days)
                                            {"7d", "7d"},
                                            {"49d", "49d"},
                                            {"50d", "!"},
-                                           {"5m", "!"},
+                                           {"5m", "5min"},
                                            {"5us", "!"},
-                                           {"1.5s", "!"},
+                                           {"1.5s", "1500ms"},
+                                           {"0.5ms", "!"},
+                                           {"0.5", "!"},
                                            {"s", "!"},
-                                           {"4294967295", "4294967295ms"},
-                                           {"4294967296", "!"},
+                                           {"4294967295ms", "4294967295ms"},
+                                           {"4294967296ms", "!"},
                                            {NULL, NULL}};
     expect("ms", cases);
 }
@@ -234,13 +245,13 @@ Test(options, errors_name_the_place)
     s.key = "smal_ratio";
     cr_assert(options_apply(table, "eviction.s3fifo", &s, 1, &f, &error) == LOOM_E_CONFIG);
     cr_expect(eq(str, error.text,
-                 "loomcache.ini:42: [eviction.s3fifo] smal_ratio = 7: unknown "
+                 "loomcache.ini:42: [eviction.s3fifo] smal_ratio: unknown "
                  "key; did you mean small_ratio?"));
     s.key = "zzzzzz";
     s.value = "\x1b[31m";
     cr_assert(options_apply(table, "eviction.s3fifo", &s, 1, &f, &error) == LOOM_E_CONFIG);
     cr_expect(eq(str, error.text,
-                 "loomcache.ini:42: [eviction.s3fifo] zzzzzz = ?[31m: unknown key; the valid keys are n, "
+                 "loomcache.ini:42: [eviction.s3fifo] zzzzzz: unknown key; the valid keys are n, "
                  "wait, bytes, on, small_ratio, name"));
     cr_assert(options_apply(NULL, "eviction.fifo", &s, 1, &f, &error) == LOOM_E_CONFIG);
     cr_expect(strstr(error.text, "this section has no settings") != NULL);

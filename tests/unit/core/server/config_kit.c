@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/base/mem.h"
 #include "core/plugin/bundled.h"
 #include "core/server/module.h"
 #include "plugins/internal/admin/config_get.h"
@@ -28,12 +29,27 @@ void base_args(struct config_args *ret, const char *path, const char *more)
     if (more != NULL) ret->sets[ret->n_sets++] = more;
 }
 
+/* base_args() selects a discovery plugin although most tests have no cluster, which causes a warning. */
+static void drop_own_warning(struct config *config)
+{
+    size_t n = 0;
+
+    for (size_t i = 0; i < config->n_warnings; i++)
+        if (strstr(config->warnings[i], "[discovery] plugin is ignored") != NULL)
+            mem_free(MEM_CONFIG, config->warnings[i]);
+        else config->warnings[n++] = config->warnings[i];
+    config->n_warnings = n;
+}
+
 int load(const char *path, char *const *environment, const char *more, struct config **ret, struct error *error)
 {
     struct config_args args;
 
     base_args(&args, path, more);
-    return config_load(&args, environment, ret, error);
+    int rc = config_load(&args, environment, ret, error);
+
+    if (rc == 0) drop_own_warning(*ret);
+    return rc;
 }
 
 struct config *load_good(const char *file, char *const *environment, const char *more)

@@ -110,7 +110,7 @@ static const struct {
     {".", "element 1 \".\"", "neither a DNS name nor an address"},
     {"a b", "element 1 \"a b\"", "neither a DNS name nor an address"},
     {"redis://x:1", "element 1 \"redis://x:1\"", "port is not a number"},
-    {"user@x", "element 1 \"user@x\"", "neither a DNS name nor an address"},
+    {"user@x", "element 1 \"***\"", "cannot have a user name or a password"},
     {"x\x01y", "element 1 \"x?y\"", "neither a DNS name nor an address"},
     {"gr\xc3\xbcn", "element 1 \"gr??n\"", "neither a DNS name nor an address"},
     {NAME_63 "l", "element 1", "neither a DNS name nor an address"},
