@@ -4,6 +4,7 @@
 find_package(PkgConfig REQUIRED)
 find_package(Threads REQUIRED)
 pkg_check_modules(LIBUV REQUIRED IMPORTED_TARGET libuv>=1.44)
+pkg_check_modules(INIH REQUIRED IMPORTED_TARGET inih)
 pkg_check_modules(LZ4 REQUIRED IMPORTED_TARGET liblz4>=1.9)
 pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash>=0.8)
 pkg_check_modules(CRYPTO REQUIRED IMPORTED_TARGET libcrypto>=3.0)
@@ -13,7 +14,7 @@ pkg_check_modules(HIREDIS REQUIRED IMPORTED_TARGET hiredis>=0.14)  # Only loomct
 
 add_library(loom_libraries INTERFACE)
 target_link_libraries(loom_libraries INTERFACE
-    PkgConfig::LIBUV PkgConfig::LZ4 PkgConfig::XXHASH
+    PkgConfig::LIBUV PkgConfig::INIH PkgConfig::LZ4 PkgConfig::XXHASH
     Threads::Threads ${CMAKE_DL_LIBS} m)
 
 add_library(loom_allocator INTERFACE) # Programs link this. A plugin uses its process's allocator.

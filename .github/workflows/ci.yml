@@ -68,7 +68,7 @@ jobs:
     timeout-minutes: 30
     steps:
       - run: >-
-          dnf install -y git gcc cmake ninja-build pkgconf-pkg-config libuv-devel
+          dnf install -y git gcc cmake ninja-build pkgconf-pkg-config libuv-devel inih-devel
           lz4-devel xxhash-devel jemalloc-devel c-ares-devel openssl-devel hiredis-devel
           luajit-devel lmdb-devel libcurl-devel jansson-devel libpq-devel
       - uses: actions/checkout@v5

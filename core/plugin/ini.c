@@ -1,18 +1,32 @@
-/* This file implements the INI parser (see ini.h). */
+/* This file reads INI files with inih (see ini.h). It checks each line first and removes its
+ * comment, so that the build options of inih have no effect, and no error ends the parsing. */
 #include "core/plugin/ini.h"
 
 #include <errno.h>
+#include <ini.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "core/base/mem.h"
 #include "core/plugin/options.h"
 
+/* Debian's build of inih lets a program set the maximum line length through this variable. Other
+ * builds lack it and have a fixed limit of 200 bytes. */
+extern int ini_max_line __attribute__((weak));
+
+#define INI_LINE_BYTES (OPTION_TEXT_MAX + 256)
+/* inih would take a ';' in quotes for a comment. A valid line has no control character. */
+#define MASKED_SEMICOLON '\1'
+#define INVALID_LINE "invalid line: expected \"key = value\" or \"[section]\""
+
 struct reading {
     struct ini ini;
-    uint32_t line;
-    char section[INI_NAME_MAX];
+    struct loom_slice rest;  /* The text that has not been read yet. */
+    uint32_t line;           /* The number of the last line that was passed to inih. */
     bool is_section_invalid; /* If true, the keys are skipped, because the header had the error. */
+    struct ini_errors *errors;
+    struct error *error;
+    int rc; /* The code of the error that ends the parsing, or 0. */
 };
 
 int ini_errors_add(struct ini_errors *errors, int rc, struct error *error)
@@ -100,92 +114,136 @@ int ini_add(struct ini *ini, const struct ini_entry *entry, struct error *error)
     return 0;
 }
 
-/* The next two functions return NULL, or the reason why their text is invalid. */
-static const char *read_header(struct reading *r, struct loom_slice line)
+/* The next three functions return NULL, or the reason why their text is invalid. */
+static const char *check_header(struct loom_slice line)
 {
     const char *end = memchr(line.data, ']', line.len);
 
-    r->is_section_invalid = true;
     if (end == NULL) return "invalid section header: the closing ] is missing";
     if (end != line.data + line.len - 1)
         return "invalid section header: no text may follow the closing ]";
     if (line.len == 2 || line.len - 2 >= INI_NAME_MAX)
         return "invalid section header: expected a name of 1 to 48 bytes";
-    snprintf(r->section, sizeof r->section, "%.*s", (int)line.len - 2, line.data + 1);
-    r->is_section_invalid = false;
     return NULL;
 }
 
-static const char *read_setting(const struct reading *r, struct loom_slice line,
-                                struct loom_slice *ret_key, struct loom_slice *ret_value)
+static const char *check_line(struct reading *r, struct loom_slice whole, size_t max_bytes)
 {
-    struct loom_slice value = *ret_value = value_of_line(line, ret_key);
+    struct loom_slice line = ini_strip(whole), key;
+    const char *why = NULL;
 
-    if (value.data == NULL || ret_key->len == 0 || slice_begins(value, "=") ||
-        memchr(ret_key->data, ' ', ret_key->len) || memchr(ret_key->data, '\t', ret_key->len))
-        return "invalid line: expected \"key = value\" or \"[section]\"";
-    if (*r->section == '\0') return "invalid setting: it must follow a [section] header";
-    if (ret_key->len >= INI_NAME_MAX) return "invalid setting: the key is longer than 48 bytes";
-    if (value.len >= OPTION_TEXT_MAX) return "invalid setting: the value is longer than 4095 bytes";
-    if (value.len > 0 && is_quote(*value.data)) {
-        if (closing_quote(value) != value.data + value.len - 1)
+    if (slice_begins(line, "[")) r->is_section_invalid = (why = check_header(line)) != NULL;
+    else if (line.len > 0 && !r->is_section_invalid && value_of_line(line, &key).data == NULL)
+        why = INVALID_LINE;
+    if (line.len > max_bytes) why = "invalid line: it is too long for a setting";
+    for (const char *c = whole.data; c < whole.data + whole.len; c++)
+        if (((unsigned char)*c < 0x20 && *c != '\t') || *c == 0x7f)
+            why = "invalid control character: expected UTF-8 text whose lines end with LF or CRLF";
+    return why;
+}
+
+/* check_setting() also removes the quotes from the value. */
+static const char *check_setting(const char *section, const char *key, char *value)
+{
+    size_t n = strlen(value);
+
+    if (*key == '\0' || *value == '=' || strpbrk(key, " \t") != NULL) return INVALID_LINE;
+    if (*section == '\0') return "invalid setting: it must follow a [section] header";
+    if (strlen(key) >= INI_NAME_MAX) return "invalid setting: the key is longer than 48 bytes";
+    if (n >= OPTION_TEXT_MAX) return "invalid setting: the value is longer than 4095 bytes";
+    if (is_quote(*value)) {
+        if (closing_quote(slice_of(value, n)) != value + n - 1)
             return "invalid quotes: a value that begins with a quote must end at the next one";
-        *ret_value = slice_of(value.data + 1, value.len - 2);
+        memmove(value, value + 1, n - 2);
+        value[n - 2] = '\0';
         return NULL;
     }
     /* In the rules of a user, '#' begins the hash of a password. */
-    for (const char *c = value.data; c < value.data + value.len; c++)
-        if (is_blank(c[-1]) && (*c == ';' || (*c == '#' && strcmp(r->section, "users") != 0)))
+    for (const char *c = value; *c != '\0'; c++)
+        if ((c == value || is_blank(c[-1])) &&
+            (*c == ';' || (*c == '#' && strcmp(section, "users") != 0)))
             return "ambiguous ; or # after a space: put a space after it to begin a comment, or "
                    "put the whole value in quotes";
     return NULL;
 }
 
-static int read_line(struct reading *r, struct loom_slice whole, struct error *error)
+static int line_error(struct reading *r, const char *why)
 {
-    struct loom_slice line = ini_strip(whole), key = {0}, value = {0};
-    char location[400], key_text[INI_NAME_MAX], value_text[OPTION_TEXT_MAX];
-    const char *why = NULL;
+    return error_set(r->error, LOOM_E_CONFIG, "%.380s:%u: %s", r->ini.file, r->line, why);
+}
 
-    if (slice_begins(line, "[")) why = read_header(r, line);
-    else if (line.len > 0 && !r->is_section_invalid) why = read_setting(r, line, &key, &value);
-    whole = trim_blanks(whole);
-    for (const char *c = whole.data; c < whole.data + whole.len; c++)
-        if (((unsigned char)*c < 0x20 && *c != '\t') || *c == 0x7f)
-            why = "invalid control character: expected UTF-8 text whose lines end with LF or CRLF";
-    if (why == NULL && key.len == 0) return 0;
+/* next_line() replaces fgets() for inih. It passes an invalid line on as an empty one. */
+static char *next_line(char *ret, int size, void *arg)
+{
+    struct reading *r = arg;
+
+    if (r->rc != 0 || r->rest.len == 0) return NULL;
+    struct loom_slice whole = trim_blanks(slice_cut(&r->rest, '\n')), line = ini_strip(whole);
+    const char *why = check_line(r, whole, (size_t)size - sizeof "\n");
+
+    r->line++;
+    if (why != NULL) r->rc = ini_errors_add(r->errors, line_error(r, why), r->error);
+    if (why != NULL || r->is_section_invalid) line.len = 0;
+    snprintf(ret, (size_t)size, "%.*s\n", (int)line.len, line.data);
+    for (char *c = strpbrk(ret, "=:"); *ret != '[' && c != NULL && (c = strchr(c, ';')) != NULL;)
+        *c = MASKED_SEMICOLON;
+    return ret;
+}
+
+static int add_entry(struct reading *r, const char *section, const char *key, const char *masked)
+{
+    char location[400], value[INI_LINE_BYTES];
+
+    snprintf(value, sizeof value, "%s", masked);
+    for (char *c = value; (c = strchr(c, MASKED_SEMICOLON)) != NULL;) *c = ';';
+    const char *why = check_setting(section, key, value);
+    const struct ini_entry *before = ini_find(&r->ini, section, key);
+    const struct ini_entry entry = {section, key, value, location, INI_RANK_FILE, r->line};
+
+    if (why != NULL) return line_error(r, why);
+    if (r->ini.n == INI_ENTRIES_MAX) return line_error(r, "too many settings: the limit is 1024");
     snprintf(location, sizeof location, "%.380s:%u", r->ini.file, r->line);
-    if (why != NULL) return error_set(error, LOOM_E_CONFIG, "%s: %s", location, why);
-    snprintf(key_text, sizeof key_text, "%.*s", (int)key.len, key.data);
-    snprintf(value_text, sizeof value_text, "%.*s", (int)value.len, value.data);
-    const struct ini_entry *before = ini_find(&r->ini, r->section, key_text);
-    const struct ini_entry entry = {r->section, key_text,      value_text,
-                                    location,   INI_RANK_FILE, r->line};
+    if (before == NULL) return ini_add(&r->ini, &entry, r->error);
+    error_set(r->error, LOOM_E_CONFIG, "duplicate key: remove it or the one in line %u",
+              before->line);
+    return option_wrap(r->error, location, section, key, NULL);
+}
 
-    if (r->ini.n == INI_ENTRIES_MAX)
-        return error_set(error, LOOM_E_CONFIG, "%s: too many settings: the limit is 1024",
-                         location);
-    if (before == NULL) return ini_add(&r->ini, &entry, error);
-    error_set(error, LOOM_E_CONFIG, "duplicate key: remove it or the one in line %u", before->line);
-    return option_wrap(error, location, r->section, key_text, NULL);
+/* on_entry() is the callback that inih calls for each setting. Some builds of inih pass the number
+ * of the line, or report a new section with a NULL key. */
+static int on_entry(void *arg, const char *section, const char *key, const char *value
+#if INI_HANDLER_LINENO
+                    ,
+                    __attribute__((unused)) int line
+#endif
+)
+{
+    struct reading *r = arg;
+
+    if (key != NULL) r->rc = ini_errors_add(r->errors, add_entry(r, section, key, value), r->error);
+    return 1;
 }
 
 static int read_text(const char *name, struct loom_slice text, struct ini_errors *errors,
                      struct ini *ret, struct error *error)
 {
-    struct reading r = {0};
-    int rc = 0;
+    struct reading r = {.rest = text, .errors = errors, .error = error};
 
     if (text.len > INI_FILE_MAX)
         return error_set(error, LOOM_E_CONFIG,
                          "invalid configuration file %.300s: it is larger than 1 MiB", name);
-    if ((r.ini.file = mem_strdup(MEM_CONFIG, name)) == NULL)
-        return error_set(error, LOOM_E_NOMEM, "out of memory reading %s", name);
-    for (r.line = 1; rc == 0 && text.len > 0; r.line++)
-        rc = ini_errors_add(errors, read_line(&r, slice_cut(&text, '\n'), error), error);
-    if (rc != 0) ini_free(&r.ini);
+    if (&ini_max_line != NULL) ini_max_line = INI_LINE_BYTES;
+    r.ini.file = mem_strdup(MEM_CONFIG, name);
+    int result = r.ini.file != NULL ? ini_parse_stream(next_line, &r, on_entry, &r) : -1;
+
+    if (result < 0) r.rc = error_set(error, LOOM_E_NOMEM, "out of memory reading %s", name);
+    if (result > 0 && r.rc == 0) {
+        r.line = (uint32_t)result;
+        r.rc = ini_errors_add(errors, line_error(&r, INVALID_LINE), error);
+    }
+    if (r.rc != 0) ini_free(&r.ini);
     else *ret = r.ini;
-    return rc;
+    return r.rc;
 }
 
 int ini_load_text(const char *name, const void *at, size_t bytes, struct ini *ret,

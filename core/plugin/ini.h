@@ -10,7 +10,7 @@
  * Anything that could be read in two ways is an error, such as a duplicate key or "a ;b". Errors
  * name the file and the line, but never quote the line, because it may contain a secret.
  *
- * Thread: any. */
+ * Thread: only one at a time, because the settings of inih are global. */
 #ifndef CORE_PLUGIN_INI_H
 #define CORE_PLUGIN_INI_H
 
