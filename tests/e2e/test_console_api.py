@@ -54,12 +54,47 @@ def check_browser(console):
     (entry,) = console.items("wide")
     assert entry["length"] == 100 and len(entry["fields"]) == 64
     assert console.error("GET", "key", key="missing") == "not_found"
+    check_exact_names(console)
+    check_changes(console)
+
+
+def check_exact_names(console):
+    """With count=1, a scan would need many pages to find these keys."""
+    names = [b"a[1]", b"a*b", b"a?", b"a\\b", b"[", "grüß".encode(), b"\xff\0*", b"n" * 1500]
+    run(console.node, ("SELECT", 5), *(("SET", name, "v") for name in [*names, *range(2000)]))
+    for name in *names, b"77":
+        first = console.get("keys", db=5, match=escaped(name), count=1)["keys"][0]
+        assert (first["key"], first["exact"], first["type"]) == (escaped(name), True, "string"), name
+    for match, found in ("77", ["77"]), ("a\\[1\\]", ["a[1]"]), ("missing", []):
+        page = console.get("keys", db=5, match=match, count=1)
+        assert ([key["key"] for key in page["keys"]], page["cursor"]) == (found, "0"), match
+    assert console.keys(db=5, match="77", type="hash") == console.keys(match="77") == {}
+    pages = console.pages("keys", db=5, match="a*b", count=200)
+    assert [key["key"] for page in pages for key in page["keys"]] == ["a*b", "a\\x5cb"]
+
+
+def check_changes(console):
+    def ttl_ms():
+        return console.get("key", db=3, key="other")["ttl_ms"]
+
+    console.post("ttl", db=3, key="other", ttl_ms=900_000)
+    for wrong in 0, -2, "", "1.5", 10 ** 18:
+        assert console.error("POST", "ttl", db=3, key="other", ttl_ms=wrong) == "bad_request", wrong
+    assert 0 < ttl_ms() <= 900_000
+    console.post("ttl", db=3, key="other", ttl_ms=-1)
+    assert ttl_ms() == -1
+    console.post("delete", key=escaped(BINARY))
+    assert run(console.node, ("EXISTS", BINARY)) == 0
+    assert {console.error("POST", "delete", key="other"), console.error("POST", "ttl", key="other", ttl_ms=5),
+            console.error("POST", "ttl", key="other", ttl_ms=-1)} == {"not_found"}
 
 
 def test_files(scene):
     console = Console(scene.node())
     status, headers, _ = console.request("GET", "/ui")
     assert (status, headers["Location"]) == (308, "ui/")
+    status, headers, _ = console.request("GET", "/")
+    assert (status, headers["Location"]) == (307, "ui/")
     status, headers, body = console.request("GET", "/ui/chart.js")
     assert status == 200 and headers["Content-Type"].startswith("text/javascript")
     assert b"Chart.js v" in body[:200], "the build found no Chart.js: run scripts/setup"
@@ -67,7 +102,7 @@ def test_files(scene):
     for path in (where.SOURCE / "plugins/internal/console/ui").glob("*.*"):
         if path.suffix != ".md":
             assert console.request("GET", f"/ui/{path.name}".removesuffix("index.html"))[2] == path.read_bytes(), path
-    for path in "/ui/../../etc/passwd", "/ui/%2e%2e/chart.js", "/uix", "/ui/api/v2/session", API + "nothing":
+    for path in "/ui/../../etc/passwd", "/ui/%2e%2e/chart.js", "/uix", "/x", "/ui/api/v2/session", API + "nothing":
         assert console.request("GET", path)[0] == 404, path
     assert console.request("POST", "/livez", "a=b")[0] == 405
 

@@ -1,10 +1,11 @@
 """These tests use the web console in headless Chromium, against real nodes."""
 import json
+import urllib.parse
 
 import pytest
 
 from kit import browser as browsers
-from kit.browser import ENTER, ESCAPE, PHONE, TAB
+from kit.browser import END, ENTER, ESCAPE, PHONE, TAB
 from kit.cluster import Cluster
 from kit.loomctl import tool
 from kit.traffic import CLIENT_NAME, HOTTEST, Traffic
@@ -83,8 +84,13 @@ def test_cluster_under_load(scene):
         browser.go("overview")
         browser.wait(lambda: browser.run("""
             const charts = [...document.querySelectorAll("canvas")].map((canvas) => Chart.getChart(canvas));
-            return charts.length === 6 && charts[0].data.datasets[0].data.some((point) => point.y > 0);"""),
+            return charts.length === 12 && charts[0].data.datasets[0].data.some((point) => point.y > 0);"""),
                      "the chart of the requests to have a point")
+        browser.tab_to("select[name=node]")
+        browser.see("select[name=node] option", "node-3")
+        browser.type(END)
+        browser.see("[data-card=nodes] tr.selected", "node-3")
+        assert browser.has_focus("select")
         swap_the_policy(browser, cluster.nodes)
 
         browser.go("cluster")
@@ -94,6 +100,13 @@ def test_cluster_under_load(scene):
         browser.see("[data-node=node-3].bad", "unreachable")
         red, green, _ = color_of(browser, "[data-node=node-3] .status")
         assert red > 2 * green, (red, green)
+        browser.go("overview")
+        browser.see(".banner", "they cover 2 of 3 nodes")
+        browser.see(".tile", "partial")
+        assert set(browser.texts("[data-card=nodes] tr:has(.badge.bad) td.number")) == {"–"}
+        browser.go("overview?node=node-3")
+        browser.see("[data-state=silent]", "node-3")
+        browser.go("cluster")
         cluster.start(2)
         browser.see("[data-node=node-3].ok", "up")
     browser.check("status of 502")  # A busy node can confirm the swap too late. The click then repeats it.
@@ -274,6 +287,59 @@ def test_key_browser_pages(scene):
     browser.click("[data-card=value] footer a[href*=from]", until_seen="[data-card=value] footer a:not([href*=from])")
     browser.see("[data-card=value] td", "job 69.")
     browser.check()
+
+
+@pytest.mark.timeout(240)
+def test_values_are_readable_and_complete(scene):
+    long = json.dumps([f"item {i}" for i in range(3000)])
+    values = {
+        '{"n":12345678901234567890.10,"2":[],"2":{"q":"a\\"b,{"}}':
+            '{\n  "n": 12345678901234567890.10,\n  "2": [],\n  "2": {\n    "q": "a\\"b,{"\n  }\n}',
+        long: json.dumps(json.loads(long), indent=2),
+        '{"not": json}': '{"not": json}',
+        "\ufeff山\u200b\u00a0\r\n\\x41 C:\\a": "\\xef\\xbb\\xbf山\\xe2\\x80\\x8b\\xc2\\xa0\\x0d\n\\x5cx41 C:\\a"}
+    browser = browsers.shared(scene)
+    node = scene.node()
+    browser.open(node)
+    with node.wire() as wire:
+        for i, (value, shown) in enumerate(values.items()):
+            assert wire.ask("SET", f"größe[{i}]".encode(), value.encode()) == "OK"
+            browser.go("keys/browser?" + urllib.parse.urlencode({"match": f"größe[{i}]", "key": f"größe[{i}]"}))
+            browser.see("[data-card=keys] td a", f"größe[{i}]")
+            browser.wait(lambda shown=shown: browser.texts("[data-card=value] pre") == [shown], f"value {i}")
+    browser.click(".segments button:last-child", until_seen=".segments [aria-pressed=true]:last-child")
+    browser.see("[data-card=value] pre", "\\xe5\\xb1\\xb1")
+    browser.check()
+
+
+@pytest.mark.timeout(240)
+def test_changing_a_key(scene):
+    browser = browsers.shared(scene)
+    node = scene.node()
+    with node.wire() as wire:
+        assert wire.ask("SELECT", 2) == wire.ask("MSET", "a", 1, "b", 2) == "OK"
+        browser.open(node, "keys/browser?db=2&key=a")
+        browser.click("[data-change=expire]", until_seen="dialog[open]")
+        browser.type("2" + TAB + "h" + TAB + TAB + ENTER)
+        browser.see(".toast", "expires in 2 h")
+        assert 7000 < wire.ask("TTL", "a") <= 7200
+        browser.click("[data-change=persist]", until_seen="dialog[open]")
+        browser.click("dialog [type=submit]", until_seen="body:not(:has(dialog))")
+        assert wire.ask("TTL", "a") == -1
+
+        browser.click("[data-change=delete]", until_seen="dialog[open]")
+        assert wire.ask("EXISTS", "a") == 1, "the key was deleted before the confirmation"
+        browser.click("dialog [type=submit]", until_seen="body:not(:has(dialog))")
+        browser.wait(lambda: browser.texts("[data-card=keys] td a") == ["b"], "the list to lose the key")
+        assert wire.ask("EXISTS", "a") == 0
+
+        browser.go("keys/browser?db=2&key=b")
+        browser.click("[data-change=delete]", until_seen="dialog[open]")
+        assert wire.ask("ACL", "SETUSER", "default", "-del") == "OK"
+        browser.click("dialog [type=submit]", until_seen="dialog [role=alert]")
+        browser.see("dialog [role=alert]", "NOPERM")
+        browser.see_no("[data-change=delete]")
+    browser.check("status of 403", "status of 404")
 
 
 @pytest.mark.timeout(240)

@@ -1,6 +1,7 @@
 """This suite tests that the console gives no more access than the client port, and that it resists hostile clients."""
 import contextlib
 import json
+import resource
 import select
 import socket
 import ssl
@@ -21,6 +22,7 @@ FIGURES = "overview", "doctor", "policies", "plugins"
 SENSITIVE = [("GET", "keys", {}), ("GET", "key", {"key": "k"}), ("GET", "top", {}), ("GET", "slowlog", {}),
              ("GET", "clients", {}), ("GET", "settings", {}), ("GET", "plugin", {"name": "sieve"}),
              ("POST", "policy", {"name": "lru"}), ("POST", "kill", {"id": 1}),
+             ("POST", "delete", {"key": "k"}), ("POST", "ttl", {"key": "k", "ttl_ms": 1}),
              ("POST", "setting", {"name": "server.max_clients", "value": 50})]
 PROXIED = {"X-Forwarded-For": "192.0.2.1"}
 
@@ -87,7 +89,7 @@ def test_sessions_follow_the_user(scene):
     set_user(node, "ann", "-@all")
     assert errors_of(console) - {"not_available"} == {"forbidden"}
     assert {console.error("GET", name) for name in FIGURES} == {"forbidden"}
-    set_user(node, "ann", "+info")
+    set_user(node, "ann", "+info +loom.figures")
     assert {name for name, can in console.get("session")["can"].items() if can} == {"overview", "doctor"}
     assert console.get("overview") and console.get("doctor")
 
@@ -120,6 +122,7 @@ def check_hidden_keys(node, console_node):
     # The error does not reveal whether the key exists.
     for key in "hush:1", "hush:missing", "drop:hush", "drop:missing":
         assert ann.error("GET", "key", key=key) == bob.error("GET", "key", key=key) == "forbidden", key
+        assert ann.keys(match=key) == bob.keys(match=key) == {}, key
     assert ann.error("GET", "keys", db=1) == ann.error("GET", "key", db=1, key="app:hush") == "forbidden"
     return ann
 
@@ -200,6 +203,43 @@ def test_a_swap_changes_every_node(scene):
     refusal = ann.call("POST", "policy", name="fifo")["error"]["message"]
     assert "node-3 cannot apply it: server.admin_socket_only" in refusal
     assert policies(2) == ["sieve"] * 2 and Console(cluster.nodes[2]).get("overview")["policy"] == "sieve"
+
+
+def test_changes_of_keys_need_the_permission_and_are_audited(scene):
+    directory = scene.directory / "audit"
+    node = scene.node(audit__dir=directory)
+    run(node, ("MSET", "app:1", 0, b"app:\0", 0, "log:1", 0), ("SELECT", 1), ("SET", "app:1", 1))
+    set_user(node, "ann", "on >pw ~app:* %R~log:* +@all -select -persist")
+    ann = Console(node, source="127.0.0.7").login("ann", "pw")
+    assert ann.get("key", key="app:1")["can"] == {"delete": True, "expire": True, "persist": False}
+    assert not any(ann.get("key", key="log:1")["can"].values())
+    assert ann.error("POST", "delete", key="log:1") == ann.error("POST", "ttl", key="log:1", ttl_ms=1) == "forbidden"
+    assert ann.error("POST", "ttl", key="app:1", ttl_ms=-1) == "forbidden"
+    # SELECT fails, and the key of the same name in database 0 must survive that.
+    assert ann.error("POST", "delete", key="app:1", db=1) == "forbidden"
+    assert ann.error("GET", "delete", key="app:1") == "bad_request"
+    assert run(node, ("DBSIZE",)) == 3 and run(node, ("SELECT", 1), ("DBSIZE",)) == 1
+    ann.post("ttl", key="app:1", ttl_ms=900_000)
+    ann.post("delete", key="app:\\x00")
+    assert ann.error("POST", "delete", key="app:2") == "not_found"
+    node.stop()
+    lines = [line for line in audit_log.lines(directory, "clients") if "console: " in line["what"]]
+    assert all(line["user"] == "ann" and line["from"].startswith("127.0.0.7:") for line in lines), lines
+    assert {f"{line['outcome']} {line['what']}" for line in lines} == {
+        "accepted console: del, database 1, key app:1", "failed NOPERM: console: del, database 1, key app:1",
+        "accepted console: pexpire 900000, database 0, key app:1", "accepted console: del, database 0, key app:\\x00",
+        "accepted console: del, database 0, key app:2", "failed no effect: console: del, database 0, key app:2"}
+    assert any(line["outcome"] == "denied" and "log:1" in line["what"] for line in audit_log.lines(directory))
+
+
+def test_no_key_is_changed_without_a_required_audit_record(scene):
+    node = scene.node(audit__dir=scene.directory / "audit", audit__required="true",
+                      prefix=("env", "--ignore-signal=XFSZ"))
+    run(node, ("SET", "k", "v"))
+    resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (100, resource.RLIM_INFINITY))
+    assert Console(node).call_once("POST", "delete", key="k")["error"]["message"].startswith("NOAUDIT")
+    resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY,) * 2)
+    assert run(node, ("GET", "k")) == b"v"
 
 
 def test_the_admin_socket_is_not_bypassed(scene):

@@ -21,7 +21,8 @@ def test_a_cluster_of_three_under_a_tool(scene):
     ports = [scene.port_with_peer() for _ in range(3)]
     tool = f"sh -c 'touch {scene.directory}/{{node}}.wrapped; exec \"$@\"' sh"
     with subprocess.Popen([where.SOURCE / "scripts/cluster", "--build", where.build(), "--dir", scene.directory,
-                           "--ports", *map(str, ports), "--first", tool, "--set", "persistence.segment_size=1MiB"],
+                           "--ports", *map(str, ports), "--health-ports", "0", "0", "0", "--first", tool,
+                           "--set", "persistence.segment_size=1MiB"],
                           stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as script:
         try:
             until(lambda: answer(ports[0], "SET", "k", "v"), "the cluster to take a write")

@@ -7,6 +7,7 @@
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
 #include "core/protocol/reply_reader.h"
+#include "core/server/audit.h"
 #include "plugins/internal/acl/acl.h"
 #include "plugins/internal/console/origin.h"
 
@@ -34,7 +35,20 @@ struct channel_end {
     struct user *user;
     uint64_t fingerprint;
     bool by_certificate, is_login;
+    char audited[AUDIT_MESSAGE_BYTES];
 };
+
+/* The report may wait for the disk, which the control thread must not do. */
+static void channel_audit(struct conn *conn, const struct channel_end *end)
+{
+    static const char refusal[] = "-" AUDIT_REFUSAL "\r\n";
+    const struct audit_event event = {AUDIT_COMMAND, AUDIT_ACCEPTED, &conn->session,
+                                      .is_ordinary = true};
+
+    if (audit_report(conn->loop->server, &event, "%s", end->audited)) return;
+    send(end->fd, refusal, sizeof refusal - 1, MSG_NOSIGNAL);
+    conn_close(conn, "the audit log refused a change of the console");
+}
 
 static void channel_serve_end(struct loop *loop, void *arg)
 {
@@ -50,10 +64,11 @@ static void channel_serve_end(struct loop *loop, void *arg)
         pthread_mutex_unlock(&loop->conns_lock);
         /* The audit log keeps the failures of unauthenticated connections in separate files. */
         if (end->is_login) conn->session.authenticated = false;
-        if (end->by_certificate && !loop->server->logins->as(conn, user_name(end->user)))
-            conn_close(conn, "the user of the console's client certificate cannot log in");
         if (!end->by_certificate && end->user != NULL)
             auth_resume(conn, user_hold(end->user), end->fingerprint);
+        if (end->by_certificate && !loop->server->logins->as(conn, user_name(end->user)))
+            conn_close(conn, "the user of the console's client certificate cannot log in");
+        else if (*end->audited != '\0') channel_audit(conn, end);
     }
     user_drop(end->user);
     mem_free(MEM_OTHER, end);
@@ -70,7 +85,9 @@ static bool channel_post_end(struct loop *loop, int fd, const struct channel_set
                                     user_hold(settings->user),
                                     settings->fingerprint,
                                     settings->by_certificate,
-                                    settings->is_login};
+                                    settings->is_login,
+                                    ""};
+        snprintf(end->audited, sizeof end->audited, "%s", settings->audited);
         if (loop_post(loop, channel_serve_end, end) == 0) return true;
         user_drop(settings->user);
     }

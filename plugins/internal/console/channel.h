@@ -30,6 +30,9 @@ struct channel_settings {
     bool by_certificate;  /* If true, the connection logs in as `user` instead, which is audited. */
     bool is_login; /* If true, the connection starts unauthenticated even without a password. */
     bool is_trusted;
+    /* If this text is not empty, the I/O thread reports it to the audit log before any command
+     * runs. If the log refuses it, the reply to the first command is that error. */
+    const char *audited;
     /* ready() is called once per batch, when channel_state() is no longer CHANNEL_WAITING. */
     void (*ready)(void *arg);
     void *arg;

@@ -10,6 +10,8 @@
 #define PLUGINS_INTERNAL_CONSOLE_CONSOLE_H
 
 #include "core/protocol/reply_reader.h"
+#include "core/server/audit.h"
+#include "core/server/module.h"
 #include "plugins/internal/console/channel.h"
 #include "plugins/internal/console/emit.h"
 #include "plugins/internal/console/form.h"
@@ -29,13 +31,21 @@ struct console_config {
 struct console {
     struct server *server;
     const struct console_config *config;
-    const struct monitoring_api *monitoring; /* It is NULL unless the console is served. */
-    struct history_ring *history;
+    const struct monitoring_api *monitoring; /* It is NULL if that plugin is disabled. */
+    bool is_served;
+    struct history_ring *history; /* It is set atomically, and is NULL if no console can show it. */
     struct console_logins logins;
     struct channels channels;
     struct text hosts;    /* console.hosts and the machine's name, as a C string. */
     struct text policies; /* The policies in plugins.path at startup, each followed by a NUL. */
 };
+
+extern const struct module console_module;
+
+static inline struct console *console_of(const struct server *server)
+{
+    return module_state(server, &console_module);
+}
 
 enum console_access { CONSOLE_NONE, CONSOLE_FIGURES, CONSOLE_FULL };
 
@@ -68,11 +78,21 @@ struct console_request {
     json_t *body, *error;
     struct loom_slice report; /* A reply that already is JSON, and is sent in place of the body. */
 
+    uint64_t asked_ms; /* The Unix time at which the overview has asked the nodes. */
+    struct {           /* The command that changes a key, and its text for the audit log. */
+        uint32_t argc;
+        struct loom_slice argv[3];
+        bool is_allowed;
+        char description[AUDIT_MESSAGE_BYTES];
+    } change;
     struct { /* The state of the key browser between two steps. */
         uint8_t db;
         uint32_t count, scan_count, n_rounds, n_keys;
         uint64_t offset;
         char cursor[48];
+        /* The pattern without its backslashes. It is the only name that matches if is_literal. */
+        struct text literal;
+        bool is_literal;
         uint32_t n_before_round; /* The value of n_keys before the current SCAN. */
         /* The names of the n_keys keys that were found, and of those that are shown, as RESP
          * strings. `unread` is the part of either that the next step continues with. */
@@ -124,6 +144,10 @@ bool console_take_reply(struct console_request *request, struct reply_token *ret
 /* console_confirm() is a step that responds with {"ok":true} unless the reply is an error. */
 void console_confirm(struct console_request *request);
 
+/* console_peer() formats the address and port of the HTTP client as CLIENT LIST does. */
+#define CONSOLE_PEER_BYTES 64
+const char *console_peer(const struct console_request *request, char ret[CONSOLE_PEER_BYTES]);
+
 /* These functions read a parameter. They return false after calling console_fail(). */
 bool console_required(struct console_request *request, const char *name, struct loom_slice *ret);
 bool console_number(struct console_request *request, const char *name, uint64_t min, uint64_t max,
@@ -153,9 +177,10 @@ void console_abandon(struct httpd_exchange *exchange);
 
 /* endpoint_login.c */
 console_step console_post_login, console_post_logout;
+/* endpoint_overview.c */
+console_step console_get_overview;
 /* endpoint_node.c */
-console_step console_get_overview, console_get_doctor, console_get_cluster, console_get_advisor,
-    console_get_top;
+console_step console_get_doctor, console_get_cluster, console_get_advisor, console_get_top;
 /* endpoint_settings.c */
 console_step console_get_policies, console_post_policy, console_get_plugins, console_get_plugin,
     console_get_settings, console_post_setting;
@@ -165,5 +190,7 @@ void console_find_policies(struct console *console);
 console_step console_get_slowlog, console_get_clients, console_post_kill;
 /* endpoint_keys.c */
 console_step console_get_keys, console_get_key;
+/* endpoint_key_changes.c */
+console_step console_post_delete, console_post_ttl;
 
 #endif

@@ -3,8 +3,6 @@
  * Any argument of a slow command may be a key or a value, and libraries put key names into client
  * names. An entry of the slow log does not record its database either. Only a user that may read
  * every key therefore gets these texts. */
-#include <arpa/inet.h>
-
 #include "plugins/internal/console/console.h"
 
 #define SLOWLOG_ENTRIES "128"
@@ -91,16 +89,11 @@ static json_t *emit_client(struct loom_slice line, bool shows_all)
  * can choose the library name, so the address and the port must be those of the request too. */
 static bool is_own_connection(const struct console_request *request, struct loom_slice line)
 {
-    const struct sockaddr *peer = (const struct sockaddr *)&request->exchange->peer;
     static const char library[] = " lib-name=console ";
-    char host[INET6_ADDRSTRLEN] = "?", address[sizeof host + 16];
+    char peer[CONSOLE_PEER_BYTES], address[sizeof peer + 8];
 
     if (memmem(line.data, line.len, library, sizeof library - 1) == NULL) return false;
-    uv_ip_name(peer, host, sizeof host);
-    /* The port has the same offset in sockaddr_in6. */
-    snprintf(address, sizeof address,
-             peer->sa_family == AF_INET6 ? " addr=[%s]:%u " : " addr=%s:%u ", host,
-             ntohs(((const struct sockaddr_in *)peer)->sin_port));
+    snprintf(address, sizeof address, " addr=%s ", console_peer(request, peer));
     return memmem(line.data, line.len, address, strlen(address)) != NULL;
 }
 

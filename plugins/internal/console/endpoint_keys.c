@@ -121,15 +121,32 @@ static void emit_details(struct console_request *request, json_t **object, int f
 
 /* The loops over keys yield, because checking a long key against many patterns is slow. */
 
+/* is_exact() returns true if the pattern is the name of the key, with or without backslashes. */
+static bool is_exact(const struct console_request *request, struct loom_slice key)
+{
+    return key.len > 0 && (slice_equal(key, form_get(&request->form, "match", "")) ||
+                           (request->browser.is_literal &&
+                            slice_equal(key, text_bytes(&request->browser.literal))));
+}
+
 static void emit_unread_keys(struct console_request *request)
 {
+    /* SCAN has checked the type of its keys, but an exact name can have any type. */
+    struct loom_slice wanted = form_get(&request->form, "type", "");
+
     while (request->browser.unread.len > 0) {
         struct loom_slice key = reply_read(&request->browser.unread).text;
         json_t *entry = json_object();
 
-        emit_element(&entry, "key", key);
+        if (is_exact(request, key))
+            entry = JSON_WITH(entry, {"key", json_of_bytes(key)}, {"exact", json_true()});
+        else emit_element(&entry, "key", key);
         emit_details(request, &entry, DETAIL_TYPE, key);
-        json_push(&request->browser.keys, entry);
+        const char *type = json_string_value(json_object_get(entry, "type"));
+
+        if (wanted.len == 0 || type == NULL || slice_is(wanted, type))
+            json_push(&request->browser.keys, entry);
+        else json_decref(entry);
         if (request->status != 0 || console_yield(request, emit_unread_keys)) return;
     }
     request->body = JSON_OF({"cursor", json_of_string(request->browser.cursor)},
@@ -165,6 +182,13 @@ static void ask_about_found_keys(struct console_request *request)
     else emit_keys(request);
 }
 
+/* may_look_up() returns true if the first page looks for this name directly. */
+static bool may_look_up(const struct console_request *request, struct loom_slice name)
+{
+    return name.len > 0 && console_may_read(request, name) &&
+           MAY_RUN(request, WORD("PTTL"), name) && MAY_RUN(request, WORD("TYPE"), name);
+}
+
 static console_step on_scanned;
 
 static void ask_for_scan(struct console_request *request)
@@ -189,8 +213,10 @@ static void filter_scanned_keys(struct console_request *request)
 
     while (replies->len > 0) {
         const char *start = replies->data;
+        struct loom_slice key = reply_read(replies).text;
 
-        if (console_may_read(request, reply_read(replies).text)) {
+        if (console_may_read(request, key) &&
+            !(is_exact(request, key) && may_look_up(request, key))) {
             text_add_bytes(&request->browser.found, start, (size_t)(replies->data - start));
             request->browser.n_keys++;
         }
@@ -211,7 +237,7 @@ static void filter_scanned_keys(struct console_request *request)
 
 static void on_scanned(struct console_request *request)
 {
-    if (request->browser.n_rounds++ == 0 && !take_selection(request)) return;
+    request->browser.n_rounds++;
     if (!console_take_reply(request, &(struct reply_token){0}) || !console_refresh_user(request))
         return;
     keep_cursor(request, reply_read(&request->replies).text);
@@ -220,10 +246,67 @@ static void on_scanned(struct console_request *request)
     filter_scanned_keys(request);
 }
 
+/* exact_names() returns the names that the first page looks for directly: the pattern as it is, and
+ * the only name that it matches if it has no wildcard. */
+static uint32_t exact_names(const struct console_request *request, struct loom_slice ret[2])
+{
+    struct loom_slice match = form_get(&request->form, "match", "");
+    struct loom_slice literal = text_bytes(&request->browser.literal);
+    uint32_t n = 0;
+
+    if (strcmp(request->browser.cursor, "0") != 0) return 0;
+    if (may_look_up(request, match)) ret[n++] = match;
+    if (request->browser.is_literal && literal.len < match.len && may_look_up(request, literal))
+        ret[n++] = literal;
+    return n;
+}
+
+static void on_looked_up(struct console_request *request)
+{
+    struct loom_slice names[2];
+    uint32_t n = exact_names(request, names);
+    bool is_complete =
+        request->browser.is_literal && n > 0 && names[n - 1].len == request->browser.literal.used;
+
+    if (!take_selection(request)) return;
+    for (uint32_t i = 0; i < n; i++) {
+        struct reply_token ttl;
+
+        if (!console_take_reply(request, &ttl)) return;
+        if (ttl.n == -2) continue;
+        text_add(&request->browser.found, "$%zu\r\n", names[i].len);
+        text_add_bytes(&request->browser.found, names[i].data, names[i].len);
+        text_add_bytes(&request->browser.found, "\r\n", 2);
+    }
+    request->browser.unread = text_bytes(&request->browser.found);
+    if (!is_complete) ask_for_scan(request);
+    else if (console_refresh_user(request)) ask_about_found_keys(request);
+}
+
+static void read_literal(struct console_request *request)
+{
+    struct loom_slice match = form_get(&request->form, "match", "");
+
+    for (size_t i = 0; i < match.len; i++) {
+        if (memchr("*?[", match.data[i], 3) != NULL) return;
+        i += match.data[i] == '\\' && i + 1 < match.len;
+        text_add_bytes(&request->browser.literal, &match.data[i], 1);
+    }
+    request->browser.is_literal = !request->browser.literal.failed;
+}
+
 void console_get_keys(struct console_request *request)
 {
+    struct loom_slice names[2];
+
     form_unescape(&request->form, "match");
-    if (begin_browsing(request)) ask_for_scan(request);
+    if (!begin_browsing(request)) return;
+    read_literal(request);
+    /* Unlike EXISTS, PTTL does not load a missing key from a source. */
+    for (uint32_t i = 0, n = exact_names(request, names); i < n; i++)
+        ASK(request, WORD("PTTL"), names[i]);
+    if (request->n_commands > 0) console_then(request, on_looked_up);
+    else ask_for_scan(request);
 }
 
 /* ---- the items of each type ------------------------------------------------------------------ */
@@ -398,7 +481,11 @@ static void on_type_known(struct console_request *request)
     }
     while (type->name != NULL && !slice_equal_text(name.text, type->name)) type++;
     request->browser.type = type;
-    request->body = JSON_OF({"key", json_of_bytes(key)}, {"type", json_of_text(name.text)});
+    request->body = JSON_OF(
+        {"key", json_of_bytes(key)}, {"type", json_of_text(name.text)},
+        {"can", JSON_OF({"delete", json_boolean(MAY_RUN(request, WORD("DEL"), key))},
+                        {"expire", json_boolean(MAY_RUN(request, WORD("PEXPIRE"), key, WORD("1")))},
+                        {"persist", json_boolean(MAY_RUN(request, WORD("PERSIST"), key))})});
     ask_for_details(request, DETAIL_TTL, key);
     if (type->name != NULL && MAY_RUN(request, WORD(type->length_command), key))
         ASK(request, WORD(type->length_command), key);

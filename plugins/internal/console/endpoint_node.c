@@ -1,41 +1,17 @@
-/* This file implements the endpoints that report figures: the overview, the doctor's findings, the
- * cluster, the advisor and the top keys. */
+/* This file implements the endpoints that report figures: the doctor's findings, the cluster, the
+ * advisor and the top keys. */
 #include "core/server/module.h"
 #include "core/server/watchdog.h"
 #include "plugins/internal/console/console.h"
 
-/* ---- overview -------------------------------------------------------------------------------- */
+/* ---- doctor ---------------------------------------------------------------------------------- */
 
-/* ask_for_info() runs the cheapest form of INFO. The figures of the overview and of /health are
- * those of INFO, so the permission for INFO decides whether the user gets them. */
+/* ask_for_info() runs the cheapest form of INFO. The figures of /health are those of INFO, so the
+ * permission for INFO decides whether the user gets them. */
 static void ask_for_info(struct console_request *request)
 {
     ASK(request, WORD("INFO"), WORD("errorstats"));
 }
-
-static void emit_overview(struct console_request *request)
-{
-    const struct server *server = request->server;
-    char policy[CONFIG_POLICY_BYTES];
-    uint64_t since_ms = 0;
-
-    if (!console_check_reply(request) ||
-        !console_number(request, "since", 0, UINT64_MAX, &since_ms))
-        return;
-    request->body = JSON_OF({"node", json_of_string(server->config->node.id)},
-                            {"time_ms", json_of_u64(clock_unix_ms())},
-                            {"uptime_seconds", json_of_u64(server_uptime_ms(server) / 1000)},
-                            {"policy", json_of_string(config_policy(server->config, policy))});
-    history_ring_emit(request->console->history, since_ms, &request->body);
-}
-
-void console_get_overview(struct console_request *request)
-{
-    ask_for_info(request);
-    console_then(request, emit_overview);
-}
-
-/* ---- doctor ---------------------------------------------------------------------------------- */
 
 struct diagnosis {
     /* This member must be first, because add_health_finding() casts it. */

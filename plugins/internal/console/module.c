@@ -6,8 +6,7 @@
 #include "core/base/log.h"
 #include "plugins/internal/acl/acl.h"
 #include "plugins/internal/console/console.h"
-
-extern const struct module console_module;
+#include "plugins/internal/console/figures.h"
 
 static int verify_hosts(const struct option_value *value, struct error *error)
 {
@@ -41,34 +40,42 @@ static const struct config_def console_defs[] = {
 static const struct config_table console_options = {.defs = console_defs,
                                                     .values_bytes = sizeof(struct console_config)};
 
-static struct console *console_of(const struct server *server)
+static int add_routes(struct server *server, struct console *console, struct error *error)
 {
-    return module_state(server, &console_module);
+    struct httpd_route route = {.path = "/ui",
+                                .content_type = "",
+                                .handle = console_handle,
+                                .abandon = console_abandon,
+                                .arg = console,
+                                .owner = console};
+    int rc = console->monitoring->serve(server, &route, error);
+
+    route.path = "/";
+    return rc > 0 ? console->monitoring->serve(server, &route, error) : rc;
 }
 
-/* Without a health port the console does nothing, and keeps no history. */
+/* Without a health port, a cluster member still keeps a history for the consoles of the others. */
 static int console_attach(struct server *server, struct error *error)
 {
     struct console *console = console_of(server);
-    const struct monitoring_api *monitoring = service_find(SERVICE_MONITORING);
-    const struct httpd_route route = {.path = "/ui",
-                                      .content_type = "",
-                                      .handle = console_handle,
-                                      .abandon = console_abandon,
-                                      .arg = console,
-                                      .owner = console};
-    int rc = monitoring != NULL ? monitoring->serve(server, &route, error) : 0;
     struct utsname machine = {0};
 
-    if (rc <= 0) return rc < 0 ? error_wrap(error, "[console]") : 0;
+    console->monitoring = service_find(SERVICE_MONITORING);
+    if (console->monitoring == NULL) return 0;
+    int rc = add_routes(server, console, error);
+
+    if (rc < 0) return error_wrap(error, "[console]");
+    console->is_served = rc > 0;
+    if (!console->is_served && server->cluster == NULL) return 0;
     console->server = server;
-    console->monitoring = monitoring;
     console->logins.users = &acl_of(server)->user_table;
     console->config = config_values(server->config, &console_options);
     uname(&machine);
     text_add(&console->hosts, "%s,%s", console->config->hosts, machine.nodename);
-    console_find_policies(console);
-    console->history = history_ring_open(server, monitoring, console->config->history_ms);
+    if (console->is_served) console_find_policies(console);
+    __atomic_store_n(&console->history,
+                     history_ring_open(server, console->monitoring, console->config->history_ms),
+                     __ATOMIC_RELEASE);
     if (console->history != NULL && !console->hosts.failed) return 0;
     return error_set(error, LOOM_E_NOMEM, "cannot allocate memory for the console");
 }
@@ -80,7 +87,7 @@ static int console_log_url(struct server *server, struct error *error)
     struct text url = {0};
 
     (void)error;
-    if (monitoring == NULL) return 0;
+    if (!console_of(server)->is_served) return 0;
     monitoring->add_url(server, &url);
     if (!url.failed) LOG_INFO("console", "the web console is at %.*s/ui", (int)url.used, url.at);
     text_free(&url);
@@ -92,6 +99,7 @@ static void console_detach(struct server *server)
     struct console *console = console_of(server);
 
     if (console->monitoring != NULL) console->monitoring->remove_routes(server, console);
+    history_ring_stop(console->history);
     channels_close(&console->channels);
     logins_free(&console->logins);
 }
@@ -105,17 +113,12 @@ static void console_close(struct server *server)
     text_free(&console->policies);
 }
 
-static void console_tick(struct server *server, uint64_t every_ms)
-{
-    (void)every_ms;
-    if (console_of(server)->history != NULL) history_ring_tick(console_of(server)->history);
-}
-
 const struct module console_module = {
     .name = "console",
     .options = &console_options,
     .state_bytes = sizeof(struct console),
+    .commands = (const struct command *const[]){figures_commands, NULL},
     .start = {[MODULE_ATTACH] = console_attach, [MODULE_SERVE] = console_log_url},
     .stop = {[MODULE_DETACH] = console_detach, [MODULE_CLOSE] = console_close},
-    .tick = console_tick,
+    .surveyed = figures_surveyed,
 };

@@ -1,5 +1,6 @@
 /* This file has the functions with which an endpoint reads its parameters, runs commands and
  * reports errors (see console.h). */
+#include <arpa/inet.h>
 #include <inttypes.h>
 
 #include "plugins/internal/console/console.h"
@@ -75,6 +76,18 @@ bool console_take_reply(struct console_request *request, struct reply_token *ret
 void console_confirm(struct console_request *request)
 {
     if (console_check_reply(request)) request->body = JSON_OF({"ok", json_true()});
+}
+
+const char *console_peer(const struct console_request *request, char ret[CONSOLE_PEER_BYTES])
+{
+    const struct sockaddr *peer = (const struct sockaddr *)&request->exchange->peer;
+    char host[INET6_ADDRSTRLEN] = "?";
+
+    uv_ip_name(peer, host, sizeof host);
+    /* The port has the same offset in sockaddr_in6. */
+    snprintf(ret, CONSOLE_PEER_BYTES, peer->sa_family == AF_INET6 ? "[%s]:%u" : "%s:%u", host,
+             ntohs(((const struct sockaddr_in *)peer)->sin_port));
+    return ret;
 }
 
 bool console_required(struct console_request *request, const char *name, struct loom_slice *ret)

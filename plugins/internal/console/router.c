@@ -25,7 +25,7 @@ static const struct console_endpoint endpoints[] = {
     {"session", false, CONSOLE_NONE, NULL, NULL, console_get_session},
     {"login", true, CONSOLE_NONE, NULL, NULL, console_post_login},
     {"logout", true, CONSOLE_NONE, NULL, NULL, console_post_logout},
-    {"overview", false, CONSOLE_FIGURES, "overview", "info", console_get_overview},
+    {"overview", false, CONSOLE_FIGURES, "overview", "loom.figures 0", console_get_overview},
     {"doctor", false, CONSOLE_FIGURES, "doctor", "info", console_get_doctor},
     {"cluster", false, CONSOLE_FIGURES, "cluster", "loom.cluster status", console_get_cluster},
     {"advisor", false, CONSOLE_FIGURES, "advisor", "loom.advisor report", console_get_advisor},
@@ -36,6 +36,8 @@ static const struct console_endpoint endpoints[] = {
     {"top", false, CONSOLE_FULL, "top", "loom.top", console_get_top},
     {"keys", false, CONSOLE_FULL, "keys", "scan 0", console_get_keys},
     {"key", false, CONSOLE_FULL, NULL, NULL, console_get_key},
+    {"delete", true, CONSOLE_FULL, NULL, NULL, console_post_delete},
+    {"ttl", true, CONSOLE_FULL, NULL, NULL, console_post_ttl},
     {"settings", false, CONSOLE_FULL, "settings", "config get -", console_get_settings},
     {"setting", true, CONSOLE_FULL, "change_settings", "config set - -", console_post_setting},
     {"slowlog", false, CONSOLE_FULL, "slowlog", "slowlog get", console_get_slowlog},
@@ -252,12 +254,15 @@ static bool serve_file(struct console_request *request, struct loom_slice path)
     const struct monitoring_api *monitoring = request->console->monitoring;
     const struct console_file *file = console_files;
     bool is_post = request->exchange->request.post;
+    bool is_root = slice_equal_text(path, "/");
 
-    if (!is_post && !slice_take(&path, "/ui/")) {
-        monitoring->respond(request->exchange, 308, "text/plain",
+    /* A browser may remember a permanent redirect, and another program may use the port later. */
+    if (!is_post && (is_root || slice_equal_text(path, "/ui"))) {
+        monitoring->respond(request->exchange, is_root ? 307 : 308, "text/plain",
                             SECURITY_HEADERS "Location: ui/\r\n", WORD(""));
         return true;
     }
+    slice_take(&path, "/ui/");
     while (file->name != NULL &&
            !slice_equal_text(path.len > 0 ? path : WORD("index.html"), file->name))
         file++;
@@ -280,6 +285,7 @@ static void console_request_free(struct console_request *request)
     json_decref(request->body);
     json_decref(request->error);
     json_decref(request->browser.keys);
+    text_free(&request->browser.literal);
     text_free(&request->browser.found);
     text_free(&request->browser.shown);
     mem_free(MEM_OTHER, request);
@@ -300,6 +306,7 @@ static void on_channel_ready(void *arg)
 static void send_commands(struct console_request *request)
 {
     bool has_user = !request->is_login && (request->token.len > 0 || request->by_certificate);
+    const char *audited = request->change.is_allowed ? request->change.description : "";
     const struct channel_settings settings = {.server = request->server,
                                               .peer = &request->exchange->peer,
                                               .user = has_user ? request->user : NULL,
@@ -308,6 +315,7 @@ static void send_commands(struct console_request *request)
                                               .is_login = request->is_login,
                                               .is_trusted = request->access == CONSOLE_FULL &&
                                                             !request->is_login,
+                                              .audited = audited,
                                               .ready = on_channel_ready,
                                               .arg = request};
 

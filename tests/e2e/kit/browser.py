@@ -18,7 +18,8 @@ from kit.until import until
 
 LIMIT_S = 60
 LAPTOP, PHONE = (1366, 800), (390, 800)
-TAB, ENTER, SHIFT, ESCAPE = "\ue004", "\ue007", "\ue008", "\ue00c"  # These are the key codes of WebDriver.
+# These are the key codes of WebDriver.
+TAB, ENTER, SHIFT, ESCAPE, END = "\ue004", "\ue007", "\ue008", "\ue00c", "\ue010"
 ARGUMENTS = (
     "--headless=new", "--disable-gpu", "--disable-dev-shm-usage", "--hide-scrollbars", "--no-proxy-server",
     "--no-sandbox",  # The sandbox does not start as root or in a container. The browser opens only our own pages.

@@ -1,5 +1,6 @@
 // This module starts the console, and draws the navigation and the header around the current page.
-// A page is an object with title, subtitle(session) and view(route).
+// A page is an object with title, subtitle(session, route) and view(route). Its optional
+// actions(session, route) adds controls to the header.
 import * as api from "./api.js";
 import { banner, errorState, loadingState, state, statusBadge } from "./components.js";
 import { closeDialog, overlays } from "./dialog.js";
@@ -70,7 +71,7 @@ function lostBanner(session) {
   return banner({ tone: "bad", title: `${session.node} cannot be reached` },
     `The last reply from ${location.host} arrived at ${format.clock(connection.lastReplyMs)}. `,
     connection.isPaused ? "Resume the updates to try again." : "The console keeps trying.",
-    session.cluster && " Every other node of the cluster serves the console too.");
+    session.cluster && " Every other node with a health port serves the console too.");
 }
 
 function pageView(session, page, current) {
@@ -81,7 +82,9 @@ function pageView(session, page, current) {
     sidebar(session, current.page),
     h("main",
       h(".page-header",
-        h("div", h("h1", { tabindex: -1 }, page.title), h("p.muted", page.subtitle(session))),
+        h("div", h("h1", { tabindex: -1 }, page.title),
+          h("p.muted", page.subtitle(session, current))),
+        page.actions?.(session, current),
         h("span.row", h("span.connection", { role: "status" }, connectionBadge()),
           iconButton(isPaused ? "play" : "pause", `${isPaused ? "Resume" : "Pause"} the updates`,
             () => setPaused(!isPaused)))),

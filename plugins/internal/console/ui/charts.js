@@ -23,7 +23,7 @@ function niceStep(range, isBinary) {
 function valueAxis({ series, y }) {
   const values = series.flatMap((line) => line.points.map((point) => point.y ?? 0));
   const highest = Math.max(y.atLeast ?? 1, ...values);
-  const step = niceStep(highest, y.format === format.bytes);
+  const step = niceStep(highest, y.isBinary || y.format === format.bytes);
   const max = Math.ceil(highest / step - 1e-9) * step;
 
   return {
@@ -51,6 +51,7 @@ function positionAxis({ x }) {
 function dataset(line) {
   const color = themeValue(line.color);
   const isAlone = (i) => [i - 1, i + 1].every((k) => (line.points[k]?.y ?? null) === null);
+  const isPartial = (segment) => line.points[segment.p1DataIndex]?.partial;
 
   return {
     label: line.label,
@@ -60,6 +61,10 @@ function dataset(line) {
     borderDash: line.dashed ? [4, 4] : [],
     backgroundColor: `${color}1c`,
     fill: line.filled ? "origin" : false,
+    segment: {
+      borderDash: (at) => (isPartial(at) ? [1.5, 3] : undefined),
+      backgroundColor: (at) => (isPartial(at) ? `${color}0a` : undefined),
+    },
     clip: 8,
     cubicInterpolationMode: "monotone",
     pointBackgroundColor: color,
@@ -85,7 +90,8 @@ function options(spec) {
         boxPadding: 4,
         usePointStyle: true,
         callbacks: {
-          title: (items) => spec.x.format(items[0]?.parsed.x),
+          title: ([item]) =>
+            [spec.x.format(item?.parsed.x), item?.raw.partial].filter(Boolean).join(", "),
           label: (item) => `${item.dataset.label}: ${spec.y.format(item.parsed.y)}`,
         },
       },
@@ -110,9 +116,10 @@ function draw(canvas, spec) {
 
 // lineChart() describes a chart. The members of `spec` are:
 //   label   the text for screen readers;
-//   series  the lines, each with label, color, points ({x, y, radius}), filled and dashed;
+//   series  the lines, each with label, color, points, filled and dashed. A point has x, y, and
+//           optionally radius and partial, a text that makes the line to the point dotted;
 //   x       min, max, ticks (their positions), tick and format (functions that return text);
-//   y       format, tick, and atLeast, the lowest upper end of the axis;
+//   y       format, tick, isBinary, and atLeast, the lowest upper end of the axis;
 //   empty   the text to show if no point has a value.
 export function lineChart(spec) {
   const hasValues = spec.series.some((line) => line.points.some((point) => point.y !== null));

@@ -5,14 +5,14 @@ import * as format from "./format.js";
 import { icon } from "./icons.js";
 import { redraw, session } from "./store.js";
 
-export function card({ title, subtitle, actions, name }, ...children) {
-  return h("section.card", { key: name, "data-card": name, tabindex: -1 },
+export function card({ title, subtitle, actions, name, tone }, ...children) {
+  return h("section.card", { key: name, class: tone, "data-card": name, tabindex: -1 },
     h("header", h("div", h("h2", title), subtitle && h("p", subtitle)), actions), children);
 }
 
 // tiles() shows a row of figures, each with label, figure, and an optional detail and tone.
 export function tiles(...all) {
-  return h("dl.tiles", all.map((tile) => h(".tile", { class: tile.tone },
+  return h("dl.tiles", all.filter(Boolean).map((tile) => h(".tile", { class: tile.tone },
     h("dt", tile.label), h("dd.figure", tile.figure), h("dd.detail", tile.detail))));
 }
 
@@ -41,25 +41,6 @@ export function meter(fraction, color) {
 
 export const metered = (text, fraction, color) => h(".metered", meter(fraction, color), text);
 
-// untrusted() shows bytes in the API's notation, and marks each \xNN.
-export function untrusted(text) {
-  if (text === "") return h("span.muted", "(empty)");
-  return h("code.bytes", text.split(/((?:\\x[0-9a-f]{2})+)/i)
-    .map((part, i) => (i % 2 === 1 ? h("span.escape", part) : part)));
-}
-
-// decodeUtf8() returns the text that bytes in the API's notation encode, or null if they are not
-// UTF-8 or contain control characters other than white space.
-export function decodeUtf8(escaped) {
-  try {
-    const text = decodeURIComponent(escaped.replaceAll("%", "%25").replaceAll("\\x", "%"));
-
-    return /[^\P{Cc}\t\n\r]|\p{Bidi_Control}/u.test(text) ? null : text;
-  } catch {
-    return null;
-  }
-}
-
 export function tabs(label, current, all) {
   return h("nav.tabs", { "aria-label": label }, all.map(({ name, href, title }) =>
     h("a", { href, "aria-current": name === current && "page" }, title)));
@@ -77,7 +58,8 @@ export function segments(label, current, choices, choose) {
 
 // select() offers many choices, given as pairs of a value and a title.
 export function select(attributes, choices) {
-  return h("select", attributes, choices.map(([value, title]) => h("option", { value }, title)));
+  return h("select", attributes,
+    choices.map(([value, title]) => h("option", { key: value, value }, title)));
 }
 
 export function searchField(label, attributes) {

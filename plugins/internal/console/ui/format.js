@@ -39,6 +39,9 @@ export const seconds = orMissing((value) => {
   return hours < 24 ? `${hours} h ${min % 60} min` : `${Math.floor(hours / 24)} d ${hours % 24} h`;
 });
 
+// age() is like seconds(), with only the largest unit.
+export const age = orMissing((value) => seconds(value).split(" ", 2).join(" "));
+
 export const clock = orMissing((unixMs, withSeconds = true) =>
   new Date(unixMs).toTimeString().slice(0, withSeconds ? 8 : 5));
 

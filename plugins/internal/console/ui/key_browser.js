@@ -1,21 +1,26 @@
 // This module draws the key browser: a search for keys, and the content of the selected key. Both
 // are loaded only on request, because reading a key counts as an access to it.
 import * as api from "./api.js";
-import { badge, card, decodeUtf8, loaded, loadedPage, onSubmit, properties, searchField, segments,
-  select, state, untrusted } from "./components.js";
+import { badge, card, loaded, loadedPage, onSubmit, properties, searchField, segments, select,
+  state } from "./components.js";
 import { h } from "./dom.js";
 import * as format from "./format.js";
 import { icon } from "./icons.js";
+import { changeButtons } from "./key_changes.js";
 import { link, navigate } from "./route.js";
-import { NEVER, denied, refresh, session, use, useLoader } from "./store.js";
+import { NEVER, denied, refresh, session, useLoader } from "./store.js";
 import { table } from "./table.js";
+import { asBytes, asJson, asText, mayBeJson, untrusted } from "./text.js";
 
 const PATH = "keys/browser";
 const PAGE_KEYS = 50;
 const SCANS_PER_PAGE = 20;
+const JSON_MAX_BYTES = 256 * 1024;
 const TYPES = ["string", "hash", "list", "set", "zset", "stream"];
 
-let isEscaped = false; // Values are shown as UTF-8 text if possible, unless this is set.
+// A value that the chosen notation cannot show gets the next one.
+const NOTATIONS = [["json", "JSON"], ["text", "Text"], ["bytes", "Bytes"]];
+let notation = "json";
 
 function ttlText(ms) {
   if (ms === -1) return "None";
@@ -32,11 +37,28 @@ async function scanPage({ db, match, type, cursor = "0" }) {
 
     for (const entry of reply.keys) keys.set(entry.key, entry);
     cursor = reply.cursor;
-    if (cursor === "0" || keys.size >= PAGE_KEYS / 2) break;
+    if (cursor === "0" || keys.size >= PAGE_KEYS / 2 || reply.keys[0]?.exact) break;
   }
-  const byName = (a, b) => a.key.localeCompare(b.key, "en", { numeric: true });
+  const byName = (a, b) =>
+    !a.exact - !b.exact || a.key.localeCompare(b.key, "en", { numeric: true });
 
   return { cursor, keys: [...keys.values()].sort(byName) };
+}
+
+// loadKey() joins the pages of a string that may be JSON, because a part cannot be indented.
+async function loadKey({ db, key, from }) {
+  const first = await api.get("key", { db, key, cursor: from });
+  const isWanted = !from && first.type === "string" && first.length !== null
+    && first.length <= JSON_MAX_BYTES && mayBeJson(first.items[0].value);
+
+  while (isWanted && first.cursor !== "0") {
+    const next = await api.get("key", { db, key, cursor: first.cursor });
+
+    if (next.type !== "string" || next.length !== first.length) break;
+    first.items[0].value += next.items[0].value;
+    first.cursor = next.cursor;
+  }
+  return first;
 }
 
 // pager() links to the first and the next page. `parameter` is the name of the cursor in the route.
@@ -59,11 +81,17 @@ function searchForm(query, scan) {
   });
 
   return h("form.row", { role: "search", onsubmit },
-    searchField("Pattern, such as user:*", { name: "match", value: query.match }),
+    searchField("A name, or a pattern such as user:*", { name: "match", value: query.match }),
     select({ name: "type", "aria-label": "Type", value: query.type ?? "", onchange },
       [["", "All types"], ...TYPES.map((type) => [type, type])]),
     select({ name: "db", "aria-label": "Database", value: query.db ?? "0", onchange }, databases),
     h("button.button.primary", { type: "submit" }, "Search"));
+}
+
+// A name that the API has cut is not the name of that key, and may be the name of another.
+function nameCell({ key, key_bytes: fullBytes }, query) {
+  if (fullBytes) return h("span", { title: "Search for the whole name" }, asBytes(key), "…");
+  return h("a", { href: link(PATH, { ...query, key, from: null }), title: key }, untrusted(key));
 }
 
 function keyList({ keys, cursor }, query) {
@@ -79,8 +107,7 @@ function keyList({ keys, cursor }, query) {
         cursor !== "0" && "The next page continues the search.")
       : table({ label: "Keys", rows: keys, key: (row) => row.key, isLimited: true,
         isSelected: (row) => row.key === query.key },
-      { title: "Key", class: "fill", cell: ({ key }) =>
-        h("a", { href: link(PATH, { ...query, key, from: null }), title: key }, untrusted(key)) },
+      { title: "Key", class: "fill", cell: (row) => nameCell(row, query) },
       { title: "Type", cell: (row) => row.type && badge("plain", row.type) },
       { title: "TTL", class: "number optional", cell: (row) => ttlText(row.ttl_ms) },
       { title: "Memory", class: "number", cell: (row) => format.bytes(row.bytes) }),
@@ -88,25 +115,12 @@ function keyList({ keys, cursor }, query) {
   ];
 }
 
-// textOf() returns the text that the bytes encode, or null. The API may have cut a character in two
-// at either end, and such a part stays escaped.
-function textOf(escaped) {
-  const head = escaped.match(/^(\\x[89ab].){0,3}/)[0];
-  const tail = escaped.slice(head.length).match(/(\\x[c-f].(\\x[89ab].){0,2})?$/)[0];
-  const whole = decodeUtf8(escaped);
-  const middle = decodeUtf8(escaped.slice(head.length, escaped.length - tail.length));
-
-  if (whole) return h("code.bytes", whole);
-  if (!middle) return null;
-  return [head && untrusted(head), h("code.bytes", middle), tail && untrusted(tail)];
-}
-
 // content() shows item[field], and its full size if the API has cut it.
 function content(item, field) {
-  const text = isEscaped ? null : textOf(item[field]);
-  const fullBytes = item[`${field}_bytes`];
+  const escaped = item[field], fullBytes = item[`${field}_bytes`];
+  const json = notation === "json" && field === "value" && asJson(escaped);
 
-  return [text ?? untrusted(item[field]),
+  return [json || (notation === "bytes" ? asBytes(escaped) : asText(escaped)),
     fullBytes && h("span.muted", ` … (${format.bytes(fullBytes)} in all)`)];
 }
 
@@ -134,6 +148,14 @@ function valueView({ type, items }) {
   return table({ label: "Elements", rows: items, isLimited: true }, COLUMNS.get(type));
 }
 
+function notationChoice({ items }) {
+  const hasJson = items.flatMap((item) => item.fields ?? item).some((item) => asJson(item.value));
+  const current = notation === "json" && !hasJson ? "text" : notation;
+
+  return segments("Notation", current, NOTATIONS.slice(hasJson ? 0 : 1),
+    (choice) => { notation = choice; });
+}
+
 function keyCard(query) {
   const { db, key, from } = query;
 
@@ -141,23 +163,26 @@ function keyCard(query) {
     return h(".card.optional", state({ symbol: "keys", title: "No key is selected" },
       "Choose a key to see its content."));
   }
-  const resource = use("keys", NEVER, "key", { db, key, cursor: from });
+  const resource = useLoader(`key ${api.encode({ db, key, from })}`, NEVER, () => loadKey(query));
+  const closed = { ...query, key: null, from: null };
   const actions = h(".row",
     h("button.button.small", { type: "button", onclick: () => refresh(resource) }, "Reload"),
-    h("a.icon-button", { href: link(PATH, { ...query, key: null, from: null }),
+    h("a.icon-button", { href: link(PATH, closed),
       title: "Close", "aria-label": "Close the key" }, icon("close")));
+  const title = notation === "bytes" ? asBytes(key) : untrusted(key);
 
-  return card({ title: untrusted(key), name: "value", actions }, loaded(resource, (value) => [
+  return card({ title, name: "value", actions }, loaded(resource, (value) => [
     h(".padded.row.spread",
       properties([["Type", value.type],
         value.type === "string" ? ["Length", format.bytes(value.length)]
           : ["Elements", format.integer(value.length)],
         ["Memory", format.bytes(value.bytes)], ["TTL", ttlText(value.ttl_ms)]]),
-      segments("Notation", isEscaped, [[false, "Text"], [true, "Bytes"]],
-        (choice) => { isEscaped = choice; })),
+      notationChoice(value)),
     valueView(value),
     (from || value.cursor !== "0")
       && pager(query, "from", value.cursor, "The value has more pages."),
+    Object.values(value.can).includes(true)
+      && h("footer", changeButtons(db || 0, value, () => navigate(PATH, closed))),
   ]));
 }
 

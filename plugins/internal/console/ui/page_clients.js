@@ -1,11 +1,12 @@
 // This module draws the list of clients, with a button that closes a connection.
 import * as api from "./api.js";
-import { Filter, card, loadedPage, state, untrusted } from "./components.js";
+import { Filter, card, loadedPage, state } from "./components.js";
 import { confirmChange } from "./dialog.js";
 import { h } from "./dom.js";
 import * as format from "./format.js";
 import { session, use } from "./store.js";
 import { numberColumn, table, textColumn } from "./table.js";
+import { untrusted } from "./text.js";
 
 const filter = new Filter();
 

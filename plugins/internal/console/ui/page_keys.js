@@ -1,12 +1,12 @@
 // This module draws the keys page: hot keys, big keys, prefixes, and the tab of the key browser.
-import { badge, banner, card, loadedPage, metered, state, tabs, tiles, untrusted }
-  from "./components.js";
+import { badge, banner, card, loadedPage, metered, state, tabs, tiles } from "./components.js";
 import { h } from "./dom.js";
 import * as format from "./format.js";
 import { keyBrowser } from "./key_browser.js";
 import { link } from "./route.js";
 import { session, use } from "./store.js";
 import { numberColumn, table } from "./table.js";
+import { untrusted } from "./text.js";
 
 const ROWS = 20;
 const TABS = [["hot", "Hot keys"], ["big", "Big keys"], ["prefixes", "Prefixes"],

@@ -1,9 +1,10 @@
 // This module draws the slow log.
-import { Filter, card, loadedPage, metered, state, untrusted } from "./components.js";
+import { Filter, card, loadedPage, metered, state } from "./components.js";
 import { h } from "./dom.js";
 import * as format from "./format.js";
 import { use } from "./store.js";
 import { table } from "./table.js";
+import { untrusted } from "./text.js";
 
 const filter = new Filter();
 
