@@ -6,6 +6,7 @@ from kit.cluster import Cluster
 from kit.console import Console, run
 from kit.durable import ask_all
 from kit.loomctl import ctl
+from kit.preload import Clock
 from kit.until import until
 
 pytestmark = [pytest.mark.elections, pytest.mark.needs_wal, pytest.mark.timeout(120)]
@@ -106,8 +107,12 @@ def test_nodes_that_do_not_answer(scene):
 
 
 def test_database_limits_and_the_last_backup(scene):
-    cluster = Cluster(scene, **QUEUE).start_all().calm()
-    console = Console(cluster.nodes[0])
+    """The clock of the node that serves the console is an hour behind the others."""
+    cluster = Cluster(scene, **QUEUE, **FAST)
+    for i in range(3):
+        cluster.start(i, env=Clock(scene, -3600).env if i == 0 else None)
+    console = Console(cluster.ready().calm().nodes[0])
+    overview_when(console, lambda one: one["history"]["nodes"][-3:] == [3] * 3, "points of all nodes")
     assert whole(console)["last_backup"] is None
     with cluster.nodes[1].wire() as wire:
         replies = ask_all(wire, [("SELECT", 1), *(("SET", i, "v" * 4000) for i in range(300))])

@@ -287,9 +287,12 @@ static void read_nodes(struct console_request *request, struct node_figures *nod
 {
     for (struct node_figures *node = nodes; node < nodes + n; node++) {
         figures_read_node(&request->replies, node);
+        uint64_t own_ms = node->time_ms;
+
         /* The node answered between these two times, whatever its own clock shows. */
         if (node->time_ms < request->asked_ms) node->time_ms = request->asked_ms;
         if (node->time_ms > now_ms) node->time_ms = now_ms;
+        if (node->backup_ms != 0) node->backup_ms += node->time_ms - own_ms;
     }
     /* The connection of the request itself is not counted. */
     nodes[0].values[FIGURE_CLIENTS] -= nodes[0].values[FIGURE_CLIENTS] > 0;
