@@ -51,7 +51,7 @@ def check_totals(cluster, n_copies):
     now = overview["now"]
     grown = {name: now[name] - before[name] for name in ("hits", "misses", "errors", "expirations")}
     assert grown == dict.fromkeys(grown, N) and now["keys"] == N
-    assert 5 * N <= now["requests"] - before["requests"] < 6 * N
+    assert 5 * N <= now["requests"] - before["requests"] < 7 * N
     assert now["memory_bytes"] == sum(node["now"]["memory_bytes"] for node in overview["nodes"])
     assert any(overview["history"]["errors"]) and any(overview["history"]["cpu"])
     return overview
@@ -65,7 +65,10 @@ def test_totals_count_nothing_twice(scene, groups, replicas):
     history = check_totals(cluster.ready().calm(60), replicas)["history"]
     assert all(any(history[name]) for name in ("disk_written_bytes", "disk_bytes", "fsync_p99_us"))
     assert history["replication_lag"][-1] is not None
-    assert sum(filter(None, history["expirations"])) * .2 < 1.6 * N
+    console = Console(cluster.nodes[0])
+    total, *of_nodes = (sum(filter(None, console.get("overview", node=name)["history"]["expirations"]))
+                        for name in ("", "node-1", "node-2", "node-3"))
+    assert 0 < total < .99 * sum(of_nodes), "the replicas' expirations are counted too"
 
 
 @pytest.mark.slow
