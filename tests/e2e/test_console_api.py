@@ -185,6 +185,7 @@ def test_policies_plugins_and_settings(scene):
     settings = {one["name"]: one for one in console.get("settings")["settings"]}
     assert settings["server.max_clients"]["value"] == "77" and settings["server.max_clients"]["live"]
     assert settings["health.port"]["help"] and not settings["health.port"]["live"]
+    assert settings["eviction.policy"]["cluster_wide"] and settings["storage.max_memory"]["cluster_wide"] is False
     assert "debug" in settings["log.level"]["choices"] and "hush" not in json.dumps(settings)
     assert console.error("POST", "setting", name="server.max_clients", value="many") == "refused"
 

@@ -109,7 +109,7 @@ def test_cluster_under_load(scene):
         browser.go("cluster")
         cluster.start(2)
         browser.see("[data-node=node-3].ok", "up")
-    browser.check("status of 502")  # A busy node can confirm the swap too late. The click then repeats it.
+    browser.check()
 
 
 @pytest.mark.elections

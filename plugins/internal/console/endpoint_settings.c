@@ -189,6 +189,13 @@ static const struct config_def *find_setting(struct loom_slice name)
     return def;
 }
 
+/* The options of all eviction policies are cluster-wide. Those of other plugins are not known. */
+static json_t *emit_is_cluster_wide(const struct config_def *def, struct loom_slice name)
+{
+    if (def != NULL) return json_boolean(def->scope == CONFIG_CLUSTER_WIDE);
+    return slice_take(&name, "eviction.") ? json_true() : json_null();
+}
+
 static json_t *emit_setting(struct loom_slice name, struct loom_slice value)
 {
     static const struct config_def plugin_option = {.option = {.default_value = "", .help = ""}};
@@ -204,7 +211,8 @@ static json_t *emit_setting(struct loom_slice name, struct loom_slice value)
          json_of_string(def->option.default_value != NULL ? def->option.default_value : "")},
         {"help", json_of_string(def->option.help)},
         {"live", json_boolean(found == NULL || def->apply != NULL)},
-        {"secret", json_boolean(def->secret)}, {"choices", choices});
+        {"cluster_wide", emit_is_cluster_wide(found, name)}, {"secret", json_boolean(def->secret)},
+        {"choices", choices});
 }
 
 static void emit_settings(struct console_request *request)

@@ -50,7 +50,6 @@ bool console_check_reply(struct console_request *request)
                   {"WRONGPASS ", 401, "wrong_password"},
                   {"NOPERM ", 403, "forbidden"},
                   {"TRYAGAIN login", 429, "throttled"},
-                  {"ERR swap incomplete", 502, "incomplete"},
                   {"ERR ", 400, "refused"},
                   {"WRONGTYPE ", 400, "refused"},
                   {"", 503, "unavailable"}};

@@ -47,7 +47,8 @@ function confirmSwap(policy, current, report) {
     body: [
       h("p", `${subject} will use `, h("code", name),
         name !== current && [" instead of ", h("code", current)],
-        ". The swap keeps all keys, and lasts until a node restarts. ", POLICY_NOTES[policy]),
+        `. The swap keeps all keys${cluster ? "" : ", and lasts until the node restarts"}. `,
+        POLICY_NOTES[policy]),
       before !== undefined && after !== undefined && name !== current
         && h("p", "The estimated miss ratio changes ",
           `from ${format.percent(before)} to `, h("strong", format.percent(after)), ".",
@@ -97,14 +98,13 @@ function policiesTable({ current, policies }, report) {
   const isBest = (name) => name === simulated[0] && !isProvisional(report);
   const colorOf = (name) =>
     (isSet(name) ? "series-1" : isBest(name) ? "series-2" : "series-other");
-  // In a cluster, another node may have missed the swap to the current policy, or restarted since.
   const swapButton = (name) => session().can.swap_policy && policies.includes(name)
-    && (session().cluster || !isSet(name))
+    && !isSet(name)
     && h("button.button.small", {
       type: "button", "data-policy": name,
-      "aria-label": `${isSet(name) ? "Repeat the swap" : "Swap"} to ${name}`,
+      "aria-label": `Swap to ${name}`,
       onclick: () => confirmSwap(name, current, report),
-    }, isSet(name) ? "Repeat" : "Swap");
+    }, "Swap");
 
   return table({ label: "Policies", rows, key: String, isSelected: isSet },
     { title: "Policy", cell: (name) => h(".row", h("strong", name),

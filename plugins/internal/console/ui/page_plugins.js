@@ -75,7 +75,17 @@ function pluginsView({ plugins }, query) {
 
 const isChanged = (setting) => !setting.secret && setting.value !== setting.default;
 
-function editSetting({ name, value, help, secret, choices, default: preset }) {
+function scopeText({ cluster_wide: isClusterWide }) {
+  const { node, cluster } = session();
+
+  if (cluster && isClusterWide === null) return null;
+  return cluster && isClusterWide
+    ? "The change applies to every node of the cluster, also after a restart of that node."
+    : `The change applies to ${node} only, and lasts until the node restarts.`;
+}
+
+function editSetting(setting) {
+  const { name, value, help, secret, choices, default: preset } = setting;
   // The field of a secret starts empty. It is required, so that Enter cannot remove a password.
   const field = choices?.includes(value)
     ? select({ name: "value", value }, choices.map((choice) => [choice, choice]))
@@ -88,8 +98,7 @@ function editSetting({ name, value, help, secret, choices, default: preset }) {
     body: [
       h("p", help),
       h("label.field", "Value", field),
-      h("p.muted", preset && ["The default is ", h("code", preset), ". "],
-        `The change applies to ${session().node} only, and lasts until the node restarts.`),
+      h("p.muted", preset && ["The default is ", h("code", preset), ". "], scopeText(setting)),
     ],
     run: async (fields) => {
       await api.post("setting", { name, value: fields.value });
@@ -126,7 +135,9 @@ function settingsView({ settings }) {
     rows.length === 0 ? settingFilter.noMatch()
       : table({ label: "Settings", rows, key: (setting) => setting.name },
         { ...textColumn("Setting", "name", "wrap setting"), cell: (setting) =>
-          [h("strong", setting.name), h("p.muted.optional", setting.help)] },
+          [h(".row", h("strong", setting.name),
+            session().cluster && setting.cluster_wide && badge("note", "cluster-wide")),
+          h("p.muted.optional", setting.help)] },
         { title: "Value", class: "wrap", cell: valueCell },
         { title: "Action", isTitleHidden: true, class: "number", cell: actionCell }));
 }
