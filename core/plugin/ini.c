@@ -115,7 +115,7 @@ int ini_add(struct ini *ini, const struct ini_entry *entry, struct error *error)
 }
 
 /* The next three functions return NULL, or the reason why their text is invalid. */
-static const char *check_header(struct loom_slice line)
+static const char *check_section_header(struct loom_slice line)
 {
     const char *end = memchr(line.data, ']', line.len);
 
@@ -132,7 +132,7 @@ static const char *check_line(struct reading *r, struct loom_slice whole, size_t
     struct loom_slice line = ini_strip(whole), key;
     const char *why = NULL;
 
-    if (slice_begins(line, "[")) r->is_section_invalid = (why = check_header(line)) != NULL;
+    if (slice_begins(line, "[")) r->is_section_invalid = (why = check_section_header(line)) != NULL;
     else if (line.len > 0 && !r->is_section_invalid && value_of_line(line, &key).data == NULL)
         why = INVALID_LINE;
     if (line.len > max_bytes) why = "invalid line: it is too long for a setting";

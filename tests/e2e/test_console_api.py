@@ -7,6 +7,7 @@ import types
 import pytest
 
 from kit import where
+from kit.cache_cluster import cache_cluster
 from kit.cluster import Cluster
 from kit.console import API, Console, escaped, run
 from kit.durable import Durable, ask_all
@@ -265,3 +266,12 @@ def test_demo(scene):
             assert not Console(types.SimpleNamespace(health_port=port)).request("GET", "/livez"), "a node still runs"
         except ConnectionRefusedError:
             pass
+
+
+@pytest.mark.needs_wal
+@pytest.mark.parametrize("make", [Cluster, cache_cluster], ids=["replicated", "cache"])
+def test_keys_of_other_nodes_are_shown_although_clients_are_redirected(scene, make):
+    cluster = make(scene, cluster__routing="redirect").start_all()
+    until(lambda: "OK" in [node.wire().ask("SET", "remote", "v") for node in cluster.nodes], "the write")
+    for node in cluster.nodes:
+        assert list(Console(node).keys(match="remote")) == ["remote"]

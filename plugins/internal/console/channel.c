@@ -59,6 +59,7 @@ static void channel_serve_end(struct loop *loop, void *arg)
         STORE_RELAXED(conn->session.proto, 3);
         /* Looking at a key must not protect the key from eviction. */
         STORE_RELAXED(conn->session.no_touch, true);
+        conn->session.needs_forwarding = true;
         pthread_mutex_lock(&loop->conns_lock);
         conn->session.lib_name = mem_strdup(MEM_CONN, "console");
         pthread_mutex_unlock(&loop->conns_lock);

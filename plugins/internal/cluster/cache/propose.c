@@ -71,7 +71,8 @@ static enum execute_action cache_propose(struct submit_queue *queue, struct call
                                          const struct store_key *key, struct request **ret)
 {
     struct cache_queue *q = cache_queue_of(queue);
-    bool strict = call->session->cluster_client || q->cache->cluster->settings.redirect;
+    bool strict =
+        call->session->cluster_client || cluster_redirects(q->cache->cluster, call->session);
     enum scatter_where where = SCATTER_ONE;
     const char *error = NULL;
     uint32_t group = 0;

@@ -197,4 +197,10 @@ static inline void cluster_wake(const struct cluster *c)
 #define CLUSTER_REMOVED                                                                            \
     "this node was removed from the cluster; empty its data directory to join again"
 
+/* cluster_redirects() returns true if cluster.routing = redirect applies to the session. */
+static inline bool cluster_redirects(const struct cluster *c, const struct session *session)
+{
+    return c->settings.redirect && !session->needs_forwarding;
+}
+
 #endif

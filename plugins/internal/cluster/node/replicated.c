@@ -113,7 +113,8 @@ static bool redirect_client(struct submit_queue *queue, const struct call *call,
     struct cluster *c = queue->replica->cluster;
     /* As on a Redis replica, a write after READONLY is redirected. A detached call has no client
      * that could follow a redirection. */
-    bool wants = (c->settings.redirect && !call->detached) || call->session->cluster_client ||
+    bool wants = (cluster_redirects(c, call->session) && !call->detached) ||
+                 call->session->cluster_client ||
                  (call->session->readonly && (call->command->flags & COMMAND_WRITE));
     const struct peer *peer = wants ? peer_of_id(c, leader_of(c, group->index)) : NULL;
 
@@ -261,7 +262,7 @@ static enum execute_action replicated_propose(struct submit_queue *queue, struct
                                               const struct store_key *key, struct request **ret)
 {
     struct replica *r = queue->replica;
-    bool strict = call->session->cluster_client || r->cluster->settings.redirect;
+    bool strict = call->session->cluster_client || cluster_redirects(r->cluster, call->session);
     enum scatter_where where = SCATTER_ONE;
     const char *error = NULL;
     uint32_t group = 0;

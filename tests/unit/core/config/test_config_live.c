@@ -210,7 +210,7 @@ static const struct {
     {"client-output-buffer-limit", "fast 0 0 0", LOOM_E_CONFIG, "expected the client class"},
     {"client-output-buffer-limit", "normal 0 0", LOOM_E_CONFIG, "expected groups of \"<class> <hard limit>"},
     {"client-output-buffer-limit", "pubsub 9999gb 0 0", LOOM_E_CONFIG, "is server.subscriber_buffer_max)"},
-    {"eviction.toy.n", "4", LOOM_E_CONFIG, "[eviction.toy] n cannot be changed at run time"},
+    {"eviction.toy.n", "99", LOOM_E_CONFIG, "expected"},
     {"maxmemry", "1", LOOM_E_UNSUPPORTED, "unknown setting 'maxmemry'; did you mean maxmemory?"},
     {"server.prt", "1", LOOM_E_UNSUPPORTED, "unknown setting 'server.prt'; did you mean server.port?"},
     {"", "1", LOOM_E_UNSUPPORTED, "unknown setting ''"},
@@ -511,9 +511,9 @@ Test(config_live, reload_tells_of_plugins_keys)
 
     cr_expect(eq(str, (char *)reload(c, "[eviction.toy]\nwait = 1s\nn = 5\n"), ""));
     cr_expect(eq(str, (char *)reload(c, "[eviction.toy]\nn = 6\nname = z\n"),
-                 "2 configuration reload: [eviction.toy] n = 6 cannot be applied without a restart\n"
-                 "2 configuration reload: [eviction.toy] wait = 250ms cannot be applied without a restart\n"
-                 "2 configuration reload: [eviction.toy] name = z cannot be applied without a restart\n"));
+                 "1 configuration reload: [eviction.toy] n = 6 was applied\n"
+                 "1 configuration reload: [eviction.toy] wait = 250ms was applied\n"
+                 "1 configuration reload: [eviction.toy] name = z was applied\n"));
     config_free(c);
 }
 

@@ -263,7 +263,7 @@ Test(host, describe_lists_options_and_counters_as_text)
 
     cr_expect(strstr(at, "plugin eviction toy 1.2 (Tests, Apache-2.0)") != NULL);
     cr_expect(strstr(at, "[eviction.toy] wait = 250ms\n    A time.\n    Accepts a time from 1ms to "
-                         "1min, such as 250ms.\n    LOOMCACHE_EVICTION_TOY_WAIT, at start\n") != NULL,
+                         "1min, such as 250ms.\n    LOOMCACHE_EVICTION_TOY_WAIT, at run time, cluster-wide\n") != NULL,
               "%s", at);
     cr_expect(strstr(at, "loomcache_plugin_toy_hits_total{kind}  counter\n") != NULL, "%s", at);
     cr_expect(strstr(at, "loomcache_plugin_toy_samples_total{kind}  counter\n") != NULL);
