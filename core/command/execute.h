@@ -22,7 +22,8 @@
  * copy, and INFO and the metrics add them up. */
 struct command_stats {
     uint64_t calls, rejected, failed, ns;
-    struct histogram *latency; /* Run times in nanoseconds; NULL until the first call. */
+    /* The times from request to reply, in nanoseconds. It is NULL until the first call. */
+    struct histogram *latency;
 };
 
 /* struct error_stats counts error replies by their code, such as ERR or OOM. n is the number of
@@ -118,6 +119,8 @@ struct executor {
     /* A context pointer of the executor's creator, for use by the commands that it registers. */
     void *owner;
     struct effects effects; /* The savepoints of an in-memory store record here (unit.h). */
+    /* While held commands run or a late reply is counted: the time that they have waited. */
+    uint64_t waited_ns;
 };
 
 /* executor_open() initializes a zeroed executor. All commands must already be registered. It

@@ -30,6 +30,7 @@
     struct loom_slice *argv;         /* Copies, stored after the request. */                       \
     size_t bytes;                    /* The memory that it uses. */                                \
     uint64_t took_ns;                /* The run time, on any node. */                              \
+    uint64_t received_ns;            /* The arrival of the command. */                             \
     uint64_t client_wait_id;         /* In a cluster: call.wait_id. */                             \
     uint64_t fence_seq;              /* The fence to wait for (fence_holds()). */                  \
     uint32_t argc;                                                                                 \

@@ -22,7 +22,7 @@ void stats_count_calls(struct executor *x, const struct command *def, uint64_t n
         if (latency == NULL) return;
         __atomic_store_n(&stats->latency, latency, __ATOMIC_RELEASE);
     }
-    histogram_add(latency, ns, n);
+    histogram_add(latency, ns + x->waited_ns, n);
 }
 
 static __attribute__((noinline)) void report_measured(const struct call *call, uint8_t db,

@@ -3,7 +3,7 @@
  * Each command is counted once, on the node and thread of its client. A command that runs for the
  * log or for another node (call->detached) is not counted where it runs. Its reply returns together
  * with its run time, and stats_count_reply() counts it then. The run time excludes waiting for
- * disks and peers.
+ * disks and peers. The latency histogram includes that wait, which is in executor.waited_ns.
  *
  * Thread: the executor's thread. Other threads read the counters with LOAD_RELAXED(). */
 #ifndef CORE_COMMAND_STATS_H

@@ -143,6 +143,7 @@ static enum execute_action on_propose(void *arg, struct call *call, const struct
 {
     struct loop *loop = arg;
     struct conn_requests *t = requests_of(conn_of(call->session));
+    uint64_t received_ns = clock_monotonic_ns() - loop->executor.waited_ns;
     size_t before = call->reply->bytes;
     struct pending_reply *request;
     enum execute_action action;
@@ -165,6 +166,7 @@ static enum execute_action on_propose(void *arg, struct call *call, const struct
     if (copy != NULL) review_begin(t, call, copy, request);
     if (t->conn->priority != NULL) priority_client_proposed(t->conn, request);
     if (action == EXECUTE_TAKEN && request != NULL) {
+        request->received_ns = received_ns;
         requests_append(t, request);
         if (call->command->flags & COMMAND_BLOCKS) call->session->waiting = SESSION_HELD;
         throttle_proposed(t, call->command);
@@ -264,8 +266,13 @@ static void count_request(struct loop *loop, struct pending_reply *request)
                               .argv = request->argv,
                               .now_ms = loop->now_ms,
                               .detached = t == NULL};
+    uint64_t outer_ns = loop->executor.waited_ns;
+    /* An internal command has no time of arrival. */
+    uint64_t ns = request->received_ns != 0 ? clock_monotonic_ns() - request->received_ns : 0;
 
+    loop->executor.waited_ns = ns > request->took_ns ? ns - request->took_ns : 0;
     stats_count_reply(&call, request->transaction, &reply, request->took_ns);
+    loop->executor.waited_ns = outer_ns;
 }
 
 static void release_request(const struct loop *loop, struct pending_reply *request)
@@ -514,9 +521,13 @@ static bool run_held(struct conn_requests *t, struct held *held, struct reply *r
         conn->session.close_after_reply = true;
         return true;
     }
+    uint64_t since_ns = held->received_ns > t->unblocked_ns ? held->received_ns : t->unblocked_ns;
+
     t->resuming = true;
     t->held_again = false;
+    conn->loop->executor.waited_ns = clock_monotonic_ns() - since_ns;
     execute_batch(&conn->loop->executor, &conn->session, reply, &item, 1, conn->loop->now_ms);
+    conn->loop->executor.waited_ns = 0;
     t->resuming = false;
     if (!t->held_again) suspend_release(t);
     return !t->held_again;
@@ -553,6 +564,8 @@ static void process_connection(struct conn_requests *t)
 
     if (conn->priority != NULL) priority_client_resume(conn);
     if (!conn_begin_reply(conn)) return;
+    if (conn->blocked != NULL || is_suspended(t, SUSPEND_OUTPUT))
+        t->unblocked_ns = clock_monotonic_ns();
     if (send_completed(t, &loop->reply)) {
         CLIENT_NOTIFY(conn, before_commands, conn);
         if (conn->blocked == NULL || blocked_step(conn)) resume(t, &loop->reply);
@@ -634,6 +647,9 @@ struct pending_reply *requests_defer_write(const struct call *call)
 
 void requests_answer(struct pending_reply *request, struct loop *loop, struct reply *reply)
 {
+    struct conn_requests *t = request->owner;
+
+    if (t != NULL && request != t->deferred_write) t->unblocked_ns = clock_monotonic_ns();
     pending_reply_store(request, reply);
     reply_free(reply);
     request->done = true;

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/command/arguments.h"
 #include "core/command/normalize.h"
@@ -16,6 +17,7 @@ struct held *held_new(const struct call *call)
     if (held == NULL) return NULL;
     held->next = NULL;
     held->argc = call->argc;
+    held->received_ns = clock_monotonic_ns() - call->executor->waited_ns;
     held->bytes = sizeof *held + size.bytes + size.blob_bytes;
     held->blobs = arguments_copy(&original, held->argv);
     return held;

@@ -17,6 +17,7 @@ struct held {
     uint32_t argc;
     struct blob **blobs; /* The blobs of large arguments, or NULL if there are none. */
     size_t bytes;
+    uint64_t received_ns;  /* The arrival of the command. */
     uint64_t submitted_ms; /* This member and the next are only for reviewed replies. */
     bool may_retry;
     struct loom_slice argv[];
@@ -39,6 +40,9 @@ struct conn_requests {
     uint32_t n, n_retryable; /* The number of requests, and of those with REVIEW_MAY_RETRY. */
     /* Time since which the first request has been waiting for a blocked WAL, or 0. */
     uint64_t waiting_since_ms;
+    /* The end of the client's last intended wait, as in a blocking command. The latency of the
+     * commands that were held meanwhile begins then. */
+    uint64_t unblocked_ns;
     /* The latest deferred request if it waits for the WAL, or NULL. It is only compared. */
     const struct pending_reply *deferred_write;
     /* The most requests that may be pending when a reply can be large, or 0 if it is not set. */

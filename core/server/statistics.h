@@ -81,10 +81,6 @@ enum health_problem {
     PROBLEM_REMOVED /* The node will never serve again. */
 };
 
-/* Files outside the data directory whose disk is full, failing or stalled. The bits are part of the
- * peer protocol. */
-enum file_fault { FILE_FAULT_STORAGE = 1, FILE_FAULT_AUDIT = 2, FILE_FAULT_LOG = 4 };
-
 /* A reader of statistics. It leaves an output NULL if it does not need that output. */
 struct statistics_reader {
     struct server *server;
@@ -95,7 +91,6 @@ struct statistics_reader {
                     const char *message);
     /* The progress shown by /health. A module that loads data at startup sets it. */
     int loaded_percent;
-    uint8_t file_faults; /* Bits of enum file_fault. A source with `files` adds its own. */
     bool describing;
 };
 
@@ -108,8 +103,6 @@ struct statistics_source {
      * modules. Tools such as redis-cli find an INFO field by its first occurrence as a substring,
      * so used_memory must come before used_memory_lua. */
     bool is_first;
-    /* True if the source may set file_faults. A cluster node calls it twice a second. */
-    bool files;
 };
 
 /* ---- for sources ----------------------------------------------------------------------------- */
@@ -137,7 +130,8 @@ void statistics_line(struct statistics_reader *reader, const char *format, ...) 
 /* statistics_zeros() adds INFO fields with the value 0. Use it for fields that Redis' tools expect,
  * of features that LoomCache lacks. The names are separated by spaces. */
 void statistics_zeros(struct statistics_reader *reader, const char *fields);
-/* statistics_problem() adds a message to the reasons shown by /health. */
+/* statistics_problem() reports a state that keeps the node from serving, to /health and the doctor.
+ * Any other fault needs a check of the doctor plugin. */
 void statistics_problem(struct statistics_reader *reader, enum health_problem problem,
                         const char *format, ...) LOOM_PRINTF(3, 4);
 

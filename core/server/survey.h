@@ -15,8 +15,9 @@
 
 struct survey_answer {
     const char *node; /* The node's name in the cluster, or "" on a standalone node. */
-    /* NULL if the node has answered. Otherwise "unreachable", "timeout", "unsupported" if the node
-     * lacks the module, or "failed" if the answer was too large or memory ran out. */
+    /* NULL if the node has answered. Otherwise "unreachable", "timeout", "joining" if one of the
+     * two nodes is not a member yet, "unsupported" if the node lacks the module, or "failed" if the
+     * answer was too large or memory ran out. */
     const char *failure;
     struct loom_slice bytes; /* The bytes that surveyed() wrote. They must be validated. */
 };
@@ -36,5 +37,13 @@ struct survey {
  * must not lock partitions in surveyed(). */
 void survey_run(struct call *call, const struct module *module, struct loom_slice question,
                 bool local, void (*finish)(struct call *call, const struct survey *survey));
+
+/* The cluster plugin provides this service for a survey that no client waits for. Call ask() on the
+ * loop's thread, in a cluster. finish() runs there later, unless memory ran out. */
+#define SERVICE_SURVEY "survey"
+struct survey_service {
+    void (*ask)(struct loop *loop, const struct module *module, struct loom_slice question,
+                void (*finish)(struct server *server, const struct survey *survey));
+};
 
 #endif

@@ -111,7 +111,7 @@ def test_any_node_accepts_any_command(scene):
                       ("LOOM.CLUSTER", "GROUPS", 128), ("LOOM.CLUSTER", "REPLICAS", 3)):
             assert "cache mode" in wire.ask(*words)
         assert isinstance(wire.ask("CONFIG", "SET", "cluster.replicas", 3), Refused)
-        for words in (("INFO", "everything"), ("LOOM.CLUSTER", "DOCTOR")):
+        for words in (("INFO", "everything"), ("LOOM.DOCTOR",)):
             assert not isinstance(wire.ask(*words), Refused)
     assert not [path for path in scene.directory.iterdir() if path.is_dir()]
     cluster.stop_all()

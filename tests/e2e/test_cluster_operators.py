@@ -81,7 +81,7 @@ def refuse(scene, node):
     for words in (("transfer", "0"), ("remove",), ("drain", "node-1", "maybe"), ("status", "x")):
         ctl(node, "cluster", *words, code=2)
     alone = scene.node()
-    for words in (("status",), ("members",), ("doctor",), ("add",), ("rebalance",), ("remove", "a")):
+    for words in (("status",), ("members",), ("add",), ("rebalance",), ("remove", "a")):
         _, err = ctl(alone, "cluster", *words, code=1)
         assert "cluster mode is disabled" in err, err
 

@@ -138,7 +138,7 @@ def test_cluster(scene):
     assert len(console.get("cluster")["groups"]) == 4
     cluster.kill(2)
     until(lambda: states()["node-3"] == "unreachable", "the killed node to be unreachable")
-    until(lambda: any((one["level"], one["source"]) == ("bad", "cluster") and "node-3" in one["text"]
+    until(lambda: any((one["level"], one["check"]) == ("bad", "node_unreachable") and "node-3" in one["text"]
                       for one in console.get("doctor")["findings"]), "the doctor to report the killed node")
 
 
@@ -169,7 +169,7 @@ def test_doctor_on_a_standalone_node(scene):
     assert console.error("GET", "cluster") == "not_available" and not console.get("session")["can"]["cluster"]
     with node.wire() as wire:
         assert ask_all(wire, [("SET", i, i) for i in range(10)])[-1].startswith("OOM")
-    assert any("writes were refused" in one["text"] for one in console.get("doctor")["findings"])
+    assert any(one["check"] == "database_full" for one in console.get("doctor")["findings"])
 
 
 def test_policies_plugins_and_settings(scene):
@@ -257,6 +257,8 @@ def test_demo(scene):
         until(lambda: sum(one.get("overview")["now"]["evictions"] for one in consoles), "evictions", 90)
         for kind in "string", "hash", "list", "set", "zset", "stream":
             until(lambda kind=kind: consoles[0].keys(type=kind, count=200), f"a {kind}")
+        until(lambda: all(one.get("doctor")["findings"][0]["level"] == "ok" for one in consoles),
+              lambda: f"the end of {consoles[0].get('doctor')}", 90)
     finally:
         demo.send_signal(signal.SIGINT)
         code = demo.wait(120)

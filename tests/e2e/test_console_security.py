@@ -89,7 +89,7 @@ def test_sessions_follow_the_user(scene):
     set_user(node, "ann", "-@all")
     assert errors_of(console) - {"not_available"} == {"forbidden"}
     assert {console.error("GET", name) for name in FIGURES} == {"forbidden"}
-    set_user(node, "ann", "+info +loom.figures")
+    set_user(node, "ann", "+loom.doctor +loom.figures")
     assert {name for name, can in console.get("session")["can"].items() if can} == {"overview", "doctor"}
     assert console.get("overview") and console.get("doctor")
 

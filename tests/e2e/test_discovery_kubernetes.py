@@ -11,6 +11,7 @@ import yaml
 from kit import where
 from kit.api_server import ApiServer, ScriptedApiServer, endpoint, endpoint_slice
 from kit.cluster import Clients, Cluster, as_map
+from kit.doctor import finding, report
 from kit.network import Network
 from kit.pki import Authority, replace
 from kit.until import until
@@ -89,6 +90,17 @@ def test_a_watch_survives_every_kind_of_end(scene):
     until(lambda: locations(cluster)["node-1"] == ("east", "configured"), "only the machine to change")
 
 
+@pytest.mark.elections
+def test_the_doctor_reports_a_failure_until_the_next_list(scene):
+    api = ScriptedApiServer(scene)
+    node = lone_node(scene, api.options()).start(0).wait_ready()
+    finding(node, "discovery_failing", "has no such Service", "Check the [discovery] settings")
+    until(lambda: api.n_watches, "a watch")
+    api.events.put({"type": "ADDED", "object": endpoint_slice("a", 1, endpoint("node-1", "127.0.0.1"))})
+    until(lambda: "discovery failing" not in report(node), "the finding to end")
+
+
+@pytest.mark.slow
 @pytest.mark.elections
 def test_mistakes_are_explained(scene):
     api = ScriptedApiServer(scene)

@@ -7,6 +7,7 @@ import select
 import pytest
 
 from kit.cluster import Cluster, lead, status
+from kit.doctor import report
 from kit.durable import Durable
 from kit.loomctl import ctl
 from kit.preload import preloaded
@@ -32,11 +33,6 @@ def health(node):
     code, body = node.http("/health")
     assert code == 200, body
     return json.loads(body)["status"]
-
-
-def doctor(node):
-    with node.wire() as wire:
-        return b"\n".join(wire.ask("LOOM.CLUSTER", "DOCTOR")).decode()
 
 
 def writes(node):
@@ -194,7 +190,7 @@ def test_idle_leader_hands_over(scene):
     ill = [cluster.name(i) for i in range(3)].index(name)
     with hanging(switches[ill]):
         for node in cluster.nodes:
-            until(lambda node=node: f"bad disk stalled: the disk of {name}" in doctor(node), "the doctor to report it")
+            until(lambda node=node: f"bad disk stalled: the disk of {name}" in report(node), "the doctor to report it")
             ctl(node, "cluster", "doctor", code=1)
         until(lambda: cluster.status(ill - 1)["leaders"][0] not in ("", name), "another node to lead")
         for node in cluster.nodes:
@@ -203,7 +199,7 @@ def test_idle_leader_hands_over(scene):
                 assert wire.ask("GET", "after") == b"v"
         assert cluster.status(ill - 1)["leaders"][0] != name
     for node in cluster.nodes:
-        until(lambda node=node: "bad " not in doctor(node), "the report to end")
+        until(lambda node=node: "bad " not in report(node), "the report to end")
     until(lambda: cluster.status(0)["leaders"][0] == name, "the preferred leader to return")
     cluster.stop_all()
 
@@ -264,7 +260,7 @@ def test_two_of_three_disks_fill(scene):
     writes(cluster.nodes[0])
     disk.fill(leave=0)
     for node in cluster.nodes:
-        until(lambda node=node: doctor(node).count("bad disk full") == 2, "the doctor to report both disks")
+        until(lambda node=node: report(node).count("bad disk full") == 2, "the doctor to report both disks")
     until(lambda: cluster.status(2)["leaders"][0] == cluster.name(2), "the node with free space to lead")
     for node in cluster.nodes[:2]:
         assert health(node) == "disk_full" and node.http("/readyz")[0] == 503

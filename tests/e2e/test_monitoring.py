@@ -11,11 +11,10 @@ import pytest
 import yaml
 
 from kit import programs
-from kit.alerting import DEPLOY, NEEDS_TLS, RULES, Prometheus, at
+from kit.alerting import DEPLOY, RULES, Prometheus, at
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
 from kit.until import until
-from kit.wire import command
 
 RULES_TEST = DEPLOY / "prometheus" / "rules.test.yml"
 DASHBOARD = DEPLOY / "grafana" / "loomcache.json"
@@ -24,7 +23,6 @@ DASHBOARD = DEPLOY / "grafana" / "loomcache.json"
 # more. The test below checks both.
 NEEDS_A_CLUSTER = {
     "loomcache_check_divergences_total",
-    "loomcache_check_divergent_groups",
     "loomcache_circuit_breaker_state",
     "loomcache_cluster_nodes",
     "loomcache_cluster_quorum",
@@ -129,7 +127,7 @@ def test_every_question_has_an_answer(scene):
     assert not there, f"a single node shows these too, take them out of the list: {sorted(there)}"
     stale = NEEDS_A_CLUSTER - asked
     assert not stale, f"nobody asks for these, take them out of the list: {sorted(stale)}"
-    unknown = asked - known - NEEDS_A_CLUSTER - NEEDS_TLS
+    unknown = asked - known - NEEDS_A_CLUSTER - {"loomcache_doctor_findings"}  # A healthy node has no finding.
     assert not unknown, f"no node shows {sorted(unknown)}"
 
     for title, queries in questions.items():
@@ -143,25 +141,11 @@ def test_every_question_has_an_answer(scene):
     assert not ill, ill
 
 
-def forward_in_vain(cluster):
-    """Makes forwarded commands fail, by sending them to a node that is paused and then killed."""
-    cluster.calm()
-    wires = [cluster.nodes[0].wire() for _ in range(8)]
-    cluster.pause(2)
-    for wire in wires:  # Each is sent separately, because commands of one event-loop iteration share a message.
-        wire.send(command("PING") + b"".join(command("SET", f"k{i}", "v") for i in range(64)))
-        assert wire.reply() == "PONG"
-    cluster.kill(2)
-    for wire in wires:
-        wire.close()
-
-
 @pytest.mark.slow
 @pytest.mark.elections("2s")
 @pytest.mark.timeout(180)
 def test_a_cluster_answers_the_rest(scene):
-    # Slow heartbeats give forward_in_vain() more time before the paused node is suspected.
-    cluster = Cluster(scene, cluster__heartbeat="500ms", cluster__groups=16).start_all()
+    cluster = Cluster(scene, cluster__groups=16).start_all()
     prometheus = Prometheus(scene, *map(at, cluster.nodes))
     until(lambda: prometheus.query("count(loomcache_cluster_quorum == 1) == 3"),
           "three nodes to see every leader", 90)
@@ -181,20 +165,18 @@ def test_a_cluster_answers_the_rest(scene):
 
 def check_alerts(cluster, prometheus):
     """Checks that no alert fires in a healthy cluster, and which alerts fire after losing a node and the majority."""
-    asked = {name: expr for name, expr in alerts().items() if names(expr) & NEEDS_A_CLUSTER}
-    asked["LoomcacheReplicationLag"] = asked["LoomcacheReplicationLag"].replace("> 10000", "> 10")
+    asked = {name: expr for name, expr in alerts().items()
+             if names(expr) & {*NEEDS_A_CLUSTER, "loomcache_doctor_findings"}}
     until(lambda: not any(map(prometheus.query, asked.values())), "the alerts to be silent", 30)
 
-    def raised(*alerts_):
-        for name in alerts_:
-            until(lambda name=name: prometheus.query(asked[name]), f"{name}: {asked[name]}", 30)
+    def raised(name, check=None):
+        until(lambda: [one for one in prometheus.query(asked[name]) if one["metric"].get("check") == check],
+              f"{name}: {asked[name]} for {check}", 30)
 
-    forward_in_vain(cluster)
-    raised("LoomcacheBreakerOpen", "LoomcachePeerSuspected")
-    with cluster.nodes[0].wire(limit_s=30) as wire:
-        for i in range(400):
-            wire.ask("SET", f"k{i}", "v")
-    raised("LoomcacheReplicationLag")
+    cluster.kill(2)
+    raised("LoomcacheProblem", "node_unreachable")
+    raised("LoomcacheWarning", "copies_missing")
     until(lambda: not prometheus.query(asked["LoomcacheQuorumLost"]), "two of three to be enough", 30)
     cluster.kill(1)
-    raised("LoomcacheLeaderMissing", "LoomcacheQuorumLost")
+    raised("LoomcacheProblem", "groups_unavailable")
+    raised("LoomcacheQuorumLost")

@@ -8,6 +8,7 @@ import pytest
 
 from kit import cgroup, where
 from kit.cluster import Cluster
+from kit.doctor import finding, findings
 from kit.durable import Durable, ask_all, save
 from kit.loomctl import tool
 from kit.tier import on_disk
@@ -257,6 +258,8 @@ def test_a_small_node_does_not_join_restored_keys(scene, origin):
     first = new.start(0)
     small = new.ready().start(1, storage__max_memory="2MiB")
     first.wait_log("node too small for the restored keys: node-2 needs 4 MiB")
+    finding(first, "node_too_small", "do not move to node-2", "Raise them")
+    assert not {"leaders_unbalanced", "move_stalled"} & {one["check"] for one in findings(first)}
     until(lambda: small.wire().ask("CONFIG", "SET", "maxmemory", "4mb") == "OK", "the limit to be raised")
     until(lambda: used_memory(small) > 2 * MIB, "the keys to arrive", 60)
     assert count(new.calm(60).nodes[1]) == 3000

@@ -294,7 +294,7 @@ def test_the_first_nodes_survive_a_scale_down_that_discovery_does_not_report(sce
 @pytest.mark.long
 def test_five_nodes_on_three_machines_survive_the_loss_of_one(scene):
     def doctor():
-        return b"\n".join(cluster.pipeline([("LOOM.CLUSTER", "DOCTOR")])[0]).decode()
+        return b"\n".join(finding[-1] for finding in cluster.pipeline([("LOOM.DOCTOR",)])[0]).decode()
 
     cluster = Filled(scene, 5, cluster__groups=4)
     for i, machine in enumerate("abb"):

@@ -425,7 +425,7 @@ def test_prometheus_and_the_health_check_by_https(scene):
     assert run(*check, "--set=tls.http=on", *files) == (0, "")
     until(lambda: prometheus.query("loomcache_tls_expiry_timestamp_seconds"), "a scrape", 60)
     known = set(prometheus.ask("label/__name__/values"))
-    assert alerting.NEEDS_TLS <= known, alerting.NEEDS_TLS - known
+    assert "loomcache_tls_files_refused" in known
     with node.wire(tls=ca.client(own)) as wire:
         assert wire.ask("CONFIG", "SET", "tls.http", "optional") == "OK"
     assert node.http("/livez")[0] == 200 and run(*check)[0] == 0

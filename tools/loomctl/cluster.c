@@ -329,7 +329,7 @@ int cluster_show_status(struct link *link, const struct ctl_args *args, struct e
     return rc;
 }
 
-/* ---- doctor -------------------------------------------------------------------------------- */
+/* ---- check --------------------------------------------------------------------------------- */
 
 static void print_finding(struct loom_slice line, bool json)
 {
@@ -345,12 +345,11 @@ static void print_finding(struct loom_slice line, bool json)
     printf("%-5.*s %s\n", (int)level.len, level.data, PLAIN(600, text));
 }
 
-static int show_findings(struct link *link, const char *subcommand, const struct ctl_args *args,
-                         struct error *error)
+int cluster_run_check(struct link *link, const struct ctl_args *args, struct error *error)
 {
     redisReply *list = NULL;
     size_t n_bad = 0;
-    int rc = ask_cluster(link, subcommand, &list, error);
+    int rc = ask_cluster(link, "CHECK", &list, error);
 
     for (size_t i = 0; rc == 0 && i < list->elements; i++) {
         const redisReply *line = list->element[i];
@@ -363,16 +362,6 @@ static int show_findings(struct link *link, const char *subcommand, const struct
     if (rc == 0 && n_bad > 0)
         rc = error_set(error, LOOM_E_STATE, "%zu problem%s found", n_bad, n_bad == 1 ? "" : "s");
     return rc;
-}
-
-int cluster_run_doctor(struct link *link, const struct ctl_args *args, struct error *error)
-{
-    return show_findings(link, "DOCTOR", args, error);
-}
-
-int cluster_run_check(struct link *link, const struct ctl_args *args, struct error *error)
-{
-    return show_findings(link, "CHECK", args, error);
 }
 
 /* ---- administrative commands ----------------------------------------------------------------- */

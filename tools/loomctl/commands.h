@@ -4,6 +4,7 @@
 #define TOOLS_LOOMCTL_COMMANDS_H
 
 #include "tools/loomctl/args.h"
+#include "tools/loomctl/print.h"
 
 /* ---- help.c, completion.c: help and shell completion ----------------------------------------- */
 
@@ -24,6 +25,14 @@ int status_run(struct link *link, const struct ctl_args *args, struct error *err
 /* status_watch() implements `loomctl watch`. It prints the status repeatedly
  * until the count is reached, an error occurs or standard output is closed. */
 int status_watch(struct link *link, const struct ctl_args *args, struct error *error);
+
+/* ---- doctor.c: the findings of the health checks --------------------------------------------- */
+
+/* doctor_run() prints the findings of all members, and returns LOOM_E_STATE if one is bad. The next
+ * two functions format one element of the reply of LOOM.DOCTOR. */
+int doctor_run(struct link *link, const struct ctl_args *args, struct error *error);
+json_t *doctor_finding_json(const redisReply *finding);
+void doctor_print_finding(const redisReply *finding);
 
 /* ---- advise.c, trace.c: the advisor ---------------------------------------------------------- */
 
@@ -69,9 +78,6 @@ int cluster_show_members(struct link *link, const struct ctl_args *args, struct 
 /* cluster_run_add() explains how a node joins, and prints the number of nodes that are joining. */
 int cluster_run_add(struct link *link, const struct ctl_args *args, struct error *error);
 int cluster_run_drain(struct link *link, const struct ctl_args *args, struct error *error);
-/* cluster_run_doctor() prints the cluster's diagnosis, and returns LOOM_E_STATE if it contains a
- * problem. */
-int cluster_run_doctor(struct link *link, const struct ctl_args *args, struct error *error);
 /* cluster_run_check() prints the results of the replica comparison, and returns LOOM_E_STATE while
  * one of the node's groups has diverged. */
 int cluster_run_check(struct link *link, const struct ctl_args *args, struct error *error);

@@ -238,7 +238,8 @@ int link_ask_for(struct link *link, int type, const char *const *words, redisRep
     int rc = link_ask(link, words, ret, error);
 
     if (rc != 0 || (*ret)->type == type) return rc;
-    snprintf(command, sizeof command, "%s %s", words[0], words[1]);
+    snprintf(command, sizeof command, "%s%s%s", words[0], words[1] != NULL ? " " : "",
+             words[1] != NULL ? words[1] : "");
     return link_unexpected(link, command, error);
 }
 

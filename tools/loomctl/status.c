@@ -1,4 +1,5 @@
-/* This file implements `loomctl status` and `loomctl watch`, using one INFO and one CONFIG GET. */
+/* This file implements `loomctl status` and `loomctl watch`, from INFO, CONFIG GET and
+ * LOOM.DOCTOR. */
 #include "tools/loomctl/commands.h"
 
 #include <inttypes.h>
@@ -17,10 +18,11 @@ struct status {
     struct loom_slice sync, refusal;         /* sync is empty if the node has no persistence. */
     struct loom_slice loaded; /* Loading progress in percent, or empty once loading has finished. */
     uint64_t uptime_s, items, used_bytes, limit_bytes, rss_bytes, hits, misses, ops_per_s, clients,
-        max_clients, evictions, expired, recovery_ms;
+        max_clients, evictions, expired, recovery_ms, n_timed, p50_us, p99_us;
     struct loom_slice disk_state;
     bool snapshot_failed, storage_failing, audit_failing, log_failing;
     redisReply *info, *config;
+    redisReply *findings; /* This is NULL if the node has refused LOOM.DOCTOR. */
 };
 
 /* ---- reading --------------------------------------------------------------------------------- */
@@ -46,7 +48,7 @@ static uint64_t items_of(struct loom_slice info)
     return sum;
 }
 
-/* status_read() queries the node. The caller frees the two replies, even after a failure. */
+/* status_read() queries the node. The caller frees the replies, even after a failure. */
 static int status_read(struct link *link, struct status *s, struct error *error)
 {
     struct loom_slice info;
@@ -89,6 +91,14 @@ static int status_read(struct link *link, struct status *s, struct error *error)
     s->recovery_ms = number(info, "recovery_ms");
     s->loaded = link_info_field(info, "loading_loaded_perc");
     s->snapshot_failed = slice_is(link_info_field(info, "rdb_last_bgsave_status"), "err");
+    s->n_timed = number(info, "recent_latency_commands");
+    s->p50_us = number(info, "recent_latency_p50_usec");
+    s->p99_us = number(info, "recent_latency_p99_usec");
+    if (link_ask_for(link, REDIS_REPLY_ARRAY, WORDS("LOOM.DOCTOR", "LOCAL"), &s->findings,
+                     &(struct error){0}) != 0) {
+        freeReplyObject(s->findings);
+        s->findings = NULL;
+    }
     return 0;
 }
 
@@ -115,6 +125,13 @@ static void print_status_json(const struct status *s)
             {"last_start_ms", json_of_u64(s->recovery_ms)},
             {"snapshot_failed", json_boolean(s->snapshot_failed)},
             {"refusal", json_of_text(s->refusal)}, {"disk_state", json_of_text(s->disk_state)});
+    json_t *findings = s->findings != NULL ? json_array() : json_null();
+
+    for (size_t i = 0; s->findings != NULL && i < s->findings->elements; i++)
+        json_push(&findings, doctor_finding_json(s->findings->element[i]));
+    status = JSON_WITH(status, {"findings", findings},
+                       {"latency_p50_us", s->n_timed > 0 ? json_of_u64(s->p50_us) : json_null()},
+                       {"latency_p99_us", s->n_timed > 0 ? json_of_u64(s->p99_us) : json_null()});
     print_json(JSON_WITH(status, {"storage_failing", json_boolean(s->storage_failing)},
                          {"audit_failing", json_boolean(s->audit_failing)},
                          {"log_failing", json_boolean(s->log_failing)}));
@@ -186,9 +203,19 @@ static void print_status_text(const struct status *s)
         printf("hit ratio    %.2f%%  (%" PRIu64 " hits, %" PRIu64 " misses)\n",
                100 * (double)s->hits / (double)(s->hits + s->misses), s->hits, s->misses);
     printf("ops/s        %" PRIu64 "\n", s->ops_per_s);
+    if (s->n_timed == 0) puts("latency      - (no recent commands)");
+    else
+        printf("latency      p50 %.3f ms, p99 %.3f ms\n", (double)s->p50_us / 1000,
+               (double)s->p99_us / 1000);
     printf("connections  %" PRIu64 " of %" PRIu64 "\n", s->clients, s->max_clients);
     printf("evictions    %" PRIu64 "  (expired: %" PRIu64 ")\n", s->evictions, s->expired);
     print_disk(s);
+    if (s->findings == NULL) puts("doctor       - (the node has refused LOOM.DOCTOR)");
+    else if (s->findings->elements == 0) puts("doctor       no problems found on this node");
+    for (size_t i = 0; s->findings != NULL && i < s->findings->elements; i++) {
+        fputs(i == 0 ? "doctor       " : "             ", stdout);
+        doctor_print_finding(s->findings->element[i]);
+    }
 }
 
 int status_run(struct link *link, const struct ctl_args *args, struct error *error)
@@ -200,6 +227,7 @@ int status_run(struct link *link, const struct ctl_args *args, struct error *err
     else if (rc == 0) print_status_text(&status);
     freeReplyObject(status.info);
     freeReplyObject(status.config);
+    freeReplyObject(status.findings);
     return rc;
 }
 

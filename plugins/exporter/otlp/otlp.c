@@ -22,7 +22,7 @@ struct otlp {
     const struct loom_metrics *source;
     struct http_client http;
     uint64_t timer;
-    uint64_t *n_sent, *n_failed, *n_skipped, *n_omitted;
+    uint64_t *n_sent, *n_failed, *n_skipped, *n_omitted, *failing;
     char *body; /* The body of the request in progress, or NULL. */
     size_t body_bytes;
     /* The HTTP status of the logged failure, 0 if it had none, or -1 if the last export worked. */
@@ -42,6 +42,7 @@ static void free_body(struct otlp *otlp)
 static void fail_export(struct otlp *otlp, long status, const char *reason)
 {
     loom_counter_add(otlp->n_failed, 1);
+    loom_gauge_set(otlp->failing, 1);
     if (status != otlp->failed_status)
         otlp->host->log(otlp->host, LOOM_LOG_WARN,
                         "cannot send metrics with OTLP to %s: %s. The next export includes all "
@@ -85,6 +86,7 @@ static void on_exported(void *arg, const struct http_client_result *result)
         fail_export(otlp, result->status, reason);
     } else {
         loom_counter_add(otlp->n_sent, 1);
+        loom_gauge_set(otlp->failing, 0);
         if (otlp->failed_status >= 0)
             otlp->host->log(otlp->host, LOOM_LOG_INFO, "sending metrics with OTLP resumed: %s",
                             otlp->endpoint);
@@ -187,6 +189,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_metr
     otlp->source = source;
     otlp->failed_status = -1;
     otlp->n_sent = host->counter(host, "exports_sent", "Exports that the receiver accepted.");
+    otlp->failing = host->gauge(host, "failing", "1 if the last export has failed.");
     otlp->n_failed = host->counter(host, "exports_failed",
                                    "Exports that failed, or that the receiver rejected in part.");
     otlp->n_skipped = host->counter(host, "exports_skipped",

@@ -37,7 +37,7 @@ struct statsd {
     const struct loom_loop *loop;
     const struct loom_metric *const *(*sample)(void *from, size_t *ret_n);
     void *from;
-    uint64_t *n_sent, *n_dropped, *n_cut, *n_skipped;
+    uint64_t *n_sent, *n_dropped, *n_cut, *n_skipped, *failing;
 
     struct resolver resolver;
     bool by_name;
@@ -87,6 +87,7 @@ static void resolved(void *arg, const struct resolver_reply *reply)
         statsd->unresolved = false;
     } else if (!statsd->unresolved) {
         statsd->unresolved = true;
+        if (statsd->address_bytes == 0) loom_gauge_set(statsd->failing, 1);
         statsd->host->log(statsd->host, LOOM_LOG_WARN, "cannot resolve StatsD host %s: %s; %s",
                           statsd->target, ares_strerror(reply->status),
                           statsd->address_bytes ? "still using the previous address"
@@ -187,6 +188,7 @@ static void report_state_change(struct statsd *statsd)
                           "sending metrics to StatsD resumed: %s port %u", statsd->target,
                           (unsigned)statsd->port);
     statsd->dropping = dropping;
+    loom_gauge_set(statsd->failing, dropping);
 }
 
 static void tick(void *arg)
@@ -217,6 +219,7 @@ static void register_counters(struct statsd *statsd, const struct loom_host *hos
 {
     statsd->n_sent =
         host->counter(host, "datagrams_sent", "Datagrams passed to the kernel for sending.");
+    statsd->failing = host->gauge(host, "failing", "1 while metrics cannot be sent.");
     statsd->n_dropped = host->counter(host, "datagrams_dropped",
                                       "Datagrams that the kernel or the StatsD server refused.");
     statsd->n_cut = host->counter(host, "lines_dropped",

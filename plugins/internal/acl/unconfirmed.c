@@ -14,7 +14,7 @@ static const char *const diagnosis_commands[] = {
     "latency|doctor", "latency|histogram", "latency|history", "latency|latest",
     "loom.advisor|report", "loom.advisor|show",
     "loom.cluster|check", /* It withholds the evidence. */
-    "loom.cluster|doctor", "loom.cluster|members", "loom.cluster|status",
+    "loom.cluster|members", "loom.cluster|status",
     "loom.config", "loom.doctor", "loom.figures",
     "memory|doctor", "memory|stats",
     "plugin|info", "plugin|list",

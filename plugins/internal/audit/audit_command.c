@@ -66,7 +66,6 @@ static const struct audit_policy {
     {"loom.advisor|traceread", UNRECORDED, 0},
     {"loom.cluster|status", UNRECORDED, 0},
     {"loom.cluster|members", UNRECORDED, 0},
-    {"loom.cluster|doctor", UNRECORDED, 0},
     {"loom.cluster|check", UNRECORDED, 0},
     {"loom.cluster|", AUDIT_MEMBER, ALL},
     {"shutdown", AUDIT_NODE, ALL},

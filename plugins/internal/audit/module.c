@@ -6,6 +6,7 @@
 #include "core/server/module.h"
 #include "plugins/internal/audit/audit_command.h"
 #include "plugins/internal/audit/recorder.h"
+#include "plugins/internal/doctor/api.h"
 
 #define KEY_MIN_BYTES 16
 
@@ -156,11 +157,22 @@ static void auditing_statistics(struct statistics_reader *f)
         GAUGE("loomcache_audit_failing", "1 while the audit log cannot be written, otherwise 0."));
     if (state->recorder != NULL)
         statistics_line(f, "audit_anchor:%s", recorder_anchor(&status, anchor));
-    if (status.failure.code != 0) f->file_faults |= FILE_FAULT_AUDIT;
-    if (status.failure.code != 0)
-        statistics_problem(f, PROBLEM_WARNING,
-                           "cannot write the audit log: see the server log for the cause");
 }
+
+static void check_audit_log(struct diagnosis *d)
+{
+    struct recorder *recorder = auditing_of(d->server)->recorder;
+    struct recorder_status status = {0};
+
+    if (recorder != NULL) recorder_status(recorder, &status);
+    if (status.failure.code != 0)
+        d->report(d, FINDING_BAD, NULL,
+                  "cannot write the audit log: events are delayed or lost. Check the disk of "
+                  "audit.dir, and the server log");
+}
+
+static const struct doctor_check audit_checks[] = {
+    {"audit_failing", check_audit_log, .is_probed = true}, {0}};
 
 static void auditing_tick(struct server *server, uint64_t every_ms)
 {
@@ -177,13 +189,14 @@ const struct module audit_module = {
         &(const struct config_table){audit_settings, .values_bytes = sizeof(struct audit_config),
                                      .check = check_audit, .why_unused = audit_why_unused},
     .statistics =
-        (const struct statistics_source[]){
-            {STATISTICS_LOOMCACHE, auditing_statistics, .health = true, .files = true}, {0}},
+        (const struct statistics_source[]){{STATISTICS_LOOMCACHE, .report = auditing_statistics},
+                                           {0}},
     .tick = auditing_tick,
     .start = {[MODULE_OPEN] = auditing_open},
     .stop = {[MODULE_CLOSE] = auditing_close},
     .filters = {&audit_filter},
     .services =
         (const struct service[]){{SERVICE_AUDIT, &(const struct audit_service){auditing_record}},
+                                 {SERVICE_CHECKS, audit_checks},
                                  {0}},
 };

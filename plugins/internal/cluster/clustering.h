@@ -26,6 +26,7 @@
 #include "plugins/internal/cluster/scaling.h"
 #include "plugins/internal/cluster/surveys.h"
 #include "plugins/internal/common/host_services.h"
+#include "plugins/internal/doctor/api.h"
 
 /* One running instance of a discovery plugin. */
 struct discovery {
@@ -49,7 +50,11 @@ struct clustering {           /* The state of the cluster module. */
     struct peers peers;
     /* Hash of the warnings logged for the last list of peers, used to suppress repeats. */
     uint64_t warnings_hash;
-    bool shows_discovered_zone; /* True once discovery has replaced the value of node.zone. */
+    bool shows_discovered_zone;   /* True once discovery has replaced the value of node.zone. */
+    pthread_mutex_t failure_lock; /* This lock protects the next member. */
+    char discovery_failure[300];  /* The error of discovery since its last list, or "". */
+    struct topology *diagnosed;   /* The topology that the checks of one run share, or NULL. */
+    uint64_t diagnosed_run;
     struct scaling scaling;
     struct copies copies;
     struct surveys surveys;
@@ -114,6 +119,18 @@ void reply_topology(struct call *call, void (*form)(const struct topology *t, st
 /* reply_outcome() replies +OK if rc is 0, and otherwise with the error. */
 void reply_outcome(struct call *call, int rc, const struct error *error);
 void cmd_cluster_check(struct call *call);
-void cmd_cluster_doctor(struct call *call);
+
+/* ---- health checks --------------------------------------------------------------------------- */
+
+extern const struct doctor_check cluster_checks[];
+/* diagnosed_topology() returns the topology of this run of the checks, which the module owns. It
+ * returns NULL on a standalone node, or if memory is exhausted. */
+const struct topology *diagnosed_topology(struct diagnosis *d);
+/* These functions are checks (progress_checks.c and discovery.c). */
+void diagnose_transfers(struct diagnosis *d);
+void diagnose_moves(struct diagnosis *d);
+void diagnose_small_nodes(struct diagnosis *d);
+void diagnose_balance(struct diagnosis *d);
+void discovery_diagnose(struct diagnosis *d);
 
 #endif

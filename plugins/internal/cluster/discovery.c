@@ -11,6 +11,8 @@
 #include "plugins/internal/cluster/options.h"
 #include "plugins/internal/cluster/transport/peer_check.h"
 
+#define FAILURE_LASTS_MS 3000u /* The doctor ignores a failure that a retry ends sooner. */
+
 _Static_assert(PEERS_MAX <= PEER_CHECK_MAX, "every discovered peer must be validated");
 
 struct discovery_check {
@@ -99,6 +101,26 @@ static void show_zone(struct server *server)
     }
 }
 
+static void set_discovery_failure(struct clustering *c, const char *message)
+{
+    pthread_mutex_lock(&c->failure_lock);
+    snprintf(c->discovery_failure, sizeof c->discovery_failure, "%s", message);
+    pthread_mutex_unlock(&c->failure_lock);
+}
+
+void discovery_diagnose(struct diagnosis *d)
+{
+    struct clustering *c = clustering_of(d->server);
+
+    pthread_mutex_lock(&c->failure_lock);
+    if (*c->discovery_failure != '\0' && d->trend(d, 0, "fails").unchanged_ms >= FAILURE_LASTS_MS)
+        d->report(d, FINDING_WARN, NULL,
+                  "discovery failing: %s. New nodes are not found. Check the [discovery] settings "
+                  "and the service that they name",
+                  c->discovery_failure);
+    pthread_mutex_unlock(&c->failure_lock);
+}
+
 static void on_peers_found(void *to, const struct loom_peer *all, size_t n)
 {
     struct discovery *from = to;
@@ -116,6 +138,7 @@ static void on_peers_found(void *to, const struct loom_peer *all, size_t n)
     /* The old instance is closed later by discovery_swap(), not from within this callback. */
     from->is_new = false;
     c->active = from;
+    set_discovery_failure(c, "");
     int rc = peers_set(&c->peers, all, n);
 
     if (rc == 0 && c->bus != NULL) show_zone(server);
@@ -138,9 +161,13 @@ static void on_scaled(void *to, const struct loom_scale *scale)
 
 static void on_discovery_failed(void *to, int code, const char *message)
 {
-    (void)to;
+    struct discovery *from = to;
+    struct clustering *c = clustering_of(from->services.server);
+
+    if (message == NULL || *message == '\0') message = error_name(code);
     LOG_WARN("discovery", "discovery failed: %s. The previous list of peers is still in use",
-             message && *message ? message : error_name(code));
+             message);
+    if (c->active == NULL || c->active == from) set_discovery_failure(c, message);
 }
 
 static const struct plugin *plugin_of(const struct discovery *d)

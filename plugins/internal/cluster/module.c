@@ -252,6 +252,7 @@ static void clustering_close(struct server *server)
     if (is_replicated(server)) cluster_close(server->cluster);
     cache_mode_close(clustering_of(server)->cache);
     server->cluster = NULL;
+    topology_free(clustering_of(server)->diagnosed);
     bus_close(clustering_of(server)->bus);
 }
 
@@ -264,7 +265,11 @@ const struct module cluster_module = {
     .statistics = cluster_statistics,
     .phases = cluster_phases,
     .filters = {&settings_filter},
-    .services = (const struct service[]){{SERVICE_SETTINGS, &settings_service}, {0}},
+    .services = (const struct service[]){{SERVICE_SURVEY,
+                                          &(const struct survey_service){surveys_ask_unattended}},
+                                         {SERVICE_SETTINGS, &settings_service},
+                                         {SERVICE_CHECKS, cluster_checks},
+                                         {0}},
     .tick = clustering_tick,
     .start = {[MODULE_PREPARE] = clustering_prepare,
               [MODULE_OPEN] = clustering_open,

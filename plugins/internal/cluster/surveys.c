@@ -14,12 +14,14 @@
 
 enum { SURVEY_QUESTION = 1, SURVEY_ANSWER };
 /* The first three outcomes are sent between nodes. */
-enum outcome { ANSWERED, UNSUPPORTED, FAILED, UNREACHABLE, AWAITED };
-static const char *const failures[] = {NULL, "unsupported", "failed", "unreachable", "timeout"};
+enum outcome { ANSWERED, UNSUPPORTED, FAILED, UNREACHABLE, AWAITED, JOINING };
+static const char *const failures[] = {NULL,          "unsupported", "failed",
+                                       "unreachable", "timeout",     "joining"};
 
 struct respondent {
     uint64_t id;
     char name[CLUSTER_NAME_BYTES];
+    bool is_joining; /* True if the node is connected, but one side may not be a member yet. */
     enum outcome outcome;
     struct text answer;
 };
@@ -31,6 +33,8 @@ struct open_survey {
     struct pending_reply *request; /* NULL after a later survey has taken it over. */
     struct call call;
     void (*finish)(struct call *call, const struct survey *survey);
+    /* This replaces the three members above in a survey without a client. */
+    void (*finish_unattended)(struct server *server, const struct survey *survey);
     struct text question;
     uint64_t id, began_ms;
     size_t n_respondents;
@@ -179,15 +183,23 @@ static void finish_survey(struct open_survey *s)
 
     for (size_t i = 0; i < s->n_respondents; i++) {
         const struct respondent *r = &s->respondents[i];
+        enum outcome outcome = r->is_joining && r->outcome >= UNREACHABLE ? JOINING : r->outcome;
 
-        answers[i] = (struct survey_answer){r->name, failures[r->outcome], text_bytes(&r->answer)};
+        answers[i] = (struct survey_answer){r->name, failures[outcome], text_bytes(&r->answer)};
+    }
+    const struct survey survey = {text_bytes(&s->question), answers, s->n_respondents};
+
+    if (s->finish_unattended != NULL) {
+        if (!LOAD_RELAXED(s->loop->server->stopping))
+            s->finish_unattended(s->loop->server, &survey);
+        return;
     }
     if (s->request->owner != NULL) {
         reply_begin(&reply, s->call.session->proto, 0);
         s->call.reply = &reply;
         s->call.now_ms = s->loop->now_ms;
         finishing = s;
-        s->finish(&s->call, &(struct survey){text_bytes(&s->question), answers, s->n_respondents});
+        s->finish(&s->call, &survey);
         finishing = NULL;
     }
     if (s->request != NULL) requests_answer(s->request, s->loop, &reply);
@@ -203,7 +215,7 @@ static void on_survey_poll(uv_timer_t *timer)
 
     pthread_mutex_lock(&surveys->lock);
     for (size_t i = 0; i < s->n_respondents; i++) waits |= s->respondents[i].outcome == AWAITED;
-    waits &= waited_ms < SURVEY_TIMEOUT_MS && s->request->owner != NULL &&
+    waits &= waited_ms < SURVEY_TIMEOUT_MS && (s->request == NULL || s->request->owner != NULL) &&
              !LOAD_RELAXED(s->loop->server->stopping);
     if (!waits) {
         LIST_REMOVE(s, link);
@@ -219,19 +231,15 @@ static void on_survey_poll(uv_timer_t *timer)
     uv_close((uv_handle_t *)timer, on_survey_closed);
 }
 
-static struct open_survey *open_survey_new(const struct call *call, struct loom_slice question)
+static struct open_survey *open_survey_new(struct loop *loop, struct loom_slice question)
 {
-    struct server *server = server_of(call);
+    struct server *server = loop->server;
     struct open_survey *s = mem_zalloc(MEM_CONN, sizeof *s);
     struct cluster_node nodes[CLUSTER_NODES_MAX];
     size_t n_nodes = cluster_nodes(server->cluster, nodes, CLUSTER_NODES_MAX);
 
     if (s == NULL) return NULL;
-    s->loop = conn_of(call->session)->loop;
-    s->call = (struct call){.command = call->command,
-                            .executor = call->executor,
-                            .store = call->store,
-                            .session = call->session};
+    s->loop = loop;
     if (question.len > 0) text_add_bytes(&s->question, question.data, question.len);
     snprintf(s->respondents[s->n_respondents++].name, CLUSTER_NAME_BYTES, "%s",
              server->config->node.id);
@@ -240,6 +248,7 @@ static struct open_survey *open_survey_new(const struct call *call, struct loom_
 
         if (node->self) continue;
         *r = (struct respondent){.id = node->id, .outcome = AWAITED};
+        r->is_joining = node->linked && (node->joining || !cluster_is_formed(server->cluster));
         memcpy(r->name, node->name, sizeof r->name);
         s->n_respondents++;
     }
@@ -271,6 +280,18 @@ static void send_question(struct open_survey *s, const struct module *module)
     }
 }
 
+static void begin_survey(struct open_survey *s, const struct module *module,
+                         struct loom_slice question)
+{
+    s->began_ms = clock_boot_ms();
+    send_question(s, module);
+    s->respondents[0].outcome =
+        ask_module(s->loop->server, module, question, &s->respondents[0].answer);
+    uv_timer_init(&s->loop->uv, &s->timer);
+    s->timer.data = s;
+    uv_timer_start(&s->timer, on_survey_poll, 1, 0);
+}
+
 static bool may_ask(struct call *call, bool continues)
 {
     struct surveys *surveys = surveys_of(server_of(call));
@@ -296,7 +317,7 @@ void surveys_ask(struct call *call, const struct module *module, struct loom_sli
     bool continues = finishing != NULL && call == &finishing->call;
 
     if (!may_ask(call, continues)) return;
-    struct open_survey *s = open_survey_new(call, question);
+    struct open_survey *s = open_survey_new(conn_of(call->session)->loop, question);
 
     if (s != NULL && !s->question.failed)
         s->request = continues ? finishing->request : requests_defer(call);
@@ -308,11 +329,23 @@ void surveys_ask(struct call *call, const struct module *module, struct loom_sli
     if (continues) finishing->request = NULL;
     call->session->waiting = SESSION_HELD;
     s->finish = finish;
-    s->began_ms = clock_boot_ms();
-    send_question(s, module);
-    s->respondents[0].outcome =
-        ask_module(s->loop->server, module, question, &s->respondents[0].answer);
-    uv_timer_init(&s->loop->uv, &s->timer);
-    s->timer.data = s;
-    uv_timer_start(&s->timer, on_survey_poll, 1, 0);
+    s->call = (struct call){.command = call->command,
+                            .executor = call->executor,
+                            .store = call->store,
+                            .session = call->session};
+    begin_survey(s, module, question);
+}
+
+void surveys_ask_unattended(struct loop *loop, const struct module *module,
+                            struct loom_slice question,
+                            void (*finish)(struct server *server, const struct survey *survey))
+{
+    struct open_survey *s = open_survey_new(loop, question);
+
+    if (s == NULL || s->question.failed) {
+        open_survey_free(s);
+        return;
+    }
+    s->finish_unattended = finish;
+    begin_survey(s, module, question);
 }

@@ -24,5 +24,9 @@ void surveys_start(struct server *server);
 /* surveys_ask() implements survey() of struct broadcast_ops. It runs on the client's thread. */
 void surveys_ask(struct call *call, const struct module *module, struct loom_slice question,
                  void (*finish)(struct call *call, const struct survey *survey));
+/* surveys_ask_unattended() implements ask() of struct survey_service. */
+void surveys_ask_unattended(struct loop *loop, const struct module *module,
+                            struct loom_slice question,
+                            void (*finish)(struct server *server, const struct survey *survey));
 
 #endif

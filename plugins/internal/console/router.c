@@ -26,7 +26,7 @@ static const struct console_endpoint endpoints[] = {
     {"login", true, CONSOLE_NONE, NULL, NULL, console_post_login},
     {"logout", true, CONSOLE_NONE, NULL, NULL, console_post_logout},
     {"overview", false, CONSOLE_FIGURES, "overview", "loom.figures 0", console_get_overview},
-    {"doctor", false, CONSOLE_FIGURES, "doctor", "info", console_get_doctor},
+    {"doctor", false, CONSOLE_FIGURES, "doctor", "loom.doctor", console_get_doctor},
     {"cluster", false, CONSOLE_FIGURES, "cluster", "loom.cluster status", console_get_cluster},
     {"advisor", false, CONSOLE_FIGURES, "advisor", "loom.advisor report", console_get_advisor},
     {"policies", false, CONSOLE_FIGURES, "policies", "plugin list", console_get_policies},

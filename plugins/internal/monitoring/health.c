@@ -3,11 +3,13 @@
 #include "core/server/watchdog.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "core/base/json.h"
 #include "core/server/module.h"
 #include "plugins/internal/common/http.h"
+#include "plugins/internal/doctor/api.h"
 
 /* The maximum length of the node's name and of each reason, before JSON escaping. */
 #define STRING_MAX_BYTES 255
@@ -34,6 +36,24 @@ static void note_problem(struct statistics_reader *reader, enum health_problem p
 
     if (problem > health->worst) health->worst = problem;
     json_quoted(&health->reasons, ",", shortened(message));
+}
+
+struct probed_checks {
+    struct diagnosis diagnosis; /* This member must be first, because note_finding() casts it. */
+    struct health *health;
+};
+
+static LOOM_PRINTF(4, 5) void note_finding(struct diagnosis *d, enum finding_level level,
+                                           const char *node, const char *format, ...)
+{
+    char message[STRING_MAX_BYTES + 1];
+    va_list args;
+
+    (void)level, (void)node;
+    va_start(args, format);
+    vsnprintf(message, sizeof message, format, args);
+    va_end(args);
+    note_problem(&((struct probed_checks *)d)->health->reader, PROBLEM_WARNING, message);
 }
 
 static void add_state(struct json *body, const struct health *health, bool serving, bool stopping)
@@ -96,6 +116,10 @@ int health_render(struct server *server, struct loom_slice path, struct loom_wri
         for (const struct statistics_source *s = module->statistics; s != NULL && s->report != NULL;
              s++)
             if (s->health && asks_sources) s->report(&health.reader);
+    struct probed_checks probed = {{server, .report = note_finding}, &health};
+
+    CHECKS_EACH (check)
+        if (check->is_probed && asks_sources) check->run(&probed.diagnosis);
     bool recovers = !stopping && health.reader.loaded_percent >= 0;
 
     if (slice_equal_text(path, "/livez")) status = health.is_stuck ? 503 : 200;

@@ -29,6 +29,9 @@ struct info_history {
     uint64_t peak, dataset_peak, startup;
     /* The connection counters at the last CONFIG RESETSTAT. */
     uint64_t received_before, rejected_before;
+    /* The latencies of the data commands at the last two samples, the older first. */
+    struct histogram latencies[2];
+    uint64_t latencies_ns; /* The time of the newer sample. */
 };
 
 /* This is a function of jemalloc. The weak symbol is NULL if jemalloc is not linked in. */
@@ -62,6 +65,9 @@ void info_errors(const struct server *server, struct error_stats *ret);
  * also adds the command's latencies to that histogram. */
 void info_command(const struct server *server, size_t index, struct command_stats *ret,
                   struct histogram *ret_latency);
+/* info_recent_latency() sets the buckets and the count of ret to the latencies of the data commands
+ * of the last 5 to 10 seconds. */
+void info_recent_latency(const struct server *server, struct histogram *ret);
 
 struct info_memory {
     uint64_t used;    /* All allocated bytes, excluding the allocator's overhead. */

@@ -12,6 +12,7 @@
 #define SAMPLE_EVERY_NS 100000000ull
 /* Rates are measured over at least this period, if the samples go back that far. */
 #define WINDOW_NS 1000000000ull
+#define LATENCIES_EVERY_NS 5000000000ull
 
 /* ---- loops and commands ---------------------------------------------------------------------- */
 
@@ -76,6 +77,29 @@ void info_command(const struct server *server, size_t index, struct command_stat
         if (ret_latency != NULL && latency != NULL) histogram_merge(ret_latency, latency);
     }
     *ret = sum;
+}
+
+static void sum_latencies(const struct server *server, struct histogram *ret)
+{
+    *ret = (struct histogram){0};
+    for (size_t i = 0; i < command_count(); i++)
+        if (command_at(i)->flags & COMMAND_ROUTED)
+            info_command(server, i, &(struct command_stats){0}, ret);
+}
+
+void info_recent_latency(const struct server *server, struct histogram *ret)
+{
+    struct info_history *history = &monitoring_of(server)->history;
+    const uint64_t *before = history->latencies[0].buckets;
+
+    sum_latencies(server, ret);
+    ret->count = 0;
+    pthread_mutex_lock(&history->lock);
+    for (size_t i = 0; i < HISTOGRAM_BUCKETS; i++) {
+        if (ret->buckets[i] >= before[i]) ret->buckets[i] -= before[i];
+        ret->count += ret->buckets[i];
+    }
+    pthread_mutex_unlock(&history->lock);
 }
 
 /* ---- memory ---------------------------------------------------------------------------------- */
@@ -173,6 +197,11 @@ void info_tick(struct server *server, uint64_t every_ms)
         history->next = (history->next + 1) % INFO_SAMPLES;
         if (history->n < INFO_SAMPLES) history->n++;
     }
+    if (now.at_ns - history->latencies_ns >= LATENCIES_EVERY_NS) {
+        history->latencies_ns = now.at_ns;
+        history->latencies[0] = history->latencies[1];
+        sum_latencies(server, &history->latencies[1]);
+    }
     pthread_mutex_unlock(&history->lock);
     if (due) info_memory(server); /* This call updates the memory peak. */
 }
@@ -261,6 +290,7 @@ int info_reset(struct server *server, struct loop *own)
     }
     pthread_mutex_lock(&history->lock);
     history->n = history->next = 0;
+    memset(history->latencies, 0, sizeof history->latencies);
     history->peak = history->dataset_peak = 0;
     history->received_before = LOAD_RELAXED(server->stats.connections_received);
     history->rejected_before = LOAD_RELAXED(server->stats.connections_rejected);

@@ -331,8 +331,8 @@ static void command_statistics(struct statistics_reader *f)
 
 static void duration_statistics(struct statistics_reader *f)
 {
-    static const uint64_t bounds_ns[STATISTIC_BOUNDS] = {500, 1e3,  2e3, 5e3, 1e4, 25e3,
-                                                         1e5, 25e4, 1e6, 1e7, 1e8, 1e9};
+    static const uint64_t bounds_ns[STATISTIC_BOUNDS] = {1e3, 5e3,  25e3, 1e5,  25e4, 1e6,
+                                                         5e6, 25e6, 1e8,  25e7, 1e9,  5e9};
 
     STATISTICS_EACH (f, i, command_count()) {
         const char *name = f->describing ? "" : command_at(i)->name;
@@ -344,13 +344,23 @@ static void duration_statistics(struct statistics_reader *f)
         statistics_line(f, "latency_percentiles_usec_%s:p50=%.3f,p99=%.3f,p99.9=%.3f", name,
                         histogram_quantile(&ns, 0.5) / 1e3, histogram_quantile(&ns, 0.99) / 1e3,
                         histogram_quantile(&ns, 0.999) / 1e3);
-        STATISTIC(
-            f, NULL, 0, .histogram = &ns, .bounds = bounds_ns, .unit = STATISTIC_NS,
-            LABELS("command", name),
-            HISTOGRAM("loomcache_command_duration_seconds",
-                      "Execution time of commands. Short commands in one batch are timed together "
-                      "and share the total."));
+        STATISTIC(f, NULL, 0, .histogram = &ns, .bounds = bounds_ns, .unit = STATISTIC_NS,
+                  LABELS("command", name),
+                  HISTOGRAM("loomcache_command_duration_seconds",
+                            "Time from request to reply, with the waits for the disk and for other "
+                            "nodes. Short commands in one batch share their total."));
     }
+}
+
+static void recent_latency_statistics(struct statistics_reader *f)
+{
+    struct histogram ns;
+
+    if (f->info == NULL) return;
+    info_recent_latency(f->server, &ns);
+    STATISTIC(f, "recent_latency_commands", ns.count);
+    STATISTIC(f, "recent_latency_p50_usec", histogram_quantile(&ns, 0.5), .unit = STATISTIC_NS);
+    STATISTIC(f, "recent_latency_p99_usec", histogram_quantile(&ns, 0.99), .unit = STATISTIC_NS);
 }
 
 static void error_statistics(struct statistics_reader *f)
@@ -487,22 +497,6 @@ static void loomcache_statistics(struct statistics_reader *f)
             "Audit events: logins, denials, configuration changes and administrative commands."));
 }
 
-/* limit_problems() is separate from the other sources, so that a health probe does not sum counters
- * or open files. */
-static void limit_problems(struct statistics_reader *f)
-{
-    const struct server *server = f->server;
-    uint32_t max = LOAD_RELAXED(server->limits.max_clients);
-
-    if (mem_is_full())
-        statistics_problem(
-            f, PROBLEM_WARNING,
-            "the process has reached server.process_memory_max: growing writes are refused");
-    if (max > 0 && LOAD_RELAXED(server->n_clients) >= max)
-        statistics_problem(f, PROBLEM_WARNING,
-                           "all %u client connections (server.max_clients) are in use", max);
-}
-
 static void log_output_statistics(struct statistics_reader *f)
 {
     bool is_failing = log_output_is_failing();
@@ -514,10 +508,6 @@ static void log_output_statistics(struct statistics_reader *f)
     STATISTIC(f, "log_dropped_lines", log_output_dropped(),
               COUNTER("loomcache_log_dropped_lines_total",
                       "Log lines that were lost because the output was full or stalled."));
-    if (!is_failing) return;
-    f->file_faults |= FILE_FAULT_LOG;
-    statistics_problem(f, PROBLEM_WARNING,
-                       "cannot write the server log: its output is full or stalled");
 }
 
 static void purpose_statistics(struct statistics_reader *f)
@@ -584,8 +574,8 @@ static void plugin_statistics(struct statistics_reader *f)
 const struct statistics_source monitoring_statistics[] = {
     {STATISTICS_SERVER, .report = server_statistics, .is_first = true},
     {STATISTICS_LOOMCACHE, .report = loomcache_statistics},
-    {STATISTICS_LOOMCACHE, .report = limit_problems, .health = true},
-    {STATISTICS_LOOMCACHE, .report = log_output_statistics, .health = true, .files = true},
+    {STATISTICS_LOOMCACHE, .report = recent_latency_statistics},
+    {STATISTICS_LOOMCACHE, .report = log_output_statistics},
     {STATISTICS_LOOMCACHE, .report = purpose_statistics},
     {STATISTICS_LOOMCACHE, .report = plugin_statistics},
     {STATISTICS_CLIENTS, .report = client_statistics, .is_first = true},

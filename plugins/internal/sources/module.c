@@ -101,8 +101,9 @@ const struct module sources_module = {
     .name = "sources",
     .options = &sources_options,
     .statistics =
-        (const struct statistics_source[]){
-            {STATISTICS_LOOMCACHE, sources_statistics, .health = true}, {0}},
+        (const struct statistics_source[]){{STATISTICS_LOOMCACHE, .report = sources_statistics},
+                                           {0}},
+    .services = (const struct service[]){{SERVICE_CHECKS, sources_checks}, {0}},
     .start = {[MODULE_PREPARE] = sources_prepare,
               [MODULE_LOAD] = sources_load,
               [MODULE_SERVE] = sources_serve},

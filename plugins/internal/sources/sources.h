@@ -6,6 +6,7 @@
 #include <loomcache/source.h>
 
 #include "core/server/module.h"
+#include "plugins/internal/doctor/api.h"
 
 #define SOURCES_MAX 16u
 #define SOURCE_KEY_MAX 2048u
@@ -124,6 +125,7 @@ extern const struct command sources_commands[];
 extern const struct command_filter sources_filter;
 void sources_client_closed(struct server *server, uint64_t client_id);
 void sources_statistics(struct statistics_reader *f);
+extern const struct doctor_check sources_checks[];
 /* sources_announce() sends a fingerprint of the sections to the other nodes once per second, and
  * sources_compare() receives it. */
 void sources_announce(struct server *server, uint64_t every_ms);

@@ -111,15 +111,6 @@ static void report_source(struct statistics_reader *f, const struct source *sour
     REPORT("backlog_age_ms", age_ms, .unit = STATISTIC_MS,
            GAUGE("loomcache_source_backlog_age_seconds",
                  "Time for which this node has held the oldest write that it must store."));
-    if (n_writes != 0 && !source->env.stores)
-        statistics_problem(f, PROBLEM_WARNING, SOURCE_STRANDED, source->section);
-    else if (age_ms > BACKLOG_OLD_MS)
-        statistics_problem(f, PROBLEM_WARNING,
-                           "source %s has not stored a write for %" PRIu64 " s: see the log",
-                           source->name, age_ms / 1000);
-    if (is_open)
-        statistics_problem(f, PROBLEM_WARNING,
-                           "the last loads of source %s have failed: see the log", source->name);
 }
 
 void sources_statistics(struct statistics_reader *f)
@@ -135,5 +126,41 @@ void sources_statistics(struct statistics_reader *f)
         STATISTIC(f, "source_sections_differ", has_mismatch(),
                   GAUGE("loomcache_source_sections_differ",
                         "1 while another node has other [source.NAME] sections."));
-    if (has_mismatch()) statistics_problem(f, PROBLEM_WARNING, MISMATCH);
 }
+
+static void check_source(struct diagnosis *d, const struct source *source)
+{
+    pthread_mutex_lock(&sources.lock);
+    bool is_open = source->breaker.n_failures >= SOURCE_BREAKER_FAILURES;
+    bool has_writes = source->backlog.by_name.n != 0;
+    uint64_t age_ms = has_writes ? backlog_age_ms(source) : 0;
+
+    pthread_mutex_unlock(&sources.lock);
+    if (has_writes && !source->env.stores)
+        d->report(d, FINDING_BAD, NULL, SOURCE_STRANDED, source->section);
+    else if (age_ms > BACKLOG_OLD_MS)
+        d->report(d, FINDING_BAD, NULL,
+                  "source %s has not stored a write for %" PRIu64
+                  " s: check its database, and see the log",
+                  source->name, age_ms / 1000);
+    if (is_open)
+        d->report(d, FINDING_BAD, NULL,
+                  "the last loads of source %s have failed: check its database, and see the log",
+                  source->name);
+}
+
+static void check_sources(struct diagnosis *d)
+{
+    SOURCES_EACH (source) check_source(d, source);
+}
+
+static void check_source_sections(struct diagnosis *d)
+{
+    if (has_mismatch()) d->report(d, FINDING_BAD, NULL, MISMATCH);
+}
+
+const struct doctor_check sources_checks[] = {
+    {"source_failing", check_sources, .is_probed = true},
+    {"source_sections_differ", check_source_sections, .is_probed = true},
+    {0},
+};

@@ -99,13 +99,17 @@ static void tiering_close(struct server *server)
     if (own->loaded.data != NULL) uv_close((uv_handle_t *)&own->loaded, NULL);
 }
 
+static const struct doctor_check tiering_checks[] = {
+    {"storage_failing", tiering_check, .is_probed = true}, {0}};
+
 const struct module tiering_module = {
     .name = "tiering",
     .state_bytes = sizeof(struct tiering),
     .options = &tiering_options,
     .statistics =
-        (const struct statistics_source[]){
-            {STATISTICS_LOOMCACHE, tiering_statistics, .health = true, .files = true}, {0}},
+        (const struct statistics_source[]){{STATISTICS_LOOMCACHE, .report = tiering_statistics},
+                                           {0}},
+    .services = (const struct service[]){{SERVICE_CHECKS, tiering_checks}, {0}},
     .start = {[MODULE_OPEN] = tiering_open, [MODULE_ATTACH] = tiering_attach},
     .stop = {[MODULE_HALT] = tiering_halt, [MODULE_CLOSE] = tiering_close},
     .filters = {&waiting_filter},

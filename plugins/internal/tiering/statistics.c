@@ -1,22 +1,25 @@
-/* This file reports the state of the storage backend in INFO, the metrics and /health. */
+/* This file reports the state of the storage backend in INFO, the metrics and the doctor. */
 #include "plugins/internal/tiering/tier.h"
 #include "plugins/internal/tiering/tiering.h"
 
-static void report_problems(struct statistics_reader *f, const struct tier_status *s)
+void tiering_check(struct diagnosis *d)
 {
-    const char *name = f->server->config->storage.backend;
+    const char *name = d->server->config->storage.backend;
+    struct tier_status s = {0};
 
-    if (s->hangs)
-        statistics_problem(f, PROBLEM_WARNING, "storage backend %s timed out: it is not responding",
-                           name);
-    if (s->write_failure != 0)
-        statistics_problem(f, PROBLEM_WARNING, "storage backend %s cannot store more values: %s",
-                           name,
-                           s->write_failure == LOOM_E_NOSPACE ? "its disk is full"
-                                                              : error_name((int)s->write_failure));
-    if (s->read_failure != 0)
-        statistics_problem(f, PROBLEM_WARNING, "storage backend %s failed to read a value: %s",
-                           name, error_name((int)s->read_failure));
+    if (store_has_tier(d->server->store)) tier_status(d->server->store, &s);
+    if (s.hangs)
+        d->report(d, FINDING_BAD, NULL,
+                  "storage backend %s timed out: it is not responding. Check its disk", name);
+    if (s.write_failure != 0)
+        d->report(d, FINDING_BAD, NULL,
+                  "storage backend %s cannot store more values: %s. Check its disk", name,
+                  s.write_failure == LOOM_E_NOSPACE ? "its disk is full"
+                                                    : error_name((int)s.write_failure));
+    if (s.read_failure != 0)
+        d->report(d, FINDING_BAD, NULL,
+                  "storage backend %s failed to read a value: %s. Check its disk", name,
+                  error_name((int)s.read_failure));
 }
 
 void tiering_statistics(struct statistics_reader *f)
@@ -27,7 +30,6 @@ void tiering_statistics(struct statistics_reader *f)
     if (has_tier) tier_status(f->server->store, &s);
     bool is_failing = s.hangs || s.write_failure != 0 || s.read_failure != 0;
 
-    if (is_failing) f->file_faults |= FILE_FAULT_STORAGE;
     STATISTIC(
         f, "storage_failing", is_failing,
         GAUGE("loomcache_storage_failing",
@@ -70,5 +72,4 @@ void tiering_statistics(struct statistics_reader *f)
                   COUNTER("loomcache_storage_errors_total",
                           "Values that the storage backend failed to write or read."),
                   LABELS("operation", i == 0 ? "write" : "read"));
-    report_problems(f, &s);
 }

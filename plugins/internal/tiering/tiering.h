@@ -4,6 +4,7 @@
 #define PLUGINS_INTERNAL_TIERING_TIERING_H
 
 #include "core/server/module.h"
+#include "plugins/internal/doctor/api.h"
 
 /* These are the plugin's settings in [storage]. None of them changes at run time. */
 struct tiering_config {
@@ -25,5 +26,6 @@ void waiting_before_sleep(struct loop *loop);
 
 /* This function reports the backend's INFO fields, metrics and health problems. */
 void tiering_statistics(struct statistics_reader *f);
+void tiering_check(struct diagnosis *d);
 
 #endif

@@ -438,7 +438,7 @@ void certificates_refused(struct certificates *certs, enum tls_use use, const ch
 
 static void expiry_statistics(struct statistics_reader *f, const struct certificates *certs)
 {
-    char field[64], message[128];
+    char field[64];
 
     for (int i = 0; i < CONTEXTS; i++)
         for (int file = 0; file < TLS_FILES; file++) {
@@ -451,8 +451,6 @@ static void expiry_statistics(struct statistics_reader *f, const struct certific
                 GAUGE("loomcache_tls_expiry_timestamp_seconds",
                       "Unix time at which the certificates or revocation lists loaded from this "
                       "[tls] file expire."));
-            if (check_expiry(expiry_s, i, file, message, sizeof message) != URGENCY_NONE)
-                statistics_problem(f, PROBLEM_WARNING, "%s", message);
         }
 }
 
@@ -467,11 +465,6 @@ void certificates_statistics(struct statistics_reader *f)
     pthread_mutex_unlock(&certs->lock);
     if (!statistics_if(f, has_any)) return;
     expiry_statistics(f, certs);
-    if (is_stale)
-        statistics_problem(
-            f, PROBLEM_WARNING,
-            "TLS reload failed: the [tls] files have changed but cannot be loaded. See "
-            "the server log");
     STATISTIC(f, "tls_files_refused", is_stale,
               GAUGE("loomcache_tls_files_refused",
                     "1 while the [tls] files cannot be loaded and the "
@@ -492,4 +485,29 @@ void certificates_statistics(struct statistics_reader *f)
                     "Number of connections closed because of a failed TLS handshake, a rejected "
                     "certificate, or plaintext on a TLS port."));
     }
+}
+
+void certificates_diagnose(struct diagnosis *d)
+{
+    struct certificates *certs = d->server->certificates;
+    char message[128];
+
+    if (certs == NULL) return;
+    for (int i = 0; i < CONTEXTS; i++)
+        for (int file = 0; file < TLS_FILES; file++) {
+            enum urgency urgency = check_expiry(LOAD_RELAXED(certs->expiry_s[i][file]), i, file,
+                                                message, sizeof message);
+
+            if (urgency != URGENCY_NONE)
+                d->report(d, urgency == URGENCY_MONTH ? FINDING_WARN : FINDING_BAD, NULL, "%s",
+                          message);
+        }
+    pthread_mutex_lock(&certs->lock);
+    bool is_stale = certs->failure.code != 0;
+
+    pthread_mutex_unlock(&certs->lock);
+    if (is_stale)
+        d->report(d, FINDING_WARN, NULL,
+                  "TLS reload failed: the [tls] files have changed but cannot be loaded. See the "
+                  "server log");
 }

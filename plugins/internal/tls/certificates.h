@@ -12,6 +12,7 @@
 #define PLUGINS_INTERNAL_TLS_CERTIFICATES_H
 
 #include "core/server/statistics.h"
+#include "plugins/internal/doctor/api.h"
 #include "plugins/internal/tls/config_tls.h"
 #include "plugins/internal/tls/session.h"
 
@@ -65,8 +66,9 @@ void certificates_accepted(struct certificates *certs, enum tls_use use);
 void certificates_refused(struct certificates *certs, enum tls_use use, const char *from,
                           const char *reason);
 
-/* certificates_statistics() reports expiry times, reload and handshake counters, and related health
- * warnings. */
+/* certificates_statistics() reports expiry times, and reload and handshake counters. */
 void certificates_statistics(struct statistics_reader *reader);
+/* certificates_diagnose() is the check for files that expire soon or cannot be loaded. */
+void certificates_diagnose(struct diagnosis *d);
 
 #endif

@@ -42,13 +42,16 @@ static int tls_start(struct server *server, struct error *error)
     return certificates_open(server, error);
 }
 
+static const struct doctor_check tls_checks[] = {
+    {"tls_files", certificates_diagnose, .is_probed = true}, {0}};
+
 const struct module tls_module = {
     .name = "tls",
     .options = &config_tls_table,
     .statistics =
         (const struct statistics_source[]){
-            {STATISTICS_LOOMCACHE, certificates_statistics, .health = true}, {0}},
-    .services = (const struct service[]){{SERVICE_TLS, &api}, {0}},
+            {STATISTICS_LOOMCACHE, .report = certificates_statistics}, {0}},
+    .services = (const struct service[]){{SERVICE_TLS, &api}, {SERVICE_CHECKS, tls_checks}, {0}},
     .start = {[MODULE_OPEN] = tls_start},
     .stop = {[MODULE_CLOSE] = certificates_close},
     .check_config = certificates_check,

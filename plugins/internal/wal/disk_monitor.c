@@ -37,18 +37,6 @@ static void save_protection(struct server *server, struct disk_monitor *monitor)
     if (rc == 0 || rc == -ETIMEDOUT) monitor->is_protection_saved = is_protected;
 }
 
-/* share_file_faults() lets the other members know of faults outside the data directory. */
-static void share_file_faults(struct server *server)
-{
-    struct statistics_reader reader = {.server = server};
-
-    MODULES_EACH (module)
-        for (const struct statistics_source *s = module->statistics; s != NULL && s->report != NULL;
-             s++)
-            if (s->files) s->report(&reader);
-    replica_sequencer(server->replica)->set_file_faults(server->cluster, reader.file_faults);
-}
-
 static void on_observe(uv_timer_t *timer)
 {
     struct server *server = timer->data;
@@ -61,7 +49,6 @@ static void on_observe(uv_timer_t *timer)
     if (now_ms >= monitor->next_probe_ms && !LOAD_RELAXED(server->stopping)) {
         monitor->next_probe_ms = now_ms + PROBE_MS;
         replica_probe_disk(server->replica);
-        if (server->cluster != NULL) share_file_faults(server);
     }
     if (is_stalled == monitor->is_stalled) return;
     monitor->is_stalled = is_stalled;

@@ -266,6 +266,7 @@ const struct module wal_module = {
     .state_bytes = sizeof(struct wal_plugin),
     .commands = (const struct command *const[]){command_defs_persistence, dedup_command_defs, NULL},
     .statistics = wal_statistics,
+    .services = (const struct service[]){{SERVICE_CHECKS, wal_checks}, {0}},
     .phases = wal_shutdown_phases,
     .start = {[MODULE_PREPARE] = wal_module_prepare,
               [MODULE_OPEN] = wal_module_open,

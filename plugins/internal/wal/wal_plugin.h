@@ -6,6 +6,7 @@
 #define PLUGINS_INTERNAL_WAL_WAL_PLUGIN_H
 
 #include "core/server/module.h"
+#include "plugins/internal/doctor/api.h"
 #include "plugins/internal/wal/cmd_backup.h"
 #include "plugins/internal/wal/options.h"
 #include "plugins/internal/wal/replica.h"
@@ -42,6 +43,7 @@ struct wal_plugin { /* This is the state of the wal plugin. */
 extern const struct module wal_module;
 extern const struct request_ops wal_request_ops;
 extern const struct statistics_source wal_statistics[];
+extern const struct doctor_check wal_checks[];
 extern const struct command command_defs_persistence[], cmd_defs_backup[];
 
 static inline struct wal_plugin *wal_plugin_of(const struct server *server)

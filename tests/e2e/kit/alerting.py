@@ -12,8 +12,6 @@ from kit.until import until
 
 DEPLOY = where.SOURCE / "deploy"
 RULES = DEPLOY / "prometheus" / "rules.yml"
-# suites/tls.py tests these metrics.
-NEEDS_TLS = {"loomcache_tls_expiry_timestamp_seconds", "loomcache_tls_files_refused"}
 
 
 class Prometheus:

@@ -1,5 +1,6 @@
 """This module checks the placement of replicas in zones."""
 from kit.cluster import as_map, status
+from kit.doctor import report
 
 READER = {"node__role": "reader"}
 
@@ -17,7 +18,7 @@ def view(cluster, i=0):
 
 
 def doctor(cluster, i=0):
-    return "\n".join(line.decode() for line in ask(cluster, i, "LOOM.CLUSTER", "DOCTOR"))
+    return report(cluster.nodes[i])
 
 
 def zone_of(name):

@@ -1,6 +1,7 @@
 /* This library injects system faults into a node under test through LD_PRELOAD. Environment variables control it:
  *
  *   PRELOAD_SYNC_FAILS   While the file at this path exists, fdatasync() fails with EIO.
+ *   PRELOAD_SYNC_SLOW    While the file at this path exists, fdatasync() takes 550 ms.
  *   PRELOAD_SYNC_HANGS   While the file at this path exists, fdatasync() and fsync() block.
  *   PRELOAD_WRITE_HANGS  While the file at this path exists, pwrite() blocks.
  *   PRELOAD_READ_HANGS   While the file at this path exists, pread() of a snapshot blocks, except on the main
@@ -33,6 +34,7 @@ static bool is_there(const char *variable)
 int fdatasync(int fd)
 {
     while (is_there("PRELOAD_SYNC_HANGS")) usleep(10000);
+    if (is_there("PRELOAD_SYNC_SLOW")) usleep(550000);
     if (is_there("PRELOAD_SYNC_FAILS")) {
         errno = EIO;
         return -1;

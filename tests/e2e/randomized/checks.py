@@ -88,3 +88,9 @@ def empty_nodes_work(run, client):
     run.settle()
     run.until(has_compared, "a comparison with Valkey")
     run.count("checked", "replies like Valkey's", sum(counts))
+
+
+@check
+def the_doctor_finds_nothing(run, client):
+    """This is the last check, because the flush before it has emptied the databases that were full."""
+    run.until(run.deployment.is_healthy, "the findings to end")

@@ -6,7 +6,7 @@ import shutil
 import threading
 
 from kit import cgroup, loomctl
-from kit.cluster import Cluster, parse_status
+from kit.cluster import Cluster, as_map, parse_status
 from kit.network import Network
 from kit.preload import preloaded
 from kit.pressure import MIB
@@ -39,6 +39,10 @@ def info(node):
 
 def view(node):
     return parse_status(ask(node, "LOOM.CLUSTER", "STATUS"))
+
+
+def findings(node):
+    return [as_map(flat) for flat in ask(node, "LOOM.DOCTOR")]
 
 
 def control(node, *words):
@@ -152,6 +156,13 @@ class Deployment:
             if seen["progress"] or states.count("up") != len(self.members) - 1:
                 raise Unavailable(f"{node.name}: {seen['progress']} {states}")
         return self.is_serving()
+
+    def is_healthy(self):
+        """Returns True if no member has a finding. Raises Unavailable with the findings otherwise."""
+        for node in self.nodes():
+            if found := findings(node):
+                raise Unavailable(f"{node.name}: {found}")
+        return True
 
     def generations(self):
         """Returns a value that changes whenever a group starts empty in cache mode."""

@@ -1,19 +1,46 @@
 """This module injects faults, one at a time. The caller holds the lock of the deployment."""
 import contextlib
 import os
+import time
 
 from randomized import fault
 from randomized.client import failed
 from randomized.configurations import MAIN, MODELED
-from randomized.deployment import NODES_MAX, ask
+from randomized.deployment import NODES_MAX, Unavailable, ask, findings
 from randomized.model import Loss, now
 
+NAMED_WITHIN_S = 15
+LOST = "node_unreachable", "node_suspected", "node_silent"
 
-def restart_nodes(run, numbers, is_graceful=False, down_s=0):
+
+def last(run, client, seconds, checks, culprits, witnesses=None):
+    """Lets a fault last for some seconds or, half of the time, until a witness names a culprit with one of the checks.
+
+    The witnesses are the other members by default. A node without peers has none for its own end.
+    """
+    deployment, began, seen = run.deployment, time.monotonic(), []
+    witnesses = witnesses or [i for i in deployment.members if i not in culprits]
+    if not witnesses or client.rng.random() < 0.5:
+        return run.sleep(seconds)
+    names = [deployment.cluster.name(i) for i in culprits]
+
+    def is_named(one):
+        return one["check"] in checks and (one["node"] in names or not run.config.has_peers)
+    while not any(map(is_named, seen)):
+        run.sleep(0.2)
+        assert time.monotonic() < began + NAMED_WITHIN_S, f"the doctor does not name {names} in {checks}: {seen}"
+        with contextlib.suppress(Unavailable):
+            seen = findings(deployment.running[client.rng.choice(witnesses)])
+    run.note(f"the doctor has named {names} after {time.monotonic() - began:.1f} s")
+    return run.count("checked", "faults named by the doctor")
+
+
+def restart_nodes(run, numbers, is_graceful=False, meanwhile=lambda: None):
     with run.model.losing(() if run.config.has_wal else MODELED):
         for i in numbers:
             run.deployment.stop(i, is_graceful)
-        run.sleep(down_s if run.config.has_peers else 0)
+        if run.config.has_peers:
+            meanwhile()
         for i in numbers:
             run.deployment.start(i)
     if not run.config.has_wal:
@@ -26,7 +53,8 @@ def any_member(run, client):
 
 @fault
 def kill(run, client):
-    restart_nodes(run, [any_member(run, client)], down_s=client.rng.uniform(0, 2))
+    killed = [any_member(run, client)]
+    restart_nodes(run, killed, meanwhile=lambda: last(run, client, client.rng.uniform(0, 2), LOST, killed))
 
 
 @fault
@@ -37,15 +65,17 @@ def restart(run, client):
 @fault(when=lambda config: config.has_peers)
 def kill_several(run, client):
     members = run.deployment.members
-    restart_nodes(run, client.rng.sample(members, client.rng.randint(2, len(members))))
+    killed = client.rng.sample(members, client.rng.randint(2, len(members)))
+    restart_nodes(run, killed, meanwhile=lambda: last(run, client, 0, LOST, killed))
 
 
 @fault
 def pause(run, client):
-    node = run.deployment.running[any_member(run, client)]
+    member = any_member(run, client)
+    node = run.deployment.running[member]
     run.note(f"pausing {node.name}")
     node.pause()
-    run.sleep(client.rng.uniform(0.1, 3 if run.config.has_peers else 1))
+    last(run, client, client.rng.uniform(0.1, 3 if run.config.has_peers else 1), LOST, [member])
     node.resume()
 
 
@@ -60,14 +90,16 @@ def cut_off(run, side):
 
 @fault(when=lambda config: config.has_peers)
 def partition(run, client):
-    with cut_off(run, client.rng.sample(run.deployment.members, client.rng.randint(1, 2))):
-        run.sleep(client.rng.uniform(1, 3))
+    side = client.rng.sample(run.deployment.members, client.rng.randint(1, 2))
+    with cut_off(run, side):
+        last(run, client, client.rng.uniform(1, 3), LOST, side)
 
 
 @fault(when=lambda config: config.has_peers)
 def one_way_partition(run, client):
-    run.deployment.network.lose(*client.rng.sample(run.deployment.members, 2))
-    run.sleep(client.rng.uniform(1, 3))
+    pair = client.rng.sample(run.deployment.members, 2)
+    run.deployment.network.lose(*pair)
+    last(run, client, client.rng.uniform(1, 3), LOST, pair, run.deployment.members)
     run.deployment.network.heal()
 
 
@@ -83,10 +115,13 @@ def growth_during_partition(run, client):
 
 @fault(when=lambda config: config.has_wal)
 def disk_stall(run, client):
-    switch = run.deployment.path(any_member(run, client), ".stall")
+    member = any_member(run, client)
+    switch = run.deployment.path(member, ".stall")
     run.note(switch.name)
     switch.touch()
-    run.sleep(client.rng.uniform(0.5, 4))
+    # The cluster thread writes a received snapshot itself, so a stall during a transfer also silences the node.
+    checks = "disk_stalled", "node_unreachable"
+    last(run, client, client.rng.uniform(0.5, 4), checks, [member], run.deployment.members)
     switch.unlink()
 
 

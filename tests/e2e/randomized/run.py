@@ -168,6 +168,7 @@ class Run:
         for i in self.deployment.members:
             self.deployment.start(i)
         self.until(self.deployment.is_calm, "the nodes to start")
+        self.until(self.deployment.is_healthy, "the new nodes to have no finding")
         figures = self.retry(info, self.deployment.nodes()[0])
         self.max_memory = figures["maxmemory"]
         self.commands = [name.decode() for name in self.retry(ask, self.deployment.nodes()[0], "COMMAND", "LIST")]

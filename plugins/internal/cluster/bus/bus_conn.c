@@ -258,6 +258,15 @@ static int take_bytes(struct bus_conn *conn, struct loom_slice bytes, struct err
     return conn->tls != NULL ? feed_tls(conn, bytes, error) : feed(conn, bytes, error);
 }
 
+/* Discovery may list this node under another name, which is no fault. */
+static void note_refusal(const struct bus_conn *conn, const struct error *error)
+{
+    char name[CLUSTER_NAME_BYTES + BUS_ADDRESS_BYTES + 16];
+
+    if (conn->bus->settings.server != NULL && strcmp(error->text, CLUSTER_OWN_CONNECTION) != 0)
+        cluster_note_refusal(conn->bus->cluster, describe_peer(conn, name, sizeof name), error);
+}
+
 static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
 {
     struct bus_conn *conn = stream->data;
@@ -270,8 +279,9 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
         return;
     }
     conn->last_read_ms = conn->bus->now_ms;
-    if (take_bytes(conn, slice_of(buffer->base, (size_t)n), &error) != 0)
-        bus_conn_close(conn, error.text[0] != '\0' ? error.text : NULL);
+    if (take_bytes(conn, slice_of(buffer->base, (size_t)n), &error) == 0) return;
+    if (error.text[0] != '\0') note_refusal(conn, &error);
+    bus_conn_close(conn, error.text[0] != '\0' ? error.text : NULL);
 }
 
 /* ---- writing --------------------------------------------------------------------------------- */

@@ -213,5 +213,6 @@ void cache_update_eligibility(struct cache_mode *cache, uint64_t now_ms)
     }
     set_own_flag(cache, CACHE_ELIGIBLE,
                  (self->flags & CACHE_ADMITTED) && has_majority(cache, false, now_ms));
+    STORE_RELAXED(cache->n_voting, count_admitted_voters(cache, false, now_ms));
     report_problem(cache, awaited, now_ms);
 }

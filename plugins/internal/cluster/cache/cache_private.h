@@ -219,6 +219,7 @@ struct cache_mode {
     bool needs_clearing;     /* It is also read atomically. */
     bool is_forced; /* True after cache_force_formation(). It is only accessed atomically. */
     uint32_t n_listed_voters; /* This number counts this node as listed. It is also atomic. */
+    uint32_t n_voting;        /* The voters that are alive and admitted. It is only atomic. */
     char problem[256];        /* The reason why this node is not eligible, or empty. */
 
     /* The remaining members belong to the cluster thread. */

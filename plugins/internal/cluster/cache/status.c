@@ -29,6 +29,8 @@ static void amend_view(struct cluster *c, struct cluster_view *view)
     view->is_cache = true;
     view->lists_too_few = 2 * LOAD_RELAXED(cache->n_listed_voters) < cache->table.n_voters;
     view->replicas = 1;
+    view->n_voters = cache->table.n_voters;
+    view->n_voting = LOAD_RELAXED(cache->n_voting);
     view->n_leaderless = n;
     view->ready = cache->problem[0] == '\0' && n < cache->n_groups;
     view->quorum = view->ready && n == 0;

@@ -416,8 +416,6 @@ const struct command loom_cluster_subcommands[] = {
     SUBCOMMAND("status", run_status, 2, "",
                "Returns the nodes, the groups and the changes in progress."),
     SUBCOMMAND("members", run_members, 2, "", "Returns the details of each node."),
-    SUBCOMMAND("doctor", cmd_cluster_doctor, 2, "",
-               "Diagnoses the cluster, in lines marked ok, warn or bad."),
     SUBCOMMAND("crossslot", cross_slot_run, 2, "",
                "Returns each node's counts of the requests that a split would break."),
     SUBCOMMAND("check", cmd_cluster_check, 2, "",

@@ -300,7 +300,7 @@ static const char *majority_refusal(const struct group *group)
     }
     if (n_faults == 0 || n_usable >= member_majority(group->member)) return NULL;
     return "MISCONF cannot replicate this write: too many members have a full or stalled disk. Run "
-           "loomctl cluster doctor";
+           "loomctl doctor";
 }
 
 /* step_check_wal() decides whether a leader refuses or delays writes because of the WAL of its

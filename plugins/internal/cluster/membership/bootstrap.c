@@ -63,12 +63,15 @@ struct survey {
 
 static bool is_compatible(struct cluster *c, const struct peer *peer, uint64_t now_ms)
 {
+    struct error why;
+
     if (peer->n_groups == c->replica->map.n_initial) return true;
-    if (may_warn(c, now_ms))
-        LOG_WARN("cluster",
-                 "cannot bootstrap: peer '%s' has %u groups, but this node has %u. cluster.groups "
-                 "must be the same on all nodes",
-                 peer->name, peer->n_groups, c->replica->map.n_initial);
+    error_set(&why, LOOM_E_CONFIG,
+              "cannot bootstrap: peer '%s' has %u groups, but this node has %u. cluster.groups "
+              "must be the same on all nodes",
+              peer->name, peer->n_groups, c->replica->map.n_initial);
+    if (may_warn(c, now_ms)) LOG_WARN("cluster", "%s", why.text);
+    cluster_note_refusal(c, peer->name, &why);
     return false;
 }
 

@@ -10,9 +10,7 @@
  * After a split, the field GOSSIP_FIELD_DEPTHS has the sender's routes:
  *
  *   u8 the depth that all groups have reached | (u16 group | u8 depth) for each deeper group
- * While a disk of the sender has a fault, the field GOSSIP_FIELD_FAULTS describes it:
- *
- *   u8 enum disk_fault | u8 bits of enum file_fault
+ * While the disk of the sender has a fault, the field GOSSIP_FIELD_FAULTS is a u8 enum disk_fault.
  *
  * The message continues with the checksums of the groups that both nodes hold (check_report.c).
  *
@@ -116,12 +114,10 @@ static void learn_depths(struct group_map *map, struct loom_slice field)
 static size_t write_fields(struct cluster *c, char at[FIELDS_BYTES])
 {
     struct pack p = pack_into(at + 2, FIELDS_BYTES - 2);
-    const char faults[] = {(char)replica_disk_fault(c->replica),
-                           (char)LOAD_RELAXED(c->file_faults)};
+    const char fault = (char)replica_disk_fault(c->replica);
 
     write_depths(&c->replica->map, &p);
-    if (faults[0] != 0 || faults[1] != 0)
-        field_put(&p, GOSSIP_FIELD_FAULTS, slice_of(faults, sizeof faults));
+    if (fault != 0) field_put(&p, GOSSIP_FIELD_FAULTS, slice_of(&fault, 1));
     ASSERT(!p.full);
     le_put(at, packed(&p).len, 2);
     return 2 + packed(&p).len;
@@ -147,11 +143,10 @@ void gossip_send(struct cluster *c, uint64_t now_ms)
 static void learn_faults(struct peer *peer, struct loom_slice field)
 {
     struct unpack u = unpack_of(field);
-    uint8_t disk_fault = unpack_u8(&u), file_faults = unpack_u8(&u);
+    uint8_t disk_fault = unpack_u8(&u);
 
     if (disk_fault > DISK_FAULT_STALLED) return;
     STORE_RELAXED(peer->disk_fault, disk_fault);
-    STORE_RELAXED(peer->file_faults, file_faults);
 }
 
 /* check_belongs() returns an error if the connection must be closed. Since the handshake, either

@@ -290,7 +290,7 @@ static int hello_check(struct cluster *c, struct loom_slice payload, struct hell
         return error_set(error, LOOM_E_INVALID,
                          memcmp(h->uuid, c->replica->uuid, 16) == 0 &&
                                  strcmp(h->name, c->replica->node_id) == 0
-                             ? "peer refused: the connection leads back to this node"
+                             ? CLUSTER_OWN_CONNECTION
                              : "duplicate node id: another node was started from a copy of this "
                                "node's data directory");
     if (cluster_is_removed(c)) return error_set(error, LOOM_E_INVALID, "%s", CLUSTER_REMOVED);

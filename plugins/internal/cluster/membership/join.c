@@ -18,6 +18,12 @@
 
 /* ---- sending requests ------------------------------------------------------------------------ */
 
+static void report_cannot_join(struct cluster *c, const struct peer *peer, const struct error *why)
+{
+    LOG_ERROR("cluster", "%s", why->text);
+    cluster_note_refusal(c, peer->name, why);
+}
+
 /* adopt_group_count() handles an empty data directory that was created for a different number of
  * groups than the cluster has. It rewrites the node's identity file and restarts the process. */
 static void adopt_group_count(struct cluster *c, const struct peer *peer)
@@ -27,10 +33,11 @@ static void adopt_group_count(struct cluster *c, const struct peer *peer)
     struct error error;
 
     if (peer->n_groups > store_n_partitions(r->store)) {
-        LOG_ERROR("cluster",
+        error_set(&error, LOOM_E_CONFIG,
                   "cannot join the cluster of '%s': it has %u groups, but storage.partitions is "
                   "only %u on this node. Set it to at least the number of groups",
                   peer->name, peer->n_groups, store_n_partitions(r->store));
+        report_cannot_join(c, peer, &error);
         return;
     }
     /* Withdraw the vote first, because it records the old number of groups. */
@@ -70,9 +77,12 @@ static struct peer *choose_member(struct cluster *c, uint64_t attempt)
         if (is_join_target(c, &c->peers[i])) members[n_members++] = &c->peers[i];
     for (uint32_t i = 1; i < n_members; i++)
         if (memcmp(members[i]->cluster_id, members[0]->cluster_id, 16) != 0) {
-            LOG_ERROR("cluster",
+            struct error why;
+
+            error_set(&why, LOOM_E_STATE,
                       "cannot join a cluster: peers '%s' and '%s' are in different clusters",
                       members[0]->name, members[i]->name);
+            report_cannot_join(c, members[i], &why);
             return NULL;
         }
     return n_members > 0 ? members[attempt % n_members] : NULL;
@@ -115,13 +125,14 @@ void join_refused(struct cluster *c, const struct peer *peer, struct loom_slice 
 
 /* ---- handling requests ----------------------------------------------------------------------- */
 
-static void send_refusal(struct peer *peer, const struct error *error)
+static void send_refusal(struct cluster *c, struct peer *peer, const struct error *error)
 {
     const uint8_t kind = BOOTSTRAP_MSG_JOIN_REFUSED;
     const struct loom_slice parts[] = {slice_of(&kind, 1),
                                        slice_of(error->text, strlen(error->text))};
 
     peer_send(peer, LINK_BOOTSTRAP, LINK_CHANNEL_CONTROL, parts, 2);
+    cluster_note_refusal(c, peer->name, error);
 }
 
 int join_check_partitions(const struct cluster *c, const struct peer *peer, struct error *error)
@@ -181,5 +192,5 @@ void join_receive(struct cluster *c, struct peer *peer, uint64_t now_ms)
     pthread_mutex_unlock(&c->lock);
     if (rc == 1) membership_table_send(c, peer, now_ms);
     else if (rc != 0 || membership_table_propose(c, &command, &why) == LOOM_E_INVALID)
-        send_refusal(peer, &why);
+        send_refusal(c, peer, &why);
 }

@@ -138,6 +138,7 @@ static void describe_reported(struct cluster *c, uint32_t index, struct cluster_
     struct plan plan = report_is_current(c, report) ? report->plan : (struct plan){PLAN_DONE, 0};
 
     ret->plan = plan_text(plan.step);
+    ret->plan_step = (uint8_t)plan.step;
     ret->plan_node = plan.id;
     if (!ret->leads && (!ret->member || left)) {
         ret->term = report->term;
@@ -294,7 +295,6 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
     ret[0].peer_port = c->settings.peer_port;
     ret[0].self = ret[0].linked = true;
     ret[0].disk_fault = replica_disk_fault(c->replica);
-    ret[0].file_faults = LOAD_RELAXED(c->file_faults);
     ret[0].wants_reader = c->settings.labels.is_reader;
     ret[0].memory_limit = LOAD_RELAXED(c->memory_limit);
     for (uint32_t i = 0; i < c->members->n && n < capacity; i++)
@@ -317,7 +317,6 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
         ret[at].wants_reader = peer->labels.is_reader;
         ret[at].memory_limit = LOAD_RELAXED(peer->memory_limit);
         ret[at].disk_fault = peer_disk_fault(peer);
-        ret[at].file_faults = peer_reachable(peer) ? LOAD_RELAXED(peer->file_faults) : 0;
         ret[at].phi = detector_phi(&peer->detector, now_ms);
         pthread_mutex_lock(&c->peers[i].forward_lock);
         ret[at].breaker = peer->breaker.state;
@@ -343,8 +342,3 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
 }
 
 uint32_t cluster_replicas(const struct cluster *c) { return LOAD_RELAXED(c->settings.replicas); }
-
-void cluster_set_file_faults(struct cluster *c, uint8_t faults)
-{
-    STORE_RELAXED(c->file_faults, faults);
-}

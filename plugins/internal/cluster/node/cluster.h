@@ -104,6 +104,7 @@ enum cluster_hello_result {
      * error has the reason. */
     CLUSTER_HELLO_REFUSED
 };
+#define CLUSTER_OWN_CONNECTION "peer refused: the connection leads back to this node"
 /* cluster_hello() writes this node's LINK_HELLO payload to at and returns its length in bytes.
  * nonce is the challenge with which the peer must prove that it has the cluster secret. */
 size_t cluster_hello(struct cluster *cluster, const uint8_t nonce[16], char *at, size_t capacity);
@@ -246,7 +247,6 @@ struct cluster_node {
     /* The node's memory limit in bytes. It is 0 if unknown, or if a storage backend extends it. */
     int64_t memory_limit;
     enum disk_fault disk_fault;
-    uint8_t file_faults; /* Bits of enum file_fault (core/server/statistics.h). */
     /* Suspicion level from the phi accrual failure detector. */
     double phi;
     uint32_t breaker;   /* Circuit breaker state: 0 closed, 1 open, 2 half-open. */
@@ -267,15 +267,18 @@ struct cluster_group {
     /* The leader's next membership step, or its reason to wait. Empty if there is none or it is
      * unknown. */
     const char *plan;
+    uint8_t plan_step;  /* The same as an enum plan_step. It is PLAN_DONE in cache mode. */
     uint64_t plan_node; /* Id of the node to which the plan refers, or 0. */
 };
 struct cluster_view {
     bool formed; /* True if this node belongs to a cluster. */
     bool quorum; /* True if every group has a known leader. */
     bool ready;  /* True if this node is a member and reaches the leader of some data group. */
-    uint32_t replicas;     /* The number of voters that each data group should have. */
-    bool is_cache;         /* True in cache mode, where the leader of a group is its owner. */
-    bool lists_too_few;    /* In cache mode: discovery lists fewer than half of the voters. */
+    uint32_t replicas;  /* The number of voters that each data group should have. */
+    bool is_cache;      /* True in cache mode, where the leader of a group is its owner. */
+    bool lists_too_few; /* In cache mode: discovery lists fewer than half of the voters. */
+    /* In cache mode: the numbers of voters, and of those that are alive and may vote. */
+    uint32_t n_voters, n_voting;
     uint64_t generations;  /* In cache mode: how often this node has begun a group empty. */
     uint32_t n_leaderless; /* Number of groups without a reachable leader. */
     char why[256]; /* Reason why there is no quorum, for -CLUSTERDOWN and the health checks. */
@@ -290,8 +293,6 @@ struct cluster_view {
 };
 void cluster_view(struct cluster *cluster, struct cluster_view *ret);
 size_t cluster_nodes(struct cluster *cluster, struct cluster_node *ret, size_t capacity);
-/* cluster_set_file_faults() sets the enum file_fault bits that this node reports to its peers. */
-void cluster_set_file_faults(struct cluster *cluster, uint8_t faults);
 /* cluster_leader() returns the node id of a group's leader, or 0 if it is unknown. It does not take
  * the group's lock. */
 uint64_t cluster_leader(struct cluster *cluster, uint32_t group);
@@ -305,6 +306,19 @@ bool cluster_nth_group(struct cluster *cluster, uint32_t position, struct cluste
 /* cluster_is_removed() returns true once this node has learned that it was removed from the
  * cluster. A removed node takes no further part in it. Any thread may call this function. */
 bool cluster_is_removed(const struct cluster *c);
+
+/* A reason for which a node could not connect or join. A refused node keeps trying. */
+#define CLUSTER_REFUSALS_MAX 8u
+#define CLUSTER_REFUSAL_MS 6000u /* A refusal that does not recur for this long is over. */
+struct cluster_refusal {
+    uint64_t first_ms, last_ms;
+    int code;
+    char peer[CLUSTER_NAME_BYTES], reason[400];
+};
+/* cluster_note_refusal() records a refusal by this node or by the peer. The caller does not hold
+ * the cluster's lock. cluster_refusals() returns those that are not over. */
+void cluster_note_refusal(struct cluster *c, const char *peer, const struct error *reason);
+size_t cluster_refusals(struct cluster *c, struct cluster_refusal ret[CLUSTER_REFUSALS_MAX]);
 
 /* ---- backups (any thread) -------------------------------------------------------------------- */
 

@@ -57,8 +57,9 @@ struct cluster {
     bool removed; /* True if the membership table lists this node as removed (atomic). */
     struct cluster_target *discovered;
     size_t n_discovered;
-    struct cluster_scale scale; /* Protected by lock. */
-    struct {                    /* The addresses that peers have supplied (addresses.c). */
+    struct cluster_scale scale;                            /* Protected by lock. */
+    struct cluster_refusal refusals[CLUSTER_REFUSALS_MAX]; /* Protected by lock. */
+    struct { /* The addresses that peers have supplied (addresses.c). */
         struct learned_address {
             char name[CLUSTER_NAME_BYTES], ip[PEER_IP_BYTES];
             uint16_t port;
@@ -99,7 +100,6 @@ struct cluster {
     uint32_t next_nonce;
     /* WAL position at which the WAL stopped accepting writes, or 0 while it accepts them. */
     uint64_t full_at;
-    uint8_t file_faults;   /* This node's enum file_fault bits (relaxed atomic). */
     bool lacks_settings;   /* True if the cluster-wide settings cannot be applied (atomic). */
     uint64_t next_join_ms; /* Time of the next join attempt (join.c). */
     uint64_t listen_until_ms, next_warning_ms; /* Timers of bootstrap.c. */

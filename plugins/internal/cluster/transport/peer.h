@@ -47,11 +47,10 @@ struct peer {
     bool removed;
     /* The enum disk_fault that the peer last reported. Relaxed atomic. */
     uint8_t disk_fault;
-    uint8_t file_faults; /* Its last report of enum file_fault bits. Relaxed atomic. */
-    bool pristine;       /* True if the peer is in no cluster and its data directory is empty. */
-    bool outbound;       /* True if this node opened the connection. */
-    uint16_t version;    /* Version of the peer protocol negotiated with the peer. */
-    uint16_t protocol;   /* Protocol version that the peer reports as active in its cluster. */
+    bool pristine;     /* True if the peer is in no cluster and its data directory is empty. */
+    bool outbound;     /* True if this node opened the connection. */
+    uint16_t version;  /* Version of the peer protocol negotiated with the peer. */
+    uint16_t protocol; /* Protocol version that the peer reports as active in its cluster. */
     /* The unsharded databases in the last hello, and those that differ from this node's according
      * to the last authenticated hello. */
     uint32_t unsharded_dbs, mismatched_dbs;

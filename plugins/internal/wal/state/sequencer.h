@@ -94,7 +94,6 @@ struct sequencer {
     uint64_t (*barrier)(struct cluster *c);
     bool (*barrier_reached)(const struct cluster *c, uint64_t number);
     uint64_t (*barrier_index)(struct cluster *c, uint32_t group);
-    void (*set_file_faults)(struct cluster *c, uint8_t faults);
 };
 
 extern const struct sequencer sequencer_standalone, sequencer_replicated;

@@ -395,7 +395,7 @@ Test(exporter_statsd, bad_settings_are_refused_with_a_sentence)
     }
     h.no_loop = true;
     cr_assert_eq(start(""), LOOM_E_UNSUPPORTED);
-    cr_assert_eq(h.n_counters, 4, "--describe sees the counters although init() failed");
+    cr_assert_eq(h.n_counters, 5, "--describe sees the counters although init() failed");
 }
 
 Test(exporter_statsd, a_host_without_a_sample_is_a_skipped_interval)

@@ -1,0 +1,252 @@
+/* This file has the checks that need only the core: the replies that clients get, the limits, and
+ * the plugins on the public API. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "core/base/log_output.h"
+#include "core/base/mem_limit.h"
+#include "core/plugin/attribution.h"
+#include "core/server/loop.h"
+#include "core/store/pool.h"
+#include "core/store/restore.h"
+#include "plugins/internal/doctor/doctor.h"
+
+/* An event must recur in this many of the last TREND_SECONDS, so that a failover is no finding. */
+#define LASTING_SECONDS 3u
+#define REPLY_SLOW_NS 100000000ull
+#define NEARLY_FULL 0.9
+#define RESTORE_STALL_MS 10000u /* A restore renews its stamp every second while it sends keys. */
+
+/* ---- replies --------------------------------------------------------------------------------- */
+
+/* These are the errors that the server causes, and not the application. */
+static const struct {
+    const char *code, *remedy;
+} server_errors[] = {
+    {"BUSY", "A script or a command runs for too long. See loomctl slowlog, or run SCRIPT KILL"},
+    {"CLUSTERDOWN", "A group has no leader. Start or reconnect the missing nodes"},
+    {"IOERR", "The storage backend or a source fails. Check its disk or its database"},
+    {"MISCONF", "The WAL cannot be written. Check the disks of the members"},
+    {"NOAUDIT", "The audit log cannot be written. Check the disk of audit.dir"},
+    {"OOM", "A memory limit is reached on a member. Raise it, or delete keys"},
+    {"TRYAGAIN", "A queue is full, or a change is in progress. The text of the error names it"},
+    {"UNCERTAIN", "Writes are not confirmed in time. Check the members' disks and network"},
+};
+
+static uint64_t count_errors(const struct server *server, const char *code)
+{
+    uint64_t n = 0;
+
+    for (uint32_t i = 0; i < server->n_loops; i++) {
+        const struct error_stats *errors = &server->loops[i]->executor.errors;
+
+        for (uint32_t k = 0; k < __atomic_load_n(&errors->n, __ATOMIC_ACQUIRE); k++)
+            if (strncmp(errors->all[k].code, code, sizeof errors->all[k].code) == 0)
+                n += LOAD_RELAXED(errors->all[k].count);
+    }
+    return n;
+}
+
+static void check_error_replies(struct diagnosis *d)
+{
+    uint64_t n_commands = 0;
+
+    for (uint32_t i = 0; i < d->server->n_loops; i++)
+        n_commands += LOAD_RELAXED(d->server->loops[i]->stats.commands);
+    n_commands = d->trend(d, n_commands, "commands").growth;
+    for (size_t i = 0; i < sizeof server_errors / sizeof *server_errors; i++) {
+        const char *code = server_errors[i].code;
+        uint64_t n = count_errors(d->server, code);
+
+        if (n == 0) continue;
+        struct trend errors = d->trend(d, n, "%s", code);
+
+        if (errors.n_seconds >= LASTING_SECONDS)
+            d->report(d, errors.growth * 100 >= n_commands ? FINDING_BAD : FINDING_WARN, NULL,
+                      "error replies: %" PRIu64 " commands got -%s in the last %u s. %s",
+                      errors.growth, code, TREND_SECONDS, server_errors[i].remedy);
+    }
+}
+
+/* check_latency() judges reads or writes alone, so that many fast reads hide no slow writes. */
+static void check_latency(struct diagnosis *d, bool is_write)
+{
+    const char *kind = is_write ? "writes" : "reads";
+    struct histogram ns = {0};
+
+    for (size_t i = 0; i < command_count(); i++) {
+        uint32_t flags = command_at(i)->flags;
+
+        if (!(flags & COMMAND_ROUTED) || ((flags & COMMAND_WRITE) != 0) != is_write) continue;
+        for (uint32_t k = 0; k < d->server->n_loops; k++) {
+            const struct histogram *one =
+                __atomic_load_n(&d->server->loops[k]->executor.stats[i].latency, __ATOMIC_ACQUIRE);
+
+            if (one != NULL) histogram_merge(&ns, one);
+        }
+    }
+    if (ns.max <= REPLY_SLOW_NS) return;
+    uint64_t n = histogram_up_to(&ns, UINT64_MAX);
+    struct trend all = d->trend(d, n, "%s", kind);
+    struct trend slow = d->trend(d, n - histogram_up_to(&ns, REPLY_SLOW_NS), "slow %s", kind);
+
+    /* Replies that take seconds arrive in few seconds, so a majority of them needs only two. */
+    if ((slow.n_seconds >= LASTING_SECONDS && slow.growth * 100 >= all.growth) ||
+        (slow.n_seconds >= 2 && slow.growth * 2 >= all.growth))
+        d->report(d, FINDING_WARN, NULL,
+                  "slow replies: %" PRIu64 " of %" PRIu64
+                  " %s took over %llu ms in the last %u s. Check the disks, the load and the "
+                  "network of the members, and loomctl slowlog",
+                  slow.growth, all.growth, kind, REPLY_SLOW_NS / 1000000, TREND_SECONDS);
+}
+
+static void check_slow_replies(struct diagnosis *d)
+{
+    check_latency(d, false);
+    check_latency(d, true);
+}
+
+/* ---- limits ---------------------------------------------------------------------------------- */
+
+static void check_pool(struct diagnosis *d, const struct pool *pool, bool is_only)
+{
+    struct pool_usage used = pool_usage(pool, 0, store_n_partitions(pool->store));
+    int64_t max_bytes = LOAD_RELAXED(pool->max_bytes), max_items = LOAD_RELAXED(pool->max_items);
+    double by_bytes = max_bytes > 0 && !pool_uses_tier(pool) ? (double)used.bytes / max_bytes : 0;
+    double by_items = max_items > 0 ? (double)used.items / max_items : 0;
+    double share = by_items > by_bytes ? by_items : by_bytes;
+    struct trend refused = d->trend(d, used.oom, "%u", pool->index);
+    char name[48], setting[48], policy[POOL_POLICY_BYTES];
+
+    if (share < NEARLY_FULL || pool_evicts(pool)) return;
+    /* The last write that fits leaves a little space. */
+    bool is_full = pool_is_full(pool) || refused.growth > 0;
+
+    if (pool->index != POOL_SHARED) {
+        snprintf(name, sizeof name, "database %u has", pool->index - 1);
+        snprintf(setting, sizeof setting, "database.%u.max_memory", pool->index - 1);
+    } else {
+        strcpy(name, is_only ? "the databases have" : "the databases without a limit have");
+        strcpy(setting, by_items > by_bytes ? "storage.max_items" : "storage.max_memory");
+    }
+    d->report(d, is_full ? FINDING_BAD : FINDING_WARN, NULL,
+              "database %s: %s used %.0f %% of %s, and the policy %s can evict nothing, so writes "
+              "%s refused. Delete keys, raise the limit, or choose another policy",
+              is_full ? "full" : "nearly full", name, 100 * share, setting,
+              pool_policy(pool, policy), is_full ? "are" : "will be");
+}
+
+static void check_databases(struct diagnosis *d)
+{
+    uint32_t pools = store_pools(d->server->store);
+
+    POOLS_EACH (i, pools)
+        check_pool(d, store_pool_at(d->server->store, i), pools == 1u << POOL_SHARED);
+}
+
+static void check_process_memory(struct diagnosis *d)
+{
+    if (mem_is_full())
+        d->report(d, FINDING_BAD, NULL,
+                  "the process has reached server.process_memory_max: growing writes are refused. "
+                  "Raise it, or find the largest mem_account in INFO memory");
+}
+
+static void check_connections(struct diagnosis *d)
+{
+    uint32_t max = LOAD_RELAXED(d->server->limits.max_clients);
+
+    if (max > 0 && LOAD_RELAXED(d->server->n_clients) >= max)
+        d->report(d, FINDING_BAD, NULL,
+                  "all %u client connections (server.max_clients) are in use. Raise the limit, or "
+                  "find a leak with loomctl clients",
+                  max);
+}
+
+static void check_log_output(struct diagnosis *d)
+{
+    if (log_output_is_failing())
+        d->report(d, FINDING_BAD, NULL,
+                  "cannot write the server log: its output is full or stalled. Check the disk of "
+                  "log.file, or the reader of standard error");
+}
+
+static void check_restore(struct diagnosis *d)
+{
+    uint64_t stamp = store_restore_stamp(d->server->store);
+
+    if (RESTORE_PHASE(stamp) == RESTORE_LOADING &&
+        d->trend(d, stamp, "stamp").unchanged_ms >= RESTORE_STALL_MS)
+        d->report(d, FINDING_WARN, "",
+                  "restore stalled: a restore or an import has suspended eviction, and sends no "
+                  "more keys. Check its loomctl, and run it again if it has ended");
+}
+
+/* ---- plugins --------------------------------------------------------------------------------- */
+
+struct plugin_sums {
+    const struct plugin *plugin;
+    uint64_t n_faults;
+    bool is_failing;
+};
+
+static void add_instance(void *arg, const struct plugin_instance *instance)
+{
+    struct plugin_sums *sums = arg;
+
+    if (instance->plugin != sums->plugin || instance->env.quiet) return;
+    sums->n_faults += LOAD_RELAXED(instance->n_faults);
+    for (uint32_t i = 0; i < plugin_instance_counters(instance); i++) {
+        const struct plugin_counter *counter = instance->counters[i];
+
+        sums->is_failing |= counter->is_gauge && LOAD_RELAXED(counter->value) != 0 &&
+                            strcmp(counter->name, "failing") == 0;
+    }
+}
+
+static void check_plugin(void *arg, const struct plugin *plugin)
+{
+    const char *kind = plugin_kind_name(plugin->kind), *name = plugin->name;
+    struct plugin_sums sums = {.plugin = plugin};
+    struct diagnosis *d = arg;
+
+    plugin_instances_each(d->server->config->registry, add_instance, &sums);
+    uint64_t n_slow = LOAD_RELAXED(attribution_record(plugin)->n_slow);
+
+    if (!sums.is_failing && sums.n_faults + n_slow == 0) return;
+    struct trend faults = d->trend(d, sums.n_faults, "faults %p", (const void *)plugin);
+    struct trend slow = d->trend(d, n_slow, "slow %p", (const void *)plugin);
+
+    if (sums.is_failing)
+        d->report(d, FINDING_WARN, NULL,
+                  "plugin failing: the %s plugin %s cannot do its work. See the log for the cause, "
+                  "and check its settings",
+                  kind, name);
+    if (faults.n_seconds >= LASTING_SECONDS)
+        d->report(d, FINDING_WARN, NULL,
+                  "plugin failing: the %s plugin %s has returned %" PRIu64
+                  " invalid results in the last %u s. Replace it",
+                  kind, name, faults.growth, TREND_SECONDS);
+    if (plugin->kind != PLUGIN_STORAGE && slow.n_seconds >= TREND_SECONDS - 2)
+        d->report(d, FINDING_WARN, NULL,
+                  "plugin slow: %" PRIu64 " calls into the %s plugin %s exceeded plugins.slow in "
+                  "the last %u s. The log names the function",
+                  slow.growth, kind, name, TREND_SECONDS);
+}
+
+static void check_plugins(struct diagnosis *d)
+{
+    attribution_each(d->server->config->registry, check_plugin, d);
+}
+
+const struct doctor_check outcome_checks[] = {
+    {"error_replies", .run = check_error_replies},
+    {"slow_replies", .run = check_slow_replies},
+    {"database_full", .run = check_databases},
+    {"process_memory_full", .run = check_process_memory, .is_probed = true},
+    {"connections_full", .run = check_connections, .is_probed = true},
+    {"log_failing", .run = check_log_output, .is_probed = true},
+    {"restore_stalled", .run = check_restore},
+    {"plugin_failing", .run = check_plugins},
+    {0},
+};

@@ -1,0 +1,27 @@
+"""This module asks the doctor for its findings."""
+from kit.cluster import as_map
+from kit.until import until
+
+
+def findings(node, *words):
+    """Returns a dict with the level, check, node and text of each finding."""
+    with node.wire(limit_s=30) as wire:
+        reply = wire.ask("LOOM.DOCTOR", *words)
+    assert isinstance(reply, list), reply
+    return [as_map(flat) for flat in reply]
+
+
+def report(node):
+    """Returns one line with the level and the text for each finding."""
+    return "\n".join(f"{one['level']} {one['text']}" for one in findings(node))
+
+
+def finding(node, check, *parts, limit_s=60):
+    """Waits for a finding of the check whose text has all parts, and returns it."""
+    return until(lambda: next((one for one in findings(node)
+                               if one["check"] == check and all(part in one["text"] for part in parts)), None),
+                 lambda: f"{check} with {parts} in: {report(node)}", limit_s)
+
+
+def healthy(node, limit_s=60):
+    until(lambda: not findings(node), lambda: f"the end of: {report(node)}", limit_s)
