@@ -1,11 +1,12 @@
 """This suite tests that passwords and the cluster secret belong to each node's files, and rotate without an error."""
+import re
 import signal
 import threading
 
 import pytest
 
 from kit.cache_cluster import cache_cluster
-from kit.cluster import Cluster
+from kit.cluster import Cluster, as_map
 from kit.console import Console
 from kit.login import WRONG, login
 from kit.loomctl import tool
@@ -205,3 +206,31 @@ def test_no_command_leaves_two_of_three_nodes_without_a_password(scene, kind):
     assert "on this member only" in admin.ask("CONFIG", "SET", "requirepass", "by-file")
     assert "defined by server.requirepass" in admin.ask("ACL", "SETUSER", "default", "off")
     assert admin.ask("ACL", "SETUSER", "other", "on") == "OK" and admin.ask("SET", "k", 1) == "OK"
+
+
+@pytest.mark.parametrize("kind", ["replicated", "cache"])
+def test_the_doctor_reports_credentials_that_differ(scene, kind):
+    files = Files(scene, KINDS[kind](scene))
+    admin = files.start([], ["s"]).nodes[0].wire()
+    assert admin.ask("PING") == "PONG"
+
+    def findings():
+        found = [as_map(finding) for finding in admin.ask("LOOM.DOCTOR")]
+        found = {finding["check"]: finding["text"] for finding in found
+                 if finding["check"].startswith(("password", "users", "rotation"))}
+        assert not re.search("[0-9a-f]{8}", str(found)), found
+        return found
+    assert not findings()
+    files.reload(0, ["old"], ["s"])
+    assert "required on node-1; not required on node-" in findings()["password_missing"]
+    files.reload(1, ["old"], ["s"])
+    files.reload(2, ["new"], ["s"])
+    assert set(found := findings()) == {"passwords_differ", "users_differ"}
+    assert all("node-3" in text and "node-2" not in text for text in found.values()), found
+    files.reload(2, ["new", "old"], ["s"])
+    assert set(found := findings()) == {"users_differ", "rotation_unfinished"}
+    assert "server.second_password" in found["rotation_unfinished"]
+    files.reload(2, ["old"], ["s", "t"])
+    assert "cluster.second_secret" in findings()["rotation_unfinished"]
+    files.reload(2, ["old"], ["s"])
+    until(lambda: not findings(), "the findings to end")

@@ -57,6 +57,7 @@ def check_diagnosis(node, is_replicated=True):
         done = run(*APP, *words, port=node.port)
         assert done.stdout and "ACL users with" not in done.stdout + done.stderr, (words, done)
     until(lambda: run(*APP, "cluster", "doctor", port=node.port).stdout.count("node-") >= 2, "the lost nodes' names")
+    assert "node-" in str(wire.ask("LOOM.DOCTOR"))
     console = Console(node).login("app", "x")
     for endpoint in ("overview", "doctor", "cluster", "advisor", "policies", "plugins", "settings"):
         assert "ACL users with" not in str(console.get(endpoint))

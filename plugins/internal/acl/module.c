@@ -5,8 +5,10 @@
 #include "core/base/log.h"
 #include "core/base/random.h"
 #include "plugins/internal/acl/acl.h"
+#include "plugins/internal/doctor/api.h"
 
 extern const struct module acl_module;
+extern const struct doctor_check acl_checks[];
 
 struct acl *acl_of(const struct server *server) { return module_state(server, &acl_module); }
 
@@ -221,6 +223,7 @@ const struct module acl_module = {
     .start = {[MODULE_PREPARE] = acl_prepare, [MODULE_LOAD] = acl_load, [MODULE_SERVE] = acl_serve},
     .check_config = user_table_check_config,
     .tick = acl_state_tick,
-    .services = (const struct service[]){{SERVICE_LOGIN, &auth_ops}, {0}},
+    .services =
+        (const struct service[]){{SERVICE_LOGIN, &auth_ops}, {SERVICE_CHECKS, acl_checks}, {0}},
     .stop = {[MODULE_DETACH] = acl_detach, [MODULE_CLOSE] = acl_close},
 };
