@@ -15,10 +15,11 @@
 
 static void state_password_required(struct diagnosis *d)
 {
-    d->fact(d, "password", server_password_required(d->server) ? "required" : "not required");
+    d->property(d, "password", server_password_required(d->server) ? "required" : "not required");
 }
 
-static void report_password_missing(struct diagnosis *d, const struct fact_difference *difference)
+static void report_password_missing(struct diagnosis *d,
+                                    const struct property_difference *difference)
 {
     d->report(d, FINDING_BAD, "",
               "password missing on some members: a password is %s. Set server.requirepass on "
@@ -34,13 +35,13 @@ static void state_passwords(struct diagnosis *d)
     for (uint32_t i = 0; user->is_on && i < user->n_hashes && i < FINGERPRINTS_MAX; i++)
         snprintf(list + i * FINGERPRINT_BYTES, FINGERPRINT_BYTES + 1, "%08" PRIx32 ",",
                  (uint32_t)hash_key(user_hash_at(user, i).data, LOGIN_HASH_BYTES, 0, 0));
-    if (!user_is_open(user)) d->fact(d, "passwords", list);
+    if (!user_is_open(user)) d->property(d, "passwords", list);
     user_drop(user);
 }
 
 /* name_others() lists the members whose value lacks `part`, or is not the first value if `part` is
  * NULL. It returns false if there is no such member. */
-static bool name_others(const struct fact_difference *difference, const char *part,
+static bool name_others(const struct property_difference *difference, const char *part,
                         char ret[FINDING_TEXT_BYTES])
 {
     size_t used = 0;
@@ -54,7 +55,7 @@ static bool name_others(const struct fact_difference *difference, const char *pa
 }
 
 /* report_passwords() accepts lists that have a password in common, as in a rotation. */
-static void report_passwords(struct diagnosis *d, const struct fact_difference *difference)
+static void report_passwords(struct diagnosis *d, const struct property_difference *difference)
 {
     char one[FINGERPRINT_BYTES + 1], others[FINDING_TEXT_BYTES];
 
@@ -83,10 +84,10 @@ static void state_local_users(struct diagnosis *d)
             (uint32_t)hash_key(table->local.all[i]->line.data, table->local.all[i]->line.len, 0, 0);
     pthread_mutex_unlock(&table->lock);
     snprintf(text, sizeof text, "%08" PRIx32, sum);
-    d->fact(d, "users", text);
+    d->property(d, "users", text);
 }
 
-static void report_local_users(struct diagnosis *d, const struct fact_difference *difference)
+static void report_local_users(struct diagnosis *d, const struct property_difference *difference)
 {
     char others[FINDING_TEXT_BYTES];
 

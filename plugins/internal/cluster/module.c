@@ -269,6 +269,7 @@ const struct module cluster_module = {
                                           &(const struct survey_service){surveys_ask_unattended}},
                                          {SERVICE_SETTINGS, &settings_service},
                                          {SERVICE_CHECKS, cluster_checks},
+                                         {SERVICE_CHECKS, settings_checks},
                                          {0}},
     .tick = clustering_tick,
     .start = {[MODULE_PREPARE] = clustering_prepare,

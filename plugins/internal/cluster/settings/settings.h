@@ -6,8 +6,10 @@
 #define PLUGINS_INTERNAL_CLUSTER_SETTINGS_SETTINGS_H
 
 #include "plugins/internal/cluster/settings/api.h"
+#include "plugins/internal/doctor/api.h"
 
 extern const struct settings_service settings_service;
+extern const struct doctor_check settings_checks[];
 /* The filter holds commands until a starting node has the cluster's settings. */
 extern const struct command_filter settings_filter;
 
