@@ -18,7 +18,7 @@
 
 static struct plugin_instance *instances[EPOCH_SETS_MAX];
 
-void *command_api_plugin_self(uint8_t set) { return instances[set]->self; }
+void *command_api_plugin_self(uint8_t set) { return plugin_instance_newest(instances[set]); }
 
 uint8_t command_api_set_of_type(const struct loom_type *type)
 {
@@ -311,25 +311,6 @@ static int check_table(const struct loom_command_ops *ops, struct epoch_set *set
     return check_other_names(type, language, error);
 }
 
-static uint32_t digest_options(const struct plugin_instance *instance)
-{
-    const struct loom_option *table = instance->plugin->options;
-    char text[OPTION_TEXT_MAX];
-    struct option_value value;
-    uint32_t crc = 0;
-
-    for (size_t i = 0; i < options_count(table); i++) {
-        if (!(table[i].flags & LOOM_OPTION_CLUSTER_WIDE)) continue;
-        option_load(&table[i], instance->self, &value);
-        option_format(&value, text, sizeof text);
-        /* An option at its default value is left out of the digest, so that a later build can add
-         * options without changing the digest. */
-        if (option_is_default(&table[i], &value)) continue;
-        crc = crc32c(crc32c(crc, table[i].key, strlen(table[i].key)), text, strlen(text) + 1);
-    }
-    return crc;
-}
-
 int command_api_register_bundled(void)
 {
     int rc = 0;
@@ -375,8 +356,7 @@ static int explain_refusal(const struct loom_command_ops *ops, int refusal, size
 int command_api_register_plugin(struct plugin_instance *instance, struct error *error)
 {
     const struct plugin *plugin = instance->plugin;
-    struct epoch_set set = {
-        .name = plugin->name, .vendor = plugin->vendor, .options_digest = digest_options(instance)};
+    struct epoch_set set = {.name = plugin->name, .vendor = plugin->vendor};
     size_t n_commands = command_count();
     int rc = check_table(plugin->ops, &set, error), number = rc == 0 ? epoch_set_add(&set) : 0;
 

@@ -34,7 +34,6 @@ struct epoch_set {
     uint8_t oldest, newest;
     /* A checksum of the command definitions and types for each epoch, starting with `oldest`. */
     uint32_t digests[EPOCH_SPAN_MAX];
-    uint32_t options_digest; /* A checksum of the options that must be equal on all nodes. */
 };
 
 /* epoch_set_add() registers a copy of *set and returns its index, or LOOM_E_LIMIT if there are too

@@ -19,7 +19,9 @@
 enum config_scope config_scope_of(const struct plugin *plugin, const struct loom_option *option)
 {
     if (option->flags & LOOM_OPTION_SECRET) return CONFIG_LOCAL;
-    return plugin->kind == PLUGIN_EVICTION ? CONFIG_CLUSTER_WIDE : CONFIG_LOCAL;
+    return plugin->kind == PLUGIN_EVICTION || (option->flags & LOOM_OPTION_CLUSTER_WIDE)
+               ? CONFIG_CLUSTER_WIDE
+               : CONFIG_LOCAL;
 }
 
 static int adopt_key(struct config *config, const struct plugin *plugin, struct config_plugin *own,

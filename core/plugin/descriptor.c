@@ -226,6 +226,9 @@ static int copy_options(const struct kind *kind, const struct loom_option *from,
                 error, LOOM_E_CONFIG,
                 "option %.*s has flags (%#x) that are not supported for this kind of plugin",
                 OPTION_KEY_MAX, from->key, from->flags & ~kind->option_flags);
+        if ((from->flags & LOOM_OPTION_SECRET) && (from->flags & LOOM_OPTION_CLUSTER_WIDE))
+            return error_set(error, LOOM_E_CONFIG, "option %.*s cannot be secret and cluster-wide",
+                             OPTION_KEY_MAX, from->key);
         memcpy(&to[n], from, from->struct_size < sizeof *to ? from->struct_size : sizeof *to);
         to[n].struct_size = sizeof *to;
         from = LOOM_NEXT(from);

@@ -273,6 +273,47 @@ int plugin_instance_change(struct plugin_instance *instance, const struct loom_o
     return 0;
 }
 
+int plugin_instance_copy(struct plugin_instance *instance, const struct option_value *values)
+{
+    const struct plugin *plugin = instance->plugin;
+    size_t n = options_count(plugin->options), bytes = plugin->instance_bytes;
+    size_t earlier_bytes = instance->copy != NULL ? instance->copy->total_bytes : 0;
+    const void *old = plugin_instance_newest(instance);
+    uint64_t changed = 0;
+    struct option_value value;
+
+    for (size_t i = 0; i < n; i++) {
+        option_load(&plugin->options[i], old, &value);
+        if (!(plugin->options[i].flags & LOOM_OPTION_CLUSTER_WIDE) ||
+            option_equal(&value, &values[i]))
+            continue;
+        changed |= 1ull << i;
+        if (value.type == LOOM_OPT_STR) bytes += strlen(values[i].as.text) + 1;
+    }
+    if (changed == 0) return 0;
+    bytes += sizeof(struct plugin_copy);
+    struct plugin_copy *copy =
+        earlier_bytes < PLUGIN_COPIES_BYTES_MAX ? mem_alloc(MEM_PLUGIN, bytes) : NULL;
+
+    if (copy == NULL) return LOOM_E_NOMEM;
+    *copy = (struct plugin_copy){instance->copy, earlier_bytes + bytes};
+    char *text = mempcpy(copy->self, old, plugin->instance_bytes);
+
+    for (size_t i = 0; i < n; i++) {
+        if (!(changed >> i & 1)) continue;
+        value = values[i];
+        if (value.type == LOOM_OPT_STR) {
+            value.as.text = text;
+            text = stpcpy(text, values[i].as.text) + 1;
+        }
+        option_store(&plugin->options[i], copy->self, &value);
+    }
+    for (size_t i = 0; i < n && plugin_head(plugin)->option_changed != NULL; i++)
+        if (changed >> i & 1) plugin_head(plugin)->option_changed(copy->self, &plugin->options[i]);
+    __atomic_store_n(&instance->copy, copy, __ATOMIC_RELEASE);
+    return 0;
+}
+
 void plugin_instance_destroy(struct plugin_instance *instance)
 {
     if (instance == NULL) return;
@@ -285,6 +326,8 @@ void plugin_instance_destroy(struct plugin_instance *instance)
         free_string(instance->strings[i]);
         mem_free(MEM_PLUGIN, instance->option_locations[i]);
     }
+    for (struct plugin_copy *copy; (copy = instance->copy) != NULL; mem_free(MEM_PLUGIN, copy))
+        instance->copy = copy->previous;
     for (uint32_t i = 0; i < instance->n_counters; i++) mem_free(MEM_PLUGIN, instance->counters[i]);
     mem_free(MEM_PLUGIN, instance);
 }

@@ -31,6 +31,7 @@
 #include "core/plugin/options.h"
 #include "core/plugin/registry.h"
 
+#define PLUGIN_COPIES_BYTES_MAX (64u << 20)
 #define PLUGIN_COUNTERS_MAX 32
 #define PLUGIN_COUNTER_NAME_MAX 48
 
@@ -59,11 +60,20 @@ struct plugin_counter {
     bool is_gauge; /* If true, the exported name has no suffix _total. */
 };
 
+/* This struct is a copy of an instance's `self` with other options. Their strings follow it. */
+struct plugin_copy {
+    struct plugin_copy *previous;
+    size_t total_bytes; /* The size of this copy and of all previous ones. */
+    max_align_t self[];
+};
+
 struct plugin_instance {
     /* This member must be first: plugin_host_instance() casts its address. */
     struct loom_host host;
     const struct plugin *plugin;
     void *self; /* The plugin's own state, initially zeroed except for the options. */
+    /* The newest result of plugin_instance_copy(), or NULL. Read it with an acquiring load. */
+    struct plugin_copy *copy;
     struct plugin_env env;
     struct error last_error;             /* The error from the last call of host->set_error(). */
     char last_error_key[OPTION_KEY_MAX]; /* The option that this error is about, or "". */
@@ -97,6 +107,17 @@ int plugin_check(const struct plugin *plugin, const struct option_setting *setti
  * the instance's lock or run on its thread. The function returns 0 or LOOM_E_NOMEM. */
 int plugin_instance_change(struct plugin_instance *instance, const struct loom_option *option,
                            const struct option_value *value);
+/* plugin_instance_copy() changes the LOOM_OPTION_CLUSTER_WIDE options of an instance that other
+ * threads are reading. `values` has an element for each option. The function publishes a copy, and
+ * keeps the earlier ones until the instance ends. It returns 0 or LOOM_E_NOMEM. */
+int plugin_instance_copy(struct plugin_instance *instance, const struct option_value *values);
+/* plugin_instance_newest() returns the newest copy of `self`, or `self`. [any-thread] */
+static inline void *plugin_instance_newest(const struct plugin_instance *instance)
+{
+    struct plugin_copy *copy = __atomic_load_n(&instance->copy, __ATOMIC_ACQUIRE);
+
+    return copy != NULL ? (void *)copy->self : instance->self;
+}
 /* plugin_instance_stop() calls the plugin's fini(), if it has one. */
 static inline void plugin_instance_stop(const struct plugin_instance *instance)
 {

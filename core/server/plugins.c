@@ -109,6 +109,21 @@ static int restart_policy(struct server *server, const struct plugin *plugin, st
     return rc;
 }
 
+/* change_commands() applies all options at once, so that no command sees half of a change. */
+static int change_commands(struct server *server, const struct plugin *plugin, struct error *error)
+{
+    struct option_value values[OPTIONS_MAX];
+
+    for (size_t i = 0; i < options_count(plugin->options); i++)
+        values[i] = config_find_in(server->config, plugin->section, plugin->options[i].key)->value;
+    for (size_t i = 0; i < server->n_command_plugins; i++)
+        if (server->command_plugins[i]->plugin == plugin &&
+            plugin_instance_copy(server->command_plugins[i], values) != 0)
+            return error_set(error, LOOM_E_NOMEM,
+                             "cannot allocate memory for the new value. Restart the node");
+    return 0;
+}
+
 int plugins_apply_option(struct server *server, const struct config_key *key, struct error *error)
 {
     const struct plugin *plugin = key->plugin;
@@ -122,6 +137,7 @@ int plugins_apply_option(struct server *server, const struct config_key *key, st
     if (rc != 0) return rc;
     if (plugin_is_node_wide(plugin) && !(option->flags & LOOM_OPTION_LIVE))
         return restart_plugin(server, plugin, error);
+    if (plugin->kind == PLUGIN_COMMAND) return change_commands(server, plugin, error);
     if (plugin->kind != PLUGIN_EVICTION) STORE_RELAXED(server->plugins_changed, true);
     else if (!(option->flags & LOOM_OPTION_LIVE)) return restart_policy(server, plugin, error);
     else if (store_change_option(server->store, plugin, option, &key->value) != 0)

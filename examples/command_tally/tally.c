@@ -134,8 +134,7 @@ static const struct loom_command *const tables[] = {commands, NULL};
 
 static const struct loom_option options[] = {
     LOOM_OPTION_FLAGS(LOOM_OPTION_CLUSTER_WIDE, U32, "ceiling", struct settings, ceiling, "1000000",
-                      1, 4e9,
-                      "The maximum sum of a tally. It must be the same on all nodes of a cluster."),
+                      1, 4e9, "The maximum sum of a tally."),
     LOOM_OPTION_END,
 };
 

@@ -1,11 +1,14 @@
 """This suite tests a plugin's commands and data type with persistence, in a cluster, and across a plugin upgrade."""
+import itertools
+
 import pytest
 
 from kit import where
 from kit.cluster import Cluster, lead
 from kit.durable import Durable
-from kit.plugins import answer, stack, wal_bytes
+from kit.plugins import FIXTURES, answer, stack, wal_bytes
 from kit.until import until
+from kit.wire import command
 
 
 def test_a_log_is_read_as_it_was_meant(scene):
@@ -141,14 +144,47 @@ def test_a_node_without_a_common_epoch_is_refused(scene):
         assert answer(node, "STACK.DEPTH", "s") == 0
     cluster.stop(2)
     for options, why in ((stack(), "supports epochs 1 to 1 of plugin stack"),
-                         (stack("stack_3"), "supports epochs 3 to 3"), ({"plugins__commands": ""}, "lacks epoch 2"),
-                         ({"command_DOT_stack__shade": 1}, "different values in [command.stack]")):
+                         (stack("stack_3"), "supports epochs 3 to 3"), ({"plugins__commands": ""}, "lacks epoch 2")):
         cluster.start(2, **options)
         until(lambda why=why: any(why in node.log() for node in cluster.nodes), f"the sentence '{why}'", limit_s=90)
         cluster.kill(2)
     cluster.start(2)
     assert answer(cluster.ready().nodes[2], "STACK.PUSH", "s", 1) == 2
     cluster.stop_all()
+
+
+def tally(ceiling):
+    return {"plugins__load": FIXTURES / "v1.0_tally.so", "plugins__commands": "tally",
+            "command_DOT_tally__ceiling": ceiling}
+
+
+@pytest.mark.slow
+@pytest.mark.elections("1s")
+def test_the_members_agree_on_an_option(scene):
+    cluster = Cluster(scene, **tally(10)).start_all()
+    names = itertools.count()
+
+    def ceiling_at(i):
+        lead(cluster, i)
+        return answer(cluster.nodes[i], "TALLY.ADD", next(names), 1000)
+    for i, expected in enumerate((10, 20, 20)):
+        cluster.stop(i)
+        cluster.start(i, **tally(20))
+        cluster.ready()
+        until(lambda i=i, expected=expected: ceiling_at(i) == expected, f"the ceiling to be {expected}", 30)
+    assert answer(cluster.nodes[0], "CONFIG", "SET", "command.tally.ceiling", 30) == "OK"
+    assert [ceiling_at(i) for i in range(3)] == [30] * 3
+
+
+@pytest.mark.races
+def test_an_option_changes_while_commands_run(scene):
+    node = scene.node(**tally(1))
+    with node.wire() as busy, node.wire() as wire:
+        for ceiling in range(2, 30):
+            busy.send(command("TALLY.ADD", "busy", 1000) * 100)
+            assert wire.ask("CONFIG", "SET", "command.tally.ceiling", ceiling) == "OK"
+            assert wire.ask("TALLY.ADD", ceiling, 1000) == ceiling
+            assert {busy.reply() for _ in range(100)} <= {ceiling - 1, ceiling}
 
 
 def test_a_plugin_works_on_strings_as_the_own_commands_do(scene):

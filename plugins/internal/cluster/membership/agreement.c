@@ -2,7 +2,7 @@
  * nodes. An epoch is a version of a plugin's set of commands (core/command/epoch.h). Each hello
  * message contains this list of plugins:
  *
- *   u8 n | n x (name | u8 oldest epoch | u8 newest epoch | u8 active epoch | u32 CRC of options |
+ *   u8 n | n x (name | u8 oldest epoch | u8 newest epoch | u8 active epoch |
  *               for each supported epoch: u32 digest of the command definitions and types)
  *
  * A plugin's epoch becomes active once every member has reported that it supports it. It is then
@@ -74,7 +74,6 @@ void agreement_offer(const struct cluster *c, struct pack *p)
         pack_u8(p, set->oldest);
         pack_u8(p, set->newest);
         pack_u8(p, active.of[i]);
-        pack_u32(p, set->options_digest);
         for (uint32_t epoch = set->oldest; epoch <= set->newest; epoch++)
             pack_u32(p, set->digests[epoch - set->oldest]);
     }
@@ -88,7 +87,6 @@ static bool unpack_set(struct unpack *u, char name[EPOCH_NAME_BYTES], struct epo
     ret->oldest = unpack_u8(u);
     ret->newest = unpack_u8(u);
     *ret_active = unpack_u8(u);
-    ret->options_digest = unpack_u32(u);
     if (ret->oldest == 0 || ret->newest < ret->oldest ||
         (uint32_t)(ret->newest - ret->oldest) >= EPOCH_SPAN_MAX)
         return false;
@@ -130,12 +128,6 @@ static int check_set(const char *peer_name, const struct epoch_set *local,
                 "%u of plugin %s. A build that changes them must declare a new epoch, and "
                 "all nodes need the plugin of the same vendor",
                 peer_name, epoch, local->name);
-    if (local->options_digest != remote->options_digest)
-        return error_set(error, LOOM_E_INVALID,
-                         "plugin settings mismatch: peer '%s' has different values in "
-                         "[command.%s]. The settings that loomcache --describe marks as "
-                         "cluster-wide must be the same on all nodes",
-                         peer_name, local->name);
     return 0;
 }
 

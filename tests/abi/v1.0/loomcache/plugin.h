@@ -137,8 +137,12 @@ enum loom_option_flag {
      * and then option_changed(). Command plugins and storage backends cannot use this flag. */
     LOOM_OPTION_LIVE = 4,
 
-    /* The results of commands depend on the option, so a cluster refuses a node that has a
-     * different value. Only command plugins can use this flag. */
+    /* The results of commands depend on the option, so the members of a cluster agree on one
+     * value, which may change at run time. The host then copies the bytes of the instance, stores
+     * the value in the copy, calls option_changed() on the copy, and passes the copy to later
+     * commands. A running command keeps its `self`, which stays valid until fini(). fini() receives
+     * the original, so option_changed() may update fields, but must not allocate or free anything.
+     * Only command plugins can use this flag, and not for a secret. */
     LOOM_OPTION_CLUSTER_WIDE = 8
 };
 
@@ -300,7 +304,7 @@ static inline void loom_counter_add(uint64_t *counter, uint64_t n)
  *                       result of host->set_error().
  *   option_changed()    Notifies the plugin that the field of the LOOM_OPTION_LIVE option `option`
  *                       now has a new value. It runs on the same thread, or under the same lock, as
- *                       the other functions of the kind.
+ *                       the other functions of the kind. See also LOOM_OPTION_CLUSTER_WIDE.
  *   reserved            Space for later versions. Leave it zeroed. */
 #define LOOM_OPS_HEAD                                                                              \
     uint32_t struct_size, instance_size, required_features, hints;                                 \
