@@ -33,7 +33,6 @@ enum broadcast_topic {
     BROADCAST_ESTIMATES, /* A leader describes the miss ratios of its groups. */
     BROADCAST_SURVEY,
     BROADCAST_SETTINGS,
-    BROADCAST_SOURCES, /* A node describes its [source.NAME] sections. */
     BROADCAST_TOPICS
 };
 

@@ -256,8 +256,8 @@ enum call_review { REVIEW_MAY_RETRY = 1, REVIEW_MAY_DELAY = 2 };
  * Errors: LOOM_E_LIMIT if the table is full or a name is empty. LOOM_E_INVALID if a name is already
  * registered or a parent command is missing. */
 int command_register(const struct command *defs);
-/* command_set_run() replaces the function of command i during startup. A module can thus wrap
- * commands at no cost to the nodes that do not use it. */
+/* command_set_run() replaces the function of command i, during startup or with all partitions
+ * locked. A module can thus wrap commands at no cost to the nodes that do not use it. */
 void command_set_run(size_t i, void (*run)(struct call *call));
 /* command_find() looks up a command by name, ignoring case, and returns NULL if it is unknown. It
  * takes a few nanoseconds and may be called on any thread. */

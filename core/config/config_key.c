@@ -112,17 +112,23 @@ int config_correct(struct config *config, const char *name, uint64_t value, stru
     return config_correct_text(config, name, option_format(&typed, text, sizeof text), error);
 }
 
+int config_correct_locked(struct config_key *key, const char *text, struct error *error)
+{
+    struct config_change change;
+    int rc = config_stage(key, text, &change, error);
+
+    if (rc == 0) config_swap(&change);
+    if (rc == 0) mem_free(MEM_CONFIG, change.text);
+    return rc;
+}
+
 int config_correct_text(struct config *config, const char *name, const char *text,
                         struct error *error)
 {
-    struct config_change change;
-
     config_lock(config);
-    int rc = config_stage(config_find(config, name), text, &change, error);
+    int rc = config_correct_locked(config_find(config, name), text, error);
 
-    if (rc == 0) config_swap(&change);
     config_unlock(config);
-    if (rc == 0) mem_free(MEM_CONFIG, change.text);
     return rc;
 }
 

@@ -50,26 +50,50 @@ void config_drop_key(struct config_state *state)
     mem_free(MEM_CONFIG, key->loaded);
 }
 
-int config_add_table(struct config *config, const struct config_table *table, struct error *error)
+/* add_keys() adds the keys of a table. `section` is NULL unless the table is repeated. */
+static int add_keys(struct config *config, const struct config_table *table, const char *section,
+                    struct error *error)
 {
     struct config_state *state = config->state;
+
+    if (state->n_tables == CONFIG_TABLES_MAX)
+        return error_set(error, LOOM_E_CONFIG, "too many sections such as [%s]",
+                         table->defs->section);
     void *values = state->n_tables == 0 ? config : mem_zalloc(MEM_CONFIG, table->values_bytes);
 
     if (values == NULL) return config_no_memory(error);
-    ASSERT(state->n_tables < CONFIG_TABLES_MAX);
     state->tables[state->n_tables] = table;
     state->values[state->n_tables++] = values;
-    for (const struct config_def *def = table->defs; def->section != NULL; def++) {
-        /* Insert the key after the last key of its section. Several tables may share a section. */
+    for (const struct config_def *next = table->defs; next->section != NULL; next++) {
+        struct config_def def = *next;
         size_t at = state->n_defs;
+
+        if (section != NULL) def.section = section, def.is_hidden = true;
+        /* Insert the key after the last key of its section. Several tables may share a section. */
         for (size_t i = 0; i < state->n_defs; i++)
-            if (strcmp(state->keys[i].def.section, def->section) == 0) at = i + 1;
-        if (config_insert_key(state, at, def) == NULL) return config_no_memory(error);
+            if (strcmp(state->keys[i].def.section, def.section) == 0) at = i + 1;
+        if (state->n_defs == CONFIG_DEFS_MAX || config_insert_key(state, at, &def) == NULL)
+            return error_set(error, LOOM_E_CONFIG, "too many sections such as [%s]", def.section);
         state->keys[at].values = values;
         state->n_defs++;
     }
-    ASSERT(state->n_defs <= CONFIG_DEFS_MAX);
     return 0;
+}
+
+int config_add_table(struct config *config, const struct config_table *table, struct error *error)
+{
+    const struct ini *ini = &config->state->sources;
+    int rc = add_keys(config, table, NULL, error);
+
+    for (size_t i = 0; rc == 0 && table->repeated != NULL && i < ini->n; i++) {
+        const struct config_def *def = table->repeated->defs;
+        const char *section = ini->entries[i].section;
+
+        if (strncmp(section, def->section, strlen(def->section) - strlen("NAME")) == 0 &&
+            config_find_in(config, section, def->option.key) == NULL)
+            rc = add_keys(config, table->repeated, section, error);
+    }
+    return rc;
 }
 
 int config_load_key(struct config_key *key, const struct config_state *state, struct error *error)

@@ -8,7 +8,7 @@
 #include "core/config/config_table.h"
 
 #define CONFIG_TABLES_MAX 48
-#define CONFIG_DEFS_MAX 256 /* The maximum number of definitions in all tables together. */
+#define CONFIG_DEFS_MAX 512 /* The maximum number of definitions in all tables together. */
 
 /* The keys of one loaded plugin. */
 struct config_plugin {

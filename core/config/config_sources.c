@@ -346,9 +346,11 @@ int config_check_entries(const struct config *config, const struct ini *sources,
 
     for (size_t i = 0; i < sources->n && rc == 0; i++) {
         const struct ini_entry *entry = &sources->entries[i];
+        const struct config_key *key = config_find_in(config, entry->section, entry->key);
 
         rc = config_check_disabled_entry(config, entry, error);
-        if (rc == 0 && config_section_plugin(entry->section, &kind) == NULL &&
+        if (rc == 0 &&
+            (config_section_plugin(entry->section, &kind) == NULL || (key && key->values)) &&
             !config_is_secret_file(config, entry))
             rc = config_check_entry(config->state, entry, error);
         rc = config_collect(config, rc, error);

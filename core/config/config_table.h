@@ -133,6 +133,9 @@ struct config_table {
     const char *open_section;
     int (*check_entry)(const struct ini_entry *entry, struct error *error);
     int (*reloaded)(struct server *server, const struct ini *sources, struct error *error);
+    /* If repeated is not NULL, its definitions have a section such as "source.NAME". That table is
+     * added, with values of its own, for each NAME that the configuration has at startup. */
+    const struct config_table *repeated;
 };
 
 enum config_origin {
@@ -208,6 +211,8 @@ int config_correct(struct config *config, const char *name, uint64_t value, stru
 /* config_correct_text() does the same for any key. Other threads must read it under the lock. */
 int config_correct_text(struct config *config, const char *name, const char *text,
                         struct error *error);
+/* config_correct_locked() does the same for a caller that holds the lock, such as a setter. */
+int config_correct_locked(struct config_key *key, const char *text, struct error *error);
 /* config_wrap_error() prefixes the error message with the key's source location and value, such as
  * "loomcache.ini:31: [eviction] policy = siev: ". It does nothing if rc is 0, and returns rc. */
 int config_wrap_error(const struct config *config, const char *name, int rc, struct error *error);

@@ -78,10 +78,12 @@ struct loom_source_batch {
 #define LOOM_SOURCE_ALL_ROWS UINT32_MAX
 
 /* This struct contains the host's settings of the section.
+ * The write mode can change at run time, so the host first offers `stores` and `deletes`, whatever
+ * the mode is. If init() fails, it tries a new instance with less, down to what the section needs.
  * Ownership: the host owns it, and it is valid until fini() returns. */
 struct loom_source_env {
     uint32_t struct_size;
-    bool stores;              /* True if store() will be called. */
+    bool stores;              /* True if store() may be called. */
     bool deletes;             /* True if store() may receive rows whose value is NULL. */
     const char *name;         /* The NAME of the section [source.NAME]. */
     uint64_t value_max_bytes; /* The largest value that found() accepts. */

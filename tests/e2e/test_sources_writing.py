@@ -98,7 +98,7 @@ def test_pending_writes_survive_a_restart(scene):
     node = setup.start()
     run(node.wire(), "SET t:saved 1", "DEL t:gone", "SAVE", "SET t:logged " + "x" * (5 << 20))
     node.kill()
-    node = setup.start(source_DOT_t__write="none", source_DOT_t__delete_rows="false")
+    node = setup.start(source_DOT_t__write="none", source_DOT_t__delete_rows="false", source_DOT_t__store=None)
     assert "pending writes are not stored" in node.log() and "are not stored" in node.http("/health")[1]
     assert node.wire().ask("FLUSHALL").startswith("TRYAGAIN")
     node.stop()
@@ -112,14 +112,6 @@ def test_pending_writes_survive_a_restart(scene):
     table.start()
     settle(node)
     assert table.rows() == {"saved": "1", "logged": "x" * (5 << 20)}
-
-
-@pytest.mark.long
-def test_different_sections_are_reported(scene):
-    table, cluster = Table(scene), Cluster(scene, persistence__sync="never")
-    nodes = [cluster.start(0, **table.section()), cluster.start(1), cluster.start(2)]
-    for node in nodes:
-        node.wait_log("source sections differ")
 
 
 class Owner(threading.Thread):

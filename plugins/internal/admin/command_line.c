@@ -298,6 +298,12 @@ static int describe_all(const struct config_args *args, struct config *config, F
 
     for (size_t i = 0; (key = config_key_at(config, i)) != NULL; i++)
         if (key->values != NULL) ok &= config_describe_def(out, format, &key->def);
+    MODULES_EACH (module) {
+        const struct config_table *each = module->options ? module->options->repeated : NULL;
+
+        for (size_t i = 0; each != NULL && each->defs[i].section != NULL; i++)
+            ok &= config_describe_def(out, format, &each->defs[i]);
+    }
     for (size_t i = 0; i < n_metrics; i++) ok &= describe_metric(out, format, &metrics[i]);
     if (!ok) return error_set(error, LOOM_E_NOMEM, "cannot describe the settings: out of memory");
     for (size_t i = 0; rc == 0 && i < registry_count(config->registry); i++)

@@ -10,6 +10,8 @@
 #include "plugins/internal/sources/state.h"
 
 #define AGE_SEARCH_MAX 4096u
+#define STALLED_MS 1000u
+#define MOVING_MS 100u
 
 struct backlog_item {
     struct index_node node;
@@ -17,6 +19,7 @@ struct backlog_item {
     uint64_t since_ms;
     uint32_t bytes; /* The size of the state key with its uncompressed value, and of this item. */
     uint16_t partition, name_bytes;
+    bool is_former;
     char name[];
 };
 
@@ -52,8 +55,23 @@ static struct backlog_item *backlog_add(struct source *source, struct loom_slice
     return item;
 }
 
+static void set_former(struct source *source, struct backlog_item *item, bool is_former)
+{
+    STORE_RELAXED(source->backlog.n_former, source->backlog.n_former + is_former - item->is_former);
+    item->is_former = is_former;
+}
+
+static void restart_age(struct source *source, struct backlog_item *item)
+{
+    item->since_ms = clock_boot_ms();
+    TAILQ_REMOVE(&source->backlog.by_age, item, by_age);
+    TAILQ_INSERT_TAIL(&source->backlog.by_age, item, by_age);
+}
+
 static void backlog_remove(struct source *source, struct backlog_item *item)
 {
+    set_former(source, item, false);
+    source->backlog.progress_ms = clock_boot_ms();
     STORE_RELAXED(source->backlog.bytes, source->backlog.bytes - item->bytes);
     index_remove(&source->backlog.by_name, &item->node);
     TAILQ_REMOVE(&source->backlog.by_age, item, by_age);
@@ -70,12 +88,14 @@ static bool leads_partition(const struct partition *p)
 
 static void backlog_on_entry(const struct partition *p, const loom_entry *e, bool is_removed)
 {
-    struct loom_slice name = slice_of(loom_entry_key(e), e->key_bytes), key;
-    struct source *source;
+    struct loom_slice name = slice_of(loom_entry_key(e), e->key_bytes);
+    struct state_owner owner;
 
     if (loom_entry_db(e) != store_db(p->store, sources.state_db) ||
-        (source = state_key_parse(name, STATE_PENDING, &key)) == NULL)
+        !state_key_parse(name, STATE_PENDING, &owner))
         return;
+    struct source *source = owner.source;
+
     pthread_mutex_lock(&sources.lock);
     struct backlog_item *item = backlog_find(source, name);
 
@@ -87,7 +107,10 @@ static void backlog_on_entry(const struct partition *p, const loom_entry *e, boo
         if (item == NULL) item = backlog_add(source, name, p->index);
         STORE_RELAXED(source->backlog.bytes, source->backlog.bytes + bytes - item->bytes);
         item->bytes = (uint32_t)bytes;
+        set_former(source, item, owner.is_former);
+        /* A follower cannot see whether the versions of a busy key are being stored. */
         if (leads_partition(p)) pthread_cond_signal(&source->has_writes);
+        else restart_age(source, item);
     }
     pthread_mutex_unlock(&sources.lock);
 }
@@ -140,12 +163,22 @@ void backlog_note_stored(struct source *source, struct loom_slice name)
     pthread_mutex_lock(&sources.lock);
     struct backlog_item *item = backlog_find(source, name);
 
-    if (item != NULL) {
-        item->since_ms = clock_boot_ms();
-        TAILQ_REMOVE(&source->backlog.by_age, item, by_age);
-        TAILQ_INSERT_TAIL(&source->backlog.by_age, item, by_age);
-    }
+    if (item != NULL) restart_age(source, item);
+    source->backlog.progress_ms = clock_boot_ms();
     pthread_mutex_unlock(&sources.lock);
+}
+
+/* Keys with different layouts may name the same row, which must not occur twice in a batch. */
+static bool fits_batch(const struct worker_thread *worker, const struct backlog_item *item)
+{
+    struct state_owner first, next;
+
+    return worker->source->backlog.n_former == 0 || worker->n_items == 0 ||
+           (state_key_parse(worker->items[0]->key, STATE_PENDING, &first) &&
+            state_key_parse(slice_of(item->name, item->name_bytes), STATE_PENDING, &next) &&
+            first.db == next.db &&
+            slice_equal(slice_of(first.key.data, first.prefix_bytes),
+                        slice_of(next.key.data, next.prefix_bytes)));
 }
 
 void backlog_take(struct worker_thread *worker)
@@ -162,7 +195,9 @@ void backlog_take(struct worker_thread *worker)
 
         while (item != last && leads_partition(store_partition(store, i))) {
             item = TAILQ_FIRST(queue);
-            if (worker_add_item(worker, slice_of(item->name, item->name_bytes)) == NULL) return;
+            if (!fits_batch(worker, item) ||
+                worker_add_item(worker, slice_of(item->name, item->name_bytes)) == NULL)
+                return;
             TAILQ_REMOVE(queue, item, in_partition);
             TAILQ_INSERT_TAIL(queue, item, in_partition);
             if ((bytes += item->bytes) > WORKER_BATCH_BYTES || worker_is_full(worker)) return;
@@ -176,9 +211,34 @@ uint64_t backlog_age_ms(const struct source *source)
     struct backlog_item *item = TAILQ_FIRST(&source->backlog.by_age);
     uint64_t now_ms = clock_boot_ms();
 
-    /* A follower cannot see whether the versions of a busy key are being stored. */
     for (uint32_t n = 0; item != NULL && n < AGE_SEARCH_MAX; n++, item = TAILQ_NEXT(item, by_age))
         if (leads_partition(store_partition(store, item->partition)))
             return now_ms - item->since_ms;
     return 0;
+}
+
+bool backlog_is_stalled(const struct source *source)
+{
+    const struct backlog_item *item = TAILQ_FIRST(&source->backlog.by_age);
+
+    return item != NULL && clock_boot_ms() - item->since_ms > STALLED_MS;
+}
+
+bool backlog_is_moving(const struct source *source)
+{
+    const struct backlog_item *item = TAILQ_FIRST(&source->backlog.by_age);
+    uint64_t now_ms = clock_boot_ms();
+
+    return item == NULL || now_ms - item->since_ms < MOVING_MS ||
+           now_ms - source->backlog.progress_ms < MOVING_MS;
+}
+
+void backlog_count_former(struct source *source)
+{
+    struct backlog_item *item;
+    struct state_owner owner;
+
+    TAILQ_FOREACH(item, &source->backlog.by_age, by_age)
+    if (state_key_parse(slice_of(item->name, item->name_bytes), STATE_PENDING, &owner))
+        set_former(source, item, owner.is_former);
 }

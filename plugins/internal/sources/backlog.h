@@ -7,6 +7,10 @@
 
 #include "plugins/internal/sources/worker.h"
 
+#define SOURCE_STRANDED                                                                            \
+    "pending writes are not stored: the database lacks earlier writes of [%s], and the leader's "  \
+    "section is missing or cannot write. Restore the section until the backlog is empty"
+
 /* backlog_open() starts observing the store, which must be empty. [init] */
 void backlog_open(struct store *store);
 void backlog_close(struct store *store);
@@ -22,5 +26,12 @@ void backlog_note_stored(struct source *source, struct loom_slice name);
 void backlog_take(struct worker_thread *worker);
 /* backlog_age_ms() returns the age of the oldest pending write that this node must store. */
 uint64_t backlog_age_ms(const struct source *source);
+/* backlog_is_stalled() returns true if a pending write has made no progress for a second. */
+bool backlog_is_stalled(const struct source *source);
+/* backlog_is_moving() returns false if a write has waited for 100 ms in which none was stored. */
+bool backlog_is_moving(const struct source *source);
+/* backlog_count_former() updates backlog.n_former after a change of the layout. It costs O(1) per
+ * pending write. */
+void backlog_count_former(struct source *source);
 
 #endif

@@ -1,7 +1,7 @@
 /* This file implements the commands with which worker threads change and read the replicated state.
  *
- *   LOOM.SOURCE key CLAIM token 0 ""         +granted | +ready | +busy | +stale ERROR
- *   LOOM.SOURCE key REFRESH token 0 ""       the same, but also for a value that is only due
+ *   LOOM.SOURCE key CLAIM token 0 layout     +granted | +ready | +busy | +stale ERROR
+ *   LOOM.SOURCE key REFRESH token 0 layout   the same, but also for a value that is only due
  *   LOOM.SOURCE key FILL token ttl_ms value  +ready | +lost
  *   LOOM.SOURCE key ABSENT token 0 ""        +ready | +lost
  *   LOOM.SOURCE key FAIL token 0 error       +stale ERROR | +released | +lost
@@ -41,7 +41,7 @@ static void reply_stale(struct call *call, struct loom_slice error)
 
 static void reply_no_source(struct call *call)
 {
-    call_error(call, "the leader of this key has other [source.NAME] sections than this node");
+    call_error(call, "the leader of this key cannot write to its source");
 }
 
 /* fill_key() caches a row, or its absence if value.data is NULL. */
@@ -89,6 +89,8 @@ static void run_claim(struct call *call, const struct source *source, bool refre
     else if (age == CACHED_STALE && mark.kind == MARK_FAILED)
         reply_stale(call, slice_of_text(mark.text));
     else if (mark.kind == MARK_CLAIMED) reply_simple(call->reply, "busy");
+    else if (LOAD_RELAXED(source->backlog.n_former) != 0) /* One of them may be for this row. */
+        reply_error(call->reply, "TRYAGAIN writes with the former prefix are still being stored");
     else
         reply_state(call, mark_set(source, key, MARK_CLAIMED, call->argv[ARG_TOKEN], ttl_ms),
                     "granted");
@@ -117,31 +119,24 @@ static void run_end_claim(struct call *call, const struct source *source, uint64
     }
 }
 
-/* client_key_of() finds the client's key for the pending write of a call. It returns false if that
- * key is in another slot, because its database has become unsharded since the write. */
-static bool client_key_of(const struct call *call, const struct source *source,
-                          struct loom_slice name, struct store_key *ret)
-{
-    store_key_make(call->store, name, (uint8_t)source->settings.db, ret);
-    return ret->slot == call->keys->slot;
-}
-
-/* drop_rejected() removes a value that the database will never have. */
-static int drop_rejected(struct call *call, const struct source *source, struct loom_slice name)
+/* drop_rejected() removes a value that the database will never have. The client's key is in another
+ * slot if its database has become unsharded since the write. */
+static int drop_rejected(struct call *call, const struct state_owner *owner)
 {
     struct state_key state;
     struct store_key key;
 
-    if (!client_key_of(call, source, name, &key)) return 0;
-    if (state_remove(&key)) observer_event(&key, LOOM_EVENT_GENERIC, "del");
-    mark_remove(source, &key);
-    if (source->settings.write != SOURCE_WRITE_THROUGH) return 0;
-    state_key_make(source, &key, STATE_REJECTION, &state);
+    store_key_make(call->store, owner->key, owner->db, &key);
+    if (key.slot == call->keys->slot && !owner->is_former) {
+        if (state_remove(&key)) observer_event(&key, LOOM_EVENT_GENERIC, "del");
+        mark_remove(owner->source, &key);
+    }
+    if (owner->source->settings.write != SOURCE_WRITE_THROUGH) return 0;
+    state_key_of_kind(call->keys, STATE_REJECTION, &state);
     return state_put(&state.key, call->argv[ARG_TEXT], call->now_ms + REJECTION_TTL_MS);
 }
 
-static void run_end_write(struct call *call, const struct source *source, struct loom_slice name,
-                          uint64_t version)
+static void run_end_write(struct call *call, const struct state_owner *owner, uint64_t version)
 {
     bool is_stored = slice_is(call->argv[ARG_VERB], "stored");
     uint64_t next_ms = version / VERSIONS_PER_MS + 1;
@@ -150,12 +145,12 @@ static void run_end_write(struct call *call, const struct source *source, struct
     int rc = pending_write_get(call->keys, &write, &view);
 
     if (rc == 1 && write.version == version) {
-        if (!is_stored) rc = drop_rejected(call, source, name);
+        if (!is_stored) rc = drop_rejected(call, owner);
         if (rc >= 0) state_remove(call->keys);
         /* The next version of this key can come only from the clock. */
         if (next_ms < call->now_ms + CLOCK_STEP_MAX_MS)
             store_log_advance(call->keys->partition->log, next_ms);
-    } else if (rc == 1 && is_stored && source->settings.write == SOURCE_WRITE_THROUGH &&
+    } else if (rc == 1 && is_stored && owner->source->settings.write == SOURCE_WRITE_THROUGH &&
                version > write.stored_version) {
         write.stored_version = version;
         rc = pending_write_put(call->keys, &write);
@@ -164,36 +159,47 @@ static void run_end_write(struct call *call, const struct source *source, struct
     reply_state(call, rc, "OK");
 }
 
-static void run_source(struct call *call)
+/* The nodes change a layout at slightly different times. A load for another layout would read the
+ * wrong row, so the client's command runs again instead. A mark belongs to one layout. */
+static void run_load(struct call *call, uint64_t ttl_ms)
 {
-    struct loom_slice name = call->argv[ARG_KEY], verb = call->argv[ARG_VERB];
-    bool ends_write = call->session->db == sources.state_db;
-    const struct source *source = ends_write ? state_key_parse(name, STATE_PENDING, &name)
-                                             : source_of(name, call->session->db);
-    uint64_t number;
+    const struct loom_slice name = call->argv[ARG_KEY];
+    const struct source *source =
+        name.len <= SOURCE_KEY_MAX ? source_of(name, call->session->db) : NULL;
+    bool refreshes = slice_is(call->argv[ARG_VERB], "refresh");
 
-    if (source == NULL || name.len > SOURCE_KEY_MAX) reply_no_source(call);
-    else if (!bytes_to_u64(call->argv[ARG_NUMBER], &number)) call_syntax_error(call);
-    else if (ends_write) run_end_write(call, source, name, number);
-    else if (slice_is(verb, "claim")) run_claim(call, source, false);
-    else if (slice_is(verb, "refresh")) run_claim(call, source, true);
-    else run_end_claim(call, source, number);
+    if (!refreshes && !slice_is(call->argv[ARG_VERB], "claim")) {
+        if (source != NULL) run_end_claim(call, source, ttl_ms);
+        else reply_simple(call->reply, "lost");
+    } else if (source != NULL && slice_is(call->argv[ARG_TEXT], source->layout->id)) {
+        run_claim(call, source, refreshes);
+    } else {
+        reply_simple(call->reply, "ready");
+    }
 }
 
-static void reply_rejection(struct call *call, const struct source *source, struct loom_slice name)
+static void run_source(struct call *call)
+{
+    struct state_owner owner;
+    uint64_t number;
+
+    if (!bytes_to_u64(call->argv[ARG_NUMBER], &number)) call_syntax_error(call);
+    else if (call->session->db != sources.state_db) run_load(call, number);
+    else if (!state_key_parse(call->argv[ARG_KEY], STATE_PENDING, &owner)) reply_no_source(call);
+    else run_end_write(call, &owner, number);
+}
+
+static void reply_rejection(struct call *call)
 {
     char line[SOURCE_ERROR_BYTES + 32] = "none";
     struct value_view view;
     struct state_key state;
-    struct store_key key;
-    loom_entry *e = NULL;
     int rc = 0;
 
-    if (client_key_of(call, source, name, &key)) {
-        state_key_make(source, &key, STATE_REJECTION, &state);
-        e = partition_find(&state.key, STORE_PEEK);
-    }
-    if (e != NULL && call_is_string(e) && (rc = value_read(key.partition, e, &view)) == 0) {
+    state_key_of_kind(call->keys, STATE_REJECTION, &state);
+    loom_entry *e = partition_find(&state.key, STORE_PEEK);
+
+    if (e != NULL && call_is_string(e) && (rc = value_read(state.key.partition, e, &view)) == 0) {
         snprintf(line, sizeof line, "rejected %" PRIu64 " %.*s",
                  call->now_ms + REJECTION_TTL_MS - loom_entry_expires_ms(e),
                  CMD_SHOWN(slice_of(view.at, view.bytes), SOURCE_ERROR_BYTES));
@@ -204,18 +210,18 @@ static void reply_rejection(struct call *call, const struct source *source, stru
 
 static void run_pending(struct call *call)
 {
-    struct loom_slice name;
-    const struct source *source = state_key_parse(call->argv[1], STATE_PENDING, &name);
+    struct state_owner owner;
     struct pending_write write;
     struct value_view view;
     int rc = pending_write_get(call->keys, &write, &view);
     uint64_t max;
 
-    if (source == NULL || !source->env.stores) reply_no_source(call);
+    if (!state_key_parse(call->argv[1], STATE_PENDING, &owner) || !owner.source->env.stores)
+        reply_no_source(call);
     else if (!bytes_to_u64(call->argv[2], &max)) call_syntax_error(call);
     else if (rc < 0) call_failed(call, rc);
     else if (rc == 1) reply_bulk(call->reply, view.at, view.bytes < max ? view.bytes : max);
-    else reply_rejection(call, source, name);
+    else reply_rejection(call);
     value_release(&view);
 }
 

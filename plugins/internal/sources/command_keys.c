@@ -78,7 +78,7 @@ static void each_of_command(const struct command *command, uint32_t argc,
                             const struct loom_slice *argv, uint8_t db,
                             void (*each)(void *arg, const struct source_key *key), void *arg)
 {
-    struct source_key key = {0};
+    struct source_key key = {.db = db};
     struct key_positions positions;
 
     if (command->first_key == 0) return;

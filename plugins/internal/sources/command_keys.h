@@ -28,6 +28,7 @@ struct source_key {
     struct source *source;
     struct loom_slice name;
     uint32_t uses;
+    uint8_t db;
 };
 /* source_keys_each() calls each() for the keys of the transaction t, or of the call if t is NULL.
  * It skips keys that are longer than SOURCE_KEY_MAX. */

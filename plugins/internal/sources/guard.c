@@ -82,7 +82,7 @@ static void check_declared_key(void *arg, const struct source_key *declared)
     struct store_key key;
 
     if (!(declared->uses & KEY_LOADS)) return;
-    store_key_make(all->call->store, declared->name, (uint8_t)declared->source->settings.db, &key);
+    store_key_make(all->call->store, declared->name, declared->db, &key);
     all->are_usable &= is_usable(all->call, declared->source, &key, declared->uses);
 }
 
@@ -173,12 +173,15 @@ static void note_effect(struct guarded_write *w, const struct effect_record *rec
     char name[SOURCE_KEY_MAX]; /* The record moves when more records are added. */
     struct store_key key;
 
-    if (source == NULL || !source->env.stores || record->key.len > sizeof name) return;
+    if (source == NULL || source->settings.write == SOURCE_WRITE_NONE ||
+        record->key.len > sizeof name)
+        return;
     memcpy(name, record->key.data, record->key.len);
     store_key_make(w->call->store, slice_of(name, record->key.len), record->db, &key);
     if (new_values >> record->kind & 1) note_new_value(w, source, &key);
     else if (record->kind == EFFECT_DELETE && record->number == EFFECT_DELETED &&
-             source->env.deletes && (w->uses & (KEY_DELETES | KEY_DELETES_ALWAYS)) == KEY_DELETES)
+             source->settings.deletes_rows &&
+             (w->uses & (KEY_DELETES | KEY_DELETES_ALWAYS)) == KEY_DELETES)
         add_pending_write(w, source, &key, slice_of(NULL, 0));
 }
 
@@ -206,7 +209,7 @@ static void note_effects(struct guarded_write *w, size_t offset)
 static void finish_key(struct guarded_write *w, struct source *source, const struct store_key *key,
                        bool has_changed)
 {
-    if ((w->uses & KEY_DELETES_ALWAYS) && source->env.deletes)
+    if ((w->uses & KEY_DELETES_ALWAYS) && source->settings.deletes_rows)
         add_pending_write(w, source, key, slice_of(NULL, 0));
     if (has_changed) cached_note_write(source, key);
     /* A command that has seen the row and changed nothing leaves the mark valid. */
@@ -286,17 +289,28 @@ static bool enters_source(const struct call *call)
  * an earlier export does. DEL is allowed, so that an operator can abandon a write. */
 static bool changes_pending_write(const struct call *call)
 {
-    struct loom_slice name;
+    struct state_owner owner;
 
     if (call->session->db != sources.state_db ||
         (key_uses_of(call->command, call->argc, call->argv) & (KEY_WRITES | KEY_DELETES_ALWAYS)) !=
             KEY_WRITES)
         return false;
     for (const struct store_key *key = call->keys; key < call->keys + call->n_keys; key++)
-        if (state_key_parse(name_of_key(key), STATE_PENDING, &name) != NULL &&
+        if (state_key_parse(name_of_key(key), STATE_PENDING, &owner) &&
             partition_find(key, STORE_PEEK) != NULL)
             return true;
     return false;
+}
+
+static bool is_refused(struct call *call)
+{
+    return LOAD_RELAXED(sources.has_refusals) && !store_writer.replays && !refusals_admit(call);
+}
+
+static void guard_refusals(struct call *call)
+{
+    if (call->n_keys == 0 || call->keys->partition->dry_run != NULL || !is_refused(call))
+        run_inner(call);
 }
 
 static void guard_keys(struct call *call)
@@ -308,6 +322,7 @@ static void guard_keys(struct call *call)
         run_inner(call);
         return;
     }
+    if (is_refused(call)) return;
     if (changes_pending_write(call)) {
         call_error(call,
                    "this key of database %u holds a write that has not reached its source yet. "
@@ -343,7 +358,7 @@ static void guard_keys(struct call *call)
 static bool has_source(uint64_t db)
 {
     SOURCES_EACH (source)
-        if (source->settings.db == db) return true;
+        if (source_layout(source)->prefix.len != 0 && source_layout(source)->db == db) return true;
     return false;
 }
 
@@ -378,18 +393,31 @@ static void guard_swap(struct call *call)
     run_inner(call);
 }
 
+static bool has_data_keys(const struct command *c)
+{
+    return c->first_key != 0 && c->shape != SHAPE_WRAPPER &&
+           (c->flags & (COMMAND_READ | COMMAND_WRITE | COMMAND_SCRIPT));
+}
+
 void guard_wrap_commands(void)
 {
+    for (size_t i = 0; i < command_count(); i++) inner_runs[i] = command_at(i)->run;
+    if (sources.n == 0) return;
     key_uses_init();
     transaction_guard = guard_declared_keys;
     for (size_t i = 0; i < command_count(); i++) {
         const struct command *c = command_at(i);
 
-        inner_runs[i] = c->run;
         if (option_lists_word("flushdb, flushall", c->name)) command_set_run(i, guard_flush);
         else if (c->shape == SHAPE_TWO_DBS) command_set_run(i, guard_swap);
-        else if (c->first_key == 0 || c->shape == SHAPE_WRAPPER) continue;
-        else if (c->flags & COMMAND_SCRIPT) command_set_run(i, guard_script);
-        else if (c->flags & (COMMAND_READ | COMMAND_WRITE)) command_set_run(i, guard_keys);
+        else if (has_data_keys(c))
+            command_set_run(i, c->flags & COMMAND_SCRIPT ? guard_script : guard_keys);
     }
+}
+
+void guard_set_refusing(bool is_refusing)
+{
+    for (size_t i = 0; sources.n == 0 && i < command_count(); i++)
+        if (has_data_keys(command_at(i)))
+            command_set_run(i, is_refusing ? guard_refusals : inner_runs[i]);
 }

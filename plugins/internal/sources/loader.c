@@ -130,7 +130,7 @@ static void select_claimed(struct worker_thread *worker)
         } else {
             item->job->until_ms = now_ms + source->settings.timeout_ms + OVERRUN_MS;
             SOURCE_COUNT(source, refreshes, item->job->client == 0);
-            item_set_row(item, item->key);
+            item_set_row(item, item->key, worker->layout->prefix.len);
         }
     }
     pthread_mutex_unlock(&sources.lock);
@@ -206,16 +206,18 @@ static void end_claimed(struct work_item *item)
 void loader_step(struct worker_thread *worker)
 {
     static uint64_t n_tokens;
-    uint32_t db = worker->source->settings.db;
     char token[TOKEN_BYTES];
 
     take_loads(worker);
     if (worker->n_items == 0) return;
+    worker->layout = source_layout(worker->source);
+    uint32_t db = worker->layout->db;
+
     snprintf(token, sizeof token, "%" PRIx64 "-%" PRIx64, sources.seed,
              __atomic_add_fetch(&n_tokens, 1, __ATOMIC_RELAXED));
     ITEMS_EACH (item, worker)
         item_set_command(item, item->job->client != 0 ? "claim" : "refresh", token, 0,
-                         slice_of("", 0));
+                         slice_of_text(worker->layout->id));
     worker_execute(worker, db);
     select_claimed(worker);
     call_load(worker);

@@ -1,5 +1,6 @@
 /* This file starts and stops the sources together with the node. */
 #include "core/base/log.h"
+#include "plugins/internal/cluster/settings/api.h"
 #include "plugins/internal/sources/backlog.h"
 #include "plugins/internal/sources/job.h"
 #include "plugins/internal/sources/state.h"
@@ -19,7 +20,9 @@ static int sources_prepare(struct server *server, struct error *error)
 {
     int rc = sources_configure(server->config, &server->plugin_now_ms, error);
 
-    if (rc != 0 || sources.n == 0) return rc;
+    if (rc != 0) return rc;
+    guard_wrap_commands();
+    if (sources.n == 0) return 0;
     sources.server = server;
     sources.exec_by_group = config_find(server->config, "cluster.exec_by_group");
     sources.seed = hash_key(server->run_id, sizeof server->run_id, 0, clock_monotonic_ns());
@@ -30,13 +33,13 @@ static int sources_prepare(struct server *server, struct error *error)
         pthread_cond_init(&source->has_loads, NULL);
         pthread_cond_init(&source->has_writes, NULL);
         pthread_cond_init(&source->has_confirmations, NULL);
-        LOG_INFO(
-            "source", "source configured: %s serves the prefix '%s' in database %u with plugin %s",
-            source->name, source->settings.prefix, source->settings.db, source->settings.plugin);
+        LOG_INFO("source",
+                 "source configured: %s has the prefix '%s' in database %u and the plugin %s",
+                 source->name, source->layout->prefix_text, source->layout->db,
+                 source->instance->plugin->name);
     }
     state_init();
     backlog_open(server->store);
-    guard_wrap_commands();
     if (command_register(sources_commands) == 0) return 0;
     return error_set(error, LOOM_E_LIMIT,
                      "too many commands to add those of sources. Disable a command plugin");
@@ -45,8 +48,6 @@ static int sources_prepare(struct server *server, struct error *error)
 static int sources_load(struct server *server, struct error *error)
 {
     (void)error;
-    if (server->cluster != NULL)
-        server->broadcast->listen(server->cluster, BROADCAST_SOURCES, sources_compare, NULL);
     if (sources.n != 0) server_enable_filter(server, &sources_filter, true);
     return 0;
 }
@@ -55,12 +56,11 @@ static int sources_serve(struct server *server, struct error *error)
 {
     (void)server;
     SOURCES_EACH (source) {
-        bool ok = !source->env.stores || worker_spawn(source, writer_step);
+        bool ok = !source->env.stores ||
+                  (worker_spawn(source, writer_step) && worker_spawn(source, confirmer_step));
 
         if (!source->env.stores && LOAD_RELAXED(source->backlog.bytes) != 0)
             LOG_WARN("source", SOURCE_STRANDED, source->section);
-        if (source->settings.write == SOURCE_WRITE_THROUGH)
-            ok = ok && worker_spawn(source, confirmer_step);
         for (uint32_t i = 0; ok && i < source->settings.n_threads; i++)
             ok = worker_spawn(source, loader_step);
         if (!ok)
@@ -103,7 +103,6 @@ const struct module sources_module = {
     .statistics =
         (const struct statistics_source[]){{STATISTICS_LOOMCACHE, .report = sources_statistics},
                                            {0}},
-    .services = (const struct service[]){{SERVICE_CHECKS, sources_checks}, {0}},
     .start = {[MODULE_PREPARE] = sources_prepare,
               [MODULE_LOAD] = sources_load,
               [MODULE_SERVE] = sources_serve},
@@ -111,7 +110,10 @@ const struct module sources_module = {
              [MODULE_HALT] = sources_halt,
              [MODULE_CLOSE] = sources_close},
     .check_config = sources_check_config,
-    .tick = sources_announce,
+    .services = (const struct service[]){{SERVICE_CHECKS, sources_checks},
+                                         {SERVICE_SETTINGS_OBSERVER,
+                                          &(const struct settings_observer){refusals_update}},
+                                         {0}},
     .client_closed = sources_client_closed,
-    .filters = {&sources_filter},
+    .filters = {&refusals_filter, &sources_filter},
 };

@@ -7,6 +7,7 @@
 #include "core/store/logged.h"
 
 #define TAG_BYTES 4u
+#define KIND_OFFSET (STATE_TAG_BYTES + LAYOUT_ID_BYTES)
 #define PENDING_FORMAT 1u
 #define MARKS_PER_STEP 64u
 
@@ -15,7 +16,7 @@
 #define EXPIRY_LOADED 5u
 #define EXPIRY_REFRESHED 13u /* The value is also refreshed ahead of its expiry. */
 
-static const char db_digits[] = "0123456789abcdef";
+static const char hex_digits[] = "0123456789abcdef";
 static char tags[HASH_SLOTS][TAG_BYTES];
 
 /* Each slot gets the first tag in this order. The order is a part of the data format. */
@@ -40,25 +41,58 @@ void state_init(void)
 void state_key_make(const struct source *source, const struct store_key *key, enum state_kind kind,
                     struct state_key *ret)
 {
-    const char rest[] = {'}', (char)kind, db_digits[source->settings.db], ':'};
+    const struct source_layout *layout = source_layout(source);
+    const char rest[] = {(char)kind, hex_digits[layout->db], ':'};
+    char *at = ret->name;
 
     ASSERT(key->key.bytes <= SOURCE_KEY_MAX);
-    ret->name[0] = '{';
-    memcpy(mempcpy(ret->name + 1, tags[key->slot], TAG_BYTES), rest, sizeof rest);
-    memcpy(ret->name + STATE_HEAD_BYTES, key->key.at, key->key.bytes);
+    *at++ = '{';
+    at = mempcpy(at, tags[key->slot], TAG_BYTES);
+    *at++ = '}';
+    at = mempcpy(mempcpy(at, layout->id, LAYOUT_ID_BYTES), rest, sizeof rest);
+    memcpy(at, key->key.at, key->key.bytes);
     store_key_make(key->partition->store, slice_of(ret->name, STATE_HEAD_BYTES + key->key.bytes),
                    sources.state_db, &ret->key);
 }
 
-struct source *state_key_parse(struct loom_slice name, enum state_kind kind,
-                               struct loom_slice *ret_key)
+void state_key_of_kind(const struct store_key *state, enum state_kind kind, struct state_key *ret)
 {
-    if (name.len < STATE_HEAD_BYTES || name.len > STATE_HEAD_BYTES + SOURCE_KEY_MAX) return NULL;
-    const char *rest = name.data + 1 + TAG_BYTES, *digit = memchr(db_digits, rest[2], STORE_DBS);
+    memcpy(ret->name, state->key.at, state->key.bytes);
+    ret->name[KIND_OFFSET] = (char)kind;
+    store_key_make(state->partition->store, slice_of(ret->name, state->key.bytes), sources.state_db,
+                   &ret->key);
+}
 
-    if (*name.data != '{' || rest[0] != '}' || rest[1] != (char)kind || digit == NULL) return NULL;
-    *ret_key = slice_of(name.data + STATE_HEAD_BYTES, name.len - STATE_HEAD_BYTES);
-    return source_of(*ret_key, (uint8_t)(digit - db_digits));
+static bool parse_hex(const char *at, size_t n_digits, uint64_t *ret)
+{
+    const char *digit;
+
+    for (*ret = 0; n_digits > 0 && (digit = memchr(hex_digits, *at++, 16)) != NULL; n_digits--)
+        *ret = *ret << 4 | (uint64_t)(digit - hex_digits);
+    return n_digits == 0;
+}
+
+bool state_key_parse(struct loom_slice name, enum state_kind kind, struct state_owner *ret)
+{
+    uint64_t id, db;
+
+    if (name.len < STATE_HEAD_BYTES || name.len > STATE_HEAD_BYTES + SOURCE_KEY_MAX ||
+        *name.data != '{' || name.data[STATE_TAG_BYTES - 1] != '}' ||
+        name.data[KIND_OFFSET] != (char)kind || !parse_hex(name.data + KIND_OFFSET + 1, 1, &db) ||
+        !parse_hex(name.data + STATE_TAG_BYTES, LAYOUT_ID_BYTES, &id))
+        return false;
+    *ret = (struct state_owner){
+        .key = slice_of(name.data + STATE_HEAD_BYTES, name.len - STATE_HEAD_BYTES),
+        .prefix_bytes = id & 0xfff,
+        .db = (uint8_t)db};
+    SOURCES_EACH (source)
+        if (source->name_crc == id >> 12) ret->source = source;
+    if (ret->source == NULL || ret->prefix_bytes > ret->key.len) return false;
+    const struct source_layout *layout = source_layout(ret->source);
+
+    ret->is_former =
+        ret->prefix_bytes != layout->prefix.len || !layout_has_key(layout, ret->key, ret->db);
+    return true;
 }
 
 /* Space is made first, so that a policy with an admission filter cannot refuse the key before the
@@ -139,13 +173,12 @@ struct found_marks {
 static void collect_mark(void *arg, loom_entry *e)
 {
     struct found_marks *found = arg;
-    struct loom_slice key;
+    struct state_owner owner;
 
     if (loom_entry_db(e) != found->physical_db || found->n == MARKS_PER_STEP) return;
-    const struct source *source =
-        state_key_parse(slice_of(loom_entry_key(e), e->key_bytes), STATE_MARK, &key);
-
-    if (source != NULL && source->settings.db == found->db) found->entries[found->n++] = e;
+    if (state_key_parse(slice_of(loom_entry_key(e), e->key_bytes), STATE_MARK, &owner) &&
+        owner.db == found->db)
+        found->entries[found->n++] = e;
 }
 
 void mark_remove_all(struct partition *p, uint8_t db)

@@ -6,10 +6,11 @@
 
 #include "plugins/internal/sources/sources.h"
 
-/* The name of a state key is "{tag}", its kind, the database as a hexadecimal digit, ":" and the
- * client's key. */
+/* The name of a state key is "{tag}", the id of the layout, its kind, the database as a hexadecimal
+ * digit, ":" and the client's key. */
 enum state_kind { STATE_MARK = 'm', STATE_PENDING = 'w', STATE_REJECTION = 'r' };
-#define STATE_HEAD_BYTES 9u
+#define STATE_TAG_BYTES 6u
+#define STATE_HEAD_BYTES (STATE_TAG_BYTES + LAYOUT_ID_BYTES + 3u)
 
 struct state_key {
     struct store_key key;
@@ -27,9 +28,19 @@ void state_init(void);
  * lock. */
 void state_key_make(const struct source *source, const struct store_key *key, enum state_kind kind,
                     struct state_key *ret);
-/* state_key_parse() returns the source of a state key of this kind, or NULL for any other name. */
-struct source *state_key_parse(struct loom_slice name, enum state_kind kind,
-                               struct loom_slice *ret_key);
+/* This struct is the client's key to which a state key belongs. */
+struct state_owner {
+    struct source *source;
+    struct loom_slice key;
+    uint32_t prefix_bytes;
+    uint8_t db;
+    bool is_former; /* True if the source has had another prefix or database since. */
+};
+/* state_key_parse() returns false unless the name is that of a state key of this kind, and of a
+ * source of this node. It needs no lock. */
+bool state_key_parse(struct loom_slice name, enum state_kind kind, struct state_owner *ret);
+/* state_key_of_kind() names another state key of the same owner. */
+void state_key_of_kind(const struct store_key *state, enum state_kind kind, struct state_key *ret);
 /* state_put() stores any string without evicting the same key. It returns the errors of
  * partition_put(). state_remove() returns true if the key existed. */
 int state_put(const struct store_key *key, struct loom_slice value, uint64_t expires_ms);

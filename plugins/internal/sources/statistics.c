@@ -1,55 +1,9 @@
-/* This file reports the INFO fields, the metrics and the health of the sources. It also compares
- * the sections of the nodes of a cluster. */
+/* This file reports the INFO fields, the metrics and the health of the sources. */
 #include <inttypes.h>
 
-#include "core/base/log.h"
-#include "core/base/pack.h"
 #include "plugins/internal/sources/backlog.h"
 
 #define BACKLOG_OLD_MS 10000u
-#define ANNOUNCE_MS 1000u
-#define MISMATCH_LASTS_MS (5 * ANNOUNCE_MS)
-#define MISMATCH                                                                                   \
-    "source sections differ: another node has other [source.NAME] sections. A leader without a "   \
-    "key's section neither loads nor stores that key. Give all nodes the same sections"
-
-static uint64_t mismatch_until_ms; /* This time is atomic. */
-
-/* sections_fingerprint() covers the settings that decide which keys are loaded and stored. */
-static uint64_t sections_fingerprint(void)
-{
-    uint64_t sum = 0;
-
-    SOURCES_EACH (s)
-        sum += hash_key(s->prefix.data, s->prefix.len, (uint8_t)s->settings.db,
-                        s->settings.write << 16 | (uint32_t)s->env.deletes << 8 | sources.state_db);
-    return sum;
-}
-
-static bool has_mismatch(void) { return clock_boot_ms() < LOAD_RELAXED(mismatch_until_ms); }
-
-/* A node without sections announces that only after it has heard of any. */
-void sources_announce(struct server *server, uint64_t every_ms)
-{
-    static uint64_t waited_ms;
-    char fingerprint[8];
-
-    if (server->cluster == NULL || (waited_ms += every_ms) < ANNOUNCE_MS) return;
-    waited_ms = 0;
-    le_put(fingerprint, sections_fingerprint(), sizeof fingerprint);
-    if (sources.n != 0 || has_mismatch())
-        server->broadcast->to_all(server->cluster, BROADCAST_SOURCES,
-                                  &(struct loom_slice){fingerprint, sizeof fingerprint}, 1);
-}
-
-int sources_compare(void *arg, struct loom_slice payload)
-{
-    (void)arg;
-    if (payload.len < 8 || le_get(payload.data, 8) == sections_fingerprint()) return 0;
-    if (!has_mismatch()) LOG_WARN("source", MISMATCH);
-    STORE_RELAXED(mismatch_until_ms, clock_boot_ms() + MISMATCH_LASTS_MS);
-    return 0;
-}
 
 /* report_value() reports the INFO field source_NAME_FIELD together with its metric. */
 static void report_value(struct statistics_reader *f, const struct source *source,
@@ -105,7 +59,7 @@ static void report_source(struct statistics_reader *f, const struct source *sour
                  "Keys on this node whose latest write has not reached the source."));
     REPORT("backlog_bytes", LOAD_RELAXED(source->backlog.bytes),
            GAUGE("loomcache_source_backlog_bytes", "Memory of these writes."));
-    REPORT("backlog_max_bytes", source->settings.backlog_max_bytes,
+    REPORT("backlog_max_bytes", LOAD_RELAXED(source->settings.backlog_max_bytes),
            GAUGE("loomcache_source_backlog_max_bytes",
                  "The size at which the backlog refuses writes, or 0 for a read-only source."));
     REPORT("backlog_age_ms", age_ms, .unit = STATISTIC_MS,
@@ -116,16 +70,18 @@ static void report_source(struct statistics_reader *f, const struct source *sour
 void sources_statistics(struct statistics_reader *f)
 {
     static struct source example;
+    bool has_refusals = LOAD_RELAXED(sources.has_refusals);
 
     if (f->describing) {
         example.name = "NAME";
         report_source(f, &example);
     }
     SOURCES_EACH (source) report_source(f, source);
-    if (statistics_if(f, sources.n != 0 || has_mismatch()))
-        STATISTIC(f, "source_sections_differ", has_mismatch(),
+    if (statistics_if(f, sources.n != 0 || has_refusals))
+        STATISTIC(f, "source_sections_differ", has_refusals,
                   GAUGE("loomcache_source_sections_differ",
-                        "1 while another node has other [source.NAME] sections."));
+                        "1 while this node refuses the keys of a source, because it cannot apply "
+                        "the cluster's settings."));
 }
 
 static void check_source(struct diagnosis *d, const struct source *source)
@@ -134,10 +90,13 @@ static void check_source(struct diagnosis *d, const struct source *source)
     bool is_open = source->breaker.n_failures >= SOURCE_BREAKER_FAILURES;
     bool has_writes = source->backlog.by_name.n != 0;
     uint64_t age_ms = has_writes ? backlog_age_ms(source) : 0;
+    /* The leader of such a write may no longer have the section. */
+    bool is_stranded =
+        has_writes && (!source->env.stores || (source->layout->prefix.len == 0 && age_ms == 0 &&
+                                               backlog_is_stalled(source)));
 
     pthread_mutex_unlock(&sources.lock);
-    if (has_writes && !source->env.stores)
-        d->report(d, FINDING_BAD, NULL, SOURCE_STRANDED, source->section);
+    if (is_stranded) d->report(d, FINDING_BAD, NULL, SOURCE_STRANDED, source->section);
     else if (age_ms > BACKLOG_OLD_MS)
         d->report(d, FINDING_BAD, NULL,
                   "source %s has not stored a write for %" PRIu64
@@ -156,7 +115,10 @@ static void check_sources(struct diagnosis *d)
 
 static void check_source_sections(struct diagnosis *d)
 {
-    if (has_mismatch()) d->report(d, FINDING_BAD, NULL, MISMATCH);
+    if (LOAD_RELAXED(sources.has_refusals))
+        d->report(d, FINDING_BAD, NULL,
+                  "this node refuses the keys of a source, because it cannot apply the cluster's "
+                  "settings: give all nodes the same [source.NAME] sections");
 }
 
 const struct doctor_check sources_checks[] = {

@@ -141,7 +141,7 @@ static bool seems_missing(const struct source_key *declared)
     struct store_key key;
 
     if (!(declared->uses & KEY_LOADS)) return false;
-    store_key_make(sources.server->store, declared->name, (uint8_t)source->settings.db, &key);
+    store_key_make(sources.server->store, declared->name, declared->db, &key);
     partition_lock(key.partition, clock_steady_ms(server_clock(sources.server), clock_boot_ms()));
     bool is_missing =
         cached_age(source, &key) >= CACHED_STALE && mark_get(source, &key).kind != MARK_ABSENT;
@@ -288,8 +288,9 @@ static bool retry_command(struct call *call, struct client_wait *w)
 
 static bool writes_through(const struct source_key *key)
 {
-    return key->source->settings.write == SOURCE_WRITE_THROUGH &&
-           ((key->uses & KEY_STORES) || ((key->uses & KEY_DELETES) && key->source->env.deletes));
+    return LOAD_RELAXED(key->source->settings.write) == SOURCE_WRITE_THROUGH &&
+           ((key->uses & KEY_STORES) ||
+            ((key->uses & KEY_DELETES) && LOAD_RELAXED(key->source->settings.deletes_rows)));
 }
 
 static void add_if_written(void *w, const struct source_key *key)
@@ -306,7 +307,7 @@ static void start_confirmations(const struct call *call, struct client_wait *w, 
     source_keys_each(call, w->transaction, add_if_written, w);
     pthread_mutex_lock(&sources.lock);
     for (struct awaited_key *k = w->keys; k < w->keys + w->n_keys; k++) {
-        store_key_make(call->store, k->key.name, (uint8_t)k->key.source->settings.db, &key);
+        store_key_make(call->store, k->key.name, k->key.db, &key);
         state_key_make(k->key.source, &key, STATE_PENDING, &state);
         k->job = job_confirm(k->key.source, name_of_key(&state.key), since_ms);
     }

@@ -153,10 +153,8 @@ void worker_execute(struct worker_thread *worker, uint32_t db)
 
 /* ---- calls of the plugin --------------------------------------------------------------------- */
 
-void item_set_row(struct work_item *item, struct loom_slice key)
+void item_set_row(struct work_item *item, struct loom_slice key, size_t prefix_bytes)
 {
-    size_t prefix_bytes = item->worker->source->prefix.len;
-
     item->result = ITEM_CALLED;
     item->row = (struct loom_source_row){.struct_size = sizeof item->row,
                                          .id_bytes = (uint32_t)(key.len - prefix_bytes),

@@ -43,6 +43,7 @@ struct worker_thread {
     struct loom_source_batch batch; /* This must be first: the plugin's callbacks cast it. */
     struct worker_thread *next;
     struct source *source;
+    const struct source_layout *layout; /* The layout that the present step uses. */
     void (*step)(struct worker_thread *worker);
     pthread_t thread;
     void *plugin_state;
@@ -99,7 +100,7 @@ static inline bool item_replied(const struct work_item *item, const char *word)
 
 /* item_set_row() selects the item for the plugin's next call. `key` is the client's key, and must
  * be followed by a NUL. */
-void item_set_row(struct work_item *item, struct loom_slice key);
+void item_set_row(struct work_item *item, struct loom_slice key, size_t prefix_bytes);
 void item_fail(struct work_item *item, enum item_result result, const char *format, ...)
     LOOM_PRINTF(3, 4);
 /* worker_call() passes the selected items to load() or store(), and returns their number. */

@@ -42,15 +42,17 @@ static void call_store(struct worker_thread *worker)
     struct source *source = worker->source;
     uint64_t start_ns = clock_monotonic_ns();
     struct pending_write write;
+    struct state_owner owner;
 
     ITEMS_EACH (item, worker) {
-        if (!item_pending_write(item, &write)) continue;
-        item_set_row(item, item_client_key(item));
+        if (!item_pending_write(item, &write) || !state_key_parse(item->key, STATE_PENDING, &owner))
+            continue;
+        item_set_row(item, owner.key, owner.prefix_bytes);
         item->row.value = write.value.data;
         item->row.value_bytes = write.value.len;
         item->row.version = write.version;
         if (write.value.data == NULL && !source->env.deletes)
-            item_fail(item, ITEM_INVALID, "delete_rows was disabled after this deletion");
+            item_fail(item, ITEM_INVALID, "the options of the plugin no longer allow a deletion");
     }
     if (worker_call(worker, source->ops->store) != 0) SOURCE_COUNT(source, store_calls, 1);
     /* STORED may move the group's clock to the next millisecond, which must really have passed. */
@@ -63,7 +65,7 @@ static void set_dead_letter_command(struct work_item *item)
 {
     const struct source *source = item->worker->source;
     const char *const words[] = {"xadd",
-                                 source->settings.dead_letter,
+                                 item->worker->layout->dead_letter,
                                  "MAXLEN",
                                  "~",
                                  DEAD_LETTERS_MAX,
@@ -94,11 +96,11 @@ static bool end_writes(struct worker_thread *worker)
 
     ITEMS_EACH (item, worker)
         if (item->result == ITEM_INVALID) set_dead_letter_command(item);
-    worker_execute(worker, source->settings.db);
+    worker_execute(worker, worker->layout->db);
     ITEMS_EACH (item, worker) {
         if (item->result == ITEM_INVALID && item->reply_type == '-')
             item_fail(item, ITEM_FAILED, "cannot add a rejected write to the stream %s: %s",
-                      source->settings.dead_letter, item->reply.data);
+                      worker->layout->dead_letter, item->reply.data);
         if (item->result == ITEM_CALLED) {
             SOURCE_COUNT(source, stored_rows, 1);
             backlog_note_stored(source, item->key);
@@ -106,7 +108,7 @@ static bool end_writes(struct worker_thread *worker)
         } else if (item->result == ITEM_INVALID) {
             SOURCE_COUNT(source, dead_letters, 1);
             LOG_WARN("source", "write rejected: source %s: %s. The write is in the stream %s",
-                     source->name, item->error, source->settings.dead_letter);
+                     source->name, item->error, worker->layout->dead_letter);
             item_set_command(item, "rejected", "", item->row.version, slice_of_text(item->error));
         } else if (item->result == ITEM_FAILED) {
             SOURCE_COUNT(source, store_errors, 1);
@@ -130,11 +132,12 @@ void writer_step(struct worker_thread *worker)
     if (worker->n_items == 0) worker_wait(&source->has_writes, LEADERSHIP_CHECK_MS);
     pthread_mutex_unlock(&sources.lock);
     if (worker->n_items == 0) return;
+    worker->layout = source_layout(source);
     read_pending(worker, UINT32_MAX);
     call_store(worker);
     worker->n_failures = end_writes(worker) ? 0 : worker->n_failures + 1;
     if (worker->n_failures > 1) pause_ms = worker_pause_ms(worker->n_failures - 2);
-    else if (source->settings.write == SOURCE_WRITE_BEHIND && !worker_is_full(worker))
+    else if (LOAD_RELAXED(source->settings.write) == SOURCE_WRITE_BEHIND && !worker_is_full(worker))
         pause_ms = COALESCE_MS;
     pthread_mutex_lock(&sources.lock);
     pthread_cond_signal(&source->has_confirmations);

@@ -23,4 +23,13 @@ struct settings_service {
     void (*status)(const struct server *server, const char *name, struct setting_status *ret);
 };
 
+/* Another plugin provides this service, to learn what the cluster expects and this node lacks. */
+#define SERVICE_SETTINGS_OBSERVER "settings_observer"
+struct settings_observer {
+    /* applied() receives the agreed values, except for defaults, after each failure to apply them,
+     * and when the node has caught up. Each text is followed by a NUL. [any-thread] */
+    void (*applied)(struct server *server, bool has_failed, const struct config_pair *pairs,
+                    size_t n_pairs);
+};
+
 #endif

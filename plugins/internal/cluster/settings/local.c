@@ -228,6 +228,22 @@ static void set_problem(struct settings *s, const char *problem)
     STORE_RELAXED(s->cluster->lacks_settings, *problem != '\0');
 }
 
+static void notify_observer(struct settings *s, bool has_failed)
+{
+    const struct settings_observer *observer = service_find(SERVICE_SETTINGS_OBSERVER);
+    struct text pairs = {0};
+
+    SETTINGS_EACH (setting, text_bytes(&s->agreed)) {
+        const struct config_pair pair = {slice_of_text(setting.name), slice_of_text(setting.value)};
+
+        if (strcmp(setting.value, SETTING_DEFAULT) != 0) text_add_bytes(&pairs, &pair, sizeof pair);
+    }
+    if (observer != NULL && !pairs.failed)
+        observer->applied(s->server, has_failed, (const void *)pairs.at,
+                          pairs.used / sizeof(struct config_pair));
+    text_free(&pairs);
+}
+
 static void apply_agreed(struct settings *s, bool is_urgent)
 {
     struct loom_slice agreed = text_bytes(&s->agreed), none = slice_of("", 0);
@@ -241,6 +257,7 @@ static void apply_agreed(struct settings *s, bool is_urgent)
     if (is_retry) rc = settings_apply(s, agreed, none, true, &error);
     if (rc == 0 && digest != setting_list_digest(text_bytes(&s->applied)))
         rc = settings_apply(s, agreed, none, false, &error);
+    if (rc != 0 || *s->problem != '\0') notify_observer(s, rc != 0);
     set_problem(s, rc != 0 ? error.text : "");
     s->failed_digest = digest;
     s->next_apply_ms = clock_boot_ms() + SETTINGS_RETRY_MS;

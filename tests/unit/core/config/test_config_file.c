@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "core/plugin/ini.h"
+#include "core/server/module.h"
 #include "plugins/internal/cluster/options.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/core/server/config_kit.h"
@@ -109,6 +110,11 @@ static const struct config_def *def_named(const char *section, const char *key)
 {
     for (size_t i = 0; def_at(i) != NULL; i++)
         if (strcmp(def_at(i)->section, section) == 0 && strcmp(def_at(i)->option.key, key) == 0) return def_at(i);
+    MODULES_EACH (module) {
+        if (module->options == NULL || module->options->repeated == NULL) continue;
+        for (const struct config_def *def = module->options->repeated->defs; def->section != NULL; def++)
+            if (strcmp(def->section, section) == 0 && strcmp(def->option.key, key) == 0) return def;
+    }
     return NULL;
 }
 

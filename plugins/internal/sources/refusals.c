@@ -1,0 +1,153 @@
+/* This file refuses the keys of a source whose cluster-wide settings this node cannot apply, for
+ * example because it lacks the section. The node would otherwise reply nil for an existing row, and
+ * acknowledge writes that never reach the database. It refuses both its own clients and, while it
+ * is still a leader, the commands that other nodes forward. */
+#include <stdlib.h>
+
+#include "core/command/call.h"
+#include "plugins/internal/sources/sources.h"
+
+/* A source may have an agreed prefix and another one on this node. */
+#define REFUSALS_MAX (2 * SOURCES_MAX)
+
+struct refusals {
+    uint32_t n;
+    struct refusal {
+        char section[INI_NAME_MAX], prefix[SOURCE_PREFIX_MAX + 1];
+        uint8_t db;
+    } all[REFUSALS_MAX];
+};
+
+static struct refusals refusals; /* sources.lock protects this list. */
+
+struct agreed_values {
+    const struct config_pair *pairs;
+    size_t n;
+};
+
+/* agreed_value() returns NULL if the key has its default. */
+static const char *agreed_value(struct agreed_values agreed, const char *section, const char *key)
+{
+    char name[CONFIG_NAME_MAX];
+
+    snprintf(name, sizeof name, "%s.%s", section, key);
+    for (size_t i = 0; i < agreed.n; i++)
+        if (slice_is(agreed.pairs[i].name, name)) return agreed.pairs[i].value.data;
+    return NULL;
+}
+
+static bool has_agreed_values(const struct config *config, struct agreed_values agreed,
+                              const char *section)
+{
+    for (const struct config_def *def = sources_options.repeated->defs; def->section; def++) {
+        const struct config_key *key = config_find_in(config, section, def->option.key);
+        const char *text = agreed_value(agreed, section, def->option.key);
+
+        if (def->scope != CONFIG_CLUSTER_WIDE) continue;
+        if (key == NULL || !(text != NULL ? strcmp(key->text, text) == 0
+                                          : option_is_default(&def->option, &key->value)))
+            return false;
+    }
+    return true;
+}
+
+static void add_refusal(struct refusals *list, const char *section, const char *prefix, uint8_t db)
+{
+    if (*prefix == '\0' || list->n == REFUSALS_MAX) return;
+    struct refusal *refusal = &list->all[list->n++];
+
+    snprintf(refusal->section, sizeof refusal->section, "%s", section);
+    snprintf(refusal->prefix, sizeof refusal->prefix, "%s", prefix);
+    refusal->db = db;
+}
+
+static void find_refusals(const struct config *config, struct agreed_values agreed,
+                          struct refusals *ret)
+{
+    char section[INI_NAME_MAX];
+
+    for (const struct config_pair *pair = agreed.pairs; pair < agreed.pairs + agreed.n; pair++) {
+        const char *dot = strrchr(pair->name.data, '.');
+
+        if (!slice_begins(pair->name, SOURCE_SECTION) || strcmp(dot, ".prefix") != 0) continue;
+        snprintf(section, sizeof section, "%.*s", (int)(dot - pair->name.data), pair->name.data);
+        const char *db = agreed_value(agreed, section, "database");
+
+        if (!has_agreed_values(config, agreed, section))
+            add_refusal(ret, section, pair->value.data,
+                        db != NULL ? (uint8_t)strtoul(db, NULL, 10) : 0);
+    }
+    SOURCES_EACH (source)
+        if (!has_agreed_values(config, agreed, source->section))
+            add_refusal(ret, source->section, source->layout->prefix_text, source->layout->db);
+}
+
+void refusals_update(struct server *server, bool has_failed, const struct config_pair *pairs,
+                     size_t n_pairs)
+{
+    struct partition_set all = {{0}};
+    struct refusals next = {0};
+
+    config_lock(server->config);
+    if (has_failed) find_refusals(server->config, (struct agreed_values){pairs, n_pairs}, &next);
+    config_unlock(server->config);
+    pthread_mutex_lock(&sources.lock);
+    refusals = next;
+    pthread_mutex_unlock(&sources.lock);
+    if (LOAD_RELAXED(sources.has_refusals) == (next.n != 0)) return;
+    partition_set_all(&all, server->store);
+    partition_set_lock(&all, server->store, clock_unix_ms());
+    STORE_RELAXED(sources.has_refusals, next.n != 0);
+    guard_set_refusing(next.n != 0);
+    partition_set_unlock(&all, server->store);
+    server_enable_filter(server, &refusals_filter, next.n != 0);
+}
+
+/* refusing_section() copies the section of the call's first refused key, or returns false. SELECT
+ * may be queued in a transaction, so the database of a queued command does not count. */
+static bool refusing_section(const struct call *call, bool is_queued, char ret[INI_NAME_MAX])
+{
+    struct key_positions positions;
+
+    *ret = '\0';
+    if (call->command->first_key == 0 || (call->command->flags & COMMAND_PUBLISHES) ||
+        !command_key_positions(call->command, call->argc, call->argv, &positions))
+        return false;
+    pthread_mutex_lock(&sources.lock);
+    for (uint32_t i = 0; i < positions.n && *ret == '\0'; i++)
+        for (const struct refusal *r = refusals.all; r < refusals.all + refusals.n; r++)
+            if ((is_queued || r->db == call->session->db) &&
+                slice_begins(call->argv[key_positions_at(&positions, i)], r->prefix))
+                memcpy(ret, r->section, sizeof r->section);
+    pthread_mutex_unlock(&sources.lock);
+    return *ret != '\0';
+}
+
+static bool reply_refusal(struct call *call, const char *section)
+{
+    reply_error(call->reply,
+                "TRYAGAIN this node cannot serve the keys of [%s], because it cannot apply the "
+                "cluster's settings. Use another node, and run loomctl doctor",
+                section);
+    return false;
+}
+
+bool refusals_admit(struct call *call)
+{
+    char section[INI_NAME_MAX];
+
+    return !refusing_section(call, false, section) || reply_refusal(call, section);
+}
+
+static bool admit_client_command(struct call *call, bool again)
+{
+    char section[INI_NAME_MAX];
+
+    (void)again;
+    if (!LOAD_RELAXED(sources.has_refusals) ||
+        !refusing_section(call, session_in_multi(call->session), section))
+        return true;
+    return call->session->waiting == SESSION_CLEAR && reply_refusal(call, section);
+}
+
+const struct command_filter refusals_filter = {.before = admit_client_command};
