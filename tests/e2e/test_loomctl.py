@@ -132,7 +132,7 @@ def test_ctl_errors(scene):
         said = process.communicate(timeout=20)[1].decode()
         taken.close()
         assert process.returncode == 1 and "does not use the Redis protocol" in said, said
-    for words in ([], ["nonsense"], ["config"], ["config", "get"], ["ping", "more"], ["--nonsense"],
+    for words in ([], ["nonsense"], ["config", "dif"], ["config", "get"], ["ping", "more"], ["--nonsense"],
                   ["--json=1", "ping"], ["--count", "0", "watch"], ["ping", "-p"],
                   ["-p", "70000", "ping"], ["a", "b", "c", "d", "e", "f"]):
         ctl(port, *words, code=2)

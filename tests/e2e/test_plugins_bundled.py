@@ -73,7 +73,7 @@ def test_all_load_by_default_and_are_listed(scene):
 def test_strings_only(scene):
     node = scene.node(where.SOURCE / "config" / "strings-only.ini")
     assert {name for name, plugin in listed(node).items() if plugin["kind"] in ("command", "internal")} == {
-        "strings", "monitoring", *REQUIRED}
+        "strings", "monitoring", "doctor", *REQUIRED}
     with node.wire() as wire:
         assert wire.ask("SET", "a", 1, "EX", 100) == "OK" and wire.ask("INCR", "a") == 2 and wire.ask("TTL", "a") > 0
         assert wire.ask("RESTORE", "b", 0, wire.ask("DUMP", "a")) == "OK" and wire.ask("DEL", "a", "b") == 2
