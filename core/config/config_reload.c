@@ -65,10 +65,38 @@ static int reload_remember(struct config_key *key, const char *text, struct erro
     return 0;
 }
 
-/* reload_defer() takes the keys that need an agreement out of the changes. The cluster plugin finds
- * their new values in `loaded`. */
+static bool is_of_database(const struct config_key *key)
+{
+    return strncmp(key->def.section, "database.", strlen("database.")) == 0;
+}
+
+/* limit_that_waits() returns storage.max_memory if the reload lowers it, and also changes a limit or
+ * a policy that needs an agreement. The lower limit alone could evict keys that must be kept. */
+static const struct config_key *limit_that_waits(const struct reload *r)
+{
+    const struct config_key *policy = config_find(r->config, "eviction.policy");
+    const struct config_key *limit = config_find(r->config, "storage.max_memory");
+    bool is_lower = false, needs_others = false;
+
+    for (size_t i = 0; i < r->n; i++) {
+        struct config_change change = r->changes[i];
+
+        config_resolve(r->config, &change);
+        /* The subtraction turns 0, which means no limit, into the highest value. */
+        if (change.key == limit)
+            is_lower = change.value.as.integer - 1 < limit->value.as.integer - 1;
+        needs_others |= (change.key == policy || is_of_database(change.key)) &&
+                        config_needs_agreement(r->config, change.key) &&
+                        strcmp(change.text, change.key->loaded) != 0;
+    }
+    return is_lower && needs_others ? limit : NULL;
+}
+
+/* reload_defer() takes the keys that wait for an agreement out of the changes. The cluster plugin
+ * finds their new values in `loaded`. */
 static int reload_defer(struct reload *r, struct error *error)
 {
+    const struct config_key *limit = limit_that_waits(r);
     size_t n_left = 0;
     char message[512];
     int rc = 0;
@@ -76,15 +104,18 @@ static int reload_defer(struct reload *r, struct error *error)
     for (size_t i = 0; i < r->n; i++) {
         struct config_change change = r->changes[i];
 
-        if (!config_needs_agreement(r->config, change.key)) {
+        if (change.key == limit) {
+            change.key->origin = r->origins[i];
+        } else if (!config_needs_agreement(r->config, change.key)) {
             r->origins[n_left] = r->origins[i];
             r->changes[n_left++] = change;
             continue;
         }
         snprintf(message, sizeof message,
                  "configuration reload: [%s] %s = %.200s takes effect when a majority of the "
-                 "members has it",
-                 change.key->def.section, change.key->def.option.key, change.text);
+                 "members has %s",
+                 change.key->def.section, change.key->def.option.key, change.text,
+                 change.key == limit ? "the new limits and policies" : "it");
         if (rc == 0 && strcmp(change.text, change.key->loaded) != 0 &&
             (rc = reload_remember(change.key, change.text, error)) == 0)
             r->report(r->arg, LOOM_LOG_INFO, message);
@@ -137,11 +168,6 @@ static int reload_apply(struct reload *r, size_t first, size_t n, struct error *
         if (reload_remember(key, text, error) != 0) return LOOM_E_NOMEM;
     }
     return why.code == LOOM_E_NOMEM ? config_no_memory(error) : 0;
-}
-
-static bool is_of_database(const struct config_key *key)
-{
-    return strncmp(key->def.section, "database.", strlen("database.")) == 0;
 }
 
 /* reload_apply_all() applies changed [database.N] sections last, and together with the node's limit

@@ -265,6 +265,31 @@ def test_a_change_needs_a_majority_and_a_local_one_does_not(scene):
     assert node.ended() != 0 and "corrupt settings file" in node.log()
 
 
+def limits(node_mib, database_mib):
+    return f"[storage]\nmax_memory = {node_mib}MiB\n[database.1]\nmax_memory = {database_mib}MiB\n"
+
+
+def filled(scene):
+    """Returns a cluster whose 400 keys need half of the 8 MiB that database 1 leaves."""
+    cluster = Cluster(scene)
+    files = Files(cluster, *[limits(24, 16)] * 3).start_all()
+    assert set(pipeline(cluster.nodes[0], [("SET", i, "v" * 10000) for i in range(400)])) == {"OK"}
+    return cluster, files
+
+
+@pytest.mark.parametrize("node_mib", [12, 18])
+def test_a_lower_memory_limit_waits_for_the_database_limit_of_the_same_edit(scene, node_mib):
+    cluster, files = filled(scene)
+    files.reload(0, limits(node_mib, 2))
+    settle(cluster)
+    row = setting(cluster.nodes[0], "storage.max_memory")
+    assert (row["value"], row["pending"]) == ("24MiB", f"{node_mib}MiB")
+    for i in (1, 2):
+        files.reload(i, limits(node_mib, 2))
+    await_value(cluster, "storage.max_memory", f"{node_mib}MiB")
+    assert ask(cluster.nodes[0], "DBSIZE") == 400 and setting(cluster.nodes[0], "storage.max_memory")["origin"] == "file"
+
+
 def test_a_transaction_cannot_change_a_cluster_wide_setting(scene):
     cluster = Cluster(scene).start_all()
     replies = pipeline(cluster.nodes[0], [("MULTI",), ("CONFIG", "SET", POLICY, "lru"), ("PING",), ("EXEC",)])

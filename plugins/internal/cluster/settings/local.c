@@ -7,6 +7,7 @@
 #include "core/base/crc32c.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/config/config_builds.h"
 #include "core/server/audit.h"
 #include "plugins/internal/acl/disk_bounded.h"
 #include "plugins/internal/cluster/settings/settings_private.h"
@@ -46,13 +47,12 @@ static bool has_default_in_file(const struct config_key *key)
             strcmp(key->loaded, option_format(&value, canonical, sizeof canonical)) == 0);
 }
 
-void settings_read_files(struct settings *s)
+static void read_files_locked(struct settings *s)
 {
     struct config *config = s->server->config;
     const struct config_key *key;
     struct text files = {0}, alike = {0};
 
-    config_lock(config);
     for (size_t i = 0; (key = config_key_at(config, i)) != NULL; i++) {
         if (key->def.scope == CONFIG_LOCAL || *key->name == '\0' ||
             config_why_unused(config, key) != NULL)
@@ -62,9 +62,15 @@ void settings_read_files(struct settings *s)
         else if (!has_default_in_file(key))
             setting_put(&files, &(struct setting){.name = key->name, .value = key->loaded});
     }
-    config_unlock(config);
     replace_list(s, &s->files, &files);
     replace_list(s, &s->alike, &alike);
+}
+
+void settings_read_files(struct settings *s)
+{
+    config_lock(s->server->config);
+    read_files_locked(s);
+    config_unlock(s->server->config);
 }
 
 bool settings_is_pending(const struct settings *s, const char *name)
@@ -261,6 +267,52 @@ static void apply_agreed(struct settings *s, bool is_urgent)
     set_problem(s, rc != 0 ? error.text : "");
     s->failed_digest = digest;
     s->next_apply_ms = clock_boot_ms() + SETTINGS_RETRY_MS;
+}
+
+static bool has_pending_limits(const struct settings *s, struct loom_slice names)
+{
+    SETTINGS_EACH (setting, names)
+        if ((slice_begins(slice_of_text(setting.name), "database.") ||
+             strcmp(setting.name, "eviction.policy") == 0) &&
+            settings_is_pending(s, setting.name))
+            return true;
+    return false;
+}
+
+/* apply_held_limit() needs the lock of the configuration. */
+static void apply_held_limit(struct settings *s, struct config_key *limit)
+{
+    const struct config_pair pair = {slice_of_text(limit->name), slice_of_text(limit->loaded)};
+    enum config_origin origin = limit->origin;
+    struct error error;
+    size_t at;
+
+    read_files_locked(s);
+    if (has_pending_limits(s, text_bytes(&s->files)) ||
+        has_pending_limits(s, text_bytes(&s->agreed)))
+        return;
+    if (config_set_loaded(s->server->config, &pair, 1, &at, &error) == 0)
+        LOG_INFO("config", "configuration reload: [storage] max_memory = %s was applied",
+                 limit->text);
+    else if (s->next_limit_ms == 0)
+        LOG_ERROR("config", "configuration reload: [storage] max_memory = %s cannot be applied: %s",
+                  limit->loaded, error.text);
+    limit->origin = origin;
+    s->next_limit_ms = clock_boot_ms() + SETTINGS_RETRY_MS;
+}
+
+void settings_finish_reload(struct settings *s)
+{
+    struct config *config = s->server->config;
+
+    config_lock(config);
+    struct config_key *limit = config_find(config, "storage.max_memory");
+
+    if (limit->origin == CONFIG_FROM_CLIENT || strcmp(limit->text, limit->loaded) == 0)
+        s->next_limit_ms = 0;
+    else if (s->agreed.used > 0 && *s->problem == '\0' && clock_boot_ms() >= s->next_limit_ms)
+        apply_held_limit(s, limit);
+    config_unlock(config);
 }
 
 bool settings_are_socket_only(const struct settings *s)

@@ -73,6 +73,7 @@ struct settings {
     uint64_t stored_digest; /* The digest of the list in the data directory. */
     uint64_t failed_digest; /* The digest of the list to which `problem` refers. */
     uint64_t next_apply_ms, next_store_ms, next_report_ms, next_proposal_ms, next_replicas_ms;
+    uint64_t next_limit_ms;
     uint64_t last_question;
     const char *client; /* The client of the running request, or NULL. */
     bool is_voter;
@@ -103,6 +104,9 @@ int settings_apply(struct settings *s, struct loom_slice list, struct loom_slice
  * or at once if is_urgent is true. */
 void settings_settle(struct settings *s, bool is_urgent);
 bool settings_are_stored(const struct settings *s);
+/* settings_finish_reload() applies a lower storage.max_memory that a reload has held back, once the
+ * cluster has adopted the limits and policies of this node's file. */
+void settings_finish_reload(struct settings *s);
 /* settings_admit_change() audits a command that another node has received from `client`, and checks
  * it against this node's server.admin_socket_only. */
 int settings_admit_change(struct settings *s, struct loom_slice changes, struct loom_slice client,
