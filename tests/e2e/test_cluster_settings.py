@@ -290,6 +290,16 @@ def test_a_lower_memory_limit_waits_for_the_database_limit_of_the_same_edit(scen
     assert ask(cluster.nodes[0], "DBSIZE") == 400 and setting(cluster.nodes[0], "storage.max_memory")["origin"] == "file"
 
 
+def test_a_higher_database_limit_waits_for_the_memory_limit_of_the_same_edit(scene):
+    cluster, files = filled(scene)
+    for i in (0, 1):
+        files.reload(i, limits(40, 22))
+    until(lambda: "node-3 cannot apply it: its storage.max_memory" in doctor(cluster.nodes[0]), "the doctor's finding")
+    files.reload(2, limits(40, 22))
+    await_value(cluster, "database.1.max_memory", "22MiB")
+    assert ask(cluster.nodes[0], "DBSIZE") == 400
+
+
 def test_a_transaction_cannot_change_a_cluster_wide_setting(scene):
     cluster = Cluster(scene).start_all()
     replies = pipeline(cluster.nodes[0], [("MULTI",), ("CONFIG", "SET", POLICY, "lru"), ("PING",), ("EXEC",)])

@@ -1,7 +1,8 @@
 /* This file exchanges the lists of settings with the other nodes.
  *
  *   BROADCAST_SETTINGS  u8 format (1) | u8 kind | u8 flags | u64 sender | u64 question id |
- *                       u16 bytes | text | 3 x (u32 bytes | list): agreed, files, changes
+ *                       u64 storage.max_memory | u16 bytes | text |
+ *                       3 x (u32 bytes | list): agreed, files, changes
  *
  * Every message is a report of the sender's state. A question also asks the receiver to apply and
  * store the agreed list, to try the changes, and to answer. Its text names the client, and
@@ -24,7 +25,7 @@ enum { LIST_AGREED, LIST_FILES, LIST_CHANGES, LISTS };
 
 struct parsed_message {
     uint8_t kind, flags;
-    uint64_t sender, question;
+    uint64_t sender, question, max_memory_bytes;
     struct loom_slice text, lists[LISTS];
 };
 
@@ -100,6 +101,7 @@ static void send_message(struct settings *s, uint64_t to, enum message_kind kind
                     (changes.len > 0 && settings_are_socket_only(s) ? IS_SOCKET_ONLY : 0));
     pack_u64(&p, cluster_self(s->cluster));
     pack_u64(&p, question);
+    pack_u64(&p, s->max_memory_bytes);
     pack_u16(&p, (uint16_t)text_length);
     pack_bytes(&p, text, text_length);
     parts[0] = packed(&p);
@@ -120,6 +122,7 @@ static bool parse_message(struct loom_slice payload, struct parsed_message *ret)
     ret->flags = unpack_u8(&u);
     ret->sender = unpack_u64(&u);
     ret->question = unpack_u64(&u);
+    ret->max_memory_bytes = unpack_u64(&u);
     ret->text = unpack_slice(&u, unpack_u16(&u));
     for (size_t i = 0; i < LISTS; i++) {
         ret->lists[i] = unpack_slice(&u, unpack_u32(&u));
@@ -167,6 +170,7 @@ static void answer_peer(struct settings *s, const struct parsed_message *m)
     int rc = next.failed ? error_set(&error, LOOM_E_NOMEM, "out of memory")
                          : settings_apply(s, text_bytes(&next), none, true, &error);
 
+    if (rc == 0) rc = settings_check_room(s, changes, &error);
     if (rc == 0) rc = settings_admit_change(s, changes, m->text, m->flags & IS_SOCKET_ONLY, &error);
     send_message(s, m->sender, MESSAGE_ANSWER, m->question, rc != 0 ? error.text : "", none);
     text_free(&next);
@@ -182,6 +186,7 @@ static void handle_message(struct settings *s, struct settings_peer *peer,
     text_free(&peer->files);
     text_add_bytes(&peer->files, m->lists[LIST_FILES].data, m->lists[LIST_FILES].len);
     peer->digest = setting_list_digest(m->lists[LIST_AGREED]);
+    peer->max_memory_bytes = m->max_memory_bytes;
     /* The sender may have restarted, and then waits for a report. */
     if (!peer->has_reported || peer->digest != setting_list_digest(text_bytes(&merged)))
         s->next_report_ms = 0;

@@ -9,6 +9,7 @@
 #include "core/base/mem.h"
 #include "core/config/config_builds.h"
 #include "core/server/audit.h"
+#include "core/store/pool.h"
 #include "plugins/internal/acl/disk_bounded.h"
 #include "plugins/internal/cluster/settings/settings_private.h"
 
@@ -62,6 +63,7 @@ static void read_files_locked(struct settings *s)
         else if (!has_default_in_file(key))
             setting_put(&files, &(struct setting){.name = key->name, .value = key->loaded});
     }
+    s->max_memory_bytes = config->storage.max_memory_bytes;
     replace_list(s, &s->files, &files);
     replace_list(s, &s->alike, &alike);
 }
@@ -313,6 +315,41 @@ void settings_finish_reload(struct settings *s)
     else if (s->agreed.used > 0 && *s->problem == '\0' && clock_boot_ms() >= s->next_limit_ms)
         apply_held_limit(s, limit);
     config_unlock(config);
+}
+
+static int64_t limit_bytes_of(const char *text)
+{
+    struct option_value value = {0};
+
+    option_parse(&(struct loom_option){.type = LOOM_OPT_SIZE}, text, &value, NULL);
+    return (int64_t)value.as.integer;
+}
+
+int settings_check_room(struct settings *s, struct loom_slice changes, struct error *error)
+{
+    const struct pool *shared = store_pool_at(s->server->store, POOL_SHARED);
+    bool lacks_edit = false, has_less = false;
+    int64_t rise_bytes = 0;
+
+    SETTINGS_EACH (change, changes) {
+        if (*change.author != '\0' || !slice_begins(slice_of_text(change.name), "database.") ||
+            strstr(change.name, ".max_memory") == NULL)
+            continue;
+        rise_bytes += limit_bytes_of(change.value) -
+                      limit_bytes_of(setting_find(text_bytes(&s->applied), change.name).value);
+        lacks_edit |=
+            strcmp(setting_find(text_bytes(&s->files), change.name).value, change.value) != 0;
+    }
+    SETTINGS_PEERS_EACH (peer, s)
+        has_less |= peer->is_voter && peer->has_reported && s->max_memory_bytes != 0 &&
+                    (peer->max_memory_bytes == 0 || peer->max_memory_bytes > s->max_memory_bytes);
+    if (!s->is_voter || !lacks_edit || !has_less || rise_bytes <= 0 ||
+        pool_usage(shared, 0, store_n_partitions(shared->store)).bytes + rise_bytes <=
+            LOAD_RELAXED(shared->max_bytes))
+        return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "its storage.max_memory is lower than that of another member, and would leave "
+                     "too little for the keys of the other databases. Edit its file too");
 }
 
 bool settings_are_socket_only(const struct settings *s)

@@ -24,6 +24,7 @@ struct settings_peer {
     bool has_reported;
     uint64_t digest; /* The digest of its agreed list. */
     struct text files;
+    uint64_t max_memory_bytes;
     /* The next members are from its answer to the question `answered`. */
     uint64_t answered;
     bool has_stored;
@@ -74,6 +75,7 @@ struct settings {
     uint64_t failed_digest; /* The digest of the list to which `problem` refers. */
     uint64_t next_apply_ms, next_store_ms, next_report_ms, next_proposal_ms, next_replicas_ms;
     uint64_t next_limit_ms;
+    uint64_t max_memory_bytes; /* The value of storage.max_memory when `files` was read. */
     uint64_t last_question;
     const char *client; /* The client of the running request, or NULL. */
     bool is_voter;
@@ -107,6 +109,10 @@ bool settings_are_stored(const struct settings *s);
 /* settings_finish_reload() applies a lower storage.max_memory that a reload has held back, once the
  * cluster has adopted the limits and policies of this node's file. */
 void settings_finish_reload(struct settings *s);
+/* settings_check_room() refuses higher database limits from the files if they would make this node
+ * evict other keys, while its own file lacks them and another voter has more memory. The same edit
+ * has then probably raised storage.max_memory. */
+int settings_check_room(struct settings *s, struct loom_slice changes, struct error *error);
 /* settings_admit_change() audits a command that another node has received from `client`, and checks
  * it against this node's server.admin_socket_only. */
 int settings_admit_change(struct settings *s, struct loom_slice changes, struct loom_slice client,
