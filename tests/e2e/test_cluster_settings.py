@@ -300,6 +300,21 @@ def test_a_higher_database_limit_waits_for_the_memory_limit_of_the_same_edit(sce
     assert ask(cluster.nodes[0], "DBSIZE") == 400
 
 
+@pytest.mark.slow
+@pytest.mark.elections("1s")
+def test_a_member_that_returns_with_an_unchanged_file_does_not_undo_a_command(scene):
+    cluster = Cluster(scene)
+    files = Files(cluster, *[policy("lru")] * 3).start_all()
+    files.reload(0, policy("sieve"))
+    settle(cluster)
+    cluster.stop(0)
+    files.reload(1, policy("sieve"))
+    until(lambda: ask(cluster.nodes[2], "CONFIG", "SET", POLICY, "none") == "OK", "the change", 30)
+    files.start(0)
+    settle(cluster.ready())
+    assert values(cluster, POLICY) == {"none"}
+
+
 def test_a_transaction_cannot_change_a_cluster_wide_setting(scene):
     cluster = Cluster(scene).start_all()
     replies = pipeline(cluster.nodes[0], [("MULTI",), ("CONFIG", "SET", POLICY, "lru"), ("PING",), ("EXEC",)])

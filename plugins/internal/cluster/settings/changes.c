@@ -218,6 +218,9 @@ static int change_for_client(struct settings *s, const struct settings_request *
     if (rc == 0) rc = collect(s, error);
     if (rc != 0) return rc;
     settings_votes(s, files, &change.votes);
+    /* A member that returns with an unchanged file must not complete an earlier edit. */
+    for (size_t i = 0; i < CLUSTER_NODES_MAX && change.votes.n_files < change.votes.n_voters; i++)
+        if (s->absent[i].is_voter) files[change.votes.n_files++] = text_bytes(&s->absent[i].files);
     if (config_set_agreed(s->server->config, request->pairs, request->n_pairs,
                           &(struct config_trial){add_staged, &change}, ret_at, error) != 0)
         rc = LOOM_E_CONFIG;

@@ -49,12 +49,18 @@ static void refresh_peers(struct settings *s)
         uint64_t id = peer_is_present(&c->peers[i]) ? c->peers[i].id : 0;
 
         if (own->id != id) {
-            text_free(&own->files);
+            if (own->has_reported) {
+                text_free(&s->absent[i].files);
+                s->absent[i] = (struct settings_absent){.id = own->id, .files = own->files};
+            } else {
+                text_free(&own->files);
+            }
             *own = (struct settings_peer){.id = id};
             memcpy(own->name, c->peers[i].name, sizeof own->name);
             s->next_report_ms = 0;
         }
         own->is_voter = member_votes(members_find(c->members, id));
+        s->absent[i].is_voter = member_votes(members_find(c->members, s->absent[i].id));
     }
     pthread_mutex_unlock(&c->lock);
 }
@@ -191,6 +197,8 @@ static void handle_message(struct settings *s, struct settings_peer *peer,
     if (!peer->has_reported || peer->digest != setting_list_digest(text_bytes(&merged)))
         s->next_report_ms = 0;
     peer->has_reported = !merged.failed && !peer->files.failed;
+    for (struct settings_absent *a = s->absent; a < s->absent + CLUSTER_NODES_MAX; a++)
+        if (a->id == peer->id) *a = (struct settings_absent){.files = a->files};
     settings_adopt(s, &merged);
     if (!peer->has_reported) return;
     if (m->kind == MESSAGE_QUESTION) answer_peer(s, m);

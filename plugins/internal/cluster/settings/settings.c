@@ -262,6 +262,7 @@ void settings_close(struct server *server)
         mem_free(MEM_CONFIG, m);
     }
     SETTINGS_PEERS_EACH (peer, s) text_free(&peer->files);
+    for (size_t i = 0; i < CLUSTER_NODES_MAX; i++) text_free(&s->absent[i].files);
     text_free(&s->agreed);
     text_free(&s->files);
     text_free(&s->alike);

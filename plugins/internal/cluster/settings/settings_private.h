@@ -81,6 +81,12 @@ struct settings {
     bool is_voter;
     size_t n_voters;
     struct settings_peer peers[CLUSTER_NODES_MAX];
+    /* The last report of each element of `peers` whose node has not reported since it was lost. */
+    struct settings_absent {
+        uint64_t id; /* 0 if this element is unused. */
+        bool is_voter;
+        struct text files;
+    } absent[CLUSTER_NODES_MAX];
 };
 
 #define SETTINGS_PEERS_EACH(peer, s)                                                               \
