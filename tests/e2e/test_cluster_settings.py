@@ -315,6 +315,25 @@ def test_a_member_that_returns_with_an_unchanged_file_does_not_undo_a_command(sc
     assert values(cluster, POLICY) == {"none"}
 
 
+@pytest.mark.slow
+@pytest.mark.elections("1s")
+def test_a_change_that_only_a_killed_node_has_stored_does_not_undo_a_later_one(scene):
+    cluster = Cluster(scene).start_all()
+    settle(cluster)
+    before = (cluster.directory_of(0) / "settings").read_bytes()
+    # With two commands, the outcome does not depend on the node ids, which break a tie.
+    assert [ask(cluster.nodes[2], "CONFIG", "SET", POLICY, name) for name in ("fifo", "lru")] == ["OK"] * 2
+    for i in range(3):
+        cluster.kill(i)
+    for i in range(2):
+        (cluster.directory_of(i) / "settings").write_bytes(before)
+        cluster.start(i)
+    until(lambda: ask(cluster.ready().nodes[0], "CONFIG", "SET", POLICY, "none") == "OK", "the change", 30)
+    cluster.start(2)
+    settle(cluster.ready())
+    assert values(cluster, POLICY) == {"none"}
+
+
 def test_a_transaction_cannot_change_a_cluster_wide_setting(scene):
     cluster = Cluster(scene).start_all()
     replies = pipeline(cluster.nodes[0], [("MULTI",), ("CONFIG", "SET", POLICY, "lru"), ("PING",), ("EXEC",)])

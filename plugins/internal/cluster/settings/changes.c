@@ -26,7 +26,8 @@ static struct text agreed_with(const struct settings *s, struct loom_slice chang
     struct text next = {0};
 
     text_add_bytes(&next, text_bytes(&s->agreed).data, s->agreed.used);
-    setting_list_stamp(&next, changes, cluster_self(s->cluster));
+    setting_list_stamp(&next, changes, s->agreed.used > 0 ? clock_unix_ms() : 0,
+                       cluster_self(s->cluster));
     return next;
 }
 

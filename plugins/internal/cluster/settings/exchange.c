@@ -172,7 +172,7 @@ static void answer_peer(struct settings *s, const struct parsed_message *m)
         return;
     }
     text_add_bytes(&next, text_bytes(&s->agreed).data, s->agreed.used);
-    setting_list_stamp(&next, changes, m->sender);
+    setting_list_stamp(&next, changes, 0, m->sender);
     int rc = next.failed ? error_set(&error, LOOM_E_NOMEM, "out of memory")
                          : settings_apply(s, text_bytes(&next), none, true, &error);
 

@@ -89,14 +89,14 @@ void setting_list_merge(struct text *list, struct loom_slice other)
     }
 }
 
-void setting_list_stamp(struct text *list, struct loom_slice changes, uint64_t node)
+void setting_list_stamp(struct text *list, struct loom_slice changes, uint64_t least, uint64_t node)
 {
     uint64_t highest = 0;
 
     SETTINGS_EACH (setting, text_bytes(list))
         if (setting.counter > highest) highest = setting.counter;
     SETTINGS_EACH (change, changes) {
-        change.counter = highest + 1;
+        change.counter = highest < least ? least : highest + 1;
         change.node = node;
         setting_put(list, &change);
     }

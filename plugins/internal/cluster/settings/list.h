@@ -42,8 +42,10 @@ struct setting setting_find(struct loom_slice list, const char *name);
 void setting_put(struct text *list, const struct setting *setting);
 /* setting_list_merge() puts each entry of `other` that has a higher version. */
 void setting_list_merge(struct text *list, struct loom_slice other);
-/* setting_list_stamp() puts all `changes` into the list, with one version above all others. */
-void setting_list_stamp(struct text *list, struct loom_slice changes, uint64_t node);
+/* setting_list_stamp() puts all `changes` into the list, with one version above all others. Its
+ * counter is at least `least`. */
+void setting_list_stamp(struct text *list, struct loom_slice changes, uint64_t least,
+                        uint64_t node);
 /* setting_list_digest() returns a hash that does not depend on the order of the entries. */
 uint64_t setting_list_digest(struct loom_slice list);
 

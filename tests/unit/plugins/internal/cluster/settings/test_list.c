@@ -74,9 +74,9 @@ Test(setting_list, merging_keeps_the_higher_version_in_any_order)
     struct text a = {0}, b = {0}, ab = {0}, ba = {0}, first = list_of("p=1 q=1"), second = list_of("q=2 r=2");
     struct text third = list_of("p=3");
 
-    setting_list_stamp(&a, text_bytes(&first), 1);
-    setting_list_stamp(&a, text_bytes(&third), 1);
-    setting_list_stamp(&b, text_bytes(&second), 2);
+    setting_list_stamp(&a, text_bytes(&first), 0, 1);
+    setting_list_stamp(&a, text_bytes(&third), 0, 1);
+    setting_list_stamp(&b, text_bytes(&second), 0, 2);
     setting_list_merge(&ab, text_bytes(&a));
     setting_list_merge(&ab, text_bytes(&b));
     setting_list_merge(&ba, text_bytes(&b));
