@@ -1,6 +1,7 @@
 """This suite tests that the members of a cluster agree on the cluster-wide settings."""
 import signal
 import threading
+import time
 
 import pytest
 
@@ -332,6 +333,19 @@ def test_a_change_that_only_a_killed_node_has_stored_does_not_undo_a_later_one(s
     cluster.start(2)
     settle(cluster.ready())
     assert values(cluster, POLICY) == {"none"}
+
+
+@pytest.mark.slow
+@pytest.mark.elections("1s")
+def test_the_waits_of_commands_without_a_majority_do_not_add_up(scene):
+    cluster = Cluster(scene, cluster__wait="1s").start_all()
+    for i in (1, 2):
+        cluster.kill(i)
+    until(lambda: not cluster.is_ready(cluster.nodes[0]), "the node to miss its majority")
+    wires, began = [cluster.nodes[0].wire(limit_s=40) for _ in range(30)], time.monotonic()
+    for wire in wires:
+        wire.send(b"CONFIG SET eviction.policy lru\r\n")
+    assert all(wire.reply().startswith("CLUSTERDOWN") for wire in wires) and time.monotonic() - began < 15
 
 
 def test_a_transaction_cannot_change_a_cluster_wide_setting(scene):

@@ -200,9 +200,10 @@ static void add_staged(void *arg, const struct config_key *key, const char *text
     setting_put(&change->changes, &setting);
 }
 
-static int await_readiness(struct settings *s, struct error *error)
+/* The time in the queue counts, so that the waits of several commands do not add up. */
+static int await_readiness(struct settings *s, uint64_t received_ms, struct error *error)
 {
-    uint64_t until_ms = clock_boot_ms() + cluster_config(s->server->config)->wait_ms;
+    uint64_t until_ms = received_ms + cluster_config(s->server->config)->wait_ms;
 
     while (!is_ready(s, error))
         if (clock_boot_ms() >= until_ms || !settings_exchange(s, READY_POLL_MS)) return error->code;
@@ -214,7 +215,7 @@ static int change_for_client(struct settings *s, const struct settings_request *
 {
     struct loom_slice files[CLUSTER_NODES_MAX + 1];
     struct client_change change = {.s = s};
-    int rc = await_readiness(s, error);
+    int rc = await_readiness(s, request->received_ms, error);
 
     if (rc == 0) rc = collect(s, error);
     if (rc != 0) return rc;

@@ -91,6 +91,7 @@ static void set_for_client(struct call *call, const struct config_pair *pairs, s
     }
     call->session->waiting = SESSION_HELD;
     request->loop = loop;
+    request->received_ms = clock_boot_ms();
     request->is_config_set = slice_is(call->argv[0], "config");
     conn_peer(conn_of(call->session), from, sizeof from);
     snprintf(request->client, sizeof request->client, "%s %.200s", from,

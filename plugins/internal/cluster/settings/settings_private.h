@@ -42,6 +42,7 @@ struct settings_request {
     STAILQ_ENTRY(settings_request) link;
     struct loop *loop;
     struct pending_reply *pending;
+    uint64_t received_ms;
     bool is_config_set;
     char client[SETTINGS_REASON_BYTES]; /* The address, a space and the user, for audit logs. */
     char error[512]; /* The error reply without its '-', or "" after a success. */
