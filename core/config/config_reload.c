@@ -25,6 +25,7 @@ static int reload_stage(struct reload *r, struct error *error)
 {
     struct config_change live[CONFIG_DEFS_MAX];
     size_t n_live = 0;
+    struct config_change own_limit = {0};
 
     const struct config_state *state = r->config->state;
 
@@ -46,12 +47,18 @@ static int reload_stage(struct reload *r, struct error *error)
              * exactly its example value, and must then count as set. */
             if (key->plugin != NULL && key->origin == CONFIG_FROM_DEFAULT)
                 key->origin = r->origins[r->n];
+            /* The file's database limits must fit its own limit, and not that of a CONFIG SET. */
+            if (config_is_clustered(r->config) && strcmp(key->name, "storage.max_memory") == 0) {
+                config_resolve(r->config, change);
+                own_limit = (struct config_change){key, change->value, key->loaded};
+            }
             mem_free(MEM_CONFIG, change->text);
             continue;
         }
         if (key->def.apply != NULL) live[n_live++] = *change;
         r->n++;
     }
+    if (own_limit.key != NULL) live[n_live++] = own_limit;
     return config_verify(r->config, live, n_live, error);
 }
 

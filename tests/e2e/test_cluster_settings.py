@@ -348,6 +348,15 @@ def test_the_waits_of_commands_without_a_majority_do_not_add_up(scene):
     assert all(wire.reply().startswith("CLUSTERDOWN") for wire in wires) and time.monotonic() - began < 15
 
 
+def test_commands_that_have_lowered_the_limits_do_not_make_the_file_invalid(scene):
+    cluster = Cluster(scene)
+    files = Files(cluster, *[limits(24, 16)] * 3).start_all()
+    assert ask(cluster.nodes[0], "CONFIG", "SET", "database.1.max_memory", "2MiB", "maxmemory", "12mb") == "OK"
+    files.reload(0, limits(24, 16) + policy("lru"))
+    assert values(cluster, "storage.max_memory") == {"12MiB", "24MiB"}
+    assert values(cluster, "database.1.max_memory") == {"2MiB"}
+
+
 def test_a_transaction_cannot_change_a_cluster_wide_setting(scene):
     cluster = Cluster(scene).start_all()
     replies = pipeline(cluster.nodes[0], [("MULTI",), ("CONFIG", "SET", POLICY, "lru"), ("PING",), ("EXEC",)])
