@@ -77,7 +77,7 @@ static bool is_of_database(const struct config_key *key)
     return strncmp(key->def.section, "database.", strlen("database.")) == 0;
 }
 
-/* limit_that_waits() returns storage.max_memory if the reload lowers it, and also changes a limit or
+/* limit_that_waits() returns storage.max_memory if the reload lowers it, and changes a limit or
  * a policy that needs an agreement. The lower limit alone could evict keys that must be kept. */
 static const struct config_key *limit_that_waits(const struct reload *r)
 {

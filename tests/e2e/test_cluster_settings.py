@@ -288,7 +288,8 @@ def test_a_lower_memory_limit_waits_for_the_database_limit_of_the_same_edit(scen
     for i in (1, 2):
         files.reload(i, limits(node_mib, 2))
     await_value(cluster, "storage.max_memory", f"{node_mib}MiB")
-    assert ask(cluster.nodes[0], "DBSIZE") == 400 and setting(cluster.nodes[0], "storage.max_memory")["origin"] == "file"
+    assert ask(cluster.nodes[0], "DBSIZE") == 400
+    assert setting(cluster.nodes[0], "storage.max_memory")["origin"] == "file"
 
 
 def test_a_higher_database_limit_waits_for_the_memory_limit_of_the_same_edit(scene):

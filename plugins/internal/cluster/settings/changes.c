@@ -52,7 +52,7 @@ static int try_and_change(struct settings *s, struct loom_slice changes, struct 
 {
     int rc = change_here(s, changes, local, true, error);
 
-    if (rc == 0 && (rc = settings_check_room(s, changes, error)) != 0)
+    if (rc == 0 && (rc = settings_check_capacity(s, changes, error)) != 0)
         error_wrap(error, "%s cannot apply it", s->server->config->node.id);
     if (rc == 0) rc = settings_ask(s, changes, error);
     if (rc == 0) rc = find_refusal(s, error);

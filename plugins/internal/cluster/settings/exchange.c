@@ -176,7 +176,7 @@ static void answer_peer(struct settings *s, const struct parsed_message *m)
     int rc = next.failed ? error_set(&error, LOOM_E_NOMEM, "out of memory")
                          : settings_apply(s, text_bytes(&next), none, true, &error);
 
-    if (rc == 0) rc = settings_check_room(s, changes, &error);
+    if (rc == 0) rc = settings_check_capacity(s, changes, &error);
     if (rc == 0) rc = settings_admit_change(s, changes, m->text, m->flags & IS_SOCKET_ONLY, &error);
     send_message(s, m->sender, MESSAGE_ANSWER, m->question, rc != 0 ? error.text : "", none);
     text_free(&next);

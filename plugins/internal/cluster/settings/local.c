@@ -325,7 +325,7 @@ static int64_t limit_bytes_of(const char *text)
     return (int64_t)value.as.integer;
 }
 
-int settings_check_room(struct settings *s, struct loom_slice changes, struct error *error)
+int settings_check_capacity(struct settings *s, struct loom_slice changes, struct error *error)
 {
     const struct pool *shared = store_pool_at(s->server->store, POOL_SHARED);
     bool lacks_edit = false, has_less = false;

@@ -116,10 +116,10 @@ bool settings_are_stored(const struct settings *s);
 /* settings_finish_reload() applies a lower storage.max_memory that a reload has held back, once the
  * cluster has adopted the limits and policies of this node's file. */
 void settings_finish_reload(struct settings *s);
-/* settings_check_room() refuses higher database limits from the files if they would make this node
- * evict other keys, while its own file lacks them and another voter has more memory. The same edit
- * has then probably raised storage.max_memory. */
-int settings_check_room(struct settings *s, struct loom_slice changes, struct error *error);
+/* settings_check_capacity() refuses higher database limits from the files if they would make this
+ * node evict other keys, while its own file lacks them and another voter has more memory. The same
+ * edit has then probably raised storage.max_memory. */
+int settings_check_capacity(struct settings *s, struct loom_slice changes, struct error *error);
 /* settings_admit_change() audits a command that another node has received from `client`, and checks
  * it against this node's server.admin_socket_only. */
 int settings_admit_change(struct settings *s, struct loom_slice changes, struct loom_slice client,
