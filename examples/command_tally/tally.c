@@ -15,8 +15,7 @@
 #include <string.h>
 
 struct settings {
-    /* This option affects the results of commands, so it must be the same on all nodes of a
-     * cluster. */
+    /* This option affects the results of commands, so it is cluster-wide. */
     uint32_t ceiling;
 };
 

@@ -397,6 +397,8 @@ def test_loomctl_config_shows_origins_and_edits(scene):
     file.write_text("[server]\nmax_clients = 100\n")
     node = scene.node(file, log__level="info", env={"LOOMCACHE_EVICTION_POLICY": "lru"})
     assert ask(node, "CONFIG", "SET", "maxmemory", "64mb") == "OK"
+    assert tool("config", port=node.port).splitlines()[0].split() == ["KEY", "SCOPE", "ORIGIN", "VALUE"]
+    assert "did you mean eviction.policy?" in tool("config", "set", "eviction.polcy", "lru", port=node.port, code=1)
     file.write_text("[server]\nmax_clients = 200\nbacklog = 7\n[eviction]\npolicy = fifo\n")
     shown = {row["key"]: (row["origin"], row["pending"], row["until"]) for row in rows(node, "config")}
     assert shown["server.max_clients"] == ("file", "200", "a reload")

@@ -167,7 +167,7 @@ def test_one_copy_of_three(scene):
     healthy(first)
     cluster.kill(2)
     assert finding(first, "node_unreachable")["node"] == "node-3"
-    assert finding(first, "copies_missing", "2 of 3 copies")["level"] == "warn"
+    assert finding(first, "copies_missing", "group 0 has only 2 of 3 copies")["level"] == "warn"
     cluster.kill(1)
     until(lambda: run("cluster", "recover", "--unsafe", "--yes", port=first.port).returncode == 0, "the recovery")
     first.ended()
@@ -184,11 +184,16 @@ def test_one_copy_of_three(scene):
 @pytest.mark.needs_wal
 def test_the_findings_of_all_members_and_a_member_that_does_not_answer(scene):
     cluster = Cluster(scene).start_all().calm()
-    first, second, _ = cluster.nodes
+    first, second, third = cluster.nodes
     with second.wire() as wire:
         wire.ask("CONFIG", "SET", "server.max_clients", 1)
         assert finding(first, "connections_full", "(on node-2)")["node"] == "node-2"
         assert not [one for one in findings(first, "LOCAL") if one["check"] == "connections_full"]
+        with third.wire() as other:
+            other.ask("CONFIG", "SET", "server.max_clients", 1)
+            until(lambda: run("doctor", port=first.port).stdout.count("server.max_clients") == 1 and re.search(
+                r"\(on node-[23], node-[23]\)\n", run("doctor", port=first.port).stdout), "one line for both members")
+            other.ask("CONFIG", "SET", "server.max_clients", 100)
         wire.ask("CONFIG", "SET", "server.max_clients", 100)
     cluster.pause(2)
     assert finding(first, "node_silent", "has not answered within 2 s")["node"] == "node-3"

@@ -153,7 +153,9 @@ def test_a_cluster_node_after_node(scene):
         done = swap_all(cluster, "exporter", "statsd")
         assert done.returncode == 0 and done.stdout.count("exporter statsd is running") == 3, done
         done = swap_all(cluster, "eviction", "arc")
-        assert done.returncode == 0 and done.stdout.count("eviction is arc") == 3, done
+        assert done.returncode == 0 and done.stdout.startswith("OK. The change applies to all members"), done
+        assert "restart" not in done.stdout, done
+        assert sum("plugin|swap eviction arc" in node.log() for node in cluster.nodes) == 1
         assert set(fill(wire, range(1000, 2000))) == {"OK"}
         until(lambda: wire.ask("DBSIZE") <= 500, "the limit to hold")
     for node in cluster.nodes:

@@ -118,7 +118,7 @@ const struct ctl_command ctl_commands[] = {
      SENDS("CONFIG", "REWRITE", "OK"), .examples = {"loomctl config rewrite"}},
     {COMMAND("plugins", "", 0, 0, list_plugins, "list the plugins with their options and counters"),
      .examples = {"loomctl plugins"}},
-    {COMMAND("plugin swap", "KIND NAME", 2, 2, plugin_run_swap, "replace a plugin on each node"),
+    {COMMAND("plugin swap", "KIND NAME", 2, 2, plugin_run_swap, "replace a plugin on all members"),
      .details = "KIND is eviction, discovery or exporter. An exporter starts beside the others. "
                 "To remove one, take it out of the setting exporter.plugins.",
      .choices = "eviction discovery exporter", .has_no_json = true,

@@ -44,13 +44,18 @@ static bool has_pending_value(const redisReply *setting)
 int config_show(struct link *link, const struct ctl_args *args, struct error *error)
 {
     static const struct text_table_column columns[] = {
-        {"key", COLUMN_TEXT, "name"},   {"value", COLUMN_TEXT, NULL},
-        {"scope", COLUMN_TEXT, NULL},   {"origin", COLUMN_TEXT, NULL},
+        {"key", COLUMN_TEXT, "name"},   {"scope", COLUMN_TEXT, NULL},
+        {"origin", COLUMN_TEXT, NULL},  {"value", COLUMN_TEXT, NULL},
         {"pending", COLUMN_TEXT, NULL}, {"until", COLUMN_TEXT, "pending_until"}};
     struct text_table table = TEXT_TABLE_OF(columns);
     redisReply *nodes = NULL;
+    bool has_pending = args->json;
     int rc = ask_settings(link, true, &nodes, error);
 
+    for (size_t i = 0; rc == 0 && i < settings_of_node(nodes, 0)->elements; i++)
+        has_pending |= has_pending_value(settings_of_node(nodes, 0)->element[i]);
+    /* Without the empty columns, a long value does not widen the other rows. */
+    if (!has_pending) table.n_columns -= 2;
     for (size_t i = 0; rc == 0 && i < settings_of_node(nodes, 0)->elements; i++) {
         const redisReply *setting = settings_of_node(nodes, 0)->element[i];
 
@@ -161,10 +166,11 @@ static int check_differences(const struct difference_table *d, struct error *err
                              PLAIN(140, link_text(d->nodes->element[i], "node")),
                              PLAIN(40, link_text(d->nodes->element[i], "failure")));
     if (d->n_serious == 0) return 0;
-    return error_set(error, LOOM_E_STATE,
-                     "settings differ: %zu should be the same on all members. They have the scope "
-                     "cluster or alike. Edit the files, and reload or restart the nodes",
-                     d->n_serious);
+    return error_set(
+        error, LOOM_E_STATE,
+        "settings differ: %zu should be the same on all members. See the rows whose "
+        "scope is \"cluster\" or \"alike\". Edit the files, and reload or restart the nodes",
+        d->n_serious);
 }
 
 int config_show_diff(struct link *link, const struct ctl_args *args, struct error *error)
@@ -214,17 +220,42 @@ static const char *describe_change(const redisReply *settings, const char *key)
     return "OK. The change lasts until a restart. To keep it, run: loomctl config rewrite";
 }
 
-int config_run_set(struct link *link, const struct ctl_args *args, struct error *error)
+const char *config_describe_change(struct link *link, const char *key)
 {
     redisReply *nodes = NULL;
-    int rc = link_run(link, WORDS("CONFIG", "SET", args->words[0], args->words[1]), error);
-
-    if (rc != 0) return rc;
     /* The user may lack the right to this command, and the change has happened anyway. */
     bool is_known = ask_settings(link, true, &nodes, &(struct error){0}) == 0;
+    const char *text = is_known ? describe_change(settings_of_node(nodes, 0), key) : "OK";
 
-    rc = print_done(args->json,
-                    is_known ? describe_change(settings_of_node(nodes, 0), args->words[0]) : "OK");
     freeReplyObject(nodes);
+    return text;
+}
+
+/* suggest_setting() replaces Redis' error for an unknown name if a setting has a similar name. */
+static void suggest_setting(struct link *link, const char *key, struct error *error)
+{
+    redisReply *nodes = NULL;
+    char best[160] = "";
+
+    if (ask_settings(link, true, &nodes, &(struct error){0}) == 0) {
+        for (size_t i = 0; i < settings_of_node(nodes, 0)->elements; i++) {
+            const redisReply *setting = settings_of_node(nodes, 0)->element[i];
+
+            bytes_suggest(key, PLAIN(160, link_text(setting, "name")), best, sizeof best);
+        }
+        if (*best != '\0')
+            error_set(error, error->code, "unknown setting %s%s%s%s",
+                      PLAIN(160, slice_of_text(key)), DID_YOU_MEAN(best));
+    }
+    freeReplyObject(nodes);
+}
+
+int config_run_set(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    int rc = link_run(link, WORDS("CONFIG", "SET", args->words[0], args->words[1]), error);
+
+    if (rc == 0) return print_done(args->json, config_describe_change(link, args->words[0]));
+    if (strstr(error->text, "ERR Unknown option") != NULL)
+        suggest_setting(link, args->words[0], error);
     return rc;
 }

@@ -1,6 +1,8 @@
 /* This file implements `loomctl doctor`, which prints the findings of LOOM.DOCTOR. */
 #include "tools/loomctl/commands.h"
 
+#include <string.h>
+
 #include "tools/loomctl/print.h"
 
 json_t *doctor_finding_json(const redisReply *finding)
@@ -15,6 +17,44 @@ void doctor_print_finding(const redisReply *finding)
 {
     printf("%-5s %s\n", PLAIN(16, link_text(finding, "level")),
            PLAIN(1200, link_text(finding, "text")));
+}
+
+/* shared_text() returns the text of a finding without its ending " (on NODE)". The result is empty
+ * if the text has another ending. */
+static struct loom_slice shared_text(const redisReply *finding)
+{
+    struct loom_slice text = link_text(finding, "text");
+    char ending[160];
+    size_t n =
+        (size_t)snprintf(ending, sizeof ending, " (on %s)", PLAIN(140, link_text(finding, "node")));
+    bool has_ending = text.len > n && memcmp(text.data + text.len - n, ending, n) == 0;
+
+    return slice_of(text.data, has_ending ? text.len - n : 0);
+}
+
+static bool is_same_finding(const redisReply *a, const redisReply *b)
+{
+    return shared_text(a).len > 0 && slice_equal(shared_text(a), shared_text(b)) &&
+           slice_equal(link_text(a, "level"), link_text(b, "level"));
+}
+
+/* print_merged() prints a finding that several members have once, with all their names. */
+static void print_merged(const redisReply *list, size_t at)
+{
+    const redisReply *finding = list->element[at];
+
+    if (shared_text(finding).len == 0) {
+        doctor_print_finding(finding);
+        return;
+    }
+    for (size_t i = 0; i < at; i++)
+        if (is_same_finding(finding, list->element[i])) return;
+    printf("%-5s %s (on ", PLAIN(16, link_text(finding, "level")),
+           PLAIN(1200, shared_text(finding)));
+    for (size_t i = at; i < list->elements; i++)
+        if (is_same_finding(finding, list->element[i]))
+            printf("%s%s", i > at ? ", " : "", PLAIN(140, link_text(list->element[i], "node")));
+    puts(")");
 }
 
 /* print_healthy() also shows the size of a cluster, unless the user may not ask for it. */
@@ -52,7 +92,7 @@ int doctor_run(struct link *link, const struct ctl_args *args, struct error *err
         n_bad += slice_is(link_text(list->element[i], "level"), "bad");
         n_warnings += slice_is(link_text(list->element[i], "level"), "warn");
         if (args->json) print_json(doctor_finding_json(list->element[i]));
-        else doctor_print_finding(list->element[i]);
+        else print_merged(list, i);
     }
     freeReplyObject(list);
     if (rc != 0 || n_bad + n_warnings > 0) {

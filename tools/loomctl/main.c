@@ -11,6 +11,7 @@
 
 static int print_failure(const struct error *error)
 {
+    fflush(stdout); /* If both streams go to one pipe, the error must follow the output. */
     fprintf(stderr, "loomctl: %s\n", error->text);
     return error->code == LOOM_E_CONFIG ? CTL_USAGE : CTL_FAILED;
 }

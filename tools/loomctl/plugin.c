@@ -13,7 +13,7 @@
 #define NAME_BYTES_MAX 20u /* The name is also the prefix of the plugin's commands. */
 #define EXAMPLE_BYTES_MAX 16384u
 #define POLL_INTERVAL_US 100000u
-#define SWAP_POLLS_MAX 6000u /* The swap may take ten minutes per node. */
+#define SWAP_POLLS_MAX 6000u /* The swap may take ten minutes. */
 
 /* ---- new ------------------------------------------------------------------------------------- */
 
@@ -128,11 +128,12 @@ int plugin_run_new(struct link *link, const struct ctl_args *args, struct error 
 
 /* ---- swap ------------------------------------------------------------------------------------ */
 
-static int swap_at_node(struct link *link, const struct ctl_args *args, struct error *error)
+/* swap_policy() sends one command, because the policy is cluster-wide. It then waits until the node
+ * has moved its keys to the new policy. */
+static int swap_policy(struct link *link, const char *name, struct error *error)
 {
-    bool is_policy = strcasecmp(args->words[0], "eviction") == 0;
-    uint64_t left = is_policy; /* Any other plugin has started when the node replies. */
-    int rc = link_run(link, WORDS("PLUGIN", "SWAP", args->words[0], args->words[1]), error);
+    uint64_t left = 1;
+    int rc = link_run(link, WORDS("PLUGIN", "SWAP", "eviction", name), error);
 
     for (uint32_t n = 0; rc == 0 && left > 0; n++) {
         if (n == SWAP_POLLS_MAX)
@@ -142,6 +143,14 @@ static int swap_at_node(struct link *link, const struct ctl_args *args, struct e
         if (rc == 0 && left > 0 && n % 10 == 9)
             fprintf(stderr, "%s: %" PRIu64 " entries left to move\n", link->where, left);
     }
+    if (rc == 0) puts(config_describe_change(link, "eviction.policy"));
+    return rc;
+}
+
+static int swap_at_node(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    int rc = link_run(link, WORDS("PLUGIN", "SWAP", args->words[0], args->words[1]), error);
+
     if (rc == 0 && strcasecmp(args->words[0], "exporter") == 0)
         printf("%s: exporter %s is running\n", link->where, args->words[1]);
     else if (rc == 0) printf("%s: %s is %s\n", link->where, args->words[0], args->words[1]);
@@ -167,6 +176,8 @@ static int swap_at_member(const redisReply *member, const struct ctl_args *args,
 
 int plugin_run_swap(struct link *link, const struct ctl_args *args, struct error *error)
 {
+    if (strcasecmp(args->words[0], "eviction") == 0)
+        return swap_policy(link, args->words[1], error);
     redisReply *members = NULL;
     int rc = link_ask(link, WORDS("LOOM.CLUSTER", "MEMBERS"), &members, error);
     bool is_cluster = rc == 0 && members->type == REDIS_REPLY_ARRAY && members->elements > 1;
@@ -179,7 +190,7 @@ int plugin_run_swap(struct link *link, const struct ctl_args *args, struct error
     }
     freeReplyObject(members);
     if (rc == 0)
-        puts("The swap lasts until a restart. To keep it, edit the configuration file or run: "
-             "loomctl config rewrite");
+        printf("The swap lasts until a restart. To keep it, run%s: loomctl config rewrite\n",
+               is_cluster ? " for each member" : "");
     return rc;
 }

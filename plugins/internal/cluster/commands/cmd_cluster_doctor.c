@@ -12,6 +12,7 @@
 #include "plugins/internal/cluster/membership/membership.h"
 
 #define LAG_MANY 10000u
+#define SUBJECT_BYTES 64
 
 /* A busy machine can be silent for a moment, and a node that restarts is refused once. */
 #define LASTS_MS 2000u
@@ -260,6 +261,17 @@ static void count_problem(struct group_problem *problem, uint32_t group)
     if (problem->n++ == 0) problem->first = group;
 }
 
+/* groups_have() writes the subject and the verb of a finding, and returns ret. */
+static const char *groups_have(struct group_problem problem, char ret[SUBJECT_BYTES])
+{
+    if (problem.n == 1) snprintf(ret, SUBJECT_BYTES, "group %u has", problem.first);
+    else
+        snprintf(ret, SUBJECT_BYTES, "%u groups, such as group %u, have", problem.n, problem.first);
+    return ret;
+}
+
+#define GROUPS_HAVE(problem) groups_have(problem, (char[SUBJECT_BYTES]){0})
+
 static uint32_t reachable_voters(const struct topology *t, const struct cluster_group *g)
 {
     uint32_t n = 0;
@@ -283,9 +295,9 @@ static void diagnose_unavailable(struct diagnosis *d)
     }
     if (lost.n == 0) return;
     d->report(d, FINDING_BAD, "",
-              "groups unavailable: %u groups have no reachable leader or majority (the first is "
-              "group %u), so their keys cannot be accessed. Start or reconnect the missing nodes",
-              lost.n, lost.first);
+              "groups unavailable: %s no reachable leader or majority, so %s keys cannot be "
+              "accessed. Start or reconnect the missing nodes",
+              GROUPS_HAVE(lost), lost.n == 1 ? "its" : "their");
     if (t->view.formed && !t->view.is_cache)
         d->report(d, FINDING_NOTE, "",
                   "if every replica of a group is permanently lost, restore a backup, or restart "
@@ -309,10 +321,10 @@ static void diagnose_copies(struct diagnosis *d)
     }
     if (lacking.n > 0)
         d->report(d, least > 1 ? FINDING_WARN : FINDING_BAD, "",
-                  "copies missing: %u groups (the first is group %u) have as few as %u of %u "
-                  "copies. Start the missing nodes, add nodes, or accept fewer copies with loomctl "
-                  "cluster replicas",
-                  lacking.n, lacking.first, least, t->view.replicas);
+                  "copies missing: %s %s %u of %u copies. Start the missing nodes, add nodes, or "
+                  "accept fewer copies with loomctl cluster replicas",
+                  GROUPS_HAVE(lacking), lacking.n == 1 ? "only" : "as few as", least,
+                  t->view.replicas);
 }
 
 static void diagnose_tolerance(struct diagnosis *d)
@@ -334,15 +346,17 @@ static void diagnose_tolerance(struct diagnosis *d)
         if (g->n_voters == 2) count_problem(&two_voters, g->group);
     }
     if (bare_majority.n > 0)
-        d->report(d, FINDING_WARN, "",
-                  "no fault tolerance: %u groups (the first is group %u) have only a bare majority "
-                  "reachable. One more failure makes them unavailable. Start the missing nodes",
-                  bare_majority.n, bare_majority.first);
+        d->report(
+            d, FINDING_WARN, "",
+            "no fault tolerance: %s only a bare majority, and cannot survive another failure. "
+            "Start the missing nodes",
+            GROUPS_HAVE(bare_majority));
     if (two_voters.n > 0)
-        d->report(d, FINDING_WARN, "",
-                  "no fault tolerance: %u groups (the first is group %u) have two voters, and "
-                  "become unavailable if either fails. Use three nodes and three replicas",
-                  two_voters.n, two_voters.first);
+        d->report(
+            d, FINDING_WARN, "",
+            "no fault tolerance: %s two voters, and cannot survive the failure of either. Use "
+            "three nodes and three replicas",
+            GROUPS_HAVE(two_voters));
 }
 
 /* ---- the comparison of replicas -------------------------------------------------------------- */
