@@ -103,6 +103,12 @@ def test_cluster_under_load(scene):
         browser.go("overview")
         browser.see(".banner", "they cover 2 of 3 nodes")
         browser.see(".tile", "partial")
+        with cluster.nodes[0].wire() as first, cluster.nodes[1].wire() as second:
+            for wire in first, second:
+                assert wire.ask("CONFIG", "SET", "server.max_clients", 1) == "OK"
+            browser.see("[data-card=doctor] li", "(on node-1, node-2)")
+            for wire in first, second:
+                assert wire.ask("CONFIG", "SET", "server.max_clients", 100) == "OK"
         assert set(browser.texts("[data-card=nodes] tr:has(.badge.bad) td.number")) == {"–"}
         browser.go("overview?node=node-3")
         browser.see("[data-state=silent]", "node-3")

@@ -122,6 +122,8 @@ static void check_pool(struct diagnosis *d, const struct pool *pool, bool is_onl
     /* The last write that fits leaves a little space. */
     bool is_full = pool_is_full(pool) || refused.growth > 0;
 
+    /* Rounding must not turn "nearly full" into 100 %. */
+    if (!is_full && share > 0.99) share = 0.99;
     if (pool->index != POOL_SHARED) {
         snprintf(name, sizeof name, "database %u has", pool->index - 1);
         snprintf(setting, sizeof setting, "database.%u.max_memory", pool->index - 1);

@@ -164,9 +164,24 @@ function finding({ level, text }) {
       : format.capitalized(text)));
 }
 
+// A finding that several nodes have is listed once, with all their names.
+function merged(findings) {
+  const byText = new Map();
+
+  for (const { level, node, text } of findings) {
+    const ending = ` (on ${node})`;
+    const shared = text.endsWith(ending) ? text.slice(0, -ending.length) : text;
+
+    if (!byText.has(level + shared)) byText.set(level + shared, { level, shared, nodes: [] });
+    if (shared !== text) byText.get(level + shared).nodes.push(node);
+  }
+  return [...byText.values()].map(({ level, shared, nodes }) =>
+    ({ level, text: nodes.length > 0 ? `${shared} (on ${nodes.sort().join(", ")})` : shared }));
+}
+
 function doctorCard(doctor) {
   const bySeverity = (a, b) => LEVELS.indexOf(a.level) - LEVELS.indexOf(b.level);
-  const findings = [...doctor.data?.findings ?? []].sort(bySeverity);
+  const findings = merged(doctor.data?.findings ?? []).sort(bySeverity);
 
   return card({ title: "Doctor", name: "doctor", tone: findings[0]?.level },
     loaded(doctor, () => h("ul.findings", findings.map(finding))));

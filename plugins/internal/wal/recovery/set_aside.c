@@ -94,7 +94,7 @@ int set_aside_if_requested(const struct replica *r, struct error *error)
     if (rc != 0) return set_aside_failed(r, rc, error);
     LOG_WARN("replica",
              "starting as a new node: the previous data is in %s/" SET_ASIDE_DIR
-             ". Keep that directory until loomctl cluster doctor reports no problem",
+             ". Keep that directory until loomctl doctor reports no problem",
              r->dir);
     return 0;
 }
