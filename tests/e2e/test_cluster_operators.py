@@ -174,7 +174,8 @@ def dead(node):
     """Checks the report of one surviving node of three, which has no majority but may still consider itself leader."""
     until(lambda: picture(node).get("down") == "!" * 16, "all groups to stand still")
     report = ctl(node, "cluster", "doctor", code=1)[0]
-    assert "bad   groups unavailable: 16 groups, such as group 0, have no reachable leader or majority" in report, report
+    assert "bad   groups unavailable: 16 groups, such as group 0, have no reachable leader" in report, report
+    assert "loomctl cluster recover --unsafe" in report, report
 
 
 # ---- metrics and INFO ----

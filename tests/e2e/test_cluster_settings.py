@@ -129,6 +129,8 @@ def test_a_member_that_was_down_has_the_value_before_it_serves(scene, make):
         balanced(cluster)
     cluster.stop(2)
     until(lambda: ask(cluster.nodes[0], "CONFIG", "SET", POLICY, "sieve") == "OK", "the change", 30)
+    promise = tool("config", "set", POLICY, "sieve", port=cluster.ports[0])
+    assert ("until all of them have stopped" in promise) == (make is cache_cluster), promise
     files.start(2)
     cluster.ready()
     assert values(cluster, POLICY) == {"sieve"}

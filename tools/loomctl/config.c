@@ -209,9 +209,15 @@ static const char *describe_change(const redisReply *settings, const char *key)
 {
     const redisReply *setting = setting_named(settings, slice_of_text(key));
     const redisReply *cluster = setting_named(settings, slice_of_text("cluster.enabled"));
+    const redisReply *mode = setting_named(settings, slice_of_text("cluster.mode"));
 
     if (setting == NULL) return "OK";
-    if (slice_begins(link_text(setting, "origin"), "CONFIG SET at "))
+    bool is_agreed = slice_begins(link_text(setting, "origin"), "CONFIG SET at ");
+
+    if (is_agreed && mode != NULL && slice_is(link_text(mode, "value"), "cache"))
+        return "OK. The change applies to all members. It lasts until all of them have stopped, or "
+               "until the setting changes in a majority of their files.";
+    if (is_agreed)
         return "OK. The change applies to all members, also to those that are down. It lasts "
                "until the setting changes in a majority of their files.";
     if (cluster != NULL && slice_is(link_text(cluster, "value"), "true"))

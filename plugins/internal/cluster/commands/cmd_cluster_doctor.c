@@ -300,9 +300,10 @@ static void diagnose_unavailable(struct diagnosis *d)
               GROUPS_HAVE(lost), lost.n == 1 ? "its" : "their");
     if (t->view.formed && !t->view.is_cache)
         d->report(d, FINDING_NOTE, "",
-                  "if every replica of a group is permanently lost, restore a backup, or restart "
-                  "the group without keys: loomctl cluster restart-lost --unsafe. Do neither if a "
-                  "node can return with its data");
+                  "if a majority is permanently lost, continue with a survivor: loomctl cluster "
+                  "recover --unsafe. If every replica of a group is lost, restore a backup, or "
+                  "restart the group without keys: loomctl cluster restart-lost --unsafe. Do none "
+                  "of this if a node can return with its data");
 }
 
 static void diagnose_copies(struct diagnosis *d)
