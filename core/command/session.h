@@ -72,9 +72,8 @@ struct session {
     bool is_unblocking; /* True while the command of a blocked client runs again. */
     /* True if the client has requested the slot map, for example, so it can handle -MOVED. */
     bool cluster_client;
-    bool
-        needs_forwarding; /* True if the client cannot follow -MOVED, whatever cluster.routing is. */
-    bool readonly;        /* True after READONLY: the client accepts stale reads from a follower. */
+    bool needs_forwarding; /* True if cluster.routing = redirect does not apply to the client. */
+    bool readonly; /* True after READONLY: the client accepts stale reads from a follower. */
     /* True if the last request takes several steps, so later commands must wait for it. */
     bool in_steps;
     uint8_t waiting; /* A value of enum session_waiting. */

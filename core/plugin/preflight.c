@@ -10,6 +10,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "core/base/hash.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
 
@@ -78,8 +79,8 @@ static int report_failure(const struct plugin *plugin, const char *output, struc
                      plugin_kind_noun(plugin->kind), plugin->name, shown);
 }
 
-int preflight_run(const struct plugin *plugin, const struct option_setting *settings,
-                  size_t n_settings, struct error *error)
+static int run_program(const struct plugin *plugin, const struct option_setting *settings,
+                       size_t n_settings, struct error *error)
 {
     char program[PATH_MAX], output[OUTPUT_BYTES];
     /* Settings are passed in the environment instead of as arguments, because they may be
@@ -115,4 +116,20 @@ int preflight_run(const struct plugin *plugin, const struct option_setting *sett
     mem_free(MEM_CONFIG, variables);
     if (rc != 0) return error_set(error, LOOM_E_IO, "cannot run %.200s: %s", program, strerror(rc));
     return await_program(pid, fd, output) == 0 ? 0 : report_failure(plugin, output, error);
+}
+
+int preflight_run(const struct plugin *plugin, const struct option_setting *settings,
+                  size_t n_settings, struct error *error)
+{
+    uint64_t digest = 1;
+
+    for (size_t i = 0; i < n_settings; i++)
+        digest = hash_key(settings[i].value, strlen(settings[i].value), 0,
+                          hash_key(settings[i].key, strlen(settings[i].key), 0, digest));
+    /* A cluster tries a policy several times before it applies it. */
+    if (plugin->kind == PLUGIN_EVICTION && plugin->passed_digest == digest) return 0;
+    int rc = run_program(plugin, settings, n_settings, error);
+
+    if (rc == 0) ((struct plugin *)(uintptr_t)plugin)->passed_digest = digest;
+    return rc;
 }

@@ -160,7 +160,8 @@ static int server_apply(void *server, const struct config_key *key, struct error
 
     audit_report(
         server, &(struct audit_event){AUDIT_CONFIG, .outcome = rc == 0 ? AUDIT_DONE : AUDIT_FAILED},
-        "%s = %s", key->name, key->def.secret && *key->text != '\0' ? "***" : MASKED(key->text));
+        "%s = %s%s", key->name, key->def.secret && *key->text != '\0' ? "***" : MASKED(key->text),
+        error == NULL ? ", by a rollback" : "");
     return rc;
 }
 

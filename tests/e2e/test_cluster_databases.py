@@ -121,7 +121,7 @@ def test_transactions_with_16_groups(scene):
             check_by_group(wire)
             check_watch(wire, other)
             check_blocking_pop(wire, other)
-            assert wire.ask("FLUSHDB") == "OK"
+            assert wire.ask("FLUSHDB") == wire.ask("CONFIG", "SET", "cluster.exec_by_group", "false") == "OK"
         with in_db(node, 5) as wire:
             wire.ask("CLUSTER", "SLOTS")
             assert wire.ask("MGET", "a", "b") == [b"1", b"2"], "an unsharded database is never redirected"

@@ -294,3 +294,13 @@ def a_silent_peer_shows(cluster, wire):
     finally:
         cluster.resume(2)
     until(lambda: node.metrics()["loomcache_raft_replication_lag" + peer] == 0, "it to catch up")
+
+
+@pytest.mark.elections
+def test_a_leader_that_has_lost_its_majority_is_not_shown_as_one(scene):
+    cluster = Cluster(scene).start_all().calm()
+    leader, = cluster.status(0)["leaders"]
+    survivor = next(i for i in range(3) if cluster.name(i) == leader)
+    for i in {0, 1, 2} - {survivor}:
+        cluster.kill(i)
+    until(lambda: cluster.status(survivor)["leaders"] != [leader], "the node to step down")

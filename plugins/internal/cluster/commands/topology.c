@@ -51,6 +51,12 @@ struct topology *topology_new(struct cluster *cluster)
     t->n_nodes = cluster_nodes(cluster, t->nodes, CLUSTER_NODES_MAX);
     t->n_groups = cluster_data_groups(cluster, t->groups);
     cluster_group(cluster, t->view.membership_id, &t->membership_group);
+    /* A node that has stepped down remains the last known leader until it learns of the next. */
+    for (uint32_t i = 0; i <= t->n_groups && !t->view.quorum; i++) {
+        struct cluster_group *group = i < t->n_groups ? &t->groups[i] : &t->membership_group;
+
+        if (group->leader == cluster_self(cluster) && !group->leads) group->leader = 0;
+    }
     topology_choose(t);
     return t;
 }

@@ -159,27 +159,40 @@ int settings_receive(void *settings, struct loom_slice payload)
     return 0;
 }
 
-static void answer_peer(struct settings *s, const struct parsed_message *m)
+static int try_changes(struct settings *s, const struct parsed_message *m, struct error *error)
 {
-    struct loom_slice changes = m->lists[LIST_CHANGES], none = slice_of("", 0);
-    struct error error = {0};
+    struct loom_slice changes = m->lists[LIST_CHANGES];
     struct text next = {0};
 
-    settings_read_files(s);
-    settings_settle(s, true);
-    if (changes.len == 0) {
-        send_message(s, m->sender, MESSAGE_ANSWER, m->question, s->problem, none);
-        return;
-    }
     text_add_bytes(&next, text_bytes(&s->agreed).data, s->agreed.used);
     setting_list_stamp(&next, changes, 0, m->sender);
-    int rc = next.failed ? error_set(&error, LOOM_E_NOMEM, "out of memory")
-                         : settings_apply(s, text_bytes(&next), none, true, &error);
+    int rc = next.failed ? error_set(error, LOOM_E_NOMEM, "out of memory")
+                         : settings_apply(s, text_bytes(&next), slice_of("", 0), true, error);
 
-    if (rc == 0) rc = settings_check_capacity(s, changes, &error);
-    if (rc == 0) rc = settings_admit_change(s, changes, m->text, m->flags & IS_SOCKET_ONLY, &error);
-    send_message(s, m->sender, MESSAGE_ANSWER, m->question, rc != 0 ? error.text : "", none);
+    if (rc == 0) rc = settings_check_capacity(s, changes, error);
+    if (rc == 0) rc = settings_admit_change(s, changes, m->text, m->flags & IS_SOCKET_ONLY, error);
     text_free(&next);
+    return rc;
+}
+
+/* A repeated question gets the same answer, because the repetitions of a slow one would pile up. */
+static void answer_peer(struct settings *s, struct settings_peer *peer,
+                        const struct parsed_message *m)
+{
+    struct error error;
+
+    if (peer->asked != m->question) {
+        settings_read_files(s);
+        settings_settle(s, true);
+        const char *refusal = m->lists[LIST_CHANGES].len == 0  ? s->problem
+                              : try_changes(s, m, &error) != 0 ? error.text
+                                                               : "";
+
+        snprintf(peer->own_refusal, sizeof peer->own_refusal, "%.*s",
+                 (int)sizeof peer->own_refusal - 1, refusal);
+        peer->asked = m->question;
+    }
+    send_message(s, m->sender, MESSAGE_ANSWER, m->question, peer->own_refusal, slice_of("", 0));
 }
 
 static void handle_message(struct settings *s, struct settings_peer *peer,
@@ -201,7 +214,7 @@ static void handle_message(struct settings *s, struct settings_peer *peer,
         if (a->id == peer->id) *a = (struct settings_absent){.files = a->files};
     settings_adopt(s, &merged);
     if (!peer->has_reported) return;
-    if (m->kind == MESSAGE_QUESTION) answer_peer(s, m);
+    if (m->kind == MESSAGE_QUESTION) answer_peer(s, peer, m);
     if (m->kind != MESSAGE_ANSWER) return;
     peer->answered = m->question;
     peer->has_stored = m->flags & HAS_STORED;

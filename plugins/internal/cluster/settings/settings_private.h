@@ -29,6 +29,9 @@ struct settings_peer {
     uint64_t answered;
     bool has_stored;
     char refusal[SETTINGS_REASON_BYTES];
+    /* The last of its questions that this node has answered, and the text of that answer. */
+    uint64_t asked;
+    char own_refusal[SETTINGS_REASON_BYTES];
 };
 
 struct settings_message {
