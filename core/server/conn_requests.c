@@ -18,6 +18,28 @@
 
 #define ROUNDS_MAX 1024
 
+/* count_request() updates the command statistics for a completed request, even if its client has
+ * disconnected. */
+static void count_request(struct loop *loop, struct pending_reply *request)
+{
+    struct conn_requests *t = request->owner;
+    const struct reply reply = pending_reply_peek(request);
+    const struct call call = {.command = request->command,
+                              .executor = &loop->executor,
+                              .session = t != NULL ? &t->conn->session : NULL,
+                              .argc = request->argc,
+                              .argv = request->argv,
+                              .now_ms = loop->now_ms,
+                              .detached = t == NULL};
+    uint64_t outer_ns = loop->executor.waited_ns;
+    /* An internal command has no time of arrival. */
+    uint64_t ns = request->received_ns != 0 ? clock_monotonic_ns() - request->received_ns : 0;
+
+    loop->executor.waited_ns = ns > request->took_ns ? ns - request->took_ns : 0;
+    stats_count_reply(&call, request->transaction, &reply, request->took_ns);
+    loop->executor.waited_ns = outer_ns;
+}
+
 /* ---- reviewing replies ----------------------------------------------------------------------- */
 
 /* A filter can review the reply of a command before it is sent (review() in filter.h). It
@@ -53,6 +75,7 @@ static void review_begin(struct conn_requests *t, const struct call *call, struc
     }
     request->reviewed = copy;
     copy->submitted_ms = clock_boot_ms();
+    copy->is_uncounted = false;
     copy->may_retry = call->review & REVIEW_MAY_RETRY;
     t->n_retryable += copy->may_retry;
     t->bytes += copy->bytes;
@@ -104,6 +127,8 @@ static bool review_request(struct conn_requests *t, struct pending_reply *reques
         suspend_begin(t, SUSPEND_CONDITION);
         return false;
     }
+    if (copy->is_uncounted) count_request(loop, request);
+    stats_count_if_error(&loop->executor, NULL, to, before);
     if (request->silent) reply_rewind(to, before);
     request->silent |= result != REVIEW_SEND;
     request->reviewed = NULL;
@@ -253,28 +278,6 @@ static bool is_would_block(struct pending_reply *request)
            pending_reply_starts_with(request, BLOCKING_MARK);
 }
 
-/* count_request() updates the command statistics for a completed request, even if its client has
- * disconnected. */
-static void count_request(struct loop *loop, struct pending_reply *request)
-{
-    struct conn_requests *t = request->owner;
-    const struct reply reply = pending_reply_peek(request);
-    const struct call call = {.command = request->command,
-                              .executor = &loop->executor,
-                              .session = t != NULL ? &t->conn->session : NULL,
-                              .argc = request->argc,
-                              .argv = request->argv,
-                              .now_ms = loop->now_ms,
-                              .detached = t == NULL};
-    uint64_t outer_ns = loop->executor.waited_ns;
-    /* An internal command has no time of arrival. */
-    uint64_t ns = request->received_ns != 0 ? clock_monotonic_ns() - request->received_ns : 0;
-
-    loop->executor.waited_ns = ns > request->took_ns ? ns - request->took_ns : 0;
-    stats_count_reply(&call, request->transaction, &reply, request->took_ns);
-    loop->executor.waited_ns = outer_ns;
-}
-
 static void release_request(const struct loop *loop, struct pending_reply *request)
 {
     if (request->queue != NULL) loop->server->request_ops->free(request);
@@ -288,8 +291,13 @@ void requests_done(struct loop *loop, struct pending_reply *request)
         release_request(loop, request);
         return;
     }
-    if (request->command != NULL && !is_would_block(request) && !review_is_retry(request))
-        count_request(loop, request);
+    bool has_run =
+        request->command != NULL && !is_would_block(request) && !review_is_retry(request);
+
+    /* The latency includes the time for which a review delays the reply. */
+    if (has_run && request->owner != NULL && request->reviewed != NULL)
+        request->reviewed->is_uncounted = true;
+    else if (has_run) count_request(loop, request);
     else if (request->owner == NULL && request->client_wait_id != 0 &&
              !(request->client_wait_id & BLOCKING_RETRY))
         blocked_unwait(loop, request->client_wait_id, request->db, request->argc, request->argv);
@@ -371,6 +379,9 @@ static bool abandon(struct conn_requests *t, struct pending_reply **at)
     struct pending_reply *error = timeout_reply(t->conn->loop, request);
 
     if (error == NULL) return false;
+    const struct reply reply = pending_reply_peek(error);
+
+    stats_count_if_error(&t->conn->loop->executor, NULL, &reply, reply.start);
     if (t->conn->priority != NULL) priority_client_answered(t->conn, request);
     error->owner = t;
     error->reviewed = request->reviewed;
@@ -711,6 +722,8 @@ void requests_drop(struct conn *conn)
     suspend_remove(t);
     for (struct pending_reply *request = t->first, *next; request != NULL; request = next) {
         next = request->conn_next;
+        if (request->reviewed != NULL && request->reviewed->is_uncounted)
+            count_request(conn->loop, request);
         if (request->reviewed != NULL) held_free(request->reviewed);
         if (request->done) release_request(conn->loop, request);
         else request->owner = NULL;

@@ -18,8 +18,9 @@ struct held {
     struct blob **blobs; /* The blobs of large arguments, or NULL if there are none. */
     size_t bytes;
     uint64_t received_ns;  /* The arrival of the command. */
-    uint64_t submitted_ms; /* This member and the next are only for reviewed replies. */
+    uint64_t submitted_ms; /* This member and the next two are only for reviewed replies. */
     bool may_retry;
+    bool is_uncounted; /* The command has run, and enters the statistics after its review. */
     struct loom_slice argv[];
 };
 /* The first two functions return NULL if memory ran out. */

@@ -16,6 +16,7 @@ from kit.durable import Durable, ask_all, save
 from kit.loomctl import ctl, rows, run
 from kit.preload import preloaded
 from kit.scene import free_port
+from kit.source_table import UPSERT, Table, clustered, durable
 from kit.traffic import Traffic
 from kit.until import until
 from kit.wire import command
@@ -128,6 +129,21 @@ def test_a_paused_write_counts_as_latency(scene):
     with scene.node().wire() as wire:
         assert ask_all(wire, [("CLIENT", "PAUSE", 600, "WRITE"), ("SET", "a", 1)]) == ["OK", "OK"]
         assert percentile_us(wire, "set") >= 300_000
+
+
+@pytest.mark.slow
+@pytest.mark.needs_wal
+@pytest.mark.parametrize("kind", [durable, clustered])
+def test_write_through_counts_in_the_latency_and_the_errors(scene, kind):
+    table = Table(scene)
+    store = UPSERT.format("$2 || pg_sleep(0.3)::text", "$3")
+    node = kind(scene, **table.section(write="through", store=store))[0]
+    with node.wire() as wire:
+        assert ask_all(wire, [("SET", "t:a", 1), ("MULTI",), ("APPEND", "t:a", 1), ("EXEC",)])[-1] == [2]
+        assert min(percentile_us(wire, name) for name in ("set", "append")) >= 250_000
+        assert wire.ask("SET", "t:a", "bad").startswith("IOERR")
+        info = wire.ask("INFO", "errorstats", "commandstats").decode()
+        assert "errorstat_IOERR:count=1\r" in info and "cmdstat_set:calls=2," in info, info
 
 
 # --- members and copies ---
