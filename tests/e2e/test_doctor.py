@@ -238,23 +238,42 @@ def test_a_cache_cluster_that_cannot_lose_a_node_yet(scene):
 
 # --- progress ---
 
+def needing_a_snapshot(scene, env, n_keys=10, **options):
+    """Returns a cluster whose third node is paused, and needs a snapshot of 100 kB per key from the first."""
+    cluster = Cluster(scene, snapshot__wal_size="1MiB", cluster__election_timeout="1s", persistence__sync="interval",
+                      **options)
+    for i in range(3):
+        cluster.start(i, env=env if i == 2 else None)
+    lead(cluster.ready().calm(), 0)
+    cluster.pause(2)
+    finding(cluster.nodes[0], "node_unreachable", "node-3")
+    for node in 2 * cluster.nodes[:2]:
+        with node.wire(limit_s=60) as wire:
+            ask_all(wire, [("SET", i % n_keys, os.urandom(100_000)) for i in range(40)])
+            save(wire)
+    return cluster
+
+
+@pytest.mark.slow
+@pytest.mark.needs_wal
+@pytest.mark.timeout(180)
+def test_a_transfer_that_keeps_starting_over(scene):
+    fails = scene.file("fails", "")
+    cluster = needing_a_snapshot(scene, preloaded(transfer_fails=fails), 40, cluster__transfer_rate="1MiB")
+    cluster.resume(2)
+    assert finding(cluster.nodes[0], "transfer_stalled", "to node-3 has broken off", limit_s=30)["level"] == "bad"
+    fails.unlink()
+    healthy(cluster.nodes[0])
+
+
 @pytest.mark.slow
 @pytest.mark.needs_wal
 @pytest.mark.timeout(180)
 def test_a_transfer_that_stands_at_0_percent(scene):
-    """The third node needs a snapshot after a pause, but cannot create the file for it."""
+    """The third node cannot create the file for the snapshot."""
     fails = scene.directory / "fails"
-    cluster = Cluster(scene, snapshot__wal_size="1MiB", cluster__election_timeout="1s", persistence__sync="interval")
-    for i in range(3):
-        cluster.start(i, env=preloaded(open_fails=fails) if i == 2 else None)
-    first = cluster.ready().calm().nodes[0]
-    lead(cluster, 0)
-    cluster.pause(2)
-    finding(first, "node_unreachable", "node-3")
-    for node in 2 * cluster.nodes[:2]:
-        with node.wire(limit_s=60) as wire:
-            ask_all(wire, [("SET", i % 10, os.urandom(100_000)) for i in range(40)])
-            save(wire)
+    cluster = needing_a_snapshot(scene, preloaded(open_fails=fails))
+    first = cluster.nodes[0]
     fails.touch()
     cluster.resume(2)
     stalled = finding(first, "transfer_stalled", "to node-3 has stood at 0 %", "Check the disks")

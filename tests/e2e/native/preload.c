@@ -9,6 +9,7 @@
  *   PRELOAD_REPLAY_HANGS While the file at this path exists, pread() of a WAL segment blocks beyond its first MiB.
  *   PRELOAD_OPEN_FAILS   While the file at this path exists, creating a file fails.
  *   PRELOAD_SNAPSHOT_HANGS  While the file at this path exists, creating a snapshot file blocks.
+ *   PRELOAD_TRANSFER_FAILS  While the file at this path exists, pwrite() of a received snapshot fails beyond 1 MiB.
  *   PRELOAD_UNIX_MS      The wall clock starts at this time and advances normally.
  *   PRELOAD_CLOCK_LINK   The target of the symbolic link at this path is a clock offset in milliseconds.
  */
@@ -48,15 +49,6 @@ int fsync(int fd)
     return ((int (*)(int))dlsym(RTLD_NEXT, "fsync"))(fd);
 }
 
-#define PWRITE(name)                                                                                                   \
-    ssize_t name(int fd, const void *from, size_t bytes, off_t at)                                                     \
-    {                                                                                                                  \
-        while (is_there("PRELOAD_WRITE_HANGS")) usleep(10000);                                                         \
-        return ((ssize_t(*)(int, const void *, size_t, off_t))dlsym(RTLD_NEXT, #name))(fd, from, bytes, at);           \
-    }
-PWRITE(pwrite)
-PWRITE(pwrite64)
-
 static bool name_contains(int fd, const char *part)
 {
     char link[32], path[4096] = "";
@@ -64,6 +56,19 @@ static bool name_contains(int fd, const char *part)
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     return readlink(link, path, sizeof path - 1) > 0 && path[0] == '/' && strstr(strrchr(path, '/'), part) != NULL;
 }
+
+#define PWRITE(name)                                                                                                   \
+    ssize_t name(int fd, const void *from, size_t bytes, off_t at)                                                     \
+    {                                                                                                                  \
+        while (is_there("PRELOAD_WRITE_HANGS")) usleep(10000);                                                         \
+        if (at >= 1 << 20 && is_there("PRELOAD_TRANSFER_FAILS") && name_contains(fd, "transfer-")) {                   \
+            errno = EIO;                                                                                               \
+            return -1;                                                                                                 \
+        }                                                                                                              \
+        return ((ssize_t(*)(int, const void *, size_t, off_t))dlsym(RTLD_NEXT, #name))(fd, from, bytes, at);           \
+    }
+PWRITE(pwrite)
+PWRITE(pwrite64)
 
 static bool read_hangs(int fd, off_t at)
 {

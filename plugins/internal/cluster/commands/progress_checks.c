@@ -8,6 +8,7 @@
 #define STALL_MS (TREND_SECONDS * 1000ull)
 /* A receiver reports no progress while it verifies and loads a snapshot. It is at least so fast. */
 #define LOAD_BYTES_PER_MS 5000u
+#define FAILURES_MANY 3u
 
 static const char *name_of_node(const struct topology *t, uint64_t id)
 {
@@ -21,6 +22,7 @@ static const char *name_of_node(const struct topology *t, uint64_t id)
 /* The transfers to one node. They run one at a time, so the others wait without a fault. */
 struct transfers {
     const struct cluster_install *first; /* The most advanced transfer, or NULL if there is none. */
+    const struct cluster_install *failing; /* A transfer that keeps starting over, or NULL. */
     uint64_t progress, all_bytes;
 };
 
@@ -31,6 +33,7 @@ static struct transfers transfers_to(uint64_t id, const struct cluster_install *
     for (const struct cluster_install *at = all; at < all + n; at++) {
         if (!at->sending || at->peer != id) continue;
         if (sum.first == NULL || at->done_bytes > sum.first->done_bytes) sum.first = at;
+        if (at->n_failures >= FAILURES_MANY) sum.failing = at;
         sum.progress += at->done_bytes + at->group;
         if (at->done_bytes == at->all_bytes) sum.all_bytes += at->all_bytes;
     }
@@ -64,6 +67,13 @@ void diagnose_transfers(struct diagnosis *d)
                       sum.first->group, d->server->config->node.id, node->name,
                       sum.first->done_bytes * 100 / (sum.first->all_bytes ?: 1), sum.first->phase,
                       ms / 1000);
+        else if (sum.failing != NULL)
+            d->report(
+                d, FINDING_BAD, node->name,
+                "transfer failing: the copy of group %u from %s to %s has broken off %u times. "
+                "Check the disks and the logs of both nodes, and the network",
+                sum.failing->group, d->server->config->node.id, node->name,
+                sum.failing->n_failures);
     }
 }
 

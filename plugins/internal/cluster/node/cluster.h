@@ -376,6 +376,8 @@ struct cluster_install {
     bool sending;
     const char *phase; /* Name of the current phase, in a word or two. */
     uint64_t done_bytes, all_bytes;
+    /* For a sender: the attempts that broke off, unless this one is further than all of them. */
+    uint32_t n_failures;
 };
 size_t cluster_installs(struct cluster *cluster, struct cluster_install *ret, size_t capacity);
 /* cluster_recover_unsafe() recovers from the permanent loss of a majority. This node continues

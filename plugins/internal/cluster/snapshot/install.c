@@ -133,11 +133,14 @@ size_t cluster_installs(struct cluster *c, struct cluster_install *ret, size_t c
         enum sending_state state = LOAD_RELAXED(s->state);
 
         if (state == SENDING_DONE) continue;
+        uint64_t acked = LOAD_RELAXED(s->acked);
+
         ret[n++] = (struct cluster_install){.group = s->group,
                                             .peer = s->peer->id,
                                             .sending = true,
                                             .phase = sending_states[state].name,
-                                            .done_bytes = LOAD_RELAXED(s->acked),
+                                            .n_failures = acked <= s->furthest ? s->n_failures : 0,
+                                            .done_bytes = acked,
                                             .all_bytes = LOAD_RELAXED(s->offer.file.file_bytes)};
     }
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX && n < capacity; i++) {

@@ -125,6 +125,10 @@ struct sending {
     int fd;
     /* Bytes sent and acknowledged. Other threads read them with relaxed atomics. */
     uint64_t sent, acked;
+    /* The number of attempts that broke off after data was sent, and the most bytes that one of
+     * them delivered. Protected by installs->lock. */
+    uint32_t n_failures;
+    uint64_t furthest;
     uint64_t touched_ms, pinned_ms, not_before_ms;
 };
 

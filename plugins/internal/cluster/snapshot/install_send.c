@@ -138,6 +138,12 @@ static void abort_transfer(struct installs *all, struct sending *s, uint64_t now
     close_file(all, s);
     pthread_mutex_lock(&all->lock);
     s->kept_index = 0;
+    if (s->state == SENDING_DONE) {
+        s->furthest = s->n_failures = 0;
+    } else if (s->state >= SENDING_CHUNKS) {
+        s->n_failures++;
+        if (s->acked > s->furthest) s->furthest = s->acked;
+    }
     pthread_mutex_unlock(&all->lock);
     set_state(s, SENDING_QUEUED, now_ms);
     s->not_before_ms = now_ms + pause_ms;
