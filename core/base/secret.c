@@ -16,6 +16,12 @@ int secret_read(const char *path, char *ret, size_t bytes, struct error *error)
     const char *why = n < 0 ? strerror(errno) : NULL;
 
     if (fd >= 0) close(fd);
+    if (fd < 0 && stat(path, &st) != 0)
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "cannot read secret file: %s. Expected a path. The value is not shown, because it may "
+            "be the secret itself",
+            why);
     if (why == NULL && !S_ISREG(st.st_mode)) why = "not a regular file";
     if (why == NULL && (size_t)n == bytes) why = "the file is too long";
     while (why == NULL && n > 0 && (ret[n - 1] == '\n' || ret[n - 1] == '\r')) n--;

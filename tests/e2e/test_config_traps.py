@@ -5,6 +5,7 @@ import subprocess
 import pytest
 
 from kit import where
+from kit.pki import Authority
 from kit.wire import Refused
 
 SECRET = "hunter2"
@@ -137,6 +138,17 @@ heders = {SECRET}
         assert SECRET not in str(wire.ask("PLUGIN", "INFO", "otlp"))
     node.stop()
     assert SECRET not in node.log()
+
+
+def test_a_secret_in_place_of_its_file_is_not_shown(scene):
+    certificate = Authority(scene).issue("node")
+    for text in (f"[server]\nrequirepass_file = {SECRET}\n", f"[audit]\ndir = a\nkey_file = /{SECRET}\n",
+                 f"[exporter.otlp]\nheaders_file = {SECRET}\n",
+                 f"[source.a]\nplugin = http\nprefix = a:\nurl = http://h/{{id}}\nheaders_file = {SECRET}\n",
+                 f"[tls]\nport = 1\ncert_file = {certificate.crt}\nkey_file = {SECRET}\n"):
+        code, lines = checked(scene, text)
+        assert code == 2 and "Expected a path" in lines[0] and SECRET not in "".join(lines), lines
+    assert "empty: the file is empty" in checked(scene, f"[server]\nrequirepass_file = {scene.file('empty', '')}")[1][0]
 
 
 @pytest.mark.needs_wal

@@ -52,6 +52,8 @@ static bool read_account_file(struct api_client *api, const char *path, char *re
     const char *why = n < 0 ? strerror(errno) : "the file is empty or too long";
 
     if (fd >= 0) close(fd);
+    /* The value of token_file may be the token itself. */
+    if (fd < 0 && *path != '/') path = "token_file";
     if (n <= 0 || (size_t)n == capacity)
         return api_describe(api, "%s: %s. Set automountServiceAccountToken: true in the pod", path,
                             why);

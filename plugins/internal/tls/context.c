@@ -114,6 +114,12 @@ static int load_certificates(struct tls_context *context, enum tls_file file, co
 
 static int load_key(struct tls_context *context, const struct tls_settings *s, struct error *error)
 {
+    if (access(s->key_file, F_OK) != 0)
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "cannot open the key of %.200s: %s. Expected a path. The value is not shown, because "
+            "it may be the key itself",
+            s->cert_file, strerror(errno));
     BIO *bio = open_file(s->key_file, error);
     int rc = 0;
 
