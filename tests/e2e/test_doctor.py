@@ -62,6 +62,9 @@ def test_a_full_database_is_named_by_every_tool(scene):
 def test_only_the_errors_of_the_server_are_findings(scene):
     node = scene.node(storage__max_items=1, storage__partitions=1, eviction__policy="none")
     with node.wire() as wire:
+        # The statistics have no space for so many codes.
+        ask_all(wire, [("EVAL", f"return {{err='{a}{b} x'}}", 0) for a in "ABCDEFGHIJ" for b in "ABCDEFGHIJ"])
+
         def refused():
             replies = ask_all(wire, [("SET", "a", 1), ("SET", "b", 1), ("LPUSH", "a", 1), ("EVALSHA", "0" * 40, 0)])
             assert replies[1].startswith("OOM") and replies[3].startswith("NOSCRIPT")

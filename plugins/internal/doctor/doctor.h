@@ -50,6 +50,10 @@ struct loom_slice records_open(struct loom_slice result);
  * or if the rest is malformed. */
 bool records_next(struct loom_slice *records, struct record *ret);
 
+/* outcomes_reserve_codes() enters the server's error codes into the statistics of a loop, which
+ * scripts could otherwise fill with their own codes. Call it on the loop's thread. */
+void outcomes_reserve_codes(struct loop *loop, void *arg);
+
 /* diagnosis_run() runs this node's checks, and replaces doctor->own. [any-thread] */
 void diagnosis_run(struct server *server);
 /* diagnosis_compare() writes a result with the members that did not answer a survey, and with the

@@ -1,6 +1,7 @@
 /* This file defines the module "doctor": LOOM.DOCTOR, the periodic checks and their metric. */
 #include "core/base/clock.h"
 #include "core/server/cmd_defs.h"
+#include "core/server/loop.h"
 #include "plugins/internal/doctor/doctor.h"
 
 #define CHECK_EVERY_MS 1000u
@@ -187,6 +188,7 @@ static int doctor_serve(struct server *server, struct error *error)
     struct doctor *doctor = doctor_of(server);
 
     (void)error;
+    loop_post_all(server, outcomes_reserve_codes, NULL);
     allow_checks(doctor, true);
     diagnosis_run(server);
     uv_timer_init(&server->uv, &doctor->timer);

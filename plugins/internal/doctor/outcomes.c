@@ -5,6 +5,7 @@
 
 #include "core/base/log_output.h"
 #include "core/base/mem_limit.h"
+#include "core/command/stats.h"
 #include "core/plugin/attribution.h"
 #include "core/server/loop.h"
 #include "core/store/pool.h"
@@ -32,6 +33,13 @@ static const struct {
     {"TRYAGAIN", "A queue is full, or a change is in progress. The text of the error names it"},
     {"UNCERTAIN", "Writes are not confirmed in time. Check the members' disks and network"},
 };
+
+void outcomes_reserve_codes(struct loop *loop, void *arg)
+{
+    (void)arg;
+    for (size_t i = 0; i < sizeof server_errors / sizeof *server_errors; i++)
+        error_stats_add(&loop->executor.errors, slice_of_text(server_errors[i].code), 0);
+}
 
 static uint64_t count_errors(const struct server *server, const char *code)
 {
