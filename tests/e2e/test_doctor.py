@@ -149,6 +149,26 @@ def test_write_through_counts_in_the_latency_and_the_errors(scene, kind):
         assert "errorstat_IOERR:count=1\r" in info and "cmdstat_set:calls=2," in info, info
 
 
+@pytest.mark.slow
+def test_a_pause_that_does_not_end(scene):
+    node = scene.node()
+    with node.wire() as wire:
+        assert wire.ask("CLIENT", "PAUSE", 10**8, "WRITE") == "OK" and not findings(node)
+        assert finding(node, "clients_blocked", "CLIENT UNPAUSE")["level"] == "bad"
+        assert wire.ask("CLIENT", "UNPAUSE") == "OK" and not findings(node)
+
+
+@pytest.mark.slow
+def test_a_script_that_does_not_end(scene):
+    node = scene.node(server__script_busy_after="1s", server__command_timeout="2min")
+    with node.wire() as wire:
+        wire.send(command("EVAL", "while true do end", 1, "a"))
+        until(lambda: metric(node, "clients_blocked", "bad"), "the metric")
+        assert "SCRIPT KILL" in "".join(ctl(node, "doctor", code=1))
+        assert node.wire().ask("SCRIPT", "KILL") == "OK" and "killed" in wire.reply()
+    healthy(node)
+
+
 # --- members and copies ---
 
 @pytest.mark.slow

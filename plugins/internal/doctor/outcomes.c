@@ -3,9 +3,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "core/base/clock.h"
 #include "core/base/log_output.h"
 #include "core/base/mem_limit.h"
 #include "core/command/stats.h"
+#include "core/command/unit.h"
 #include "core/plugin/attribution.h"
 #include "core/server/loop.h"
 #include "core/store/pool.h"
@@ -15,6 +17,7 @@
 /* An event must recur in this many of the last TREND_SECONDS, so that a failover is no finding. */
 #define LASTING_SECONDS 3u
 #define REPLY_SLOW_NS 100000000ull
+#define BLOCKED_MS 5000u
 #define NEARLY_FULL 0.9
 #define RESTORE_STALL_MS 10000u /* A restore renews its stamp every second while it sends keys. */
 
@@ -112,6 +115,34 @@ static void check_slow_replies(struct diagnosis *d)
 {
     check_latency(d, false);
     check_latency(d, true);
+}
+
+/* A command that is never answered appears in no latency, so its causes need their own check. */
+static void note_unit(struct slow_unit *slow, void *arg)
+{
+    struct slow_unit *oldest = arg;
+
+    if (slow->since_ms < oldest->since_ms) *oldest = *slow;
+}
+
+static void check_blocked_clients(struct diagnosis *d)
+{
+    uint64_t now_ms = clock_boot_ms(), paused_until_ms = LOAD_RELAXED(d->server->paused_until_ms);
+    struct slow_unit oldest = {.since_ms = now_ms};
+
+    unit_each_slow(note_unit, &oldest);
+    if (now_ms - oldest.since_ms >= BLOCKED_MS)
+        d->report(d, FINDING_BAD, NULL,
+                  "clients blocked: a command has been running for %" PRIu64 " s. %s",
+                  (now_ms - oldest.since_ms) / 1000,
+                  oldest.kind == UNIT_SCRIPT     ? "Run SCRIPT KILL"
+                  : oldest.kind == UNIT_FUNCTION ? "Run FUNCTION KILL"
+                                                 : "Wait for it, and then see loomctl slowlog");
+    if (paused_until_ms > now_ms && d->trend(d, 0, "pause").unchanged_ms >= BLOCKED_MS)
+        d->report(d, FINDING_BAD, NULL,
+                  "clients blocked: CLIENT PAUSE holds commands for another %" PRIu64
+                  " s. Wait, or run CLIENT UNPAUSE",
+                  (paused_until_ms - now_ms + 999) / 1000);
 }
 
 /* ---- limits ---------------------------------------------------------------------------------- */
@@ -252,6 +283,7 @@ static void check_plugins(struct diagnosis *d)
 const struct doctor_check outcome_checks[] = {
     {"error_replies", .run = check_error_replies},
     {"slow_replies", .run = check_slow_replies},
+    {"clients_blocked", .run = check_blocked_clients},
     {"database_full", .run = check_databases},
     {"process_memory_full", .run = check_process_memory, .is_probed = true},
     {"connections_full", .run = check_connections, .is_probed = true},

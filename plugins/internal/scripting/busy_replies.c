@@ -223,6 +223,10 @@ static bool answer_while_busy(struct call *call)
     } else if (strcmp(def->name, "function|stats") == 0) {
         if (session_in_multi(call->session)) return false;
         function_stats_local(call);
+    } else if (strcmp(def->name, "loom.doctor") == 0) {
+        if (session_in_multi(call->session)) return false;
+        /* The checks cannot run here, and the error is the diagnosis. */
+        reply_error(call->reply, "%s", error);
     } else if (def->run == busy_kill || strcmp(def->name, "multi") == 0 || is_greeting(call)) {
         if (session_in_multi(call->session)) return false;
         def->run(call);
