@@ -262,6 +262,10 @@ void config_on_change(struct config *config,
 /* A thread that holds the lock may take it again, as a plugin does that a setter starts. */
 void config_lock(struct config *config);
 void config_unlock(struct config *config);
+/* config_lock_briefly() returns false if it cannot take the lock within 50 ms. Periodic work on the
+ * control thread must use it, because a setter keeps the lock while it waits for a slow script,
+ * and the health probes would wait too. */
+bool config_lock_briefly(struct config *config);
 
 struct config_pair {
     struct loom_slice name, value;

@@ -4,12 +4,21 @@
 #include <string.h>
 #include <strings.h>
 
+#include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/config/config_private.h"
 #include "core/plugin/builds.h"
 
 void config_lock(struct config *config) { pthread_mutex_lock(&config->state->lock); }
 void config_unlock(struct config *config) { pthread_mutex_unlock(&config->state->lock); }
+
+bool config_lock_briefly(struct config *config)
+{
+    uint64_t ns = clock_monotonic_ns() + 50 * UINT64_C(1000000);
+    const struct timespec until = {(time_t)(ns / 1000000000), (long)(ns % 1000000000)};
+
+    return pthread_mutex_clocklock(&config->state->lock, CLOCK_MONOTONIC, &until) == 0;
+}
 
 struct config_key *config_find(const struct config *config, const char *name)
 {

@@ -42,7 +42,7 @@ static void on_memory_timer(uv_timer_t *timer)
 
     if (server->config->cgroup.memory_bytes != 0)
         socket_bytes += SOCKET_BYTES * LOAD_RELAXED(server->n_clients);
-    config_lock(server->config);
+    if (!config_lock_briefly(server->config)) return;
     server->socket_bytes = socket_bytes;
     process_apply_limit(server);
     config_unlock(server->config);

@@ -169,6 +169,20 @@ def test_a_script_that_does_not_end(scene):
     healthy(node)
 
 
+@pytest.mark.slow
+@pytest.mark.needs_wal
+def test_a_setting_that_waits_for_a_script_blocks_no_probe(scene):
+    follower, _, leader = clustered(scene, server__command_timeout="2min", server__script_busy_after="1s")
+    with leader.wire() as running, follower.wire() as wire:
+        running.send(command("EVAL", "while true do end", 1, "a"))
+        until(lambda: leader.http("/livez")[0] == 200 and str(wire.ask("SET", "a", 1)).startswith("BUSY"), "the script")
+        wire.send(command("CONFIG", "SET", "eviction.policy", "lru"))
+        follower.wait_log("cluster-wide setting applied: eviction.policy")
+        until(lambda: leader.http("/livez")[0] == 200 and metric(leader, "clients_blocked", "bad"), "the metric")
+        assert follower.wire().ask("SCRIPT", "KILL") == "OK"
+        leader.wait_log("cluster-wide setting applied: eviction.policy")
+
+
 # --- members and copies ---
 
 @pytest.mark.slow

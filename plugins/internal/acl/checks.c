@@ -105,7 +105,7 @@ static void check_rotation(struct diagnosis *d)
     struct config *config = d->server->config;
 
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
-        config_lock(config);
+        if (!config_lock_briefly(config)) return;
         const struct config_key *key = config_find(config, names[i]);
         bool is_set = key != NULL && *key->text != '\0';
 

@@ -284,7 +284,7 @@ static void on_poll_files(uv_timer_t *timer)
     struct certificates *certs = timer->data;
     struct config *config = certs->server->config;
 
-    config_lock(config);
+    if (!config_lock_briefly(config)) return;
     if (certs->fingerprint != fingerprint_files(tls_config(config)) ||
         (certs->failure.code != 0 && ++certs->n_polls % RETRY_POLLS == 0))
         reload_files(certs);
