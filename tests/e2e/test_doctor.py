@@ -2,6 +2,7 @@
 import http.server
 import os
 import re
+import socket
 import threading
 import time
 
@@ -14,6 +15,7 @@ from kit.console import Console
 from kit.doctor import finding, findings, healthy
 from kit.durable import Durable, ask_all, save
 from kit.loomctl import ctl, rows, run
+from kit.plugins import fill, fixture
 from kit.preload import preloaded
 from kit.scene import free_port
 from kit.source_table import UPSERT, Table, clustered, durable
@@ -385,3 +387,24 @@ def test_an_exporter_that_cannot_send(scene):
         threading.Thread(target=receiver.serve_forever, daemon=True).start()
         healthy(node)
         receiver.shutdown()
+
+
+def test_a_statsd_server_that_is_down(scene):
+    with socket.socket(type=socket.SOCK_DGRAM) as server:
+        port = free_port()
+        node = scene.node(exporter__plugins="statsd", exporter_DOT_statsd__interval="100ms",
+                          exporter_DOT_statsd__port=port)
+        finding(node, "plugin_failing", "the exporter plugin statsd")
+        server.bind(("127.0.0.1", port))
+        healthy(node)
+
+
+def test_a_policy_that_was_disabled_for_its_faults(scene):
+    """A disabled policy is not called again, so its number of faults stands still."""
+    node = scene.node(plugins__load=fixture("wrong"), eviction__policy="wrong", eviction_DOT_wrong__how="nonsense",
+                      storage__max_items=10, storage__partitions=1)
+    with node.wire() as wire:
+        assert set(fill(wire, 300)) == {"OK"}
+        finding(node, "plugin_failing", "policy wrong is disabled", limit_s=15)
+        assert wire.ask("PLUGIN", "SWAP", "eviction", "lru") == "OK"
+    healthy(node)

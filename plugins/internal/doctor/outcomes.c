@@ -10,6 +10,7 @@
 #include "core/command/unit.h"
 #include "core/plugin/attribution.h"
 #include "core/server/loop.h"
+#include "core/store/policy.h"
 #include "core/store/pool.h"
 #include "core/store/restore.h"
 #include "plugins/internal/doctor/doctor.h"
@@ -228,7 +229,7 @@ static void check_restore(struct diagnosis *d)
 struct plugin_sums {
     const struct plugin *plugin;
     uint64_t n_faults;
-    bool is_failing;
+    bool is_failing, is_disabled;
 };
 
 static void add_instance(void *arg, const struct plugin_instance *instance)
@@ -236,7 +237,10 @@ static void add_instance(void *arg, const struct plugin_instance *instance)
     struct plugin_sums *sums = arg;
 
     if (instance->plugin != sums->plugin || instance->env.quiet) return;
-    sums->n_faults += LOAD_RELAXED(instance->n_faults);
+    uint64_t n_faults = LOAD_RELAXED(instance->n_faults);
+
+    sums->n_faults += n_faults;
+    sums->is_disabled |= sums->plugin->kind == PLUGIN_EVICTION && n_faults >= POLICY_FAULTS_MAX;
     for (uint32_t i = 0; i < plugin_instance_counters(instance); i++) {
         const struct plugin_counter *counter = instance->counters[i];
 
@@ -263,7 +267,13 @@ static void check_plugin(void *arg, const struct plugin *plugin)
                   "plugin failing: the %s plugin %s cannot do its work. See the log for the cause, "
                   "and check its settings",
                   kind, name);
-    if (faults.n_seconds >= LASTING_SECONDS)
+    if (sums.is_disabled)
+        d->report(
+            d, FINDING_WARN, NULL,
+            "plugin failing: the eviction policy %s is disabled for its invalid results, so keys "
+            "are evicted at random. Choose another policy",
+            name);
+    else if (faults.n_seconds >= LASTING_SECONDS)
         d->report(d, FINDING_WARN, NULL,
                   "plugin failing: the %s plugin %s has returned %" PRIu64
                   " invalid results in the last %u s. Replace it",
