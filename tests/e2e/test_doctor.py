@@ -354,6 +354,23 @@ def test_a_move_that_waits_for_a_lost_node(scene):
 
 
 @pytest.mark.slow
+@pytest.mark.needs_wal
+@pytest.mark.timeout(180)
+def test_a_disk_that_stalls_during_a_transfer(scene):
+    """The node falls silent, because its cluster thread writes the snapshot. Only it can name the disk."""
+    hangs = scene.directory / "hangs"
+    cluster = needing_a_snapshot(scene, preloaded(write_hangs=hangs), 40, cluster__transfer_rate="1MiB",
+                                 persistence__stall_timeout="5s")
+    cluster.resume(2)
+    cluster.nodes[2].wait_log("receiving snapshot")
+    hangs.touch()
+    finding(cluster.nodes[0], "node_unreachable", "node-3", "run loomctl doctor there")
+    assert finding(cluster.nodes[2], "disk_stalled")["node"] == "node-3"
+    hangs.unlink()
+    healthy(cluster.nodes[0])
+
+
+@pytest.mark.slow
 def test_a_restore_whose_client_has_gone(scene):
     node = scene.node()
     with node.wire() as wire:

@@ -5,6 +5,7 @@ import re
 import pytest
 
 from kit.cluster import Clients, Cluster
+from kit.doctor import finding, report
 from kit.loomctl import ctl, declined
 from kit.until import until
 from kit.wire import Refused
@@ -114,6 +115,20 @@ def test_the_key_is_not_named_to_an_unconfirmed_user(scene):
     until(lambda: cluster.nodes[2].metrics()["loomcache_acl_users_confirmed"] == 0, "the lease to expire")
     said = ctl(cluster.nodes[2], "cluster", "check")[0]
     assert "evidence withheld" in said and "victim" not in said, said
+
+
+@pytest.mark.timeout(120)
+def test_the_doctor_names_a_split_that_waits_for_a_dispute(scene):
+    cluster = start(scene, 0)
+    good, first, second = cluster.nodes
+    flip(first, 0)
+    flip(second, 1)
+    ctl(good, "cluster", "scrub")
+    until(lambda: all(node.metrics()[DIVERGENT % "disputed"] for node in cluster.nodes), "the dispute", 60)
+    until(lambda: good.wire().ask("LOOM.CLUSTER", "GROUPS", 2) == "OK", "the request to be accepted")
+    finding(good, "move_stalled", "split stalled", "1 of 2 groups")
+    ctl(first, "cluster", "reinstall", 0, "node-1")
+    until(lambda: len(cluster.status(0)["leaders"]) == 2 and "stalled" not in report(good), "the split", 60)
 
 
 def test_without_a_majority_nothing_is_overwritten_until_an_operator_chooses(scene):

@@ -29,8 +29,11 @@ def last(run, client, seconds, checks, culprits, witnesses=None):
     while not any(map(is_named, seen)):
         run.sleep(0.2)
         assert time.monotonic() < began + NAMED_WITHIN_S, f"the doctor does not name {names} in {checks}: {seen}"
+        # As the remedy says, a lost node that still runs is asked itself.
+        lost = [i for i in witnesses for one in seen
+                if i in culprits and one["check"] in LOST and one["node"] == deployment.cluster.name(i)]
         with contextlib.suppress(Unavailable):
-            seen = findings(deployment.running[client.rng.choice(witnesses)])
+            seen = findings(deployment.running[client.rng.choice(lost or witnesses)])
     run.note(f"the doctor has named {names} after {time.monotonic() - began:.1f} s")
     return run.count("checked", "faults named by the doctor")
 
@@ -119,9 +122,7 @@ def disk_stall(run, client):
     switch = run.deployment.path(member, ".stall")
     run.note(switch.name)
     switch.touch()
-    # The cluster thread writes a received snapshot itself, so a stall during a transfer also silences the node.
-    checks = "disk_stalled", "node_unreachable"
-    last(run, client, client.rng.uniform(0.5, 4), checks, [member], run.deployment.members)
+    last(run, client, client.rng.uniform(0.5, 4), ["disk_stalled"], [member], run.deployment.members)
     switch.unlink()
 
 

@@ -160,10 +160,11 @@ static void diagnose_unreachable(struct diagnosis *d)
     if (t == NULL) return;
     for (const struct cluster_node *node = t->nodes; node < t->nodes + t->n_nodes; node++)
         if (!node_is_reachable(node))
-            d->report(d, FINDING_BAD, node->name,
-                      "node unreachable: %s (%s:%u). Check that it is running, that its peer port "
-                      "is open, and that its disk responds",
-                      node->name, node->host, node->peer_port);
+            d->report(
+                d, FINDING_BAD, node->name,
+                "node unreachable: %s (%s:%u). Check that it is running and that its peer port is "
+                "open. If so, run loomctl doctor there, because its disk may be stalled",
+                node->name, node->host, node->peer_port);
     for (size_t cursor = 0; next_dropped_node(d, t, &cursor, &lost);)
         d->report(d, FINDING_BAD, lost.name,
                   "node unreachable: %s (%s:%u) is no longer a member, but discovery lists it. "
