@@ -30,6 +30,21 @@ def test_shutdown_with_persistence(scene):
     assert QUESTION not in answering("no", node, "shutdown") and node.ended() == 0
 
 
+def test_a_limit_that_evicts(scene):
+    node = scene.node(database_DOT_1__max_memory="8MiB")
+    writes = [("SET", i, "v" * 2000) for i in range(1000)]
+    ask_all(node.wire(), [*writes, ("SELECT", 1), *writes])
+    for key, value in (("storage.max_memory", "3MiB"), ("maxmemory", 3000000), ("storage.max_items", 100),
+                       ("database.0.max_memory", "1MiB"), ("database.1.max_memory", "1Mi")):
+        assert "Keys may be evicted" in declined(node, "config", "set", key, value)
+    assert "hunter2" not in ctl(node, "config", "set", "requirepass", "hunter2", "--dry-run")[0]
+    assert node.wire().ask("DBSIZE") == 1000
+    for change in ("database.1.max_memory", "3MiB"), ("database.2.max_memory", "1MiB"), ("maxclients", 50):
+        assert QUESTION not in answering("no", node, "config", "set", *change)
+    assert QUESTION in answering("y", node, "config", "set", "storage.max_items", 100)
+    until(lambda: node.wire().ask("DBSIZE") <= 100, "the evictions")
+
+
 def contents(node):
     return ask_all(node.wire(), [("MGET", "a", "b", "own"), ("FUNCTION", "LIST"), ("ACL", "USERS"), ("SELECT", 3),
                                  ("STRLEN", "a"), ("DBSIZE",)])

@@ -111,8 +111,12 @@ const struct ctl_command ctl_commands[] = {
              "show the matching settings, except passwords"),
      .examples = {"loomctl config get 'storage.*'"}},
     {COMMAND("config set", "KEY VALUE", 2, 2, config_run_set, "change a setting at run time"),
-     .details = "A cluster-wide setting changes on all members, and any other on this node only.",
-     .examples = {"loomctl config set storage.max_memory 2GiB"}},
+     .details =
+         "A cluster-wide setting changes on all members, and any other on this node only. On a "
+         "terminal, loomctl asks for confirmation before it sets a limit that the node exceeds.",
+     .options = {CONFIRMED},
+     .examples = {"loomctl config set storage.max_memory 2GiB",
+                  "loomctl config set storage.max_memory 1GiB --dry-run"}},
     {COMMAND("config rewrite", "", 0, 0, run_simple,
              "write the current settings to the node's file"),
      SENDS("CONFIG", "REWRITE", "OK"), .examples = {"loomctl config rewrite"}},

@@ -1,11 +1,15 @@
 /* This file implements `loomctl config`, `config diff` and `config set`, from the reply of
  * LOOM.CONFIG. */
 #include <string.h>
+#include <strings.h>
 
+#include "core/plugin/options.h"
 #include "tools/loomctl/commands.h"
+#include "tools/loomctl/confirm.h"
 #include "tools/loomctl/link.h"
 #include "tools/loomctl/print.h"
 #include "tools/loomctl/text_table.h"
+#include "tools/loomctl/walk.h"
 
 #define COMPARED_NODES_MAX 256
 
@@ -256,10 +260,64 @@ static void suggest_setting(struct link *link, const char *key, struct error *er
     freeReplyObject(nodes);
 }
 
+/* exceeds_limit() returns true if the node has more than a memory or item limit would allow. */
+static bool exceeds_limit(struct loom_slice info, const char *key, const char *value)
+{
+    static const struct loom_option size = {
+        .type = LOOM_OPT_SIZE, .key = "limit", .default_value = "0", .max = 1e18};
+    struct loom_slice used = link_info_field(info, "used_memory_dataset");
+    struct option_value parsed;
+    uint64_t limit, n;
+    char name[32];
+
+    if (strcasecmp(key, "storage.max_items") == 0) used = link_info_field(info, "items");
+    else if (strcasecmp(key, "storage.max_memory") != 0 && strcasecmp(key, "maxmemory") != 0) {
+        unsigned db = 0;
+
+        for (; db < WALK_DATABASES; db++) {
+            snprintf(name, sizeof name, "database.%u.max_memory", db);
+            if (strcasecmp(key, name) == 0) break;
+        }
+        snprintf(name, sizeof name, "db%u", db);
+        if (link_info_field(info, name).len == 0) return false;
+        /* A database without a limit has no figure of its own, so the total stands for it. */
+        snprintf(name, sizeof name, "database_%u", db);
+        if (link_info_field(info, name).len > 0)
+            used = link_value_in(link_info_field(info, name), "used_bytes", '=', ',');
+    }
+    if (!bytes_to_u64(slice_of_text(value), &limit))
+        limit =
+            option_parse(&size, value, &parsed, &(struct error){0}) == 0 ? parsed.as.integer : 0;
+    return limit > 0 && bytes_to_u64(used, &n) && n > limit;
+}
+
+/* Another value can undo any change, but not the evictions that a lower limit causes. */
+static int confirm_set(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    struct confirmation confirmation = {.is_harmless = true};
+    const char *key = args->words[0], *value = args->words[1];
+    redisReply *info = NULL;
+
+    /* The value may be a secret. */
+    text_add(&confirmation.effects, "%s will change, if the node accepts the value.\n", key);
+    if (link_ask_for(link, REDIS_REPLY_STRING, WORDS("INFO"), &info, error) != 0) {
+        text_add(&confirmation.effects, "A lower limit may evict keys. INFO failed: %s\n",
+                 error->text);
+    } else if (exceeds_limit(bulk_of(info), key, value)) {
+        text_add(&confirmation.effects,
+                 "The node has more than %s now. Keys may be evicted, or writes refused.\n", value);
+        confirmation.is_harmless = false;
+    }
+    freeReplyObject(info);
+    return confirm_effects(&confirmation, args, error);
+}
+
 int config_run_set(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    int rc = link_run(link, WORDS("CONFIG", "SET", args->words[0], args->words[1]), error);
+    int rc = confirm_is_wanted(args) ? confirm_set(link, args, error) : 0;
 
+    if (rc != 0) return rc;
+    rc = link_run(link, WORDS("CONFIG", "SET", args->words[0], args->words[1]), error);
     if (rc == 0) return print_done(args->json, config_describe_change(link, args->words[0]));
     if (strstr(error->text, "ERR Unknown option") != NULL)
         suggest_setting(link, args->words[0], error);

@@ -100,7 +100,7 @@ Test(args, refused)
         {"restore f d --yes", "--yes does not apply to a directory"},
         {"wal verify -p 1", "--port does not apply to loomctl wal verify, which uses no node"},
         {"plugin new eviction a --json", "--json does not apply"},
-        {"config set a b --dry-run", "--dry-run does not apply"},
+        {"config rewrite --dry-run", "--dry-run does not apply"},
         {"cluster remove", "expected loomctl cluster remove NAME"},
         {"cluster remove a --unsafe", "--unsafe does not apply to loomctl cluster remove"},
         {"wal verify a b", "expected loomctl wal verify [DIR | FILE]"},
