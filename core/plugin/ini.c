@@ -185,8 +185,8 @@ static char *next_line(char *ret, int size, void *arg)
     if (why != NULL) r->rc = ini_errors_add(r->errors, line_error(r, why), r->error);
     if (why != NULL || r->is_section_invalid) line.len = 0;
     snprintf(ret, (size_t)size, "%.*s\n", (int)line.len, line.data);
-    for (char *c = strpbrk(ret, "=:"); *ret != '[' && c != NULL && (c = strchr(c, ';')) != NULL;)
-        *c = MASKED_SEMICOLON;
+    for (char *c = ret + strcspn(ret, "=:"); *ret != '[' && *c != '\0'; c++)
+        if (*c == ';') *c = MASKED_SEMICOLON;
     return ret;
 }
 

@@ -309,7 +309,7 @@ static void guess_by_files(struct guess *guess, const char *dir)
     struct dirent **entries = NULL;
     char name[OPTION_KEY_MAX];
     enum plugin_kind kind;
-    int n = scandir(dir, &entries, NULL, NULL);
+    int n = scandir(dir, &entries, NULL, alphasort);
 
     for (int i = 0; i < n; i++) {
         if (parse_file_name(entries[i]->d_name, &kind, name) && kind == guess->kind)

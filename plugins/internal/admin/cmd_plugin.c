@@ -231,7 +231,7 @@ static int load_file(struct config *config, void *arg, struct error *error)
 static void run_plugin_load(struct call *call)
 {
     char file[OPTION_KEY_MAX * 2];
-    struct error error;
+    struct error error = {0};
 
     if (!take_word(call, 2, file)) return;
     if (control_run(server_of(call), load_file, file, &error) == 0) reply_ok(call->reply);
@@ -308,7 +308,7 @@ static void run_plugin_swap(struct call *call)
 {
     char kind_name[OPTION_KEY_MAX * 2], name[OPTION_KEY_MAX * 2];
     enum plugin_kind kind;
-    struct error error;
+    struct error error = {0};
 
     if (!take_word(call, 2, kind_name) || !take_word(call, 3, name)) return;
     for (char *c = kind_name; *c != '\0'; c++) *c = (char)tolower((unsigned char)*c);

@@ -177,8 +177,9 @@ static void explain_absence(struct advice *advice)
         [ADVISOR_DISABLED] = "The advisor is disabled. Set advisor.enabled to true to get advice."};
     static const char *const doubts[ADVISOR_DOUBTS] = {
         [DOUBT_NONE] = "",
-        [DOUBT_UNKNOWN_KEYS] = " The cache has keys that the simulations have not seen, as after a "
-                               "restart or a failover. If this lasts, raise advisor.cpu_percent.",
+        [DOUBT_UNKNOWN_KEYS] =
+            (" The cache has keys that the simulations have not seen, as after "
+             "a restart or a failover. If this lasts, raise advisor.cpu_percent."),
         [DOUBT_CHANGING] = " The cache is filling up, or has recently been emptied or loaded.",
         [DOUBT_MISMATCH] =
             " The simulation of the policy in use does not match the measured miss ratio."};

@@ -43,11 +43,10 @@ void state_key_make(const struct source *source, const struct store_key *key, en
 {
     const struct source_layout *layout = source_layout(source);
     const char rest[] = {(char)kind, hex_digits[layout->db], ':'};
-    char *at = ret->name;
 
     ASSERT(key->key.bytes <= SOURCE_KEY_MAX);
-    *at++ = '{';
-    at = mempcpy(at, tags[key->slot], TAG_BYTES);
+    ret->name[0] = '{';
+    char *at = mempcpy(ret->name + 1, tags[key->slot], TAG_BYTES);
     *at++ = '}';
     at = mempcpy(mempcpy(at, layout->id, LAYOUT_ID_BYTES), rest, sizeof rest);
     memcpy(at, key->key.at, key->key.bytes);

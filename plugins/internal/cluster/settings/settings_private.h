@@ -66,8 +66,8 @@ struct settings {
     pthread_mutex_t lock;
     pthread_cond_t has_work;
     bool is_stopping, has_new_request;
-    STAILQ_HEAD(, settings_message) inbox;
-    STAILQ_HEAD(, settings_request) requests;
+    STAILQ_HEAD(settings_inbox, settings_message) inbox;
+    STAILQ_HEAD(settings_requests, settings_request) requests;
     size_t inbox_bytes, n_requests;
     struct text agreed, files;
     struct text alike; /* The values of the settings with the scope CONFIG_LOCAL_ALIKE. */

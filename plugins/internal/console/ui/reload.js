@@ -7,7 +7,9 @@
 
   addEventListener("error", ({ target }) => {
     // The console also works without the chart library.
-    if (nReloads >= RELOADS_MAX || !(target.type === "module" || target.rel === "stylesheet")) return;
+    const isNeeded = target.type === "module" || target.rel === "stylesheet";
+
+    if (!isNeeded || nReloads >= RELOADS_MAX) return;
     history.replaceState({ nReloads: nReloads + 1 }, "");
     location.reload();
   }, true);
