@@ -5,9 +5,12 @@ import socket
 
 import pytest
 
+from kit.durable import ask_all
+from kit.loomctl import ctl
 from kit.plugins import fixture
 from kit.scene import free_port
-from kit.wire import Refused
+from kit.until import until
+from kit.wire import Refused, command
 
 
 @pytest.fixture
@@ -96,17 +99,48 @@ def test_a_second_discovery_swap_corrects_the_first(scene):
         dns.bind(("127.0.0.1", 0))  # This server never answers.
         dns.settimeout(30)
         swap = "PLUGIN", "SWAP", "discovery", "dns", "server", f"127.0.0.1:{dns.getsockname()[1]}", "name"
-        for name in "wrong", "right":
-            assert wire.ask(*swap, f"{name}.example.") == "OK"
+        waiting = {name: node.wire() for name in ("wrong", "right")}
+        for name, other in waiting.items():
+            other.send(command(*swap, f"{name}.example."))
             while name.encode() not in dns.recv(512):
                 pass
             assert instances(wire, "dns") == instances(wire, "static") == 1
             assert node.metrics()["loomcache_peers"] == 2
         assert wire.ask("PLUGIN", "SWAP", "discovery", "static", "nodes", "a:1, b:2, c:3") == "OK"
+        assert all("discovery swap failed" in other.reply() for other in waiting.values())
         assert node.metrics()["loomcache_peers"] == 3 and instances(wire, "dns") == 0
         assert isinstance(wire.ask("CONFIG", "SET", "discovery.static.nodes", "a:1, a:1"), Refused)
         assert wire.ask("CONFIG", "SET", "discovery.static.nodes", "a:1") == "OK"
         assert node.metrics()["loomcache_peers"] == instances(wire, "static") == 1
+
+
+@pytest.mark.needs_wal
+def test_a_discovery_plugin_that_finds_no_list_is_swapped_back(scene):
+    path = scene.file("n.ini", "")
+    node = scene.node(path, discovery_DOT_static__nodes="a:1, b:2", env={"KUBERNETES_SERVICE_HOST": ""})
+    with node.wire() as wire:
+        swap = "discovery", "kubernetes", "service=cache", "namespace=default"
+        assert "kubernetes found no list of peers" in ctl(node, "plugin", "swap", *swap, code=1)[1]
+        assert "found no list of peers" in wire.ask("CONFIG", "SET", "discovery.plugin", "kubernetes")
+        path.write_text("[discovery]\nplugin = kubernetes\n")
+        for n_failures in 3, 4:
+            node.process.send_signal(signal.SIGHUP)
+            until(lambda n=n_failures: node.log().count("The plugin static remains in use") == n, "the failure")
+            assert get(wire, "discovery.plugin") == "static" and instances(wire, "kubernetes") == 0
+        assert node.metrics()["loomcache_peers"] == 2
+        replies = ask_all(wire, [("MULTI",), ("CONFIG", "SET", "discovery.static.nodes", "a:1"), ("EXEC",)])
+        assert "outside MULTI" in replies[-1][0]
+
+
+@pytest.mark.slow
+@pytest.mark.needs_wal
+def test_a_silent_discovery_plugin_is_swapped_back(scene):
+    node = scene.node(discovery_DOT_static__nodes="a:1, b:2")
+    with node.wire(limit_s=40) as wire, socket.socket(type=socket.SOCK_DGRAM) as dns:
+        dns.bind(("127.0.0.1", 0))
+        assert "dns found no list of peers" in wire.ask("PLUGIN", "SWAP", "discovery", "dns", "name", "a.example.",
+                                                        "server", f"127.0.0.1:{dns.getsockname()[1]}")
+        assert get(wire, "discovery.plugin") == "static" and instances(wire, "dns") == 0
 
 
 @pytest.mark.needs_wal

@@ -17,7 +17,7 @@
 #define CTL_FAILED 1 /* The node is unreachable or refused the command, or files are damaged. */
 #define CTL_USAGE 2  /* The command line is invalid. */
 
-#define CTL_WORDS_MAX 3   /* Maximum number of operands of a command. */
+#define CTL_WORDS_MAX 8   /* Maximum number of operands of a command. */
 #define CTL_OPTIONS_MAX 6 /* Maximum number of options that a command lists. */
 #define CTL_EXAMPLES_MAX 4
 

@@ -15,7 +15,7 @@
 #define LINK_CONNECT_MS 3000
 #define LINK_REPLY_MS 10000
 #define LINK_BULK_REPLY_MS 120000 /* A value may have millions of elements. */
-#define LINK_WORDS_MAX 8
+#define LINK_WORDS_MAX 16
 
 struct link_address {
     char host[256]; /* A name, an IP address without brackets, or the path of a Unix socket. */

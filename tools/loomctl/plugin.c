@@ -128,12 +128,32 @@ int plugin_run_new(struct link *link, const struct ctl_args *args, struct error 
 
 /* ---- swap ------------------------------------------------------------------------------------ */
 
+/* send_swap() passes each operand OPTION=VALUE as two words. */
+static int send_swap(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    const char *words[2 * CTL_WORDS_MAX + 1] = {"PLUGIN", "SWAP", args->words[0], args->words[1]};
+    char options[CTL_WORDS_MAX][64];
+
+    for (int i = 2; i < args->n_words; i++) {
+        const char *equals = strchr(args->words[i], '=');
+
+        if (equals == NULL)
+            return error_set(error, LOOM_E_CONFIG,
+                             "invalid arguments: expected OPTION=VALUE after the plugin's name");
+        snprintf(options[i], sizeof options[i], "%.*s", (int)(equals - args->words[i]),
+                 args->words[i]);
+        words[2 * i] = options[i];
+        words[2 * i + 1] = equals + 1;
+    }
+    return link_run(link, words, error);
+}
+
 /* swap_policy() sends one command, because the policy is cluster-wide. It then waits until the node
  * has moved its keys to the new policy. */
-static int swap_policy(struct link *link, const char *name, struct error *error)
+static int swap_policy(struct link *link, const struct ctl_args *args, struct error *error)
 {
     uint64_t left = 1;
-    int rc = link_run(link, WORDS("PLUGIN", "SWAP", "eviction", name), error);
+    int rc = send_swap(link, args, error);
 
     for (uint32_t n = 0; rc == 0 && left > 0; n++) {
         if (n == SWAP_POLLS_MAX)
@@ -149,7 +169,7 @@ static int swap_policy(struct link *link, const char *name, struct error *error)
 
 static int swap_at_node(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    int rc = link_run(link, WORDS("PLUGIN", "SWAP", args->words[0], args->words[1]), error);
+    int rc = send_swap(link, args, error);
 
     if (rc == 0 && strcasecmp(args->words[0], "exporter") == 0)
         printf("%s: exporter %s is running\n", link->where, args->words[1]);
@@ -176,8 +196,7 @@ static int swap_at_member(const redisReply *member, const struct ctl_args *args,
 
 int plugin_run_swap(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    if (strcasecmp(args->words[0], "eviction") == 0)
-        return swap_policy(link, args->words[1], error);
+    if (strcasecmp(args->words[0], "eviction") == 0) return swap_policy(link, args, error);
     redisReply *members = NULL;
     int rc = link_ask(link, WORDS("LOOM.CLUSTER", "MEMBERS"), &members, error);
     bool is_cluster = rc == 0 && members->type == REDIS_REPLY_ARRAY && members->elements > 1;

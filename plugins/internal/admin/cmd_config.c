@@ -13,7 +13,7 @@
 #include "core/base/text.h"
 #include "core/config/config_table.h"
 #include "core/server/cmd_defs.h"
-#include "core/server/conn.h"
+#include "core/server/conn_requests.h"
 #include "core/store/pool.h"
 #include "plugins/internal/acl/unconfirmed.h"
 #include "plugins/internal/admin/admin.h"
@@ -139,8 +139,14 @@ static void run_set(struct call *call)
     for (size_t i = 0; i < n && store_pool(call->store, call->session->db)->index != POOL_SHARED;
          i++)
         translate_for_database(&pairs[i], call->session->db, own);
-    code = control_set(server_of(call), pairs, n, &at, &error);
-    if (code == 0) reply_ok(call->reply);
+    bool sets_discovery = control_sets_discovery(pairs, n);
+    uint64_t n_swaps = control_swaps(server_of(call));
+
+    if (sets_discovery && !requests_may_defer(call))
+        code = error_set(&error, LOOM_E_STATE, "change the settings of discovery outside MULTI");
+    else code = control_set(server_of(call), pairs, n, &at, &error);
+    if (code == 0 && sets_discovery) control_reply(call, n_swaps);
+    else if (code == 0) reply_ok(call->reply);
     else if (code == CONFIG_E_AGREEMENT) admin_settings()->set(call, pairs, n);
     else reply_refused(call, call->argv[2 + 2 * (at < n ? at : n - 1)], code, &error);
     mem_free(MEM_CONFIG, pairs);

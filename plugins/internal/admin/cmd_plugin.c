@@ -321,9 +321,11 @@ static void run_plugin_swap(struct call *call)
                    SWAP_OPTIONS_MAX);
         return;
     }
+    uint64_t n_swaps = control_swaps(server_of(call));
     int rc = swap_plugin(call, kind, name, call->argv + 4, n_words, &error);
 
-    if (rc == 0) reply_ok(call->reply);
+    if (rc == 0 && kind == PLUGIN_DISCOVERY) control_reply(call, n_swaps);
+    else if (rc == 0) reply_ok(call->reply);
     else if (rc != CONFIG_E_AGREEMENT) call_error(call, "%s", error.text);
 }
 

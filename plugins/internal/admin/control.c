@@ -4,10 +4,14 @@
 #include <time.h>
 
 #include "core/base/log.h"
+#include "core/base/mem.h"
+#include "core/server/conn_requests.h"
 #include "core/server/plugins.h"
 #include "plugins/internal/admin/admin.h"
+#include "plugins/internal/cluster/discovery_api.h"
 
 #define BEGIN_MAX_S 10
+#define SWAP_POLL_MS 10u
 
 struct control_job {
     int (*change)(struct config *config, void *arg, struct error *error);
@@ -130,4 +134,75 @@ int control_set(struct server *server, const struct config_pair *pairs, size_t n
             return control_run(server, set_control_pairs,
                                &(struct control_pairs){pairs, n_pairs, ret_at}, error);
     return config_set(server->config, pairs, n_pairs, ret_at, error);
+}
+
+/* ---- waiting for a new discovery plugin ------------------------------------------------------ */
+
+struct swap_wait {
+    uv_timer_t timer;
+    struct loop *loop;
+    struct pending_reply *request;
+    uint64_t number;
+};
+
+bool control_sets_discovery(const struct config_pair *pairs, size_t n_pairs)
+{
+    for (size_t i = 0; i < n_pairs; i++)
+        if (has_prefix(pairs[i].name, "discovery.")) return true;
+    return false;
+}
+
+static struct discovery_swap_status last_swap(const struct server *server)
+{
+    const struct discovery_service *discovery = service_find(SERVICE_DISCOVERY);
+    struct discovery_swap_status status = {0};
+
+    if (discovery != NULL) discovery->last_swap(server, &status);
+    return status;
+}
+
+uint64_t control_swaps(const struct server *server) { return last_swap(server).number; }
+
+static void on_swap_wait_closed(uv_handle_t *timer) { mem_free(MEM_CONN, timer->data); }
+
+static void on_swap_poll(uv_timer_t *timer)
+{
+    struct swap_wait *wait = timer->data;
+    struct discovery_swap_status status = last_swap(wait->loop->server);
+    bool is_stopping = LOAD_RELAXED(wait->loop->server->stopping);
+    struct reply reply = {0};
+
+    if (status.number == wait->number && status.state == DISCOVERY_SWAPPING && !is_stopping) return;
+    reply_begin(&reply, 2, 0);
+    if (status.number == wait->number && status.state == DISCOVERY_SWAPPED) reply_ok(&reply);
+    else
+        reply_error(&reply, "ERR discovery swap failed: %s",
+                    status.number != wait->number        ? "another change has replaced it"
+                    : status.state == DISCOVERY_SWAPPING ? "the node is stopping"
+                                                         : status.failure);
+    requests_answer(wait->request, wait->loop, &reply);
+    uv_close((uv_handle_t *)timer, on_swap_wait_closed);
+}
+
+void control_reply(struct call *call, uint64_t n_earlier_swaps)
+{
+    struct discovery_swap_status status = last_swap(server_of(call));
+
+    if (status.number == n_earlier_swaps && status.state != DISCOVERY_SWAPPING) {
+        reply_ok(call->reply);
+        return;
+    }
+    struct swap_wait *wait = mem_alloc(MEM_CONN, sizeof *wait);
+
+    if (wait == NULL || (wait->request = requests_defer(call)) == NULL) {
+        mem_free(MEM_CONN, wait);
+        reply_error(call->reply, "UNCERTAIN out of memory: the log has the outcome of the swap");
+        return;
+    }
+    call->session->waiting = SESSION_HELD;
+    wait->loop = conn_of(call->session)->loop;
+    wait->number = status.number;
+    uv_timer_init(&wait->loop->uv, &wait->timer);
+    wait->timer.data = wait;
+    uv_timer_start(&wait->timer, on_swap_poll, 0, SWAP_POLL_MS);
 }

@@ -1,6 +1,6 @@
 /* Discovery plugins and exporters live on the control thread, so a command that changes them runs
  * its change on that thread and waits for the outcome. The wait blocks the I/O thread, as the
- * pre-flight check of any other plugin does. It also works inside a transaction. */
+ * pre-flight check of any other plugin does. */
 #ifndef PLUGINS_INTERNAL_ADMIN_CONTROL_H
 #define PLUGINS_INTERNAL_ADMIN_CONTROL_H
 
@@ -25,5 +25,13 @@ int control_run(struct server *server,
 /* control_set() is config_set(), on the control thread if one of the settings needs that. */
 int control_set(struct server *server, const struct config_pair *pairs, size_t n_pairs,
                 size_t *ret_at, struct error *error);
+
+/* A swap of the discovery plugin is complete only with the first list of peers. control_swaps()
+ * returns the number of swaps so far. After a successful change of discovery settings,
+ * control_reply() replies once any swap since that number has ended. [the client's thread] */
+uint64_t control_swaps(const struct server *server);
+void control_reply(struct call *call, uint64_t n_earlier_swaps);
+/* control_sets_discovery() returns true if one of the pairs is a setting of discovery. */
+bool control_sets_discovery(const struct config_pair *pairs, size_t n_pairs);
 
 #endif

@@ -22,6 +22,7 @@
 #include "plugins/internal/cluster/bus/bus.h"
 #include "plugins/internal/cluster/commands/copies.h"
 #include "plugins/internal/cluster/commands/topology.h"
+#include "plugins/internal/cluster/discovery_api.h"
 #include "plugins/internal/cluster/peers.h"
 #include "plugins/internal/cluster/scaling.h"
 #include "plugins/internal/cluster/surveys.h"
@@ -37,6 +38,7 @@ struct discovery {
     /* During a swap, a list that init() delivers waits in `early` until init() has succeeded. */
     bool is_starting, has_early;
     struct peers early;
+    char failure[300]; /* The error that a new plugin has reported before its first list, or "". */
 };
 
 struct clustering {           /* The state of the cluster module. */
@@ -51,9 +53,11 @@ struct clustering {           /* The state of the cluster module. */
     /* Hash of the warnings logged for the last list of peers, used to suppress repeats. */
     uint64_t warnings_hash;
     bool shows_discovered_zone;   /* True once discovery has replaced the value of node.zone. */
-    pthread_mutex_t failure_lock; /* This lock protects the next member. */
-    char discovery_failure[300];  /* The error of discovery since its last list, or "". */
-    struct topology *diagnosed;   /* The topology that the checks of one run share, or NULL. */
+    pthread_mutex_t failure_lock; /* This lock protects the next two members. */
+    struct discovery_swap_status swap;
+    char discovery_failure[300]; /* The error of discovery since its last list, or "". */
+    uint64_t swap_until_ms;      /* The time limit of the swap in progress, or 0. It is atomic. */
+    struct topology *diagnosed;  /* The topology that the checks of one run share, or NULL. */
     uint64_t diagnosed_run;
     struct scaling scaling;
     struct copies copies;
@@ -90,6 +94,9 @@ int discovery_open(struct server *server, struct error *error);
 /* discovery_swap() applies a change of the discovery plugin or its settings. It starts a second
  * instance, which takes over when it delivers its first list of peers. */
 int discovery_swap(struct server *server, struct error *error);
+/* discovery_tick() makes the control thread undo a swap whose time is up. [any-thread] */
+void discovery_tick(struct server *server);
+extern const struct discovery_service discovery_service;
 void discovery_close(struct server *server);
 
 /* sentinel_tick() publishes +switch-master to this node's subscribers when the leader of the first

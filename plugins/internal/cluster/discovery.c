@@ -121,6 +121,50 @@ void discovery_diagnose(struct diagnosis *d)
     pthread_mutex_unlock(&c->failure_lock);
 }
 
+static void begin_swap(struct clustering *c)
+{
+    pthread_mutex_lock(&c->failure_lock);
+    c->swap.number++;
+    c->swap.state = DISCOVERY_SWAPPING;
+    pthread_mutex_unlock(&c->failure_lock);
+    STORE_RELAXED(c->swap_until_ms, clock_boot_ms() + DISCOVERY_SWAP_WAIT_MS);
+}
+
+/* end_swap() publishes the outcome of the swap in progress. `failure` is "" after a success. */
+static void end_swap(struct clustering *c, const char *failure)
+{
+    pthread_mutex_lock(&c->failure_lock);
+    if (c->swap.state == DISCOVERY_SWAPPING) {
+        c->swap.state = *failure != '\0' ? DISCOVERY_SWAP_FAILED : DISCOVERY_SWAPPED;
+        snprintf(c->swap.failure, sizeof c->swap.failure, "%s", failure);
+    }
+    pthread_mutex_unlock(&c->failure_lock);
+    STORE_RELAXED(c->swap_until_ms, 0);
+}
+
+static void describe_last_swap(const struct server *server, struct discovery_swap_status *ret)
+{
+    struct clustering *c = clustering_of(server);
+
+    pthread_mutex_lock(&c->failure_lock);
+    *ret = c->swap;
+    pthread_mutex_unlock(&c->failure_lock);
+}
+
+const struct discovery_service discovery_service = {describe_last_swap};
+
+static bool is_swap_late(const struct clustering *c)
+{
+    uint64_t until_ms = LOAD_RELAXED(c->swap_until_ms);
+
+    return until_ms != 0 && clock_boot_ms() >= until_ms;
+}
+
+void discovery_tick(struct server *server)
+{
+    if (is_swap_late(clustering_of(server))) STORE_RELAXED(server->plugins_changed, true);
+}
+
 static void on_peers_found(void *to, const struct loom_peer *all, size_t n)
 {
     struct discovery *from = to;
@@ -135,6 +179,8 @@ static void on_peers_found(void *to, const struct loom_peer *all, size_t n)
     }
     if (from->is_new && c->active != NULL) STORE_RELAXED(server->plugins_changed, true);
     if (from->is_new && !from->has_scale) scaling_forget(server);
+    bool takes_over = from->is_new;
+
     /* The old instance is closed later by discovery_swap(), not from within this callback. */
     from->is_new = false;
     c->active = from;
@@ -148,6 +194,7 @@ static void on_peers_found(void *to, const struct loom_peer *all, size_t n)
             "discovery",
             "cannot store %zu discovered peers: out of memory. The previous list is still in use",
             n);
+    if (takes_over) end_swap(c, "");
 }
 
 static void on_scaled(void *to, const struct loom_scale *scale)
@@ -168,6 +215,9 @@ static void on_discovery_failed(void *to, int code, const char *message)
     LOG_WARN("discovery", "discovery failed: %s. The previous list of peers is still in use",
              message);
     if (c->active == NULL || c->active == from) set_discovery_failure(c, message);
+    if (c->active == NULL || c->active == from || !from->is_new) return;
+    snprintf(from->failure, sizeof from->failure, "%s", message);
+    STORE_RELAXED(from->services.server->plugins_changed, true);
 }
 
 static const struct plugin *plugin_of(const struct discovery *d)
@@ -188,6 +238,7 @@ static int start_discovery(struct server *server, struct discovery *d, const str
                                            .set_scale = on_scaled,
                                            .ctx = d};
     d->has_scale = false;
+    d->failure[0] = '\0';
     d->is_new = true;
     d->is_starting = clustering_of(server)->active != NULL;
     SLOW_CALL(rc = ops->init(d->services.instance->self, &d->services.instance->host, &d->sink));
@@ -214,6 +265,43 @@ static bool is_configured(const struct discovery *d, const struct plugin *wanted
     return plugin_of(d) == wanted && !host_services_is_stale(&d->services);
 }
 
+/* restore_setting() keeps an edit of the file pending, so that the next reload tries it again. */
+static void restore_setting(struct config_key *key, const char *text)
+{
+    if (key == NULL || strcmp(key->text, text) == 0 || config_correct_locked(key, text, NULL) != 0)
+        return;
+    char *loaded = key->origin != CONFIG_FROM_CLIENT ? mem_strdup(MEM_CONFIG, text) : NULL;
+
+    if (loaded == NULL) return;
+    mem_free(MEM_CONFIG, key->loaded);
+    key->loaded = loaded;
+}
+
+/* undo_swap() stops the new plugin, and makes the settings describe the old one again. */
+static void undo_swap(struct server *server, const struct discovery *old, struct discovery *failed)
+{
+    const struct plugin *plugin = plugin_of(old);
+    struct config *config = server->config;
+    char text[OPTION_TEXT_MAX], failure[sizeof failed->failure];
+    struct option_value value;
+
+    snprintf(failure, sizeof failure, "%s found no list of peers: %.200s", plugin_of(failed)->name,
+             *failed->failure != '\0' ? failed->failure : "its time limit has passed");
+    host_services_close(&failed->services);
+    config_lock(config);
+    config->discovery_plugin = plugin;
+    restore_setting(config_find(config, "discovery.plugin"), plugin->name);
+    for (size_t i = 0; i < options_count(plugin->options); i++) {
+        option_load(&plugin->options[i], old->services.instance->self, &value);
+        restore_setting(config_find_in(config, plugin->section, plugin->options[i].key),
+                        option_format(&value, text, sizeof text));
+    }
+    config_unlock(config);
+    LOG_ERROR("discovery", "discovery swap failed: %s. The plugin %s remains in use", failure,
+              plugin->name);
+    end_swap(clustering_of(server), failure);
+}
+
 int discovery_swap(struct server *server, struct error *error)
 {
     const struct plugin *wanted = server->config->discovery_plugin;
@@ -225,21 +313,24 @@ int discovery_swap(struct server *server, struct error *error)
 
     old->is_new = false;
     if (other->is_new && is_configured(other, wanted)) {
-        host_services_update(&other->services);
+        if (*other->failure != '\0' || is_swap_late(c)) undo_swap(server, old, other);
+        else host_services_update(&other->services);
         return 0;
     }
     host_services_close(&other->services);
+    end_swap(c, "another change has replaced it");
     if (is_configured(old, wanted)) {
         host_services_update(&old->services);
         return 0;
     }
     int rc = start_discovery(server, other, wanted, error);
 
-    if (rc == 0 && other->is_new)
-        LOG_INFO("discovery",
-                 "discovery plugin started: %s takes over from %s with its first list of peers",
-                 wanted->name, plugin_of(old)->name);
-    return rc;
+    if (rc != 0 || !other->is_new) return rc;
+    begin_swap(c);
+    LOG_INFO("discovery",
+             "discovery plugin started: %s takes over from %s with its first list of peers",
+             wanted->name, plugin_of(old)->name);
+    return 0;
 }
 
 void discovery_close(struct server *server)

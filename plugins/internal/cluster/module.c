@@ -179,6 +179,7 @@ static int clustering_join(struct server *server, struct error *error)
 static void clustering_tick(struct server *server, uint64_t every_ms)
 {
     (void)every_ms;
+    discovery_tick(server);
     sentinel_tick(server);
 }
 
@@ -268,6 +269,7 @@ const struct module cluster_module = {
     .services = (const struct service[]){{SERVICE_SURVEY,
                                           &(const struct survey_service){surveys_ask_unattended}},
                                          {SERVICE_SETTINGS, &settings_service},
+                                         {SERVICE_DISCOVERY, &discovery_service},
                                          {SERVICE_CHECKS, cluster_checks},
                                          {SERVICE_CHECKS, settings_checks},
                                          {0}},
