@@ -137,7 +137,7 @@ def damaged_tier(run, client):
         run.model.losses.append(Loss(MODELED, now()))
     member, n_damaged = any_member(run, client), 0
     run.damaged.add(run.deployment.cluster.name(member))
-    for path in run.deployment.path(member, ".tier").iterdir():
+    for path in run.deployment.path(member, ".tier").glob("*"):  # A starting node has no directory yet.
         with contextlib.suppress(FileNotFoundError), open(path, "r+b") as file:
             if (n_bytes := path.stat().st_size) > 100_000:
                 n_damaged += os.pwrite(file.fileno(), b"!", client.rng.randrange(50_000, n_bytes))
