@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <time.h>
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
@@ -12,12 +13,14 @@
 void config_lock(struct config *config) { pthread_mutex_lock(&config->state->lock); }
 void config_unlock(struct config *config) { pthread_mutex_unlock(&config->state->lock); }
 
+/* This function polls, because ThreadSanitizer does not know pthread_mutex_clocklock(). */
 bool config_lock_briefly(struct config *config)
 {
-    uint64_t ns = clock_monotonic_ns() + 50 * UINT64_C(1000000);
-    const struct timespec until = {(time_t)(ns / 1000000000), (long)(ns % 1000000000)};
-
-    return pthread_mutex_clocklock(&config->state->lock, CLOCK_MONOTONIC, &until) == 0;
+    for (int waited_ms = 0; pthread_mutex_trylock(&config->state->lock) != 0; waited_ms++) {
+        if (waited_ms == 50) return false;
+        nanosleep(&(struct timespec){.tv_nsec = 1000000}, NULL);
+    }
+    return true;
 }
 
 struct config_key *config_find(const struct config *config, const char *name)
