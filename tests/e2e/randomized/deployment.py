@@ -106,7 +106,9 @@ class Deployment:
         assert node.process.poll() is None, self.exit_message(node)
         if is_graceful:
             node.process.terminate()
-            assert node.ended(90) == 0, self.exit_message(node)
+            code = node.ended(90)
+            # The signal can arrive before the program has begun, and thus before it has logged anything.
+            assert code == 0 or (code < 0 and not node.log()), self.exit_message(node)
         node.kill()
         node.check_log()
 
