@@ -21,13 +21,17 @@ static int find_refusal(struct settings *s, struct error *error)
     return 0;
 }
 
+/* Only a command's version follows the clock. A change for the files must lose against a concurrent
+ * command, and is due again if that command has not seen the edit. */
 static struct text agreed_with(const struct settings *s, struct loom_slice changes)
 {
+    struct loom_slice rest = changes;
+    struct setting first;
+    bool is_command = setting_next(&rest, &first) && *first.author != '\0';
     struct text next = {0};
 
     text_add_bytes(&next, text_bytes(&s->agreed).data, s->agreed.used);
-    setting_list_stamp(&next, changes, s->agreed.used > 0 ? clock_unix_ms() : 0,
-                       cluster_self(s->cluster));
+    setting_list_stamp(&next, changes, is_command ? clock_unix_ms() : 0, cluster_self(s->cluster));
     return next;
 }
 
@@ -46,15 +50,19 @@ static int change_here(struct settings *s, struct loom_slice changes, struct loo
     return error->code = LOOM_E_CONFIG;
 }
 
-/* try_and_change() runs the second round, and begins the third. */
+/* try_and_change() runs the second round, and begins the third. A change for the files fails with
+ * LOOM_E_BUSY if the agreed list has changed meanwhile, because it may no longer be due. */
 static int try_and_change(struct settings *s, struct loom_slice changes, struct loom_slice local,
                           struct error *error)
 {
+    uint64_t digest = setting_list_digest(text_bytes(&s->agreed));
     int rc = change_here(s, changes, local, true, error);
 
     if (rc == 0 && (rc = settings_check_capacity(s, changes, error)) != 0)
         error_wrap(error, "%s cannot apply it", s->server->config->node.id);
     if (rc == 0) rc = settings_ask(s, changes, error);
+    if (rc == 0 && s->client == NULL && digest != setting_list_digest(text_bytes(&s->agreed)))
+        return LOOM_E_BUSY;
     if (rc == 0) rc = find_refusal(s, error);
     return rc != 0 ? rc : change_here(s, changes, local, false, error);
 }
@@ -135,7 +143,7 @@ static void propose_file_values(struct settings *s)
     struct text due = due_changes(s);
 
     if (rc == 0 && due.used > 0) rc = try_and_change(s, text_bytes(&due), NO_CHANGES, &error);
-    set_refusal(s, rc != 0 ? text_bytes(&due) : NO_CHANGES, error.text);
+    set_refusal(s, rc != 0 && rc != LOOM_E_BUSY ? text_bytes(&due) : NO_CHANGES, error.text);
     if (rc == LOOM_E_CONFIG) s->next_proposal_ms = clock_boot_ms() + SETTINGS_RETRY_MS;
     text_free(&due);
 }
