@@ -39,8 +39,8 @@ int feed_confirm(struct feed *feed, const struct ctl_args *args, enum feed_kind 
     if (rc != 0 || !asks) return rc;
     if (n_keys > 0)
         text_add(effects,
-                 "%s has %" PRIu64 " keys. Those that the source also has will be replaced, "
-                 "and the others will remain. Use --dry-run to count them.\n",
+                 "%s has %" PRIu64 " keys. Each key that the source also has will be replaced, "
+                 "and the other keys will remain. Use --dry-run to count them.\n",
                  where, n_keys);
     if (libraries != NULL)
         text_add(effects, "Function libraries of the same names will be replaced on %s.\n", where);
