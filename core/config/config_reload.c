@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/base/text.h"
 #include "core/config/config_builds.h"
 #include "core/config/config_private.h"
 #include "core/plugin/builds.h"
@@ -15,6 +16,7 @@ struct reload {
     struct config_change changes[CONFIG_KEYS_MAX];
     enum config_origin origins[CONFIG_KEYS_MAX];
     size_t n;
+    struct text applied; /* The reports of the applied changes, each with its NUL. */
     void (*report)(void *arg, enum loom_log_level level, const char *message);
     void *arg;
 };
@@ -169,30 +171,33 @@ static int reload_apply(struct reload *r, size_t first, size_t n, struct error *
         snprintf(message, sizeof message, "configuration reload: [%s] %s = %.200s %s%.300s",
                  key->def.section, key->def.option.key, key->def.secret ? "***" : MASKED(text),
                  outcome, why.text);
-        r->report(r->arg, level, message);
-        if (level != LOOM_LOG_INFO) continue;
+        if (level != LOOM_LOG_INFO) {
+            r->report(r->arg, level, message);
+            continue;
+        }
+        text_add_bytes(&r->applied, message, strlen(message) + 1);
         key->origin = r->origins[first + i];
         if (reload_remember(key, text, error) != 0) return LOOM_E_NOMEM;
     }
     return why.code == LOOM_E_NOMEM ? config_no_memory(error) : 0;
 }
 
-/* reload_apply_all() applies changed [database.N] sections last, and together with the node's limit
- * and policy. One of these changes without the others could evict keys that must be kept. */
+/* reload_apply_all() applies the limits and policies of the node and of its databases last, and
+ * together. One of these changes without the others could evict keys that must be kept. */
 static int reload_apply_all(struct reload *r, struct error *error)
 {
     const struct config_key *limit = config_find(r->config, "storage.max_memory");
+    const struct config_key *items = config_find(r->config, "storage.max_items");
     const struct config_key *policy = config_find(r->config, "eviction.policy");
     size_t end = r->n;
     int rc = 0;
 
-    /* This loop goes backward, so it sees the databases' keys before the node's keys. */
     for (size_t i = r->n; i-- > 0;) {
         const struct config_change change = r->changes[i];
         enum config_origin origin = r->origins[i];
 
-        if (!is_of_database(change.key) &&
-            (end == r->n || (change.key != limit && change.key != policy)))
+        if (!is_of_database(change.key) && change.key != limit && change.key != items &&
+            change.key != policy)
             continue;
         end--;
         memmove(&r->changes[i], &r->changes[i + 1], (end - i) * sizeof change);
@@ -224,6 +229,21 @@ static void reload_builds(const struct reload *r)
         error_set(&why, LOOM_E_STATE, "the new build of %s needs a restart", plugin->section);
         report_old_build(r, &why);
     }
+}
+
+/* reload_finish() reports the applied changes last, because a module completes some of them. */
+static void reload_finish(struct reload *r, bool has_succeeded)
+{
+    const struct config_state *state = r->config->state;
+    struct error why;
+
+    for (size_t i = 0; i < state->n_tables && has_succeeded; i++)
+        if (state->tables[i]->reloaded != NULL && state->server != NULL &&
+            state->tables[i]->reloaded(state->server, &r->sources, &why) != 0)
+            r->report(r->arg, LOOM_LOG_ERROR, why.text);
+    for (size_t at = 0; at < r->applied.used; at += strlen(r->applied.at + at) + 1)
+        r->report(r->arg, LOOM_LOG_INFO, r->applied.at + at);
+    text_free(&r->applied);
 }
 
 void config_on_reload(struct config *config, struct server *server)
@@ -260,14 +280,7 @@ int config_reload(struct config *config,
     if (rc == 0) rc = reload_defer(&r, error);
     if (rc == 0) rc = reload_apply_all(&r, error);
     if (config_settle_builds(config, rc, &refusal) != rc) report_old_build(&r, &refusal);
-    for (size_t i = 0; i < config->state->n_tables && rc == 0; i++) {
-        const struct config_table *table = config->state->tables[i];
-        struct error why;
-
-        if (table->reloaded != NULL && config->state->server != NULL &&
-            table->reloaded(config->state->server, &r.sources, &why) != 0)
-            report(arg, LOOM_LOG_ERROR, why.text);
-    }
+    reload_finish(&r, rc == 0);
     config->state->reloading = NULL;
     config_unlock(config);
     for (size_t i = 0; i < r.n; i++) mem_free(MEM_CONFIG, r.changes[i].text);

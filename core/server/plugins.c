@@ -47,19 +47,39 @@ int plugins_can_apply_policy(struct server *server, struct error *error)
     return rc < 0 ? rc : 0;
 }
 
-int plugins_apply_policy(struct server *server, struct error *error)
+static enum pool_evicts evicts_of(const struct plugin *policy, bool only_expiring)
+{
+    if (((const struct loom_eviction_ops *)policy->ops)->evict == NULL) return EVICTS_NOTHING;
+    return only_expiring ? EVICTS_EXPIRING : EVICTS_ALL;
+}
+
+static int swap_policy(struct server *server, const struct store_policy *choice,
+                       struct error *error)
+{
+    struct config *config = server->config;
+    char name[CONFIG_POLICY_BYTES];
+    int rc = store_swap_policy(server->store, choice, error);
+
+    if (rc != 0) return rc;
+    __atomic_store_n(&config->eviction_plugin, choice->plugin, __ATOMIC_RELEASE);
+    STORE_RELAXED(config->only_expiring, choice->only_expiring);
+    LOG_INFO("plugin", "eviction policy changed: now %s", config_policy(config, name));
+    return 0;
+}
+
+int plugins_apply_policy(struct server *server,
+                         int (*set_limits)(struct server *server, struct error *error),
+                         struct error *error)
 {
     struct config *config = server->config;
     struct store_policy choice = {0};
-    char name[CONFIG_POLICY_BYTES];
     int rc = choose_policy(config, &choice, error);
 
-    if (rc == 0) rc = store_swap_policy(server->store, &choice, error);
-    if (rc != 0) return rc < 0 ? rc : 0;
-    __atomic_store_n(&config->eviction_plugin, choice.plugin, __ATOMIC_RELEASE);
-    STORE_RELAXED(config->only_expiring, choice.only_expiring);
-    LOG_INFO("plugin", "eviction policy changed: now %s", config_policy(config, name));
-    return 0;
+    if (rc != 0) return rc < 0 ? rc : set_limits(server, error);
+    if (evicts_of(choice.plugin, choice.only_expiring) <
+        evicts_of(config->eviction_plugin, config->only_expiring))
+        return (rc = swap_policy(server, &choice, error)) != 0 ? rc : set_limits(server, error);
+    return (rc = set_limits(server, error)) != 0 ? rc : swap_policy(server, &choice, error);
 }
 
 static pthread_t control_thread;

@@ -29,8 +29,14 @@ struct store_policy plugins_policy(const struct config *config);
  * change, it restarts a plugin that was stopped for a replacement that then failed. [control] */
 int plugins_settle(struct server *server, struct error *error);
 
+/* plugins_apply_policy() applies eviction.policy, and calls set_limits() for the memory limits. Of
+ * the old and the new policy, the one that evicts fewer keys is active during that call. A mixture
+ * of old and new settings therefore evicts no key that both would keep. */
+int plugins_apply_policy(struct server *server,
+                         int (*set_limits)(struct server *server, struct error *error),
+                         struct error *error);
+
 /* These functions are setters of configuration keys (see config_table.h). */
-int plugins_apply_policy(struct server *server, struct error *error);
 int plugins_can_apply_policy(struct server *server, struct error *error);
 int plugins_apply_node_wide(struct server *server, struct error *error);
 int plugins_apply_option(struct server *server, const struct config_key *key, struct error *error);

@@ -111,7 +111,7 @@ struct pool_part {
     uint64_t n_unmoved; /* The number of entries that the swap has yet to move. */
     bool swapping;      /* Relaxed atomic. True during a policy swap. */
     /* Relaxed atomic that shows which keys the policy can evict. */
-    enum { EVICTS_NOTHING, EVICTS_EXPIRING, EVICTS_ALL } evicts;
+    enum pool_evicts { EVICTS_NOTHING, EVICTS_EXPIRING, EVICTS_ALL } evicts;
 };
 
 /* This is a partition's state in the storage tier. The counters are relaxed atomics. */

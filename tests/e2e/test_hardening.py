@@ -85,7 +85,6 @@ def test_secrets_come_from_files(scene):
                 password.write_text(text)
                 node.process.send_signal(signal.SIGHUP)
                 node.wait_log(words)
-                wire.ask("CONFIG", "GET", "port")  # This waits for the end of the reload, which activates passwords.
                 assert wire.ask("AUTH", "hush-2") == "OK"
         assert "hush" not in node.log() and "unknown environment variable" not in node.log()
         node.stop()

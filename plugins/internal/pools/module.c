@@ -99,28 +99,16 @@ static int set_pools(struct server *server, bool is_running, struct error *error
     return 0;
 }
 
-static bool never_evicts(const struct plugin *policy)
+static int change_pools(struct server *server, struct error *error)
 {
-    return ((const struct loom_eviction_ops *)policy->ops)->evict == NULL;
+    return set_pools(server, true, error);
 }
 
 /* This setter runs before those of storage.max_memory and eviction.policy, and applies their values
- * too. A database that loses nothing under the old and the new settings must not be exposed to a
- * mixture of them. The node's policy therefore becomes none before the sections change, and stops
- * being none after them. */
+ * too, so that no database is exposed to a mixture of the old and the new settings. */
 int pools_apply(struct server *server, struct error *error)
 {
-    struct config *config = server->config;
-    struct store_policy node = {0};
-    struct error ignored;
-
-    if (error == NULL) error = &ignored;
-    int rc = config_find_policy(config, &node.plugin, &node.only_expiring, error);
-
-    if (rc == 0 && never_evicts(node.plugin)) rc = plugins_apply_policy(server, error);
-    if (rc == 0) rc = set_pools(server, true, error);
-    if (rc == 0 && never_evicts(config->eviction_plugin)) rc = plugins_apply_policy(server, error);
-    return rc;
+    return plugins_apply_policy(server, change_pools, error != NULL ? error : &(struct error){0});
 }
 
 int pools_can_apply(struct server *server, struct error *error)

@@ -1,13 +1,13 @@
 /* This file computes, sends and combines the level reports (see level_report.h). */
 #include "plugins/internal/cluster/membership/level_report.h"
-#include "core/base/log.h"
-#include "core/store/pool.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/store/pool.h"
 #include "core/store/restore.h"
 #include "plugins/internal/cluster/membership/reconciler.h"
 #include "plugins/internal/cluster/placement/level.h"
@@ -16,12 +16,12 @@
 
 #define FLAG_HAS_TIER 1u
 #define LEVELS_BYTES 72u
-#define LEVELS_VERSION 1u
+#define LEVELS_VERSION 2u
 /* A node's policy none protects a database for this long after its last report, which covers a
  * restart of that node. */
 #define KEPT_MS 60000u
 #define FIT_WARNING_MS 30000u
-#define REPORT_BYTES_MAX (36u + POOL_POLICY_BYTES + REPLICA_GROUPS_MAX * LEVELS_BYTES)
+#define REPORT_BYTES_MAX (36u + REPLICA_GROUPS_MAX * LEVELS_BYTES)
 /* A report is sent early when the usage has changed by 1/8 of its distance from the limit, and by
  * at least 1/1024 of the limit. */
 #define DISTANCE_PARTS 8
@@ -58,9 +58,7 @@ struct level_report {
     uint32_t n_groups;           /* A report from before a split lacks the new groups. */
     struct group_report *groups; /* Indexed by the ordinal of a group (group_map.h). */
     uint32_t pools;              /* The mask of the node's pools. */
-    /* The name of the policy of a database's own pool. It is empty if the pool follows the node's
-     * policy and evicts any key. */
-    char policy[POOL_POLICY_BYTES];
+    enum pool_evicts evicts;     /* The keys that the node's policy for this pool may evict. */
 };
 
 /* These are the reports of all nodes about one pool. */
@@ -125,6 +123,11 @@ void level_reports_close(struct cluster *c)
 static const struct pool_part *part_in(const struct pool *pool, uint32_t partition)
 {
     return store_partition(pool->store, partition)->parts[pool->index];
+}
+
+static enum pool_evicts evicts_of(const struct pool *pool)
+{
+    return __atomic_load_n(&part_in(pool, 0)->evicts, __ATOMIC_ACQUIRE);
 }
 
 /* ---- this node's levels ---------------------------------------------------------------------- */
@@ -257,12 +260,11 @@ static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_
     own->has_tier = store_has_tier(store) && s->pool->index == POOL_SHARED;
     own->pools = store_pools(store);
     own->restore_stamp = store_restore_stamp(store);
-    own->max_bytes = LOAD_RELAXED(s->pool->max_bytes);
-    own->max_items = LOAD_RELAXED(s->pool->max_items);
-    pool_policy(s->pool, own->policy);
-    if (LOAD_RELAXED(s->pool->follows_node) &&
-        LOAD_RELAXED(part_in(s->pool, 0)->evicts) == EVICTS_ALL)
-        *own->policy = '\0';
+    do { /* The limits and the policy must belong together (plugins_apply_policy()). */
+        own->evicts = evicts_of(s->pool);
+        own->max_bytes = __atomic_load_n(&s->pool->max_bytes, __ATOMIC_ACQUIRE);
+        own->max_items = __atomic_load_n(&s->pool->max_items, __ATOMIC_ACQUIRE);
+    } while (own->evicts != evicts_of(s->pool));
     if (s->pool->index == POOL_SHARED) STORE_RELAXED(c->memory_limit, memory_limit_of(own));
     s->used_bytes = s->used_items = 0;
     for (uint32_t i = 0; i < n; i++) {
@@ -305,7 +307,9 @@ static bool has_moved(int64_t was, int64_t is, int64_t limit)
 /* own_is_outdated() returns true if the next report should not wait for the heartbeat. */
 static bool own_is_outdated(const struct cluster *c, const struct pool_reports *s)
 {
-    if (limits_changed(s) || s->own.n_groups != replica_n_groups(c->replica)) return true;
+    if (limits_changed(s) || s->own.evicts != evicts_of(s->pool) ||
+        s->own.n_groups != replica_n_groups(c->replica))
+        return true;
     /* The level of a single group is the limit, whatever its size. */
     if (replica_n_groups(c->replica) == 1) return false;
     struct pool_usage usage = pool_usage(s->pool, 0, store_n_partitions(c->replica->store));
@@ -326,8 +330,7 @@ static void send_own(struct cluster *c, const struct pool_reports *s)
     pack_u8(&p, LEVELS_VERSION);
     pack_u8(&p, (uint8_t)s->pool->index);
     pack_u32(&p, own->pools);
-    pack_u8(&p, (uint8_t)strlen(own->policy));
-    for (size_t i = 0; own->policy[i] != '\0'; i++) pack_u8(&p, (uint8_t)own->policy[i]);
+    pack_u8(&p, (uint8_t)own->evicts);
     pack_u8(&p, own->has_tier ? FLAG_HAS_TIER : 0);
     pack_u64(&p, (uint64_t)own->max_bytes);
     pack_u64(&p, (uint64_t)own->max_items);
@@ -370,8 +373,7 @@ static void keep_lossless(struct cluster *c, uint64_t now_ms)
     for (uint32_t i = 0; i < cluster_n_peers(c); i++)
         if (now_ms <= all->lossless[i].time_ms + KEPT_MS) pools |= all->lossless[i].pools;
     POOLS_EACH (db, pools >> 1)
-        if (LOAD_RELAXED(part_in(store_pool(store, (uint8_t)db), 0)->evicts) != EVICTS_NOTHING)
-            dbs |= 1u << db;
+        if (evicts_of(store_pool(store, (uint8_t)db)) != EVICTS_NOTHING) dbs |= 1u << db;
     if (dbs == all->kept_dbs) return;
     store_keep_dbs(store, dbs);
     POOLS_EACH (db, dbs & ~all->kept_dbs)
@@ -389,7 +391,7 @@ static void note_lossless(struct cluster *c, const struct peer *peer, uint32_t p
     uint32_t *pools = &c->level_reports->lossless[peer->index].pools;
 
     *pools &= head->pools & ~(1u << pool);
-    if (pool != POOL_SHARED && strcmp(head->policy, "none") == 0) *pools |= 1u << pool;
+    if (pool != POOL_SHARED && head->evicts == EVICTS_NOTHING) *pools |= 1u << pool;
     c->level_reports->lossless[peer->index].time_ms = head->time_ms;
     keep_lossless(c, head->time_ms);
 }
@@ -458,17 +460,12 @@ void level_report_receive(struct cluster *c, const struct peer *peer, struct unp
 {
     uint32_t version = unpack_u8(u), pool = unpack_u8(u);
     struct level_report head = {.time_ms = now_ms, .pools = unpack_u32(u)};
-    uint32_t n = unpack_u8(u);
+    uint32_t evicts = unpack_u8(u);
     bool has_valid_pools =
         pool < STORE_POOLS && head.pools >> STORE_POOLS == 0 && (head.pools & 1u << POOL_SHARED);
 
-    if (version != LEVELS_VERSION || !has_valid_pools || n >= sizeof head.policy) return;
-    for (uint32_t i = 0; i < n; i++) {
-        uint8_t byte = unpack_u8(u);
-
-        head.policy[i] = byte > ' ' && byte <= '~' ? (char)byte : '?';
-    }
-    if (u->bad) return;
+    if (u->bad || version != LEVELS_VERSION || !has_valid_pools || evicts > EVICTS_ALL) return;
+    head.evicts = (enum pool_evicts)evicts;
     note_lossless(c, peer, pool, &head);
     if (c->level_reports->of[pool] != NULL)
         receive_levels(c, c->level_reports->of[pool], peer, &head, u);
@@ -602,13 +599,22 @@ static struct levels own_levels(const struct pool_reports *s, uint32_t ordinal)
 {
     const struct level_report *own = &s->own;
 
-    if (own->n_groups == 1 || ordinal >= own->n_groups ||
-        LOAD_RELAXED(part_in(s->pool, 0)->evicts) == EVICTS_NOTHING)
+    if (own->n_groups == 1 || ordinal >= own->n_groups || own->evicts == EVICTS_NOTHING)
         return no_levels;
     struct levels levels = current_levels(s, own, ordinal);
 
     if (!own->has_tier) levels.fitting_items = LEVEL_NONE;
     return levels;
+}
+
+/* is_binding() returns false if this node would evict keys for a member that the member itself
+ * would keep. A member may get a new policy, and a lower limit with it, before this node does. */
+static bool is_binding(const struct pool_reports *s, const struct level_report *report)
+{
+    bool keeps_more = report->evicts < s->own.evicts;
+
+    if (s->pool->index == POOL_SHARED) return !keeps_more && report->pools == s->own.pools;
+    return !keeps_more || report->evicts == EVICTS_NOTHING; /* See keep_lossless(). */
 }
 
 static void update_share(struct cluster *c, const struct pool_reports *s, struct group *group,
@@ -629,10 +635,11 @@ static void update_share(struct cluster *c, const struct pool_reports *s, struct
         if (report != NULL && RESTORE_PHASE(s->own.restore_stamp) == RESTORE_LOADED &&
             config.members[i].role != RAFT_VOTER && !peer_of_id(c, report->id)->labels.is_reader)
             continue;
-        if (report != NULL && (!is_shared || report->pools == s->own.pools))
+        if (report != NULL && is_binding(s, report))
             apply_report(s, report, group, holds_all, &levels);
     }
     group->share.of[s->pool->index].levels = levels;
+    group->share.of[s->pool->index].evicts = s->own.evicts;
     group->share.of[s->pool->index].has_grace =
         RESTORE_PHASE(s->own.restore_stamp) == RESTORE_LOADED;
     group->share.limited &= s->own.pools & ~s->pool->bit;

@@ -2,8 +2,8 @@
  * reports and its own levels, a node derives the share of each group that it holds
  * (wal/write/share.h). A new leader therefore knows its share at once.
  *
- *   LINK_RECONCILE  u8 RECONCILE_LEVELS | u8 version (1) | u8 pool | u32 mask of all pools |
- *                   u8 n | n bytes of the policy's name |
+ *   LINK_RECONCILE  u8 RECONCILE_LEVELS | u8 version (2) | u8 pool | u32 mask of all pools |
+ *                   u8 enum pool_evicts |
  *                   u8 flags | u64 max_memory | u64 max_items | u64 restore stamp | u16 n |
  *                   n x (u64 bytes | u64 items | u64 fitting_items |    see struct levels
  *                        u64 applied index | u64 bytes | u64 items |    the node's copy
@@ -22,7 +22,8 @@
  *
  * The levels of the shared pool count only between nodes that have the same pools. A node that
  * lacks a pool would otherwise evict that database's keys to fit into the other node's remainder.
- * A node never evicts from a database that has the policy none on a peer (store_keep_dbs()).
+ * Nor does a node evict for a peer whose policy would keep the keys. It never evicts from a
+ * database whose own pool has the policy none on a peer (store_keep_dbs()).
  *
  * Thread: The cluster thread, unless marked otherwise. */
 #ifndef PLUGINS_INTERNAL_CLUSTER_MEMBERSHIP_LEVEL_REPORT_H

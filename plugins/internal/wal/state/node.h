@@ -60,7 +60,8 @@ struct group_share {
     bool is_one_of_many;
     struct pool_share {
         struct levels levels;
-        bool has_grace; /* True if the levels were computed in the phase RESTORE_LOADED. */
+        bool has_grace;          /* True if the levels were computed in the phase RESTORE_LOADED. */
+        enum pool_evicts evicts; /* The class of the policy for which they were computed. */
         int64_t noted_bytes, noted_items; /* The size that share_note_change() last noted. */
     } of[STORE_POOLS];
 };

@@ -43,10 +43,14 @@ static struct amount excess_over(const struct group *group, const struct group_s
                                (max->items < max->fitting_items ? max->items : max->fitting_items)};
 }
 
-/* Eviction resumes at the end of a restore, but the levels rise only a moment later. */
-static bool awaits_grace(const struct group *group, const struct pool_share *share)
+/* Eviction resumes at the end of a restore, or with a policy that evicts more keys. The levels that
+ * go with that change come only a moment later. */
+static bool awaits_levels(const struct group *group, const struct group_share *share, uint32_t pool)
 {
-    return !share->has_grace && store_restore_phase(group->replica->store) == RESTORE_LOADED;
+    const struct store *store = group->replica->store;
+
+    return (!share->of[pool].has_grace && store_restore_phase(store) == RESTORE_LOADED) ||
+           share->of[pool].evicts < LOAD_RELAXED(store_partition(store, 0)->parts[pool]->evicts);
 }
 
 bool share_needs_trim(const struct group *group)
@@ -55,7 +59,7 @@ bool share_needs_trim(const struct group *group)
         if (!pool_evicts(group_pool(group, i))) continue;
         struct amount excess = excess_over(group, &group->share, i);
 
-        if ((excess.bytes > 0 || excess.items > 0) && !awaits_grace(group, &group->share.of[i]))
+        if ((excess.bytes > 0 || excess.items > 0) && !awaits_levels(group, &group->share, i))
             return true;
     }
     return false;
@@ -100,7 +104,7 @@ static bool trim_pool(struct group *group, uint32_t index, uint64_t n_most)
 
     if (excess.bytes <= 0 && excess.items <= 0) return true;
     if (!pool_evicts(pool)) return false;
-    return awaits_grace(group, &group->open_share.of[index]) ||
+    return awaits_levels(group, &group->open_share, index) ||
            pool_evict_from(pool, group->first_partition, group->n_partitions, excess.bytes,
                            excess.items, n_most, group->open->start_ms);
 }
