@@ -1,4 +1,5 @@
 """This suite tests that the members of a cluster agree on the cluster-wide settings."""
+import re
 import signal
 import threading
 import time
@@ -294,6 +295,69 @@ def test_a_lower_memory_limit_waits_for_the_database_limit_of_the_same_edit(scen
     assert setting(cluster.nodes[0], "storage.max_memory")["origin"] == "file"
 
 
+@pytest.mark.slow
+@pytest.mark.elections("1s")
+@pytest.mark.parametrize("edited", [limits(12, 2), limits(18, 2), limits(18, 16) + policy("none")],
+                         ids=["below_the_old_database_limit", "above_it", "policy"])
+def test_a_lower_memory_limit_also_waits_in_a_rolling_restart(scene, edited):
+    cluster, files = filled(scene)
+    lower = re.search(r"\d+MiB", edited)[0]
+    for _ in range(2):
+        files.restart(0, edited)
+        lead(cluster, 0)
+        assert ask(cluster.nodes[0], "SET", 0, "v" * 10000) == "OK"
+        settle(cluster)
+        assert ask(cluster.nodes[0], "DBSIZE") == 400
+        row = setting(cluster.nodes[0], "storage.max_memory")
+        assert (row["value"], row["pending"]) == ("24MiB", lower)
+    for i in (1, 2):
+        files.restart(i, edited)
+    await_value(cluster, "storage.max_memory", lower)
+    assert ask(cluster.nodes[0], "DBSIZE") == 400
+
+
+@pytest.mark.slow
+@pytest.mark.elections("1s")
+def test_a_lower_memory_limit_does_not_wait_for_an_older_difference(scene):
+    cluster, files = filled(scene)
+    files.restart(0, limits(24, 16) + policy("lru"))
+    files.restart(0, limits(23, 16) + policy("lru"))
+    assert values(cluster, "storage.max_memory") == {"23MiB", "24MiB"}
+
+
+@pytest.mark.parametrize("name", ["noeviction", "volatile-lru"])
+@pytest.mark.parametrize("where", ["alone", "leader", "follower"])
+def test_one_command_that_lowers_the_limit_and_stops_eviction_keeps_the_keys(scene, where, name):
+    if where == "alone":
+        nodes = [scene.node()]
+    else:
+        cluster = Cluster(scene).start_all()
+        lead(cluster, 0)
+        nodes = cluster.nodes
+    node = nodes[where == "follower"]
+    assert set(pipeline(node, [("SET", i, "v" * 10000) for i in range(400)])) == {"OK"}
+    for pairs in [("maxmemory", "2mb", "maxmemory-policy", name), ("maxmemory-policy", name, "maxmemory", "2mb")] * 5:
+        assert ask(node, "CONFIG", "SET", *pairs) == "OK"
+        until(lambda: isinstance(ask(node, "APPEND", 0, "v" * 100), Refused) or ask(node, "DBSIZE") < 400, "the limit")
+        assert ask(node, "DBSIZE") == 400
+        assert ask(node, "CONFIG", "SET", "maxmemory", "64mb") == "OK"
+        until(lambda: ask(node, "SET", 0, "v" * 10000) == "OK", "the higher limit to reach the leader")
+        assert ask(node, "CONFIG", "SET", "maxmemory-policy", "allkeys-lru") == "OK"
+
+
+@pytest.mark.parametrize("database", [0, 1])
+@pytest.mark.parametrize("name", ["none", "volatile-lru"])
+def test_one_reload_that_changes_the_limit_and_the_policy_keeps_the_keys(scene, name, database):
+    file = scene.file("node.ini", limits(24, 0))
+    node = scene.node(file)
+    assert set(pipeline(node, [("SET", i, "v" * 10000) for i in range(400)])) == {"OK"}
+    for text, limit in [(limits(2, database) + policy(name), b"2MiB"), (limits(24, 0), b"24MiB")] * 5:
+        file.write_text(text)
+        node.process.send_signal(signal.SIGHUP)
+        until(lambda limit=limit: ask(node, "CONFIG", "GET", "storage.max_memory")[1] == limit, "the reload")
+        assert ask(node, "DBSIZE") == 400
+
+
 def test_a_higher_database_limit_waits_for_the_memory_limit_of_the_same_edit(scene):
     cluster, files = filled(scene)
     for i in (0, 1):
@@ -306,17 +370,21 @@ def test_a_higher_database_limit_waits_for_the_memory_limit_of_the_same_edit(sce
 
 @pytest.mark.slow
 @pytest.mark.elections("1s")
-def test_a_member_that_returns_with_an_unchanged_file_does_not_undo_a_command(scene):
-    cluster = Cluster(scene)
+@pytest.mark.parametrize("make", [Cluster, cache_cluster], ids=["replicated", "cache"])
+def test_a_member_that_returns_with_an_unchanged_file_does_not_undo_a_command(scene, make):
+    cluster = make(scene)
     files = Files(cluster, *[policy("lru")] * 3).start_all()
-    files.reload(0, policy("sieve"))
     settle(cluster)
-    cluster.stop(0)
+    files.path(0).write_text(policy("sieve"))  # No other node sees this edit before the command.
+    cluster.kill(0)
     files.reload(1, policy("sieve"))
-    until(lambda: ask(cluster.nodes[2], "CONFIG", "SET", POLICY, "none") == "OK", "the change", 30)
+    until(lambda: ask(cluster.nodes[2], "CONFIG", "SET", POLICY, "clock") == "OK", "the change", 30)
     files.start(0)
     settle(cluster.ready())
-    assert values(cluster, POLICY) == {"none"}
+    assert values(cluster, POLICY) == {"clock"}
+    until(lambda: "since the CONFIG SET at node-3" in doctor(cluster.nodes[0]), "the doctor's finding")
+    files.reload(2, policy("sieve"))
+    await_value(cluster, POLICY, "sieve")
 
 
 @pytest.mark.slow

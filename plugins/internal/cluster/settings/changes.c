@@ -94,11 +94,10 @@ static bool is_ready(struct settings *s, struct error *error)
 
 static struct text due_changes(struct settings *s)
 {
-    struct loom_slice files[CLUSTER_NODES_MAX + 1];
     struct setting_votes votes;
     struct text due = {0};
 
-    settings_votes(s, files, &votes);
+    settings_votes(s, &votes);
     setting_list_due(text_bytes(&s->agreed), &votes, &due);
     if (due.failed) text_free(&due);
     return due;
@@ -168,9 +167,8 @@ static void propose_replicas(struct settings *s)
 
 void settings_follow_files(struct settings *s)
 {
-    struct loom_slice files[CLUSTER_NODES_MAX + 1];
     struct setting_votes votes;
-    bool is_proposer = settings_votes(s, files, &votes) && 2 * votes.n_files > votes.n_voters;
+    bool is_proposer = settings_votes(s, &votes) && 2 * votes.n_files > votes.n_voters;
     struct text due = is_proposer ? due_changes(s) : (struct text){0};
     bool has_due = due.used > 0;
 
@@ -189,8 +187,6 @@ struct client_change {
     struct text changes, local;
 };
 
-/* An edit of the files that precedes the command must not override it, so the entry gets the
- * present value of the files. */
 static void add_staged(void *arg, const struct config_key *key, const char *text)
 {
     struct client_change *change = arg;
@@ -202,10 +198,7 @@ static void add_staged(void *arg, const struct config_key *key, const char *text
         return;
     }
     setting.author = s->server->config->node.id;
-    setting.file_value = setting_majority(&change->votes, key->name);
-    if (setting.file_value == NULL)
-        setting.file_value = setting_find(text_bytes(&s->agreed), key->name).file_value;
-    setting_put(&change->changes, &setting);
+    setting_put_command(&change->changes, setting, text_bytes(&s->agreed), &change->votes);
 }
 
 /* The time in the queue counts, so that the waits of several commands do not add up. */
@@ -221,16 +214,12 @@ static int await_readiness(struct settings *s, uint64_t received_ms, struct erro
 static int change_for_client(struct settings *s, const struct settings_request *request,
                              size_t *ret_at, struct error *error)
 {
-    struct loom_slice files[CLUSTER_NODES_MAX + 1];
     struct client_change change = {.s = s};
     int rc = await_readiness(s, request->received_ms, error);
 
     if (rc == 0) rc = collect(s, error);
     if (rc != 0) return rc;
-    settings_votes(s, files, &change.votes);
-    /* A member that returns with an unchanged file must not complete an earlier edit. */
-    for (size_t i = 0; i < CLUSTER_NODES_MAX && change.votes.n_files < change.votes.n_voters; i++)
-        if (s->absent[i].is_voter) files[change.votes.n_files++] = text_bytes(&s->absent[i].files);
+    settings_answered_votes(s, &change.votes);
     if (config_set_agreed(s->server->config, request->pairs, request->n_pairs,
                           &(struct config_trial){add_staged, &change}, ret_at, error) != 0)
         rc = LOOM_E_CONFIG;

@@ -1,6 +1,6 @@
 /* This file exchanges the lists of settings with the other nodes.
  *
- *   BROADCAST_SETTINGS  u8 format (1) | u8 kind | u8 flags | u64 sender | u64 question id |
+ *   BROADCAST_SETTINGS  u8 format (2) | u8 kind | u8 flags | u64 sender | u64 question id |
  *                       u64 storage.max_memory | u16 bytes | text |
  *                       3 x (u32 bytes | list): agreed, files, changes
  *
@@ -12,7 +12,7 @@
 #include "core/base/mem.h"
 #include "plugins/internal/cluster/settings/settings_private.h"
 
-#define MESSAGE_FORMAT 1u
+#define MESSAGE_FORMAT 2u
 #define REPORT_EVERY_MS 1000u
 #define ASK_AGAIN_MS 1000u /* A link drops messages while it is congested. */
 #define ANSWER_WAIT_MS 8000u
@@ -49,45 +49,49 @@ static void refresh_peers(struct settings *s)
         uint64_t id = peer_is_present(&c->peers[i]) ? c->peers[i].id : 0;
 
         if (own->id != id) {
-            if (own->has_reported) {
-                text_free(&s->absent[i].files);
-                s->absent[i] = (struct settings_absent){.id = own->id, .files = own->files};
-            } else {
-                text_free(&own->files);
-            }
+            text_free(&own->files);
             *own = (struct settings_peer){.id = id};
             memcpy(own->name, c->peers[i].name, sizeof own->name);
             s->next_report_ms = 0;
         }
         own->is_voter = member_votes(members_find(c->members, id));
-        s->absent[i].is_voter = member_votes(members_find(c->members, s->absent[i].id));
     }
     pthread_mutex_unlock(&c->lock);
 }
 
-bool settings_votes(struct settings *s, struct loom_slice files[CLUSTER_NODES_MAX + 1],
-                    struct setting_votes *ret)
+static bool collect_votes(struct settings *s, bool needs_same_list, struct setting_votes *ret)
 {
     uint64_t digest = setting_list_digest(text_bytes(&s->agreed));
-    const char *names[CLUSTER_NODES_MAX + 1] = {s->server->config->node.id};
     bool is_first = s->is_voter;
-    size_t n = s->is_voter;
 
-    files[0] = text_bytes(&s->files);
+    ret->names[0] = s->server->config->node.id;
+    ret->files[0] = text_bytes(&s->files);
+    ret->n_files = s->is_voter;
+    ret->n_voters = s->n_voters;
     SETTINGS_PEERS_EACH (peer, s) {
-        if (!peer->is_voter || !peer->has_reported || peer->digest != digest) continue;
-        size_t at = n++;
+        if (!peer->is_voter || !peer->has_reported || (needs_same_list && peer->digest != digest))
+            continue;
+        size_t at = ret->n_files++;
 
-        for (; at > 0 && strcmp(names[at - 1], peer->name) > 0; at--) {
-            names[at] = names[at - 1];
-            files[at] = files[at - 1];
+        for (; at > 0 && strcmp(ret->names[at - 1], peer->name) > 0; at--) {
+            ret->names[at] = ret->names[at - 1];
+            ret->files[at] = ret->files[at - 1];
         }
-        names[at] = peer->name;
-        files[at] = text_bytes(&peer->files);
+        ret->names[at] = peer->name;
+        ret->files[at] = text_bytes(&peer->files);
         is_first &= cluster_self(s->cluster) < peer->id;
     }
-    *ret = (struct setting_votes){files, n, s->n_voters};
     return is_first;
+}
+
+bool settings_votes(struct settings *s, struct setting_votes *ret)
+{
+    return collect_votes(s, true, ret);
+}
+
+void settings_answered_votes(struct settings *s, struct setting_votes *ret)
+{
+    collect_votes(s, false, ret);
 }
 
 /* ---- messages -------------------------------------------------------------------------------- */
@@ -210,8 +214,6 @@ static void handle_message(struct settings *s, struct settings_peer *peer,
     if (!peer->has_reported || peer->digest != setting_list_digest(text_bytes(&merged)))
         s->next_report_ms = 0;
     peer->has_reported = !merged.failed && !peer->files.failed;
-    for (struct settings_absent *a = s->absent; a < s->absent + CLUSTER_NODES_MAX; a++)
-        if (a->id == peer->id) *a = (struct settings_absent){.files = a->files};
     settings_adopt(s, &merged);
     if (!peer->has_reported) return;
     if (m->kind == MESSAGE_QUESTION) answer_peer(s, peer, m);

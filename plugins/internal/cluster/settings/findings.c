@@ -23,13 +23,17 @@ static void settings_check_applied(struct diagnosis *d)
 
 static bool report_pending(struct diagnosis *d, const struct settings *s, const char *name)
 {
+    const struct setting agreed = setting_find(text_bytes(&s->agreed), name);
+
     if (!settings_is_pending(s, name)) return false;
     d->report(d, FINDING_WARN, NULL,
               "files differ: this node's file has %s = %.80s, but the cluster uses %.80s. The "
-              "value takes effect when a majority of the files has it. Give all members the same "
-              "value",
-              name, setting_find(text_bytes(&s->files), name).value,
-              setting_find(text_bytes(&s->agreed), name).value);
+              "value takes effect when a majority of the files has it%s%s. Give all members the "
+              "same value",
+              name, setting_find(text_bytes(&s->files), name).value, agreed.value,
+              *agreed.author != '\0' ? ", and one of them has changed since the CONFIG SET at "
+                                     : "",
+              agreed.author);
     return true;
 }
 

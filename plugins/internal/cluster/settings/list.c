@@ -1,12 +1,16 @@
 /* This file implements the lists of settings and the rule of the majority (see list.h). */
 #include "plugins/internal/cluster/settings/list.h"
 
+#include <stdio.h>
 #include <string.h>
 
+#include "core/base/crc32c.h"
 #include "core/base/hash.h"
 #include "core/base/pack.h"
 
 #define VERSION_BYTES 16u
+#define EARLIER_NAME_BYTES 10u /* The part of an element of earlier_files that names the member. */
+#define EARLIER_BYTES (EARLIER_NAME_BYTES + 8u)
 
 static const char *take_string(struct unpack *u)
 {
@@ -25,6 +29,7 @@ bool setting_next(struct loom_slice *rest, struct setting *ret)
     ret->value = take_string(&u);
     ret->file_value = take_string(&u);
     ret->author = take_string(&u);
+    ret->earlier_files = take_string(&u);
     ret->counter = unpack_u64(&u);
     ret->node = unpack_u64(&u);
     if (!u.bad) *rest = unpack_rest(&u);
@@ -45,12 +50,12 @@ struct setting setting_find(struct loom_slice list, const char *name)
 {
     SETTINGS_EACH (setting, list)
         if (strcmp(setting.name, name) == 0) return setting;
-    return (struct setting){name, SETTING_DEFAULT, SETTING_DEFAULT, "", 0, 0};
+    return (struct setting){name, SETTING_DEFAULT, SETTING_DEFAULT, "", 0, 0, ""};
 }
 
 static void append_setting(struct text *list, const struct setting *s)
 {
-    const char *const strings[] = {s->name, s->value, s->file_value, s->author};
+    const char *const strings[] = {s->name, s->value, s->file_value, s->author, s->earlier_files};
     char version[VERSION_BYTES];
 
     for (size_t i = 0; i < sizeof strings / sizeof *strings; i++) {
@@ -120,7 +125,8 @@ static bool has_value(struct loom_slice list, const char *name, const char *valu
     return strcmp(setting_find(list, name).value, value) == 0;
 }
 
-const char *setting_majority(const struct setting_votes *votes, const char *name)
+/* setting_majority() returns the value that more than half of the voters have, or NULL. */
+static const char *setting_majority(const struct setting_votes *votes, const char *name)
 {
     for (size_t i = 0; 2 * (votes->n_files - i) > votes->n_voters; i++) {
         const char *value = setting_find(votes->files[i], name).value;
@@ -130,6 +136,51 @@ const char *setting_majority(const struct setting_votes *votes, const char *name
         if (2 * n > votes->n_voters) return value;
     }
     return NULL;
+}
+
+static void format_earlier(const struct setting_votes *votes, size_t i, const char *name,
+                           char ret[EARLIER_BYTES + 1])
+{
+    const char *member = votes->names[i], *value = setting_find(votes->files[i], name).value;
+
+    snprintf(ret, EARLIER_BYTES + 1, " %08x:%08x", crc32c(0, member, strlen(member)),
+             crc32c(0, value, strlen(value)));
+}
+
+void setting_put_command(struct text *changes, struct setting command, struct loom_slice agreed,
+                         const struct setting_votes *votes)
+{
+    char earlier[(CLUSTER_NODES_MAX + 1) * EARLIER_BYTES + 1];
+
+    command.file_value = setting_majority(votes, command.name);
+    if (command.file_value == NULL)
+        command.file_value = setting_find(agreed, command.name).file_value;
+    for (size_t i = 0; i < votes->n_files; i++) {
+        format_earlier(votes, i, command.name, &earlier[i * EARLIER_BYTES]);
+        if (!has_value(votes->files[i], command.name, command.file_value))
+            command.earlier_files = earlier;
+    }
+    setting_put(changes, &command);
+}
+
+/* may_precede_command() returns true if the majority for `value` may be older than the entry's
+ * CONFIG SET. Two majorities share a member, so only the members that answered it need a look. */
+static bool may_precede_command(const struct setting *entry, const struct setting_votes *votes,
+                                const char *value)
+{
+    char now[EARLIER_BYTES + 1];
+    bool had_value = false;
+
+    for (size_t i = 0; i < votes->n_files; i++) {
+        if (!has_value(votes->files[i], entry->name, value)) continue;
+        format_earlier(votes, i, entry->name, now);
+        const char *then =
+            memmem(entry->earlier_files, strlen(entry->earlier_files), now, EARLIER_NAME_BYTES);
+
+        if (then != NULL && strncmp(then, now, EARLIER_BYTES) != 0) return false;
+        had_value |= then != NULL;
+    }
+    return had_value;
 }
 
 static void put_file_value(struct text *list, const char *name, const char *value)
@@ -179,8 +230,10 @@ void setting_list_due(struct loom_slice agreed, const struct setting_votes *vote
     } else {
         SETTINGS_EACH (setting, text_bytes(&names)) {
             const char *value = setting_majority(votes, setting.name);
+            const struct setting entry = setting_find(agreed, setting.name);
 
-            if (value != NULL && strcmp(value, setting_find(agreed, setting.name).file_value) != 0)
+            if (value != NULL && strcmp(value, entry.file_value) != 0 &&
+                !may_precede_command(&entry, votes, value))
                 put_file_value(ret, setting.name, value);
         }
     }

@@ -1,7 +1,8 @@
 /* A list of settings is a sequence of entries with different names, in no particular order. It has
  * the same form in memory, in messages and on disk:
  *
- *   name NUL | value NUL | file value NUL | author NUL | u64 counter | u64 node id
+ *   name NUL | value NUL | file value NUL | author NUL | earlier files NUL |
+ *   u64 counter | u64 node id
  *
  * A function that takes a list as a slice needs a valid list. Its results are borrowed from it.
  *
@@ -10,6 +11,7 @@
 #define PLUGINS_INTERNAL_CLUSTER_SETTINGS_LIST_H
 
 #include "core/base/text.h"
+#include "core/command/broadcast.h"
 
 #define SETTING_LIST_BYTES_MAX (128u << 10)
 /* This text stands for the default of a setting, which a node that lacks its plugin cannot know. */
@@ -23,6 +25,9 @@ struct setting {
     const char *file_value; /* The value that a majority of the files last had. */
     const char *author;     /* The node that received CONFIG SET, or "" for a value of the files. */
     uint64_t counter, node; /* The version. `node` only breaks ties. */
+    /* The files at the time of a CONFIG SET, or "" if all had file_value. Each member that answered
+     * has a space, the CRC32C of its name, a colon and the CRC32C of its value, in hexadecimal. */
+    const char *earlier_files;
 };
 
 /* setting_next() takes the first entry off *rest. It returns false at the end, and for a malformed
@@ -51,11 +56,14 @@ uint64_t setting_list_digest(struct loom_slice list);
 
 /* The files of the voting members that have reported them, in the order of their names. */
 struct setting_votes {
-    const struct loom_slice *files;
+    const char *names[CLUSTER_NODES_MAX + 1];
+    struct loom_slice files[CLUSTER_NODES_MAX + 1];
     size_t n_files, n_voters; /* n_voters includes the members that have not reported. */
 };
-/* setting_majority() returns the value that more than half of the voters have, or NULL. */
-const char *setting_majority(const struct setting_votes *votes, const char *name);
+/* setting_put_command() puts the name, value and author of a CONFIG SET into *changes. It adds the
+ * state of the files, so that an edit that precedes the command does not override it. */
+void setting_put_command(struct text *changes, struct setting command, struct loom_slice agreed,
+                         const struct setting_votes *votes);
 /* setting_list_due() puts into *ret the changes to `agreed` that the files call for. If `agreed` is
  * empty, these are all values of the member that is closest to the majority. */
 void setting_list_due(struct loom_slice agreed, const struct setting_votes *votes,

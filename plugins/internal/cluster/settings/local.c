@@ -1,21 +1,22 @@
 /* This file connects the lists of settings to this node's configuration and data directory.
  *
- *   the file `settings`   "loomcache settings 1\n" | the agreed list | u32 CRC32C of both */
+ *   the file `settings`   "loomcache settings 2\n" | u64 storage.max_memory |
+ *                         u64 digest of the limits | the agreed list | u32 CRC32C of all that */
 #include <errno.h>
 #include <string.h>
 
 #include "core/base/crc32c.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/config/config_builds.h"
+#include "core/base/pack.h"
 #include "core/server/audit.h"
-#include "core/store/pool.h"
 #include "plugins/internal/acl/disk_bounded.h"
 #include "plugins/internal/cluster/settings/settings_private.h"
 
 #define SETTINGS_FILE "settings"
-#define SETTINGS_HEADER "loomcache settings 1\n"
-#define SETTINGS_FILE_BYTES (sizeof SETTINGS_HEADER + SETTING_LIST_BYTES_MAX + 4)
+#define SETTINGS_HEADER "loomcache settings 2\n"
+#define LIMITS_BYTES 16u
+#define SETTINGS_FILE_BYTES (sizeof SETTINGS_HEADER + LIMITS_BYTES + SETTING_LIST_BYTES_MAX + 4)
 #define STORE_RETRY_MS 1000u
 
 /* replace_list() takes *from over. A new list is reported to the other nodes at once. */
@@ -40,20 +41,20 @@ void settings_adopt(struct settings *s, struct text *list) { replace_list(s, &s-
 static bool has_default_in_file(const struct config_key *key)
 {
     const struct loom_option *option = &key->def.option;
-    char canonical[OPTION_TEXT_MAX];
     struct option_value value;
 
     return strcmp(key->loaded, option->default_value) == 0 ||
-           (option_parse(option, option->default_value, &value, NULL) == 0 &&
-            strcmp(key->loaded, option_format(&value, canonical, sizeof canonical)) == 0);
+           (option_parse(option, key->loaded, &value, NULL) == 0 &&
+            option_is_default(option, &value));
 }
 
-static void read_files_locked(struct settings *s)
+void settings_read_files(struct settings *s)
 {
     struct config *config = s->server->config;
     const struct config_key *key;
     struct text files = {0}, alike = {0};
 
+    config_lock(config);
     for (size_t i = 0; (key = config_key_at(config, i)) != NULL; i++) {
         if (key->def.scope == CONFIG_LOCAL || *key->name == '\0' ||
             config_why_unused(config, key) != NULL)
@@ -64,15 +65,9 @@ static void read_files_locked(struct settings *s)
             setting_put(&files, &(struct setting){.name = key->name, .value = key->loaded});
     }
     s->max_memory_bytes = config->storage.max_memory_bytes;
+    config_unlock(config);
     replace_list(s, &s->files, &files);
     replace_list(s, &s->alike, &alike);
-}
-
-void settings_read_files(struct settings *s)
-{
-    config_lock(s->server->config);
-    read_files_locked(s);
-    config_unlock(s->server->config);
 }
 
 bool settings_is_pending(const struct settings *s, const char *name)
@@ -258,11 +253,12 @@ static void apply_agreed(struct settings *s, bool is_urgent)
     uint64_t digest = setting_list_digest(agreed);
     bool is_retry = *s->problem != '\0' && digest == s->failed_digest;
     struct error error = {0};
-    int rc = 0;
 
     if (is_retry && !is_urgent && clock_boot_ms() < s->next_apply_ms) return;
+    int rc = settings_hold_limit(s, &error);
+
     /* A failed setter is rolled back, which clients may notice, so a retry begins with a trial. */
-    if (is_retry) rc = settings_apply(s, agreed, none, true, &error);
+    if (rc == 0 && is_retry) rc = settings_apply(s, agreed, none, true, &error);
     if (rc == 0 && digest != setting_list_digest(text_bytes(&s->applied)))
         rc = settings_apply(s, agreed, none, false, &error);
     if (rc != 0 || *s->problem != '\0') notify_observer(s, rc != 0);
@@ -271,93 +267,14 @@ static void apply_agreed(struct settings *s, bool is_urgent)
     s->next_apply_ms = clock_boot_ms() + SETTINGS_RETRY_MS;
 }
 
-static bool has_pending_limits(const struct settings *s, struct loom_slice names)
-{
-    SETTINGS_EACH (setting, names)
-        if ((slice_begins(slice_of_text(setting.name), "database.") ||
-             strcmp(setting.name, "eviction.policy") == 0) &&
-            settings_is_pending(s, setting.name))
-            return true;
-    return false;
-}
-
-/* apply_held_limit() needs the lock of the configuration. */
-static void apply_held_limit(struct settings *s, struct config_key *limit)
-{
-    const struct config_pair pair = {slice_of_text(limit->name), slice_of_text(limit->loaded)};
-    enum config_origin origin = limit->origin;
-    struct error error;
-    size_t at;
-
-    read_files_locked(s);
-    if (has_pending_limits(s, text_bytes(&s->files)) ||
-        has_pending_limits(s, text_bytes(&s->agreed)))
-        return;
-    if (config_set_loaded(s->server->config, &pair, 1, &at, &error) == 0)
-        LOG_INFO("config", "configuration reload: [storage] max_memory = %s was applied",
-                 limit->text);
-    else if (s->next_limit_ms == 0)
-        LOG_ERROR("config", "configuration reload: [storage] max_memory = %s cannot be applied: %s",
-                  limit->loaded, error.text);
-    limit->origin = origin;
-    s->next_limit_ms = clock_boot_ms() + SETTINGS_RETRY_MS;
-}
-
-void settings_finish_reload(struct settings *s)
-{
-    struct config *config = s->server->config;
-
-    config_lock(config);
-    struct config_key *limit = config_find(config, "storage.max_memory");
-
-    if (limit->origin == CONFIG_FROM_CLIENT || strcmp(limit->text, limit->loaded) == 0)
-        s->next_limit_ms = 0;
-    else if (s->agreed.used > 0 && *s->problem == '\0' && clock_boot_ms() >= s->next_limit_ms)
-        apply_held_limit(s, limit);
-    config_unlock(config);
-}
-
-static int64_t limit_bytes_of(const char *text)
-{
-    struct option_value value = {0};
-
-    option_parse(&(struct loom_option){.type = LOOM_OPT_SIZE}, text, &value, NULL);
-    return (int64_t)value.as.integer;
-}
-
-int settings_check_capacity(struct settings *s, struct loom_slice changes, struct error *error)
-{
-    const struct pool *shared = store_pool_at(s->server->store, POOL_SHARED);
-    bool lacks_edit = false, has_less = false;
-    int64_t rise_bytes = 0;
-
-    SETTINGS_EACH (change, changes) {
-        if (*change.author != '\0' || !slice_begins(slice_of_text(change.name), "database.") ||
-            strstr(change.name, ".max_memory") == NULL)
-            continue;
-        rise_bytes += limit_bytes_of(change.value) -
-                      limit_bytes_of(setting_find(text_bytes(&s->applied), change.name).value);
-        lacks_edit |=
-            strcmp(setting_find(text_bytes(&s->files), change.name).value, change.value) != 0;
-    }
-    SETTINGS_PEERS_EACH (peer, s)
-        has_less |= peer->is_voter && peer->has_reported && s->max_memory_bytes != 0 &&
-                    (peer->max_memory_bytes == 0 || peer->max_memory_bytes > s->max_memory_bytes);
-    if (!s->is_voter || !lacks_edit || !has_less || rise_bytes <= 0 ||
-        pool_usage(shared, 0, store_n_partitions(shared->store)).bytes + rise_bytes <=
-            LOAD_RELAXED(shared->max_bytes))
-        return 0;
-    return error_set(error, LOOM_E_CONFIG,
-                     "its storage.max_memory is lower than that of another member, and would leave "
-                     "too little for the keys of the other databases. Edit its file too");
-}
-
+/* The setting is found by its name, because this plugin does not depend on the admin plugin. */
 bool settings_are_socket_only(const struct settings *s)
 {
     struct config *config = s->server->config;
 
     config_lock(config);
-    bool is_set = config_find(config, "server.admin_socket_only")->value.as.boolean;
+    const struct config_key *key = config_find(config, "server.admin_socket_only");
+    bool is_set = key != NULL && key->value.as.boolean;
 
     config_unlock(config);
     return is_set;
@@ -395,9 +312,11 @@ bool settings_are_stored(const struct settings *s)
 static void store_agreed(struct settings *s)
 {
     struct text file = {0};
-    char crc[4];
+    char limits[LIMITS_BYTES], crc[4];
 
     text_add(&file, SETTINGS_HEADER);
+    le_put(le_put(limits, s->last_limits.max_memory_bytes, 8), s->last_limits.digest, 8);
+    text_add_bytes(&file, limits, sizeof limits);
     text_add_bytes(&file, s->agreed.at, s->agreed.used);
     le_put(crc, crc32c(0, text_bytes(&file).data, file.used), sizeof crc);
     text_add_bytes(&file, crc, sizeof crc);
@@ -422,12 +341,20 @@ void settings_settle(struct settings *s, bool is_urgent)
         store_agreed(s);
 }
 
-static bool parse_settings_file(struct loom_slice file, struct loom_slice *ret)
+static bool parse_settings_file(struct loom_slice file, struct settings_limits *ret_limits,
+                                struct loom_slice *ret_list)
 {
     if (file.len < 4) return false;
-    *ret = slice_of(file.data, file.len - 4);
-    return le_get(ret->data + ret->len, 4) == crc32c(0, ret->data, ret->len) &&
-           slice_take(ret, SETTINGS_HEADER) && setting_list_is_valid(*ret);
+    file.len -= 4;
+    if (le_get(file.data + file.len, 4) != crc32c(0, file.data, file.len) ||
+        !slice_take(&file, SETTINGS_HEADER))
+        return false;
+    struct unpack u = unpack_of(file);
+
+    ret_limits->max_memory_bytes = unpack_u64(&u);
+    ret_limits->digest = unpack_u64(&u);
+    *ret_list = unpack_rest(&u);
+    return !u.bad && setting_list_is_valid(*ret_list);
 }
 
 int settings_load(struct settings *s, struct error *error)
@@ -440,7 +367,7 @@ int settings_load(struct settings *s, struct error *error)
     if (bytes < 0 && bytes != -ENOENT)
         rc = error_set(error, LOOM_E_IO, "cannot read %s/" SETTINGS_FILE ": %s", s->dir,
                        strerror((int)-bytes));
-    if (bytes >= 0 && !parse_settings_file(slice_of(at, (size_t)bytes), &list))
+    if (bytes >= 0 && !parse_settings_file(slice_of(at, (size_t)bytes), &s->last_limits, &list))
         rc = error_set(error, LOOM_E_CORRUPT,
                        "corrupt settings file %s/" SETTINGS_FILE ": offset 0: CRC mismatch or "
                        "unknown version. Delete the file. The node then gets the cluster-wide "

@@ -157,12 +157,11 @@ void settings_statistics(struct statistics_reader *reader)
 
 static void stop_holding_if_due(struct settings *s, uint64_t *until_ms)
 {
-    struct loom_slice files[CLUSTER_NODES_MAX + 1];
     struct setting_votes votes;
 
     if (!s->is_holding || !cluster_is_formed(s->cluster)) return;
     if (*until_ms == 0) *until_ms = clock_boot_ms() + HOLD_MAX_MS;
-    settings_votes(s, files, &votes);
+    settings_votes(s, &votes);
     if ((s->agreed.used == 0 || 2 * votes.n_files <= votes.n_voters) && clock_boot_ms() < *until_ms)
         return;
     STORE_RELAXED(s->is_holding, false);
@@ -184,7 +183,7 @@ static void *settings_main(void *arg)
 
         runs = settings_exchange(s, is_busy ? 0 : s->is_holding ? HOLDING_POLL_MS : IDLE_POLL_MS);
         if (runs) settings_follow_files(s);
-        if (runs) settings_finish_reload(s);
+        if (runs) settings_release_limit(s);
         if (runs) stop_holding_if_due(s, &hold_until_ms);
         if ((request = take_request(s)) == NULL) continue;
         if (runs) settings_run_request(s, request);
@@ -263,7 +262,6 @@ void settings_close(struct server *server)
         mem_free(MEM_CONFIG, m);
     }
     SETTINGS_PEERS_EACH (peer, s) text_free(&peer->files);
-    for (size_t i = 0; i < CLUSTER_NODES_MAX; i++) text_free(&s->absent[i].files);
     text_free(&s->agreed);
     text_free(&s->files);
     text_free(&s->alike);

@@ -80,17 +80,17 @@ struct settings {
     uint64_t next_apply_ms, next_store_ms, next_report_ms, next_proposal_ms, next_replicas_ms;
     uint64_t next_limit_ms;
     uint64_t max_memory_bytes; /* The value of storage.max_memory when `files` was read. */
+    /* The configuration when this node last used its own storage.max_memory. */
+    struct settings_limits {
+        uint64_t max_memory_bytes;
+        uint64_t
+            digest; /* The digest of its database limits and policies, or 0 if it is unknown. */
+    } last_limits;
     uint64_t last_question;
     const char *client; /* The client of the running request, or NULL. */
     bool is_voter;
     size_t n_voters;
     struct settings_peer peers[CLUSTER_NODES_MAX];
-    /* The last report of each element of `peers` whose node has not reported since it was lost. */
-    struct settings_absent {
-        uint64_t id; /* 0 if this element is unused. */
-        bool is_voter;
-        struct text files;
-    } absent[CLUSTER_NODES_MAX];
 };
 
 #define SETTINGS_PEERS_EACH(peer, s)                                                               \
@@ -116,19 +116,25 @@ int settings_apply(struct settings *s, struct loom_slice list, struct loom_slice
  * or at once if is_urgent is true. */
 void settings_settle(struct settings *s, bool is_urgent);
 bool settings_are_stored(const struct settings *s);
-/* settings_finish_reload() applies a lower storage.max_memory that a reload has held back, once the
- * cluster has adopted the limits and policies of this node's file. */
-void settings_finish_reload(struct settings *s);
-/* settings_check_capacity() refuses higher database limits from the files if they would make this
- * node evict other keys, while its own file lacks them and another voter has more memory. The same
- * edit has then probably raised storage.max_memory. */
-int settings_check_capacity(struct settings *s, struct loom_slice changes, struct error *error);
 /* settings_admit_change() audits a command that another node has received from `client`, and checks
  * it against this node's server.admin_socket_only. */
 int settings_admit_change(struct settings *s, struct loom_slice changes, struct loom_slice client,
                           bool is_from_socket, struct error *error);
 /* settings_are_socket_only() returns the value of server.admin_socket_only. */
 bool settings_are_socket_only(const struct settings *s);
+
+/* ---- limits.c -------------------------------------------------------------------------------- */
+
+/* settings_hold_limit() gives a restarted node its previous storage.max_memory, if one edit has
+ * lowered it and has changed limits or policies that the cluster has not adopted yet. A reload does
+ * the same in core/config/config_reload.c. */
+int settings_hold_limit(struct settings *s, struct error *error);
+/* settings_release_limit() applies the lower limit once the cluster has adopted these changes. */
+void settings_release_limit(struct settings *s);
+/* settings_check_capacity() refuses higher database limits from the files if they would make this
+ * node evict other keys, while its own file lacks them and another voter has more memory. The same
+ * edit has then probably raised storage.max_memory. */
+int settings_check_capacity(struct settings *s, struct loom_slice changes, struct error *error);
 
 /* ---- exchange.c ------------------------------------------------------------------------------ */
 
@@ -143,8 +149,10 @@ bool settings_exchange(struct settings *s, uint32_t wait_ms);
 int settings_ask(struct settings *s, struct loom_slice changes, struct error *error);
 /* settings_votes() collects the files of the voters that have the same agreed list as this node. It
  * returns true if this node has the lowest id among them. */
-bool settings_votes(struct settings *s, struct loom_slice files[CLUSTER_NODES_MAX + 1],
-                    struct setting_votes *ret);
+bool settings_votes(struct settings *s, struct setting_votes *ret);
+/* settings_answered_votes() collects the files of all connected voters. Call it after a round, when
+ * none of their reports is old. */
+void settings_answered_votes(struct settings *s, struct setting_votes *ret);
 
 /* ---- changes.c ------------------------------------------------------------------------------- */
 

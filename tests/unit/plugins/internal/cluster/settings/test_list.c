@@ -17,21 +17,44 @@ static struct text list_of(const char *words)
     return list;
 }
 
+/* votes_of() names the members after their positions, and skips those whose file is "down". */
+static struct setting_votes votes_of(const char *const *files, size_t n_voters, struct text lists[static 8])
+{
+    static const char *const names[] = {"a", "b", "c", "d", "e", "f", "g", "h"};
+    struct setting_votes votes = {.n_voters = n_voters};
+
+    for (size_t i = 0; files[i] != NULL; i++) {
+        if (strcmp(files[i], "down") == 0) continue;
+        lists[votes.n_files] = list_of(files[i]);
+        votes.files[votes.n_files] = text_bytes(&lists[votes.n_files]);
+        votes.names[votes.n_files++] = names[i];
+    }
+    return votes;
+}
+
 static void expect_due(struct loom_slice agreed, const char *const *files, size_t n_voters, const char *expected)
 {
     struct text lists[8], due = {0}, wanted = list_of(expected);
-    struct loom_slice slices[8];
-    size_t n = 0;
+    struct setting_votes votes = votes_of(files, n_voters, lists);
 
-    for (; files[n] != NULL; n++) {
-        lists[n] = list_of(files[n]);
-        slices[n] = text_bytes(&lists[n]);
-    }
-    setting_list_due(agreed, &(struct setting_votes){slices, n, n_voters}, &due);
+    setting_list_due(agreed, &votes, &due);
     cr_expect_eq(setting_list_digest(text_bytes(&due)), setting_list_digest(text_bytes(&wanted)), "not '%s'", expected);
-    while (n > 0) text_free(&lists[--n]);
+    while (votes.n_files > 0) text_free(&lists[--votes.n_files]);
     text_free(&due);
     text_free(&wanted);
+}
+
+/* after_command() returns the agreed list after a CONFIG SET of p, which the files had as "old". */
+static struct text after_command(const char *const *files, size_t n_voters)
+{
+    struct text lists[8], before = list_of("p=old"), after = {0};
+    struct setting_votes votes = votes_of(files, n_voters, lists);
+
+    setting_put_command(&after, (struct setting){.name = "p", .value = "set", .author = "a"}, text_bytes(&before),
+                        &votes);
+    while (votes.n_files > 0) text_free(&lists[--votes.n_files]);
+    text_free(&before);
+    return after;
 }
 #define FILES(...) ((const char *const[]){__VA_ARGS__, NULL})
 
@@ -49,13 +72,37 @@ Test(setting_list, a_value_is_due_only_when_a_majority_of_all_voters_has_changed
     text_free(&agreed);
 }
 
-Test(setting_list, unchanged_files_do_not_undo_a_command)
+/* This tries three values in each of five files, and each majority that can answer the command. */
+Test(setting_list, unchanged_files_never_undo_a_command)
 {
-    struct text agreed = {0};
+    static const char *const values[] = {"p=old", "p=new", ""};
 
-    setting_put(&agreed, &(struct setting){"p", "set", "old", "node-1", 2, 1});
-    expect_due(text_bytes(&agreed), FILES("p=old", "p=old", "p=old"), 3, "");
+    for (unsigned digits = 0; digits < 3 * 3 * 3 * 3 * 3; digits++)
+        for (unsigned is_up = 0; is_up < 1u << 5; is_up++) {
+            const char *all[6] = {0}, *seen[6] = {0};
+
+            if (__builtin_popcount(is_up) < 3) continue;
+            for (unsigned i = 0, rest = digits; i < 5; i++, rest /= 3) {
+                all[i] = values[rest % 3];
+                seen[i] = is_up >> i & 1 ? all[i] : "down";
+            }
+            struct text agreed = after_command(seen, 5);
+
+            expect_due(text_bytes(&agreed), all, 5, "");
+            expect_due(text_bytes(&agreed), FILES("p=later", "p=later", "p=later"), 5, "p=later");
+            text_free(&agreed);
+        }
+}
+
+Test(setting_list, an_edit_that_began_before_a_command_overrides_it_once_it_goes_on)
+{
+    struct text agreed = after_command(FILES("down", "p=new", "p=old"), 3);
+
+    expect_due(text_bytes(&agreed), FILES("p=new", "p=new", "p=old"), 3, "");
+    expect_due(text_bytes(&agreed), FILES("p=new", "p=new"), 2, "");
     expect_due(text_bytes(&agreed), FILES("p=old", "p=new", "p=new"), 3, "p=new");
+    expect_due(text_bytes(&agreed), FILES("p=new", "p=new", "p=new"), 3, "p=new");
+    expect_due(text_bytes(&agreed), FILES("down", "down", "down", "p=new", "p=new"), 3, "p=new");
     text_free(&agreed);
 }
 
