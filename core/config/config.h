@@ -287,6 +287,9 @@ struct config_trial {
 };
 int config_set_agreed(struct config *config, const struct config_pair *pairs, size_t n_pairs,
                       const struct config_trial *trial, size_t *ret_at, struct error *error);
+/* config_is_held() returns true for a limit of a member whose lower value in `loaded` waits until
+ * the cluster uses the database limits and policies of the same file. It needs the lock. */
+bool config_is_held(const struct config_key *key);
 /* config_reload() rereads the configuration file, as for SIGHUP. It considers only keys that have
  * changed in the file since it was last read, so other keys keep any value from CONFIG SET. It
  * applies the changed keys that are live and need no agreement. If the file has an error, it

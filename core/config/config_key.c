@@ -210,6 +210,19 @@ static int config_notify_change(const struct config *config, const struct config
     return state->on_change(state->arg, change->key, error);
 }
 
+/* The setter of a section runs early, because it may apply related keys at the same time. */
+#define SETTER_TURNS 4
+static int setter_turn(const struct config_def *def)
+{
+    return 2 * def->can_evict + !def->with_section;
+}
+
+bool config_is_held(const struct config_key *key)
+{
+    return key->def.can_evict && key->def.scope != CONFIG_CLUSTER_WIDE &&
+           key->origin != CONFIG_FROM_CLIENT && strcmp(key->text, key->loaded) != 0;
+}
+
 int config_commit(struct config *config, struct config_change *changes, size_t n,
                   enum config_origin origin, size_t *ret_at, struct error *error)
 {
@@ -227,10 +240,9 @@ int config_commit(struct config *config, struct config_change *changes, size_t n
         old_origins[i] = changes[i].key->origin;
         changes[i].key->origin = origin;
     }
-    /* The setter of a section runs first, because it may apply related keys at the same time. */
-    for (int is_first = 1; is_first >= 0; is_first--)
+    for (int turn = 0; turn < SETTER_TURNS; turn++)
         for (size_t i = 0; i < n; i++)
-            if (changes[i].key->def.with_section == is_first) order[n_ordered++] = i;
+            if (setter_turn(&changes[i].key->def) == turn) order[n_ordered++] = i;
     while (n_notified < n_ordered && rc == 0)
         rc = config_notify_change(config, &changes[order[n_notified++]], error);
     if (rc == 0 && !config->state->is_trial) {

@@ -74,57 +74,39 @@ static int reload_remember(struct config_key *key, const char *text, struct erro
     return 0;
 }
 
-static bool is_of_database(const struct config_key *key)
+/* A member's lower limit could evict keys that the other changes of the same edit would keep. */
+static bool is_lower_limit(const struct config *config, struct config_change change)
 {
-    return strncmp(key->def.section, "database.", strlen("database.")) == 0;
-}
-
-/* limit_that_waits() returns storage.max_memory if the reload lowers it, and changes a limit or
- * a policy that needs an agreement. The lower limit alone could evict keys that must be kept. */
-static const struct config_key *limit_that_waits(const struct reload *r)
-{
-    const struct config_key *policy = config_find(r->config, "eviction.policy");
-    const struct config_key *limit = config_find(r->config, "storage.max_memory");
-    bool is_lower = false, needs_others = false;
-
-    for (size_t i = 0; i < r->n; i++) {
-        struct config_change change = r->changes[i];
-
-        config_resolve(r->config, &change);
-        /* The subtraction turns 0, which means no limit, into the highest value. */
-        if (change.key == limit)
-            is_lower = change.value.as.integer - 1 < limit->value.as.integer - 1;
-        needs_others |= (change.key == policy || is_of_database(change.key)) &&
-                        config_needs_agreement(r->config, change.key) &&
-                        strcmp(change.text, change.key->loaded) != 0;
-    }
-    return is_lower && needs_others ? limit : NULL;
+    if (!change.key->def.can_evict || !config_is_clustered(config)) return false;
+    config_resolve(config, &change);
+    /* The subtraction turns 0, which means no limit, into the highest value. */
+    return change.value.as.integer - 1 < change.key->value.as.integer - 1;
 }
 
 /* reload_defer() takes the keys that wait for an agreement out of the changes. The cluster plugin
  * finds their new values in `loaded`. */
 static int reload_defer(struct reload *r, struct error *error)
 {
-    const struct config_key *limit = limit_that_waits(r);
     size_t n_left = 0;
     char message[512];
     int rc = 0;
 
     for (size_t i = 0; i < r->n; i++) {
         struct config_change change = r->changes[i];
+        bool is_agreed = config_needs_agreement(r->config, change.key);
 
-        if (change.key == limit) {
-            change.key->origin = r->origins[i];
-        } else if (!config_needs_agreement(r->config, change.key)) {
+        if (!is_agreed && !is_lower_limit(r->config, change)) {
             r->origins[n_left] = r->origins[i];
             r->changes[n_left++] = change;
             continue;
         }
-        snprintf(message, sizeof message,
-                 "configuration reload: [%s] %s = %.200s takes effect when a majority of the "
-                 "members has %s",
-                 change.key->def.section, change.key->def.option.key, change.text,
-                 change.key == limit ? "the new limits and policies" : "it");
+        if (!is_agreed) change.key->origin = r->origins[i];
+        snprintf(
+            message, sizeof message, "configuration reload: [%s] %s = %.200s %s",
+            change.key->def.section, change.key->def.option.key, change.text,
+            is_agreed
+                ? "was read. A new value takes effect when a majority of the members has it"
+                : "takes effect once the cluster uses this file's database limits and policies");
         if (rc == 0 && strcmp(change.text, change.key->loaded) != 0 &&
             (rc = reload_remember(change.key, change.text, error)) == 0)
             r->report(r->arg, LOOM_LOG_INFO, message);
@@ -186,9 +168,6 @@ static int reload_apply(struct reload *r, size_t first, size_t n, struct error *
  * together. One of these changes without the others could evict keys that must be kept. */
 static int reload_apply_all(struct reload *r, struct error *error)
 {
-    const struct config_key *limit = config_find(r->config, "storage.max_memory");
-    const struct config_key *items = config_find(r->config, "storage.max_items");
-    const struct config_key *policy = config_find(r->config, "eviction.policy");
     size_t end = r->n;
     int rc = 0;
 
@@ -196,9 +175,7 @@ static int reload_apply_all(struct reload *r, struct error *error)
         const struct config_change change = r->changes[i];
         enum config_origin origin = r->origins[i];
 
-        if (!is_of_database(change.key) && change.key != limit && change.key != items &&
-            change.key != policy)
-            continue;
+        if (!change.key->def.can_evict) continue;
         end--;
         memmove(&r->changes[i], &r->changes[i + 1], (end - i) * sizeof change);
         memmove(&r->origins[i], &r->origins[i + 1], (end - i) * sizeof origin);

@@ -76,6 +76,9 @@ struct config_def {
     bool always_applied;
     /* If true, SIGHUP applies the key together with the adjacent keys that also have this flag. */
     bool with_section;
+    /* True for the limits and the policies. A rollback cannot undo an eviction, so their setters
+     * run last, and SIGHUP applies them together. */
+    bool can_evict;
 
     /* The next members map the key to a Redis setting. get() writes the value in Redis' format to a
      * buffer of OPTION_TEXT_MAX bytes, and set() parses that format. The Redis name is read-only if

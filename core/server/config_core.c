@@ -240,17 +240,9 @@ static int apply_password(struct server *server, struct error *error)
     return server->logins->set_password(server, error);
 }
 
-static int set_store_limits(struct server *server, struct error *error)
-{
-    (void)error;
-    store_set_limits(server->store, server->config->storage.max_memory_bytes,
-                     server->config->storage.max_items);
-    return 0;
-}
-
 static int apply_eviction(struct server *server, struct error *error)
 {
-    return plugins_apply_policy(server, set_store_limits, error);
+    return plugins_apply_eviction(server, NULL, error);
 }
 
 static int apply_compaction(struct server *server, struct error *error)
@@ -551,10 +543,10 @@ static const struct config_def defs[] = {
         "auto derives it from the memory limit of the container, and is 1GiB if there is none.",
         .automatic = sizing_max_memory,
         .accepts = "auto, or a size from 0 to 1024TiB, such as 1GiB",
-        .apply = apply_max_memory, .redis = "maxmemory"),
+        .apply = apply_max_memory, .can_evict = true, .redis = "maxmemory"),
     CONFIG_DEF("storage", "max_items", U32, storage.max_items, "0", 0, UINT32_MAX,
         "The maximum number of stored items. 0 means no limit.",
-        .apply = apply_eviction, .scope = CONFIG_LOCAL_ALIKE),
+        .apply = apply_eviction, .can_evict = true, .scope = CONFIG_LOCAL_ALIKE),
     CONFIG_DEF("storage", "compact", BOOL, storage.compact, "true", 0, 0,
         "Whether values are moved out of sparsely used pages, so that the resident memory follows "
         "the size of the data.",
@@ -588,7 +580,7 @@ static const struct config_def defs[] = {
         "The eviction plugin that chooses the keys to evict at the memory limit. With none, "
         "nothing is evicted and writes fail. With volatile-NAME, only keys with a TTL are "
         "evicted. Redis' policy names are accepted too.",
-        .apply = apply_eviction, .redis = "maxmemory-policy", .get = get_policy,
+        .apply = apply_eviction, .can_evict = true, .redis = "maxmemory-policy", .get = get_policy,
         .set = set_policy, .can_apply = plugins_can_apply_policy, .scope = CONFIG_CLUSTER_WIDE),
 
     CONFIG_DEF("discovery", "plugin", STR, discovery.plugin, "static", 0, OPTION_KEY_MAX - 1,

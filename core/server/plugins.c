@@ -47,12 +47,6 @@ int plugins_can_apply_policy(struct server *server, struct error *error)
     return rc < 0 ? rc : 0;
 }
 
-static enum pool_evicts evicts_of(const struct plugin *policy, bool only_expiring)
-{
-    if (((const struct loom_eviction_ops *)policy->ops)->evict == NULL) return EVICTS_NOTHING;
-    return only_expiring ? EVICTS_EXPIRING : EVICTS_ALL;
-}
-
 static int swap_policy(struct server *server, const struct store_policy *choice,
                        struct error *error)
 {
@@ -67,19 +61,24 @@ static int swap_policy(struct server *server, const struct store_policy *choice,
     return 0;
 }
 
-int plugins_apply_policy(struct server *server,
-                         int (*set_limits)(struct server *server, struct error *error),
-                         struct error *error)
+int plugins_apply_eviction(struct server *server,
+                           int (*set_pools)(struct server *server, struct error *error),
+                           struct error *error)
 {
-    struct config *config = server->config;
+    uint64_t max_bytes = server->config->storage.max_memory_bytes;
+    uint64_t max_items = server->config->storage.max_items;
+    struct store *store = server->store;
     struct store_policy choice = {0};
-    int rc = choose_policy(config, &choice, error);
+    int rc = choose_policy(server->config, &choice, error);
 
-    if (rc != 0) return rc < 0 ? rc : set_limits(server, error);
-    if (evicts_of(choice.plugin, choice.only_expiring) <
-        evicts_of(config->eviction_plugin, config->only_expiring))
-        return (rc = swap_policy(server, &choice, error)) != 0 ? rc : set_limits(server, error);
-    return (rc = set_limits(server, error)) != 0 ? rc : swap_policy(server, &choice, error);
+    if (rc < 0) return rc;
+    store_hold_swaps(store, true);
+    rc = rc == 0 ? swap_policy(server, &choice, error) : 0;
+    if (rc == 0 && set_pools != NULL) rc = set_pools(server, error);
+    if (rc == 0 && (max_bytes != store_max_memory(store) || max_items != store_max_items(store)))
+        store_set_limits(store, max_bytes, max_items);
+    store_hold_swaps(store, false);
+    return rc;
 }
 
 static pthread_t control_thread;

@@ -29,12 +29,11 @@ struct store_policy plugins_policy(const struct config *config);
  * change, it restarts a plugin that was stopped for a replacement that then failed. [control] */
 int plugins_settle(struct server *server, struct error *error);
 
-/* plugins_apply_policy() applies eviction.policy, and calls set_limits() for the memory limits. Of
- * the old and the new policy, the one that evicts fewer keys is active during that call. A mixture
- * of old and new settings therefore evicts no key that both would keep. */
-int plugins_apply_policy(struct server *server,
-                         int (*set_limits)(struct server *server, struct error *error),
-                         struct error *error);
+/* plugins_apply_eviction() applies eviction.policy and the node's limits as one change (see
+ * store_hold_swaps()). set_pools() adds those of the databases to it, and may be NULL. */
+int plugins_apply_eviction(struct server *server,
+                           int (*set_pools)(struct server *server, struct error *error),
+                           struct error *error);
 
 /* These functions are setters of configuration keys (see config_table.h). */
 int plugins_can_apply_policy(struct server *server, struct error *error);

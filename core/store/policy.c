@@ -33,7 +33,8 @@ static void keep_candidate(void *arg, loom_entry *e)
     struct search *search = arg;
 
     if (search->n < search->capacity && is_candidate(search->policy, e) &&
-        !entry_is_kept(search->policy->partition->store, e))
+        !entry_is_kept(search->policy->partition->store, e) &&
+        (search->policy->part->evicts != EVICTS_EXPIRING || loom_entry_expires_ms(e) != 0))
         search->found[search->n++] = e;
 }
 
@@ -147,17 +148,22 @@ static void policy_free(struct policy *policy)
     mem_free(MEM_PLUGIN, policy);
 }
 
-/* policy_publish() updates the state that pool_evicts() reads without the lock. A policy that never
- * evicts takes effect at once, even if it has to wait for an earlier swap. */
+static enum pool_evicts policy_evicts(const struct policy *policy)
+{
+    if (policy->ops.evict == NULL) return EVICTS_NOTHING;
+    return policy->only_expiring ? EVICTS_EXPIRING : EVICTS_ALL;
+}
+
+/* policy_publish() updates the state that pool_evicts() reads without the lock. A policy protects
+ * its keys at once, even if it has to wait for an earlier swap. */
 static void policy_publish(struct pool_part *part)
 {
-    const struct policy *policy = part->policy, *next = part->next;
-    bool never_evicts = policy->ops.evict == NULL || (next != NULL && next->ops.evict == NULL);
+    enum pool_evicts evicts = policy_evicts(part->policy);
 
-    if (never_evicts) STORE_RELAXED(part->partition->refused, NULL);
-    STORE_RELAXED(part->evicts, never_evicts            ? EVICTS_NOTHING
-                                : policy->only_expiring ? EVICTS_EXPIRING
-                                                        : EVICTS_ALL);
+    if (part->next != NULL && policy_evicts(part->next) < evicts)
+        evicts = policy_evicts(part->next);
+    if (evicts == EVICTS_NOTHING) STORE_RELAXED(part->partition->refused, NULL);
+    STORE_RELAXED(part->evicts, evicts);
     partition_quiet(part->partition, false);
 }
 
@@ -168,6 +174,7 @@ void policy_close(struct pool_part *part)
     policy_free(part->former);
     policy_free(part->policy);
     part->next = part->former = part->policy = NULL;
+    part->is_next_held = false;
     STORE_RELAXED(part->swapping, false);
 }
 
@@ -357,7 +364,8 @@ loom_entry *policy_victim(struct pool_part *part, struct loom_evict_request *req
     if (part->evicts == EVICTS_NOTHING || store_restore_phase(p->store) == RESTORE_LOADING)
         return NULL;
     /* The policy cannot tell kept keys from others, so it is not asked while there are any. */
-    if (LOAD_RELAXED(p->store->kept_dbs) != 0 && pool_part_kept(part, false) > 0)
+    if ((LOAD_RELAXED(p->store->kept_dbs) != 0 && pool_part_kept(part, false) > 0) ||
+        (part->evicts == EVICTS_EXPIRING && !policy->only_expiring))
         return search_on(policy, &e, 1) == 1 ? as_fallback(p, e, ret_hash, ret_is_fallback) : NULL;
     if ((e = live_victim(policy, request, ret_hash)) != NULL || request->reject) return e;
     /* If the new policy evicts only keys with a TTL, the former policy must not supply other
@@ -391,7 +399,7 @@ static void swap_end(struct pool_part *part)
 {
     policy_free(part->former);
     part->former = NULL;
-    if (part->next != NULL) {
+    if (part->next != NULL && !part->is_next_held) {
         swap_begin(part);
         return;
     }
@@ -504,6 +512,13 @@ static struct policy *part_policy_new(struct pool *pool, struct partition *p,
     return NULL;
 }
 
+static void swap_to_next(struct pool_part *part)
+{
+    if (part->former == NULL) swap_begin(part);
+    else policy_publish(part);
+    swap_work(part); /* For a small partition, this completes the swap. */
+}
+
 static void policy_activate(struct pool_part *part, struct policy *policy)
 {
     share_limits(policy);
@@ -514,9 +529,23 @@ static void policy_activate(struct pool_part *part, struct policy *policy)
     }
     policy_free(part->next);
     part->next = policy;
-    if (part->former == NULL) swap_begin(part);
-    else policy_publish(part);
-    swap_work(part); /* For a small partition, this completes the swap. */
+    part->is_next_held = part->pool->store->holds_swaps && policy_evicts(policy) > part->evicts;
+    if (!part->is_next_held) swap_to_next(part);
+}
+
+void store_hold_swaps(struct store *store, bool holds)
+{
+    store->holds_swaps = holds;
+    for (uint32_t i = 0; !holds && i < store->n_partitions; i++)
+        POOLS_EACH (k, store_pools(store)) {
+            struct partition *p = &store->partitions[i];
+
+            if (!p->parts[k]->is_next_held) continue;
+            partition_lock(p, clock_unix_ms());
+            p->parts[k]->is_next_held = false;
+            swap_to_next(p->parts[k]);
+            partition_unlock(p);
+        }
 }
 
 int pool_set_policy(struct pool *pool, const struct store_policy *choice, struct error *error)

@@ -40,6 +40,10 @@ struct policy {
  * after it. It concerns the shared pool and the pools that follow the node's policy. A pool for
  * which it fails is unchanged. Only one thread may call it at a time. */
 int store_swap_policy(struct store *store, const struct store_policy *choice, struct error *error);
+/* While store_hold_swaps() is on, a swap waits if its policy would evict keys that the present one
+ * keeps. The limits can change meanwhile, and no key is evicted that both the old and the new
+ * settings keep. Only the thread that swaps policies may call it. */
+void store_hold_swaps(struct store *store, bool holds);
 /* store_swap_step() advances the policy swap of one partition for about POLICY_STEP_NS. It returns
  * false if no swap work remains. */
 bool store_swap_step(struct store *store, uint32_t partition, uint64_t now_ms);

@@ -109,6 +109,7 @@ struct pool_part {
     struct policy *next; /* The policy to switch to after the current swap. */
     uint64_t swap_cursor;
     uint64_t n_unmoved; /* The number of entries that the swap has yet to move. */
+    bool is_next_held;  /* See store_hold_swaps(). */
     bool swapping;      /* Relaxed atomic. True during a policy swap. */
     /* Relaxed atomic that shows which keys the policy can evict. */
     enum pool_evicts { EVICTS_NOTHING, EVICTS_EXPIRING, EVICTS_ALL } evicts;

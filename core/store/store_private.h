@@ -49,6 +49,7 @@ struct store {
      * only while all partitions are locked. */
     uint32_t own_pools;
     struct pool *pool_of[STORE_DBS];
+    bool holds_swaps;     /* Set by store_hold_swaps(). */
     uint32_t kept_dbs;    /* Relaxed atomic, set by store_keep_dbs(). */
     struct store_log log; /* A logged store uses this log until others are attached. */
     struct observers observers;

@@ -1,6 +1,4 @@
 """This suite tests that the members of a cluster agree on the cluster-wide settings."""
-import re
-import signal
 import threading
 import time
 
@@ -10,85 +8,12 @@ from kit.cache_cluster import balanced, cache_cluster, pipeline
 from kit.cluster import Cluster, lead, status
 from kit.loomctl import ctl, rows, tool
 from kit.plugins import fixture
+from kit.settings import POLICY, Files, ask, await_value, doctor, policy, setting, settle, sharded, values
 from kit.until import until
 from kit.wire import Refused
 
 pytestmark = pytest.mark.needs_wal
-POLICY = "eviction.policy"
-
-
-def sharded(scene, n=3, **options):
-    return Cluster(scene, n, cluster__groups=4, **options)
-
-
 MODES = pytest.mark.parametrize("make", [Cluster, sharded, cache_cluster], ids=["replicated", "sharded", "cache"])
-
-
-class Files:
-    """Files gives each node of a cluster a configuration file."""
-
-    def __init__(self, cluster, *texts):
-        self.cluster = cluster
-        for i, text in enumerate(texts):
-            self.path(i).write_text(text)
-
-    def path(self, i):
-        return self.cluster.directory / f"{self.cluster.name(i)}.ini"
-
-    def start(self, i, **more):
-        return self.cluster.start(i, self.path(i), **more)
-
-    def start_all(self):
-        for i in range(len(self.cluster.nodes)):
-            self.start(i)
-        self.cluster.ready()
-        return self
-
-    def restart(self, i, text=None):
-        self.cluster.stop(i)
-        if text is not None:
-            self.path(i).write_text(text)
-        self.start(i)
-        self.cluster.ready()
-
-    def reload(self, i, text):
-        node = self.cluster.nodes[i]
-        before = node.log().count("when a majority of the members has it")
-        self.path(i).write_text(text)
-        node.process.send_signal(signal.SIGHUP)
-        until(lambda: node.log().count("when a majority of the members has it") > before, "the reload")
-
-
-def policy(name):
-    return f"[eviction]\npolicy = {name}\n"
-
-
-def ask(node, *words):
-    with node.wire(limit_s=40) as wire:
-        return wire.ask(*words)
-
-
-def values(cluster, name):
-    return {ask(node, "CONFIG", "GET", name)[1].decode() for node in cluster.nodes if node is not None}
-
-
-def await_value(cluster, name, value):
-    until(lambda: values(cluster, name) == {value}, f"{name} to be {value} everywhere", 30)
-
-
-def settle(cluster):
-    """Changes another setting. A change that the files call for would come first."""
-    for _ in range(2):
-        for node in filter(None, cluster.nodes):
-            until(lambda node=node: ask(node, "CONFIG", "SET", "lua-time-limit", 5000) == "OK", "a change", 30)
-
-
-def setting(node, name):
-    return next(row for row in rows(node, "config", "--all") if row["key"] == name)
-
-
-def doctor(node):
-    return str(ask(node, "LOOM.DOCTOR"))
 
 
 @MODES
@@ -269,105 +194,6 @@ def test_a_change_needs_a_majority_and_a_local_one_does_not(scene):
     assert node.ended() != 0 and "corrupt settings file" in node.log()
 
 
-def limits(node_mib, database_mib):
-    return f"[storage]\nmax_memory = {node_mib}MiB\n[database.1]\nmax_memory = {database_mib}MiB\n"
-
-
-def filled(scene):
-    """Returns a cluster whose 400 keys need half of the 8 MiB that database 1 leaves."""
-    cluster = Cluster(scene)
-    files = Files(cluster, *[limits(24, 16)] * 3).start_all()
-    assert set(pipeline(cluster.nodes[0], [("SET", i, "v" * 10000) for i in range(400)])) == {"OK"}
-    return cluster, files
-
-
-@pytest.mark.parametrize("node_mib", [12, 18])
-def test_a_lower_memory_limit_waits_for_the_database_limit_of_the_same_edit(scene, node_mib):
-    cluster, files = filled(scene)
-    files.reload(0, limits(node_mib, 2))
-    settle(cluster)
-    row = setting(cluster.nodes[0], "storage.max_memory")
-    assert (row["value"], row["pending"]) == ("24MiB", f"{node_mib}MiB")
-    for i in (1, 2):
-        files.reload(i, limits(node_mib, 2))
-    await_value(cluster, "storage.max_memory", f"{node_mib}MiB")
-    assert ask(cluster.nodes[0], "DBSIZE") == 400
-    assert setting(cluster.nodes[0], "storage.max_memory")["origin"] == "file"
-
-
-@pytest.mark.slow
-@pytest.mark.elections("1s")
-@pytest.mark.parametrize("edited", [limits(12, 2), limits(18, 2), limits(18, 16) + policy("none")],
-                         ids=["below_the_old_database_limit", "above_it", "policy"])
-def test_a_lower_memory_limit_also_waits_in_a_rolling_restart(scene, edited):
-    cluster, files = filled(scene)
-    lower = re.search(r"\d+MiB", edited)[0]
-    for _ in range(2):
-        files.restart(0, edited)
-        lead(cluster, 0)
-        assert ask(cluster.nodes[0], "SET", 0, "v" * 10000) == "OK"
-        settle(cluster)
-        assert ask(cluster.nodes[0], "DBSIZE") == 400
-        row = setting(cluster.nodes[0], "storage.max_memory")
-        assert (row["value"], row["pending"]) == ("24MiB", lower)
-    for i in (1, 2):
-        files.restart(i, edited)
-    await_value(cluster, "storage.max_memory", lower)
-    assert ask(cluster.nodes[0], "DBSIZE") == 400
-
-
-@pytest.mark.slow
-@pytest.mark.elections("1s")
-def test_a_lower_memory_limit_does_not_wait_for_an_older_difference(scene):
-    cluster, files = filled(scene)
-    files.restart(0, limits(24, 16) + policy("lru"))
-    files.restart(0, limits(23, 16) + policy("lru"))
-    assert values(cluster, "storage.max_memory") == {"23MiB", "24MiB"}
-
-
-@pytest.mark.parametrize("name", ["noeviction", "volatile-lru"])
-@pytest.mark.parametrize("where", ["alone", "leader", "follower"])
-def test_one_command_that_lowers_the_limit_and_stops_eviction_keeps_the_keys(scene, where, name):
-    if where == "alone":
-        nodes = [scene.node()]
-    else:
-        cluster = Cluster(scene).start_all()
-        lead(cluster, 0)
-        nodes = cluster.nodes
-    node = nodes[where == "follower"]
-    assert set(pipeline(node, [("SET", i, "v" * 10000) for i in range(400)])) == {"OK"}
-    for pairs in [("maxmemory", "2mb", "maxmemory-policy", name), ("maxmemory-policy", name, "maxmemory", "2mb")] * 5:
-        assert ask(node, "CONFIG", "SET", *pairs) == "OK"
-        until(lambda: isinstance(ask(node, "APPEND", 0, "v" * 100), Refused) or ask(node, "DBSIZE") < 400, "the limit")
-        assert ask(node, "DBSIZE") == 400
-        assert ask(node, "CONFIG", "SET", "maxmemory", "64mb") == "OK"
-        until(lambda: ask(node, "SET", 0, "v" * 10000) == "OK", "the higher limit to reach the leader")
-        assert ask(node, "CONFIG", "SET", "maxmemory-policy", "allkeys-lru") == "OK"
-
-
-@pytest.mark.parametrize("database", [0, 1])
-@pytest.mark.parametrize("name", ["none", "volatile-lru"])
-def test_one_reload_that_changes_the_limit_and_the_policy_keeps_the_keys(scene, name, database):
-    file = scene.file("node.ini", limits(24, 0))
-    node = scene.node(file)
-    assert set(pipeline(node, [("SET", i, "v" * 10000) for i in range(400)])) == {"OK"}
-    for text, limit in [(limits(2, database) + policy(name), b"2MiB"), (limits(24, 0), b"24MiB")] * 5:
-        file.write_text(text)
-        node.process.send_signal(signal.SIGHUP)
-        until(lambda limit=limit: ask(node, "CONFIG", "GET", "storage.max_memory")[1] == limit, "the reload")
-        assert ask(node, "DBSIZE") == 400
-
-
-def test_a_higher_database_limit_waits_for_the_memory_limit_of_the_same_edit(scene):
-    cluster, files = filled(scene)
-    for i in (0, 1):
-        files.reload(i, limits(40, 22))
-    until(lambda: "node-3 cannot apply it: its storage.max_memory" in doctor(cluster.nodes[0]), "the doctor's finding")
-    files.reload(2, limits(40, 22))
-    await_value(cluster, "database.1.max_memory", "22MiB")
-    assert ask(cluster.nodes[0], "DBSIZE") == 400
-
-
 @pytest.mark.slow
 @pytest.mark.elections("1s")
 @pytest.mark.parametrize("make", [Cluster, cache_cluster], ids=["replicated", "cache"])
@@ -417,15 +243,6 @@ def test_the_waits_of_commands_without_a_majority_do_not_add_up(scene):
     for wire in wires:
         wire.send(b"CONFIG SET eviction.policy lru\r\n")
     assert all(wire.reply().startswith("CLUSTERDOWN") for wire in wires) and time.monotonic() - began < 15
-
-
-def test_commands_that_have_lowered_the_limits_do_not_make_the_file_invalid(scene):
-    cluster = Cluster(scene)
-    files = Files(cluster, *[limits(24, 16)] * 3).start_all()
-    assert ask(cluster.nodes[0], "CONFIG", "SET", "database.1.max_memory", "2MiB", "maxmemory", "12mb") == "OK"
-    files.reload(0, limits(24, 16) + policy("lru"))
-    assert values(cluster, "storage.max_memory") == {"12MiB", "24MiB"}
-    assert values(cluster, "database.1.max_memory") == {"2MiB"}
 
 
 def test_a_transaction_cannot_change_a_cluster_wide_setting(scene):

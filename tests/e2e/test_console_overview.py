@@ -61,7 +61,7 @@ def check_totals(cluster, n_copies):
 def test_totals_count_nothing_twice(scene, groups, replicas):
     cluster = Cluster(scene, cluster__groups=groups, cluster__replicas=replicas, **FAST)
     for i in range(3):
-        cluster.start(i, storage__partitions=16 if i == 1 else 64)
+        cluster.start(i, storage__partitions=16 if i == 1 else 32)
     history = check_totals(cluster.ready().calm(60), replicas)["history"]
     assert all(any(history[name]) for name in ("disk_written_bytes", "disk_bytes", "fsync_p99_us"))
     assert history["replication_lag"][-1] is not None

@@ -122,6 +122,7 @@ static int add_variant(struct difference_table *d, const redisReply *example, si
         {.text = link_text(example, "scope")},
         {.text = own != NULL ? link_text(own, "value") : slice_of_text("(absent)")},
         {.text = own != NULL ? link_text(own, "pending") : slice_of("", 0)},
+        {.text = own != NULL ? link_text(own, "pending_until") : slice_of("", 0)},
         {.text.len = d->names.used - start, .number = (int64_t)start}};
 
     return text_table_add(&d->table, row, error);
@@ -162,6 +163,13 @@ static int add_differences(struct difference_table *d, bool are_local, struct er
     return rc;
 }
 
+static bool lacks_agreed_values(const redisReply *settings)
+{
+    for (size_t i = 0; i < settings->elements; i++)
+        if (slice_is(link_text(settings->element[i], "origin"), "this node only")) return true;
+    return false;
+}
+
 static int check_differences(const struct difference_table *d, struct error *error)
 {
     for (size_t i = 0; i < d->nodes->elements; i++)
@@ -169,6 +177,12 @@ static int check_differences(const struct difference_table *d, struct error *err
             return error_set(error, LOOM_E_STATE, "the comparison is incomplete: %s: %s",
                              PLAIN(140, link_text(d->nodes->element[i], "node")),
                              PLAIN(40, link_text(d->nodes->element[i], "failure")));
+    for (size_t i = 0; i < d->nodes->elements; i++)
+        if (lacks_agreed_values(settings_of_node(d->nodes, i)))
+            return error_set(error, LOOM_E_STATE,
+                             "%s has not applied the cluster-wide settings. For the reason, run: "
+                             "loomctl doctor",
+                             PLAIN(140, link_text(d->nodes->element[i], "node")));
     if (d->n_serious == 0) return 0;
     return error_set(
         error, LOOM_E_STATE,
@@ -179,11 +193,9 @@ static int check_differences(const struct difference_table *d, struct error *err
 
 int config_show_diff(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    static const struct text_table_column columns[] = {{"key", COLUMN_TEXT, NULL},
-                                                       {"scope", COLUMN_TEXT, NULL},
-                                                       {"value", COLUMN_TEXT, NULL},
-                                                       {"pending", COLUMN_TEXT, NULL},
-                                                       {"nodes", COLUMN_TEXT, NULL}};
+    static const struct text_table_column columns[] = {
+        {"key", COLUMN_TEXT, NULL},     {"scope", COLUMN_TEXT, NULL}, {"value", COLUMN_TEXT, NULL},
+        {"pending", COLUMN_TEXT, NULL}, {"until", COLUMN_TEXT, NULL}, {"nodes", COLUMN_TEXT, NULL}};
     redisReply *nodes = NULL;
     int rc = ask_settings(link, false, &nodes, error);
     struct difference_table d = {.nodes = nodes, .table = TEXT_TABLE_OF(columns)};
@@ -220,10 +232,10 @@ static const char *describe_change(const redisReply *settings, const char *key)
 
     if (is_agreed && mode != NULL && slice_is(link_text(mode, "value"), "cache"))
         return "OK. The change applies to all members. It lasts until all of them have stopped, or "
-               "until the setting changes in a majority of their files.";
+               "until a majority of them has read a new value from their files.";
     if (is_agreed)
         return "OK. The change applies to all members, also to those that are down. It lasts "
-               "until the setting changes in a majority of their files.";
+               "until a majority of them has read a new value from their files.";
     if (cluster != NULL && slice_is(link_text(cluster, "value"), "true"))
         return "OK. The setting is local, so the other members are unchanged. The change lasts "
                "until this node restarts. To keep it, run: loomctl config rewrite";

@@ -176,6 +176,20 @@ static int rewrite_finish(struct config *config, struct error *error)
                      n, list, used < sizeof list ? "" : "...");
 }
 
+/* A rewrite could replace the policy for which a lower limit waits, which would then evict keys. */
+static int check_no_limit_waits(struct config *config, struct error *error)
+{
+    const struct config_key *key;
+
+    for (size_t i = 0; (key = config_key_at(config, i)) != NULL; i++)
+        if (config_is_held(key))
+            return error_set(error, LOOM_E_STATE,
+                             "%s = %s in the file waits for the cluster. Complete that edit on the "
+                             "other members, or undo it and reload",
+                             key->name, key->loaded);
+    return 0;
+}
+
 int config_rewrite(struct config *config, struct error *error)
 {
     struct config_key *key;
@@ -192,7 +206,8 @@ int config_rewrite(struct config *config, struct error *error)
     draft.at = mem_alloc(MEM_CONFIG, INI_FILE_MAX + 1 + CONFIG_KEYS_MAX * LINE_MAX_BYTES);
     if (draft.at == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
     config_lock(config);
-    rc = ini_read(path, draft.at, &draft.bytes, error);
+    rc = check_no_limit_waits(config, error);
+    if (rc == 0) rc = ini_read(path, draft.at, &draft.bytes, error);
     for (size_t i = 0; rc == 0 && (key = config_key_at(config, i)) != NULL; i++)
         if (key->origin == CONFIG_FROM_CLIENT && key->def.section != NULL)
             rc = draft_set(&draft, key, error);

@@ -69,10 +69,9 @@ static void add_origin_row(struct server *server, const struct ini *file,
 
     strcpy(row.origin, origin_names[key->origin]);
     if (config_needs_agreement(server->config, key)) describe_agreement(server, key, &row);
-    if (strcmp(key->name, "storage.max_memory") == 0 && key->origin != CONFIG_FROM_CLIENT &&
-        strcmp(key->text, key->loaded) != 0) {
+    if (config_is_held(key)) {
         snprintf(row.pending, sizeof row.pending, "%s", key->loaded);
-        row.until = "the cluster has the file's database limits and policies";
+        row.until = "the adoption of the file's database limits and policies";
     }
     if (edited != NULL && strcasecmp(edited, key->loaded) != 0) {
         snprintf(row.pending, sizeof row.pending, "%s", edited);

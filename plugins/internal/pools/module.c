@@ -68,14 +68,13 @@ static void log_pool(const struct store *store, uint8_t db)
                  db, LOAD_RELAXED(pool->max_bytes), pool_policy(pool, policy));
 }
 
-/* set_pools() validates all policies before it changes any. */
-static int set_pools(struct server *server, bool is_running, struct error *error)
+static int set_pools(struct server *server, struct error *error)
 {
     struct config *config = server->config;
     const struct pools_config *own = pools_config(config);
     struct store_policy choices[STORE_DBS] = {{0}};
     uint32_t changed_dbs = 0;
-    int rc = choose_policies(config, is_running, choices, error);
+    int rc = choose_policies(config, false, choices, error);
 
     for (uint8_t db = 0; rc == 0 && db < STORE_DBS; db++) {
         struct pool *pool = store_pool_at(server->store, db + 1u);
@@ -88,8 +87,7 @@ static int set_pools(struct server *server, bool is_running, struct error *error
         if (own->max_memory_bytes[db] == 0 || (is_in_use && pool->plugin == choices[db].plugin &&
                                                pool->only_expiring == choices[db].only_expiring))
             continue;
-        rc =
-            policy_error(config, db, is_running, pool_set_policy(pool, &choices[db], error), error);
+        rc = policy_error(config, db, false, pool_set_policy(pool, &choices[db], error), error);
         changed_dbs |= 1u << db;
     }
     if (rc != 0 || changed_dbs == 0) return rc;
@@ -99,23 +97,23 @@ static int set_pools(struct server *server, bool is_running, struct error *error
     return 0;
 }
 
-static int change_pools(struct server *server, struct error *error)
-{
-    return set_pools(server, true, error);
-}
-
-/* This setter runs before those of storage.max_memory and eviction.policy, and applies their values
- * too, so that no database is exposed to a mixture of the old and the new settings. */
-int pools_apply(struct server *server, struct error *error)
-{
-    return plugins_apply_policy(server, change_pools, error != NULL ? error : &(struct error){0});
-}
-
 int pools_can_apply(struct server *server, struct error *error)
 {
     struct store_policy choices[STORE_DBS];
 
     return choose_policies(server->config, true, choices, error);
+}
+
+/* This setter runs before those of the node's limits and policy, and applies their values too, so
+ * that no database is exposed to a mixture of the old and the new settings. */
+int pools_apply(struct server *server, struct error *error)
+{
+    struct error ignored;
+
+    if (error == NULL) error = &ignored;
+    int rc = pools_can_apply(server, error);
+
+    return rc != 0 ? rc : plugins_apply_eviction(server, set_pools, error);
 }
 
 static int pools_check_config(const struct config *config, struct error *error)
@@ -138,7 +136,7 @@ static int pools_open(struct server *server, struct error *error)
         if (!pools_config(server->config)->is_sharded[db]) unsharded |= 1u << db;
     /* A standalone node can combine any keys already, and would only lose parallelism. */
     if (config_is_clustered(server->config)) store_set_unsharded(server->store, unsharded);
-    return set_pools(server, false, error);
+    return set_pools(server, error);
 }
 
 const struct module pools_module = {

@@ -50,11 +50,11 @@ static int check_sections(const struct config *config, struct error *error)
         "databases never evict its keys or use its memory. With 0, the database shares the rest "  \
         "with the others. Each database from 0 to 15 can have such a section.",                    \
         .apply = pools_apply, .can_apply = pools_can_apply, .with_section = true,                  \
-        .scope = CONFIG_CLUSTER_WIDE, .is_hidden = n != 1),                                        \
+        .can_evict = true, .scope = CONFIG_CLUSTER_WIDE, .is_hidden = n != 1),                     \
     CONFIG_DEF("database." #n, "policy", STR, policy[n], "", 0, CONFIG_POLICY_BYTES - 1,           \
         "The eviction policy of this database, named as in eviction.policy. It needs max_memory. " \
         "If empty, the database follows eviction.policy.",                                         \
-        .apply = pools_apply, .with_section = true,                                                \
+        .apply = pools_apply, .with_section = true, .can_evict = true,                             \
         .can_apply = pools_can_apply, .scope = CONFIG_CLUSTER_WIDE, .is_hidden = n != 1),          \
     CONFIG_DEF("database." #n, "sharded", BOOL, is_sharded[n], "true", 0, 0,                       \
         "If false, a cluster keeps all keys of this database in one Raft group, so that "          \

@@ -260,7 +260,7 @@ static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_
     own->has_tier = store_has_tier(store) && s->pool->index == POOL_SHARED;
     own->pools = store_pools(store);
     own->restore_stamp = store_restore_stamp(store);
-    do { /* The limits and the policy must belong together (plugins_apply_policy()). */
+    do { /* The limits and the policy must belong together (store_hold_swaps()). */
         own->evicts = evicts_of(s->pool);
         own->max_bytes = __atomic_load_n(&s->pool->max_bytes, __ATOMIC_ACQUIRE);
         own->max_items = __atomic_load_n(&s->pool->max_items, __ATOMIC_ACQUIRE);
@@ -611,10 +611,8 @@ static struct levels own_levels(const struct pool_reports *s, uint32_t ordinal)
  * would keep. A member may get a new policy, and a lower limit with it, before this node does. */
 static bool is_binding(const struct pool_reports *s, const struct level_report *report)
 {
-    bool keeps_more = report->evicts < s->own.evicts;
-
-    if (s->pool->index == POOL_SHARED) return !keeps_more && report->pools == s->own.pools;
-    return !keeps_more || report->evicts == EVICTS_NOTHING; /* See keep_lossless(). */
+    return report->evicts >= s->own.evicts &&
+           (s->pool->index != POOL_SHARED || report->pools == s->own.pools);
 }
 
 static void update_share(struct cluster *c, const struct pool_reports *s, struct group *group,

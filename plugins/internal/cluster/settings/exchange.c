@@ -1,7 +1,7 @@
 /* This file exchanges the lists of settings with the other nodes.
  *
  *   BROADCAST_SETTINGS  u8 format (2) | u8 kind | u8 flags | u64 sender | u64 question id |
- *                       u64 storage.max_memory | u16 bytes | text |
+ *                       u64 storage.max_memory | u64 storage.max_items | u16 bytes | text |
  *                       3 x (u32 bytes | list): agreed, files, changes
  *
  * Every message is a report of the sender's state. A question also asks the receiver to apply and
@@ -25,7 +25,7 @@ enum { LIST_AGREED, LIST_FILES, LIST_CHANGES, LISTS };
 
 struct parsed_message {
     uint8_t kind, flags;
-    uint64_t sender, question, max_memory_bytes;
+    uint64_t sender, question, limits[SETTINGS_LIMITS];
     struct loom_slice text, lists[LISTS];
 };
 
@@ -101,7 +101,7 @@ static void send_message(struct settings *s, uint64_t to, enum message_kind kind
 {
     const struct loom_slice lists[LISTS] = {text_bytes(&s->agreed), text_bytes(&s->files), changes};
     size_t text_length = strnlen(text, SETTINGS_REASON_BYTES);
-    char head[32 + SETTINGS_REASON_BYTES], sizes[LISTS][4];
+    char head[40 + SETTINGS_REASON_BYTES], sizes[LISTS][4];
     struct pack p = pack_into(head, sizeof head);
     struct loom_slice parts[1 + 2 * LISTS];
 
@@ -111,7 +111,7 @@ static void send_message(struct settings *s, uint64_t to, enum message_kind kind
                     (changes.len > 0 && settings_are_socket_only(s) ? IS_SOCKET_ONLY : 0));
     pack_u64(&p, cluster_self(s->cluster));
     pack_u64(&p, question);
-    pack_u64(&p, s->max_memory_bytes);
+    for (size_t i = 0; i < SETTINGS_LIMITS; i++) pack_u64(&p, s->limits[i]);
     pack_u16(&p, (uint16_t)text_length);
     pack_bytes(&p, text, text_length);
     parts[0] = packed(&p);
@@ -132,7 +132,7 @@ static bool parse_message(struct loom_slice payload, struct parsed_message *ret)
     ret->flags = unpack_u8(&u);
     ret->sender = unpack_u64(&u);
     ret->question = unpack_u64(&u);
-    ret->max_memory_bytes = unpack_u64(&u);
+    for (size_t i = 0; i < SETTINGS_LIMITS; i++) ret->limits[i] = unpack_u64(&u);
     ret->text = unpack_slice(&u, unpack_u16(&u));
     for (size_t i = 0; i < LISTS; i++) {
         ret->lists[i] = unpack_slice(&u, unpack_u32(&u));
@@ -209,7 +209,7 @@ static void handle_message(struct settings *s, struct settings_peer *peer,
     text_free(&peer->files);
     text_add_bytes(&peer->files, m->lists[LIST_FILES].data, m->lists[LIST_FILES].len);
     peer->digest = setting_list_digest(m->lists[LIST_AGREED]);
-    peer->max_memory_bytes = m->max_memory_bytes;
+    memcpy(peer->limits, m->limits, sizeof peer->limits);
     /* The sender may have restarted, and then waits for a report. */
     if (!peer->has_reported || peer->digest != setting_list_digest(text_bytes(&merged)))
         s->next_report_ms = 0;

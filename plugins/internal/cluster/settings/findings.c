@@ -7,6 +7,25 @@
 /* A smaller difference of the memory limits is usual, because `auto` depends on the machine. */
 #define MEMORY_RATIO_MIN 0.8
 
+/* A file that is valid by itself may conflict with a database limit that a command has set. */
+static void report_unapplied(struct diagnosis *d, const struct settings *s,
+                             enum finding_level level, const char *subject, const char *why)
+{
+    struct text commands = {0};
+
+    SETTINGS_EACH (agreed, text_bytes(&s->agreed))
+        if (*agreed.author != '\0' && slice_begins(slice_of_text(agreed.name), "database.") &&
+            strcmp(agreed.value, setting_find(text_bytes(&s->files), agreed.name).value) != 0)
+            text_add(&commands, "%s%s = %.40s",
+                     commands.used == 0 ? ". CONFIG SET overrides the file with " : ", ",
+                     agreed.name, agreed.value);
+    d->report(d, level, NULL,
+              "cannot apply %s: %s%.*s. Correct this node's configuration, or change the setting "
+              "with loomctl config set",
+              subject, why, CMD_SHOWN(text_bytes(&commands), 200));
+    text_free(&commands);
+}
+
 static void settings_check_applied(struct diagnosis *d)
 {
     struct settings *s = clustering_of(d->server)->settings;
@@ -14,10 +33,9 @@ static void settings_check_applied(struct diagnosis *d)
     if (s == NULL) return;
     pthread_mutex_lock(&s->lock);
     if (*s->problem != '\0')
-        d->report(d, FINDING_BAD, NULL,
-                  "cannot apply the cluster-wide settings: %s. Correct this node's configuration, "
-                  "or change the setting with loomctl config set",
-                  s->problem);
+        report_unapplied(d, s, FINDING_BAD, "the cluster-wide settings", s->problem);
+    else if (*s->limit_problem != '\0')
+        report_unapplied(d, s, FINDING_WARN, "the file's limit", s->limit_problem);
     pthread_mutex_unlock(&s->lock);
 }
 
@@ -26,14 +44,14 @@ static bool report_pending(struct diagnosis *d, const struct settings *s, const 
     const struct setting agreed = setting_find(text_bytes(&s->agreed), name);
 
     if (!settings_is_pending(s, name)) return false;
-    d->report(d, FINDING_WARN, NULL,
-              "files differ: this node's file has %s = %.80s, but the cluster uses %.80s. The "
-              "value takes effect when a majority of the files has it%s%s. Give all members the "
-              "same value",
-              name, setting_find(text_bytes(&s->files), name).value, agreed.value,
-              *agreed.author != '\0' ? ", and one of them has changed since the CONFIG SET at "
-                                     : "",
-              agreed.author);
+    d->report(
+        d, FINDING_WARN, NULL,
+        "files differ: this node has read %s = %.80s from its file, but the cluster uses %.80s. "
+        "The value takes effect when a majority of the files has it%s%s. Give all members the "
+        "same value, and reload them",
+        name, setting_find(text_bytes(&s->files), name).value, agreed.value,
+        *agreed.author != '\0' ? ", and one of them has changed since the CONFIG SET at " : "",
+        agreed.author);
     return true;
 }
 
@@ -90,9 +108,9 @@ static void settings_check_memory(struct diagnosis *d)
     if (nodes->memory_limit > 0 && !nodes->labels.is_reader &&
         (double)nodes->memory_limit < MEMORY_RATIO_MIN * (double)largest->memory_limit)
         d->report(d, FINDING_NOTE, NULL,
-                  "memory limits differ: storage.max_memory is %.0f MiB here and %.0f MiB on %s. A "
-                  "Raft group can use only the memory of its smallest member. Give all members "
-                  "the same limit",
+                  "memory limits differ: storage.max_memory, less the limits of the databases, is "
+                  "%.0f MiB here and %.0f MiB on %s. A Raft group can use only the memory of its "
+                  "smallest member. Give all members the same limit",
                   (double)nodes->memory_limit / MIB_BYTES,
                   (double)largest->memory_limit / MIB_BYTES, largest->name);
 }

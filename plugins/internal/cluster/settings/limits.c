@@ -1,6 +1,7 @@
-/* This file keeps storage.max_memory, which is local, in step with the limits and policies of the
- * databases, which are cluster-wide. One part of an edit without the other could evict keys. */
+/* This file keeps the node's limits, which are local, in step with the policies and the limits of
+ * the databases, which are cluster-wide. One part of an edit without the other could evict keys. */
 #include <inttypes.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "core/base/log.h"
@@ -8,12 +9,22 @@
 #include "core/store/pool.h"
 #include "plugins/internal/cluster/settings/settings_private.h"
 
-/* ---- a lower storage.max_memory -------------------------------------------------------------- */
+static const char *const limit_names[SETTINGS_LIMITS] = {"storage.max_memory", "storage.max_items"};
+
+/* The subtraction turns 0, which means no limit, into the highest value. */
+static bool is_lower(uint64_t limit, uint64_t other) { return limit - 1 < other - 1; }
+
+static bool is_of_database(const char *name)
+{
+    return slice_begins(slice_of_text(name), "database.");
+}
 
 static bool is_limit_or_policy(const char *name)
 {
-    return slice_begins(slice_of_text(name), "database.") || strcmp(name, "eviction.policy") == 0;
+    return is_of_database(name) || strcmp(name, "eviction.policy") == 0;
 }
+
+/* ---- a lower limit waits for the cluster ----------------------------------------------------- */
 
 static bool has_pending_among(const struct settings *s, const struct text *names)
 {
@@ -25,17 +36,6 @@ static bool has_pending_among(const struct settings *s, const struct text *names
 static bool has_pending_limits(const struct settings *s)
 {
     return has_pending_among(s, &s->files) || has_pending_among(s, &s->agreed);
-}
-
-static uint64_t digest_of_limits(const struct settings *s)
-{
-    uint64_t sum = 0;
-
-    SETTINGS_EACH (own, text_bytes(&s->files))
-        if (is_limit_or_policy(own.name))
-            sum += hash_key(own.value, strlen(own.value), 0,
-                            hash_key(own.name, strlen(own.name), 0, 0));
-    return sum | 1;
 }
 
 /* set_limit() keeps the origin, because no client has asked for the value. It needs the lock. */
@@ -51,73 +51,74 @@ static int set_limit(struct config *config, struct config_key *limit, const char
     return rc;
 }
 
-static int hold_or_remember(struct settings *s, struct config_key *limit, struct error *error)
+static int hold_limit(struct config *config, struct config_key *limit, uint64_t previous,
+                      struct error *error)
 {
-    struct config *config = s->server->config;
-    const struct settings_limits last = s->last_limits;
-    const struct settings_limits now = {config->storage.max_memory_bytes, digest_of_limits(s)};
     char text[24];
 
-    /* The subtraction turns 0, which means no limit, into the highest value. */
-    if (last.digest == 0 || last.digest == now.digest ||
-        now.max_memory_bytes - 1 >= last.max_memory_bytes - 1 || !has_pending_limits(s)) {
-        if (memcmp(&now, &last, sizeof now) != 0) s->stored_digest = 0;
-        s->last_limits = now;
-        return 0;
-    }
-    snprintf(text, sizeof text, "%" PRIu64, last.max_memory_bytes);
+    snprintf(text, sizeof text, "%" PRIu64, previous);
     if (set_limit(config, limit, text, error) != 0)
-        return error_wrap(error, "they need the previous storage.max_memory, until a majority of "
-                                 "the files has this node's new limits and policies");
+        return error_wrap(error, "they need the previous value of %s", limit->name);
     LOG_INFO("config",
-             "[storage] max_memory = %s takes effect when a majority of the members has the new "
-             "limits and policies. Until then, it stays at %s",
-             limit->loaded, limit->text);
+             "%s = %s takes effect once the cluster uses this file's database limits and policies. "
+             "Until then, it stays at %s",
+             limit->name, limit->loaded, limit->text);
     return 0;
 }
 
-int settings_hold_limit(struct settings *s, struct error *error)
+int settings_track_limits(struct settings *s, struct error *error)
 {
     struct config *config = s->server->config;
+    int rc = 0;
 
     config_lock(config);
-    struct config_key *limit = config_find(config, "storage.max_memory");
-    bool is_own = limit->origin != CONFIG_FROM_CLIENT && strcmp(limit->text, limit->loaded) == 0;
-    int rc = is_own ? hold_or_remember(s, limit, error) : 0;
+    for (size_t i = 0; i < SETTINGS_LIMITS && rc == 0; i++) {
+        struct config_key *limit = config_find(config, limit_names[i]);
 
+        if (s->has_restarted && is_lower(limit->value.as.integer, s->limits[i]) &&
+            has_pending_limits(s))
+            rc = hold_limit(config, limit, s->limits[i], error);
+        if (rc != 0 || limit->value.as.integer == s->limits[i]) continue;
+        s->limits[i] = limit->value.as.integer;
+        s->stored_digest = s->next_report_ms = 0;
+    }
+    s->has_restarted &= rc != 0;
     config_unlock(config);
     return rc;
 }
 
-static void apply_held_limit(struct settings *s, struct config_key *limit)
+static void release_limit(struct settings *s, struct config_key *limit, struct error *error)
 {
-    struct error error;
-
     settings_read_files(s); /* A reload may have come since the last reading. */
-    if (has_pending_limits(s)) return;
-    if (set_limit(s->server->config, limit, limit->loaded, &error) == 0)
-        LOG_INFO("config", "[storage] max_memory = %s was applied", limit->text);
-    else if (s->next_limit_ms == 0)
-        LOG_ERROR("config", "[storage] max_memory = %s cannot be applied: %s", limit->loaded,
-                  error.text);
-    s->next_limit_ms = clock_boot_ms() + SETTINGS_RETRY_MS;
+    if (*s->problem != '\0' || has_pending_limits(s)) return;
+    if (set_limit(s->server->config, limit, limit->loaded, error) == 0)
+        LOG_INFO("config", "[storage] %s = %s was applied", limit->def.option.key, limit->text);
+    else error_wrap(error, "%s = %s", limit->name, limit->loaded);
 }
 
-void settings_release_limit(struct settings *s)
+void settings_release_limits(struct settings *s)
 {
     struct config *config = s->server->config;
+    struct error error = {0};
 
+    if (clock_boot_ms() < s->next_limit_ms) return;
     config_lock(config);
-    struct config_key *limit = config_find(config, "storage.max_memory");
+    for (size_t i = 0; i < SETTINGS_LIMITS; i++) {
+        struct config_key *limit = config_find(config, limit_names[i]);
 
-    if (limit->origin == CONFIG_FROM_CLIENT || strcmp(limit->text, limit->loaded) == 0)
-        s->next_limit_ms = 0;
-    else if (s->agreed.used > 0 && *s->problem == '\0' && clock_boot_ms() >= s->next_limit_ms)
-        apply_held_limit(s, limit);
+        if (config_is_held(limit)) release_limit(s, limit, &error);
+    }
     config_unlock(config);
+    if (error.code != 0) s->next_limit_ms = clock_boot_ms() + SETTINGS_RETRY_MS;
+    if (error.code != 0 && *s->limit_problem == '\0')
+        LOG_ERROR("config", "cannot apply the file's limit: %s", error.text);
+    pthread_mutex_lock(&s->lock);
+    snprintf(s->limit_problem, sizeof s->limit_problem, "%.*s", (int)sizeof s->limit_problem - 1,
+             error.text);
+    pthread_mutex_unlock(&s->lock);
 }
 
-/* ---- a higher storage.max_memory ------------------------------------------------------------- */
+/* ---- the cluster waits for a higher limit ---------------------------------------------------- */
 
 static int64_t limit_bytes_of(const char *text)
 {
@@ -127,29 +128,52 @@ static int64_t limit_bytes_of(const char *text)
     return (int64_t)value.as.integer;
 }
 
-int settings_check_capacity(struct settings *s, struct loom_slice changes, struct error *error)
+/* ends_protection() returns true if a change replaces a policy that never evicts some keys. */
+static bool ends_protection(const struct store *store, const struct setting *change)
 {
-    const struct pool *shared = store_pool_at(s->server->store, POOL_SHARED);
-    bool lacks_edit = false, has_less = false;
+    const char *name = change->name;
+    uint32_t pool = POOL_SHARED;
+
+    if (strstr(name, ".policy") == NULL || strcmp(change->value, "none") == 0) return false;
+    if (is_of_database(name))
+        pool = store_pool(store, (uint8_t)(strtoul(strchr(name, '.') + 1, NULL, 10) % STORE_DBS))
+                   ->index;
+    return LOAD_RELAXED(store_partition(store, 0)->parts[pool]->evicts) != EVICTS_ALL;
+}
+
+static bool would_evict(const struct settings *s, struct loom_slice changes)
+{
+    const struct store *store = s->server->store;
+    const struct pool *shared = store_pool_at(store, POOL_SHARED);
     int64_t rise_bytes = 0;
 
     SETTINGS_EACH (change, changes) {
-        if (*change.author != '\0' || !slice_begins(slice_of_text(change.name), "database.") ||
-            strstr(change.name, ".max_memory") == NULL)
-            continue;
+        if (!is_limit_or_policy(change.name)) continue;
+        if (ends_protection(store, &change)) return true;
+        if (strstr(change.name, ".max_memory") == NULL) continue;
         rise_bytes += limit_bytes_of(change.value) -
                       limit_bytes_of(setting_find(text_bytes(&s->applied), change.name).value);
-        lacks_edit |=
-            strcmp(setting_find(text_bytes(&s->files), change.name).value, change.value) != 0;
     }
+    return rise_bytes > 0 && s->limits[0] != 0 &&
+           pool_usage(shared, 0, store_n_partitions(store)).bytes + rise_bytes >
+               LOAD_RELAXED(shared->max_bytes);
+}
+
+int settings_check_capacity(struct settings *s, struct loom_slice changes, struct error *error)
+{
+    const char *lower = NULL;
+    bool lacks_edit = false;
+
+    SETTINGS_EACH (change, changes)
+        lacks_edit |=
+            *change.author == '\0' && is_limit_or_policy(change.name) &&
+            strcmp(setting_find(text_bytes(&s->files), change.name).value, change.value) != 0;
     SETTINGS_PEERS_EACH (peer, s)
-        has_less |= peer->is_voter && peer->has_reported && s->max_memory_bytes != 0 &&
-                    (peer->max_memory_bytes == 0 || peer->max_memory_bytes > s->max_memory_bytes);
-    if (!s->is_voter || !lacks_edit || !has_less || rise_bytes <= 0 ||
-        pool_usage(shared, 0, store_n_partitions(shared->store)).bytes + rise_bytes <=
-            LOAD_RELAXED(shared->max_bytes))
-        return 0;
+        for (size_t i = 0; i < SETTINGS_LIMITS && peer->is_voter && peer->has_reported; i++)
+            if (is_lower(s->limits[i], peer->limits[i])) lower = limit_names[i];
+    if (!s->is_voter || !lacks_edit || lower == NULL || !would_evict(s, changes)) return 0;
     return error_set(error, LOOM_E_CONFIG,
-                     "its storage.max_memory is lower than that of another member, and would leave "
-                     "too little for the keys of the other databases. Edit its file too");
+                     "its %s is lower than that of another member, so it would evict keys that the "
+                     "others can keep. Edit its file too",
+                     lower);
 }

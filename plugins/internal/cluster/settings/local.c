@@ -1,7 +1,7 @@
 /* This file connects the lists of settings to this node's configuration and data directory.
  *
  *   the file `settings`   "loomcache settings 2\n" | u64 storage.max_memory |
- *                         u64 digest of the limits | the agreed list | u32 CRC32C of all that */
+ *                         u64 storage.max_items | the agreed list | u32 CRC32C of all that */
 #include <errno.h>
 #include <string.h>
 
@@ -15,7 +15,7 @@
 
 #define SETTINGS_FILE "settings"
 #define SETTINGS_HEADER "loomcache settings 2\n"
-#define LIMITS_BYTES 16u
+#define LIMITS_BYTES (8 * SETTINGS_LIMITS)
 #define SETTINGS_FILE_BYTES (sizeof SETTINGS_HEADER + LIMITS_BYTES + SETTING_LIST_BYTES_MAX + 4)
 #define STORE_RETRY_MS 1000u
 
@@ -64,7 +64,6 @@ void settings_read_files(struct settings *s)
         else if (!has_default_in_file(key))
             setting_put(&files, &(struct setting){.name = key->name, .value = key->loaded});
     }
-    s->max_memory_bytes = config->storage.max_memory_bytes;
     config_unlock(config);
     replace_list(s, &s->files, &files);
     replace_list(s, &s->alike, &alike);
@@ -221,8 +220,8 @@ static void set_problem(struct settings *s, const char *problem)
     if (strncmp(s->problem, problem, sizeof s->problem - 1) == 0) return;
     if (*problem != '\0')
         LOG_ERROR("config",
-                  "cannot apply the cluster-wide settings: %s. This node keeps its previous "
-                  "values, and hands over its leaderships",
+                  "cannot apply the cluster-wide settings: %s. This node keeps the values "
+                  "that it has, and hands over its leaderships",
                   problem);
     else LOG_INFO("config", "cluster-wide settings applied: this node has caught up");
     pthread_mutex_lock(&s->lock);
@@ -255,7 +254,7 @@ static void apply_agreed(struct settings *s, bool is_urgent)
     struct error error = {0};
 
     if (is_retry && !is_urgent && clock_boot_ms() < s->next_apply_ms) return;
-    int rc = settings_hold_limit(s, &error);
+    int rc = settings_track_limits(s, &error);
 
     /* A failed setter is rolled back, which clients may notice, so a retry begins with a trial. */
     if (rc == 0 && is_retry) rc = settings_apply(s, agreed, none, true, &error);
@@ -315,7 +314,7 @@ static void store_agreed(struct settings *s)
     char limits[LIMITS_BYTES], crc[4];
 
     text_add(&file, SETTINGS_HEADER);
-    le_put(le_put(limits, s->last_limits.max_memory_bytes, 8), s->last_limits.digest, 8);
+    le_put(le_put(limits, s->limits[0], 8), s->limits[1], 8);
     text_add_bytes(&file, limits, sizeof limits);
     text_add_bytes(&file, s->agreed.at, s->agreed.used);
     le_put(crc, crc32c(0, text_bytes(&file).data, file.used), sizeof crc);
@@ -341,7 +340,7 @@ void settings_settle(struct settings *s, bool is_urgent)
         store_agreed(s);
 }
 
-static bool parse_settings_file(struct loom_slice file, struct settings_limits *ret_limits,
+static bool parse_settings_file(struct loom_slice file, uint64_t ret_limits[SETTINGS_LIMITS],
                                 struct loom_slice *ret_list)
 {
     if (file.len < 4) return false;
@@ -351,8 +350,7 @@ static bool parse_settings_file(struct loom_slice file, struct settings_limits *
         return false;
     struct unpack u = unpack_of(file);
 
-    ret_limits->max_memory_bytes = unpack_u64(&u);
-    ret_limits->digest = unpack_u64(&u);
+    for (size_t i = 0; i < SETTINGS_LIMITS; i++) ret_limits[i] = unpack_u64(&u);
     *ret_list = unpack_rest(&u);
     return !u.bad && setting_list_is_valid(*ret_list);
 }
@@ -367,13 +365,14 @@ int settings_load(struct settings *s, struct error *error)
     if (bytes < 0 && bytes != -ENOENT)
         rc = error_set(error, LOOM_E_IO, "cannot read %s/" SETTINGS_FILE ": %s", s->dir,
                        strerror((int)-bytes));
-    if (bytes >= 0 && !parse_settings_file(slice_of(at, (size_t)bytes), &s->last_limits, &list))
+    if (bytes >= 0 && !parse_settings_file(slice_of(at, (size_t)bytes), s->limits, &list))
         rc = error_set(error, LOOM_E_CORRUPT,
                        "corrupt settings file %s/" SETTINGS_FILE ": offset 0: CRC mismatch or "
                        "unknown version. Delete the file. The node then gets the cluster-wide "
                        "settings from the other members, or else from its configuration",
                        s->dir);
     if (rc == 0) text_add_bytes(&s->agreed, list.data, list.len);
+    s->has_restarted = s->agreed.used > 0;
     if (s->agreed.failed) rc = error_set(error, LOOM_E_NOMEM, "out of memory for the settings");
     s->stored_digest = setting_list_digest(text_bytes(&s->agreed));
     mem_free(MEM_CONFIG, at);

@@ -183,7 +183,7 @@ static void *settings_main(void *arg)
 
         runs = settings_exchange(s, is_busy ? 0 : s->is_holding ? HOLDING_POLL_MS : IDLE_POLL_MS);
         if (runs) settings_follow_files(s);
-        if (runs) settings_release_limit(s);
+        if (runs) settings_release_limits(s);
         if (runs) stop_holding_if_due(s, &hold_until_ms);
         if ((request = take_request(s)) == NULL) continue;
         if (runs) settings_run_request(s, request);

@@ -14,6 +14,7 @@
 
 #define SETTINGS_RETRY_MS 3000u /* The pause after a change that a node could not apply. */
 #define SETTINGS_REASON_BYTES 320u
+#define SETTINGS_LIMITS 2u /* The local limits are storage.max_memory and storage.max_items. */
 
 /* The state of a connected node. It is reset when the connection is lost. */
 struct settings_peer {
@@ -24,7 +25,7 @@ struct settings_peer {
     bool has_reported;
     uint64_t digest; /* The digest of its agreed list. */
     struct text files;
-    uint64_t max_memory_bytes;
+    uint64_t limits[SETTINGS_LIMITS];
     /* The next members are from its answer to the question `answered`. */
     uint64_t answered;
     bool has_stored;
@@ -61,7 +62,7 @@ struct settings {
     bool has_thread;
     bool is_holding; /* True while the filter holds commands. It is atomic. */
 
-    /* The lock protects the members from here to `refusal`. Only the thread changes the last five,
+    /* The lock protects the members from here to `refusal`. Only the thread changes the last six,
      * so it reads them without the lock. No other lock is taken under it. */
     pthread_mutex_t lock;
     pthread_cond_t has_work;
@@ -71,7 +72,8 @@ struct settings {
     size_t inbox_bytes, n_requests;
     struct text agreed, files;
     struct text alike; /* The values of the settings with the scope CONFIG_LOCAL_ALIKE. */
-    char problem[SETTINGS_REASON_BYTES]; /* Why this node has not applied `agreed`, or "". */
+    char problem[SETTINGS_REASON_BYTES];       /* Why this node has not applied `agreed`, or "". */
+    char limit_problem[SETTINGS_REASON_BYTES]; /* Why a lower limit cannot be applied, or "". */
     char refusal[512]; /* Why the change that this node proposes for the files waits, or "". */
 
     struct text applied;    /* The values in use. They are those of the files at first. */
@@ -79,13 +81,9 @@ struct settings {
     uint64_t failed_digest; /* The digest of the list to which `problem` refers. */
     uint64_t next_apply_ms, next_store_ms, next_report_ms, next_proposal_ms, next_replicas_ms;
     uint64_t next_limit_ms;
-    uint64_t max_memory_bytes; /* The value of storage.max_memory when `files` was read. */
-    /* The configuration when this node last used its own storage.max_memory. */
-    struct settings_limits {
-        uint64_t max_memory_bytes;
-        uint64_t
-            digest; /* The digest of its database limits and policies, or 0 if it is unknown. */
-    } last_limits;
+    /* The local limits in use. While has_restarted is true, they are those of the last process. */
+    uint64_t limits[SETTINGS_LIMITS];
+    bool has_restarted;
     uint64_t last_question;
     const char *client; /* The client of the running request, or NULL. */
     bool is_voter;
@@ -125,15 +123,15 @@ bool settings_are_socket_only(const struct settings *s);
 
 /* ---- limits.c -------------------------------------------------------------------------------- */
 
-/* settings_hold_limit() gives a restarted node its previous storage.max_memory, if one edit has
- * lowered it and has changed limits or policies that the cluster has not adopted yet. A reload does
- * the same in core/config/config_reload.c. */
-int settings_hold_limit(struct settings *s, struct error *error);
-/* settings_release_limit() applies the lower limit once the cluster has adopted these changes. */
-void settings_release_limit(struct settings *s);
-/* settings_check_capacity() refuses higher database limits from the files if they would make this
- * node evict other keys, while its own file lacks them and another voter has more memory. The same
- * edit has then probably raised storage.max_memory. */
+/* settings_track_limits() updates s->limits. A restarted node first gets its previous limits back,
+ * if its file has lower ones, and database limits or policies that the cluster has not adopted. */
+int settings_track_limits(struct settings *s, struct error *error);
+/* settings_release_limits() applies the lower limits that wait after a restart or a reload
+ * (config_is_held()), once the cluster has adopted the rest of the file. */
+void settings_release_limits(struct settings *s);
+/* settings_check_capacity() refuses changes from the files that would make this node evict keys,
+ * while its own file lacks them and another voter has a higher limit. The same edit has then
+ * probably raised that limit. */
 int settings_check_capacity(struct settings *s, struct loom_slice changes, struct error *error);
 
 /* ---- exchange.c ------------------------------------------------------------------------------ */

@@ -1,0 +1,80 @@
+"""These helpers change the settings of a cluster by files and by commands."""
+import signal
+
+from kit.cluster import Cluster
+from kit.loomctl import rows
+from kit.until import until
+
+POLICY = "eviction.policy"
+
+
+def sharded(scene, n=3, **options):
+    return Cluster(scene, n, cluster__groups=4, **options)
+
+
+class Files:
+    """Files gives each node of a cluster a configuration file."""
+
+    def __init__(self, cluster, *texts):
+        self.cluster = cluster
+        for i, text in enumerate(texts):
+            self.path(i).write_text(text)
+
+    def path(self, i):
+        return self.cluster.directory / f"{self.cluster.name(i)}.ini"
+
+    def start(self, i, **more):
+        return self.cluster.start(i, self.path(i), **more)
+
+    def start_all(self):
+        for i in range(len(self.cluster.nodes)):
+            self.start(i)
+        self.cluster.ready()
+        return self
+
+    def restart(self, i, text=None):
+        self.cluster.stop(i)
+        if text is not None:
+            self.path(i).write_text(text)
+        self.start(i)
+        self.cluster.ready()
+
+    def reload(self, i, text):
+        node = self.cluster.nodes[i]
+        before = node.log().count("configuration reload: [")
+        self.path(i).write_text(text)
+        node.process.send_signal(signal.SIGHUP)
+        until(lambda: node.log().count("configuration reload: [") > before, "the reload")
+        ask(node, "CONFIG", "GET", "port")  # This waits for the end of the reload.
+
+
+def policy(name):
+    return f"[eviction]\npolicy = {name}\n"
+
+
+def ask(node, *words):
+    with node.wire(limit_s=40) as wire:
+        return wire.ask(*words)
+
+
+def values(cluster, name):
+    return {ask(node, "CONFIG", "GET", name)[1].decode() for node in cluster.nodes if node is not None}
+
+
+def await_value(cluster, name, value):
+    until(lambda: values(cluster, name) == {value}, f"{name} to be {value} everywhere", 30)
+
+
+def settle(cluster):
+    """Changes another setting. A change that the files call for would come first."""
+    for _ in range(2):
+        for node in filter(None, cluster.nodes):
+            until(lambda node=node: ask(node, "CONFIG", "SET", "lua-time-limit", 5000) == "OK", "a change", 30)
+
+
+def setting(node, name):
+    return next(row for row in rows(node, "config", "--all") if row["key"] == name)
+
+
+def doctor(node):
+    return str(ask(node, "LOOM.DOCTOR"))

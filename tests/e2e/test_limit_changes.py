@@ -1,0 +1,234 @@
+"""This suite tests that a change of limits and policies evicts no key that the old and the new settings both keep."""
+import contextlib
+import signal
+import threading
+
+import pytest
+
+from kit.cache_cluster import pipeline
+from kit.cluster import Cluster, lead
+from kit.loomctl import ctl
+from kit.settings import POLICY, Files, ask, await_value, doctor, policy, setting, settle, sharded, values
+from kit.until import until
+from kit.wire import Refused
+
+N_KEYS = 400  # They need 4 MiB.
+PROTECTIVE = pytest.mark.parametrize("name", ["none", "volatile-lru"])
+
+
+def limits(node_mib, database_mib=0, items=0):
+    return f"[storage]\nmax_memory = {node_mib}MiB\nmax_items = {items}\n[database.1]\nmax_memory = {database_mib}MiB\n"
+
+
+def fill(node, db=0):
+    assert set(pipeline(node, [("SELECT", db)] + [("SET", i, "v" * 10000) for i in range(N_KEYS)])) == {"OK"}
+
+
+def n_kept(node, db=0):
+    return pipeline(node, [("SELECT", db), ("EXISTS", *range(N_KEYS))])[1]
+
+
+@contextlib.contextmanager
+def writing(node, db=0):
+    """Tries to add a key again and again, so that even a short moment with wrong settings evicts."""
+    is_over = threading.Event()
+
+    def write():
+        with node.wire() as wire:
+            wire.ask("SELECT", db)
+            while not is_over.is_set():
+                wire.send(b"SET w 0123456789\r\nDEL w\r\n" * 20)
+                for _ in range(40):
+                    wire.reply()
+    thread = threading.Thread(target=write)
+    thread.start()
+    try:
+        yield
+    finally:
+        is_over.set()
+        thread.join()
+
+
+# --- one command or reload ---
+
+def memory_changes(name):
+    return 0, ("maxmemory", "2mb", POLICY, name), (POLICY, "lru", "maxmemory", "64mb")
+
+
+def database_changes(name):
+    return (1, ("database.1.max_memory", "2mb", "database.1.policy", name),
+            ("database.1.policy", "lru", "database.1.max_memory", "16mb"))
+
+
+def item_changes(name):
+    return (0, ("database.1.max_memory", "2mb", "storage.max_items", 100, POLICY, name),
+            ("database.1.max_memory", "3mb", POLICY, "lru", "storage.max_items", 0))
+
+
+CLUSTERED = [pytest.mark.slow, pytest.mark.needs_wal]
+
+
+@pytest.mark.races
+@pytest.mark.parametrize("where", ["alone", pytest.param("follower", marks=CLUSTERED),
+                                   pytest.param("sharded", marks=CLUSTERED)])
+def test_one_command_changes_limits_and_policies_at_once(scene, where):
+    if where == "alone":
+        node = scene.node()
+    else:
+        cluster = (sharded if where == "sharded" else Cluster)(scene).start_all()
+        lead(cluster, 0)
+        node = cluster.nodes[1]
+    for changes in (memory_changes, database_changes, item_changes):
+        for db, small, large in map(changes, ("none", "volatile-lru")):
+            assert ask(node, "CONFIG", "SET", *large) == "OK" and ask(node, "FLUSHALL") == "OK"
+            until(lambda db=db: pipeline(node, [("SELECT", db), ("SET", 0, "v" * 3_000_000)])[1] == "OK", "space")
+            fill(node, db)
+            with writing(node, db):
+                for pairs in (small, large) * 4:
+                    assert ask(node, "CONFIG", "SET", *pairs) == "OK"
+                    assert n_kept(node, db) == N_KEYS, pairs
+
+
+@PROTECTIVE
+@pytest.mark.parametrize("database_mib", [0, 1])
+def test_one_reload_changes_limits_and_policies_at_once(scene, name, database_mib):
+    file = scene.file("node.ini", limits(24))
+    node = scene.node(file)
+    fill(node)
+    for text, limit in [(limits(2, database_mib) + policy(name), b"2MiB"), (limits(24), b"24MiB")] * 5:
+        file.write_text(text)
+        node.process.send_signal(signal.SIGHUP)
+        until(lambda limit=limit: ask(node, "CONFIG", "GET", "storage.max_memory")[1] == limit, "the reload")
+        assert n_kept(node) == N_KEYS
+
+
+def test_a_refused_command_evicts_nothing(scene):
+    node = scene.node()
+    fill(node)
+    with writing(node):
+        for invalid in [("log.file", "/nonexistent/file"), ("maxclients", 1_000_000), (POLICY, "absent"),
+                        ("database.1.max_memory", "1mb", "database.1.policy", "absent")] * 10:
+            assert isinstance(ask(node, "CONFIG", "SET", "maxmemory", "2mb", *invalid), Refused)
+            assert n_kept(node) == N_KEYS, invalid
+
+
+@pytest.mark.slow
+@PROTECTIVE
+def test_a_policy_protects_its_keys_while_it_waits_for_an_earlier_swap(scene, name):
+    node, n = scene.node(), 300_000
+    for first in range(0, n, 1000):
+        assert ask(node, "MSET", *(word for i in range(first, first + 1000) for word in (i, "v"))) == "OK"
+    with writing(node):
+        replies = pipeline(node, [("CONFIG", "SET", POLICY, "sieve"),
+                                  ("CONFIG", "SET", POLICY, name, "maxmemory", "2mb")])
+        assert replies == ["OK", "OK"] and ask(node, "SET", "more", "v").startswith("OOM")
+    assert ask(node, "DBSIZE") == n
+
+
+# --- an edit that spreads through a cluster ---
+
+def filled(scene, text=limits(24, 16), make=Cluster):
+    cluster = make(scene)
+    files = Files(cluster, *[text] * 3).start_all()
+    fill(cluster.nodes[0])
+    settle(cluster)
+    return cluster, files
+
+
+@pytest.mark.slow
+@pytest.mark.needs_wal
+@pytest.mark.elections("1s")
+@pytest.mark.parametrize("how", ["reload", "restart"])
+@pytest.mark.parametrize("edited, name, old, new", [
+    (limits(12, 2), "storage.max_memory", "24MiB", "12MiB"),
+    (limits(18, 2), "storage.max_memory", "24MiB", "18MiB"),
+    (limits(18, 16) + policy("none"), "storage.max_memory", "24MiB", "18MiB"),
+    (limits(24, 16, items=100) + policy("none"), "storage.max_items", "0", "100")],
+    ids=["below_the_old_database_limit", "above_it", "policy", "items"])
+def test_a_lower_limit_waits_for_the_rest_of_the_edit(scene, how, edited, name, old, new):
+    cluster, files = filled(scene)
+    getattr(files, how)(0, edited)
+    for _ in range(2):
+        lead(cluster, 0)
+        assert ask(cluster.nodes[0], "SET", 0, "v" * 10000) == "OK"
+        settle(cluster)
+        row = setting(cluster.nodes[0], name)
+        assert (row["value"], row["pending"]) == (old, new) and n_kept(cluster.nodes[0]) == N_KEYS
+        files.restart(0)
+    for i in (1, 2):
+        getattr(files, how)(i, edited)
+    await_value(cluster, name, new)
+    assert n_kept(cluster.nodes[0]) == N_KEYS and setting(cluster.nodes[0], name)["origin"] == "file"
+
+
+@pytest.mark.needs_wal
+def test_a_lower_limit_waits_through_a_second_edit_and_a_rewrite(scene):
+    cluster, files = filled(scene, limits(24))
+    node = cluster.nodes[0]
+    assert ask(node, "CONFIG", "SET", POLICY, "lru") == "OK"
+    for node_mib in (3, 2):
+        files.reload(0, limits(node_mib) + policy("none"))
+        assert "waits for the cluster" in ask(node, "CONFIG", "REWRITE")
+        settle(cluster)
+        assert values(cluster, "storage.max_memory") == {"24MiB"} and n_kept(node) == N_KEYS
+    files.reload(0, limits(8))
+    until(lambda: values(cluster, "storage.max_memory") == {"8MiB", "24MiB"}, "the limit, which now changes alone")
+    assert ask(node, "CONFIG", "REWRITE") == "OK"
+
+
+@pytest.mark.slow
+@pytest.mark.needs_wal
+@pytest.mark.elections("1s")
+def test_a_restart_with_an_edit_keeps_the_higher_limit_of_a_command(scene):
+    cluster = Cluster(scene)
+    files = Files(cluster, *[limits(2)] * 3).start_all()
+    assert [ask(node, "CONFIG", "SET", "maxmemory", "24mb") for node in cluster.nodes] == ["OK"] * 3
+    settle(cluster)
+    fill(cluster.nodes[0])
+    for i in range(3):
+        files.restart(i, limits(3) + policy("none"))
+        settle(cluster)
+    await_value(cluster, "storage.max_memory", "3MiB")
+    assert n_kept(cluster.nodes[0]) == N_KEYS
+
+
+@pytest.mark.needs_wal
+@pytest.mark.parametrize("before, after, name, value", [
+    (limits(24, 16), limits(40, 22), "database.1.max_memory", "22MiB"),
+    (limits(5) + policy("none"), limits(64) + policy("lru"), POLICY, "lru"),
+    (limits(64, items=N_KEYS) + policy("volatile-lru"), limits(64) + policy("lru"), POLICY, "lru")],
+    ids=["database", "policy", "items"])
+def test_an_edit_waits_for_the_higher_limit_that_belongs_to_it(scene, before, after, name, value):
+    cluster, files = filled(scene, before)
+    for i in (0, 1):
+        files.reload(i, after)
+    until(lambda: "node-3 cannot apply it: its storage.max_" in doctor(cluster.nodes[0]), "the doctor's finding")
+    pipeline(cluster.nodes[0], [("SET", f"more{i}", "v" * 10000) for i in range(200)])
+    files.reload(2, after)
+    await_value(cluster, name, value)
+    assert n_kept(cluster.nodes[0]) == N_KEYS
+
+
+@pytest.mark.needs_wal
+def test_commands_that_have_lowered_the_limits_do_not_make_the_file_invalid(scene):
+    cluster = Cluster(scene)
+    files = Files(cluster, *[limits(24, 16)] * 3).start_all()
+    assert ask(cluster.nodes[0], "CONFIG", "SET", "database.1.max_memory", "2MiB", "maxmemory", "12mb") == "OK"
+    files.reload(0, limits(24, 16) + policy("lru"))
+    assert values(cluster, "storage.max_memory") == {"12MiB", "24MiB"}
+    assert values(cluster, "database.1.max_memory") == {"2MiB"}
+
+
+@pytest.mark.slow
+@pytest.mark.needs_wal
+@pytest.mark.elections("1s")
+def test_the_tools_name_a_command_that_conflicts_with_a_lower_limit(scene):
+    cluster, files = filled(scene, limits(32, 8))
+    assert ask(cluster.nodes[0], "CONFIG", "SET", "database.1.max_memory", "20MiB") == "OK"
+    for edit in (files.reload, files.restart):
+        edit(1, limits(16, 8))
+        until(lambda: "overrides the file with database.1.max_memory = 20MiB" in doctor(cluster.nodes[0]), "the cause")
+    assert "node-2 has not applied" in ctl(cluster.nodes[0], "config", "diff", code=1)[1]
+    assert ask(cluster.nodes[0], "CONFIG", "SET", "database.1.max_memory", "8MiB") == "OK"
+    until(lambda: "cannot apply" not in doctor(cluster.nodes[0]), "the finding to end")
+    assert n_kept(cluster.nodes[0]) == N_KEYS
