@@ -207,6 +207,23 @@ def test_four_nodes_shrink_to_three_in_a_rolling_restart(scene, end):
     until(lambda: "node-4" not in doctor(cluster.nodes[0]), "the fourth node to be forgotten", 60)
 
 
+@pytest.mark.slow
+def test_a_stopping_node_waits_for_the_writes_of_a_slow_node(scene):
+    cluster = cache_cluster(scene, cluster__cache_lease="5s").start_all()
+    balanced(cluster)
+    wire = cluster.nodes[1].wire()
+    assert wire.ask("PING") == "PONG"
+    cluster.pause(1)
+    wire.send(b"".join(command("SET", key, 1) for key in KEYS))
+    cluster.nodes[0].process.terminate()
+    cluster.nodes[0].wait_log("shutdown 2/8")
+    until(lambda: "node-1" not in cluster.status(2)["leaders"], "the stop to be announced")
+    assert "shutdown 3/8" not in cluster.nodes[0].log()
+    cluster.resume(1)
+    assert {wire.reply() for _ in KEYS} == {"OK"} and cluster.nodes[0].ended() == 0
+    cluster.nodes[0] = None
+
+
 @pytest.mark.long
 @pytest.mark.elections
 def test_a_stopping_voter_waits_for_a_node_that_is_about_to_vote(scene):

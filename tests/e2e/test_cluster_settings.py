@@ -4,16 +4,16 @@ import time
 
 import pytest
 
-from kit.cache_cluster import balanced, cache_cluster, pipeline
+from kit.cache_cluster import balanced, pipeline
 from kit.cluster import Cluster, lead, status
 from kit.loomctl import ctl, rows, tool
 from kit.plugins import fixture
-from kit.settings import POLICY, Files, ask, await_value, doctor, policy, setting, settle, sharded, values
+from kit.settings import POLICY, Files, ask, await_value, cached, doctor, policy, setting, settle, sharded, values
 from kit.until import until
 from kit.wire import Refused
 
 pytestmark = pytest.mark.needs_wal
-MODES = pytest.mark.parametrize("make", [Cluster, sharded, cache_cluster], ids=["replicated", "sharded", "cache"])
+MODES = pytest.mark.parametrize("make", [Cluster, sharded, cached], ids=["replicated", "sharded", "cache"])
 
 
 @MODES
@@ -51,18 +51,18 @@ def test_no_key_is_evicted_after_a_follower_has_turned_eviction_off(scene):
 def test_a_member_that_was_down_has_the_value_before_it_serves(scene, make):
     cluster = make(scene)
     files = Files(cluster, *[policy("lru")] * 3).start_all()
-    if make is cache_cluster:
+    if make is cached:
         balanced(cluster)
     cluster.stop(2)
     until(lambda: ask(cluster.nodes[0], "CONFIG", "SET", POLICY, "sieve") == "OK", "the change", 30)
     promise = tool("config", "set", POLICY, "sieve", port=cluster.ports[0])
-    assert ("until all of them have stopped" in promise) == (make is cache_cluster), promise
+    assert ("until all of them have stopped" in promise) == (make is cached), promise
     files.start(2)
     cluster.ready()
     assert values(cluster, POLICY) == {"sieve"}
     for i in range(3):
         files.restart(i)
-        if make is cache_cluster:
+        if make is cached:
             balanced(cluster)
     settle(cluster)
     assert values(cluster, POLICY) == {"sieve"}
@@ -70,20 +70,20 @@ def test_a_member_that_was_down_has_the_value_before_it_serves(scene, make):
         cluster.kill(i)
     files.start_all()
     settle(cluster)
-    assert values(cluster, POLICY) == {"lru" if make is cache_cluster else "sieve"}
+    assert values(cluster, POLICY) == {"lru" if make is cached else "sieve"}
 
 
 @pytest.mark.slow
 @pytest.mark.elections("1s")
 @pytest.mark.parametrize("how", ["reload", "restart"])
-@pytest.mark.parametrize("make", [Cluster, cache_cluster], ids=["replicated", "cache"])
+@pytest.mark.parametrize("make", [Cluster, cached], ids=["replicated", "cache"])
 def test_an_edit_takes_effect_on_a_majority(scene, make, how):
     cluster = make(scene)
     files = Files(cluster, *[policy("lru")] * 3).start_all()
     edited = policy("sieve") + "[database.1]\nmax_memory = 2MiB\npolicy = fifo\n"
 
     def edit(i, text):
-        if make is cache_cluster:
+        if make is cached:
             balanced(cluster)
         getattr(files, how)(i, text)
     assert ask(cluster.nodes[0], "CONFIG", "SET", POLICY, "clock") == "OK"
@@ -120,11 +120,11 @@ def test_rewritten_files_do_not_undo_a_later_command(scene):
 @MODES
 def test_members_with_different_files_form_a_cluster_with_one_value(scene, make):
     cluster = make(scene)
-    replicas = "" if make is cache_cluster else "[cluster]\nreplicas = 1\n"
+    replicas = "" if make is cached else "[cluster]\nreplicas = 1\n"
     Files(cluster, policy("lru") + replicas, policy("sieve"), policy("fifo")).start_all()
     settle(cluster)
     assert len(values(cluster, POLICY)) == 1
-    until(lambda: status(cluster.nodes[0].wire())["replicas"] == (1 if make is cache_cluster else 3), "the replicas")
+    until(lambda: status(cluster.nodes[0].wire())["replicas"] == (1 if make is cached else 3), "the replicas")
 
 
 @pytest.mark.slow
@@ -196,7 +196,7 @@ def test_a_change_needs_a_majority_and_a_local_one_does_not(scene):
 
 @pytest.mark.slow
 @pytest.mark.elections("1s")
-@pytest.mark.parametrize("make", [Cluster, cache_cluster], ids=["replicated", "cache"])
+@pytest.mark.parametrize("make", [Cluster, cached], ids=["replicated", "cache"])
 def test_a_member_that_returns_with_an_unchanged_file_does_not_undo_a_command(scene, make):
     cluster = make(scene)
     files = Files(cluster, *[policy("lru")] * 3).start_all()

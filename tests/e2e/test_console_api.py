@@ -257,7 +257,9 @@ def test_demo(scene):
         until(lambda: sum(one.get("overview")["now"]["evictions"] for one in consoles), "evictions", 90)
         for kind in "string", "hash", "list", "set", "zset", "stream":
             until(lambda kind=kind: consoles[0].keys(type=kind, count=200), f"a {kind}")
-        until(lambda: all(one.get("doctor")["findings"][0]["level"] == "ok" for one in consoles),
+        # Under a sanitizer, the nodes cannot keep up with this rate, and the doctor rightly says so.
+        until(lambda: all(finding["level"] == "ok" or (where.sanitized() and finding["check"] == "slow_replies")
+                          for one in consoles for finding in one.get("doctor")["findings"]),
               lambda: f"the end of {consoles[0].get('doctor')}", 90)
     finally:
         demo.send_signal(signal.SIGINT)

@@ -262,6 +262,8 @@ def test_two_of_three_disks_fill(scene):
     for node in cluster.nodes:
         until(lambda node=node: report(node).count("bad disk full") == 2, "the doctor to report both disks")
     until(lambda: cluster.status(2)["leaders"][0] == cluster.name(2), "the node with free space to lead")
+    # The doctor asks the nodes directly, so the leader may hear of the second disk a moment later.
+    until(lambda: cluster.nodes[2].wire().ask("SET", "late", "v").startswith("MISCONF "), "the leader to refuse writes")
     for node in cluster.nodes[:2]:
         assert health(node) == "disk_full" and node.http("/readyz")[0] == 503
     for node in cluster.nodes:

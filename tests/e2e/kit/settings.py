@@ -1,6 +1,7 @@
 """These helpers change the settings of a cluster by files and by commands."""
 import signal
 
+from kit.cache_cluster import cache_cluster
 from kit.cluster import Cluster
 from kit.loomctl import rows
 from kit.until import until
@@ -10,6 +11,11 @@ POLICY = "eviction.policy"
 
 def sharded(scene, n=3, **options):
     return Cluster(scene, n, cluster__groups=4, **options)
+
+
+def cached(scene, n=3, **options):
+    """A change of a limit locks all partitions, and ThreadSanitizer follows at most 64 locks of a thread."""
+    return cache_cluster(scene, n, storage__partitions=32, **options)
 
 
 class Files:

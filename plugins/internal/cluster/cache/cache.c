@@ -153,13 +153,25 @@ uint64_t cache_run_once(struct cluster *c, uint64_t now_ms)
     return next_ms > now_ms ? next_ms : now_ms + 1;
 }
 
+/* A write that is on its way to this node when it ends would fail as uncertain. */
+static bool awaits_commands(const struct cache_mode *cache, uint64_t now_ms)
+{
+    for (uint32_t i = 0; i < cluster_n_peers(cache->cluster); i++)
+        if (peer_is_linked(&cache->cluster->peers[i]) && cache_node_has(cache, i, 0, now_ms) &&
+            !cache->nodes[i].has_drained)
+            return now_ms < cache->stopped_ms + cache->lease_ms;
+    return false;
+}
+
 uint32_t cache_release_all(struct cluster *c, uint64_t now_ms)
 {
     struct cache_mode *cache = cache_of(c);
 
     cache->nodes[CACHE_SELF].flags |= CACHE_STOPPING;
+    if (cache->stopped_ms == 0) cache->stopped_ms = now_ms;
     cache_announce_soon(cache);
     run_cache_timers(cache, now_ms);
+    if (awaits_commands(cache, now_ms)) return 1;
     /* The node keeps granting leases until the others no longer need its vote. */
     return cache->nodes[CACHE_SELF].is_voter &&
            (cluster_is_scaled_away(c) || cache_needs_own_vote(cache, now_ms)) &&

@@ -40,7 +40,7 @@ int cache_frame(struct cluster *c, uint32_t peer, uint8_t kind, uint16_t channel
 void cache_link_down(struct cluster *c, uint32_t peer, uint64_t now_ms);
 uint64_t cache_run_once(struct cluster *c, uint64_t now_ms);
 /* cache_release_all() gives up all leases, so that other nodes need not wait for them to expire.
- * It returns 1 while the node should stay to vote, and otherwise 0. */
+ * It returns 1 while the node should stay to vote or to reply, and otherwise 0. */
 uint32_t cache_release_all(struct cluster *c, uint64_t now_ms);
 
 /* ---- the I/O threads: request_ops.h describes these functions -------------------------------- */

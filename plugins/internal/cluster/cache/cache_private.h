@@ -92,6 +92,8 @@ struct cache_node {
     uint8_t busy;  /* 1 plus the kind of the unit that stalls a thread, or 0 (relaxed atomic). */
     bool omits_us; /* True if the node's discovery list does not name this node. */
     bool must_reconnect; /* True if a reply for the node could not be queued (relaxed atomic). */
+    bool has_drained;    /* True if the node has no more commands for this stopping node. */
+    uint32_t n_batches;  /* The batches that wait for a reply from the node (atomic). */
 };
 
 /* A grant is this node's vote for the holder of one lease. */
@@ -132,6 +134,8 @@ struct cache_grants {
     uint64_t term;                       /* The highest term that the sender has granted. */
     uint8_t agreed_flags; /* The sender's flags if it has the same voters, and otherwise 0. */
     uint8_t omits_you;
+    uint8_t
+        has_drained; /* 1 if the receiver is stopping, and has no more commands of the sender. */
     uint64_t series[CACHE_LEASES_MAX]; /* It is 0 if the lease is not granted. */
 };
 
@@ -236,6 +240,7 @@ struct cache_mode {
     uint64_t started_ms, ran_ms, next_tick_ms, next_log_ms;
     uint64_t disagreed_ms; /* The last time at which the nodes were not ready to form a cluster. */
     uint64_t resumed_ms;   /* The last time at which this thread continued after a pause. */
+    uint64_t stopped_ms;   /* The time at which this node announced its stop, or 0. */
     uint64_t majority_ms;  /* The last time at which this node was eligible. */
     uint64_t vacant_ms;    /* The time since which no coordinator is known. */
     uint64_t campaign_ms;  /* The time at which this node asked to become the coordinator. */

@@ -64,6 +64,7 @@ static void take_back(struct cache_queue *q, uint32_t group)
     struct cache_stream *s = &q->streams[group];
 
     group_set_remove(&q->sent, group);
+    __atomic_fetch_sub(&q->cache->nodes[s->peer].n_batches, 1, __ATOMIC_RELAXED);
     if (s->sent.first != NULL) {
         *s->sent.last = s->waiting.first;
         if (s->waiting.first == NULL) s->waiting.last = s->sent.last;
@@ -107,6 +108,7 @@ static uint32_t add_batch(struct cache_queue *q, uint32_t group)
     if (s->waiting.first == NULL) s->waiting.last = &s->waiting.first;
     if (!q->out.failed) le_put(q->out.at + count_at, n, 4);
     group_set_add(&q->sent, group);
+    __atomic_fetch_add(&q->cache->nodes[s->peer].n_batches, 1, __ATOMIC_SEQ_CST);
     return n;
 }
 
@@ -137,8 +139,11 @@ static void send_batches(struct cache_queue *q, struct peer *peer, struct group_
                                        {q->records.at, q->records.bytes}};
 
     if (!q->out.failed) le_put(q->out.at + 8, q->out.bytes - 12, 4);
+    /* Either this thread sees that the peer stops, or the peer learns that it must wait for the
+     * batches, which are already counted. */
     bool is_sent =
-        !q->out.failed && !q->records.failed && !link_out_full(peer->out) &&
+        !__atomic_load_n(&peer->stopping, __ATOMIC_SEQ_CST) && !q->out.failed &&
+        !q->records.failed && !link_out_full(peer->out) &&
         peer_send(peer, LINK_FORWARD, (uint16_t)(LINK_CHANNEL_FORWARD + q->queue->index), parts, 2);
 
     record_reset(&q->records);

@@ -6,7 +6,7 @@
  *              u16 n | n x (u16 wanted lease | u64 generation, or 0 if it is not held)
  *   GRANTS     u64 process | u64 sequence | u64 time | u64 highest granted term |
  *              u8 flags, or 0 with other voters | u8 discovery omits the receiver |
- *              u16 n | n x (u16 granted lease | u64 series)
+ *              u8 has drained | u16 n | n x (u16 granted lease | u64 series)
  *   version    u64 term | u64 serial
  *
  * Later releases may add fields at the end. */
@@ -34,13 +34,11 @@ static const struct pack_field heartbeat_fields[] = {HEARTBEAT_FIELD(process, 8)
                                                      HEARTBEAT_FIELD(busy, 1),
                                                      {0}};
 #define GRANTS_FIELD(name, bytes) {offsetof(struct cache_grants, name), bytes}
-static const struct pack_field grants_fields[] = {GRANTS_FIELD(process, 8),
-                                                  GRANTS_FIELD(sequence, 8),
-                                                  GRANTS_FIELD(sent_ms, 8),
-                                                  GRANTS_FIELD(term, 8),
-                                                  GRANTS_FIELD(agreed_flags, 1),
-                                                  GRANTS_FIELD(omits_you, 1),
-                                                  {0}};
+static const struct pack_field grants_fields[] = {
+    GRANTS_FIELD(process, 8),      GRANTS_FIELD(sequence, 8),
+    GRANTS_FIELD(sent_ms, 8),      GRANTS_FIELD(term, 8),
+    GRANTS_FIELD(agreed_flags, 1), GRANTS_FIELD(omits_you, 1),
+    GRANTS_FIELD(has_drained, 1),  {0}};
 
 /* pack_leases() writes the numbers of the leases in `wants`. If that is NULL, it writes the numbers
  * that are not 0. */
@@ -137,7 +135,8 @@ static void record_sender(struct cache_mode *cache, const struct peer *peer,
     node->flags = flags;
     STORE_RELAXED(node->busy, h->busy);
     if (h->busy != 0) cache_wake_queues(cache);
-    STORE_RELAXED(cache->cluster->peers[peer->index].stopping, (h->flags & CACHE_STOPPING) != 0);
+    __atomic_store_n(&cache->cluster->peers[peer->index].stopping, (h->flags & CACHE_STOPPING) != 0,
+                     __ATOMIC_SEQ_CST);
     node->is_voter = member != NULL && member->is_voter;
     STORE_RELAXED(node->received_ms, now_ms);
     for (uint32_t i = 0; i <= cache->n_groups; i++)
@@ -175,6 +174,9 @@ bool cache_receive_heartbeat(struct cache_mode *cache, struct peer *peer, struct
     grants.omits_you =
         cache->cluster->discovered != NULL &&
         !targets_include(cache->cluster, peer->id, peer->name, peer->host, peer->peer_port);
+    grants.has_drained =
+        (h.flags & CACHE_STOPPING) &&
+        __atomic_load_n(&cache->nodes[peer->index].n_batches, __ATOMIC_SEQ_CST) == 0;
     pack_u8(&p, CACHE_GRANTS);
     pack_fields(&p, grants_fields, &grants);
     pack_leases(cache, &p, NULL, grants.series);
@@ -195,6 +197,7 @@ bool cache_receive_grants(struct cache_mode *cache, struct peer *peer, struct un
         grants.process != cache->nodes[CACHE_SELF].process)
         return true;
     node->omits_us = grants.omits_you;
+    node->has_drained = grants.has_drained;
     if (grants.sequence >= cache->voters_sequence) {
         node->agreed_flags = grants.agreed_flags;
         node->agreed_until_ms = grants.sent_ms + cache->lease_ms;
