@@ -141,13 +141,12 @@ def test_the_tables_shrink_with_a_lowered_limit(scene, policy):
 def test_a_growing_reply_stays_within_the_process_limit(scene):
     """The node recomputes its available memory periodically, and so also while it copies a large buffer."""
     node = durable(scene, storage__max_memory=64 * MIB, persistence__sync="never")
-    wire, greedy = node.wire(), [node.wire() for _ in range(4)]
+    wire, greedy = node.wire(), [node.wire(limit_s=200) for _ in range(4)]
     pressure.fill(wire, "key", 20_000, 34 * MIB)
     for one in greedy:
         one.send(command("MULTI") + command("ZADD", "z", 1, "x" * 25_000) + command("ZRANDMEMBER", "z", -16_000)
                  + command("EXEC") + command("QUIT"))
-    for one in greedy:
-        one.is_closed()
+    assert all(one.is_closed(200) for one in greedy)
     with open(f"/proc/{node.process.pid}/status", encoding="ascii") as status:
         peak_bytes = int(status.read().split("VmHWM:")[1].split()[0]) * 1024
     assert where.sanitized() or peak_bytes < figure(wire, "process_memory_max") - 8 * MIB  # The reserve stays free.

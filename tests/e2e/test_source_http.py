@@ -153,6 +153,7 @@ def test_queued_loads_take_only_free_memory(scene):
     until(lambda: "mem_account" in str(wire.ask("INFO")), "INFO to have memory again")
     assert int(re.search(rb"mem_account_background:(\d+)", wire.ask("INFO"))[1]) < 20 << 20
     is_over.set()
+    until(lambda: b"connected_clients:1\r" in wire.ask("INFO", "clients"), "the abandoned command to end", 60)
 
 
 def test_unfinished_bodies_take_little_memory(scene):

@@ -97,9 +97,9 @@ class Wire:
         """Returns True if the server has closed the connection. Call it only when no reply is outstanding."""
         return bool(select.select([self.socket], [], [], 0)[0])
 
-    def is_closed(self):
+    def is_closed(self, limit_s=20):
         """Discards all input. Returns True if the server closes the connection before the socket times out."""
-        self.socket.settimeout(min(self.socket.gettimeout(), 20))  # Later, an unrelated timeout might close it.
+        self.socket.settimeout(min(self.socket.gettimeout(), limit_s))  # Later, an unrelated timeout may close it.
         try:
             while self.file.read(1 << 16):
                 pass
