@@ -154,6 +154,7 @@ def test_a_lower_limit_waits_for_the_rest_of_the_edit(scene, how, edited, name, 
         settle(cluster)
         row = setting(cluster.nodes[0], name)
         assert (row["value"], row["pending"]) == (old, new) and n_kept(cluster.nodes[0]) == N_KEYS
+        until(lambda: f"{name} = {new} waits" in doctor(cluster.nodes[1]), "the doctor's finding")
         files.restart(0)
     for i in (1, 2):
         getattr(files, how)(i, edited)
@@ -167,12 +168,12 @@ def test_a_lower_limit_waits_through_a_second_edit_and_a_rewrite(scene):
     node = cluster.nodes[0]
     assert ask(node, "CONFIG", "SET", POLICY, "lru") == "OK"
     for node_mib in (3, 2):
-        files.reload(0, limits(node_mib) + policy("none"))
+        files.reload(0, limits(node_mib) + policy("noeviction"))
         assert "waits for the cluster" in ask(node, "CONFIG", "REWRITE")
         settle(cluster)
         assert values(cluster, "storage.max_memory") == {"24MiB"} and n_kept(node) == N_KEYS
-    files.reload(0, limits(8))
-    until(lambda: values(cluster, "storage.max_memory") == {"8MiB", "24MiB"}, "the limit, which now changes alone")
+    files.reload(0, limits(8) + policy("sieve"))  # This policy would keep no key that lru evicts.
+    until(lambda: values(cluster, "storage.max_memory") == {"8MiB", "24MiB"}, "the lower limit")
     assert ask(node, "CONFIG", "REWRITE") == "OK"
 
 

@@ -330,9 +330,10 @@ def test_a_leader_without_the_section_keeps_the_queue(scene):
     assert len(jobs) == 500 and len(write(other, "cached", 3000)) == 3000
     assert n_present(queue, jobs) == 500 and n_present(other, [f"cached{i}" for i in range(3000)]) < 3000
 
-    # The node returns with too little memory for the section.
+    # The node returns with too little memory for the section, and does not know its previous limit.
     assert queue.ask("CONFIG", "SET", "database.1.max_memory", 2 * MIB) == "OK"
     cluster.stop(0)
+    (cluster.directory_of(0) / "settings").unlink()
     leader = cluster.start(0, storage__max_memory=MIB)
     leader.wait_log("eviction suspended: database 1")
     until(lambda: cluster.nodes[1].wire().ask("CONFIG", "SET", "database.1.max_memory", 0, "database.1.policy", "")

@@ -26,16 +26,32 @@ static bool is_limit_or_policy(const char *name)
 
 /* ---- a lower limit waits for the cluster ----------------------------------------------------- */
 
-static bool has_pending_among(const struct settings *s, const struct text *names)
+static bool keeps_some_keys(struct config *config, const char *policy)
+{
+    const struct plugin *plugin;
+
+    return slice_begins(slice_of_text(policy), "volatile-") ||
+           (config_load_plugin(config, PLUGIN_EVICTION, config_policy_plugin(policy), &plugin,
+                               &(struct error){0}) == 0 &&
+            ((const struct loom_eviction_ops *)plugin->ops)->evict == NULL);
+}
+
+static bool has_pending_database(const struct settings *s, const struct text *names)
 {
     SETTINGS_EACH (setting, text_bytes(names))
-        if (is_limit_or_policy(setting.name) && settings_is_pending(s, setting.name)) return true;
+        if (is_of_database(setting.name) && settings_is_pending(s, setting.name)) return true;
     return false;
 }
 
-static bool has_pending_limits(const struct settings *s)
+/* must_wait() returns true if this node's file has pending values that may keep keys which a lower
+ * limit alone would evict. It needs the lock of the configuration. */
+static bool must_wait(const struct settings *s)
 {
-    return has_pending_among(s, &s->files) || has_pending_among(s, &s->agreed);
+    struct config *config = s->server->config;
+
+    return has_pending_database(s, &s->files) || has_pending_database(s, &s->agreed) ||
+           (settings_is_pending(s, "eviction.policy") &&
+            keeps_some_keys(config, config_find(config, "eviction.policy")->loaded));
 }
 
 /* set_limit() keeps the origin, because no client has asked for the value. It needs the lock. */
@@ -75,8 +91,7 @@ int settings_track_limits(struct settings *s, struct error *error)
     for (size_t i = 0; i < SETTINGS_LIMITS && rc == 0; i++) {
         struct config_key *limit = config_find(config, limit_names[i]);
 
-        if (s->has_restarted && is_lower(limit->value.as.integer, s->limits[i]) &&
-            has_pending_limits(s))
+        if (s->has_restarted && is_lower(limit->value.as.integer, s->limits[i]) && must_wait(s))
             rc = hold_limit(config, limit, s->limits[i], error);
         if (rc != 0 || limit->value.as.integer == s->limits[i]) continue;
         s->limits[i] = limit->value.as.integer;
@@ -90,8 +105,12 @@ int settings_track_limits(struct settings *s, struct error *error)
 static void release_limit(struct settings *s, struct config_key *limit, struct error *error)
 {
     settings_read_files(s); /* A reload may have come since the last reading. */
-    if (*s->problem != '\0' || has_pending_limits(s)) return;
-    if (set_limit(s->server->config, limit, limit->loaded, error) == 0)
+    if (*s->problem != '\0' || must_wait(s))
+        error_set(error, LOOM_E_BUSY,
+                  "%s = %s waits until the cluster uses this file's database limits and policies, "
+                  "and stays at %s",
+                  limit->name, limit->loaded, limit->text);
+    else if (set_limit(s->server->config, limit, limit->loaded, error) == 0)
         LOG_INFO("config", "[storage] %s = %s was applied", limit->def.option.key, limit->text);
     else error_wrap(error, "%s = %s", limit->name, limit->loaded);
 }
@@ -109,9 +128,11 @@ void settings_release_limits(struct settings *s)
         if (config_is_held(limit)) release_limit(s, limit, &error);
     }
     config_unlock(config);
-    if (error.code != 0) s->next_limit_ms = clock_boot_ms() + SETTINGS_RETRY_MS;
-    if (error.code != 0 && *s->limit_problem == '\0')
-        LOG_ERROR("config", "cannot apply the file's limit: %s", error.text);
+    if (error.code != 0 && error.code != LOOM_E_BUSY) {
+        s->next_limit_ms = clock_boot_ms() + SETTINGS_RETRY_MS;
+        if (strncmp(s->limit_problem, error.text, sizeof s->limit_problem - 1) != 0)
+            LOG_ERROR("config", "cannot apply the file's limit: %s", error.text);
+    }
     pthread_mutex_lock(&s->lock);
     snprintf(s->limit_problem, sizeof s->limit_problem, "%.*s", (int)sizeof s->limit_problem - 1,
              error.text);

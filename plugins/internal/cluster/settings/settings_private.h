@@ -73,7 +73,7 @@ struct settings {
     struct text agreed, files;
     struct text alike; /* The values of the settings with the scope CONFIG_LOCAL_ALIKE. */
     char problem[SETTINGS_REASON_BYTES];       /* Why this node has not applied `agreed`, or "". */
-    char limit_problem[SETTINGS_REASON_BYTES]; /* Why a lower limit cannot be applied, or "". */
+    char limit_problem[SETTINGS_REASON_BYTES]; /* Why a lower limit has not been applied, or "". */
     char refusal[512]; /* Why the change that this node proposes for the files waits, or "". */
 
     struct text applied;    /* The values in use. They are those of the files at first. */

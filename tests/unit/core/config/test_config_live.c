@@ -316,8 +316,8 @@ Test(config_live, several_at_once_or_none)
     pairs[2] = pair("save", "");
     cr_expect(config_set(c, pairs, 3, &at, &error) == 0);
     cr_expect(c->storage.max_memory_bytes == 5u << 20 && c->server.max_clients == 7);
-    cr_expect(heard.n == 2 && strcmp(heard.keys[0], "storage.max_memory") == 0 &&
-              strcmp(heard.keys[1], "server.max_clients") == 0);
+    cr_expect(heard.n == 2 && strcmp(heard.keys[0], "server.max_clients") == 0 &&
+              strcmp(heard.keys[1], "storage.max_memory") == 0);
     cr_expect(eq(str, heard.seen, "5242880"));
     cr_expect(config_find(c, "storage.max_memory")->origin == CONFIG_FROM_CLIENT);
     config_free(c);
@@ -335,17 +335,21 @@ Test(config_live, what_does_not_change_is_not_announced)
 Test(config_live, a_listener_may_refuse)
 {
     struct config *c = live("[log]\nfile = /tmp/first\n");
-    struct config_pair pairs[] = {pair("maxmemory", "5mb"), pair("logfile", "/tmp/second"), pair("maxclients", "7")};
+    struct config_pair pairs[] = {pair("maxmemory", "5mb"), pair("maxclients", "7"), pair("logfile", "/tmp/second")};
     struct error error = {0};
     size_t at = 9;
 
     heard.refuse = "log.file";
-    cr_expect(config_set(c, pairs, 3, &at, &error) == LOOM_E_BUSY && at == 1);
+    cr_expect(config_set(c, pairs, 3, &at, &error) == LOOM_E_BUSY && at == 2);
     cr_expect(eq(str, error.text, "not now"));
     cr_expect(c->storage.max_memory_bytes == 1u << 30 && c->server.max_clients == 10000);
     cr_expect(eq(str, (char *)c->log.file, "/tmp/first"));
+    /* Two keys are told again, with their old values. The limit would have come last. */
+    cr_expect(heard.n == 4 && strcmp(heard.keys[2], "server.max_clients") == 0 && *heard.seen == '\0');
+    heard.refuse = "eviction.policy";
+    pairs[2] = pair("eviction.policy", "lru");
+    cr_expect(config_set(c, pairs, 3, &at, &error) == LOOM_E_BUSY && at == 2);
     cr_expect(eq(str, heard.seen, "1073741824")); /* told again, with the old value */
-    cr_expect(heard.n == 4);
     config_free(c);
 }
 
