@@ -74,17 +74,17 @@ static int reload_remember(struct config_key *key, const char *text, struct erro
     return 0;
 }
 
-/* A member's lower limit could evict keys that the other changes of the same edit would keep. */
 static bool is_lower_limit(const struct config *config, struct config_change change)
 {
-    if (!change.key->def.can_evict || !config_is_clustered(config)) return false;
+    if (!change.key->def.can_evict || change.key->def.option.type == LOOM_OPT_STR) return false;
     config_resolve(config, &change);
     /* The subtraction turns 0, which means no limit, into the highest value. */
     return change.value.as.integer - 1 < change.key->value.as.integer - 1;
 }
 
 /* reload_defer() takes the keys that wait for an agreement out of the changes. The cluster plugin
- * finds their new values in `loaded`. */
+ * finds their new values in `loaded`. A member's lower limit waits too, because it could evict keys
+ * that the other changes of the same edit would keep. */
 static int reload_defer(struct reload *r, struct error *error)
 {
     size_t n_left = 0;
@@ -95,7 +95,7 @@ static int reload_defer(struct reload *r, struct error *error)
         struct config_change change = r->changes[i];
         bool is_agreed = config_needs_agreement(r->config, change.key);
 
-        if (!is_agreed && !is_lower_limit(r->config, change)) {
+        if (!is_agreed && !(config_is_clustered(r->config) && is_lower_limit(r->config, change))) {
             r->origins[n_left] = r->origins[i];
             r->changes[n_left++] = change;
             continue;
@@ -164,27 +164,40 @@ static int reload_apply(struct reload *r, size_t first, size_t n, struct error *
     return why.code == LOOM_E_NOMEM ? config_no_memory(error) : 0;
 }
 
-/* reload_apply_all() applies the limits and policies of the node and of its databases last, and
- * together. One of these changes without the others could evict keys that must be kept. */
+static int reload_apply_each(struct reload *r, size_t first, size_t end, struct error *error)
+{
+    int rc = 0;
+
+    for (size_t i = first; i < end && rc == 0; i += reload_span(r, i, end))
+        rc = reload_apply(r, i, reload_span(r, i, end), error);
+    return rc;
+}
+
+/* reload_apply_all() applies the limits and policies together, because one of these changes without
+ * the others could evict keys that must be kept. Other keys must fit into the limits, so they come
+ * before a lower limit and after a higher one. The options of plugins always come first. */
 static int reload_apply_all(struct reload *r, struct error *error)
 {
-    size_t end = r->n;
-    int rc = 0;
+    size_t end = r->n, n_before = 0;
+    bool has_lower = false;
 
     for (size_t i = r->n; i-- > 0;) {
         const struct config_change change = r->changes[i];
         enum config_origin origin = r->origins[i];
 
         if (!change.key->def.can_evict) continue;
+        has_lower |= is_lower_limit(r->config, change);
         end--;
         memmove(&r->changes[i], &r->changes[i + 1], (end - i) * sizeof change);
         memmove(&r->origins[i], &r->origins[i + 1], (end - i) * sizeof origin);
         r->changes[end] = change;
         r->origins[end] = origin;
     }
-    for (size_t i = 0; i < end && rc == 0; i += reload_span(r, i, end))
-        rc = reload_apply(r, i, reload_span(r, i, end), error);
-    return rc == 0 && end < r->n ? reload_apply(r, end, r->n - end, error) : rc;
+    while (n_before < end && (has_lower || r->changes[n_before].key->plugin != NULL)) n_before++;
+    int rc = reload_apply_each(r, 0, n_before, error);
+
+    if (rc == 0 && end < r->n) rc = reload_apply(r, end, r->n - end, error);
+    return rc != 0 ? rc : reload_apply_each(r, n_before, end, error);
 }
 
 static void report_old_build(const struct reload *r, struct error *why)

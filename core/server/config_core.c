@@ -495,7 +495,7 @@ static const struct config_def defs[] = {
         "the data leaves free. auto is the limit of the container, or else follows from "
         "storage.max_memory. 0 means no limit.",
         .automatic = sizing_process_memory, .accepts = "auto, or a size such as 2GiB",
-        .apply = apply_process_memory),
+        .apply = apply_process_memory, .can_evict = true),
     CONFIG_DEF("server", "client_memory_max", SIZE, server.client_memory_bytes, "0", 0,
         1024 * TIB_BYTES,
         "The memory that all clients together may hold in buffers and queues. Above it, the "

@@ -7,6 +7,7 @@
 #include "core/plugin/builds.h"
 #include "core/plugin/preflight.h"
 #include "core/server/module.h"
+#include "core/server/sizing.h"
 #include "core/store/policy.h"
 #include "core/store/pool.h"
 
@@ -65,12 +66,17 @@ int plugins_apply_eviction(struct server *server,
                            int (*set_pools)(struct server *server, struct error *error),
                            struct error *error)
 {
-    uint64_t max_bytes = server->config->storage.max_memory_bytes;
-    uint64_t max_items = server->config->storage.max_items;
+    struct config *config = server->config;
+    /* The core derives "auto" only after the setters, which would be too late for the policy. */
+    uint64_t max_bytes = config_is_derived(config_find(config, "storage.max_memory"))
+                             ? sizing_max_memory(config)
+                             : config->storage.max_memory_bytes;
+    uint64_t max_items = config->storage.max_items;
     struct store *store = server->store;
     struct store_policy choice = {0};
-    int rc = choose_policy(server->config, &choice, error);
+    int rc = error != NULL ? sizing_check(config, error) : 0;
 
+    if (rc == 0) rc = choose_policy(config, &choice, error);
     if (rc < 0) return rc;
     store_hold_swaps(store, true);
     rc = rc == 0 ? swap_policy(server, &choice, error) : 0;

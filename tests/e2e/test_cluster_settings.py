@@ -107,6 +107,16 @@ def test_an_edit_takes_effect_on_a_majority(scene, make, how):
     assert values(cluster, "database.1.max_memory") == {"0"}
 
 
+def test_two_names_for_one_policy_make_a_majority(scene):
+    cluster = Cluster(scene)
+    files = Files(cluster, *[policy("lru")] * 3).start_all()
+    settle(cluster)
+    files.reload(0, policy("noeviction"))
+    files.reload(1, policy("none"))
+    await_value(cluster, POLICY, "none")
+    assert setting(cluster.nodes[0], POLICY)["pending"] == ""
+
+
 def test_rewritten_files_do_not_undo_a_later_command(scene):
     cluster = Cluster(scene)
     files = Files(cluster, *[policy("lru")] * 3).start_all()

@@ -1,6 +1,5 @@
 """This suite tests that a change of limits and policies evicts no key that the old and the new settings both keep."""
 import contextlib
-import signal
 import threading
 
 import pytest
@@ -8,7 +7,7 @@ import pytest
 from kit.cache_cluster import pipeline
 from kit.cluster import Cluster, lead
 from kit.loomctl import ctl
-from kit.settings import POLICY, Files, ask, await_value, doctor, policy, setting, settle, sharded, values
+from kit.settings import POLICY, Files, ask, await_value, doctor, policy, reload, setting, settle, sharded, values
 from kit.until import until
 from kit.wire import Refused
 
@@ -96,10 +95,29 @@ def test_one_reload_changes_limits_and_policies_at_once(scene, name, database_mi
     node = scene.node(file)
     fill(node)
     for text, limit in [(limits(2, database_mib) + policy(name), b"2MiB"), (limits(24), b"24MiB")] * 5:
-        file.write_text(text)
-        node.process.send_signal(signal.SIGHUP)
-        until(lambda limit=limit: ask(node, "CONFIG", "GET", "storage.max_memory")[1] == limit, "the reload")
-        assert n_kept(node) == N_KEYS
+        reload(node, file, text)
+        assert ask(node, "CONFIG", "GET", "storage.max_memory")[1] == limit and n_kept(node) == N_KEYS
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("where", ["alone", pytest.param("cluster", marks=pytest.mark.needs_wal)])
+def test_a_limit_that_follows_the_process_limit_changes_with_the_policy(scene, where):
+    def text(process_mib, name):
+        return f"[server]\nprocess_memory_max = {process_mib}MiB\n" + policy(name)
+    large, small = text(400, "lru"), text(160, "none")
+    if where == "alone":
+        paths = [scene.file("node.ini", large)]
+        nodes = [scene.node(paths[0])]
+    else:
+        files = Files(Cluster(scene), *[large] * 3).start_all()
+        paths, nodes = [files.path(i) for i in range(3)], files.cluster.nodes
+    assert set(pipeline(nodes[0], [("SET", i, "v" * 150_000) for i in range(N_KEYS)])) == {"OK"}
+    with writing(nodes[0]):
+        for edited, name in [(small, b"none"), (large, b"lru")] * 4:
+            for node, path in zip(nodes, paths):
+                reload(node, path, edited)
+            until(lambda name=name: all(ask(node, "CONFIG", "GET", POLICY)[1] == name for node in nodes), "the policy")
+            assert n_kept(nodes[0]) == N_KEYS
 
 
 def test_a_refused_command_evicts_nothing(scene):

@@ -7,7 +7,7 @@ import pytest
 from kit.cache_cluster import pipeline
 from kit.cluster import Cluster, lead
 from kit.durable import Durable
-from kit.settings import ask, cached
+from kit.settings import ask, cached, reload
 from kit.settle import settle
 from kit.source_table import Table, total
 from kit.until import until
@@ -224,12 +224,23 @@ def test_a_single_node_follows_config_set_and_its_file(scene):
         assert why in ask(node, "CONFIG", "SET", f"source.t.{key}", value)
     assert ask(node, "CONFIG", "REWRITE") == "OK" and "write = through" in file.read_text()
 
-    def reload(text, key, value):
+    def edit(text, key, value):
         file.write_text(text)
         node.process.send_signal(signal.SIGHUP)
         until(lambda: shown(node, key) == value, "the reload")
-    reload(file.read_text().replace("prefix = t:", "prefix = u:\ndatabase = 1"), "prefix", "u:")
+    edit(file.read_text().replace("prefix = t:", "prefix = u:\ndatabase = 1"), "prefix", "u:")
     assert pipeline(node, [("GET", "u:a"), ("SELECT", 1), ("GET", "t:a"), ("GET", "u:a")]) == [None, "OK", None, b"row"]
-    reload(head, "prefix", "")
+    edit(head, "prefix", "")
     assert pipeline(node, [("SELECT", 1), ("GET", "u:b"), ("SET", "u:c", 1)]) == ["OK", None, "OK"]
     assert "c" not in table.rows()
+
+
+@pytest.mark.needs_wal
+def test_one_reload_raises_the_memory_limit_and_uses_it_for_a_backlog(scene):
+    def text(limit, write):
+        return f"[storage]\nmax_memory = {limit}\n[source.t]\nbacklog_max = 32MiB\nwrite = {write}\n"
+    file = scene.file("node.ini", text("32MiB", "none"))
+    node = scene.node(file, server__persistence_enabled="true", persistence__dir=scene.directory / "data",
+                      **Table(scene).section(write=None))
+    reload(node, file, text("256MiB", "behind"))
+    assert "cannot be applied" not in node.log() and shown(node, "write") == "behind"

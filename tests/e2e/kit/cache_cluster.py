@@ -17,8 +17,8 @@ def balanced(cluster):
     def owners():
         views = [cluster.status(i)["leaders"] for i in running]
         shares = [views[0].count(cluster.name(i)) for i in running]
-        return all(view == views[0] for view in views) and sum(shares) == 64 and max(shares) - min(shares) <= 1 \
-            and views[0]
+        return all(view == views[0] for view in views) and max(shares) - min(shares) <= 1 \
+            and sum(shares) == cluster.options.get("storage__partitions", 64) and views[0]
     cluster.ready()
     until(owners, "the groups to be spread evenly", 60)
     return cluster.status(running[0])["leaders"]

@@ -46,12 +46,13 @@ class Files:
         self.cluster.ready()
 
     def reload(self, i, text):
-        node = self.cluster.nodes[i]
-        before = node.log().count("configuration reload: [")
-        self.path(i).write_text(text)
-        node.process.send_signal(signal.SIGHUP)
-        until(lambda: node.log().count("configuration reload: [") > before, "the reload")
-        ask(node, "CONFIG", "GET", "port")  # This waits for the end of the reload.
+        reload(self.cluster.nodes[i], self.path(i), text)
+
+
+def reload(node, path, text):
+    path.write_text(text)
+    node.process.send_signal(signal.SIGHUP)
+    until(lambda: "'a reload'" not in str(ask(node, "LOOM.CONFIG", "LOCAL")), "the reload")
 
 
 def policy(name):

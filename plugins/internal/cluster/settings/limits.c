@@ -26,14 +26,16 @@ static bool is_limit_or_policy(const char *name)
 
 /* ---- a lower limit waits for the cluster ----------------------------------------------------- */
 
-static bool keeps_some_keys(struct config *config, const char *policy)
+/* policy_evicts() needs the lock of the configuration. */
+static enum pool_evicts policy_evicts(struct config *config, const char *policy)
 {
     const struct plugin *plugin;
 
-    return slice_begins(slice_of_text(policy), "volatile-") ||
-           (config_load_plugin(config, PLUGIN_EVICTION, config_policy_plugin(policy), &plugin,
-                               &(struct error){0}) == 0 &&
-            ((const struct loom_eviction_ops *)plugin->ops)->evict == NULL);
+    if (config_load_plugin(config, PLUGIN_EVICTION, config_policy_plugin(policy), &plugin,
+                           &(struct error){0}) == 0 &&
+        ((const struct loom_eviction_ops *)plugin->ops)->evict == NULL)
+        return EVICTS_NOTHING;
+    return slice_begins(slice_of_text(policy), "volatile-") ? EVICTS_EXPIRING : EVICTS_ALL;
 }
 
 static bool has_pending_database(const struct settings *s, const struct text *names)
@@ -51,7 +53,9 @@ static bool must_wait(const struct settings *s)
 
     return has_pending_database(s, &s->files) || has_pending_database(s, &s->agreed) ||
            (settings_is_pending(s, "eviction.policy") &&
-            keeps_some_keys(config, config_find(config, "eviction.policy")->loaded));
+            policy_evicts(config, config_find(config, "eviction.policy")->loaded) <
+                policy_evicts(config,
+                              setting_find(text_bytes(&s->agreed), "eviction.policy").value));
 }
 
 /* set_limit() keeps the origin, because no client has asked for the value. It needs the lock. */
@@ -111,7 +115,8 @@ static void release_limit(struct settings *s, struct config_key *limit, struct e
                   "and stays at %s",
                   limit->name, limit->loaded, limit->text);
     else if (set_limit(s->server->config, limit, limit->loaded, error) == 0)
-        LOG_INFO("config", "[storage] %s = %s was applied", limit->def.option.key, limit->text);
+        LOG_INFO("config", "[%s] %s = %s was applied", limit->def.section, limit->def.option.key,
+                 limit->text);
     else error_wrap(error, "%s = %s", limit->name, limit->loaded);
 }
 
@@ -119,14 +124,12 @@ void settings_release_limits(struct settings *s)
 {
     struct config *config = s->server->config;
     struct error error = {0};
+    struct config_key *key;
 
     if (clock_boot_ms() < s->next_limit_ms) return;
     config_lock(config);
-    for (size_t i = 0; i < SETTINGS_LIMITS; i++) {
-        struct config_key *limit = config_find(config, limit_names[i]);
-
-        if (config_is_held(limit)) release_limit(s, limit, &error);
-    }
+    for (size_t i = 0; (key = config_key_at(config, i)) != NULL; i++)
+        if (config_is_held(key)) release_limit(s, key, &error);
     config_unlock(config);
     if (error.code != 0 && error.code != LOOM_E_BUSY) {
         s->next_limit_ms = clock_boot_ms() + SETTINGS_RETRY_MS;

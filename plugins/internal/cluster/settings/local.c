@@ -48,6 +48,15 @@ static bool has_default_in_file(const struct config_key *key)
             option_is_default(option, &value));
 }
 
+/* Files that have Redis' name and LoomCache's name for one policy do not differ. */
+static const char *value_in_file(const struct config_key *key)
+{
+    bool is_policy = key->def.can_evict && key->def.option.type == LOOM_OPT_STR;
+
+    if (!is_policy || slice_begins(slice_of_text(key->loaded), "volatile-")) return key->loaded;
+    return config_policy_plugin(key->loaded);
+}
+
 void settings_read_files(struct settings *s)
 {
     struct config *config = s->server->config;
@@ -62,7 +71,7 @@ void settings_read_files(struct settings *s)
         if (key->def.scope == CONFIG_LOCAL_ALIKE)
             setting_put(&alike, &(struct setting){.name = key->name, .value = key->text});
         else if (!has_default_in_file(key))
-            setting_put(&files, &(struct setting){.name = key->name, .value = key->loaded});
+            setting_put(&files, &(struct setting){.name = key->name, .value = value_in_file(key)});
     }
     config_unlock(config);
     replace_list(s, &s->files, &files);
