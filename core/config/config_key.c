@@ -210,11 +210,12 @@ static int config_notify_change(const struct config *config, const struct config
     return state->on_change(state->arg, change->key, error);
 }
 
-/* The setter of a section runs early, because it may apply related keys at the same time. */
+/* setter_turn() orders the setters of one change. Those that can evict come last. In each half, the
+ * setter of a section comes first, because it may apply related keys at the same time. */
 #define SETTER_TURNS 4
 static int setter_turn(const struct config_def *def)
 {
-    return 2 * def->can_evict + !def->with_section;
+    return (def->can_evict ? 2 : 0) + (def->with_section ? 0 : 1);
 }
 
 bool config_is_held(const struct config_key *key)

@@ -152,6 +152,11 @@ static int64_t limit_bytes_of(const char *text)
     return (int64_t)value.as.integer;
 }
 
+static uint8_t database_of(const char *name)
+{
+    return (uint8_t)(strtoul(name + strlen("database."), NULL, 10) % STORE_DBS);
+}
+
 /* ends_protection() returns true if a change replaces a policy that never evicts some keys. */
 static bool ends_protection(const struct store *store, const struct setting *change)
 {
@@ -159,9 +164,7 @@ static bool ends_protection(const struct store *store, const struct setting *cha
     uint32_t pool = POOL_SHARED;
 
     if (strstr(name, ".policy") == NULL || strcmp(change->value, "none") == 0) return false;
-    if (is_of_database(name))
-        pool = store_pool(store, (uint8_t)(strtoul(strchr(name, '.') + 1, NULL, 10) % STORE_DBS))
-                   ->index;
+    if (is_of_database(name)) pool = store_pool(store, database_of(name))->index;
     return LOAD_RELAXED(store_partition(store, 0)->parts[pool]->evicts) != EVICTS_ALL;
 }
 
