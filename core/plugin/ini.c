@@ -150,7 +150,8 @@ static const char *check_setting(const char *section, const char *key, char *val
     if (*key == '\0' || *value == '=' || strpbrk(key, " \t") != NULL) return INVALID_LINE;
     if (*section == '\0') return "invalid setting: it must follow a [section] header";
     if (strlen(key) >= INI_NAME_MAX) return "invalid setting: the key is longer than 48 bytes";
-    if (n >= OPTION_TEXT_MAX) return "invalid setting: the value is longer than 4095 bytes";
+    if (n >= OPTION_TEXT_MAX + (is_quote(*value) ? 2u : 0u))
+        return "invalid setting: the value is longer than 4095 bytes";
     if (is_quote(*value)) {
         if (closing_quote(slice_of(value, n)) != value + n - 1)
             return "invalid quotes: a value that begins with a quote must end at the next one";
