@@ -210,8 +210,8 @@ static int config_notify_change(const struct config *config, const struct config
     return state->on_change(state->arg, change->key, error);
 }
 
-/* setter_turn() orders the setters of one change. Those that can evict come last. In each half, the
- * setter of a section comes first, because it may apply related keys at the same time. */
+/* setter_turn() orders the setters of one change. The setters of limits and policies come last. A
+ * section's setter precedes the others of its kind, because it may apply related keys with it. */
 #define SETTER_TURNS 4
 static int setter_turn(const struct config_def *def)
 {

@@ -67,7 +67,7 @@ int plugins_apply_eviction(struct server *server,
                            struct error *error)
 {
     struct config *config = server->config;
-    /* The core derives "auto" only after the setters, which would be too late for the policy. */
+    /* config_derive() resolves "auto" after the setters, which is too late for the policy. */
     uint64_t max_bytes = config_is_derived(config_find(config, "storage.max_memory"))
                              ? sizing_max_memory(config)
                              : config->storage.max_memory_bytes;
