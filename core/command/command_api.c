@@ -17,6 +17,7 @@
 #define GUARANTEED_ELEMENT_BYTES 48 /* An upper estimate of the same. */
 
 const struct script_host *script_host;
+_Thread_local struct script_scope *script_scope;
 
 /* ---- running --------------------------------------------------------------------------------- */
 

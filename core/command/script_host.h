@@ -29,6 +29,10 @@ struct script_host {
 /* This pointer is NULL if the plugin "scripting" is not loaded. */
 extern const struct script_host *script_host;
 
+/* A plugin that routes commands sets this pointer to tell the script host where a script runs. The
+ * core does not use it. */
+extern _Thread_local struct script_scope *script_scope;
+
 /* This is the error message for LOOM_E_UNSUPPORTED from command_api_register(). */
 #define SCRIPT_HOST_MISSING                                                                        \
     "cannot register a script language or a command with LOOM_CMD_SCRIPT: the plugin scripting "   \

@@ -16,7 +16,8 @@
 #include "core/store/effects.h"
 
 enum unit_kind { UNIT_COMMAND, UNIT_TRANSACTION, UNIT_SCRIPT, UNIT_FUNCTION };
-enum unit_stop { UNIT_RUNS, UNIT_KILLED, UNIT_TIMED_OUT, UNIT_TOO_LARGE, UNIT_NOMEM };
+/* After UNIT_MOVED, the unit runs again elsewhere, and its router replaces the reply. */
+enum unit_stop { UNIT_RUNS, UNIT_KILLED, UNIT_TIMED_OUT, UNIT_TOO_LARGE, UNIT_NOMEM, UNIT_MOVED };
 
 /* The limits of this process. They are relaxed atomics, and 0 disables a limit. */
 extern struct unit_limits {

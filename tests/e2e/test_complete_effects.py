@@ -10,7 +10,7 @@ KEYS = [f"key:{i}" for i in range(300)]
 LIBRARY = "#!lua name=lib\nredis.register_function('name', function(keys) return keys[1] end)"
 
 
-def change_all_groups(nodes):
+def change_all_groups(nodes, is_cache=False):
     """One node must cover all groups, because the others may lead none of the rest when the client reaches them."""
     def aware(node, *commands):
         return pipeline(node, [("CLUSTER", "SLOTS"), *commands])[-1]
@@ -23,7 +23,10 @@ def change_all_groups(nodes):
         assert aware(node, *flush) in ("OK", ["OK"])
         assert pipeline(node, [("DBSIZE",)]) == [0]
     for flush in ("FLUSHALL", "FLUSHDB"):
-        assert "outside of a script" in aware(nodes[0], ("EVAL", "return redis.call(ARGV[1])", 0, flush))
+        script = ("EVAL", "return redis.call(ARGV[1])", 0, flush)
+        assert "outside of a script" in pipeline(nodes[0], [script])[0]
+        # In cache mode, the script covers its node, and a group that moves loses its keys.
+        assert ("OK" if is_cache else "outside of a script") in aware(nodes[0], script)
     assert aware(nodes[0], ("FUNCTION", "LOAD", LIBRARY)) == b"lib"
     dump = aware(nodes[0], ("FUNCTION", "DUMP"))
     for words, reply, n in ((("DELETE", "lib"), "OK", 0), (("RESTORE", dump), "OK", len(KEYS)), (("FLUSH",), "OK", 0),
@@ -83,5 +86,5 @@ def test_a_cluster_client_does_not_overlook_a_group_without_a_leader(scene):
 @pytest.mark.slow
 def test_cache_mode(scene):
     cluster = cache_cluster(scene).start_all()
-    while_stable(cluster, lambda: change_all_groups(cluster.nodes))
+    while_stable(cluster, lambda: change_all_groups(cluster.nodes, is_cache=True))
     while_stable(cluster, lambda: abort_transactions(cluster.nodes))

@@ -174,27 +174,6 @@ def test_replicas_agree_and_go_on_without_their_leader(scene):
     cluster.stop_all()
 
 
-def check_commands_for_all_keys(wire):
-    """Key b is the only key of the first group, and d is the only key of the second."""
-    def call(key, *words):
-        return wire.ask("EVAL", "return redis.call(unpack(ARGV))", 1, key, *words)
-
-    scan = """local cursor, found = '0', {}
-        for i = 1, 1000 do
-            local page = redis.call('scan', cursor, 'count', 1)
-            cursor, found[#found + 1] = page[1], page[2][1]
-            if cursor == '0' then return found end
-        end"""
-    for key, other in (b"b", b"d"), (b"d", b"b"):
-        assert wire.ask("EVAL_RO", scan, 1, key) == call(key, "KEYS", "*") == [key]
-        assert call(key, "DBSIZE") == 1 and call(key, "RANDOMKEY") == key
-        slots = [wire.ask("CLUSTER", "KEYSLOT", each) for each in (key, other)]
-        assert [call(key, "CLUSTER", "COUNTKEYSINSLOT", slot) for slot in slots] == [1, 0]
-        value = wire.ask("GET", key)
-        assert call(key, "FLUSHALL") == "OK" and wire.ask("KEYS", "*") == [other]
-        assert wire.ask("SET", key, value) == "OK" and "more than one Raft group" in call(key, "SWAPDB", 0, 1)
-
-
 @pytest.mark.slow
 @pytest.mark.elections("2s")
 def test_a_script_stays_in_its_group(scene):
@@ -207,10 +186,9 @@ def test_a_script_stays_in_its_group(scene):
                   + command("EXEC"))
         done, refused = [wire.reply() for _ in range(4)][-1]
         assert done == 2 * i + 2 and wire.ask("EVAL_RO", read, 1, "a", "d") == b"%d" % done
-        for refused in refused, wire.ask("EVAL", bump, 1, "a", "b"), wire.ask("EVAL_RO", read, 0, "d"):
+        for refused in refused, wire.ask("EVAL", bump, 1, "a", "b"):
             assert isinstance(refused, Refused) and "another Raft group" in refused, refused
         assert wire.ask("EVAL", bump, 2, "a", "b", "a").startswith("CROSSSLOT")
-        check_commands_for_all_keys(wire)
         assert "too long" in wire.ask("EVAL", bump, 1, "k" * 70_000, "b")
     one, other = cluster.nodes[0].wire(), cluster.nodes[1].wire()
     assert one.ask("FUNCTION", "LOAD", LIBRARY % ("lib", 5)) == b"lib" and one.ask("EVAL", "return 8", 1, "a") == 8

@@ -242,6 +242,15 @@ static const char *add_key(struct asked *a, enum lin_kind kind, char family, uin
     return a->of[i].key;
 }
 
+/* omits_keys() returns true if the client's next script declares no keys. With one group, a split could refuse such a
+ * script in a pipeline. */
+static bool omits_keys(const struct sim_client *client)
+{
+    struct sim *sim = client->sim;
+
+    return sim->setup.mixers && (!client->pipelines || sim->setup.n_groups > 1) && sim_below(sim, 2) == 0;
+}
+
 static void ask_counter(struct asked *a, bool look)
 {
     const struct sim_client *client = a->client;
@@ -254,6 +263,8 @@ static void ask_counter(struct asked *a, bool look)
     if (a->once) a->of[0].op.order = 0; /* it may take several connections */
     if (look) snprintf(a->line, sizeof a->line, "GET %s", key);
     else if (once) snprintf(a->line, sizeof a->line, "LOOM.ONCE t%s INCR %s", a->of[0].value, key);
+    else if (omits_keys(client))
+        snprintf(a->line, sizeof a->line, "EVAL return(redis.call([[incr]],ARGV[1])) 0 %s", key);
     else snprintf(a->line, sizeof a->line, "INCR %s", key);
 }
 
@@ -265,12 +276,14 @@ static void ask_one(struct asked *a, enum lin_kind kind, const char *name)
     snprintf(a->line, sizeof a->line, "%s %s%s%s", name, key, value ? " " : "", value ? a->of[0].value : "");
 }
 
-/* ask_undeclared() reads a key in a script that declares only another key of the same slot. */
+/* ask_undeclared() reads a key in a script that declares no key, or only another key of the same slot. */
 static void ask_undeclared(struct asked *a)
 {
     const char *key = add_key(a, LIN_READ, 'k', a->client->sim->setup.n_keys);
 
-    snprintf(a->line, sizeof a->line, "EVAL_RO return(redis.call([[get]],ARGV[1])) 1 {%s} %s", key, key);
+    if (omits_keys(a->client))
+        snprintf(a->line, sizeof a->line, "EVAL_RO return(redis.call([[get]],ARGV[1])) 0 %s", key);
+    else snprintf(a->line, sizeof a->line, "EVAL_RO return(redis.call([[get]],ARGV[1])) 1 {%s} %s", key, key);
 }
 
 /* ask_several - keys of any groups. */

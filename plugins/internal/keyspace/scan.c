@@ -24,6 +24,7 @@
 #include "core/command/unit.h"
 #include "core/store/types.h"
 #include "plugins/common/glob.h"
+#include "plugins/internal/common/script_scope.h"
 #include "plugins/internal/keyspace/keyspace.h"
 
 #define CURSOR_BITS 40
@@ -64,9 +65,11 @@ static struct loom_slice key_of(const loom_entry *e)
 }
 
 /* items_in() returns the number of keys that a partition has in the selected database. Without a
- * log, only the lock hides the changes of a running script, which may still be rolled back. */
+ * log, only the lock hides the changes of a running script, which may still be rolled back. A
+ * partition that the call does not cover may hold outdated keys, and counts as empty. */
 static uint64_t items_in(const struct call *call, struct partition *p)
 {
+    if (!call_covers(call, p)) return 0;
     if (LOAD_RELAXED(p->log) == NULL) call_lock(call, p);
     uint64_t n = LOAD_RELAXED(p->db_items[physical_db(call)]);
 
@@ -135,20 +138,18 @@ static bool parse_cursor(const struct call *call, struct scan *scan)
 static bool has_whole_db(const struct call *call)
 {
     uint8_t db = call->session->db;
-    uint32_t i = store_partition_of_slot(call->store, STORE_UNSHARDED_SLOT(db))->index;
 
-    return (store_unsharded(call->store) >> db & 1) && i >= call_first(call) && i < call_end(call);
+    return (store_unsharded(call->store) >> db & 1) &&
+           call_covers(call, store_partition_of_slot(call->store, STORE_UNSHARDED_SLOT(db)));
 }
 
 /* cursor_of() encodes the cursor for the client. It returns 0 when the scan is complete. The scan
- * of a script or of an unsharded database is complete at the end of its Raft group. */
+ * of an unsharded database is complete at the end of its Raft group. */
 static uint64_t cursor_of(const struct call *call, const struct scan *scan)
 {
     uint64_t position = (uint64_t)(scan->partition * positions_per_partition(call)) << CURSOR_BITS;
 
-    if (scan->partition >= (call->is_from_script || has_whole_db(call)
-                                ? call_end(call)
-                                : store_n_partitions(call->store)))
+    if (scan->partition >= (has_whole_db(call) ? call_end(call) : store_n_partitions(call->store)))
         return 0;
     if (call->n_partitions == 0 || scan->cursor == 0) return position | scan->cursor;
     return position | mark_of(call) | scan->cursor / INDEX_STEP;
@@ -206,7 +207,7 @@ static uint64_t scan_partition(struct call *call, struct scan *scan, struct part
                                uint64_t cursor)
 {
     /* An empty partition cannot hold a key that exists during the whole scan. */
-    if (cursor == 0 && items_in(call, p) == 0) return 0;
+    if (!call_covers(call, p) || (cursor == 0 && items_in(call, p) == 0)) return 0;
     call_lock(call, p);
     scan->db = physical_db(call);
     do {
@@ -321,7 +322,7 @@ static struct partition *draw_partition(const struct call *call, uint8_t db)
         struct partition *p = store_partition(call->store, i);
         uint64_t has = LOAD_RELAXED(p->db_items[db]);
 
-        if (has == 0) continue;
+        if (has == 0 || !call_covers(call, p)) continue;
         if (skip < has) return p;
         skip -= has;
         some = p; /* This is the fallback if the counts shrink concurrently. */

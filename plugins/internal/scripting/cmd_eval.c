@@ -16,15 +16,27 @@ static bool eval_is_write(const struct call *call) { return call->command->flags
 
 /* ---- on arrival ------------------------------------------------------------------------------ */
 
-/* eval_remember() adds a script to the local cache if it will not enter the replicated script
- * cache. The script runs even if it cannot be cached. */
+/* eval_needs_local_cache() returns true if a later call may not find the script in the cache of a
+ * group. A script without keys may run in another group each time, and a follower caches nothing.
+ * Only the first partition of each group has metadata. */
+static bool eval_needs_local_cache(const struct call *call)
+{
+    const struct partition *middle =
+        store_partition(call->store, store_n_partitions(call->store) / 2);
+
+    if (store_logged(call->store) && (!eval_is_write(call) || call->session->readonly)) return true;
+    return server_of(call)->cluster != NULL && slice_is(call->argv[FIRST_KEY - 1], "0") &&
+           LOAD_RELAXED(middle->metadata) != NULL;
+}
+
+/* eval_remember() adds a script to the local cache if necessary. The script runs even if it cannot
+ * be cached. */
 static int eval_remember(struct call *call, struct normalized *n)
 {
     char sha[SHA_BYTES + 1];
 
     (void)n;
-    if (server_of(call) == NULL || !store_logged(call->store)) return 0;
-    if (!eval_is_write(call))
+    if (server_of(call) != NULL && eval_needs_local_cache(call))
         local_scripts_add(local_scripts_of(server_of(call)), call->argv[1], METADATA_EVAL, sha);
     return 0;
 }
@@ -34,9 +46,10 @@ static int eval_resolve(struct call *call, struct normalized *n)
 {
     struct loom_slice name = slice_of("eval_ro", eval_is_write(call) ? 4 : 7);
 
-    if (server_of(call) == NULL || !store_logged(call->store)) return 0;
-    n->payload =
-        local_scripts_find(local_scripts_of(server_of(call)), call->argv[1], eval_is_write(call));
+    if (server_of(call) == NULL) return 0;
+    if (!store_logged(call->store) && server_of(call)->cluster == NULL) return 0;
+    n->payload = local_scripts_find(local_scripts_of(server_of(call)), call->argv[1],
+                                    eval_is_write(call) && !eval_needs_local_cache(call));
     if (n->payload == NULL) return 0;
     int rc = normalize_replace(call, n, 0, name, NULL);
 
@@ -64,10 +77,17 @@ static bool eval_count_keys(struct call *call, uint32_t *ret)
 }
 
 /* eval_may_cache() returns true if the call may modify the group's script cache. With a log, a
- * read-only script may not, because its effects are not logged. */
+ * read-only script and a follower may not, because their effects are not logged. */
 static bool eval_may_cache(const struct call *call)
 {
-    return !store_logged(call->store) || eval_is_write(call);
+    return !store_logged(call->store) || (eval_is_write(call) && !script_is_on_follower());
+}
+
+/* eval_not_found() writes the error for unknown code. A follower may only be behind. */
+static void eval_not_found(struct call *call, const char *error)
+{
+    if (script_is_on_follower()) script_scope->need = SCRIPT_NEEDS_LEADER;
+    reply_error(call->reply, "%s", error);
 }
 
 /* eval_start() runs the script. It returns false if the script was refused or did not compile. */
@@ -82,10 +102,11 @@ static bool eval_start(struct call *call, struct script *script, uint32_t n_keys
     source->n_keys = n_keys;
     source->args = source->keys + n_keys;
     source->n_args = call->argc - FIRST_KEY - n_keys;
+    options->declares_writes = declares_writes;
     options->read_only |= !eval_is_write(call);
     if (declares_writes && !eval_is_write(call))
         return call_error(call, "Can not execute a script with write flag using *_ro command.");
-    if (declares_writes && !options->allows_oom &&
+    if (declares_writes && !options->allows_oom && !script_is_on_follower() &&
         pool_is_full(store_pool(call->store, call->session->db)))
         return call_failed(call, LOOM_E_NOSPACE);
     return language_run(script->language, call, source, *options);
@@ -110,7 +131,7 @@ static void run_evalsha(struct call *call)
     struct metadata_item *item = sha_find(metadata_of(call), call->argv[1]);
 
     if (item == NULL) {
-        reply_error(call->reply, SCRIPT_UNKNOWN);
+        eval_not_found(call, SCRIPT_UNKNOWN);
         return;
     }
     if (eval_may_cache(call)) metadata_touch(metadata_of(call), item);
@@ -142,7 +163,7 @@ static void run_fcall(struct call *call)
     uint32_t n_keys = 0;
 
     if (function == NULL) {
-        call_error(call, "Function not found");
+        eval_not_found(call, "ERR Function not found");
         return;
     }
     if (!bytes_to_i64(call->argv[FIRST_KEY - 1], &(int64_t){0})) {

@@ -1,5 +1,6 @@
 /* The local script cache holds scripts that exist only on this node and are not in any log. On a
- * node with a WAL, these are the scripts of EVAL_RO.
+ * node with a WAL, these are the scripts of EVAL_RO and those that arrive after READONLY. With
+ * several groups it also holds the scripts without keys, which may run in any group.
  *
  * It is consulted only when a command arrives. It is not stored on disk.
  *

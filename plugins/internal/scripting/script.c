@@ -28,6 +28,17 @@ int script_stop(struct script_run *run, enum unit_stop reason)
     return LOOM_E_CANCELLED;
 }
 
+bool script_move(struct script_run *run, enum script_need need, uint16_t slot)
+{
+    if (script_scope == NULL || run->unit.stop != UNIT_RUNS) return false;
+    for (const struct unit *u = &run->unit; u != NULL; u = u->outer)
+        if (u->has_savepoint && !effects_can_roll_back(&u->savepoint)) return false;
+    script_scope->need = need;
+    script_scope->slot = slot;
+    script_stop(run, UNIT_MOVED);
+    return true;
+}
+
 static int script_poll(struct loom_script *script)
 {
     enum unit_stop stop = unit_poll();
@@ -58,6 +69,8 @@ static uint64_t script_seed(struct loom_script *script)
 {
     uint64_t now_ns = clock_monotonic_ns();
 
+    if (script_scope != NULL)
+        return hash_key(&script_scope->history.seed, sizeof(uint64_t), 0, ++script_scope->n_seeds);
     return hash_key(&now_ns, sizeof now_ns, 0, script_run_of(script)->buffers->n_runs);
 }
 
@@ -112,8 +125,18 @@ static bool script_has_command(struct loom_script *script, struct loom_slice com
     return command_find_in(command, script_run_of(script)->api_call.call->executor->epochs) != NULL;
 }
 
+/* is_new_line() returns false for a line that another attempt of the script logs. */
+static bool is_new_line(struct script_scope *scope)
+{
+    if (scope->need != SCRIPT_NEEDS_NOTHING || ++scope->n_lines <= scope->history.n_lines)
+        return false;
+    scope->history.n_lines = scope->n_lines;
+    return true;
+}
+
 static void script_log(struct loom_script *script, enum loom_log_level level, const char *line)
 {
+    if (script_scope != NULL && !is_new_line(script_scope)) return;
     if (script_run_of(script)->api_call.call->executor->owner == NULL) return;
     if (level >= LOOM_LOG_WARN) LOG_WARN("script", "%s", line);
     else if (level == LOOM_LOG_INFO) LOG_INFO("script", "%s", line);
@@ -143,6 +166,16 @@ static void script_free(struct loom_heap *heap, void *at, size_t bytes)
 
 /* ---- a run ----------------------------------------------------------------------------------- */
 
+/* follower_may_run() returns false, after noting why, if the script must go to the leader. */
+static bool follower_may_run(struct call *call, struct script_options options)
+{
+    if (options.declares_writes) script_scope->need = SCRIPT_NEEDS_TO_WRITE;
+    else if (!script_scope->is_readable(script_scope->arg))
+        script_scope->need = SCRIPT_NEEDS_LEADER;
+    return script_scope->need == SCRIPT_NEEDS_NOTHING ||
+           call_error(call, "the script must run on the leader");
+}
+
 bool script_begin(struct script_run *run, struct call *call, uint8_t set,
                   struct script_options options)
 {
@@ -151,6 +184,7 @@ bool script_begin(struct script_run *run, struct call *call, uint8_t set,
     const struct session *client = call->session;
     struct executor *x = call->executor;
 
+    if (script_is_on_follower() && !follower_may_run(call, options)) return false;
     if (x->script == NULL && (x->script = mem_zalloc(MEM_BUFFER, sizeof *x->script)) == NULL)
         return call_failed(call, LOOM_E_NOMEM);
     memset(run, 0, offsetof(struct script_run, refusal));
@@ -180,7 +214,7 @@ bool script_begin(struct script_run *run, struct call *call, uint8_t set,
                                     .no_touch = client->no_touch};
     stall_expect();
     unit_begin(&run->unit, call, options.is_function ? UNIT_FUNCTION : UNIT_SCRIPT,
-               !options.read_only && !options.only_compiles);
+               !options.read_only && !options.only_compiles && !script_is_on_follower());
     return true;
 }
 
@@ -214,7 +248,8 @@ static void script_buffers_free(struct script_buffers *buffers)
 
 static void script_run_command(struct call *call)
 {
-    const struct script_options options = {.read_only = !(call->command->flags & COMMAND_WRITE)};
+    bool writes = call->command->flags & COMMAND_WRITE;
+    const struct script_options options = {.read_only = !writes, .declares_writes = writes};
     struct script_run run;
 
     if (!script_begin(&run, call, call->command->set, options)) return;

@@ -4,6 +4,7 @@
  *
  *   script.c       starts and ends a run, and seeds its random numbers
  *   script_call.c  checks and executes the commands that a script calls
+ *   script_keys.c  checks that they stay within the keys that the script covers
  *   busy.h         kills slow scripts
  *   language.h     registers the languages that run EVAL and FCALL
  *
@@ -18,11 +19,13 @@
 #include "core/command/unit.h"
 #include "plugins/internal/acl/permissions.h"
 #include "plugins/internal/common/metadata.h"
+#include "plugins/internal/common/script_scope.h"
 #include "plugins/internal/scripting/busy.h"
 
 /* The conditions under which a script runs. */
 struct script_options {
     bool read_only, allows_oom;
+    bool declares_writes; /* True if the script has flags, and no-writes is not among them. */
     bool is_function, only_compiles;
 };
 
@@ -44,6 +47,7 @@ struct script_run {
     struct unit unit;
     uint32_t written_pools; /* The mask of the pools (pool.h) that the script has written to. */
     bool has_ended;
+    bool is_repeating;   /* True if an earlier attempt has reported the present command. */
     bool has_left_slots; /* True once the script has used a slot that it did not declare. */
     uint16_t known_slot; /* 1 plus a slot that the script has declared, or 0. */
     /* The start of the last nested command's error, or empty. It is not in the statistics yet,
@@ -73,10 +77,12 @@ void script_end(struct script_run *run);
 void script_announce(struct server *server);
 
 /* metadata_of() returns the replicated metadata, which includes the script cache, of the first
- * partition that the call has locked. */
+ * partition that the call covers. */
 static inline struct metadata *metadata_of(const struct call *call)
 {
-    return store_partition(call->store, call_first(call))->metadata;
+    uint32_t i = script_covers_node() ? script_scope->metadata_partition : call_first(call);
+
+    return store_partition(call->store, i)->metadata;
 }
 
 /* ---- shared by the files of the script host -------------------------------------------------- */
@@ -92,6 +98,13 @@ static inline struct script_reply *script_reply_of(const struct script_run *run)
 /* script_stop() ends the run for `reason`, unless it has already ended. script_end() then rolls it
  * back. The function returns LOOM_E_CANCELLED. */
 int script_stop(struct script_run *run, enum unit_stop reason);
+/* script_move() ends an attempt that must run elsewhere (script_scope.h), and returns true. It does
+ * nothing, and returns false, if the script is no attempt or cannot be rolled back. */
+bool script_move(struct script_run *run, enum script_need need, uint16_t slot);
+/* script_check_keys() sets the keys of a command that the script calls. They need not be declared,
+ * but the script must cover them. A command for a whole database needs all of its keys. The result
+ * is NULL, or an error message. The run may have ended in either case. */
+const char *script_check_keys(struct script_run *run, struct call *call);
 /* script_count_error() adds run->last_error to the statistics, and clears it. */
 void script_count_error(struct script_run *run);
 

@@ -41,26 +41,6 @@ static bool nested_is_callable(const struct call *call, const struct command *de
     return false;
 }
 
-/* is_partial_flush() returns true for a flush that would leave keys in other groups, in a script
- * that has not chosen its group. Every node runs such a script in the same group. */
-static bool is_partial_flush(const struct script_run *run, const struct command *def)
-{
-    const struct call *script = run->api_call.call;
-    uint8_t db = run->session.db;
-    struct key_positions keys;
-
-    if (!(def->flags & COMMAND_ALL_KEYS) || !(def->flags & COMMAND_WRITE) || def->first_key != 0 ||
-        call_end(script) - call_first(script) == store_n_partitions(script->store))
-        return false;
-    if (def->shape != SHAPE_ALL_DBS && (store_unsharded(script->store) >> db & 1)) {
-        uint32_t i = store_partition_of_slot(script->store, STORE_UNSHARDED_SLOT(db))->index;
-
-        return i < call_first(script) || i >= call_end(script);
-    }
-    command_key_positions(script->command, script->argc, script->argv, &keys);
-    return keys.n == 0;
-}
-
 /* nested_refusal() returns an error message if the command may not run in this script, and NULL
  * otherwise. */
 static const char *nested_refusal(const struct script_run *run, const struct command *def)
@@ -73,13 +53,6 @@ static const char *nested_refusal(const struct script_run *run, const struct com
         return "This command is not allowed from script";
     if (run->options.read_only && (def->flags & (COMMAND_WRITE | COMMAND_PUBLISHES)))
         return "Write commands are not allowed from read-only scripts.";
-    /* Other commands for all keys apply to the script's Raft group, as to a shard in Valkey. */
-    if (def->shape == SHAPE_TWO_DBS &&
-        call_end(call) - call_first(call) < store_n_partitions(call->store))
-        return "SWAPDB is not supported in a cluster with more than one Raft group";
-    if (is_partial_flush(run, def))
-        return "Script attempted to flush the keys of another Raft group. Send FLUSHALL or "
-               "FLUSHDB outside of a script";
     return NULL;
 }
 
@@ -119,71 +92,17 @@ static const char *nested_authorize(struct script_run *run, const struct call *c
     struct refusal refusal;
 
     if (nested_is_allowed(run, call, &refusal)) return NULL;
-    if (hooks->refused != NULL) hooks->refused(run->api_call.call, &refusal);
+    if (hooks->refused != NULL && !run->is_repeating) hooks->refused(run->api_call.call, &refusal);
     return refusal_text(&refusal, run->session.permissions, false, run->refusal);
 }
 
-static bool is_declared_slot(const struct call *script, uint16_t slot)
+/* nested_check_follower() ends a script on a follower before it writes or publishes. */
+static const char *nested_check_follower(struct script_run *run, const struct command *def)
 {
-    struct key_positions positions;
-
-    command_key_positions(script->command, script->argc, script->argv, &positions);
-    for (uint32_t i = 0; i < positions.n; i++) {
-        struct loom_slice name = script->argv[key_positions_at(&positions, i)];
-
-        if (store_slot(script->store, name, script->session->db) == slot) return true;
-    }
-    return false;
-}
-
-/* note_slot() counts a script once if it uses a slot that it did not declare, because that slot may
- * be in another Raft group after a split. HASH_SLOTS stands for all slots of the database. */
-static void note_slot(struct script_run *run, uint16_t slot)
-{
-    const struct call *script = run->api_call.call;
-    uint8_t db = run->session.db;
-
-    if (script->n_partitions == 0 || run->has_left_slots || run->known_slot == slot + 1) return;
-    if ((store_unsharded(script->store) >> db & 1) ? db == script->session->db
-                                                   : is_declared_slot(script, slot)) {
-        run->known_slot = slot + 1;
-        return;
-    }
-    run->has_left_slots = true;
-    store_note_cross_slot(script->store, db, script->command->name, script->now_ms);
-}
-
-/* nested_make_keys() sets call->keys. The keys need not be declared, but they must be in the locked
- * partitions. It returns an error message, or NULL on success. */
-static const char *nested_make_keys(struct script_run *run, struct call *call)
-{
-    struct executor *x = call->executor;
-    struct key_positions positions;
-
-    if (!command_key_positions(call->command, call->argc, call->argv, &positions) ||
-        positions.n > LOOM_SCRIPT_ARGS)
-        return "syntax error";
-    if (!executor_keys(x, positions.n)) return script_stop(run, UNIT_NOMEM), "out of memory";
-    if (positions.n == 0 && (call->command->flags & COMMAND_ROUTED)) note_slot(run, HASH_SLOTS);
-    if (positions.n > 0 && (store_mismatched(call->store) >> call->session->db & 1) &&
-        call_end(call) - call_first(call) < store_n_partitions(call->store))
-        return "Script attempted to access a database for which the nodes have different values of "
-               "the setting 'sharded'";
-    for (uint32_t i = 0; i < positions.n; i++) {
-        struct loom_slice name = call->argv[key_positions_at(&positions, i)];
-
-        if (name.len > STORE_KEY_MAX) return "key is too long";
-        store_key_make(call->store, name, call->session->db, &x->keys[i]);
-        uint32_t partition = x->keys[i].partition->index;
-
-        note_slot(run, x->keys[i].slot);
-        if (partition < call_first(call) || partition >= call_end(call))
-            return "Script attempted to access a non local key: it is in another Raft group than "
-                   "the script's KEYS; give them the same {hash tag}";
-    }
-    call->keys = x->keys;
-    call->n_keys = positions.n;
-    return NULL;
+    if (!script_is_on_follower() || !(def->flags & (COMMAND_WRITE | COMMAND_PUBLISHES)))
+        return NULL;
+    script_move(run, SCRIPT_NEEDS_TO_WRITE, 0);
+    return "Write commands are not allowed on a follower";
 }
 
 /* ---- running it ------------------------------------------------------------------------------ */
@@ -214,10 +133,12 @@ static bool nested_answer(struct script_run *run, struct call *call)
     const struct command *def = call->command;
 
     if (call->n_keys == 0 && nested_is(def, "time")) {
-        if (run->time_us == 0) run->time_us = clock_unix_us();
+        uint64_t *time_us = script_scope != NULL ? &script_scope->history.time_us : &run->time_us;
+
+        if (*time_us == 0) *time_us = clock_unix_us();
         reply_array(call->reply, 2);
-        reply_bulk_int(call->reply, (int64_t)(run->time_us / 1000000));
-        reply_bulk_int(call->reply, (int64_t)(run->time_us % 1000000));
+        reply_bulk_int(call->reply, (int64_t)(*time_us / 1000000));
+        reply_bulk_int(call->reply, (int64_t)(*time_us % 1000000));
     } else if (call->n_keys == 0 && nested_is_wait(def)) {
         const char *none = nested_is(def, "wait") ? ":0\r\n" : "*2\r\n:0\r\n:0\r\n";
 
@@ -316,6 +237,8 @@ static void nested_count(struct script_run *run, const struct call *call, struct
 {
     struct loom_slice error = {0};
 
+    if (run->is_repeating) return;
+    if (script_scope != NULL) script_scope->history.n_commands = script_scope->n_commands;
     if (result.data == NULL) error = slice_of("ERR", 3);
     else if (*result.data == '-') error = slice_of(result.data + 1, result.len - 1);
     bool is_oom = error.len > 4 && memcmp(error.data, "OOM ", 4) == 0;
@@ -352,16 +275,22 @@ int script_call(struct loom_script *script, uint32_t argc, const struct loom_sli
     const char *error =
         run->options.only_compiles ? "No command runs while code is compiled" : nested_find(&call);
 
+    bool is_denied = false;
+
+    run->is_repeating =
+        script_scope != NULL && ++script_scope->n_commands <= script_scope->history.n_commands;
     if (error == NULL) error = nested_refusal(run, call.command);
-    if (error == NULL) error = nested_authorize(run, &call);
-    if (error == NULL) error = nested_make_keys(run, &call);
+    if (error == NULL) is_denied = (error = nested_authorize(run, &call)) != NULL;
+    if (error == NULL) error = script_check_keys(run, &call);
+    if (error == NULL) error = nested_check_follower(run, call.command);
     if (error != NULL) script->poll(script);
     if (run->has_ended) return LOOM_E_CANCELLED;
     if (error != NULL) {
         nested_count(run, &call, (struct loom_slice){0});
         *ret = (struct loom_slice){error, strlen(error)};
-        return error == run->refusal ? LOOM_E_DENIED : LOOM_E_INVALID;
+        return is_denied ? LOOM_E_DENIED : LOOM_E_INVALID;
     }
+    call.suppress_events = run->is_repeating && !(call.command->flags & COMMAND_WRITE);
     nested_run(run, &call);
     int rc = nested_result(run, &call, ret);
 

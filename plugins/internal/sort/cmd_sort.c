@@ -12,6 +12,7 @@
 #include "core/store/types.h"
 #include "plugins/command/common/rdb_value.h"
 #include "plugins/common/rdb.h"
+#include "plugins/internal/common/script_scope.h"
 #include "plugins/internal/sort/sort.h"
 
 enum input_kind { INPUT_NONE, INPUT_LIST, INPUT_SET, INPUT_SORTED_SET };
@@ -126,8 +127,7 @@ static bool input_key(struct sort_input *s, struct loom_slice name, struct store
         s->has_left_slot = true;
         store_note_cross_slot(call->store, call->session->db, call->command->name, call->now_ms);
     }
-    if (ret->partition->index >= call_first(call) && ret->partition->index < call_end(call))
-        return true;
+    if (call_covers(call, ret->partition)) return true;
     return input_fail(s, "ERR SORT cannot access a key in a different Raft group than the sorted "
                          "key: give both keys the same {hash tag}");
 }

@@ -38,9 +38,10 @@ MOVES = [[], [("RENAME", KEY, COPY), ("RENAME", COPY, KEY)], [("COPY", KEY, COPY
 ABORTS = ["while true do end", "local s = 'x' while true do s = s .. s end",
           "local t, s = {}, ('x'):rep(9999) while true do t[#t + 1] = #t .. s end",
           "local t = {} while true do t = {t, {}, {}} end"]
-# These scripts damage the keys of the model unless they are rolled back.
-DAMAGES = ["redis.call('FLUSHDB')", "redis.call('FLUSHALL', 'ASYNC')",
-           *(f"for _, key in ipairs(redis.call('KEYS', 'kept:*')) do redis.pcall({call}) end"
+# These scripts damage the keys of the model unless they are rolled back. A sharded database refuses KEYS and flushes.
+KEPT = "local kept = redis.pcall('KEYS', 'kept:*') if kept.err then kept = {'kept:{0}:0', 'kept:{0}:1'} end"
+DAMAGES = ["redis.pcall('FLUSHDB')", "redis.pcall('FLUSHALL', 'ASYNC')",
+           *(f"{KEPT} for _, key in ipairs(kept) do redis.pcall({call}) end"
              for call in ("'DEL', key", "'SET', key, 'aborted'", "'PEXPIRE', key, 1", "'RENAME', key, KEYS[1]"))]
 
 

@@ -13,6 +13,7 @@ from randomized.configurations import FLUSHED, MODELED, QUEUE, SCRATCH
 from randomized.model import Register, now
 
 SET_ALL = "for _, key in ipairs(KEYS) do redis.call('SET', key, ARGV[1]) end return {ok = 'OK'}"
+SET_UNDECLARED = "for i = 2, #ARGV do redis.call('SET', ARGV[i], ARGV[1]) end return {ok = 'OK'}"
 
 
 def read_registers(run, client, some):
@@ -31,7 +32,7 @@ def read_registers(run, client, some):
 def write_registers(run, client, some, value):
     db, keys, began = some[0].db, [register.key for register in some], now()
     sets = [("SET", key, value) for key in keys]
-    way = client.rng.choice(("SET", "MSET", "EXEC", "EVAL", "DEL"))
+    way = client.rng.choice(("SET", "MSET", "EXEC", "EVAL", "EVAL without keys", "DEL"))
     match way:
         case "SET":
             reply = client.pipeline(db, sets)
@@ -41,6 +42,8 @@ def write_registers(run, client, some, value):
             reply = client.transaction(db, sets)
         case "EVAL":
             reply = client.ask(db, "EVAL", SET_ALL, len(keys), *keys, value)
+        case "EVAL without keys":
+            reply = client.ask(db, "EVAL", SET_UNDECLARED, 0, value, *keys)
         case _:
             reply, value = client.ask(db, "DEL", *keys), None
     for register, one in zip(some, reply if isinstance(reply, list) else [reply] * len(some), strict=True):

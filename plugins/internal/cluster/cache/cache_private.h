@@ -196,7 +196,8 @@ struct cache_queue {
     struct reply out; /* A buffer for building messages. */
     struct record_buffer records;
     struct cache_message *held;
-    struct request *unconfirmed; /* Metadata writes whose replies wait for the other nodes. */
+    struct request *unconfirmed;  /* Metadata writes whose replies wait for the other nodes. */
+    struct request *node_scripts; /* Scripts that wait to run on all groups of this node. */
     bool needs_retry; /* True if the cluster thread must wake this thread soon (relaxed atomic). */
     /* queue->inbox_lock protects the received messages. */
     struct cache_message *inbox, **inbox_end;
@@ -384,6 +385,15 @@ void cache_serve(struct cache_queue *q, const struct cache_message *message);
 void cache_send_held(struct cache_queue *q);
 /* cache_refuse() replies to all forwarded commands of a message with an error. [any-thread] */
 void cache_refuse(struct cache_queue *q, const struct cache_message *message, const char *error);
+
+/* ---- node_script.c: the queue's thread ------------------------------------------------------- */
+
+/* cache_propose_script() submits a call for which script_is_keyless() is true. `strict` is true for
+ * a cluster client. */
+enum execute_action cache_propose_script(struct cache_queue *q, struct call *call, uint32_t group,
+                                         bool strict, struct request **ret);
+/* cache_run_node_scripts() delivers the node_scripts that can run, or that have waited too long. */
+void cache_run_node_scripts(struct cache_queue *q);
 
 /* ---- slow_thread.c --------------------------------------------------------------------------- */
 

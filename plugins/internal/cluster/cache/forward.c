@@ -325,6 +325,7 @@ static bool read_request(struct intake *t, struct request *ret)
                             .is_monitored = flags & CACHE_MONITORED,
                             .is_fanned_out = flags & CACHE_FANNED_OUT};
     if (t->batches.bad || record_read(&t->records, &record, &t->error) != 1) return false;
+    request_set_history(ret, &record.history);
     if (record.permissions.len != 0 &&
         permissions_parse(record.permissions, &ret->permissions) != 0)
         return false;

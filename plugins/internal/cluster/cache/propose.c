@@ -11,6 +11,7 @@
 #include "plugins/internal/cluster/cache/cache_private.h"
 #include "plugins/internal/cluster/forwarding/divide.h"
 #include "plugins/internal/cluster/forwarding/scatter.h"
+#include "plugins/internal/cluster/forwarding/script_route.h"
 #include "plugins/internal/cluster/forwarding/submit_call.h"
 #include "plugins/internal/wal/write/batch.h"
 
@@ -93,6 +94,8 @@ static enum execute_action cache_propose(struct submit_queue *queue, struct call
     if (where != SCATTER_ONE && call_is_exec(call)) return divide_propose(queue, call, strict, ret);
     if (where != SCATTER_ONE) return scatter_propose(queue, call, strict, ret);
     if (may_run_now(q->cache, call, group)) return EXECUTE_NOW;
+    if (key == NULL && script_is_keyless(queue, call))
+        return cache_propose_script(q, call, group, strict, ret);
     copy_routes(q);
     if (strict && !call_is_exec(call) &&
         submit_describe_move(q->cache->cluster, call, owner_of(q, group), why, sizeof why))
@@ -203,7 +206,8 @@ static void dispatch(struct cache_queue *q)
         group_set_remove(&q->waiting, i);
     }
     cache_confirm(q, now_ms);
-    needs_retry |= q->unconfirmed != NULL;
+    if (q->node_scripts != NULL) cache_run_node_scripts(q);
+    needs_retry |= q->unconfirmed != NULL || q->node_scripts != NULL;
     if (needs_retry == q->needs_retry) return;
     STORE_RELAXED(q->needs_retry, needs_retry);
     if (needs_retry) cluster_wake(q->cache->cluster);
@@ -299,6 +303,7 @@ void cache_queue_close(struct submit_queue *queue)
         request_free_all(s->sent.first);
     }
     request_free_all(q->unconfirmed);
+    request_free_all(q->node_scripts);
     free_messages(&q->inbox);
     free_messages(&q->held);
     reply_free(&q->out);

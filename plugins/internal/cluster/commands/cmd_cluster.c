@@ -7,6 +7,7 @@
 
 #include "core/base/log.h"
 #include "plugins/internal/cluster/options.h"
+#include "plugins/internal/common/script_scope.h"
 
 #define STEPS_PER_LOCK 256u
 
@@ -149,12 +150,10 @@ static struct partition *partition_of_keys(const struct call *call, uint16_t slo
 /* A script or a transaction has locked only the partitions of its own Raft group. */
 static bool slot_is_in_reach(const struct call *call, uint16_t slot)
 {
-    uint32_t i = partition_of_keys(call, slot)->index;
-
-    return i >= call_first(call) && i < call_end(call);
+    return call_covers(call, partition_of_keys(call, slot));
 }
 
-/* For a script, a slot of another group is empty, like a slot of another shard in Valkey. */
+/* For a script that covers a node, another node's slot is empty, as in Redis Cluster. */
 static bool parse_slot(struct call *call, uint16_t *ret)
 {
     int64_t slot;
@@ -162,9 +161,9 @@ static bool parse_slot(struct call *call, uint16_t *ret)
     if (!bytes_to_i64(call->argv[2], &slot) || slot < 0 || slot >= HASH_SLOTS)
         return call_error(call, "Invalid slot");
     *ret = (uint16_t)slot;
-    return call->is_from_script || slot_is_in_reach(call, *ret) ||
-           call_error(call,
-                      "cannot list the slot: it is in another Raft group than the transaction");
+    return script_covers_node() || slot_is_in_reach(call, *ret) ||
+           call_error(call, "cannot list the slot: it is in another Raft group than the %s",
+                      call->is_from_script ? "script" : "transaction");
 }
 
 /* The state of a scan for the keys of one slot. The slot's whole partition must be scanned. */

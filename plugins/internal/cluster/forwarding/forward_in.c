@@ -428,6 +428,7 @@ static int take_one(struct intake *t, uint8_t flags, struct slot *slot, struct e
                          error_name(rc));
     }
     if (request->logged && request->chunk_bytes == 0) request->upload = upload;
+    request_set_history(request, &record.history);
     request->origin = REQUEST_OF_PEER;
     request->forget = forward_forget;
     request->owner = slot;

@@ -131,7 +131,7 @@ enum scatter_where scatter_classify(const struct submit_queue *queue, const stru
     }
     if (call->command->first_key == 0)
         return classify_keyless(queue, call, scatter_split_of(call->command), ret_error);
-    /* A script without keys runs in the first group. */
+    /* A script without keys begins in the first group (script_route.h). */
     if (!has_keys) return call->command->flags & COMMAND_SCRIPT ? SCATTER_ONE : SCATTER_NOWHERE;
     *ret_group = queue_group_of_slot(queue, spread.first_slot);
     if (!spread.slots) return SCATTER_ONE;

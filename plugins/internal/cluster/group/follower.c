@@ -61,6 +61,17 @@ static bool follows_in(const struct group *group, uint64_t term)
            raft_leader(group->raft) != 0;
 }
 
+bool follower_is_fresh(const struct group *group, uint64_t now_ms)
+{
+    const struct member *m = group->member;
+
+    return LOAD_RELAXED(m->voters.belongs) && !member_installing(m) &&
+           !check_is_quarantined(group) &&
+           LOAD_RELAXED(m->staleness.fresh_ms) +
+                   group->replica->cluster->settings.max_staleness_ms >=
+               now_ms;
+}
+
 /* ---- the queue ------------------------------------------------------------------------------- */
 
 static void queue_read(struct follower *f, struct request *request)

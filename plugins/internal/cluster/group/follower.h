@@ -88,4 +88,8 @@ void follower_answer(const struct group *group, struct peer *peer, uint64_t numb
  * The voters get nothing if none of these is affected. Read replicas always get it. */
 void follower_announce_commit(struct group *group);
 
+/* follower_is_fresh() returns true if this member's copy is complete, and is not older than
+ * cluster.max_staleness. Any thread may call it, without the group's lock. */
+bool follower_is_fresh(const struct group *group, uint64_t now_ms);
+
 #endif

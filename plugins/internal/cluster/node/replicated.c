@@ -8,6 +8,7 @@
 #include "plugins/internal/cluster/forwarding/reroute.h"
 #include "plugins/internal/cluster/forwarding/route.h"
 #include "plugins/internal/cluster/forwarding/scatter.h"
+#include "plugins/internal/cluster/forwarding/script_route.h"
 #include "plugins/internal/cluster/forwarding/submit_call.h"
 #include "plugins/internal/cluster/forwarding/upload.h"
 #include "plugins/internal/cluster/group/read_report.h"
@@ -124,23 +125,17 @@ static bool redirect_client(struct submit_queue *queue, const struct call *call,
 
 /* stale_read() returns true if a READONLY connection may read this member's data, which must not be
  * older than cluster.max_staleness. */
-static bool stale_read(const struct submit_queue *queue, const struct call *call,
-                       const struct group *group, uint64_t now_ms)
+static bool stale_read(const struct call *call, const struct group *group, uint64_t now_ms)
 {
-    const struct member *m = group->member;
-
-    return call->session->readonly && !call->session->tracks && LOAD_RELAXED(m->voters.belongs) &&
-           !member_installing(m) && !check_is_quarantined(group) &&
-           LOAD_RELAXED(m->staleness.fresh_ms) +
-                   queue->replica->cluster->settings.max_staleness_ms >=
-               now_ms;
+    return call->session->readonly && !call->session->tracks && follower_is_fresh(group, now_ms);
 }
 
 enum route_choice {
-    ROUTE_ON,      /* The command becomes a request and is routed to the leader. */
-    ROUTE_NOW,     /* The command is a read that runs locally and immediately. */
-    ROUTE_SCATTER, /* The command spans several groups and must be split. */
-    ROUTE_REFUSED  /* The command is refused with the error in `why`. */
+    ROUTE_ON,       /* The command becomes a request and is routed to the leader. */
+    ROUTE_NOW,      /* The command is a read that runs locally and immediately. */
+    ROUTE_FOLLOWER, /* The command is a script that this follower runs until it writes. */
+    ROUTE_SCATTER,  /* The command spans several groups and must be split. */
+    ROUTE_REFUSED   /* The command is refused with the error in `why`. */
 };
 
 /* choose_route() decides where a command for a group runs. group is NULL if the command spans
@@ -175,8 +170,8 @@ static enum route_choice choose_route(struct submit_queue *queue, const struct c
     /* The depth is read last, because the lease says nothing about keys that a split has taken. */
     bool is_independent_read =
         reads && !call->met_hazard && call->session->waiting == SESSION_CLEAR;
-    bool may_read_here = is_independent_read &&
-                         (reads_lease(group, now_ms) || stale_read(queue, call, group, now_ms));
+    bool may_read_here =
+        is_independent_read && (reads_lease(group, now_ms) || stale_read(call, group, now_ms));
 
     if (may_read_here &&
         __atomic_load_n(&group->depth, __ATOMIC_ACQUIRE) == queue_depth_of(queue, group->index)) {
@@ -184,6 +179,9 @@ static enum route_choice choose_route(struct submit_queue *queue, const struct c
         else if (!member_leads(group)) read_report_enable(c, call->now_ms);
         return ROUTE_NOW;
     }
+    if (command_runs_script(call->command) && stale_read(call, group, now_ms) &&
+        !member_leads(group))
+        return ROUTE_FOLLOWER;
     if (!exec && redirect_client(queue, call, group, why, capacity)) return ROUTE_REFUSED;
     return ROUTE_ON;
 }
@@ -288,6 +286,9 @@ static enum execute_action replicated_propose(struct submit_queue *queue, struct
     if (choice == ROUTE_SCATTER && call_is_exec(call))
         return divide_propose(queue, call, strict, ret);
     if (choice == ROUTE_SCATTER) return scatter_propose(queue, call, strict, ret);
+    if (choice == ROUTE_FOLLOWER) return script_propose(queue, call, group, true, ret);
+    if (key == NULL && script_is_keyless(queue, call))
+        return script_propose(queue, call, group, script_may_move(queue, call), ret);
     return submit_call(queue, call, key, group, ret);
 }
 
@@ -295,6 +296,7 @@ static struct request *replicated_part_done(struct submit_queue *queue, struct r
 {
     if (part->origin == REQUEST_OF_SCATTER) return scatter_done(queue, part);
     if (part->origin == REQUEST_OF_EXEC) return divide_done(queue, part);
+    if (part->origin == REQUEST_OF_SCRIPT) return script_done(queue, part);
     ASSERT(part->origin == REQUEST_OF_UPLOAD && part->owner != NULL);
     upload_done(queue, part);
     return NULL;

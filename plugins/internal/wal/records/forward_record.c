@@ -135,6 +135,15 @@ void record_wait_id(struct record_buffer *b, uint64_t wait_id)
     add_marked(b, RECORD_WAIT_ID, wait_id);
 }
 
+void record_attempt(struct record_buffer *b, const struct script_history *history)
+{
+    add_fixed(b, RECORD_ATTEMPT, 1);
+    add_fixed(b, history->seed, 8);
+    add_fixed(b, history->time_us, 8);
+    add_fixed(b, history->n_commands, 4);
+    add_fixed(b, history->n_lines, 4);
+}
+
 void record_number(struct record_buffer *b, const struct record_number *n)
 {
     if (n->session_id != b->session_id || n->number <= b->number) {
@@ -244,7 +253,21 @@ static bool take_number(struct record_reader *r)
     return true;
 }
 
-/* take_prefixes() parses the prefixes that precede a record: SESSION, NUMBER, and
+/* take_attempt() returns false if an ATTEMPT prefix is malformed, or ends the payload. */
+static bool take_attempt(struct record_reader *r, struct script_history *ret)
+{
+    struct unpack u = unpack_of(slice_of(r->at + 1, (size_t)(r->end - r->at - 1)));
+
+    ret->seed = unpack_u64(&u);
+    ret->time_us = unpack_u64(&u);
+    ret->n_commands = unpack_u32(&u);
+    ret->n_lines = unpack_u32(&u);
+    if (u.bad || unpack_left(&u) == 0) return false;
+    r->at = u.at;
+    return ret->seed != 0;
+}
+
+/* take_prefixes() parses the prefixes that precede a record: SESSION, NUMBER, ATTEMPT, and
  * PERMISSIONS or WAIT_ID. */
 static int take_prefixes(struct record_reader *r, struct record *ret, struct error *error)
 {
@@ -252,6 +275,8 @@ static int take_prefixes(struct record_reader *r, struct record *ret, struct err
         if (!take_number(r)) return corrupt(r, "invalid sequence number prefix", error);
         ret->numbered = r->numbered;
     }
+    if (*r->at == RECORD_ATTEMPT && !take_attempt(r, &ret->history))
+        return corrupt(r, "invalid prefix of a script's attempt", error);
     if (*r->at == RECORD_PERMISSIONS) {
         r->at++;
         bool has_permissions = take_slice(r, &ret->permissions) && ret->permissions.len > 0;

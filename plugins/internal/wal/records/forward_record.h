@@ -7,6 +7,7 @@
  *   CHUNK        varint bytes | bytes
  *   UPLOAD       varint id
  *   WAIT_ID      varint id
+ *   ATTEMPT      u64 seed | u64 time | u32 commands | u32 lines
  *   PERMISSIONS  varint bytes | text
  *   SESSION      u64 id | varint acknowledged
  *   NUMBER       varint 2 x (number - previous number in this SESSION, or 0) + (1 for RESP3)
@@ -19,6 +20,7 @@
  * - CHUNK carries part of a large value ahead of its command (plugins/internal/wal/state/stage.h).
  *   UPLOAD attaches these values to the next record.
  * - WAIT_ID identifies the next record, which is a command that may block (blocking.h).
+ * - ATTEMPT makes the next record an attempt of a script, with this struct script_history.
  * - PERMISSIONS holds the ACL rules for the scripts that the next record runs.
  * - SESSION names the forwarding session of the NUMBER records that follow.
  * - NUMBER is the sequence number of the next record. That record's reply is kept until the
@@ -32,6 +34,7 @@
 
 #include "core/base/bytes.h"
 #include "core/base/error.h"
+#include "plugins/internal/common/script_scope.h"
 
 #define RECORD_BY_VERSION 0x80u
 #define RECORD_ARGS_MAX (1u << 24) /* Upper limit of the setting server.args_max. */
@@ -43,6 +46,7 @@ enum record_kind { RECORD_COMMAND = 1, RECORD_EXEC = 4, RECORD_CHUNK = 16, RECOR
 #define RECORD_PERMISSIONS 26
 #define RECORD_SESSION 27
 #define RECORD_NUMBER 28
+#define RECORD_ATTEMPT 29
 
 /* This struct identifies a command by its sequence number in a forwarding session, which carries
  * the commands that one node sends to one Raft group. */
@@ -80,7 +84,9 @@ void record_chunk(struct record_buffer *b, struct loom_slice chunk);
 void record_upload(struct record_buffer *b, uint64_t upload);
 void record_wait_id(struct record_buffer *b, uint64_t wait_id);
 void record_permissions(struct record_buffer *b, struct loom_slice text);
-/* record_number() must precede record_wait_id() and record_permissions(). */
+/* record_attempt() must precede record_permissions(). */
+void record_attempt(struct record_buffer *b, const struct script_history *history);
+/* record_number() must precede the other prefixes. */
 void record_number(struct record_buffer *b, const struct record_number *n);
 
 /* ---- reading ------------------------------------------------------------------------------ */
@@ -93,6 +99,7 @@ struct record {
     uint64_t wait_id;              /* For COMMAND: the value of the WAIT_ID prefix, or 0. */
     struct loom_slice permissions; /* For COMMAND and EXEC: the PERMISSIONS prefix, or empty. */
     struct record_number numbered; /* For COMMAND, EXEC and CHUNK: the NUMBER prefix, or zeros. */
+    struct script_history history; /* For COMMAND and EXEC: the ATTEMPT prefix, or zeros. */
     uint32_t argc;                 /* For COMMAND: the number of arguments. */
     /* The reader owns this array. It is valid until the next read. */
     const struct loom_slice *argv;

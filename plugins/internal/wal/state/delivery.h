@@ -36,6 +36,7 @@ struct submit_queue {
     uint64_t n_in_flight, bytes_in_flight;
     /* Total number of reads served under the lease, without a ReadIndex round. */
     uint64_t n_reads_lease;
+    uint64_t n_scripts; /* It makes the seeds of scripts differ (script_route.c). */
     pthread_mutex_t inbox_lock;
     bool open; /* True while the I/O thread runs and may be woken. Protected by inbox_lock. */
     struct request_list inbox; /* Requests that other threads have finished. */

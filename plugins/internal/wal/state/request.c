@@ -92,6 +92,7 @@ void request_encode(const struct request *request, uint64_t acknowledged, struct
     if (numbered)
         record_number(to, &(struct record_number){request->session_id, acknowledged,
                                                   request->number, request->proto == 3});
+    if (request->is_attempt) record_attempt(to, &request->script.history);
     if (request->permissions != NULL) record_permissions(to, request->permissions->text);
     else if (request->client_wait_id != 0) record_wait_id(to, request->client_wait_id);
     if (request->chunk_bytes != 0) record_chunk(to, request_chunk(request));

@@ -11,6 +11,7 @@
 #define PLUGINS_INTERNAL_WAL_STATE_REQUEST_H
 
 #include "core/command/pending_reply.h"
+#include "plugins/internal/common/script_scope.h"
 
 struct record_buffer;
 struct staged;
@@ -40,8 +41,18 @@ enum request_origin {
     REQUEST_OF_PEER, /* Another node forwarded the request (forward_in.c). */
     /* The request is one part of a command that spans several groups (scatter.c). */
     REQUEST_OF_SCATTER,
-    REQUEST_OF_EXEC,  /* The request is one group's part of a transaction (divide.c). */
-    REQUEST_OF_UPLOAD /* The request is a chunk of a large value (upload.c). */
+    REQUEST_OF_EXEC,   /* The request is one group's part of a transaction (divide.c). */
+    REQUEST_OF_UPLOAD, /* The request is a chunk of a large value (upload.c). */
+    /* The request is a client's script that may have to be sent again (script_route.c). */
+    REQUEST_OF_SCRIPT
+};
+
+/* This is the state of a request that is an attempt of a script. Only the history is forwarded. */
+struct request_script {
+    struct script_history history;
+    uint8_t n_moves;
+    bool is_exclusive;  /* True if no other command of the client can be in flight. */
+    bool may_read_here; /* True if a follower may run the next attempt on its own copy. */
 };
 
 struct request {
@@ -59,8 +70,12 @@ struct request {
      * unrestricted. */
     struct permissions *permissions;
     struct blob **blobs; /* References to the blobs of large arguments, or NULL. */
-    struct store_key key;
-    bool hashed; /* True if `key` is set, which is the case for a command with one key. */
+    union {
+        struct store_key key;
+        struct request_script script;
+    };
+    bool hashed;     /* True if `key` is set, which is the case for a command with one key. */
+    bool is_attempt; /* True if `script` is set. */
     /* True for a write. False for a read that is queued only to preserve the order. */
     bool logged;
     /* In a cluster: true if the stored reply is from an execution on this node that was abandoned.
@@ -158,6 +173,14 @@ struct request *request_new_chunk(struct submit_queue *queue, struct loom_slice 
 /* request_set_transaction() turns the request into an EXEC and passes ownership of the transaction
  * to it. */
 void request_set_transaction(struct request *request, struct transaction *transaction);
+/* request_set_history() makes a forwarded request an attempt if its record says so. */
+static inline void request_set_history(struct request *request,
+                                       const struct script_history *history)
+{
+    if (history->seed == 0 || request->hashed) return;
+    request->is_attempt = true;
+    request->script.history = *history;
+}
 /* request_is_numbered() returns true if the request's sequence number is written to the log and its
  * reply is kept (replies.h). */
 static inline bool request_is_numbered(const struct request *request)

@@ -6,6 +6,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem_limit.h"
+#include "core/base/pack.h"
 #include "core/command/execute.h"
 #include "core/command/transaction.h"
 #include "core/store/observer.h"
@@ -119,6 +120,64 @@ static void execute_chunk(struct stage *stage, struct loom_slice chunk, struct c
     if (stage_succeeded(call, rc)) reply_ok(call->reply);
 }
 
+/* ---- attempts of scripts --------------------------------------------------------------------- */
+
+/* No RESP value begins with this byte, so a script cannot forge a marker:
+ *
+ *   MARKER | u8 need | u16 slot | u64 time | u32 commands | u32 lines */
+#define MARKER '@'
+#define MARKER_BYTES 20u
+
+static void write_marker(struct reply *reply, const struct script_scope *scope)
+{
+    char at[MARKER_BYTES];
+    struct pack p = pack_into(at, sizeof at);
+
+    pack_u8(&p, MARKER);
+    pack_u8(&p, (uint8_t)scope->need);
+    pack_u16(&p, scope->slot);
+    pack_u64(&p, scope->history.time_us);
+    pack_u32(&p, scope->history.n_commands);
+    pack_u32(&p, scope->history.n_lines);
+    reply_begin(reply, reply->proto, 0);
+    reply_raw(reply, at, sizeof at);
+}
+
+bool request_read_marker(struct request *request, struct script_scope *ret)
+{
+    const struct reply reply = request_peek_reply(request);
+
+    if (reply.failed || reply.bytes - reply.start != MARKER_BYTES ||
+        reply.at[reply.start] != MARKER)
+        return false;
+    struct unpack u = unpack_of(slice_of(reply.at + reply.start + 1, MARKER_BYTES - 1));
+
+    ret->need = (enum script_need)unpack_u8(&u);
+    ret->slot = unpack_u16(&u) % HASH_SLOTS;
+    ret->history.seed = request->script.history.seed;
+    ret->history.time_us = unpack_u64(&u);
+    ret->history.n_commands = unpack_u32(&u);
+    ret->history.n_lines = unpack_u32(&u);
+    return true;
+}
+
+static void execute_unhashed(struct request *request, struct call *call)
+{
+    if (request->transaction != NULL) transaction_execute(call, request->transaction);
+    else execute_detached(call->executor, call, NULL);
+}
+
+static __attribute__((noinline)) void execute_attempt(struct request *request, struct call *call)
+{
+    struct script_scope own = {0}, *given = script_scope;
+
+    if (given == NULL) script_scope = &own;
+    script_scope->history = request->script.history;
+    execute_unhashed(request, call);
+    if (script_scope->need != SCRIPT_NEEDS_NOTHING) write_marker(call->reply, script_scope);
+    script_scope = given;
+}
+
 /* ---- measuring the duration ------------------------------------------------------------------ */
 
 /* The execute timer measures the duration of commands that a group's worker executes.
@@ -176,9 +235,10 @@ static void execute_command(struct replica *r, struct request *request, struct c
     bool was_refusable = mem_set_refusable(true);
 
     if (db >= 0) reply_error(call->reply, REQUEST_MISMATCHED, db, db);
-    else if (request->transaction != NULL) transaction_execute(call, request->transaction);
     else if (key != NULL && dedup_is_command(request->command)) execute_once(r, call, key);
-    else execute_detached(call->executor, call, key);
+    else if (key != NULL) execute_detached(call->executor, call, key);
+    else if (request->is_attempt) execute_attempt(request, call);
+    else execute_unhashed(request, call);
     mem_set_refusable(was_refusable);
     request->took_ns = execute_timer_ns(call->executor, request->command, start_ns);
 }

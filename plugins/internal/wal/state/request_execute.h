@@ -1,6 +1,7 @@
 /* These functions execute a request in the same way as an in-memory node executes a command.
  *
- * Thread: the group's worker (write/worker.h), without the group's lock. */
+ * Thread: the group's worker (write/worker.h), without the group's lock. In cache mode and for a
+ * script on a follower, it is any I/O thread. */
 #ifndef PLUGINS_INTERNAL_WAL_STATE_REQUEST_EXECUTE_H
 #define PLUGINS_INTERNAL_WAL_STATE_REQUEST_EXECUTE_H
 
@@ -10,6 +11,11 @@
  * effects are recorded. upload holds the request's large values, or is NULL if they are missing. */
 void request_execute(struct submit_queue *queue, struct request *request, struct staged *upload,
                      uint64_t now_ms);
+
+/* An attempt of a script runs in the thread's script_scope, or in a new one if that is NULL. If it
+ * is stopped in the wrong place, its reply is a marker. request_read_marker() returns false for any
+ * other reply, and otherwise sets the need, the slot and the history in *ret. */
+bool request_read_marker(struct request *request, struct script_scope *ret);
 
 /* request_hazard() returns the newest unresolved batch of the log on which the reply of a read may
  * depend, or 0 if there is none. */

@@ -85,7 +85,7 @@ struct sequencer {
     const struct snapshot_section_ops *section;
     /* term() returns the current term of group->raft. The caller holds the group's lock. */
     uint64_t (*term)(const struct raft *raft);
-    /* part_done() takes a finished request whose origin is a scatter or an upload. It returns the
+    /* part_done() takes a finished request whose origin is not a client or a peer. It returns the
      * client's request if that is now finished too, and otherwise NULL. */
     struct request *(*part_done)(struct submit_queue *queue, struct request *part);
     /* reroute() submits the stale and held requests of each closed group that has none out. */
