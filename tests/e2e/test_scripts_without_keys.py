@@ -90,6 +90,16 @@ def check_refusals(wire):
     assert transaction(wire, ("DBSIZE",)) == [200] and wire.ask("FLUSHDB") == "OK"
 
 
+def check_patterns_with_tags(wire):
+    for tag in "a", "b", "c", "d":
+        fill(wire, [f"app:{{{tag}}}:{i}" for i in range(50)])
+        assert len(wire.ask("EVAL", CALL, 1, tag, "KEYS", f"app:{{{tag}}}:*")) == 50
+        assert wire.ask("EVAL", FLUSH_GROUP.replace("wp:posts", f"app:{{{tag}}}"), 0) == 50
+    assert is_error(wire.ask("EVAL", CALL, 1, "a", "KEYS", "{b}*"), "non local key")
+    for pattern in "*{a}", "?{a}", "{a*}", "{[ab]}", "\\{a}", "{}{a}", "{a":
+        assert is_error(wire.ask("EVAL", CALL, 1, "a", "SCAN", 0, "MATCH", "{a}*", "MATCH", pattern), REMEDY), pattern
+
+
 def check_select(node):
     """The database of each command counts, and not the database in which the script began."""
     sharded, unsharded = node.wire(), connect(node, ("SELECT", 1))
@@ -169,6 +179,7 @@ def check_sharded(cluster):
     node, tag = cluster.nodes[1], uuid.uuid4().hex
     wire = connect(node, ("FLUSHALL",), ("FUNCTION", "LOAD", "REPLACE", LIBRARY))
     check_refusals(wire)
+    check_patterns_with_tags(wire)
     check_select(node)
     check_runs_once(cluster, node, tag)
     check_first_key(node)

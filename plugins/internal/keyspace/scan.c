@@ -144,12 +144,14 @@ static bool has_whole_db(const struct call *call)
 }
 
 /* cursor_of() encodes the cursor for the client. It returns 0 when the scan is complete. The scan
- * of an unsharded database is complete at the end of its Raft group. */
+ * of a script or of an unsharded database is complete at the end of its Raft group. */
 static uint64_t cursor_of(const struct call *call, const struct scan *scan)
 {
     uint64_t position = (uint64_t)(scan->partition * positions_per_partition(call)) << CURSOR_BITS;
 
-    if (scan->partition >= (has_whole_db(call) ? call_end(call) : store_n_partitions(call->store)))
+    if (scan->partition >= (call->is_from_script || has_whole_db(call)
+                                ? call_end(call)
+                                : store_n_partitions(call->store)))
         return 0;
     if (call->n_partitions == 0 || scan->cursor == 0) return position | scan->cursor;
     return position | mark_of(call) | scan->cursor / INDEX_STEP;

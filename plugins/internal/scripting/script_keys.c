@@ -2,6 +2,7 @@
  * whole store, of one group, or of the groups that a node in cache mode owns. A command that would
  * see only a part of a database fails, except that a cluster client asks each node for its part. */
 #include <stdio.h>
+#include <string.h>
 
 #include "core/store/logged.h"
 #include "plugins/internal/scripting/script.h"
@@ -94,14 +95,41 @@ static const char *partial_error(struct script_run *run, const struct call *call
     return run->refusal;
 }
 
+/* pattern_of() returns the pattern of KEYS or SCAN, or an empty slice. */
+static struct loom_slice pattern_of(const struct call *call)
+{
+    struct loom_slice pattern = {0};
+
+    if (strcmp(call->command->name, "keys") == 0) return call->argv[1];
+    if (strcmp(call->command->name, "scan") != 0) return pattern;
+    for (uint32_t i = 2; i + 1 < call->argc; i += 2)
+        if (slice_is(call->argv[i], "match")) pattern = call->argv[i + 1];
+    return pattern;
+}
+
+/* has_literal_tag() returns true if all keys that match a pattern have the pattern's hash tag. */
+static bool has_literal_tag(struct loom_slice pattern)
+{
+    size_t open = SIZE_MAX;
+
+    for (size_t i = 0; i < pattern.len && memchr("*?[\\", pattern.data[i], 4) == NULL; i++) {
+        if (pattern.data[i] == '{' && open == SIZE_MAX) open = i;
+        else if (pattern.data[i] == '}' && open != SIZE_MAX) return i > open + 1;
+    }
+    return false;
+}
+
 static const char *check_whole_db(struct script_run *run, const struct call *call)
 {
     uint8_t db = call->session->db;
     enum command_shape shape = call->command->shape;
+    struct loom_slice pattern = pattern_of(call);
 
     if (shape != SHAPE_ALL_DBS && shape != SHAPE_TWO_DBS &&
         (store_unsharded(call->store) >> db & 1))
         return use_slot(run, call, STORE_UNSHARDED_SLOT(db)) ? NULL : non_local_error();
+    if (!script_covers_node() && has_literal_tag(pattern))
+        return use_slot(run, call, store_slot(call->store, pattern, db)) ? NULL : non_local_error();
     note_slot(run, HASH_SLOTS);
     if (covers_all(call)) return NULL;
     if (shape == SHAPE_TWO_DBS)
