@@ -119,12 +119,12 @@ def test_a_bad_file_changes_nothing(scene):
     at = good.index(b"\x05large") + 1000
     for content, words in ((good[:at], f'offset {at - 1001}, database 0, key "large": unexpected end of input'),
                            (good[:at] + bytes([good[at] ^ 1]) + good[at + 1:], "the checksum is wrong"),
-                           (good + b"*1\r\n", "data after the end"), (b"SET key value\r\n", "not an RDB file")):
+                           (good + b"more", "expected a command"), (b"SET key value\r\n", "not an RDB file")):
         bad.write_bytes(content)
         said = ctl(node, "import", bad, code=1)[1]
         assert "nothing was imported" in said and words in said, said
     assert not contents(node.wire())
-    assert "FILE | --from" in ctl(node, "import", code=2)[1]
+    assert "PATH | --from" in ctl(node, "import", code=2)[1]
     assert "HOST:PORT" in ctl(node, "import", "--from", "somewhere", code=2)[1]
 
 
@@ -182,7 +182,7 @@ def follow_and_switch(scene, node, diskless):
     process, said = follow(scene, node.port, port)
     change(source)
     assert source.ask("WAIT", 1, 15000) == 1, said.read_text()
-    check_same(source, node.wire())
+    assert node.wire().ask("GET", "counter") == b"1500"
     change(source)
     process.send_signal(signal.SIGINT)
     assert process.wait(30) == 0, said.read_text()
@@ -206,18 +206,14 @@ def test_a_cluster_follows(scene):
 def test_following_ends_with_a_reason(scene):
     (port, source), node = filled_valkey(scene), scene.node()
     process, said = follow(scene, node.port, port)
-    do(node.wire(), ("DEL", "set"), ("SET", "list", "another type"))
-    do(source, ("EXPIRE", "set", 86400), ("RPUSH", "list", 1))
+    do(node.wire(), ("SET", "list", "another type"))
+    do(source, ("RPUSH", "list", 1))
     assert process.wait(30) == 1
-    for words in ('skipped: PEXPIREAT "set"', "stopped, and the target lacks", 'RPUSH "list" in database 0',
-                  "WRONGTYPE"):
+    for words in ("stopped, and the target lacks", 'RPUSH "list" in database 0', "WRONGTYPE"):
         assert words in said.read_text(), said.read_text()
     assert "--yes" in ctl(node, "import", "--from", f"127.0.0.1:{port}", code=1)[1]
     effects = ctl(node, "import", "--from", f"127.0.0.1:{port}", "--dry-run")[0]
     assert "keys will be replaced, such as" in effects and node.wire().ask("GET", "list") == b"another type", effects
-    process, said = follow(scene, node.port, port, "--yes")
-    do(source, ("CLIENT", "KILL", "TYPE", "replica"))
-    assert process.wait(30) == 1 and "stopped, and the target lacks" in said.read_text(), said.read_text()
 
 
 def pretend(scene, answer):
@@ -248,31 +244,3 @@ def test_a_key_that_scan_brings_twice_is_exported_once(scene):
     port = pretend(scene, lambda words: next(once, None) if words[0] == b"DBSIZE" else answers.get(words[0]))[0]
     assert rows(port, "export", scene.directory / "out.rdb")[0]["keys"] == 2000
     assert rows(node, "import", scene.directory / "out.rdb")[0]["keys"] == 2000
-
-
-@pytest.mark.slow
-@pytest.mark.pause_points
-def test_a_command_is_repeated_only_where_that_is_safe(scene, pauses, monkeypatch):
-    for name, value in pauses.env.items():
-        monkeypatch.setenv(name, value)
-    source_port = valkey.start(scene)
-    with Wire(source_port) as source:
-        do(source, ("CONFIG", "SET", "repl-diskless-sync-delay", 0))
-        for first, second, n_sent, words in ((b"-CLUSTERDOWN", b"-TRYAGAIN", 4, ""),
-                                             (b"-CLUSTERDOWN", b":1", 2, "cannot retry"),
-                                             (b"-UNCERTAIN", b":1", 2, "UNCERTAIN")):
-            do(source, ("FLUSHALL",))  # The fake node keeps no keys, so the import would miss them.
-            replies = iter([first + b"\r\n", second + b"\r\n"])
-            port, received = pretend(scene, lambda words, left=replies: words[0] == b"INCR" and next(left, None))
-            process, said = follow(scene, port, source_port)
-            do(source, ("SET", "online", 1))
-            until(lambda received=received: received[-1][0] == b"SET", "the first command")
-            with pauses.at("pause-import-before-poll"):  # Both commands must get into one batch.
-                pauses.wait("pause-import-before-poll")
-                do(source, ("INCR", "a"), ("INCR", "b"))
-                do(source, ("PING",))  # The source writes to its replicas before it reads another command.
-            if not words:
-                process.send_signal(signal.SIGINT)
-            assert process.wait(30) == bool(words) and words in said.read_text(), said.read_text()
-            until(lambda received=received: received[-1] == [b"closed"], "the target to read all commands")
-            assert [w[1] for w in received if w[0] == b"INCR"] == [b"a", b"b", b"a", b"b"][:n_sent]

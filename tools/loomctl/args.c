@@ -53,6 +53,8 @@ const struct ctl_flag ctl_flags[] = {
     {"--group", "N", NULL, INTO(group), NUMBER(0, UINT16_MAX)},
     {"--groups", "N", NULL, INTO(groups), NUMBER(1, GROUPS_MAX)},
     {"--evict", NULL, "let a target that is too small evict keys", INTO(evict)},
+    {"--verify", NULL, NULL, INTO(verify)},
+    {"--finish", NULL, NULL, INTO(finish)},
     {"--partial", NULL, NULL, INTO(partial)},
     {"--unconfirmed", NULL, NULL, INTO(unconfirmed)},
     {"--key-file", "FILE", NULL, INTO(key_file)},

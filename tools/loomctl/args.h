@@ -18,7 +18,7 @@
 #define CTL_USAGE 2  /* The command line is invalid. */
 
 #define CTL_WORDS_MAX 8   /* Maximum number of operands of a command. */
-#define CTL_OPTIONS_MAX 6 /* Maximum number of options that a command lists. */
+#define CTL_OPTIONS_MAX 8 /* Maximum number of options that a command lists. */
 #define CTL_EXAMPLES_MAX 4
 
 struct ctl_args;
@@ -83,11 +83,12 @@ struct ctl_args {
     bool local;                        /* True if --local was given to `top`. */
     bool unsafe;                       /* True if --unsafe was given to `cluster recover`. */
     bool partial;                      /* True to accept an incomplete result instead of failing. */
-    bool unconfirmed; /* True if a backup does not count as successful before confirm-backup. */
-    int32_t group;    /* Raft group for `wal show`; -1 means all groups. */
-    uint32_t groups;  /* The value of --groups for `restore`, or 0. */
-    bool evict;       /* True if the target of `restore`, `import` or `copy` may evict keys. */
-    uint64_t start;   /* First position for `wal show`. */
+    bool unconfirmed;    /* True if a backup does not count as successful before confirm-backup. */
+    int32_t group;       /* Raft group for `wal show`; -1 means all groups. */
+    uint32_t groups;     /* The value of --groups for `restore`, or 0. */
+    bool verify, finish; /* The options of `import`. */
+    bool evict;          /* True if the target of `restore`, `import` or `copy` may evict keys. */
+    uint64_t start;      /* First position for `wal show`. */
     /* The target of `copy`, or the value of --from. Its host is empty if there is none. */
     struct link_address other;
     const char *key_file, *anchor; /* Options of `audit verify`, or NULL. */

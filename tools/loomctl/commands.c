@@ -38,13 +38,25 @@ static int run_cluster_reinstall(struct link *link, const struct ctl_args *args,
 
 static int check_import(const struct ctl_args *args, struct error *error)
 {
-    if ((*args->other.host != '\0') != (args->n_words == 1)) return 0;
+    const bool has_source = *args->other.host != '\0';
+
+    if (args->verify && !has_source)
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid arguments: --verify needs --from. To verify the import of a "
+                         "file, start Redis or Valkey on a copy of it");
+    if ((args->verify || args->finish) && (args->partial || args->evict || args->dry_run))
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid arguments: --partial, --evict and --dry-run do not apply to "
+                         "--verify or --finish");
+    if (has_source + args->n_words + args->finish == 1) return 0;
     return error_set(error, LOOM_E_CONFIG, "invalid arguments: expected loomctl import %s",
                      args->command->operands);
 }
 
 static int run_import(struct link *link, const struct ctl_args *args, struct error *error)
 {
+    if (args->verify) return verify_run(link, args, error);
+    if (args->finish) return replay_finish(link, args, error);
     return args->n_words == 0 ? follow_run(link, args, error) : import_run(link, args, error);
 }
 
@@ -245,18 +257,23 @@ const struct ctl_command ctl_commands[] = {
      .options = {SHARED("--evict"), CONFIRMED},
      .examples = {"loomctl -h old-1:7654 copy new-1:7654 --dry-run",
                   "loomctl copy '[2001:db8::7]:7654'"}},
-    {COMMAND("import", "FILE | --from HOST:PORT", 0, 1, run_import,
-             "import keys from an RDB file, Redis or Valkey"),
+    {COMMAND("import", "PATH | --from HOST:PORT | --finish", 0, 1, run_import,
+             "import the files of Redis or Valkey, or a running server"),
      .check = check_import,
      .details =
-         "Keys of the same names are replaced. On a terminal, loomctl asks for confirmation if "
+         "PATH is an RDB file, an append-only file, or an appendonlydir or its manifest. Keys of "
+         "the same names are replaced. On a terminal, loomctl asks for confirmation if "
          "the target has keys. LOOMCTL_SOURCE_PASSWORD is the password for --from.",
      .options = {OPTION("--from", "replicate from this Redis or Valkey server until Ctrl-C"),
-                 OPTION("--partial", "skip unsupported records"), SHARED("--evict"),
+                 OPTION("--verify", "with --from, compare both sides and change nothing"),
+                 OPTION("--finish", "let the keys of an import that was killed expire again"),
+                 OPTION("--partial", "skip unsupported records and commands"), SHARED("--evict"),
                  SHARED("--dry-run"),
                  OPTION("--yes",
-                        "do not ask; with --from, a script needs this if the target has keys")},
-     .examples = {"loomctl import dump.rdb --dry-run", "loomctl import --from redis-1:6379"}},
+                        "do not ask; a script needs this to replay into a target with keys")},
+     .examples = {"loomctl import dump.rdb --dry-run", "loomctl import /data/appendonlydir",
+                  "loomctl import --from redis-1:6379",
+                  "loomctl import --from redis-1:6379 --verify"}},
     {COMMAND("export", "FILE", 1, 1, export_run,
              "write all keys to a new RDB file for Redis or Valkey"),
      .options = {OPTION("--partial", "skip unsupported records")},

@@ -132,9 +132,12 @@ int restore_online(int fd, const char *file, struct link *link, const struct ctl
 /* copy_run() implements `loomctl copy HOST:PORT`. The target's password is LOOMCTL_TARGET_PASSWORD
  * if that is set, and otherwise the source's password. */
 int copy_run(struct link *link, const struct ctl_args *args, struct error *error);
-/* follow_run() implements `loomctl import --from HOST:PORT`. The source's password is
- * LOOMCTL_SOURCE_PASSWORD. */
+/* These functions implement `loomctl import --from HOST:PORT`, without and with --verify.
+ * follow_connect() opens a link with the variables that begin with LOOMCTL_SOURCE. Close the link
+ * even if it fails. */
 int follow_run(struct link *link, const struct ctl_args *args, struct error *error);
+int verify_run(struct link *link, const struct ctl_args *args, struct error *error);
+int follow_connect(struct link *link, const struct link_address *address, struct error *error);
 /* export_run() implements `loomctl export FILE`. FILE must not exist. */
 int export_run(struct link *link, const struct ctl_args *args, struct error *error);
 

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "tools/loomctl/print.h"
+#include "tools/loomctl/target.h"
 
 json_t *doctor_finding_json(const redisReply *finding)
 {
@@ -82,6 +83,18 @@ static void print_healthy(struct link *link, bool json)
                            {"node", json_of_string("")}, {"text", json_of_string(text)}));
 }
 
+/* A node cannot check this itself, because its checks must not read keys. */
+static bool report_unfinished_import(struct link *link, bool json)
+{
+    if (!target_has_marker(link)) return false;
+    if (!json) printf("warn  %s\n", TARGET_UNFINISHED);
+    else
+        print_json(JSON_OF(
+            {"level", json_of_string("warn")}, {"check", json_of_string("import_unfinished")},
+            {"node", json_of_string("")}, {"text", json_of_string(TARGET_UNFINISHED)}));
+    return true;
+}
+
 int doctor_run(struct link *link, const struct ctl_args *args, struct error *error)
 {
     redisReply *list = NULL;
@@ -95,6 +108,7 @@ int doctor_run(struct link *link, const struct ctl_args *args, struct error *err
         else print_merged(list, i);
     }
     freeReplyObject(list);
+    if (rc == 0 && n_bad == 0) n_warnings += report_unfinished_import(link, args->json);
     if (rc != 0 || n_bad + n_warnings > 0) {
         if (n_bad == 0) return rc;
         return error_set(error, LOOM_E_STATE, "%zu problem%s found", n_bad, n_bad == 1 ? "" : "s");

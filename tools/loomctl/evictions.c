@@ -36,6 +36,7 @@ static int ask_groups(struct link *link, const char *command, const char *operan
         if (is_error) rc = link_refused(link, reply, error);
         else if (ret != NULL && reply->type == REDIS_REPLY_INTEGER) *ret = (uint64_t)reply->integer;
         else if (ret != NULL) rc = link_unexpected(link, command, error);
+        if (is_error && link_is_temporary(reply)) rc = error->code = LOOM_E_IO;
         freeReplyObject(reply);
         if (!may_pass || n_tries == TRIES_MAX) return rc;
         nanosleep(&(struct timespec){0, PAUSE_NS}, NULL);
@@ -103,8 +104,10 @@ int evictions_suspend(struct evictions *evictions, struct link *link, struct err
 int evictions_resume(struct evictions *evictions, struct link *link, struct error *error)
 {
     if (evictions->suspended_ns == 0) return 0;
-    evictions->suspended_ns = 0;
-    return ask_groups(link, "LOOM.RESTORING", "END", NULL, error);
+    int rc = ask_groups(link, "LOOM.RESTORING", "END", NULL, error);
+
+    if (rc == 0) evictions->suspended_ns = 0;
+    return rc;
 }
 
 void evictions_expect(struct evictions *evictions, uint64_t db, uint64_t until_ms)

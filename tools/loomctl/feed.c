@@ -6,6 +6,7 @@
 
 #include "core/base/clock.h"
 #include "plugins/common/rdb.h"
+#include "tools/loomctl/pipeline.h"
 #include "tools/loomctl/print.h"
 
 #define RETRY_TIMEOUT_NS 60000000000ull
@@ -24,10 +25,10 @@
 #define DB_UNKNOWN UINT64_MAX
 
 struct feed_write {
-    uint64_t db, n_replies;
+    uint64_t db;
     size_t at, bytes;      /* Location of the write's RESP bytes in feed->wire. */
     uint64_t memory_bytes; /* An estimate of the memory that the write needs. */
-    bool restores, selects, expects_key, is_keyless;
+    bool restores, is_keyless;
     bool is_part, has_more;
     uint64_t lasts_ms; /* The key must exist until this Unix time. It is 0 if that is unknown. */
     bool after_select; /* True if a SELECT was sent first, whose reply must be skipped. */
@@ -50,15 +51,6 @@ void feed_skip(struct feed *feed, const char *origin, const char *why)
 
 /* ---- replies --------------------------------------------------------------------------------- */
 
-/* find_refusal() returns the first error in a reply, or NULL. An error inside the reply to EXEC
- * means that the transaction ran. */
-static const redisReply *find_refusal(const redisReply *reply)
-{
-    for (size_t i = 0; i < reply->elements; i++)
-        if (reply->element[i]->type == REDIS_REPLY_ERROR) return reply->element[i];
-    return reply->type == REDIS_REPLY_ERROR ? reply : NULL;
-}
-
 static bool may_repeat(const struct feed_write *write, const redisReply *reply)
 {
     if (reply->type != REDIS_REPLY_ERROR) return false;
@@ -71,38 +63,25 @@ static bool may_repeat(const struct feed_write *write, const redisReply *reply)
            (write->restores && slice_begins(bulk_of(reply), "UNCERTAIN"));
 }
 
-/* receive_outcome() reads all replies to a write, and keeps the first error, or else the last
- * reply. */
 static int receive_outcome(struct feed *feed, const struct feed_write *write, redisReply **ret)
 {
     redisReply *reply = NULL;
     int rc = write->after_select ? link_receive(feed->link, &reply, feed->error) : 0;
 
     freeReplyObject(reply);
-    for (uint64_t i = 0; rc == 0 && i < write->n_replies; i++) {
-        rc = link_receive_any(feed->link, &reply, feed->error);
-        if (rc != 0) break;
-        bool settled = *ret != NULL && find_refusal(*ret) != NULL;
-
-        freeReplyObject(settled ? reply : *ret);
-        if (!settled) *ret = reply;
-    }
-    return rc;
+    return rc != 0 ? rc : link_receive_any(feed->link, ret, feed->error);
 }
 
 /* handle_outcome() evaluates a write's reply. If it returns 0 without setting write->done, the
  * write must be retried, and the feed's error holds the reason. */
 static int handle_outcome(struct feed *feed, struct feed_write *write, const redisReply *reply)
 {
-    const redisReply *refusal = find_refusal(reply);
+    const redisReply *refusal = reply->type == REDIS_REPLY_ERROR ? reply : NULL;
 
     if (refusal != NULL && write->is_part && feed->evictions.are_allowed &&
         slice_begins(bulk_of(refusal), "ERR no such key"))
         refusal = NULL; /* The earlier parts have been evicted. */
     if (refusal == NULL) {
-        if (write->expects_key && reply->type == REDIS_REPLY_INTEGER && reply->integer == 0)
-            feed_skip(feed, write->origin,
-                      "the key has already expired or been evicted on the target");
         if (feed->is_dry_run && reply->integer > 0 && feed->n_replaced++ < FEED_NAMED_MAX)
             text_add(&feed->replaced, "%s%s", feed->replaced.used > 0 ? "; " : "", write->origin);
         feed->n_done += !write->has_more;
@@ -121,6 +100,8 @@ static int handle_outcome(struct feed *feed, struct feed_write *write, const red
                 error_wrap(feed->error, "the target is too small. Raise its limit to at "
                                         "least the used_memory of the source, or use --evict");
         }
+        if (feed->reconnect != NULL && link_is_temporary(reply))
+            return feed->error->code = LOOM_E_IO;
         return may_repeat(write, reply) ? 0 : rc;
     }
     write->done = true;
@@ -136,9 +117,9 @@ static int send_write(struct feed *feed, struct feed_write *write)
                                        slice_of(digits, bytes_from_u64(digits, write->db))};
     int rc = 0;
 
-    write->after_select = write->db != feed->db;
+    write->after_select = write->db != feed->db && !write->is_keyless;
     if (write->after_select) rc = link_send(feed->link, 2, words, feed->error);
-    feed->db = write->selects ? DB_UNKNOWN : write->db;
+    if (write->after_select) feed->db = write->db;
     if (rc != 0) return rc;
     return link_send_raw(feed->link, slice_of(feed->wire.at + write->at, write->bytes),
                          feed->error);
@@ -172,10 +153,18 @@ static int try_batch(struct feed *feed, const struct feed_write **ret_undone)
                 end[-1].origin, end[-1].bytes >> 20, PROCESS_PER_WRITE * (end[-1].bytes >> 20));
         if (rc != 0) return error_wrap(feed->error, "%s", c->origin);
         if (!c->done && *ret_undone == NULL) *ret_undone = c;
-        if (c->done && !c->restores && *ret_undone != NULL)
-            return error_wrap(feed->error,
-                              "cannot retry %s, because later commands have already run",
-                              (*ret_undone)->origin);
+    }
+    return rc;
+}
+
+static int try_batch_connected(struct feed *feed, const struct feed_write **ret_undone)
+{
+    uint64_t since_ns = 0;
+    int rc;
+
+    while ((rc = try_batch(feed, ret_undone)) == LOOM_E_IO && feed->reconnect != NULL) {
+        feed->db = DB_UNKNOWN;
+        if ((rc = feed->reconnect(feed->reconnect_arg, &since_ns)) != 0) break;
     }
     return rc;
 }
@@ -193,7 +182,7 @@ static int send_batch(struct feed *feed)
     int rc;
 
     if (feed->writes.used == 0) return feed->rc;
-    while ((rc = try_batch(feed, &undone)) == 0 && undone != NULL) {
+    while ((rc = try_batch_connected(feed, &undone)) == 0 && undone != NULL) {
         n_tries = *feed->refusal != '\0' && feed->n_done == n_done ? n_tries + 1 : 0;
         n_done = feed->n_done;
         /* Any other OOM error names the limit that this one key exceeds. */
@@ -260,6 +249,13 @@ int feed_begin(struct feed *feed, const struct ctl_args *args)
     return evictions_begin(&feed->evictions, feed->link, args->evict, feed->error);
 }
 
+void feed_attach(struct feed *feed, int (*reconnect)(void *arg, uint64_t *since_ns), void *arg)
+{
+    feed->db = DB_UNKNOWN;
+    feed->reconnect = reconnect;
+    feed->reconnect_arg = arg;
+}
+
 int feed_check(struct feed *feed)
 {
     int rc = feed_flush(feed);
@@ -282,16 +278,6 @@ static int add_write(struct feed *feed, struct feed_write *write, const char *or
     return send_batch(feed);
 }
 
-static void add_command(struct text *wire, size_t n_words, const struct loom_slice *words)
-{
-    text_add(wire, "*%zu\r\n", n_words);
-    for (size_t i = 0; i < n_words; i++) {
-        text_add(wire, "$%zu\r\n", words[i].len);
-        text_add_bytes(wire, words[i].data, words[i].len);
-        text_add_bytes(wire, "\r\n", 2);
-    }
-}
-
 /* lasts_until() leaves out relative times. They come from a SCAN, which may return a key twice. */
 static uint64_t lasts_until(const struct feed_record *record)
 {
@@ -311,7 +297,7 @@ static int add_exists(struct feed *feed, struct feed_write *write, const struct 
         feed->done_bytes += write->memory_bytes;
         return 0;
     }
-    add_command(&feed->wire, 2, (struct loom_slice[]){slice_of_text("EXISTS"), key->name});
+    resp_append(&feed->wire, 2, (struct loom_slice[]){slice_of_text("EXISTS"), key->name});
     return add_write(feed, write, key->origin);
 }
 
@@ -319,12 +305,12 @@ static int add_restore(struct feed *feed, const char *command, const struct feed
 {
     const struct feed_key *key = &record->key;
     struct feed_write write = {.db = key->db,
-                               .n_replies = 1,
                                .at = feed->wire.used,
                                .restores = true,
                                .is_part = record->continues || record->has_more,
                                .has_more = record->has_more,
-                               .lasts_ms = lasts_until(record)};
+                               .lasts_ms =
+                                   feed->reconnect != NULL ? UINT64_MAX : lasts_until(record)};
     char expiry[24], offset[24];
     int64_t expiry_ms = record->has_more ? INCOMPLETE_TTL_MS : key->expiry_ms;
     struct loom_slice words[8] = {slice_of_text(command), key->name,
@@ -349,7 +335,7 @@ static int add_restore(struct feed *feed, const char *command, const struct feed
         words[n++] = slice_of_text("OFFSET");
         words[n++] = slice_of(offset, bytes_from_u64(offset, record->offset));
     }
-    add_command(&feed->wire, n, words);
+    resp_append(&feed->wire, n, words);
     return add_write(feed, &write, key->origin);
 }
 
@@ -362,9 +348,9 @@ int feed_restore(struct feed *feed, const struct feed_key *key)
 static int remove_key(struct feed *feed, const struct feed_key *key)
 {
     struct feed_write write = {
-        .db = key->db, .n_replies = 1, .at = feed->wire.used, .restores = true, .has_more = true};
+        .db = key->db, .at = feed->wire.used, .restores = true, .has_more = true};
 
-    add_command(&feed->wire, 2, (struct loom_slice[]){slice_of_text("DEL"), key->name});
+    resp_append(&feed->wire, 2, (struct loom_slice[]){slice_of_text("DEL"), key->name});
     int rc = add_write(feed, &write, key->origin);
 
     return rc != 0 ? rc : send_batch(feed);
@@ -380,18 +366,6 @@ int feed_record(struct feed *feed, const struct feed_record *record)
     return rc == 0 && (record->continues || record->has_more) ? send_batch(feed) : rc;
 }
 
-int feed_send(struct feed *feed, const struct feed_commands *commands)
-{
-    struct feed_write write = {.db = commands->db,
-                               .n_replies = commands->count,
-                               .at = feed->wire.used,
-                               .selects = commands->selects,
-                               .expects_key = commands->expects_key};
-
-    text_add_bytes(&feed->wire, commands->wire.data, commands->wire.len);
-    return add_write(feed, &write, commands->origin);
-}
-
 int feed_libraries(struct feed *feed, struct loom_slice payload, const char *origin)
 {
     const struct loom_slice words[] = {slice_of_text("FUNCTION"), slice_of_text("RESTORE"), payload,
@@ -404,8 +378,7 @@ int feed_run(struct feed *feed, size_t n_words, const struct loom_slice *words, 
 {
     int rc = feed_flush(feed);
     const uint64_t n_keys = feed->n_done;
-    struct feed_write write = {
-        .db = feed->db, .n_replies = 1, .at = feed->wire.used, .is_keyless = true};
+    struct feed_write write = {.db = feed->db, .at = feed->wire.used, .is_keyless = true};
 
     if (rc != 0) return rc;
     if (feed->is_dry_run) {
@@ -415,7 +388,7 @@ int feed_run(struct feed *feed, size_t n_words, const struct loom_slice *words, 
             text_add(all, "%s%s", all->used > 0 ? ", " : "", origin);
         return 0;
     }
-    add_command(&feed->wire, n_words, words);
+    resp_append(&feed->wire, n_words, words);
     rc = add_write(feed, &write, origin);
     if (rc == 0) rc = feed_flush(feed);
     feed->n_done = n_keys;
@@ -425,7 +398,8 @@ int feed_run(struct feed *feed, size_t n_words, const struct loom_slice *words, 
 void feed_close(struct feed *feed)
 {
     /* After a failure, the reply may be that of an earlier write. It is ignored anyway. */
-    evictions_resume(&feed->evictions, feed->link, &(struct error){0});
+    if (feed->link->redis != NULL)
+        evictions_resume(&feed->evictions, feed->link, &(struct error){0});
     text_free(&feed->writes);
     text_free(&feed->wire);
     text_free(&feed->replaced);

@@ -4,7 +4,7 @@
  * minute:
  * - A RESTORE is always retried. It replaces the key, so order and repetition do not matter.
  * - A part of a key is retried only if it was not executed.
- * - Another command is retried only if neither it nor any later command was executed.
+ * - A command without a key is retried only if it was not executed.
  *
  * If the target stays full, the feed only measures the remaining keys, and feed_flush() reports how
  * much memory they need.
@@ -35,7 +35,8 @@ struct feed {
         *progress; /* The progress bar to clear before a line is printed, or NULL. */
     bool partial;  /* True to report and skip values that the node cannot read. */
     uint64_t n_done, n_skipped;
-    bool is_dry_run; /* feed_begin() sets this. */
+    bool is_dry_run;     /* feed_begin() sets this. */
+    uint64_t n_commands; /* A dry run reports this number of commands that follow the keys. */
     struct evictions evictions;
     /* The remaining members are private, and must be zero initially. */
     struct text writes, wire;
@@ -50,6 +51,8 @@ struct feed {
      * distinct origins of the commands without a key. */
     uint64_t n_replaced;
     struct text replaced, keyless;
+    int (*reconnect)(void *arg, uint64_t *since_ns);
+    void *reconnect_arg;
 };
 
 struct feed_key {
@@ -69,22 +72,14 @@ struct feed_record {
     bool may_end_early; /* True if all elements have an expiry time. */
 };
 
-/* One command, or a whole transaction. */
-struct feed_commands {
-    uint64_t db;
-    struct loom_slice wire; /* The commands, encoded as RESP. */
-    uint64_t count;
-    bool selects; /* True if the commands include a SELECT. */
-    /* True if a reply of 0 means that the key is missing. The feed reports such a key as
-     * skipped. */
-    bool expects_key;
-    const char *origin;
-};
-
 /* feed_begin() precedes the first write. Without --evict, the target then refuses writes instead
  * of evicting. feed_check() flushes the feed, and fails if keys are missing anyway. */
 int feed_begin(struct feed *feed, const struct ctl_args *args);
 int feed_check(struct feed *feed);
+/* feed_attach() makes the feed part of a replay (replay.h). The link may then have any database
+ * selected, no key expires, and a batch is repeated if the link breaks and reconnect() returns
+ * 0. */
+void feed_attach(struct feed *feed, int (*reconnect)(void *arg, uint64_t *since_ns), void *arg);
 /* feed_confirm() is the confirmation (confirm.h) before feed_begin(). It does nothing in a dry run,
  * which ends with feed_report_dry_run() after feed_check(). That returns CONFIRM_DRY_RUN. */
 enum feed_kind {
@@ -94,15 +89,13 @@ enum feed_kind {
 };
 int feed_confirm(struct feed *feed, const struct ctl_args *args, enum feed_kind kind);
 int feed_report_dry_run(struct feed *feed, const struct ctl_args *args, enum feed_kind kind);
-/* feed_restore() and feed_send() copy their arguments into the batch, and send the batch when it is
- * full. Call feed_flush() when switching from one function to the other. */
+/* feed_restore() copies its arguments into the batch, and sends the batch when it is full. */
 int feed_restore(struct feed *feed, const struct feed_key *key);
 /* feed_record() is like feed_restore(), but sends a part at once. An incomplete key expires after
  * ten minutes, in case loomctl is killed. */
 int feed_record(struct feed *feed, const struct feed_record *record);
 /* feed_is_full() returns true once the feed only measures its keys. */
 static inline bool feed_is_full(const struct feed *feed) { return feed->left_bytes > 0; }
-int feed_send(struct feed *feed, const struct feed_commands *commands);
 /* feed_libraries() immediately sends a payload of FUNCTION DUMP. It replaces libraries of the same
  * names. */
 int feed_libraries(struct feed *feed, struct loom_slice payload, const char *origin);

@@ -82,6 +82,9 @@ int feed_report_dry_run(struct feed *feed, const struct ctl_args *args, enum fee
         text_add(effects, "%s %s", feed->n_replaced > FEED_NAMED_MAX ? ", such as" : ":",
                  feed->replaced.at);
     text_add(effects, ".\n");
+    if (feed->n_commands > 0)
+        text_add(effects, "Then %" PRIu64 " commands will run, which may change any key.\n",
+                 feed->n_commands);
     if (feed->keyless.used > 0)
         text_add(effects, "These will be added, or will replace those of the same names: %s.\n",
                  feed->keyless.at);

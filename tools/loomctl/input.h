@@ -24,5 +24,24 @@ struct input {
  * arrives, so a corrupt length cannot exhaust memory.
  * Errors: LOOM_E_IO if the input ends early or cannot be read, LOOM_E_NOMEM. */
 int input_take(struct input *input, uint64_t bytes, struct text *to, struct error *error);
+/* input_peek() returns the next byte without consuming it, or an error of input_take(). */
+int input_peek(struct input *input, struct error *error);
+
+/* A command in RESP. It is valid until the next read. A zeroed struct is ready for use. */
+struct input_command {
+    const struct loom_slice *words;
+    size_t n_words; /* This is at least 1. */
+    /* The bytes that were read, also after a failure. */
+    struct text bytes;
+    struct text slices;
+};
+
+/* input_line() appends a line to `to`. *ret is the line without its ending, and is valid until `to`
+ * grows. input_command() reads a command of at most 1 GiB.
+ * Errors: those of input_take(), and LOOM_E_CORRUPT. */
+#define INPUT_LINE_BYTES 256
+int input_line(struct input *input, struct text *to, struct loom_slice *ret, struct error *error);
+int input_command(struct input *input, struct input_command *ret, struct error *error);
+void input_command_free(struct input_command *command);
 
 #endif

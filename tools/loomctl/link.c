@@ -221,6 +221,16 @@ int link_refused(const struct link *link, const redisReply *reply, struct error 
     return rc;
 }
 
+bool link_is_temporary(const redisReply *reply)
+{
+    const struct loom_slice text = bulk_of(reply);
+
+    return reply->type == REDIS_REPLY_ERROR &&
+           (is_temporary_error(text) || slice_begins(text, "UNCERTAIN ") ||
+            slice_begins(text, "MISCONF ") || slice_begins(text, "BUSY ") ||
+            slice_begins(text, "ERR the command was executed but"));
+}
+
 int link_ask(struct link *link, const char *const *words, redisReply **ret, struct error *error)
 {
     int n = 0;

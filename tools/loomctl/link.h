@@ -86,6 +86,8 @@ int link_receive(struct link *link, redisReply **ret, struct error *error);
 int link_send_raw(struct link *link, struct loom_slice commands, struct error *error);
 int link_receive_any(struct link *link, redisReply **ret, struct error *error);
 int link_refused(const struct link *link, const redisReply *reply, struct error *error);
+/* link_is_temporary() returns true for an error reply that waiting or another node can cure. */
+bool link_is_temporary(const redisReply *reply);
 /* link_prepare_bulk() prepares the link for reading or writing all keys, and raises the timeout to
  * LINK_BULK_REPLY_MS. It returns LOOM_E_INVALID if the node redirects clients, because such a node
  * serves only the keys that it leads. */

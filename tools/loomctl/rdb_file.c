@@ -312,13 +312,19 @@ static void read_key(struct rdb_file *f, unsigned type, struct rdb_record *ret)
 
 static void read_aux(struct rdb_file *f)
 {
+    uint64_t value = 0;
+
     read_text(f);
-    if (f->rc != 0 || !slice_is(text_bytes(&f->text), "repl-stream-db")) {
+    const bool is_db = slice_is(text_bytes(&f->text), "repl-stream-db");
+
+    if (f->rc != 0 || (!is_db && !slice_is(text_bytes(&f->text), "aof-base"))) {
         pass_shape(f, "s");
         return;
     }
     read_text(f);
-    if (f->rc != 0 || !bytes_to_u64(text_bytes(&f->text), &f->stream_db)) f->stream_db = 0;
+    if (f->rc != 0 || !bytes_to_u64(text_bytes(&f->text), &value)) value = 0;
+    if (is_db) f->stream_db = value;
+    else f->is_aof_base = value != 0;
 }
 
 static void read_end(struct rdb_file *f)

@@ -61,6 +61,7 @@ struct rdb_file {
     uint64_t crc; /* After the last record, the checksum computed from the file. */
     /* The database of the commands that follow the file, if the source is itself a replica. */
     uint64_t stream_db;
+    bool is_aof_base; /* True if Redis 7 or later has written the file as the base of an AOF. */
     /* The remaining members are private. */
     struct input *input;
     struct error *error;

@@ -27,8 +27,8 @@ struct walk {
     void *arg;
     struct error *error;
     uint64_t n_expected; /* Number of keys, as counted by walk_count(). */
-    /* The remaining members are private, and must be zero initially. */
     int64_t n_keys[WALK_DATABASES];
+    /* The remaining members are private, and must be zero initially. */
     uint64_t n_visited;
     unsigned db;
     struct progress_bar progress;

@@ -38,3 +38,11 @@ def crc_of_byte(crc):
 
 
 CRC = [crc_of_byte(byte) for byte in range(256)]
+
+
+def rdb_payload(body, version):
+    """Returns the argument of RESTORE for a value in the RDB format."""
+    body, crc = body + version.to_bytes(2, "little"), 0
+    for byte in body:
+        crc = CRC[(crc ^ byte) & 255] ^ crc >> 8
+    return body + crc.to_bytes(8, "little")
