@@ -72,6 +72,8 @@ struct session {
     bool is_unblocking; /* True while the command of a blocked client runs again. */
     /* True if the client has requested the slot map, for example, so it can handle -MOVED. */
     bool cluster_client;
+    bool detects_mode;     /* True if the client has probed whether the node is a Sentinel. */
+    bool sees_replica;     /* True if such a client takes the node for a replica. It is atomic. */
     bool needs_forwarding; /* True if cluster.routing = redirect does not apply to the client. */
     bool readonly; /* True after READONLY: the client accepts stale reads from a follower. */
     /* True if the last request takes several steps, so later commands must wait for it. */

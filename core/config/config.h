@@ -138,9 +138,9 @@ struct config {
     char *warnings[CONFIG_WARNINGS_MAX];
     size_t n_warnings;
 
-    /* A plugin's setting that opens a second client port, or NULL. The plugin's prepare() sets
-     * it. */
-    const struct config_key *second_port;
+    /* The settings of plugins that open more client ports, or NULL. The plugin's prepare() sets
+     * them. The extra port never takes the place of server.port in config_client_port(). */
+    const struct config_key *second_port, *extra_port;
     struct config_state *state;
 };
 

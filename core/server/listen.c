@@ -37,8 +37,8 @@ struct listener {
 
 struct listeners {
     struct server *server;
-    /* The listeners for server.port and for the second port. */
-    struct listener at[2 * SERVER_LISTENERS_MAX];
+    /* The listeners for server.port, the second port and the extra port. */
+    struct listener at[3 * SERVER_LISTENERS_MAX];
     /* The number of open handles. The struct is freed when the last one has closed. */
     uint32_t n;
     int reserve_fd;
@@ -278,6 +278,8 @@ static int open_one(struct listeners *all, struct config_address *address, uint3
 static int open_all(struct listeners *all, struct error *error)
 {
     const struct config *config = all->server->config;
+    const struct config_key *extra = config->extra_port;
+    uint32_t extra_port = extra != NULL ? (uint32_t)extra->value.as.integer : 0;
     struct config_address addresses[CONFIG_ADDRESSES_MAX];
     int n = config_addresses(config->server.bind, addresses, CONFIG_ADDRESSES_MAX, error);
 
@@ -295,6 +297,8 @@ static int open_all(struct listeners *all, struct error *error)
 
         if (rc == 0 && second_port != 0)
             rc = open_one(all, &addresses[i], second_port, config->second_port->name, error);
+        if (rc == 0 && extra_port != 0)
+            rc = open_one(all, &addresses[i], extra_port, extra->name, error);
         if (rc != 0) return rc;
     }
     return all->n > 0

@@ -33,6 +33,7 @@ enum statistics_section { /* The sections of INFO, in their output order. */
                           STATISTICS_PERSISTENCE,
                           STATISTICS_STATS,
                           STATISTICS_REPLICATION,
+                          STATISTICS_SENTINEL,
                           STATISTICS_CPU,
                           STATISTICS_COMMANDSTATS,
                           STATISTICS_ERRORSTATS,
@@ -85,7 +86,7 @@ enum health_problem {
 struct statistics_reader {
     struct server *server;
     struct text *info;
-    uint8_t db; /* The database of the client that runs INFO. */
+    const struct call *call; /* The call of INFO, or NULL for another reader. */
     void (*metric)(struct statistics_reader *reader, const struct statistic *statistic);
     void (*problem)(struct statistics_reader *reader, enum health_problem problem,
                     const char *message);

@@ -123,7 +123,8 @@ def test_sentinel_on_one_node(scene):
 @pytest.mark.elections("1s")
 @pytest.mark.timeout(300)
 def test_sentinel_follows_the_leader(scene):
-    cluster = Cluster(scene, server__threads=1).start_all().calm()
+    # ioredis reads from a replica only if INFO confirms that role.
+    cluster = Cluster(scene, server__threads=1, cluster__client_view="raft").start_all().calm()
     sentinel = Sentinel([("localhost", port) for port in cluster.ports], min_other_sentinels=2, socket_timeout=20)
     leader = cluster.ports.index(sentinel.discover_master("mymaster")[1])
     assert cluster.name(leader) == cluster.status(0)["leaders"][0]

@@ -25,8 +25,9 @@ struct cross_slot_report {
         uint64_t n, n_divisible, last_age_s;
         char last_command[64];
     } dbs[DATABASES];
-    uint64_t n;      /* The sum over all databases. */
-    size_t n_silent; /* The number of nodes that gave no counts. */
+    uint64_t n;            /* The sum over all databases. */
+    uint64_t n_detections; /* The handshakes of clients that act on the mode in INFO. */
+    size_t n_silent;       /* The number of nodes that gave no counts. */
 };
 
 static uint64_t count_in(struct loom_slice line, const char *name)
@@ -38,6 +39,7 @@ static uint64_t count_in(struct loom_slice line, const char *name)
 
 static void add_node_counts(struct cross_slot_report *report, struct loom_slice info)
 {
+    report->n_detections += count_in(link_info_field(info, "mode_detection"), "requests");
     for (unsigned db = 0; db < DATABASES; db++) {
         struct database_use *use = &report->dbs[db];
         char name[16];
@@ -115,9 +117,14 @@ static int confirm_split(struct link *link, const struct ctl_args *args, uint64_
     int rc = ask_cross_slot(link, &report, error);
 
     if (rc != 0) return rc;
-    confirmation.needs_yes = report.n > 0 || report.n_silent > 0;
+    confirmation.needs_yes = report.n > 0 || report.n_detections > 0 || report.n_silent > 0;
+    if (report.n_detections > 0)
+        fputs("A client that detects the kind of server, such as StackExchange.Redis, is in use.\n"
+              "After the split, it refuses databases other than 0, and keys in several slots.\n"
+              "    It would keep working with cluster.client_view = standalone on every node.\n",
+              stderr);
     if (report.n > 0) print_cross_slot(&report);
-    else if (report.n_silent == 0)
+    else if (!confirmation.needs_yes)
         fputs("Since the nodes started, no application has sent a request that a split would "
               "break.\n",
               stderr);

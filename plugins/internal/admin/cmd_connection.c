@@ -7,6 +7,7 @@
 #include "core/server/cmd_defs.h"
 #include "core/server/login.h"
 #include "plugins/internal/admin/admin.h"
+#include "plugins/internal/cluster/client_view_api.h"
 
 static void run_ping(struct call *call)
 {
@@ -109,24 +110,11 @@ static bool parse_hello(struct call *call, struct hello *hello)
     return true;
 }
 
-/* is_replica() returns true for a cluster node that leads no Raft group, as INFO reports it. */
-static bool is_replica(struct server *server)
-{
-    static const char line[] = "role:slave\r\n";
-    struct text text = {0};
-
-    if (server->cluster == NULL) return false;
-    statistics_read(&(struct statistics_reader){server, .info = &text}, STATISTICS_REPLICATION);
-    bool found = text.used > 0 && memmem(text.at, text.used, line, sizeof line - 1) != NULL;
-
-    text_free(&text);
-    return found;
-}
-
 static void reply_hello(struct call *call)
 {
     struct reply *reply = call->reply;
-
+    enum client_mode mode = client_view_mode(call);
+    bool has_role = mode != CLIENT_MODE_SENTINEL;
     struct config *config = server_of(call)->config;
     const struct config_key *key = config_find(config, "node.zone");
     char zone[64];
@@ -136,13 +124,14 @@ static void reply_hello(struct call *call)
 
     config_unlock(config);
 
-    reply_map(reply, 7 + has_zone);
+    reply_map(reply, 6 + has_role + has_zone);
     reply_pair_text(reply, "server", "loomcache");
     reply_pair_text(reply, "version", SERVER_REDIS_VERSION);
     reply_pair_int(reply, "proto", call->session->proto);
     reply_pair_int(reply, "id", (int64_t)call->session->id);
-    reply_pair_text(reply, "mode", server_of(call)->cluster != NULL ? "cluster" : "standalone");
-    reply_pair_text(reply, "role", is_replica(server_of(call)) ? "replica" : "master");
+    reply_pair_text(reply, "mode", client_mode_name(mode));
+    if (has_role)
+        reply_pair_text(reply, "role", client_view_is_replica(call) ? "replica" : "master");
     reply_text(reply, "modules");
     reply_array(reply, 0);
     if (has_zone) reply_pair_text(reply, "availability_zone", zone);

@@ -20,6 +20,7 @@
 #include "core/server/request_ops.h"
 #include "core/server/server.h"
 #include "plugins/internal/cluster/bus/bus.h"
+#include "plugins/internal/cluster/client_view_api.h"
 #include "plugins/internal/cluster/commands/copies.h"
 #include "plugins/internal/cluster/commands/topology.h"
 #include "plugins/internal/cluster/discovery_api.h"
@@ -62,7 +63,11 @@ struct clustering {           /* The state of the cluster module. */
     struct scaling scaling;
     struct copies copies;
     struct surveys surveys;
-    struct settings *settings;   /* The cluster-wide settings, or NULL on a standalone node. */
+    struct settings *settings; /* The cluster-wide settings, or NULL on a standalone node. */
+    uint32_t client_view;      /* An atomic copy of cluster.client_view. */
+    /* A hash of the leaders when a session first had sees_replica set, or 0. Atomic. */
+    uint64_t seen_leaders;
+    uint64_t n_maps_refused;     /* Slot maps refused to clients that detect the mode. Atomic. */
     bool has_suggested_redirect; /* Atomic. */
     bool has_sentinel_clients;   /* True once a client has sent a SENTINEL command. Atomic. */
     /* Id of the last announced Sentinel master. Only the first I/O thread uses it. */
@@ -102,6 +107,26 @@ void discovery_close(struct server *server);
 /* sentinel_tick() publishes +switch-master to this node's subscribers when the leader of the first
  * group changes. */
 void sentinel_tick(struct server *server);
+/* These functions write the replies of ROLE and INFO sentinel. [the call's thread] */
+void sentinel_reply_role(struct call *call);
+void sentinel_statistics(struct statistics_reader *f);
+
+/* ---- the view of a connection (client_view_api.h), on the thread of the call ----------------- */
+
+extern const struct client_view_service client_view_service;
+/* client_view_apply() makes cluster.client_view take effect. It cannot fail. [control] */
+int client_view_apply(struct server *server, struct error *error);
+/* is_on_sentinel_port() costs a system call if cluster.sentinel_port is set. */
+bool is_on_sentinel_port(const struct call *call);
+/* client_view_report_replica() returns true if the call must describe this node as a replica, and
+ * records that for client_view_tick(). */
+bool client_view_report_replica(const struct call *call, const struct topology *t);
+/* client_view_tick() disconnects the clients that have seen a replica, and would not notice
+ * that a leader has changed. [the first I/O thread] */
+void client_view_tick(struct server *server);
+/* client_view_allows_map() replies with an error and returns false if the slot map would make the
+ * client ignore the mode that it has seen. */
+bool client_view_allows_map(struct call *call);
 
 /* ---- shared by CLUSTER, LOOM.CLUSTER and SENTINEL -------------------------------------------- */
 

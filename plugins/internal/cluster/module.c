@@ -99,6 +99,7 @@ static int clustering_open(struct server *server, struct error *error)
     struct bus_settings settings = {.server = server, .calls = &bus_calls_cluster};
 
     if (!cluster_config(config)->enabled) return 0;
+    client_view_apply(server, error);
     if (check_open_peers(config, error) != 0) return error->code;
     server->routes_reads = true;
     server->broadcast = &clustering_broadcast;
@@ -128,6 +129,7 @@ static int clustering_join(struct server *server, struct error *error)
     char host[CLUSTER_NAME_BYTES];
     struct cluster_settings settings = {.host = host,
                                         .client_port = (uint16_t)config_client_port(config),
+                                        .sentinel_port = (uint16_t)own->sentinel_port,
                                         .expect = own->expect,
                                         .replicas = own->replicas,
                                         .election_ms = own->election_timeout_ms,
@@ -181,6 +183,7 @@ static void clustering_tick(struct server *server, uint64_t every_ms)
     (void)every_ms;
     discovery_tick(server);
     sentinel_tick(server);
+    client_view_tick(server);
 }
 
 static int clustering_start(struct server *server, struct error *error)
@@ -270,6 +273,7 @@ const struct module cluster_module = {
                                           &(const struct survey_service){surveys_ask_unattended}},
                                          {SERVICE_SETTINGS, &settings_service},
                                          {SERVICE_DISCOVERY, &discovery_service},
+                                         {SERVICE_CLIENT_VIEW, &client_view_service},
                                          {SERVICE_CHECKS, cluster_checks},
                                          {SERVICE_CHECKS, settings_checks},
                                          {0}},

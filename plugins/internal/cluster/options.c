@@ -7,7 +7,7 @@
 
 #include "core/plugin/bundled.h"
 #include "core/server/server.h"
-#include "plugins/internal/cluster/node/cluster.h"
+#include "plugins/internal/cluster/clustering.h"
 #include "plugins/internal/tls/api.h"
 #include "plugins/internal/wal/options.h"
 
@@ -71,6 +71,37 @@ static int imply_cluster(struct config *config, char *const *environment, struct
     return rc != 0 ? rc : imply_cache_mode(config, error);
 }
 
+static int prepare_cluster(struct config *config, char *const *environment, struct error *error)
+{
+    config->extra_port = config_find(config, "cluster.sentinel_port");
+    return imply_cluster(config, environment, error);
+}
+
+static int check_sentinel_port(const struct config *config, struct error *error)
+{
+    static const char *const others[] = {"server.port", "tls.port", "health.port"};
+    const struct cluster_config *own = cluster_config(config);
+    const char *conflict = NULL;
+
+    if (own->sentinel_port == 0) return 0;
+    if (!config->server.enabled || config_client_port(config) == 0)
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "invalid configuration: [cluster] sentinel_port is set, but the node has "
+            "no client port to advertise. Open [server] port, or remove sentinel_port");
+    if (own->enabled && own->sentinel_port == config_cluster_port(config))
+        conflict = "cluster.port";
+    for (size_t i = 0; i < sizeof others / sizeof *others; i++) {
+        const struct config_key *key = config_find(config, others[i]);
+
+        if (key != NULL && key->value.as.integer == own->sentinel_port) conflict = others[i];
+    }
+    if (conflict == NULL) return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "port conflict: cluster.sentinel_port and %s are both %u. Change one of them",
+                     conflict, own->sentinel_port);
+}
+
 static int check_required_plugins(struct error *error)
 {
     BUNDLED_EACH (entry)
@@ -115,6 +146,7 @@ static int check_cluster(const struct config *config, struct error *error)
                   "is disabled. Enable the cluster, or unset the variable");
         return config_wrap_error(config, "cluster.enabled", LOOM_E_CONFIG, error);
     }
+    if (check_sentinel_port(config, error) != 0) return LOOM_E_CONFIG;
     if (!own->enabled) return 0;
     if (config_is_cache(config) && check_cache_mode(config, error) != 0) return LOOM_E_CONFIG;
     if (!config->server.persistence_enabled && !config_is_cache(config))
@@ -203,8 +235,11 @@ static const char *cluster_why_unused(const struct config *config, const struct 
     if (strcmp(key->name, "cluster.cache_lease") == 0 && !config_is_cache(config))
         return "[cluster] mode is not cache";
     if (is_only_for_raft(key->name) && config_is_cache(config)) return "[cluster] mode is cache";
+    if (strcmp(key->name, "cluster.client_view") == 0 &&
+        cluster_config(config)->routing == CONFIG_ROUTING_REDIRECT)
+        return "[cluster] routing is redirect";
     if (cluster_config(config)->enabled || strcmp(key->name, "cluster.sentinel_name") == 0 ||
-        strcmp(key->name, "node.zone") == 0)
+        strcmp(key->name, "cluster.sentinel_port") == 0 || strcmp(key->name, "node.zone") == 0)
         return NULL;
     return "[cluster] enabled is false";
 }
@@ -254,6 +289,7 @@ static int can_apply_replicas(struct server *server, struct error *error)
 static const char *const role_choices[] = {"voter", "reader", NULL};
 static const char *const mode_choices[] = {"replicated", "cache", NULL};
 static const char *const routing_choices[] = {"forward", "redirect", NULL};
+static const char *const view_choices[] = {"auto", "standalone", "raft", NULL};
 
 #define CONFIG_VALUES struct cluster_config
 /* clang-format off */
@@ -304,6 +340,12 @@ static const struct config_def definitions[] = {
         "Selects how a command for a key on another node is handled: forward sends it to that "
         "node, and redirect replies with MOVED.",
         .option.choices = routing_choices, .scope = CONFIG_LOCAL_ALIKE),
+    CONFIG_DEF("cluster", "client_view", CHOICE, client_view, "auto", 0, 0,
+        "Selects the mode and the role in INFO and HELLO. With auto, every node is a master, and "
+        "the mode is standalone unless the cluster is sharded. With standalone, a sharded cluster "
+        "also has that mode. raft is like auto, but a node that leads no group is a replica. Use "
+        "raft for clients that are given the address of every node.",
+        .option.choices = view_choices, .apply = client_view_apply, .scope = CONFIG_LOCAL_ALIKE),
     CONFIG_DEF("cluster", "exec_by_group", BOOL, exec_by_group, "false", 0, 0,
         "Divides a transaction or a blocking pop whose keys are in several Raft groups among these "
         "groups, instead of refusing it with CROSSSLOT. It is then atomic only within each group. "
@@ -346,6 +388,10 @@ static const struct config_def definitions[] = {
         "Clients that are configured for Redis Sentinel use this master name. It also applies "
         "to a standalone node.",
         .scope = CONFIG_LOCAL_ALIKE),
+    CONFIG_DEF("cluster", "sentinel_port", U32, sentinel_port, "0", 0, 65535,
+        "An additional client port on which INFO, HELLO and ROLE describe a Redis Sentinel, as "
+        "StackExchange.Redis requires. It has the addresses, users and TLS mode of the client "
+        "port. 0 disables it. It also applies to a standalone node."),
     CONFIG_DEF("cluster", "secret", STR, secret, "", 0, 512,
         "Nodes must prove that they have this shared secret before they can connect. Empty "
         "means that any node can join. Use secret_file to read it from a file. SIGHUP "
@@ -367,7 +413,7 @@ static void set_node_mode(struct config *config)
 
 const struct config_table cluster_options = {.defs = definitions,
                                              .values_bytes = sizeof(struct cluster_config),
-                                             .prepare = imply_cluster,
+                                             .prepare = prepare_cluster,
                                              .loaded = set_node_mode,
                                              .check = check_cluster,
                                              .warn = warn_cluster,

@@ -7,20 +7,23 @@
 enum config_routing { CONFIG_ROUTING_FORWARD = 0, CONFIG_ROUTING_REDIRECT };
 enum config_cluster_mode { CONFIG_CLUSTER_REPLICATED = 0, CONFIG_CLUSTER_CACHE };
 
+enum config_view { CONFIG_VIEW_AUTO = 0, CONFIG_VIEW_STANDALONE, CONFIG_VIEW_RAFT };
 enum config_role { CONFIG_ROLE_VOTER = 0, CONFIG_ROLE_READER };
 
 struct cluster_config {
     bool enabled;
     uint32_t mode; /* An enum config_cluster_mode value. */
     uint32_t cache_lease_ms;
-    uint32_t expect;   /* Number of nodes required to bootstrap the cluster. */
-    uint32_t replicas; /* Number of members of each group. */
-    uint32_t port;     /* Peer port, or 0 for the default. Use config_cluster_port(). */
-    const char *bind;  /* Listen addresses, or "" for server.bind. Use config_cluster_bind(). */
-    const char *host;  /* Announced host name, or "" for the default (see clustering.h). */
-    uint32_t routing;  /* An enum config_routing value. */
+    uint32_t expect;      /* Number of nodes required to bootstrap the cluster. */
+    uint32_t replicas;    /* Number of members of each group. */
+    uint32_t port;        /* Peer port, or 0 for the default. Use config_cluster_port(). */
+    const char *bind;     /* Listen addresses, or "" for server.bind. Use config_cluster_bind(). */
+    const char *host;     /* Announced host name, or "" for the default (see clustering.h). */
+    uint32_t routing;     /* An enum config_routing value. */
+    uint32_t client_view; /* An enum config_view value. This setting is live. */
     uint32_t election_timeout_ms, heartbeat_ms;
     const char *sentinel_name;
+    uint32_t sentinel_port; /* 0 means that there is no Sentinel port. */
     uint32_t wait_ms;
     uint32_t max_staleness_ms;
     uint32_t replace_after_ms; /* 0 disables automatic replacement. */

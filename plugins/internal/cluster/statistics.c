@@ -13,7 +13,7 @@ static void replication_statistics(struct statistics_reader *f)
     struct topology *own = f->server->cluster != NULL ? topology_new(f->server->cluster) : NULL;
     const struct topology *t = own != NULL ? own : &topology_empty;
 
-    topology_write_replication(t, f->info);
+    topology_write_replication(t, client_view_report_replica(f->call, t), f->info);
     statistics_line(f, "master_replid:%s", f->server->run_id);
     statistics_line(f, "master_replid2:%040d", 0);
     STATISTIC(f, "master_repl_offset", topology_offset(t));
@@ -175,6 +175,7 @@ static void divergence_statistics(struct statistics_reader *f)
 
 const struct statistics_source cluster_statistics[] = {
     {STATISTICS_REPLICATION, .report = replication_statistics},
+    {STATISTICS_SENTINEL, .report = sentinel_statistics},
     {STATISTICS_CLUSTER, .report = view_statistics, .health = true},
     {STATISTICS_CLUSTER, .report = cross_slot_statistics},
     {STATISTICS_CLUSTER, .report = peer_statistics},

@@ -1,6 +1,7 @@
 /* This file implements INFO. Section names are case-insensitive, and each requested section is
  * printed once. */
 #include "core/server/cmd_defs.h"
+#include "plugins/internal/cluster/client_view_api.h"
 #include "plugins/internal/monitoring/monitoring.h"
 
 static const struct {
@@ -13,6 +14,7 @@ static const struct {
     [STATISTICS_PERSISTENCE] = {"Persistence", true},
     [STATISTICS_STATS] = {"Stats", true},
     [STATISTICS_REPLICATION] = {"Replication", true},
+    [STATISTICS_SENTINEL] = {"Sentinel", true},
     [STATISTICS_CPU] = {"CPU", true},
     [STATISTICS_COMMANDSTATS] = {"Commandstats", false},
     [STATISTICS_ERRORSTATS] = {"Errorstats", true},
@@ -36,11 +38,14 @@ static bool is_requested(const struct call *call, enum statistics_section sectio
 void info_run(struct call *call)
 {
     struct text text = {0};
-    struct statistics_reader reader = {
-        .server = server_of(call), .info = &text, .db = call->session->db};
+    struct statistics_reader reader = {.server = server_of(call), .info = &text, .call = call};
+    /* A Sentinel has its own section in place of the one on replication. */
+    enum statistics_section omitted = client_view_mode(call) == CLIENT_MODE_SENTINEL
+                                          ? STATISTICS_REPLICATION
+                                          : STATISTICS_SENTINEL;
 
     for (enum statistics_section i = 0; i < STATISTICS_SECTIONS; i++) {
-        if (!is_requested(call, i)) continue;
+        if (i == omitted || !is_requested(call, i)) continue;
         statistics_line(&reader, "%s# %s", text.used == 0 ? "" : "\r\n", sections[i].title);
         statistics_read(&reader, i);
     }

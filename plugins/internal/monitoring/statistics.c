@@ -17,6 +17,7 @@
 #include "core/store/policy.h"
 #include "core/store/pool.h"
 #include "core/store/waiter.h"
+#include "plugins/internal/cluster/client_view_api.h"
 #include "plugins/internal/monitoring/info.h"
 #include "plugins/internal/monitoring/monitoring.h"
 
@@ -76,7 +77,7 @@ static void server_statistics(struct statistics_reader *f)
     statistics_line(f, "redis_version:" SERVER_REDIS_VERSION);
     statistics_line(f, "server_name:loomcache");
     statistics_line(f, "loomcache_version:%s", LOOM_VERSION);
-    statistics_line(f, "redis_mode:%s", server->cluster != NULL ? "cluster" : "standalone");
+    statistics_line(f, "redis_mode:%s", client_mode_name(client_view_mode(f->call)));
     statistics_line(f, "os:%s %s %s", os.sysname, os.release, os.machine);
     STATISTIC(f, "arch_bits", 8 * sizeof(void *));
     statistics_line(f, "monotonic_clock:POSIX clock_gettime");
@@ -121,7 +122,8 @@ static void cpu_statistics(struct statistics_reader *f)
 static void limit_statistics(struct statistics_reader *f)
 {
     const struct store *store = f->server->store;
-    const struct pool *pool = store != NULL ? store_pool(store, f->db) : NULL;
+    uint8_t db = f->call != NULL ? f->call->session->db : 0;
+    const struct pool *pool = store != NULL ? store_pool(store, db) : NULL;
     bool is_own = pool != NULL && pool->index != POOL_SHARED;
     uint64_t node_bytes = store != NULL ? store_max_memory(store) : 0;
     char policy[POOL_POLICY_BYTES];

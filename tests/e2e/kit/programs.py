@@ -29,10 +29,10 @@ def of_group(name, group):
     return path
 
 
-def node_with_packages(directory):
+def node_with_packages(directory, group="ci"):
     """Returns the path of Node.js, or skips the test unless the packages match the directory's lock file."""
     installed = directory / "node_modules" / ".installed-lock.json"
     if not installed.exists() or installed.read_bytes() != (directory / "package-lock.json").read_bytes():
         pytest.skip(f"the Node.js packages of {directory.relative_to(where.SOURCE)} are missing or out of date. "
-                    "Run: scripts/setup ci")
+                    f"Run: scripts/setup {group}")
     return required("node")

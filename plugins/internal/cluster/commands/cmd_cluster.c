@@ -47,7 +47,7 @@ static void suggest_redirect(struct server *server)
  * assumed to understand MOVED from then on. */
 static void run_map(struct call *call)
 {
-    if (!require_cluster(call)) return;
+    if (!require_cluster(call) || !client_view_allows_map(call)) return;
     call->session->cluster_client = true;
     suggest_redirect(server_of(call));
     if (slice_is(call->argv[1], "slots")) reply_topology(call, topology_reply_slots);
@@ -121,7 +121,8 @@ static void run_failure_reports(struct call *call)
 
 static void run_role(struct call *call)
 {
-    if (server_of(call)->cluster != NULL) reply_topology(call, topology_reply_role);
+    if (is_on_sentinel_port(call)) sentinel_reply_role(call);
+    else if (server_of(call)->cluster != NULL) reply_topology(call, topology_reply_role);
     else topology_reply_role(&topology_empty, call->reply);
 }
 

@@ -2,20 +2,27 @@
  * a split would break (struct cross_slot_use).
  *
  * A node answers the survey in the format of INFO, with one line for each database that had such a
- * request. A later release can add fields.
+ * request. Another line counts the handshakes of clients that would become cluster clients. A later
+ * release can add fields.
  *
- *   db0:requests=12,divisible=9,last_command=exec,last_age_s=3 */
+ *   db0:requests=12,divisible=9,last_command=exec,last_age_s=3
+ *   mode_detection:requests=2 */
 #include <inttypes.h>
 
 #include "core/base/clock.h"
 #include "core/server/survey.h"
 #include "plugins/internal/cluster/clustering.h"
+#include "plugins/internal/cluster/options.h"
 
 void cross_slot_surveyed(struct server *server, struct loom_slice question, struct text *answer)
 {
+    const struct clustering *own = clustering_of(server);
     uint64_t now_ms = clock_unix_ms();
 
     (void)question;
+    if (LOAD_RELAXED(own->client_view) != CONFIG_VIEW_STANDALONE)
+        text_add(answer, "mode_detection:requests=%" PRIu64 "\r\n",
+                 LOAD_RELAXED(own->n_maps_refused));
     for (uint8_t db = 0; db < STORE_DBS; db++) {
         const struct cross_slot_use *use = store_cross_slot(server->store, db);
         const char *command = LOAD_RELAXED(use->last_command);

@@ -3,7 +3,10 @@
  * Every node acts as a sentinel for one master, named by cluster.sentinel_name. The master is the
  * leader of the first group, or the node itself if it is standalone. Its replicas are the nodes
  * that ROLE reports as its replicas. A client that stays connected to a former master pays only an
- * extra network hop, because that node forwards its commands. */
+ * extra network hop, because that node forwards its commands.
+ *
+ * SENTINEL works on every client port. On cluster.sentinel_port, the other sentinels are the
+ * Sentinel ports of the other nodes, and elsewhere they are their client ports. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -16,6 +19,7 @@
 struct sentinel_view {
     struct reply *reply;
     const char *name;
+    bool is_on_sentinel_port;
     const struct topology *t;
     struct topology *own; /* The topology that this view owns, or NULL on a standalone node. */
     const struct cluster_node *master; /* NULL if the cluster has not formed. */
@@ -33,32 +37,72 @@ static void describe_self(const struct call *call, struct cluster_node *ret)
 {
     const struct server *server = server_of(call);
     const char *host = cluster_config(server->config)->host;
-    char local[64];
+    char local[64] = "localhost:0";
 
-    conn_local(conn_of(call->session), local, sizeof local);
+    if (!call->detached) conn_local(conn_of(call->session), local, sizeof local);
     char *colon = strrchr(local, ':');
 
     ret->self = true;
     ret->client_port = (uint16_t)strtoul(colon + 1, NULL, 10);
+    if (call->detached || is_on_sentinel_port(call))
+        ret->client_port = (uint16_t)config_client_port(server->config);
     colon[local[0] == '[' ? -1 : 0] = '\0';
     snprintf(ret->host, sizeof ret->host, "%s", *host != '\0' ? host : local + (local[0] == '['));
     memcpy(ret->id_text, server->run_id, sizeof ret->id_text);
+}
+
+/* sentinel_view_open() returns false if memory is exhausted. The caller frees ret->own. */
+static bool sentinel_view_open(const struct call *call, struct sentinel_view *ret)
+{
+    struct server *server = server_of(call);
+
+    *ret = (struct sentinel_view){call->reply, sentinel_name(server), is_on_sentinel_port(call),
+                                  .t = &topology_empty};
+    if (server->cluster == NULL) {
+        describe_self(call, &ret->itself);
+        ret->master = &ret->itself;
+        return true;
+    }
+    if ((ret->t = ret->own = topology_new(server->cluster)) == NULL) return false;
+    ret->master = topology_node(ret->t, ret->t->serving[0]);
+    return true;
+}
+
+/* other_sentinel_port() returns the port at which the client finds another sentinel, or 0 if the
+ * node is none. */
+static uint16_t other_sentinel_port(const struct sentinel_view *v, const struct cluster_node *node)
+{
+    if (node->self) return 0;
+    return v->is_on_sentinel_port ? node->sentinel_port : node->client_port;
+}
+
+static uint32_t view_count_other_sentinels(const struct sentinel_view *v)
+{
+    uint32_t n = 0;
+
+    for (size_t i = 0; i < v->t->n_nodes; i++) n += other_sentinel_port(v, &v->t->nodes[i]) != 0;
+    return n;
+}
+
+static uint32_t view_count_replicas(const struct sentinel_view *v)
+{
+    uint32_t n = 0;
+
+    for (size_t i = 0; i < v->t->n_nodes; i++)
+        n += topology_follows(v->t, &v->t->nodes[i], v->master);
+    return n;
 }
 
 /* reply_with_view() builds the view and calls `form` to write the reply. If argument 2 is present,
  * it must be the name of the master. */
 static void reply_with_view(struct call *call, void (*form)(const struct sentinel_view *v))
 {
-    struct server *server = server_of(call);
-    struct sentinel_view v = {call->reply, sentinel_name(server), .t = &topology_empty};
+    struct sentinel_view v;
 
-    STORE_RELAXED(clustering_of(server)->has_sentinel_clients, true);
-    if (server->cluster == NULL) {
-        describe_self(call, &v.itself);
-        v.master = &v.itself;
-    } else {
-        if ((v.t = v.own = topology_for_call(call)) == NULL) return;
-        v.master = topology_node(v.t, v.t->serving[0]);
+    STORE_RELAXED(clustering_of(server_of(call))->has_sentinel_clients, true);
+    if (!sentinel_view_open(call, &v)) {
+        call_failed(call, LOOM_E_NOMEM);
+        return;
     }
     if (v.master != NULL && (call->argc < 3 || slice_equal_text(call->argv[2], v.name))) form(&v);
     else if (call->argc < 3) reply_array(call->reply, 0);
@@ -79,8 +123,8 @@ static void reply_number(struct reply *reply, const char *name, uint64_t value)
 
 /* reply_instance() starts a map with the five fields common to all instances. The caller adds
  * `n_more` fields. */
-static void reply_instance(struct reply *reply, const struct cluster_node *node, const char *name,
-                           const char *role, uint32_t n_more)
+static void reply_instance(struct reply *reply, const struct cluster_node *node, uint16_t port,
+                           const char *name, const char *role, uint32_t n_more)
 {
     char flags[40];
 
@@ -88,7 +132,7 @@ static void reply_instance(struct reply *reply, const struct cluster_node *node,
     reply_map(reply, 5 + n_more);
     reply_pair_text(reply, "name", name);
     reply_pair_text(reply, "ip", node->host);
-    reply_number(reply, "port", node->client_port);
+    reply_number(reply, "port", port);
     reply_pair_text(reply, "runid", node->id_text);
     reply_pair_text(reply, "flags", flags);
 }
@@ -100,15 +144,11 @@ static uint64_t view_quorum(const struct sentinel_view *v)
 
 static void form_master(const struct sentinel_view *v)
 {
-    uint64_t n_replicas = 0;
-
-    for (size_t i = 0; i < v->t->n_nodes; i++)
-        n_replicas += topology_follows(v->t, &v->t->nodes[i], v->master);
-    reply_instance(v->reply, v->master, v->name, "master", 5);
+    reply_instance(v->reply, v->master, v->master->client_port, v->name, "master", 5);
     reply_pair_text(v->reply, "role-reported", "master");
     reply_number(v->reply, "config-epoch", v->t->groups[0].term);
-    reply_number(v->reply, "num-slaves", n_replicas);
-    reply_number(v->reply, "num-other-sentinels", v->t->n_nodes > 0 ? v->t->n_nodes - 1 : 0);
+    reply_number(v->reply, "num-slaves", view_count_replicas(v));
+    reply_number(v->reply, "num-other-sentinels", view_count_other_sentinels(v));
     reply_number(v->reply, "quorum", view_quorum(v));
 }
 
@@ -134,7 +174,7 @@ static void form_replicas(const struct sentinel_view *v)
          node++) {
         if (!topology_follows(v->t, node, v->master)) continue;
         snprintf(name, sizeof name, "%s:%u", node->host, node->client_port);
-        reply_instance(v->reply, node, name, "slave", 5);
+        reply_instance(v->reply, node, node->client_port, name, "slave", 5);
         reply_pair_text(v->reply, "role-reported", "slave");
         reply_pair_text(v->reply, "master-link-status", node_is_reachable(node) ? "ok" : "err");
         reply_pair_text(v->reply, "master-host", v->master->host);
@@ -147,15 +187,13 @@ static void form_replicas(const struct sentinel_view *v)
 
 static void form_sentinels(const struct sentinel_view *v)
 {
-    size_t header = reply_later(v->reply), n = 0;
+    reply_array(v->reply, view_count_other_sentinels(v));
+    for (size_t i = 0; i < v->t->n_nodes; i++) {
+        const struct cluster_node *node = &v->t->nodes[i];
+        uint16_t port = other_sentinel_port(v, node);
 
-    for (const struct cluster_node *node = v->t->nodes; node < v->t->nodes + v->t->n_nodes;
-         node++) {
-        if (node->self) continue;
-        reply_instance(v->reply, node, node->id_text, "sentinel", 0);
-        n++;
+        if (port != 0) reply_instance(v->reply, node, port, node->id_text, "sentinel", 0);
     }
-    reply_array_at(v->reply, header, n);
 }
 
 static void form_quorum(const struct sentinel_view *v)
@@ -166,11 +204,41 @@ static void form_quorum(const struct sentinel_view *v)
 }
 
 static void run_master(struct call *call) { reply_with_view(call, form_master); }
-static void run_masters(struct call *call) { reply_with_view(call, form_masters); }
 static void run_master_address(struct call *call) { reply_with_view(call, form_address); }
 static void run_sentinel_replicas(struct call *call) { reply_with_view(call, form_replicas); }
 static void run_sentinels(struct call *call) { reply_with_view(call, form_sentinels); }
 static void run_ckquorum(struct call *call) { reply_with_view(call, form_quorum); }
+
+static void run_masters(struct call *call)
+{
+    call->session->detects_mode = true;
+    reply_with_view(call, form_masters);
+}
+
+/* ---- ROLE and INFO on the Sentinel port ------------------------------------------------------ */
+
+void sentinel_reply_role(struct call *call)
+{
+    reply_array(call->reply, 2);
+    reply_text(call->reply, "sentinel");
+    reply_array(call->reply, 1);
+    reply_text(call->reply, sentinel_name(server_of(call)));
+}
+
+void sentinel_statistics(struct statistics_reader *f)
+{
+    struct sentinel_view v;
+
+    if (f->info == NULL || !sentinel_view_open(f->call, &v)) return;
+    STATISTIC(f, "sentinel_masters", v.master != NULL);
+    statistics_zeros(f, "sentinel_tilt sentinel_running_scripts sentinel_scripts_queue_length");
+    if (v.master != NULL)
+        statistics_line(f, "master0:name=%s,status=%s,address=%s:%u,slaves=%u,sentinels=%u", v.name,
+                        v.own == NULL || v.t->view.quorum ? "ok" : "odown", v.master->host,
+                        v.master->client_port, view_count_replicas(&v),
+                        view_count_other_sentinels(&v) + 1);
+    topology_free(v.own);
+}
 
 /* ---- +switch-master -------------------------------------------------------------------------- */
 
@@ -187,11 +255,13 @@ void sentinel_tick(struct server *server)
 
     if (node_is_reachable(leader) && leader->id != own->master_id) {
         const struct pubsub_api *pubsub = service_find(SERVICE_PUBSUB);
+        bool is_wanted = LOAD_RELAXED(own->has_sentinel_clients) ||
+                         cluster_config(server->config)->sentinel_port != 0;
 
         snprintf(address, sizeof address, "%s %u", leader->host, leader->client_port);
         snprintf(text, sizeof text, "%s %s %s", sentinel_name(server), own->master_address,
                  address);
-        if (own->master_id != 0 && LOAD_RELAXED(own->has_sentinel_clients) && pubsub != NULL)
+        if (own->master_id != 0 && is_wanted && pubsub != NULL)
             pubsub->publish(server, "+switch-master", text);
         own->master_id = leader->id;
         memcpy(own->master_address, address, sizeof address);

@@ -114,6 +114,13 @@ uint32_t topology_serves(const struct topology *t, const struct cluster_node *no
     return n;
 }
 
+const struct cluster_node *topology_own_master(const struct topology *t)
+{
+    const struct cluster_node *self = topology_self(t);
+
+    return self != NULL ? topology_master(t, self) : NULL;
+}
+
 bool topology_follows(const struct topology *t, const struct cluster_node *node,
                       const struct cluster_node *leader)
 {

@@ -65,6 +65,8 @@ uint32_t topology_serves(const struct topology *t, const struct cluster_node *no
  * groups. It returns NULL if the node is a master or is in no group. */
 const struct cluster_node *topology_master(const struct topology *t,
                                            const struct cluster_node *node);
+/* topology_own_master() is topology_master() for this node. */
+const struct cluster_node *topology_own_master(const struct topology *t);
 /* topology_replicates() returns true if the node is a voter or a read replica of the group. */
 bool topology_replicates(const struct cluster_group *group, const struct cluster_node *node);
 /* topology_follows() returns true if `node` is a replica and replicates a group that `leader`
@@ -86,7 +88,8 @@ void topology_reply_slots(const struct topology *t, struct reply *reply);
 void topology_reply_shards(const struct topology *t, struct reply *reply);
 void topology_reply_links(const struct topology *t, struct reply *reply);
 void topology_reply_role(const struct topology *t, struct reply *reply);
-/* Writes the replication section of INFO. */
-void topology_write_replication(const struct topology *t, struct text *out);
+/* Writes the replication section of INFO. Without shows_raft_role, a replica is described as a
+ * master that has no replicas. */
+void topology_write_replication(const struct topology *t, bool shows_raft_role, struct text *out);
 
 #endif

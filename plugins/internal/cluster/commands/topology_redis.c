@@ -259,7 +259,7 @@ void topology_reply_links(const struct topology *t, struct reply *reply)
 void topology_reply_role(const struct topology *t, struct reply *reply)
 {
     const struct cluster_node *self = topology_self(t);
-    const struct cluster_node *master = self != NULL ? topology_master(t, self) : NULL;
+    const struct cluster_node *master = topology_own_master(t);
     uint64_t offset = topology_offset(t), n = 0;
 
     if (master != NULL) {
@@ -306,10 +306,10 @@ static void write_replicas(const struct topology *t, const struct cluster_node *
     }
 }
 
-void topology_write_replication(const struct topology *t, struct text *out)
+void topology_write_replication(const struct topology *t, bool shows_raft_role, struct text *out)
 {
     const struct cluster_node *self = topology_self(t);
-    const struct cluster_node *master = self != NULL ? topology_master(t, self) : NULL;
+    const struct cluster_node *master = shows_raft_role ? topology_own_master(t) : NULL;
 
     text_add(out, "role:%s\r\n", master != NULL ? "slave" : "master");
     if (master != NULL) {

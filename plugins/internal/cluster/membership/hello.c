@@ -77,6 +77,8 @@ static void pack_hello_fields(const struct cluster *c, struct pack *p)
     field_put_text(p, HELLO_FIELD_ZONE, c->settings.labels.zone);
     field_put_text(p, HELLO_FIELD_MACHINE, c->settings.labels.machine);
     field_put_number(p, HELLO_FIELD_READER, c->settings.labels.is_reader);
+    if (c->settings.sentinel_port != 0)
+        field_put_number(p, HELLO_FIELD_SENTINEL_PORT, c->settings.sentinel_port);
     agreement_offer_types(p);
     if (cluster_is_cache(c)) field_put_number(p, HELLO_FIELD_MODE, c->settings.cache_lease_ms);
 }
@@ -364,6 +366,7 @@ static void hello_record(struct cluster *c, struct peer *peer, const struct hell
     snprintf(peer->host, sizeof peer->host, "%s", h->host);
     peer->peer_port = h->peer_port;
     peer->client_port = h->client_port;
+    peer->sentinel_port = (uint16_t)field_number(h->fields, HELLO_FIELD_SENTINEL_PORT, 0);
     peer->version = h->version;
     peer->protocol = h->protocol;
     peer->epochs = h->epochs;

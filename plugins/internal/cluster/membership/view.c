@@ -292,6 +292,7 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
     describe_node(c->replica->self, c->replica->uuid, c->replica->node_id, c->settings.host,
                   &ret[n++]);
     ret[0].client_port = c->settings.client_port;
+    ret[0].sentinel_port = c->settings.sentinel_port;
     ret[0].peer_port = c->settings.peer_port;
     ret[0].self = ret[0].linked = true;
     ret[0].disk_fault = replica_disk_fault(c->replica);
@@ -312,6 +313,7 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
         if (peer->id == 0 || is_left_out) continue;
         describe_node(peer->id, peer->uuid, peer->name, peer->host, &ret[at]);
         ret[at].client_port = peer->client_port;
+        ret[at].sentinel_port = peer->sentinel_port;
         ret[at].peer_port = peer->peer_port;
         ret[at].linked = peer_is_linked(peer);
         ret[at].wants_reader = peer->labels.is_reader;

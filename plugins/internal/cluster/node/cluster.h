@@ -32,11 +32,12 @@ struct submit_queue; /* Defined in state/delivery.h. */
 struct request;      /* Defined in state/request.h. */
 
 struct cluster_settings {
-    const char *host;     /* Stable host name or address at which other nodes reach this node. */
-    uint16_t peer_port;   /* Port on which the cluster bus listens. */
-    uint16_t client_port; /* Port reported in CLUSTER SLOTS and MOVED replies. */
-    uint32_t expect;      /* Number of nodes required to bootstrap the cluster. */
-    uint32_t replicas;    /* Number of members of each Raft group. */
+    const char *host;       /* Stable host name or address at which other nodes reach this node. */
+    uint16_t peer_port;     /* Port on which the cluster bus listens. */
+    uint16_t client_port;   /* Port reported in CLUSTER SLOTS and MOVED replies. */
+    uint16_t sentinel_port; /* Port reported in SENTINEL SENTINELS, or 0. */
+    uint32_t expect;        /* Number of nodes required to bootstrap the cluster. */
+    uint32_t replicas;      /* Number of members of each Raft group. */
     struct node_labels labels; /* The zone, machine and role of this node. */
     bool discovers_labels;     /* True if discovery supplies the zones and machines of nodes. */
     /* Election timeout and heartbeat interval. They must be equal on all nodes. */
@@ -241,6 +242,7 @@ struct cluster_node {
     char id_text[41];
     char name[CLUSTER_NAME_BYTES], host[CLUSTER_NAME_BYTES];
     uint16_t client_port, peer_port;
+    uint16_t sentinel_port; /* 0 if the node has none, or has not connected to this node yet. */
     bool self, linked, joining, leaving;
     struct node_labels labels; /* The zone, machine and role that the membership table lists. */
     bool wants_reader;         /* True if the node is known to have node.role = reader. */

@@ -21,6 +21,7 @@ enum hello_field {
     HELLO_FIELD_MODE,           /* Number: cluster.cache_lease, only in cache mode. */
     HELLO_FIELD_TYPE_PLUGINS,   /* Text: the loaded bundled plugins that define a data type. */
     HELLO_FIELD_OMITTED_TYPE_PLUGINS, /* Text: those that are disabled or replaced. */
+    HELLO_FIELD_SENTINEL_PORT,        /* Number: cluster.sentinel_port, unless it is 0. */
 };
 
 enum gossip_field {

@@ -39,7 +39,7 @@ struct peer {
     uint8_t uuid[16];
     char name[CLUSTER_NAME_BYTES], host[CLUSTER_NAME_BYTES];
     char ip[PEER_IP_BYTES]; /* The remote address of the connection, or empty if unknown. */
-    uint16_t peer_port, client_port;
+    uint16_t peer_port, client_port, sentinel_port;
     enum peer_link link; /* Connection state. Accessed with relaxed atomics. */
     bool stopping;       /* True if the peer announced that it is stopping. Relaxed atomic. */
     bool suspected;      /* The failure detector's result at its last evaluation. Relaxed atomic. */

@@ -224,6 +224,9 @@ Test(cmd_cluster, links)
     free(t);
 }
 
+static void write_raft_role(const struct topology *t, struct text *out) { topology_write_replication(t, true, out); }
+static void write_as_master(const struct topology *t, struct text *out) { topology_write_replication(t, false, out); }
+
 Test(cmd_cluster, role_and_replication)
 {
     struct topology *t = malloc(sizeof *t);
@@ -231,19 +234,20 @@ Test(cmd_cluster, role_and_replication)
 
     make(t, spread);
     cr_expect_str_eq(replied(t, 2, topology_reply_role), "*3\r\n$6\r\nmaster\r\n:40\r\n*0\r\n");
-    cr_expect_eq(strncmp(written(t, topology_write_replication), "role:master\r\nconnected_slaves:0\r\n", 33), 0);
+    cr_expect_eq(strncmp(written(t, write_raft_role), "role:master\r\nconnected_slaves:0\r\n", 33), 0);
     make(t, pair);
     cr_expect_str_eq(replied(t, 2, topology_reply_role),
                      "*3\r\n$6\r\nmaster\r\n:40\r\n*1\r\n*3\r\n$8\r\n10.0.0.3\r\n$4\r\n6381\r\n"
                      "$2\r\n40\r\n");
-    cr_expect_not_null(strstr(written(t, topology_write_replication),
-                              "slave0:ip=10.0.0.3,port=6381,state=online,offset=40,lag=0\r\n"));
+    cr_expect_not_null(
+        strstr(written(t, write_raft_role), "slave0:ip=10.0.0.3,port=6381,state=online,offset=40,lag=0\r\n"));
     make(t, others);
     cr_expect_str_eq(replied(t, 2, topology_reply_role),
                      "*5\r\n$5\r\nslave\r\n$8\r\n10.0.0.3\r\n:6381\r\n$9\r\nconnected\r\n:40\r\n");
-    cr_expect_not_null(strstr(written(t, topology_write_replication),
-                              "role:slave\r\nmaster_host:10.0.0.3\r\nmaster_port:6381\r\n"
-                              "master_link_status:up\r\n"));
+    cr_expect_not_null(strstr(written(t, write_raft_role), "role:slave\r\nmaster_host:10.0.0.3\r\nmaster_port:6381\r\n"
+                                                           "master_link_status:up\r\n"));
+    cr_expect_str_eq(written(t, write_as_master),
+                     "role:master\r\nconnected_slaves:0\r\nmaster_failover_state:no-failover\r\n");
     free(t);
 }
 
