@@ -70,7 +70,7 @@ jobs:
       - run: >-
           dnf install -y git gcc cmake ninja-build pkgconf-pkg-config libuv-devel inih-devel
           lz4-devel xxhash-devel jemalloc-devel c-ares-devel openssl-devel hiredis-devel
-          luajit-devel lmdb-devel libcurl-devel jansson-devel libpq-devel
+          compat-lua-devel lmdb-devel libcurl-devel jansson-devel libpq-devel
       - uses: actions/checkout@v5
       - run: cmake -B build -G Ninja && cmake --build build && build/loomcache --version
 

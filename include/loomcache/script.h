@@ -143,13 +143,19 @@ struct loom_script_code {
      * invalid or already used, a flag is unknown, or there is not enough memory. */
     int (*add_function)(struct loom_call *call, const struct loom_script_code *source,
                         struct loom_slice name, struct loom_slice description, uint32_t flags);
+
+    /* For a library in run(): a number that identifies it in this process until it is replaced or
+     * deleted. No number is used twice, so a language can find the loaded library without reading
+     * its text. */
+    uint64_t library_id;
     /* --- 1.0 --- */
 };
 
 /* This is the function table of a scripting language. It must be static. The host implements EVAL,
  * FUNCTION and the related commands, and stores the source texts in the write-ahead log and in
  * snapshots. call->argv holds the client's original command. A script must not leave any state in
- * the language that a later script can observe.
+ * the language that a later script can observe. Only a library may keep state, for later calls of
+ * its own functions.
  * Thread: run() and compile() may be called on several threads concurrently, and must not block. */
 struct loom_language {
     uint32_t struct_size;

@@ -1,4 +1,4 @@
-"""This suite tests that every kind of slow Lua code can be interrupted, and that Lua's memory follows the node's."""
+"""This suite tests that every kind of slow Lua code can be interrupted, and that its time and memory are bounded."""
 import os
 import pathlib
 
@@ -9,11 +9,19 @@ from kit.wire import command
 
 LONG = "local a = string.rep('1', 8e6) local b = a .. '2' "
 DEEP = "local t = {} for i = 1, 60 do t = {t, t} end "
+# The length of this table is 2^29, although it has 30 elements.
+SPARSE = "local t = {" + ", ".join(f"[{2 ** i}] = 1" for i in range(30)) + "} assert(#t == 2^29) "
 # Each of these scripts would run for minutes or longer.
 SLOW = [
     "while true do end",
     "local function f() while true do end end while true do pcall(xpcall, f, f) end",
     "while true do coroutine.resume(coroutine.create(function() while true do end end)) end",
+    "coroutine.wrap(function() coroutine.wrap(function() while true do end end)() end)()",
+    LONG + "coroutine.wrap(function() while a < b do end end)()",
+    LONG + "coroutine.wrap(function() local t = {} for i = 1, 1e5 do t[i] = a end table.sort(t, string.find) end)()",
+    "local function f() while true do end end while true do xpcall(error, f) end",
+    "while true do string.rep('', 2^31 - 1) end",
+    SPARSE + "while true do table.remove(t, 1) end",
     LONG + "while a < b do end",
     LONG + "while tonumber(a) do end",
     LONG + "local t = {} for i = 1, 1e5 do t[i] = i % 2 == 0 and a or b end table.sort(t)",
@@ -45,6 +53,33 @@ def test_slow_code_stops_within_a_second_of_cpu_time(scene):
         assert "killed" in runner.reply(), script
         assert cpu_s(node) < start_s + 1, script
     assert runner.ask("EVAL", "return 1", 0) == 1
+
+
+def cost_s(node, wire, requests):
+    start_s = cpu_s(node)
+    wire.send(b"".join(requests))
+    return [wire.reply() for _ in requests][-1], cpu_s(node) - start_s
+
+
+@pytest.mark.slow
+def test_similar_long_strings_take_linear_time(scene):
+    """With the hash of Lua 5.1.5, all these strings would collide and take many seconds."""
+    node = scene.node()
+    script = "local t, s = {}, ('x'):rep(790) for i = 1, 4e4 do t[i] = s .. ('%06d'):format(i) .. 'tail' end return #t"
+    reply, spent_s = cost_s(node, node.wire(), [command("EVAL", script, 0)])
+    assert reply == 40000 and spent_s < 2
+
+
+@pytest.mark.slow
+def test_the_cost_of_fcall_does_not_depend_on_the_size_of_the_library(scene):
+    node, costs_s = scene.node(), []
+    wire = node.wire()
+    for name, n, padding in ("small", 1, ""), ("large", 1000, "--" + "x" * 3000):
+        body = "".join(f"redis.register_function('{name}{i}', function() return 1 end) {padding}\n" for i in range(n))
+        assert wire.ask("FUNCTION", "LOAD", f"#!lua name={name}\n{body}") == name.encode()
+        assert wire.ask("FCALL", f"{name}0", 0) == 1
+        costs_s.append(cost_s(node, wire, [command("FCALL", f"{name}0", 0)] * 5000)[1])
+    assert costs_s[1] < 2 * costs_s[0] + 0.1  # Merely comparing the text of the library would take 0.5 s.
 
 
 def test_a_library_that_loads_for_ever_is_refused(scene):

@@ -81,7 +81,7 @@ def test_strings_only(scene):
             assert "unknown command" in str(wire.ask(*unknown))
         assert b"used_memory:" in wire.ask("INFO", "everything")
     assert node.http("/readyz")[0] == 200 and node.metrics()
-    assert not re.findall(r"\S*(?:lua|libssl|/wal\.so|/cluster\.so)\S*", mapped(node))
+    assert not re.findall(r"\S*(?:lua\.so|liblua|libssl|/wal\.so|/cluster\.so)\S*", mapped(node))
 
 
 @pytest.mark.slow

@@ -14,7 +14,7 @@ enum { REPL_NONE, REPL_AOF, REPL_REPLICA, REPL_ALL };
 static int api_error_table(lua_State *lua, const char *text)
 {
     lua_pushfstring(lua, "ERR %s", text);
-    convert_wrap(lua, "err");
+    convert_wrap(lua, NAME_ERR);
     return 1;
 }
 
@@ -62,7 +62,7 @@ static bool api_has_one_string(lua_State *lua)
 static int api_status_reply(lua_State *lua)
 {
     if (!api_has_one_string(lua)) return api_error_table(lua, "wrong number or type of arguments");
-    convert_wrap(lua, "ok");
+    convert_wrap(lua, NAME_OK);
     return 1;
 }
 
@@ -74,9 +74,12 @@ static int api_error_reply(lua_State *lua)
     const char *text = lua_tostring(lua, 1);
 
     if (*text == '-') text++;
-    if (strchr(text, ' ') == NULL) return api_error_table(lua, text);
-    lua_pushstring(lua, text);
-    convert_wrap(lua, "err");
+    size_t bytes = strlen(text);
+
+    while (bytes > 0 && (text[bytes - 1] == '\r' || text[bytes - 1] == '\n')) bytes--;
+    lua_pushlstring(lua, text, bytes);
+    if (strchr(text, ' ') == NULL) return api_error_table(lua, lua_tostring(lua, -1));
+    convert_wrap(lua, NAME_ERR);
     return 1;
 }
 
@@ -90,7 +93,7 @@ static int api_setresp(lua_State *lua)
     return 0;
 }
 
-/* api_log() implements redis.log(). It logs nothing while a library is being reloaded in order to
+/* api_log() implements redis.log(). It logs nothing while an engine loads a library in order to
  * run one of its functions. */
 static int api_log(lua_State *lua)
 {
@@ -123,6 +126,19 @@ static int api_replicate_commands(lua_State *lua)
 {
     lua_pushboolean(lua, true);
     return 1;
+}
+
+/* redis.breakpoint() and redis.debug() do nothing, as in Redis without a debugger. */
+static int api_breakpoint(lua_State *lua)
+{
+    lua_pushboolean(lua, false);
+    return 1;
+}
+
+static int api_debug(lua_State *lua)
+{
+    (void)lua;
+    return 0;
 }
 
 /* api_set_repl() validates its argument but has no effect, because all writes are
@@ -178,6 +194,8 @@ void api_open(lua_State *lua)
                                          {"setresp", api_setresp},
                                          {"log", api_log},
                                          {"replicate_commands", api_replicate_commands},
+                                         {"breakpoint", api_breakpoint},
+                                         {"debug", api_debug},
                                          {"set_repl", api_set_repl},
                                          {"acl_check_cmd", api_acl_check_cmd},
                                          {0}};

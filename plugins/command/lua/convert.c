@@ -3,28 +3,32 @@
 
 #include <stdlib.h>
 
+#include "plugins/command/common/score.h"
 #include "plugins/command/lua/library.h"
 
 #define KIND_BYTES 4u /* Length of the format prefix of a verbatim string, such as "txt:". */
 
 /* ---- from a reply ---------------------------------------------------------------------------- */
 
-void convert_wrap(lua_State *lua, const char *name)
+void convert_wrap(lua_State *lua, enum engine_name name)
 {
     lua_createtable(lua, 0, 1);
-    lua_insert(lua, -2);
-    lua_setfield(lua, -2, name);
+    engine_push_name(lua, name);
+    lua_pushvalue(lua, -3);
+    lua_rawset(lua, -3);
+    lua_replace(lua, -2);
 }
 
-static void convert_push(lua_State *lua, struct loom_slice text, const char *wrapper)
+static void convert_push(lua_State *lua, struct loom_slice text, enum engine_name wrapper)
 {
     lua_pushlstring(lua, text.data, text.len);
-    if (wrapper != NULL) convert_wrap(lua, wrapper);
+    if (wrapper != NAME_NONE) convert_wrap(lua, wrapper);
 }
 
 static void convert_from_many(lua_State *lua, struct loom_slice *reply, enum loom_reply kind, int n)
 {
     luaL_checkstack(lua, 8, "a reply is nested too deeply");
+    /* A map grows as in Redis, because the order of its keys depends on that. */
     lua_createtable(lua, kind == LOOM_REPLY_ARRAY ? n : 0, 0);
     for (int i = 1; i <= n; i++) {
         convert_from_reply(lua, reply);
@@ -33,15 +37,15 @@ static void convert_from_many(lua_State *lua, struct loom_slice *reply, enum loo
         if (kind == LOOM_REPLY_ARRAY) lua_rawseti(lua, -2, i);
         else lua_rawset(lua, -3);
     }
-    if (kind != LOOM_REPLY_ARRAY) convert_wrap(lua, kind == LOOM_REPLY_MAP ? "map" : "set");
+    if (kind != LOOM_REPLY_ARRAY) convert_wrap(lua, kind == LOOM_REPLY_MAP ? NAME_MAP : NAME_SET);
 }
 
 static void convert_from_verbatim(lua_State *lua, struct loom_slice text)
 {
-    convert_push(lua, loom_slice_of(text.data + KIND_BYTES, text.len - KIND_BYTES), "string");
-    convert_push(lua, loom_slice_of(text.data, KIND_BYTES - 1), NULL);
+    convert_push(lua, loom_slice_of(text.data + KIND_BYTES, text.len - KIND_BYTES), NAME_STRING);
+    convert_push(lua, loom_slice_of(text.data, KIND_BYTES - 1), NAME_NONE);
     lua_setfield(lua, -2, "format");
-    convert_wrap(lua, "verbatim_string");
+    convert_wrap(lua, NAME_VERBATIM_STRING);
 }
 
 void convert_from_reply(lua_State *lua, struct loom_slice *reply)
@@ -53,11 +57,11 @@ void convert_from_reply(lua_State *lua, struct loom_slice *reply)
     engine->run.script->next_item(reply, &e);
     switch (e.kind) {
     case LOOM_REPLY_INT: lua_pushnumber(lua, (double)e.n); break;
-    case LOOM_REPLY_BULK: convert_push(lua, e.text, NULL); break;
+    case LOOM_REPLY_BULK: convert_push(lua, e.text, NAME_NONE); break;
     case LOOM_REPLY_VERBATIM: convert_from_verbatim(lua, e.text); break;
-    case LOOM_REPLY_STATUS: convert_push(lua, e.text, "ok"); break;
-    case LOOM_REPLY_SIMPLE_ERROR: convert_push(lua, e.text, "err"); break;
-    case LOOM_REPLY_BIG_NUMBER: convert_push(lua, e.text, "big_number"); break;
+    case LOOM_REPLY_STATUS: convert_push(lua, e.text, NAME_OK); break;
+    case LOOM_REPLY_SIMPLE_ERROR: convert_push(lua, e.text, NAME_ERR); break;
+    case LOOM_REPLY_BIG_NUMBER: convert_push(lua, e.text, NAME_BIG_NUMBER); break;
     case LOOM_REPLY_BOOL: lua_pushboolean(lua, e.n != 0); break;
     case LOOM_REPLY_NULL:
         if (e.n < 0) lua_pushboolean(lua, false);
@@ -65,7 +69,7 @@ void convert_from_reply(lua_State *lua, struct loom_slice *reply)
         break;
     case LOOM_REPLY_DOUBLE:
         lua_pushnumber(lua, strtod(e.text.data, NULL)); /* The CR after the text ends the number. */
-        convert_wrap(lua, "double");
+        convert_wrap(lua, NAME_DOUBLE);
         break;
     default: convert_from_many(lua, reply, e.kind, (int)e.n);
     }
@@ -73,10 +77,10 @@ void convert_from_reply(lua_State *lua, struct loom_slice *reply)
 
 /* ---- to a reply ------------------------------------------------------------------------------ */
 
-bool convert_field(lua_State *lua, const char *name, int type)
+bool convert_field(lua_State *lua, enum engine_name name, int type)
 {
     if (!lua_istable(lua, -1)) return false;
-    lua_pushstring(lua, name);
+    engine_push_name(lua, name);
     lua_rawget(lua, -2);
     if (lua_type(lua, -1) == type) return true;
     lua_pop(lua, 1);
@@ -119,13 +123,13 @@ static bool convert_verbatim(lua_State *lua, struct loom_call *call)
 {
     int top = lua_gettop(lua);
     char kind[KIND_BYTES];
-    bool is = convert_field(lua, "verbatim_string", LUA_TTABLE) &&
-              convert_field(lua, "format", LUA_TSTRING);
+    bool is = convert_field(lua, NAME_VERBATIM_STRING, LUA_TTABLE) &&
+              convert_field(lua, NAME_FORMAT, LUA_TSTRING);
 
     if (is) {
         snprintf(kind, sizeof kind, "%-3.3s", lua_tostring(lua, -1));
         lua_pop(lua, 1);
-        is = convert_field(lua, "string", LUA_TSTRING);
+        is = convert_field(lua, NAME_STRING, LUA_TSTRING);
     }
     if (is) {
         const struct loom_slice text = library_string(lua, -1);
@@ -161,18 +165,21 @@ static void convert_table(lua_State *lua, struct loom_call *call, int depth)
         static const char error[] = "ERR reached lua stack limit";
 
         call->host->reply_bytes(call, LOOM_REPLY_SIMPLE_ERROR, error, sizeof error - 1);
-    } else if (convert_field(lua, "err", LUA_TSTRING)) {
+    } else if (convert_field(lua, NAME_ERR, LUA_TSTRING)) {
         convert_line(lua, LOOM_REPLY_SIMPLE_ERROR);
-    } else if (convert_field(lua, "ok", LUA_TSTRING)) {
+    } else if (convert_field(lua, NAME_OK, LUA_TSTRING)) {
         convert_line(lua, LOOM_REPLY_STATUS);
-    } else if (convert_field(lua, "double", LUA_TNUMBER)) {
-        loom_reply_double(call, lua_tonumber(lua, -1));
+    } else if (convert_field(lua, NAME_DOUBLE, LUA_TNUMBER)) {
+        const double x = lua_tonumber(lua, -1);
+
+        if (isnan(x)) loom_reply_double(call, x);
+        else score_reply(call, x);
         lua_pop(lua, 1);
-    } else if (convert_field(lua, "big_number", LUA_TSTRING)) {
+    } else if (convert_field(lua, NAME_BIG_NUMBER, LUA_TSTRING)) {
         convert_line(lua, LOOM_REPLY_BIG_NUMBER);
-    } else if (convert_field(lua, "map", LUA_TTABLE)) {
+    } else if (convert_field(lua, NAME_MAP, LUA_TTABLE)) {
         convert_members(lua, call, depth, true);
-    } else if (convert_field(lua, "set", LUA_TTABLE)) {
+    } else if (convert_field(lua, NAME_SET, LUA_TTABLE)) {
         convert_members(lua, call, depth, false);
     } else if (!convert_verbatim(lua, call)) {
         convert_array(lua, call, depth);

@@ -9,7 +9,7 @@
  * *reply past it. The input must be a complete reply from one of the server's own commands. */
 void convert_from_reply(lua_State *lua, struct loom_slice *reply);
 /* convert_wrap() replaces the value on top of the stack with the table {name = value}. */
-void convert_wrap(lua_State *lua, const char *name);
+void convert_wrap(lua_State *lua, enum engine_name name);
 
 /* convert_to_reply() pops a value and sends it as one reply. It calls no metamethods. */
 void convert_to_reply(lua_State *lua);
@@ -18,6 +18,6 @@ void convert_to_reply(lua_State *lua);
 void convert_line(lua_State *lua, enum loom_reply kind);
 /* convert_field() checks whether the value on top of the stack is a table with a field of this name
  * and Lua type. If so, it pushes the field's value and returns true. */
-bool convert_field(lua_State *lua, const char *name, int type);
+bool convert_field(lua_State *lua, enum engine_name name, int type);
 
 #endif

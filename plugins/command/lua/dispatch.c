@@ -1,7 +1,6 @@
 /* This file implements redis.call(). It converts the Lua stack to a command's arguments, runs the
  * command, and converts the reply to a Lua value. */
-#include <stdlib.h>
-
+#include "plugins/command/common/score.h"
 #include "plugins/command/lua/convert.h"
 #include "plugins/command/lua/library.h"
 
@@ -9,24 +8,16 @@
  * wait for a disk, and a simulation needs polls that do not depend on a real clock. */
 #define POLL_COMMANDS 64u
 
-/* dispatch_push_digits() pushes the text of a number argument. The text is an integer if possible,
- * and otherwise the shortest form (from 15 digits on) that parses back to the same number. */
 static void dispatch_push_digits(lua_State *lua, double x)
 {
-    char text[32];
+    char text[SCORE_TEXT_BYTES];
 
-    if (x != x) {
-        lua_pushliteral(lua, "nan");
-    } else if (fabs(x) < 0x1p62 && x == (double)(int64_t)x) {
-        const struct loom_slice digits = slice_from_int(text, (int64_t)x);
+    if (isnan(x)) {
+        lua_pushstring(lua, signbit(x) ? "-nan" : "nan");
+    } else {
+        const struct loom_slice digits = score_to_text(text, x == 0 ? 0 : x);
 
         lua_pushlstring(lua, digits.data, digits.len);
-    } else {
-        for (int n_digits = 15; n_digits <= 17; n_digits++) {
-            snprintf(text, sizeof text, "%.*g", n_digits, x);
-            if (strtod(text, NULL) == x) break;
-        }
-        lua_pushstring(lua, text);
     }
 }
 
@@ -71,7 +62,7 @@ static void dispatch_push_refusal(lua_State *lua, const char *reason, bool is_de
         reason = lua_pushfstring(
             lua, "%s%s", strstr(reason, " of SORT ") ? "" : "ACL failure in script: ", reason);
     lua_pushfstring(lua, "ERR %s", reason);
-    convert_wrap(lua, "err");
+    convert_wrap(lua, NAME_ERR);
 }
 
 bool dispatch_command(lua_State *lua)

@@ -1,7 +1,6 @@
 /* This file manages the engines and their Lua states, and runs scripts. See engine.h. */
 #include "plugins/command/lua/engine.h"
 
-#include <luajit.h>
 #include <stdio.h>
 
 #include "plugins/command/lua/convert.h"
@@ -10,16 +9,20 @@
 #include "plugins/command/lua/library.h"
 #include "plugins/command/lua/ticker.h"
 
-#define IDLE_ENGINES_MAX 8u
-/* A state is kept for the next run if its heap has at most KEPT_BYTES, plus KEPT_PER_CODE_BYTE for
- * each byte of cached source code. */
+#define THREADS_MAX 256u /* Further threads share a place in `idle`, which only costs time. */
+/* After a run, a heap of more than KEPT_BYTES is kept only if much of it is in use, for example by
+ * a large library. */
 #define KEPT_BYTES (4u << 20)
+#define KEPT_BYTES_MAX (HEAP_BYTES / 4)
+#define KEPT_PER_LIVE_BYTE 4u
 #define ALWAYS_KEPT_BYTES (512u << 10) /* A larger state is dropped if memory is scarce. */
-#define KEPT_PER_CODE_BYTE 8u
 #define COMPILED_MAX (ENGINE_SLOTS / 4 * 3)
 
-static pthread_mutex_t idle_lock = PTHREAD_MUTEX_INITIALIZER;
-static struct engine *idle;
+/* Each thread keeps its engine here between runs, where engines_close() can take it away. The
+ * pointers are exchanged atomically, and each has a cache line of its own. */
+static struct idle_place {
+    struct engine *engine;
+} __attribute__((aligned(64))) idle[THREADS_MAX];
 /* The sum of code_bytes of all engines. It is accessed atomically. */
 static uint64_t all_code_bytes;
 
@@ -45,23 +48,47 @@ static int engine_on_error(lua_State *lua)
     return 1;
 }
 
+static void engine_store_names(lua_State *lua)
+{
+    static const char *const names[NAME_END] = {[NAME_KEYS] = "KEYS",
+                                                [NAME_ARGV] = "ARGV",
+                                                [NAME_ERR] = "err",
+                                                [NAME_OK] = "ok",
+                                                [NAME_DOUBLE] = "double",
+                                                [NAME_BIG_NUMBER] = "big_number",
+                                                [NAME_MAP] = "map",
+                                                [NAME_SET] = "set",
+                                                [NAME_VERBATIM_STRING] = "verbatim_string",
+                                                [NAME_FORMAT] = "format",
+                                                [NAME_STRING] = "string"};
+
+    for (int i = NAME_NONE + 1; i < NAME_END; i++) {
+        lua_pushstring(lua, names[i]);
+        lua_rawseti(lua, LUA_REGISTRYINDEX, i);
+    }
+}
+
 static void engine_create_state(struct engine *e)
 {
     lua_State *lua = lua_newstate(engine_allocate, e);
 
     if (lua == NULL) engine_abort(e, ENGINE_NOMEM);
     lua_atpanic(lua, engine_panic);
-    luaJIT_setmode(lua, 0, LUAJIT_MODE_ENGINE | LUAJIT_MODE_OFF);
+    engine_store_names(lua);
     sandbox_open(lua);
     functions_push_globals(lua);
     lua_createtable(lua, ENGINE_SLOTS, 0);
+    lua_newtable(lua);
     lua_pushcfunction(lua, engine_on_error);
     e->lua = lua;
+    e->kept_bytes = KEPT_BYTES;
+    e->collect_at_bytes = KEPT_BYTES / 2;
     engine_unhook(e);
 }
 
 /* engine_discard_state() does not call lua_close(), because an abort may have left the state
- * inconsistent. A state owns nothing outside its heap. */
+ * inconsistent, and no finalizer may run outside a script (CVE-2024-46981). A state owns nothing
+ * outside its heap. */
 static void engine_discard_state(struct engine *e)
 {
     __atomic_fetch_sub(&all_code_bytes, e->code_bytes, __ATOMIC_RELAXED);
@@ -69,18 +96,38 @@ static void engine_discard_state(struct engine *e)
     memset(e->compiled, 0, sizeof e->compiled);
     e->lua = NULL;
     e->text = (struct text){0};
-    e->code_bytes = e->n_compiled = 0;
+    e->allocated_bytes = e->code_bytes = e->n_compiled = 0;
     e->may_hook = false;
     e->is_due = false;
 }
 
-static bool engine_keeps_state(const struct engine *e)
+/* engine_trim() frees what the last run has left. It returns false if that fails. */
+static bool engine_trim(struct engine *e)
+{
+    if (setjmp(e->exit) != 0) return false;
+    for (int i = 0; i < 2; i++) {
+        lua_pushnil(e->lua);
+        lua_setfield(e->lua, ENGINE_GLOBALS, i == 0 ? "KEYS" : "ARGV");
+    }
+    engine_text_free(e);
+    engine_collect(e->lua);
+    e->kept_bytes = KEPT_BYTES + KEPT_PER_LIVE_BYTE * e->allocated_bytes;
+    return true;
+}
+
+/* engine_end_run() prepares the state for the next run, or returns false if it must be
+ * discarded. */
+static bool engine_end_run(struct engine *e)
 {
     const size_t bytes = heap_used(e->heap);
 
-    return e->run.end == 0 && !e->run.is_spoiled && e->n_compiled < COMPILED_MAX &&
-           bytes <= KEPT_BYTES + KEPT_PER_CODE_BYTE * e->code_bytes &&
-           (bytes <= ALWAYS_KEPT_BYTES || e->run.script->account_memory(0) == 0);
+    if (e->lua == NULL || e->run.end != 0 || e->n_compiled >= COMPILED_MAX ||
+        bytes > KEPT_BYTES_MAX ||
+        (bytes > ALWAYS_KEPT_BYTES && e->run.script->account_memory(0) != 0))
+        return false;
+    lua_settop(e->lua, ENGINE_HANDLER);
+    if (__atomic_load_n(&e->is_due, __ATOMIC_RELAXED)) engine_unhook(e);
+    return bytes <= e->kept_bytes || (engine_trim(e) && heap_used(e->heap) <= e->kept_bytes);
 }
 
 /* engine_push_compiled() pushes the function for the source, and compiles it if it is not cached.
@@ -125,11 +172,29 @@ static bool engine_load_library(struct engine *e)
 
     e->run.is_loading = false;
     if (good) return true;
-    const bool has_code = convert_field(lua, "err", LUA_TSTRING);
+    const bool has_code = convert_field(lua, NAME_ERR, LUA_TSTRING);
 
     loom_reply_error(e->run.call, "ERR Error registering functions: %s%s", has_code ? "" : "ERR ",
                      lua_isstring(lua, -1) ? lua_tostring(lua, -1) : "unknown error");
     return false;
+}
+
+/* engine_push_function() pushes the function that FCALL names, and loads its library if this engine
+ * has not done so yet. It returns false after an error reply. */
+static bool engine_push_function(struct engine *e, const struct loom_script_code *source)
+{
+    lua_State *lua = e->lua;
+
+    lua_pushnumber(lua, (double)source->library_id);
+    lua_rawget(lua, ENGINE_LIBRARIES);
+    if (lua_isnil(lua, -1)) {
+        if (!engine_push_compiled(e, source) || !engine_load_library(e)) return false;
+        lua_pushnumber(lua, (double)source->library_id);
+        lua_pushvalue(lua, -2);
+        lua_rawset(lua, ENGINE_LIBRARIES);
+    }
+    functions_select(lua, source->function);
+    return true;
 }
 
 /* ---- a run ----------------------------------------------------------------------------------- */
@@ -137,7 +202,7 @@ static bool engine_load_library(struct engine *e)
 /* engine_push_list() builds the table of keys or of arguments. For a function it stays on the stack
  * as an argument, and the global variable `name` is removed. For a script it becomes that
  * variable. */
-static void engine_push_list(struct engine *e, const char *name, const struct loom_slice *all,
+static void engine_push_list(struct engine *e, enum engine_name name, const struct loom_slice *all,
                              uint32_t n)
 {
     lua_State *lua = e->lua;
@@ -148,7 +213,7 @@ static void engine_push_list(struct engine *e, const char *name, const struct lo
         lua_rawseti(lua, -2, (int)i + 1);
     }
     if (e->run.source->is_library) lua_pushnil(lua);
-    lua_pushstring(lua, name);
+    engine_push_name(lua, name);
     lua_insert(lua, -2);
     lua_rawset(lua, ENGINE_GLOBALS);
 }
@@ -160,13 +225,14 @@ static void engine_reply_error(struct engine *e)
     const struct run *run = &e->run;
     lua_State *lua = e->lua;
     char name[LOOM_FUNCTION_NAME_BYTES + 1];
-    bool has_code = convert_field(lua, "err", LUA_TSTRING);
+    bool has_code = convert_field(lua, NAME_ERR, LUA_TSTRING);
 
     if (run->source->is_library)
         snprintf(name, sizeof name, "%.*s", (int)run->call->argv[1].len, run->call->argv[1].data);
     else if (!api_sha1(run->source->text, name)) name[0] = '\0';
     lua_pushstring(lua, has_code ? "" : "ERR ");
     if (lua_isstring(lua, -2)) lua_pushvalue(lua, -2);
+    else if (lua_isboolean(lua, -2)) lua_pushstring(lua, lua_toboolean(lua, -2) ? "true" : "false");
     else lua_pushstring(lua, lua_isnil(lua, -2) ? "nil" : "unknown error");
     if (run->error_line == 0) lua_pushliteral(lua, "");
     else lua_pushfstring(lua, " script: %s, on @%s:%d.", name, run->error_source, run->error_line);
@@ -179,12 +245,14 @@ static bool engine_evaluate(struct engine *e)
     const struct loom_script_code *source = e->run.source;
 
     if (e->lua == NULL) engine_create_state(e);
-    if (!engine_push_compiled(e, source)) return false;
-    if (source->is_library && !engine_load_library(e)) return false;
-    if (e->run.only_compiles) return !source->is_library || functions_list(e->lua);
+    if (e->run.only_compiles)
+        return engine_push_compiled(e, source) &&
+               (!source->is_library || (engine_load_library(e) && functions_list(e->lua)));
+    if (!(source->is_library ? engine_push_function : engine_push_compiled)(e, source))
+        return false;
     e->run.has_begun = true;
-    engine_push_list(e, "KEYS", source->keys, source->n_keys);
-    engine_push_list(e, "ARGV", source->args, source->n_args);
+    engine_push_list(e, NAME_KEYS, source->keys, source->n_keys);
+    engine_push_list(e, NAME_ARGV, source->args, source->n_args);
     if (lua_pcall(e->lua, source->is_library ? 2 : 0, 1, ENGINE_HANDLER) == 0)
         convert_to_reply(e->lua);
     else engine_reply_error(e);
@@ -207,38 +275,37 @@ static bool engine_guard(struct engine *e)
     else if (run->end == ENGINE_OUT_OF_HEAP)
         loom_reply_error(run->call, "ERR script aborted: it exceeded the memory limit of %u MiB",
                          HEAP_BYTES >> 20);
-    else if (run->end == ENGINE_FFI_LITERAL)
-        loom_reply_error(run->call, "ERR Error compiling script: malformed number: the suffixes "
-                                    "LL, ULL and i are not part of Lua 5.1");
     else if (run->end == ENGINE_LOAD_TIMEOUT)
         loom_reply_error(run->call, "ERR Error registering functions: ERR FUNCTION LOAD timeout");
     return run->has_begun;
 }
 
-/* ---- engine pool ----------------------------------------------------------------------------- */
+/* ---- the engine of each thread --------------------------------------------------------------- */
 
-/* engine_take_idle() prefers the engine that this thread used last, because its heap is probably
- * still in the CPU cache. It takes another thread's engine only if many are idle. It returns NULL
- * if it finds neither. */
-static struct engine *engine_take_idle(void)
+static struct idle_place *engine_own_place(void)
 {
-    struct engine **at = &idle;
-    uint32_t n = 0;
+    static _Thread_local struct idle_place *own;
+    static uint32_t n_threads;
 
-    pthread_mutex_lock(&idle_lock);
-    while (*at != NULL && !pthread_equal((*at)->thread, pthread_self()) && ++n < IDLE_ENGINES_MAX)
-        at = &(*at)->next;
-    struct engine *e = *at;
+    if (own == NULL) own = &idle[__atomic_fetch_add(&n_threads, 1, __ATOMIC_RELAXED) % THREADS_MAX];
+    return own;
+}
 
-    if (e != NULL) *at = e->next;
-    pthread_mutex_unlock(&idle_lock);
-    return e;
+/* engine_store() puts an engine or NULL into a place, and frees the engine that was there. */
+static void engine_store(struct idle_place *place, struct engine *replacement)
+{
+    struct engine *e = __atomic_exchange_n(&place->engine, replacement, __ATOMIC_ACQ_REL);
+
+    if (e == NULL) return;
+    engine_discard_state(e);
+    heap_close(e->heap);
+    e->memory->free(e->memory, e, sizeof *e);
 }
 
 static struct engine *engine_acquire(const struct loom_script *script)
 {
     struct loom_heap *memory = script->heap;
-    struct engine *e = engine_take_idle();
+    struct engine *e = __atomic_exchange_n(&engine_own_place()->engine, NULL, __ATOMIC_ACQUIRE);
 
     if (e != NULL) return e;
     e = memory->alloc(memory, sizeof *e);
@@ -250,15 +317,6 @@ static struct engine *engine_acquire(const struct loom_script *script)
     if (e->heap != NULL) return e;
     memory->free(memory, e, sizeof *e);
     return NULL;
-}
-
-static void engine_release(struct engine *e)
-{
-    pthread_mutex_lock(&idle_lock);
-    e->thread = pthread_self();
-    e->next = idle;
-    idle = e;
-    pthread_mutex_unlock(&idle_lock);
 }
 
 static bool engine_use(struct loom_call *call, const struct loom_script_code *source,
@@ -276,19 +334,15 @@ static bool engine_use(struct loom_call *call, const struct loom_script_code *so
                           .script = call->script,
                           .source = source,
                           .stack = __builtin_frame_address(0),
-                          .only_compiles = only_compiles};
+                          .only_compiles = only_compiles,
+                          .json = &e->run.script_json};
     if (ticker_start(engine_on_tick, e)) compiled = engine_guard(e);
     else
         loom_reply_error(call, "ERR cannot create the timer that interrupts scripts. Raise the "
                                "limit of pending signals (ulimit -i)");
     ticker_stop();
-    if (e->lua == NULL || !engine_keeps_state(e)) {
-        engine_discard_state(e);
-    } else {
-        lua_settop(e->lua, ENGINE_HANDLER);
-        if (__atomic_load_n(&e->is_due, __ATOMIC_RELAXED)) engine_unhook(e);
-    }
-    engine_release(e);
+    if (!engine_end_run(e)) engine_discard_state(e);
+    engine_store(engine_own_place(), e);
     return compiled;
 }
 
@@ -313,14 +367,7 @@ static uint64_t engines_bytes(const void *self)
 static void engines_close(const void *self)
 {
     (void)self;
-    pthread_mutex_lock(&idle_lock);
-    for (struct engine *e; (e = idle) != NULL;) {
-        idle = e->next;
-        engine_discard_state(e);
-        heap_close(e->heap);
-        e->memory->free(e->memory, e, sizeof *e);
-    }
-    pthread_mutex_unlock(&idle_lock);
+    for (uint32_t i = 0; i < THREADS_MAX; i++) engine_store(&idle[i], NULL);
 }
 
 static const struct loom_language language = {.struct_size = sizeof language,

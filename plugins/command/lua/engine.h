@@ -1,5 +1,4 @@
-/* The engine runs Lua scripts on LuaJIT's interpreter. The compiler to machine code is never turned
- * on.
+/* The engine runs scripts on Lua 5.1.5.
  *
  * An engine has one Lua state, which holds the libraries and the compiled scripts. Scripts share
  * the state but cannot change it (see sandbox.c). A run that must stop is aborted with a longjmp()
@@ -10,13 +9,15 @@
  * (ticker.h) marks a poll as due and sets a Lua hook, which polls and removes itself. A hook cannot
  * interrupt C code, so every loop in C that may take long calls engine_check().
  *
- * Thread: any. There is one engine for each thread that runs scripts. */
+ * Lua does not grow its stack by itself. C code that pushes more than LUA_MINSTACK values must call
+ * lua_checkstack().
+ *
+ * Thread: any. There is one engine for each thread that runs scripts, and engines share nothing. */
 #ifndef PLUGINS_COMMAND_LUA_ENGINE_H
 #define PLUGINS_COMMAND_LUA_ENGINE_H
 
 #include <lauxlib.h>
 #include <lua.h>
-#include <pthread.h>
 #include <setjmp.h>
 #include <signal.h>
 
@@ -29,15 +30,44 @@
 #define ENGINE_SLOTS 1024u /* Size of the hash table of compiled scripts. */
 
 /* The Lua stack slots that the main coroutine keeps between runs. */
-enum { ENGINE_GLOBALS = 1, ENGINE_LOADING_GLOBALS, ENGINE_COMPILED, ENGINE_HANDLER };
+enum {
+    ENGINE_GLOBALS = 1,
+    ENGINE_LOADING_GLOBALS,
+    ENGINE_COMPILED,
+    ENGINE_LIBRARIES, /* It maps a library_id to the loaded library (see functions.h). */
+    ENGINE_HANDLER
+};
+
+/* Every run needs these strings. The registry keeps them, so that they are hashed only once. */
+enum engine_name {
+    NAME_NONE,
+    NAME_KEYS,
+    NAME_ARGV,
+    NAME_ERR,
+    NAME_OK,
+    NAME_DOUBLE,
+    NAME_BIG_NUMBER,
+    NAME_MAP,
+    NAME_SET,
+    NAME_VERBATIM_STRING,
+    NAME_FORMAT,
+    NAME_STRING,
+    NAME_END
+};
 
 enum engine_end {
     /* The host cancelled the script and has already sent the error reply. */
     ENGINE_CANCELLED = 1,
     ENGINE_OUT_OF_HEAP,
     ENGINE_NOMEM,
-    ENGINE_LOAD_TIMEOUT,
-    ENGINE_FFI_LITERAL
+    ENGINE_LOAD_TIMEOUT
+};
+
+/* The settings of cjson. Zeroed settings stand for the defaults. */
+struct json_settings {
+    int encode_depth, decode_depth, precision, sparse_ratio, sparse_safe;
+    int sparse_convert, encode_invalid, decode_invalid, keep_buffer, marks_arrays;
+    bool is_set;
 };
 
 /* The state of one run that lives outside the Lua heap. It is zeroed before each run. */
@@ -48,26 +78,25 @@ struct run {
     const char *stack; /* The position of the C stack at the start. */
     uint32_t n_commands;
     bool has_begun;
-    bool is_spoiled; /* True if the state must be discarded after this run. */
     /* is_loading is true while the top-level code of a function library runs. */
     bool only_compiles, is_loading;
     bool resp3;          /* True if the commands that the script calls reply in RESP3. */
     enum engine_end end; /* The reason for an abort. */
     int error_line;      /* Line of an uncaught error, or 0 if unknown. */
     char error_source[LUA_IDSIZE];
-    struct json_settings {
-        int encode_depth, decode_depth, precision, sparse_ratio, sparse_safe;
-        int sparse_convert, encode_invalid, decode_invalid, keep_buffer;
-        bool is_set;
-    } json;
+    uint64_t random; /* The state of math.random(), or 0 before its first use. */
+    /* `json` points to the settings of the function's library, or else to script_json. */
+    struct json_settings *json, script_json;
 };
 
 struct engine {
-    struct engine *next;      /* Next engine in the idle list. */
-    pthread_t thread;         /* The thread that used this engine last. */
     struct loom_heap *memory; /* Allocator for this struct. */
     struct heap *heap;
     lua_State *lua; /* The main coroutine, or NULL if the next run must create a state. */
+    /* The bytes that Lua has allocated, and the number at which all garbage is collected. That
+     * number is SIZE_MAX while a collection is due. */
+    size_t allocated_bytes, collect_at_bytes;
+    size_t kept_bytes; /* A heap up to this size is kept after a run without a closer look. */
     jmp_buf exit;
     struct run run;
     /* These members are shared with the ticker's signal handler, which leaves the hook alone unless
@@ -95,6 +124,8 @@ struct engine {
 void *engine_allocate(void *arg, void *at, size_t old_bytes, size_t bytes);
 void engine_on_tick(void *arg);
 void engine_unhook(struct engine *e);
+/* engine_collect() collects all garbage. `lua` is the running coroutine. */
+void engine_collect(lua_State *lua);
 
 /* ---- for the libraries ----------------------------------------------------------------------- */
 
@@ -105,6 +136,10 @@ static inline struct engine *engine_of(lua_State *lua)
     lua_getallocf(lua, &engine);
     return engine;
 }
+static inline void engine_push_name(lua_State *lua, enum engine_name name)
+{
+    lua_rawgeti(lua, LUA_REGISTRYINDEX, (int)name);
+}
 /* engine_abort() ends the run immediately with a longjmp(). */
 _Noreturn void engine_abort(struct engine *e, enum engine_end reason);
 /* engine_poll() asks the host whether the script may continue, and aborts the run if not. */
@@ -114,9 +149,11 @@ static inline void engine_check(struct engine *e)
 {
     if (__builtin_expect(__atomic_load_n(&e->is_due, __ATOMIC_RELAXED), 0)) engine_poll(e);
 }
-/* engine_check_stack() raises a Lua error if the C stack is deep. LuaJIT has no such limit, so
- * every C function that may call Lua code must call it first. */
+/* engine_check_stack() raises a Lua error if the C stack is deep. Lua allows 200 nested C calls, so
+ * only a function with a large frame needs this check before it calls Lua code. */
 void engine_check_stack(lua_State *lua);
+/* engine_watch_coroutine() makes a new coroutine interruptible. */
+void engine_watch_coroutine(lua_State *coroutine);
 
 /* These functions build a string in the engine's text buffer. There is only one buffer, so no Lua
  * code may run between engine_text_begin() and engine_text_push(). */
@@ -125,5 +162,6 @@ void engine_text_add(struct engine *e, const void *at, size_t bytes);
 /* engine_text_extend() appends `bytes` uninitialized bytes, and returns their address. */
 char *engine_text_extend(struct engine *e, size_t bytes);
 void engine_text_push(lua_State *lua);
+void engine_text_free(struct engine *e);
 
 #endif

@@ -3,7 +3,6 @@
 #include "plugins/command/lua/functions.h"
 
 #include <ctype.h>
-#include <strings.h>
 
 #include "plugins/command/lua/library.h"
 
@@ -94,17 +93,6 @@ static void functions_append(lua_State *lua, int table)
     lua_rawseti(lua, table, (int)lua_objlen(lua, table) + 1);
 }
 
-/* functions_select() keeps the callback if it belongs to the function that FCALL names. */
-static int functions_select(lua_State *lua, struct loom_slice wanted)
-{
-    const struct loom_slice name = library_string(lua, AT_NAME);
-
-    if (name.len != wanted.len || strncasecmp(name.data, wanted.data, name.len) != 0) return 0;
-    lua_pushvalue(lua, AT_CALLBACK);
-    lua_setfield(lua, LUA_REGISTRYINDEX, RESULT_FIELD);
-    return 0;
-}
-
 /* functions_register() implements redis.register_function(). */
 static int functions_register(lua_State *lua)
 {
@@ -120,7 +108,6 @@ static int functions_register(lua_State *lua)
         return api_raise(lua, "first argument to " REGISTER_NAME " must be a string");
     if (!lua_isfunction(lua, AT_CALLBACK))
         return api_raise(lua, "second argument to " REGISTER_NAME " must be a function");
-    if (!run->only_compiles) return functions_select(lua, run->source->function);
     lua_settop(lua, AT_FLAGS);
     lua_getfield(lua, LUA_REGISTRYINDEX, RESULT_FIELD);
     const struct loom_slice name = library_string(lua, AT_NAME);
@@ -177,15 +164,26 @@ void functions_push_globals(lua_State *lua)
 
 bool functions_load(lua_State *lua)
 {
-    if (engine_of(lua)->run.only_compiles) lua_newtable(lua);
-    else lua_pushboolean(lua, false);
+    lua_newtable(lua);
+    json_push_settings(lua);
+    lua_rawseti(lua, -2, 0);
     lua_setfield(lua, LUA_REGISTRYINDEX, RESULT_FIELD);
     functions_show_globals(lua, ENGINE_LOADING_GLOBALS);
     const bool good = lua_pcall(lua, 0, 0, 0) == 0;
 
     functions_show_globals(lua, ENGINE_GLOBALS);
     if (good) lua_getfield(lua, LUA_REGISTRYINDEX, RESULT_FIELD);
+    lua_pushnil(lua);
+    lua_setfield(lua, LUA_REGISTRYINDEX, RESULT_FIELD);
     return good;
+}
+
+void functions_select(lua_State *lua, struct loom_slice name)
+{
+    lua_rawgeti(lua, -1, 0);
+    engine_of(lua)->run.json = lua_touserdata(lua, -1);
+    lua_pushlstring(lua, name.data, name.len);
+    lua_rawget(lua, -3);
 }
 
 bool functions_list(lua_State *lua)

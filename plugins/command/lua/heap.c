@@ -7,10 +7,6 @@
 
 /* The range is larger than any limit, because large free blocks keep their addresses. */
 #define RANGE_BYTES (UINT32_C(1) << 31)
-/* LuaJIT stores 47 bits of an address, but the kernel prefers higher addresses on ARM64. */
-#define ADDRESS_END (UINT64_C(1) << 47)
-#define LOW_ADDRESS (UINT64_C(1) << 40)
-#define LOW_TRIES 4096u
 #define LARGE_BYTES (1u << 20)
 #define PAGE_BYTES_MAX (64u << 10)
 #define CHARGE_STEP_BYTES (64u << 10)
@@ -31,19 +27,12 @@ struct heap {
 
 struct heap *heap_open(int (*account_memory)(int64_t bytes))
 {
-    for (uintptr_t i = 0; i < LOW_TRIES; i++) {
-        void *hint = (void *)(i == 0 ? 0 : LOW_ADDRESS + i * RANGE_BYTES);
-        struct heap *heap = mmap(hint, RANGE_BYTES, PROT_READ | PROT_WRITE,
-                                 MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+    struct heap *heap = mmap(NULL, RANGE_BYTES, PROT_READ | PROT_WRITE,
+                             MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
 
-        if (heap == MAP_FAILED) return NULL;
-        if ((uintptr_t)heap + RANGE_BYTES <= ADDRESS_END) {
-            *heap = (struct heap){.top = sizeof *heap, .account_memory = account_memory};
-            return heap;
-        }
-        heap_close(heap);
-    }
-    return NULL;
+    if (heap == MAP_FAILED) return NULL;
+    *heap = (struct heap){.top = sizeof *heap, .account_memory = account_memory};
+    return heap;
 }
 
 void heap_close(struct heap *heap)

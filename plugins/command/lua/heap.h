@@ -3,7 +3,7 @@
  *   base                                                 top
  *   | free lists | blocks ............................... | untouched ............ |
  *
- * A state can therefore be discarded at any moment, without LuaJIT's help, by clearing its heap.
+ * A state can therefore be discarded at any moment, without Lua's help, by clearing its heap.
  * Blocks come in size classes, and free blocks are never coalesced. The pages of a large free block
  * are returned to the kernel.
  *

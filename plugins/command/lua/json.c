@@ -1,5 +1,6 @@
 /* This file implements cjson.encode, cjson.decode and the cjson settings, with the same output and
- * error texts as Lua CJSON 2.1. Changes to the cjson settings last for one script run. */
+ * error texts as Lua CJSON 2.1. The settings belong to a script's run, to a library, or to the
+ * result of cjson.new(), whose functions have them as their upvalue. */
 #include <ctype.h>
 #include <limits.h>
 #include <math.h>
@@ -7,10 +8,19 @@
 
 #include "plugins/command/lua/library.h"
 
+/* A table whose metatable has this field is encoded as an array, even if it is empty. */
+#define ARRAY_MARK "__is_cjson_array"
+
+void json_push_settings(lua_State *lua)
+{
+    memset(lua_newuserdata(lua, sizeof(struct json_settings)), 0, sizeof(struct json_settings));
+}
+
 static struct json_settings *json_settings_of(lua_State *lua)
 {
-    struct json_settings *settings = &engine_of(lua)->run.json;
+    struct json_settings *settings = lua_touserdata(lua, lua_upvalueindex(1));
 
+    if (settings == NULL) settings = engine_of(lua)->run.json;
     if (!settings->is_set)
         *settings = (struct json_settings){.encode_depth = ENGINE_DEPTH_MAX,
                                            .decode_depth = ENGINE_DEPTH_MAX,
@@ -77,28 +87,34 @@ static void json_add_number(lua_State *lua, int at)
     json_add(lua, !isfinite(x) && settings->encode_invalid == 2 ? "null" : isnan(x) ? "nan" : text);
 }
 
-/* json_array_length() returns the array length of the table on top of the stack, or 0 if the table
+/* json_array_length() returns the array length of the table on top of the stack, or -1 if the table
  * must be encoded as an object. */
 static int json_array_length(lua_State *lua)
 {
     const struct json_settings *settings = json_settings_of(lua);
     double last = 0, n = 0;
 
+    if (luaL_getmetafield(lua, -1, ARRAY_MARK)) {
+        const bool is_marked = lua_toboolean(lua, -1);
+
+        lua_pop(lua, 1);
+        if (is_marked) return (int)lua_objlen(lua, -1);
+    }
     for (lua_pushnil(lua); lua_next(lua, -2); lua_pop(lua, 1), n++) {
         double key = lua_type(lua, -2) == LUA_TNUMBER ? lua_tonumber(lua, -2) : 0;
 
         if (key < 1 || key != floor(key)) {
             lua_pop(lua, 2);
-            return 0;
+            return -1;
         }
         if (key > last) last = key;
     }
     bool is_sparse = settings->sparse_ratio > 0 && last > n * settings->sparse_ratio &&
                      last > settings->sparse_safe;
 
-    if (!is_sparse && last < INT_MAX) return (int)last;
+    if (!is_sparse && last < INT_MAX) return n > 0 ? (int)last : -1;
     if (!settings->sparse_convert) json_refuse(lua, -1, "excessively sparse array");
-    return 0;
+    return -1;
 }
 
 static void json_add_value(lua_State *lua, int depth);
@@ -110,14 +126,14 @@ static void json_add_table(lua_State *lua, int depth)
         luaL_error(lua, "Cannot serialise, excessive nesting (%d)", depth);
     int n = json_array_length(lua);
 
-    json_add(lua, n > 0 ? "[" : "{");
+    json_add(lua, n >= 0 ? "[" : "{");
     for (int i = 1; i <= n; i++) {
         if (i > 1) json_add(lua, ",");
         lua_rawgeti(lua, -1, i);
         json_add_value(lua, depth);
     }
-    if (n == 0) lua_pushnil(lua);
-    for (int i = 0; n == 0 && lua_next(lua, -2); i++) {
+    if (n < 0) lua_pushnil(lua);
+    for (int i = 0; n < 0 && lua_next(lua, -2); i++) {
         if (i > 0) json_add(lua, ",");
         if (lua_type(lua, -2) == LUA_TSTRING) {
             json_add_string(lua, -2);
@@ -131,7 +147,7 @@ static void json_add_table(lua_State *lua, int depth)
         json_add(lua, ":");
         json_add_value(lua, depth);
     }
-    json_add(lua, n > 0 ? "]" : "}");
+    json_add(lua, n >= 0 ? "]" : "}");
 }
 
 /* json_add_value() pops the value on top of the stack and appends its JSON encoding. */
@@ -186,6 +202,8 @@ static void json_unexpected(const struct json_reader *r, const char *expected)
 
     if (mark != NULL) found = names[mark - marks];
     else if (isdigit((unsigned char)*r->at) || *r->at == '-') found = "T_NUMBER";
+    else if (strncmp(r->at, "true", 4) == 0 || strncmp(r->at, "false", 5) == 0) found = "T_BOOLEAN";
+    else if (strncmp(r->at, "null", 4) == 0) found = "T_NULL";
     json_fail(r, expected, found);
 }
 
@@ -268,9 +286,11 @@ static void json_read_number(struct json_reader *r)
     char *end;
     double x = strtod(r->at, &end);
 
-    if (end == r->at) json_unexpected(r, "value");
+    if (end == r->at && (*r->at == '-' || *r->at == '+')) json_fail(r, "value", "invalid number");
+    if (end == r->at || *r->at == '.' || isspace((unsigned char)*r->at))
+        json_unexpected(r, "value");
     if (!is_json && !json_settings_of(r->lua)->decode_invalid)
-        json_fail(r, "value", "invalid number");
+        json_fail(r, "value", *r->at == '-' || *r->at == '0' ? "invalid number" : "invalid token");
     lua_pushnumber(r->lua, x);
     r->at = end;
 }
@@ -289,6 +309,12 @@ static void json_read_table(struct json_reader *r, bool is_object)
         luaL_error(lua, "Found too many nested data structures (%d) at character %d", r->depth,
                    (int)(r->at - r->begin));
     lua_newtable(lua);
+    if (!is_object && json_settings_of(lua)->marks_arrays) {
+        lua_createtable(lua, 0, 1);
+        lua_pushboolean(lua, true);
+        lua_setfield(lua, -2, ARRAY_MARK);
+        lua_setmetatable(lua, -2);
+    }
     for (; !json_skip(r, end); n++) {
         if (n > 0 && !json_skip(r, ","))
             json_unexpected(r, is_object ? "comma or object end" : "comma or array end");
@@ -323,6 +349,8 @@ static int json_decode(lua_State *lua)
     struct loom_slice text = library_string(lua, 1);
     struct json_reader r = {lua, text.data, text.data, 0};
 
+    if (text.len >= 2 && (text.data[0] == '\0' || text.data[1] == '\0'))
+        return luaL_error(lua, "JSON parser does not support UTF-16 or UTF-32");
     json_read_value(&r);
     if (json_peek(&r) != '\0') json_unexpected(&r, "the end");
     return 1;
@@ -398,20 +426,46 @@ static int json_decode_invalid_numbers(lua_State *lua)
     return json_set_switch(lua, &json_settings_of(lua)->decode_invalid);
 }
 
-void json_open(lua_State *lua)
+static int json_decode_array_with_array_mt(lua_State *lua)
 {
-    static const luaL_Reg functions[] = {{"encode", json_encode},
-                                         {"decode", json_decode},
-                                         {"encode_sparse_array", json_encode_sparse_array},
-                                         {"encode_max_depth", json_encode_max_depth},
-                                         {"decode_max_depth", json_decode_max_depth},
-                                         {"encode_number_precision", json_encode_number_precision},
-                                         {"encode_keep_buffer", json_encode_keep_buffer},
-                                         {"encode_invalid_numbers", json_encode_invalid_numbers},
-                                         {"decode_invalid_numbers", json_decode_invalid_numbers},
-                                         {0}};
+    return json_set_switch(lua, &json_settings_of(lua)->marks_arrays);
+}
 
-    luaL_register(lua, NULL, functions);
+static int json_new(lua_State *lua);
+
+/* json_fill() pops the settings, or nil for those of the run, and fills the table below them. */
+static void json_fill(lua_State *lua)
+{
+    static const luaL_Reg functions[] = {
+        {"encode", json_encode},
+        {"decode", json_decode},
+        {"new", json_new},
+        {"encode_sparse_array", json_encode_sparse_array},
+        {"encode_max_depth", json_encode_max_depth},
+        {"decode_max_depth", json_decode_max_depth},
+        {"encode_number_precision", json_encode_number_precision},
+        {"encode_keep_buffer", json_encode_keep_buffer},
+        {"encode_invalid_numbers", json_encode_invalid_numbers},
+        {"decode_invalid_numbers", json_decode_invalid_numbers},
+        {"decode_array_with_array_mt", json_decode_array_with_array_mt},
+        {0}};
+
+    luaL_openlib(lua, NULL, functions, 1);
     lua_pushlightuserdata(lua, NULL);
     lua_setfield(lua, -2, "null");
+    library_set_version(lua, "cjson", "2.1.0");
+}
+
+static int json_new(lua_State *lua)
+{
+    lua_newtable(lua);
+    json_push_settings(lua);
+    json_fill(lua);
+    return 1;
+}
+
+void json_open(lua_State *lua)
+{
+    lua_pushnil(lua);
+    json_fill(lua);
 }

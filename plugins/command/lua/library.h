@@ -16,8 +16,8 @@ void sandbox_protect(lua_State *lua);
 /* sandbox_forbid_unknown() makes it an error to read a missing field of the table at this stack
  * index. */
 void sandbox_forbid_unknown(lua_State *lua, int table);
-/* compile_text() works like luaL_loadbuffer(), but rejects bytecode and can be interrupted. It uses
- * the engine's text buffer. */
+/* compile_text() works like luaL_loadbuffer(), but rejects bytecode and huge texts, and can be
+ * interrupted. */
 int compile_text(lua_State *lua, struct loom_slice code, const char *name);
 
 /* Each of these functions adds a library's functions to the table on top of the stack. */
@@ -25,9 +25,13 @@ void api_open(lua_State *lua); /* Adds the `redis` (or `server`) API. */
 /* Adds the subset of that API that is available while a function library is loaded. */
 void api_open_loading(lua_State *lua);
 void pattern_open(lua_State *lua); /* Adds string.find, match, gmatch and gsub. */
+void bitwise_open(lua_State *lua); /* Adds `bit`. */
 void json_open(lua_State *lua);    /* Adds `cjson`. */
 void msgpack_open(lua_State *lua); /* Adds `cmsgpack`. */
 void packing_open(lua_State *lua); /* Adds `struct`. */
+
+/* json_push_settings() pushes a userdata that holds the default struct json_settings. */
+void json_push_settings(lua_State *lua);
 
 #define API_SHA1_BYTES 41u
 /* api_sha1() writes the SHA-1 of text as a NUL-terminated hex string. It returns false if OpenSSL
@@ -50,6 +54,15 @@ static inline struct loom_slice library_string(lua_State *lua, int arg)
 
     text.data = luaL_checklstring(lua, arg, &text.len);
     return text;
+}
+
+/* library_set_version() sets _NAME and _VERSION in the table on top of the stack. */
+static inline void library_set_version(lua_State *lua, const char *name, const char *version)
+{
+    lua_pushstring(lua, name);
+    lua_setfield(lua, -2, "_NAME");
+    lua_pushstring(lua, version);
+    lua_setfield(lua, -2, "_VERSION");
 }
 
 /* library_integer() truncates x to an integer. For NaN and out-of-range values, where C leaves the

@@ -5,6 +5,13 @@
 
 #define LOAD_MS_MAX 500 /* CPU time that FUNCTION LOAD allows for a library's top-level code. */
 #define STACK_BYTES_MAX (1u << 20)
+#define TEXT_KEPT_BYTES (1u << 20)
+#define GARBAGE_BYTES_MIN (2u << 20) /* The least growth between two full collections. */
+/* The hook also covers calls, because table.sort may call a C function without running any
+ * instruction. */
+#define HOOK_MASK (LUA_MASKCOUNT | LUA_MASKCALL)
+#define FRAME_SLOTS_MAX 256
+#define COROUTINE_HOOK_COUNT 16
 
 /* ThreadSanitizer delivers a signal only in instrumented code, so a hook must always be set. */
 #ifdef __SANITIZE_THREAD__
@@ -22,14 +29,42 @@ void engine_abort(struct engine *e, enum engine_end reason)
     longjmp(e->exit, 1);
 }
 
-static void engine_on_hook(lua_State *lua, lua_Debug *where)
+/* Lua's incremental collector does a fixed amount of work per allocation, so it falls far behind a
+ * script that makes large strings. The full collections become more frequent near the limit. */
+void engine_collect(lua_State *lua)
 {
-    (void)where;
-    engine_check(engine_of(lua));
+    struct engine *e = engine_of(lua);
+
+    e->collect_at_bytes = SIZE_MAX - 1;
+    lua_gc(lua, LUA_GCCOLLECT, 0);
+    const size_t live = e->allocated_bytes, spare = (HEAP_BYTES - live) / 2;
+
+    e->collect_at_bytes = live + GARBAGE_BYTES_MIN + (2 * live < spare ? 2 * live : spare);
+    if (!__atomic_load_n(&e->is_due, __ATOMIC_RELAXED)) engine_unhook(e);
 }
 
-/* LuaJIT permits lua_sethook() in a signal handler. The hook also covers calls, because table.sort
- * may call a C function without running any instruction. */
+static void engine_on_hook(lua_State *lua, lua_Debug *where)
+{
+    struct engine *e = engine_of(lua);
+
+    (void)where;
+    if (e->collect_at_bytes == SIZE_MAX) {
+        /* During a hook, Lua forgets the size of the interrupted function's frame, and a collection
+         * would shrink the stack below it. This call fails only if the frame is covered already. */
+        lua_checkstack(lua, FRAME_SLOTS_MAX);
+        engine_collect(lua);
+    }
+    engine_check(e);
+}
+
+/* A hook belongs to one coroutine, and the signal handler cannot know which of them is running. So
+ * all but the main one keep their hook. */
+void engine_watch_coroutine(lua_State *coroutine)
+{
+    lua_sethook(coroutine, engine_on_hook, HOOK_MASK, COROUTINE_HOOK_COUNT);
+}
+
+/* Lua permits lua_sethook() in a signal handler. */
 void engine_on_tick(void *arg)
 {
     struct engine *e = arg;
@@ -37,13 +72,14 @@ void engine_on_tick(void *arg)
     __atomic_fetch_add(&e->n_ticks, 1, __ATOMIC_RELAXED);
     if (!e->may_hook) return;
     __atomic_store_n(&e->is_due, true, __ATOMIC_RELAXED);
-    lua_sethook(e->lua, engine_on_hook, LUA_MASKCOUNT | LUA_MASKCALL, 1);
+    lua_sethook(e->lua, engine_on_hook, HOOK_MASK, 1);
 }
 
 void engine_unhook(struct engine *e)
 {
     e->may_hook = false;
-    lua_sethook(e->lua, engine_on_hook, IDLE_HOOK_MASK, IDLE_HOOK_COUNT);
+    if (e->collect_at_bytes == SIZE_MAX) lua_sethook(e->lua, engine_on_hook, HOOK_MASK, 1);
+    else lua_sethook(e->lua, engine_on_hook, IDLE_HOOK_MASK, IDLE_HOOK_COUNT);
     __atomic_store_n(&e->is_due, false, __ATOMIC_RELAXED);
     __atomic_signal_fence(__ATOMIC_SEQ_CST);
     e->may_hook = true;
@@ -69,7 +105,8 @@ void engine_check_stack(lua_State *lua)
 }
 
 /* engine_allocate() also polls, which interrupts the garbage collector and those functions of
- * LuaJIT that build a long string. */
+ * Lua that build a long string. A collection must wait for the hook, where the state is
+ * consistent. */
 void *engine_allocate(void *arg, void *at, size_t old_bytes, size_t bytes)
 {
     struct engine *e = arg;
@@ -78,6 +115,11 @@ void *engine_allocate(void *arg, void *at, size_t old_bytes, size_t bytes)
     void *to = heap_resize(e->heap, at, old_bytes, bytes);
 
     if (to == NULL && bytes > 0) engine_abort(e, ENGINE_OUT_OF_HEAP);
+    e->allocated_bytes += bytes - old_bytes;
+    if (e->allocated_bytes > e->collect_at_bytes && e->lua != NULL) {
+        e->collect_at_bytes = SIZE_MAX;
+        lua_sethook(e->lua, engine_on_hook, HOOK_MASK, 1);
+    }
     return to;
 }
 
@@ -112,9 +154,16 @@ void engine_text_add(struct engine *e, const void *at, size_t bytes)
     if (bytes > 0) memcpy(engine_text_extend(e, bytes), at, bytes);
 }
 
+void engine_text_free(struct engine *e)
+{
+    engine_allocate(e, e->text.at, e->text.capacity, 0);
+    e->text = (struct text){0};
+}
+
 void engine_text_push(lua_State *lua)
 {
-    const struct text *text = &engine_of(lua)->text;
+    struct engine *e = engine_of(lua);
 
-    lua_pushlstring(lua, text->bytes > 0 ? text->at : "", text->bytes);
+    lua_pushlstring(lua, e->text.bytes > 0 ? e->text.at : "", e->text.bytes);
+    if (e->text.capacity > TEXT_KEPT_BYTES) engine_text_free(e);
 }

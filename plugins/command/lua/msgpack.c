@@ -257,4 +257,5 @@ void msgpack_open(lua_State *lua)
                                          {0}};
 
     luaL_register(lua, NULL, functions);
+    library_set_version(lua, "cmsgpack", "lua-cmsgpack 0.4.0");
 }

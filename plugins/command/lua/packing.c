@@ -111,6 +111,7 @@ static int packing_pack(lua_State *lua)
     struct packing p = packing_begin(lua);
     struct engine *e = engine_text_begin(lua);
 
+    lua_pushnil(lua); /* The error for a missing argument says "got nil" in Redis. */
     for (int arg = 2; packing_next(&p, e->text.bytes);) {
         for (size_t i = 0; i < p.padding + (p.kind == 'x'); i++) engine_text_add(e, "", 1);
         if (p.kind == 'c' || p.kind == 's') {

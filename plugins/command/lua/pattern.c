@@ -1,7 +1,7 @@
 /* This file implements string.find, match, gmatch and gsub as section 5.4.1 of the Lua 5.1 manual
  * specifies them.
  *
- * LuaJIT's own matcher backtracks without a limit, and no hook can interrupt it. This matcher polls
+ * Lua's own matcher backtracks without a limit, and no hook can interrupt it. This matcher polls
  * the host, and limits the recursion depth. */
 #include <ctype.h>
 

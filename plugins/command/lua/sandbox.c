@@ -4,8 +4,9 @@
  * A script can reach the globals and the libraries only through views: empty tables that forward
  * reads to the real tables, refuse writes and hide their metatables. No function may return a real
  * table or write to a view. The functions that could do so are replaced here, as are those that
- * could run for long or overflow the C stack. Only listed functions of LuaJIT are exposed, so a new
- * version of it adds none. */
+ * could run for long or have a known fault. Only listed functions of Lua are exposed. The list
+ * omits load() (CVE-2025-49844), newproxy() and with it all finalizers (CVE-2024-46981), and
+ * getfenv() and setfenv(), which could change the code of other users (CVE-2025-46818). */
 #include <lualib.h>
 #include <math.h>
 #include <time.h>
@@ -15,10 +16,9 @@
 
 /* ---- read-only tables ------------------------------------------------------------------------ */
 
-static int sandbox_refuse(lua_State *lua)
-{
-    return luaL_error(lua, "Attempt to modify a readonly table");
-}
+#define READ_ONLY "Attempt to modify a readonly table"
+
+static int sandbox_refuse(lua_State *lua) { return luaL_error(lua, READ_ONLY); }
 
 static int sandbox_unknown_global(lua_State *lua)
 {
@@ -34,10 +34,10 @@ void sandbox_forbid_unknown(lua_State *lua, int table)
     lua_setmetatable(lua, table);
 }
 
-/* sandbox_make_view() turns the empty table on top of the stack into a view of the table below it,
- * which it removes from the stack. getmetatable() of the view returns the view itself. */
-static void sandbox_make_view(lua_State *lua)
+/* getmetatable() of a view returns the view itself. */
+void sandbox_protect(lua_State *lua)
 {
+    lua_newtable(lua);
     lua_createtable(lua, 0, 3);
     lua_pushvalue(lua, -3);
     lua_setfield(lua, -2, "__index");
@@ -47,12 +47,6 @@ static void sandbox_make_view(lua_State *lua)
     lua_setfield(lua, -2, "__metatable");
     lua_setmetatable(lua, -2);
     lua_replace(lua, -2);
-}
-
-void sandbox_protect(lua_State *lua)
-{
-    lua_newtable(lua);
-    sandbox_make_view(lua);
 }
 
 static bool sandbox_is_view(lua_State *lua, int at)
@@ -68,42 +62,78 @@ static bool sandbox_is_view(lua_State *lua, int at)
 static void sandbox_check_writable(lua_State *lua)
 {
     luaL_checktype(lua, 1, LUA_TTABLE);
-    if (sandbox_is_view(lua, 1)) sandbox_refuse(lua);
+    if (!sandbox_is_view(lua, 1)) return;
+    lua_pushliteral(lua, READ_ONLY); /* As in Redis, this error has no position. */
+    lua_error(lua);
 }
 
-/* ---- wrappers around LuaJIT's functions ------------------------------------------------------ */
+/* sandbox_read_through() replaces the first argument with the real table if it is a view. The
+ * caller must not return that table. */
+static void sandbox_read_through(lua_State *lua)
+{
+    if (sandbox_is_view(lua, 1) && luaL_getmetafield(lua, 1, "__index")) lua_replace(lua, 1);
+}
+
+/* ---- wrappers around Lua's functions --------------------------------------------------------- */
 
 /* Every wrapper has the original function as its upvalue. sandbox_original() runs it in the
- * wrapper's own frame, which works only for a function that LuaJIT implements in C. */
+ * wrapper's own frame, which works only for a function without upvalues. */
 static int sandbox_original(lua_State *lua)
 {
-    engine_check_stack(lua);
     return lua_tocfunction(lua, lua_upvalueindex(1))(lua);
 }
 
-/* sandbox_nested() calls any kind of original function, in a frame of its own. */
-static int sandbox_nested(lua_State *lua)
+/* sandbox_read() wraps next() and rawget(), and sandbox_write() wraps rawset() and
+ * setmetatable(). */
+static int sandbox_read(lua_State *lua)
 {
-    engine_check_stack(lua);
-    lua_pushvalue(lua, lua_upvalueindex(1));
-    lua_insert(lua, 1);
-    lua_call(lua, lua_gettop(lua) - 1, LUA_MULTRET);
-    return lua_gettop(lua);
+    sandbox_read_through(lua);
+    return sandbox_original(lua);
 }
 
-static int sandbox_wrap(lua_State *lua)
+static int sandbox_write(lua_State *lua)
 {
-    luaL_checktype(lua, 1, LUA_TFUNCTION);
-    sandbox_nested(lua);
-    lua_pushcclosure(lua, sandbox_nested, 1);
+    sandbox_check_writable(lua);
+    return sandbox_original(lua);
+}
+
+/* sandbox_pairs() implements pairs(). Its upvalue is the original next(). */
+static int sandbox_pairs(lua_State *lua)
+{
+    luaL_checktype(lua, 1, LUA_TTABLE);
+    lua_pushvalue(lua, lua_upvalueindex(1));
+    if (sandbox_is_view(lua, 1)) lua_pushcclosure(lua, sandbox_read, 1);
+    lua_pushvalue(lua, 1);
+    lua_pushnil(lua);
+    return 3;
+}
+
+/* sandbox_unpack() checks the range first, because Lua's own check overflows (CVE-2025-46817). */
+static int sandbox_unpack(lua_State *lua)
+{
+    luaL_checktype(lua, 1, LUA_TTABLE);
+    const int64_t first = luaL_optint(lua, 2, 1);
+    const int64_t last = luaL_opt(lua, luaL_checkint, 3, (int)lua_objlen(lua, 1));
+
+    if (last - first >= LUAI_MAXCSTACK) return luaL_error(lua, "too many results to unpack");
+    return sandbox_original(lua);
+}
+
+static int sandbox_create(lua_State *lua)
+{
+    sandbox_original(lua);
+    engine_watch_coroutine(lua_tothread(lua, -1));
     return 1;
 }
 
-/* sandbox_setfenv() may change a function that later scripts would use, so it spoils the state. */
-static int sandbox_setfenv(lua_State *lua)
+/* sandbox_wrap() wraps coroutine.wrap(), whose result has the coroutine as its upvalue. */
+static int sandbox_wrap(lua_State *lua)
 {
-    engine_of(lua)->run.is_spoiled = true;
-    return sandbox_original(lua);
+    sandbox_original(lua);
+    lua_getupvalue(lua, -1, 1);
+    engine_watch_coroutine(lua_tothread(lua, -1));
+    lua_pop(lua, 1);
+    return 1;
 }
 
 static int sandbox_less(lua_State *lua)
@@ -128,7 +158,7 @@ static int sandbox_sort(lua_State *lua)
 static int sandbox_collect(lua_State *lua)
 {
     const char *option = luaL_optstring(lua, 1, "collect");
-    const bool is_setting = strncmp(option, "set", 3) == 0;
+    const bool is_setting = strcmp(option, "setpause") == 0 || strcmp(option, "setstepmul") == 0;
 
     if (!is_setting && strcmp(option, "stop") != 0 && strcmp(option, "restart") != 0)
         return sandbox_original(lua);
@@ -136,37 +166,21 @@ static int sandbox_collect(lua_State *lua)
     return 1;
 }
 
-/* sandbox_tohex() limits bit.tohex() to eight digits, as Lua BitOp does. */
-static int sandbox_tohex(lua_State *lua)
-{
-    const double n_digits = luaL_optnumber(lua, 2, 8);
-
-    luaL_checknumber(lua, 1);
-    lua_settop(lua, 1);
-    lua_pushnumber(lua, fmax(-8, fmin(n_digits, 8)));
-    return sandbox_original(lua);
-}
-
 /* ---- functions of our own -------------------------------------------------------------------- */
 
-static int sandbox_rawset(lua_State *lua)
+/* sandbox_rep() implements string.rep(). Lua's own would repeat an empty string billions of times
+ * without a chance to interrupt it. */
+static int sandbox_rep(lua_State *lua)
 {
-    sandbox_check_writable(lua);
-    luaL_checkany(lua, 2);
-    luaL_checkany(lua, 3);
-    lua_settop(lua, 3);
-    lua_rawset(lua, 1);
-    return 1;
-}
+    const struct loom_slice text = library_string(lua, 1);
+    const int n = luaL_checkint(lua, 2);
+    const size_t bytes = n > 0 ? text.len * (size_t)n : 0;
+    char *all = engine_text_extend(engine_text_begin(lua), bytes);
 
-static int sandbox_setmetatable(lua_State *lua)
-{
-    sandbox_check_writable(lua);
-    luaL_argcheck(lua, lua_isnil(lua, 2) || lua_istable(lua, 2), 2, "nil or table expected");
-    if (luaL_getmetafield(lua, 1, "__metatable"))
-        return luaL_error(lua, "cannot change a protected metatable");
-    lua_settop(lua, 2);
-    lua_setmetatable(lua, 1);
+    if (bytes > 0) memcpy(all, text.data, text.len);
+    for (size_t done = text.len; done < bytes; done *= 2)
+        memcpy(all + done, all, done < bytes - done ? done : bytes - done);
+    engine_text_push(lua);
     return 1;
 }
 
@@ -192,52 +206,16 @@ static int sandbox_insert(lua_State *lua)
     return 0;
 }
 
-/* sandbox_pairs() implements pairs(). For a view, it iterates over a copy of the real table. Its
- * upvalue is next(). */
-static int sandbox_pairs(lua_State *lua)
-{
-    luaL_checktype(lua, 1, LUA_TTABLE);
-    lua_settop(lua, 1);
-    if (sandbox_is_view(lua, 1) && luaL_getmetafield(lua, 1, "__index")) {
-        lua_newtable(lua);
-        lua_replace(lua, 1);
-        for (lua_pushnil(lua); lua_next(lua, 2); lua_rawset(lua, 1)) {
-            lua_pushvalue(lua, -2);
-            lua_insert(lua, -2);
-        }
-    }
-    lua_pushvalue(lua, lua_upvalueindex(1));
-    lua_pushvalue(lua, 1);
-    lua_pushnil(lua);
-    return 3;
-}
-
 /* sandbox_pcall() implements pcall(). It returns a command's error as a string instead of as a
  * table. */
 static int sandbox_pcall(lua_State *lua)
 {
     luaL_checkany(lua, 1);
-    engine_check_stack(lua);
     bool good = lua_pcall(lua, lua_gettop(lua) - 1, LUA_MULTRET, 0) == 0;
 
-    if (!good && convert_field(lua, "err", LUA_TSTRING)) lua_replace(lua, -2);
+    if (!good && convert_field(lua, NAME_ERR, LUA_TSTRING)) lua_replace(lua, -2);
     lua_pushboolean(lua, good);
     lua_insert(lua, 1);
-    return lua_gettop(lua);
-}
-
-/* sandbox_xpcall() implements xpcall(). LuaJIT calls an error handler from C, and lets a handler
- * that has caught an error be entered again. Every function that catches errors must therefore
- * check the C stack. */
-static int sandbox_xpcall(lua_State *lua)
-{
-    luaL_checktype(lua, 2, LUA_TFUNCTION);
-    engine_check_stack(lua);
-    lua_pushvalue(lua, 2);
-    lua_insert(lua, 1);
-    lua_remove(lua, 3);
-    lua_pushboolean(lua, lua_pcall(lua, lua_gettop(lua) - 2, LUA_MULTRET, 1) == 0);
-    lua_replace(lua, 1);
     return lua_gettop(lua);
 }
 
@@ -245,7 +223,6 @@ static int sandbox_loadstring(lua_State *lua)
 {
     struct loom_slice code = library_string(lua, 1);
 
-    engine_check_stack(lua); /* The parser catches errors. See sandbox_xpcall(). */
     if (compile_text(lua, code, luaL_optstring(lua, 2, code.data)) == 0) return 1;
     lua_pushnil(lua);
     lua_insert(lua, -2);
@@ -262,26 +239,30 @@ static int sandbox_clock(lua_State *lua)
     return 1;
 }
 
+/* math.random() is the generator of lrand48(), as in Redis, so a seed gives the same numbers. Only
+ * the low 48 bits of the state count, and RANDOM_IS_SEEDED keeps it from being 0. */
+#define RANDOM_IS_SEEDED (UINT64_C(1) << 63)
+
 static int sandbox_randomseed(lua_State *lua)
 {
-    struct loom_script *script = engine_of(lua)->run.script;
+    const uint64_t seed = (uint32_t)luaL_checkint(lua, 1);
 
-    script->seed(script, (uint64_t)library_integer(luaL_checknumber(lua, 1)));
+    engine_of(lua)->run.random = RANDOM_IS_SEEDED | seed << 16 | 0x330e;
     return 0;
 }
 
-/* sandbox_random() uses the host's generator, which is seeded again for each run. */
 static int sandbox_random(lua_State *lua)
 {
-    struct engine *e = engine_of(lua);
-    int n = lua_gettop(lua);
+    struct run *run = &engine_of(lua)->run;
+    const int n = lua_gettop(lua);
+
+    if (run->random == 0) run->random = loom_random(run->call);
+    run->random = RANDOM_IS_SEEDED | (run->random * UINT64_C(0x5deece66d) + 11);
+    double x = (double)((run->random >> 17 & INT32_MAX) % INT32_MAX) / INT32_MAX;
 
     if (n > 2) return luaL_error(lua, "wrong number of arguments");
-    double x = (double)(loom_random(e->run.call) >> 11) * 0x1p-53;
-
     if (n > 0) {
-        double low = n == 2 ? trunc(luaL_checknumber(lua, 1)) : 1;
-        double high = trunc(luaL_checknumber(lua, n));
+        const double low = n == 2 ? luaL_checkint(lua, 1) : 1, high = luaL_checkint(lua, n);
 
         luaL_argcheck(lua, low <= high, n, "interval is empty");
         x = floor(x * (high - low + 1)) + low;
@@ -292,40 +273,32 @@ static int sandbox_random(lua_State *lua)
 
 /* ---- the globals ----------------------------------------------------------------------------- */
 
-/* sandbox_open_math() adds math.mod, which Lua 5.1 has and LuaJIT lacks. */
-static void sandbox_open_math(lua_State *lua)
-{
-    lua_getfield(lua, -1, "fmod");
-    lua_setfield(lua, -2, "mod");
-}
-
 static const struct sandbox_library {
     const char *name; /* Name of the library's table. */
-    const char *kept; /* The fields of LuaJIT's table that are exposed, each followed by a space. */
+    const char *kept; /* The fields of Lua's table that are exposed, each followed by a space. */
     void (*open)(lua_State *lua);
     const luaL_Reg *replaced;
 } sandbox_libraries[] = {
     /* clang-format off */
-    {"_G", "_VERSION assert error gcinfo getfenv getmetatable ipairs next rawequal rawget select "
-           "tonumber tostring type unpack ", NULL, (const luaL_Reg[]){
+    {"_G", "_VERSION assert error gcinfo getmetatable ipairs rawequal select tonumber tostring "
+           "type xpcall ", NULL, (const luaL_Reg[]){
         {"loadstring", sandbox_loadstring}, {"pairs", sandbox_pairs}, {"pcall", sandbox_pcall},
-        {"rawset", sandbox_rawset}, {"setmetatable", sandbox_setmetatable},
-        {"setfenv", sandbox_setfenv}, {"collectgarbage", sandbox_collect},
-        {"xpcall", sandbox_xpcall}, {0}}},
-    {"coroutine", "create running status yield ", NULL, (const luaL_Reg[]){
-        {"resume", sandbox_nested}, {"wrap", sandbox_wrap}, {0}}},
-    {"table", "concat foreach foreachi getn maxn remove ", NULL, (const luaL_Reg[]){
+        {"next", sandbox_read}, {"rawget", sandbox_read}, {"rawset", sandbox_write},
+        {"setmetatable", sandbox_write}, {"collectgarbage", sandbox_collect},
+        {"unpack", sandbox_unpack}, {0}}},
+    {"coroutine", "resume running status yield ", NULL, (const luaL_Reg[]){
+        {"create", sandbox_create}, {"wrap", sandbox_wrap}, {0}}},
+    {"table", "concat foreach foreachi getn maxn remove setn ", NULL, (const luaL_Reg[]){
         {"insert", sandbox_insert}, {"sort", sandbox_sort}, {0}}},
-    {"string", "byte char len lower rep reverse sub upper ", pattern_open, (const luaL_Reg[]){
-        {"format", sandbox_original}, {0}}},
+    {"string", "byte char dump format len lower reverse sub upper ", pattern_open,
+        (const luaL_Reg[]){{"rep", sandbox_rep}, {0}}},
     {"math", "abs acos asin atan atan2 ceil cos cosh deg exp floor fmod frexp huge ldexp log log10 "
-             "max min modf pi pow rad sin sinh sqrt tan tanh ", sandbox_open_math,
+             "max min mod modf pi pow rad sin sinh sqrt tan tanh ", NULL,
         (const luaL_Reg[]){{"random", sandbox_random}, {"randomseed", sandbox_randomseed}, {0}}},
-    {"bit", "arshift band bnot bor bswap bxor lshift rol ror rshift tobit ", NULL,
-        (const luaL_Reg[]){{"tohex", sandbox_tohex}, {0}}},
     {"os", "", NULL, (const luaL_Reg[]){{"clock", sandbox_clock}, {0}}},
     {"redis", "", api_open, NULL}, {"cjson", "", json_open, NULL},
     {"cmsgpack", "", msgpack_open, NULL}, {"struct", "", packing_open, NULL},
+    {"bit", "", bitwise_open, NULL},
     /* clang-format on */
 };
 
@@ -368,27 +341,20 @@ static void sandbox_protect_strings(lua_State *lua)
     lua_pop(lua, 1);
 }
 
-/* sandbox_protect_globals() turns LuaJIT's own table of globals into the view. A new table would
- * not do, because getfenv() returns the old one for some built-in functions. */
+/* sandbox_protect_globals() replaces Lua's own table of globals with the view. */
 static void sandbox_protect_globals(lua_State *lua)
 {
-    for (lua_pushnil(lua); lua_next(lua, LUA_GLOBALSINDEX);) {
-        lua_pop(lua, 1);
-        lua_pushvalue(lua, -1);
-        lua_pushnil(lua);
-        lua_rawset(lua, LUA_GLOBALSINDEX);
-    }
     lua_pushvalue(lua, ENGINE_GLOBALS);
-    lua_pushvalue(lua, LUA_GLOBALSINDEX);
-    sandbox_make_view(lua);
+    sandbox_protect(lua);
+    lua_pushvalue(lua, -1);
+    lua_replace(lua, LUA_GLOBALSINDEX);
     lua_setfield(lua, ENGINE_GLOBALS, "_G");
     sandbox_forbid_unknown(lua, ENGINE_GLOBALS);
 }
 
 void sandbox_open(lua_State *lua)
 {
-    static const lua_CFunction own[] = {luaopen_base, luaopen_table, luaopen_string, luaopen_math,
-                                        luaopen_bit};
+    static const lua_CFunction own[] = {luaopen_base, luaopen_table, luaopen_string, luaopen_math};
 
     for (size_t i = 0; i < sizeof own / sizeof *own; i++) {
         lua_pushcfunction(lua, own[i]);

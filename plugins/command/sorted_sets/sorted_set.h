@@ -17,7 +17,7 @@
 #define PLUGINS_COMMAND_SORTED_SETS_SORTED_SET_H
 
 #include "plugins/command/common/collection.h"
-#include "plugins/command/sorted_sets/score.h"
+#include "plugins/command/common/score.h"
 
 enum { SORTED_SET_BY_SCORE, SORTED_SET_BY_NAME };
 /* Members up to this length are always stored twice, because the copy is cheaper than the extra

@@ -48,7 +48,8 @@ struct metadata_item {
     struct metadata_item *chain, *older, *newer;
     struct metadata_item *library; /* For a function, the library that contains it. */
     struct loom_slice name, body;
-    uint64_t hash; /* Hash of the body. */
+    uint64_t hash;       /* Hash of the body. */
+    uint64_t library_id; /* The atomic id in loomcache/script.h, or 0 before the first FCALL. */
     /* Atomic reference count. The metadata holds one reference, and so does each struct
      * metadata_copy. */
     uint32_t refs;

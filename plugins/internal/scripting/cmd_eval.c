@@ -155,6 +155,18 @@ static void run_sha_or_text(struct call *call)
     else run_evalsha(call);
 }
 
+static uint64_t eval_library_id(struct metadata_item *library)
+{
+    static uint64_t last_id;
+    uint64_t id = LOAD_RELAXED(library->library_id);
+
+    if (id != 0) return id;
+    /* If two threads get here together, one of them merely loads the library a second time. */
+    id = __atomic_add_fetch(&last_id, 1, __ATOMIC_RELAXED);
+    __atomic_store_n(&library->library_id, id, __ATOMIC_RELAXED);
+    return id;
+}
+
 static void run_fcall(struct call *call)
 {
     const struct metadata_item *function = functions_find(metadata_of(call), call->argv[1]);
@@ -177,6 +189,7 @@ static void run_fcall(struct call *call)
     const struct function_info info = functions_read(function);
 
     script.source.function = function->name;
+    script.source.library_id = eval_library_id(function->library);
     script.options.read_only = info.flags & LOOM_FUNCTION_NO_WRITES;
     script.options.allows_oom = info.flags & LOOM_FUNCTION_ALLOW_OOM;
     eval_start(call, &script, n_keys);

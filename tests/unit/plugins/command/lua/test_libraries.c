@@ -9,7 +9,6 @@
 
 TestSuite(libraries, .init = script_kit_open, .fini = script_kit_close);
 
-/* No pattern contains a NUL, because LuaJIT's string.find treats it differently from Lua 5.1's. */
 static const char drawn_patterns[] =
     "local x, out = 1, {} "
     "local function draw(n) x = x * 16807 % 2147483647 return x % n + 1 end "
@@ -17,7 +16,7 @@ static const char drawn_patterns[] =
     "local letters = {'a', 'a', 'b', 'B', '1', ' ', '(', ')', '-', ']', '\\0', '\\200'} "
     "local items = {'a', 'a', 'b', '.', '.', '*', '+', '-', '?', '(', ')', '()', '(.)', '(a*)', '%a', '%D', '%s', "
     "  '%z', '%', '%1', '%2', '[', ']', '[a-b]', '[^%d]', '[]-]', '^', '$', '%b()', '%b', '%f[%w]', '%f', "
-    "  '%('} "
+    "  '%(', '\\0'} "
     "local function all(s, p) local t = {} for a, b in s:gmatch(p) do t[#t + 1] = a .. (b or '') end "
     "  return table.concat(t, '/') end "
     "local function note(...) for i = 1, select('#', ...) do "
@@ -54,6 +53,7 @@ Test(libraries, cjson)
                  {"return cjson.encode(cjson.decode(' [ -1.5e1, {\"a\" : [null, true]}, \"\" ] '))",
                   "[-15,{\"a\":[null,true]},\"\"]"},
                  {"return cjson.decode([[\"\\t\\u00e9\\u20ac\\ud83d\\ude00\"]])", "\t\u00e9\u20ac\U0001f600\r"},
+                 {"cjson.decode_array_with_array_mt(true) return cjson.encode(cjson.decode('[[],{}]'))", "[[],{}]"},
                  {"cjson.decode('')", "Expected value but found T_END at character 1"},
                  {"cjson.decode('[1,]')", "Expected value but found T_ARR_END at character 4"},
                  {"cjson.decode('{\"a\":1,}')", "Expected object key string but found T_OBJ_END"},

@@ -23,7 +23,7 @@ Test(functions, are_loaded_called_and_removed)
                                           "local n = 0 redis.register_function{function_name='g', description='d', "
                                           "flags={'no-writes'}, callback=function() n = n + 1 return n end}"),
          "$1\r\na\r\n"},
-        {"FCALL_RO g 0", ":1\r\n"}, {"FCALL g 0", ":1\r\n"}, {"FCALL fn 0", "-ERR Function not found\r\n"},
+        {"FCALL_RO g 0", ":1\r\n"}, {"FCALL g 0", ":2\r\n"}, {"FCALL fn 0", "-ERR Function not found\r\n"},
         {"FLUSHALL", OK}, {"SCRIPT FLUSH", OK}, {"DBSIZE", ":0\r\n"}, {"FUNCTION LIST LIBRARYNAME b*", "*0\r\n"},
         {"FUNCTION LIST",
          "*1\r\n*6\r\n$12\r\nlibrary_name\r\n$1\r\na\r\n$6\r\nengine\r\n$3\r\nLUA\r\n$9\r\nfunctions\r\n"
@@ -45,6 +45,32 @@ Test(functions, a_library_is_loaded_without_data_time_or_chance)
         {"FUNCTION LOAD " LIBRARY("a", "local r = redis " RETURNS("f", "(r.register_function())")), "$1\r\na\r\n"},
         {"FCALL f 0", "-ERR server.register_function can only be called on FUNCTION LOAD command script: f, on "
                       "@user_function:2.\r\n"});
+}
+
+/* The library initializes itself at its first call, counts its calls, and can exceed the memory limit. */
+#define LAZY                                                                                                           \
+    LIBRARY("a", "local n redis.register_function('f', function(k, a) "                                                \
+                 "if not n then n = 0 cjson.encode_number_precision(2) end "                                           \
+                 "n = n + 1 if a[1] then local s = ('x'):rep(a[1]) end return cjson.encode(n + 1 / 3) end)")
+#define CALLED(n) {"FCALL f 0", "$3\r\n" #n ".3\r\n"}
+
+Test(functions, a_library_keeps_its_state_until_it_is_replaced_or_aborted)
+{
+    CMD_STEPS(&kit, {"FUNCTION LOAD " LAZY, "$1\r\na\r\n"}, CALLED(1), CALLED(2),
+              {"EVAL \"return cjson.encode(0.125)\" 0", "$5\r\n0.125\r\n"}, {"FCALL f 0 5e6", "$3\r\n3.3\r\n"},
+              CALLED(4), {"FUNCTION LOAD REPLACE " LAZY, "$1\r\na\r\n"}, CALLED(1), CALLED(2), {"FUNCTION FLUSH", OK},
+              {"FUNCTION LOAD " LAZY, "$1\r\na\r\n"}, CALLED(1),
+              {"FCALL f 0 1e9", "-ERR script aborted: it exceeded the memory limit of 256 MiB\r\n"}, CALLED(1));
+}
+
+Test(functions, a_library_that_holds_much_memory_is_loaded_once)
+{
+    CMD_STEPS(
+        &kit,
+        {"FUNCTION LOAD " LIBRARY("a", "local t = {} for i = 1, 3e5 do t[i] = i end "
+                                       "redis.register_function('f', function() t[1] = t[1] + 1 return t[1] end)"),
+         "$1\r\na\r\n"},
+        {"FCALL f 0", ":2\r\n"}, {"FCALL f 0", ":3\r\n"}, {"FCALL f 0", ":4\r\n"});
 }
 
 static struct reply restored;

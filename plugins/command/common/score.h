@@ -1,7 +1,7 @@
-/* These functions format a score with exactly the same digits as Valkey, because clients compare
- * the text. */
-#ifndef PLUGINS_COMMAND_SORTED_SETS_SCORE_H
-#define PLUGINS_COMMAND_SORTED_SETS_SCORE_H
+/* These functions format a score, or a number that a script passes to a command, with exactly the
+ * same digits as Valkey, because clients compare the text. */
+#ifndef PLUGINS_COMMAND_COMMON_SCORE_H
+#define PLUGINS_COMMAND_COMMON_SCORE_H
 
 #include "plugins/command/common/argument.h"
 

@@ -1,7 +1,7 @@
 /* This file formats scores with the Grisu2 algorithm from Loitsch, "Printing Floating-Point Numbers
  * Quickly and Accurately with Integers" (2010). The result is nearly always the shortest possible.
  * In the other cases, Valkey's is not the shortest either. */
-#include "plugins/command/sorted_sets/score.h"
+#include "plugins/command/common/score.h"
 
 #include <math.h>
 #include <stdlib.h>
