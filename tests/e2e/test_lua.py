@@ -82,6 +82,20 @@ def test_the_cost_of_fcall_does_not_depend_on_the_size_of_the_library(scene):
     assert costs_s[1] < 2 * costs_s[0] + 0.1  # Merely comparing the text of the library would take 0.5 s.
 
 
+def test_a_function_that_is_stopped_in_a_command_loses_only_its_own_state(scene):
+    wire = scene.node(server__threads=1, server__transaction_max="1MiB").wire()
+    grow = "redis.call('set', 'k', ('x'):rep(3e5)) for i = 1, 9 do redis.call('copy', 'k', i) end"
+    for name in "a", "b":
+        wire.ask("FUNCTION", "LOAD", f"#!lua name={name}\nlocal n = 0 redis.register_function('{name}', "
+                                     f"function(_, grows) n = n + 1 if grows[1] then {grow} end return n end)")
+    assert [wire.ask("FCALL", name, 0) for name in "abab"] == [1, 1, 2, 2]
+    assert "rolled back" in wire.ask("FCALL", "a", 0, "grow")
+    assert [wire.ask("FCALL", name, 0) for name in "ab"] == [1, 3]
+    for catch in "pcall(f)", "xpcall(f, f)", "coroutine.resume(coroutine.create(f))":
+        assert "rolled back" in wire.ask("EVAL", f"local function f() {grow} end while true do {catch} end", 0)
+    assert wire.ask("DBSIZE") == 0 and wire.ask("EVAL", "return 1", 0) == 1
+
+
 def test_a_library_that_loads_for_ever_is_refused(scene):
     wire = scene.node().wire()
     assert "FUNCTION LOAD timeout" in wire.ask("FUNCTION", "LOAD", "#!lua name=a\nwhile true do end")

@@ -76,7 +76,7 @@ bool dispatch_command(lua_State *lua)
     /* Call run() even if parsing failed, so that the host counts the failed call. */
     int rc = e->run.script->call(e->run.script, argc, e->argv, e->run.resp3, &reply);
 
-    if (rc == LOOM_E_CANCELLED) engine_abort(e, ENGINE_CANCELLED);
+    if (rc == LOOM_E_CANCELLED) engine_unwind(lua);
     if (rc != 0) {
         dispatch_push_refusal(lua, error != NULL ? error : reply.data, rc == LOOM_E_DENIED);
         return false;

@@ -126,7 +126,7 @@ static bool engine_end_run(struct engine *e)
         (bytes > ALWAYS_KEPT_BYTES && e->run.script->account_memory(0) != 0))
         return false;
     lua_settop(e->lua, ENGINE_HANDLER);
-    if (__atomic_load_n(&e->is_due, __ATOMIC_RELAXED)) engine_unhook(e);
+    if (e->run.is_unwinding || __atomic_load_n(&e->is_due, __ATOMIC_RELAXED)) engine_unhook(e);
     return bytes <= e->kept_bytes || (engine_trim(e) && heap_used(e->heap) <= e->kept_bytes);
 }
 
@@ -197,6 +197,15 @@ static bool engine_push_function(struct engine *e, const struct loom_script_code
     return true;
 }
 
+/* engine_forget_library() is for a call that stopped halfway, which the library's variables may not
+ * expect. */
+static void engine_forget_library(struct engine *e)
+{
+    lua_pushnumber(e->lua, (double)e->run.source->library_id);
+    lua_pushnil(e->lua);
+    lua_rawset(e->lua, ENGINE_LIBRARIES);
+}
+
 /* ---- a run ----------------------------------------------------------------------------------- */
 
 /* engine_push_list() builds the table of keys or of arguments. For a function it stays on the stack
@@ -253,9 +262,15 @@ static bool engine_evaluate(struct engine *e)
     e->run.has_begun = true;
     engine_push_list(e, NAME_KEYS, source->keys, source->n_keys);
     engine_push_list(e, NAME_ARGV, source->args, source->n_args);
-    if (lua_pcall(e->lua, source->is_library ? 2 : 0, 1, ENGINE_HANDLER) == 0)
+    const int rc = lua_pcall(e->lua, source->is_library ? 2 : 0, 1, ENGINE_HANDLER);
+
+    if (e->run.is_unwinding) {
+        if (source->is_library) engine_forget_library(e);
+    } else if (rc == 0) {
         convert_to_reply(e->lua);
-    else engine_reply_error(e);
+    } else {
+        engine_reply_error(e);
+    }
     return true;
 }
 

@@ -78,6 +78,7 @@ struct run {
     const char *stack; /* The position of the C stack at the start. */
     uint32_t n_commands;
     bool has_begun;
+    bool is_unwinding; /* True after engine_unwind(). */
     /* is_loading is true while the top-level code of a function library runs. */
     bool only_compiles, is_loading;
     bool resp3;          /* True if the commands that the script calls reply in RESP3. */
@@ -142,6 +143,9 @@ static inline void engine_push_name(lua_State *lua, enum engine_name name)
 }
 /* engine_abort() ends the run immediately with a longjmp(). */
 _Noreturn void engine_abort(struct engine *e, enum engine_end reason);
+/* engine_unwind() ends a run that the host has cancelled, and does not return. Unlike
+ * engine_abort(), it keeps the state unless the script catches the error. */
+void engine_unwind(lua_State *lua);
 /* engine_poll() asks the host whether the script may continue, and aborts the run if not. */
 void engine_poll(struct engine *e);
 /* engine_check() polls if a poll is due. It costs one load otherwise. */

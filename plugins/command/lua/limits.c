@@ -48,6 +48,7 @@ static void engine_on_hook(lua_State *lua, lua_Debug *where)
     struct engine *e = engine_of(lua);
 
     (void)where;
+    if (e->run.is_unwinding) engine_abort(e, ENGINE_CANCELLED);
     if (e->collect_at_bytes == SIZE_MAX) {
         /* During a hook, Lua forgets the size of the interrupted function's frame, and a collection
          * would shrink the stack below it. This call fails only if the frame is covered already. */
@@ -55,6 +56,19 @@ static void engine_on_hook(lua_State *lua, lua_Debug *where)
         engine_collect(lua);
     }
     engine_check(e);
+}
+
+/* The host routinely cancels a script that must run in another Raft group. If any more Lua code
+ * runs, the hook aborts it. */
+void engine_unwind(lua_State *lua)
+{
+    struct engine *e = engine_of(lua);
+
+    if (e->run.is_unwinding) engine_abort(e, ENGINE_CANCELLED);
+    e->run.is_unwinding = true;
+    lua_sethook(e->lua, engine_on_hook, LUA_MASKCOUNT, 1);
+    lua_pushnil(lua);
+    lua_error(lua);
 }
 
 /* A hook belongs to one coroutine, and the signal handler cannot know which of them is running. So
