@@ -1,5 +1,6 @@
 # Builds the image of one LoomCache node. See docs/guides/docker.md.
 #   docker build -t loomcache:1.0 . && docker run -p 7654:7654 loomcache:1.0
+# For an image that replaces redis or valkey/valkey, add --target redis.
 # For Debian 12, add --build-arg DEBIAN=debian:bookworm-slim.
 # For profile-guided optimization, add --build-arg PGO=on. The build then takes twice as long.
 ARG DEBIAN=debian:trixie-slim
@@ -22,9 +23,41 @@ RUN set -- -D CMAKE_C_FLAGS_RELEASE="-O3 -fno-plt" \
     *) echo "PGO=$PGO: expected on or off" >&2 && exit 2 ;; \
     esac
 RUN cd build/release && \
-    ../../scripts/check-hardening loomcache loomctl loomcache-check plugins/*.so
+    ../../scripts/check-hardening loomcache loomctl loomcache-check loomcache-launcher plugins/*.so
 RUN deploy/docker/stage build/release /stage /base-packages
 
+# This target follows the conventions of the official images of Redis and Valkey.
+FROM ${DEBIAN} AS redis
+LABEL org.opencontainers.image.title="LoomCache" \
+      org.opencontainers.image.description="LoomCache, which starts like redis-server" \
+      org.opencontainers.image.licenses="Apache-2.0"
+# Health checks need the client under both names. Debian 12 has no Valkey. Any user can write to a
+# new volume, so that a service can choose its user. Like Alpine's sh, and unlike dash, bash
+# replaces itself with the server in "sh -c 'redis-server ...'", so that the server gets SIGTERM.
+RUN groupadd --system --gid 999 redis && groupadd --system --non-unique --gid 999 valkey && \
+    for name in redis valkey; do \
+        useradd --system --non-unique --uid 999 --gid 999 --home-dir /data \
+            --shell /usr/sbin/nologin $name || exit; \
+    done && \
+    apt-get update && \
+    if apt-cache show valkey-tools >/dev/null 2>&1; then tools=valkey; else tools=redis; fi && \
+    apt-get install -y --no-install-recommends $tools-tools && rm -rf /var/lib/apt/lists/* && \
+    for name in redis valkey; do \
+        ln -s /usr/bin/$tools-cli /usr/local/bin/$name-cli && \
+        ln -s loomcache-launcher /usr/local/bin/$name-server || exit; \
+    done && \
+    install -d -o redis -g redis -m 1777 /data && ln -sf bash /bin/sh
+COPY --from=build /stage/ /
+COPY deploy/docker/redis-entrypoint /usr/local/bin/docker-entrypoint.sh
+# The launcher takes this for a default of "protected-mode no", which a directive can override.
+ENV LOOMCACHE_SERVER_ALLOW_OPEN=true
+WORKDIR /data
+VOLUME /data
+EXPOSE 6379
+ENTRYPOINT ["docker-entrypoint.sh"]
+CMD ["redis-server"]
+
+# The last stage is the default target.
 FROM ${DEBIAN}
 LABEL org.opencontainers.image.title="LoomCache" \
       org.opencontainers.image.description="A cache that speaks the Redis protocol" \

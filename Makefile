@@ -23,7 +23,7 @@ TEST_PACKAGES = $(if $(LATER_STAGES),ci,test)
 ## build      Build the release version in build/release/. This is the default target.
 ##            PGO=on adds profile-guided optimization and uses build/pgo/, also for run, bench,
 ##            install and package.
-## server     Like build, but without the tools loomctl and loomcache-check.
+## server     Like build, but without loomctl and the other tools.
 ifeq ($(PGO),on)
 build server:
 	@scripts/setup pgo

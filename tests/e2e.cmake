@@ -1,6 +1,6 @@
 # The target e2e builds everything that the end-to-end tests need. It exists in every preset, and needs no Criterion.
 add_custom_target(e2e)
-add_dependencies(e2e server loomctl loomcache-check lincheck ringplace preload)
+add_dependencies(e2e server loomctl loomcache-check loomcache-launcher lincheck ringplace preload)
 
 file(GLOB lin CONFIGURE_DEPENDS kit/lin*.c)
 add_library(loom_lin STATIC ${lin})

@@ -22,6 +22,19 @@ foreach(function clock_gettime gettimeofday time) # Plugins must find these in c
 endforeach()
 set_property(SOURCE check/clock_shift.c PROPERTY COMPILE_OPTIONS -fno-lto)
 
+# The names of other servers are installed in a private directory, where they hide no real server.
+file(GLOB sources CONFIGURE_DEPENDS launcher/*.c)
+loom_program(loomcache-launcher ${sources} LIBS ${shared})
+target_link_libraries(loomcache-launcher PRIVATE PkgConfig::CRYPTO)
+set(links ${CMAKE_INSTALL_LIBDIR}/loomcache/launcher)
+file(RELATIVE_PATH installed /${links} /${CMAKE_INSTALL_BINDIR}/loomcache-launcher)
+file(MAKE_DIRECTORY ${PROJECT_BINARY_DIR}/launcher)
+foreach(name redis-server valkey-server)
+    file(CREATE_LINK ../loomcache-launcher ${PROJECT_BINARY_DIR}/launcher/${name} SYMBOLIC)
+    file(CREATE_LINK ${installed} ${CMAKE_CURRENT_BINARY_DIR}/${name} SYMBOLIC)
+    install(FILES ${CMAKE_CURRENT_BINARY_DIR}/${name} DESTINATION ${links})
+endforeach()
+
 # The build itself runs loomcache-stamp, so it is built without sanitizers. Some sanitizers need a
 # special launcher.
 set(sources plugin/elf.c base/crc32c.c base/error.c)

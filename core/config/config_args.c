@@ -5,6 +5,7 @@
 
 #include "core/base/bytes.h"
 #include "core/config/config.h"
+#include "core/plugin/ini.h"
 
 static int take_file(struct config_args *args, const char *file, struct error *error)
 {
@@ -102,7 +103,7 @@ static int unknown_flag(const char *arg, struct error *error)
         bytes_suggest(arg, flags[i].name, suggestion, sizeof suggestion);
     return error_set(error, LOOM_E_CONFIG, "invalid command line: unknown option %.*s%s%s%s%s",
                      (int)strcspn(arg, "= "), PRINTABLE(64, arg), DID_YOU_MEAN(suggestion),
-                     *suggestion ? "" : "; see --help");
+                     *suggestion ? " " INI_LAUNCHER_HINT : "; see --help. " INI_LAUNCHER_HINT);
 }
 
 int config_args_parse(int argc, char *const *argv, struct config_args *ret, struct error *error)

@@ -225,6 +225,19 @@ static int on_entry(void *arg, const char *section, const char *key, const char 
     return 1;
 }
 
+/* is_redis_conf() returns true if the first line after the comments has the form "name value". */
+static bool is_redis_conf(struct loom_slice text)
+{
+    struct loom_slice line = {0};
+
+    while (line.len == 0 && text.len > 0) line = ini_strip(slice_cut(&text, '\n'));
+    size_t n = 0;
+
+    while (n < line.len && !is_blank(line.data[n]) && strchr("[=:", line.data[n]) == NULL) n++;
+    return n < line.len && is_blank(line.data[n]) &&
+           !slice_begins(trim_blanks(slice_of(line.data + n, line.len - n)), "=");
+}
+
 static int read_text(const char *name, struct loom_slice text, struct ini_errors *errors,
                      struct ini *ret, struct error *error)
 {
@@ -233,6 +246,11 @@ static int read_text(const char *name, struct loom_slice text, struct ini_errors
     if (text.len > INI_FILE_MAX)
         return error_set(error, LOOM_E_CONFIG,
                          "invalid configuration file %.300s: it is larger than 1 MiB", name);
+    if (is_redis_conf(text))
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid configuration file %.300s: expected INI, which begins with a "
+                         "[section]. " INI_LAUNCHER_HINT,
+                         name);
     if (&ini_max_line != NULL) ini_max_line = INI_LINE_BYTES;
     r.ini.file = mem_strdup(MEM_CONFIG, name);
     int result = r.ini.file != NULL ? ini_parse_stream(next_line, &r, on_entry, &r) : -1;

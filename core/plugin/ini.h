@@ -27,6 +27,8 @@
 
 #define INI_RANK_FILE 1
 
+#define INI_LAUNCHER_HINT "For Redis' options or a redis.conf, run: loomcache-launcher redis-server"
+
 struct ini_entry {
     const char *section, *key, *value; /* The struct ini owns these strings. */
     /* The source location for messages, such as "loomcache.ini:42". The struct ini owns it. */

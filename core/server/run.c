@@ -151,10 +151,11 @@ static void begin_serving(struct server *server)
     for (uint32_t i = 0; i < server->n_loops; i++)
         STORE_RELAXED(server->loops[i]->executor.loading, false);
     __atomic_store_n(&server->serving, true, __ATOMIC_RELEASE);
-    LOG_INFO("server", "ready: %s on %s port %u, %u I/O threads, policy %s",
-             server->config->node.id, server->config->server.bind,
-             config_client_port(server->config), server->n_loops,
-             config_policy(server->config, policy));
+    /* Tools such as Testcontainers wait for the last words, which Redis logs too. */
+    LOG_INFO(
+        "server", "ready: %s on %s port %u, %u I/O threads, policy %s. Ready to accept connections",
+        server->config->node.id, server->config->server.bind, config_client_port(server->config),
+        server->n_loops, config_policy(server->config, policy));
     notify_manager(NOTIFY_READY);
 }
 

@@ -222,7 +222,7 @@ def rule_tools_contain_no_server():
     """The tools link the formats and the store, but neither the server nor a plugin's shared object."""
     server = {name for source, file in objects().items() if source.startswith("core/server/")
               for name in symbols(file)[0]} - {"main"}
-    for tool in ("loomctl", "loomcache-check"):
+    for tool in ("loomctl", "loomcache-check", "loomcache-launcher"):
         yield from (f"{tool} contains {name}" for name in sorted(symbols(tool)[0] & server))
 
 

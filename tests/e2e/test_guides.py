@@ -44,6 +44,13 @@ def test_page(scene, page):
     transcript.run_page(page, scene.directory, environment)
 
 
+def test_the_names_of_the_launcher_hide_no_real_server(scene):
+    prefix = install(scene)
+    for name in "redis-server", "valkey-server":
+        path, = prefix.rglob(name)
+        assert path.parent.match("loomcache/launcher") and path.resolve() == prefix / "bin/loomcache-launcher"
+
+
 def test_the_installed_documentation_has_no_dead_links(scene):
     prefix = install(scene)
     pages = sorted(prefix.rglob("*.md"))

@@ -33,7 +33,7 @@ def test_the_compilers_protections(scene):
     del scene
     if where.sanitized():
         pytest.skip("a sanitizer has checks of its own in their place")
-    programs = [where.build() / name for name in ("loomcache", "loomctl", "loomcache-check")]
+    programs = [where.build() / name for name in ("loomcache", "loomctl", "loomcache-check", "loomcache-launcher")]
     done = subprocess.run([where.SOURCE / "scripts" / "check-hardening", *programs,
                            *(where.build() / "plugins").glob("*.so")], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -5,6 +5,7 @@
 #include "core/server/conn.h"
 #include "core/server/module.h"
 #include "plugins/internal/admin/control.h"
+#include "plugins/internal/admin/launcher.h"
 #include "plugins/internal/admin/socket.h"
 #include "plugins/internal/cluster/settings/api.h"
 
@@ -23,6 +24,7 @@ struct admin {
     struct pause pause;
     struct admin_socket socket;
     struct control_queue control;
+    bool has_pid_file;
 };
 
 static inline struct admin *admin_of(const struct server *server)

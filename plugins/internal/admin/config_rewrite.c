@@ -201,6 +201,9 @@ int config_rewrite(struct config *config, struct error *error)
     if (file == NULL)
         return error_set(error, LOOM_E_UNSUPPORTED,
                          "the node was started without a configuration file");
+    if (launcher_is_used(config))
+        return error_set(error, LOOM_E_UNSUPPORTED,
+                         "LoomCache does not write redis.conf. Edit the file or the command line");
     if (realpath(file, path) == NULL)
         return error_set(error, LOOM_E_IO, "cannot find %.300s: %s", file, strerror(errno));
     draft.at = mem_alloc(MEM_CONFIG, INI_FILE_MAX + 1 + CONFIG_KEYS_MAX * LINE_MAX_BYTES);

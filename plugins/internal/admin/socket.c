@@ -17,7 +17,7 @@
  * otherwise spin. */
 #define PAUSE_US 1000
 
-enum socket_access { SOCKET_OWNER, SOCKET_GROUP };
+enum socket_access { SOCKET_OWNER, SOCKET_GROUP, SOCKET_ALL };
 
 struct socket_config {
     const char *path; /* It is "" for no socket. */
@@ -63,7 +63,9 @@ int admin_socket_open(struct server *server, struct error *error)
 {
     struct admin_socket *own = &admin_of(server)->socket;
     const char *path = socket_config_of(server->config)->path;
-    mode_t mode = socket_config_of(server->config)->access == SOCKET_GROUP ? 0660 : 0600;
+    static const mode_t modes[] = {
+        [SOCKET_OWNER] = 0600, [SOCKET_GROUP] = 0660, [SOCKET_ALL] = 0666};
+    mode_t mode = modes[socket_config_of(server->config)->access];
     struct sockaddr_un at = {.sun_family = AF_UNIX};
 
     if (*path == '\0') return 0;
@@ -105,6 +107,7 @@ static bool check_connection(struct call *call, bool again)
     struct server *server = server_of(call);
 
     (void)again;
+    if (!launcher_permits(call)) return false;
     if (!(call->command->flags & COMMAND_ADMIN) || !admin_socket_is_exclusive(server->config) ||
         conn_is_local(conn_of(call->session)))
         return true;
@@ -136,7 +139,7 @@ static const char *socket_why_unused(const struct config *config, const struct c
     return NULL;
 }
 
-static const char *const access_choices[] = {"owner", "group", NULL};
+static const char *const access_choices[] = {"owner", "group", "all", NULL};
 
 #define CONFIG_VALUES struct socket_config
 static const struct config_def socket_settings[] = {
@@ -145,16 +148,19 @@ static const struct config_def socket_settings[] = {
                "socket is created."),
     CONFIG_DEF(
         "server", "admin_socket_access", CHOICE, access, "owner", 0, 0,
-        "The users that may connect to admin_socket: owner (file mode 0600) or group (0660).",
+        "The users that may connect to admin_socket: owner (file mode 0600), group (0660) or all "
+        "(0666).",
         .option.choices = access_choices),
     CONFIG_DEF("server", "admin_socket_only", BOOL, is_exclusive, "false", 0, 0,
                "Whether administrative commands (@admin) are accepted only on admin_socket.",
                .scope = CONFIG_LOCAL_ALIKE),
     {0},
 };
+#undef CONFIG_VALUES
 
 const struct config_table admin_socket_options = {.defs = socket_settings,
                                                   .values_bytes = sizeof(struct socket_config),
+                                                  .prepare = launcher_add_settings,
                                                   .check = check_socket_config,
                                                   .warn = unused_settings_warn,
                                                   .why_unused = socket_why_unused};

@@ -12,7 +12,8 @@ struct admin_socket {
 };
 
 extern const struct config_table admin_socket_options;
-extern const struct command_filter admin_socket_filter; /* It enforces server.admin_socket_only. */
+/* The filter enforces server.admin_socket_only, and calls launcher_permits(). */
+extern const struct command_filter admin_socket_filter;
 
 /* admin_socket_open() listens on the socket, if one is configured. It returns 0 or LOOM_E_IO. */
 int admin_socket_open(struct server *server, struct error *error);

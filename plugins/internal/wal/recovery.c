@@ -70,7 +70,7 @@ static void on_evicting(uv_timer_t *timer)
     if (n == 0 && clock_monotonic_ns() - r->seen_ns < CATCH_UP_NS) return;
     uv_timer_stop(timer);
     if (n > 0)
-        LOG_INFO("persistence",
+        LOG_WARN("persistence",
                  "loaded data reduced to the limits: %" PRIu64
                  " keys were evicted since the start, "
                  "and %" PRIu64 " are left",

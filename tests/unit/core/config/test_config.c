@@ -473,9 +473,9 @@ Test(config, command_line)
     cr_expect(args.mode == CONFIG_VERSION);
 
     cr_expect(eq(str, (char *)usage_error(ARGS("--confg", "x")),
-                 "invalid command line: unknown option --confg; did you mean --config?"));
+                 "invalid command line: unknown option --confg; did you mean --config? " INI_LAUNCHER_HINT));
     cr_expect(eq(str, (char *)usage_error(ARGS("--zzzzzzzzzz")),
-                 "invalid command line: unknown option --zzzzzzzzzz; see --help"));
+                 "invalid command line: unknown option --zzzzzzzzzz; see --help. " INI_LAUNCHER_HINT));
     cr_expect(eq(str, (char *)usage_error(ARGS("--port")), "invalid command line: --port needs a value: N"));
     cr_expect(eq(str, (char *)usage_error(ARGS("--help=1")), "invalid command line: --help takes no value"));
     cr_expect(eq(str, (char *)usage_error(ARGS("a.ini", "b.ini")),

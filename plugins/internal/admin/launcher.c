@@ -1,0 +1,156 @@
+/* This file implements the section [launcher] (see launcher.h). */
+#include "plugins/internal/admin/launcher.h"
+
+#include <errno.h>
+#include <netinet/in.h>
+#include <unistd.h>
+
+#include "core/base/log.h"
+#include "core/base/socket_peer.h"
+#include "plugins/internal/admin/admin.h"
+
+enum debug_access { DEBUG_FOR_NONE, DEBUG_FOR_ALL, DEBUG_FOR_LOCAL };
+
+struct launcher_config {
+    const char *save, *pid_file;
+    bool appendonly, daemonize;
+    uint32_t debug; /* An enum debug_access. */
+};
+
+/* ---- settings -------------------------------------------------------------------------------- */
+
+static int verify_save(const struct option_value *value, struct error *error)
+{
+    size_t n = 0;
+    bool is_valid = true;
+
+    for (struct loom_slice rest = slice_of_text(value->as.text); rest.len > 0; n++)
+        is_valid &= bytes_to_u64(slice_cut(&rest, ' '), &(uint64_t){0});
+    if (is_valid && n % 2 == 0) return 0;
+    return error_set(error, LOOM_E_CONFIG, "expected pairs of \"<seconds> <changes>\", or \"\"");
+}
+
+static int check_launcher_config(const struct config *config, struct error *error);
+
+#define CONFIG_VALUES struct launcher_config
+/* The WAL is at least as durable as any value of save and appendonly, so they are only stored. */
+static const struct config_def launcher_settings[] = {
+    CONFIG_DEF("launcher", "save", STR, save, "", 0, 1024, "Redis' save.", .verify = verify_save,
+               .apply = config_read_on_use, .redis = "save"),
+    CONFIG_DEF("launcher", "appendonly", BOOL, appendonly, "false", 0, 0, "Redis' appendonly.",
+               .apply = config_read_on_use, .redis = "appendonly"),
+    CONFIG_DEF("launcher", "pid_file", STR, pid_file, "", 0, 2048, "Redis' pidfile.",
+               .redis = "pidfile"),
+    CONFIG_DEF("launcher", "daemonize", BOOL, daemonize, "false", 0, 0, "Redis' daemonize."),
+    CONFIG_DEF("launcher", "debug", CHOICE, debug, "no", 0, 0, "Redis' enable-debug-command.",
+               .option.choices = (const char *const[]){"no", "yes", "local", NULL},
+               .redis = "enable-debug-command"),
+    {0},
+};
+#undef CONFIG_VALUES
+
+static const struct config_table launcher_table = {.defs = launcher_settings,
+                                                   .values_bytes = sizeof(struct launcher_config),
+                                                   .check = check_launcher_config};
+
+bool launcher_is_used(const struct config *config)
+{
+    return ini_find(config_sources(config), "launcher", "save") != NULL;
+}
+
+static const struct launcher_config *launcher_config_of(const struct config *config)
+{
+    static const struct launcher_config unused = {.pid_file = "", .debug = DEBUG_FOR_ALL};
+
+    return launcher_is_used(config) ? config_values(config, &launcher_table) : &unused;
+}
+
+static int check_launcher_config(const struct config *config, struct error *error)
+{
+    const struct launcher_config *own = launcher_config_of(config);
+
+    if (config->server.persistence_enabled || (!own->appendonly && *own->save == '\0')) return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "persistence cannot be turned on at run time. Restart with this directive");
+}
+
+static void get_working_dir(const struct config *config, const struct config_key *key, char *ret)
+{
+    (void)key;
+    snprintf(ret, OPTION_TEXT_MAX, "%.4000s", config_working_dir(config));
+}
+
+int launcher_add_settings(struct config *config, char *const *environment, struct error *error)
+{
+    struct config_key *key;
+
+    (void)environment;
+    if (!launcher_is_used(config)) return 0;
+    config_find(config, "server.persistence_enabled")->def.redis = NULL;
+    config_find(config, "log.file")->def.apply = NULL; /* Redis lets no client choose that file. */
+    if ((key = config_find(config, "snapshot.entries")) != NULL) key->def.redis = NULL;
+    if ((key = config_find(config, "persistence.dir")) != NULL) key->def.get = get_working_dir;
+    return config_add_table(config, &launcher_table, error);
+}
+
+/* ---- DEBUG ----------------------------------------------------------------------------------- */
+
+static bool is_on_this_machine(const struct conn *conn)
+{
+    struct sockaddr_storage peer;
+
+    if (!socket_peer_address(conn->fd, &peer)) return false;
+    const struct in6_addr *six = &((const struct sockaddr_in6 *)&peer)->sin6_addr;
+
+    if (peer.ss_family == AF_INET)
+        return ntohl(((const struct sockaddr_in *)&peer)->sin_addr.s_addr) >> 24 == 127;
+    return peer.ss_family == AF_UNIX || IN6_IS_ADDR_LOOPBACK(six) ||
+           (IN6_IS_ADDR_V4MAPPED(six) && six->s6_addr[12] == 127);
+}
+
+bool launcher_permits(struct call *call)
+{
+    if (!slice_begins(slice_of_text(call->command->name), "debug|")) return true;
+    uint32_t access = launcher_config_of(server_of(call)->config)->debug;
+
+    if (access == DEBUG_FOR_ALL ||
+        (access == DEBUG_FOR_LOCAL && is_on_this_machine(conn_of(call->session))))
+        return true;
+    reply_error(call->reply, "ERR DEBUG command not allowed. Restart the server with "
+                             "enable-debug-command yes, or with local for local clients");
+    return false;
+}
+
+/* ---- the process ----------------------------------------------------------------------------- */
+
+int launcher_write_pid(struct server *server, struct error *error)
+{
+    const char *path = launcher_config_of(server->config)->pid_file;
+
+    (void)error;
+    if (*path == '\0') return 0;
+    FILE *file = fopen(path, "we");
+
+    admin_of(server)->has_pid_file = file != NULL;
+    if (file != NULL) fprintf(file, "%d\n", (int)getpid());
+    if (file == NULL || fclose(file) != 0)
+        LOG_WARN("server", "cannot write the pid file %s: %s", path, strerror(errno));
+    return 0;
+}
+
+void launcher_remove_pid(struct server *server)
+{
+    if (admin_of(server)->has_pid_file) unlink(launcher_config_of(server->config)->pid_file);
+}
+
+int launcher_detach(struct server *server, struct error *error)
+{
+    if (!launcher_config_of(server->config)->daemonize) return 0;
+    int launcher = dup(STDERR_FILENO);
+
+    if (launcher < 0) return error_set(error, LOOM_E_IO, "cannot detach: %s", strerror(errno));
+    dup2(STDOUT_FILENO, STDERR_FILENO);
+    if (write(launcher, "", 1) != 1) LOG_WARN("server", "the launcher has already exited");
+    close(launcher);
+    return 0;
+}
