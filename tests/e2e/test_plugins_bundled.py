@@ -206,9 +206,8 @@ def test_other_plugins_of_ours_have_a_checksum_too(scene):
 
 
 def test_errors_point_to_disabled_plugins(scene):
-    with scene.node(plugins__disable="lua, hashes").wire() as wire:
+    with scene.node(plugins__disable="lua").wire() as wire:
         assert "needs plugin lua" in str(wire.ask("EVAL", "return 1", 0))
-        assert "disabled plugin" in str(wire.ask("ACL", "SETUSER", "user", "-hset"))
 
 
 def test_stripped_files_load(scene):

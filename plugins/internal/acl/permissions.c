@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "core/plugin/bundled.h"
+#include "plugins/internal/acl/known_names.h"
 
 #define SELECTORS_MAX 256u
 
@@ -116,39 +116,22 @@ static int edit_dbs(const struct edit *edit, struct loom_slice list)
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-static const char *unknown_command_error(void)
-{
-    BUNDLED_EACH (entry)
-        if (bundled_is_left_out(entry))
-            return "Unknown command or category name in ACL. If the rule names a command of a "
-                   "disabled plugin, remove the rule, or remove the plugin from [plugins] disable";
-    return unknown_name;
-}
-
 /* rule_error() validates a name of the form "command" or "command|argument". It returns an error
  * message, or NULL if the name is valid. */
 static const char *rule_error(struct loom_slice name, bool allows)
 {
     const char *bar = memrchr(name.data, '|', name.len);
-    struct loom_slice head =
-        slice_of(name.data, bar != NULL ? (size_t)(bar - name.data) : name.len);
-    const char *first_bar = memchr(head.data, '|', head.len);
-    const struct command *def = command_find(
-        first_bar != NULL ? slice_of(head.data, (size_t)(first_bar - head.data)) : head);
 
-    if (def == NULL) return unknown_command_error();
-    if (bar == NULL) return NULL;
-    if (first_bar != NULL)
-        return allows && command_child(def, slice_from(head, (size_t)(first_bar - head.data) + 1))
-                   ? "Allowing first-arg of a subcommand is not supported"
-                   : unknown_name;
-    struct loom_slice tail = slice_from(name, head.len + 1);
+    if (known_command(name)) return NULL;
+    if (bar == NULL || !allows) return unknown_name;
+    struct loom_slice head = slice_of(name.data, (size_t)(bar - name.data));
 
-    if (command_child(def, tail) != NULL) return NULL;
-    if (!allows) return unknown_name;
-    if (tail.len == 0) return syntax_error;
+    if (!known_command(head)) return unknown_name;
+    if (memchr(head.data, '|', head.len) != NULL)
+        return "Allowing first-arg of a subcommand is not supported";
+    if (head.len + 1 == name.len) return syntax_error;
     /* In Valkey, DEBUG has no subcommands, so a rule may name any first argument. */
-    return def->children == NULL || strcmp(def->name, "debug") == 0 ? NULL : unknown_name;
+    return !known_container(head) || slice_is(head, "debug") ? NULL : unknown_name;
 }
 
 /* rule_covers() returns true if the later rule makes the earlier rule redundant. That is the case
@@ -170,8 +153,10 @@ static int edit_commands(const struct edit *edit, struct loom_slice word)
 
     if (rule.text.len > 0 && rule.text.data[0] == '@') {
         rule.category = (uint8_t)category_find(slice_from(rule.text, 1));
-        /* A stored rule may outlive the plugin of its category. It then matches no command. */
-        if (rule.category == CATEGORIES) message = checks_names ? unknown_name : NULL;
+        /* The rule matches no command if this node lacks the category. */
+        if (rule.category == CATEGORIES && checks_names &&
+            !known_category(slice_from(rule.text, 1)))
+            message = unknown_name;
     } else if (checks_names) {
         message = rule_error(rule.text, rule.allows);
     }
