@@ -29,6 +29,7 @@ def test_unix_times_follow(scene, start):
             for commands in ([("SET", "k", "v", "EXAT", at)], [("SET", "k", "v", "IFEQ", "exat", "PXAT", at * 1000)],
                              [("GETEX", "k", "EXAT", at)], [("EXPIREAT", "k", at)], [("PEXPIREAT", "k", at * 1000)],
                              [("RESTORE", "k", at * 1000, dumped, "REPLACE", "ABSTTL")],
+                             [("DEL", "k"), ("INCREX", "k", "UBOUND", 5, "EXAT", at)],
                              [("MULTI",), ("EXPIREAT", "k", at), ("EXEC",)]):
                 wire.ask("SET", "k", "exat")
                 said = [wire.ask(*words) for words in commands]

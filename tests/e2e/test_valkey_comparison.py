@@ -86,6 +86,20 @@ def test_clustered_at_length(scene):
     clustered(scene, 60_000, random.randrange(10**6))
 
 
+@pytest.mark.long
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("name", ["redis_8.strings", "redis_8.streams"])
+def test_commands_of_redis_8(scene, name):
+    """Compares the commands that Valkey lacks with Redis, in memory and through a follower."""
+    peer, cluster = valkey.start(scene, valkey.recent("redis")), Cluster(scene, persistence__sync="never")
+    leader = cluster.start_all().calm().status(0)["leaders"][0]
+    follower = next(node for i, node in enumerate(cluster.nodes) if cluster.name(i) != leader)
+    for node, resp, n in (scene.node(), 2, 10_000), (follower, 3, 3000):
+        with Comparison(node.port, peer, name, random.randrange(10**6), resp) as comparison:
+            comparison.run(n)
+    until(lambda: len({node.wire().ask("DEBUG", "DIGEST") for node in cluster.nodes}) == 1, "equal replicas")
+
+
 def test_approximate_trimming_keeps_the_same_entries(scene):
     """The number of entries that `MAXLEN ~` keeps depends on the sizes of the fields and on the IDs."""
     rng, commands, ms = random.Random(1), [], 0

@@ -32,7 +32,7 @@ static const char *const strings[] = {
     "RESTORE @ 0 & REPLACE", "OBJECT ENCODING @", "OBJECT REFCOUNT @", "OBJECT FREQ @", "OBJECT IDLETIME @",
     "MEMORY USAGE @", "LOOM.ONCE # INCR @", "LOOM.UNWAIT # @l", "DELIFEQ @ $",
     "DELEX @", "DELEX @ IFNE $", "DELEX @ IFDNE 0123456789abcdef", "DIGEST @", "SET @ $ IFNE $",
-    "SET @ $ IFDNE 0123456789abcdef GET",
+    "SET @ $ IFDNE 0123456789abcdef GET", "INCREX @ UBOUND # SATURATE PXAT ~ ENX",
     "MSETEX 2 @ $ @ $ PXAT ~", "MSETEX 1 @ $ XX KEEPTTL", "WATCH @", "UNWATCH", NULL};
 static const char *const hashes[] = {
     "HSET @h # $ # $", "HSET @h # _", "HSET @h # _ # _", "HMSET @h # $", "HSETNX @h # $", "HGET @h #", "HMGET @h # #",
@@ -73,7 +73,8 @@ static const char *const streams[] = {
     "XGROUP CREATE @x g% 0 MKSTREAM", "XGROUP CREATE @x g% 0 MKSTREAM", "XGROUP DELCONSUMER @x g% c%",
     "XGROUP SETID @x g% 0", "XREADGROUP GROUP g% c% COUNT 2 BLOCK 1 STREAMS @x >",
     "XREADGROUP GROUP g% c% STREAMS @x 0", "XACK @x g% ~-0", "XPENDING @x g%", "XCLAIM @x g% c% # ~-0 FORCE",
-    "XDELEX @x DELREF IDS 1 ~-0", "XACKDEL @x g% ACKED IDS 1 ~-0",
+    "XDELEX @x DELREF IDS 1 ~-0", "XACKDEL @x g% ACKED IDS 1 ~-0", "XTRIM @x MAXLEN # ACKED",
+    "XADD @x DELREF MAXLEN # * f $",
     "XAUTOCLAIM @x g% c% # 0", "XINFO STREAM @x FULL", "COPY @x @x REPLACE", NULL};
 #define COUNT "return(redis.call([[incr]],KEYS[1]))"
 #define COUNT_SHA "c1d017adb6c15e97a450fde286335bc82d8bd988"

@@ -69,6 +69,23 @@ void bits_combine(enum bits_operation operation, void *into, const void *from, s
     case BITS_NOT:
         for (size_t i = 0; i < n; i++) to[i] = (uint8_t)~at[i];
         break;
+    case BITS_ONLY_FROM:
+        for (size_t i = 0; i < n; i++) to[i] = at[i] & (uint8_t)~to[i];
+        break;
+    case BITS_ONLY_INTO:
+        for (size_t i = 0; i < n; i++) to[i] &= (uint8_t)~at[i];
+        break;
+    }
+}
+
+void bits_tally(void *once, void *ever, const void *from, size_t n)
+{
+    uint8_t *exactly_one = once, *any = ever;
+    const uint8_t *at = from;
+
+    for (size_t i = 0; i < n; i++) {
+        exactly_one[i] = (uint8_t)((exactly_one[i] & ~at[i]) | (at[i] & ~any[i]));
+        any[i] |= at[i];
     }
 }
 

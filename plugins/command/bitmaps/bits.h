@@ -17,10 +17,20 @@ uint64_t bits_count(const void *at, uint64_t first, uint64_t last);
  * `last`, inclusive. It returns -1 if there is none. */
 int64_t bits_find(const void *at, uint64_t first, uint64_t last, bool one);
 
-enum bits_operation { BITS_AND, BITS_OR, BITS_XOR, BITS_NOT };
+enum bits_operation {
+    BITS_AND,
+    BITS_OR,
+    BITS_XOR,
+    BITS_NOT,
+    BITS_ONLY_FROM, /* The result has the bits that only `from` has. */
+    BITS_ONLY_INTO  /* The result has the bits that only `into` has. */
+};
 /* bits_combine() computes into[i] = into[i] op from[i] for n bytes. BITS_NOT computes into[i] =
  * ~from[i]. The two buffers must be identical or must not overlap. */
 void bits_combine(enum bits_operation operation, void *into, const void *from, size_t n);
+/* bits_tally() adds n bytes to a count of how often each bit was set. A bit of `once` is set if the
+ * count is exactly 1, and a bit of `ever` is set if the count is not 0. */
+void bits_tally(void *once, void *ever, const void *from, size_t n);
 
 /* bits_read() returns the unsigned integer of n_bits bits (1 to 64) at a bit offset. The buffer is
  * `bytes` long, and bits past its end read as zero. */

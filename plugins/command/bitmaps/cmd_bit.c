@@ -71,18 +71,23 @@ struct range_args {
 };
 
 /* range_parse() parses "[start [end [BYTE | BIT]]]", starting at argument i. */
-static int range_parse(struct loom_call *call, uint32_t i, struct range_args *ret)
+static int range_parse(struct loom_call *call, uint32_t i, bool is_unit_first,
+                       struct range_args *ret)
 {
+    static const char *const units[] = {"byte", "bit", NULL};
+
     *ret = (struct range_args){.start = 0, .end = -1, .open = call->argc <= i + 1};
     if (call->argc > i + 3) return loom_reply_syntax_error(call);
     if (call->argc > i && loom_parse_int(call, call->argv[i], &ret->start) != 0)
         return LOOM_E_INVALID;
+    /* As in Valkey, BITPOS validates the unit before the end, and BITCOUNT after it. */
+    int unit = call->argc > i + 2 ? slice_which(call->argv[i + 2], units) : 0;
+
+    if (unit < 0 && is_unit_first) return loom_reply_syntax_error(call);
     if (!ret->open && loom_parse_int(call, call->argv[i + 1], &ret->end) != 0)
         return LOOM_E_INVALID;
-    if (call->argc <= i + 2) return 0;
-    ret->in_bits = loom_slice_is(call->argv[i + 2], "bit");
-    return ret->in_bits || loom_slice_is(call->argv[i + 2], "byte") ? 0
-                                                                    : loom_reply_syntax_error(call);
+    ret->in_bits = unit == 1;
+    return unit >= 0 ? 0 : loom_reply_syntax_error(call);
 }
 
 /* range_bits() converts the range to its first and last bit position in a value of `bytes` bytes.
@@ -105,11 +110,7 @@ static void run_bitcount(struct loom_call *call)
     struct range_args range;
     uint64_t first, last, n = 0;
 
-    if (call->argc == 3) { /* A start requires an end. */
-        loom_reply_syntax_error(call);
-        return;
-    }
-    if (range_parse(call, 2, &range) != 0) return;
+    if (range_parse(call, 2, false, &range) != 0) return;
     if (loom_string_get(call, 0, LOOM_LOOKUP_READ, &value) != 0) return;
     if (!argument_reversed(range.start, range.end) && range_bits(&range, value.len, &first, &last))
         n = bits_count(value.data, first, last);
@@ -128,7 +129,7 @@ static void run_bitpos(struct loom_call *call)
         loom_reply_error(call, "ERR The bit argument must be 1 or 0.");
         return;
     }
-    if (range_parse(call, 3, &range) != 0) return;
+    if (range_parse(call, 3, true, &range) != 0) return;
     if (loom_string_get(call, 0, LOOM_LOOKUP_READ, &value) != 0) return;
     if (value.data == NULL) {
         at = bit ? -1 : 0; /* A missing key counts as an endless string of zero bits. */
@@ -156,48 +157,90 @@ static bool longest_source(struct loom_call *call, uint64_t *ret)
     return true;
 }
 
-/* combine() is the loom_string_build() callback that computes the result of BITOP. Missing sources,
- * and sources that are shorter than the result, are padded with zeros. */
+/* An operator of BITOP folds the sources after the first with `others`, and then combines that
+ * result with the first source. */
+static const struct bitop {
+    const char *name;
+    enum bits_operation others, first;
+    bool needs_two;
+    bool tallies; /* True for ONE, which counts the sources of each bit instead. */
+} bitops[] = {
+    {"AND", BITS_AND, BITS_AND, false, false},      {"OR", BITS_OR, BITS_OR, false, false},
+    {"XOR", BITS_XOR, BITS_XOR, false, false},      {"NOT", BITS_NOT, BITS_NOT, false, false},
+    {"DIFF", BITS_OR, BITS_ONLY_FROM, true, false}, {"DIFF1", BITS_OR, BITS_ONLY_INTO, true, false},
+    {"ANDOR", BITS_OR, BITS_AND, true, false},      {"ONE", BITS_OR, BITS_OR, false, true},
+};
+static const char *const bitop_words[] = {"and",   "or",    "xor", "not", "diff",
+                                          "diff1", "andor", "one", NULL};
+
+/* combine() and tally() are the loom_string_build() callbacks that compute the result of BITOP.
+ * Missing sources, and sources that are shorter than the result, are padded with zeros. */
 static int combine(struct loom_call *call, char *into, uint64_t bytes, void *arg)
 {
-    enum bits_operation operation = *(enum bits_operation *)arg;
+    const struct bitop *bitop = arg;
 
+    for (uint32_t i = call->n_keys - 1; i >= 1; i--) {
+        if (i + 2 < call->n_keys && loom_interrupted(call)) return LOOM_E_CANCELLED;
+        enum bits_operation operation = i == 1 ? bitop->first : bitop->others;
+        struct loom_slice value;
+        int rc = loom_string_get(call, i, LOOM_LOOKUP_NOTOUCH, &value);
+
+        if (rc != 0) return rc;
+        bool copies = i + 1 == call->n_keys && operation != BITS_NOT;
+
+        if (!copies) bits_combine(operation, into, value.data, value.len);
+        else if (value.len != 0) memcpy(into, value.data, value.len);
+        if (copies || operation == BITS_AND || operation == BITS_ONLY_FROM)
+            memset(into + value.len, 0, bytes - value.len);
+    }
+    return 0;
+}
+
+static int tally(struct loom_call *call, char *into, uint64_t bytes, void *arg)
+{
+    char *ever = loom_temp_alloc(call, bytes);
+
+    (void)arg;
+    if (ever == NULL) return LOOM_E_NOMEM;
+    memset(into, 0, bytes);
+    memset(ever, 0, bytes);
     for (uint32_t i = 1; i < call->n_keys; i++) {
         if (i > 2 && loom_interrupted(call)) return LOOM_E_CANCELLED;
         struct loom_slice value;
         int rc = loom_string_get(call, i, LOOM_LOOKUP_NOTOUCH, &value);
 
         if (rc != 0) return rc;
-        if (i == 1 && operation != BITS_NOT) {
-            if (value.len != 0) memcpy(into, value.data, value.len);
-            memset(into + value.len, 0, bytes - value.len);
-        } else {
-            bits_combine(operation, into, value.data, value.len);
-            if (operation == BITS_AND) memset(into + value.len, 0, bytes - value.len);
-        }
+        bits_tally(into, ever, value.data, value.len);
     }
     return 0;
 }
 
 static void run_bitop(struct loom_call *call)
 {
-    int which = slice_which(call->argv[1], (const char *[]){"and", "or", "xor", "not", NULL});
-    enum bits_operation operation = (enum bits_operation)which;
+    int which = slice_which(call->argv[1], bitop_words);
     uint64_t bytes;
 
     if (which < 0) {
         loom_reply_syntax_error(call);
         return;
     }
-    if (operation == BITS_NOT && call->n_keys != 2) {
+    struct bitop bitop = bitops[which];
+
+    if (bitop.first == BITS_NOT && call->n_keys != 2) {
         loom_reply_error(call, "ERR BITOP NOT must be called with a single source key.");
+        return;
+    }
+    if (bitop.needs_two && call->n_keys < 3) {
+        loom_reply_error(call, "ERR BITOP %s must be called with at least two source keys.",
+                         bitop.name);
         return;
     }
     if (!longest_source(call, &bytes)) return;
     if (bytes == 0) {
         loom_key_delete(call, 0);
     } else {
-        if (loom_string_build(call, 0, bytes, 0, combine, &operation) != 0) return;
+        if (loom_string_build(call, 0, bytes, 0, bitop.tallies ? tally : combine, &bitop) != 0)
+            return;
         loom_key_notify(call, 0, LOOM_EVENT_STRING, "set");
     }
     loom_reply_int(call, (int64_t)bytes);
@@ -409,7 +452,7 @@ static void bitmap_field_ro(struct loom_call *call) { bitfield(call, true); }
 
 static const struct loom_command definitions[] = {
     {.name = "bitcount", .run = run_bitcount, .arity = -2, .flags = LOOM_CMD_STRINGS, .keys = READ,
-     .since = "2.6.0", .syntax = "key [start end [BYTE | BIT]]",
+     .since = "2.6.0", .syntax = "key [start [end [BYTE | BIT]]]",
      .summary = "Counts the bits that are set to 1 in a string, or in a range of it."},
     {.name = "bitfield", .run = bitmap_field, .arity = -2, .flags = LOOM_CMD_STRINGS,
      .growth = LOOM_GROWTH_MEASURED, .keys = UPDATE, .since = "3.2.0",
@@ -426,8 +469,8 @@ static const struct loom_command definitions[] = {
     {.name = "bitop", .run = run_bitop, .arity = -4, .flags = LOOM_CMD_STRINGS,
      .growth = LOOM_GROWTH_MEASURED,
      .keys = {LOOM_KEY(LOOM_KEY_OVERWRITE, 2), LOOM_KEYS(LOOM_KEY_READ, 3, -1)}, .since = "2.6.0",
-     .syntax = "<AND | OR | XOR | NOT> destkey key [key ...]",
-     .summary = "Combines strings with a bitwise AND, OR, XOR or NOT, and stores the result."},
+     .syntax = "<AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE> destkey key [key ...]",
+     .summary = "Combines strings with a bitwise operation, and stores the result."},
     {.name = "bitpos", .run = run_bitpos, .arity = -3, .flags = LOOM_CMD_STRINGS, .keys = READ,
      .since = "2.8.7", .syntax = "key bit [start [end [BYTE | BIT]]]",
      .summary = "Returns the position of the first 0 or 1 bit in a string, or in a range of it."},

@@ -1,8 +1,7 @@
 /* This file implements XDELEX and XACKDEL from Redis 8.2, which take consumer groups into account
- * when they delete entries. */
+ * when they delete entries, and the same options for trimming. */
 #include "plugins/command/streams/group.h"
 
-enum references { KEEP_REFERENCES, DELETE_REFERENCES, ONLY_ACKNOWLEDGED };
 enum outcome { ENTRY_NOT_FOUND = -1, DELETED = 1, STILL_REFERENCED = 2 };
 
 struct deletion {
@@ -11,9 +10,16 @@ struct deletion {
     bool any;          /* True if at least one entry was deleted. */
 };
 
+bool stream_references_parse(struct loom_slice word, enum references *to)
+{
+    int which = slice_which(word, (const char *[]){"keepref", "delref", "acked", NULL});
+    if (which < 0 || *to != REFERENCES_UNSET) return false;
+    *to = (enum references)(KEEP_REFERENCES + which);
+    return true;
+}
+
 static int parse_deletion(struct loom_call *call, uint32_t arg, struct deletion *ret)
 {
-    bool chosen = false;
     for (int64_t n; arg < call->argc; arg++) {
         struct loom_slice word = call->argv[arg];
         if (loom_slice_is(word, "ids") && arg + 1 < call->argc) {
@@ -26,33 +32,29 @@ static int parse_deletion(struct loom_call *call, uint32_t arg, struct deletion 
             arg += ret->n = (uint32_t)n;
             continue;
         }
-        if (chosen) return loom_reply_syntax_error(call);
-        chosen = true;
-        if (loom_slice_is(word, "delref")) ret->references = DELETE_REFERENCES;
-        else if (loom_slice_is(word, "acked")) ret->references = ONLY_ACKNOWLEDGED;
-        else if (!loom_slice_is(word, "keepref")) return loom_reply_syntax_error(call);
+        if (!stream_references_parse(word, &ret->references)) return loom_reply_syntax_error(call);
     }
     return ret->n > 0 ? 0 : loom_reply_syntax_error(call);
 }
 
-/* is_referenced() returns true if any consumer group has not yet read the entry, or has not
- * acknowledged it. */
-static bool is_referenced(struct stream *s, struct stream_id id)
+/* An entry is kept if a consumer group has not acknowledged it. If a group has not even read it,
+ * the same is true of all later entries. */
+int stream_trim_if_acknowledged(struct stream *s, struct stream_id id)
 {
     struct delivery delivery;
     struct cursor at;
     stream_list_seek(s, STREAM_RECORDS, GROUPS_LIST, &at);
     for (; stream_list_holds(&at, GROUPS_LIST); cursor_next(&at)) {
         struct group group = stream_group_at(&at);
-        if (stream_id_compare(group.state.last, id) < 0 || pending_find(s, &group, id, &delivery))
-            return true;
+        if (stream_id_compare(group.state.last, id) < 0) return TRIM_KEEP_REST;
+        if (pending_find(s, &group, id, &delivery)) return TRIM_KEEP;
     }
-    return false;
+    return TRIM_REMOVE;
 }
 
-/* delete_references() removes the ID from the pending entries of every group. It iterates by rank,
- * because each removal invalidates the cursor. */
-static int delete_references(struct stream *s, struct stream_id id)
+/* The ID is removed from the pending entries of every group. The loop goes by rank, because each
+ * removal invalidates the cursor. */
+int stream_trim_unreference(struct stream *s, struct stream_id id)
 {
     struct cursor at;
     uint64_t n = stream_list_seek(s, STREAM_RECORDS, GROUPS_LIST, &at);
@@ -62,7 +64,7 @@ static int delete_references(struct stream *s, struct stream_id id)
         struct group group = stream_group_at(&at);
         rc = pending_remove(s, &group, id);
     }
-    return rc < 0 ? rc : 0;
+    return rc < 0 ? rc : TRIM_REMOVE;
 }
 
 /* delete_entry() handles one ID and stores its reply code in *ret. For XACKDEL, `group` is the
@@ -73,11 +75,11 @@ static int delete_entry(struct stream *s, struct deletion *d, const struct group
     int rc = group ? pending_remove(s, group, id) : 1;
     *ret = ENTRY_NOT_FOUND;
     if (rc <= 0) return rc;
-    if (d->references == ONLY_ACKNOWLEDGED && is_referenced(s, id)) {
+    if (d->references == ONLY_ACKNOWLEDGED && stream_trim_if_acknowledged(s, id) != TRIM_REMOVE) {
         *ret = STILL_REFERENCED;
         return 0;
     }
-    if (d->references == DELETE_REFERENCES && (rc = delete_references(s, id))) return rc;
+    if (d->references == DELETE_REFERENCES && (rc = stream_trim_unreference(s, id)) < 0) return rc;
     if ((rc = stream_delete(s, id)) < 0) return rc;
     d->any |= rc > 0;
     if (rc > 0 || group) *ret = DELETED;

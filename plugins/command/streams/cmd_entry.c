@@ -58,6 +58,7 @@ static int check_trim(struct loom_call *call, bool adds, struct addition *a)
 
 static int parse_addition(struct loom_call *call, bool adds, struct addition *a)
 {
+    enum references references = REFERENCES_UNSET;
     uint32_t arg = 2;
     for (; arg < call->argc; arg++) {
         struct loom_slice word = call->argv[arg];
@@ -70,6 +71,9 @@ static int parse_addition(struct loom_call *call, bool adds, struct addition *a)
             if (a->trim.limit < 0)
                 return loom_reply_error(call, "ERR The LIMIT argument must be >= 0.");
             a->limit_given = true;
+        } else if (stream_references_parse(word, &references)) {
+            if (references == DELETE_REFERENCES) a->trim.decide = stream_trim_unreference;
+            if (references == ONLY_ACKNOWLEDGED) a->trim.decide = stream_trim_if_acknowledged;
         } else if (!adds) {
             return loom_reply_syntax_error(call);
         } else if (loom_slice_is(word, "nomkstream")) {
@@ -234,14 +238,16 @@ static void run_xrange(struct loom_call *call) { reply_range(call, false); }
 static void run_xrevrange(struct loom_call *call) { reply_range(call, true); }
 
 #define TRIMMING "MAXLEN|MINID [=|~] threshold [LIMIT count]"
+#define REFERENCES "[KEEPREF|DELREF|ACKED]"
 /* clang-format off */
 const struct loom_command stream_entry_commands[] = {
     {.name = "xadd", .run = run_xadd, .arity = -5, .flags = LOOM_CMD_FAST,
      .growth = LOOM_GROWTH_BY_ARGS, .keys = UPDATES, .since = "5.0.0",
-     .syntax = "key [NOMKSTREAM] [" TRIMMING "] *|id field value [field value ...]",
+     .syntax = "key [NOMKSTREAM] " REFERENCES " [" TRIMMING "] "
+               "*|id field value [field value ...]",
      .summary = "Appends an entry to a stream, and returns its ID.", LOOM_PERMS(LOOM_PERM_WRITE)},
     {.name = "xtrim", .run = run_xtrim, .arity = -4, .keys = UPDATES, .since = "5.0.0",
-     .syntax = "key " TRIMMING,
+     .syntax = "key " TRIMMING " " REFERENCES,
      .summary = "Removes the oldest entries of a stream, down to a length or a minimum ID.",
      LOOM_PERMS(LOOM_PERM_WRITE)},
     {.name = "xdel", .run = run_xdel, .arity = -3, .flags = LOOM_CMD_FAST, .keys = UPDATES,

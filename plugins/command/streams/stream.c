@@ -398,6 +398,97 @@ static int remove_chunks(struct stream *s, uint64_t n_chunks, uint64_t n_entries
     return undo_header_on_error(s, &old, cursor_remove(&at, n_chunks));
 }
 
+/* remove_entries() is cut_entries() with the update of the header. */
+static int remove_entries(struct stream *s, uint64_t rank, size_t offset, size_t bytes, unsigned n)
+{
+    struct stream_header old = s->header;
+    s->header.length -= n;
+    int rc = stream_save(s);
+    return rc ? rc : undo_header_on_error(s, &old, cut_entries(s, rank, offset, bytes, n));
+}
+
+/* The entries of a chunk that trim.decide() is asked about. They are copies, because that function
+ * invalidates the chunk. */
+struct candidates {
+    unsigned n;
+    struct stream_id ids[CHUNK_ENTRIES];
+    size_t offsets[CHUNK_ENTRIES + 1]; /* The last offset is the end of the last entry. */
+};
+
+static void candidates_read(const struct chunk *chunk, struct candidates *ret)
+{
+    struct loom_slice rest = chunk->entries;
+    struct entry entry;
+    ret->offsets[0] = chunk->whole.len - rest.len;
+    for (ret->n = 0; ret->n < CHUNK_ENTRIES && chunk_next(chunk, &rest, &entry); ret->n++) {
+        ret->ids[ret->n] = entry.id;
+        ret->offsets[ret->n + 1] = ret->offsets[ret->n] + entry.whole.len;
+    }
+}
+
+/* trim_candidates() removes the entries of one chunk that trim->decide() gives up, one run of
+ * neighbors at a time. It returns their number or an error, and sets *ret_is_done if no later entry
+ * can be removed. */
+static int trim_candidates(struct stream *s, const struct trim *trim, uint64_t rank,
+                           const struct candidates *all, bool *ret_is_done)
+{
+    unsigned removed = 0, run = 0;
+    size_t removed_bytes = 0;
+    for (unsigned i = 0; i <= all->n && !*ret_is_done; i++) {
+        int verdict = TRIM_KEEP;
+        if (i < all->n) {
+            bool is_wanted = trim->by == TRIM_MAXLEN
+                                 ? s->header.length - run <= (uint64_t)trim->max_length
+                                 : stream_id_compare(all->ids[i], trim->min_id) >= 0;
+            verdict = is_wanted ? TRIM_KEEP_REST : trim->decide(s, all->ids[i]);
+        }
+        if (verdict < 0) return verdict;
+        *ret_is_done = verdict == TRIM_KEEP_REST;
+        run += verdict == TRIM_REMOVE;
+        if (verdict == TRIM_REMOVE || run == 0) continue;
+        size_t from = all->offsets[i - run], bytes = all->offsets[i] - from;
+        int rc = remove_entries(s, rank, from - removed_bytes, bytes, run);
+        if (rc) return rc;
+        removed += run;
+        removed_bytes += bytes;
+        run = 0;
+    }
+    return (int)removed;
+}
+
+/* trim_selectively() is stream_trim() with trim->decide(). As in Redis, "~" only permits a limit.
+ * The trim ends with the first chunk that a plain trim would not remove as a whole, even if it has
+ * kept entries of that chunk. */
+static int64_t trim_selectively(struct stream *s, const struct trim *trim)
+{
+    int64_t removed = 0;
+    bool is_done = false;
+    struct cursor at;
+    for (uint64_t rank = 0; !is_done && collection_seek(&s->data, STREAM_CHUNKS, rank, &at);) {
+        uint64_t n_chunks = collection_count(&s->data, STREAM_CHUNKS);
+        struct candidates all;
+        struct chunk chunk;
+        size_t bytes;
+        if (loom_interrupted(s->call)) return LOOM_E_CANCELLED;
+        chunk_read(&at.element, &chunk);
+        count_unwanted(&chunk, trim, s->header.length, &bytes);
+        bool is_last = bytes < chunk.entries.len;
+        if (trim->limit && removed + chunk.live > trim->limit) break;
+        candidates_read(&chunk, &all);
+        int n = trim_candidates(s, trim, rank, &all, &is_done);
+        if (n < 0) return n;
+        removed += n;
+        is_done |= is_last;
+        if (collection_count(&s->data, STREAM_CHUNKS) == n_chunks) {
+            rank++;
+        } else if (rank + 1 == n_chunks) {
+            s->header.node_bytes = 0; /* An earlier chunk has become the last. */
+            if ((n = stream_save(s))) return n;
+        }
+    }
+    return removed;
+}
+
 int64_t stream_trim(struct stream *s, const struct trim *trim)
 {
     uint64_t removed = 0, n_chunks = 0;
@@ -406,6 +497,7 @@ int64_t stream_trim(struct stream *s, const struct trim *trim)
     struct cursor at;
     int rc;
     if (trim->by == TRIM_NONE) return 0;
+    if (trim->decide) return trim_selectively(s, trim);
     for (collection_seek(&s->data, STREAM_CHUNKS, 0, &at); at.valid; cursor_next(&at)) {
         struct chunk chunk;
         chunk_read(&at.element, &chunk);
@@ -420,11 +512,6 @@ int64_t stream_trim(struct stream *s, const struct trim *trim)
         n_chunks++;
     }
     if (n_chunks && (rc = remove_chunks(s, n_chunks, removed))) return rc;
-    if (!n) return (int64_t)removed;
-    struct stream_header old = s->header;
-    s->header.length -= n;
-    if ((rc = stream_save(s)) ||
-        (rc = undo_header_on_error(s, &old, cut_entries(s, 0, offset, bytes, n))))
-        return rc;
+    if (n && (rc = remove_entries(s, 0, offset, bytes, n))) return rc;
     return (int64_t)(removed + n);
 }

@@ -61,6 +61,17 @@ int stream_append(struct stream *s, struct stream_id id, struct words words);
  * LOOM_E_* code. */
 int stream_delete(struct stream *s, struct stream_id id);
 
+/* An option selects what happens to the references of consumer groups to a deleted entry. */
+enum references { REFERENCES_UNSET, KEEP_REFERENCES, DELETE_REFERENCES, ONLY_ACKNOWLEDGED };
+/* stream_references_parse() stores the option that `word` names in *to. It returns false if the
+ * word is no such option, or if *to is already set. */
+bool stream_references_parse(struct loom_slice word, enum references *to);
+
+enum trim_verdict { TRIM_REMOVE, TRIM_KEEP, TRIM_KEEP_REST };
+/* These functions are the values of trim.decide for DELREF and ACKED. */
+int stream_trim_unreference(struct stream *s, struct stream_id id);
+int stream_trim_if_acknowledged(struct stream *s, struct stream_id id);
+
 struct trim {
     enum { TRIM_NONE, TRIM_MAXLEN, TRIM_MINID } by;
     bool approximate; /* True if only whole chunks are removed ("~"). */
@@ -68,6 +79,9 @@ struct trim {
     struct stream_id min_id;
     /* Maximum number of entries that an approximate trim removes, or 0 for no limit. */
     int64_t limit;
+    /* If not NULL, this function is called before each entry is removed, and returns an enum
+     * trim_verdict or a negative LOOM_E_* code. It must not change the entries. */
+    int (*decide)(struct stream *s, struct stream_id id);
 };
 /* stream_trim() returns the number of entries removed, or a negative LOOM_E_* code. */
 int64_t stream_trim(struct stream *s, const struct trim *trim);

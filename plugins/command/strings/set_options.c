@@ -1,4 +1,4 @@
-/* This file parses the options of SET, MSETEX and GETEX. */
+/* This file parses the options of SET, MSETEX, GETEX and INCREX. */
 #include "plugins/command/strings/set_options.h"
 
 #include "plugins/command/common/argument.h"
@@ -38,21 +38,26 @@ uint32_t set_options_comparison(struct loom_slice word)
     return option != NULL ? option->bit & SET_OPTION_COMPARE : 0;
 }
 
+int set_options_parse_one(struct loom_call *call, uint32_t *i, uint32_t allowed,
+                          struct set_options *to)
+{
+    const struct option *option = option_of(call->argv[*i]);
+
+    if (option == NULL || !(option->bit & allowed) || (option->excludes & to->options) ||
+        (option->takes_value && *i + 1 == call->argc))
+        return loom_reply_syntax_error(call);
+    to->options |= option->bit;
+    if (!option->takes_value) return 0;
+    if (option->bit & SET_OPTION_COMPARE) to->expected_arg = ++*i;
+    else to->time_arg = ++*i;
+    return 0;
+}
+
 int set_options_parse(struct loom_call *call, uint32_t i, uint32_t allowed, struct set_options *ret)
 {
     *ret = (struct set_options){0, 0, 0};
-    for (; i < call->argc; i++) {
-        const struct option *option = option_of(call->argv[i]);
-
-        if (option == NULL || !(option->bit & allowed) || (option->excludes & ret->options) ||
-            (option->takes_value && i + 1 == call->argc))
-            return loom_reply_syntax_error(call);
-        ret->options |= option->bit;
-        if (!option->takes_value) continue;
-        i++;
-        if (option->bit & SET_OPTION_COMPARE) ret->expected_arg = i;
-        else ret->time_arg = i;
-    }
+    for (; i < call->argc; i++)
+        if (set_options_parse_one(call, &i, allowed, ret) != 0) return LOOM_E_INVALID;
     return 0;
 }
 

@@ -1,5 +1,5 @@
-/* These functions parse the options of SET, MSETEX and GETEX. They return 0, or LOOM_E_INVALID
- * after sending Redis' error reply. */
+/* These functions parse the options of SET, MSETEX, GETEX and INCREX. They return 0, or
+ * LOOM_E_INVALID after sending Redis' error reply. */
 #ifndef PLUGINS_COMMAND_STRINGS_SET_OPTIONS_H
 #define PLUGINS_COMMAND_STRINGS_SET_OPTIONS_H
 
@@ -37,6 +37,10 @@ uint32_t set_options_comparison(struct loom_slice word);
  * bits. As in Redis, if the same time option is repeated, the last value applies. */
 int set_options_parse(struct loom_call *call, uint32_t i, uint32_t allowed,
                       struct set_options *ret);
+/* set_options_parse_one() adds the option at argument *i to *to, and leaves *i at the option's last
+ * argument. */
+int set_options_parse_one(struct loom_call *call, uint32_t *i, uint32_t allowed,
+                          struct set_options *to);
 /* set_options_expiry() computes the expiry in the form that loom_value_set() takes: Unix
  * milliseconds, LOOM_KEEP_TTL, or 0 for none. */
 int set_options_expiry(struct loom_call *call, const struct set_options *parsed, uint64_t *ret_ms);

@@ -56,6 +56,7 @@ void string_decr(struct loom_call *call);
 void string_incrby(struct loom_call *call);
 void string_decrby(struct loom_call *call);
 void string_incrbyfloat(struct loom_call *call);
+void string_increx(struct loom_call *call);
 
 /* This command compares two values. */
 void string_lcs(struct loom_call *call);

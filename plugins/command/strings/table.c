@@ -128,6 +128,13 @@ static const struct loom_command definitions[] = {
      .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST, .growth = LOOM_GROWTH_BY_ARGS, .keys = UPDATE,
      .since = "2.6.0", .syntax = "key increment",
      .summary = "Adds a floating-point number to the value of a key; a missing key counts as 0."},
+    {.name = "increx", .run = string_increx, .arity = -2,
+     .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST | LOOM_CMD_UNIXTIME_OPTION,
+     .growth = LOOM_GROWTH_BY_ARGS, .keys = UPDATE, .since = "8.8.0",
+     .syntax = "key [NX | XX] [BYINT integer | BYFLOAT float] [LBOUND lowerbound] [UBOUND "
+               "upperbound] [SATURATE] [EX seconds | PX milliseconds | EXAT unix-time-seconds | "
+               "PXAT unix-time-milliseconds | PERSIST] [ENX]",
+     .summary = "Adds a number to the value of a key within bounds, and can set its time to live."},
     {0},
 };
 /* clang-format on */

@@ -159,10 +159,9 @@ static void print_missing(FILE *to)
         print_escaped(to, missing[i].names);
         fprintf(to, " | %s |\n", missing[i].why);
     }
-    fputs("\nOf the commands that only Redis 8.8 has, DELEX, DIGEST, XDELEX and XACKDEL are "
-          "implemented.\nINCREX, XNACK and XCFGSET are not. Neither are the options that "
-          "only Redis adds to older commands, such as\nIDMP of XADD and ACKED of XTRIM. Arrays, "
-          "vector sets, JSON, search and time series are not planned.\n",
+    fputs("\nOf the commands that only Redis 8.8 has, DELEX, DIGEST, INCREX, XDELEX and "
+          "XACKDEL are implemented.\nXNACK, XCFGSET and the option IDMP of XADD are not. Arrays, "
+          "vector sets, JSON, search and time series\nare not planned.\n",
           to);
 }
 

@@ -187,7 +187,7 @@ static const struct trait key_flags[] = {
      "pfmerge"},
     {"RW access update",
      "decr decrby eval evalsha fcall getex getset hincrby hincrbyfloat incr incrby incrbyfloat "
-     "move setbit zincrby"},
+     "increx move setbit zincrby"},
     {"RW access update variable_flags",
      "bitfield set"},
     {"RW delete",

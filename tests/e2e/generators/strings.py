@@ -15,8 +15,8 @@ class Generator(Words):
         return str(r.choice([r.randint(0, 40), r.randint(0, 400), r.randint(-2, 2), 2**32]))
 
     def bit_range(self):
-        start, end = self.integer(), self.integer()
-        return self.one([], [start, end], [start, end, self.one("BYTE", "bit")])
+        start, end = self.integer(), self.any_integer()
+        return self.one([], [start], [start, end], [start, end, self.one("BYTE", "bit", "BYTE", "bit", "x")])
 
     def type(self):
         return self.one("u8", "i8", "u1", "i1", "u63", "i64", "i5", "u13", "i33",
@@ -75,7 +75,6 @@ class Generator(Words):
             lambda: ["GETBIT", key(), self.offset()],
             lambda: ["BITCOUNT", key()] + self.bit_range(),
             lambda: ["BITPOS", key(), self.one("0", "1")] + self.bit_range(),
-            lambda: ["BITPOS", key(), self.one("0", "1"), self.integer()],
             lambda: ["BITOP", self.one("AND", "OR", "XOR", "NOT", "NO"), key()]
             + [key() for _ in range(self.random.randint(1, 3))],
             lambda: [self.one("BITFIELD", "BITFIELD", "BITFIELD_RO"), key()] + self.fields(),

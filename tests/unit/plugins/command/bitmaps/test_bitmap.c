@@ -55,7 +55,7 @@ Test(bitmap, bitcount)
                   {"BITCOUNT s -9 -8", INT("4")}, /* both before the start: the first byte, as in Redis */
                   {"BITCOUNT s 1 -48 BIT", INT("0")}, {"SET e \"\"", OK}, {"BITCOUNT e", INT("0")},
                   {"BITCOUNT e 0 -1 BIT", INT("0")}, {"BITCOUNT s -9223372036854775808 9223372036854775807", INT("26")},
-                  {"BITCOUNT s 0", SYNTAX}, {"BITCOUNT s 0 1 BITS", SYNTAX}, {"BITCOUNT s 0 1 BIT x", SYNTAX},
+                  {"BITCOUNT s 1", INT("22")}, {"BITCOUNT s 0 1 BITS", SYNTAX}, {"BITCOUNT s 0 1 BIT x", SYNTAX},
                   {"BITCOUNT s a 1", NOT_INTEGER}, {"BITCOUNT s 0 b", NOT_INTEGER},
                   {"BITCOUNT absent 0 b", NOT_INTEGER}, {"BITCOUNT", WRONG_ARGS("bitcount")});
 }
@@ -77,6 +77,23 @@ Test(bitmap, bitpos)
         {"BITPOS s 2", ERROR("ERR The bit argument must be 1 or 0.")}, {"BITPOS s x", NOT_INTEGER},
         {"BITPOS s 1 x", NOT_INTEGER}, {"BITPOS s 1 0 x", NOT_INTEGER}, {"BITPOS s 1 0 1 BITE", SYNTAX},
         {"BITPOS s 1 0 1 BIT x", SYNTAX}, {"BITPOS s", WRONG_ARGS("bitpos")});
+}
+
+/* The replies are those of Redis 8.8. The digits 1, 3, 5 and 7 share the bits of 0x31. */
+Test(bitmap, bitop_with_a_first_source_and_others)
+{
+    FIXTURE_STEPS(&f, {"MSET x 77 y 1 z 355", OK}, {"BITOP DIFF d x y", INT("2")},
+                  {"GET d", BULK("2", "\x06"
+                                      "7")},
+                  {"BITOP DIFF d x y z", INT("3")}, {"GET d", BULK("3", "\x04\x02\\0")},
+                  {"BITOP DIFF1 d y x z", INT("3")},
+                  {"GET d", BULK("3", "\x06"
+                                      "75")},
+                  {"BITOP ANDOR d x y z", INT("3")}, {"GET d", BULK("3", "35\\0")}, {"BITOP ONE d x y z", INT("3")},
+                  {"GET d", BULK("3", "\x04\x02"
+                                      "5")},
+                  {"BITOP ONE x x absent", INT("2")}, {"GET x", BULK("2", "77")},
+                  {"BITOP andor d x", ERROR("ERR BITOP ANDOR must be called with at least two source keys.")});
 }
 
 Test(bitmap, bitop)

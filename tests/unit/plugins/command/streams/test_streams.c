@@ -189,3 +189,15 @@ Test(streams, deleting_with_regard_to_groups)
                {"XLEN d", ":3"}, {"XDELEX d IDS 1 2-1 DELREF", "*1 :1"}, {"XACK d g 2-1", ":0"},
                {"XACK d h 2-1", ":0"});
 }
+
+/* The replies are those of Redis 8.8. The stream has chunks of 100, 100 and 50 entries. */
+Test(streams, trimming_with_regard_to_groups)
+{
+    for (int i = 1; i <= 250; i++) type_say(&f, "XADD t %d-1 f v", i);
+    TYPE_STEPS(&f, {"XGROUP CREATE t g 0", "+OK"}, {"XTRIM t MAXLEN 0 ACKED", ":0"});
+    type_say(&f, "XREADGROUP GROUP g c COUNT 220 STREAMS t >");
+    TYPE_STEPS(&f, {"XACK t g 2-1 3-1 5-1 100-1 101-1 210-1", ":6"}, {"XTRIM t ACKED MINID ~ 230", ":6"},
+               {"XTRIM t MINID 5 KEEPREF", ":2"}, {"XACK t g 1-1", ":1"}, {"XTRIM t DELREF MAXLEN ~ 100", ":142"},
+               {"XACK t g 6-1 149-1 150-1", ":1"}, {"XADD t DELREF MAXLEN 10 300-1 f v", "300-1"}, {"XLEN t", ":10"},
+               {"XACK t g 151-1 220-1", ":0"}, {"XTRIM t ACKED DELREF MAXLEN 0", "-ERR syntax error"});
+}

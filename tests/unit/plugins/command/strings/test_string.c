@@ -324,6 +324,21 @@ Test(string, delifeq_and_msetex)
 #define DIGEST_OF_V "f7042be43fb80714"
 #define BAD_DIGEST ERROR("ERR must be exactly 16 hexadecimal characters")
 
+Test(string, increx)
+{
+    FIXTURE_STEPS(&f, {"INCREX k UBOUND 0", "*2\r\n" INT("0") INT("0")}, {"INCREX k XX", "*2\r\n" INT("0") INT("0")},
+                  {"EXISTS k", INT("0")}, {"INCREX k NX EX 100 ENX", "*2\r\n" INT("1") INT("1")},
+                  {"INCREX k NX", "*2\r\n" INT("1") INT("0")},
+                  {"INCREX k BYINT 9 UBOUND 5 SATURATE EX 7 ENX", "*2\r\n" INT("5") INT("4")},
+                  {"INCREX k BYINT -9 LBOUND 0 PERSIST", "*2\r\n" INT("5") INT("0")}, {"TTL k", INT("100")},
+                  {"INCREX k BYINT 9223372036854775807", "*2\r\n" INT("5") INT("0")},
+                  {"INCREX k BYFLOAT 0.5 PERSIST", "*2\r\n" BULK("3", "5.5") BULK("3", "0.5")}, {"TTL k", INT("-1")},
+                  {"INCREX k", ERROR("ERR value is not an integer or out of range")},
+                  {"INCREX k BYFLOAT 1 EXAT 1", "*2\r\n" BULK("3", "6.5") BULK("1", "1")}, {"EXISTS k", INT("0")},
+                  {"INCREX k ENX", ERROR("ERR ENX flag requires an expiration")}, {"INCREX k EX 1 EX 2", SYNTAX},
+                  {"INCREX k LBOUND 2 UBOUND 1", ERROR("ERR LBOUND can't be greater than UBOUND")});
+}
+
 Test(string, delex_and_digest)
 {
     FIXTURE_STEPS(&f, {"DIGEST k", NIL}, {"DELEX k", INT("0")}, {"DELEX k IFNE a", INT("0")}, {"SET k v", OK},
