@@ -230,7 +230,8 @@ struct call {
     /* True if the call is one step of another command, which publishes the keyspace event
      * itself. */
     bool suppress_events;
-    uint8_t review; /* Bits of enum call_review, which a filter's before() may set. */
+    bool keeps_expired; /* A filter sets this if a read must not remove the keys that it hides. */
+    uint8_t review;     /* Bits of enum call_review, which a filter's before() may set. */
 };
 
 /* call_is_exec() returns true if a proposed call is EXEC, which is the only command that is
@@ -278,12 +279,16 @@ const struct command *command_child(const struct command *parent, struct loom_sl
  * select. It returns NULL if there is none, or if argc does not match its arity. */
 const struct command *command_resolve(uint32_t argc, const struct loom_slice *argv);
 size_t command_count(void);
-/* command_at() returns command i in order of registration. The same index selects the command's
- * statistics. */
+/* command_at() returns command i in order of registration. */
 const struct command *command_at(size_t i);
 /* command_index() is the inverse of command_at(). For a subcommand, it returns the index of the
  * parent. */
 size_t command_index(const struct command *command);
+/* Each subcommand has statistics of its own. These functions are like the previous three, but
+ * number the subcommands too, after all commands. */
+size_t command_stats_count(void);
+const struct command *command_stats_at(size_t i);
+size_t command_stats_index(const struct command *command);
 /* command_key_positions() computes which arguments are keys. It returns false, with no keys in
  * *ret, if the arguments do not match the key positions of the definition. */
 bool command_key_positions(const struct command *command, uint32_t argc,

@@ -30,7 +30,7 @@ struct timed_commands {
 
 int executor_open(struct executor *x, struct store *store, struct error *error)
 {
-    size_t n = command_count();
+    size_t n = command_stats_count();
 
     x->store = store;
     x->epochs = epochs_newest();
@@ -63,7 +63,7 @@ void executor_trim(struct executor *x)
 void executor_close(struct executor *x)
 {
     effects_free(&x->effects);
-    for (size_t i = 0; x->stats != NULL && i < command_count(); i++)
+    for (size_t i = 0; x->stats != NULL && i < command_stats_count(); i++)
         mem_free(MEM_METRIC, x->stats[i].latency);
     mem_free(MEM_METRIC, x->stats);
     mem_free(MEM_BUFFER, x->keys);
@@ -262,7 +262,7 @@ void execute_call(struct executor *x, struct call *call)
 /* validate_call() resolves a subcommand, and returns true if the call may run or be queued.
  * Otherwise, it writes an error reply and returns false. It runs on the connection's loop, before
  * the command is authorized, and is inline because every command passes it. */
-static inline bool validate_call(struct call *call)
+static inline bool validate_call(struct call *call, struct prepared *prepared)
 {
     const struct command *command = call->command;
 
@@ -271,7 +271,7 @@ static inline bool validate_call(struct call *call)
         const struct command *child = command_child(command, call->argv[1]);
 
         if (child == NULL) return call_unknown(call);
-        call->command = command = child;
+        prepared->command = call->command = command = child;
     }
     if (!command_takes(command, call->argc)) {
         call_wrong_args(call);
@@ -302,7 +302,7 @@ static void reject(struct executor *x, struct call *call, const struct command *
     prepared->not_run = true;
     call->session->admin_filtered = false;
     transaction_mark_aborted(call->session);
-    if (def != NULL) METRIC_ADD(x->stats[command_index(def)].rejected, 1);
+    if (def != NULL) METRIC_ADD(x->stats[command_stats_index(def)].rejected, 1);
 }
 
 /* can_join_pending() returns true if the command may be submitted while earlier requests of its
@@ -434,7 +434,7 @@ __attribute__((no_stack_protector)) static void run_checked(struct executor *x, 
         !(command->flags & COMMAND_IN_MULTI)) {
         if (command->flags & COMMAND_NO_MULTI) {
             call_error(call, "Command not allowed inside a transaction");
-            reject(x, call, command_find(call->argv[0]), prepared);
+            reject(x, call, command, prepared);
         } else {
             prepared->not_run = true;
             transaction_queue(call);
@@ -643,9 +643,11 @@ static __attribute__((noinline)) void run_filtered(struct executor *x, struct ca
     const struct measured_start start = stats_measure_begin(call);
     size_t before = call->reply->bytes;
 
+    store_writer.keeps_expired = call->keeps_expired && x->hooks.propose == NULL;
     if (call->command->flags & (COMMAND_ADMIN | COMMAND_ALL_KEYS))
         run_administrative(x, call, prepared);
     else run_authorized(x, call, prepared);
+    store_writer.keeps_expired = false;
     if (call->review != 0 && call->reply->bytes > before && review_now(x, call, before))
         prepared->not_run = true;
     if (!prepared->not_run) stats_measure_end(call, start);
@@ -672,7 +674,7 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
     call->silent = skip || session->reply_off;
     session->reply_skip_next = false;
     reply->proto = session->proto;
-    if (!validate_call(call)) reject(x, call, def, prepared);
+    if (!validate_call(call, prepared)) reject(x, call, call->command, prepared);
     else if (__builtin_expect(batch_ns >= session->authorize_from_ns, 0) &&
              is_unauthorized(x, call, prepared))
         prepared->not_run = true;
@@ -686,7 +688,7 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
         all_timed->ns += prepared->ns;
         if (prepared->ns >= slow_ns && !prepared->not_run) filters_report_slow(call, prepared->ns);
     }
-    stats_count_if_error(x, prepared->not_run ? NULL : def, reply, before);
+    stats_count_if_error(x, prepared->not_run ? NULL : prepared->command, reply, before);
     /* reply_off is read again after the command has run, so that CLIENT REPLY ON receives its
      * reply. */
     if (__builtin_expect(skip || session->reply_off, 0) && (call->silent || session->reply_off))
@@ -736,7 +738,7 @@ static size_t run_chunk(struct executor *x, struct session *session, struct repl
         pthread_mutex_unlock(&script_lock);
     }
     if (i > 0 && all[i - 1].command != NULL)
-        STORE_RELAXED(session->last_command, (uint16_t)command_index(all[i - 1].command));
+        STORE_RELAXED(session->last_command, all[i - 1].command);
     uint64_t ns = clock_monotonic_ns() - start_ns;
 
     count_batch(x, all, i, ns, timed);

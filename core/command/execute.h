@@ -84,7 +84,7 @@ struct executor {
     struct execute_hooks hooks;
     /* The epochs of the present batch, or else the active epochs. */
     const struct epochs *epochs;
-    /* An array of command_count() elements, indexed by command_index(). */
+    /* An array of command_stats_count() elements, indexed by command_stats_index(). */
     struct command_stats *stats;
     /* The slow-log threshold. UINT64_MAX disables FILTER_SLOW. Any thread may change it with
      * STORE_RELAXED(). */

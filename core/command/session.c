@@ -7,8 +7,7 @@
 
 void session_init(struct session *session, uint64_t id)
 {
-    *session = (struct session){
-        .id = id, .authorize_from_ns = UINT64_MAX, .proto = 2, .last_command = UINT16_MAX};
+    *session = (struct session){.id = id, .authorize_from_ns = UINT64_MAX, .proto = 2};
 }
 
 void session_close(struct session *session)
@@ -22,8 +21,9 @@ void session_close(struct session *session)
 
 void session_reset(struct session *session)
 {
-    uint64_t id = session->id;
+    uint64_t id = session->id, n_commands = session->n_commands;
 
     session_close(session);
     session_init(session, id);
+    STORE_RELAXED(session->n_commands, n_commands);
 }

@@ -28,8 +28,8 @@ enum session_waiting {
 };
 
 /* CLIENT LIST reads sessions from other threads. Once a session is in use, the members id,
- * transaction, db, proto, last_command, tracks, redirect, monitors and n_subscriptions must be
- * written with STORE_RELAXED(). The three names must be written under the event loop's lock. */
+ * transaction, db, proto, last_command, tracks, redirect, monitors and the counts must be written
+ * with STORE_RELAXED(). The three names must be written under the event loop's lock. */
 struct session {
     uint64_t id;
     struct transaction *transaction; /* NULL unless MULTI or WATCH is active. */
@@ -44,6 +44,11 @@ struct session {
     /* With CLIENT TRACKING: the id of the client that receives the invalidation messages, or 0 for
      * this client. */
     uint64_t redirect;
+    const struct command *last_command; /* NULL before the first command. */
+    uint64_t n_commands; /* The commands received so far, and those that their scripts called. */
+    /* These copies of the transaction's counts are valid while `transaction` is not NULL. Outside
+     * MULTI, n_queued is -1. */
+    int32_t n_queued, n_watched;
     uint32_t n_subscriptions[SESSION_SUBSCRIPTIONS];
     /* This is the state of a command that waits for values from tiered storage. It is
      * zero at other times. */
@@ -79,8 +84,6 @@ struct session {
     /* True if the last request takes several steps, so later commands must wait for it. */
     bool in_steps;
     uint8_t waiting; /* A value of enum session_waiting. */
-    /* The command_index() of the last command, or UINT16_MAX if there was none. */
-    uint16_t last_command;
 };
 
 static inline bool session_is_subscribed(const struct session *session)

@@ -12,7 +12,7 @@
 
 void stats_count_calls(struct executor *x, const struct command *def, uint64_t ns, uint64_t n)
 {
-    struct command_stats *stats = &x->stats[command_index(def)];
+    struct command_stats *stats = &x->stats[command_stats_index(def)];
     struct histogram *latency = LOAD_RELAXED(stats->latency);
 
     METRIC_ADD(stats->calls, n);
@@ -71,7 +71,7 @@ void stats_count_error(struct executor *x, const struct command *def, struct loo
         n++;
     bool has_code = n > 0 && (n == text.len || text.data[n] == ' ' || text.data[n] == '\r');
 
-    if (def != NULL) METRIC_ADD(x->stats[command_index(def)].failed, 1);
+    if (def != NULL) METRIC_ADD(x->stats[command_stats_index(def)].failed, 1);
     error_stats_add(&x->errors, has_code ? slice_of(text.data, n) : slice_of("ERR", 3), 1);
     METRIC_ADD(x->n_errors, 1);
 }
@@ -79,7 +79,7 @@ void stats_count_error(struct executor *x, const struct command *def, struct loo
 void stats_count_nested(struct executor *x, const struct command *def, bool has_run,
                         bool has_failed)
 {
-    struct command_stats *stats = &x->stats[command_index(def)];
+    struct command_stats *stats = &x->stats[command_stats_index(def)];
 
     if (has_run) METRIC_ADD(stats->calls, 1);
     else METRIC_ADD(stats->rejected, 1);
@@ -192,6 +192,6 @@ void stats_count_refusal(const struct call *call, const struct reply *reply)
     if (!(call->command->flags & (COMMAND_READ | COMMAND_WRITE)))
         count_if_error(x, call->command, cursor_rest(&cursor));
     else if (count_if_error(x, NULL, cursor_rest(&cursor)))
-        METRIC_ADD(x->stats[command_index(call->command)].rejected, 1);
+        METRIC_ADD(x->stats[command_stats_index(call->command)].rejected, 1);
     else stats_count_run(call, cursor_rest(&cursor), 0);
 }

@@ -36,6 +36,8 @@ struct slot {
 static struct command defs[COMMANDS_MAX];
 static size_t n_defs;
 static struct slot slots[SLOTS];
+static const struct command *subcommands[COMMANDS_MAX];
+static size_t n_subcommands;
 
 /* lower8() converts A-Z to a-z in all eight bytes of a word in parallel. Other bytes, including
  * bytes above 127, are unchanged. */
@@ -147,6 +149,10 @@ int command_register(const struct command *from)
         rc = bar != NULL ? register_child(from, slice_of(from->name, (size_t)(bar - from->name)))
                          : register_parent(from);
     }
+    n_subcommands = 0; /* register_child() may have moved some. */
+    for (const struct command *def = defs; def < defs + n_defs; def++)
+        for (const struct command *c = def->children; c != NULL && c->name != NULL; c++)
+            if (n_subcommands < COMMANDS_MAX) subcommands[n_subcommands++] = c;
     return rc;
 }
 
@@ -198,6 +204,28 @@ size_t command_index(const struct command *command)
 
     ASSERT(parent != NULL);
     return (size_t)(parent - defs);
+}
+
+size_t command_stats_count(void) { return n_defs + n_subcommands; }
+
+const struct command *command_stats_at(size_t i)
+{
+    return i < n_defs ? &defs[i] : subcommands[i - n_defs];
+}
+
+static __attribute__((noinline)) size_t subcommand_stats_index(const struct command *command)
+{
+    for (size_t i = 0; i < n_subcommands; i++)
+        if (subcommands[i] == command) return n_defs + i;
+    return command_index(command);
+}
+
+size_t command_stats_index(const struct command *command)
+{
+    bool is_listed = command >= defs && command < defs + n_defs;
+
+    return __builtin_expect(is_listed, 1) ? (size_t)(command - defs)
+                                          : subcommand_stats_index(command);
 }
 
 /* find_key_group() returns the number of keys in one key group, and stores the index of the first

@@ -44,12 +44,16 @@ static void free_queue(struct transaction *t)
     *t = (struct transaction){.watched = t->watched};
 }
 
-/* transaction_trim() frees the session's transaction if neither MULTI nor WATCH is active. */
+/* transaction_trim() follows each change of the session's transaction. It copies the counts for
+ * CLIENT LIST, and frees the transaction if neither MULTI nor WATCH is active. */
 static void transaction_trim(struct session *session)
 {
     struct transaction *t = session->transaction;
 
-    if (t == NULL || t->in_multi || t->watched.n > 0) return;
+    if (t == NULL) return;
+    STORE_RELAXED(session->n_queued, t->in_multi ? (int32_t)t->n_commands : -1);
+    STORE_RELAXED(session->n_watched, (int32_t)t->watched.n);
+    if (t->in_multi || t->watched.n > 0) return;
     watched_clear(&t->watched, 0, true); /* This frees the empty hash table. */
     mem_free(MEM_CONN, t);
     STORE_RELAXED(session->transaction, NULL);
@@ -181,6 +185,7 @@ void transaction_queue(struct call *call)
     else if (rc != 0) call_failed(call, rc);
     else reply_simple(call->reply, "QUEUED");
     if (rc != 0) transaction_mark_aborted(call->session);
+    transaction_trim(call->session);
 }
 
 /* ---- running -------------------------------------------------------------------------------- */
@@ -381,6 +386,7 @@ static void run_multi(struct call *call)
         transaction_refuse(call);
     } else {
         t->in_multi = true;
+        transaction_trim(call->session);
         reply_ok(call->reply);
     }
 }

@@ -69,7 +69,8 @@ static int config_translate_for(const struct config *config, const struct config
         return 0;
     }
     return error_set(error, LOOM_E_CONFIG,
-                     "this setting is \"%s\" and cannot be changed at run time",
+                     "can't set immutable config: this setting is \"%s\" and cannot be changed at "
+                     "run time",
                      PRINTABLE(64, ret->text));
 }
 
@@ -141,7 +142,7 @@ static int config_batch_stage(const struct config *config, struct config_batch *
         rc = error_set(error, LOOM_E_LIMIT, "too many settings in one change");
     for (size_t i = 0; i < batch->n && rc == 0; i++)
         if (batch->changes[i].key == key)
-            rc = error_set(error, LOOM_E_CONFIG, "the same setting is given twice");
+            rc = error_set(error, LOOM_E_CONFIG, "duplicate parameter");
     if (rc == 0 && config_needs_agreement(config, key) && !config->state->is_agreed)
         rc = error_set(error, CONFIG_E_AGREEMENT, "%s is a cluster-wide setting", key->name);
     if (rc == 0 && is_live) {
@@ -157,6 +158,7 @@ static int config_batch_stage(const struct config *config, struct config_batch *
 static void config_name_own_setting(const struct config_key *key, struct error *error)
 {
     if (error == NULL || key == NULL || *key->name == '\0') return;
+    if (strcmp(error->text, CONFIG_PERCENT_ERROR) == 0) return;
     size_t used = strlen(error->text);
 
     snprintf(error->text + used, sizeof error->text - used, " (the LoomCache setting is %s)",

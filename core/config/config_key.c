@@ -76,6 +76,10 @@ int config_def_parse(const struct config_def *def, const char *text, struct opti
         *ret = (struct option_value){.type = def->option.type};
         return 0;
     }
+    size_t n_digits = strspn(text, "0123456789");
+
+    if (def->takes_percent && n_digits > 0 && strcmp(text + n_digits, "%") == 0)
+        return error_set(error, LOOM_E_CONFIG, CONFIG_PERCENT_ERROR);
     struct loom_option option = def->option;
 
     /* An error uses it as the example. */

@@ -138,11 +138,13 @@ static void get_samples(const struct config *config, const struct config_key *ke
 
 static bool config_add_constants(struct config *config)
 {
-    /* These settings belong to Redis features that LoomCache lacks. They exist because tools query
-     * them. */
-    static const char *const absent[] = {"lazyfree-lazy-eviction",   "lazyfree-lazy-expire",
-                                         "lazyfree-lazy-server-del", "lazyfree-lazy-user-del",
-                                         "lazyfree-lazy-user-flush", "daemonize"};
+    /* These settings belong to Redis features that LoomCache lacks. They exist because programs
+     * read them, or set them to these values. */
+    static const char *const fixed[][2] = {
+        {"lazyfree-lazy-eviction", "no"},      {"lazyfree-lazy-expire", "no"},
+        {"lazyfree-lazy-server-del", "no"},    {"lazyfree-lazy-user-del", "no"},
+        {"lazyfree-lazy-user-flush", "no"},    {"daemonize", "no"},
+        {"stop-writes-on-bgsave-error", "no"}, {"databases", "16"}};
     /* In Redis, these thresholds select the encoding of a value. LoomCache accepts and ignores
      * them. Its encoding is part of the replicated data, so a setting of one node must not affect
      * it. Only the reply of OBJECT ENCODING depends on the encoding. */
@@ -159,9 +161,8 @@ static bool config_add_constants(struct config *config)
     bool ok = config_add_constant(
         state, (struct config_def){.redis = "maxmemory-samples", .get = get_samples}, "");
 
-    ok = ok && config_add_constant(state, (struct config_def){.redis = "databases"}, "16");
-    for (size_t i = 0; i < sizeof absent / sizeof *absent && ok; i++)
-        ok = config_add_constant(state, (struct config_def){.redis = absent[i]}, "no");
+    for (size_t i = 0; i < sizeof fixed / sizeof *fixed && ok; i++)
+        ok = config_add_constant(state, (struct config_def){.redis = fixed[i][0]}, fixed[i][1]);
     for (size_t i = 0; i < sizeof ignored / sizeof *ignored && ok; i++)
         ok = config_add_constant(
             state, (struct config_def){.redis = ignored[i][0], .ignores_set = true}, ignored[i][1]);

@@ -11,6 +11,9 @@
 #define CONFIG_DEFS_MAX 512 /* The maximum number of definitions in all tables together. */
 
 /* The keys of one loaded plugin. */
+/* This is Redis' text, to which nothing may be added. */
+#define CONFIG_PERCENT_ERROR "percentage argument must be less or equal to 100"
+
 struct config_plugin {
     size_t n_keys;
     struct option_setting settings[OPTIONS_MAX]; /* Storage for the result of config_settings(). */

@@ -200,6 +200,7 @@ static void flush(struct conn *conn)
         return;
     }
     if (total == 0 || conn->closing == CONN_CLOSED) return;
+    METRIC_ADD(conn->replied_bytes, total);
     if (__builtin_expect(conn->filter != NULL, 0)) {
         filter_of(conn)->write(conn, reply);
         return;
@@ -306,6 +307,7 @@ static void run_batch(struct conn *conn, struct execute_item *items, size_t *n)
     struct loop *loop = conn->loop;
 
     METRIC_ADD(loop->stats.commands, *n);
+    METRIC_ADD(conn->session.n_commands, *n);
     execute_batch(&loop->executor, &conn->session, &loop->reply, items, *n, loop->now_ms);
     resp_release(&loop->batch);
     if (conn->unauth.listed) unauth_count_command(conn);
@@ -489,6 +491,7 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
         return;
     }
     METRIC_ADD(loop->stats.bytes_in, (uint64_t)n);
+    METRIC_ADD(conn->received_bytes, (uint64_t)n);
     if (conn->http || conn->closing != CONN_OPEN) return; /* Discard the input. */
     loop_time(loop);
     if (buffer->base != loop->read_buffer + loop->read_used) {

@@ -77,6 +77,7 @@ struct conn {
     struct sockaddr_storage *relayed_peer;
     uint64_t created_ms, active_ms; /* Unix times of creation and of the last activity. */
     size_t pending_bytes, output_bytes;
+    uint64_t received_bytes, replied_bytes; /* The totals. A reply counts before it is written. */
     /* The client's own charge, and the atomic charge for the memory of modules (conn_memory.h). */
     uint32_t memory_kib, module_kib;
     /* Other threads access the next four bytes. They fill a word of their own, because a compiler

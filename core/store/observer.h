@@ -68,6 +68,7 @@ struct store_writer {
     bool is_muted;     /* True if no changes are reported, as during a rollback. */
     /* True while log records are applied. Their events are in the log, so none are generated. */
     bool replays;
+    bool keeps_expired; /* True if the thread only reads, and must not remove expired keys. */
 };
 extern _Thread_local struct store_writer store_writer;
 

@@ -74,7 +74,8 @@ __attribute__((noinline)) static loom_entry *found_in_dry_run(const struct store
 __attribute__((noinline)) static loom_entry *
 found_expired(const struct store_key *key, loom_entry *e, enum store_lookup_mode look)
 {
-    if (!key->partition->frozen) partition_remove_expired(key->partition, e);
+    if (!key->partition->frozen && !store_writer.keeps_expired)
+        partition_remove_expired(key->partition, e);
     missed(key, look);
     return NULL;
 }

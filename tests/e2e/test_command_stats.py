@@ -9,20 +9,22 @@ from kit.wire import command
 
 LARGE = b"-" * 40_000  # This value is sent without copying, and its first byte looks like an error reply.
 SCRIPT = [("SET", "{a}k", LARGE), ("GET", "{a}k"), ("INCR", "{a}k"), ("GET",), ("MGET", "a", "b", "c"),
+          ("OBJECT", "ENCODING", "{a}k"), ("OBJECT", "FREQ"), ("XINFO", "STREAM", "{a}k"),
           ("MULTI",), ("GET", "{a}k"), ("ECHO", "-"), ("MGET", "{a}k", "{a}n"), ("INCR", "{a}k"),
           ("SET", "{a}n", 1), ("EXEC",),
           ("MULTI",), ("SET", "never", 1), ("NOSUCH",), ("EXEC",),
           ("WATCH", "{a}n"), ("DEL", "{a}n"), ("MULTI",), ("SET", "{a}never", 1), ("EXEC",)]
 # The values are the expected numbers of calls, rejected calls and failed calls.
 COUNTS = {"set": (2, 0, 0), "get": (2, 1, 0), "incr": (2, 0, 2), "mget": (2, 0, 0), "echo": (1, 0, 0),
-          "del": (1, 0, 0), "watch": (1, 0, 0), "multi": (3, 0, 0), "exec": (3, 0, 1)}
+          "del": (1, 0, 0), "watch": (1, 0, 0), "multi": (3, 0, 0), "exec": (3, 0, 1), "object|encoding": (1, 0, 0),
+          "object|freq": (0, 1, 0), "xinfo|stream": (1, 0, 1)}
 LOOKING = ("config", "info", "slowlog", "client", "latency")
 
 
 def counts(wire):
     rows = re.findall(r"cmdstat_(\S+):calls=(\d+),.*rejected_calls=(\d+),failed_calls=(\d+)",
                       wire.ask("INFO", "commandstats").decode())
-    return {name: tuple(map(int, numbers)) for name, *numbers in rows if name not in LOOKING}
+    return {name: tuple(map(int, numbers)) for name, *numbers in rows if name.split("|")[0] not in LOOKING}
 
 
 def errors(wire):
@@ -45,12 +47,13 @@ def check(wire, others=()):
     wire.send(b"".join(command(*words) for words in SCRIPT))
     assert [wire.reply() for _ in SCRIPT][-1] is None
     assert counts(wire) == COUNTS, counts(wire)
-    assert errors(wire) == {"ERR": "4", "EXECABORT": "1"}, errors(wire)
-    assert b"total_error_replies:5\r" in wire.ask("INFO", "stats")
+    assert errors(wire) == {"ERR": "5", "EXECABORT": "1", "WRONGTYPE": "1"}, errors(wire)
+    assert b"total_error_replies:7\r" in wire.ask("INFO", "stats")
     assert b"latency_percentiles_usec_del:" in wire.ask("INFO", "latencystats")
     assert wire.ask("LATENCY", "HISTOGRAM", "set")[1][:2] == [b"calls", 2]
     logged = sorted(entry[3][0].decode().lower() for entry in slow(wire))
-    assert logged == sorted(name for name, (n, *_) in COUNTS.items() if name != "exec" for _ in range(n)), logged
+    assert logged == sorted(name.split("|")[0] for name, (n, *_) in COUNTS.items() if name != "exec" for _ in range(n))
+    assert wire.ask("LATENCY", "HISTOGRAM", "object", "xinfo|stream")[::2] == [b"object|encoding", b"xinfo|stream"]
     assert all(entry[4].startswith(b"127.0.0.1:") and entry[5] == b"mine" for entry in slow(wire))
     for other in others:
         assert (counts(other), errors(other), slow(other)) == ({}, {}, [])
@@ -68,6 +71,14 @@ def test_on_one_node(scene):
             until(lambda wire=wire: wire.ask("DBSIZE") == 0, "the node to be loaded")
             check(wire)
             until(lambda wire=wire: b" cmd=NULL " in wire.ask("CLIENT", "LIST"), "the silent client")
+
+
+def test_the_commands_of_a_script_are_in_the_slow_log(scene):
+    wire = scene.node().wire()
+    assert wire.ask("CLIENT", "SETNAME", "mine") == "OK"
+    reset(wire, 0)
+    assert wire.ask("EVAL", "return redis.call('get', 'k')", 0) is None
+    assert [(entry[3][0], entry[5]) for entry in slow(wire)] == [(b"EVAL", b"mine"), (b"get", b"mine")]
 
 
 @pytest.mark.slow

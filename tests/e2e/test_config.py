@@ -226,3 +226,18 @@ def test_starts_within_two_seconds(scene):
     began = time.monotonic()
     assert scene.node().wire().ask("PING") == "PONG"
     assert time.monotonic() - began < (8 if where.sanitized() else 2)
+
+
+@pytest.mark.needs_wal
+def test_settings_that_programs_read_and_restore(scene):
+    wire = scene.node().wire()
+    pairs = wire.ask("CONFIG", "GET", "*")
+    settings = dict(zip(pairs[::2], pairs[1::2]))
+    assert settings[b"replicaof"] == settings[b"slaveof"] == b""
+    assert [name for name, value in settings.items() if wire.ask("CONFIG", "SET", name, value) != "OK"] == []
+    assert wire.ask("CONFIG", "SET", "stop-writes-on-bgsave-error", "no", "save", "") == "OK"
+    for words, error in ((("stop-writes-on-bgsave-error", "yes"), "can't set immutable config"),
+                         (("timeout", 1, "timeout", 2), "duplicate parameter"),
+                         (("maxmemory-clients", "200%"), "percentage argument must be less or equal to 100"),
+                         (("server.second_password", "x"), "set it in the configuration")):
+        assert f"') - {error}" in wire.ask("CONFIG", "SET", *words)

@@ -8,6 +8,7 @@ from redis.sentinel import Sentinel
 from kit import kinds, node_js
 from kit.cluster import Cluster
 from kit.durable import Durable
+from kit.login import info
 from kit.until import until
 from kit.wire import command
 
@@ -37,6 +38,48 @@ def test_pause(scene, start):
     assert admin.ask("CLIENT", "PAUSE", 600_000) == "OK"
     writer.send(command("PING"))
     node.stop()
+
+
+@kinds.on(kinds.in_memory, kinds.durable)
+def test_reads_during_a_pause_of_writes(scene, start):
+    node = start()
+    admin, wire, reads = node.wire(), node.wire(limit_s=20), "#!lua flags=allow-oom,no-writes\nreturn 1"
+    library = ("#!lua name=l\nredis.register_function('writes', function() return 1 end)\nredis.register_function"
+               "{function_name='reads', callback=function() return 1 end, flags={'no-writes'}}")
+    assert admin.ask("FUNCTION", "LOAD", library) == b"l"
+    assert [admin.ask(*words) for words in (["MULTI"], ["SET", "brief", 1, "PX", 200],
+                                            ["CLIENT", "PAUSE", 600_000, "WRITE"], ["EXEC"])][-1] == ["OK", "OK"]
+    sha, other = wire.ask("SCRIPT", "LOAD", reads), wire.ask("SCRIPT", "LOAD", "return 1 -- no-writes")
+    assert wire.ask("EVAL", reads, 0) == wire.ask("EVALSHA", sha, 0) == wire.ask("FCALL", "reads", 0) == 1
+    assert [wire.ask(*words) for words in (["MULTI"], ["EVALSHA", sha, 0], ["EXEC"])][-1] == [1]
+    expired = info(admin, "expired_keys")
+    until(lambda: wire.ask("GET", "brief") is None, "the key to be hidden")
+    assert info(admin, "expired_keys") == expired
+    held = [("EVAL", "#!lua\nreturn 1", 0), ("EVALSHA", other, 0), ("FCALL", "writes", 0), ("PFCOUNT", "h")]
+    waiting = [node.wire() for _ in held]
+    for each, words in zip(waiting, held):
+        each.send(command(*words))
+    until(lambda: info(admin, "blocked_clients") == len(held), "the commands to wait")
+    assert admin.ask("CLIENT", "UNPAUSE") == "OK" and [each.reply() for each in waiting] == [1, 1, 1, 0]
+    until(lambda: info(admin, "expired_keys") == 1, "the key to be removed")
+
+
+@kinds.on(kinds.in_memory, kinds.durable)
+def test_fields_of_client_list(scene, start):
+    node = start()
+    admin, wire, sent = node.wire(), node.wire(), [("CLIENT", "SETNAME", "x"), ("WATCH", "a", "b")]
+
+    def fields(*names):
+        line = dict(pair.split("=") for pair in admin.ask("CLIENT", "LIST", "NAME", "x").decode().split())
+        return [line[name] for name in names]
+    assert [wire.ask(*words) for words in sent] == ["OK", "OK"]
+    expected = ["N", "-1", "2", str(sum(len(command(*words)) for words in sent)), "10", "2"]
+    until(lambda: fields("flags", "multi", "watch", "tot-net-in", "tot-net-out", "tot-cmds") == expected, "the counts")
+    assert [wire.ask("MULTI"), wire.ask("BLMOVE", "a", "b", "LEFT", "LEFT", 0), wire.ask("OBJECT", "FREQ", "a")]
+    assert fields("flags", "multi", "watch", "cmd") == ["x", "2", "2", "object|freq"]
+    wire.send(command("EXEC"))
+    assert [wire.line().rstrip() for _ in range(3)] == [b"*2", b"$-1", b"$-1"]
+    assert fields("flags", "multi", "watch") == ["N", "-1", "0"] and b" cmd=client|info " in wire.ask("CLIENT", "INFO")
 
 
 def test_kill_and_list_by_filters(scene):

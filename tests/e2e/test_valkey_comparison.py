@@ -91,7 +91,7 @@ def test_clustered_at_length(scene):
 @pytest.mark.parametrize("name", ["redis_8.strings", "redis_8.streams"])
 def test_commands_of_redis_8(scene, name):
     """Compares the commands that Valkey lacks with Redis, in memory and through a follower."""
-    peer, cluster = valkey.start(scene, valkey.recent("redis")), Cluster(scene, persistence__sync="never")
+    peer, cluster = valkey.start(scene, program=valkey.recent("redis")), Cluster(scene, persistence__sync="never")
     leader = cluster.start_all().calm().status(0)["leaders"][0]
     follower = next(node for i, node in enumerate(cluster.nodes) if cluster.name(i) != leader)
     for node, resp, n in (scene.node(), 2, 10_000), (follower, 3, 3000):

@@ -435,17 +435,17 @@ static int trim_candidates(struct stream *s, const struct trim *trim, uint64_t r
     unsigned removed = 0, run = 0;
     size_t removed_bytes = 0;
     for (unsigned i = 0; i <= all->n && !*ret_is_done; i++) {
-        int verdict = TRIM_KEEP;
+        int decision = TRIM_KEEP;
         if (i < all->n) {
             bool is_wanted = trim->by == TRIM_MAXLEN
                                  ? s->header.length - run <= (uint64_t)trim->max_length
                                  : stream_id_compare(all->ids[i], trim->min_id) >= 0;
-            verdict = is_wanted ? TRIM_KEEP_REST : trim->decide(s, all->ids[i]);
+            decision = is_wanted ? TRIM_KEEP_REST : trim->decide(s, all->ids[i]);
         }
-        if (verdict < 0) return verdict;
-        *ret_is_done = verdict == TRIM_KEEP_REST;
-        run += verdict == TRIM_REMOVE;
-        if (verdict == TRIM_REMOVE || run == 0) continue;
+        if (decision < 0) return decision;
+        *ret_is_done = decision == TRIM_KEEP_REST;
+        run += decision == TRIM_REMOVE;
+        if (decision == TRIM_REMOVE || run == 0) continue;
         size_t from = all->offsets[i - run], bytes = all->offsets[i] - from;
         int rc = remove_entries(s, rank, from - removed_bytes, bytes, run);
         if (rc) return rc;

@@ -67,7 +67,7 @@ enum references { REFERENCES_UNSET, KEEP_REFERENCES, DELETE_REFERENCES, ONLY_ACK
  * word is no such option, or if *to is already set. */
 bool stream_references_parse(struct loom_slice word, enum references *to);
 
-enum trim_verdict { TRIM_REMOVE, TRIM_KEEP, TRIM_KEEP_REST };
+enum trim_decision { TRIM_REMOVE, TRIM_KEEP, TRIM_KEEP_REST };
 /* These functions are the values of trim.decide for DELREF and ACKED. */
 int stream_trim_unreference(struct stream *s, struct stream_id id);
 int stream_trim_if_acknowledged(struct stream *s, struct stream_id id);
@@ -80,7 +80,7 @@ struct trim {
     /* Maximum number of entries that an approximate trim removes, or 0 for no limit. */
     int64_t limit;
     /* If not NULL, this function is called before each entry is removed, and returns an enum
-     * trim_verdict or a negative LOOM_E_* code. It must not change the entries. */
+     * trim_decision or a negative LOOM_E_* code. It must not change the entries. */
     int (*decide)(struct stream *s, struct stream_id id);
 };
 /* stream_trim() returns the number of entries removed, or a negative LOOM_E_* code. */

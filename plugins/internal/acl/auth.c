@@ -157,7 +157,7 @@ static void record_denial(const struct call *call, struct denial denial)
         snprintf(client, sizeof client, "cmd=%s user=%.*s", call->command->name,
                  CMD_SHOWN(denial.user, USER_NAME_MAX));
     } else {
-        STORE_RELAXED(call->session->last_command, (uint16_t)command_index(call->command));
+        STORE_RELAXED(call->session->last_command, call->command);
         conn_describe(conn_of(call->session), client, sizeof client);
     }
     denial.client = client;

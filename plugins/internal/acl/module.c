@@ -42,7 +42,10 @@ static int apply_second_password(struct server *server, struct error *error)
     static const char name[] = "server.second_password";
 
     if (error == NULL) return 0; /* A refused change has not been activated. */
-    if (config_find(server->config, name)->origin == CONFIG_FROM_CLIENT)
+    const struct config_key *key = config_find(server->config, name);
+
+    /* A tool that restores the output of CONFIG GET sets an unused second password to "". */
+    if (key->origin == CONFIG_FROM_CLIENT && (*key->text != '\0' || *key->loaded != '\0'))
         return error_set(error, LOOM_E_CONFIG, "set it in the configuration, and send SIGHUP");
     return user_table_set_password(&acl_of(server)->user_table, name, error);
 }

@@ -84,6 +84,7 @@ static void run_info(struct call *call)
     char line[CLIENT_LINE_BYTES];
     size_t n;
 
+    STORE_RELAXED(call->session->last_command, call->command);
     pthread_mutex_lock(&conn->loop->conns_lock);
     n = conn_describe(conn, line, sizeof line);
     pthread_mutex_unlock(&conn->loop->conns_lock);

@@ -231,6 +231,7 @@ void client_list(struct call *call)
 {
     struct choice choice = {.caller_id = call->session->id, .now_ms = call->now_ms};
 
+    STORE_RELAXED(call->session->last_command, call->command);
     if (parse_filters(call, &choice)) {
         conn_each(server_of(call), list_one, &choice);
         text_reply(call, &choice.text);

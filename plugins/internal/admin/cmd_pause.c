@@ -4,6 +4,7 @@
 #include "core/command/transaction.h"
 #include "core/server/conn_requests.h"
 #include "plugins/internal/admin/admin.h"
+#include "plugins/internal/scripting/api.h"
 
 #define WRITE_FLAGS (COMMAND_WRITE | COMMAND_PUBLISHES)
 
@@ -36,16 +37,40 @@ void pause_tick(struct server *server, uint64_t every_ms)
     if (LOAD_RELAXED(server->paused_until_ms) != 0) pause_set(server, 0, false, false);
 }
 
+/* pause_is_write() returns true for a command that waits during CLIENT PAUSE WRITE. As in Redis,
+ * PFCOUNT is one, and a change of the script cache is not. */
+static bool pause_is_write(const struct call *call, const struct command *command,
+                           const struct loom_slice *argv)
+{
+    const struct scripting_api *scripting = service_find(SERVICE_SCRIPTING);
+
+    if (!(command->flags & WRITE_FLAGS)) return strcmp(command->name, "pfcount") == 0;
+    if (slice_begins(slice_of_text(command->name), "script|")) return false;
+    return !(command->flags & COMMAND_SCRIPT) || scripting == NULL ||
+           !scripting->declares_no_writes(server_of(call), argv, call->now_ms);
+}
+
+static bool pause_call_is_write(const struct call *call)
+{
+    if (strcmp(call->command->name, "exec") != 0 || !session_in_multi(call->session))
+        return pause_is_write(call, call->command, call->argv);
+    for (const struct queued *q = call->session->transaction->first; q != NULL; q = q->next)
+        if (pause_is_write(call, q->command, q->argv)) return true;
+    return false;
+}
+
 static bool pause_admits(struct call *call, bool again)
 {
     const struct server *server = server_of(call);
     uint64_t until_ms = LOAD_RELAXED(server->paused_until_ms);
-    uint32_t flags = call->command->flags;
 
     if (until_ms == 0 || again || clock_boot_ms() >= until_ms || LOAD_RELAXED(server->stopping))
         return true;
-    if (strcmp(call->command->name, "exec") == 0) flags = transaction_flags(call->session);
-    return !LOAD_RELAXED(pause_of(server)->all) && !(flags & WRITE_FLAGS);
+    if (LOAD_RELAXED(pause_of(server)->all) || pause_call_is_write(call)) return false;
+    uint32_t flags = call->command->flags | transaction_flags(call->session);
+
+    call->keeps_expired = (flags & (COMMAND_READ | COMMAND_WRITE | COMMAND_ADMIN)) == COMMAND_READ;
+    return true;
 }
 
 void client_pause(struct call *call)

@@ -291,6 +291,13 @@ static const char *const mode_choices[] = {"replicated", "cache", NULL};
 static const char *const routing_choices[] = {"forward", "redirect", NULL};
 static const char *const view_choices[] = {"auto", "standalone", "raft", NULL};
 
+/* No node follows a primary in the way of Redis, not even a read replica. */
+static void get_no_primary(const struct config *config, const struct config_key *key, char *ret)
+{
+    (void)config, (void)key;
+    *ret = '\0';
+}
+
 #define CONFIG_VALUES struct cluster_config
 /* clang-format off */
 static const struct config_def definitions[] = {
@@ -307,7 +314,8 @@ static const struct config_def definitions[] = {
     CONFIG_DEF("node", "role", CHOICE, role, "voter", 0, 0,
         "In a cluster, a reader is a read replica: it holds a copy of all keys and serves reads, "
         "but never votes or leads.",
-        .option.choices = role_choices),
+        .option.choices = role_choices, .redis = "replicaof", .redis_old_name = "slaveof",
+        .get = get_no_primary),
 
     CONFIG_DEF("cluster", "enabled", BOOL, enabled, "false", 0, 0,
         "Runs this node as a member of a cluster. This requires [server] persistence_enabled, "

@@ -82,8 +82,8 @@ static void read_counters(const struct history_ring *history, struct history_cou
     }
     store_stats(history->server->store, &ret->store);
     /* Administrative commands, such as the console's own, would dominate an idle node. */
-    for (size_t i = 0; i < command_count(); i++)
-        if (!(command_at(i)->flags & (COMMAND_ADMIN | COMMAND_LOADING)))
+    for (size_t i = 0; i < command_stats_count(); i++)
+        if (!(command_stats_at(i)->flags & (COMMAND_ADMIN | COMMAND_LOADING)))
             history->monitoring->command(history->server, i, &unused, &ret->latency);
 }
 

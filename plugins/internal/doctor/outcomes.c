@@ -86,8 +86,8 @@ static void check_latency(struct diagnosis *d, bool is_write)
     const char *kind = is_write ? "writes" : "reads";
     struct histogram ns = {0};
 
-    for (size_t i = 0; i < command_count(); i++) {
-        uint32_t flags = command_at(i)->flags;
+    for (size_t i = 0; i < command_stats_count(); i++) {
+        uint32_t flags = command_stats_at(i)->flags;
 
         if (!(flags & COMMAND_ROUTED) || ((flags & COMMAND_WRITE) != 0) != is_write) continue;
         for (uint32_t k = 0; k < d->server->n_loops; k++) {

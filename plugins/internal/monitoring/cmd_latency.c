@@ -118,7 +118,7 @@ static bool reply_histogram(struct call *call, const struct command *command)
     uint64_t before = 0, n = 0;
     size_t offset;
 
-    info_command(server_of(call), command_index(command), &sum, &latency);
+    info_command(server_of(call), command_stats_index(command), &sum, &latency);
     if (latency.count == 0) return false;
     reply_text(reply, command->name);
     reply_map(reply, 2);
@@ -146,13 +146,17 @@ static void run_histogram(struct call *call)
     size_t offset = reply_later(call->reply);
     uint64_t n = 0;
 
-    for (size_t i = 0; call->argc == 2 && i < command_count(); i++)
-        n += reply_histogram(call, command_at(i));
-    for (uint32_t i = 2; i < call->argc; i++) {
-        const struct command *command = command_find(call->argv[i]);
+    for (size_t i = 0; call->argc == 2 && i < command_stats_count(); i++)
+        n += reply_histogram(call, command_stats_at(i));
+    for (uint32_t arg = 2; arg < call->argc; arg++)
+        for (size_t i = 0; i < command_stats_count(); i++) {
+            const struct command *command = command_stats_at(i);
 
-        if (command != NULL) n += reply_histogram(call, command);
-    }
+            /* The name of a container selects all of its subcommands. */
+            if (slice_is(call->argv[arg], command->name) ||
+                slice_is(call->argv[arg], command_at(command_index(command))->name))
+                n += reply_histogram(call, command);
+        }
     reply_map_at(call->reply, offset, n);
 }
 

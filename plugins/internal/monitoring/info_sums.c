@@ -82,8 +82,8 @@ void info_command(const struct server *server, size_t index, struct command_stat
 static void sum_latencies(const struct server *server, struct histogram *ret)
 {
     *ret = (struct histogram){0};
-    for (size_t i = 0; i < command_count(); i++)
-        if (command_at(i)->flags & COMMAND_ROUTED)
+    for (size_t i = 0; i < command_stats_count(); i++)
+        if (command_stats_at(i)->flags & COMMAND_ROUTED)
             info_command(server, i, &(struct command_stats){0}, ret);
 }
 
@@ -265,7 +265,7 @@ static void reset_loop(struct loop *loop, void *arg)
     STORE_RELAXED(loop->executor.n_errors, 0);
     for (uint32_t i = 0; i < ERROR_STATS_MAX; i++)
         STORE_RELAXED(loop->executor.errors.all[i].count, 0);
-    for (size_t i = 0; i < command_count(); i++) {
+    for (size_t i = 0; i < command_stats_count(); i++) {
         struct command_stats *stats = &loop->executor.stats[i];
 
         STORE_RELAXED(stats->calls, 0);

@@ -308,8 +308,8 @@ static void general_statistics(struct statistics_reader *f)
  * series that stay at zero. */
 static void command_statistics(struct statistics_reader *f)
 {
-    STATISTICS_EACH (f, i, command_count()) {
-        const char *name = f->describing ? "" : command_at(i)->name;
+    STATISTICS_EACH (f, i, command_stats_count()) {
+        const char *name = f->describing ? "" : command_stats_at(i)->name;
         struct command_stats sum;
 
         info_command(f->server, i, &sum, NULL);
@@ -336,8 +336,8 @@ static void duration_statistics(struct statistics_reader *f)
     static const uint64_t bounds_ns[STATISTIC_BOUNDS] = {1e3, 5e3,  25e3, 1e5,  25e4, 1e6,
                                                          5e6, 25e6, 1e8,  25e7, 1e9,  5e9};
 
-    STATISTICS_EACH (f, i, command_count()) {
-        const char *name = f->describing ? "" : command_at(i)->name;
+    STATISTICS_EACH (f, i, command_stats_count()) {
+        const char *name = f->describing ? "" : command_stats_at(i)->name;
         struct histogram ns = {0};
         struct command_stats sum;
 

@@ -1,6 +1,7 @@
 /* This file defines the module "scripting": its setting, its statistics and its hooks. */
 #include "core/server/module.h"
 
+#include "plugins/internal/scripting/api.h"
 #include "plugins/internal/scripting/scripting.h"
 
 extern const struct module scripting_module;
@@ -104,7 +105,10 @@ const struct module scripting_module = {
             {0}},
     .options = &(const struct config_table){scripting_settings,
                                             .values_bytes = sizeof(struct scripting_config)},
-    .services = (const struct service[]){{SERVICE_SCRIPT_HOST, &scripting_host}, {0}},
+    .services = (const struct service[]){{SERVICE_SCRIPT_HOST, &scripting_host},
+                                         {SERVICE_SCRIPTING,
+                                          &(const struct scripting_api){script_declares_no_writes}},
+                                         {0}},
     .script_busy = scripting_on_busy,
     .filters = {&busy_filter},
     .start = {[MODULE_ATTACH] = scripting_attach},

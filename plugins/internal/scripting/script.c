@@ -225,6 +225,7 @@ void script_end(struct script_run *run)
     struct script_buffers *b = run->buffers;
 
     command_api_call_end(&run->api_call);
+    if (!call->detached) METRIC_ADD(call->session->n_commands, run->n_commands);
     if (call->executor->n_nomem != run->n_nomem) script_stop(run, UNIT_NOMEM);
     if (unit_end(&run->unit, start) != UNIT_RUNS) run->api_call.failed = true;
     if (call->reply->bytes == start || call->reply->at[start] != '-') script_count_error(run);

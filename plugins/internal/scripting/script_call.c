@@ -152,6 +152,26 @@ static bool nested_answer(struct script_run *run, struct call *call)
     return true;
 }
 
+/* nested_execute() reports a slow command under the name of the script's client. Like the executor,
+ * it times a fast command only if the threshold is low. */
+static void nested_execute(const struct script_run *run, struct call *call)
+{
+    const struct call *outer = run->api_call.call;
+    uint64_t slow_ns = LOAD_RELAXED(call->executor->slow_ns);
+    bool is_timed = !(call->command->flags & COMMAND_FAST) || slow_ns < EXECUTE_TIME_ALL_NS;
+    uint64_t start_ns = is_timed ? clock_monotonic_ns() : 0;
+
+    execute_locked(call->executor, call);
+    uint64_t ns = is_timed ? clock_monotonic_ns() - start_ns : 0;
+
+    if (!is_timed || ns < slow_ns) return;
+    struct call reported = *call;
+
+    reported.session = outer->session;
+    reported.detached = outer->detached;
+    filters_report_slow(&reported, ns);
+}
+
 /* nested_run() runs the command, and stops the script if it has reached a limit. The reply may be
  * as large as a reply to a client. */
 static void nested_run(struct script_run *run, struct call *call)
@@ -165,7 +185,7 @@ static void nested_run(struct script_run *run, struct call *call)
         if ((store_writer.tracks || store_writer.is_monitored) && !filters_enabled(&x->filters))
             FILTERS_NOTIFY(&x->filters, nested, call);
         nested_prepare(run, call, true);
-        execute_locked(x, call);
+        nested_execute(run, call);
         nested_prepare(run, call, false);
     }
     enum unit_stop stop = unit_after_command(call->command);

@@ -52,6 +52,9 @@ struct script {
 bool script_parse(struct call *call, struct loom_slice text, uint64_t hash, struct script *ret);
 bool script_parse_library(struct call *call, struct loom_slice text, uint64_t hash,
                           struct script *ret, struct loom_slice *ret_name);
+/* script_declares_no_writes() implements scripting_api.declares_no_writes() (api.h). */
+bool script_declares_no_writes(struct server *server, const struct loom_slice *argv,
+                               uint64_t now_ms);
 /* script_language_of() returns the language name as written in a library's shebang line. */
 struct loom_slice script_language_of(struct loom_slice library);
 

@@ -117,3 +117,39 @@ bool script_parse_library(struct call *call, struct loom_slice body, uint64_t ha
     if (ret->language != NULL) return true;
     return call_error(call, "Engine '%.*s' not found", CMD_SHOWN(engine, 128));
 }
+
+static bool shebang_has_no_writes(struct loom_slice text)
+{
+    const char *end = slice_begins(text, "#!") ? memchr(text.data, '\n', text.len) : NULL;
+    struct loom_slice line = slice_of(text.data, end != NULL ? (size_t)(end - text.data) : 0);
+
+    /* A script with any other use of this word in its shebang line is refused. */
+    for (struct loom_slice word; (word = shebang_word(&line, " \t\r=,")).len > 0;)
+        if (slice_is(word, "no-writes")) return true;
+    return false;
+}
+
+bool script_declares_no_writes(struct server *server, const struct loom_slice *argv,
+                               uint64_t now_ms)
+{
+    bool is_function = slice_is(argv[0], "fcall"), found = false;
+
+    if (slice_is(argv[0], "eval")) return shebang_has_no_writes(argv[1]);
+    if (!is_function && !slice_is(argv[0], "evalsha")) return false;
+    /* Only the first partition of each Raft group has metadata, and a change of it locks that. */
+    for (uint32_t i = 0; i < store_n_partitions(server->store) && !found; i++) {
+        struct partition *p = store_partition(server->store, i);
+
+        if (LOAD_RELAXED(p->metadata) == NULL) continue;
+        partition_lock(p, now_ms);
+        const struct metadata_item *item = p->metadata == NULL ? NULL
+                                           : is_function ? functions_find(p->metadata, argv[1])
+                                                         : sha_find(p->metadata, argv[1]);
+
+        if (item != NULL)
+            found = is_function ? functions_read(item).flags & LOOM_FUNCTION_NO_WRITES
+                                : shebang_has_no_writes(item->body);
+        partition_unlock(p);
+    }
+    return found;
+}

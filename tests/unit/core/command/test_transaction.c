@@ -189,12 +189,14 @@ static const struct command_stats *stats_of(const char *name)
 
 Test(transaction, its_commands_are_counted)
 {
+    const struct command *refcount = command_child(command_find(slice_of_text("object")), slice_of_text("refcount"));
+
     FIXTURE_STEPS(&f, {"MULTI", OK}, {"SET a x", QUEUED}, {"SET b y", QUEUED}, {"INCR a", QUEUED},
                   {"OBJECT REFCOUNT a", QUEUED}, {"EXEC", ARRAY("4") OK OK NOT_INTEGER INT("1")});
     cr_assert_geq(stats_of("set")->calls, 2);
     cr_assert_geq(stats_of("incr")->calls, 1);
     cr_assert_eq(stats_of("incr")->failed, 1);
-    cr_assert_geq(stats_of("object")->calls, 1);
+    cr_assert_geq(f.executor.stats[command_stats_index(refcount)].calls, 1);
     cr_assert_eq(stats_of("exec")->calls, 1);
     cr_assert_eq(stats_of("exec")->failed, 0);
 }

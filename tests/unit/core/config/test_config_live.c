@@ -312,7 +312,7 @@ Test(config_live, several_at_once_or_none)
     cr_expect(c->storage.max_memory_bytes == 1u << 30 && heard.n == 0);
     pairs[2] = pair("storage.max_memory", "6mb"); /* the first one, by its other name */
     cr_expect(config_set(c, pairs, 3, &at, &error) == LOOM_E_CONFIG && at == 2);
-    cr_expect(eq(str, error.text, "the same setting is given twice"));
+    cr_expect(eq(str, error.text, "duplicate parameter"));
     pairs[2] = pair("save", "");
     cr_expect(config_set(c, pairs, 3, &at, &error) == 0);
     cr_expect(c->storage.max_memory_bytes == 5u << 20 && c->server.max_clients == 7);

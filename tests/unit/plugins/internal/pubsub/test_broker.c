@@ -68,7 +68,7 @@ Test(broker, channels_patterns_and_shard_channels_are_apart)
     cr_expect_str_eq(pushes(), ">3\r\n$7\r\nmessage\r\n$2\r\nab\r\n$1\r\n1\r\n"
                                ">4\r\n$8\r\npmessage\r\n$2\r\na*\r\n$2\r\nab\r\n$1\r\n1\r\n"
                                ">3\r\n$8\r\nsmessage\r\n$2\r\nac\r\n$1\r\n3\r\n");
-    cr_expect_not_null(strstr(cmd_say(&kit, "CLIENT LIST TYPE pubsub"), " flags=P capa= db=0 sub=1 psub=1 ssub=1 "));
+    cr_expect_not_null(strstr(cmd_say(&kit, "CLIENT LIST TYPE pubsub"), " flags=P db=0 sub=1 psub=1 ssub=1 "));
 }
 
 static struct loom_slice draw_text(struct random *random, const char *letters, char at[8])
