@@ -25,13 +25,16 @@ OPTIONS = ["--singledb", "--ignore-encoding", "--ignore-digest", "--no-latency",
            "--tags", " ".join(f"-needs:{tag}" for tag in SKIPPED)]
 
 
+def is_in_use(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
 def wait_for(node, port):
-    while node.poll() is None:
-        with socket.socket() as probe:
-            if probe.connect_ex(("127.0.0.1", port)) == 0:
-                return
+    while not is_in_use(port):
+        if node.poll() is not None:
+            sys.exit(f"the node did not start. Run this command to see the reason: {node.args[0]} --port {port}")
         time.sleep(.05)
-    sys.exit(f"the node did not start: is port {port} free?")
 
 
 def run_unit(unit, args):
@@ -60,6 +63,8 @@ def main():
     parser.add_argument("units", nargs="*", default=UNITS)
     parser.add_argument("--port", type=int, default=21111)
     args = parser.parse_intermixed_args()
+    if is_in_use(args.port):  # The suite flushes the server that it finds.
+        sys.exit(f"port {args.port} is in use. Choose another with --port")
     reasons, n_passed, all_failed = REASONS.read_text("utf-8"), 0, []
     for unit in args.units:
         passed, failed = run_unit(unit, args)

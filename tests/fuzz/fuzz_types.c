@@ -38,6 +38,7 @@ static const char *const lines[] = {
     "XRANGE k - +", "XREVRANGE k + -", "XINFO STREAM k FULL", "XINFO GROUPS k", "XPENDING k g", "XADD k * f v",
     "XREADGROUP GROUP g c STREAMS k >", "XREADGROUP GROUP g c STREAMS k 0", "XAUTOCLAIM k g d 0 0", "XACK k g 1-1",
     "XACKDEL k g ACKED IDS 1 2-1", "XDELEX k DELREF IDS 1 3-1",
+    "XTRIM k MAXLEN 3 ACKED", "XTRIM k MAXLEN 2 DELREF",
     "XDEL k 2-1", "XTRIM k MAXLEN 1", "XGROUP DELCONSUMER k g c", "XGROUP DESTROY k g",
     "PFCOUNT k", "PFADD k a", "PFMERGE other k", "DUMP k", "DEL k"};
 /* clang-format on */

@@ -71,11 +71,13 @@ static int increx_option(struct loom_call *call, uint32_t *arg, struct increx *x
 
 static int increx_parse(struct loom_call *call, struct increx *x)
 {
-    *x = (struct increx){.by.integer = 1};
+    *x = (struct increx){.by.integer = 1, .lower.integer = INT64_MIN, .upper.integer = INT64_MAX};
     for (uint32_t arg = 2; arg < call->argc; arg++)
         if (increx_option(call, &arg, x) != 0) return LOOM_E_INVALID;
-    x->lower = x->is_float ? (union number){.real = -LDBL_MAX} : (union number){INT64_MIN};
-    x->upper = x->is_float ? (union number){.real = LDBL_MAX} : (union number){INT64_MAX};
+    if (x->is_float) {
+        x->lower.real = -LDBL_MAX;
+        x->upper.real = LDBL_MAX;
+    }
     if (increx_number(call, x, "LBOUND", x->lower_arg, &x->lower) != 0 ||
         increx_number(call, x, "UBOUND", x->upper_arg, &x->upper) != 0)
         return LOOM_E_INVALID;

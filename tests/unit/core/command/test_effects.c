@@ -44,7 +44,8 @@ static const char *const streams[] = {
     "XADD @x ~-# f $", "XADD @x ~-# f #", "XADD @x ~-# g # f #", "XADD @x ~-0 f #", "XADD @x ~-0 f $",
     "XADD @x MAXLEN # ~-# f $", "XDEL @x * ~-0", "XTRIM @x MAXLEN 1#", "XGROUP CREATE @x g% 0 MKSTREAM",
     "XGROUP DELCONSUMER @x g% c%", "XREADGROUP GROUP g% c% COUNT 1% STREAMS @x >", "XACK @x g% * ~-0",
-    "XAUTOCLAIM @x g% c% % 0", "XACKDEL @x g% DELREF IDS 1 ~-0", "XGROUP DESTROY @x g0", NULL};
+    "XAUTOCLAIM @x g% c% % 0", "XACKDEL @x g% DELREF IDS 1 ~-0", "XTRIM @x MAXLEN % ACKED",
+    "XTRIM @x MAXLEN % DELREF", "XGROUP DESTROY @x g0", NULL};
 /* The letter ? is replaced with the suffix of any type. */
 static const char *const keys[] = {
     "DEL @?", "RENAME @? @?", "COPY @? @? REPLACE", "COPY @? @? DB % REPLACE", "MOVE @? %", "SWAPDB 0 1",
