@@ -82,6 +82,16 @@ def test_fields_of_client_list(scene, start):
     assert fields("flags", "multi", "watch") == ["N", "-1", "0"] and b" cmd=client|info " in wire.ask("CLIENT", "INFO")
 
 
+def test_quit_ends_subscriptions_and_tracking_before_its_reply(scene):
+    node = scene.node()
+    admin = node.wire()
+    for _ in range(10):
+        wire = node.wire()
+        assert wire.ask("CLIENT", "TRACKING", "ON") == "OK" and wire.ask("SUBSCRIBE", "news")[2] == 1
+        assert wire.ask("QUIT") == "OK"
+        assert (admin.ask("PUBLISH", "news", "x"), info(admin, "tracking_clients")) == (0, 0)
+
+
 def test_kill_and_list_by_filters(scene):
     node = scene.node()
     admin, a, b = node.wire(), named(node, "a"), named(node, "b")

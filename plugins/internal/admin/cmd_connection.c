@@ -33,6 +33,9 @@ static void run_echo(struct call *call)
 
 static void run_quit(struct call *call)
 {
+    /* The connection stays open until the peer has acknowledged the reply, but must not count as a
+     * subscriber or a tracking client meanwhile. */
+    CLIENT_NOTIFY(conn_of(call->session), ended, conn_of(call->session), false);
     reply_ok(call->reply);
     call->session->close_after_reply = true;
 }
