@@ -41,6 +41,7 @@ def config_get(wire, *names):
 def test_options(scene):
     on = "server.persistence_enabled"
     for line, expected in [
+            ("", {"storage.track_access": "true"}),
             ("", {"server.port": "6379", "eviction.policy": "noeviction", "storage.max_memory": "0", on: "true",
                   "persistence.sync": "interval", "persistence.dir": f"{scene.directory}/loomcache-data",
                   "health.port": "0", "exporter.plugins": "", "server.allow_open": None}),

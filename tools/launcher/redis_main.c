@@ -36,7 +36,7 @@ static void set_defaults(struct redis_config *config)
         {"server.port", "6379"},           {"storage.max_memory", "0"},
         {"eviction.policy", "noeviction"}, {"persistence.sync", "interval"},
         {"tls.auth_clients", "yes"},       {"health.port", "0"},
-        {"exporter.plugins", ""}};
+        {"exporter.plugins", ""},          {"storage.track_access", "true"}};
     const char *allow_open = getenv(ALLOW_OPEN);
 
     *config = (struct redis_config){
