@@ -81,7 +81,7 @@ enum damage_severity {
     SEVERITY_WAL
 };
 
-struct verify {
+struct file_check {
     struct progress_bar progress; /* progress_bar_callback() needs this to be the first member. */
     struct disk *disk;
     const char *dir;
@@ -97,7 +97,7 @@ struct verify {
 };
 
 /* print_file_line() prints a line of the form "file: text", as it is or as JSON. */
-static void print_file_line(struct verify *verify, const char *line)
+static void print_file_line(struct file_check *verify, const char *line)
 {
     const char *colon = strstr(line, ": ");
 
@@ -113,7 +113,8 @@ static void print_file_line(struct verify *verify, const char *line)
                        {"text", json_of_string(colon != NULL ? colon + 2 : line)}));
 }
 
-static void damaged(struct verify *verify, enum damage_severity severity, const struct error *error)
+static void damaged(struct file_check *verify, enum damage_severity severity,
+                    const struct error *error)
 {
     if (severity <= verify->severity) return;
     verify->worst = *error;
@@ -122,7 +123,7 @@ static void damaged(struct verify *verify, enum damage_severity severity, const 
 
 /* report_fault() prints a fault in a snapshot or in the directory, and records it for the final
  * error. */
-static void report_fault(struct verify *verify, const struct error *why)
+static void report_fault(struct file_check *verify, const struct error *why)
 {
     print_file_line(verify, why->text);
     damaged(verify, SEVERITY_SNAPSHOT, why);
@@ -139,7 +140,7 @@ static void on_bad_manifest(void *arg, const char *message)
     damaged(arg, SEVERITY_SNAPSHOT, &error);
 }
 
-static int verify_snapshot(struct verify *verify, const struct snapshot_found *found,
+static int verify_snapshot(struct file_check *verify, const struct snapshot_found *found,
                            struct error *error)
 {
     char line[640];
@@ -164,7 +165,7 @@ static int verify_snapshot(struct verify *verify, const struct snapshot_found *f
     return 0;
 }
 
-static int verify_snapshots(struct verify *verify, struct error *error)
+static int verify_snapshots(struct file_check *verify, struct error *error)
 {
     struct snapshot_found found[SNAPSHOT_FOUND_MAX];
     size_t n = 0;
@@ -177,7 +178,7 @@ static int verify_snapshots(struct verify *verify, struct error *error)
     return rc;
 }
 
-static int verify_wal(struct verify *verify, struct error *error)
+static int verify_wal(struct file_check *verify, struct error *error)
 {
     struct error why = {0};
     int rc = wal_verify(verify->disk, verify->dir, verify->snapshot_position, on_line,
@@ -191,7 +192,7 @@ static int verify_wal(struct verify *verify, struct error *error)
 }
 
 /* verify_begin() checks that the WAL begins at or before the position of the newest snapshot. */
-static void verify_begin(struct verify *verify)
+static void verify_begin(struct file_check *verify)
 {
     struct error why = {0};
     uint64_t first = 0;
@@ -210,7 +211,7 @@ static void verify_begin(struct verify *verify)
 }
 
 /* verify_end() checks that the WAL reaches the position of the newest snapshot. */
-static void verify_end(struct verify *verify)
+static void verify_end(struct file_check *verify)
 {
     struct error why = {0};
 
@@ -223,7 +224,7 @@ static void verify_end(struct verify *verify)
 }
 
 /* verify_owner() checks for the node identity file, without which a node cannot start. */
-static void verify_owner(struct verify *verify)
+static void verify_owner(struct file_check *verify)
 {
     char path[SEGMENT_PATH_BYTES];
     struct error why = {0};
@@ -255,7 +256,7 @@ static bool warn_if_used(const char *dir)
     return fd == -EWOULDBLOCK;
 }
 
-static int report_result(struct verify *verify, struct error *error)
+static int report_result(struct file_check *verify, struct error *error)
 {
     if (verify->severity != SEVERITY_NONE)
         return error_set(error, LOOM_E_CORRUPT, "verification failed: %s", verify->worst.text);
@@ -269,7 +270,7 @@ static int report_result(struct verify *verify, struct error *error)
 }
 
 /* verify_backup() runs the same checks as a restore, but writes nothing. */
-static int verify_backup(struct verify *verify, struct error *error)
+static int verify_backup(struct file_check *verify, struct error *error)
 {
     char line[640];
     struct snapshot_found found;
@@ -291,7 +292,7 @@ static int verify_backup(struct verify *verify, struct error *error)
 
 int files_verify(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    struct verify verify = {.disk = disk_real(), .dir = files_dir(args), .json = args->json};
+    struct file_check verify = {.disk = disk_real(), .dir = files_dir(args), .json = args->json};
     struct stat about;
     bool used;
     int rc = 0;
