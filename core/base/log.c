@@ -6,12 +6,10 @@
 #include "core/base/log.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
-#include <unistd.h>
 
 #include "core/base/bytes.h"
 #include "core/base/clock.h"
@@ -21,48 +19,15 @@
 /* A longer message is truncated and ends in "...". The limit applies before escaping. */
 #define MESSAGE_BYTES 1024
 
-/* Once a log file has been opened, this descriptor number never changes. A new destination is
- * installed with dup3(), so that a concurrent write() never uses a closed or reused descriptor. */
-static int target = STDERR_FILENO;
 static int level_least = LOOM_LOG_INFO;
 static int format_now = LOG_TEXT;
 
 static const char *const level_text[] = {"DEBUG", "INFO", "WARN", "ERROR"};
 static const char *const level_json[] = {"debug", "info", "warn", "error"};
 
-static int retarget(const char *file, struct error *error)
-{
-    int fd, held = __atomic_load_n(&target, __ATOMIC_RELAXED);
-
-    if (file == NULL || *file == '\0') {
-        if (held == STDERR_FILENO) return 0;
-        if (dup3(STDERR_FILENO, held, O_CLOEXEC) < 0)
-            return error_set(error, LOOM_E_IO, "cannot redirect the log to standard error: %s",
-                             strerror(errno));
-        return 0;
-    }
-    fd = open(file, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0640);
-    if (fd < 0)
-        return error_set(error, LOOM_E_IO,
-                         "cannot open log file %s: %s. Use a path in an existing, writable "
-                         "directory, or leave the setting empty to log to standard error",
-                         file, strerror(errno));
-    if (held == STDERR_FILENO) {
-        __atomic_store_n(&target, fd, __ATOMIC_RELAXED);
-        return 0;
-    }
-    if (dup3(fd, held, O_CLOEXEC) < 0) {
-        int why = errno;
-        close(fd);
-        return error_set(error, LOOM_E_IO, "cannot switch to log file %s: %s", file, strerror(why));
-    }
-    close(fd);
-    return 0;
-}
-
 int log_setup(const struct log_setup *settings, struct error *error)
 {
-    int r = retarget(settings->file, error);
+    int r = log_output_open(settings->file, error);
 
     if (r != 0) return r;
     __atomic_store_n(&format_now, (int)settings->format, __ATOMIC_RELAXED);
@@ -153,7 +118,7 @@ static void put_line(enum loom_log_level level, const char *from, uint64_t now_m
         end = stpcpy(escaped(end, name), ": ");
         end = stpcpy(escaped(end, message), "\n");
     }
-    log_output_write(__atomic_load_n(&target, __ATOMIC_RELAXED), line, (size_t)(end - line));
+    log_output_write(line, (size_t)(end - line));
 }
 
 void log_line(struct log_site *site, enum loom_log_level level, const char *from,

@@ -14,12 +14,17 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "core/base/error.h"
+
 #define LOG_OUTPUT_WAIT_MS 500u
 
 /* log_output_start() starts the thread. Without it, each caller writes its own lines. [control] */
 void log_output_start(void);
-/* log_output_write() writes one line to fd. */
-void log_output_write(int fd, const char *line, size_t bytes);
+/* log_output_open() selects a file, or standard error if the path is NULL or empty. The thread
+ * opens the file again whenever it has been rotated. Errors: LOOM_E_IO. [control] */
+int log_output_open(const char *path, struct error *error);
+/* log_output_write() writes one line. */
+void log_output_write(const char *line, size_t bytes);
 /* log_output_is_failing() returns true while the output is stalled or its last write has failed. */
 bool log_output_is_failing(void);
 /* log_output_dropped() returns the number of lines that were dropped or could not be written. */

@@ -624,8 +624,8 @@ static const struct config_def defs[] = {
         "The format of log lines: text or json.",
         .option.choices = format_choices, .apply = server_apply_log),
     CONFIG_DEF("log", "file", STR, log.file, "", 0, 2048,
-        "The file that log lines are appended to. It is reopened on SIGHUP. If empty, the log "
-        "goes to standard error.",
+        "The file that log lines are appended to. It is reopened after rotation. If empty, the "
+        "log goes to standard error.",
         .apply = server_apply_log, .redis = "logfile"),
 
     CONFIG_DEF("shutdown", "drain", MS, shutdown.drain_ms, "200ms", 0, 10 * MINUTE_MS,

@@ -216,7 +216,10 @@ def test_log_json_and_file(scene):
     moved = log_file.rename(scene.directory / "log.old")
     node.process.send_signal(signal.SIGHUP)
     until(log_file.exists, "SIGHUP to open the log file again")
+    until(lambda: "reload" in log_file.read_text(), "the reload")
+    log_file.unlink()  # The rules that rotate the log of Redis send no signal.
     node.stop()
+    assert "shutdown" in log_file.read_text()
     for line in (moved.read_text() + log_file.read_text()).splitlines():
         assert "level" in json.loads(line), line
 
