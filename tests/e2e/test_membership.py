@@ -149,6 +149,8 @@ def test_a_single_node_grows_into_a_cluster(scene):
     cluster.start_all()
     check_whole(cluster)
     cluster.stop_all()
+    single = scene.node(server__persistence_enabled="true", persistence__dir=directory, wait=False)
+    assert single.process.wait(60) == 2 and "belongs to a member of a cluster" in single.log(), single.log()
 
 
 def test_a_backup_is_of_the_whole_cluster(scene):

@@ -51,7 +51,7 @@ static void report_restore(struct server *server)
 }
 
 /* wal_module_prepare() refuses a data directory of an unsupported version, and that of a member if
- * the cluster plugin is disabled. It runs before any plugin opens a port or a directory, so a
+ * the node is standalone. It runs before any plugin opens a port or a directory, so a
  * refused start changes nothing. */
 static int wal_module_prepare(struct server *server, struct error *error)
 {
@@ -61,7 +61,15 @@ static int wal_module_prepare(struct server *server, struct error *error)
     if (!server->config->server.persistence_enabled) return 0;
     if (format_check_directory(disk_real(), dir, error) != 0) return error->code = LOOM_E_CONFIG;
     snprintf(path, sizeof path, "%s/cluster", dir);
-    if (!bundled_is_left_out(bundled_find("cluster")) || access(path, F_OK) != 0) return 0;
+    const struct config_key *is_member = config_find(server->config, "cluster.enabled");
+
+    if ((is_member != NULL && is_member->value.as.boolean) || access(path, F_OK) != 0) return 0;
+    if (!bundled_is_left_out(bundled_find("cluster")))
+        return error_set(error, LOOM_E_CONFIG,
+                         "cannot start: data directory %.160s belongs to a member of a cluster, "
+                         "but cluster.enabled is false. Run loomcache with the cluster's settings, "
+                         "or restore a backup into another directory. Nothing was changed",
+                         dir);
     return error_set(error, LOOM_E_CONFIG,
                      "cannot start: data directory %.160s needs plugin cluster (cluster.so), which "
                      "is disabled: it belongs to a member of a cluster. Remove cluster from "
