@@ -221,6 +221,7 @@ def test_a_killed_import_and_a_lost_target_are_noticed(scene):
     process.wait()
     assert "--finish" in ctl(node, "doctor")[0]
     assert "--finish" in ctl(node, "import", "--from", f"127.0.0.1:{port}", "--verify", code=1)[1]
+    assert "--finish" in ctl(node, "export", scene.directory / "held.rdb", code=1)[1]
     ctl(node, "import", "--finish")
     assert "1 keys compared" in ctl(node, "import", "--from", f"127.0.0.1:{port}", "--verify")[0]
     process, log = follow(scene, node.port, port, "--yes")

@@ -21,6 +21,7 @@
 #include "tools/loomctl/part_file.h"
 #include "tools/loomctl/print.h"
 #include "tools/loomctl/rdb_file.h"
+#include "tools/loomctl/target.h"
 #include "tools/loomctl/walk.h"
 
 #define WRITE_BYTES (1u << 20)
@@ -253,6 +254,8 @@ int export_run(struct link *link, const struct ctl_args *args, struct error *err
     int rc = link_prepare_bulk(link, error);
 
     interrupt_watch();
+    if (rc == 0 && target_has_marker(link))
+        rc = error_set(error, LOOM_E_STATE, "cannot export: %s", TARGET_UNFINISHED);
     if (rc == 0) rc = part_file_open(&e.file, error);
     if (rc == 0) rc = walk_count(&walk);
     if (rc == 0) rc = export_libraries(&e, &walk);

@@ -303,6 +303,6 @@ int replay_finish(struct link *link, const struct ctl_args *args, struct error *
     if (rc == 0) rc = target_unmark(&target);
     target_close(&target);
     if (rc != 0) return rc;
-    return print_done(args->json, "All keys have their real expiry times. The target lacks the "
-                                  "writes that the interrupted import had not sent.");
+    return print_done(args->json, "All keys have their real expiry times. If an import was "
+                                  "interrupted, the target lacks its later writes.");
 }
