@@ -35,7 +35,8 @@ install(DIRECTORY docs/ DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/loomcache PATTE
 install(FILES CHANGELOG.md DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/loomcache)
 file(CREATE_LINK ${PROJECT_SOURCE_DIR}/examples ${PROJECT_BINARY_DIR}/examples SYMBOLIC)
 if(EXISTS ${PROJECT_SOURCE_DIR}/docs/man)
-    install(FILES docs/man/loomcache.1 docs/man/loomctl.1 DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
+    install(FILES docs/man/loomcache.1 docs/man/loomcache-launcher.1 docs/man/loomctl.1
+            DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
     install(FILES docs/man/loomcache.ini.5 DESTINATION ${CMAKE_INSTALL_MANDIR}/man5)
 endif()
 # Debian's zsh searches vendor-completions under /usr, and site-functions under /usr/local.

@@ -2,6 +2,7 @@
 import pathlib
 import shutil
 import signal
+import socket
 import time
 
 import pytest
@@ -9,6 +10,7 @@ import pytest
 from kit import launcher
 from kit.launcher import rdb
 from kit.preload import preloaded
+from kit.scene import free_port
 from kit.until import until
 from kit.wire import command
 
@@ -53,7 +55,16 @@ def test_a_dump_is_imported_once_and_must_not_change(scene):
     assert ask_and_stop(launcher.start(scene, "--save", ""), ("MGET", "a", "b")) == [[b"new", None]]
     record.unlink()  # The directory now looks like that of a node that has started empty.
     dump.write_bytes(rdb())
-    assert "dump.rdb has changed or appeared" in launcher.refusal(scene)
+    assert "dump.rdb was never imported" in launcher.refusal(scene)
+
+
+def test_nothing_is_imported_while_the_old_server_runs(scene):
+    """The old server would save its files again when it stops, and the import would lack its last writes."""
+    scene.file("dump.rdb", rdb(a="old"))
+    with socket.create_server(("127.0.0.1", free_port())) as old:
+        done = launcher.run(scene, "--port", old.getsockname()[1])
+    assert done.returncode == 1 and "Stop Redis first" in done.stderr, done.stderr
+    assert not list(scene.directory.glob("loomcache-data*"))
 
 
 def test_never_empty_beside_old_data(scene):

@@ -26,7 +26,7 @@ def test_pages_are_what_the_programs_say(scene):
     done = subprocess.run([where.SOURCE / "scripts" / "man-pages", where.build(), scene.directory],
                           capture_output=True, text=True, check=False, timeout=120)
     assert done.returncode == 0, done.stderr[-1000:]
-    for page in ("loomcache.1", "loomctl.1", "loomcache.ini.5"):
+    for page in ("loomcache.1", "loomcache-launcher.1", "loomctl.1", "loomcache.ini.5"):
         same = (scene.directory / page).read_text() == (MAN / page).read_text()
         assert same, f"docs/man/{page} is out of date: run scripts/man-pages build/dev"
 

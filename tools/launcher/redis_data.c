@@ -10,7 +10,10 @@
 #include <fnmatch.h>
 #include <ftw.h>
 #include <inttypes.h>
+#include <netinet/in.h>
+#include <stdlib.h>
 #include <sys/file.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -154,6 +157,7 @@ static void verify_files(const struct redis_config *config, const char *source)
     while (*names != '\0') {
         const char *name = strsep(&names, "\n");
 
+        if (*record == '\0') fail_diverged(config, name, "was never imported into " REDIS_DATA_DIR);
         if (strstr(record, launcher_format("\n%s", describe_file(name))) == NULL)
             fail_diverged(config, name, "has changed or appeared since LoomCache first started");
     }
@@ -227,10 +231,26 @@ static void publish_import(const struct redis_config *config, const char *record
         launcher_fail("cannot store the imported data in %s: %s", config->dir, strerror(errno));
 }
 
+/* A Redis that still runs would write its files again when it stops. */
+static void check_port_is_free(const char *port)
+{
+    struct sockaddr_in local = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+
+    local.sin_port = htons((uint16_t)strtoul(port != NULL ? port : "0", NULL, 10));
+    if (fd < 0) return;
+    setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int));
+    if (bind(fd, (struct sockaddr *)&local, sizeof local) != 0 && errno == EADDRINUSE)
+        launcher_fail("cannot import: port %s is in use. Stop Redis first", port);
+    close(fd);
+}
+
 static void import_once(const struct redis_config *config, const char *source)
 {
     bool uses_aof = strcmp(config->appendonly, "yes") == 0;
 
+    check_port_is_free(settings_get("server.port"));
+    check_port_is_free(settings_get("tls.port"));
     if (uses_aof && strcmp(config->aof_load_truncated, "no") == 0)
         launcher_fail("cannot import %s with aof-load-truncated no, because the import accepts a "
                       "truncated file. Run redis-check-aof, and start once with the value yes",

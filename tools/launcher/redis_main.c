@@ -125,7 +125,7 @@ static void refuse_overrides(void)
         if (getenv(names[i]) != NULL)
             launcher_fail(
                 "cannot start: %s conflicts with the directives dir, save and appendonly. "
-                "Remove the variable, or run loomcache itself",
+                "Remove the variable, or run loomcache itself with the output of --print-ini",
                 names[i]);
 }
 

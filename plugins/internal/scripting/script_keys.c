@@ -85,13 +85,14 @@ static const char *partial_error(struct script_run *run, const struct call *call
 {
     bool is_cache_mode = !store_logged(call->store);
 
-    snprintf(run->refusal, sizeof run->refusal,
-             "Script attempted to run '%s' on a part of database %u, which is sharded. Send the "
-             "command outside of a script, or use a database with the setting sharded = false%s",
-             call->command->name, call->session->db,
-             is_cache_mode ? ". A cluster client can instead send the script without keys to every "
-                             "node, with cluster.routing = redirect"
-                           : "");
+    snprintf(
+        run->refusal, sizeof run->refusal,
+        "Script attempted to run '%s' on a part of database %u, which is sharded. Send the "
+        "command outside of a script, or use an empty database with the setting sharded = false%s",
+        call->command->name, call->session->db,
+        is_cache_mode ? ". A cluster client can instead send the script without keys to every "
+                        "node, with cluster.routing = redirect"
+                      : "");
     return run->refusal;
 }
 
