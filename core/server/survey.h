@@ -11,7 +11,7 @@
 #include "core/server/module.h"
 
 #define SURVEY_TIMEOUT_MS 2000u
-#define SURVEY_BYTES_MAX (1u << 20) /* The maximum size of a question or an answer. */
+#define SURVEY_BYTES_MAX (8u << 20) /* The maximum size of a question or an answer. */
 
 struct survey_answer {
     const char *node; /* The node's name in the cluster, or "" on a standalone node. */

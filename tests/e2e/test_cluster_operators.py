@@ -249,7 +249,7 @@ def test_reads_in_flight_to_a_killed_node_are_retried(scene):
     assert wire.ask("MSET", *(f"{word}{i}" for i in range(100) for word in "kv")) == "OK"
     cluster.pause(2)
     wire.send(b"".join(command("GET", f"k{i}") for i in range(100)))
-    until(lambda: b"cmd=get" in cluster.nodes[0].wire().ask("CLIENT", "LIST"), "the reads to be on their way")
+    until(lambda: b"cmd=get" in cluster.nodes[0].wire().ask("CLIENT", "LIST", "LOCAL"), "the reads to be on their way")
     cluster.kill(2)
     assert [wire.reply() for _ in range(100)] == [b"v%d" % i for i in range(100)]
 

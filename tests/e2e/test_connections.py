@@ -1,4 +1,5 @@
 """This suite tests what a connection sees after its own commands, and what remains of it after it has gone."""
+import itertools
 import os
 import socket
 import struct
@@ -36,6 +37,51 @@ def test_a_killed_client_is_not_counted(scene):
                             command("INFO", "clients"))
                 assert [killer.reply(), killer.reply()] == [2, [b"news", 0]]
                 assert b"connected_clients:1\r" in killer.reply()
+
+
+def test_client_commands_cover_the_cluster(scene):
+    def listed(wire, *filters):
+        return {int(line.split()[0][3:]) for line in wire.ask("CLIENT", "LIST", *filters).splitlines()}
+
+    cluster = Cluster(scene).start_all()
+    admin, aware = cluster.nodes[0].wire(), cluster.nodes[0].wire()
+    workers = [node.wire() for node in cluster.nodes]
+    assert all(worker.ask("CLIENT", "SETNAME", "worker") == "OK" for worker in workers)
+    ids = [worker.ask("CLIENT", "ID") for worker in workers]
+    assert all(a < 2**53 and abs(a - b) > 10**6 for a, b in itertools.permutations(ids, 2))
+    until(lambda: listed(admin) > set(ids), "all nodes to be linked")
+    assert listed(admin, "NAME", "worker", "NOT-ID", ids[1], "DB", 0) == {ids[0], ids[2]}
+    assert listed(admin, "ID", ids[2], ids[0]) == {ids[0], ids[2]} and listed(admin, "MAXAGE", 9999) == set()
+    aware.ask("CLUSTER", "SLOTS")
+    assert listed(admin, "LOCAL", "NAME", "worker") == listed(aware, "NAME", "worker") == {ids[0]}
+    assert aware.ask("CLIENT", "KILL", "ID", ids[1]) == 0
+    assert "does not exist" in admin.ask("CLIENT", "TRACKING", "ON", "REDIRECT", ids[1])
+    for first in (("PING",), ("SET", "k", 1)):
+        for words in (("MULTI",), first, ("CLIENT", "LIST"), ("CLIENT", "LIST", "LOCAL")):
+            admin.ask(*words)
+        _, refusal, own = admin.ask("EXEC")
+        assert "outside MULTI" in refusal and b" name=worker " in own
+
+    workers[1].send(command("BLPOP", "jobs", 0))
+    until(lambda: admin.ask("CLIENT", "UNBLOCK", ids[1], "ERROR") == 1, "the worker to block")
+    assert workers[1].reply().startswith("UNBLOCKED")
+    victims = [node.wire() for node in cluster.nodes]
+    doomed = [victim.ask("CLIENT", "ID") for victim in victims]
+    assert admin.ask("CLIENT", "KILL", "ID", *doomed, "NAME", "other") == 0
+    assert admin.ask("CLIENT", "KILL", "ID", *doomed) == 3 and all(victim.is_closed() for victim in victims)
+
+    # The list of one node exceeds 1 MiB.
+    crowd = [cluster.nodes[1].wire() for _ in range(320)]
+    for wire in crowd:
+        wire.send(command("CLIENT", "SETNAME", "n" * 1024) + command("CLIENT", "SETINFO", "LIB-NAME", "l" * 1024) +
+                  command("CLIENT", "SETINFO", "LIB-VER", "v" * 1024))
+    until(lambda: len(listed(admin, "LIB-VER", "v" * 1024)) == len(crowd), "the long list")
+    for wire in crowd:
+        wire.close()
+
+    for fail in (cluster.pause, cluster.kill):
+        fail(2)
+        assert listed(admin, "NAME", "worker") == set(ids[:2])
 
 
 def test_client_capa(scene):

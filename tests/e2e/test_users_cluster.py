@@ -59,7 +59,7 @@ def test_in_force_everywhere_and_kept(scene):
         assert answered(app, "EVAL", script, 1, "k5") == "OK" and answered(app, "GET", "k5") == b"table"
     assert apps[1].ask("SUBSCRIBE", "c")[2] == 1
     setuser(roots[2], "app", "resetchannels")
-    assert b"user=app" not in roots[1].ask("CLIENT", "LIST", "TYPE", "pubsub") and apps[1].is_closed()
+    assert b"user=app" not in roots[1].ask("CLIENT", "LIST", "LOCAL", "TYPE", "pubsub") and apps[1].is_closed()
     setuser(roots[0], "default", "off")
     for root in roots:
         assert root.ask("SAVE") == "OK"

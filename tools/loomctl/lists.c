@@ -137,7 +137,7 @@ int list_clients(struct link *link, const struct ctl_args *args, struct error *e
         {"cmd", COLUMN_TEXT, NULL}};
     struct text_table table = TEXT_TABLE_OF(columns);
     redisReply *list = NULL;
-    int rc = link_ask_for(link, REDIS_REPLY_STRING, WORDS("CLIENT", "LIST"), &list, error);
+    int rc = link_ask_for(link, REDIS_REPLY_STRING, WORDS("CLIENT", "LIST", "LOCAL"), &list, error);
 
     for (const char *at = rc == 0 ? list->str : ""; rc == 0 && *at != '\0';) {
         size_t n = strcspn(at, "\n");

@@ -76,6 +76,9 @@ bool client_text_set(struct call *call, char **field, struct loom_slice text);
 
 void client_list(struct call *call);
 void client_kill(struct call *call);
+void client_unblock(struct call *call, uint64_t id, bool with_error);
+/* clients_surveyed() answers the survey of these three commands on each node. */
+void clients_surveyed(struct server *server, struct loom_slice question, struct text *answer);
 
 /* kill_wait_begin() postpones a CLIENT KILL that has killed other connections, until their event
  * loops have freed them or a second has passed. It returns false if the command must reply now, for

@@ -5,7 +5,6 @@
 
 #include "core/base/mem.h"
 #include "core/server/cmd_defs.h"
-#include "core/server/conn_blocked.h"
 #include "plugins/internal/admin/admin.h"
 #include "plugins/internal/common/conn_describe.h"
 
@@ -150,7 +149,7 @@ static void run_unblock(struct call *call)
     } else if (call_i64(call, 2, &id)) {
         bool with_error = call->argc == 4 && slice_is(call->argv[3], "error");
 
-        reply_int(call->reply, blocked_unblock(server_of(call), (uint64_t)id, with_error));
+        client_unblock(call, (uint64_t)id, with_error);
     }
 }
 
@@ -175,8 +174,9 @@ const struct command client_subcommands[] = {
                "<ip:port | [SKIPME <YES | NO>] " FILTERS ">",
                "Closes the connections that match all filters. A NOT- prefix, as in NOT-ID, "
                "inverts a filter."),
-    SUBCOMMAND("list", client_list, -2, COMMAND_ADMIN, "2.4.0", FILTERS,
-               "Lists the connections that match the filters, one per line."),
+    SUBCOMMAND("list", client_list, -2, COMMAND_ADMIN, "2.4.0", "[LOCAL] " FILTERS,
+               "Lists the connections that match the filters, one per line. LOCAL omits the "
+               "other nodes of a cluster."),
     SUBCOMMAND("no-evict", run_no_evict, 3, COMMAND_ADMIN, "7.0.0", "<ON | OFF>",
                "Exempts the connection from the memory limit for clients, maxmemory-clients."),
     SUBCOMMAND("no-touch", run_no_touch, 3, 0, "7.2.0", "<ON | OFF>",

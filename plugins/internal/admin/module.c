@@ -8,6 +8,13 @@ static void admin_close(struct server *server)
     control_close(server);
 }
 
+/* Each function ignores a question in the format of the other. */
+static void admin_surveyed(struct server *server, struct loom_slice question, struct text *answer)
+{
+    origins_surveyed(server, question, answer);
+    clients_surveyed(server, question, answer);
+}
+
 const struct module admin_module = {
     .name = "admin",
     .commands = (const struct command *const[]){connection_commands, server_commands,
@@ -24,7 +31,7 @@ const struct module admin_module = {
     .reload = unused_settings_log,
     .tick = pause_tick,
     .filters = {&pause_filter, &admin_socket_filter},
-    .surveyed = origins_surveyed,
+    .surveyed = admin_surveyed,
     .services =
         (const struct service[]){
             {SERVICE_COMMAND_LINE, &(const struct command_line_service){command_line_run}}, {0}},

@@ -17,6 +17,8 @@ struct client_view_service {
     enum client_mode (*mode)(const struct call *call);
     /* is_replica() may copy the topology. It returns false if memory is exhausted. */
     bool (*is_replica)(const struct call *call);
+    /* is_redirected() returns true for a cluster client, which gets MOVED and visits each node. */
+    bool (*is_redirected)(const struct call *call);
 };
 
 static inline enum client_mode client_view_mode(const struct call *call)
@@ -31,6 +33,13 @@ static inline bool client_view_is_replica(const struct call *call)
     const struct client_view_service *service = service_find(SERVICE_CLIENT_VIEW);
 
     return service != NULL && service->is_replica(call);
+}
+
+static inline bool client_view_is_redirected(const struct call *call)
+{
+    const struct client_view_service *service = service_find(SERVICE_CLIENT_VIEW);
+
+    return service != NULL && service->is_redirected(call);
 }
 
 static inline const char *client_mode_name(enum client_mode mode)

@@ -124,6 +124,9 @@ bool client_view_report_replica(const struct call *call, const struct topology *
 /* client_view_tick() disconnects the clients that have seen a replica, and would not notice
  * that a leader has changed. [the first I/O thread] */
 void client_view_tick(struct server *server);
+/* client_view_start() starts the node's client IDs at a random number, which makes them unique in
+ * the cluster. Call it before the node accepts clients. */
+void client_view_start(struct server *server);
 /* client_view_allows_map() replies with an error and returns false if the slot map would make the
  * client ignore the mode that it has seen. */
 bool client_view_allows_map(struct call *call);

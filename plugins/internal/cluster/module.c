@@ -100,6 +100,7 @@ static int clustering_open(struct server *server, struct error *error)
 
     if (!cluster_config(config)->enabled) return 0;
     client_view_apply(server, error);
+    client_view_start(server);
     if (check_open_peers(config, error) != 0) return error->code;
     server->routes_reads = true;
     server->broadcast = &clustering_broadcast;

@@ -117,7 +117,7 @@ static void emit_clients(struct console_request *request)
 
 void console_get_clients(struct console_request *request)
 {
-    ASK(request, WORD("CLIENT"), WORD("LIST"));
+    ASK(request, WORD("CLIENT"), WORD("LIST"), WORD("LOCAL"));
     console_then(request, emit_clients);
 }
 

@@ -6,7 +6,7 @@
 #include "plugins/internal/doctor/doctor.h"
 
 #define CHECK_FINDINGS_MAX 128u
-#define RESULT_BYTES_MAX (SURVEY_BYTES_MAX / 2)
+#define RESULT_BYTES_MAX (SURVEY_BYTES_MAX / 16)
 #define TRENDS_MAX 2048u
 #define MEMBERS_MAX 256u
 

@@ -66,6 +66,7 @@ async function bullmq() {
     assert.equal(done.size, n);
     assert.equal(await queues[1].getJobCountByTypes('waiting', 'active', 'delayed', 'failed', 'prioritized'), 0);
     assert.equal((await queues[2].getJob('job100')).returnvalue, 100);
+    await until(async () => (await queues[0].getWorkers()).length === ports.length);
 }
 
 async function redlock() {

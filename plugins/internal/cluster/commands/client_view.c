@@ -153,6 +153,16 @@ void client_view_tick(struct server *server)
     if (found.n == DISCONNECTS_PER_TICK) STORE_RELAXED(*seen_leaders, seen);
 }
 
+/* A client behind a load balancer can send an ID to any node, where it must not name another
+ * client. The IDs stay below 2^53, so that JavaScript represents them exactly. */
+void client_view_start(struct server *server)
+{
+    uint64_t random;
+
+    random_entropy(&random, sizeof random);
+    STORE_RELAXED(server->next_client_id, random >> 12);
+}
+
 int client_view_apply(struct server *server, struct error *error)
 {
     (void)error;
@@ -160,4 +170,5 @@ int client_view_apply(struct server *server, struct error *error)
     return 0;
 }
 
-const struct client_view_service client_view_service = {reported_mode, is_reported_as_replica};
+const struct client_view_service client_view_service = {reported_mode, is_reported_as_replica,
+                                                        is_redirected};
