@@ -141,13 +141,11 @@ static bool config_add_constants(struct config *config)
     /* These settings belong to Redis features that LoomCache lacks. They exist because programs
      * read them, or set them to these values. */
     static const char *const fixed[][2] = {
-        {"lazyfree-lazy-eviction", "no"},      {"lazyfree-lazy-expire", "no"},
-        {"lazyfree-lazy-server-del", "no"},    {"lazyfree-lazy-user-del", "no"},
-        {"lazyfree-lazy-user-flush", "no"},    {"daemonize", "no"},
-        {"stop-writes-on-bgsave-error", "no"}, {"databases", "16"}};
+        {"daemonize", "no"}, {"stop-writes-on-bgsave-error", "no"}, {"databases", "16"}};
     /* In Redis, these thresholds select the encoding of a value. LoomCache accepts and ignores
      * them. Its encoding is part of the replicated data, so a setting of one node must not affect
-     * it. Only the reply of OBJECT ENCODING depends on the encoding. */
+     * it. Only the reply of OBJECT ENCODING depends on the encoding. Applications also set
+     * lazyfree-* when they start. A large value is always freed in steps. */
     static const char *const ignored[][2] = {
         {"hash-max-listpack-entries", "128"}, {"hash-max-ziplist-entries", "128"},
         {"hash-max-listpack-value", "4096"},  {"hash-max-ziplist-value", "4096"},
@@ -156,7 +154,10 @@ static bool config_add_constants(struct config *config)
         {"set-max-listpack-entries", "128"},  {"set-max-intset-entries", "512"},
         {"set-max-listpack-value", "4096"},   {"list-compress-depth", "0"},
         {"list-max-listpack-size", "128"},    {"list-max-ziplist-size", "128"},
-        {"stream-node-max-entries", "100"},   {"stream-node-max-bytes", "4096"}};
+        {"stream-node-max-entries", "100"},   {"stream-node-max-bytes", "4096"},
+        {"lazyfree-lazy-eviction", "yes"},    {"lazyfree-lazy-expire", "yes"},
+        {"lazyfree-lazy-server-del", "yes"},  {"lazyfree-lazy-user-del", "yes"},
+        {"lazyfree-lazy-user-flush", "no"}};
     struct config_state *state = config->state;
     bool ok = config_add_constant(
         state, (struct config_def){.redis = "maxmemory-samples", .get = get_samples}, "");

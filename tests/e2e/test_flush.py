@@ -77,3 +77,12 @@ def test_five_million_keys_are_flushed_within_five_milliseconds(start, name):
     assert wire.ask(name, "ASYNC") == "OK" and wire.ask("DBSIZE") == 0
     until(lambda: unfreed(wire.ask("INFO", "memory")) == 0, "the keys to be freed in the background", 60)
     assert int(re.search(rb"cmdstat_flush\w+:calls=1,usec=(\d+)", wire.ask("INFO", "commandstats"))[1]) < 5000
+
+
+def test_applications_may_set_lazy_freeing(scene):
+    wire = scene.node().wire()
+    before = wire.ask("CONFIG", "GET", "lazyfree-*")
+    assert len(before) == 10
+    for name in before[::2]:
+        assert [wire.ask("CONFIG", "SET", name, value) for value in ("yes", "no")] == ["OK", "OK"]
+    assert wire.ask("CONFIG", "GET", "lazyfree-*") == before

@@ -84,7 +84,7 @@ static const char *const names_and_values[][2] = {
     {"latency-monitor-threshold", "0"},
     {"hz", "10"},
     {"notify-keyspace-events", ""},
-    {"lazyfree-lazy-expire", "no"},
+    {"lazyfree-lazy-expire", "yes"},
     {"protected-mode", "yes"},
     {"MaxMemory", "1073741824"},
     {"tcp-backlog", "511"},
