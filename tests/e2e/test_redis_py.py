@@ -186,6 +186,7 @@ def test_admin(scene):
     r.get("k"), r.get("absent")
     info = r.info()
     assert info["keyspace_hits"] == 1 and info["keyspace_misses"] == 1 and info["redis_version"]
+    assert {"redis_git_sha1", "redis_git_dirty", "redis_build_id", "used_memory_lua_human"} <= info.keys()
     assert info["db0"]["keys"] == 1 and info["connected_clients"] == 1 and info["used_memory"] > 0
     assert r.info("commandstats")["cmdstat_get"]["calls"] == 2
     assert r.config_resetstat() and r.info("stats")["keyspace_hits"] == 0

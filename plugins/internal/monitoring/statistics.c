@@ -12,6 +12,7 @@
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
 #include "core/plugin/attribution.h"
+#include "core/plugin/bundled.h"
 #include "core/plugin/host.h"
 #include "core/store/compact.h"
 #include "core/store/policy.h"
@@ -75,6 +76,10 @@ static void server_statistics(struct statistics_reader *f)
     uname(&os);
     uv_exepath(executable, &(size_t){sizeof executable});
     statistics_line(f, "redis_version:" SERVER_REDIS_VERSION);
+    /* These are the values of a Redis that was built outside a Git repository. */
+    statistics_line(f, "redis_git_sha1:00000000");
+    statistics_line(f, "redis_git_dirty:0");
+    statistics_line(f, "redis_build_id:%s", bundled_build_id);
     statistics_line(f, "server_name:loomcache");
     statistics_line(f, "loomcache_version:%s", LOOM_VERSION);
     statistics_line(f, "redis_mode:%s", client_mode_name(client_view_mode(f->call)));

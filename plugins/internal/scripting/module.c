@@ -74,7 +74,7 @@ static void scripting_memory_statistics(struct statistics_reader *f)
     const struct script_cache_totals count = script_cache_totals(f->server->store);
 
     STATISTIC(
-        f, "used_memory_lua", languages_cached_bytes(),
+        f, "used_memory_lua", languages_cached_bytes(), .unit = STATISTIC_SIZE,
         GAUGE("loomcache_script_image_bytes", "Memory used by cached compiled scripts, in bytes."));
     STATISTIC(f, "used_memory_scripts", count.bytes + LOAD_RELAXED(local->script_bytes),
               GAUGE("loomcache_script_text_bytes",
