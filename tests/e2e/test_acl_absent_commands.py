@@ -9,7 +9,7 @@ from kit.until import until
 from kit.wire import Wire
 
 RULES = ("+ping +psync +replconf +failover -module|load +sentinel +sentinel|monitor +cluster|meet +sync|x +json.get "
-         "+ft.search -ft.config|set +ts.add +cf.add +vadd +arset +@json -@search +@timeseries +@array")
+         "+ft.search -ft.config|set +ts.add +cf.add +vadd +arset +@json -@search +@timeseries +@array +post -host:")
 TYPOS = ["+psynch", "+psyn", "-module|lod", "+module|lod", "+commandlog|x", "-psync|x", "+json.gett", "+json.", "+@jsn",
          "+@psync", "+json", "+", "+|", "+module|", "+commandlog|get|x"]
 

@@ -18,6 +18,8 @@ static const char *const absent_commands[] = {
     "sentinel|myid sentinel|pending-scripts sentinel|remove sentinel|reset sentinel|set "
     "sentinel|simulate-failure sflush stralgo sync trimslots vadd vcard vdim vemb vgetattr vinfo "
     "vismember vlinks vrandmember vrange vrem vsetattr vsim xcfgset xidmprecord xnack ",
+    /* Redis 6 lists these two traps for HTTP requests in the rules that it saves. */
+    "host: post ",
     /* The modules that come with Redis 8 or with Valkey's bundle have these commands. */
     "_ft.config _ft.debug bf.load cf.add cf.addnx cf.compact cf.count cf.debug cf.del cf.exists "
     "cf.info cf.insert cf.insertnx cf.loadchunk cf.mexists cf.reserve cf.scandump cms.incrby "
