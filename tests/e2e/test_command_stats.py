@@ -54,6 +54,8 @@ def check(wire, others=()):
     logged = sorted(entry[3][0].decode().lower() for entry in slow(wire))
     assert logged == sorted(name.split("|")[0] for name, (n, *_) in COUNTS.items() if name != "exec" for _ in range(n))
     assert wire.ask("LATENCY", "HISTOGRAM", "object", "xinfo|stream")[::2] == [b"object|encoding", b"xinfo|stream"]
+    repeated = ["OBJECT|Encoding", "object", "object|x", "set|x", "|", "x"] * 1000
+    assert wire.ask("LATENCY", "HISTOGRAM", *repeated)[::2] == [b"object|encoding"]
     assert all(entry[4].startswith(b"127.0.0.1:") and entry[5] == b"mine" for entry in slow(wire))
     for other in others:
         assert (counts(other), errors(other), slow(other)) == ({}, {}, [])

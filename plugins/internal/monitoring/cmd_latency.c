@@ -141,22 +141,45 @@ static bool reply_histogram(struct call *call, const struct command *command)
     return true;
 }
 
+/* histogram_command() returns the command or subcommand ("config|get") with this name, or NULL. */
+static const struct command *histogram_command(struct loom_slice name)
+{
+    const char *bar = memchr(name.data, '|', name.len);
+    size_t parent_bytes = bar != NULL ? (size_t)(bar - name.data) : name.len;
+    const struct command *parent = command_find(slice_of(name.data, parent_bytes));
+
+    if (parent == NULL || bar == NULL) return parent;
+    return command_child(parent, slice_of(bar + 1, name.len - parent_bytes - 1));
+}
+
+/* reply_histograms() writes the histograms of a command and of its subcommands, unless is_listed
+ * shows that they have been written. It returns their number. */
+static uint64_t reply_histograms(struct call *call, const struct command *command, bool *is_listed)
+{
+    size_t index = command_stats_index(command);
+
+    if (is_listed[index]) return 0;
+    is_listed[index] = true;
+    uint64_t n = reply_histogram(call, command);
+
+    for (const struct command *c = command->children; c != NULL && c->name != NULL; c++)
+        n += reply_histograms(call, c, is_listed);
+    return n;
+}
+
 static void run_histogram(struct call *call)
 {
+    bool is_listed[2 * COMMANDS_MAX] = {false}; /* The index is command_stats_index(). */
     size_t offset = reply_later(call->reply);
     uint64_t n = 0;
 
-    for (size_t i = 0; call->argc == 2 && i < command_stats_count(); i++)
-        n += reply_histogram(call, command_stats_at(i));
-    for (uint32_t arg = 2; arg < call->argc; arg++)
-        for (size_t i = 0; i < command_stats_count(); i++) {
-            const struct command *command = command_stats_at(i);
+    for (size_t i = 0; call->argc == 2 && i < command_count(); i++)
+        n += reply_histograms(call, command_at(i), is_listed);
+    for (uint32_t i = 2; i < call->argc; i++) {
+        const struct command *command = histogram_command(call->argv[i]);
 
-            /* The name of a container selects all of its subcommands. */
-            if (slice_is(call->argv[arg], command->name) ||
-                slice_is(call->argv[arg], command_at(command_index(command))->name))
-                n += reply_histogram(call, command);
-        }
+        if (command != NULL) n += reply_histograms(call, command, is_listed);
+    }
     reply_map_at(call->reply, offset, n);
 }
 
