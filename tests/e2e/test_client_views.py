@@ -3,7 +3,7 @@ import contextlib
 import subprocess
 
 import pytest
-from redis.sentinel import Sentinel
+from redis.sentinel import MasterNotFoundError, Sentinel
 
 from kit import programs, where
 from kit.cache_cluster import cache_cluster
@@ -183,6 +183,19 @@ def other_sentinels(wire):
     return {int(as_map(flat)["port"]) for flat in wire.ask("SENTINEL", "SENTINELS", "mymaster")}
 
 
+def check_cut_off_sentinel(cluster, port):
+    """A node without a majority must send clients to the next sentinel, instead of naming itself."""
+    question = "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster"
+    with Wire(port) as wire:
+        cluster.pause(1)
+        until(lambda: wire.ask(*question) is None, "the node to name no master")
+        with pytest.raises(MasterNotFoundError):
+            Sentinel([("localhost", port)], socket_timeout=20).discover_master("mymaster")
+        assert wire.ask("SENTINEL", "CKQUORUM", "mymaster").startswith("NOQUORUM")
+        cluster.resume(1)
+        until(lambda: wire.ask(*question) is not None, "the node to name a master again")
+
+
 @pytest.mark.slow
 @pytest.mark.elections("1s")
 def test_sentinel_port_follows_the_leader(scene):
@@ -202,6 +215,7 @@ def test_sentinel_port_follows_the_leader(scene):
     sentinel = Sentinel([("localhost", port) for port in ports[:2]], min_other_sentinels=1, socket_timeout=20)
     until(lambda: sentinel.discover_master("mymaster")[1] != cluster.ports[2], "all to name another master")
     assert sentinel.master_for("mymaster").set("k", 1)
+    check_cut_off_sentinel(cluster, ports[0])
 
 
 # ---- Valkey GLIDE ----

@@ -3,7 +3,9 @@
  * Every node acts as a sentinel for one master, named by cluster.sentinel_name. The master is the
  * leader of the first group, or the node itself if it is standalone. Its replicas are the nodes
  * that ROLE reports as its replicas. A client that stays connected to a former master pays only an
- * extra network hop, because that node forwards its commands.
+ * extra network hop, because that node forwards its commands. During an election, the master is a
+ * substitute (topology.h). A node that is cut off reports the master as down, so that clients ask
+ * the next sentinel.
  *
  * SENTINEL works on every client port. On cluster.sentinel_port, the other sentinels are the
  * Sentinel ports of the other nodes, and elsewhere they are their client ports. */
@@ -19,7 +21,7 @@
 struct sentinel_view {
     struct reply *reply;
     const char *name;
-    bool is_on_sentinel_port;
+    bool is_on_sentinel_port, is_cut_off;
     const struct topology *t;
     struct topology *own; /* The topology that this view owns, or NULL on a standalone node. */
     const struct cluster_node *master; /* NULL if the cluster has not formed. */
@@ -51,6 +53,20 @@ static void describe_self(const struct call *call, struct cluster_node *ret)
     memcpy(ret->id_text, server->run_id, sizeof ret->id_text);
 }
 
+/* sentinel_is_cut_off() returns true if this node reaches no leader, and at most half of the nodes
+ * that could elect one. */
+static bool sentinel_is_cut_off(const struct topology *t)
+{
+    uint32_t n_voters = 0, n_reachable = 0;
+
+    for (const struct cluster_node *node = t->nodes; node < t->nodes + t->n_nodes; node++) {
+        if (node->labels.is_reader) continue;
+        n_voters++;
+        n_reachable += node_is_reachable(node);
+    }
+    return !t->view.ready && 2 * n_reachable <= n_voters;
+}
+
 /* sentinel_view_open() returns false if memory is exhausted. The caller frees ret->own. */
 static bool sentinel_view_open(const struct call *call, struct sentinel_view *ret)
 {
@@ -65,6 +81,7 @@ static bool sentinel_view_open(const struct call *call, struct sentinel_view *re
     }
     if ((ret->t = ret->own = topology_new(server->cluster)) == NULL) return false;
     ret->master = topology_node(ret->t, ret->t->serving[0]);
+    ret->is_cut_off = sentinel_is_cut_off(ret->t);
     return true;
 }
 
@@ -123,12 +140,14 @@ static void reply_number(struct reply *reply, const char *name, uint64_t value)
 
 /* reply_instance() starts a map with the five fields common to all instances. The caller adds
  * `n_more` fields. */
-static void reply_instance(struct reply *reply, const struct cluster_node *node, uint16_t port,
-                           const char *name, const char *role, uint32_t n_more)
+static void reply_instance(const struct sentinel_view *v, const struct cluster_node *node,
+                           uint16_t port, const char *name, const char *role, uint32_t n_more)
 {
+    struct reply *reply = v->reply;
+    bool is_up = node_is_reachable(node) && !(node == v->master && v->is_cut_off);
     char flags[40];
 
-    snprintf(flags, sizeof flags, node_is_reachable(node) ? "%s" : "s_down,%s,disconnected", role);
+    snprintf(flags, sizeof flags, is_up ? "%s" : "s_down,%s,disconnected", role);
     reply_map(reply, 5 + n_more);
     reply_pair_text(reply, "name", name);
     reply_pair_text(reply, "ip", node->host);
@@ -144,7 +163,7 @@ static uint64_t view_quorum(const struct sentinel_view *v)
 
 static void form_master(const struct sentinel_view *v)
 {
-    reply_instance(v->reply, v->master, v->master->client_port, v->name, "master", 5);
+    reply_instance(v, v->master, v->master->client_port, v->name, "master", 5);
     reply_pair_text(v->reply, "role-reported", "master");
     reply_number(v->reply, "config-epoch", v->t->groups[0].term);
     reply_number(v->reply, "num-slaves", view_count_replicas(v));
@@ -160,6 +179,10 @@ static void form_masters(const struct sentinel_view *v)
 
 static void form_address(const struct sentinel_view *v)
 {
+    if (v->is_cut_off) {
+        reply_null_array(v->reply);
+        return;
+    }
     reply_array(v->reply, 2);
     reply_text(v->reply, v->master->host);
     reply_bulk_int(v->reply, v->master->client_port);
@@ -174,7 +197,7 @@ static void form_replicas(const struct sentinel_view *v)
          node++) {
         if (!topology_follows(v->t, node, v->master)) continue;
         snprintf(name, sizeof name, "%s:%u", node->host, node->client_port);
-        reply_instance(v->reply, node, node->client_port, name, "slave", 5);
+        reply_instance(v, node, node->client_port, name, "slave", 5);
         reply_pair_text(v->reply, "role-reported", "slave");
         reply_pair_text(v->reply, "master-link-status", node_is_reachable(node) ? "ok" : "err");
         reply_pair_text(v->reply, "master-host", v->master->host);
@@ -192,7 +215,7 @@ static void form_sentinels(const struct sentinel_view *v)
         const struct cluster_node *node = &v->t->nodes[i];
         uint16_t port = other_sentinel_port(v, node);
 
-        if (port != 0) reply_instance(v->reply, node, port, node->id_text, "sentinel", 0);
+        if (port != 0) reply_instance(v, node, port, node->id_text, "sentinel", 0);
     }
 }
 
