@@ -18,6 +18,7 @@
 
 const struct script_host *script_host;
 _Thread_local struct script_scope *script_scope;
+uint64_t script_library_generation;
 
 /* ---- running --------------------------------------------------------------------------------- */
 

@@ -148,6 +148,9 @@ struct loom_script_code {
      * deleted. No number is used twice, so a language can find the loaded library without reading
      * its text. */
     uint64_t library_id;
+    /* This number changes whenever a library is replaced or deleted. While it stays the same, all
+     * libraries with one text are the same library, which has an id in each Raft group. */
+    uint64_t library_generation;
     /* --- 1.0 --- */
 };
 

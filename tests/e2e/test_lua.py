@@ -4,6 +4,7 @@ import pathlib
 
 import pytest
 
+from kit.durable import ask_all
 from kit.until import until
 from kit.wire import command
 
@@ -80,6 +81,29 @@ def test_the_cost_of_fcall_does_not_depend_on_the_size_of_the_library(scene):
         assert wire.ask("FCALL", f"{name}0", 0) == 1
         costs_s.append(cost_s(node, wire, [command("FCALL", f"{name}0", 0)] * 5000)[1])
     assert costs_s[1] < 2 * costs_s[0] + 0.1  # Merely comparing the text of the library would take 0.5 s.
+
+
+def counter(name, top=""):
+    return f"#!lua name={name}\nlocal n = 0 {top} redis.register_function('{name}', function() n = n + 1 return n end)"
+
+
+def script_mib(wire):
+    return int(wire.ask("INFO", "memory").split(b"mem_account_scripts:")[1].split()[0]) >> 20
+
+
+def test_a_library_stays_loaded_until_it_is_removed(scene):
+    wire = scene.node(server__threads=1, server__process_memory_max="80MiB").wire()
+    large = counter("f", "local s = ('x'):rep(5e6) redis.register_function('g', function() return s end)")
+    for _ in range(4):
+        assert wire.ask("FUNCTION", "LOAD", "REPLACE", large) == b"f"
+        assert [wire.ask("FCALL", "f", 0) for _ in "ab"] == [1, 2] and script_mib(wire) < 12
+    ask_all(wire, [("EVAL", f"return {i}", 0) for i in range(800)])  # They overflow the cache of compiled code.
+    assert wire.ask("FCALL", "f", 0) == 3
+    assert wire.ask("FUNCTION", "FLUSH") == "OK" and wire.ask("EVAL", "return 1", 0) == 1 and script_mib(wire) < 2
+    assert wire.ask("FUNCTION", "LOAD", counter("f", "local s = ('x'):rep(1e6)")) == b"f"
+    for i in range(1, 8):  # These texts must not make the memory look scarce.
+        assert wire.ask("FCALL", "f", 0) == i and len(wire.ask("SCRIPT", "LOAD", f"--{i:01000000}")) == 40
+    assert wire.ask("FCALL", "f", 0) == 8
 
 
 def test_a_function_that_is_stopped_in_a_command_loses_only_its_own_state(scene):

@@ -31,6 +31,9 @@ WHERE = f"return {{redis.call('get', KEYS[1] or ARGV[1]), {PORT}}}"
 LIBRARY = f"""#!lua name=lib
 redis.register_function('call', function(_, words) return redis.call(unpack(words)) end)
 redis.register_function{{function_name='where', flags={{'no-writes'}}, callback=function(KEYS, ARGV) {WHERE} end}}"""
+COUNTER = """#!lua name=counter
+local n = 0
+redis.register_function('count', function(_, names) n = n + 1 redis.call('get', names[1]) return n end)"""
 WHOLE_DATABASE = ("SCAN", 0), ("KEYS", "*"), ("DBSIZE",), ("RANDOMKEY",), ("FLUSHDB",), ("FLUSHALL",)
 
 
@@ -318,9 +321,21 @@ def check_every_master(cluster):
     check_whole_database(connect(cluster.nodes[2], ("CLUSTER", "SLOTS"), ("SELECT", 1)))
 
 
+def check_library_is_loaded_once(cluster):
+    """Each node has one thread, on which all groups share the library. A new script does not reload it."""
+    wire = connect(cluster.nodes[0], ("FUNCTION", "LOAD", "REPLACE", COUNTER))
+    for key in KEYS:  # Each group gets the library at its first script.
+        wire.ask("EVAL", "", 1, key)
+    counts = [wire.ask("FCALL", "count", 1, key, key) for key in FEW]
+    assert len(wire.ask("SCRIPT", "LOAD", f"-- {uuid.uuid4()}")) == 40
+    counts += [wire.ask("FCALL", "count", 1, key, key) for key in FEW]
+    assert counts.count(1) <= len(cluster.nodes), counts
+
+
 @pytest.mark.slow
 def test_cache_mode(scene):
     cluster = cache_cluster(scene, server__threads=1, **UNSHARDED_1).start_all()
+    while_stable(cluster, lambda: check_library_is_loaded_once(cluster))
     while_stable(cluster, lambda: check_sharded(cluster))
     while_stable(cluster, lambda: check_every_master(cluster))
     cluster.stop_all()

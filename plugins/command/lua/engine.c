@@ -18,6 +18,8 @@
 #define ALWAYS_KEPT_BYTES (512u << 10) /* A larger state is dropped if memory is scarce. */
 #define COMPILED_MAX (ENGINE_SLOTS / 4 * 3)
 
+enum { HELD_LIBRARY = 1 }; /* The index in a library's holder. */
+
 /* Each thread keeps its engine here between runs, where engines_close() can take it away. The
  * pointers are exchanged atomically, and each has a cache line of its own. */
 static struct idle_place {
@@ -86,17 +88,23 @@ static void engine_create_state(struct engine *e)
     engine_unhook(e);
 }
 
+static void engine_forget_compiled(struct engine *e)
+{
+    __atomic_fetch_sub(&all_code_bytes, e->code_bytes, __ATOMIC_RELAXED);
+    memset(e->compiled, 0, sizeof e->compiled);
+    e->code_bytes = e->n_compiled = 0;
+}
+
 /* engine_discard_state() does not call lua_close(), because an abort may have left the state
  * inconsistent, and no finalizer may run outside a script (CVE-2024-46981). A state owns nothing
  * outside its heap. */
 static void engine_discard_state(struct engine *e)
 {
-    __atomic_fetch_sub(&all_code_bytes, e->code_bytes, __ATOMIC_RELAXED);
+    engine_forget_compiled(e);
     heap_clear(e->heap);
-    memset(e->compiled, 0, sizeof e->compiled);
     e->lua = NULL;
     e->text = (struct text){0};
-    e->allocated_bytes = e->code_bytes = e->n_compiled = 0;
+    e->allocated_bytes = 0;
     e->may_hook = false;
     e->is_due = false;
 }
@@ -121,13 +129,23 @@ static bool engine_end_run(struct engine *e)
 {
     const size_t bytes = heap_used(e->heap);
 
-    if (e->lua == NULL || e->run.end != 0 || e->n_compiled >= COMPILED_MAX ||
-        bytes > KEPT_BYTES_MAX ||
+    if (e->lua == NULL || e->run.end != 0 || bytes > KEPT_BYTES_MAX ||
         (bytes > ALWAYS_KEPT_BYTES && e->run.script->account_memory(0) != 0))
         return false;
     lua_settop(e->lua, ENGINE_HANDLER);
     if (e->run.is_unwinding || __atomic_load_n(&e->is_due, __ATOMIC_RELAXED)) engine_unhook(e);
     return bytes <= e->kept_bytes || (engine_trim(e) && heap_used(e->heap) <= e->kept_bytes);
+}
+
+/* engine_clear_compiled() empties the cache of compiled code. Loaded libraries are not affected. */
+static void engine_clear_compiled(struct engine *e)
+{
+    for (struct compiled *at = e->compiled; at < e->compiled + ENGINE_SLOTS; at++)
+        if (at->code.data != NULL)
+            engine_allocate(e, (void *)(uintptr_t)at->code.data, at->code.len + 1, 0);
+    engine_forget_compiled(e);
+    lua_createtable(e->lua, ENGINE_SLOTS, 0);
+    lua_replace(e->lua, ENGINE_COMPILED);
 }
 
 /* engine_push_compiled() pushes the function for the source, and compiles it if it is not cached.
@@ -142,6 +160,10 @@ static bool engine_push_compiled(struct engine *e, const struct loom_script_code
         if (e->compiled[i].hash != hash || !loom_slice_equal(code, e->compiled[i].code)) continue;
         lua_rawgeti(e->lua, ENGINE_COMPILED, (int)i + 1);
         return true;
+    }
+    if (e->n_compiled == COMPILED_MAX) {
+        engine_clear_compiled(e);
+        i = source->hash % ENGINE_SLOTS;
     }
     if (compile_text(e->lua, code, source->is_library ? "@user_function" : "@user_script") != 0) {
         loom_reply_error(e->run.call, "ERR Error compiling %s: %s",
@@ -179,19 +201,45 @@ static bool engine_load_library(struct engine *e)
     return false;
 }
 
+/* engine_push_holder() pushes the table that holds the loaded library (see functions.h). The Raft
+ * groups share it, so the text is read only once for each of them. The function returns false after
+ * an error reply. */
+static bool engine_push_holder(struct engine *e, const struct loom_script_code *source)
+{
+    lua_State *lua = e->lua;
+
+    lua_pushnumber(lua, (double)source->library_id);
+    lua_rawget(lua, ENGINE_LIBRARIES);
+    if (!lua_isnil(lua, -1)) return true;
+    if (!engine_push_compiled(e, source)) return false;
+    lua_pushvalue(lua, -1);
+    lua_rawget(lua, ENGINE_LIBRARIES);
+    if (lua_isnil(lua, -1)) {
+        lua_newtable(lua);
+        lua_pushvalue(lua, -3);
+        lua_pushvalue(lua, -2);
+        lua_rawset(lua, ENGINE_LIBRARIES);
+    }
+    lua_pushnumber(lua, (double)source->library_id);
+    lua_pushvalue(lua, -2);
+    lua_rawset(lua, ENGINE_LIBRARIES);
+    return true;
+}
+
 /* engine_push_function() pushes the function that FCALL names, and loads its library if this engine
  * has not done so yet. It returns false after an error reply. */
 static bool engine_push_function(struct engine *e, const struct loom_script_code *source)
 {
     lua_State *lua = e->lua;
 
-    lua_pushnumber(lua, (double)source->library_id);
-    lua_rawget(lua, ENGINE_LIBRARIES);
+    if (!engine_push_holder(e, source)) return false;
+    const int holder = lua_gettop(lua);
+
+    lua_rawgeti(lua, holder, HELD_LIBRARY);
     if (lua_isnil(lua, -1)) {
         if (!engine_push_compiled(e, source) || !engine_load_library(e)) return false;
-        lua_pushnumber(lua, (double)source->library_id);
-        lua_pushvalue(lua, -2);
-        lua_rawset(lua, ENGINE_LIBRARIES);
+        lua_pushvalue(lua, -1);
+        lua_rawseti(lua, holder, HELD_LIBRARY);
     }
     functions_select(lua, source->function);
     return true;
@@ -201,9 +249,19 @@ static bool engine_push_function(struct engine *e, const struct loom_script_code
  * expect. */
 static void engine_forget_library(struct engine *e)
 {
-    lua_pushnumber(e->lua, (double)e->run.source->library_id);
+    engine_push_holder(e, e->run.source);
     lua_pushnil(e->lua);
-    lua_rawset(e->lua, ENGINE_LIBRARIES);
+    lua_rawseti(e->lua, -2, HELD_LIBRARY);
+}
+
+/* engine_begin_generation() forgets all libraries, because it is unknown which of them is gone. If
+ * they were large, engine_end_run() frees their memory. */
+static void engine_begin_generation(struct engine *e)
+{
+    e->library_generation = e->run.source->library_generation;
+    e->kept_bytes = KEPT_BYTES;
+    lua_newtable(e->lua);
+    lua_replace(e->lua, ENGINE_LIBRARIES);
 }
 
 /* ---- a run ----------------------------------------------------------------------------------- */
@@ -254,6 +312,7 @@ static bool engine_evaluate(struct engine *e)
     const struct loom_script_code *source = e->run.source;
 
     if (e->lua == NULL) engine_create_state(e);
+    if (e->library_generation != source->library_generation) engine_begin_generation(e);
     if (e->run.only_compiles)
         return engine_push_compiled(e, source) &&
                (!source->is_library || (engine_load_library(e) && functions_list(e->lua)));

@@ -34,7 +34,7 @@ enum {
     ENGINE_GLOBALS = 1,
     ENGINE_LOADING_GLOBALS,
     ENGINE_COMPILED,
-    ENGINE_LIBRARIES, /* It maps a library_id to the loaded library (see functions.h). */
+    ENGINE_LIBRARIES, /* It maps a library_id, and the compiled text, to the library's holder. */
     ENGINE_HANDLER
 };
 
@@ -115,7 +115,8 @@ struct engine {
         struct loom_slice code; /* A copy in the heap. code.data is NULL in an empty slot. */
     } compiled[ENGINE_SLOTS];
     uint32_t n_compiled;
-    size_t code_bytes; /* Total length of the code in `compiled`. */
+    size_t code_bytes;           /* Total length of the code in `compiled`. */
+    uint64_t library_generation; /* The generation of the libraries in ENGINE_LIBRARIES. */
     struct loom_slice argv[LOOM_SCRIPT_ARGS];
 };
 

@@ -2,8 +2,8 @@
  * engine runs a script (see engine.h).
  *
  * An engine runs a library's top-level code at the first FCALL, and keeps the result. The library's
- * local variables and its cjson settings then last until the library is replaced or the engine's
- * state is discarded.
+ * local variables and its cjson settings then last until any library is replaced or deleted, or
+ * the engine's state is discarded.
  *
  * A loaded library is one Lua table, which maps each lower-case name to its callback, and 0 to the
  * cjson settings. Its array part holds, for each function, the lower-case name followed by a string

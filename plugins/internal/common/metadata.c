@@ -8,6 +8,7 @@
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
 #include "core/base/metric.h"
+#include "core/command/script_host.h"
 #include "core/store/effects.h"
 #include "core/store/logged.h"
 
@@ -105,7 +106,7 @@ static void metadata_count(struct metadata *c, const struct metadata_item *item,
 
 /* ---- recording ------------------------------------------------------------------------------- */
 
-static struct loom_slice item_section(const struct metadata_item *item)
+struct loom_slice metadata_section(const struct metadata_item *item)
 {
     return slice_of(item->section, HEAD_BYTES + item->name.len + item->body.len);
 }
@@ -122,7 +123,7 @@ static int undo_unlink(void *c, struct loom_slice section)
 /* metadata_record() records that an item is being added or removed. */
 static void metadata_record(struct metadata *c, const struct metadata_item *item, bool is_added)
 {
-    struct loom_slice section = item_section(item);
+    struct loom_slice section = metadata_section(item);
 
     if (!effects_are_recorded() || !c->is_stored) return;
     effects_on_undo(is_added ? undo_link : undo_unlink, c, section);
@@ -155,6 +156,8 @@ static void metadata_unlink(struct metadata *c, const struct metadata_item *item
     *at = item->chain;
     metadata_dequeue(c, item);
     metadata_count(c, item, -1);
+    if (item->kind == METADATA_LIBRARY && c->is_stored)
+        __atomic_fetch_add(&script_library_generation, 1, __ATOMIC_RELAXED);
 }
 
 /* ---- writes ---------------------------------------------------------------------------------- */
@@ -345,7 +348,7 @@ int metadata_copy(const struct metadata *c, struct metadata_copy *ret)
 
 struct loom_slice metadata_copy_section(const struct metadata_copy *copy, size_t i)
 {
-    return item_section(copy->items[i]);
+    return metadata_section(copy->items[i]);
 }
 
 void metadata_copy_drop(struct metadata_copy *copy)

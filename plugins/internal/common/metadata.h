@@ -130,6 +130,9 @@ uint64_t metadata_digest(const struct metadata *c);
 
 #define METADATA_TAG 'C'
 
+/* metadata_section() returns the section of an item, which is borrowed from the item. */
+struct loom_slice metadata_section(const struct metadata_item *item);
+
 /* A copy holds references to all items, for writing a snapshot. A zeroed copy is empty. Any one
  * thread may read it and drop it. */
 struct metadata_copy {

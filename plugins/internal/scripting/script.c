@@ -146,9 +146,13 @@ static void script_log(struct loom_script *script, enum loom_log_level level, co
 
 static int script_account_memory(int64_t bytes)
 {
-    if (bytes > 0) return mem_try_charge(MEM_SCRIPT, (size_t)bytes) ? 0 : LOOM_E_NOMEM;
-    if (bytes == 0) return mem_is_available(4 * mem_used(MEM_SCRIPT)) ? 0 : LOOM_E_NOMEM;
-    mem_charge(MEM_SCRIPT, bytes);
+    /* MEM_SCRIPT also counts the source texts, which no language can free. */
+    static uint64_t languages_bytes;
+
+    if (bytes == 0) return mem_is_available(2 * LOAD_RELAXED(languages_bytes)) ? 0 : LOOM_E_NOMEM;
+    if (bytes < 0) mem_charge(MEM_SCRIPT, bytes);
+    else if (!mem_try_charge(MEM_SCRIPT, (size_t)bytes)) return LOOM_E_NOMEM;
+    __atomic_fetch_add(&languages_bytes, (uint64_t)bytes, __ATOMIC_RELAXED);
     return 0;
 }
 

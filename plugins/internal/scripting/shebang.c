@@ -42,7 +42,8 @@ static struct script script_make(struct loom_slice text, const char *code, uint6
         .source = {.struct_size = sizeof(struct loom_script_code),
                    .text = text,
                    .code = {code, text.len - (size_t)(code - text.data)},
-                   .hash = hash != 0 ? hash : hash_key(text.data, text.len, 0, 0)}};
+                   .hash = hash != 0 ? hash : hash_key(text.data, text.len, 0, 0),
+                   .library_generation = LOAD_RELAXED(script_library_generation)}};
 }
 
 bool script_parse(struct call *call, struct loom_slice body, uint64_t hash, struct script *ret)

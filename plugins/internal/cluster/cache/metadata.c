@@ -99,6 +99,25 @@ static int add_sections(struct metadata *to, struct blob *encoded, bool adds_use
     return 0;
 }
 
+/* has_same_libraries() returns true if a version differs only in its scripts or users. */
+static bool has_same_libraries(const struct metadata *metadata, struct blob *encoded)
+{
+    const struct metadata_item *item = metadata->queues[METADATA_LIBRARY].oldest;
+
+    if (encoded == NULL) return item == NULL;
+    struct unpack u = unpack_of(slice_of(blob_data(encoded), encoded->bytes));
+
+    while (unpack_left(&u) > 0) {
+        struct loom_slice section = unpack_slice(&u, unpack_u32(&u));
+        uint8_t kind = kind_of_section(section);
+
+        if (kind != METADATA_LIBRARY && kind != METADATA_FUNCTION) continue;
+        if (item == NULL || !slice_equal(section, metadata_section(item))) return false;
+        item = item->newer;
+    }
+    return item == NULL;
+}
+
 bool cache_install_metadata(struct cache_mode *cache, uint32_t group, uint64_t unix_ms)
 {
     struct cache_metadata *all = &cache->metadata;
@@ -114,7 +133,7 @@ bool cache_install_metadata(struct cache_mode *cache, uint32_t group, uint64_t u
     struct blob *encoded = hold_encoded(all, &version);
 
     if (version != all->installed[group]) {
-        metadata_clear_libraries(p->metadata);
+        if (!has_same_libraries(p->metadata, encoded)) metadata_clear_libraries(p->metadata);
         rc = add_sections(p->metadata, encoded, false);
         metadata_trim_scripts(p->metadata, metadata_max_bytes(p->store));
         if (rc == 0 && group == 0) rc = add_sections(p->metadata, encoded, true);
