@@ -33,7 +33,18 @@ redis.register_function('call', function(_, words) return redis.call(unpack(word
 redis.register_function{{function_name='where', flags={{'no-writes'}}, callback=function(KEYS, ARGV) {WHERE} end}}"""
 COUNTER = """#!lua name=counter
 local n = 0
-redis.register_function('count', function(_, names) n = n + 1 redis.call('get', names[1]) return n end)"""
+redis.register_function('count', function(_, names) n = n + 1 redis.call('get', names[1]) return n end)
+local calls = {pcall = function(f) pcall(f) end, xpcall = function(f) xpcall(f, function() end) end}
+local pending = {}
+redis.register_function('buffer', function(_, words)
+    n = n + 1
+    table.insert(pending, words[2])
+    redis.call('publish', 'buffered', words[2])
+    local function flush() if words[1] ~= '' then redis.call('append', words[1], table.concat(pending)) end end
+    (calls[words[2]] or flush)(flush)
+    pending = {}
+    return n
+end)"""
 WHOLE_DATABASE = ("SCAN", 0), ("KEYS", "*"), ("DBSIZE",), ("RANDOMKEY",), ("FLUSHDB",), ("FLUSHALL",)
 
 
@@ -178,6 +189,21 @@ def check_users_and_tracking(node):
     reader.close()
 
 
+def check_function_moves(node):
+    """A move neither loads the library again, nor lets a later call see the variables of the stopped one."""
+    wire, listener = connect(node, ("FUNCTION", "LOAD", "REPLACE", COUNTER)), connect(node, ("SUBSCRIBE", "buffered"))
+    keys, ways = [b"{%s}" % key for key in FEW] + [""], ("plain", "pcall", "xpcall")
+    for way in ways:
+        counts = [wire.ask("FCALL", "buffer", 0, key, way) for key in keys * 2]
+        counts += [transaction(wire, ("FCALL", "buffer", 0, key, way))[0] for key in keys]
+        assert [listener.reply()[2] for _ in counts] == [way.encode()] * len(counts)
+    assert listener.ask("PING") == [b"pong", b""]
+    assert wire.ask("MGET", *keys[:-1]) == ["".join(way * 3 for way in ways).encode()] * len(FEW)
+    assert counts[-1] > 2, counts  # A call without any key shows the count of the node at which all calls begin.
+    assert wire.ask("FLUSHDB") == "OK"
+    listener.close()
+
+
 def check_sharded(cluster):
     node, tag = cluster.nodes[1], uuid.uuid4().hex
     wire = connect(node, ("FLUSHALL",), ("FUNCTION", "LOAD", "REPLACE", LIBRARY))
@@ -186,6 +212,7 @@ def check_sharded(cluster):
     check_select(node)
     check_runs_once(cluster, node, tag)
     check_first_key(node)
+    check_function_moves(node)
     check_users_and_tracking(node)
 
 

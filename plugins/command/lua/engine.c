@@ -17,8 +17,9 @@
 #define KEPT_PER_LIVE_BYTE 4u
 #define ALWAYS_KEPT_BYTES (512u << 10) /* A larger state is dropped if memory is scarce. */
 #define COMPILED_MAX (ENGINE_SLOTS / 4 * 3)
+#define PREVIEWS_PER_LOAD 1009u /* A prime, so that libraries that alternate all get their turn. */
 
-enum { HELD_LIBRARY = 1 }; /* The index in a library's holder. */
+enum { HELD_LIBRARY = 1, HELD_PREVIEW }; /* The two copies in a library's holder. */
 
 /* Each thread keeps its engine here between runs, where engines_close() can take it away. The
  * pointers are exchanged atomically, and each has a cache line of its own. */
@@ -233,25 +234,28 @@ static bool engine_push_function(struct engine *e, const struct loom_script_code
     lua_State *lua = e->lua;
 
     if (!engine_push_holder(e, source)) return false;
-    const int holder = lua_gettop(lua);
+    const int holder = lua_gettop(lua), copy = source->is_preview ? HELD_PREVIEW : HELD_LIBRARY;
 
-    lua_rawgeti(lua, holder, HELD_LIBRARY);
+    lua_rawgeti(lua, holder, copy);
     if (lua_isnil(lua, -1)) {
         if (!engine_push_compiled(e, source) || !engine_load_library(e)) return false;
         lua_pushvalue(lua, -1);
-        lua_rawseti(lua, holder, HELD_LIBRARY);
+        lua_rawseti(lua, holder, copy);
     }
     functions_select(lua, source->function);
     return true;
 }
 
 /* engine_forget_library() is for a call that stopped halfway, which the library's variables may not
- * expect. */
+ * expect. The copy for previews only has to be kept from growing without end. */
 static void engine_forget_library(struct engine *e)
 {
+    const bool is_preview = e->run.source->is_preview;
+
+    if (is_preview && ++e->n_previews % PREVIEWS_PER_LOAD != 0) return;
     engine_push_holder(e, e->run.source);
     lua_pushnil(e->lua);
-    lua_rawseti(e->lua, -2, HELD_LIBRARY);
+    lua_rawseti(e->lua, -2, is_preview ? HELD_PREVIEW : HELD_LIBRARY);
 }
 
 /* engine_begin_generation() forgets all libraries, because it is unknown which of them is gone. If

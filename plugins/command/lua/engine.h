@@ -114,7 +114,7 @@ struct engine {
         uint64_t hash;
         struct loom_slice code; /* A copy in the heap. code.data is NULL in an empty slot. */
     } compiled[ENGINE_SLOTS];
-    uint32_t n_compiled;
+    uint32_t n_compiled, n_previews;
     size_t code_bytes;           /* Total length of the code in `compiled`. */
     uint64_t library_generation; /* The generation of the libraries in ENGINE_LIBRARIES. */
     struct loom_slice argv[LOOM_SCRIPT_ARGS];
@@ -145,7 +145,7 @@ static inline void engine_push_name(lua_State *lua, enum engine_name name)
 /* engine_abort() ends the run immediately with a longjmp(). */
 _Noreturn void engine_abort(struct engine *e, enum engine_end reason);
 /* engine_unwind() ends a run that the host has cancelled, and does not return. Unlike
- * engine_abort(), it keeps the state unless the script catches the error. */
+ * engine_abort(), it keeps the state unless coroutine.resume() catches the error. */
 void engine_unwind(lua_State *lua);
 /* engine_poll() asks the host whether the script may continue, and aborts the run if not. */
 void engine_poll(struct engine *e);

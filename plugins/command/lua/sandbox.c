@@ -166,6 +166,34 @@ static int sandbox_collect(lua_State *lua)
     return 1;
 }
 
+/* sandbox_pass_on() raises the error of engine_unwind() again, so that the state is kept. */
+static void sandbox_pass_on(lua_State *lua)
+{
+    if (engine_of(lua)->run.is_unwinding) lua_error(lua);
+}
+
+/* sandbox_handle() calls the error handler in its upvalue, except after engine_unwind(). */
+static int sandbox_handle(lua_State *lua)
+{
+    if (engine_of(lua)->run.is_unwinding) return 1;
+    lua_pushvalue(lua, lua_upvalueindex(1));
+    lua_insert(lua, 1);
+    lua_call(lua, 1, 1);
+    return 1;
+}
+
+static int sandbox_xpcall(lua_State *lua)
+{
+    if (lua_isfunction(lua, 2)) {
+        lua_settop(lua, 2);
+        lua_pushcclosure(lua, sandbox_handle, 1);
+    }
+    const int n = sandbox_original(lua);
+
+    sandbox_pass_on(lua);
+    return n;
+}
+
 /* ---- functions of our own -------------------------------------------------------------------- */
 
 /* sandbox_rep() implements string.rep(). Lua's own would repeat an empty string billions of times
@@ -213,6 +241,7 @@ static int sandbox_pcall(lua_State *lua)
     luaL_checkany(lua, 1);
     bool good = lua_pcall(lua, lua_gettop(lua) - 1, LUA_MULTRET, 0) == 0;
 
+    sandbox_pass_on(lua);
     if (!good && convert_field(lua, NAME_ERR, LUA_TSTRING)) lua_replace(lua, -2);
     lua_pushboolean(lua, good);
     lua_insert(lua, 1);
@@ -281,11 +310,11 @@ static const struct sandbox_library {
 } sandbox_libraries[] = {
     /* clang-format off */
     {"_G", "_VERSION assert error gcinfo getmetatable ipairs rawequal select tonumber tostring "
-           "type xpcall ", NULL, (const luaL_Reg[]){
+           "type ", NULL, (const luaL_Reg[]){
         {"loadstring", sandbox_loadstring}, {"pairs", sandbox_pairs}, {"pcall", sandbox_pcall},
         {"next", sandbox_read}, {"rawget", sandbox_read}, {"rawset", sandbox_write},
         {"setmetatable", sandbox_write}, {"collectgarbage", sandbox_collect},
-        {"unpack", sandbox_unpack}, {0}}},
+        {"unpack", sandbox_unpack}, {"xpcall", sandbox_xpcall}, {0}}},
     {"coroutine", "resume running status yield ", NULL, (const luaL_Reg[]){
         {"create", sandbox_create}, {"wrap", sandbox_wrap}, {0}}},
     {"table", "concat foreach foreachi getn maxn remove setn ", NULL, (const luaL_Reg[]){

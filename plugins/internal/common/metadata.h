@@ -54,6 +54,7 @@ struct metadata_item {
      * metadata_copy. */
     uint32_t refs;
     uint8_t kind;
+    bool has_moved; /* For a function: true once a call had to move to another Raft group. */
     /* The item in snapshot format: u8 METADATA_TAG | u8 kind | u16 name length | name | body. */
     char section[];
 };

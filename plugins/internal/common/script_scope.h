@@ -18,6 +18,7 @@ struct script_history {
     /* The commands that are in the statistics, in MONITOR and in the ACL log already, and the lines
      * that are in the diagnostic log already. */
     uint32_t n_commands, n_lines;
+    bool is_guess; /* True if the script may move, and no attempt has found a key yet. */
 };
 
 enum script_need {
@@ -41,6 +42,7 @@ struct script_scope {
     struct script_history history;
     uint32_t n_commands, n_lines, n_seeds; /* These count within the present attempt. */
     bool has_group;                        /* True once a key has tied the attempt to its group. */
+    bool is_preview; /* True while the host previews a function (scripting/cmd_eval.c). */
     enum script_need need;
     uint16_t slot; /* For SCRIPT_NEEDS_SLOT. */
 };
@@ -48,6 +50,11 @@ struct script_scope {
 static inline bool script_is_on_follower(void)
 {
     return script_scope != NULL && script_scope->is_readable != NULL;
+}
+
+static inline bool script_is_preview(void)
+{
+    return script_scope != NULL && script_scope->is_preview;
 }
 
 static inline bool script_covers_node(void)

@@ -167,9 +167,37 @@ static uint64_t eval_library_id(struct metadata_item *library)
     return id;
 }
 
+/* eval_preview() looks for the first key of a function that will probably move. Stopping a real
+ * call there could leave the library's variables half updated, so the language would have to load
+ * the library again for every call. A preview is always rolled back, and its key is only a hint.
+ * Returns: true if the function must now run here, and false if the call has its reply. */
+static bool eval_preview(struct call *call, struct script script)
+{
+    const size_t start = call->reply->bytes;
+    const uint32_t n_seeds = script_scope->n_seeds;
+
+    script.source.is_preview = script_scope->is_preview = true;
+    eval_start(call, &script, 0);
+    /* script_end() clears the flag, unless the run was refused, moved, killed or over a limit. */
+    const bool runs_here = !script_scope->is_preview;
+
+    script_scope->is_preview = false;
+    script_scope->n_seeds = n_seeds;
+    if (runs_here) reply_rewind(call->reply, start);
+    return runs_here;
+}
+
+/* eval_guess() runs a function without keys in a group that may be the wrong one. */
+static void eval_guess(struct call *call, struct script *script, struct metadata_item *function)
+{
+    if (function->has_moved && !eval_preview(call, *script)) return;
+    eval_start(call, script, 0);
+    function->has_moved |= script_scope->need == SCRIPT_NEEDS_SLOT;
+}
+
 static void run_fcall(struct call *call)
 {
-    const struct metadata_item *function = functions_find(metadata_of(call), call->argv[1]);
+    struct metadata_item *function = functions_find(metadata_of(call), call->argv[1]);
     struct script script;
     struct loom_slice library;
     uint32_t n_keys = 0;
@@ -192,7 +220,10 @@ static void run_fcall(struct call *call)
     script.source.library_id = eval_library_id(function->library);
     script.options.read_only = info.flags & LOOM_FUNCTION_NO_WRITES;
     script.options.allows_oom = info.flags & LOOM_FUNCTION_ALLOW_OOM;
-    eval_start(call, &script, n_keys);
+    if (n_keys == 0 && script_scope != NULL && script_scope->history.is_guess &&
+        !script_scope->has_group && !script_covers_node())
+        eval_guess(call, &script, function);
+    else eval_start(call, &script, n_keys);
 }
 
 #define EVAL_COMMAND(name_, run_, access_, flags_, normalize_, since_, first_, ...)                \

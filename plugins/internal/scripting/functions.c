@@ -28,7 +28,7 @@ static struct loom_slice functions_lower(struct loom_slice name, char to[LOOM_FU
     return slice_of(to, name.len);
 }
 
-const struct metadata_item *functions_find(const struct metadata *c, struct loom_slice name)
+struct metadata_item *functions_find(const struct metadata *c, struct loom_slice name)
 {
     char lower[LOOM_FUNCTION_NAME_BYTES];
 

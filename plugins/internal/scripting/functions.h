@@ -28,7 +28,7 @@ struct function_info {
 bool functions_is_name(struct loom_slice name);
 /* functions_find() looks up a function by name, ignoring case. It returns NULL if the function is
  * unknown. */
-const struct metadata_item *functions_find(const struct metadata *c, struct loom_slice name);
+struct metadata_item *functions_find(const struct metadata *c, struct loom_slice name);
 /* functions_read() decodes the body of a function's item. */
 struct function_info functions_read(const struct metadata_item *function);
 

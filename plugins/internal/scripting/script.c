@@ -128,7 +128,8 @@ static bool script_has_command(struct loom_script *script, struct loom_slice com
 /* is_new_line() returns false for a line that another attempt of the script logs. */
 static bool is_new_line(struct script_scope *scope)
 {
-    if (scope->need != SCRIPT_NEEDS_NOTHING || ++scope->n_lines <= scope->history.n_lines)
+    if (scope->is_preview || scope->need != SCRIPT_NEEDS_NOTHING ||
+        ++scope->n_lines <= scope->history.n_lines)
         return false;
     scope->history.n_lines = scope->n_lines;
     return true;
@@ -231,6 +232,10 @@ void script_end(struct script_run *run)
     command_api_call_end(&run->api_call);
     if (!call->detached) METRIC_ADD(call->session->n_commands, run->n_commands);
     if (call->executor->n_nomem != run->n_nomem) script_stop(run, UNIT_NOMEM);
+    if (script_is_preview() && run->unit.stop == UNIT_RUNS) {
+        script_roll_back(&run->public);
+        script_scope->is_preview = false;
+    }
     if (unit_end(&run->unit, start) != UNIT_RUNS) run->api_call.failed = true;
     if (call->reply->bytes == start || call->reply->at[start] != '-') script_count_error(run);
     if (announced_ms != 0) busy_announce(server_of(call));

@@ -96,7 +96,7 @@ static inline struct script_reply *script_reply_of(const struct script_run *run)
     return &run->buffers->replies[run->n_commands % 2];
 }
 /* script_stop() ends the run for `reason`, unless it has already ended. script_end() then rolls it
- * back. The function returns LOOM_E_CANCELLED. */
+ * back. UNIT_RUNS ends a preview without an error. The function returns LOOM_E_CANCELLED. */
 int script_stop(struct script_run *run, enum unit_stop reason);
 /* script_move() ends an attempt that must run elsewhere (script_scope.h), and returns true. It does
  * nothing, and returns false, if the script is no attempt or cannot be rolled back. */

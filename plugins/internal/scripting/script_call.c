@@ -298,7 +298,8 @@ int script_call(struct loom_script *script, uint32_t argc, const struct loom_sli
     bool is_denied = false;
 
     run->is_repeating =
-        script_scope != NULL && ++script_scope->n_commands <= script_scope->history.n_commands;
+        script_scope != NULL && (script_scope->is_preview ||
+                                 ++script_scope->n_commands <= script_scope->history.n_commands);
     if (error == NULL) error = nested_refusal(run, call.command);
     if (error == NULL) is_denied = (error = nested_authorize(run, &call)) != NULL;
     if (error == NULL) error = script_check_keys(run, &call);

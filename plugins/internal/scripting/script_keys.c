@@ -64,6 +64,10 @@ static bool use_slot(struct script_run *run, const struct call *call, uint16_t s
 {
     bool is_covered = call_covers(call, store_partition_of_slot(call->store, slot));
 
+    if (script_is_preview()) {
+        if (is_covered || !script_move(run, SCRIPT_NEEDS_SLOT, slot)) script_stop(run, UNIT_RUNS);
+        return false;
+    }
     if (!chooses_group(run)) note_slot(run, slot);
     else if (is_covered) run->known_slot = slot + 1;
     else script_move(run, SCRIPT_NEEDS_SLOT, slot);

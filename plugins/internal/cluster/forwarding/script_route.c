@@ -62,6 +62,7 @@ struct request *script_request(struct submit_queue *queue, struct call *call, bo
     request->is_attempt = true;
     request->script = (struct request_script){
         .history.seed = 1 | hash_key(unique, sizeof unique, 0, clock_monotonic_ns()),
+        .history.is_guess = waits && script_may_move(queue, call),
         .is_exclusive = waits,
         .may_read_here = call->session->readonly && !call->session->tracks && !call_is_exec(call) &&
                          waits && !cluster_is_cache(queue->replica->cluster)};

@@ -142,6 +142,7 @@ void record_attempt(struct record_buffer *b, const struct script_history *histor
     add_fixed(b, history->time_us, 8);
     add_fixed(b, history->n_commands, 4);
     add_fixed(b, history->n_lines, 4);
+    add_fixed(b, history->is_guess, 1);
 }
 
 void record_number(struct record_buffer *b, const struct record_number *n)
@@ -262,6 +263,7 @@ static bool take_attempt(struct record_reader *r, struct script_history *ret)
     ret->time_us = unpack_u64(&u);
     ret->n_commands = unpack_u32(&u);
     ret->n_lines = unpack_u32(&u);
+    ret->is_guess = unpack_u8(&u) != 0;
     if (u.bad || unpack_left(&u) == 0) return false;
     r->at = u.at;
     return ret->seed != 0;

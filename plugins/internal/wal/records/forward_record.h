@@ -7,7 +7,7 @@
  *   CHUNK        varint bytes | bytes
  *   UPLOAD       varint id
  *   WAIT_ID      varint id
- *   ATTEMPT      u64 seed | u64 time | u32 commands | u32 lines
+ *   ATTEMPT      u64 seed | u64 time | u32 commands | u32 lines | u8 is a guess
  *   PERMISSIONS  varint bytes | text
  *   SESSION      u64 id | varint acknowledged
  *   NUMBER       varint 2 x (number - previous number in this SESSION, or 0) + (1 for RESP3)

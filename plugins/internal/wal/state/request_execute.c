@@ -155,6 +155,7 @@ bool request_read_marker(struct request *request, struct script_scope *ret)
     ret->need = (enum script_need)unpack_u8(&u);
     ret->slot = unpack_u16(&u) % HASH_SLOTS;
     ret->history.seed = request->script.history.seed;
+    ret->history.is_guess = request->script.history.is_guess && ret->need != SCRIPT_NEEDS_SLOT;
     ret->history.time_us = unpack_u64(&u);
     ret->history.n_commands = unpack_u32(&u);
     ret->history.n_lines = unpack_u32(&u);

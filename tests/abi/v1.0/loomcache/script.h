@@ -151,6 +151,10 @@ struct loom_script_code {
     /* This number changes whenever a library is replaced or deleted. While it stays the same, all
      * libraries with one text are the same library, which has an id in each Raft group. */
     uint64_t library_generation;
+    /* True if the host only wants to see the function's first key, and discards the run. The run
+     * must not change the variables that other runs see. It may use a second copy of the library,
+     * which need not be loaded again after a cancelled run. */
+    bool is_preview;
     /* --- 1.0 --- */
 };
 

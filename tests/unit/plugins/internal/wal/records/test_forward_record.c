@@ -24,7 +24,8 @@ static void write_all(struct record_buffer *b)
 
     record_reset(b);
     record_chunk(b, s("chunk"));
-    record_attempt(b, &(struct script_history){.seed = 1, .time_us = 2, .n_commands = 3, .n_lines = 4});
+    record_attempt(b,
+                   &(struct script_history){.seed = 1, .time_us = 2, .n_commands = 3, .n_lines = 4, .is_guess = true});
     record_command(b, 2, 3, set);
     record_exec(b, 2);
     record_watched(b, 3, s("w"), UINT64_MAX);
@@ -167,7 +168,7 @@ Test(record, bytes_are_as_drawn)
 {
     static const char drawn[] = "\x10\x05"
                                 "chunk"
-                                "\x1d\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03\0\0\0\x04\0\0\0"
+                                "\x1d\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03\0\0\0\x04\0\0\0\x01"
                                 "\x01\x02\x03\x03SET\x03k\0y\0"
                                 "\x04\x02\x03\x01w\xff\xff\xff\xff\xff\xff\xff\xff"
                                 "\x0f\0\0\0\0\0\0\0\0\0"
