@@ -1,4 +1,5 @@
 /* This file tests that Lua scripts are isolated from each other and from the process. */
+#include "plugins/command/lua/library.h"
 #include "tests/unit/core/server/script_kit.h"
 
 #define MEMORY "-ERR script aborted: it exceeded the memory limit of 256 MiB"
@@ -95,9 +96,6 @@ Test(engine, known_faults_cannot_be_reached)
         {"return #{unpack({1}, -2^31, -2^31 + 1)}", ":0\r\n"},
         /* CVE-2025-49844 */
         {"return load", "nonexistent"},
-        {"for i = 1, 300 do local _, e = loadstring(('f(\"%d\") '):format(i):rep(i) .. '?', '=n' .. i .. '\\0x') "
-         "assert(e:find('n' .. i .. ':1:', 1, true) == 1, e) end return 'named'",
-         "named"},
         /* CVE-2024-46981 */
         {"return newproxy", "nonexistent"}, {"setmetatable(cjson.null, {__gc = error})", "table expected"},
         /* CVE-2025-46818 */
@@ -121,6 +119,39 @@ Test(engine, known_faults_cannot_be_reached)
         /* CVE-2022-24834 */
         {"cmsgpack.unpack('\\219\\255\\255\\255\\255')", "Missing bytes"},
         {"cmsgpack.unpack_limit('a', 2^31, 2^31)", "greater than input"}, {"cjson.encode({[2^31] = 1})", "sparse"});
+}
+
+#define CHUNK_NAME "=the name of the chunk"
+
+static lua_State *collecting;
+static bool was_name_freed;
+
+/* This allocator collects garbage when the lexer makes its buffer, which comes right after the name. */
+static void *allocate_and_collect(void *engine, void *at, size_t old_bytes, size_t bytes)
+{
+    (void)engine;
+    if (collecting != NULL && at == NULL && bytes == 32) {
+        lua_State *lua = collecting;
+
+        collecting = NULL;
+        lua_gc(lua, LUA_GCCOLLECT, 0);
+    }
+    if (bytes > 0) return realloc(at, bytes);
+    was_name_freed |= at != NULL && memmem(at, old_bytes, CHUNK_NAME, sizeof CHUNK_NAME) != NULL;
+    free(at);
+    return NULL;
+}
+
+/* CVE-2025-49844 needs a collection before the parser has stored the name. Without load(), no script can cause one. */
+Test(engine, the_name_of_a_chunk_survives_a_collection)
+{
+    static struct engine idle;
+    lua_State *lua = lua_newstate(allocate_and_collect, &idle);
+
+    collecting = lua;
+    cr_assert_eq(compile_text(lua, loom_slice_of("return", 6), CHUNK_NAME), 0);
+    cr_assert(collecting == NULL && !was_name_freed);
+    lua_close(lua);
 }
 
 /* CVE-2025-46819 needs 2 GiB of text, and CVE-2022-24834 needs a result of that size. */
