@@ -106,6 +106,15 @@ def test_a_library_stays_loaded_until_it_is_removed(scene):
     assert wire.ask("FCALL", "f", 0) == 8
 
 
+def test_an_idle_thread_returns_its_memory_when_that_is_scarce(scene):
+    wire = scene.node().wire()
+    assert wire.ask("FUNCTION", "LOAD", counter("f", "local s = ('x'):rep(3e7) local function g() return s end "
+                                                     "redis.register_function('g', g)")) == b"f"
+    assert wire.ask("FCALL", "f", 0) == 1 and script_mib(wire) > 28
+    assert wire.ask("CONFIG", "SET", "server.process_memory_max", "96MiB") == "OK"
+    until(lambda: script_mib(wire) < 2, "the library to be dropped")
+
+
 def test_a_function_that_is_stopped_in_a_command_loses_only_its_own_state(scene):
     wire = scene.node(server__threads=1, server__transaction_max="1MiB").wire()
     grow = "redis.call('set', 'k', ('x'):rep(3e5)) for i = 1, 9 do redis.call('copy', 'k', i) end"

@@ -26,6 +26,10 @@ def commands_see_the_rows(table, nodes):
             continue
         table.put(n=41)
         assert pipeline(wire, "DEL t:n", line.format("t:n"))[1] == expected, line
+    for node in nodes:  # A follower runs this script itself.
+        assert wire.ask("DEL", "t:n") == 1
+        settle(*nodes)
+        assert pipeline(node.wire(), "READONLY", "EVAL_RO return(redis.call('get',KEYS[1])) 1 t:n")[1] == b"41"
     settle(*nodes)
     before = table.n_loads()
     assert pipeline(wire, "SET t:a 1", "DEL t:a", "TTL t:a", "EXPIRE t:a 9", "GET a") == ["OK", 1, -2, 0, None]

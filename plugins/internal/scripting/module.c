@@ -62,6 +62,13 @@ static int scripting_attach(struct server *server, struct error *error)
     return scripting_apply_options(server, error);
 }
 
+/* A thread that runs no more scripts would never return its cache by itself. */
+static void scripting_tick(struct server *server, uint64_t every_ms)
+{
+    (void)server, (void)every_ms;
+    if (script_memory_is_scarce()) languages_drop_caches();
+}
+
 static void scripting_close(struct server *server)
 {
     local_scripts_clear(local_scripts_of(server));
@@ -109,6 +116,7 @@ const struct module scripting_module = {
                                          {SERVICE_SCRIPTING,
                                           &(const struct scripting_api){script_declares_no_writes}},
                                          {0}},
+    .tick = scripting_tick,
     .script_busy = scripting_on_busy,
     .filters = {&busy_filter},
     .start = {[MODULE_ATTACH] = scripting_attach},

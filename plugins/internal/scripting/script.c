@@ -15,6 +15,8 @@
 
 /* The time at which this thread last announced its script to other nodes, or 0 if it has not. */
 static _Thread_local uint64_t announced_ms;
+/* The atomic sum of account_memory(). MEM_SCRIPT also counts source texts, which must be kept. */
+static uint64_t languages_bytes;
 
 /* ---- polling --------------------------------------------------------------------------------- */
 
@@ -145,12 +147,11 @@ static void script_log(struct loom_script *script, enum loom_log_level level, co
     PAUSE_POINT("pause-script-after-log");
 }
 
+bool script_memory_is_scarce(void) { return !mem_is_available(2 * LOAD_RELAXED(languages_bytes)); }
+
 static int script_account_memory(int64_t bytes)
 {
-    /* MEM_SCRIPT also counts the source texts, which no language can free. */
-    static uint64_t languages_bytes;
-
-    if (bytes == 0) return mem_is_available(2 * LOAD_RELAXED(languages_bytes)) ? 0 : LOOM_E_NOMEM;
+    if (bytes == 0) return script_memory_is_scarce() ? LOOM_E_NOMEM : 0;
     if (bytes < 0) mem_charge(MEM_SCRIPT, bytes);
     else if (!mem_try_charge(MEM_SCRIPT, (size_t)bytes)) return LOOM_E_NOMEM;
     __atomic_fetch_add(&languages_bytes, (uint64_t)bytes, __ATOMIC_RELAXED);

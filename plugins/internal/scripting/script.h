@@ -76,6 +76,9 @@ void script_end(struct script_run *run);
  * one and if that is due. */
 void script_announce(struct server *server);
 
+/* script_memory_is_scarce() returns true if the languages should drop their caches. [any-thread] */
+bool script_memory_is_scarce(void);
+
 /* metadata_of() returns the replicated metadata, which includes the script cache, of the first
  * partition that the call covers. */
 static inline struct metadata *metadata_of(const struct call *call)
