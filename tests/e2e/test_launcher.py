@@ -52,7 +52,9 @@ def test_options(scene):
             ("'--maxmemory 2GB' '--port 1' --port 2", {"storage.max_memory": f"{2 << 30}B", "server.port": "2"}),
             ("--maxmemory 3m --timeout 5", {"storage.max_memory": "3000000B", "server.idle_timeout": "5s"}),
             ("--requirepass --port", {"server.requirepass": f"sha256:{sha256('--port')}"}),
-            ("--tcp-backlog 65536", {"server.backlog": "65535"}),
+            ("--tcp-backlog 65536 --timeout 99999999", {"server.backlog": "65535", "server.idle_timeout": "2592000s"}),
+            ("--maxmemory 1gb --maxmemory ''", {"storage.max_memory": "0"}),
+            (". --port 1 --supervised upstart --locale-collate C.UTF-8", {"server.port": "1"}),
             ("--protected-mode no --bind 'localhost -192.0.2.1'", {"server.bind": "127.0.0.1"}),
             ("--bind 0.0.0.0", {"server.bind": "127.0.0.1"}),
             ("--bind 0.0.0.0 --requirepass x", {"server.bind": "0.0.0.0"}),
@@ -161,7 +163,8 @@ def test_a_node_behaves_like_redis(scene):
 
 
 def test_in_memory_on_a_unix_socket(scene):
-    node = launcher.bare(scene, "--save", "", "--port", 0, "--unixsocket", "s", "--unixsocketperm", 777)
+    node = launcher.bare(scene, "--save", "", "--dbfilename", "", "--port", 0, "--unixsocket", "s",
+                         "--unixsocketperm", 777)
     until(lambda: "Ready to accept connections" in node.out(), "the log on standard output")
     assert stat.S_IMODE((scene.directory / "s").stat().st_mode) == 0o666
     with socket.socket(socket.AF_UNIX) as client:

@@ -69,6 +69,7 @@ def test_nothing_is_imported_while_the_old_server_runs(scene):
 
 def test_never_empty_beside_old_data(scene):
     for name, args in [("dump.rdb", AOF), ("dump.rdb", ("--dbfilename", "other.rdb")), ("appendonly.aof", ()),
+                       ("dump.rdb", ("--dbfilename", "")),
                        ("appendonlydir/appendonly.aof.manifest", ("--save", "")),
                        ("appendonlydir/appendonly.aof.1.incr.aof", AOF)]:
         (scene.directory / "appendonlydir").mkdir(exist_ok=True)

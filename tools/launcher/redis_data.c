@@ -52,7 +52,7 @@ static const char *find_source(const struct redis_config *config)
         return manifest_of(config);
     const char *file = uses_aof ? config->appendfilename : config->dbfilename;
 
-    return path_exists(redis_path(config, file)) ? file : NULL;
+    return path_exists(redis_path(config, file)) ? file : NULL; /* The name may be empty. */
 }
 
 bool redis_has_data(const struct redis_config *config)
@@ -295,10 +295,11 @@ static int lock_dir(const struct redis_config *config)
 
 void redis_prepare_data(const struct redis_config *config)
 {
-    const char *names = launcher_format("/%s/%s/%s/", config->dbfilename, config->appendfilename,
+    const char *names = launcher_format("%s%s%s", config->dbfilename, config->appendfilename,
                                         config->appenddirname);
 
-    if (strstr(names, "//") != NULL || strchr(names, '\n') != NULL)
+    if (*config->appendfilename == '\0' || *config->appenddirname == '\0' ||
+        strchr(names, '\n') != NULL)
         launcher_fail("invalid dbfilename, appendfilename or appenddirname: expected a file name");
     const char *source = find_source(config);
     int lock = source != NULL && !path_exists(REDIS_DATA_DIR) ? lock_dir(config) : -1;

@@ -32,7 +32,8 @@ static uint64_t parse_number(const char *text, bool has_unit, const char *origin
 
     errno = 0;
     uint64_t n = strtoull(text, &unit, 10);
-    bool is_number = *text >= '0' && *text <= '9' && errno == 0;
+    /* An empty size, as from a variable that is not set, is 0 in Redis. */
+    bool is_number = (*text >= '0' && *text <= '9' && errno == 0) || (has_unit && *text == '\0');
 
     for (size_t i = 0; is_number && i < (has_unit ? sizeof units / sizeof *units : 1); i++)
         if (strcasecmp(unit, units[i].name) == 0 && n <= UINT64_MAX / units[i].bytes)
@@ -189,7 +190,7 @@ static const struct rule rules[] = {
     {"appendonly", .type = REDIS_BOOL, FIELD(appendonly)},
     {"aof-load-truncated", .type = REDIS_BOOL, FIELD(aof_load_truncated)},
     {"daemonize", .type = REDIS_BOOL, FIELD(daemonize)},
-    {"supervised", .type = REDIS_CHOICE, "no auto systemd", FIELD(supervised)},
+    {"supervised", .type = REDIS_CHOICE, "no auto systemd upstart=no", FIELD(supervised)},
     {"protected-mode", .type = REDIS_BOOL, FIELD(protected_mode)},
     {"requirepass", FIELD(requirepass)},
     {"unixsocketperm", .type = REDIS_NUMBER, "", FIELD(unixsocketperm)},
@@ -198,7 +199,7 @@ static const struct rule rules[] = {
     {"unixsocket", .setting = "server.admin_socket"},
     {"tcp-backlog", .setting = "server.backlog", REDIS_NUMBER, "", 65535},
     {"tcp-keepalive", .setting = "server.tcp_keepalive", REDIS_NUMBER, "s", 86400},
-    {"timeout", .setting = "server.idle_timeout", REDIS_NUMBER, "s"},
+    {"timeout", .setting = "server.idle_timeout", REDIS_NUMBER, "s", 30 * 86400},
     {"maxclients", .setting = "server.max_clients", REDIS_NUMBER, "", 1000000},
     {"client-query-buffer-limit", .setting = "server.query_buffer_max", REDIS_SIZE, "B"},
     {"proto-max-bulk-len", .setting = "server.bulk_max", REDIS_SIZE, "B", 512u << 20},
@@ -266,7 +267,7 @@ static const struct refusal {
     {"unixsocketgroup", "", "Give the socket's directory that group and the setgid bit instead"},
     {"tls-ca-cert-dir", "", "Put the certificates into one file, and name it in tls-ca-cert-file"},
     {"tls-client-key-file-pass", "", "Give both keys the password in tls-key-file-pass"},
-    {"locale-collate", "C,POSIX,", "SORT ALPHA always compares bytes"},
+    {"locale-collate", "C,C.UTF-8,C.utf8,POSIX,", "SORT ALPHA always compares bytes"},
     {"client-default-resp", "2", "Let the clients send HELLO 3"},
     {"lua-enable-insecure-api lua-enable-deprecated-api", "no", "Remove it"},
     {"gopher-enabled", "no", "Remove it"},

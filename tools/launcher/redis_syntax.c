@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <glob.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "core/protocol/inline.h"
@@ -72,8 +73,15 @@ void redis_read_file(struct redis_config *config, const char *path)
     bool is_stdin = strcmp(path, "-") == 0;
     int fd = is_stdin ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
     const char *name = is_stdin ? "standard input" : path;
+    struct stat about;
 
     if (fd < 0) launcher_fail("cannot open %s: %s", name, strerror(errno));
+    /* Docker creates a directory in place of a mounted file that is missing. */
+    if (fstat(fd, &about) == 0 && S_ISDIR(about.st_mode)) {
+        launcher_log("warning: %s is a directory. As in Redis, it counts as an empty file", name);
+        close(fd);
+        return;
+    }
     if (++depth > INCLUDE_DEPTH_MAX || ++n_files > INCLUDED_FILES_MAX)
         launcher_fail("cannot include %s: too many files are included. Check for a cycle", name);
     char *rest = launcher_read(fd, name), *line;
