@@ -11,7 +11,7 @@ import subprocess
 
 import pytest
 
-from kit import launcher, valkey, where
+from kit import cgroup, launcher, valkey, where
 from kit.network import Network
 from kit.pki import Authority
 from kit.scene import free_port
@@ -173,6 +173,15 @@ def test_in_memory_on_a_unix_socket(scene):
         with client.makefile() as replies:
             assert replies.readline() == "+OK\n" and "cannot be turned on" in replies.readline()
     assert not (scene.directory / "loomcache-data").exists()
+
+
+@pytest.mark.slow
+def test_a_cache_evicts_before_its_container_is_full(scene):
+    node = launcher.start(scene, "--maxmemory", "64mb", "--maxmemory-policy", "allkeys-lru", "--save", "",
+                          prefix=cgroup.with_memory(scene, 64 << 20), env={"LOOMCACHE_SERVER_THREADS": "2"})
+    assert "maxmemory is lowered to 24 MiB" in node.log()
+    with node.wire() as wire:
+        assert {wire.ask("SETRANGE", i, 50_000, "x") for i in range(1500)} == {50_001}
 
 
 def test_tls_requires_client_certificates_by_default(scene):

@@ -20,10 +20,10 @@ def bare(scene, *args, **how):
     return scene.nodes[-1]
 
 
-def start(scene, *args, wait=True, env=None):
+def start(scene, *args, wait=True, env=None, prefix=()):
     """Starts a node in the scene's directory. Node.log() has both of its output streams."""
     port = free_port()
-    node = bare(scene, *args, "--port", port, prefix=("sh", "-c", 'exec "$0" "$@" >&2'),
+    node = bare(scene, *args, "--port", port, prefix=(*prefix, "sh", "-c", 'exec "$0" "$@" >&2'),
                 env={**SMALL_FILES, **(env or {})})
     node.port = port
     return node.wait_ready() if wait else node
