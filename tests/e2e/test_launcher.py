@@ -1,5 +1,6 @@
 """These tests check that the launcher understands the configuration of Redis, and that its node behaves like Redis."""
 import configparser
+import contextlib
 import hashlib
 import os
 import pathlib
@@ -172,6 +173,12 @@ def test_in_memory_on_a_unix_socket(scene):
         client.sendall(b"SET a 1\r\nCONFIG SET appendonly yes\r\n")
         with client.makefile() as replies:
             assert replies.readline() == "+OK\n" and "cannot be turned on" in replies.readline()
+    with contextlib.ExitStack() as stack:  # A connection beyond tcp-backlog would fail at once with EAGAIN.
+        node.process.send_signal(signal.SIGSTOP)
+        stack.callback(node.process.send_signal, signal.SIGCONT)
+        for _ in range(120):
+            client = stack.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK))
+            client.connect(str(scene.directory / "s"))
     assert not (scene.directory / "loomcache-data").exists()
 
 

@@ -9,7 +9,6 @@
 #include "core/server/listen.h"
 #include "plugins/internal/admin/admin.h"
 
-#define BACKLOG 64
 /* This many connections are allowed beyond server.max_clients, so that a full node can still be
  * administered. */
 #define EXTRA_CLIENTS 16u
@@ -75,7 +74,8 @@ int admin_socket_open(struct server *server, struct error *error)
     own->is_bound = own->fd >= 0 && bind(own->fd, (struct sockaddr *)&at, sizeof at) == 0;
     /* No client can connect before listen(), so the file mode between bind() and chmod() does not
      * matter. */
-    bool listens = own->is_bound && chmod(path, mode) == 0 && listen(own->fd, BACKLOG) == 0;
+    bool listens = own->is_bound && chmod(path, mode) == 0 &&
+                   listen(own->fd, (int)server->config->server.backlog) == 0;
     int rc = listens ? uv_poll_init(&server->uv, &own->poll, own->fd) : -errno;
 
     if (rc == 0) own->poll.data = server;
