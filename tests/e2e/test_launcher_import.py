@@ -1,4 +1,5 @@
 """These tests check that the launcher imports the files of Redis once, completely, and before it admits clients."""
+import os
 import pathlib
 import shutil
 import signal
@@ -113,6 +114,14 @@ def test_an_interrupted_import_loses_nothing(scene):
     with node.wire() as wire:
         until(lambda: wire.ask("PING") == "PONG", "PONG")
         assert wire.ask("MGET", "a", "b") == [None, b"3"] and not part.exists()
+
+
+def test_a_killed_process_of_the_import_is_reported(scene):
+    scene.file("dump.rdb", rdb(a="1"))
+    node = launcher.start(scene, wait=False, env=preloaded(sync_hangs=scene.file("sync hangs", "")))
+    children = pathlib.Path(f"/proc/{node.process.pid}/task/{node.process.pid}/children")
+    os.kill(int(until(lambda: "importing" in node.log() and children.read_text(), "the private node").split()[0]), 9)
+    assert node.ended() == 1 and "ended by signal 9, probably for lack of memory" in node.log()
 
 
 def test_data_above_maxmemory(scene):

@@ -47,7 +47,8 @@ const char *settings_origin(unsigned long line);
 /* node_spawn() starts the program argv[0] from the launcher's directory. Its output goes to
  * output_fd, and it is killed when the launcher ends. */
 pid_t node_spawn(const char *const *argv, char *const *environment, int output_fd);
-/* node_succeeds() waits for a process, and returns true if its exit code is 0. */
+/* node_succeeds() waits for a process, and returns true if its exit code is 0. It logs a fatal
+ * signal, which the process cannot report itself. */
 bool node_succeeds(pid_t pid);
 /* node_check() lets loomcache validate the settings, and reports each error at its origin. It
  * returns the path of the INI file. That file exists only in memory, so that a password appears

@@ -63,7 +63,14 @@ bool node_succeeds(pid_t pid)
 {
     int status;
 
-    return waitpid(pid, &status, 0) == pid && WIFEXITED(status) && WEXITSTATUS(status) == 0;
+    if (waitpid(pid, &status, 0) != pid) return false;
+    if (WIFSIGNALED(status))
+        launcher_log("a child process was ended by signal %d%s", WTERMSIG(status),
+                     WTERMSIG(status) == SIGKILL
+                         ? ", probably for lack of memory. An import needs memory for the data, "
+                           "and for ten times the largest key"
+                         : "");
+    return WIFEXITED(status) && WEXITSTATUS(status) == 0;
 }
 
 /* report_at_origins() prints the node's errors, in which "PATH:LINE" becomes that line's origin. */

@@ -76,6 +76,15 @@ static const char *default_rules_in_file(const char *path)
     return NULL;
 }
 
+static void warn_if_stricter(const struct redis_config *config)
+{
+    if (*config->requirepass == '\0' || !is_set("acl.file", "") ||
+        default_rules_in_file(settings_get("acl.file")) != NULL)
+        return;
+    launcher_log("warning: the default user needs the password of requirepass. Redis ignores that "
+                 "directive beside an aclfile, and admits clients without a password");
+}
+
 /* default_user_is_open() returns true if the default user has the flag nopass. */
 static bool default_user_is_open(const struct redis_config *config)
 {
@@ -185,6 +194,7 @@ void redis_translate_access(const struct redis_config *config, bool hides_passwo
     const char *password = config->requirepass;
     bool is_protected = strcmp(config->protected_mode, "yes") == 0;
 
+    warn_if_stricter(config);
     if (*password != '\0') {
         if (hides_password || !settings_can_hold(password) ||
             strlen(password) > PASSWORD_MAX_BYTES ||

@@ -88,11 +88,15 @@ static pid_t spawn_private_node(const char *target, const char *socket_path,
     return node_spawn(argv, environment, STDERR_FILENO);
 }
 
-/* wait_until_ready() returns false if the node exits. */
+/* wait_until_ready() returns false if the node exits, and leaves its status to node_succeeds(). */
 static bool wait_until_ready(pid_t node, const char *socket_path)
 {
     while (!node_serves_data(socket_path)) {
-        if (waitpid(node, NULL, WNOHANG) != 0) return false;
+        siginfo_t ended = {0};
+
+        if (waitid(P_PID, (id_t)node, &ended, WEXITED | WNOHANG | WNOWAIT) != 0 ||
+            ended.si_pid != 0)
+            return false;
         usleep(POLL_US);
     }
     return true;
@@ -105,13 +109,11 @@ bool redis_import(const char *source, const char *target)
     const char *const loomctl[] = {"loomctl", "--host", socket_path, "import", source, NULL};
     char *const *environment = private_environment();
     pid_t node = spawn_private_node(target, socket_path, environment);
-    bool is_complete = wait_until_ready(node, socket_path);
+    bool is_complete = wait_until_ready(node, socket_path) &&
+                       node_succeeds(node_spawn(loomctl, environment, STDERR_FILENO));
 
-    if (is_complete) {
-        is_complete = node_succeeds(node_spawn(loomctl, environment, STDERR_FILENO));
-        kill(node, SIGTERM);
-        is_complete &= node_succeeds(node);
-    }
+    kill(node, SIGTERM);
+    is_complete &= node_succeeds(node);
     unlink(socket_path);
     rmdir(socket_dir);
     return is_complete;
