@@ -124,6 +124,16 @@ def test_a_killed_process_of_the_import_is_reported(scene):
     assert node.ended() == 1 and "ended by signal 9, probably for lack of memory" in node.log()
 
 
+def test_a_dump_of_a_server_with_unused_modules(scene):
+    def with_module_data(*records):
+        keys = rdb(a="1")
+        scene.file("dump.rdb", keys[:-9] + b"".join(b"\xf7\x81moduleID\2\2%s\0" % data for data in records) + keys[-9:])
+    with_module_data(b"\2\1")
+    assert "auxiliary data of a module" in launcher.refusal(scene)
+    with_module_data(b"", b"\2\0")
+    assert ask_and_stop(launcher.start(scene), ("GET", "a")) == [b"1"]
+
+
 def test_data_above_maxmemory(scene):
     scene.file("dump.rdb", rdb(**{f"k{i}": "x" * 10_000 for i in range(400)}))
     assert ask_and_stop(launcher.start(scene, "--maxmemory", "2mb"), ("DBSIZE",)) == [400]

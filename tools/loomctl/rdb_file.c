@@ -124,16 +124,20 @@ static void read_text(struct rdb_file *f)
 
 /* ---- values ---------------------------------------------------------------------------------- */
 
-static void pass_module_data(struct rdb_file *f)
+/* pass_module_data() returns the number of values other than the integer 0. */
+static uint64_t pass_module_data(struct rdb_file *f)
 {
     enum { END, SIGNED, UNSIGNED, FLOAT, DOUBLE, STRING };
+    uint64_t n = 0;
 
     for (uint64_t tag; (tag = read_length(f)) != END && f->rc == 0;) {
-        if (tag == SIGNED || tag == UNSIGNED) read_length(f);
+        n++;
+        if (tag == SIGNED || tag == UNSIGNED) n -= read_length(f) == 0;
         else if (tag == FLOAT || tag == DOUBLE) pass_bytes(f, tag == FLOAT ? 4 : 8);
         else if (tag == STRING) pass_bytes(f, read_string_head(f).stored_bytes);
         else note_damage(f, "expected a module's data");
     }
+    return n;
 }
 
 static void pass_score_text(struct rdb_file *f)
@@ -353,8 +357,10 @@ static void read_opcode(struct rdb_file *f, unsigned opcode, struct rdb_record *
         else if (f->rc == 0) seal_payload(f, opcode, 1, ret);
         break;
     case RDB_OPCODE_MODULE_AUX:
-        pass_shape(f, "lm");
-        ret->unsupported = "auxiliary data of a module";
+        /* The first value is the record's place in the file. A module that was never used, such
+         * as the search of Redis Stack, adds only counts of 0. */
+        pass_shape(f, "l");
+        if (pass_module_data(f) > 1) ret->unsupported = "auxiliary data of a module";
         break;
     case RDB_OPCODE_IDLE: pass_shape(f, "l"); break;
     case RDB_OPCODE_FREQUENCY: pass_shape(f, "1"); break;
