@@ -6,6 +6,7 @@ import pytest
 
 from kit import valkey
 from kit.durable import Durable
+from kit.launcher import rdb
 from kit.loomctl import ctl, rows, tool
 from kit.transfer import FAR_MS, do, rdb_payload
 from kit.until import until
@@ -63,6 +64,8 @@ def test_truncation_damage_and_unsupported_commands(scene):
     wire, good = node.wire(), encoded("INCR n")
     for rest, words in ((encoded("EVAL return 0"), 'offset 21, EVAL "return"'), (encoded("XNACK s g"), "XNACK"),
                         (encoded("SPOP s"), "not supported"), (encoded("XADD s * a 1"), "exactly"),
+                        (encoded("SORT l BY w* ALPHA STORE o"), "equal weights"),
+                        (encoded("RENAME n loomctl:import:{0}"), "reserves these names"),
                         (encoded("SELECT 16", "INCR n"), "above 15"),
                         (encoded("SET k 1 PXAT 30000000000000000"), "reserves"), (encoded("MULTI", "MULTI"), "no EXEC"),
                         (good.replace(b"$4", b"$3") + good, "offset 21"), (b"\0" * 9, "offset 21: expected a command"),
@@ -81,6 +84,20 @@ def test_truncation_damage_and_unsupported_commands(scene):
     file.write_bytes(encoded(f"SET k 1 PXAT {FAR_MS}", "LPUSH k 1"))
     assert 'LPUSH "k" in database 0' in ctl(node, "import", file, "--yes", code=1)[1]
     assert wire.ask("PEXPIRETIME", "k") == FAR_MS and wire.ask("DBSIZE") == 2, "a failure ends the hold"
+
+
+def test_a_target_that_would_falsify_the_result(scene):
+    ini = "[source.users]\nplugin = http\nprefix = user:\nurl = http://127.0.0.1:1/{id}\n"
+    node = scene.node(scene.file("node.ini", ini))
+    file = scene.file("appendonly.aof", encoded("INCR user:1", "SORT l BY w* GET alpha STORE o"))
+    verify = ("import", "--from", f"localhost:{node.port}", "--verify")
+    for args in ("import", file), verify:
+        assert "Set source.users.prefix to an empty value" in ctl(node, *args, code=1)[1]
+    do(node.wire(), ("CONFIG", "SET", "source.users.prefix", ""))
+    assert "the same server" in ctl(node, *verify, code=1)[1]
+    ctl(node, "import", file)
+    file.write_bytes(rdb(**{"loomctl:import:{1}": "x"}) + encoded("INCR n"))
+    assert "reserves these names" in ctl(node, "import", file, "--yes", code=1)[1]
 
 
 def test_manifests(scene):

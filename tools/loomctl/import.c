@@ -15,8 +15,9 @@
 
 static int take_key(struct feed *feed, struct hold *hold, struct feed_key key)
 {
-    int rc = hold != NULL ? hold_payload(hold, &key.payload, feed->error) : 0;
+    int rc = hold != NULL ? target_check_name(key.name, feed->error) : 0;
 
+    if (rc == 0 && hold != NULL) rc = hold_payload(hold, &key.payload, feed->error);
     if (rc == 0 && hold != NULL && key.expiry_ms != 0)
         rc = hold_time(hold, false, &key.expiry_ms, feed->error);
     return rc == 0 ? feed_restore(feed, &key) : error_wrap(feed->error, "%s", key.origin);

@@ -11,7 +11,8 @@
 
 #define RECONNECT_TIMEOUT_NS 60000000000ull
 #define RECONNECT_PAUSE_NS 100000000L
-#define MARKER_FORMAT "loomctl:import:{%u}"
+#define MARKER_PREFIX "loomctl:import:{"
+#define MARKER_FORMAT MARKER_PREFIX "%u}"
 
 struct target_group {
     uint64_t first_slot, last_slot;
@@ -133,6 +134,21 @@ static int ask_unsharded(struct target *t)
     return rc;
 }
 
+int target_check_sources(struct link *link, struct error *error)
+{
+    redisReply *prefixes = NULL;
+    int rc = link_ask(link, WORDS("CONFIG", "GET", "source.*.prefix"), &prefixes, error);
+
+    for (size_t i = 1; rc == 0 && i < prefixes->elements; i += 2)
+        if (prefixes->element[i]->len > 0)
+            rc = error_set(error, LOOM_E_STATE,
+                           "the target has a source, whose rows would mix with the keys of Redis. "
+                           "Set %s to an empty value until the migration is complete",
+                           PLAIN(80, bulk_of(prefixes->element[i - 1])));
+    freeReplyObject(prefixes);
+    return rc;
+}
+
 /* place_marker() uses the first database that has keys in the group, and the lowest hash tag. The
  * markers are therefore found again after a split. */
 static void place_marker(const struct target *t, size_t i)
@@ -193,6 +209,14 @@ void target_close(struct target *t)
 /* ---- markers --------------------------------------------------------------------------------- */
 
 uint64_t target_marker_db(const struct target *t, size_t group) { return group_at(t, group)->db; }
+
+int target_check_name(struct loom_slice word, struct error *error)
+{
+    if (!slice_begins(word, MARKER_PREFIX)) return 0;
+    return error_set(error, LOOM_E_UNSUPPORTED,
+                     "cannot import a key that begins with " MARKER_PREFIX
+                     ", because loomctl reserves these names. Rename it on the source");
+}
 
 /* ask_markers() adds a SELECT and a command for each marker, and runs the pipeline. */
 static int ask_markers(struct target *t, const char *command, struct pipeline *pipeline)

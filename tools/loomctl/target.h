@@ -58,6 +58,12 @@ int target_check(struct target *target);
 int target_is_marked(struct target *target, bool *ret);
 int target_unmark(struct target *target);
 
+/* target_check_name() fails with LOOM_E_UNSUPPORTED if a word of the source may name a marker. */
+int target_check_name(struct loom_slice word, struct error *error);
+/* target_check_sources() fails if the node has a source (docs/guides/sources.md). A command would
+ * load rows that Redis did not have, and the deletion of an expired key could delete its row. */
+int target_check_sources(struct link *link, struct error *error);
+
 /* target_has_marker() returns true if the link, which must be in database 0, finds a marker. It
  * does not retry. TARGET_UNFINISHED is the message for that case. */
 bool target_has_marker(struct link *link);

@@ -244,6 +244,23 @@ static int convert_trim(struct translation *t, const struct rule *rule, struct c
     return emit_result(t, TRANSLATED_WRITE, rule->key);
 }
 
+/* Redis leaves the order of equal text weights to its sorting algorithm, and replicates the command
+ * instead of the result. */
+static int check_sort(struct translation *t, const struct rule *rule, struct command_words in)
+{
+    bool is_alpha = false, has_weights = false;
+
+    for (size_t i = 2; i < in.n; i += 1 + is_any_of(in.at[i], WORDS("by", "get", "store"))) {
+        is_alpha |= slice_is(in.at[i], "alpha");
+        if (slice_is(in.at[i], "by") && i + 1 < in.n)
+            has_weights |= memchr(in.at[i + 1].data, '*', in.at[i + 1].len) != NULL;
+    }
+    if (!is_alpha || !has_weights) return keep_command(t, rule, in);
+    return error_set(t->error, LOOM_E_UNSUPPORTED,
+                     "cannot replay BY with ALPHA exactly, because equal weights have no defined "
+                     "order. Import an RDB file, or run BGREWRITEAOF on the source");
+}
+
 /* The counter of a group can overflow on the source. -1 means that it is unknown. */
 static int convert_group(struct translation *t, const struct rule *rule, struct command_words in)
 {
@@ -290,17 +307,18 @@ static const struct rule rules[] = {
     {WORDS("EXPIRE", "PEXPIRE", "EXPIREAT", "PEXPIREAT"), convert_expire, 3, .key = 1},
     {WORDS("append", "bitfield", "copy", "decr", "decrby", "delex", "delifeq", "getdel", "getset",
            "incr", "incrby", "incrbyfloat", "move", "persist", "pfadd", "pfmerge", "rename",
-           "renamenx", "setbit", "setnx", "setrange", "sort", "hdel", "hgetdel", "hincrby",
-           "hincrbyfloat", "hmset", "hpersist", "hset", "hsetnx", "linsert", "lmove", "lpop",
-           "lpush", "lpushx", "lrem", "lset", "ltrim", "rpop", "rpoplpush", "rpush", "rpushx",
-           "sadd", "sdiffstore", "sinterstore", "smove", "srem", "sunionstore", "zadd",
-           "zdiffstore", "zincrby", "zinterstore", "zpopmax", "zpopmin", "zrangestore", "zrem",
-           "zremrangebylex", "zremrangebyrank", "zremrangebyscore", "zunionstore", "geoadd",
-           "georadius", "georadiusbymember", "geosearchstore", "xack", "xackdel", "xclaim", "xdel",
-           "xdelex", "xsetid", "bf.add", "bf.insert", "bf.madd", "bf.reserve"),
+           "renamenx", "setbit", "setnx", "setrange", "hdel", "hgetdel", "hincrby", "hincrbyfloat",
+           "hmset", "hpersist", "hset", "hsetnx", "linsert", "lmove", "lpop", "lpush", "lpushx",
+           "lrem", "lset", "ltrim", "rpop", "rpoplpush", "rpush", "rpushx", "sadd", "sdiffstore",
+           "sinterstore", "smove", "srem", "sunionstore", "zadd", "zdiffstore", "zincrby",
+           "zinterstore", "zpopmax", "zpopmin", "zrangestore", "zrem", "zremrangebylex",
+           "zremrangebyrank", "zremrangebyscore", "zunionstore", "geoadd", "georadius",
+           "georadiusbymember", "geosearchstore", "xack", "xackdel", "xclaim", "xdel", "xdelex",
+           "xsetid", "bf.add", "bf.insert", "bf.madd", "bf.reserve"),
      keep_command, 2, .key = 1},
     {WORDS("bitop", "lmpop", "zmpop"), keep_command, 3, .key = 2},
     {WORDS("xgroup"), convert_group, 3, .key = 2},
+    {WORDS("sort"), check_sort, 2, .key = 1},
     {WORDS("swapdb"), keep_command, 3, .key = 0},
     {WORDS("xadd", "xtrim"), convert_trim, 4, .key = 1},
     {WORDS("mset", "msetnx"), split_set, 3, .key = 1},

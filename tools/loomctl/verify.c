@@ -690,6 +690,26 @@ static int ask_has_command(struct verify *v, const char *name, bool *ret)
     return rc == LOOM_E_INVALID ? 0 : rc;
 }
 
+/* check_distinct() refuses to compare a server with itself. Two addresses do not rule that out. */
+static int check_distinct(struct verify *v)
+{
+    redisReply *infos[SIDES] = {NULL};
+    struct loom_slice ids[SIDES] = {{0}};
+    int rc = 0;
+
+    for (int side = 0; rc == 0 && side < SIDES; side++) {
+        rc = link_ask_for(v->links[side], REDIS_REPLY_STRING, WORDS("INFO", "server"), &infos[side],
+                          v->error);
+        if (rc == 0) ids[side] = link_info_field(bulk_of(infos[side]), "run_id");
+    }
+    if (rc == 0 && ids[SOURCE].len > 0 && slice_equal(ids[SOURCE], ids[TARGET]))
+        rc = error_set(v->error, LOOM_E_STATE,
+                       "%s and %s are the same server. Name the target with -h and -p",
+                       v->source.where, v->links[TARGET]->where);
+    for (int side = 0; side < SIDES; side++) freeReplyObject(infos[side]);
+    return rc;
+}
+
 int verify_run(struct link *link, const struct ctl_args *args, struct error *error)
 {
     struct verify v = {.links = {&v.source, link}, .error = error, .json = args->json};
@@ -698,7 +718,9 @@ int verify_run(struct link *link, const struct ctl_args *args, struct error *err
     if (rc == 0 && target_has_marker(link))
         return error_set(error, LOOM_E_STATE, "cannot verify %s: %s", link->where,
                          TARGET_UNFINISHED);
+    if (rc == 0) rc = target_check_sources(link, error);
     if (rc == 0) rc = follow_connect(&v.source, &args->other, error);
+    if (rc == 0) rc = check_distinct(&v);
     if (rc == 0) rc = ask_has_command(&v, "PEXPIRETIME", &v.has_expiretime);
     if (rc == 0) rc = ask_has_command(&v, "HPEXPIRETIME", &v.has_field_times);
     interrupt_watch();
