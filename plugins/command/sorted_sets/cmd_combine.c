@@ -12,7 +12,7 @@
 
 enum operation { UNION, INTERSECTION, DIFFERENCE };
 enum output { OUTPUT_REPLY, OUTPUT_STORE, OUTPUT_COUNT };
-enum aggregate { AGGREGATE_SUM, AGGREGATE_MIN, AGGREGATE_MAX };
+enum aggregate { AGGREGATE_SUM, AGGREGATE_MIN, AGGREGATE_MAX, AGGREGATE_COUNT };
 
 /* Number of members of the first input that are looked up in the other inputs as one batch. */
 #define FILTER_BATCH 1024
@@ -84,6 +84,7 @@ static int parse_combination(struct combination *c, uint32_t arg)
             if (loom_slice_is(word, "sum")) c->aggregate = AGGREGATE_SUM;
             else if (loom_slice_is(word, "min")) c->aggregate = AGGREGATE_MIN;
             else if (loom_slice_is(word, "max")) c->aggregate = AGGREGATE_MAX;
+            else if (loom_slice_is(word, "count")) c->aggregate = AGGREGATE_COUNT;
             else return loom_reply_syntax_error(call);
         } else if (c->output == OUTPUT_REPLY && loom_slice_is(word, "withscores")) {
             c->with_scores = true;
@@ -102,12 +103,19 @@ static int parse_combination(struct combination *c, uint32_t arg)
 
 static double or_zero(double score) { return isnan(score) ? 0 : score; }
 
+/* AGGREGATE COUNT is a sum in which every member has the score 1. */
+static double weighted_score(const struct combination *c, const struct input *input, double score)
+{
+    return c->aggregate == AGGREGATE_COUNT ? input->weight : score * input->weight;
+}
+
 /* read_input() reads n members of an input into ret, starting at rank `first`, and multiplies their
  * scores by the input's weight. In a plain set, the integer members come after the other
  * members. */
-static int read_input(struct loom_call *call, const struct input *input, uint64_t first, size_t n,
-                      struct member *ret)
+static int read_input(const struct combination *c, const struct input *input, uint64_t first,
+                      size_t n, struct member *ret)
 {
+    struct loom_call *call = c->call;
     struct collection set;
     struct cursor at;
     size_t i = 0;
@@ -115,7 +123,7 @@ static int read_input(struct loom_call *call, const struct input *input, uint64_
     collection_seek(&set, input->plain ? SET_NAMES : SORTED_SET_BY_SCORE, first, &at);
     for (; i < n && at.valid; i++, cursor_next(&at)) {
         ret[i] = input->plain ? (struct member){at.element.name, 1} : member_at(&at);
-        ret[i].score = or_zero(ret[i].score * input->weight);
+        ret[i].score = or_zero(weighted_score(c, input, ret[i].score));
     }
     if (i == n) return 0;
     char *digits = loom_temp_alloc(call, (n - i) * INT_TEXT_BYTES);
@@ -161,7 +169,8 @@ static size_t filter_members(const struct combination *c, const struct input *in
                                   : sorted_set_score(&set, member.name, &score);
         if (found != (c->operation == INTERSECTION)) continue;
         if (found)
-            member.score = aggregate_scores(c->aggregate, member.score, score * input->weight);
+            member.score =
+                aggregate_scores(c->aggregate, member.score, weighted_score(c, input, score));
         members[n_kept++] = member;
     }
     return n_kept;
@@ -178,7 +187,7 @@ static int filter_first(struct combination *c)
     for (uint64_t first = 0; first < count && c->n_members < limit; first += FILTER_BATCH) {
         struct member *batch = c->members + (counts ? 0 : c->n_members);
         size_t n = count - first < FILTER_BATCH ? count - first : FILTER_BATCH;
-        if (read_input(c->call, &c->inputs[0], first, n, batch)) return LOOM_E_NOMEM;
+        if (read_input(c, &c->inputs[0], first, n, batch)) return LOOM_E_NOMEM;
         for (uint32_t i = 1; n && i < c->n_inputs; i++) {
             if ((count > POLL_MEMBERS || i % POLL_MEMBERS == 0) && loom_interrupted(c->call))
                 return LOOM_E_CANCELLED;
@@ -215,8 +224,7 @@ static int unite(struct combination *c)
     n = 0;
     for (uint32_t i = 0; i < c->n_inputs; i++) {
         if (n > POLL_MEMBERS && loom_interrupted(c->call)) return LOOM_E_CANCELLED;
-        if (read_input(c->call, &c->inputs[i], 0, c->inputs[i].count, c->members))
-            return LOOM_E_NOMEM;
+        if (read_input(c, &c->inputs[i], 0, c->inputs[i].count, c->members)) return LOOM_E_NOMEM;
         for (size_t j = 0; j < c->inputs[i].count; j++)
             all[n++] =
                 (struct occurrence){c->members[j], collection_hash(c->members[j].name) << 32 | i};
@@ -271,7 +279,8 @@ static void run_zintercard(struct loom_call *call) { combine(call, INTERSECTION,
 
 #define READS_COUNTED {LOOM_KEYS_COUNTED(LOOM_KEY_READ, 1)}
 #define STORES {LOOM_KEY(LOOM_KEY_OVERWRITE, 1), LOOM_KEYS_COUNTED(LOOM_KEY_READ, 2)}
-#define WEIGHTED_KEYS "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX]"
+#define WEIGHTED_KEYS                                                                              \
+    "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT]"
 /* clang-format off */
 const struct loom_command sorted_set_combine_commands[] = {
     {.name = "zunion", .run = run_zunion, .arity = -3, .keys = READS_COUNTED, .since = "6.2.0",

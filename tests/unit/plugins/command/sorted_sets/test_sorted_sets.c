@@ -68,6 +68,8 @@ Test(sorted_sets, combining_with_plain_sets)
     fill("big", 3000, 1);
     TYPE_STEPS(&f, {"ZADD z 1 a 2 7 inf m5", ":3"}, {"SADD numbers 7 8", ":2"}, {"SADD names a 8", ":2"},
                {"ZUNION 3 z numbers names WEIGHTS 2 1 3 WITHSCORES", "*8 8 4 7 5 a 5 m5 inf"},
+               {"ZUNION 2 z names WEIGHTS 2 3 AGGREGATE COUNT WITHSCORES", "*8 7 2 m5 2 8 3 a 5"},
+               {"ZINTER 2 z big AGGREGATE COUNT WITHSCORES", "*2 m5 2"},
                {"ZINTER 2 numbers z AGGREGATE MAX WITHSCORES", "*2 7 2"}, {"ZDIFF 3 z names big", "*1 7"},
                {"ZINTER 2 z big WEIGHTS 0 1 WITHSCORES", "*2 m5 5"}, {"ZINTERCARD 2 big big LIMIT 2000", ":2000"},
                {"ZDIFFSTORE big 2 big z", ":2999"}, {"ZRANK big m2999", ":2998"}, {"ZDIFFSTORE z 2 z z", ":0"},
