@@ -117,8 +117,9 @@ def test_the_package_has_what_a_service_needs(scene):
     for line in asked("--contents", deb).splitlines():
         mode, owner, _, _, _, path = line.split(None, 5)
         files[path[1:].split(" -> ")[0]] = mode
-        assert owner == "root/root" and mode[8] == "-", line  # Other users must not have write permission.
-    for program in ("/usr/bin/loomcache", "/usr/bin/loomctl"):
+        # Other users must not have write permission. The mode of a symbolic link has no meaning.
+        assert owner == "root/root" and (mode[8] == "-" or mode[0] == "l"), line
+    for program in ("/usr/bin/loomcache", "/usr/bin/loomctl", "/usr/bin/loomcache-launcher"):
         assert files[program] == "-rwxr-xr-x", files[program]
     plugins = {path.name for path in (where.build() / "plugins").glob("*.so")}
     assert plugins <= {path.rsplit("/", 1)[1] for path in files if "/loomcache/plugins/" in path}
