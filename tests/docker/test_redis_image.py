@@ -81,6 +81,8 @@ def test_services_keep_their_data(compose, tmp_path):
     assert cli("sentry", "config", "get", "maxmemory-policy").split()[1] == "volatile-lru"
     assert [int(cli(name, "config", "get", "maxmemory").split()[1]) >> 20 for name in ("user", "empty")] == [64, 32]
     assert cli("authentik", "-h", "mastodon", "get", "old") == "new"  # Protected mode is off.
+    # This file exists only if Lua is linked statically, and therefore orders table keys as in Redis.
+    docker("exec", ids["mastodon"], "test", "-f", "/usr/local/share/doc/loomcache/copyright.lua")
     assert (tmp_path / "mastodon/loomcache-data").stat().st_uid == 999
 
     docker("stop", *ids.values())  # Docker kills a container after 10 s.
