@@ -79,9 +79,14 @@ def test_client_commands_cover_the_cluster(scene):
     for wire in crowd:
         wire.close()
 
-    for fail in (cluster.pause, cluster.kill):
-        fail(2)
-        assert listed(admin, "NAME", "worker") == set(ids[:2])
+    cluster.pause(2)
+    other = cluster.nodes[0].wire()
+    other.send(command("CLIENT", "KILL", "ID", ids[2]))
+    assert admin.ask("CLIENT", "LIST").startswith("TRYAGAIN cannot list the clients of node-3")
+    assert other.reply().startswith("UNCERTAIN no reply from node-3")
+    cluster.kill(2)
+    until(lambda: isinstance(admin.ask("CLIENT", "LIST"), bytes), "the link to close")
+    assert listed(admin, "NAME", "worker") == set(ids[:2])
 
 
 def test_client_capa(scene):

@@ -352,27 +352,40 @@ void clients_surveyed(struct server *server, struct loom_slice question, struct 
     choice_free(&choice);
 }
 
-/* reply_all_lists() omits a node that is down, so that a failure does not hide other clients. */
+static bool has_failure(const struct survey_answer *answer, const char *failure)
+{
+    return answer->failure != NULL && strcmp(answer->failure, failure) == 0;
+}
+
+/* reply_all_lists() omits a node that is down, so that a failure does not hide other clients. A
+ * node that is only slow still has its clients. */
 static void reply_all_lists(struct call *call, const struct survey *survey)
 {
-    const struct survey_answer *end = survey->answers + survey->n_answers;
+    const struct survey_answer *a, *end = survey->answers + survey->n_answers;
     struct text list = {0};
 
-    for (const struct survey_answer *a = survey->answers; a < end; a++) {
+    for (a = survey->answers; a < end; a++) {
         struct loom_slice lines = a->bytes;
 
-        if (a->failure == NULL && slice_take(&lines, CLIENTS_FORMAT)) {
-            if (lines.len > 0) text_add_bytes(&list, lines.data, lines.len);
-        } else if (a->failure != NULL && strcmp(a->failure, "failed") == 0) {
-            call_error(call,
-                       "cannot list the clients of %s: the list exceeds %u MiB or the free memory. "
-                       "Add a filter, or send CLIENT LIST LOCAL to each node",
-                       a->node, SURVEY_BYTES_MAX >> 20);
-            text_free(&list);
-            return;
-        }
+        if (has_failure(a, "failed") || has_failure(a, "timeout")) break;
+        if (a->failure == NULL && slice_take(&lines, CLIENTS_FORMAT) && lines.len > 0)
+            text_add_bytes(&list, lines.data, lines.len);
     }
-    text_reply(call, &list);
+    if (a == end) {
+        text_reply(call, &list);
+        return;
+    }
+    text_free(&list);
+    if (has_failure(a, "timeout"))
+        reply_error(call->reply,
+                    "TRYAGAIN cannot list the clients of %s, which does not reply. Try again, or "
+                    "send CLIENT LIST LOCAL to each node",
+                    a->node);
+    else
+        call_error(call,
+                   "cannot list the clients of %s: the list exceeds %u MiB or the free memory. "
+                   "Add a filter, or send CLIENT LIST LOCAL to each node",
+                   a->node, SURVEY_BYTES_MAX >> 20);
 }
 
 static void reply_total(struct call *call, const struct survey *survey)
@@ -386,7 +399,7 @@ static void reply_total(struct call *call, const struct survey *survey)
 
         if (a->failure == NULL && slice_take(&count, CLIENTS_FORMAT) && count.len == sizeof n)
             n += le_get(count.data, sizeof n);
-        else if (a->failure != NULL && strcmp(a->failure, "timeout") == 0) silent = a->node;
+        else if (has_failure(a, "timeout")) silent = a->node;
     }
     if (n > 0 || silent == NULL) reply_int(call->reply, (int64_t)n);
     else
