@@ -71,8 +71,7 @@ struct range_args {
 };
 
 /* range_parse() parses "[start [end [BYTE | BIT]]]", starting at argument i. */
-static int range_parse(struct loom_call *call, uint32_t i, bool is_unit_first,
-                       struct range_args *ret)
+static int range_parse(struct loom_call *call, uint32_t i, struct range_args *ret)
 {
     static const char *const units[] = {"byte", "bit", NULL};
 
@@ -80,14 +79,14 @@ static int range_parse(struct loom_call *call, uint32_t i, bool is_unit_first,
     if (call->argc > i + 3) return loom_reply_syntax_error(call);
     if (call->argc > i && loom_parse_int(call, call->argv[i], &ret->start) != 0)
         return LOOM_E_INVALID;
-    /* As in Valkey, BITPOS validates the unit before the end, and BITCOUNT after it. */
+    /* As in Valkey, the unit is validated before the end. */
     int unit = call->argc > i + 2 ? slice_which(call->argv[i + 2], units) : 0;
 
-    if (unit < 0 && is_unit_first) return loom_reply_syntax_error(call);
+    if (unit < 0) return loom_reply_syntax_error(call);
     if (!ret->open && loom_parse_int(call, call->argv[i + 1], &ret->end) != 0)
         return LOOM_E_INVALID;
     ret->in_bits = unit == 1;
-    return unit >= 0 ? 0 : loom_reply_syntax_error(call);
+    return 0;
 }
 
 /* range_bits() converts the range to its first and last bit position in a value of `bytes` bytes.
@@ -110,7 +109,7 @@ static void run_bitcount(struct loom_call *call)
     struct range_args range;
     uint64_t first, last, n = 0;
 
-    if (range_parse(call, 2, false, &range) != 0) return;
+    if (range_parse(call, 2, &range) != 0) return;
     if (loom_string_get(call, 0, LOOM_LOOKUP_READ, &value) != 0) return;
     if (!argument_reversed(range.start, range.end) && range_bits(&range, value.len, &first, &last))
         n = bits_count(value.data, first, last);
@@ -129,7 +128,7 @@ static void run_bitpos(struct loom_call *call)
         loom_reply_error(call, "ERR The bit argument must be 1 or 0.");
         return;
     }
-    if (range_parse(call, 3, true, &range) != 0) return;
+    if (range_parse(call, 3, &range) != 0) return;
     if (loom_string_get(call, 0, LOOM_LOOKUP_READ, &value) != 0) return;
     if (value.data == NULL) {
         at = bit ? -1 : 0; /* A missing key counts as an endless string of zero bits. */

@@ -51,7 +51,7 @@ Test(bitmap, bitcount)
                   {"BITCOUNT s 1 1 BYTE", INT("6")}, {"BITCOUNT s 5 30 BIT", INT("17")},
                   {"BITCOUNT s 5 30 bit", INT("17")}, {"BITCOUNT s -2 -1", INT("7")},
                   {"BITCOUNT s 0 -1 BIT", INT("26")}, {"BITCOUNT s -100 100", INT("26")}, {"BITCOUNT s 6 7", INT("0")},
-                  {"BITCOUNT s 3 2", INT("0")}, {"BITCOUNT s -1 -2", INT("0")},
+                  {"BITCOUNT s 3 2", INT("0")}, {"BITCOUNT s -1 -2", INT("0")}, {"BITCOUNT s 0 x y", SYNTAX},
                   {"BITCOUNT s -9 -8", INT("4")}, /* both before the start: the first byte, as in Redis */
                   {"BITCOUNT s 1 -48 BIT", INT("0")}, {"SET e \"\"", OK}, {"BITCOUNT e", INT("0")},
                   {"BITCOUNT e 0 -1 BIT", INT("0")}, {"BITCOUNT s -9223372036854775808 9223372036854775807", INT("26")},
