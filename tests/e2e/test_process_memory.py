@@ -254,7 +254,7 @@ def test_script_caches_of_all_groups_share_one_limit(scene):
     cluster = Cluster(scene, cluster__groups=16, server__process_memory_max="128MiB", persistence__sync="never")
     wire = cluster.start_all().nodes[0].wire()
     assert [wire.ask("EVAL", f"return {i} --" + "x" * 300_000, 1, i) for i in range(400)] == list(range(400))
-    assert all(figures(node.wire())["mem_account_scripts"] < 32 * MIB for node in cluster.nodes)
+    assert max(figures(node.wire())["mem_account_scripts"] for node in cluster.nodes) < 32 * MIB
 
 
 @pytest.mark.slow
@@ -266,7 +266,7 @@ def test_cache_mode_limits_what_it_copies_into_each_group(scene):
     for i in range(15):
         wire.ask("SCRIPT", "LOAD", f"return {i} --" + "x" * 150_000)
         repeat(wire, [command("EVAL", "return 1", 1, key) for key in range(200)])
-    assert all(figures(node.wire())["mem_account_scripts"] < 20 * MIB for node in cluster.nodes)
+    assert max(figures(node.wire())["mem_account_scripts"] for node in cluster.nodes) < 20 * MIB
 
 
 @pytest.fixture

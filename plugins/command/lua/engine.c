@@ -16,10 +16,14 @@
 #define KEPT_BYTES_MAX (HEAP_BYTES / 4)
 #define KEPT_PER_LIVE_BYTE 4u
 #define ALWAYS_KEPT_BYTES (512u << 10) /* A larger state is dropped if memory is scarce. */
+/* The host does not say when it forgets a script, so the cache of compiled scripts is emptied at
+ * either of these limits. */
 #define COMPILED_MAX (ENGINE_SLOTS / 4 * 3)
+#define COMPILED_BYTES_MAX (2u << 20)
 #define PREVIEWS_PER_LOAD 1009u /* A prime, so that libraries that alternate all get their turn. */
 
-enum { HELD_LIBRARY = 1, HELD_PREVIEW }; /* The two copies in a library's holder. */
+/* A library's holder contains its compiled text, and two copies of the loaded library. */
+enum { HELD_CODE = 1, HELD_LIBRARY, HELD_PREVIEW };
 
 /* Each thread keeps its engine here between runs, where engines_close() can take it away. The
  * pointers are exchanged atomically, and each has a cache line of its own. */
@@ -138,7 +142,18 @@ static bool engine_end_run(struct engine *e)
     return bytes <= e->kept_bytes || (engine_trim(e) && heap_used(e->heap) <= e->kept_bytes);
 }
 
-/* engine_clear_compiled() empties the cache of compiled code. Loaded libraries are not affected. */
+/* engine_compile() pushes the function for the source. It returns false after an error reply. */
+static bool engine_compile(struct engine *e, const struct loom_script_code *source)
+{
+    const char *name = source->is_library ? "@user_function" : "@user_script";
+
+    if (compile_text(e->lua, source->code, name) == 0) return true;
+    loom_reply_error(e->run.call, "ERR Error compiling %s: %s",
+                     source->is_library ? "function" : "script (new function)",
+                     lua_tostring(e->lua, -1));
+    return false;
+}
+
 static void engine_clear_compiled(struct engine *e)
 {
     for (struct compiled *at = e->compiled; at < e->compiled + ENGINE_SLOTS; at++)
@@ -149,28 +164,22 @@ static void engine_clear_compiled(struct engine *e)
     lua_replace(e->lua, ENGINE_COMPILED);
 }
 
-/* engine_push_compiled() pushes the function for the source, and compiles it if it is not cached.
- * It returns false after an error reply. */
-static bool engine_push_compiled(struct engine *e, const struct loom_script_code *source)
+/* engine_push_script() is engine_compile() with a cache. */
+static bool engine_push_script(struct engine *e, const struct loom_script_code *source)
 {
     const struct loom_slice code = source->code;
-    const uint64_t hash = source->hash << 1 | source->is_library;
-    uint32_t i = source->hash % ENGINE_SLOTS;
+    const uint64_t hash = source->hash;
+    uint32_t i = hash % ENGINE_SLOTS;
 
     for (; e->compiled[i].code.data != NULL; i = (i + 1) % ENGINE_SLOTS) {
         if (e->compiled[i].hash != hash || !loom_slice_equal(code, e->compiled[i].code)) continue;
         lua_rawgeti(e->lua, ENGINE_COMPILED, (int)i + 1);
         return true;
     }
-    if (e->n_compiled == COMPILED_MAX) {
+    if (!engine_compile(e, source)) return false;
+    if (e->n_compiled == COMPILED_MAX || e->code_bytes + code.len > COMPILED_BYTES_MAX) {
         engine_clear_compiled(e);
-        i = source->hash % ENGINE_SLOTS;
-    }
-    if (compile_text(e->lua, code, source->is_library ? "@user_function" : "@user_script") != 0) {
-        loom_reply_error(e->run.call, "ERR Error compiling %s: %s",
-                         source->is_library ? "function" : "script (new function)",
-                         lua_tostring(e->lua, -1));
-        return false;
+        i = hash % ENGINE_SLOTS;
     }
     char *copy = memcpy(engine_allocate(e, NULL, 0, code.len + 1), code.data, code.len);
 
@@ -212,11 +221,13 @@ static bool engine_push_holder(struct engine *e, const struct loom_script_code *
     lua_pushnumber(lua, (double)source->library_id);
     lua_rawget(lua, ENGINE_LIBRARIES);
     if (!lua_isnil(lua, -1)) return true;
-    if (!engine_push_compiled(e, source)) return false;
+    lua_pushlstring(lua, source->code.data, source->code.len);
     lua_pushvalue(lua, -1);
     lua_rawget(lua, ENGINE_LIBRARIES);
     if (lua_isnil(lua, -1)) {
         lua_newtable(lua);
+        if (!engine_compile(e, source)) return false;
+        lua_rawseti(lua, -2, HELD_CODE);
         lua_pushvalue(lua, -3);
         lua_pushvalue(lua, -2);
         lua_rawset(lua, ENGINE_LIBRARIES);
@@ -238,7 +249,8 @@ static bool engine_push_function(struct engine *e, const struct loom_script_code
 
     lua_rawgeti(lua, holder, copy);
     if (lua_isnil(lua, -1)) {
-        if (!engine_push_compiled(e, source) || !engine_load_library(e)) return false;
+        lua_rawgeti(lua, holder, HELD_CODE);
+        if (!engine_load_library(e)) return false;
         lua_pushvalue(lua, -1);
         lua_rawseti(lua, holder, copy);
     }
@@ -317,11 +329,10 @@ static bool engine_evaluate(struct engine *e)
 
     if (e->lua == NULL) engine_create_state(e);
     if (e->library_generation != source->library_generation) engine_begin_generation(e);
-    if (e->run.only_compiles)
-        return engine_push_compiled(e, source) &&
-               (!source->is_library || (engine_load_library(e) && functions_list(e->lua)));
-    if (!(source->is_library ? engine_push_function : engine_push_compiled)(e, source))
-        return false;
+    if (e->run.only_compiles && source->is_library)
+        return engine_compile(e, source) && engine_load_library(e) && functions_list(e->lua);
+    if (!(source->is_library ? engine_push_function : engine_push_script)(e, source)) return false;
+    if (e->run.only_compiles) return true;
     e->run.has_begun = true;
     engine_push_list(e, NAME_KEYS, source->keys, source->n_keys);
     engine_push_list(e, NAME_ARGV, source->args, source->n_args);

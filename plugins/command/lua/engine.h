@@ -34,7 +34,7 @@ enum {
     ENGINE_GLOBALS = 1,
     ENGINE_LOADING_GLOBALS,
     ENGINE_COMPILED,
-    ENGINE_LIBRARIES, /* It maps a library_id, and the compiled text, to the library's holder. */
+    ENGINE_LIBRARIES, /* It maps a library_id, and the source text, to the library's holder. */
     ENGINE_HANDLER
 };
 

@@ -181,6 +181,19 @@ Test(engine, the_cache_of_compiled_scripts_is_bounded)
     }
 }
 
+Test(engine, large_scripts_do_not_pile_up_in_the_cache)
+{
+    static char script[300000];
+
+    for (int i = 0; i < 40; i++) {
+        memset(script, 'x', sizeof script - 1);
+        script[snprintf(script, sizeof script, "return 1 -- %d", i)] = ' ';
+        cr_assert_str_eq(script_say(script), ":1\r\n");
+        cr_assert_leq(languages_cached_bytes(), 2u << 20);
+        cr_assert_geq(languages_cached_bytes(), sizeof script - 1);
+    }
+}
+
 Test(engine, the_language_is_lua_5_1)
 {
     SCRIPT_STEPS(
