@@ -44,6 +44,22 @@ def test_rules_are_kept_and_typos_are_refused(scene):
 
 
 @pytest.mark.needs_wal
+def test_a_denial_covers_the_command_that_does_the_same_here(scene):
+    wire = scene.node().wire()
+
+    def allowed(rules, command):
+        assert wire.ask("ACL", "SETUSER", "u", "reset", *rules.split()) == "OK"
+        return wire.ask("ACL", "DRYRUN", "u", *command.split()) == "OK"
+
+    for name, command in [("sync", "LOOM.BACKUP BEGIN"), ("PSYNC", "LOOM.BACKUP READ a 0 1"),
+                          ("module", "PLUGIN LOAD x"), ("module|load", "PLUGIN LOAD x"),
+                          ("module|loadex", "PLUGIN LOAD x"), ("failover", "LOOM.CLUSTER TRANSFER 0 x")]:
+        assert not allowed(f"+@all -{name}", command) and not allowed(f"+{name}", command), name
+        assert allowed(f"+@all -{name} +{name}", command) and allowed(f"+@all -{name}", "PLUGIN LIST"), name
+        assert allowed(f"+@all -{name} +{command.split()[0]}", command), name
+
+
+@pytest.mark.needs_wal
 def test_commands_of_disabled_plugins(scene):
     """If this test fails, add the names to plugins/internal/acl/known_names.c."""
     bare = scene.node(plugins__disable=",".join(OPTIONAL), **WITHOUT_MONITORING)

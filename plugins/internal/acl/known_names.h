@@ -1,6 +1,6 @@
 /* An ACL rule may name a command or a category that this node lacks, so that the users of a Redis
  * server load unchanged, and so that disabling a plugin does not invalidate a user. Such a rule is
- * stored like any other, and matches nothing. These functions tell those names from typos.
+ * stored like any other, and allows nothing. These functions tell those names from typos.
  *
  * They ignore case. Thread: any. Cost: a linear search of a few kilobytes. */
 #ifndef PLUGINS_INTERNAL_ACL_KNOWN_NAMES_H

@@ -28,6 +28,36 @@ static bool refuse_argument(const struct access_query *query, enum refusal_kind 
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
+/* rule_counterpart() returns the command that does here what the named command does in Redis, or an
+ * empty slice. A rule that denies the one also denies the other, so that the users of a Redis
+ * server gain no rights. */
+static struct loom_slice rule_counterpart(struct loom_slice name)
+{
+    static const char *const pairs[][2] = {
+        {"sync", "loom.backup"},          {"psync", "loom.backup"},
+        {"module", "plugin|load"},        {"module|load", "plugin|load"},
+        {"module|loadex", "plugin|load"}, {"failover", "loom.cluster|transfer"}};
+
+    for (size_t i = 0; i < sizeof pairs / sizeof *pairs; i++)
+        if (slice_is(name, pairs[i][0])) return slice_of_text(pairs[i][1]);
+    return slice_of("", 0);
+}
+
+/* rule_names() returns true if `text` names the queried command, whose top-level name is `name`. It
+ * clears *is_cacheable if that depends on the first argument. */
+static bool rule_names(struct loom_slice text, const char *name, const struct access_query *query,
+                       bool *is_cacheable)
+{
+    size_t bytes = strlen(name);
+
+    if (text.len <= bytes || text.data[bytes] != '|') return slice_is(text, name);
+    if (!slice_is(slice_of(text.data, bytes), name)) return false;
+    struct loom_slice first = slice_of(text.data + bytes + 1, text.len - bytes - 1);
+
+    *is_cacheable = false;
+    return query->argc > 1 && slice_compare_nocase(first, query->argv[1]) == 0;
+}
+
 static bool selector_allows_command(struct selector *s, const struct access_query *query)
 {
     size_t index = command_index(query->def);
@@ -37,23 +67,17 @@ static bool selector_allows_command(struct selector *s, const struct access_quer
     if (result != RESULT_UNKNOWN) return result == RESULT_ALLOWED;
     const char *name = command_at(index)->name;
     uint64_t categories = category_bits(query->def);
-    size_t bytes = strlen(name);
 
     for (uint32_t i = 0; i < s->rules.n; i++) {
         const struct permissions_rule *rule = &s->rules.all[i];
-        struct loom_slice text = rule->text;
 
         if (rule->category != CATEGORIES) {
             if (categories >> rule->category & 1) allows = rule->allows;
-        } else if (slice_is(text, name)) {
+        } else if (rule_names(rule->text, name, query, &is_cacheable)) {
             allows = rule->allows;
-        } else if (text.len > bytes && text.data[bytes] == '|' &&
-                   slice_is(slice_of(text.data, bytes), name)) {
-            struct loom_slice first = slice_of(text.data + bytes + 1, text.len - bytes - 1);
-
-            is_cacheable = false;
-            if (query->argc > 1 && slice_compare_nocase(first, query->argv[1]) == 0)
-                allows = rule->allows;
+        } else if (!rule->allows &&
+                   rule_names(rule_counterpart(rule->text), name, query, &is_cacheable)) {
+            allows = false;
         }
     }
     if (is_cacheable)
