@@ -8,6 +8,7 @@
 #include "plugins/internal/wal/wal_plugin.h"
 
 #define SNAPSHOT_CHANGES_MIN 10000 /* The default value of snapshot.entries. */
+#define SNAPSHOT_CHANGES_MAX UINT32_MAX
 
 static const char *const sync_choices[] = {[WAL_SYNC_ALWAYS] = "always",
                                            [WAL_SYNC_INTERVAL] = "interval",
@@ -118,25 +119,28 @@ static int set_appendfsync(const char *value, struct config_translation *ret, st
  * "<seconds> <changes>" syntax expresses as "1 <entries>". */
 static void get_save(const struct config *config, const struct config_key *key, char *ret)
 {
-    if (!is_persistent(config) || key->value.as.integer == 0) *ret = '\0';
+    const int64_t entries = key->value.as.integer;
+
+    if (!is_persistent(config) || entries == 0 || entries == SNAPSHOT_CHANGES_MAX) *ret = '\0';
     else snprintf(ret, OPTION_TEXT_MAX, "1 %s", key->text);
 }
 
 /* set_save() translates Redis' save setting to snapshot.entries. The value is a list of "<seconds>
- * <changes>" pairs, and the smallest number of changes is used. "" disables automatic snapshots.
+ * <changes>" pairs, and the smallest number of changes is used. With "", snapshot.wal_size still
+ * applies, just as Redis goes on rewriting its append-only file.
  *
  * In Redis, a rule with few changes limits data loss. Here the WAL does that, and frequent
  * snapshots would only be expensive. So the number is raised to SNAPSHOT_CHANGES_MIN, unless
  * seconds is 1, which is the form that get_save() returns. */
 static int set_save(const char *value, struct config_translation *ret, struct error *error)
 {
-    unsigned long long seconds, changes, fewest = 0;
+    unsigned long long seconds, changes, fewest = SNAPSHOT_CHANGES_MAX;
     int used;
 
     while (sscanf(value, " %llu %llu%n", &seconds, &changes, &used) == 2) {
         if (seconds == 0 || changes == 0) break;
         if (seconds > 1 && changes < SNAPSHOT_CHANGES_MIN) changes = SNAPSHOT_CHANGES_MIN;
-        if (fewest == 0 || changes < fewest) fewest = changes;
+        if (changes < fewest) fewest = changes;
         value += used;
     }
     if (value[strspn(value, " ")] != '\0')
@@ -186,7 +190,7 @@ static const struct config_def defs[] = {
         "Maximum total size of the obsolete WAL segments that are kept. Above it, the oldest "
         "are deleted early. Those that no copy needs are also limited by snapshot.wal_size."),
 
-    CONFIG_DEF("snapshot", "entries", U32, snapshot.entries, "10000", 0, UINT32_MAX,
+    CONFIG_DEF("snapshot", "entries", U32, snapshot.entries, "10000", 0, SNAPSHOT_CHANGES_MAX,
         "A snapshot is due after this many new log entries in one Raft group. 0 disables "
         "all automatic snapshots, so that the WAL grows without a bound.",
         .apply = apply_to_wal, .redis = "save", .get = get_save, .set = set_save,
