@@ -155,7 +155,7 @@ static inline void engine_check(struct engine *e)
     if (__builtin_expect(__atomic_load_n(&e->is_due, __ATOMIC_RELAXED), 0)) engine_poll(e);
 }
 /* engine_check_stack() raises a Lua error if the C stack is deep. Lua allows 200 nested C calls, so
- * only a function with a large frame needs this check before it calls Lua code. */
+ * only Lua code that is called on top of a large frame or of a recursion in C needs this check. */
 void engine_check_stack(lua_State *lua);
 /* engine_watch_coroutine() makes a new coroutine interruptible. */
 void engine_watch_coroutine(lua_State *coroutine);

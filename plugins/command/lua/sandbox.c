@@ -172,10 +172,12 @@ static void sandbox_pass_on(lua_State *lua)
     if (engine_of(lua)->run.is_unwinding) lua_error(lua);
 }
 
-/* sandbox_handle() calls the error handler in its upvalue, except after engine_unwind(). */
+/* sandbox_handle() calls the error handler in its upvalue, except after engine_unwind(). A handler
+ * runs on top of the C frames that raised the error, which may be a deep recursion of a library. */
 static int sandbox_handle(lua_State *lua)
 {
     if (engine_of(lua)->run.is_unwinding) return 1;
+    engine_check_stack(lua);
     lua_pushvalue(lua, lua_upvalueindex(1));
     lua_insert(lua, 1);
     lua_call(lua, 1, 1);

@@ -218,6 +218,18 @@ Test(engine, error_handlers_respect_the_limit_of_the_stack)
                  {"return {xpcall(function() error('a', 0) end, string.upper)}", "*2\r\n$-1\r\n$1\r\nA\r\n"});
 }
 
+/* The handler fails in the same way, so each call of it adds the frames of another deep recursion. */
+#define FAILING_HANDLER(argument, call)                                                                                \
+    {"local x = " argument " local function f() " call " end return select(2, xpcall(f, f))", "error handling"}
+
+Test(engine, error_handlers_do_not_stack_the_recursions_of_libraries)
+{
+    SCRIPT_STEPS(FAILING_HANDLER("('a?'):rep(2000)", "('a'):rep(2000):find(x)"),
+                 FAILING_HANDLER("('['):rep(2000)", "cjson.decode(x)"),
+                 FAILING_HANDLER("{} x[1] = x", "cjson.encode(x)"),
+                 FAILING_HANDLER("('\\145'):rep(2000)", "cmsgpack.unpack(x)"));
+}
+
 Test(engine, no_recursion_ends_the_stack)
 {
     SCRIPT_STEPS(
