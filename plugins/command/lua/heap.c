@@ -4,10 +4,15 @@
 #include <stdint.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <unistd.h>
 
-/* The range is larger than any limit, because large free blocks keep their addresses. */
+/* The range is larger than any limit, because released blocks keep their addresses. */
 #define RANGE_BYTES (UINT32_C(1) << 31)
+/* A large block is released when it is freed. Free blocks of medium size are released when the heap
+ * has to grow although they add up to IDLE_BYTES_MAX. */
+#define MEDIUM_BYTES (8u << 10)
 #define LARGE_BYTES (1u << 20)
+#define IDLE_BYTES_MAX (4u << 20)
 #define PAGE_BYTES_MAX (64u << 10)
 #define CHARGE_STEP_BYTES (64u << 10)
 /* Size classes are this far apart up to SMALL_BYTES. Above that, there are four per doubling. */
@@ -19,11 +24,16 @@
 /* The header at the start of the heap. */
 struct heap {
     /* These are byte offsets from the header, and 0 marks an empty free list. */
-    uint32_t top, free[CLASSES];
+    uint32_t top, free[CLASSES], released[CLASSES];
     size_t used_bytes, charged_bytes;
+    size_t idle_bytes; /* The total size of the medium blocks in `free`. */
     int (*account_memory)(int64_t bytes);
     bool was_refused;
 } __attribute__((aligned(STEP_BYTES)));
+
+struct __attribute__((may_alias)) free_block {
+    uint32_t next, bytes; /* A small block does not store its size. */
+};
 
 struct heap *heap_open(int (*account_memory)(int64_t bytes))
 {
@@ -81,40 +91,85 @@ static uint32_t heap_class(size_t bytes, uint32_t *ret_bytes)
     return SMALL_BYTES / STEP_BYTES + 4 * (top_bit - SMALL_SHIFT) + (last >> shift & 3);
 }
 
-static void *heap_take(struct heap *heap, uint32_t class, uint32_t block_bytes)
+static struct free_block *heap_block_at(struct heap *heap, uint32_t offset)
 {
-    char *base = (char *)heap;
-    const uint32_t offset = heap->free[class];
-
-    if (offset == 0 || block_bytes >= LARGE_BYTES) {
-        if (heap->used_bytes + block_bytes > heap->charged_bytes && !heap_charge(heap, block_bytes))
-            return NULL;
-        if (offset == 0 && block_bytes > RANGE_BYTES - heap->top) return NULL;
-        heap->used_bytes += block_bytes;
-    }
-    if (offset != 0) {
-        memcpy(&heap->free[class], base + offset, sizeof offset);
-        /* Freed blocks are scattered, and reading their link was a fifth of a short script. */
-        __builtin_prefetch(base + heap->free[class], 1);
-        return base + offset;
-    }
-    heap->top += block_bytes;
-    return base + heap->top - block_bytes;
+    return (struct free_block *)(void *)((char *)heap + offset);
 }
 
-static void heap_give(struct heap *heap, char *at, uint32_t class, uint32_t block_bytes)
+/* heap_releasable() returns the size of the whole pages that a free block has after its header,
+ * wherever the block begins. */
+static size_t heap_releasable(uint32_t block_bytes)
 {
-    if (block_bytes >= LARGE_BYTES) {
-        const size_t before = -(uintptr_t)at % PAGE_BYTES_MAX;
+    const size_t page_bytes = (size_t)getpagesize(), n_pages = block_bytes / page_bytes;
 
-        madvise(at + before, (block_bytes - before) / PAGE_BYTES_MAX * PAGE_BYTES_MAX,
-                MADV_DONTNEED);
-        heap->used_bytes -= block_bytes;
-        heap->charged_bytes -= block_bytes;
-        heap->account_memory(-(int64_t)block_bytes);
+    return n_pages > 1 ? (n_pages - 1) * page_bytes : 0;
+}
+
+/* heap_release() returns the pages of a class's free blocks to the kernel. */
+static __attribute__((noinline)) void heap_release(struct heap *heap, uint32_t class)
+{
+    const size_t page_bytes = (size_t)getpagesize();
+
+    for (uint32_t offset; (offset = heap->free[class]) != 0;) {
+        struct free_block *block = heap_block_at(heap, offset);
+        const size_t bytes = heap_releasable(block->bytes);
+
+        heap->free[class] = block->next;
+        block->next = heap->released[class];
+        heap->released[class] = offset;
+        madvise((char *)block + page_bytes - offset % page_bytes, bytes, MADV_DONTNEED);
+        heap->idle_bytes -= block->bytes;
+        heap->used_bytes -= bytes;
+        heap->charged_bytes -= bytes;
+        heap->account_memory(-(int64_t)bytes);
     }
-    memcpy(at, &heap->free[class], sizeof heap->free[0]);
-    heap->free[class] = (uint32_t)(at - (char *)heap);
+}
+
+/* heap_grow() returns a block that is not resident yet. A string that grows leaves free blocks in
+ * one class after the other, so the heap releases those before it takes more memory. */
+static __attribute__((noinline)) void *heap_grow(struct heap *heap, uint32_t class,
+                                                 uint32_t block_bytes)
+{
+    if (heap->idle_bytes > IDLE_BYTES_MAX)
+        for (uint32_t i = heap_class(MEDIUM_BYTES, &(uint32_t){0}); i < CLASSES; i++)
+            heap_release(heap, i);
+    uint32_t offset = heap->released[class];
+    const size_t bytes = offset != 0 ? heap_releasable(block_bytes) : block_bytes;
+
+    if (heap->used_bytes + bytes > heap->charged_bytes && !heap_charge(heap, bytes)) return NULL;
+    if (offset != 0) {
+        heap->released[class] = heap_block_at(heap, offset)->next;
+    } else {
+        if (block_bytes > RANGE_BYTES - heap->top) return NULL;
+        offset = heap->top;
+        heap->top += block_bytes;
+    }
+    heap->used_bytes += bytes;
+    return heap_block_at(heap, offset);
+}
+
+static void *heap_take(struct heap *heap, uint32_t class, uint32_t block_bytes)
+{
+    if (heap->free[class] == 0) return heap_grow(heap, class, block_bytes);
+    struct free_block *block = heap_block_at(heap, heap->free[class]);
+
+    heap->free[class] = block->next;
+    /* Freed blocks are scattered, and reading their link was a fifth of a short script. */
+    __builtin_prefetch(heap_block_at(heap, block->next), 1);
+    if (block_bytes >= MEDIUM_BYTES) heap->idle_bytes -= block_bytes;
+    return block;
+}
+
+static void heap_give(struct heap *heap, void *at, uint32_t class, uint32_t block_bytes)
+{
+    struct free_block *block = at;
+
+    block->next = heap->free[class];
+    heap->free[class] = (uint32_t)((char *)at - (char *)heap);
+    if (block_bytes < MEDIUM_BYTES) return;
+    block->bytes = block_bytes;
+    heap->idle_bytes += block_bytes;
+    if (block_bytes >= LARGE_BYTES) heap_release(heap, class);
 }
 
 void *heap_resize(struct heap *heap, void *at, size_t old_bytes, size_t bytes)

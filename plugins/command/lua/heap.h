@@ -4,11 +4,11 @@
  *   | free lists | blocks ............................... | untouched ............ |
  *
  * A state can therefore be discarded at any moment, without Lua's help, by clearing its heap.
- * Blocks come in size classes, and free blocks are never coalesced. The pages of a large free block
- * are returned to the kernel.
+ * Blocks come in size classes, and free blocks are never coalesced. A free block of several pages
+ * is released instead: its pages are returned to the kernel, and only its addresses are reused.
  *
  * Thread: [locked].
- * Cost: O(1) per call, plus the time to copy the data. */
+ * Cost: amortized O(1) per call, plus the time to copy the data. */
 #ifndef PLUGINS_COMMAND_LUA_HEAP_H
 #define PLUGINS_COMMAND_LUA_HEAP_H
 
