@@ -103,7 +103,8 @@ static int json_array_length(lua_State *lua)
     for (lua_pushnil(lua); lua_next(lua, -2); lua_pop(lua, 1), n++) {
         double key = lua_type(lua, -2) == LUA_TNUMBER ? lua_tonumber(lua, -2) : 0;
 
-        if (key < 1 || key != floor(key)) {
+        /* As in Redis on x86-64, a key such as a time in milliseconds is too large for an index. */
+        if (key < 1 || key > INT_MAX || key != floor(key)) {
             lua_pop(lua, 2);
             return -1;
         }

@@ -118,7 +118,7 @@ Test(engine, known_faults_cannot_be_reached)
         {"cmsgpack.unpack(('\\1'):rep(9000))", "too many return values"},
         /* CVE-2022-24834 */
         {"cmsgpack.unpack('\\219\\255\\255\\255\\255')", "Missing bytes"},
-        {"cmsgpack.unpack_limit('a', 2^31, 2^31)", "greater than input"}, {"cjson.encode({[2^31] = 1})", "sparse"});
+        {"cmsgpack.unpack_limit('a', 2^31, 2^31)", "greater than input"}, {"cjson.encode({[2^31 - 1] = 1})", "sparse"});
 }
 
 #define CHUNK_NAME "=the name of the chunk"

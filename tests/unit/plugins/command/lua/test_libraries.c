@@ -47,6 +47,8 @@ Test(libraries, cjson)
     SCRIPT_STEPS({"return cjson.encode({1, 'a/\\n\\1\"', {}, {k=false}, cjson.null, 0.1, 1e15, [9]=1})",
                   "\n[1,\"a\\/\\n\\u0001\\\"\",{},{\"k\":false},null,0.1,1e+15,null,1]\r"},
                  {"return cjson.encode({[1.5]=1})", "{\"1.5\":1}"}, {"cjson.encode({[99]=1})", "excessively sparse"},
+                 {"return cjson.encode({[1700000000000]=1})", "{\"1700000000000\":1}"},
+                 {"return cjson.encode({7, [2^31]=1})", "{\"1\":7,\"2147483648\":1}"},
                  {"cjson.encode_sparse_array(true) return cjson.encode({[99]=1})", "{\"99\":1}"},
                  {"cjson.encode(0/0)", "must not be NaN or Inf"}, {"cjson.encode({[true]=1})", "table key must be"},
                  {"cjson.encode(type)", "Cannot serialise function: type not supported"},
