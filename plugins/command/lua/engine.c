@@ -135,6 +135,7 @@ static bool engine_end_run(struct engine *e)
     const size_t bytes = heap_used(e->heap);
 
     if (e->lua == NULL || e->run.end != 0 || bytes > KEPT_BYTES_MAX ||
+        heap_is_fragmented(e->heap) ||
         (bytes > ALWAYS_KEPT_BYTES && e->run.script->account_memory(0) != 0))
         return false;
     lua_settop(e->lua, ENGINE_HANDLER);

@@ -60,6 +60,8 @@ void heap_clear(struct heap *heap)
 
 size_t heap_used(const struct heap *heap) { return heap->used_bytes; }
 
+bool heap_is_fragmented(const struct heap *heap) { return heap->top > HEAP_BYTES; }
+
 bool heap_was_refused(const struct heap *heap) { return heap->was_refused; }
 
 /* heap_charge() asks the host for a block and some more. A large heap takes larger steps, which the

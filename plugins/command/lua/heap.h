@@ -29,6 +29,9 @@ void heap_close(struct heap *heap);
 void heap_clear(struct heap *heap);
 /* heap_used() returns the number of bytes that may be resident. It includes small free blocks. */
 size_t heap_used(const struct heap *heap);
+/* heap_is_fragmented() returns true if released blocks take up so many addresses that the heap
+ * should be cleared before the next script. */
+bool heap_is_fragmented(const struct heap *heap);
 /* heap_was_refused() returns true if the heap is full because the host had no memory. */
 bool heap_was_refused(const struct heap *heap);
 /* heap_resize() has the semantics of lua_Alloc. If `bytes` is not 0, a NULL result means that the

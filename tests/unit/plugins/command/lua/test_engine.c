@@ -65,6 +65,20 @@ Test(engine, SLOW_garbage_does_not_use_up_the_memory)
 }
 
 /* A collection becomes due in string.rep(), and runs while the caller uses little of its large frame. */
+/* Each run holds 180 MiB in blocks of another size class, whose addresses no other class can reuse. */
+Test(engine, SLOW_earlier_scripts_do_not_use_up_the_addresses)
+{
+    for (int i = 0; i < 13; i++) {
+        char script[256];
+
+        snprintf(script, sizeof script,
+                 "local n = 2^(20 + %d) * (1 + %d / 4) + 1000 local s, t = ('x'):rep(n), {} "
+                 "for i = 1, 180 * 2^20 / n / 1.25 do t[i] = s:sub(i) end s, t = nil collectgarbage() return 1",
+                 i / 4, i % 4);
+        cr_assert_str_eq(script_say(script), ":1\r\n", "run %d", i);
+    }
+}
+
 Test(engine, a_collection_keeps_the_frame_of_the_running_function)
 {
     SCRIPT_STEPS({"local names, values = 'v0', '0' "
