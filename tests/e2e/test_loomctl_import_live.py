@@ -193,6 +193,29 @@ def test_broken_connections(scene):
     assert node.wire().ask("PEXPIRETIME", "copied") == source.ask("PEXPIRETIME", "copied")
 
 
+@pytest.mark.slow
+def test_the_connection_that_asks_for_the_offset(scene):
+    (port, source), node = start_source(scene, None, "--repl-backlog-size", "16kb"), scene.node()
+    with Relay(port) as relay:  # The source closes an idle connection while the stream is far behind.
+        process, log = follow(scene, node.port, relay.port)
+        relay.holds_after = b"large"
+        do(source, *[("SET", "large", "x" * 20000)] * 20, ("CLIENT", "KILL", "TYPE", "normal"))
+        process.send_signal(signal.SIGINT)
+        until(lambda: len(source.ask("CLIENT", "LIST", "TYPE", "normal").splitlines()) > 1 or process.poll(),
+              "a new connection")
+        relay.release()
+        assert process.wait(60) == 0 and "reconnecting" not in log.read_text(), log.read_text()
+    with Relay(port) as relay:  # The source starts another history, in which its offset is lower.
+        process, log = follow(scene, node.port, relay.port, "--yes")
+        relay.holds_after = b"late"
+        do(source, ("SET", "late", 1))
+        assert relay.is_holding.wait(60)
+        do(source, ("REPLICAOF", "127.0.0.1", start_source(scene, None, "--dbfilename", "other.rdb")[0]))
+        until(lambda: b"master_link_status:up" in source.ask("INFO", "replication"), "the other history")
+        process.send_signal(signal.SIGINT)
+        assert process.wait(60) == 1 and "cannot resume" in log.read_text(), log.read_text()
+
+
 @pytest.mark.long
 def test_a_failover_of_the_source(scene):
     (port, source), node = start_source(scene), scene.node()

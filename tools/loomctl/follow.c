@@ -88,11 +88,34 @@ static int acknowledge(struct follow *f)
     return rc == 0 ? send_to_source(f, line) : rc;
 }
 
-static int ask_newest(struct follow *f)
+/* The source may close the idle connection during the initial copy. ask_replication() then replaces
+ * only that one, because the writes that wait in the other may have left the backlog. */
+static int ask_replication(struct follow *f, redisReply **ret)
 {
-    if (link_ask_info(&f->aside, "replication", "master_repl_offset", &f->newest, f->error) == 0)
-        return 0;
-    return f->error->code = LOOM_E_IO;
+    const char *const *words = WORDS("INFO", "replication");
+    int rc = link_ask_for(&f->aside, REDIS_REPLY_STRING, words, ret, f->error);
+
+    if (rc != LOOM_E_IO) return rc;
+    link_close(&f->aside);
+    rc = follow_connect(&f->aside, f->address, f->error);
+    return rc != 0 ? rc : link_ask_for(&f->aside, REDIS_REPLY_STRING, words, ret, f->error);
+}
+
+/* An offset is comparable only under the same replication ID, which Redis 3 does not report. */
+static int ask_newest(struct follow *f, bool needs_same_id)
+{
+    redisReply *info = NULL;
+
+    if (ask_replication(f, &info) != 0) return f->error->code = LOOM_E_IO;
+    const struct loom_slice id = link_info_field(bulk_of(info), "master_replid");
+    int rc = 0;
+
+    if (!bytes_to_u64(link_info_field(bulk_of(info), "master_repl_offset"), &f->newest))
+        rc = error_set(f->error, LOOM_E_IO, "the source's INFO has no master_repl_offset");
+    else if (needs_same_id && id.len > 0 && !slice_is(id, f->id))
+        rc = error_set(f->error, LOOM_E_IO, "its replication ID has changed");
+    freeReplyObject(info);
+    return rc;
 }
 
 static int report_lag(struct follow *f)
@@ -100,7 +123,7 @@ static int report_lag(struct follow *f)
     char line[160];
     int rc = acknowledge(f);
 
-    if (rc == 0 && !f->ending) rc = ask_newest(f);
+    if (rc == 0 && !f->ending) rc = ask_newest(f, false);
     if (rc != 0) return rc;
     snprintf(line, sizeof line, "following: %" PRIu64 " commands, %s behind", f->replay.n_commands,
              print_bytes(f->newest > f->applied ? f->newest - f->applied : 0).text);
@@ -116,7 +139,7 @@ static int run_periodic(struct follow *f, uint64_t now_ns)
     if (f->is_resuming) return 0;
     if (interrupt_is_noted() && !f->ending) {
         if (!f->streaming) return error_set(f->error, LOOM_E_CANCELLED, "interrupted");
-        rc = ask_newest(f);
+        rc = ask_newest(f, true);
         f->ending = rc == 0;
     }
     if (rc == 0 && f->ending && f->taken >= f->newest && !f->replay.in_transaction) {
@@ -256,7 +279,7 @@ static int open_source(struct follow *f)
     int rc = follow_connect(&f->source, f->address, f->error);
 
     if (rc == 0) rc = follow_connect(&f->aside, f->address, f->error);
-    return rc != 0 || f->ending ? rc : ask_newest(f);
+    return rc != 0 || f->ending ? rc : ask_newest(f, false);
 }
 
 /* try_resume() returns LOOM_E_STATE if no other attempt can succeed. */
