@@ -126,6 +126,16 @@ def test_a_batch_that_is_too_large_is_divided(scene):
     file.write_bytes(encoded("MULTI", *writes, "EXEC"))
     ctl(node, "import", file)
     assert node.wire().ask("GET", "n") == b"8" and node.wire().ask("DBSIZE") == 9
+    file.write_bytes(encoded("SETRANGE alone 2000000 x"))
+    assert "raise server.transaction_max" in ctl(node, "import", file, "--yes", code=1)[1]
+
+
+@pytest.mark.long
+def test_a_batch_that_is_too_slow_is_divided(scene):
+    node, file = scene.node(server__command_timeout="500ms"), scene.directory / "appendonly.aof"
+    file.write_bytes(encoded(("SADD", "s", *range(5000)), *["SUNIONSTORE copy s s", "INCR n"] * 1500))
+    ctl(node, "import", file)
+    assert node.wire().ask("GET", "n") == b"1500"
 
 
 @pytest.mark.slow

@@ -49,7 +49,9 @@ static int report_refusal(struct replay *r, const struct replay_write *write)
 {
     struct error *error = r->feed->error;
 
-    if (strstr(error->text, ": OOM ") != NULL)
+    if (strstr(error->text, "server.transaction_max") != NULL)
+        error_wrap(error, "raise server.transaction_max on the target for the import");
+    else if (strstr(error->text, ": OOM ") != NULL)
         error_wrap(error, "the target is too small. Raise its limit to at least the used_memory of "
                           "the source, or use --evict");
     if (strstr(error->text, ": CROSSSLOT ") != NULL)
@@ -61,7 +63,15 @@ static int report_refusal(struct replay *r, const struct replay_write *write)
                                        slice_of(write->key, write->key_bytes)));
 }
 
-/* commit_writes() runs the writes of one group. It halves a transaction that is too large. */
+/* These errors mean that nothing has run, and concern the transaction as a whole. */
+static bool may_divide(const struct error *error)
+{
+    return strstr(error->text, "was rolled back") != NULL ||
+           strstr(error->text, "timed out and had no effect") != NULL ||
+           strstr(error->text, ": CROSSSLOT ") != NULL;
+}
+
+/* commit_writes() runs one group's writes. It halves a transaction that is too large or slow. */
 static int commit_writes(struct replay *r, const struct replay_write *writes, size_t n)
 {
     struct pipeline commands = {0};
@@ -80,10 +90,7 @@ static int commit_writes(struct replay *r, const struct replay_write *writes, si
     }
     pipeline_clear(&commands);
     if (rc != LOOM_E_INVALID) return rc;
-    /* These errors mean that nothing has run, and concern the transaction as a whole. */
-    if (n == 1 || (strstr(r->feed->error->text, "was rolled back") == NULL &&
-                   strstr(r->feed->error->text, ": CROSSSLOT ") == NULL))
-        return report_refusal(r, &writes[culprit]);
+    if (n == 1 || !may_divide(r->feed->error)) return report_refusal(r, &writes[culprit]);
     rc = commit_writes(r, writes, n / 2);
     return rc != 0 ? rc : commit_writes(r, writes + n / 2, n - n / 2);
 }
