@@ -251,6 +251,10 @@ def test_a_killed_import_and_a_lost_target_are_noticed(scene):
     do(node.wire(), ("FLUSHALL",))
     do(source, ("INCR", "key"))
     assert process.wait(60) == 1 and "the target has lost imported keys" in log.read_text(), log.read_text()
+    process, log = follow(scene, node.port, port, "--evict")
+    do(node.wire(), ("FLUSHALL",))
+    process.send_signal(signal.SIGINT)
+    assert process.wait(60) == 1 and "without evicting any" in log.read_text(), log.read_text()
 
 
 STREAM = [*(f"XADD K {i}-1 f v" for i in range(1, 151)), "XGROUP CREATE K a 0", "XGROUP CREATE K g 0",

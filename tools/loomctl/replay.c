@@ -268,7 +268,10 @@ int replay_check(struct replay *r)
     if (rc != 0) return rc;
     do rc = feed_check(r->feed);
     while (rc == LOOM_E_IO && (rc = target_reconnect(&r->target, &since_ns)) == 0);
-    return rc;
+    if (rc != 0 || !r->target.has_missed_marker || r->feed->evictions.n > 0) return rc;
+    return error_set(r->feed->error, LOOM_E_STATE,
+                     "the target has lost imported keys without evicting any. A node has lost its "
+                     "memory, or a client has flushed the database");
 }
 
 /* end_after_failure() keeps the first error. The link may have outstanding replies. */

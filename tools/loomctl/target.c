@@ -277,7 +277,10 @@ static int check_marker(struct target *t, const struct target_group *group, cons
 {
     uint64_t value = 0;
 
-    if (reply->type == REDIS_REPLY_NIL && t->args->evict && ret_has_run == NULL) return 0;
+    if (reply->type == REDIS_REPLY_NIL && t->args->evict && ret_has_run == NULL) {
+        t->has_missed_marker = true;
+        return 0;
+    }
     if (!bytes_to_u64(bulk_of(reply), &value)) value = 0;
     if (ret_has_run != NULL) *ret_has_run = value == group->sequence + 1;
     if (value == group->sequence || (ret_has_run != NULL && *ret_has_run)) return 0;

@@ -22,6 +22,7 @@ struct target {
     uint64_t n_reconnects;
     /* True once the target is unreachable, or another import has taken over its markers. */
     bool is_given_up;
+    bool has_missed_marker; /* True if a marker was missing, which only --evict tolerates. */
     /* The remaining members are private. */
     const struct ctl_args *args;
     struct error *error;
