@@ -100,6 +100,15 @@ def test_a_target_that_would_falsify_the_result(scene):
     assert "reserves these names" in ctl(node, "import", file, "--yes", code=1)[1]
 
 
+def test_a_doubtful_command_gives_a_warning(scene):
+    node, file = scene.node(), scene.directory / "appendonly.aof"
+    search = "GEOSEARCHSTORE found count FROMLONLAT 0 0 BYRADIUS 1 km"
+    for line, warns in ((search, False), (search + " COUNT 1", True), ("GEORADIUS g 0 0 1 m COUNT 1 STORE o", True),
+                        ("XTRIM s MINID = 1", False), ("XADD s DELREF MINID = 1 1-1 a 1", True)):
+        file.write_bytes(encoded(line))
+        assert ("Use --verify" in ctl(node, "import", file)[1]) == warns, line
+
+
 def test_manifests(scene):
     node, directory = scene.node(), scene.directory / "aof"
     directory.mkdir()

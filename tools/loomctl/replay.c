@@ -193,6 +193,7 @@ static int take_data_command(struct replay *r, const struct input_command *comma
 {
     struct translation *t = &r->translation;
     const bool had_relative_times = t->has_relative_times, had_idempotence = t->has_idempotence;
+    const bool had_doubt = t->doubtful != NULL;
 
     t->hold = &r->hold;
     t->emit = take_translated;
@@ -207,6 +208,12 @@ static int take_data_command(struct replay *r, const struct input_command *comma
         "the source has relative expiry times, which count from now, as on a replica");
     print_warning_once(r, had_idempotence, t->has_idempotence,
                        "the entries of XADD IDMP are imported without their idempotence IDs");
+    if (!had_doubt && t->doubtful != NULL && r->has_begun) {
+        progress_bar_clear(r->feed->progress);
+        fprintf(stderr,
+                "warning: %s can have another result than on the source. Use --verify afterwards\n",
+                t->doubtful);
+    }
     return rc;
 }
 

@@ -212,10 +212,11 @@ static int split_set(struct translation *t, const struct rule *rule, struct comm
     return rc;
 }
 
-/* A source replaces "~" by the exact result of the trimming, but leaves LIMIT in the command. */
+/* A source replaces "~" by the exact result of the trimming, but leaves LIMIT in the command. With
+ * DELREF or ACKED, Redis 8.8 sometimes reports a lower MINID than it has used. */
 static int convert_trim(struct translation *t, const struct rule *rule, struct command_words in)
 {
-    bool is_exact = true, is_idempotent = false;
+    bool is_exact = true, is_idempotent = false, has_id_limit = false, has_policy = false;
     size_t i = 2;
 
     put_words(t, in.at, i);
@@ -229,6 +230,8 @@ static int convert_trim(struct translation *t, const struct rule *rule, struct c
         else break;
         if (i + n > in.n) return invalid_arguments(t);
         is_exact &= !(is_any_of(word, WORDS("maxlen", "minid")) && slice_is(next, "~"));
+        has_id_limit |= slice_is(word, "minid");
+        has_policy |= is_any_of(word, WORDS("delref", "acked"));
         if (is_any_of(word, WORDS("idmp", "idmpauto"))) is_idempotent = true;
         else if (!is_any_of(word, WORDS("limit", "keepref"))) put_words(t, in.at + i, n);
     }
@@ -240,6 +243,8 @@ static int convert_trim(struct translation *t, const struct rule *rule, struct c
     if (!is_exact || lacks_id)
         return error_set(t->error, LOOM_E_UNSUPPORTED,
                          "cannot replay the command exactly, because it has ~ or *");
+    if (has_id_limit && has_policy && t->doubtful == NULL)
+        t->doubtful = "MINID with DELREF or ACKED";
     put_words(t, in.at + i, in.n - i);
     return emit_result(t, TRANSLATED_WRITE, rule->key);
 }
@@ -259,6 +264,15 @@ static int check_sort(struct translation *t, const struct rule *rule, struct com
     return error_set(t->error, LOOM_E_UNSUPPORTED,
                      "cannot replay BY with ALPHA exactly, because equal weights have no defined "
                      "order. Import an RDB file, or run BGREWRITEAOF on the source");
+}
+
+/* If COUNT ends among members at the same distance, Redis leaves the choice to its sorting
+ * algorithm. That is rare, so the command is not refused. */
+static int check_search(struct translation *t, const struct rule *rule, struct command_words in)
+{
+    for (size_t i = 3; i + 1 < in.n && t->doubtful == NULL; i++)
+        if (slice_is(in.at[i], "count")) t->doubtful = "a geospatial search with COUNT";
+    return keep_command(t, rule, in);
 }
 
 /* The counter of a group can overflow on the source. -1 means that it is unknown. */
@@ -312,13 +326,13 @@ static const struct rule rules[] = {
            "lrem", "lset", "ltrim", "rpop", "rpoplpush", "rpush", "rpushx", "sadd", "sdiffstore",
            "sinterstore", "smove", "srem", "sunionstore", "zadd", "zdiffstore", "zincrby",
            "zinterstore", "zpopmax", "zpopmin", "zrangestore", "zrem", "zremrangebylex",
-           "zremrangebyrank", "zremrangebyscore", "zunionstore", "geoadd", "georadius",
-           "georadiusbymember", "geosearchstore", "xack", "xackdel", "xclaim", "xdel", "xdelex",
-           "xsetid", "bf.add", "bf.insert", "bf.madd", "bf.reserve"),
+           "zremrangebyrank", "zremrangebyscore", "zunionstore", "geoadd", "xack", "xackdel",
+           "xclaim", "xdel", "xdelex", "xsetid", "bf.add", "bf.insert", "bf.madd", "bf.reserve"),
      keep_command, 2, .key = 1},
     {WORDS("bitop", "lmpop", "zmpop"), keep_command, 3, .key = 2},
     {WORDS("xgroup"), convert_group, 3, .key = 2},
     {WORDS("sort"), check_sort, 2, .key = 1},
+    {WORDS("georadius", "georadiusbymember", "geosearchstore"), check_search, 2, .key = 1},
     {WORDS("swapdb"), keep_command, 3, .key = 0},
     {WORDS("xadd", "xtrim"), convert_trim, 4, .key = 1},
     {WORDS("mset", "msetnx"), split_set, 3, .key = 1},

@@ -24,6 +24,8 @@ struct translation {
     struct error *error;
     /* These become true when a time was relative, and when the state of XADD IDMP was dropped. */
     bool has_relative_times, has_idempotence;
+    /* This describes the first command that may have another result on the source, or is NULL. */
+    const char *doubtful;
     /* The remaining members are private, and must be zero initially. */
     struct text words;
     char time[24];
