@@ -18,7 +18,7 @@ from kit.durable import Durable, ask_all
 from kit.loomctl import ctl, run, tool
 from kit.transfer import FAR_MS, do, follow, start
 from kit.until import until
-from kit.wire import Wire
+from kit.wire import Wire, command
 
 LIBRARY = "#!lua name=library\nredis.register_function('f', function() return 1 end)"
 SOURCES = [pytest.param(None, id="packaged", marks=pytest.mark.slow),
@@ -255,6 +255,19 @@ def test_a_killed_import_and_a_lost_target_are_noticed(scene):
     do(node.wire(), ("FLUSHALL",))
     process.send_signal(signal.SIGINT)
     assert process.wait(60) == 1 and "without evicting any" in log.read_text(), log.read_text()
+
+
+def test_an_interrupted_replay_claims_no_cleanup(scene):
+    node, file = scene.node(), scene.directory / "appendonly.aof"
+    file.write_bytes(command("INCR", "n") * 5000)
+    with Relay(node.port) as relay:
+        relay.holds_after = b"QUEUED"
+        process, log = start(scene, relay.port, "import", file)
+        assert relay.is_holding.wait(60), log.read_text()
+        process.send_signal(signal.SIGINT)
+        relay.release()
+        assert process.wait(60) == 1 and "interrupted" in log.read_text() and "removed" not in log.read_text()
+    assert node.wire().ask("KEYS", "*") == [b"n"]
 
 
 STREAM = [*(f"XADD K {i}-1 f v" for i in range(1, 151)), "XGROUP CREATE K a 0", "XGROUP CREATE K g 0",

@@ -198,7 +198,7 @@ static int read_commands(struct import *import, const struct aof_file *file, str
         if (rc != 0) error_wrap(error, "%s, offset %" PRIu64, file->name, offset);
         if (rc == 0 && !is_annotation) rc = replay_command(replay, command, offset);
         if (rc == 0 && !replay->in_transaction) *ret_end = input->offset;
-        if (rc == 0) rc = interrupt_check(error);
+        if (rc == 0 && interrupt_is_noted()) rc = error_set(error, LOOM_E_CANCELLED, "interrupted");
         progress_bar_show(&import->progress, input->offset, file->bytes);
     }
     progress_bar_clear(&import->progress);

@@ -467,7 +467,7 @@ static int run_round(struct verify *v)
                 return link_refused(v->links[side], reply, v->error);
         }
     }
-    return interrupt_check(v->error);
+    return interrupt_is_noted() ? error_set(v->error, LOOM_E_CANCELLED, "interrupted") : 0;
 }
 
 static int compare_keys(struct verify *v, struct compared_key *keys, size_t n)
