@@ -103,10 +103,14 @@ def test_a_target_that_would_falsify_the_result(scene):
 def test_a_doubtful_command_gives_a_warning(scene):
     node, file = scene.node(), scene.directory / "appendonly.aof"
     search = "GEOSEARCHSTORE found count FROMLONLAT 0 0 BYRADIUS 1 km"
-    for line, warns in ((search, False), (search + " COUNT 1", True), ("GEORADIUS g 0 0 1 m COUNT 1 STORE o", True),
-                        ("XTRIM s MINID = 1", False), ("XADD s DELREF MINID = 1 1-1 a 1", True)):
-        file.write_bytes(encoded(line))
-        assert ("Use --verify" in ctl(node, "import", file)[1]) == warns, line
+    expire = "HPEXPIREAT h 9000000000000 FIELDS 1 a"
+    exact = [search, "XTRIM s MINID = 1", "ZRANGESTORE o z 0 1", "COPY h o", "HPERSIST h FIELDS 1 a", expire]
+    doubtful = [[search + " COUNT 1"], ["GEORADIUS g 0 0 1 m COUNT 1 STORE o"], ["XADD s DELREF MINID = 1 1-1 a 1"],
+                ["ZREMRANGEBYLEX z - +"], ["ZRANGESTORE o z - + BYLEX"], [expire, expire], [expire, "COPY h o"],
+                [expire, "HPERSIST h FIELDS 1 a"]]
+    for lines in exact, *doubtful:
+        file.write_bytes(encoded(*lines))
+        assert ("Use --verify" in ctl(node, "import", file, "--yes")[1]) == (lines is not exact), lines
 
 
 def test_manifests(scene):

@@ -31,6 +31,11 @@ static int invalid_arguments(const struct translation *t)
     return error_set(t->error, LOOM_E_CORRUPT, "the command has invalid arguments");
 }
 
+static void note_doubt(struct translation *t, const char *command)
+{
+    if (t->doubtful == NULL) t->doubtful = command;
+}
+
 /* ---- the result ------------------------------------------------------------------------------ */
 
 static void put_words(struct translation *t, const struct loom_slice *words, size_t n)
@@ -243,8 +248,7 @@ static int convert_trim(struct translation *t, const struct rule *rule, struct c
     if (!is_exact || lacks_id)
         return error_set(t->error, LOOM_E_UNSUPPORTED,
                          "cannot replay the command exactly, because it has ~ or *");
-    if (has_id_limit && has_policy && t->doubtful == NULL)
-        t->doubtful = "MINID with DELREF or ACKED";
+    if (has_id_limit && has_policy) note_doubt(t, "MINID with DELREF or ACKED");
     put_words(t, in.at + i, in.n - i);
     return emit_result(t, TRANSLATED_WRITE, rule->key);
 }
@@ -270,9 +274,26 @@ static int check_sort(struct translation *t, const struct rule *rule, struct com
  * algorithm. That is rare, so the command is not refused. */
 static int check_search(struct translation *t, const struct rule *rule, struct command_words in)
 {
-    for (size_t i = 3; i + 1 < in.n && t->doubtful == NULL; i++)
-        if (slice_is(in.at[i], "count")) t->doubtful = "a geospatial search with COUNT";
+    for (size_t i = 3; i + 1 < in.n; i++)
+        if (slice_is(in.at[i], "count")) note_doubt(t, "a geospatial search with COUNT");
     return keep_command(t, rule, in);
+}
+
+/* The result of a lexicographic range is undefined if the members have different scores. */
+static int check_range(struct translation *t, const struct rule *rule, struct command_words in)
+{
+    bool is_lexicographic = slice_is(in.at[0], "zremrangebylex");
+
+    for (size_t i = 5; i < in.n; i++) is_lexicographic |= slice_is(in.at[i], "bylex");
+    if (is_lexicographic) note_doubt(t, "a lexicographic range over different scores");
+    return keep_command(t, rule, in);
+}
+
+/* A source skips a field that has expired but is not removed yet, and does not replicate that. */
+static int check_fields(struct translation *t, const struct rule *rule, struct command_words in)
+{
+    if (t->hold->has_fields) note_doubt(t, "HEXPIRE, HPERSIST or COPY that meets an expired field");
+    return (rule->per_field > 0 ? convert_expire : keep_command)(t, rule, in);
 }
 
 /* The counter of a group can overflow on the source. -1 means that it is unknown. */
@@ -319,27 +340,29 @@ static const struct rule rules[] = {
     {WORDS("set"), convert_options, 3, .options = 3},
     {WORDS("del", "unlink"), split_delete, 2, .key = 1},
     {WORDS("EXPIRE", "PEXPIRE", "EXPIREAT", "PEXPIREAT"), convert_expire, 3, .key = 1},
-    {WORDS("append", "bitfield", "copy", "decr", "decrby", "delex", "delifeq", "getdel", "getset",
-           "incr", "incrby", "incrbyfloat", "move", "persist", "pfadd", "pfmerge", "rename",
-           "renamenx", "setbit", "setnx", "setrange", "hdel", "hgetdel", "hincrby", "hincrbyfloat",
-           "hmset", "hpersist", "hset", "hsetnx", "linsert", "lmove", "lpop", "lpush", "lpushx",
-           "lrem", "lset", "ltrim", "rpop", "rpoplpush", "rpush", "rpushx", "sadd", "sdiffstore",
-           "sinterstore", "smove", "srem", "sunionstore", "zadd", "zdiffstore", "zincrby",
-           "zinterstore", "zpopmax", "zpopmin", "zrangestore", "zrem", "zremrangebylex",
-           "zremrangebyrank", "zremrangebyscore", "zunionstore", "geoadd", "xack", "xackdel",
-           "xclaim", "xdel", "xdelex", "xsetid", "bf.add", "bf.insert", "bf.madd", "bf.reserve"),
+    {WORDS("append", "bitfield", "decr", "decrby", "delex", "delifeq", "getdel", "getset", "incr",
+           "incrby", "incrbyfloat", "move", "persist", "pfadd", "pfmerge", "rename", "renamenx",
+           "setbit", "setnx", "setrange", "hdel", "hgetdel", "hincrby", "hincrbyfloat", "hmset",
+           "hset", "hsetnx", "linsert", "lmove", "lpop", "lpush", "lpushx", "lrem", "lset", "ltrim",
+           "rpop", "rpoplpush", "rpush", "rpushx", "sadd", "sdiffstore", "sinterstore", "smove",
+           "srem", "sunionstore", "zadd", "zdiffstore", "zincrby", "zinterstore", "zpopmax",
+           "zpopmin", "zrem", "zremrangebyrank", "zremrangebyscore", "zunionstore", "geoadd",
+           "xack", "xackdel", "xclaim", "xdel", "xdelex", "xsetid", "bf.add", "bf.insert",
+           "bf.madd", "bf.reserve"),
      keep_command, 2, .key = 1},
     {WORDS("bitop", "lmpop", "zmpop"), keep_command, 3, .key = 2},
     {WORDS("xgroup"), convert_group, 3, .key = 2},
     {WORDS("sort"), check_sort, 2, .key = 1},
     {WORDS("georadius", "georadiusbymember", "geosearchstore"), check_search, 2, .key = 1},
+    {WORDS("zrangestore", "zremrangebylex"), check_range, 2, .key = 1},
     {WORDS("swapdb"), keep_command, 3, .key = 0},
     {WORDS("xadd", "xtrim"), convert_trim, 4, .key = 1},
     {WORDS("mset", "msetnx"), split_set, 3, .key = 1},
     {WORDS("msetex"), split_set, 4, .key = 2},
     {WORDS("setex", "psetex"), convert_setex, 4, .key = 1},
     {WORDS("getex", "increx"), convert_options, 2, .options = 2},
-    {WORDS("HEXPIRE", "HPEXPIRE", "HEXPIREAT", "HPEXPIREAT"), convert_expire, 6, .per_field = 1},
+    {WORDS("HEXPIRE", "HPEXPIRE", "HEXPIREAT", "HPEXPIREAT"), check_fields, 6, .per_field = 1},
+    {WORDS("hpersist", "copy"), check_fields, 2, .key = 1},
     {WORDS("hgetex"), convert_options, 5, .options = 2, .per_field = 1},
     {WORDS("hsetex"), convert_options, 6, .options = 2, .per_field = 2},
     {WORDS("restore", "restore-asking"), convert_restore, 4, .key = 1},
