@@ -165,6 +165,25 @@ def test_a_node_behaves_like_redis(scene):
         assert node.ended() == 0
 
 
+def test_the_configuration_defines_the_users_at_every_start(scene):
+    acl = scene.file("users.acl", "user app on >old\n")
+    with launcher.start(scene, "--aclfile", acl).wire() as wire:
+        assert wire.ask("ACL", "SETUSER", "default", ">old") == wire.ask("ACL", "SETUSER", "extra", "on", ">old") == "OK"
+        assert wire.ask("CONFIG", "SET", "requirepass", "old") == "OK"
+    scene.nodes[-1].stop()
+    acl.write_text("user app on >new\n")
+    node = launcher.start(scene, "--aclfile", acl, "--requirepass", "new")
+    with node.wire() as wire:
+        assert all(wire.ask("AUTH", user, "old").startswith("WRONGPASS") for user in ("default", "app", "extra"))
+        assert wire.ask("AUTH", "new") == wire.ask("AUTH", "app", "new") == "OK" and "WAL ignored" not in node.log()
+    node.stop()
+
+    node = scene.node(server__persistence_enabled="true", persistence__dir=scene.directory / "loomcache-data")
+    assert node.wire().ask("ACL", "SETUSER", "extra", "on") == "OK"
+    node.stop()
+    assert "ACL users in the WAL ignored" in launcher.start(scene).log()
+
+
 def test_in_memory_on_a_unix_socket(scene):
     node = launcher.bare(scene, "--save", "", "--dbfilename", "", "--port", 0, "--unixsocket", "s",
                          "--unixsocketperm", 777)

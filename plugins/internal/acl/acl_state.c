@@ -306,8 +306,8 @@ void acl_state_propose(struct acl *acl, struct text *text, uint64_t now_ns)
     *text = (struct text){0};
     acl_request_begin(acl, write, "set", now_ns);
     state->proposed_version = state->version + 1;
-    /* An in-memory node has no log, so it applies the update directly. */
-    if (acl->server->request_ops == NULL) {
+    /* A node that does not log its users applies the update directly. */
+    if (!user_table_is_logged(&acl->user_table)) {
         if (state->version == 0) state->proposed_version = VERSION_FIRST;
         if (acl_state_install(acl, state->proposed_version, new) == 0)
             text_add(&write->reply, ":1\r\n");
@@ -333,7 +333,7 @@ int acl_state_take_result(struct acl *acl, uint64_t *ret_version, struct error *
     const struct reply_token reply = reply_read(&rest);
 
     if (reply.type != ':' || reply.n != 1) {
-        if (acl->server->request_ops != NULL) state->refresh_after_ns = clock_monotonic_ns();
+        if (user_table_is_logged(&acl->user_table)) state->refresh_after_ns = clock_monotonic_ns();
         if (reply.type == ':' && reply.n == 0) return LOOM_E_CANCELLED;
         if (reply.type != '-') return error_set(error, LOOM_E_NOMEM, REQUEST_NO_MEMORY);
         return error_set(error, LOOM_E_STATE, "%.*s", (int)reply.text.len, reply.text.data);
@@ -363,7 +363,7 @@ int acl_state_open(struct acl *acl, struct error *error)
     struct acl_state *state = &acl->state;
     char path[PATH_MAX];
 
-    if (acl->server->request_ops == NULL) return 0;
+    if (!user_table_is_logged(&acl->user_table)) return 0;
     if (acl->server->cluster != NULL) {
         state->lease_ns = setting_ns(config, "cluster.election_timeout");
         state->wait_ns = setting_ns(config, "cluster.wait");
@@ -398,6 +398,20 @@ static void warn_if_file_ignored(struct user_table *table)
                  "Run ACL LOAD to activate the file, or ACL SAVE to overwrite it",
                  table->path);
     pthread_mutex_unlock(&table->edit_lock);
+}
+
+/* Under the launcher, the WAL has users only if it comes from another node, as in a backup. */
+static void warn_if_wal_ignored(struct acl *acl)
+{
+    struct partition *first = store_partition(acl->server->store, 0);
+
+    stall_lock(&first->lock);
+    bool has_users = first->metadata->users != NULL;
+
+    pthread_mutex_unlock(&first->lock);
+    if (has_users)
+        LOG_WARN("acl", "ACL users in the WAL ignored: the launcher takes users only from the "
+                        "directives requirepass, user and aclfile. Define them there");
 }
 
 /* install_marked_users() activates the users in the contents of the marker file, unless the store
@@ -445,6 +459,7 @@ int acl_state_load(struct acl *acl, struct error *error)
     struct acl_state *state = &acl->state;
     const struct cluster *cluster = acl->server->cluster;
 
+    if (acl->user_table.has_launcher) warn_if_wal_ignored(acl);
     if (state->data_dir == NULL) return 0;
     if (!acl_state_read_local(acl))
         return error_set(error, LOOM_E_CORRUPT, "cannot load the ACL users stored in the WAL");

@@ -220,7 +220,7 @@ static const char *current_obstacle(struct acl *acl, const struct acl_update *up
 static void current_propose(struct acl *acl, struct acl_update *update, uint64_t now_ns)
 {
     struct acl_state *state = &acl->state;
-    bool announces = acl->server->request_ops != NULL && state->version == 0, differs;
+    bool announces = user_table_is_logged(&acl->user_table) && state->version == 0, differs;
     uint64_t created_version = state->version < VERSION_FIRST ? VERSION_FIRST : state->version + 1;
     bool may_announce = !announces || others_are_linked(acl);
     struct text text = {0};

@@ -187,7 +187,7 @@ static int check_password_applies(struct user_table *table, struct error *error)
         rc = error_set(error, LOOM_E_CONFIG,
                        "cannot set the password: the default user is defined in [users]. Change "
                        "its password there");
-    else if (!config_is_clustered(table->server->config) && table->server->request_ops != NULL &&
+    else if (!config_is_clustered(table->server->config) && user_table_is_logged(table) &&
              users_find(&table->replicated, USER_DEFAULT) != NULL)
         rc = error_set(error, LOOM_E_CONFIG,
                        "cannot set the password: the default user is managed by ACL commands. Use "
@@ -382,6 +382,7 @@ int user_table_open(struct user_table *table, struct server *server, struct erro
     const struct config *config = server->config;
 
     table->server = server;
+    table->has_launcher = ini_find(config_sources(config), "launcher", "save") != NULL;
     table->is_exposed = config_is_remote(config->server.bind) && !config->server.allow_open;
     int rc = with_password(table, NULL, &table->builtin, error);
 
