@@ -85,6 +85,10 @@ def test_files_and_variables(scene):
     assert translation(scene, "--bind", "*", "--protected-mode", "yes", env=image)["server.bind"] == "127.0.0.1"
     warnings = launcher.run(scene, "--print-ini", "--hz", 1, "--lfu-log-factor", 1, "--hz", 2, env=image).stderr
     assert warnings == "redis-server: warning: these directives have no effect on LoomCache: hz lfu-log-factor\n"
+    bitnami = {"REDIS_PASSWORD": "x", "REDIS_ACLFILE": "", "VALKEY_DISABLE_COMMANDS": "KEYS",
+               "VALKEY_EXTRA_FLAGS": "--port 1"}
+    for args, names in ([], "REDIS_PASSWORD VALKEY_DISABLE_COMMANDS"), (["--requirepass", "x"], "VALKEY_DISABLE_COMMANDS"):
+        assert f"have no effect: {names}. " in launcher.run(scene, "--print-ini", *args, env=bitnami).stderr
     acl = scene.file("users.acl", "user a on nopass\n")
     assert "Redis ignores that" in launcher.run(scene, "--print-ini", "--requirepass", "x", "--aclfile", acl).stderr
     for words in [launcher.program("valkey-server")], [where.build() / "loomcache-launcher", "redis-server"]:

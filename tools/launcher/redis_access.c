@@ -105,6 +105,32 @@ static bool default_user_is_open(const struct redis_config *config)
     return is_open;
 }
 
+/* The images of Bitnami take their access rules and their persistence from variables. They cannot
+ * be refused, because many services of the official images set them without effect. */
+static void warn_of_variables(const struct redis_config *config)
+{
+    static const char *const prefixes[] = {"REDIS_", "VALKEY_"};
+    static const char *const suffixes[] = {
+        "PASSWORD",    "PASSWORD_FILE", "ACLFILE",     "DISABLE_COMMANDS", "TLS_ENABLED",
+        "AOF_ENABLED", "RDB_POLICY",    "EXTRA_FLAGS", "OVERRIDES_FILE",   "REPLICATION_MODE"};
+    struct text names = {0};
+
+    for (size_t p = 0; p < sizeof prefixes / sizeof *prefixes; p++)
+        for (size_t s = 0; s < sizeof suffixes / sizeof *suffixes; s++) {
+            const char *name = launcher_format("%s%s", prefixes[p], suffixes[s]);
+            const char *value = getenv(name);
+
+            if (value == NULL || *value == '\0') continue;
+            /* The command often passes the password on, as in --requirepass $REDIS_PASSWORD. */
+            if (strstr(name, "PASSWORD") == NULL || default_user_is_open(config))
+                text_add(&names, " %s", name);
+        }
+    if (names.used > 0)
+        launcher_log("warning: these variables of Bitnami's images have no effect:%s. Use options "
+                     "such as --requirepass instead",
+                     launcher_string(&names));
+}
+
 /* ---- addresses ------------------------------------------------------------------------------- */
 
 /* resolve_address() returns the numeric form of one word of bind. It returns NULL if this machine
@@ -195,6 +221,7 @@ void redis_translate_access(const struct redis_config *config, bool hides_passwo
     bool is_protected = strcmp(config->protected_mode, "yes") == 0;
 
     warn_if_stricter(config);
+    warn_of_variables(config);
     if (*password != '\0') {
         if (hides_password || !settings_can_hold(password) ||
             strlen(password) > PASSWORD_MAX_BYTES ||
