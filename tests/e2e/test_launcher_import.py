@@ -91,6 +91,10 @@ def test_an_interrupted_import_loses_nothing(scene):
     assert "failed for the reason above" in launcher.refusal(scene) and not part.exists()
     dump.write_bytes(rdb(a="1"))
 
+    def socket_directories():
+        about = scene.directory.stat()
+        return list(pathlib.Path("/dev/shm").glob(f"loomcache-import.{about.st_dev}.{about.st_ino}.*"))
+
     def held_import():
         switch = scene.file("sync hangs", "")
         node = launcher.start(scene, "--requirepass", "hunter2", wait=False, env=preloaded(sync_hangs=switch))
@@ -102,6 +106,7 @@ def test_an_interrupted_import_loses_nothing(scene):
         node, switch = held_import()
         node.process.send_signal(number)
         assert node.ended() != 0 and not (scene.directory / "loomcache-data").exists()
+        assert len(socket_directories()) == 1
     node, switch = held_import()
     dump.write_bytes(rdb(a="2"))
     switch.unlink()
@@ -113,7 +118,7 @@ def test_an_interrupted_import_loses_nothing(scene):
     until(node.listens, "the port to open")
     with node.wire() as wire:
         until(lambda: wire.ask("PING") == "PONG", "PONG")
-        assert wire.ask("MGET", "a", "b") == [None, b"3"] and not part.exists()
+        assert wire.ask("MGET", "a", "b") == [None, b"3"] and not part.exists() and not socket_directories()
 
 
 def test_a_killed_process_of_the_import_is_reported(scene):

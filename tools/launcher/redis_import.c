@@ -1,8 +1,11 @@
 /* This file runs loomctl import against a private node (see redis.h). */
 #include <errno.h>
+#include <fcntl.h>
+#include <glob.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/un.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -11,15 +14,34 @@
 
 #define POLL_US 10000
 
+/* Any user can create an entry in /tmp, so a symbolic link is not followed. */
+static void remove_socket_dir(const char *path)
+{
+    int fd = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+
+    if (fd < 0) return;
+    unlinkat(fd, "socket", 0);
+    close(fd);
+    rmdir(path);
+}
+
 /* The socket is not put into dir, because a volume may not support sockets. /dev/shm is writable
- * even in a read-only container. */
+ * even in a read-only container. The name identifies dir, which the caller has locked, so an
+ * existing directory with such a name was left by an import that was killed. */
 static const char *make_socket_dir(void)
 {
     static const char *const parents[] = {"/dev/shm", "/tmp"};
+    struct stat dir;
 
+    if (stat(".", &dir) != 0) launcher_fail("cannot access dir: %s", strerror(errno));
     for (size_t i = 0; i < sizeof parents / sizeof *parents; i++) {
-        char *path = launcher_format("%s/loomcache-import.XXXXXX", parents[i]);
+        const char *prefix = launcher_format("%s/loomcache-import.%ju.%ju.", parents[i],
+                                             (uintmax_t)dir.st_dev, (uintmax_t)dir.st_ino);
+        char *path = launcher_format("%sXXXXXX", prefix);
+        glob_t left;
 
+        if (glob(launcher_format("%s*", prefix), 0, NULL, &left) == 0)
+            for (size_t k = 0; k < left.gl_pathc; k++) remove_socket_dir(left.gl_pathv[k]);
         if (mkdtemp(path) != NULL) return path;
     }
     launcher_fail("cannot create a directory in /dev/shm or /tmp: %s", strerror(errno));
@@ -114,7 +136,6 @@ bool redis_import(const char *source, const char *target)
 
     kill(node, SIGTERM);
     is_complete &= node_succeeds(node);
-    unlink(socket_path);
-    rmdir(socket_dir);
+    remove_socket_dir(socket_dir);
     return is_complete;
 }
