@@ -45,6 +45,7 @@ def test_a_dump_is_imported_once_and_must_not_change(scene):
     node = launcher.start(scene, "--dir", copy, env={"LOOMCACHE_NODE_ID": "another-container"})
     assert ask_and_stop(node, ("MGET", "a", "b")) == [[b"new", None]]
 
+    assert "give each server its own dir" in launcher.refusal(scene, "--dbfilename", "other.rdb")
     assert "is not the file that was imported" in launcher.refusal(scene, *AOF)
     dump.write_bytes(rdb(a="odd", b="old"))
     assert "dump.rdb has changed" in launcher.refusal(scene) and "move loomcache-data" in launcher.refusal(scene)

@@ -146,11 +146,34 @@ static void fail_diverged(const struct redis_config *config, const char *name, c
                   redis_path(config, name), why, config->dir);
 }
 
+/* Redis servers can share a dir if their files have different names, as the instances of Debian's
+ * redis-server@.service do. They must not share the data directory. */
+static void check_same_server(const struct redis_config *config, const char *names)
+{
+    int fd = open(REDIS_DATA_DIR "/" RECORD_FILE, O_RDONLY | O_CLOEXEC);
+
+    if (fd < 0) return;
+    const char *text = launcher_read(fd, RECORD_FILE);
+    struct loom_slice record = slice_of_text(text);
+
+    if (!slice_take(&record, RECORD_HEADER "source ")) return;
+    struct loom_slice line = slice_cut(&record, '\n');
+    const char *imported = launcher_format("%.*s", (int)line.len, line.data);
+
+    if (path_exists(imported) &&
+        strstr(launcher_format("\n%s", names), launcher_format("\n%s\n", imported)) == NULL)
+        launcher_fail("cannot start: %s was imported from %s, which this configuration does not "
+                      "name. If that file belongs to another server, give each server its own dir. "
+                      "Otherwise move the file out of %s",
+                      redis_path(config, REDIS_DATA_DIR), imported, config->dir);
+}
+
 /* verify_files() accepts that files are missing, because the operator may delete them. */
 static void verify_files(const struct redis_config *config, const char *source)
 {
     char *names = list_files(config);
 
+    check_same_server(config, names);
     if (*names == '\0') return;
     const char *record = read_record(config);
 
