@@ -1,5 +1,7 @@
 """This suite tests the mode and the role that INFO and HELLO report, and the Sentinel port."""
 import contextlib
+import itertools
+import select
 import subprocess
 
 import pytest
@@ -202,16 +204,21 @@ def test_sentinel_port_follows_the_leader(scene):
     cluster, ports = Cluster(scene, server__threads=1), [free_port(), free_port(), 0]
     for i, port in enumerate(ports):
         cluster.start(i, cluster__sentinel_port=port)
-    lead(cluster.ready().calm(), 2)
+    cluster.ready().calm()
     with Wire(ports[0]) as wire, Wire(ports[1]) as listener:
+        assert listener.ask("SUBSCRIBE", "+switch-master")  # This node has not answered SENTINEL yet.
+        # A node looks for a new leader periodically, and does not announce the first that it finds.
+        turns = itertools.cycle((0, 1))
+        until(lambda: lead(cluster, next(turns)) or select.select([listener.socket], [], [], 0.2)[0], "a message")
+        lead(cluster, 2)
+        while int(listener.reply()[2].split()[4]) != cluster.ports[2]:
+            pass  # The message reports an earlier transfer.
         check_is_sentinel(wire, cluster.ports[2], 2, 2)
         assert other_sentinels(wire) == {ports[1]}
         assert other_sentinels(cluster.nodes[0].wire()) == set(cluster.ports[1:])
-        assert listener.ask("SUBSCRIBE", "+switch-master")  # This node has not answered SENTINEL yet.
         cluster.kill(2)
-        while (words := listener.reply()[2].decode().split())[2] != str(cluster.ports[2]):
-            pass  # The message reports the earlier transfer.
-    assert words[0] == "mymaster" and int(words[4]) in cluster.ports[:2]
+        words = listener.reply()[2].decode().split()
+    assert words[0] == "mymaster" and int(words[2]) == cluster.ports[2] and int(words[4]) in cluster.ports[:2]
     sentinel = Sentinel([("localhost", port) for port in ports[:2]], min_other_sentinels=1, socket_timeout=20)
     until(lambda: sentinel.discover_master("mymaster")[1] != cluster.ports[2], "all to name another master")
     assert sentinel.master_for("mymaster").set("k", 1)
