@@ -85,9 +85,9 @@ def test_files_and_variables(scene):
     assert translation(scene, "--bind", "*", "--protected-mode", "yes", env=image)["server.bind"] == "127.0.0.1"
     warnings = launcher.run(scene, "--print-ini", "--hz", 1, "--lfu-log-factor", 1, "--hz", 2, env=image).stderr
     assert warnings == "redis-server: warning: these directives have no effect on LoomCache: hz lfu-log-factor\n"
-    bitnami = {"REDIS_PASSWORD": "x", "REDIS_ACLFILE": "", "VALKEY_DISABLE_COMMANDS": "KEYS",
+    bitnami = {"REDIS_PASSWORD": "x", "REDIS_ACLFILE": "", "VALKEY_RDB_POLICY": "60#1",
                "VALKEY_EXTRA_FLAGS": "--port 1"}
-    for args, names in ([], "REDIS_PASSWORD VALKEY_DISABLE_COMMANDS"), (["--requirepass", "x"], "VALKEY_DISABLE_COMMANDS"):
+    for args, names in ([], "REDIS_PASSWORD VALKEY_RDB_POLICY"), (["--requirepass", "x"], "VALKEY_RDB_POLICY"):
         assert f"have no effect: {names}. " in launcher.run(scene, "--print-ini", *args, env=bitnami).stderr
     acl = scene.file("users.acl", "user a on nopass\n")
     assert "Redis ignores that" in launcher.run(scene, "--print-ini", "--requirepass", "x", "--aclfile", acl).stderr
@@ -172,7 +172,8 @@ def test_a_node_behaves_like_redis(scene):
 def test_the_configuration_defines_the_users_at_every_start(scene):
     acl = scene.file("users.acl", "user app on >old\n")
     with launcher.start(scene, "--aclfile", acl).wire() as wire:
-        assert wire.ask("ACL", "SETUSER", "default", ">old") == wire.ask("ACL", "SETUSER", "extra", "on", ">old") == "OK"
+        assert wire.ask("ACL", "SETUSER", "default", ">old") == "OK"
+        assert wire.ask("ACL", "SETUSER", "extra", "on", ">old") == "OK"
         assert wire.ask("CONFIG", "SET", "requirepass", "old") == "OK"
     scene.nodes[-1].stop()
     acl.write_text("user app on >new\n")
