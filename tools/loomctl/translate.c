@@ -280,7 +280,8 @@ static int check_search(struct translation *t, const struct rule *rule, struct c
 }
 
 /* The result of a lexicographic range is undefined if the members have different scores. */
-static int check_range(struct translation *t, const struct rule *rule, struct command_words in)
+static int check_member_range(struct translation *t, const struct rule *rule,
+                              struct command_words in)
 {
     bool is_lexicographic = slice_is(in.at[0], "zremrangebylex");
 
@@ -290,7 +291,8 @@ static int check_range(struct translation *t, const struct rule *rule, struct co
 }
 
 /* A source skips a field that has expired but is not removed yet, and does not replicate that. */
-static int check_fields(struct translation *t, const struct rule *rule, struct command_words in)
+static int check_expired_fields(struct translation *t, const struct rule *rule,
+                                struct command_words in)
 {
     if (t->hold->has_fields) note_doubt(t, "HEXPIRE, HPERSIST or COPY that meets an expired field");
     return (rule->per_field > 0 ? convert_expire : keep_command)(t, rule, in);
@@ -354,15 +356,16 @@ static const struct rule rules[] = {
     {WORDS("xgroup"), convert_group, 3, .key = 2},
     {WORDS("sort"), check_sort, 2, .key = 1},
     {WORDS("georadius", "georadiusbymember", "geosearchstore"), check_search, 2, .key = 1},
-    {WORDS("zrangestore", "zremrangebylex"), check_range, 2, .key = 1},
+    {WORDS("zrangestore", "zremrangebylex"), check_member_range, 2, .key = 1},
     {WORDS("swapdb"), keep_command, 3, .key = 0},
     {WORDS("xadd", "xtrim"), convert_trim, 4, .key = 1},
     {WORDS("mset", "msetnx"), split_set, 3, .key = 1},
     {WORDS("msetex"), split_set, 4, .key = 2},
     {WORDS("setex", "psetex"), convert_setex, 4, .key = 1},
     {WORDS("getex", "increx"), convert_options, 2, .options = 2},
-    {WORDS("HEXPIRE", "HPEXPIRE", "HEXPIREAT", "HPEXPIREAT"), check_fields, 6, .per_field = 1},
-    {WORDS("hpersist", "copy"), check_fields, 2, .key = 1},
+    {WORDS("HEXPIRE", "HPEXPIRE", "HEXPIREAT", "HPEXPIREAT"), check_expired_fields, 6,
+     .per_field = 1},
+    {WORDS("hpersist", "copy"), check_expired_fields, 2, .key = 1},
     {WORDS("hgetex"), convert_options, 5, .options = 2, .per_field = 1},
     {WORDS("hsetex"), convert_options, 6, .options = 2, .per_field = 2},
     {WORDS("restore", "restore-asking"), convert_restore, 4, .key = 1},
