@@ -90,6 +90,8 @@ def test_never_empty_beside_old_data(scene):
 def test_an_interrupted_import_loses_nothing(scene):
     dump, part = scene.file("dump.rdb", rdb(a="1")[:-12]), scene.directory / "loomcache-data.part"
     assert "failed for the reason above" in launcher.refusal(scene) and not part.exists()
+    dump.write_bytes(b"*3")  # This would be a valid, truncated append-only file.
+    assert "failed for the reason above" in launcher.refusal(scene)
     dump.write_bytes(rdb(a="1"))
 
     def socket_directories():

@@ -168,8 +168,9 @@ static int open_input(struct import *import, const struct aof_file *file)
     if (lseek(file->fd, 0, SEEK_SET) != 0)
         return error_set(error, LOOM_E_IO, "cannot seek: %s", strerror(errno));
     import->input = (struct input){.fd = file->fd};
+    if (aof_has_suffix(file->name, ".rdb")) return 1;
     if (file->bytes == 0 && (import->files.has_manifest || aof_has_suffix(file->name, ".aof")))
-        return aof_has_suffix(file->name, ".rdb");
+        return 0;
     int first = input_peek(&import->input, error);
 
     return first < 0 ? first : first != '*' && first != '#';
