@@ -119,7 +119,8 @@ prefix = a:
 heders = {SECRET}
 """
     code, lines = checked(scene, text, "--set", f"requirepass={SECRET}", "--set", f"tls.key_pasword={SECRET}")
-    assert code == 2 and len(lines) == 19 and SECRET not in "".join(lines), lines
+    n_errors = 19 if where.has_wal() else 20  # [discovery.static] needs the plugin cluster.
+    assert code == 2 and len(lines) == n_errors and SECRET not in "".join(lines), lines
     for args in (f"--requirepass={SECRET}",), (f"server.requirepass={SECRET}",), ("--set", "audit.key", SECRET):
         code, lines = checked(scene, "", *args)
         assert code == 2 and SECRET not in "".join(lines), lines
