@@ -89,5 +89,7 @@ def test_services_keep_their_data(compose, tmp_path):
     assert [inspect(one, ".State.ExitCode") for one in ids.values()] == [0] * len(ids)
     start()
     assert {cli(name, "get", "old") for name in with_data} == {"new"}
-    refused = docker("run", "--rm", "--tmpfs", "/bitnami/redis/data", IMAGE, ok=False)
-    assert refused.returncode == 1 and "Bitnami" in refused.stderr
+    for path, name in [("/bitnami/redis/data", "Bitnami"), ("/opt/bitnami/redis/mounted-etc", "Bitnami"),
+                       ("/redis-stack.conf", "Redis Stack")]:
+        refused = docker("run", "--rm", "--tmpfs", path, IMAGE, ok=False)
+        assert refused.returncode == 1 and name in refused.stderr
