@@ -150,6 +150,14 @@ def test_what_cannot_be_held_is_named(scene):
     assert rows(node, "import", file, "--partial") == [{"keys": 1, "left_out": 1}]
 
 
+def test_an_export_warns_if_redis_cannot_load_it(scene):
+    node = scene.node()
+    do(node.wire(), ("HSET", "hash", "a", 1))
+    assert "warning" not in ctl(node, "export", scene.directory / "plain.rdb")[1]
+    do(node.wire(), ("HPEXPIREAT", "hash", FAR_MS, "FIELDS", 1, "a"))
+    assert 'database 0, key "hash"' in ctl(node, "export", scene.directory / "valkey.rdb")[1]
+
+
 def test_a_stream_of_redis_8_8(scene):
     def rdb(consumer_has, released):
         entry = "00000000000000010000000000000001"

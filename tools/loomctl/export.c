@@ -159,6 +159,11 @@ static int export_key(void *arg, const struct walk_key *key)
     e->newest->offset = e->offset + e->pending.used;
     text_add_bytes(&e->pending, stored.data, stored.len);
     text_add_bytes(&e->pending, payload.data + 1, payload.len - 1 - RDB_TAIL_BYTES);
+    if (version >= RDB_FILE_VALKEY && e->version < RDB_FILE_VALKEY)
+        fprintf(stderr,
+                "warning: Redis cannot load this file, which needs Valkey 9: database %u, key "
+                "\"%s\" is the first hash with expiring fields. HPERSIST removes their TTLs\n",
+                key->db, PLAIN(80, key->name));
     if (version > e->version) e->version = version;
     e->n_keys++;
     e->n_plugin_values += rdb_is_plugin_value(payload);
