@@ -95,6 +95,13 @@ def test_files_and_variables(scene):
         assert subprocess.check_output([*words, "--version"], text=True).startswith("Redis server v=7.2.4 ")
 
 
+def test_a_translation_has_no_password_that_the_aclfile_overrides(scene):
+    """In a cluster, that password would give a restricted or disabled default user all permissions."""
+    for text, is_kept in ("user default off\n", False), ("user default", False), ("user defaults on\n", True):
+        settings = translation(scene, "--requirepass", "x", "--aclfile", scene.file("users.acl", text))
+        assert ("server.requirepass" in settings) == is_kept, text
+
+
 def test_errors_name_the_line_and_no_password(scene):
     for line, message in [
             ("maxmemroy 1gb", "maxmemroy: unknown directive; did you mean maxmemory?"),

@@ -66,8 +66,8 @@ extern const char *const redis_ignored[REDIS_TYPES];
 /* redis_add_user() translates the directive user. */
 void redis_add_user(struct redis_config *config, struct directive *directive);
 /* redis_translate_access() sets the addresses, the password and the socket's mode. With
- * hides_password, it sets the hash of the password. */
-void redis_translate_access(const struct redis_config *config, bool hides_password);
+ * is_printed, it sets the hash of the password, and omits a password that the aclfile overrides. */
+void redis_translate_access(const struct redis_config *config, bool is_printed);
 
 /* ---- the files of Redis (redis_data.c, redis_import.c) --------------------------------------- */
 

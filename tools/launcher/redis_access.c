@@ -61,16 +61,19 @@ void redis_add_user(struct redis_config *config, struct directive *directive)
     settings_put(setting, line.used > 0 ? launcher_string(&line) : "off", directive->origin);
 }
 
-/* default_rules_in_file() returns the rules of the default user in an ACL file, or NULL. */
-static const char *default_rules_in_file(const char *path)
+/* default_rules_in_file() returns the rules of the default user in the aclfile, or NULL. */
+static const char *default_rules_in_file(void)
 {
+    if (!is_set("acl.file", "")) return NULL;
+    const char *path = settings_get("acl.file");
     int fd = open(path, O_RDONLY | O_CLOEXEC);
 
     if (fd < 0) launcher_fail("cannot open aclfile %s: %s", path, strerror(errno));
     for (char *rest = launcher_read(fd, path), *line; (line = strsep(&rest, "\r\n")) != NULL;) {
         int bytes = 0;
 
-        if (sscanf(line, " user default%n", &bytes) == 0 && bytes > 0 && line[bytes] == ' ')
+        if (sscanf(line, " user default%n", &bytes) == 0 && bytes > 0 &&
+            (unsigned char)line[bytes] <= ' ')
             return line + bytes;
     }
     return NULL;
@@ -78,8 +81,7 @@ static const char *default_rules_in_file(const char *path)
 
 static void warn_if_stricter(const struct redis_config *config)
 {
-    if (*config->requirepass == '\0' || !is_set("acl.file", "") ||
-        default_rules_in_file(settings_get("acl.file")) != NULL)
+    if (*config->requirepass == '\0' || !is_set("acl.file", "") || default_rules_in_file() != NULL)
         return;
     launcher_log("warning: the default user needs the password of requirepass. Redis ignores that "
                  "directive beside an aclfile, and admits clients without a password");
@@ -91,8 +93,7 @@ static bool default_user_is_open(const struct redis_config *config)
     const char *rules = settings_get("users.default");
     bool is_open = false;
 
-    if (rules == NULL && is_set("acl.file", ""))
-        rules = default_rules_in_file(settings_get("acl.file"));
+    if (rules == NULL) rules = default_rules_in_file();
     if (rules == NULL) return *config->requirepass == '\0';
     for (struct loom_slice rest = slice_of_text(rules); rest.len > 0;) {
         struct loom_slice rule = slice_cut(&rest, ' ');
@@ -215,16 +216,16 @@ static void translate_socket_mode(const char *octal)
                  "unixsocketperm");
 }
 
-void redis_translate_access(const struct redis_config *config, bool hides_password)
+void redis_translate_access(const struct redis_config *config, bool is_printed)
 {
     const char *password = config->requirepass;
     bool is_protected = strcmp(config->protected_mode, "yes") == 0;
 
     warn_if_stricter(config);
     warn_of_variables(config);
-    if (*password != '\0') {
-        if (hides_password || !settings_can_hold(password) ||
-            strlen(password) > PASSWORD_MAX_BYTES ||
+    /* The aclfile overrides the password here, but would not in a cluster that uses the output. */
+    if (*password != '\0' && (!is_printed || default_rules_in_file() == NULL)) {
+        if (is_printed || !settings_can_hold(password) || strlen(password) > PASSWORD_MAX_BYTES ||
             strncmp(password, HASH_PREFIX, strlen(HASH_PREFIX)) == 0)
             password = launcher_format(HASH_PREFIX "%s", sha256_of(password));
         settings_put("server.requirepass", password, "requirepass");
