@@ -196,6 +196,20 @@ def test_the_configuration_defines_the_users_at_every_start(scene):
     assert "ACL users in the WAL ignored" in launcher.start(scene).log()
 
 
+def test_commands_change_the_users_of_the_directive_user(scene):
+    conf = scene.file("redis.conf", "user default on >old ~* &* +@all\nuser app on >old +@all\n")
+    node = launcher.start(scene, conf)
+    with node.wire() as wire, node.wire() as app:
+        assert wire.ask("AUTH", "old") == app.ask("AUTH", "app", "old") == "OK"
+        assert wire.ask("CONFIG", "SET", "requirepass", "new") == wire.ask("ACL", "SETUSER", "app", "-get") == "OK"
+        assert app.ask("GET", "a").startswith("NOPERM") and wire.ask("ACL", "DELUSER", "app") == 1
+        node.process.send_signal(signal.SIGHUP)
+        until(lambda: "SIGHUP" in node.log(), "the reload to begin")
+        assert wire.ask("ACL", "SETUSER", "other") == "OK"  # It runs after the reload, on the same thread.
+        assert all(wire.ask("AUTH", user, "old").startswith("WRONGPASS") for user in ("default", "app"))
+        assert wire.ask("AUTH", "new") == "OK"
+
+
 def test_in_memory_on_a_unix_socket(scene):
     node = launcher.bare(scene, "--save", "", "--dbfilename", "", "--port", 0, "--unixsocket", "s",
                          "--unixsocketperm", 777)

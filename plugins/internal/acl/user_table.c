@@ -365,11 +365,19 @@ static int user_table_set_local(struct user_table *table, const struct ini *sour
     return rc;
 }
 
+/* Redis lets commands change the users of its directive user, so they take the place of an ACL
+ * file. If both exist, which Redis refuses, [users] stays local. */
+static bool shares_configured_users(const struct user_table *table)
+{
+    return table->has_launcher && *table->path == '\0';
+}
+
 int user_table_reload(struct user_table *table, const struct ini *sources, struct error *error)
 {
     if (table->has_new_password && activate_password(table, error) != 0)
         return error_wrap(error, "cannot activate the new password");
     table->has_new_password = false;
+    if (shares_configured_users(table)) return 0; /* The launcher's [users] cannot change. */
     int rc = user_table_set_local(table, sources, error);
 
     return rc != 0 ? error_wrap(error, "cannot reload [users]") : 0;
@@ -387,6 +395,7 @@ int user_table_open(struct user_table *table, struct server *server, struct erro
     int rc = with_password(table, NULL, &table->builtin, error);
 
     if (rc == 0) rc = user_table_set_local(table, config_sources(config), error);
+    if (shares_configured_users(table)) users_swap(&table->local, &table->from_file);
     if (rc != 0 || *table->path == '\0') return rc;
     rc = users_load(&(struct users_file){table->path, user_table_options(table), &table->replicated,
                                          .local = &table->local},

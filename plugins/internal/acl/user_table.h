@@ -4,7 +4,8 @@
  *   shared   Users in the ACL file or, once a command has modified users, the replicated users.
  *   default  The built-in user with all permissions and server.requirepass as its password.
  *
- * On a member of a cluster, a built-in user that has a password is a local user.
+ * On a member of a cluster, a built-in user that has a password is a local user. Under the
+ * launcher, [users] holds shared users unless there is an ACL file.
  *
  * Thread: any. The locks are taken in the order: configuration lock, edit_lock, lock. No other lock
  * is taken while they are held. */
@@ -17,7 +18,7 @@
 #include "core/server/server.h"
 #include "plugins/internal/acl/users.h"
 
-/* The created_version of all local users. No other user has this value. */
+/* The created_version of all users in [users]. No other user has this value. */
 #define LOCAL_USER_VERSION 1u
 
 /* A watch detects any change that ends a login, even if a later change restores the user. */
