@@ -210,6 +210,15 @@ def test_commands_change_the_users_of_the_directive_user(scene):
         assert wire.ask("AUTH", "new") == "OK"
 
 
+def test_acl_save_keeps_a_password_from_config_set(scene):
+    acl = scene.file("users.acl", "")
+    with launcher.start(scene, "--aclfile", acl, "--requirepass", "old").wire() as wire:
+        assert wire.ask("AUTH", "old") == wire.ask("ACL", "SAVE") == "OK" and acl.read_text() == ""
+        assert wire.ask("CONFIG", "SET", "requirepass", "new") == wire.ask("ACL", "SAVE") == "OK"
+        assert acl.read_text().startswith("user default on ") and f" #{sha256('new')} ~* &* +@all" in acl.read_text()
+        assert wire.ask("ACL", "LOAD") == "OK" and wire.ask("PING") == "PONG"
+
+
 def test_in_memory_on_a_unix_socket(scene):
     node = launcher.bare(scene, "--save", "", "--dbfilename", "", "--port", 0, "--unixsocket", "s",
                          "--unixsocketperm", 777)

@@ -96,8 +96,12 @@ static int make_save(struct acl_update *update, const struct user_table *table,
                      const struct users *users)
 {
     struct users saved = {0};
-    int rc = users_put_all(&saved, users);
+    /* As in Redis, the file preserves a password from CONFIG SET, because the launcher has no
+     * CONFIG REWRITE. The configured password is left out, so that it can still be replaced. */
+    bool saves_builtin = table->has_launcher && LOAD_RELAXED(table->has_client_password);
+    int rc = saves_builtin ? users_put(&saved, table->builtin) : 0;
 
+    if (rc == 0) rc = users_put_all(&saved, users);
     for (uint32_t i = 0; i < table->local.n; i++)
         users_remove(&saved, user_name(table->local.all[i]));
     if (rc == 0) rc = users_save(&saved, table->path, &update->error);

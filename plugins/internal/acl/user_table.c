@@ -255,6 +255,7 @@ int user_table_set_password(struct user_table *table, const char *name, struct e
     int rc = check_password_applies(table, error);
 
     if (rc != 0) return rc;
+    if (is_from_client) STORE_RELAXED(table->has_client_password, true);
     if (is_from_client || error == NULL) return activate_password(table, error);
     /* A reload sets the two passwords one after the other. A password that moves from one setting
      * to the other must not be refused in between. */

@@ -46,6 +46,7 @@ struct user_table {
     /* True if a reload has changed a password that is not active yet. The configuration lock
      * protects it. */
     bool has_new_password;
+    bool has_client_password; /* Atomic. True if CONFIG SET has changed requirepass. */
     /* The shared default user as it was before the last change of requirepass, kept for
      * rollback. */
     struct user *replaced;
