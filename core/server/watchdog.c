@@ -133,8 +133,9 @@ static void *watchdog_main(void *arg)
 
 int watchdog_start(uint32_t limit_ms, uint32_t slow_ms, struct error *error)
 {
-    const struct sigaction action = {.sa_handler = on_probe_signal, .sa_flags = SA_RESTART};
+    struct sigaction action = {.sa_handler = on_probe_signal, .sa_flags = SA_RESTART};
 
+    sigfillset(&action.sa_mask); /* A plugin's signal handler might leave with a longjmp(). */
     attribution_install_crash_handler();
     sigaction(PROBE_SIGNAL, &action, NULL);
     watchdog.limit_ns = limit_ms * 1000000ull;

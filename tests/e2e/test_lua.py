@@ -4,6 +4,7 @@ import pathlib
 
 import pytest
 
+from kit import where
 from kit.durable import ask_all
 from kit.until import until
 from kit.wire import command
@@ -33,6 +34,13 @@ SLOW = [
     "while true do loadstring('local a return ' .. string.rep('a and ', 3e5) .. 'a') end",
     "local s = '[' .. string.rep('1.5,', 1e5) .. '1]' while true do cjson.encode(cjson.decode(s)) end",
 ]
+# The garbage collector reads `mode` once for each of these tables, as soon as it is their __mode.
+TABLES = "local mode, meta, t = ('x'):rep(8e6), {}, {} for i = 1, 1e5 do t[i] = setmetatable({}, meta) end "
+# These scripts spend their time in one call of Lua's own C code, which neither allocates nor runs a hook.
+SLOW_IN_LUA = [
+    "local s, t = ('0'):rep(4e6), {} for i = 1, 7000 do t[i] = s end %s math.max(unpack(t))",
+    TABLES + "%s meta.__mode = mode coroutine.wrap(function() collectgarbage() end)()",
+]
 
 
 def cpu_s(node):
@@ -54,6 +62,27 @@ def test_slow_code_stops_within_a_second_of_cpu_time(scene):
         assert "killed" in runner.reply(), script
         assert cpu_s(node) < start_s + 1, script
     assert runner.ask("EVAL", "return 1", 0) == 1
+
+
+@pytest.mark.slow
+def test_slow_c_code_of_lua_itself_is_stopped(scene):
+    if "thread" in where.sanitized():
+        pytest.skip("ThreadSanitizer does not let a signal handler abort a script")
+    node = scene.node(server__threads=1, server__script_busy_after="1ms")
+    runner, other = node.wire(), node.wire()
+    assert runner.ask("PING") == other.ask("PING") == "PONG"
+    for i, script in enumerate(SLOW_IN_LUA):
+        runner.send(command("EVAL", script % f"redis.call('set', 'k', 1) redis.log(3, 'slow part {i}')", 0))
+        node.wait_log(f"slow part {i}")
+        start_s = cpu_s(node)
+        until(lambda start_s=start_s: cpu_s(node) > start_s + 0.1, "the script to be in its slow part")
+        start_s = cpu_s(node)
+        assert other.ask("SCRIPT", "KILL") == "OK" and "killed" in runner.reply(), script
+        assert cpu_s(node) < start_s + 1 and runner.ask("EXISTS", "k") == 0, script
+    # The first collection with this __mode comes after the function has returned.
+    function = f"function() {TABLES} collectgarbage() kept, meta.__mode = t, mode end"
+    assert runner.ask("FUNCTION", "LOAD", f"#!lua name=l\nlocal kept redis.register_function('f', {function})") == b"l"
+    assert runner.ask("FCALL", "f", 0) is None and script_mib(runner) < 2
 
 
 def cost_s(node, wire, requests):

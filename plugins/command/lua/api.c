@@ -49,7 +49,9 @@ static int api_sha1hex(lua_State *lua)
 
     if (lua_gettop(lua) != 1) return api_raise(lua, "wrong number of arguments");
     text.data = lua_tolstring(lua, 1, &text.len);
+    engine_leave_lua(e);
     if (!api_sha1(text, sha)) engine_abort(e, ENGINE_NOMEM);
+    engine_enter_lua(e);
     lua_pushstring(lua, sha);
     return 1;
 }
@@ -97,7 +99,8 @@ static int api_setresp(lua_State *lua)
  * run one of its functions. */
 static int api_log(lua_State *lua)
 {
-    const struct run *run = &engine_of(lua)->run;
+    struct engine *e = engine_of(lua);
+    const struct run *run = &e->run;
     double level = lua_tonumber(lua, 1);
     char line[512] = "";
     size_t used = 0;
@@ -114,11 +117,13 @@ static int api_log(lua_State *lua)
     for (char *at = line; *at != '\0'; at++)
         if ((unsigned char)*at < ' ') *at = ' ';
     if (run->is_loading && !run->only_compiles) return 0;
+    engine_leave_lua(e);
     run->script->log(run->script,
                      level >= LEVEL_WARNING  ? LOOM_LOG_WARN
                      : level >= LEVEL_NOTICE ? LOOM_LOG_INFO
                                              : LOOM_LOG_DEBUG,
                      line);
+    engine_enter_lua(e);
     return 0;
 }
 
@@ -155,12 +160,17 @@ static int api_set_repl(lua_State *lua)
 
 static int api_acl_check_cmd(lua_State *lua)
 {
-    struct loom_script *script = engine_of(lua)->run.script;
+    struct engine *e = engine_of(lua);
 
     if (lua_gettop(lua) == 0)
         return api_raise(lua, "Please specify at least one argument for this call");
-    if (!script->command_exists(script, library_string(lua, 1)))
-        return api_raise(lua, "Invalid command passed to server.acl_check_cmd()");
+    const struct loom_slice name = library_string(lua, 1);
+
+    engine_leave_lua(e);
+    const bool exists = e->run.script->command_exists(e->run.script, name);
+
+    engine_enter_lua(e);
+    if (!exists) return api_raise(lua, "Invalid command passed to server.acl_check_cmd()");
     lua_pushboolean(lua, dispatch_would_allow(lua));
     return 1;
 }

@@ -48,8 +48,10 @@ bool dispatch_would_allow(lua_State *lua)
 
     if (!e->run.script->is_restricted) return true;
     dispatch_parse(lua, e, &argc);
+    engine_leave_lua(e);
     int rc = e->run.script->acl_check(e->run.script, argc, e->argv);
 
+    engine_enter_lua(e);
     if (rc < 0) engine_abort(e, ENGINE_CANCELLED);
     return rc;
 }
@@ -73,9 +75,12 @@ bool dispatch_command(lua_State *lua)
 
     if (++e->run.n_commands % POLL_COMMANDS == 0) engine_poll(e);
     const char *error = dispatch_parse(lua, e, &argc);
+
+    engine_leave_lua(e);
     /* Call run() even if parsing failed, so that the host counts the failed call. */
     int rc = e->run.script->call(e->run.script, argc, e->argv, e->run.resp3, &reply);
 
+    engine_enter_lua(e);
     if (rc == LOOM_E_CANCELLED) engine_unwind(lua);
     if (rc != 0) {
         dispatch_push_refusal(lua, error != NULL ? error : reply.data, rc == LOOM_E_DENIED);

@@ -118,12 +118,14 @@ static void engine_discard_state(struct engine *e)
 static bool engine_trim(struct engine *e)
 {
     if (setjmp(e->exit) != 0) return false;
+    engine_enter_lua(e);
     for (int i = 0; i < 2; i++) {
         lua_pushnil(e->lua);
         lua_setfield(e->lua, ENGINE_GLOBALS, i == 0 ? "KEYS" : "ARGV");
     }
     engine_text_free(e);
     engine_collect(e->lua);
+    engine_leave_lua(e);
     e->kept_bytes = KEPT_BYTES + KEPT_PER_LIVE_BYTE * e->allocated_bytes;
     return true;
 }
@@ -140,7 +142,13 @@ static bool engine_end_run(struct engine *e)
         return false;
     lua_settop(e->lua, ENGINE_HANDLER);
     if (e->run.is_unwinding || __atomic_load_n(&e->is_due, __ATOMIC_RELAXED)) engine_unhook(e);
-    return bytes <= e->kept_bytes || (engine_trim(e) && heap_used(e->heap) <= e->kept_bytes);
+    if (bytes <= e->kept_bytes) return true;
+    e->run.is_trimming = true;
+    __atomic_store_n(&e->n_ticks, 0, __ATOMIC_RELAXED);
+    const bool is_trimmed = ticker_start(engine_on_tick, e) && engine_trim(e);
+
+    ticker_stop();
+    return is_trimmed && heap_used(e->heap) <= e->kept_bytes;
 }
 
 /* engine_compile() pushes the function for the source. It returns false after an error reply. */
@@ -149,6 +157,7 @@ static bool engine_compile(struct engine *e, const struct loom_script_code *sour
     const char *name = source->is_library ? "@user_function" : "@user_script";
 
     if (compile_text(e->lua, source->code, name) == 0) return true;
+    engine_leave_lua(e);
     loom_reply_error(e->run.call, "ERR Error compiling %s: %s",
                      source->is_library ? "function" : "script (new function)",
                      lua_tostring(e->lua, -1));
@@ -206,9 +215,11 @@ static bool engine_load_library(struct engine *e)
     e->run.is_loading = false;
     if (good) return true;
     const bool has_code = convert_field(lua, NAME_ERR, LUA_TSTRING);
+    const char *text = lua_isstring(lua, -1) ? lua_tostring(lua, -1) : "unknown error";
 
+    engine_leave_lua(e);
     loom_reply_error(e->run.call, "ERR Error registering functions: %s%s", has_code ? "" : "ERR ",
-                     lua_isstring(lua, -1) ? lua_tostring(lua, -1) : "unknown error");
+                     text);
     return false;
 }
 
@@ -314,6 +325,7 @@ static void engine_reply_error(struct engine *e)
     if (run->source->is_library)
         snprintf(name, sizeof name, "%.*s", (int)run->call->argv[1].len, run->call->argv[1].data);
     else if (!api_sha1(run->source->text, name)) name[0] = '\0';
+    engine_enter_lua(e);
     lua_pushstring(lua, has_code ? "" : "ERR ");
     if (lua_isstring(lua, -2)) lua_pushvalue(lua, -2);
     else if (lua_isboolean(lua, -2)) lua_pushstring(lua, lua_toboolean(lua, -2) ? "true" : "false");
@@ -321,24 +333,32 @@ static void engine_reply_error(struct engine *e)
     if (run->error_line == 0) lua_pushliteral(lua, "");
     else lua_pushfstring(lua, " script: %s, on @%s:%d.", name, run->error_source, run->error_line);
     lua_concat(lua, 3);
+    engine_leave_lua(e);
     convert_line(lua, LOOM_REPLY_SIMPLE_ERROR);
 }
 
+/* engine_evaluate() has called engine_leave_lua() whenever it returns. */
 static bool engine_evaluate(struct engine *e)
 {
     const struct loom_script_code *source = e->run.source;
 
     if (e->lua == NULL) engine_create_state(e);
+    engine_enter_lua(e);
     if (e->library_generation != source->library_generation) engine_begin_generation(e);
-    if (e->run.only_compiles && source->is_library)
-        return engine_compile(e, source) && engine_load_library(e) && functions_list(e->lua);
+    if (e->run.only_compiles) {
+        const bool good = source->is_library ? engine_compile(e, source) && engine_load_library(e)
+                                             : engine_push_script(e, source);
+
+        engine_leave_lua(e);
+        return good && (!source->is_library || functions_list(e->lua));
+    }
     if (!(source->is_library ? engine_push_function : engine_push_script)(e, source)) return false;
-    if (e->run.only_compiles) return true;
     e->run.has_begun = true;
     engine_push_list(e, NAME_KEYS, source->keys, source->n_keys);
     engine_push_list(e, NAME_ARGV, source->args, source->n_args);
     const int rc = lua_pcall(e->lua, source->is_library ? 2 : 0, 1, ENGINE_HANDLER);
 
+    engine_leave_lua(e);
     if (e->run.is_unwinding) {
         if (source->is_library) engine_forget_library(e);
     } else if (rc == 0) {

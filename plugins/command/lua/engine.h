@@ -7,7 +7,10 @@
  *
  * The host decides whether a script must stop, and a running script must poll it. The ticker
  * (ticker.h) marks a poll as due and sets a Lua hook, which polls and removes itself. A hook cannot
- * interrupt C code, so every loop in C that may take long calls engine_check().
+ * interrupt C code, so every loop in C that may take long calls engine_check(). Lua's own C code
+ * cannot do that, and a script can keep it busy for hours, even in the garbage collector. So if a
+ * poll is overdue, the signal handler polls, and may abort the run at any instruction. That is safe
+ * only outside the host and malloc(), whose callers must first call engine_leave_lua().
  *
  * Lua does not grow its stack by itself. C code that pushes more than LUA_MINSTACK values must call
  * lua_checkstack().
@@ -78,6 +81,7 @@ struct run {
     const char *stack; /* The position of the C stack at the start. */
     uint32_t n_commands;
     bool has_begun;
+    bool is_trimming;  /* True while the garbage is collected after the reply. */
     bool is_unwinding; /* True after engine_unwind(). */
     /* is_loading is true while the top-level code of a function library runs. */
     bool only_compiles, is_loading;
@@ -101,8 +105,9 @@ struct engine {
     jmp_buf exit;
     struct run run;
     /* These members are shared with the ticker's signal handler, which leaves the hook alone unless
-     * may_hook is true. is_due and n_ticks are accessed atomically. */
-    volatile sig_atomic_t may_hook;
+     * may_hook is true. is_due and n_ticks are accessed atomically. n_late_ticks counts the ticks
+     * since the last poll that came while is_in_lua was true. */
+    volatile sig_atomic_t may_hook, is_in_lua, n_late_ticks;
     bool is_due;
     uint32_t n_ticks;
     struct text {
@@ -142,6 +147,9 @@ static inline void engine_push_name(lua_State *lua, enum engine_name name)
 {
     lua_rawgeti(lua, LUA_REGISTRYINDEX, (int)name);
 }
+/* The signal handler may poll and abort the run between these two calls. They do not nest. */
+static inline void engine_enter_lua(struct engine *e) { e->is_in_lua = true; }
+static inline void engine_leave_lua(struct engine *e) { e->is_in_lua = false; }
 /* engine_abort() ends the run immediately with a longjmp(). */
 _Noreturn void engine_abort(struct engine *e, enum engine_end reason);
 /* engine_unwind() ends a run that the host has cancelled, and does not return. Unlike

@@ -1,6 +1,7 @@
 /* This file implements the allocator for Lua states that heap.h describes. */
 #include "plugins/command/lua/heap.h"
 
+#include <signal.h>
 #include <stdint.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -25,7 +26,9 @@
 struct heap {
     /* These are byte offsets from the header, and 0 marks an empty free list. */
     uint32_t top, free[CLASSES], released[CLASSES];
-    size_t used_bytes, charged_bytes;
+    size_t used_bytes;
+    volatile size_t charged_bytes;
+    volatile sig_atomic_t is_accounting;
     size_t idle_bytes; /* The total size of the medium blocks in `free`. */
     int (*account_memory)(int64_t bytes);
     bool was_refused;
@@ -64,6 +67,18 @@ bool heap_is_fragmented(const struct heap *heap) { return heap->top > HEAP_BYTES
 
 bool heap_was_refused(const struct heap *heap) { return heap->was_refused; }
 
+bool heap_is_accounting(const struct heap *heap) { return heap->is_accounting; }
+
+static bool heap_account(struct heap *heap, int64_t bytes)
+{
+    heap->is_accounting = true;
+    const bool good = heap->account_memory(bytes) == 0;
+
+    if (good) heap->charged_bytes += (size_t)bytes;
+    heap->is_accounting = false;
+    return good;
+}
+
 /* heap_charge() asks the host for a block and some more. A large heap takes larger steps, which the
  * host refuses first. */
 static bool heap_charge(struct heap *heap, size_t block_bytes)
@@ -72,8 +87,7 @@ static bool heap_charge(struct heap *heap, size_t block_bytes)
 
     if (bytes < block_bytes) bytes = block_bytes;
     if (heap->used_bytes + block_bytes > HEAP_BYTES) return false;
-    heap->was_refused = heap->account_memory((int64_t)bytes) != 0;
-    if (!heap->was_refused) heap->charged_bytes += bytes;
+    heap->was_refused = !heap_account(heap, (int64_t)bytes);
     return !heap->was_refused;
 }
 
@@ -122,8 +136,7 @@ static __attribute__((noinline)) void heap_release(struct heap *heap, uint32_t c
         madvise((char *)block + page_bytes - offset % page_bytes, bytes, MADV_DONTNEED);
         heap->idle_bytes -= block->bytes;
         heap->used_bytes -= bytes;
-        heap->charged_bytes -= bytes;
-        heap->account_memory(-(int64_t)bytes);
+        heap_account(heap, -(int64_t)bytes);
     }
 }
 

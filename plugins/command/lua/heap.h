@@ -34,6 +34,9 @@ size_t heap_used(const struct heap *heap);
 bool heap_is_fragmented(const struct heap *heap);
 /* heap_was_refused() returns true if the heap is full because the host had no memory. */
 bool heap_was_refused(const struct heap *heap);
+/* heap_is_accounting() tells a signal handler that it must not abandon the interrupted call,
+ * because heap_clear() would then return a wrong amount to the host. */
+bool heap_is_accounting(const struct heap *heap);
 /* heap_resize() has the semantics of lua_Alloc. If `bytes` is not 0, a NULL result means that the
  * heap is full. */
 void *heap_resize(struct heap *heap, void *at, size_t old_bytes, size_t bytes);

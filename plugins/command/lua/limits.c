@@ -4,6 +4,9 @@
 #include "plugins/command/lua/ticker.h"
 
 #define LOAD_MS_MAX 500 /* CPU time that FUNCTION LOAD allows for a library's top-level code. */
+/* CPU time for the collection after a run. A state that needs more is discarded. */
+#define TRIM_MS_MAX 500
+#define LATE_TICKS_MAX 5 /* After this many ticks without a poll, the signal handler polls. */
 #define STACK_BYTES_MAX (1u << 20)
 #define TEXT_KEPT_BYTES (1u << 20)
 #define GARBAGE_BYTES_MIN (2u << 20) /* The least growth between two full collections. */
@@ -13,11 +16,14 @@
 #define FRAME_SLOTS_MAX 256
 #define COROUTINE_HOOK_COUNT 16
 
-/* ThreadSanitizer delivers a signal only in instrumented code, so a hook must always be set. */
+/* ThreadSanitizer delivers a signal only in instrumented code, so a hook must always be set. It
+ * also blocks all signals around the handler, which therefore must return. */
 #ifdef __SANITIZE_THREAD__
 #define IDLE_HOOK_MASK LUA_MASKCOUNT
+#define HANDLER_MAY_POLL false
 #else
 #define IDLE_HOOK_MASK 0
+#define HANDLER_MAY_POLL true
 #endif
 #define IDLE_HOOK_COUNT 100
 
@@ -25,6 +31,7 @@
 
 void engine_abort(struct engine *e, enum engine_end reason)
 {
+    engine_leave_lua(e);
     e->run.end = reason;
     longjmp(e->exit, 1);
 }
@@ -87,11 +94,14 @@ void engine_on_tick(void *arg)
     if (!e->may_hook) return;
     __atomic_store_n(&e->is_due, true, __ATOMIC_RELAXED);
     lua_sethook(e->lua, engine_on_hook, HOOK_MASK, 1);
+    if (!HANDLER_MAY_POLL || !e->is_in_lua || heap_is_accounting(e->heap)) return;
+    if (++e->n_late_ticks >= LATE_TICKS_MAX) engine_poll(e);
 }
 
 void engine_unhook(struct engine *e)
 {
     e->may_hook = false;
+    e->n_late_ticks = 0;
     if (e->collect_at_bytes == SIZE_MAX) lua_sethook(e->lua, engine_on_hook, HOOK_MASK, 1);
     else lua_sethook(e->lua, engine_on_hook, IDLE_HOOK_MASK, IDLE_HOOK_COUNT);
     __atomic_store_n(&e->is_due, false, __ATOMIC_RELAXED);
@@ -102,12 +112,16 @@ void engine_unhook(struct engine *e)
 void engine_poll(struct engine *e)
 {
     const struct run *run = &e->run;
+    const uint32_t n_ticks = __atomic_load_n(&e->n_ticks, __ATOMIC_RELAXED);
+    const bool was_in_lua = e->is_in_lua;
 
+    engine_leave_lua(e);
     engine_unhook(e);
-    if (run->script->poll(run->script) != 0) engine_abort(e, ENGINE_CANCELLED);
-    if (run->is_loading && run->only_compiles &&
-        __atomic_load_n(&e->n_ticks, __ATOMIC_RELAXED) >= LOAD_MS_MAX / TICKER_MS)
+    if (run->is_trimming ? n_ticks >= TRIM_MS_MAX / TICKER_MS : run->script->poll(run->script) != 0)
+        engine_abort(e, ENGINE_CANCELLED);
+    if (run->is_loading && run->only_compiles && n_ticks >= LOAD_MS_MAX / TICKER_MS)
         engine_abort(e, ENGINE_LOAD_TIMEOUT);
+    if (was_in_lua) engine_enter_lua(e);
 }
 
 void engine_check_stack(lua_State *lua)

@@ -284,10 +284,15 @@ static int sandbox_randomseed(lua_State *lua)
 
 static int sandbox_random(lua_State *lua)
 {
-    struct run *run = &engine_of(lua)->run;
+    struct engine *e = engine_of(lua);
+    struct run *run = &e->run;
     const int n = lua_gettop(lua);
 
-    if (run->random == 0) run->random = loom_random(run->call);
+    if (run->random == 0) {
+        engine_leave_lua(e);
+        run->random = loom_random(run->call);
+        engine_enter_lua(e);
+    }
     run->random = RANDOM_IS_SEEDED | (run->random * UINT64_C(0x5deece66d) + 11);
     double x = (double)((run->random >> 17 & INT32_MAX) % INT32_MAX) / INT32_MAX;
 

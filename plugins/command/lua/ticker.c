@@ -59,8 +59,9 @@ static void ticker_delete(void *arg)
 
 static void ticker_install(void)
 {
+    /* Without SA_NODEFER, the signal would stay blocked after a longjmp() from the handler. */
     const struct sigaction action = {.sa_sigaction = ticker_on_signal,
-                                     .sa_flags = SA_SIGINFO | SA_RESTART};
+                                     .sa_flags = SA_SIGINFO | SA_RESTART | SA_NODEFER};
 
     is_installed = pthread_key_create(&at_thread_exit, ticker_delete) == 0 &&
                    sigaction(TICK_SIGNAL, &action, NULL) == 0;

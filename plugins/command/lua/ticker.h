@@ -16,8 +16,9 @@
 #define TICKER_MS 10
 
 /* ticker_start() has on_tick(arg) called from a signal handler, once for every TICKER_MS of CPU
- * time until ticker_stop(). The first call comes after one to two such periods. It returns false if
- * the kernel refuses to create the timer. */
+ * time until ticker_stop(). The first call comes after one to two such periods. on_tick() may leave
+ * with a longjmp(), which ends the ticks. ticker_start() returns false if the kernel refuses to
+ * create the timer. */
 bool ticker_start(void (*on_tick)(void *arg), void *arg);
 void ticker_stop(void);
 
