@@ -1,6 +1,7 @@
 /* This file has main() of the program loomcache. Depending on the command line, it runs a node,
  * checks or describes the configuration, lists the commands, probes a running node, or prints the
  * help or the version. */
+#include <pthread.h>
 #include <stdio.h>
 
 #include "core/base/log.h"
@@ -12,6 +13,8 @@
 #include "core/server/service.h"
 #include "core/server/sizing.h"
 #include "core/server/watchdog.h"
+
+#define THREAD_STACK_BYTES (8u << 20)
 
 extern char **environ;
 
@@ -37,6 +40,17 @@ static void enter_sandbox(struct config *config)
         config_warn(config, "the sandbox ([server] sandbox) is incomplete: %s", error.text);
 }
 
+/* Threads would take the size of their stack from `ulimit -s`, but a script may need 2 MiB. */
+static void set_thread_stack_size(void)
+{
+    pthread_attr_t attributes;
+
+    pthread_attr_init(&attributes);
+    pthread_attr_setstacksize(&attributes, THREAD_STACK_BYTES);
+    pthread_setattr_default_np(&attributes);
+    pthread_attr_destroy(&attributes);
+}
+
 static int run_node(const struct config_args *args)
 {
     static struct server server;
@@ -51,6 +65,7 @@ static int run_node(const struct config_args *args)
 
     server.config = config;
 
+    set_thread_stack_size();
     enter_sandbox(config);
     if (sizing_check(config, &error) != 0 || server_apply_log(&server, &error) != 0 ||
         watchdog_start(config->plugins.watchdog_ms, config->plugins.slow_ms, &error) != 0) {

@@ -158,6 +158,11 @@ def test_a_function_that_is_stopped_in_a_command_loses_only_its_own_state(scene)
     assert wire.ask("DBSIZE") == 0 and wire.ask("EVAL", "return 1", 0) == 1
 
 
+def test_deep_recursion_does_not_depend_on_the_stack_limit_of_the_process(scene):
+    wire = scene.node(prefix=("prlimit", "--stack=1048576")).wire()
+    assert "stack overflow" in wire.ask("EVAL", "local function f() string.gsub('a', 'a', f) end f()", 0)
+
+
 def test_a_library_that_loads_for_ever_is_refused(scene):
     wire = scene.node().wire()
     assert "FUNCTION LOAD timeout" in wire.ask("FUNCTION", "LOAD", "#!lua name=a\nwhile true do end")
