@@ -67,7 +67,7 @@ def test_slow_code_stops_within_a_second_of_cpu_time(scene):
 @pytest.mark.slow
 def test_slow_c_code_of_lua_itself_is_stopped(scene):
     if "thread" in where.sanitized():
-        pytest.skip("ThreadSanitizer does not let a signal handler abort a script")
+        pytest.skip("the thread sanitizer does not let a signal handler abort a script")
     node = scene.node(server__threads=1, server__script_busy_after="1ms")
     runner, other = node.wire(), node.wire()
     assert runner.ask("PING") == other.ask("PING") == "PONG"
