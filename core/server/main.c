@@ -11,6 +11,7 @@
 #include "core/server/run.h"
 #include "core/server/sandbox.h"
 #include "core/server/service.h"
+#include "core/server/shutdown.h"
 #include "core/server/sizing.h"
 #include "core/server/watchdog.h"
 
@@ -57,6 +58,7 @@ static int run_node(const struct config_args *args)
     struct config *config;
     struct error error = {0};
 
+    shutdown_watch_startup();
     if (config_load(args, environ, &config, &error) != 0) {
         report_failure(&error);
         return EXIT_CONFIG;

@@ -238,6 +238,25 @@ void shutdown_begin(struct shutdown *s)
     advance_phases(&s->timer);
 }
 
+/* ---- a stop before the event loop runs ------------------------------------------------------- */
+
+static void on_startup_signal(int number)
+{
+    static const char message[] = "loomcache: shutdown signal received during startup: exiting\n";
+    ssize_t ignored = write(STDERR_FILENO, message, sizeof message - 1);
+
+    (void)number, (void)ignored;
+    _exit(0);
+}
+
+void shutdown_watch_startup(void)
+{
+    struct sigaction action = {.sa_handler = on_startup_signal};
+
+    sigaction(SIGTERM, &action, NULL);
+    sigaction(SIGINT, &action, NULL);
+}
+
 /* ---- the final cleanup ----------------------------------------------------------------------- */
 
 static volatile sig_atomic_t late_code = SHUTDOWN_EXIT_LATE;

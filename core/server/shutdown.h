@@ -58,6 +58,10 @@ void shutdown_set_outcome(struct shutdown *s, const char *format, ...) LOOM_PRIN
  * process exits if the function has not returned by the phase's time limit. */
 void shutdown_work(struct shutdown *s, void (*work)(struct shutdown *s));
 
+/* shutdown_watch_startup() makes SIGTERM and SIGINT end the process with code 0 until server_run()
+ * takes them over. No write is accepted before that. Without a handler, the first process of a
+ * container would ignore the signals. */
+void shutdown_watch_startup(void);
 /* shutdown_init() collects the phases. It cannot fail. The caller must close s->timer. */
 void shutdown_init(struct shutdown *s, struct server *server);
 /* shutdown_begin() starts running all phases except the last. uv_stop() is called when they are

@@ -41,6 +41,15 @@ def test_eight_lines(scene, is_timed):
             assert all(ms < 1500 for ms, _ in lines.values()), f"nothing was owed, so nothing waits: {lines}"
 
 
+def test_a_signal_during_startup(scene):
+    os.mkfifo(path := scene.directory / "pipe.ini")
+    for how in (signal.SIGTERM, signal.SIGINT):
+        node = scene.bare(path)
+        with open(path, "w"):  # This returns once the node has begun to read its configuration.
+            node.process.send_signal(how)
+            assert node.ended() == 0 and "during startup" in node.log(), node.log()
+
+
 def test_command(scene):
     for words in ((), ("NOSAVE",), ("NOW",), ("NOSAVE", "FORCE")):
         node = scene.node()
