@@ -123,10 +123,12 @@ def test_mode_and_role(scene):
     check_leader_change(cluster)
     check_split_needs_confirmation(cluster)
 
-    with reader.wire() as earlier:
+    with reader.wire() as earlier, reader.wire() as sees_replica:
         assert earlier.ask(*PROBE) and isinstance(earlier.ask("CLUSTER", "NODES"), Refused)
+        assert sees_replica.ask(*PROBE) and sees_replica.ask("READONLY") and info(sees_replica)["role"] == "slave"
         tool("cluster", "groups", 2, "--yes", port=leader.port)
         until(lambda: len(cluster.status(3)["leaders"]) == 2, "the split")
+        assert sees_replica.is_closed()  # Until now, the node would also disconnect a new client that sees a replica.
         assert (info(earlier)["redis_mode"], info(earlier)["role"]) == ("standalone", "master")
     cluster.ready()
     check_several_groups(reader)
