@@ -41,7 +41,9 @@ def test_a_killed_client_is_not_counted(scene):
 
 def test_client_commands_cover_the_cluster(scene):
     def listed(wire, *filters):
-        return {int(line.split()[0][3:]) for line in wire.ask("CLIENT", "LIST", *filters).splitlines()}
+        """A node has two seconds to reply, which no setting can extend for a busy machine."""
+        lines, = until(lambda: "TRYAGAIN" not in str(said := wire.ask("CLIENT", "LIST", *filters)) and [said], "a list")
+        return {int(line.split()[0][3:]) for line in lines.splitlines()}
 
     cluster = Cluster(scene).start_all()
     admin, aware = cluster.nodes[0].wire(), cluster.nodes[0].wire()
@@ -75,9 +77,11 @@ def test_client_commands_cover_the_cluster(scene):
     for wire in crowd:
         wire.send(command("CLIENT", "SETNAME", "n" * 1024) + command("CLIENT", "SETINFO", "LIB-NAME", "l" * 1024) +
                   command("CLIENT", "SETINFO", "LIB-VER", "v" * 1024))
-    until(lambda: len(listed(admin, "LIB-VER", "v" * 1024)) == len(crowd), "the long list")
+    assert {wire.reply() for wire in crowd for _ in range(3)} == {"OK"}
+    assert len(listed(admin, "LIB-VER", "v" * 1024)) == len(crowd)
     for wire in crowd:
         wire.close()
+    until(lambda: not listed(admin, "LIB-VER", "v" * 1024), "the second node to be idle again")
 
     cluster.pause(2)
     other = cluster.nodes[0].wire()
