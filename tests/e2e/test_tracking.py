@@ -351,3 +351,15 @@ def test_a_flush_leaves_a_large_table_to_the_background(scene):
     assert writer.ask("SET", 199_998, "v") == "OK"
     until(lambda: fact(writer, "tracking_total_keys") == 1, "the flushed keys to leave the table")
     assert writer.ask("SET", 199_999, "v") == "OK" and reader.news() == ["199999"]
+
+
+@pytest.mark.timing
+def test_a_reader_waits_for_a_lease_that_its_node_has_just_given_up(scene):
+    """A node without readers keeps its lease for one period. The second reader arrives in the next period."""
+    node = Cluster(scene, tracking__lease="2s").start_all().calm().nodes[0]
+    for _ in range(2):
+        reader, began = Reader(node), time.monotonic()
+        reader.fetch(["k"])
+        assert reader.news() == []
+        reader.wire.close()
+        until(lambda began=began: time.monotonic() > began + 2.5, "the next period")

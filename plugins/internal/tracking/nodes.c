@@ -308,8 +308,14 @@ void nodes_tick(struct tracking *t)
         outbound->session = 0;
         t->n_outbound--;
     }
-    if (asks) broadcast_ask(t, now_ms);
-    else t->has_lease = false; /* Without readers, this node stops renewing its lease. */
+    if (asks) {
+        broadcast_ask(t, now_ms);
+    } else if (t->has_lease) {
+        /* Without readers, this node stops renewing its lease. The last wait for it has succeeded,
+         * so the next reader must wait again. */
+        t->has_lease = false;
+        t->waiting_since_ms = 0;
+    }
     pthread_mutex_unlock(&t->lock);
     if (asks) update_lease(t);
 }
