@@ -181,6 +181,22 @@ def stallable_cluster(scene, **options):
     return cluster.ready().calm(), switches
 
 
+@pytest.mark.long
+def test_a_membership_change_before_the_stall_is_noticed(scene):
+    cluster = Cluster(scene, persistence__sync="never", persistence__stall_timeout="10min")
+    switch = scene.directory / "hang"
+    for i in range(3):
+        ill = cluster.start(i, env=preloaded(sync_hangs=switch) if i == 2 else None)
+    lead(cluster.ready().calm(), 0)
+    file = cluster.directory_of(2) / "members"
+    with hanging(switch):
+        cluster.stop(1)
+        cluster.start(1, node__zone="other")
+        ill.wait_log("cannot write membership file")
+        until(lambda: ill.wire().ask("GET", "k") is None, "the node to reach its leader")
+    until(lambda: b"other" in file.read_bytes(), "the file to be written")
+
+
 @pytest.mark.slow
 @pytest.mark.elections
 @pytest.mark.timeout(120)

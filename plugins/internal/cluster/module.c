@@ -6,6 +6,7 @@
 #include "core/base/log.h"
 #include "core/server/audit.h"
 #include "core/server/process.h"
+#include "plugins/internal/acl/disk_bounded.h"
 #include "plugins/internal/cluster/cache/cache.h"
 #include "plugins/internal/cluster/clustering.h"
 #include "plugins/internal/cluster/membership/cluster_file.h"
@@ -152,7 +153,8 @@ static int clustering_join(struct server *server, struct error *error)
                                         .wake = bus_wake,
                                         .arg = bus,
                                         .members_changed = report_members,
-                                        .owner = server};
+                                        .owner = server,
+                                        .replace_file = disk_bounded_replace};
 
     snprintf(settings.labels.zone, MEMBERS_LABEL_BYTES, "%s", own->zone);
     snprintf(settings.labels.machine, MEMBERS_LABEL_BYTES, "%s", own->machine);

@@ -5,6 +5,7 @@
  *   LINK_MEMBERS  the membership table, as members_encode() writes it */
 #include "plugins/internal/cluster/membership/reconciler.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -19,6 +20,7 @@
 #define FILE_MAGIC "LMEM"
 #define TABLE_FILE_BYTES (MEMBERS_BYTES_MAX + 8)
 #define SAVE_EVERY_MS 1000u
+#define SAVE_WAIT_MS 2000u /* The disk may have stalled without anyone having noticed yet. */
 /* Minimum interval for sending the table to one peer. It does not apply during bootstrap. */
 #define MEMBERS_EVERY_MS 1000u
 #define PROPOSE_EVERY_MS 20u
@@ -72,6 +74,15 @@ static void notify_members_changed(const struct cluster *c)
     }
 }
 
+static int write_table_file(const struct cluster *c, const char *at, size_t bytes)
+{
+    const struct replica *r = c->replica;
+
+    if (c->settings.replace_file == NULL)
+        return disk_replace(r->disk, r->dir, TABLE_FILE, at, bytes, NULL);
+    return c->settings.replace_file(r->dir, TABLE_FILE, at, bytes, SAVE_WAIT_MS);
+}
+
 /* membership_table_save() is best effort. If the file is lost, the table is obtained from peers or
  * from the Raft log. */
 void membership_table_save(struct cluster *c, uint64_t now_ms)
@@ -96,9 +107,10 @@ void membership_table_save(struct cluster *c, uint64_t now_ms)
     crc = crc32c(0, at + 8, n);
     memcpy(at, FILE_MAGIC, 4);
     memcpy(at + 4, &crc, sizeof crc);
-    rc = n > 0 ? disk_replace(c->replica->disk, c->replica->dir, TABLE_FILE, at, n + 8, NULL) : 0;
+    rc = n > 0 ? write_table_file(c, at, n + 8) : 0;
     if (rc == 0) s->saved_epoch = epoch;
-    else
+    else s->next_save_ms = now_ms + SAVE_EVERY_MS;
+    if (rc != 0 && rc != -EBUSY)
         LOG_WARN("cluster", "cannot write membership file %s/%s: %s", c->replica->dir, TABLE_FILE,
                  strerror(-rc));
     mem_free(MEM_LOG, at);

@@ -74,6 +74,10 @@ struct cluster_settings {
      * change. It runs on the cluster thread with the cluster's lock held. It may be NULL. */
     void (*members_changed)(void *owner, const char *description);
     void *owner;
+    /* replace_file() is disk_replace() with a time limit, for a file that the cluster thread need
+     * not wait for. It is NULL with a simulated disk. */
+    int (*replace_file)(const char *dir, const char *name, const void *at, size_t bytes,
+                        uint32_t wait_ms);
 };
 
 /* cluster_replicas() returns the number of replicas that is in effect. Any thread may call it. */
