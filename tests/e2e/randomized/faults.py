@@ -121,8 +121,13 @@ def disk_stall(run, client):
     member = any_member(run, client)
     switch = run.deployment.path(member, ".stall")
     run.note(switch.name)
+    # A node that stalls while it opens its data directory has no port yet, and may be unknown to the others.
+    has_started = "Ready to accept connections" in run.deployment.running[member].log()
     switch.touch()
-    last(run, client, client.rng.uniform(0.5, 4), ["disk_stalled"], [member], run.deployment.members)
+    if has_started:
+        last(run, client, client.rng.uniform(0.5, 4), ["disk_stalled"], [member], run.deployment.members)
+    else:
+        run.sleep(client.rng.uniform(0.5, 4))
     switch.unlink()
 
 
