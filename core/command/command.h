@@ -242,10 +242,10 @@ static inline bool call_is_exec(const struct call *call)
 }
 
 /* A filter can ask to review the reply of a client's command (core/server/conn_requests.c). With
- * REVIEW_MAY_RETRY, the reply may be the error CALL_RETRY, which means that the command has changed
- * nothing and can run again. */
+ * REVIEW_MAY_RETRY, the reply may be an error that begins with CALL_RETRY, which means that the
+ * command has changed nothing and can run again. */
 enum call_review { REVIEW_MAY_RETRY = 1, REVIEW_MAY_DELAY = 2 };
-#define CALL_RETRY "TRYAGAIN the command was not run, because a key must be loaded first"
+#define CALL_RETRY "TRYAGAIN the command was not run, because a key must wait for its source"
 
 /* ---- the command table ---------------------------------------------------------------------- */
 
@@ -257,9 +257,10 @@ enum call_review { REVIEW_MAY_RETRY = 1, REVIEW_MAY_DELAY = 2 };
  * Errors: LOOM_E_LIMIT if the table is full or a name is empty. LOOM_E_INVALID if a name is already
  * registered or a parent command is missing. */
 int command_register(const struct command *defs);
-/* command_set_run() replaces the function of command i, during startup or with all partitions
- * locked. A module can thus wrap commands at no cost to the nodes that do not use it. */
-void command_set_run(size_t i, void (*run)(struct call *call));
+/* command_set_run() replaces the function of a registered command, or of a subcommand that has an
+ * api_def, during startup or with all partitions locked. A module can thus wrap commands at no cost
+ * to the nodes that do not use it. */
+void command_set_run(const struct command *command, void (*run)(struct call *call));
 /* command_find() looks up a command by name, ignoring case, and returns NULL if it is unknown. It
  * takes a few nanoseconds and may be called on any thread. */
 const struct command *command_find(struct loom_slice name);

@@ -302,6 +302,9 @@ static void reject(struct executor *x, struct call *call, const struct command *
     prepared->not_run = true;
     call->session->admin_filtered = false;
     transaction_mark_aborted(call->session);
+    /* A filter may have been holding the command, and must not take the next one for it. */
+    if (x->filters.reviewing != 0 && call->session->waiting == SESSION_CLEAR)
+        filters_review(call, slice_of("", 0));
     if (def != NULL) METRIC_ADD(x->stats[command_stats_index(def)].rejected, 1);
 }
 
@@ -535,7 +538,7 @@ void execute_locked(struct executor *x, struct call *call)
     stats_count_if_error(x, call->command, call->reply, before);
 }
 
-/* passes_filters() returns false if a filter refuses or holds the command. */
+/* passes_filters() returns false if a filter refuses, holds or answers the command. */
 static bool passes_filters(struct executor *x, struct call *call, struct prepared *prepared)
 {
     struct session *session = call->session;
@@ -545,9 +548,9 @@ static bool passes_filters(struct executor *x, struct call *call, struct prepare
     if (x->hooks.propose == NULL) store_writer.client = session->id;
     session->filtered = false;
     if (filters_before(call, FILTER_ALL, again)) return true;
-    call->postponed = call->reply->bytes == before;
+    prepared->not_run = call->postponed = call->reply->bytes == before;
     if (call->postponed) hold_call(x, call);
-    else reject(x, call, prepared->command, prepared);
+    else if (call->reply->at[before] == '-') reject(x, call, prepared->command, prepared);
     return false;
 }
 
@@ -558,13 +561,13 @@ static bool review_now(struct executor *x, struct call *call, size_t before)
     struct reply *reply = call->reply;
 
     if (call->session->waiting != SESSION_CLEAR) return false;
-    /* Only a logged write can be delayed, so any other reply is final, like an error. */
+    /* Only a logged write can be delayed, so any other reply is final. */
     if (!slice_begins(slice_of(reply->at + before, reply->bytes - before), "-" CALL_RETRY)) {
-        filters_review(call, REVIEWED_ERROR, 0);
+        filters_review(call, slice_of("", 0));
         return false;
     }
     reply_rewind(reply, before);
-    call->postponed = filters_review(call, REVIEWED_RETRY, 0) == REVIEW_RETRY;
+    call->postponed = filters_review(call, slice_of_text(CALL_RETRY)) == REVIEW_RETRY;
     if (call->postponed) hold_call(x, call);
     return call->postponed;
 }
@@ -639,7 +642,7 @@ static __attribute__((noinline)) bool is_unauthorized(struct executor *x, struct
 static __attribute__((noinline)) void run_filtered(struct executor *x, struct call *call,
                                                    struct prepared *prepared)
 {
-    if ((prepared->not_run = !passes_filters(x, call, prepared))) return;
+    if (!passes_filters(x, call, prepared)) return;
     const struct measured_start start = stats_measure_begin(call);
     size_t before = call->reply->bytes;
 

@@ -54,12 +54,12 @@ void filters_after(const struct call *call, enum filter_selection selection,
     }
 }
 
-enum review_result filters_review(struct call *call, enum reviewed_reply reply, uint64_t since_ms)
+enum review_result filters_review(struct call *call, struct loom_slice error)
 {
     const struct filter_list *list = &call->executor->filters;
 
     ASSERT(list->reviewing != 0);
-    return list->all[__builtin_ctz(list->reviewing)]->review(call, reply, since_ms);
+    return list->all[__builtin_ctz(list->reviewing)]->review(call, error);
 }
 
 __attribute__((noinline)) void filters_report_slow(const struct call *call, uint64_t took_ns)

@@ -31,10 +31,8 @@ struct command_outcome {
     struct loom_slice error; /* FILTER_ADMINISTRATIVE: the error reply, without its '-'. */
 };
 
-/* These are the argument and the result of review(). */
-enum reviewed_reply { REVIEWED_SUCCESS, REVIEWED_ERROR, REVIEWED_RETRY /* It is CALL_RETRY. */ };
 enum review_result {
-    REVIEW_SEND,     /* The reply is sent. This is not allowed for REVIEWED_RETRY. */
+    REVIEW_SEND,     /* The reply is sent. */
     REVIEW_REPLACED, /* The filter has written another reply to call->reply. */
     REVIEW_RETRY,    /* The command is held, and is then presented to before() again. */
     /* review() runs again after requests_wake() and at every tick. Only the reply of a logged write
@@ -62,10 +60,10 @@ struct command_filter {
     void (*held)(const struct call *call);
     /* nested() runs before each command that EXEC or a script executes. */
     void (*nested)(const struct call *call);
-    /* review() runs if before() has set call->review, when all earlier replies of the client have
-     * been sent. The command was submitted at since_ms, by clock_boot_ms(). Only one filter may
-     * have this function. */
-    enum review_result (*review)(struct call *call, enum reviewed_reply reply, uint64_t since_ms);
+    /* review() runs if before() has set call->review or the command is rejected, when all earlier
+     * replies of the client have been sent. `error` is empty, or the error reply of a command that
+     * has run, without its '-'. Writing a reply invalidates it. Only one filter may review. */
+    enum review_result (*review)(struct call *call, struct loom_slice error);
     /* served() runs on a node without a WAL, after commands that were filtered or that caused a
      * change notification (observer.h). Anything that it writes to loop->reply follows their
      * replies. */
@@ -101,7 +99,7 @@ bool filter_is_enabled(const struct call *call, const struct command_filter *fil
 bool filters_before(struct call *call, enum filter_selection selection, bool again);
 void filters_after(const struct call *call, enum filter_selection selection,
                    const struct command_outcome *outcome);
-enum review_result filters_review(struct call *call, enum reviewed_reply reply, uint64_t since_ms);
+enum review_result filters_review(struct call *call, struct loom_slice error);
 /* These two functions are filters_after() for FILTER_SLOW and FILTER_ADMINISTRATIVE. They keep the
  * outcome out of the stack frame that every command uses. */
 void filters_report_slow(const struct call *call, uint64_t took_ns);

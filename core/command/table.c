@@ -185,7 +185,10 @@ const struct command *command_resolve(uint32_t argc, const struct loom_slice *ar
     return command != NULL && command_takes(command, argc) ? command : NULL;
 }
 
-void command_set_run(size_t i, void (*run)(struct call *call)) { defs[i].run = run; }
+void command_set_run(const struct command *command, void (*run)(struct call *call))
+{
+    ((struct command *)(uintptr_t)command)->run = run;
+}
 
 size_t command_count(void) { return n_defs; }
 

@@ -248,15 +248,12 @@ static void run_queued(struct call *exec, struct transaction *t, struct queued *
     execute_locked(call.executor, &call);
 }
 
-bool (*transaction_guard)(struct call *exec, const struct transaction *t);
-
-bool transaction_run(struct call *exec, struct transaction *t)
+static bool run_commands(struct call *exec, struct transaction *t)
 {
     const size_t reply_start = exec->reply->bytes;
     const uint8_t db = exec->session->db;
     struct unit unit;
 
-    if (transaction_guard != NULL && !transaction_guard(exec, t)) return false;
     /* A read can time out, and the messages before it must then not have been sent. */
     bool holds_messages = (t->flags & COMMAND_PUBLISHES) && (t->flags & COMMAND_READ);
 
@@ -269,6 +266,8 @@ bool transaction_run(struct call *exec, struct transaction *t)
     if (unit_end(&unit, reply_start) != UNIT_RUNS) exec->session->db = db;
     return unit.stop == UNIT_RUNS;
 }
+
+bool (*transaction_run)(struct call *exec, struct transaction *t) = run_commands;
 
 int transaction_set_error(struct transaction *t, struct queued *q, const char *error)
 {

@@ -136,11 +136,9 @@ uint32_t transaction_flags(const struct session *session);
  * Errors: LOOM_E_NOMEM, or LOOM_E_INVALID if a key is too long. */
 int transaction_add(struct transaction *t, const struct call *call);
 /* transaction_run() runs the queued commands in order, and writes an array with one reply for each.
- * The caller holds all locks that they need. It returns false if it wrote an error instead. */
-bool transaction_run(struct call *exec, struct transaction *t);
-/* A module may set this function during startup. transaction_run() calls it first. If it returns
- * false, it has written the reply, and no command runs. */
-extern bool (*transaction_guard)(struct call *exec, const struct transaction *t);
+ * The caller holds all locks that they need. It returns false if it wrote an error instead. A
+ * module may replace the function during startup with one that wraps it. */
+extern bool (*transaction_run)(struct call *exec, struct transaction *t);
 /* transaction_set_error() makes `error` the reply of the queued command q, which then does not run.
  * The text must begin with the error code. The function returns 0 or LOOM_E_NOMEM. */
 int transaction_set_error(struct transaction *t, struct queued *q, const char *error);

@@ -53,7 +53,8 @@ static const struct function command_functions[] = {
 #undef OPS
 #define OPS struct loom_source_ops
 static const struct function source_functions[] = {
-    NEEDS(load), MAY(store), MAY(close), MAY(init), MAY(fini), MAY(validate_options), {0}};
+    NEEDS(load), MAY(store), MAY(listen), MAY(close), MAY(init), MAY(fini), MAY(validate_options),
+    {0}};
 /* clang-format on */
 
 static int check_source(const void *table, struct error *error)

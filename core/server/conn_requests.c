@@ -40,6 +40,12 @@ static void count_request(struct loop *loop, struct pending_reply *request)
     loop->executor.waited_ns = outer_ns;
 }
 
+/* count_reply_bytes() adds the stored reply of a completed request to the connection's backlog. */
+static void count_reply_bytes(struct conn_requests *t, const struct pending_reply *request)
+{
+    if (request->long_reply != NULL) t->reply_bytes += reply_waiting(request->long_reply);
+}
+
 /* ---- reviewing replies ----------------------------------------------------------------------- */
 
 /* A filter can review the reply of a command before it is sent (review() in filter.h). It
@@ -47,7 +53,8 @@ static void count_request(struct loop *loop, struct pending_reply *request)
  *
  * A command that runs again must not be overtaken by later commands of its client. Only reads may
  * therefore follow a read that may be retried, and they are retried with it. Nothing may follow a
- * write that may be retried.
+ * write that may be retried. A command that may be retried also waits for a reply that may be
+ * delayed, because it must see that write.
  *
  * Thread: the connection's loop.
  * Cost: one copy of the command for each reviewed request. */
@@ -74,10 +81,10 @@ static void review_begin(struct conn_requests *t, const struct call *call, struc
         return;
     }
     request->reviewed = copy;
-    copy->submitted_ms = clock_boot_ms();
     copy->is_uncounted = false;
     copy->may_retry = call->review & REVIEW_MAY_RETRY;
     t->n_retryable += copy->may_retry;
+    t->n_delayable += !copy->may_retry;
     t->bytes += copy->bytes;
     if (copy->may_retry && (call->command->flags & COMMAND_ROUTED) != COMMAND_READ)
         call->session->waiting = SESSION_HELD;
@@ -101,38 +108,46 @@ static void review_hold(struct conn_requests *t, struct held *copy, const struct
 }
 
 /* review_request() reviews the connection's first request, which is complete. It returns false if
- * the reply is delayed. If the stored reply must not be sent, it makes the request silent. */
-static bool review_request(struct conn_requests *t, struct pending_reply *request, struct reply *to)
+ * the reply is delayed. If the command must run again, it makes the request silent. */
+static bool review_request(struct conn_requests *t, struct pending_reply *request)
 {
+    const struct reply stored = pending_reply_peek(request);
+    struct loom_slice error = slice_of(stored.at + stored.start, stored.bytes - stored.start);
+    struct reply replacement = {0};
     struct held *copy = request->reviewed;
     struct loop *loop = t->conn->loop;
     struct call call = {.command = command_resolve(copy->argc, copy->argv),
                         .executor = &loop->executor,
                         .store = loop->server->store,
                         .session = &t->conn->session,
-                        .reply = to,
+                        .reply = &replacement,
                         .argc = copy->argc,
                         .argv = copy->argv,
                         .now_ms = loop->now_ms,
                         .silent = request->silent,
                         .review = copy->may_retry ? REVIEW_MAY_RETRY : REVIEW_MAY_DELAY};
-    enum reviewed_reply reply = copy->may_retry && review_is_retry(request) ? REVIEWED_RETRY
-                                : pending_reply_starts_with(request, "-")   ? REVIEWED_ERROR
-                                                                            : REVIEWED_SUCCESS;
-    size_t before = to->bytes;
-    enum review_result result =
-        t->retry_at != NULL ? REVIEW_RETRY : filters_review(&call, reply, copy->submitted_ms);
 
+    error = slice_take(&error, "-") ? slice_cut(&error, '\r') : slice_of("", 0);
+    pending_reply_begin(&replacement, call.session->proto);
+    enum review_result result = t->retry_at != NULL ? REVIEW_RETRY : filters_review(&call, error);
+
+    if (result == REVIEW_REPLACED) {
+        if (request->long_reply != NULL) t->reply_bytes -= reply_waiting(request->long_reply);
+        pending_reply_clear(request);
+        pending_reply_store_one(request, &replacement);
+        count_reply_bytes(t, request);
+    }
+    reply_free(&replacement);
     if (result == REVIEW_DELAY) {
         suspend_begin(t, SUSPEND_CONDITION);
         return false;
     }
-    if (copy->is_uncounted) count_request(loop, request);
-    stats_count_if_error(&loop->executor, NULL, to, before);
-    if (request->silent) reply_rewind(to, before);
-    request->silent |= result != REVIEW_SEND;
+    if (copy->is_uncounted || (result == REVIEW_REPLACED && request->command != NULL))
+        count_request(loop, request);
+    request->silent |= result == REVIEW_RETRY;
     request->reviewed = NULL;
     t->n_retryable -= copy->may_retry;
+    t->n_delayable -= !copy->may_retry;
     if (result == REVIEW_RETRY) {
         review_hold(t, copy, &call);
     } else {
@@ -143,12 +158,6 @@ static bool review_request(struct conn_requests *t, struct pending_reply *reques
 }
 
 /* ---- hooks ----------------------------------------------------------------------------------- */
-
-/* count_reply_bytes() adds the stored reply of a completed request to the connection's backlog. */
-static void count_reply_bytes(struct conn_requests *t, const struct pending_reply *request)
-{
-    if (request->long_reply != NULL) t->reply_bytes += reply_waiting(request->long_reply);
-}
 
 static void requests_append(struct conn_requests *t, struct pending_reply *request)
 {
@@ -177,6 +186,7 @@ static enum execute_action on_propose(void *arg, struct call *call, const struct
         call_failed(call, LOOM_E_NOMEM);
         return EXECUTE_TAKEN;
     }
+    if (t->n_delayable != 0 && (call->review & REVIEW_MAY_RETRY)) return EXECUTE_HOLD;
     if (t->n_retryable != 0 && !review_may_follow(call)) return EXECUTE_HOLD;
     struct held *copy = NULL;
 
@@ -496,7 +506,7 @@ static bool send_completed(struct conn_requests *t, struct reply *reply)
     while (t->first != NULL && t->first->done && !suspend_if_fenced(t, t->first)) {
         struct pending_reply *request = t->first;
 
-        if (request->reviewed != NULL && !review_request(t, request, reply)) break;
+        if (request->reviewed != NULL && !review_request(t, request)) break;
         t->first = request->conn_next;
         if (t->first == NULL) t->last = &t->first;
         t->n--;

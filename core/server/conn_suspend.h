@@ -17,10 +17,9 @@ struct held {
     uint32_t argc;
     struct blob **blobs; /* The blobs of large arguments, or NULL if there are none. */
     size_t bytes;
-    uint64_t received_ns;  /* The arrival of the command. */
-    uint64_t submitted_ms; /* This member and the next two are only for reviewed replies. */
-    bool may_retry;
-    bool is_uncounted; /* The command has run, and enters the statistics after its review. */
+    uint64_t received_ns; /* The arrival of the command. */
+    bool may_retry;       /* This member and the next are only for reviewed replies. */
+    bool is_uncounted;    /* The command has run, and enters the statistics after its review. */
     struct loom_slice argv[];
 };
 /* The first two functions return NULL if memory ran out. */
@@ -39,6 +38,7 @@ struct conn_requests {
     /* While requests are being turned into held commands, this is the position of the next one. */
     struct held **retry_at;
     uint32_t n, n_retryable; /* The number of requests, and of those with REVIEW_MAY_RETRY. */
+    uint32_t n_delayable;    /* The number of the other reviewed requests. */
     /* Time since which the first request has been waiting for a blocked WAL, or 0. */
     uint64_t waiting_since_ms;
     /* The end of the client's last intended wait, as in a blocking command. The latency of the

@@ -119,7 +119,7 @@ static void revive_each(void *arg, loom_entry *e)
         part_of_entry(p, e)->n_flushed++;
     }
     if (entry_type(e) == ENTRY_TYPE_OBJECT) object_schedule(p, e, hash);
-    observer_entry(p, e, false);
+    observer_entry(p, e, 1);
     watch_notify(p, e, hash, false);
 }
 
@@ -176,7 +176,6 @@ static void flush_db(struct partition *p, uint8_t db, bool is_sync)
         return;
     }
     watch_bump_all(p, db);
-    if (p->store->observers.cleared != NULL) p->store->observers.cleared(p, db);
     if (p->refused != NULL && loom_entry_db(p->refused) == db) STORE_RELAXED(p->refused, NULL);
     *f = (struct flushed){.p = p,
                           .table = t,
@@ -204,8 +203,11 @@ void partition_flush(struct partition *p, int db, bool is_sync)
 {
     ASSERT(!p->frozen);
     sample_clear(p, db);
-    for (uint8_t i = 0; i < STORE_DBS; i++)
-        if (db < 0 || db == i) flush_db(p, i, is_sync);
+    for (uint8_t i = 0; i < STORE_DBS; i++) {
+        if (db >= 0 && db != i) continue;
+        flush_db(p, i, is_sync);
+        if (p->store->observers.cleared != NULL) p->store->observers.cleared(p, i);
+    }
 }
 
 /* ---- freeing --------------------------------------------------------------------------------- */

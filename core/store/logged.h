@@ -23,11 +23,12 @@ struct store_log {
     uint64_t clock_ms;
     bool
         is_writable; /* True if this node executes the writes. Only then do reads move the clock. */
-    uint64_t marked; /* The newest batch that has changed anything. */
-    uint64_t wide;   /* The newest batch that may have changed any key. */
-    uint64_t resolved;    /* This batch and all earlier batches are resolved. */
-    uint64_t n_rollbacks; /* It grows before any change is taken back. */
-    uint64_t *hazards;    /* A hash table of batch number * 65536 + tag of the key's hash. */
+    uint64_t n_role_changes; /* It grows before is_writable changes. */
+    uint64_t marked;         /* The newest batch that has changed anything. */
+    uint64_t wide;           /* The newest batch that may have changed any key. */
+    uint64_t resolved;       /* This batch and all earlier batches are resolved. */
+    uint64_t n_rollbacks;    /* It grows before any change is taken back. */
+    uint64_t *hazards;       /* A hash table of batch number * 65536 + tag of the key's hash. */
     uint32_t n_hazards;
 };
 

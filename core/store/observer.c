@@ -87,6 +87,15 @@ void observer_notify_change(const struct partition *p, const struct loom_slice *
         deliver_change(p, key);
 }
 
+void observer_notify_entry_change(const struct partition *p, const loom_entry *e)
+{
+    const struct observers *o = &p->store->observers;
+
+    if (loom_entry_db(e) != store_db(p->store, o->entry_db) || o->is_private == NULL ||
+        !o->is_private(e))
+        observer_notify_change(p, &(struct loom_slice){loom_entry_key(e), e->key_bytes});
+}
+
 /* ---- reads ----------------------------------------------------------------------------------- */
 
 void store_enable_reads(struct store *store, bool on, uint64_t now_ms)

@@ -38,10 +38,13 @@ struct observers {
                  bool is_miss);
     void *read_arg;
     /* These two callbacks follow the contents of the index at once, also while changes are applied
-     * or undone. entry() reports an entry that was added, reallocated or removed. cleared() reports
-     * that all entries of a physical database were removed. Setting both enables them. */
-    void (*entry)(const struct partition *p, const loom_entry *e, bool is_removed);
+     * or undone. entry() reports an entry of the logical database entry_db that was added (1),
+     * reallocated (0) or removed (-1). cleared() reports that any physical database was emptied. */
+    void (*entry)(const struct partition *p, const loom_entry *e, int change);
     void (*cleared)(const struct partition *p, uint8_t db);
+    /* If this callback returns true for an entry of entry_db, changed() is not called for it. */
+    bool (*is_private)(const loom_entry *e);
+    uint8_t entry_db;
 };
 /* store_observers() returns the store's callbacks. Fill them in during initialization, before
  * enabling any notification. */
@@ -100,6 +103,7 @@ void observer_notify_event(const struct partition *p, const struct index_key *ke
 /* observer_deliver_event() passes an event to the observer at once, if its class is enabled. */
 void observer_deliver_event(const struct key_event *event);
 void observer_notify_change(const struct partition *p, const struct loom_slice *key);
+void observer_notify_entry_change(const struct partition *p, const loom_entry *e);
 void observer_notify_read(const struct partition *p, const struct index_key *key, bool is_miss);
 void observer_notify_hit(const struct partition *p, const loom_entry *e);
 

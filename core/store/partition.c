@@ -143,7 +143,7 @@ static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enu
     if (entry_type(e) == ENTRY_TYPE_OBJECT) object_set_timer(p, e, hash, 0);
     value_account(p, e, -1);
     count_items(p, e, -1);
-    observer_entry(p, e, true);
+    observer_entry(p, e, -1);
     entry_release(p, e);
     use_entry(p, db, -charged, -1);
 }
@@ -239,7 +239,7 @@ static int insert(const struct store_key *key, const struct stored_value *v, int
     METRIC_ADD(p->stats.inserts, 1);
     count_items(p, e, 1);
     use_entry(p, key->key.db, charge, 1);
-    observer_entry(p, e, false);
+    observer_entry(p, e, 1);
     if (v->type == ENTRY_TYPE_OBJECT) object_schedule(p, e, key->key.hash);
     *ret = e;
     return 0;
@@ -273,7 +273,7 @@ static int replace(const struct store_key *key, loom_entry *old, const struct st
     entry_release(p, old);
     count_items(p, e, 1);
     use_entry(p, key->key.db, grown, 0);
-    observer_entry(p, e, false);
+    observer_entry(p, e, 0);
     if (!reinsert) policy_reweigh(p, e, grown);
     *ret = e;
     return 0;

@@ -41,11 +41,30 @@ struct pool_usage pool_usage(const struct pool *pool, uint32_t first, uint32_t n
     return sum;
 }
 
-void store_keep_dbs(struct store *store, uint32_t dbs) { STORE_RELAXED(store->kept_dbs, dbs); }
+#define ALL_DBS ((1u << STORE_DBS) - 1)
+
+void store_keep_dbs(struct store *store, uint32_t dbs)
+{
+    __atomic_fetch_or(&store->kept_dbs, dbs, __ATOMIC_RELAXED);
+    __atomic_fetch_and(&store->kept_dbs, dbs | ~ALL_DBS, __ATOMIC_RELAXED);
+}
+
+void store_keep_db(struct store *store, uint8_t db, bool keeps)
+{
+    if (keeps) __atomic_fetch_or(&store->kept_dbs, 1u << (STORE_DBS + db), __ATOMIC_RELAXED);
+    else __atomic_fetch_and(&store->kept_dbs, ~(1u << (STORE_DBS + db)), __ATOMIC_RELAXED);
+}
+
+static uint32_t kept_dbs(const struct store *store)
+{
+    uint32_t both = LOAD_RELAXED(store->kept_dbs);
+
+    return (both | both >> STORE_DBS) & ALL_DBS;
+}
 
 bool entry_is_kept(const struct store *store, const loom_entry *e)
 {
-    POOLS_EACH (logical, LOAD_RELAXED(store->kept_dbs))
+    POOLS_EACH (logical, kept_dbs(store))
         if (LOAD_RELAXED(store->db_map[logical]) == loom_entry_db(e)) return true;
     return store_restore_phase(store) == RESTORE_LOADING;
 }
@@ -55,7 +74,7 @@ int64_t pool_part_kept(const struct pool_part *part, bool only_expiring)
     const struct partition *p = part->partition;
     uint64_t n = 0;
 
-    POOLS_EACH (logical, LOAD_RELAXED(p->store->kept_dbs)) {
+    POOLS_EACH (logical, kept_dbs(p->store)) {
         uint8_t db = LOAD_RELAXED(p->store->db_map[logical]);
 
         if (store_pool(p->store, (uint8_t)logical) == part->pool)

@@ -69,6 +69,8 @@ void store_set_pools(struct store *store, uint64_t max_memory, const uint64_t ma
  * pool that has such keys evicts its other keys in the order of the index, and then refuses
  * writes. */
 void store_keep_dbs(struct store *store, uint32_t dbs);
+/* store_keep_db() does the same for one database, independently of that mask. */
+void store_keep_db(struct store *store, uint8_t db, bool keeps);
 /* pool_policy() returns the name of the pool's policy, such as "sieve" or "volatile-lru". */
 #define POOL_POLICY_BYTES 64
 const char *pool_policy(const struct pool *pool, char ret[POOL_POLICY_BYTES]);

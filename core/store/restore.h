@@ -16,6 +16,7 @@ enum restore_phase {
 #define RESTORE_GRACE_PARTS 32 /* The grace is 1/32 of the bytes, and 1/128 of the items. */
 
 #define RESTORE_PHASE(stamp) ((enum restore_phase)((stamp) & 3))
+#define RESTORE_TIME_MS(stamp) ((stamp) >> 2)
 #define store_restore_stamp(store) LOAD_RELAXED(store_extensions(store)->restore_stamp)
 #define store_restore_phase(store) RESTORE_PHASE(store_restore_stamp(store))
 

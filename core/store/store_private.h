@@ -50,7 +50,7 @@ struct store {
     uint32_t own_pools;
     struct pool *pool_of[STORE_DBS];
     bool holds_swaps;     /* Set by store_hold_swaps(). */
-    uint32_t kept_dbs;    /* Relaxed atomic, set by store_keep_dbs(). */
+    uint32_t kept_dbs;    /* Atomic. The mask of store_keep_dbs(), and above it store_keep_db(). */
     struct store_log log; /* A logged store uses this log until others are attached. */
     struct observers observers;
     uint32_t n_sync_flushes, n_completed_flushes; /* Atomics for flush_complete(). */
@@ -61,10 +61,13 @@ struct store {
     struct cross_slot_use cross_slot[STORE_DBS];
 };
 
-static inline void observer_entry(const struct partition *p, const loom_entry *e, bool is_removed)
+static inline void observer_entry(const struct partition *p, const loom_entry *e, int change)
 {
-    if (__builtin_expect(p->store->observers.entry != NULL, 0))
-        p->store->observers.entry(p, e, is_removed);
+    const struct observers *o = &p->store->observers;
+
+    if (__builtin_expect(loom_entry_db(e) == LOAD_RELAXED(p->store->db_map[o->entry_db]), 0) &&
+        o->entry != NULL)
+        o->entry(p, e, change);
 }
 
 /* ---- pools -------------------------------------------------------------------------------- */
@@ -253,8 +256,7 @@ static inline void watch_notify(struct partition *p, loom_entry *e, uint64_t has
 static inline void watch_changed(struct partition *p, loom_entry *e, uint64_t hash, bool leaving)
 {
     watch_notify(p, e, hash, leaving);
-    if (__builtin_expect(LOAD_RELAXED(p->notifies_changes), 0))
-        observer_notify_change(p, &(struct loom_slice){loom_entry_key(e), e->key_bytes});
+    if (__builtin_expect(LOAD_RELAXED(p->notifies_changes), 0)) observer_notify_entry_change(p, e);
 }
 /* watch_bump_all() invalidates the watches of the keys of a database before it is flushed. */
 void watch_bump_all(struct partition *p, uint8_t db);

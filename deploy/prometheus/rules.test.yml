@@ -163,4 +163,4 @@ tests:
             exp_annotations:
               summary: Source s has rejected writes
               description: >-
-                The dead-letter stream contains the writes and the reasons.
+                Run loomctl source list, and retry or discard the dead letters.

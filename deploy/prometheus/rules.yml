@@ -155,4 +155,4 @@ groups:
         annotations:
           summary: "Source {{ $labels.source }} has rejected writes"
           description: >-
-            The dead-letter stream contains the writes and the reasons.
+            Run loomctl source list, and retry or discard the dead letters.

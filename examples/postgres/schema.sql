@@ -8,11 +8,13 @@ CREATE TABLE users (
 
 INSERT INTO users (id, profile) VALUES ('1', '{"name":"Ada"}'), ('2', '{"name":"Grace"}');
 
--- A NULL profile deletes the user. A write that is repeated or arrives late changes nothing.
-CREATE PROCEDURE store_user(id text, profile json, version bigint) LANGUAGE sql AS $$
+-- A NULL profile deletes the user. A write that is repeated or arrives late changes nothing,
+-- and the function then returns NULL.
+CREATE FUNCTION store_user(id text, profile json, version bigint) RETURNS boolean LANGUAGE sql AS $$
     INSERT INTO users (id, profile, version) VALUES ($1, $2, $3)
     ON CONFLICT (id) DO UPDATE SET profile = excluded.profile, version = excluded.version
     WHERE users.version < excluded.version
+    RETURNING true
 $$;
 
 CREATE ROLE cache LOGIN PASSWORD 'example';

@@ -10,11 +10,13 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 #define ID_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-:@."
@@ -64,7 +66,8 @@ static int read_row(const struct source *s, struct worker *w, int dir,
     return 0;
 }
 
-/* write_row() renames a new file into place, so that a reader never sees a part of it. */
+/* write_row() renames a new file into place, so that a reader never sees a part of it. If it
+ * fails, the row is unchanged. */
 static int write_row(int dir, const struct loom_source_row *row)
 {
     int fd = openat(dir, ".new", O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
@@ -82,15 +85,17 @@ static int write_row(int dir, const struct loom_source_row *row)
     return rc;
 }
 
-/* LOOM_E_INVALID means that the fault lies in one row. Any other code means an outage. */
+/* fail() reports a row that was not read or written. Only an outage opens the circuit breaker. */
 static void fail(struct loom_source_batch *batch, uint32_t index, int number)
 {
-    if (number == EINVAL && index != LOOM_SOURCE_ALL_ROWS)
-        batch->failed(batch, index, LOOM_E_INVALID, "invalid id: expected a plain file name");
+    if (number == EINVAL)
+        batch->failed(batch, index, LOOM_SOURCE_REJECTED, "invalid id: expected a plain file name");
     else if (number == EFBIG || number == EBADMSG)
-        batch->failed(batch, index, LOOM_E_INVALID,
+        batch->failed(batch, index, LOOM_SOURCE_REJECTED,
                       "invalid row file: expected a version, a space and at most value_max bytes");
-    else batch->failed(batch, index, LOOM_E_IO, "cannot access the rows: %s", strerror(number));
+    else
+        batch->failed(batch, index, LOOM_SOURCE_UNAVAILABLE, "cannot access the rows: %s",
+                      strerror(number));
 }
 
 static int open_directory(const struct source *s, struct loom_source_batch *batch)
@@ -98,8 +103,8 @@ static int open_directory(const struct source *s, struct loom_source_batch *batc
     int dir = open(s->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 
     if (dir < 0)
-        batch->failed(batch, LOOM_SOURCE_ALL_ROWS, LOOM_E_IO, "cannot open the directory %s: %s",
-                      s->dir, strerror(errno));
+        batch->failed(batch, LOOM_SOURCE_ALL_ROWS, LOOM_SOURCE_UNAVAILABLE,
+                      "cannot open the directory %s: %s", s->dir, strerror(errno));
     return dir;
 }
 
@@ -114,26 +119,43 @@ static void load(void *self, void *worker, struct loom_source_batch *batch)
 
         if (rc != 0) fail(batch, i, rc);
         else if (w->value != NULL) batch->found(batch, i, w->value, w->value_bytes, 0);
+        else batch->absent(batch, i);
     }
     close(dir);
+}
+
+static void store_row(const struct source *s, struct worker *w, int dir,
+                      struct loom_source_batch *batch, uint32_t i)
+{
+    int rc = read_row(s, w, dir, batch->rows[i]);
+
+    if (rc == 0 && batch->rows[i]->version <= w->version) batch->not_applied(batch, i);
+    else if (rc != 0 || (rc = write_row(dir, batch->rows[i])) != 0) fail(batch, i, rc);
+    else if (fsync(dir) == 0) batch->stored(batch, i);
+    else batch->failed(batch, i, LOOM_SOURCE_UNKNOWN, "cannot sync the rows: %s", strerror(errno));
+}
+
+static uint64_t now_ms(void)
+{
+    struct timespec now;
+
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
 }
 
 /* The lock makes the comparison of the versions and the write one step, also between nodes. */
 static void store(void *self, void *worker, struct loom_source_batch *batch)
 {
-    struct worker *w = worker;
+    uint64_t deadline_ms = now_ms() + batch->timeout_ms;
     int dir = open_directory(self, batch);
+    uint32_t i = 0;
 
     if (dir < 0) return;
-    bool is_locked = flock(dir, LOCK_EX) == 0;
-
-    for (uint32_t i = 0; is_locked && i < batch->n_rows; i++) {
-        int rc = read_row(self, w, dir, batch->rows[i]);
-
-        if (rc == 0 && batch->rows[i]->version > w->version) rc = write_row(dir, batch->rows[i]);
-        if (rc != 0) fail(batch, i, rc);
+    while (i < batch->n_rows && now_ms() < deadline_ms) {
+        if (flock(dir, LOCK_EX | LOCK_NB) == 0) store_row(self, worker, dir, batch, i++);
+        else poll(NULL, 0, 1);
     }
-    if (!is_locked || fsync(dir) != 0) fail(batch, LOOM_SOURCE_ALL_ROWS, errno);
+    if (i < batch->n_rows) fail(batch, LOOM_SOURCE_ALL_ROWS, ETIMEDOUT);
     close(dir);
 }
 

@@ -22,7 +22,7 @@ CLIENTS, DATABASE_CONNECTIONS, QUERY_MS, STAMPEDES_PER_ROUND = 500, 16, 10, 3
 KEY_COUNTS = (1, 10)
 LOCK_POLL_S = 0.005
 # The sequence lets the database itself count the queries.
-QUERY = f"SELECT 'value of ' || $1::text, nextval('queries'), pg_sleep({QUERY_MS / 1000})"
+QUERY = f"SELECT 'value of ' || $1::text FROM nextval('queries'), pg_sleep({QUERY_MS / 1000})"
 
 
 class Pool:

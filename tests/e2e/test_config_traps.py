@@ -157,7 +157,7 @@ def test_settings_without_effect_are_named(scene):
     unused = {"discovery": "plugin = dns", "discovery.dns": "name = a.example.", "discovery.static": "nodes = a:1",
               "eviction.lfu": "samples = 7", "exporter.statsd": "port = 1", "storage.file": "direct = true",
               "tls": "protocols = TLSv1.3", "storage": "compress_min = 2KiB", "database.3": "sharded = false",
-              "cluster": "expect = 5", "persistence": "sync = never", "source": "state_database = 9",
+              "cluster": "expect = 5", "persistence": "sync = never",
               "server": "output_buffer_soft_time = 1s", "console": "history = 2h", "tracking": "lease = 2s"}
     text = "".join(f"[{section}]\n{line}\n" for section, line in unused.items())
     used = "[health]\nport = 0\n[database.1]\nmax_memory = 1MiB\npolicy = s3fifo\n[eviction.s3fifo]\nsmall_ratio=0.2\n"

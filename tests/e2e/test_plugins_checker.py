@@ -8,12 +8,14 @@ import pytest
 
 from kit import where
 from kit.plugins import fixture
+from kit.postgres import Postgres
 
 OTHER_PROCESS = "a replica in another process holds different values"
 
 
 def expect(name, verdicts, *words):
-    """Checks the fixture once with each fault. The verdict is a part of a failed check's line, or None for a pass."""
+    """Checks the fixture once with each fault. The verdict is a part of a failed check's line, or None for a pass.
+    Returns the outputs."""
     def run(fault):
         done = subprocess.run([where.build() / "loomcache-check", "--steps", "8000", *words, fixture(name)], text=True,
                               capture_output=True, timeout=200, check=False, env=os.environ | {"FAULT": fault})
@@ -21,9 +23,10 @@ def expect(name, verdicts, *words):
         verdict, output = verdicts[fault], f"{fault}: {done.stdout}{done.stderr[-2000:]}"
         assert done.returncode == (verdict is not None) and (verdict or "") in failures, output
         assert done.stdout.splitlines()[-1].startswith("1.."), output
+        return done.stdout
 
     with concurrent.futures.ThreadPoolExecutor(3) as pool:  # Many of the checks only wait.
-        list(pool.map(run, verdicts))
+        return list(pool.map(run, verdicts))
 
 
 @pytest.mark.timeout(300)
@@ -80,12 +83,58 @@ def test_sources():
         "option": "the key timeout", "index": "received the index 16, but", "twice": "already reported",
         "injection": "found a row for the id \"x' OR", "nul": 'found a row for the id "1\\x00x"',
         "long_id": 'SIGABRT for the id "777', "outage": "could open the circuit breaker",
-        "code": "expected a LOOM_E_* code", "secret": "the secret option password", "alloc": "use malloc()",
-        "file": "file descriptor leak", "worker_size": "beyond the worker_size"})
-    expect("faulty_source", {
-        "none": None, "text": "did not return the value", "first_only": "did not return the value",
+        "code": "expected a value of enum", "secret": "the secret option password", "alloc": "use malloc()",
+        "file": "file descriptor leak", "worker_size": "beyond the worker_size",
+        "no_absent": "load() reported no result", "load_stores": "load() called stored()",
+        "thread": "flush() was called on a thread of the plugin", "no_flush": "withheld a result", "slow_flush": None,
+        "narrow": "different result in a batch of 4096", "load_limit": "failed for all of 4096",
+        "no_fields": "wants_fields was true", "only_fields": "wants_fields was false", "same_field": "field a twice",
+        "listen_secret": "the secret option password", "idle_fails": "failed while it waited",
+        "wait_overrun": "listen() took", "heartbeat_overrun": "listen() took"})
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+def test_sources_that_write():
+    correct, without_trigger, *_ = expect("faulty_source", {
+        "none": None, "no_trigger": None, "deaf": "did not report the new row",
+        "text": "did not return the value", "first_only": "did not return the value",
         "nul": "a write to a longer id", "version": "an older version overwrote", "tombstone": "restored a deleted row",
+        "silent": "store() reported no result", "always_stored": "called stored() for a version",
+        "equal": "called stored() for a version", "decimal": "not_applied() for the version 1000000000000000000",
+        "double": "exactly: store() called not_applied()", "32_bits": "exactly: store() called not_applied()",
+        "promise": "promised that it had not written", "store_overrun": "store() took",
+        "early": "only after the commit", "store_limit": "failed for the index 1000 of 4096",
+        "no_round_trip": "before it had reported the update", "quiet_deletion": "before it had reported the deletion",
     }, "--write")
+    assert "SKIP" not in correct and "stored 4096 of 4096" in correct
+    assert "have changed # SKIP not checked: the trigger is missing" in without_trigger
+
+
+@pytest.mark.long
+@pytest.mark.timeout(300)
+def test_postgres_passes_twice_and_listens_only_with_triggers(scene):
+    def check():
+        store = ("INSERT INTO items VALUES ($1, {}) ON CONFLICT (id) DO UPDATE SET value = excluded.value,"
+                 " version = excluded.version WHERE items.version < excluded.version").format
+        done = subprocess.run([where.build() / "loomcache-check", "--write",
+                               where.build() / "plugins/source_postgres.so",
+                               f"connection={database.conninfo}", "load=SELECT value FROM items WHERE id = $1",
+                               f"store={store('$2, $3')}", f"delete={store('NULL, $2')}"],
+                              text=True, capture_output=True, check=False)
+        assert done.returncode == 0, done.stdout
+        return done.stdout
+    database = Postgres(scene)
+    database.sql("CREATE TABLE items (id text PRIMARY KEY, value text, version bigint);"
+                 "INSERT INTO items VALUES ('1', 'one', 0)")
+    assert "have changed # SKIP" in check()
+    database.sql("""CREATE FUNCTION notify() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+                        PERFORM pg_notify(TG_ARGV[0], coalesce(NEW.id, OLD.id, '')); RETURN NULL;
+                    END $$;
+                    CREATE TRIGGER changed AFTER INSERT OR UPDATE OR DELETE ON items
+                        FOR EACH ROW EXECUTE FUNCTION notify('loomcache_check');
+                    CREATE TRIGGER emptied AFTER TRUNCATE ON items EXECUTE FUNCTION notify('loomcache_check')""")
+    assert "SKIP" not in (output := check()), output
 
 
 def test_a_source_that_leaks_from_malloc():

@@ -5,6 +5,7 @@ import pathlib
 import re
 import socket
 import ssl
+import subprocess
 import threading
 import urllib.parse
 
@@ -182,6 +183,67 @@ def test_a_silent_server_does_not_hold_a_thread(scene):
     until(lambda: wire.ask("GET", "r:a") == b"/rows/a", "the only thread to load another key")
 
 
+REJECTED, UNCERTAIN = "IOERR source rows has rejected the write", "UNCERTAIN"
+NOT_STORED = "IOERR source rows has not stored the write"
+
+
+def follow_script(request):
+    """An id such as 503-400 lists the status of each request for it. The status 0 closes the connection."""
+    script = request.id.split("-")
+    status = int(script[min(len(request.server.received(request.command, request.id)), len(script)) - 1])
+    request.close_connection = status == 0
+    if status != 0:
+        request.reply(status)
+
+
+@pytest.mark.needs_wal
+def test_statuses_of_a_write(scene):
+    """The node retries a write. A rejection of the retry is certain only if the first attempt has stored nothing."""
+    service = Service(scene, follow_script)
+    wire = service.connect(write="through")
+    scripts = {"201": "OK", "204": "OK", "412": NOT_STORED,
+               **dict.fromkeys(("400-200", "413-200", "414-200", "422-200"), REJECTED),
+               **{f"{status}-400": REJECTED for status in (307, 401, 403, 404, 429, 501)},
+               **{f"{status}-400": UNCERTAIN for status in (202, 303, 500)},
+               "0-200": "OK", "0-400": UNCERTAIN, "0-403-400": UNCERTAIN, "0-412": UNCERTAIN}
+    for script, expected in scripts.items():
+        assert wire.ask("SET", "r:200", "value") == "OK"  # libcurl repeats a request only on a reused connection.
+        assert (reply := wire.ask("SET", f"r:{script}", "value")).startswith(expected), (script, reply)
+    assert len(service.received("PUT", "0-200")) == 2
+
+
+@pytest.mark.needs_wal
+def test_a_write_that_was_not_sent_is_not_uncertain(scene):
+    certificate, ca_file = Authority(scene).issue(), pathlib.Path(scene.file("replaced.pem", "no certificate"))
+    wire = Service(scene, follow_script, certificate).connect(write="through", ca_file=ca_file)
+    wire.send(command("SET", "r:400", "value"))
+    until(lambda: "store failed" in scene.nodes[0].log(), "the first attempt")
+    ca_file.write_bytes(pathlib.Path(certificate.ca).read_bytes())
+    assert wire.reply().startswith(REJECTED)
+
+
+def test_only_an_outage_opens_the_circuit_breaker(scene):
+    wire = Service(scene, follow_script).connect()
+    for status in (403, 409, 423, 429, 401):
+        assert "circuit breaker opened" not in scene.nodes[0].log()
+        for i in range(6):
+            assert f"status {status}" in load_error(wire, f"r:{status}-{i}")
+    until(lambda: "circuit breaker opened" in scene.nodes[0].log(), "the status 401 to count as an outage")
+
+
+def test_slow_rows_do_not_delay_their_batch(scene):
+    is_over = threading.Event()
+    scene.cleanups.append(is_over.set)
+    service = Service(scene, lambda request: (request.id.startswith("fast") or is_over.wait()) and echo_path(request))
+    wire = service.connect(concurrency=3, timeout="60s")
+    keys = ["r:slow1", "r:slow2", *(f"r:fast{i}" for i in range(8))]
+    with scene.nodes[0].wire() as other:
+        other.send(command("EXISTS", *keys))
+        until(lambda: len(service.requests) == len(keys), "the requests")
+        assert wire.ask("GET", keys[-1]) == b"/rows/fast7"
+        is_over.set()
+
+
 @pytest.mark.needs_wal
 def test_writes_and_deletions(scene):
     def respond(request):
@@ -190,7 +252,7 @@ def test_writes_and_deletions(scene):
         request.reply(int(request.id) if request.id.isdigit() and is_first else 204)
     service = Service(scene, respond)
     wire = service.connect(write="behind")
-    accepted, rejected, retried = {"200", "201", "412"}, {"400", "413", "422"}, {"202", "307", "401", "404", "503"}
+    accepted, rejected, retried = {"200", "201"}, {"400", "412", "422"}, {"202", "307", "401", "404", "503"}
     write(wire, dict.fromkeys(accepted | rejected | retried | {".."}, "value"))
     until(lambda: all(len(service.received("PUT", name)) == 2 for name in retried), "the retries")
     until(lambda: rejected_ids(wire) == rejected | {".."}, "the dead letters")
@@ -207,6 +269,26 @@ def test_writes_and_deletions(scene):
     assert 0 < first < second < third
     write(wire, {"404": "value"})
     assert wire.ask("DEL", "r:404") == 1 and len(service.received("DELETE", "404")) == 1
+
+
+@pytest.mark.long
+def test_a_service_that_follows_the_guide_passes_the_checker(scene):
+    rows, lock = {}, threading.Lock()
+
+    def respond(request):
+        with lock:
+            version, value = rows.get(request.id, (0, None))
+            if request.command == "GET":
+                request.reply(404 if value is None else 200, value or b"")
+            elif (given := int(request.headers["LoomCache-Version"])) > version:
+                rows[request.id] = given, request.body if request.command == "PUT" else None
+                request.reply(204)
+            else:
+                request.reply(412)
+    done = subprocess.run([where.build() / "loomcache-check", "--write", where.build() / "plugins/source_http.so",
+                           f"url={Service(scene, respond).origin}/rows/{{id}}"],
+                          env={"no_proxy": "*"}, capture_output=True, text=True, check=False)
+    assert done.returncode == 0 and "a large batch: stored" in done.stdout, done.stdout
 
 
 def test_https_and_secret_headers(scene):

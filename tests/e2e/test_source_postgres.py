@@ -1,10 +1,15 @@
 """Tests the source postgres and examples/postgres against a real PostgreSQL server."""
+import contextlib
 import os
 import re
+import select
 import shlex
 import shutil
 import socket
+import struct
 import subprocess
+import threading
+import time
 
 import pytest
 import yaml
@@ -14,11 +19,13 @@ from kit.pki import Authority
 from kit.postgres import Postgres
 from kit.source_plugin import configuration_error, load_error, rejected_ids, write
 from kit.until import until
+from kit.wire import Refused, command
 
 EXAMPLE = where.SOURCE / "examples/postgres"
 LOAD = "SELECT value FROM items WHERE id = $1"
 WRITES = {"write": "behind",
-          "store": "INSERT INTO items VALUES ($1, $2, $3) ON CONFLICT (id) DO UPDATE SET value = $2, version = $3"}
+          "store": "INSERT INTO items VALUES ($1, $2, $3) ON CONFLICT (id) DO UPDATE SET value = $2, version = $3"
+                   " WHERE items.version < $3"}
 SESSIONS = "FROM pg_stat_activity WHERE application_name = 'loomcache'"
 
 
@@ -37,6 +44,53 @@ def await_rows(database, rows):
     until(lambda: dict(database.sql("SELECT id, value FROM items")) == rows, "the rows to be stored")
 
 
+def with_sections(scene, database, **sections):
+    """Starts a node with one source for each keyword, which serves the keys that begin with that word and a colon."""
+    text = ""
+    for name, options in sections.items():
+        options = {"plugin": "postgres", "prefix": f"{name}:", "connection": database.conninfo, "load": LOAD,
+                   "timeout": "15s", "threads": 1, **options}
+        text += f"[source.{name}]\n" + "".join(f"{key} = {value}\n" for key, value in options.items())
+    if any("write" in options for options in sections.values()):
+        text += "[server]\npersistence_enabled = true\n[persistence]\ndir = wal\nsync = never\n"
+    node = scene.node(scene.file("sections.ini", text))
+    wire = node.wire()
+    scene.cleanups.append(wire.close)
+    return node, wire
+
+
+def assert_refused(reply, *words):
+    assert isinstance(reply, Refused) and all(word in reply for word in words), (reply, words)
+
+
+class Relay:
+    """Relay forwards connections to the server. It can lose the reply to a commit, or act like a pooler."""
+
+    def __init__(self, scene, database, changes_pid=False):
+        self.server_port, self.changes_pid, self.loses_commit, self.n_syncs = database.port, changes_pid, False, 0
+        listener = socket.create_server(("127.0.0.1", 0))
+        self.conninfo = f"{database.conninfo} port={listener.getsockname()[1]} sslmode=disable gssencmode=disable"
+        scene.cleanups += [lambda: (listener.shutdown(socket.SHUT_RDWR), listener.close())]
+        threading.Thread(target=self._accept, args=(listener,), daemon=True).start()
+
+    def _accept(self, listener):
+        with contextlib.suppress(OSError):
+            while True:
+                threading.Thread(target=self._forward, args=(listener.accept()[0],), daemon=True).start()
+
+    def _forward(self, client):
+        with contextlib.suppress(OSError), client, socket.create_connection(("127.0.0.1", self.server_port)) as server:
+            while data := (source := select.select([client, server], [], [])[0][0]).recv(1 << 16):
+                if source is client:
+                    self.n_syncs += data.count(b"S\0\0\0\4")
+                elif self.loses_commit and b"COMMIT\0" in data:
+                    self.loses_commit = False
+                    return
+                elif self.changes_pid:
+                    data = re.sub(rb"K\0\0\0\x0c....", b"K" + struct.pack(">II", 12, 1), data, flags=re.S)
+                (server if source is client else client).sendall(data)
+
+
 @pytest.mark.slow
 def test_an_id_addresses_only_its_own_row(scene):
     database = with_table(scene)
@@ -48,6 +102,129 @@ def test_an_id_addresses_only_its_own_row(scene):
     assert "SQLSTATE 22021" in load_error(wire, b"r:\xff")
     wire.ask("MGET", *(b"r:\xff%d" % i for i in range(20)), "r:z")
     assert wire.ask("GET", "r:z") == b"last"
+
+
+@pytest.mark.slow
+def test_columns_rows_and_spellings(scene):
+    database, uuid = Postgres(scene), "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"
+    database.sql(r"""CREATE DOMAIN blob AS bytea;
+                      CREATE TABLE t (id int, name text, data blob, note text);
+                      INSERT INTO t VALUES (7, 'Ada', '\x005c', NULL), (0, '', NULL, NULL), (-1, NULL, NULL, NULL),
+                                           (2, 'one', NULL, NULL), (2, 'two', NULL, NULL)""")
+    relay, columns = Relay(scene, database), "SELECT {} FROM t WHERE id = $1".format
+    _, wire = with_sections(
+        scene, database, hash={"type": "hash", "load": columns("name, data, note")},
+        blob={"type": "hash", "load": columns("data")}, wide={"load": columns("name, note")},
+        name={"load": columns("name"), "connection": relay.conninfo},
+        uuid={"load": "SELECT $1::uuid"}, char={"load": "SELECT $1::bpchar"})
+    assert wire.ask("HMGET", "hash:7", "name", "data", "note") == [b"Ada", b"\0\\", None]
+    assert wire.ask("HGETALL", "blob:7") == [b"data", b"\0\\"]
+    assert [wire.ask("HLEN", f"hash:{i}") for i in (7, 0, -1, 1)] == [2, 1, 0, 0]
+    assert_refused(wire.ask("HLEN", "hash:2"), "returns 2 rows")
+    assert "returns 2 rows" in load_error(wire, "name:2")
+    assert "returns 2 columns" in load_error(wire, "wide:7")
+    assert wire.ask("GET", f"uuid:{uuid}") == uuid.encode()
+    for key in ("name:007", "name:+7", "name: 7", "name:7 ", "name:-0", "name:", f"uuid:{uuid.upper()}",
+                f"uuid:{uuid.replace('-', '')}", f"uuid:{uuid} ", "char:a "):
+        assert "misspelled" in load_error(wire, key), key
+    relay.n_syncs = 0
+    assert wire.ask("MGET", "name:7", *(f"name:{i}" for i in range(10, 40))) == [b"Ada"] + [None] * 30
+    assert relay.n_syncs == 1
+
+
+@pytest.mark.slow
+@pytest.mark.needs_wal
+def test_a_write_is_stored_only_if_it_changes_a_row(scene):
+    database, upsert = with_table(scene), WRITES["store"]
+    database.sql(f"""
+        CREATE FUNCTION put(text, text, bigint) RETURNS boolean LANGUAGE sql AS $$ {upsert} RETURNING true $$;
+        CREATE FUNCTION mute(text, text, bigint) RETURNS void LANGUAGE sql AS $$ {upsert} $$;
+        CREATE PROCEDURE mute_call(text, text, bigint) LANGUAGE sql AS $$ {upsert} $$;
+        CREATE PROCEDURE put_call(text, text, bigint, OUT done boolean) LANGUAGE plpgsql AS
+            $$ BEGIN {upsert}; done := FOUND; END $$""")
+    reporting = {"insert": f"/* a comment */ {upsert}", "returning": f"{upsert} RETURNING NULL",
+                 "function": "SELECT put($1, $2, $3)", "call": "CALL put_call($1, $2, $3, NULL)",
+                 "with": f"WITH changed AS ({upsert} RETURNING id) SELECT id FROM changed"}
+    mute = {"void": "SELECT mute($1, $2, $3)", "procedure": "CALL mute_call($1, $2, $3)",
+            "count": f"WITH changed AS ({upsert} RETURNING id) SELECT count(*) FROM changed"}
+    update = {"write": "behind", "store": "UPDATE items SET value = $2, version = $3 WHERE id = $1 AND version < $3",
+              "delete_rows": "true", "delete": "CALL mute_call($1, NULL, $2)"}
+    node, wire = with_sections(scene, database, update={"write": "through", "store": update["store"]}, mixed=update,
+                               **{name: {"write": "through", "store": sql} for name, sql in reporting.items()},
+                               **{name: {"write": "behind", "store": sql} for name, sql in mute.items()})
+    database.sql("INSERT INTO items VALUES ('newer', 'kept', %s)", 2**63 - 1)
+    for name in reporting:
+        assert wire.ask("SET", f"{name}:{name}", "new") == "OK", name
+        assert_refused(wire.ask("SET", f"{name}:newer", "lost"), "IOERR", "has not stored")
+    assert_refused(wire.ask("SET", "update:missing", "lost"), "IOERR", "has not stored")
+    for name in mute:
+        assert wire.ask("SET", f"{name}:{name}", "never run") == "OK"
+        node.wait_log(f"source {name}: the statement 'store' cannot report whether it has changed a row. Use INSERT")
+    assert wire.ask("GET", "mixed:call") == b"new"
+    assert [wire.ask("DEL", "mixed:call"), wire.ask("SET", "mixed:insert", "updated")] == [1, "OK"]
+    node.wait_log("source mixed: the statement 'delete' cannot report")
+    await_rows(database, dict.fromkeys(reporting, "new") | {"newer": "kept", "insert": "updated"})
+
+
+@pytest.mark.slow
+@pytest.mark.needs_wal
+def test_only_a_lost_commit_is_uncertain(scene):
+    database = with_table(scene, value_type="text CHECK (value <> 'bad')")
+    database.sql("""
+        ALTER DATABASE postgres SET synchronous_commit = off;
+        CREATE FUNCTION at_commit() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+            ASSERT current_setting('synchronous_commit') = 'on';
+            IF NEW.value = 'late' THEN RAISE check_violation; END IF;
+            RETURN NULL;
+        END $$;
+        CREATE CONSTRAINT TRIGGER at_commit AFTER INSERT ON items INITIALLY DEFERRED
+            FOR EACH ROW EXECUTE FUNCTION at_commit()""")
+    relay, holder = Relay(scene, database), database.connect()
+    _, wire = with_sections(scene, database, r={**WRITES, "write": "through", "connection": relay.conninfo})
+    assert wire.ask("SET", "r:a", "durable") == "OK"
+    for value in ("bad", "late"):
+        assert_refused(wire.ask("SET", "r:b", value), "IOERR", "has rejected", "SQLSTATE 23514")
+
+    # The session ends while it is idle, and then while a statement runs.
+    assert database.sql(f"SELECT bool_and(pg_terminate_backend(pid, 30000)) {SESSIONS}") == [(True,)]
+    assert wire.ask("SET", "r:c", "after idle") == "OK"
+    holder.cursor().execute("BEGIN; INSERT INTO items VALUES ('d')")
+    wire.send(command("SET", "r:d", "after running"))
+    until(lambda: database.sql(f"SELECT pg_terminate_backend(pid) {SESSIONS} AND wait_event_type = 'Lock'"), "a wait")
+    holder.close()
+    stored = {"a": "durable", "c": "after idle"}
+    if (reply := wire.reply()) == "OK":
+        stored["d"] = "after running"
+    else:
+        assert_refused(reply, "IOERR", "has not stored")
+
+    # A repetition finds the row at its own version, which must not be taken for a write that was not applied.
+    relay.loses_commit = True
+    assert_refused(wire.ask("SET", "r:e", "unconfirmed"), "UNCERTAIN")
+    assert dict(database.sql("SELECT id, value FROM items")) == stored | {"e": "unconfirmed"}
+
+
+@pytest.mark.slow
+@pytest.mark.needs_wal
+def test_locked_and_rejected_rows_do_not_harm_the_others(scene, is_timed):
+    database = with_table(scene, value_type="text CHECK (value <> 'bad')")
+    node, wire = with_sections(scene, database, r={**WRITES, "write": "through"})
+    assert wire.ask("SET", "r:first", "v") == "OK"
+    holder, clients = database.connect(), [node.wire() for _ in range(120)]
+    scene.cleanups += [client.close for client in clients]
+    holder.cursor().execute("BEGIN; INSERT INTO items SELECT i FROM generate_series(0, 119) i WHERE i % 6 > 0")
+    began = time.monotonic()
+    for i, client in enumerate(clients):
+        client.send(command("SET", f"r:{i}", "bad" if i % 24 == 0 else "v"))
+    for i in range(0, 120, 6):
+        reply = clients[i].reply()
+        assert "has rejected" in reply if i % 24 == 0 else reply == "OK", (i, reply)
+    assert not is_timed or time.monotonic() - began < 1
+    holder.close()
+    replies = {str(i): clients[i].reply() for i in range(120) if i % 6 > 0}
+    assert all(reply == "OK" or "has not stored" in reply for reply in replies.values()), replies
+    stored = {name for name, reply in replies.items() if reply == "OK"} | {str(i) for i in range(0, 120, 6) if i % 24}
+    assert {name for name, in database.sql("SELECT id FROM items")} == stored | {"first"}
 
 
 @pytest.mark.slow
@@ -64,6 +241,7 @@ def test_bytea_keeps_every_byte(scene):
 @pytest.mark.needs_wal
 def test_rows_share_a_commit_and_are_rejected_individually(scene):
     database = with_table(scene, value_type="text CHECK (value <> 'bad') UNIQUE DEFERRABLE INITIALLY DEFERRED")
+    database.sql("ALTER TABLE items ADD written_in bigint DEFAULT txid_current()")
     wire, stored, rejected = connect(scene, database, **WRITES), {}, set()
     for is_shared, bad in ((True, {}), (True, {"check": "bad", "nul": "a\0b", "0\0": "nul in id"}),
                            (False, {"at commit": "0"}),
@@ -75,7 +253,7 @@ def test_rows_share_a_commit_and_are_rejected_individually(scene):
         rejected |= set(bad)
         await_rows(database, stored)
         until(lambda: rejected_ids(wire) == rejected, "the dead letters")
-        [(n_commits,)] = database.sql("SELECT count(DISTINCT xmin::text) FROM items WHERE id IN %s", tuple(good))
+        [(n_commits,)] = database.sql("SELECT count(DISTINCT written_in) FROM items WHERE id IN %s", tuple(good))
         assert n_commits <= 4 or not is_shared, n_commits
 
 
@@ -87,7 +265,8 @@ def test_other_errors_are_retried(scene):
                         $$ BEGIN RAISE WARNING 'from the trigger'; RAISE USING ERRCODE = NEW.id; END $$;
                     CREATE TRIGGER fail BEFORE INSERT ON items FOR EACH ROW WHEN (NEW.value = 'fails')
                         EXECUTE FUNCTION fail()""")
-    wire, states = connect(scene, database, **WRITES), ("40P01", "42501", "53100", "54000", "2200H", "P0001")
+    wire, states = connect(scene, database, **WRITES), ("40P01", "42501", "53100", "54000", "2200H", "P0001",
+                                                    "42883")
     rows = dict.fromkeys(states, "fails") | {"good": "works"}
     write(wire, rows)
     await_rows(database, {"good": "works"})
@@ -101,16 +280,14 @@ def test_other_errors_are_retried(scene):
 @pytest.mark.needs_wal
 def test_a_locked_row_or_a_slow_batch_does_not_stop_the_writes(scene):
     database = with_table(scene)
-    # A batch that has timed out may still run later, so it must not overwrite newer rows.
-    store = WRITES["store"] + " WHERE items.version <= $3"
-    store += " RETURNING pg_sleep(CASE value WHEN 'slow' THEN 0.1 ELSE 0 END)"
+    store = WRITES["store"] + " RETURNING pg_sleep(CASE value WHEN 'slow' THEN 0.1 WHEN 'slower' THEN 0.2 ELSE 0 END)"
     wire, holder = connect(scene, database, write="behind", store=store, timeout="1s"), database.connect()
     holder.cursor().execute("BEGIN; INSERT INTO items VALUES ('locked')")
     rows = dict.fromkeys(map(str, range(15)), "fast")
     write(wire, {"locked": "fast"} | rows)
     await_rows(database, rows)
     holder.close()
-    rows = dict.fromkeys(rows, "slow")
+    rows = dict.fromkeys(rows, "slow") | dict.fromkeys("ab", "slower")  # These two exceed their share of a batch.
     write(wire, rows)
     until(lambda: b"source_rows_backlog_keys:0\r" in wire.ask("INFO", "loomcache"), "an empty backlog")
     await_rows(database, {"locked": "fast"} | rows)
@@ -161,7 +338,7 @@ def test_the_server_ends_an_abandoned_statement(scene):
     until(lambda: wire.ask("GET", "r:a") is None, "the first load")
     holder.cursor().execute("BEGIN; LOCK items")
     load_error(wire, "r:b")
-    until(lambda: not database.sql(f"SELECT {SESSIONS} AND state = 'active'"), "the statement to end")
+    until(lambda: not database.sql(f"SELECT 1 {SESSIONS} AND state = 'active'"), "the statement to end")
 
 
 @pytest.mark.slow
@@ -177,7 +354,7 @@ def test_tls_a_password_and_invalid_statements(scene):
     uri = (f"postgresql://cache:hunter2@localhost:{database.port}/postgres"
            f"?sslmode=verify-full&sslrootcert={certificate.ca}")
     wire = source_plugin.connect(scene, plugin="postgres", connection_file=scene.file("uri", uri),
-                                 load="SELECT repeat($1, 500000), 'ignored' UNION ALL SELECT 'ignored', ''")
+                                 load="SELECT repeat($1, 500000)")
     assert wire.ask("GET", "r:a") == b"a" * 500000
     for options, expected in (({"connection": uri.replace("hunter2", "hunter3")}, "password authentication failed"),
                               ({}, "cannot prepare 'load' in PostgreSQL: SQLSTATE 42P01"),
@@ -194,10 +371,168 @@ def test_invalid_options(scene):
                               ({"connection": "postgresql://cache:a@hunter2@db/app"}, "percent-encode"),
                               ({"connection": "postgresql://cache:hunter2/a@db/app"}, "percent-encode"),
                               ({"load": "SELECT 1"}, "uses $1"), ({"store": "SELECT $1"}, "uses $2"),
+                              ({"store": "SELECT f($1, $2, $30, '$3', E'\\'$3', $a$ $3 $a$) /* /**/ $3 */ -- $3"},
+                               "uses $3 as the version"),
+                              ({"delete": "DELETE FROM items WHERE id = $1"}, "uses $2 as the version"),
+                              ({"channel": "c" * 64}, "at most 63 bytes"),
                               ({"write": "behind"}, "'store' is missing"),
                               ({**WRITES, "delete_rows": "true"}, "'delete' is missing")):
         error = configuration_error(scene, plugin="postgres", **{"connection": "host=db", "load": LOAD, **options})
         assert expected in error and "hunter2" not in error, error
+
+
+# A transaction can set test.is_silent to change rows without a notification, which shows what the node has cached.
+NOTIFY = """
+CREATE FUNCTION notify() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+    IF current_setting('test.is_silent', true) = 'on' THEN RETURN NULL; END IF;
+    PERFORM pg_notify(TG_ARGV[0], CASE TG_LEVEL WHEN 'ROW' THEN coalesce(NEW.id, OLD.id)::text ELSE '' END);
+    RETURN NULL;
+END $$;"""
+TRIGGERS = """
+CREATE TRIGGER changed AFTER INSERT OR UPDATE OR DELETE ON {0} FOR EACH ROW EXECUTE FUNCTION notify('{1}', 'id');
+CREATE TRIGGER emptied AFTER TRUNCATE ON {0} EXECUTE FUNCTION notify('{1}', 'id');""".format
+LISTENS = {"listen": "true", "max_staleness": "1s", "ttl": "1h", "absent_ttl": "1h"}
+SILENTLY = "SET LOCAL test.is_silent = on;"
+
+
+def await_value(wire, key, value):
+    until(lambda: wire.ask("GET", key) == value, f"{key} to become {value}")
+
+
+def await_trust(database, wire, key="r:a", table="items"):
+    """Waits until the node serves the key from its cache for longer than it could without heartbeats."""
+    def is_trusted():
+        database.sql(f"{SILENTLY} UPDATE {table} SET value = 'cached'")
+        wire.ask("DEL", key)
+        wire.ask("GET", key)
+        database.sql(f"{SILENTLY} UPDATE {table} SET value = 'silent'")
+        for _ in range(2):
+            [(now,)] = database.sql("SELECT now()")
+            until(lambda: database.sql(f"SELECT 1 {SESSIONS} AND query ~ 'pg_trigger' AND query_start > %s", now),
+                  "a heartbeat")
+        return wire.ask("GET", key) == b"cached"
+    until(is_trusted, "the node to trust its cache")
+
+
+@pytest.mark.slow
+def test_notifications_invalidate_rows(scene):
+    database = with_table(scene)
+    database.sql(f"""{NOTIFY} {TRIGGERS("items", "loomcache_r")}
+                     CREATE TABLE blobs (id bytea, value text); {TRIGGERS("blobs", 'Other "one"')}
+                     INSERT INTO items VALUES ('a'); INSERT INTO blobs VALUES ('a')""")
+    _, wire = with_sections(scene, database, r=LISTENS,
+                            blob={**LISTENS, "load": LOAD.replace("items", "blobs"), "channel": 'Other "one"'})
+    await_trust(database, wire)
+    for change, value in (("INSERT INTO items VALUES ('b', 'new')", b"new"),
+                          ("DELETE FROM items WHERE id = 'b'", None)):
+        assert wire.ask("GET", "r:b") != value
+        database.sql(change)
+        await_value(wire, "r:b", value)
+    database.sql("NOTIFY loomcache_r, ''")
+    await_value(wire, "r:a", b"silent")
+    database.sql("TRUNCATE items")
+    await_value(wire, "r:a", None)
+    await_trust(database, wire, "blob:a", "blobs")
+    database.sql("UPDATE blobs SET value = 'new'")
+    await_value(wire, "blob:a", b"new")
+
+
+@pytest.mark.slow
+def test_a_lower_max_staleness_applies_at_once(scene):
+    database = with_table(scene)
+    database.sql(f"{NOTIFY} {TRIGGERS('items', 'loomcache_r')} INSERT INTO items VALUES ('a', 'old')")
+    patient = {**LISTENS, "max_staleness": "1d"}
+    node, wire = with_sections(scene, database, r=patient, deaf=patient)
+    node.wait_log("notifications started: source r")
+    await_value(wire, "deaf:b", None)
+    database.sql("INSERT INTO items VALUES ('b', 'new')")
+    for name in ("r", "deaf"):
+        assert wire.ask("CONFIG", "SET", f"source.{name}.max_staleness", "1s") == "OK"
+    await_value(wire, "deaf:b", b"new")
+    await_trust(database, wire)
+
+
+@pytest.mark.slow
+def test_a_new_row_reaches_a_client_that_has_cached_its_absence(scene):
+    database = with_table(scene)
+    database.sql(f"{NOTIFY} {TRIGGERS('items', 'loomcache_r')}")
+    node, wire = with_sections(scene, database, r={**LISTENS, "absent_ttl": "100ms", "max_staleness": "1h"})
+    node.wait_log("notifications started")
+    await_value(wire, "r:b", None)
+    messages = node.wire()
+    assert wire.ask("CLIENT", "TRACKING", "ON", "REDIRECT", messages.ask("CLIENT", "ID")) == "OK"
+    messages.ask("SUBSCRIBE", "__redis__:invalidate")
+    for change, keys in (("INSERT INTO items VALUES ('a', 'new')", [b"r:a"]), ("NOTIFY loomcache_r, ''", None)):
+        assert wire.ask("GET", "r:b" if keys is None else "r:a") is None
+        until(lambda: b"db15" not in node.wire().ask("INFO", "keyspace"), "the absence to expire")
+        database.sql(change)
+        while messages.reply()[2] != keys:
+            pass
+
+
+@pytest.mark.slow
+def test_a_change_without_a_notification_is_detected(scene):
+    database = with_table(scene)
+    install, pooler = TRIGGERS("items", "loomcache_r"), Relay(scene, database, changes_pid=True)
+    database.sql(f"{NOTIFY} INSERT INTO items VALUES ('a')")
+    node, wire = with_sections(scene, database, r=LISTENS)
+    node.wait_log("no trigger notifies the channel loomcache_r. Run the SQL that 'loomctl source trigger' prints")
+    database.sql(install)
+    # Each fault is one transaction, so no heartbeat can see a state in the middle.
+    for fault, repair in (
+            ("ALTER TABLE items DISABLE TRIGGER changed; {}; ALTER TABLE items ENABLE TRIGGER changed", None),
+            ("DROP TRIGGER changed ON items; {}", f"DROP TRIGGER emptied ON items; {install}")):
+        await_trust(database, wire)
+        database.sql(fault.format("UPDATE items SET value = 'new'"))
+        await_value(wire, "r:a", b"new")
+        if repair:
+            database.sql("UPDATE items SET value = 'newer'")
+            await_value(wire, "r:a", b"newer")
+            database.sql(repair)
+    with_sections(scene, database, r={**LISTENS, "connection": pooler.conninfo})[0].wait_log("connection pooler")
+
+
+@pytest.mark.long
+def test_unusable_triggers_and_servers_are_named(scene):
+    database = with_table(scene)
+    faults = {"disabled": "ALTER TABLE disabled DISABLE TRIGGER changed",
+              "replica": "ALTER TABLE replica ENABLE REPLICA TRIGGER changed",
+              "partial": "DROP TRIGGER emptied ON partial",
+              "swapped": "ALTER TABLE swapped RENAME TO former; CREATE TABLE swapped (LIKE items)"}
+    database.sql(NOTIFY + "".join(f"CREATE TABLE {name} (LIKE items); {TRIGGERS(name, f'loomcache_{name}')} {fault};"
+                                  for name, fault in faults.items()))
+    node, _ = with_sections(scene, database,
+                            **{name: {**LISTENS, "load": LOAD.replace("items", name)} for name in faults})
+    for name in faults:
+        node.wait_log(f"missing or disabled on the table {name}. Run the SQL that 'loomctl source trigger' prints")
+    database.stop()
+    (database.data / "standby.signal").touch()
+    database.start()
+    with_sections(scene, database, r=LISTENS)[0].wait_log("cannot listen on a standby")
+
+
+@pytest.mark.long
+def test_a_paused_server_and_a_million_notifications(scene):
+    database = with_table(scene)
+    database.sql(f"""{NOTIFY} CREATE TABLE parts (LIKE items) PARTITION BY LIST (id);
+                     CREATE TABLE part PARTITION OF parts DEFAULT; {TRIGGERS("parts", "loomcache_r")}
+                     INSERT INTO parts VALUES ('a')""")
+    node, wire = with_sections(scene, database, r={**LISTENS, "timeout": "1s", "load": LOAD.replace("items", "parts")})
+
+    def peak_kib():
+        with open(f"/proc/{node.process.pid}/status", encoding="ascii") as status:
+            return int(re.search(r"VmHWM:\s*(\d+)", status.read())[1])
+    await_trust(database, wire, table="parts")
+    database.pause()
+    until(lambda: isinstance(wire.ask("GET", "r:a"), Refused), "the node to distrust the row")
+    database.resume()
+    await_trust(database, wire, table="parts")
+    before_kib = peak_kib()
+    database.sql("SELECT count(pg_notify('loomcache_r', lpad(i::text, 50))) FROM generate_series(1, 1000000) i;"
+                 "UPDATE parts SET value = 'last'")
+    await_value(wire, "r:a", b"last")
+    await_trust(database, wire, table="parts")
+    assert where.sanitized() or peak_kib() - before_kib < 32 << 10
 
 
 def run_example_command(node, database, line, expected):
@@ -232,7 +567,7 @@ def test_the_example(scene):
         run_example_command(node, database, line, expected)
 
     [(version,)] = database.sql("SELECT version FROM users WHERE id = '3'")
-    database.sql("CALL store_user('3', '\"a late write\"', %s)", version - 1)
+    database.sql("SELECT store_user('3', '\"a late write\"', %s)", version - 1)
     assert database.sql("SELECT profile FROM users WHERE id = '3'") == [(None,)]
     assert node.wire().ask("GET", "user:3") is None
 

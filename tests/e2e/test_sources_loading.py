@@ -1,9 +1,12 @@
 """This suite tests read-through with a real PostgreSQL, on every kind of node."""
+import re
 import subprocess
 
 import pytest
 
 from kit import kinds, where
+from kit.row_service import RowService
+from kit.settings import ask
 from kit.settle import settle
 from kit.source_table import Table, cache_mode, clustered, durable, in_memory, sharded, total
 from kit.until import until
@@ -52,8 +55,8 @@ def order_is_kept(table, nodes):
     assert wire.ask("GET", "t:s") == b"5"
     settle(*nodes)  # WATCH would share a load that found the key before DEL.
     assert pipeline(wire, "DEL t:p", "WATCH t:p", "GET t:p", "MULTI", "INCR t:p", "EXEC")[-1] == [2]
-    assert pipeline(wire, "DEL t:p", "MULTI", "INCR t:p", "DEL t:p", "GET t:p", "EXEC", "GET t:p")[-2:] == [
-        [2, 1, None], b"1"]
+    *_, replies, row = pipeline(wire, "DEL t:p", "MULTI", "INCR t:p", "DEL t:p", "GET t:p", "EXEC", "GET t:p")
+    assert replies[:2] == [2, 1] and "a key that it has removed" in replies[2] and row == b"1"
     script = "EVAL", "return redis.call('incr', 't:{p}')", 1, "p"
     assert "must declare" in wire.ask(*script)
     until(lambda: wire.ask(*script) == 1, "the background load of the undeclared key")
@@ -110,8 +113,7 @@ def a_transaction_invalidates(table, nodes):
         pipeline(writer, "MULTI", "EXPIRE t:racing 0", "EXEC")
     assert reader.reply() == b"new" and reader.ask("GET", "t:inserted") is None
     table.put(inserted="i")
-    assert pipeline(writer, "MULTI", "EXPIRE t:inserted 0", "GET t:inserted", "EXEC", "GET t:inserted")[-2:] == [
-        [0, None], b"i"]
+    assert pipeline(writer, "MULTI", "EXPIRE t:inserted 0", "EXEC", "GET t:inserted")[-2:] == [[0], b"i"]
 
 
 def a_removal_ends_with_its_script(table, nodes):
@@ -159,6 +161,58 @@ def values_are_refreshed_ahead(table, nodes):
     assert wire.ask("GET", "r:own") == b"mine"
 
 
+def the_ttl_limits_every_value(table, nodes):
+    wire = nodes[0].wire()
+    table.put(limited="row")
+    for line in ("GET t:limited", "PERSIST t:limited", "EXPIRE t:limited 9999", "SET t:limited own", "INCR t:counted",
+                 "SET t:limited own EX 9999", "PERSIST t:limited"):
+        assert 0 < pipeline(wire, line, f"TTL {line.split()[1]}")[1] <= 300, line
+    assert 100 < pipeline(wire, "SET t:lock 1 EX 10", "EXPIRE t:lock 200", "TTL t:lock")[-1] <= 200
+    assert pipeline(wire, "DEL t:limited", "GET t:limited")[1] == b"row"
+    table.put(limited="new")
+    assert pipeline(wire, "CONFIG SET source.t.ttl 200s", "GET t:limited") == ["OK", b"new"]
+
+
+def a_miss_counts_once(table, nodes):
+    wire = nodes[0].wire()
+    table.put(**{f"once{i}": i for i in range(20)})
+    assert wire.ask("CONFIG", "RESETSTAT") == "OK"
+    for i in range(20):  # The next command must find the key, although the reply has not waited for it to be cached.
+        assert wire.ask("GET", f"t:once{i}") == b"%d" % i and wire.ask("TTL", f"t:once{i}") > 0
+    info = wire.ask("INFO", "commandstats").decode()
+    assert re.search(r"cmdstat_get:calls=20,.*rejected_calls=0,failed_calls=0", info), info
+
+
+def rows_can_be_hashes(table, nodes):
+    wire = nodes[0].wire()
+    table.put(h="41", large="x" * 20000)
+    for line, expected in {"HGETALL {}": [b"id", b"h", b"value", b"41"], "HGET {} value": b"41", "HLEN {}": 2,
+                           "HMGET {} id none": [b"h", None], "HEXISTS {} id": 1, "TYPE {}": "hash", "EXISTS {}": 1,
+                           "EVAL_RO return(redis.call('hget',KEYS[1],'id')) 1 {}": b"h"}.items():
+        assert pipeline(wire, "DEL h:h", line.format("h:h"))[1] == expected, line
+    assert pipeline(wire, "HGETALL h:none", "HSTRLEN h:large value") == [[], 20000] and wire.ask("TTL", "h:large") > 0
+    for line in ("HSET h:h f v", "HDEL h:h id", "HINCRBY h:h value 1", "HEXPIRE h:h 1 FIELDS 1 id", "RENAME h:h {h:h}"):
+        assert wire.ask(*line.split()).startswith("ERR source h cannot write hashes"), line
+
+
+def no_type_reports_a_row_as_absent(table, nodes):
+    wire = nodes[0].wire()
+    for line in ("GET h:h", "MGET h:h", "STRLEN h:h", "SET h:h 1", "LLEN h:h", "HGETALL t:h", "HLEN t:h",
+                 "SMEMBERS t:h", "ZCARD t:h", "BLPOP t:h 1", "XINFO STREAM t:h", "XGROUP CREATE t:h g $ MKSTREAM",
+                 "SORT t:h", "SORT {t:h} STORE t:h", "PFCOUNT t:h"):
+        assert pipeline(wire, "DEL h:h t:h", line)[1].startswith("WRONGTYPE"), line
+    create = "XGROUP CREATE t:h g $ MKSTREAM"
+    assert "WRONGTYPE" in str(pipeline(wire, "MULTI", create, "EXEC")[2])
+    assert "WRONGTYPE" in wire.ask("EVAL", "return redis.call(unpack(ARGV))", 1, "t:h", *create.split())
+    assert "cannot load the keys of a source" in wire.ask("SORT", "list", "GET", "t:*")
+
+
+def a_pattern_leaves_other_keys_alone(table, nodes):
+    wire, before = nodes[0].wire(), table.n_loads()
+    assert pipeline(wire, "SADD h:h:friends a", "SET h:h:lock 1 NX", "TTL h:h:lock", "GET h:") == [1, "OK", -1, None]
+    assert table.n_loads() == before and wire.ask("GET", "h:h:value") == b"41"
+
+
 def an_outage_is_an_error(table, nodes):
     wire = nodes[0].wire()
     table.put(stale="1", down="d")
@@ -171,7 +225,7 @@ def an_outage_is_an_error(table, nodes):
     assert wire.ask("MGET", "plain", "t:down").startswith("IOERR source t cannot load")
     replies = pipeline(wire, "MULTI", "SET {t:down} 1", "GET t:down", "EXEC", "EXISTS {t:down}")
     assert replies[3].startswith("EXECABORT") and replies[4] == 0
-    until(lambda: "circuit breaker is open" in wire.ask("GET", "t:down"), "the breaker to open")
+    assert all(wire.ask("GET", "t:down").startswith("IOERR") for _ in range(5))
     assert nodes[0].metrics()['loomcache_source_breaker_open{source="t"}'] == 1
     table.start()
     until(lambda: pipeline(wire, "GET t:down", "GET s:stale") == [b"d", b"2"], "loads to work again")
@@ -186,11 +240,14 @@ def test_reads(scene, start):
     """All checks share the servers, because starting them takes most of the time."""
     table = Table(scene)
     nodes = start(**table.section(), **table.section("r", ttl="1h", refresh_after="200ms"),
-                  **table.section("s", ttl="1s", stale_for="1h"))
+                  **table.section("s", ttl="1s", stale_for="1h"), **table.section("v", prefix="h:{id}:value"),
+                  **table.section("h", prefix="h:{id}", type="hash",
+                                  load="SELECT id, value, NULL AS empty FROM items WHERE id = $1"))
     for check in (commands_see_the_rows, order_is_kept, a_transaction_runs_once, misses_share_one_load,
                   a_slow_load_overwrites_nothing, a_transaction_invalidates, restore_sees_the_row,
                   a_removal_ends_with_its_script, a_copied_value_keeps_its_age, a_miss_is_tracked_on_request,
-                  values_are_refreshed_ahead, an_outage_is_an_error):
+                  values_are_refreshed_ahead, the_ttl_limits_every_value, a_miss_counts_once, rows_can_be_hashes,
+                  no_type_reports_a_row_as_absent, a_pattern_leaves_other_keys_alone, an_outage_is_an_error):
         check(table, nodes)
         settle(*nodes)
     nodes[0].stop()
@@ -232,17 +289,44 @@ def test_large_rows_are_loaded_at_most_twice(scene):
     assert table.n_loads() <= 60
 
 
-@pytest.mark.slow
-def test_the_breaker_reflects_the_database(scene):
-    table = Table(scene, good="g")
-    table.sql("CREATE FUNCTION faulty(id text) RETURNS text LANGUAGE plpgsql AS "
-              "$$ BEGIN IF id LIKE 'bad%' THEN RAISE 'broken'; END IF; RETURN load_row(id); END $$")
-    node = scene.node(**table.section(load="SELECT faulty($1)"))
+def test_an_idle_client_keeps_no_row(scene):
+    node = scene.node(**RowService(scene, big="x" * 500000).section())
+    before, wires = total([node], "mem_account_clients"), [node.wire() for _ in range(20)]
+    for wire in wires:
+        assert ask(node, "DEL", "t:big") in (0, 1) and len(wire.ask("GET", "t:big")) == 500000
+    until(lambda: total([node], "mem_account_clients") < before + 2000000, "the rows to be freed", 5)
+
+
+def test_a_refused_get_leaves_no_row_for_the_next(scene):
+    service = RowService(scene, a="old")
+    node = scene.node(**service.section())
     wire = node.wire()
-    assert pipeline(wire, *["GET t:bad"] * 8)[-1].startswith("IOERR") and wire.ask("GET", "t:good") == b"g"
+    assert pipeline(wire, "ACL SETUSER app on nopass ~* +@all", "AUTH app any") == ["OK", "OK"]
+    service.hold("a")
+    wire.send(command("GET", "t:a"))
+    service.await_request("GET", "a")
+    assert ask(node, "ACL", "SETUSER", "app", "-get") == "OK"
+    service.release()
+    assert wire.reply().startswith("NOPERM") and ask(node, "GET", "t:a") == b"old"
+    assert ask(node, "SET", "t:a", "new") == ask(node, "ACL", "SETUSER", "app", "+get") == "OK"
+    assert wire.ask("GET", "t:a") == b"new"
+
+
+@pytest.mark.slow
+def test_an_open_breaker_limits_the_loads(scene):
+    service = RowService(scene, good="g")
+    node = scene.node(**service.section(threads=4))
+    wire, probe = node.wire(), node.wire()
+    service.statuses["GET"] = 503
     for i in range(5):
-        assert wire.ask("GET", f"t:bad{i}").startswith("IOERR") and wire.ask("GET", "t:\0").startswith("IOERR")
-    assert total([node], "source_t_breaker_open") == 1
+        assert wire.ask("GET", f"t:{i}").startswith("IOERR") and wire.ask("GET", "t:..").startswith("IOERR")
+    service.statuses.clear()
+    service.hold("good")
+    probe.send(command("GET", "t:good"))
+    service.await_request("GET", "good")
+    assert "the circuit breaker is open" in wire.ask("GET", "t:other")
+    service.release()
+    assert probe.reply() == b"g" and wire.ask("GET", "t:other") is None and total([node], "source_t_breaker_open") == 0
 
 
 @pytest.mark.slow
@@ -259,6 +343,9 @@ def test_invalid_sections_are_refused(scene):
     head = "[source.u]\nplugin = postgres\nprefix = u:\nload = SELECT $1\n"
     secret = {"LOOMCACHE_SOURCE_U_CONNECTION_FILE": str(scene.file("secret", "host=db\n"))}
 
+    def two(first, second):
+        return head.replace("u:", first) + head.replace(".u", ".v").replace("u:", second) + "connection = host=db"
+
     def check(text):
         return subprocess.run([where.program(), "--check-config", scene.file("a.ini", text)], env=secret,
                               capture_output=True, text=True, check=False)
@@ -266,7 +353,13 @@ def test_invalid_sections_are_refused(scene):
     for text, words in {head + "tttl = 1s": "a.ini:5: [source.u] tttl: unknown key; did you mean ttl?",
                         head + "write = behind": "a.ini:5: [source.u] write = behind: pending writes must survive",
                         head + "refresh_after = 1d": "expected less than ttl",
-                        head.replace("u:", "u:*"): "a prefix is not a pattern",
+                        head.replace("u:", "u:*"): "a prefix has no wildcards",
+                        head.replace("u:", "u:{id}:{id}"): "one {id}",
+                        head + "type = hash\nwrite = through": "hashes cannot be written",
+                        **{two(*prefixes): None for prefixes in (("u:", "u{id}:x"), ("u:{id}", "u:{id}:a"),
+                                                                 ("u:{id}a", "u:{id}b"), ("u:{id}", "u:1:"))},
+                        **{two(*prefixes): "overlaps" for prefixes in (("u:", "u:{id}:x"), ("u:b{id}", "u:{id}a"),
+                                                                       ("u:{id}:x", "u:12"), ("u:12:", "u:{id}:x"))},
                         head + "[users]\napp = on nopass ~u:* +@raed": "a.ini:6: [users] app",
                         head + "database = 15": "Change [source] state_database",
                         head + "store = SELECT 1": "a.ini:5: [source.u] store = SELECT 1: expected",
@@ -276,4 +369,4 @@ def test_invalid_sections_are_refused(scene):
                         head.replace("postgres", "postgress"): "a.ini:2: [source.u] plugin = postgress",
                         head.replace("prefix = u:\n", ""): "prefix"}.items():
         done = check(text)
-        assert done.returncode == 2 and words in done.stderr, (text, done.stderr)
+        assert done.returncode == (2 if words else 0) and (words or "") in done.stderr, (text, done.stderr)

@@ -104,6 +104,7 @@ def test_a_rolling_restart_adds_a_source(scene):
         lead(cluster, i)
         load.go_on("")
         assert ask(node, "GET", "t:old") is None
+        assert "has not adopted this node's [source.t]" in ask(node, "SET", "t:new", 1)
     until(lambda: any("node-3 cannot apply it" in node.log() for node in cluster.nodes), "the change to wait", 30)
     assert table.rows() == {"old": "row"}
     restart(cluster, 2, **table.section(write="behind"))
@@ -203,7 +204,7 @@ def test_pending_writes_keep_their_rows(scene):
     node.kill()
     node = setup.start(source_DOT_t__prefix="t:x:", source_DOT_t__write="none", source_DOT_t__delete_rows="false",
                        source_DOT_t__timeout="100ms")
-    assert "former prefix are still being stored" in ask(node, "GET", "t:x:x:1")
+    assert "the writes with the former prefix" in ask(node, "GET", "t:x:x:1")
     table.start()
     settle(node)
     assert table.rows() == {"x:1": "first"} and ask(node, "GET", "t:x:x:1") == b"first"
@@ -218,7 +219,7 @@ def test_a_single_node_follows_config_set_and_its_file(scene):
     assert ask(node, "CONFIG", "GET", "database.15.max_memory")[1] == b"2MiB"
     assert ask(node, "CONFIG", "SET", "source.t.write", "through") == "OK"
     assert ask(node, "SET", "t:b", "new") == "OK" and table.rows()["b"] == "new"
-    assert ask(node, "CONFIG", "GET", "database.15.max_memory")[1] == b"7MiB"
+    until(lambda: ask(node, "CONFIG", "GET", "database.15.max_memory")[1] == b"8MiB", "the limit to rise")
     for key, value, why in (("delete_rows", "true", "cannot delete"), ("threads", 3, "restart the node"),
                             ("database", 15, "holds the state"), ("refresh_after", "1d", "less than ttl")):
         assert why in ask(node, "CONFIG", "SET", f"source.t.{key}", value)

@@ -5,9 +5,10 @@ import threading
 import pytest
 
 from kit import kinds
-from kit.cluster import NOT_DONE, Cluster, as_map
+from kit.cluster import NOT_DONE, Cluster
 from kit.durable import Durable
 from kit.settle import settle
+from kit.source_plugin import dead_letters
 from kit.source_table import Table, clustered, durable, sharded, total
 from kit.until import until
 from kit.wire import Closed, Refused
@@ -27,18 +28,19 @@ def every_write_is_stored(table, nodes):
     table.put(n=41, kept="k", **{"{c}1": "c"})
     run(wire, "MSET t:a 1 t:b 2 plain 3", "INCR t:n", "APPEND t:a x", "SETRANGE t:b 1 y", "COPY t:{c}1 t:{c}2",
         "SET {c}3 r", "RENAME {c}3 t:{c}3", "EVAL redis.call('set',KEYS[1],'s') 1 t:s", "MULTI", "SET t:m 1",
-        "INCR t:m", "EXEC", "SET t:kept x NX", "EXPIRE t:kept 100", "SET t:short v PX 1")
-    assert wire.ask("HSET", "t:h", "f", "v").startswith("WRONGTYPE") and wire.ask("EXISTS", "t:h") == 0
+        "INCR t:m", "EXEC", "SET t:kept x NX", "PERSIST t:kept", "HSET {h} f v")
+    assert wire.ask("RENAME", "{h}", "t:{h}").startswith("WRONGTYPE") and wire.ask("EXISTS", "t:{h}", "{h}") == 1
+    assert all(0 < wire.ask("TTL", key) <= 300 for key in ("t:a", "t:kept", "t:{c}3"))
     assert "value_max" in wire.ask("SETRANGE", "t:a", 1 << 20, "x") and wire.ask("GET", "t:a") == b"1x"
     settle(*nodes)
     assert table.rows() == {"a": "1x", "b": "2y", "n": "42", "kept": "k", "{c}1": "c", "{c}2": "c", "{c}3": "r",
-                            "s": "s", "m": "2", "short": "v"}
+                            "s": "s", "m": "2"}
     assert sorted(table.sql("SELECT id FROM items WHERE version = 0")) == [("kept",), ("{c}1",)]
 
 
 def only_an_enabled_del_deletes(table, nodes):
     wire, before = nodes[0].wire(), table.rows()
-    run(wire, "DEL t:a", "GETDEL t:b", "MGET d:a d:b d:n d:s", "EXPIRE d:a -1", "GETEX d:b PXAT 1", "PEXPIRE d:n 1",
+    run(wire, "DEL t:a", "GETDEL t:b", "MGET d:a d:b d:n d:s", "EXPIRE d:a -1", "GETEX d:b PXAT 1", "PEXPIRE d:n 0",
         "FLUSHDB", "FLUSHALL", "DEL d:m", "GETDEL d:s")
     assert table.rows() == {name: value for name, value in before.items() if name not in "ms"}
 
@@ -52,29 +54,28 @@ def write_through_waits(table, nodes):
     assert wire.ask("GET", "d:w") == b"29"
     run(wire, "MSET t:x bad t:y good")
     settle(*nodes)
-    letters = [as_map(fields) for _, fields in wire.ask("XRANGE", "loom:dead-letter", "-", "+")]
-    assert [(letter["key"], letter["value"]) for letter in letters] == [("d:w", "bad"), ("t:x", "bad")]
-    assert "check constraint" in letters[0]["error"] and wire.ask("MGET", "t:x", "t:y") == [None, b"good"]
+    [letter] = dead_letters(wire)
+    assert (letter["key"], letter["value"]) == (b"t:x", b"bad") and b"check constraint" in letter["error"]
+    assert wire.ask("MGET", "t:x", "t:y") == [None, b"good"]
 
 
 def an_outage_loses_nothing(table, nodes):
     wire, n = nodes[0].wire(), 0
     table.stop()
-    assert wire.ask("SET", "q:late", "l").startswith("UNCERTAIN source q has not confirmed")
     before = total(nodes, "source_t_stored_rows")
     run(wire, *(f"SET t:often {i}" for i in range(100)))
     while (reply := wire.ask("SET", f"t:f{n}", "x" * 1000)) == "OK":
         n += 1
     assert reply.startswith("TRYAGAIN the backlog of source t is full") and 50 < n < 200
-    assert wire.ask("TTL", f"t:f{n}") == -2 and wire.ask("FLUSHALL").startswith("TRYAGAIN")
+    assert wire.ask("TTL", f"t:f{n}") == -2
     assert "pending writes" in wire.ask("CONFIG", "SET", "database.15.policy", "lru")
     assert total(nodes, "source_t_backlog_age_ms") > 0
-    run(wire, *(f"SET plain{i} {'x' * 20000}" for i in range(800)), "FLUSHDB", "DEL t:often")
+    run(wire, *(f"SET plain{i} {'x' * 20000}" for i in range(800)), "FLUSHALL", "DEL t:often")
     assert total(nodes, "evicted_keys") > 0 and wire.ask("MGET", "t:often", "t:f0") == [b"99", b"x" * 1000]
     table.start()
     settle(*nodes)
     rows = table.rows()
-    assert (rows["late"], rows["often"], sum(name[0] == "f" for name in rows)) == ("l", "99", n)
+    assert (rows["often"], sum(name[0] == "f" for name in rows)) == ("99", n)
     assert total(nodes, "source_t_stored_rows") == before + n + 1 and total(nodes, "source_t_backlog_bytes") == 0
 
 
@@ -84,8 +85,7 @@ def test_writes(scene, start):
     table = Table(scene)
     nodes = start(storage__max_memory="8MiB", eviction__policy="fifo",
                   **table.section(write="behind", backlog_max="100KiB"),
-                  **table.section("d", write="through", delete_rows="true"),
-                  **table.section("q", write="through", timeout="500ms"))
+                  **table.section("d", write="through", delete_rows="true"))
     for check in (every_write_is_stored, only_an_enabled_del_deletes, write_through_waits, an_outage_loses_nothing):
         check(table, nodes)
     nodes[0].stop()
@@ -100,18 +100,12 @@ def test_pending_writes_survive_a_restart(scene):
     node.kill()
     node = setup.start(source_DOT_t__write="none", source_DOT_t__delete_rows="false", source_DOT_t__store=None)
     assert "pending writes are not stored" in node.log() and "are not stored" in node.http("/health")[1]
-    assert node.wire().ask("FLUSHALL").startswith("TRYAGAIN")
     node.stop()
     node = setup.start()
-    assert node.wire().ask("GET", "t:gone") is None
-    wire = node.wire()
-    name, = run(wire, "SELECT 15", "KEYS *w0:t:saved")
-    dump = wire.ask("DUMP", name)
-    for words in (("RESTORE", name, 0, dump, "REPLACE"), ("PEXPIRE", name, 1)):
-        assert "has not reached its source" in wire.ask(*words)
+    assert node.wire().ask("SET", "t:saved", 2) == "OK" and node.wire().ask("GET", "t:saved") == b"2"
     table.start()
     settle(node)
-    assert table.rows() == {"saved": "1", "logged": "x" * (5 << 20)}
+    assert table.rows() == {"saved": "2", "logged": "x" * (5 << 20)}
 
 
 class Owner(threading.Thread):

@@ -8,6 +8,8 @@
 #include "core/store/store.h"
 
 #define CONFORMANCE_NOW_MS 1700000000000ull
+/* This begins the message of a check that could not test anything. It is a directive of TAP. */
+#define CONFORMANCE_SKIP "# SKIP not checked: "
 
 /* The plugin under test, with its options. */
 struct subject {

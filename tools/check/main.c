@@ -124,7 +124,11 @@ static void run_checks(const struct plugin *plugin, const struct arguments *args
 
             tally->n_failed += !good;
             printf("%sok %u - %s %s%s%s\n", good ? "" : "not ", ++tally->n, plugin->section,
-                   check->title, *result != '\0' ? ": " : "", result);
+                   check->title,
+                   *result == '#'    ? " "
+                   : *result != '\0' ? ": "
+                                     : "",
+                   result);
             if (good || strncmp(result, CHECK_TIMED_OUT, strlen(CHECK_TIMED_OUT)) != 0) continue;
             printf("# The remaining checks of %s are not run, because it hangs.\n",
                    plugin->section);

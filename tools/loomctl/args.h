@@ -79,7 +79,7 @@ struct ctl_args {
     uint32_t interval_ms, duration_ms; /* 0 means the command's default. */
     const char *truncate_at;           /* SEGMENT:OFFSET for `wal repair`, or NULL. */
     bool yes, dry_run;                 /* See confirm.h. */
-    bool all;                          /* True if --all was given to `config`. */
+    bool all;                          /* True if --all was given. */
     bool local;                        /* True if --local was given to `top`. */
     bool unsafe;                       /* True if --unsafe was given to `cluster recover`. */
     bool partial;                      /* True to accept an incomplete result instead of failing. */
@@ -92,6 +92,8 @@ struct ctl_args {
     /* The target of `copy`, or the value of --from. Its host is empty if there is none. */
     struct link_address other;
     const char *key_file, *anchor; /* Options of `audit verify`, or NULL. */
+    const char *source, *channel;  /* Options of the `source` commands, or NULL. */
+    bool stranded;                 /* True if --stranded was given to `source discard`. */
     const struct ctl_command *command;
     const char *words[CTL_WORDS_MAX]; /* The operands that follow the command's name. */
     int n_words;

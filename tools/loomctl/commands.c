@@ -279,6 +279,42 @@ const struct ctl_command ctl_commands[] = {
      .options = {OPTION("--partial", "skip unsupported records")},
      .examples = {"loomctl export dump.rdb"}},
 
+    {.heading = "Managing sources",
+     COMMAND("source list", "[NAME]", 0, 1, source_list,
+             "list the writes that a source could not store"),
+     .details = "The command lists the dead letters of the source NAME, or of all sources. It "
+                "warns about pending writes whose section no longer exists.",
+     .examples = {"loomctl source list", "loomctl source list users --json"}},
+    {COMMAND("source retry", "ID... | --all", 0, CTL_WORDS_MAX, source_retry,
+             "send dead letters to their database again"),
+     .check = source_check_letters,
+     .details = "Give up to 8 ids. The writes keep their versions, and are sent in that order. The "
+                "command waits for their outcomes, and the exit code is 1 unless all were stored.",
+     .options = {OPTION("--all", "retry all dead letters"), SHARED("--source"),
+                 OPTION("--duration", "time to wait for each batch of writes (default 30s)")},
+     .examples = {"loomctl source retry 1798740000000-0",
+                  "loomctl source retry --all --source users"}},
+    {COMMAND("source discard", "ID... | --all | --stranded", 0, CTL_WORDS_MAX, source_discard,
+             "remove dead letters or stranded writes"),
+     .check = source_check_letters,
+     .details = "Give up to 8 ids. On a terminal, loomctl asks for confirmation. A script needs "
+                "--yes for --all and --stranded.",
+     .options = {OPTION("--all", "remove all dead letters"), SHARED("--source"),
+                 OPTION("--stranded",
+                        "remove the pending writes whose section is gone or cannot write"),
+                 CONFIRMED},
+     .examples = {"loomctl source discard 1798740000000-0",
+                  "loomctl source discard --all --source users --dry-run",
+                  "loomctl source discard --stranded"}},
+    {COMMAND("source trigger", "NAME TABLE ID_COLUMN", 3, 3, source_print_trigger,
+             "print the SQL that makes PostgreSQL report changes"),
+     .details = "NAME is a source with listen = true, and TABLE may be SCHEMA.TABLE. Write the "
+                "names without quotes, in the case that the catalog has. The SQL needs PostgreSQL "
+                "14 or later, and can be run repeatedly.",
+     .offline = true, .has_no_json = true,
+     .options = {OPTION("--channel", "the channel of the section (default loomcache_NAME)")},
+     .examples = {"loomctl source trigger users public.users id | psql -v ON_ERROR_STOP=1"}},
+
     {.heading = "Checking and repairing files",
      COMMAND("wal verify", "[DIR | FILE]", 0, 1, files_verify,
              "verify a data directory or a backup file"),

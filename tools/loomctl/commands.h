@@ -141,6 +141,17 @@ int follow_connect(struct link *link, const struct link_address *address, struct
 /* export_run() implements `loomctl export FILE`. FILE must not exist. */
 int export_run(struct link *link, const struct ctl_args *args, struct error *error);
 
+/* ---- source_letters.c, source_trigger.c: sources --------------------------------------------- */
+
+int source_list(struct link *link, const struct ctl_args *args, struct error *error);
+/* source_retry() returns 0 only if every chosen write has left the backlog without a new dead
+ * letter. It removes a letter only after its write is pending again. */
+int source_retry(struct link *link, const struct ctl_args *args, struct error *error);
+int source_discard(struct link *link, const struct ctl_args *args, struct error *error);
+/* source_check_letters() checks how the two previous commands choose their letters. */
+int source_check_letters(const struct ctl_args *args, struct error *error);
+int source_print_trigger(struct link *link, const struct ctl_args *args, struct error *error);
+
 /* ---- audit.c: the audit log ------------------------------------------------------------------ */
 
 /* audit_run_verify() implements `loomctl audit verify DIR`. It prints one line for each audit log,

@@ -18,6 +18,7 @@
 struct copy {
     struct walk walk;
     struct link to;
+    struct ctl_args to_args; /* Only the credentials for the target are set. */
     struct feed feed;
     uint64_t bytes;
 };
@@ -42,6 +43,10 @@ static int copy_all(struct copy *c, const struct ctl_args *args)
     if (rc == 0) rc = link_prepare_bulk(&c->to, error);
     if (rc == 0) rc = walk_count(&c->walk);
     c->feed = (struct feed){.link = &c->to, .error = error};
+    if (rc == 0) rc = feed_check_target(&c->feed, &c->to_args);
+    if (rc == 0) rc = walk_skip_sources(&c->walk, args);
+    for (unsigned db = 0; rc == 0 && db < WALK_DATABASES; db++)
+        if (c->walk.n_keys[db] > 0) rc = feed_check_database(&c->feed, db);
     if (rc == 0) rc = feed_confirm(&c->feed, args, FEED_MERGES);
     if (rc != 0) return rc;
     interrupt_watch();
@@ -70,6 +75,7 @@ int copy_run(struct link *link, const struct ctl_args *args, struct error *error
     c.to.tls = args->tls;
     c.to.tls.sni = NULL;
     link_tls_from_environment(&c.to.tls, "LOOMCTL_TARGET");
+    c.to_args = (struct ctl_args){.user = c.to.user, .password = password, .tls = c.to.tls};
     if (link_open(&c.to, args->other.host, args->other.port, password, error) != 0)
         /* A refused password must not give the exit code for invalid usage. */
         return error->code = LOOM_E_IO;

@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include "core/base/clock.h"
+#include "tools/loomctl/source_state.h"
 
 #define TRIES_MAX 100
 #define PAUSE_NS 100000000L
@@ -129,8 +130,11 @@ static int check_lasting(struct evictions *evictions, struct link *link, struct 
         if (n_expected == 0) continue;
         snprintf(digits, sizeof digits, "%u", db);
         if (link_run(link, WORDS("SELECT", digits), error) != 0 ||
-            ask_groups(link, "DBSIZE", NULL, &n, error) != 0)
+            ask_groups(link, "DBSIZE", NULL, &n, error) != 0) {
+            /* A reserved database evicts nothing, and its pending writes leave it at once. */
+            if (source_state_is_refusal(error)) continue;
             return error_wrap(error, "cannot count the written keys, which only --evict allows");
+        }
         if (n < n_expected)
             return error_set(
                 error, LOOM_E_NOSPACE,
@@ -140,15 +144,16 @@ static int check_lasting(struct evictions *evictions, struct link *link, struct 
                 db, n, n_expected);
     }
     memset(evictions->n_lasting, 0, sizeof evictions->n_lasting);
-    return 0;
+    return link_run(link, WORDS("SELECT", "0"), error);
 }
 
 int evictions_check(struct evictions *evictions, struct link *link, uint64_t n_written,
                     struct error *error)
 {
     uint64_t n = 0;
-    int rc = evictions_resume(evictions, link, error);
+    int rc = link_run(link, WORDS("SELECT", "0"), error); /* The last one may be reserved. */
 
+    if (rc == 0) rc = evictions_resume(evictions, link, error);
     if (rc != 0) return rc;
     if (evictions->scope == EVICTIONS_OF_CLUSTER) rc = ask_settled_count(link, &n, error);
     if (evictions->scope == EVICTIONS_OF_NODE) rc = ask_node_count(link, &n, error);

@@ -263,6 +263,7 @@ int export_run(struct link *link, const struct ctl_args *args, struct error *err
         rc = error_set(error, LOOM_E_STATE, "cannot export: %s", TARGET_UNFINISHED);
     if (rc == 0) rc = part_file_open(&e.file, error);
     if (rc == 0) rc = walk_count(&walk);
+    if (rc == 0) rc = walk_skip_sources(&walk, args);
     if (rc == 0) rc = export_libraries(&e, &walk);
     if (rc == 0) rc = walk_run(&walk, "exporting");
     if (rc == 0) rc = finish_file(&e);

@@ -38,6 +38,9 @@ struct feed {
     bool is_dry_run;     /* feed_begin() sets this. */
     uint64_t n_commands; /* A dry run reports this number of commands that follow the keys. */
     struct evictions evictions;
+    /* feed_check_target() sets these two members (see source_state.h). */
+    uint64_t state_db;
+    bool is_reserved;
     /* The remaining members are private, and must be zero initially. */
     struct text writes, wire;
     int rc;
@@ -69,7 +72,7 @@ struct feed_record {
     bool continues, has_more; /* True if there is an earlier part, and a later one. */
     bool has_offset;          /* True for a part of a string. */
     uint64_t offset;
-    bool may_end_early; /* True if all elements have an expiry time. */
+    bool may_end_early; /* True if the key may go by itself, as when all elements expire. */
 };
 
 /* feed_begin() precedes the first write. Without --evict, the target then refuses writes instead
@@ -80,6 +83,10 @@ int feed_check(struct feed *feed);
  * selected, no key expires, and a batch is repeated if the link breaks and reconnect() returns
  * 0. */
 void feed_attach(struct feed *feed, int (*reconnect)(void *arg, uint64_t *since_ns), void *arg);
+/* feed_check_target() comes first. It fails if the target has a source that is on. Afterwards,
+ * feed_check_database() fails with LOOM_E_STATE for a database that the target has reserved. */
+int feed_check_target(struct feed *feed, const struct ctl_args *args);
+int feed_check_database(const struct feed *feed, uint64_t db);
 /* feed_confirm() is the confirmation (confirm.h) before feed_begin(). It does nothing in a dry run,
  * which ends with feed_report_dry_run() after feed_check(). That returns CONFIRM_DRY_RUN. */
 enum feed_kind {

@@ -1,10 +1,32 @@
-/* This file implements the confirmation and the dry run of copy, import and restore (feed.h). */
+/* This file implements the checks of the target, the confirmation and the dry run of copy, import
+ * and restore (feed.h). */
 #include <inttypes.h>
 
 #include "tools/loomctl/confirm.h"
 #include "tools/loomctl/feed.h"
 #include "tools/loomctl/print.h"
+#include "tools/loomctl/source_state.h"
+#include "tools/loomctl/target.h"
 #include "tools/loomctl/walk.h"
+
+int feed_check_target(struct feed *feed, const struct ctl_args *args)
+{
+    int rc = target_check_sources(feed->link, feed->error);
+
+    if (rc != 0) return rc;
+    return source_state_find(feed->link, args, true, &feed->state_db, &feed->is_reserved,
+                             feed->error);
+}
+
+int feed_check_database(const struct feed *feed, uint64_t db)
+{
+    if (!feed->is_reserved || db != feed->state_db) return 0;
+    return error_set(feed->error, LOOM_E_STATE,
+                     "there are keys for database %" PRIu64 ", which %s has reserved for the "
+                     "pending writes and dead letters of sources. Store or discard these first. "
+                     "See: loomctl help source",
+                     db, feed->link->where);
+}
 
 /* count_target_keys() selects database 0, in which a feed begins. */
 static int count_target_keys(struct feed *feed, uint64_t *ret)
@@ -13,7 +35,7 @@ static int count_target_keys(struct feed *feed, uint64_t *ret)
     int rc = walk_count(&walk);
 
     *ret = walk.n_expected;
-    return rc == 0 ? link_run(feed->link, WORDS("SELECT", "0"), feed->error) : rc;
+    return rc;
 }
 
 int feed_confirm(struct feed *feed, const struct ctl_args *args, enum feed_kind kind)

@@ -391,6 +391,7 @@ int follow_run(struct link *link, const struct ctl_args *args, struct error *err
     int rc = open_source(&f);
 
     if (rc == 0) rc = link_prepare_bulk(link, error);
+    if (rc == 0) rc = feed_check_target(&f.feed, args);
     if (rc == 0) rc = feed_confirm(&f.feed, args, FEED_MIRRORS);
     if (rc == 0) rc = feed_begin(&f.feed, args);
     if (rc == 0) {

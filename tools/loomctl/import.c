@@ -131,7 +131,8 @@ static int check_rdb(struct input *input, uint64_t all_bytes, struct feed *feed,
     progress_bar_begin(feed->progress, "checking");
     while (rc == 0 && (rc = rdb_file_next(&file, &record)) == 0 && record.kind != RDB_RECORD_END) {
         progress_bar_show(feed->progress, record.offset, all_bytes);
-        if (record.kind == RDB_RECORD_KEY && record.payload.data[0] == RDB_TYPE_MODULE &&
+        if (record.kind == RDB_RECORD_KEY) rc = feed_check_database(feed, record.db);
+        if (rc == 0 && record.kind == RDB_RECORD_KEY && record.payload.data[0] == RDB_TYPE_MODULE &&
             !feed->partial)
             rc = check_module_value(feed, &known, &record);
         if (record.kind != RDB_RECORD_UNSUPPORTED || feed->partial) continue;
@@ -321,6 +322,7 @@ int import_run(struct link *link, const struct ctl_args *args, struct error *err
     char commands[48] = "";
     int rc = link_prepare_bulk(link, error);
 
+    if (rc == 0) rc = feed_check_target(&import.feed, args);
     if (rc != 0) return rc;
     rc = aof_open(&import.files, args->words[0], args->partial, error);
     for (size_t i = 0; rc == 0 && i < import.files.n; i++)

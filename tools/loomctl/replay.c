@@ -157,6 +157,7 @@ static int take_translated(void *arg, const struct translated *command)
         return error_set(r->feed->error, LOOM_E_UNSUPPORTED, "cannot import a database above 15");
     for (size_t i = 1; i < command->n_words; i++)
         if (target_check_name(command->words[i], r->feed->error) != 0) return LOOM_E_UNSUPPORTED;
+    if (command->key > 0 && feed_check_database(r->feed, r->db) != 0) return LOOM_E_STATE;
     if (!r->has_begun) return 0;
     if (command->kind == TRANSLATED_FUNCTION ||
         (command->kind == TRANSLATED_FLUSH && r->target.n_groups > 1))
@@ -252,7 +253,6 @@ int replay_begin(struct replay *r, const struct ctl_args *args)
     bool was_marked = false;
     int rc = target_open(&r->target, r->feed->link, args, r->feed->error);
 
-    if (rc == 0) rc = target_check_sources(r->feed->link, r->feed->error);
     if (rc == 0) rc = target_is_marked(&r->target, &was_marked);
     if (rc != 0) return rc;
     r->hold.has_keys = r->hold.has_fields = was_marked;

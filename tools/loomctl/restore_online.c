@@ -25,6 +25,7 @@
 #include "tools/loomctl/feed.h"
 #include "tools/loomctl/interrupt.h"
 #include "tools/loomctl/print.h"
+#include "tools/loomctl/source_state.h"
 
 #define PART_BYTES (256u << 10)
 /* A string is split only above this fraction of the target's memory, because a string that arrives
@@ -44,10 +45,20 @@ struct named_item {
     struct text payload;
 };
 
+enum restore_pass {
+    RESTORE_CHECKS, /* This pass runs only if the target has reserved a database. */
+    RESTORE_COUNTS,
+    RESTORE_KEYS,
+    /* Pending writes of sources come last. One may become a dead letter at once, and the restored
+     * stream must not replace that letter. */
+    RESTORE_PENDING_WRITES
+};
+
 struct online_restore {
     struct feed feed;
     struct progress_bar progress;
-    bool sends_keys; /* False in the first pass. */
+    enum restore_pass pass;
+    bool has_pending_writes, has_misplaced_state;
     uint64_t done_bytes, all_bytes;
     uint64_t process_bytes; /* The target's server.process_memory_max, or 0. */
     void *items;            /* A tsearch() tree of struct named_item. */
@@ -198,7 +209,8 @@ static int send_payload(struct online_restore *r, const struct checkpoint_record
     snprintf(origin, sizeof origin, "database %u, key \"%s\"", record->db, PLAIN(80, record->key));
     part.key = (struct feed_key){
         record->db, record->key, text_bytes(payload), (int64_t)record->expires_ms, true, origin};
-    part.may_end_early = record->ends_ms != 0;
+    /* A pending write goes as soon as its database has it, also while its source is off. */
+    part.may_end_early = record->ends_ms != 0 || r->pass == RESTORE_PENDING_WRITES;
     int rc = feed_record(&r->feed, &part);
 
     payload->used = 0;
@@ -278,20 +290,45 @@ static int restore_chunk(struct online_restore *r, struct checkpoint_record reco
     return rc;
 }
 
+/* Such a key is not moved to the state database, because any client could have forged it. */
+static void warn_if_misplaced(struct online_restore *r, const struct checkpoint_record *record)
+{
+    struct loom_slice rest = record->key;
+    bool is_write = slice_take(&rest, SOURCE_STATE_PREFIX "{") && slice_cut(&rest, '}').len == 4 &&
+                    slice_begins(rest, "w");
+
+    if (record->db == r->feed.state_db || r->has_misplaced_state ||
+        (!is_write && !slice_equal_text(record->key, SOURCE_STATE_LETTERS)))
+        return;
+    r->has_misplaced_state = true;
+    fprintf(stderr,
+            "warning: database %u of the backup has pending writes or dead letters of sources. The "
+            "target ignores them unless it starts with source.state_database = %u\n",
+            record->db, record->db);
+}
+
 static int restore_record(struct online_restore *r, const struct checkpoint_record *record)
 {
     struct named_item *object =
         record->kind >= CHECKPOINT_OBJECT ? named_item_find(r, record->db, record->key) : NULL;
 
-    if (!r->sends_keys) {
+    bool is_pending_write = record->db == r->feed.state_db &&
+                            slice_begins(record->key, SOURCE_STATE_PREFIX) &&
+                            !slice_equal_text(record->key, SOURCE_STATE_LETTERS);
+
+    if (r->pass == RESTORE_CHECKS) return feed_check_database(&r->feed, record->db);
+    if (r->pass == RESTORE_COUNTS) {
+        r->has_pending_writes |= is_pending_write;
+        warn_if_misplaced(r, record);
         if (record->kind != CHECKPOINT_OBJECT_CHUNK) return 0;
         if (object == NULL) object = named_item_add(r, record->db, record->key);
         if (object == NULL) return restore_no_memory(r->feed.error);
         object->n_chunks++;
         return 0;
     }
+    if (is_pending_write != (r->pass == RESTORE_PENDING_WRITES)) return 0;
     if (object != NULL) return restore_chunk(r, *record, object);
-    if (record->kind == ENTRY_TYPE_STRING && r->process_bytes != 0 &&
+    if (record->kind == ENTRY_TYPE_STRING && !is_pending_write && r->process_bytes != 0 &&
         record->value.len > PART_BYTES + r->process_bytes / WHOLE_STRING_PARTS)
         return restore_large_string(r, record);
     if (record->kind >= CHECKPOINT_PACKED) payload_add_type(&r->payload, record);
@@ -379,14 +416,15 @@ static int restore_block(void *arg, uint16_t group, struct loom_slice records, u
         if (kind == CHECKPOINT_OTHER) {
             struct loom_slice section = unpack_slice(&u, unpack_record_length(&u));
 
-            if (!u.bad && !r->sends_keys) rc = restore_section(r, section);
+            if (!u.bad && r->pass == RESTORE_COUNTS) rc = restore_section(r, section);
         } else {
             struct checkpoint_record record = unpack_record(&u, kind);
 
             if (!u.bad) rc = restore_record(r, &record);
         }
     }
-    if (r->sends_keys) progress_bar_show(&r->progress, r->done_bytes += records.len, r->all_bytes);
+    if (r->pass == RESTORE_KEYS)
+        progress_bar_show(&r->progress, r->done_bytes += records.len, r->all_bytes);
     return rc == 0 && (u.bad || unpack_left(&u) > 0) ? restore_bad_record(error) : rc;
 }
 
@@ -398,12 +436,14 @@ static int restore_snapshot(struct online_restore *r, struct disk *disk, const c
 
     r->all_bytes = found->totals.raw_bytes;
     progress_bar_begin(&r->progress, "restoring");
-    for (uint32_t i = 0; rc == 0 && i < 2 * cut->n_groups; i++) {
-        uint16_t group = cut->groups[i % cut->n_groups].group;
-
-        r->sends_keys = i >= cut->n_groups;
-        if (cut->membership_id == 0 || group != cut->membership_id)
-            rc = snapshot_load(disk, file, found, group, restore_block, r, r->feed.error);
+    for (r->pass = r->feed.is_reserved ? RESTORE_CHECKS : RESTORE_COUNTS;
+         rc == 0 && r->pass <= (r->has_pending_writes ? RESTORE_PENDING_WRITES : RESTORE_KEYS);
+         r->pass++) {
+        if (r->pass == RESTORE_PENDING_WRITES) rc = feed_flush(&r->feed);
+        for (uint32_t i = 0; rc == 0 && i < cut->n_groups; i++)
+            if (cut->membership_id == 0 || cut->groups[i].group != cut->membership_id)
+                rc = snapshot_load(disk, file, found, cut->groups[i].group, restore_block, r,
+                                   r->feed.error);
     }
     progress_bar_clear(&r->progress);
     if (rc == 0) rc = feed_check(&r->feed);
@@ -458,21 +498,6 @@ static int await_placement(struct link *link, struct error *error)
     return interrupt_check(error);
 }
 
-/* A source would take the restored keys for new writes, and store old values in its database. */
-static int check_no_sources(struct link *link, struct error *error)
-{
-    redisReply *reply = NULL;
-    int rc = link_ask(link, WORDS("INFO", "everything"), &reply, error);
-
-    if (rc == 0 && reply->str != NULL && strstr(reply->str, "_load_calls:") != NULL)
-        rc = error_set(error, LOOM_E_STATE,
-                       "cannot restore into %s: it has a [source.NAME] section. Start the nodes "
-                       "without these sections, and add them after the restore",
-                       link->where);
-    freeReplyObject(reply);
-    return rc;
-}
-
 int restore_online(int fd, const char *file, struct link *link, const struct ctl_args *args,
                    struct error *error)
 {
@@ -485,7 +510,7 @@ int restore_online(int fd, const char *file, struct link *link, const struct ctl
     if (rc == 0) rc = archive_disk_open(fd, file, &archive, error);
     if (rc == 0) rc = await_placement(link, error);
     if (rc == 0) rc = link_prepare_bulk(link, error);
-    if (rc == 0) rc = check_no_sources(link, error);
+    if (rc == 0) rc = feed_check_target(&r.feed, args);
     if (rc == 0) rc = link_ask_info(link, "memory", "process_memory_max", &r.process_bytes, error);
     if (rc == 0) rc = feed_confirm(&r.feed, args, FEED_MIRRORS_USERS);
     if (rc == 0) rc = feed_begin(&r.feed, args);

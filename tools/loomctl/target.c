@@ -142,8 +142,8 @@ int target_check_sources(struct link *link, struct error *error)
     for (size_t i = 1; rc == 0 && i < prefixes->elements; i += 2)
         if (prefixes->element[i]->len > 0)
             rc = error_set(error, LOOM_E_STATE,
-                           "the target has a source, whose rows would mix with the keys of Redis. "
-                           "Set %s to an empty value until the migration is complete",
+                           "the target has a source, whose rows would mix with the new keys. Set "
+                           "%s to an empty value until this command has finished",
                            PLAIN(80, bulk_of(prefixes->element[i - 1])));
     freeReplyObject(prefixes);
     return rc;

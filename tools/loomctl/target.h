@@ -61,8 +61,9 @@ int target_unmark(struct target *target);
 
 /* target_check_name() fails with LOOM_E_UNSUPPORTED if a word of the source may name a marker. */
 int target_check_name(struct loom_slice word, struct error *error);
-/* target_check_sources() fails if the node has a source (docs/guides/sources.md). A command would
- * load rows that Redis did not have, and the deletion of an expired key could delete its row. */
+/* target_check_sources() fails if the node has a source (docs/guides/sources.md). An old value
+ * could overwrite a row, a command would load rows that Redis did not have, and the deletion of an
+ * expired key could delete its row. */
 int target_check_sources(struct link *link, struct error *error);
 
 /* target_has_marker() returns true if the link, which must be in database 0, finds a marker. It

@@ -82,6 +82,7 @@ static json_t *json_cell(const struct text_table_cell *cell, enum column_type fo
 {
     switch (form) {
     case COLUMN_TEXT: return json_of_text(cell->text);
+    case COLUMN_KEY: return json_of_bytes(cell->text);
     case COLUMN_WORDS: return json_list(cell->list, false);
     case COLUMN_PAIRS: return json_list(cell->list, true);
     default: return json_integer(cell->number);
@@ -124,6 +125,7 @@ static const char *plain_list(char *at, const redisReply *list, bool pairs)
 static const char *plain_cell(char *at, const struct text_table_cell *cell, enum column_type form)
 {
     switch (form) {
+    case COLUMN_KEY:
     case COLUMN_TEXT: return print_plain(at, CELL_BYTES, cell->text);
     case COLUMN_WORDS: return plain_list(at, cell->list, false);
     case COLUMN_PAIRS: return plain_list(at, cell->list, true);

@@ -14,6 +14,7 @@
 
 enum column_type {
     COLUMN_TEXT,
+    COLUMN_KEY, /* A text that may be binary, which JSON also shows with \xNN. */
     COLUMN_NUMBER,
     COLUMN_BYTES, /* A size, shown with a unit such as MiB. */
     COLUMN_TIME,  /* A Unix time in seconds, shown as ISO 8601 in UTC. */
@@ -26,7 +27,7 @@ struct text_table_column {
     const char *field; /* The field that text_table_add_map() reads, or NULL to use name. */
 };
 struct text_table_cell {
-    struct loom_slice text; /* For COLUMN_TEXT. */
+    struct loom_slice text; /* For COLUMN_TEXT and COLUMN_KEY. */
     int64_t number;         /* For COLUMN_NUMBER, COLUMN_BYTES and COLUMN_TIME. */
     const redisReply *list; /* For COLUMN_WORDS and COLUMN_PAIRS. NULL means an empty list. */
 };

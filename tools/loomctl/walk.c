@@ -3,6 +3,7 @@
 
 #include "plugins/common/rdb.h"
 #include "tools/loomctl/interrupt.h"
+#include "tools/loomctl/source_state.h"
 
 #define BATCH_KEYS 512u
 /* Total size of the values requested in one batch. A node limits a client's output buffer. */
@@ -162,9 +163,21 @@ int walk_count(struct walk *w)
         if (rc == LOOM_E_INVALID && db == 1) break;
         if (rc == 0) rc = link_send(w->from, 1, &dbsize, w->error);
         if (rc == 0) rc = receive_number(w, "DBSIZE", &w->n_keys[db]);
-        if (rc != 0) return rc;
+        if (rc != 0 && !source_state_is_refusal(w->error)) return rc;
         w->n_expected += (uint64_t)w->n_keys[db];
     }
+    return select_database(w->from, 0, w->error);
+}
+
+int walk_skip_sources(struct walk *w, const struct ctl_args *args)
+{
+    uint64_t db;
+    bool is_reserved;
+    int rc = source_state_find(w->from, args, false, &db, &is_reserved, w->error);
+
+    if (rc != 0 || !is_reserved || db >= WALK_DATABASES) return rc;
+    w->n_expected -= (uint64_t)w->n_keys[db];
+    w->n_keys[db] = 0;
     return 0;
 }
 

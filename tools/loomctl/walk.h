@@ -1,4 +1,5 @@
-/* A walk visits every key of every database of a node or cluster, using SCAN and DUMP.
+/* A walk visits every key of every database of a node or cluster, using SCAN and DUMP. It skips a
+ * database that is reserved for sources (source_state.h).
  *
  * It is not a snapshot. A key that exists during the whole walk is visited at least once. A key
  * that is created or deleted meanwhile may be missed.
@@ -6,7 +7,7 @@
 #ifndef TOOLS_LOOMCTL_WALK_H
 #define TOOLS_LOOMCTL_WALK_H
 
-#include "tools/loomctl/link.h"
+#include "tools/loomctl/args.h"
 #include "tools/loomctl/progress_bar.h"
 
 #define WALK_DATABASES 16u
@@ -34,7 +35,11 @@ struct walk {
     struct progress_bar progress;
 };
 
+/* walk_count() counts the keys, and leaves the link in database 0. */
 int walk_count(struct walk *walk);
+/* walk_skip_sources() follows walk_count(). It leaves out a database that any member has reserved,
+ * and warns if that has pending writes or dead letters. */
+int walk_skip_sources(struct walk *walk, const struct ctl_args *args);
 /* walk_run() visits the keys, and shows a progress bar with the given label. Call walk_count()
  * first. Ctrl-C stops the walk (see interrupt.h). */
 int walk_run(struct walk *walk, const char *label);

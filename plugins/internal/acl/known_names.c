@@ -66,8 +66,8 @@ static const char *const absent_commands[] = {
     "loom.cluster|drain loom.cluster|groups loom.cluster|help loom.cluster|members "
     "loom.cluster|rebalance loom.cluster|recover loom.cluster|reinstall loom.cluster|remove "
     "loom.cluster|replicas loom.cluster|restart-lost loom.cluster|scrub loom.cluster|status "
-    "loom.cluster|transfer loom.doctor loom.figures loom.once loom.top lpop lpos lpush lpushx "
-    "lrange lrem lset ltrim ",
+    "loom.cluster|transfer loom.abandon loom.discard loom.doctor loom.figures loom.once "
+    "loom.queued loom.requeue loom.top lpop lpos lpush lpushx lrange lrem lset ltrim ",
     "memory|doctor memory|help memory|malloc-stats memory|purge memory|stats memory|usage mget "
     "migrate monitor mset msetex msetnx pfadd pfcount pfmerge psetex psubscribe publish "
     "pubsub|channels pubsub|help pubsub|numpat pubsub|numsub pubsub|shardchannels "

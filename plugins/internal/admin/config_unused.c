@@ -74,13 +74,6 @@ static bool is_policy_named(const struct config *config, const struct plugin *pl
     return false;
 }
 
-static bool has_source_section(const struct ini *sources)
-{
-    for (size_t i = 0; i < sources->n; i++)
-        if (matches_pattern("source.*", sources->entries[i].section)) return true;
-    return false;
-}
-
 /* unused_reason() returns the reason why a key has no effect, or NULL if it has one. */
 static const char *unused_reason(const struct config *config, const struct config_key *key)
 {
@@ -98,9 +91,6 @@ static const char *unused_reason(const struct config *config, const struct confi
         if (matches_pattern(unused_rules[i].patterns, key->name) &&
             conditions_hold(config, unused_rules[i].conditions))
             return unused_rules[i].conditions;
-    if (strcmp(key->name, "source.state_database") == 0 &&
-        !has_source_section(config_sources(config)))
-        return "there is no [source.NAME] section";
     if (plugin == NULL || config_uses(config, plugin)) return NULL;
     if (plugin->kind == PLUGIN_EVICTION && is_policy_named(config, plugin)) return NULL;
     return unselected[plugin->kind];

@@ -3,13 +3,19 @@
 
 #include <stdlib.h>
 
+#include "core/server/service.h"
 #include "core/store/store.h"
 #include "plugins/internal/acl/permissions.h"
+#include "plugins/internal/sources/api.h"
 
 #define VALUE_MAX 1e18 /* The sum over all nodes stays far from the limit of a double. */
 
 void row_pack(struct text *answer, const struct top_row *row)
 {
+    const struct sources_api *api = service_find(SERVICE_SOURCES);
+
+    /* The names in the state database of sources contain the keys of other databases. */
+    if (row->list != LIST_TOTAL && api != NULL && api->is_reserved(row->name.db)) return;
     char *at = text_extend(answer, 14 + row->name.start.len + row->type.len + sizeof row->values);
 
     if (at == NULL) return;

@@ -81,30 +81,28 @@ static bool send_key(struct migration *m, uint32_t i)
     return m->target.failed == NULL;
 }
 
-/* ask_about_keys() sends a command to this node, with all keys or only the sent keys as its
- * arguments. */
-static bool ask_about_keys(struct migration *m, struct loom_slice name, bool all)
+static bool watch_keys(struct migration *m)
 {
     struct resp_client_reply reply;
-    uint32_t n = 1;
 
-    m->words[0] = name;
-    for (uint32_t i = 0; i < m->n_keys; i++)
-        if (all || m->sent[i]) m->words[n++] = m->keys[i];
-    return ask_own(m, &reply, n, m->words);
+    m->words[0] = WORD("WATCH");
+    memcpy(m->words + 1, m->keys, m->n_keys * sizeof *m->keys);
+    return ask_own(m, &reply, 1 + m->n_keys, m->words);
 }
 
 /* delete_sent() deletes the sent keys from this node. If one has changed since it was sent, it
- * deletes none and returns false. */
+ * deletes none and returns false. Unlike DEL, EXPIRE never deletes the row of a source. */
 static bool delete_sent(struct migration *m)
 {
     struct resp_client_reply reply;
+    bool is_queued = ask_own(m, &reply, WORDS(WORD("MULTI")));
 
-    if (!ask_own(m, &reply, WORDS(WORD("MULTI"))) || !ask_about_keys(m, WORD("DEL"), false) ||
-        !ask_own(m, &reply, WORDS(WORD("EXEC"))))
-        return true;
+    for (uint32_t i = 0; is_queued && i < m->n_keys; i++)
+        is_queued = !m->sent[i] || ask_own(m, &reply, WORDS(WORD("EXPIRE"), m->keys[i], WORD("0")));
+    if (!is_queued || !ask_own(m, &reply, WORDS(WORD("EXEC")))) return true;
     if (reply.number < 0) return false;
-    if (resp_client_receive(&m->own, &reply) == '-') note_failure(m, "", reply.line, "");
+    for (int64_t n = reply.number; n > 0; n--)
+        if (resp_client_receive(&m->own, &reply) == '-') note_failure(m, "", reply.line, "");
     return true;
 }
 
@@ -113,7 +111,7 @@ static bool run_round(struct migration *m)
 {
     uint32_t i = 0, n_sent = 0;
 
-    if (!m->copy && !ask_about_keys(m, WORD("WATCH"), true)) return true;
+    if (!m->copy && !watch_keys(m)) return true;
     for (; i < m->n_keys && send_key(m, i); i++) n_sent += m->sent[i];
     /* The target's copies from an earlier round may be stale, so the remaining keys are not
      * deleted. */

@@ -5,6 +5,7 @@
 #include "core/base/mem_limit.h"
 #include "core/base/pack.h"
 #include "plugins/internal/pubsub/broker.h"
+#include "plugins/internal/sources/api.h"
 
 #define CHANNEL_HEAD_BYTES 24u /* Space for the longest channel prefix, "__keyspace@15__:". */
 
@@ -121,6 +122,8 @@ static void event_publish(struct server *server, uint8_t db, struct loom_slice n
     if (flags & ON_KEYEVENT) publish_on(b, "__keyevent@", db, name, key);
 }
 
+static const struct sources_api *sources_service; /* It is NULL if that plugin is disabled. */
+
 static void on_event(void *arg, const struct key_event *event)
 {
     struct server *server = arg;
@@ -133,6 +136,7 @@ static void on_event(void *arg, const struct key_event *event)
     /* Only the node that replies to the client publishes a key miss, and it sends it to all
      * nodes. */
     if (is_miss && store_writer.replays) return;
+    if (sources_service != NULL && sources_service->is_reserved(event->db)) return;
     event_publish(server, event->db, name, event->key);
     if (server->cluster == NULL) return;
     if (is_miss) server->broadcast->to_all(server->cluster, BROADCAST_EVENTS, parts, 3);
@@ -159,6 +163,7 @@ void keyspace_attach(struct server *server, const char *letters)
 {
     struct observers *observers = store_observers(server->store);
 
+    sources_service = service_find(SERVICE_SOURCES);
     observers->event = on_event;
     observers->event_arg = server;
     STORE_RELAXED(keyspace_of(server)->flags, flags_parse(letters));

@@ -6,22 +6,45 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/server/run.h"
-#include "core/store/logged.h"
-#include "plugins/internal/sources/state.h"
+#include "plugins/internal/sources/claims.h"
+#include "plugins/internal/sources/freshness.h"
 
 #define AGE_SEARCH_MAX 4096u
 #define STALLED_MS 1000u
 #define MOVING_MS 100u
+#define LEADERSHIP_CHECK_MS 100u
+#define COALESCE_MS 10u /* Write-behind pauses for this long after a batch that was not full. */
+#define SLOW_BATCH_MS 50u
+#define SPLIT_PARTS 8u /* A batch without a result is retried in this many parts. */
 
 struct backlog_item {
     struct index_node node;
-    TAILQ_ENTRY(backlog_item) by_age, in_partition;
+    TAILQ_ENTRY(backlog_item) by_age, in_list;
+    const struct worker_thread *taker; /* The item is in no list while this is not NULL. */
     uint64_t since_ms;
+    /* This node has created the versions in a range, in one role. No attempt of a version above
+     * `attempted` can have reached the database. */
+    uint64_t first_own, last_own, role, attempted;
     uint32_t bytes; /* The size of the state key with its uncompressed value, and of this item. */
-    uint16_t partition, name_bytes;
-    bool is_former;
+    uint16_t partition, name_bytes, batch_max;
+    uint8_t list;
+    bool is_former, is_stuck;
     char name[];
 };
+
+static struct backlog_queue *list_of_item(struct source *source, const struct backlog_item *item)
+{
+    return &source->backlog.of[item->partition][item->list];
+}
+
+void backlog_open(struct source *source)
+{
+    TAILQ_INIT(&source->backlog.by_age);
+    for (uint32_t i = 0; i < STORE_PARTITIONS_MAX * BACKLOG_LISTS; i++)
+        TAILQ_INIT(&source->backlog.of[i / BACKLOG_LISTS][i % BACKLOG_LISTS]);
+}
+
+/* ---- following the store --------------------------------------------------------------------- */
 
 static struct backlog_item *backlog_find(const struct source *source, struct loom_slice name)
 {
@@ -49,9 +72,10 @@ static struct backlog_item *backlog_add(struct source *source, struct loom_slice
     item->since_ms = clock_boot_ms();
     item->partition = partition;
     item->name_bytes = (uint16_t)name.len;
+    item->batch_max = UINT16_MAX;
     memcpy(item->name, name.data, name.len);
     TAILQ_INSERT_TAIL(&source->backlog.by_age, item, by_age);
-    TAILQ_INSERT_TAIL(&source->backlog.of[partition], item, in_partition);
+    TAILQ_INSERT_TAIL(list_of_item(source, item), item, in_list);
     return item;
 }
 
@@ -59,6 +83,12 @@ static void set_former(struct source *source, struct backlog_item *item, bool is
 {
     STORE_RELAXED(source->backlog.n_former, source->backlog.n_former + is_former - item->is_former);
     item->is_former = is_former;
+}
+
+static void set_stuck(struct source *source, struct backlog_item *item, bool is_stuck)
+{
+    STORE_RELAXED(source->backlog.n_stuck, source->backlog.n_stuck + is_stuck - item->is_stuck);
+    item->is_stuck = is_stuck;
 }
 
 static void restart_age(struct source *source, struct backlog_item *item)
@@ -71,29 +101,21 @@ static void restart_age(struct source *source, struct backlog_item *item)
 static void backlog_remove(struct source *source, struct backlog_item *item)
 {
     set_former(source, item, false);
+    set_stuck(source, item, false);
     source->backlog.progress_ms = clock_boot_ms();
     STORE_RELAXED(source->backlog.bytes, source->backlog.bytes - item->bytes);
     index_remove(&source->backlog.by_name, &item->node);
     TAILQ_REMOVE(&source->backlog.by_age, item, by_age);
-    TAILQ_REMOVE(&source->backlog.of[item->partition], item, in_partition);
+    if (item->taker == NULL) TAILQ_REMOVE(list_of_item(source, item), item, in_list);
     mem_free(MEM_BACKGROUND, item);
 }
 
-static bool leads_partition(const struct partition *p)
-{
-    const struct store_log *log = LOAD_RELAXED(p->log);
-
-    return log != NULL && LOAD_RELAXED(log->is_writable);
-}
-
-static void backlog_on_entry(const struct partition *p, const loom_entry *e, bool is_removed)
+void backlog_note_entry(const struct partition *p, const loom_entry *e, bool is_removed)
 {
     struct loom_slice name = slice_of(loom_entry_key(e), e->key_bytes);
     struct state_owner owner;
 
-    if (loom_entry_db(e) != store_db(p->store, sources.state_db) ||
-        !state_key_parse(name, STATE_PENDING, &owner))
-        return;
+    if (!state_key_parse(name, STATE_PENDING, &owner)) return;
     struct source *source = owner.source;
 
     pthread_mutex_lock(&sources.lock);
@@ -104,116 +126,226 @@ static void backlog_on_entry(const struct partition *p, const loom_entry *e, boo
         uint64_t bytes =
             sizeof *item + sizeof *e + 2 * name.len + value_bytes((loom_entry *)(uintptr_t)e);
 
+        /* An idle writer does not look for changes of the leadership. */
+        if (source->backlog.by_name.n == 0 && !partition_is_led(p))
+            workers_wake_one(&source->idle_writers);
         if (item == NULL) item = backlog_add(source, name, p->index);
         STORE_RELAXED(source->backlog.bytes, source->backlog.bytes + bytes - item->bytes);
         item->bytes = (uint32_t)bytes;
         set_former(source, item, owner.is_former);
         /* A follower cannot see whether the versions of a busy key are being stored. */
-        if (leads_partition(p)) pthread_cond_signal(&source->has_writes);
-        else restart_age(source, item);
+        if (!partition_is_led(p)) restart_age(source, item);
+        else if (clock_boot_ms() >= source->backlog.due_ms[BACKLOG_NEW])
+            workers_wake_one(&source->idle_writers);
     }
     pthread_mutex_unlock(&sources.lock);
 }
 
-static void backlog_on_cleared(const struct partition *p, uint8_t db)
+void backlog_note_cleared(const struct partition *p)
 {
-    if (db != store_db(p->store, sources.state_db)) return;
     pthread_mutex_lock(&sources.lock);
     SOURCES_EACH (source) {
-        for (struct backlog_item *item = TAILQ_FIRST(&source->backlog.of[p->index]), *next;
-             item != NULL; item = next) {
-            next = TAILQ_NEXT(item, in_partition);
-            backlog_remove(source, item);
+        for (struct backlog_item *item = TAILQ_FIRST(&source->backlog.by_age), *next; item != NULL;
+             item = next) {
+            next = TAILQ_NEXT(item, by_age);
+            if (item->partition == p->index) backlog_remove(source, item);
         }
     }
     pthread_mutex_unlock(&sources.lock);
 }
 
-void backlog_open(struct store *store)
+void backlog_note_written(struct source *source, const struct store_key *state, uint64_t version)
 {
-    SOURCES_EACH (source) {
-        TAILQ_INIT(&source->backlog.by_age);
-        for (uint32_t i = 0; i < STORE_PARTITIONS_MAX; i++) TAILQ_INIT(&source->backlog.of[i]);
-        store_observers(store)->entry = backlog_on_entry;
-        store_observers(store)->cleared = backlog_on_cleared;
-    }
-}
-
-void backlog_close(struct store *store)
-{
-    store_observers(store)->entry = NULL;
-    store_observers(store)->cleared = NULL;
-    for (uint32_t i = 0; i < store_n_partitions(store); i++)
-        backlog_on_cleared(store_partition(store, i), store_db(store, sources.state_db));
-}
-
-bool backlog_has_any(uint32_t first, uint32_t end)
-{
-    bool has_any = false;
+    uint64_t role = partition_role(state->partition);
 
     pthread_mutex_lock(&sources.lock);
-    SOURCES_EACH (source)
-        for (uint32_t i = first; i < end; i++) has_any |= !TAILQ_EMPTY(&source->backlog.of[i]);
+    struct backlog_item *item = backlog_find(source, name_of_key(state));
+
+    if (item != NULL && (item->role != role || version < item->first_own))
+        item->first_own = version;
+    if (item != NULL) item->last_own = version, item->role = role;
     pthread_mutex_unlock(&sources.lock);
-    return has_any;
 }
 
-void backlog_note_stored(struct source *source, struct loom_slice name)
+static bool has_created(const struct backlog_item *item, uint64_t version)
+{
+    return item != NULL && version >= item->first_own && version <= item->last_own;
+}
+
+bool backlog_is_own(const struct source *source, const struct store_key *state, uint64_t version)
 {
     pthread_mutex_lock(&sources.lock);
-    struct backlog_item *item = backlog_find(source, name);
+    bool is_own = has_created(backlog_find(source, name_of_key(state)), version);
 
-    if (item != NULL) restart_age(source, item);
-    source->backlog.progress_ms = clock_boot_ms();
     pthread_mutex_unlock(&sources.lock);
+    return is_own;
 }
+
+bool backlog_has_space(const struct source *source, size_t bytes)
+{
+    uint64_t used_bytes = LOAD_RELAXED(source->backlog.bytes);
+
+    return used_bytes == 0 ||
+           used_bytes + bytes <= LOAD_RELAXED(source->settings.backlog_max_bytes);
+}
+
+/* ---- the writers ----------------------------------------------------------------------------- */
 
 /* Keys with different layouts may name the same row, which must not occur twice in a batch. */
 static bool fits_batch(const struct worker_thread *worker, const struct backlog_item *item)
 {
-    struct state_owner first, next;
+    struct state_owner owner, other;
 
-    return worker->source->backlog.n_former == 0 || worker->n_items == 0 ||
-           (state_key_parse(worker->items[0]->key, STATE_PENDING, &first) &&
-            state_key_parse(slice_of(item->name, item->name_bytes), STATE_PENDING, &next) &&
-            first.db == next.db &&
-            slice_equal(slice_of(first.key.data, first.prefix_bytes),
-                        slice_of(next.key.data, next.prefix_bytes)));
+    if (worker->source->backlog.n_former == 0 ||
+        !state_key_parse(slice_of(item->name, item->name_bytes), STATE_PENDING, &owner))
+        return true;
+    ITEMS_EACH (taken, worker)
+        if (state_key_parse(taken->key, STATE_PENDING, &other) && slice_equal(owner.id, other.id))
+            return false;
+    return true;
 }
 
-void backlog_take(struct worker_thread *worker)
+/* take_from_list() returns true if it has left writes behind. */
+static bool take_from_list(struct worker_thread *worker, enum backlog_list list, uint32_t n_most)
 {
     const struct store *store = sources.server->store;
     struct source *source = worker->source;
     uint32_t n = store_n_partitions(store);
-    uint64_t bytes = 0;
+    uint32_t n_least = source->backlog.retry_batch;
+    uint64_t bytes = 0, now_ms = clock_boot_ms();
 
     for (uint32_t k = 0; k < n; k++) {
         uint32_t i = source->backlog.next_partition++ % n;
-        struct backlog_queue *queue = &source->backlog.of[i];
-        struct backlog_item *item = NULL, *last = TAILQ_LAST(queue, backlog_queue);
+        struct backlog_queue *queue = &source->backlog.of[i][list];
+        struct backlog_item *item;
+        struct work_item *taken;
 
-        while (item != last && leads_partition(store_partition(store, i))) {
-            item = TAILQ_FIRST(queue);
-            if (!fits_batch(worker, item) ||
-                worker_add_item(worker, slice_of(item->name, item->name_bytes)) == NULL)
-                return;
-            TAILQ_REMOVE(queue, item, in_partition);
-            TAILQ_INSERT_TAIL(queue, item, in_partition);
-            if ((bytes += item->bytes) > WORKER_BATCH_BYTES || worker_is_full(worker)) return;
+        while ((item = TAILQ_FIRST(queue)) != NULL && partition_is_led(store_partition(store, i))) {
+            uint32_t n_allowed = item->batch_max > n_least ? item->batch_max : n_least;
+
+            if (n_allowed < n_most) n_most = n_allowed;
+            if (worker->n_items >= n_most || bytes > WORKER_BATCH_BYTES ||
+                !fits_batch(worker, item) ||
+                (taken = worker_add_item(worker, slice_of(item->name, item->name_bytes))) == NULL)
+                return true;
+            TAILQ_REMOVE(queue, item, in_list);
+            item->taker = worker;
+            taken->since_ms = item->since_ms;
+            taken->taken_ms = now_ms;
+            bytes += item->bytes;
         }
     }
+    return false;
 }
 
-uint64_t backlog_age_ms(const struct source *source)
+/* A batch is as slow as its slowest row, so writes whose clients wait share one only if no other
+ * thread is free. Write-behind uses one thread unless a batch is slow or the backlog is filling up,
+ * because the writes of a key are combined while they wait. */
+uint64_t backlog_take(struct worker_thread *worker)
+{
+    struct source *source = worker->source;
+    uint64_t now_ms = clock_boot_ms(), *due_ms = source->backlog.due_ms;
+    uint64_t wait_ms = source->backlog.by_name.n != 0 ? LEADERSHIP_CHECK_MS : WORKER_IDLE_MS;
+    bool is_through = source_writes_through(source);
+
+    if (now_ms >= due_ms[BACKLOG_FAILED] &&
+        source->backlog.n_retrying < (source->settings.n_threads + 1) / 2)
+        take_from_list(worker, BACKLOG_FAILED, worker->capacity);
+    worker->is_retrying = worker->n_items != 0;
+    source->backlog.n_retrying += worker->is_retrying;
+    if (worker->n_items == 0 && now_ms >= due_ms[BACKLOG_NEW]) {
+        uint32_t n_most = is_through && !LIST_EMPTY(&source->idle_writers) ? 1 : worker->capacity;
+        bool is_filling =
+            source->backlog.bytes > LOAD_RELAXED(source->settings.backlog_max_bytes) / 4;
+
+        worker->has_more = take_from_list(worker, BACKLOG_NEW, n_most);
+        if (worker->n_items != 0 && !is_through && !(is_filling && worker->has_more))
+            due_ms[BACKLOG_NEW] = now_ms + SLOW_BATCH_MS;
+    }
+    /* Another thread must take over the remaining writes, or the timers. */
+    if (worker->n_items != 0) workers_wake_one(&source->idle_writers);
+    for (enum backlog_list list = 0; list < BACKLOG_LISTS; list++)
+        if (due_ms[list] > now_ms && due_ms[list] - now_ms < wait_ms)
+            wait_ms = due_ms[list] - now_ms;
+    return wait_ms;
+}
+
+static struct backlog_item *find_taken(const struct work_item *taken)
+{
+    struct backlog_item *item = backlog_find(taken->worker->source, taken->key);
+
+    return item != NULL && item->taker == taken->worker ? item : NULL;
+}
+
+bool backlog_begin_attempt(struct work_item *taken)
+{
+    struct backlog_item *item = find_taken(taken);
+    uint64_t version = taken->write.version;
+
+    if (item == NULL) return false;
+    taken->is_first_attempt = has_created(item, version) && version > item->attempted &&
+                              !(taken->write.flags & PENDING_RETRIED);
+    if (version > item->attempted) item->attempted = version;
+    return true;
+}
+
+static void release_item(struct source *source, struct backlog_item *item,
+                         const struct work_item *taken)
+{
+    bool is_harmless = taken->result == ITEM_ROW_BUSY || taken->result == ITEM_UNAVAILABLE;
+
+    if (is_harmless && taken->is_first_attempt && item->attempted == taken->write.version)
+        item->attempted--;
+    /* A later version remains. The drain must wait for it if it may be from before the shutdown. */
+    if (taken->is_done && taken->taken_ms > LOAD_RELAXED(sources.drain_began_ms))
+        restart_age(source, item);
+    /* One slow row may have kept the whole batch from getting a result. */
+    item->batch_max = taken->result == ITEM_UNKNOWN
+                          ? (uint16_t)((taken->worker->n_items + SPLIT_PARTS - 1) / SPLIT_PARTS)
+                          : UINT16_MAX;
+    item->list = taken->is_done ? BACKLOG_NEW : BACKLOG_FAILED;
+    item->taker = NULL;
+    set_stuck(source, item, taken->is_stuck);
+    TAILQ_INSERT_TAIL(list_of_item(source, item), item, in_list);
+}
+
+void backlog_release(struct worker_thread *worker)
+{
+    struct source *source = worker->source;
+    uint64_t now_ms = clock_boot_ms(), pause_ms = worker_pause_ms(source->backlog.n_failed_retries);
+    struct backlog_item *item;
+    bool has_progress = false, has_unknown = false;
+
+    ITEMS_EACH (taken, worker) {
+        has_progress |= taken->is_done;
+        has_unknown |= taken->result == ITEM_UNKNOWN;
+        if ((item = find_taken(taken)) != NULL) release_item(source, item, taken);
+    }
+    if (has_progress) source->backlog.progress_ms = now_ms;
+    if (has_unknown) source->backlog.retry_batch = 0;
+    if (!worker->is_retrying) {
+        source->backlog.due_ms[BACKLOG_NEW] =
+            worker->has_more || source_writes_through(source) ? 0 : now_ms + COALESCE_MS;
+        return;
+    }
+    if (has_progress && !has_unknown && source->backlog.retry_batch < 2 * worker->n_items)
+        source->backlog.retry_batch = 2 * worker->n_items;
+    /* A write-through must get several attempts before its client stops waiting. */
+    if (pause_ms > source->settings.timeout_ms / 4) pause_ms = source->settings.timeout_ms / 4;
+    source->backlog.n_retrying--;
+    source->backlog.n_failed_retries = has_progress ? 0 : source->backlog.n_failed_retries + 1;
+    source->backlog.due_ms[BACKLOG_FAILED] = has_progress ? 0 : now_ms + pause_ms;
+}
+
+/* ---- progress -------------------------------------------------------------------------------- */
+
+uint64_t backlog_oldest_ms(const struct source *source)
 {
     const struct store *store = sources.server->store;
     struct backlog_item *item = TAILQ_FIRST(&source->backlog.by_age);
-    uint64_t now_ms = clock_boot_ms();
 
     for (uint32_t n = 0; item != NULL && n < AGE_SEARCH_MAX; n++, item = TAILQ_NEXT(item, by_age))
-        if (leads_partition(store_partition(store, item->partition)))
-            return now_ms - item->since_ms;
+        if (partition_is_led(store_partition(store, item->partition))) return item->since_ms;
     return 0;
 }
 

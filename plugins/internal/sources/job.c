@@ -3,18 +3,19 @@
 
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
+#include "plugins/internal/sources/worker.h"
 
 /* The limit while no memory is free. A load outlasts its clients, so evicting them is no help. */
 #define SCARCE_LOADS_MAX 64u
 
-static struct job *job_new(struct source *source, struct loom_slice key, uint64_t since_ms)
+static struct job *job_new(struct source *source, struct loom_slice key)
 {
     struct job *job = mem_alloc(MEM_BACKGROUND, sizeof *job + key.len);
 
     if (job == NULL) return NULL;
     *job = (struct job){.source = source,
                         .n_refs = 2,
-                        .since_ms = since_ms,
+                        .since_ms = clock_boot_ms(),
                         .until_ms = clock_boot_ms() + 2 * job_load_limit_ms(source),
                         .key = slice_of(memcpy(job + 1, key.data, key.len), key.len)};
     return job;
@@ -32,7 +33,7 @@ struct job *job_join_load(struct source *source, struct loom_slice key, uint64_t
         return job;
     }
     if (source->loads.n >= (mem_is_available(0) ? JOB_LOADS_MAX : SCARCE_LOADS_MAX) ||
-        (job = job_new(source, key, clock_boot_ms())) == NULL)
+        (job = job_new(source, key)) == NULL)
         return NULL;
     job->node.hash = hash;
     if (index_add(&source->loads, &job->node) != 0) {
@@ -41,8 +42,9 @@ struct job *job_join_load(struct source *source, struct loom_slice key, uint64_t
     }
     job->is_load = true;
     job->client = client;
+    /* The thread that takes the first job wakes another for those that it leaves. */
+    if (TAILQ_EMPTY(&source->queued)) workers_wake_one(&source->idle_loaders);
     TAILQ_INSERT_TAIL(&source->queued, job, link);
-    pthread_cond_signal(&source->has_loads);
     return job;
 }
 
@@ -57,11 +59,12 @@ void job_start_background(struct source *source, struct loom_slice key, uint64_t
     pthread_mutex_unlock(&sources.lock);
 }
 
-struct job *job_confirm(struct source *source, struct loom_slice name, uint64_t since_ms)
+struct job *job_confirm(struct source *source, struct loom_slice name, uint64_t pause_ms)
 {
-    struct job *job = job_new(source, name, since_ms);
+    struct job *job = job_new(source, name);
 
     if (job == NULL) return NULL;
+    job->due_ms = job->since_ms + pause_ms;
     TAILQ_INSERT_TAIL(&source->confirmations, job, link);
     pthread_cond_signal(&source->has_confirmations);
     return job;
@@ -88,5 +91,10 @@ void job_release(struct job *job)
 {
     if (--job->n_refs > 0) return;
     mem_free(MEM_BUFFER, job->value);
-    mem_free(MEM_BACKGROUND, job);
+    if (job->n_watchers == 0) mem_free(MEM_BACKGROUND, job);
+}
+
+void job_unwatch(struct job *job)
+{
+    if (--job->n_watchers == 0 && job->n_refs == 0) mem_free(MEM_BACKGROUND, job);
 }

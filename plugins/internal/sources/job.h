@@ -1,5 +1,6 @@
 /* A job is work for one key that clients of this node may wait for. It is either a load, which all
- * clients of that key share, or the confirmation of one client's write-through.
+ * clients of that key share, or one client's wait for the outcome of a write-through or for its
+ * next attempt.
  *
  * Ownership: a job is reference-counted. An unfinished job holds one reference to itself.
  * Thread: any, with sources.lock held unless stated otherwise. */
@@ -13,10 +14,10 @@
 enum job_outcome {
     JOB_UNFINISHED,
     JOB_DONE,
-    JOB_STALE,    /* The load has failed, but the stale value may be read. */
-    JOB_UNCACHED, /* The row was loaded into `value`, but a write or `error` kept it out. */
-    JOB_FAILED,
-    JOB_REJECTED /* The database has rejected the write. */
+    JOB_STALE, /* The load has failed, but the stale value may be read. */
+    /* A write or `error` has kept the row out of the cache. With wants_row, it is in `value`. */
+    JOB_UNCACHED,
+    JOB_FAILED
 };
 
 struct job {
@@ -24,15 +25,21 @@ struct job {
     TAILQ_ENTRY(job) link;
     struct source *source;
     uint32_t n_refs;
+    uint32_t n_watchers; /* These references keep the job, but not its value. */
     enum job_outcome outcome;
     bool is_load;
     uint64_t client; /* The client that has started a load, or 0 for a refresh. */
     /* By clock_boot_ms(): the start of the job, and the time at which clients stop waiting. */
     uint64_t since_ms, until_ms;
     uint64_t claimed_ns; /* The monotonic time just before the load's claim was sent. */
-    uint64_t version;    /* The version that a confirmation waits for, once that is known. */
+    uint64_t due_ms;     /* The time of the next poll for an outcome. */
+    bool is_delayed;     /* True if the outcome exists, and waits for the fence with this id. */
+    uint64_t fence_id;
+    /* A GET sets wants_row. The loader sets offers_row once `value` may answer a GET that arrived
+     * before claimed_ns, which can be before the job has finished. */
+    bool wants_row, offers_row;
     struct loom_slice key;
-    char *value; /* For JOB_UNCACHED: a MEM_BUFFER allocation, or NULL for an absent row. */
+    char *value; /* A MEM_BUFFER allocation with the row or the outcome. NULL is an absent row. */
     size_t value_bytes;
     char error[SOURCE_ERROR_BYTES];
 };
@@ -49,14 +56,16 @@ static inline uint64_t job_load_limit_ms(const struct source *source)
 struct job *job_join_load(struct source *source, struct loom_slice key, uint64_t client);
 /* job_start_background() starts a load for which no client waits yet. It takes the lock itself. */
 void job_start_background(struct source *source, struct loom_slice key, uint64_t client);
-/* job_confirm() queues a confirmation for a write that was submitted at since_ms. `name` is the
- * name of the pending write. It returns a reference, or NULL if memory is exhausted. */
-struct job *job_confirm(struct source *source, struct loom_slice name, uint64_t since_ms);
+/* job_confirm() queues a job that fetches the outcome with this name. With an empty name, the job
+ * only lasts for pause_ms. It returns a reference, or NULL if memory is exhausted. */
+struct job *job_confirm(struct source *source, struct loom_slice name, uint64_t pause_ms);
 
 /* job_finish() ends a job that is in no queue. The caller then calls requests_wake(). */
 void job_finish(struct job *job, enum job_outcome outcome, const char *error);
 /* job_finish_all() fails the jobs of a queue at shutdown. */
 void job_finish_all(struct job_queue *queue);
 void job_release(struct job *job);
+/* job_unwatch() ends a reference that is counted in n_watchers. */
+void job_unwatch(struct job *job);
 
 #endif

@@ -3,7 +3,7 @@
 #include "core/base/crc32c.h"
 #include "core/base/mem.h"
 #include "core/base/secret.h"
-#include "plugins/internal/sources/sources.h"
+#include "plugins/internal/sources/backlog.h"
 
 #define FILE_SUFFIX "_file"
 
@@ -117,6 +117,12 @@ static int add_source(struct config *config, const struct config_key *plugin_key
 
     if (source == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory for a source");
     sources.all[sources.n++] = source;
+    backlog_open(source);
+    TAILQ_INIT(&source->queued);
+    TAILQ_INIT(&source->claimed);
+    TAILQ_INIT(&source->confirmations);
+    pthread_cond_init(&source->has_confirmations, NULL);
+    pthread_cond_init(&source->has_news, NULL);
     source->section = section;
     source->name = source->section + strlen(SOURCE_SECTION);
     source->name_crc = crc32c(0, source->name, strlen(source->name));
@@ -170,7 +176,7 @@ int sources_configure(struct config *config, const uint64_t *now_ms, struct erro
 
     for (size_t at = 0; rc == 0 && (key = sources_next_section(config, &at)) != NULL;)
         rc = add_source(config, key, now_ms, error);
-    return rc != 0 || sources.n == 0 ? rc : sources_adopt_settings(config, error);
+    return rc != 0 ? rc : sources_adopt_settings(config, error);
 }
 
 void sources_free(void)

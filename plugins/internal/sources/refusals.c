@@ -5,7 +5,9 @@
 #include <stdlib.h>
 
 #include "core/command/call.h"
-#include "plugins/internal/sources/sources.h"
+#include "plugins/internal/cluster/settings/api.h"
+#include "plugins/internal/sources/command_keys.h"
+#include "plugins/internal/sources/reserve.h"
 
 /* A source may have an agreed prefix and another one on this node. */
 #define REFUSALS_MAX (2 * SOURCES_MAX)
@@ -13,7 +15,7 @@
 struct refusals {
     uint32_t n;
     struct refusal {
-        char section[INI_NAME_MAX], prefix[SOURCE_PREFIX_MAX + 1];
+        char section[INI_NAME_MAX], prefix[PATTERN_BYTES_MAX + 1];
         uint8_t db;
     } all[REFUSALS_MAX];
 };
@@ -79,13 +81,12 @@ static void find_refusals(const struct config *config, struct agreed_values agre
     }
     SOURCES_EACH (source)
         if (!has_agreed_values(config, agreed, source->section))
-            add_refusal(ret, source->section, source->layout->prefix_text, source->layout->db);
+            add_refusal(ret, source->section, source->layout->text, source->layout->db);
 }
 
 void refusals_update(struct server *server, bool has_failed, const struct config_pair *pairs,
                      size_t n_pairs)
 {
-    struct partition_set all = {{0}};
     struct refusals next = {0};
 
     config_lock(server->config);
@@ -94,13 +95,15 @@ void refusals_update(struct server *server, bool has_failed, const struct config
     pthread_mutex_lock(&sources.lock);
     refusals = next;
     pthread_mutex_unlock(&sources.lock);
-    if (LOAD_RELAXED(sources.has_refusals) == (next.n != 0)) return;
-    partition_set_all(&all, server->store);
-    partition_set_lock(&all, server->store, clock_unix_ms());
     STORE_RELAXED(sources.has_refusals, next.n != 0);
-    guard_set_refusing(next.n != 0);
-    partition_set_unlock(&all, server->store);
-    server_enable_filter(server, &refusals_filter, next.n != 0);
+    reserve_update();
+}
+
+static bool text_matches(const char *text, struct loom_slice key)
+{
+    const struct key_pattern pattern = pattern_parse(text);
+
+    return pattern_matches(&pattern, key);
 }
 
 /* refusing_section() copies the section of the call's first refused key, or returns false. SELECT
@@ -117,7 +120,7 @@ static bool refusing_section(const struct call *call, bool is_queued, char ret[I
     for (uint32_t i = 0; i < positions.n && *ret == '\0'; i++)
         for (const struct refusal *r = refusals.all; r < refusals.all + refusals.n; r++)
             if ((is_queued || r->db == call->session->db) &&
-                slice_begins(call->argv[key_positions_at(&positions, i)], r->prefix))
+                text_matches(r->prefix, call->argv[key_positions_at(&positions, i)]))
                 memcpy(ret, r->section, sizeof r->section);
     pthread_mutex_unlock(&sources.lock);
     return *ret != '\0';
@@ -139,15 +142,80 @@ bool refusals_admit(struct call *call)
     return !refusing_section(call, false, section) || reply_refusal(call, section);
 }
 
+/* ---- settings that the cluster has not adopted yet ------------------------------------------- */
+
+void refusals_note_unadopted(struct source *source)
+{
+    const struct settings_service *settings = service_find(SERVICE_SETTINGS);
+    struct config *config = sources.server->config;
+    static const char *const names[] = {"prefix", "database", "write"};
+    const struct config_key *keys[3];
+    struct setting_status status;
+    bool is_pending = false;
+
+    if (settings == NULL || !config_is_clustered(config)) return;
+    for (size_t i = 0; i < 3; i++) {
+        config_lock(config);
+        keys[i] = config_find_in(config, source->section, names[i]);
+        config_unlock(config);
+        settings->status(sources.server, keys[i]->name, &status);
+        is_pending |= status.is_pending;
+    }
+    config_lock(config);
+    pthread_mutex_lock(&sources.lock);
+    snprintf(source->unadopted.text, sizeof source->unadopted.text, "%s", keys[0]->loaded);
+    source->unadopted.db = (uint8_t)strtoul(keys[1]->loaded, NULL, 10);
+    STORE_RELAXED(source->unadopted.exists, is_pending && strcasecmp(keys[2]->loaded, "none") != 0);
+    pthread_mutex_unlock(&sources.lock);
+    config_unlock(config);
+}
+
+/* writes_unadopted_key() returns true for a write that this node's file sends to the database, but
+ * the cluster's settings do not. Its client would take the OK for that promise. */
+static bool writes_unadopted_key(const struct call *call, const struct source *source)
+{
+    bool is_queued = session_in_multi(call->session), is_unadopted = false;
+    struct key_positions positions;
+
+    if (!LOAD_RELAXED(source->unadopted.exists) || call->command->first_key == 0 ||
+        !(key_uses_of(call->command, call->argc, call->argv) & KEY_STORES) ||
+        !command_key_positions(call->command, call->argc, call->argv, &positions))
+        return false;
+    pthread_mutex_lock(&sources.lock);
+    for (uint32_t i = 0; i < positions.n; i++) {
+        const struct loom_slice key = call->argv[key_positions_at(&positions, i)];
+        uint8_t db = source->unadopted.db;
+
+        is_unadopted |= (is_queued || db == call->session->db) &&
+                        text_matches(source->unadopted.text, key) &&
+                        !(source_writes(source) && layout_has_key(source->layout, key, db));
+    }
+    pthread_mutex_unlock(&sources.lock);
+    return is_unadopted;
+}
+
+/* ---- the filter ------------------------------------------------------------------------------ */
+
 static bool admit_client_command(struct call *call, bool again)
 {
+    bool may_reply = call->session->waiting == SESSION_CLEAR;
     char section[INI_NAME_MAX];
 
     (void)again;
-    if (!LOAD_RELAXED(sources.has_refusals) ||
-        !refusing_section(call, session_in_multi(call->session), section))
-        return true;
-    return call->session->waiting == SESSION_CLEAR && reply_refusal(call, section);
+    if (reserve_refuses(call, may_reply)) return false;
+    if (LOAD_RELAXED(sources.has_refusals) &&
+        refusing_section(call, session_in_multi(call->session), section))
+        return may_reply && reply_refusal(call, section);
+    SOURCES_EACH (source) {
+        if (!writes_unadopted_key(call, source)) continue;
+        if (may_reply)
+            reply_error(call->reply,
+                        "TRYAGAIN this write would not reach the database, because the cluster has "
+                        "not adopted this node's [%s] yet. Give all nodes the same section",
+                        source->section);
+        return false;
+    }
+    return true;
 }
 
 const struct command_filter refusals_filter = {.before = admit_client_command};

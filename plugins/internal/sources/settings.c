@@ -4,16 +4,11 @@
 
 #include "core/base/mem.h"
 #include "plugins/internal/sources/backlog.h"
+#include "plugins/internal/sources/command_keys.h"
+#include "plugins/internal/sources/freshness.h"
+#include "plugins/internal/sources/reserve.h"
 
-#define SHARE_BYTES_MAX (64ull << 20)
 #define LAYOUTS_MAX 10000u /* A source keeps its former layouts until shutdown. */
-
-struct sources_config {
-    uint32_t state_db;
-};
-
-/* The limit that this file has given to the state database, or 0 if the operator has set one. */
-static uint64_t own_limit_bytes;
 
 const struct config_key *sources_next_section(const struct config *config, size_t *at)
 {
@@ -34,109 +29,18 @@ static int key_error(const struct config *config, const char *section, const cha
                                error);
 }
 
-/* ---- the state database ---------------------------------------------------------------------- */
-
-static struct config_key *database_key(const struct config *config, uint32_t db, const char *key)
-{
-    char name[CONFIG_NAME_MAX];
-
-    snprintf(name, sizeof name, "database.%u.%s", db, key);
-    return config_find(config, name);
-}
-
-static int check_state_database(const struct config *config, struct error *error)
-{
-    if (sources.n == 0) return 0;
-    const struct config_key *policy = database_key(config, sources.state_db, "policy");
-
-    if (database_key(config, sources.state_db, "sharded")->value.as.boolean &&
-        database_key(config, sources.state_db, "max_memory")->value.as.integer != 0 &&
-        slice_begins(slice_of_text(policy->text), "volatile-"))
-        return 0;
-    return error_set(error, LOOM_E_CONFIG,
-                     "[database.%u] holds the pending writes of sources, so it needs a limit, a "
-                     "volatile-* policy and sharded = true. Leave these settings at their "
-                     "defaults, or change [source] state_database",
-                     sources.state_db);
-}
-
-static uint64_t share_of_memory(const struct config *config, uint32_t n_parts)
-{
-    uint64_t bytes = config->storage.max_memory_bytes / n_parts;
-
-    return bytes != 0 && bytes < SHARE_BYTES_MAX ? bytes : SHARE_BYTES_MAX;
-}
-
-static uint64_t backlog_max_of(const struct config *config, const struct source_settings *s)
-{
-    uint32_t n_writing = 0;
-
-    if (s->write == SOURCE_WRITE_NONE) return 0;
-    if (s->backlog_max_bytes != 0) return s->backlog_max_bytes;
-    SOURCES_EACH (source) n_writing += source->configured->write != SOURCE_WRITE_NONE;
-    return share_of_memory(config, 16 * (n_writing != 0 ? n_writing : 1));
-}
-
-/* state_bytes() covers the marks and all backlogs, with a quarter more for the index. */
-static uint64_t state_bytes(const struct config *config)
-{
-    uint64_t bytes = share_of_memory(config, 32);
-
-    SOURCES_EACH (source) bytes += backlog_max_of(config, source->configured) / 4 * 5;
-    return bytes;
-}
-
-/* The limit never falls at run time, because the backlog of an earlier mode may still need it. */
-static bool limit_must_rise(const struct config *config)
-{
-    return database_key(config, sources.state_db, "max_memory")->value.as.integer ==
-               own_limit_bytes &&
-           state_bytes(config) > own_limit_bytes;
-}
-
-static int check_memory(const struct config *config, struct error *error)
-{
-    uint64_t bytes = state_bytes(config), node_bytes = config->storage.max_memory_bytes, sum = 0;
-
-    for (uint32_t db = 0; db < STORE_DBS && limit_must_rise(config); db++)
-        sum += db == sources.state_db ? bytes
-                                      : database_key(config, db, "max_memory")->value.as.integer;
-    if (node_bytes == 0 || (bytes <= node_bytes / 2 && sum <= node_bytes)) return 0;
-    return error_set(error, LOOM_E_CONFIG,
-                     "the backlogs of the sources need %" PRIu64 " bytes, which is more than half "
-                     "of [storage] max_memory, or than the limits of the databases leave. Lower "
-                     "backlog_max, or raise max_memory",
-                     bytes);
-}
-
-/* raise_limit() takes NULL for the server at startup, when pools has yet to read the limit. */
-static int raise_limit(struct config *config, struct server *server, struct error *error)
-{
-    struct config_key *limit = database_key(config, sources.state_db, "max_memory");
-    char text[24];
-
-    if (!limit_must_rise(config)) return 0;
-    snprintf(text, sizeof text, "%" PRIu64, state_bytes(config));
-    int rc = config_correct_locked(limit, text, error);
-
-    own_limit_bytes = limit->value.as.integer;
-    return rc != 0 || server == NULL ? rc : limit->def.apply(server, error);
-}
-
 /* ---- checks of the values -------------------------------------------------------------------- */
 
-/* covers_key() returns true if a section other than `except` has a prefix of this text. */
-static bool covers_key(const struct config *config, const char *text, uint32_t db,
-                       const struct source_settings *except)
+static bool overlaps_other_section(const struct config *config, const struct source_settings *own)
 {
+    const struct key_pattern pattern = pattern_parse(own->prefix);
     const struct config_key *key;
 
     for (size_t at = 0; (key = sources_next_section(config, &at)) != NULL;) {
         const struct source_settings *s = key->values;
+        const struct key_pattern other = pattern_parse(s->prefix);
 
-        if (s != except && s->db == db && *s->prefix != '\0' &&
-            slice_begins(slice_of_text(text), s->prefix))
-            return true;
+        if (s != own && s->db == own->db && patterns_overlap(&pattern, &other)) return true;
     }
     return false;
 }
@@ -152,10 +56,11 @@ static int check_section(const struct config *config, const char *section,
     } rules[] = {
         {is_on && s->db == own->state_db, "database",
          "this database holds the state of all sources. Change [source] state_database"},
-        {covers_key(config, s->prefix, s->db, s), "prefix",
+        {pattern_fault(s->prefix) != NULL, "prefix", pattern_fault(s->prefix)},
+        {overlaps_other_section(config, s), "prefix",
          "the prefix overlaps that of another section. A key can have only one source"},
-        {is_on && s->prefix[strlen(s->prefix) - 1] == '*', "prefix",
-         "a prefix is not a pattern. Remove the *"},
+        {writes && s->type == SOURCE_HASH, "write",
+         "hashes cannot be written to the database. Use none, or set type = string"},
         {s->ttl_ms != 0 && s->ttl_ms < 100, "ttl", "expected 0 for no expiry, or at least 100ms"},
         {s->refresh_after_ms != 0 && s->refresh_after_ms >= s->ttl_ms, "refresh_after",
          "expected less than ttl"},
@@ -163,8 +68,6 @@ static int check_section(const struct config *config, const char *section,
          "pending writes must survive a restart. Set [server] persistence_enabled = true, or use a "
          "replicated cluster"},
         {s->deletes_rows && !writes, "delete_rows", "set write to behind or through as well"},
-        {writes && covers_key(config, s->dead_letter, s->db, NULL), "dead_letter",
-         "set dead_letter to a key without the prefix of any source"},
     };
 
     for (size_t i = 0; i < sizeof rules / sizeof *rules; i++)
@@ -175,6 +78,7 @@ static int check_section(const struct config *config, const char *section,
 
 static int check_source_values(const struct config *config, struct error *error)
 {
+    const struct sources_config *own = config_values(config, &sources_options);
     const struct config_key *key, *all[SOURCES_MAX];
     size_t n = 0;
     int rc = 0;
@@ -188,10 +92,11 @@ static int check_source_values(const struct config *config, struct error *error)
                              "'.', '_' and '-'",
                              error);
     }
+    if (n != 0) rc = state_limit_check_database(config, own->state_db, error);
     /* Later sections come first, so that an error names the one that was probably added. */
     while (rc == 0 && n-- > 0)
         rc = check_section(config, all[n]->def.section, all[n]->values, error);
-    return rc != 0 ? rc : check_state_database(config, error);
+    return rc;
 }
 
 /* The names of keys ignore case, so two such sections would share their keys. */
@@ -230,14 +135,24 @@ static int check_instances(const struct config *config, struct error *error)
                              "the plugin cannot delete with the options that this node has started "
                              "with. Complete the section, and restart the node",
                              error);
+        if (s->type == SOURCE_HASH && !LOOM_HAS(source->ops, loads_fields))
+            return key_error(config, source->section, "type",
+                             "this plugin cannot load hashes. Use string", error);
+        if (s->type == SOURCE_HASH && sources.server != NULL && key_uses_hash_type() == NULL)
+            return key_error(config, source->section, "type",
+                             "hashes are disabled. Remove them from [plugins] disable", error);
+        if (s->listens && source->ops->listen == NULL)
+            return key_error(config, source->section, "listen",
+                             "this plugin cannot receive notifications. Use false", error);
     }
-    return check_memory(config, error);
+    return state_limit_check_memory(config, error);
 }
 
 static bool moves_keys(const struct source *source)
 {
     return source->layout->db != source->configured->db ||
-           strcmp(source->layout->prefix_text, source->configured->prefix) != 0;
+           source->layout->type != source->configured->type ||
+           strcmp(source->layout->text, source->configured->prefix) != 0;
 }
 
 /* Pending writes are stored after any change, but only by a leader that has the section, and loads
@@ -254,6 +169,9 @@ static int sources_can_apply(struct server *server, struct error *error)
                           (*source->configured->prefix == '\0' && !backlog_is_moving(source));
 
         pthread_mutex_unlock(&sources.lock);
+        if (LOAD_RELAXED(reserve.is_occupied) && !source_is_on(source) &&
+            *source->configured->prefix != '\0')
+            return error_set(error, LOOM_E_CONFIG, RESERVE_OCCUPIED, sources.state_db);
         if (is_stalled && (moves_keys(source) || stops_writing))
             return error_set(error, LOOM_E_CONFIG,
                              "source %s has pending writes that its database is not taking. "
@@ -272,32 +190,36 @@ static struct source_layout *next_layout(const struct source *source)
     struct source_layout *layout = source->layout;
     uint32_t n = 0;
 
-    if (layout != NULL && !moves_keys(source) && strcmp(layout->dead_letter, s->dead_letter) == 0)
-        return layout;
+    if (layout != NULL && !moves_keys(source)) return layout;
     for (; layout != NULL; layout = layout->previous) n++;
     if (n == LAYOUTS_MAX || (layout = mem_alloc(MEM_CONFIG, sizeof *layout)) == NULL) return NULL;
-    *layout = (struct source_layout){.previous = source->layout, .db = (uint8_t)s->db};
-    snprintf(layout->prefix_text, sizeof layout->prefix_text, "%s", s->prefix);
-    snprintf(layout->dead_letter, sizeof layout->dead_letter, "%s", s->dead_letter);
-    layout->prefix = slice_of_text(layout->prefix_text);
-    snprintf(layout->id, sizeof layout->id, "%08" PRIx32 "%03x", source->name_crc,
-             (unsigned)layout->prefix.len & 0xfff);
+    *layout = (struct source_layout){
+        .previous = source->layout, .db = (uint8_t)s->db, .type = (uint8_t)s->type};
+    snprintf(layout->text, sizeof layout->text, "%s", s->prefix);
+    layout->pattern = pattern_parse(layout->text);
+    snprintf(layout->id, sizeof layout->id, "%08" PRIx32 "%03x%03x%x", source->name_crc,
+             (unsigned)layout->pattern.prefix.len & 0xfff,
+             (unsigned)layout->pattern.suffix.len & 0xfff, layout->db & 0xfu);
     return layout;
 }
 
-static void use_settings(const struct config *config, struct source *source,
-                         struct source_layout *layout)
+static void use_settings(struct source *source, struct source_layout *layout)
 {
     const struct source_settings *from = source->configured;
     struct source_settings *to = &source->settings;
 
+    if (layout != source->layout || to->listens != from->listens ||
+        source_writes(source) != (from->write != SOURCE_WRITE_NONE))
+        freshness_reset(source);
+    to->listens = from->listens;
+    to->max_staleness_ms = from->max_staleness_ms;
+    freshness_limit(source);
     to->ttl_ms = from->ttl_ms;
     to->refresh_after_ms = from->refresh_after_ms;
     to->absent_ttl_ms = from->absent_ttl_ms;
     to->stale_for_ms = from->stale_for_ms;
     STORE_RELAXED(to->write, from->write);
     STORE_RELAXED(to->deletes_rows, from->deletes_rows);
-    STORE_RELAXED(to->backlog_max_bytes, backlog_max_of(config, from));
     if (layout == source->layout) return;
     __atomic_store_n(&source->layout, layout, __ATOMIC_RELEASE);
     backlog_count_former(source);
@@ -320,7 +242,8 @@ static int switch_sources(const struct config *config, struct store *store, stru
     if (store != NULL) partition_set_all(&all, store);
     if (store != NULL) partition_set_lock(&all, store, clock_unix_ms());
     pthread_mutex_lock(&sources.lock);
-    for (uint32_t i = 0; i < n; i++) use_settings(config, sources.all[i], layouts[i]);
+    for (uint32_t i = 0; i < n; i++) use_settings(sources.all[i], layouts[i]);
+    state_limit_divide(config);
     pthread_mutex_unlock(&sources.lock);
     if (store != NULL) partition_set_unlock(&all, store);
     return 0;
@@ -336,20 +259,17 @@ static int sources_apply(struct server *server, struct error *error)
                                            : sources_can_apply(server, error);
 
     if (error == NULL) error = &ignored;
-    if (rc == 0) rc = raise_limit(config, server, error);
-    return rc != 0 ? rc : switch_sources(config, server->store, error);
+    if (rc == 0) rc = switch_sources(config, server->store, error);
+    if (LOAD_RELAXED(sources.is_serving)) reserve_update();
+    return rc;
 }
 
 int sources_adopt_settings(struct config *config, struct error *error)
 {
     const struct sources_config *own = config_values(config, &sources_options);
-    struct config_key *policy = database_key(config, own->state_db, "policy");
 
-    if (policy == NULL)
-        return error_set(error, LOOM_E_CONFIG,
-                         "sources need the pools plugin. Remove it from [plugins] disable");
     sources.state_db = (uint8_t)own->state_db;
-    own_limit_bytes = 0;
+    if (sources.n == 0) return 0;
     SOURCES_EACH (source) {
         const struct source_settings *s = source->configured;
 
@@ -360,16 +280,13 @@ int sources_adopt_settings(struct config *config, struct error *error)
     }
     int rc = check_instances(config, error);
 
-    if (rc == 0) rc = raise_limit(config, NULL, error);
-    if (rc == 0 && *policy->text == '\0')
-        rc = config_correct_locked(policy, "volatile-fifo", error);
-    if (rc == 0) rc = check_state_database(config, error);
     return rc != 0 ? rc : switch_sources(config, NULL, error);
 }
 
 /* ---- the keys -------------------------------------------------------------------------------- */
 
 static const char *const write_modes[] = {"none", "behind", "through", NULL};
+static const char *const row_types[] = {"string", "hash", NULL};
 
 #define CONFIG_VALUES struct source_settings
 #define SECTION_DEF(...) CONFIG_DEF(SOURCE_SECTION "NAME", __VA_ARGS__)
@@ -382,27 +299,34 @@ static const struct config_def section_defs[] = {
     SECTION_DEF("plugin", STR, plugin, "", 0, OPTION_KEY_MAX - 1,
         "The name of the source plugin, such as postgres. Every section needs this key.",
         .scope = CONFIG_LOCAL_ALIKE),
-    SECTION_DEF("prefix", STR, prefix, "", 0, SOURCE_PREFIX_MAX,
-        "The beginning of all keys of this source, such as user:. Every section needs this key. If "
-        "it is empty, the source is off.", AGREED),
+    SECTION_DEF("prefix", STR, prefix, "", 0, PATTERN_BYTES_MAX,
+        "The beginning of all keys of this source, such as user:, or a pattern such as user:{id}, "
+        "in which the id has no colon. Every section needs this key. If it is empty, the source "
+        "is off.", AGREED),
+    SECTION_DEF("type", CHOICE, type, "string", 0, 0, "The type of these keys.",
+        .option.choices = row_types, AGREED),
     SECTION_DEF("database", U32, db, "0", 0, STORE_DBS - 1, "The database of these keys.", AGREED),
     SECTION_DEF("ttl", MS, ttl_ms, "5min", 0, 30 * DAY_MS,
-        "The time to live of a loaded value, or 0 for no expiry.", AGREED),
+        "The time to live of a loaded or written value, or 0 for no expiry.", AGREED),
     SECTION_DEF("refresh_after", MS, refresh_after_ms, "0", 0, 30 * DAY_MS,
         "The age at which a hit starts a load in the background, or 0 for never.", AGREED),
     SECTION_DEF("absent_ttl", MS, absent_ttl_ms, "30s", 100, 30 * DAY_MS,
         "The time for which a missing row is remembered.", AGREED),
     SECTION_DEF("stale_for", MS, stale_for_ms, "0", 0, 30 * DAY_MS,
         "The time for which an expired value is served while loads fail.", AGREED),
+    SECTION_DEF("listen", BOOL, listens, "false", 0, 0,
+        "Whether the database reports changed rows, whose keys are then invalidated.", AGREED),
+    SECTION_DEF("max_staleness", MS, max_staleness_ms, "5s", 250, DAY_MS,
+        "With listen, the longest time for which a changed row can be served if its notification "
+        "is late or lost.", AGREED),
     SECTION_DEF("write", CHOICE, write, "none", 0, 0,
         "Whether writes go to the database, and whether their replies wait for that.",
         .option.choices = write_modes, AGREED),
     SECTION_DEF("delete_rows", BOOL, deletes_rows, "false", 0, 0, "Whether DEL deletes the row.",
         AGREED),
-    SECTION_DEF("dead_letter", STR, dead_letter, "loom:dead-letter", 1, SOURCE_PREFIX_MAX,
-        "The stream that receives rejected writes.", AGREED),
     SECTION_DEF("timeout", MS, timeout_ms, "2s", 10, MINUTE_MS, "The time limit of one query."),
-    SECTION_DEF("threads", U32, n_threads, "8", 1, 256, "The number of concurrent loads."),
+    SECTION_DEF("threads", U32, n_threads, "8", 1, 256,
+        "The number of concurrent loads, and that of concurrent writes."),
     SECTION_DEF("batch_max", U32, batch_max, "256", 1, 4096, "The number of rows per query."),
     SECTION_DEF("value_max", SIZE, value_max_bytes, "1MiB", 1, 64 * MIB_BYTES,
         "The largest value that is loaded or stored.", .scope = CONFIG_LOCAL_ALIKE),
@@ -417,8 +341,12 @@ static const struct config_def section_defs[] = {
 static const struct config_def defs[] = {
     CONFIG_DEF("source", "state_database", U32, state_db, "15", 0, STORE_DBS - 1,
                "The database in which sources keep their pending writes and remember absent rows. "
-               "Applications must not use it once a [source.NAME] section exists.",
+               "It is reserved while a source is on, and while it holds writes.",
                .scope = CONFIG_LOCAL_ALIKE),
+    CONFIG_DEF("source", "drain", MS, drain_ms, "5s", 0, 10 * MINUTE_MS,
+               "At shutdown, the node waits at most this long for its pending writes to reach "
+               "their databases.",
+               .apply = config_read_on_use),
     {0}};
 
 const struct config_table sources_options = {

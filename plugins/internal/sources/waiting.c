@@ -1,14 +1,19 @@
 /* This file makes clients wait on their own node. A command that was refused with CALL_RETRY is
- * held until its keys are loaded. The reply of a write-through is held until the database has the
- * write. A waiting client holds no lock and blocks no thread. */
+ * held until its keys are loaded, or free for a write. The reply of a write-through is replaced by
+ * its outcome. A waiting client holds no lock and blocks no thread. */
 #include "core/base/mem.h"
 #include "core/server/conn_requests.h"
+#include "plugins/internal/sources/cached.h"
+#include "plugins/internal/sources/cmd_source.h"
 #include "plugins/internal/sources/command_keys.h"
+#include "plugins/internal/sources/guard.h"
 #include "plugins/internal/sources/job.h"
-#include "plugins/internal/sources/state.h"
+#include "plugins/internal/sources/worker.h"
+#include "plugins/internal/sources/write_queue.h"
 
 /* A command whose keys keep disappearing gets at least this many loads, however long they take. */
 #define ROUNDS_MIN 3u
+#define BUSY_PAUSE_MAX_MS 10u
 
 struct awaited_key {
     struct source_key key; /* key.name is valid only until the job exists. */
@@ -18,14 +23,18 @@ struct awaited_key {
 /* This is the state of the oldest unanswered command of one client. */
 struct client_wait {
     struct index_node node; /* The hash is the client's id. */
-    uint64_t command_hash, since_ns;
+    /* A load whose row the client has received before it was cached. Other commands than GET wait
+     * for it, because they would not find the key. This member outlasts the command. */
+    struct job *uncached;
+    uint64_t command_hash, since_ns; /* since_ns is 0 if no command is waiting. */
+    uint64_t busy_since_ms;
     uint32_t n_rounds;
     bool is_confirming;
     bool is_watching;                /* True for an EXEC that follows WATCH. */
     struct transaction *transaction; /* A copy of the commands of an EXEC. */
+    struct queued_writer writer;
     struct awaited_key *keys;
     uint32_t n_keys, capacity, n_checked;
-    bool is_incomplete; /* True if memory ran out while the keys were collected. */
 };
 
 static _Thread_local struct index waits;
@@ -49,13 +58,23 @@ static struct client_wait *wait_get(const struct call *call)
 {
     struct client_wait *w = wait_find(call->session->id);
 
-    if (w != NULL || (w = mem_zalloc(MEM_CONN, sizeof *w)) == NULL) return w;
-    w->node.hash = call->session->id;
+    if (w == NULL) {
+        if ((w = mem_zalloc(MEM_CONN, sizeof *w)) == NULL) return NULL;
+        w->node.hash = call->session->id;
+        if (index_add(&waits, &w->node) != 0) {
+            mem_free(MEM_CONN, w);
+            return NULL;
+        }
+    }
+    if (w->since_ns != 0) return w;
     w->command_hash = hash_command(call);
     w->since_ns = clock_monotonic_ns();
-    if (index_add(&waits, &w->node) == 0) return w;
-    mem_free(MEM_CONN, w);
-    return NULL;
+    return w;
+}
+
+static bool wait_is_late(const struct client_wait *w, const struct source *source)
+{
+    return (clock_monotonic_ns() - w->since_ns) / 1000000 >= job_load_limit_ms(source);
 }
 
 static void wait_release_jobs(struct client_wait *w)
@@ -68,20 +87,41 @@ static void wait_release_jobs(struct client_wait *w)
     w->n_keys = w->n_checked = 0;
 }
 
-static void wait_free(struct client_wait *w)
+/* wait_end() forgets the client's command. */
+static void wait_end(struct client_wait *w)
 {
     if (w == NULL) return;
     wait_release_jobs(w);
+    write_queue_leave(&w->writer);
     if (w->transaction != NULL) transaction_destroy(w->transaction);
-    index_remove(&waits, &w->node);
     mem_free(MEM_CONN, w->keys);
+    *w = (struct client_wait){w->node, w->uncached, .since_ns = 0};
+    if (w->uncached != NULL) return;
+    index_remove(&waits, &w->node);
     mem_free(MEM_CONN, w);
+}
+
+/* wait_release_uncached() returns false if the load is still running, unless `always` is true. */
+static bool wait_release_uncached(struct client_wait *w, bool always)
+{
+    if (w->uncached == NULL) return true;
+    pthread_mutex_lock(&sources.lock);
+    if (always || w->uncached->outcome != JOB_UNFINISHED ||
+        clock_boot_ms() > w->uncached->until_ms) {
+        job_unwatch(w->uncached);
+        w->uncached = NULL;
+    }
+    pthread_mutex_unlock(&sources.lock);
+    return w->uncached == NULL;
 }
 
 void sources_client_closed(struct server *server, uint64_t client_id)
 {
+    struct client_wait *w = wait_find(client_id);
+
     (void)server;
-    wait_free(wait_find(client_id));
+    if (w != NULL) wait_release_uncached(w, true);
+    wait_end(w);
 }
 
 static void wait_add_key(struct client_wait *w, const struct source_key *key)
@@ -89,7 +129,6 @@ static void wait_add_key(struct client_wait *w, const struct source_key *key)
     if (w->n_keys == w->capacity) {
         void *keys = mem_realloc(MEM_CONN, w->keys, (2 * w->capacity + 1) * sizeof *w->keys);
 
-        w->is_incomplete |= keys == NULL;
         if (keys == NULL) return;
         w->keys = keys;
         w->capacity = 2 * w->capacity + 1;
@@ -110,7 +149,7 @@ static bool wait_poll(const struct call *call, struct client_wait *w, struct job
 
         if (job == NULL) {
             /* A large command loads its remaining keys in the next round. */
-            if (w->n_checked > 0 && !w->is_confirming) continue;
+            if (w->n_checked > 0) continue;
             *ret_failed = (struct job){
                 .source = key->source, .outcome = JOB_FAILED, .error = "the queue is full"};
         } else if (job->outcome == JOB_UNFINISHED) {
@@ -143,8 +182,7 @@ static bool seems_missing(const struct source_key *declared)
     if (!(declared->uses & KEY_LOADS)) return false;
     store_key_make(sources.server->store, declared->name, declared->db, &key);
     partition_lock(key.partition, clock_steady_ms(server_clock(sources.server), clock_boot_ms()));
-    bool is_missing =
-        cached_age(source, &key) >= CACHED_STALE && mark_get(source, &key).kind != MARK_ABSENT;
+    bool is_missing = cached_age(source, &key, partition_find(&key, STORE_PEEK)) >= CACHED_STALE;
 
     partition_unlock(key.partition);
     return is_missing;
@@ -169,17 +207,28 @@ static bool transaction_can_repeat(const struct transaction *t)
     return true;
 }
 
+static bool may_be_divided(const struct transaction *t)
+{
+    int n_partitions = 0;
+
+    for (size_t i = 0; i < STORE_PARTITIONS_MAX / 64; i++)
+        n_partitions += __builtin_popcountll(t->partitions.bits[i]);
+    return sources.server->cluster != NULL && (n_partitions > 1 || t->locks_all) &&
+           LOAD_RELAXED(sources.exec_by_group->value.as.boolean);
+}
+
 /* must_not_miss() returns true if a later miss would harm a command in a cluster. A load after
  * WATCH aborts the transaction, and one divided among Raft groups would run only in part. */
 static bool must_not_miss(const struct call *call, const struct transaction *t)
 {
-    int n_partitions = 0;
-
     if (t == NULL) return call->command->flags & COMMAND_WATCHES;
-    for (size_t i = 0; i < STORE_PARTITIONS_MAX / 64; i++)
-        n_partitions += __builtin_popcountll(t->partitions.bits[i]);
-    return !transaction_can_repeat(t) || ((n_partitions > 1 || t->locks_all) &&
-                                          LOAD_RELAXED(sources.exec_by_group->value.as.boolean));
+    return !transaction_can_repeat(t) || may_be_divided(t);
+}
+
+/* A client-side cache would keep a row that the node has never cached. */
+static bool takes_row(const struct call *call)
+{
+    return slice_is(call->argv[0], "get") && !call->session->tracks;
 }
 
 /* start_loads() queues all loads of a command under one lock, so that they form one batch. */
@@ -199,39 +248,70 @@ static void start_loads(const struct call *call, struct client_wait *w, bool has
     pthread_mutex_lock(&sources.lock);
     for (struct awaited_key *k = w->keys; k < w->keys + w->n_keys; k++)
         k->job = job_join_load(k->key.source, k->key.name, call->session->id);
+    if (w->keys->job != NULL && takes_row(call)) w->keys->job->wants_row = true;
     pthread_mutex_unlock(&sources.lock);
 }
 
-/* reply_load_error() ends a command that has not run. */
+/* abort_prefix() ends the transaction of an EXEC that has not run, and returns the beginning of the
+ * error. For any other command it returns "". */
+static const char *abort_prefix(struct call *call)
+{
+    if (!is_executing_multi(call)) return "";
+    transaction_free(call->session);
+    return "EXECABORT Transaction discarded because of: ";
+}
+
 static void reply_load_error(struct call *call, const struct source *source, const char *error)
 {
-    bool is_exec = is_executing_multi(call);
-
-    if (is_exec) transaction_free(call->session);
-    reply_error(call->reply, "%sIOERR source %s cannot load a key: %s",
-                is_exec ? "EXECABORT Transaction discarded because of: " : "", source->name, error);
+    reply_error(call->reply, "%sIOERR source %s cannot load a key: %s", abort_prefix(call),
+                source->name, error);
 }
 
-/* end_loads() writes a reply if the command must not run again.
+/* reply_with_row() answers a GET from its load, and returns false if it cannot.
  *
- * A row that was claimed after a GET arrived was current at some time during that GET. The GET may
- * thus return it even if it could not be cached. A key that is invalidated more often than it can
- * be loaded would otherwise be unreadable. A client-side cache would keep that value, however. */
-static void end_loads(struct call *call, const struct client_wait *w, const struct job *failed)
+ * A row that was claimed after the GET arrived was current at some time during that GET, which may
+ * thus return it even if it is not cached. That saves the commit and a second read. A key that is
+ * invalidated more often than it can be loaded would otherwise be unreadable, too. */
+static bool reply_with_row(struct call *call, struct client_wait *w)
 {
-    bool takes_row =
-        failed->outcome == JOB_UNCACHED && slice_is(call->argv[0], "get") && !call->session->tracks;
+    struct job *job = w->keys->job;
 
-    /* The command after WATCH reports the error. */
-    if (failed->outcome == JOB_DONE || (call->command->flags & COMMAND_WATCHES)) return;
-    if (takes_row && failed->claimed_ns > w->since_ns &&
-        (*failed->error != '\0' || w->n_rounds > 1)) {
-        if (failed->value != NULL) reply_bulk(call->reply, failed->value, failed->value_bytes);
-        else reply_null(call->reply);
-    } else if (failed->outcome != JOB_UNCACHED || (*failed->error != '\0' && !takes_row)) {
-        reply_load_error(call, failed->source, failed->error);
+    if (job == NULL || !takes_row(call)) return false;
+    requests_expect_wake(conn_of(call->session)->loop);
+    pthread_mutex_lock(&sources.lock);
+    bool has_row =
+        job->claimed_ns > w->since_ns &&
+        (job->offers_row || (job->outcome == JOB_UNCACHED && job->wants_row && w->n_rounds > 1));
+
+    if (has_row && job->outcome == JOB_UNFINISHED) {
+        if (w->uncached != NULL) job_unwatch(w->uncached);
+        w->uncached = job;
+        job->n_watchers++;
     }
+    pthread_mutex_unlock(&sources.lock);
+    if (has_row && job->value != NULL) reply_bulk(call->reply, job->value, job->value_bytes);
+    else if (has_row) reply_null(call->reply);
+    return has_row;
 }
+
+/* end_loads() returns false while the loads are running. It writes a reply if the command must not
+ * run again. */
+static bool end_loads(struct call *call, struct client_wait *w)
+{
+    struct job failed;
+
+    if (reply_with_row(call, w)) return true;
+    if (!wait_poll(call, w, &failed)) return false;
+    /* The command after WATCH reports the error. */
+    if (failed.outcome == JOB_DONE || (call->command->flags & COMMAND_WATCHES) ||
+        reply_with_row(call, w))
+        return true;
+    if (failed.outcome != JOB_UNCACHED || (*failed.error != '\0' && !takes_row(call)))
+        reply_load_error(call, failed.source, failed.error);
+    return true;
+}
+
+/* ---- running again --------------------------------------------------------------------------- */
 
 static struct transaction *transaction_copy(const struct call *exec)
 {
@@ -256,8 +336,44 @@ static struct transaction *transaction_copy(const struct call *exec)
     return t;
 }
 
-/* retry_command() starts the next round of loads. It returns false after writing a reply. */
-static bool retry_command(struct call *call, struct client_wait *w)
+/* start_confirmation() makes the client wait for a job of job_confirm(). */
+static void start_confirmation(struct client_wait *w, struct source *source, struct loom_slice name,
+                               uint64_t pause_ms)
+{
+    wait_release_jobs(w);
+    wait_add_key(w, &(struct source_key){.source = source});
+    if (w->n_keys == 0) return;
+    pthread_mutex_lock(&sources.lock);
+    w->keys->job = job_confirm(source, name, pause_ms);
+    pthread_mutex_unlock(&sources.lock);
+}
+
+static void note_writing_source(void *ret, const struct source_key *key)
+{
+    if ((key->uses & KEY_WRITES) && key->source->env.stores) *(struct source **)ret = key->source;
+}
+
+/* pause_command() is for a write whose key has another write in flight. */
+static bool pause_command(struct call *call, struct client_wait *w)
+{
+    struct source *source = NULL;
+
+    source_keys_each(call, is_executing_multi(call) ? call->session->transaction : NULL,
+                     note_writing_source, &source);
+    if (source == NULL || wait_is_late(w, source)) {
+        reply_error(call->reply, "%s" GUARD_BUSY, abort_prefix(call));
+        return false;
+    }
+    if (w->busy_since_ms == 0) w->busy_since_ms = clock_boot_ms();
+    uint64_t pause_ms = worker_poll_ms(clock_boot_ms() - w->busy_since_ms);
+
+    start_confirmation(w, source, slice_of("", 0),
+                       pause_ms < BUSY_PAUSE_MAX_MS ? pause_ms : BUSY_PAUSE_MAX_MS);
+    return true;
+}
+
+/* retry_command() starts the next round of waiting. It returns false after writing a reply. */
+static bool retry_command(struct call *call, struct client_wait *w, bool is_busy)
 {
     if (w != NULL && w->is_watching) {
         reply_null_array(call->reply); /* The client repeats an aborted transaction. */
@@ -269,6 +385,7 @@ static bool retry_command(struct call *call, struct client_wait *w)
     }
     if (w->transaction != NULL) STORE_RELAXED(call->session->transaction, w->transaction);
     w->transaction = NULL;
+    if (is_busy) return pause_command(call, w);
     start_loads(call, w, true);
     if (w->n_keys == 0) {
         if (is_executing_multi(call)) transaction_free(call->session);
@@ -277,116 +394,164 @@ static bool retry_command(struct call *call, struct client_wait *w)
     }
     const struct source *source = w->keys->key.source;
 
-    if (w->n_rounds <= ROUNDS_MIN ||
-        (clock_monotonic_ns() - w->since_ns) / 1000000 < job_load_limit_ms(source))
-        return true;
+    if (w->n_rounds <= ROUNDS_MIN || !wait_is_late(w, source)) return true;
     reply_load_error(call, source, "keys were evicted or deleted faster than they were loaded");
     return false;
 }
 
-/* ---- write-through --------------------------------------------------------------------------- */
+/* ---- the outcome of a write-through ---------------------------------------------------------- */
 
-static bool writes_through(const struct source_key *key)
+/* unconfirmed_source() returns the source of a GUARD_UNCONFIRMED error, or NULL for any other. */
+static struct source *unconfirmed_source(struct loom_slice error, struct loom_slice *ret_outcome)
 {
-    return LOAD_RELAXED(key->source->settings.write) == SOURCE_WRITE_THROUGH &&
-           ((key->uses & KEY_STORES) ||
-            ((key->uses & KEY_DELETES) && LOAD_RELAXED(key->source->settings.deletes_rows)));
+    if (!slice_take(&error, "UNCERTAIN source ")) return NULL;
+    const struct loom_slice name = slice_cut(&error, ' ');
+
+    if (!slice_take(&error, "has not confirmed the write ") ||
+        state_kind_of(error) != STATE_OUTCOME)
+        return NULL;
+    *ret_outcome = error;
+    SOURCES_EACH (source)
+        if (source->env.stores && slice_equal_text(name, source->name)) return source;
+    return NULL;
 }
 
-static void add_if_written(void *w, const struct source_key *key)
-{
-    if (writes_through(key)) wait_add_key(w, key);
-}
-
-static void start_confirmations(const struct call *call, struct client_wait *w, uint64_t since_ms)
-{
-    struct state_key state;
-    struct store_key key;
-
-    w->is_confirming = true;
-    source_keys_each(call, w->transaction, add_if_written, w);
-    pthread_mutex_lock(&sources.lock);
-    for (struct awaited_key *k = w->keys; k < w->keys + w->n_keys; k++) {
-        store_key_make(call->store, k->key.name, k->key.db, &key);
-        state_key_make(k->key.source, &key, STATE_PENDING, &state);
-        k->job = job_confirm(k->key.source, name_of_key(&state.key), since_ms);
-    }
-    pthread_mutex_unlock(&sources.lock);
-}
-
-static enum review_result confirm_writes(struct call *call, struct client_wait *w,
-                                         uint64_t since_ms)
+static enum review_result confirm_write(struct call *call, struct client_wait *w,
+                                        struct source *source, struct loom_slice name)
 {
     struct job failed;
 
-    if (w != NULL && !w->is_confirming) start_confirmations(call, w, since_ms);
-    if (w == NULL || w->is_incomplete) {
-        reply_error(call->reply, "UNCERTAIN out of memory while waiting for the database");
+    if (w != NULL && !w->is_confirming) start_confirmation(w, source, name, 1);
+    if (w == NULL || w->n_keys == 0) return REVIEW_SEND;
+    w->is_confirming = true;
+    if (!wait_poll(call, w, &failed)) return REVIEW_DELAY;
+    if (failed.outcome != JOB_DONE) {
+        reply_error(call->reply,
+                    "UNCERTAIN source %s has not confirmed the write: %s. It may still be stored",
+                    source->name, failed.error);
         return REVIEW_REPLACED;
     }
-    if (!wait_poll(call, w, &failed)) return REVIEW_DELAY;
-    if (failed.outcome == JOB_DONE) return REVIEW_SEND;
-    if (failed.outcome == JOB_REJECTED)
-        reply_error(call->reply, "IOERR source %s has rejected the write: %s", failed.source->name,
-                    failed.error);
-    else
-        reply_error(call->reply,
-                    "UNCERTAIN source %s has not confirmed the write: %s. The cache has the write, "
-                    "and keeps trying to store it",
-                    failed.source->name, failed.error);
+    const struct job *job = w->keys->job;
+    const struct loom_slice rest = slice_of(job->value + 1, job->value_bytes - 1);
+
+    /* LOOM.ONCE runs its command in RESP2. */
+    if (*job->value != OUTCOME_REPLY) reply_error(call->reply, "%.*s", (int)rest.len, rest.data);
+    else if (slice_equal_text(rest, "$-1\r\n")) reply_null(call->reply);
+    else reply_raw(call->reply, rest.data, rest.len);
     return REVIEW_REPLACED;
 }
 
-/* ---- hooks ----------------------------------------------------------------------------------- */
-
-static void note_review(void *review, const struct source_key *key)
+static enum review_result sources_reply_reviewed(struct call *call, struct loom_slice error)
 {
-    if (key->uses & KEY_LOADS) *(uint8_t *)review |= REVIEW_MAY_RETRY;
-    if (writes_through(key)) *(uint8_t *)review |= REVIEW_MAY_DELAY;
-}
-
-static enum review_result sources_reply_reviewed(struct call *call, enum reviewed_reply reply,
-                                                 uint64_t since_ms)
-{
-    struct client_wait *w = wait_find(call->session->id);
     enum review_result result = REVIEW_SEND;
-    uint8_t review = w != NULL && w->is_confirming ? REVIEW_MAY_DELAY : 0;
+    struct loom_slice outcome;
+    struct source *source = unconfirmed_source(error, &outcome);
 
-    if (reply == REVIEWED_SUCCESS && review == 0 && !(call->command->flags & COMMAND_READ))
-        source_keys_each(call, w != NULL ? w->transaction : NULL, note_review, &review);
-    if (reply == REVIEWED_RETRY)
-        result = retry_command(call, w = wait_get(call)) ? REVIEW_RETRY : REVIEW_REPLACED;
-    else if (review & REVIEW_MAY_DELAY) result = confirm_writes(call, w = wait_get(call), since_ms);
-    if (result == REVIEW_SEND || result == REVIEW_REPLACED) wait_free(w);
+    if (source != NULL) result = confirm_write(call, wait_get(call), source, outcome);
+    else if ((call->review & REVIEW_MAY_RETRY) && slice_begins(error, CALL_RETRY))
+        result = retry_command(call, wait_get(call), slice_begins(error, GUARD_BUSY))
+                     ? REVIEW_RETRY
+                     : REVIEW_REPLACED;
+    if (result == REVIEW_SEND || result == REVIEW_REPLACED) wait_end(wait_find(call->session->id));
     return result;
 }
 
-static bool is_internal_command(const struct call *call)
+/* ---- arriving commands ----------------------------------------------------------------------- */
+
+/* This is what a command or a transaction does with the declared keys of sources. */
+struct declared_uses {
+    uint8_t review;
+    struct source_key through; /* The first key that it may write through, if `source` is set. */
+};
+
+static void note_declared_use(void *arg, const struct source_key *key)
+{
+    struct declared_uses *all = arg;
+
+    if (key->uses & KEY_LOADS) all->review |= REVIEW_MAY_RETRY;
+    if (all->through.source != NULL || !source_writes_through(key->source)) return;
+    if ((key->uses & KEY_STORES) ||
+        ((key->uses & KEY_DELETES) && LOAD_RELAXED(key->source->settings.deletes_rows))) {
+        all->through = *key;
+        all->review |= REVIEW_MAY_RETRY | REVIEW_MAY_DELAY;
+    }
+}
+
+static struct declared_uses find_declared_uses(const struct call *call, const struct transaction *t)
+{
+    struct declared_uses all = {0};
+
+    if (t != NULL ? t->aborted : session_in_multi(call->session)) return all;
+    source_keys_each(call, t, note_declared_use, &all);
+    /* A script may also write keys that it has not declared. */
+    if ((t != NULL ? t->flags : call->command->flags) & COMMAND_SCRIPT)
+        SOURCES_EACH (source)
+            if (source_writes_through(source)) all.review |= REVIEW_MAY_DELAY;
+    return all;
+}
+
+/* refuse_at_once() is for what the guard cannot see. A cluster divides some commands and
+ * transactions among its Raft groups. */
+static bool refuse_at_once(struct call *call, const struct transaction *t,
+                           const struct declared_uses *uses)
 {
     const struct command *c =
         call->command->shape == SHAPE_WRAPPER ? command_find(call->argv[2]) : call->command;
+    const struct source *through = uses->through.source;
+    bool is_internal = c != NULL && c->run == sources_internal_commands->run;
+    bool is_divided = through != NULL &&
+                      (t != NULL ? may_be_divided(t)
+                                 : option_lists_word("mset, del, unlink", call->command->name) &&
+                                       call->argc > 1u + (uint32_t)call->command->key_step);
 
-    return c != NULL && (c->run == sources_commands[0].run || c->run == sources_commands[1].run);
+    if (call->session->waiting != SESSION_CLEAR) return is_internal || is_divided;
+    if (is_internal) call_error(call, "this command is internal, and clients cannot call it");
+    else if (is_divided)
+        reply_error(call->reply, "%s" GUARD_ONE_ROW, abort_prefix(call), through->name);
+    return is_internal || is_divided;
+}
+
+/* is_first_writer() returns false while other clients of this node write the key. It writes an
+ * error if that takes too long. */
+static bool is_first_writer(struct call *call, struct client_wait *w, const struct source_key *key)
+{
+    requests_expect_wake(conn_of(call->session)->loop);
+    if (write_queue_admits(&w->writer, key->name, key->source->settings.timeout_ms)) return true;
+    if (wait_is_late(w, key->source)) reply_error(call->reply, "%s" GUARD_BUSY, abort_prefix(call));
+    return false;
 }
 
 /* admit_command() is for a client's oldest command. It returns false if that waits or has ended. */
-static bool admit_command(struct call *call, struct client_wait *w)
+static bool admit_command(struct call *call, struct client_wait *w,
+                          const struct source_key *through)
 {
     size_t before = call->reply->bytes;
-    struct job failed;
+    bool may_run = (through->source == NULL || is_first_writer(call, w, through)) &&
+                   (w->n_keys == 0 || end_loads(call, w));
 
-    if (w->n_keys > 0) {
-        if (!wait_poll(call, w, &failed)) return false;
-        end_loads(call, w, &failed);
-        wait_release_jobs(w);
+    if (call->reply->bytes != before) {
+        wait_end(w);
+        return false;
     }
+    if (!may_run) return false;
+    wait_release_jobs(w);
     if (is_executing_multi(call) && w->transaction == NULL) {
         w->is_watching = session_watched(call->session) > 0;
         if ((w->transaction = transaction_copy(call)) == NULL)
             transaction_mark_aborted(call->session);
     }
-    if (call->reply->bytes == before) return true;
-    wait_free(w);
+    return true;
+}
+
+/* awaits_uncached_row() returns true if the command must wait for w->uncached. */
+static bool awaits_uncached_row(const struct call *call)
+{
+    struct client_wait *w = wait_find(call->session->id);
+
+    if (w == NULL || w->uncached == NULL) return false;
+    requests_expect_wake(conn_of(call->session)->loop);
+    if (!wait_release_uncached(w, false)) return !takes_row(call);
+    if (w->since_ns == 0) wait_end(w);
     return false;
 }
 
@@ -396,28 +561,28 @@ static bool sources_command_arrived(struct call *call, bool again)
 
     (void)again;
     if (sources.n == 0) return true;
-    if (is_internal_command(call))
-        return session->waiting == SESSION_CLEAR &&
-               call_error(call, "this command is internal, and clients cannot call it");
-    bool is_exec = is_executing_multi(call);
+    const struct transaction *t = is_executing_multi(call) ? session->transaction : NULL;
+    const struct declared_uses uses = find_declared_uses(call, t);
 
-    if (is_exec ? !session->transaction->aborted : !session_in_multi(session))
-        source_keys_each(call, is_exec ? session->transaction : NULL, note_review, &call->review);
-    if (session->waiting != SESSION_CLEAR) return true;
+    call->review |= uses.review;
+    if (awaits_uncached_row(call) || refuse_at_once(call, t, &uses)) return false;
+    if (session->waiting != SESSION_CLEAR) return uses.through.source == NULL;
     struct client_wait *w = wait_find(session->id);
 
-    /* The earlier command was refused before its reply could be reviewed. */
-    if (w != NULL && (call->review == 0 || w->command_hash != hash_command(call))) {
-        wait_free(w);
+    /* The earlier command has ended without a review of its reply. */
+    if (w != NULL &&
+        (w->since_ns == 0 || call->review == 0 || w->command_hash != hash_command(call))) {
+        wait_end(w);
         w = NULL;
     }
     /* EXEC and WATCH load ahead, because the one cannot always run again, and the other would take
      * a later load for a change. */
-    if (w == NULL && call->review != 0 && (is_exec || (call->command->flags & COMMAND_WATCHES))) {
+    if (w == NULL && call->review != 0 && (t != NULL || (call->command->flags & COMMAND_WATCHES))) {
         if ((w = wait_get(call)) == NULL) transaction_mark_aborted(session);
         else if (!LOAD_RELAXED(call->executor->loading)) start_loads(call, w, false);
     }
-    return w == NULL || admit_command(call, w);
+    if (w == NULL && uses.through.source != NULL) w = wait_get(call);
+    return w == NULL || admit_command(call, w, &uses.through);
 }
 
 static void load_ahead(void *session, const struct source_key *key)
@@ -432,7 +597,7 @@ static void sources_command_held(const struct call *call)
 {
     const struct client_wait *w = wait_find(call->session->id);
 
-    if (w != NULL && !w->is_confirming &&
+    if (w != NULL && w->n_rounds > 0 && !w->is_confirming &&
         (call->session->permissions == NULL || call->review != 0) && call->command != NULL &&
         command_takes(call->command, call->argc))
         source_keys_each(call, NULL, load_ahead, call->session);

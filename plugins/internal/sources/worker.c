@@ -1,17 +1,11 @@
-/* This file runs the worker threads, their commands and their calls of the plugin (worker.h). */
+/* This file runs the worker threads and their commands (see worker.h). */
 #include "plugins/internal/sources/worker.h"
 
-#include <inttypes.h>
-#include <stdarg.h>
-
 #include "core/base/mem.h"
-#include "core/base/mem_limit.h"
 #include "core/protocol/reply_reader.h"
 #include "core/server/conn_requests.h"
-
-/* A value must stay cached until the waiting commands have run again. */
-#define ROW_TTL_MIN_MS 100u
-#define ROW_TTL_MAX_MS (UINT64_C(1) << 40)
+#include "core/store/logged.h"
+#include "plugins/internal/sources/cmd_source.h"
 
 static struct worker_thread *workers;
 static bool have_loops_ended; /* sources.lock protects this flag. */
@@ -25,10 +19,34 @@ void worker_wait(pthread_cond_t *condition, uint64_t ms)
         pthread_cond_clockwait(condition, &sources.lock, CLOCK_MONOTONIC, &until);
 }
 
+static void end_idling(struct worker_thread *worker)
+{
+    if (worker->is_idle) LIST_REMOVE(worker, idle_link);
+    worker->is_idle = false;
+}
+
+void worker_idle(struct worker_thread *worker, struct idle_workers *idle, uint64_t ms)
+{
+    LIST_INSERT_HEAD(idle, worker, idle_link);
+    worker->is_idle = true;
+    worker_wait(&worker->is_answered, ms);
+    end_idling(worker);
+}
+
+void workers_wake_one(struct idle_workers *idle)
+{
+    struct worker_thread *worker = LIST_FIRST(idle);
+
+    if (worker == NULL) return;
+    end_idling(worker);
+    pthread_cond_signal(&worker->is_answered);
+}
+
+/* The key is followed by space for the id, which needs a NUL after it. */
 struct work_item *worker_add_item(struct worker_thread *worker, struct loom_slice key)
 {
     struct work_item *item =
-        worker_is_full(worker) ? NULL : mem_zalloc(MEM_BACKGROUND, sizeof *item + key.len + 1);
+        worker_is_full(worker) ? NULL : mem_zalloc(MEM_BACKGROUND, sizeof *item + 2 * key.len + 1);
 
     if (item == NULL) return NULL;
     item->worker = worker;
@@ -36,22 +54,42 @@ struct work_item *worker_add_item(struct worker_thread *worker, struct loom_slic
     return worker->items[worker->n_items++] = item;
 }
 
-/* ---- commands -------------------------------------------------------------------------------- */
-
-struct loom_slice item_number(struct work_item *item, uint64_t number)
+void item_set_row(struct work_item *item, struct loom_slice id)
 {
-    return slice_of(item->number, bytes_from_u64(item->number, number));
+    char *copy = (char *)(item + 1) + item->key.len;
+
+    item->result = ITEM_CALLED;
+    item->row = (struct loom_source_row){.struct_size = sizeof item->row,
+                                         .id_bytes = (uint32_t)id.len,
+                                         .id = memcpy(copy, id.data, id.len)};
 }
 
-void item_set_command(struct work_item *item, const char *verb, const char *token, uint64_t number,
+void worker_free_items(struct worker_thread *worker)
+{
+    ITEMS_EACH (item, worker) {
+        mem_free(MEM_BUFFER, item->reply_buffer);
+        mem_free(MEM_BUFFER, item->record);
+        mem_free(MEM_BUFFER, item->value);
+        mem_free(MEM_BACKGROUND, item);
+    }
+    worker->n_items = 0;
+}
+
+/* ---- commands -------------------------------------------------------------------------------- */
+
+void item_set_command(struct work_item *item, const char *verb, uint64_t token, uint64_t number,
                       struct loom_slice text)
 {
-    const struct loom_slice argv[] = {slice_of_text("loom.source"), item->key,
-                                      slice_of_text(verb),          slice_of_text(token),
-                                      item_number(item, number),    text};
+    const struct loom_slice argv[SOURCE_CALL_ARGS] = {
+        slice_of_text(verb_is_logged(verb) ? "loom.source" : "loom.source_ro"),
+        item->key,
+        slice_of_text(verb),
+        slice_of(item->numbers[0], bytes_from_u64(item->numbers[0], token)),
+        slice_of(item->numbers[1], bytes_from_u64(item->numbers[1], number)),
+        text};
 
     memcpy(item->argv, argv, sizeof argv);
-    item->argc = sizeof argv / sizeof *argv;
+    item->argc = SOURCE_CALL_ARGS;
 }
 
 static void count_answer(struct worker_thread *worker)
@@ -77,14 +115,15 @@ static void item_keep_reply(struct work_item *item, const struct reply *reply)
         item->reply_type = token.type;
         item->reply = token.text;
     }
-    count_answer(item->worker);
 }
 
-static void on_request_done(void *item, struct pending_reply *request)
+static void on_request_done(void *arg, struct pending_reply *request)
 {
     const struct reply reply = pending_reply_peek(request);
+    struct work_item *item = arg;
 
     item_keep_reply(item, &reply);
+    count_answer(item->worker);
 }
 
 static void item_submit(struct work_item *item, struct loop *loop)
@@ -105,19 +144,49 @@ static void item_submit(struct work_item *item, struct loop *loop)
                         .detached = true};
 
     reply_begin(&reply, 2, 0);
-    if (call.command == NULL) call_error(&call, "the command %s is disabled", item->argv->data);
-    else if (LOAD_RELAXED(sources.is_stopping)) call_error(&call, "the node is shutting down");
+    if (LOAD_RELAXED(sources.is_stopping)) call_error(&call, "the node is shutting down");
     else if (loop->queue == NULL ||
              loop->server->request_ops->propose(loop->queue, &call, NULL, &request) == EXECUTE_NOW)
         execute_call(&loop->executor, &call);
     if (request == NULL) {
         item_keep_reply(item, &reply);
+        count_answer(item->worker);
     } else {
         request->on_done = on_request_done;
         request->owner = item;
         if (request->done) requests_done(loop, request);
     }
     reply_free(&reply);
+}
+
+/* item_run_here() runs a verb that only reads on the worker's own thread, which saves two wakeups.
+ * It returns false if the verb needs another node, or must wait for a commit. */
+static bool item_run_here(struct work_item *item, uint8_t db)
+{
+    struct server *server = sources.server;
+    struct reply reply = {0};
+    struct store_key key;
+    struct call call = {.command = command_resolve(item->argc, item->argv),
+                        .store = server->store,
+                        .session = &(struct session){.db = db, .proto = 2},
+                        .reply = &reply,
+                        .argc = item->argc,
+                        .argv = item->argv,
+                        .n_keys = 1,
+                        .keys = &key};
+
+    if (server->cluster != NULL || (call.command->flags & COMMAND_WRITE)) return false;
+    store_key_make(call.store, item->key, db, &key);
+    store_writer.keeps_expired = true;
+    partition_lock(key.partition, clock_steady_ms(server_clock(server), clock_boot_ms()));
+    bool is_committed = key.partition->log == NULL || hazard_of(&key) == 0;
+
+    reply_begin(&reply, 2, 0);
+    if (is_committed) call.command->run(&call);
+    partition_unlock(key.partition);
+    if (is_committed) item_keep_reply(item, &reply);
+    reply_free(&reply);
+    return is_committed;
 }
 
 static void submit_items(struct loop *loop, void *arg)
@@ -139,117 +208,22 @@ void worker_execute(struct worker_thread *worker, uint32_t db)
         if (item->argc == 0) continue;
         item->reply_type = '-';
         item->reply = slice_of_text("ERR the node is shutting down or is out of memory");
-        n++;
+        if (item_run_here(item, (uint8_t)db)) item->argc = 0;
+        else n++;
     }
+    if (n == 0) return;
     worker->db = (uint8_t)db;
     worker->n_unanswered = n + 1; /* The items must stay until submit_items() has seen them all. */
     pthread_mutex_lock(&sources.lock);
-    if (n != 0 && !sources.is_stopping && loop_post(worker->loop, submit_items, worker) == 0)
+    if (!sources.is_stopping && loop_post(worker->loop, submit_items, worker) == 0)
         while (worker->n_unanswered > 0 && !have_loops_ended)
             pthread_cond_wait(&worker->is_answered, &sources.lock);
     pthread_mutex_unlock(&sources.lock);
     ITEMS_EACH (item, worker) item->argc = 0;
 }
 
-/* ---- calls of the plugin --------------------------------------------------------------------- */
-
-void item_set_row(struct work_item *item, struct loom_slice key, size_t prefix_bytes)
-{
-    item->result = ITEM_CALLED;
-    item->row = (struct loom_source_row){.struct_size = sizeof item->row,
-                                         .id_bytes = (uint32_t)(key.len - prefix_bytes),
-                                         .id = key.data + prefix_bytes};
-}
-
-void item_fail(struct work_item *item, enum item_result result, const char *format, ...)
-{
-    va_list args;
-
-    va_start(args, format);
-    vsnprintf(item->error, sizeof item->error, format, args);
-    va_end(args);
-    for (char *at = item->error; *at != '\0'; at++)
-        if ((unsigned char)*at < ' ') *at = ' ';
-    item->result = result;
-}
-
-static struct work_item *item_of_row(const struct loom_source_batch *batch, uint32_t index)
-{
-    return (struct work_item *)((uintptr_t)batch->rows[index] - offsetof(struct work_item, row));
-}
-
-/* An invalid index fails all open rows, because they would otherwise count as absent or stored. */
-static LOOM_PRINTF(4, 5) void on_row_failed(struct loom_source_batch *batch, uint32_t index,
-                                            int code, const char *format, ...)
-{
-    enum item_result result = code == LOOM_E_INVALID ? ITEM_INVALID : ITEM_FAILED;
-    char text[SOURCE_ERROR_BYTES];
-    va_list args;
-
-    va_start(args, format);
-    vsnprintf(text, sizeof text, format, args);
-    va_end(args);
-    if (index < batch->n_rows) {
-        item_fail(item_of_row(batch, index), result, "%s", text);
-        return;
-    }
-    if (index != LOOM_SOURCE_ALL_ROWS) result = ITEM_FAILED;
-    for (uint32_t i = 0; i < batch->n_rows; i++)
-        if (item_of_row(batch, i)->result == ITEM_CALLED)
-            item_fail(item_of_row(batch, i), result, "%s", text);
-}
-
-static void on_row_found(struct loom_source_batch *batch, uint32_t index, const void *value,
-                         size_t bytes, uint64_t ttl_ms)
-{
-    struct worker_thread *worker = (struct worker_thread *)batch;
-    uint64_t max_bytes = worker->source->settings.value_max_bytes;
-
-    if (index >= batch->n_rows || batch->rows[index]->version != 0) {
-        on_row_failed(batch, index, LOOM_E_STATE, "the plugin has called found() incorrectly");
-        return;
-    }
-    struct work_item *item = item_of_row(batch, index);
-
-    if (item->result != ITEM_CALLED) return;
-    bool was_refusable = mem_set_refusable(true);
-
-    if (bytes > max_bytes) {
-        item_fail(item, ITEM_INVALID, "the value has %zu bytes, but value_max is %" PRIu64, bytes,
-                  max_bytes);
-    } else if (worker->found_bytes > WORKER_BATCH_BYTES) {
-        item->result = ITEM_DEFERRED;
-    } else if ((item->value = mem_alloc(MEM_BUFFER, bytes + 1)) == NULL) {
-        item_fail(item, ITEM_INVALID, "out of memory");
-    } else {
-        if (bytes != 0) memcpy(item->value, value, bytes);
-        worker->found_bytes += item->value_bytes = bytes;
-        item->ttl_ms = ttl_ms > ROW_TTL_MAX_MS ? ROW_TTL_MAX_MS : ttl_ms;
-        if (ttl_ms != 0 && ttl_ms < ROW_TTL_MIN_MS) item->ttl_ms = ROW_TTL_MIN_MS;
-        item->result = ITEM_FOUND;
-    }
-    mem_set_refusable(was_refusable);
-}
-
-uint32_t worker_call(struct worker_thread *worker,
-                     void (*function)(void *self, void *state, struct loom_source_batch *batch))
-{
-    uint32_t n = 0;
-
-    ITEMS_EACH (item, worker)
-        if (item->result == ITEM_CALLED) worker->rows[n++] = &item->row;
-    worker->found_bytes = 0;
-    worker->batch = (struct loom_source_batch){.struct_size = sizeof worker->batch,
-                                               .n_rows = n,
-                                               .rows = worker->rows,
-                                               .timeout_ms = worker->source->settings.timeout_ms,
-                                               .found = on_row_found,
-                                               .failed = on_row_failed};
-    if (n != 0) function(worker->source->instance->self, worker->plugin_state, &worker->batch);
-    return n;
-}
-
-/* ---- threads --------------------------------------------------------------------------------- */
+/* ---- threads
+ * ------------------------------------------------------------------------------------- */
 
 static void *worker_main(void *arg)
 {
@@ -259,12 +233,7 @@ static void *worker_main(void *arg)
     pthread_setname_np(pthread_self(), "loom-source");
     while (!LOAD_RELAXED(sources.is_stopping)) {
         worker->step(worker);
-        ITEMS_EACH (item, worker) {
-            mem_free(MEM_BUFFER, item->reply_buffer);
-            mem_free(MEM_BUFFER, item->value);
-            mem_free(MEM_BACKGROUND, item);
-        }
-        worker->n_items = 0;
+        worker_free_items(worker);
     }
     if (source->ops->close != NULL)
         source->ops->close(source->instance->self, worker->plugin_state);
@@ -279,17 +248,19 @@ static void worker_free(struct worker_thread *worker)
     mem_free(MEM_BACKGROUND, worker);
 }
 
-bool worker_spawn(struct source *source, void (*step)(struct worker_thread *worker))
+bool worker_spawn(struct source *source, void (*step)(struct worker_thread *worker),
+                  uint32_t capacity)
 {
     static uint32_t n_started;
     struct worker_thread *worker = mem_alloc(MEM_BACKGROUND, sizeof *worker);
-    size_t array_bytes = source->settings.batch_max * sizeof(void *);
+    size_t array_bytes = capacity * sizeof(void *);
 
     if (worker == NULL) return false;
     *worker =
         (struct worker_thread){.next = workers,
                                .source = source,
                                .step = step,
+                               .capacity = capacity,
                                .plugin_state = mem_zalloc(MEM_PLUGIN, source->ops->worker_size + 1),
                                .loop = sources.server->loops[n_started++ % sources.server->n_loops],
                                .items = mem_alloc(MEM_BACKGROUND, array_bytes),
@@ -300,8 +271,24 @@ bool worker_spawn(struct source *source, void (*step)(struct worker_thread *work
         worker_free(worker);
         return false;
     }
-    workers = worker;
+    __atomic_store_n(&workers, worker, __ATOMIC_RELEASE);
     return true;
+}
+
+uint64_t workers_longest_call_ms(const struct source *source)
+{
+    uint64_t now_ms = clock_boot_ms(), oldest_ms = now_ms;
+
+    pthread_mutex_lock(&sources.lock);
+    for (const struct worker_thread *w =
+             sources.is_stopping ? NULL : __atomic_load_n(&workers, __ATOMIC_ACQUIRE);
+         w != NULL; w = w->next) {
+        uint64_t called_ms = LOAD_RELAXED(w->called_ms);
+
+        if (w->source == source && called_ms != 0 && called_ms < oldest_ms) oldest_ms = called_ms;
+    }
+    pthread_mutex_unlock(&sources.lock);
+    return now_ms - oldest_ms;
 }
 
 void workers_join(void)
@@ -314,9 +301,8 @@ void workers_join(void)
     for (struct worker_thread *w = workers; w != NULL; w = w->next)
         pthread_cond_signal(&w->is_answered);
     SOURCES_EACH (source) {
-        pthread_cond_broadcast(&source->has_loads);
-        pthread_cond_broadcast(&source->has_writes);
         pthread_cond_broadcast(&source->has_confirmations);
+        pthread_cond_broadcast(&source->has_news);
         if (source->settings.timeout_ms > timeout_ms) timeout_ms = source->settings.timeout_ms;
     }
     pthread_mutex_unlock(&sources.lock);

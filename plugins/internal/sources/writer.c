@@ -1,207 +1,246 @@
-/* This file passes pending writes to the database, and confirms them for write-through clients.
- * Each source has one thread for either purpose, so this node never stores a key twice at once. */
-#include <stdlib.h>
+/* This file passes pending writes to the database, and reports each result to the key's leader. A
+ * write belongs to one thread at a time, so this node never stores a key twice at once. */
 #include <unistd.h>
 
 #include "core/base/log.h"
-#include "core/server/conn_requests.h"
 #include "plugins/internal/sources/backlog.h"
-#include "plugins/internal/sources/job.h"
-#include "plugins/internal/sources/state.h"
+#include "plugins/internal/sources/cmd_source.h"
 
-#define LEADERSHIP_CHECK_MS 100u
-#define COALESCE_MS 10u /* Write-behind pauses for this long after a batch that was not full. */
-#define DEAD_LETTERS_MAX "10000"
+#define NOT_APPLIED                                                                                \
+    "no row has changed. Unless the row has a later write, check that it exists and that its "     \
+    "version is not NULL or in the future"
 
-/* read_pending() reads up to max_bytes of the committed pending write of each item. */
-static void read_pending(struct worker_thread *worker, uint64_t max_bytes)
+static void set_write_command(struct work_item *item, const char *verb, const char *error)
 {
-    ITEMS_EACH (item, worker) {
-        item->argv[0] = slice_of_text("loom.pending");
-        item->argv[1] = item->key;
-        item->argv[2] = item_number(item, max_bytes);
-        item->argc = 3;
-    }
+    item_set_command(item, verb, 0, item->write.version, slice_of_text(error));
+}
+
+static void select_row(struct work_item *item, bool stores)
+{
+    struct state_owner owner;
+
+    if (!state_key_parse(item->key, STATE_PENDING, &owner)) return;
+    item_set_row(item, owner.id);
+    if (!stores) return;
+    item->row.value = item->write.value.data;
+    item->row.value_bytes = item->write.value.len;
+    item->row.version = item->write.version;
+    if (item->row.value == NULL && !item->worker->source->env.deletes)
+        item_fail(item, ITEM_REJECTED, "the options of the plugin no longer allow a deletion");
+}
+
+/* ---- before the call ------------------------------------------------------------------------- */
+
+/* read_writes() reads through the log, which returns only committed data. */
+static void read_writes(struct worker_thread *worker)
+{
+    ITEMS_EACH (item, worker) item_set_command(item, "read", 0, 0, slice_of("", 0));
     worker_execute(worker, sources.state_db);
+    ITEMS_EACH (item, worker) {
+        item->is_done = item_replied(item, "none");
+        if (item->reply_type != '$' || !pending_write_parse(item->reply, &item->write)) continue;
+        item->record = item->reply_buffer;
+        item->reply_buffer = NULL;
+        if (item->write.flags & PENDING_DEAD)
+            snprintf(item->error, sizeof item->error, "%.*s",
+                     CMD_SHOWN(item->write.note, sizeof item->error - 1));
+    }
 }
 
-static bool item_pending_write(const struct work_item *item, struct pending_write *ret)
+static bool needs_attempt(const struct work_item *item)
 {
-    return item->reply_type == '$' && pending_write_parse(item->reply, ret);
+    return item->write.version != 0 && item->record != NULL && !(item->write.flags & PENDING_DEAD);
 }
 
-static struct loom_slice item_client_key(const struct work_item *item)
+/* announce_retries() makes the leader note every attempt but the first, before it is made. No later
+ * failure of that write can then pass for proof that the database does not have it. */
+static void announce_retries(struct worker_thread *worker)
 {
-    return slice_of(item->key.data + STATE_HEAD_BYTES, item->key.len - STATE_HEAD_BYTES);
+    pthread_mutex_lock(&sources.lock);
+    ITEMS_EACH (item, worker) {
+        if (item->record == NULL) continue;
+        if (!backlog_begin_attempt(item)) item->write = (struct pending_write){0};
+        else if (needs_attempt(item) && !item->is_first_attempt &&
+                 !(item->write.flags & PENDING_RETRIED))
+            set_write_command(item, "retry", "");
+    }
+    pthread_mutex_unlock(&sources.lock);
+    worker_execute(worker, sources.state_db);
+    ITEMS_EACH (item, worker) {
+        if (!needs_attempt(item)) continue;
+        if (item->reply_type == '$' || item_replied(item, "OK")) select_row(item, true);
+        item->is_done = item_replied(item, "gone");
+    }
 }
 
-/* ---- storing --------------------------------------------------------------------------------- */
+/* ---- results --------------------------------------------------------------------------------- */
+
+/* may_be_own_row() returns true if an earlier attempt of a write-behind would explain its
+ * result. */
+static bool may_be_own_row(const struct work_item *item)
+{
+    return item->result == ITEM_NOT_APPLIED && !item->is_first_attempt &&
+           !(item->write.flags & PENDING_THROUGH);
+}
+
+static void set_ending_command(struct work_item *item)
+{
+    struct source *source = item->worker->source;
+
+    SOURCE_COUNT(source, stored_rows, item->result == ITEM_STORED);
+    SOURCE_COUNT(source, unapplied_writes, item->result == ITEM_NOT_APPLIED);
+    SOURCE_COUNT(source, store_errors, item->result > ITEM_REJECTED);
+    if (item->result == ITEM_STORED) set_write_command(item, "stored", "");
+    else if (item->result == ITEM_REJECTED) set_write_command(item, "rejected", item->error);
+    else if (item->result == ITEM_NOT_APPLIED && !may_be_own_row(item))
+        set_write_command(item, "unapplied", NOT_APPLIED);
+    else if ((item->result == ITEM_ROW_BUSY || item->result == ITEM_UNAVAILABLE) &&
+             (item->write.flags & PENDING_THROUGH) && item->is_first_attempt &&
+             clock_boot_ms() - item->since_ms > source->settings.timeout_ms / 2)
+        set_write_command(item, "cancel", item->error);
+}
+
+/* execute_endings() sends the prepared verbs, and notes which writes have ended. */
+static void execute_endings(struct worker_thread *worker)
+{
+    /* The verb may move the group's clock to the next millisecond, which must really have
+     * passed. */
+    uint64_t took_us = (clock_monotonic_ns() - worker->started_ns) / 1000;
+
+    if (took_us < 1000) usleep((useconds_t)(1000 - took_us));
+    ITEMS_EACH (item, worker) item->reply_type = 0;
+    worker_execute(worker, sources.state_db);
+    /* A cache that is full and does not evict must not keep a stored write in flight. */
+    ITEMS_EACH (item, worker)
+        if (item->result == ITEM_STORED && item->reply_type == '-' &&
+            slice_begins(item->reply, "OOM "))
+            item_set_command(item, "stored", 1, item->write.version, slice_of("", 0));
+    worker_execute(worker, sources.state_db);
+    ITEMS_EACH (item, worker) {
+        item->is_done |= item_replied(item, "OK") || item_replied(item, "gone");
+        if (!item_replied(item, "dead ")) continue;
+        item->write.flags |= PENDING_DEAD;
+        snprintf(item->error, sizeof item->error, "%s", item->reply.data + strlen("dead "));
+    }
+    pthread_mutex_lock(&sources.lock);
+    worker->source->has_outcomes = true;
+    if (!TAILQ_EMPTY(&worker->source->confirmations))
+        pthread_cond_signal(&worker->source->has_confirmations);
+    pthread_mutex_unlock(&sources.lock);
+}
+
+static void end_writes(struct worker_thread *worker)
+{
+    bool has_results = false;
+
+    ITEMS_EACH (item, worker) {
+        if (!item_is_due(item)) continue;
+        has_results = item->is_ended = true;
+        set_ending_command(item);
+    }
+    if (has_results) execute_endings(worker);
+}
 
 static void call_store(struct worker_thread *worker)
 {
     struct source *source = worker->source;
-    uint64_t start_ns = clock_monotonic_ns();
-    struct pending_write write;
-    struct state_owner owner;
+    const char *error = NULL;
 
-    ITEMS_EACH (item, worker) {
-        if (!item_pending_write(item, &write) || !state_key_parse(item->key, STATE_PENDING, &owner))
-            continue;
-        item_set_row(item, owner.key, owner.prefix_bytes);
-        item->row.value = write.value.data;
-        item->row.value_bytes = write.value.len;
-        item->row.version = write.version;
-        if (write.value.data == NULL && !source->env.deletes)
-            item_fail(item, ITEM_INVALID, "the options of the plugin no longer allow a deletion");
-    }
-    if (worker_call(worker, source->ops->store) != 0) SOURCE_COUNT(source, store_calls, 1);
-    /* STORED may move the group's clock to the next millisecond, which must really have passed. */
-    uint64_t took_us = (clock_monotonic_ns() - start_ns) / 1000;
-
-    if (took_us < 1000) usleep((useconds_t)(1000 - took_us));
+    if (worker_call(worker, true, end_writes) == 0) return;
+    SOURCE_COUNT(source, store_calls, 1);
+    ITEMS_EACH (item, worker)
+        if (item->result > ITEM_REJECTED) error = item->error;
+    if (error != NULL) LOG_WARN("source", "store failed: source %s: %s", source->name, error);
+    pthread_mutex_lock(&sources.lock);
+    worker_note_failure(&source->store_failure, error);
+    pthread_mutex_unlock(&sources.lock);
 }
 
-static void set_dead_letter_command(struct work_item *item)
+static bool row_has_write(const struct work_item *item)
 {
-    const struct source *source = item->worker->source;
-    const char *const words[] = {"xadd",
-                                 item->worker->layout->dead_letter,
-                                 "MAXLEN",
-                                 "~",
-                                 DEAD_LETTERS_MAX,
-                                 "*",
-                                 "source",
-                                 source->name,
-                                 "error",
-                                 item->error,
-                                 "key"};
+    const struct loom_slice value = item->write.value;
 
-    for (item->argc = 0; item->argc < sizeof words / sizeof *words; item->argc++)
-        item->argv[item->argc] = slice_of_text(words[item->argc]);
-    item->argv[item->argc++] = item_client_key(item);
-    item->argv[item->argc++] = slice_of_text("version");
-    item->argv[item->argc++] = item_number(item, item->row.version);
-    if (item->row.value == NULL) return;
-    item->argv[item->argc++] = slice_of_text("value");
-    item->argv[item->argc++] = slice_of(item->row.value, item->row.value_bytes);
+    return value.data == NULL ? item->result == ITEM_ABSENT
+                              : item->result == ITEM_FOUND &&
+                                    slice_equal(value, slice_of(item->value, item->value_bytes));
 }
 
-/* end_writes() returns true if any write has left the backlog. A rejected write leaves it only once
- * it is in the dead-letter stream. */
-static bool end_writes(struct worker_thread *worker)
+/* compare_rows() keeps the repeated writes after each failover out of the dead-letter stream.
+ * Nothing is lost if the row has the value. */
+static void compare_rows(struct worker_thread *worker)
+{
+    ITEMS_EACH (item, worker) {
+        if (!may_be_own_row(item)) continue;
+        select_row(item, false);
+        item->is_ended = false;
+    }
+    if (worker_call(worker, false, NULL) == 0) return;
+    ITEMS_EACH (item, worker) {
+        if (!item_is_due(item) || item->result == ITEM_DEFERRED || item->result > ITEM_REJECTED)
+            continue;
+        set_write_command(item, row_has_write(item) ? "remove" : "unapplied", NOT_APPLIED);
+    }
+    execute_endings(worker);
+}
+
+/* ---- dead letters ---------------------------------------------------------------------------- */
+
+static bool is_dead(const struct work_item *item)
+{
+    return item->record != NULL && (item->write.flags & PENDING_DEAD);
+}
+
+/* move_dead_writes() removes a dead write only once it is in the stream. */
+static void move_dead_writes(struct worker_thread *worker)
 {
     struct source *source = worker->source;
-    const char *error = NULL;
-    bool has_progress = false;
+    bool has_letters = false;
 
-    ITEMS_EACH (item, worker)
-        if (item->result == ITEM_INVALID) set_dead_letter_command(item);
-    worker_execute(worker, worker->layout->db);
     ITEMS_EACH (item, worker) {
-        if (item->result == ITEM_INVALID && item->reply_type == '-')
-            item_fail(item, ITEM_FAILED, "cannot add a rejected write to the stream %s: %s",
-                      worker->layout->dead_letter, item->reply.data);
-        if (item->result == ITEM_CALLED) {
-            SOURCE_COUNT(source, stored_rows, 1);
-            backlog_note_stored(source, item->key);
-            item_set_command(item, "stored", "", item->row.version, slice_of("", 0));
-        } else if (item->result == ITEM_INVALID) {
-            SOURCE_COUNT(source, dead_letters, 1);
-            LOG_WARN("source", "write rejected: source %s: %s. The write is in the stream %s",
-                     source->name, item->error, worker->layout->dead_letter);
-            item_set_command(item, "rejected", "", item->row.version, slice_of_text(item->error));
-        } else if (item->result == ITEM_FAILED) {
-            SOURCE_COUNT(source, store_errors, 1);
-            error = item->error;
-        }
+        if (!is_dead(item)) continue;
+        set_write_command(item, "letter", item->error);
+        item->argv[1] = slice_of_text(STATE_LETTERS_KEY);
+        item->argv[item->argc++] = item->key;
+        if (item->write.value.data != NULL) item->argv[item->argc++] = item->write.value;
     }
-    if (error != NULL)
-        LOG_WARN("source", "store failed: source %s: %s. It is retried", source->name, error);
     worker_execute(worker, sources.state_db);
-    ITEMS_EACH (item, worker) has_progress |= item_replied(item, "OK");
-    return has_progress;
+    ITEMS_EACH (item, worker) {
+        if (!is_dead(item)) continue;
+        if (!item_replied(item, "OK")) {
+            item->is_stuck = slice_begins(item->reply, "ERR ") || slice_begins(item->reply, "OOM ");
+            LOG_WARN("source", "cannot add a dead letter: source %s: %s", source->name,
+                     item->reply.data);
+            continue;
+        }
+        has_letters = true;
+        SOURCE_COUNT(source, dead_letters, 1);
+        int outcome_bytes = (int)strcspn(item->error, " ");
+
+        LOG_WARN("source", "dead letter added: source %s: %.*s:%s. Run loomctl source list",
+                 source->name, outcome_bytes, item->error, item->error + outcome_bytes);
+        set_write_command(item, "remove", "");
+    }
+    if (has_letters) execute_endings(worker);
 }
 
 void writer_step(struct worker_thread *worker)
 {
     struct source *source = worker->source;
-    uint64_t pause_ms = 0;
 
     pthread_mutex_lock(&sources.lock);
-    backlog_take(worker);
-    if (worker->n_items == 0) worker_wait(&source->has_writes, LEADERSHIP_CHECK_MS);
+    uint64_t wait_ms = backlog_take(worker);
+
+    if (worker->n_items == 0) worker_idle(worker, &source->idle_writers, wait_ms);
     pthread_mutex_unlock(&sources.lock);
     if (worker->n_items == 0) return;
-    worker->layout = source_layout(source);
-    read_pending(worker, UINT32_MAX);
+    worker->started_ns = clock_monotonic_ns();
+    read_writes(worker);
+    announce_retries(worker);
     call_store(worker);
-    worker->n_failures = end_writes(worker) ? 0 : worker->n_failures + 1;
-    if (worker->n_failures > 1) pause_ms = worker_pause_ms(worker->n_failures - 2);
-    else if (LOAD_RELAXED(source->settings.write) == SOURCE_WRITE_BEHIND && !worker_is_full(worker))
-        pause_ms = COALESCE_MS;
+    end_writes(worker);
+    compare_rows(worker);
+    move_dead_writes(worker);
     pthread_mutex_lock(&sources.lock);
-    pthread_cond_signal(&source->has_confirmations);
-    /* One row that keeps failing must not delay new writes until their clients time out. */
-    if (pause_ms > source->settings.timeout_ms / 4) pause_ms = source->settings.timeout_ms / 4;
-    if (pause_ms != 0) worker_wait(&worker->is_answered, pause_ms);
-    pthread_mutex_unlock(&sources.lock);
-}
-
-/* ---- confirming ------------------------------------------------------------------------------ */
-
-/* end_confirmation() returns false if the job must keep waiting. The first version that it sees is
- * that of the client's write or of a later one, which replaces it. */
-static bool end_confirmation(const struct work_item *item, uint64_t waited_ms)
-{
-    struct job *job = item->job;
-    struct pending_write write;
-    bool is_pending = item_pending_write(item, &write);
-    char *error;
-
-    if (is_pending && job->version == 0) job->version = write.version;
-    if (item_replied(item, "rejected ")) {
-        /* An older rejection concerns another write, so this command has changed nothing. */
-        uint64_t age_ms = strtoull(item->reply.data + strlen("rejected "), &error, 10);
-        bool is_own = job->version != 0 || age_ms <= waited_ms + 1;
-
-        job_finish(job, is_own ? JOB_REJECTED : JOB_DONE, error + (*error == ' '));
-    } else if (item_replied(item, "none") || (is_pending && write.stored_version >= job->version)) {
-        job_finish(job, JOB_DONE, "");
-    } else if (waited_ms > job->source->settings.timeout_ms) {
-        job_finish(job, JOB_FAILED, is_pending ? "timed out" : item->reply.data);
-    } else {
-        return false;
-    }
-    return true;
-}
-
-void confirmer_step(struct worker_thread *worker)
-{
-    struct source *source = worker->source;
-    uint64_t least_ms = UINT64_MAX;
-    struct work_item *next;
-
-    pthread_mutex_lock(&sources.lock);
-    if (TAILQ_EMPTY(&source->confirmations))
-        worker_wait(&source->has_confirmations, WORKER_IDLE_MS);
-    for (struct job *job; (job = TAILQ_FIRST(&source->confirmations)) != NULL &&
-                          (next = worker_add_item(worker, job->key)) != NULL;) {
-        TAILQ_REMOVE(&source->confirmations, job, link);
-        next->job = job;
-    }
-    pthread_mutex_unlock(&sources.lock);
-    if (worker->n_items == 0) return;
-    read_pending(worker, PENDING_HEAD_BYTES);
-    pthread_mutex_lock(&sources.lock);
-    if (!TAILQ_EMPTY(&source->confirmations)) least_ms = 0;
-    ITEMS_EACH (item, worker) {
-        uint64_t waited_ms = clock_boot_ms() - item->job->since_ms;
-
-        if (end_confirmation(item, waited_ms)) continue;
-        TAILQ_INSERT_TAIL(&source->confirmations, item->job, link);
-        if (waited_ms < least_ms) least_ms = waited_ms;
-    }
-    requests_wake(sources.server);
-    if (least_ms != UINT64_MAX) worker_wait(&source->has_confirmations, worker_poll_ms(least_ms));
+    backlog_release(worker);
     pthread_mutex_unlock(&sources.lock);
 }

@@ -12,7 +12,7 @@
 #define DISCARDED_MAX_BYTES 65536
 /* The host cannot refuse the memory of unfinished values, so a thread keeps little of it. */
 #define UNFINISHED_MAX_BYTES (512u << 10)
-#define TIMEOUT_MESSAGE "the HTTP server did not reply within the timeout"
+#define FLUSH_MS 10u /* A result waits this long for the rest of its batch. */
 
 static const char *const method_names[] = {"GET", "PUT", "DELETE"};
 
@@ -21,7 +21,8 @@ struct http_call {
     struct http_source_worker *worker;
     struct loom_source_batch *batch;
     bool is_load;
-    uint32_t n_started, n_finished; /* These count rows. */
+    uint32_t n_started, n_finished, n_flushed; /* These count rows. */
+    uint64_t flush_ms; /* The time of the next flush(), or 0 if none is planned. */
     /* One request at a time may receive its whole value. The others share UNFINISHED_MAX_BYTES. */
     const struct http_source_request *unbounded;
 };
@@ -73,40 +74,63 @@ static size_t on_row_data(char *at, size_t size, size_t n, void *arg)
     return bytes;
 }
 
-/* code_of_status() returns 0 for an absent row and for a finished write. The status 202 is an
- * error, because the write is not durable yet. With 412, the server has a newer version. */
-static int code_of_status(const struct http_source_request *request, long status)
+/* reason_of_status() classifies a status that is not a success. With 202, the write is not durable
+ * yet, and 303 is also the reply of servers that have executed the request. */
+static int reason_of_status(long status)
 {
-    if (status == 200 || status == 201 || status == 204 || status == 412)
-        return request->method != HTTP_SOURCE_GET ? 0 : LOOM_E_IO;
-    if (status == 404 || status == 410) return request->method != HTTP_SOURCE_PUT ? 0 : LOOM_E_IO;
-    if (status == 400 || status == 413 || status == 414 || status == 422) return LOOM_E_INVALID;
-    return LOOM_E_IO;
+    if (status == 400 || status == 413 || status == 414 || status == 422)
+        return LOOM_SOURCE_REJECTED;
+    if (status == 401 || status == 407 || status == 501 || (status / 100 == 3 && status != 303))
+        return LOOM_SOURCE_UNAVAILABLE;
+    return status / 100 == 4 ? LOOM_SOURCE_ROW_BUSY : LOOM_SOURCE_UNKNOWN;
+}
+
+static void report_no_response(struct loom_source_batch *batch,
+                               const struct http_source_request *request, const char *cause)
+{
+    batch->failed(batch, request->row_index,
+                  request->n_sends == 0 ? LOOM_SOURCE_UNAVAILABLE : LOOM_SOURCE_UNKNOWN,
+                  "the HTTP request failed: %s: %s", method_names[request->method], cause);
+}
+
+static void report_status(struct loom_source_batch *batch,
+                          const struct http_source_request *request)
+{
+    const char *method = method_names[request->method];
+    long status = http_client_status(request->easy);
+    bool is_write = request->method != HTTP_SOURCE_GET, is_gone = status == 404 || status == 410;
+    uint32_t i = request->row_index;
+
+    if (!is_write && is_gone) batch->absent(batch, i);
+    else if (is_write && (status == 200 || status == 201 || status == 204)) batch->stored(batch, i);
+    else if (request->method == HTTP_SOURCE_DELETE && is_gone) batch->stored(batch, i);
+    else if (is_write && request->n_sends > 1)
+        batch->failed(
+            batch, i, LOOM_SOURCE_UNKNOWN,
+            "the HTTP connection broke during %s, and the repeated request had status %ld", method,
+            status);
+    else if (is_write && status == 412) batch->not_applied(batch, i);
+    else
+        batch->failed(batch, i, reason_of_status(status),
+                      "the HTTP server replied with status %ld to %s%s", status, method,
+                      status / 100 == 3 ? ". Redirects are not followed: correct the option url"
+                                        : "");
 }
 
 static void report_response(struct loom_source_batch *batch,
                             const struct http_source_request *request, CURLcode result)
 {
-    const char *method = method_names[request->method];
-    long status = http_client_status(request->easy);
-    int code = code_of_status(request, status);
-    uint32_t i = request->row_index;
-
     if (result != CURLE_OK && !request->is_too_large)
-        batch->failed(batch, i, result == CURLE_OPERATION_TIMEDOUT ? LOOM_E_TIMEOUT : LOOM_E_IO,
-                      "the HTTP request failed: %s: %s", method,
-                      *request->error != '\0' ? request->error : curl_easy_strerror(result));
-    else if (is_value_response(request) && request->is_too_large)
-        batch->failed(batch, i, LOOM_E_INVALID,
+        report_no_response(batch, request,
+                           *request->error != '\0' ? request->error : curl_easy_strerror(result));
+    else if (!is_value_response(request)) report_status(batch, request);
+    else if (request->is_too_large)
+        batch->failed(batch, request->row_index, LOOM_SOURCE_REJECTED,
                       "the HTTP response is larger than value_max (%zu bytes)",
                       request->value_max_bytes);
-    else if (is_value_response(request))
-        batch->found(batch, i, request->value != NULL ? request->value : "", request->body_bytes,
-                     0);
-    else if (code != 0)
-        batch->failed(
-            batch, i, code, "the HTTP server replied with status %ld to %s%s", status, method,
-            status / 100 == 3 ? ". Redirects are not followed: correct the option url" : "");
+    else
+        batch->found(batch, request->row_index, request->value != NULL ? request->value : "",
+                     request->body_bytes, 0);
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
@@ -140,6 +164,14 @@ static bool add_row_headers(const struct http_source *source, struct http_source
            add_request_header(request, "Expect", "");
 }
 
+/* libcurl sends a request again, and does not report that, if a reused connection breaks. */
+static int count_send(void *arg, char *ip, char *local_ip, int port, int local_port)
+{
+    (void)ip, (void)local_ip, (void)port, (void)local_port;
+    ((struct http_source_request *)arg)->n_sends++;
+    return CURL_PREREQFUNC_OK;
+}
+
 static bool submit_row_request(struct http_call *call, struct http_source_request *request,
                                const char *url)
 {
@@ -158,6 +190,8 @@ static bool submit_row_request(struct http_call *call, struct http_source_reques
         curl_easy_setopt(easy, CURLOPT_POSTFIELDS, row->value);
     }
     return http_client_configure(easy, &connection) &&
+           curl_easy_setopt(easy, CURLOPT_PREREQFUNCTION, count_send) == CURLE_OK &&
+           curl_easy_setopt(easy, CURLOPT_PREREQDATA, request) == CURLE_OK &&
            curl_easy_setopt(easy, CURLOPT_CUSTOMREQUEST, method_names[request->method]) ==
                CURLE_OK &&
            curl_easy_setopt(easy, CURLOPT_USERAGENT, "loomcache") == CURLE_OK &&
@@ -192,9 +226,9 @@ static void start_next_row(struct http_call *call, struct http_source_request *r
         request->value_max_bytes = call->source->value_max_bytes;
         if (call->is_load) request->method = HTTP_SOURCE_GET;
         else request->method = row->value != NULL ? HTTP_SOURCE_PUT : HTTP_SOURCE_DELETE;
-        if (refusal != NULL) batch->failed(batch, i, LOOM_E_INVALID, "%s", refusal);
+        if (refusal != NULL) batch->failed(batch, i, LOOM_SOURCE_REJECTED, "%s", refusal);
         else if (submit_row_request(call, request, url)) return;
-        else batch->failed(batch, i, LOOM_E_NOMEM, "out of memory");
+        else batch->failed(batch, i, LOOM_SOURCE_UNAVAILABLE, "out of memory");
         end_row_request(call, request);
     }
 }
@@ -241,18 +275,31 @@ static void collect_responses(struct http_call *call)
     }
 }
 
-/* LOOM_SOURCE_ALL_ROWS would also fail the absent rows and the finished writes. */
-static void fail_unfinished_requests(struct http_call *call, int code, const char *message)
+static void fail_unfinished_rows(struct http_call *call, const char *cause)
 {
     for (uint32_t i = 0; i < call->source->concurrency; i++) {
         struct http_source_request *request = &call->worker->requests[i];
 
         if (request->easy == NULL) continue;
-        call->batch->failed(call->batch, request->row_index, code, "%s", message);
+        report_no_response(call->batch, request, cause);
         end_row_request(call, request);
     }
-    for (uint32_t i = call->n_started; i < call->batch->n_rows; i++)
-        call->batch->failed(call->batch, i, code, "%s", message);
+    if (call->n_started < call->batch->n_rows)
+        call->batch->failed(call->batch, LOOM_SOURCE_ALL_ROWS, LOOM_SOURCE_UNAVAILABLE,
+                            "the HTTP request was not sent: %s", cause);
+}
+
+/* flush_results() flushes the results that have waited long enough. It returns the time at which it
+ * must be called again. */
+static uint64_t flush_results(struct http_call *call, uint64_t now_ms)
+{
+    if (call->n_flushed == call->n_finished) return UINT64_MAX;
+    if (call->flush_ms == 0) call->flush_ms = now_ms + FLUSH_MS;
+    if (now_ms < call->flush_ms) return call->flush_ms;
+    call->batch->flush(call->batch);
+    call->n_flushed = call->n_finished;
+    call->flush_ms = 0;
+    return now_ms; /* Time has passed, so the caller must read the clock before it waits. */
 }
 
 static void run_row_requests(struct http_call *call)
@@ -264,7 +311,7 @@ static void run_row_requests(struct http_call *call)
 
     if (worker->multi == NULL) worker->multi = http_client_new_multi();
     if (worker->multi == NULL) {
-        fail_unfinished_requests(call, LOOM_E_NOMEM, "out of memory");
+        fail_unfinished_rows(call, "out of memory");
         return;
     }
     curl_multi_setopt(worker->multi, CURLMOPT_MAXCONNECTS, (long)call->source->concurrency);
@@ -272,13 +319,16 @@ static void run_row_requests(struct http_call *call)
         start_next_row(call, &worker->requests[i]);
     while (rc == CURLM_OK && call->n_finished < call->batch->n_rows &&
            (now_ms = monotonic_now_ms()) < deadline_ms) {
+        uint64_t wake_ms = flush_results(call, now_ms);
+
+        if (wake_ms > deadline_ms) wake_ms = deadline_ms;
         /* This does not wait if a request has just been added. */
-        rc = curl_multi_poll(worker->multi, NULL, 0, (int)(deadline_ms - now_ms), NULL);
+        rc = curl_multi_poll(worker->multi, NULL, 0, (int)(wake_ms - now_ms), NULL);
         if (rc == CURLM_OK) rc = curl_multi_perform(worker->multi, &n_running);
         collect_responses(call);
     }
-    if (rc == CURLM_OK) fail_unfinished_requests(call, LOOM_E_TIMEOUT, TIMEOUT_MESSAGE);
-    else fail_unfinished_requests(call, LOOM_E_IO, curl_multi_strerror(rc));
+    fail_unfinished_rows(call, rc == CURLM_OK ? "the server did not reply within the timeout"
+                                              : curl_multi_strerror(rc));
 }
 
 void http_source_load(void *self, void *worker, struct loom_source_batch *batch)

@@ -26,6 +26,7 @@ struct http_source_request {
     struct http_call *call;
     struct curl_slist *headers;
     uint32_t row_index;
+    uint32_t n_sends; /* How often libcurl has begun to send the request. */
     enum { HTTP_SOURCE_GET, HTTP_SOURCE_PUT, HTTP_SOURCE_DELETE } method;
     bool is_too_large, is_paused;
     char *value;

@@ -4,6 +4,6 @@ if(NOT LIBPQ_FOUND)
     return()
 endif()
 loomcache_add_plugin(source_postgres
-    postgres.c batch.c connection.c connector.c sqlstate.c
+    postgres.c batch.c connection.c connector.c listen.c load.c sqlstate.c store.c syntax.c types.c
     LIBS PkgConfig::LIBPQ Threads::Threads)
 target_compile_definitions(source_postgres PRIVATE _GNU_SOURCE)

@@ -15,7 +15,7 @@ bool pg_error_is(const PGresult *error, const char *prefix)
     return strncmp(error_field(error, PG_DIAG_SQLSTATE), prefix, strlen(prefix)) == 0;
 }
 
-bool pg_error_rejects_row(const PGresult *error)
+static bool rejects_row(const PGresult *error)
 {
     /* This state reports a row that is too long for an index. However, it also reports that the
      * database refuses all writes because it has run out of transaction ids. */
@@ -28,10 +28,45 @@ bool pg_error_rejects_row(const PGresult *error)
            pg_error_is(error, "44");               /* A view's CHECK OPTION is violated. */
 }
 
+static bool may_concern_one_row(const PGresult *error)
+{
+    const char *function = error_field(error, PG_DIAG_SOURCE_FUNCTION);
+
+    return pg_error_is(error, "55P03") || /* A lock is not available. */
+           pg_error_is(error, "57014") || /* The statement has timed out. */
+           pg_error_is(error, "40") ||    /* This is a deadlock or a serialization failure. */
+           pg_error_is(error, "21") ||    /* A subquery has returned several rows. */
+           pg_error_is(error, "27") ||    /* A trigger has changed the same row. */
+           pg_error_is(error, "54001") || /* A recursion is too deep. */
+           /* A function has raised the error. RAISE can choose any state. */
+           pg_error_is(error, "P0") || pg_error_is(error, "2F") || pg_error_is(error, "38") ||
+           pg_error_is(error, "39") || strcmp(function, "exec_stmt_raise") == 0 ||
+           /* Row-level security shares its state with a missing permission for the table. */
+           strcmp(function, "ExecWithCheckOptions") == 0;
+}
+
+enum loom_source_failure pg_error_reason(const PGresult *error)
+{
+    if (rejects_row(error)) return LOOM_SOURCE_REJECTED;
+    return may_concern_one_row(error) ? LOOM_SOURCE_ROW_BUSY : LOOM_SOURCE_UNAVAILABLE;
+}
+
+/* The errors that libpq creates have no severity. */
+bool pg_error_ends_session(const PGresult *error)
+{
+    return strcmp(error_field(error, PG_DIAG_SEVERITY_NONLOCALIZED), "ERROR") != 0;
+}
+
+bool pg_error_proves_rollback(const PGresult *error)
+{
+    /* A proxy or a foreign table reports a lost connection or an unknown result in these ways. */
+    return !pg_error_ends_session(error) && !pg_error_is(error, "08") &&
+           !pg_error_is(error, "40003") && !pg_error_is(error, "XX");
+}
+
 bool pg_error_needs_new_session(const PGresult *error)
 {
-    return strcmp(error_field(error, PG_DIAG_SEVERITY_NONLOCALIZED), "ERROR") != 0 ||
-           pg_error_is(error, "25006") || /* The server is read-only, as after a failover. */
+    return pg_error_is(error, "25006") || /* The server is read-only, as after a failover. */
            pg_error_is(error, "26000") || /* The prepared statement no longer exists. */
            /* A column's type has changed since the statement was prepared. */
            pg_error_is(error, "0A000") || pg_error_is(error, "42804") ||

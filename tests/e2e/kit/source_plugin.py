@@ -9,7 +9,6 @@ def _ini(scene, options):
     options = {"prefix": "r:", "timeout": "15s", "threads": 1, **options}
     text = "[source.rows]\n" + "".join(f"{key} = {value}\n" for key, value in options.items())
     if "write" in options:
-        text += "dead_letter = dead\n"
         text += f"[server]\npersistence_enabled = true\n[persistence]\ndir = wal-{len(scene.nodes)}\n"
     return scene.file(f"source-{len(scene.nodes)}.ini", text)
 
@@ -39,5 +38,11 @@ def write(wire, rows):
     assert wire.ask("MSET", *(word for name, value in rows.items() for word in (f"r:{name}", value))) == "OK"
 
 
+def dead_letters(wire):
+    """Returns the fields of each dead letter as a dict of bytes. The connection must be in database 0."""
+    replies = [wire.ask(*words) for words in (("SELECT", 15), ("XRANGE", "loom:dead-letter", "-", "+"), ("SELECT", 0))]
+    return [{name.decode(): value for name, value in zip(fields[::2], fields[1::2])} for _, fields in replies[1]]
+
+
 def rejected_ids(wire):
-    return {fields[fields.index(b"key") + 1][2:].decode() for _, fields in wire.ask("XRANGE", "dead", "-", "+")}
+    return {letter["key"][2:].decode() for letter in dead_letters(wire)}

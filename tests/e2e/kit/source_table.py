@@ -45,7 +45,8 @@ class Table(Postgres):
         return self.sql("SELECT last_value - 1 FROM loads")[0][0]
 
     def is_delaying(self):
-        return bool(self.sql("SELECT 1 FROM pg_locks WHERE NOT granted"))
+        """Returns true once a load has waited for so long that it no longer counts as quick."""
+        return bool(self.sql("SELECT 1 FROM pg_locks WHERE waitstart < clock_timestamp() - interval '30 ms'"))
 
     @contextlib.contextmanager
     def delaying(self, name):

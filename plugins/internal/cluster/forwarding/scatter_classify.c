@@ -28,7 +28,8 @@ const struct split *scatter_split_of(const struct command *command)
                                           {"function|delete", BY_ALL_GROUPS, GATHER_OK},
                                           {"function|flush", BY_ALL_GROUPS, GATHER_OK},
                                           {"function|restore", BY_ALL_GROUPS, GATHER_OK},
-                                          {"loom.restoring", BY_ALL_GROUPS, GATHER_OK}};
+                                          {"loom.restoring", BY_ALL_GROUPS, GATHER_OK},
+                                          {"loom.abandon", BY_ALL_GROUPS, GATHER_NUMBERS}};
 
     for (size_t i = 0; i < sizeof splits / sizeof splits[0]; i++)
         if (strcmp(splits[i].name, command->name) == 0) return &splits[i];

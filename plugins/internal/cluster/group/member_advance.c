@@ -116,6 +116,7 @@ static void member_publish(struct group *group)
     leads = ready && !raft_transferring(group->raft) && !member_installing(m) &&
             group->applied >= m->ready_applied && !check_is_quarantined(group);
     if (leads != m->leads) {
+        METRIC_ADD(group->log.n_role_changes, 1);
         STORE_RELAXED(group->log.is_writable, leads);
         STORE_RELAXED(m->leads, leads);
         __atomic_store_n(&cluster_of(group)->gossip_soon, 1, __ATOMIC_RELEASE);

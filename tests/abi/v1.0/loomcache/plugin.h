@@ -259,7 +259,7 @@ struct loom_host {
      * Returns: a pointer to the value, which starts at 0 and is valid until fini() returns. The
      * result is NULL if the name is invalid, the instance already has 32 metrics, or memory is
      * exhausted. Update the value with loom_counter_add() and loom_gauge_set(), which accept
-     * NULL. */
+     * NULL. While a gauge named "failing" is not 0, `loomctl doctor` reports the plugin. */
     uint64_t *(*counter)(const struct loom_host *host, const char *name, const char *help);
     uint64_t *(*gauge)(const struct loom_host *host, const char *name, const char *help);
 

@@ -1,18 +1,19 @@
 /* This header is the API for sources, which connect the keys with one prefix to a database.
  *
- * A source only reads and writes rows. The host decides when to do so. It combines concurrent
- * misses, forms batches, retries, and keeps the writes that the database has not accepted yet. In a
- * cluster, one node at a time loads a key, and the leader of the key's Raft group stores it.
+ * A source only reads and writes rows, and reports the rows that other programs have changed. The
+ * host decides when to call it. It combines concurrent misses, forms batches, retries, and keeps
+ * the writes that the database has not accepted yet. In a cluster, one node at a time loads a key,
+ * and the leader of the key's Raft group stores it.
  *
  * Each section [source.NAME] of the INI file creates one instance, and contains the options of that
  * instance. No option can be LOOM_OPTION_LIVE. These keys belong to the host, so an option cannot
- * use them: plugin, prefix, database, ttl, refresh_after, absent_ttl, stale_for, timeout, threads,
- * batch_max, value_max, write, delete_rows, backlog_max and dead_letter.
+ * use them: plugin, prefix, database, type, ttl, refresh_after, absent_ttl, stale_for, listen,
+ * max_staleness, timeout, threads, batch_max, value_max, write, delete_rows and backlog_max.
  *
  * Threads. In addition to the tags in plugin.h, this header uses:
  *   [worker]  On one of several threads of the host, which run concurrently and hold no lock. The
  *             function may block. It may call the host's log(), but not alloc(), free() or
- *             account_memory(). */
+ *             account_memory(). A thread that calls listen() calls neither load() nor store(). */
 #ifndef LOOMCACHE_SOURCE_H
 #define LOOMCACHE_SOURCE_H
 
@@ -25,8 +26,9 @@
 struct loom_source_row {
     uint32_t struct_size;
 
-    /* The id is the key without the section's prefix. It comes from a client, so it may be empty
-     * and may contain any bytes, including NUL. A NUL that id_bytes does not count follows it. */
+    /* The id is the part of the key that the section's prefix leaves open. It comes from a client,
+     * so it may be empty and may contain any bytes, including NUL. A NUL that id_bytes does not
+     * count follows it. */
     uint32_t id_bytes;
     const char *id;
 
@@ -36,16 +38,34 @@ struct loom_source_row {
     uint64_t value_bytes;
 
     /* In store(), the version orders the writes of one key: a later write has a greater version,
-     * also after a restart or a failover. It is between 1 and INT64_MAX. In load(), it is 0. */
+     * also after a restart or a failover. It is between 1 and INT64_MAX, and is normally above
+     * 2^60, so a double cannot hold it. In load(), it is 0. */
     uint64_t version;
     /* --- 1.0 --- */
 };
 
+/* These are the reasons for which a row can fail. The first three promise that this call has not
+ * written the row and never will, and the host passes that promise on to its client. In case of
+ * doubt, use LOOM_SOURCE_UNKNOWN. The host treats any other number in the same way. */
+enum loom_source_failure {
+    /* The fault lies in the id or the value, so a retry cannot succeed. */
+    LOOM_SOURCE_REJECTED = 1,
+    /* The database works, but cannot serve this row now, for example because it is locked. */
+    LOOM_SOURCE_ROW_BUSY,
+    /* The database cannot be reached, refuses all rows, or is configured incorrectly. */
+    LOOM_SOURCE_UNAVAILABLE,
+    /* The request may have reached the database, but its result is unknown, as after a timeout. */
+    LOOM_SOURCE_UNKNOWN
+};
+
 /* This struct describes one call of load() or store(). The host owns it, and it is valid during the
- * call. */
+ * call. Its functions must be called on the thread of that call.
+ *
+ * The plugin reports one result for each row, by its index in `rows`. It must not report a second
+ * one. A row without a result fails with LOOM_SOURCE_UNKNOWN. */
 struct loom_source_batch {
     uint32_t struct_size;
-    uint32_t n_rows; /* This is at least 1. No id occurs twice. */
+    uint32_t n_rows; /* This is between 1 and 4,096. No id occurs twice. */
     const struct loom_source_row *const *rows;
 
     /* The call must return within this time, including the time to connect. The host cannot
@@ -53,29 +73,77 @@ struct loom_source_batch {
      * available until the call returns. */
     uint32_t timeout_ms;
 
-    /* [worker] found() reports the value of rows[index] in load(), and copies it. ttl_ms is the
-     * time to live of the key, or 0 for the section's `ttl`. If the value is larger than
+    /* True if load() must use found_fields() instead of found(), because the section has
+     * type = hash. It is true only for a plugin that sets loads_fields. */
+    bool wants_fields;
+
+    /* [worker] found() reports the value of a row in load(), and copies it. ttl_ms is the time to
+     * live of the key, up to the section's `ttl`, or 0 for that. If the value is larger than
      * value_max_bytes or memory is exhausted, the host fails the row. */
     void (*found)(struct loom_source_batch *batch, uint32_t index, const void *value, size_t len,
                   uint64_t ttl_ms);
 
-    /* [worker] failed() reports that rows[index] could not be loaded or stored. The index
-     * LOOM_SOURCE_ALL_ROWS fails every row that has not been passed to found() or failed().
-     *
-     * Use the code LOOM_E_INVALID only if the fault lies in this row, so that a retry cannot
-     * succeed. The host then moves a write to the dead-letter stream. Any other code, such as
-     * LOOM_E_IO or LOOM_E_TIMEOUT, means that the database is unavailable or is configured
-     * incorrectly. The host then retries a write, and counts the failure for the circuit breaker.
+    /* [worker] found_fields() is found() for a hash. `pairs` has 2 * n_fields elements: the name of
+     * a field, its value, and so on. Leave out the columns that are NULL. A row without fields is
+     * absent. The host fails a row in which a name occurs twice. */
+    void (*found_fields)(struct loom_source_batch *batch, uint32_t index,
+                         const struct loom_slice *pairs, size_t n_fields, uint64_t ttl_ms);
+
+    /* [worker] absent() reports in load() that the database has no such row. */
+    void (*absent)(struct loom_source_batch *batch, uint32_t index);
+
+    /* [worker] stored() reports in store() that this call has written or deleted the row, and that
+     * the change is durable. */
+    void (*stored)(struct loom_source_batch *batch, uint32_t index);
+
+    /* [worker] not_applied() reports in store() that the database has ignored the write, because
+     * the row has the same or a greater version. */
+    void (*not_applied)(struct loom_source_batch *batch, uint32_t index);
+
+    /* [worker] failed() reports that a row could not be loaded or stored. `reason` is a value of
+     * enum loom_source_failure. The index LOOM_SOURCE_ALL_ROWS fails every row without a result.
      *
      * The message is formatted as by printf(). Its first 200 bytes appear in the log and in error
      * replies, so it must not contain a secret. */
-    void (*failed)(struct loom_source_batch *batch, uint32_t index, int code, const char *format,
+    void (*failed)(struct loom_source_batch *batch, uint32_t index, int reason, const char *format,
                    ...) LOOM_PRINTF(4, 5);
+
+    /* [worker] flush() lets the host act on the results so far, which it otherwise does when the
+     * call returns. Call it when some rows have a result, and the others have kept the plugin
+     * waiting for about 10 ms. A slow row then does not delay its batch. The function takes as long
+     * as a commit of the cache, or no time if there is no new result. */
+    void (*flush)(struct loom_source_batch *batch);
     /* --- 1.0 --- */
 };
 
 /* LOOM_SOURCE_ALL_ROWS is an index for failed(). */
 #define LOOM_SOURCE_ALL_ROWS UINT32_MAX
+
+/* This struct describes one call of listen(). The host owns it, and it is valid during the call.
+ * Its functions must be called on the thread of that call. */
+struct loom_source_changes {
+    uint32_t struct_size;
+    uint32_t timeout_ms; /* The call must return within this time, not counting changed(). */
+
+    /* If this is true, the call must subscribe unless it has a subscription, and must then prove
+     * with a round trip that it has reported every change that the database committed between the
+     * subscription and the start of this call. It fails if it cannot do so in time.
+     *
+     * Otherwise the call waits for changes. It returns when it has reported those that have
+     * arrived, or without a failure at the timeout. It must not subscribe. */
+    bool is_heartbeat;
+
+    /* [worker] changed() reports that a row was inserted, updated or deleted, after that change was
+     * committed. The id must be spelled as in the key, and is copied. NULL means that any row may
+     * have changed. The function may block for as long as a commit of the cache takes. */
+    void (*changed)(struct loom_source_changes *changes, const char *id, size_t id_bytes);
+
+    /* [worker] failed() reports that there is no subscription, or that it may have lost a change.
+     * The plugin must drop it. The host then distrusts all cached rows, and its next call is a
+     * heartbeat. The message is like that of a failed row. */
+    void (*failed)(struct loom_source_changes *changes, const char *format, ...) LOOM_PRINTF(2, 3);
+    /* --- 1.0 --- */
+};
 
 /* This struct contains the host's settings of the section.
  * The write mode can change at run time, so the host first offers `stores` and `deletes`, whatever
@@ -98,18 +166,23 @@ struct loom_source_ops {
     /* The size of `worker` in bytes, at most 16 MiB. The host allocates it zeroed. */
     uint64_t worker_size;
 
-    /* [worker] load() reads the rows, and calls found() or failed() for them. A row for which it
-     * calls neither does not exist in the database. Connect here if `worker` has no connection. */
+    /* [worker] load() reads the rows, and calls found(), found_fields(), absent() or failed() for
+     * each. Connect here if `worker` has no connection. */
     void (*load)(void *self, void *worker, struct loom_source_batch *batch);
 
-    /* The remaining functions are optional. */
-    /* [worker] store() writes or deletes the rows. Unless it calls failed() for a row, that row
-     * must be durable when store() returns. The batch need not be atomic.
+    /* The remaining members are optional. */
+    /* [worker] store() writes or deletes the rows, and calls stored(), not_applied() or failed()
+     * for each. The batch need not be atomic.
      *
      * A write may be delivered twice, and a former leader may deliver an old write late. The
      * database must therefore keep the version of each row, and ignore a write unless its version
-     * is greater. Ignoring a write for this reason is a success. */
+     * is greater. If the plugin or its library repeats a request whose result was unknown, the only
+     * valid results of that row are stored() and LOOM_SOURCE_UNKNOWN. */
     void (*store)(void *self, void *worker, struct loom_source_batch *batch);
+
+    /* [worker] listen() reports the rows that have changed. With listen = true, one thread of each
+     * node calls it again and again, beginning with a heartbeat. */
+    void (*listen)(void *self, void *worker, struct loom_source_changes *changes);
 
     /* [worker] close() releases the resources of `worker`, which may still be zeroed. It is the
      * last call on each thread. */
@@ -123,6 +196,8 @@ struct loom_source_ops {
 
     /* [init] fini() releases the instance after all worker threads have ended. */
     void (*fini)(void *self);
+
+    bool loads_fields; /* True if load() supports wants_fields. */
     /* --- 1.0 --- */
 };
 

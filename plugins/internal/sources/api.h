@@ -1,0 +1,14 @@
+/* This header lets other internal plugins ask about sources without naming them in NEEDS. */
+#ifndef PLUGINS_INTERNAL_SOURCES_API_H
+#define PLUGINS_INTERNAL_SOURCES_API_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#define SERVICE_SOURCES "sources"
+struct sources_api {
+    /* is_reserved() returns true if clients must not see the keys of a database. [any-thread] */
+    bool (*is_reserved)(uint8_t db);
+};
+
+#endif

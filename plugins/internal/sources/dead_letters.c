@@ -1,0 +1,167 @@
+/* This file appends to the dead-letter stream, and implements the commands with which loomctl
+ * retries and discards writes. */
+#include <inttypes.h>
+
+#include "core/base/mem.h"
+#include "plugins/internal/sources/backlog.h"
+#include "plugins/internal/sources/cached.h"
+#include "plugins/internal/sources/cmd_source.h"
+#include "plugins/internal/sources/command_keys.h"
+
+/* An empty stream takes a letter of any size. */
+static bool letter_fits(const struct store_key *stream, size_t bytes)
+{
+    const loom_entry *e = partition_find(stream, STORE_PEEK);
+
+    return e == NULL || entry_charge(e) + bytes <= LOAD_RELAXED(sources.letters_max_bytes);
+}
+
+void verb_letter(const struct source_call *c)
+{
+    struct call *call = c->call;
+    bool has_value = call->argc > SOURCE_CALL_ARGS + 1;
+    struct loom_slice error = c->text, outcome = slice_cut(&error, ' ');
+    struct state_owner owner;
+
+    if (call->argc == SOURCE_CALL_ARGS ||
+        !state_key_parse(call->argv[SOURCE_CALL_ARGS], STATE_PENDING, &owner)) {
+        call_error(call, "the leader of the stream lacks the section");
+        return;
+    }
+    const struct loom_slice value = has_value ? call->argv[SOURCE_CALL_ARGS + 1] : slice_of("", 0);
+    /* clang-format off */
+    const struct loom_slice argv[] = {
+        slice_of_text("xadd"), c->name, slice_of_text("*"),
+        slice_of_text("source"), slice_of_text(owner.source->name),
+        slice_of_text("key"), owner.key,
+        slice_of_text("outcome"), outcome,
+        slice_of_text("error"), error,
+        slice_of_text("version"), call->argv[4],
+        slice_of_text("record"), call->argv[SOURCE_CALL_ARGS],
+        slice_of_text("value"), value};
+    /* clang-format on */
+    uint32_t argc = sizeof argv / sizeof *argv - (has_value ? 0 : 2);
+    int rc = letter_fits(c->key, value.len + 2 * owner.key.len + c->text.len)
+                 ? run_on_key(call, c->key, argc, argv, NULL)
+                 : LOOM_E_LIMIT;
+
+    if (rc == LOOM_E_LIMIT) call_error(call, "the stream is full. Run loomctl source list");
+    else if (rc == LOOM_E_UNSUPPORTED) call_error(call, "streams are disabled. Enable them");
+    else verb_reply(c, rc, "OK");
+}
+
+/* ---- the commands of operators --------------------------------------------------------------- */
+
+/* The write keeps its version, so the database ignores it if the row has been written since. */
+static void run_requeue(struct call *call)
+{
+    struct pending_write write = {.flags = PENDING_UNVERIFIED};
+    struct state_owner owner;
+    struct store_key key;
+    int rc;
+
+    if (call->argc > 3) write.value = slice_of(call->argv[3].data, call->argv[3].len);
+    if (call->argc > 4 || !bytes_to_u64(call->argv[2], &write.version) || write.version == 0 ||
+        write.version / VERSIONS_PER_MS > call->now_ms) {
+        call_error(call, "expected the record, the version and the value of a dead letter");
+    } else if (call->session->db != sources.state_db ||
+               !state_key_parse(call->argv[1], STATE_PENDING, &owner) ||
+               !owner.source->env.stores) {
+        call_error(call, "no section of the leader can write this record of database %u",
+                   sources.state_db);
+    } else if (partition_find(call->keys, STORE_PEEK) != NULL) {
+        call_error(call, "a later write of this key is pending");
+    } else if (!backlog_has_space(owner.source, write.value.len)) {
+        reply_error(call->reply, "TRYAGAIN the backlog of source %s is full", owner.source->name);
+    } else if ((rc = pending_write_put(call->keys, &write)) != 0) {
+        call_failed(call, rc);
+    } else {
+        store_key_make(call->store, owner.key, owner.db, &key);
+        if (key.slot == call->keys->slot && !owner.is_former) cached_drop(owner.source, &key);
+        backlog_note_written(owner.source, call->keys, write.version);
+        reply_ok(call->reply);
+    }
+}
+
+static void run_queued(struct call *call)
+{
+    struct pending_write write = {0};
+    struct value_view view = {0};
+    int rc = call->session->db == sources.state_db && state_kind_of(call->argv[1]) == STATE_PENDING
+                 ? pending_write_get(call->keys, &write, &view)
+                 : 0;
+
+    if (rc < 0) call_failed(call, rc);
+    else reply_int(call->reply, rc == 1 ? (int64_t)write.version : 0);
+    value_release(&view);
+}
+
+static void run_discard_letters(struct call *call)
+{
+    const struct loom_slice length[] = {slice_of_text("xlen"), call->argv[1]};
+    struct loom_slice *argv = mem_alloc(MEM_BUFFER, call->argc * sizeof *argv);
+    int64_t n_removed = 0, n_left = 1;
+    int rc = argv != NULL ? LOOM_E_INVALID : LOOM_E_NOMEM;
+
+    if (argv != NULL && call->session->db == sources.state_db &&
+        state_kind_of(call->argv[1]) == STATE_LETTERS) {
+        memcpy(argv, call->argv, call->argc * sizeof *argv);
+        argv[0] = slice_of_text("xdel");
+        rc = run_on_key(call, call->keys, call->argc, argv, &n_removed);
+    }
+    if (rc == 0 && run_on_key(call, call->keys, 2, length, &n_left) == 0 && n_left == 0)
+        state_remove(call->keys);
+    mem_free(MEM_BUFFER, argv);
+    if (rc == LOOM_E_INVALID)
+        call_error(call, "expected the key " STATE_LETTERS_KEY " of database %u, and stream IDs",
+                   sources.state_db);
+    else if (rc != 0) call_failed(call, rc);
+    else reply_int(call->reply, n_removed);
+}
+
+static void remove_if_stranded(void *n_removed, const struct store_key *key)
+{
+    if (state_kind_of(name_of_key(key)) != STATE_PENDING) return;
+    const struct source *source = state_source_of(name_of_key(key));
+
+    if (source == NULL || !source->env.stores) *(int64_t *)n_removed += state_remove(key);
+}
+
+static void run_abandon(struct call *call)
+{
+    int64_t n_removed = 0;
+    int rc = 0;
+
+    for (uint32_t i = call_first(call); rc == 0 && i < call_end(call); i++) {
+        uint64_t cursor = 0;
+
+        do
+            rc = state_scan(store_partition(call->store, i), sources.state_db, &cursor,
+                            remove_if_stranded, &n_removed);
+        while (rc == 0 && cursor != 0);
+    }
+    if (rc != 0) call_failed(call, rc);
+    else reply_int(call->reply, n_removed);
+}
+
+/* COMMAND_ADMIN would write the values to the audit log. */
+#define OPERATOR (COMMAND_WRITE | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT)
+#define OPERATOR_ACL .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS
+
+const struct command sources_commands[] = {
+    CMD_DEF("loom.requeue", run_requeue, -3, OPERATOR | COMMAND_BLIND, "server", "1.0.0",
+            "record version [value]",
+            "Makes a dead letter of a source a pending write again, for loomctl source retry.",
+            CMD_KEYS(1, 1, 1), LOOM_PERMS(LOOM_PERM_WRITE), OPERATOR_ACL),
+    CMD_DEF("loom.queued", run_queued, 2, COMMAND_READ | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT,
+            "server", "1.0.0", "record",
+            "Returns the version of a source's pending write, or 0, for loomctl source retry.",
+            CMD_KEYS(1, 1, 1), LOOM_PERMS(LOOM_PERM_READ), OPERATOR_ACL),
+    CMD_DEF("loom.discard", run_discard_letters, -3, OPERATOR | COMMAND_BLIND, "server", "1.0.0",
+            "key id [id ...]", "Removes dead letters of sources, for loomctl source discard.",
+            CMD_KEYS(1, 1, 1), LOOM_PERMS(LOOM_PERM_WRITE), OPERATOR_ACL),
+    CMD_DEF("loom.abandon", run_abandon, 1, OPERATOR | COMMAND_ALL_KEYS, "server", "1.0.0", "",
+            "Removes the pending writes of sources whose section is missing or cannot write.",
+            .shape = SHAPE_ALL_DBS, OPERATOR_ACL),
+    {.name = NULL},
+};

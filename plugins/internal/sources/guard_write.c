@@ -1,0 +1,222 @@
+/* This file runs a command that changes keys of sources, and records its pending writes (see
+ * guard.h). */
+#include <inttypes.h>
+
+#include "core/command/call.h"
+#include "core/store/pool.h"
+#include "plugins/internal/sources/backlog.h"
+#include "plugins/internal/sources/cached.h"
+#include "plugins/internal/sources/claims.h"
+#include "plugins/internal/sources/command_keys.h"
+#include "plugins/internal/sources/guard.h"
+
+struct guarded_write {
+    struct call *call;
+    uint32_t uses;
+    uint64_t old_expires_ms; /* The expiry time of the first key, if that belongs to a source. */
+    int rc;                  /* If this is not 0, the command is rolled back. */
+    struct source *source;   /* The source of the key that is being handled. */
+    char refusal[sizeof guarded_unit->refusal]; /* The error, or "" for the standard one for rc. */
+};
+
+#define REFUSE(w, ...)                                                                             \
+    ((w)->rc = LOOM_E_STATE, snprintf((w)->refusal, sizeof(w)->refusal, __VA_ARGS__))
+
+/* ---- pending writes -------------------------------------------------------------------------- */
+
+static void check_backlog(struct guarded_write *w, size_t added_bytes)
+{
+    struct source *source = w->source;
+    uint64_t bytes = LOAD_RELAXED(source->backlog.bytes);
+
+    if (LOAD_RELAXED(source->backlog.n_stuck) != 0)
+        REFUSE(w,
+               "TRYAGAIN source %s has a rejected write that does not fit in the dead-letter "
+               "stream. Run loomctl source list, and retry or discard the letters",
+               source->name);
+    else if (added_bytes != 0 && !backlog_has_space(source, added_bytes))
+        REFUSE(w,
+               "TRYAGAIN the backlog of source %s is full: %" PRIu64 " bytes wait for the "
+               "database. Check the database, or raise backlog_max in [%s]",
+               source->name, bytes, source->section);
+    SOURCE_COUNT(source, refused_writes, w->rc != 0);
+}
+
+/* check_in_flight() lets no write replace or follow one whose client waits for its outcome. */
+static void check_in_flight(struct guarded_write *w, const struct store_key *key,
+                            const struct store_key *state, const struct pending_write *old)
+{
+    if (old->flags & PENDING_OPEN) return;
+    if (!source_writes_through(w->source)) {
+        if (old->flags & PENDING_THROUGH) REFUSE(w, GUARD_BUSY);
+    } else if (guarded_unit == NULL || !guarded_unit_note_row(w->source, state)) {
+        REFUSE(w, GUARD_ONE_ROW, w->source->name);
+    } else if (!contender_admit(key, store_writer.node, old->version != 0)) {
+        REFUSE(w, GUARD_BUSY);
+    }
+}
+
+/* add_pending_write() replaces the key's pending write. value.data is NULL for a deletion. */
+static void add_pending_write(struct guarded_write *w, const struct store_key *key,
+                              struct loom_slice value)
+{
+    bool is_through = source_writes_through(w->source);
+    struct pending_write old = {0}, write = {.flags = is_through ? PENDING_OPEN : 0,
+                                             .version = key->partition->now_ms * VERSIONS_PER_MS,
+                                             .value = value};
+    struct value_view view;
+    struct state_key state;
+
+    state_key_make(w->source, key, STATE_PENDING, &state);
+    int found = pending_write_get(&state.key, &old, &view);
+
+    value_release(&view);
+    if (found != 1) old = (struct pending_write){0};
+    if (found < 0) w->rc = found;
+    if (w->rc == 0) check_in_flight(w, key, &state.key, &old);
+    if (w->rc == 0) check_backlog(w, found == 0 || value.len > old.value.len ? value.len + 1 : 0);
+    if (write.version <= old.version) write.version = old.version + 1;
+    if (w->rc == 0) w->rc = pending_write_put(&state.key, &write);
+    if (w->rc == 0 && !is_through) backlog_note_written(w->source, &state.key, write.version);
+}
+
+static void note_new_value(struct guarded_write *w, const struct store_key *key)
+{
+    const struct source *source = w->source;
+    loom_entry *e = partition_find(key, STORE_PEEK);
+    struct value_view view;
+
+    if (e == NULL || !call_is_string(e)) return;
+    if (value_bytes(e) > source->settings.value_max_bytes) {
+        REFUSE(w, "ERR the value exceeds value_max in [%s], which is %" PRIu64 " bytes",
+               source->section, source->settings.value_max_bytes);
+    } else if ((w->rc = value_read(key->partition, e, &view)) == 0) {
+        add_pending_write(w, key, slice_of(view.bytes != 0 ? view.at : "", view.bytes));
+        value_release(&view);
+    }
+}
+
+/* A command such as BITOP would otherwise report a result that the row never gets. */
+static void note_removal(struct guarded_write *w, const struct store_key *key)
+{
+    if ((w->uses & (KEY_DELETES | KEY_DELETES_ALWAYS)) == KEY_DELETES) {
+        if (w->source->settings.deletes_rows) add_pending_write(w, key, slice_of(NULL, 0));
+    } else if ((w->uses & (KEY_STORES | KEY_MOVES)) == KEY_STORES &&
+               partition_find(key, STORE_PEEK) == NULL) {
+        REFUSE(w, "ERR this command would remove the key, but not its row in source %s. Use DEL",
+               w->source->name);
+    }
+}
+
+/* note_effect() takes one of the command's redo records, which show exactly the values that it has
+ * changed. A record with EFFECT_SAME_KEY only continues the patch of an object. */
+static void note_effect(struct guarded_write *w, const struct effect_record *record)
+{
+    const uint32_t new_values = 1u << EFFECT_STRING | 1u << EFFECT_DELTA | 1u << EFFECT_SPLICE |
+                                1u << EFFECT_LINK | 1u << EFFECT_NAMED;
+    struct source *source = source_of(record->key, record->db);
+    char name[SOURCE_KEY_MAX];
+    struct store_key key;
+
+    if (source == NULL || !source_writes(source) || record->key.len > sizeof name) return;
+    w->source = source;
+    memcpy(name, record->key.data, record->key.len);
+    store_key_make(w->call->store, slice_of(name, record->key.len), record->db, &key);
+    if (new_values >> record->kind & 1) note_new_value(w, &key);
+    else if (record->kind == EFFECT_DELETE && record->number == EFFECT_DELETED)
+        note_removal(w, &key);
+}
+
+/* ---- the cached keys ------------------------------------------------------------------------- */
+
+static void finish_missing_key(struct guarded_write *w, const struct store_key *key)
+{
+    bool is_deleted = (w->uses & KEY_DELETES) && w->source->settings.deletes_rows;
+
+    cached_drop(w->source, key);
+    if (is_deleted && (w->uses & KEY_DELETES_ALWAYS)) add_pending_write(w, key, slice_of(NULL, 0));
+    /* Any other removal only invalidates, and shows nothing about the row. */
+    if (is_deleted && w->rc == 0)
+        cached_put(w->call, w->source, key,
+                   (struct cached_row){.current_ms = key->partition->now_ms});
+}
+
+static void finish_key(struct guarded_write *w, const struct store_key *key, bool has_changed)
+{
+    const struct source *source = w->source;
+    loom_entry *e = partition_find(key, STORE_PEEK);
+    uint64_t expires_ms = e != NULL ? loom_entry_expires_ms(e) : 0;
+
+    /* A command that has seen the row and changed nothing leaves the mark valid. */
+    if (!has_changed && (e != NULL || (w->uses & KEY_LOADS))) return;
+    claim_cancel(key);
+    if (e == NULL) {
+        finish_missing_key(w, key);
+    } else if (!cached_has_type(source, e)) {
+        if (!(w->uses & KEY_EXPIRES)) REFUSE(w, GUARD_WRONGTYPE, GUARD_TYPE_OF(source));
+    } else if (source_writes(source) && !(w->uses & KEY_KEEPS_EXPIRY) && expires_ms != 0 &&
+               expires_ms != w->old_expires_ms) {
+        REFUSE(w, GUARD_NO_EXPIRY, source->name);
+    } else {
+        w->rc = w->uses & KEY_EXPIRES ? cached_note_expiry(source, key, e, w->old_expires_ms)
+                                      : cached_note_value(source, key, e);
+    }
+}
+
+/* ---- the command ----------------------------------------------------------------------------- */
+
+/* run_without_evicting() keeps a command from evicting one of its own values before that has been
+ * copied. The executor restores the limit after the command, as it does after a script. */
+static void run_without_evicting(struct call *call)
+{
+    const struct pool *pool = store_pool(call->store, call->session->db);
+    bool borrows =
+        call->n_keys > 1 && !(call->keys->partition->borrows & pool->bit) && pool_evicts(pool);
+
+    for (uint32_t i = 0; borrows && i < call->n_keys; i++)
+        call->keys[i].partition->borrows |= pool->bit;
+    run_unwrapped(call);
+    for (uint32_t i = 0; borrows && i < call->n_keys; i++)
+        call->keys[i].partition->borrows &= ~pool->bit;
+}
+
+static void finish_keys(struct guarded_write *w, const struct effects_savepoint *savepoint)
+{
+    const struct call *call = w->call;
+    size_t offset = savepoint->position.redo, end = effects_current->redo.bytes;
+    bool has_changed = effects_current->undo.bytes != savepoint->position.undo ||
+                       !effects_can_roll_back(savepoint);
+    struct effect_record record;
+
+    while (w->rc == 0 && guard_next_effect(&offset, end, &record)) note_effect(w, &record);
+    for (uint32_t i = 0; i < call->n_keys && w->rc == 0; i++) {
+        struct source *source = source_of(name_of_key(&call->keys[i]), call->session->db);
+
+        if (source == NULL || key_is_only_read(call, i)) continue;
+        w->source = source;
+        finish_key(w, &call->keys[i], has_changed);
+    }
+}
+
+void guard_write(struct call *call, uint32_t uses)
+{
+    const loom_entry *first = source_of(name_of_key(call->keys), call->session->db) != NULL
+                                  ? partition_find(call->keys, STORE_PEEK)
+                                  : NULL;
+    struct guarded_write w = {call, uses, first != NULL ? loom_entry_expires_ms(first) : 0,
+                              .rc = 0};
+    struct effects_savepoint savepoint;
+    size_t before = call->reply->bytes;
+
+    effects_begin(&savepoint, &call->executor->effects, call->store);
+    run_without_evicting(call);
+    effects_finish_command();
+    finish_keys(&w, &savepoint);
+    if (w.rc != 0) {
+        effects_current->has_failed |= !effects_roll_back(&savepoint);
+        reply_rewind(call->reply, before);
+        if (*w.refusal != '\0') guard_refuse(call, w.source, "%s", w.refusal);
+        else call_failed(call, w.rc);
+    }
+    effects_end(&savepoint);
+}

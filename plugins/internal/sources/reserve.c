@@ -1,0 +1,313 @@
+/* This file protects the state database (see reserve.h). */
+#include "plugins/internal/sources/reserve.h"
+
+#include "core/base/log.h"
+#include "core/store/pool.h"
+#include "plugins/internal/sources/backlog.h"
+#include "plugins/internal/sources/claims.h"
+#include "plugins/internal/sources/command_keys.h"
+#include "plugins/internal/sources/guard.h"
+
+#define LETTER_READERS "xrange, xrevrange, xlen, xread, xinfo|stream, loom.discard"
+#define USES_DATA (COMMAND_ROUTED | COMMAND_SCRIPT | COMMAND_INSPECTS | COMMAND_ALL_KEYS)
+#define FORMER_CHECK_MS 1000u
+#define FORMER_SCANS_MAX 256u
+
+struct reserve reserve;
+
+/* The partition's lock protects its element, but n_keys is also read without it. */
+static struct state_counts {
+    int64_t n_keys, n_pending, n_stranded, n_letters;
+} state_counts[STORE_PARTITIONS_MAX];
+
+static pthread_mutex_t update_lock = PTHREAD_MUTEX_INITIALIZER;
+static bool is_active; /* This relaxed atomic is true while reserve_update() has work. */
+
+/* ---- following the store --------------------------------------------------------------------- */
+
+/* A pool that evicts only keys with a TTL is the cheaper protection, but it may not exist. */
+static void protect_writes(struct store *store)
+{
+    const struct pool *pool = store_pool(store, sources.state_db);
+
+    store_keep_db(store, sources.state_db,
+                  reserve_has_writes() &&
+                      (pool->index == POOL_SHARED || !LOAD_RELAXED(pool->only_expiring)));
+}
+
+static void count_state(const struct partition *p, struct state_counts change)
+{
+    struct state_counts *counts = &state_counts[p->index];
+
+    STORE_RELAXED(counts->n_keys, counts->n_keys + change.n_keys);
+    if (change.n_pending == 0 && change.n_letters == 0) return;
+    counts->n_pending += change.n_pending;
+    counts->n_stranded += change.n_stranded;
+    counts->n_letters += change.n_letters;
+    __atomic_fetch_add(&reserve.n_stranded, change.n_stranded, __ATOMIC_RELAXED);
+    __atomic_fetch_add(&reserve.n_pending, change.n_pending, __ATOMIC_SEQ_CST);
+    __atomic_fetch_add(&reserve.n_letters, change.n_letters, __ATOMIC_SEQ_CST);
+    if (change.n_keys < 0 || counts->n_pending + counts->n_letters != 1) return;
+    protect_writes(p->store);
+    STORE_RELAXED(is_active, true);
+}
+
+static void reserve_on_entry(const struct partition *p, const loom_entry *e, int change)
+{
+    const struct loom_slice name = slice_of(loom_entry_key(e), e->key_bytes);
+    enum state_kind kind = state_kind_of(name);
+
+    if (kind == STATE_NONE) return;
+    const struct source *source = kind == STATE_PENDING ? state_source_of(name) : NULL;
+    int n_pending = kind == STATE_PENDING ? change : 0;
+
+    count_state(p, (struct state_counts){change, n_pending,
+                                         source == NULL || !source->env.stores ? n_pending : 0,
+                                         kind == STATE_LETTERS ? change : 0});
+    /* An open write is about to be rolled back, so no thread needs to wake up for it. */
+    if (kind == STATE_PENDING && (change < 0 || !guarded_unit_has_opened(name)))
+        backlog_note_entry(p, e, change < 0);
+}
+
+static void reserve_on_cleared(const struct partition *p, uint8_t db)
+{
+    const struct state_counts counts = state_counts[p->index];
+
+    claims_cancel_all(p, db);
+    if (db != store_db(p->store, sources.state_db)) return;
+    count_state(p, (struct state_counts){-counts.n_keys, -counts.n_pending, -counts.n_stranded,
+                                         -counts.n_letters});
+    if (counts.n_pending != 0) backlog_note_cleared(p);
+}
+
+/* The name of a state key contains a client's key, which CLIENT TRACKING must not reveal. */
+static bool reserve_is_private(const loom_entry *e)
+{
+    enum state_kind kind = state_kind_of(slice_of(loom_entry_key(e), e->key_bytes));
+
+    return kind != STATE_NONE && kind != STATE_LETTERS;
+}
+
+void reserve_open(struct store *store)
+{
+    store_observers(store)->is_private = reserve_is_private;
+    store_observers(store)->entry_db = sources.state_db;
+    store_observers(store)->entry = reserve_on_entry;
+    store_observers(store)->cleared = reserve_on_cleared;
+}
+
+void reserve_close(struct store *store)
+{
+    store_observers(store)->is_private = NULL;
+    store_observers(store)->entry = NULL;
+    store_observers(store)->cleared = NULL;
+    for (uint32_t i = 0; i < store_n_partitions(store); i++)
+        reserve_on_cleared(store_partition(store, i), store_db(store, sources.state_db));
+}
+
+static bool has_other_keys(const struct partition *p)
+{
+    return (int64_t)LOAD_RELAXED(p->db_items[store_db(p->store, sources.state_db)]) >
+           LOAD_RELAXED(state_counts[p->index].n_keys);
+}
+
+/* The two counts differ for a moment while a state key is added, so only the lock gives proof. */
+static bool is_occupied_now(struct store *store)
+{
+    for (uint32_t i = 0; i < store_n_partitions(store); i++) {
+        struct partition *p = store_partition(store, i);
+        bool is_occupied = has_other_keys(p);
+
+        if (is_occupied && !LOAD_RELAXED(reserve.is_occupied)) {
+            if (pthread_mutex_trylock(&p->lock) != 0) continue;
+            is_occupied = has_other_keys(p);
+            pthread_mutex_unlock(&p->lock);
+        }
+        if (is_occupied) return true;
+    }
+    return false;
+}
+
+/* A node without a section also executes the commands that other nodes forward. */
+static void wrap_commands(struct store *store, bool wraps)
+{
+    static bool is_wrapped;
+    struct partition_set all = {{0}};
+
+    if (sources.n != 0 || wraps == is_wrapped) return;
+    partition_set_all(&all, store);
+    partition_set_lock(&all, store, clock_unix_ms());
+    guard_set_refusing(is_wrapped = wraps);
+    partition_set_unlock(&all, store);
+}
+
+void reserve_update(void)
+{
+    struct store *store = sources.server->store;
+    bool is_wanted = LOAD_RELAXED(sources.has_refusals);
+
+    if (sources.n == 0 && !is_wanted && !reserve_has_writes() && !LOAD_RELAXED(is_active)) return;
+    pthread_mutex_lock(&update_lock);
+    bool was_refused = LOAD_RELAXED(reserve.is_occupied), is_occupied = is_occupied_now(store);
+
+    SOURCES_EACH (source) is_wanted |= source_is_on(source);
+    if (is_occupied && !was_refused && sources.n != 0)
+        LOG_ERROR("source", "sources refused: " RESERVE_OCCUPIED, sources.state_db);
+    STORE_RELAXED(reserve.is_occupied, is_occupied);
+    STORE_RELAXED(reserve.is_reserved, reserve_has_writes() || (is_wanted && !is_occupied));
+    STORE_RELAXED(is_active, sources.n != 0 || is_wanted || LOAD_RELAXED(reserve.is_reserved));
+    server_enable_filter(sources.server, &refusals_filter, LOAD_RELAXED(is_active));
+    wrap_commands(store, LOAD_RELAXED(is_active));
+    /* The second call repairs the first if that has raced with a new pending write. */
+    protect_writes(store);
+    if (reserve_has_writes()) protect_writes(store);
+    pthread_mutex_unlock(&update_lock);
+}
+
+/* ---- a former state database ----------------------------------------------------------------- */
+
+struct key_sample {
+    bool has_writes, has_others;
+};
+
+static void add_to_sample(void *arg, loom_entry *e)
+{
+    struct key_sample *sample = arg;
+    enum state_kind kind = state_kind_of(slice_of(loom_entry_key(e), e->key_bytes));
+
+    sample->has_writes |= kind == STATE_PENDING || kind == STATE_LETTERS;
+    sample->has_others |= kind == STATE_NONE;
+}
+
+/* One key of an application ends the search. A busy partition leaves the last answer standing. */
+static bool holds_former_state(struct store *store, uint8_t db, bool last_answer)
+{
+    struct key_sample sample = {0};
+
+    for (uint32_t i = 0; i < store_n_partitions(store) && !sample.has_others; i++) {
+        struct partition *p = store_partition(store, i);
+        uint64_t cursor = 0;
+        uint32_t n_scans = 0;
+
+        if (LOAD_RELAXED(p->db_items[store_db(store, db)]) == 0) continue;
+        if (pthread_mutex_trylock(&p->lock) != 0) return last_answer;
+        do cursor = partition_scan(p, store_db(store, db), cursor, add_to_sample, &sample);
+        while (cursor != 0 && !sample.has_others && ++n_scans < FORMER_SCANS_MAX);
+        pthread_mutex_unlock(&p->lock);
+    }
+    return sample.has_writes && !sample.has_others;
+}
+
+void reserve_find_former(void)
+{
+    static uint64_t due_ms;
+    struct store *store = sources.server->store;
+
+    if (clock_boot_ms() < due_ms) return;
+    due_ms = clock_boot_ms() + FORMER_CHECK_MS;
+    for (uint8_t db = 0; db < STORE_DBS; db++) {
+        bool was_former = reserve.former_dbs >> db & 1;
+
+        if (db == sources.state_db || holds_former_state(store, db, was_former) == was_former)
+            continue;
+        store_keep_db(store, db, !was_former);
+        STORE_RELAXED(reserve.former_dbs, reserve.former_dbs ^ 1u << db);
+        if (!was_former) LOG_WARN("source", RESERVE_MISPLACED, db, sources.state_db);
+    }
+}
+
+/* ---- commands -------------------------------------------------------------------------------- */
+
+static bool names_state_db(struct loom_slice argument)
+{
+    uint64_t db;
+
+    return bytes_to_u64(argument, &db) && db == sources.state_db;
+}
+
+static bool has_state_keys(const struct store *store)
+{
+    for (uint32_t i = 0; i < store_n_partitions(store); i++)
+        if (LOAD_RELAXED(state_counts[i].n_keys) > 0) return true;
+    return false;
+}
+
+/* count_keys_of_kind() returns the number of the call's keys that have this kind. */
+static uint32_t count_keys_of_kind(const struct call *call, enum state_kind kind, uint32_t *ret_all)
+{
+    struct key_positions keys = {0};
+    uint32_t n = 0;
+
+    if (call->command->first_key != 0)
+        command_key_positions(call->command, call->argc, call->argv, &keys);
+    for (uint32_t i = 0; i < keys.n; i++)
+        n += state_kind_of(call->argv[key_positions_at(&keys, i)]) == kind;
+    *ret_all = keys.n;
+    return n;
+}
+
+/* is_harmless() is for a command in the reserved database. A restore may bring back the state while
+ * no source is on, because switching one on marks all pending writes as unverified. */
+static bool is_harmless(const struct call *call)
+{
+    const struct command *c = call->command;
+    bool is_any_on = false;
+    uint32_t n_keys;
+
+    if (c->shape == SHAPE_ALL_DBS || c->shape == SHAPE_TWO_DBS || (c->flags & COMMAND_PUBLISHES) ||
+        !(c->flags & USES_DATA) ||
+        option_lists_word("loom.requeue, loom.queued, loom.unwait", c->name))
+        return true;
+    if (option_lists_word(LETTER_READERS, c->name))
+        return count_keys_of_kind(call, STATE_LETTERS, &n_keys) == n_keys;
+    SOURCES_EACH (source) is_any_on |= source_is_on(source);
+    return !is_any_on && strcmp(c->name, "loom.restore") == 0;
+}
+
+static bool reaches_state(const struct call *call)
+{
+    const struct command *c = call->command;
+    bool is_reserved = reserve_applies();
+    uint32_t n_keys;
+
+    if (c->shape == SHAPE_TWO_DBS &&
+        (names_state_db(call->argv[1]) || names_state_db(call->argv[2])))
+        return is_reserved || has_state_keys(call->store);
+    if (c->shape == SHAPE_CHOOSES_DB)
+        return is_reserved && names_state_db(call->argv[1]) &&
+               (call->is_from_script || session_in_multi(call->session));
+    if (call->session->db != sources.state_db && command_other_db(call) != sources.state_db)
+        return false;
+    /* While an application still uses the database, it must not create state for a section. */
+    if (!is_reserved && (sources.n == 0 || count_keys_of_kind(call, STATE_NONE, &n_keys) == n_keys))
+        return false;
+    return !is_harmless(call);
+}
+
+bool reserve_refuses(struct call *call, bool replies)
+{
+    if (!reaches_state(call)) return false;
+    if (replies)
+        call_error(call,
+                   "database %u is reserved for the state of sources, and clients can only read "
+                   "its stream " STATE_LETTERS_KEY ". Use another database, or change [source] "
+                   "state_database",
+                   sources.state_db);
+    return true;
+}
+
+bool reserve_flush_others(struct call *call)
+{
+    bool is_async = call->argc == 2 && slice_is(call->argv[1], "async");
+
+    if (!reserve_applies() ||
+        (call->argc > 1 && !is_async && (call->argc > 2 || !slice_is(call->argv[1], "sync"))))
+        return false;
+    /* Each flush invalidates all client-side caches, so empty databases are left out. */
+    for (uint8_t db = 0; db < STORE_DBS; db++)
+        if (db != sources.state_db && (db == 0 || store_db_items(call->store, db, &(uint64_t){0})))
+            store_flush(call->store, call_first(call), call_end(call) - call_first(call), db,
+                        !is_async);
+    reply_ok(call->reply);
+    return true;
+}

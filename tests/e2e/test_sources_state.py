@@ -1,0 +1,267 @@
+"""This suite tests that the state of sources is private and durable, and that old data never replace a row."""
+import shutil
+import signal
+import subprocess
+
+import pytest
+
+from kit import kinds
+from kit.cache_cluster import pipeline
+from kit.cluster import Cluster, lead
+from kit.durable import Durable, ask_all
+from kit.row_service import RowService
+from kit.settings import ask
+from kit.settle import settle
+from kit.source_plugin import dead_letters
+from kit.source_table import cache_mode, clustered, durable, in_memory, total
+from kit.until import until
+from kit.wire import Refused
+
+pytestmark = pytest.mark.needs_wal
+RESERVED = "ERR database 15 is reserved"
+LETTERS = "loom:dead-letter"
+
+
+def assert_unreachable(node):
+    lines = ["GET k", "SET k v", f"DEL {LETTERS}", f"XADD {LETTERS} * f v", f"XTRIM {LETTERS} MAXLEN 0", "KEYS *",
+             f"XGROUP CREATE {LETTERS} g $", "SCAN 0", "RANDOMKEY", "DBSIZE", "FLUSHDB", "WATCH k", "SORT k BY *",
+             "MEMORY USAGE k", "OBJECT ENCODING k", "DEBUG OBJECT k", "EVAL return(1) 0", "XLEN other", "MOVE k 1",
+             "COPY k k DB 1", "SWAPDB 1 15", "BLPOP k 1", "MIGRATE 127.0.0.1 1 k 0 1"]
+    replies = pipeline(node, [("SELECT", 15), *(line.split() for line in lines)])[1:]
+    assert not [(line, reply) for line, reply in zip(lines, replies) if not str(reply).startswith(RESERVED)]
+    lines = ["MOVE k 15", "COPY k k DB 15", "SWAPDB 15 1", "EVAL return(redis.pcall('select',15)) 0"]
+    replies = pipeline(node, [("SET", "k", 1), *(line.split() for line in lines), ("MULTI",), ("SELECT", 15)])
+    assert [str(reply).startswith(RESERVED) for reply in replies[1:]] == [True] * 4 + [False, True], replies
+
+
+def fill_cache(node):
+    before = total([node], "evicted_keys")
+    ask_all(node.wire(), [words for i in range(400) for words in (("SET", i, "x" * 30000), ("STRLEN", i))])
+    assert total([node], "evicted_keys") > before
+
+
+@kinds.on(in_memory, slow=[clustered], long=[cache_mode])
+def test_no_command_reaches_the_state(scene, start):
+    nodes = start(**RowService(scene).section())
+    assert_unreachable(nodes[0])
+    for node in nodes:
+        assert ask(node, "CONFIG", "SET", "notify-keyspace-events", "Kn") == "OK"
+    with nodes[0].wire() as wire:
+        wire.ask("PSUBSCRIBE", "__keyspace@*")
+        assert pipeline(nodes[0], [("GET", "t:absent"), ("SET", "{t:absent}", 1)]) == [None, "OK"]
+        assert wire.reply()[2] == b"__keyspace@0__:{t:absent}"
+
+
+def test_tracking_does_not_reveal_the_state(scene):
+    node = in_memory(scene, **RowService(scene).section())[0]
+    with node.wire() as wire:
+        wire.ask("HELLO", 3)
+        assert wire.ask("CLIENT", "TRACKING", "ON", "BCAST") == "OK"
+        assert pipeline(node, [("GET", "t:absent"), ("SET", "plain", 1)]) == [None, "OK"]
+        assert wire.reply() == [b"invalidate", [b"plain"]]
+
+
+def test_an_application_keeps_its_database(scene):
+    service = RowService(scene, a="row")
+    setup = Durable(scene, persistence__sync="never", storage__max_memory="16MiB")
+    keys = [f"session:{i}" for i in range(200)]
+    ask_all(setup.start().wire(), [("SELECT", 15), *(("SET", key, "x" * 10000, "EX", 3600) for key in keys)])
+    setup.stop()
+    node = setup.start(**service.section(write="behind"))
+    for words in (("GET", "t:a"), ("SET", "t:a", 1)):
+        assert "database 15, which holds keys of an application" in ask(node, *words)
+    assert "holds keys of an application" in str(ask(node, "LOOM.DOCTOR"))
+    replies = pipeline(node, [("SELECT", 15), ("SET", "new", "x" * 10000), ("EXISTS", *keys),
+                              ("XADD", LETTERS, "*", 1, 1)])
+    assert replies[:3] == ["OK", "OK", len(keys)] and replies[3].startswith(RESERVED)
+    assert ask(node, "CONFIG", "SET", "source.t.prefix", "") == "OK"
+    assert "holds keys of an application" in ask(node, "CONFIG", "SET", "source.t.prefix", "t:")
+    assert pipeline(node, [("SELECT", 15), ("FLUSHDB",)]) == ["OK", "OK"]
+    until(lambda: ask(node, "CONFIG", "SET", "source.t.prefix", "t:") == "OK", "the source to be accepted")
+    assert ask(node, "GET", "t:a") == b"row"
+    assert_unreachable(node)
+
+
+def test_writes_outlast_their_section(scene):
+    service = RowService(scene)
+    section = service.section(write="behind")
+    setup = Durable(scene, persistence__sync="never", storage__max_memory="8MiB", eviction__policy="fifo",
+                    source__drain="0")
+    node = setup.start(**section)
+    service.statuses["PUT", "waiting"] = 503
+    assert ask(node, "MSET", "t:rejected", -1, "t:waiting", 1) == "OK"
+    until(lambda: dead_letters(node.wire()) and total([node], "source_t_backlog_keys") == 1, "the dead letter")
+    fill_cache(node)
+    assert ask(node, "FLUSHALL") == "OK" and ask(node, "DBSIZE") == 0 and ask(node, "GET", "t:waiting") == b"1"
+    setup.stop()
+    assert "backlog not drained: source t has 1 pending writes" in node.log()
+
+    node = setup.start()
+    assert "pending writes are not stored: 1 writes" in node.log() and "are not stored" in node.http("/health")[1]
+    fill_cache(node)
+    assert ask(node, "FLUSHALL") == "OK"
+    assert_unreachable(node)
+    setup.stop()
+
+    node = setup.start(source__state_database=14)
+    until(lambda: "database 15 holds the writes" in node.http("/health")[1], "the former state to be found", 10)
+    fill_cache(node)
+    setup.stop()
+
+    service.statuses.clear()
+    node = setup.start(**section)
+    settle(node)
+    assert service.rows == {"waiting": "1"} and [letter["value"] for letter in dead_letters(node.wire())] == [b"-1"]
+    assert "run loomctl source list" in str(ask(node, "LOOM.DOCTOR"))
+
+
+@pytest.mark.long
+@pytest.mark.elections("1s")
+@pytest.mark.timeout(180)
+def test_a_node_without_state_forwards_no_command_to_it(scene):
+    service = RowService(scene)
+    cluster = Cluster(scene, persistence__sync="never", cluster__groups=4, cluster__replicas=1)
+    for i in range(3):
+        cluster.start(i, **service.section(write="behind"))
+    assert ask(cluster.ready().calm().nodes[0], "SET", "t:a", -1) == "OK"
+    settle(*cluster.nodes)
+    until(lambda: ask(cluster.nodes[0], "CONFIG", "SET", "source.t.prefix", "") == "OK", "the source to be off")
+    cluster.stop_all()
+    for node in cluster.start_all().nodes:
+        replies = pipeline(node, [("SELECT", 15), ("DEL", LETTERS), ("KEYS", "*"), ("FLUSHDB",), ("XLEN", LETTERS),
+                                  ("EVAL", "return redis.call('del', KEYS[1])", 1, LETTERS)])
+        assert [str(reply).startswith(RESERVED) for reply in replies[1:]] == [True, True, True, False, True], replies
+        assert replies[4] == 1
+
+
+def test_a_full_stream_refuses_writes(scene):
+    service = RowService(scene)
+    [node] = durable(scene, storage__max_memory="8MiB", **service.section(write="behind"),
+                     **service.section("u", write="behind"))
+    acknowledged = []
+
+    def is_refused():
+        key = f"t:{len(acknowledged)}"
+        reply = ask(node, "SET", key, "-" * 20000)
+        acknowledged.extend([key.encode()] if reply == "OK" else [])
+        return "does not fit in the dead-letter stream" in reply
+    until(is_refused, "the stream to be full")
+    assert ask(node, "SET", "u:other", 1) == "OK"
+    found = set()
+
+    def discard_all():
+        wire = node.wire()
+        wire.ask("SELECT", 15)
+        for letter, fields in wire.ask("XRANGE", LETTERS, "-", "+"):
+            found.add(fields[fields.index(b"key") + 1])
+            assert wire.ask("LOOM.DISCARD", LETTERS, letter) == 1
+        wire.close()
+        return found == set(acknowledged)
+    until(discard_all, "every acknowledged write to have had a letter", 30)
+    until(lambda: ask(node, "SET", "t:good", 1) == "OK", "writes to be accepted again")
+
+
+def test_the_limit_of_the_state_follows_that_of_the_node(scene):
+    [node] = durable(scene, storage__max_memory="1GiB", **RowService(scene).section(write="behind"))
+    name = "database.15.max_memory"
+    assert ask(node, "SET", "t:rejected", -1) == "OK"
+    until(lambda: dead_letters(node.wire()), "the dead letter")
+    for settings, limit in ((("storage.max_memory", "256MiB"), b"32MiB"), ((name, "10MiB"), b"10MiB"),
+                            ((name, 0, "database.15.policy", ""), b"32MiB")):
+        assert ask(node, "CONFIG", "SET", *settings) == "OK"
+        until(lambda: ask(node, "CONFIG", "GET", name)[1] == limit, f"the limit to be {limit}", 10)
+
+
+def test_a_shutdown_drains_the_backlog(scene):
+    service = RowService(scene)
+    [node] = durable(scene, source__drain="60s", **service.section(write="behind", batch_max=4))
+    service.hold("0")
+    assert ask(node, "MSET", *(word for i in range(100) for word in (f"t:{i}", 1))) == "OK"
+    service.await_request("PUT", "0")
+    assert ask(node, "SET", "t:0", "replaced in flight") == "OK"
+    node.process.send_signal(signal.SIGTERM)
+    until(lambda: "drain" in node.log().rsplit("shutdown", 1)[-1], "the shutdown to reach the backlog")
+    first = service.held["0"]
+    service.hold("0")
+    first.set()
+    service.await_request("PUT", "0", 2)
+    with pytest.raises(subprocess.TimeoutExpired):
+        node.process.wait(.2)
+    service.release()
+    assert node.process.wait(60) == 0 and len(service.rows) == 100 and "pending writes left: 0" in node.log()
+    assert service.rows["0"] == "replaced in flight"
+
+
+@pytest.mark.parametrize("write", ["behind", "through"])
+def test_an_old_copy_of_the_directory_replaces_no_row(scene, write):
+    """The copy has a cached row, an absent row and a pending write, each of which is outdated afterwards."""
+    service = RowService(scene)
+    setup = Durable(scene, **service.section(write=write, ttl="1h", absent_ttl="1h"))
+    node = setup.start()
+    assert ask(node, "SET", "t:cached", 100) == "OK" and ask(node, "GET", "t:absent") is None
+    settle(node)
+    service.hold("pending")
+    with node.wire() as wire:
+        wire.send(b"SET t:pending 100\r\n")
+        service.await_request("PUT", "pending")
+        node.process.send_signal(signal.SIGSTOP)
+        shutil.copytree(setup.directory, scene.directory / "copy")
+        node.process.send_signal(signal.SIGCONT)
+        service.release()
+        assert wire.reply() == "OK"
+    names = ("cached", "absent", "pending")
+    assert pipeline(node, [("SET", f"t:{name}", 500) for name in names]) == ["OK"] * 3
+    settle(node)
+    setup.kill()
+    service.hold("pending")
+    node = setup.start(persistence__dir=scene.directory / "copy")
+    with node.wire() as wire:
+        wire.send(b"INCR t:pending\r\n")
+        assert pipeline(node, [("INCR", "t:cached"), ("INCR", "t:absent")]) == [501, 501]
+        service.release()
+        assert wire.reply() == 501
+    settle(node)
+    assert service.rows == dict.fromkeys(names, "501")
+
+
+@pytest.mark.slow
+@pytest.mark.elections("1s")
+def test_only_a_restart_of_all_members_drops_the_rows(scene):
+    service = RowService(scene, a="1")
+    cluster = Cluster(scene, persistence__sync="never", **service.section(write="through", ttl="1h")).start_all()
+    assert ask(cluster.nodes[0], "GET", "t:a") == b"1"
+    for i in range(3):
+        cluster.stop(i)
+        cluster.start(i)
+        assert ask(cluster.ready().nodes[i], "GET", "t:a") == b"1"
+        lead(cluster, i)
+    assert len(service.requests) == 1
+    cluster.stop_all()
+    service.rows["a"] = "41"
+    cluster.start_all()
+    assert until(lambda: not isinstance(reply := ask(cluster.nodes[0], "INCR", "t:a"), Refused) and reply, "INCR") == 42
+
+
+def test_no_command_turns_an_invalidation_or_an_expiry_into_a_row(scene):
+    service = RowService(scene, n="41")
+    [node] = durable(scene, **service.section(write="behind"),
+                     **service.section("d", write="behind", delete_rows="true"))
+    dump = pipeline(node, [("SET", "timed", 1, "EX", 100), ("DUMP", "timed")])[1]
+    for lines, why in ((["MULTI", "SET plain 1", "DEL t:n", "INCR t:n", "EXEC"], "that it has removed"),
+                       (["MULTI", "EXPIRE t:n 0", "SETNX t:n 1", "EXEC"], "that it has removed"),
+                       (["EVAL redis.call('del',KEYS[1])redis.pcall('append',KEYS[1],1) 1 t:n"], "that it has removed"),
+                       (["MULTI", "SETNX t:lock 1", "EXPIRE t:lock 10", "EXEC"], "would not expire"),
+                       *(([line], "would not expire") for line in (
+                           "SET t:lock 1 NX EX 10", "SET t:lock 1 PXAT 1", "SETEX t:lock 10 1", "GETEX t:n EX 10",
+                           "PEXPIRE t:uncached 10", "EXPIREAT t:n 99999999999", "COPY timed t:lock",
+                           "MSETEX 1 t:lock 1 EX 10", "INCREX t:n PXAT 1", "INCREX t:n ENX EX 10")),
+                       (["BITOP AND t:n missing"], "would remove the key")):
+        assert why in pipeline(node, [line.split() for line in lines])[-1], lines
+    assert "does not restore keys" in ask(node, "RESTORE", "t:n", 0, dump, "REPLACE")
+    settle(node)
+    assert service.rows == {"n": "41"} and ask(node, "EXISTS", "plain", "t:lock") == 0
+    assert pipeline(node, [("MULTI",), ("DEL", "d:n"), ("INCR", "d:n"), ("EXEC",)])[-1] == [1, 1]
+    assert pipeline(node, [("MSET", "t:a", 1, "t:a", 2), ("MSETEX", 2, "t:b", 3, "t:a", 4, "KEEPTTL"),
+                           ("MIGRATE", "127.0.0.1", scene.node().port, "d:n", 0, 30000)]) == ["OK", 1, "OK"]
+    settle(node)
+    assert service.rows == {"n": "1", "a": "4", "b": "3"}
