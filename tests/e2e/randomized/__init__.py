@@ -8,11 +8,13 @@ function with one of these decorators to the module that is named beside it:
     @greedy     greedy_clients.py   f(run, client) tries once to exhaust a node.
     @operation  operations.py       f(run, client) does the work of an operator, and checks the result.
     @fault      faults.py           f(run, client) injects a fault, and ends it.
+    @outage     database.py         f(run, client) injects a fault of the sources' database, and ends it.
     @check      checks.py           f(run, client) checks the nodes after all clients and faults have ended.
 
-Workloads, greedy clients, operations and faults run at the same time. A function fails the seed by raising an
+Workloads, greedy clients, operations, faults and outages run at the same time. A function fails the seed by raising an
 exception, and returns False if it had nothing to do. Its random numbers come from client.rng. An argument such as
-`when=lambda config: config.has_wal` restricts a function to some configurations.
+`when=lambda config: config.has_wal` restricts a function to some configurations. The clients of sources are together in
+sources.py.
 """
 
 
@@ -27,4 +29,4 @@ class Registry(dict):
         return function
 
 
-choice, workload, greedy, operation, fault, check = (Registry() for _ in range(6))
+choice, workload, greedy, operation, fault, outage, check = (Registry() for _ in range(7))

@@ -4,6 +4,8 @@ import shlex
 
 EXCLUDED = {
     "shutdown": "The faults stop nodes with signals.",
+    "loom.source": "Only nodes send this command.",
+    "loom.source_ro": "Only nodes send this command.",
     "loom.unwait": "Only nodes send this command.",
 }
 SHA = hashlib.sha1(b"return 1").hexdigest()
@@ -30,7 +32,7 @@ SESSIONS = [[shlex.split(call) for call in line.split(";")] for line in (
     "ACL SETUSER app on >secret ~* +@all; AUTH app secret; ACL LIST; LOOM.USERS HELP; ACL LOG",
     "CONFIG GET max*; DEBUG DIGEST-VALUE @s; MODULE LIST; PLUGIN LIST; COMMAND INFO get; LASTSAVE; LOOM.BACKUP END",
     "INFO everything; LATENCY LATEST; MEMORY STATS; SLOWLOG GET; LOOM.TOP LOCAL; HOTKEYS GET; LOOM.ADVISOR SHOW LOCAL",
-    "LOOM.FIGURES 1000",
+    "LOOM.FIGURES 1000; LOOM.ABANDON",
     "LOOM.CONFIG; ROLE; REPLICAOF NO ONE; SLAVEOF NO ONE; SENTINEL MASTERS; LOOM.DOCTOR; LOOM.RESTORING OFF",
     "READONLY; GET @s; READWRITE; ASKING; CLUSTER SLOTS; GET @s",
     "PUBLISH c m; SPUBLISH @c m; PUBSUB NUMSUB c; SUBSCRIBE c; UNSUBSCRIBE c; PSUBSCRIBE c*; PUNSUBSCRIBE c*",

@@ -8,6 +8,8 @@ from randomized import choice
 # The test gives each database a role. QUEUE and CACHE may have limits of their own.
 MAIN, QUEUE, CACHE, SCRATCH, OTHER_SCRATCH, FLUSHED = range(6)
 MODELED = (MAIN, QUEUE, CACHE)  # The model must know of every flush of these databases.
+STATE = 15  # Sources reserve this database.
+CLOCK_SLACK_MS = 100
 
 
 class Config(types.SimpleNamespace):
@@ -31,6 +33,22 @@ class Config(types.SimpleNamespace):
     @property
     def has_peers(self):
         return self.mode in ("cluster", "cache")
+
+    @property
+    def source_names(self):
+        return [] if not self.sources else ["feed", "rows"] if self.source_DOT_rows__write else ["feed"]
+
+    def of_source(self, name, key):
+        return getattr(self, f"source_DOT_{name}__{key}")
+
+    def feed_lateness_ms(self):
+        """Returns the time for which the source `feed` may serve a row after it has changed."""
+        def ms(key):
+            return int(self.of_source("feed", key).removesuffix("ms"))
+        if self.source_DOT_feed__listen == "true":
+            return ms("max_staleness") + ms("stale_for") + CLOCK_SLACK_MS
+        # The time to live begins at the end of a load, whose claim outlasts the timeout by a second.
+        return max(ms("ttl") + ms("stale_for"), ms("absent_ttl")) + ms("timeout") + 1000 + CLOCK_SLACK_MS
 
     def settings(self):
         return {name: value for name, value in vars(self).items() if "__" in name}
@@ -175,3 +193,40 @@ def snapshot__wal_size(rng, config):
 def snapshot__rate(rng, config):
     """A slow snapshot overlaps with more events."""
     return rng.choice((None, "16MiB" if config.has_peers else "64MiB"))
+
+
+@choice
+def sources(rng, config):
+    """database.py describes the two sources, `feed` and `rows`."""
+    return int(rng.random() < 0.45)
+
+
+@choice(when=lambda config: config.sources and config.has_wal)
+def source_DOT_rows__write(rng, config):
+    return rng.choice(("behind", "behind", "through", "through", None))
+
+
+def source_choice(key, values, names=("feed", "rows")):
+    """Adds a choice of one key to each of these sources. `values` may be a function of the source's earlier choices."""
+    for name in names:
+        def draw(rng, config, name=name):
+            return rng.choice(values(name, lambda other: config.of_source(name, other)) if callable(values) else values)
+        draw.__name__ = f"source_DOT_{name}__{key}"
+        choice(draw, when=lambda config, name=name: name in config.source_names)
+
+
+source_choice("prefix", lambda name, _: (f"{name}:", f"{name}:{{id}}"))
+source_choice("database", (MAIN, *MODELED))
+source_choice("type", ("string", "hash"), ["feed"])
+source_choice("delete_rows", ("true", "false"), ["rows"])
+source_choice("backlog_max", (None, None, "256KiB"), ["rows"])
+source_choice("listen", lambda name, _: ("true", "true", "false") if name == "feed" else ("true", "false", "false"))
+source_choice("max_staleness", ("500ms", "2000ms"))
+source_choice("ttl", lambda name, chosen: ("500ms", "2000ms") if name == "feed" and chosen("listen") == "false"
+              else ("500ms", "2000ms", "300000ms", "0ms"))
+source_choice("refresh_after", lambda _, chosen: (None,) if chosen("ttl") == "0ms" else (None, "300ms"))
+source_choice("absent_ttl", ("200ms", "4000ms"))
+source_choice("stale_for", ("0ms", "0ms", "2000ms"))
+source_choice("timeout", ("1000ms", "2000ms"))
+source_choice("threads", (1, 2, 3))
+source_choice("batch_max", (None, 4))

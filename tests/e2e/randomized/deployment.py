@@ -11,6 +11,7 @@ from kit.network import Network
 from kit.preload import preloaded
 from kit.pressure import MIB
 from kit.wire import Closed, Refused
+from randomized.database import Database
 
 NODES_MAX = 5
 ASK_S = 20
@@ -61,6 +62,7 @@ class Deployment:
         self.scene, self.config, self.note = scene, config, note
         self.network = Network(scene, NODES_MAX) if config.has_peers else None
         self.cluster = Cluster(scene, NODES_MAX, network=self.network)
+        self.database = Database(scene, config) if config.sources else None
         self.members = list(range(config.nodes))
         self.running = {}  # These nodes must not exit.
         self.latest = None
@@ -86,7 +88,7 @@ class Deployment:
 
     def launch(self, i):
         config = self.config
-        options = {**config.settings(), **self.changed_settings,
+        options = {**config.settings(), **self.changed_settings, **(self.database.options() if self.database else {}),
                    "server__persistence_enabled": "true" if config.has_wal else None,
                    "persistence__dir": self.path(i) if config.has_wal else None,
                    "env": preloaded(sync_hangs=self.path(i, ".stall"), write_hangs=self.path(i, ".stall"))}
@@ -158,6 +160,13 @@ class Deployment:
             if seen["progress"] or states.count("up") != len(self.members) - 1:
                 raise Unavailable(f"{node.name}: {seen['progress']} {states}")
         return self.is_serving()
+
+    def has_stored_all(self):
+        """Returns True if no write to a source is pending. Raises Unavailable with their number otherwise."""
+        for node in self.nodes() if self.config.source_DOT_rows__write else ():
+            if n := info(node)["source_rows_backlog_keys"]:
+                raise Unavailable(f"{node.name} has {n} pending writes")
+        return True
 
     def is_healthy(self):
         """Returns True if no member has a finding. Raises Unavailable with the findings otherwise."""

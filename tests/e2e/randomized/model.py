@@ -8,6 +8,7 @@ import time
 from kit.oracle import Violation, show
 
 now = time.monotonic_ns
+REJECTED = b"!"  # The database of the sources rejects a value that begins with this.
 
 
 @dataclasses.dataclass
@@ -23,6 +24,8 @@ class Model:
     def __init__(self, config):
         self.config, self.losses, self.registers = config, [], []
         self.history = []  # The lines for the linearizability checker.
+        self.rows, self.dead_values = [], set()
+        self.feed = [FeedRow(config, f"feed:{i}") for i in range(30 if config.sources else 0)]
 
     @contextlib.contextmanager
     def losing(self, dbs):
@@ -73,3 +76,70 @@ class Register:
             raise Violation("\n".join([f"{problem}: {self.key} in database {self.db}: found {show(value)}, "
                                        f"after {show(self.value)}", *self.events]))
         self.unknown.remove(value)
+
+
+def is_rejected(value):
+    return value is not None and value.startswith(REJECTED)
+
+
+class Row(Register):
+    """A Row is a key of a source that writes. Its database keeps it through any eviction, flush or fault."""
+
+    def __init__(self, model, db, key):
+        super().__init__(model, db, key)
+        model.rows.append(model.registers.pop())
+        self.is_behind = model.config.source_DOT_rows__write == "behind"
+        self.acknowledged, self.sent = [], {None}
+
+    def acknowledge(self, value, began):
+        self.wrote(value, began)
+        self.acknowledged.append(value)
+        self.sent.add(value)
+
+    def may_have_written(self, value):
+        if self.is_behind or not is_rejected(value):
+            self.unknown.append(value)
+            self.sent.add(value)
+
+    def read(self, value, began):
+        """A rejected write-behind may have replaced any pending write, so the row can return to any earlier value."""
+        if value != self.value and not (value in self.sent and any(map(is_rejected, [self.value, *self.unknown]))):
+            self.use_unknown(value, "a row has an old value, or one that was refused")
+            self.wrote(value, began)
+
+    def check_stored(self, value, history, name_bytes):
+        """Checks the database's row, and the beginnings of all values that it has had, once no write is pending."""
+        self.read(value, now())
+        sent, acknowledged = ({one[:name_bytes] for one in some if one} for some in (self.sent, self.acknowledged))
+        problems = {"a refused write is in the database": set(history) - sent,
+                    "a write was stored twice": {name for name in history if history.count(name) > 1},
+                    "a write-through was not stored": not self.is_behind and acknowledged - set(history),
+                    "a rejected write is no dead letter":
+                        is_rejected(self.value) and not self.unknown and {self.value} - self.model.dead_values}
+        for problem, values in problems.items():
+            if values:
+                raise Violation("\n".join([f"{problem}: {self.key}: {sorted(values)[:5]}", *self.events]))
+
+
+class FeedRow:
+    """A FeedRow is a key of a source whose database has another writer. A read may be late by a bounded time."""
+
+    def __init__(self, config, key):
+        self.db, self.key, self.late_ns = config.source_DOT_feed__database, key, config.feed_lateness_ms() * 10**6
+        self.replaced = {None: math.inf}  # For each value, the time after which the row has certainly not had it.
+
+    def change(self, value, write):
+        """write() changes the row in the database, and returns False if the outcome is unknown."""
+        self.replaced[value] = math.inf
+        if write():
+            self.replaced = {old: at if old == value else min(at, now()) for old, at in self.replaced.items()}
+
+    def is_current(self, value):
+        return self.replaced[value] == math.inf
+
+    def read(self, value, began, place):
+        if value not in self.replaced:
+            raise Violation(f"a row never had this value: {self.key}: {show(value)}, {place}")
+        if began > self.replaced[value] + self.late_ns:
+            raise Violation(f"a changed row was served for too long: {self.key}: {show(value)}, {place}, "
+                            f"{(began - self.replaced[value]) // 10**6} ms after the change")

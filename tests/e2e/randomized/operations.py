@@ -11,6 +11,7 @@ from randomized.deployment import Unavailable, ask, control, info, view
 from randomized.faults import restart_nodes
 from randomized.greedy_clients import ABORTS, DAMAGES, delete, fill, lua
 from randomized.model import now
+from randomized.sources import delaying_writes, sources_off
 
 
 def is_replicated(config):
@@ -137,6 +138,9 @@ def swap_policy(run, client):
 @operation(when=lambda config: not config.has_peers and not config.database_limits)
 def swap_databases(run, client):
     """Swaps databases of the model. The workload other_commands swaps two others in every configuration."""
+    if {run.config.of_source(name, "database") for name in run.config.source_names} & {MAIN, CACHE}:
+        assert failed(client.ask(MAIN, "SWAPDB", MAIN, CACHE)), "the database of a source was swapped"
+        return
     with run.quiet(), keeping_keys(run, client, "two swaps"):
         before = {key for _, key in kept_keys(client, [MAIN])}
         client.insist(MAIN, "SWAPDB", MAIN, CACHE)
@@ -218,11 +222,12 @@ def backup(run, client):
 @operation(when=lambda config: config.has_wal)
 def backup_and_restore(run, client):
     deployment = run.deployment
-    with run.quiet(), keeping_keys(run, client, "a restore"):
+    with run.quiet(), delaying_writes(run, client) as end_delay, keeping_keys(run, client, "a restore"):
         file = take_backup(run, client)
         for i in deployment.members:
             deployment.stop(i)
             deployment.erase(i)
+        end_delay()
         # With up to three nodes, each holds all keys, so one of them can start from the backup.
         from_directory = len(deployment.members) <= 3 and client.rng.random() < 0.5
         if from_directory:
@@ -233,7 +238,8 @@ def backup_and_restore(run, client):
             deployment.start(i)
         run.settle()
         if not from_directory:
-            run.note(control(client.any_node(), "restore", file))
+            with sources_off(run, client):
+                run.note(control(client.any_node(), "restore", file))
 
 
 @operation(when=is_replicated)

@@ -11,16 +11,16 @@ import traceback
 from kit import valkey
 from kit.scene import Scene
 from kit.until import until
-from randomized import check, checks, fault, faults, greedy, operation, operations, workload  # noqa: F401
+from randomized import check, checks, fault, faults, greedy, operation, operations, outage, workload  # noqa: F401
 from randomized.client import Client
-from randomized.configurations import Config
+from randomized.configurations import STATE, Config
 from randomized.deployment import Deployment, Unavailable, ask, info
 from randomized.model import Model
 
 WAIT_S = 90  # The limit of every wait for a condition.
 OVERTIME_S = 600
 CPU_SHARE = 0.45  # Greedy clients wait while the run has used more of a processor, so that seeds can run in parallel.
-DECKS = {"greedy clients": greedy, "operations": operation, "faults": fault}
+DECKS = {"greedy clients": greedy, "operations": operation, "faults": fault, "outages": outage}
 
 
 class Ended(Exception):
@@ -82,13 +82,15 @@ class Run:
     def settle(self):
         """Waits until no group moves, and the nodes have finished the commands of clients that are gone."""
         def figures():
-            return [[one[name] for name in ("items", "evicted_keys", "connected_clients")]
+            # The state of sources goes on expiring for many seconds.
+            names = [f"db{db}" for db in range(STATE)] if self.config.sources else ["items"]
+            return [[str(one.get(name)).partition(",")[0] for name in (*names, "evicted_keys", "connected_clients")]
                     for one in map(info, self.deployment.nodes())]
 
         def is_still():
             before = figures()
             self.sleep(0.3)
-            return self.deployment.is_calm() and figures() == before
+            return self.deployment.is_calm() and self.deployment.has_stored_all() and figures() == before
         self.until(is_still, "the nodes to settle")
 
     @contextlib.contextmanager
@@ -164,6 +166,16 @@ class Run:
                     self.is_empty = False
                     operations.populate(self, client)
 
+    def run_outages(self):
+        """A run that needs more time for its counts has no further outages."""
+        end = time.monotonic() + self.seconds
+        for function, client in self.deal("outages"):
+            self.sleep(client.rng.uniform(2, 6))
+            if time.monotonic() > end and not self.lacks("outages"):
+                return
+            with self.active():
+                self.perform("outages", function, client)
+
     def start_nodes(self):
         for i in self.deployment.members:
             self.deployment.start(i)
@@ -179,7 +191,10 @@ class Run:
 
     def is_enough(self):
         """A run in which nearly everything was refused proves nothing."""
+        of_sources = {"feed": ["reads of the feed"], "rows": ["reads of rows", "writes of rows"]}
         return (min(self.counts["checked"][name] for name in ("reads", "writes")) >= 5 * self.seconds
+                and all(self.counts["checked"][name] >= self.seconds // 2
+                        for source in self.config.source_names for name in of_sources[source])
                 and not any(map(self.lacks, DECKS)))
 
     def direct(self):
@@ -190,6 +205,7 @@ class Run:
             self.spawn(function.__name__, self.run_workload, function)
         self.spawn("greedy", self.run_greedy_clients)
         self.spawn("faults", self.run_faults)
+        self.spawn("outages", self.run_outages)
         end, dealt = time.monotonic() + self.seconds, self.deal("operations")
         while time.monotonic() < end or self.lacks("operations"):
             self.sleep(client.rng.uniform(1, 3))
