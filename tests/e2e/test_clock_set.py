@@ -51,7 +51,7 @@ def test_unix_times_follow(scene, start):
 @pytest.mark.slow
 def test_a_command_that_waits_is_converted_once(scene):
     clock = Clock(scene, -HOUR_S)
-    wire = durable(scene, env=clock.env, **Table(scene, k="v").section()).wire()
+    wire = durable(scene, env=clock.env, **Table(scene, k="v").section(ttl="24h")).wire()
     clock.set(-2 * HOUR_S)
     assert wire.ask("GETEX", "t:k", "EXAT", clock.now_s() + 1000) == b"v" and has_1000_s(wire, "t:k")
 
