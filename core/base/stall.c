@@ -56,3 +56,12 @@ void stall_wait(pthread_mutex_t *lock)
     }
     pthread_mutex_lock(lock);
 }
+
+bool stall_lock_or_skip(pthread_mutex_t *lock)
+{
+    if (pthread_mutex_trylock(lock) == 0) return true;
+    if (clock_boot_ms() < LOAD_RELAXED(progress_ms) + 2 * STALL_EVERY_MS) return false;
+    const struct timespec until = deadline_after_ms(CLOCK_REALTIME, STALL_EVERY_MS);
+
+    return pthread_mutex_timedlock(lock, &until) == 0;
+}

@@ -61,8 +61,8 @@ enum command_flag {
     /* The command publishes a message. In a transaction, it runs where the writes run, and the
      * message is held until they are committed. */
     COMMAND_PUBLISHES = 1 << 28,
-    /* The command runs a script. With COMMAND_ALL_KEYS in a cluster, it locks only the partitions
-     * of the Raft group of its keys. */
+    /* The command is routed like a script. With COMMAND_ALL_KEYS in a cluster, it may use all
+     * partitions of the Raft group of its keys. A real script locks those that it does use. */
     COMMAND_SCRIPT = 1 << 29,
     /* The command reports on the data of the node that runs it, as DEBUG DIGEST does. */
     COMMAND_INSPECTS = 1 << 16,
@@ -168,6 +168,15 @@ static inline bool command_is_of_type(const struct command *command)
     return command->api_def != NULL && !(command->api_def->flags & LOOM_CMD_STRINGS);
 }
 
+/* command_runs_script() returns true for EVAL, FCALL, their variants, and a plugin's command with
+ * LOOM_CMD_SCRIPT. SORT and SCRIPT LOAD are only routed like a script. */
+static inline bool command_runs_script(const struct command *command)
+{
+    const uint32_t flags = COMMAND_SCRIPT | COMMAND_NO_SCRIPT;
+
+    return (command->flags & flags) == flags && command->first_key != 0;
+}
+
 /* This struct lists the arguments of one call that are keys. n is the total number of keys. Each
  * run is a range of keys that starts at the argument `first`, with a distance of `step` between
  * keys. */
@@ -227,8 +236,8 @@ struct call {
     bool detached;
     bool admin_filtered; /* True if FILTER_ADMINISTRATIVE has selected the call (filter.h). */
     bool postponed;      /* True if a filter holds the call. */
-    /* True if the call is one step of another command, which publishes the keyspace event
-     * itself. */
+    /* True if the call is one step of another command, which publishes the keyspace event itself.
+     * For a script's command, it means that an earlier run has shown the command to MONITOR. */
     bool suppress_events;
     bool keeps_expired; /* A filter sets this if a read must not remove the keys that it hides. */
     uint8_t review;     /* Bits of enum call_review, which a filter's before() may set. */

@@ -346,6 +346,7 @@ static void host_object_report_expired(struct loom_call *c, uint32_t key, uint64
 
     if (p->dry_run != NULL || n == 0) return;
     METRIC_ADD(p->stats.expired_elements, n);
+    partition_note_expiry(p);
     if (effects_are_logged())
         effects_add_for(command_api_key(command_api_of(c), key), EFFECT_ELEMENTS_EXPIRED, n,
                         slice_of("", 0));

@@ -54,6 +54,7 @@ bool executor_keys(struct executor *x, uint32_t n)
 
 void executor_trim(struct executor *x)
 {
+    if (x->script != NULL) script_host->trim_buffers(x->script);
     if (x->keys_capacity <= KEPT_KEYS_MAX) return;
     mem_free(MEM_BUFFER, x->keys);
     x->keys = NULL;
@@ -222,26 +223,33 @@ static void run_many_keys(struct executor *x, struct call *call)
     partition_set_unlock(&set, x->store);
 }
 
-/* meets_any_hazard() is meets_hazard() for a read that has locked all partitions. */
+/* meets_any_hazard() is meets_hazard() for a read that may see any key. */
 static bool meets_any_hazard(struct call *call)
 {
     if (call->detached || !(call->command->flags & COMMAND_READ)) return false;
     for (uint32_t i = call_first(call); i < call_end(call); i++)
-        call->met_hazard |= !store_log_is_quiet(store_partition(call->store, i)->log);
+        call->met_hazard |= !store_log_is_quiet(LOAD_RELAXED(store_partition(call->store, i)->log));
     return call->met_hazard;
+}
+
+void execute_with_locks(struct call *call, const struct partition_set *set)
+{
+    execute_lock(call, set);
+    if (!store_logged(call->store) || !meets_any_hazard(call)) call->command->run(call);
+    partition_set_unlock(set, call->store);
 }
 
 void execute_call(struct executor *x, struct call *call)
 {
     const struct command *command = call->command;
 
-    if (command->flags & COMMAND_ALL_KEYS) {
+    if (command_runs_script(command)) {
+        script_host->execute(call);
+    } else if (command->flags & COMMAND_ALL_KEYS) {
         struct partition_set all = {{0}};
 
         for (uint32_t i = call_first(call); i < call_end(call); i++) partition_set_add(&all, i);
-        execute_lock(call, &all);
-        if (!store_logged(x->store) || !meets_any_hazard(call)) command->run(call);
-        partition_set_unlock(&all, x->store);
+        execute_with_locks(call, &all);
     } else if (command->first_key == 0 || (command->flags & COMMAND_OWN_LOCKS)) {
         command->run(call);
     } else if (one_key(command, call->argc)) {
@@ -421,11 +429,6 @@ __attribute__((noinline)) static void defer_read(struct executor *x, struct call
     reply_error(reply, "TRYAGAIN the data has uncommitted changes");
 }
 
-/* A script locks every partition. Two threads that alternated after each script would wake each
- * other every time. This lock is held until the end of a batch, so that they alternate once per
- * batch instead. It must be taken before any other lock. */
-static pthread_mutex_t script_lock = PTHREAD_MUTEX_INITIALIZER;
-
 /* run_checked() is compiled without a stack protector, which would slow down every command. This is
  * safe because no client data are copied into its frame. */
 __attribute__((no_stack_protector)) static void run_checked(struct executor *x, struct call *call,
@@ -463,10 +466,6 @@ __attribute__((no_stack_protector)) static void run_checked(struct executor *x, 
     } else if ((command->flags & COMMAND_INSPECTS) && x->hooks.inspect != NULL) {
         x->hooks.inspect(x->hooks.arg, call);
     } else {
-        if ((command->flags & COMMAND_SCRIPT) && !x->has_script_lock && !store_logged(x->store)) {
-            stall_lock(&script_lock);
-            x->has_script_lock = true;
-        }
         execute_call(x, call);
     }
 }
@@ -736,10 +735,6 @@ static size_t run_chunk(struct executor *x, struct session *session, struct repl
         run_item(x, &call, &all[i], start_ns, &timed);
     }
     if (batch_lock != NULL) pthread_mutex_unlock(batch_lock);
-    if (__builtin_expect(x->has_script_lock, 0)) {
-        x->has_script_lock = false;
-        pthread_mutex_unlock(&script_lock);
-    }
     if (i > 0 && all[i - 1].command != NULL)
         STORE_RELAXED(session->last_command, all[i - 1].command);
     uint64_t ns = clock_monotonic_ns() - start_ns;

@@ -95,9 +95,6 @@ struct executor {
     /* The number of calls that failed because memory was exhausted. A script must stop if it
      * increases. */
     uint64_t n_nomem;
-    /* True if this executor holds script_lock (execute.c), which it releases at the end of the
-     * batch. */
-    bool has_script_lock;
     bool propose_reads; /* True in a cluster, where reads also go to hooks.propose. */
     /* NULL, or for each partition the clock_boot_ms() time until which a command with one key need
      * not go to hooks.propose (atomic). batch_ms is that clock at the start of the batch. */
@@ -131,7 +128,7 @@ void executor_close(struct executor *x);
  * The array is used by a command with several keys, and by a command that a script calls (the
  * script itself does not use it). The function returns false if memory is exhausted. */
 bool executor_keys(struct executor *x, uint32_t n);
-/* executor_trim() frees that array if it is large. Call it periodically, between commands. */
+/* executor_trim() frees large buffers and caches. Call it periodically, between commands. */
 void executor_trim(struct executor *x);
 
 static inline bool executor_has_lease(const struct executor *x, const struct store_key *key)
@@ -166,6 +163,9 @@ void execute_detached(struct executor *x, struct call *call, struct store_key *k
 /* execute_lock() locks partitions for a call. In a logged store, it then advances the log's clock
  * and call->now_ms to the same time. */
 void execute_lock(struct call *call, const struct partition_set *set);
+/* execute_with_locks() runs a call that has COMMAND_ALL_KEYS with these partitions locked, unless it
+ * meets a hazard. It unlocks the partitions that *set has afterward, so a script may change it. */
+void execute_with_locks(struct call *call, const struct partition_set *set);
 /* execute_hash_keys() hashes all keys of the call into x->keys. On failure, it writes an error
  * reply and returns false. */
 bool execute_hash_keys(struct executor *x, struct call *call);

@@ -54,8 +54,8 @@ FLATTEN pthread_mutex_t *prepare_batch(const struct executor *x, uint8_t db,
         if (!p->hashed && !has_script_key(p->command, item)) continue;
         struct loom_slice name = item->argv[p->hashed ? p->command->first_key : 3];
 
-        if (i == n_same && p->hashed && all->hashed && name.len == all->key.key.bytes &&
-            memcmp(name.data, all->key.key.at, name.len) == 0) {
+        if (i == n_same && (all->hashed || has_script_key(all->command, items)) &&
+            name.len == all->key.key.bytes && memcmp(name.data, all->key.key.at, name.len) == 0) {
             p->key = all->key;
             p->key.key.at = name.data;
             n_same++;

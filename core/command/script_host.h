@@ -18,11 +18,14 @@ struct script_host {
     /* register_language() adds a scripting language. It returns LOOM_E_INVALID for an invalid or
      * duplicate language, and LOOM_E_LIMIT if there are too many. */
     int (*register_language)(const struct loom_language *ops, uint8_t set);
+    /* execute() locks the partitions of a script outside EXEC, and calls the command's run(). */
+    void (*execute)(struct call *call);
     /* run_command() runs a command that has LOOM_CMD_SCRIPT. */
     void (*run_command)(struct call *call);
     /* random_seed() returns a seed for loom_random() in a script. */
     uint64_t (*random_seed)(struct loom_script *script);
-    /* free_buffers() frees executor.script. */
+    /* These functions release the caches in executor.script, and all of it. */
+    void (*trim_buffers)(struct script_buffers *buffers);
     void (*free_buffers)(struct script_buffers *buffers);
 };
 

@@ -176,10 +176,11 @@ void unit_begin(struct unit *u, const struct call *call, enum unit_kind kind, bo
     unit_current = u;
 }
 
-static void reply_stopped(const struct unit *u, bool is_undone)
+void unit_reply_stopped(const struct unit *u, size_t reply_start, bool is_undone)
 {
     struct reply *reply = u->call->reply;
 
+    reply_rewind(reply, reply_start);
     if (u->stop == UNIT_KILLED)
         reply_error(reply, "ERR Script killed by user with %s...",
                     u->kind == UNIT_FUNCTION ? "FUNCTION KILL" : "SCRIPT KILL");
@@ -203,12 +204,8 @@ enum unit_stop unit_end(struct unit *u, size_t reply_start)
     struct unit *outer = u->outer;
 
     if (unit_current != u) u->stop = outer->stop;
-    if (u->stop != UNIT_RUNS) {
-        bool is_undone = !u->has_savepoint || effects_roll_back(&u->savepoint);
-
-        reply_rewind(u->call->reply, reply_start);
-        reply_stopped(u, is_undone);
-    }
+    if (u->stop != UNIT_RUNS)
+        unit_reply_stopped(u, reply_start, !u->has_savepoint || effects_roll_back(&u->savepoint));
     if (unit_current != u) return u->stop;
     if (u->has_savepoint) effects_end(&u->savepoint);
     unit_current = outer;

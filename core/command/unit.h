@@ -16,7 +16,7 @@
 #include "core/store/effects.h"
 
 enum unit_kind { UNIT_COMMAND, UNIT_TRANSACTION, UNIT_SCRIPT, UNIT_FUNCTION };
-/* After UNIT_MOVED, the unit runs again elsewhere, and its router replaces the reply. */
+/* After UNIT_MOVED, the unit runs again elsewhere or with more locks, and its reply is replaced. */
 enum unit_stop { UNIT_RUNS, UNIT_KILLED, UNIT_TIMED_OUT, UNIT_TOO_LARGE, UNIT_NOMEM, UNIT_MOVED };
 
 /* The limits of this process. They are relaxed atomics, and 0 disables a limit. */
@@ -69,6 +69,7 @@ void unit_begin(struct unit *u, const struct call *call, enum unit_kind kind, bo
 /* unit_end() rolls the unit back if u->stop is set, and replaces the reply from the offset
  * reply_start with the error. It returns u->stop. */
 enum unit_stop unit_end(struct unit *u, size_t reply_start);
+void unit_reply_stopped(const struct unit *u, size_t reply_start, bool is_undone);
 
 /* unit_poll() returns the reason why the current unit must stop, or UNIT_RUNS. Call it every few
  * milliseconds. It may run the thread's stall callback (stall.h).

@@ -446,7 +446,10 @@ static void quota_collect(struct pool *pool, int64_t wanted_bytes, uint64_t vict
             pool, first, n_partitions, is_short_of_bytes(pool, wanted_bytes), &empty, now_ms, &n);
 
         if (part == NULL) return;
-        partition_lock(part->partition, now_ms);
+        if (!partition_lock_or_skip(part->partition, now_ms)) {
+            partition_set_add(&empty, part->partition->index);
+            continue;
+        }
         quota_release_all(part);
         for (; n > 0 && is_over_limit(pool, wanted_bytes); n--, n_evicted++) {
             struct loom_evict_request request = {.struct_size = sizeof request, .items = 1};
@@ -470,8 +473,7 @@ static void evict_refused(struct pool *pool, uint64_t now_ms)
     for (uint32_t i = first; i < first + n; i++) {
         struct partition *p = &pool->store->partitions[i];
 
-        if (LOAD_RELAXED(p->refused) == NULL) continue;
-        partition_lock(p, now_ms);
+        if (LOAD_RELAXED(p->refused) == NULL || !partition_lock_or_skip(p, now_ms)) continue;
         loom_entry *e = p->refused;
 
         if (e != NULL && part_of_entry(p, e)->pool == pool && !entry_is_kept(pool->store, e))

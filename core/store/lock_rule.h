@@ -1,6 +1,5 @@
 /* A command may hold the lock of a partition for a long time, so some threads must never wait for
- * it. These functions serve such threads in a logged store (logged.h), and let development builds
- * check the rule. */
+ * it. These functions serve such threads, and let development builds check the rule. */
 #ifndef CORE_STORE_LOCK_RULE_H
 #define CORE_STORE_LOCK_RULE_H
 

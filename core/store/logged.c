@@ -88,7 +88,15 @@ bool partition_try_lock(struct partition *p, uint64_t now_ms)
 {
     if (pthread_mutex_trylock(&p->lock) != 0) return false;
     p->now_ms = now_ms;
-    set_mode(p);
+    if (p->log != NULL) set_mode(p);
+    return true;
+}
+
+bool partition_lock_or_skip(struct partition *p, uint64_t now_ms)
+{
+    if (!stall_lock_or_skip(&p->lock)) return false;
+    p->now_ms = now_ms;
+    if (p->log != NULL) logged_locked(p);
     return true;
 }
 
@@ -103,15 +111,13 @@ void partition_apply(struct partition *p, uint64_t now_ms)
     p->now_ms = now_ms;
 }
 
-bool logged_expires_within(const struct store_key *key, uint64_t after_ms, uint64_t until_ms)
+bool partition_expires_within(const struct store_key *key, uint64_t after_ms, uint64_t until_ms)
 {
-    partition_lock(key->partition, until_ms);
     loom_entry *e = key_index_find(&key->partition->keys, &key->key);
     uint64_t deadline_ms = e != NULL ? entry_deadline_ms(e) : 0;
     uint64_t due_ms =
         e != NULL && entry_type(e) == ENTRY_TYPE_OBJECT ? object_due_ms(object_of(e)) : 0;
 
-    partition_unlock(key->partition);
     if (deadline_ms != 0 && deadline_ms <= until_ms) return deadline_ms > after_ms;
     return due_ms != 0 && due_ms <= until_ms;
 }

@@ -390,6 +390,7 @@ void object_report_expired(struct partition *p, loom_entry *e, uint64_t n)
     const struct loom_type *type = object_of(e)->type;
 
     METRIC_ADD(p->stats.expired_elements, n);
+    partition_note_expiry(p);
     publish(p, e, type->expiry_event_class, type->expiry_event);
 }
 

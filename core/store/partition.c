@@ -216,6 +216,7 @@ void partition_remove_expired(void *arg, loom_entry *e)
 
     remove_lapsed(p, e, entry_hash(p, e), LOOM_REMOVAL_EXPIRED, has_ended ? 0 : EVENT_EXPIRED);
     if (!has_ended) METRIC_ADD(p->stats.expired, 1);
+    partition_note_expiry(p);
 }
 
 /* ---- insertion and update -------------------------------------------------------------------- */

@@ -227,6 +227,7 @@ struct partition {
     uint64_t db_expiring[STORE_DBS];
     int64_t db_bytes[STORE_DBS];
     uint64_t expire_cursor;
+    uint64_t expired_ms; /* The latest time at which an expired key or element was removed. */
     /* Relaxed atomic. True if the last active expiry step left expired keys or elements. */
     bool expire_behind;
     struct index watches;            /* Hash table of struct watch. */
@@ -319,7 +320,7 @@ void store_swap_dbs(struct store *store, uint8_t a, uint8_t b);
 
 /* store_rebalance() enforces the limits after a write, once the caller has released its locks. The
  * storage tier frees memory first. If the pool is still negative, the largest partitions evict. It
- * costs a few loads when there is nothing to do. */
+ * skips partitions that a slow command holds, and costs a few loads when there is nothing to do. */
 void store_rebalance(struct store *store, uint64_t now_ms);
 
 void store_set_limits(struct store *store, uint64_t max_memory, uint64_t max_items);
@@ -338,7 +339,8 @@ void store_reset_stats(struct store *store);
 
 /* store_tick() runs periodic maintenance on one partition: rehashing, and active expiry for at most
  * budget_us. A budget of 0 disables expiry. It takes the lock itself and returns the number of
- * expired entries that it removed. In a logged store, only a writer removes any. */
+ * expired entries that it removed. In a logged store, only a writer removes any. It skips a partition
+ * that a slow command holds. */
 uint64_t store_tick(struct store *store, uint32_t partition, uint64_t now_ms, uint32_t budget_us);
 /* store_expire() does only the active expiry of store_tick(). */
 void store_expire(struct store *store, uint32_t partition, uint64_t now_ms, uint32_t budget_us);
@@ -346,7 +348,13 @@ void store_expire(struct store *store, uint32_t partition, uint64_t now_ms, uint
 /* ---- locks -------------------------------------------------------------------------- */
 
 void partition_lock(struct partition *p, uint64_t now_ms);
+/* partition_lock_or_skip() returns false instead of waiting for a slow command (stall.h). */
+bool partition_lock_or_skip(struct partition *p, uint64_t now_ms);
 void partition_unlock(struct partition *p);
+static inline void partition_note_expiry(struct partition *p)
+{
+    if (p->expired_ms < p->now_ms) p->expired_ms = p->now_ms;
+}
 /* partition_quiet() controls whether reads and writes count as accesses for the eviction policy. A
  * caller that sets quiet must clear it again before it unlocks the partition. */
 void partition_quiet(struct partition *p, bool quiet);

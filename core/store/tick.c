@@ -29,7 +29,7 @@ void store_expire(struct store *store, uint32_t partition, uint64_t now_ms, uint
 {
     struct partition *p = &store->partitions[partition];
 
-    partition_lock(p, now_ms);
+    if (!partition_lock_or_skip(p, now_ms)) return;
     uint64_t start_ns = clock_monotonic_ns();
 
     remove_due(p, budget_us);
@@ -42,7 +42,7 @@ uint64_t store_tick(struct store *store, uint32_t partition, uint64_t now_ms, ui
     struct partition *p = &store->partitions[partition];
     uint64_t removed = 0;
 
-    partition_lock(p, now_ms);
+    if (!partition_lock_or_skip(p, now_ms)) return 0;
     uint64_t start_ns = clock_monotonic_ns();
     STORE_RELAXED(p->compaction.has_oversized_index, key_index_step(&p->keys, INDEX_TICK_BUCKETS));
     removed = remove_due(p, budget_us);

@@ -33,9 +33,10 @@ static uint64_t item_fingerprint(const struct metadata_item *item)
     return hash_key(item->name.data, item->name.len, item->kind, item->hash);
 }
 
-static void item_drop(struct metadata_item *item)
+void metadata_drop(struct metadata_item *item)
 {
-    if (__atomic_sub_fetch(&item->refs, 1, __ATOMIC_ACQ_REL) == 0) mem_free(MEM_SCRIPT, item);
+    if (item != NULL && __atomic_sub_fetch(&item->refs, 1, __ATOMIC_ACQ_REL) == 0)
+        mem_free(MEM_SCRIPT, item);
 }
 
 static struct metadata_item *item_new(unsigned kind, struct loom_slice name, struct loom_slice body)
@@ -99,6 +100,7 @@ static void metadata_count(struct metadata *c, const struct metadata_item *item,
 {
     uint64_t *bytes = kind_is_script(item->kind) ? &c->script_bytes : &c->library_bytes;
 
+    METRIC_ADD(c->version, 1);
     METRIC_ADD(c->n[item->kind], (uint64_t)sign);
     METRIC_ADD(*bytes, (uint64_t)sign * item_bytes(item));
     c->sum += (uint64_t)sign * item_fingerprint(item);
@@ -168,6 +170,19 @@ void metadata_touch(struct metadata *c, struct metadata_item *script)
     metadata_enqueue(c, script);
 }
 
+struct metadata_item *metadata_hold(struct metadata *c, enum metadata_kind kind,
+                                    struct loom_slice name, bool is_use, uint64_t *ret_version)
+{
+    pthread_mutex_lock(&c->lock);
+    struct metadata_item *item = metadata_find(c, kind, name);
+
+    if (item != NULL) __atomic_fetch_add(&item->refs, 1, __ATOMIC_RELAXED);
+    if (item != NULL && is_use && kind_is_script(kind)) metadata_touch(c, item);
+    *ret_version = c->version;
+    pthread_mutex_unlock(&c->lock);
+    return item;
+}
+
 /* Functions are removed before their library, so that an undo adds them after it. */
 void metadata_remove(struct metadata *c, struct metadata_item *item)
 {
@@ -178,7 +193,7 @@ void metadata_remove(struct metadata *c, struct metadata_item *item)
         struct metadata_item *previous = last != item ? last->older : NULL;
 
         metadata_unlink(c, last);
-        item_drop(last);
+        metadata_drop(last);
         last = previous;
     }
 }
@@ -258,10 +273,14 @@ int metadata_add(struct metadata *c, enum metadata_kind kind, struct loom_slice 
 int metadata_add_script(struct metadata *c, const struct store *store, enum metadata_kind kind,
                         struct loom_slice name, struct loom_slice body)
 {
+    pthread_mutex_lock(&c->lock);
     struct metadata_item *known = metadata_find(c, kind, name);
+    int rc = metadata_reuse(c, kind, known)
+                 ? 0
+                 : metadata_insert(c, kind, name, body, known, metadata_max_bytes(store));
 
-    if (metadata_reuse(c, kind, known)) return 0;
-    return metadata_insert(c, kind, name, body, known, metadata_max_bytes(store));
+    pthread_mutex_unlock(&c->lock);
+    return rc;
 }
 
 static void metadata_clear_users(struct metadata *c)
@@ -269,7 +288,7 @@ static void metadata_clear_users(struct metadata *c)
     if (c->users == NULL) return;
     metadata_record(c, c->users, false);
     c->sum -= item_fingerprint(c->users);
-    item_drop(c->users);
+    metadata_drop(c->users);
     c->users = NULL;
 }
 
@@ -353,12 +372,12 @@ struct loom_slice metadata_copy_section(const struct metadata_copy *copy, size_t
 
 void metadata_copy_drop(struct metadata_copy *copy)
 {
-    for (size_t i = 0; i < copy->n_items; i++) item_drop(copy->items[i]);
+    for (size_t i = 0; i < copy->n_items; i++) metadata_drop(copy->items[i]);
     mem_free(MEM_OTHER, copy->items);
     *copy = (struct metadata_copy){0};
 }
 
-int metadata_apply(struct metadata *c, struct loom_slice section, bool adds)
+static int apply_section(struct metadata *c, struct loom_slice section, bool adds)
 {
     const unsigned char *head = (const unsigned char *)section.data;
     size_t name_bytes = section.len >= HEAD_BYTES ? head[2] | (size_t)head[3] << 8 : 0;
@@ -381,6 +400,15 @@ int metadata_apply(struct metadata *c, struct loom_slice section, bool adds)
     if (known != NULL || (head[1] == METADATA_FUNCTION && c->n[METADATA_LIBRARY] == 0))
         return LOOM_E_CORRUPT;
     return metadata_add(c, head[1], name, body);
+}
+
+int metadata_apply(struct metadata *c, struct loom_slice section, bool adds)
+{
+    pthread_mutex_lock(&c->lock);
+    int rc = apply_section(c, section, adds);
+
+    pthread_mutex_unlock(&c->lock);
+    return rc;
 }
 
 int metadata_load_section(struct metadata *c, struct loom_slice section, struct error *error)

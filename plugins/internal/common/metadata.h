@@ -12,11 +12,14 @@
  * the memory limit. This code is independent of any scripting language. A zeroed struct metadata is
  * empty.
  *
- * Thread: the caller holds the locks of all partitions that share the instance. Other threads may
- * read the counters with LOAD_RELAXED().
+ * Thread: the caller holds the locks of all partitions that share the instance. Running scripts
+ * hold only some, so the functions marked [one-partition] take a leaf lock, and need the lock of
+ * just one partition. Other threads may read the counters with LOAD_RELAXED().
  * Cost: O(1) plus one copy, unless stated otherwise. */
 #ifndef PLUGINS_INTERNAL_COMMON_METADATA_H
 #define PLUGINS_INTERNAL_COMMON_METADATA_H
+
+#include <pthread.h>
 
 #include "core/base/bytes.h"
 #include "core/base/error.h"
@@ -51,7 +54,7 @@ struct metadata_item {
     uint64_t hash;       /* Hash of the body. */
     uint64_t library_id; /* The atomic id in loomcache/script.h, or 0 before the first FCALL. */
     /* Atomic reference count. The metadata holds one reference, and so does each struct
-     * metadata_copy. */
+     * metadata_copy and each result of metadata_hold(). */
     uint32_t refs;
     uint8_t kind;
     bool has_moved; /* For a function: true once a call had to move to another Raft group. */
@@ -60,6 +63,8 @@ struct metadata_item {
 };
 
 struct metadata {
+    pthread_mutex_t lock;
+    uint64_t version; /* Relaxed atomic. It grows whenever an item is added or removed. */
     struct metadata_queue {
         struct metadata_item *oldest, *newest;
     } queues[METADATA_FUNCTION];
@@ -84,6 +89,12 @@ void metadata_install(struct metadata *c, struct store *store);
  * changes. */
 struct metadata_item *metadata_find(const struct metadata *c, enum metadata_kind kind,
                                     struct loom_slice name);
+/* metadata_hold() is metadata_find(), but returns a reference for metadata_drop(), which accepts
+ * NULL. If is_use is true, a script becomes the most recently used. *ret_version is c->version at
+ * that moment. [one-partition] */
+struct metadata_item *metadata_hold(struct metadata *c, enum metadata_kind kind,
+                                    struct loom_slice name, bool is_use, uint64_t *ret_version);
+void metadata_drop(struct metadata_item *item);
 /* metadata_add() stores a copy of name and body. A script that is already cached becomes the most
  * recently used. The name of a library or function must be new, and a function belongs to the
  * library that was added last.
@@ -96,7 +107,8 @@ int metadata_add(struct metadata *c, enum metadata_kind kind, struct loom_slice 
  * the process's limit. `store` is NULL for a single instance. The result can differ between
  * nodes, so the log and snapshots are applied without it. The cost is O(partitions). */
 uint64_t metadata_max_bytes(const struct store *store);
-/* metadata_add_script() is metadata_add() for a client's script, within metadata_max_bytes(). */
+/* metadata_add_script() is metadata_add() for a client's script, within metadata_max_bytes().
+ * [one-partition] */
 int metadata_add_script(struct metadata *c, const struct store *store, enum metadata_kind kind,
                         struct loom_slice name, struct loom_slice body);
 /* metadata_trim_scripts() evicts scripts until the rest use at most max_bytes. */
@@ -146,7 +158,7 @@ int metadata_copy(const struct metadata *c, struct metadata_copy *ret);
 struct loom_slice metadata_copy_section(const struct metadata_copy *copy, size_t i);
 void metadata_copy_drop(struct metadata_copy *copy);
 /* metadata_apply() adds or removes the item that a section describes. It returns 0, LOOM_E_CORRUPT
- * or LOOM_E_NOMEM. */
+ * or LOOM_E_NOMEM. [one-partition] for a script. */
 int metadata_apply(struct metadata *c, struct loom_slice section, bool adds);
 /* metadata_load_section() adds the next section of a snapshot. It returns 0, LOOM_E_CORRUPT or
  * LOOM_E_NOMEM. */

@@ -164,7 +164,7 @@ static void advance_pass(struct sizes *s, const struct sizes_input *input, uint3
         if (LOAD_RELAXED(p->stats.n_items) == 0) {
             s->cursor = 0;
         } else {
-            partition_lock(p, input->now_ms);
+            if (!partition_lock_or_skip(p, input->now_ms)) return;
             do s->cursor = partition_scan(p, -1, s->cursor, tally_entry, s);
             while (s->cursor != 0 && ++s->n_visited < until);
             partition_unlock(p);

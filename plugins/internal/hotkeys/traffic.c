@@ -171,7 +171,7 @@ static void collect_partition(struct traffic *t, struct partition *p, uint64_t n
 {
     struct partition_traffic *own = &t->partitions[p->index];
 
-    partition_lock(p, now_ms);
+    if (!partition_lock_or_skip(p, now_ms)) return;
     pthread_mutex_lock(&t->lock);
     for (uint32_t kind = 0; kind < ACCESS_KINDS; kind++)
         for (uint32_t i = 0; i < COUNTER_BUCKETS; i++) {

@@ -152,7 +152,7 @@ static bool parse_ttl(struct call *call, struct restore *ret)
  * the old value. */
 static void notify_restored(const struct call *call, const struct restore *restore, bool replaced)
 {
-    if (call->suppress_events) return;
+    if (call->suppress_events && !call->is_from_script) return;
     if (restore->expires_ms == 0 || restore->expires_ms > call->now_ms)
         call_notify(call, 0, LOOM_EVENT_GENERIC, "restore");
     else if (replaced) call_notify(call, 0, LOOM_EVENT_GENERIC, "del");

@@ -3,6 +3,7 @@
  * A SHA-1 or a function name is looked up where the command runs, in the script cache of its Raft
  * group. The exception is a script that exists only in this node's local cache (local_scripts.h).
  * Its SHA-1 is replaced by the script's text when the command arrives. */
+#include "core/command/call.h"
 #include "core/command/normalize.h"
 #include "core/server/cmd_defs.h"
 #include "core/store/logged.h"
@@ -87,7 +88,8 @@ static bool eval_may_cache(const struct call *call)
 static void eval_not_found(struct call *call, const char *error)
 {
     if (script_is_on_follower()) script_scope->need = SCRIPT_NEEDS_LEADER;
-    reply_error(call->reply, "%s", error);
+    if (call->executor->script == NULL) call_failed(call, LOOM_E_NOMEM);
+    else reply_error(call->reply, "%s", error);
 }
 
 /* eval_start() runs the script. It returns false if the script was refused or did not compile. */
@@ -113,13 +115,14 @@ static bool eval_start(struct call *call, struct script *script, uint32_t n_keys
 }
 
 /* A script that cannot be cached has still run. EVALSHA then returns NOSCRIPT. */
-static void eval_cache_script(struct call *call)
+static void eval_cache_script(struct call *call, const struct script *script)
 {
-    char sha[SHA_BYTES + 1];
+    char text[SHA_BYTES + 1];
+    const struct loom_slice sha = slice_of(text, SHA_BYTES);
 
-    if (sha_of(call->argv[1], sha))
-        metadata_add_script(metadata_of(call), call->store, METADATA_EVAL, slice_of(sha, SHA_BYTES),
-                            call->argv[1]);
+    if (script_cache_has_text(call, &script->source) || !sha_of(call->argv[1], text)) return;
+    if (script_cache_find(call, METADATA_EVAL, sha, true) == NULL)
+        metadata_add_script(metadata_of(call), call->store, METADATA_EVAL, sha, call->argv[1]);
 }
 
 static void run_evalsha(struct call *call)
@@ -128,13 +131,13 @@ static void run_evalsha(struct call *call)
     uint32_t n_keys = 0;
 
     if (!eval_count_keys(call, &n_keys)) return;
-    struct metadata_item *item = sha_find(metadata_of(call), call->argv[1]);
+    const struct metadata_item *item =
+        script_cache_find(call, METADATA_EVAL, call->argv[1], eval_may_cache(call));
 
     if (item == NULL) {
         eval_not_found(call, SCRIPT_UNKNOWN);
         return;
     }
-    if (eval_may_cache(call)) metadata_touch(metadata_of(call), item);
     if (script_parse(call, item->body, item->hash, &script)) eval_start(call, &script, n_keys);
 }
 
@@ -144,7 +147,7 @@ static void run_eval(struct call *call)
     uint32_t n_keys = 0;
 
     if (!eval_count_keys(call, &n_keys) || !script_parse(call, call->argv[1], 0, &script)) return;
-    if (eval_start(call, &script, n_keys) && eval_may_cache(call)) eval_cache_script(call);
+    if (eval_start(call, &script, n_keys) && eval_may_cache(call)) eval_cache_script(call, &script);
 }
 
 /* run_sha_or_text() dispatches on argv[0], because eval_resolve() rewrites the arguments but not
@@ -197,7 +200,8 @@ static void eval_guess(struct call *call, struct script *script, struct metadata
 
 static void run_fcall(struct call *call)
 {
-    struct metadata_item *function = functions_find(metadata_of(call), call->argv[1]);
+    struct metadata_item *function =
+        script_cache_find(call, METADATA_FUNCTION, call->argv[1], false);
     struct script script;
     struct loom_slice library;
     uint32_t n_keys = 0;

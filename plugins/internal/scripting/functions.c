@@ -20,7 +20,7 @@ bool functions_is_name(struct loom_slice name)
     return name.len > 0 && name.len <= LOOM_FUNCTION_NAME_BYTES;
 }
 
-static struct loom_slice functions_lower(struct loom_slice name, char to[LOOM_FUNCTION_NAME_BYTES])
+struct loom_slice functions_lower(struct loom_slice name, char to[LOOM_FUNCTION_NAME_BYTES])
 {
     for (size_t i = 0; i < name.len; i++)
         to[i] =

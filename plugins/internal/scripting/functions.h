@@ -26,6 +26,8 @@ struct function_info {
 
 /* functions_is_name() returns true if `name` is valid for a function or library. */
 bool functions_is_name(struct loom_slice name);
+/* functions_lower() writes a name of at most that size in lowercase, and returns the result. */
+struct loom_slice functions_lower(struct loom_slice name, char to[LOOM_FUNCTION_NAME_BYTES]);
 /* functions_find() looks up a function by name, ignoring case. It returns NULL if the function is
  * unknown. */
 struct metadata_item *functions_find(const struct metadata *c, struct loom_slice name);

@@ -95,6 +95,10 @@ static void scripting_memory_statistics(struct statistics_reader *f)
 
 static void scripting_statistics(struct statistics_reader *f)
 {
+    STATISTIC(f, "script_lock_conflicts", LOAD_RELAXED(script_locks_n_conflicts),
+              COUNTER("loomcache_script_lock_conflicts_total",
+                      "Number of scripts that were rolled back and run again with all partitions "
+                      "locked, because they used undeclared keys."));
     STATISTIC(f, "evicted_scripts",
               script_cache_totals(f->server->store).n_evicted +
                   LOAD_RELAXED(local_scripts_of(f->server)->store.n_evicted));

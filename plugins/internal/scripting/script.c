@@ -71,7 +71,7 @@ static uint64_t script_seed(struct loom_script *script)
 {
     uint64_t now_ns = clock_monotonic_ns();
 
-    if (script_scope != NULL)
+    if (script_scope != NULL && script_scope->history.seed != 0)
         return hash_key(&script_scope->history.seed, sizeof(uint64_t), 0, ++script_scope->n_seeds);
     return hash_key(&now_ns, sizeof now_ns, 0, script_run_of(script)->buffers->n_runs);
 }
@@ -182,6 +182,22 @@ static bool follower_may_run(struct call *call, struct script_options options)
            call_error(call, "the script must run on the leader");
 }
 
+struct script_buffers *script_buffers_of(struct executor *x)
+{
+    if (x->script == NULL) x->script = mem_zalloc(MEM_BUFFER, sizeof *x->script);
+    return x->script;
+}
+
+/* A script that only reads needs a savepoint to hold the events for its misses, if it may run
+ * again. */
+static bool needs_savepoint(const struct script_run *run, const struct call *call)
+{
+    if (run->options.only_compiles) return false;
+    if (!run->options.read_only && !script_is_on_follower()) return true;
+    return run->locks != NULL &&
+           observer_is_enabled(store_partition(call->store, call_first(call)), EVENT_MISS);
+}
+
 bool script_begin(struct script_run *run, struct call *call, uint8_t set,
                   struct script_options options)
 {
@@ -191,8 +207,7 @@ bool script_begin(struct script_run *run, struct call *call, uint8_t set,
     struct executor *x = call->executor;
 
     if (script_is_on_follower() && !follower_may_run(call, options)) return false;
-    if (x->script == NULL && (x->script = mem_zalloc(MEM_BUFFER, sizeof *x->script)) == NULL)
-        return call_failed(call, LOOM_E_NOMEM);
+    if (script_buffers_of(x) == NULL) return call_failed(call, LOOM_E_NOMEM);
     memset(run, 0, offsetof(struct script_run, refusal));
     run->public = (struct loom_script){.struct_size = sizeof run->public,
                                        .is_restricted = client->permissions != NULL,
@@ -214,14 +229,24 @@ bool script_begin(struct script_run *run, struct call *call, uint8_t set,
     run->options = options;
     run->buffers = x->script;
     run->buffers->n_runs++;
+    run->locks = run->buffers->locks;
     run->session = (struct session){.db = client->db,
                                     .permissions = client->permissions,
                                     .authenticated = true,
                                     .no_touch = client->no_touch};
     stall_expect();
     unit_begin(&run->unit, call, options.is_function ? UNIT_FUNCTION : UNIT_SCRIPT,
-               !options.read_only && !options.only_compiles && !script_is_on_follower());
+               needs_savepoint(run, call));
     return true;
+}
+
+/* SCRIPT KILL has replied OK, so a script that had a conflict before it noticed must not run
+ * again. */
+static void reply_killed(struct script_run *run)
+{
+    run->locks->has_conflict = false;
+    run->unit.stop = UNIT_KILLED;
+    unit_reply_stopped(&run->unit, run->api_call.reply_start, true);
 }
 
 void script_end(struct script_run *run)
@@ -238,6 +263,8 @@ void script_end(struct script_run *run)
         script_scope->is_preview = false;
     }
     if (unit_end(&run->unit, start) != UNIT_RUNS) run->api_call.failed = true;
+    if (run->locks != NULL && run->locks->has_conflict && run->unit.slow.is_killed)
+        reply_killed(run);
     if (call->reply->bytes == start || call->reply->at[start] != '-') script_count_error(run);
     if (announced_ms != 0) busy_announce(server_of(call));
     announced_ms = 0;
@@ -248,8 +275,17 @@ void script_end(struct script_run *run)
     }
 }
 
+static void script_buffers_trim(struct script_buffers *buffers)
+{
+    for (struct recent_item *at = buffers->recent; at < buffers->recent + SCRIPT_RECENT_MAX; at++) {
+        metadata_drop(at->item);
+        at->item = NULL;
+    }
+}
+
 static void script_buffers_free(struct script_buffers *buffers)
 {
+    script_buffers_trim(buffers);
     for (size_t i = 0; i < 2; i++) {
         reply_free(&buffers->replies[i].result);
         reply_free(&buffers->replies[i].text);
@@ -269,6 +305,8 @@ static void script_run_command(struct call *call)
 }
 
 const struct script_host scripting_host = {.register_language = language_register,
+                                           .execute = script_locks_execute,
+                                           .trim_buffers = script_buffers_trim,
                                            .run_command = script_run_command,
                                            .random_seed = script_seed,
                                            .free_buffers = script_buffers_free};

@@ -5,10 +5,11 @@
  *   script.c       starts and ends a run, and seeds its random numbers
  *   script_call.c  checks and executes the commands that a script calls
  *   script_keys.c  checks that they stay within the keys that the script covers
+ *   script_locks.h locks the partitions that they use
  *   busy.h         kills slow scripts
  *   language.h     registers the languages that run EVAL and FCALL
  *
- * Thread: the executor's thread, with all partitions of the call locked. */
+ * Thread: the executor's thread, with at least one partition of the call locked. */
 #ifndef PLUGINS_INTERNAL_SCRIPTING_SCRIPT_H
 #define PLUGINS_INTERNAL_SCRIPTING_SCRIPT_H
 
@@ -21,6 +22,9 @@
 #include "plugins/internal/common/metadata.h"
 #include "plugins/internal/common/script_scope.h"
 #include "plugins/internal/scripting/busy.h"
+#include "plugins/internal/scripting/script_locks.h"
+
+#define SCRIPT_RECENT_MAX 32u
 
 /* The conditions under which a script runs. */
 struct script_options {
@@ -37,6 +41,14 @@ struct script_buffers {
         struct reply result, text; /* The command's reply, and a contiguous copy of it. */
     } replies[2];
     uint64_t n_runs;
+    struct script_locks *locks; /* NULL unless a script that holds only some locks is running. */
+    struct script_conflict conflicts[SCRIPT_CONFLICTS_MAX];
+    /* References to items of the script cache, which spare a thread the cache's lock. */
+    struct recent_item {
+        const struct metadata *metadata;
+        uint64_t version;
+        struct metadata_item *item; /* NULL in an empty slot. */
+    } recent[SCRIPT_RECENT_MAX];
 };
 
 struct script_run {
@@ -44,6 +56,7 @@ struct script_run {
     struct command_api_call api_call;
     struct script_options options;
     struct script_buffers *buffers;
+    struct script_locks *locks; /* NULL if all partitions are locked. */
     struct unit unit;
     uint32_t written_pools; /* The mask of the pools (pool.h) that the script has written to. */
     bool has_ended;
@@ -63,6 +76,9 @@ struct script_run {
 
 /* A program without a server assigns this table to script_host before it registers commands. */
 extern const struct script_host scripting_host;
+
+/* script_buffers_of() returns NULL if memory is exhausted. */
+struct script_buffers *script_buffers_of(struct executor *x);
 
 /* script_begin() starts a run and prepares the plugin API call in `run` for the language's
  * function. `set` is the command set (epoch.h) of the plugin that provides that function.

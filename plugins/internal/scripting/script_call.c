@@ -135,7 +135,7 @@ static bool nested_answer(struct script_run *run, struct call *call)
     if (call->n_keys == 0 && nested_is(def, "time")) {
         uint64_t *time_us = script_scope != NULL ? &script_scope->history.time_us : &run->time_us;
 
-        if (*time_us == 0) *time_us = clock_unix_us();
+        if (*time_us == 0) script_locks_note_time(*time_us = clock_unix_us());
         reply_array(call->reply, 2);
         reply_bulk_int(call->reply, (int64_t)(*time_us / 1000000));
         reply_bulk_int(call->reply, (int64_t)(*time_us % 1000000));
@@ -192,7 +192,8 @@ static void nested_run(struct script_run *run, struct call *call)
 
     if (stop == UNIT_RUNS && (result->failed || x->n_nomem != run->n_nomem)) stop = UNIT_NOMEM;
     if (stop != UNIT_RUNS) script_stop(run, stop);
-    else if ((call->command->flags & COMMAND_WRITE) && *result->at != '-')
+    else if ((call->command->flags & COMMAND_WRITE) && *result->at != '-' &&
+             script_locks_check_growth(run))
         run->written_pools |= store_pool(call->store, call->session->db)->bit;
 }
 
@@ -305,13 +306,14 @@ int script_call(struct loom_script *script, uint32_t argc, const struct loom_sli
     if (error == NULL) error = script_check_keys(run, &call);
     if (error == NULL) error = nested_check_follower(run, call.command);
     if (error != NULL) script->poll(script);
+    else if (!run->has_ended) script_locks_extend(run, &call);
     if (run->has_ended) return LOOM_E_CANCELLED;
     if (error != NULL) {
         nested_count(run, &call, (struct loom_slice){0});
         *ret = (struct loom_slice){error, strlen(error)};
         return is_denied ? LOOM_E_DENIED : LOOM_E_INVALID;
     }
-    call.suppress_events = run->is_repeating && !(call.command->flags & COMMAND_WRITE);
+    call.suppress_events = run->is_repeating;
     nested_run(run, &call);
     int rc = nested_result(run, &call, ret);
 

@@ -26,6 +26,14 @@ void function_stats_local(struct call *call);
 void scripting_on_busy(struct loop *loop);
 extern const struct command_filter busy_filter;
 
+/* script_cache_find() looks up a function or a script for a call that may have locked only one
+ * partition. It ignores case. If is_use is true, a script becomes one of the most recently used.
+ * The item is valid until the next lookup or the end of the call. The result is NULL if there is
+ * none. script_cache_has_text() returns true if this thread has recently found a script with this
+ * text, and the cache has not changed since. */
+struct metadata_item *script_cache_find(const struct call *call, enum metadata_kind kind,
+                                        struct loom_slice name, bool is_use);
+bool script_cache_has_text(const struct call *call, const struct loom_script_code *source);
 /* script_cache_update() calls update() for the metadata of each Raft group that the call has
  * locked. It stops at the first error and returns it. A standalone node can have several groups,
  * because it may become a cluster later. */

@@ -130,6 +130,17 @@ static bool shebang_has_no_writes(struct loom_slice text)
     return false;
 }
 
+static bool is_cached_with_no_writes(struct metadata *c, bool is_function, struct loom_slice name)
+{
+    pthread_mutex_lock(&c->lock);
+    const struct metadata_item *item = is_function ? functions_find(c, name) : sha_find(c, name);
+    bool found = item != NULL && (is_function ? functions_read(item).flags & LOOM_FUNCTION_NO_WRITES
+                                              : shebang_has_no_writes(item->body));
+
+    pthread_mutex_unlock(&c->lock);
+    return found;
+}
+
 bool script_declares_no_writes(struct server *server, const struct loom_slice *argv,
                                uint64_t now_ms)
 {
@@ -143,13 +154,7 @@ bool script_declares_no_writes(struct server *server, const struct loom_slice *a
 
         if (LOAD_RELAXED(p->metadata) == NULL) continue;
         partition_lock(p, now_ms);
-        const struct metadata_item *item = p->metadata == NULL ? NULL
-                                           : is_function ? functions_find(p->metadata, argv[1])
-                                                         : sha_find(p->metadata, argv[1]);
-
-        if (item != NULL)
-            found = is_function ? functions_read(item).flags & LOOM_FUNCTION_NO_WRITES
-                                : shebang_has_no_writes(item->body);
+        found = p->metadata != NULL && is_cached_with_no_writes(p->metadata, is_function, argv[1]);
         partition_unlock(p);
     }
     return found;

@@ -373,7 +373,7 @@ static uint32_t demote_some(struct tier *tier, struct partition *p, uint64_t now
 {
     uint32_t n = 0;
 
-    partition_lock(p, now_ms);
+    if (!partition_lock_or_skip(p, now_ms)) return 0;
     uint64_t n_hot = p->shared.items.used > 0 ? part_hot_items(&p->shared) : 0;
     /* After this many entries, another partition may have the most hot data. */
     uint64_t n_most = n_hot / 16 + 1;
@@ -398,7 +398,7 @@ static uint32_t evict_some(struct partition *p, uint64_t now_ms)
 {
     uint32_t n = 0;
 
-    partition_lock(p, now_ms);
+    if (!partition_lock_or_skip(p, now_ms)) return 0;
     uint32_t n_most = p->tier.cold.n / 16 + 1;
 
     for (loom_entry *e; n < STEPS_PER_HOLD && n < n_most &&
@@ -428,7 +428,7 @@ static void shed(struct store *store, uint64_t now_ms)
 {
     struct partition *p = hottest(store, &(struct partition_set){{0}});
 
-    partition_lock(p, now_ms);
+    if (!partition_lock_or_skip(p, now_ms)) return;
     quota_release_all(&p->shared);
     for (uint32_t n = 0; n < STEPS_PER_CALL && is_far_over(store); n++)
         p->tier.cursor = key_index_scan(&p->keys, p->tier.cursor, shed_each, p);

@@ -21,15 +21,6 @@
 
 #include "plugins/internal/wal/state/delivery.h"
 
-/* command_runs_script() returns true for EVAL, FCALL, their variants, and a plugin's command with
- * LOOM_CMD_SCRIPT. SORT and SCRIPT LOAD are only routed like a script. */
-static inline bool command_runs_script(const struct command *command)
-{
-    const uint32_t flags = COMMAND_SCRIPT | COMMAND_NO_SCRIPT;
-
-    return (command->flags & flags) == flags && command->first_key != 0;
-}
-
 /* script_is_keyless() returns true for a script without keys, and for an EXEC that has such a
  * script and can run in any group. The call must have been classified as SCATTER_ONE. */
 bool script_is_keyless(const struct submit_queue *queue, const struct call *call);

@@ -291,7 +291,11 @@ static bool may_be_renewed(const struct store_key *key, void *arg)
 {
     const struct read_times *times = arg;
 
-    return logged_expires_within(key, times->safe_ms, times->now_ms);
+    partition_lock(key->partition, times->now_ms);
+    bool expires = partition_expires_within(key, times->safe_ms, times->now_ms);
+
+    partition_unlock(key->partition);
+    return expires;
 }
 
 /* run_reads() executes and delivers reads. It stops at a read that only the leader can answer, and

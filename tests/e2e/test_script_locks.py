@@ -1,0 +1,232 @@
+"""This suite tests that a script locks only the partitions that it uses, and stays atomic with undeclared keys."""
+import binascii
+import concurrent.futures
+import contextlib
+import itertools
+import random
+import threading
+
+import pytest
+
+from kit.cluster import Cluster, lead
+from kit.durable import Durable, ask_all
+from kit.plugins import stack
+from kit.until import until
+from kit.wire import command
+
+PAUSE, CONFLICT = "pause-script-after-log", "pause-script-after-conflict"
+PAUSES = "redis.log(redis.LOG_WARNING, 'at the pause') "
+MODES = "memory", pytest.param("wal", marks=pytest.mark.needs_wal)
+
+
+def key_in(partition):
+    """Returns a key in one of 16 partitions."""
+    keys = (f"k{n}" for n in itertools.count())
+    return next(key for key in keys if binascii.crc_hqx(key.encode(), 0) % 16384 // 1024 == partition)
+
+
+LOW, MIDDLE, HIGH = key_in(1), key_in(8), key_in(15)
+
+
+def start(scene, mode, **options):
+    options = {"server__threads": 3, "storage__partitions": 16, **options}
+    return Durable(scene, **options).start() if mode == "wal" else scene.node(**options)
+
+
+def on_each_thread(node):
+    """Returns three connections that different I/O threads serve."""
+    by_thread, spare = {}, []
+    while len(by_thread) < 3:
+        spare.append(wire := node.wire())
+        by_thread.setdefault(wire.ask("CLIENT", "INFO").split(b"io-thread=")[1].split()[0], wire)
+    return list(by_thread.values())
+
+
+def statistic(wire, section, name):
+    return wire.ask("INFO", section).split(name.encode() + b":")[1].split()[0].decode()
+
+
+def conflicts(wire):
+    return int(statistic(wire, "stats", "script_lock_conflicts"))
+
+
+@contextlib.contextmanager
+def looping(node, runner, killer, first_step, *keys):
+    n_before = node.log().count("looping")
+    script = f"{first_step} redis.log(redis.LOG_WARNING, 'looping') while true do end"
+    runner.send(command("EVAL", script, len(keys), *keys))
+    until(lambda: node.log().count("looping") > n_before, "the loop to begin")
+    yield
+    until(lambda: killer.ask("SCRIPT", "KILL") == "OK", "the kill")
+    assert "killed by user" in runner.reply()
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_other_threads_serve_other_keys_while_a_script_loops(scene, mode):
+    node = start(scene, mode, server__script_busy_after="0ms", storage__expire_interval="10ms")
+    runner, *others = on_each_thread(node)
+    free = [key_in(i) for i in range(16) if i != 8]
+    assert runner.ask("MSET", *(word for key in [*free, MIDDLE] for word in (key, 1))) == "OK"
+    for keys in [MIDDLE], []:
+        with looping(node, runner, others[0], f"redis.call('incr', '{MIDDLE}')", *keys):
+            for other in others:
+                assert other.ask("MGET", *free) == [b"1"] * 15
+            if mode == "memory":
+                # Each thread must survive its periodic maintenance, which the removal of these keys proves.
+                expired = int(statistic(others[0], "stats", "expired_keys"))
+                script = "for _, key in ipairs(KEYS) do redis.call('psetex', '{' .. key .. '}', 1, 1) end return %d"
+                assert others[0].ask("EVAL", script % len(keys), len(free), *free) == len(keys)
+                until(lambda n=expired: int(statistic(others[1], "stats", "expired_keys")) >= n + 9, "keys to expire")
+                assert all(other.ask("GET", HIGH) == b"1" for other in others)
+    assert runner.ask("GET", MIDDLE) == b"1" and conflicts(runner) == 0
+
+
+def test_a_full_cache_evicts_around_a_looping_script(scene):
+    node = start(scene, "memory", server__script_busy_after="0ms", storage__max_memory="8MiB")
+    runner, writer, killer = on_each_thread(node)
+    value = "v" * 2000
+    ask_all(writer, [("SET", f"{{{MIDDLE}}}{i}", value) for i in range(1500)])
+    with looping(node, runner, killer, "", MIDDLE):
+        for tag in (key_in(i) for i in range(16) if i != 8):
+            assert set(ask_all(writer, [("SET", f"{{{tag}}}{i}", value) for i in range(300)])) == {"OK"}
+        assert int(statistic(writer, "stats", "evicted_keys")) > 0
+
+
+@pytest.mark.pause_points
+@pytest.mark.parametrize("mode", MODES)
+def test_a_script_that_runs_again_does_nothing_twice(scene, pauses, mode):
+    node = start(scene, mode, env=pauses.env)
+    holder, runner, other = on_each_thread(node)
+    listener, monitor = node.wire(), node.wire()
+    assert other.ask("CONFIG", "SET", "notify-keyspace-events", "E$m") == "OK" and other.ask("SET", LOW, 7) == "OK"
+    body = f"redis.call('get', '{{{HIGH}}}absent') %s return redis.call('get', '{LOW}')"
+    writes = "redis.call('incr', KEYS[1]) redis.call('publish', 'news', 'once')"
+    library = f"#!lua name=l\nredis.register_function('f', function(KEYS) {body % writes} end)"
+    assert other.ask("FUNCTION", "LOAD", library) == b"l"
+    assert listener.ask("PSUBSCRIBE", "*") and monitor.ask("MONITOR") == "OK"
+    for n, (name, script) in enumerate([("EVAL_RO", body % ""), ("EVAL", body % writes), ("FCALL", "f")]):
+        with pauses.at(CONFLICT), pauses.at(PAUSE):
+            holder.send(command("EVAL_RO", PAUSES + "return 1", 1, LOW))
+            pauses.wait(PAUSE)
+            runner.send(command(name, script, 1, HIGH))
+            pauses.wait(CONFLICT)
+        assert holder.reply() == 1 and runner.reply() == b"7" and conflicts(other) == n + 1
+        other.ask("PUBLISH", "end", "")
+        channels = [message[2] for message in itertools.takewhile(lambda m: m[2] != b"end", iter(listener.reply, None))]
+        assert channels == [b"__keyevent@0__:keymiss", b"__keyevent@0__:incrby", b"news"][:3 if n else 1]
+        shown = list(itertools.takewhile(lambda line: '"end"' not in line, iter(monitor.reply, None)))
+        assert sum(" lua]" in line for line in shown) == (4 if n else 2), shown
+    assert other.ask("GET", HIGH) == b"2" and statistic(other, "commandstats", "cmdstat_incr").startswith("calls=2,")
+
+
+@pytest.mark.pause_points
+def test_a_script_takes_all_locks_for_a_large_write_and_before_a_change_without_undo(scene, pauses):
+    node = start(scene, "memory", env=pauses.env, storage__max_memory="32MiB", **stack())
+    holder, runner, other = on_each_thread(node)
+    assert other.ask("EVAL", "for i = 1, 10000 do redis.call('stack.push', KEYS[1], i) end", 1, HIGH) is None
+    for script, expected in [("redis.call('stack.push', KEYS[1], 0) return #redis.call('stack.all', KEYS[1])", 10_001),
+                             ("return redis.call('append', KEYS[2], string.rep('x', 2e6))", 2_000_000)]:
+        with pauses.at(CONFLICT), pauses.at(PAUSE):
+            holder.send(command("EVAL", PAUSES + "return 1", 1, LOW))
+            pauses.wait(PAUSE)
+            runner.send(command("EVAL", script, 2, HIGH, MIDDLE))
+            pauses.wait(CONFLICT)
+        assert holder.reply() == 1 and runner.reply() == expected
+
+
+@pytest.mark.pause_points
+@pytest.mark.parametrize("mode", MODES)
+def test_the_time_stands_still_for_undeclared_keys(scene, pauses, mode):
+    """The declared key expires first, so a script that sees it must not miss the other key, or revive it."""
+    node = start(scene, mode, env=pauses.env)
+    runner, other, _ = on_each_thread(node)
+    script = f"local lives = redis.call('exists', KEYS[1]) {PAUSES} return {{lives, redis.call('persist', '{HIGH}')}}"
+
+    def saw_the_first_key():
+        n_conflicts, n_lines = conflicts(other), node.log().count("at the pause")
+        assert other.ask("PSETEX", LOW, 300, 1) == other.ask("PSETEX", HIGH, 301, 1) == "OK"
+        with pauses.at(PAUSE):
+            runner.send(command("EVAL", f"{script} -- {n_lines}", 1, LOW))
+            pauses.wait(PAUSE)
+            until(lambda: other.ask("GET", HIGH) is None, "the key to expire")
+        assert runner.reply() == [0, 0] and other.ask("GET", HIGH) is None
+        until(lambda: node.log().count("at the pause") == n_lines + 1, "one line in the log")
+        return conflicts(other) > n_conflicts
+    until(saw_the_first_key, "a script that begins before the expiry")
+
+
+@pytest.mark.pause_points
+def test_a_script_never_reads_a_later_time_than_its_own(scene, pauses):
+    node = start(scene, "memory", env=pauses.env)
+    runner, other, _ = on_each_thread(node)
+    now = "local t = redis.call('time') t = t[1] * 1e6 + t[2] "
+    with pauses.at(PAUSE):
+        runner.send(command("EVAL", f"{now} {PAUSES} return t - redis.call('get', '{HIGH}')", 1, LOW))
+        pauses.wait(PAUSE)
+        assert other.ask("EVAL", now + "return redis.call('set', KEYS[1], string.format('%d', t))", 1, HIGH) == "OK"
+    assert runner.reply() >= 0
+
+
+@pytest.mark.pause_points
+def test_a_killed_script_does_not_run_again(scene, pauses):
+    node = start(scene, "memory", env=pauses.env)
+    runner, other, _ = on_each_thread(node)
+    spins = "local t = os.clock() while os.clock() < t + .05 do end"
+    with pauses.at(PAUSE):
+        runner.send(command("EVAL", f"redis.call('time') redis.call('incr', KEYS[1]) {spins} {PAUSES} "
+                                    f"return redis.call('get', '{HIGH}')", 1, LOW))
+        pauses.wait(PAUSE)
+        assert other.ask("EVAL", "return redis.call('time')", 1, MIDDLE) and other.ask("SCRIPT", "KILL") == "OK"
+    assert "killed by user" in runner.reply() and runner.ask("GET", LOW) is None
+
+
+TRANSFER = """redis.call('decrby', KEYS[1] or ARGV[1], 3) redis.call('publish', 'moved', '')
+redis.call('incrby', ARGV[2], 1) redis.call('incrby', ARGV[3], 2) return 1"""
+SUM = "local sum = 0 for _, key in ipairs(%s) do sum = sum + redis.call('get', key) end return sum"
+
+
+def check_transfers(nodes, n_transfers=400):
+    accounts, is_done = [key_in(i) for i in range(0, 16, 2)], threading.Event()
+    listener = nodes[0].wire()
+    assert listener.ask("MSET", *(word for key in accounts for word in (key, 0))) == "OK"
+    assert listener.ask("SUBSCRIBE", "moved")
+
+    def transfer(seed):
+        wire, rng = nodes[seed % len(nodes)].wire(), random.Random(seed)
+        for i in range(0, n_transfers, 8):
+            # A new text has had no conflict yet, so it begins with few locks.
+            batch = [("EVAL", f"{TRANSFER} -- {(i + k) % 200}", k % 2, *[keys[0]] * (k % 2), *keys)
+                     for k in range(8) for keys in [rng.sample(accounts, 3)]]
+            assert ask_all(wire, batch) == [1] * 8
+
+    def add_up(seed):
+        wire, rng = nodes[seed % len(nodes)].wire(), random.Random(seed)
+        while not is_done.is_set():
+            keys, mark = rng.sample(accounts, len(accounts)), f" -- {rng.randrange(50)}"
+            values, *sums = ask_all(wire, [("MGET", *keys), ("EVAL_RO", SUM % "ARGV" + mark, 1, keys[0], *keys),
+                                           ("EVAL_RO", SUM % "redis.call('keys', 'k*')" + mark, 0)])
+            assert [sum(map(int, values)), *sums] == [0, 0, 0]
+
+    with concurrent.futures.ThreadPoolExecutor(6) as pool:
+        readers = [pool.submit(add_up, seed) for seed in range(2)]
+        try:
+            list(pool.map(transfer, range(4)))
+        finally:
+            is_done.set()
+        for reader in readers:
+            reader.result()
+    assert all(listener.reply()[2] == b"" for _ in range(4 * n_transfers))
+    assert nodes[0].wire().ask("PUBLISH", "moved", "end") == 1 and listener.reply()[2] == b"end"
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_transfers_between_undeclared_keys_keep_their_sum(scene, mode):
+    check_transfers([start(scene, mode)])
+
+
+@pytest.mark.slow
+def test_transfers_in_a_cluster(scene):
+    cluster = Cluster(scene, server__threads=2).start_all()
+    lead(cluster, 0)
+    check_transfers(cluster.nodes, 120)
+    cluster.stop_all()
