@@ -56,9 +56,9 @@ class Script:
                     file.write(struct.pack("III", i, len(batch), len(data)) + data)
                     self.n_commands += len(batch)
 
-    def play(self, server, ports=None):
+    def play(self, server, ports=None, wrapper=()):
         before = server.cpu_seconds()
-        done = subprocess.run([self.bench.play, self.path, *map(str, ports or [server.port])],
+        done = subprocess.run([*wrapper, self.bench.play, self.path, *map(str, ports or [server.port])],
                               stdout=subprocess.PIPE, check=False)
         if done.returncode:
             raise SystemExit(f"bench: {server.name}: the load generator failed")

@@ -12,14 +12,16 @@ def progress(*words):
     print(*words, file=sys.stderr, flush=True)
 
 
+def compile_tool(directory, name, suffix="", *flags):
+    """Compiles NAME.c into the directory, and returns the path of the result."""
+    cc, path = shlex.split(os.environ.get("CC", "cc")), os.path.join(directory, name + suffix)
+    subprocess.run([*cc, "-D_GNU_SOURCE", "-O2", *flags, "-o", path, os.path.join(HERE, name + ".c"), "-lpthread"],
+                   check=True, timeout=120)
+    return path
+
+
 def compile_tools(directory):
-    """Compiles loadgen.c, baseline.c, fdatasync.c and play.c into the directory, and returns the programs' paths."""
-    cc = shlex.split(os.environ.get("CC", "cc"))
-    names = ("loadgen", "baseline", "fdatasync", "play")
-    for name in names:
-        subprocess.run(cc + ["-D_GNU_SOURCE", "-O2", "-o", os.path.join(directory, name),
-                             os.path.join(HERE, name + ".c"), "-lpthread"], check=True, timeout=120)
-    return [os.path.join(directory, name) for name in names]
+    return [compile_tool(directory, name) for name in ("loadgen", "baseline", "fdatasync", "play")]
 
 
 def command_of(bench, server, op, options):

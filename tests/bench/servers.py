@@ -116,11 +116,13 @@ class Server:
     """One running server.
 
     `label` replaces the name in reports if a program runs several times. `settings` are LoomCache settings in
-    the form section.key=value. `more` holds additional command-line arguments.
+    the form section.key=value. `more` holds additional command-line arguments, and `environment` additional
+    variables.
     """
 
     def __init__(self, bench, name, threads, memory_mb=4096, connections=2000, cpus=None,
-                 value_bytes=64, sync=None, label=None, settings=(), port=None, more=(), wait=True):
+                 value_bytes=64, sync=None, label=None, settings=(), port=None, more=(), wait=True,
+                 environment=None):
         self.name, self.port, self.metrics_port = label or name, port or free_port(), free_port()
         self.protocol = "meta" if name == "memcached" else "resp"
         self.directory = os.path.join(bench.disk if sync else bench.directory, f"{name}-{self.port}")
@@ -135,11 +137,12 @@ class Server:
             command = peer_command(name, self.port, self.directory, threads, memory_mb, connections,
                                    sync)
         self.command, self.cpus = [str(word) for word in [*command, *more]], cpus
+        self.environment = environment or {}
         self.start(wait=wait)
 
     def start(self, seconds=20, wait=True):
         """Starts or restarts the server, and returns the seconds until it replied to PING."""
-        environment = {k: v for k, v in os.environ.items() if not k.startswith("LOOMCACHE_")}
+        environment = {k: v for k, v in os.environ.items() if not k.startswith("LOOMCACHE_")} | self.environment
         began = time.monotonic()
         with open(os.path.join(self.directory, "out"), "wb") as out:
             self.process = subprocess.Popen(
