@@ -215,6 +215,7 @@ static void run_many_keys(struct executor *x, struct call *call)
     struct partition_set set = {{0}};
 
     if (!execute_hash_keys(x, call)) return;
+    prepare_keys(call);
     for (uint32_t i = 0; i < call->n_keys; i++)
         partition_set_add(&set, call->keys[i].partition->index);
     execute_lock(call, &set);
@@ -530,6 +531,7 @@ void execute_locked(struct executor *x, struct call *call)
     size_t before = call->reply->bytes;
     uint64_t start_ns = call->detached ? 0 : clock_monotonic_ns();
 
+    prepare_keys(call);
     if (__builtin_expect(filters_enabled(&x->filters), 0)) run_nested(x, call);
     else run_locked(call);
     if (call->detached) return;

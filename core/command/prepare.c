@@ -1,11 +1,13 @@
-/* This file prepares the commands of a batch (see prepare.h). */
+/* This file prepares commands before their partitions are locked (see prepare.h). */
 #include "core/command/prepare.h"
 
 #include <string.h>
 
+#include "core/command/transaction.h"
 #include "core/store/prefetch.h"
 
 #define BATCH_LOCK_MIN_COMMANDS 4
+#define PREFETCH_KEYS_MAX 4096u /* Further keys would displace the first from the CPU's caches. */
 
 /* Threads that run batches on the same key would wake each other after every command. A batch lock
  * makes them alternate once per batch. It protects no data, and is taken before any other lock. */
@@ -73,4 +75,47 @@ FLATTEN pthread_mutex_t *prepare_batch(const struct executor *x, uint8_t db,
         filters_enabled(&x->filters) != 0)
         return NULL;
     return &batch_locks[all->key.partition->index].mutex;
+}
+
+/* A prefetch_queue collects keys, so that the cache misses of a group of them overlap. */
+struct prefetch_queue {
+    size_t n_added;
+    struct prefetch wanted[EXECUTE_BATCH];
+};
+
+static void prefetch_add(struct prefetch_queue *queue, const struct store_key *key,
+                         const struct command *def)
+{
+    prefetch_init(&queue->wanted[queue->n_added++ % EXECUTE_BATCH], key,
+                  def->flags & COMMAND_WRITE ? ACCESS_WRITE : ACCESS_HIT);
+    if (queue->n_added % EXECUTE_BATCH == 0) prefetch_lookups(queue->wanted, EXECUTE_BATCH);
+}
+
+void prepare_keys(const struct call *call)
+{
+    struct prefetch_queue queue;
+
+    if (call->n_keys < 2) return;
+    queue.n_added = 0;
+    for (uint32_t i = 0; i < call->n_keys && i < PREFETCH_KEYS_MAX; i++)
+        prefetch_add(&queue, &call->keys[i], call->command);
+    prefetch_lookups(queue.wanted, queue.n_added % EXECUTE_BATCH);
+}
+
+void prepare_transaction(const struct store *store, const struct transaction *t)
+{
+    struct prefetch_queue queue;
+    struct key_positions positions;
+    struct store_key key;
+
+    queue.n_added = 0;
+    for (struct transaction_cursor at = {0}; transaction_next(t, &at);) {
+        if (at.q->has_reply) continue;
+        command_key_positions(at.q->command, at.q->argc, at.q->argv, &positions);
+        for (uint32_t i = 0; i < positions.n && queue.n_added < PREFETCH_KEYS_MAX; i++) {
+            store_key_make(store, at.q->argv[key_positions_at(&positions, i)], at.db, &key);
+            prefetch_add(&queue, &key, at.q->command);
+        }
+    }
+    prefetch_lookups(queue.wanted, queue.n_added % EXECUTE_BATCH);
 }

@@ -1,5 +1,5 @@
-/* This header is private to the executor. It prepares a batch before its first command runs.
- * Thread: the connection's loop, with no lock held. */
+/* This header prepares batches, commands and transactions before their partitions are locked.
+ * Thread: the thread that will run them. No lock is needed. */
 #ifndef CORE_COMMAND_PREPARE_H
 #define CORE_COMMAND_PREPARE_H
 
@@ -35,5 +35,10 @@ static inline bool one_key(const struct command *command, uint32_t argc)
  * returns NULL, or a batch lock that the caller holds while it runs the commands. */
 pthread_mutex_t *prepare_batch(const struct executor *x, uint8_t db,
                                const struct execute_item *items, size_t n, struct prepared *all);
+/* prepare_keys() prefetches call->keys if there are several, so that their cache misses overlap. */
+void prepare_keys(const struct call *call);
+/* prepare_transaction() hashes and prefetches the keys of all queued commands, for a transaction
+ * that does not run with the batch in which it arrived. */
+void prepare_transaction(const struct store *store, const struct transaction *t);
 
 #endif

@@ -6,7 +6,7 @@
 
 #include "core/base/mem.h"
 #include "core/command/admit.h"
-#include "core/command/execute.h"
+#include "core/command/prepare.h"
 #include "core/command/transaction.h"
 #include "core/protocol/reply_reader.h"
 #include "core/store/compact.h"
@@ -344,6 +344,7 @@ static bool changed(const struct call *exec, const struct transaction *t)
 
 void transaction_execute(struct call *exec, struct transaction *t)
 {
+    prepare_transaction(exec->store, t);
     if (!transaction_is_doomed(exec->store, t) && admit_transaction(exec, t) != 0) {
         call_failed(exec, LOOM_E_NOSPACE);
         return;

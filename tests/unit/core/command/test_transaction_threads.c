@@ -1,5 +1,5 @@
-/* This file tests transactions from four clients on four threads for isolation, lost updates and deadlocks. It is most
- * useful under ThreadSanitizer. */
+/* This file tests transactions and multi-key commands from four clients on four threads for isolation, lost updates and
+ * deadlocks. It is most useful under ThreadSanitizer. */
 #include <criterion/criterion.h>
 #include <pthread.h>
 #include <sched.h>
@@ -16,6 +16,8 @@ static struct fixture f;
 
 #define THREADS 4
 #define ROUNDS 3000
+#define N_KEYS (EXECUTE_BATCH + 6) /* These keys are prefetched in two groups. */
+#define LINE_BYTES 4096
 
 struct client {
     struct executor executor;
@@ -27,8 +29,8 @@ struct client {
 
 static const char *say(struct client *c, const char *line)
 {
-    char copy[256];
-    struct loom_slice argv[16];
+    char copy[LINE_BYTES];
+    struct loom_slice argv[1 + 2 * N_KEYS];
     struct execute_item item = {.argv = argv};
     size_t n = strlen(line);
 
@@ -108,17 +110,13 @@ static void *run_client(void *arg)
     return NULL;
 }
 
-Test(transaction_threads, sums_are_exact, .timeout = 250)
+static void run_clients(void *(*run)(void *client))
 {
     static struct client clients[THREADS];
     pthread_t threads[THREADS];
     struct error error;
     int n_retries = 0;
 
-    fixture_open(&f, &(struct fixture_setup){.n_partitions = 16});
-    FIXTURE_STEPS(&f, {"SET here v", OK}, {"SET {n}other v", OK});
-    cr_assert_neq(store_partition_of_slot(f.store, hash_slot("n", 1)),
-                  store_partition_of_slot(f.store, hash_slot("m", 1)));
     for (int i = 0; i < THREADS; i++) {
         struct client *c = &clients[i];
         c->id = i;
@@ -126,10 +124,8 @@ Test(transaction_threads, sums_are_exact, .timeout = 250)
         session_init(&c->session, (uint64_t)i + 10);
         c->session.authenticated = true;
     }
-    for (int i = 0; i < THREADS; i++) cr_assert_eq(pthread_create(&threads[i], NULL, run_client, &clients[i]), 0);
+    for (int i = 0; i < THREADS; i++) cr_assert_eq(pthread_create(&threads[i], NULL, run, &clients[i]), 0);
     for (int i = 0; i < THREADS; i++) pthread_join(threads[i], NULL);
-    FIXTURE_STEPS(&f, {"GET n", BULK("5", "12000")}, {"GET m", BULK("5", "12000")}, {"GET plain", BULK("5", "12000")},
-                  {"EXISTS here there", INT("1")});
     for (int i = 0; i < THREADS; i++) {
         cr_expect_eq(clients[i].n_errors, 0, "thread %d: %d errors", i, clients[i].n_errors);
         n_retries += clients[i].n_retries;
@@ -138,5 +134,65 @@ Test(transaction_threads, sums_are_exact, .timeout = 250)
         reply_free(&clients[i].reply);
     }
     cr_log_info("%d transactions were refused and tried again", n_retries);
+}
+
+Test(transaction_threads, sums_are_exact, .timeout = 250)
+{
+    fixture_open(&f, &(struct fixture_setup){.n_partitions = 16});
+    FIXTURE_STEPS(&f, {"SET here v", OK}, {"SET {n}other v", OK});
+    cr_assert_neq(store_partition_of_slot(f.store, hash_slot("n", 1)),
+                  store_partition_of_slot(f.store, hash_slot("m", 1)));
+    run_clients(run_client);
+    FIXTURE_STEPS(&f, {"GET n", BULK("5", "12000")}, {"GET m", BULK("5", "12000")}, {"GET plain", BULK("5", "12000")},
+                  {"EXISTS here there", INT("1")});
+    fixture_close(&f);
+}
+
+/* say_for_keys() sends a command with N_KEYS keys from the number `first` on. `value` follows each key. */
+static const char *say_for_keys(struct client *c, const char *command, int first, const char *value)
+{
+    char line[LINE_BYTES], *at = stpcpy(line, command);
+
+    for (int i = 0; i < N_KEYS; i++) at += sprintf(at, " k%d %s", first + i, value);
+    return say(c, line);
+}
+
+static bool has_equal_elements(const char *array)
+{
+    const char *first = strchr(array, '\n') + 1;
+    size_t bytes = strlen(first), each = bytes / N_KEYS;
+
+    return array[0] == '*' && bytes % N_KEYS == 0 && memcmp(first, first + each, bytes - each) == 0;
+}
+
+static bool is_all_or_none(const char *count)
+{
+    return count[0] == ':' && (atoi(count + 1) == 0 || atoi(count + 1) == N_KEYS);
+}
+
+/* All clients write, read and remove the same keys. Other keys make the indexes grow, and a flush replaces them. The
+ * values differ in length, so that entries are freed while another thread prefetches them. */
+static void *run_multi_key_client(void *arg)
+{
+    static const char *const counting[] = {"EXISTS", "DEL", "TOUCH", "UNLINK"};
+    struct client *c = arg;
+    char value[40];
+
+    for (int i = 1; i <= ROUNDS / 5; i++) {
+        snprintf(value, sizeof value, "%0*d", 1 + i % 32, i * THREADS + c->id);
+        c->n_errors += strcmp(say_for_keys(c, "MSET", 0, value), OK) != 0;
+        c->n_errors += !has_equal_elements(say_for_keys(c, "MGET", 0, ""));
+        c->n_errors += !is_all_or_none(say_for_keys(c, counting[i % 4], 0, ""));
+        if (c->id != 0) continue;
+        c->n_errors += strcmp(say_for_keys(c, "MSET", i * N_KEYS, "v"), OK) != 0;
+        if (i % 200 == 0) c->n_errors += strcmp(say(c, i % 400 ? "FLUSHALL ASYNC" : "FLUSHALL SYNC"), OK) != 0;
+    }
+    return NULL;
+}
+
+Test(transaction_threads, multi_key_commands_are_atomic, .timeout = 250)
+{
+    fixture_open(&f, &(struct fixture_setup){.n_partitions = 16});
+    run_clients(run_multi_key_client);
     fixture_close(&f);
 }
