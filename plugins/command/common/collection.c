@@ -519,7 +519,8 @@ int cursor_remove(struct cursor *cursor, uint64_t n)
     if (cursor->tree == NULL) return remove_packed(cursor, n);
     int rc = edit_tree(cursor);
     if (rc != 0) return rc;
-    if (n > MANY_ELEMENTS && cursor->tree->count - cursor->rank > MANY_ELEMENTS)
+    /* remove_many() allocates, and a prepared removal must not fail. */
+    if (n > MANY_ELEMENTS && cursor->tree->count - cursor->rank > MANY_ELEMENTS && !c->prepared)
         return remove_many(cursor, n);
     if (is_described(c) && describe_removal(cursor, n) != 0) return removal_failed(c);
     return tree_remove(&c->owner, cursor, n) == 0 ? 0 : removal_failed(c);
@@ -536,12 +537,26 @@ int cursor_prepare_removal(struct cursor *cursor)
     return tree_own_range(&c->owner, cursor, 1) == 0 ? 0 : removal_failed(c);
 }
 
-int cursor_expect_removal(struct cursor *cursor, uint64_t n)
+int cursor_prepare_range(struct cursor *cursor, uint64_t n)
 {
+    struct collection *c = cursor->collection;
+
     if (!cursor->valid || cursor->tree == NULL) return 0;
     int rc = edit_tree(cursor);
+    if (rc != 0) return rc;
+    if (is_described(c)) keep_if_many(cursor, n);
+    c->prepared = true;
+    return tree_own_range(&c->owner, cursor, n) == 0 ? 0 : removal_failed(c);
+}
 
-    if (rc == 0 && is_described(cursor->collection)) keep_if_many(cursor, n);
+int collection_prepare_sequence(struct collection *c, unsigned sequence)
+{
+    struct cursor at;
+    int rc = 0;
+
+    for (uint64_t rank = 0; rc == 0 && collection_seek(c, sequence, rank, &at);
+         rank += at.block.count)
+        rc = cursor_prepare_removal(&at);
     return rc;
 }
 

@@ -15,8 +15,9 @@
  *
  * A struct collection lives on the stack of one command function. Functions that return int return
  * 0, or a negative LOOM_E_* code after sending an error reply. A modification invalidates all spans
- * into the collection, and all cursors except the cursor that was used for it. Data to be inserted
- * must not point into the same collection. */
+ * into the collection, and all cursors except the cursor that was used for it. In the tree form,
+ * only the first modification affects the other sequences, and cursor_prepare_removal() makes their
+ * cursors valid again. Data to be inserted must not point into the same collection. */
 #ifndef PLUGINS_COMMAND_COMMON_COLLECTION_H
 #define PLUGINS_COMMAND_COMMON_COLLECTION_H
 
@@ -154,9 +155,13 @@ int cursor_remove(struct cursor *cursor, uint64_t n);
  * command. It counts as a modification. The commit of a packed collection can still fail, which
  * leaves the key unchanged. */
 int cursor_prepare_removal(struct cursor *cursor);
-/* cursor_expect_removal() announces that n elements from the cursor on will be removed. Call it
- * before cursor_prepare_removal(). If they are many, a rollback then needs no copy of them. */
-int cursor_expect_removal(struct cursor *cursor, uint64_t n);
+/* cursor_prepare_range() does the same for the removal of n elements from the cursor on, in one
+ * call of cursor_remove(). If the elements are many and nothing has been prepared before, a
+ * rollback needs no copy of any element that the command removes. */
+int cursor_prepare_range(struct cursor *cursor, uint64_t n);
+/* collection_prepare_sequence() does the same for every element of a sequence. It visits each leaf,
+ * and copies the leaves that are shared. */
+int collection_prepare_sequence(struct collection *c, unsigned sequence);
 /* collection_append() adds an element at the end of a sequence. */
 int collection_append(struct collection *c, unsigned sequence, const struct element *element);
 

@@ -240,13 +240,6 @@ static int unite(struct combination *c)
     return 0;
 }
 
-static int compare_members(const void *left, const void *right)
-{
-    const struct member *a = left, *b = right;
-    if (a->score != b->score) return a->score < b->score ? -1 : 1;
-    return slice_compare(a->name, b->name);
-}
-
 static void combine(struct loom_call *call, enum operation operation, enum output output)
 {
     struct combination c = {.call = call, .operation = operation, .output = output};
@@ -258,7 +251,7 @@ static void combine(struct loom_call *call, enum operation operation, enum outpu
         loom_reply_int(call, (int64_t)c.n_members);
         return;
     }
-    qsort(c.members, c.n_members, sizeof *c.members, compare_members);
+    qsort(c.members, c.n_members, sizeof *c.members, member_compare);
     if (c.n_members > POLL_MEMBERS && loom_interrupted(call)) return;
     if (output == OUTPUT_STORE) {
         sorted_set_store(call, 0, c.members, c.n_members, call->name);

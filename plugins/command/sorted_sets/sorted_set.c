@@ -6,6 +6,8 @@
 #include <string.h>
 
 #define SIGN_BIT (UINT64_C(1) << 63)
+/* Finding a member by name takes about as long as this many steps of a cursor. */
+#define STEPS_PER_LOOKUP 32
 
 /* ---- scores --------------------------------------------------------------------------------- */
 
@@ -338,32 +340,105 @@ int sorted_set_remove(struct collection *set, struct loom_slice name)
     return rc;
 }
 
+/* cut_names_by_lookup() and cut_names_by_scan() remove the elements of SORTED_SET_BY_NAME for the n
+ * members from the cursor on. They remove either all of them or none. */
+static int cut_names_by_lookup(struct collection *set, const struct cursor *first, uint64_t n)
+{
+    struct cursor at = *first, named;
+    int rc = 0;
+    for (uint64_t i = 0; !rc && n > 1 && i < n; i++, cursor_next(&at))
+        if (find_named(set, member_at(&at), &named)) rc = cursor_prepare_removal(&named);
+    for (at = *first; !rc && n > 0; n--, cursor_next(&at))
+        if (find_named(set, member_at(&at), &named)) rc = cursor_remove(&named, 1);
+    return rc;
+}
+
+/* compare_named() compares an element of SORTED_SET_BY_NAME with an element of SORTED_SET_BY_SCORE.
+ * The score of a nameless element is unique, so it identifies the member. */
+static int compare_named(const struct element *named, uint64_t order, const struct element *scored)
+{
+    if (order != scored->order) return order < scored->order ? -1 : 1;
+    return is_nameless(named) ? 0 : slice_compare(named->name, scored->name);
+}
+
+static int cut_names_by_scan(struct collection *set, const struct cursor *first, uint64_t n)
+{
+    struct cursor last, at;
+    int rc = collection_prepare_sequence(set, SORTED_SET_BY_NAME);
+    collection_seek(set, SORTED_SET_BY_SCORE, first->rank + n - 1, &last);
+    for (collection_seek(set, SORTED_SET_BY_NAME, 0, &at); !rc && at.valid;) {
+        uint64_t order = order_of_value(at.element.value);
+        if (compare_named(&at.element, order, &last.element) > 0 ||
+            compare_named(&at.element, order, &first->element) < 0)
+            cursor_next(&at);
+        else rc = cursor_remove(&at, 1);
+    }
+    return rc;
+}
+
 int sorted_set_cut(struct collection *set, uint32_t key, uint64_t first, uint64_t n,
                    const char *event)
 {
-    struct cursor at, named;
+    uint64_t count = sorted_set_count(set);
+    struct cursor at;
     int rc = 0;
     if (!n) return 0;
-    if (n == sorted_set_count(set)) {
+    if (n == count) {
         loom_key_delete(set->call, key);
         loom_key_notify(set->call, key, LOOM_EVENT_SORTED_SET, event);
         return 0;
     }
     /* A failed pop must not lose members, so first do everything that can fail. Either all members
      * are then removed, or none. */
-    for (uint64_t i = 0; !rc && i < n && !collection_is_packed(set); i++) {
-        collection_seek(set, SORTED_SET_BY_SCORE, first + i, &at);
-        if (i == 0 && n > 1 && (rc = cursor_expect_removal(&at, n))) break;
-        if (!(rc = cursor_prepare_removal(&at)) && find_named(set, member_at(&at), &named))
-            rc = cursor_prepare_removal(&named);
-    }
-    for (uint64_t i = 0; !rc && i < n && !collection_is_packed(set); i++) {
-        collection_seek(set, SORTED_SET_BY_SCORE, first + i, &at);
-        if (find_named(set, member_at(&at), &named)) rc = cursor_remove(&named, 1);
-    }
     collection_seek(set, SORTED_SET_BY_SCORE, first, &at);
+    if (!collection_is_packed(set) && !(rc = cursor_prepare_range(&at, n)))
+        rc = n > 1 + count / STEPS_PER_LOOKUP ? cut_names_by_scan(set, &at, n)
+                                              : cut_names_by_lookup(set, &at, n);
     if (!rc) rc = cursor_remove(&at, n);
     return rc ? rc : collection_commit_as(set, LOOM_EVENT_SORTED_SET, event);
+}
+
+int member_compare(const void *left, const void *right)
+{
+    const struct member *a = left, *b = right;
+    if (a->score != b->score) return a->score < b->score ? -1 : 1;
+    return slice_compare(a->name, b->name);
+}
+
+/* fill_tree() fills an empty set with members in ascending order, without searching
+ * SORTED_SET_BY_SCORE. */
+static int fill_tree(struct collection *set, const struct member *members, size_t n)
+{
+    struct loom_slice none = loom_slice_of("", 0);
+    struct cursor end, at;
+    int rc = collection_unpack(set);
+    collection_seek(set, SORTED_SET_BY_SCORE, 0, &end);
+    for (const struct member *m = members; !rc && m < members + n; m++) {
+        uint64_t hash = collection_hash(m->name);
+        bool shares = (m > members && m[-1].score == m->score) ||
+                      (m + 1 < members + n && m[1].score == m->score);
+        bool nameless =
+            !shares && may_be_nameless(m->name, hash) && !find_hashed(set, hash, none, &at);
+        if (!nameless) find_hashed(set, hash, m->name, &at);
+        if (!(rc = insert_named(&at, *m, nameless ? none : m->name)))
+            rc = cursor_insert(&end, &(struct element){order_of_score(m->score), m->name, {0}});
+        cursor_next(&end);
+    }
+    return rc;
+}
+
+static int fill(struct collection *set, const struct member *members, size_t n)
+{
+    size_t n_sorted = 1;
+    while (n_sorted < n && member_compare(&members[n_sorted - 1], &members[n_sorted]) < 0)
+        n_sorted++;
+    if (n > COLLECTION_PACKED_ELEMENTS && n_sorted == n) return fill_tree(set, members, n);
+    for (size_t i = 0; i < n; i++) {
+        struct member member = members[i];
+        int rc = sorted_set_put(set, &member, PUT_NX);
+        if (rc < 0) return rc;
+    }
+    return 0;
 }
 
 void sorted_set_store(struct loom_call *call, uint32_t key, const struct member *members, size_t n,
@@ -371,11 +446,7 @@ void sorted_set_store(struct loom_call *call, uint32_t key, const struct member 
 {
     struct collection set;
     collection_new(&set, call, &sorted_sets_type);
-    for (size_t i = 0; i < n; i++) {
-        struct member member = members[i];
-        if (sorted_set_put(&set, &member, PUT_NX) < 0) return;
-    }
-    if (collection_store(&set, key, 0)) return;
+    if (fill(&set, members, n) || collection_store(&set, key, 0)) return;
     if (n) loom_key_notify(call, key, LOOM_EVENT_SORTED_SET, event);
     loom_reply_int(call, (int64_t)n);
 }

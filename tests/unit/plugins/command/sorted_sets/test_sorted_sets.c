@@ -141,10 +141,56 @@ Test(sorted_sets, a_failed_allocation_changes_nothing)
         type_fail_allocations(&f, line, check_unchanged);
         snprintf(line, sizeof line, "ZREM k m%0*d", shapes[i][1], 107);
         type_fail_allocations(&f, line, check_unchanged);
+        type_fail_allocations(&f, "ZPOPMIN k 5", check_unchanged);
         type_fail_allocations(&f, "ZPOPMIN k 40", check_unchanged);
         type_fail_allocations(&f, "ZRANGESTORE k k 1 130", check_unchanged);
         free(unchanged);
         fixture_say(&f, "DEL model");
+    }
+}
+
+static void check_first_member(void) { TYPE_STEPS(&f, {"ZCARD k", ":8300"}, {"ZRANK k m0", ":0"}); }
+
+Test(sorted_sets, a_failed_removal_of_a_long_range_changes_nothing)
+{
+    fill("model", 8300, 1);
+    cr_assert_gt(type_fail_allocations(&f, "ZREMRANGEBYRANK k 0 8250", check_first_member), 50);
+}
+
+/* Each name is short or long, and each score unique or shared, so a range may end at every kind of element. */
+#define MIXED 400
+static int mixed_score(int i) { return i / 4 % 2 ? i : i / 4 * 4; }
+static const char *mixed_say(const char *command, int i)
+{
+    return type_say(&f, "%s m%03d%0*d", command, i, i % 3 ? SORTED_SET_LONG_BYTES : 1, 0);
+}
+
+Test(sorted_sets, storing_and_removing_ranges_keeps_both_sequences_consistent)
+{
+    char command[64], score[16];
+
+    for (int i = 0; i < MIXED; i++) {
+        snprintf(command, sizeof command, "ZADD model %d", mixed_score(i));
+        mixed_say(command, i);
+    }
+    for (int round = 0; round < 48; round++) {
+        int first = round / 2, n = round % 2 ? 5 : 201;
+
+        cr_assert_str_eq(type_say(&f, "ZRANGESTORE k model 0 -1"), ":400");
+        cr_assert_eq(atoi(type_say(&f, "ZREMRANGEBYRANK k %d %d", first, first + n - 1) + 1), n);
+        for (int i = 0; i < MIXED; i++) {
+            snprintf(score, sizeof score, "%d", mixed_score(i));
+            cr_assert_str_eq(mixed_say("ZSCORE k", i), i >= first && i < first + n ? "nil" : score, "%d %d", round, i);
+        }
+        /* ZSCAN reads SORTED_SET_BY_NAME, and finds the name of a nameless element by its score. */
+        char *scanned = strdup(type_say(&f, "ZSCAN k 0 COUNT 9999 NOSCORES"));
+
+        cr_assert_eq(atoi(strrchr(scanned, '*') + 1), MIXED - n, "round %d", round);
+        for (int i = first + n; i < MIXED; i++) {
+            snprintf(command, sizeof command, "m%03d", i);
+            cr_assert_not_null(strstr(scanned, command), "%d %d", round, i);
+        }
+        free(scanned);
     }
 }
 
