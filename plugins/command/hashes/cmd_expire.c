@@ -278,9 +278,12 @@ static void reply_times(struct loom_call *call, uint64_t unit_ms, uint64_t from_
     if (check_count(call, 4, 1, "ERR syntax error") != 0 || hashes_open(&hash, call) != 0) return;
     loom_reply_array(call, call->argc - 4);
     for (uint32_t i = 4; i < call->argc; i++) {
-        if (!field_find(&hash, call->argv[i], &field)) loom_reply_int(call, NO_FIELD);
-        else if (field.expires_ms == 0) loom_reply_int(call, NO_TIME);
-        else loom_reply_int(call, (int64_t)((field.expires_ms - from_ms + unit_ms / 2) / unit_ms));
+        struct element wanted = {.order = collection_hash(call->argv[i]), .name = call->argv[i]};
+        uint64_t ms = hashes_time_of(&hash.all, &wanted);
+
+        if (ms > call->now_ms)
+            loom_reply_int(call, (int64_t)((ms - from_ms + unit_ms / 2) / unit_ms));
+        else loom_reply_int(call, field_find(&hash, wanted.name, &field) ? NO_TIME : NO_FIELD);
     }
 }
 

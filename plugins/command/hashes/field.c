@@ -49,17 +49,24 @@ uint64_t hashes_count(struct hash *hash)
     return collection_count(&hash->all, HASH_VALUES) - hashes_expired(hash);
 }
 
-uint64_t hashes_time_of(struct collection *all, const struct element *element)
+/* find_time() works like hashes_time_of(), and leaves *ret at the time if there is one. */
+static uint64_t find_time(struct collection *all, const struct element *element, struct cursor *ret)
 {
-    struct cursor at;
     uint64_t ms = 0;
 
     if (collection_is_packed(all) || collection_count(all, HASH_TIMES) == 0 ||
-        !collection_find(all, HASH_TIMES, element->order, element->name, &at))
+        !collection_find(all, HASH_TIMES, element->order, element->name, ret))
         return 0;
-    for (size_t i = at.element.value.len; i-- > 0;)
-        ms = ms << 8 | (uint8_t)at.element.value.data[i];
+    for (size_t i = ret->element.value.len; i-- > 0;)
+        ms = ms << 8 | (uint8_t)ret->element.value.data[i];
     return ms;
+}
+
+uint64_t hashes_time_of(struct collection *all, const struct element *element)
+{
+    struct cursor at;
+
+    return find_time(all, element, &at);
 }
 
 bool hashes_is_expired(struct collection *all, const struct element *element)
@@ -78,7 +85,8 @@ bool field_find(struct hash *hash, struct loom_slice name, struct field *ret)
     ret->wanted.order = packed ? 0 : collection_hash(name);
     ret->is_stored = packed ? collection_search(all, HASH_VALUES, name, &ret->at)
                             : collection_find(all, HASH_VALUES, ret->wanted.order, name, &ret->at);
-    ret->expires_ms = hash->has_times && ret->is_stored ? hashes_time_of(all, &ret->wanted) : 0;
+    ret->expires_ms =
+        hash->has_times && ret->is_stored ? find_time(all, &ret->wanted, &ret->time_at) : 0;
     ret->exists = ret->is_stored && (ret->expires_ms == 0 || ret->expires_ms > all->call->now_ms);
     return ret->exists;
 }
@@ -94,36 +102,39 @@ void field_reply(struct loom_call *call, const struct field *field)
 /* ---- removing -------------------------------------------------------------------------------- */
 
 /* remove_timed() removes a field that has an expiry time from all three sequences, or from none if
- * it fails. With only_prepare, it just ensures that the removal cannot fail later. It works with
- * ranks, because the first modification may invalidate the name. */
-static int remove_timed(struct collection *all, const struct field *field, bool only_prepare)
+ * it fails. With only_prepare, it just ensures that the removal cannot fail later. `queued` is the
+ * field's position in HASH_QUEUE. */
+static int remove_timed(struct field *field, struct cursor *queued, bool only_prepare)
 {
-    uint64_t ranks[COLLECTION_SEQUENCES];
-    struct cursor at;
+    struct cursor *cursors[] = {&field->at, queued, &field->time_at};
     int rc = 0;
 
-    for (unsigned i = 0; i < COLLECTION_SEQUENCES; i++) {
-        collection_find(all, i, i == HASH_QUEUE ? field->expires_ms : field->wanted.order,
-                        field->wanted.name, &at);
-        ranks[i] = at.rank;
-    }
     for (unsigned i = 0; i < COLLECTION_SEQUENCES && rc == 0; i++)
-        if (collection_seek(all, i, ranks[i], &at)) rc = cursor_prepare_removal(&at);
+        rc = cursor_prepare_removal(cursors[i]);
     for (unsigned i = 0; i < COLLECTION_SEQUENCES && rc == 0 && !only_prepare; i++)
-        if (collection_seek(all, i, ranks[i], &at)) rc = cursor_remove(&at, 1);
+        rc = cursor_remove(cursors[i], 1);
     return rc;
+}
+
+static struct cursor *find_queued(struct hash *hash, const struct field *field, struct cursor *ret)
+{
+    collection_find(&hash->all, HASH_QUEUE, field->expires_ms, field->wanted.name, ret);
+    return ret;
 }
 
 int field_prepare_removal(struct hash *hash, struct field *field)
 {
+    struct cursor queued;
+
     return field->expires_ms == 0 ? cursor_prepare_removal(&field->at)
-                                  : remove_timed(&hash->all, field, true);
+                                  : remove_timed(field, find_queued(hash, field, &queued), true);
 }
 
 int field_remove(struct hash *hash, struct field *field)
 {
+    struct cursor queued;
     int rc = field->expires_ms == 0 ? cursor_remove(&field->at, 1)
-                                    : remove_timed(&hash->all, field, false);
+                                    : remove_timed(field, find_queued(hash, field, &queued), false);
 
     hash->changed |= rc == 0;
     return rc;
@@ -153,8 +164,7 @@ static int set_value(struct hash *hash, struct field *field, struct loom_slice v
                             : cursor_insert(&field->at, &field->wanted);
 }
 
-/* drop_element() removes an element that this command has inserted or prepared for removal, so it
- * cannot fail. */
+/* drop_element() removes an element that this command has inserted, so it cannot fail. */
 static void drop_element(struct collection *all, unsigned sequence, uint64_t order,
                          struct loom_slice name)
 {
@@ -174,15 +184,19 @@ static int set_with_time(struct hash *hash, struct field *field, const struct lo
     struct loom_slice name = field->wanted.name;
     char bytes[TIME_BYTES];
     struct element time = {order, name, {bytes, sizeof bytes}};
-    struct cursor at;
-    int rc = old_ms != 0 ? remove_timed(all, field, true) : 0;
+    struct cursor at, queued;
+    int rc = 0;
 
+    if (old_ms != 0 && ((rc = cursor_prepare_removal(&field->time_at)) != 0 ||
+                        (rc = cursor_prepare_removal(find_queued(hash, field, &queued))) != 0))
+        return rc;
     for (size_t i = 0; i < sizeof bytes; i++) bytes[i] = (char)(new_ms >> 8 * i);
-    if (rc == 0 && new_ms != 0) {
+    if (new_ms != 0) {
         collection_find(all, HASH_QUEUE, new_ms, name, &at);
-        rc = cursor_insert(&at, &(struct element){new_ms, name, nothing});
+        if ((rc = cursor_insert(&at, &(struct element){new_ms, name, nothing})) != 0) return rc;
+        if (old_ms != 0) collection_seek(all, HASH_QUEUE, queued.rank + (new_ms < old_ms), &queued);
     }
-    if (rc == 0 && old_ms == 0) {
+    if (old_ms == 0) {
         collection_find(all, HASH_TIMES, order, name, &at);
         rc = cursor_insert(&at, &time);
     }
@@ -190,14 +204,15 @@ static int set_with_time(struct hash *hash, struct field *field, const struct lo
         collection_find(all, HASH_VALUES, order, name, &field->at);
         rc = set_value(hash, field, *value);
     }
-    /* This update is in place, because the leaf is already unshared. */
-    if (rc == 0 && old_ms != 0 && new_ms != 0) {
-        collection_find(all, HASH_TIMES, order, name, &at);
-        rc = cursor_set_value(&at, time.value);
+    if (rc != 0) {
+        drop_element(all, HASH_QUEUE, new_ms, name);
+        if (old_ms == 0) drop_element(all, HASH_TIMES, order, name);
     }
-    drop_element(all, HASH_QUEUE, rc == 0 ? old_ms : new_ms, name);
-    if ((rc == 0 ? new_ms : old_ms) == 0) drop_element(all, HASH_TIMES, order, name);
-    return rc;
+    if (rc != 0 || old_ms == 0) return rc;
+    cursor_remove(&queued, 1);
+    /* This update is in place, because the leaf is already unshared. */
+    return new_ms != 0 ? cursor_set_value(&field->time_at, time.value)
+                       : cursor_remove(&field->time_at, 1);
 }
 
 int field_set(struct hash *hash, struct field *field, const struct loom_slice *value,
@@ -230,10 +245,11 @@ static int sweep(struct collection *all, uint64_t now_ms, uint64_t limit, uint64
 
     for (*ret_n = 0; *ret_n < limit && is_complete(all); ++*ret_n) {
         if (!collection_seek(all, HASH_QUEUE, 0, &first) || first.element.order > now_ms) break;
-        field.wanted =
-            (struct element){collection_hash(first.element.name), first.element.name, nothing};
-        field.expires_ms = first.element.order;
-        int rc = remove_timed(all, &field, false);
+        uint64_t order = collection_hash(first.element.name);
+
+        collection_find(all, HASH_VALUES, order, first.element.name, &field.at);
+        collection_find(all, HASH_TIMES, order, first.element.name, &field.time_at);
+        int rc = remove_timed(&field, &first, false);
 
         if (rc != 0) return rc;
     }

@@ -66,6 +66,7 @@ struct field {
     bool exists, is_stored; /* An expired field has is_stored set but not exists. */
     uint64_t expires_ms;    /* Expiry time in Unix milliseconds, or 0 for none. */
     struct cursor at;
+    struct cursor time_at; /* The position in HASH_TIMES, if expires_ms is not 0. */
 };
 
 /* field_find() looks up a field by name, and returns ret->exists. */

@@ -192,18 +192,29 @@ int consumer_enter(struct stream *s, uint32_t key, const struct group *group,
     return rc;
 }
 
+/* remove_pair() removes the pending entry at the cursor and its counterpart in another list, or
+ * neither. It leaves the cursor at the following element. */
+static int remove_pair(struct stream *s, struct cursor *at, uint64_t other_list)
+{
+    struct cursor other;
+    int rc = cursor_prepare_removal(at);
+    if (rc) return rc;
+    if (collection_find(&s->data, STREAM_PENDING, other_list, at->element.name, &other)) {
+        uint64_t rank = at->rank - (other.rank < at->rank);
+        if ((rc = cursor_remove(&other, 1))) return rc;
+        collection_seek(&s->data, STREAM_PENDING, rank, at);
+    }
+    return cursor_remove(at, 1);
+}
+
 int consumer_destroy(struct stream *s, const struct group *group, const struct consumer *consumer)
 {
     uint64_t list = consumer->state.list;
     struct cursor at;
-    int rc = 0;
-    for (struct stream_id id = ID_ZERO; pending_next(s, list, &id, &at);) {
-        char raw[ID_RAW_BYTES];
-        if ((rc = cursor_remove(&at, 1)) ||
-            (rc = list_remove(s, STREAM_PENDING, group->state.list, stream_id_to_raw(raw, id))))
-            return rc;
-    }
-    rc = list_remove(s, STREAM_RECORDS, group->state.list, consumer->name);
+    uint64_t n = stream_list_seek(s, STREAM_PENDING, list, &at);
+    int rc = n ? cursor_prepare_range(&at, n) : 0;
+    while (!rc && stream_list_holds(&at, list)) rc = remove_pair(s, &at, group->state.list);
+    if (!rc) rc = list_remove(s, STREAM_RECORDS, group->state.list, consumer->name);
     return rc ? rc : list_clear(s, STREAM_RECORDS, list);
 }
 
@@ -272,14 +283,10 @@ int pending_put(struct stream *s, const struct group *group, struct stream_id id
 
 int pending_remove(struct stream *s, const struct group *group, struct stream_id id)
 {
-    char raw[ID_RAW_BYTES];
-    struct loom_slice name = stream_id_to_raw(raw, id);
     struct delivery old;
     struct cursor at;
     if (!pending_seek(s, group->state.list, id, &at)) return 0;
     stream_record_read(at.element.value, &old, sizeof old);
-    int rc = cursor_prepare_removal(&at);
-    if (!rc) rc = list_remove(s, STREAM_PENDING, old.owner, name);
-    if (!rc) rc = list_remove(s, STREAM_PENDING, group->state.list, name);
+    int rc = remove_pair(s, &at, old.owner);
     return rc ? rc : 1;
 }

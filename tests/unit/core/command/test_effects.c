@@ -315,6 +315,9 @@ Test(effects, small_changes_to_large_values_have_small_records)
     fill("XADD x %d-1 field some-longer-value-%d", 3050);
     fill("XGROUP CREATE x g 0", 1);
     fill("XREADGROUP GROUP g c COUNT 2000 STREAMS x >", 1);
+    fill("XADD y %d-1 field %d", 9000);
+    fill("XGROUP CREATE y g 0", 1);
+    fill("XREADGROUP GROUP g c STREAMS y >", 1);
     fill("SETBIT b 8000000 1", 1);
     expect_small("HSET h field7 new", 48);
     expect_small("HDEL h field8", 32);
@@ -326,6 +329,7 @@ Test(effects, small_changes_to_large_values_have_small_records)
     expect_small("XADD x 9999-1 field value", 104);
     expect_small("XDEL x 1550-1", 96);
     expect_small("XACK x g 77-1", 64);
+    expect_small("XGROUP DELCONSUMER y g c", 9000 * 18);
     expect_small("SETBIT b 4000000 1", 32);
     expect_small("BITFIELD b SET u8 8 1 SET u8 7000000 1", 64);
     close_pair();
