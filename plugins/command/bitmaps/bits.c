@@ -15,17 +15,44 @@ static uint64_t count_set_bits(uint64_t word)
     return word * 0x0101010101010101ull >> 56;
 }
 
+static uint64_t word_at(const uint8_t *at)
+{
+    uint64_t word;
+
+    memcpy(&word, at, sizeof word);
+    return word;
+}
+
+#if defined(__x86_64__)
+__attribute__((target("popcnt"))) static uint64_t count_by_popcnt(const uint8_t *at, size_t n_words)
+{
+    uint64_t n = 0;
+
+#pragma GCC unroll 4
+    for (size_t i = 0; i < n_words; i++) n += (uint64_t)__builtin_popcountll(word_at(at + 8 * i));
+    return n;
+}
+#endif
+
+static uint64_t count_words(const uint8_t *at, size_t n_words)
+{
+    uint64_t n = 0;
+
+#if defined(__x86_64__)
+    if (__builtin_cpu_supports("popcnt")) return count_by_popcnt(at, n_words);
+#endif
+    for (size_t i = 0; i < n_words; i++) n += count_set_bits(word_at(at + 8 * i));
+    return n;
+}
+
 uint64_t bits_count(const void *from, uint64_t first, uint64_t last)
 {
     const uint8_t *at = from;
     uint64_t end = last + 1, i = first, n = 0;
 
     for (; i < end && i % 8 != 0; i++) n += bit_at(at, i);
-    for (; end - i >= 64; i += 64) {
-        uint64_t word;
-        memcpy(&word, at + i / 8, sizeof word);
-        n += count_set_bits(word);
-    }
+    n += count_words(at + i / 8, (end - i) / 64);
+    i += (end - i) / 64 * 64;
     for (; end - i >= 8; i += 8) n += count_set_bits(at[i / 8]);
     for (; i < end; i++) n += bit_at(at, i);
     return n;
@@ -36,17 +63,10 @@ int64_t bits_find(const void *from, uint64_t first, uint64_t last, bool one)
     const uint8_t *at = from;
     const uint64_t skip = one ? 0 : ~0ull; /* A word with this value contains no matching bit. */
 
-    for (uint64_t i = first; i <= last;) {
-        if (i % 8 == 0 && last - i >= 63) {
-            uint64_t word;
-            memcpy(&word, at + i / 8, sizeof word);
-            if (word == skip) {
-                i += 64;
-                continue;
-            }
-        }
+    for (uint64_t i = first; i <= last; i++) {
+        if (i % 8 == 0)
+            while (last - i >= 64 && word_at(at + i / 8) == skip) i += 64;
         if (bit_at(at, i) == one) return (int64_t)i;
-        i++;
     }
     return -1;
 }

@@ -10,6 +10,8 @@
 #define REST_BITS (64 - INDEX_BITS)
 #define SPARSE_MAX_BYTES 3000u /* This is Redis' default for hll-sparse-max-bytes. */
 #define SPARSE_MAX_VALUE 32u
+/* Sorting more updates than this takes longer than decoding and encoding all registers. */
+#define SORTED_UPDATES_MAX 1024u
 
 enum { DENSE, SPARSE };
 
@@ -98,6 +100,26 @@ static void dense_add(struct loom_slice sketch, const struct register_update *up
             ret->at[SKETCH_HEAD_BYTES - 1] |= (char)0x80;
         }
         dense_set(ret->at, updates[i].index, updates[i].value);
+    }
+}
+
+/* dense_merge() spreads 16 registers at a time over the bytes of a vector, which the baseline of
+ * every processor supports. Each load begins two bytes early, so that none passes the end. */
+static void dense_merge(const char *sketch, uint8_t registers[SKETCH_REGISTERS])
+{
+    const char *at = sketch + SKETCH_HEAD_BYTES - 2;
+
+    for (uint32_t i = 0; i < SKETCH_REGISTERS; i += 16, at += 12) {
+        uint64_t __attribute__((vector_size(16))) bits = {load(at, 8), load(at + 6, 8)};
+        int8_t __attribute__((vector_size(16))) values, old;
+
+        bits = (bits << 24 >> 40) | (bits >> 40 << 32);
+        bits = (bits & 0x00000fff00000fff) | (bits << 4 & 0x0fff00000fff0000);
+        bits = (bits & 0x003f003f003f003f) | (bits << 2 & 0x3f003f003f003f00);
+        memcpy(&values, &bits, sizeof values);
+        memcpy(&old, registers + i, sizeof old);
+        old ^= (old ^ values) & (values > old);
+        memcpy(registers + i, &old, sizeof old);
     }
 }
 
@@ -204,9 +226,7 @@ bool sketch_merge(struct loom_slice sketch, uint8_t registers[SKETCH_REGISTERS])
     size_t offset = SKETCH_HEAD_BYTES;
 
     if (sketch_is_dense(sketch)) {
-        for (uint32_t i = 0; i < SKETCH_REGISTERS; i += 4)
-            for (uint32_t k = i, four = dense_four(sketch.data, i); k < i + 4; k++, four >>= 6)
-                registers[k] = registers[k] > (four & 63) ? registers[k] : four & 63;
+        dense_merge(sketch.data, registers);
         return true;
     }
     while (next_run(sketch, &offset, &run))
@@ -238,16 +258,22 @@ bool sketch_add(struct loom_slice sketch, struct register_update *updates, size_
         dense_add(sketch, updates, n, ret);
         return true;
     }
-    qsort(updates, n, sizeof *updates, compare_updates);
-    if (!sparse_add(sketch, updates, n, ret)) return false;
-    if (ret->bytes <= SPARSE_MAX_BYTES) return true;
-
+    if (n <= SORTED_UPDATES_MAX) {
+        qsort(updates, n, sizeof *updates, compare_updates);
+        if (!sparse_add(sketch, updates, n, ret)) return false;
+        if (ret->bytes <= SPARSE_MAX_BYTES) return true;
+    }
     uint8_t registers[SKETCH_REGISTERS] = {0};
-    sketch_merge(sketch, registers);
-    for (size_t i = 0; i < n; i++)
-        if (registers[updates[i].index] < updates[i].value)
-            registers[updates[i].index] = updates[i].value;
-    sketch_write(registers, false, ret);
+    bool changed = false;
+
+    if (!sketch_merge(sketch, registers)) return false;
+    for (size_t i = 0; i < n; i++) {
+        if (registers[updates[i].index] >= updates[i].value) continue;
+        registers[updates[i].index] = updates[i].value;
+        changed = true;
+    }
+    if (changed) sketch_write(registers, true, ret);
+    else ret->bytes = 0;
     return true;
 }
 

@@ -20,6 +20,8 @@ class Generator(Words):
             return self.one(["DEL", key()], ["DEL", key(), key()], ["SET", "text", self.one("", "HYLL", "x" * 30)],
                             ["RPUSH", "list", "x"], ["EXPIREAT", key(), "9999999990"], ["EXPIRETIME", key()],
                             ["PFADD", key(), *range(self.random.randrange(10**6), 10**6)[:self.one(50, 400, 1500)]])
+        if self.random.random() < 0.02:  # These are more elements than PFADD sorts, and they repeat.
+            return ["PFADD", key(), *list(range(self.one(3, 300))) * 400][:1200]
         return self.random.choice([
             lambda: ["PFADD", key(), *self.some(self.short)[1:]],
             lambda: ["PFADD", key(), *self.some(self.integer, 20)],
