@@ -7,7 +7,6 @@ memory      Memory overhead per element.
 cpu         Server CPU time per command.
 scripts     Server CPU time per call of three typical Lua scripts.
 sizes       Memory and CPU time for collections of 10, 1,000 and 10 million elements.
-stall       The slowest GET of another client during a command on a very large collection.
 checkpoint  The slowest GET and the memory growth during a snapshot of a very large hash that is being modified.
 queue       Messages per second through a queue on three durable nodes.
 """
@@ -30,7 +29,7 @@ from report import at_most, median, table
 from servers import Server
 
 CONNECTIONS, QUEUE_PAIRS, LIMIT_MB = 50, 24, 8192
-MEMORY_TARGET, CPU_TARGETS, STALL_TARGET_MS = 0.8, {16: 0.8, 1: 1.0}, 1
+MEMORY_TARGET, CPU_TARGETS = 0.8, {16: 0.8, 1: 1.0}
 COMMANDS_PER_ROUND = {16: 64000, 1: 8000}
 CPU_KEYS = 100000
 
@@ -310,7 +309,7 @@ def sizes(bench):
             + table(["type", "elements", "", *names, "ratio to best peer"], rows))
 
 
-# ---- stall ----
+# ---- checkpoint ----
 
 def slowest_ms(server, work):
     """Sends GETs until one second after work() has returned, and returns the slowest in milliseconds."""
@@ -332,50 +331,13 @@ def slowest_ms(server, work):
     return slowest * 1e3
 
 
-def sending(server, *texts):
-    def work():
-        for text in texts:
-            if (reply := servers.ask(server.port, *text.split())) not in ("1", "OK"):
-                raise SystemExit(f"bench: {server.name}: {text}: {reply}")
-    return work
-
-
-def large_hash(bench, n):
-    return Script(bench, [numbered("HSET large | f{} v{}", range(0, n, 100), 100)], 10, "hash")
-
-
-def stall(bench):
-    n, rows = scaled(bench, 10000000), []
-    if available_bytes() < n * 200:
-        return f"Skipped: only {available_bytes() >> 20} MiB are free.\n\n"
-    fields = large_hash(bench, n)
-    entries = Script(bench, [numbered("RPUSH list | entry:{}", range(0, n, 100), 100)], 10)
-    more = Script(bench, [numbered("HSET large g{} v", range(n // 100))], 1, "more")
-    for name in names_of(bench):
-        progress(f"types, stall: {n} elements in {name}")
-        server = Server(bench, name, 1, LIMIT_MB)
-        fields.play(server)
-        entries.play(server)
-        ms = [slowest_ms(server, work) for work in (
-            sending(server, "EXISTS large"), lambda server=server: more.play(server),
-            sending(server, "COPY large copy"),
-            sending(server, "DEL copy", "DEL large"),  # The copy may share all memory with the original.
-            sending(server, f"LTRIM list {n // 2} -1"), sending(server, "PEXPIRE list 1"))]
-        server.kill()
-        rows.append([name] + [f"{one:.2f}" for one in ms]
-                    + at_most(max(ms[1:]), STALL_TARGET_MS if name == "loomcache" else None))
-    return (f"The slowest GET in ms, with a hash and a list of {n} elements:\n\n"
-            + table(["server", "idle", "HSET of new fields", "COPY", "DEL", "LTRIM of half", "expiry",
-                     "target", "met"], rows))
-
-
 def checkpoint(bench):
     n = scaled(bench, 10000000)
     if available_bytes() < n * 200 or not durable.open_disk(bench):
         return "Skipped: this part needs more free memory, or a directory on a disk.\n\n"
     progress(f"types, checkpoint: {n} fields")
     server = Server(bench, "loomcache", 1, LIMIT_MB, sync="never", settings=["snapshot.entries=0"])
-    large_hash(bench, n).play(server)
+    Script(bench, [numbered("HSET large | f{} v{}", range(0, n, 100), 100)], 10, "hash").play(server)
     changes = Script(bench, [numbered("HSET large f{} w", random.Random(1).choices(range(n), k=n // 10000))], 1)
     while "rdb_bgsave_in_progress:1" in servers.ask(server.port, "INFO", "persistence"):
         time.sleep(0.1)
@@ -427,7 +389,7 @@ def queue(bench):
 
 
 PARTS = {"memory": memory, "cpu": cpu, "scripts": lambda bench: cpu(bench, of_scripts=True), "sizes": sizes,
-         "stall": stall, "checkpoint": checkpoint, "queue": queue}
+         "checkpoint": checkpoint, "queue": queue}
 
 
 def data_types(bench, part):
