@@ -1,18 +1,33 @@
 /* This file computes and applies the differences between two values (see effect_record.h). */
 #include "core/store/effect_record.h"
 
+#include <byteswap.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "core/base/hash.h"
 #include "core/base/mem.h"
 #include "core/store/store.h"
 
-/* A run ends at this many unchanged bytes. effect_delta_bound() depends on the value. */
+/* A run ends at this many unchanged bytes. effect_runs_bound() depends on the value. */
 #define GAP_BYTES 32u
 
 uint32_t effect_check(struct loom_slice value)
 {
     return (uint32_t)hash_key(value.data, value.len, 0, 0);
+}
+
+/* count_equal() counts the equal bytes after or before a and b, up to `most`. */
+static inline size_t count_equal(const char *a, const char *b, size_t most, bool is_backward)
+{
+    size_t n = 0;
+
+#pragma GCC unroll 4
+    for (size_t step = 512; step > 0; step /= 8)
+        while (n + step <= most && (is_backward ? memcmp(a - n - step, b - n - step, step)
+                                                : memcmp(a + n, b + n, step)) == 0)
+            n += step;
+    return n;
 }
 
 /* ---- runs ------------------------------------------------------------------------------------ */
@@ -25,8 +40,7 @@ static size_t next_difference(struct loom_slice old, struct loom_slice next, siz
 {
     size_t common = old.len < next.len ? old.len : next.len;
 
-    while (i + GAP_BYTES <= common && memcmp(old.data + i, next.data + i, GAP_BYTES) == 0)
-        i += GAP_BYTES;
+    if (i < common) i += count_equal(old.data + i, next.data + i, common - i, false);
     while (i < next.len && old_byte(old, i) == next.data[i]) i++;
     return i;
 }
@@ -59,42 +73,105 @@ char *effect_runs_write(char *to, uint64_t offset, struct loom_slice old, struct
     return to;
 }
 
-bool effect_runs_apply(struct loom_slice runs, char *at, size_t bytes)
-{
-    const char *from = runs.data, *end = runs.data + runs.len;
-
-    for (uint64_t i = 0, skip, n; from < end; from += n, i += n) {
-        if (!varint_take(&from, end, &skip) || !varint_take(&from, end, &n) ||
-            n > (size_t)(end - from) || skip > bytes - i || n > bytes - i - skip)
-            return false;
-        i += skip;
-        if (at != NULL) memcpy(at + i, from, n);
-    }
-    return true;
-}
-
 /* ---- deltas ---------------------------------------------------------------------------------- */
 
-static size_t common_suffix(struct loom_slice a, struct loom_slice b)
-{
-    const char *a_end = a.data + a.len, *b_end = b.data + b.len;
-    size_t n = 0, most = a.len < b.len ? a.len : b.len;
+/* The encoder is greedy, and first assumes that bytes were only overwritten. If that fails, it
+ * looks the new bytes up in an index of blocks of the old value (Bentley and McIlroy, 1999). */
+#define DELTA_BLOCK_BYTES 16u
+#define DELTA_BLOCKS_MAX 1024u /* The indexed blocks of a longer value lie further apart. */
+#define DELTA_SHORT_BYTES 80u  /* Saving this many bytes is not worth a search. */
 
-    while (n + GAP_BYTES <= most &&
-           memcmp(a_end - n - GAP_BYTES, b_end - n - GAP_BYTES, GAP_BYTES) == 0)
-        n += GAP_BYTES;
-    while (n < most && *(a_end - n - 1) == *(b_end - n - 1)) n++;
-    return n;
+struct delta_copy {
+    size_t at, from, n; /* The n bytes at `at` in the new value are at `from` in the old value. */
+};
+
+struct delta_encoder {
+    struct loom_slice old, next; /* Both lack their common suffix. */
+    size_t stride, n_slots;      /* n_slots is 0 until the index is built. */
+    uint16_t *slots;             /* Offsets in the old value, in strides. */
+};
+
+static inline uint16_t *delta_slot(const struct delta_encoder *e, const char *block)
+{
+    const uint64_t odd = UINT64_C(0x9e3779b97f4a7c15);
+    uint64_t words[2];
+
+    memcpy(words, block, sizeof words);
+    return e->slots + (((bswap_64(words[0] * odd) + words[1]) * odd >> 32) * e->n_slots >> 32);
+}
+
+/* delta_index() prefers the first of several equal blocks, which begins the longest copy. */
+static void delta_index(struct delta_encoder *e, size_t from)
+{
+    while (e->old.len / e->stride > DELTA_BLOCKS_MAX) e->stride *= 2;
+    size_t first = from / e->stride, i = e->old.len / e->stride;
+
+    e->n_slots = 4 * (i - first) + 1;
+    memset(e->slots, 0, e->n_slots * sizeof *e->slots);
+    while (i-- > first) *delta_slot(e, e->old.data + i * e->stride) = (uint16_t)i;
+}
+
+/* delta_try() compares the block at `at` with the old block at `from`. It extends a match in both
+ * directions, but not below `done`, and keeps the longest copy in *best. */
+static inline void delta_try(const struct delta_encoder *e, size_t done, size_t at, size_t from,
+                             struct delta_copy *best)
+{
+    if (from + DELTA_BLOCK_BYTES > e->old.len ||
+        memcmp(e->old.data + from, e->next.data + at, DELTA_BLOCK_BYTES) != 0 ||
+        (best->n != 0 && from - at == best->from - best->at))
+        return;
+    if (at < done) from += done - at, at = done;
+    const char *a = e->old.data + from, *b = e->next.data + at;
+    size_t back = count_equal(a, b, MIN(from, at - done), true);
+    size_t n = back + count_equal(a, b, MIN(e->old.len - from, e->next.len - at), false);
+
+    if (n > MAX(best->n, DELTA_BLOCK_BYTES / 2))
+        *best = (struct delta_copy){at - back, from - back, n};
+}
+
+/* delta_find() returns the copy after `last`, or an empty one. `spent` bytes have been written. */
+static struct delta_copy delta_find(struct delta_encoder *e, struct delta_copy last, size_t spent)
+{
+    size_t done = last.at + last.n, end = e->next.len - DELTA_BLOCK_BYTES;
+    struct delta_copy best = {0};
+
+    if (e->next.len - done <= DELTA_SHORT_BYTES) return best;
+    for (size_t i = done; e->n_slots == 0; i += 8) {
+        delta_try(e, done, i, last.from + (i - last.at), &best);
+        if (best.n != 0) return best;
+        if (i + 8 > end || spent + i - done > DELTA_SHORT_BYTES) delta_index(e, last.from + last.n);
+    }
+    /* The search begins before `done`, because only the differing byte tells similar elements
+     * apart. Its step grows, so that new bytes cost little, and is odd, to meet indexed blocks. */
+    for (size_t i = done - MIN(done, DELTA_BLOCK_BYTES - 1), step = 1; i <= end; step += 2)
+        for (size_t n = step == 1 ? 2 * e->stride : e->stride; n > 0 && i <= end; n--, i += step) {
+            /* A few tries suffice to find bytes that have stayed in their place. */
+            if (n % 8 == 0 && i >= done) delta_try(e, done, i, last.from + (i - last.at), &best);
+            delta_try(e, done, i, *delta_slot(e, e->next.data + i) * e->stride, &best);
+            if (best.n >= DELTA_SHORT_BYTES) return best;
+            if (best.n != 0) end = MIN(end, i + DELTA_BLOCK_BYTES); /* A longer copy may follow. */
+        }
+    return best;
 }
 
 char *effect_delta_write(char *to, struct loom_slice old, struct loom_slice next)
 {
-    size_t suffix = common_suffix(old, next);
+    uint16_t slots[4 * DELTA_BLOCKS_MAX + 1];
+    size_t tail =
+        count_equal(old.data + old.len, next.data + next.len, MIN(old.len, next.len), true);
+    struct delta_encoder e = {
+        {old.data, old.len - tail}, {next.data, next.len - tail}, DELTA_BLOCK_BYTES, 0, slots};
+    struct delta_copy copy = {0};
+    char *at = varint_put(le_put(to, effect_check(next), EFFECT_CHECK_BYTES), next.len);
 
-    to = le_put(to, effect_check(next), EFFECT_CHECK_BYTES);
-    to = varint_put(varint_put(to, next.len), suffix);
-    return effect_runs_write(to, 0, slice_of(old.data, old.len - suffix),
-                             slice_of(next.data, next.len - suffix));
+    for (size_t done = 0; done < next.len; done = copy.at + copy.n) {
+        copy = delta_find(&e, copy, (size_t)(at - to));
+        if (copy.n == 0) copy = (struct delta_copy){e.next.len, e.old.len, tail};
+        if ((size_t)(at - to) + copy.at - done + 3 * VARINT_BYTES > next.len) return NULL;
+        at = mempcpy(varint_put(at, copy.at - done), next.data + done, copy.at - done);
+        at = varint_put(varint_put(at, copy.n), copy.from);
+    }
+    return at;
 }
 
 int effect_delta_apply(struct loom_slice delta, struct loom_slice old, char **ret_at,
@@ -102,19 +179,23 @@ int effect_delta_apply(struct loom_slice delta, struct loom_slice old, char **re
 {
     struct unpack u = unpack_of(delta);
     uint32_t check = unpack_u32(&u);
-    uint64_t bytes, suffix;
+    uint64_t bytes, done = 0, n, from;
 
-    if (u.bad || !varint_take(&u.at, u.end, &bytes) || !varint_take(&u.at, u.end, &suffix) ||
-        bytes > STORE_VALUE_MAX || suffix > bytes || suffix > old.len)
+    if (u.bad || !varint_take(&u.at, u.end, &bytes) || bytes > STORE_VALUE_MAX)
         return LOOM_E_CORRUPT;
-    size_t front = bytes - suffix, kept = old.len - suffix < front ? old.len - suffix : front;
     char *at = mem_alloc(MEM_BUFFER, bytes + 1);
 
     if (at == NULL) return LOOM_E_NOMEM;
-    memset(mempcpy(at, old.data, kept), 0, front - kept);
-    memcpy(at + front, old.data + old.len - suffix, suffix);
-    if (!effect_runs_apply(unpack_rest(&u), at, front) ||
-        effect_check(slice_of(at, bytes)) != check) {
+    while (!u.bad && u.at < u.end) {
+        u.bad = !varint_take(&u.at, u.end, &n);
+        const struct loom_slice added = unpack_slice(&u, n);
+
+        u.bad |= !varint_take(&u.at, u.end, &n) || !varint_take(&u.at, u.end, &from) ||
+                 from > old.len || n > old.len - from || added.len + n > bytes - done;
+        if (!u.bad) memcpy(mempcpy(at + done, added.data, added.len), old.data + from, n);
+        done += added.len + n;
+    }
+    if (u.bad || done != bytes || effect_check(slice_of(at, bytes)) != check) {
         mem_free(MEM_BUFFER, at);
         return LOOM_E_CORRUPT;
     }

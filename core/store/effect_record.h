@@ -68,16 +68,15 @@ uint32_t effect_check(struct loom_slice value);
 
 /* ---- deltas -----------------------------------------------------------------------------------
  *
- * A delta describes a new value by its differences from an old value of any length:
+ * A delta describes a new value as new bytes and as copies from an old value of any length:
  *
- *   check | varint new length | varint length of the common suffix | runs before that suffix
+ *   check | varint new length | (varint n | n new bytes | varint copied bytes | varint offset) ...
  *
- * It is short if bytes were overwritten anywhere, and inserted or removed in one place. */
+ * It is short if bytes were overwritten, inserted, removed or moved in a few places. */
 
-/* effect_delta_bound() returns the maximum size of a delta, or of runs, for this many new bytes. */
-static inline size_t effect_delta_bound(size_t bytes) { return bytes + bytes / 3 + 64; }
-
-/* effect_delta_write() writes the delta from `old` to `next`, and returns its end. */
+/* effect_delta_write() writes the delta from `old` to `next`, and returns its end. It returns NULL
+ * unless that saves more than VARINT_BYTES. `to` has space for next.len bytes, which is at least
+ * 16. Cost: linear time, and 8 KiB of stack. */
 char *effect_delta_write(char *to, struct loom_slice old, struct loom_slice next);
 
 /* effect_delta_apply() builds the new value in a MEM_BUFFER allocation that the caller frees.
@@ -85,12 +84,11 @@ char *effect_delta_write(char *to, struct loom_slice old, struct loom_slice next
 int effect_delta_apply(struct loom_slice delta, struct loom_slice old, char **ret_at,
                        size_t *ret_bytes);
 
+/* effect_runs_bound() returns the maximum size of a check and the runs for this many new bytes. */
+static inline size_t effect_runs_bound(size_t bytes) { return bytes + bytes / 3 + 64; }
+
 /* effect_runs_write() writes the runs that turn `old` into `next`, and returns their end. Both
  * begin at `offset` in a string. Bytes beyond the end of `old` count as zeros. */
 char *effect_runs_write(char *to, uint64_t offset, struct loom_slice old, struct loom_slice next);
-
-/* effect_runs_apply() applies runs to a value. It returns false if they are malformed or do not
- * fit. If at is NULL, it only validates them. */
-bool effect_runs_apply(struct loom_slice runs, char *at, size_t bytes);
 
 #endif

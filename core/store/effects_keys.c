@@ -9,7 +9,7 @@
 #include "core/store/store_private.h"
 #include "core/store/types.h"
 
-/* A value is logged as a delta if both it and the old value have at least this size. */
+/* A smaller value is logged whole, and not as a delta or a reference to another key. */
 #define DELTA_MIN_BYTES 128u
 /* Beyond this size of the undo records, saving memory is worth computing a second delta. */
 #define UNDO_SHRINK_BYTES (1u << 20)
@@ -86,13 +86,24 @@ static void log_value(const struct store_key *key, loom_entry *e, struct loom_sl
     if (body != NULL) memcpy(effects_put_type(body, type), value.data, value.len);
 }
 
-static void log_delta(struct effects *fx, const struct store_key *key, loom_entry *e,
-                      struct loom_slice old, struct loom_slice next)
+/* log_delta() returns false if the whole value must be logged instead. */
+static bool log_delta(struct effects *fx, const struct store_key *key, loom_entry *e,
+                      const struct store_put *put, size_t undo_position)
 {
-    char *body = effects_add_sized(key, EFFECT_DELTA, loom_entry_expires_ms(e),
-                                   effect_delta_bound(next.len));
+    const struct loom_slice stored = undo_old_value(fx, undo_position), next = put->value;
+    struct value_view old = {.at = stored.data, .bytes = stored.len};
+    uint8_t type = undo_at(fx, undo_position)->type;
+    size_t redo_bytes = fx->redo.bytes;
 
-    if (body != NULL) end_sized_at(fx, effect_delta_write(body, old, next));
+    if (put->kind != (type == ENTRY_TYPE_STRING_LZ4 ? ENTRY_TYPE_STRING : type)) return false;
+    if (old.at == NULL || value_unpack(type, &old) != 0) return false;
+    char *body = effects_add_sized(key, EFFECT_DELTA, loom_entry_expires_ms(e), next.len);
+    char *end = body != NULL ? effect_delta_write(body, slice_of(old.at, old.bytes), next) : NULL;
+
+    value_release(&old);
+    if (end != NULL) end_sized_at(fx, end);
+    else fx->redo.bytes = redo_bytes;
+    return end != NULL;
 }
 
 /* log_reference() logs a large value that the replicas already have, under another key or from an
@@ -130,19 +141,17 @@ static bool log_reference(struct effects *fx, const struct store_key *key,
 static void record_stored(struct effects *fx, const struct store_key *key,
                           const struct store_put *put, loom_entry *e, size_t undo_position)
 {
-    /* Any later undo record belongs to an eviction, which may have removed the old value. */
-    bool may_diff = put->is_update && put->value.len >= DELTA_MIN_BYTES &&
-                    undo_position + sizeof(struct undo) == fx->undo.bytes;
-    struct loom_slice old = may_diff ? undo_old_value(fx, undo_position) : slice_of(NULL, 0);
+    bool is_long = put->value.len >= DELTA_MIN_BYTES;
+    bool may_diff = is_long && put->is_update && undo_position != UNDO_NOWHERE;
 
-    may_diff = old.len >= DELTA_MIN_BYTES && undo_at(fx, undo_position)->type == put->kind;
-    if (fx->log != NULL && !(put->blob != NULL && log_reference(fx, key, put, e))) {
+    if (fx->log != NULL && !((is_long || put->blob != NULL) && log_reference(fx, key, put, e))) {
         if (fx->third_party_kinds != 0) effects_add_epoch(fx, e);
         if (put->kind == ENTRY_TYPE_OBJECT) effects_object_stored(key, e, put->is_changing);
-        else if (may_diff) log_delta(fx, key, e, old, put->value);
-        else log_value(key, e, put->value);
+        else if (!may_diff || !log_delta(fx, key, e, put, undo_position))
+            log_value(key, e, put->value);
     }
-    if (may_diff && fx->undo.bytes > UNDO_SHRINK_BYTES) undo_shrink(fx, &key->key, put->value);
+    if (may_diff && fx->undo.bytes > UNDO_SHRINK_BYTES)
+        undo_shrink(fx, &key->key, put, undo_position);
 }
 
 /* described_heap() returns the heap of an object whose edits are being described, or else NULL. The
@@ -172,13 +181,13 @@ int effects_put(const struct store_key *key, const struct store_put *put, loom_e
     if (fx->edit.key != NULL) effects_finish_edit(fx);
     size_t undo_position = undo_add_value(fx, key->partition, &key->key, put->old);
     struct loom_heap *described = put->old != NULL ? described_heap(put->old) : NULL;
-    uint64_t n_losses = fx->n_losses;
+    uint64_t n_inserts = key->partition->stats.inserts;
     int rc = partition_put_plain(key, put, &e);
 
     if (rc != 0) return rc;
     if (described != NULL) described->record_edit = NULL;
-    /* An eviction without an undo record may have removed the old value. */
-    if (fx->n_losses != n_losses) undo_position = UNDO_NOWHERE;
+    /* The key is new, or the write has evicted the old value. */
+    if (key->partition->stats.inserts != n_inserts) undo_position = UNDO_NOWHERE;
     /* RENAME and MOVE borrow the memory until they remove the source. COPY does not. */
     if (put->from != NULL && put->borrow) note_move(fx, put->from, e);
     else if (entry_charge(e) > old_bytes)
@@ -306,7 +315,7 @@ void effects_finish_edit(struct effects *fx)
         entry_value(key_index_find(&edit.key->partition->keys, &edit.key->key));
     size_t n_checked =
         v.bytes < EFFECT_SPLICE_CHECKED_BYTES ? v.bytes : EFFECT_SPLICE_CHECKED_BYTES;
-    char *body = effects_add_sized(edit.key, EFFECT_SPLICE, v.bytes, effect_delta_bound(edit.n));
+    char *body = effects_add_sized(edit.key, EFFECT_SPLICE, v.bytes, effect_runs_bound(edit.n));
 
     if (body == NULL) return;
     body = le_put(body, effect_check(slice_of(v.at, n_checked)), EFFECT_CHECK_BYTES);

@@ -84,12 +84,13 @@ size_t undo_add(struct effects *fx, const struct index_key *key, struct undo und
 size_t undo_add_value(struct effects *fx, struct partition *p, const struct index_key *key,
                       loom_entry *e);
 
-/* undo_old_value() returns the value that an UNDO_VALUE holds, or {NULL, 0} if the record does not
- * hold plain bytes. */
+/* undo_old_value() returns the stored form of the string or packed value in an UNDO_VALUE. It
+ * returns {NULL, 0} for another kind of record, an object, and a value in the storage tier. */
 struct loom_slice undo_old_value(const struct effects *fx, size_t position);
 
-/* undo_shrink() replaces the last record, an UNDO_VALUE, with a delta from the new value. */
-void undo_shrink(struct effects *fx, const struct index_key *key, struct loom_slice next);
+/* undo_shrink() replaces an UNDO_VALUE, if it is the last record, with a delta from the put. */
+void undo_shrink(struct effects *fx, const struct index_key *key, const struct store_put *put,
+                 size_t position);
 
 /* undo_discard() frees the records after a position. */
 void undo_discard(struct effects *fx, const struct effects_position *from);

@@ -53,28 +53,29 @@ size_t undo_add_value(struct effects *fx, struct partition *p, const struct inde
 
 struct loom_slice undo_old_value(const struct effects *fx, size_t position)
 {
-    struct undo *undo = position != UNDO_NOWHERE ? undo_at(fx, position) : NULL;
+    struct undo *undo = undo_at(fx, position);
 
-    if (undo == NULL || undo->kind != UNDO_VALUE || undo->type == ENTRY_TYPE_STRING_LZ4 ||
-        undo->type == ENTRY_TYPE_OBJECT || blob_is_tier_hold(fx->store, undo->blob))
+    if (undo->kind != UNDO_VALUE || undo->type == ENTRY_TYPE_OBJECT ||
+        blob_is_tier_hold(fx->store, undo->blob))
         return slice_of(NULL, 0);
     return undo->blob != NULL ? slice_of(blob_data(undo->blob), undo->blob->bytes)
                               : slice_of(undo_payload(undo), undo->bytes);
 }
 
-void undo_shrink(struct effects *fx, const struct index_key *key, struct loom_slice next)
+void undo_shrink(struct effects *fx, const struct index_key *key, const struct store_put *put,
+                 size_t position)
 {
-    size_t position = fx->undo.bytes - sizeof(struct undo);
     const struct undo was = *undo_at(fx, position);
-    size_t bound = effect_delta_bound(undo_old_value(fx, position).len);
-    char *delta = mem_is_available(bound) ? effects_buffer_reserve(fx, &fx->undo, bound) : NULL;
+    size_t bound = undo_old_value(fx, position).len;
 
-    if (delta == NULL) return;
-    const struct loom_slice old = undo_old_value(fx, position);
-    size_t bytes = (size_t)(effect_delta_write(delta, next, old) - delta);
+    if (was.type != put->kind || position + sizeof was != fx->undo.bytes || bound < 16) return;
+    char *delta = mem_is_available(bound) ? effects_buffer_reserve(fx, &fx->undo, bound) : NULL;
+    char *end = delta ? effect_delta_write(delta, put->value, undo_old_value(fx, position)) : NULL;
+
+    if (end == NULL) return;
+    size_t bytes = (size_t)(end - delta);
     char *payload = undo_payload(undo_at(fx, position));
 
-    if (bytes >= old.len) return;
     /* The new record fits in the reserved space, so undo_add() moves nothing and cannot fail. */
     if (effects_aligned(bytes + key->bytes) + sizeof was >=
         fx->undo.capacity - (size_t)(payload - fx->undo.at))

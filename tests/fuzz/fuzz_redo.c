@@ -1,11 +1,13 @@
 /* This fuzz target tests redo_apply() and the apply_edit() of collections. The input is the records of a log entry,
  * which is applied to two differently configured stores that hold values of all types. It must be applied or refused in
- * the same way by both, and the commands of all types must then handle the values. */
+ * the same way by both, and the commands of all types must then handle the values. The two parts of the input
+ * also test the encoder and the decoder of deltas. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "core/base/mem.h"
 #include "core/plugin/registry.h"
 #include "plugins/internal/wal/records/log_entry.h"
 #include "tests/kit/effects_kit.h"
@@ -96,6 +98,26 @@ static bool has_long_string(struct loom_slice records)
     return false;
 }
 
+/* fuzz_delta() takes one part of the input as an old value, and the rest both as a delta and as a new value. The parts
+ * have allocations of their own, so that a read beyond either is noticed. */
+static void fuzz_delta(const uint8_t *data, size_t size)
+{
+    size_t old_bytes = size * data[0] / 256, bytes = size - old_bytes, n;
+    char *old = memcpy(malloc(old_bytes + !old_bytes), data, old_bytes), *delta = malloc(bytes), *at = NULL;
+    char *next = memcpy(malloc(bytes), data + old_bytes, bytes);
+    char *end = bytes >= 16 ? effect_delta_write(delta, slice_of(old, old_bytes), slice_of(next, bytes)) : NULL;
+
+    if (effect_delta_apply(slice_of(next, bytes), slice_of(old, old_bytes), &at, &n) == 0) mem_free(MEM_BUFFER, at);
+    if (end != NULL) {
+        ASSERT(effect_delta_apply(slice_of(delta, (size_t)(end - delta)), slice_of(old, old_bytes), &at, &n) == 0);
+        ASSERT(n == bytes && memcmp(at, next, n) == 0);
+        mem_free(MEM_BUFFER, at);
+    }
+    free(old);
+    free(next);
+    free(delta);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct effects_node node;
@@ -104,6 +126,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     int rc[2];
 
     if (size > INPUT_MAX || has_long_string(slice_of(data, size))) return 0;
+    if (size != 0) fuzz_delta(data, size);
     if (choice.plugin == NULL) prepare();
     for (int i = 0; i < 2; i++) {
         open_node(&node, i == 1);

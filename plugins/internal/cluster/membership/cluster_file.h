@@ -7,7 +7,7 @@
  *   id 0123...          the cluster id
  *   groups 16
  *   replicas 3
- *   protocol 9          the active peer protocol version (protocol.h), once it is known
+ *   protocol 10         the active peer protocol version (protocol.h), once it is known
  *   commands json 2     the active epoch of a command plugin (agreement.c)
  *   single 81920        the WAL position up to which the node was standalone; absent if never
  *   lone 3              the node must become the only member of group 3 (force_new_cluster.c)

@@ -20,7 +20,7 @@
 #include "core/command/epoch.h"
 
 enum protocol {
-    PROTOCOL_1_0 = 9, /* The version of LoomCache 1.0. Lower numbers are reserved. */
+    PROTOCOL_1_0 = 10, /* The version of LoomCache 1.0. Lower numbers are reserved. */
     /* Oldest supported version. A release also supports the protocol of the previous release. */
     PROTOCOL_OLDEST = PROTOCOL_1_0,
     PROTOCOL_NEWEST = PROTOCOL_1_0

@@ -13,7 +13,7 @@
 #include "core/base/error.h"
 #include "plugins/internal/common/disk.h"
 
-#define SEGMENT_VERSION 2u
+#define SEGMENT_VERSION 3u
 #define SNAPSHOT_VERSION 3u /* The version of the manifest and of the group files. */
 #define CLUSTER_FILE_VERSION 2u
 #define NODE_FILE_VERSION 2u /* It also covers the small files that are not listed here. */

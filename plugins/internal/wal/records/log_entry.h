@@ -14,7 +14,7 @@
 #include "core/command/epoch.h"
 #include "core/store/effects.h"
 
-#define LOG_ENTRY_VERSION 8
+#define LOG_ENTRY_VERSION 9
 #define LOG_ENTRY_TAIL_BYTES 4u
 /* Some command of the batch has changed several keys or the metadata. A replica must then lock all
  * partitions of the log, so that no reader sees a part of that command. */

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "core/base/mem.h"
 #include "core/command/call.h"
 #include "core/command/command_api.h"
 #include "core/store/compact.h"
@@ -212,11 +213,17 @@ static int redo_link(struct redo *redo, const struct effect_record *record)
 
     if (rc == LOOM_E_IO) return lose_value(redo, e, value_bytes(e), record->number);
     if (rc != 0) return rc;
+    /* The write may move e, or send its value to the storage tier. */
+    if (view.blob == NULL && view.unpacked == NULL) {
+        if ((view.unpacked = mem_alloc(MEM_BUFFER, view.bytes + 1)) == NULL) return LOOM_E_NOMEM;
+        view.at = memcpy(view.unpacked, view.at, view.bytes);
+    }
     rc = put(
         redo, record,
         (struct store_put){.value = {view.at, view.bytes},
-                           .blob = view.blob,
+                           .blob = view.blob != NULL ? blob_hold(view.blob) : NULL,
                            .kind = call_is_string(e) ? ENTRY_TYPE_STRING : entry_type_number(e)});
+    blob_drop(view.blob);
     value_release(&view);
     return rc;
 }
@@ -266,6 +273,20 @@ static int redo_delta(struct redo *redo, const struct effect_record *record)
     return rc == LOOM_E_CORRUPT ? redo_mismatch(redo, record) : rc;
 }
 
+bool redo_runs(struct loom_slice runs, char *at, size_t bytes)
+{
+    const char *from = runs.data, *end = runs.data + runs.len;
+
+    for (uint64_t i = 0, skip, n; from < end; from += n, i += n) {
+        if (!varint_take(&from, end, &skip) || !varint_take(&from, end, &n) ||
+            n > (size_t)(end - from) || skip > bytes - i || n > bytes - i - skip)
+            return false;
+        i += skip;
+        if (at != NULL) memcpy(at + i, from, n);
+    }
+    return true;
+}
+
 static int redo_splice(struct redo *redo, const struct effect_record *record)
 {
     struct unpack u = unpack_of(record->body);
@@ -274,7 +295,7 @@ static int redo_splice(struct redo *redo, const struct effect_record *record)
     loom_entry *e = stored_entry(&redo->key);
     char *at;
 
-    if (u.bad || bytes > STORE_VALUE_MAX || !effect_runs_apply(unpack_rest(&u), NULL, bytes))
+    if (u.bad || bytes > STORE_VALUE_MAX || !redo_runs(unpack_rest(&u), NULL, bytes))
         return LOOM_E_CORRUPT;
     if (e != NULL && !call_is_string(e)) return redo_mismatch(redo, record);
     /* A record of a few bytes can create a large string. */
@@ -285,7 +306,7 @@ static int redo_splice(struct redo *redo, const struct effect_record *record)
 
     if (rc == LOOM_E_IO) return lose_value(redo, e, bytes, loom_entry_expires_ms(e));
     if (rc != 0) return rc;
-    effect_runs_apply(unpack_rest(&u), at, bytes);
+    redo_runs(unpack_rest(&u), at, bytes);
     if (bytes > EFFECT_SPLICE_CHECKED_BYTES) bytes = EFFECT_SPLICE_CHECKED_BYTES;
     return effect_check(slice_of(at, bytes)) == check ? 0 : redo_mismatch(redo, record);
 }

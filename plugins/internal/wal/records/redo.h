@@ -38,6 +38,10 @@ void redo_end(struct redo *redo);
  * LOOM_E_CONFIG if the record was written with another setting `sharded` for misplaced_db. */
 int redo_apply(struct redo *redo, const struct effect_record *record, bool is_same_key);
 
+/* redo_runs() applies the runs of an EFFECT_SPLICE to a value. It returns false if they are
+ * malformed or do not fit. If at is NULL, it only validates them. */
+bool redo_runs(struct loom_slice runs, char *at, size_t bytes);
+
 /* redo_check_type() returns LOOM_E_CONFIG, and names the remedy, if redo_apply() would return
  * LOOM_E_UNSUPPORTED for the record. Otherwise it returns 0. */
 int redo_check_type(const struct effect_record *record, struct error *error);

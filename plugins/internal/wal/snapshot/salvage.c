@@ -14,7 +14,7 @@
 #include "core/store/extension.h"
 #include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/records/checkpoint_record.h"
-#include "plugins/internal/wal/records/log_entry.h"
+#include "plugins/internal/wal/records/redo.h"
 #include "plugins/internal/wal/snapshot/snapshotter_private.h"
 
 /* These limits keep a backend that has lost everything from occupying a snapshot for days. The
@@ -218,7 +218,7 @@ static void replay_keyed(const struct salvage *s, struct version *v,
     case EFFECT_SPLICE:
         unpack_slice(&body, EFFECT_CHECK_BYTES);
         if (version_unpack(v) && version_resize(v, record->number) &&
-            !effect_runs_apply(unpack_rest(&body), v->at, v->bytes))
+            !redo_runs(unpack_rest(&body), v->at, v->bytes))
             version_clear(v, VERSION_UNKNOWN);
         break;
     case EFFECT_LINK: replay_link(s, v, &body); break;
