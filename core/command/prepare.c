@@ -64,11 +64,11 @@ FLATTEN pthread_mutex_t *prepare_batch(const struct executor *x, uint8_t db,
             continue;
         }
         store_key_make(x->store, name, db, &p->key);
-        if (n > 1 && runs_now(x, p))
+        if (runs_now(x, p))
             prefetch_init(&wanted[n_wanted++], &p->key,
                           p->command->flags & COMMAND_WRITE ? ACCESS_WRITE : ACCESS_HIT);
     }
-    if (n_wanted > 1) prefetch_lookups(wanted, n_wanted);
+    if (n_wanted > 0) prefetch_lookups(wanted, n_wanted);
     /* A command that is proposed or filtered may not need its partition, and must not wait for
      * a batch that does. */
     if (n_same < n || n < BATCH_LOCK_MIN_COMMANDS || x->hooks.propose != NULL ||

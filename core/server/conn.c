@@ -37,6 +37,7 @@
 /* The maximum number of direct writes per flush. Any remainder goes to the connection's output
  * buffer. */
 #define WRITE_ROUNDS 16
+#define READ_ROUNDS 32 /* The maximum number of reads per connection and event-loop iteration. */
 #define UNSENT_BYTES_MAX (32 << 10)
 
 /* ---- opening and closing --------------------------------------------------------------------- */
@@ -448,17 +449,11 @@ void conn_on_iteration_end(uv_check_t *check)
     loop->defers_reads = false;
 }
 
-static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
+void conn_read_buffer(struct conn *conn, uv_buf_t *ret)
 {
-    struct conn *conn = handle->data;
     struct loop *loop = conn->loop;
     size_t capacity;
 
-    /* libuv reads nothing into an empty buffer. A filter has read already, and suggests 0. */
-    if (__builtin_expect(loop->defers_reads, 0) && suggested != 0) {
-        *ret = (uv_buf_t){0};
-        return;
-    }
     if (conn->pending != NULL && resp_read_buffer(conn->pending, &ret->base, &capacity)) {
         ret->len = capacity;
         return;
@@ -467,13 +462,12 @@ static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
     ret->len = LOOP_READ_BYTES;
 }
 
-/* on_read() queues a small read until the end of the event-loop iteration, when all such reads are
- * served together. It serves the input immediately if it continues an incomplete command, or if it
- * fills the buffer (more may follow). A connection is therefore queued at most once, and its bytes
- * stay in order. */
-static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
+/* conn_received() queues a small read until the end of the event-loop iteration, when all such
+ * reads are served together. It serves the input immediately if it continues an incomplete command,
+ * or if it fills the buffer (more may follow). A connection is therefore queued at most once, and
+ * its bytes stay in order. */
+void conn_received(struct conn *conn, ssize_t n, const uv_buf_t *buffer)
 {
-    struct conn *conn = stream->data;
     struct loop *loop = conn->loop;
 
     if (n == 0 || conn->closing == CONN_CLOSED) return;
@@ -482,7 +476,7 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
         conn_serve_reads(loop);      /* The client may have sent a last command before closing. */
         if (n == UV_EOF && conn->closing != CONN_CLOSED &&
             (conn_has_requests(conn) || conn->output != NULL)) {
-            uv_read_stop(stream); /* Replies are still outstanding, so close gracefully. */
+            conn_pause_reading(conn); /* Replies are still outstanding, so close gracefully. */
             conn->ended = true;
             conn_finish(conn);
         } else {
@@ -511,14 +505,28 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
         conn_serve_reads(loop);
 }
 
-void conn_read_buffer(struct conn *conn, uv_buf_t *ret)
+/* on_alloc() gives libuv no buffer, so libuv reports a readable socket and does not read it. */
+static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
 {
-    on_alloc((uv_handle_t *)&conn->tcp, 0, ret);
+    (void)handle, (void)suggested;
+    *ret = (uv_buf_t){0};
 }
 
-void conn_received(struct conn *conn, ssize_t n, const uv_buf_t *buffer)
+/* on_readable() uses recvfrom() instead of libuv's read(), for the reasons given at try_send(). */
+static void on_readable(uv_stream_t *stream, ssize_t status, const uv_buf_t *empty)
 {
-    on_read((uv_stream_t *)&conn->tcp, n, buffer);
+    struct conn *conn = stream->data;
+    uv_buf_t buffer;
+
+    (void)status, (void)empty;
+    for (int i = 0; i < READ_ROUNDS && stream->read_cb != NULL && !conn->loop->defers_reads; i++) {
+        conn_read_buffer(conn, &buffer);
+        long n = syscall(SYS_recvfrom, conn->fd, buffer.base, buffer.len, 0, NULL, NULL);
+
+        if (n < 0 && (errno == EAGAIN || errno == EINTR)) return;
+        conn_received(conn, n > 0 ? n : n == 0 ? UV_EOF : uv_translate_sys_error(errno), &buffer);
+        if (n != (long)buffer.len) return;
+    }
 }
 
 void conn_pause_reading(struct conn *conn) { uv_read_stop((uv_stream_t *)&conn->tcp); }
@@ -527,7 +535,7 @@ void conn_pause_reading(struct conn *conn) { uv_read_stop((uv_stream_t *)&conn->
 static void start_reading(struct conn *conn)
 {
     int rc = conn->filter != NULL ? filter_of(conn)->start_reading(conn)
-                                  : uv_read_start((uv_stream_t *)&conn->tcp, on_alloc, on_read);
+                                  : uv_read_start((uv_stream_t *)&conn->tcp, on_alloc, on_readable);
 
     if (rc != 0 && rc != UV_EALREADY) conn_close(conn, "cannot start reading from the socket");
 }

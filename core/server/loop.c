@@ -2,7 +2,10 @@
  * periodic housekeeping (see loop.h). */
 #include "core/server/loop.h"
 
+#include <errno.h>
 #include <stdio.h>
+#include <sys/timerfd.h>
+#include <unistd.h>
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
@@ -135,13 +138,25 @@ static void on_tick(uv_timer_t *timer)
     if (loop->index == 0) conn_memory_tick(server);
     on_reclaim(&loop->reclaim);
     resume_connections(loop);
-    if (loop->index == 0) MODULES_NOTIFY(tick, server, uv_timer_get_repeat(timer));
+    if (loop->index == 0) MODULES_NOTIFY(tick, server, loop->tick_ms);
+}
+
+/* on_tick_due() lets the tick run after the input of this iteration has been served. */
+static void on_tick_due(uv_poll_t *poll, int status, int events)
+{
+    struct loop *loop = poll->data;
+    uint64_t n;
+
+    (void)status, (void)events;
+    if (read(loop->tick_fd, &n, sizeof n) > 0) uv_timer_start(&loop->tick, on_tick, 0, 0);
 }
 
 void loop_set_tick(struct loop *loop, void *arg)
 {
-    uv_timer_set_repeat(&loop->tick, (uint64_t)(uintptr_t)arg);
-    uv_timer_again(&loop->tick);
+    uint64_t ms = loop->tick_ms = (uintptr_t)arg;
+    const struct timespec every = {(time_t)(ms / 1000), (long)(ms % 1000 * 1000000)};
+
+    timerfd_settime(loop->tick_fd, 0, &(struct itimerspec){every, every}, NULL);
 }
 
 static void on_busy_script(void *loop) { MODULES_NOTIFY(script_busy, loop); }
@@ -174,6 +189,7 @@ static void *loop_main(void *arg)
 
 static void loop_free(struct loop *loop)
 {
+    if (loop->tick_fd >= 0) close(loop->tick_fd);
     executor_close(&loop->executor);
     resp_batch_free(&loop->batch);
     reply_free(&loop->reply);
@@ -185,9 +201,8 @@ static void loop_free(struct loop *loop)
 
 static int loop_init(struct loop *loop, struct server *server, struct error *error)
 {
-    uint64_t every_ms = server->config->storage.expire_interval_ms;
-
     loop->server = server;
+    loop->tick_fd = -1;
     loop->reply.extend = conn_memory_extend;
     loop->reply_step_bytes = CONN_REPLY_STEP_BYTES;
     loop->posted_tail = &loop->posted;
@@ -209,7 +224,9 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
     loop->executor.hooks.arg = loop;
     loop->executor.hooks.refused = login_script_refused;
     loop->executor.hooks.clock_skew_s = timekeeping_skew_s;
-    rc = uv_loop_init(&loop->uv);
+    loop->tick_fd = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
+    rc = loop->tick_fd >= 0 ? uv_loop_init(&loop->uv) : uv_translate_sys_error(errno);
+    if (rc == 0) rc = uv_poll_init(&loop->uv, &loop->tick_poll, loop->tick_fd);
     if (rc == 0) rc = uv_async_init(&loop->uv, &loop->wake, on_loop_wake);
     if (rc == 0) rc = uv_timer_init(&loop->uv, &loop->tick);
     if (rc == 0) rc = uv_timer_init(&loop->uv, &loop->catch_up);
@@ -220,11 +237,12 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
         return error_set(error, LOOM_E_IO, "cannot create the event loop of I/O thread %u: %s",
                          loop->index, uv_strerror(rc));
     loop->wake.data = loop->tick.data = loop->catch_up.data = loop->iteration_end.data = loop;
-    loop->reclaim.data = loop;
+    loop->reclaim.data = loop->tick_poll.data = loop;
     uv_check_start(&loop->iteration_end, conn_on_iteration_end);
     loop_time(loop);
     if (requests_open(loop, error) != 0) return error->code;
-    uv_timer_start(&loop->tick, on_tick, every_ms, every_ms);
+    uv_poll_start(&loop->tick_poll, UV_READABLE, on_tick_due);
+    loop_set_tick(loop, (void *)(uintptr_t)server->config->storage.expire_interval_ms);
     return 0;
 }
 
@@ -280,6 +298,7 @@ static void stop_here(struct loop *loop, void *arg)
     loop_close_connections(loop, arg);
     if (loop->filter != NULL) loop->server->filter->stop_loop(loop);
     requests_close_handles(loop);
+    uv_close((uv_handle_t *)&loop->tick_poll, NULL);
     uv_close((uv_handle_t *)&loop->tick, NULL);
     uv_close((uv_handle_t *)&loop->catch_up, NULL);
     uv_close((uv_handle_t *)&loop->reclaim, NULL);

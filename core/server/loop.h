@@ -63,6 +63,11 @@ struct loop {
     pthread_t thread;
     uv_loop_t uv;
     uv_async_t wake;
+    /* A timerfd starts each tick. With a repeating libuv timer, every wait for events would have a
+     * timeout, for which the kernel starts and cancels a timer of its own. */
+    int tick_fd;
+    uint64_t tick_ms;
+    uv_poll_t tick_poll;
     uv_timer_t tick, catch_up; /* catch_up runs only while housekeeping has a backlog. */
     uv_timer_t reclaim;        /* This timer runs while memory is being freed or compacted. */
     struct pace pace;

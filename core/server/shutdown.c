@@ -110,6 +110,7 @@ static void end_housekeeping(struct loop *loop, void *arg)
 {
     struct shutdown *s = arg;
 
+    uv_poll_stop(&loop->tick_poll);
     uv_timer_stop(&loop->tick);
     __atomic_fetch_sub(&s->n_busy_loops, 1, __ATOMIC_RELEASE);
 }

@@ -431,6 +431,8 @@ uint64_t key_table_scan(struct key_table *t, uint64_t cursor,
 
         for (uint32_t i = 0; i < KEY_INDEX_BUCKET_SLOTS; i++)
             if (b->tag[i] != 0) refs[n++] = b->ref[i];
+        /* The cache misses of the entries overlap only if they are requested together. */
+        for (uint32_t i = 0; i < n; i++) __builtin_prefetch(loom_entry_at(&t->env.space, refs[i]));
         for (uint32_t i = 0; i < n; i++) each(arg, loom_entry_at(&t->env.space, refs[i]));
     }
     return end >> 32 ? 0 : end;

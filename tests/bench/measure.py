@@ -1,4 +1,4 @@
-"""The measurements throughput, latency, memory, connections and syscalls, on one in-memory server.
+"""The measurements throughput, light, latency, memory, connections and syscalls, on one in-memory server.
 
 Each measurement returns its Markdown and the names of the servers that it ran. docs/bench.md describes the methods.
 """
@@ -15,6 +15,7 @@ from servers import Server
 
 BASELINE_TARGETS = {(1, 64): 1.15, (1, 1024): 1.15, (16, 64): 1.5, (16, 1024): 2.2}
 LATENCY_TARGET, CONNECTION_TARGET, SYSCALL_TARGET = 1.25, 600, 1.05
+LIGHT_TARGET, LIGHT_RATE_SHARE_MIN = 1.05, .95
 MEMORY_TARGETS = {(16, 64): 33, (24, 512): 60}
 
 
@@ -94,6 +95,40 @@ def throughput(bench):
             f"16-byte keys, {o.keys} keys, limit {o.memory_mb} MiB; {o.rounds} rounds of "
             f"{o.seconds} s.\n\n")
     return text + table(head, rows) + details, names
+
+
+def light_row(case, got, rate):
+    """A server that falls behind serves several requests per wake-up, so such a run cannot decide the target."""
+    peer, cpu = best_peer(got, "cpu"), {name: f"{median([r['cpu'] for r in got[name]]):.2f}" for name in got}
+    if not peer:
+        return [case, *cpu.values(), "none", "", *at_most(None, LIGHT_TARGET)]
+    each = ratios(got, "loomcache", peer, "cpu")
+    row = [case, *cpu.values(), f"{median(each):.2f} ({peer})", f"{min(each):.2f}-{max(each):.2f}",
+           *at_most(median(each), LIGHT_TARGET)]
+    if min(median([r["rps"] for r in got[name]]) for name in ("loomcache", peer)) < rate * LIGHT_RATE_SHARE_MIN:
+        row[-1] = "rate not reached"
+    return row
+
+
+def light(bench):
+    o, rows = bench.options, []
+    names = ["loomcache"] + bench.peers + ["baseline"]
+    for value_bytes in o.values:
+        servers = [Server(bench, n, o.threads, o.memory_mb, value_bytes=value_bytes) for n in names]
+        for server in servers[:-1]:
+            progress(f"loading {o.keys} keys of {value_bytes} bytes into {server.name}")
+            fill(bench, server, o.keys, 16, value_bytes)
+        for rate in o.rates:
+            for op in ("get", "set"):
+                case = f"{op.upper()} {value_bytes} B at {rate}/s"
+                progress(f"{case}: {o.rounds} rounds of {o.seconds} s x {len(servers)} servers")
+                rows.append(light_row(case, rounds_of(servers, o.rounds, lambda s, i: load.run(
+                    bench, s, op, connections=50, threads=o.client_threads, keys=o.keys, value_bytes=value_bytes,
+                    rate=rate, seconds=o.seconds, seed=i + 1)), rate))
+        for server in servers:
+            server.stop()
+    text = f"{o.threads} server threads; {o.keys} keys; {o.rounds} rounds of {o.seconds} s. CPU µs per request:\n\n"
+    return text + table(["case", *names, "ratio to best peer", "range", "target", "met"], rows), names
 
 
 def split_cpus():
