@@ -1,5 +1,4 @@
 """This module selects the Python tests by stage, and gives each a time limit. pytest.ini lists the markers."""
-import os
 import pathlib
 
 import pytest
@@ -27,9 +26,7 @@ def pytest_configure(config):
     for stage in config.option.stage.split(","):
         if stage not in LIMITS_S:
             raise pytest.UsageError(f"unknown stage '{stage}': expected {', '.join(LIMITS_S)}")
-    for line in (where.SOURCE / "tests/sanitizers.env").read_text().splitlines():
-        if not line.startswith("#"):
-            os.environ.setdefault(*line.split("=", 1))
+    where.set_sanitizer_options()
 
 
 @pytest.fixture(autouse=True)

@@ -81,8 +81,8 @@ jobs:
       fail-fast: false
       matrix:
         part: [scenarios, sweeps, timing, tsan-unit, tsan-e2e-1, tsan-e2e-2, asan, simulator-1,
-               simulator-2, other-simulators, mutations, randomized, randomized-mutations, fuzzers,
-               docker]
+               simulator-2, other-simulators, mutations, randomized, randomized-tsan,
+               randomized-mutations, fuzzers, docker]
     uses: ./.github/workflows/run.yml
     with:
       name: long-${{ matrix.part }}

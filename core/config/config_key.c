@@ -83,7 +83,7 @@ int config_def_parse(const struct config_def *def, const char *text, struct opti
     struct loom_option option = def->option;
 
     /* An error uses it as the example. */
-    if (def->automatic != NULL) option.default_value = "1GiB";
+    if (def->automatic != NULL) option.default_value = option.type == LOOM_OPT_SIZE ? "1GiB" : "16";
     int rc = option_parse(&option, text, ret, error);
 
     return rc == 0 && def->verify != NULL ? def->verify(ret, error) : rc;

@@ -48,7 +48,7 @@ struct config_def {
     const char *accepts;
     /* if_empty() computes a machine-dependent default for an empty string setting. */
     void (*if_empty)(char *ret, size_t bytes);
-    /* A size with automatic() also accepts "auto", and then has the value that automatic() returns.
+    /* A key with automatic() also accepts "auto", and then has the value that automatic() returns.
      * A live key follows every later change of the configuration, and its setter must not fail.
      * With takes_percent, the size may also be a percentage of storage.max_memory. */
     uint64_t (*automatic)(const struct config *config);

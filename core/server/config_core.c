@@ -551,10 +551,11 @@ static const struct config_def defs[] = {
         "Whether values are moved out of sparsely used pages, so that the resident memory follows "
         "the size of the data.",
         .apply = apply_compaction, .redis = "activedefrag"),
-    CONFIG_DEF("storage", "partitions", U32, storage.partitions, "16", 1, 256,
-        "The number of partitions of the keyspace, each with its own lock. It must be a power "
-        "of two.",
-        .verify = config_verify_power_of_two, .accepts = CONFIG_ACCEPTS_POWER_OF_TWO),
+    CONFIG_DEF("storage", "partitions", U32, storage.partitions, "auto", 1, 256,
+        "The number of partitions of the keyspace, each with its own lock. auto chooses about four "
+        "per I/O thread, at least 16, and fewer for small limits. It allows up to 16 Raft groups.",
+        .automatic = sizing_partitions, .verify = config_verify_power_of_two,
+        .accepts = "auto, or " CONFIG_ACCEPTS_POWER_OF_TWO),
     CONFIG_DEF("storage", "compress", CHOICE, storage.compress, "none", 0, 0,
         "The compression of stored values: none or lz4. A value is stored compressed only if "
         "that makes it smaller.",

@@ -2,9 +2,11 @@
 #include "core/server/sizing.h"
 
 #include <inttypes.h>
+#include <sys/param.h>
 
 #include "core/base/log.h"
 #include "core/config/config_table.h"
+#include "core/store/store.h"
 
 #define MIB (UINT64_C(1) << 20)
 #define GIB (UINT64_C(1) << 30)
@@ -18,6 +20,9 @@
 #define LOG_CACHE_MIN (32 * MIB)
 #define LOG_CACHE_PER_GROUP (8 * MIB)
 #define TRANSACTION_MIN (64 * MIB)
+#define PARTITION_BYTES_MIN (8 * MIB) /* A smaller share of a limit would raise the miss ratio. */
+#define PARTITION_ITEMS_MIN 1024
+#define PARTITIONS_WAL_MAX 64 /* The worker locks all partitions for a script. */
 
 static uint64_t clamp_bytes(uint64_t bytes, uint64_t least, uint64_t most)
 {
@@ -107,13 +112,45 @@ uint64_t sizing_max_memory(const struct config *config)
     return clamp_bytes(fits * MIB, limit / 8 / MIB * MIB, UINT64_MAX);
 }
 
+uint64_t sizing_partitions(const struct config *config)
+{
+    uint64_t rest = config->storage.max_memory_bytes, least = UINT64_MAX, n = STORE_PARTITIONS_BASE;
+    uint64_t most = config->server.persistence_enabled ? PARTITIONS_WAL_MAX : STORE_PARTITIONS_MAX;
+
+    for (uint32_t db = 0; db < CONFIG_DATABASES; db++) {
+        char name[CONFIG_NAME_MAX];
+
+        snprintf(name, sizeof name, "database.%u.max_memory", db);
+        uint64_t bytes = share_setting(config, name, 0, 0);
+
+        if (bytes != 0) least = MIN(least, bytes), rest -= MIN(rest, bytes);
+    }
+    most = MIN(most, MIN(least, rest != 0 ? rest : least) / PARTITION_BYTES_MIN);
+    if (config->storage.max_items != 0)
+        most = MIN(most, config->storage.max_items / PARTITION_ITEMS_MIN);
+    while (n < 4 * config_threads(config) && 2 * n <= most) n *= 2;
+    return n;
+}
+
+uint32_t sizing_groups_max(const struct config *config)
+{
+    bool is_derived = config_is_derived(config_find(config, "storage.partitions"));
+
+    return is_derived ? STORE_PARTITIONS_BASE : config->storage.partitions;
+}
+
 uint64_t sizing_process_memory(const struct config *config)
 {
     uint64_t max_memory = config->storage.max_memory_bytes;
     uint32_t n_threads = config_threads(config);
 
     if (config->cgroup.memory_bytes != 0 || max_memory == 0) return config->cgroup.memory_bytes;
-    return (total_for(config, max_memory) / MIB + (n_threads > 16 ? n_threads - 16 : 0)) * MIB;
+    /* Each partition has partly used pages. A lowered limit may not leave enough for them. */
+    uint64_t pages =
+        (MAX(config->storage.partitions, STORE_PARTITIONS_BASE) - STORE_PARTITIONS_BASE) * MIB / 2;
+    uint64_t bytes = total_for(config, max_memory) + pages - MIN(pages, max_memory / 8);
+
+    return (bytes / MIB + (n_threads > 16 ? n_threads - 16 : 0)) * MIB;
 }
 
 uint64_t sizing_kernel_share(const struct config *config)

@@ -107,6 +107,16 @@ static void *reserve_addresses(uint64_t bytes)
     return at;
 }
 
+uint64_t arena_range_bytes(uint32_t n)
+{
+    uint64_t bytes = 1ull << 35;
+    void *at = NULL;
+
+    while (bytes > 1ull << 30 && (at = reserve_addresses(bytes * (n + 1))) == NULL) bytes /= 2;
+    if (at != NULL) munmap(at, bytes * (n + 1));
+    return bytes;
+}
+
 int arena_open(struct arena *arena, uint64_t range_bytes, struct error *error)
 {
     const uint64_t least = 1ull << 30, most = 1ull << 35;

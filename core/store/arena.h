@@ -61,6 +61,8 @@ struct arena {
  * that fails too.
  * Thread: call it during initialization. */
 int arena_open(struct arena *arena, uint64_t range_bytes, struct error *error);
+/* arena_range_bytes() returns the largest range that each of n new arenas can have. */
+uint64_t arena_range_bytes(uint32_t n);
 void arena_close(struct arena *arena);
 
 /* arena_alloc() returns an 8-byte aligned block that is not zeroed, in O(1). bytes must not exceed

@@ -4,6 +4,8 @@
  * Only the thread that holds a partition's lock writes its quota. store_rebalance()
  * reads the quotas of all partitions without their locks. */
 
+#include <sys/param.h>
+
 #include "core/base/clock.h"
 #include "core/plugin/slow.h"
 #include "core/store/effects.h"
@@ -19,6 +21,8 @@
 
 /* A write is large if it exceeds 1/8 of a partition's fair share of its pool. */
 #define LARGE_PARTS 8
+
+#define FIRST_TABLES_BYTES 16384 /* The tables of a nearly empty partition are smaller. */
 
 /* Maximum victims per store_rebalance() call, which takes a few milliseconds. */
 #define REBALANCE_CALL_VICTIMS 8192
@@ -330,8 +334,21 @@ void quota_account(struct pool_part *part, int64_t bytes, int64_t items)
     else use_own(part, bytes, items);
 }
 
+/* table_growth() adds `bytes` to the real size of some tables, and returns the amount to charge. The
+ * first bytes of all partitions cost as much as those of STORE_PARTITIONS_BASE partitions. A low
+ * limit would otherwise be used up by empty tables. */
+static int64_t table_growth(const struct store *store, int64_t *size, int64_t bytes)
+{
+    int64_t n = store->n_partitions, n_free = MAX(n - STORE_PARTITIONS_BASE, 0);
+    int64_t was = MIN(*size, FIRST_TABLES_BYTES) * n_free / n;
+
+    *size += bytes;
+    return bytes + was - MIN(*size, FIRST_TABLES_BYTES) * n_free / n;
+}
+
 void quota_account_fixed(struct pool_part *part, int64_t bytes)
 {
+    bytes = table_growth(part->pool->store, &part->table_bytes, bytes);
     part->fixed_bytes += bytes;
     quota_account(part, bytes, 0);
 }
@@ -347,6 +364,7 @@ void quota_account_timers(struct partition *p, int sign)
 
 void quota_account_common(struct partition *p, int64_t bytes)
 {
+    bytes = table_growth(p->store, &p->index_bytes, bytes);
     METRIC_ADD(p->stats.used_bytes, (uint64_t)bytes);
     use_common(p, bytes);
 }
@@ -578,8 +596,10 @@ bool pool_evicts(const struct pool *pool)
 bool pool_is_full(const struct pool *pool)
 {
     int64_t max_bytes = LOAD_RELAXED(pool->max_bytes), max_items = LOAD_RELAXED(pool->max_items);
+    bool is_far_below = (max_bytes == 0 || LOAD_RELAXED(pool->free_bytes) > max_bytes / 4) &&
+                        (max_items == 0 || LOAD_RELAXED(pool->free_items) > max_items / 4);
 
-    if ((max_bytes == 0 && max_items == 0) || pool_evicts(pool)) return false;
+    if (is_far_below || pool_evicts(pool)) return false;
     struct pool_usage usage = pool_usage(pool, 0, pool->store->n_partitions);
 
     return (max_bytes != 0 && usage.bytes >= max_bytes && !pool_uses_tier(pool)) ||

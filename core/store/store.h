@@ -43,6 +43,7 @@
 #define STORE_DBS 16u
 #define STORE_POOLS (STORE_DBS + 1)
 #define STORE_PARTITIONS_MAX 256u
+#define STORE_PARTITIONS_BASE 16u /* The default number of partitions of a small node. */
 #define STORE_KEY_MAX 65535u
 #define STORE_VALUE_MAX (512ull << 20)
 /* An inline value of this size and the longest key still fit in one arena block. */
@@ -105,6 +106,7 @@ struct pool_part {
     /* The part of bytes.used that eviction does not free, such as the index. */
     int64_t fixed_bytes;
     uint64_t n_expiring, evictions, oom;
+    int64_t table_bytes; /* The real size of the policy's tables and of the timers. */
     int64_t n_flushed;   /* The flushed entries that are not detached. `items` excludes them. */
     struct policy *next; /* The policy to switch to after the current swap. */
     uint64_t swap_cursor;
@@ -220,6 +222,7 @@ struct partition {
     int64_t entry_bytes; /* The part of stats.used_bytes that is charged to entries. */
     /* The size of the index, minus the amount that own pools pay for it. */
     int64_t common_bytes;
+    int64_t index_bytes; /* The real size of the index. */
     int64_t churn_bytes; /* Bytes added or removed since the last compact_note_churn(). */
     /* The entry being overwritten. It is set to NULL if that entry is evicted. */
     loom_entry *pinned;

@@ -205,7 +205,7 @@ def test_a_refused_node(scene, mode, options, reason):
     refused = finding(first, "node_refused", reason)
     assert refused["level"] == "bad" and re.search("stop that node|run loomctl doctor at", refused["text"])
     if "storage__partitions" in options:
-        finding(new, "node_refused", "storage.partitions is only 2")
+        finding(new, "node_refused", "storage.partitions allows only 2")
     assert not [one for one in findings(new) + findings(first) if one["check"] == "node_silent"]
     assert reason in ctl(first, "doctor", code=1)[0]
     cluster.kill(3)

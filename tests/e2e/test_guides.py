@@ -26,6 +26,7 @@ def user_environment(scene):
     path = f"{prefix}/bin:{os.environ['PATH']}:{where.SOURCE}/build/tools/usr/bin"
     (scene.directory / "work").mkdir()
     return {"PATH": path, "HOME": str(scene.directory), "TERM": "dumb", "LC_ALL": "C.UTF-8",
+            "TSAN_OPTIONS": "detect_deadlocks=0",  # On a large machine, a node holds more locks than it can follow.
             "CMAKE_PREFIX_PATH": str(prefix), "PKG_CONFIG_PATH": str(next(prefix.rglob("loomcache.pc")).parent)}
 
 

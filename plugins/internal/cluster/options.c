@@ -127,6 +127,8 @@ static int check_cache_mode(const struct config *config, struct error *error)
         conflict = "[node] role = reader, because it has no replicas";
     else if (cluster_config(config)->replicas != 1)
         conflict = "more than one of [cluster] replicas, because it keeps one copy of each key";
+    else if (config_is_derived(config_find(config, "storage.partitions")))
+        conflict = "[storage] partitions = auto, because all nodes need the same number";
     if (conflict == NULL) return 0;
     return error_set(error, LOOM_E_CONFIG,
                      "invalid configuration: [cluster] mode = cache cannot be used with %s. Remove "

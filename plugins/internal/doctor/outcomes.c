@@ -19,6 +19,7 @@
 #define LASTING_SECONDS 3u
 #define REPLY_SLOW_NS 100000000ull
 #define BLOCKED_MS 5000u
+#define PARTITION_KEYS_MIN 8
 #define NEARLY_FULL 0.9
 #define RESTORE_STALL_MS 10000u /* A restore renews its stamp every second while it sends keys. */
 
@@ -186,6 +187,33 @@ static void check_databases(struct diagnosis *d)
         check_pool(d, store_pool_at(d->server->store, i), pools == 1u << POOL_SHARED);
 }
 
+/* A lowered limit or large values can leave a policy too few keys to choose from. An explicit
+ * number of partitions may be needed for the Raft groups, so only "auto" is reported. */
+static void check_partitions(struct diagnosis *d)
+{
+    struct config *config = d->server->config;
+
+    POOLS_EACH (i, store_pools(d->server->store)) {
+        const struct pool *pool = store_pool_at(d->server->store, i);
+        uint32_t n = store_n_partitions(pool->store), n_used = 0;
+        struct pool_usage used = pool_usage(pool, 0, n);
+
+        for (uint32_t k = 0; k < n; k++) n_used += pool_usage(pool, k, 1).items > 0;
+        if (d->trend(d, used.evictions, "%u", i).growth == 0 || n_used <= STORE_PARTITIONS_BASE ||
+            used.items >= PARTITION_KEYS_MIN * n_used || !config_lock_briefly(config))
+            continue;
+        bool is_auto = config_is_derived(config_find(config, "storage.partitions"));
+
+        config_unlock(config);
+        if (is_auto)
+            d->report(d, FINDING_WARN, NULL,
+                      "too many partitions: a limit holds only %" PRId64 " keys in %u partitions, "
+                      "which raises the miss ratio. Raise the limit, or restart the node with "
+                      "storage.partitions = %u",
+                      used.items, n, STORE_PARTITIONS_BASE);
+    }
+}
+
 static void check_process_memory(struct diagnosis *d)
 {
     if (mem_is_full())
@@ -295,6 +323,7 @@ const struct doctor_check outcome_checks[] = {
     {"slow_replies", .run = check_slow_replies},
     {"clients_blocked", .run = check_blocked_clients},
     {"database_full", .run = check_databases},
+    {"too_many_partitions", .run = check_partitions},
     {"process_memory_full", .run = check_process_memory, .is_probed = true},
     {"connections_full", .run = check_connections, .is_probed = true},
     {"log_failing", .run = check_log_output, .is_probed = true},

@@ -47,11 +47,12 @@ static int check_persistence(const struct config *config, struct error *error)
             config_find(config, "persistence.retain_size")->text,
             config_find(config, "persistence.segment_size")->text,
             config_find(config, "persistence.retain")->text);
-    if (own->groups > config->storage.partitions)
+    if (own->groups > sizing_groups_max(config))
         return error_set(error, LOOM_E_CONFIG,
-                         "invalid [cluster] groups = %u: it is more than [storage] partitions = "
-                         "%u, but each Raft group needs at least one partition",
-                         own->groups, config->storage.partitions);
+                         "invalid [cluster] groups = %u: [storage] partitions = %s allows only "
+                         "%u groups. Set partitions to at least the number of groups",
+                         own->groups, config_find(config, "storage.partitions")->text,
+                         sizing_groups_max(config));
     return 0;
 }
 

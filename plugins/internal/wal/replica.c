@@ -22,11 +22,11 @@ static int open_groups(struct replica *r, struct error *error)
     if (checkpoint_attach(r->store) != 0)
         return error_set(error, LOOM_E_NOMEM, "cannot prepare for snapshots: out of memory");
     /* Other threads read the array without a lock, so it includes all possible children. */
-    r->groups = mem_zalloc(MEM_OTHER, (n_partitions + 1) * sizeof *r->groups);
+    r->groups = mem_zalloc(MEM_OTHER, replica_ids_max(r) * sizeof *r->groups);
     if (r->groups == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot allocate %u Raft groups: out of memory",
-                         n_partitions);
-    group_map_init(&r->map, r->map.n_initial, n_partitions);
+                         r->map.n_groups_max);
+    group_map_init(&r->map, r->map.n_initial, r->map.n_groups_max, n_partitions);
     for (uint32_t i = 0; i < replica_ids_max(r); i++) {
         struct group *group = &r->groups[i];
         struct group_range range = {0};
@@ -79,7 +79,8 @@ static int lock_data_dir(struct replica *r, struct error *error)
 static struct replica *replica_new(const struct replica_settings *settings, struct store *store)
 {
     struct replica *r = mem_zalloc(MEM_OTHER, sizeof *r);
-    uint32_t n_partitions = store_n_partitions(store);
+    uint32_t most =
+        settings->n_groups_max != 0 ? settings->n_groups_max : store_n_partitions(store);
 
     if (r == NULL) return NULL;
     r->settings = *settings;
@@ -92,7 +93,8 @@ static struct replica *replica_new(const struct replica_settings *settings, stru
     disk_watch_init(&r->watch, r->disk);
     r->dir = mem_strdup(MEM_OTHER, settings->dir != NULL ? settings->dir : "");
     r->node_id = mem_strdup(MEM_OTHER, settings->node_id);
-    r->map.n_initial = settings->n_groups < n_partitions ? settings->n_groups : n_partitions;
+    r->map.n_initial = settings->n_groups < most ? settings->n_groups : most;
+    r->map.n_groups_max = most;
     r->sync = settings->sync;
     r->snapshot_entries = settings->snapshot_entries;
     r->limits = WAL_LIMITS_NONE;

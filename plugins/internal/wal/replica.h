@@ -25,9 +25,10 @@ struct replica_settings {
     const char *dir;
     struct disk *disk; /* Disk implementation. NULL selects the real file system. */
     const char *node_id;
-    /* Number of Raft groups at the first start: a power of two, capped at the number of partitions.
+    /* Number of Raft groups at the first start: a power of two, capped at n_groups_max.
      * If the data directory has a different value, that value is used and a warning is logged. */
     uint32_t n_groups;
+    uint32_t n_groups_max; /* A power of two up to the number of partitions, which 0 selects. */
     /* Memory for the cached log entries of all groups. 0 selects a fixed size for each group. */
     uint64_t cache_bytes;
     enum wal_sync sync;

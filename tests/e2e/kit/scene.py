@@ -97,6 +97,10 @@ class Scene:
         for section in ("server", "health", "exporter.prometheus"):
             options.setdefault(section.replace(".", "_DOT_") + "__port", free_port())
         options.setdefault("server__threads", 8 if "thread" in where.sanitized() else 2)
+        if "thread" in where.sanitized() and (options["server__threads"] or 0) > 8:
+            # Some commands lock all partitions, and the deadlock detector follows at most 64 locks of a thread.
+            options["env"] = {"TSAN_OPTIONS": f"{os.environ['TSAN_OPTIONS']}:detect_deadlocks=0",
+                              **(options.get("env") or {})}
         timers = profile.options_for(self.timers, options, _configuration_text(args, options.get("env") or {}))
         node = Node(self, args, {**timers, **options})
         self.nodes.append(node)

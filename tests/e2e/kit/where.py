@@ -60,5 +60,11 @@ def sanitized():
     return _cmake_variable(_build, "LOOM_SANITIZE").replace("OFF", "")
 
 
+def set_sanitizer_options():
+    for line in (SOURCE / "tests/sanitizers.env").read_text().splitlines():
+        if not line.startswith("#"):
+            os.environ.setdefault(*line.split("=", 1))
+
+
 def has_pause_points():
     return _cmake_variable(_build, "BUILD_TESTING") == "ON"

@@ -53,6 +53,12 @@ class Config(types.SimpleNamespace):
     def settings(self):
         return {name: value for name, value in vars(self).items() if "__" in name}
 
+    def machine(self, rng):
+        """Returns the threads for one start of a node, and the partitions that they get with more memory."""
+        n_threads = self.server__threads or thread_count(rng)
+        n_partitions = None if self.mode == "cache" else 16 if n_threads <= 4 else 32 if n_threads <= 8 else 64
+        return {"server__threads": n_threads, "storage__partitions": getattr(self, "storage__partitions", n_partitions)}
+
     def evicts(self, db, has_ttl=False):
         policy = getattr(self, f"database_DOT_{db}__policy", None) or self.eviction__policy
         return policy != "none" and (has_ttl or not policy.startswith("volatile-"))
@@ -60,6 +66,10 @@ class Config(types.SimpleNamespace):
 
 def plugins_of(kind):
     return sorted(path.stem.removeprefix(f"{kind}_") for path in (where.build() / "plugins").glob(f"{kind}_*.so"))
+
+
+def thread_count(rng):
+    return rng.choice((1, 2, rng.randint(3, 15), rng.randint(3, 8), 16))
 
 
 def evicting_policy(rng):
@@ -86,9 +96,15 @@ def database_limits(rng, config):
     return rng.randrange(2)
 
 
-@choice
+@choice(when=lambda config: not hasattr(config, "server__threads"))
+def unequal_threads(rng, config):
+    """With 1, each start of each node draws its own number of threads."""
+    return rng.choice((0, 1, 1))
+
+
+@choice(when=lambda config: not config.unequal_threads)
 def server__threads(rng, config):
-    return rng.choice((1, 2, rng.randint(3, 15), rng.randint(3, 8), 16))
+    return thread_count(rng)
 
 
 @choice(when=lambda config: not config.cgroup_mib)

@@ -1,11 +1,12 @@
 """This module starts, stops and observes the nodes of a run, in the same way for every mode."""
 import contextlib
 import pathlib
+import random
 import re
 import shutil
 import threading
 
-from kit import cgroup, loomctl
+from kit import cgroup, loomctl, where
 from kit.cluster import Cluster, as_map, parse_status
 from kit.network import Network
 from kit.preload import preloaded
@@ -58,8 +59,9 @@ def control(node, *words):
 class Deployment:
     """Nodes have the numbers from 0 to NODES_MAX - 1. A thread holds `lock` while it starts or stops any of them."""
 
-    def __init__(self, scene, config, note):
+    def __init__(self, scene, config, seed, note):
         self.scene, self.config, self.note = scene, config, note
+        self.machine_rngs = [random.Random(f"{seed} machine {i}") for i in range(NODES_MAX)]
         self.network = Network(scene, NODES_MAX) if config.has_peers else None
         self.cluster = Cluster(scene, NODES_MAX, network=self.network)
         self.database = Database(scene, config) if config.sources else None
@@ -69,6 +71,7 @@ class Deployment:
         self.changed_settings = {}  # These override the configuration when a node starts.
         self.lock, self.starting = threading.RLock(), threading.Lock()
         self.limit_bytes, self.peak_bytes, self.cpu_ticks = None, 0, {}
+        self.own_limits = {}  # The limit of each process, by the name of its node.
 
     def nodes(self):
         return [node for _, node in sorted(self.running.copy().items())]
@@ -80,15 +83,17 @@ class Deployment:
         return ",".join(f"{self.cluster.name(i)}={self.cluster.host(i)}:{self.cluster.ports[i]}" for i in self.members)
 
     def start(self, i):
+        machine = self.config.machine(self.machine_rngs[i])
         with self.starting:
-            node = self.launch(i)
+            node = self.launch(i, machine)
         node.name = f"{self.cluster.name(i)} ({node.err_path.name})"
-        self.note(f"started {node.name}")
+        self.note(f"started {node.name} with {machine}")
         self.running[i] = self.latest = node
 
-    def launch(self, i):
+    def launch(self, i, machine):
         config = self.config
-        options = {**config.settings(), **self.changed_settings, **(self.database.options() if self.database else {}),
+        options = {**config.settings(), **machine, **self.changed_settings,
+                   **(self.database.options() if self.database else {}),
                    "server__persistence_enabled": "true" if config.has_wal else None,
                    "persistence__dir": self.path(i) if config.has_wal else None,
                    "env": preloaded(sync_hangs=self.path(i, ".stall"), write_hangs=self.path(i, ".stall"))}
@@ -139,8 +144,9 @@ class Deployment:
             self.cpu_ticks[node.name] = sum(map(int, (process / "stat").read_text().rpartition(")")[2].split()[11:13]))
             for kib in re.findall(rf"{field}:\s*(\d+)", (process / "status").read_text()):
                 self.peak_bytes = max(self.peak_bytes, int(kib) << 10)
-                assert not self.limit_bytes or int(kib) << 10 <= self.limit_bytes, \
-                    f"memory limit exceeded: {node.name} had {int(kib) >> 10} of {self.limit_bytes // MIB} MiB"
+                limit_bytes = not where.sanitized() and self.own_limits.get(node.name)  # A sanitizer needs its own.
+                assert not limit_bytes or int(kib) << 10 <= limit_bytes, \
+                    f"memory limit exceeded: {node.name} had {int(kib) >> 10} of {limit_bytes // MIB} MiB"
 
     def check_processes(self):
         for node in self.nodes():
@@ -148,6 +154,10 @@ class Deployment:
             assert node.process.poll() is None or node not in self.nodes(), self.exit_message(node)
 
     def is_serving(self):
+        """Also notes the memory limit of each new process, which depends on its partitions."""
+        for node in self.nodes():
+            if node.name not in self.own_limits:
+                self.own_limits[node.name] = info(node)["process_memory_max"]
         return all(ask(node, "DBSIZE") >= 0 for node in self.nodes())
 
     def is_calm(self):

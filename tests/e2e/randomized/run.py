@@ -236,7 +236,7 @@ class Run:
     def execute(self, log_directory):
         """Runs the seed, and sets `failure` if it fails. The process must exit afterward, to end the threads."""
         with self.reporting():
-            self.deployment = Deployment(self.scene, self.config, self.note)
+            self.deployment = Deployment(self.scene, self.config, self.seed, self.note)
             self.valkey_port = valkey.start(self.scene)
             self.spawn("operations", self.direct)
             while not self.ended.wait(0.1):

@@ -27,7 +27,7 @@ size_t check_report_bytes_max(const struct checks *all)
 {
     size_t each = GROUP_HEAD_BYTES + all->ring_entries * 4u + all->n_ranges * 16u;
 
-    return 1 + all->c->replica->map.n_partitions * each;
+    return 1 + all->c->replica->map.n_groups_max * each;
 }
 
 /* ---- writing --------------------------------------------------------------------------------- */

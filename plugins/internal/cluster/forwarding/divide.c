@@ -364,8 +364,7 @@ static bool divide(struct submit_queue *queue, struct request *whole, struct gro
                    bool is_again)
 {
     struct replica *r = queue->replica;
-    struct division *d =
-        mem_zalloc(MEM_CONN, sizeof *d + store_n_partitions(r->store) * sizeof d->parts[0]);
+    struct division *d = mem_zalloc(MEM_CONN, sizeof *d + r->map.n_groups_max * sizeof d->parts[0]);
 
     if (d == NULL) {
         fail_whole(queue, whole, REQUEST_NO_MEMORY);

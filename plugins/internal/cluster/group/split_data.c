@@ -67,9 +67,9 @@ int split_move_data(struct group *group, bool has_keys, struct group **ret, stru
 
     if (!group_map_is_valid(&r->map, group->index, group->depth + 1))
         return error_set(error, LOOM_E_CONFIG,
-                         "cannot split group %u: storage.partitions is %u on this node, but must "
-                         "be at least %u. Raise it and restart the node",
-                         group->index, r->map.n_partitions, 2 * r->map.n_partitions);
+                         "cannot split group %u: storage.partitions allows only %u groups on this "
+                         "node. Set it to at least %u and restart the node",
+                         group->index, r->map.n_groups_max, 2 * r->map.n_groups_max);
     struct group *child = *ret = &r->groups[group_map_child(&r->map, group->index, group->depth)];
 
     ASSERT(child->n_partitions == 0); /* A node starts a child at most once. */

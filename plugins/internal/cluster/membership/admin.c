@@ -126,20 +126,20 @@ static int check_split_to(struct cluster *c, uint32_t n, struct error *error)
                          __builtin_ctz(store_mismatched(c->replica->store)));
     for (const struct members_node *node = m->all; node < m->all + m->n; node++) {
         const struct peer *peer = peer_of_id(c, node->id);
-        uint32_t n_partitions = node->id == c->replica->self ? c->replica->map.n_partitions
-                                : peer != NULL               ? peer->n_partitions
-                                                             : 0;
+        uint32_t most = node->id == c->replica->self ? c->replica->map.n_groups_max
+                        : peer != NULL               ? peer->n_groups_max
+                                                     : 0;
 
-        if (n_partitions == 0 && node->state != MEMBER_LEAVING)
+        if (most == 0 && node->state != MEMBER_LEAVING)
             return error_set(error, LOOM_E_STATE,
                              "cannot split the groups: storage.partitions of '%s' is unknown, "
                              "because that node is unreachable. Start it or remove it first",
                              node->name);
-        if (n_partitions != 0 && n_partitions < n)
+        if (most != 0 && most < n)
             return error_set(error, LOOM_E_INVALID,
-                             "too few partitions for %u groups: storage.partitions is %u on "
-                             "'%s'. Raise it to at least %u on every node with a rolling restart",
-                             n, n_partitions, node->name, n);
+                             "too few partitions for %u groups: storage.partitions allows %u on "
+                             "'%s'. Set it to at least %u on every node with a rolling restart",
+                             n, most, node->name, n);
     }
     return 0;
 }

@@ -73,7 +73,7 @@ static void remember_nonce(struct cluster *c, const uint8_t nonce[16])
 static void pack_hello_fields(const struct cluster *c, struct pack *p)
 {
     field_put_number(p, HELLO_FIELD_UNSHARDED, store_unsharded(c->replica->store));
-    field_put_number(p, HELLO_FIELD_PARTITIONS, store_n_partitions(c->replica->store));
+    field_put_number(p, HELLO_FIELD_PARTITIONS, c->replica->map.n_groups_max);
     field_put_text(p, HELLO_FIELD_ZONE, c->settings.labels.zone);
     field_put_text(p, HELLO_FIELD_MACHINE, c->settings.labels.machine);
     field_put_number(p, HELLO_FIELD_READER, c->settings.labels.is_reader);
@@ -375,7 +375,7 @@ static void hello_record(struct cluster *c, struct peer *peer, const struct hell
     memcpy(peer->nonce, h->nonce, 16);
     peer->pristine = (h->flags & FLAG_EMPTY) != 0;
     peer->n_groups = h->n_groups;
-    peer->n_partitions = (uint32_t)field_number(h->fields, HELLO_FIELD_PARTITIONS, 0);
+    peer->n_groups_max = (uint32_t)field_number(h->fields, HELLO_FIELD_PARTITIONS, 0);
     peer->unsharded_dbs = unsharded_of(h);
     peer->labels = h->labels;
     STORE_RELAXED(peer->is_reader, h->labels.is_reader);

@@ -32,11 +32,11 @@ static void adopt_group_count(struct cluster *c, const struct peer *peer)
     uint32_t n_local = r->map.n_initial;
     struct error error;
 
-    if (peer->n_groups > store_n_partitions(r->store)) {
+    if (peer->n_groups > r->map.n_groups_max) {
         error_set(&error, LOOM_E_CONFIG,
-                  "cannot join the cluster of '%s': it has %u groups, but storage.partitions is "
-                  "only %u on this node. Set it to at least the number of groups",
-                  peer->name, peer->n_groups, store_n_partitions(r->store));
+                  "cannot join the cluster of '%s': it has %u groups, but storage.partitions "
+                  "allows only %u on this node. Set it to at least the number of groups",
+                  peer->name, peer->n_groups, r->map.n_groups_max);
         report_cannot_join(c, peer, &error);
         return;
     }
@@ -139,12 +139,12 @@ int join_check_partitions(const struct cluster *c, const struct peer *peer, stru
 {
     uint32_t n = members_wished_groups(c->members);
 
-    if (peer->n_partitions >= n) return 0;
+    if (peer->n_groups_max >= n) return 0;
     return error_set(error, LOOM_E_INVALID,
                      "too few partitions on '%s': the cluster has %u groups, but "
-                     "storage.partitions is %u on that node. Set it to at least the "
+                     "storage.partitions allows only %u on that node. Set it to at least the "
                      "number of groups",
-                     peer->name, n, peer->n_partitions);
+                     peer->name, n, peer->n_groups_max);
 }
 
 /* join_decide() decides on a join request. It returns 0 if the command in *ret should be proposed,

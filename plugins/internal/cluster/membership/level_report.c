@@ -94,7 +94,7 @@ static const struct levels no_levels = {LEVEL_NONE, LEVEL_NONE, LEVEL_NONE};
 /* reports_of() returns the reports about a pool, or NULL if memory ran out. */
 static struct pool_reports *reports_of(struct cluster *c, uint32_t pool)
 {
-    size_t n = c->replica->map.n_partitions;
+    size_t n = c->replica->map.n_groups_max;
     struct pool_reports *s = c->level_reports->of[pool];
 
     if (s != NULL) return s;
@@ -426,7 +426,7 @@ static void receive_levels(struct cluster *c, struct pool_reports *s, const stru
     head->restore_stamp = unpack_u64(u);
     uint32_t n = head->n_groups = unpack_u16(u);
 
-    if (u->bad || n > c->replica->map.n_partitions || unpack_left(u) < n * LEVELS_BYTES) return;
+    if (u->bad || n > c->replica->map.n_groups_max || unpack_left(u) < n * LEVELS_BYTES) return;
     bool is_comparable = head->max_bytes != 0 && !head->has_tier && !s->own.has_tier &&
                          head->pools == s->own.pools && n == s->own.n_groups &&
                          report->id == head->id && report->n_groups == n;

@@ -13,7 +13,7 @@
 #include "core/base/pack.h"
 
 enum hello_field {
-    HELLO_FIELD_PARTITIONS = 1, /* Number: storage.partitions. */
+    HELLO_FIELD_PARTITIONS = 1, /* Number: the groups that storage.partitions allows. */
     HELLO_FIELD_ZONE,           /* Text: node.zone. */
     HELLO_FIELD_MACHINE,        /* Text: node.machine. */
     HELLO_FIELD_READER,         /* Number: 1 if node.role is reader. */

@@ -60,7 +60,7 @@ struct peer {
     uint8_t nonce[16];      /* Nonce from the peer's hello message. */
     struct peer_proofs proofs;
     uint32_t n_groups;         /* Number of groups in the peer's data directory. */
-    uint32_t n_partitions;     /* The peer's storage.partitions, or 0 before its hello. */
+    uint32_t n_groups_max;     /* The most groups that the peer allows, or 0 before its hello. */
     struct node_labels labels; /* The labels in the peer's hello message. */
     bool is_reader;            /* A copy of labels.is_reader for other threads. Relaxed atomic. */
     int64_t memory_limit;      /* As in struct cluster_node. Relaxed atomic. */

@@ -44,11 +44,11 @@ static int identity_parse(struct replica *r, const char *path, char *text, struc
     if (has_unknown_format || !id_parse(uuid, r->uuid) || !group_count_is_valid(groups))
         return error_set(error, LOOM_E_CORRUPT,
                          "invalid node file %s: offset 0: unknown format or invalid values", path);
-    if (groups > store_n_partitions(r->store))
+    if (groups > r->map.n_groups_max)
         return error_set(error, LOOM_E_CONFIG,
                          "too few partitions for %s: the data has %u groups, so storage.partitions "
-                         "must be at least that, but it is %u",
-                         path, groups, store_n_partitions(r->store));
+                         "must be set to at least that. It now allows %u groups",
+                         path, groups, r->map.n_groups_max);
     /* One group is the default, so in that case the operator probably configured nothing. */
     if (groups != r->map.n_initial)
         LOG_AT(r->map.n_initial == 1 ? LOOM_LOG_INFO : LOOM_LOG_WARN, "replica",
@@ -105,12 +105,12 @@ static int check_group_count(const struct replica *r, const struct snapshot_foun
                          "invalid snapshot %s/%s: it has %u groups, but the number must be a power "
                          "of two up to %u. Restore another backup",
                          r->dir, found->name, n, REPLICA_GROUPS_MAX);
-    if (n > store_n_partitions(r->store))
+    if (n > r->map.n_groups_max)
         return error_set(error, LOOM_E_CONFIG,
                          "too few partitions for snapshot %s/%s: the data has %u groups, so "
-                         "storage.partitions must be at least %u, but it is %u. Raise it, or use "
-                         "loomctl restore --groups",
-                         r->dir, found->name, n, n, store_n_partitions(r->store));
+                         "storage.partitions must be at least %u, but it allows only %u groups. "
+                         "Set it, or use loomctl restore --groups",
+                         r->dir, found->name, n, n, r->map.n_groups_max);
     return 0;
 }
 

@@ -3,10 +3,13 @@
 
 #include <string.h>
 
-void group_map_init(struct group_map *map, uint32_t n_initial, uint32_t n_partitions)
+void group_map_init(struct group_map *map, uint32_t n_initial, uint32_t n_groups_max,
+                    uint32_t n_partitions)
 {
-    *map = (struct group_map){
-        .n_initial = n_initial, .n_partitions = n_partitions, .n_groups = n_initial};
+    *map = (struct group_map){.n_initial = n_initial,
+                              .n_partitions = n_partitions,
+                              .n_groups_max = n_groups_max,
+                              .n_groups = n_initial};
     pthread_mutex_init(&map->lock, NULL);
     for (uint32_t i = 0; i < n_partitions; i++)
         map->holders[i] = map->routes[i].id = (uint16_t)group_map_id_at(map, i, 0);
@@ -32,8 +35,8 @@ uint32_t group_map_first_depth(const struct group_map *map, uint32_t id)
 
 bool group_map_is_valid(const struct group_map *map, uint32_t id, uint32_t depth)
 {
-    return id != map->n_initial && id <= map->n_partitions && depth < 32 &&
-           width_at(map, depth) > 0 && depth >= group_map_first_depth(map, id);
+    return id != map->n_initial && id <= map->n_groups_max && depth < 32 &&
+           map->n_groups_max >> depth >= map->n_initial && depth >= group_map_first_depth(map, id);
 }
 
 /* The split to depth d + 1 adds n_initial << d to the ordinal. Bit d of ordinal / n_initial

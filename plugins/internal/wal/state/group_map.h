@@ -38,7 +38,8 @@ struct group_route {
 
 struct group_map {
     uint32_t n_initial;    /* Number of data groups at the first start. It never changes. */
-    uint32_t n_partitions; /* This is also the greatest possible number of data groups. */
+    uint32_t n_partitions; /* It may differ between nodes, and between two starts of one node. */
+    uint32_t n_groups_max; /* The greatest possible number of data groups on this node. */
     /* The number of data groups once all have the greatest known depth. It only rises (atomic). */
     uint32_t n_groups;
     uint32_t min_depth;                              /* The smallest depth of any route (atomic). */
@@ -48,8 +49,9 @@ struct group_map {
     pthread_mutex_t lock;                            /* A leaf lock. */
 };
 
-/* Both counts are powers of two, and n_initial is at most n_partitions. */
-void group_map_init(struct group_map *map, uint32_t n_initial, uint32_t n_partitions);
+/* The counts are powers of two, and none exceeds the next. */
+void group_map_init(struct group_map *map, uint32_t n_initial, uint32_t n_groups_max,
+                    uint32_t n_partitions);
 void group_map_destroy(struct group_map *map);
 
 /* ---- pure functions of ids and depths -------------------------------------------------------- */

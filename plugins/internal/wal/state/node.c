@@ -134,11 +134,11 @@ static int check_ranges(const struct replica *r, const struct snapshot_cut *cut,
 
     for (const struct snapshot_group *g = cut->groups; g < cut->groups + cut->n_groups; g++) {
         if (g->group == replica_membership_id(r)) continue;
-        if (r->map.n_initial << g->depth > r->map.n_partitions)
+        if (r->map.n_initial << g->depth > r->map.n_groups_max)
             return error_set(error, LOOM_E_CONFIG,
-                             "storage.partitions is too small: it is %u, but the groups in %s have "
-                             "been split. Set it to at least %u",
-                             r->map.n_partitions, r->dir, r->map.n_initial << g->depth);
+                             "storage.partitions is too small: it allows %u groups, but the groups "
+                             "in %s have been split. Set it to at least %u",
+                             r->map.n_groups_max, r->dir, r->map.n_initial << g->depth);
         if (!group_map_is_valid(&r->map, g->group, g->depth))
             return error_set(error, LOOM_E_CORRUPT,
                              "invalid snapshot in %s: group %u cannot have depth %u", r->dir,

@@ -63,6 +63,7 @@ struct group_share {
         bool has_grace;          /* True if the levels were computed in the phase RESTORE_LOADED. */
         enum pool_evicts evicts; /* The class of the policy for which they were computed. */
         int64_t noted_bytes, noted_items; /* The size that share_note_change() last noted. */
+        int64_t spare_bytes; /* The open batch may add this much before the group is measured. */
     } of[STORE_POOLS];
 };
 
@@ -215,7 +216,7 @@ static inline uint32_t replica_n_groups(const struct replica *r)
 /* The ids of those groups and of the membership group are 0 to replica_n_ids() - 1. It never
  * exceeds replica_ids_max(), which is the size for arrays that are indexed by id. */
 static inline uint32_t replica_n_ids(const struct replica *r) { return replica_n_groups(r) + 1; }
-static inline uint32_t replica_ids_max(const struct replica *r) { return r->map.n_partitions + 1; }
+static inline uint32_t replica_ids_max(const struct replica *r) { return r->map.n_groups_max + 1; }
 static inline bool replica_is_data_group(const struct replica *r, uint32_t id)
 {
     return id != replica_membership_id(r) && id < replica_n_ids(r);

@@ -2,6 +2,7 @@
 #include "plugins/internal/wal/write/share.h"
 
 #include <stdlib.h>
+#include <sys/param.h>
 
 #include "core/store/restore.h"
 
@@ -10,6 +11,13 @@
 
 /* A change of size is notable if it exceeds 1/64 of the share. */
 #define NOTABLE_PARTS 64
+
+/* Measuring a group and choosing a victim take time in proportion to the partitions. A group with
+ * many partitions therefore does both for several writes at once. When it is full, it evicts one
+ * more key or AHEAD_BYTES more per partition than it must, but at most 1/1024 of its share. */
+#define AHEAD_BYTES 256
+#define AHEAD_PARTS 1024
+#define ITEM_BYTES_MIN 16
 
 struct amount {
     int64_t bytes, items;
@@ -100,13 +108,30 @@ void share_sample(struct group *group, uint64_t index, uint64_t term)
 static bool trim_pool(struct group *group, uint32_t index, uint64_t n_most)
 {
     struct pool *pool = group_pool(group, index);
+    struct pool_share *share = &group->open_share.of[index];
     struct amount excess = excess_over(group, &group->open_share, index);
+    uint32_t first = group->first_partition, n = group->n_partitions;
+    uint64_t now_ms = group->open->start_ms;
 
-    if (excess.bytes <= 0 && excess.items <= 0) return true;
+    if (excess.bytes <= 0 && excess.items <= 0) {
+        /* The other half is for the growth of tables, which is not in the size of a write. */
+        if (n > STORE_PARTITIONS_BASE)
+            share->spare_bytes =
+                MIN(-excess.bytes / ITEM_BYTES_MIN, -excess.items) * ITEM_BYTES_MIN / 2;
+        return true;
+    }
     if (!pool_evicts(pool)) return false;
-    return awaits_levels(group, &group->open_share, index) ||
-           pool_evict_from(pool, group->first_partition, group->n_partitions, excess.bytes,
-                           excess.items, n_most, group->open->start_ms);
+    if (awaits_levels(group, &group->open_share, index)) return true;
+    if (!pool_evict_from(pool, first, n, excess.bytes, excess.items, n_most, now_ms)) return false;
+    if (n > STORE_PARTITIONS_BASE)
+        pool_evict_from(
+            pool, first, n,
+            excess.bytes > 0 ? MIN(share->levels.bytes / AHEAD_PARTS, n * AHEAD_BYTES) : 0,
+            excess.items > 0
+                ? MIN(MIN(share->levels.items, share->levels.fitting_items) / AHEAD_PARTS, n)
+                : 0,
+            n_most, now_ms);
+    return true;
 }
 
 void share_trim(struct group *group, uint64_t n_most)
@@ -132,6 +157,7 @@ bool share_enforce(struct group *group, uint64_t added_bytes)
     uint32_t grown = grown_pools(group);
 
     POOLS_EACH (i, grown & limited_pools(group, &group->open_share)) {
+        if ((group->open_share.of[i].spare_bytes -= (int64_t)added_bytes) >= 0) continue;
         /* If several pools have grown, it is unknown how much each of them got. */
         bool is_too_large =
             grown == 1u << i && (int64_t)added_bytes > group->open_share.of[i].levels.bytes;

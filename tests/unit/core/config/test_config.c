@@ -29,7 +29,7 @@ Test(config, defaults)
     cr_expect(c->server.bulk_max_bytes == 512u << 20);
     cr_expect(c->server.tcp_keepalive_ms == 300000 && c->server.idle_timeout_ms == 0);
     cr_expect(monitoring_config(c)->slowlog_threshold_us == 10000 && c->server.args_max == 1048576);
-    cr_expect(c->storage.max_memory_bytes == 1u << 30 && c->storage.partitions == 16);
+    cr_expect(c->storage.max_memory_bytes == 1u << 30 && c->storage.partitions >= 16);
     cr_expect(c->storage.compress == CONFIG_COMPRESS_NONE && c->storage.inline_max_bytes == 16384);
     cr_expect(monitoring_config(c)->health.port == 8080 && c->shutdown.drain_ms == 200);
     cr_expect(c->server.persistence_enabled == false);

@@ -308,7 +308,7 @@ Test(recover, a_snapshot_alone_of_more_groups_than_partitions)
     kit.setup.n_partitions = kit.settings.n_groups = 8;
     cr_assert_eq(replica_kit_start(&kit), LOOM_E_CONFIG, "%s", kit.error.text);
     cr_assert(strstr(kit.error.text, ".manifest") != NULL &&
-                  strstr(kit.error.text, "storage.partitions must be at least 16, but it is 8") != NULL,
+                  strstr(kit.error.text, "storage.partitions must be at least 16, but it allows only 8") != NULL,
               "%s", kit.error.text);
     cr_assert_null(disk_sim_find(kit.sim, "/node", 0), "nothing has been written");
     cr_assert_null(disk_sim_find(kit.sim, ".dat", 0));
