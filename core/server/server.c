@@ -85,9 +85,10 @@ int server_apply_limits(struct server *server, struct error *error)
  * as far as is needed and permitted, and stores that limit in *ret_files. */
 static uint32_t clients_max(const struct server *server, uint32_t wanted, uint64_t *ret_files)
 {
-    /* The data directory may have more Raft groups than cluster.groups. */
+    /* The data directory may have more Raft groups than cluster.groups, but never more groups than
+     * partitions. */
     rlim_t for_threads = FILES_PER_THREAD * config_threads(server->config);
-    rlim_t own = FILES_OWN + 2 * sizing_groups_max(server->config) + for_threads;
+    rlim_t own = FILES_OWN + 2 * server->config->storage.partitions + for_threads;
     rlim_t files = wanted + own;
     struct rlimit limit;
 

@@ -20,8 +20,8 @@
 #define LOG_CACHE_MIN (32 * MIB)
 #define LOG_CACHE_PER_GROUP (8 * MIB)
 #define TRANSACTION_MIN (64 * MIB)
-#define PARTITION_BYTES_MIN (8 * MIB) /* A smaller share of a limit would raise the miss ratio. */
-#define PARTITION_ITEMS_MIN 1024
+#define PARTITION_BYTES (8 * MIB) /* A policy needs this share of a limit, or KEYS_MIN keys. */
+#define KEYS_MIN 1024
 #define PARTITIONS_WAL_MAX 64 /* The worker locks all partitions for a script. */
 
 static uint64_t clamp_bytes(uint64_t bytes, uint64_t least, uint64_t most)
@@ -114,29 +114,20 @@ uint64_t sizing_max_memory(const struct config *config)
 
 uint64_t sizing_partitions(const struct config *config)
 {
-    uint64_t rest = config->storage.max_memory_bytes, least = UINT64_MAX, n = STORE_PARTITIONS_BASE;
+    uint64_t rest = config->storage.max_memory_bytes, n = STORE_PARTITIONS_BASE;
     uint64_t most = config->server.persistence_enabled ? PARTITIONS_WAL_MAX : STORE_PARTITIONS_MAX;
+    char name[CONFIG_NAME_MAX];
 
     for (uint32_t db = 0; db < CONFIG_DATABASES; db++) {
-        char name[CONFIG_NAME_MAX];
-
         snprintf(name, sizeof name, "database.%u.max_memory", db);
         uint64_t bytes = share_setting(config, name, 0, 0);
 
-        if (bytes != 0) least = MIN(least, bytes), rest -= MIN(rest, bytes);
+        if (bytes != 0) most = MIN(most, bytes / PARTITION_BYTES), rest -= MIN(rest, bytes);
     }
-    most = MIN(most, MIN(least, rest != 0 ? rest : least) / PARTITION_BYTES_MIN);
-    if (config->storage.max_items != 0)
-        most = MIN(most, config->storage.max_items / PARTITION_ITEMS_MIN);
+    if (rest != 0) most = MIN(most, rest / PARTITION_BYTES);
+    if (config->storage.max_items != 0) most = MIN(most, config->storage.max_items / KEYS_MIN);
     while (n < 4 * config_threads(config) && 2 * n <= most) n *= 2;
     return n;
-}
-
-uint32_t sizing_groups_max(const struct config *config)
-{
-    bool is_derived = config_is_derived(config_find(config, "storage.partitions"));
-
-    return is_derived ? STORE_PARTITIONS_BASE : config->storage.partitions;
 }
 
 uint64_t sizing_process_memory(const struct config *config)
@@ -145,9 +136,8 @@ uint64_t sizing_process_memory(const struct config *config)
     uint32_t n_threads = config_threads(config);
 
     if (config->cgroup.memory_bytes != 0 || max_memory == 0) return config->cgroup.memory_bytes;
-    /* Each partition has partly used pages. A lowered limit may not leave enough for them. */
-    uint64_t pages =
-        (MAX(config->storage.partitions, STORE_PARTITIONS_BASE) - STORE_PARTITIONS_BASE) * MIB / 2;
+    /* A lowered limit may leave too little for the partly used pages of many partitions. */
+    uint64_t pages = (MAX(config->storage.partitions, 16) - 16) * MIB / 2;
     uint64_t bytes = total_for(config, max_memory) + pages - MIN(pages, max_memory / 8);
 
     return (bytes / MIB + (n_threads > 16 ? n_threads - 16 : 0)) * MIB;

@@ -18,10 +18,8 @@
 uint64_t sizing_max_memory(const struct config *config);
 uint64_t sizing_process_memory(const struct config *config);
 uint64_t sizing_share(const struct config *config, uint64_t most);
-/* sizing_partitions() computes the value "auto" of storage.partitions. sizing_groups_max() returns
- * the most Raft groups that this setting allows, which never depends on the machine. */
+/* sizing_partitions() computes the value "auto" of storage.partitions. */
 uint64_t sizing_partitions(const struct config *config);
-uint32_t sizing_groups_max(const struct config *config);
 /* sizing_transaction_max() computes the value "auto" of server.transaction_max. */
 uint64_t sizing_transaction_max(const struct config *config);
 /* sizing_transfer_max() returns the memory that one client may use to write or read one large

@@ -107,28 +107,16 @@ static void *reserve_addresses(uint64_t bytes)
     return at;
 }
 
-uint64_t arena_range_bytes(uint32_t n)
+int arena_open(struct arena *arena, uint32_t n_later, struct error *error)
 {
-    uint64_t bytes = 1ull << 35;
-    void *at = NULL;
-
-    while (bytes > 1ull << 30 && (at = reserve_addresses(bytes * (n + 1))) == NULL) bytes /= 2;
-    if (at != NULL) munmap(at, bytes * (n + 1));
-    return bytes;
-}
-
-int arena_open(struct arena *arena, uint64_t range_bytes, struct error *error)
-{
-    const uint64_t least = 1ull << 30, most = 1ull << 35;
-
     memset(arena, 0, sizeof *arena);
-    if (range_bytes > most) range_bytes = most;
-    if (range_bytes < least) range_bytes = least;
-    for (; range_bytes >= least; range_bytes /= 2) {
-        uint64_t n_slots = range_bytes / SLOT_BYTES;
+    for (uint64_t range_bytes = 1ull << 35; range_bytes >= 1ull << 30; range_bytes /= 2) {
+        uint64_t n_slots = range_bytes / SLOT_BYTES, spare_bytes = range_bytes * (n_later + 1);
+        char *spare = reserve_addresses(spare_bytes + range_bytes);
 
-        arena->base = reserve_addresses(range_bytes);
-        if (arena->base == NULL) continue;
+        if (spare == NULL) continue;
+        munmap(spare, spare_bytes);
+        arena->base = spare + spare_bytes;
         arena->units = reserve_addresses(n_slots * SLOT_UNITS * sizeof(struct arena_unit));
         if (arena->units != NULL) {
             arena->reserved_bytes = range_bytes;

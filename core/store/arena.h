@@ -56,13 +56,11 @@ struct arena {
     uint32_t partial[ARENA_CLASSES];
 };
 
-/* arena_open() reserves up to range_bytes of address space without committing memory. If address
- * space is limited, it halves the request down to 1 GiB. It returns LOOM_E_NOMEM with a message if
- * that fails too.
+/* arena_open() reserves 32 GiB of address space without committing memory. It halves the request,
+ * down to 1 GiB, until as much remains for the heap and for each of n_later further arenas. It
+ * returns LOOM_E_NOMEM with a message if that fails too.
  * Thread: call it during initialization. */
-int arena_open(struct arena *arena, uint64_t range_bytes, struct error *error);
-/* arena_range_bytes() returns the largest range that each of n new arenas can have. */
-uint64_t arena_range_bytes(uint32_t n);
+int arena_open(struct arena *arena, uint32_t n_later, struct error *error);
 void arena_close(struct arena *arena);
 
 /* arena_alloc() returns an 8-byte aligned block that is not zeroed, in O(1). bytes must not exceed

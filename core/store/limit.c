@@ -4,8 +4,6 @@
  * Only the thread that holds a partition's lock writes its quota. store_rebalance()
  * reads the quotas of all partitions without their locks. */
 
-#include <sys/param.h>
-
 #include "core/base/clock.h"
 #include "core/plugin/slow.h"
 #include "core/store/effects.h"
@@ -21,7 +19,6 @@
 
 /* A write is large if it exceeds 1/8 of a partition's fair share of its pool. */
 #define LARGE_PARTS 8
-
 #define FIRST_TABLES_BYTES 16384 /* The tables of a nearly empty partition are smaller. */
 
 /* Maximum victims per store_rebalance() call, which takes a few milliseconds. */
@@ -334,9 +331,8 @@ void quota_account(struct pool_part *part, int64_t bytes, int64_t items)
     else use_own(part, bytes, items);
 }
 
-/* table_growth() adds `bytes` to the real size of some tables, and returns the amount to charge. The
- * first bytes of all partitions cost as much as those of STORE_PARTITIONS_BASE partitions. A low
- * limit would otherwise be used up by empty tables. */
+/* table_growth() adds to the real size of some tables, and returns the amount to charge. Their
+ * first bytes count for only 16 partitions, so that empty tables cannot use up a low limit. */
 static int64_t table_growth(const struct store *store, int64_t *size, int64_t bytes)
 {
     int64_t n = store->n_partitions, n_free = MAX(n - STORE_PARTITIONS_BASE, 0);

@@ -52,7 +52,7 @@ static int partition_open(struct partition *p, struct store *store, uint16_t ind
     random_seed(&p->random, seed);
     random_seed(&p->sampling.random, ~seed);
     mutex_init_adaptive(&p->lock);
-    rc = arena_open(&p->arena, arena_range_bytes(store->n_partitions - index), error);
+    rc = arena_open(&p->arena, store->n_partitions - index - 1, error);
     if (rc != 0) return rc;
     p->space.base = p->arena.base;
     const struct key_index_env env = {p->space, link_new, link_free, hash_for_index, charge, p};

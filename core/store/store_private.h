@@ -3,6 +3,8 @@
 #ifndef CORE_STORE_STORE_PRIVATE_H
 #define CORE_STORE_STORE_PRIVATE_H
 
+#include <sys/param.h>
+
 #include "core/store/extension.h"
 #include "core/store/flush.h"
 #include "core/store/logged.h"

@@ -172,11 +172,10 @@ static struct waiter *find_wait_id(const struct store_key *key, uint64_t wait_id
 static struct proxy *proxy_new(const struct store_key *key)
 {
     struct partition *p = key->partition;
-    uint64_t n = (uint64_t)p->waiting.n_proxies * store_n_partitions(p->store);
+    uint64_t n =
+        (uint64_t)p->waiting.n_proxies * MIN(p->store->n_partitions, STORE_PARTITIONS_BASE);
     /* No client is charged for the names, so those of all partitions must leave as much free. */
-    bool under_limit =
-        (n < PROXIES_MAX || p->waiting.n_proxies < PROXIES_MAX / STORE_PARTITIONS_BASE) &&
-        (n == 0 || mem_is_available(n * key->key.bytes));
+    bool under_limit = n < PROXIES_MAX && (n == 0 || mem_is_available(n * key->key.bytes));
     struct proxy *proxy = under_limit ? mem_zalloc(MEM_CONN, sizeof *proxy) : NULL;
 
     if (proxy == NULL || (proxy->waiter.watch = partition_watch(key)) == NULL) {

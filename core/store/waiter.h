@@ -28,7 +28,7 @@
 #include "core/store/store.h"
 
 #define PROXY_LIFE_MS 3600000 /* Maximum lifetime of a proxy, in case its node has died. */
-#define PROXIES_MAX 65536u    /* Per store, but any partition may have 1/16 of them. */
+#define PROXIES_MAX 65536u    /* Maximum number of proxies per store, or per 16 partitions. */
 
 struct waiter {
     /* The caller sets the following members. */

@@ -122,7 +122,7 @@ static int open_replica(struct server *server, struct error *error)
         .has_restored_keys = disk_monitor_load_protection(server),
         .node_id = config->node.id,
         .n_groups = own->groups,
-        .n_groups_max = sizing_groups_max(config),
+        .n_groups_max = wal_groups_max(config),
         .cache_bytes = sizing_log_cache(config->storage.max_memory_bytes, own->groups),
         .sync = (enum wal_sync)own->persistence.sync,
         .interval_ms = own->persistence.interval_ms,

@@ -31,6 +31,13 @@ int wal_verify_rate(const struct option_value *value, struct error *error)
                      "snapshot would not finish before the next is due");
 }
 
+uint32_t wal_groups_max(const struct config *config)
+{
+    bool is_derived = config_is_derived(config_find(config, "storage.partitions"));
+
+    return is_derived ? STORE_PARTITIONS_BASE : config->storage.partitions;
+}
+
 /* check_persistence() checks the settings against each other. An in-memory node skips the checks,
  * because the settings have no effect there. */
 static int check_persistence(const struct config *config, struct error *error)
@@ -47,12 +54,12 @@ static int check_persistence(const struct config *config, struct error *error)
             config_find(config, "persistence.retain_size")->text,
             config_find(config, "persistence.segment_size")->text,
             config_find(config, "persistence.retain")->text);
-    if (own->groups > sizing_groups_max(config))
+    if (own->groups > wal_groups_max(config))
         return error_set(error, LOOM_E_CONFIG,
                          "invalid [cluster] groups = %u: [storage] partitions = %s allows only "
                          "%u groups. Set partitions to at least the number of groups",
                          own->groups, config_find(config, "storage.partitions")->text,
-                         sizing_groups_max(config));
+                         wal_groups_max(config));
     return 0;
 }
 

@@ -34,6 +34,10 @@ static inline const struct wal_config *wal_config(const struct config *config)
     return config_values(config, &wal_options);
 }
 
+/* wal_groups_max() returns the most Raft groups that storage.partitions allows. That never depends
+ * on the machine, so that a data directory or a cluster can move to a smaller one. */
+uint32_t wal_groups_max(const struct config *config);
+
 /* wal_verify_rate() validates a rate setting in bytes per second. It returns LOOM_E_CONFIG unless
  * the value is 0 or at least 1 MiB. */
 int wal_verify_rate(const struct option_value *value, struct error *error);

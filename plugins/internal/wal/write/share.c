@@ -114,7 +114,7 @@ static bool trim_pool(struct group *group, uint32_t index, uint64_t n_most)
     uint64_t now_ms = group->open->start_ms;
 
     if (excess.bytes <= 0 && excess.items <= 0) {
-        /* The other half is for the growth of tables, which is not in the size of a write. */
+        /* Half is kept for the growth of tables, which the size of a write omits. */
         if (n > STORE_PARTITIONS_BASE)
             share->spare_bytes =
                 MIN(-excess.bytes / ITEM_BYTES_MIN, -excess.items) * ITEM_BYTES_MIN / 2;
@@ -123,14 +123,12 @@ static bool trim_pool(struct group *group, uint32_t index, uint64_t n_most)
     if (!pool_evicts(pool)) return false;
     if (awaits_levels(group, &group->open_share, index)) return true;
     if (!pool_evict_from(pool, first, n, excess.bytes, excess.items, n_most, now_ms)) return false;
-    if (n > STORE_PARTITIONS_BASE)
-        pool_evict_from(
-            pool, first, n,
-            excess.bytes > 0 ? MIN(share->levels.bytes / AHEAD_PARTS, n * AHEAD_BYTES) : 0,
-            excess.items > 0
-                ? MIN(MIN(share->levels.items, share->levels.fitting_items) / AHEAD_PARTS, n)
-                : 0,
-            n_most, now_ms);
+    if (n <= STORE_PARTITIONS_BASE) return true;
+    int64_t bytes = MIN(share->levels.bytes / AHEAD_PARTS, n * AHEAD_BYTES);
+    int64_t items = MIN(MIN(share->levels.items, share->levels.fitting_items) / AHEAD_PARTS, n);
+
+    pool_evict_from(pool, first, n, excess.bytes > 0 ? bytes : 0, excess.items > 0 ? items : 0,
+                    n_most, now_ms);
     return true;
 }
 

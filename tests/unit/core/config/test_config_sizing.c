@@ -123,22 +123,22 @@ Test(config_sizing, partitions_suit_the_threads_and_the_smallest_limit)
 {
     static const struct {
         const char *threads, *file;
-        uint32_t n_partitions, n_groups_max;
+        uint32_t n_partitions;
     } cases[] = {
-        {"server.threads=1", "", 16, 16},
-        {"server.threads=4", "", 16, 16},
-        {"server.threads=5", "", 32, 16},
-        {"server.threads=16", "", 64, 16},
-        {"server.threads=64", "", 128, 16},
-        {"server.threads=64", "[storage]\nmax_memory = 0\n", 256, 16},
-        {"server.threads=64", "[storage]\nmax_memory = 255MiB\n", 16, 16},
-        {"server.threads=64", "[storage]\nmax_items = 40000\n", 32, 16},
-        {"server.threads=64", "[database.15]\nmax_memory = 4MiB\n", 16, 16},
-        {"server.threads=64", "[database.0]\nmax_memory = 1000MiB\n", 16, 16},
-        {"server.threads=64", "[database.0]\nmax_memory = 1GiB\n", 128, 16},
-        {"server.threads=64", "[server]\npersistence_enabled = true\n", 64, 16},
-        {"server.threads=64", "[storage]\npartitions = 4\n", 4, 4},
-        {"server.threads=1", "[storage]\npartitions = 256\n", 256, 256},
+        {"server.threads=1", "", 16},
+        {"server.threads=4", "", 16},
+        {"server.threads=5", "", 32},
+        {"server.threads=16", "", 64},
+        {"server.threads=64", "", 128},
+        {"server.threads=64", "[storage]\nmax_memory = 0\n", 256},
+        {"server.threads=64", "[storage]\nmax_memory = 255MiB\n", 16},
+        {"server.threads=64", "[storage]\nmax_items = 40000\n", 32},
+        {"server.threads=64", "[database.15]\nmax_memory = 4MiB\n", 16},
+        {"server.threads=64", "[database.0]\nmax_memory = 1000MiB\n", 16},
+        {"server.threads=64", "[database.0]\nmax_memory = 1GiB\n", 128},
+        {"server.threads=64", "[server]\npersistence_enabled = true\n", 64},
+        {"server.threads=64", "[storage]\npartitions = 4\n", 4},
+        {"server.threads=1", "[storage]\npartitions = 256\n", 256},
     };
 
     config_cgroup_root = "nowhere";
@@ -146,7 +146,6 @@ Test(config_sizing, partitions_suit_the_threads_and_the_smallest_limit)
         struct config *c = load_good(cases[i].file, NULL, cases[i].threads);
 
         cr_expect_eq(c->storage.partitions, cases[i].n_partitions, "case %zu: %u", i, c->storage.partitions);
-        cr_expect_eq(sizing_groups_max(c), cases[i].n_groups_max, "case %zu", i);
         config_free(c);
     }
 }
