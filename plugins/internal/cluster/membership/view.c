@@ -264,7 +264,7 @@ static void measure_lag(struct group *group, struct cluster_node *others, size_t
 {
     struct raft_config config = {0};
 
-    if (group->member == NULL || !member_leads(group)) return;
+    if (__atomic_load_n(&group->member, __ATOMIC_ACQUIRE) == NULL || !member_leads(group)) return;
     stall_lock(&group->lock);
     if (group->raft != NULL && member_leads(group)) raft_config_latest(group->raft, &config);
     for (uint32_t k = 0; k < config.n; k++) {
