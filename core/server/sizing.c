@@ -22,7 +22,7 @@
 #define TRANSACTION_MIN (64 * MIB)
 #define PARTITION_BYTES (8 * MIB) /* A policy needs this share of a limit, or KEYS_MIN keys. */
 #define KEYS_MIN 1024
-#define PARTITIONS_WAL_MAX 64 /* The worker locks all partitions for a script. */
+#define PARTITIONS_WAL_MAX 64 /* A follower locks all partitions for many log entries. */
 
 static uint64_t clamp_bytes(uint64_t bytes, uint64_t least, uint64_t most)
 {

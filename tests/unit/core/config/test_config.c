@@ -243,8 +243,8 @@ static const struct {
      "invalid [persistence] retain_size = 32MiB: it is less than segment_size = 64MiB, so no WAL segment would "
      "be kept for retain = 1min. Raise retain_size, or set retain = 0"},
     {"[server]\npersistence_enabled = yes\n[storage]\npartitions = 8\n[cluster]\ngroups = 32\n",
-     "invalid [cluster] groups = 32: it is more than [storage] partitions = 8, but each Raft group needs "
-     "at least one partition"},
+     "invalid [cluster] groups = 32: [storage] partitions = 8 allows only 8 groups. Set partitions to at least "
+     "the number of groups"},
     {"[cluster]\nenabled = yes\n",
      "invalid configuration: [cluster] enabled = true needs [server] persistence_enabled = true. Without "
      "persistence, a node would lose acknowledged writes when it restarts. For a cache without disks, set [cluster] "
