@@ -190,7 +190,7 @@ Test(recover, groups_are_fixed_by_the_first_start)
     replica_kit_stop(&kit);
     kit.setup.n_partitions = 8;
     cr_assert_eq(replica_kit_start(&kit), LOOM_E_CONFIG);
-    cr_assert(strstr(kit.error.text, "16 groups") != NULL && strstr(kit.error.text, "it is 8") != NULL, "%s",
+    cr_assert(strstr(kit.error.text, "16 groups") != NULL && strstr(kit.error.text, "allows 8") != NULL, "%s",
               kit.error.text);
     kit.setup.n_partitions = 64; /* more partitions to a group are fine */
     cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
