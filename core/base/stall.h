@@ -28,8 +28,8 @@ void stall_report_progress(void);
 extern bool stall_is_expected; /* Relaxed atomic, set by stall_expect(). */
 void stall_wait(pthread_mutex_t *lock);
 
-/* stall_lock_or_skip() is for maintenance, which must not keep a thread from its clients. It returns
- * false if the lock stays taken for STALL_EVERY_MS, or at once during long-running work. */
+/* stall_lock_or_skip() is for maintenance, which must not keep a thread from its clients. It
+ * returns false if the lock stays taken for STALL_EVERY_MS, or at once during long-running work. */
 bool stall_lock_or_skip(pthread_mutex_t *lock);
 
 /* stall_lock() is pthread_mutex_lock() for a lock that may be held during long-running work. It

@@ -163,8 +163,9 @@ void execute_detached(struct executor *x, struct call *call, struct store_key *k
 /* execute_lock() locks partitions for a call. In a logged store, it then advances the log's clock
  * and call->now_ms to the same time. */
 void execute_lock(struct call *call, const struct partition_set *set);
-/* execute_with_locks() runs a call that has COMMAND_ALL_KEYS with these partitions locked, unless it
- * meets a hazard. It unlocks the partitions that *set has afterward, so a script may change it. */
+/* execute_with_locks() runs a call that has COMMAND_ALL_KEYS with these partitions locked, unless
+ * it meets a hazard. It unlocks the partitions that *set has afterward, so a script may change
+ * it. */
 void execute_with_locks(struct call *call, const struct partition_set *set);
 /* execute_hash_keys() hashes all keys of the call into x->keys. On failure, it writes an error
  * reply and returns false. */

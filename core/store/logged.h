@@ -69,8 +69,9 @@ void hazard_mark_other(const struct effects *fx);
  * the lock. */
 void partition_apply(struct partition *p, uint64_t now_ms);
 
-/* partition_expires_within() returns true if the key, or one of its elements, expires after after_ms
- * and no later than until_ms. It may also return true for an element that expired earlier. */
+/* partition_expires_within() returns true if the key, or one of its elements, expires after
+ * after_ms and no later than until_ms. It may also return true for an element that expired
+ * earlier. */
 bool partition_expires_within(const struct store_key *key, uint64_t after_ms, uint64_t until_ms);
 
 #endif

@@ -342,8 +342,8 @@ void store_reset_stats(struct store *store);
 
 /* store_tick() runs periodic maintenance on one partition: rehashing, and active expiry for at most
  * budget_us. A budget of 0 disables expiry. It takes the lock itself and returns the number of
- * expired entries that it removed. In a logged store, only a writer removes any. It skips a partition
- * that a slow command holds. */
+ * expired entries that it removed. In a logged store, only a writer removes any. It skips a
+ * partition that a slow command holds. */
 uint64_t store_tick(struct store *store, uint32_t partition, uint64_t now_ms, uint32_t budget_us);
 /* store_expire() does only the active expiry of store_tick(). */
 void store_expire(struct store *store, uint32_t partition, uint64_t now_ms, uint32_t budget_us);

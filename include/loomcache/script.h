@@ -9,13 +9,12 @@
  *
  * A script runs on the node that executes the client's command, and only its effects are logged. It
  * need not be deterministic. Scripts on different keys may run concurrently. One that uses
- * undeclared keys may be cancelled and run again, so it must have no effects outside the store.
- * A script that may run for long must call poll() about
- * every 10 to 20 ms.
+ * undeclared keys may be cancelled and run again, so it must have no effects outside the store. A
+ * script that may run for long must call poll() about every 10 to 20 ms.
  *
  * Errors: any function here that returns int may return LOOM_E_CANCELLED. It means that the script
- * has exceeded a limit, was killed, ran out of memory, or must run again. The host writes the error reply and rolls
- * back the script's writes, and the script must return. */
+ * has exceeded a limit, was killed, ran out of memory, or must run again. The host writes the error
+ * reply and rolls back the script's writes, and the script must return. */
 #ifndef LOOMCACHE_SCRIPT_H
 #define LOOMCACHE_SCRIPT_H
 
