@@ -12,9 +12,11 @@
 #include "core/command/call.h"
 #include "core/command/normalize.h"
 #include "core/command/prepare.h"
+#include "core/command/read_condition.h"
 #include "core/command/script_host.h"
 #include "core/command/stats.h"
 #include "core/store/compact.h"
+#include "core/store/lock_rule.h"
 #include "core/store/logged.h"
 #include "core/store/observer.h"
 #include "core/store/waiter.h"
@@ -514,6 +516,34 @@ void execute_detached(struct executor *x, struct call *call, struct store_key *k
         run_one_key(call, key);
         if (call->command->flags & COMMAND_WRITE) store_finish_write(x->store, call->now_ms);
     }
+}
+
+bool execute_read_if(struct call *call, struct store_key *key, struct read_condition *condition)
+{
+    struct partition_set wanted = {{0}}, locked = {{0}};
+    bool runs = true;
+
+    if (key != NULL) call->keys = key, call->n_keys = 1;
+    else if (execute_hash_keys(call->executor, call)) key = call->executor->keys;
+    else return true;
+    prepare_keys(call);
+    for (uint32_t i = 0; i < call->n_keys; i++) partition_set_add(&wanted, key[i].partition->index);
+    for (uint32_t w = 0; w < STORE_PARTITIONS_MAX / 64; w++)
+        for (uint64_t bits = wanted.bits[w]; runs && bits != 0; bits &= bits - 1) {
+            struct partition *p =
+                store_partition(call->store, w * 64 + (uint32_t)__builtin_ctzll(bits));
+
+            if (!(runs = partition_lock_within(p, call->now_ms, &condition->wait_ms))) break;
+            partition_set_add(&locked, p->index);
+            call->now_ms = p->now_ms;
+        }
+    for (uint32_t i = 0; runs && i < call->n_keys; i++) {
+        key_refresh(call, &key[i]);
+        key[i].partition->now_ms = call->now_ms;
+    }
+    if ((runs = runs && condition->holds(condition, call))) run_locked(call);
+    partition_set_unlock(&locked, call->store);
+    return runs;
 }
 
 /* run_nested() is the part of execute_locked() that runs a command while a filter is enabled. */

@@ -7,6 +7,8 @@
 
 /* partition_try_lock() is like partition_lock(), but returns false instead of waiting. */
 bool partition_try_lock(struct partition *p, uint64_t now_ms);
+/* partition_lock_within() waits for *wait_ms, and clears it on failure to spare the next calls. */
+bool partition_lock_within(struct partition *p, uint64_t now_ms, uint32_t *wait_ms);
 
 /* lock_rule_set() installs a function that returns true if the calling thread may wait for a
  * partition lock, or removes it. Builds without tests ignore it. */

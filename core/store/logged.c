@@ -3,6 +3,7 @@
 #include "core/store/logged.h"
 
 #include "core/base/mem.h"
+#include "core/base/mutex.h"
 #include "core/base/stall.h"
 #include "core/store/lock_rule.h"
 #include "core/store/object.h"
@@ -84,12 +85,22 @@ void logged_locked(struct partition *p)
     lock_rule_assert();
 }
 
-bool partition_try_lock(struct partition *p, uint64_t now_ms)
+bool partition_lock_within(struct partition *p, uint64_t now_ms, uint32_t *wait_ms)
 {
-    if (pthread_mutex_trylock(&p->lock) != 0) return false;
+    if (pthread_mutex_trylock(&p->lock) != 0) {
+        if (*wait_ms == 0) return false;
+        const struct timespec until = deadline_after_ms(CLOCK_REALTIME, *wait_ms);
+
+        if (pthread_mutex_timedlock(&p->lock, &until) != 0) return *wait_ms = 0, false;
+    }
     p->now_ms = now_ms;
     if (p->log != NULL) set_mode(p);
     return true;
+}
+
+bool partition_try_lock(struct partition *p, uint64_t now_ms)
+{
+    return partition_lock_within(p, now_ms, &(uint32_t){0});
 }
 
 bool partition_lock_or_skip(struct partition *p, uint64_t now_ms)

@@ -32,8 +32,8 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
                       "follower member_write split_data split member_apply member_advance member"),
     ("cluster/check", "digest check_voters check_evidence check_quarantine check_vote check_scrub check_report check"),
     ("cluster/snapshot", "install_frame install_send install_receive install trailing"),
-    ("cluster/forwarding", "gather forward slow_command route pop_in_order upload submit_call scatter_classify scatter "
-                           "reach divide reroute script_route forward_in"),
+    ("cluster/forwarding", "gather forward slow_command local_reads route pop_in_order upload submit_call "
+                           "scatter_classify scatter reach divide reroute script_route forward_in"),
     ("cluster/membership", "refusals agreement unsharded cluster_file view scale rejoin targets addresses "
                            "cluster_time log_loss level_report "
                            "table_changes join bootstrap gossip hello barrier membership_change log_ends "

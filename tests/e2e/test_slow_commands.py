@@ -1,5 +1,6 @@
 """This suite checks that a slow or large command in a cluster causes no election, and no error for other clients."""
 import concurrent.futures
+import select
 import threading
 import time
 
@@ -61,6 +62,30 @@ def test_three_seconds_of_scripts_during_scrubs(scene, pauses):
             time.sleep(3)  # This is the duration of the script, and does not wait for anything.
         assert [wire.reply() for _ in range(4)][-1] == [1, 2]
     run_beside_others(start(scene, cluster__scrub_interval="200ms", env=pauses.env), work)
+
+
+@pytest.mark.pause_points
+def test_reads_need_no_worker(scene, pauses):
+    """While the worker of a group is held with an uncommitted write, every node answers reads of the other keys."""
+    cluster = Cluster(scene, cluster__wait="60s", cluster__groups=2, server__threads=2, env=pauses.env)
+    cluster.start_all().calm()
+    keys = ["{held}other", *range(20)]
+    writer = connect(cluster, 0)
+    assert writer.ask("MSET", *(word for key in keys for word in (key, 1))) == "OK"
+    # Four connections to a node include one on each thread, and the worker occupies only one thread.
+    readers = [[connect(cluster, i) for _ in range(4)] for i in range(3)]
+    assert {wire.ask("GET", "held") for wires in readers for wire in wires} == {None}
+    with pauses.at("pause-worker-after-batch"):
+        writer.send(command("SET", "held", 1))
+        pauses.wait("pause-worker-after-batch")
+        for wires in readers:
+            for wire in wires:
+                wire.send(command("GET", keys[0]) + command("MGET", *keys))
+            ready = select.select([wire.socket for wire in wires], [], [], 60)[0]
+            wire = next(wire for wire in wires if wire.socket in ready)
+            assert [wire.reply(), wire.reply()] == [b"1", [b"1"] * len(keys)]
+    assert writer.reply() == "OK"
+    cluster.stop_all()
 
 
 def test_a_planned_transfer_waits_for_a_script(scene):

@@ -58,6 +58,9 @@ static const char *const count_names[SIM_COUNTS] = {[COUNT_ROLLBACKS] = "rollbac
                                                     [COUNT_REPLAYED_SPLITS] = "splits replayed in recovery",
                                                     [COUNT_MISSED_SPLITS] = "splits learned from a snapshot",
                                                     [COUNT_EMPTY_SPLITS] = "splits without a replica",
+                                                    [COUNT_LEADER_READS] = "local reads at a leader",
+                                                    [COUNT_FOLLOWER_READS] = "local reads at a follower",
+                                                    [COUNT_REFUSED_READS] = "local reads that failed a check",
                                                     [COUNT_OWED_SPLITS] = "splits applied before a log was discarded",
                                                     [COUNT_CHECKPOINT_SPLITS] = "splits during a snapshot"};
 

@@ -209,7 +209,7 @@ static void plan_lock(struct sim *sim, struct sim_probe *p)
     } else if (sim->now_us >= sim->reads_until_us && sim_below(sim, 6) == 0) {
         snprintf(p->line, sizeof p->line, "PEXPIRE %s %u", lock->key, (unsigned)(lock->ttl_us / 1000));
         if (sim->setup.faults.worker != 0 && sim_below(sim, 4) == 0) sim->due_pauses |= 1u << STEP_WRITE;
-        if (sim->setup.faults.worker != 0 && sim_below(sim, 8) == 0) sim->due_pauses |= 1u << STEP_FOLLOWER_READ;
+        if (sim->setup.faults.worker != 0 && sim_below(sim, 8) == 0) sim->due_pauses |= 1u << STEP_LOCAL_READ;
     } else {
         snprintf(p->line, sizeof p->line, "GET %s", lock->key);
     }

@@ -79,6 +79,9 @@ enum sim_count {
     COUNT_MESSAGES,
     COUNT_ZONE_FAILURES,
     COUNT_READER_READS, /* A read replica answered linearizable reads from its own data. */
+    COUNT_LEADER_READS, /* A read ran on its client's thread, with a ticket. */
+    COUNT_FOLLOWER_READS,
+    COUNT_REFUSED_READS, /* A check failed after the grant. */
     COUNT_SPLITS,
     COUNT_REPLAYED_SPLITS,   /* Recovery replayed a split. */
     COUNT_MISSED_SPLITS,     /* A member installed a snapshot from after a split that its log lacked. */

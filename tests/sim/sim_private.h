@@ -33,11 +33,11 @@ enum sim_event_kind {
     EVENT_MOVE   /* A node replacement advances (moves.c). */
 };
 
-/* A worker can be paused before each of these steps (worker_hooks.c). */
+/* A thread can be paused before each of these steps (worker_hooks.c). */
 enum sim_step {
     STEP_WRITE,
     STEP_READ,
-    STEP_FOLLOWER_READ,
+    STEP_LOCAL_READ,
     STEP_PROPOSE,
     STEP_UNDO,
     STEP_APPLY,

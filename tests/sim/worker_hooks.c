@@ -1,4 +1,5 @@
-/* This file intercepts the steps of a group's worker, with the linker's --wrap option (tests/CMakeLists.txt).
+/* This file intercepts the steps of a group's worker and the local reads, with the linker's --wrap option
+ * (tests/CMakeLists.txt).
  *
  * The worker runs these steps without the group's lock, so in a real node anything can happen between them. To pause
  * the worker, a hook runs the simulation's event loop inside itself. The node's cluster thread and its other I/O thread
@@ -22,6 +23,7 @@
 #define WRAPPED(name) __typeof__(name) __real_##name, __wrap_##name
 WRAPPED(member_execute);
 WRAPPED(request_execute);
+WRAPPED(request_read_if);
 WRAPPED(write_batch_seal);
 WRAPPED(member_submit);
 WRAPPED(write_batch_lock);
@@ -57,7 +59,7 @@ static void pause_at(struct sim_node *node, const struct group *group, enum sim_
 
     sim->due_pauses &= ~(1u << step);
     expect_unlocked(node);
-    if (step == STEP_FOLLOWER_READ || (dice < 4 && group != NULL)) sim_hand_over(sim, group->index);
+    if (step == STEP_LOCAL_READ || (dice < 4 && group != NULL)) sim_hand_over(sim, group->index);
     sim->paused = thread;
     sim->running = NULL;
     effects_current = NULL;
@@ -89,7 +91,7 @@ void __wrap_request_execute(struct submit_queue *queue, struct request *request,
     uint64_t k = 0;
 
     if (group->open != NULL) probe_check_start(node, request, now_ms);
-    pause_at(node, group, request->logged ? STEP_WRITE : group->open != NULL ? STEP_READ : STEP_FOLLOWER_READ);
+    pause_at(node, group, request->logged ? STEP_WRITE : STEP_READ);
     if (request->logged && sim->setup.faults.no_memory != 0 && sim_below(sim, 10000) < sim->setup.faults.no_memory)
         mem_fail_at(k = 1 + sim_below(sim, ALLOCATIONS_MAX));
     __real_request_execute(queue, request, upload, now_ms);
@@ -102,6 +104,23 @@ void __wrap_request_execute(struct submit_queue *queue, struct request *request,
     if (k == 0) return;
     sim->result->counts[COUNT_FAILED_ALLOCATIONS] += mem_count() >= k;
     mem_fail_at(0);
+}
+
+/* The read's ticket is granted. During the pause, its node can gain or lose the leadership, execute, apply and undo
+ * writes, or split the group. */
+bool __wrap_request_read_if(struct submit_queue *queue, struct request *request, uint64_t now_ms,
+                            struct read_condition *condition)
+{
+    struct sim_node *node = node_of(queue->replica);
+    const struct group *group = &queue->replica->groups[request->group];
+
+    pause_at(node, group, STEP_LOCAL_READ);
+    bool has_run = __real_request_read_if(queue, request, now_ms, condition);
+
+    node->sim->result->counts[!has_run              ? COUNT_REFUSED_READS
+                              : member_leads(group) ? COUNT_LEADER_READS
+                                                    : COUNT_FOLLOWER_READS]++;
+    return has_run;
 }
 
 void __wrap_write_batch_seal(struct submit_queue *queue, struct group *group)

@@ -132,7 +132,6 @@ bool forward_set_target(struct group *group, struct forward_target target, uint6
 
     if (target.id != 0 && target.id != c->replica->self && !member_recall(group)) return false;
     recall_batches(group, peer_is_linked(old) ? NULL : old, now_ms);
-    forward_sessions_put_back(group, follower_take(&group->member->follower), true);
     all->target = target;
     return true;
 }

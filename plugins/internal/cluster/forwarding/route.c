@@ -1,8 +1,8 @@
 /* This file decides where the requests of a group go. wal/REPLICATION.md describes forwarding
  * sessions.
- * - If this node is the leader, the group's worker executes the requests (member_write.c).
- * - If another node is the leader, local requests are forwarded in one message. A follower serves
- *   most reads itself (follower.h).
+ * - Most reads of a member's own clients stay on their thread (local_reads.h).
+ * - If this node is the leader, the group's worker executes the other requests (member_write.c).
+ * - If another node is the leader, local requests are forwarded in one message.
  * - If no leader is reachable, requests wait for up to cluster.wait.
  *
  * Only the first request of a session is examined, so requests are not reordered. The exception is
@@ -12,9 +12,12 @@
 
 #include <stdio.h>
 
+#include "core/base/mem_limit.h"
 #include "plugins/internal/cluster/forwarding/forward.h"
+#include "plugins/internal/cluster/forwarding/local_reads.h"
 #include "plugins/internal/cluster/forwarding/reroute.h"
 #include "plugins/internal/cluster/forwarding/slow_command.h"
+#include "plugins/internal/cluster/group/read_report.h"
 #include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/state/request_execute.h"
 #include "plugins/internal/wal/write/worker.h"
@@ -339,7 +342,7 @@ static bool route_step(struct submit_queue *queue, struct group *group, bool exe
 
     if (!is_suspected) all->suspected_ms = 0;
     step.open = forward_set_target(group, target, boot_ms) && target.id != 0 && !is_suspected &&
-                boot_ms >= all->retry_ms && !group->member->follower.is_running;
+                boot_ms >= all->retry_ms;
     if (step.leads) step_check_wal(&step, why, sizeof why);
     if (step.leads && group->open != NULL) step.busy = slow_command_refusal(group);
     /* The first session varies, so that a busy session cannot starve the others. */
@@ -351,8 +354,7 @@ static bool route_step(struct submit_queue *queue, struct group *group, bool exe
         return true;
     }
     if (step.n == 0) return false;
-    struct request *left =
-        forward_send(group, follower_keep_reads(group, target.term, step.taken.first), boot_ms);
+    struct request *left = forward_send(group, step.taken.first, boot_ms);
 
     forward_sessions_put_back(group, left, false);
     if (left != NULL) all->retry_ms = boot_ms + RETRY_MS;
@@ -446,16 +448,16 @@ static struct request *take_sendable(struct submit_queue *queue, uint32_t group,
     return admitted.first;
 }
 
-void route(struct submit_queue *queue, struct group *group, struct request_list *list)
+/* route_requests() adds requests to their forwarding sessions, and executes or forwards them. */
+static void route_requests(struct submit_queue *queue, struct group *group,
+                           struct request *requests)
 {
     struct cluster *c = cluster_of(group);
     struct forward_sessions *all = &group->member->sessions;
     uint64_t session_id = c->forward_session_id;
 
-    if (queue->mixed) pin_reads(list->first);
-    struct request *requests = take_sendable(queue, group->index, list->first);
-
     if (requests == NULL) return;
+    read_report_record(queue);
     stall_lock(&group->lock);
     uint64_t boot_ms = clock_boot_ms();
 
@@ -477,6 +479,25 @@ void route(struct submit_queue *queue, struct group *group, struct request_list 
         route_and_unlock(queue, group, boot_ms);
         if (LOAD_RELAXED(all->n_waiting) > 0) cluster_wake(c);
     }
+}
+
+void route(struct submit_queue *queue, struct group *group, struct request_list *list)
+{
+    if (queue->mixed) pin_reads(list->first);
+    route_requests(queue, group,
+                   local_reads_keep(queue, group, take_sendable(queue, group->index, list->first)));
+}
+
+void route_ticket_done(struct submit_queue *queue, struct request *ticket)
+{
+    struct group *group = &queue->replica->groups[ticket->group];
+    bool was_refusable = mem_set_refusable(false);
+    struct request *left = local_reads_run(queue, group, read_ticket_of(ticket));
+
+    route_requests(queue, group, left);
+    /* The WAL may already have been written in this event-loop iteration. */
+    if (left != NULL) submit_queue_wake(queue);
+    mem_set_refusable(was_refusable);
 }
 
 uint64_t route_poll(struct cluster *c, struct group *group, uint64_t boot_ms)

@@ -6,13 +6,10 @@
 #include "plugins/internal/cluster/check/check.h"
 #include "plugins/internal/cluster/group/member.h"
 #include "plugins/internal/cluster/group/read_report.h"
-#include "plugins/internal/wal/state/request_execute.h"
 #include "plugins/internal/wal/write/share.h"
 
-#define READS_MAX 4096u /* Maximum number of waiting reads. Further reads are forwarded. */
-#define READ_BYTES_MAX (64u << 10)
-/* Maximum size of a read-index request. Reads whose keys do not fit wait for the next request. */
-#define ASK_BYTES (READ_BYTES_MAX + 64u)
+/* Maximum size of a read-index request. Tickets whose keys do not fit wait for the next request. */
+#define ASK_BYTES (READ_TICKET_KEY_BYTES_MAX + 64u)
 #define PAUSE_MS 1000u
 #define READONLY_LINGER_MS 10000u /* A read report causes commit announcements for this long. */
 
@@ -41,14 +38,28 @@ static const struct local_read *local_read_of(const struct request *request)
     return NULL;
 }
 
-/* may_stay() returns true if this follower may serve the request. A resent request is excluded
- * because it has already waited, possibly in this queue. A tracking client must not read the value
- * from before an uncommitted write, because that write sends no invalidation if it was executed
- * before the cluster had a tracking client. */
-static bool may_stay(const struct request *request)
+/* A tracking client must not read the value from before an uncommitted write, because that write
+ * sends no invalidation if it was executed before the cluster had a tracking client. */
+bool follower_may_serve(const struct request *request)
 {
-    return !request->logged && !request->once && !request->repeated && !request->tracks &&
-           request->bytes <= READ_BYTES_MAX && local_read_of(request) != NULL;
+    return !request->tracks && request->bytes <= READ_TICKET_KEY_BYTES_MAX &&
+           local_read_of(request) != NULL;
+}
+
+bool follower_pack_keys(struct pack *p, const struct request *request)
+{
+    uint32_t end = request->command->last_key < 0 ? request->argc : 2;
+    struct pack longer = *p;
+
+    if (request->no_touch || !local_read_of(request)->hits) return true;
+    for (uint32_t i = 1; i < end; i++) {
+        if (request->argv[i].len > STORE_KEY_MAX) continue; /* The read will be refused. */
+        if ((size_t)(longer.end - longer.at) < READ_KEY_HEAD_BYTES + request->argv[i].len)
+            return false;
+        read_report_pack_key(&longer, request->db, request->argv[i]);
+    }
+    *p = longer;
+    return true;
 }
 
 static bool follows_in(const struct group *group, uint64_t term)
@@ -74,124 +85,50 @@ bool follower_is_fresh(const struct group *group, uint64_t now_ms)
 
 /* ---- the queue ------------------------------------------------------------------------------- */
 
-static void queue_read(struct follower *f, struct request *request)
+bool follower_takes_tickets(const struct group *group)
 {
-    request->next = NULL;
-    if (f->first == NULL) f->first = request;
-    else f->last->next = request;
-    f->last = request;
-    f->n_of_client[request->client % FOLLOWER_CLIENTS]++;
+    const struct member *m = group->member;
+
+    return LOAD_RELAXED(m->voters.belongs) &&
+           LOAD_RELAXED(cluster_of(group)->now_ms) >= LOAD_RELAXED(m->follower.pause_until_ms);
+}
+
+/* reachable_leader() returns the leader on which the tickets rely, or NULL. */
+static struct peer *reachable_leader(const struct group *group)
+{
+    if (!follows_in(group, group->member->follower.term)) return NULL;
+    struct peer *leader = peer_of_id(cluster_of(group), raft_leader(group->raft));
+
+    return peer_reachable(leader) ? leader : NULL;
+}
+
+bool follower_add_ticket(struct group *group, struct read_ticket *ticket)
+{
+    struct follower *f = &group->member->follower;
+
+    if (f->n == 0 && group->raft != NULL) f->term = raft_term(group->raft);
+    if (reachable_leader(group) == NULL) return false;
+    if (f->first == NULL) f->first = &ticket->request;
+    else f->last->next = &ticket->request;
+    f->last = &ticket->request;
     STORE_RELAXED(f->n, f->n + 1);
-}
-
-/* unqueue_read() moves the read at *at to the end of the list `to`. */
-static void unqueue_read(struct follower *f, struct request **at, struct request_list *to)
-{
-    struct request *request = *at;
-
-    *at = request->next;
-    f->n_of_client[request->client % FOLLOWER_CLIENTS]--;
-    STORE_RELAXED(f->n, f->n - 1);
-    request_list_add(to, request);
-}
-
-static struct request *unqueue_first(struct follower *f, uint32_t n)
-{
-    struct request_list taken = {NULL, &taken.first};
-
-    for (; n > 0; n--) unqueue_read(f, &f->first, &taken);
-    f->n_asked = 0;
-    return taken.first;
-}
-
-struct request *follower_take(struct follower *f) { return unqueue_first(f, f->n); }
-
-/* recall_reads() moves the waiting reads of one client to the list `to`, for forwarding. Otherwise
- * a read could see newer data than a later read on the same connection. */
-static void recall_reads(struct follower *f, uint64_t client, struct request_list *to)
-{
-    uint32_t n_kept = 0;
-
-    if (f->n_of_client[client % FOLLOWER_CLIENTS] == 0) return;
-    for (struct request **at = &f->first; *at != NULL;) {
-        if ((*at)->client == client) {
-            if (n_kept < f->n_asked) f->n_asked--;
-            unqueue_read(f, at, to);
-        } else {
-            f->last = *at;
-            at = &(*at)->next;
-            n_kept++;
-        }
-    }
-}
-
-/* all_may_stay() returns true if this follower may serve the first request and all consecutive
- * requests of the same client. */
-static bool all_may_stay(const struct follower *f, const struct request *first)
-{
-    uint32_t n = f->n;
-
-    for (const struct request *t = first; t != NULL && t->client == first->client; t = t->next)
-        if (++n > READS_MAX || !may_stay(t)) return false;
+    if (f->n_asked == 0) cluster_wake(cluster_of(group));
     return true;
 }
 
-struct request *follower_keep_reads(struct group *group, uint64_t term, struct request *requests)
+static struct read_ticket *pop_ticket(struct follower *f)
 {
-    struct cluster *c = group->replica->cluster;
-    struct follower *f = &group->member->follower;
-    struct request_list forwarded = {NULL, &forwarded.first};
-    bool open = follows_in(group, term) && (f->n == 0 || f->term == term) &&
-                LOAD_RELAXED(c->now_ms) >= f->pause_until_ms;
+    STORE_RELAXED(f->n, f->n - 1);
+    return read_ticket_of(request_pop(&f->first));
+}
 
-    if (open) f->term = term;
-    while (requests != NULL) {
-        uint64_t client = requests->client;
-        /* The client's earlier requests may be in flight at the leader, and they must run first. */
-        bool must_follow =
-            requests->follows && (group->member->sessions.n_batches > 0 || forwarded.first != NULL);
-        bool stay = open && !must_follow && all_may_stay(f, requests);
-
-        if (!stay && requests->follows) recall_reads(f, client, &forwarded);
-        while (requests != NULL && requests->client == client) {
-            if (stay) queue_read(f, request_pop(&requests));
-            else request_list_add(&forwarded, request_pop(&requests));
-        }
-    }
-    if (f->n > 0 && f->n_asked == 0) cluster_wake(c);
-    return forwarded.first;
+void follower_deny_tickets(struct follower *f)
+{
+    while (f->n > 0) request_deliver(NULL, &pop_ticket(f)->request);
+    f->n_asked = 0;
 }
 
 /* ---- requesting the read index --------------------------------------------------------------- */
-
-/* pack_keys() appends the keys that a read accesses. It returns false if some did not fit. */
-static bool pack_keys(struct pack *p, const struct request *request)
-{
-    uint32_t end = request->command->last_key < 0 ? request->argc : 2;
-
-    if (request->no_touch || !local_read_of(request)->hits) return true;
-    for (uint32_t i = 1; i < end; i++) {
-        if (request->argv[i].len > STORE_KEY_MAX) continue; /* The read will be refused. */
-        if ((size_t)(p->end - p->at) < READ_KEY_HEAD_BYTES + request->argv[i].len) return false;
-        read_report_pack_key(p, request->db, request->argv[i]);
-    }
-    return true;
-}
-
-/* pack_reads() appends the keys of as many waiting reads as fit, and returns the number of these
- * reads. The first read is always included. */
-static uint32_t pack_reads(struct pack *p, const struct follower *f)
-{
-    uint32_t n = 0;
-
-    for (const struct request *request = f->first; request != NULL; request = request->next, n++) {
-        struct pack longer = *p;
-
-        if (!pack_keys(&longer, request) && n > 0) break;
-        *p = longer;
-    }
-    return n;
-}
 
 static bool ask_index(struct group *group, struct peer *leader, uint64_t now_ms)
 {
@@ -208,22 +145,26 @@ static bool ask_index(struct group *group, struct peer *leader, uint64_t now_ms)
     pack_u16(&p, group->index);
     pack_u64(&p, ++f->number);
     pack_u64(&p, f->term);
-    f->n_asked = pack_reads(&p, f);
+    for (struct request *t = f->first; t != NULL; t = t->next, f->n_asked++) {
+        const struct read_ticket *ticket = read_ticket_of(t);
+
+        if ((size_t)(p.end - p.at) < ticket->key_bytes) break;
+        pack_bytes(&p, ticket->keys, ticket->key_bytes);
+    }
     return peer_send_control(leader, LINK_READ, packed(&p));
 }
 
 /* keep_waiting() sends a read-index request if none is in flight. It returns false if the waiting
- * reads should be forwarded instead. */
+ * tickets should be denied instead. */
 static bool keep_waiting(struct cluster *c, struct group *group, uint64_t now_ms)
 {
     struct follower *f = &group->member->follower;
-    struct peer *leader =
-        follows_in(group, f->term) ? peer_of_id(c, raft_leader(group->raft)) : NULL;
+    struct peer *leader = reachable_leader(group);
 
-    if (!peer_reachable(leader)) return false;
+    if (leader == NULL) return false;
     if (f->n_asked == 0) return ask_index(group, leader, now_ms);
     if (now_ms < f->asked_ms + c->settings.heartbeat_ms) return true;
-    f->pause_until_ms = now_ms + PAUSE_MS;
+    STORE_RELAXED(f->pause_until_ms, now_ms + PAUSE_MS);
     return false;
 }
 
@@ -232,8 +173,7 @@ void follower_poll(struct cluster *c, struct group *group, uint64_t now_ms)
     struct follower *f = &group->member->follower;
 
     stall_lock(&group->lock);
-    if (f->n > 0 && !keep_waiting(c, group, now_ms))
-        forward_sessions_put_back(group, follower_take(f), true);
+    if (f->n > 0 && !keep_waiting(c, group, now_ms)) follower_deny_tickets(f);
     pthread_mutex_unlock(&group->lock);
 }
 
@@ -278,62 +218,19 @@ void follower_commit(struct group *group)
         commit_entry(group, f->announced_index, f->announced_term);
 }
 
-bool follower_is_ready(const struct group *group)
+void follower_grant_tickets(struct submit_queue *queue, struct group *group)
 {
-    return has_index(group) && group->applied >= group->member->follower.index;
-}
-
-struct read_times {
-    uint64_t safe_ms, now_ms;
-};
-
-static bool may_be_renewed(const struct store_key *key, void *arg)
-{
-    const struct read_times *times = arg;
-
-    partition_lock(key->partition, times->now_ms);
-    bool expires = partition_expires_within(key, times->safe_ms, times->now_ms);
-
-    partition_unlock(key->partition);
-    return expires;
-}
-
-/* run_reads() executes and delivers reads. It stops at a read that only the leader can answer, and
- * returns that read and all later reads. That includes a read from before a split, because this
- * group's index says nothing about the writes of the child. */
-static struct request *run_reads(struct submit_queue *queue, struct group *group,
-                                 struct request *requests, struct read_times times)
-{
-    struct request_list done = {NULL, &done.first};
-
-    while (requests != NULL && requests->depth == group->depth &&
-           !(times.safe_ms < times.now_ms && request_each_key(requests, may_be_renewed, &times))) {
-        request_execute(queue, requests, NULL, times.now_ms);
-        /* The group's clock moves if this node is becoming the leader. The read may then have run
-         * at a later time than the one for which its keys were checked. */
-        if (group_timestamp(group, 0) != times.now_ms) break;
-        request_keep_reply(requests, &queue->reply);
-        request_list_add(&done, request_pop(&requests));
-    }
-    request_deliver_all(queue, done.first);
-    return requests;
-}
-
-void follower_run(struct submit_queue *queue, struct group *group)
-{
-    struct cluster *c = group->replica->cluster;
+    struct cluster *c = cluster_of(group);
     struct follower *f = &group->member->follower;
-    struct request *requests = unqueue_first(f, f->n_asked);
-    const struct read_times times = {f->safe_ms, group_timestamp(group, f->unix_ms)};
 
-    ASSERT(group->worker.is_active && !f->is_running);
-    f->is_running = true;
-    pthread_mutex_unlock(&group->lock);
-    requests = run_reads(queue, group, requests, times);
-    stall_lock(&group->lock);
-    f->is_running = false;
-    forward_sessions_put_back(group, requests, true);
-    if (requests != NULL) forward_sessions_put_back(group, follower_take(f), true);
+    if (!has_index(group) || group->applied < f->index) return;
+    for (; f->n_asked > 0; f->n_asked--) {
+        struct read_ticket *ticket = pop_ticket(f);
+
+        ticket->now_ms = group_timestamp(group, f->unix_ms);
+        ticket->safe_ms = f->safe_ms;
+        reads_grant(queue, group, ticket);
+    }
     __atomic_fetch_add(&c->n_reads_index, 1, __ATOMIC_RELAXED);
     if (f->n > 0) cluster_wake(c);
 }
@@ -421,6 +318,8 @@ static void on_ask(struct cluster *c, struct group *group, struct peer *peer, ui
     uint64_t term = unpack_u64(u);
 
     if (u->bad || !member_leads(group)) return;
+    /* The keys are queued before the answer, and so before any write that follows the reads. */
+    read_report_add(c, unpack_rest(u), term == READ_REPORT_TERM && number == READ_REPORT_MISSES);
     if (term == READ_REPORT_TERM) {
         STORE_RELAXED(group->member->follower.readonly_until_ms,
                       LOAD_RELAXED(c->now_ms) + READONLY_LINGER_MS);
@@ -432,7 +331,6 @@ static void on_ask(struct cluster *c, struct group *group, struct peer *peer, ui
         }
         pthread_mutex_unlock(&group->lock);
     }
-    read_report_record(c, u, term == READ_REPORT_TERM && number == READ_REPORT_MISSES);
 }
 
 int follower_receive(struct cluster *c, struct peer *peer, struct loom_slice payload,

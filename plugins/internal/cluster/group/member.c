@@ -142,7 +142,7 @@ void member_close(struct group *group)
 
     if (m == NULL) return;
     request_free_all(reads_take(group));
-    request_free_all(follower_take(&m->follower));
+    follower_deny_tickets(&m->follower);
     for (uint32_t i = 0; i <= CLUSTER_NODES_MAX; i++) request_free_all(m->sessions.of[i].first);
     member_drop_held(m);
     entry_cache_free(&m->cache);

@@ -88,8 +88,7 @@ enum member_job {
     JOB_INSTALL = 2, /* Load the next part of another node's snapshot. */
     JOB_SCRUB = 4,   /* Do the next step of a scrub. */
     JOB_SEARCH = 8,  /* Continue the search for the key that makes two digests differ. */
-    JOB_READS = 16,  /* Pass the reads that followers have reported to the eviction policy. */
-    JOB_SPLIT = 32   /* Halve a group of which this node has no replica. */
+    JOB_SPLIT = 16   /* Halve a group of which this node has no replica. */
 };
 
 /* A leadership transfer that waits for the leader's batches to be committed (member.c). */
@@ -143,6 +142,7 @@ struct member {
     bool awaits_tick;      /* True from a full-size part until the next member_tick(). */
     uint32_t jobs;         /* The bits of enum member_job that are due. */
     enum member_data data; /* Other threads read this atomically. */
+    uint64_t n_resets;     /* It grows before the data are replaced or removed (atomic). */
     bool
         /* True for the membership group, which has no partitions (membership_table.h). */
         is_membership_group;
@@ -222,8 +222,8 @@ int member_transfer(struct submit_queue *queue, struct group *group, uint64_t id
 int member_transfer_planned(struct submit_queue *queue, struct group *group, uint64_t id,
                             uint64_t now_ms, struct error *error);
 /* member_recall() abandons all batches (group.h). Their requests and the waiting reads return to
- * their forwarding sessions, so that they are sent again. It returns false if the worker still has
- * requests, which it returns when its batch ends. */
+ * their forwarding sessions, so that they are sent again. The leader's tickets are denied. It
+ * returns false if the worker still has requests, which it returns when its batch ends. */
 bool member_recall(struct group *group);
 /* member_drop_batches() calls member_recall() and frees the batches without an undo, because the
  * group's data are about to be replaced. The group must have no worker. */

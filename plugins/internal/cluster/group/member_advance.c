@@ -96,7 +96,7 @@ static bool needs_worker(struct group *group)
 {
     const struct member *m = group->member;
 
-    if (entries_are_due(group) || follower_is_ready(group)) return true;
+    if (entries_are_due(group)) return true;
     if (m->jobs != 0 || group->garbage != NULL) return true;
     if (!member_leads(group) || member_is_yielding(group)) return false;
     bool has_work =
@@ -171,6 +171,7 @@ void member_advance(struct submit_queue *queue, struct group *group)
         reads_run(queue, group);
         follower_announce_commit(group);
     }
+    follower_grant_tickets(queue, group);
     if (!raft_ready(group->raft)) member_recall(group);
     write_hint(group);
     trim_cache(group);

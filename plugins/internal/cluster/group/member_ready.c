@@ -105,6 +105,8 @@ bool member_recall(struct group *group)
 
 void member_drop_batches(struct group *group)
 {
+    /* This comes first, because dropping a batch ends its hazards while its changes stay. */
+    __atomic_fetch_add(&group->member->n_resets, 1, __ATOMIC_SEQ_CST);
     member_recall(group);
     while (group->head != NULL) group_drop_batch(group);
 }

@@ -2,6 +2,7 @@
 #include "plugins/internal/cluster/group/member.h"
 
 #include "core/base/clock.h"
+#include "core/base/pause_point.h"
 #include "core/base/stall.h"
 #include "plugins/internal/cluster/group/split.h"
 #include "plugins/internal/wal/write/group.h"
@@ -93,6 +94,7 @@ void member_execute(struct submit_queue *queue, struct group *group, struct requ
     if (housekeeping_us != 0) housekeeping_execute(group, housekeeping_us - 1);
     requests = write_batch_execute(queue, group, requests);
     write_batch_seal(queue, group);
+    if (batch->has_entry) PAUSE_POINT("pause-worker-after-batch");
     stall_lock(&group->lock);
     forward_sessions_put_back(group, requests, false);
     if (batch->is_abandoned) {

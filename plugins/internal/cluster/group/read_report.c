@@ -1,10 +1,12 @@
-/* This file reports the reads of READONLY connections to the leaders (see read_report.h). */
+/* This file reports the reads of followers to the leader's eviction policy (see read_report.h). */
 #include "plugins/internal/cluster/group/read_report.h"
 
 #include "core/base/mem.h"
+#include "core/base/mutex.h"
 #include "core/base/random.h"
 #include "core/store/lock_rule.h"
 #include "core/store/observer.h"
+#include "core/store/prefetch.h"
 #include "plugins/internal/cluster/group/member.h"
 
 /* In each period, a node reports BUDGET_BYTES of hits and as many bytes of misses in full. The
@@ -15,6 +17,12 @@
 /* A key uses at least this much of the budget, because the leader must look it up. */
 #define KEY_COST_MIN 32u
 #define BUSY_INTERVAL_MS 10u /* Maximum interval between reports while reads continue. */
+/* These limits apply to the reports that wait at a leader. */
+#define QUEUED_BYTES_MAX (1u << 20)
+#define QUEUED_WAKE_BYTES (8u << 10)
+#define QUEUED_WAKE_MS 10u
+#define RECORDED_TOGETHER 32u /* The number of keys that are prefetched together. */
+#define RECORD_WAIT_MS 2u
 
 struct key_list {
     char *at;
@@ -29,13 +37,25 @@ struct partition_reads {
     bool has_keys; /* The cluster thread also reads this flag atomically without the lock. */
 };
 
+struct queued_report {
+    struct queued_report *next;
+    size_t bytes;
+    bool are_misses;
+    char keys[];
+};
+
 struct read_report {
     bool is_enabled; /* Atomic. */
     uint32_t period; /* Number of the current period (relaxed atomic). */
     uint64_t period_ends_ms;
     uint32_t budget_bytes; /* The budget of one list. */
-    /* At a leader: the reported keys whose partition was locked. The group's lock protects them. */
-    struct key_list deferred[REPLICA_IDS_MAX][2];
+    /* At a leader: the reports that no I/O thread has taken yet, oldest first. The leaf lock
+     * protects them. queued_bytes is also read atomically without it. */
+    pthread_mutex_t lock;
+    struct queued_report *first, **last;
+    size_t queued_bytes;
+    uint64_t wake_ms;    /* The time at which the cluster thread wakes an I/O thread for them. */
+    uint32_t next_queue; /* The submit queue that it wakes then. */
     struct partition_reads of[];
 };
 
@@ -107,6 +127,8 @@ int read_report_open(struct cluster *c, struct error *error)
     if (report == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
     report->budget_bytes = BUDGET_BYTES / n;
+    report->last = &report->first;
+    mutex_init_adaptive(&report->lock);
     for (uint32_t i = 0; i < n; i++) random_seed(&report->of[i].random, i + 1);
     c->read_report = report;
     observers->read = on_store_read;
@@ -122,8 +144,9 @@ void read_report_close(struct cluster *c)
     if (report->is_enabled) store_enable_reads(c->replica->store, false, 0);
     for (uint32_t i = 0; i < store_n_partitions(c->replica->store); i++)
         for (size_t kind = 0; kind < 2; kind++) mem_free(MEM_LOG, report->of[i].lists[kind].at);
-    for (uint32_t i = 0; i < replica_ids_max(c->replica); i++)
-        for (size_t kind = 0; kind < 2; kind++) mem_free(MEM_LOG, report->deferred[i][kind].at);
+    for (struct queued_report *q; (q = report->first) != NULL; mem_free(MEM_LOG, q))
+        report->first = q->next;
+    pthread_mutex_destroy(&report->lock);
     mem_free(MEM_OTHER, report);
     c->read_report = NULL;
 }
@@ -176,7 +199,7 @@ static void report_partition(struct cluster *c, uint32_t i)
     }
 }
 
-uint64_t read_report_poll(struct cluster *c, uint64_t now_ms)
+static uint64_t send_reports(struct cluster *c, uint64_t now_ms)
 {
     struct read_report *report = c->read_report;
     uint64_t next_ms = now_ms + PERIOD_MS;
@@ -197,64 +220,93 @@ uint64_t read_report_poll(struct cluster *c, uint64_t now_ms)
 /* ---- recording at the leader ----------------------------------------------------------------- */
 
 /* next_key() returns false at the end of the keys, or if they are malformed. */
-static bool next_key(struct store *store, struct unpack *u, uint8_t *ret_db, struct store_key *ret)
+static bool next_key(struct store *store, struct unpack *u, struct store_key *ret)
 {
-    if (u->bad || unpack_left(u) == 0) return false;
-    *ret_db = unpack_u8(u);
+    uint8_t db = unpack_u8(u);
     struct loom_slice name = unpack_slice(u, unpack_u16(u));
 
-    if (*ret_db >= STORE_DBS) u->bad = true;
-    if (!u->bad) store_key_make(store, name, *ret_db, ret);
-    return !u->bad;
+    if (u->bad || db >= STORE_DBS) return false;
+    store_key_make(store, name, db, ret);
+    return true;
 }
 
-/* defer_key() leaves a key to the worker. It drops the key if too many are waiting. */
-static void defer_key(struct cluster *c, const struct store_key *key, uint8_t db, bool is_miss)
+/* wake_recorder() wakes the I/O threads in turn, so that they share the work. */
+static void wake_recorder(struct cluster *c, uint64_t now_ms)
 {
-    struct group *group = group_of_partition(c->replica, key->partition->index);
-    struct key_list *list =
-        &c->read_report->deferred[group->index][is_miss ? READ_REPORT_MISSES : READ_REPORT_HITS];
+    struct read_report *report = c->read_report;
+    uint32_t n = __atomic_load_n(&c->replica->n_queues, __ATOMIC_ACQUIRE);
 
-    stall_lock(&group->lock);
-    if (group->member != NULL && list->bytes < BUDGET_BYTES / replica_n_groups(c->replica)) {
-        key_list_add(list, db, slice_of(key->key.at, key->key.bytes));
-        member_add_job(group, JOB_READS);
-    }
-    pthread_mutex_unlock(&group->lock);
+    report->wake_ms = now_ms + QUEUED_WAKE_MS;
+    for (uint32_t i = 0; i < n; i++)
+        if (submit_queue_wake_worker(c->replica->queues[report->next_queue++ % n])) return;
 }
 
-void read_report_record(struct cluster *c, struct unpack *u, bool are_misses)
+void read_report_add(struct cluster *c, struct loom_slice keys, bool are_misses)
 {
-    struct store_key key;
+    struct read_report *report = c->read_report;
+    size_t bytes = sizeof(struct queued_report) + keys.len;
 
-    for (uint8_t db; next_key(c->replica->store, u, &db, &key);) {
-        if (!partition_try_lock(key.partition, c->queue->now_ms)) {
-            defer_key(c, &key, db, are_misses);
-            continue;
+    if (keys.len == 0 || LOAD_RELAXED(report->queued_bytes) + bytes > QUEUED_BYTES_MAX) return;
+    struct queued_report *q = mem_alloc(MEM_LOG, bytes);
+
+    if (q == NULL) return;
+    *q = (struct queued_report){.bytes = keys.len, .are_misses = are_misses};
+    memcpy(q->keys, keys.data, keys.len);
+    pthread_mutex_lock(&report->lock);
+    size_t before = report->queued_bytes;
+
+    *report->last = q;
+    report->last = &q->next;
+    STORE_RELAXED(report->queued_bytes, before + bytes);
+    pthread_mutex_unlock(&report->lock);
+    if (before == 0) report->wake_ms = LOAD_RELAXED(c->now_ms) + QUEUED_WAKE_MS;
+    if (before + bytes >= QUEUED_WAKE_BYTES) wake_recorder(c, LOAD_RELAXED(c->now_ms));
+}
+
+uint64_t read_report_poll(struct cluster *c, uint64_t now_ms)
+{
+    struct read_report *report = c->read_report;
+    uint64_t next_ms = send_reports(c, now_ms);
+
+    if (LOAD_RELAXED(report->queued_bytes) == 0) return next_ms;
+    if (now_ms >= report->wake_ms) wake_recorder(c, now_ms);
+    return report->wake_ms < next_ms ? report->wake_ms : next_ms;
+}
+
+static void record_report(struct submit_queue *queue, const struct queued_report *q,
+                          uint32_t *wait_ms)
+{
+    struct unpack u = unpack_of(slice_of(q->keys, q->bytes));
+    struct store_key keys[RECORDED_TOGETHER];
+    struct prefetch wanted[RECORDED_TOGETHER];
+
+    for (size_t n = RECORDED_TOGETHER; n == RECORDED_TOGETHER;) {
+        for (n = 0; n < RECORDED_TOGETHER && next_key(queue->replica->store, &u, &keys[n]); n++)
+            prefetch_init(&wanted[n], &keys[n], ACCESS_HIT);
+        if (n > 1) prefetch_lookups(wanted, n);
+        for (size_t i = 0; i < n; i++) {
+            if (!partition_lock_within(keys[i].partition, queue->now_ms, wait_ms)) continue;
+            partition_record_read(&keys[i], q->are_misses);
+            partition_unlock(keys[i].partition);
         }
-        partition_record_read(&key, are_misses);
-        partition_unlock(key.partition);
     }
 }
 
-void read_report_record_deferred(struct group *group, uint64_t unix_ms)
+void read_report_record(struct submit_queue *queue)
 {
-    struct key_list *deferred = cluster_of(group)->read_report->deferred[group->index];
-    const struct key_list taken[2] = {deferred[0], deferred[1]};
-    struct store_key key;
+    struct read_report *report = queue->replica->cluster->read_report;
+    uint32_t wait_ms = RECORD_WAIT_MS;
 
-    deferred[0] = deferred[1] = (struct key_list){0};
-    pthread_mutex_unlock(&group->lock);
-    for (size_t kind = 0; kind < 2; kind++) {
-        if (taken[kind].at == NULL) continue;
-        struct unpack u = unpack_of(slice_of(taken[kind].at, taken[kind].bytes));
+    if (LOAD_RELAXED(report->queued_bytes) == 0 || !queue->is_worker) return;
+    pthread_mutex_lock(&report->lock);
+    struct queued_report *taken = report->first;
 
-        for (uint8_t db; next_key(group->replica->store, &u, &db, &key);) {
-            partition_lock(key.partition, unix_ms);
-            partition_record_read(&key, kind == READ_REPORT_MISSES);
-            partition_unlock(key.partition);
-        }
-        mem_free(MEM_LOG, taken[kind].at);
+    report->first = NULL;
+    report->last = &report->first;
+    STORE_RELAXED(report->queued_bytes, 0);
+    pthread_mutex_unlock(&report->lock);
+    for (struct queued_report *q; (q = taken) != NULL; mem_free(MEM_LOG, q)) {
+        taken = q->next;
+        record_report(queue, q, &wait_ms);
     }
-    stall_lock(&group->lock);
 }

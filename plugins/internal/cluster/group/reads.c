@@ -1,10 +1,11 @@
 /* This file implements linearizable reads, which see every write that was acknowledged before they
  * began (Ongaro's dissertation, 6.4).
  *
- * With ReadIndex, a read runs at once, and its reply waits for two conditions. Any write that it
- * has seen must be committed, and a majority of the voters must confirm, after the read arrived,
- * that they are still in our term. No node can then have led in a later term before the read
- * arrived, so no newer entry was committed at that time.
+ * With ReadIndex, a majority of the voters must confirm, after the read arrived, that they are
+ * still in our term. No node can then have led in a later term before the read arrived, so no newer
+ * entry was committed at that time. Most reads wait for that with a ticket (read_ticket.h), and run
+ * afterward. A read that goes to the worker runs at once instead. Its reply waits for the
+ * confirmation, and for the commit of any write that it has seen.
  *
  *   reads of one iteration -> batch for the next round -> PING: (group, term) ...
  *                                                         PONG: the groups that are in that term
@@ -47,8 +48,9 @@ struct read_batch {
     uint64_t round;       /* Round that must be confirmed, or 0 if no round is needed. */
     uint64_t awaited;     /* Write batch that must be resolved, or 0. */
     uint64_t executed_in; /* Write batch in which the requests were executed. */
-    /* For a follower's request: the index that must be applied, and the times of the answer. */
-    uint64_t index, now_ms, safe_ms;
+    uint64_t index; /* For a ticket or a follower's request: the index that must be applied. */
+    uint64_t now_ms, safe_ms;   /* For a follower's request: the times of the answer. */
+    struct read_ticket *ticket; /* If this is set, requests is NULL. */
     /* If the batch is a follower's read-index request, the follower and the request's number.
      * requests is then NULL. */
     struct peer *peer;
@@ -144,6 +146,26 @@ void reads_add(struct submit_queue *queue, struct group *group, struct request *
     batch->executed_in = group->last_batch;
 }
 
+/* The clock moves before the round begins. A later write runs at that time or after it, and a read
+ * of a key with an earlier write finds that write or its hazard. */
+bool reads_add_ticket(struct submit_queue *queue, struct group *group, struct read_ticket *ticket)
+{
+    ticket->now_ms = ticket->safe_ms = group_timestamp(group, queue->now_ms);
+    struct read_batch *batch = add_batch(group, false);
+
+    if (batch == NULL) return false;
+    batch->ticket = ticket;
+    batch->index = group->commit;
+    return true;
+}
+
+void reads_grant(struct submit_queue *queue, const struct group *group, struct read_ticket *ticket)
+{
+    ticket->is_granted = true;
+    ticket->n_resets = group->member->n_resets;
+    request_deliver(queue, &ticket->request);
+}
+
 /* The follower was in our term after its reads arrived, and so is this node. With three voters,
  * these two are already a majority. */
 void reads_confirm(struct submit_queue *queue, struct group *group, struct peer *peer,
@@ -189,6 +211,7 @@ void reads_run(struct submit_queue *queue, struct group *group)
             __atomic_fetch_add(&group->replica->cluster->n_reads_index, 1, __ATOMIC_RELAXED);
         if (batch->peer != NULL)
             follower_answer(group, batch->peer, batch->number, batch->now_ms, batch->safe_ms);
+        if (batch->ticket != NULL) reads_grant(queue, group, batch->ticket);
         request_deliver_all(queue, take_batch(reads, at));
     }
 }
@@ -199,7 +222,7 @@ void reads_release_through(struct submit_queue *queue, struct group *group, uint
 
     for (struct read_batch **at = &reads->first, *batch; (batch = *at) != NULL;) {
         if (batch->executed_in > committed) return;
-        if (batch->peer != NULL) at = &batch->next;
+        if (batch->requests == NULL) at = &batch->next;
         else request_deliver_all(queue, take_batch(reads, at));
     }
 }
@@ -215,6 +238,9 @@ struct request *reads_take(struct group *group)
     struct request *requests = NULL, **last = &requests;
 
     while (group->member->reads.first != NULL) {
+        struct read_ticket *ticket = group->member->reads.first->ticket;
+
+        if (ticket != NULL) request_deliver(NULL, &ticket->request);
         *last = take_batch(&group->member->reads, &group->member->reads.first);
         while (*last != NULL) last = &(*last)->next;
     }

@@ -3,6 +3,7 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_GROUP_READS_H
 #define PLUGINS_INTERNAL_CLUSTER_GROUP_READS_H
 
+#include "plugins/internal/cluster/group/read_ticket.h"
 #include "plugins/internal/cluster/node/cluster_private.h"
 #include "plugins/internal/wal/write/group.h"
 
@@ -19,6 +20,13 @@ void rounds_close(struct cluster *c);
  * be 0. The caller holds the group's lock. */
 void reads_add(struct submit_queue *queue, struct group *group, struct request *requests,
                uint64_t awaited);
+/* reads_add_ticket() queues a ticket on the leader. reads_run() grants it once leadership has been
+ * confirmed after this call, and the present commit index is applied. The caller holds the group's
+ * lock. The function returns false if memory is exhausted. */
+bool reads_add_ticket(struct submit_queue *queue, struct group *group, struct read_ticket *ticket);
+/* reads_grant() returns a ticket whose read index is applied to its thread. The caller holds the
+ * group's lock. queue may be NULL. */
+void reads_grant(struct submit_queue *queue, const struct group *group, struct read_ticket *ticket);
 /* reads_confirm() queues a follower's read-index request in the same way. The follower has reported
  * that it is in our term. Once leadership is confirmed, follower_answer() is called. */
 void reads_confirm(struct submit_queue *queue, struct group *group, struct peer *peer,
@@ -34,7 +42,8 @@ void reads_release_through(struct submit_queue *queue, struct group *group, uint
 /* The caller of the next two functions holds the group's lock.
  * - reads_ask_again() requests a new round for the waiting reads after this node has become leader
  *   again.
- * - reads_take() removes and returns all waiting reads, so that they can be routed again. */
+ * - reads_take() removes and returns all waiting reads, so that they can be routed again. It
+ *   denies the waiting tickets. */
 void reads_ask_again(struct group *group);
 struct request *reads_take(struct group *group);
 /* reads_poll() ends a finished round and begins a new round if reads wait for it. It returns the

@@ -60,7 +60,7 @@ static void clear_keys(struct group *group)
 }
 
 /* run_jobs() does one step of each job that is due, and returns false if there is none. */
-static bool run_jobs(struct submit_queue *queue, struct group *group)
+static bool run_jobs(struct group *group)
 {
     uint32_t jobs = group->member->jobs;
 
@@ -70,7 +70,6 @@ static bool run_jobs(struct submit_queue *queue, struct group *group)
     if (jobs & JOB_INSTALL) install_load_step(group);
     if (jobs & JOB_SCRUB) check_scrub_step(group);
     if (jobs & JOB_SEARCH) check_search_step(group);
-    if (jobs & JOB_READS) read_report_record_deferred(group, queue->now_ms);
     return group_free_garbage(group) || jobs != 0;
 }
 
@@ -80,12 +79,8 @@ static bool replicated_work(struct submit_queue *queue, struct group *group)
     bool has_worked = end_abandoned(group);
 
     has_worked |= member_propose_barrier(group);
-    has_worked |= run_jobs(queue, group);
+    has_worked |= run_jobs(group);
     has_worked |= member_apply(queue, group);
-    if (follower_is_ready(group)) {
-        follower_run(queue, group);
-        has_worked = true;
-    }
     if (member_leads(group) &&
         group->versions.table.clock >> VERSIONS_TERM_SHIFT != raft_term(group->raft))
         versions_restart(&group->versions, raft_term(group->raft));
@@ -297,8 +292,9 @@ static struct request *replicated_part_done(struct submit_queue *queue, struct r
     if (part->origin == REQUEST_OF_SCATTER) return scatter_done(queue, part);
     if (part->origin == REQUEST_OF_EXEC) return divide_done(queue, part);
     if (part->origin == REQUEST_OF_SCRIPT) return script_done(queue, part);
-    ASSERT(part->origin == REQUEST_OF_UPLOAD && part->owner != NULL);
-    upload_done(queue, part);
+    ASSERT(part->origin == REQUEST_OF_READS || part->owner != NULL);
+    if (part->origin == REQUEST_OF_READS) route_ticket_done(queue, part);
+    else upload_done(queue, part);
     return NULL;
 }
 
@@ -329,6 +325,7 @@ const struct sequencer sequencer_replicated = {.propose = replicated_propose,
                                                .section = &replicated_section,
                                                .term = raft_term,
                                                .part_done = replicated_part_done,
+                                               .before_work = read_report_record,
                                                .reroute = reroute,
                                                .barrier = cluster_barrier,
                                                .barrier_reached = cluster_barrier_reached,

@@ -1,6 +1,6 @@
 /* This header defines struct submit_queue and the delivery of finished requests. The thread that
  * finishes a request delivers it to the submit queue from which it came. The parameter `from` is
- * always the calling thread's own queue. */
+ * the calling thread's own queue. request_deliver() also accepts NULL. */
 #ifndef PLUGINS_INTERNAL_WAL_STATE_DELIVERY_H
 #define PLUGINS_INTERNAL_WAL_STATE_DELIVERY_H
 
@@ -20,6 +20,19 @@ struct queue_routes {
     /* The requests that came back stale, in any order, and the held requests, oldest first. */
     struct request *stale;
     struct request_list held;
+};
+
+#define QUEUE_CLIENT_SLOTS 2048u
+
+/* These are the reads that wait on their own thread (local_reads.h of the cluster plugin). */
+struct queue_reads {
+    struct request_list waiting[REPLICA_IDS_MAX]; /* For each group, oldest first. */
+    uint64_t last_ticket;
+    /* The requests of one client for one group that are out: the waiting reads, and all others.
+     * Clients share slots. */
+    struct client_requests {
+        uint32_t n_waiting, n_routed;
+    } clients[QUEUE_CLIENT_SLOTS];
 };
 
 struct submit_queue {
@@ -53,7 +66,15 @@ struct submit_queue {
         *cache;     /* The state of cache mode (plugins/internal/cluster/cache), or NULL. */
     bool is_worker; /* True if the thread may become a group's worker (relaxed atomic). */
     struct queue_routes routes;
+    struct queue_reads reads;
 };
+
+static inline struct client_requests *request_client_slot(const struct request *request)
+{
+    uint64_t slot = (request->client + request->group * 613u) % QUEUE_CLIENT_SLOTS;
+
+    return &request->queue->reads.clients[slot];
+}
 
 /* These functions return the id of the group to which the queue sends a slot's commands, and the
  * depth that the queue expects a group to have. */

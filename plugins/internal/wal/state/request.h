@@ -44,7 +44,8 @@ enum request_origin {
     REQUEST_OF_EXEC,   /* The request is one group's part of a transaction (divide.c). */
     REQUEST_OF_UPLOAD, /* The request is a chunk of a large value (upload.c). */
     /* The request is a client's script that may have to be sent again (script_route.c). */
-    REQUEST_OF_SCRIPT
+    REQUEST_OF_SCRIPT,
+    REQUEST_OF_READS /* The request is a read ticket (read_ticket.h), and has no command. */
 };
 
 /* This is the state of a request that is an attempt of a script. Only the history is forwarded. */
@@ -112,7 +113,9 @@ struct request {
     /* In a cluster: the Unix time at which the request reached this node. */
     uint64_t arrived_ms;
     uint64_t until_ms; /* In a cluster: deadline for finding a leader, by clock_boot_ms(). */
-    uint64_t order;    /* In a cluster: position among this node's requests for the group. */
+    /* In a cluster: position among this node's requests for the group. While a read waits on its
+     * own thread, this is the number of its ticket instead. */
+    uint64_t order;
     /* Forwarding session id and sequence number (forward_record.h). The id is 0 on a standalone
      * node. */
     uint64_t session_id, number;

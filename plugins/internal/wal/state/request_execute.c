@@ -181,7 +181,7 @@ static __attribute__((noinline)) void execute_attempt(struct request *request, s
 
 /* ---- measuring the duration ------------------------------------------------------------------ */
 
-/* The execute timer measures the duration of commands that a group's worker executes.
+/* The execute timer measures the duration of commands that run as requests.
  *
  * Thread: the thread that owns the executor. */
 
@@ -191,7 +191,7 @@ static __attribute__((noinline)) void execute_attempt(struct request *request, s
 /* Call execute_timer_start() before a command runs, and pass its result to execute_timer_ns()
  * afterward, which returns the duration. Only a sample of the fast commands is timed. The others
  * are assigned the duration of the last sample. */
-static uint64_t execute_timer_start(struct executor *x, const struct command *command)
+static inline uint64_t execute_timer_start(struct executor *x, const struct command *command)
 {
     bool timed = !(command->flags & COMMAND_FAST) ||
                  LOAD_RELAXED(x->slow_ns) < EXECUTE_TIME_ALL_NS || x->apply_ns == 0 ||
@@ -200,8 +200,8 @@ static uint64_t execute_timer_start(struct executor *x, const struct command *co
     return timed ? clock_monotonic_ns() : 0;
 }
 
-static uint64_t execute_timer_ns(struct executor *x, const struct command *command,
-                                 uint64_t start_ns)
+static inline uint64_t execute_timer_ns(struct executor *x, const struct command *command,
+                                        uint64_t start_ns)
 {
     if (start_ns == 0) return x->apply_ns;
     uint64_t ns = clock_monotonic_ns() - start_ns;
@@ -258,25 +258,12 @@ static void execute_uploaded(struct replica *r, struct request *request, struct 
     stage_release(stage);
 }
 
-void request_execute(struct submit_queue *queue, struct request *request, struct staged *upload,
-                     uint64_t now_ms)
+/* call_of_request() makes the queue's session that of the request's client, and returns the call.
+ * The caller restores store_writer and clears the session's permissions afterward. */
+__attribute__((always_inline)) static inline struct call
+call_of_request(struct submit_queue *queue, const struct request *request, uint64_t now_ms)
 {
-    struct replica *r = queue->replica;
     struct session *session = &queue->session;
-    struct call call = {.command = request->command,
-                        .executor = queue->executor,
-                        .store = r->store,
-                        .session = session,
-                        .reply = &queue->reply,
-                        .argc = request->argc,
-                        .argv = request->argv,
-                        .blobs = request->blobs,
-                        .now_ms = now_ms,
-                        .first_partition = request->first_partition,
-                        .n_partitions = request->n_partitions,
-                        .wait_id = request->client_wait_id,
-                        .detached = true};
-    const struct store_writer outer = store_writer;
 
     store_writer =
         (struct store_writer){request->client, request->node, .answers = true,
@@ -287,49 +274,78 @@ void request_execute(struct submit_queue *queue, struct request *request, struct
     session->cluster_client = request->is_fanned_out;
     session->permissions = request->permissions;
     pending_reply_begin(&queue->reply, request->proto);
+    return (struct call){.command = request->command,
+                         .executor = queue->executor,
+                         .store = queue->replica->store,
+                         .session = session,
+                         .reply = &queue->reply,
+                         .argc = request->argc,
+                         .argv = request->argv,
+                         .blobs = request->blobs,
+                         .now_ms = now_ms,
+                         .first_partition = request->first_partition,
+                         .n_partitions = request->n_partitions,
+                         .wait_id = request->client_wait_id,
+                         .detached = true};
+}
+
+void request_execute(struct submit_queue *queue, struct request *request, struct staged *upload,
+                     uint64_t now_ms)
+{
+    struct replica *r = queue->replica;
+    const struct store_writer outer = store_writer;
+    struct call call = call_of_request(queue, request, now_ms);
+
     if (request->chunk_bytes != 0)
         execute_chunk(&group_of_partition(r, request->first_partition)->stage,
                       request_chunk(request), &call);
     else if (request->upload != 0) execute_uploaded(r, request, upload, &call);
     else execute_command(r, request, &call);
-    session->permissions = NULL;
+    queue->session.permissions = NULL;
     store_writer = outer;
 }
 
-bool request_each_key(const struct request *request,
-                      bool (*each)(const struct store_key *key, void *arg), void *arg)
+bool request_read_if(struct submit_queue *queue, struct request *request, uint64_t now_ms,
+                     struct read_condition *condition)
 {
-    struct key_positions positions;
-    struct store_key key;
+    const struct store *store = queue->replica->store;
 
-    command_key_positions(request->command, request->argc, request->argv, &positions);
-    for (uint32_t i = 0; i < positions.n; i++) {
-        struct loom_slice name = request->argv[key_positions_at(&positions, i)];
+    if (store_mismatched(store) != 0 && mismatched_db(store, request) >= 0) return false;
+    const struct store_writer outer = store_writer;
+    struct call call = call_of_request(queue, request, now_ms);
+    uint64_t start_ns = execute_timer_start(call.executor, request->command);
+    bool was_refusable = mem_set_refusable(true);
+    bool has_run = execute_read_if(&call, request->hashed ? &request->key : NULL, condition);
 
-        if (name.len > STORE_KEY_MAX) continue;
-        store_key_make(request->queue->replica->store, name, request->db, &key);
-        if (each(&key, arg)) return true;
-    }
-    return false;
-}
-
-static bool note_hazard(const struct store_key *key, void *arg)
-{
-    uint64_t *newest = arg, batch = hazard_of(key);
-
-    if (batch > *newest) *newest = batch;
-    return false;
+    mem_set_refusable(was_refusable);
+    queue->session.permissions = NULL;
+    store_writer = outer;
+    if (!has_run) return false;
+    request->took_ns = execute_timer_ns(call.executor, request->command, start_ns);
+    request_keep_reply(request, &queue->reply);
+    return true;
 }
 
 uint64_t request_hazard(const struct request *request, const struct store_log *log)
 {
+    struct key_positions positions;
+    struct store_key key;
     uint64_t newest = 0;
 
     if (store_log_is_quiet(log)) return 0;
     if (request->hashed) return hazard_of(&request->key);
     if (request->transaction != NULL || !request_may_keep_read(request->command))
         return LOAD_RELAXED(log->marked);
-    request_each_key(request, note_hazard, &newest);
+    command_key_positions(request->command, request->argc, request->argv, &positions);
+    for (uint32_t i = 0; i < positions.n; i++) {
+        struct loom_slice name = request->argv[key_positions_at(&positions, i)];
+
+        if (name.len > STORE_KEY_MAX) continue;
+        store_key_make(request->queue->replica->store, name, request->db, &key);
+        uint64_t batch = hazard_of(&key);
+
+        if (batch > newest) newest = batch;
+    }
     return newest;
 }
 

@@ -1,16 +1,22 @@
 /* These functions execute a request in the same way as an in-memory node executes a command.
  *
- * Thread: the group's worker (write/worker.h), without the group's lock. In cache mode and for a
- * script on a follower, it is any I/O thread. */
+ * Thread: the group's worker (write/worker.h), without the group's lock. In cache mode, for a
+ * script on a follower and for request_read_if(), it is any I/O thread. */
 #ifndef PLUGINS_INTERNAL_WAL_STATE_REQUEST_EXECUTE_H
 #define PLUGINS_INTERNAL_WAL_STATE_REQUEST_EXECUTE_H
 
+#include "core/command/read_condition.h"
 #include "plugins/internal/wal/state/node.h"
 
 /* request_execute() runs a request and leaves its reply in queue->reply. A write requires that its
  * effects are recorded. upload holds the request's large values, or is NULL if they are missing. */
 void request_execute(struct submit_queue *queue, struct request *request, struct staged *upload,
                      uint64_t now_ms);
+
+/* request_read_if() runs a read for which request_may_keep_read() is true, and stores its reply. It
+ * returns false, with nothing done, in the cases of execute_read_if(). */
+bool request_read_if(struct submit_queue *queue, struct request *request, uint64_t now_ms,
+                     struct read_condition *condition);
 
 /* An attempt of a script runs in the thread's script_scope, or in a new one if that is NULL. If it
  * is stopped in the wrong place, its reply is a marker. request_read_marker() returns false for any
@@ -20,11 +26,6 @@ bool request_read_marker(struct request *request, struct script_scope *ret);
 /* request_hazard() returns the newest unresolved batch of the log on which the reply of a read may
  * depend, or 0 if there is none. */
 uint64_t request_hazard(const struct request *request, const struct store_log *log);
-
-/* request_each_key() calls each() for the keys of a command until it returns true, and returns true
- * in that case. */
-bool request_each_key(const struct request *request,
-                      bool (*each)(const struct store_key *key, void *arg), void *arg);
 
 /* request_take_independent_reads() removes from a list, and returns, the reads that need no log
  * entry and overtake no request of their own client. It sets *ret_last to the last request that

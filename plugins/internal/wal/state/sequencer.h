@@ -88,6 +88,8 @@ struct sequencer {
     /* part_done() takes a finished request whose origin is not a client or a peer. It returns the
      * client's request if that is now finished too, and otherwise NULL. */
     struct request *(*part_done)(struct submit_queue *queue, struct request *part);
+    /* before_work() runs on a queue's thread after a wakeup, before it can become a worker. */
+    void (*before_work)(struct submit_queue *queue);
     /* reroute() submits the stale and held requests of each closed group that has none out. */
     void (*reroute)(struct submit_queue *queue);
     /* cluster.h describes the following functions under the prefix cluster_. */

@@ -43,6 +43,7 @@ struct submit_queue *submit_queue_open(struct replica *replica, struct executor 
     session_init(&queue->session, 0);
     queue->session.authenticated = true;
     for (uint32_t i = 0; i < REPLICA_IDS_MAX; i++) list_clear(&queue->batches[i]);
+    for (uint32_t i = 0; i < REPLICA_IDS_MAX; i++) list_clear(&queue->reads.waiting[i]);
     list_clear(&queue->done);
     list_clear(&queue->inbox);
     list_clear(&queue->routes.held);
@@ -67,6 +68,7 @@ void submit_queue_close(struct submit_queue *queue)
 {
     if (queue == NULL) return;
     for (uint32_t i = 0; i < REPLICA_IDS_MAX; i++) free_all(&queue->batches[i]);
+    for (uint32_t i = 0; i < REPLICA_IDS_MAX; i++) free_all(&queue->reads.waiting[i]);
     free_all(&queue->done);
     free_all(&queue->routes.held);
     request_free_all(queue->routes.stale);
@@ -127,8 +129,11 @@ static bool must_reroute(const struct submit_queue *queue)
 
 static void deliver_one(struct submit_queue *queue, struct request *request)
 {
-    if (request->is_out) queue->routes.n_out[request->group]--;
-    request->is_out = false;
+    if (request->is_out) {
+        queue->routes.n_out[request->group]--;
+        request_client_slot(request)->n_routed--;
+        request->is_out = false;
+    }
     if (request->is_stale && request->origin != REQUEST_OF_PEER) {
         request->next = queue->routes.stale;
         queue->routes.stale = request;
@@ -221,6 +226,9 @@ void submit_queue_flush_all(struct submit_queue *queue, uint64_t now_ms)
 
 void submit_queue_run(struct submit_queue *queue)
 {
+    const struct sequencer *sequencer = queue->replica->sequencer;
+
+    if (sequencer->before_work != NULL) sequencer->before_work(queue);
     bool collects = collects_wakeups(queue);
 
     advance_all(queue);

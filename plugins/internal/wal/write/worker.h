@@ -1,5 +1,5 @@
 /* A group's worker is the one thread that may change the group's data at the moment. It executes
- * requests, applies entries, undoes batches and serves a follower's reads.
+ * requests, applies entries and undoes batches.
  *
  * Any I/O thread can become the worker, and stays it while there is work. A thread that finds
  * another worker leaves its requests to that worker and does not wait. The worker releases the

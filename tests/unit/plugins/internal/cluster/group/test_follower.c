@@ -111,6 +111,27 @@ Test(follower, keys_that_do_not_fit_in_one_request_are_sent_with_the_next)
     cr_assert_eq(from->cluster->n_forwards, 0);
 }
 
+Test(follower, the_leaders_cluster_thread_only_queues_a_bounded_number_of_keys)
+{
+    char line[450];
+
+    snprintf(line, sizeof line, "INCR %0400d", 1);
+    answer_of(&writer, line);
+    uint64_t before = leader_accesses();
+
+    leader->has_no_worker = true;
+    snprintf(line, sizeof line, "GET %0400d", 1);
+    reader.session.waiting = SESSION_REQUESTS;
+    for (int i = 0; i < 4000; i++) say(&reader, line);
+    until_answered(&kit, &reader, 4000);
+    cr_assert(leader_accesses() == before && from->cluster->n_forwards == 0);
+    leader->has_no_worker = false;
+    kit_run(&kit, 2);
+    uint64_t bytes = (leader_accesses() - before) * 403;
+
+    cr_assert(bytes > 900u << 10 && bytes <= 1u << 20, "%lu", (unsigned long)bytes);
+}
+
 /* reported_of() reads one key n times in a row, and returns the number of reads that reach the leader. */
 static uint64_t reported_of(uint32_t n)
 {
