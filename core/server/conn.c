@@ -512,20 +512,22 @@ static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
     *ret = (uv_buf_t){0};
 }
 
-/* on_readable() uses recvfrom() instead of libuv's read(), for the reasons given at try_send(). */
+/* on_readable() uses recvfrom() instead of libuv's read(), for the reasons given at try_send().
+ * With 1,024 ready sockets, libuv polls again in the same iteration, so a connection may still be
+ * queued. It is not read then, because a full buffer would be served before its queued input. */
 static void on_readable(uv_stream_t *stream, ssize_t status, const uv_buf_t *empty)
 {
     struct conn *conn = stream->data;
     uv_buf_t buffer;
 
     (void)status, (void)empty;
-    for (int i = 0; i < READ_ROUNDS && stream->read_cb != NULL && !conn->loop->defers_reads; i++) {
+    for (int i = 1; !conn->queued && !conn->loop->defers_reads; i++) {
         conn_read_buffer(conn, &buffer);
         long n = syscall(SYS_recvfrom, conn->fd, buffer.base, buffer.len, 0, NULL, NULL);
 
         if (n < 0 && (errno == EAGAIN || errno == EINTR)) return;
         conn_received(conn, n > 0 ? n : n == 0 ? UV_EOF : uv_translate_sys_error(errno), &buffer);
-        if (n != (long)buffer.len) return;
+        if (n != (long)buffer.len || i == READ_ROUNDS || stream->read_cb == NULL) return;
     }
 }
 

@@ -1,6 +1,7 @@
 """This suite tests what a connection sees after its own commands, and what remains of it after it has gone."""
 import itertools
 import os
+import resource
 import socket
 import struct
 
@@ -147,3 +148,26 @@ def test_a_connection_sees_its_own_metadata_writes(scene):
                 assert wire.ask("ACL", "DELUSER", "anna") == 1 and wire.ask("ACL", "GETUSER", "anna") is None
             assert [wire.ask(*words) for words in (["MULTI"], ["SET", "k", 1], ["FUNCTION", "STATS"])][2] == "QUEUED"
             assert wire.ask("EXEC")[1][3][1][1::2] == [0, 0] and wire.ask("DEL", "k") == 1
+
+
+@pytest.mark.slow
+@pytest.mark.pause_points
+def test_commands_stay_in_order_when_a_thread_polls_twice(scene, pauses):
+    """libuv polls again without ending its iteration if it gets 1,024 events. Small reads wait for that end."""
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    node = scene.node(env=pauses.env, server__threads=1, storage__expire_interval="1min")
+    *others, client, script = wires = [node.wire() for _ in range(1024)]
+    scene.cleanups.append(lambda: [wire.close() for wire in wires])
+    assert all(wire.ask("PING") == "PONG" for wire in wires)
+    full_buffer = "x" * (64 << 10)  # A read that fills the buffer is served at once.
+    with pauses.at("pause-script-after-log"):
+        node.pause()
+        for wire in others:
+            wire.send(command("PING"))
+        client.send(command("RPUSH", "list", "first"))
+        script.send(command("EVAL", "redis.log(redis.LOG_DEBUG, '')", 0) + command("ECHO", full_buffer))
+        node.resume()
+        pauses.wait("pause-script-after-log")
+        client.send(command("RPUSH", "list", "second") + command("ECHO", full_buffer))
+    assert [client.reply(), client.reply(), client.reply()] == [1, 2, full_buffer.encode()]
+    assert client.ask("LRANGE", "list", 0, -1) == [b"first", b"second"]
