@@ -22,6 +22,7 @@
 #define TRANSACTION_MIN (64 * MIB)
 #define PARTITION_BYTES (8 * MIB) /* A policy needs this share of a limit, or KEYS_MIN keys. */
 #define KEYS_MIN 1024
+#define PROCESS_PARTITION_BYTES (16 * MIB) /* A partition's partly used pages take about 3 %. */
 #define PARTITIONS_WAL_MAX 64 /* A follower locks all partitions for many log entries. */
 
 static uint64_t clamp_bytes(uint64_t bytes, uint64_t least, uint64_t most)
@@ -125,6 +126,8 @@ uint64_t sizing_partitions(const struct config *config)
         if (bytes != 0) most = MIN(most, bytes / PARTITION_BYTES), rest -= MIN(rest, bytes);
     }
     if (rest != 0) most = MIN(most, rest / PARTITION_BYTES);
+    if (sizing_given_limit(config) != 0)
+        most = MIN(most, sizing_given_limit(config) / PROCESS_PARTITION_BYTES);
     if (config->storage.max_items != 0) most = MIN(most, config->storage.max_items / KEYS_MIN);
     while (n < 4 * config_threads(config) && 2 * n <= most) n *= 2;
     return n;

@@ -131,6 +131,8 @@ Test(config_sizing, partitions_suit_the_threads_and_the_smallest_limit)
         {"server.threads=16", "", 64},
         {"server.threads=64", "", 128},
         {"server.threads=64", "[storage]\nmax_memory = 0\n", 256},
+        {"server.threads=64", "[server]\nprocess_memory_max = 511MiB\n[storage]\nmax_memory = 0\n", 16},
+        {"server.threads=64", "[server]\nprocess_memory_max = 1GiB\n[storage]\nmax_memory = 0\n", 64},
         {"server.threads=64", "[storage]\nmax_memory = 255MiB\n", 16},
         {"server.threads=64", "[storage]\nmax_items = 40000\n", 32},
         {"server.threads=64", "[database.15]\nmax_memory = 4MiB\n", 16},
