@@ -77,7 +77,7 @@ int server_apply_limits(struct server *server, struct error *error)
  * group: one for a snapshot that is being written, and one for reading the WAL on behalf of another
  * member. */
 #define FILES_OWN 256
-#define FILES_PER_THREAD 6 /* Each I/O thread opens five descriptors. One is spare. */
+#define FILES_PER_THREAD 6 /* An I/O thread opens five, and one with its first client. */
 #define FILES_OWN_MIN 20   /* With a low limit, the reserve shrinks, but not below this number. */
 
 /* clients_max() returns the number of clients to allow. That is `wanted`, or fewer if the node
