@@ -173,6 +173,12 @@ static void drop_element(struct collection *all, unsigned sequence, uint64_t ord
     if (collection_find(all, sequence, order, name, &at)) cursor_remove(&at, 1);
 }
 
+static struct loom_slice encode_time(char at[TIME_BYTES], uint64_t ms)
+{
+    for (size_t i = 0; i < TIME_BYTES; i++) at[i] = (char)(ms >> 8 * i);
+    return loom_slice_of(at, TIME_BYTES);
+}
+
 /* set_with_time() changes a field's expiry time, and its value unless value is NULL. To be atomic,
  * it first does the steps that need memory and can be undone, then sets the value, and ends with
  * the steps that cannot fail. */
@@ -183,14 +189,13 @@ static int set_with_time(struct hash *hash, struct field *field, const struct lo
     uint64_t old_ms = field->expires_ms, order = field->wanted.order;
     struct loom_slice name = field->wanted.name;
     char bytes[TIME_BYTES];
-    struct element time = {order, name, {bytes, sizeof bytes}};
+    struct element time = {order, name, encode_time(bytes, new_ms)};
     struct cursor at, queued;
     int rc = 0;
 
     if (old_ms != 0 && ((rc = cursor_prepare_removal(&field->time_at)) != 0 ||
                         (rc = cursor_prepare_removal(find_queued(hash, field, &queued))) != 0))
         return rc;
-    for (size_t i = 0; i < sizeof bytes; i++) bytes[i] = (char)(new_ms >> 8 * i);
     if (new_ms != 0) {
         collection_find(all, HASH_QUEUE, new_ms, name, &at);
         if ((rc = cursor_insert(&at, &(struct element){new_ms, name, nothing})) != 0) return rc;
@@ -199,6 +204,8 @@ static int set_with_time(struct hash *hash, struct field *field, const struct lo
     if (old_ms == 0) {
         collection_find(all, HASH_TIMES, order, name, &at);
         rc = cursor_insert(&at, &time);
+    } else if (new_ms != 0) {
+        rc = cursor_set_value(&field->time_at, time.value); /* A long name needs memory. */
     }
     if (rc == 0 && value != NULL) {
         collection_find(all, HASH_VALUES, order, name, &field->at);
@@ -207,12 +214,12 @@ static int set_with_time(struct hash *hash, struct field *field, const struct lo
     if (rc != 0) {
         drop_element(all, HASH_QUEUE, new_ms, name);
         if (old_ms == 0) drop_element(all, HASH_TIMES, order, name);
+        /* An element that has been changed is unshared, so it can be overwritten in place. */
+        else cursor_extend_value(&field->time_at, encode_time(bytes, old_ms), nothing);
     }
     if (rc != 0 || old_ms == 0) return rc;
     cursor_remove(&queued, 1);
-    /* This update is in place, because the leaf is already unshared. */
-    return new_ms != 0 ? cursor_set_value(&field->time_at, time.value)
-                       : cursor_remove(&field->time_at, 1);
+    return new_ms == 0 ? cursor_remove(&field->time_at, 1) : 0;
 }
 
 int field_set(struct hash *hash, struct field *field, const struct loom_slice *value,

@@ -86,3 +86,27 @@ Test(field_times, no_memory_loses_nothing)
     STEPS({"HSET A lasting 1", ":1"});
     types_fail_each("HSET a f7 100000");
 }
+
+/* An element with such a long name is stored outside its leaf, so even a new time of the same size needs memory. */
+Test(field_times, no_memory_keeps_the_time_of_a_long_field)
+{
+    char line[1300];
+
+    snprintf(line, sizeof line, "HSETEX A EX 9 FIELDS 2 short 1 %01100d 1", 0);
+    cr_assert_str_eq(types_say(line), ":1");
+    STEPS({"HSET B f 1", ":1"});
+    snprintf(line, sizeof line, "HSETEX a EX 20 FIELDS 1 %01100d new", 0);
+    types_fail_each(line);
+    snprintf(line, sizeof line, "HEXPIRE a 20 FIELDS 1 %01100d", 0);
+    for (uint64_t k = 1, n_allocations = 0; k <= n_allocations + 1; k++) {
+        STEPS({"COPY A a REPLACE", ":1"}, {"HSET a lasting 1", ":1"});
+        mem_fail_at(k);
+        bool refused = fixture_refused(&f, line);
+
+        n_allocations = mem_count();
+        mem_fail_at(0);
+        f.now_ms += 10000; /* HLEN reads HASH_QUEUE, which DUMP does not show. */
+        cr_expect_str_eq(types_say("HLEN a"), refused ? ":1" : ":2", "allocation %d", (int)k);
+        f.now_ms -= 10000;
+    }
+}
