@@ -6,8 +6,8 @@
 #include <string.h>
 
 #define SIGN_BIT (UINT64_C(1) << 63)
-/* Finding a member by name takes about as long as this many steps of a cursor. */
-#define STEPS_PER_LOOKUP 32
+/* Removing a member by lookup takes about as long as this many steps of a scan. */
+#define STEPS_PER_LOOKUP 20
 
 /* ---- scores --------------------------------------------------------------------------------- */
 
