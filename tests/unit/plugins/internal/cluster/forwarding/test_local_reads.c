@@ -1,10 +1,13 @@
 /* This file tests the reads that run on their client's thread, and each check after the grant of their ticket. */
+#include "plugins/internal/cluster/check/check.h"
+#include "plugins/internal/cluster/group/split.h"
 #include "plugins/internal/wal/state/delivery.h"
 #include "plugins/internal/wal/write/worker.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/plugins/internal/cluster/cluster_client.h"
 
 #define ONE "$1\r\n1\r\n"
+#define CHILD 2 /* The upper half of group 0, to which "key" belongs. */
 
 static struct kit kit;
 static struct kit_node *leader, *follower;
@@ -48,12 +51,23 @@ static void ask_until_granted(struct kit_node *node, const char *line)
     cr_assert(reader.n == 0 && read_ticket_of(node->queue->done.first)->is_granted);
 }
 
-static struct partition *partition_of(struct kit_node *node, const char *name)
+/* take_ticket() keeps a granted ticket from its thread, until the caller delivers it again. */
+static struct request *take_ticket(struct kit_node *node)
+{
+    struct request_list *done = &node->queue->done;
+    struct request *ticket = request_pop(&done->first);
+
+    cr_assert_null(done->first);
+    done->last = &done->first;
+    return ticket;
+}
+
+static struct store_key key_at(struct kit_node *node, const char *name)
 {
     struct store_key key;
 
     store_key_make(node->store, slice_of_text(name), 0, &key);
-    return key.partition;
+    return key;
 }
 
 Test(local_reads, no_worker_is_needed)
@@ -104,6 +118,37 @@ Test(local_reads, data_that_were_removed_after_the_grant_are_not_read)
     cr_assert_str_eq(reader.output, ONE);
 }
 
+Test(local_reads, data_that_were_quarantined_after_the_grant_are_not_read)
+{
+    const struct store_key key = key_at(follower, "key");
+
+    ask_until_granted(follower, "GET key");
+    struct request *ticket = take_ticket(follower);
+
+    partition_lock(key.partition, 0);
+    *entry_value_part(partition_find(&key, STORE_PEEK)) = '5';
+    partition_unlock(key.partition);
+    answer_of(&writer, "APPEND key x");
+    KIT_WHILE(&kit, !check_is_quarantined(group_of(follower)));
+    request_deliver(follower->queue, ticket);
+    submit_queue_run(follower->queue);
+    until_answered(&kit, &reader, 1);
+    cr_assert_str_eq(reader.output, "$2\r\n1x\r\n");
+}
+
+/* The follower has not heard of the split when the read arrives, and so asks for the read index of the parent. */
+Test(local_reads, a_read_sees_the_writes_of_a_child_group)
+{
+    follower->up = false; /* Its process is suspended. */
+    cr_assert_eq(member_split(leader->queue, group_of(leader), &(struct error){0}), 0);
+    KIT_WHILE(&kit, !member_leads(cluster_group_at(leader->cluster, CHILD)));
+    cr_assert_str_eq(answer_of(&writer, "SET key 2"), "+OK\r\n");
+    follower->up = true;
+    ask(follower, &reader, "GET key");
+    until_answered(&kit, &reader, 1);
+    cr_assert_str_eq(reader.output, "$1\r\n2\r\n");
+}
+
 /* The follower's clock moves beyond the leader's, as it does if that node is elected. */
 Test(local_reads, a_key_does_not_expire_after_the_grant)
 {
@@ -138,7 +183,7 @@ Test(local_reads, earlier_reads_precede_a_read_that_is_routed)
 
 Test(local_reads, a_locked_partition_does_not_stop_the_thread)
 {
-    struct partition *p = partition_of(follower, "key");
+    struct partition *p = key_at(follower, "key").partition;
 
     ask_until_granted(follower, "MGET other key");
     partition_lock(p, clock_unix_ms());
