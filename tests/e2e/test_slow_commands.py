@@ -64,6 +64,21 @@ def test_three_seconds_of_scripts_during_scrubs(scene, pauses):
     run_beside_others(start(scene, cluster__scrub_interval="200ms", env=pauses.env), work)
 
 
+def first_reply(wires, *words):
+    """Sends a read on more and more connections to a node, and returns the first reply.
+
+    Four connections include one on each thread, and the worker occupies only one thread. On a busy machine, a read can
+    go to the worker because a lock or the read index was late. A follower then forwards all reads for a second.
+    """
+    for n in range(4, len(wires) + 1, 4):
+        for wire in wires[n - 4:n]:
+            wire.send(command(*words))
+        ready = select.select([wire.socket for wire in wires[:n]], [], [], 60 if n == len(wires) else 1.5)[0]
+        if ready:
+            return next(wire for wire in wires if wire.socket in ready).reply()
+    raise AssertionError(f"no reply to {words[0]}")
+
+
 @pytest.mark.pause_points
 def test_reads_need_no_worker(scene, pauses):
     """While the worker of a group is held with an uncommitted write, every node answers reads of the other keys."""
@@ -72,18 +87,14 @@ def test_reads_need_no_worker(scene, pauses):
     keys = ["{held}other", *range(20)]
     writer = connect(cluster, 0)
     assert writer.ask("MSET", *(word for key in keys for word in (key, 1))) == "OK"
-    # Four connections to a node include one on each thread, and the worker occupies only one thread.
-    readers = [[connect(cluster, i) for _ in range(4)] for i in range(3)]
+    readers = [[connect(cluster, i) for _ in range(40)] for i in range(3)]
     assert {wire.ask("GET", "held") for wires in readers for wire in wires} == {None}
     with pauses.at("pause-worker-after-batch"):
         writer.send(command("SET", "held", 1))
         pauses.wait("pause-worker-after-batch")
         for wires in readers:
-            for wire in wires:
-                wire.send(command("GET", keys[0]) + command("MGET", *keys))
-            ready = select.select([wire.socket for wire in wires], [], [], 60)[0]
-            wire = next(wire for wire in wires if wire.socket in ready)
-            assert [wire.reply(), wire.reply()] == [b"1", [b"1"] * len(keys)]
+            assert first_reply(wires[:20], "GET", keys[0]) == b"1"
+            assert first_reply(wires[20:], "MGET", *keys) == [b"1"] * len(keys)
     assert writer.reply() == "OK"
     cluster.stop_all()
 
