@@ -99,6 +99,19 @@ def test_reads_need_no_worker(scene, pauses):
     cluster.stop_all()
 
 
+@pytest.mark.pause_points
+def test_a_read_that_does_not_return_costs_its_node_the_leadership(scene, pauses):
+    """The read occupies the leader's only thread, although it does not run on the worker."""
+    cluster = start(scene, server__threads=1, server__command_timeout="100ms", env=pauses.env)
+    with connect(cluster, 0) as reader, connect(cluster, 1) as writer:
+        with pauses.at("pause-local-read"):
+            reader.send(command("GET", "missing"))
+            pauses.wait("pause-local-read")
+            assert writer.ask("SET", "k", 1) == "OK"
+        assert reader.reply() is None
+    cluster.stop_all()
+
+
 def test_a_planned_transfer_waits_for_a_script(scene):
     cluster = start(scene, server__threads=2, server__script_busy_after="3s", server__command_timeout="0")
     term = cluster.status(0)["terms"][0]

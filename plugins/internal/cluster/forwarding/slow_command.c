@@ -1,4 +1,4 @@
-/* This file watches the commands that this node executes as a leader (see slow_command.h).
+/* This file watches the commands of the workers, and the local reads (see slow_command.h).
  *
  * A BROADCAST_SLOW message is:
  *   u64 leader | u16 group | u64 node of the slow command's client, or 0 | u64 its sequence number
@@ -11,6 +11,7 @@
 #include "core/base/pack.h"
 #include "core/command/unit.h"
 #include "plugins/internal/cluster/forwarding/forward.h"
+#include "plugins/internal/wal/state/delivery.h"
 #include "plugins/internal/wal/write/group.h"
 
 #define POLL_MS 50u
@@ -82,22 +83,30 @@ int slow_command_receive(void *cluster, struct loom_slice message)
     return 0;
 }
 
-static void announce_slow(struct cluster *c, const struct group *group,
-                          const struct slow_watch_state *watch)
+static void announce_slow(struct cluster *c, const struct group *group, uint64_t node,
+                          uint64_t number, uint64_t now_ms)
 {
-    const struct worker *worker = &group->worker;
     char at[8 + 2 + 8 + 8];
     struct pack p = pack_into(at, sizeof at);
+
+    extend_deadlines(c, c->replica->self, now_ms);
+    pack_u64(&p, c->replica->self);
+    pack_u16(&p, group->index);
+    pack_u64(&p, node);
+    pack_u64(&p, number);
+    cluster_broadcast(c, BROADCAST_SLOW, (struct loom_slice[]){packed(&p)}, 1);
+}
+
+static void announce_slow_batch(struct cluster *c, const struct group *group, uint64_t now_ms)
+{
+    const struct slow_watch_state *watch = &group->member->sessions.watch;
+    const struct worker *worker = &group->worker;
     uint64_t node = __atomic_load_n(&worker->origin_node, __ATOMIC_ACQUIRE);
     uint64_t number = __atomic_load_n(&worker->origin_number, __ATOMIC_ACQUIRE);
     bool is_slow =
         watch->command_ms >= FORWARD_SLOW_MS && watch->n_steps == LOAD_RELAXED(worker->n_steps);
 
-    pack_u64(&p, c->replica->self);
-    pack_u16(&p, group->index);
-    pack_u64(&p, is_slow ? node : 0);
-    pack_u64(&p, number);
-    cluster_broadcast(c, BROADCAST_SLOW, (struct loom_slice[]){packed(&p)}, 1);
+    announce_slow(c, group, is_slow ? node : 0, number, now_ms);
 }
 
 /* is_slow_batch_unresolved() returns true if a batch that was slow still waits for its commit, or
@@ -127,31 +136,41 @@ static void watch_batch(struct group *group, uint64_t gap_ms)
     }
 }
 
-/* watch_worker() updates the times, and returns a member that could take the group over, or 0. The
- * members take turns, in case one of them cannot. */
-static uint64_t watch_worker(struct group *group, uint64_t now_ms)
+static uint64_t gap_since(uint64_t polled_ms, uint64_t now_ms)
+{
+    return now_ms - polled_ms < GAP_MAX_MS ? now_ms - polled_ms : GAP_MAX_MS;
+}
+
+static void watch_worker(struct group *group, uint64_t now_ms)
 {
     struct slow_watch_state *watch = &group->member->sessions.watch;
-    const struct voters *voters = &group->member->voters;
     uint64_t n_steps = LOAD_RELAXED(group->worker.n_steps);
-    uint64_t gap_ms =
-        now_ms - watch->polled_ms < GAP_MAX_MS ? now_ms - watch->polled_ms : GAP_MAX_MS;
+    uint64_t gap_ms = gap_since(watch->polled_ms, now_ms);
 
     watch_batch(group, gap_ms);
     watch->command_ms = watch->n_steps == n_steps && n_steps % 2 ? watch->command_ms + gap_ms : 0;
     watch->n_steps = n_steps;
     watch->polled_ms = now_ms;
-    if (watch->command_ms == 0 || voters->n_others == 0 || !member_leads(group)) return 0;
-    uint64_t id = voters->others[watch->command_ms / HANDOVER_AFTER_MS % voters->n_others];
+}
 
-    return peer_reachable(peer_of_id(cluster_of(group), id)) ? id : 0;
+/* successor_of() returns a member that could take the group over from a command that has run for
+ * this long, or 0. The members take turns, in case one of them cannot. */
+static uint64_t successor_of(struct group *group, uint64_t ms)
+{
+    const struct voters *voters = &group->member->voters;
+    uint64_t id = 0;
+
+    pthread_mutex_lock(&group->lock);
+    if (voters->n_others > 0 && member_leads(group))
+        id = voters->others[ms / HANDOVER_AFTER_MS % voters->n_others];
+    pthread_mutex_unlock(&group->lock);
+    return id != 0 && peer_reachable(peer_of_id(cluster_of(group), id)) ? id : 0;
 }
 
 /* may_never_return() returns true if the running command can reach the code of a third party. A
  * bundled command ends by itself, and a client must not be able to stop a node with a slow one. */
-static bool may_never_return(const struct group *group)
+static bool may_never_return(const char *name)
 {
-    const char *name = LOAD_RELAXED(group->worker.command_name);
     const struct command *command = command_find(slice_of(name, strcspn(name, "|")));
 
     return command != NULL && epoch_set_at(EPOCH_OWN_SET + 1) != NULL &&
@@ -159,7 +178,7 @@ static bool may_never_return(const struct group *group)
             (command->flags & COMMAND_SCRIPT));
 }
 
-static void give_up_group(struct cluster *c, struct group *group, uint64_t successor, uint64_t ms,
+static void give_up_group(struct cluster *c, struct group *group, const char *name, uint64_t ms,
                           uint64_t now_ms)
 {
     uint64_t timeout_ms = LOAD_RELAXED(unit_limits.timeout_ms);
@@ -168,25 +187,27 @@ static void give_up_group(struct cluster *c, struct group *group, uint64_t succe
     if (timeout_ms == 0 || ms < timeout_ms + HANDOVER_AFTER_MS) return;
     bool is_overdue = ms >= 2 * timeout_ms && ms >= timeout_ms + 3 * HANDOVER_AFTER_MS;
 
-    if (is_overdue && !may_never_return(group)) {
+    if (is_overdue && !may_never_return(name)) {
         LOG_WARN("cluster",
                  "command does not return: %s has run in group %u for %" PRIu64
                  " ms. The node waits for it",
-                 LOAD_RELAXED(group->worker.command_name), group->index, ms);
+                 name, group->index, ms);
     } else if (is_overdue) {
         error_set(&error, LOOM_E_STATE,
                   "command does not return: %s has run in group %u for %" PRIu64
                   " ms, at least twice server.command_timeout. Restart the node",
-                  LOAD_RELAXED(group->worker.command_name), group->index, ms);
+                  name, group->index, ms);
         unit_exit_stuck(error.text);
     }
+    uint64_t successor = successor_of(group, ms);
+
     if (successor == 0) return;
     int rc = member_transfer(c->queue, group, successor, now_ms, &error);
 
     if (rc == 0)
         LOG_WARN("cluster",
                  "command does not return: %s has run for %" PRIu64 " ms. Handing over group %u",
-                 LOAD_RELAXED(group->worker.command_name), ms, group->index);
+                 name, ms, group->index);
 }
 
 uint64_t slow_command_poll(struct cluster *c, struct group *group, uint64_t now_ms)
@@ -198,14 +219,39 @@ uint64_t slow_command_poll(struct cluster *c, struct group *group, uint64_t now_
     if (is_worker_idle && watch->batch_ms == 0 && !watch->has_batch) return UINT64_MAX;
     if (now_ms < watch->polled_ms + POLL_MS) return watch->polled_ms + POLL_MS;
     pthread_mutex_lock(&group->lock);
-    uint64_t successor = watch_worker(group, now_ms);
+    watch_worker(group, now_ms);
     bool leads = member_leads(group);
 
     pthread_mutex_unlock(&group->lock);
-    if (leads && watch->batch_ms >= FORWARD_SLOW_MS) {
-        extend_deadlines(c, c->replica->self, now_ms);
-        announce_slow(c, group, watch);
-    }
-    give_up_group(c, group, successor, watch->command_ms, now_ms);
+    if (leads && watch->batch_ms >= FORWARD_SLOW_MS) announce_slow_batch(c, group, now_ms);
+    give_up_group(c, group, LOAD_RELAXED(group->worker.command_name), watch->command_ms, now_ms);
     return now_ms + POLL_MS;
+}
+
+static void watch_read(struct cluster *c, struct queue_reads *reads, uint64_t now_ms)
+{
+    uint64_t n_steps = __atomic_load_n(&reads->n_steps, __ATOMIC_ACQUIRE);
+    bool is_same_read = n_steps == reads->polled_steps && n_steps % 2;
+
+    c->has_running_read |= n_steps % 2;
+    reads->polled_steps = n_steps;
+    reads->command_ms =
+        is_same_read ? reads->command_ms + gap_since(c->reads_polled_ms, now_ms) : 0;
+    if (reads->command_ms < FORWARD_SLOW_MS) return;
+    struct group *group = cluster_group_at(c, LOAD_RELAXED(reads->group));
+
+    if (member_leads(group)) announce_slow(c, group, 0, 0, now_ms);
+    give_up_group(c, group, LOAD_RELAXED(reads->command_name), reads->command_ms, now_ms);
+}
+
+uint64_t slow_command_poll_reads(struct cluster *c, uint64_t now_ms)
+{
+    uint32_t n = __atomic_load_n(&c->replica->n_queues, __ATOMIC_ACQUIRE);
+
+    if (now_ms >= c->reads_polled_ms + POLL_MS) {
+        c->has_running_read = false;
+        for (uint32_t i = 0; i < n; i++) watch_read(c, &c->replica->queues[i]->reads, now_ms);
+        c->reads_polled_ms = now_ms;
+    }
+    return c->has_running_read ? c->reads_polled_ms + POLL_MS : UINT64_MAX;
 }

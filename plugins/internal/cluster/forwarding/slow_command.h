@@ -11,14 +11,19 @@
  *                           no undo. The node hands the group over.
  *   2 x command_timeout     The node exits. The command is not in the log, so a restart is clean.
  *
+ * A read on its client's thread (local_reads.h) can keep that thread from becoming a worker. It is
+ * therefore announced like a batch, and the last two steps apply to it.
+ *
  * Thread: the cluster thread, unless stated otherwise. */
 #ifndef PLUGINS_INTERNAL_CLUSTER_FORWARDING_SLOW_COMMAND_H
 #define PLUGINS_INTERNAL_CLUSTER_FORWARDING_SLOW_COMMAND_H
 
 #include "plugins/internal/cluster/group/member.h"
 
-/* slow_command_poll() watches one group, and returns the time at which it must be called again. */
+/* slow_command_poll() watches one group, and slow_command_poll_reads() the local reads. Each
+ * returns the time at which it must be called again. */
 uint64_t slow_command_poll(struct cluster *c, struct group *group, uint64_t now_ms);
+uint64_t slow_command_poll_reads(struct cluster *c, uint64_t now_ms);
 /* slow_command_receive() handles a BROADCAST_SLOW message. It returns 0 or LOOM_E_INVALID. */
 int slow_command_receive(void *cluster, struct loom_slice message);
 /* slow_command_refusal() returns the -BUSY error if the group's running command has exceeded

@@ -112,6 +112,7 @@ static uint64_t poll_groups(struct cluster *c, uint64_t now_ms)
 {
     uint64_t next_ms = now_ms + c->settings.heartbeat_ms;
 
+    next_ms = earlier_ms(next_ms, slow_command_poll_reads(c, now_ms));
     for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
         struct group *group = cluster_group_at(c, i);
         struct member *m = group->member;

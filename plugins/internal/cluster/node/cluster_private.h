@@ -125,6 +125,9 @@ struct cluster {
     uint32_t gossip_soon;
     /* When the leader of group 0, or this node, was first and last seen to be slow (atomic). */
     uint64_t slow_first_ms, slow_last_ms;
+    /* When the local reads were last watched, and whether one was running (slow_command.h). */
+    uint64_t reads_polled_ms;
+    bool has_running_read;
     /* Counter from which the ids of forwarded batches are derived (atomic). */
     uint64_t next_batch;
     /* Id of this node's forwarding sessions. It is random for each start and never 0. */

@@ -28,6 +28,11 @@ struct queue_routes {
 struct queue_reads {
     struct request_list waiting[REPLICA_IDS_MAX]; /* For each group, oldest first. */
     uint64_t last_ticket;
+    /* These atomic members describe the running read, as in struct worker. */
+    uint64_t n_steps;
+    const char *command_name;
+    uint16_t group;
+    uint64_t polled_steps, command_ms; /* The cluster thread owns these (slow_command.h). */
     /* The requests of one client for one group that are out: the waiting reads, and all others.
      * Clients share slots. */
     struct client_requests {

@@ -7,6 +7,7 @@
 #include "core/base/clock.h"
 #include "core/base/mem_limit.h"
 #include "core/base/pack.h"
+#include "core/base/pause_point.h"
 #include "core/command/execute.h"
 #include "core/command/transaction.h"
 #include "core/store/observer.h"
@@ -315,8 +316,14 @@ bool request_read_if(struct submit_queue *queue, struct request *request, uint64
     struct call call = call_of_request(queue, request, now_ms);
     uint64_t start_ns = execute_timer_start(call.executor, request->command);
     bool was_refusable = mem_set_refusable(true);
+
+    STORE_RELAXED(queue->reads.command_name, request->command->name);
+    STORE_RELAXED(queue->reads.group, request->group);
+    __atomic_store_n(&queue->reads.n_steps, queue->reads.n_steps + 1, __ATOMIC_RELEASE);
+    PAUSE_POINT("pause-local-read");
     bool has_run = execute_read_if(&call, request->hashed ? &request->key : NULL, condition);
 
+    METRIC_ADD(queue->reads.n_steps, 1);
     mem_set_refusable(was_refusable);
     queue->session.permissions = NULL;
     store_writer = outer;
