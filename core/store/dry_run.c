@@ -156,9 +156,9 @@ static bool dry_run_fits(const struct pool *pool, const struct dry_run_size *siz
     for (uint32_t i = 0; i < pool->store->n_partitions; i++) {
         struct pool_part *part = pool_part_at(pool, i);
 
-        stall_lock(&part->partition->lock);
-        used += part->bytes.used;
-        fixed += part->fixed_bytes;
+        used += LOAD_RELAXED(part->bytes.used);
+        fixed += LOAD_RELAXED(part->fixed_bytes);
+        if (!stall_lock_or_skip(&part->partition->lock)) continue;
         quota_release_all(part);
         pthread_mutex_unlock(&part->partition->lock);
     }

@@ -312,7 +312,7 @@ static void use_common(struct partition *p, int64_t bytes)
     int64_t was = p->common_bytes, is = p->common_bytes += bytes;
     int64_t grown = (is > 0 ? is : 0) - (was > 0 ? was : 0);
 
-    p->shared.fixed_bytes += grown;
+    METRIC_ADD(p->shared.fixed_bytes, grown);
     use_quota(&p->shared, grown, 0);
 }
 
@@ -345,7 +345,7 @@ static int64_t table_growth(const struct store *store, int64_t *size, int64_t by
 void quota_account_fixed(struct pool_part *part, int64_t bytes)
 {
     bytes = table_growth(part->pool->store, &part->table_bytes, bytes);
-    part->fixed_bytes += bytes;
+    METRIC_ADD(part->fixed_bytes, bytes);
     quota_account(part, bytes, 0);
 }
 
@@ -369,11 +369,13 @@ void quota_account_common(struct partition *p, int64_t bytes)
 
 int pool_refuse_write(const struct pool *pool)
 {
-    struct pool_part *part = pool_part_at(pool, 0);
+    uint32_t i = pool->store->n_partitions - 1;
 
-    stall_lock(&part->partition->lock);
-    count_refusal(part);
-    pthread_mutex_unlock(&part->partition->lock);
+    /* Any partition can count the refusal, so the write need not wait for a slow command. */
+    while (i > 0 && pthread_mutex_trylock(&pool->store->partitions[i].lock) != 0) i--;
+    if (i == 0) stall_lock(&pool->store->partitions[0].lock);
+    count_refusal(pool_part_at(pool, i));
+    pthread_mutex_unlock(&pool->store->partitions[i].lock);
     return LOOM_E_NOSPACE;
 }
 

@@ -86,10 +86,11 @@ def test_a_full_cache_evicts_around_a_looping_script(scene):
     runner, writer, killer = on_each_thread(node)
     value = "v" * 2000
     ask_all(writer, [("SET", f"{{{MIDDLE}}}{i}", value) for i in range(1500)])
-    with looping(node, runner, killer, "", MIDDLE):
-        for tag in (key_in(i) for i in range(16) if i != 8):
+    with looping(node, runner, killer, "", key_in(0), MIDDLE):
+        for tag in (key_in(i) for i in range(1, 16) if i != 8):
             assert set(ask_all(writer, [("SET", f"{{{tag}}}{i}", value) for i in range(300)])) == {"OK"}
         assert int(statistic(writer, "stats", "evicted_keys")) > 0
+        assert writer.ask("SET", HIGH, "v" * 1_000_000) == "OK" and "OOM" in writer.ask("SETRANGE", HIGH, 9 << 20, "v")
 
 
 @pytest.mark.pause_points
