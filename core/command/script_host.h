@@ -14,12 +14,15 @@
 #include "core/command/execute.h"
 
 #define SERVICE_SCRIPT_HOST "script_host"
+struct script_history;
 struct script_host {
     /* register_language() adds a scripting language. It returns LOOM_E_INVALID for an invalid or
      * duplicate language, and LOOM_E_LIMIT if there are too many. */
     int (*register_language)(const struct loom_language *ops, uint8_t set);
     /* execute() locks the partitions of a script outside EXEC, and calls the command's run(). */
     void (*execute)(struct call *call);
+    /* history_of() returns what a script has reported before it set call->met_hazard. */
+    const struct script_history *(*history_of)(const struct call *call);
     /* run_command() runs a command that has LOOM_CMD_SCRIPT. */
     void (*run_command)(struct call *call);
     /* random_seed() returns a seed for loom_random() in a script. */

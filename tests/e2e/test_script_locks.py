@@ -15,6 +15,7 @@ from kit.until import until
 from kit.wire import command
 
 PAUSE, CONFLICT = "pause-script-after-log", "pause-script-after-conflict"
+COMMIT = "pause-worker-after-batch"
 PAUSES = "redis.log(redis.LOG_WARNING, 'at the pause') "
 MODES = "memory", pytest.param("wal", marks=pytest.mark.needs_wal)
 
@@ -118,6 +119,25 @@ def test_a_script_that_runs_again_does_nothing_twice(scene, pauses, mode):
         shown = list(itertools.takewhile(lambda line: '"end"' not in line, iter(monitor.reply, None)))
         assert sum(" lua]" in line for line in shown) == (4 if n else 2), shown
     assert other.ask("GET", HIGH) == b"2" and statistic(other, "commandstats", "cmdstat_incr").startswith("calls=2,")
+
+
+@pytest.mark.pause_points
+@pytest.mark.needs_wal
+def test_a_read_only_script_that_meets_an_uncommitted_write_reports_nothing_twice(scene, pauses):
+    node = start(scene, "wal", env=pauses.env)
+    runner, writer, other = on_each_thread(node)
+    script = f"redis.call('exists', KEYS[1]) {PAUSES} return redis.call('get', '{HIGH}')"
+    with pauses.at(COMMIT):
+        with pauses.at(PAUSE):
+            runner.send(command("EVAL_RO", script, 1, LOW))
+            pauses.wait(PAUSE)
+            writer.send(command("SET", HIGH, 7))
+            pauses.wait(COMMIT)
+        until(lambda: conflicts(other) == 1, "the conflict")
+    assert writer.reply() == "OK" and runner.reply() == b"7"
+    assert statistic(other, "commandstats", "cmdstat_exists").startswith("calls=1,")
+    node.stop()
+    assert node.log().count("at the pause") == 1
 
 
 @pytest.mark.pause_points

@@ -306,6 +306,7 @@ static void script_run_command(struct call *call)
 
 const struct script_host scripting_host = {.register_language = language_register,
                                            .execute = script_locks_execute,
+                                           .history_of = script_locks_history_of,
                                            .trim_buffers = script_buffers_trim,
                                            .run_command = script_run_command,
                                            .random_seed = script_seed,

@@ -42,6 +42,7 @@ struct script_buffers {
     } replies[2];
     uint64_t n_runs;
     struct script_locks *locks; /* NULL unless a script that holds only some locks is running. */
+    struct script_history reported; /* See script_locks_history_of(). */
     struct script_conflict conflicts[SCRIPT_CONFLICTS_MAX];
     /* References to items of the script cache, which spare a thread the cache's lock. */
     struct recent_item {

@@ -232,6 +232,7 @@ static bool run_with_few_locks(struct call *call, struct script_buffers *buffers
     *script_scope = before;
     script_scope->history.n_commands = reported.n_commands;
     script_scope->history.n_lines = reported.n_lines;
+    buffers->reported = script_scope->history;
     __atomic_fetch_add(&script_locks_n_conflicts, 1, __ATOMIC_RELAXED);
     PAUSE_POINT("pause-script-after-conflict");
     return false;
@@ -260,6 +261,7 @@ void script_locks_execute(struct call *call)
     struct script_buffers *buffers = script_buffers_of(call->executor);
     struct script_scope own = {.has_group = true}, *given = script_scope;
 
+    if (buffers != NULL) buffers->reported = (struct script_history){0};
     if (buffers == NULL || script_covers_node() || call_end(call) - call_first(call) == 1) {
         run_with_all_locks(call);
         return;
@@ -268,4 +270,11 @@ void script_locks_execute(struct call *call)
     if (given == NULL) script_scope = &own;
     run_in_scope(call, buffers);
     script_scope = given;
+}
+
+const struct script_history *script_locks_history_of(const struct call *call)
+{
+    static const struct script_history none;
+
+    return call->executor->script != NULL ? &call->executor->script->reported : &none;
 }

@@ -7,6 +7,9 @@
  * is sent twice. The time stands still for a script but not for a partition that it locks late, so
  * it is also a conflict if the script could notice the difference.
  *
+ * On a standalone node with a log, a read-only script runs on its client's thread. If the second
+ * run finds uncommitted writes, it moves to the group's worker like any other read.
+ *
  * Inside EXEC, all partitions are locked already, and these functions do nothing.
  *
  * Thread: the executor's thread. */
@@ -39,8 +42,9 @@ struct script_conflict {
 
 extern uint64_t script_locks_n_conflicts; /* A relaxed atomic for the statistics. */
 
-/* script_locks_execute() implements script_host.execute(). */
+/* These functions implement script_host.execute() and script_host.history_of(). */
 void script_locks_execute(struct call *call);
+const struct script_history *script_locks_history_of(const struct call *call);
 
 /* script_locks_extend() locks the partitions that the script's next command needs. The command's
  * keys must be hashed. script_locks_check_growth() is for the time after a command. Both return

@@ -5,6 +5,7 @@
  * The WAL has the format of Raft groups with one voter, so that the node can bootstrap a cluster
  * later. All entries belong to group 0, whatever keys they change. */
 
+#include "core/base/pause_point.h"
 #include "core/base/stall.h"
 #include "core/command/transaction.h"
 #include "core/store/observer.h"
@@ -37,6 +38,10 @@ static enum execute_action standalone_propose(struct submit_queue *queue, struct
 
     if (request == NULL) return EXECUTE_TAKEN;
     request->logged = writes;
+    if (!writes && call->met_hazard && command_runs_script(call->command)) {
+        request->is_attempt = true;
+        request->script.history = *script_host->history_of(call);
+    }
     submit_queue_count(queue, *ret = request);
     submit_queue_add(queue, request, 0, call->now_ms);
     return EXECUTE_TAKEN;
@@ -83,6 +88,7 @@ static struct request *execute_open(struct submit_queue *queue, struct group *gr
     if (housekeeping_us != 0) housekeeping_execute(group, housekeeping_us - 1);
     requests = write_batch_execute(queue, group, requests);
     write_batch_seal(queue, group);
+    if (batch->has_entry) PAUSE_POINT("pause-worker-after-batch");
     if (batch->has_entry && !follows_undoable && batch->effects.redo.bytes < UNDOABLE_BYTES_MIN) {
         effects_drop_undo(&batch->effects);
         batch->effects.n_losses++;
