@@ -368,12 +368,10 @@ static bool is_paused(const struct partition *p)
 }
 
 /* demote_some() demotes a batch of entries of p and returns the number of steps to count. It
- * returns 0 if p has too little hot data to be worth searching. */
-static uint32_t demote_some(struct tier *tier, struct partition *p, uint64_t now_ms)
+ * returns 0 if p has too little hot data to be worth searching. It unlocks p. */
+static uint32_t demote_some(struct tier *tier, struct partition *p)
 {
     uint32_t n = 0;
-
-    if (!partition_lock_or_skip(p, now_ms)) return 0;
     uint64_t n_hot = p->shared.items.used > 0 ? part_hot_items(&p->shared) : 0;
     /* After this many entries, another partition may have the most hot data. */
     uint64_t n_most = n_hot / 16 + 1;
@@ -461,8 +459,11 @@ static bool free_memory(struct tier *tier, uint64_t now_ms, uint32_t *n_steps)
         if (!may_demote(tier) || (p = hottest(store, &no_hot)) == NULL)
             return shortfall_bytes(store) <= 0 || any_paused;
         if (!should_demote_more(tier)) break;
-        if ((n = demote_some(tier, p, now_ms)) == 0) partition_set_add(&no_hot, p->index);
-        any_paused |= is_paused(p);
+        bool is_locked = partition_lock_or_skip(p, now_ms);
+
+        if ((n = is_locked ? demote_some(tier, p) : 0) == 0) partition_set_add(&no_hot, p->index);
+        /* A slow command only delays the demotion, so no write may be refused or evict for it. */
+        any_paused |= !is_locked || is_paused(p);
     }
     return true;
 }
