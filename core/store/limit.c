@@ -449,21 +449,31 @@ uint32_t quota_range(const struct pool *pool, uint32_t *ret_first)
 }
 
 /* quota_collect() evicts until the pool holds wanted_bytes or victims_max entries have been
- * evicted. */
+ * evicted. It waits for a slow command only if no other partition has victims, because commands
+ * that take turns with all locks would otherwise grow the pool without a bound. */
 static void quota_collect(struct pool *pool, int64_t wanted_bytes, uint64_t victims_max,
                           uint64_t now_ms)
 {
     struct partition_set empty = {{0}};
     uint32_t first, n_partitions = quota_range(pool, &first);
+    bool has_skipped = false, waits = false;
 
     for (uint64_t n_evicted = 0; n_evicted < victims_max && is_over_limit(pool, wanted_bytes);) {
         uint32_t n;
         struct pool_part *part = pick_part(
             pool, first, n_partitions, is_short_of_bytes(pool, wanted_bytes), &empty, now_ms, &n);
 
+        if (part == NULL && has_skipped && !waits && pool_evicts(pool)) {
+            empty = (struct partition_set){{0}};
+            waits = true;
+            continue;
+        }
         if (part == NULL) return;
-        if (!partition_lock_or_skip(part->partition, now_ms)) {
+        if (waits) {
+            partition_lock(part->partition, now_ms);
+        } else if (!partition_lock_or_skip(part->partition, now_ms)) {
             partition_set_add(&empty, part->partition->index);
+            has_skipped = true;
             continue;
         }
         quota_release_all(part);

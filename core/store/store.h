@@ -323,7 +323,7 @@ void store_swap_dbs(struct store *store, uint8_t a, uint8_t b);
 
 /* store_rebalance() enforces the limits after a write, once the caller has released its locks. The
  * storage tier frees memory first. If the pool is still negative, the largest partitions evict. It
- * skips partitions that a slow command holds, and costs a few loads when there is nothing to do. */
+ * avoids partitions that a slow command holds, and costs a few loads if there is nothing to do. */
 void store_rebalance(struct store *store, uint64_t now_ms);
 
 void store_set_limits(struct store *store, uint64_t max_memory, uint64_t max_items);

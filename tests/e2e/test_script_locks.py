@@ -11,6 +11,7 @@ import pytest
 from kit.cluster import Cluster, lead
 from kit.durable import Durable, ask_all
 from kit.plugins import stack
+from kit.tier import on_disk
 from kit.until import until
 from kit.wire import command
 
@@ -251,3 +252,30 @@ def test_transfers_in_a_cluster(scene):
     lead(cluster, 0)
     check_transfers(cluster.nodes, 120)
     cluster.stop_all()
+
+
+def take_turns(node, n_scripts):
+    """Runs slow scripts that need all locks from 12 clients, and returns the most memory that they have seen in use."""
+    script = ("for i = 1, 150 do redis.call('set', KEYS[1] .. i, ARGV[1]) end "
+              "local t = os.clock() while os.clock() < t + .003 do end")
+
+    def run(client):
+        wire, most = node.wire(), 0
+        for i in range(n_scripts):
+            assert wire.ask("EVAL", script, 1, f"{{{client}:{i}}}", random.randbytes(4000)) is None
+            most = max(most, int(statistic(wire, "memory", "used_memory")))
+        return most
+    with concurrent.futures.ThreadPoolExecutor(12) as pool:
+        return max(pool.map(run, range(12)))
+
+
+def test_scripts_that_take_turns_with_all_locks_do_not_starve_eviction(scene):
+    """Each of the threads may have one script's data in excess."""
+    node = start(scene, "memory", storage__max_memory="8MiB")
+    assert take_turns(node, 8) < 11 << 20
+
+
+def test_a_tier_that_finds_all_partitions_locked_refuses_no_write(scene):
+    node = start(scene, "memory", **on_disk(scene.directory / "values", eviction__policy="none"))
+    take_turns(node, 4)
+    assert node.wire().ask("DBSIZE") == 12 * 4 * 150
