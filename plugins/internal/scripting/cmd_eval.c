@@ -154,7 +154,9 @@ static void run_eval(struct call *call)
  * the command definition. */
 static void run_sha_or_text(struct call *call)
 {
-    if (slice_is(call->argv[0], "eval") || slice_is(call->argv[0], "eval_ro")) run_eval(call);
+    const struct loom_slice name = call->argv[0];
+
+    if (name.len == strlen("eval") || name.data[strlen("eval")] == '_') run_eval(call);
     else run_evalsha(call);
 }
 
