@@ -44,7 +44,8 @@ void stall_report_progress(void)
     if (own.callback != NULL) run_callback_if_due(now_ms);
 }
 
-void stall_wait(pthread_mutex_t *lock)
+/* Inlined into a command, this function would give it a larger frame and a stack protector. */
+__attribute__((noinline)) void stall_wait(pthread_mutex_t *lock)
 {
     while (own.callback != NULL) {
         const struct timespec until = deadline_after_ms(CLOCK_REALTIME, STALL_EVERY_MS);
