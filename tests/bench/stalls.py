@@ -247,6 +247,7 @@ class Subject:
             time.sleep(.02)
             if self.server.cpu_seconds() - before < .004:
                 return
+        raise SystemExit(f"bench: {self.server.name} is still busy after 10 s, so its stall is unknown")
 
     def run(self, request, repeated):
         self.ask(request)
@@ -276,7 +277,7 @@ class Subject:
                 replies = b""
                 while not replies.endswith(b"+OK\r\n"):
                     replies += self.prober.recv(4096)
-                    if not replies or b"\n-E" in replies:
+                    if not replies or b"\n-" in b"\n" + replies:
                         raise SystemExit(f"bench: {self.server.name}: a probe failed during {case}: {replies[-200:]}")
                 readings.append(self.cpu_ms())
                 time.sleep(.002)

@@ -84,12 +84,12 @@ static bool try_briefly(struct partition *p, uint64_t now_ms)
     return true;
 }
 
-static void release_placeholder(struct script_locks *locks)
+static void release_provisional(struct script_locks *locks)
 {
-    uint32_t i = locks->placeholder->index;
+    uint32_t i = locks->provisional->index;
 
     locks->held.bits[i / 64] &= ~(1ull << i % 64);
-    partition_unlock(locks->placeholder);
+    partition_unlock(locks->provisional);
 }
 
 /* lock_late() returns false in case of a conflict. */
@@ -98,13 +98,13 @@ static bool lock_late(struct script_run *run, struct partition *p)
     struct script_locks *locks = run->locks;
     const struct call *script = run->api_call.call;
 
-    if (p == locks->placeholder) locks->placeholder = NULL;
+    if (p == locks->provisional) locks->provisional = NULL;
     if (partition_set_has(&locks->held, p->index)) return true;
     if (p->index > locks->highest) partition_lock(p, script->now_ms);
     else if (!try_briefly(p, script->now_ms)) return false;
-    if (locks->placeholder != NULL) release_placeholder(locks);
-    if (locks->placeholder != NULL || p->index > locks->highest) locks->highest = p->index;
-    locks->placeholder = NULL;
+    if (locks->provisional != NULL) release_provisional(locks);
+    if (locks->provisional != NULL || p->index > locks->highest) locks->highest = p->index;
+    locks->provisional = NULL;
     partition_set_add(&locks->held, p->index);
     partition_set_add(&locks->late, p->index);
     /* In a logged store, locking has set the partition's time to the clock of the log. */
@@ -119,7 +119,7 @@ static bool lock_the_rest(struct script_run *run)
 {
     const struct call *script = run->api_call.call;
 
-    run->locks->placeholder = NULL;
+    run->locks->provisional = NULL;
     for (uint32_t i = call_first(script); i < call_end(script); i++)
         if (!lock_late(run, store_partition(script->store, i))) return false;
     return true;
@@ -165,7 +165,7 @@ bool script_locks_check_growth(struct script_run *run)
 
 /* ---- the first locks ------------------------------------------------------------------------- */
 
-/* A low placeholder lets the script wait for most other partitions. */
+/* A low partition lets the script wait for most other partitions. */
 static struct partition *first_free_partition(const struct call *call)
 {
     for (uint32_t i = call_first(call); i < call_end(call); i++) {
@@ -199,7 +199,7 @@ static void choose_first_locks(const struct call *call, struct script_locks *loc
         add_partition(locks, p);
         has_key = true;
     }
-    if (!has_key) add_partition(locks, locks->placeholder = first_free_partition(call));
+    if (!has_key) add_partition(locks, locks->provisional = first_free_partition(call));
 }
 
 /* ---- running --------------------------------------------------------------------------------- */

@@ -26,7 +26,7 @@ struct script_locks {
     struct partition_set late; /* The partitions that were locked after the start. */
     /* One lock keeps out the commands that change the script cache or the databases. A script
      * without KEYS therefore holds this arbitrary partition until it uses a key. */
-    struct partition *placeholder;
+    struct partition *provisional;
     uint32_t highest; /* The index of the highest partition in `held`. */
     uint64_t late_ms; /* The latest time at which a late partition may have been used. */
     bool has_conflict;
