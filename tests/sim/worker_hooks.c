@@ -193,7 +193,8 @@ int __wrap_apply_log_entry(struct group *group, bool group_only, struct loom_sli
     int rc = __real_apply_log_entry(group, group_only, payload, ret, error);
 
     if (rc == 0) replicas_check_time(thread->node, group, ret->timestamp_ms, ret->timestamp_ms);
-    pause_at(thread->node, NULL, STEP_APPLIED);
+    /* The follower can become the leader during this pause, and then executes requests that arrived meanwhile. */
+    pause_at(thread->node, group, STEP_APPLIED);
     return rc;
 }
 
