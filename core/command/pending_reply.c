@@ -65,8 +65,7 @@ void pending_reply_store(struct pending_reply *pending, struct reply *reply)
 static __attribute__((noinline, cold)) void replace_with_error(struct reply *reply)
 {
     reply_begin(reply, reply->proto, reply->limit);
-    reply_error(reply, "OOM the command was executed, but its reply does not fit in "
-                       "server.process_memory_max");
+    reply_error(reply, REQUEST_REPLY_LOST "does not fit in server.process_memory_max");
 }
 
 void pending_reply_store_one(struct pending_reply *pending, struct reply *reply)

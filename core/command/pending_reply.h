@@ -15,6 +15,9 @@
 #define REQUEST_INLINE_REPLY_BYTES 120 /* A reply up to this size is stored inside the struct. */
 #define REQUEST_NO_MEMORY                                                                          \
     "OOM not enough free memory for this command. Retry it, or raise server.process_memory_max"
+/* REQUEST_REPLY_LOST begins every error that replaces the reply of an executed command. It is not
+ * -OOM, because clients take that code as a refusal and repeat the write. */
+#define REQUEST_REPLY_LOST "ERR the command was executed but its reply "
 
 /* These members are a macro so that a request can begin with the same members and access them
  * directly. */
@@ -51,7 +54,7 @@ struct pending_reply *pending_reply_new_done(struct reply *reply, bool silent);
 void pending_reply_store(struct pending_reply *pending, struct reply *reply);
 /* A whole batch of requests is answered before any connection can be charged.
  * pending_reply_store_one() therefore stores the reply of one command only if memory is available,
- * and otherwise an -OOM error. The limit is for a single reply, and 0 means none. [any-thread] */
+ * and otherwise an error. The limit is for a single reply, and 0 means none. [any-thread] */
 void pending_reply_store_one(struct pending_reply *pending, struct reply *reply);
 void pending_reply_set_limit(uint64_t bytes);
 uint64_t pending_reply_limit(void);

@@ -100,7 +100,7 @@ def test_a_follower_copies_a_large_reply_only_if_it_fits(scene):
     assert wire.ask("RPUSH", "list", *[b"e" * 2500] * 100) == 100
     assert wire.ask("CONFIG", "SET", "server.process_memory_max", "96MiB") == "OK"
     wire.send(command("MULTI") + command("INCR", "n") + command("LRANGE", "list", 0, -1) * 200 + command("EXEC"))
-    assert [wire.reply() for _ in range(203)][-1].startswith("OOM the command was executed")
+    assert [wire.reply() for _ in range(203)][-1].startswith("ERR the command was executed but")
     assert_peaks_within_limit(cluster)
 
 

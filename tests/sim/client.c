@@ -198,7 +198,7 @@ static void answered(struct asked *a)
         ((sim->setup.max_items > 0 || sim->may_lack_memory) && is(text, "-OOM"))) {
         /* Of several keys some may have been changed. */
         record(a, a->n > 1 && changes(a) ? LIN_UNKNOWN : LIN_FAILED);
-    } else if (is(text, "-UNCERTAIN")) {
+    } else if (is(text, "-UNCERTAIN") || (sim->may_lack_memory && is(text, "-" REQUEST_REPLY_LOST))) {
         record(a, LIN_UNKNOWN);
     } else if (a->once && a->output && atoi(text + 1) != atoi(a->of[0].result)) {
         sim_wrong(sim, "client %u: %s was answered %s, and then %s", a->client->index, a->line, a->of[0].result, text);

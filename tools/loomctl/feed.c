@@ -54,9 +54,7 @@ void feed_skip(struct feed *feed, const char *origin, const char *why)
 static bool may_repeat(const struct feed_write *write, const redisReply *reply)
 {
     if (reply->type != REDIS_REPLY_ERROR) return false;
-    if (write->is_part &&
-        (slice_begins(bulk_of(reply), "UNCERTAIN") || strstr(reply->str, "was executed") != NULL))
-        return false;
+    if (write->is_part && slice_begins(bulk_of(reply), "UNCERTAIN")) return false;
     return slice_begins(bulk_of(reply), "TRYAGAIN") ||
            slice_begins(bulk_of(reply), "CLUSTERDOWN") ||
            (write->restores && slice_begins(bulk_of(reply), "OOM")) ||

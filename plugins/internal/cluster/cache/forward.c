@@ -415,9 +415,9 @@ static bool answer_request(struct intake *t, uint32_t group, struct request *req
     if (request->command == NULL)
         error = "ERR the owner of the key lacks this command. It may run an older release";
     else if (!cache_execute(t->q->queue, group, request)) return false;
-    else if (reply->failed == REPLY_NOMEM) error = REQUEST_NO_MEMORY;
+    else if (reply->failed == REPLY_NOMEM) error = REQUEST_REPLY_NOT_SENT;
     else if (reply->failed || reply_waiting(reply) > REPLY_BYTES_MAX)
-        error = "OOM the command was executed, but its reply is too large to send between nodes";
+        error = REQUEST_REPLY_LOST "is too large to send between nodes";
     else if (reply_waiting(reply) > MEM_STEP_BYTES && !headroom_fits(3 * reply_waiting(reply)))
         error = REQUEST_REPLY_NOT_SENT;
     t->has_written |= request->command != NULL && !(request->command->flags & COMMAND_READ);

@@ -111,8 +111,8 @@ static void replace_oversized_reply(struct submit_queue *queue, struct request *
     pending_reply_clear(&request->head);
     reply_begin(&queue->reply, request->proto, 0);
     reply_error(&queue->reply,
-                "ERR the command was executed but its reply of %zu bytes is too large to send "
-                "between nodes; request less data at a time",
+                REQUEST_REPLY_LOST "of %zu bytes is too large to send between nodes; "
+                                   "request less data at a time",
                 bytes);
     request_keep_reply(request, &queue->reply);
 }

@@ -118,9 +118,7 @@ void replies_add(struct replies *replies, const struct record_number *numbered,
     replies_forget(kept, numbered->acknowledged);
     if (numbered->number <= kept->forgotten) return;
     if (reply->failed || reply_waiting(reply) == 0)
-        reply_error(
-            &kept->bytes,
-            "ERR the command was executed but its reply could not be stored; do not retry it");
+        reply_error(&kept->bytes, REQUEST_REPLY_LOST "could not be stored; do not retry it");
     else reply_copy(&kept->bytes, reply, 0, SIZE_MAX);
     kept_close(kept, numbered->number);
 }

@@ -25,9 +25,8 @@ struct staged;
     "nodes do not fit in server.process_memory_max. Send less data at a "                          \
     "time"
 #define REQUEST_REPLY_NOT_SENT                                                                     \
-    "OOM the command was executed, but the copies for sending its reply "                          \
-    "between nodes do not fit in server.process_memory_max. Request less "                         \
-    "data at a time"
+    REQUEST_REPLY_LOST "cannot be sent between nodes: the copies do not fit in "                   \
+                       "server.process_memory_max. Request less data at a time"
 /* Both arguments are the number of the database. */
 #define REQUEST_MISMATCHED                                                                         \
     "TRYAGAIN database %d is unavailable until all nodes "                                         \
