@@ -13,7 +13,7 @@ from kit.durable import Durable, ask_all
 from kit.plugins import stack
 from kit.tier import on_disk
 from kit.until import until
-from kit.wire import command
+from kit.wire import command, on_each_thread
 
 PAUSE, CONFLICT = "pause-script-after-log", "pause-script-after-conflict"
 COMMIT = "pause-worker-after-batch"
@@ -33,15 +33,6 @@ LOW, MIDDLE, HIGH = key_in(1), key_in(8), key_in(15)
 def start(scene, mode, **options):
     options = {"server__threads": 3, "storage__partitions": 16, **options}
     return Durable(scene, **options).start() if mode == "wal" else scene.node(**options)
-
-
-def on_each_thread(node):
-    """Returns three connections that different I/O threads serve."""
-    by_thread, spare = {}, []
-    while len(by_thread) < 3:
-        spare.append(wire := node.wire())
-        by_thread.setdefault(wire.ask("CLIENT", "INFO").split(b"io-thread=")[1].split()[0], wire)
-    return list(by_thread.values())
 
 
 def statistic(wire, section, name):
@@ -81,6 +72,17 @@ def test_other_threads_serve_other_keys_while_a_script_loops(scene, mode):
                 until(lambda n=expired: int(statistic(others[1], "stats", "expired_keys")) >= n + 9, "keys to expire")
                 assert all(other.ask("GET", HIGH) == b"1" for other in others)
     assert runner.ask("GET", MIDDLE) == b"1" and conflicts(runner) == 0
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_a_transaction_on_another_thread_is_refused_once_the_script_is_busy(scene, mode):
+    runner, queued, observer = on_each_thread(start(scene, mode, server__script_busy_after="1ms"))
+    assert [queued.ask("MULTI"), queued.ask("INCR", HIGH)] == ["OK", "QUEUED"]
+    runner.send(command("EVAL", "while true do end", 1, LOW))
+    until(lambda: observer.ask("PING").startswith("BUSY"), "the script to be reported")
+    assert queued.ask("EXEC").startswith("EXECABORT Transaction discarded because of: BUSY")
+    assert observer.ask("SCRIPT", "KILL") == "OK" and "killed" in runner.reply()
+    assert queued.ask("GET", HIGH) is None
 
 
 def test_a_full_cache_evicts_around_a_looping_script(scene):

@@ -195,6 +195,19 @@ static bool refuse_if_busy(struct call *call)
     return true;
 }
 
+/* refuse_exec() discards a transaction at its EXEC, and returns true if it did. It leaves one with
+ * watched keys alone, because removing watches would lock partitions. */
+static bool refuse_exec(struct call *call, const char *error)
+{
+    struct session *s = call->session;
+
+    if (!session_in_multi(s) || session_watched(s) > 0 || strcmp(call->command->name, "exec") != 0)
+        return false;
+    reply_error(call->reply, "EXECABORT Transaction discarded because of: %s", error);
+    transaction_free(s);
+    return true;
+}
+
 /* is_greeting() returns true for the commands with which a client begins a connection. In a
  * cluster, HELLO must wait, because it locks the Raft groups to find the node's role. */
 static bool is_greeting(const struct call *call)
@@ -215,12 +228,8 @@ static bool answer_while_busy(struct call *call)
     const char *error = unit_busy_error(NULL);
 
     if (error == NULL) return false;
-    if (session_in_multi(call->session) && strcmp(def->name, "exec") == 0) {
-        reply_error(call->reply, "EXECABORT Transaction discarded because of: %s", error);
-        /* This is safe, because the client watches no keys. Removing watches would lock
-         * partitions. */
-        transaction_free(call->session);
-    } else if (strcmp(def->name, "function|stats") == 0) {
+    if (refuse_exec(call, error)) return true;
+    if (strcmp(def->name, "function|stats") == 0) {
         if (session_in_multi(call->session)) return false;
         function_stats_local(call);
     } else if (strcmp(def->name, "loom.doctor") == 0) {
@@ -248,8 +257,13 @@ static bool scripting_on_command(struct call *call, bool is_retry)
 {
     (void)is_retry;
     if (!filter_is_enabled(call, &busy_filter)) return true;
-    if (unit_busy_error(NULL) == NULL) server_enable_filter(server_of(call), &busy_filter, false);
-    return call->session->waiting != SESSION_CLEAR || !refuse_if_busy(call);
+    const char *error = unit_busy_error(NULL);
+
+    if (error == NULL) server_enable_filter(server_of(call), &busy_filter, false);
+    if (error == NULL || call->session->waiting != SESSION_CLEAR) return true;
+    /* In a cluster, the transaction may be for another group, so its own group decides. */
+    if (server_of(call)->cluster == NULL && refuse_exec(call, error)) return false;
+    return !refuse_if_busy(call);
 }
 
 const struct command_filter busy_filter = {.before = scripting_on_command};

@@ -108,3 +108,12 @@ class Wire:
             return True
         except TimeoutError:
             return False
+
+
+def on_each_thread(node, n_threads=3):
+    """Returns one connection for each I/O thread of a node."""
+    by_thread, spare = {}, []
+    while len(by_thread) < n_threads:
+        spare.append(wire := node.wire())
+        by_thread.setdefault(wire.ask("CLIENT", "INFO").split(b"io-thread=")[1].split()[0], wire)
+    return list(by_thread.values())
