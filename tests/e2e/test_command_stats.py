@@ -4,8 +4,9 @@ import re
 import pytest
 
 from kit.cluster import Cluster
+from kit.durable import Durable
 from kit.until import until
-from kit.wire import command
+from kit.wire import command, on_each_thread
 
 LARGE = b"-" * 40_000  # This value is sent without copying, and its first byte looks like an error reply.
 SCRIPT = [("SET", "{a}k", LARGE), ("GET", "{a}k"), ("INCR", "{a}k"), ("GET",), ("MGET", "a", "b", "c"),
@@ -106,3 +107,17 @@ def test_the_commands_of_a_script_count_and_its_error_once(scene):
         said = info[f"cmdstat_{name}"]
         assert said.startswith(f"calls={calls},") and said.endswith(f"={rejected},failed_calls={failed}"), (name, said)
     assert (info["errorstat_WRONGTYPE"], info["errorstat_ERR"]) == ("count=1", "count=2")
+
+
+@pytest.mark.pause_points
+@pytest.mark.needs_wal
+def test_resetstat_covers_a_thread_that_is_busy(scene, pauses):
+    node = Durable(scene, server__threads=2, env=pauses.env).start()
+    busy, other = on_each_thread(node, 2)
+    assert busy.ask("GET").startswith("ERR")
+    with pauses.at("pause-worker-after-batch"):
+        busy.send(command("SET", "k", 1))
+        pauses.wait("pause-worker-after-batch")
+        assert other.ask("CONFIG", "RESETSTAT") == "OK"
+        info = other.ask("INFO", "stats", "errorstats", "commandstats")
+    assert b"total_error_replies:0" in info and b"errorstat_" not in info and b"cmdstat_get" not in info

@@ -21,6 +21,8 @@ struct info_sample {
 /* The recent samples and baselines, which are stored in the module's state. */
 struct info_history {
     uint64_t tick_ms, rss_bytes, rss_read_ns; /* These three members are accessed atomically. */
+    /* For each loop: the resets that were posted to it and have not run. Accessed atomically. */
+    uint32_t n_pending_resets[SERVER_LOOPS_MAX];
     /* This lock protects the members below. --describe relies on a zeroed mutex being unlocked,
      * which is true on Linux. */
     pthread_mutex_t lock;
@@ -46,8 +48,8 @@ void info_tick(struct server *server, uint64_t every_ms);
 /* info_hz() returns the number of housekeeping ticks per second. */
 uint32_t info_hz(const struct server *server);
 /* info_reset() implements CONFIG RESETSTAT. own is the calling thread's loop, which is reset
- * immediately. The other loops are reset asynchronously. It returns LOOM_E_NOMEM if one of them
- * could not be notified. */
+ * immediately. The other loops are reset asynchronously, and the sums omit them until then. It
+ * returns LOOM_E_NOMEM if one of them could not be notified. */
 int info_reset(struct server *server, struct loop *own);
 
 /* ---- sums ------------------------------------------------------------------------------------ */

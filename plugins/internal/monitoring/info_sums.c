@@ -21,24 +21,37 @@ static uint32_t loops_of(const struct server *server)
     return __atomic_load_n(&server->n_loops, __ATOMIC_ACQUIRE);
 }
 
+static uint32_t *pending_resets_of(const struct server *server, uint32_t loop)
+{
+    return &monitoring_of(server)->history.n_pending_resets[loop];
+}
+
+/* awaits_reset() returns true if a loop's counters are from before the last CONFIG RESETSTAT. */
+static bool awaits_reset(const struct server *server, uint32_t loop)
+{
+    return __atomic_load_n(pending_resets_of(server, loop), __ATOMIC_ACQUIRE) > 0;
+}
+
 struct info_totals info_totals(const struct server *server)
 {
     struct info_totals sum = {0};
 
     for (uint32_t i = 0; i < loops_of(server); i++) {
         const struct loop *loop = server->loops[i];
-        uint64_t step_ns = LOAD_RELAXED(loop->stats.eventloop_max_ns);
 
+        sum.evicted_clients += LOAD_RELAXED(loop->stats.evicted_clients);
+        sum.n_blocked += LOAD_RELAXED(loop->stats.n_blocked);
+        sum.query_buffer_bytes += LOAD_RELAXED(loop->stats.query_buffer_bytes);
+        if (awaits_reset(server, i)) continue;
         sum.commands += LOAD_RELAXED(loop->stats.commands);
         sum.errors += LOAD_RELAXED(loop->executor.n_errors);
         sum.bytes_in += LOAD_RELAXED(loop->stats.bytes_in);
         sum.bytes_out += LOAD_RELAXED(loop->stats.bytes_out);
         sum.protocol_errors += LOAD_RELAXED(loop->stats.protocol_errors);
         sum.output_overruns += LOAD_RELAXED(loop->stats.output_overruns);
-        sum.evicted_clients += LOAD_RELAXED(loop->stats.evicted_clients);
         sum.idle_closed += LOAD_RELAXED(loop->stats.idle_closed);
-        sum.n_blocked += LOAD_RELAXED(loop->stats.n_blocked);
-        sum.query_buffer_bytes += LOAD_RELAXED(loop->stats.query_buffer_bytes);
+        uint64_t step_ns = LOAD_RELAXED(loop->stats.eventloop_max_ns);
+
         if (step_ns > sum.eventloop_max_ns) sum.eventloop_max_ns = step_ns;
     }
     return sum;
@@ -50,6 +63,7 @@ void info_errors(const struct server *server, struct error_stats *ret)
     for (uint32_t i = 0; i < loops_of(server); i++) {
         const struct error_stats *one = &server->loops[i]->executor.errors;
 
+        if (awaits_reset(server, i)) continue;
         for (uint32_t k = 0; k < __atomic_load_n(&one->n, __ATOMIC_ACQUIRE); k++) {
             char code[sizeof one->all[k].code];
             uint64_t n = LOAD_RELAXED(one->all[k].count);
@@ -67,6 +81,7 @@ void info_command(const struct server *server, size_t index, struct command_stat
     struct command_stats sum = {0};
 
     for (uint32_t i = 0; i < loops_of(server); i++) {
+        if (awaits_reset(server, i)) continue;
         struct command_stats *one = &server->loops[i]->executor.stats[index];
         struct histogram *latency = __atomic_load_n(&one->latency, __ATOMIC_ACQUIRE);
 
@@ -252,9 +267,8 @@ static void reset_histogram(struct histogram *histogram)
 }
 
 /* reset_loop() must run on the loop's own thread, because its counters have a single writer. */
-static void reset_loop(struct loop *loop, void *arg)
+static void reset_loop(struct loop *loop, void *n_pending)
 {
-    (void)arg;
     STORE_RELAXED(loop->stats.commands, 0);
     STORE_RELAXED(loop->stats.bytes_in, 0);
     STORE_RELAXED(loop->stats.bytes_out, 0);
@@ -274,6 +288,7 @@ static void reset_loop(struct loop *loop, void *arg)
         STORE_RELAXED(stats->ns, 0);
         if (stats->latency != NULL) reset_histogram(stats->latency);
     }
+    __atomic_sub_fetch((uint32_t *)n_pending, 1, __ATOMIC_RELEASE);
 }
 
 int info_reset(struct server *server, struct loop *own)
@@ -284,9 +299,15 @@ int info_reset(struct server *server, struct loop *own)
     store_reset_stats(server->store);
     for (uint32_t i = 0; i < loops_of(server); i++) {
         struct loop *loop = server->loops[i];
+        uint32_t *n_pending = pending_resets_of(server, i);
 
-        if (loop == own) reset_loop(loop, NULL);
-        else if (loop_post(loop, reset_loop, NULL) != 0) rc = LOOM_E_NOMEM;
+        __atomic_add_fetch(n_pending, 1, __ATOMIC_RELAXED);
+        if (loop == own) {
+            reset_loop(loop, n_pending);
+        } else if (loop_post(loop, reset_loop, n_pending) != 0) {
+            __atomic_sub_fetch(n_pending, 1, __ATOMIC_RELAXED);
+            rc = LOOM_E_NOMEM;
+        }
     }
     pthread_mutex_lock(&history->lock);
     history->n = history->next = 0;
