@@ -123,6 +123,8 @@ static bool evidence_parse_line(struct checks *all, const char *line)
     else if (strcmp(word, "quarantined") == 0) all->groups[group].state = CHECK_QUARANTINED;
     else return false;
     all->groups[group].differs_index = index;
+    /* The restart may have repaired this copy, and only a scrub can show that. */
+    all->groups[group].scrub.asked = all->groups[group].state == CHECK_DISPUTED;
     LOG_WARN("check",
              "consistency check failed before the restart: group %u is still %s. Run 'loomctl "
              "cluster check' for details",

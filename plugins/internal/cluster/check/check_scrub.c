@@ -106,8 +106,11 @@ void scrub_begin(struct check *check, uint64_t index)
     scrub->began_ms = scrub->end_ms = clock_boot_ms();
     /* A scan cannot be abandoned, because that would leave the keys inconsistently marked. A scan
      * in progress is instead finished at full speed. This member is still catching up and skips the
-     * new scrub. */
-    if (scrub->index != 0) return;
+     * new scrub. In a dispute, it asks for another, because its vote is needed. */
+    if (scrub->index != 0) {
+        scrub->asked |= check->state == CHECK_DISPUTED;
+        return;
+    }
     scrub->index = index;
     scrub->end_ms += within_ms;
     scrub->asked = scrub->obsolete = false;

@@ -165,6 +165,20 @@ Test(check, two_that_differ_wait_for_the_third)
     kit_close(&kit);
 }
 
+Test(check, a_restart_that_repairs_a_copy_ends_the_dispute)
+{
+    open_checked(0);
+    *value_on(leader, "a") = '5';
+    *value_on(follower, "a") = '7';
+    check_request_scrub(kit.nodes[leader].cluster);
+    UNTIL(view_on(leader).n_disputed == 1 && view_on(follower).n_disputed == 1 && view_on(third).n_disputed == 1)
+    *value_on(follower, "a") = '1';
+    restart_from_snapshot(follower);
+    UNTIL(view_on(leader).n_reinstalls == 1 && view_on(follower).n_disputed == 0)
+    cr_assert_eq(*value_on(leader, "a"), '1');
+    kit_close(&kit);
+}
+
 /* The third member would get either copy as a snapshot, and then vote for it. */
 Test(check, a_disputed_copy_is_not_handed_out)
 {
