@@ -1,4 +1,6 @@
 """This suite tests that a command has all of its effects or none, with a log and in each kind of cluster."""
+import os
+
 import pytest
 
 from kit.cache_cluster import cache_cluster, pipeline, while_stable
@@ -85,6 +87,7 @@ def test_a_cluster_client_does_not_overlook_a_group_without_a_leader(scene):
 
 @pytest.mark.slow
 def test_cache_mode(scene):
-    cluster = cache_cluster(scene).start_all()
+    # A script for the whole node locks 64 partitions, and the deadlock detector follows at most 64 locks of a thread.
+    cluster = cache_cluster(scene, env={"TSAN_OPTIONS": f"{os.environ['TSAN_OPTIONS']}:detect_deadlocks=0"}).start_all()
     while_stable(cluster, lambda: change_all_groups(cluster.nodes, is_cache=True))
     while_stable(cluster, lambda: abort_transactions(cluster.nodes))

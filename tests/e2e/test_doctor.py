@@ -176,7 +176,8 @@ def test_a_script_that_does_not_end(scene):
 def test_a_setting_that_waits_for_a_script_blocks_no_probe(scene):
     follower, _, leader = clustered(scene, server__command_timeout="2min", server__script_busy_after="1s")
     with leader.wire() as running, follower.wire() as wire:
-        running.send(command("EVAL", "while true do end", 1, "a"))
+        running.send(command("EVAL", "redis.log(redis.LOG_WARNING, 'looping') while true do end", 1, "a"))
+        leader.wait_log("looping")  # A write in the script's own batch would wait for it.
         until(lambda: leader.http("/livez")[0] == 200 and str(wire.ask("SET", "a", 1)).startswith("BUSY"), "the script")
         wire.send(command("CONFIG", "SET", "eviction.policy", "lru"))
         follower.wait_log("cluster-wide setting applied: eviction.policy")
