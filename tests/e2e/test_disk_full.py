@@ -151,7 +151,9 @@ def test_old_snapshots_make_room(scene):
                 next(durable.directory.glob("*.snap")).read_bytes()  # The node takes this for a copy.
         assert len(list(durable.directory.glob("*.manifest"))) > 2
         n_refusals = node.log().count("writes are refused")
+        node.pause()  # Otherwise the ballast can also take the space that the node frees.
         disk.fill(leave=RESERVE_MIB * MIB // 2)
+        node.resume()
         # The node may notice the full disk and make room between two writes.
         until(lambda: not filler.write(wire) or node.log().count("writes are refused") > n_refusals,
               "writes to be refused")

@@ -313,7 +313,9 @@ def test_a_cluster_member_delivers_all_notifications(scene):
 @pytest.mark.elections
 @pytest.mark.timeout(120)
 def test_a_member_follows_commands_that_it_lacks(scene):
-    cluster, fewer = Cluster(scene, cluster__groups=1), f"bitmaps,hyperloglog,sort,migrate,{NO_SCRIPTS}"
+    # A member that lacks a cluster-wide setting does not lead, even if it is the preferred leader.
+    cluster = Cluster(scene, cluster__groups=1, server__script_busy_after=None)
+    fewer = f"bitmaps,hyperloglog,sort,migrate,{NO_SCRIPTS}"
     cluster.start(0)
     cluster.start(1)
     cluster.start(2, plugins__disable=fewer)
