@@ -57,7 +57,7 @@ def test_a_transaction_of_reads_that_times_out_leaves_its_connection_unchanged(s
 @kinds.on(kinds.in_memory, slow=[kinds.durable])
 def test_the_index_of_a_rolled_back_script_evicts_nothing(start):
     wire = start(storage__max_memory="8MiB", server__transaction_max="16MiB",
-                 server__command_timeout="5min").wire()  # Under ThreadSanitizer, the default can come first.
+                 server__command_timeout="5min").wire()  # Under ThreadSanitizer, the script needs over 30 s.
     fill(wire, 6000, "v" * 1000)
     assert wire.ask("EVAL", "for i = 1, 1e9 do redis.call('set', i, '') end", 0).startswith(ROLLED_BACK)
     assert wire.ask("DBSIZE") == 6000
