@@ -54,8 +54,8 @@ int config_adopt_plugins(struct config *config, struct error *error)
 
     for (size_t i = 0; rc == 0 && i < registry_count(config->registry); i++) {
         const struct plugin *plugin = registry_at(config->registry, i);
-        /* A source has one set of options for each of its sections, so they are not keys. */
-        size_t n = plugin->kind != PLUGIN_SOURCE ? options_count(plugin->options) : 0;
+        /* Options that have a value for each of several sections are not keys. */
+        size_t n = plugin_kind_has_sections(plugin->kind) ? 0 : options_count(plugin->options);
         struct config_plugin *own = state->plugins[i];
 
         if (own == NULL) {

@@ -41,7 +41,7 @@ bool config_is_secret_file(const struct config *config, const struct ini_entry *
 
     if (!key_before_suffix(entry->key, own)) return false;
     if (plugin_name != NULL)
-        return config->registry != NULL && kind != PLUGIN_SOURCE &&
+        return config->registry != NULL && !plugin_kind_has_sections(kind) &&
                registry_find(config->registry, kind, plugin_name, &plugin, &(struct error){0}) ==
                    0 &&
                config_names_secret_file(plugin, entry->key);

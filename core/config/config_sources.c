@@ -131,18 +131,20 @@ static void variable_warn_unknown(struct config *config, const char *unknown)
                 DID_YOU_MEAN(suggestion));
 }
 
-/* variable_source_section() returns the longest [source.NAME] section with which the name of a
- * variable begins, or NULL. */
-static const char *variable_source_section(const struct ini *sources, const char *variable)
+/* variable_named_section() returns the longest section such as [source.NAME] with which the name of
+ * a variable begins, or NULL. */
+static const char *variable_named_section(const struct ini *sources, const char *variable)
 {
     const char *best = NULL;
     char name[CONFIG_NAME_MAX];
 
     for (size_t i = 0; i < sources->n; i++) {
         const char *section = sources->entries[i].section;
+        enum plugin_kind kind;
 
         option_env_name(section, "", name, sizeof name);
-        if (STARTS(section, "source.") && strncmp(variable, name, strlen(name)) == 0 &&
+        if (config_section_plugin(section, &kind) != NULL && plugin_kind_has_sections(kind) &&
+            strncmp(variable, name, strlen(name)) == 0 &&
             (best == NULL || strlen(section) > strlen(best)))
             best = section;
     }
@@ -160,12 +162,12 @@ static int variable_add_for_plugin(struct config *config, const struct variable 
     enum plugin_kind kind;
 
     for (size_t i = 0; var->name[i] != '\0'; i++) lower[i] = (char)tolower((uint8_t)var->name[i]);
-    const char *section = variable_source_section(&config->state->sources, var->name);
+    const char *section = variable_named_section(&config->state->sources, var->name);
 
     if (section != NULL)
         return variable_add(config, var, section, name + strlen(section) + 1, error);
-    bool has_kind =
-        plugin_kind_of(strsep(&name, "_"), &kind) && name != NULL && kind != PLUGIN_SOURCE;
+    bool has_kind = plugin_kind_of(strsep(&name, "_"), &kind) && name != NULL &&
+                    !plugin_kind_has_sections(kind);
 
     for (size_t end = has_kind ? strlen(name) : 0; end-- > 0;) {
         const char *key = name + end + 1;
@@ -292,8 +294,8 @@ static int section_unknown(const struct config_state *state, const struct ini_en
     return error_set(
         error, LOOM_E_CONFIG,
         "%.200s: unknown section [%s]. A plugin's section must be named [eviction.<name>], "
-        "[storage.<name>], [discovery.<name>], [exporter.<name>], [source.<name>] or "
-        "[command.<name>]",
+        "[storage.<name>], [discovery.<name>], [exporter.<name>], [source.<name>], "
+        "[protocol.<name>] or [command.<name>]",
         entry->location, shown);
 }
 
@@ -369,8 +371,9 @@ int config_check_plugins(const struct config *config, const struct ini *sources,
         const struct ini_entry *entry = &sources->entries[i];
         const struct option_setting setting = {entry->key, entry->value, entry->location};
         const char *name = config_section_plugin(entry->section, &kind);
-        /* The section of a source has a name of its own, and the sources plugin validates it. */
-        if (name == NULL || kind == PLUGIN_SOURCE || config_is_secret_file(config, entry) ||
+
+        if (name == NULL || plugin_kind_has_sections(kind) ||
+            config_is_secret_file(config, entry) ||
             config_check_disabled_entry(config, entry, NULL) != 0)
             continue;
         rc = registry_find(config->registry, kind, name, &plugin, error);

@@ -9,6 +9,7 @@
 #include <loomcache/discovery.h>
 #include <loomcache/eviction.h>
 #include <loomcache/exporter.h>
+#include <loomcache/protocol.h>
 #include <loomcache/source.h>
 #include <loomcache/storage.h>
 
@@ -55,7 +56,20 @@ static const struct function command_functions[] = {
 static const struct function source_functions[] = {
     NEEDS(load), MAY(store), MAY(listen), MAY(close), MAY(init), MAY(fini), MAY(validate_options),
     {0}};
+#undef OPS
+#define OPS struct loom_protocol_ops
+static const struct function protocol_functions[] = {
+    NEEDS(parse), NEEDS(render), MAY(init), MAY(fini), MAY(validate_options), {0}};
 /* clang-format on */
+
+static int check_protocol(const void *table, struct error *error)
+{
+    const struct loom_protocol_ops *ops = table;
+
+    if (ops->state_size <= LOOM_PROTOCOL_STATE_MAX_BYTES) return 0;
+    return error_set(error, LOOM_E_CONFIG, "state_size exceeds the limit of %u bytes",
+                     LOOM_PROTOCOL_STATE_MAX_BYTES);
+}
 
 static int check_source(const void *table, struct error *error)
 {
@@ -126,6 +140,10 @@ static const struct kind {
     [PLUGIN_SOURCE] = {"source", "source", LOOM_KIND_SOURCE, sizeof(struct loom_source_ops),
                        offsetof(struct loom_source_ops, store), OPTIONS_ANY, source_functions,
                        check_source},
+    [PLUGIN_PROTOCOL] = {"protocol", "protocol", LOOM_KIND_PROTOCOL,
+                         sizeof(struct loom_protocol_ops),
+                         offsetof(struct loom_protocol_ops, refusal), OPTIONS_ANY,
+                         protocol_functions, check_protocol},
     [PLUGIN_INTERNAL] = {.name = "internal", .noun = "internal plugin"},
 };
 
@@ -164,8 +182,9 @@ static int check_kind(const char *id, enum plugin_kind *ret, struct error *error
                 shown, kinds[i].id + stem);
     }
     return error_set(error, LOOM_E_CONFIG,
-                     "unknown plugin kind \"%s\": expected %s, %s, %s, %s, %s or %s", shown,
-                     kinds[0].id, kinds[1].id, kinds[2].id, kinds[3].id, kinds[4].id, kinds[5].id);
+                     "unknown plugin kind \"%s\": expected %s, %s, %s, %s, %s, %s or %s", shown,
+                     kinds[0].id, kinds[1].id, kinds[2].id, kinds[3].id, kinds[4].id, kinds[5].id,
+                     kinds[6].id);
 }
 
 static int check_name(const char *name, struct error *error)

@@ -30,10 +30,18 @@ enum plugin_kind {
     PLUGIN_EXPORTER,
     PLUGIN_COMMAND,
     PLUGIN_SOURCE,
+    PLUGIN_PROTOCOL,
     PLUGIN_KINDS, /* The kinds above are public. */
     /* A bundled internal plugin (bundled.h). A registry never contains one. */
     PLUGIN_INTERNAL = PLUGIN_KINDS
 };
+
+/* plugin_kind_has_sections() returns true if the operator names the sections of a kind, as in
+ * [source.NAME]. Each section has its own instance, and an internal plugin validates its options. */
+static inline bool plugin_kind_has_sections(enum plugin_kind kind)
+{
+    return kind == PLUGIN_SOURCE || kind == PLUGIN_PROTOCOL;
+}
 
 /* These limits protect against corrupt or oversized plugin tables. */
 #define REGISTRY_PLUGINS_MAX 256

@@ -20,7 +20,7 @@ SOURCE = pathlib.Path(__file__).resolve().parents[2]
 CORE_LINES_MAX = 40_000  # This includes comments. Never raise it: move or delete code instead.
 MODULE_HOOKS_MAX = 12
 LAYERS = {"base": 0, "protocol": 1, "plugin": 1, "store": 2, "command": 3, "config": 4, "server": 5}
-PUBLIC_KINDS = ("command", "discovery", "eviction", "exporter", "source", "storage")
+PUBLIC_KINDS = ("command", "discovery", "eviction", "exporter", "protocol", "source", "storage")
 PREFIX = "__wrap_"  # of the executable's exports: see cmake/LoomBundled.cmake
 CYCLE_MAX = 21  # files
 # wal.so must not define the functions of the Raft engine, the membership, the transport, forwarding or the checker.

@@ -77,8 +77,8 @@ static void reply_identity(struct reply *reply, const struct plugin *plugin)
 static void reply_options(struct reply *reply, const struct config *config,
                           const struct plugin *plugin)
 {
-    /* The options of a source belong to its sections, so the plugin itself has no values. */
-    size_t n = plugin->kind != PLUGIN_SOURCE ? options_count(plugin->options) : 0;
+    /* If the options belong to the sections, the plugin itself has no values. */
+    size_t n = plugin_kind_has_sections(plugin->kind) ? 0 : options_count(plugin->options);
 
     reply_map(reply, n);
     for (size_t i = 0; i < n; i++) {
@@ -181,7 +181,9 @@ static int check_started(const struct config *config, const char *file, struct e
 {
     static const char *const settings[PLUGIN_KINDS] = {[PLUGIN_STORAGE] = "[storage] backend",
                                                        [PLUGIN_COMMAND] = "[plugins] commands",
-                                                       [PLUGIN_SOURCE] = "[source.NAME] plugin"};
+                                                       [PLUGIN_SOURCE] = "[source.NAME] plugin",
+                                                       [PLUGIN_PROTOCOL] =
+                                                           "[protocol.NAME] plugin"};
 
     for (size_t i = 0; i < registry_count(config->registry); i++) {
         const struct plugin *plugin = registry_at(config->registry, i);
