@@ -19,6 +19,12 @@
 #define VERBATIM_BYTES 4u
 /* One scratch allocation may have this size even if storage.max_memory is lower. */
 #define SCRATCH_ALWAYS_BYTES (256u << 20)
+/* Up to this size, copying a value into the reply is cheaper than referencing its blob. */
+#define COPY_MAX_BYTES 4096
+/* The output limit counts a queued reply by its length, but a reference keeps the whole blob in
+ * memory. A reply therefore references a blob only if it sends at least 1/SHARE_FACTOR of it. The
+ * memory that a slow client retains is then at most this factor times its counted output. */
+#define SHARE_FACTOR 4
 
 /* ---- replies --------------------------------------------------------------------------------- */
 
@@ -45,11 +51,27 @@ __attribute__((noinline)) static void reply_of_kind(struct reply *reply, enum lo
     }
 }
 
+/* reply_large() sends bytes that lie in the blob of the last found value without copying them. Only
+ * a string is ever edited in place, and the command may still be editing it. */
+__attribute__((noinline)) static void reply_large(struct command_api_call *api, const char *at,
+                                                  size_t bytes)
+{
+    loom_entry *e = api->found_key != COMMAND_API_NO_KEY ? api->found : NULL;
+    struct blob *blob = e != NULL && !call_is_string(e) ? entry_value(e).blob : NULL;
+
+    if (blob != NULL && bytes <= blob->bytes && bytes >= blob->bytes / SHARE_FACTOR &&
+        (uintptr_t)at - (uintptr_t)blob_data(blob) <= blob->bytes - bytes)
+        reply_blob(api->call->reply, blob, at, bytes);
+    else reply_bulk(api->call->reply, at, bytes);
+}
+
 /* host_reply_bytes() handles +OK, the reply of every SET, without setting up a stack frame. */
 static void host_reply_bytes(struct loom_call *c, enum loom_reply kind, const void *at,
                              size_t bytes)
 {
     if (kind == LOOM_REPLY_STATUS && bytes == 2 && memcmp(at, "OK", 2) == 0) reply_ok(reply_of(c));
+    else if (kind == LOOM_REPLY_BULK && bytes > COPY_MAX_BYTES)
+        reply_large(command_api_of(c), at, bytes);
     else reply_of_kind(reply_of(c), kind, at, bytes);
 }
 
@@ -445,13 +467,6 @@ LOOM_STATIC_ASSERT((int)LOOM_LOOKUP_READ == STORE_READ && (int)LOOM_LOOKUP_WRITE
                        LOOM_STRING_MAX_BYTES == STORE_VALUE_MAX,
                    "these public and internal constants must be equal, because they are passed "
                    "without conversion");
-
-/* Up to this size, copying a value into the reply is cheaper than referencing its blob. */
-#define COPY_MAX_BYTES 4096
-/* The output limit counts a queued reply by its length, but a reference keeps the whole blob in
- * memory. A reply therefore references a blob only if it sends at least 1/SHARE_FACTOR of it. The
- * memory that a slow client retains is then at most this factor times its counted output. */
-#define SHARE_FACTOR 4
 
 /* ---- reading strings ------------------------------------------------------------------------- */
 

@@ -256,6 +256,19 @@ uint32_t config_second_port(const struct config *config)
     return config->second_port != NULL ? (uint32_t)config->second_port->value.as.integer : 0;
 }
 
+void config_add_port(struct config *config, const struct config_key *key)
+{
+    size_t n = 0;
+
+    while (config->extra_ports[n] != NULL) n++;
+    if (key->value.as.integer != 0 && n < CONFIG_EXTRA_PORTS_MAX) config->extra_ports[n] = key;
+}
+
+bool config_has_clients(const struct config *config)
+{
+    return config->server.enabled && (config_client_port(config) != 0 || *config->extra_ports);
+}
+
 uint32_t config_client_port(const struct config *config)
 {
     return config->server.port != 0 ? config->server.port : config_second_port(config);

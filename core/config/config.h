@@ -41,6 +41,7 @@ enum node_mode {
 #define CONFIG_POLICY_BYTES 64
 #define CONFIG_DATABASES 16
 #define CONFIG_ADDRESSES_MAX 16
+#define CONFIG_EXTRA_PORTS_MAX 16
 #define CONFIG_WARNINGS_MAX 64
 
 struct server;
@@ -138,9 +139,9 @@ struct config {
     char *warnings[CONFIG_WARNINGS_MAX];
     size_t n_warnings;
 
-    /* The settings of plugins that open more client ports, or NULL. The plugin's prepare() sets
-     * them. The extra port never takes the place of server.port in config_client_port(). */
-    const struct config_key *second_port, *extra_port;
+    /* The settings of plugins that open more client ports, or NULL. A plugin sets the second port in
+     * prepare(), and calls config_add_port() for an extra port. */
+    const struct config_key *second_port, *extra_ports[CONFIG_EXTRA_PORTS_MAX + 1];
     struct config_state *state;
 };
 
@@ -191,6 +192,11 @@ void config_free(struct config *config);
 uint32_t config_threads(const struct config *config);
 /* config_second_port() returns the value of config->second_port, or 0 if there is none. */
 uint32_t config_second_port(const struct config *config);
+/* config_add_port() makes the node accept clients on the port that a loaded key names, unless that
+ * is 0. It never takes the place of server.port. The caller must respect CONFIG_EXTRA_PORTS_MAX. */
+void config_add_port(struct config *config, const struct config_key *key);
+/* config_has_clients() returns true if the node opens any port for clients. */
+bool config_has_clients(const struct config *config);
 /* config_client_port() returns the port to advertise, which is server.port, or the second port if
  * server.port is 0. */
 uint32_t config_client_port(const struct config *config);

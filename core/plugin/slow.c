@@ -56,10 +56,10 @@ void slow_close(struct slow_watch *watch)
 
 static void slow_count(enum slow_category category)
 {
-    static const uint32_t kinds[SLOW_CATEGORIES] = {[SLOW_POLICY] = 1u << PLUGIN_EVICTION,
-                                                    [SLOW_FUNCTION] =
-                                                        1u << PLUGIN_COMMAND | NODE_WIDE,
-                                                    [SLOW_CALLED_BACK] = NODE_WIDE};
+    static const uint32_t kinds[SLOW_CATEGORIES] = {
+        [SLOW_POLICY] = 1u << PLUGIN_EVICTION,
+        [SLOW_FUNCTION] = 1u << PLUGIN_COMMAND | 1u << PLUGIN_PROTOCOL | NODE_WIDE,
+        [SLOW_CALLED_BACK] = NODE_WIDE};
     char where[ATTRIBUTION_TEXT_BYTES];
     const struct plugin *plugin = attribution_find_kinds(
         kinds[category], category == SLOW_CALLED_BACK ? "a callback" : NULL, where);

@@ -28,6 +28,7 @@
 #include "core/server/conn_filter.h"
 #include "core/server/conn_memory.h"
 #include "core/server/conn_output.h"
+#include "core/server/conn_protocol.h"
 #include "core/server/conn_requests.h"
 #include "core/server/conn_unauth.h"
 #include "core/server/login.h"
@@ -71,6 +72,7 @@ static void on_closed(uv_handle_t *handle)
     conn_memory_release(conn);
     if (loop->reply_target == conn) loop->reply_target = NULL;
     if (conn->filter != NULL) filter_of(conn)->free(conn);
+    if (conn->protocol != NULL) loop->server->protocols->free(conn);
     mem_free(MEM_CONN, conn->relayed_peer);
     mem_free(MEM_CONN, conn);
     loop_count_client(loop, -1);
@@ -154,8 +156,8 @@ void conn_close_after_next_reply(struct conn *conn)
 static bool can_finish_draining(const struct conn *conn)
 {
     return conn->draining && conn->closing == CONN_OPEN && !conn->queued &&
-           !conn_has_requests(conn) && conn->pending == NULL && conn->session.transaction == NULL &&
-           !conn_has_unread_input(conn);
+           !conn_has_requests(conn) && conn_input_bytes(conn) == 0 &&
+           conn->session.transaction == NULL && !conn_has_unread_input(conn);
 }
 
 void conn_sweep(struct conn *conn, uint64_t quiet_ms)
@@ -187,6 +189,8 @@ static ssize_t try_send(struct conn *conn, struct iovec *iovecs, size_t n)
 static void flush(struct conn *conn)
 {
     struct reply *reply = &conn->loop->reply;
+
+    if (__builtin_expect(conn->protocol != NULL, 0)) conn->loop->server->protocols->render(conn);
     size_t written = 0, total = reply_waiting(reply);
 
     if (reply->failed) {
@@ -303,16 +307,15 @@ static void limits_of(const struct conn *conn, struct resp_limits *ret)
     ret->max_command_bytes = LOAD_RELAXED(limits->query_buffer_max);
 }
 
-static void run_batch(struct conn *conn, struct execute_item *items, size_t *n)
+void conn_execute(struct conn *conn, const struct execute_item *items, size_t n)
 {
     struct loop *loop = conn->loop;
 
-    METRIC_ADD(loop->stats.commands, *n);
-    METRIC_ADD(conn->session.n_commands, *n);
-    execute_batch(&loop->executor, &conn->session, &loop->reply, items, *n, loop->now_ms);
+    METRIC_ADD(loop->stats.commands, n);
+    METRIC_ADD(conn->session.n_commands, n);
+    execute_batch(&loop->executor, &conn->session, &loop->reply, items, n, loop->now_ms);
     resp_release(&loop->batch);
     if (conn->unauth.listed) unauth_count_command(conn);
-    *n = 0;
 }
 
 /* parse_and_execute() parses and executes all commands in the input. It returns the parser's last
@@ -337,7 +340,8 @@ static enum resp_result parse_and_execute(struct conn *conn, struct loom_slice *
              * parser's limits for the next command. */
             if (n < EXECUTE_BATCH && conn->session.authenticated) continue;
         }
-        if (n > 0) run_batch(conn, items, &n);
+        if (n > 0) conn_execute(conn, items, n);
+        n = 0;
         if (result != RESP_COMMAND || conn->session.close_after_reply || loop->reply.failed) {
             if (result == RESP_HTTP) *ret_http = command.argv[0];
             return result;
@@ -368,7 +372,9 @@ static void serve(struct conn *conn, struct loom_slice input)
     if (!conn_begin_reply(conn)) return;
     STORE_RELAXED(conn->active_ms, loop->now_ms);
     if (!had_requests) CLIENT_NOTIFY(conn, before_commands, conn);
-    switch (parse_and_execute(conn, &input, &http)) {
+    if (__builtin_expect(conn->protocol != NULL, 0))
+        close = !loop->server->protocols->serve(conn, input);
+    switch (conn->protocol == NULL ? parse_and_execute(conn, &input, &http) : RESP_MORE) {
     case RESP_HTTP: answer_http(conn, http); return;
     case RESP_ERROR:
         METRIC_ADD(loop->stats.protocol_errors, 1);
@@ -399,9 +405,9 @@ static void serve_counted(struct conn *conn, struct loom_slice input)
     /* The input is in the loop's read buffer, and must not be used after this point. */
     buffer_poison((char *)(uintptr_t)input.data, input.len);
     if (conn->closing == CONN_CLOSED) return;
-    if (conn->pending != NULL || conn->pending_bytes != 0) {
-        size_t held = resp_pending_bytes(conn->pending);
+    size_t held = conn->pending != NULL || conn->protocol != NULL ? conn_input_bytes(conn) : 0;
 
+    if (held != 0 || conn->pending_bytes != 0) {
         METRIC_ADD(conn->loop->stats.query_buffer_bytes, (uint64_t)held - conn->pending_bytes);
         STORE_RELAXED(conn->pending_bytes, held);
         conn_memory_update(conn);
@@ -592,7 +598,9 @@ struct conn *conn_open(struct loop *loop, int fd)
         close(fd);
         return NULL;
     }
-    if (server->filter == NULL || server->filter->open(conn)) start_reading(conn);
+    if (server->protocols != NULL && !server->protocols->open(conn))
+        conn_close(conn, "out of memory");
+    else if (server->filter == NULL || server->filter->open(conn)) start_reading(conn);
     else conn_close(conn, "the TLS filter refused it (closed port, or out of memory)");
     return conn->closing != CONN_CLOSED ? conn : NULL;
 }

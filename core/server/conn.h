@@ -18,8 +18,9 @@
 #define CONN_LINGER_MS 5000
 #define CONN_SLOTS 2 /* The number of modules that have a struct client_ops. It may be at most 8. */
 
-struct conn_output; /* It is described in conn_output.h. */
-struct conn_filter; /* It is described in conn_filter.h. */
+struct conn_output;   /* It is described in conn_output.h. */
+struct conn_filter;   /* It is described in conn_filter.h. */
+struct conn_protocol; /* It is described in conn_protocol.h. */
 
 /* The stages of closing a connection. In CONN_FINISHING, replies remain to be written. In
  * CONN_LINGERING, everything has been written, but the kernel has not delivered all of it. Input is
@@ -62,6 +63,7 @@ struct conn {
     /* The filter's state (TLS), or NULL for plaintext. It does not change after the first
      * command. */
     struct conn_filter *filter;
+    struct conn_protocol *protocol; /* It is NULL for RESP, and never changes. */
     /* Pending requests and held commands (conn_requests.h), or NULL if there have never been
      * any. */
     struct conn_requests *requests;

@@ -10,6 +10,7 @@
 #include "core/command/transaction.h"
 #include "core/server/conn_blocked.h"
 #include "core/server/conn_output.h"
+#include "core/server/conn_protocol.h"
 #include "core/server/conn_requests.h"
 
 /* A client is throttled at this many unsent bytes, or at fewer if memory is very scarce. */
@@ -74,8 +75,9 @@ static bool charge_conn(struct conn *conn, uint64_t building)
     const struct transaction *t = conn->session.transaction;
     uint64_t held = requests_held_bytes(conn), kept = held + blocked_bytes(conn);
     /* conn->pending_bytes would still include a command that has just become a request. */
-    uint64_t moving = resp_pending_bytes(conn->pending) + requests_bytes(conn) - held + building;
+    uint64_t moving = conn_input_bytes(conn) + requests_bytes(conn) - held + building;
 
+    if (conn->protocol != NULL) moving += conn->protocol->note_bytes;
     if (t != NULL) {
         moving += t->blob_bytes;
         kept += t->scratch.held_bytes + t->watched.name_bytes +

@@ -7,6 +7,7 @@
 
 #include "core/base/mem.h"
 #include "core/server/conn_filter.h"
+#include "core/server/conn_protocol.h"
 #include "core/server/conn_requests.h"
 
 /* Input is counted by size too, because empty lines cause work without being commands. */
@@ -90,6 +91,7 @@ bool unauth_close_oldest(struct loop *loop, const char *message)
 
     while (conn != NULL && has_unread_first_input(conn)) conn = TAILQ_NEXT(conn, unauth.link);
     if (conn == NULL) return false;
+    message = conn_refusal(loop->server, conn->fd, message);
     if (conn->filter != NULL) filter_of(conn)->try_send(conn, slice_of_text(message));
     else if (conn->output == NULL)
         (void)send(conn->fd, message, strlen(message), MSG_NOSIGNAL | MSG_DONTWAIT);

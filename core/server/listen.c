@@ -16,6 +16,7 @@
 #include "core/base/mem_limit.h"
 #include "core/config/config_table.h"
 #include "core/server/conn_filter.h"
+#include "core/server/conn_protocol.h"
 #include "core/server/conn_unauth.h"
 #include "core/server/loop.h"
 
@@ -37,8 +38,8 @@ struct listener {
 
 struct listeners {
     struct server *server;
-    /* The listeners for server.port, the second port and the extra port. */
-    struct listener at[3 * SERVER_LISTENERS_MAX];
+    /* The listeners for server.port, the second port and the extra ports. */
+    struct listener at[(2 + CONFIG_EXTRA_PORTS_MAX) * SERVER_LISTENERS_MAX];
     /* The number of open handles. The struct is freed when the last one has closed. */
     uint32_t n;
     int reserve_fd;
@@ -48,6 +49,7 @@ struct listeners {
 
 void listen_refuse(struct server *server, int fd, const char *message)
 {
+    message = conn_refusal(server, fd, message);
     if (server->filter == NULL || !server->filter->is_required(server, fd))
         (void)send(fd, message, strlen(message), MSG_NOSIGNAL | MSG_DONTWAIT);
     close(fd);
@@ -115,6 +117,7 @@ static bool excess_admit(struct loop *loop)
 static void excess_handle(struct loop *loop, void *arg)
 {
     struct excess_conn *excess = arg;
+    const char *refusal = conn_refusal(loop->server, excess->fd, LISTEN_MAX_CLIENTS_ERROR);
 
     if (excess_admit(loop)) {
         __atomic_fetch_add(&loop->n_conns, 1, __ATOMIC_RELAXED);
@@ -123,7 +126,7 @@ static void excess_handle(struct loop *loop, void *arg)
                loop_post(loop, excess_handle, excess) == 0) {
         return;
     } else if (loop->server->filter != NULL &&
-               loop->server->filter->refuse(loop, excess->fd, LISTEN_MAX_CLIENTS_ERROR)) {
+               loop->server->filter->refuse(loop, excess->fd, refusal)) {
         __atomic_fetch_add(&loop->server->stats.connections_rejected, 1, __ATOMIC_RELAXED);
     } else {
         listen_refuse(loop->server, excess->fd, LISTEN_MAX_CLIENTS_ERROR);
@@ -278,8 +281,6 @@ static int open_one(struct listeners *all, struct config_address *address, uint3
 static int open_all(struct listeners *all, struct error *error)
 {
     const struct config *config = all->server->config;
-    const struct config_key *extra = config->extra_port;
-    uint32_t extra_port = extra != NULL ? (uint32_t)extra->value.as.integer : 0;
     struct config_address addresses[CONFIG_ADDRESSES_MAX];
     int n = config_addresses(config->server.bind, addresses, CONFIG_ADDRESSES_MAX, error);
 
@@ -297,8 +298,10 @@ static int open_all(struct listeners *all, struct error *error)
 
         if (rc == 0 && second_port != 0)
             rc = open_one(all, &addresses[i], second_port, config->second_port->name, error);
-        if (rc == 0 && extra_port != 0)
-            rc = open_one(all, &addresses[i], extra_port, extra->name, error);
+        for (const struct config_key *const *extra = config->extra_ports; rc == 0 && *extra;
+             extra++)
+            rc = open_one(all, &addresses[i], (uint32_t)(*extra)->value.as.integer, (*extra)->name,
+                          error);
         if (rc != 0) return rc;
     }
     return all->n > 0
@@ -318,8 +321,7 @@ int listeners_open(struct server *server, struct listeners **ret, struct error *
     all->server = server;
     all->reserve_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
     *ret = all;
-    if (!server->config->server.enabled || config_client_port(server->config) == 0) return 0;
-    return open_all(all, error);
+    return config_has_clients(server->config) ? open_all(all, error) : 0;
 }
 
 static void listeners_free(struct listeners *all)

@@ -73,6 +73,8 @@ struct server {
     struct listeners *listeners;
     /* The connection filter (conn_filter.h), or NULL if all connections are plaintext. */
     const struct conn_filter_ops *filter;
+    /* The translation of other protocols (conn_protocol.h), or NULL if all ports speak RESP. */
+    const struct conn_protocol_ops *protocols;
     struct certificates *certificates; /* The TLS plugin's opaque state. */
     /* The interface to the WAL or to cache mode, or NULL on an in-memory node. */
     const struct request_ops *request_ops;

@@ -460,15 +460,14 @@ static bool conn_log_in(struct conn *conn, struct user *user, uint64_t fingerpri
     return true;
 }
 
-static bool auth_by_certificate(struct conn *conn, struct loom_slice name)
+static bool auth_as(struct conn *conn, struct loom_slice name, const char *method)
 {
     struct acl *acl = acl_of(conn->loop->server);
     bool has_lease = acl_state_has_lease(&acl->state, clock_monotonic_ns()), is_local;
     struct user *user = user_table_find(&acl->user_table, name, &is_local);
 
     if (user != NULL && user->is_on)
-        return conn_log_in(conn, user, user_login_fingerprint(user), has_lease || is_local,
-                           "certificate");
+        return conn_log_in(conn, user, user_login_fingerprint(user), has_lease || is_local, method);
     user_drop(user);
     conn->login.is_lookup_pending = !has_lease;
     return false;
@@ -545,7 +544,7 @@ static int auth_set_password(struct server *server, struct error *error)
     return rc;
 }
 
-const struct login_ops auth_ops = {.as = auth_by_certificate,
+const struct login_ops auth_ops = {.as = auth_as,
                                    .by_password = auth_by_password,
                                    .authorize = auth_authorize,
                                    .permits = auth_permits,

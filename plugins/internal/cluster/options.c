@@ -71,12 +71,6 @@ static int imply_cluster(struct config *config, char *const *environment, struct
     return rc != 0 ? rc : imply_cache_mode(config, error);
 }
 
-static int prepare_cluster(struct config *config, char *const *environment, struct error *error)
-{
-    config->extra_port = config_find(config, "cluster.sentinel_port");
-    return imply_cluster(config, environment, error);
-}
-
 static int check_sentinel_port(const struct config *config, struct error *error)
 {
     static const char *const others[] = {"server.port", "tls.port", "health.port"};
@@ -415,16 +409,17 @@ static const struct config_def definitions[] = {
 };
 /* clang-format on */
 
-static void set_node_mode(struct config *config)
+static void cluster_loaded(struct config *config)
 {
+    config_add_port(config, config_find(config, "cluster.sentinel_port"));
     if (cluster_config(config)->enabled)
         config->node.mode = config_is_cache(config) ? NODE_CACHE : NODE_REPLICATED;
 }
 
 const struct config_table cluster_options = {.defs = definitions,
                                              .values_bytes = sizeof(struct cluster_config),
-                                             .prepare = prepare_cluster,
-                                             .loaded = set_node_mode,
+                                             .prepare = imply_cluster,
+                                             .loaded = cluster_loaded,
                                              .check = check_cluster,
                                              .warn = warn_cluster,
                                              .why_unused = cluster_why_unused};

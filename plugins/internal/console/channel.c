@@ -67,7 +67,8 @@ static void channel_serve_end(struct loop *loop, void *arg)
         if (end->is_login) conn->session.authenticated = false;
         if (!end->by_certificate && end->user != NULL)
             auth_resume(conn, user_hold(end->user), end->fingerprint);
-        if (end->by_certificate && !loop->server->logins->as(conn, user_name(end->user)))
+        if (end->by_certificate &&
+            !loop->server->logins->as(conn, user_name(end->user), "certificate"))
             conn_close(conn, "the user of the console's client certificate cannot log in");
         else if (*end->audited != '\0') channel_audit(conn, end);
     }

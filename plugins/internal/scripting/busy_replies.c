@@ -37,9 +37,10 @@ static bool is_idle_conn(const struct conn *conn)
     const struct session *s = &conn->session;
 
     return conn != conn->loop->reply_target && conn->closing == CONN_OPEN && !conn->http &&
-           conn->pending == NULL && conn->output == NULL && conn->blocked == NULL &&
-           !conn_has_requests(conn) && !s->close_after_reply && client_used_slots(conn) == 0 &&
-           session_watched(s) == 0 && !s->reply_off && !s->reply_skip_next;
+           conn->protocol == NULL && conn->pending == NULL && conn->output == NULL &&
+           conn->blocked == NULL && !conn_has_requests(conn) && !s->close_after_reply &&
+           client_used_slots(conn) == 0 && session_watched(s) == 0 && !s->reply_off &&
+           !s->reply_skip_next;
 }
 
 static bool is_permitted(const struct conn *conn, const struct call *call)

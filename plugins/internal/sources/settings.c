@@ -10,16 +10,8 @@
 
 #define LAYOUTS_MAX 10000u /* A source keeps its former layouts until shutdown. */
 
-const struct config_key *sources_next_section(const struct config *config, size_t *at)
-{
-    const struct config_key *key;
-
-    while ((key = config_key_at(config, (*at)++)) != NULL && key->values != NULL)
-        if (slice_begins(slice_of_text(key->def.section), SOURCE_SECTION) &&
-            strcmp(key->def.option.key, "plugin") == 0)
-            return key;
-    return NULL;
-}
+const struct section_kind source_sections = {PLUGIN_SOURCE, SOURCE_SECTION, &sources_options,
+                                             false};
 
 static int key_error(const struct config *config, const char *section, const char *key,
                      const char *message, struct error *error)
@@ -36,7 +28,7 @@ static bool overlaps_other_section(const struct config *config, const struct sou
     const struct key_pattern pattern = pattern_parse(own->prefix);
     const struct config_key *key;
 
-    for (size_t at = 0; (key = sources_next_section(config, &at)) != NULL;) {
+    for (size_t at = 0; (key = section_next(&source_sections, config, &at)) != NULL;) {
         const struct source_settings *s = key->values;
         const struct key_pattern other = pattern_parse(s->prefix);
 
@@ -83,7 +75,8 @@ static int check_source_values(const struct config *config, struct error *error)
     size_t n = 0;
     int rc = 0;
 
-    for (size_t at = 0; (key = sources_next_section(config, &at)) != NULL; all[n++] = key) {
+    for (size_t at = 0; (key = section_next(&source_sections, config, &at)) != NULL;
+         all[n++] = key) {
         const char *name = key->def.section + strlen(SOURCE_SECTION);
 
         if (n == SOURCES_MAX || *name == '\0' || strspn(name, CONFIG_ID_LETTERS) != strlen(name))
@@ -99,21 +92,21 @@ static int check_source_values(const struct config *config, struct error *error)
     return rc;
 }
 
-/* The names of keys ignore case, so two such sections would share their keys. */
 static int check_names(struct config *config, char *const *environment, struct error *error)
 {
-    const struct ini *ini = config_sources(config);
-
     (void)environment;
-    for (const struct ini_entry *e = ini->entries; e < ini->entries + ini->n; e++) {
-        if (!slice_begins(slice_of_text(e->section), SOURCE_SECTION)) continue;
-        if (strcmp(config_find_in(config, e->section, "plugin")->def.section, e->section) != 0)
-            return error_set(error, LOOM_E_CONFIG,
-                             "%.150s: [%s]: the name differs from that of another source only in "
-                             "its case",
-                             e->location, e->section);
-    }
-    return 0;
+    return sections_check_names(&source_sections, config, error);
+}
+
+static int sources_check_entries(struct config *config, struct ini_errors *errors,
+                                 struct error *error)
+{
+    return sections_check_entries(&source_sections, config, errors, error);
+}
+
+static int sources_reloaded(struct server *server, const struct ini *ini, struct error *error)
+{
+    return sections_reloaded(&source_sections, server->config, ini, error);
 }
 
 /* ---- checks of the node ---------------------------------------------------------------------- */

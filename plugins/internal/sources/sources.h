@@ -6,6 +6,7 @@
 #include <loomcache/source.h>
 
 #include "core/server/module.h"
+#include "plugins/internal/common/plugin_sections.h"
 #include "plugins/internal/doctor/api.h"
 #include "plugins/internal/sources/pattern.h"
 
@@ -203,11 +204,7 @@ extern const struct config_table sources_options;
 /* sources_configure() creates a source for each section. Call sources_free() even if it fails. */
 int sources_configure(struct config *config, const uint64_t *now_ms, struct error *error);
 void sources_free(void);
-/* These two functions are hooks of sources_options. */
-int sources_check_entries(struct config *config, struct ini_errors *errors, struct error *error);
-int sources_reloaded(struct server *server, const struct ini *ini, struct error *error);
-/* sources_next_section() returns the key `plugin` of the next section, or NULL. *at begins at 0. */
-const struct config_key *sources_next_section(const struct config *config, size_t *at);
+extern const struct section_kind source_sections;
 /* sources_adopt_settings() makes the new sources use their configured values. */
 int sources_adopt_settings(struct config *config, struct error *error);
 static inline bool sources_have_wal(const struct config *config)

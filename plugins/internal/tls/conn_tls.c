@@ -436,7 +436,7 @@ static void conn_tls_log_in(struct conn *conn)
     char name[TLS_NAME_BYTES];
 
     if (certificates_client_user(conn->loop->server->certificates, conn->filter->session, name))
-        conn->loop->server->logins->as(conn, slice_of_text(name));
+        conn->loop->server->logins->as(conn, slice_of_text(name), "certificate");
 }
 
 static void begin_serving_session(struct conn *conn)

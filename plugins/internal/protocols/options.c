@@ -1,0 +1,132 @@
+/* This file defines and checks the host's keys of a [protocol.NAME] section. */
+#include <string.h>
+
+#include "plugins/internal/protocols/protocols.h"
+
+const struct section_kind protocol_sections = {PLUGIN_PROTOCOL, PROTOCOL_SECTION,
+                                               &protocols_options, true};
+
+/* protocol_port_rival() returns another setting that names the same port as `own`, or NULL. */
+static const struct config_key *protocol_port_rival(const struct config *config,
+                                                    const struct config_key *own)
+{
+    static const char *const others = "server.port, tls.port, health.port, cluster.port, "
+                                      "cluster.sentinel_port";
+    const struct config_key *key;
+
+    for (size_t i = 0; (key = config_key_at(config, i)) != NULL && key->values != NULL; i++) {
+        bool is_port = option_lists_word(others, key->name) ||
+                       (slice_begins(slice_of_text(key->name), PROTOCOL_SECTION) &&
+                        strcmp(key->def.option.key, "port") == 0);
+
+        if (is_port && key != own && key->value.as.integer == own->value.as.integer) return key;
+    }
+    return NULL;
+}
+
+static int protocol_check_section(const struct config *config, const char *section,
+                                  const struct protocol_settings *settings, struct error *error)
+{
+    const struct config_key *port = config_find_in(config, section, "port");
+    const struct config_key *rival = protocol_port_rival(config, port);
+
+    if (port->origin == CONFIG_FROM_DEFAULT)
+        return error_set(error, LOOM_E_CONFIG,
+                         "the key port is missing. Add it, as in port = 11211");
+    if (config_find_in(config, section, "database")->origin == CONFIG_FROM_DEFAULT)
+        return error_set(error, LOOM_E_CONFIG,
+                         "the key database is missing. Clients of this port can flush their "
+                         "database, so choose one from 0 to 15 that holds nothing else of value");
+    if (rival != NULL)
+        return error_set(error, LOOM_E_CONFIG, "port conflict: %s is also %u. Change one of them",
+                         rival->name, settings->port);
+    if (!config->server.enabled)
+        return error_set(error, LOOM_E_CONFIG,
+                         "the port cannot open, because [server] enabled = false. Remove the "
+                         "section, or enable the server");
+    if (*settings->user != '\0' && !config->server.allow_open &&
+        config_is_remote(config->server.bind))
+        return error_set(error, LOOM_E_CONFIG,
+                         "refusing to accept remote clients without a password: user is set, and "
+                         "[server] bind = %.100s. Remove user, or set [server] allow_open = true "
+                         "if every host on that network may act as this user",
+                         config->server.bind);
+    return 0;
+}
+
+static int protocols_check_values(const struct config *config, struct error *error)
+{
+    const struct config_key *key;
+
+    for (size_t at = 0, n = 0; (key = section_next(&protocol_sections, config, &at)) != NULL;) {
+        const char *section = key->def.section, *name = section + strlen(PROTOCOL_SECTION);
+        bool is_valid = ++n <= PROTOCOL_PORTS_MAX && *name != '\0' &&
+                        strspn(name, CONFIG_ID_LETTERS) == strlen(name);
+        int rc = is_valid ? protocol_check_section(config, section, key->values, error)
+                          : error_set(error, LOOM_E_CONFIG,
+                                      "expected at most %u such sections, whose names consist of "
+                                      "letters, digits, '.', '_' and '-'",
+                                      PROTOCOL_PORTS_MAX);
+
+        if (rc != 0)
+            return error_wrap(error, "%.150s: [%s]", section_location(config, section), section);
+    }
+    return 0;
+}
+
+static void protocols_add_ports(struct config *config)
+{
+    const struct config_key *key;
+
+    LOOM_STATIC_ASSERT(PROTOCOL_PORTS_MAX < CONFIG_EXTRA_PORTS_MAX, "every port must be opened");
+    for (size_t at = 0; (key = section_next(&protocol_sections, config, &at)) != NULL;)
+        config_add_port(config, config_find_in(config, key->def.section, "port"));
+}
+
+static int protocols_check_names(struct config *config, char *const *environment,
+                                 struct error *error)
+{
+    (void)environment;
+    return sections_check_names(&protocol_sections, config, error);
+}
+
+static int protocols_check_entries(struct config *config, struct ini_errors *errors,
+                                   struct error *error)
+{
+    return sections_check_entries(&protocol_sections, config, errors, error);
+}
+
+static int protocols_reloaded(struct server *server, const struct ini *ini, struct error *error)
+{
+    return sections_reloaded(&protocol_sections, server->config, ini, error);
+}
+
+#define CONFIG_VALUES struct protocol_settings
+#define SECTION_DEF(...) CONFIG_DEF(PROTOCOL_SECTION "NAME", __VA_ARGS__)
+
+/* clang-format off */
+static const struct config_def protocol_section_defs[] = {
+    SECTION_DEF("plugin", STR, plugin, "", 0, OPTION_KEY_MAX - 1,
+        "The name of the protocol plugin, such as memcached. The default is NAME."),
+    SECTION_DEF("port", U32, port, "11211", 1, 65535,
+        "The TCP port. It has the addresses of server.bind, and uses TLS if server.port does. "
+        "Every section needs this key."),
+    SECTION_DEF("database", U32, db, "0", 0, STORE_DBS - 1,
+        "The database that the clients of this port use, and may flush. Every section needs this "
+        "key.", .scope = CONFIG_LOCAL_ALIKE),
+    SECTION_DEF("user", STR, user, "", 0, 255,
+        "The ACL user of clients that do not log in. If it is empty, they are treated like such "
+        "clients of server.port.", .scope = CONFIG_LOCAL_ALIKE),
+    {0}};
+/* clang-format on */
+
+const struct config_table protocols_options = {
+    .defs = (const struct config_def[]){{0}},
+    .values_bytes = 1,
+    .prepare = protocols_check_names,
+    .loaded = protocols_add_ports,
+    .check = protocols_check_values,
+    .check_sections = protocols_check_entries,
+    .reloaded = protocols_reloaded,
+    .repeated = &(const struct config_table){.defs = protocol_section_defs,
+                                             .values_bytes = sizeof(struct protocol_settings)}};

@@ -1,0 +1,206 @@
+/* This file passes the input of a connection to its plugin's parse(), and executes the commands
+ * that the plugin submits. */
+#include <inttypes.h>
+
+#include "core/base/log.h"
+#include "core/plugin/slow.h"
+#include "core/server/login.h"
+#include "plugins/internal/protocols/protocols.h"
+
+/* This struct collects the commands from one read. */
+struct protocol_batch {
+    struct loom_requests public; /* This member must be first: protocol_submit() casts it. */
+    struct conn *conn;
+    struct loom_slice input; /* All input that stays valid until the commands have run. */
+    uint32_t n_submits;      /* The calls of submit() by the running parse(). */
+    const char *fault;       /* The rule that the plugin has broken, or NULL. */
+    bool has_failed;         /* True if memory ran out, or if a command exceeds a limit. */
+    size_t n;
+    struct execute_item items[EXECUTE_BATCH + LOOM_PROTOCOL_SUBMITS_MAX];
+};
+
+/* ---- submit() -------------------------------------------------------------------------------- */
+
+/* protocol_breaks_pairing() returns true for a command after which replies may be missing, extra or
+ * in RESP3. */
+static bool protocol_breaks_pairing(struct loom_slice name)
+{
+    const size_t n = strlen("subscribe");
+
+    if (name.len >= n) return slice_is(slice_of(name.data + name.len - n, n), "subscribe");
+    switch (name.len > 1 ? name.data[1] | 0x20 : 0) {
+    case 'l': return slice_is(name, "client");
+    case 'e': return slice_is(name, "hello") || slice_is(name, "reset");
+    case 'o': return slice_is(name, "monitor");
+    default: return false;
+    }
+}
+
+/* protocol_add_command() copies argv, and every argument that does not lie in the input. */
+static bool protocol_add_command(struct protocol_batch *b, uint32_t argc,
+                                 const struct loom_slice *argv)
+{
+    struct loop *loop = b->conn->loop;
+    uint64_t bulk_max = LOAD_RELAXED(loop->server->limits.bulk_max);
+
+    if (argc > LOAD_RELAXED(loop->server->limits.args_max)) return false;
+    struct loom_slice *copy = scratch_take(&loop->batch.scratch, argc * sizeof *copy);
+
+    if (copy == NULL) return false;
+    for (uint32_t i = 0; i < argc; i++) {
+        copy[i] = argv[i];
+        if (argv[i].len > bulk_max) return false;
+        if ((uintptr_t)argv[i].data - (uintptr_t)b->input.data < b->input.len) continue;
+        char *bytes = scratch_take(&loop->batch.scratch, argv[i].len + 1);
+
+        if (bytes == NULL) return false;
+        copy[i].data = argv[i].len > 0 ? memcpy(bytes, argv[i].data, argv[i].len) : bytes;
+    }
+    b->items[b->n++] = (struct execute_item){argc, copy, NULL};
+    return true;
+}
+
+static void protocol_submit(struct loom_requests *requests, uint32_t argc,
+                            const struct loom_slice *argv, struct loom_slice note)
+{
+    struct protocol_batch *b = (struct protocol_batch *)(void *)requests;
+    struct reply *notes = &protocol_conn_of(b->conn)->notes;
+
+    if (++b->n_submits > LOOM_PROTOCOL_SUBMITS_MAX) b->fault = "called submit() too often";
+    else if (note.len > LOOM_PROTOCOL_NOTE_MAX_BYTES) b->fault = "submitted an oversized note";
+    else if (argc > 0 && protocol_breaks_pairing(argv[0]))
+        b->fault = "submitted a command that may not have exactly one reply in RESP2";
+    if (b->fault != NULL || b->has_failed) return;
+    size_t bytes = protocol_note_bytes(note.len);
+    struct protocol_note *head = (struct protocol_note *)(void *)reply_reserve(notes, bytes);
+
+    b->has_failed = head == NULL || (argc > 0 && !protocol_add_command(b, argc, argv));
+    if (b->has_failed) return;
+    *head = (struct protocol_note){(uint32_t)note.len, argc > 0};
+    if (note.len > 0) memcpy(head + 1, note.data, note.len);
+    notes->bytes += bytes;
+}
+
+/* ---- parsing --------------------------------------------------------------------------------- */
+
+static void protocol_run_batch(struct protocol_batch *b)
+{
+    if (b->n > 0) conn_execute(b->conn, b->items, b->n);
+    b->n = 0;
+    attribution_n_returns++;
+}
+
+/* protocol_call_parse() returns the result of parse(), or -1 if that has failed or broken a rule.
+ * Nothing that such a call has submitted is executed or answered. */
+static int64_t protocol_call_parse(struct protocol_batch *b, struct loom_slice input)
+{
+    struct protocol_conn *t = protocol_conn_of(b->conn);
+    const struct protocol_port *port = t->port;
+    const size_t n_commands = b->n, note_bytes = t->notes.bytes;
+    int64_t n;
+
+    b->n_submits = 0;
+    b->public.is_authenticated = b->conn->session.authenticated;
+    SLOW_CALL(n = port->ops->parse(port->instance->self, t->state, input, &b->public));
+    if (n > (int64_t)input.len) b->fault = "consumed more than its input";
+    if (n == 0 && b->n_submits != 0) b->fault = "submitted a command for an incomplete request";
+    if (b->fault == NULL && !b->has_failed) return n;
+    b->n = n_commands;
+    t->notes.bytes = note_bytes;
+    return -1;
+}
+
+static void protocol_report_failure(const struct protocol_batch *b)
+{
+    struct plugin_instance *instance = protocol_conn_of(b->conn)->port->instance;
+
+    if (b->fault != NULL) {
+        __atomic_fetch_add(&instance->n_faults, 1, __ATOMIC_RELAXED);
+        LOG_ERROR("protocol", "client disconnected: id %" PRIu64 ": parse() of protocol %s %s",
+                  b->conn->session.id, instance->plugin->name, b->fault);
+    } else if (b->has_failed) {
+        LOG_WARN("protocol",
+                 "client disconnected: id %" PRIu64 ": its request exceeds the available memory, "
+                 "server.query_buffer_max, server.bulk_max or server.args_max",
+                 b->conn->session.id);
+    }
+}
+
+/* protocol_parse_all() executes the complete requests in *input, and advances it past them. It
+ * returns false if the connection must close. */
+static bool protocol_parse_all(struct protocol_batch *b, struct loom_slice *input)
+{
+    const struct conn *conn = b->conn;
+    int64_t n = 1;
+
+    b->input = *input;
+    while (n > 0 && input->len > 0) {
+        if ((n = protocol_call_parse(b, *input)) > 0)
+            *input = slice_of(input->data + n, input->len - (size_t)n);
+        /* Before a login, commands run at once, because the next parse() depends on the result. */
+        if (b->n < EXECUTE_BATCH && conn->session.authenticated) continue;
+        protocol_run_batch(b);
+        if (conn->session.close_after_reply || conn->loop->reply.failed) return false;
+    }
+    protocol_run_batch(b);
+    return n >= 0;
+}
+
+/* protocol_parse_buffered() is protocol_parse_all() for the kept input, followed by the new input.
+ * It keeps the rest. */
+static bool protocol_parse_buffered(struct protocol_batch *b, struct loom_slice input)
+{
+    struct reply *kept = &protocol_conn_of(b->conn)->input;
+
+    if (reply_waiting(kept) == 0) {
+        if (!protocol_parse_all(b, &input)) return false;
+        if (input.len == 0) return true;
+        reply_raw(kept, input.data, input.len);
+    } else {
+        reply_raw(kept, input.data, input.len);
+        input = slice_of(kept->at + kept->start, reply_waiting(kept));
+        if (!kept->failed && !protocol_parse_all(b, &input)) return false;
+        reply_cut(kept, reply_waiting(kept) - input.len);
+    }
+    b->has_failed =
+        kept->failed || input.len > LOAD_RELAXED(b->conn->loop->server->limits.query_buffer_max);
+    return !b->has_failed;
+}
+
+/* protocol_log_in() gives a client that has not logged in the user of its port. Without that user,
+ * the client must not have the permissions of the default user instead. */
+static void protocol_log_in(struct conn *conn, const struct protocol_port *port)
+{
+    const char *user = port->settings->user;
+
+    if (*user == '\0' || (conn->login.user != NULL && conn->session.authenticated)) return;
+    if (conn->loop->server->logins->as(conn, slice_of_text(user), "port")) return;
+    conn->session.authenticated = false;
+    LOG_WARN("protocol",
+             "client must log in: [%s] user = %s does not exist or is disabled. Define that user",
+             port->instance->env.section, user);
+}
+
+bool protocol_serve(struct conn *conn, struct loom_slice input)
+{
+    struct protocol_conn *t = protocol_conn_of(conn);
+    struct protocol_batch b; /* An initializer would also clear the items. */
+
+    b.public = (struct loom_requests){.struct_size = sizeof b.public, .submit = protocol_submit};
+    b.conn = conn;
+    b.fault = NULL;
+    b.has_failed = false;
+    b.n = 0;
+    protocol_log_in(conn, t->port);
+    if (t->notes.at == NULL) {
+        t->notes = t->buffers->notes;
+        t->buffers->notes = (struct reply){0};
+    }
+    bool stays_open = protocol_parse_buffered(&b, input);
+
+    if (!stays_open) protocol_report_failure(&b);
+    if (t->input.at != NULL && (!stays_open || reply_waiting(&t->input) == 0))
+        reply_free(&t->input);
+    t->head.input_bytes = t->input.capacity;
+    return stays_open;
+}
