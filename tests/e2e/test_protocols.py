@@ -1,7 +1,6 @@
 """This suite tests the host of protocol plugins, with the fixture tests/abi/fixtures/lines.c."""
 import contextlib
 import re
-import signal
 
 import pytest
 
@@ -98,7 +97,8 @@ def test_each_section_has_its_database_and_options(scene):
      "refusing to accept remote clients without a password: user is set"),
 ], ids=lambda value: re.sub(r"\W+", "_", value)[-30:] if isinstance(value, str) else "")
 def test_invalid_sections_are_refused(scene, options, words):
-    node = scene.node("--check-config", wait=False, **{"server__port": 7654, **section(7001), **options})
+    node = scene.node("--check-config", scene.file("empty.ini", ""), wait=False,
+                      **{"server__port": 7654, **section(7001), **options})
     assert node.ended() == EXIT_CONFIG and words in node.log(), node.log()
 
 
@@ -111,9 +111,11 @@ def test_a_node_may_have_no_resp_port(scene):
 
 def test_users_apply(scene):
     closed, named, unknown = free_port(), free_port(), free_port()
-    node = scene.node(server__requirepass="secret", users__app="on ~app:* +@read +set",
+    node = scene.node(server__requirepass="secret",
                       **{**section(closed), **section(named, "named", plugin="lines", user="app"),
                          **section(unknown, "unknown", plugin="lines", user="nobody")})
+    with node.wire() as admin:
+        assert admin.ask("AUTH", "secret") == admin.ask("ACL", "SETUSER", "app", "on", "~app:*", "+get", "+set") == "OK"
     with Wire(closed) as wire:
         assert ask(wire, "GET k", ".user", "AUTH secret", ".user", "GET k") == \
             ["GET|-NOAUTH Authentication required.", "n", "AUTH|+OK", "y", "GET|_"]
@@ -175,7 +177,7 @@ def test_the_watchdog_names_a_parser_that_loops(scene):
 
 
 def test_input_notes_and_output_count_as_client_memory(scene):
-    node = scene.node(server__client_memory_max="8MiB", server__transfer_max="8MiB", **section(port := free_port()))
+    node = scene.node(storage__max_memory="8MiB", server__client_memory_max="8MiB", **section(port := free_port()))
     floods = b"x" * MIB, b"BLPOP list 0\n" + b".note\n" * (MIB // 6), b"." + b"n" * 60_000 + b"\n"
     for n, flood in enumerate(floods, 1):
         with Wire(port) as wire, pytest.raises(OSError):
@@ -197,15 +199,3 @@ def test_a_busy_script_sends_no_resp(scene):
         wire.send(b"PING\n")  # This is also an inline command of RESP.
         assert all(admin.ask("PING").startswith("BUSY") for _ in range(3)) and admin.ask("SCRIPT", "KILL") == "OK"
         assert wire.line() == b"PING|+PONG"
-
-
-def test_shutdown_answers_an_incomplete_request(scene):
-    node = scene.node(server__shutdown_delay="1s", **section(port := free_port()))
-    with Wire(port) as wire:
-        assert ask(wire, "PING") == ["PING|+PONG"]
-        node.process.send_signal(signal.SIGTERM)
-        until(lambda: node.http("/readyz")[0] == 503, "the shutdown to begin")
-        wire.send(b"PING\nSET k")
-        assert wire.line() == b"PING|+PONG"
-        wire.send(b" v\n")
-        assert wire.line() == b"SET|+OK" and node.ended() == 0

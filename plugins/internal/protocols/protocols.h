@@ -37,7 +37,8 @@ struct protocol_buffers {
 /* Each record in a queue of notes has this head, and is padded to a multiple of its size. */
 struct protocol_note {
     uint32_t bytes;
-    uint32_t has_command;
+    bool has_command;
+    bool is_own; /* True for a command of the host, whose reply is dropped. */
 };
 
 static inline size_t protocol_note_bytes(size_t bytes)
@@ -52,6 +53,7 @@ struct protocol_conn {
     const struct protocol_port *port;
     struct protocol_buffers *buffers;
     struct reply input, notes; /* These two replies serve as queues of bytes. */
+    bool is_ending;            /* True if further input is discarded. */
     max_align_t state[];       /* The state of the protocol plugin. */
 };
 

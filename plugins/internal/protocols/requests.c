@@ -4,8 +4,12 @@
 
 #include "core/base/log.h"
 #include "core/plugin/slow.h"
+#include "core/server/conn_requests.h"
 #include "core/server/login.h"
 #include "plugins/internal/protocols/protocols.h"
+
+/* The size of an incomplete request before a login, which is that of an inline command. */
+#define UNAUTHENTICATED_INPUT_MAX_BYTES (64u << 10)
 
 /* This struct collects the commands from one read. */
 struct protocol_batch {
@@ -76,7 +80,7 @@ static void protocol_submit(struct loom_requests *requests, uint32_t argc,
 
     b->has_failed = head == NULL || (argc > 0 && !protocol_add_command(b, argc, argv));
     if (b->has_failed) return;
-    *head = (struct protocol_note){(uint32_t)note.len, argc > 0};
+    *head = (struct protocol_note){(uint32_t)note.len, argc > 0, false};
     if (note.len > 0) memcpy(head + 1, note.data, note.len);
     notes->bytes += bytes;
 }
@@ -162,9 +166,24 @@ static bool protocol_parse_buffered(struct protocol_batch *b, struct loom_slice 
         if (!kept->failed && !protocol_parse_all(b, &input)) return false;
         reply_cut(kept, reply_waiting(kept) - input.len);
     }
+    if (!b->conn->session.authenticated && input.len > UNAUTHENTICATED_INPUT_MAX_BYTES)
+        return false;
     b->has_failed =
         kept->failed || input.len > LOAD_RELAXED(b->conn->loop->server->limits.query_buffer_max);
     return !b->has_failed;
+}
+
+/* protocol_queue_quit() makes a connection with pending commands close after them. Closing it now
+ * would cancel a blocking command. It returns false if memory ran out. */
+static bool protocol_queue_quit(struct conn *conn)
+{
+    static const struct loom_slice quit = {"quit", 4};
+    struct protocol_conn *t = protocol_conn_of(conn);
+
+    reply_raw(&t->notes, &(struct protocol_note){0, true, true}, sizeof(struct protocol_note));
+    if (t->notes.failed) return false;
+    conn_execute(conn, &(struct execute_item){1, &quit, NULL}, 1);
+    return t->is_ending = true;
 }
 
 /* protocol_log_in() gives a client that has not logged in the user of its port. Without that user,
@@ -186,6 +205,7 @@ bool protocol_serve(struct conn *conn, struct loom_slice input)
     struct protocol_conn *t = protocol_conn_of(conn);
     struct protocol_batch b; /* An initializer would also clear the items. */
 
+    if (t->is_ending) return true;
     b.public = (struct loom_requests){.struct_size = sizeof b.public, .submit = protocol_submit};
     b.conn = conn;
     b.fault = NULL;
@@ -202,5 +222,5 @@ bool protocol_serve(struct conn *conn, struct loom_slice input)
     if (t->input.at != NULL && (!stays_open || reply_waiting(&t->input) == 0))
         reply_free(&t->input);
     t->head.input_bytes = t->input.capacity;
-    return stays_open;
+    return stays_open || (conn_has_requests(conn) && protocol_queue_quit(conn));
 }

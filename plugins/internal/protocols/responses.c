@@ -106,7 +106,8 @@ static void protocol_render_notes(struct protocol_conn *conn, struct protocol_tr
         response.n_items = note->has_command ? protocol_read_reply(t, conn->buffers) : 0;
         response.items = conn->buffers->items;
         if (note->has_command && response.n_items == 0) t->out->failed = REPLY_NOMEM;
-        else SLOW_CALL(port->ops->render(port->instance->self, conn->state, &response));
+        else if (!note->is_own)
+            SLOW_CALL(port->ops->render(port->instance->self, conn->state, &response));
         at += protocol_note_bytes(note->bytes);
     }
     if (at != conn->notes.start) reply_cut(&conn->notes, at - conn->notes.start);
