@@ -139,8 +139,8 @@ struct config {
     char *warnings[CONFIG_WARNINGS_MAX];
     size_t n_warnings;
 
-    /* The settings of plugins that open more client ports, or NULL. A plugin sets the second port in
-     * prepare(), and calls config_add_port() for an extra port. */
+    /* The settings of plugins that open more client ports, or NULL. A plugin sets the second port
+     * in prepare(), and calls config_add_port() for an extra port. */
     const struct config_key *second_port, *extra_ports[CONFIG_EXTRA_PORTS_MAX + 1];
     struct config_state *state;
 };

@@ -37,7 +37,8 @@ enum plugin_kind {
 };
 
 /* plugin_kind_has_sections() returns true if the operator names the sections of a kind, as in
- * [source.NAME]. Each section has its own instance, and an internal plugin validates its options. */
+ * [source.NAME]. Each section has its own instance, and an internal plugin validates its
+ * options. */
 static inline bool plugin_kind_has_sections(enum plugin_kind kind)
 {
     return kind == PLUGIN_SOURCE || kind == PLUGIN_PROTOCOL;

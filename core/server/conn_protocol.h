@@ -1,9 +1,9 @@
 /* A connection may speak another protocol than RESP. Its input is then translated to commands, and
  * their replies are translated back just before they are sent.
  *
- * One plugin may install its table in server->protocols before MODULE_ATTACH. It owns conn->protocol,
- * which is NULL for a RESP connection. Nothing but the replies of commands may be written to a
- * translated connection, and only through loop->reply.
+ * One plugin may install its table in server->protocols before MODULE_ATTACH. It owns
+ * conn->protocol, which is NULL for a RESP connection. Nothing but the replies of commands may be
+ * written to a translated connection, and only through loop->reply.
  *
  * Thread: the connection's loop, unless marked otherwise. */
 #ifndef CORE_SERVER_CONN_PROTOCOL_H

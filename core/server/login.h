@@ -14,8 +14,9 @@
 #define SERVICE_LOGIN "login"
 struct login_ops {
     /* as() logs the connection in without a password. It is for a client that has proved its name
-     * in another way, which `method` names for the audit log, such as "certificate". It returns false,
-     * and leaves the connection's user unchanged, if the user does not exist or is disabled. */
+     * in another way, which `method` names for the audit log, such as "certificate". It returns
+     * false, and leaves the connection's user unchanged, if the user does not exist or is
+     * disabled. */
     bool (*as)(struct conn *conn, struct loom_slice name, const char *method);
     /* by_password() logs the caller's connection in. If it returns false, either an error reply has
      * been written or the command will run again later. */
