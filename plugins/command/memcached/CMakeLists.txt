@@ -1,0 +1,1 @@
+loom_command_plugin(ORDER 88 TYPE memcached)

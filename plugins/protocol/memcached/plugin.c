@@ -1,0 +1,86 @@
+/* This file defines the entry point of protocol_memcached.so, and passes each request and reply to
+ * its form of the protocol. */
+#include "memcached.h"
+
+#define BINARY_FIRST_BYTE 0x80
+
+static int64_t mc_plugin_parse(const void *self, void *state, struct loom_slice input,
+                               struct loom_requests *requests)
+{
+    struct mc_connection *connection = state;
+    struct mc_request r;
+
+    if (connection->skip_bytes > 0) {
+        uint64_t n = connection->skip_bytes < input.len ? connection->skip_bytes : input.len;
+
+        connection->skip_bytes -= n;
+        return (int64_t)n;
+    }
+    if (connection->form == MC_FORM_UNKNOWN) {
+        connection->form =
+            (uint8_t)input.data[0] == BINARY_FIRST_BYTE ? MC_FORM_BINARY : MC_FORM_TEXT;
+        connection->stripe = mc_stats_stripe();
+    }
+    r.settings = self;
+    r.connection = connection;
+    r.host = requests;
+    r.argc = 0;
+    return connection->form == MC_FORM_TEXT ? mc_text_parse(&r, input) : mc_binary_parse(&r, input);
+}
+
+/* mc_plugin_render_stats() handles the replies for `stats`. It returns false for an error that the
+ * form must render. */
+static bool mc_plugin_render_stats(const struct mc_settings *settings,
+                                   struct mc_connection *connection, const struct mc_note *note,
+                                   const struct mc_reply *reply, struct loom_writer *out)
+{
+    if (connection->has_failed) {
+        connection->has_failed = false;
+        return true;
+    }
+    if (note->action == MC_DO_COUNT) {
+        connection->has_failed = reply->outcome != MC_DONE;
+        connection->n_keys = (int64_t)reply->size;
+    } else if (reply->outcome == MC_DONE) {
+        mc_stats_render(settings, connection, note, reply->data, out);
+    }
+    return reply->outcome == MC_DONE;
+}
+
+static void mc_plugin_render(const void *self, void *state, const struct loom_response *response)
+{
+    const struct mc_note *note = (const void *)response->note.data;
+    struct mc_connection *connection = state;
+    struct mc_reply reply;
+
+    mc_reply_read(response, note, &reply);
+    mc_stats_count(connection->stripe, note->action, reply.outcome);
+    if (note->action == MC_DO_LOGIN) connection->n_logins--;
+    if (note->action >= MC_DO_COUNT &&
+        mc_plugin_render_stats(self, connection, note, &reply, response->out))
+        return;
+    if (note->form == MC_FORM_TEXT) mc_text_render(connection, note, &reply, response->out);
+    else if (note->form == MC_FORM_META) mc_meta_render(note, &reply, response->out);
+    else mc_binary_render(note, &reply, response->out);
+}
+
+static const struct loom_option options[] = {
+    LOOM_OPTION(SIZE, "max_item_size", struct mc_settings, max_item_bytes, "1MiB", 1024, 256 << 20,
+                "The maximum size of the data of an item, like the option -I of memcached."),
+    LOOM_OPTION(BOOL, "ignore_user_name", struct mc_settings, ignores_user_name, "false", 0, 0,
+                "Logs clients in as the default user, whatever name they send with the password."),
+    LOOM_OPTION_END};
+
+static const struct loom_protocol_ops ops = {
+    .struct_size = sizeof ops,
+    .instance_size = sizeof(struct mc_settings),
+    .options = options,
+    .state_size = sizeof(struct mc_connection),
+    .parse = mc_plugin_parse,
+    .render = mc_plugin_render,
+    .refusal = "ERROR Too many open connections\r\n",
+};
+
+LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+            LOOM_PROVIDES_PROTOCOL("memcached", "The text, meta and binary protocols of memcached.",
+                                   &ops))
