@@ -2,6 +2,7 @@
 #   unit/core/<name>/*.c        One Criterion program per directory.                        unit_<name>
 #   unit/plugins/<kind>/        The same, and also for unit/tools/<name>/.                  unit_<kind>
 #   unit/plugins/command/<x>/   The same.                                                   unit_command_<x>
+#   unit/plugins/protocol/<x>/  The same.                                                   unit_protocol_<x>
 #   unit/plugins/internal/<x>/  The same.                                                   unit_<x>
 #   abi/*.c                     One Criterion program.                                      abi
 #   abi/fixtures/<name>.c       Test plugins, built as <build>/tests/fixtures/<name>.so.
@@ -161,8 +162,9 @@ target_link_libraries(loom_server_kit PUBLIC loom_kit PkgConfig::CRITERION)
 target_compile_options(loom_server_kit PRIVATE -O0 $<$<C_COMPILER_ID:GNU>:-Wno-format-truncation>)
 
 file(GLOB directories CONFIGURE_DEPENDS LIST_DIRECTORIES true RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}
-     unit/kit unit/examples unit/core/* unit/plugins/* unit/plugins/command/* unit/plugins/internal/* unit/tools/*)
-list(REMOVE_ITEM directories unit/plugins/command unit/plugins/internal)
+     unit/kit unit/examples unit/core/* unit/plugins/* unit/plugins/command/* unit/plugins/internal/*
+     unit/plugins/protocol/* unit/tools/*)
+list(REMOVE_ITEM directories unit/plugins/command unit/plugins/internal unit/plugins/protocol)
 list(APPEND directories unit/plugins/internal/wal/files) # It is large enough for a program of its own.
 list(REMOVE_ITEM directories ${single_threaded})
 foreach(directory IN LISTS directories)

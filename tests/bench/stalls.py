@@ -29,7 +29,7 @@ CLIENT_THREADS = re.compile(r"io\W?\d|log$|log-writer|valkey-server")  # Clients
 # class Workload defines the other words in capitals. A command of DATA is repeated until it has used every number.
 DATA = {
     "string": "SET string BIG", "string2": "SET string2 BIG", "zeros": "SETBIT zeros BITS 1",
-    "text": "MSET text TEXT text2 TEXT2",
+    "text": "MSET text TEXT text2 TEXT2", "item": "MC.SET item BIG 0 0",
     "keys": "MSET <key:# value:#>", "sketch": "PFADD sketch <member:#>",
     "hash": "HSET hash <field:# value:#>", "expiring": "HSETEX expiring EX 9999 FIELDS MANY <field:# value:#>",
     "list": "RPUSH list <entry:#>", "repeats": "RPUSH repeats <same entry:#>", "numbers": "RPUSH numbers <1#>",
@@ -56,6 +56,8 @@ CASES = {
         "APPEND string x", "GETSET string x", "GETDEL string", "DELIFEQ string BIG", "DELEX string IFEQ BIG",
         "BITFIELD string INCRBY u8 0 1 INCRBY u8 BITS 1", "RESTORE string 0 PAYLOAD REPLACE", "RENAME string new",
         "MOVE string 1", "*BGSAVE; SETBIT string 7 1"],
+    "item": ["MC.GET item", "MC.SET out BIG 0 0", "MC.STORE item x 0 0 APPEND", "MC.TOUCH item TTL 9999",
+             "MC.INVALIDATE item STALE"],
     "text": ["LCS text text2", "LCS text text2 IDX"],
     "keys": [
         "MGET <key:#>", "EXISTS <key:#>", "TOUCH <key:#>", "*KEYS none*", "KEYS *", "SCAN 0 COUNT HALF",
@@ -128,6 +130,9 @@ CASES = {
 # Valkey lacks these commands, so it runs the most similar command.
 SUBSTITUTES = {
     "DIGEST string": "BITCOUNT string", "DELEX string IFEQ BIG": "DELIFEQ string BIG",
+    "MC.SET item BIG 0 0": "SET item BIG", "MC.GET item": "GET item", "MC.SET out BIG 0 0": "SET out BIG",
+    "MC.STORE item x 0 0 APPEND": "APPEND item x", "MC.TOUCH item TTL 9999": "GETEX item EX 9999",
+    "MC.INVALIDATE item STALE": "SETRANGE item 0 BIG",
     "XDELEX stream IDS MANY <1#-1>": "XDEL stream <1#-1>",
     "XACKDEL stream group IDS MANY <1#-1>": "MULTI; XACK stream group <1#-1>; XDEL stream <1#-1>; EXEC",
     "BF.RESERVE bloom 0.01 HALF": "SADD bloom first", "BF.RESERVE out 0.001 BYTES": "SETBIT out BITS 1",
@@ -139,7 +144,7 @@ VARIANTS = """lpushx rpushx blmpop bzmpop renamenx hpexpireat hexpireat hpttl he
 # The time of these commands is constant, logarithmic, or bounded by the size of one element or chunk.
 BOUNDED = """getbit strlen incr incrby incrbyfloat increx decr decrby type ttl pttl expiretime pexpiretime persist
     randomkey dbsize object|encoding object|freq object|idletime object|refcount
-    bf.add bf.exists bf.card bf.info bf.debug bf.scandump bf.loadchunk geodist
+    bf.add bf.exists bf.card bf.info bf.debug bf.scandump bf.loadchunk geodist mc.arith mc.delete
     hget hexists hstrlen hlen hsetnx hincrby hincrbyfloat llen blpop brpop rpoplpush brpoplpush lmove blmove
     smove scard sismember zincrby zcard zscore zrank zrevrank zcount zlexcount bzpopmin bzpopmax
     xlen xsetid xgroup|create xgroup|setid xgroup|createconsumer""".split()

@@ -17,7 +17,8 @@ from kit.wire import Refused
 
 NO_SCRIPTS = "lua,scripting"
 NO_HASHES = f"hashes,{NO_SCRIPTS}"
-ONLY_STRINGS = f"bitmaps,bloom,hyperloglog,lists,sets,sorted_sets,streams,sort,pubsub,migrate,cluster,{NO_HASHES}"
+ONLY_STRINGS = "bitmaps,bloom,hyperloglog,lists,memcached,sets,sorted_sets,streams,sort,pubsub,migrate,cluster,"
+ONLY_STRINGS += NO_HASHES
 REPLACED_HASHES = {"plugins__commands": "hashes", "plugins__load": where.build() / "plugins" / "command_hashes.so"}
 HASHES = "plugin hashes (command_hashes.so)"
 LIBRARY = "#!lua name=library\nredis.register_function('one', function() return 1 end)"

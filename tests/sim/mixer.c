@@ -33,7 +33,9 @@ static const char *const strings[] = {
     "MEMORY USAGE @", "LOOM.ONCE # INCR @", "LOOM.UNWAIT # @l", "DELIFEQ @ $",
     "DELEX @", "DELEX @ IFNE $", "DELEX @ IFDNE 0123456789abcdef", "DIGEST @", "SET @ $ IFNE $",
     "SET @ $ IFDNE 0123456789abcdef GET", "INCREX @ UBOUND # SATURATE PXAT ~ ENX",
-    "MSETEX 2 @ $ @ $ PXAT ~", "MSETEX 1 @ $ XX KEEPTTL", "WATCH @", "UNWATCH", NULL};
+    "MSETEX 2 @ $ @ $ PXAT ~", "MSETEX 1 @ $ XX KEEPTTL", "WATCH @", "UNWATCH",
+    "MC.GET @m FULL", "MC.SET @m $ # #", "MC.STORE @m _ 0 1 APPEND CREATE #", "MC.STORE @ $ 0 0 PREPEND",
+    "MC.ARITH @m # CREATE 0", "MC.TOUCH @m TTL # RECACHE # CREATE 1", "MC.INVALIDATE @m STALE", "MC.DELETE @m", NULL};
 static const char *const hashes[] = {
     "HSET @h # $ # $", "HSET @h # _", "HSET @h # _ # _", "HMSET @h # $", "HSETNX @h # $", "HGET @h #", "HMGET @h # #",
     "HDEL @h # #", "HGETDEL @h FIELDS 1 #", "HLEN @h", "HSTRLEN @h #", "HEXISTS @h #", "HKEYS @h", "HVALS @h",

@@ -6,7 +6,6 @@
 
 #define TTL_MAX_S (1ull << 40)
 #define DIGITS_MAX 20
-#define LONG_AGO_MS 1 /* The expiry time that a negative TTL stands for. */
 
 /* ---- arguments ------------------------------------------------------------------------------- */
 
@@ -88,7 +87,7 @@ static inline bool mc_ttl_arg(struct loom_call *c, struct loom_slice text, uint6
     if (!mc_number_arg(c, loom_slice_of(text.data + is_negative, text.len - is_negative), TTL_MAX_S,
                        &ttl_s))
         return false;
-    *ret_ms = ttl_s == 0 ? 0 : is_negative ? LONG_AGO_MS : c->now_ms + ttl_s * 1000;
+    *ret_ms = ttl_s == 0 ? 0 : is_negative ? MC_ITEM_EXPIRED_MS : c->now_ms + ttl_s * 1000;
     return true;
 }
 
@@ -270,7 +269,7 @@ static void run_mc_touch(struct loom_call *c)
         item.is_string = false;
         item.state |= MC_ITEM_LEASED;
         mc_item_save(c, &item, NO_SUFFIX);
-    } else if (item.expires_ms == LONG_AGO_MS) {
+    } else if (item.expires_ms == MC_ITEM_EXPIRED_MS) {
         loom_key_delete(c, 0);
     } else if (item.expires_ms != old_ms && loom_key_set_expiry(c, 0, item.expires_ms) == 0) {
         loom_key_notify(c, 0, LOOM_EVENT_GENERIC, item.expires_ms != 0 ? "expire" : "persist");
@@ -452,7 +451,7 @@ static void run_mc_invalidate(struct loom_call *c)
     .keys = {LOOM_KEY(access, 1)}
 
 static const struct loom_command definitions[] = {
-    {.name = "mc.get", .run = run_mc_get, .arity = -2, .flags = LOOM_CMD_FAST | LOOM_CMD_STRINGS,
+    {.name = "mc.get", .run = run_mc_get, .arity = -2, .flags = LOOM_CMD_FAST,
      .keys = {LOOM_KEY(LOOM_KEY_READ, 1)}, .syntax = "key [WITHCAS | FULL | NOVALUE]",
      .summary = "Returns the data and the flags of a memcached item."},
     {.name = "mc.set", .run = run_mc_set, .arity = -5,

@@ -96,7 +96,7 @@ int mc_item_save(struct loom_call *c, const struct mc_item *item, struct loom_sl
     char on_stack[ON_STACK_BYTES];
     size_t max_bytes = HEADER_MAX_BYTES + item->data.len + suffix.len;
 
-    if (item->expires_ms != 0 && item->expires_ms <= c->now_ms) {
+    if (item->expires_ms == MC_ITEM_EXPIRED_MS) {
         loom_key_delete(c, 0);
         return 0;
     }

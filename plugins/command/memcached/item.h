@@ -19,6 +19,8 @@ enum mc_item_state {
     MC_ITEM_LEASED = 2 /* A client has won the right to refill the item. */
 };
 
+#define MC_ITEM_EXPIRED_MS 1u /* The expiry time that a negative TTL stands for. */
+
 struct mc_item {
     struct loom_slice data; /* Borrowed until the next write. data.data is NULL if there is none. */
     uint64_t cas;           /* For a string, mc_item_cas() computes it on demand. */
@@ -35,7 +37,7 @@ extern const struct loom_type mc_item_type;
 int mc_item_load(struct loom_call *c, enum loom_lookup mode, struct mc_item *ret);
 
 /* mc_item_save() replaces the key's value with the item, whose data are followed by `suffix`, and
- * publishes the keyspace event. If the item has already expired, it deletes the key instead.
+ * publishes the keyspace event. With MC_ITEM_EXPIRED_MS, it deletes the key instead.
  * Errors: those of loom_value_set(). The key is then unchanged. */
 int mc_item_save(struct loom_call *c, const struct mc_item *item, struct loom_slice suffix);
 

@@ -68,6 +68,7 @@ static const char *const absent_commands[] = {
     "loom.cluster|replicas loom.cluster|restart-lost loom.cluster|scrub loom.cluster|status "
     "loom.cluster|transfer loom.abandon loom.discard loom.doctor loom.figures loom.once "
     "loom.queued loom.requeue loom.top lpop lpos lpush lpushx lrange lrem lset ltrim ",
+    "mc.arith mc.delete mc.get mc.invalidate mc.set mc.store mc.touch "
     "memory|doctor memory|help memory|malloc-stats memory|purge memory|stats memory|usage mget "
     "migrate monitor mset msetex msetnx pfadd pfcount pfmerge psetex psubscribe publish "
     "pubsub|channels pubsub|help pubsub|numpat pubsub|numsub pubsub|shardchannels "
@@ -89,7 +90,7 @@ static const char *const absent_commands[] = {
     NULL};
 
 static const char *const absent_categories[] = {
-    "array bloom cms cuckoo json search tdigest timeseries topk ", NULL};
+    "array bloom cms cuckoo json memcached search tdigest timeseries topk ", NULL};
 
 /* names_include() returns true if a word begins with `name`, which one of the characters in `ends`
  * follows. */
