@@ -307,7 +307,7 @@ static void limits_of(const struct conn *conn, struct resp_limits *ret)
     ret->max_command_bytes = LOAD_RELAXED(limits->query_buffer_max);
 }
 
-void conn_execute(struct conn *conn, const struct execute_item *items, size_t n)
+static inline void run_batch(struct conn *conn, const struct execute_item *items, size_t n)
 {
     struct loop *loop = conn->loop;
 
@@ -316,6 +316,11 @@ void conn_execute(struct conn *conn, const struct execute_item *items, size_t n)
     execute_batch(&loop->executor, &conn->session, &loop->reply, items, n, loop->now_ms);
     resp_release(&loop->batch);
     if (conn->unauth.listed) unauth_count_command(conn);
+}
+
+void conn_execute(struct conn *conn, const struct execute_item *items, size_t n)
+{
+    run_batch(conn, items, n);
 }
 
 /* parse_and_execute() parses and executes all commands in the input. It returns the parser's last
@@ -340,7 +345,7 @@ static enum resp_result parse_and_execute(struct conn *conn, struct loom_slice *
              * parser's limits for the next command. */
             if (n < EXECUTE_BATCH && conn->session.authenticated) continue;
         }
-        if (n > 0) conn_execute(conn, items, n);
+        if (n > 0) run_batch(conn, items, n);
         n = 0;
         if (result != RESP_COMMAND || conn->session.close_after_reply || loop->reply.failed) {
             if (result == RESP_HTTP) *ret_http = command.argv[0];
@@ -366,15 +371,17 @@ static void serve(struct conn *conn, struct loom_slice input)
 {
     struct loop *loop = conn->loop;
     struct loom_slice http = {0};
+    enum resp_result result = RESP_MORE;
     bool had_requests = conn_has_requests(conn), close = false;
     char text[256];
 
     if (!conn_begin_reply(conn)) return;
     STORE_RELAXED(conn->active_ms, loop->now_ms);
     if (!had_requests) CLIENT_NOTIFY(conn, before_commands, conn);
-    if (__builtin_expect(conn->protocol != NULL, 0))
-        close = !loop->server->protocols->serve(conn, input);
-    switch (conn->protocol == NULL ? parse_and_execute(conn, &input, &http) : RESP_MORE) {
+    if (__builtin_expect(conn->protocol == NULL, 1))
+        result = parse_and_execute(conn, &input, &http);
+    else close = !loop->server->protocols->serve(conn, input);
+    switch (result) {
     case RESP_HTTP: answer_http(conn, http); return;
     case RESP_ERROR:
         METRIC_ADD(loop->stats.protocol_errors, 1);
@@ -396,6 +403,16 @@ static void serve(struct conn *conn, struct loom_slice input)
     if (conn->requests != NULL && conn->closing == CONN_OPEN) requests_pause_if_full(conn);
 }
 
+static __attribute__((noinline)) void count_input(struct conn *conn)
+{
+    size_t held = conn_input_bytes(conn);
+
+    if (held == 0 && conn->pending_bytes == 0) return;
+    METRIC_ADD(conn->loop->stats.query_buffer_bytes, (uint64_t)held - conn->pending_bytes);
+    STORE_RELAXED(conn->pending_bytes, held);
+    conn_memory_update(conn);
+}
+
 static void serve_counted(struct conn *conn, struct loom_slice input)
 {
     bool was_refusable = mem_set_refusable(true);
@@ -405,13 +422,8 @@ static void serve_counted(struct conn *conn, struct loom_slice input)
     /* The input is in the loop's read buffer, and must not be used after this point. */
     buffer_poison((char *)(uintptr_t)input.data, input.len);
     if (conn->closing == CONN_CLOSED) return;
-    size_t held = conn->pending != NULL || conn->protocol != NULL ? conn_input_bytes(conn) : 0;
-
-    if (held != 0 || conn->pending_bytes != 0) {
-        METRIC_ADD(conn->loop->stats.query_buffer_bytes, (uint64_t)held - conn->pending_bytes);
-        STORE_RELAXED(conn->pending_bytes, held);
-        conn_memory_update(conn);
-    }
+    if (((uintptr_t)conn->pending | (uintptr_t)conn->protocol | conn->pending_bytes) != 0)
+        count_input(conn);
     if (conn->unauth.listed) unauth_check_limits(conn, input.len);
 }
 
