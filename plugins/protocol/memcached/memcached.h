@@ -65,7 +65,10 @@ struct mc_note {
     uint8_t opcode; /* The binary opcode, or the second letter of a meta command. */
     uint8_t status; /* The status of a prepared binary response. */
     uint16_t text_len;
-    uint32_t opaque;
+    union {
+        uint32_t opaque;     /* In the binary form. */
+        uint32_t data_bytes; /* In `ms`, which returns this size if it has not stored the item. */
+    };
     char text[MC_KEY_MAX_BYTES + 102];
 };
 

@@ -11,7 +11,7 @@ struct mc_meta {
     uint64_t given;
     const struct loom_slice *words, *end; /* The flags. */
     struct loom_slice key;
-    uint64_t cas, new_cas, flags, delta, initial;
+    uint64_t cas, new_cas, flags, delta, initial, data_bytes;
     int64_t ttl_s, create_s, recache_s;
     char mode;
     bool has_long_opaque;
@@ -123,6 +123,7 @@ static int64_t mc_meta_submit(struct mc_request *r, const struct mc_line *line,
                   (m->given & FLAG('q') ? MC_QUIET : 0) | (m->given & FLAG('b') ? MC_BASE64 : 0) |
                       (m->given & returned & FLAG('v') ? MC_WITH_VALUE : 0));
     r->note.opcode = (uint8_t)line->words[0].data[1];
+    r->note.data_bytes = (uint32_t)m->data_bytes;
     if (m->given & FLAG('k')) mc_note_add_key(r, line->words[1]);
     /* The condition of mg comes first, because it selects the response code. */
     if (m->given & returned & FLAG('C')) {
@@ -197,6 +198,7 @@ static int64_t mc_meta_set(struct mc_request *r, const struct mc_line *line, cha
     bool compares = joins ? m.cas != 0 : mode != 'E' && (m.given & FLAG('C'));
 
     if (data.data == NULL) return consumed;
+    m.data_bytes = data_bytes;
     if (mc_command_store(r, mode, compares || (m.given & (FLAG('E') | FLAG('s'))), m.key, data,
                          (uint32_t)m.flags, m.ttl_s) &&
         (m.given & FLAG('c')))
@@ -221,7 +223,9 @@ static int64_t mc_meta_delete(struct mc_request *r, const struct mc_line *line,
     if (m->given & FLAG('C')) mc_option_number(r, MC_WORD("CAS"), m->cas);
     if (m->given & FLAG('I')) mc_arg(r, MC_WORD("STALE"));
     if (m->given & FLAG('x')) mc_arg(r, MC_WORD("EMPTY"));
-    if (keeps_item && (m->given & FLAG('T'))) mc_option_ttl(r, MC_WORD("TTL"), m->ttl_s);
+    /* As in memcached, an emptied item does not keep its TTL. */
+    if (keeps_item && (m->given & (FLAG('T') | FLAG('x'))))
+        mc_option_ttl(r, MC_WORD("TTL"), m->ttl_s);
     if (keeps_item && m->new_cas != 0) mc_option_number(r, MC_WORD("NEWCAS"), m->new_cas);
     return mc_meta_submit(r, line, m, MC_DO_DELETE, 0);
 }
@@ -281,7 +285,9 @@ static char *mc_meta_put_flags(char *to, const char *flag, const struct mc_note 
             break;
         case 'c': to = mc_put(to, reply->cas); break;
         case 'f': to = mc_put_number(to, reply->flags); break;
-        case 's': to = mc_put_number(to, reply->size); break;
+        case 's':
+            to = mc_put_number(to, reply->outcome == MC_DONE ? reply->size : note->data_bytes);
+            break;
         default:
             if (reply->ttl_s < 0) to = mc_put(to, MC_WORD("-1"));
             else to = mc_put_number(to, (uint64_t)reply->ttl_s);
