@@ -2,6 +2,7 @@
 import concurrent.futures
 import os
 import pathlib
+import struct
 import subprocess
 
 import pytest
@@ -72,6 +73,52 @@ def test_a_hang_gets_a_verdict():
            "--timeout", "1", "--only", "discovery.faulty")
     expect("faulty_commands", {"command_hangs": "timed out"}, "--timeout", "1")
     expect("faulty_source", {"load_hangs": "timed out"}, "--timeout", "1")
+    expect("faulty_protocol", {"hangs": "timed out in parse()"}, "--timeout", "1")
+
+
+@pytest.mark.slow
+def test_protocols():
+    correct, unknown, *_ = expect("faulty_protocol", {
+        "none": None, "only_frames": None, "option": "the key database", "excess": "parse() consumed",
+        "early": "called submit() and returned 0", "submits": "more than 64 times", "note": "a note has 65537 bytes",
+        "any_command": "which a protocol must not use", "late_submit": "outside parse()",
+        "overread": "SIGSEGV in parse()", "instance": "SIGSEGV in parse()", "state": "SIGSEGV in parse()",
+        "loses_byte": "changes the commands", "impatient": "changes whether the connection is closed",
+        "late_limit": "changes whether the connection is closed", "state_for_note": "changes the responses",
+        "pointer": "changes the responses", "endless_line": "still waits after 64 MiB",
+        "no_items": "SIGSEGV in render()", "element": "SIGSEGV in render()", "error_as_miss": "of get like a miss",
+        "constant": "of own.command like a success", "oom_as_success": "the error OOM of own.command like a success"})
+    assert "SKIP" not in correct and all(name in correct for name in (" get", " del", " own.command"))
+    assert unknown.count("# SKIP not checked: no input led to a command") == 4
+
+
+@pytest.mark.parametrize("steps", [20_000, pytest.param(2_000_000, marks=pytest.mark.long)])
+@pytest.mark.timeout(300)
+def test_memcached_passes(scene, steps):
+    def frame(opcode, key=b"", n_extras=0, value=b""):
+        body = bytes(n_extras) + key + value
+        return struct.pack(">BBHB3xI12x", 0x80, opcode, len(key), n_extras, len(body)) + body
+
+    requests = [line + b"\r\n" for line in (
+        b"get a b c", b"gats 10 a b", b"set a 5 60 2\r\nhi", b"append a 0 0 1 noreply\r\n1", b"cas a 0 0 1 7\r\n1",
+        b"incr a 5", b"touch a 3000000", b"delete a", b"flush_all", b"stats", b"mg a v c f s t k Oab N30 R10 T5",
+        b"mg YQ== b v q", b"ms a 2 T60 F1 C3 I MA c k q\r\nhi", b"md a I T5 C3 q", b"ma a N0 J1 D2 MD v t c\r\nmn")]
+    requests += [frame(0x00, b"a"), frame(0x0d, b"a"), frame(0x01, b"a", 8, b"v"), frame(0x04, b"a"), frame(0x10),
+                 frame(0x05, b"a", 20), frame(0x1d, b"a", 4), frame(0x21, b"PLAIN", 0, b"\0user\0password")]
+    samples = scene.file("samples", "\n".join("".join(f"\\x{byte:02x}" for byte in one) for one in requests))
+    done = subprocess.run([where.build() / "loomcache-check", "--steps", str(steps), "--samples", samples,
+                           where.build() / "plugins/protocol_memcached.so"],
+                          text=True, capture_output=True, check=False)
+    assert done.returncode == 0 and "SKIP" not in done.stdout, done.stdout
+    assert all(f" mc.{name}" in done.stdout for name in ("get", "store", "arith", "touch", "delete")), done.stdout
+
+
+def test_samples_of_a_protocol(scene):
+    samples = scene.file("samples", "# A frame.\n\n" r"\x9c\xe1\x05\xb7\x03\x00\x00\x00\r\n\\" "\n")
+    found, _ = expect("faulty_protocol", {"only_frames": None, "endless_frame": "still waits"}, "--samples", samples)
+    assert "it submitted get\n" in found
+    for text, message in ("a\n\\q\n", "samples:2: invalid sample"), ("", "contains no sample"):
+        expect("faulty_protocol", {"none": message}, "--samples", scene.file("samples", text))
 
 
 @pytest.mark.slow

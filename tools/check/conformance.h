@@ -16,7 +16,8 @@ struct subject {
     const struct plugin *plugin;
     const struct option_setting *settings;
     size_t n_settings;
-    uint64_t n_steps; /* Number of operations in a randomized check. */
+    uint64_t n_steps;    /* Number of operations in a randomized check. */
+    const char *samples; /* The file with valid requests of a protocol, or NULL. */
 };
 
 struct conformance_check {
@@ -30,10 +31,14 @@ struct conformance_check {
 /* Each array ends with a zeroed element. */
 extern const struct conformance_check eviction_checks[], command_checks[], instance_checks[];
 extern const struct conformance_check storage_checks[], node_wide_checks[];
-extern const struct conformance_check source_checks[], source_write_checks[];
+extern const struct conformance_check source_checks[], source_write_checks[], protocol_checks[];
 
 /* conformance_replay_commands() is the second half of the check of commands in another process. */
 int conformance_replay_commands(const struct subject *subject, struct error *error);
+
+/* conformance_check_options() fails if an option has a key of the comma-separated list. */
+int conformance_check_options(const struct subject *subject, const char *host_keys,
+                              struct error *error);
 
 /* conformance_progress() shows that the plugin does not hang. Any thread may call it. */
 void conformance_progress(void);

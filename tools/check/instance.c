@@ -62,6 +62,16 @@ const struct conformance_check instance_checks[] = {
     {0},
 };
 
+int conformance_check_options(const struct subject *s, const char *host_keys, struct error *error)
+{
+    for (size_t i = 0; i < options_count(s->plugin->options); i++)
+        if (option_lists_word(host_keys, s->plugin->options[i].key))
+            return error_set(error, LOOM_E_CONFIG,
+                             "the key %s of a %s's section belongs to the host: rename the option",
+                             s->plugin->options[i].key, plugin_kind_noun(s->plugin->kind));
+    return 0;
+}
+
 struct store *conformance_store_open(const struct subject *s, const char *policy,
                                      uint64_t max_items, uint64_t seed, struct error *error)
 {

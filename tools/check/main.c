@@ -17,7 +17,8 @@
 
 static const char usage[] =
     "usage: loomcache-check [--quick] [--steps N] [--only KIND.NAME] [--path DIRECTORIES]\n"
-    "                       [--timeout SECONDS] [--write] FILE [KEY=VALUE ...]\n"
+    "                       [--timeout SECONDS] [--write] [--samples SAMPLES]\n"
+    "                       FILE [KEY=VALUE ...]\n"
     "       loomcache-check --trace TRACE [--only KIND.NAME] [--path DIRECTORIES]\n"
     "                       [FILE [KEY=VALUE ...]]\n"
     "Checks that each plugin in FILE follows the rules of its kind. The output is in TAP format.\n"
@@ -27,6 +28,8 @@ static const char usage[] =
     "  --path    directories of the bundled plugins, if they are not in the default location\n"
     "  --timeout the time after which a call into the plugin counts as a hang (default 20)\n"
     "  --write   also check store() of a source, which writes rows to its database\n"
+    "  --samples a file with valid requests of a protocol, one in each line, with the escapes\n"
+    "            \\r, \\n, \\\\ and \\xHH\n"
     "  --trace   instead of checking, replay a file from loomctl trace, and print the miss ratios\n"
     "            of the eviction policies in FILE and of the bundled ones\n"
     "Set plugin options with KEY=VALUE, or with the variables LOOMCACHE_<KIND>_<NAME>_<KEY>.\n"
@@ -38,7 +41,7 @@ struct arguments {
     bool is_quick, writes;
     struct check_limits limits;
     uint64_t n_steps;
-    const char *only, *file, *trace;
+    const char *only, *file, *trace, *samples;
     char path[OPTION_TEXT_MAX];
     char **settings;
     bool is_restarted; /* True in the process that check_process_restart() has started. */
@@ -56,6 +59,7 @@ static bool parse_arguments(char **argv, struct arguments *ret)
             ret->limits.stall_s = (uint32_t)strtoul(*++argv, NULL, 10);
         else if (strcmp(*argv, "--only") == 0) ret->only = *++argv;
         else if (strcmp(*argv, "--trace") == 0) ret->trace = *++argv;
+        else if (strcmp(*argv, "--samples") == 0) ret->samples = *++argv;
         else if (strcmp(*argv, "--steps") == 0) ret->n_steps = strtoull(*++argv, NULL, 10);
         else if (strcmp(*argv, "--path") == 0) snprintf(ret->path, sizeof ret->path, "%s", *++argv);
         else return false;
@@ -105,7 +109,8 @@ static void run_checks(const struct plugin *plugin, const struct arguments *args
     static const struct conformance_check *const of_kind[PLUGIN_KINDS] = {
         [PLUGIN_EVICTION] = eviction_checks,   [PLUGIN_STORAGE] = storage_checks,
         [PLUGIN_DISCOVERY] = node_wide_checks, [PLUGIN_EXPORTER] = node_wide_checks,
-        [PLUGIN_COMMAND] = command_checks,     [PLUGIN_SOURCE] = source_checks};
+        [PLUGIN_COMMAND] = command_checks,     [PLUGIN_SOURCE] = source_checks,
+        [PLUGIN_PROTOCOL] = protocol_checks};
     bool writes = args->writes && plugin->kind == PLUGIN_SOURCE;
     const struct conformance_check *const lists[] = {instance_checks, of_kind[plugin->kind],
                                                      writes ? source_write_checks : NULL, NULL};
@@ -113,8 +118,9 @@ static void run_checks(const struct plugin *plugin, const struct arguments *args
     char result[CHECK_RESULT_BYTES];
 
     if (args->only != NULL && strcmp(args->only, plugin->section) != 0) return;
-    const struct subject subject = {
-        plugin, settings, gather_settings(plugin, args->settings, settings), args->n_steps};
+    const struct subject subject = {plugin, settings,
+                                    gather_settings(plugin, args->settings, settings),
+                                    args->n_steps, args->samples};
 
     if (args->is_restarted) check_process_finish(conformance_replay_commands, &subject);
     for (size_t i = 0; lists[i] != NULL; i++)

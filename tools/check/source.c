@@ -115,13 +115,7 @@ static void load_many(struct checked_worker *worker, uint32_t lowest)
 
 static int try_option_names(const struct subject *s, struct error *error)
 {
-    for (size_t i = 0; i < options_count(s->plugin->options); i++)
-        if (option_lists_word(HOST_KEYS, s->plugin->options[i].key))
-            return error_set(error, LOOM_E_CONFIG,
-                             "the key %s of a source's section belongs to the host: rename the "
-                             "option",
-                             s->plugin->options[i].key);
-    return 0;
+    return conformance_check_options(s, HOST_KEYS, error);
 }
 
 /* ---- loading --------------------------------------------------------------------------------- */

@@ -9,6 +9,7 @@
 #include <loomcache/exporter.h>
 #include <loomcache/http.h>
 #include <loomcache/loop.h>
+#include <loomcache/protocol.h>
 #include <loomcache/source.h>
 #include <loomcache/storage.h>
 
@@ -107,6 +108,7 @@ int stub_host_start(const struct plugin_instance *instance)
     const void *ops = instance->plugin->ops;
     const struct loom_source_ops *rows = ops;
     const struct loom_command_ops *commands = ops;
+    const struct loom_protocol_ops *protocol = ops;
     void *self = instance->self;
 
     switch (instance->plugin->kind) {
@@ -118,6 +120,7 @@ int stub_host_start(const struct plugin_instance *instance)
         return ((const struct loom_discovery_ops *)ops)->init(self, &instance->host, &sink);
     case PLUGIN_COMMAND: return commands->init != NULL ? commands->init(self, &instance->host) : 0;
     case PLUGIN_SOURCE: return rows->init != NULL ? rows->init(self, &instance->host, &section) : 0;
+    case PLUGIN_PROTOCOL: return protocol->init != NULL ? protocol->init(self, &instance->host) : 0;
     default: return ((const struct loom_exporter_ops *)ops)->init(self, &instance->host, &source);
     }
 }
