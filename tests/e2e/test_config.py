@@ -35,7 +35,7 @@ def test_check_config_good(scene):
                                   "max_memory = 64MiB\n[eviction]\npolicy = sieve\n")
     code, sentence = said(scene, "--check-config", good)
     assert code == 0 and "good.ini" in sentence and "sieve" in sentence, sentence
-    for shipped in ("loomcache.ini", "minimal.ini", "reference.ini"):
+    for shipped in ("loomcache.ini", "memcached.ini", "minimal.ini", "reference.ini"):
         code, sentence = said(scene, "--check-config", where.SOURCE / "config" / shipped)
         assert code == 0, sentence
 

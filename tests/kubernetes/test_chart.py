@@ -18,11 +18,12 @@ MODES = {
     "standalone": {"architecture": "standalone", "backup": {"enabled": True},
                    "restore": {"enabled": True, "existingClaim": "old-backup"}},
     "in_memory": {"architecture": "standalone", "persistence": {"enabled": False}, "auth": {"enabled": False}},
+    "memcached": {"architecture": "cache", "memcached": {"enabled": True, "database": 0, "user": "default"}},
     "dns": {"cluster": {"discovery": "dns"}, "clusterDomain": "", "networkPolicy": {"allowExternal": False}},
     "all_options": {
         "auth": {"existingSecret": "{{ .Release.Name }}-redis", "existingSecretPasswordKey": "redis-password",
                  "acl": {"enabled": True, "users": [{"username": "app", "keys": "~app:*", "commands": "+@all"}]}},
-        "tls": {"enabled": True, "certManager": {"enabled": True}},
+        "tls": {"enabled": True, "certManager": {"enabled": True}}, "memcached": {"enabled": True, "database": 1},
         "metrics": {**MONITORED, "otlp": {"endpoint": "http://collector:4318/v1/metrics"}},
         "backup": {"enabled": True, "s3": S3}, "restore": {"enabled": True, "s3": S3},
         "plugins": [{"image": "plugins:1", "files": ["/getor.so"]}],
@@ -37,6 +38,9 @@ REFUSED = {
     "tls.enabled=true": "exactly one of tls", "architecture=sentinel": "architecture",
     "persistance.size=1": "persistance",
     "auth.acl.enabled=true,auth.acl.users[0].username=default": "username", "backup.keep=0": "keep",
+    "memcached.enabled=true": "needs memcached.database", "memcached.database=16": "database",
+    "memcached.enabled=true,memcached.database=1,memcached.user=app": "neither default nor",
+    "memcached.enabled=true,memcached.database=1,service.ports.redis=11211": "must differ",
 }
 
 
@@ -115,6 +119,27 @@ def test_a_setting_restarts_the_pods_but_scaling_does_not():
     assert pod_of(render({"architecture": "cache"})) == pod_of(render({"architecture": "cache", "replicaCount": 9}))
     assert pod != pod_of(render({"configuration": {"eviction": {"policy": "sieve"}}}))
     assert pod != pod_of(render({"auth": {"password": "new"}}))
+
+
+def test_the_memcached_port():
+    assert "memcached" not in json.dumps(list(render({}).values()))
+    values = {"memcached": {"enabled": True, "database": 2}, "service": {"ports": {"memcached": 11311}},
+              "networkPolicy": {"allowExternal": False}}
+    objects = render(values)
+    node = pod_of(objects)["spec"]["containers"][0]
+    assert {"name": "memcached", "containerPort": 11211} in node["ports"]
+    assert {"name": "LOOMCACHE_SERVER_ALLOW_OPEN", "value": "false"} in node["env"]
+    assert objects["Service", "shop-loomcache"]["spec"]["ports"][1] == {
+        "name": "memcached", "port": 11311, "targetPort": "memcached"}
+    rule, = (rule for rule in objects["NetworkPolicy", "shop-loomcache"]["spec"]["ingress"]
+             if {"port": "memcached"} in rule["ports"])
+    assert rule["from"] == [{"podSelector": {"matchLabels": {"shop-loomcache-client": "true"}}}]
+    ini = objects["ConfigMap", "shop-loomcache-config"]["data"]["loomcache.ini"]
+    assert "[protocol.memcached]\ndatabase = 2\nport = 11211\nuser =\n" in ini
+    for user, note in ("", "must log in with SASL"), ("default", "WARNING: Memcached clients need no password"):
+        values["memcached"]["user"] = user
+        notes = output("helm", "install", "shop", CHART, "--dry-run=client", "-f", "-", stdin=json.dumps(values))
+        assert ".svc:11311" in notes and note in notes
 
 
 def test_alerts_select_only_their_release(tmp_path):

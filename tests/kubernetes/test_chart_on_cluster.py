@@ -3,6 +3,7 @@ import http.server
 import os
 import re
 import shutil
+import socket
 import ssl
 import textwrap
 import threading
@@ -228,6 +229,23 @@ def test_cache_mode(scene):
         written = {f"key:{i}": b"%d" % n for i in range(200)}
         release.ask("MSET", *(word for pair in written.items() for word in pair))
         release.has_all(written)
+
+
+def test_memcached_clients(scene):
+    release = scene.release
+
+    def exchange(requests):
+        host = release.get("service", release.name)["spec"]["clusterIP"]
+        with socket.create_connection((host, 11211), 20) as client:
+            client.sendall(requests + b"quit\r\n")
+            return client.makefile("rb").read()
+    follow("Serve memcached clients")
+    release.settle(3)
+    assert b"STORED" not in exchange(b"set k 0 0 1\r\nv\r\n")
+    release.apply(memcached={"user": "default"})
+    release.settle(3)
+    assert exchange(b"set k 0 0 1\r\nv\r\n") == b"STORED\r\n"
+    assert {exchange(b"get k\r\n") for _ in range(20)} == {b"VALUE k 0 1\r\nv\r\nEND\r\n"}  # These reach all pods.
 
 
 def test_apply_after_a_manual_scale_up(scene):

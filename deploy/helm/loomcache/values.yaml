@@ -67,6 +67,17 @@ auth:
     # -- An existing Secret with the users' passwords. Its keys are the user names.
     userSecret: ""
 
+memcached:
+  # -- Whether the nodes also serve the memcached protocol. It uses TLS if `tls.enabled` is true.
+  enabled: false
+  # -- The database of the memcached clients, from 0 to 15. It has no default, because `flush_all`
+  # empties it.
+  # @schema {type: [integer, string], minimum: 0, maximum: 15, maxLength: 0}
+  database: ""
+  # -- The ACL user of memcached clients that do not log in: `default`, or one of `auth.acl.users`.
+  # If it is empty, `auth.enabled` makes them log in with SASL.
+  user: ""
+
 cluster:
   # -- The number of copies of each key. Use an odd number. The chart refuses
   # a smaller `replicaCount`, except 0.
@@ -168,6 +179,9 @@ service:
     # -- The port of the client Service. Use 6379 for applications that expect the port of Redis.
     # @schema {minimum: 1, maximum: 65535}
     redis: 7654
+    # -- The port of the client Service for the memcached protocol.
+    # @schema {minimum: 1, maximum: 65535}
+    memcached: 11211
   # -- Annotations for the client Service.
   annotations: {}
 
@@ -190,7 +204,7 @@ pdb:
 networkPolicy:
   # -- Whether a network policy restricts the client and peer ports.
   enabled: true
-  # -- Whether every source may use the client port. If false, a client pod must be in the same
+  # -- Whether every source may use the client ports. If false, a client pod must be in the same
   # namespace and have the label `FULLNAME-client: "true"`.
   allowExternal: true
   # -- Additional ingress rules.

@@ -19,6 +19,9 @@
   {{- /* A cluster needs this many nodes to form, unless discovery reports the scale. */}}
   {{- $_ := set $ini "cluster" (dict "mode" "cache" "port" 17654 "expect" (min $v.replicaCount 3 | max 1)) }}
 {{- end }}
+{{- if $v.memcached.enabled }}
+  {{- $_ := set $ini "protocol.memcached" (dict "port" 11211 "database" $v.memcached.database "user" $v.memcached.user) }}
+{{- end }}
 {{- $exporters := list }}
 {{- if $v.metrics.enabled }}
   {{- $exporters = append $exporters "prometheus" }}
@@ -113,6 +116,19 @@ dot in its name, so that --set configuration.eviction.lfu.KEY=VALUE works. */}}
 {{- end }}
 {{- if and $v.auth.acl.users (not $v.auth.acl.enabled) }}
   {{- fail "auth.acl.users needs auth.acl.enabled=true." }}
+{{- end }}
+{{- if $v.memcached.enabled }}
+  {{- if kindIs "string" $v.memcached.database }}
+    {{- fail "memcached.enabled needs memcached.database. Any memcached client can empty that database, so choose one from 0 to 15 that holds nothing else of value." }}
+  {{- end }}
+  {{- $users := list "" "default" }}
+  {{- range $v.auth.acl.users }}{{ $users = append $users .username }}{{ end }}
+  {{- if not (has $v.memcached.user $users) }}
+    {{- fail (printf "memcached.user=%s is neither default nor a user of auth.acl.users." $v.memcached.user) }}
+  {{- end }}
+  {{- if eq (int $v.service.ports.memcached) (int $v.service.ports.redis) }}
+    {{- fail "service.ports.memcached and service.ports.redis must differ." }}
+  {{- end }}
 {{- end }}
 {{- if and $v.metrics.serviceMonitor.enabled (not $v.metrics.enabled) }}
   {{- fail "metrics.serviceMonitor.enabled needs metrics.enabled=true." }}

@@ -12,7 +12,7 @@ spec:
         - podSelector:
             matchLabels: {{- include "loomcache.selectorLabels" . | nindent 14 }}
       ports: [{port: cache}, {port: peer}]
-    - ports: [{port: cache}]
+    - ports: [{port: cache}{{ if .Values.memcached.enabled }}, {port: memcached}{{ end }}]
       {{- if not .Values.networkPolicy.allowExternal }}
       from:
         - podSelector:

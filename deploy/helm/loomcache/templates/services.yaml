@@ -22,3 +22,6 @@ spec:
   selector: {{- include "loomcache.selectorLabels" . | nindent 4 }}
   ports:
     - {name: cache, port: {{ .Values.service.ports.redis }}, targetPort: cache}
+    {{- if .Values.memcached.enabled }}
+    - {name: memcached, port: {{ .Values.service.ports.memcached }}, targetPort: memcached}
+    {{- end }}

@@ -93,7 +93,8 @@ spec:
             {{- end }}
             {{- if .Values.auth.enabled }}
             {{- $file := print "/etc/loomcache-password/" (include "loomcache.secretPasswordKey" .) }}
-            - {name: LOOMCACHE_SERVER_ALLOW_OPEN, value: "false"}
+            {{- /* The node accepts a user without a login only with allow_open. */}}
+            - {name: LOOMCACHE_SERVER_ALLOW_OPEN, value: "{{ and .Values.memcached.enabled (ne .Values.memcached.user "") }}"}
             - {name: LOOMCACHE_SERVER_REQUIREPASS_FILE, value: {{ $file }}}
             - {name: LOOMCTL_PASSWORD_FILE, value: {{ $file }}}
             {{- end }}
@@ -121,6 +122,9 @@ spec:
             - {name: peer, containerPort: 17654}
             - {name: metrics, containerPort: 9090}
             - {name: health, containerPort: 8080}
+            {{- if .Values.memcached.enabled }}
+            - {name: memcached, containerPort: 11211}
+            {{- end }}
           # Liveness requires only that the process responds, because a restart cannot restore a quorum.
           {{- range $probe, $path := dict "startupProbe" "/livez" "livenessProbe" "/livez" "readinessProbe" "/readyz" }}
           {{ $probe }}:
