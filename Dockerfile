@@ -1,6 +1,7 @@
 # Builds the image of one LoomCache node. See docs/guides/docker.md.
 #   docker build -t loomcache:1.0 . && docker run -p 7654:7654 loomcache:1.0
 # For an image that replaces redis or valkey/valkey, add --target redis.
+# For an image that replaces memcached, add --target memcached.
 # For Debian 12, add --build-arg DEBIAN=debian:bookworm-slim.
 # For profile-guided optimization, add --build-arg PGO=on. The build then takes twice as long.
 ARG DEBIAN=debian:trixie-slim
@@ -56,6 +57,22 @@ VOLUME /data
 EXPOSE 6379
 ENTRYPOINT ["docker-entrypoint.sh"]
 CMD ["redis-server"]
+
+# This target follows the conventions of the official image of memcached.
+FROM ${DEBIAN} AS memcached
+LABEL org.opencontainers.image.title="LoomCache" \
+      org.opencontainers.image.description="LoomCache, which starts like memcached" \
+      org.opencontainers.image.licenses="Apache-2.0"
+# Services write their SASL files to the home directory. For bash, see the target redis.
+RUN groupadd --gid 11211 memcache && \
+    useradd --uid 11211 --gid 11211 --create-home --shell /usr/sbin/nologin memcache && \
+    ln -s loomcache-launcher /usr/local/bin/memcached && ln -sf bash /bin/sh
+COPY --from=build /stage/ /
+COPY deploy/docker/memcached-entrypoint /usr/local/bin/docker-entrypoint.sh
+USER 11211:11211
+EXPOSE 11211
+ENTRYPOINT ["docker-entrypoint.sh"]
+CMD ["memcached"]
 
 # The last stage is the default target.
 FROM ${DEBIAN}

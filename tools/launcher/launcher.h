@@ -42,6 +42,16 @@ char *settings_render(void);
 /* settings_origin() returns the origin of a line of the file that was rendered last, or NULL. */
 const char *settings_origin(unsigned long line);
 
+/* ---- this machine (machine.c) ---------------------------------------------------------------- */
+
+/* machine_resolve() returns the numeric form of a host name or an address. It returns NULL if this
+ * machine lacks the address family, or lacks an address that begins with "-". */
+const char *machine_resolve(const char *word, const char *origin);
+/* machine_fit_max_memory() lowers storage.max_memory, which is `bytes`, to fit the container. A
+ * node refuses writes before it fills its container. If its data could not reach the limit, it
+ * would therefore never evict a key, and would stay full. */
+void machine_fit_max_memory(uint64_t bytes, const char *origin);
+
 /* ---- processes (node.c) ---------------------------------------------------------------------- */
 
 /* node_spawn() starts the program argv[0] from the launcher's directory. Its output goes to
@@ -62,5 +72,6 @@ void node_execute(const char *ini_path) __attribute__((noreturn));
 
 /* A front end receives the arguments after the program's name, and does not return. */
 void redis_main(int argc, char **argv);
+void memcached_main(int argc, char **argv);
 
 #endif

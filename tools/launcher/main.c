@@ -13,7 +13,8 @@
 static const struct {
     const char *name;
     void (*run)(int argc, char **argv);
-} front_ends[] = {{"redis-server", redis_main}, {"valkey-server", redis_main}};
+} front_ends[] = {
+    {"redis-server", redis_main}, {"valkey-server", redis_main}, {"memcached", memcached_main}};
 
 static const char *program_name = "loomcache-launcher";
 

@@ -2,7 +2,6 @@
  * unixsocketperm, requirepass and user (see redis.h). */
 #include <errno.h>
 #include <fcntl.h>
-#include <netdb.h>
 #include <openssl/evp.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -134,42 +133,13 @@ static void warn_of_variables(const struct redis_config *config)
 
 /* ---- addresses ------------------------------------------------------------------------------- */
 
-/* resolve_address() returns the numeric form of one word of bind. It returns NULL if this machine
- * lacks the address family, or lacks an address that begins with "-". */
-static const char *resolve_address(const char *word, const char *origin)
-{
-    bool is_optional = *word == '-';
-    const char *host = word + is_optional;
-    const struct addrinfo hints = {.ai_family = strchr(host, ':') != NULL ? AF_INET6 : AF_INET,
-                                   .ai_socktype = SOCK_STREAM};
-    struct addrinfo *found = NULL;
-    char numeric[NI_MAXHOST];
-
-    if (strcmp(host, "*") == 0) host = "0.0.0.0";
-    if (strcmp(host, "::*") == 0) host = "::";
-    int rc = getaddrinfo(host, "0", &hints, &found);
-
-    if (rc == 0)
-        rc = getnameinfo(found->ai_addr, found->ai_addrlen, numeric, sizeof numeric, NULL, 0,
-                         NI_NUMERICHOST);
-    if (rc != 0) launcher_fail("%s: cannot resolve %s: %s", origin, host, gai_strerror(rc));
-    int fd = socket(found->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
-
-    if (fd < 0 && errno == EAFNOSUPPORT) return NULL;
-    bool is_missing = is_optional && fd >= 0 && bind(fd, found->ai_addr, found->ai_addrlen) != 0 &&
-                      errno == EADDRNOTAVAIL;
-
-    if (fd >= 0) close(fd);
-    return is_missing ? NULL : launcher_format("%s", numeric);
-}
-
 /* In protected mode, Redis accepts remote clients only to refuse them. The node does not listen for
  * them at all. */
 static const char *restrict_to_loopback(const char *address, const char *origin)
 {
     if (strncmp(address, "127.", 4) == 0 || strcmp(address, "::1") == 0) return address;
     if (strcmp(address, "0.0.0.0") == 0) return "127.0.0.1";
-    return strcmp(address, "::") == 0 ? resolve_address("-::1", origin) : NULL;
+    return strcmp(address, "::") == 0 ? machine_resolve("-::1", origin) : NULL;
 }
 
 static void translate_bind(const struct directive *bind, bool is_protected)
@@ -178,7 +148,7 @@ static void translate_bind(const struct directive *bind, bool is_protected)
     bool is_restricted = false;
 
     for (size_t i = 0; i < bind->n_values; i++) {
-        const char *given = resolve_address(bind->values[i], bind->origin), *address = given;
+        const char *given = machine_resolve(bind->values[i], bind->origin), *address = given;
 
         if (given != NULL && is_protected) address = restrict_to_loopback(given, bind->origin);
         is_restricted |= address != given;

@@ -1,10 +1,8 @@
 /* This file is the front end for redis-server and valkey-server (see redis.h). */
 #include <errno.h>
-#include <inttypes.h>
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "core/base/cgroup.h"
 #include "core/server/server.h"
 #include "tools/launcher/redis.h"
 
@@ -12,7 +10,6 @@
 #define DEFAULT "the default configuration"
 /* The image sets this variable, because the official images turn protected mode off. */
 #define ALLOW_OPEN "LOOMCACHE_SERVER_ALLOW_OPEN"
-#define PROCESS_OVERHEAD_MIB 24u
 
 static void answer_simple_option(const char *arg)
 {
@@ -150,25 +147,6 @@ static void translate_persistence(const struct redis_config *config)
     settings_put("persistence.dir", redis_path(config, REDIS_DATA_DIR), "dir");
 }
 
-/* A node refuses writes before it fills its container. If its data could not reach maxmemory, it
- * would therefore never evict a key, and would stay full. */
-static void fit_max_memory(void)
-{
-    const uint64_t container_mib = cgroup_read("").memory_bytes >> 20;
-
-    /* The node reports a container that is too small for any data. */
-    if (container_mib < 2 * PROCESS_OVERHEAD_MIB) return;
-    const uint64_t fitting_mib = container_mib * 3 / 4 - PROCESS_OVERHEAD_MIB;
-
-    if (strcmp(settings_get("eviction.policy"), "noeviction") == 0 ||
-        strtoull(settings_get("storage.max_memory"), NULL, 10) <= fitting_mib << 20)
-        return;
-    launcher_log("warning: maxmemory is lowered to %" PRIu64 " MiB, so that keys are evicted "
-                 "before the container of %" PRIu64 " MiB is full. Give it more memory",
-                 fitting_mib, container_mib);
-    settings_put("storage.max_memory", launcher_format("%" PRIu64 "MiB", fitting_mib), "maxmemory");
-}
-
 static void translate_process(const struct redis_config *config)
 {
     bool is_supervised = strcmp(config->supervised, "no") != 0 && getenv("NOTIFY_SOCKET") != NULL;
@@ -212,7 +190,7 @@ void redis_main(int argc, char **argv)
     redis_translate_access(&config, only_prints);
     translate_persistence(&config);
     if (only_prints) print_ini();
-    fit_max_memory();
+    machine_fit_max_memory(strtoull(settings_get("storage.max_memory"), NULL, 10), "maxmemory");
     translate_process(&config);
     if (chdir(config.dir) != 0)
         launcher_fail("cannot change to dir %s: %s", config.dir, strerror(errno));

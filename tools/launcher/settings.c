@@ -70,6 +70,9 @@ char *settings_render(void)
         size_t section_bytes = strcspn(name, ".");
 
         if (settings[first].line != 0) continue;
+        /* The name of such a section has a dot. In [users], a key may have one. */
+        if (slice_begins(slice_of_text(name), "protocol."))
+            section_bytes = (size_t)(strrchr(name, '.') - name);
         text_add(&ini, "\n[%.*s]\n", (int)section_bytes, name);
         line += 2;
         for (struct setting *it = &settings[first]; it < &settings[n_settings]; it++) {
