@@ -11,6 +11,7 @@
 #include <loomcache/http.h>
 #include <loomcache/loop.h>
 #include <loomcache/plugin.h>
+#include <loomcache/protocol.h>
 #include <loomcache/script.h>
 #include <loomcache/source.h>
 #include <loomcache/storage.h>

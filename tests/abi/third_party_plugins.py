@@ -5,6 +5,7 @@ that were built in DIRECTORY, one of each kind.
 """
 import json
 import pathlib
+import socket
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "e2e"))
@@ -15,12 +16,16 @@ from kit.until import until  # noqa: E402
 
 def main(directory):
     where.set_build(directory / "prefix" / "bin")
-    scene, port = Scene(), free_port()
+    scene, port, lines_port = Scene(), free_port(), free_port()
     files = [directory / "eviction_mine" / "build" / "eviction_mine.so", *directory.glob("*.so")]
     peers = scene.file("peers", "one 127.0.0.1 7001\n")
     try:
         node = scene.node(plugins__load=",".join(map(str, files)), eviction__policy="mine", storage__max_items=100,
-                          plugins__commands="mine,macro", discovery__plugin="mine", discovery_DOT_mine__path=peers)
+                          plugins__commands="mine,macro", discovery__plugin="mine", discovery_DOT_mine__path=peers,
+                          protocol_DOT_mine__port=lines_port, protocol_DOT_mine__database=0)
+        with socket.create_connection(("127.0.0.1", lines_port), 20) as client:
+            client.sendall(b"set k v\nget k\nquit\n")
+            assert client.makefile("rb").read() == b"OK\nVALUE 1\nv\n"
         with node.wire() as wire, node.wire() as waiting:
             waiting.send(b"MINE.TAKE t 5 0\r\n")
             assert wire.ask("MINE.ADD", "t", 7) == 7 and waiting.reply() == 2 and wire.ask("TYPE", "t") == "mine"

@@ -47,7 +47,7 @@ def test_page(scene, page):
 
 def test_the_names_of_the_launcher_hide_no_real_server(scene):
     prefix = install(scene)
-    for name in "redis-server", "valkey-server":
+    for name in "redis-server", "valkey-server", "memcached":
         path, = prefix.rglob(name)
         assert path.parent.match("loomcache/launcher") and path.resolve() == prefix / "bin/loomcache-launcher"
 
@@ -71,7 +71,9 @@ def test_the_commands_that_each_skeleton_prints(scene):
               "discovery": "grep -c 'peer discovered: node-2' node.log\n1",
               "exporter": f"{cli} --raw plugin info mine\n...\ninstances\n1\n...",
               "storage": f"{cli} --raw plugin info mine\n...\ninstances\n1\n...",
-              "source": f'{cli} get user:1\n"Ada"'}
+              "source": f'{cli} get user:1\n"Ada"',
+              "protocol": r"printf 'set k a b\nget k\nget x\nquit\n' | curl -s telnet://localhost:7000"
+                          "\nOK\nVALUE 3\na b\nMISS"}
     environment = user_environment(scene)
 
     def plugin_new(kind):

@@ -34,6 +34,8 @@ static const struct example {
     {"source", "source_rowfiles/rowfiles.c", "rowfiles",
      "--set source.users.plugin=@ --set source.users.prefix=user:",
      "mkdir rows && printf '0 Ada' >rows/1"},
+    {"protocol", "protocol_lines/linekv.c", "linekv",
+     "--set protocol.@.port=7000 --set protocol.@.database=0", NULL},
 };
 
 /* read_example() reads an example's source, from beside the program in a build directory, or else
@@ -123,7 +125,8 @@ int plugin_run_new(struct link *link, const struct ctl_args *args, struct error 
             return write_skeleton(&examples[i], name, error);
     return error_set(
         error, LOOM_E_CONFIG,
-        "invalid plugin kind: expected eviction, command, discovery, exporter, storage or source");
+        "invalid plugin kind: expected eviction, command, discovery, exporter, storage, "
+        "source or protocol");
 }
 
 /* ---- swap ------------------------------------------------------------------------------------ */

@@ -4,16 +4,17 @@
  * Here, a "script" is either the function of a command with LOOM_CMD_SCRIPT, or code that a
  * language executes. A script accesses data only through call->script, and call->n_keys is 0. The
  * declared keys of the command select the Raft group, and determine whether the script is a write.
- * All partitions of that group are locked, and the script may use any key in them. Each command
- * that it calls is checked against the ACL permissions of the client's user.
+ * The script is atomic, and may use any key in that group. Each command that it calls is checked
+ * against the ACL permissions of the client's user.
  *
- * A script runs once, on the node that executes the client's command, and only its effects are
- * logged. It need not be deterministic. A script that may run for long must call poll() about
- * every 10 to 20 ms.
+ * A script runs on the node that executes the client's command, and only its effects are logged. It
+ * need not be deterministic. Scripts on different keys may run concurrently. One that uses
+ * undeclared keys may be cancelled and run again, so it must have no effects outside the store. A
+ * script that may run for long must call poll() about every 10 to 20 ms.
  *
  * Errors: any function here that returns int may return LOOM_E_CANCELLED. It means that the script
- * has exceeded a limit, was killed, or ran out of memory. The host writes the error reply and rolls
- * back the script's writes, and the script must return. */
+ * has exceeded a limit, was killed, ran out of memory, or must run again. The host writes the error
+ * reply and rolls back the script's writes, and the script must return. */
 #ifndef LOOMCACHE_SCRIPT_H
 #define LOOMCACHE_SCRIPT_H
 
