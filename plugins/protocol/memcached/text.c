@@ -395,6 +395,7 @@ void mc_text_render(struct mc_connection *connection, const struct mc_note *note
     /* As in memcached, noreply also drops errors. The client would take one for the response to its
      * next request. */
     if (note->bits & MC_QUIET) return;
+    /* The error of MC_DO_COUNT has only just set has_failed, and must still be written. */
     if (connection->has_failed && note->action != MC_DO_COUNT) {
         connection->has_failed = !(note->bits & MC_LAST);
     } else if (note->bits & MC_WITH_VALUE) {

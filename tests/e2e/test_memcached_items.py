@@ -1,0 +1,79 @@
+"""This suite tests memcached items together with the other features of a node, and both plugins as outside plugins."""
+import socket
+import subprocess
+
+import pytest
+
+from kit import where
+from kit.durable import Durable, ask_all
+from kit.loomctl import tool
+from kit.scene import free_port
+from kit.tier import fill, info, on_disk, value
+from kit.until import until
+
+WRITES = [("MC.SET", "k", 1, 7, 0), ("MC.STORE", "k", 0, 0, 0, "APPEND"), ("MC.ARITH", "k", 1),
+          ("MC.TOUCH", "k", "TTL", 1000), ("MC.INVALIDATE", "k", "STALE"), ("MC.TOUCH", "k", "LEASE"),
+          ("MC.TOUCH", "k", "TTL", 0), ("MC.DELETE", "k")]
+
+
+def exchange(scene, requests, **options):
+    """Starts a node with a memcached port, and returns all responses to the requests."""
+    port = free_port()
+    scene.node(protocol_DOT_memcached__port=port, protocol_DOT_memcached__database=0, **options)
+    with socket.create_connection(("127.0.0.1", port)) as connection, connection.makefile("rb") as responses:
+        connection.sendall(requests + b"quit\r\n")
+        return responses.read()
+
+
+def test_events_rollback_and_export(scene):
+    node, file = Durable(scene).start(), scene.directory / "items.rdb"
+    with node.wire() as wire, node.wire() as subscriber:
+        assert wire.ask("CONFIG", "SET", "notify-keyspace-events", "KA") == "OK"
+        subscriber.ask("SUBSCRIBE", "__keyspace@0__:k")
+        ask_all(wire, [*WRITES[:1], ("MC.STORE", "k", 0, 0, 0, "ADD"), ("MC.TOUCH", "k", "LEASE"), *WRITES[1:]])
+        assert [subscriber.reply()[2].decode() for _ in WRITES] == \
+            "mc.set mc.store mc.arith expire mc.invalidate mc.touch persist del".split()
+
+        ask_all(wire, [("MC.SET", "k", "1" + " " * 9000, 70000, 0), ("MC.INVALIDATE", "k", "STALE")])
+        item = wire.ask("MC.GET", "k", "FULL")
+        assert wire.ask("CONFIG", "SET", "server.command_timeout", "100ms") == "OK"
+        calls = " ".join(f"redis.call{tuple(map(str, write))}" for write in WRITES[1:] + WRITES[:1])
+        assert "had no effect" in str(wire.ask("EVAL", calls + " while true do end", 1, "k"))
+        assert wire.ask("MC.GET", "k", "FULL") == item
+
+        assert wire.ask("RESTORE", "copy", 0, wire.ask("DUMP", "k")) == "OK"
+    assert "only LoomCache can load" in tool("export", file, port=node.port)
+    target = scene.node()
+    assert "2 keys imported" in tool("import", file, port=target.port)
+    assert ask_all(target.wire(), [("MC.GET", key, "FULL") for key in ("k", "copy")]) == [item, item]
+
+
+def test_set_and_delete_read_nothing_from_a_storage_backend(scene):
+    with scene.node(**on_disk(scene.directory / "values"), eviction__policy="fifo").wire() as wire:
+        assert set(ask_all(wire, [("MC.SET", key, value(0), 7, 0) for key in "abcd"])) == {"OK"}
+        fill(wire, range(2000))
+        until(lambda: info(wire, "storage_cold_keys") > 500, "values on the disk")
+        assert wire.ask("MC.SET", "a", "new", 0, 0) == "OK" and wire.ask("MC.DELETE", "b") == "OK"
+        assert info(wire, "storage_reads") == 0
+        assert wire.ask("MC.STORE", "c", "x", 0, 0, "APPEND")[0] == len(value(0)) + 1
+        assert [wire.ask("MC.GET", key) for key in "cd"] == [[value(0) + b"x", 7], [value(0), 7]]
+        assert info(wire, "storage_reads") == 2 and info(wire, "storage_locked_reads") == 0
+
+
+def test_clients_learn_that_the_commands_are_disabled(scene):
+    assert exchange(scene, b"get k\r\n", plugins__disable="memcached") == \
+        b"SERVER_ERROR the MC.* commands are missing: remove memcached from [plugins] disable\r\n"
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(120)
+def test_both_plugins_build_alone_and_pass_the_checks_of_outside_commands(scene):
+    for kind in "command", "protocol":
+        subprocess.run(["cc", "-shared", "-fPIC", "-Wl,-z,defs", "-I", where.SOURCE / "include", "-o",
+                        scene.directory / f"{kind}_memcached.so",
+                        *(where.SOURCE / "plugins" / kind / "memcached").glob("*.c")], check=True)
+    requests = (b"set k 7 0 1\r\n1\r\nappend k 0 0 1\r\n0\r\nincr k 1\r\ngat 9 k\r\nmd k I E5\r\nmg k c\r\n"
+                b"delete k\r\nget k\r\n")
+    assert exchange(scene, requests, plugins__disable="memcached", plugins__commands="memcached",
+                    plugins__load=scene.directory / "command_memcached.so") == \
+        b"STORED\r\nSTORED\r\n11\r\nVALUE k 7 2\r\n11\r\nEND\r\nHD\r\nHD c5 X W\r\nDELETED\r\nEND\r\n"
