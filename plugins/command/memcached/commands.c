@@ -64,11 +64,11 @@ static size_t mc_digits_scan(struct loom_slice text, uint64_t *ret)
 
 static struct loom_slice mc_digits_format(uint64_t n, char buffer[DIGITS_MAX])
 {
-    char *first = buffer + DIGITS_MAX;
+    size_t first = DIGITS_MAX;
 
-    do *--first = (char)('0' + n % 10);
+    do buffer[--first] = (char)('0' + n % 10);
     while ((n /= 10) != 0);
-    return loom_slice_of(first, (size_t)(buffer + DIGITS_MAX - first));
+    return loom_slice_of(buffer + first, DIGITS_MAX - first);
 }
 
 static inline bool mc_number_arg(struct loom_call *c, struct loom_slice text, uint64_t max,

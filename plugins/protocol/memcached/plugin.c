@@ -4,6 +4,16 @@
 
 #define BINARY_FIRST_BYTE 0x80
 
+/* An initializer would also clear the large buffers of the request. */
+static void mc_request_init(struct mc_request *r, const struct mc_settings *settings,
+                            struct mc_connection *connection, struct loom_requests *host)
+{
+    r->settings = settings;
+    r->connection = connection;
+    r->host = host;
+    r->argc = 0;
+}
+
 static int64_t mc_plugin_parse(const void *self, void *state, struct loom_slice input,
                                struct loom_requests *requests)
 {
@@ -21,10 +31,7 @@ static int64_t mc_plugin_parse(const void *self, void *state, struct loom_slice 
             (uint8_t)input.data[0] == BINARY_FIRST_BYTE ? MC_FORM_BINARY : MC_FORM_TEXT;
         connection->stripe = mc_stats_stripe();
     }
-    r.settings = self;
-    r.connection = connection;
-    r.host = requests;
-    r.argc = 0;
+    mc_request_init(&r, self, connection, requests);
     return connection->form == MC_FORM_TEXT ? mc_text_parse(&r, input) : mc_binary_parse(&r, input);
 }
 
