@@ -44,6 +44,7 @@ class Node:
         self.port = options.get("server__port")
         self.health_port = options.get("health__port")
         self.metrics_port = options.get("exporter_DOT_prometheus__port")
+        self.memcached_port = options.get("protocol_DOT_memcached__port")
         Node.n_started += 1
         self.out_path = scene.directory / f"out.{Node.n_started}"
         self.err_path = scene.directory / f"err.{Node.n_started}"
