@@ -4,7 +4,7 @@ import re
 from compare_redis import Differs
 
 from kit.cluster import check_history
-from randomized import check, sources
+from randomized import check, memcached, sources
 from randomized.comparison import compare_with_valkey
 from randomized.configurations import FLUSHED, MAIN, MODELED
 from randomized.deployment import Unavailable, info, view
@@ -18,6 +18,11 @@ def every_node_returns_the_model(run, client):
         for db in MODELED:
             some = [register for register in run.model.registers if register.db == db]
             run.until(lambda: client.connect(db, node) and read_registers(run, client, some), f"a read at {node.name}")
+
+
+@check
+def every_node_returns_the_items(run, client):
+    memcached.check_items(run, client)
 
 
 @check(when=sources.writes_rows)

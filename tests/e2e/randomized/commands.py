@@ -17,6 +17,8 @@ SESSIONS = [[shlex.split(call) for call in line.split(";")] for line in (
     "SET @s v; DIGEST @s; DELEX @s IFEQ w; DELIFEQ @s w; OBJECT ENCODING @s; MEMORY USAGE @s; DUMP @s; MOVE @s 4",
     "SET @s v; EXPIRE @s 1; PEXPIRE @s 20; TTL @s; PTTL @s; PEXPIRETIME @s; COPY @s @t DB 4 REPLACE",
     "HSET @h f v g w; HPEXPIRE @h 20 FIELDS 1 f; HEXPIRE @h 1 FIELDS 1 g; HTTL @h FIELDS 1 f; HPTTL @h FIELDS 1 g",
+    "MC.SET @i 1 7 100; MC.STORE @i 0 0 0 APPEND; MC.ARITH @i 5; MC.INVALIDATE @i STALE; MC.TOUCH @i TTL 1 LEASE; "
+    "MC.GET @i FULL; COPY @i @j REPLACE; MC.GET @s; MC.DELETE @i",
     "SET @s 1; INCREX @s UBOUND 5 EX 100 ENX",
     "XADD @x * f v; XGROUP CREATE @x g 0; XACKDEL @x g IDS 1 1-1; XDELEX @x IDS 1 1-1",
     "RPUSH @l a b c; BRPOPLPUSH @l @m 0.01; BLMOVE @l @m LEFT RIGHT 0.01; BLMPOP 0.01 1 @l LEFT; BLPOP @l 0.01",

@@ -212,6 +212,11 @@ def snapshot__rate(rng, config):
 
 
 @choice
+def protocol_DOT_memcached__database(rng, config):
+    return rng.choice(MODELED)
+
+
+@choice
 def sources(rng, config):
     """database.py describes the two sources, `feed` and `rows`."""
     return int(rng.random() < 0.45)

@@ -11,6 +11,7 @@ from kit.cluster import Cluster, as_map, parse_status
 from kit.network import Network
 from kit.preload import preloaded
 from kit.pressure import MIB
+from kit.scene import free_port
 from kit.wire import Closed, Refused
 from randomized.database import Database
 
@@ -92,7 +93,7 @@ class Deployment:
 
     def launch(self, i, machine):
         config = self.config
-        options = {**config.settings(), **machine, **self.changed_settings,
+        options = {**config.settings(), **machine, **self.changed_settings, "protocol_DOT_memcached__port": free_port(),
                    **(self.database.options() if self.database else {}),
                    "server__persistence_enabled": "true" if config.has_wal else None,
                    "persistence__dir": self.path(i) if config.has_wal else None,

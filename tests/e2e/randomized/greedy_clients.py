@@ -84,7 +84,7 @@ def large_value(run, client, n_bytes):
     client.ask(MAIN, "DEL", KEY, COPY)
 
 
-def crowd(run, client, n, data, meanwhile=()):
+def crowd(run, client, n, data, meanwhile=(), port_of=lambda node: node.port):
     """Opens n connections to one node, each of which sends the data and reads nothing. Then runs commands."""
     node = client.any_node()
     run.note(f"{n} clients send {len(data)} bytes to {node.name}: {data[:90]}")
@@ -95,7 +95,7 @@ def crowd(run, client, n, data, meanwhile=()):
                 # With the segments of the loopback device, the kernel would take megabytes off the node's hands.
                 one.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 1460)
                 one.settimeout(2)
-                one.connect(("127.0.0.1", node.port))
+                one.connect(("127.0.0.1", port_of(node)))
                 one.settimeout(1 / n)
                 with contextlib.suppress(OSError):
                     one.sendall(data)

@@ -24,6 +24,7 @@ class Model:
     def __init__(self, config):
         self.config, self.losses, self.registers = config, [], []
         self.history = []  # The lines for the linearizability checker.
+        self.items = []  # The registers of the memcached port.
         self.rows, self.dead_values = [], set()
         self.feed = [FeedRow(config, f"feed:{i}") for i in range(30 if config.sources else 0)]
 

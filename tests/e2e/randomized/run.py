@@ -193,6 +193,7 @@ class Run:
         """A run in which nearly everything was refused proves nothing."""
         of_sources = {"feed": ["reads of the feed"], "rows": ["reads of rows", "writes of rows"]}
         return (min(self.counts["checked"][name] for name in ("reads", "writes")) >= 5 * self.seconds
+                and self.counts["checked"]["writes of items"] >= self.seconds // 2
                 and all(self.counts["checked"][name] >= self.seconds // 2
                         for source in self.config.source_names for name in of_sources[source])
                 and not any(map(self.lacks, DECKS)))
