@@ -123,6 +123,14 @@ static void run_type_command(struct call *call)
     if (call->wait_id != 0 && !api.blocked) blocking_served(call);
 }
 
+static void run_command_with_step(struct call *call)
+{
+    const struct command *command = call->command;
+
+    if (((int)call->argc - command->first_key) % command->key_step != 0) call_wrong_args(call);
+    else run_type_command(call);
+}
+
 /* run_bundled_string_command() is compiled without a stack protector, which would slow down every
  * GET. This is safe because its frame contains no buffer. */
 __attribute__((no_stack_protector)) static void run_bundled_string_command(struct call *call)
@@ -165,7 +173,7 @@ static void describe_keys(const struct loom_key_spec *groups, struct command *de
             def->key_groups = groups;
         if (i == 0) def->first_key = g->first;
         def->last_key = g->last;
-        def->key_step = 1;
+        def->key_step = g->step > 1 ? g->step : 1;
     }
     if (def->flags & COMMAND_WRITE) def->flags &= ~(uint32_t)COMMAND_READ;
     if (def->key_groups == NULL) return;
@@ -225,6 +233,7 @@ static struct command translate_def(const struct loom_command *from,
     if (from->subcommands != NULL) def.flags |= COMMAND_SUBCOMMANDS;
     if (from->run == NULL) def.run = from->subcommands != NULL ? call_wrong_args : cmd_help;
     describe_keys(from->keys, &def);
+    if (def.key_step > 1 && def.run == run_type_command) def.run = run_command_with_step;
     if ((from->flags & LOOM_CMD_KEY_VALUE_PAIRS) && def.first_key != def.last_key) def.key_step = 2;
     if (from->flags & LOOM_CMD_STRINGS) make_strings(&def);
     if (from->flags & LOOM_CMD_SCRIPT) make_script(&def);

@@ -14,7 +14,8 @@
 #define DEFS_MAX 256u
 /* All replicas must agree on these flags, so they are part of the plugin's digest. */
 #define SHAPE_FLAGS                                                                                \
-    (LOOM_CMD_BLOCKING | LOOM_CMD_SCRIPT | LOOM_CMD_KEY_VALUE_PAIRS | LOOM_CMD_STRINGS)
+    (LOOM_CMD_BLOCKING | LOOM_CMD_SCRIPT | LOOM_CMD_KEY_VALUE_PAIRS | LOOM_CMD_STRINGS |           \
+     LOOM_CMD_SPLITS)
 
 static struct plugin_instance *instances[EPOCH_SETS_MAX];
 
@@ -31,12 +32,12 @@ uint8_t command_api_set_of_type(const struct loom_type *type)
 /* ---- validating one command definition ------------------------------------------------------- */
 
 #define NAME_LETTERS "abcdefghijklmnopqrstuvwxyz0123456789._-"
+#define MIXED_LETTERS NAME_LETTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
 #define NAME_BYTES_MAX 31u
 
-static bool command_api_name_is_valid(const char *name)
+static bool command_api_name_is_valid(const char *name, const char *letters)
 {
-    return *name != '\0' && strlen(name) <= NAME_BYTES_MAX &&
-           name[strspn(name, NAME_LETTERS)] == '\0';
+    return *name != '\0' && strlen(name) <= NAME_BYTES_MAX && name[strspn(name, letters)] == '\0';
 }
 
 bool command_api_builds_value(const struct loom_command *def)
@@ -77,20 +78,31 @@ static const char *keys_fault(const struct loom_command *def)
         writes |= g->access != LOOM_KEY_READ;
         if (g->access > LOOM_KEY_OVERWRITE)
             return "a key group has an unknown access mode: use a value of enum loom_access";
-        if (g->first < 1 || g->numkeys_index < 0 ||
+        if (g->first < 1 || g->numkeys_index < 0 || g->step < 0 || (i > 0 && g->step > 1) ||
             (g->last >= 0 && g->last < g->first && !g->numkeys_index))
             return "a key group is not a valid range of arguments";
-        if (g->keyword == NULL && g->numkeys_index == 0 && (uint32_t)g->first >= min_argc &&
-            !is_optional_tail)
+        if (g->keyword == NULL && g->numkeys_index == 0 && !is_optional_tail &&
+            (uint32_t)(g->last < 0 ? g->first - g->last - 1 : g->last) >= min_argc)
             return "a key position lies beyond the arguments that the arity requires";
     }
     return growth_fault(def, writes);
 }
 
-static const char *strings_fault(const struct loom_command *def)
+static const char *flags_fault(const struct loom_command *def)
 {
     const struct loom_key_spec *g = def->keys;
+    bool is_open_range = g->access != 0 && g[1].access == 0 && g->last < 0 && !g->first_half &&
+                         g->keyword == NULL && g->numkeys_index == 0 &&
+                         !(def->flags & (LOOM_CMD_KEY_VALUE_PAIRS | LOOM_CMD_SCRIPT));
 
+    if (g->step > 1 && (!is_open_range || g->last != -1 || (def->flags & LOOM_CMD_STRINGS)))
+        return ".step requires a single range of keys up to the last argument, and cannot be "
+               "combined with LOOM_CMD_STRINGS, LOOM_CMD_KEY_VALUE_PAIRS or LOOM_CMD_SCRIPT";
+    if ((def->flags & LOOM_CMD_SPLITS) && (!is_open_range || g->access != LOOM_KEY_READ ||
+                                           g->step > 1 || (def->flags & LOOM_CMD_BLOCKING)))
+        return "LOOM_CMD_SPLITS requires a single range of keys with LOOM_KEY_READ, a negative "
+               ".last and no .step, and cannot be combined with LOOM_CMD_KEY_VALUE_PAIRS, "
+               "LOOM_CMD_BLOCKING or LOOM_CMD_SCRIPT";
     if ((def->flags & LOOM_CMD_STRINGS) && (def->flags & (LOOM_CMD_BLOCKING | LOOM_CMD_SCRIPT)))
         return "LOOM_CMD_STRINGS cannot be combined with LOOM_CMD_BLOCKING or LOOM_CMD_SCRIPT";
     if ((def->flags & LOOM_CMD_KEY_VALUE_PAIRS) &&
@@ -147,7 +159,7 @@ static const char *command_api_def_fault(const struct loom_command_ops *ops,
 
     if (parent != NULL && (strncmp(def->name, parent->name, n) != 0 || def->name[n] != '|'))
         return "the name of a subcommand must have the form \"command|subcommand\"";
-    if (!command_api_name_is_valid(own))
+    if (!command_api_name_is_valid(own, NAME_LETTERS))
         return "the name must have 1 to 31 characters from a-z, 0-9 and ._-";
     bool is_answered = def->run != NULL || (parent != NULL && is_generated_help(def, own));
 
@@ -171,7 +183,7 @@ static const char *command_api_def_fault(const struct loom_command_ops *ops,
                "LOOM_CMD_BLOCKING";
     const char *fault = acl_fault(def, def->acl);
 
-    return fault != NULL ? fault : strings_fault(def);
+    return fault != NULL ? fault : flags_fault(def);
 }
 
 /* ---- tables ---------------------------------------------------------------------------------- */
@@ -200,8 +212,8 @@ static void digest_def(const struct loom_command *def, const struct loom_command
         *crc = crc32c(crc32c(*crc, def->name, strlen(def->name)), shape, sizeof shape);
         for (size_t i = 0; i < LOOM_KEY_SPECS_MAX; i++) {
             const struct loom_key_spec *g = &def->keys[i];
-            const int32_t position[] = {g->access,        g->first,      g->last,
-                                        g->numkeys_index, g->first_half, g->search_from};
+            const int32_t position[] = {g->access,     g->first,       g->last, g->numkeys_index,
+                                        g->first_half, g->search_from, g->step};
 
             *crc = crc32c(*crc, position, sizeof position);
             if (g->keyword != NULL) *crc = crc32c(*crc, g->keyword, strlen(g->keyword));
@@ -264,6 +276,22 @@ static int check_defs(const struct loom_command_ops *ops, const struct loom_comm
     return 0;
 }
 
+static const char *names_fault(const struct loom_command_ops *ops)
+{
+    if (ops->category != NULL && (!command_api_name_is_valid(ops->category, NAME_LETTERS) ||
+                                  strcmp(ops->category, "all") == 0))
+        return "invalid .category: expected 1 to 31 characters from a-z, 0-9 and ._-, other than "
+               "\"all\"";
+    if (ops->module_name != NULL && !command_api_name_is_valid(ops->module_name, MIXED_LETTERS))
+        return "invalid .module_name: expected 1 to 31 characters from A-Z, a-z, 0-9 and ._-";
+    if (ops->type != NULL && (!command_api_name_is_valid(ops->type->name, MIXED_LETTERS) ||
+                              slice_is(slice_of_text(ops->type->name), "string") ||
+                              slice_is(slice_of_text(ops->type->name), "none")))
+        return "invalid name of the data type: expected 1 to 31 characters from A-Z, a-z, 0-9 and "
+               "._-, other than \"string\" and \"none\"";
+    return NULL;
+}
+
 static int check_table(const struct loom_command_ops *ops, struct epoch_set *set,
                        struct error *error)
 {
@@ -290,12 +318,7 @@ static int check_table(const struct loom_command_ops *ops, struct epoch_set *set
             error, LOOM_E_CONFIG,
             "invalid data type '%.40s@%.80s': expected at most %u bytes. Shorten the vendor",
             type->name, set->vendor, TYPES_ID_MAX);
-    if ((category != NULL &&
-         (!command_api_name_is_valid(category) || strcmp(category, "all") == 0)) ||
-        (ops->module_name != NULL && !command_api_name_is_valid(ops->module_name)))
-        return error_set(error, LOOM_E_CONFIG,
-                         "invalid .category or .module_name: expected 1 to 31 characters from a-z, "
-                         "0-9 and ._-, and a category other than \"all\"");
+    if (names_fault(ops) != NULL) return error_set(error, LOOM_E_CONFIG, "%s", names_fault(ops));
     set->oldest = (uint8_t)oldest;
     set->newest = (uint8_t)newest;
     for (size_t i = 0; i < EPOCH_SPAN_MAX; i++)
@@ -342,8 +365,8 @@ static int explain_refusal(const struct loom_command_ops *ops, int refusal, size
     if (type != NULL && types_find(slice_of(type->name, strlen(type->name))) != type)
         return error_set(
             error, LOOM_E_CONFIG,
-            "invalid data type '%.64s': it needs a unique name of 1 to 31 bytes, a "
-            "version up to 255, and for objects encode(), decode() and release(). Set all "
+            "invalid data type '%.64s': it needs "
+            "a version up to 255, and for objects encode(), decode() and release(). Set all "
             "or none of the members for expiring elements",
             type->name);
     if (command_count() == n_commands)

@@ -46,7 +46,7 @@ const struct loom_type *types_at(size_t i) { return i < n_types ? types[i] : NUL
 const struct loom_type *types_find(struct loom_slice name)
 {
     for (size_t i = 0; i < n_types; i++)
-        if (slice_equal(name, slice_of(types[i]->name, strlen(types[i]->name)))) return types[i];
+        if (slice_is(name, types[i]->name)) return types[i];
     return NULL;
 }
 

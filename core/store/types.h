@@ -27,7 +27,7 @@
  * members for expiring elements are set. */
 int types_register(const struct loom_type *type, const char *vendor);
 const struct loom_type *types_at(size_t i); /* It returns NULL past the last type. */
-/* It returns NULL for an unknown name. */
+/* It ignores case, and returns NULL for an unknown name. */
 const struct loom_type *types_find(struct loom_slice name);
 /* types_id() returns the id of a registered type, which is static. types_find_id() is its inverse,
  * and returns NULL for an unknown id. */

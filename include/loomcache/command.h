@@ -53,6 +53,12 @@ struct loom_key_spec {
     /* If true, only the first half of the range is keys. In XREAD, the other half is ids. */
     bool first_half;
 
+    /* If `step` is above 1, each key is followed by step - 1 other arguments, as in "key path value
+     * [key path value ...]". The group must then be the only one, and a plain range up to the last
+     * argument. The host refuses a call in which the last key lacks one of its arguments. The
+     * command cannot have LOOM_CMD_STRINGS, LOOM_CMD_KEY_VALUE_PAIRS or LOOM_CMD_SCRIPT. */
+    int8_t step;
+
     /* `keyword` is NULL, or a word such as "store" or "streams". The host searches for
      * it from the argument search_from onward, ignoring case. Then first, numkeys_index and last
      * (unless it is negative) are relative to the position of the keyword. */
@@ -65,11 +71,14 @@ struct loom_key_spec {
 
 /* These macros initialize a struct loom_key_spec. LOOM_KEYS() declares a range of arguments as
  * keys, and LOOM_KEY() declares the single argument index_. With LOOM_KEYS_COUNTED(), the argument
- * numkeys_index_ holds the number of keys, and the keys follow it. */
+ * numkeys_index_ holds the number of keys, and the keys follow it. LOOM_KEYS_EVERY() declares the
+ * arguments first_, first_ + step_ and so on. */
 #define LOOM_KEYS(access_, first_, last_) {.access = access_, .first = first_, .last = last_}
 #define LOOM_KEY(access_, index_) LOOM_KEYS(access_, index_, index_)
 #define LOOM_KEYS_COUNTED(access_, numkeys_index_)                                                 \
     {.access = access_, .first = (numkeys_index_) + 1, .numkeys_index = numkeys_index_}
+#define LOOM_KEYS_EVERY(access_, first_, step_)                                                    \
+    {.access = access_, .first = first_, .last = -1, .step = step_}
 
 enum loom_command_flag {
     LOOM_CMD_FAST = 1,     /* The command takes O(1) or O(log n) time. */
@@ -109,7 +118,16 @@ enum loom_command_flag {
     /* The command does not read the values of its keys, so the host does not prefetch values that
      * are in a storage backend (storage.h). If the command reads one anyway, it waits for the disk
      * while it holds its locks. */
-    LOOM_CMD_NO_VALUE_READ = 256
+    LOOM_CMD_NO_VALUE_READ = 256,
+
+    /* The command replies with an error, or with an array that has one element for each key, like
+     * MGET. An element must not depend on the other keys. A cluster may then split a call among the
+     * Raft groups or nodes of its keys, and merge the replies. Each part has some of the keys, and
+     * all arguments before and after the keys. Without this flag, all keys must be in one group.
+     *
+     * The keys must be one plain range with LOOM_KEY_READ, a negative `last` and no step. The
+     * command cannot have LOOM_CMD_KEY_VALUE_PAIRS, LOOM_CMD_BLOCKING or LOOM_CMD_SCRIPT. */
+    LOOM_CMD_SPLITS = 512
 };
 
 /* This enum specifies how the host finds the amount of memory that a command needs. With any value
@@ -266,11 +284,11 @@ struct loom_command_ops {
     const char *const *table_groups;
 
     /* An ACL category for all commands of the plugin, such as "bloom". It takes the place of the
-     * default @keyspace, and must never change. Plugins may share a category. This name and the
-     * next have 1 to 31 characters of [a-z0-9._-]. */
+     * default @keyspace, and must never change. Plugins may share a category. The name has 1 to 31
+     * characters of [a-z0-9._-]. */
     const char *category;
     /* The name and the version in MODULE LIST, by which clients detect a feature. The defaults are
-     * the plugin's name and its epoch. */
+     * the plugin's name and its epoch. The name has 1 to 31 characters of [A-Za-z0-9._-]. */
     const char *module_name;
     uint64_t module_version;
     /* --- 1.0 --- */

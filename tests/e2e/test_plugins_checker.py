@@ -39,7 +39,8 @@ def test_commands():
         "decode_bounds": "SIGSEGV after decode() received a damaged chunk",
         "decode_overflow": "wrote beyond an allocation", "decode_leak": "release() did not free",
         "check_bounds": "SIGSEGV after validate()", "patch_bounds": "SIGSEGV after apply_edit()",
-        "restore_bounds": "SIGSEGV after restore()", "restore_early": "restore() changed the key"})
+        "restore_bounds": "SIGSEGV after restore()", "restore_early": "restore() changed the key",
+        "split_short": "one array element for each key", "split_mixed": "does not depend on the other keys"})
 
 
 def test_a_hash_that_is_seeded_by_an_address():

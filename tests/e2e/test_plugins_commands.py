@@ -4,8 +4,9 @@ import itertools
 import pytest
 
 from kit import where
+from kit.cache_cluster import cache_cluster, while_stable
 from kit.cluster import Cluster, lead
-from kit.durable import Durable
+from kit.durable import Durable, ask_all
 from kit.plugins import FIXTURES, answer, stack, wal_bytes
 from kit.until import until
 from kit.wire import command
@@ -206,3 +207,42 @@ def test_a_plugin_works_on_strings_as_the_own_commands_do(scene):
     with scene.node(**options).wire() as wire:
         assert wire.ask("MGET", "a", "b", "absent") == [large.upper() + b"cd", b"xy\0\0", None]
         assert wire.ask("TTL", "a") == -1 and wire.ask("TTL", "b") > 0 and wire.ask("TTL", "s") > 0
+
+
+LABELS = {"plugins__load": FIXTURES / "labels.so", "plugins__commands": "labels"}
+
+
+def test_names_with_capitals_and_keys_at_every_third_argument(scene):
+    durable = Durable(scene, **LABELS)
+    with durable.start().wire() as wire:
+        assert wire.ask("COMMAND", "GETKEYS", "LABEL.PUT", *"a-xb-y") == [b"a", b"b"]
+        assert wire.ask("COMMAND", "INFO", "label.put")[0][3:6] == [1, -1, 3]
+        assert wire.ask("COMMAND", "LIST", "FILTERBY", "MODULE", "labels-x") == [b"label.put", b"label.get"]
+        assert b"Labels-X" in [module[1] for module in wire.ask("MODULE", "LIST")]
+        for words in "a-xb", "a-xb-":
+            assert "wrong number of arguments for 'label.put'" in wire.ask("LABEL.PUT", *words)
+            assert "wrong number" in wire.ask("EVAL", "return redis.call('label.put', unpack(ARGV))", 0, *words)
+        assert wire.ask("DBSIZE") == 0 and wire.ask("LABEL.PUT", *"a-xb-y") == wire.ask("SAVE") == "OK"
+        assert wire.ask("ACL", "SETUSER", "app", "+@all", "~a", "~c") == "OK"
+        assert wire.ask("ACL", "DRYRUN", "app", "LABEL.PUT", *"a-xc-z") == "OK"
+        assert b"'b' key" in wire.ask("ACL", "DRYRUN", "app", "LABEL.PUT", *"a-xb-z")
+        assert wire.ask("LABEL.PUT", *"c-z") == "OK"
+    with durable.restart().wire() as wire:
+        assert wire.ask("TYPE", "a") == wire.ask("TYPE", "c") == "Label-V1"
+        assert sorted(wire.ask("SCAN", 0, "TYPE", "label-v1", "COUNT", 1000)[1]) == [b"a", b"b", b"c"]
+
+
+@pytest.mark.slow
+def test_a_cluster_splits_a_read_of_a_plugin_but_no_write(scene):
+    cluster, keys = cache_cluster(scene, **LABELS).start_all(), [b"%d" % i for i in range(20)]
+
+    def steps():
+        with cluster.nodes[0].wire() as wire:
+            assert "CROSSSLOT" in wire.ask("LABEL.PUT", *(word for key in keys for word in (key, "-", "lost")))
+            assert "wrong number" in wire.ask("LABEL.PUT", *keys[:7])
+            assert ask_all(wire, [("LABEL.PUT", key, "-", key) for key in keys[1:]]) == ["OK"] * 19
+            for after in b">", b">" * 100000:
+                read, expected = ("LABEL.GET", "<", *keys, after), [[b"<", key, after] for key in (0, *keys[1:])]
+                assert wire.ask(*read) == expected and ask_all(wire, [("MULTI",), read, ("EXEC",)])[2] == [expected]
+            assert wire.ask("SET", "text", 1) == "OK" and "WRONGTYPE" in wire.ask("LABEL.GET", "<", *keys, "text", ">")
+    while_stable(cluster, steps)

@@ -359,6 +359,41 @@ static const char *roll_back(struct pair *pair, const struct effects_position *t
                                                         : "a rollback did not restore the values";
 }
 
+/* compare_with_parts() repeats a call with LOOM_CMD_SPLITS for each key alone, as a cluster may. */
+static const char *compare_with_parts(struct pair *pair, const struct command *command)
+{
+    static char whole[REPLY_BYTES_MAX];
+    const struct reply *reply = &pair->leader.reply;
+    struct loom_slice argv[ARGUMENTS_MAX], rest = slice_of(whole, reply->bytes - reply->start);
+    const uint32_t argc = pair->argc, first = (uint32_t)command->first_key;
+    const int n_keys = command_keys(command, argc, pair->argv, NULL, 0);
+    char head[16];
+
+    if (n_keys <= 0 || reply->failed || pair->used_random || rest.len > sizeof whole) return NULL;
+    memcpy(whole, reply->at + reply->start, rest.len);
+    if (slice_begins(rest, "-")) return NULL;
+    snprintf(head, sizeof head, "*%d\r\n", n_keys);
+    bool agrees = slice_take(&rest, head);
+
+    memcpy(argv, pair->argv, sizeof argv);
+    pair->argc = argc - (uint32_t)n_keys + 1;
+    memcpy(pair->argv + first + 1, argv + first + n_keys, (pair->argc - first - 1) * sizeof *argv);
+    for (int i = 0; agrees && i < n_keys; i++) {
+        pair->argv[first] = argv[first + (uint32_t)i];
+        pair_execute(pair, &pair->leader, command);
+        struct loom_slice part = slice_of(reply->at + reply->start, reply->bytes - reply->start);
+
+        agrees = slice_take(&part, "*1\r\n") && part.len <= rest.len &&
+                 memcmp(part.data, rest.data, part.len) == 0;
+        if (agrees) rest = slice_of(rest.data + part.len, rest.len - part.len);
+    }
+    memcpy(pair->argv, argv, sizeof argv);
+    pair->argc = argc;
+    return agrees ? NULL
+                  : "a command with LOOM_CMD_SPLITS must reply with one array element for each "
+                    "key, which does not depend on the other keys";
+}
+
 /* step_pair() runs one call, in which the allocation number fail_at fails unless that is 0. */
 static const char *step_pair(struct pair *pair, uint64_t fail_at)
 {
@@ -375,6 +410,8 @@ static const char *step_pair(struct pair *pair, uint64_t fail_at)
     if (pair->execute != NULL) fault = pair->execute(pair, command);
     else pair_execute(pair, &pair->leader, command);
     mem_fail_at(0);
+    if (fault == NULL && fail_at == 0 && command_splits(command) && pair->instance->n_faults == 0)
+        fault = compare_with_parts(pair, command);
     if (fault != NULL) return fault;
     if (pair->instance->n_faults > 0)
         return "a command violated the plugin API (see the log line above)";

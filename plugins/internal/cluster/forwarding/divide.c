@@ -207,27 +207,26 @@ struct key_pieces {
     uint16_t *order; /* For each key, the index of its piece. */
 };
 
-/* add_key_pieces() adds one command for each piece, with that piece's keys and their values. */
+/* add_key_pieces() adds one command for each piece, without the keys and values of the others. */
 static void add_key_pieces(struct division *d, const struct call *call,
                            const struct key_positions *keys, const struct key_pieces *pieces)
 {
     struct loom_slice *argv = mem_alloc(MEM_BUFFER, call->argc * sizeof *argv);
     struct blob **blobs = mem_zalloc(MEM_BUFFER, call->argc * sizeof(struct blob *));
+    const uint32_t first = key_positions_at(keys, 0), end = first + keys->n * keys->step;
     struct call piece = *call;
 
     if (argv == NULL || blobs == NULL) d->error = REQUEST_NO_MEMORY;
     piece.argv = argv;
     piece.blobs = call->blobs != NULL ? blobs : NULL;
     for (uint32_t p = 0; d->error == NULL && p < pieces->n_pieces; p++) {
-        argv[0] = call->argv[0];
-        piece.argc = 1;
-        for (uint32_t i = 0; i < keys->n; i++)
-            for (uint32_t k = 0; pieces->order[i] == p && k < keys->step; k++) {
-                uint32_t arg = key_positions_at(keys, i) + k;
-
-                blobs[piece.argc] = call->blobs != NULL ? call->blobs[arg] : NULL;
-                argv[piece.argc++] = call->argv[arg];
-            }
+        piece.argc = 0;
+        for (uint32_t arg = 0; arg < call->argc; arg++) {
+            if (arg >= first && arg < end && pieces->order[(arg - first) / keys->step] != p)
+                continue;
+            blobs[piece.argc] = call->blobs != NULL ? call->blobs[arg] : NULL;
+            argv[piece.argc++] = call->argv[arg];
+        }
         add_piece(d, pieces->groups[p], &piece);
     }
     mem_free(MEM_BUFFER, argv);

@@ -73,14 +73,8 @@ static bool gather_values(const struct gather *m, struct reply *to)
     }
     if (sum != m->n_order) return false;
     reply_array(to, m->n_order);
-    for (uint32_t i = 0; i < m->n_order; i++) {
-        struct reply *from = &m->parts[m->order[i]];
-        size_t bytes;
-        char type = peek_head(from, &bytes).type;
-
-        if (bytes == 0 || (type != '$' && type != '_')) return false;
-        reply_move_front(to, from, bytes);
-    }
+    for (uint32_t i = 0; i < m->n_order; i++)
+        if (!gather_move_value(to, &m->parts[m->order[i]])) return false;
     return true;
 }
 

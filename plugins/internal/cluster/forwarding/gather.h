@@ -8,8 +8,7 @@
 enum gather_kind {
     GATHER_OK,      /* Each part replies +OK, and so does the command. */
     GATHER_NUMBERS, /* Each part replies with an integer, and the result is the sum. */
-    /* Each part replies with an array of strings or nulls. The elements are merged according to
-     * `order`. */
+    /* Each part replies with an array, and the elements are merged according to `order`. */
     GATHER_VALUES,
     GATHER_LISTS, /* Each part replies with an array, and the arrays are concatenated. */
     /* The parts are pairs of a value and its weight. The result is a random non-null value, or

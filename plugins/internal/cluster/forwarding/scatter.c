@@ -141,17 +141,30 @@ static void plan_keys(const struct submit_queue *queue, const struct call *call,
 }
 
 /* A part_arguments holds the argument vectors of all parts, concatenated. Each vector has the
- * command name, followed by the part's keys and their values. */
+ * arguments before the keys, the part's keys with their values, and the arguments after them. */
 struct part_arguments {
     struct loom_slice *argv;
     struct blob **blobs; /* NULL if the command has no blobs. */
     uint32_t from[REPLICA_GROUPS_MAX], n[REPLICA_GROUPS_MAX];
 };
 
+static void add_arguments(struct part_arguments *w, uint32_t part, const struct call *call,
+                          uint32_t first, uint32_t n)
+{
+    for (uint32_t arg = first; arg < first + n; arg++) {
+        uint32_t to = w->from[part] + w->n[part]++;
+
+        w->argv[to] = call->argv[arg];
+        if (w->blobs != NULL) w->blobs[to] = call->blobs[arg];
+    }
+}
+
 static bool build_arguments(const struct call *call, uint32_t step, const struct scatter *scatter,
                             const struct plan *plan, struct part_arguments *w)
 {
-    size_t n = (size_t)plan->n_parts + scatter->n_keys * step;
+    const uint32_t first = (uint32_t)call->command->first_key, end = first + scatter->n_keys * step;
+    const uint32_t n_repeated = first + call->argc - end;
+    size_t n = (size_t)plan->n_parts * n_repeated + scatter->n_keys * step;
     uint32_t at = 0;
 
     w->argv = mem_alloc(MEM_BUFFER, n * sizeof *w->argv);
@@ -159,18 +172,12 @@ static bool build_arguments(const struct call *call, uint32_t step, const struct
     if (w->argv == NULL || (call->blobs != NULL && w->blobs == NULL)) return false;
     for (uint32_t p = 0; p < plan->n_parts; p++) {
         w->from[p] = at;
-        w->n[p] = 1;
-        w->argv[at] = call->argv[0];
-        at += 1 + plan->n_keys[p] * step;
+        add_arguments(w, p, call, 0, first);
+        at += n_repeated + plan->n_keys[p] * step;
     }
     for (uint32_t i = 0; i < scatter->n_keys; i++)
-        for (uint32_t k = 0; k < step; k++) {
-            uint32_t p = scatter->order[i], to = w->from[p] + w->n[p]++;
-            uint32_t arg = (uint32_t)call->command->first_key + i * step + k;
-
-            w->argv[to] = call->argv[arg];
-            if (w->blobs != NULL) w->blobs[to] = call->blobs[arg];
-        }
+        add_arguments(w, scatter->order[i], call, first + i * step, step);
+    for (uint32_t p = 0; p < plan->n_parts; p++) add_arguments(w, p, call, end, call->argc - end);
     return true;
 }
 

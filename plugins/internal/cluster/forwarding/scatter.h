@@ -11,7 +11,8 @@
  *
  * The following commands are split. For any other command, all keys must be in one group, or it is
  * refused with -CROSSSLOT as in Redis.
- * - MGET, MSET, DEL, UNLINK, EXISTS and TOUCH are split by their keys.
+ * - MSET, DEL, UNLINK, EXISTS, TOUCH and commands with LOOM_CMD_SPLITS, such as MGET, are split by
+ *   their keys. Each part repeats the arguments before and after the keys.
  * - DBSIZE, KEYS, RANDOMKEY, FLUSHALL, FLUSHDB, SCRIPT EXISTS and the commands that change scripts
  *   or functions get one part for each group.
  * - SCAN gets one part for the group that its cursor is in, and then a part for the next group
@@ -97,7 +98,7 @@ bool scatter_misses_group(const struct submit_queue *queue, const struct group_s
 bool scatter_stays_in_db(const struct replica *r, const struct command *command, uint8_t db);
 /* scatter_cursor_slot() finds the slot of a SCAN cursor, or returns false if it is invalid. */
 bool scatter_cursor_slot(struct loom_slice text, uint16_t *ret);
-/* scatter_has_whole_steps() returns false if a key lacks its value. MSET itself reports that. */
+/* scatter_has_whole_steps() returns false if a key lacks its value. The call reports that. */
 static inline bool scatter_has_whole_steps(const struct command *c, uint32_t argc,
                                            const struct key_positions *keys)
 {

@@ -8,8 +8,8 @@
 
 const struct split *scatter_split_of(const struct command *command)
 {
-    static const struct split splits[] = {{"mget", BY_KEYS, GATHER_VALUES},
-                                          {"mset", BY_KEYS, GATHER_OK},
+    static const struct split declared = {NULL, BY_KEYS, GATHER_VALUES};
+    static const struct split splits[] = {{"mset", BY_KEYS, GATHER_OK},
                                           {"del", BY_KEYS, GATHER_NUMBERS},
                                           {"unlink", BY_KEYS, GATHER_NUMBERS},
                                           {"exists", BY_KEYS, GATHER_NUMBERS},
@@ -31,6 +31,7 @@ const struct split *scatter_split_of(const struct command *command)
                                           {"loom.restoring", BY_ALL_GROUPS, GATHER_OK},
                                           {"loom.abandon", BY_ALL_GROUPS, GATHER_NUMBERS}};
 
+    if (command_splits(command)) return &declared;
     for (size_t i = 0; i < sizeof splits / sizeof splits[0]; i++)
         if (strcmp(splits[i].name, command->name) == 0) return &splits[i];
     return NULL;

@@ -20,17 +20,18 @@
 static const struct local_read {
     const char *name;
     bool hits; /* True if the command counts as an access for the eviction policy. */
-} local_reads[] = {
-    {"get", true},         {"mget", true},         {"exists", false},     {"ttl", false},
-    {"pttl", false},       {"type", false},        {"strlen", true},      {"getrange", true},
-    {"substr", true},      {"getbit", true},       {"bitcount", true},    {"bitpos", true},
-    {"bitfield_ro", true}, {"pexpiretime", false}, {"expiretime", false}, {"dump", true}};
+} local_reads[] = {{"get", true},          {"exists", false},     {"ttl", false},
+                   {"pttl", false},        {"type", false},       {"strlen", true},
+                   {"getrange", true},     {"substr", true},      {"getbit", true},
+                   {"bitcount", true},     {"bitpos", true},      {"bitfield_ro", true},
+                   {"pexpiretime", false}, {"expiretime", false}, {"dump", true}};
 
 static const struct local_read *local_read_of(const struct request *request)
 {
     static const struct local_read of_type = {"", true};
     const struct command *command = request->command;
 
+    if (command_splits(command)) return &of_type;
     if (command_is_of_type(command))
         return request->hashed && command->first_key == 1 ? &of_type : NULL;
     for (size_t i = 0; i < sizeof local_reads / sizeof local_reads[0]; i++)
@@ -48,15 +49,17 @@ bool follower_may_serve(const struct request *request)
 
 bool follower_pack_keys(struct pack *p, const struct request *request)
 {
-    uint32_t end = request->command->last_key < 0 ? request->argc : 2;
+    struct key_positions keys;
     struct pack longer = *p;
 
     if (request->no_touch || !local_read_of(request)->hits) return true;
-    for (uint32_t i = 1; i < end; i++) {
-        if (request->argv[i].len > STORE_KEY_MAX) continue; /* The read will be refused. */
-        if ((size_t)(longer.end - longer.at) < READ_KEY_HEAD_BYTES + request->argv[i].len)
-            return false;
-        read_report_pack_key(&longer, request->db, request->argv[i]);
+    command_key_positions(request->command, request->argc, request->argv, &keys);
+    for (uint32_t i = 0; i < keys.n; i++) {
+        struct loom_slice name = request->argv[key_positions_at(&keys, i)];
+
+        if (name.len > STORE_KEY_MAX) continue; /* The read will be refused. */
+        if ((size_t)(longer.end - longer.at) < READ_KEY_HEAD_BYTES + name.len) return false;
+        read_report_pack_key(&longer, request->db, name);
     }
     *p = longer;
     return true;

@@ -85,8 +85,10 @@ struct loom_type {
      * snapshot that has a newer version. For a log entry, the plugin's epoch decides instead. */
     uint32_t version;
 
-    /* The name that TYPE returns: 1 to 31 characters of [a-z0-9_]. Stored values identify their
-     * type as "name@vendor" (see struct loom_plugin), so the name must never change. */
+    /* The name that TYPE returns: 1 to 31 characters of [A-Za-z0-9._-]. SCAN ignores its case, so
+     * it must differ in more than case from "string", "none" and the names of other types. Stored
+     * values identify their type as "name@vendor" (see struct loom_plugin), so the name must never
+     * change. */
     const char *name;
 
     /* [any-thread] validate() is optional. It validates a packed value from a snapshot, a log entry

@@ -4,10 +4,12 @@
 #include "core/command/command_api.h"
 #include "core/plugin/host.h"
 #include "core/plugin/registry.h"
+#include "core/store/types.h"
 
-#define PLAIN_DIGEST 0xbefb4d8u /* Every 1.x release must compute this digest for plain_def(). */
+#define PLAIN_DIGEST 0x83db774au /* Every 1.x release must compute this digest for plain_def(). */
 
 static struct error error;
+static struct loom_command_ops ops = {.struct_size = sizeof ops};
 
 static void run_nothing(struct loom_call *call) { (void)call; }
 
@@ -22,11 +24,11 @@ static int register_def(struct loom_command def, size_t row_size)
 {
     static struct loom_command defs[2];
     static const struct loom_command *const tables[] = {defs, NULL};
-    static struct loom_command_ops ops = {.struct_size = sizeof ops, .commands = tables};
     static struct plugin plugin = {.name = "mine", .vendor = "", .file = "mine.so", .ops = &ops};
     static struct plugin_instance instance = {.plugin = &plugin};
 
     memcpy(defs, &def, row_size);
+    ops.commands = tables;
     ops.command_size = row_size;
     return command_api_register_plugin(&instance, &error);
 }
@@ -115,6 +117,63 @@ Test(command_api_plugin, only_a_later_group_of_keys_may_be_empty)
     expect_refusal(def, "a key position lies beyond");
     def.keys[1].last = -1;
     cr_expect_eq(register_def(def, sizeof def), 0, "%s", error.text);
+}
+
+Test(command_api_plugin, a_step_and_splitting_need_one_open_range)
+{
+    static const struct {
+        uint32_t flags;
+        struct loom_key_spec keys[2];
+        const char *reason;
+    } cases[] = {{0, {LOOM_KEYS_EVERY(LOOM_KEY_READ, 1, -3)}, "not a valid range"},
+                 {0, {LOOM_KEY(LOOM_KEY_READ, 1), LOOM_KEYS_EVERY(LOOM_KEY_READ, 2, 3)}, "not a valid range"},
+                 {0, {LOOM_KEYS_EVERY(LOOM_KEY_READ, 1, 3), LOOM_KEY(LOOM_KEY_READ, 2)}, ".step requires"},
+                 {0, {{LOOM_KEY_READ, 1, -2, .step = 3}}, ".step requires"},
+                 {0, {{LOOM_KEY_READ, 2, -1, 1, .step = 3}}, ".step requires"},
+                 {0, {{LOOM_KEY_READ, 1, -1, .step = 3, .keyword = "keys"}}, ".step requires"},
+                 {LOOM_CMD_STRINGS, {LOOM_KEYS_EVERY(LOOM_KEY_READ, 1, 3)}, ".step requires"},
+                 {LOOM_CMD_KEY_VALUE_PAIRS, {LOOM_KEYS_EVERY(LOOM_KEY_READ, 1, 3)}, ".step requires"},
+                 {LOOM_CMD_SPLITS, {{0}}, "LOOM_CMD_SPLITS requires"},
+                 {LOOM_CMD_SPLITS, {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -1)}, "LOOM_CMD_SPLITS requires"},
+                 {LOOM_CMD_SPLITS, {LOOM_KEYS(LOOM_KEY_READ, 1, 2)}, "LOOM_CMD_SPLITS requires"},
+                 {LOOM_CMD_SPLITS, {LOOM_KEYS_COUNTED(LOOM_KEY_READ, 1)}, "LOOM_CMD_SPLITS requires"},
+                 {LOOM_CMD_SPLITS, {LOOM_KEYS_EVERY(LOOM_KEY_READ, 1, 2)}, "LOOM_CMD_SPLITS requires"},
+                 {LOOM_CMD_SPLITS | LOOM_CMD_BLOCKING, {LOOM_KEYS(LOOM_KEY_READ, 1, -1)}, "LOOM_CMD_SPLITS requires"},
+                 {LOOM_CMD_SPLITS | LOOM_CMD_SCRIPT, {LOOM_KEYS(LOOM_KEY_READ, 1, -1)}, "LOOM_CMD_SPLITS requires"},
+                 {LOOM_CMD_SPLITS, {LOOM_KEYS(LOOM_KEY_READ, 1, -4)}, "a key position lies beyond"}};
+
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct loom_command def = plain_def();
+
+        def.arity = -4;
+        def.flags = cases[i].flags;
+        memcpy(def.keys, cases[i].keys, sizeof cases[i].keys);
+        expect_refusal(def, cases[i].reason);
+    }
+}
+
+Test(command_api_plugin, only_the_module_and_the_type_may_have_capitals)
+{
+    static const struct loom_type taken = {.struct_size = sizeof taken, .name = "taken"};
+    static struct loom_type type = {.struct_size = sizeof type};
+    static const char *const bad[] = {"", "a b", "a@b", "a\r\n", "String", "NONE", "abcdefghijklmnopqrstuvwxyz012345"};
+
+    ops.category = "Mine";
+    expect_refusal(plain_def(), "invalid .category");
+    ops.category = NULL;
+    ops.module_name = "My module";
+    expect_refusal(plain_def(), "invalid .module_name");
+    ops.module_name = "My-Module";
+    ops.type = &type;
+    for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
+        type.name = bad[i];
+        expect_refusal(plain_def(), "invalid name of the data type");
+    }
+    types_register(&taken, "Tests");
+    type.name = "TAKEN";
+    expect_refusal(plain_def(), "already exists");
+    type.name = "My-Type";
+    cr_expect_eq(register_def(plain_def(), sizeof(struct loom_command)), 0, "%s", error.text);
 }
 
 Test(command_api_plugin, only_help_may_lack_a_function)

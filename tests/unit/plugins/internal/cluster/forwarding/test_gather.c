@@ -123,7 +123,7 @@ Test(gather, an_invalid_reply_is_reported)
         {"*1\r\n$1\r\na\r\n", "*0\r\n"},
         {"*1\r\n$1\r\na\r\n", "+OK\r\n"},
         {"*1\r\n$1\r\na\r\n", "*1\r\n$5\r\na\r\n"}, /* shorter than it says */
-        {"*1\r\n$1\r\na\r\n", "*1\r\n:1\r\n"},
+        {"*1\r\n$1\r\na\r\n", "*1\r\n*2\r\n:1\r\n"},
         {"*1\r\n$1\r\na\r\n", "*1\r\n$-2\r\na\r\n"},
         {"*1\r\n$1\r\na\r\n", "*1\r\n$9223372036854775807\r\na\r\n"},
         {"*1\r\n$1\r\na\r\n", "*1"},
