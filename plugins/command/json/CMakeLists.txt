@@ -1,0 +1,1 @@
+loom_command_plugin(ORDER 87 TYPE ReJSON-RL)
