@@ -74,14 +74,17 @@ static inline void enter_write(struct command_api_call *api, uint64_t copied_byt
  * copies what the value already holds, for example to grow a table. No value is larger than its
  * partition, so there is no such risk while twice the partition's size is available. A command with
  * at most four arguments counts as a single change. A dry run changes nothing, and an enclosing
- * unit or the WAL decides about undo by itself. Third-party commands never run this way. */
-static bool needs_undo(const struct call *call)
+ * unit or the WAL decides about undo by itself. Third-party commands run this way only if they
+ * declare the sizes of several keys, for which nothing is guaranteed. */
+static bool needs_undo(const struct call *call, bool builds)
 {
-    if (call->argc <= 4 || effects_are_recorded() || call->n_keys == 0) return false;
+    if ((call->argc <= 4 && !builds) || effects_are_recorded() || call->n_keys == 0) return false;
     const struct partition *p = written_key(call)->partition;
 
-    return !mem_is_available(2 * p->stats.used_bytes) && p->dry_run == NULL &&
-           unit_current == NULL && call->command->set == EPOCH_OWN_SET;
+    return (builds ? call->command->api_def->growth == LOOM_GROWTH_DECLARED
+                   : !mem_is_available(2 * p->stats.used_bytes) &&
+                         call->command->set == EPOCH_OWN_SET) &&
+           p->dry_run == NULL && unit_current == NULL;
 }
 
 static __attribute__((cold, noinline)) void run_with_undo(struct call *call)
@@ -105,7 +108,7 @@ static void run_type_command(struct call *call)
     bool grows = call->command->flags & COMMAND_GROWS;
     uint64_t bytes = grows ? (uint64_t)admit_argument_bytes(call) : 0;
 
-    if (grows && !builds && needs_undo(call)) {
+    if (grows && needs_undo(call, builds)) {
         run_with_undo(call);
         return;
     }
