@@ -35,6 +35,7 @@ enum statistics_section { /* The sections of INFO, in their output order. */
                           STATISTICS_REPLICATION,
                           STATISTICS_SENTINEL,
                           STATISTICS_CPU,
+                          STATISTICS_MODULES,
                           STATISTICS_COMMANDSTATS,
                           STATISTICS_ERRORSTATS,
                           STATISTICS_LATENCYSTATS,

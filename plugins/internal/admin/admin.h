@@ -13,6 +13,9 @@ extern const struct command connection_commands[], server_commands[];
 extern const struct command client_subcommands[], config_subcommands[], debug_subcommands[],
     plugin_subcommands[];
 
+/* admin_report_modules() writes the section of INFO that corresponds to MODULE LIST. */
+void admin_report_modules(struct statistics_reader *reader);
+
 extern const struct module admin_module;
 
 struct pause { /* The module's state for CLIENT PAUSE. The deadline is server->paused_until_ms. */

@@ -55,30 +55,53 @@ static void run_shutdown(struct call *call)
 
 /* ---- MODULE ---------------------------------------------------------------------------------- */
 
-/* The commands of one plugin are adjacent in the command table. */
+/* module_at() returns the name of the module that begins at the command i, or NULL. The commands of
+ * one plugin are adjacent in the command table. */
+static const char *module_at(size_t i, int64_t *ret_version)
+{
+    const struct command *command = command_at(i);
+    const struct loom_command_ops *ops = command->api_ops;
+    const char *name = introspect_module(command);
+
+    if (name == NULL || (i > 0 && command_at(i - 1)->api_ops == ops)) return NULL;
+    *ret_version = ops->module_version != 0 ? (int64_t)ops->module_version
+                                            : epoch_set_at(command->set)->newest;
+    return name;
+}
+
 static void run_modules(struct call *call)
 {
-    const struct loom_command_ops *ops = NULL;
     struct reply *reply = call->reply;
     size_t header_at = reply_later(reply), n = 0;
+    int64_t version;
 
     for (size_t i = 0; i < command_count(); i++) {
-        const struct command *command = command_at(i);
-        const char *name = introspect_module(command);
+        const char *name = module_at(i, &version);
 
-        if (name == NULL || command->api_ops == ops) continue;
-        ops = command->api_ops;
+        if (name == NULL) continue;
         reply_map(reply, 4);
         reply_pair_text(reply, "name", name);
-        reply_pair_int(reply, "ver",
-                       ops->module_version != 0 ? (int64_t)ops->module_version
-                                                : epoch_set_at(command->set)->newest);
+        reply_pair_int(reply, "ver", version);
         reply_pair_text(reply, "path", "");
         reply_text(reply, "args");
         reply_array(reply, 0);
         n++;
     }
     reply_array_at(reply, header_at, n);
+}
+
+void admin_report_modules(struct statistics_reader *reader)
+{
+    int64_t version;
+
+    for (size_t i = 0; reader->info != NULL && i < command_count(); i++) {
+        const char *name = module_at(i, &version);
+
+        if (name != NULL)
+            statistics_line(reader,
+                            "module:name=%s,ver=%lld,api=1,filters=0,usedby=[],using=[],options=[]",
+                            name, (long long)version);
+    }
 }
 
 static const struct command module_subcommands[] = {

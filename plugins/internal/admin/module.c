@@ -32,6 +32,9 @@ const struct module admin_module = {
     .tick = pause_tick,
     .filters = {&pause_filter, &admin_socket_filter},
     .surveyed = admin_surveyed,
+    .statistics =
+        (const struct statistics_source[]){{STATISTICS_MODULES, .report = admin_report_modules},
+                                           {0}},
     .services =
         (const struct service[]){
             {SERVICE_COMMAND_LINE, &(const struct command_line_service){command_line_run}}, {0}},

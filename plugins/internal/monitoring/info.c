@@ -16,6 +16,7 @@ static const struct {
     [STATISTICS_REPLICATION] = {"Replication", true},
     [STATISTICS_SENTINEL] = {"Sentinel", true},
     [STATISTICS_CPU] = {"CPU", true},
+    [STATISTICS_MODULES] = {"Modules", true},
     [STATISTICS_COMMANDSTATS] = {"Commandstats", false},
     [STATISTICS_ERRORSTATS] = {"Errorstats", true},
     [STATISTICS_LATENCYSTATS] = {"Latencystats", false},
