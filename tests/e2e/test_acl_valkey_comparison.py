@@ -47,7 +47,7 @@ def test_every_command_category_and_user(scene):
     assert len(names) > (330 if where.has_wal() else 300)
     assert {name: own[name][1] for name in names if own[name][1] != other[name][1]} == {}
     categories = [each.decode() for each in ours.ask("ACL", "CAT")]
-    assert [categories.pop(), categories.pop()] == ["memcached", "bloom"]  # Valkey has neither.
+    assert [categories.pop() for _ in range(3)] == ["memcached", "json", "bloom"]  # Valkey lacks them.
     assert categories == [each.decode() for each in theirs.ask("ACL", "CAT")]
     for category in categories:
         listed = {each.decode() for each in ours.ask("ACL", "CAT", category)}

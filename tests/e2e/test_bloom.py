@@ -24,7 +24,8 @@ def chunks(wire, key):
 def test_redis_py(scene):
     r = client(scene.node())
     bf = r.bf()
-    assert [module[b"name"] for module in r.module_list()] == [b"bf"]
+    assert [module[b"name"] for module in r.module_list()] == [b"bf", b"ReJSON"]
+    assert [(module["name"], module["ver"]) for module in r.info()["modules"]] == [("bf", 20600), ("ReJSON", 20600)]
     assert bf.create("k", 0.001, 2, expansion=4) and bf.add("k", "a") == 1 and bf.madd("k", "a", "b", "c") == [0, 1, 1]
     assert bf.exists("k", "a") == 1 and bf.mexists("k", "c", "d") == [1, 0] and bf.exists("absent", "a") == 0
     info = bf.info("k")

@@ -17,7 +17,7 @@ from kit.wire import Refused
 
 NO_SCRIPTS = "lua,scripting"
 NO_HASHES = f"hashes,{NO_SCRIPTS}"
-ONLY_STRINGS = "bitmaps,bloom,hyperloglog,lists,memcached,sets,sorted_sets,streams,sort,pubsub,migrate,cluster,"
+ONLY_STRINGS = "bitmaps,bloom,hyperloglog,json,lists,memcached,sets,sorted_sets,streams,sort,pubsub,migrate,cluster,"
 ONLY_STRINGS += NO_HASHES
 REPLACED_HASHES = {"plugins__commands": "hashes", "plugins__load": where.build() / "plugins" / "command_hashes.so"}
 HASHES = "plugin hashes (command_hashes.so)"

@@ -99,8 +99,8 @@ def test_an_object_above_the_limit_is_refused_without_reserve(scene):
 def test_modules_and_categories(scene):
     durable = Durable(scene, **MANY, users__local="on nopass ~* +@t3")
     with durable.start().wire() as wire:
-        assert [module[1].decode() for module in wire.ask("MODULE", "LIST")] == ["bf", *TYPES]
-        assert [name.decode() for name in wire.ask("ACL", "CAT")[21:]] == ["bloom", "memcached", *TYPES]
+        assert [module[1].decode() for module in wire.ask("MODULE", "LIST")] == ["bf", "ReJSON", *TYPES]
+        assert [name.decode() for name in wire.ask("ACL", "CAT")[21:]] == ["bloom", "json", "memcached", *TYPES]
         for words in "ACL CAT", "COMMAND LIST FILTERBY MODULE", "COMMAND LIST FILTERBY ACLCAT":
             assert wire.ask(*words.split(), "T14") == [b"t14.set", b"t14.alloc", b"t14.get"]
         assert wire.ask("COMMAND", "INFO", "t14.get")[0][6] == ["@read", "@slow", "@t14"]

@@ -1,1 +1,1 @@
-loom_command_plugin(ORDER 87 TYPE ReJSON-RL)
+loom_command_plugin(ORDER 86 TYPE ReJSON-RL)

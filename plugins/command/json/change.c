@@ -4,14 +4,10 @@
 void doc_change_add(struct doc_job *job, struct doc_change *change, struct doc_edit edit)
 {
     if (change->n == change->capacity) {
-        /* Most commands make one edit, and JSON.MSET has a change for each key. */
-        struct doc_edit *edits = change->n == 0
-                                     ? doc_alloc(job, sizeof edit)
-                                     : doc_grow(job, change->edits, &change->capacity, sizeof edit);
+        struct doc_edit *edits = doc_grow(job, change->edits, &change->capacity, sizeof edit);
 
         if (edits == NULL) return;
         change->edits = edits;
-        change->capacity += change->n == 0;
     }
     change->edits[change->n++] = edit;
 }

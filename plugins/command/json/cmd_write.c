@@ -130,7 +130,8 @@ static bool mset_plan(struct doc_job *job, uint32_t key, bool is_first, struct d
     struct loom_slice old = {0};
 
     if (is_first) doc_load(job, key, true, &old);
-    else if (doc_spend(job, change->new_bytes)) old = doc_change_apply(job, change);
+    else if (doc_spend(job, change->new_bytes * DOC_OUTPUT_STEPS))
+        old = doc_change_apply(job, change);
     *change = (struct doc_change){.old = old};
     if (!doc_parse_path(job, 3 * key + 2, &r.path) ||
         !doc_parse_input(job, job->call->argv[3 * key + 3], &r.value))
@@ -244,7 +245,7 @@ struct update {
     /* The remaining fields are the arguments. A list of values has a comma at both ends. */
     struct doc_input value;
     struct doc_number number;
-    int64_t n_values, index, stop;
+    int64_t n_added, index, stop; /* n_added counts elements or bytes. */
 };
 
 static const struct update_result update_skipped = {.kind = RESULT_SKIPPED};
@@ -387,7 +388,7 @@ static struct update_result update_string(struct update *u, struct doc_node *nod
     struct loom_slice added = loom_slice_of(u->value.text.data + 1, u->value.text.len - 2);
 
     doc_change_add(&u->job, &u->change, (struct doc_edit){node->end - 1, node->end - 1, added, 0});
-    return update_integer(bytes + u->n_values);
+    return update_integer(bytes + u->n_added);
 }
 
 static void run_json_strappend(struct loom_call *c)
@@ -401,7 +402,7 @@ static void run_json_strappend(struct loom_call *c)
         return;
     struct doc_node added = doc_root(u.value.text);
 
-    if (*added.at == '"') u.n_values = doc_string_bytes(&u.job, &added);
+    if (*added.at == '"') u.n_added = doc_string_bytes(&u.job, &added);
     else doc_fail_type(&u.job, "string", &added);
     update_run(&u);
 }
@@ -427,7 +428,7 @@ static struct update_result update_insert(struct update *u, struct doc_node *nod
     }
     doc_change_add(&u->job, &u->change,
                    (struct doc_edit){at, at, text, node->depth + 1 + u->value.depth});
-    return update_integer(n + u->n_values);
+    return update_integer(n + u->n_added);
 }
 
 /* update_array() runs a command that changes arrays, unless its arguments have failed the job. */
@@ -453,7 +454,7 @@ static void update_with_values(struct update *u, uint32_t first_arg)
         if (depth > u->value.depth) u->value.depth = depth;
     }
     u->value.text = loom_slice_of(out.data, out.len);
-    u->n_values = c->argc - first_arg;
+    u->n_added = c->argc - first_arg;
     u->edit = update_insert;
     u->max_argc = UINT32_MAX;
     update_array(u);

@@ -55,7 +55,7 @@ void *doc_alloc(struct doc_job *job, size_t bytes)
 
 void *doc_grow(struct doc_job *job, const void *items, size_t *capacity, size_t item_bytes)
 {
-    size_t larger = *capacity == 0 ? 16 : 2 * *capacity;
+    size_t larger = *capacity == 0 ? 2 : 2 * *capacity;
     void *copy = doc_alloc(job, larger * item_bytes);
 
     if (copy == NULL) return NULL;

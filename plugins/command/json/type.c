@@ -8,7 +8,7 @@
 #define MODULE_HEAD "\x07\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03"
 #define MODULE_HEAD_BYTES (sizeof MODULE_HEAD - 1)
 #define MODULE_VERSION 3u
-#define OLDEST_RDB_VERSION 8
+#define OLDEST_RDB_VERSION 9
 #define LZF_RATIO_MAX 88u /* Three bytes can stand for 264. */
 enum { MODULE_END = 0, MODULE_STRING = 5 };
 enum { LENGTH_32 = 0x80, LENGTH_64, STRING_INT8 = 0xc0, STRING_INT32 = 0xc2, STRING_LZF };

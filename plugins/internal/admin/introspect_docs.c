@@ -161,7 +161,7 @@ static void print_missing(FILE *to)
     }
     fputs("\nOf the commands that only Redis 8.8 has, DELEX, DIGEST, INCREX, XDELEX and "
           "XACKDEL are implemented.\nXNACK, XCFGSET and the option IDMP of XADD are not. Arrays, "
-          "vector sets, JSON, search and time series\nare not planned.\n",
+          "vector sets, search and time series\nare not planned.\n",
           to);
 }
 

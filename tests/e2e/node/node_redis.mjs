@@ -92,7 +92,7 @@ for (const RESP of [2, 3]) {
         assert.deepEqual(await client.bf.mExists('copy', ['c', 'd']), [true, false]);
         assert.equal(await client.bf.card('copy'), 3);
         assert.equal((await client.bf.info('copy'))['Number of filters'], 2);
-        assert.deepEqual((await client.moduleList()).map(module => module.name), ['bf']);
+        assert.deepEqual((await client.moduleList()).map(module => module.name), ['bf', 'ReJSON']);
         await client.close();
     });
 

@@ -104,7 +104,9 @@ Test(cmd_server, no_replicas_no_disk_no_cluster)
               {"LOOM.BACKUP READ x 0 1", NO_BACKUP}, {"LOOM.BACKUP END", NO_BACKUP}, {"BGSAVE SCHEDULE", NO_SAVE},
               {"BGSAVE now", SYNTAX}, {"BGSAVE SCHEDULE now", SYNTAX}, {"CLUSTER INFO", NO_CLUSTER},
               {"CLUSTER MYID", NO_CLUSTER}, {"READONLY", NO_CLUSTER}, {"READWRITE", NO_CLUSTER},
-              {"MODULE LIST", "*1\r\n*8\r\n$4\r\nname\r\n$2\r\nbf\r\n$3\r\nver\r\n:20600\r\n"
+              {"MODULE LIST", "*2\r\n*8\r\n$4\r\nname\r\n$2\r\nbf\r\n$3\r\nver\r\n:20600\r\n"
+                              "$4\r\npath\r\n$0\r\n\r\n$4\r\nargs\r\n*0\r\n"
+                              "*8\r\n$4\r\nname\r\n$6\r\nReJSON\r\n$3\r\nver\r\n:20600\r\n"
                               "$4\r\npath\r\n$0\r\n\r\n$4\r\nargs\r\n*0\r\n"},
               {"ACL WHOAMI", "$7\r\ndefault\r\n"}, {"ACL USERS", "*1\r\n$7\r\ndefault\r\n"},
               {"ACL CAT nosuch", "-ERR Unknown category 'nosuch'\r\n"},
