@@ -168,12 +168,6 @@ static inline bool command_is_of_type(const struct command *command)
     return command->api_def != NULL && !(command->api_def->flags & LOOM_CMD_STRINGS);
 }
 
-/* command_splits() returns true for MGET and other commands with LOOM_CMD_SPLITS. */
-static inline bool command_splits(const struct command *command)
-{
-    return command->api_def != NULL && (command->api_def->flags & LOOM_CMD_SPLITS);
-}
-
 /* command_runs_script() returns true for EVAL, FCALL, their variants, and a plugin's command with
  * LOOM_CMD_SCRIPT. SORT and SCRIPT LOAD are only routed like a script. */
 static inline bool command_runs_script(const struct command *command)

@@ -96,13 +96,12 @@ static const char *flags_fault(const struct loom_command *def)
                          !(def->flags & (LOOM_CMD_KEY_VALUE_PAIRS | LOOM_CMD_SCRIPT));
 
     if (g->step > 1 && (!is_open_range || g->last != -1 || (def->flags & LOOM_CMD_STRINGS)))
-        return ".step requires a single range of keys up to the last argument, and cannot be "
-               "combined with LOOM_CMD_STRINGS, LOOM_CMD_KEY_VALUE_PAIRS or LOOM_CMD_SCRIPT";
+        return ".step requires a single range of keys up to the last argument, and none of "
+               "LOOM_CMD_STRINGS, LOOM_CMD_KEY_VALUE_PAIRS and LOOM_CMD_SCRIPT";
     if ((def->flags & LOOM_CMD_SPLITS) && (!is_open_range || g->access != LOOM_KEY_READ ||
                                            g->step > 1 || (def->flags & LOOM_CMD_BLOCKING)))
-        return "LOOM_CMD_SPLITS requires a single range of keys with LOOM_KEY_READ, a negative "
-               ".last and no .step, and cannot be combined with LOOM_CMD_KEY_VALUE_PAIRS, "
-               "LOOM_CMD_BLOCKING or LOOM_CMD_SCRIPT";
+        return "LOOM_CMD_SPLITS requires a single range of LOOM_KEY_READ with a negative .last, "
+               "and none of .step, LOOM_CMD_KEY_VALUE_PAIRS, LOOM_CMD_BLOCKING and LOOM_CMD_SCRIPT";
     if ((def->flags & LOOM_CMD_STRINGS) && (def->flags & (LOOM_CMD_BLOCKING | LOOM_CMD_SCRIPT)))
         return "LOOM_CMD_STRINGS cannot be combined with LOOM_CMD_BLOCKING or LOOM_CMD_SCRIPT";
     if ((def->flags & LOOM_CMD_KEY_VALUE_PAIRS) &&
@@ -276,20 +275,11 @@ static int check_defs(const struct loom_command_ops *ops, const struct loom_comm
     return 0;
 }
 
-static const char *names_fault(const struct loom_command_ops *ops)
+/* is_free_name() accepts NULL, and a valid name that differs from two reserved names. */
+static bool is_free_name(const char *name, const char *letters, const char *a, const char *b)
 {
-    if (ops->category != NULL && (!command_api_name_is_valid(ops->category, NAME_LETTERS) ||
-                                  strcmp(ops->category, "all") == 0))
-        return "invalid .category: expected 1 to 31 characters from a-z, 0-9 and ._-, other than "
-               "\"all\"";
-    if (ops->module_name != NULL && !command_api_name_is_valid(ops->module_name, MIXED_LETTERS))
-        return "invalid .module_name: expected 1 to 31 characters from A-Z, a-z, 0-9 and ._-";
-    if (ops->type != NULL && (!command_api_name_is_valid(ops->type->name, MIXED_LETTERS) ||
-                              slice_is(slice_of_text(ops->type->name), "string") ||
-                              slice_is(slice_of_text(ops->type->name), "none")))
-        return "invalid name of the data type: expected 1 to 31 characters from A-Z, a-z, 0-9 and "
-               "._-, other than \"string\" and \"none\"";
-    return NULL;
+    return name == NULL || (command_api_name_is_valid(name, letters) && strcasecmp(name, a) != 0 &&
+                            strcasecmp(name, b) != 0);
 }
 
 static int check_table(const struct loom_command_ops *ops, struct epoch_set *set,
@@ -318,7 +308,13 @@ static int check_table(const struct loom_command_ops *ops, struct epoch_set *set
             error, LOOM_E_CONFIG,
             "invalid data type '%.40s@%.80s': expected at most %u bytes. Shorten the vendor",
             type->name, set->vendor, TYPES_ID_MAX);
-    if (names_fault(ops) != NULL) return error_set(error, LOOM_E_CONFIG, "%s", names_fault(ops));
+    if (!is_free_name(category, NAME_LETTERS, "all", "") ||
+        !is_free_name(ops->module_name, MIXED_LETTERS, "", "") ||
+        (type != NULL && !is_free_name(type->name, MIXED_LETTERS, "string", "none")))
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid .category, .module_name or name of the data type: expected 1 to "
+                         "31 characters from a-z, 0-9 and ._-, or also A-Z except in a category. "
+                         "The category \"all\" and the types \"string\" and \"none\" are reserved");
     set->oldest = (uint8_t)oldest;
     set->newest = (uint8_t)newest;
     for (size_t i = 0; i < EPOCH_SPAN_MAX; i++)

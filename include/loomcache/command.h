@@ -702,9 +702,11 @@ static inline void loom_key_notify(struct loom_call *call, uint32_t key,
 }
 
 /* loom_key_reserve() declares that the key's whole value is about to use `size` bytes of memory.
- * Call it once, before the first write and the first large allocation. It requires
+ * Call it once for each key, before the first write and the first large allocation. It requires
  * LOOM_GROWTH_DECLARED. If the value fits, the host evicts other keys for it. Values that the
- * command has read stay valid.
+ * command has read stay valid. A command with several keys must go on to the next key after
+ * LOOM_E_CANCELLED, so that a dry run sees them all. The host rolls such a command back if memory
+ * runs out between its writes.
  * Errors: LOOM_E_NOSPACE (-OOM) if the value cannot fit within the memory limit, in which case
  * nothing has been evicted; LOOM_E_CANCELLED in a dry run. */
 static inline int loom_key_reserve(struct loom_call *call, uint32_t key, uint64_t size)

@@ -410,7 +410,8 @@ static const char *step_pair(struct pair *pair, uint64_t fail_at)
     if (pair->execute != NULL) fault = pair->execute(pair, command);
     else pair_execute(pair, &pair->leader, command);
     mem_fail_at(0);
-    if (fault == NULL && fail_at == 0 && command_splits(command) && pair->instance->n_faults == 0)
+    if (fault == NULL && fail_at == 0 && (command->api_def->flags & LOOM_CMD_SPLITS) &&
+        pair->instance->n_faults == 0)
         fault = compare_with_parts(pair, command);
     if (fault != NULL) return fault;
     if (pair->instance->n_faults > 0)

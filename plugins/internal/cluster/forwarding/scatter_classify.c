@@ -31,7 +31,7 @@ const struct split *scatter_split_of(const struct command *command)
                                           {"loom.restoring", BY_ALL_GROUPS, GATHER_OK},
                                           {"loom.abandon", BY_ALL_GROUPS, GATHER_NUMBERS}};
 
-    if (command_splits(command)) return &declared;
+    if (command->api_def != NULL && (command->api_def->flags & LOOM_CMD_SPLITS)) return &declared;
     for (size_t i = 0; i < sizeof splits / sizeof splits[0]; i++)
         if (strcmp(splits[i].name, command->name) == 0) return &splits[i];
     return NULL;

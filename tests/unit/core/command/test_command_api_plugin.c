@@ -159,15 +159,15 @@ Test(command_api_plugin, only_the_module_and_the_type_may_have_capitals)
     static const char *const bad[] = {"", "a b", "a@b", "a\r\n", "String", "NONE", "abcdefghijklmnopqrstuvwxyz012345"};
 
     ops.category = "Mine";
-    expect_refusal(plain_def(), "invalid .category");
+    expect_refusal(plain_def(), "expected 1 to 31 characters");
     ops.category = NULL;
     ops.module_name = "My module";
-    expect_refusal(plain_def(), "invalid .module_name");
+    expect_refusal(plain_def(), "expected 1 to 31 characters");
     ops.module_name = "My-Module";
     ops.type = &type;
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
         type.name = bad[i];
-        expect_refusal(plain_def(), "invalid name of the data type");
+        expect_refusal(plain_def(), "expected 1 to 31 characters");
     }
     types_register(&taken, "Tests");
     type.name = "TAKEN";
