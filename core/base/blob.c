@@ -2,11 +2,17 @@
 #include "core/base/blob.h"
 
 #include <malloc.h>
+#include <sys/mman.h>
+#include <unistd.h>
 
 #include "core/base/error.h"
 #include "core/base/mem.h"
 
-static void destroy(struct blob *blob) { mem_free(MEM_BLOB, blob); }
+static void destroy(struct blob *blob)
+{
+    if (blob->trimmed_bytes != 0) mem_charge(MEM_BLOB, blob->trimmed_bytes);
+    mem_free(MEM_BLOB, blob);
+}
 
 struct blob *blob_new(uint64_t bytes)
 {
@@ -16,14 +22,23 @@ struct blob *blob_new(uint64_t bytes)
     return blob;
 }
 
-uint64_t blob_capacity(const struct blob *blob)
+void blob_trim(struct blob *blob)
 {
-    return malloc_usable_size((void *)(uintptr_t)blob) - sizeof *blob;
+    char *end = blob_data(blob) + blob->bytes;
+    size_t page = (size_t)getpagesize(), spare = blob_capacity(blob) - blob->bytes;
+    size_t gap = -(uintptr_t)end % page;
+
+    if (spare < page || spare < blob->bytes / 7) return; /* It is not worth a system call. */
+    madvise(end + gap, (spare - gap) / page * page, MADV_DONTNEED);
+    blob->trimmed_bytes = (uint32_t)(spare / page * page);
+    mem_charge(MEM_BLOB, -(int64_t)blob->trimmed_bytes);
 }
+
+uint64_t blob_capacity(const struct blob *blob) { return blob_charge(blob) - sizeof *blob; }
 
 struct blob *blob_resize(struct blob *blob, uint64_t bytes)
 {
-    ASSERT(blob->refs == 1);
+    ASSERT(blob->refs == 1 && blob->trimmed_bytes == 0);
     struct blob *to = mem_realloc(MEM_BLOB, blob, sizeof *blob + bytes);
 
     if (to != NULL) to->bytes = bytes;
@@ -32,5 +47,5 @@ struct blob *blob_resize(struct blob *blob, uint64_t bytes)
 
 uint64_t blob_charge(const struct blob *blob)
 {
-    return malloc_usable_size((void *)(uintptr_t)blob);
+    return malloc_usable_size((void *)(uintptr_t)blob) - blob->trimmed_bytes;
 }

@@ -7,8 +7,8 @@
 
 /* Once a blob is stored, many threads may read its bytes and none may write them. */
 struct blob {
-    uint32_t refs; /* Reference count, changed by blob_hold() and blob_drop(). */
-    uint32_t reserved;
+    uint32_t refs;          /* Reference count, changed by blob_hold() and blob_drop(). */
+    uint32_t trimmed_bytes; /* See blob_trim(). */
     uint64_t bytes;
     void (*destroy)(struct blob *blob);
     /* The bytes follow this header, 8-byte aligned. */
@@ -28,6 +28,9 @@ static inline void blob_drop(struct blob *blob)
 /* blob_new() allocates a blob with `bytes` uninitialized bytes and one reference, counted as
  * MEM_BLOB. It returns NULL if memory is exhausted. */
 struct blob *blob_new(uint64_t bytes);
+/* blob_trim() gives up the pages by which the allocator has rounded up a new blob, if they are a
+ * seventh of it or more. They are no longer resident or counted, and the blob cannot be resized. */
+void blob_trim(struct blob *blob);
 /* blob_capacity() returns the length to which the blob can grow without being reallocated. */
 uint64_t blob_capacity(const struct blob *blob);
 /* blob_resize() changes the length of a blob that has exactly one reference. It returns the blob,

@@ -195,7 +195,8 @@ void store_key_make_physical(const struct store *store, struct loom_slice name, 
 /* store_set_db_map() replaces the map from logical to physical databases before any client is
  * served. It locks all partitions, and costs O(keys) if a database changes its pool. */
 void store_set_db_map(struct store *store, const uint8_t physical[STORE_DBS]);
-uint32_t store_inline_max(const struct store *store);
+/* store_inline_max() returns the largest size of a value that is stored next to its key. */
+uint32_t store_inline_max(const struct store *store, uint8_t kind);
 
 enum quota_mode {
     QUOTA_EVICT, /* Evict from this partition, or borrow if it is well below its fair share. */

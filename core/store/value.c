@@ -59,7 +59,9 @@ int value_pack(const struct store *store, const struct store_put *put, struct st
         ret->blob = put->blob;
         return 0;
     }
+    if (ret->bytes <= store_inline_max(store, put->kind)) return 0;
     ret->blob = blob_new(ret->bytes);
+    if (ret->blob != NULL && put->kind >= ENTRY_TYPE_PACKED) blob_trim(ret->blob);
     if (ret->blob != NULL) ret->at = memcpy(blob_data(ret->blob), ret->at, ret->bytes);
     blob_drop(*ret_made);
     *ret_made = ret->blob;

@@ -135,10 +135,11 @@ static int load_prepare(struct load *l, const struct checkpoint_record *record, 
     if (record->kind == CHECKPOINT_OBJECT_CHUNK) return 0;
     if (record->kind == CHECKPOINT_OBJECT) return load_object(l->store, record, &one->value);
     if (record->kind == CHECKPOINT_PACKED) one->value.type = types_kind(record->type);
-    if (record->value.len <= store_inline_max(l->store)) return 0;
+    if (record->value.len <= store_inline_max(l->store, one->value.type)) return 0;
     struct blob *blob = blob_new(record->value.len);
 
     if (blob == NULL) return LOOM_E_NOMEM;
+    if (record->kind == CHECKPOINT_PACKED) blob_trim(blob);
     memcpy(blob_data(blob), record->value.data, record->value.len);
     one->value.at = blob_data(blob);
     one->value.blob = blob;
