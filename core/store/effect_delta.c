@@ -80,6 +80,8 @@ char *effect_runs_write(char *to, uint64_t offset, struct loom_slice old, struct
 #define DELTA_BLOCK_BYTES 16u
 #define DELTA_BLOCKS_MAX 1024u /* The indexed blocks of a longer value lie further apart. */
 #define DELTA_SHORT_BYTES 80u  /* Saving this many bytes is not worth a search. */
+#define DELTA_NEAR_BYTES 4096u
+#define DELTA_PROBE_BYTES 256u
 
 struct delta_copy {
     size_t at, from, n; /* The n bytes at `at` in the new value are at `from` in the old value. */
@@ -132,14 +134,25 @@ static inline void delta_try(const struct delta_encoder *e, size_t done, size_t 
 /* delta_find() returns the copy after `last`, or an empty one. `spent` bytes have been written. */
 static struct delta_copy delta_find(struct delta_encoder *e, struct delta_copy last, size_t spent)
 {
-    size_t done = last.at + last.n, end = e->next.len - DELTA_BLOCK_BYTES;
+    size_t done = last.at + last.n, from = last.from + last.n,
+           end = e->next.len - DELTA_BLOCK_BYTES;
+    size_t probe = done + DELTA_SHORT_BYTES;
     struct delta_copy best = {0};
 
     if (e->next.len - done <= DELTA_SHORT_BYTES) return best;
     for (size_t i = done; e->n_slots == 0; i += 8) {
         delta_try(e, done, i, last.from + (i - last.at), &best);
         if (best.n != 0) return best;
-        if (i + 8 > end || spent + i - done > DELTA_SHORT_BYTES) delta_index(e, last.from + last.n);
+        if (i + 8 > end || spent + i - done > DELTA_SHORT_BYTES) delta_index(e, from);
+    }
+    /* A sparse index misleads among similar elements, so first look for a small shift. */
+    if (e->stride > DELTA_BLOCK_BYTES && spent < DELTA_NEAR_BYTES / 4 &&
+        probe + DELTA_PROBE_BYTES <= end) {
+        const char *near = memmem(e->old.data + from, MIN(e->old.len - from, DELTA_NEAR_BYTES),
+                                  e->next.data + probe, DELTA_PROBE_BYTES);
+
+        if (near != NULL) delta_try(e, done, probe, (size_t)(near - e->old.data), &best);
+        if (best.n != 0) return best;
     }
     /* The search begins before `done`, because only the differing byte tells similar elements
      * apart. Its step grows, so that new bytes cost little, and is odd, to meet indexed blocks. */

@@ -106,6 +106,12 @@ Test(delta, a_few_edits_make_a_short_delta)
             }
 }
 
+Test(delta, distant_edits_among_similar_records)
+{
+    random_seed(&chance, 4);
+    for (int i = 0; i < 10; i++) cr_assert_leq(edited_delta_bytes(RECORDS, 500000, 3), 400);
+}
+
 /* A quadratic encoder would need hours for these values. */
 Test(delta, large_values_with_many_short_matches, .timeout = 60)
 {
