@@ -154,8 +154,8 @@ def test_data_above_maxmemory(scene):
 
 def test_an_append_only_file(scene):
     scene.file("dump.rdb", rdb(a="outdated", outdated="1"))
-    write_aof(scene, ("SET", "a", 1), ("JSON.SET", "j", "$", "1"))
-    assert "JSON.SET" in launcher.refusal(scene, *AOF).upper() and not (scene.directory / "loomcache-data").exists()
+    write_aof(scene, ("SET", "a", 1), ("TS.ADD", "t", 1, 1))
+    assert "TS.ADD" in launcher.refusal(scene, *AOF).upper() and not (scene.directory / "loomcache-data").exists()
     now_ms = int(time.time() * 1000)
     aof = write_aof(scene, ("HSET", "h", "a", 1), ("PEXPIREAT", "h", now_ms - 1000), ("HSET", "h", "b", 2),
                     ("PEXPIREAT", "h", now_ms + 3_600_000), ("SET", "gone", 1, "PXAT", now_ms - 1000))

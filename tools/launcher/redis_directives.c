@@ -259,7 +259,9 @@ static const struct refusal {
     {"min-replicas-to-write min-slaves-to-write", "0", USE_CLUSTER},
     {"cluster-enabled", "no", USE_CLUSTER},
     {"sentinel", NULL, "A LoomCache cluster fails over without Sentinel (docs/guides/cluster.md)"},
-    {"loadmodule", NULL, "Redis modules do not load. Remove it if no client uses the module"},
+    {"loadmodule", NULL,
+     "Redis modules do not load, but JSON and Bloom filters are built in. Remove it if no client "
+     "needs another module"},
     {"rename-command", NULL,
      "Deny the command with an ACL rule instead, such as: user default on >PASSWORD ~* &* +@all "
      "-flushall"},

@@ -39,7 +39,7 @@ struct export
     struct error *error;
     /* pending holds bytes not yet written at offset. scratch holds a key read from the file. */
     struct text pending, scratch;
-    uint64_t offset, n_keys, n_plugin_values;
+    uint64_t offset, n_keys, n_plugin_values, n_module_values;
     bool partial;
     unsigned version, db;
     struct index keys; /* The keys written for the current database. */
@@ -167,6 +167,7 @@ static int export_key(void *arg, const struct walk_key *key)
     if (version > e->version) e->version = version;
     e->n_keys++;
     e->n_plugin_values += rdb_is_plugin_value(payload);
+    e->n_module_values += payload.data[0] == RDB_TYPE_MODULE;
     return e->pending.used >= WRITE_BYTES || e->pending.failed ? write_pending(e) : 0;
 }
 
@@ -278,6 +279,11 @@ int export_run(struct link *link, const struct ctl_args *args, struct error *err
                 "warning: only LoomCache can load this file: %" PRIu64
                 " keys have a type without a Redis encoding\n",
                 e.n_plugin_values);
+    else if (e.n_module_values > 0)
+        fprintf(stderr,
+                "warning: Redis and Valkey need a module to load this file: %" PRIu64
+                " keys have a module's type, such as JSON\n",
+                e.n_module_values);
     if (args->json)
         print_json(JSON_OF({"keys", json_of_u64(e.n_keys)}, {"bytes", json_of_u64(e.offset)},
                            {"version", json_of_u64(e.version)}));

@@ -87,7 +87,11 @@ static int handle_outcome(struct feed *feed, struct feed_write *write, const red
         feed->done_bytes += write->memory_bytes;
     } else if (feed->partial && write->restores &&
                slice_begins(bulk_of(refusal), "ERR Bad data format")) {
-        feed_skip(feed, write->origin, "the node cannot read this value");
+        struct loom_slice reason = bulk_of(refusal);
+        bool is_given = slice_take(&reason, "ERR Bad data format: ");
+
+        feed_skip(feed, write->origin,
+                  is_given ? PLAIN(180, reason) : "the node cannot read this value");
     } else {
         int rc = link_refused(feed->link, refusal, feed->error);
 

@@ -74,7 +74,7 @@ int import_keys(struct input *input, uint64_t all_bytes, struct feed *feed, stru
 struct module_types {
     size_t n;
     uint64_t ids[MODULE_TYPES_MAX];
-    bool is_unreadable[MODULE_TYPES_MAX];
+    char reasons[MODULE_TYPES_MAX][200]; /* A reason is "" if the type is readable. */
 };
 
 static uint64_t module_type_id(struct loom_slice payload)
@@ -106,13 +106,18 @@ static int check_module_value(struct feed *feed, struct module_types *known,
         if (rc == 0) rc = link_receive_any(feed->link, &reply, feed->error);
         if (rc != 0) return rc;
         known->ids[known->n++] = id;
-        known->is_unreadable[i] =
-            reply->type == REDIS_REPLY_ERROR && slice_begins(bulk_of(reply), "ERR Bad data format");
+        struct loom_slice text = reply->type == REDIS_REPLY_ERROR ? bulk_of(reply) : WORD("");
+
+        if (slice_take(&text, "ERR Bad data format"))
+            snprintf(known->reasons[i], sizeof *known->reasons, "%s",
+                     slice_take(&text, ": ")
+                         ? PLAIN(180, text)
+                         : "a value of a module or plugin that the node does not have");
         freeReplyObject(reply);
     }
-    if (!known->is_unreadable[i]) return 0;
+    if (*known->reasons[i] == '\0') return 0;
     record->kind = RDB_RECORD_UNSUPPORTED;
-    record->unsupported = "a value of a module or plugin that the node does not have";
+    record->unsupported = known->reasons[i];
     return 0;
 }
 

@@ -190,6 +190,20 @@ static int split_delete(struct translation *t, const struct rule *rule, struct c
     return rc;
 }
 
+static int split_documents(struct translation *t, const struct rule *rule, struct command_words in)
+{
+    int rc = 0;
+
+    if (in.n % 3 != 1) return invalid_arguments(t);
+    if (!t->splits) return keep_command(t, rule, in);
+    for (size_t i = 1; rc == 0 && i < in.n; i += 3) {
+        put_words(t, in.at, 1);
+        put_words(t, in.at + i, 3);
+        rc = emit_result(t, TRANSLATED_WRITE, 1);
+    }
+    return rc;
+}
+
 /* A source replicates a command only if its condition held, so the parts need no condition. */
 static int split_set(struct translation *t, const struct rule *rule, struct command_words in)
 {
@@ -350,7 +364,9 @@ static const struct rule rules[] = {
            "srem", "sunionstore", "zadd", "zdiffstore", "zincrby", "zinterstore", "zpopmax",
            "zpopmin", "zrem", "zremrangebyrank", "zremrangebyscore", "zunionstore", "geoadd",
            "xack", "xackdel", "xclaim", "xdel", "xdelex", "xsetid", "bf.add", "bf.insert",
-           "bf.madd", "bf.reserve"),
+           "bf.madd", "bf.reserve", "json.arrappend", "json.arrinsert", "json.arrpop",
+           "json.arrtrim", "json.clear", "json.del", "json.forget", "json.merge", "json.numincrby",
+           "json.nummultby", "json.set", "json.strappend", "json.toggle"),
      keep_command, 2, .key = 1},
     {WORDS("bitop", "lmpop", "zmpop"), keep_command, 3, .key = 2},
     {WORDS("xgroup"), convert_group, 3, .key = 2},
@@ -360,6 +376,7 @@ static const struct rule rules[] = {
     {WORDS("swapdb"), keep_command, 3, .key = 0},
     {WORDS("xadd", "xtrim"), convert_trim, 4, .key = 1},
     {WORDS("mset", "msetnx"), split_set, 3, .key = 1},
+    {WORDS("json.mset"), split_documents, 4, .key = 1},
     {WORDS("msetex"), split_set, 4, .key = 2},
     {WORDS("setex", "psetex"), convert_setex, 4, .key = 1},
     {WORDS("getex", "increx"), convert_options, 2, .options = 2},

@@ -390,6 +390,58 @@ static void check_pending(struct verify *v, struct compared_key *key)
     else if (!advance_id(key, a) && ++key->group == key->kept->elements) key->step = NULL;
 }
 
+/* ---- JSON documents -------------------------------------------------------------------------- */
+
+/* are_documents_equal() ignores the order of members, and how a number is written. */
+static bool are_documents_equal(json_t *a, json_t *b)
+{
+    bool is_equal = true;
+
+    if (json_is_number(a) && json_is_number(b) && json_typeof(a) != json_typeof(b))
+        return json_number_value(a) == json_number_value(b);
+    if (json_is_array(a) && json_is_array(b) && json_array_size(a) == json_array_size(b)) {
+        for (size_t i = 0; is_equal && i < json_array_size(a); i++)
+            is_equal = are_documents_equal(json_array_get(a, i), json_array_get(b, i));
+        return is_equal;
+    }
+    if (json_is_object(a) && json_is_object(b) && json_object_size(a) == json_object_size(b)) {
+        for (void *at = json_object_iter(a); is_equal && at; at = json_object_iter_next(a, at))
+            is_equal = are_documents_equal(json_object_iter_value(at),
+                                           json_object_get(b, json_object_iter_key(at)));
+        return is_equal;
+    }
+    return json_equal(a, b);
+}
+
+/* parse_document() returns NULL for invalid JSON. jansson has no integers beyond 64 bits. */
+static json_t *parse_document(const redisReply *reply)
+{
+    const size_t flags = JSON_DECODE_ANY | JSON_ALLOW_NUL;
+
+    if (reply->type != REDIS_REPLY_STRING) return NULL;
+    json_t *document = json_loadb(reply->str, reply->len, flags, NULL);
+
+    if (document != NULL) return document;
+    return json_loadb(reply->str, reply->len, flags | JSON_DECODE_INT_AS_REAL, NULL);
+}
+
+static void ask_document(struct verify *v, struct compared_key *key)
+{
+    ASK_BOTH(v, WORD("JSON.GET"), key->name);
+}
+
+static void check_document(struct verify *v, struct compared_key *key)
+{
+    key->step = NULL;
+    if (are_replies_equal(ANSWERS(v, key, 0))) return;
+    json_t *a = parse_document(answer_of(v, key, SOURCE, 0));
+    json_t *b = parse_document(answer_of(v, key, TARGET, 0));
+
+    if (!are_documents_equal(a, b)) DIFFERS(key, "the documents differ");
+    json_decref(a);
+    json_decref(b);
+}
+
 /* ---- keys ------------------------------------------------------------------------------------ */
 
 static const struct {
@@ -397,6 +449,7 @@ static const struct {
     struct verify_step steps[4];
 } verified_types[] = {
     {"string", {{ask_string, check_string}}},
+    {"ReJSON-RL", {{ask_document, check_document}}},
     {"list", {{ask_list, check_range}}},
     {"zset", {{ask_sorted_set, check_range}}},
     {"set",
