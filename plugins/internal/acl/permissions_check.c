@@ -244,9 +244,9 @@ static bool ends_with_star(struct loom_slice pattern)
 /* A rule such as +get|NAME allows one key, so it does not count for a prefix. */
 static bool selector_allows_a_reader(struct selector *s, struct loom_slice name, bool is_prefix)
 {
-    static const char *const readers[] = {"get",      "mget",   "getrange", "hget",
-                                          "hgetall",  "hscan",  "lrange",   "sscan",
-                                          "smembers", "zrange", "xrange",   "dump"};
+    static const char *const readers[] = {"get",    "mget",   "getrange", "hget",     "hgetall",
+                                          "hscan",  "lrange", "sscan",    "smembers", "zrange",
+                                          "xrange", "dump",   "json.get", "json.mget"};
 
     for (size_t i = 0; i < sizeof readers / sizeof *readers; i++) {
         const struct loom_slice argv[] = {slice_of_text(readers[i]), name};

@@ -8,6 +8,8 @@
 #define SCAN_ROUNDS_MAX 16
 #define SCAN_COUNT_MAX 400
 #define STRING_PAGE_BYTES 16384
+/* JSON.GET cannot return a part of the text, so each page of a document reads all of it. */
+#define DOCUMENT_BYTES_MAX (2 << 20)
 #define STREAM_FIELDS_MAX 64 /* The maximum number of fields shown for one entry of a stream. */
 /* HSCAN and SSCAN may exceed their COUNT. This limit bounds the memory for the response. */
 #define PAGE_ITEMS_MAX (COUNT_MAX * STREAM_FIELDS_MAX)
@@ -358,7 +360,7 @@ static void emit_stream_item(struct console_request *request, json_t **item)
     reply_skip(&request->replies, 2 * (n - n_shown));
 }
 
-enum browser_paging { PAGING_BYTES, PAGING_RANK, PAGING_SCAN, PAGING_ID };
+enum browser_paging { PAGING_DOCUMENT, PAGING_BYTES, PAGING_RANK, PAGING_SCAN, PAGING_ID };
 
 static const struct browser_type {
     const char *name, *length_command, *page_command;
@@ -373,6 +375,7 @@ static const struct browser_type {
     {"set", "SCARD", "SSCAN", PAGING_SCAN, emit_value_item, 1, NULL},
     {"hash", "HLEN", "HSCAN", PAGING_SCAN, emit_field_item, 2, NULL},
     {"stream", "XLEN", "XRANGE", PAGING_ID, emit_stream_item, 1, NULL},
+    {"ReJSON-RL", NULL, "JSON.GET", PAGING_DOCUMENT, NULL, 1, NULL},
     {0},
 };
 
@@ -399,7 +402,8 @@ static void ask_for_page(struct console_request *request, struct loom_slice key)
                                           number_word(last, request->browser.offset + count),
                                           WORD(type->option != NULL ? type->option : "")};
 
-        console_ask(request, type->option != NULL ? 5 : 4, argv);
+        if (type->paging == PAGING_DOCUMENT) console_ask(request, 2, argv);
+        else console_ask(request, type->option != NULL ? 5 : 4, argv);
     }
 }
 
@@ -409,7 +413,13 @@ static bool emit_page_items(struct console_request *request, struct reply_token 
 {
     const struct browser_type *type = request->browser.type;
 
-    if (type->paging == PAGING_BYTES) {
+    if (type->paging == PAGING_DOCUMENT) {
+        size_t n =
+            request->browser.offset < page.text.len ? request->browser.offset : page.text.len;
+
+        if (n > 0) page.text = slice_of(page.text.data + n, page.text.len - n);
+    }
+    if (type->paging <= PAGING_BYTES) {
         size_t bytes = page.text.len < STRING_PAGE_BYTES ? page.text.len : STRING_PAGE_BYTES;
 
         json_push(items, JSON_OF({"value", json_of_bytes(slice_of(page.text.data, bytes))}));
@@ -444,19 +454,44 @@ static void emit_value(struct console_request *request)
     const struct browser_type *type = request->browser.type;
     struct loom_slice key = form_get(&request->form, "key", ""), cursor = WORD("0");
     struct reply_token length = {.text = WORD("")}, page;
-    char digits[NUMBER_BYTES];
+    char digits[NUMBER_BYTES], length_digits[NUMBER_BYTES];
 
     emit_details(request, &request->body, DETAIL_TTL, key);
-    if (type->name != NULL && MAY_RUN(request, WORD(type->length_command), key))
+    if (type->length_command != NULL && MAY_RUN(request, WORD(type->length_command), key))
         length = take_optional_reply(request);
     if (request->status != 0 || (type->name != NULL && !console_take_reply(request, &page))) return;
     json_t *items = json_array();
 
+    if (type->name != NULL && type->paging == PAGING_DOCUMENT)
+        length.text = number_word(length_digits, page.text.len);
     if (type->name != NULL && emit_page_items(request, page, &items))
         cursor = type->paging <= PAGING_RANK ? number_word(digits, request->browser.offset)
                                              : WORD(request->browser.cursor);
     request->body = JSON_WITH(request->body, {"length", emit_integer(length.text)},
                               {"items", items}, {"cursor", json_of_text(cursor)});
+}
+
+static void ask_for_value(struct console_request *request)
+{
+    const struct browser_type *type = request->browser.type;
+    struct loom_slice key = form_get(&request->form, "key", "");
+
+    ask_for_details(request, DETAIL_TTL, key);
+    if (type->length_command != NULL && MAY_RUN(request, WORD(type->length_command), key))
+        ASK(request, WORD(type->length_command), key);
+    if (type->name != NULL) ask_for_page(request, key);
+    if (request->n_commands > 0) console_then(request, emit_value);
+    else if (request->status == 0) emit_value(request);
+}
+
+/* on_document_measured() treats a large document like a value of an unknown type. */
+static void on_document_measured(struct console_request *request)
+{
+    static const struct browser_type unknown;
+    const struct reply_token size = take_optional_reply(request);
+
+    if (size.type == ':' && size.n > DOCUMENT_BYTES_MAX) request->browser.type = &unknown;
+    if (request->status == 0) ask_for_value(request);
 }
 
 static void on_type_known(struct console_request *request)
@@ -486,12 +521,13 @@ static void on_type_known(struct console_request *request)
         {"can", JSON_OF({"delete", json_boolean(MAY_RUN(request, WORD("DEL"), key))},
                         {"expire", json_boolean(MAY_RUN(request, WORD("PEXPIRE"), key, WORD("1")))},
                         {"persist", json_boolean(MAY_RUN(request, WORD("PERSIST"), key))})});
-    ask_for_details(request, DETAIL_TTL, key);
-    if (type->name != NULL && MAY_RUN(request, WORD(type->length_command), key))
-        ASK(request, WORD(type->length_command), key);
-    if (type->name != NULL) ask_for_page(request, key);
-    if (request->n_commands > 0) console_then(request, emit_value);
-    else if (request->status == 0) emit_value(request);
+    if (type->name != NULL && type->paging == PAGING_DOCUMENT &&
+        MAY_RUN(request, WORD("JSON.DEBUG"), WORD("MEMORY"), key)) {
+        ASK(request, WORD("JSON.DEBUG"), WORD("MEMORY"), key);
+        console_then(request, on_document_measured);
+    } else {
+        ask_for_value(request);
+    }
 }
 
 void console_get_key(struct console_request *request)

@@ -16,7 +16,8 @@ const PATH = "keys/browser";
 const PAGE_KEYS = 50;
 const SCANS_PER_PAGE = 20;
 const JSON_MAX_BYTES = 256 * 1024;
-const TYPES = ["string", "hash", "list", "set", "zset", "stream"];
+const TYPES = ["string", "hash", "list", "set", "zset", "stream", "ReJSON-RL"];
+const isText = (type) => type === "string" || type === "ReJSON-RL";
 
 // A value that the chosen notation cannot show gets the next one.
 const NOTATIONS = [["json", "JSON"], ["text", "Text"], ["bytes", "Bytes"]];
@@ -48,13 +49,13 @@ async function scanPage({ db, match, type, cursor = "0" }) {
 // loadKey() joins the pages of a string that may be JSON, because a part cannot be indented.
 async function loadKey({ db, key, from }) {
   const first = await api.get("key", { db, key, cursor: from });
-  const isWanted = !from && first.type === "string" && first.length !== null
+  const isWanted = !from && isText(first.type) && first.length !== null
     && first.length <= JSON_MAX_BYTES && mayBeJson(first.items[0].value);
 
   while (isWanted && first.cursor !== "0") {
     const next = await api.get("key", { db, key, cursor: first.cursor });
 
-    if (next.type !== "string" || next.length !== first.length) break;
+    if (next.type !== first.type || next.length !== first.length) break;
     first.items[0].value += next.items[0].value;
     first.cursor = next.cursor;
   }
@@ -140,7 +141,11 @@ const COLUMNS = new Map(Object.entries({
 }));
 
 function valueView({ type, items }) {
-  if (type === "string") {
+  if (type === "ReJSON-RL" && items.length === 0) {
+    return state({ title: "This document is too large for the console" },
+      "Read parts of it with ", h("code", "JSON.GET"), ".");
+  }
+  if (isText(type)) {
     return h("pre.value", { tabindex: 0 }, content(items[0] ?? { value: "" }, "value"));
   }
   if (!COLUMNS.has(type)) return state({ title: `The console cannot show the type ${type}` });
@@ -174,7 +179,7 @@ function keyCard(query) {
   return card({ title, name: "value", actions }, loaded(resource, (value) => [
     h(".padded.row.spread",
       properties([["Type", value.type],
-        value.type === "string" ? ["Length", format.bytes(value.length)]
+        isText(value.type) ? ["Length", format.bytes(value.length)]
           : ["Elements", format.integer(value.length)],
         ["Memory", format.bytes(value.bytes)], ["TTL", ttlText(value.ttl_ms)]]),
       notationChoice(value)),
