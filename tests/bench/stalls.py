@@ -38,6 +38,7 @@ DATA = {
     "zset": "ZADD zset <# member:#>", "zset2": "ZADD zset2 <%.5 member:#>", "zothers": "ZADD zothers <# other:#>",
     "lex": "ZADD lex <1 member:%>", "long": "ZADD long <% a-member-whose-name-is-stored-only-once:#>",
     "bloom": "BF.RESERVE bloom 0.01 HALF", "geo": "GEOADD geo <1.#1 1.%1 member:#>",
+    "json": "JSON.SET json $ DOCUMENT",
     "stream": "<XADD stream 1%-1 field value:#>", "group": "XGROUP CREATE stream group 0",
     "pending": "XREADGROUP GROUP group anna STREAMS stream >",
     "groups": "[XGROUP CREATE groups group:% 0 MKSTREAM]; [XGROUP CREATECONSUMER groups group:00000000 name:%]",
@@ -68,6 +69,11 @@ CASES = {
     "sketch": ["PFCOUNT [sketch]", "PFMERGE out [sketch]", "PFADD out <member:#>"],
     "bloom": ["BF.RESERVE out 0.001 BYTES", "BF.MEXISTS bloom <member:#>", "BF.MADD bloom <member:#>",
               "BF.INSERT bloom ITEMS <member:#>"],
+    "json": [
+        "JSON.GET json", "JSON.GET json $..id", "JSON.MGET json $.*.id", "JSON.RESP json", "JSON.OBJKEYS json $.*",
+        "JSON.ARRINDEX json $ 0", "JSON.SET out $ DOCUMENT", "JSON.MSET json $.*.id 1", "JSON.DEL json $.*.name",
+        'JSON.MERGE json $.* {"id":null}', "JSON.NUMINCRBY json $.*.id 1", "JSON.ARRAPPEND json $ 0",
+        "JSON.ARRTRIM json $ 0 HALF"],
     "hash": [
         "HGETALL hash", "HKEYS hash", "HVALS hash", "HMGET hash <field:#>", "HSCAN hash 0 COUNT HALF",
         "HRANDFIELD hash HALF WITHVALUES", "HRANDFIELD hash -HALF", "DUMP hash", "MEMORY USAGE hash SAMPLES 0",
@@ -137,10 +143,14 @@ SUBSTITUTES = {
     "XACKDEL stream group IDS MANY <1#-1>": "MULTI; XACK stream group <1#-1>; XDEL stream <1#-1>; EXEC",
     "BF.RESERVE bloom 0.01 HALF": "SADD bloom first", "BF.RESERVE out 0.001 BYTES": "SETBIT out BITS 1",
     "BF.MEXISTS bloom <member:#>": "SMISMEMBER bloom <member:#>", "BF.MADD bloom <member:#>": "SADD bloom <member:#>",
-    "BF.INSERT bloom ITEMS <member:#>": "SADD bloom <member:#>"}
+    "BF.INSERT bloom ITEMS <member:#>": "SADD bloom <member:#>",
+    # Without its JSON module, Valkey keeps a document in a string, and a script parses it.
+    DATA["json"]: "SET json DOCUMENT", **dict.fromkeys(CASES["json"], "EVAL DECODE 1 json"),
+    "JSON.GET json": "GET json"}
 # These commands run the same code as a command of CASES.
 VARIANTS = """lpushx rpushx blmpop bzmpop renamenx hpexpireat hexpireat hpttl hexpiretime hpexpiretime georadius
-    georadiusbymember georadiusbymember_ro expire expireat pexpireat""".split()
+    georadiusbymember georadiusbymember_ro expire expireat pexpireat json.forget json.clear json.toggle json.nummultby
+    json.strappend json.arrinsert json.arrpop json.type json.strlen json.arrlen json.objlen json.debug|memory""".split()
 # The time of these commands is constant, logarithmic, or bounded by the size of one element or chunk.
 BOUNDED = """getbit strlen incr incrby incrbyfloat increx decr decrby type ttl pttl expiretime pexpiretime persist
     randomkey dbsize object|encoding object|freq object|idletime object|refcount
@@ -175,6 +185,8 @@ class Workload:
         self.words = {word: b"%d" % number for word, number in numbers.items()} | {
             "BIG": rng.randbytes(1 << 20) * (n_bytes >> 20 or 1), "MIDDLE": b"(member:%08d" % (n // 2),
             "TEXT": bytes(rng.choices(b"ACGT", k=n_letters)), "TEXT2": bytes(rng.choices(b"ACGT", k=n_letters)),
+            "DOCUMENT": b"[%s]" % b",".join(b'{"id":%d,"name":"member:%08d"}' % (i, i) for i in self.shuffled),
+            "DECODE": b"return #cjson.decode(redis.call('GET', KEYS[1]))",
             "LOOP": b"for _, key in ipairs(KEYS) do redis.call('SET', key, 'new') end"}
 
     def repeated(self, head, words, indexes):

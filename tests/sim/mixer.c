@@ -50,13 +50,20 @@ static const char *const lists[] = {
     "LPOS @l #", "LMOVE @l @l LEFT RIGHT", "RPOPLPUSH @l @l", "LMPOP 2 @l @l LEFT", "BLPOP @l @l 1", "BRPOP @l 1",
     "BLMOVE @l @l LEFT LEFT 1", "BRPOPLPUSH @l @l 1", "BLMPOP 1 1 @l RIGHT", "COPY @l @l REPLACE", "MOVE @l %",
     "SORT @l ALPHA LIMIT 0 # STORE @l", "SORT @l BY a* ALPHA GET b* STORE @l", "SORT_RO @l BY nosort GET a*", NULL};
+#define DOCUMENT "'{\"a\":[#,#],\"s\":\"$$\",\"b\":true,\"n\":#}'"
 static const char *const sets[] = {
     "SADD @s # # #", "SADD @s _ $ #", "SADD @s _ _", "SREM @s #", "SCARD @s", "SISMEMBER @s #", "SMISMEMBER @s # #",
     "SMEMBERS @s", "SPOP @s", "SPOP @s 2", "SRANDMEMBER @s #", "SMOVE @s @s #", "SINTER @s @s", "SUNION @s @s",
     "SDIFF @s @s", "SINTERCARD 2 @s @s", "SINTERSTORE @s @s @s", "SUNIONSTORE @s @s @s", "SDIFFSTORE @s @s @s",
     "SSCAN @s 0", "PFADD @p # $", "PFCOUNT @p @p", "PFMERGE @p @p", "SORT @s BY nosort STORE @l",
     "BF.RESERVE @f 0.1 #", "BF.ADD @f $", "BF.MADD @f # $", "BF.INSERT @f CAPACITY 1 ITEMS # $", "BF.EXISTS @f #",
-    "BF.MEXISTS @f # #", "BF.CARD @f", "BF.INFO @f", "BF.DEBUG @f", "BF.SCANDUMP @f #", "BF.LOADCHUNK @f # $", NULL};
+    "BF.MEXISTS @f # #", "BF.CARD @f", "BF.INFO @f", "BF.DEBUG @f", "BF.SCANDUMP @f #", "BF.LOADCHUNK @f # $",
+    "JSON.SET @j . " DOCUMENT, "JSON.MSET @j . " DOCUMENT " @j . " DOCUMENT, "JSON.MERGE @j . " DOCUMENT,
+    "JSON.SET @j ..n #", "JSON.GET @j", "JSON.MGET @j @j .n", "JSON.DEL @j .a[0]", "JSON.FORGET @j", "JSON.TYPE @j",
+    "JSON.CLEAR @j .a", "JSON.TOGGLE @j .b", "JSON.NUMINCRBY @j .n #.5", "JSON.NUMMULTBY @j .n #", "JSON.RESP @j",
+    "JSON.STRAPPEND @j .s '\"$\"'", "JSON.STRLEN @j .s", "JSON.ARRAPPEND @j .a # #", "JSON.ARRINDEX @j .a #",
+    "JSON.ARRINSERT @j .a 0 #", "JSON.ARRLEN @j .a", "JSON.ARRPOP @j .a", "JSON.ARRTRIM @j .a 1 #", "JSON.OBJLEN @j",
+    "JSON.OBJKEYS @j", "JSON.DEBUG MEMORY @j", NULL};
 static const char *const sorted_sets[] = {
     "ZADD @z # # #.5 $", "ZADD @z # _ # _", "ZADD @z GT CH # _", "ZINCRBY @z # #", "ZREM @z #", "ZCARD @z",
     "ZSCORE @z #", "ZMSCORE @z # #", "ZRANK @z #", "ZREVRANK @z #", "ZCOUNT @z 0 #", "ZLEXCOUNT @z - +",

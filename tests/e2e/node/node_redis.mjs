@@ -96,6 +96,28 @@ for (const RESP of [2, 3]) {
         await client.close();
     });
 
+    check(about('JSON'), async () => {
+        const c = await fresh();
+        const user = { name: 'Zoë', tags: ['a'], visits: 1, active: true, address: { city: 'Graz' } };
+
+        assert.equal(await c.json.set('user', '$', user), 'OK');
+        assert.equal(await c.json.set('user', '$', {}, { condition: 'NX' }), null);
+        assert.deepEqual(await c.json.get('user'), user);
+        assert.deepEqual(await c.json.arrAppend('user', '$.tags', 'b', 'c'), [3]);
+        assert.deepEqual(await c.json.arrIndex('user', '$.tags', 'c'), [2]);
+        assert.deepEqual(await c.json.arrPop('user', { path: '$.tags' }), ['c']);
+        assert.deepEqual(await c.json.numIncrBy('user', '$.visits', 2), [3]);
+        assert.deepEqual(await c.json.strAppend('user', '!', { path: '$.name' }), [5]);
+        assert.deepEqual(await c.json.toggle('user', '$.active'), [0]);
+        assert.equal(await c.json.merge('user', '$', { address: { city: null, zip: 8010 } }), 'OK');
+        assert.deepEqual(await c.json.objKeys('user', { path: '$.address' }), [['zip']]);
+        assert.deepEqual(await c.json.type('user', { path: '$.tags' }), ['array']);
+        assert.equal(await c.json.mSet([{ key: 'other', path: '$', value: { visits: 0 } }]), 'OK');
+        assert.deepEqual(await c.json.mGet(['user', 'absent', 'other'], '$.visits'), [[3], null, [0]]);
+        assert.equal(await c.json.del('user', { path: '$..zip' }), 1);
+        await c.close();
+    });
+
     check(about('server commands'), async () => {
         const c = await fresh();
         assert.equal((await c.configGet('port')).port, String(port));

@@ -9,7 +9,7 @@ from randomized.comparison import compare_with_valkey
 from randomized.configurations import FLUSHED, MAIN, MODELED
 from randomized.deployment import Unavailable, info, view
 from randomized.greedy_clients import noise
-from randomized.workloads import read_registers
+from randomized.workloads import read_documents, read_registers
 
 
 @check
@@ -18,6 +18,8 @@ def every_node_returns_the_model(run, client):
         for db in MODELED:
             some = [register for register in run.model.registers if register.db == db]
             run.until(lambda: client.connect(db, node) and read_registers(run, client, some), f"a read at {node.name}")
+        if some := run.model.documents:
+            run.until(lambda: client.connect(some[0].db, node) and read_documents(client, some), "a read of documents")
 
 
 @check(when=sources.writes_rows)

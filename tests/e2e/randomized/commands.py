@@ -22,6 +22,11 @@ SESSIONS = [[shlex.split(call) for call in line.split(";")] for line in (
     "RPUSH @l a b c; BRPOPLPUSH @l @m 0.01; BLMOVE @l @m LEFT RIGHT 0.01; BLMPOP 0.01 1 @l LEFT; BLPOP @l 0.01",
     "BF.RESERVE @b 0.01 100; BF.ADD @b a; BF.MADD @b b c; BF.INSERT @b ITEMS d; BF.EXISTS @b a; BF.MEXISTS @b a e; "
     "BF.CARD @b; BF.INFO @b; BF.DEBUG @b; BF.SCANDUMP @b 0; BF.LOADCHUNK @c 1 PREVIOUS; DEL @b @c",
+    """JSON.SET @j $ '{"a":[1,2],"b":true,"s":"x"}'; JSON.MSET @j $.n 1 @k $ []; JSON.MERGE @j $ '{"o":{}}'; """
+    "JSON.ARRAPPEND @j .a 3; JSON.ARRINSERT @j $.a 0 0; JSON.ARRINDEX @j $.a 2; JSON.ARRLEN @k; JSON.ARRPOP @j $.a; "
+    """JSON.ARRTRIM @j $.a 0 1; JSON.STRAPPEND @j $.s '"y"'; JSON.STRLEN @j $..s; JSON.TOGGLE @j $.b; JSON.TYPE @j; """
+    "JSON.NUMINCRBY @j $..* 1; JSON.NUMMULTBY @j $.n 1.5; JSON.OBJKEYS @j; JSON.OBJLEN @j; JSON.RESP @j; JSON.GET @j; "
+    "JSON.MGET @j @k other $; JSON.DEBUG MEMORY @j; JSON.CLEAR @j $.a; JSON.FORGET @j $.o; JSON.DEL @k",
     "SADD @e a b; DUMP @e; RESTORE @r 50 PREVIOUS REPLACE; MIGRATE 127.0.0.1 1 @absent 0 10",
     "SET @s v; DUMP @s; LOOM.RESTORE @s 0 PREVIOUS APPEND OFFSET 9",
     "SCAN 0 COUNT 100; KEYS *a; RANDOMKEY; DBSIZE; LOOM.EVICTED; SWAPDB 3 4; SELECT 4; FLUSHDB ASYNC",

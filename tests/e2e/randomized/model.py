@@ -24,7 +24,7 @@ class Model:
     def __init__(self, config):
         self.config, self.losses, self.registers = config, [], []
         self.history = []  # The lines for the linearizability checker.
-        self.rows, self.dead_values = [], set()
+        self.documents, self.rows, self.dead_values = [], [], set()
         self.feed = [FeedRow(config, f"feed:{i}") for i in range(30 if config.sources else 0)]
 
     @contextlib.contextmanager
@@ -76,6 +76,24 @@ class Register:
             raise Violation("\n".join([f"{problem}: {self.key} in database {self.db}: found {show(value)}, "
                                        f"after {show(self.value)}", *self.events]))
         self.unknown.remove(value)
+
+
+class Document(Register):
+    """A Document is a JSON key that has its value at both ends, and a text between them that never changes."""
+
+    def __init__(self, model, db, key, middle):
+        super().__init__(model, db, key)
+        self.middle = middle
+        model.documents.append(model.registers.pop())
+
+    def text(self, value):
+        return b'{"ends":{"first":"%s","middle":"%s","last":"%s"}}' % (value, self.middle, value)
+
+    def read_text(self, text, began):
+        value = text and text.split(b'"')[5]
+        if text and text != self.text(value):
+            raise Violation("\n".join([f"a document is damaged: {self.key}: {show(text)}", *self.events]))
+        self.read(value, began)
 
 
 def is_rejected(value):

@@ -10,7 +10,7 @@ from randomized.client import failed, is_transient, is_unknown
 from randomized.commands import SESSIONS
 from randomized.comparison import compare_with_valkey, drawn
 from randomized.configurations import FLUSHED, MODELED, QUEUE, SCRATCH
-from randomized.model import Register, now
+from randomized.model import Document, Register, now
 
 SET_ALL = "for _, key in ipairs(KEYS) do redis.call('SET', key, ARGV[1]) end return {ok = 'OK'}"
 SET_UNDECLARED = "for i = 2, #ARGV do redis.call('SET', ARGV[i], ARGV[1]) end return {ok = 'OK'}"
@@ -70,6 +70,48 @@ def registers(run, client):
         elif not read_registers(run, client, some) or rng.random() < 0.2:
             client.close()
         yield 0.008
+
+
+def read_documents(client, some):
+    """Is like read_registers(), for documents."""
+    began, reply = now(), client.ask(some[0].db, "JSON.MGET", *(document.key for document in some), ".")
+    if failed(reply):
+        assert is_transient(reply), f"unexpected error: JSON.MGET: {reply}"
+        return False
+    for document, text in zip(some, reply, strict=True):
+        document.read_text(text, began)
+    return True
+
+
+def write_document(run, client, document, value):
+    key, began, text = document.key, now(), b'"%s"' % value
+    words = client.rng.choice((("JSON.MSET", key, "$.ends.first", text, key, "$.ends.last", text),
+                               ("JSON.SET", key, "$", document.text(value))))
+    reply = client.ask(document.db, *words)
+    document.events.append(f"{run.clock()} {words[0]} of {value} at {client.node.name}: {reply}")
+    if reply == "OK":
+        document.wrote(value, began)
+        run.count("checked", "writes")
+    elif is_unknown(reply):
+        document.unknown.append(value)
+    elif "must be created at the root" in reply:
+        document.read(None, began)
+    else:
+        assert is_transient(reply), f"unexpected error: {document.events[-1]}"
+
+
+@workload
+def documents(run, client):
+    """Changes JSON documents, which the log holds as deltas, and reads documents of several slots at once."""
+    rng = client.rng
+    every = [Document(run.model, MODELED[0], f"kept:document:{i}", rng.randbytes(client.size(1, 20_000)).hex().encode())
+             for i in range(12)]
+    for step in itertools.count():
+        if rng.random() < 0.5:
+            write_document(run, client, rng.choice(every), b"%0*d" % (rng.randrange(9), step))
+        elif not read_documents(client, rng.sample(every, 3)) or rng.random() < 0.2:
+            client.close()
+        yield 0.03
 
 
 def contend(run, client, number):
