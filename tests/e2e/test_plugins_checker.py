@@ -40,6 +40,7 @@ def test_commands():
         "decode_overflow": "wrote beyond an allocation", "decode_leak": "release() did not free",
         "check_bounds": "SIGSEGV after validate()", "patch_bounds": "SIGSEGV after apply_edit()",
         "restore_bounds": "SIGSEGV after restore()", "restore_early": "restore() changed the key",
+        "split_well": None,
         "split_short": "one array element for each key", "split_mixed": "does not depend on the other keys"})
 
 
