@@ -74,14 +74,17 @@ static inline void enter_write(struct command_api_call *api, uint64_t copied_byt
  * copies what the value already holds, for example to grow a table. No value is larger than its
  * partition, so there is no such risk while twice the partition's size is available. A command with
  * at most four arguments counts as a single change. A dry run changes nothing, and an enclosing
- * unit or the WAL decides about undo by itself. Third-party commands never run this way. */
-static bool needs_undo(const struct call *call)
+ * unit or the WAL decides about undo by itself. Third-party commands run this way only if they
+ * declare the sizes of several keys, for which nothing is guaranteed. */
+static bool needs_undo(const struct call *call, bool builds)
 {
-    if (call->argc <= 4 || effects_are_recorded() || call->n_keys == 0) return false;
+    if ((call->argc <= 4 && !builds) || effects_are_recorded() || call->n_keys == 0) return false;
     const struct partition *p = written_key(call)->partition;
 
-    return !mem_is_available(2 * p->stats.used_bytes) && p->dry_run == NULL &&
-           unit_current == NULL && call->command->set == EPOCH_OWN_SET;
+    return (builds ? call->command->api_def->growth == LOOM_GROWTH_DECLARED
+                   : !mem_is_available(2 * p->stats.used_bytes) &&
+                         call->command->set == EPOCH_OWN_SET) &&
+           p->dry_run == NULL && unit_current == NULL;
 }
 
 static __attribute__((cold, noinline)) void run_with_undo(struct call *call)
@@ -105,7 +108,7 @@ static void run_type_command(struct call *call)
     bool grows = call->command->flags & COMMAND_GROWS;
     uint64_t bytes = grows ? (uint64_t)admit_argument_bytes(call) : 0;
 
-    if (grows && !builds && needs_undo(call)) {
+    if (grows && needs_undo(call, builds)) {
         run_with_undo(call);
         return;
     }
@@ -121,6 +124,14 @@ static void run_type_command(struct call *call)
     if (api.failed && call->n_keys > 0)
         quota_release_all(written_key(call)->partition->part_of[written_key(call)->key.db]);
     if (call->wait_id != 0 && !api.blocked) blocking_served(call);
+}
+
+static void run_command_with_step(struct call *call)
+{
+    const struct command *command = call->command;
+
+    if (((int)call->argc - command->first_key) % command->key_step != 0) call_wrong_args(call);
+    else run_type_command(call);
 }
 
 /* run_bundled_string_command() is compiled without a stack protector, which would slow down every
@@ -165,7 +176,7 @@ static void describe_keys(const struct loom_key_spec *groups, struct command *de
             def->key_groups = groups;
         if (i == 0) def->first_key = g->first;
         def->last_key = g->last;
-        def->key_step = 1;
+        def->key_step = g->step > 1 ? g->step : 1;
     }
     if (def->flags & COMMAND_WRITE) def->flags &= ~(uint32_t)COMMAND_READ;
     if (def->key_groups == NULL) return;
@@ -225,6 +236,7 @@ static struct command translate_def(const struct loom_command *from,
     if (from->subcommands != NULL) def.flags |= COMMAND_SUBCOMMANDS;
     if (from->run == NULL) def.run = from->subcommands != NULL ? call_wrong_args : cmd_help;
     describe_keys(from->keys, &def);
+    if (def.key_step > 1 && def.run == run_type_command) def.run = run_command_with_step;
     if ((from->flags & LOOM_CMD_KEY_VALUE_PAIRS) && def.first_key != def.last_key) def.key_step = 2;
     if (from->flags & LOOM_CMD_STRINGS) make_strings(&def);
     if (from->flags & LOOM_CMD_SCRIPT) make_script(&def);
