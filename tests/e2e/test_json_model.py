@@ -64,7 +64,8 @@ def random_write(rng):
         ("STRAPPEND", ['"t"'], only(str, lambda text: text + "t")),
         ("ARRAPPEND", [json.dumps(new), 1], only(list, lambda items: [*items, new, 1])),
         ("ARRINSERT", [0, json.dumps(new)], only(list, lambda items: [new, *items])),
-        ("ARRPOP", [], only(list, lambda items: items[:-1])), ("ARRTRIM", [1, 1], only(list, lambda items: items[1:2]))])
+        ("ARRPOP", [], only(list, lambda items: items[:-1])),
+        ("ARRTRIM", [1, 1], only(list, lambda items: items[1:2]))])
 
 
 @pytest.mark.parametrize("rounds", ROUNDS)

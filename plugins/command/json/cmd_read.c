@@ -410,7 +410,7 @@ static const struct loom_command debug_commands[] = {
     {.name = "json.debug|memory", .run = run_json_debug_memory, .arity = -3, READS_KEY(2),
      .syntax = "key [path]", .summary = "Returns the size of JSON values in bytes."},
     {.name = "json.debug|help", .arity = 2, .since = "8.0.0",
-     .summary = "Returns helpful text about the different subcommands."},
+     .summary = "Lists the subcommands."},
     {0},
 };
 

@@ -68,7 +68,8 @@ Test(json, get)
 
 Test(json, merge)
 {
-    DOC_STEPS({"JSON.MERGE k $.a 1", "-ERR new objects..."}, {"JSON.MERGE k $ {`a`:{`b`:1,`n`:null},`c`:[null]}", "+OK"},
+    DOC_STEPS({"JSON.MERGE k $.a 1", "-ERR new objects..."},
+              {"JSON.MERGE k $ {`a`:{`b`:1,`n`:null},`c`:[null]}", "+OK"},
               {"JSON.GET k", "{`a`:{`b`:1},`c`:[null]}"},
               {"JSON.MERGE k $ {`z`:1,`c`:{`d`:null,`e`:2},`a`:{`b`:null,`a`:{}},`n`:null}", "+OK"},
               {"JSON.GET k", "{`a`:{`a`:{}},`c`:{`e`:2},`z`:1}"}, {"JSON.MERGE k $..a {`x`:1}", "+OK"},
@@ -111,13 +112,15 @@ Test(json, strings_and_booleans)
               {"JSON.STRAPPEND k .* ``", ":2"}, {"JSON.STRLEN k .x", "-ERR Path '$.x' does not exist"},
               {"JSON.STRLEN k", "-WRONGTYPE wrong type of path value - expected string but found array"},
               {"JSON.TOGGLE k $[*]", "*4 $-1 :0 $-1 :1"}, {"JSON.TOGGLE k [1]", "true"},
-              {"JSON.TOGGLE k .", "-ERR Path '$' does not exist or not a bool"}, {"JSON.GET k", "[`abc`,true,`bc`,true]"});
+              {"JSON.TOGGLE k .", "-ERR Path '$' does not exist or not a bool"},
+              {"JSON.GET k", "[`abc`,true,`bc`,true]"});
 }
 
 Test(json, arrays)
 {
     DOC_STEPS({"JSON.SET k $ [[],[1],2]", "+OK"}, {"JSON.ARRAPPEND k $[*] 3 [_]", "*3 :2 :3 $-1"},
-              {"JSON.ARRINSERT k $[*] 3 0", "-ERR index out of bounds"}, {"JSON.ARRINSERT k . -4 0", "-ERR index out..."},
+              {"JSON.ARRINSERT k $[*] 3 0", "-ERR index out of bounds"},
+              {"JSON.ARRINSERT k . -4 0", "-ERR index out..."},
               {"JSON.ARRAPPEND k $ 1 x", INVALID}, {"JSON.ARRINSERT k $..* 0 9", "*8 :3 :4 $-1 $-1 :1 $-1 $-1 :1"},
               {"JSON.GET k", "[[9,3,[9]],[9,1,3,[9]],2]"}, {"JSON.ARRLEN k $[*]", "*3 :3 :4 $-1"},
               {"JSON.ARRPOP k $..[?@[0]]", "*4 [9] [9] 9 9"}, {"JSON.ARRPOP k [1] -9", "9"}, {"JSON.ARRPOP k . 9", "2"},

@@ -67,6 +67,9 @@ static size_t check_shape(const char *text)
         } else if (bytes > 0) {
             cr_expect(is_field(line), "neither title nor field: %s", line);
             snprintf(names[n], sizeof names[n], "%.*s", (int)strcspn(line, ":"), line);
+            /* As in Redis, all modules have the same field, so the name of the module must differ. */
+            if (strcmp(names[n], "module") == 0)
+                snprintf(names[n], sizeof names[n], "%.*s", (int)strcspn(line, ","), line);
             for (size_t i = 0; i < n; i++) cr_expect_str_neq(names[i], names[n]);
             cr_assert_lt(++n, 400);
         }
@@ -83,9 +86,9 @@ Test(info, shape)
     cmd_say(&kit, "SET k v EX 100");
     cmd_say(&kit, "CONFIG GET nosuch");
     cmd_say(&kit, "GET");
-    cr_expect_eq(check_shape(cmd_body(&kit, "INFO")), 11);
-    cr_expect_eq(check_shape(cmd_body(&kit, "INFO all")), 14);
-    cr_expect_eq(check_shape(cmd_body(&kit, "INFO everything default server")), 14);
+    cr_expect_eq(check_shape(cmd_body(&kit, "INFO")), 12);
+    cr_expect_eq(check_shape(cmd_body(&kit, "INFO all")), 15);
+    cr_expect_eq(check_shape(cmd_body(&kit, "INFO everything default server")), 15);
     cr_expect_eq(check_shape(cmd_body(&kit, "INFO Server CPU server")), 2);
     cr_expect_eq(check_shape(cmd_body(&kit, "INFO keyspace")), 1);
     cr_expect_str_eq(cmd_body(&kit, "INFO keyspace"), "# Keyspace\r\ndb0:keys=1,expires=1,avg_ttl=0\r\n");
