@@ -264,9 +264,12 @@ void config_add_port(struct config *config, const struct config_key *key)
     if (key->value.as.integer != 0 && n < CONFIG_EXTRA_PORTS_MAX) config->extra_ports[n] = key;
 }
 
-bool config_has_clients(const struct config *config)
+uint32_t config_first_port(const struct config *config)
 {
-    return config->server.enabled && (config_client_port(config) != 0 || *config->extra_ports);
+    const struct config_key *extra = config->extra_ports[0];
+    uint32_t port = config_client_port(config);
+
+    return port == 0 && extra != NULL ? (uint32_t)extra->value.as.integer : port;
 }
 
 uint32_t config_client_port(const struct config *config)

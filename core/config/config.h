@@ -195,8 +195,8 @@ uint32_t config_second_port(const struct config *config);
 /* config_add_port() makes the node accept clients on the port that a loaded key names, unless that
  * is 0. It never takes the place of server.port. The caller must respect CONFIG_EXTRA_PORTS_MAX. */
 void config_add_port(struct config *config, const struct config_key *key);
-/* config_has_clients() returns true if the node opens any port for clients. */
-bool config_has_clients(const struct config *config);
+/* config_first_port() is config_client_port(), or else the first extra port, or else 0. */
+uint32_t config_first_port(const struct config *config);
 /* config_client_port() returns the port to advertise, which is server.port, or the second port if
  * server.port is 0. */
 uint32_t config_client_port(const struct config *config);

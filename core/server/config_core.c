@@ -173,8 +173,9 @@ static bool config_defines_users(const struct config *config)
 /* config_is_open() returns true if clients on other machines could connect without a password. */
 static bool config_is_open(const struct config *config)
 {
-    return config_has_clients(config) && *config->server.requirepass == '\0' &&
-           !config_defines_users(config) && config_is_remote(config->server.bind);
+    return config->server.enabled && config_first_port(config) != 0 &&
+           *config->server.requirepass == '\0' && !config_defines_users(config) &&
+           config_is_remote(config->server.bind);
 }
 
 static int check_open_port(const struct config *config, struct error *error)
@@ -200,7 +201,6 @@ static int read_container(struct config *config, char *const *environment, struc
 
 static void warn_at_start(struct config *config)
 {
-    uint32_t port = config_client_port(config);
     char warning[512];
 
     if (sizing_misfit(config, warning, sizeof warning)) config_warn(config, "%s", warning);
@@ -209,8 +209,7 @@ static void warn_at_start(struct config *config)
                 "unauthenticated remote access is allowed: [server] bind = %.100s and no password "
                 "is set, so any host that can reach port %u can read and write. Set requirepass "
                 "unless that network is trusted",
-                config->server.bind,
-                port != 0 ? port : (uint32_t)config->extra_ports[0]->value.as.integer);
+                config->server.bind, config_first_port(config));
 }
 
 /* --- setters ---------------------------------------------------------------------------------- */

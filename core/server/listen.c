@@ -321,7 +321,8 @@ int listeners_open(struct server *server, struct listeners **ret, struct error *
     all->server = server;
     all->reserve_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
     *ret = all;
-    return config_has_clients(server->config) ? open_all(all, error) : 0;
+    if (!server->config->server.enabled || config_first_port(server->config) == 0) return 0;
+    return open_all(all, error);
 }
 
 static void listeners_free(struct listeners *all)

@@ -154,7 +154,7 @@ static void begin_serving(struct server *server)
     /* Tools such as Testcontainers wait for the last words, which Redis logs too. */
     LOG_INFO(
         "server", "ready: %s on %s port %u, %u I/O threads, policy %s. Ready to accept connections",
-        server->config->node.id, server->config->server.bind, config_client_port(server->config),
+        server->config->node.id, server->config->server.bind, config_first_port(server->config),
         server->n_loops, config_policy(server->config, policy));
     notify_manager(NOTIFY_READY);
 }

@@ -146,7 +146,7 @@ void store_close(struct store *store)
 uint32_t store_n_partitions(const struct store *store) { return store->n_partitions; }
 uint32_t store_inline_max(const struct store *store, uint8_t kind)
 {
-    /* A packed value is never sent from its blob, and the arena has finer size classes. */
+    /* The arena has finer size classes than the heap. Strings prefer to be sent without a copy. */
     return kind < ENTRY_TYPE_PACKED ? store->inline_max : 31u << 10;
 }
 

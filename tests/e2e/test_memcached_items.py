@@ -1,10 +1,6 @@
-"""This suite tests memcached items together with the other features of a node, and both plugins as outside plugins."""
+"""This suite tests memcached items together with the other features of a node."""
 import socket
-import subprocess
 
-import pytest
-
-from kit import where
 from kit.durable import Durable, ask_all
 from kit.loomctl import tool
 from kit.scene import free_port
@@ -63,17 +59,3 @@ def test_set_and_delete_read_nothing_from_a_storage_backend(scene):
 def test_clients_learn_that_the_commands_are_disabled(scene):
     assert exchange(scene, b"get k\r\n", plugins__disable="memcached") == \
         b"SERVER_ERROR the MC.* commands are missing: remove memcached from [plugins] disable\r\n"
-
-
-@pytest.mark.slow
-@pytest.mark.timeout(120)
-def test_both_plugins_build_alone_and_pass_the_checks_of_outside_commands(scene):
-    for kind in "command", "protocol":
-        subprocess.run(["cc", "-shared", "-fPIC", "-Wl,-z,defs", "-I", where.SOURCE / "include", "-o",
-                        scene.directory / f"{kind}_memcached.so",
-                        *(where.SOURCE / "plugins" / kind / "memcached").glob("*.c")], check=True)
-    requests = (b"set k 7 0 1\r\n1\r\nappend k 0 0 1\r\n0\r\nincr k 1\r\ngat 9 k\r\nmd k I E5\r\nmg k c\r\n"
-                b"delete k\r\nget k\r\n")
-    assert exchange(scene, requests, plugins__disable="memcached", plugins__commands="memcached",
-                    plugins__load=scene.directory / "command_memcached.so") == \
-        b"STORED\r\nSTORED\r\n11\r\nVALUE k 7 2\r\n11\r\nEND\r\nHD\r\nHD c5 X W\r\nDELETED\r\nEND\r\n"

@@ -109,11 +109,11 @@ static const struct config_def protocol_section_defs[] = {
     SECTION_DEF("plugin", STR, plugin, "", 0, OPTION_KEY_MAX - 1,
         "The name of the protocol plugin, such as memcached. The default is NAME."),
     SECTION_DEF("port", U32, port, "11211", 1, 65535,
-        "The TCP port. It has the addresses of server.bind, and uses TLS if server.port does. "
-        "Every section needs this key."),
+        "The TCP port. It has the addresses of server.bind, and uses TLS if server.port does.",
+        .option.flags = LOOM_OPTION_REQUIRED),
     SECTION_DEF("database", U32, db, "0", 0, STORE_DBS - 1,
-        "The database that the clients of this port use, and may flush. Every section needs this "
-        "key.", .scope = CONFIG_LOCAL_ALIKE),
+        "The database that the clients of this port use, and may flush.",
+        .option.flags = LOOM_OPTION_REQUIRED, .scope = CONFIG_LOCAL_ALIKE),
     SECTION_DEF("user", STR, user, "", 0, 255,
         "The ACL user of clients that do not log in. If it is empty, they are treated like such "
         "clients of server.port.", .scope = CONFIG_LOCAL_ALIKE),
