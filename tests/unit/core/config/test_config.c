@@ -215,7 +215,7 @@ static const struct {
     {"[serve]\nport = 1\n", "%s:2: unknown section [serve]; did you mean [server]?"},
     {"[qqqqqqqqq]\nport = 1\n", "%s:2: unknown section [qqqqqqqqq]. A plugin's section must be named "
                                 "[eviction.<name>], [storage.<name>], [discovery.<name>], "
-                                "[exporter.<name>], [source.<name>] or [command.<name>]"},
+                                "[exporter.<name>], [source.<name>], [protocol.<name>] or [command.<name>]"},
     {"[storage]\nmax_memory = 64x\n", "%s:2: [storage] max_memory = 64x: expected a size from 0 to "
                                       "1024TiB, such as 1GiB"},
     {"[storage]\npartitions = 3\n", "%s:2: [storage] partitions = 3: expected a power of two: 1, "
