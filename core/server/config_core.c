@@ -557,7 +557,7 @@ static const struct config_def defs[] = {
         .automatic = sizing_partitions, .verify = config_verify_power_of_two,
         .accepts = "auto, or " CONFIG_ACCEPTS_POWER_OF_TWO),
     CONFIG_DEF("storage", "compress", CHOICE, storage.compress, "none", 0, 0,
-        "The compression of stored values: none or lz4. A value is stored compressed only if "
+        "The compression of strings: none or lz4. A string is stored compressed only if "
         "that makes it smaller.",
         .option.choices = compress_choices, .apply = apply_compression),
     CONFIG_DEF("storage", "compress_min", SIZE, storage.compress_min_bytes, "1KiB", 64,

@@ -78,7 +78,7 @@ static int protocol_add_port(struct config *config, const struct config_key *key
     const struct plugin *plugin;
 
     if (config_load_plugin(config, PLUGIN_PROTOCOL, name, &plugin, error) != 0)
-        return error_wrap(error, "%.150s: [%s] needs the key plugin",
+        return error_wrap(error, "%.150s: [%s] needs the key plugin, or a file in [plugins] load",
                           section_location(config, section), section);
     const struct loom_protocol_ops *ops = plugin->ops;
     int rc = section_create_instance(&protocol_sections, config, section, plugin, now_ms, &instance,
