@@ -19,7 +19,8 @@ NOT_DRAWN = [
     "A negative number is never a counter.",
     "The key is returned in the encoding of the request.",
     "The counters of commands cover the memcached clients of this node",
-    "`flush_all` with a delay; the flags `h`, `l` and `u` of `mg`; `me`;",
+    "A response omits `h` and `l`",
+    "`flush_all` with a delay; the flag `u` of `mg`; `me`;",
     "`version` returns 1.6.18. The newer meta flags also work",
 ]
 
