@@ -86,6 +86,14 @@ struct mc_connection {
     uint32_t stripe; /* The connection's part of the statistics. */
     bool has_failed; /* An error has ended the current response, which has further notes. */
     int64_t n_keys;  /* The result of MC_DO_COUNT. */
+
+    /* The first error of a series of quiet retrievals, which waits for the end of that series. */
+    struct {
+        uint8_t outcome; /* MC_DONE if there is no such error. */
+        uint16_t message_len;
+        char message[MC_ERROR_MAX_BYTES];
+        struct mc_note note;
+    } held;
 };
 
 /* ---- requests (request.c) -------------------------------------------------------------------- */

@@ -54,6 +54,39 @@ static bool mc_plugin_render_stats(const struct mc_settings *settings,
     return reply->outcome == MC_DONE;
 }
 
+/* mc_plugin_hold_error() delays the error of a quiet retrieval, and returns true if it has dealt
+ * with the reply. memcached never fails within a multi-get, so Dalli and python-binary-memcached
+ * stop reading at an error. They would take the remaining values for those of their next keys. A
+ * binary client that numbers its requests gets each error in its position. */
+static bool mc_plugin_hold_error(struct mc_connection *connection,
+                                 const struct loom_response *response, const struct mc_reply *reply)
+{
+    const struct mc_note *note = (const void *)response->note.data, *held = &connection->held.note;
+    bool is_unnumbered = note->form == MC_FORM_BINARY && note->opaque == 0;
+
+    if ((note->bits & MC_QUIET) && (note->action == MC_DO_GET || note->action == MC_DO_TOUCH) &&
+        (note->form == MC_FORM_META || is_unnumbered)) {
+        if (reply->outcome < MC_NOT_NUMERIC) return false;
+        if (connection->held.outcome != MC_DONE) return true;
+        connection->held.outcome = (uint8_t)reply->outcome;
+        connection->held.message_len = (uint16_t)reply->data.len;
+        mc_put(connection->held.message, reply->data);
+        memcpy(&connection->held.note, note, response->note.len);
+        return true;
+    }
+    if (connection->held.outcome == MC_DONE) return false;
+    const struct mc_reply error = {
+        .outcome = connection->held.outcome,
+        .data = loom_slice_of(connection->held.message, connection->held.message_len)};
+    /* If an ordinary get ends the series, the error must be the only response. */
+    bool replaces = is_unnumbered && note->action == MC_DO_GET;
+
+    connection->held.outcome = MC_DONE;
+    if (held->form == MC_FORM_META) mc_meta_render(held, &error, response->out);
+    else mc_binary_render(replaces ? note : held, &error, response->out);
+    return replaces;
+}
+
 static void mc_plugin_render(const void *self, void *state, const struct loom_response *response)
 {
     const struct mc_note *note = (const void *)response->note.data;
@@ -63,6 +96,9 @@ static void mc_plugin_render(const void *self, void *state, const struct loom_re
     mc_reply_read(response, note, &reply);
     mc_stats_count(connection->stripe, note->action, reply.outcome);
     if (note->action == MC_DO_LOGIN) connection->n_logins--;
+    if ((reply.outcome >= MC_NOT_NUMERIC || connection->held.outcome != MC_DONE) &&
+        mc_plugin_hold_error(connection, response, &reply))
+        return;
     if (note->action >= MC_DO_COUNT &&
         mc_plugin_render_stats(self, connection, note, &reply, response->out))
         return;

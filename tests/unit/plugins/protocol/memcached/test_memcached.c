@@ -243,6 +243,38 @@ Test(memcached_protocol, binary_frames)
     cr_expect(kit.is_closed);
 }
 
+/* expect_series() sends requests with the opaque value 0. `responses` has the opcode, status and key of each response. */
+static void expect_series(const char *opcodes, const char *const *keys, const char *responses)
+{
+    char found[200] = "", *to = found;
+
+    kit.output.len = 0;
+    for (; *opcodes != 0; opcodes++, keys++) {
+        const uint8_t header[24] = {0x80, *opcodes, 0, strlen(*keys), [11] = strlen(*keys)};
+
+        memcached_kit_send(&kit, header, sizeof header, 1);
+        memcached_kit_send(&kit, *keys, strlen(*keys), 1);
+    }
+    for (size_t at = 0; at < kit.output.len;) {
+        const uint8_t *got = (const uint8_t *)kit.output.data + at;
+
+        to += sprintf(to, "%02x %02x %.*s|", got[1], got[7], got[3], got + 24 + got[4]);
+        at += 24u + got[11];
+    }
+    cr_expect_str_eq(found, responses);
+}
+
+/* A client that stops reading at an error must not find a value when it reads again. */
+Test(memcached_protocol, no_value_follows_the_error_of_a_quiet_multi_get)
+{
+    expect_text("ms a 1\r\n1\r\nmg bad v q\r\nmg a v q\r\nmg bad T1 q\r\nmg b q\r\nmg a k q\r\nmn\r\nmn\r\n",
+                "HD\r\nVA 1\r\n1\r\nHD ka\r\n" DOWN "MN\r\nMN\r\n");
+    expect_text("mg bad q\r\nget bad a\r\nmg bad q\r\nstats\r\nmg a\r\n", DOWN DOWN DOWN DOWN "HD\r\n");
+    connect_client();
+    expect_series("\x0d\x0d\x0d\x0a", (const char *[]){"bad", "a", "bad", ""}, "0d 00 a|0d 84 bad|0a 00 |");
+    expect_series("\x0d\x0d\x0c\x0c", (const char *[]){"bad", "a", "a", "a"}, "0d 00 a|0c 84 a|0c 00 a|");
+}
+
 Test(memcached_protocol, sasl)
 {
     kit.requests.is_authenticated = false;
