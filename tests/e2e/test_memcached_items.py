@@ -16,6 +16,10 @@ def exchange(scene, requests, **options):
     """Starts a node with a memcached port, and returns all responses to the requests."""
     port = free_port()
     scene.node(protocol_DOT_memcached__port=port, protocol_DOT_memcached__database=0, **options)
+    return responses_at(port, requests)
+
+
+def responses_at(port, requests):
     with socket.create_connection(("127.0.0.1", port)) as connection, connection.makefile("rb") as responses:
         connection.sendall(requests + b"quit\r\n")
         return responses.read()
@@ -54,6 +58,17 @@ def test_set_and_delete_read_nothing_from_a_storage_backend(scene):
         assert wire.ask("MC.STORE", "c", "x", 0, 0, "APPEND")[0] == len(value(0)) + 1
         assert [wire.ask("MC.GET", key) for key in "cd"] == [[value(0) + b"x", 7], [value(0), 7]]
         assert info(wire, "storage_reads") == 2 and info(wire, "storage_locked_reads") == 0
+
+
+def test_the_text_login(scene):
+    login, write = b"set login 0 0 14\r\ndefault %s\r\n", b"set k 0 0 1\r\nv\r\nget login k\r\n"
+    port, refused = free_port(), b"CLIENT_ERROR unauthenticated\r\n"
+    scene.node(protocol_DOT_memcached__port=port, protocol_DOT_memcached__database=0, server__requirepass="secret")
+    assert responses_at(port, b"get k\r\nstats\r\nflush_all\r\n") == refused * 3
+    failed = responses_at(port, login % b"wrong!" + write).splitlines()
+    assert [line.split()[0] for line in failed] == [b"CLIENT_ERROR"] * 3 and failed[0].endswith(b"failure")
+    assert responses_at(port, login % b"secret" + b"get k\r\n" + write) == \
+        b"STORED\r\nEND\r\nSTORED\r\nVALUE k 0 1\r\nv\r\nEND\r\n"
 
 
 def test_clients_learn_that_the_commands_are_disabled(scene):
