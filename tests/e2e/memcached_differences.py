@@ -79,12 +79,18 @@ def length_of_a_number(step):
     return step.after.endswith(b" ") or 0 < len(step.before) != len(step.after)
 
 
-@difference("Any other `mg` is read-only, and reports a stale item with `X`.")
+@difference("Any other `mg` is read-only, and with `v` it misses a stale item that has no lease.")
 def lease_for_a_read(step):
     """Otherwise every mg would be a write, and no replica could answer it."""
     words = step.request.words
-    return words[:1] == [b"mg"] and not any(word[:1] in b"NRTc" for word in words[2:]) \
-        and change_line(step.responses, rb" W$", b"")
+    if words[:1] != [b"mg"] or any(word[:1] in b"NRTc" for word in words[2:]) \
+            or not change_line(step.responses, rb" W$", b""):
+        return False
+    if step.responses[0].data is not None:
+        kept = [word for word in step.responses[0].line.split(b" ")[2:] if word[:1] in b"kOb"]
+        is_quiet = any(word[:1] == b"q" for word in words[2:])
+        step.responses[:1] = [] if is_quiet else [Text(b" ".join([b"EN", *kept]), None)]
+    return True
 
 
 @difference("`t` is 0 for an item that the same request expires")

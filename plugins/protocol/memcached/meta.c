@@ -163,12 +163,12 @@ static int64_t mc_meta_get(struct mc_request *r, const struct mc_line *line,
 {
     bool has_value = m->given & FLAG('v');
 
+    /* meta-memcache-py sends h and l with every read, but does not need their values. The response
+     * omits them, because the node does not record the last read of an item. */
     if (m->given & FLAG('u'))
         return mc_text_respond(r, 0, "CLIENT_ERROR the flag u is not supported");
-    /* Only a client that shows an intent to write can win a lease. Other reads stay read-only.
-     * meta-memcache-py sends h and l with every read, and refills a stale item only after a W.
-     * The response omits these two flags, because the node does not record an item's last read. */
-    if (m->given & (FLAG('N') | FLAG('R') | FLAG('T') | FLAG('c') | FLAG('h') | FLAG('l'))) {
+    /* Only a client that shows an intent to write can win a lease. Other reads stay read-only. */
+    if (m->given & (FLAG('N') | FLAG('R') | FLAG('T') | FLAG('c'))) {
         mc_command(r, MC_WORD("MC.TOUCH"), m->key);
         mc_arg(r, MC_WORD("LEASE"));
         if (!has_value) mc_arg(r, MC_WORD("NOVALUE"));

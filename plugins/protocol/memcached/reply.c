@@ -42,9 +42,14 @@ static bool mc_reply_read_item(const struct loom_reply_item *items, size_t n,
     if (!mc_reply_read_cas(&items[2], reply)) return false;
     if (n == 3) return true;
     reply->ttl_s = items[3].n;
-    reply->state = items[4].text;
-    return items[3].kind == LOOM_REPLY_INT && items[4].kind == LOOM_REPLY_STATUS &&
-           reply->state.len <= 3;
+    if (items[3].kind != LOOM_REPLY_INT || items[4].kind != LOOM_REPLY_STATUS) return false;
+    /* A read-only mg cannot win the lease of a stale item. If no other client has it, one that
+     * waits for W would use the stale data forever. After a miss, it refills the item. */
+    if (MC_IS(items[4].text, "X") && note->form == MC_FORM_META && note->action == MC_DO_GET &&
+        (note->bits & MC_WITH_VALUE))
+        reply->outcome = MC_NOT_FOUND;
+    else reply->state = items[4].text;
+    return reply->state.len <= 3;
 }
 
 /* mc_reply_read_word() reads the status reply of a write. */

@@ -167,8 +167,10 @@ Test(memcached_protocol, meta_commands)
     expect_text(
         "ma a MD D2 C0 T5 t v\r\nma b Oo\r\nma b N0 J7 v\r\nmd b x\r\nms c 1 MP N4\r\nx\r\nmg b s\r\nmg c t\r\n",
         "VA 1 t5\r\n3\r\nNF Oo\r\nVA 1\r\n7\r\nHD\r\nHD\r\nHD s0\r\nHD t4\r\n");
-    expect_text("mg c f v t l h\r\nmd c I\r\nmg c f v t l h\r\nmg c h\r\n",
-                "VA 1 f0 t4\r\nx\r\nHD\r\nVA 1 f0 t4 X W\r\nx\r\nHD Z X\r\n");
+    expect_text("mg c f v t l h\r\n", "VA 1 f0 t4\r\nx\r\n");
+    cr_expect_str_eq(last_command, "MC.GET|c|FULL|");
+    expect_text("md c I\r\nmg c f v k\r\nmg c v q\r\nmg c R1\r\nmg c v\r\n",
+                "HD\r\nEN kc\r\nHD X W\r\nVA 1 Z X\r\nx\r\n");
     expect_text("mg a u\r\nmg a v v\r\nmg a= b\r\nmd a Tx\r\nms a 0 E0\r\n\r\nme a\r\n",
                 "CLIENT_ERROR the flag u is not supported\r\nCLIENT_ERROR duplicate flag\r\n"
                 "CLIENT_ERROR error decoding key\r\nCLIENT_ERROR invalid or duplicate flag\r\n"
@@ -243,7 +245,7 @@ Test(memcached_protocol, binary_frames)
     cr_expect(kit.is_closed);
 }
 
-/* expect_series() sends requests with the opaque value 0. `responses` has the opcode, status and key of each response. */
+/* expect_series() sends requests with the opaque value 0. `responses` has each opcode, status and key. */
 static void expect_series(const char *opcodes, const char *const *keys, const char *responses)
 {
     char found[200] = "", *to = found;
