@@ -2,6 +2,7 @@
 #include "core/command/admit.h"
 
 #include "core/command/transaction.h"
+#include "core/command/unit.h"
 #include "core/store/pool.h"
 
 /* admit_dry_run() adds the memory that a call with COMMAND_GROWS would need now to *dry. It locks
@@ -50,14 +51,16 @@ int admit_call(const struct call *call)
 }
 
 /* admit_queued() does a dry run of every queued command of the transaction t that may add data.
- * `exec` is the call of EXEC. */
-static void admit_queued(const struct call *exec, const struct transaction *t, struct dry_run *dry)
+ * `exec` is the call of EXEC. It returns false, after an error reply, if they time out together. */
+static bool admit_queued(const struct call *exec, const struct transaction *t, struct dry_run *dry)
 {
     struct session session = {0};
     struct call call = *exec;
+    struct unit unit;
 
     call.session = &session;
-    for (struct transaction_cursor at = {0}; transaction_next(t, &at);) {
+    unit_begin(&unit, exec, UNIT_TRANSACTION, false);
+    for (struct transaction_cursor at = {0}; unit.stop == UNIT_RUNS && transaction_next(t, &at);) {
         const struct queued *q = at.q;
 
         if (q->has_reply || !(q->command->flags & COMMAND_WRITE)) continue;
@@ -67,18 +70,22 @@ static void admit_queued(const struct call *exec, const struct transaction *t, s
         call.argv = q->argv;
         call.blobs = q->blobs;
         if (q->command->flags & COMMAND_GROWS) admit_dry_run(&call, dry);
+        unit_after_command(q->command);
     }
+    return unit_end(&unit, exec->reply->bytes) == UNIT_RUNS;
 }
 
-int admit_transaction(const struct call *exec, const struct transaction *t)
+bool admit_transaction(struct call *exec, const struct transaction *t)
 {
     struct dry_run dry;
 
     if (!(t->flags & COMMAND_GROWS) ||
         LOAD_RELAXED(store_pool(exec->store, 0)->large_bytes) == INT64_MAX ||
         watched_changed_now(&t->watched, exec->store, exec->now_ms)) /* EXEC will abort anyway. */
-        return 0;
+        return true;
     dry_run_init(&dry);
-    admit_queued(exec, t, &dry);
-    return dry_run_admit(exec->store, &dry, exec->now_ms);
+    if (!admit_queued(exec, t, &dry)) return false;
+    if (dry_run_admit(exec->store, &dry, exec->now_ms) == 0) return true;
+    call_failed(exec, LOOM_E_NOSPACE);
+    return false;
 }

@@ -20,8 +20,9 @@ static inline int64_t admit_argument_bytes(const struct call *call)
 }
 
 /* admit_call() and admit_transaction() call dry_run_admit() if the command or transaction may be a
- * large write. They return 0, or LOOM_E_NOSPACE if the write must be refused. */
+ * large write. admit_call() returns 0, or LOOM_E_NOSPACE if the write must be refused.
+ * admit_transaction() returns false after an error reply, also if its dry run has timed out. */
 int admit_call(const struct call *call);
-int admit_transaction(const struct call *exec, const struct transaction *t);
+bool admit_transaction(struct call *exec, const struct transaction *t);
 
 #endif

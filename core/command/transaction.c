@@ -319,10 +319,7 @@ static void run_all(struct call *exec, struct transaction *t)
     const size_t start = exec->reply->bytes, offset = reply_waiting(exec->reply);
     struct partition_set set = t->partitions;
 
-    if (admit_transaction(exec, t) != 0) {
-        call_failed(exec, LOOM_E_NOSPACE);
-        return;
-    }
+    if (!admit_transaction(exec, t)) return;
     /* Nothing is evicted for an open transaction, so only one may exceed the limit by much. */
     if (t->locks_all || dry_run_owed_pools != 0 ||
         (t->has_unknown_size && LOAD_RELAXED(store_pool(exec->store, 0)->large_bytes) != INT64_MAX))

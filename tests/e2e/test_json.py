@@ -83,6 +83,9 @@ def check_rollback(wire):
     assert wire.ask("CONFIG", "SET", "server.command_timeout", "50ms") == "OK"
     assert "command_timeout" in wire.ask(*script)
     assert "command_timeout" in ask_all(wire, [("MULTI",), ("JSON.CLEAR", "{r}large"), script, ("EXEC",)])[3]
+    # The memory check first measures each write of a transaction, which would take minutes without a common timeout.
+    slow = [("JSON.SET", "{r}large", '$[?@ =~ "(.?){500}y"]', 1)] * 2000
+    assert "command_timeout" in ask_all(wire, [("MULTI",), ("JSON.DEL", "{r}gone"), *slow, ("EXEC",)])[-1]
     assert wire.ask("CONFIG", "SET", "server.command_timeout", "5s") == "OK"
     assert wire.ask("JSON.MGET", *before, "{r}new", ".") == [*before.values(), None]
 

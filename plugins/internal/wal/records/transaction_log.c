@@ -345,10 +345,7 @@ static bool changed(const struct call *exec, const struct transaction *t)
 void transaction_execute(struct call *exec, struct transaction *t)
 {
     prepare_transaction(exec->store, t);
-    if (!transaction_is_doomed(exec->store, t) && admit_transaction(exec, t) != 0) {
-        call_failed(exec, LOOM_E_NOSPACE);
-        return;
-    }
+    if (!transaction_is_doomed(exec->store, t) && !admit_transaction(exec, t)) return;
     bool uses_all = t->accesses_all || (t->flags & USES_WHOLE_GROUP);
 
     for (uint32_t i = call_first(exec); uses_all && i < call_end(exec); i++)
