@@ -235,7 +235,7 @@ static bool reader_shorthand(struct path_reader *r, struct jsonpath_selector *s)
     s->kind = reader_takes(r, "*") ? SELECT_ALL : SELECT_NAME;
     if (s->kind == SELECT_ALL) return true;
     while (r->at < r->end && (unsigned char)*r->at > ' ' &&
-           !reader_sees(r, ".[]()*,?'\"\\=!<>&|") && (n = doc_utf8_bytes(r->at, r->end)) > 0)
+           !reader_sees(r, ".[]()*,?'\"\\=!<>&|~") && (n = doc_utf8_bytes(r->at, r->end)) > 0)
         r->at += n;
     if (r->at == name) return reader_expects(r, "a member name or '*'");
     s->name = loom_slice_of(r->texts.data + r->texts.len, (size_t)(r->at - name) + 2);

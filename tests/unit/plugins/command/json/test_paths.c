@@ -19,7 +19,7 @@ Test(json_paths, selectors)
               GET("$.a[",
               "-ERR invalid JSONPath at offset 4: expected a quoted name, an index, a slice, '*' or a filter"),
               GET("", BAD_PATH), GET("$.", BAD_PATH), GET("$...a", BAD_PATH), GET("$.a_", BAD_PATH),
-              GET("$[01]", BAD_PATH),
+              GET("$[01]", BAD_PATH), GET("$.1~", BAD_PATH),
               GET("$[9007199254740992]", BAD_PATH), GET("$['a]", BAD_PATH), GET("$.\xff", BAD_PATH),
               {"JSON.GET absent $[", BAD_PATH});
 }
