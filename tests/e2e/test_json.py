@@ -289,12 +289,14 @@ def test_mset_is_atomic_when_the_process_runs_out_of_memory(scene):
 def test_the_tier_and_a_warm_start(scene, backend):
     life = Durable(scene, **on_disk(scene.directory / "values", backend, storage__max_memory="2MiB",
                                     storage__compress="lz4"), server__persistence_enabled="false")
-    documents = {str(i): document(200 + 200 * i, i) for i in range(200)}
+    documents = {str(i): document(201 + 200 * i, i) for i in range(200)}
     with life.start().wire() as wire:
         store(wire, documents)
         do(wire, *(("JSON.MSET", key, "$.first", 1, key, "$.last", 1) for key in documents))
         documents = {key: text.replace(b":0", b":1") for key, text in documents.items()}
         assert wire.ask("JSON.MGET", *documents, ".last") == [b"1"] * 200 and info(wire, "storage_reads") > 50
+        for key, text in list(documents.items())[4:40]:  # The heap rounds 1,001 bytes up most.
+            assert wire.ask("JSON.GET", key) == text and wire.ask("MEMORY", "USAGE", key) <= 1.35 * len(text), key
     life.stop()
     with life.start().wire() as wire:
         assert stored(wire) == documents

@@ -27,7 +27,7 @@ bool doc_load(struct doc_job *job, uint32_t key, bool is_first, struct loom_slic
         return false;
     *ret = value.packed.data != NULL ? value.packed : loom_slice_of("", 0);
     if (is_first) job->max_steps += ret->len * (uint64_t)DOC_INPUT_STEPS;
-    /* The host may have decompressed the value into temporary memory. */
+    /* The host may have read the value from the tier into temporary memory. */
     return doc_spend(job, ret->len * (is_first ? 0 : DOC_OUTPUT_STEPS));
 }
 
