@@ -22,15 +22,19 @@ struct blob *blob_new(uint64_t bytes)
     return blob;
 }
 
+uint32_t blob_trimmable_bytes(uint64_t bytes, size_t spare)
+{
+    return spare < bytes / 7 ? 0 : (uint32_t)(spare - spare % (size_t)getpagesize());
+}
+
 void blob_trim(struct blob *blob)
 {
     char *end = blob_data(blob) + blob->bytes;
     size_t page = (size_t)getpagesize(), spare = blob_capacity(blob) - blob->bytes;
     size_t gap = -(uintptr_t)end % page;
 
-    if (spare < page || spare < blob->bytes / 7) return; /* It is not worth a system call. */
+    if ((blob->trimmed_bytes = blob_trimmable_bytes(blob->bytes, spare)) == 0) return;
     madvise(end + gap, (spare - gap) / page * page, MADV_DONTNEED);
-    blob->trimmed_bytes = (uint32_t)(spare / page * page);
     mem_charge(MEM_BLOB, -(int64_t)blob->trimmed_bytes);
 }
 

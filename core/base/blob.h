@@ -31,6 +31,8 @@ struct blob *blob_new(uint64_t bytes);
 /* blob_trim() gives up the pages by which the allocator has rounded up a new blob, if they are a
  * seventh of it or more. They are no longer resident or counted, and the blob cannot be resized. */
 void blob_trim(struct blob *blob);
+/* blob_trimmable_bytes() returns how much blob_trim() gives up of `spare` bytes after `bytes`. */
+uint32_t blob_trimmable_bytes(uint64_t bytes, size_t spare);
 /* blob_capacity() returns the length to which the blob can grow without being reallocated. */
 uint64_t blob_capacity(const struct blob *blob);
 /* blob_resize() changes the length of a blob that has exactly one reference. It returns the blob,

@@ -56,23 +56,24 @@ loom_entry *dry_run_found(const struct store_key *key, loom_entry *e)
 }
 
 /* dry_run_charge_of() returns the memory charged for an entry of this size, before compression. */
-static int64_t dry_run_charge_of(const struct store *store, size_t key_bytes, uint64_t value_bytes)
+static int64_t dry_run_charge_of(const struct store *s, size_t head, uint64_t bytes, uint8_t kind)
 {
-    size_t head = sizeof(loom_entry) + key_bytes;
+    size_t used = sizeof(struct blob) + bytes, blob = mem_charge_of(used);
 
-    if (value_bytes <= store->inline_max) return (int64_t)arena_charge(head + value_bytes);
-    return (int64_t)(arena_charge(head + sizeof(struct blob *)) +
-                     mem_charge_of(sizeof(struct blob) + value_bytes));
+    if (bytes <= store_inline_max(s, kind)) return (int64_t)arena_charge(head + bytes);
+    if (kind >= ENTRY_TYPE_PACKED) blob -= blob_trimmable_bytes(bytes, blob - used);
+    return (int64_t)(arena_charge(head + sizeof(struct blob *)) + blob);
 }
 
-void dry_run_put(const struct store_key *key, const loom_entry *old, uint64_t bytes, bool expires)
+void dry_run_put(const struct store_key *key, const loom_entry *old, uint64_t bytes, uint8_t kind,
+                 bool expires)
 {
     struct partition *p = key->partition;
     struct dry_run *dry = p->dry_run;
     struct dry_run_key *known = dry_run_key(key, old);
     int64_t was = known != NULL ? known->charge : dry_run_charge(old);
-    int64_t charge =
-        dry_run_charge_of(p->store, key->key.bytes + (expires ? sizeof(uint64_t) : 0), bytes);
+    size_t head = sizeof(loom_entry) + key->key.bytes + (expires ? sizeof(uint64_t) : 0);
+    int64_t charge = dry_run_charge_of(p->store, head, bytes, kind);
 
     dry->n_changes++;
     dry_run_add(key, charge - was, 0);
@@ -85,7 +86,7 @@ void dry_run_grow(const struct store_key *key, const loom_entry *e, uint64_t byt
     struct dry_run_key *known = dry_run_key(key, e);
 
     if (known != NULL ? known->charge == 0 : e == NULL) {
-        dry_run_put(key, e, bytes, false);
+        dry_run_put(key, e, bytes, ENTRY_TYPE_STRING, false);
         return;
     }
     dry->n_changes++;
@@ -218,7 +219,7 @@ int dry_run_reserve(const struct store_key *key, const loom_entry *e, uint64_t b
 
     if (p->dry_run != NULL) {
         /* The key is added first, because its value is not rounded up like one allocation. */
-        if (grown > 0 && e == NULL) dry_run_put(key, e, 0, false);
+        if (grown > 0 && e == NULL) dry_run_put(key, e, 0, ENTRY_TYPE_STRING, false);
         if (grown > 0) dry_run_grow(key, e, (uint64_t)grown);
         return LOOM_E_CANCELLED;
     }

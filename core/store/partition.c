@@ -347,7 +347,7 @@ int partition_put_plain(const struct store_key *key, const struct store_put *put
     if (__builtin_expect(p->dry_run != NULL, 0)) {
         bool object = put->kind == ENTRY_TYPE_OBJECT;
 
-        dry_run_put(key, e, object ? value_blob_charge(put->blob) : put->value.len,
+        dry_run_put(key, e, object ? value_blob_charge(put->blob) : put->value.len, put->kind,
                     expires_ms != 0);
         return 0;
     }

@@ -147,7 +147,7 @@ uint32_t store_n_partitions(const struct store *store) { return store->n_partiti
 uint32_t store_inline_max(const struct store *store, uint8_t kind)
 {
     /* The arena has finer size classes than the heap. Strings prefer to be sent without a copy. */
-    return kind < ENTRY_TYPE_PACKED ? store->inline_max : 31u << 10;
+    return kind < ENTRY_TYPE_PACKED ? store->inline_max : STORE_INLINE_MAX;
 }
 
 struct partition *store_partition(const struct store *store, uint32_t i)

@@ -145,8 +145,9 @@ void *compact_allocation(struct partition *p, void *at, size_t bytes, int64_t *b
 /* dry_run_found() returns the result of a lookup during a dry run. e is the entry from the index,
  * or NULL. */
 loom_entry *dry_run_found(const struct store_key *key, loom_entry *e);
-/* dry_run_put() records that the key would get a value of this size. */
-void dry_run_put(const struct store_key *key, const loom_entry *old, uint64_t bytes, bool expires);
+/* dry_run_put() records that the key would get a value of this size and kind. */
+void dry_run_put(const struct store_key *key, const loom_entry *old, uint64_t bytes, uint8_t kind,
+                 bool expires);
 /* dry_run_grow() records that the key would grow by this many bytes. */
 void dry_run_grow(const struct store_key *key, const loom_entry *e, uint64_t bytes);
 

@@ -184,7 +184,7 @@ static int edit_dry_run(const struct store_key *key, loom_entry *e, uint64_t byt
     if (bytes > key->partition->store->inline_max)
         bytes = blob != NULL && bytes <= blob_capacity(blob) ? blob_capacity(blob)
                                                              : edit_capacity(e, bytes);
-    dry_run_put(key, e, bytes, e != NULL && loom_entry_expires_ms(e) != 0);
+    dry_run_put(key, e, bytes, ENTRY_TYPE_STRING, e != NULL && loom_entry_expires_ms(e) != 0);
     return LOOM_E_CANCELLED;
 }
 

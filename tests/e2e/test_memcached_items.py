@@ -56,6 +56,16 @@ def test_set_and_delete_read_nothing_from_a_storage_backend(scene):
         assert info(wire, "storage_reads") == 2 and info(wire, "storage_locked_reads") == 0
 
 
+def test_a_full_node_lets_a_large_value_be_replaced(scene):
+    """The allocator rounds these sizes up by a quarter, which the store does not count."""
+    writes = [("MC.SET", "item", "x" * 530_000, 0, 0), ("JSON.SET", "document", "$", f'"{"x" * 530_000}"')]
+    with scene.node(storage__max_memory="4MiB", eviction__policy="noeviction").wire() as wire:
+        assert ask_all(wire, writes) == ["OK", "OK"]
+        assert "OOM" in ask_all(wire, [("SET", i, "x" * 4000) for i in range(1000)])[-1]
+        assert ask_all(wire, writes) == ["OK", "OK"]
+        assert "OOM" in wire.ask("MC.SET", "item", "x" * 640_000, 0, 0)
+
+
 def test_clients_learn_that_the_commands_are_disabled(scene):
     assert exchange(scene, b"get k\r\n", plugins__disable="memcached") == \
         b"SERVER_ERROR the MC.* commands are missing: remove memcached from [plugins] disable\r\n"
