@@ -72,8 +72,9 @@ def test_responses_keep_the_order_of_requests(scene, start_node):
 
 def test_each_section_has_its_database_and_options(scene):
     first, second = free_port(), free_port()
-    node = scene.node(**{**section(first), **section(second, "other", plugin="lines", database=4)},
-                      env={"LOOMCACHE_PROTOCOL_OTHER_SEPARATOR": ","})
+    variables = {"OTHER_SEPARATOR": ",", "OTHER_PORT": second, "OTHER_PLUGIN": "lines", "OTHER_DATABASE": 4,
+                 "LINES_PORT": 1, "SERVICE_PORT": "tcp://10.0.0.1:80"}
+    node = scene.node(**section(first), env={f"LOOMCACHE_PROTOCOL_{k}": str(v) for k, v in variables.items()})
     with Wire(first) as one, Wire(second) as other, node.wire() as wire:
         assert ask(one, "SET k 3") == ["SET|+OK"] and ask(other, "GET k", "SET k 4") == ["GET,_", "SET,+OK"]
         assert [(wire.ask("SELECT", db), wire.ask("GET", "k"))[1] for db in (0, 3, 4)] == [None, b"3", b"4"]

@@ -1,7 +1,36 @@
 /* This file defines and checks the host's keys of a [protocol.NAME] section. */
+#include <ctype.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "plugins/internal/protocols/protocols.h"
+
+#define CONFIG_VALUES struct protocol_settings
+#define SECTION_DEF(...) CONFIG_DEF(PROTOCOL_SECTION "NAME", __VA_ARGS__)
+
+/* clang-format off */
+static const struct config_def protocol_section_defs[] = {
+    SECTION_DEF("plugin", STR, plugin, "", 0, OPTION_KEY_MAX - 1,
+        "The name of the protocol plugin, such as memcached. The default is NAME."),
+    SECTION_DEF("port", U32, port, "11211", 1, 65535,
+        "The TCP port. It has the addresses of server.bind, and uses TLS if server.port does.",
+        .option.flags = LOOM_OPTION_REQUIRED),
+    SECTION_DEF("database", U32, db, "0", 0, STORE_DBS - 1,
+        "The database that the clients of this port use, and may flush.",
+        .option.flags = LOOM_OPTION_REQUIRED, .scope = CONFIG_LOCAL_ALIKE),
+    SECTION_DEF("user", STR, user, "", 0, 255,
+        "The ACL user of clients that do not log in. If it is empty, they are treated like such "
+        "clients of server.port.", .scope = CONFIG_LOCAL_ALIKE),
+    {0}};
+/* clang-format on */
+
+static const struct config_table protocol_section_table = {
+    .defs = protocol_section_defs, .values_bytes = sizeof(struct protocol_settings)};
+/* Adding this table creates the keys of the sections that have none yet. */
+static const struct config_table protocol_added_sections = {.defs =
+                                                                (const struct config_def[]){{0}},
+                                                            .values_bytes = 1,
+                                                            .repeated = &protocol_section_table};
 
 const struct section_kind protocol_sections = {PLUGIN_PROTOCOL, PROTOCOL_SECTION,
                                                &protocols_options, true};
@@ -83,11 +112,51 @@ static void protocols_add_ports(struct config *config)
         config_add_port(config, config_find_in(config, key->def.section, "port"));
 }
 
-static int protocols_check_names(struct config *config, char *const *environment,
-                                 struct error *error)
+/* protocol_add_variables() reads the host's keys of a section that only the environment has. The
+ * core then finds the options of its plugin. */
+static int protocol_add_variables(struct config *config, const char *section,
+                                  char *const *environment, struct error *error)
 {
-    (void)environment;
-    return sections_check_names(&protocol_sections, config, error);
+    struct ini *sources = (struct ini *)(uintptr_t)config_sources(config);
+    char name[CONFIG_NAME_MAX], location[CONFIG_NAME_MAX + 16];
+    int rc = 0;
+
+    for (const struct config_def *def = protocol_section_defs; def->section; def++) {
+        size_t n = strlen(option_env_name(section, def->option.key, name, sizeof name));
+
+        snprintf(location, sizeof location, "environment %s", name);
+        for (char *const *text = environment; rc == 0 && *text != NULL; text++)
+            if (strncmp(*text, name, n) == 0 && (*text)[n] == '=')
+                rc = ini_add(sources,
+                             &(struct ini_entry){section, def->option.key, *text + n + 1, location,
+                                                 CONFIG_FROM_ENVIRONMENT, 0},
+                             error);
+    }
+    return rc;
+}
+
+/* protocols_add_sections() lets LOOMCACHE_PROTOCOL_NAME_PORT create the section [protocol.name].
+ * With an underscore in NAME, the variable could also be an option of another section. */
+static int protocols_add_sections(struct config *config, char *const *environment,
+                                  struct error *error)
+{
+    const size_t n_entries = config_sources(config)->n;
+    int rc = 0;
+
+    for (char *const *text = environment; rc == 0 && *text != NULL; text++) {
+        char section[64] = PROTOCOL_SECTION, *name = section + strlen(section), first;
+
+        /* Kubernetes may set such a variable to "tcp://...". */
+        if (sscanf(*text, "LOOMCACHE_PROTOCOL_%47[A-Z0-9]_PORT=%c", name, &first) != 2 ||
+            strstr(*text, "=tcp://") != NULL)
+            continue;
+        for (char *c = name; *c != '\0'; c++) *c = (char)tolower((uint8_t)*c);
+        if (config_find_in(config, section, "port") == NULL)
+            rc = protocol_add_variables(config, section, environment, error);
+    }
+    if (rc == 0 && config_sources(config)->n > n_entries)
+        rc = config_add_table(config, &protocol_added_sections, error);
+    return rc != 0 ? rc : sections_check_names(&protocol_sections, config, error);
 }
 
 static int protocols_check_entries(struct config *config, struct ini_errors *errors,
@@ -101,32 +170,11 @@ static int protocols_reloaded(struct server *server, const struct ini *ini, stru
     return sections_reloaded(&protocol_sections, server->config, ini, error);
 }
 
-#define CONFIG_VALUES struct protocol_settings
-#define SECTION_DEF(...) CONFIG_DEF(PROTOCOL_SECTION "NAME", __VA_ARGS__)
-
-/* clang-format off */
-static const struct config_def protocol_section_defs[] = {
-    SECTION_DEF("plugin", STR, plugin, "", 0, OPTION_KEY_MAX - 1,
-        "The name of the protocol plugin, such as memcached. The default is NAME."),
-    SECTION_DEF("port", U32, port, "11211", 1, 65535,
-        "The TCP port. It has the addresses of server.bind, and uses TLS if server.port does.",
-        .option.flags = LOOM_OPTION_REQUIRED),
-    SECTION_DEF("database", U32, db, "0", 0, STORE_DBS - 1,
-        "The database that the clients of this port use, and may flush.",
-        .option.flags = LOOM_OPTION_REQUIRED, .scope = CONFIG_LOCAL_ALIKE),
-    SECTION_DEF("user", STR, user, "", 0, 255,
-        "The ACL user of clients that do not log in. If it is empty, they are treated like such "
-        "clients of server.port.", .scope = CONFIG_LOCAL_ALIKE),
-    {0}};
-/* clang-format on */
-
-const struct config_table protocols_options = {
-    .defs = (const struct config_def[]){{0}},
-    .values_bytes = 1,
-    .prepare = protocols_check_names,
-    .loaded = protocols_add_ports,
-    .check = protocols_check_values,
-    .check_sections = protocols_check_entries,
-    .reloaded = protocols_reloaded,
-    .repeated = &(const struct config_table){.defs = protocol_section_defs,
-                                             .values_bytes = sizeof(struct protocol_settings)}};
+const struct config_table protocols_options = {.defs = (const struct config_def[]){{0}},
+                                               .values_bytes = 1,
+                                               .prepare = protocols_add_sections,
+                                               .loaded = protocols_add_ports,
+                                               .check = protocols_check_values,
+                                               .check_sections = protocols_check_entries,
+                                               .reloaded = protocols_reloaded,
+                                               .repeated = &protocol_section_table};
