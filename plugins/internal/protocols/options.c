@@ -103,6 +103,22 @@ static int protocols_check_values(const struct config *config, struct error *err
     return 0;
 }
 
+/* The core warns only if the default user has no password. */
+static void protocols_warn(struct config *config)
+{
+    const struct config_key *key;
+
+    for (size_t at = 0; (key = section_next(&protocol_sections, config, &at)) != NULL;) {
+        const struct protocol_settings *settings = key->values;
+
+        if (*settings->user != '\0' && config_is_remote(config->server.bind))
+            config_warn(config,
+                        "unauthenticated remote access is allowed: any host that can reach port %u "
+                        "acts as [%s] user = %.100s. Remove that key unless the network is trusted",
+                        settings->port, key->def.section, settings->user);
+    }
+}
+
 static void protocols_add_ports(struct config *config)
 {
     const struct config_key *key;
@@ -175,6 +191,7 @@ const struct config_table protocols_options = {.defs = (const struct config_def[
                                                .prepare = protocols_add_sections,
                                                .loaded = protocols_add_ports,
                                                .check = protocols_check_values,
+                                               .warn = protocols_warn,
                                                .check_sections = protocols_check_entries,
                                                .reloaded = protocols_reloaded,
                                                .repeated = &protocol_section_table};
