@@ -110,10 +110,14 @@ def test_a_port_that_bypasses_the_password_is_reported(scene):
 
 
 def test_a_node_may_have_no_resp_port(scene):
-    node = scene.node(wait=False, server__port=0, **section(port := free_port()))
+    ca = Authority(scene)
+    node = ca.node(wait=False, server__port=0, tls__clients="optional", tls__auth_clients="yes", tls__ca_file=ca.ca,
+                   **section(port := free_port()))
     node.wait_log("Ready to accept connections")
-    with Wire(port) as wire:
-        assert ask(wire, "PING") == ["PING|+PONG"]
+    assert f"port {port} also accepts clients without TLS" in node.log()
+    for tls in None, ca.client(ca.issue("client")):
+        with Wire(port, tls=tls) as wire:
+            assert ask(wire, "PING") == ["PING|+PONG"]
 
 
 def test_users_apply(scene):

@@ -85,17 +85,18 @@ static void warn_tls(struct config *config)
 {
     const struct tls_config *settings = tls_config(config);
     bool for_clients = settings->port != 0 || settings->modes[TLS_FOR_CLIENTS] != TLS_OFF;
+    uint32_t plain_port = settings->port != 0 ? config->server.port : config_first_port(config);
 
     if (*settings->cert_file != '\0' && !for_clients && settings->modes[TLS_FOR_PEERS] == TLS_OFF &&
         settings->modes[TLS_FOR_HTTP] == TLS_OFF)
         config_warn(config, "TLS certificate is unused: [tls] cert_file is set, but no port has "
                             "TLS enabled. Set clients = on");
-    if (settings->auth_clients == TLS_REQUIRE && config->server.port != 0 &&
+    if (settings->auth_clients == TLS_REQUIRE && plain_port != 0 &&
         settings->modes[TLS_FOR_CLIENTS] < TLS_ON)
         config_warn(config,
                     "client certificates cannot be enforced: [tls] auth_clients = yes, but port %u "
                     "also accepts clients without TLS. Set clients = on",
-                    config->server.port);
+                    plain_port);
     if (for_clients && config_is_clustered(config) && settings->modes[TLS_FOR_PEERS] != TLS_ON)
         config_warn(config, "cluster traffic may be unencrypted: clients use TLS, but their data "
                             "can be sent to other nodes without it. Set [tls] peers = on");

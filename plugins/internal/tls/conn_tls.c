@@ -129,8 +129,10 @@ static enum tls_mode mode_of_socket(const struct server *server, int fd)
     if (mode == TLS_OFF && tls_port == 0) return TLS_OFF;
     if (getsockname(fd, (struct sockaddr *)&at, &bytes) != 0) return TLS_CLOSED;
     if (at.sin6_family == AF_UNIX) return TLS_OFF;
-    /* The Sentinel port is like the port that it advertises. */
-    return ntohs(at.sin6_port) == tls_port || server->config->server.port == 0 ? TLS_ON : mode;
+    /* An extra port, such as that of Sentinel or memcached, is like the advertised port. */
+    return ntohs(at.sin6_port) == tls_port || (server->config->server.port == 0 && tls_port != 0)
+               ? TLS_ON
+               : mode;
 }
 
 static struct loop_filter *loop_tls_of(struct loop *loop)
