@@ -201,6 +201,18 @@ def test_input_notes_and_output_count_as_client_memory(scene):
         until(lambda: info(node, "mem_clients_charged") == 0, "all charges to be returned")
 
 
+def test_a_large_request_is_charged_little_more_than_its_size(scene):
+    node = scene.node(**section(port := free_port()))
+    with Wire(port) as wire:
+        wire.send(b"SET k " + b"v" * MIB)
+        until(lambda: info(node, "mem_clients_charged") > MIB, "the request to be read")
+        assert info(node, "mem_clients_charged") < 1.3 * MIB
+        wire.send(b"\nSTR")
+        assert wire.line() == b"SET|+OK"
+        until(lambda: info(node, "mem_clients_charged") <= 1024, "the large buffer to be freed")
+        assert ask(wire, "LEN k") == [f"STRLEN|:{MIB}"]
+
+
 def test_a_busy_script_sends_no_resp(scene):
     node = scene.node(server__threads=1, server__script_busy_after="10ms", **section(port := free_port()))
     with Wire(port) as wire, node.wire() as looping, node.wire() as admin:

@@ -10,6 +10,7 @@
 
 /* The size of an incomplete request before a login, which is that of an inline command. */
 #define UNAUTHENTICATED_INPUT_MAX_BYTES (64u << 10)
+#define LARGE_INPUT_BYTES (256u << 10)
 
 /* This struct collects the commands from one read. */
 struct protocol_batch {
@@ -150,6 +151,31 @@ static bool protocol_parse_all(struct protocol_batch *b, struct loom_slice *inpu
     return n >= 0;
 }
 
+/* protocol_keep() appends input. The client is charged for the capacity, so the limit makes a large
+ * buffer grow by a quarter instead of doubling. */
+static void protocol_keep(struct reply *kept, struct loom_slice input)
+{
+    size_t bytes = kept->bytes + input.len;
+
+    kept->limit = bytes > LARGE_INPUT_BYTES ? bytes + bytes / 4 : 0;
+    reply_raw(kept, input.data, input.len);
+}
+
+/* protocol_keep_only() drops the input before `rest`. The beginning of the next request must not
+ * retain the buffer of a large one. */
+static void protocol_keep_only(struct reply *kept, struct loom_slice rest)
+{
+    if (kept->capacity <= LARGE_INPUT_BYTES || rest.len == reply_waiting(kept)) {
+        reply_cut(kept, reply_waiting(kept) - rest.len);
+        return;
+    }
+    struct reply smaller = {0};
+
+    if (rest.len > 0) protocol_keep(&smaller, rest);
+    reply_free(kept);
+    *kept = smaller;
+}
+
 /* protocol_parse_buffered() is protocol_parse_all() for the kept input, followed by the new input.
  * It keeps the rest. */
 static bool protocol_parse_buffered(struct protocol_batch *b, struct loom_slice input)
@@ -159,12 +185,12 @@ static bool protocol_parse_buffered(struct protocol_batch *b, struct loom_slice 
     if (reply_waiting(kept) == 0) {
         if (!protocol_parse_all(b, &input)) return false;
         if (input.len == 0) return true;
-        reply_raw(kept, input.data, input.len);
+        protocol_keep(kept, input);
     } else {
-        reply_raw(kept, input.data, input.len);
+        protocol_keep(kept, input);
         input = slice_of(kept->at + kept->start, reply_waiting(kept));
         if (!kept->failed && !protocol_parse_all(b, &input)) return false;
-        reply_cut(kept, reply_waiting(kept) - input.len);
+        protocol_keep_only(kept, input);
     }
     if (!b->conn->session.authenticated && input.len > UNAUTHENTICATED_INPUT_MAX_BYTES)
         return false;
