@@ -72,8 +72,9 @@ def test_responses_keep_the_order_of_requests(scene, start_node):
 
 def test_each_section_has_its_database_and_options(scene):
     first, second = free_port(), free_port()
-    node = scene.node(**{**section(first), **section(second, "other", plugin="lines", database=4)},
-                      env={"LOOMCACHE_PROTOCOL_OTHER_SEPARATOR": ","})
+    variables = {"OTHER_SEPARATOR": ",", "OTHER_PORT": second, "OTHER_PLUGIN": "lines", "OTHER_DATABASE": 4,
+                 "LINES_PORT": 1, "SERVICE_PORT": "tcp://10.0.0.1:80"}
+    node = scene.node(**section(first), env={f"LOOMCACHE_PROTOCOL_{k}": str(v) for k, v in variables.items()})
     with Wire(first) as one, Wire(second) as other, node.wire() as wire:
         assert ask(one, "SET k 3") == ["SET|+OK"] and ask(other, "GET k", "SET k 4") == ["GET,_", "SET,+OK"]
         assert [(wire.ask("SELECT", db), wire.ask("GET", "k"))[1] for db in (0, 3, 4)] == [None, b"3", b"4"]
@@ -102,11 +103,21 @@ def test_invalid_sections_are_refused(scene, options, words):
     assert node.ended() == EXIT_CONFIG and words in node.log(), node.log()
 
 
+def test_a_port_that_bypasses_the_password_is_reported(scene):
+    node = scene.node("--check-config", scene.file("empty.ini", ""), wait=False, server__bind="*",
+                      server__requirepass="secret", server__allow_open="true", **section(7001, user="default"))
+    assert node.ended() == 0 and "port 7001 acts as [protocol.lines] user = default" in node.log(), node.log()
+
+
 def test_a_node_may_have_no_resp_port(scene):
-    node = scene.node(wait=False, server__port=0, **section(port := free_port()))
+    ca = Authority(scene)
+    node = ca.node(wait=False, server__port=0, tls__clients="optional", tls__auth_clients="yes", tls__ca_file=ca.ca,
+                   **section(port := free_port()))
     node.wait_log("Ready to accept connections")
-    with Wire(port) as wire:
-        assert ask(wire, "PING") == ["PING|+PONG"]
+    assert f"port {port} also accepts clients without TLS" in node.log()
+    for tls in None, ca.client(ca.issue("client")):
+        with Wire(port, tls=tls) as wire:
+            assert ask(wire, "PING") == ["PING|+PONG"]
 
 
 def test_users_apply(scene):
@@ -188,6 +199,18 @@ def test_input_notes_and_output_count_as_client_memory(scene):
         value = "v" * 20_000
         assert ask(wire, f"SET k {value}", *["GET k"] * 5000) == ["SET|+OK"] + [f"GET|${value}"] * 5000
         until(lambda: info(node, "mem_clients_charged") == 0, "all charges to be returned")
+
+
+def test_a_large_request_is_charged_little_more_than_its_size(scene):
+    node = scene.node(**section(port := free_port()))
+    with Wire(port) as wire:
+        wire.send(b"SET k " + b"v" * MIB)
+        until(lambda: info(node, "mem_clients_charged") > MIB, "the request to be read")
+        assert info(node, "mem_clients_charged") < 1.3 * MIB
+        wire.send(b"\nSTR")
+        assert wire.line() == b"SET|+OK"
+        until(lambda: info(node, "mem_clients_charged") <= 1024, "the large buffer to be freed")
+        assert ask(wire, "LEN k") == [f"STRLEN|:{MIB}"]
 
 
 def test_a_busy_script_sends_no_resp(scene):
