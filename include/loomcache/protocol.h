@@ -95,6 +95,8 @@ struct loom_protocol_ops {
     /* The remaining members are optional. */
     /* The static text that a client receives if the node has no capacity for its connection. */
     const char *refusal;
+    /* The name of a command from another plugin. The node does not start if it is missing. */
+    const char *required_command;
 
     /* [init] init() prepares the instance. --check-config also calls it.
      * Returns: 0, or a negative LOOM_E_* code (see host->set_error()). fini() is not called after a

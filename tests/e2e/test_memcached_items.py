@@ -79,8 +79,3 @@ def test_a_full_node_lets_a_large_value_be_replaced(scene):
         assert "OOM" in ask_all(wire, [("SET", i, "x" * 4000) for i in range(1000)])[-1]
         assert ask_all(wire, writes) == ["OK", "OK"]
         assert "OOM" in wire.ask("MC.SET", "item", "x" * 640_000, 0, 0)
-
-
-def test_clients_learn_that_the_commands_are_disabled(scene):
-    assert exchange(scene, b"get k\r\n", plugins__disable="memcached") == \
-        b"SERVER_ERROR the MC.* commands are missing: remove memcached from [plugins] disable\r\n"

@@ -92,6 +92,7 @@ def test_each_section_has_its_database_and_options(scene):
     ({"protocol_DOT_lines__plugin": "line"}, "[protocol.lines] plugin = line"),
     ({"protocol_DOT_lines__separatr": "x"}, "did you mean separator?"),
     ({"protocol_DOT_lines__separator": "xxxxx"}, "[protocol.lines] separator"),
+    ({**section(7002, "memcached"), "plugins__disable": "memcached"}, "needs the command mc.get, which no plugin"),
     ({"plugins__disable": "protocols"}, "needs plugin protocols"),
     ({"server__port": 0, "server__bind": "*"}, "refusing to accept remote clients without a password"),
     ({"protocol_DOT_lines__user": "app", "server__bind": "*", "server__requirepass": "secret"},

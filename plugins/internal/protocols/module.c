@@ -81,6 +81,12 @@ static int protocol_add_port(struct config *config, const struct config_key *key
         return error_wrap(error, "%.150s: [%s] needs the key plugin, or a file in [plugins] load",
                           section_location(config, section), section);
     const struct loom_protocol_ops *ops = plugin->ops;
+
+    if (ops->required_command != NULL && command_find(slice_of_text(ops->required_command)) == NULL)
+        return error_set(error, LOOM_E_CONFIG,
+                         "%.150s: [%s]: protocol %s needs the command %.40s, which no plugin "
+                         "provides. Check [plugins] disable and [plugins] commands",
+                         section_location(config, section), section, name, ops->required_command);
     int rc = section_create_instance(&protocol_sections, config, section, plugin, now_ms, &instance,
                                      error);
 

@@ -122,6 +122,7 @@ static const struct loom_protocol_ops ops = {
     .parse = mc_plugin_parse,
     .render = mc_plugin_render,
     .refusal = "ERROR Too many open connections\r\n",
+    .required_command = "mc.get",
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",

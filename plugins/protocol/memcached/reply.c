@@ -11,8 +11,6 @@ static void mc_reply_read_error(struct loom_slice text, struct mc_reply *reply)
                      : BEGINS(text, "OOM ")                                  ? MC_NO_MEMORY
                      : BEGINS(text, "NOAUTH ") || BEGINS(text, "WRONGPASS ") ? MC_NO_LOGIN
                                                                              : MC_FAILED;
-    if (BEGINS(text, "ERR unknown command 'MC."))
-        text = MC_WORD("the MC.* commands are missing: remove memcached from [plugins] disable");
     reply->data =
         loom_slice_of(text.data, text.len < MC_ERROR_MAX_BYTES ? text.len : MC_ERROR_MAX_BYTES);
 }

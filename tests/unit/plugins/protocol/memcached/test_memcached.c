@@ -145,9 +145,6 @@ Test(memcached_protocol, an_error_is_never_a_miss_or_a_success)
                 DOWN DOWN DOWN DOWN DOWN "MN\r\n");
     server_reply = OOM;
     expect_text("ms bad 0 q\r\n\r\n", "SERVER_ERROR out of memory storing object\r\n");
-    server_reply = ERROR("ERR unknown command 'MC.GET', with args beginning with: 'bad'");
-    expect_text("get bad\r\n",
-                "SERVER_ERROR the MC.* commands are missing: remove memcached from [plugins] disable\r\n");
     server_reply = OK;
     expect_text("get bad\r\n",
                 "SERVER_ERROR unexpected reply: the two memcached plugins must have the same version\r\n");
