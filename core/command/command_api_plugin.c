@@ -98,10 +98,11 @@ static const char *flags_fault(const struct loom_command *def)
     if (g->step > 1 && (!is_open_range || g->last != -1 || (def->flags & LOOM_CMD_STRINGS)))
         return ".step requires a single range of keys up to the last argument, and none of "
                "LOOM_CMD_STRINGS, LOOM_CMD_KEY_VALUE_PAIRS and LOOM_CMD_SCRIPT";
-    if ((def->flags & LOOM_CMD_SPLITS) && (!is_open_range || g->access != LOOM_KEY_READ ||
-                                           g->step > 1 || (def->flags & LOOM_CMD_BLOCKING)))
-        return "LOOM_CMD_SPLITS requires a single range of LOOM_KEY_READ with a negative .last, "
-               "and none of .step, LOOM_CMD_KEY_VALUE_PAIRS, LOOM_CMD_BLOCKING and LOOM_CMD_SCRIPT";
+    if ((def->flags & LOOM_CMD_SPLITS) && (!is_open_range || (def->flags & LOOM_CMD_BLOCKING) ||
+                                           (g->step > 1 && g->access == LOOM_KEY_READ)))
+        return "LOOM_CMD_SPLITS requires a single range of keys with a negative .last, no .step "
+               "in a read, and none of LOOM_CMD_KEY_VALUE_PAIRS, LOOM_CMD_BLOCKING and "
+               "LOOM_CMD_SCRIPT";
     if ((def->flags & LOOM_CMD_STRINGS) && (def->flags & (LOOM_CMD_BLOCKING | LOOM_CMD_SCRIPT)))
         return "LOOM_CMD_STRINGS cannot be combined with LOOM_CMD_BLOCKING or LOOM_CMD_SCRIPT";
     if ((def->flags & LOOM_CMD_KEY_VALUE_PAIRS) &&

@@ -120,13 +120,19 @@ enum loom_command_flag {
      * while it holds its locks. */
     LOOM_CMD_NO_VALUE_READ = 256,
 
-    /* The command replies with an error, or with an array that has one element for each key, like
-     * MGET. An element must not depend on the other keys. A cluster may then split a call among the
-     * Raft groups or nodes of its keys, and merge the replies. Each part has some of the keys, and
-     * all arguments before and after the keys. Without this flag, all keys must be in one group.
+    /* A cluster may split a call among the Raft groups or nodes of its keys, and merge the replies.
+     * Each part has some of the keys with their steps, and all arguments before and after the keys.
+     * Without this flag, all keys must be in one group.
      *
-     * The keys must be one plain range with LOOM_KEY_READ, a negative `last` and no step. The
-     * command cannot have LOOM_CMD_KEY_VALUE_PAIRS, LOOM_CMD_BLOCKING or LOOM_CMD_SCRIPT. */
+     * A read replies with an error, or with an array that has one element for each key, like MGET.
+     * An element must not depend on the other keys.
+     *
+     * A write replies with an error or OK, like MSET, and is then atomic only within each part.
+     * Before it splits a write, the host calls run() with all arguments and an n_keys of 0. The
+     * command must then only check the arguments, so that invalid ones change nothing.
+     *
+     * The keys must be one plain range with a negative `last`, and only a write may have a step.
+     * The command cannot have LOOM_CMD_KEY_VALUE_PAIRS, LOOM_CMD_BLOCKING or LOOM_CMD_SCRIPT. */
     LOOM_CMD_SPLITS = 512
 };
 

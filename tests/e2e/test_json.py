@@ -66,10 +66,18 @@ def check_redis_py(r):
 
 
 def check_mset(wire, spans_groups):
-    """JSON.MSET is atomic, so it is never split."""
+    """A cluster splits JSON.MSET like MSET, but only if all arguments are valid."""
     keys = [f"several:{i}" for i in range(20)]
-    reply = wire.ask("JSON.MSET", *(word for key in keys for word in (key, "$", 1)))
-    assert reply.startswith("CROSSSLOT" if spans_groups else "OK") and wire.ask("DEL", *keys) == 20 * (reply == "OK")
+    triples = [word for i, key in enumerate(keys) for word in (key, "$", "[]", key, "$", i)]
+    for last, error in (("$", "{"), "invalid JSON"), (("$[", 1), "invalid JSONPath"), (("$",), "wrong number"):
+        assert error in wire.ask("JSON.MSET", *triples, "last", *last) and wire.ask("EXISTS", *keys) == 0
+    if spans_groups:
+        assert wire.ask("CONFIG", "SET", "cluster.exec_by_group", "true") == "OK"
+        assert ask_all(wire, [("MULTI",), ("JSON.MSET", *triples, "last", "$", "{"), ("EXEC",)])[2][:9] == "EXECABORT"
+        assert wire.ask("EXISTS", *keys) == 0
+    assert ask_all(wire, [("MULTI",), ("JSON.MSET", *triples), ("DEL", *keys), ("EXEC",)])[3] == ["OK", 20]
+    assert wire.ask("JSON.MSET", *triples) == "OK"
+    assert wire.ask("JSON.MGET", *keys, ".") == [b"%d" % i for i in range(20)] and wire.ask("DEL", *keys) == 20
     for last in ("{m}b", "$", "{"), ("{m}b", "$.a", 1), ("{m}b", "$"):
         assert wire.ask("JSON.MSET", "{m}a", "$", 1, *last).startswith("ERR") and wire.ask("EXISTS", "{m}a") == 0
 

@@ -411,7 +411,7 @@ static const char *step_pair(struct pair *pair, uint64_t fail_at)
     else pair_execute(pair, &pair->leader, command);
     mem_fail_at(0);
     if (fault == NULL && fail_at == 0 && (command->api_def->flags & LOOM_CMD_SPLITS) &&
-        pair->instance->n_faults == 0)
+        (command->flags & COMMAND_READ) && pair->instance->n_faults == 0)
         fault = compare_with_parts(pair, command);
     if (fault != NULL) return fault;
     if (pair->instance->n_faults > 0)

@@ -140,8 +140,25 @@ static bool mset_plan(struct doc_job *job, uint32_t key, bool is_first, struct d
     return doc_change_plan(job, change);
 }
 
+/* mset_check() runs before a cluster splits the command, and has no access to the keys. */
+static void mset_check(struct loom_call *c)
+{
+    struct doc_job job = doc_job_of(c);
+    struct set_request r;
+
+    for (uint32_t arg = 2; arg < c->argc; arg += 3)
+        if (!doc_parse_path(&job, arg, &r.path) ||
+            !doc_parse_input(&job, c->argv[arg + 1], &r.value))
+            return;
+    loom_reply_ok(c);
+}
+
 static void run_json_mset(struct loom_call *c)
 {
+    if (c->n_keys == 0) {
+        mset_check(c);
+        return;
+    }
     struct doc_job job = doc_job_of(c);
     const uint32_t n = c->n_keys;
     const uint32_t *first = doc_find_repeats(&job, c->argv + 1, n, 3);
@@ -534,10 +551,10 @@ const struct loom_command doc_write_commands[] = {
     {.name = "json.set", .run = run_json_set, .arity = -4, GROWS_KEY,
      .syntax = "key path value [NX | XX]",
      .summary = "Creates a JSON document, or sets the values at a path."},
-    {.name = "json.mset", .run = run_json_mset, .arity = -4, .growth = LOOM_GROWTH_DECLARED,
-     .keys = {LOOM_KEYS_EVERY(LOOM_KEY_UPDATE, 1, 3)}, .since = "8.0.0",
-     .syntax = "key path value [key path value ...]",
-     .summary = "Sets values in several JSON documents atomically."},
+    {.name = "json.mset", .run = run_json_mset, .arity = -4, .flags = LOOM_CMD_SPLITS,
+     .growth = LOOM_GROWTH_DECLARED, .keys = {LOOM_KEYS_EVERY(LOOM_KEY_UPDATE, 1, 3)},
+     .since = "8.0.0", .syntax = "key path value [key path value ...]",
+     .summary = "Sets values in several JSON documents."},
     {.name = "json.merge", .run = run_json_merge, .arity = 4, GROWS_KEY, .syntax = "key path value",
      .summary = "Applies a merge patch (RFC 7396) to the JSON values at a path."},
     {.name = "json.del", .run = run_json_del, .arity = -2, SHRINKS_KEY, .syntax = "key [path]",

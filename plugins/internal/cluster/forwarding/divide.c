@@ -256,6 +256,10 @@ static void add_by_keys(struct division *d, const struct call *call, const struc
         add_to_one(d, pieces.groups[0], call);
     } else if ((split = scatter_split_of(call->command)) == NULL) {
         d->error = SCATTER_CROSSSLOT;
+    } else if (!scatter_accepts(call, (char[SCATTER_ERROR_BYTES]){0})) {
+        d->error =
+            "EXECABORT Transaction discarded because a write to several Raft groups failed the "
+            "check of its arguments. Send that command alone to see its error";
     } else {
         plan_add(d, split->gather);
         plan_add(d, pieces.n_pieces);

@@ -407,9 +407,11 @@ enum execute_action scatter_propose(struct submit_queue *queue, struct call *cal
                                     struct request **ret)
 {
     const struct split *split = scatter_split_of(call->command);
+    char error[SCATTER_ERROR_BYTES];
 
     *ret = NULL;
     if (split == NULL) return pop_propose(queue, call, ret);
+    if (!scatter_accepts(call, error)) return submit_queue_refuse(queue, call, error, ret);
     if (split->by == BY_KEYS) return by_keys(queue, call, split, NULL, ret);
     const struct group_set scope = scatter_scope(queue, strict && split->by != BY_ALL_GROUPS);
 
@@ -478,10 +480,13 @@ void scatter_again(struct submit_queue *queue, struct request *request)
                         .now_ms = queue->now_ms,
                         .silent = request->silent};
     const char *error = SCATTER_CROSSSLOT;
+    char invalid[SCATTER_ERROR_BYTES];
     uint32_t group = request->group;
     enum scatter_where where = scatter_classify_again(request, &call, &group, &error);
 
-    if (where == SCATTER_SEVERAL) split_again(queue, request, &call);
+    if (where == SCATTER_SEVERAL && !scatter_accepts(&call, invalid))
+        scatter_send_again(queue, request, group, invalid);
+    else if (where == SCATTER_SEVERAL) split_again(queue, request, &call);
     else scatter_send_again(queue, request, group, where == SCATTER_REFUSED ? error : NULL);
 }
 

@@ -88,6 +88,10 @@ struct split {
 
 /* scatter_split_of() returns NULL if the command cannot be split. */
 const struct split *scatter_split_of(const struct command *command);
+/* scatter_accepts() lets a write with LOOM_CMD_SPLITS check its arguments before it is split. If
+ * they are invalid, it stores the error and returns false. It accepts any other command. */
+#define SCATTER_ERROR_BYTES 512
+bool scatter_accepts(const struct call *call, char ret_error[SCATTER_ERROR_BYTES]);
 /* scatter_scope() returns the groups that a command without keys covers. */
 struct group_set scatter_scope(const struct submit_queue *queue, bool strict);
 /* scatter_misses_group() returns true if no reachable peer leads some group outside of `scope`.

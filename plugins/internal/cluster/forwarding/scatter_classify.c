@@ -1,6 +1,7 @@
 /* This file determines the groups that a command touches (scatter.h). */
 #include <string.h>
 
+#include "core/command/command_api.h"
 #include "plugins/internal/cluster/forwarding/pop_in_order.h"
 #include "plugins/internal/cluster/forwarding/scatter.h"
 
@@ -8,7 +9,8 @@
 
 const struct split *scatter_split_of(const struct command *command)
 {
-    static const struct split declared = {NULL, BY_KEYS, GATHER_VALUES};
+    static const struct split declared_read = {NULL, BY_KEYS, GATHER_VALUES},
+                              declared_write = {NULL, BY_KEYS, GATHER_OK};
     static const struct split splits[] = {{"mset", BY_KEYS, GATHER_OK},
                                           {"del", BY_KEYS, GATHER_NUMBERS},
                                           {"unlink", BY_KEYS, GATHER_NUMBERS},
@@ -31,10 +33,40 @@ const struct split *scatter_split_of(const struct command *command)
                                           {"loom.restoring", BY_ALL_GROUPS, GATHER_OK},
                                           {"loom.abandon", BY_ALL_GROUPS, GATHER_NUMBERS}};
 
-    if (command->api_def != NULL && (command->api_def->flags & LOOM_CMD_SPLITS)) return &declared;
+    if (command->api_def != NULL && (command->api_def->flags & LOOM_CMD_SPLITS))
+        return command->flags & COMMAND_WRITE ? &declared_write : &declared_read;
     for (size_t i = 0; i < sizeof splits / sizeof splits[0]; i++)
         if (strcmp(splits[i].name, command->name) == 0) return &splits[i];
     return NULL;
+}
+
+bool scatter_accepts(const struct call *call, char ret_error[SCATTER_ERROR_BYTES])
+{
+    const struct command *command = call->command;
+
+    if (!(command->flags & COMMAND_WRITE) || command->api_def == NULL ||
+        !(command->api_def->flags & LOOM_CMD_SPLITS))
+        return true;
+    struct reply reply = {0};
+    struct call check = {.command = command,
+                         .store = call->store,
+                         .session = call->session,
+                         .reply = &reply,
+                         .argc = call->argc,
+                         .argv = call->argv,
+                         .now_ms = call->now_ms};
+    struct command_api_call api;
+
+    command_api_call_begin(&api, &check, command->set);
+    command_api_enter(&api);
+    command_api_call_end(&api);
+    struct loom_slice text = slice_of(reply.at, reply.bytes);
+    bool accepts = !reply.failed && !slice_take(&text, "-");
+
+    text = reply.failed ? slice_of_text(REQUEST_NO_MEMORY) : slice_cut(&text, '\r');
+    snprintf(ret_error, SCATTER_ERROR_BYTES, "%.*s", (int)text.len, text.data);
+    reply_free(&reply);
+    return accepts;
 }
 
 /* ---- classifying commands -------------------------------------------------------------------- */

@@ -31,7 +31,8 @@ static const struct local_read *local_read_of(const struct request *request)
     static const struct local_read of_type = {"", true};
     const struct command *command = request->command;
 
-    if (command->api_def != NULL && (command->api_def->flags & LOOM_CMD_SPLITS)) return &of_type;
+    if (command->api_def != NULL && (command->api_def->flags & LOOM_CMD_SPLITS))
+        return command->flags & COMMAND_READ ? &of_type : NULL;
     if (command_is_of_type(command))
         return request->hashed && command->first_key == 1 ? &of_type : NULL;
     for (size_t i = 0; i < sizeof local_reads / sizeof local_reads[0]; i++)

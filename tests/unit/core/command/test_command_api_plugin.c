@@ -134,7 +134,6 @@ Test(command_api_plugin, a_step_and_splitting_need_one_open_range)
                  {LOOM_CMD_STRINGS, {LOOM_KEYS_EVERY(LOOM_KEY_READ, 1, 3)}, ".step requires"},
                  {LOOM_CMD_KEY_VALUE_PAIRS, {LOOM_KEYS_EVERY(LOOM_KEY_READ, 1, 3)}, ".step requires"},
                  {LOOM_CMD_SPLITS, {{0}}, "LOOM_CMD_SPLITS requires"},
-                 {LOOM_CMD_SPLITS, {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -1)}, "LOOM_CMD_SPLITS requires"},
                  {LOOM_CMD_SPLITS, {LOOM_KEYS(LOOM_KEY_READ, 1, 2)}, "LOOM_CMD_SPLITS requires"},
                  {LOOM_CMD_SPLITS, {LOOM_KEYS_COUNTED(LOOM_KEY_READ, 1)}, "LOOM_CMD_SPLITS requires"},
                  {LOOM_CMD_SPLITS, {LOOM_KEYS_EVERY(LOOM_KEY_READ, 1, 2)}, "LOOM_CMD_SPLITS requires"},
