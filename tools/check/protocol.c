@@ -244,17 +244,18 @@ static void compare_responses(const char *command, const struct text responses[R
     }
 }
 
+static char saved_state[LOOM_PROTOCOL_STATE_MAX_BYTES];
+
 /* render_every_reply() leaves the state as it was. An empty response includes the new state, where
  * a plugin may keep an error for a later response. */
 static void render_every_reply(size_t i)
 {
     static struct text responses[REPLIES];
-    static char saved[LOOM_PROTOCOL_STATE_MAX_BYTES];
     size_t state_bytes;
     char *state = protocol_host_state(&state_bytes);
     bool is_silent = true;
 
-    memcpy(saved, state, state_bytes);
+    memcpy(saved_state, state, state_bytes);
     for (size_t reply = 0; reply < REPLIES; reply++) {
         other.output.used = responses[reply].used = 0;
         protocol_host_render(i, made_up_replies[reply]);
@@ -263,9 +264,22 @@ static void render_every_reply(size_t i)
 
         is_silent &= other.output.used == 0;
         if (response.len > 0) text_add_bytes(&responses[reply], response.data, response.len);
-        memcpy(state, saved, state_bytes);
+        memcpy(state, saved_state, state_bytes);
     }
     if (!is_silent) compare_responses(translation_at(&other, i)->command, responses);
+}
+
+/* render_some_reply() returns false if the plugin has silently changed its state. It may then keep
+ * an error for the next response, which would not depend on that response's own reply. */
+static bool render_some_reply(size_t i)
+{
+    size_t state_bytes;
+    const char *state = protocol_host_state(&state_bytes);
+
+    memcpy(saved_state, state, state_bytes);
+    other.output.used = 0;
+    protocol_host_render(i, made_up_replies[random_below(&fuzz_random, NONSENSE)]);
+    return other.output.used > 0 || memcmp(saved_state, state, state_bytes) == 0;
 }
 
 static void examine_replies(const struct fuzz_client *client)
@@ -276,7 +290,7 @@ static void examine_replies(const struct fuzz_client *client)
     for (size_t i = 0, n = translation_count(&other); i < n; i++) {
         if (translation_at(&other, i)->argc > 0 && random_below(&fuzz_random, n) < NOTES_PER_INPUT)
             render_every_reply(i);
-        protocol_host_render(i, made_up_replies[random_below(&fuzz_random, NONSENSE)]);
+        if (!render_some_reply(i)) return;
     }
 }
 
