@@ -10,6 +10,7 @@
 #include "core/command/command_api.h"
 #include "core/command/execute.h"
 #include "core/plugin/registry.h"
+#include "core/protocol/reply_reader.h"
 #include "core/store/types.h"
 #include "plugins/internal/keyspace/keyspace.h"
 #include "plugins/internal/scripting/script.h"
@@ -53,18 +54,18 @@ static inline void node_open(void)
     node.session.authenticated = true;
 }
 
-/* node_skip_value() returns the end of the RESP value at `at`, which must be complete. */
-static inline const char *node_skip_value(const char *at, const char *end)
+/* node_flatten() copies a large document, which the reply only refers to, into the reply's buffer. */
+static inline void node_flatten(void)
 {
-    const char *next = memchr(at, '\n', (size_t)(end - at));
+    struct reply flat = {.proto = node.reply.proto};
+    size_t bytes = reply_waiting(&node.reply);
+    char *at = reply_reserve(&flat, bytes);
 
-    ASSERT(next != NULL && next[-1] == '\r' && strchr("+-:$*_,", *at) != NULL);
-    long n = *at == '$' || *at == '*' ? atol(at + 1) : -1;
-
-    next += *at == '$' && n >= 0 ? n + 3 : 1;
-    while (*at == '*' && n-- > 0) next = node_skip_value(next, end);
-    ASSERT(next <= end);
-    return next;
+    ASSERT(at != NULL);
+    reply_flatten(&node.reply, 0, at, bytes);
+    reply_commit(&flat, at + bytes);
+    reply_free(&node.reply);
+    node.reply = flat;
 }
 
 /* node_ask() checks that a command has exactly one reply. It returns a string's bytes, or else the whole reply, which
@@ -74,9 +75,12 @@ static inline struct loom_slice node_ask(uint32_t argc, const struct loom_slice 
     if (node.registry == NULL) node_open();
     reply_begin(&node.reply, node.session.proto, 64 << 20);
     execute_batch(&node.executor, &node.session, &node.reply, &(struct execute_item){argc, argv, NULL}, 1, 1000);
+    ASSERT(!node.reply.failed);
+    if (node.reply.n_blobs > 0) node_flatten();
     const char *at = node.reply.at, *end = at + node.reply.bytes;
+    struct loom_slice rest = slice_of(at, node.reply.bytes);
 
-    ASSERT(!node.reply.failed && node_skip_value(at, end) == end);
+    ASSERT(reply_skip(&rest, 1) == 0 && rest.len == 0);
     if (*at == '$' && at[1] != '-') at = (const char *)memchr(at, '\n', node.reply.bytes) + 1;
     return slice_of(at, (size_t)(end - 2 - at));
 }
