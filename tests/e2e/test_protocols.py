@@ -107,7 +107,7 @@ def test_invalid_sections_are_refused(scene, options, words):
 def test_a_port_that_bypasses_the_password_is_reported(scene):
     node = scene.node("--check-config", scene.file("empty.ini", ""), wait=False, server__bind="*",
                       server__requirepass="secret", server__allow_open="true", **section(7001, user="default"))
-    assert node.ended() == 0 and "port 7001 acts as [protocol.lines] user = default" in node.log(), node.log()
+    assert node.ended() == 0 and "no password, and acts as [protocol.lines] user = default" in node.log(), node.log()
 
 
 def test_a_node_may_have_no_resp_port(scene):

@@ -34,8 +34,10 @@ static const char *const strings[] = {
     "DELEX @", "DELEX @ IFNE $", "DELEX @ IFDNE 0123456789abcdef", "DIGEST @", "SET @ $ IFNE $",
     "SET @ $ IFDNE 0123456789abcdef GET", "INCREX @ UBOUND # SATURATE PXAT ~ ENX",
     "MSETEX 2 @ $ @ $ PXAT ~", "MSETEX 1 @ $ XX KEEPTTL", "WATCH @", "UNWATCH",
-    "MC.GET @m FULL", "MC.SET @m $ # #", "MC.STORE @m _ 0 1 APPEND CREATE #", "MC.STORE @ $ 0 0 PREPEND",
-    "MC.ARITH @m # CREATE 0", "MC.TOUCH @m TTL # RECACHE # CREATE 1", "MC.INVALIDATE @m STALE", "MC.DELETE @m", NULL};
+    /* A generated CAS number depends on the earlier seeds of the process, so these patterns choose their own. */
+    "MC.GET @m FULL", "MC.SET @m $ # # NEWCAS 1", "MC.STORE @m _ 0 1 APPEND CREATE # NEWCAS #",
+    "MC.STORE @ $ 0 0 PREPEND NEWCAS 2", "MC.ARITH @m # CREATE 0 NEWCAS 3",
+    "MC.TOUCH @m TTL # RECACHE # CREATE 1 NEWCAS 4", "MC.INVALIDATE @m STALE NEWCAS #", "MC.DELETE @m", NULL};
 static const char *const hashes[] = {
     "HSET @h # $ # $", "HSET @h # _", "HSET @h # _ # _", "HMSET @h # $", "HSETNX @h # $", "HGET @h #", "HMGET @h # #",
     "HDEL @h # #", "HGETDEL @h FIELDS 1 #", "HLEN @h", "HSTRLEN @h #", "HEXISTS @h #", "HKEYS @h", "HVALS @h",

@@ -284,12 +284,13 @@ static void run_mc_set(struct loom_call *c)
     struct mc_item item;
 
     o.given = 0;
-    if (!mc_item_args(c, &item) || (c->argc > 5 && !mc_options_parse(c, 5, BIT(WITHCAS), &o)))
+    if (!mc_item_args(c, &item) ||
+        (c->argc > 5 && !mc_options_parse(c, 5, BIT(WITHCAS) | BIT(NEWCAS), &o)))
         return;
     loom_key_stat(c, 0, LOOM_LOOKUP_WRITE, NULL); /* The eviction policy counts the access. */
-    item.cas = mc_item_next_cas(c, 0);
+    mc_cas_renew(c, &o, &item);
     if (mc_item_save(c, &item, NO_SUFFIX) != 0) return;
-    if (o.given != 0) mc_reply_cas(c, item.cas);
+    if (o.given & BIT(WITHCAS)) mc_reply_cas(c, item.cas);
     else loom_reply_ok(c);
 }
 
@@ -455,7 +456,8 @@ static const struct loom_command definitions[] = {
      .keys = {LOOM_KEY(LOOM_KEY_READ, 1)}, .syntax = "key [WITHCAS | FULL | NOVALUE]",
      .summary = "Returns the data and the flags of a memcached item."},
     {.name = "mc.set", .run = run_mc_set, .arity = -5,
-     WRITES(LOOM_KEY_OVERWRITE, LOOM_CMD_NO_VALUE_READ), .syntax = "key data flags ttl [WITHCAS]",
+     WRITES(LOOM_KEY_OVERWRITE, LOOM_CMD_NO_VALUE_READ),
+     .syntax = "key data flags ttl [WITHCAS] [NEWCAS cas]",
      .summary = "Stores a memcached item."},
     {.name = "mc.store", .run = run_mc_store, .arity = -5, WRITES(LOOM_KEY_UPDATE, 0),
      .syntax = "key data flags ttl [ADD | REPLACE | APPEND | PREPEND] [CAS cas] [STALE] "

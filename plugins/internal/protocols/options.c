@@ -114,7 +114,8 @@ static void protocols_warn(struct config *config)
         if (*settings->user != '\0' && config_is_remote(config->server.bind))
             config_warn(config,
                         "unauthenticated remote access is allowed: any host that can reach port %u "
-                        "acts as [%s] user = %.100s. Remove that key unless the network is trusted",
+                        "needs no password, and acts as [%s] user = %.100s. Remove that key unless "
+                        "the network is trusted",
                         settings->port, key->def.section, settings->user);
     }
 }
