@@ -14,6 +14,7 @@ from kit.until import until
 from kit.wire import Closed, Wire
 
 DATABASE = 1
+REFUSAL = b"ERROR Too many open connections"
 HEADER = struct.Struct(">BBHBBHIIQ")
 REQUEST_MAGIC, RESPONSE_MAGIC = 0x80, 0x81
 OPCODES = {name: code for code, name in enumerate(
@@ -57,7 +58,10 @@ class Connection(Wire):
         return Text(line, data[:-2])
 
     def packet(self):
-        magic, opcode, n_key, n_extras, data_type, status, n_body, opaque, cas = HEADER.unpack(self._bytes(HEADER.size))
+        head = self._bytes(HEADER.size)
+        if REFUSAL.startswith(head):  # The server cannot know the protocol of a connection that it refuses.
+            raise ServerError(REFUSAL.decode())
+        magic, opcode, n_key, n_extras, data_type, status, n_body, opaque, cas = HEADER.unpack(head)
         assert magic == RESPONSE_MAGIC and n_extras + n_key <= n_body, (magic, n_extras, n_key, n_body)
         body = self._bytes(n_body)
         return Packet(opcode, data_type, status, opaque, cas, body[:n_extras], body[n_extras:n_extras + n_key],
@@ -67,6 +71,8 @@ class Connection(Wire):
         """Sends a request of the text protocol, and returns the first Text of its response."""
         self.send(line.encode() + b"\r\n" + (b"" if data is None else data + b"\r\n"))
         response = self.text()
+        if response.line == REFUSAL:
+            raise ServerError(REFUSAL.decode())
         if response.line.startswith(b"SERVER_ERROR "):
             raise ServerError(response.line.decode().partition(" ")[2])
         return response

@@ -39,6 +39,8 @@ def as_reply(error):
     """Returns the error that a Redis client would have got."""
     if not isinstance(error, memcached.ServerError):
         return Refused(f"UNCERTAIN {error!r}")
+    if str(error) == memcached.REFUSAL.decode():
+        return Refused(f"UNSENT {error}")
     return Refused("OOM" if "out of memory" in str(error).lower() else error)
 
 
