@@ -192,7 +192,7 @@ Test(recover, groups_are_fixed_by_the_first_start)
     cr_assert_eq(replica_kit_start(&kit), LOOM_E_CONFIG);
     cr_assert(strstr(kit.error.text, "16 groups") != NULL && strstr(kit.error.text, "allows 8") != NULL, "%s",
               kit.error.text);
-    kit.setup.n_partitions = 64; /* more partitions to a group are fine */
+    kit.setup.n_partitions = 32; /* More partitions to a group are fine. TSan cannot follow 64 and another lock. */
     cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
     says(0, "MGET a b c", "*3\r\n$1\r\n1\r\n$1\r\n2\r\n$1\r\n3\r\n");
     replica_kit_free(&kit);

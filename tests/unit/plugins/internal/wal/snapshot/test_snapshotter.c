@@ -584,8 +584,10 @@ Test(snapshotter, holds_writers_back_when_much_waits)
     for (int i = 999; i >= 0 && !congested; i--) {
         replica_kit_sendf(&kit, 0, "SET key:%d small", i);
         if (i % 200 != 0) continue; /* one by one they may come no faster than they are written */
+        replica_kit_turn(&kit, 0);
+        congested = submit_queue_congested(kit.queues[0].queue); /* The snapshot may catch up during the wait. */
         cr_assert_not_null(replica_kit_wait(&kit, 0));
-        congested = submit_queue_congested(kit.queues[0].queue);
+        congested |= submit_queue_congested(kit.queues[0].queue);
     }
     cr_assert(congested);
     UNTIL(!submit_queue_congested(kit.queues[0].queue)); /* what waits goes first, whatever the rate */
