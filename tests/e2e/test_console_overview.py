@@ -66,9 +66,13 @@ def test_totals_count_nothing_twice(scene, groups, replicas):
     assert all(any(history[name]) for name in ("disk_written_bytes", "disk_bytes", "fsync_p99_us"))
     assert history["replication_lag"][-1] is not None
     console = Console(cluster.nodes[0])
-    total, *of_nodes = (sum(filter(None, console.get("overview", node=name)["history"]["expirations"]))
-                        for name in ("", "node-1", "node-2", "node-3"))
-    assert 0 < total < .99 * sum(of_nodes), "the replicas' expirations are counted too"
+
+    def counts_replicas_only_per_node():
+        """Each node takes its samples at other moments, so a follower's expirations can appear later."""
+        total, *of_nodes = (sum(filter(None, console.get("overview", node=name)["history"]["expirations"]))
+                            for name in ("", "node-1", "node-2", "node-3"))
+        return 0 < total < .99 * sum(of_nodes)
+    until(counts_replicas_only_per_node, "a total without the replicas' expirations", 20)
 
 
 @pytest.mark.slow

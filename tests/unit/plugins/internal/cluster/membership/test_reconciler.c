@@ -164,6 +164,18 @@ Test(reconciler, a_drained_node_leads_nothing)
     kit_close(&kit);
 }
 
+/* A follower applies its log only after it has learned the commit index. */
+static bool is_table_applied(struct kit *kit)
+{
+    for (uint32_t i = 0; i < 4; i++) {
+        const struct cluster *c = kit->nodes[i].cluster;
+
+        if (cluster_group_at(c, 4)->member->voters.belongs && c->applied_members->epoch < c->members->epoch)
+            return false;
+    }
+    return true;
+}
+
 Test(reconciler, the_registry_outlives_everybody)
 {
     struct kit kit;
@@ -175,6 +187,7 @@ Test(reconciler, the_registry_outlives_everybody)
     for (uint32_t i = 0; i < 4; i++) kit_start(&kit, i);
     cr_assert_geq(membership_table_epoch(kit.nodes[0].cluster), epoch, "the file says it before anybody is there");
     kit_until(&kit, kit_settled, 20000);
+    kit_until(&kit, is_table_applied, 20000);
     for (uint32_t i = 0; i < 4; i++) {
         const struct cluster *c = kit.nodes[i].cluster;
 
