@@ -77,6 +77,7 @@ static inline struct loom_slice node_ask(uint32_t argc, const struct loom_slice 
     execute_batch(&node.executor, &node.session, &node.reply, &(struct execute_item){argc, argv, NULL}, 1, 1000);
     ASSERT(!node.reply.failed);
     if (node.reply.n_blobs > 0) node_flatten();
+    *reply_reserve(&node.reply, 1) = '\0'; /* ASan wants a terminator even for strndup(). */
     const char *at = node.reply.at, *end = at + node.reply.bytes;
     struct loom_slice rest = slice_of(at, node.reply.bytes);
 
