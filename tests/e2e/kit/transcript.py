@@ -15,6 +15,7 @@ import time
 import pytest
 
 FENCE = re.compile(r'^```(\w+)(?: title="([^"]+)")?\n(.*?)^```$', re.M | re.S)
+EXAMPLE_CLUSTER = re.compile(r"\[the example cluster\]\(([^)#]+)#([^)]+)\)")
 ESCAPE = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
 END = re.compile(r"<<exit (\d+)>>\r?\n\Z")
 NAMESPACES = ["unshare", "--map-root-user", "--net", "--pid", "--mount-proc", "--fork", "--kill-child"]
@@ -39,6 +40,18 @@ def steps(page):
             yield Step(first_line, block[3], file_name=block[2])
         elif block[1] == "console":
             yield from _commands(first_line, block[3].splitlines())
+
+
+def _with_example_cluster(path):
+    """Yields (page, step). A page that links to "the example cluster" begins with the steps of the linked section."""
+    text = path.read_text()
+    if link := EXAMPLE_CLUSTER.search(text):
+        other = path.parent / link[1]
+        other_text = other.read_text()
+        section = re.search(rf"^## {link[2].replace('-', ' ')}\n.*?(?=^## )", other_text, re.M | re.S | re.I)
+        blank_lines = "\n" * other_text.count("\n", 0, section.start())  # They preserve the line numbers.
+        yield from ((other, step) for step in steps(blank_lines + section[0]))
+    yield from ((path, step) for step in steps(text))
 
 
 def _commands(first_line, lines):
@@ -124,9 +137,9 @@ def run_page(path, directory, environment):
     """Runs the steps of a page in directory/work, and raises AssertionError at the first difference."""
     shell = Shell(directory, environment)
     try:
-        for step in steps(path.read_text()):
+        for page, step in _with_example_cluster(path):
             if (output := _run_step(shell, step)) is not None:
                 logs = "".join(f"\n{log.name}:\n{log.read_text()[-600:]}" for log in sorted(directory.glob("*.log")))
-                raise AssertionError(f"{path.name}:{step.line}: '{step.text}' printed:\n{output}{logs}")
+                raise AssertionError(f"{page.name}:{step.line}: '{step.text}' printed:\n{output}{logs}")
     finally:
         shell.close()
