@@ -17,7 +17,7 @@ TEST_PACKAGES = $(if $(LATER_STAGES),ci,test)
 .PHONY: build run test test-asan test-tsan test-long test-docker bench fuzz lint install clean \
         run-tls test-instructions bench-policies cluster demo debug format help package \
         server test-stress test-chart test-kubernetes \
-        setup-build setup-test setup-lint setup-ci setup-docker
+        docs setup-build setup-test setup-lint setup-ci setup-docker
 .DEFAULT_GOAL := build
 
 ## build      Build the release version in build/release/. This is the default target.
@@ -121,6 +121,12 @@ bench-policies: build
 	@tests/bench/policies $(RELEASE)
 	@tests/bench/instructions $(RELEASE)
 
+## docs       Build the documentation as a searchable site in build/site/.
+docs:
+	@scripts/setup docs
+	@mkdocs build
+	@echo "To read and search the site, run: python3 -m http.server -b 127.0.0.1 -d build/site"
+
 ## fuzz       Run each fuzzer for SECONDS_EACH seconds (default 60).
 fuzz:
 	@scripts/setup fuzz
@@ -146,6 +152,7 @@ package: build
 ## clean      Remove all builds, but keep the tools in build/tools/.
 clean:
 	@rm -rf $(addprefix build/,dev debug release pgo asan tsan fuzz coverage lint-* cluster steps)
+	@rm -rf build/site
 
 ## help       Print this list.
 help:
