@@ -14,16 +14,18 @@ DECISIONS = "development/decisions/README.md"
 
 
 def decisions(docs):
-    links = (link for link in LINK.findall((docs / DECISIONS).read_text("utf-8")) if "/" not in link)
-    return [DECISIONS, *(posixpath.join(posixpath.dirname(DECISIONS), link) for link in dict.fromkeys(links))]
+    links = dict.fromkeys(LINK.findall((docs / DECISIONS).read_text("utf-8")))
+    directory = posixpath.dirname(DECISIONS)
+    return [DECISIONS, *(f"{directory}/{link}" for link in links if "/" not in link)]
 
 
 def section_entries(docs, lines, seen):
-    """Yields the pages that the lines link to. A table row whose first cell is plain text becomes a subsection."""
+    """Yields the linked pages. A table row that begins with plain text becomes a subsection."""
     for line in lines:
         pages = [page for page in dict.fromkeys(LINK.findall(line)) if page not in seen]
         seen.update(pages)
-        entries = [{"Design decisions": decisions(docs)} if page == DECISIONS else page for page in pages]
+        entries = [{"Design decisions": decisions(docs)} if page == DECISIONS else page
+                   for page in pages]
         title = ROW_TITLE.match(line)
         yield from [{title[1]: entries}] if title and entries else entries
 
@@ -51,7 +53,7 @@ def on_files(files, config):
 
 
 def on_page_content(html, page, **_):
-    # GitHub removes the backslash of an escaped bar from the code in a table, but Python-Markdown does not.
+    # Unlike GitHub, Python-Markdown keeps the backslash of an escaped bar in the code in a table.
     html = re.sub(r"<td\b.*?</td>", lambda cell: cell[0].replace("\\|", "|"), html)
     if '<div class="diagram">' in html:  # The script is large, so the other pages do not load it.
         html += (f'<script src="{get_relative_url("assets/mermaid.tiny.js", page.url)}"></script>'

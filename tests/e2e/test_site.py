@@ -57,10 +57,12 @@ def broken_addresses(site, pages):
 
 def test_every_page_is_linked_and_indexed(site):
     pages = {name: Page(site / name) for name in PAGES}
-    assert not PAGES.keys() - pages["index.html"].navigation, "list these pages in docs/README.md"
+    unlisted = sorted(PAGES.keys() - pages["index.html"].navigation)
+    assert not unlisted, "list these pages in docs/README.md"
     assert list(broken_addresses(site, pages)) == []
     index = json.loads((site / "search/search_index.json").read_text("utf-8"))
-    assert not PAGES.keys() - {entry["location"].split("#")[0] for entry in index["docs"] if entry["text"]}
+    indexed = {entry["location"].split("#")[0] for entry in index["docs"] if entry["text"]}
+    assert sorted(PAGES.keys() - indexed) == []
 
 
 @pytest.fixture
