@@ -5,7 +5,12 @@ cmake_minimum_required(VERSION 3.25)
 # The defaults give the optimized server. Stack traces need only -g1, which compiles faster than -g.
 set(CMAKE_BUILD_TYPE Release CACHE STRING "the build type")
 set(CMAKE_C_FLAGS_RELEASE "-O3 -g1 -fno-plt" CACHE STRING "the compiler options of a release")
-project(LoomCache VERSION 1.0.0 LANGUAGES C
+file(STRINGS VERSION LOOM_VERSION)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS VERSION)
+if(NOT LOOM_VERSION MATCHES "^([0-9]+[.][0-9]+[.][0-9]+)(-rc[.][0-9]+)?$")
+    message(FATAL_ERROR "the file VERSION has '${LOOM_VERSION}': expected 1.2.3 or 1.2.3-rc.4")
+endif()
+project(LoomCache VERSION ${CMAKE_MATCH_1} LANGUAGES C
         DESCRIPTION "A cache that speaks the Redis protocol and is made of plugins")
 
 include(CheckSymbolExists)
@@ -57,6 +62,13 @@ target_link_libraries(loom_core PUBLIC loom_flags loom_libraries loom_allocator
                       PRIVATE loom_hardening)
 set_target_properties(loom_core PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${LOOM_LTO_USED})
 
+add_custom_target(loom_find_commit BYPRODUCTS ${generated}/commit.c
+    COMMAND ${CMAKE_COMMAND} -D output=${generated}/commit.c -P cmake/LoomCommit.cmake
+    WORKING_DIRECTORY ${PROJECT_SOURCE_DIR} COMMENT "Finding the commit")
+add_library(loom_commit OBJECT ${generated}/commit.c)
+add_dependencies(loom_commit loom_find_commit)
+target_link_libraries(loom_commit PRIVATE loom_flags loom_hardening)
+
 # loom_program(NAME SOURCE... LIBS STATIC_LIBRARY...) builds and installs a program that links the
 # core.
 function(loom_program name)
@@ -65,7 +77,7 @@ function(loom_program name)
     add_executable(${name} ${arg_UNPARSED_ARGUMENTS})
     loom_unity(${name})
     target_link_libraries(${name} PRIVATE
-        $<LINK_GROUP:RESCAN,${libraries},loom_core> loom_hardening)
+        $<LINK_GROUP:RESCAN,${libraries},loom_core> loom_commit loom_hardening)
     target_link_options(${name} PRIVATE LINKER:--as-needed)
     set_target_properties(${name} PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${LOOM_LTO_USED})
     install(TARGETS ${name} RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})

@@ -70,7 +70,7 @@ file(GLOB_RECURSE id_inputs CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR}
 list(FILTER id_inputs EXCLUDE
      REGEX "^plugins/(command|discovery|eviction|exporter|protocol|source|storage)/")
 string(TOUPPER "${CMAKE_BUILD_TYPE}" build_type)
-loom_write_each(${generated}/build_id.inputs "${PROJECT_VERSION} ${CMAKE_C_COMPILER_ID} \
+loom_write_each(${generated}/build_id.inputs "${LOOM_VERSION} ${CMAKE_C_COMPILER_ID} \
 ${CMAKE_C_FLAGS_${build_type}} ${LOOM_SANITIZE} ${LOOM_JEMALLOC}\n" "\\1\n" "" ${id_inputs})
 add_custom_command(OUTPUT ${generated}/build_id.h
     COMMAND ${CMAKE_COMMAND} -D inputs=${generated}/build_id.inputs

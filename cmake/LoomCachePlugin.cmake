@@ -25,6 +25,7 @@ function(loomcache_add_plugin name)
     endif()
     if(TARGET loom_core)
         loom_unity(${name})
+        target_compile_definitions(${name} PRIVATE LOOM_VERSION="${LOOM_VERSION}")
         target_link_libraries(${name} PRIVATE loom_hardening)
         set_target_properties(${name} PROPERTIES
             C_STANDARD 11 C_EXTENSIONS ON

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "core/base/log.h"
+#include "core/base/version.h"
 #include "core/plugin/builds.h"
 #include "core/server/config_core.h"
 #include "core/server/process.h"
@@ -116,7 +117,7 @@ int main(int argc, char **argv)
     args.errors = &(struct ini_errors){.report = print_error};
     switch (args.mode) {
     case CONFIG_HELP: config_usage(stdout); return 0;
-    case CONFIG_VERSION: printf("loomcache %s\n", LOOM_VERSION); return 0;
+    case CONFIG_VERSION: printf("loomcache %s (%s)\n", LOOM_VERSION, version_commit); return 0;
     case CONFIG_RUN: plugin_file_use_copies(); return run_node(&args);
     default: return run_without_node(&args);
     }

@@ -133,7 +133,7 @@ static const struct loom_eviction_ops ops = {
     .verify = verify,
 };
 
-LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+LOOM_PLUGIN("LoomCache", LOOM_VERSION, "Apache-2.0",
             LOOM_PROVIDES_EVICTION("arc",
                                    "adaptive replacement: balances recency against frequency",
                                    &ops))

@@ -82,5 +82,5 @@ static const struct loom_eviction_ops ops = {
     .verify = verify,
 };
 
-LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+LOOM_PLUGIN("LoomCache", LOOM_VERSION, "Apache-2.0",
             LOOM_PROVIDES_EVICTION("fifo", "evicts the oldest entry first", &ops))

@@ -63,6 +63,6 @@ static const struct loom_eviction_ops ops = {
     .size_changed = size_changed,
 };
 
-LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+LOOM_PLUGIN("LoomCache", LOOM_VERSION, "Apache-2.0",
             LOOM_PROVIDES_EVICTION("gdsf", "evicts the entry with the fewest uses per byte first",
                                    &ops))

@@ -92,6 +92,6 @@ static const struct loom_eviction_ops ops = {
     .verify = verify,
 };
 
-LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+LOOM_PLUGIN("LoomCache", LOOM_VERSION, "Apache-2.0",
             LOOM_PROVIDES_EVICTION("lru", "evicts the least recently used entry first (exact LRU)",
                                    &ops))

@@ -32,6 +32,6 @@ static const struct loom_eviction_ops ops = {
     .cleared = cleared,
 };
 
-LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+LOOM_PLUGIN("LoomCache", LOOM_VERSION, "Apache-2.0",
             LOOM_PROVIDES_EVICTION("none", "never evicts: writes beyond the limit are refused",
                                    &ops))

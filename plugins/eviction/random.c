@@ -49,5 +49,5 @@ static const struct loom_eviction_ops ops = {
     .cleared = cleared,
 };
 
-LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+LOOM_PLUGIN("LoomCache", LOOM_VERSION, "Apache-2.0",
             LOOM_PROVIDES_EVICTION("random", "evicts an entry chosen uniformly at random", &ops))

@@ -213,6 +213,6 @@ static const struct loom_eviction_ops ops = {
     .verify = verify,
 };
 
-LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+LOOM_PLUGIN("LoomCache", LOOM_VERSION, "Apache-2.0",
             LOOM_PROVIDES_EVICTION("s3fifo", "three FIFO queues; keeps repeatedly used entries",
                                    &ops))

@@ -115,6 +115,6 @@ static const struct loom_eviction_ops ops = {
     .verify = verify,
 };
 
-LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+LOOM_PLUGIN("LoomCache", LOOM_VERSION, "Apache-2.0",
             LOOM_PROVIDES_EVICTION("sieve", "FIFO that skips the entries that were used again",
                                    &ops))

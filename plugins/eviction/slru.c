@@ -62,6 +62,6 @@ static const struct loom_eviction_ops ops = {
     .verify = queues_verify,
 };
 
-LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+LOOM_PLUGIN("LoomCache", LOOM_VERSION, "Apache-2.0",
             LOOM_PROVIDES_EVICTION("slru", "LRU in four segments; a hit promotes an entry by one",
                                    &ops))

@@ -39,6 +39,6 @@ static const struct loom_eviction_ops ops = {
     .verify = heap_verify,
 };
 
-LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+LOOM_PLUGIN("LoomCache", LOOM_VERSION, "Apache-2.0",
             LOOM_PROVIDES_EVICTION("ttl", "evicts the entry with the earliest expiry time first",
                                    &ops))

@@ -3,7 +3,6 @@ import os
 import platform
 import re
 import statistics
-import subprocess
 import textwrap
 import time
 
@@ -63,8 +62,6 @@ def cpu_ticks():
 
 def conditions(bench, names, repeat):
     """Returns the list above each result: date, machine, versions and the command that repeats the run."""
-    git = subprocess.run(["git", "-C", ROOT, "describe", "--always", "--dirty"], text=True,
-                         capture_output=True, check=False).stdout.strip()
     memory = int(first_of("/proc/meminfo", r"^MemTotal:\s+(\d+)")) >> 20
     total, stolen = (after - before for after, before in zip(cpu_ticks(), bench.ticks))
     lines = [
@@ -73,7 +70,6 @@ def conditions(bench, names, repeat):
         f"{first_of('/proc/cpuinfo', '^model name.*: (.*)')}, {os.cpu_count()} CPUs, {memory} GiB, "
         f"Linux {platform.release()}, {first_of('/etc/os-release', 'PRETTY_NAME=.(.*).$')}",
         servers.version([os.path.join(bench.options.build, "loomcache"), "--version"])
-        + (f" ({git})" if git else "")
         + (", with " + " ".join(bench.options.set) if bench.options.set else ""),
     ]
     for program in sorted({servers.PROGRAMS[n][0] for n in names if n in servers.PROGRAMS}):

@@ -170,7 +170,7 @@ def test_as_a_subchart_twice(tmp_path):
     shutil.copytree(CHART, tmp_path / "charts/loomcache")
     (tmp_path / "Chart.yaml").write_text(yaml.safe_dump({
         "apiVersion": "v2", "name": "shop", "version": "1.0.0",
-        "dependencies": [{"name": "loomcache", "version": "*", "alias": alias, "condition": f"{alias}.enabled"}
+        "dependencies": [{"name": "loomcache", "version": "^1.0.0-0", "alias": alias, "condition": f"{alias}.enabled"}
                          for alias in ("redis", "pages")]}))
     values = {"global": {"imageRegistry": "registry.example"}, "redis": {"enabled": True},
               "pages": {"architecture": "cache"}}

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "core/base/version.h"
 #include "tools/check/process.h"
 #include "tools/check/trace_replay.h"
 
@@ -21,6 +22,7 @@ static const char usage[] =
     "                       FILE [KEY=VALUE ...]\n"
     "       loomcache-check --trace TRACE [--only KIND.NAME] [--path DIRECTORIES]\n"
     "                       [FILE [KEY=VALUE ...]]\n"
+    "       loomcache-check --version\n"
     "Checks that each plugin in FILE follows the rules of its kind. The output is in TAP format.\n"
     "  --quick   run only the short checks that a node runs before it swaps a plugin\n"
     "  --steps   number of random operations in each check (default 2000000)\n"
@@ -213,6 +215,10 @@ int main(int argc, char **argv)
     struct tally tally = {1, 0};
     char result[CHECK_RESULT_BYTES];
 
+    if (argc == 2 && strcmp(argv[1], "--version") == 0) {
+        printf("loomcache-check %s (%s)\n", LOOM_VERSION, version_commit);
+        return EXIT_SUCCESS;
+    }
     if (!parse_arguments(argv, &args)) {
         bool is_help = argc == 2 && strcmp(argv[1], "--help") == 0;
 

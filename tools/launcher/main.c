@@ -5,6 +5,7 @@
 #include <signal.h>
 #include <unistd.h>
 
+#include "core/base/version.h"
 #include "tools/launcher/launcher.h"
 
 #define READ_MAX_BYTES (16u << 20)
@@ -131,6 +132,10 @@ int main(int argc, char **argv)
             hide_arguments(argc - at - 1, argv + at + 1);
             front_ends[i].run(argc - at - 1, argv + at + 1);
         }
+    if (argc == 2 && strcmp(argv[1], "--version") == 0) {
+        printf("loomcache-launcher %s (%s)\n", LOOM_VERSION, version_commit);
+        launcher_finish();
+    }
     fputs("Usage: loomcache-launcher SERVER [ARGUMENT...]\n\n"
           "Starts LoomCache with the arguments of another server. SERVER is one of:\n",
           stderr);

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "core/base/version.h"
 #include "tools/launcher/redis.h"
 
 #define MEMCACHED_GUIDE "docs/guides/memcached.md"
@@ -197,7 +198,7 @@ static void read_option(struct memcached_config *config, int letter, char *value
     case 'e': launcher_fail("-e: a warm restart needs server.persistence_enabled. " USE_INI);
     case 'V':
     case 'h':
-        printf("memcached " MEMCACHED_VERSION " loomcache=%s\n", LOOM_VERSION);
+        printf("memcached " MEMCACHED_VERSION " loomcache=%s (%s)\n", LOOM_VERSION, version_commit);
         if (letter == 'h') puts(memcached_usage);
         launcher_finish();
     case PRINT_INI: config->only_prints = true; break;

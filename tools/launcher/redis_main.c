@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "core/base/version.h"
 #include "core/server/server.h"
 #include "tools/launcher/redis.h"
 
@@ -14,7 +15,8 @@
 static void answer_simple_option(const char *arg)
 {
     if (strcmp(arg, "-v") == 0 || strcmp(arg, "--version") == 0) {
-        printf("Redis server v=%s loomcache=%s\n", SERVER_REDIS_VERSION, LOOM_VERSION);
+        printf("Redis server v=%s loomcache=%s (%s)\n", SERVER_REDIS_VERSION, LOOM_VERSION,
+               version_commit);
         launcher_finish();
     }
     if (strcmp(arg, "-h") != 0 && strcmp(arg, "--help") != 0) return;

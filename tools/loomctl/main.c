@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "core/base/version.h"
 #include "tools/loomctl/commands.h"
 #include "tools/loomctl/confirm.h"
 #include "tools/loomctl/link.h"
@@ -57,7 +58,7 @@ int main(int argc, char **argv)
     signal(SIGPIPE, SIG_IGN);
     if (argc == 2 && strcmp(argv[1], "__complete") == 0) completion_offer();
     else if (ctl_args_parse(argc, argv, &args, &error) != 0) return print_failure(&error);
-    else if (args.command == NULL) printf("loomctl %s\n", LOOM_VERSION);
+    else if (args.command == NULL) printf("loomctl %s (%s)\n", LOOM_VERSION, version_commit);
     else code = run(&args);
     if (print_json_has_failed()) {
         fputs("loomctl: cannot print the result as JSON: out of memory\n", stderr);

@@ -3,7 +3,11 @@
 
 extern const struct loom_command_ops memcached_commands;
 
-LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+#ifndef LOOM_VERSION /* This plugin also builds outside the source tree. */
+#define LOOM_VERSION "unknown"
+#endif
+
+LOOM_PLUGIN("LoomCache", LOOM_VERSION, "Apache-2.0",
             LOOM_PROVIDES_COMMANDS("memcached",
                                    "The items of memcached, with flags and CAS: MC.GET and others.",
                                    &memcached_commands))

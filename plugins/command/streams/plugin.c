@@ -3,6 +3,6 @@
 
 extern const struct loom_command_ops streams_commands;
 
-LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+LOOM_PLUGIN("LoomCache", LOOM_VERSION, "Apache-2.0",
             LOOM_PROVIDES(LOOM_KIND_COMMAND, "streams", "Streams and consumer groups.",
                           &streams_commands))

@@ -419,6 +419,6 @@ static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,
                                               .refresh = refresh,
                                               .fini = fini};
 
-LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+LOOM_PLUGIN("LoomCache", LOOM_VERSION, "Apache-2.0",
             LOOM_PROVIDES_DISCOVERY("dns", "discovers peers through DNS SRV, A or AAAA records",
                                     &ops))

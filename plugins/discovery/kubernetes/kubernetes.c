@@ -94,7 +94,7 @@ static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,
                                               .refresh = refresh,
                                               .fini = fini};
 
-LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+LOOM_PLUGIN("LoomCache", LOOM_VERSION, "Apache-2.0",
             LOOM_PROVIDES_DISCOVERY("kubernetes",
                                     "discovers peers and their zones through the Kubernetes API",
                                     &ops))

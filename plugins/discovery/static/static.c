@@ -54,5 +54,5 @@ static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,
                                               .validate_options = validate_options,
                                               .init = init};
 
-LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+LOOM_PLUGIN("LoomCache", LOOM_VERSION, "Apache-2.0",
             LOOM_PROVIDES_DISCOVERY("static", "reads the peers from the configuration file", &ops))

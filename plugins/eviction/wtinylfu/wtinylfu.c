@@ -260,6 +260,6 @@ static const struct loom_eviction_ops ops = {
     .missed_late = missed_late,
 };
 
-LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+LOOM_PLUGIN("LoomCache", LOOM_VERSION, "Apache-2.0",
             LOOM_PROVIDES_EVICTION("wtinylfu",
                                    "admits entries by frequency, after an adaptive window", &ops))

@@ -230,7 +230,7 @@ static const struct loom_exporter_ops ops = {.struct_size = sizeof ops,
                                              .init = init,
                                              .fini = fini};
 
-LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+LOOM_PLUGIN("LoomCache", LOOM_VERSION, "Apache-2.0",
             LOOM_PROVIDES_EXPORTER("otlp",
                                    "sends the metrics to an OpenTelemetry receiver over HTTP",
                                    &ops))

@@ -240,6 +240,6 @@ static const struct loom_exporter_ops ops = {.struct_size = sizeof ops,
                                              .init = init,
                                              .fini = fini};
 
-LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+LOOM_PLUGIN("LoomCache", LOOM_VERSION, "Apache-2.0",
             LOOM_PROVIDES_EXPORTER("prometheus", "serves the metrics over HTTP for Prometheus",
                                    &ops))

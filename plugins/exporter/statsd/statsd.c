@@ -320,5 +320,5 @@ static const struct loom_exporter_ops ops = {.struct_size = sizeof ops,
                                              .init = init,
                                              .fini = fini};
 
-LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+LOOM_PLUGIN("LoomCache", LOOM_VERSION, "Apache-2.0",
             LOOM_PROVIDES_EXPORTER("statsd", "sends the metrics to a StatsD server over UDP", &ops))

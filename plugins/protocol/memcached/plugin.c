@@ -125,6 +125,10 @@ static const struct loom_protocol_ops ops = {
     .required_command = "mc.get",
 };
 
-LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+#ifndef LOOM_VERSION /* This plugin also builds outside the source tree. */
+#define LOOM_VERSION "unknown"
+#endif
+
+LOOM_PLUGIN("LoomCache", LOOM_VERSION, "Apache-2.0",
             LOOM_PROVIDES_PROTOCOL("memcached", "The text, meta and binary protocols of memcached.",
                                    &ops))

@@ -118,5 +118,5 @@ static const struct loom_source_ops ops = {.struct_size = sizeof ops,
                                            .init = init,
                                            .loads_fields = true};
 
-LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+LOOM_PLUGIN("LoomCache", LOOM_VERSION, "Apache-2.0",
             LOOM_PROVIDES_SOURCE("postgres", "loads and stores rows in PostgreSQL", &ops))

@@ -182,7 +182,7 @@ static const struct loom_storage_ops ops = {.struct_size = sizeof ops,
                                             .parallel_reads = value_log_parallel_reads,
                                             .try_get = value_log_try_get};
 
-LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+LOOM_PLUGIN("LoomCache", LOOM_VERSION, "Apache-2.0",
             LOOM_PROVIDES_STORAGE("file",
                                   "stores values in an append-only log on a local disk or SSD",
                                   &ops))

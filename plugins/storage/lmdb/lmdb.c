@@ -511,5 +511,5 @@ static const struct loom_storage_ops ops = {.struct_size = sizeof ops,
                                             .sync = sync_all,
                                             .recover = recover};
 
-LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+LOOM_PLUGIN("LoomCache", LOOM_VERSION, "Apache-2.0",
             LOOM_PROVIDES_STORAGE("lmdb", "stores values in an LMDB database", &ops))
