@@ -2,7 +2,9 @@
 
 See tests/fixtures/README.md. Every data type, script, function library and ACL user must be preserved.
 """
+import itertools
 import pathlib
+import re
 import subprocess
 
 import pytest
@@ -46,6 +48,16 @@ def compare(node, file, n_databases):
         assert ask(wire, "SCARD", "{wal}by-fcall") == 1
         assert isinstance(wire.ask("HLEN", "{wal}by-eval"), Refused)
     assert "quarantine" not in node.log(), node.log()
+
+
+def test_every_data_type_is_recorded():
+    """A version that adds a type must record it in the snapshot and in the WAL, of a node and of a cluster."""
+    lists = [path.read_text() for path in where.SOURCE.glob("plugins/command/*/CMakeLists.txt")]
+    types = {"string", *re.findall(r"\bTYPE ([\w-]+)", "".join(lists))}
+    assert len(types) > 5, types
+    for kind, phase in itertools.product(("node", "cluster"), ("snapshot", "wal")):
+        lines = "".join((fixture / f"{kind}.expected").read_text() for fixture in fixtures())
+        assert types <= set(re.findall(rf"^key 0 '{{{phase}\S* (\S+)", lines, re.M)), (kind, phase)
 
 
 @pytest.mark.needs_wal

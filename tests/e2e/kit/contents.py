@@ -5,7 +5,8 @@ from kit.wire import Refused
 
 # READ maps each data type to the command that reads a whole value. The key is the command's first argument.
 READ = {"string": ("GET",), "list": ("LRANGE", 0, -1), "set": ("SMEMBERS",), "hash": ("HKEYS",),
-        "zset": ("ZRANGE", 0, -1, "WITHSCORES"), "stream": ("XRANGE", "-", "+")}
+        "zset": ("ZRANGE", 0, -1, "WITHSCORES"), "stream": ("XRANGE", "-", "+"), "ReJSON-RL": ("JSON.GET",),
+        "bloom": ("BF.INFO",), "memcached": ("MC.GET", "FULL")}
 LONG_BYTES = 400  # A longer description is replaced by its length and hash.
 
 
@@ -46,6 +47,11 @@ def key_line(wire, db, key):
                  for field in sorted(value)]
     elif kind == "stream":
         value = [stream_state(wire, key), value]
+    elif kind == "memcached":
+        del value[3]  # This is the remaining time to live.
+    elif kind == "bloom":  # The false positives among the items that were never added also depend on the bits.
+        found = ask(wire, "BF.MEXISTS", key, *(f"item-{i}" for i in range(1000)))
+        value = [*(ask(wire, "BF.INFO", key, name) for name in ("CAPACITY", "FILTERS", "ITEMS", "EXPANSION")), found]
     text = text_of(value)
     if len(text) > LONG_BYTES:
         text = f"{len(text)}:sha256:{hashlib.sha256(text.encode()).hexdigest()}"
