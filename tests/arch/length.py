@@ -12,7 +12,7 @@ BUDGETS = {
     "docs/ outside docs/reference": (set(source_files("docs/*.md")) - set(source_files("docs/reference/*")), 80000),
     "docs/bench.md": (["docs/bench.md"], 3999),
 }
-NOT_ENFORCED = ("docs/ outside docs/reference", "docs/bench.md")
+NOT_ENFORCED = ("docs/ outside docs/reference",)
 
 
 def main():

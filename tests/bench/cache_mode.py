@@ -82,4 +82,4 @@ def cache_mode(bench):
             member.stop()
     return (f"Three nodes with {ITEMS:,} items each, 16-byte keys and 64-byte values. The CPU time is that of all "
             "nodes, in µs per operation. The bytes are the growth of the resident set, including key and value.\n\n"
-            + table(["server", "GET", "SET", "GET, pipeline 16", "SET, pipeline 16", "bytes per item"], rows)), names
+            + table(["server", "GET", "SET", "GET, pipeline 16", "SET, pipeline 16", "bytes per item"], rows))

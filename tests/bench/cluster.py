@@ -1,6 +1,6 @@
 """The measurement "cluster": the cost of replication, and the duration of a failover.
 
-All nodes run on this machine and share one disk, with fsync enabled. docs/bench.md describes the methods.
+All nodes run on this machine and share one disk, with fsync enabled.
 
 set        Replicated SETs, compared with Valkey (a primary and two replicas) and three etcd nodes.
 get        CPU time per GET with ReadIndex and with leases, compared with a single node.
@@ -591,11 +591,12 @@ PARTS = {"set": replicated_set, "get": replicated_get, "failover": failover, "tr
 
 def cluster(bench, part):
     if not open_disk(bench):
-        return NO_DISK, ["loomcache"]
+        return NO_DISK
     try:
         text = f"Data on {file_system(bench.disk)}; {bench.options.threads} threads per LoomCache node.\n\n"
         text += PARTS[part](bench)
     finally:
         close_disk(bench)
-    peers = [name for name in ("valkey-1t", "etcd") if part == "set" and servers.find(name)]
-    return text, ["loomcache"] + peers
+    if part == "set" and servers.find("etcd"):
+        text += servers.version([servers.find("etcd"), "--version"]) + "\n\n"
+    return text

@@ -1,7 +1,6 @@
 """The measurement "types": hashes, lists, sets, sorted sets, streams and scripts, compared with Redis and Valkey.
 
-play.c replays the same file of commands to every server. Use --scale 0.02 for a short run. docs/bench.md
-describes the methods.
+play.c replays the same file of commands to every server. Use --scale 0.02 for a short run.
 
 memory      Memory overhead per element.
 cpu         Server CPU time per command.
@@ -393,4 +392,4 @@ PARTS = {"memory": memory, "cpu": cpu, "scripts": lambda bench: cpu(bench, of_sc
 
 
 def data_types(bench, part):
-    return PARTS[part](bench), ["loomcache"] if part in ("checkpoint", "queue") else names_of(bench)
+    return PARTS[part](bench)

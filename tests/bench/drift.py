@@ -1,6 +1,6 @@
 """The measurement drift: resident memory while the value sizes change, and after a mass deletion.
 
-docs/bench.md describes the method.
+One key in twenty stays in use, so that a few old values remain in every page.
 """
 import socket
 import time
@@ -92,4 +92,4 @@ def drift(bench):
     text = (f"Limit {o.drift_mb} MiB; values of {', '.join(map(str, SIZES))} bytes. The RSS after the deletion is "
             f"read {o.drift_wait:g} s later. Sizes are in MiB.\n\n")
     return text + table(["server", "data", "keys in use that remain", "CPU s", "data after deletion",
-                         "RSS after deletion", "peak RSS", "target (peak)", "met"], rows), names
+                         "RSS after deletion", "peak RSS", "target (peak)", "met"], rows)

@@ -1,7 +1,5 @@
 """The measurement "durable": the cost of persistence on one node, compared with Redis and Valkey.
 
-docs/bench.md describes the methods.
-
 always    SETs that are acknowledged after fsync, and the raw fdatasync rate of the disk (fdatasync.c).
 reads     GET latency with and without concurrent durable writes.
 interval  CPU time per SET with sync = interval, compared with an in-memory node.
@@ -456,10 +454,10 @@ PARTS = {"always": always, "reads": reads, "interval": interval, "recovery": rec
 
 def durable(bench, part):
     if not open_disk(bench):
-        return NO_DISK, ["loomcache"]
+        return NO_DISK
     try:
         text = f"Data on {file_system(bench.disk)}; {bench.options.threads} server threads.\n\n"
         text += PARTS[part](bench)
     finally:
         close_disk(bench)
-    return text, ["loomcache"] + (peers_of(bench) if part != "interval" else [])
+    return text

@@ -68,4 +68,4 @@ def inprocess(bench):
         text += output_of([program, bench.options.build], 600, codes=(0, 1))
     else:
         text += "Skipped: policy_cost.c is missing.\n"
-    return text + "\n", ["loomcache"]
+    return text + "\n"

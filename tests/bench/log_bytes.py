@@ -48,4 +48,4 @@ def log_bytes(bench):
              *(round(statistics.mean(each[name])) if name in each else "" for each in theirs),
              *at_most(statistics.mean(sizes), LIMIT_BYTES if name in EDITS else None)] for name, sizes in ours.items()]
     return (f"Logged bytes per round; {ROUNDS} rounds:\n\n"
-            + table(["edit", "loomcache", "largest round", *peers, "target", "met"], rows)), ["loomcache", *peers]
+            + table(["edit", "loomcache", "largest round", *peers, "target", "met"], rows))

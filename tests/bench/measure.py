@@ -1,6 +1,6 @@
 """The measurements throughput, light, latency, memory, connections and syscalls, on one in-memory server.
 
-Each measurement returns its Markdown and the names of the servers that it ran. docs/bench.md describes the methods.
+Each measurement returns its result as Markdown.
 """
 import os
 import shutil
@@ -94,7 +94,7 @@ def throughput(bench):
     text = (f"{o.threads} server threads, {o.client_threads} client threads, 50 connections, "
             f"16-byte keys, {o.keys} keys, limit {o.memory_mb} MiB; {o.rounds} rounds of "
             f"{o.seconds} s.\n\n")
-    return text + table(head, rows) + details, names
+    return text + table(head, rows) + details
 
 
 def light_row(case, got, rate):
@@ -128,7 +128,7 @@ def light(bench):
         for server in servers:
             server.stop()
     text = f"{o.threads} server threads; {o.keys} keys; {o.rounds} rounds of {o.seconds} s. CPU µs per request:\n\n"
-    return text + table(["case", *names, "ratio to best peer", "range", "target", "met"], rows), names
+    return text + table(["case", *names, "ratio to best peer", "range", "target", "met"], rows)
 
 
 def split_cpus():
@@ -141,7 +141,7 @@ def split_cpus():
 def latency(bench):
     o, split = bench.options, split_cpus()
     if split is None:
-        return "Skipped: the server and the client need one core each.\n\n", ["loomcache"]
+        return "Skipped: the server and the client need one core each.\n\n"
     names, rows, details = ["loomcache"] + bench.peers, [], ""
     n_rounds, threads = max(9, o.rounds), min(o.threads, len(split[0]))
     servers = [Server(bench, n, threads, o.memory_mb, cpus=split[0]) for n in names]
@@ -166,7 +166,7 @@ def latency(bench):
     text = (f"Server threads: {threads}, on cores {sorted(split[0])}. The client runs on cores "
             f"{sorted(split[1])}. {n_rounds} rounds of {o.seconds} s.\n\n")
     return text + table(["case", "loomcache p99 µs", "best peer", "ratio to best peer", "target", "met"],
-                        rows) + details, names
+                        rows) + details
 
 
 def available_bytes():
@@ -211,7 +211,7 @@ def memory(bench):
             text += f"{n_items} items, {key_bytes}-byte keys, {value_bytes}-byte values:\n\n"
             text += table(["server", "initial RSS, MiB", "overhead per item, bytes",
                            "after overwriting", "missing items", "target", "met"], rows)
-    return text, names
+    return text
 
 
 def connections(bench):
@@ -236,7 +236,7 @@ def connections(bench):
         server.stop()
     text = f"{o.idle} open connections. The burst is 16 pipelined GETs of 16 KiB on each connection.\n\n"
     return text + table(["server", "bytes per connection after one GET", "after the burst", "target", "met"],
-                        rows), names
+                        rows)
 
 
 def trace(bench, server, n_ops):
@@ -277,7 +277,7 @@ def trace(bench, server, n_ops):
 
 def syscalls(bench):
     if shutil.which("strace") is None:
-        return "Skipped: strace is not installed.\n\n", ["loomcache"]
+        return "Skipped: strace is not installed.\n\n"
     names, rows, n_ops, n_baseline = ["baseline", "loomcache"] + bench.peers, [], 20000, None
     for name in names:
         progress(f"system calls of {name}")
@@ -287,7 +287,7 @@ def syscalls(bench):
         calls, why = trace(bench, server, n_ops)
         server.stop()
         if not calls:
-            return f"Skipped: strace cannot attach: {why}\n\n", ["loomcache"]
+            return f"Skipped: strace cannot attach: {why}\n\n"
         total = sum(calls.values()) / n_ops
         n_baseline = n_baseline or total
         top = sorted(calls, key=calls.get, reverse=True)[:3]
@@ -296,4 +296,4 @@ def syscalls(bench):
                     + at_most(total / n_baseline, SYSCALL_TARGET if name == "loomcache" else None))
     return (f"{n_ops} GETs of 64 bytes, pipeline 1, 50 connections; connection setup is included.\n\n"
             + table(["server", "calls per operation", "ratio to baseline", "most frequent calls", "target", "met"],
-                    rows)), names
+                    rows))

@@ -95,4 +95,4 @@ PARTS = {"cpu": cpu, "memory": memory}
 def memcached(bench, part):
     if not find("memcached"):
         raise SystemExit("bench: the measurement memcached needs memcached. Run: scripts/setup bench")
-    return PARTS[part](bench), NAMES
+    return PARTS[part](bench)

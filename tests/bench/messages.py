@@ -75,4 +75,4 @@ def messages(bench):
     for server in running:
         server.kill()
     return (f"CPU microseconds per delivered message; {o.threads} LoomCache threads, {o.rounds} rounds:\n\n"
-            + table(["case", *names, "ratio to Valkey", "range over rounds", "target", "met"], rows)), names
+            + table(["case", *names, "ratio to Valkey", "range over rounds", "target", "met"], rows))

@@ -76,5 +76,4 @@ def misses(bench):
             scene.kill()
     return (f"One client sends {o.rounds * BLOCKS_PER_ROUND * MISSES_PER_BLOCK} requests for missing keys in each way, "
             "one after another. The times are medians.\n\n"
-            + table(["nodes", "keys", "read-through, µs", "cache-aside, µs", "ratio", "ratio of the means"], rows),
-            ["loomcache"])
+            + table(["nodes", "keys", "read-through, µs", "cache-aside, µs", "ratio", "ratio of the means"], rows))

@@ -1,5 +1,6 @@
 """Formats results as Markdown and records them in docs/bench.md."""
 import os
+import pathlib
 import platform
 import re
 import statistics
@@ -9,7 +10,8 @@ import time
 import servers
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-PAGE = os.path.join(ROOT, "docs", "bench.md")
+PAGE = pathlib.Path(ROOT, "docs", "bench.md")
+SECTION = re.compile(r"<!-- ([\w -]+) begins -->\n.*?(<!-- \1 ends -->)", re.S)
 
 
 def median(values):
@@ -60,39 +62,43 @@ def cpu_ticks():
     return sum(ticks), ticks[7]
 
 
-def conditions(bench, names, repeat):
-    """Returns the list above each result: date, machine, versions and the command that repeats the run."""
+def steal_percent(ticks_before):
+    total, stolen = (after - before for after, before in zip(cpu_ticks(), ticks_before))
+    return 100 * stolen / max(total, 1)
+
+
+def conditions(bench, repeat):
+    """Returns the list that describes a run: its date, machine, commit, peers and command."""
     memory = int(first_of("/proc/meminfo", r"^MemTotal:\s+(\d+)")) >> 20
-    total, stolen = (after - before for after, before in zip(cpu_ticks(), bench.ticks))
     lines = [
-        time.strftime("%d %B %Y, %H:%M UTC", time.gmtime()) + f"; load average before {bench.load}"
-        f", after {load_average()}; steal time {100 * stolen / max(total, 1):.0f} %",
+        time.strftime("%d %B %Y, %H:%M UTC", time.gmtime()) + f"; load average {load_average()} at the start",
         f"{first_of('/proc/cpuinfo', '^model name.*: (.*)')}, {os.cpu_count()} CPUs, {memory} GiB, "
         f"Linux {platform.release()}, {first_of('/etc/os-release', 'PRETTY_NAME=.(.*).$')}",
-        servers.version([os.path.join(bench.options.build, "loomcache"), "--version"])
-        + (", with " + " ".join(bench.options.set) if bench.options.set else ""),
+        servers.version([os.path.join(bench.options.build, "loomcache"), "--version"]),
+        *(servers.version([program, "--version"]).split(" sha=")[0]
+          for program in dict.fromkeys(map(servers.find, bench.peers))),
     ]
-    for program in sorted({servers.PROGRAMS[n][0] for n in names if n in servers.PROGRAMS}):
-        name = next(n for n in names if servers.PROGRAMS.get(n, [None])[0] == program)
-        lines.append(servers.version([servers.find(name), "--version"]))
-    missing = [name for name in servers.PEERS if name in bench.options.peers and name not in names]
-    if missing and len(names) > 1:
+    if missing := [name for name in servers.PEERS if name not in bench.peers]:
         lines.append(f"Not measured: {', '.join(missing)}")
-    lines.append(f"Command: `{repeat}`")
-    return "".join(f"- {line}\n" for line in lines) + "\n"
+    return "".join(f"- {line}\n" for line in [*lines, f"Command: `{repeat}`"])
 
 
-def record(name, text):
-    """Replaces the text between the markers of this name in docs/bench.md. A new name is appended with a heading."""
-    begin, end = f"<!-- {name} begins -->\n", f"<!-- {name} ends -->\n"
-    with open(PAGE, encoding="utf8") as f:
-        old = f.read()
-    section = begin + wrapped(text.rstrip()) + "\n" + end
-    if begin in old and end in old:
-        before, rest = old.split(begin, 1)
-        new = before + section + rest.split(end, 1)[1]
-    else:
-        new = f"{old.rstrip()}\n\n## {name}\n\n{section}"
-    with open(PAGE + ".new", "w", encoding="utf8") as f:
-        f.write(new)
-    os.replace(PAGE + ".new", PAGE)
+def without_targets(text):
+    """Removes the columns with the project's goals from all tables. They matter only to its developers."""
+    def shorten(found):
+        head, _, *rows = ([cell.strip() for cell in line[1:-1].split("|")] for line in found[0].splitlines())
+        kept = [i for i, title in enumerate(head) if title not in ("target", "aim", "met")]
+        return table([head[i] for i in kept], [[row[i] for i in kept] for row in rows])[:-1]
+    return re.sub(r"(?:^\|.*\n)+", shorten, text, flags=re.M)
+
+
+def recorded_sections():
+    """Returns the names in the markers of docs/bench.md. Each is a measurement, and may be followed by its part."""
+    return [found[1] for found in SECTION.finditer(PAGE.read_text("utf-8")) if found[1] != "conditions"]
+
+
+def record(results):
+    """Replaces the text between each pair of markers in docs/bench.md with results[its name]."""
+    def replace(found):
+        return f"<!-- {found[1]} begins -->\n{wrapped(without_targets(results[found[1]]).rstrip())}\n\n{found[2]}"
+    PAGE.write_text(SECTION.sub(replace, PAGE.read_text("utf-8")), "utf-8")

@@ -121,7 +121,7 @@ def in_memory(bench):
         rows.append(cores_row(f"{name}, pipeline {depth}", got["total"], [us * overlap for us in got["held"]],
                               f"all its locks, {overlap:.0%} overlap" if n_keys > 1 else "busiest lock", target))
     servers.stop_all()
-    return f"{n_partitions} partitions, {o.rounds} rounds.\n\n" + cores_table(rows), ["loomcache"]
+    return f"{n_partitions} partitions, {o.rounds} rounds.\n\n" + cores_table(rows)
 
 
 # ---- logged ----
@@ -203,7 +203,7 @@ def logged(bench):
                 for where, cases in LOGGED_CASES.items() for case in cases]
     finally:
         durable.close_disk(bench)
-    return text + cores_table(rows), ["loomcache"]
+    return text + cores_table(rows)
 
 
 # ---- peers ----
@@ -224,7 +224,7 @@ def beside_peers(bench):
                     + at_most(each and median(each), target))
     servers.stop_all()
     return (f"CPU microseconds per request; {o.threads} LoomCache threads, {o.rounds} rounds.\n\n"
-            + table(["case", *names, "ratio to best peer", "range", "target", "met"], rows)), names
+            + table(["case", *names, "ratio to best peer", "range", "target", "met"], rows))
 
 
 PARTS = {"memory": in_memory, "logged": logged, "peers": beside_peers}

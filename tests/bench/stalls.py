@@ -21,6 +21,7 @@ from servers import Server
 ELEMENTS, ELEMENTS_OF_NAMED, STRING_BYTES_PER_ELEMENT, LIMIT_MB = 100000, 1000000, 128, 8192
 REPEATS_MAX = 300000  # A command has at most 1,048,576 arguments.
 TARGET, CUT_TARGET = 2, 1.5
+ROWS_MAX = 10  # The table has the cases with the highest ratios. The progress lines show all cases.
 FLOOR_MS = 5  # The kernel updates the CPU time of a running thread once per tick.
 CLIENT_THREADS = re.compile(r"io\W?\d|log$|log-writer|valkey-server")  # Clients wait for these threads.
 
@@ -45,7 +46,7 @@ DATA = {
 }
 AREA = "FROMLONLAT 1 1 BYRADIUS 500 km"
 # The keys name the DATA that the cases need. A case may be several commands, and one that writes only the key "out"
-# leaves the data intact. The named cases begin with *: they use more elements, and the result always shows them.
+# leaves the data intact. The named cases begin with *: they use more elements.
 CASES = {
     "string string2 zeros": [
         "GET string", "GETEX string EX 9999", "GETRANGE string 1 -2", "SUBSTR string 1 -2", "DIGEST string",
@@ -334,22 +335,21 @@ def sweep(bench, workload, peer, sync, data, cases):
 def stalls(bench):
     peer = next((name for name in ("valkey-1t", "valkey") if name in bench.peers), None)
     if not peer or not durable.open_disk(bench):
-        return "Skipped: this measurement needs Valkey 9.1, and a directory on a disk.\n\n", ["loomcache"]
+        return "Skipped: this measurement needs Valkey 9.1, and a directory on a disk.\n\n"
     sizes = [max(1000, int(n * bench.options.scale)) for n in (ELEMENTS_OF_NAMED, ELEMENTS)]
-    rows, ratios = [], []
+    rows = []
     for is_named, workload in zip((True, False), map(Workload, sizes)):
         for data, cases in CASES.items():
             cases = [case for case in cases if (case[0] == "*") == is_named and re.search(bench.options.cases, case)]
             in_memory = sweep(bench, workload, peer, None, data, [case for case in cases if "BGSAVE" not in case])
             for case, logged in sweep(bench, workload, peer, "never", data, cases).items():
                 pairs = in_memory.get(case), logged
-                ratios.append(max(ratio_of(*pair) for pair in pairs if pair))
-                if is_named or ratios[-1] > TARGET:
-                    rows.append([f"`{case.lstrip('*')}`", workload.n,
-                                 *(f"{pair[0]:.0f} / {pair[1]:.0f}" if pair else "" for pair in pairs),
-                                 f"{ratios[-1]:.2f}", *at_most(ratios[-1], target_of(case))])
+                ratio = max(ratio_of(*pair) for pair in pairs if pair)
+                rows.append((ratio, [f"`{case.lstrip('*')}`", workload.n,
+                                     *(f"{pair[0]:.0f}/{pair[1]:.0f}" if pair else "" for pair in pairs),
+                                     f"{ratio:.2f}", *at_most(ratio, target_of(case))]))
     durable.close_disk(bench)
-    return (f"{sum(ratio <= TARGET for ratio in ratios)} of {len(ratios)} cases have a ratio of at most {TARGET}. The "
-            "stalls are in ms, as LoomCache / Valkey:\n\n"
-            + table(["case", "elements", "in memory", "with a WAL", "higher ratio", "target", "met"], rows),
-            ["loomcache", peer])
+    highest = [row for _, row in sorted(rows, key=lambda each: -each[0])[:ROWS_MAX]]
+    return (f"{sum(ratio <= TARGET for ratio, _ in rows)} of {len(rows)} cases have a ratio of at most {TARGET}. These "
+            "have the highest ratios. The stalls are in ms, as LoomCache/Valkey:\n\n"
+            + table(["case", "elements", "in memory", "with a WAL", "higher ratio", "target", "met"], highest))

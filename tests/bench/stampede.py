@@ -135,5 +135,4 @@ def stampede(bench):
     return (f"{CLIENTS} clients each read one missing key at the same time. A query takes {QUERY_MS} ms on one of "
             f"{DATABASE_CONNECTIONS} connections to PostgreSQL {version.split()[0]}. Each figure is the median of "
             f"{o.rounds * STAMPEDES_PER_ROUND} stampedes.\n\n"
-            + table(["application", "keys", "database queries", "p50, ms", "p99, ms", "p99 of hits, ms"], rows),
-            ["loomcache", *peers])
+            + table(["application", "keys", "database queries", "p50, ms", "p99, ms", "p99 of hits, ms"], rows))

@@ -73,9 +73,9 @@ def storage(bench):
     text = ""
     for value_bytes in (1024, 8192):
         if not open_disk(bench):
-            return NO_DISK, ["loomcache"]
+            return NO_DISK
         try:
             text += f"On {file_system(bench.disk)}, " + one_size(bench, value_bytes)
         finally:
             close_disk(bench)
-    return text, ["loomcache"] + [name for name in bench.peers if name == "memcached"]
+    return text

@@ -62,7 +62,7 @@ def strings(bench):
                 if any(r["misses"] for r in results):
                     raise SystemExit(f"bench: {name} has evicted keys. Raise --memory-mb or lower --keys.")
             rows.append(row(case, got, "cpu", aim, peers))
-    return f"{o.keys} keys; {o.rounds} rounds of {seconds:g} s.\n\n" + table(HEAD, rows), bench.peers
+    return f"{o.keys} keys; {o.rounds} rounds of {seconds:g} s.\n\n" + table(HEAD, rows)
 
 
 def types(bench):
@@ -70,7 +70,7 @@ def types(bench):
     got = data_types.cpu_rounds(bench, lambda case, depth: case in TYPE_CASES[depth])
     rows = [row(f"{case}, pipeline {depth}", got[case, depth], "cpu", data_types.CPU_TARGETS[depth], peers)
             for depth, cases in TYPE_CASES.items() for case in cases]
-    return f"{bench.options.rounds} rounds.\n\n" + table(HEAD, rows), peers
+    return f"{bench.options.rounds} rounds.\n\n" + table(HEAD, rows)
 
 
 def durable_round(bench, server, nodes, i, **shape):
@@ -109,7 +109,7 @@ def fsync(bench):
             bench, server, [server], i, connections=connections, seconds=seconds))
         rows += [row(case, got, "rps", 1.3, peers), row(case, got, "p99", 1, peers)]
         ours += got["loomcache"]
-    return f"{o.rounds} rounds of {seconds:g} s.\n\n" + table(HEAD, rows) + background_work(ours), peers
+    return f"{o.rounds} rounds of {seconds:g} s.\n\n" + table(HEAD, rows) + background_work(ours)
 
 
 def replicated(bench):
@@ -135,7 +135,7 @@ def replicated(bench):
             row("SET at a follower", got, "p99", None, [waitaof], "follower"),
             row("SET at a follower", got, "rps", cluster.WAIT_TARGET, [wait, waitaof], "follower")]
     return (f"{o.rounds} rounds of {seconds:g} s.\n\n" + table(HEAD, rows)
-            + background_work(got["leader"] + got["follower"])), peers
+            + background_work(got["leader"] + got["follower"]))
 
 
 def disk(bench):
@@ -153,8 +153,7 @@ def disk(bench):
     if "memcached" in hits:
         note += f" memcached reads through the page cache in both rows, and its hit ratio was {hits['memcached']:.3f}."
         note += " Its misses are cheap, and count as GETs." * (hits["memcached"] < HIT_RATIO_MIN)
-    return (f"{title}; {o.rounds} rounds of {o.seconds:g} s.\n\n{table(HEAD, rows)}{note}\n\n",
-            [name for name in got if name not in cases])
+    return f"{title}; {o.rounds} rounds of {o.seconds:g} s.\n\n{table(HEAD, rows)}{note}\n\n"
 
 
 PARTS = {"strings": strings, "types": types, "fsync": fsync, "replicated": replicated, "disk": disk}
@@ -166,9 +165,9 @@ def summary(bench, part):
         durable.require_disk(bench)
         setup += f"data on {durable.file_system(bench.disk)}; "
     try:
-        text, peers = PARTS[part](bench)
+        text = PARTS[part](bench)
     finally:
         servers.stop_all()
         if needs_disk:
             durable.close_disk(bench)
-    return setup + text, ["loomcache", *peers]
+    return setup + text

@@ -1,4 +1,4 @@
-"""The measurement "threads": how one LoomCache node scales with server.threads. docs/bench.md describes the method."""
+"""The measurement "threads": how one LoomCache node scales with server.threads."""
 import os
 
 import durable
@@ -75,4 +75,4 @@ def threads(bench):
         text += (f"**With {shared[0]} or more threads, the server and the load generator share the same CPUs.** "
                  "Those rows show the limit of this machine, not that of the server.\n\n")
     return text + table(["case", "threads", "CPUs", "ops/s", "speed-up", "range", "CPU µs per op", "client busy"],
-                        rows), ["loomcache"]
+                        rows)

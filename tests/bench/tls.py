@@ -71,4 +71,4 @@ def tls(bench):
     for server in running:
         server.kill()
     return (f"CPU microseconds per operation over TLS; {o.threads} LoomCache threads, {o.rounds} rounds:\n\n"
-            + table(["case", *names, "ratio to Valkey", "range over rounds", "target", "met"], rows)), names
+            + table(["case", *names, "ratio to Valkey", "range over rounds", "target", "met"], rows))
