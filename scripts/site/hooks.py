@@ -1,6 +1,5 @@
 """MkDocs calls these functions while it builds the site. mkdocs.yml has the other settings."""
 import pathlib
-import posixpath
 import re
 
 from mkdocs.structure.files import File
@@ -10,24 +9,15 @@ HERE = pathlib.Path(__file__).resolve().parent
 ASSETS = {"site.css": HERE, "mermaid.tiny.js": HERE / "node_modules/@mermaid-js/tiny/dist"}
 LINK = re.compile(r"\]\(([\w./-]+\.md)(?:#[^)]*)?\)")
 ROW_TITLE = re.compile(r"\| ([^[|]+) \|")
-DECISIONS = "development/decisions/README.md"
 
 
-def decisions(docs):
-    links = dict.fromkeys(LINK.findall((docs / DECISIONS).read_text("utf-8")))
-    directory = posixpath.dirname(DECISIONS)
-    return [DECISIONS, *(f"{directory}/{link}" for link in links if "/" not in link)]
-
-
-def section_entries(docs, lines, seen):
+def section_entries(lines, seen):
     """Yields the linked pages. A table row that begins with plain text becomes a subsection."""
     for line in lines:
         pages = [page for page in dict.fromkeys(LINK.findall(line)) if page not in seen]
         seen.update(pages)
-        entries = [{"Design decisions": decisions(docs)} if page == DECISIONS else page
-                   for page in pages]
         title = ROW_TITLE.match(line)
-        yield from [{title[1]: entries}] if title and entries else entries
+        yield from [{title[1]: pages}] if title and pages else pages
 
 
 def on_config(config):
@@ -36,7 +26,7 @@ def on_config(config):
     config["nav"] = [{"Home": "README.md"}]
     for section in (docs / "README.md").read_text("utf-8").split("\n## ")[1:]:
         title, *lines = section.splitlines()
-        if entries := list(section_entries(docs, lines, seen)):
+        if entries := list(section_entries(lines, seen)):
             config["nav"].append({title: entries})
     return config
 

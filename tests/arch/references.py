@@ -63,7 +63,7 @@ def path_findings(document, text):
 
 
 def page_findings(page, text):
-    index = page.parent / "README.md" if page.parent.name == "decisions" else DOCS / "README.md"
+    index = DOCS / "README.md"
     if page != index and f"({page.relative_to(index.parent)})" not in index.read_text():
         yield 0, f"page missing from {index.relative_to(ROOT)}"
     if not any(page.is_relative_to(path) for path in FOR_DEVELOPERS):
