@@ -11,7 +11,7 @@ WORKDIR /src
 # The dependencies have their own layer, which is rebuilt only when these two scripts change.
 # They include libjs-chart.js, which the build embeds in the web console.
 COPY scripts/setup scripts/apt.sh scripts/
-RUN dpkg-query -W >/base-packages && scripts/setup build
+RUN scripts/setup package
 COPY . .
 # Naming the chart library makes the build fail if the file is missing.
 # The image contains stripped programs, so debug information would only slow down the build.
@@ -25,10 +25,17 @@ RUN set -- -D CMAKE_C_FLAGS_RELEASE="-O3 -fno-plt" \
     esac
 RUN cd build/release && \
     ../../scripts/check-hardening loomcache loomctl loomcache-check loomcache-launcher plugins/*.so
-RUN deploy/docker/stage build/release /stage /base-packages
+RUN deploy/docker/stage build/release /stage
+
+# All targets share this stage. The console has its own copy of the files of Chart.js.
+FROM ${DEBIAN} AS runtime
+COPY --from=build /stage/depends /tmp/
+RUN apt-get update && DEBIAN_FRONTEND=noninteractive apt-get satisfy -y --no-install-recommends \
+        -o DPkg::Options::='--path-exclude=/usr/share/javascript/*' "$(cat /tmp/depends)" && \
+    rm -rf /tmp/depends /var/lib/apt/lists/* /var/cache/debconf/*-old /var/lib/dpkg/*-old
 
 # This target follows the conventions of the official images of Redis and Valkey.
-FROM ${DEBIAN} AS redis
+FROM runtime AS redis
 LABEL org.opencontainers.image.title="LoomCache" \
       org.opencontainers.image.description="LoomCache, which starts like redis-server" \
       org.opencontainers.image.licenses="Apache-2.0"
@@ -48,7 +55,7 @@ RUN groupadd --system --gid 999 redis && groupadd --system --non-unique --gid 99
         ln -s loomcache-launcher /usr/local/bin/$name-server || exit; \
     done && \
     install -d -o redis -g redis -m 1777 /data && ln -sf bash /bin/sh
-COPY --from=build /stage/ /
+COPY --from=build /stage/files/ /
 COPY deploy/docker/redis-entrypoint /usr/local/bin/docker-entrypoint.sh
 # The launcher takes this for a default of "protected-mode no", which a directive can override.
 ENV LOOMCACHE_SERVER_ALLOW_OPEN=true
@@ -59,7 +66,7 @@ ENTRYPOINT ["docker-entrypoint.sh"]
 CMD ["redis-server"]
 
 # This target follows the conventions of the official image of memcached.
-FROM ${DEBIAN} AS memcached
+FROM runtime AS memcached
 LABEL org.opencontainers.image.title="LoomCache" \
       org.opencontainers.image.description="LoomCache, which starts like memcached" \
       org.opencontainers.image.licenses="Apache-2.0"
@@ -67,7 +74,7 @@ LABEL org.opencontainers.image.title="LoomCache" \
 RUN groupadd --gid 11211 memcache && \
     useradd --uid 11211 --gid 11211 --create-home --shell /usr/sbin/nologin memcache && \
     ln -s loomcache-launcher /usr/local/bin/memcached && ln -sf bash /bin/sh
-COPY --from=build /stage/ /
+COPY --from=build /stage/files/ /
 COPY deploy/docker/memcached-entrypoint /usr/local/bin/docker-entrypoint.sh
 USER 11211:11211
 EXPOSE 11211
@@ -75,7 +82,7 @@ ENTRYPOINT ["docker-entrypoint.sh"]
 CMD ["memcached"]
 
 # The last stage is the default target.
-FROM ${DEBIAN}
+FROM runtime
 LABEL org.opencontainers.image.title="LoomCache" \
       org.opencontainers.image.description="A cache that speaks the Redis protocol" \
       org.opencontainers.image.licenses="Apache-2.0"
@@ -85,7 +92,7 @@ RUN groupadd --gid 7654 loomcache && \
         --shell /usr/sbin/nologin loomcache && \
     install -d -o 7654 -g 0 -m 0770 /var/lib/loomcache /var/lib/loomcache/wal \
         /var/lib/loomcache/audit
-COPY --from=build /stage/ /
+COPY --from=build /stage/files/ /
 
 # A container's loopback interface is unreachable from outside, so all ports listen on every
 # address. Without a password this requires allow_open, and the node logs a warning at startup. Only

@@ -16,7 +16,7 @@ def package(scene):
     with tempfile.TemporaryDirectory() as directory:
         docker("run", "--rm", *scene.engine.build_options, "-v", f"{directory}:/out",
                "loomcache-build", "sh", "-c",
-               "scripts/setup package && cd build/release && cpack --config CPackConfig.cmake && "
+               "cd build/release && cpack --config CPackConfig.cmake && "
                "cp package/*.deb /out/loomcache.deb", limit_s=900)
         scene.build(f"docker build -t loomcache-systemd -f tests/docker/package.Dockerfile {directory}")
 

@@ -1,9 +1,12 @@
 """These tests check the Docker image and run the documented quick start exactly as written."""
+import subprocess
+
 import pytest
 
 from engine import base_image
 from guide import commands
-from scene import (ABOVE_BASE_MAX, CLOSED, PORTS, TIMEOUT, WAL, ask, docker, http, inspect, log_of, output,
+from libraries import assert_libraries_are_packages, unlisted_libraries
+from scene import (ABOVE_BASE_MAX, CLOSED, PORTS, SOURCE, TIMEOUT, WAL, ask, docker, http, inspect, log_of, output,
                    quick_start_command, ready)
 from kit import pressure
 from kit.until import until
@@ -23,6 +26,21 @@ def test_builds_on_debian_13(image):
     assert 0 < above < ABOVE_BASE_MAX, above
 
 
+@pytest.mark.slow
+def test_every_library_belongs_to_a_package(image):
+    assert_libraries_are_packages("loomcache:1.0")
+    subprocess.run(["docker", "build", "--network", "none", "-t", "loomcache:copied", "-"], text=True, check=True,
+                   input="FROM loomcache:1.0\nRUN cp /usr/lib/*/libuv.so.1 /usr/local/lib/")
+    assert unlisted_libraries("loomcache:copied") == ["/usr/local/lib/libuv.so.1"]
+
+
+@pytest.mark.slow
+def test_knows_its_commit(image):
+    """A linked worktree keeps its references outside the build context."""
+    commit = output("git rev-parse HEAD")[:12] if (SOURCE / ".git").is_dir() else "unknown"
+    assert docker("run", "--rm", "loomcache:1.0", "--version").endswith(f" ({commit})")
+
+
 @pytest.mark.long
 def test_builds_on_debian_12(scene):
     base_image("bookworm")
@@ -32,6 +50,7 @@ def test_builds_on_debian_12(scene):
     print(f"{above / 1e6:.1f} MB above debian:bookworm-slim")
     assert 0 < above < ABOVE_BASE_MAX, above
     assert docker("run", "--rm", "loomcache:1.0-bookworm", "--version").startswith("loomcache 1.")
+    assert_libraries_are_packages("loomcache:1.0-bookworm")
     said = docker("run", "--rm", "--entrypoint", "loomctl", "loomcache:1.0-bookworm", "--help")
     assert "backup" in said, said
 

@@ -1,9 +1,10 @@
 """This module builds the images of the tests, and loads them into the cluster.
 
-The LoomCache image is the last stage of the Dockerfile, with the programs of a local build. That takes seconds instead
-of minutes, and `make test-docker` covers the first stage.
+The LoomCache image is the default target of the Dockerfile, with the programs of a local build. That saves a
+compilation, and `make test-docker` covers the first stage.
 """
 import platform
+import re
 import shutil
 import subprocess
 
@@ -15,8 +16,14 @@ from kit import where
 LOOMCACHE, RCLONE, PLUGINS = "loomcache:1.0", "rclone/rclone:1.73.3", "example/getor:1"
 
 
-def _build(tag, context, dockerfile):
-    output("docker", "build", "--network", "none", "-t", tag, "-f", "-", context, stdin=dockerfile)
+def _build(tag, context, dockerfile, options=("--network", "none")):
+    output("docker", "build", *options, "-t", tag, "-f", "-", context, stdin=dockerfile)
+
+
+def _default_target(base):
+    """Returns the stages of the default target, which take the programs from the context."""
+    _, _, runtime, *_, last = re.split(r"^(?=FROM )", (where.SOURCE / "Dockerfile").read_text(), flags=re.M)
+    return (runtime + last).replace("${DEBIAN}", base).replace("--from=build /stage/", "stage/")
 
 
 def build(directory):
@@ -29,11 +36,10 @@ def build(directory):
     (context / "getor.c").write_text((where.SOURCE / "README.md").read_text().split('"getor.c"')[1].split("```")[0])
     subprocess.run(["cc", "-shared", "-fPIC", "-I", where.SOURCE / "include", "getor.c", "-o", "getor.so"],
                    cwd=context, check=True)
-    last_stage = (where.SOURCE / "Dockerfile").read_text().split("FROM ${DEBIAN}\n")[1]
     docker = engine.Engine()
     try:
         engine.base_image(suite)
-        _build(LOOMCACHE, context, f"FROM {base}\n" + last_stage.replace("--from=build /stage/", "stage/"))
+        _build(LOOMCACHE, context, _default_target(base), docker.build_options)
         _build(RCLONE, context, f"FROM {base}\nCOPY rclone /usr/local/bin/\n")
         _build(PLUGINS, context, f"FROM {base}\nCOPY getor.so /plugins/\n")
         subprocess.run(["docker", "save", "-o", directory / "images.tar", LOOMCACHE, RCLONE, PLUGINS], check=True)
