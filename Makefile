@@ -15,7 +15,7 @@ LATER_STAGES = $(strip $(foreach stage,slow long timing,$(findstring $(stage),$(
 TEST_PACKAGES = $(if $(LATER_STAGES),ci,test)
 
 .PHONY: build run test test-asan test-tsan test-long test-docker bench fuzz lint install clean \
-        run-tls test-instructions bench-policies cluster demo debug format help package \
+        run-tls test-instructions bench-policies cluster demo debug format help package release \
         server test-stress test-chart test-kubernetes \
         docs setup-build setup-test setup-lint setup-ci setup-docker
 .DEFAULT_GOAL := build
@@ -149,10 +149,15 @@ package: build
 	@scripts/setup package
 	@cd $(RELEASE) && cpack --config CPackConfig.cmake
 
+## release    Build the source archive, the Debian packages, the images and the chart in
+##            build/dist/. Needs Docker or root. See docs/development/releasing.md.
+release:
+	@scripts/release --tag '$(TAG)' --registry '$(REGISTRY)'
+
 ## clean      Remove all builds, but keep the tools in build/tools/.
 clean:
 	@rm -rf $(addprefix build/,dev debug release pgo asan tsan fuzz coverage lint-* cluster steps)
-	@rm -rf build/site
+	@rm -rf build/site build/dist
 
 ## help       Print this list.
 help:

@@ -15,7 +15,19 @@ set(CPACK_SET_DESTDIR ON)
 set(CPACK_INSTALL_PREFIX /usr)
 set(CPACK_STRIP_FILES ON)
 set(CPACK_DEBIAN_FILE_NAME DEB-DEFAULT)
+# A tilde sorts a release candidate before its release. The revision names the distribution, so that
+# an upgrade of Debian also replaces the package.
+string(REPLACE -rc. ~rc CPACK_DEBIAN_PACKAGE_VERSION ${LOOM_VERSION})
+cmake_host_system_information(RESULT system QUERY DISTRIB_INFO)
+string(REGEX REPLACE "[^a-z0-9.]" "" system "${system_ID}${system_VERSION_ID}")
+set(CPACK_DEBIAN_PACKAGE_RELEASE 1${system})
 set(CPACK_DEBIAN_PACKAGE_SECTION database)
+# The plugins contain copies of Lua and Chart.js. CPack has no variable for the field that says so.
+execute_process(COMMAND dpkg-query -W -f [[${source:Package} (= ${source:Version}), ]]
+                        liblua5.1-0-dev libjs-chart.js OUTPUT_VARIABLE embedded ERROR_QUIET)
+if(embedded MATCHES "(.*), $")
+    string(APPEND CPACK_DEBIAN_PACKAGE_SECTION "\nStatic-Built-Using: ${CMAKE_MATCH_1}")
+endif()
 set(CPACK_DEBIAN_PACKAGE_PRIORITY optional)
 set(CPACK_DEBIAN_PACKAGE_SHLIBDEPS ON)
 set(CPACK_DEBIAN_PACKAGE_RECOMMENDS ca-certificates) # The plugins otlp and http need them.

@@ -9,6 +9,7 @@ on:
   schedule:
     - cron: "17 2 * * 0"
   workflow_dispatch:
+  workflow_call: # release.yml tests a tag before it publishes it.
 
 permissions:
   contents: read
@@ -82,9 +83,10 @@ jobs:
       matrix:
         part: [scenarios, sweeps, timing, tsan-unit, tsan-e2e-1, tsan-e2e-2, asan, simulator-1,
                simulator-2, other-simulators, mutations, randomized, randomized-tsan,
-               randomized-mutations, fuzzers, docker]
+               randomized-mutations, fuzzers, docker, release, readme]
     uses: ./.github/workflows/run.yml
     with:
       name: long-${{ matrix.part }}
       command: make test-long PART=${{ matrix.part }}
-      container: ${{ matrix.part != 'docker' && 'debian:12' || '' }}
+      container: >-
+        ${{ !contains(fromJSON('["docker", "release", "readme"]'), matrix.part) && 'debian:12' || '' }}

@@ -1,4 +1,5 @@
 """These tests check the GitHub Actions workflows without running them. `make test-chart` installs actionlint."""
+import os
 import re
 import subprocess
 
@@ -23,3 +24,14 @@ def test_the_jobs_match_the_script(name, key, script, command):
     listed = subprocess.check_output([SOURCE / script, "--list"], text=True)
     assert sorted(job["strategy"]["matrix"][key]) == sorted(re.findall(r"^\S+", listed, re.M))
     assert job["with"]["command"] == command
+
+
+@pytest.mark.parametrize("tag, registry, message", [
+    ("v0.0.1", "registry.example/team", "the tag is v0.0.1, but the file VERSION requires"),
+    ("v" + (SOURCE / "VERSION").read_text().strip(), "", "set this repository variable")], ids=["tag", "registry"])
+def test_nothing_is_published_after_a_refusal(tag, registry, message):
+    jobs = yaml.safe_load((WORKFLOWS / "release.yml").read_text())["jobs"]
+    assert {name: job.get("needs") for name, job in jobs.items()} == {"check": None, "ci": "check", "publish": "ci"}
+    done = subprocess.run(["bash", "-ec", jobs["check"]["steps"][-1]["run"]], cwd=SOURCE, capture_output=True,
+                          text=True, env={**os.environ, "GITHUB_REF_NAME": tag, "REGISTRY": registry}, check=False)
+    assert done.returncode != 0 and message in done.stderr, done.stderr
