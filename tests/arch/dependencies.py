@@ -109,14 +109,15 @@ def includes(path):
 
 
 def rule_core_is_small():
-    """core/ is within its budget, and the executable consists of core/ and the generated manifest."""
+    """core/ is within its budget, and the executable consists of core/ and the generated manifest and commit."""
     n_lines = sum(len(path.read_text().splitlines()) for path in sources("core"))
     print(f"core/ has {n_lines} lines of {CORE_LINES_MAX}")
     if n_lines > CORE_LINES_MAX:
         yield f"core/ has {n_lines} lines, expected at most {CORE_LINES_MAX}"
     link = output("ninja", "-t", "commands", "-s", "loomcache").split()
     linked = {word for word in link if word.endswith((".o", ".a")) and not word.startswith("/usr/")}
-    for file in sorted(linked - {objects()["core/server/main.c"], "libloom_core.a", "libloom_manifest.a"}):
+    generated = {"libloom_manifest.a", "CMakeFiles/loom_commit.dir/generated/commit.c.o"}
+    for file in sorted(linked - generated - {objects()["core/server/main.c"], "libloom_core.a"}):
         yield f"the executable links {file}"
     for source, file in objects().items():
         if "/loom_core.dir/" in file and not source.startswith("core/"):
