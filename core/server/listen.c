@@ -14,6 +14,7 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
+#include "core/base/pause_point.h"
 #include "core/config/config_table.h"
 #include "core/server/conn_filter.h"
 #include "core/server/conn_protocol.h"
@@ -336,8 +337,11 @@ static void on_listener_closed(uv_handle_t *handle)
     struct listener *listener = handle->data;
     struct listeners *all = listener->all;
 
-    /* Accept the connections in the kernel's backlog first. Closing the socket would reset them. */
+    /* Closing the socket would reset the connections in its backlog, so that must be empty. Once
+     * the socket is bound to an interface that does not exist, the kernel refuses new ones. */
+    setsockopt(listener->fd, SOL_SOCKET, SO_BINDTOIFINDEX, &(int){INT32_MAX}, sizeof(int));
     if (all->server->n_loops > 0) accept_some(listener);
+    PAUSE_POINT("pause-before-closing-listener");
     close(listener->fd);
     if (--all->n == 0) listeners_free(all);
 }

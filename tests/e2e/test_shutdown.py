@@ -199,6 +199,17 @@ def test_new_clients_are_refused(scene):
     check_phases(node)
 
 
+@pytest.mark.pause_points
+def test_no_client_connects_after_the_last_accept(scene, pauses):
+    """Such a client would send a command and get a reset, so it could not know whether the command was executed."""
+    node = scene.node(server__bind="127.0.0.1", env=pauses.env)
+    with pauses.at("pause-before-closing-listener"):
+        node.process.send_signal(signal.SIGTERM)
+        pauses.wait("pause-before-closing-listener")
+        assert not node.listens()
+    assert node.ended() == 0
+
+
 @contextlib.contextmanager
 def on_one_processor(node):
     """Lets this thread share a processor with the node, so that a reply preempts the node before its next call."""

@@ -184,7 +184,7 @@ class Clients:
     another node if its node returns an error or is still loading. `moves` is the probability that it also moves after a
     successful operation.
 
-    n_late counts the operations among n_unknown that were sent more than LATE_S after the previous one had ended.
+    n_late counts the operations among n_unknown that were sent more than LATE_S after the previous reply arrived.
     """
 
     def __init__(self, cluster, n=4, n_keys=6, limit_s=8, moves=.002):
@@ -192,7 +192,6 @@ class Clients:
         self.lines, self.lock, self.over = [], threading.Lock(), threading.Event()
         self.values = itertools.count(1)
         self.n_done = self.n_unknown = self.n_refused = self.n_late = 0
-        self.active_s = [0] * n  # When each client last connected or got a reply.
         self.problem = None
         self.threads = [threading.Thread(target=self.run, args=(i,)) for i in range(n)]
 
@@ -231,7 +230,6 @@ class Clients:
                 wire.close()
                 wire, at = None, at + 1
             elif wire is None:
-                self.active_s[client] = time.monotonic()
                 try:
                     wire = node.wire(limit_s=self.limit_s) if node is not None else None
                 except OSError:
@@ -253,7 +251,7 @@ class Clients:
         began, is_late = time.monotonic_ns(), False
         try:
             wire.send(command(*words))
-            is_late = time.monotonic() - self.active_s[client] > LATE_S
+            is_late = wire.quiet_s() > LATE_S
             reply = wire.reply()
         except (Closed, OSError):
             with self.lock:
@@ -261,7 +259,6 @@ class Clients:
             self.note(client, key, op, "?", began, "-")
             return False
         ended = time.monotonic_ns()
-        self.active_s[client] = ended / 1e9
         if isinstance(reply, Refused) and reply.startswith("LOADING"):
             return False
         if isinstance(reply, Refused):

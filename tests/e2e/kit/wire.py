@@ -5,6 +5,7 @@ returned as Refused and is not raised, so that tests can inspect its text.
 """
 import select
 import socket
+import struct
 
 
 class Refused(str):
@@ -96,6 +97,11 @@ class Wire:
     def is_over(self):
         """Returns True if the server has closed the connection. Call it only when no reply is outstanding."""
         return bool(select.select([self.socket], [], [], 0)[0])
+
+    def quiet_s(self):
+        """Returns the time since the kernel last received data, which may be long before the test read them."""
+        info = self.socket.getsockopt(socket.SOL_TCP, socket.TCP_INFO, 56)
+        return struct.unpack_from("I", info, 52)[0] / 1000  # This is tcpi_last_data_recv.
 
     def is_closed(self, limit_s=20):
         """Discards all input. Returns True if the server closes the connection before the socket times out."""
