@@ -122,7 +122,8 @@ int config_args_parse(int argc, char *const *argv, struct config_args *ret, stru
         if (flag->value == NULL && value != NULL)
             return error_set(error, LOOM_E_CONFIG, "invalid command line: %s takes no value",
                              flag->name);
-        if (flag->value != NULL && value == NULL && ++i < argc) value = argv[i];
+        if (flag->value != NULL && value == NULL && ++i < argc && strncmp(argv[i], "--", 2) != 0)
+            value = argv[i];
         if (flag->value != NULL && value == NULL)
             return error_set(error, LOOM_E_CONFIG, "invalid command line: %s needs a value: %s",
                              flag->name, flag->value);

@@ -477,6 +477,8 @@ Test(config, command_line)
     cr_expect(eq(str, (char *)usage_error(ARGS("--zzzzzzzzzz")),
                  "invalid command line: unknown option --zzzzzzzzzz; see --help. " INI_LAUNCHER_HINT));
     cr_expect(eq(str, (char *)usage_error(ARGS("--port")), "invalid command line: --port needs a value: N"));
+    cr_expect(eq(str, (char *)usage_error(ARGS("--check-config", "--set", "server.port=1")),
+                 "invalid command line: --check-config needs a value: FILE"));
     cr_expect(eq(str, (char *)usage_error(ARGS("--help=1")), "invalid command line: --help takes no value"));
     cr_expect(eq(str, (char *)usage_error(ARGS("a.ini", "b.ini")),
                  "invalid command line: two configuration files are given, a.ini and b.ini"));
