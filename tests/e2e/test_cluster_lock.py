@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from kit.cluster import Cluster
+from kit.cluster import Cluster, lead
 from kit.durable import ask_all
 from kit.until import until
 from kit.wire import Closed, Refused
@@ -60,6 +60,18 @@ def rounds(scene, n_clients, n_faults, n_between):
             thread.join()
     assert len(won) == len(set(won)), f"{len(won) - len(set(won))} of {len(won)} rounds had two owners"
     cluster.stop_all()
+
+
+@pytest.mark.slow
+def test_a_new_leader_aborts_a_watch_and_a_retry_succeeds(scene):
+    cluster, transaction = Cluster(scene).start_all(), [("MULTI",), ("INCR", "n"), ("EXEC",)]
+    lead(cluster, 0)
+    wires = [node.wire() for node in cluster.nodes]
+    assert all(wire.ask("WATCH", "unchanged") == "OK" for wire in wires)
+    lead(cluster, 1)
+    assert [ask_all(wire, transaction)[-1] for wire in wires] == [None] * 3
+    for n, wire in enumerate(wires, 1):
+        assert until(lambda wire=wire: ask_all(wire, [("WATCH", "unchanged"), *transaction])[-1], "a retry") == [n]
 
 
 @pytest.mark.slow

@@ -13,7 +13,7 @@ from kit.loomctl import ctl
 from kit.preload import preloaded
 from kit.small_disk import SmallDisk
 from kit.until import until
-from kit.wire import command
+from kit.wire import Refused, command
 
 pytestmark = pytest.mark.defaults("persistence.stall_timeout", "cluster.wait")
 
@@ -78,6 +78,31 @@ def test_only_uncommitted_keys_are_hidden_while_the_batches_are_at_their_limit(s
         assert reader.ask("GET", "old") == b"v" and reader.ask("MGET", "old", "old") == [b"v", b"v"]
         assert not select.select([debugger.socket], [], [], 0)[0]
     assert len(debugger.reply()) == 1
+
+
+def test_replies_that_depend_on_all_earlier_writes_wait(scene):
+    switch = scene.directory / "hang"
+    node = Durable(scene, server__threads=1, persistence__sync="always", persistence__stall_timeout="60s",
+                   env=preloaded(sync_hangs=switch)).start()
+    writer, other, subscriber = node.wire(), node.wire(), node.wire()
+    assert writer.ask("CONFIG", "SET", "notify-keyspace-events", "KA") == "OK"
+    assert subscriber.ask("SUBSCRIBE", "__keyspace@0__:new")[2] == 1
+    whole_database = [("SCAN", 0), ("KEYS", "*"), ("DBSIZE",), ("RANDOMKEY",), ("SETNX", "new", "w"),
+                      ("EVAL_RO", "return redis.call('GET', 'old')", 0)]
+    for write, sign, waiting in ((("SET", "new", "v"), b"db0:keys=2", whole_database),
+                                 (("SWAPDB", 0, 1), b"db1:keys=2", [("GET", "old")]),
+                                 (("FLUSHDB",), b"# Keyspace\r\ndb1", [("GET", "old")])):
+        wires = [node.wire() for _ in waiting]
+        assert writer.ask("SET", "old", "v") == "OK" and all(wire.ask("PING") == "PONG" for wire in wires)
+        with hanging(switch):
+            writer.send(command(*write))
+            until(lambda sign=sign: sign in other.ask("INFO", "keyspace"), f"{write} to be executed")
+            for wire, words in zip(wires, waiting):
+                wire.send(command(*words))
+            assert other.ask("PING") == other.ask("PING") == "PONG"  # The only I/O thread has now read all of them.
+            assert not select.select([wire.socket for wire in wires + [subscriber]], [], [], 0)[0], write
+        assert writer.reply() == "OK" and not any(isinstance(wire.reply(), Refused) for wire in wires)
+        assert write[0] != "SET" or subscriber.reply()[2] == b"set"
 
 
 def test_inspections_wait_for_the_commit(scene):

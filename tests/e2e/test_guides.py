@@ -9,6 +9,9 @@ import subprocess
 import pytest
 
 from kit import transcript, where
+from kit.cluster import Cluster
+from kit.durable import ask_all
+from kit.until import until
 
 pytestmark = pytest.mark.slow
 
@@ -43,6 +46,22 @@ def test_page(scene, page):
     if page.parent == where.SOURCE:  # The README's commands are typed in the source directory.
         (scene.directory / "work/config").symlink_to(where.SOURCE / "config")
     transcript.run_page(page, scene.directory, environment)
+
+
+@pytest.mark.needs_wal
+def test_the_plugin_of_the_readme(scene):
+    source = (where.SOURCE / "README.md").read_text().split('title="getor.c"')[1].split("```")[0]
+    library = scene.directory / "getor.so"
+    subprocess.run(["cc", "-shared", "-fPIC", "-I", where.SOURCE / "include", scene.file("getor.c", source),
+                    "-o", library], check=True)
+    cluster = Cluster(scene, plugins__load=library, plugins__commands="getor").start_all()
+    for node in cluster.nodes:
+        with node.wire() as wire:
+            assert wire.ask("SET", "color", "red") == "OK"
+            until(lambda wire=wire: wire.ask("GETOR", "color", "blue") == b"red", "the members to enable the plugin")
+            transaction = [("MULTI",), ("DEL", "color"), ("GETOR", "color", "blue"), ("EXEC",)]
+            assert ask_all(wire, transaction)[-1] == [1, b"blue"]
+            assert wire.ask("EVAL", "return redis.call('GETOR', KEYS[1], 'green')", 1, "color") == b"green"
 
 
 def test_the_names_of_the_launcher_hide_no_real_server(scene):
