@@ -3,13 +3,17 @@
 The plugin tests/abi/fixtures/scaled.c takes the place of the orchestrator.
 """
 import contextlib
+import os
 import shutil
 import signal
+import subprocess
 
 import pytest
 
 from kit import where
 from kit.cluster import Clients, Cluster, status
+from kit.loomctl import tool
+from kit.durable import save
 from kit.until import until
 from kit.wire import Closed, command
 
@@ -331,3 +335,42 @@ def test_addresses_are_learned_from_peers(scene):
 @pytest.mark.long
 def test_addresses_are_learned_in_cache_mode(scene):
     find_each_other(scene, **CACHE)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(180)
+def test_the_only_voter_stops_after_the_new_nodes_have_its_data(scene):
+    """An orchestrator adds two nodes and restarts the first when they are ready, which is before the copy ends."""
+    cluster = Scaled(scene, 1, cluster__replicas=1, snapshot__wal_size="1MiB", cluster__transfer_rate="1MiB")
+    cluster.fill()
+    with cluster.nodes[0].wire(limit_s=60) as wire:
+        for _ in range(3):  # The new nodes then need a snapshot, which takes four seconds for each.
+            cluster.pipeline([("SET", f"filler:{i}", os.urandom(100_000)) for i in range(40)])
+            save(wire)
+        cluster.declare(3, 3)
+        for i in 1, 2:
+            cluster.start(i, cluster__replicas=3)
+        until(lambda: (said := status(wire))["replicas"] == len(said["nodes"]) == 3, "three replicas to be wanted", 60)
+    log, = cluster.terminate(0)
+    cluster.check_keys(1)
+    assert "delaying the shutdown" in log
+
+
+@pytest.mark.parametrize("options", [{}, CACHE], ids=["replicated", "cache"])
+def test_the_longest_host_name_of_dns(scene, options):
+    """The name of a pod includes its release and its namespace. Here the nodes connect through discovery's addresses.
+    """
+    hosts = [".".join([letter * 63] * 4)[:253] for letter in "abc"]
+    cluster = Cluster(scene, **options)
+    for i, host in enumerate(hosts):
+        cluster.start(i, cluster__host=host)
+    cluster.ready()
+    until(lambda: sorted(node["host"] for node in cluster.status(0)["nodes"].values()) == hosts, "all host names")
+    printed = tool("cluster", "members", port=cluster.ports[1])
+    assert all(host in printed for host in hosts), printed
+
+
+def test_the_check_of_the_configuration_finds_an_unprotected_peer_port(scene):
+    ini = scene.file("node.ini", "[server]\nbind = *\nrequirepass = long enough\n[cluster]\nmode = cache\n")
+    done = subprocess.run([where.program(), "--check-config", ini], capture_output=True, text=True, check=False)
+    assert done.returncode == 2 and "refused to start with an unprotected peer port" in done.stderr, done

@@ -10,7 +10,7 @@
 #include "tools/loomctl/print.h"
 #include "tools/loomctl/text_table.h"
 
-#define NAME_CELL 24
+#define NAME_CELL 64 /* The names of pods differ only in their last characters. */
 #define GROUPS_IN_LINE 64
 
 /* ---- replies ------------------------------------------------------------------------------- */

@@ -10,7 +10,7 @@
 #include "tools/loomctl/link.h"
 #include "tools/loomctl/print.h"
 
-#define CELL_BYTES 128 /* Longer cells are truncated, except in JSON. */
+#define CELL_BYTES 256 /* Longer cells are truncated, except in JSON. */
 
 /* --- cells ------------------------------------------------------------------------------------ */
 

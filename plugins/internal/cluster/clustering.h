@@ -72,7 +72,7 @@ struct clustering {           /* The state of the cluster module. */
     bool has_sentinel_clients;   /* True once a client has sent a SENTINEL command. Atomic. */
     /* Id of the last announced Sentinel master. Only the first I/O thread uses it. */
     uint64_t master_id;
-    char master_address[CLUSTER_NAME_BYTES + 8];
+    char master_address[CLUSTER_HOST_BYTES + 8];
 };
 
 extern const struct module cluster_module;

@@ -33,7 +33,7 @@ static size_t choose_targets(struct clustering *c, struct discovery_check *v, co
         const struct loom_peer *peer = &c->peers.all[i];
 
         v->found[n] = peer;
-        if (strlen(peer->name) < CLUSTER_NAME_BYTES && strlen(peer->host) < CLUSTER_NAME_BYTES)
+        if (strlen(peer->name) < CLUSTER_NAME_BYTES && strlen(peer->host) < CLUSTER_HOST_BYTES)
             v->peers[n++] = (struct peer_check_input){peer->name, peer->host, peer->port};
     }
     peer_check_all(v->peers, n, self, v->results);
@@ -69,8 +69,9 @@ static size_t choose_targets(struct clustering *c, struct discovery_check *v, co
     }
     if (warn && n < c->peers.n)
         LOG_WARN("cluster",
-                 "discovery: %zu invalid peers ignored: their name or host is longer than %u bytes",
-                 c->peers.n - n, CLUSTER_NAME_BYTES - 1);
+                 "discovery: %zu invalid peers ignored: their name is longer than %u bytes, or "
+                 "their host longer than %u",
+                 c->peers.n - n, CLUSTER_NAME_BYTES - 1, CLUSTER_HOST_BYTES - 1);
     return n_targets;
 }
 

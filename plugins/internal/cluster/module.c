@@ -65,7 +65,9 @@ static void own_host(struct server *server, char *ret, size_t capacity)
 /* check_open_peers() refuses to start if other machines could join without authentication. */
 static int check_open_peers(const struct config *config, struct error *error)
 {
-    if (!config_cluster_is_open(config) || config->server.allow_open) return 0;
+    if (!cluster_config(config)->enabled || !config_cluster_is_open(config) ||
+        config->server.allow_open)
+        return 0;
     return error_set(
         error, LOOM_E_CONFIG,
         "refused to start with an unprotected peer port: other machines could join this cluster on "
@@ -128,7 +130,7 @@ static int clustering_join(struct server *server, struct error *error)
     const struct config *config = server->config;
     const struct cluster_config *own = cluster_config(config);
     struct bus *bus = clustering_of(server)->bus;
-    char host[CLUSTER_NAME_BYTES];
+    char host[CLUSTER_HOST_BYTES];
     struct cluster_settings settings = {.host = host,
                                         .client_port = (uint16_t)config_client_port(config),
                                         .sentinel_port = (uint16_t)own->sentinel_port,
@@ -280,6 +282,7 @@ const struct module cluster_module = {
                                          {SERVICE_CHECKS, cluster_checks},
                                          {SERVICE_CHECKS, settings_checks},
                                          {0}},
+    .check_config = check_open_peers,
     .tick = clustering_tick,
     .start = {[MODULE_PREPARE] = clustering_prepare,
               [MODULE_OPEN] = clustering_open,

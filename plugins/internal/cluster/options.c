@@ -336,7 +336,7 @@ static const struct config_def definitions[] = {
         "The peer port listens on these addresses, written as in [server] bind. Empty means the "
         "same addresses as [server] bind.",
         .verify = verify_bind_or_none, .accepts = "empty, or addresses as in [server] bind"),
-    CONFIG_DEF("cluster", "host", STR, host, "", 0, 127,
+    CONFIG_DEF("cluster", "host", STR, host, "", 0, CLUSTER_HOST_BYTES - 1,
         "Other nodes reach this node at this host name or address. Empty means the host that "
         "discovery lists for node.id, or else the host name of the machine.",
         .verify = verify_host, .accepts = "a host name or an IP address"),

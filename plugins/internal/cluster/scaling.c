@@ -154,6 +154,12 @@ static void decide_departure(struct shutdown *s, bool late)
                  limit_ms / 1000);
         shutdown_set_outcome(s, "this node was scaled away, and has left the cluster");
         begin_step(own, SCALING_LEAVING, limit_ms);
+    } else if (cluster_awaits_voters(s->server->cluster)) {
+        LOG_INFO("cluster",
+                 "delaying the shutdown: a group would lose its majority, so this node waits up to "
+                 "%u s for the new nodes to copy the data",
+                 limit_ms / 1000);
+        begin_step(own, SCALING_COPYING, limit_ms);
     } else {
         begin_step(own, SCALING_TRANSFERRING, transfer_limit_ms(s->server));
     }
@@ -181,6 +187,11 @@ bool scaling_may_stop(struct shutdown *s, bool late)
 
     if (own->step == SCALING_ASKING) decide_departure(s, clock_boot_ms() >= own->step_until_ms);
     if (own->step == SCALING_ASKING) return false;
+    if (own->step == SCALING_COPYING) {
+        if (clock_boot_ms() < own->step_until_ms && cluster_awaits_voters(s->server->cluster))
+            return false;
+        begin_step(own, SCALING_TRANSFERRING, transfer_limit_ms(s->server));
+    }
     if (own->step == SCALING_LEAVING) watch_departure(s, clock_boot_ms() >= own->step_until_ms);
     uint32_t n = bus != NULL ? bus_transfer(bus) : 0;
 

@@ -11,8 +11,15 @@
 #include "core/server/shutdown.h"
 #include "plugins/internal/cluster/node/cluster.h"
 
-/* These are the steps of the shutdown phase. Only a node that was scaled away leaves. */
-enum scaling_step { SCALING_RUNNING, SCALING_ASKING, SCALING_LEAVING, SCALING_TRANSFERRING };
+/* These are the steps of the shutdown phase. Only a node that was scaled away leaves. Any other
+ * node first lets a scale-up from one or two nodes finish copying the data. */
+enum scaling_step {
+    SCALING_RUNNING,
+    SCALING_ASKING,
+    SCALING_LEAVING,
+    SCALING_COPYING,
+    SCALING_TRANSFERRING
+};
 
 struct scaling {
     uv_timer_t timer;           /* Its data is NULL until the plugin has reported a scale. */

@@ -46,7 +46,7 @@ static inline bool cache_version_is_newer(struct cache_version a, struct cache_v
 
 struct cache_member {
     uint64_t id;
-    char name[CLUSTER_NAME_BYTES], host[CLUSTER_NAME_BYTES];
+    char name[CLUSTER_NAME_BYTES], host[CLUSTER_HOST_BYTES];
     uint16_t peer_port, client_port;
     bool is_voter;
     bool is_suspended; /* True for a former fourth voter, which is added before other nodes. */

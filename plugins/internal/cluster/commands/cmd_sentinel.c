@@ -191,7 +191,7 @@ static void form_address(const struct sentinel_view *v)
 static void form_replicas(const struct sentinel_view *v)
 {
     size_t header = reply_later(v->reply), n = 0;
-    char name[CLUSTER_NAME_BYTES + 8];
+    char name[CLUSTER_HOST_BYTES + 8];
 
     for (const struct cluster_node *node = v->t->nodes; node < v->t->nodes + v->t->n_nodes;
          node++) {

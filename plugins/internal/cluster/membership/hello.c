@@ -54,7 +54,7 @@ struct hello {
     uint8_t bootstrap;
     uint16_t n_groups, peer_port, client_port;
     uint32_t election_ms, heartbeat_ms;
-    char name[CLUSTER_NAME_BYTES], host[CLUSTER_NAME_BYTES];
+    char name[CLUSTER_NAME_BYTES], host[CLUSTER_HOST_BYTES];
     uint16_t protocol; /* Protocol version that is active in the sender's cluster. */
     struct peer_epochs epochs;
     struct loom_slice plugins; /* The plugin list, borrowed from the payload. */

@@ -3,6 +3,9 @@
 
 #include <stdlib.h>
 
+#include "plugins/internal/cluster/membership/reconciler.h"
+
+#define TOLERANT_VOTERS 3u /* The fewest voters that survive the loss of one. */
 #define DIGITS_MAX 9u
 
 /* number_of() returns the number in a node's name, or -1 if the scale does not cover the name. */
@@ -76,4 +79,24 @@ bool cluster_misses_member(struct cluster *c)
     }
     pthread_mutex_unlock(&c->lock);
     return misses;
+}
+
+bool cluster_awaits_voters(struct cluster *c)
+{
+    bool awaits = false;
+
+    if (cluster_is_cache(c) || cluster_misses_member(c)) return false;
+    pthread_mutex_lock(&c->lock);
+    bool may_grow = c->members->replicas >= TOLERANT_VOTERS &&
+                    members_n_voting(c->members, 0) >= TOLERANT_VOTERS;
+
+    for (uint32_t i = 0; may_grow && i < replica_n_ids(c->replica); i++) {
+        const struct report *report = &c->reconciler->reports[i];
+
+        /* From PLAN_WAIT_NODE on, a step waits for something that may never happen. */
+        awaits |= report->n_voters > 0 && report->n_voters < TOLERANT_VOTERS &&
+                  report->plan.step < PLAN_WAIT_NODE;
+    }
+    pthread_mutex_unlock(&c->lock);
+    return awaits;
 }

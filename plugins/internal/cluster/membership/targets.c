@@ -149,7 +149,7 @@ static void add_target(struct targets *t, const char *name, const char *host, ui
 static void add_members(struct targets *t)
 {
     const struct members *m = t->c->members;
-    char host[CLUSTER_NAME_BYTES];
+    char host[CLUSTER_HOST_BYTES];
     uint16_t port;
 
     for (uint32_t i = 0; i < m->n; i++)

@@ -22,7 +22,8 @@
 #include "plugins/internal/cluster/transport/link.h"
 #include "plugins/internal/wal/replica.h"
 
-#define CLUSTER_NAME_BYTES 128u       /* Size of a node name or host, including the NUL. */
+#define CLUSTER_NAME_BYTES 128u       /* Size of a node name, including the NUL. */
+#define CLUSTER_HOST_BYTES 254u       /* Size of the longest name in DNS, including the NUL. */
 #define CLUSTER_GROUP_MEMBERS_MAX 32u /* Number of voters and learners that a group can have. */
 /* By default, the peer port is the client port plus this offset. */
 #define CLUSTER_PORT_OFFSET 10000u
@@ -160,7 +161,7 @@ int cluster_frame(struct cluster *cluster, uint32_t peer, uint8_t kind, uint16_t
 
 /* A cluster_target is a node to which the cluster bus should be connected. */
 struct cluster_target {
-    char name[CLUSTER_NAME_BYTES], host[CLUSTER_NAME_BYTES];
+    char name[CLUSTER_NAME_BYTES], host[CLUSTER_HOST_BYTES];
     /* Only for cluster_discovered(): the node's location, or empty strings if it is unknown. */
     char zone[MEMBERS_LABEL_BYTES], machine[MEMBERS_LABEL_BYTES];
     uint16_t port;
@@ -199,6 +200,9 @@ bool cluster_is_scaled_away(struct cluster *cluster);
 /* cluster_misses_member() returns true if a member is unreachable or stopping. The caller should
  * then report the scale frequently. */
 bool cluster_misses_member(struct cluster *cluster);
+/* cluster_awaits_voters() returns true if a group with fewer than three voters is getting more. The
+ * group would lose its majority if one of its voters stopped now. */
+bool cluster_awaits_voters(struct cluster *cluster);
 /* cluster_forbid_rejoin() turns auto_rejoin off, so that a stopping process does not restart. */
 void cluster_forbid_rejoin(struct cluster *cluster);
 
@@ -244,7 +248,7 @@ struct cluster_node {
     uint64_t id;
     /* Node id in Redis' format: 40 hex digits derived from the disk's incarnation. */
     char id_text[41];
-    char name[CLUSTER_NAME_BYTES], host[CLUSTER_NAME_BYTES];
+    char name[CLUSTER_NAME_BYTES], host[CLUSTER_HOST_BYTES];
     uint16_t client_port, peer_port;
     uint16_t sentinel_port; /* 0 if the node has none, or has not connected to this node yet. */
     bool self, linked, joining, leaving;

@@ -37,7 +37,7 @@ struct peer {
     uint32_t index;
     uint64_t id; /* Node id, or 0 if the slot is free. */
     uint8_t uuid[16];
-    char name[CLUSTER_NAME_BYTES], host[CLUSTER_NAME_BYTES];
+    char name[CLUSTER_NAME_BYTES], host[CLUSTER_HOST_BYTES];
     char ip[PEER_IP_BYTES]; /* The remote address of the connection, or empty if unknown. */
     uint16_t peer_port, client_port, sentinel_port;
     enum peer_link link; /* Connection state. Accessed with relaxed atomics. */
