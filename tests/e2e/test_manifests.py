@@ -50,7 +50,8 @@ def test_selectors_find_the_pods():
     for overlay in OVERLAYS:
         all_ = render(KUBERNETES / "overlays" / overlay)
         pod = one(all_, "StatefulSet")["spec"]["template"]
-        labels = pod["metadata"]["labels"].items()
+        labels = {*pod["metadata"]["labels"].items(),
+                  *(("statefulset.kubernetes.io/pod-name", f"loomcache-{i}") for i in range(3))}
         selectors = [one(all_, "StatefulSet")["spec"]["selector"]["matchLabels"],
                      one(all_, "PodDisruptionBudget")["spec"]["selector"]["matchLabels"],
                      one(all_, "NetworkPolicy")["spec"]["podSelector"]["matchLabels"]]

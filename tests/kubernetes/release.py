@@ -25,6 +25,7 @@ class Release:
 
     def __init__(self, namespace, name="loomcache"):
         self.namespace, self.name, self.tls = namespace, name, None
+        self.password = None  # If this is None, clients use the password in the chart's Secret.
 
     def kubectl(self, *words, **options):
         return output("kubectl", "-n", self.namespace, *words, **options)
@@ -41,6 +42,17 @@ class Release:
         self.helm("upgrade", "--install", self.name, CHART, "--reuse-values", "--wait", "--timeout", f"{LIMIT_S}s",
                   "-f", "-", stdin=json.dumps(values))
 
+    def refuse(self, *words, **options):
+        """Runs a Helm command that must fail without touching the StatefulSet, and returns its output."""
+        before = self.get("statefulset", self.name)["metadata"]["generation"], self.uids()
+        done = attempt("helm", "-n", self.namespace, *words, **options)
+        assert done.returncode != 0, f"{words} {options} was accepted"
+        assert (self.get("statefulset", self.name)["metadata"]["generation"], self.uids()) == before
+        return done.stdout + done.stderr
+
+    def refuse_upgrade(self, **values):
+        return self.refuse("upgrade", self.name, CHART, "--reuse-values", "-f", "-", stdin=json.dumps(values))
+
     def pods(self):
         return {pod["metadata"]["name"]: pod for pod in (self.get("pods") or {"items": []})["items"]
                 if pod["metadata"]["name"].rpartition("-")[0] == self.name and "apps.kubernetes.io/pod-index"
@@ -55,7 +67,7 @@ class Release:
     def connector(self, pod=None):
         """Returns a function that opens an authenticated connection to the Service, or to one pod."""
         host = self.get("pod", pod)["status"]["podIP"] if pod else self.get("service", self.name)["spec"]["clusterIP"]
-        password = self.secret("password")
+        password = self.password or self.secret("password")
 
         def connect():
             wire = Wire(PORT, host=host, limit_s=10, tls=self.tls, name=self.name)

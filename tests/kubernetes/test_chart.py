@@ -20,6 +20,20 @@ MODES = {
     "in_memory": {"architecture": "standalone", "persistence": {"enabled": False}, "auth": {"enabled": False}},
     "memcached": {"architecture": "cache", "memcached": {"enabled": True, "database": 0, "user": "default"}},
     "dns": {"cluster": {"discovery": "dns"}, "clusterDomain": "", "networkPolicy": {"allowExternal": False}},
+    "usual_values": {
+        "architecture": "standalone", "persistence": {"existingClaim": "{{ .Release.Name }}-data"},
+        "sidecars": [{"name": "proxy", "image": "proxy:1"}], "updateStrategy": {"type": "OnDelete"},
+        "memcached": {"enabled": True, "database": 1},
+        "service": {"type": "LoadBalancer", "nodePorts": {"redis": 30001, "memcached": "30002"},
+                    "loadBalancerSourceRanges": ["10.0.0.0/8"]},
+        "extraVolumes": [{"name": "a", "secret": {"secretName": "a"}},
+                         {"name": "b", "persistentVolumeClaim": {"claimName": "b"}}],
+        "extraVolumeMounts": [{"name": "a", "mountPath": "/a"}],
+        "extraEnvVars": [{"name": "A", "valueFrom": {"secretKeyRef": {"name": "a", "key": "a"}}},
+                         {"name": "B", "value": "b"}]},
+    "rotation": {"auth": {"secondPassword": "new"},
+                 "cluster": {"secret": {"existingSecret": "s", "existingSecretSecondKey": "new"}}},
+    "longest_names": {"fullnameOverride": "n" * 63, "clusterDomain": "d" * 60 + ".example"},
     "all_options": {
         "auth": {"existingSecret": "{{ .Release.Name }}-redis", "existingSecretPasswordKey": "redis-password",
                  "acl": {"enabled": True, "users": [{"username": "app", "keys": "~app:*", "commands": "+@all"}]}},
@@ -41,6 +55,15 @@ REFUSED = {
     "memcached.enabled=true": "needs memcached.database", "memcached.database=16": "database",
     "memcached.enabled=true,memcached.database=1,memcached.user=app": "neither default nor",
     "memcached.enabled=true,memcached.database=1,service.ports.redis=11211": "must differ",
+    "configuration.eviction.polcy=lru": "eviction.polcy is not a setting",
+    "configuration.evicton.policy=lru": "evicton.policy is not a setting",
+    "configuration.eviction.lfu.sample=1": "lfu.sample is not a setting",
+    "configuration.server.port=6379": "the chart sets it", "configuration.persistence.dir=/tmp": "the chart sets it",
+    "persistence.existingClaim=data": "needs architecture=standalone",
+    "updateStrategy.rollingUpdate.maxUnavailable=2": "must be 1", "service.nodePorts.redis=30001": "needs service.type",
+    "service.loadBalancerSourceRanges[0]=10.0.0.0/8": "needs service.type", "rbac.create=false": "needs rbac.create",
+    "auth.existingSecret=s,auth.secondPassword=p": "Use auth.existingSecretSecondPasswordKey",
+    "cluster.secret.existingSecretSecondKey=k": "Use cluster.secret.existingSecretSecondKey",
 }
 
 
@@ -63,7 +86,12 @@ def validate(objects):
 
 
 def pod_of(objects):
-    return objects["StatefulSet", "shop-loomcache"]["spec"]["template"]
+    return next(one for (kind, _), one in objects.items() if kind == "StatefulSet")["spec"]["template"]
+
+
+def ini_of(objects):
+    configure, = (one for one in pod_of(objects)["spec"]["initContainers"] if one["name"] == "configure")
+    return configure["env"][0]["value"] + "\n"
 
 
 def check_configuration(objects, directory):
@@ -73,10 +101,11 @@ def check_configuration(objects, directory):
     output("openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-days", "90", "-subj", "/CN=shop-loomcache-0",
            "-keyout", directory / "tls.key", "-out", directory / "tls.crt")
     shutil.copy(directory / "tls.crt", directory / "ca.crt")
-    (directory / "node.ini").write_text(objects["ConfigMap", "shop-loomcache-config"]["data"]["loomcache.ini"])
-    variables = {}
+    (directory / "node.ini").write_text(ini_of(objects))
+    variables, fetched = {}, {"LOOMCACHE_CLUSTER_EXPECT": "3"}
     for one in pod_of(objects)["spec"]["containers"][0]["env"]:
-        value = one.get("value", "$(LOOMCACHE_NODE_ID)").replace("$(LOOMCACHE_NODE_ID)", "shop-loomcache-0")
+        value = one.get("value", fetched.get(one["name"], "$(LOOMCACHE_NODE_ID)"))
+        value = value.replace("$(LOOMCACHE_NODE_ID)", "shop-loomcache-0")
         value = value.replace("/etc/loomcache-tls", str(directory))
         variables[one["name"]] = re.sub("^/etc/loomcache-.*", str(directory / "secret"), value)
     done = attempt(where.program(), "--check-config", directory / "node.ini", env=variables)
@@ -119,6 +148,32 @@ def test_a_setting_restarts_the_pods_but_scaling_does_not():
     assert pod_of(render({"architecture": "cache"})) == pod_of(render({"architecture": "cache", "replicaCount": 9}))
     assert pod != pod_of(render({"configuration": {"eviction": {"policy": "sieve"}}}))
     assert pod != pod_of(render({"auth": {"password": "new"}}))
+    assert pod != pod_of(render({"cluster": {"secret": {"value": "new"}}}))
+
+
+@pytest.mark.parametrize("values", MODES.values(), ids=list(MODES))
+def test_two_renderings_are_equal(values):
+    """Argo CD renders the chart again and again, so no secret or certificate may be generated by a template."""
+    assert render(values) == render(values)
+
+
+def test_a_second_apply_changes_no_job_or_pod():
+    """Kubernetes refuses such a change, so an object with another content needs another name."""
+    fixed = {}
+    for values in MODES.values():
+        for key, one in render(values).items():
+            if key[0] in ("Job", "Pod"):
+                assert len(key[1]) <= 63 and fixed.setdefault(key, one["spec"]) == one["spec"], key
+
+
+def test_the_usual_values():
+    objects = render(MODES["usual_values"])
+    spec, service = objects["StatefulSet", "shop-loomcache"]["spec"], objects["Service", "shop-loomcache"]["spec"]
+    assert [port["nodePort"] for port in service["ports"]] == [30001, 30002]
+    assert service["loadBalancerSourceRanges"] == ["10.0.0.0/8"] and spec["updateStrategy"] == {"type": "OnDelete"}
+    assert "volumeClaimTemplates" not in spec and "optional" not in json.dumps(spec["template"]["spec"]["volumes"])
+    claim = {"name": "wal-data", "persistentVolumeClaim": {"claimName": "shop-data"}}
+    assert claim in pod_of(objects)["spec"]["volumes"]
 
 
 def test_the_memcached_port():
@@ -134,8 +189,7 @@ def test_the_memcached_port():
     rule, = (rule for rule in objects["NetworkPolicy", "shop-loomcache"]["spec"]["ingress"]
              if {"port": "memcached"} in rule["ports"])
     assert rule["from"] == [{"podSelector": {"matchLabels": {"shop-loomcache-client": "true"}}}]
-    ini = objects["ConfigMap", "shop-loomcache-config"]["data"]["loomcache.ini"]
-    assert "[protocol.memcached]\ndatabase = 2\nport = 11211\nuser =\n" in ini
+    assert "[protocol.memcached]\ndatabase = 2\nport = 11211\nuser =\n" in ini_of(objects)
     for user, note in ("", "must log in with SASL"), ("default", "WARNING: Memcached clients need no password"):
         values["memcached"]["user"] = user
         notes = output("helm", "install", "shop", CHART, "--dry-run=client", "-f", "-", stdin=json.dumps(values))

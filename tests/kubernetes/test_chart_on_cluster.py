@@ -1,25 +1,22 @@
 """These tests run on a real Kubernetes, each in its own namespace. A Writer detects lost writes."""
 import http.server
 import os
-import re
 import shutil
 import socket
-import ssl
 import textwrap
 import threading
-import time
 
 import pytest
 import yaml
 
-from programs import CHART, HERE, MACHINE, SOURCE, output
+from programs import CHART, HERE, MACHINE, output
 import guide
 from release import LIMIT_S, Release, slowly
+from steps import GUIDE, example, follow, issue_certificate
 from kit import where
 from kit.wire import Refused
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
-GUIDE = "kubernetes.md"
 APPLICATION = """\
 apiVersion: v1
 kind: Pod
@@ -33,17 +30,6 @@ spec:
       securityContext: {{ toJson .Values.loomcache.containerSecurityContext }}
       command: [env, LOOMCTL_PASSWORD=$(REDIS_PASSWORD), loomctl, -h, $(REDIS_HOST), -p, "6379", status]
 """
-
-
-def follow(heading, cwd=SOURCE):
-    """Runs the commands of one section of the guide exactly as they are written, and returns their output."""
-    print(f"{time.strftime('%T')} {heading}", flush=True)
-    return "".join(output("bash", "-c", command, cwd=cwd) for command in guide.commands(GUIDE, heading))
-
-
-def example(key):
-    """Returns the guide's first YAML example that begins with the given key."""
-    return re.search(rf"```yaml\n({key}:.*?)```", (guide.GUIDES / GUIDE).read_text(), re.S)[1]
 
 
 def leader(release):
@@ -134,29 +120,11 @@ def test_a_single_node_becomes_a_cluster_through_a_volume(scene):
     old.helm("test", old.name)
     old.ask("SET", "kept", "1")
     old.run_backup("now")
-    try:
-        old.apply(architecture="replication")
-    except AssertionError as error:
-        assert "architecture cannot change" in str(error), error
-    else:
-        raise AssertionError("the architecture was changed")
+    assert "architecture cannot change" in old.refuse_upgrade(architecture="replication")
     old.helm("uninstall", old.name)
     new.apply(restore={"enabled": True, "existingClaim": "loomcache-backup"})
     new.settle(3)
     new.has_all({"kept": b"1"})
-
-
-def issue_certificate(scene, names):
-    """Takes the role of cert-manager, and returns a TLS context for clients."""
-    directory = scene.directory()
-    request = ("openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-days", "90")
-    output(*request, "-subj", "/CN=ca", "-keyout", "ca.key", "-out", "ca.crt", cwd=directory)
-    output(*request, "-subj", "/CN=loomcache", "-keyout", "tls.key", "-out", "tls.crt", "-CA", "ca.crt", "-CAkey",
-           "ca.key", "-addext", "basicConstraints=CA:FALSE", "-addext", "extendedKeyUsage=serverAuth,clientAuth",
-           "-addext", "subjectAltName=" + ",".join(f"DNS:{name}" for name in names), cwd=directory)
-    scene.release.kubectl("create", "secret", "generic", "loomcache-tls", "--from-file=tls.crt", "--from-file=tls.key",
-                          "--from-file=ca.crt", cwd=directory)
-    return ssl.create_default_context(cafile=directory / "ca.crt")
 
 
 def test_tls_users_and_plugins(scene):
@@ -248,10 +216,16 @@ def test_memcached_clients(scene):
     assert {exchange(b"get k\r\n") for _ in range(20)} == {b"VALUE k 0 1\r\nv\r\nEND\r\n"}  # These reach all pods.
 
 
-def test_apply_after_a_manual_scale_up(scene):
+def test_scrape_targets_and_apply_after_a_scale_up(scene):
     """kubectl apply returns to three pods, after voters may have moved to the new pods."""
     release = scene.release
     follow("Plain manifests")
+    for i in range(3):  # A pod finds its own name in /etc/hosts, so another pod asks.
+        metrics = release.kubectl("exec", f"loomcache-{(i + 1) % 3}", "--", "curl", "--silent", "--fail", "--retry",
+                                  "40", "--retry-delay", "1", "--retry-all-errors", "--write-out", "%{remote_ip}",
+                                  f"http://loomcache-{i}:9090/metrics")
+        assert "loomcache_raft_term" in metrics
+        assert metrics.endswith("\n" + release.pods()[f"loomcache-{i}"]["status"]["podIP"])
     with scene.writer().during():
         release.kubectl("scale", "statefulset", "loomcache", "--replicas=5")
         release.settle(5)
@@ -323,19 +297,6 @@ def test_the_data_outlives_the_pods(scene):
     release.apply()  # The new release has a new password and a new cluster secret.
     release.settle(3)
     release.has_all(writer.acknowledged.copy())
-
-
-def test_a_new_password_replaces_the_old_one(scene):
-    release = scene.release
-    release.apply()
-    release.ask("SET", "kept", "1")
-    old = release.secret("password")
-    release.apply(auth={"password": "a new password"})
-    release.settle(3)
-    release.has_all({"kept": b"1"})
-    for pod in release.pods():
-        with release.connector(pod)() as wire:
-            assert isinstance(wire.ask("AUTH", old), Refused)
 
 
 def test_rolling_restarts_with_old_dns_answers(scene):

@@ -36,7 +36,7 @@ image:
   pullSecrets: []
 
 # -- Any settings of the INI file, by section, such as `{eviction: {policy: sieve}}`. A change
-# restarts the pods one by one.
+# is checked first, and then restarts the pods one by one.
 # @schema {additionalProperties: {type: object}}
 configuration: {}
 # -- Third-party plugins, as a list of `{image, files}`. The image must have a shell. The nodes load
@@ -50,10 +50,14 @@ auth:
   enabled: true
   # -- The password. If it is empty, the chart generates one and keeps it during upgrades.
   password: ""
+  # -- Another accepted password, for use while `auth.password` is being replaced.
+  secondPassword: ""
   # -- An existing Secret with the password. This value is a template.
   existingSecret: ""
   # -- The key of the password in `auth.existingSecret`.
   existingSecretPasswordKey: password
+  # -- The key of another accepted password in `auth.existingSecret`.
+  existingSecretSecondPasswordKey: ""
   acl:
     # -- Whether the users in `auth.acl.users` are defined.
     enabled: false
@@ -88,13 +92,18 @@ cluster:
   # @schema {enum: [kubernetes, dns]}
   discovery: kubernetes
   secret:
-    # -- Whether nodes must prove that they have a shared secret. The chart generates it, and keeps
-    # it during upgrades.
+    # -- Whether nodes must prove that they have a shared secret.
     enabled: true
+    # -- The shared secret. If it is empty, the chart generates one and keeps it during upgrades.
+    value: ""
+    # -- Another accepted secret, for use while `cluster.secret.value` is being replaced.
+    secondValue: ""
     # -- An existing Secret with the shared secret. This value is a template.
     existingSecret: ""
     # -- The key of the shared secret in `cluster.secret.existingSecret`.
     existingSecretKey: cluster
+    # -- The key of another accepted secret in `cluster.secret.existingSecret`.
+    existingSecretSecondKey: ""
 
 tls:
   # -- Whether the client, peer, health and metrics ports use TLS.
@@ -112,7 +121,9 @@ tls:
 persistence:
   # -- Whether each pod has a volume. `replication` requires this, and `cache` ignores it.
   enabled: true
-  # -- The size of each volume. Kubernetes does not let an upgrade change it.
+  # -- An existing claim for `architecture=standalone`. This value is a template.
+  existingClaim: ""
+  # -- The size of each volume. To change it, see "Enlarge the volumes" in the guide.
   size: 10Gi
   # -- The storage class. The default is `global.defaultStorageClass`, or else that of the cluster.
   storageClass: ""
@@ -145,6 +156,8 @@ startupProbe: {periodSeconds: 1, timeoutSeconds: 2, failureThreshold: 600}
 livenessProbe: {periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 3}
 # -- The timing of the readiness probe.
 readinessProbe: {periodSeconds: 5, timeoutSeconds: 2, failureThreshold: 2}
+# -- The update strategy of the StatefulSet. Only one pod may be replaced at a time.
+updateStrategy: {type: RollingUpdate}
 # -- A rolling update continues when the restarted pod has been ready for this long.
 minReadySeconds: 5
 # -- The time that a pod has to stop. In a scale-down, all but 90 s are for moving its replicas.
@@ -170,6 +183,8 @@ extraEnvVars: []
 extraVolumes: []
 # -- Additional volume mounts of a node.
 extraVolumeMounts: []
+# -- Additional containers in the pods of the nodes. This value is a template.
+sidecars: []
 
 service:
   # -- The type of the client Service.
@@ -182,6 +197,16 @@ service:
     # -- The port of the client Service for the memcached protocol.
     # @schema {minimum: 1, maximum: 65535}
     memcached: 11211
+  nodePorts:
+    # -- The node port of the Redis protocol. If it is empty, Kubernetes chooses one.
+    # @schema {type: [integer, string], minimum: 1, maximum: 65535, pattern: "^[0-9]*$"}
+    redis: ""
+    # -- The node port of the memcached protocol. If it is empty, Kubernetes chooses one.
+    # @schema {type: [integer, string], minimum: 1, maximum: 65535, pattern: "^[0-9]*$"}
+    memcached: ""
+  # -- The networks that may use a `LoadBalancer` Service, such as `10.0.0.0/8`.
+  # @schema {items: {type: string}}
+  loadBalancerSourceRanges: []
   # -- Annotations for the client Service.
   annotations: {}
 
@@ -194,7 +219,8 @@ serviceAccount:
   annotations: {}
 
 rbac:
-  # -- Whether the chart creates the Role that `kubernetes` discovery needs.
+  # -- Whether the chart creates the Roles for `kubernetes` discovery, and for generating secrets
+  # after `helm template`.
   create: true
 
 pdb:

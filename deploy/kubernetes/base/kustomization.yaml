@@ -5,6 +5,7 @@ apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
   - services.yaml
+  - pod-services.yaml
   - statefulset.yaml
   - poddisruptionbudget.yaml
   - networkpolicy.yaml

@@ -10,6 +10,8 @@ spec:
   serviceName: loomcache-headless
   replicas: 3
   podManagementPolicy: Parallel
+  updateStrategy:
+    type: RollingUpdate
   minReadySeconds: 5
   selector:
     matchLabels:

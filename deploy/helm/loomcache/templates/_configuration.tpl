@@ -1,19 +1,19 @@
-{{/* Renders the INI file. Takes a dict with root, and expect, which is the value of cluster.expect. */}}
+{{/* Renders the INI file. */}}
 {{- define "loomcache.ini" -}}
-{{- $v := .root.Values }}
+{{- $v := .Values }}
 {{- $ini := dict
-  "server" (dict "bind" "*" "port" 7654 "allow_open" true "persistence_enabled" (not (empty (include "loomcache.isPersistent" .root))))
+  "server" (dict "bind" "*" "port" 7654 "allow_open" true "persistence_enabled" (not (empty (include "loomcache.isPersistent" .))))
   "health" (dict "bind" "*" "port" 8080)
   "log" (dict "format" "json") }}
 {{- /* Without a CPU limit, the default would be the number of CPUs of the whole machine. */}}
 {{- if not (($v.resources).limits).cpu }}
   {{- $_ := set $ini.server "threads" 2 }}
 {{- end }}
-{{- if include "loomcache.isPersistent" .root }}
+{{- if include "loomcache.isPersistent" . }}
   {{- $_ := set $ini "persistence" (dict "dir" "/var/lib/loomcache/wal") }}
 {{- end }}
 {{- if eq $v.architecture "replication" }}
-  {{- $_ := set $ini "cluster" (dict "enabled" true "port" 17654 "expect" .expect "replicas" $v.cluster.replicas
+  {{- $_ := set $ini "cluster" (dict "enabled" true "port" 17654 "replicas" $v.cluster.replicas
     "auto_rejoin" true "leave_timeout" (printf "%ds" (sub $v.terminationGracePeriodSeconds 90))) }}
 {{- else if eq $v.architecture "cache" }}
   {{- /* A cluster needs this many nodes to form, unless discovery reports the scale. */}}
@@ -78,62 +78,25 @@ dot in its name, so that --set configuration.eviction.lfu.KEY=VALUE works. */}}
 {{- end }}
 {{- end }}
 
-{{/* Changes whenever the nodes must restart. It omits cluster.expect, so that scaling restarts no pod. */}}
-{{- define "loomcache.checksum" -}}
-{{ list (include "loomcache.ini" (dict "root" . "expect" 0)) .Values.auth.password .Values.auth.acl | toJson | sha256sum }}
+{{/* Renders the user's settings as a map from sections to keys and values. */}}
+{{- define "loomcache.givenSettings" -}}
+{{- $given := dict }}
+{{- range $section, $settings := .Values.configuration }}
+  {{- include "loomcache.mergeSection" (list $given $section $settings) }}
+{{- end }}
+{{- toJson $given }}
 {{- end }}
 
-{{/* Refuses combinations of values that the schema cannot describe. */}}
-{{- define "loomcache.validate" -}}
-{{- $v := .Values }}
-{{- if eq $v.architecture "replication" }}
-  {{- if not $v.persistence.enabled }}
-    {{- fail "architecture=replication needs persistence.enabled=true. For pods without volumes, set architecture=cache or architecture=standalone." }}
+{{/* The values in which nodes must be alike to connect, and which a rolling update therefore cannot change. */}}
+{{- define "loomcache.alike" -}}
+{{- $given := include "loomcache.givenSettings" . | fromJson -}}
+tls.enabled={{ .Values.tls.enabled }}
+{{- if include "loomcache.isCluster" . }}, cluster.secret.enabled={{ .Values.cluster.secret.enabled }}{{ end }}
+{{- if eq .Values.architecture "cache" }}
+  {{- with ($given.cluster).cache_lease }}, cluster.cache_lease={{ . }}{{ end }}
+  {{- with ($given.storage).partitions }}, storage.partitions={{ . }}{{ end }}
+  {{- range $section, $settings := $given }}
+    {{- if hasKey $settings "sharded" }}, {{ $section }}.sharded={{ $settings.sharded }}{{ end }}
   {{- end }}
-  {{- if and $v.replicaCount (lt (int $v.replicaCount) (int $v.cluster.replicas)) }}
-    {{- fail (printf "replicaCount=%v is less than cluster.replicas=%v, the number of copies of each key, so the cluster could lose its majority. Use at least %v pods, or architecture=standalone in a new release." $v.replicaCount $v.cluster.replicas $v.cluster.replicas) }}
-  {{- end }}
-{{- end }}
-{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "loomcache.fullname" .) }}
-{{- $before := dig "metadata" "annotations" "loomcache/architecture" $v.architecture $running }}
-{{- if ne $before $v.architecture }}
-  {{- fail (printf "architecture cannot change from %s to %s. Install a new release, and restore a backup into it." $before $v.architecture) }}
-{{- end }}
-{{- if and (or $v.backup.enabled $v.restore.enabled) (not (include "loomcache.isPersistent" .)) }}
-  {{- fail "backup.enabled and restore.enabled need persistence.enabled=true, and an architecture other than cache." }}
-{{- end }}
-{{- if and $v.restore.enabled (eq (empty $v.restore.s3.bucket) (empty $v.restore.existingClaim)) }}
-  {{- fail "restore.enabled needs exactly one of restore.s3.bucket and restore.existingClaim." }}
-{{- end }}
-{{- if and $v.tls.enabled (eq (empty $v.tls.existingSecret) (not $v.tls.certManager.enabled)) }}
-  {{- fail "tls.enabled needs exactly one of tls.existingSecret and tls.certManager.enabled." }}
-{{- end }}
-{{- if and $v.tls.certManager.enabled (not $v.tls.enabled) }}
-  {{- fail "tls.certManager.enabled needs tls.enabled=true." }}
-{{- end }}
-{{- if and $v.auth.acl.enabled (not (and $v.auth.enabled $v.auth.acl.users)) }}
-  {{- fail "auth.acl.enabled needs auth.enabled=true, and at least one entry in auth.acl.users." }}
-{{- end }}
-{{- if and $v.auth.acl.users (not $v.auth.acl.enabled) }}
-  {{- fail "auth.acl.users needs auth.acl.enabled=true." }}
-{{- end }}
-{{- if $v.memcached.enabled }}
-  {{- if kindIs "string" $v.memcached.database }}
-    {{- fail "memcached.enabled needs memcached.database. Any memcached client can empty that database, so choose one from 0 to 15 that holds nothing else of value." }}
-  {{- end }}
-  {{- $users := list "" "default" }}
-  {{- range $v.auth.acl.users }}{{ $users = append $users .username }}{{ end }}
-  {{- if not (has $v.memcached.user $users) }}
-    {{- fail (printf "memcached.user=%s is neither default nor a user of auth.acl.users." $v.memcached.user) }}
-  {{- end }}
-  {{- if eq (int $v.service.ports.memcached) (int $v.service.ports.redis) }}
-    {{- fail "service.ports.memcached and service.ports.redis must differ." }}
-  {{- end }}
-{{- end }}
-{{- if and $v.metrics.serviceMonitor.enabled (not $v.metrics.enabled) }}
-  {{- fail "metrics.serviceMonitor.enabled needs metrics.enabled=true." }}
-{{- end }}
-{{- if and $v.metrics.prometheusRule.enabled (not $v.metrics.serviceMonitor.enabled) }}
-  {{- fail "metrics.prometheusRule.enabled needs metrics.serviceMonitor.enabled=true, which sets the job label that the rules select." }}
 {{- end }}
 {{- end }}

@@ -107,13 +107,14 @@ tolerations: {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- end }}
 
-{{/* The fields of every container other than the node. Takes a dict with root, and optionally image. */}}
+{{/* The fields of every container other than the node. Takes a dict with root, and optionally image
+and resources. */}}
 {{- define "loomcache.toolContainer" -}}
 image: {{ .image | default (include "loomcache.image" .root) | quote }}
 imagePullPolicy: {{ .root.Values.image.pullPolicy }}
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext: {{- toYaml .root.Values.containerSecurityContext | nindent 2 }}
-resources: {{- toYaml .root.Values.backup.resources | nindent 2 }}
+resources: {{- .resources | default .root.Values.backup.resources | toYaml | nindent 2 }}
 {{- end }}
 
 {{/* The labels of a pod that is not a node. Its name differs, so that no Service selects it.
@@ -129,11 +130,7 @@ app.kubernetes.io/instance: {{ .root.Release.Name | quote }}
 - {name: SERVICE_HOST, value: {{ include "loomcache.fullname" . }}}
 - {name: SERVICE_PORT, value: {{ .Values.service.ports.redis | quote }}}
 {{- if .Values.auth.enabled }}
-- name: LOOMCTL_PASSWORD
-  valueFrom:
-    secretKeyRef:
-      name: {{ include "loomcache.secretName" . }}
-      key: {{ include "loomcache.secretPasswordKey" . }}
+- {name: LOOMCTL_PASSWORD_FILE, value: /etc/loomcache-password/password}
 {{- end }}
 {{- if .Values.tls.enabled }}
 - {name: LOOMCTL_CACERT, value: /etc/loomcache-ca/ca.crt}
@@ -142,6 +139,9 @@ app.kubernetes.io/instance: {{ .root.Release.Name | quote }}
 
 {{- define "loomcache.clientMounts" -}}
 - {name: scratch, mountPath: /scratch}
+{{- if .Values.auth.enabled }}
+- {name: password, mountPath: /etc/loomcache-password, readOnly: true}
+{{- end }}
 {{- if .Values.tls.enabled }}
 - {name: ca, mountPath: /etc/loomcache-ca, readOnly: true}
 {{- end }}
@@ -149,6 +149,13 @@ app.kubernetes.io/instance: {{ .root.Release.Name | quote }}
 
 {{- define "loomcache.clientVolumes" -}}
 - {name: scratch, emptyDir: {}}
+{{- if .Values.auth.enabled }}
+- name: password
+  secret:
+    secretName: {{ include "loomcache.secretName" . }}
+    items: [{key: {{ include "loomcache.secretPasswordKey" . }}, path: password}]
+    defaultMode: 288
+{{- end }}
 {{- if .Values.tls.enabled }}
 - name: ca
   secret:
@@ -171,12 +178,20 @@ app.kubernetes.io/instance: {{ .root.Release.Name | quote }}
 {{- end }}
 {{- end }}
 
-{{/* The command that runs a script from files/. Takes a dict with root and name. Kubernetes would
-expand $(NAME) and $$ in a command, so every dollar sign is doubled. */}}
+{{/* The command that runs scripts from files/. Takes a dict with root and name, which can be several
+names with spaces. Kubernetes would expand $(NAME) and $$ in a command, so every dollar sign is doubled. */}}
 {{- define "loomcache.script" -}}
 command:
   - {{ .shell | default "sh" }}
   - -c
   - |
-    {{- .root.Files.Get (print "files/" .name ".sh") | replace "$" "$$" | trim | nindent 4 }}
+    {{- range splitList " " .name }}
+    {{- $.root.Files.Get (print "files/" . ".sh") | replace "$" "$$" | trim | nindent 4 }}
+    {{- end }}
+{{- end }}
+
+{{/* Takes a list of root, the suffix of a hook's name, and its content. Helm replaces a hook, but kubectl
+apply would try to change it, which Kubernetes refuses. There the name depends on the content. */}}
+{{- define "loomcache.hookSuffix" -}}
+{{ index . 1 }}{{ if not (include "loomcache.isConnected" (first .)) }}-{{ last . | sha256sum | trunc 8 }}{{ end }}
 {{- end }}

@@ -15,7 +15,7 @@
     - {name: wal-data, mountPath: /var/lib/loomcache/wal}
 - name: restore-download
   {{- include "loomcache.toolContainer" (dict "root" . "image" .Values.backup.rcloneImage) | nindent 2 }}
-  {{- include "loomcache.script" (dict "root" . "name" "restore-download") | nindent 2 }}
+  {{- include "loomcache.script" (dict "root" . "name" "s3-keys restore-download") | nindent 2 }}
   env:
     - {name: FILE, value: {{ quote .Values.restore.file }}}
     {{- if .Values.restore.existingClaim }}

@@ -30,7 +30,7 @@ spec:
               volumeMounts: {{- include "loomcache.clientMounts" . | nindent 16 }}
             - name: upload
               {{- include "loomcache.toolContainer" (dict "root" . "image" $backup.rcloneImage) | nindent 14 }}
-              {{- include "loomcache.script" (dict "root" . "name" "backup-upload") | nindent 14 }}
+              {{- include "loomcache.script" (dict "root" . "name" "s3-keys backup-upload") | nindent 14 }}
               env:
                 - {name: NAME, value: {{ $fullname }}}
                 - {name: KEEP, value: {{ int $backup.keep | quote }}}

@@ -1,10 +1,14 @@
+# These values describe the release. The nodes read `expect`, which is not in their own configuration
+# so that scaling restarts no pod. The check of the next upgrade and `helm test` read the others.
 apiVersion: v1
 kind: ConfigMap
-metadata: {{- include "loomcache.metadata" (dict "root" . "suffix" "-config") | nindent 2 }}
+metadata: {{- include "loomcache.metadata" (dict "root" . "suffix" "-release") | nindent 2 }}
 data:
-  loomcache.ini: |
-    {{- include "loomcache.ini" (dict "root" . "expect" (max .Values.replicaCount .Values.cluster.replicas)) | trim | nindent 4 }}
-  {{- if .Values.auth.acl.enabled }}
-  users: |
-    {{- include "loomcache.users" . | trim | nindent 4 }}
+  architecture: {{ .Values.architecture }}
+  pods: {{ include "loomcache.replicas" . | quote }}
+  copies: {{ eq .Values.architecture "replication" | ternary .Values.cluster.replicas 1 | quote }}
+  expect: {{ max .Values.replicaCount .Values.cluster.replicas | quote }}
+  alike: {{ include "loomcache.alike" . | quote }}
+  {{- range $name, $credential := include "loomcache.credentials" . | fromYaml }}
+  {{ $name }}: {{ concat $credential.existing $credential.generated | join " " | quote }}
   {{- end }}

@@ -19,9 +19,12 @@ kind: Service
 metadata: {{- include "loomcache.metadata" (dict "root" . "annotations" .Values.service.annotations) | nindent 2 }}
 spec:
   type: {{ .Values.service.type }}
+  {{- with .Values.service.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
   selector: {{- include "loomcache.selectorLabels" . | nindent 4 }}
   ports:
-    - {name: cache, port: {{ .Values.service.ports.redis }}, targetPort: cache}
+    - {name: cache, port: {{ .Values.service.ports.redis }}, targetPort: cache{{ with .Values.service.nodePorts.redis }}, nodePort: {{ . }}{{ end }}}
     {{- if .Values.memcached.enabled }}
-    - {name: memcached, port: {{ .Values.service.ports.memcached }}, targetPort: memcached}
+    - {name: memcached, port: {{ .Values.service.ports.memcached }}, targetPort: memcached{{ with .Values.service.nodePorts.memcached }}, nodePort: {{ . }}{{ end }}}
     {{- end }}

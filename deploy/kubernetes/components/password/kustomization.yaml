@@ -44,20 +44,20 @@ patches:
     - op: add
       path: /spec/template/spec/volumes/-
       value:
-        name: password
-        secret:
-          secretName: loomcache-password
-          items:
-          - key: password
-            path: password
-          defaultMode: 288
-    - op: add
-      path: /spec/template/spec/volumes/-
-      value:
         name: cluster-secret
         secret:
           secretName: loomcache-password
           items:
           - key: cluster
             path: cluster
+          defaultMode: 288
+    - op: add
+      path: /spec/template/spec/volumes/-
+      value:
+        name: password
+        secret:
+          secretName: loomcache-password
+          items:
+          - key: password
+            path: password
           defaultMode: 288
