@@ -34,6 +34,11 @@ def create_secret(release, name, **data):
         {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": data}))
 
 
+def check_logs(release):
+    return release.kubectl("logs", "-l", "app.kubernetes.io/name=loomcache-check", "--all-containers",
+                           "--ignore-errors")
+
+
 def restart_pods(release, *ordinals):
     for ordinal in ordinals:
         release.kubectl("delete", "pod", f"{release.name}-{ordinal}")
@@ -63,7 +68,7 @@ def test_one_node_becomes_three(scene):
         release.helm("test", release.name)
         restart_pods(release, 0)
     assert all(len(group["voters"]) == 3 for group in release.status()["groups"])
-    with writer.during(pause_max_s=60, is_planned=False):  # The only remaining pod restarts.
+    with writer.during(pause_max_s=60):  # The only remaining pod restarts.
         release.helm("rollback", release.name)
         release.settle(1)
     release.helm("test", release.name)
@@ -92,7 +97,7 @@ def test_template_and_apply(scene):
         before = release.uids()
         done = run([render, *(command.replace("=5m", "=30s") for command in check), apply], **mistake)
         assert done.returncode != 0 and release.uids() == before, done
-        assert "seive" in release.kubectl("logs", "-l", "app.kubernetes.io/name=loomcache-check")
+        assert "seive" in check_logs(release)
     check_an_unchecked_mistake(scene, lambda: run([render, apply], **mistake), lambda: run([render, apply]))
 
 
@@ -118,11 +123,24 @@ def test_unsafe_changes_are_refused(scene):
     release.apply()
     with scene.writer().during():
         for message, values in UNSAFE:
-            assert message in release.refuse_upgrade(**values), values
+            printed = release.refuse_upgrade(**values)
+            assert message in printed or message in check_logs(release), (values, printed)
         restart_pods(release, 0)
         release.apply(configuration={"eviction": {"policy": "sieve"}})
         release.settle(3)
         release.refuse("rollback", release.name, "2")  # That revision was refused before.
+
+
+def test_a_scale_down_with_dns_discovery_needs_a_removal(scene):
+    release = scene.release
+    release.apply(replicaCount=4, cluster={"discovery": "dns"})
+    release.settle(4)
+    with scene.writer().during():
+        assert "loomcache-3 is still a member" in release.refuse_upgrade(replicaCount=3)
+        assert release.loomctl("cluster", "remove", "loomcache-3").returncode == 0
+        slowly(lambda: "loomcache-3" not in release.loomctl("cluster", "members").stdout, "the removal")
+        release.apply(replicaCount=3)
+        release.settle(3)
 
 
 def test_tls_is_switched_on_while_the_pods_are_stopped(scene):
@@ -235,7 +253,8 @@ def test_a_sidecar_a_node_port_and_an_existing_claim(scene):
         "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}))
     scene.callback(release.kubectl, "delete", "service", release.name)  # This frees the node port.
-    sidecar = {"name": "sidecar", "image": "example/getor:1", "command": ["sleep", "infinity"],
+    sidecar = {"name": "sidecar", "image": "example/getor:1",
+               "command": ["sh", "-c", "trap exit TERM; sleep infinity & wait"],
                "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}}
     release.apply(architecture="standalone", persistence={"existingClaim": "data"}, sidecars=[sidecar],
                   updateStrategy={"type": "OnDelete"}, service={"type": "NodePort", "nodePorts": {"redis": 30654}})

@@ -373,7 +373,8 @@ static const struct config_def definitions[] = {
         .scope = CONFIG_LOCAL_ALIKE),
     CONFIG_DEF("cluster", "leave_timeout", MS, leave_timeout_ms, "4min", 0, DAY_MS,
         "If discovery reports that a stopping node has been scaled away, the node waits this long "
-        "for its groups to move to other nodes. 0 disables the removal of such nodes."),
+        "for its groups to move to other nodes. Another stopping node waits as long for a group "
+        "to reach three voters. 0 disables both, and the removal of such nodes."),
     CONFIG_DEF("cluster", "auto_rejoin", BOOL, auto_rejoin, "false", 0, 0,
         "If a starting node learns that it was removed, or that its data directory is an old copy, "
         "it sets its data aside and joins as a new node."),

@@ -28,9 +28,23 @@ has_common()
 [ "$(running alike)" = "$ALIKE" ] ||
     refuse "pods with $ALIKE cannot work beside the running pods, which have $(running alike)." \
         "Stop them with replicaCount=0, and make the change when you start them again."
-[[ ! -e /running/password || ! -d /etc/loomcache-password ]] || has_common password "$PASSWORD_PLACES" ||
-    refuse "the running pods do not accept the new password, so clients would get errors. First" \
-        "add it as auth.secondPassword or auth.existingSecretSecondPasswordKey."
+if [[ -e /running/password && -d /etc/loomcache-password ]]; then
+    has_common password "$PASSWORD_PLACES" ||
+        refuse "the running pods do not accept the new password, so clients would get errors." \
+            "First add it as auth.secondPassword or auth.existingSecretSecondPasswordKey."
+fi
 [ ! -e /running/cluster ] || has_common cluster "$CLUSTER_PLACES" ||
-    refuse "the running pods do not accept the new cluster secret, so the cluster would split. First" \
-        "add it as cluster.secret.secondValue or cluster.secret.existingSecretSecondKey."
+    refuse "the running pods do not accept the new cluster secret, so the cluster would split." \
+        "First add it as cluster.secret.secondValue or cluster.secret.existingSecretSecondKey."
+
+# With DNS discovery, a pod cannot tell a scale-down from a restart, and would not move its data.
+if [[ $ARCHITECTURE = replication && $(running discovery) = dns && $PODS -lt $(running pods) ]]
+then
+    members=$(loomctl -h "$SERVICE_HOST" -p "$SERVICE_PORT" cluster members) ||
+        refuse "cannot list the members, so a scale-down could remove a majority."
+    for ((i = PODS; i < $(running pods); i++)); do
+        ! grep -q "^$SERVICE_HOST-$i " <<<"$members" ||
+            refuse "$SERVICE_HOST-$i is still a member. With cluster.discovery=dns, first run:" \
+                "loomctl cluster remove $SERVICE_HOST-$i"
+    done
+fi

@@ -3,7 +3,8 @@
 ini=/etc/loomcache/loomcache.ini
 loomcache --check-config $ini || refuse "the configuration is invalid."
 
-loomcache $ini --set discovery.plugin=dns --set discovery.dns.name=nowhere.invalid >/scratch/log 2>&1 &
+loomcache $ini --set discovery.plugin=dns --set discovery.dns.name=nowhere.invalid \
+    >/scratch/log 2>&1 &
 is_serving() { loomcache --healthcheck $ini && (exec 3<>/dev/tcp/localhost/7654); }
 until is_serving 2>/dev/null || ! kill -0 $! 2>/dev/null; do sleep 0.5; done
 kill $! 2>/dev/null || true

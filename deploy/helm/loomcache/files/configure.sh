@@ -1,5 +1,5 @@
-# This script writes the INI file. Its text is part of the pod, and not of a ConfigMap, so that a pod
-# that restarts never reads the configuration of another revision. The ACL users are added here,
+# This script writes the INI file. Its text is part of the pod, and not of a ConfigMap, so that a
+# pod that restarts never reads the configuration of another revision. The ACL users are added here,
 # because Helm cannot read their passwords from an existing Secret in every workflow.
 set -eu
 {

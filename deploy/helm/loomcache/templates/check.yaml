@@ -38,6 +38,8 @@ spec:
       env:
         - {name: ARCHITECTURE, value: {{ .Values.architecture }}}
         - {name: PODS, value: {{ include "loomcache.replicas" . | quote }}}
+        - {name: SERVICE_HOST, value: {{ $fullname }}}
+        - {name: SERVICE_PORT, value: {{ .Values.service.ports.redis | quote }}}
         - {name: ALIKE, value: {{ include "loomcache.alike" . | quote }}}
         {{- /* A connected Helm knows the generated values, and a rollback may bring back an older one. */}}
         {{- range $name, $credential := include "loomcache.credentials" . | fromYaml }}
