@@ -6,8 +6,11 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/auxv.h>
 #include <sys/mman.h>
+#include <sys/param.h>
 #include <sys/prctl.h>
+#include <sys/resource.h>
 
 #include "core/base/buffer_poison.h"
 #include "core/base/mem_limit.h"
@@ -64,6 +67,7 @@ static struct shard {
 } __attribute__((aligned(64))) shards[SHARDS];
 static uint64_t n_counting_threads;
 static pthread_key_t shard_key;
+bool mem_saves_addresses;
 static _Thread_local struct shard *own_shard;
 static _Thread_local int64_t unreported_bytes; /* The change that the limit does not yet know. */
 
@@ -101,6 +105,19 @@ static __attribute__((noinline, cold)) void take_shard(void)
     own_shard = &shards[__atomic_fetch_add(&n_counting_threads, 1, __ATOMIC_RELAXED) % SHARDS];
     pthread_once(&once, create_shard_key);
     pthread_setspecific(shard_key, own_shard);
+    if (mem_saves_addresses && mallctl != NULL)
+        mallctl("thread.arena", NULL, NULL, &(unsigned){0}, sizeof(unsigned));
+}
+
+uint64_t mem_address_bytes(void)
+{
+    struct rlimit all = {RLIM_INFINITY, 0}, data = all;
+
+    getrlimit(RLIMIT_AS, &all);
+    getrlimit(RLIMIT_DATA, &data);
+    /* AT_RANDOM points into the first stack, which lies at the top of the address space. */
+    return MIN(UINT64_C(1) << (64 - __builtin_clzll(getauxval(AT_RANDOM))),
+               MIN(all.rlim_cur, data.rlim_cur));
 }
 
 static void count(enum mem_purpose purpose, int64_t bytes)

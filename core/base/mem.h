@@ -89,6 +89,11 @@ void mem_purge(void);
 /* mem_disable_huge_pages() turns off transparent huge pages for the process, if the kernel allows
  * it. With them, one written byte makes 2 MiB resident, and the kernel refills purged pages. */
 void mem_disable_huge_pages(void);
+/* mem_address_bytes() returns the size of the address space, or `ulimit -v` or -d if it is less. */
+uint64_t mem_address_bytes(void);
+/* If this is true, new threads share the main thread's arena of jemalloc. An arena never
+ * unmaps memory, so each of several would keep the addresses of its own peak. */
+extern bool mem_saves_addresses;
 /* mem_relocate() moves an allocation out of a sparsely used page, or moves it in any case if
  * `always` is true. It returns the new address, or `at` if the allocation has not moved. The size
  * that is counted for the allocation stays the same. Only jemalloc reports sparse pages. */

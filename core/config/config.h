@@ -120,7 +120,9 @@ struct config {
         uint32_t drain_ms; /* Live. */
     } shutdown;
 
-    struct cgroup_limits cgroup; /* The limits of the container at startup. */
+    struct cgroup_limits cgroup;           /* The limits of the container at startup. */
+    uint64_t machine_bytes, address_bytes; /* The machine's memory, and mem_address_bytes(). */
+    uint64_t reserved_bytes; /* The addresses for entries. It is 0 until the store opens. */
 
     /* The selected plugins, which are loaded and validated. Each of these fields is live if the key
      * that selects the plugin is live. */

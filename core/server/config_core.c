@@ -7,9 +7,11 @@
 #include <sched.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "core/base/log.h"
+#include "core/base/mem.h"
 #include "core/config/config_private.h"
 #include "core/config/config_table.h"
 #include "core/server/login.h"
@@ -192,10 +194,9 @@ static int read_container(struct config *config, char *const *environment, struc
 {
     (void)environment, (void)error;
     config->cgroup = cgroup_read(config_cgroup_root);
-    /* The limit may be higher than the memory that the machine has. */
-    uint64_t machine = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
-
-    if (config->cgroup.memory_bytes > machine) config->cgroup.memory_bytes = machine;
+    config->machine_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
+    config->address_bytes = mem_address_bytes();
+    config->cgroup.memory_bytes = MIN(config->cgroup.memory_bytes, config->machine_bytes);
     return 0;
 }
 
@@ -540,7 +541,8 @@ static const struct config_def defs[] = {
     CONFIG_DEF("storage", "max_memory", SIZE, storage.max_memory_bytes, "auto", 0,
         1024 * TIB_BYTES,
         "The memory limit for stored items, including the allocator's overhead. 0 means no limit. "
-        "auto derives it from the memory limit of the container, and is 1GiB if there is none.",
+        "auto derives it from the memory limit of the container, and is 1GiB if there is none. "
+        "ulimit -v can lower it.",
         .automatic = sizing_max_memory,
         .accepts = "auto, or a size from 0 to 1024TiB, such as 1GiB",
         .apply = apply_max_memory, .can_evict = true, .redis = "maxmemory"),

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "core/base/log.h"
+#include "core/base/mem.h"
 #include "core/base/version.h"
 #include "core/plugin/builds.h"
 #include "core/server/config_core.h"
@@ -69,6 +70,7 @@ static int run_node(const struct config_args *args)
     server.config = config;
 
     set_thread_stack_size();
+    mem_saves_addresses = sizing_address_limit(config) < config->machine_bytes;
     enter_sandbox(config);
     if (sizing_check(config, &error) != 0 || server_apply_log(&server, &error) != 0 ||
         watchdog_start(config->plugins.watchdog_ms, config->plugins.slow_ms, &error) != 0) {
@@ -77,7 +79,6 @@ static int run_node(const struct config_args *args)
         return code;
     }
     for (size_t i = 0; i < config->n_warnings; i++) LOG_WARN("config", "%s", config->warnings[i]);
-    sizing_log(config, config_threads(config));
     if (server_open(&server, config, &error) == 0) code = server_run(&server);
     else code = report_failure(&error);
     server_close(&server);

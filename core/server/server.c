@@ -169,8 +169,9 @@ static int server_apply(void *server, const struct config_key *key, struct error
 
 static int open_store(struct server *server, struct error *error)
 {
-    const struct config *config = server->config;
+    struct config *config = server->config;
     const struct store_settings settings = {
+        .address_bytes = config->reserved_bytes = sizing_reservation(config),
         .n_partitions = config->storage.partitions,
         .max_memory = config->storage.max_memory_bytes,
         .max_items = config->storage.max_items,

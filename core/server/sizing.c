@@ -2,9 +2,9 @@
 #include "core/server/sizing.h"
 
 #include <inttypes.h>
+#include <string.h>
 #include <sys/param.h>
 
-#include "core/base/log.h"
 #include "core/config/config_table.h"
 #include "core/store/store.h"
 
@@ -23,7 +23,9 @@
 #define PARTITION_BYTES (8 * MIB) /* A policy needs this share of a limit, or KEYS_MIN keys. */
 #define KEYS_MIN 1024
 #define PROCESS_PARTITION_BYTES (16 * MIB) /* A partition's partly used pages take about 3 %. */
-#define PARTITIONS_WAL_MAX 64 /* A follower locks all partitions for many log entries. */
+#define PARTITIONS_WAL_MAX 64       /* A follower locks all partitions for many log entries. */
+#define FIXED_ADDRESSES (368 * MIB) /* The libraries, and 24 threads beside the I/O threads. */
+#define THREAD_ADDRESSES (10 * MIB) /* The stack, and the allocator's tables. */
 
 static uint64_t clamp_bytes(uint64_t bytes, uint64_t least, uint64_t most)
 {
@@ -90,16 +92,53 @@ static uint64_t total_for(const struct config *config, uint64_t max_memory)
     return total_without_clients(config, max_memory) + clients_for(config, max_memory) / 2 * 3;
 }
 
+/* Entries, the heap and scripts cannot use each other's free addresses, so a quarter is usable. */
+uint64_t sizing_address_limit(const struct config *config)
+{
+    uint64_t fixed = FIXED_ADDRESSES + config_threads(config) * THREAD_ADDRESSES;
+
+    if (strcmp(config->storage.backend, "lmdb") == 0) /* It maps its whole capacity. */
+        fixed += share_setting(config, "storage.max_stored", 0, 0);
+    return (config->address_bytes - MIN(fixed, config->address_bytes)) / 4 / MIB * MIB;
+}
+
+uint64_t sizing_reservation(const struct config *config)
+{
+    uint64_t wanted = MAX(config->storage.max_memory_bytes, config->machine_bytes) * 2;
+
+    if (config->reserved_bytes != 0) return config->reserved_bytes;
+    return MIN(clamp_bytes(wanted, ARENA_RANGE_MAX, config->storage.partitions * ARENA_RANGE_MAX),
+               sizing_address_limit(config) / 4 * 5);
+}
+
+uint64_t sizing_least_process_bytes(const struct config *config)
+{
+    return CONTAINER_MIN + config_threads(config) * MIB +
+           (config_is_clustered(config) ? CLUSTER_BYTES : 0);
+}
+
+/* outer_limit() returns the limit that the container or the address space imposes, or 0. */
+static uint64_t outer_limit(const struct config *config, uint64_t max_memory)
+{
+    uint64_t most = sizing_address_limit(config);
+    uint64_t wanted = max_memory != 0 ? total_for(config, max_memory) : config->machine_bytes;
+
+    if (config->cgroup.memory_bytes != 0) return MIN(config->cgroup.memory_bytes, most);
+    return wanted > most ? most : 0;
+}
+
 uint64_t sizing_given_limit(const struct config *config)
 {
     if (config_is_derived(config_find(config, "server.process_memory_max")))
-        return config->cgroup.memory_bytes;
+        return outer_limit(config, config->storage.max_memory_bytes);
     return config->server.process_memory_bytes;
 }
 
 uint64_t sizing_max_memory(const struct config *config)
 {
-    uint64_t limit = sizing_given_limit(config), fits = MAX_MEMORY_MIN / MIB, over = limit / MIB;
+    bool is_auto = config_is_derived(config_find(config, "server.process_memory_max"));
+    uint64_t limit = is_auto ? outer_limit(config, MAX_MEMORY_PLAIN) : sizing_given_limit(config);
+    uint64_t fits = MAX_MEMORY_MIN / MIB, over = limit / MIB;
 
     if (limit == 0) return MAX_MEMORY_PLAIN;
     /* The total grows with max_memory, so a binary search finds the largest size that fits. */
@@ -135,10 +174,10 @@ uint64_t sizing_partitions(const struct config *config)
 
 uint64_t sizing_process_memory(const struct config *config)
 {
-    uint64_t max_memory = config->storage.max_memory_bytes;
+    uint64_t max_memory = config->storage.max_memory_bytes, outer = outer_limit(config, max_memory);
     uint32_t n_threads = config_threads(config);
 
-    if (config->cgroup.memory_bytes != 0 || max_memory == 0) return config->cgroup.memory_bytes;
+    if (outer != 0 || max_memory == 0) return outer;
     /* A lowered limit may leave too little for the partly used pages of many partitions. */
     uint64_t pages = (MAX(config->storage.partitions, 16) - 16) * MIB / 2;
     uint64_t bytes = total_for(config, max_memory) + pages - MIN(pages, max_memory / 8);
@@ -205,8 +244,7 @@ bool sizing_misfit(const struct config *config, char *ret, size_t capacity)
 int sizing_check(const struct config *config, struct error *error)
 {
     uint64_t cgroup = config->cgroup.memory_bytes, limit = sizing_given_limit(config);
-    uint64_t least = CONTAINER_MIN + config_threads(config) * MIB +
-                     (config_is_clustered(config) ? CLUSTER_BYTES : 0);
+    uint64_t least = sizing_least_process_bytes(config);
 
     if (cgroup == 0 || (cgroup >= least && limit != 0 && limit <= cgroup)) return 0;
     if (cgroup >= least && sizing_misfit(config, error->text, sizeof error->text))
@@ -216,22 +254,4 @@ int sizing_check(const struct config *config, struct error *error)
                      " MiB, but this node needs "
                      "%" PRIu64 " MiB with server.threads = %u. Give it more memory",
                      cgroup / MIB, least / MIB, config_threads(config));
-}
-
-void sizing_log(const struct config *config, uint32_t n_threads)
-{
-    const struct cgroup_limits *cgroup = &config->cgroup;
-    bool is_derived = config_is_derived(config_find(config, "storage.max_memory"));
-
-    if (cgroup->memory_bytes != 0)
-        LOG_INFO("server",
-                 "container memory limit: the cgroup allows %" PRIu64
-                 " MiB. storage.max_memory is %" PRIu64 " MiB (%s)",
-                 cgroup->memory_bytes / MIB, config->storage.max_memory_bytes / MIB,
-                 is_derived ? "derived from that limit" : "set explicitly");
-    if (cgroup->n_cpus != 0)
-        LOG_INFO("server",
-                 "container CPU quota: the cgroup allows %u processors. server.threads is %u (%s)",
-                 cgroup->n_cpus, n_threads,
-                 config->server.threads == 0 ? "derived from that quota" : "set explicitly");
 }

@@ -40,7 +40,9 @@ uint64_t sizing_reserve(const struct config *config);
 bool sizing_misfit(const struct config *config, char *ret, size_t capacity);
 /* sizing_check() fails if the node would not stay within its container with these settings. */
 int sizing_check(const struct config *config, struct error *error);
-/* sizing_log() logs the limits of the container, if it has any, and the settings that follow. */
-void sizing_log(const struct config *config, uint32_t n_threads);
+/* These are the lowest limit of the process, and the highest that fits in its address space. */
+uint64_t sizing_least_process_bytes(const struct config *config);
+uint64_t sizing_address_limit(const struct config *config);
+uint64_t sizing_reservation(const struct config *config); /* The addresses for the entries. */
 
 #endif

@@ -1,6 +1,7 @@
 /* This file implements the allocator for a partition's entries (see arena.h). */
 #include "core/store/arena.h"
 
+#include <pthread.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
@@ -28,6 +29,7 @@
 #define UNIT_BYTES 16384u
 #define SLOT_UNITS 8u
 #define SLOT_BYTES (UNIT_BYTES * SLOT_UNITS)
+#define SLOT_DESCRIPTOR_BYTES (SLOT_UNITS * sizeof(struct arena_unit))
 #define SMALL_MAX 1024u    /* A larger size class uses a whole slot as its span. */
 #define COMMIT_SLOTS 16u   /* Memory is committed 2 MiB at a time. */
 #define CACHED_SLOTS_MAX 4 /* Number of free slots per partition that keep their pages. */
@@ -87,81 +89,118 @@ static uint32_t span_bytes_of(uint32_t class)
     return class_bytes(class) <= SMALL_MAX ? UNIT_BYTES : SLOT_BYTES;
 }
 
+static bool owns_slot(const struct arena *arena, uint64_t i)
+{
+    return i < arena->end_slot && arena->owned[i / 64] >> i % 64 & 1;
+}
+
 bool arena_readable(const struct arena *arena, const void *at, size_t bytes)
 {
     uint64_t offset = (uintptr_t)at - (uintptr_t)arena->base;
-    uint64_t end = (uint64_t)arena->n_slots * SLOT_BYTES;
 
-    return offset % 8 == 0 && offset >= SLOT_BYTES && offset < end && bytes <= end - offset;
+    return offset % 8 == 0 && offset % SLOT_BYTES + bytes <= SLOT_BYTES &&
+           owns_slot(arena, offset / SLOT_BYTES);
 }
 
 size_t arena_charge(size_t bytes) { return class_bytes(class_of(bytes)); }
 
 /* ---- address space ------------------------------------------------------------------------ */
 
-static void *reserve_addresses(uint64_t bytes)
-{
-    void *at = mmap(NULL, bytes, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+/* A range is one mapping, which holds the slots and then the descriptors of their units. */
+struct arena_range {
+    char *base;
+    size_t bytes;
+    uint32_t n_slots_max, n_arenas;
+    pthread_mutex_t lock; /* It protects the members below, and the descriptors of free slots. */
+    uint32_t n_slots;     /* Number of slots used so far, including the unused first slot. */
+    uint32_t free_slots;  /* Head of the list of free slots, whose pages have been purged. */
+};
 
-    if (at == MAP_FAILED) at = NULL;
-    return at;
+static void *map_pages(size_t bytes, int protection)
+{
+    void *at = mmap(NULL, bytes, protection, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+
+    return at != MAP_FAILED ? at : NULL;
 }
 
-int arena_open(struct arena *arena, uint32_t n_later, struct error *error)
+static struct arena_range *range_open(uint64_t bytes)
 {
-    memset(arena, 0, sizeof *arena);
-    for (uint64_t range_bytes = 1ull << 35; range_bytes >= 1ull << 30; range_bytes /= 2) {
-        uint64_t n_slots = range_bytes / SLOT_BYTES, spare_bytes = range_bytes * (n_later + 1);
-        char *spare = reserve_addresses(spare_bytes + range_bytes);
+    struct arena_range *range = mem_zalloc(MEM_OTHER, sizeof *range);
 
-        if (spare == NULL) continue;
-        munmap(spare, spare_bytes);
-        arena->base = spare + spare_bytes;
-        arena->units = reserve_addresses(n_slots * SLOT_UNITS * sizeof(struct arena_unit));
-        if (arena->units != NULL) {
-            arena->reserved_bytes = range_bytes;
-            arena->n_slots_max = (uint32_t)n_slots;
-            /* The first slot stays unused, so that reference 0 can mean "no entry". */
-            arena->n_slots = 1;
-            return 0;
-        }
-        munmap(arena->base, range_bytes);
+    if (range == NULL) return NULL;
+    range->n_slots_max = (uint32_t)(bytes / SLOT_BYTES / COMMIT_SLOTS * COMMIT_SLOTS);
+    range->bytes = range->n_slots_max * (SLOT_BYTES + SLOT_DESCRIPTOR_BYTES);
+    range->lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
+    if ((range->base = map_pages(range->bytes, PROT_NONE)) != NULL) return range;
+    mem_free(MEM_OTHER, range);
+    return NULL;
+}
+
+int arena_open(struct arena *arena, const struct arena *sharing, uint64_t range_bytes,
+               struct error *error)
+{
+    struct arena_range *range = sharing != NULL ? sharing->range : range_open(range_bytes);
+
+    *arena = (struct arena){.range = range};
+    if (range != NULL) {
+        range->n_arenas++;
+        arena->base = range->base;
+        arena->units = (void *)(range->base + (size_t)range->n_slots_max * SLOT_BYTES);
+        arena->owned = map_pages(range->n_slots_max / 8 + 8, PROT_READ | PROT_WRITE);
     }
-    arena->base = NULL;
+    if (arena->owned != NULL) return 0;
     return error_set(error, LOOM_E_NOMEM,
-                     "cannot reserve 1 GiB of address space for a partition: raise the virtual "
-                     "memory limit (ulimit -v) or lower storage.partitions");
+                     "cannot reserve address space for the keys: raise the virtual memory limit "
+                     "(ulimit -v), or lower storage.max_memory");
+}
+
+/* next_slot() returns the first unit of the arena's first slot at or after `unit`, or 0. */
+static uint32_t next_slot(const struct arena *arena, uint32_t unit)
+{
+    for (uint32_t i = unit / SLOT_UNITS; i < arena->end_slot; i = (i | 63) + 1) {
+        uint64_t bits = arena->owned[i / 64] >> i % 64;
+
+        if (bits != 0) return (i + (uint32_t)__builtin_ctzll(bits)) * SLOT_UNITS;
+    }
+    return 0;
 }
 
 void arena_close(struct arena *arena)
 {
-    if (arena->base == NULL) return;
-    for (uint32_t unit = SLOT_UNITS; unit < arena->n_slots * SLOT_UNITS; unit++)
-        mem_free(MEM_OTHER, arena->units[unit].words);
+    struct arena_range *range = arena->range;
+
+    if (range == NULL) return;
+    for (uint32_t slot = 0; (slot = next_slot(arena, slot + SLOT_UNITS)) != 0;)
+        for (uint32_t i = 0; i < SLOT_UNITS; i++) mem_free(MEM_OTHER, arena->units[slot + i].words);
     mem_charge(MEM_ENTRY, -(int64_t)arena->resident_bytes);
-    ASAN_SHOW(arena->base, (size_t)arena->n_slots_committed * SLOT_BYTES);
-    munmap(arena->base, arena->reserved_bytes);
-    munmap(arena->units, (uint64_t)arena->n_slots_max * SLOT_UNITS * sizeof(struct arena_unit));
+    if (arena->owned != NULL) munmap(arena->owned, range->n_slots_max / 8 + 8);
     memset(arena, 0, sizeof *arena);
+    if (--range->n_arenas > 0) return;
+    ASAN_SHOW(range->base, (size_t)range->n_slots * SLOT_BYTES);
+    munmap(range->base, range->bytes);
+    mem_free(MEM_OTHER, range);
 }
 
-static bool commit_pages(struct arena *arena)
+static bool commit_pages(void *at, size_t bytes)
 {
-    uint32_t from = arena->n_slots_committed, to = from + COMMIT_SLOTS;
-    const size_t desc_bytes = SLOT_UNITS * sizeof(struct arena_unit);
-    const size_t page = 4096;
+    size_t before = (uintptr_t)at % (size_t)getpagesize();
 
-    if (to > arena->n_slots_max) to = arena->n_slots_max;
-    if (to <= from) return false;
-    size_t table_from = from * desc_bytes / page * page, table_to = to * desc_bytes;
-    if (mprotect((char *)arena->units + table_from, table_to - table_from,
-                 PROT_READ | PROT_WRITE) != 0)
-        return false;
-    if (mprotect(arena->base + (size_t)from * SLOT_BYTES, (size_t)(to - from) * SLOT_BYTES,
-                 PROT_READ | PROT_WRITE) != 0)
-        return false;
-    arena->n_slots_committed = to;
-    return true;
+    return mprotect((char *)at - before, before + bytes, PROT_READ | PROT_WRITE) == 0;
+}
+
+/* range_grow() returns the first unit of a slot that was never used, or 0. */
+static uint32_t range_grow(const struct arena *arena)
+{
+    size_t i = arena->range->n_slots;
+
+    if (i % COMMIT_SLOTS == 0 &&
+        (i == arena->range->n_slots_max ||
+         !commit_pages(arena->units + i * SLOT_UNITS, COMMIT_SLOTS * SLOT_DESCRIPTOR_BYTES) ||
+         !commit_pages(arena->base + i * SLOT_BYTES, COMMIT_SLOTS * SLOT_BYTES)))
+        return 0;
+    /* The first slot stays unused, so that reference 0 can mean "no entry". */
+    arena->range->n_slots += i == 0 ? 2 : 1;
+    return (arena->range->n_slots - 1) * SLOT_UNITS;
 }
 
 /* ---- resident pages -------------------------------------------------------------------------- */
@@ -237,24 +276,41 @@ static void unit_unlink(struct arena *arena, enum unit_list of, uint32_t *head, 
  * available. */
 static uint32_t slot_take(struct arena *arena)
 {
-    uint32_t *list = arena->cached_slots != 0 ? &arena->cached_slots : &arena->free_slots;
-    uint32_t unit = *list;
+    struct arena_range *range = arena->range;
+    uint32_t unit = arena->cached_slots;
 
     if (unit != 0) {
-        unit_unlink(arena, OF_SLOTS, list, unit);
-        if (arena->n_slots_cached > 0) arena->n_slots_cached--;
+        unit_unlink(arena, OF_SLOTS, &arena->cached_slots, unit);
+        arena->n_slots_cached--;
         return unit;
     }
-    if (arena->n_slots >= arena->n_slots_committed && !commit_pages(arena)) return 0;
-    return arena->n_slots++ * SLOT_UNITS;
+    pthread_mutex_lock(&range->lock);
+    if ((unit = range->free_slots) != 0) unit_unlink(arena, OF_SLOTS, &range->free_slots, unit);
+    else unit = range_grow(arena);
+    pthread_mutex_unlock(&range->lock);
+    if (unit == 0) return 0;
+    arena->owned[unit / SLOT_UNITS / 64] |= 1ull << unit / SLOT_UNITS % 64;
+    if (arena->end_slot <= unit / SLOT_UNITS) arena->end_slot = unit / SLOT_UNITS + 1;
+    arena->n_slots++;
+    return unit;
+}
+
+/* slot_return() purges a free slot, and offers it to all arenas of the range. */
+static void slot_return(struct arena *arena, uint32_t unit)
+{
+    pages_purge(arena, unit, UINT32_MAX);
+    arena->owned[unit / SLOT_UNITS / 64] &= ~(1ull << unit / SLOT_UNITS % 64);
+    arena->n_slots--;
+    pthread_mutex_lock(&arena->range->lock);
+    unit_link(arena, OF_SLOTS, &arena->range->free_slots, unit);
+    pthread_mutex_unlock(&arena->range->lock);
 }
 
 static void slot_release(struct arena *arena, uint32_t unit)
 {
     arena->units[unit].slot_state = UNIT_FREE;
     if (arena->n_slots_cached >= CACHED_SLOTS_MAX) {
-        pages_purge(arena, unit, UINT32_MAX);
-        unit_link(arena, OF_SLOTS, &arena->free_slots, unit);
+        slot_return(arena, unit);
     } else {
         arena->n_slots_cached++;
         unit_link(arena, OF_SLOTS, &arena->cached_slots, unit);
@@ -527,29 +583,29 @@ static int64_t slot_trim(struct arena *arena, uint32_t slot)
         if (is_span(arena, slot + i))
             needed |= pages_of(slot + i, head[i].n_fresh * class_bytes(head[i].class));
     if ((head->resident & ~needed) == 0) return 0;
-    if (head->slot_state == UNIT_FREE) {
-        unit_unlink(arena, OF_SLOTS, &arena->cached_slots, slot);
-        unit_link(arena, OF_SLOTS, &arena->free_slots, slot);
-        arena->n_slots_cached--;
-    }
     arena->n_fruitless = 0;
-    return pages_purge(arena, slot, ~needed) * PURGE_COST;
+    if (head->slot_state != UNIT_FREE) return pages_purge(arena, slot, ~needed) * PURGE_COST;
+    unit_unlink(arena, OF_SLOTS, &arena->cached_slots, slot);
+    arena->n_slots_cached--;
+    slot_return(arena, slot);
+    return PURGE_COST;
 }
 
 bool arena_compact(struct arena *arena, const struct arena_mover *mover, int64_t budget)
 {
-    for (uint32_t n_slots = 1; budget > 0 && n_slots < arena->n_slots;) {
-        if (arena->compact_unit == 0 || arena->compact_unit >= arena->n_slots * SLOT_UNITS)
-            arena->compact_unit = SLOT_UNITS;
-        uint32_t unit = arena->compact_unit++;
+    for (uint32_t n_left = arena->n_slots; budget > 0 && n_left > 0 && arena->n_slots > 0;) {
+        uint32_t unit = arena->compact_unit;
 
+        if (!owns_slot(arena, unit / SLOT_UNITS) && (unit = next_slot(arena, unit)) == 0)
+            unit = next_slot(arena, 0);
+        arena->compact_unit = unit + 1;
         if (is_span(arena, unit)) budget -= span_compact(arena, mover, unit);
         if (arena->compact_unit % SLOT_UNITS != 0) continue;
-        if (arena->n_fruitless < arena->n_slots) arena->n_fruitless++;
-        budget -= 1 + slot_trim(arena, slot_of_unit(unit));
-        n_slots++;
+        if (arena->n_fruitless <= arena->n_slots) arena->n_fruitless++;
+        if (owns_slot(arena, unit / SLOT_UNITS)) budget -= 1 + slot_trim(arena, slot_of_unit(unit));
+        n_left--;
     }
-    return arena->n_slots > 1 && arena->n_fruitless < arena->n_slots;
+    return arena->n_slots > 0 && arena->n_fruitless <= arena->n_slots;
 }
 
 /* ---- verification ---------------------------------------------------------------------------- */
@@ -558,8 +614,8 @@ bool arena_verify(const struct arena *arena)
 {
     uint64_t used = 0, spans = 0, resident = 0;
 
-    for (uint32_t slot = 1; slot < arena->n_slots; slot++) {
-        const struct arena_unit *head = &arena->units[slot * SLOT_UNITS];
+    for (uint32_t slot = 0; (slot = next_slot(arena, slot + SLOT_UNITS)) != 0;) {
+        const struct arena_unit *head = &arena->units[slot];
         uint32_t n = head->slot_state == UNIT_CARVED ? SLOT_UNITS
                      : head->slot_state == UNIT_SPAN ? 1
                                                      : 0;

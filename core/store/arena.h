@@ -13,9 +13,10 @@
  *   span:   | block | block | ... | tail |
  *
  * A block's reference is its offset from the base in units of 8 bytes, so 32 bits address 32 GiB.
- * The memory of an empty slot is returned to the operating system, except for a few cached
- * slots. The arena records which pages it has used, and arena_compact() returns the pages that a
- * few remaining blocks keep resident. */
+ * Several arenas share a range, so that one partition can hold all keys although addresses are
+ * scarce. An empty slot is returned to the range and its memory to the operating system, except for
+ * a few cached slots. The arena records which pages it has used, and arena_compact() returns the
+ * pages that a few remaining blocks keep resident. */
 #ifndef CORE_STORE_ARENA_H
 #define CORE_STORE_ARENA_H
 
@@ -28,15 +29,16 @@
 /* The largest block holds a 64 KiB key and a 16 KiB value. Larger values are stored as blobs. */
 #define ARENA_BLOCK_MAX 98304u
 #define ARENA_CLASSES 185u
+#define ARENA_RANGE_MAX (UINT64_C(32) << 30)
 
 struct arena_unit; /* The arena keeps one descriptor per 16 KiB unit in a separate table. */
 
 struct arena {
     char *base;
-    uint64_t reserved_bytes;
-    uint32_t n_slots;           /* Number of slots used so far, including the unused first slot. */
-    uint32_t n_slots_committed; /* Number of slots mapped readable and writable. */
-    uint32_t n_slots_max;
+    struct arena_range *range;
+    uint64_t *owned;         /* One bit per slot of the range is set if the arena has the slot. */
+    uint32_t n_slots;        /* Number of these slots. */
+    uint32_t end_slot;       /* No bit is set from this one on. */
     uint32_t n_slots_cached; /* Number of free slots that still have their pages. */
     /* Size of all allocated blocks, rounded up to their size classes. Other threads read it with
      * LOAD_RELAXED(). */
@@ -47,8 +49,7 @@ struct arena {
      * Other threads read it with LOAD_RELAXED(). */
     uint64_t resident_bytes;
     struct arena_unit *units;
-    uint32_t free_slots;   /* Unit number of the first slot in the list of free slots, or 0. */
-    uint32_t cached_slots; /* Head of the list of free slots that still have their pages. */
+    uint32_t cached_slots; /* First unit of the list of free slots that have their pages, or 0. */
     uint32_t open_slots;   /* Head of the list of carved slots that have a free unit. */
     uint32_t compact_unit; /* The unit that arena_compact() examines next. */
     uint32_t n_fruitless;  /* Number of slots that it has examined since it last did any work. */
@@ -56,11 +57,11 @@ struct arena {
     uint32_t partial[ARENA_CLASSES];
 };
 
-/* arena_open() reserves 32 GiB of address space without committing memory. It halves the request,
- * down to 1 GiB, until as much remains for the heap and for each of n_later further arenas. It
- * returns LOOM_E_NOMEM with a message if that fails too.
- * Thread: call it during initialization. */
-int arena_open(struct arena *arena, uint32_t n_later, struct error *error);
+/* arena_open() uses the range of `sharing`. If that is NULL, it reserves range_bytes of addresses,
+ * at most ARENA_RANGE_MAX, without committing memory. Call arena_close() even after LOOM_E_NOMEM.
+ * Thread: call both while no arena of the range is in use. */
+int arena_open(struct arena *arena, const struct arena *sharing, uint64_t range_bytes,
+               struct error *error);
 void arena_close(struct arena *arena);
 
 /* arena_alloc() returns an 8-byte aligned block that is not zeroed, in O(1). bytes must not exceed
@@ -72,8 +73,8 @@ void arena_free(struct arena *arena, void *at, size_t bytes);
  * of a span is allocated on first use. The initial content of the word is undefined. It returns
  * NULL if memory is exhausted. */
 uint32_t *arena_word(struct arena *arena, const void *block);
-/* arena_readable() returns true if the given address range can be read safely. The range need not
- * be an allocated block. */
+/* arena_readable() returns true if the bytes lie in one slot of the arena, and can therefore be
+ * read safely. They need not be an allocated block. */
 bool arena_readable(const struct arena *arena, const void *at, size_t bytes);
 /* arena_charge() rounds bytes up to its size class. Any thread may call it. */
 size_t arena_charge(size_t bytes);

@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
@@ -38,10 +39,9 @@ static void charge(void *p, int64_t bytes) { quota_account_common(p, bytes); }
 /* ---- opening and closing --------------------------------------------------------------------- */
 
 static int partition_open(struct partition *p, struct store *store, uint16_t index,
-                          struct error *error)
+                          const struct store_settings *settings, struct error *error)
 {
-    uint64_t seed;
-    int rc;
+    uint64_t seed, n_ranges = 1, address_bytes = settings->address_bytes;
 
     p->store = store;
     p->index = index;
@@ -52,8 +52,12 @@ static int partition_open(struct partition *p, struct store *store, uint16_t ind
     random_seed(&p->random, seed);
     random_seed(&p->sampling.random, ~seed);
     mutex_init_adaptive(&p->lock);
-    rc = arena_open(&p->arena, store->n_partitions - index - 1, error);
-    if (rc != 0) return rc;
+    if (address_bytes == 0) address_bytes = MIN(mem_address_bytes() / 4, ARENA_RANGE_MAX);
+    while (n_ranges * ARENA_RANGE_MAX < address_bytes && n_ranges < store->n_partitions)
+        n_ranges *= 2;
+    if (arena_open(&p->arena, index < n_ranges ? NULL : &store->partitions[index % n_ranges].arena,
+                   MIN(address_bytes / n_ranges, ARENA_RANGE_MAX), error) != 0)
+        return LOOM_E_NOMEM;
     p->space.base = p->arena.base;
     const struct key_index_env env = {p->space, link_new, link_free, hash_for_index, charge, p};
 
@@ -111,7 +115,8 @@ struct store *store_open(const struct store_settings *settings, const struct sto
     store->n_partitions = n;
     for (uint32_t i = 0; i < n; i++) {
         store->partitions[i].tracks_access = settings->track_access;
-        if (partition_open(&store->partitions[i], store, (uint16_t)i, error) == 0) continue;
+        if (partition_open(&store->partitions[i], store, (uint16_t)i, settings, error) == 0)
+            continue;
         store->n_partitions = i + 1;
         store_close(store);
         return NULL;

@@ -62,8 +62,9 @@ struct store_settings {
     enum store_compress compress;
     uint64_t compress_min;
     enum store_compact compact;
-    bool track_access;  /* True to enable access tracking (access.h). */
-    uint64_t hash_seed; /* If 0, a random seed is read from the kernel. */
+    bool track_access;      /* True to enable access tracking (access.h). */
+    uint64_t hash_seed;     /* If 0, a random seed is read from the kernel. */
+    uint64_t address_bytes; /* The addresses to reserve for entries. 0 means up to 32 GiB. */
 };
 
 /* These counters are written under the partition's lock with METRIC_ADD() or STORE_RELAXED(). Any

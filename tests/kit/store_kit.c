@@ -41,9 +41,12 @@ static struct store *open_with(const char *policy, bool only_expiring, const str
 {
     struct store_policy choice = {.only_expiring = only_expiring};
     struct error own, *why = error ? error : &own;
+    struct store_settings sized = *settings;
 
+    /* A simulation must not depend on the machine, and qemu-user pays for every page that is reserved. */
+    if (sized.address_bytes == 0) sized.address_bytes = 1u << 30;
     if (find_policy(policy, &choice.plugin, why) != 0) goto failed;
-    struct store *store = store_open(settings, &choice, why);
+    struct store *store = store_open(&sized, &choice, why);
 
     if (store == NULL) goto failed;
     if (checkpoint_attach(store) == 0 && digest_attach(store) == 0) return store;

@@ -5,10 +5,15 @@
 #include <stdint.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/param.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
-/* The range is larger than any limit, because released blocks keep their addresses. */
-#define RANGE_BYTES (UINT32_C(1) << 31)
+/* A heap may map more than any limit, because released blocks keep their addresses. */
+#define MAPPED_BYTES_MAX (UINT64_C(1) << 31)
+#define CHUNK_BYTES (1u << 20)
+/* All heaps together map at most one in this many of the addresses that `ulimit -v` allows. */
+#define ADDRESS_PARTS 8u
 /* A large block is released when it is freed. Free blocks of medium size are released when the heap
  * has to grow although they add up to IDLE_BYTES_MAX. */
 #define MEDIUM_BYTES (8u << 10)
@@ -22,10 +27,24 @@
 #define SMALL_BYTES (1u << SMALL_SHIFT)
 #define CLASSES (SMALL_BYTES / STEP_BYTES + 4 * (32 - SMALL_SHIFT))
 
-/* The header at the start of the heap. */
+/* The header of a mapping that the heap has added. */
+struct chunk {
+    struct chunk *next;
+    size_t bytes;
+};
+
+struct __attribute__((may_alias)) free_block {
+    struct free_block *next;
+    uint32_t bytes; /* A small block does not store its size. */
+};
+
+/* The header at the start of the first mapping. */
 struct heap {
-    /* These are byte offsets from the header, and 0 marks an empty free list. */
-    uint32_t top, free[CLASSES], released[CLASSES];
+    struct free_block *free[CLASSES], *released[CLASSES];
+    char *top, *end; /* The untouched rest of the current mapping. */
+    struct chunk *chunks;
+    size_t mapped_bytes; /* The total size of `chunks`. */
+    size_t kept_bytes;   /* A heap that has mapped more should be cleared. */
     size_t used_bytes;
     volatile size_t charged_bytes;
     volatile sig_atomic_t is_accounting;
@@ -34,36 +53,51 @@ struct heap {
     bool was_refused;
 } __attribute__((aligned(STEP_BYTES)));
 
-struct __attribute__((may_alias)) free_block {
-    uint32_t next, bytes; /* A small block does not store its size. */
-};
+static size_t all_mapped_bytes; /* The atomic sum of mapped_bytes over all heaps. */
+
+static void *heap_map(size_t bytes)
+{
+    void *at = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+
+    return at != MAP_FAILED ? at : NULL;
+}
+
+static void heap_reset(struct heap *heap, int (*account_memory)(int64_t bytes))
+{
+    *heap = (struct heap){.top = (char *)(heap + 1),
+                          .end = (char *)heap + CHUNK_BYTES,
+                          .account_memory = account_memory};
+}
 
 struct heap *heap_open(int (*account_memory)(int64_t bytes))
 {
-    struct heap *heap = mmap(NULL, RANGE_BYTES, PROT_READ | PROT_WRITE,
-                             MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+    struct heap *heap = heap_map(CHUNK_BYTES);
 
-    if (heap == MAP_FAILED) return NULL;
-    *heap = (struct heap){.top = sizeof *heap, .account_memory = account_memory};
+    if (heap != NULL) heap_reset(heap, account_memory);
     return heap;
 }
 
 void heap_close(struct heap *heap)
 {
-    if (heap != NULL) munmap(heap, RANGE_BYTES);
+    if (heap != NULL) munmap(heap, CHUNK_BYTES);
 }
 
 void heap_clear(struct heap *heap)
 {
     heap->account_memory(-(int64_t)heap->charged_bytes);
-    if (heap->top > PAGE_BYTES_MAX)
-        madvise((char *)heap + PAGE_BYTES_MAX, heap->top - PAGE_BYTES_MAX, MADV_DONTNEED);
-    *heap = (struct heap){.top = sizeof *heap, .account_memory = heap->account_memory};
+    if (heap->chunks != NULL || heap->top > (char *)heap + PAGE_BYTES_MAX)
+        madvise((char *)heap + PAGE_BYTES_MAX, CHUNK_BYTES - PAGE_BYTES_MAX, MADV_DONTNEED);
+    for (struct chunk *chunk = heap->chunks, *next; chunk != NULL; chunk = next) {
+        next = chunk->next;
+        munmap(chunk, chunk->bytes);
+    }
+    __atomic_fetch_sub(&all_mapped_bytes, heap->mapped_bytes, __ATOMIC_RELAXED);
+    heap_reset(heap, heap->account_memory);
 }
 
 size_t heap_used(const struct heap *heap) { return heap->used_bytes; }
 
-bool heap_is_fragmented(const struct heap *heap) { return heap->top > HEAP_BYTES; }
+bool heap_is_fragmented(const struct heap *heap) { return heap->mapped_bytes > heap->kept_bytes; }
 
 bool heap_was_refused(const struct heap *heap) { return heap->was_refused; }
 
@@ -107,9 +141,54 @@ static uint32_t heap_class(size_t bytes, uint32_t *ret_bytes)
     return SMALL_BYTES / STEP_BYTES + 4 * (top_bit - SMALL_SHIFT) + (last >> shift & 3);
 }
 
-static struct free_block *heap_block_at(struct heap *heap, uint32_t offset)
+/* heaps_mapped_max() returns the addresses that all heaps may use, which leaves the node enough. */
+static size_t heaps_mapped_max(void)
 {
-    return (struct free_block *)(void *)((char *)heap + offset);
+    struct rlimit all = {RLIM_INFINITY, 0}, data = all;
+
+    getrlimit(RLIMIT_AS, &all);
+    getrlimit(RLIMIT_DATA, &data);
+    return MIN(all.rlim_cur, data.rlim_cur) / ADDRESS_PARTS;
+}
+
+/* heap_add_chunk() maps a chunk, and returns the space after its header, or NULL. */
+static char *heap_add_chunk(struct heap *heap, size_t bytes)
+{
+    const size_t most = heaps_mapped_max();
+    struct chunk *chunk = NULL;
+
+    if (heap->mapped_bytes + bytes > MAPPED_BYTES_MAX) return NULL;
+    heap->is_accounting = true;
+    if (__atomic_add_fetch(&all_mapped_bytes, bytes, __ATOMIC_RELAXED) <= most)
+        chunk = heap_map(bytes);
+    if (chunk != NULL) {
+        *chunk = (struct chunk){heap->chunks, bytes};
+        heap->chunks = chunk;
+        heap->mapped_bytes += bytes;
+        heap->kept_bytes = MIN(HEAP_BYTES, most / 16);
+    } else {
+        __atomic_fetch_sub(&all_mapped_bytes, bytes, __ATOMIC_RELAXED);
+        heap->was_refused = true;
+    }
+    __atomic_signal_fence(__ATOMIC_SEQ_CST);
+    heap->is_accounting = false;
+    return chunk != NULL ? (char *)(chunk + 1) : NULL;
+}
+
+/* heap_carve() returns a block of untouched addresses, or NULL. */
+static void *heap_carve(struct heap *heap, uint32_t block_bytes)
+{
+    if (block_bytes > (size_t)(heap->end - heap->top)) {
+        if (block_bytes > CHUNK_BYTES / 8)
+            return heap_add_chunk(heap, sizeof(struct chunk) + block_bytes);
+        char *space = heap_add_chunk(heap, CHUNK_BYTES);
+
+        if (space == NULL) return NULL;
+        heap->top = space;
+        heap->end = space + CHUNK_BYTES - sizeof(struct chunk);
+    }
+    heap->top += block_bytes;
+    return heap->top - block_bytes;
 }
 
 /* heap_releasable() returns the size of the whole pages that a free block has after its header,
@@ -126,14 +205,13 @@ static __attribute__((noinline)) void heap_release(struct heap *heap, uint32_t c
 {
     const size_t page_bytes = (size_t)getpagesize();
 
-    for (uint32_t offset; (offset = heap->free[class]) != 0;) {
-        struct free_block *block = heap_block_at(heap, offset);
+    for (struct free_block *block; (block = heap->free[class]) != NULL;) {
         const size_t bytes = heap_releasable(block->bytes);
 
         heap->free[class] = block->next;
         block->next = heap->released[class];
-        heap->released[class] = offset;
-        madvise((char *)block + page_bytes - offset % page_bytes, bytes, MADV_DONTNEED);
+        heap->released[class] = block;
+        madvise((char *)block + page_bytes - (uintptr_t)block % page_bytes, bytes, MADV_DONTNEED);
         heap->idle_bytes -= block->bytes;
         heap->used_bytes -= bytes;
         heap_account(heap, -(int64_t)bytes);
@@ -148,29 +226,24 @@ static __attribute__((noinline)) void *heap_grow(struct heap *heap, uint32_t cla
     if (heap->idle_bytes > IDLE_BYTES_MAX)
         for (uint32_t i = heap_class(MEDIUM_BYTES, &(uint32_t){0}); i < CLASSES; i++)
             heap_release(heap, i);
-    uint32_t offset = heap->released[class];
-    const size_t bytes = offset != 0 ? heap_releasable(block_bytes) : block_bytes;
+    struct free_block *block = heap->released[class];
+    const size_t bytes = block != NULL ? heap_releasable(block_bytes) : block_bytes;
 
     if (heap->used_bytes + bytes > heap->charged_bytes && !heap_charge(heap, bytes)) return NULL;
-    if (offset != 0) {
-        heap->released[class] = heap_block_at(heap, offset)->next;
-    } else {
-        if (block_bytes > RANGE_BYTES - heap->top) return NULL;
-        offset = heap->top;
-        heap->top += block_bytes;
-    }
+    if (block != NULL) heap->released[class] = block->next;
+    else if ((block = heap_carve(heap, block_bytes)) == NULL) return NULL;
     heap->used_bytes += bytes;
-    return heap_block_at(heap, offset);
+    return block;
 }
 
 static void *heap_take(struct heap *heap, uint32_t class, uint32_t block_bytes)
 {
-    if (heap->free[class] == 0) return heap_grow(heap, class, block_bytes);
-    struct free_block *block = heap_block_at(heap, heap->free[class]);
+    struct free_block *block = heap->free[class];
 
+    if (block == NULL) return heap_grow(heap, class, block_bytes);
     heap->free[class] = block->next;
     /* Freed blocks are scattered, and reading their link was a fifth of a short script. */
-    __builtin_prefetch(heap_block_at(heap, block->next), 1);
+    __builtin_prefetch(block->next, 1);
     if (block_bytes >= MEDIUM_BYTES) heap->idle_bytes -= block_bytes;
     return block;
 }
@@ -180,7 +253,7 @@ static void heap_give(struct heap *heap, void *at, uint32_t class, uint32_t bloc
     struct free_block *block = at;
 
     block->next = heap->free[class];
-    heap->free[class] = (uint32_t)((char *)at - (char *)heap);
+    heap->free[class] = block;
     if (block_bytes < MEDIUM_BYTES) return;
     block->bytes = block_bytes;
     heap->idle_bytes += block_bytes;

@@ -1,7 +1,5 @@
-/* This allocator provides the memory of one Lua state, from a range of addresses of its own.
- *
- *   base                                                 top
- *   | free lists | blocks ............................... | untouched ............ |
+/* This allocator provides the memory of one Lua state, from mappings of its own. It maps them as it
+ * grows, because `ulimit -v` and strict overcommit also count addresses that are never used.
  *
  * A state can therefore be discarded at any moment, without Lua's help, by clearing its heap.
  * Blocks come in size classes, and free blocks are never coalesced. A free block of several pages
@@ -21,7 +19,7 @@
 
 struct heap;
 
-/* heap_open() returns NULL if it cannot reserve the address space. The heap charges its memory with
+/* heap_open() returns NULL if it cannot map the first 1 MiB. The heap charges its memory with
  * account_memory() (loomcache/script.h), and must be cleared before it is closed. */
 struct heap *heap_open(int (*account_memory)(int64_t bytes));
 void heap_close(struct heap *heap);
@@ -32,7 +30,7 @@ size_t heap_used(const struct heap *heap);
 /* heap_is_fragmented() returns true if released blocks take up so many addresses that the heap
  * should be cleared before the next script. */
 bool heap_is_fragmented(const struct heap *heap);
-/* heap_was_refused() returns true if the heap is full because the host had no memory. */
+/* heap_was_refused() returns true if the heap is full for lack of memory or addresses. */
 bool heap_was_refused(const struct heap *heap);
 /* heap_is_accounting() tells a signal handler that it must not abandon the interrupted call,
  * because heap_clear() would then return a wrong amount to the host. */

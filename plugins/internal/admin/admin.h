@@ -77,6 +77,12 @@ bool client_text_check(struct call *call, const char *label, struct loom_slice t
  * exhausted, it replies with an error and returns false. */
 bool client_text_set(struct call *call, char **field, struct loom_slice text);
 
+/* machine_limits_check() fails if the memory limits need more addresses than the node has. It runs
+ * at startup, before each change, and on each member when a cluster-wide change is tried. */
+int machine_limits_check(const struct config *config, struct error *error);
+/* machine_limits_log() logs the limits that the node runs under, and the settings that follow. */
+void machine_limits_log(const struct config *config);
+
 void client_list(struct call *call);
 void client_kill(struct call *call);
 void client_unblock(struct call *call, uint64_t id, bool with_error);

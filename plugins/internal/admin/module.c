@@ -2,6 +2,12 @@
 #include "plugins/internal/admin/admin.h"
 #include "plugins/internal/admin/introspect.h"
 
+static int admin_open(struct server *server, struct error *error)
+{
+    machine_limits_log(server->config);
+    return admin_socket_open(server, error);
+}
+
 static void admin_close(struct server *server)
 {
     admin_socket_close(server);
@@ -21,7 +27,7 @@ const struct module admin_module = {
                                                 introspect_commands, NULL},
     .state_bytes = sizeof(struct admin),
     .options = &admin_socket_options,
-    .start = {[MODULE_OPEN] = admin_socket_open,
+    .start = {[MODULE_OPEN] = admin_open,
               [MODULE_ATTACH] = control_open,
               [MODULE_LOAD] = launcher_write_pid,
               [MODULE_SERVE] = launcher_detach},

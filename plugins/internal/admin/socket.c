@@ -158,9 +158,16 @@ static const struct config_def socket_settings[] = {
 };
 #undef CONFIG_VALUES
 
+static int check_admin_config(const struct config *config, struct error *error)
+{
+    int rc = machine_limits_check(config, error);
+
+    return rc != 0 ? rc : check_socket_config(config, error);
+}
+
 const struct config_table admin_socket_options = {.defs = socket_settings,
                                                   .values_bytes = sizeof(struct socket_config),
                                                   .prepare = launcher_add_settings,
-                                                  .check = check_socket_config,
+                                                  .check = check_admin_config,
                                                   .warn = unused_settings_warn,
                                                   .why_unused = socket_why_unused};

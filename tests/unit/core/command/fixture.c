@@ -30,7 +30,8 @@ void fixture_register(void)
 void fixture_open(struct fixture *f, const struct fixture_setup *wanted)
 {
     struct fixture_setup setup = wanted ? *wanted : (struct fixture_setup){0};
-    struct store_settings settings = {.n_partitions = setup.n_partitions ? setup.n_partitions : 4,
+    struct store_settings settings = {.address_bytes = 1u << 30,
+                                      .n_partitions = setup.n_partitions ? setup.n_partitions : 4,
                                       .max_memory = setup.max_memory,
                                       .max_items = setup.max_items,
                                       .inline_max = setup.inline_max ? setup.inline_max : 4096,

@@ -38,7 +38,8 @@ static void open_config(struct cmd_kit *kit, const char *set)
 static void open_store(struct cmd_kit *kit)
 {
     const struct config *config = kit->server.config;
-    const struct store_settings settings = {.n_partitions = config->storage.partitions,
+    const struct store_settings settings = {.address_bytes = 1u << 30,
+                                            .n_partitions = config->storage.partitions,
                                             .max_memory = config->storage.max_memory_bytes,
                                             .inline_max = (uint32_t)config->storage.inline_max_bytes,
                                             .hash_seed = 1};

@@ -46,8 +46,10 @@ void server_kit_open(struct server_kit *kit, const char *const *sets)
     server->started_ms = clock_unix_ms();
     cr_assert_eq(uv_loop_init(&server->uv), 0);
     if (command_count() == 0) commands_kit_register_strings();
-    const struct store_settings settings = {
-        .n_partitions = config->storage.partitions, .max_memory = config->storage.max_memory_bytes, .inline_max = 4096};
+    const struct store_settings settings = {.address_bytes = 1u << 30,
+                                            .n_partitions = config->storage.partitions,
+                                            .max_memory = config->storage.max_memory_bytes,
+                                            .inline_max = 4096};
     const struct store_policy choice = {.plugin = config->eviction_plugin};
     server->store = store_open(&settings, &choice, &error);
     cr_assert_not_null(server->store, "%s", error.text);

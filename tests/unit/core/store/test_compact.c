@@ -1,5 +1,6 @@
 /* These tests check that compaction returns memory, and that it changes nothing but addresses. */
 #include <sys/mman.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "core/store/access.h"
@@ -124,16 +125,17 @@ static uint64_t resident_bytes(const struct store *store)
 {
     size_t page = (size_t)getpagesize();
     uint64_t bytes = 0;
+    size_t n = 0;
 
     for (uint32_t i = 0; i < store->n_partitions; i++) {
-        const struct arena *arena = &store->partitions[i].arena;
-        size_t n = (size_t)arena->n_slots_committed * (128 << 10) / page;
-        unsigned char *pages = malloc(n + 1);
-
-        cr_assert_eq(mincore(arena->base, n * page, pages), 0);
-        for (size_t k = 0; k < n; k++) bytes += (pages[k] & 1) * page;
-        free(pages);
+        cr_assert_eq(store->partitions[i].arena.base, store->partitions[0].arena.base);
+        n = MAX(n, (size_t)store->partitions[i].arena.end_slot * (128 << 10) / page);
     }
+    unsigned char *pages = malloc(n + 1);
+
+    cr_assert_eq(mincore(store->partitions[0].arena.base, n * page, pages), 0);
+    for (size_t k = 0; k < n; k++) bytes += (pages[k] & 1) * page;
+    free(pages);
     return bytes;
 }
 
