@@ -17,6 +17,12 @@ if(LOOM_WERROR AND NOT LOOM_SANITIZE)
     target_compile_options(loom_flags INTERFACE -Werror)
 endif()
 
+# Nodes must compute the same results on every processor. On arm64, char is unsigned by default, and
+# a fused multiply-add rounds differently.
+if(NOT CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|AMD64")
+    add_compile_options(-fsigned-char -ffp-contract=off)
+endif()
+
 # Executables are position independent. -fPIE, unlike -fPIC, lets calls inside the core be inlined.
 include(CheckPIESupported)
 check_pie_supported(LANGUAGES C)

@@ -10,9 +10,11 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* These macros load and store a variable atomically, without ordering other memory accesses. */
+/* These accesses are atomic. If a reader relies on earlier writes, use ACQUIRE and RELEASE. */
 #define LOAD_RELAXED(variable) __atomic_load_n(&(variable), __ATOMIC_RELAXED)
 #define STORE_RELAXED(variable, value) __atomic_store_n(&(variable), (value), __ATOMIC_RELAXED)
+#define LOAD_ACQUIRE(variable) __atomic_load_n(&(variable), __ATOMIC_ACQUIRE)
+#define STORE_RELEASE(variable, value) __atomic_store_n(&(variable), (value), __ATOMIC_RELEASE)
 #define METRIC_ADD(counter, n) STORE_RELAXED(counter, LOAD_RELAXED(counter) + (n))
 
 /* The buckets cover 0 to 2^34 - 1 (17 s in nanoseconds). The last bucket also counts all larger

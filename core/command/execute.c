@@ -157,7 +157,7 @@ static inline void run_locked(struct call *call)
 /* take_time() sets the time of a call that has locked p in a logged store. */
 static inline void take_time(struct call *call, const struct partition *p)
 {
-    if (LOAD_RELAXED(p->log->is_writable)) call->now_ms = store_log_advance(p->log, call->now_ms);
+    if (LOAD_ACQUIRE(p->log->is_writable)) call->now_ms = store_log_advance(p->log, call->now_ms);
     if (call->now_ms < p->now_ms) call->now_ms = p->now_ms;
 }
 
@@ -206,7 +206,7 @@ FLATTEN __attribute__((noinline)) static void run_one_key(struct call *call, str
     call->n_keys = 1;
     partition_lock(key->partition, call->now_ms);
     key_refresh(call, key);
-    if (__builtin_expect(LOAD_RELAXED(key->partition->log) != NULL, 0))
+    if (__builtin_expect(LOAD_ACQUIRE(key->partition->log) != NULL, 0))
         run_one_logged_key(call, key->partition);
     else run_locked(call);
     partition_unlock(key->partition);
@@ -231,7 +231,7 @@ static bool meets_any_hazard(struct call *call)
 {
     if (call->detached || !(call->command->flags & COMMAND_READ)) return false;
     for (uint32_t i = call_first(call); i < call_end(call); i++)
-        call->met_hazard |= !store_log_is_quiet(LOAD_RELAXED(store_partition(call->store, i)->log));
+        call->met_hazard |= !store_log_is_quiet(LOAD_ACQUIRE(store_partition(call->store, i)->log));
     return call->met_hazard;
 }
 
@@ -394,7 +394,7 @@ static uint64_t sum_of_marks(const struct store *store, bool *ret_is_quiet)
     uint64_t sum = 0;
 
     for (uint32_t i = 0; i < store_n_partitions(store); i++) {
-        const struct store_log *log = LOAD_RELAXED(store_partition(store, i)->log);
+        const struct store_log *log = LOAD_ACQUIRE(store_partition(store, i)->log);
 
         sum += __atomic_load_n(&log->marked, __ATOMIC_SEQ_CST);
         *ret_is_quiet &= store_log_is_quiet(log);

@@ -65,7 +65,7 @@ void suspend_begin(struct conn_requests *t, enum suspend_reason reason)
 {
     struct loop *loop = t->conn->loop;
 
-    if (reason == SUSPEND_CONDITION) __atomic_store_n(&loop->has_suspended, true, __ATOMIC_SEQ_CST);
+    if (reason == SUSPEND_CONDITION) requests_expect_wake(loop);
     if (reason < SUSPEND_LISTS && !is_suspended(t, reason))
         LIST_INSERT_HEAD(&loop->suspended[reason], t, links[reason]);
     t->reasons |= (uint8_t)(1u << reason);

@@ -347,7 +347,7 @@ void flush_complete(struct store *store)
 {
     uint32_t n = __atomic_load_n(&store->n_sync_flushes, __ATOMIC_ACQUIRE);
 
-    if (n == LOAD_RELAXED(store->n_completed_flushes)) return;
+    if (n == LOAD_ACQUIRE(store->n_completed_flushes)) return;
     while (sweep_next(store, 0, 1, SWEEP_SYNC, FLUSH_STEP_BUDGET)) stall_report_progress();
-    STORE_RELAXED(store->n_completed_flushes, n);
+    STORE_RELEASE(store->n_completed_flushes, n);
 }

@@ -21,7 +21,7 @@
 static void set_log(struct partition *p, struct store_log *log)
 {
     pthread_mutex_lock(&p->lock);
-    STORE_RELAXED(p->log, log);
+    STORE_RELEASE(p->log, log);
     pthread_mutex_unlock(&p->lock);
 }
 

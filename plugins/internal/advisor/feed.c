@@ -29,9 +29,9 @@ struct feed {
 
 static bool is_led(const struct partition *p)
 {
-    const struct store_log *log = LOAD_RELAXED(p->log); /* A split replaces it. */
+    const struct store_log *log = LOAD_ACQUIRE(p->log); /* A split replaces it. */
 
-    return log == NULL || LOAD_RELAXED(log->is_writable);
+    return log == NULL || LOAD_ACQUIRE(log->is_writable);
 }
 
 struct advisor_scope advisor_scope_of(const struct store *store)

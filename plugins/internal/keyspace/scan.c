@@ -70,10 +70,10 @@ static struct loom_slice key_of(const loom_entry *e)
 static uint64_t items_in(const struct call *call, struct partition *p)
 {
     if (!call_covers(call, p)) return 0;
-    if (LOAD_RELAXED(p->log) == NULL) call_lock(call, p);
+    if (LOAD_ACQUIRE(p->log) == NULL) call_lock(call, p);
     uint64_t n = LOAD_RELAXED(p->db_items[physical_db(call)]);
 
-    if (LOAD_RELAXED(p->log) == NULL) call_unlock(call, p);
+    if (LOAD_ACQUIRE(p->log) == NULL) call_unlock(call, p);
     return n;
 }
 

@@ -69,7 +69,7 @@ struct script_cache_totals script_cache_totals(const struct store *store)
     struct script_cache_totals most = {0};
 
     for (uint32_t i = 0; store != NULL && i < store_n_partitions(store); i++) {
-        const struct metadata *c = LOAD_RELAXED(store_partition(store, i)->metadata);
+        const struct metadata *c = LOAD_ACQUIRE(store_partition(store, i)->metadata);
 
         if (c == NULL) continue;
         for (unsigned kind = 0; kind < METADATA_KINDS; kind++) {

@@ -101,9 +101,9 @@ void claims_free(void)
 /* A split gives a partition another log. In cache mode, a new owner clears the partition. */
 uint64_t partition_role(const struct partition *p)
 {
-    const struct store_log *log = LOAD_RELAXED(p->log);
+    const struct store_log *log = LOAD_ACQUIRE(p->log);
 
-    return log == NULL ? 0 : ((uint64_t)(uintptr_t)log << 16) + LOAD_RELAXED(log->n_role_changes);
+    return log == NULL ? 0 : ((uint64_t)(uintptr_t)log << 16) + LOAD_ACQUIRE(log->n_role_changes);
 }
 
 static bool claim_is_valid(const struct key_note *claim, const struct source *source,

@@ -26,9 +26,9 @@ static bool holds_partition(const struct partition *p)
 
 bool partition_is_led(const struct partition *p)
 {
-    const struct store_log *log = LOAD_RELAXED(p->log);
+    const struct store_log *log = LOAD_ACQUIRE(p->log);
 
-    return log != NULL ? LOAD_RELAXED(log->is_writable) : holds_partition(p);
+    return log != NULL ? LOAD_ACQUIRE(log->is_writable) : holds_partition(p);
 }
 
 static uint16_t slots_per_partition(const struct store *store)

@@ -89,6 +89,7 @@ static int open_database(void *self)
     const unsigned flags = MDB_NOSUBDIR | MDB_NOSYNC | MDB_NOTLS | MDB_NORDAHEAD;
     struct lmdb *lmdb = self;
     char path[PATH_MAX];
+    MDB_stat status;
     MDB_txn *txn;
     int rc;
 
@@ -99,9 +100,12 @@ static int open_database(void *self)
         (rc = mdb_env_set_maxreaders(lmdb->env, READERS_MAX)) != 0 ||
         (rc = mdb_env_open(lmdb->env, path, flags, 0600)) != 0 ||
         (rc = mdb_env_get_fd(lmdb->env, &lmdb->data_fd)) != 0 ||
-        (rc = mdb_txn_begin(lmdb->env, NULL, 0, &txn)) != 0)
+        (rc = mdb_env_stat(lmdb->env, &status)) != 0)
         return rc;
     fcntl(lmdb->data_fd, F_SETFD, FD_CLOEXEC);
+    /* Records are cut to the page size, and the file may come from a kernel with another one. */
+    if (status.ms_psize != page_bytes()) return MDB_INCOMPATIBLE;
+    if ((rc = mdb_txn_begin(lmdb->env, NULL, 0, &txn)) != 0) return rc;
     if ((rc = mdb_dbi_open(txn, NULL, MDB_INTEGERKEY, &lmdb->dbi)) == 0) return mdb_txn_commit(txn);
     mdb_txn_abort(txn);
     return rc;

@@ -34,12 +34,12 @@ void cache_await_metadata(struct cache_mode *cache, uint64_t version)
 {
     struct cache_metadata *all = &cache->metadata;
 
-    if (version <= LOAD_RELAXED(all->version) || version <= LOAD_RELAXED(all->awaited_version))
+    if (version <= LOAD_RELAXED(all->version) || version <= LOAD_ACQUIRE(all->awaited_version))
         return;
     pthread_mutex_lock(&all->lock);
     if (version > all->awaited_version) {
         STORE_RELAXED(all->awaited_until_ms, clock_boot_ms() + cache->lease_ms);
-        STORE_RELAXED(all->awaited_version, version);
+        STORE_RELEASE(all->awaited_version, version);
     }
     pthread_mutex_unlock(&all->lock);
 }
@@ -125,10 +125,10 @@ bool cache_install_metadata(struct cache_mode *cache, uint32_t group, uint64_t u
     uint64_t version = LOAD_RELAXED(all->version);
     int rc = 0;
 
-    if (version < LOAD_RELAXED(all->awaited_version) &&
+    if (version < LOAD_ACQUIRE(all->awaited_version) &&
         clock_boot_ms() < LOAD_RELAXED(all->awaited_until_ms))
         return false;
-    if (version == LOAD_RELAXED(all->installed[group])) return true;
+    if (version == LOAD_ACQUIRE(all->installed[group])) return true;
     partition_lock(p, unix_ms);
     struct blob *encoded = hold_encoded(all, &version);
 
@@ -138,7 +138,7 @@ bool cache_install_metadata(struct cache_mode *cache, uint32_t group, uint64_t u
         metadata_trim_scripts(p->metadata, metadata_max_bytes(p->store));
         if (rc == 0 && group == 0) rc = add_sections(p->metadata, encoded, true);
     }
-    if (rc == 0) STORE_RELAXED(all->installed[group], version);
+    if (rc == 0) STORE_RELEASE(all->installed[group], version);
     partition_unlock(p);
     blob_drop(encoded);
     return rc == 0;
@@ -228,7 +228,7 @@ int cache_publish_metadata(struct cache_mode *cache, uint64_t unix_ms)
         STORE_RELAXED(all->version, unix_ms > all->version ? unix_ms : all->version + 1);
     }
     /* Without memory, the next script takes the change back. */
-    STORE_RELAXED(all->installed[0], encoded != NULL ? all->version : UINT64_MAX);
+    STORE_RELEASE(all->installed[0], encoded != NULL ? all->version : UINT64_MAX);
     pthread_mutex_unlock(&all->lock);
     partition_unlock(p);
     cluster_wake(cache->cluster);

@@ -82,7 +82,7 @@ bool follower_is_fresh(const struct group *group, uint64_t now_ms)
 
     return LOAD_RELAXED(m->voters.belongs) && !member_installing(m) &&
            !check_is_quarantined(group) &&
-           LOAD_RELAXED(m->staleness.fresh_ms) +
+           LOAD_ACQUIRE(m->staleness.fresh_ms) +
                    group->replica->cluster->settings.max_staleness_ms >=
                now_ms;
 }

@@ -85,7 +85,7 @@ int member_open(struct group *group, const struct member_boot *boot, struct erro
             return error_set(error, rc, "cannot load the Raft log of a group: out of memory");
     }
     group->last_index = m->cache.last;
-    STORE_RELAXED(group->applied, boot->applied);
+    STORE_RELEASE(group->applied, boot->applied);
     group->applied_term = boot->applied_term;
     m->election.vote = boot->boot.vote;
     m->lease.started_ms = clock_boot_ms();
@@ -177,7 +177,7 @@ static void renew_lease(struct group *group)
         times[k] = ms;
     }
     if (need == 0 || n < need) return;
-    STORE_RELAXED(m->lease.until_ms, times[need - 1] + c->settings.election_ms * 9 / 10 -
+    STORE_RELEASE(m->lease.until_ms, times[need - 1] + c->settings.election_ms * 9 / 10 -
                                          c->settings.election_ms / 50);
 }
 
@@ -320,7 +320,7 @@ static int begin_transfer(struct group *group, uint64_t id, uint64_t now_ms, str
     if (rc != 0) return rc;
     /* From now on a delayed TimeoutNow can end our leadership at any time, so the lease is void. */
     group->member->lease.forfeited_term = raft_term(group->raft);
-    STORE_RELAXED(group->member->lease.until_ms, 0);
+    STORE_RELEASE(group->member->lease.until_ms, 0);
     member_handle_ready(group, &update);
     return 0;
 }
@@ -452,7 +452,7 @@ int member_forget(struct submit_queue *queue, struct group *group, struct error 
     member_drop_batches(group);
     /* This stops stale reads. Otherwise a READONLY client would find the group empty. */
     STORE_RELAXED(group->member->voters.belongs, false);
-    STORE_RELAXED(group->member->staleness.fresh_ms, 0);
+    STORE_RELEASE(group->member->staleness.fresh_ms, 0);
     entry_cache_reset(&group->member->cache, 0);
     group_clear_sections(group);
     if (group->n_partitions > 0) member_add_job(group, JOB_CLEAR);
@@ -462,7 +462,7 @@ int member_forget(struct submit_queue *queue, struct group *group, struct error 
     raft_close(group->raft);
     group->raft = NULL;
     group->commit = group->last_index = 0;
-    STORE_RELAXED(group->applied, 0);
+    STORE_RELEASE(group->applied, 0);
     member_drop_held(group->member);
     rc = member_open(group, &nothing, error);
     if (rc == 0) {

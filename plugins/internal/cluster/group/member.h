@@ -160,7 +160,7 @@ struct member {
 static inline struct cluster *cluster_of(const struct group *g) { return g->replica->cluster; }
 /* member_leads() returns true if this node is the group's leader, is ready, and accepts proposals.
  * Any thread may call this function and member_installing(). */
-static inline bool member_leads(const struct group *g) { return LOAD_RELAXED(g->member->leads); }
+static inline bool member_leads(const struct group *g) { return LOAD_ACQUIRE(g->member->leads); }
 static inline bool member_installing(const struct member *m)
 {
     return LOAD_RELAXED(m->data) != DATA_LIVE;

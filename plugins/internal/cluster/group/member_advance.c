@@ -117,14 +117,14 @@ static void member_publish(struct group *group)
             group->applied >= m->ready_applied && !check_is_quarantined(group);
     if (leads != m->leads) {
         METRIC_ADD(group->log.n_role_changes, 1);
-        STORE_RELAXED(group->log.is_writable, leads);
-        STORE_RELAXED(m->leads, leads);
+        STORE_RELEASE(group->log.is_writable, leads);
+        STORE_RELEASE(m->leads, leads);
         __atomic_store_n(&cluster_of(group)->gossip_soon, 1, __ATOMIC_RELEASE);
         cluster_wake(cluster_of(group));
         if (leads) reads_ask_again(group);
     }
     if (m->staleness.commit <= group->applied && m->staleness.commit > 0)
-        STORE_RELAXED(m->staleness.fresh_ms, m->staleness.sent_ms);
+        STORE_RELEASE(m->staleness.fresh_ms, m->staleness.sent_ms);
     bool has_work = needs_worker(group);
     bool waiting = has_work || m->outbox.held != NULL || member_unproposed(group) != NULL ||
                    raft_persisted_index(group->raft) < group->last_index || m->handover.id != 0 ||

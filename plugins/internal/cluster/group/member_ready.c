@@ -32,7 +32,7 @@ void member_read_config(struct group *group)
         if (at->role != RAFT_VOTER && at->id != group->replica->self)
             m->voters.others[m->voters.n_others + m->voters.n_learners++] = at->id;
     STORE_RELAXED(m->voters.belongs, belongs);
-    STORE_RELAXED(m->voters.sole, m->voters.self && m->voters.n_others == 0);
+    STORE_RELEASE(m->voters.sole, m->voters.self && m->voters.n_others == 0);
 }
 
 void member_write_meta(struct group *group, uint64_t term, uint64_t vote)
@@ -165,7 +165,7 @@ static void on_state(struct group *group)
         for (uint32_t i = 0; i <= CLUSTER_NODES_MAX; i++) group->member->sessions.of[i].batch = 0;
         LOG_INFO("replica", "elected leader of group %u in term %" PRIu64, group->index, term);
     } else {
-        STORE_RELAXED(group->member->lease.until_ms, 0);
+        STORE_RELEASE(group->member->lease.until_ms, 0);
     }
     __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
     cluster_wake(c);
@@ -194,7 +194,7 @@ void member_handle_ready(struct group *group, const struct raft_update *update)
             update->entries[i].type == RAFT_CONFIG || update->entries[i].index <= group->last_index;
     if (update->meta) member_write_meta(group, update->term, update->vote);
     if (update->n_entries > 0) take_entries(group, update);
-    if (update->commit > group->commit) STORE_RELAXED(group->commit, update->commit);
+    if (update->commit > group->commit) STORE_RELEASE(group->commit, update->commit);
     count_election(group, update);
     /* The term is published before anything is sent. After a peer has received our vote, a
      * ReadIndex round must not confirm the previous term. */
@@ -240,7 +240,7 @@ uint64_t member_submit_barrier(struct group *group, struct loom_slice payload)
     /* The child may accept writes as soon as the split is committed. */
     if (split_depth_of(payload) != 0) {
         group->member->split.proposed_index = index;
-        STORE_RELAXED(group->member->lease.until_ms, 0);
+        STORE_RELEASE(group->member->lease.until_ms, 0);
     }
     member_handle_ready(group, &update);
     return index;

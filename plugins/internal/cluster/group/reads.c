@@ -112,8 +112,8 @@ static bool holds_lease(const struct group *group, uint64_t now_ms)
     const struct member *m = group->member;
 
     if (!member_leads(group)) return false;
-    if (LOAD_RELAXED(m->voters.sole)) return true;
-    return now_ms < LOAD_RELAXED(m->lease.until_ms);
+    if (LOAD_ACQUIRE(m->voters.sole)) return true;
+    return now_ms < LOAD_ACQUIRE(m->lease.until_ms);
 }
 
 /* add_batch() queues a new batch of reads. agreed is true if a majority is already known to be in

@@ -108,7 +108,7 @@ static int start_child(struct group *group, struct group *child, struct split_po
     if ((rc = member_open(child, &boot, error)) != 0) return rc;
     m->lease.started_ms = started_ms; /* The child has never granted a lease. */
     m->staleness.sent_ms = now_ms;
-    STORE_RELAXED(m->staleness.fresh_ms, group->member->staleness.fresh_ms);
+    STORE_RELEASE(m->staleness.fresh_ms, group->member->staleness.fresh_ms);
     if (raft_state(group->raft) == RAFT_LEADER)
         STORE_RELAXED(m->split.campaign_until_ms, now_ms + cluster_of(group)->settings.election_ms);
     return 0;

@@ -67,7 +67,7 @@ static size_t write_gossip(struct cluster *c, char *at, size_t capacity)
     for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
         const struct member *m = cluster_group_at(c, i)->member;
 
-        if (m == NULL || !LOAD_RELAXED(m->leads)) continue;
+        if (m == NULL || !LOAD_ACQUIRE(m->leads)) continue;
         pack_u16(&p, (uint16_t)i);
         pack_u64(&p, LOAD_RELAXED(m->election.term));
         n++;

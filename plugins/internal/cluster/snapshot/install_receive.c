@@ -422,7 +422,7 @@ static void restart_log(struct group *group, const struct install_offer *offer)
     wal_append_deferred(group->replica->log, &reset, 1);
     entry_cache_reset(&group->member->cache, offer->last_index);
     group->last_index = offer->last_index;
-    STORE_RELAXED(group->commit, offer->last_index);
+    STORE_RELEASE(group->commit, offer->last_index);
     group->member->hinted = offer->last_index;
 }
 
@@ -434,12 +434,12 @@ static void begin_loading(struct installs *all, struct group *group,
     struct member *m = group->member;
 
     ASSERT(!group->worker.is_active && group->open == NULL);
-    STORE_RELAXED(m->leads, 0);
+    STORE_RELEASE(m->leads, 0);
     member_set_data(m, DATA_LOADING);
     member_drop_batches(group);
     group_clear_sections(group);
     if (raft_installing(group->raft)) restart_log(group, offer);
-    STORE_RELAXED(group->applied, offer->last_index);
+    STORE_RELEASE(group->applied, offer->last_index);
     group->applied_term = offer->last_term;
     memcpy(group->splits, offer->splits.points, sizeof group->splits);
     group_timestamp(group, offer->stamp_ms);

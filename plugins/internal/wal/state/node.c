@@ -89,7 +89,7 @@ int replica_attach_logs(struct replica *r, struct error *error)
     uint32_t n = r->cluster != NULL ? r->map.n_initial : 1, each = store_n_partitions(r->store) / n;
 
     store_log_detach(&r->groups[0].log, r->store);
-    STORE_RELAXED(r->groups[0].log.is_writable, r->cluster == NULL);
+    STORE_RELEASE(r->groups[0].log.is_writable, r->cluster == NULL);
     for (uint32_t i = 0; i < n; i++)
         if (store_log_attach(&r->groups[i].log, r->store, i * each, each) != 0)
             return error_set(error, LOOM_E_NOMEM, "cannot open the WAL: out of memory");
