@@ -16,7 +16,7 @@ TEST_PACKAGES = $(if $(LATER_STAGES),ci,test)
 
 .PHONY: build run test test-asan test-tsan test-long test-docker bench fuzz lint install clean \
         run-tls test-instructions bench-policies cluster demo debug format help package release \
-        server test-stress test-chart test-kubernetes \
+        server test-stress test-arm64 test-chart test-kubernetes \
         docs setup-build setup-test setup-lint setup-ci setup-docker
 .DEFAULT_GOAL := build
 
@@ -98,6 +98,12 @@ test-kubernetes:
 	@scripts/build dev
 	@scripts/run-tests dev --only pytest --stage long -n0 tests/kubernetes $(SELECTION)
 
+## test-arm64  Cross-build for arm64, and run the unit tests and a cluster under qemu-user. This is
+##             the part arm64 of test-long.
+test-arm64:
+	@scripts/setup arm64
+	@scripts/test-long arm64
+
 ## test-instructions  Compare the instructions per command with the recorded baseline.
 test-instructions: | setup-build
 	@scripts/build release
@@ -157,7 +163,7 @@ release:
 ## clean      Remove all builds, but keep the tools in build/tools/.
 clean:
 	@rm -rf $(addprefix build/,dev debug release pgo asan tsan fuzz coverage lint-* cluster steps)
-	@rm -rf build/site build/dist
+	@rm -rf build/arm64 build/site build/dist
 
 ## help       Print this list.
 help:

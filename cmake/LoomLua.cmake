@@ -28,7 +28,8 @@ function(loom_lua_check)
 endfunction()
 
 set(is_static OFF)
-if(LOOM_LUA_STATIC AND EXISTS ${original} AND EXISTS ${licence} AND NOT CMAKE_CROSSCOMPILING)
+if(LOOM_LUA_STATIC AND EXISTS ${original} AND EXISTS ${licence}
+   AND (NOT CMAKE_CROSSCOMPILING OR CMAKE_CROSSCOMPILING_EMULATOR))
     set(inputs)
     foreach(input ${original} ${sources})
         set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${input})

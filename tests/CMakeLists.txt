@@ -100,6 +100,8 @@ endif()
 function(loom_test name labels timeout_s command)
     if(LOOM_SANITIZE MATCHES thread) # TSan makes a program five to fifteen times slower.
         math(EXPR timeout_s "${timeout_s} * 3")
+    elseif(CMAKE_CROSSCOMPILING) # So does qemu-user.
+        math(EXPR timeout_s "${timeout_s} * 4")
     endif()
     if(TARGET ${command})
         set(command $<TARGET_FILE:${command}>)

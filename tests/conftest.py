@@ -52,6 +52,7 @@ def stage(request):
 def is_selected(item):
     return (stage_of(item) in item.config.option.stage.split(",")
             and (where.has_wal() or not item.get_closest_marker("needs_wal"))
+            and (where.is_emulated() or not item.get_closest_marker("emulated"))
             and (where.has_pause_points() or not item.get_closest_marker("pause_points")))
 
 
@@ -60,7 +61,8 @@ def pytest_collection_modifyitems(config, items):
     selected = list(filter(is_selected, items))[first - 1::step]
     config.hook.pytest_deselected(items=list(set(items) - set(selected)))
     items[:] = selected
-    slowdown = 8 if "thread" in where.sanitized() else 4 if where.sanitized() or config.option.stall else 1
+    is_very_slow = "thread" in where.sanitized() or where.is_emulated()
+    slowdown = 8 if is_very_slow else 4 if where.sanitized() or config.option.stall else 1
     for item in items:
         own = item.get_closest_marker("timeout")
         limit_s = own.args[0] if own else LIMITS_S[stage_of(item)]

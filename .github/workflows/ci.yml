@@ -83,7 +83,7 @@ jobs:
       matrix:
         part: [scenarios, sweeps, timing, tsan-unit, tsan-e2e-1, tsan-e2e-2, asan, simulator-1,
                simulator-2, other-simulators, mutations, randomized, randomized-tsan,
-               randomized-mutations, fuzzers, docker, release, readme, soak]
+               randomized-mutations, arm64, fuzzers, docker, release, readme, soak]
     uses: ./.github/workflows/run.yml
     with:
       name: long-${{ matrix.part }}

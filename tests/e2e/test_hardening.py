@@ -63,6 +63,8 @@ def test_the_process_is_confined(scene):
         node.stop()
         return states, json.loads(node.out())
 
+    if where.is_emulated():
+        pytest.skip("qemu-user cannot install a seccomp filter")
     states, errors = tried()
     assert errors == {"unshare": "EPERM", "process_vm_readv": "EPERM", "clone": "EPERM", "clone3": "ENOSYS",
                       "packet": "EAFNOSUPPORT", "inet": "0"}, errors

@@ -14,6 +14,8 @@ def until(condition, what, limit_s=30):
     """
     if where.sanitized():
         limit_s *= 3
+    elif where.is_emulated():
+        limit_s *= 8
     began = time.monotonic()
     while True:
         said = condition()

@@ -60,6 +60,11 @@ def sanitized():
     return _cmake_variable(_build, "LOOM_SANITIZE").replace("OFF", "")
 
 
+def is_emulated():
+    """Returns True under scripts/emulate-arm64."""
+    return "LOOM_EMULATED" in os.environ
+
+
 def set_sanitizer_options():
     for line in (SOURCE / "tests/sanitizers.env").read_text().splitlines():
         if not line.startswith("#"):
