@@ -37,7 +37,8 @@ def test_every_library_belongs_to_a_package(image):
 @pytest.mark.slow
 def test_knows_its_commit(image):
     """A linked worktree keeps its references outside the build context."""
-    commit = output("git rev-parse HEAD")[:12] if (SOURCE / ".git").is_dir() else "unknown"
+    commit = output("git rev-parse HEAD" if (SOURCE / ".git").exists() else "cat COMMIT")[:12]
+    commit = "unknown" if (SOURCE / ".git").is_file() else commit
     assert docker("run", "--rm", "loomcache:1.0", "--version").endswith(f" ({commit})")
 
 
