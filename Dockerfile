@@ -27,12 +27,17 @@ RUN cd build/release && \
     ../../scripts/check-hardening loomcache loomctl loomcache-check loomcache-launcher plugins/*.so
 RUN deploy/docker/stage build/release /stage
 
-# All targets share this stage. The console has its own copy of the files of Chart.js.
-FROM ${DEBIAN} AS runtime
+# The console has its own copy of the files of Chart.js.
+FROM ${DEBIAN} AS libraries
 COPY --from=build /stage/depends /tmp/
 RUN apt-get update && DEBIAN_FRONTEND=noninteractive apt-get satisfy -y --no-install-recommends \
         -o DPkg::Options::='--path-exclude=/usr/share/javascript/*' "$(cat /tmp/depends)" && \
     rm -rf /tmp/depends /var/lib/apt/lists/* /var/cache/debconf/*-old /var/lib/dpkg/*-old
+
+# All targets share this stage. As one layer, it does not carry the files that apt has replaced,
+# such as the older OpenSSL of the base image.
+FROM scratch AS runtime
+COPY --from=libraries / /
 
 # This target follows the conventions of the official images of Redis and Valkey.
 FROM runtime AS redis

@@ -22,8 +22,9 @@ def _build(tag, context, dockerfile, options=("--network", "none")):
 
 def _default_target(base):
     """Returns the stages of the default target, which take the programs from the context."""
-    _, _, runtime, *_, last = re.split(r"^(?=FROM )", (where.SOURCE / "Dockerfile").read_text(), flags=re.M)
-    return (runtime + last).replace("${DEBIAN}", base).replace("--from=build /stage/", "stage/")
+    stages = re.split(r"^(?=FROM )", (where.SOURCE / "Dockerfile").read_text(), flags=re.M)
+    text = "".join(stage for stage in stages[1:] if not re.match(r".* AS (build|redis|memcached)\n", stage))
+    return text.replace("${DEBIAN}", base).replace("--from=build /stage/", "stage/")
 
 
 def build(directory):
