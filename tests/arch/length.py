@@ -12,7 +12,6 @@ BUDGETS = {
     "docs/ outside docs/reference": (set(source_files("docs/*.md")) - set(source_files("docs/reference/*")), 80000),
     "docs/bench.md": (["docs/bench.md"], 3999),
 }
-NOT_ENFORCED = ("docs/ outside docs/reference",)
 
 
 def main():
@@ -21,7 +20,7 @@ def main():
         n_words = sum(len((ROOT / page).read_text("utf-8").split()) for page in pages)
         if n_words > budget:
             print(f"{name}: {n_words} words, expected at most {budget}. Remove repetition and detail.")
-            failed += name not in NOT_ENFORCED
+            failed += 1
     print(f"{len(BUDGETS) - failed} passed, {failed} failed")
     return 1 if failed else 0
 
