@@ -133,14 +133,16 @@ def test_unsafe_changes_are_refused(scene):
 
 def test_a_scale_down_with_dns_discovery_needs_a_removal(scene):
     release = scene.release
-    release.apply(replicaCount=4, cluster={"discovery": "dns"})
-    release.settle(4)
+    release.apply(replicaCount=5, cluster={"discovery": "dns"})
+    release.settle(5)
     with scene.writer().during():
-        assert "loomcache-3 is still a member" in release.refuse_upgrade(replicaCount=3)
-        assert release.loomctl("cluster", "remove", "loomcache-3").returncode == 0
-        slowly(lambda: "loomcache-3" not in release.loomctl("cluster", "members").stdout, "the removal")
-        release.apply(replicaCount=3)
-        release.settle(3)
+        assert "members loomcache-" in release.refuse_upgrade(replicaCount=3)
+        for n in 4, 3:
+            release.apply(replicaCount=n)
+            slowly(lambda n=n: len(release.pods()) == n, f"exactly {n} pods")
+            assert n == 3 or "could remove a majority" in release.refuse_upgrade(replicaCount=3)
+            assert release.loomctl("cluster", "remove", f"loomcache-{n}", "--yes").returncode == 0
+            release.settle(n)
 
 
 def test_tls_is_switched_on_while_the_pods_are_stopped(scene):

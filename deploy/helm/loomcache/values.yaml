@@ -87,8 +87,8 @@ cluster:
   # a smaller `replicaCount`, except 0.
   # @schema {minimum: 1, maximum: 7}
   replicas: 3
-  # -- The discovery plugin. `dns` needs no Role, but it does not know zones, and nodes must be
-  # removed with `loomctl` before a scale-down.
+  # -- The discovery plugin. `dns` needs no Role, but it does not know zones, and a scale-down
+  # must remove one pod at a time, each followed by `loomctl cluster remove`.
   # @schema {enum: [kubernetes, dns]}
   discovery: kubernetes
   secret:

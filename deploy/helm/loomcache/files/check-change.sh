@@ -42,9 +42,9 @@ if [[ $ARCHITECTURE = replication && $(running discovery) = dns && $PODS -lt $(r
 then
     members=$(loomctl -h "$SERVICE_HOST" -p "$SERVICE_PORT" cluster members) ||
         refuse "cannot list the members, so a scale-down could remove a majority."
-    for ((i = PODS; i < $(running pods); i++)); do
-        ! grep -q "^$SERVICE_HOST-$i " <<<"$members" ||
-            refuse "$SERVICE_HOST-$i is still a member. With cluster.discovery=dns, first run:" \
-                "loomctl cluster remove $SERVICE_HOST-$i"
-    done
+    stopped=$(awk -v name="$SERVICE_HOST-" -v pods="$PODS" \
+        'index($1, name) == 1 && substr($1, length(name) + 1) + 0 >= pods {print $1}' <<<"$members")
+    [ $((2 * $(wc -w <<<"$stopped"))) -lt "$(running copies)" ] ||
+        refuse "stopping the members" $stopped "could remove a majority. With DNS discovery," \
+            "scale down by one pod at a time, and then run: loomctl cluster remove POD"
 fi
