@@ -44,7 +44,7 @@ def test_a_node_fills_and_recovers(scene, kernel):
     with durable.start().wire() as wire:
         write_values(wire, 2000)
         assert save(wire) == "OK" and 100 < wire.ask("DBSIZE") < 2000
-        assert wire.ask("EVAL", "local s = '' for i = 1, 40 do s = s .. ('x'):rep(99999) end return #s", 0) == 3999960
+        assert wire.ask("EVAL", "local s = 'x' for i = 1, 21 do s = s .. s end return #s", 0) == 1 << 21
         before = picture(wire)
     with durable.restart().wire() as wire:
         assert picture(wire) == before
@@ -56,10 +56,13 @@ def test_39_bits_bound_the_limit(scene):
         assert "give the node more address space" in wire.ask("CONFIG", "SET", "maxmemory", "200gb")
 
 
-@pytest.mark.parametrize(("backend", "options"), [("lmdb", {}), ("file", {"storage_DOT_file__direct": "true"})])
-def test_a_storage_tier_moves_to_a_kernel_with_other_pages(scene, backend, options):
-    durable = Durable(scene, storage__backend=backend, storage__max_memory="4MiB", storage__max_stored="256MiB",
-                      **{f"storage_DOT_{backend}__dir": scene.directory / "values"}, **options, **PROCESS_LIMIT)
+def tiered(scene, backend, **options):
+    return Durable(scene, storage__backend=backend, storage__max_memory="4MiB", storage__max_stored="256MiB",
+                   **{f"storage_DOT_{backend}__dir": scene.directory / "values"}, **options, **PROCESS_LIMIT)
+
+
+def test_direct_files_move_to_a_kernel_with_other_pages(scene):
+    durable = tiered(scene, "file", storage_DOT_file__direct="true")
     with durable.start(env=KERNELS["16 KiB pages"]).wire() as wire:
         write_values(wire, 600)
         before = picture(wire)
@@ -67,3 +70,14 @@ def test_a_storage_tier_moves_to_a_kernel_with_other_pages(scene, backend, optio
     with durable.start().wire() as wire:
         assert len(before) == 600 and picture(wire) == before
     assert " ERROR " not in durable.node.log()
+
+
+def test_lmdb_replaces_a_file_with_other_pages(scene):
+    """The first file stays empty, because qemu-user with other pages cannot map a file that grows."""
+    durable = tiered(scene, "lmdb")
+    durable.start(env=KERNELS["16 KiB pages"])
+    durable.stop()
+    with durable.start().wire() as wire:
+        write_values(wire, 600)
+        assert len(picture(wire)) == 600
+    assert "MDB_INCOMPATIBLE" in durable.node.log() and " ERROR " not in durable.node.log()

@@ -1,9 +1,17 @@
 /* This file tests INCR and related commands: number formats, limits and side effects. */
 #include <criterion/criterion.h>
+#include <float.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "tests/unit/core/command/fixture.h"
+
+/* As in Redis, the precision is that of long double: 64 bits on x86-64, and 113 on arm64. */
+#if LDBL_MANT_DIG == 64
+#define SUM_OF_1E20_AND_1 "100000000000000000000"
+#else
+#define SUM_OF_1E20_AND_1 "100000000000000000001"
+#endif
 
 static struct fixture f;
 static void open_node(void) { fixture_open(&f, NULL); }
@@ -48,9 +56,8 @@ Test(counter, floats)
                   {"INCRBYFLOAT x 1e-17", BULK("21", "100.00000000000000001")}, {"SET x 1", OK},
                   {"INCRBYFLOAT x -1.00000000000000000001", BULK("1", "0")},
                   {"INCRBYFLOAT x -1e-30", BULK("1", "0")}, /* not -0 */
-                  {"SET x 1e20", OK},
-                  {"INCRBYFLOAT x 1", BULK("21", "100000000000000000000")}, /* beyond 64 bits of mantissa */
-                  {"SET x 0x10", OK}, {"INCRBYFLOAT x 1", BULK("2", "17")}, {"SET x 10", OK}, {"INCR x", INT("11")},
+                  {"SET x 1e20", OK}, {"INCRBYFLOAT x 1", BULK("21", SUM_OF_1E20_AND_1)}, {"SET x 0x10", OK},
+                  {"INCRBYFLOAT x 1", BULK("2", "17")}, {"SET x 10", OK}, {"INCR x", INT("11")},
                   {"INCRBYFLOAT x .5", BULK("4", "11.5")});
 }
 
