@@ -98,7 +98,8 @@ def test_ctl_password(scene):
     assert "LOOMCTL_PASSWORD" in ctl(node, "ping", code=1)[1]
     ctl(node, "-a", SECRET, "ping")
     ctl(node, "ping", env={"LOOMCTL_PASSWORD": SECRET})
-    assert "refused the password" in ctl(node, "-a", "wrong", "ping", code=1)[1]
+    assert "refused the password for the user 'default'" in ctl(node, "-a", "wrong", "ping", code=1)[1]
+    assert "for the user 'app'" in ctl(node, "--user", "app", "-a", SECRET, "ping", code=1)[1]
     assert "refused the password" in ctl(node, "-a", SECRET + "x", "ping", code=1)[1]
     for pattern in ("*", "*pass*", "requirepass", "server.requirepass"):
         found = rows(node, "config", "get", pattern, env={"LOOMCTL_PASSWORD": SECRET})

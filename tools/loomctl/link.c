@@ -76,7 +76,9 @@ static int authenticate(struct link *link, const char *password, struct error *e
         rc = link_refused(link, reply, error);
     else if (reply->type == REDIS_REPLY_ERROR)
         rc = error_set(error, LOOM_E_CONFIG,
-                       "authentication to %s failed: the node refused the password", link->where);
+                       "authentication to %s failed: the node refused the password for the user "
+                       "'%s'. Check the password, and that this is the right user and is enabled",
+                       link->where, has_user(link) ? link->user : "default");
     freeReplyObject(reply);
     return rc;
 }
