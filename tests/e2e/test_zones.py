@@ -66,6 +66,11 @@ def test_a_zone_falls_silent_with_default_timeouts(scene):
     assert clients.n_refused == clients.n_unknown == 0
 
 
+def test_three_zones_get_no_warning_while_the_cluster_forms(scene):
+    cluster = start_in_zones(Cluster(scene, 3))
+    assert not [node for node in cluster.nodes if "two zones" in node.log()]
+
+
 def test_two_zones_get_a_warning_and_machines_are_used(scene):
     cluster = Cluster(scene, 4, cluster__expect=4, cluster__groups=4)
     for i, machine in enumerate("xxyz"):

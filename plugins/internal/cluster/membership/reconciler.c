@@ -49,6 +49,7 @@ static void warn_of_two_zones(const struct cluster *c)
         bool is_new =
             at->labels.zone[0] != '\0' && !at->labels.is_reader && at->state != MEMBER_LEAVING;
 
+        if (at->state == MEMBER_JOINING) return; /* The table may not have its zone yet. */
         for (uint32_t i = 0; i < n; i++) is_new &= strcmp(zones[i], at->labels.zone) != 0;
         if (is_new && n < 3) zones[n++] = at->labels.zone;
     }
