@@ -59,6 +59,7 @@ REFUSED = {
     "configuration.evicton.policy=lru": "evicton.policy is not a setting",
     "configuration.eviction.lfu.sample=1": "lfu.sample is not a setting",
     "configuration.server.port=6379": "the chart sets it", "configuration.persistence.dir=/tmp": "the chart sets it",
+    "configuration.users.default=off": "log in as that user",
     "persistence.existingClaim=data": "needs architecture=standalone",
     "updateStrategy.rollingUpdate.maxUnavailable=2": "must be 1", "service.nodePorts.redis=30001": "needs service.type",
     "service.loadBalancerSourceRanges[0]=10.0.0.0/8": "needs service.type", "rbac.create=false": "needs rbac.create",

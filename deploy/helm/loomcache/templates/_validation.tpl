@@ -80,7 +80,9 @@ values, but kubectl apply does not wait for hooks. */}}
   {{- $isOpen := or (regexMatch `^(users$|(source|protocol)\.)` $section) (and (contains "." $section) (not (has $section $sections))) }}
   {{- range $key, $_ := $settings }}
     {{- $name := print $section "." $key }}
-    {{- if has $name $own }}
+    {{- if and (eq $name "users.default") $.Values.auth.enabled }}
+      {{- fail "configuration.users.default cannot be set, because backups, tests and loomctl in the pods log in as that user with auth.password. Give applications their own users in auth.acl.users." }}
+    {{- else if has $name $own }}
       {{- fail (printf "configuration.%s cannot be set, because the chart sets it. Its README lists the values to use instead." $name) }}
     {{- else if not (or $isOpen (has $name $known) (has (trimSuffix "_file" $name) $known)) }}
       {{- fail (printf "configuration.%s is not a setting. Look up its name in docs/reference/configuration.md." $name) }}
