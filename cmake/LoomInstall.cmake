@@ -27,6 +27,8 @@ install(FILES ${PROJECT_BINARY_DIR}/loomcache.pc DESTINATION ${CMAKE_INSTALL_LIB
 # copied from it only if it does not exist yet.
 file(GLOB configs CONFIGURE_DEPENDS config/*.ini)
 install(FILES ${configs} DESTINATION ${CMAKE_INSTALL_DATADIR}/loomcache)
+install(FILES deploy/prometheus.yml deploy/prometheus/rules.yml deploy/grafana/loomcache.json
+              deploy/secured/systemd.conf DESTINATION ${CMAKE_INSTALL_DATADIR}/loomcache)
 install(FILES LICENSE DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/loomcache RENAME copyright)
 # `loomctl plugin new` copies these examples. In a build tree, it finds them through a symbolic link
 # next to the program.

@@ -81,6 +81,7 @@ def test_the_unit_is_installed_with_its_paths(scene):
         assert not re.search(r"@\w+@", unit), unit
         assert (out / etc[1:] / "loomcache/loomcache.ini").exists()
         assert (out / prefix[1:] / "share/man/man5/loomcache.ini.5").exists()
+        assert (out / prefix[1:] / "share/loomcache/rules.yml").exists()
 
 
 def test_the_unit_closes_doors():

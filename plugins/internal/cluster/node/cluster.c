@@ -328,9 +328,10 @@ void cluster_link_down(struct cluster *c, uint32_t i, uint64_t now_ms)
     peer_set_link(peer, PEER_DOWN);
     peer->down_ms = now_ms;
     link_out_close(peer->out);
+    /* This also happens once if two nodes connect to each other at the same time. */
     if (!was_linked && peer->outbound && bootstrap_state(c) != BOOTSTRAP_FORMED)
         LOG_INFO("cluster",
-                 "peer authentication failed: '%s' did not respond to this node's proof. If this "
+                 "peer connection closed early: '%s' did not respond to this node's proof. If this "
                  "repeats, check that both nodes have the same cluster.secret",
                  peer->name);
     if (!was_linked) return;
