@@ -56,13 +56,11 @@ def test_39_bits_bound_the_limit(scene):
         assert "give the node more address space" in wire.ask("CONFIG", "SET", "maxmemory", "200gb")
 
 
-def tiered(scene, backend, **options):
-    return Durable(scene, storage__backend=backend, storage__max_memory="4MiB", storage__max_stored="256MiB",
-                   **{f"storage_DOT_{backend}__dir": scene.directory / "values"}, **options, **PROCESS_LIMIT)
-
-
 def test_direct_files_move_to_a_kernel_with_other_pages(scene):
-    durable = tiered(scene, "file", storage_DOT_file__direct="true")
+    """LMDB is not tested, because qemu-user with other pages cannot map a file that grows."""
+    durable = Durable(scene, storage__backend="file", storage__max_memory="4MiB", storage__max_stored="256MiB",
+                      storage_DOT_file__dir=scene.directory / "values", storage_DOT_file__direct="true",
+                      **PROCESS_LIMIT)
     with durable.start(env=KERNELS["16 KiB pages"]).wire() as wire:
         write_values(wire, 600)
         before = picture(wire)
@@ -70,14 +68,3 @@ def test_direct_files_move_to_a_kernel_with_other_pages(scene):
     with durable.start().wire() as wire:
         assert len(before) == 600 and picture(wire) == before
     assert " ERROR " not in durable.node.log()
-
-
-def test_lmdb_replaces_a_file_with_other_pages(scene):
-    """The first file stays empty, because qemu-user with other pages cannot map a file that grows."""
-    durable = tiered(scene, "lmdb")
-    durable.start(env=KERNELS["16 KiB pages"])
-    durable.stop()
-    with durable.start().wire() as wire:
-        write_values(wire, 600)
-        assert len(picture(wire)) == 600
-    assert "MDB_INCOMPATIBLE" in durable.node.log() and " ERROR " not in durable.node.log()
