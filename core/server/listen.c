@@ -340,7 +340,9 @@ static void on_listener_closed(uv_handle_t *handle)
     /* Closing the socket would reset the connections in its backlog, so that must be empty. Once
      * the socket is bound to an interface that does not exist, the kernel refuses new ones. */
     setsockopt(listener->fd, SOL_SOCKET, SO_BINDTOIFINDEX, &(int){INT32_MAX}, sizeof(int));
-    if (all->server->n_loops > 0) accept_some(listener);
+    for (uint32_t n = 0; all->server->n_loops > 0 && n <= all->server->config->server.backlog;
+         n += ACCEPTS_PER_ITERATION)
+        accept_some(listener);
     PAUSE_POINT("pause-before-closing-listener");
     close(listener->fd);
     if (--all->n == 0) listeners_free(all);

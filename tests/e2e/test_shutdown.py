@@ -210,6 +210,20 @@ def test_no_client_connects_after_the_last_accept(scene, pauses):
     assert node.ended() == 0
 
 
+def test_a_long_backlog_is_served(scene):
+    """The node accepts fewer connections at a time than the kernel queues."""
+    node = scene.node(server__bind="127.0.0.1", server__backlog=1024)
+    with contextlib.ExitStack() as stack:
+        node.pause()
+        wires = [stack.enter_context(node.wire()) for _ in range(900)]
+        for wire in wires:
+            wire.send(command("PING"))
+        node.process.send_signal(signal.SIGTERM)
+        node.resume()
+        assert {wire.reply() for wire in wires} == {"PONG"}
+    assert node.ended() == 0
+
+
 @contextlib.contextmanager
 def on_one_processor(node):
     """Lets this thread share a processor with the node, so that a reply preempts the node before its next call."""
