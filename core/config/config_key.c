@@ -83,7 +83,10 @@ int config_def_parse(const struct config_def *def, const char *text, struct opti
     struct loom_option option = def->option;
 
     /* An error uses it as the example. */
-    if (def->automatic != NULL) option.default_value = option.type == LOOM_OPT_SIZE ? "1GiB" : "16";
+    if (def->automatic != NULL)
+        option.default_value = option.type != LOOM_OPT_SIZE ? "16"
+                               : option.max < (1 << 30)     ? "16KiB"
+                                                            : "1GiB";
     int rc = option_parse(&option, text, ret, error);
 
     return rc == 0 && def->verify != NULL ? def->verify(ret, error) : rc;

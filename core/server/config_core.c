@@ -566,10 +566,11 @@ static const struct config_def defs[] = {
         512 * MIB_BYTES,
         "Values smaller than this are not compressed.",
         .apply = apply_compression),
-    CONFIG_DEF("storage", "inline_max", SIZE, storage.inline_max_bytes, "16KiB", KIB_BYTES,
+    CONFIG_DEF("storage", "inline_max", SIZE, storage.inline_max_bytes, "auto", KIB_BYTES,
         31 * KIB_BYTES,
         "Values up to this size are stored next to their key. Larger values are allocated "
         "separately, and are sent to clients without being copied.",
+        .automatic = sizing_inline_max, .accepts = "auto, or a size from 1KiB to 31KiB",
         .is_hidden = true),
     CONFIG_DEF("storage", "track_access", BOOL, storage.track_access, "false", 0, 0,
         "Whether the time and frequency of access are recorded for each key, for OBJECT "

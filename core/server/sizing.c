@@ -26,6 +26,9 @@
 #define PARTITIONS_WAL_MAX 64       /* A follower locks all partitions for many log entries. */
 #define FIXED_ADDRESSES (368 * MIB) /* The libraries, and 24 threads beside the I/O threads. */
 #define THREAD_ADDRESSES (10 * MIB) /* The stack, and the allocator's tables. */
+#define SMALL_SPANS_BYTES (80 * MIB / 64) /* 80 size classes up to 1 KiB, in spans of 16 KiB. */
+#define DOUBLING_SPANS_BYTES (2 * MIB)    /* 16 more classes per doubling, in spans of 128 KiB. */
+#define PACKED_BYTES 4096u /* A packed collection is inline whatever storage.inline_max is. */
 
 static uint64_t clamp_bytes(uint64_t bytes, uint64_t least, uint64_t most)
 {
@@ -111,6 +114,18 @@ uint64_t sizing_reservation(const struct config *config)
                sizing_address_limit(config) / 4 * 5);
 }
 
+/* Each partition may have a nearly empty span of every size class (arena.h). A fifth of the rest is
+ * left for holes. */
+uint64_t sizing_data_in_range(const struct config *config, uint64_t address_bytes)
+{
+    uint64_t spans = SMALL_SPANS_BYTES;
+
+    for (uint64_t n = 1024; n < MAX(config->storage.inline_max_bytes, PACKED_BYTES); n *= 2)
+        spans += DOUBLING_SPANS_BYTES;
+    spans *= MAX(config->storage.partitions, STORE_PARTITIONS_BASE);
+    return (address_bytes - MIN(spans, address_bytes)) / 5 * 4;
+}
+
 uint64_t sizing_least_process_bytes(const struct config *config)
 {
     return CONTAINER_MIN + config_threads(config) * MIB +
@@ -139,8 +154,10 @@ uint64_t sizing_max_memory(const struct config *config)
     bool is_auto = config_is_derived(config_find(config, "server.process_memory_max"));
     uint64_t limit = is_auto ? outer_limit(config, MAX_MEMORY_PLAIN) : sizing_given_limit(config);
     uint64_t fits = MAX_MEMORY_MIN / MIB, over = limit / MIB;
+    uint64_t in_range = sizing_data_in_range(config, sizing_address_limit(config) / 4 * 5);
+    uint64_t most = MAX(in_range / MIB * MIB, MAX_MEMORY_MIN);
 
-    if (limit == 0) return MAX_MEMORY_PLAIN;
+    if (limit == 0) return MIN(MAX_MEMORY_PLAIN, most);
     /* The total grows with max_memory, so a binary search finds the largest size that fits. */
     while (fits + 1 < over) {
         uint64_t middle = fits + (over - fits) / 2;
@@ -149,7 +166,7 @@ uint64_t sizing_max_memory(const struct config *config)
         else over = middle;
     }
     /* In a tiny container the fixed parts leave nothing. sizing_misfit() then reports that. */
-    return clamp_bytes(fits * MIB, limit / 8 / MIB * MIB, UINT64_MAX);
+    return MIN(MAX(fits, limit / 8 / MIB) * MIB, most);
 }
 
 uint64_t sizing_partitions(const struct config *config)
@@ -168,8 +185,17 @@ uint64_t sizing_partitions(const struct config *config)
     if (sizing_given_limit(config) != 0)
         most = MIN(most, sizing_given_limit(config) / PROCESS_PARTITION_BYTES);
     if (config->storage.max_items != 0) most = MIN(most, config->storage.max_items / KEYS_MIN);
-    while (n < 4 * config_threads(config) && 2 * n <= most) n *= 2;
+    uint64_t n_for_data = config->storage.max_memory_bytes / (ARENA_RANGE_MAX / 4 * 3) + 1;
+
+    while (n < MAX(4 * config_threads(config), n_for_data) && 2 * n <= most) n *= 2;
     return n;
+}
+
+/* If addresses are scarce, fewer size classes leave more of them for the data. */
+uint64_t sizing_inline_max(const struct config *config)
+{
+    return sizing_reservation(config) < config->storage.partitions * 64 * MIB ? PACKED_BYTES
+                                                                              : 16384;
 }
 
 uint64_t sizing_process_memory(const struct config *config)

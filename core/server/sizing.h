@@ -18,8 +18,9 @@
 uint64_t sizing_max_memory(const struct config *config);
 uint64_t sizing_process_memory(const struct config *config);
 uint64_t sizing_share(const struct config *config, uint64_t most);
-/* sizing_partitions() computes the value "auto" of storage.partitions. */
+/* These compute the value "auto" of storage.partitions and of storage.inline_max. */
 uint64_t sizing_partitions(const struct config *config);
+uint64_t sizing_inline_max(const struct config *config);
 /* sizing_transaction_max() computes the value "auto" of server.transaction_max. */
 uint64_t sizing_transaction_max(const struct config *config);
 /* sizing_transfer_max() returns the memory that one client may use to write or read one large
@@ -44,5 +45,7 @@ int sizing_check(const struct config *config, struct error *error);
 uint64_t sizing_least_process_bytes(const struct config *config);
 uint64_t sizing_address_limit(const struct config *config);
 uint64_t sizing_reservation(const struct config *config); /* The addresses for the entries. */
+/* sizing_data_in_range() returns the data that fits in this many addresses for entries. */
+uint64_t sizing_data_in_range(const struct config *config, uint64_t address_bytes);
 
 #endif

@@ -64,12 +64,24 @@ def test_a_higher_limit_at_startup_reserves_more(scene):
         assert wire.ask("SET", "a", 1) == "OK"
 
 
+def test_the_partitions_follow_a_large_limit(scene):
+    """Many configuration files of Redis have a limit that is never reached."""
+    with scene.node(storage__max_memory="1TiB", server__threads=2).wire() as wire:
+        assert wire.ask("SET", "a", 1) == "OK"
+
+
 @pytest.mark.parametrize("mib", [1024, 2048, 8192, 1 << 19])  # The last is a space of 39 bits.
 def test_the_default_limit_fits(scene, mib):
     with scene.node(prefix=limited(mib), server__threads=16).wire() as wire:
         assert 0 < setting(wire, "maxmemory") < setting(wire, "server.process_memory_max") <= mib * MIB / 4 + GIB
         assert setting(wire, "maxmemory") == GIB if mib > 16384 else setting(wire, "maxmemory") < mib * MIB / 4
         assert wire.ask("EVAL", "return redis.call('INCR', KEYS[1])", 1, "a") == 1
+
+
+def test_the_default_limit_leaves_addresses_for_many_partitions(scene):
+    """Cache mode has 64 partitions."""
+    with scene.node(prefix=limited(1536), server__threads=2, storage__partitions=64).wire() as wire:
+        assert 0 < setting(wire, "maxmemory") < 32 * MIB
 
 
 def test_limits_beyond_the_addresses_are_refused(scene):
@@ -89,6 +101,7 @@ def test_limits_beyond_the_addresses_are_refused(scene):
     (2048, {"storage__max_memory": "1GiB"}, ["max_memory = 1GiB", BEYOND]),
     (2048, {"storage__max_memory": 0, "database_DOT_3__max_memory": "1GiB"}, ["[database.3]", BEYOND]),
     (2048, {"server__process_memory_max": "1GiB"}, ["process_memory_max = 1GiB", "ulimit -v"]),
+    (1024, {"storage__partitions": 256}, [BEYOND, "ulimit -v"]),
     (400, {}, ["address space is too small", "400 MiB"]),
     (1024, {"server__threads": 64}, ["address space is too small", "server.threads"]),
     (8192, LMDB, ["address space is too small", "storage.max_stored"])])
@@ -140,6 +153,19 @@ def test_a_full_node_evicts_and_recovers(scene, mib, resource):
         keys = sorted(wire.ask("KEYS", "*"))
     with durable.restart().wire() as wire:
         assert sorted(wire.ask("KEYS", "*")) == keys
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("inline_max", ["auto", "16KiB"])
+def test_values_of_all_sizes_fit_the_highest_limit(scene, inline_max):
+    """Each size class takes addresses in each partition, however few values it has."""
+    node = scene.node(prefix=limited(1024), server__threads=2, storage__inline_max=inline_max)
+    with node.wire() as wire:
+        mib = int(re.search(r"holds (\d+) MiB", wire.ask("CONFIG", "SET", "maxmemory", GIB))[1])
+        assert wire.ask("CONFIG", "SET", "maxmemory", mib * MIB) == "OK"
+        for first in range(0, mib * 400, 100):
+            writes = [("SET", i, b"v" * (i * 7919 % 16000)) for i in range(first, first + 100)]
+            assert set(ask_all(wire, writes)) == {"OK"}
 
 
 @pytest.mark.slow

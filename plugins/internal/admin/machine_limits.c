@@ -20,18 +20,16 @@ static uint64_t data_in_process(uint64_t limit_bytes)
     return limit_bytes / 4 * 3 - PROCESS_OVERHEAD_BYTES;
 }
 
-/* data_in_range() leaves a fifth of the addresses for partly used slots. */
-static uint64_t data_in_range(uint64_t address_bytes) { return address_bytes / 5 * 4; }
-
 static int check_data_limit(const struct config *config, const char *name, uint64_t bytes,
                             struct error *error)
 {
-    uint64_t addressable = data_in_process(sizing_address_limit(config));
-    uint64_t most = MIN(addressable, data_in_range(sizing_reservation(config)));
+    uint64_t limit = sizing_address_limit(config);
+    uint64_t addressable = MIN(data_in_process(limit), sizing_data_in_range(config, limit / 4 * 5));
+    uint64_t most = MIN(addressable, sizing_data_in_range(config, sizing_reservation(config)));
     const char *remedy = "restart the node with at least this storage.max_memory";
 
     if (bytes <= most) return 0;
-    if (bytes > data_in_range(config->storage.partitions * ARENA_RANGE_MAX))
+    if (bytes > sizing_data_in_range(config, config->storage.partitions * ARENA_RANGE_MAX))
         remedy = "restart the node with more storage.partitions";
     if (bytes > addressable) remedy = "give the node more address space (ulimit -v)";
     error_set(error, LOOM_E_CONFIG,
