@@ -120,7 +120,8 @@ static void *map_pages(size_t bytes, int protection)
 {
     void *at = mmap(NULL, bytes, protection, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
 
-    return at != MAP_FAILED ? at : NULL;
+    if (at == MAP_FAILED) at = NULL;
+    return at;
 }
 
 static struct arena_range *range_open(uint64_t bytes)

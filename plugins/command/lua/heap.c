@@ -59,7 +59,8 @@ static void *heap_map(size_t bytes)
 {
     void *at = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 
-    return at != MAP_FAILED ? at : NULL;
+    if (at == MAP_FAILED) at = NULL;
+    return at;
 }
 
 static void heap_reset(struct heap *heap, int (*account_memory)(int64_t bytes))
