@@ -62,8 +62,9 @@ static const char *glob_read_class(const char *at, const char *end, bool nocase,
     return at < end ? at + 1 : at;
 }
 
-/* glob_add_token() compiles the token that starts at `at` and returns the start of the next
- * token. */
+/* glob_add_token() compiles the token that starts at `at` and returns the start of the next token.
+ * Each byte of its set costs a write to another cache line. So a set with most bytes, such as that
+ * of '?', is stored inverted, and is marked in glob->state for glob_invert(). */
 static const char *glob_add_token(struct glob *glob, const char *at, const char *end, bool nocase)
 {
     struct byte_set set = {{0}};
@@ -80,13 +81,29 @@ static const char *glob_add_token(struct glob *glob, const char *at, const char 
         if (!nocase) glob->flags[i] |= TOKEN_LITERAL;
         glob->literals[i] = *at++;
     }
+    int n_bytes = 0;
+
+    for (size_t w = 0; w < 4; w++) n_bytes += __builtin_popcountll(set.words[w]);
+    uint64_t inversion = n_bytes > 128 ? UINT64_MAX : 0;
+
+    glob->state[i / 64] |= inversion & UINT64_C(1) << i % 64;
     for (size_t w = 0; w < 4; w++)
-        for (uint64_t bits = set.words[w]; bits != 0; bits &= bits - 1) {
+        for (uint64_t bits = set.words[w] ^ inversion; bits != 0; bits &= bits - 1) {
             size_t byte = w * 64 + (size_t)__builtin_ctzll(bits);
 
             glob->masks[byte * glob->n_words + i / 64] |= UINT64_C(1) << i % 64;
         }
     return at;
+}
+
+/* glob_invert() corrects the marked tokens in all masks, 64 tokens at a time. */
+static void glob_invert(struct glob *glob)
+{
+    for (size_t w = 0; w < glob->n_words; w++) {
+        for (size_t byte = 0; glob->state[w] != 0 && byte < 256; byte++)
+            glob->masks[byte * glob->n_words + w] ^= glob->state[w];
+        glob->state[w] = 0;
+    }
 }
 
 static size_t glob_max_tokens(struct loom_slice pattern, size_t text_max_bytes)
@@ -131,6 +148,7 @@ struct glob *glob_compile_into(void *zeroed, struct loom_slice pattern, size_t t
             else glob->n_head++;
         }
     }
+    glob_invert(glob);
     if (nocase) memcpy(&glob->masks['A' * n_words], &glob->masks['a' * n_words], 26 * mask_bytes);
     return glob;
 }
