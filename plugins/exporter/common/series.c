@@ -84,7 +84,7 @@ const char *series_number(double value, char at[SERIES_NUMBER_MAX])
     if (isnan(value)) return strcpy(at, "NaN");
     if (isinf(value)) return strcpy(at, value > 0 ? "+Inf" : "-Inf");
     if (value == trunc(value) && fabs(value) < 1e15) {
-        snprintf(at, SERIES_NUMBER_MAX, "%.0f", value == 0 ? 0.0 : value);
+        snprintf(at, SERIES_NUMBER_MAX, "%lld", (long long)value);
         return at;
     }
     for (int digits = 6; digits <= 17; digits++) {

@@ -37,6 +37,11 @@ struct page {
     struct loom_writer *out;
     size_t n;
     char buffer[4096];
+    /* Most histograms have the bounds of the previous one, and formatting them is expensive. */
+    struct bound {
+        double value;
+        char text[SERIES_NUMBER_MAX];
+    } bounds[32];
 };
 
 static void flush(struct page *page)
@@ -92,17 +97,26 @@ static void put_line(struct page *page, const struct loom_metric *m, const char 
     put(page, "\n");
 }
 
+static const char *bound_text(struct page *page, size_t i, double value)
+{
+    struct bound *bound = &page->bounds[i % (sizeof page->bounds / sizeof *page->bounds)];
+
+    if (*bound->text != '\0' && bound->value == value) return bound->text;
+    bound->value = value;
+    return series_number(value, bound->text);
+}
+
 /* Other threads update the buckets while they are sampled. So put_histogram() forces the cumulative
  * counts to be non-decreasing, up to and including the total. */
 static void put_histogram(struct page *page, const struct loom_metric *m)
 {
     size_t n = series_n_buckets(m);
     uint64_t up_to = 0;
-    char bound[SERIES_NUMBER_MAX];
 
     for (size_t i = 0; i < n; i++) {
+        const char *bound = bound_text(page, i, m->bounds[i]);
+
         if (m->buckets[i] > up_to) up_to = m->buckets[i];
-        series_number(m->bounds[i], bound);
         if (strcmp(bound, "+Inf") != 0) put_line(page, m, "_bucket", bound, (double)up_to);
     }
     if (m->count > up_to) up_to = m->count;

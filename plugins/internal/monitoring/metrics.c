@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/base/crc32c.h"
 #include "core/base/mem.h"
 
 #define LABELS_BYTES 640
@@ -15,6 +16,7 @@
 struct series {
     /* This member must be first, because pointers to it are cast to struct series. */
     struct loom_metric metric;
+    uint32_t name_crc, labels_crc;
     char name[160], help[256], labels[LABELS_BYTES];
     double bounds[STATISTIC_BOUNDS];
     uint64_t buckets[STATISTIC_BOUNDS];
@@ -54,6 +56,12 @@ static bool allocate_series(struct metrics *m)
     return true;
 }
 
+/* Each statistic searches all series, so the checksums spare most comparisons of the texts. */
+static bool has_name(const struct loom_metric *metric, const char *name, uint32_t crc)
+{
+    return ((const struct series *)metric)->name_crc == crc && strcmp(metric->name, name) == 0;
+}
+
 /* series_of() finds or creates the series of a statistic. A new series is inserted after the other
  * series with the same name. It returns NULL if memory ran out. After one failure it creates no
  * more series in this sample, because their sums might be incomplete. */
@@ -63,9 +71,19 @@ static struct series *series_of(struct metrics *m, const struct statistic *stati
     size_t position = m->n;
 
     render_labels(statistic, labels);
-    while (position > 0 && strcmp(m->all[position - 1]->name, statistic->metric) != 0) position--;
-    for (size_t i = position; i-- > 0 && strcmp(m->all[i]->name, statistic->metric) == 0;)
-        if (strcmp(m->all[i]->labels, labels) == 0) return (struct series *)m->all[i];
+    const char *name = statistic->metric;
+    uint32_t name_crc = crc32c(0, name, strlen(name));
+    uint32_t labels_crc = crc32c(0, labels, strlen(labels));
+
+    while (position > 0 && !has_name(m->all[position - 1], name, name_crc)) position--;
+    for (size_t i = position; i-- > 0;) {
+        struct series *other = (struct series *)m->all[i];
+
+        if (other->name_crc != name_crc) break;
+        if (other->labels_crc == labels_crc && strcmp(other->labels, labels) == 0 &&
+            strcmp(other->name, name) == 0)
+            return other;
+    }
     if (position == 0) position = m->n;
     if (!m->incomplete && m->n == m->n_allocated) m->incomplete = !allocate_series(m);
     if (m->incomplete) return NULL;
@@ -73,7 +91,9 @@ static struct series *series_of(struct metrics *m, const struct statistic *stati
 
     memmove(&m->all[position + 1], &m->all[position], (m->n++ - position) * sizeof *m->all);
     m->all[position] = &s->metric;
-    snprintf(s->name, sizeof s->name, "%s", statistic->metric);
+    s->name_crc = name_crc;
+    s->labels_crc = labels_crc;
+    snprintf(s->name, sizeof s->name, "%s", name);
     snprintf(s->help, sizeof s->help, "%s", statistic->help);
     snprintf(s->labels, sizeof s->labels, "%s", labels);
     s->metric = (struct loom_metric){sizeof s->metric, statistic->kind, s->name, s->help,
