@@ -175,6 +175,11 @@ def test_settings_without_effect_are_named(scene):
     node.wait_log("[exporter.statsd] port is ignored")
 
 
+def test_a_password_that_a_user_overrides_is_named(scene):
+    code, lines = checked(scene, "[server]\nrequirepass = one\n[users]\ndefault = on >two ~* +@all\n")
+    assert code == 0 and "server.requirepass is ignored" in lines[0], lines
+
+
 def test_rewrite_reports_what_a_restart_will_override(scene):
     path = scene.file("w.ini", "")
     node = scene.node(path, env={"LOOMCACHE_SERVER_MAX_CLIENTS": "21"}, server__idle_timeout="1h")

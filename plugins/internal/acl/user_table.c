@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "core/base/log.h"
 #include "core/server/audit.h"
 
 /* user_table_lookup() returns a borrowed user, or NULL. The caller must hold `lock` or
@@ -308,6 +309,9 @@ int user_table_check_config(const struct config *config, struct error *error)
     struct users local = {0};
     int rc = read_local_users(0, config_sources(config), &local, error);
 
+    if (*config->server.requirepass != '\0' && users_find(&local, USER_DEFAULT) != NULL)
+        LOG_WARN("acl", "server.requirepass is ignored: the default user is defined in [users]. "
+                        "Set the password there");
     users_free(&local);
     return rc;
 }
