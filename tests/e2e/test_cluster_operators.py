@@ -304,3 +304,24 @@ def test_a_leader_that_has_lost_its_majority_is_not_shown_as_one(scene):
     for i in {0, 1, 2} - {survivor}:
         cluster.kill(i)
     until(lambda: cluster.status(survivor)["leaders"] != [leader], "the node to step down")
+
+
+@pytest.mark.elections("2s")
+def test_a_change_of_the_membership_is_ok_only_when_it_is_committed(scene):
+    cluster = Cluster(scene, cluster__wait="300ms")
+    cluster.start_all()
+    cluster.calm()
+    changes = ("LOOM.CLUSTER", "GROUPS", 2), ("LOOM.CLUSTER", "REMOVE", cluster.name(2))
+    with cluster.nodes[0].wire() as wire:
+        for i in 1, 2:
+            cluster.pause(i)
+        for change in changes:
+            assert re.match("UNCERTAIN the change was proposed|ERR cannot change the membership", wire.ask(*change))
+        for i in 1, 2:
+            cluster.resume(i)
+        until(lambda: wire.ask(*changes[0]) == "OK", "the request to be committed")
+        assert status(wire)["groups_wished"] == 2
+        until(lambda: wire.ask(*changes[1]) == "OK" or cluster.name(2) not in cluster.status(0)["nodes"],
+              "the removal to be committed")
+        assert cluster.status(0)["nodes"].get(cluster.name(2), {"state": "leaving"})["state"] == "leaving"
+    cluster.stop_all()

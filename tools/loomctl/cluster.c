@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "core/base/clock.h"
 #include "tools/loomctl/cluster_confirm.h"
 #include "tools/loomctl/link.h"
 #include "tools/loomctl/print.h"
@@ -414,12 +415,13 @@ int cluster_request_change(struct link *link, const char *subcommand, const char
 {
     enum { PAUSE_MS = 100, WAIT_MS = 30000 };
 
-    for (unsigned waited_ms = 0;; waited_ms += PAUSE_MS) {
+    for (uint64_t until_ms = clock_boot_ms() + WAIT_MS;; usleep(PAUSE_MS * 1000)) {
         int rc = link_run(link, WORDS("LOOM.CLUSTER", subcommand, value), error);
 
-        if (rc == 0 || waited_ms >= WAIT_MS || strstr(error->text, "no reachable leader") == NULL)
+        if (rc == 0 || clock_boot_ms() >= until_ms) return rc;
+        if (strstr(error->text, "no reachable leader") == NULL &&
+            strstr(error->text, "the change was proposed") == NULL)
             return rc;
-        usleep(PAUSE_MS * 1000);
     }
 }
 

@@ -87,7 +87,7 @@ int cluster_run_recover(struct link *link, const struct ctl_args *args, struct e
 /* cluster_run_restart_lost(), in lost_groups.c, returns when every group has a leader again. */
 int cluster_run_restart_lost(struct link *link, const struct ctl_args *args, struct error *error);
 /* cluster_request_change() sends LOOM.CLUSTER with a subcommand that changes the membership table.
- * It repeats the request for up to 30 s while the membership group has no leader. */
+ * It repeats the request for up to 30 s while the membership group has no leader, or loses it. */
 int cluster_request_change(struct link *link, const char *subcommand, const char *value,
                            struct error *error);
 

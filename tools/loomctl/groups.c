@@ -12,9 +12,6 @@
 
 #define DATABASES 16u
 #define POLL_MS 100
-/* The request is repeated this often until the cluster has stored it, because a change of leader
- * can discard a proposal. */
-#define REQUEST_EVERY_POLLS 20
 /* The command stops waiting after this many polls without progress. The cluster goes on. */
 #define STALLED_POLLS 3000
 
@@ -184,8 +181,6 @@ static int await_split(struct link *link, const char *n_text, uint64_t n, struct
                            now.n, n_text);
             break;
         }
-        if (now.n_wished < n && n_idle_polls % REQUEST_EVERY_POLLS == REQUEST_EVERY_POLLS - 1)
-            link_run(link, WORDS("LOOM.CLUSTER", "GROUPS", n_text), &(struct error){0});
         snprintf(line, sizeof line, "splitting: %zu of %s groups exist, and %zu have a leader",
                  now.n, n_text, now.n_led);
         progress_bar_show_line(&progress, line);

@@ -99,20 +99,13 @@ class Cluster:
                 "progress": said["progress"]}
 
     def remove(self, i, limit_s=60):
-        """Removes node i and waits until the first node no longer lists it.
-
-        The request is repeated every few seconds, because OK only means that the removal was proposed, and an election
-        can discard proposals.
-        """
-        again = time.monotonic()
-
+        """Removes node i and waits until the first node no longer lists it."""
         def is_gone():
-            nonlocal again
-            if time.monotonic() >= again:
-                with self.nodes[0].wire(limit_s=30) as wire:
-                    wire.ask("LOOM.CLUSTER", "REMOVE", self.name(i))
-                again = time.monotonic() + 5
             return self.name(i) not in self.status(0)["nodes"]
+
+        with self.nodes[0].wire(limit_s=30) as wire:
+            until(lambda: wire.ask("LOOM.CLUSTER", "REMOVE", self.name(i)) == "OK" or is_gone(),
+                  "the removal to be committed", limit_s)
         until(is_gone, f"{self.name(i)} to be removed", limit_s)
 
     def kill(self, i):

@@ -2,6 +2,7 @@
  * arrays of maps, or lines of text for the operator. */
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "plugins/internal/cluster/cache/cache.h"
@@ -43,6 +44,22 @@ static void cmd_cluster_replicas(struct call *call)
                       &error);
 }
 
+/* reply_proposed() replies to a subcommand that has proposed a change, or only checked it. */
+static void reply_proposed(struct call *call, int rc, const struct error *error,
+                           bool (*is_committed)(struct cluster *, const char *word))
+{
+    if (rc == 0 && call->argc == 3) settings_await_proposal(call, is_committed);
+    else reply_outcome(call, rc, error);
+}
+
+static bool are_groups_wished(struct cluster *c, const char *count)
+{
+    struct cluster_view view;
+
+    cluster_view(c, &view);
+    return view.groups_wished >= strtoul(count, NULL, 10);
+}
+
 static void cmd_cluster_groups(struct call *call)
 {
     struct cluster *c = server_of(call)->cluster;
@@ -52,7 +69,9 @@ static void cmd_cluster_groups(struct call *call)
     if (!require_replication(call) || !accept_check(call, 3)) return;
     if (!bytes_to_u64(call->argv[2], &n) || n == 0 || n > REPLICA_GROUPS_MAX)
         call_error(call, "invalid number of groups: expected 1 to %u", REPLICA_GROUPS_MAX);
-    else reply_outcome(call, cluster_set_groups(c, (uint32_t)n, call->argc > 3, &error), &error);
+    else
+        reply_proposed(call, cluster_set_groups(c, (uint32_t)n, call->argc > 3, &error), &error,
+                       are_groups_wished);
 }
 
 static const char *state_of(const struct cluster_node *node)
@@ -227,10 +246,9 @@ static void run_remove(struct call *call)
     struct cluster *c = server_of(call)->cluster;
 
     text_of(call->argv[2], name);
-    reply_outcome(call,
-                  call->argc > 3 ? cluster_check_leave(c, name, &error)
-                                 : cluster_leave(c, name, &error),
-                  &error);
+    int rc = call->argc > 3 ? cluster_check_leave(c, name, &error) : cluster_leave(c, name, &error);
+
+    reply_proposed(call, rc, &error, cluster_is_leaving);
 }
 
 /* may_lead() returns true if the named node is a voter of the group, or if the voters are unknown.
@@ -425,17 +443,18 @@ const struct command loom_cluster_subcommands[] = {
     SUBCOMMAND("reinstall", run_reinstall, -4, "group name [CHECK]",
                "Replaces this node's diverged copy of a group with that of the named member."),
     SUBCOMMAND("remove", run_remove, -3, "name [CHECK]",
-               "Removes a member from the cluster permanently."),
+               "Starts the permanent removal of a member from the cluster."),
     SUBCOMMAND("transfer", run_transfer, 4, "group name",
-               "Transfers the leadership of a group to a member."),
+               "Asks the leader of a group to transfer the leadership to a member."),
     SUBCOMMAND("drain", run_drain, 4, "name <ON | OFF>",
-               "Moves all leadership away from a member, until OFF."),
+               "Asks a member to give up all leadership, until OFF."),
     SUBCOMMAND("rebalance", run_rebalance, 2, "",
-               "Moves each group's leadership to its preferred leader."),
+               "Asks the leader of each group to transfer the leadership to the preferred leader."),
     SUBCOMMAND("replicas", cmd_cluster_replicas, -3, "count [CHECK]",
                "Changes the number of voters of each group."),
-    SUBCOMMAND("groups", cmd_cluster_groups, -3, "count [CHECK]",
-               "Splits the Raft groups until there are this many. This cannot be undone."),
+    SUBCOMMAND(
+        "groups", cmd_cluster_groups, -3, "count [CHECK]",
+        "Starts splitting the Raft groups until there are this many. This cannot be undone."),
     SUBCOMMAND("recover", run_recover, -3, "<UNSAFE | CHECK> [PARTIAL]",
                "Forces this node to continue without the lost members. May lose writes."),
     SUBCOMMAND("restart-lost", run_restart_lost, 3, "<UNSAFE | CHECK>",

@@ -60,6 +60,16 @@ int cluster_leave(struct cluster *c, const char *name, struct error *error)
     return 0;
 }
 
+bool cluster_is_leaving(struct cluster *c, const char *name)
+{
+    pthread_mutex_lock(&c->lock);
+    const struct members_node *node = members_named(c->members, name);
+    bool is_leaving = node == NULL || node->state == MEMBER_LEAVING;
+
+    pthread_mutex_unlock(&c->lock);
+    return is_leaving;
+}
+
 int cluster_transfer(struct cluster *c, uint32_t group, const char *name, struct error *error)
 {
     uint64_t to = node_named(c, name, error), leader;

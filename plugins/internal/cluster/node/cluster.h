@@ -351,6 +351,8 @@ uint64_t cluster_barrier_index(struct cluster *cluster, uint32_t group);
 int cluster_leave(struct cluster *cluster, const char *name, struct error *error);
 /* cluster_check_leave() makes the checks of cluster_leave(), and changes nothing. */
 int cluster_check_leave(struct cluster *cluster, const char *name, struct error *error);
+/* cluster_is_leaving() returns true if the removal of the named node is committed, or complete. */
+bool cluster_is_leaving(struct cluster *cluster, const char *name);
 /* cluster_transfer() makes the named node the leader of a group, at least temporarily. */
 int cluster_transfer(struct cluster *cluster, uint32_t group, const char *name,
                      struct error *error);

@@ -4,6 +4,7 @@
 #include "core/base/mem.h"
 #include "core/server/conn_requests.h"
 #include "core/server/login.h"
+#include "plugins/internal/cluster/options.h"
 #include "plugins/internal/cluster/settings/settings_private.h"
 #include "plugins/internal/wal/options.h"
 
@@ -13,6 +14,9 @@
  * of its keys without a majority of the members. */
 #define HOLD_MAX_MS 2000u
 #define REQUESTS_MAX 256u
+#define UNCOMMITTED                                                                                \
+    "UNCERTAIN the change was proposed, but this node has not seen it committed. Send the "        \
+    "command again"
 
 static struct settings *settings_of(const struct server *server)
 {
@@ -72,9 +76,30 @@ static const char *queue_request(struct settings *s, struct settings_request *re
     return refusal;
 }
 
+/* hold_client() defers the call's reply. It returns NULL if memory is exhausted. */
+static struct settings_request *hold_client(struct call *call, const struct config_pair *pairs,
+                                            size_t n_pairs)
+{
+    struct settings_request *request = settings_request_new(pairs, n_pairs);
+
+    if (request == NULL || (request->pending = requests_defer(call)) == NULL) {
+        mem_free(MEM_CONN, request);
+        return NULL;
+    }
+    call->session->waiting = SESSION_HELD;
+    request->loop = conn_of(call->session)->loop;
+    request->received_ms = clock_boot_ms();
+    return request;
+}
+
+static void refuse_request(struct settings_request *request, const char *refusal)
+{
+    snprintf(request->error, sizeof request->error, "%s", refusal);
+    while (loop_post(request->loop, send_outcome, request) != 0) uv_sleep(1);
+}
+
 static void set_for_client(struct call *call, const struct config_pair *pairs, size_t n_pairs)
 {
-    struct loop *loop = conn_of(call->session)->loop;
     char from[64];
 
     if (!requests_may_defer(call)) {
@@ -82,25 +107,46 @@ static void set_for_client(struct call *call, const struct config_pair *pairs, s
                          "command outside MULTI");
         return;
     }
-    struct settings_request *request = settings_request_new(pairs, n_pairs);
+    struct settings_request *request = hold_client(call, pairs, n_pairs);
 
-    if (request == NULL || (request->pending = requests_defer(call)) == NULL) {
-        mem_free(MEM_CONN, request);
+    if (request == NULL) {
         call_failed(call, LOOM_E_NOMEM);
         return;
     }
-    call->session->waiting = SESSION_HELD;
-    request->loop = loop;
-    request->received_ms = clock_boot_ms();
     request->is_config_set = slice_is(call->argv[0], "config");
     conn_peer(conn_of(call->session), from, sizeof from);
     snprintf(request->client, sizeof request->client, "%s %.200s", from,
              login_name(conn_of(call->session)));
     const char *refusal = queue_request(settings_of(server_of(call)), request);
 
-    if (refusal == NULL) return;
-    snprintf(request->error, sizeof request->error, "%s", refusal);
-    while (loop_post(loop, send_outcome, request) != 0) uv_sleep(1);
+    if (refusal != NULL) refuse_request(request, refusal);
+}
+
+void settings_await_proposal(struct call *call,
+                             bool (*is_committed)(struct cluster *, const char *word))
+{
+    struct settings_request *request = requests_may_defer(call) ? hold_client(call, NULL, 0) : NULL;
+
+    if (request == NULL) {
+        reply_error(call->reply, UNCOMMITTED);
+        return;
+    }
+    request->is_committed = is_committed;
+    snprintf(request->word, sizeof request->word, "%.*s",
+             CMD_SHOWN(call->argv[2], sizeof request->word));
+    if (queue_request(settings_of(server_of(call)), request) != NULL)
+        refuse_request(request, UNCOMMITTED);
+}
+
+static void await_commit(struct settings *s, struct settings_request *request)
+{
+    uint64_t until_ms = request->received_ms + cluster_config(s->server->config)->wait_ms;
+
+    while (!request->is_committed(s->cluster, request->word))
+        if (clock_boot_ms() >= until_ms || !settings_exchange(s, HOLDING_POLL_MS)) {
+            strcpy(request->error, UNCOMMITTED);
+            return;
+        }
 }
 
 static struct settings_request *take_request(struct settings *s)
@@ -186,7 +232,8 @@ static void *settings_main(void *arg)
         if (runs) settings_release_limits(s);
         if (runs) stop_holding_if_due(s, &hold_until_ms);
         if ((request = take_request(s)) == NULL) continue;
-        if (runs) settings_run_request(s, request);
+        if (request->is_committed != NULL) await_commit(s, request);
+        else if (runs) settings_run_request(s, request);
         else strcpy(request->error, "CLUSTERDOWN the node is shutting down");
         while (loop_post(request->loop, send_outcome, request) != 0) uv_sleep(1);
     }

@@ -13,6 +13,12 @@ extern const struct doctor_check settings_checks[];
 /* The filter holds commands until a starting node has the cluster's settings. */
 extern const struct command_filter settings_filter;
 
+/* settings_await_proposal() answers a command that has proposed a change to the membership table. A
+ * leader that fails can lose the proposal, so the reply is OK only once is_committed() returns true
+ * for the call's third word. After cluster.wait, it is -UNCERTAIN. [I/O thread] */
+void settings_await_proposal(struct call *call,
+                             bool (*is_committed)(struct cluster *, const char *word));
+
 /* settings_open() reads the settings in the data directory, before clients are accepted.
  * settings_restore() applies them, once the setters of the configuration run. */
 int settings_open(struct server *server, struct error *error);

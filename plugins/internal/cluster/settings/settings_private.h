@@ -41,12 +41,15 @@ struct settings_message {
     char at[];
 };
 
-/* A CONFIG SET that waits for the thread. The texts of the pairs follow them. */
+/* A command that waits for the thread. The texts of the pairs of a CONFIG SET follow them. */
 struct settings_request {
     STAILQ_ENTRY(settings_request) link;
     struct loop *loop;
     struct pending_reply *pending;
     uint64_t received_ms;
+    /* These two are set instead of the pairs by settings_await_proposal(). */
+    bool (*is_committed)(struct cluster *, const char *word);
+    char word[CLUSTER_NAME_BYTES];
     bool is_config_set;
     char client[SETTINGS_REASON_BYTES]; /* The address, a space and the user, for audit logs. */
     char error[512]; /* The error reply without its '-', or "" after a success. */
