@@ -122,7 +122,7 @@ if(LOOM_SANITIZE MATCHES thread)
 endif()
 
 # Only an indirect dependency calls the function in no_certificates.c, so lld and gold would not export it.
-add_library(loom_unit OBJECT unit/no_certificates.c unit/runner_leaks.c)
+add_library(loom_unit OBJECT unit/no_certificates.c unit/runner.c)
 target_link_libraries(loom_unit PRIVATE loom_flags PkgConfig::CRITERION)
 target_link_options(loom_unit INTERFACE LINKER:--export-dynamic-symbol=mbedtls_x509_crt_parse_file)
 if(LOOM_SANITIZE MATCHES thread)

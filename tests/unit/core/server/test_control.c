@@ -533,7 +533,7 @@ TestSuite(rss, .init = open_guarded, .fini = close_all);
 Test(rss, writes_are_refused_while_the_process_is_too_large)
 {
     const struct config_pair off = {slice_of_text("server.process_memory_max"), slice_of("0", 1)};
-    const struct config_pair much = {slice_of_text("server.process_memory_max"), slice_of("1000GiB", 7)};
+    const struct config_pair much = {slice_of_text("server.process_memory_max"), slice_of("4GiB", 4)};
     const struct config_pair little = {slice_of_text("server.process_memory_max"), slice_of("64KiB", 5)};
     struct error error = {0};
     size_t at;

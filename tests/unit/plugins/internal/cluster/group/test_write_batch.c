@@ -509,11 +509,12 @@ Test(write_batch, a_follower_frees_the_cached_parts_that_it_has_copied)
 
 /* ---- scarce memory ------------------------------------------------------------------------------------------- */
 
-/* leave_available() sets the limit that the three nodes share. The large charge hides the unaccounted memory. */
+/* leave_available() sets the limit that the three nodes share. The large charge hides the unaccounted memory, except
+ * for the free space in jemalloc's pages, which are larger on arm64. */
 static void leave_available(uint64_t bytes)
 {
     mem_charge(MEM_OTHER, INT64_C(1) << 36);
-    mem_limit_set(mem_total_used() + bytes + (8u << 20), 8u << 20);
+    mem_limit_set(mem_total_used() + mem_limit_get().unaccounted_bytes + bytes + (8u << 20), 8u << 20);
 }
 
 Test(write_batch, a_follower_asks_for_the_memory_of_a_short_entry_with_a_large_result)

@@ -285,6 +285,7 @@ Test(raft, g14_snapshots_let_the_log_go_and_late_ones_are_discarded)
 
 Test(raft, proposing_costs_well_under_a_microsecond)
 {
+    if (getenv("LOOM_EMULATED") != NULL) cr_skip_test("qemu-user cannot show the speed of a processor");
     enum { N = 16, CALLS = 20000 };
     struct raft_update update;
     struct raft *raft = bootstrap(&update);

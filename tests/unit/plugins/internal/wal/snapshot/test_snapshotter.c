@@ -579,17 +579,17 @@ Test(snapshotter, holds_writers_back_when_much_waits)
     kit.replica->settings.snapshot_rate_bytes = 100000;
     cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0);
     UNTIL(is_checkpoint_in_progress());
+    disk_sim_hold_writer(kit.sim, "snapshot"); /* It could otherwise keep up with the client. */
     bool congested = false;
 
     for (int i = 999; i >= 0 && !congested; i--) {
         replica_kit_sendf(&kit, 0, "SET key:%d small", i);
-        if (i % 200 != 0) continue; /* one by one they may come no faster than they are written */
         replica_kit_turn(&kit, 0);
-        congested = submit_queue_congested(kit.queues[0].queue); /* The snapshot may catch up during the wait. */
         cr_assert_not_null(replica_kit_wait(&kit, 0));
-        congested |= submit_queue_congested(kit.queues[0].queue);
+        congested = submit_queue_congested(kit.queues[0].queue);
     }
     cr_assert(congested);
+    disk_sim_hold_writer(kit.sim, NULL);
     UNTIL(!submit_queue_congested(kit.queues[0].queue)); /* what waits goes first, whatever the rate */
     cr_assert_eq(replica_snapshot_wait(kit.replica, 20000, &kit.error), 0, "%s", kit.error.text);
     cr_assert_gt(status().snapshot_memory_max_bytes, 300u << 10);
