@@ -52,10 +52,10 @@ static uint64_t count_errors(const struct server *server, const char *code)
 
     for (uint32_t i = 0; i < server->n_loops; i++) {
         const struct error_stats *errors = &server->loops[i]->executor.errors;
+        uint32_t n_codes = __atomic_load_n(&errors->n, __ATOMIC_ACQUIRE);
 
-        for (uint32_t k = 0; k < __atomic_load_n(&errors->n, __ATOMIC_ACQUIRE); k++)
-            if (strncmp(errors->all[k].code, code, sizeof errors->all[k].code) == 0)
-                n += LOAD_RELAXED(errors->all[k].count);
+        for (uint32_t k = 0; k < n_codes; k++)
+            if (strcmp(errors->all[k].code, code) == 0) n += LOAD_RELAXED(errors->all[k].count);
     }
     return n;
 }
