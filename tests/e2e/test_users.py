@@ -220,7 +220,8 @@ def test_redis_py_and_loomctl(scene):
             raise AssertionError("it was served")
         except error:
             pass
-    assert [entry["reason"] for entry in admin.acl_log()] == ["auth", "key"] and admin.acl_deluser("app") == 1
+    denied = [entry for entry in admin.acl_log() if entry["object"] != "client|setinfo"]  # redis-py 5 sends it.
+    assert [entry["reason"] for entry in denied] == ["auth", "key"] and admin.acl_deluser("app") == 1
     setuser(login(node, "default", "root"), "ops", "on >y ~* +@all")
     for password, works in (("y", True), ("root", False)):
         done = subprocess.run([where.build() / "loomctl", "-p", str(node.port), "--user", "ops", "status"],
