@@ -98,6 +98,7 @@ class Soak(Run):
                 pause_s = next(steps)
             if function is workloads.other_commands:
                 del client.errors["MOVED"]  # One of its sessions asks for redirections.
+                del client.errors["EXECABORT"]  # Its transactions may contain a command with too few arguments.
             if calm_since and calm_since == self.calm_since:
                 for error in filter(is_transient, map(Refused, client.errors - before)):
                     self.note(f"{error} without a fault")
