@@ -46,7 +46,6 @@ struct disk_sim {
     int fail_rc[CALLS];
     uint64_t cut_at, capacity;
     bool dark, held;
-    const char *held_writer;
     pthread_cond_t let_go;
 };
 
@@ -236,18 +235,9 @@ static uint64_t used(struct disk_sim *sim)
     return bytes;
 }
 
-static bool is_thread_named(const char *name)
-{
-    char own[16];
-
-    return name != NULL && pthread_getname_np(pthread_self(), own, sizeof own) == 0 && strcmp(own, name) == 0;
-}
-
 static ssize_t sim_write(struct disk *disk, int fd, uint64_t at, const void *from, size_t bytes)
 {
     struct disk_sim *sim = locked(disk);
-
-    while (is_thread_named(sim->held_writer)) pthread_cond_wait(&sim->let_go, &sim->lock);
     bool was_dark = sim->dark;
     int rc = enter(sim, SIM_WRITE);
     struct file *file;
@@ -505,14 +495,6 @@ void disk_sim_hold(struct disk_sim *sim, bool held)
 {
     pthread_mutex_lock(&sim->lock);
     sim->held = held;
-    pthread_cond_broadcast(&sim->let_go);
-    unlocked(sim, 0);
-}
-
-void disk_sim_hold_writer(struct disk_sim *sim, const char *thread_name)
-{
-    pthread_mutex_lock(&sim->lock);
-    sim->held_writer = thread_name;
     pthread_cond_broadcast(&sim->let_go);
     unlocked(sim, 0);
 }

@@ -40,8 +40,6 @@ void disk_sim_fail(struct disk_sim *sim, enum disk_sim_call call, uint64_t k, ui
 uint64_t disk_sim_calls(struct disk_sim *sim, enum disk_sim_call call);
 /* disk_sim_hold() blocks every sync() while held is true. */
 void disk_sim_hold(struct disk_sim *sim, bool held);
-/* disk_sim_hold_writer() blocks every write() of the thread with this name, until it is called with NULL. */
-void disk_sim_hold_writer(struct disk_sim *sim, const char *thread_name);
 /* disk_sim_capacity() limits the total bytes in files. The default is SIZE_MAX. */
 void disk_sim_capacity(struct disk_sim *sim, uint64_t bytes);
 uint64_t disk_sim_used(struct disk_sim *sim);

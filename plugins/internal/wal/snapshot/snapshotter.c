@@ -159,12 +159,13 @@ static void yield_briefly(struct capture *t)
 static void limit_rate(struct capture *t)
 {
     const struct replica *r = t->r;
-    uint64_t rate = LOAD_RELAXED(r->settings.snapshot_rate_bytes);
+    uint64_t rate;
 
     if (r->settings.inline_snapshots ||
         (r->cluster != NULL && r->sequencer->section->installs_pending(r->cluster)))
         return;
-    while (rate != 0 && !is_urgent(r) && !LOAD_RELAXED(t->s->stop)) {
+    while ((rate = LOAD_RELAXED(r->settings.snapshot_rate_bytes)) != 0 && !is_urgent(r) &&
+           !LOAD_RELAXED(t->s->stop)) {
         uint64_t took_ms = (clock_monotonic_ns() - t->started_ns) / 1000000;
         uint64_t due_ms = snapshot_written(t->writer) * 1000 / rate;
 

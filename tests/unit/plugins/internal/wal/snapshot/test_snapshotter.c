@@ -101,6 +101,18 @@ static void pause_ms(uint64_t ms) { nanosleep(&(struct timespec){.tv_nsec = (lon
         cr_assert(condition);                                                                                          \
     } while (0)
 
+/* start_stalled_snapshot() starts a snapshot of 1,000 keys, which then advances only while it is urgent. Each group
+ * buffers a block before the rate applies, and the default of 16 groups would buffer all of the data. */
+static void start_stalled_snapshot(uint64_t memory_bytes)
+{
+    open_kit((struct replica_kit_setup){
+        .sync = WAL_SYNC_ALWAYS, .n_groups = 2, .segment_bytes = 1u << 20, .snapshot_memory_bytes = memory_bytes});
+    fill(1000, 4000);
+    kit.replica->settings.snapshot_rate_bytes = 1;
+    cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0);
+    UNTIL(is_checkpoint_in_progress());
+}
+
 /* ---- one moment ----------------------------------------------------------------------------------- */
 
 /* Entries on their way when the checkpoint is made: they are not in it, and the log has them. */
@@ -240,11 +252,7 @@ Test(snapshotter, does_not_begin_for_little)
 
 Test(snapshotter, survives_flushes_and_swaps)
 {
-    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .segment_bytes = 1u << 20});
-    fill(1000, 4000);
-    kit.replica->settings.snapshot_rate_bytes = 100000;
-    cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0);
-    UNTIL(is_checkpoint_in_progress());
+    start_stalled_snapshot(0);
     says(0, "SWAPDB 0 1", "+OK\r\n");
     says(0, "FLUSHALL", "+OK\r\n");
     says(0, "SET a 1", "+OK\r\n");
@@ -260,23 +268,19 @@ static void discard_data(void)
 {
     says(0, "FLUSHALL", "+OK\r\n");
     for (uint32_t i = 0; i < kit.replica->groups[0].n_partitions; i++) group_clear_partition(kit.replica->groups, i);
+    STORE_RELAXED(kit.replica->settings.snapshot_rate_bytes, 0); /* The next step notices the loss. */
 }
 
 /* Everything is cleared: there is nothing to keep; the next one is good. */
 Test(snapshotter, is_cancelled_if_the_data_are_discarded)
 {
-    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .segment_bytes = 1u << 20});
-    fill(1000, 4000);
-    kit.replica->settings.snapshot_rate_bytes = 100000;
-    cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0);
-    UNTIL(is_checkpoint_in_progress());
+    start_stalled_snapshot(0);
     discard_data();
     cr_assert_eq(replica_snapshot_wait(kit.replica, 20000, &kit.error), LOOM_E_CANCELLED);
     cr_assert(strstr(kit.error.text, "cleared") != NULL, "%s", kit.error.text);
     cr_assert_eq(n_files(".manifest"), 0);
     cr_assert_eq(n_files(".part"), 0, "nothing is left behind");
     cr_assert_eq(n_files(".snap"), 0);
-    STORE_RELAXED(kit.replica->settings.snapshot_rate_bytes, 0);
     fill(300, 10);
     cr_assert_eq(replica_kit_snapshot(&kit), 0, "%s", kit.error.text);
     cr_assert_eq(status().snapshot_last_records, 300);
@@ -287,11 +291,7 @@ Test(snapshotter, is_cancelled_if_the_data_are_discarded)
 
 Test(snapshotter, is_given_up_when_the_node_stops)
 {
-    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .segment_bytes = 1u << 20});
-    fill(1000, 4000);
-    kit.replica->settings.snapshot_rate_bytes = 1; /* A stop that waits for the rate limit never returns. */
-    cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0);
-    UNTIL(is_checkpoint_in_progress());
+    start_stalled_snapshot(0); /* A stop that waits for the rate limit never returns. */
     replica_stop(kit.replica);
     cr_assert_eq(n_files(".manifest"), 0);
     cr_assert_eq(n_files(".part"), 0);
@@ -405,15 +405,10 @@ Test(snapshotter, may_use_the_reserve_when_changes_are_refused)
 
 Test(snapshotter, waits_a_moment_after_a_cancellation)
 {
-    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .segment_bytes = 1u << 20});
-    fill(1000, 4000);
-    kit.replica->settings.snapshot_rate_bytes = 100000;
-    cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0);
-    UNTIL(is_checkpoint_in_progress());
+    start_stalled_snapshot(0);
     uint64_t flushed_ns = clock_monotonic_ns(); /* The pause begins after this time. */
 
     discard_data();
-    STORE_RELAXED(kit.replica->settings.snapshot_rate_bytes, 0);
     cr_assert_eq(replica_snapshot_wait(kit.replica, 20000, &kit.error), LOOM_E_CANCELLED);
     cr_assert(retry_due(&kit.replica->snapshotter->retry, clock_boot_ms() + 1000), "not as late as after a failure");
     replica_set_snapshot_entries(kit.replica, 1);
@@ -573,13 +568,7 @@ Test(snapshotter, SLOW_does_not_wait_for_what_waits_for_space)
 
 Test(snapshotter, holds_writers_back_when_much_waits)
 {
-    open_kit((struct replica_kit_setup){
-        .sync = WAL_SYNC_ALWAYS, .segment_bytes = 1u << 20, .snapshot_memory_bytes = 300u << 10});
-    fill(1000, 4000);
-    kit.replica->settings.snapshot_rate_bytes = 100000;
-    cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0);
-    UNTIL(is_checkpoint_in_progress());
-    disk_sim_hold_writer(kit.sim, "snapshot"); /* It could otherwise keep up with the client. */
+    start_stalled_snapshot(300u << 10);
     bool congested = false;
 
     for (int i = 999; i >= 0 && !congested; i--) {
@@ -589,8 +578,8 @@ Test(snapshotter, holds_writers_back_when_much_waits)
         congested = submit_queue_congested(kit.queues[0].queue);
     }
     cr_assert(congested);
-    disk_sim_hold_writer(kit.sim, NULL);
     UNTIL(!submit_queue_congested(kit.queues[0].queue)); /* what waits goes first, whatever the rate */
+    STORE_RELAXED(kit.replica->settings.snapshot_rate_bytes, 0);
     cr_assert_eq(replica_snapshot_wait(kit.replica, 20000, &kit.error), 0, "%s", kit.error.text);
     cr_assert_gt(status().snapshot_memory_max_bytes, 300u << 10);
     cr_assert_eq(status().snapshot_last_records, 1000);
