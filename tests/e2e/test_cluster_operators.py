@@ -308,11 +308,12 @@ def test_a_leader_that_has_lost_its_majority_is_not_shown_as_one(scene):
 
 @pytest.mark.elections("2s")
 def test_a_change_of_the_membership_is_ok_only_when_it_is_committed(scene):
-    cluster = Cluster(scene, cluster__wait="300ms")
+    cluster = Cluster(scene, cluster__wait="0")  # The commit is awaited regardless of this setting.
     cluster.start_all()
     cluster.calm()
-    changes = ("LOOM.CLUSTER", "GROUPS", 2), ("LOOM.CLUSTER", "REMOVE", cluster.name(2))
+    changes = ("LOOM.CLUSTER", "GROUPS", 4), ("LOOM.CLUSTER", "REMOVE", cluster.name(2))
     with cluster.nodes[0].wire() as wire:
+        assert wire.ask("LOOM.CLUSTER", "GROUPS", 2) == "OK"
         for i in 1, 2:
             cluster.pause(i)
         for change in changes:
@@ -320,7 +321,7 @@ def test_a_change_of_the_membership_is_ok_only_when_it_is_committed(scene):
         for i in 1, 2:
             cluster.resume(i)
         until(lambda: wire.ask(*changes[0]) == "OK", "the request to be committed")
-        assert status(wire)["groups_wished"] == 2
+        assert status(wire)["groups_wished"] == 4
         until(lambda: wire.ask(*changes[1]) == "OK" or cluster.name(2) not in cluster.status(0)["nodes"],
               "the removal to be committed")
         assert cluster.status(0)["nodes"].get(cluster.name(2), {"state": "leaving"})["state"] == "leaving"

@@ -4,7 +4,6 @@
 #include "core/base/mem.h"
 #include "core/server/conn_requests.h"
 #include "core/server/login.h"
-#include "plugins/internal/cluster/options.h"
 #include "plugins/internal/cluster/settings/settings_private.h"
 #include "plugins/internal/wal/options.h"
 
@@ -13,6 +12,8 @@
 /* A starting node holds commands for at most this long, because a sharded cluster can serve some
  * of its keys without a majority of the members. */
 #define HOLD_MAX_MS 2000u
+/* This is not cluster.wait, which may be 0, or so long that other requests and loomctl time out. */
+#define COMMIT_WAIT_MS 3000u
 #define REQUESTS_MAX 256u
 #define UNCOMMITTED                                                                                \
     "UNCERTAIN the change was proposed, but this node has not seen it committed. Send the "        \
@@ -140,7 +141,7 @@ void settings_await_proposal(struct call *call,
 
 static void await_commit(struct settings *s, struct settings_request *request)
 {
-    uint64_t until_ms = request->received_ms + cluster_config(s->server->config)->wait_ms;
+    uint64_t until_ms = request->received_ms + COMMIT_WAIT_MS;
 
     while (!request->is_committed(s->cluster, request->word))
         if (clock_boot_ms() >= until_ms || !settings_exchange(s, HOLDING_POLL_MS)) {

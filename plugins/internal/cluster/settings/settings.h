@@ -15,7 +15,7 @@ extern const struct command_filter settings_filter;
 
 /* settings_await_proposal() answers a command that has proposed a change to the membership table. A
  * leader that fails can lose the proposal, so the reply is OK only once is_committed() returns true
- * for the call's third word. After cluster.wait, it is -UNCERTAIN. [I/O thread] */
+ * for the call's third word. After 3 s, it is -UNCERTAIN. [I/O thread] */
 void settings_await_proposal(struct call *call,
                              bool (*is_committed)(struct cluster *, const char *word));
 
