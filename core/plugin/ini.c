@@ -225,12 +225,14 @@ static int on_entry(void *arg, const char *section, const char *key, const char 
     return 1;
 }
 
-/* is_redis_conf() returns true if the first line after the comments has the form "name value". */
-static bool is_redis_conf(struct loom_slice text)
+/* is_redis_conf() returns true if the first line after the comments has the form "name value". It
+ * stores the number of that line. */
+static bool is_redis_conf(struct loom_slice text, uint32_t *ret_line)
 {
     struct loom_slice line = {0};
 
-    while (line.len == 0 && text.len > 0) line = ini_strip(slice_cut(&text, '\n'));
+    for (*ret_line = 0; line.len == 0 && text.len > 0; ++*ret_line)
+        line = ini_strip(slice_cut(&text, '\n'));
     size_t n = 0;
 
     while (n < line.len && !is_blank(line.data[n]) && strchr("[=:", line.data[n]) == NULL) n++;
@@ -242,15 +244,16 @@ static int read_text(const char *name, struct loom_slice text, struct ini_errors
                      struct ini *ret, struct error *error)
 {
     struct reading r = {.rest = text, .errors = errors, .error = error};
+    uint32_t first_line;
 
     if (text.len > INI_FILE_MAX)
         return error_set(error, LOOM_E_CONFIG,
                          "invalid configuration file %.300s: it is larger than 1 MiB", name);
-    if (is_redis_conf(text))
+    if (is_redis_conf(text, &first_line))
         return error_set(error, LOOM_E_CONFIG,
-                         "invalid configuration file %.300s: expected INI, which begins with a "
+                         "%.300s:%u: invalid configuration file: expected INI, which begins with a "
                          "[section]. " INI_LAUNCHER_HINT,
-                         name);
+                         name, first_line);
     if (&ini_max_line != NULL) ini_max_line = INI_LINE_BYTES;
     r.ini.file = mem_strdup(MEM_CONFIG, name);
     int result = r.ini.file != NULL ? ini_parse_stream(next_line, &r, on_entry, &r) : -1;
