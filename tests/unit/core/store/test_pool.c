@@ -112,9 +112,10 @@ static void audit(struct model *m)
 
 /* ---- operations on keys ---------------------------------------------------------------------- */
 
+/* may_evict() goes by the chosen policy, which a partition may begin to use at any later step of a swap. */
 static bool may_evict(const struct model *m, uint8_t db)
 {
-    return pool_part_at(store_pool(m->store, db), 0)->evicts != EVICTS_NOTHING;
+    return strcmp(store_pool(m->store, db)->plugin->name, "none") != 0;
 }
 
 static void expose_keys(struct model *m)
