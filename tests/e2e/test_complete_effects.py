@@ -1,9 +1,7 @@
 """This suite tests that a command has all of its effects or none, with a log and in each kind of cluster."""
-import os
-
 import pytest
 
-from kit.cache_cluster import cache_cluster, pipeline, while_stable
+from kit.cache_cluster import FEW_PARTITIONS, cache_cluster, pipeline, while_stable
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
 from kit.until import until
@@ -87,7 +85,6 @@ def test_a_cluster_client_does_not_overlook_a_group_without_a_leader(scene):
 
 @pytest.mark.slow
 def test_cache_mode(scene):
-    # A script for the whole node locks 64 partitions, and the deadlock detector follows at most 64 locks of a thread.
-    cluster = cache_cluster(scene, env={"TSAN_OPTIONS": f"{os.environ['TSAN_OPTIONS']}:detect_deadlocks=0"}).start_all()
+    cluster = cache_cluster(scene, **FEW_PARTITIONS).start_all()
     while_stable(cluster, lambda: change_all_groups(cluster.nodes, is_cache=True))
     while_stable(cluster, lambda: abort_transactions(cluster.nodes))

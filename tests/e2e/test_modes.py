@@ -6,6 +6,7 @@ import subprocess
 import pytest
 
 from kit import memcached, where
+from kit.cache_cluster import FEW_PARTITIONS
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
 from kit.row_service import RowService
@@ -18,7 +19,8 @@ UNSHARDED_DB = 3
 NO_WAL = {"server__persistence_enabled": None, "persistence__dir": None, "persistence__segment_size": None,
           "persistence__sync": None}
 MODES = {"In memory": (1, NO_WAL), "With a WAL": (1, {}), "Replicated": (3, {}),
-         "Sharded": (3, {"cluster__groups": 4}), "Cache mode": (3, {"cluster__mode": "cache", **NO_WAL})}
+         "Sharded": (3, {"cluster__groups": 4}),
+         "Cache mode": (3, {"cluster__mode": "cache", **NO_WAL, **FEW_PARTITIONS})}
 
 
 class Deployment:

@@ -3,6 +3,10 @@ from kit.cluster import Cluster
 from kit.until import until
 from kit.wire import command
 
+# Tests that lock all partitions need fewer than the default of 64, because ThreadSanitizer's deadlock detector follows
+# at most 64 locks of a thread.
+FEW_PARTITIONS = {"storage__partitions": 32}
+
 
 def cache_cluster(scene, n=3, **options):
     return Cluster(scene, n, **{"cluster__mode": "cache", "server__persistence_enabled": None, "persistence__dir": None,
