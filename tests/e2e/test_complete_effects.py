@@ -1,7 +1,7 @@
 """This suite tests that a command has all of its effects or none, with a log and in each kind of cluster."""
 import pytest
 
-from kit.cache_cluster import FEW_PARTITIONS, cache_cluster, pipeline, while_stable
+from kit.cache_cluster import cache_cluster, partitions_for_tsan, pipeline, while_stable
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
 from kit.until import until
@@ -85,6 +85,6 @@ def test_a_cluster_client_does_not_overlook_a_group_without_a_leader(scene):
 
 @pytest.mark.slow
 def test_cache_mode(scene):
-    cluster = cache_cluster(scene, **FEW_PARTITIONS).start_all()
+    cluster = cache_cluster(scene, **partitions_for_tsan()).start_all()
     while_stable(cluster, lambda: change_all_groups(cluster.nodes, is_cache=True))
     while_stable(cluster, lambda: abort_transactions(cluster.nodes))

@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from kit import memcached, where
-from kit.cache_cluster import FEW_PARTITIONS
+from kit.cache_cluster import partitions_for_tsan
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
 from kit.row_service import RowService
@@ -20,7 +20,7 @@ NO_WAL = {"server__persistence_enabled": None, "persistence__dir": None, "persis
           "persistence__sync": None}
 MODES = {"In memory": (1, NO_WAL), "With a WAL": (1, {}), "Replicated": (3, {}),
          "Sharded": (3, {"cluster__groups": 4}),
-         "Cache mode": (3, {"cluster__mode": "cache", **NO_WAL, **FEW_PARTITIONS})}
+         "Cache mode": (3, {"cluster__mode": "cache", **NO_WAL, **partitions_for_tsan()})}
 
 
 class Deployment:

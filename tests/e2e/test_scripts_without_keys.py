@@ -6,7 +6,7 @@ import uuid
 
 import pytest
 
-from kit.cache_cluster import FEW_PARTITIONS, balanced, cache_cluster, while_stable
+from kit.cache_cluster import balanced, cache_cluster, partitions_for_tsan, while_stable
 from kit.cluster import Cluster
 from kit.durable import ask_all
 from kit.kinds import SHARDED, durable_in_groups, in_memory, on
@@ -361,7 +361,7 @@ def check_library_is_loaded_once(cluster):
 
 @pytest.mark.slow
 def test_cache_mode(scene):
-    cluster = cache_cluster(scene, server__threads=1, **UNSHARDED_1, **FEW_PARTITIONS).start_all()
+    cluster = cache_cluster(scene, server__threads=1, **UNSHARDED_1, **partitions_for_tsan()).start_all()
     while_stable(cluster, lambda: check_library_is_loaded_once(cluster))
     while_stable(cluster, lambda: check_sharded(cluster))
     while_stable(cluster, lambda: check_every_master(cluster))

@@ -1,11 +1,14 @@
 """This module starts clusters in cache mode, and repeats the steps of a test if a stalled machine moves a group."""
+from kit import where
 from kit.cluster import Cluster
 from kit.until import until
 from kit.wire import command
 
-# Tests that lock all partitions need fewer than the default of 64, because ThreadSanitizer's deadlock detector follows
-# at most 64 locks of a thread.
-FEW_PARTITIONS = {"storage__partitions": 32}
+
+def partitions_for_tsan():
+    """Returns the options of a test that locks all partitions. ThreadSanitizer's deadlock detector follows at most 64
+    locks of a thread, so that build needs fewer partitions than the default of 64."""
+    return {"storage__partitions": 32} if "thread" in where.sanitized() else {}
 
 
 def cache_cluster(scene, n=3, **options):
