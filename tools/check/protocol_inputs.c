@@ -30,7 +30,7 @@ static struct {
             char data[KEPT_MAX_BYTES];
         } inputs[GROUP_INPUTS];
     } groups[GROUPS];
-    size_t n_words, n_samples, n_samples_used;
+    size_t n_words, n_words_used, n_samples, n_samples_used;
     char input[GENERATED_MAX_BYTES];
     size_t bytes;
 } generator;
@@ -45,7 +45,8 @@ static void add_word(const char *word)
 }
 
 /* add_words() adds the last word of each string, also in lower case. The linker stores "get" as the
- * end of "MC.get", and the words inside a message would only dilute the keywords. */
+ * end of "MC.get", and the words inside a message would only dilute the keywords. So would GCC's
+ * labels, such as "*.LC57", which are three quarters of the strings of a sanitizer build. */
 static void add_words(struct loom_slice strings)
 {
     while (strings.len > 0) {
@@ -53,6 +54,7 @@ static void add_words(struct loom_slice strings)
         char word[WORD_MAX_BYTES + 1] = "";
         size_t n = 0;
 
+        if (string.len >= 3 && memcmp(string.data, "*.L", 3) == 0) continue;
         while (string.len > 0 && isspace((uint8_t)string.data[string.len - 1])) string.len--;
         const char *end = string.data + string.len;
 
@@ -301,6 +303,12 @@ struct loom_slice protocol_inputs_next(struct random *random)
     generator.bytes = 0;
     if (generator.n_samples_used < generator.n_samples) {
         splice_input(0, 0, text_bytes(&generator.samples[generator.n_samples_used++]));
+        return slice_of(generator.input, generator.bytes);
+    }
+    /* Each word gets one try as a command, because a short run of random lines may miss some. */
+    if (generator.n_words_used < generator.n_words) {
+        append_text(generator.words[generator.n_words_used++]);
+        append_text(" 1\r\n");
         return slice_of(generator.input, generator.bytes);
     }
     do {

@@ -12,7 +12,7 @@
 /* protocol_inputs_open() reads the plugin's file and subject->samples. */
 int protocol_inputs_open(const struct subject *subject, struct error *error);
 /* protocol_inputs_next() returns an input, which is valid until the next call. The first inputs are
- * the unchanged samples. */
+ * the unchanged samples, and then one line for each word. */
 struct loom_slice protocol_inputs_next(struct random *random);
 /* protocol_inputs_learn() reports the effect of the last input. */
 void protocol_inputs_learn(const struct translation *translation);
