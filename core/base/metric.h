@@ -15,6 +15,10 @@
 #define STORE_RELAXED(variable, value) __atomic_store_n(&(variable), (value), __ATOMIC_RELAXED)
 #define LOAD_ACQUIRE(variable) __atomic_load_n(&(variable), __ATOMIC_ACQUIRE)
 #define STORE_RELEASE(variable, value) __atomic_store_n(&(variable), (value), __ATOMIC_RELEASE)
+/* This is an exchange because qemu-user 7.2 lets a later load overtake arm64's sequentially
+ * consistent store. On x86-64, both are the same instruction. */
+#define STORE_SEQ_CST(variable, value)                                                             \
+    ((void)__atomic_exchange_n(&(variable), (value), __ATOMIC_SEQ_CST))
 #define METRIC_ADD(counter, n) STORE_RELAXED(counter, LOAD_RELAXED(counter) + (n))
 
 /* The buckets cover 0 to 2^34 - 1 (17 s in nanoseconds). The last bucket also counts all larger

@@ -8,6 +8,8 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "core/base/metric.h"
+
 static void on_poll(uv_poll_t *poll, int status, int events)
 {
     const struct waker *waker = poll->data;
@@ -26,7 +28,7 @@ static void on_before(uv_prepare_t *before)
 
     if (__atomic_exchange_n(&waker->requested, 0, __ATOMIC_SEQ_CST) || waker->always)
         waker->run(waker->arg);
-    __atomic_store_n(&waker->asleep, 1, __ATOMIC_SEQ_CST);
+    STORE_SEQ_CST(waker->asleep, 1);
     if (!__atomic_load_n(&waker->requested, __ATOMIC_SEQ_CST)) {
         uv_idle_stop(&waker->busy);
         return;

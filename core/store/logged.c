@@ -145,7 +145,7 @@ static uint64_t *ways_of(const struct store_log *log, uint64_t hash)
 void hazard_mark_other(const struct effects *fx)
 {
     if (fx->log != NULL && LOAD_RELAXED(fx->log->marked) != fx->number)
-        __atomic_store_n(&fx->log->marked, fx->number, __ATOMIC_SEQ_CST);
+        STORE_SEQ_CST(fx->log->marked, fx->number);
 }
 
 void hazard_mark_all(const struct effects *fx)

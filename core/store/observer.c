@@ -16,13 +16,13 @@ struct fence *store_fence(struct store *store) { return &store->fence; }
 void store_enable_events(struct store *store, uint32_t classes)
 {
     for (uint32_t i = 0; i < store->n_partitions; i++)
-        __atomic_store_n(&store->partitions[i].events, classes, __ATOMIC_SEQ_CST);
+        STORE_SEQ_CST(store->partitions[i].events, classes);
 }
 
 void store_enable_changes(struct store *store, bool on)
 {
     for (uint32_t i = 0; i < store->n_partitions; i++)
-        __atomic_store_n(&store->partitions[i].notifies_changes, on, __ATOMIC_SEQ_CST);
+        STORE_SEQ_CST(store->partitions[i].notifies_changes, on);
 }
 
 void observer_deliver_event(const struct key_event *event)

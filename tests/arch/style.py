@@ -28,6 +28,7 @@ FORBIDDEN = [  # Each entry is (pattern, reason). The patterns are split so that
     (r"\b(TO" r"DO|FIX" r"ME|XX" r"X|HA" r"CK)\b", "unfinished work: finish it, or document the limitation"),
     (r"farm-" r"studio", "a word about the workplace"),
     (r"-----BEGIN [A-Z ]*PRIVATE K" r"EY", "a secret"),
+    (r"__atomic_store_n\(.*__ATOMIC_SEQ" r"_CST", "a store that qemu-user reorders: use STORE_SEQ_CST"),
     (r"^(<<<<<<<|>>>>>>>) ", "a merge conflict marker"),
 ]
 HEADER_CHECKS = [  # Each public header is compiled on its own with these commands.

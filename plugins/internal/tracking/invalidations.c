@@ -48,7 +48,7 @@ void fence_advance(struct tracking *t)
 
     if (cleared < t->timed_out_seq) cleared = t->timed_out_seq;
     if (cleared <= LOAD_RELAXED(t->fence->cleared)) return;
-    __atomic_store_n(&t->fence->cleared, cleared, __ATOMIC_SEQ_CST);
+    STORE_SEQ_CST(t->fence->cleared, cleared);
     requests_wake(t->server);
     if (t->server->cluster != NULL) t->server->broadcast->fence_cleared(t->server->cluster);
 }

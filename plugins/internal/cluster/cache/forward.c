@@ -504,7 +504,7 @@ void cache_send_held(struct cache_queue *q)
     const struct fence *fence = store_fence(q->queue->replica->store);
 
     /* The flag is set before the check, so that this thread is woken when the fence advances. */
-    if (q->held != NULL) __atomic_store_n(&q->cache->cluster->fenced, true, __ATOMIC_SEQ_CST);
+    if (q->held != NULL) STORE_SEQ_CST(q->cache->cluster->fenced, true);
     for (struct cache_message **at = &q->held, *held; (held = *at) != NULL;) {
         if (fence_holds(fence, held->wait_id)) {
             at = &held->next;

@@ -17,8 +17,7 @@ static void update_usable(struct cache_mode *cache, uint32_t index)
     const struct cache_group *group = &cache->groups[index];
     bool is_current = group->generation == group->stored_generation && !group->is_clearing;
 
-    __atomic_store_n(&cache->usable_until_ms[index], is_current ? group->until_ms : 0,
-                     __ATOMIC_SEQ_CST);
+    STORE_SEQ_CST(cache->usable_until_ms[index], is_current ? group->until_ms : 0);
     if (!is_current) STORE_RELAXED(cache->needs_clearing, true);
 }
 

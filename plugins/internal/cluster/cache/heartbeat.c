@@ -135,8 +135,7 @@ static void record_sender(struct cache_mode *cache, const struct peer *peer,
     node->flags = flags;
     STORE_RELAXED(node->busy, h->busy);
     if (h->busy != 0) cache_wake_queues(cache);
-    __atomic_store_n(&cache->cluster->peers[peer->index].stopping, (h->flags & CACHE_STOPPING) != 0,
-                     __ATOMIC_SEQ_CST);
+    STORE_SEQ_CST(cache->cluster->peers[peer->index].stopping, (h->flags & CACHE_STOPPING) != 0);
     node->is_voter = member != NULL && member->is_voter;
     STORE_RELAXED(node->received_ms, now_ms);
     for (uint32_t i = 0; i <= cache->n_groups; i++)

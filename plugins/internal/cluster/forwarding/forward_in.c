@@ -207,7 +207,7 @@ static bool is_fenced(struct cluster *c, const struct forwarded_batch *batch)
     const struct fence *fence = store_fence(c->replica->store);
 
     if (!fence_holds(fence, batch->wait_id)) return false;
-    __atomic_store_n(&c->fenced, true, __ATOMIC_SEQ_CST);
+    STORE_SEQ_CST(c->fenced, true);
     return fence_holds(fence, batch->wait_id);
 }
 

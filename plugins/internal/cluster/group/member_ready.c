@@ -198,7 +198,7 @@ void member_handle_ready(struct group *group, const struct raft_update *update)
     count_election(group, update);
     /* The term is published before anything is sent. After a peer has received our vote, a
      * ReadIndex round must not confirm the previous term. */
-    __atomic_store_n(&m->election.term, update->term, __ATOMIC_SEQ_CST);
+    STORE_SEQ_CST(m->election.term, update->term);
     for (size_t i = 0; i < update->n_messages; i++) member_send(group, &update->messages[i]);
     if (update->n_messages > 0) cluster_wake(cluster_of(group));
     if (config) member_read_config(group);
