@@ -1,7 +1,7 @@
 """These helpers change the settings of a cluster by files and by commands."""
 import signal
 
-from kit.cache_cluster import cache_cluster
+from kit.cache_cluster import cache_cluster, partitions_for_tsan
 from kit.cluster import Cluster
 from kit.loomctl import rows
 from kit.until import until
@@ -14,8 +14,7 @@ def sharded(scene, n=3, **options):
 
 
 def cached(scene, n=3, **options):
-    """A change of a limit locks all partitions, and ThreadSanitizer follows at most 64 locks of a thread."""
-    return cache_cluster(scene, n, storage__partitions=32, **options)
+    return cache_cluster(scene, n, **partitions_for_tsan(), **options)
 
 
 class Files:
