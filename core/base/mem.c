@@ -167,7 +167,8 @@ static bool is_guaranteed(enum mem_purpose purpose, size_t bytes)
             bytes <= (purpose == MEM_BLOB ? guaranteed_bytes : MEM_STEP_BYTES));
 }
 
-static __attribute__((noinline)) bool take_from_limit(enum mem_purpose purpose, size_t bytes)
+static __attribute__((noinline)) bool take_from_limit(enum mem_purpose purpose, size_t bytes,
+                                                      size_t size_bytes)
 {
     enum mem_account account = purposes[purpose].account;
 
@@ -176,7 +177,7 @@ static __attribute__((noinline)) bool take_from_limit(enum mem_purpose purpose, 
     if (mem_is_refusable && !is_guaranteed(purpose, bytes) &&
         (account == MEM_ACCOUNT_DATA || account == MEM_ACCOUNT_CLIENTS ||
          account == MEM_ACCOUNT_SCRIPTS)) {
-        bool is_taken = mem_limit_take((int64_t)bytes);
+        bool is_taken = mem_limit_take((int64_t)bytes, size_bytes);
 
         is_guarantee_exceeded |= !is_taken;
         return is_taken;
@@ -197,12 +198,13 @@ static __attribute__((noinline, cold)) bool connections_hoard(void)
     return mem_used(MEM_CONN) > mem_limit_get().reserve_bytes / 4;
 }
 
-/* take_bytes() counts a request towards the limit, or returns false if it is refused. */
-static inline bool take_bytes(enum mem_purpose purpose, size_t bytes)
+/* take_bytes() counts the growth of an allocation to size_bytes towards the limit, or returns false
+ * if it is refused. */
+static inline bool take_bytes(enum mem_purpose purpose, size_t bytes, size_t size_bytes)
 {
     if (bytes > (size_t)(MEM_STEP_BYTES - unreported_bytes) ||
         (purpose == MEM_CONN && mem_is_full() && connections_hoard()))
-        return take_from_limit(purpose, bytes);
+        return take_from_limit(purpose, bytes, size_bytes);
     unreported_bytes += (int64_t)bytes;
     return true;
 }
@@ -219,13 +221,13 @@ static inline void *count_allocated(enum mem_purpose purpose, void *at, size_t t
 
 void *mem_alloc(enum mem_purpose purpose, size_t bytes)
 {
-    if (mem_refuse() || !take_bytes(purpose, bytes)) return NULL;
+    if (mem_refuse() || !take_bytes(purpose, bytes, bytes)) return NULL;
     return count_allocated(purpose, malloc(bytes ? bytes : 1), bytes, 0);
 }
 
 void *mem_zalloc(enum mem_purpose purpose, size_t bytes)
 {
-    if (mem_refuse() || !take_bytes(purpose, bytes)) return NULL;
+    if (mem_refuse() || !take_bytes(purpose, bytes, bytes)) return NULL;
     return count_allocated(purpose, calloc(1, bytes ? bytes : 1), bytes, 0);
 }
 
@@ -253,7 +255,7 @@ void *mem_realloc(enum mem_purpose purpose, void *at, size_t bytes)
     bool is_tight = before >= 4 * PIECE_BYTES && taken != 0 && !mem_is_available(2 * taken);
 
     if (is_tight) taken -= before;
-    if (mem_refuse() || !take_bytes(purpose, taken)) return NULL;
+    if (mem_refuse() || !take_bytes(purpose, taken, bytes)) return NULL;
     /* A measurement during a long copy must not take the new pages for unaccounted memory. */
     count(purpose, (int64_t)taken);
     void *to = is_tight ? move_in_pieces(at, before, bytes) : realloc(at, bytes ? bytes : 1);
@@ -294,7 +296,7 @@ void mem_charge(enum mem_purpose purpose, int64_t bytes)
 
 bool mem_try_charge(enum mem_purpose purpose, size_t bytes)
 {
-    if (!take_bytes(purpose, bytes)) return false;
+    if (!take_bytes(purpose, bytes, bytes)) return false;
     count(purpose, (int64_t)bytes);
     return true;
 }

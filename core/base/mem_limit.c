@@ -210,13 +210,21 @@ void mem_limit_add(int64_t bytes)
     check_fullness();
 }
 
-bool mem_limit_take(int64_t bytes)
+/* least_left_bytes() returns the memory that must stay available after an allocation of this size.
+ * A negative result is the part of the reserve that the allocation may use. */
+static int64_t least_left_bytes(uint64_t size_bytes)
 {
-    bool is_small = bytes <= MEM_STEP_BYTES;
-    int64_t least = is_small ? -(int64_t)(LOAD_RELAXED(process.figures.reserve_bytes) / 4)
-                             : LOAD_RELAXED(process.wanted_bytes);
+    int64_t reserve = (int64_t)LOAD_RELAXED(process.figures.reserve_bytes);
+    int64_t wanted = LOAD_RELAXED(process.wanted_bytes);
 
-    if (!take_above(bytes, least)) {
+    if (size_bytes <= MEM_STEP_BYTES) return -reserve / 4;
+    if (size_bytes <= MEM_LARGE_BYTES) return wanted - reserve / 8;
+    return wanted + (int64_t)(mem_account_used(MEM_ACCOUNT_CLIENTS) / 16);
+}
+
+bool mem_limit_take(int64_t bytes, uint64_t size_bytes)
+{
+    if (!take_above(bytes, least_left_bytes(size_bytes))) {
         __atomic_fetch_add(&process.figures.n_refusals, 1, __ATOMIC_RELAXED);
         return false;
     }

@@ -86,9 +86,13 @@ void mem_prepay_end(void);
 extern _Thread_local uint32_t mem_wait_ms;
 
 /* Only mem.c calls these two. mem_limit_add() counts a change of the accounts. mem_limit_take()
- * counts an allocation unless it would need the reserve. A small allocation may use a quarter of
- * the reserve, so that a greedy client fails before its neighbors do. */
+ * counts the `bytes` by which an allocation grows to size_bytes, or refuses them.
+ *
+ * Larger allocations are refused earlier, so that a greedy client fails before its neighbors do. Up
+ * to MEM_STEP_BYTES, an allocation may use a quarter of the reserve, and up to MEM_LARGE_BYTES an
+ * eighth. A larger one must leave a sixteenth of what the clients hold, because no client can be
+ * evicted while its thread is still building its replies. */
 void mem_limit_add(int64_t bytes);
-bool mem_limit_take(int64_t bytes);
+bool mem_limit_take(int64_t bytes, uint64_t size_bytes);
 
 #endif

@@ -44,6 +44,23 @@ Test(mem_limit, small_allocations_are_refused_later)
     cr_assert(llabs(mem_available_bytes() + 2 * MIB) < MIB / 2 && !mem_is_full());
 }
 
+Test(mem_limit, growing_buffer_leaves_memory_for_other_clients)
+{
+    void *at = mem_alloc(MEM_BUFFER, MIB);
+
+    cr_assert(at != NULL && mem_try_charge(MEM_BUFFER, 13 * MIB + MIB / 2));
+    for (size_t bytes = MIB; at != NULL; at = mem_realloc(MEM_BUFFER, at, bytes))
+        bytes = mem_charge_of(bytes + MIB / 4);
+    cr_assert(mem_is_available(MIB / 4 * 3) && !mem_is_available(MIB + MIB / 4));
+}
+
+Test(mem_limit, ordinary_values_are_refused_after_large_ones_and_before_small_ones)
+{
+    cr_assert(mem_try_charge(MEM_BLOB, (size_t)mem_available_bytes()) && !mem_try_charge(MEM_BLOB, MIB + 1));
+    while (mem_try_charge(MEM_BLOB, 100000)) continue;
+    cr_assert(llabs(mem_available_bytes() + MIB) < MIB / 4 && mem_try_charge(MEM_BLOB, MEM_STEP_BYTES));
+}
+
 static void *allocate_little(void *unused)
 {
     (void)unused;
