@@ -11,6 +11,7 @@
 #include "core/base/metric.h"
 
 #define UNLIMITED_BYTES (INT64_MAX / 4)
+#define MARGIN_PARTS 16 /* A large allocation leaves this part of the clients' memory available. */
 
 _Thread_local bool mem_is_refusable;
 _Thread_local uint32_t mem_wait_ms;
@@ -152,6 +153,21 @@ int64_t mem_available_bytes(void)
     return LOAD_RELAXED(process.available_bytes) - LOAD_RELAXED(process.wanted_bytes);
 }
 
+static int64_t large_margin_bytes(void)
+{
+    return (int64_t)(mem_account_used(MEM_ACCOUNT_CLIENTS) / MARGIN_PARTS);
+}
+
+bool mem_is_available(uint64_t bytes)
+{
+    int64_t left = mem_available_bytes() - (int64_t)bytes;
+
+    if (left < 0 || bytes <= MEM_LARGE_BYTES) return left >= 0;
+    /* The clients' memory is a sum over all threads, so it is read only near the limit. */
+    return (uint64_t)left >= LOAD_RELAXED(process.figures.limit_bytes) / MARGIN_PARTS ||
+           left >= large_margin_bytes();
+}
+
 static void note_growth(int64_t bytes)
 {
     if (__atomic_sub_fetch(&process.until_measurement_bytes, bytes, __ATOMIC_RELAXED) >= 0) return;
@@ -219,7 +235,7 @@ static int64_t least_left_bytes(uint64_t size_bytes)
 
     if (size_bytes <= MEM_STEP_BYTES) return -reserve / 4;
     if (size_bytes <= MEM_LARGE_BYTES) return wanted - reserve / 8;
-    return wanted + (int64_t)(mem_account_used(MEM_ACCOUNT_CLIENTS) / 16);
+    return wanted + large_margin_bytes();
 }
 
 bool mem_limit_take(int64_t bytes, uint64_t size_bytes)

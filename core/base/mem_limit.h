@@ -44,10 +44,8 @@ static inline uint64_t mem_limit_part(uint64_t n_parts)
 /* mem_available_bytes() is negative while the reserve is in use, and huge without a limit. It costs
  * two loads. */
 int64_t mem_available_bytes(void);
-static inline bool mem_is_available(uint64_t bytes)
-{
-    return mem_available_bytes() >= (int64_t)bytes;
-}
+/* mem_is_available() returns true if an allocation of this size succeeds without the reserve. */
+bool mem_is_available(uint64_t bytes);
 
 /* mem_is_full() returns true if commands that add data must be refused: half of the reserve is in
  * use, or the data leaves the clients less than that. It costs one load. */

@@ -338,6 +338,19 @@ def test_a_write_that_needs_far_more_than_its_arguments_is_rolled_back(scene):
         assert wire.ask("ZADD", "z", 100, "a", 101, "b") == 2
 
 
+def test_a_write_is_rolled_back_if_it_needs_the_memory_that_is_left_for_other_clients(scene):
+    """The memory that is still available would suffice, but a large allocation must leave a part of it."""
+    node = scene.node(server__process_memory_max="256MiB", storage__max_memory=0)
+    with node.wire() as wire, node.wire() as uploader:
+        assert repeat(wire, [command("ZADD", "z", i, os.urandom(1_200_000)) for i in range(2)]) == [1, 1]
+        uploader.send(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n" % (160 * MIB - 4096) + b"v" * 41 * MIB)
+        until(lambda: figures(wire)["mem_account_clients"] >= 160 * MIB, "the whole value to be allocated")
+        limit_bytes = 256 * MIB - (figures(wire)["mem_available"] - 8 * MIB) * 16 // 15
+        assert wire.ask("CONFIG", "SET", "server.process_memory_max", limit_bytes) == "OK"
+        assert wire.ask("ZADD", "z", 1000, "a", 0, "x", 1, "y").startswith("OOM the command was rolled back")
+        assert wire.ask("ZCARD", "z") == 2
+
+
 def test_overwriting_large_fields_needs_no_memory_for_undo(scene):
     with within_small_limit(scene.node(**SMALL, storage__max_memory=0)) as connect:
         wire = connect()

@@ -224,7 +224,7 @@ static void topic_deliver(struct broker *b, const struct topic *topic, struct pu
     p->n_remote += topic->n_remote;
     p->n_receivers += topic->n_subscriptions;
     if (topic->n_subscriptions == 0 || p->only_counts) return;
-    /* A subscriber whose message is refused is closed, so a large one need not use the reserve. */
+    /* Only a large message may be refused, because a refusal closes the subscriber. */
     bool was_refusable = mem_set_refusable(p->text.len > MEM_STEP_BYTES);
 
     if (p->shared == NULL && p->text.len >= SHARED_BYTES_MIN) {

@@ -54,6 +54,17 @@ Test(mem_limit, growing_buffer_leaves_memory_for_other_clients)
     cr_assert(mem_is_available(MIB / 4 * 3) && !mem_is_available(MIB + MIB / 4));
 }
 
+Test(mem_limit, available_memory_is_never_refused)
+{
+    cr_assert(mem_try_charge(MEM_BUFFER, 12 * MIB));
+    for (size_t bytes = MIB; bytes < 5 * MIB; bytes += MIB / 8) {
+        bool is_available = mem_is_available(bytes);
+
+        cr_assert_eq(mem_try_charge(MEM_BLOB, bytes), is_available, "%zu bytes", bytes);
+        if (is_available) mem_charge(MEM_BLOB, -(int64_t)bytes);
+    }
+}
+
 Test(mem_limit, ordinary_values_are_refused_after_large_ones_and_before_small_ones)
 {
     cr_assert(mem_try_charge(MEM_BLOB, (size_t)mem_available_bytes()) && !mem_try_charge(MEM_BLOB, MIB + 1));
