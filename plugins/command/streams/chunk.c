@@ -32,11 +32,13 @@ struct loom_slice chunk_next_name(struct loom_slice *rest)
 void chunk_read(const struct element *element, struct chunk *ret)
 {
     struct loom_slice rest = element->value;
-    if (rest.len < CHUNK_COUNTS_BYTES) rest = loom_slice_of("\0\0", CHUNK_COUNTS_BYTES);
+    if (rest.len < CHUNK_COUNTS_BYTES) rest = loom_slice_of("\0\0\0\0", CHUNK_COUNTS_BYTES);
     ret->id = stream_id_from_raw(element->name);
     ret->whole = rest;
     ret->live = (uint8_t)rest.data[CHUNK_LIVE_AT];
     ret->added = (uint8_t)rest.data[CHUNK_ADDED_AT];
+    ret->node_bytes =
+        (uint8_t)rest.data[CHUNK_NODE_AT] + 256u * (uint8_t)rest.data[CHUNK_NODE_AT + 1];
     take_bytes(&rest, CHUNK_COUNTS_BYTES);
     ret->names = take_bytes(&rest, take_number(&rest));
     ret->n_names = take_number(&ret->names);
@@ -145,9 +147,17 @@ static size_t put_body(char *to, size_t at, struct words words, bool own_names)
     return at;
 }
 
+void chunk_write_counts(char *to, unsigned live, unsigned added, uint64_t node_bytes)
+{
+    if (node_bytes > CHUNK_NODE_BYTES) node_bytes = CHUNK_NODE_BYTES;
+    to[CHUNK_LIVE_AT] = (char)live;
+    to[CHUNK_ADDED_AT] = (char)added;
+    to[CHUNK_NODE_AT] = (char)(node_bytes % 256);
+    to[CHUNK_NODE_AT + 1] = (char)(node_bytes / 256);
+}
+
 size_t chunk_write_head(char *to, struct words words)
 {
-    if (to) memset(to, 0, CHUNK_COUNTS_BYTES);
     return put_names(to, put_number(to, CHUNK_COUNTS_BYTES, put_names(NULL, 0, words)), words);
 }
 

@@ -2,7 +2,7 @@
  * collection element. Numbers are varints.
  *
  *   chunk   number of live entries (1 byte), number of entries ever added (1 byte),
- *           size of names in bytes, names, entries
+ *           node size (2 bytes, little-endian), size of names in bytes, names, entries
  *   names   count, then each field name with its length.  They are taken from the first entry
  *           that was added.
  *   entry   body size * 2 + (1 if the entry has its own field names), ms and seq relative to the
@@ -23,12 +23,14 @@
  * approximate trimming removes the same entries. */
 #define CHUNK_ENTRIES 100
 #define CHUNK_NODE_BYTES 4096
-enum { CHUNK_LIVE_AT, CHUNK_ADDED_AT, CHUNK_COUNTS_BYTES };
+enum { CHUNK_LIVE_AT, CHUNK_ADDED_AT, CHUNK_NODE_AT, CHUNK_COUNTS_BYTES = CHUNK_NODE_AT + 2 };
 
 /* A decoded chunk. All spans point into the collection element. */
 struct chunk {
     struct stream_id id; /* Lower bound for the IDs of the chunk's entries. */
     unsigned live, added;
+    /* The size of the node in Valkey, which keeps deleted entries. It stops at CHUNK_NODE_BYTES. */
+    unsigned node_bytes;
     uint64_t n_names;
     struct loom_slice whole, names, entries;
 };
@@ -56,9 +58,11 @@ bool chunk_next_from(const struct chunk *chunk, struct loom_slice *rest, struct 
  * names. */
 bool chunk_has_names(const struct chunk *chunk, struct words words);
 
+/* chunk_write_counts() writes the first CHUNK_COUNTS_BYTES of a chunk. */
+void chunk_write_counts(char *to, unsigned live, unsigned added, uint64_t node_bytes);
 /* These functions return the number of bytes written. If `to` is NULL, they only compute that
  * number. */
-/* The header is written with both entry counts set to 0. */
+/* The head is written without its counts. */
 size_t chunk_write_head(char *to, struct words words);
 size_t chunk_write_entry(char *to, struct stream_id chunk_id, struct stream_id id,
                          struct words words, bool own_names);

@@ -174,17 +174,6 @@ static uint64_t word_bytes(struct loom_slice word)
     return slice_to_int(word, &n) ? integer_bytes(n) : bytes + (bytes <= 127 ? 1 : 2);
 }
 
-/* frame_bytes() returns the size of an entry without its field names and values. */
-static uint64_t frame_bytes(struct stream_id chunk_id, struct stream_id id, uint64_t n_fields,
-                            bool own_names)
-{
-    int64_t n_elements = (int64_t)(own_names ? 2 * n_fields + 4 : n_fields + 3);
-
-    return FLAGS_BYTES + integer_bytes((int64_t)(id.ms - chunk_id.ms)) +
-           integer_bytes((int64_t)(id.seq - chunk_id.seq)) +
-           (own_names ? integer_bytes((int64_t)n_fields) : 0) + integer_bytes(n_elements);
-}
-
 /* node_size_of_head() returns the size of a node without entries that has these field names. */
 static uint64_t node_size_of_head(struct words words)
 {
@@ -198,28 +187,14 @@ static uint64_t node_size_of_head(struct words words)
 static uint64_t node_size_of_entry(struct stream_id chunk_id, struct stream_id id,
                                    struct words words, bool own_names)
 {
-    uint64_t bytes = frame_bytes(chunk_id, id, words.n / 2, own_names);
+    int64_t n_fields = (int64_t)(words.n / 2);
+    int64_t n_elements = own_names ? 2 * n_fields + 4 : n_fields + 3;
+    uint64_t bytes = FLAGS_BYTES + integer_bytes((int64_t)(id.ms - chunk_id.ms)) +
+                     integer_bytes((int64_t)(id.seq - chunk_id.seq)) +
+                     (own_names ? integer_bytes(n_fields) : 0) + integer_bytes(n_elements);
 
     for (size_t i = own_names ? 0 : 1; i < words.n; i += own_names ? 1 : 2)
         bytes += word_bytes(words.at[i]);
-    return bytes;
-}
-
-/* node_size_of_chunk() decodes the whole chunk. It cannot count deleted entries, as Valkey does. */
-static uint64_t node_size_of_chunk(const struct chunk *chunk)
-{
-    uint64_t bytes = EMPTY_NODE_BYTES + integer_bytes((int64_t)chunk->n_names);
-    struct loom_slice rest = chunk->names, name, value;
-    struct fields fields;
-    struct entry entry;
-
-    for (uint64_t i = 0; i < chunk->n_names; i++) bytes += word_bytes(chunk_next_name(&rest));
-    for (rest = chunk->entries; chunk_next(chunk, &rest, &entry);) {
-        fields_begin(&fields, chunk, &entry);
-        bytes += frame_bytes(chunk->id, entry.id, fields.left, entry.own_names);
-        while (fields_next(&fields, &name, &value))
-            bytes += (entry.own_names ? word_bytes(name) : 0) + word_bytes(value);
-    }
     return bytes;
 }
 
@@ -251,45 +226,32 @@ static int begin_chunk(struct stream *s, struct stream_id id, struct words words
     if (!to) return LOOM_E_NOMEM;
     chunk_write_head(to, words);
     chunk_write_entry(to + head_bytes, id, id, words, false);
-    to[CHUNK_LIVE_AT] = to[CHUNK_ADDED_AT] = 1;
+    chunk_write_counts(to, 1, 1,
+                       node_size_of_head(words) + node_size_of_entry(id, id, words, false));
     return collection_append(
         &s->data, STREAM_CHUNKS,
         &(struct element){id.ms, stream_id_to_raw(raw, id), loom_slice_of(to, bytes)});
 }
 
-/* choose_chunk() returns true if the entry belongs in the last chunk, and false if it begins a new
- * chunk. It updates header.node_bytes for either case. */
-static bool choose_chunk(struct stream *s, struct stream_id id, struct words words,
-                         bool *ret_own_names)
+/* add_entry() extends the last chunk, or begins a new one if that is full. */
+static int add_entry(struct stream *s, struct stream_id id, struct words words)
 {
-    uint64_t n_chunks = collection_count(&s->data, STREAM_CHUNKS), *bytes = &s->header.node_bytes;
-    struct cursor at;
-    struct chunk chunk = {0};
-    if (n_chunks) {
-        collection_seek(&s->data, STREAM_CHUNKS, n_chunks - 1, &at);
-        chunk_read(&at.element, &chunk);
-        if (!*bytes) *bytes = node_size_of_chunk(&chunk);
-    }
-    bool fits = n_chunks && chunk.added < CHUNK_ENTRIES && !node_is_full(*bytes, words);
-    *ret_own_names = fits && !chunk_has_names(&chunk, words);
-    if (!fits) *bytes = node_size_of_head(words);
-    *bytes += node_size_of_entry(fits ? chunk.id : id, id, words, *ret_own_names);
-    return fits;
-}
-
-static int extend_chunk(struct stream *s, struct stream_id id, struct words words, bool own_names)
-{
+    uint64_t n_chunks = collection_count(&s->data, STREAM_CHUNKS);
     struct cursor at;
     struct chunk chunk;
-    collection_seek(&s->data, STREAM_CHUNKS, collection_count(&s->data, STREAM_CHUNKS) - 1, &at);
+    if (!n_chunks) return begin_chunk(s, id, words);
+    collection_seek(&s->data, STREAM_CHUNKS, n_chunks - 1, &at);
     chunk_read(&at.element, &chunk);
+    if (chunk.added >= CHUNK_ENTRIES || node_is_full(chunk.node_bytes, words))
+        return begin_chunk(s, id, words);
+    bool own_names = !chunk_has_names(&chunk, words);
     size_t bytes = chunk_write_entry(NULL, chunk.id, id, words, own_names);
     char entry[CHUNK_NODE_BYTES], counts[CHUNK_COUNTS_BYTES];
     /* Only an entry with very many fields can be this much larger than its words. */
     if (bytes > sizeof entry) return begin_chunk(s, id, words);
     chunk_write_entry(entry, chunk.id, id, words, own_names);
-    counts[CHUNK_LIVE_AT] = (char)(chunk.live + 1);
-    counts[CHUNK_ADDED_AT] = (char)(chunk.added + 1);
+    chunk_write_counts(counts, chunk.live + 1, chunk.added + 1,
+                       chunk.node_bytes + node_size_of_entry(chunk.id, id, words, own_names));
     /* If a corrupt chunk is too short for its counts, chunk.whole points to a substitute and cannot
      * be extended in place. */
     int rc = chunk.whole.data == at.element.value.data
@@ -324,11 +286,8 @@ int stream_append(struct stream *s, struct stream_id id, struct words words)
     s->header.length++;
     s->header.added++;
     s->header.last = id;
-    bool own_names, fits = choose_chunk(s, id, words, &own_names);
     int rc = stream_save(s);
-    if (rc) return rc;
-    rc = fits ? extend_chunk(s, id, words, own_names) : begin_chunk(s, id, words);
-    return undo_header_on_error(s, &old, rc);
+    return rc ? rc : undo_header_on_error(s, &old, add_entry(s, id, words));
 }
 
 /* cut_entries() removes n entries, which occupy `bytes` bytes at `offset`, from the chunk at this
@@ -356,8 +315,6 @@ int stream_delete(struct stream *s, struct stream_id id)
     size_t offset = (size_t)(walk.entry.whole.data - walk.chunk.whole.data);
     s->header.length--;
     if (stream_id_compare(id, old.max_deleted) > 0) s->header.max_deleted = id;
-    if (walk.chunk.live == 1 && walk.cursor.rank + 1 == collection_count(&s->data, STREAM_CHUNKS))
-        s->header.node_bytes = 0;
     int rc = stream_save(s);
     if (rc) return rc;
     rc = cut_entries(s, walk.cursor.rank, offset, walk.entry.whole.len, 1);
@@ -479,12 +436,7 @@ static int64_t trim_selectively(struct stream *s, const struct trim *trim)
         if (n < 0) return n;
         removed += n;
         is_done |= is_last;
-        if (collection_count(&s->data, STREAM_CHUNKS) == n_chunks) {
-            rank++;
-        } else if (rank + 1 == n_chunks) {
-            s->header.node_bytes = 0; /* An earlier chunk has become the last. */
-            if ((n = stream_save(s))) return n;
-        }
+        if (collection_count(&s->data, STREAM_CHUNKS) == n_chunks) rank++;
     }
     return removed;
 }

@@ -18,8 +18,7 @@ enum { STREAM_CHUNKS, STREAM_RECORDS, STREAM_PENDING };
 struct stream_header {
     uint64_t length, added; /* Number of entries that exist now, and number ever added. */
     struct stream_id last, max_deleted;
-    uint64_t n_lists;    /* Number of list numbers assigned to groups and consumers so far. */
-    uint64_t node_bytes; /* The size of the last chunk in Valkey, or 0 if it is unknown. */
+    uint64_t n_lists; /* Number of list numbers assigned to groups and consumers so far. */
 };
 
 struct stream {

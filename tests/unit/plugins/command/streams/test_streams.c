@@ -190,6 +190,15 @@ Test(streams, deleting_with_regard_to_groups)
                {"XACK d h 2-1", ":0"});
 }
 
+/* The replies are those of Redis 8.8. Four entries fill a chunk, and deleted entries still count. */
+Test(streams, chunk_that_is_the_last_again_stays_full)
+{
+    for (int i = 1; i <= 5; i++) type_say(&f, "XADD t %d-1 f v%0900d", i, 0);
+    TYPE_STEPS(&f, {"XDEL t 2-1 3-1 5-1", ":3"});
+    type_say(&f, "XADD t 6-1 f v%0900d", 0);
+    TYPE_STEPS(&f, {"XTRIM t MAXLEN ~ 1", ":2"});
+}
+
 /* The replies are those of Redis 8.8. The stream has chunks of 100, 100 and 50 entries. */
 Test(streams, trimming_with_regard_to_groups)
 {
