@@ -37,7 +37,12 @@ if(NOT BUILD_TESTING AND NOT LOOM_FUZZ)
 endif()
 
 include(CheckLinkerFlag)
-foreach(linker lld gold)
+set(linkers lld)
+# On arm64, gold's workaround for erratum 843419 aborts on some layouts of the code.
+if(CMAKE_SYSTEM_PROCESSOR STREQUAL x86_64)
+    list(APPEND linkers gold)
+endif()
+foreach(linker ${linkers})
     check_linker_flag(C -fuse-ld=${linker} LOOM_HAVE_${linker})
     if(LOOM_HAVE_${linker})
         add_link_options(-fuse-ld=${linker})
