@@ -46,12 +46,15 @@ Test(mem_limit, small_allocations_are_refused_later)
 
 Test(mem_limit, growing_buffer_leaves_memory_for_other_clients)
 {
-    void *at = mem_alloc(MEM_BUFFER, MIB);
+    void *at = mem_alloc(MEM_BUFFER, MIB), *grown = at;
 
     cr_assert(at != NULL && mem_try_charge(MEM_BUFFER, 13 * MIB + MIB / 2));
-    for (size_t bytes = MIB; at != NULL; at = mem_realloc(MEM_BUFFER, at, bytes))
-        bytes = mem_charge_of(bytes + MIB / 4);
+    for (size_t bytes = MIB; grown != NULL; bytes += MIB / 4) {
+        at = grown;
+        grown = mem_realloc(MEM_BUFFER, at, bytes + MIB / 4);
+    }
     cr_assert(mem_is_available(MIB / 4 * 3) && !mem_is_available(MIB + MIB / 4));
+    mem_free(MEM_BUFFER, at);
 }
 
 Test(mem_limit, available_memory_is_never_refused)
