@@ -32,9 +32,10 @@ extern int mallctlbymib(const size_t *mib, size_t n, void *old, size_t *old_byte
 /* jemalloc reads this string before main(), and then the MALLOC_CONF environment variable. It
  * enables a background thread that returns memory to the kernel. Returning memory interrupts all
  * processors. Otherwise an allocating thread would do it, possibly with a partition locked, and
- * delays of 7 ms were measured in a virtual machine. */
+ * delays of 7 ms were measured in a virtual machine. With cache_oblivious, every allocation of
+ * 16 KiB or more would take an additional page, which no compaction can remove. */
 extern const char *malloc_conf;
-const char *malloc_conf = "background_thread:true,max_background_threads:1";
+const char *malloc_conf = "background_thread:true,max_background_threads:1,cache_oblivious:false";
 
 #define PIECE_BYTES (256u << 10)
 
@@ -186,7 +187,7 @@ static __attribute__((noinline)) bool take_from_limit(enum mem_purpose purpose, 
     return true;
 }
 
-/* connections_hoard() returns true if connections hold more than a quarter of the reserve.
+/* connections_hoard() returns true if connections hold more than half of the size of the reserve.
  *
  * A thread normally checks the limit only once for every MEM_STEP_BYTES and grants the small
  * allocations in between, so that a full node still serves commands. That is harmless for memory
@@ -195,7 +196,7 @@ static __attribute__((noinline)) bool take_from_limit(enum mem_purpose purpose, 
  * therefore checks every allocation for a connection while this function returns true. */
 static __attribute__((noinline, cold)) bool connections_hoard(void)
 {
-    return mem_used(MEM_CONN) > mem_limit_get().reserve_bytes / 4;
+    return mem_used(MEM_CONN) > mem_limit_get().reserve_bytes / 2;
 }
 
 /* take_bytes() counts the growth of an allocation to size_bytes towards the limit, or returns false
@@ -203,7 +204,7 @@ static __attribute__((noinline, cold)) bool connections_hoard(void)
 static inline bool take_bytes(enum mem_purpose purpose, size_t bytes, size_t size_bytes)
 {
     if (bytes > (size_t)(MEM_STEP_BYTES - unreported_bytes) ||
-        (purpose == MEM_CONN && mem_is_full() && connections_hoard()))
+        (purpose == MEM_CONN && mem_is_short() && connections_hoard()))
         return take_from_limit(purpose, bytes, size_bytes);
     unreported_bytes += (int64_t)bytes;
     return true;

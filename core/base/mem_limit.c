@@ -11,7 +11,7 @@
 #include "core/base/metric.h"
 
 #define UNLIMITED_BYTES (INT64_MAX / 4)
-#define MARGIN_PARTS 16 /* A large allocation leaves this part of the clients' memory available. */
+#define MARGIN_FACTOR 16 /* An allocation leaves this multiple of its size available. */
 
 _Thread_local bool mem_is_refusable;
 _Thread_local uint32_t mem_wait_ms;
@@ -32,8 +32,8 @@ static struct {
     int64_t resident_bytes, used_bytes; /* Their values when the waste was measured. */
 } process = {UNLIMITED_BYTES, UNLIMITED_BYTES, .lock = PTHREAD_MUTEX_INITIALIZER, .statm_fd = -1};
 
-/* Every write reads this flag, so it does not share a cache line with the figures that change. */
-static _Alignas(64) bool is_process_full;
+/* Every write reads this, so it does not share a cache line with the figures that change. */
+static _Alignas(64) enum { PRESSURE_NONE, PRESSURE_SHORT, PRESSURE_FULL } pressure;
 
 static int64_t at_least(int64_t bytes, int64_t least) { return bytes > least ? bytes : least; }
 
@@ -94,21 +94,20 @@ static void measure_process(int64_t coming_bytes)
     STORE_RELAXED(process.until_measurement_bytes, at_least((left - resident) / 2, reserve / 8));
 }
 
-static void check_fullness(void)
+static void update_pressure(void)
 {
-    int64_t available = mem_available_bytes();
-    int64_t margin = (int64_t)LOAD_RELAXED(process.figures.reserve_bytes) / 2;
-    bool is_full = available < -margin;
+    int64_t available = LOAD_RELAXED(process.available_bytes);
+    int64_t margin = (int64_t)LOAD_RELAXED(process.figures.reserve_bytes), work = available;
 
-    if (!is_full && available < margin)
-        is_full = available + (int64_t)(mem_account_used(MEM_ACCOUNT_CLIENTS) +
-                                        mem_account_used(MEM_ACCOUNT_WRITES) +
-                                        mem_account_used(MEM_ACCOUNT_SCRIPTS)) <
-                  margin;
-    if (is_full != mem_is_full()) STORE_RELAXED(is_process_full, is_full);
+    for (enum mem_account i = MEM_ACCOUNT_CLIENTS; i < MEM_ACCOUNTS && work < margin; i++)
+        work += (int64_t)mem_account_used(i);
+    unsigned now = work < margin ? PRESSURE_FULL : available < 0 ? PRESSURE_SHORT : PRESSURE_NONE;
+
+    if (now != LOAD_RELAXED(pressure)) STORE_RELAXED(pressure, now);
 }
 
-bool mem_is_full(void) { return LOAD_RELAXED(is_process_full); }
+bool mem_is_short(void) { return LOAD_RELAXED(pressure) != PRESSURE_NONE; }
+bool mem_is_full(void) { return LOAD_RELAXED(pressure) == PRESSURE_FULL; }
 
 bool mem_is_exhausted(void)
 {
@@ -136,7 +135,7 @@ void mem_limit_set(uint64_t limit_bytes, uint64_t reserve_bytes)
     measure_process(0);
     STORE_RELAXED(process.wanted_bytes, LOAD_RELAXED(process.newly_wanted_bytes));
     STORE_RELAXED(process.newly_wanted_bytes, 0);
-    check_fullness();
+    update_pressure();
     pthread_mutex_unlock(&process.lock);
 }
 
@@ -153,19 +152,18 @@ int64_t mem_available_bytes(void)
     return LOAD_RELAXED(process.available_bytes) - LOAD_RELAXED(process.wanted_bytes);
 }
 
-static int64_t large_margin_bytes(void)
+/* margin_for() returns the memory that must stay available beside an allocation of this size. */
+static int64_t margin_for(uint64_t size_bytes)
 {
-    return (int64_t)(mem_account_used(MEM_ACCOUNT_CLIENTS) / MARGIN_PARTS);
+    uint64_t most =
+        LOAD_RELAXED(process.figures.reserve_bytes) + (uint64_t)LOAD_RELAXED(process.wanted_bytes);
+
+    return (int64_t)(size_bytes < most / MARGIN_FACTOR ? size_bytes * MARGIN_FACTOR : most);
 }
 
 bool mem_is_available(uint64_t bytes)
 {
-    int64_t left = mem_available_bytes() - (int64_t)bytes;
-
-    if (left < 0 || bytes <= MEM_LARGE_BYTES) return left >= 0;
-    /* The clients' memory is a sum over all threads, so it is read only near the limit. */
-    return (uint64_t)left >= LOAD_RELAXED(process.figures.limit_bytes) / MARGIN_PARTS ||
-           left >= large_margin_bytes();
+    return LOAD_RELAXED(process.available_bytes) - margin_for(bytes) >= (int64_t)bytes;
 }
 
 static void note_growth(int64_t bytes)
@@ -192,7 +190,7 @@ bool mem_prepay(uint64_t bytes, uint32_t wait_ms)
 {
     int64_t n = (int64_t)bytes, reserve = (int64_t)LOAD_RELAXED(process.figures.reserve_bytes);
 
-    for (; !take_above(n, -reserve / (n > MEM_LARGE_BYTES ? 8 : 2)); usleep(1000)) {
+    for (; !take_above(n, -reserve / 2); usleep(1000)) {
         if (n > LOAD_RELAXED(process.wanted_bytes)) STORE_RELAXED(process.wanted_bytes, n);
         if (n > LOAD_RELAXED(process.newly_wanted_bytes))
             STORE_RELAXED(process.newly_wanted_bytes, n);
@@ -223,27 +221,16 @@ void mem_limit_add(int64_t bytes)
     __atomic_fetch_sub(&process.available_bytes, bytes, __ATOMIC_RELAXED);
     return_prepaid(bytes);
     if (bytes > 0) note_growth(bytes);
-    check_fullness();
-}
-
-/* least_left_bytes() returns the memory that must stay available after an allocation of this size.
- * A negative result is the part of the reserve that the allocation may use. */
-static int64_t least_left_bytes(uint64_t size_bytes)
-{
-    int64_t reserve = (int64_t)LOAD_RELAXED(process.figures.reserve_bytes);
-    int64_t wanted = LOAD_RELAXED(process.wanted_bytes);
-
-    if (size_bytes <= MEM_STEP_BYTES) return -reserve / 4;
-    if (size_bytes <= MEM_LARGE_BYTES) return wanted - reserve / 8;
-    return wanted + large_margin_bytes();
+    update_pressure();
 }
 
 bool mem_limit_take(int64_t bytes, uint64_t size_bytes)
 {
-    if (!take_above(bytes, least_left_bytes(size_bytes))) {
+    if (!take_above(bytes, margin_for(size_bytes))) {
         __atomic_fetch_add(&process.figures.n_refusals, 1, __ATOMIC_RELAXED);
         return false;
     }
     note_growth(bytes);
+    update_pressure();
     return true;
 }

@@ -6,10 +6,13 @@
  * Unaccounted memory is resident, but in no account: fragmentation, stacks and the heaps of
  * libraries. It is measured, so an uncounted allocation still reduces what is available.
  *
- * The allocator refuses memory only on a thread that has declared, with mem_set_refusable(), that
- * its work can fail cleanly, and only for the accounts of data, clients and scripts. Everything
- * else draws on the reserve, as a rollback and the application of committed entries do. Code that
- * lets such memory grow asks mem_is_available() first, and waits or refuses by itself.
+ * The available memory is one pool for all work, and includes what the data does not use yet.
+ *
+ * - Work that can fail cleanly declares so with mem_set_refusable(). Its allocations for data,
+ *   clients and scripts must then leave 16 times their size available, or as much as the reserve if
+ *   that is less. A greedy client is therefore refused long before its neighbors are.
+ * - Work that can wait, such as a queue, asks mem_is_available() or mem_prepay() first.
+ * - Only what can do neither draws on the reserve: rollbacks, and committed entries.
  *
  * Cost: a thread updates the shared figure once for every MEM_STEP_BYTES. Thread: any. */
 #ifndef CORE_BASE_MEM_LIMIT_H
@@ -44,12 +47,14 @@ static inline uint64_t mem_limit_part(uint64_t n_parts)
 /* mem_available_bytes() is negative while the reserve is in use, and huge without a limit. It costs
  * two loads. */
 int64_t mem_available_bytes(void);
-/* mem_is_available() returns true if an allocation of this size succeeds without the reserve. */
+/* mem_is_available() returns true if a refusable allocation of this size would succeed. */
 bool mem_is_available(uint64_t bytes);
 
-/* mem_is_full() returns true if commands that add data must be refused: half of the reserve is in
- * use, or the data leaves the clients less than that. It costs one load. */
+/* mem_is_full() returns true if the data leaves less work memory than the size of the reserve, so
+ * that it must not grow. mem_is_short() returns true then, and while nothing is available. Each
+ * costs one load. */
 bool mem_is_full(void);
+bool mem_is_short(void);
 /* mem_is_exhausted() returns true if the reserve is so low that nothing is buffered for clients. */
 bool mem_is_exhausted(void);
 
@@ -74,7 +79,7 @@ void mem_guarantee_end(void);
 bool mem_guarantee_was_exceeded(void);
 
 /* mem_prepay() sets memory aside for this thread's next allocations, for work that can wait but not
- * fail. It may use a part of the reserve. If it still lacks the memory after wait_ms, it returns
+ * fail. It may use half of the reserve. If it still lacks the memory after wait_ms, it returns
  * false. The amount then counts as unavailable for a moment, which makes clients give memory back.
  * mem_prepay_end() returns the rest. */
 bool mem_prepay(uint64_t bytes, uint32_t wait_ms);
@@ -84,12 +89,7 @@ void mem_prepay_end(void);
 extern _Thread_local uint32_t mem_wait_ms;
 
 /* Only mem.c calls these two. mem_limit_add() counts a change of the accounts. mem_limit_take()
- * counts the `bytes` by which an allocation grows to size_bytes, or refuses them.
- *
- * Larger allocations are refused earlier, so that a greedy client fails before its neighbors do. Up
- * to MEM_STEP_BYTES, an allocation may use a quarter of the reserve, and up to MEM_LARGE_BYTES an
- * eighth. A larger one must leave a sixteenth of what the clients hold, because no client can be
- * evicted while its thread is still building its replies. */
+ * counts the `bytes` by which an allocation grows to size_bytes, or refuses them. */
 void mem_limit_add(int64_t bytes);
 bool mem_limit_take(int64_t bytes, uint64_t size_bytes);
 

@@ -1,8 +1,11 @@
 /* This file implements the memory check for large writes that admit.h declares. */
 #include "core/command/admit.h"
 
+#include "core/base/mem_limit.h"
+#include "core/command/call.h"
 #include "core/command/transaction.h"
 #include "core/command/unit.h"
+#include "core/store/compact.h"
 #include "core/store/pool.h"
 
 /* admit_dry_run() adds the memory that a call with COMMAND_GROWS would need now to *dry. It locks
@@ -88,4 +91,10 @@ bool admit_transaction(struct call *exec, const struct transaction *t)
     if (dry_run_admit(exec->store, &dry, exec->now_ms) == 0) return true;
     call_failed(exec, LOOM_E_NOSPACE);
     return false;
+}
+
+bool admit_despite_shortage(struct call *call)
+{
+    store_make_space(call->store, call->now_ms);
+    return !mem_is_short() || call_failed(call, mem_is_full() ? LOOM_E_NOSPACE : LOOM_E_NOMEM);
 }

@@ -25,4 +25,8 @@ static inline int64_t admit_argument_bytes(const struct call *call)
 int admit_call(const struct call *call);
 bool admit_transaction(struct call *exec, const struct transaction *t);
 
+/* admit_despite_shortage() is for a write that may add data while mem_is_short(). It makes space,
+ * and returns false after an error reply if that has not helped. */
+bool admit_despite_shortage(struct call *call);
+
 #endif

@@ -335,7 +335,7 @@ static bool can_join_pending(const struct call *call)
            !session_is_resp2_subscriber(call->session) && command != NULL &&
            (command->flags & (COMMAND_READ | COMMAND_WRITE)) &&
            !(command->flags & (COMMAND_SUBCOMMANDS | COMMAND_OWN_LOCKS)) &&
-           (!(command->flags & COMMAND_GROWS) || !mem_is_full()) &&
+           (!(command->flags & COMMAND_GROWS) || !mem_is_short()) &&
            command_takes(command, call->argc);
 }
 
@@ -450,10 +450,7 @@ __attribute__((no_stack_protector)) static void run_checked(struct executor *x, 
         }
         return;
     }
-    if ((command->flags & COMMAND_GROWS) && mem_is_full()) {
-        call_failed(call, LOOM_E_NOSPACE);
-        return;
-    }
+    if ((command->flags & COMMAND_GROWS) && mem_is_short() && !admit_despite_shortage(call)) return;
     if (x->hooks.propose != NULL && deferred(x, call, prepared)) return;
     if ((command->flags & COMMAND_GROWS) && admit_call(call) != 0) {
         call_failed(call, LOOM_E_NOSPACE);
@@ -508,7 +505,10 @@ run_after_blocked_clients(struct executor *x, struct call *call, struct prepared
 
 void execute_detached(struct executor *x, struct call *call, struct store_key *key)
 {
-    if ((call->command->flags & COMMAND_GROWS) && (mem_is_full() || admit_call(call) != 0)) {
+    bool grows = call->command->flags & COMMAND_GROWS;
+
+    if (grows && mem_is_short() && !admit_despite_shortage(call)) return;
+    if (grows && admit_call(call) != 0) {
         call_failed(call, LOOM_E_NOSPACE);
     } else if (key == NULL) {
         execute_call(x, call);

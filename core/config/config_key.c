@@ -290,16 +290,32 @@ bool config_is_derived(const struct config_key *key)
     return config_derived_form(&key->def, key->text) != NULL;
 }
 
+static uint64_t requested_by(const struct config *config, const struct config_def *def,
+                             const char *text)
+{
+    struct option_value value = {0};
+    int percent = percent_of(text);
+
+    if (config_derived_form(def, text) != NULL)
+        return percent < 0 ? def->automatic(config)
+                           : config->storage.max_memory_bytes * (uint64_t)percent / 100;
+    config_def_parse(def, text, &value, &(struct error){0});
+    return value.as.integer;
+}
+
+uint64_t config_requested(const struct config *config, const struct config_key *key)
+{
+    return requested_by(config, &key->def, key->text);
+}
+
 void config_resolve(const struct config *config, struct config_change *change)
 {
     const struct config_def *def = &change->key->def;
 
-    if (config_derived_form(def, change->text) == NULL) return;
-    int percent = percent_of(change->text);
+    if (config_derived_form(def, change->text) == NULL && def->fit == NULL) return;
+    uint64_t value = requested_by(config, def, change->text);
 
-    change->value.as.integer = percent < 0
-                                   ? def->automatic(config)
-                                   : config->storage.max_memory_bytes * (uint64_t)percent / 100;
+    change->value.as.integer = def->fit != NULL ? def->fit(config, value) : value;
 }
 
 static void derive_key(struct config *config, struct config_key *key)
@@ -309,7 +325,7 @@ static void derive_key(struct config *config, struct config_key *key)
 
     if (state->is_loaded && key->def.apply == NULL) return;
     config_resolve(config, &change);
-    if (!config_is_derived(key) || option_equal(&change.value, &key->value)) return;
+    if (option_equal(&change.value, &key->value)) return;
     config_swap(&change);
     if (state->server != NULL) key->def.apply(state->server, NULL);
 }

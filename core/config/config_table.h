@@ -53,6 +53,9 @@ struct config_def {
      * With takes_percent, the size may also be a percentage of storage.max_memory. */
     uint64_t (*automatic)(const struct config *config);
     bool takes_percent;
+    /* fit() returns the value that takes effect in place of the given one. It is repeated like
+     * automatic(), and the key's text keeps the given value. */
+    uint64_t (*fit)(const struct config *config, uint64_t given);
     /* encode() lets CONFIG SET accept bytes that a configuration file cannot hold. It may write a
      * text form of them to ret, and returns true if it did. */
     bool (*encode)(struct loom_slice bytes, char ret[OPTION_TEXT_MAX]);
@@ -193,6 +196,8 @@ struct config_key *config_find_in(const struct config *config, const char *secti
 struct config_key *config_key_at(const struct config *config, size_t index);
 /* config_is_derived() returns true if the key is set to "auto" or to a percentage. */
 bool config_is_derived(const struct config_key *key);
+/* config_requested() returns the value that the text of a numeric key asks for, before fit(). */
+uint64_t config_requested(const struct config *config, const struct config_key *key);
 /* config_needs_agreement() returns true for a cluster-wide key of a member of a cluster. Such a key
  * changes only through the cluster plugin, so its `loaded` may differ from its value. */
 static inline bool config_needs_agreement(const struct config *config, const struct config_key *key)

@@ -259,6 +259,7 @@ static int apply_process_memory(struct server *server, struct error *error)
     const struct config *config = server->config;
     char warning[512];
 
+    if (error == NULL) return server_apply_limits(server, NULL);
     if (sizing_check(config, error) != 0) return error->code;
     if (sizing_misfit(config, warning, sizeof warning)) LOG_WARN("config", "%s", warning);
     return server_apply_limits(server, error);
@@ -540,10 +541,10 @@ static const struct config_def defs[] = {
         .scope = CONFIG_LOCAL_ALIKE),
     CONFIG_DEF("storage", "max_memory", SIZE, storage.max_memory_bytes, "auto", 0,
         1024 * TIB_BYTES,
-        "The memory limit for stored items, including the allocator's overhead. 0 means no limit. "
-        "auto derives it from the memory limit of the container, and is 1GiB if there is none. "
-        "ulimit -v can lower it.",
-        .automatic = sizing_max_memory,
+        "The memory limit for stored items, including the allocator's overhead. auto is the most "
+        "that fits in the container, and 1GiB without one. A value that does not fit is lowered. 0 "
+        "means no limit other than the container.",
+        .automatic = sizing_max_memory, .fit = sizing_fit_max_memory, .always_applied = true,
         .accepts = "auto, or a size from 0 to 1024TiB, such as 1GiB",
         .apply = apply_max_memory, .can_evict = true, .redis = "maxmemory"),
     CONFIG_DEF("storage", "max_items", U32, storage.max_items, "0", 0, UINT32_MAX,

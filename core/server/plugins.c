@@ -67,10 +67,10 @@ int plugins_apply_eviction(struct server *server,
                            struct error *error)
 {
     struct config *config = server->config;
-    /* config_derive() resolves "auto" after the setters, which is too late for the policy. */
-    uint64_t max_bytes = config_is_derived(config_find(config, "storage.max_memory"))
-                             ? sizing_max_memory(config)
-                             : config->storage.max_memory_bytes;
+    /* config_derive() follows a new limit of the process only after the setters, which is too late
+     * for the policy. */
+    uint64_t max_bytes = sizing_fit_max_memory(
+        config, config_requested(config, config_find(config, "storage.max_memory")));
     uint64_t max_items = config->storage.max_items;
     struct store *store = server->store;
     struct store_policy choice = {0};

@@ -3,12 +3,14 @@
 
 #include <limits.h>
 #include <signal.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
 #include "core/server/sizing.h"
+#include "core/store/compact.h"
 
 #define MEASURE_INTERVAL_MS 100
 #define SOCKET_BYTES UINT64_C(2048) /* The kernel's memory for a socket, without its buffers. */
@@ -18,34 +20,61 @@ static uint64_t excess_of(uint64_t bytes, uint64_t most) { return bytes > most ?
 void process_apply_limit(const struct server *server)
 {
     const struct config *config = server->config;
+    const struct sizing_parts parts = sizing_divide(config, config->server.process_memory_bytes);
     const struct mem_limit now = mem_limit_get();
-    uint64_t kernel = sizing_kernel_share(config);
-    uint64_t limit = config->server.process_memory_bytes - kernel;
-    uint64_t sockets = excess_of(server->socket_bytes, mem_used(MEM_SOCKET) + kernel / 2);
+    uint64_t limit = config->server.process_memory_bytes - parts.kernel_bytes;
 
-    limit -= sockets < limit / 2 ? sockets : limit / 2;
     /* A limit that follows a lowered storage.max_memory falls only as fast as the data shrinks. */
     if (limit != 0 && sizing_given_limit(config) == 0 && server->store != NULL) {
         uint64_t above = now.limit_bytes != 0 ? excess_of(now.limit_bytes, limit) : UINT64_MAX;
         uint64_t data = excess_of(mem_account_used(MEM_ACCOUNT_DATA) + now.unaccounted_bytes,
                                   config->storage.max_memory_bytes / 4 * 5);
 
-        limit += data < above ? data : above;
+        limit += MIN(data, above);
     }
-    mem_limit_set(limit, sizing_reserve(config));
+    mem_limit_set(limit, limit != 0 ? parts.reserve_bytes : 0);
+}
+
+/* charge_sockets() counts the kernel's memory for sockets as far as no client is charged for it,
+ * and the fixed part does not cover it. */
+static void charge_sockets(struct server *server, uint64_t bytes, const struct sizing_parts *parts)
+{
+    uint64_t charged = excess_of(mem_used(MEM_SOCKET), server->socket_bytes);
+
+    bytes = MIN(excess_of(bytes, charged + parts->kernel_bytes / 2), parts->data_bytes);
+    mem_charge(MEM_SOCKET, (int64_t)(bytes - server->socket_bytes));
+    server->socket_bytes = bytes;
+}
+
+/* yield_to_waste() lowers the limit of the data by the waste that fits nowhere else. The limit
+ * moves in steps, because each change reaches the other members of a cluster. */
+static void yield_to_waste(const struct server *server, const struct sizing_parts *parts)
+{
+    uint64_t max_bytes = server->config->storage.max_memory_bytes, step = max_bytes / 256 + 1;
+    uint64_t space = parts->waste_bytes + excess_of(parts->data_bytes, max_bytes);
+    uint64_t bytes = excess_of(store_lasting_waste_bytes(server->store), space);
+    uint64_t lowered = store_lowered_bytes(server->store);
+
+    if (sizing_given_limit(server->config) == 0) bytes = 0;
+    if (bytes > lowered || bytes + 2 * step < lowered || bytes == 0)
+        store_lower_limit(server->store, (bytes + step - 1) / step * step);
 }
 
 static void on_memory_timer(uv_timer_t *timer)
 {
     struct server *server = timer->data;
-    uint64_t socket_bytes = cgroup_socket_bytes(&server->config->cgroup);
+    struct config *config = server->config;
+    uint64_t socket_bytes = cgroup_socket_bytes(&config->cgroup);
 
-    if (server->config->cgroup.memory_bytes != 0)
+    if (config->cgroup.memory_bytes != 0)
         socket_bytes += SOCKET_BYTES * LOAD_RELAXED(server->n_clients);
-    if (!config_lock_briefly(server->config)) return;
-    server->socket_bytes = socket_bytes;
+    if (!config_lock_briefly(config)) return;
+    const struct sizing_parts parts = sizing_divide(config, config->server.process_memory_bytes);
+
+    charge_sockets(server, socket_bytes, &parts);
+    yield_to_waste(server, &parts);
     process_apply_limit(server);
-    config_unlock(server->config);
+    config_unlock(config);
     if (mem_is_full() == server->was_full) return;
     server->was_full = !server->was_full;
     if (server->was_full)

@@ -13,10 +13,9 @@
 #define MAX_MEMORY_PLAIN GIB /* The default of storage.max_memory outside a container. */
 #define MAX_MEMORY_MIN (4 * MIB)
 #define CLIENT_MEMORY_MIN (32 * MIB)
-#define PROCESS_BYTES (32 * MIB) /* The code, the stacks, and the store's fixed overhead. */
-#define WAL_BYTES (32 * MIB)     /* The buffers for writing the WAL and snapshots. */
-#define CLUSTER_BYTES (32 * MIB) /* Kept replies and the queues for peers. */
-#define CONTAINER_MIN (48 * MIB) /* Each I/O thread needs 1 MiB more. */
+#define SMALL_PROCESS_BYTES (256 * MIB) /* Below this limit, the fixed amounts shrink with it. */
+#define CLUSTER_BYTES (32 * MIB)        /* Kept replies and the queues for peers. */
+#define CONTAINER_MIN (48 * MIB)        /* Each I/O thread needs 1 MiB more. */
 #define LOG_CACHE_MIN (32 * MIB)
 #define LOG_CACHE_PER_GROUP (8 * MIB)
 #define TRANSACTION_MIN (64 * MIB)
@@ -35,24 +34,103 @@ static uint64_t clamp_bytes(uint64_t bytes, uint64_t least, uint64_t most)
     return bytes < least ? least : bytes > most ? most : bytes;
 }
 
-static uint64_t share_of(uint64_t max_memory, uint64_t most)
+/* ---- the parts of a process ------------------------------------------------------------------ */
+
+static uint64_t part_of(uint64_t limit, uint64_t fixed_mib, uint32_t n_parts)
 {
-    return max_memory == 0 ? most : clamp_bytes(max_memory / 16, MIB, most);
+    return fixed_mib * (MIN(limit, SMALL_PROCESS_BYTES) / 256) + limit / n_parts;
+}
+
+struct sizing_parts sizing_divide(const struct config *config, uint64_t limit)
+{
+    bool has_wal = config->server.persistence_enabled, has_peers = config_is_clustered(config);
+    struct sizing_parts parts = {
+        .kernel_bytes = MIN(16 * MIB, limit / 4) + limit / 128,
+        .waste_bytes = part_of(limit, 8, 40),
+        /* A write that is logged or forwarded exists several times. */
+        .work_bytes = part_of(limit, has_wal && has_peers ? 48 : 24, has_wal || has_peers ? 8 : 16),
+        /* A cluster node cannot refuse the messages that its peers have in flight. */
+        .reserve_bytes = has_peers ? part_of(limit, 16, 32) : part_of(limit, 4, 64)};
+    uint64_t others = parts.kernel_bytes + 8 * MIB + config_threads(config) * MIB / 4 +
+                      parts.waste_bytes + parts.work_bytes + parts.reserve_bytes;
+
+    parts.data_bytes = MAX(MAX(limit - MIN(others, limit), limit / 8) / MIB * MIB, MAX_MEMORY_MIN);
+    return parts;
+}
+
+/* total_for() returns the limit of a process that has no container. It leaves enough for the
+ * largest value that the data can hold. */
+static uint64_t total_for(const struct config *config, uint64_t max_memory)
+{
+    uint64_t clients = MAX(clamp_bytes(max_memory, CLIENT_MEMORY_MIN, GIB), max_memory / 8);
+
+    if (!config_is_derived(config_find(config, "server.client_memory_max")))
+        clients = MAX(clients, config->server.client_memory_bytes);
+    return max_memory / 3 * 4 + clients / 2 * 3 +
+           (32 + 32 * config->server.persistence_enabled + 64 * config_is_clustered(config)) * MIB;
+}
+
+/* container_limit() returns the limit that the operator has given to the process, or 0. */
+static uint64_t container_limit(const struct config *config)
+{
+    if (!config_is_derived(config_find(config, "server.process_memory_max")))
+        return config->server.process_memory_bytes;
+    return MIN(config->cgroup.memory_bytes, sizing_address_limit(config));
+}
+
+uint64_t sizing_given_limit(const struct config *config)
+{
+    uint64_t max_memory = config->storage.max_memory_bytes, most = sizing_address_limit(config);
+
+    if (container_limit(config) != 0 ||
+        !config_is_derived(config_find(config, "server.process_memory_max")))
+        return container_limit(config);
+    return (max_memory != 0 ? total_for(config, max_memory) : config->machine_bytes) > most ? most
+                                                                                            : 0;
+}
+
+uint64_t sizing_process_memory(const struct config *config)
+{
+    uint64_t max_memory = config->storage.max_memory_bytes, given = sizing_given_limit(config);
+    uint32_t n_threads = config_threads(config);
+
+    if (given != 0 || max_memory == 0) return given;
+    /* A lowered limit may leave too little for the partly used pages of many partitions. */
+    uint64_t pages = (MAX(config->storage.partitions, 16) - 16) * MIB / 2;
+    uint64_t bytes = total_for(config, max_memory) + pages - MIN(pages, max_memory / 8);
+
+    return (bytes / MIB + (n_threads > 16 ? n_threads - 16 : 0)) * MIB;
+}
+
+uint64_t sizing_max_memory(const struct config *config)
+{
+    uint64_t limit = container_limit(config), most = sizing_address_limit(config);
+    uint64_t bytes = sizing_divide(config, limit != 0 ? limit : most).data_bytes;
+    uint64_t in_range = MAX(sizing_data_in_range(config, most / 4 * 5) / MIB * MIB, MAX_MEMORY_MIN);
+
+    return MIN(limit != 0 ? bytes : MIN(bytes, MAX_MEMORY_PLAIN), in_range);
+}
+
+uint64_t sizing_fit_max_memory(const struct config *config, uint64_t bytes)
+{
+    if (container_limit(config) == 0) return bytes;
+    return bytes != 0 ? MIN(bytes, sizing_max_memory(config)) : sizing_max_memory(config);
 }
 
 uint64_t sizing_share(const struct config *config, uint64_t most)
 {
-    return share_of(config->storage.max_memory_bytes, most);
+    uint64_t max_memory = config->storage.max_memory_bytes, limit = container_limit(config);
+
+    if (limit != 0) most = clamp_bytes(sizing_divide(config, limit).work_bytes / 4, MIB, most);
+    return max_memory == 0 ? most : clamp_bytes(max_memory / 16, MIB, most);
 }
 
-/* share_setting() returns the value that a setting of a module has with this storage.max_memory. */
-static uint64_t share_setting(const struct config *config, const char *name, uint64_t max_memory,
-                              uint64_t most)
+/* size_setting() returns the value of a module's setting, or 0 if the module is disabled. */
+static uint64_t size_setting(const struct config *config, const char *name)
 {
     const struct config_key *key = config_find(config, name);
 
-    if (key == NULL) return 0;
-    return config_is_derived(key) ? share_of(max_memory, most) : key->value.as.integer;
+    return key != NULL ? key->value.as.integer : 0;
 }
 
 uint64_t sizing_log_cache(uint64_t max_memory, uint32_t n_groups)
@@ -63,37 +141,7 @@ uint64_t sizing_log_cache(uint64_t max_memory, uint32_t n_groups)
     return clamp_bytes(max_memory / 8, LOG_CACHE_MIN, full);
 }
 
-/* total_without_clients() returns the part of the formula that does not depend on the clients. */
-static uint64_t total_without_clients(const struct config *config, uint64_t max_memory)
-{
-    const struct config_key *groups = config_find(config, "cluster.groups");
-    uint32_t n_groups = groups != NULL ? (uint32_t)groups->value.as.integer : 0;
-    uint64_t bytes = max_memory + max_memory / 4 + PROCESS_BYTES +
-                     share_setting(config, "tracking.max_memory", max_memory, SIZING_TRACKING_MAX);
-
-    if (config->server.persistence_enabled)
-        bytes +=
-            WAL_BYTES + share_setting(config, "snapshot.memory", max_memory, SIZING_SNAPSHOT_MAX);
-    if (config_is_clustered(config))
-        bytes += CLUSTER_BYTES + sizing_log_cache(max_memory, n_groups > 0 ? n_groups : 1);
-    return bytes;
-}
-
-/* clients_for() returns the space for clients, which holds the largest possible value. */
-static uint64_t clients_for(const struct config *config, uint64_t max_memory)
-{
-    uint64_t usual =
-        max_memory > 8 * GIB ? max_memory / 8 : clamp_bytes(max_memory, CLIENT_MEMORY_MIN, GIB);
-
-    if (config_is_derived(config_find(config, "server.client_memory_max"))) return usual;
-    return clamp_bytes(usual, config->server.client_memory_bytes, UINT64_MAX);
-}
-
-/* total_for() returns the limit of the process that belongs to this storage.max_memory. */
-static uint64_t total_for(const struct config *config, uint64_t max_memory)
-{
-    return total_without_clients(config, max_memory) + clients_for(config, max_memory) / 2 * 3;
-}
+/* ---- addresses, partitions and other derived settings ---------------------------------------- */
 
 /* Entries, the heap and scripts cannot use each other's free addresses, so a quarter is usable. */
 uint64_t sizing_address_limit(const struct config *config)
@@ -101,7 +149,7 @@ uint64_t sizing_address_limit(const struct config *config)
     uint64_t fixed = FIXED_ADDRESSES + config_threads(config) * THREAD_ADDRESSES;
 
     if (strcmp(config->storage.backend, "lmdb") == 0) /* It maps its whole capacity. */
-        fixed += share_setting(config, "storage.max_stored", 0, 0);
+        fixed += size_setting(config, "storage.max_stored");
     return (config->address_bytes - MIN(fixed, config->address_bytes)) / 4 / MIB * MIB;
 }
 
@@ -132,43 +180,6 @@ uint64_t sizing_least_process_bytes(const struct config *config)
            (config_is_clustered(config) ? CLUSTER_BYTES : 0);
 }
 
-/* outer_limit() returns the limit that the container or the address space imposes, or 0. */
-static uint64_t outer_limit(const struct config *config, uint64_t max_memory)
-{
-    uint64_t most = sizing_address_limit(config);
-    uint64_t wanted = max_memory != 0 ? total_for(config, max_memory) : config->machine_bytes;
-
-    if (config->cgroup.memory_bytes != 0) return MIN(config->cgroup.memory_bytes, most);
-    return wanted > most ? most : 0;
-}
-
-uint64_t sizing_given_limit(const struct config *config)
-{
-    if (config_is_derived(config_find(config, "server.process_memory_max")))
-        return outer_limit(config, config->storage.max_memory_bytes);
-    return config->server.process_memory_bytes;
-}
-
-uint64_t sizing_max_memory(const struct config *config)
-{
-    bool is_auto = config_is_derived(config_find(config, "server.process_memory_max"));
-    uint64_t limit = is_auto ? outer_limit(config, MAX_MEMORY_PLAIN) : sizing_given_limit(config);
-    uint64_t fits = MAX_MEMORY_MIN / MIB, over = limit / MIB;
-    uint64_t in_range = sizing_data_in_range(config, sizing_address_limit(config) / 4 * 5);
-    uint64_t most = MAX(in_range / MIB * MIB, MAX_MEMORY_MIN);
-
-    if (limit == 0) return MIN(MAX_MEMORY_PLAIN, most);
-    /* The total grows with max_memory, so a binary search finds the largest size that fits. */
-    while (fits + 1 < over) {
-        uint64_t middle = fits + (over - fits) / 2;
-
-        if (total_for(config, middle * MIB) <= limit) fits = middle;
-        else over = middle;
-    }
-    /* In a tiny container the fixed parts leave nothing. sizing_misfit() then reports that. */
-    return MIN(MAX(fits, limit / 8 / MIB) * MIB, most);
-}
-
 uint64_t sizing_partitions(const struct config *config)
 {
     uint64_t rest = config->storage.max_memory_bytes, n = STORE_PARTITIONS_BASE;
@@ -177,7 +188,7 @@ uint64_t sizing_partitions(const struct config *config)
 
     for (uint32_t db = 0; db < CONFIG_DATABASES; db++) {
         snprintf(name, sizeof name, "database.%u.max_memory", db);
-        uint64_t bytes = share_setting(config, name, 0, 0);
+        uint64_t bytes = size_setting(config, name);
 
         if (bytes != 0) most = MIN(most, bytes / PARTITION_BYTES), rest -= MIN(rest, bytes);
     }
@@ -198,33 +209,6 @@ uint64_t sizing_inline_max(const struct config *config)
                                                                               : 16384;
 }
 
-uint64_t sizing_process_memory(const struct config *config)
-{
-    uint64_t max_memory = config->storage.max_memory_bytes, outer = outer_limit(config, max_memory);
-    uint32_t n_threads = config_threads(config);
-
-    if (outer != 0 || max_memory == 0) return outer;
-    /* A lowered limit may leave too little for the partly used pages of many partitions. */
-    uint64_t pages = (MAX(config->storage.partitions, 16) - 16) * MIB / 2;
-    uint64_t bytes = total_for(config, max_memory) + pages - MIN(pages, max_memory / 8);
-
-    return (bytes / MIB + (n_threads > 16 ? n_threads - 16 : 0)) * MIB;
-}
-
-uint64_t sizing_kernel_share(const struct config *config)
-{
-    uint64_t limit = config->server.process_memory_bytes;
-
-    return clamp_bytes(limit / 16, limit < 64 * MIB ? limit / 4 : 16 * MIB, GIB);
-}
-
-uint64_t sizing_reserve(const struct config *config)
-{
-    /* A cluster node also needs space for the messages that its peers have in flight. */
-    return clamp_bytes(config->server.process_memory_bytes / (config_is_clustered(config) ? 8 : 16),
-                       0, GIB);
-}
-
 uint64_t sizing_transaction_max(const struct config *config)
 {
     uint64_t max_memory = config->storage.max_memory_bytes;
@@ -243,41 +227,33 @@ uint64_t sizing_transfer_max(const struct config *config)
 
 bool sizing_misfit(const struct config *config, char *ret, size_t capacity)
 {
-    uint64_t limit = sizing_given_limit(config), max_memory = config->storage.max_memory_bytes;
-    uint64_t need = total_without_clients(config, max_memory) + CLIENT_MEMORY_MIN;
-    uint64_t cgroup = config->cgroup.memory_bytes;
+    const struct config_key *key = config_find(config, "storage.max_memory");
+    uint64_t bytes = config_requested(config, key), fitting = sizing_fit_max_memory(config, bytes);
 
-    if (cgroup != 0 && (limit == 0 || limit > cgroup))
-        snprintf(ret, capacity,
-                 "memory limit does not fit in the container: server.process_memory_max exceeds "
-                 "the %" PRIu64 " MiB that the cgroup allowed at startup, so the kernel may kill "
-                 "the node. Set it to auto",
-                 cgroup / MIB);
-    else if (limit != 0 && max_memory != 0 && need > limit)
-        snprintf(ret, capacity,
-                 "memory limit does not fit in the container: storage.max_memory = %" PRIu64
-                 " MiB needs %" PRIu64 " MiB, but server.process_memory_max is %" PRIu64
-                 " MiB, so the node may refuse writes instead of evicting keys. Give it more "
-                 "memory%s",
-                 max_memory / MIB, need / MIB + 1, limit / MIB,
-                 max_memory > sizing_max_memory(config)
-                     ? ", or lower storage.max_memory or set it to auto"
-                     : "");
-    else return false;
+    if (bytes <= fitting) return false;
+    snprintf(ret, capacity,
+             "memory limit does not fit in the container: storage.max_memory is lowered from %s to "
+             "%" PRIu64 " MiB, because the process has only %" PRIu64
+             " MiB. Give it more memory, or set storage.max_memory to auto",
+             key->text, fitting / MIB, container_limit(config) / MIB);
     return true;
 }
 
 int sizing_check(const struct config *config, struct error *error)
 {
-    uint64_t cgroup = config->cgroup.memory_bytes, limit = sizing_given_limit(config);
+    uint64_t cgroup = config->cgroup.memory_bytes, limit = container_limit(config);
     uint64_t least = sizing_least_process_bytes(config);
 
     if (cgroup == 0 || (cgroup >= least && limit != 0 && limit <= cgroup)) return 0;
-    if (cgroup >= least && sizing_misfit(config, error->text, sizeof error->text))
-        return error->code = LOOM_E_CONFIG;
+    if (cgroup >= least)
+        return error_set(error, LOOM_E_CONFIG,
+                         "memory limit does not fit in the container: server.process_memory_max "
+                         "exceeds the %" PRIu64 " MiB that the cgroup allowed at startup, so the "
+                         "kernel may kill the node. Set it to auto",
+                         cgroup / MIB);
     return error_set(error, LOOM_E_CONFIG,
                      "container is too small: the cgroup allows %" PRIu64
-                     " MiB, but this node needs "
-                     "%" PRIu64 " MiB with server.threads = %u. Give it more memory",
+                     " MiB, but this node needs %" PRIu64
+                     " MiB with server.threads = %u. Give it more memory",
                      cgroup / MIB, least / MIB, config_threads(config));
 }

@@ -1,5 +1,12 @@
-/* This header derives the limits for memory from each other and from the container.
- * docs/guides/sizing.md has the formula.
+/* This header divides the memory of the process, and derives the limits from that division.
+ * docs/guides/sizing.md has the amounts.
+ *
+ *   |<------------------- server.process_memory_max ------------------->|
+ *   | fixed |              data              | waste |  work  | reserve |
+ *
+ * The data gets what the other parts leave. Compaction keeps the waste within its part (compact.h).
+ * Clients, scripts, uncommitted writes and snapshots share the work memory, and borrow whatever the
+ * data does not use yet (mem_limit.h).
  *
  * Thread: any, under the rules for reading live settings (config.h). */
 #ifndef CORE_SERVER_SIZING_H
@@ -7,17 +14,22 @@
 
 #include "core/config/config.h"
 
-/* These are the highest derived values of tracking.max_memory and snapshot.memory. */
-#define SIZING_TRACKING_MAX (UINT64_C(256) << 20)
-#define SIZING_SNAPSHOT_MAX (UINT64_C(64) << 20)
+struct sizing_parts {
+    uint64_t kernel_bytes; /* The fixed memory outside the heap: code, page tables and sockets. */
+    uint64_t data_bytes, waste_bytes, work_bytes, reserve_bytes;
+};
+/* sizing_divide() returns the parts of a process with this limit. */
+struct sizing_parts sizing_divide(const struct config *config, uint64_t limit);
 
 /* The next three functions compute the value "auto" of a setting (see config_table.h). The first is
  * for storage.max_memory, and the second is for server.process_memory_max. sizing_share() is for a
- * smaller use of memory: it returns 1/16 of storage.max_memory, at least 1 MiB and at most `most`.
- * Without a memory limit it returns `most`. */
+ * user of the work memory. It returns 1/16 of storage.max_memory, but at least 1 MiB, and at most
+ * `most` and a quarter of the work memory. */
 uint64_t sizing_max_memory(const struct config *config);
 uint64_t sizing_process_memory(const struct config *config);
 uint64_t sizing_share(const struct config *config, uint64_t most);
+/* sizing_fit_max_memory() lowers a storage.max_memory, which may be 0, to fit in the container. */
+uint64_t sizing_fit_max_memory(const struct config *config, uint64_t bytes);
 /* These compute the value "auto" of storage.partitions and of storage.inline_max. */
 uint64_t sizing_partitions(const struct config *config);
 uint64_t sizing_inline_max(const struct config *config);
@@ -32,12 +44,7 @@ uint64_t sizing_transfer_max(const struct config *config);
 uint64_t sizing_log_cache(uint64_t max_memory, uint32_t n_groups);
 /* sizing_given_limit() returns server.process_memory_max, or 0 if it follows storage.max_memory. */
 uint64_t sizing_given_limit(const struct config *config);
-/* Two parts of server.process_memory_max are set aside: one for code, socket buffers and the page
- * cache, and the reserve (mem_limit.h). */
-uint64_t sizing_kernel_share(const struct config *config);
-uint64_t sizing_reserve(const struct config *config);
-/* sizing_misfit() returns true, and writes a warning to ret, if the node can need more memory than
- * its container has. */
+/* sizing_misfit() returns true, and writes a warning to ret, if storage.max_memory is lowered. */
 bool sizing_misfit(const struct config *config, char *ret, size_t capacity);
 /* sizing_check() fails if the node would not stay within its container with these settings. */
 int sizing_check(const struct config *config, struct error *error);

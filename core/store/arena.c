@@ -36,7 +36,7 @@
 #define PAGE_BYTES 4096u   /* A slot has 32 of these pages, one for each bit of a page mask. */
 #define SPAN_BLOCKS_MAX (UNIT_BYTES / 8)
 /* A span is sparse if more than one in this many of its resident bytes is unused. */
-#define SPARSE_PART 10u
+#define SPARSE_PART 16u
 #define PURGE_COST 96 /* The cost of one madvise(), in the units of mem_move_cost(). */
 
 enum unit_state { UNIT_FREE = 0, UNIT_SPAN, UNIT_CARVED };

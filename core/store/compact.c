@@ -5,15 +5,17 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/store/element_expiry.h"
 #include "core/store/object.h"
 #include "core/store/store_private.h"
 
 /* This much waste is always tolerated: in all arenas together, in the sparse pages of the heap, and
  * in the free pages of the heap. */
-#define ARENA_SLACK_BYTES (6u << 20)
-#define SPARSE_SLACK_BYTES (4u << 20)
+#define ARENA_SLACK_BYTES (4u << 20)
+#define SPARSE_SLACK_BYTES (2u << 20)
 #define DIRTY_SLACK_BYTES (4u << 20)
+#define WASTE_PARTS 40 /* A full node tolerates this part of its data as waste (sizing.h). */
 
 #define CHECK_EVERY_MS 1000u /* The timer checks the heap this often. */
 /* The delay after a fruitless heap pass doubles from the first value to the second. */
@@ -25,6 +27,7 @@
 #define HEAP_STEP_CHURN_BYTES 2048
 #define WRITER_STEPS_MAX 64 /* This bounds the delay of one write. */
 #define WRITER_RECLAIM_BUDGET 1024u
+#define URGENT_STEPS_MAX 1024 /* The same for a write that would otherwise have to wait. */
 #define TIMER_STEPS_MAX 4
 #define INDEX_STEP_BUCKETS 256
 
@@ -32,14 +35,20 @@
 
 #define CHECK_EVERY_BYTES (4 << 20) /* Writers check the heap after at least this much churn. */
 
-/* compact_tolerated_bytes() returns the waste that is tolerated for `used` bytes of data. It and
- * the next three functions need no lock. */
+/* is_active() and the next six functions need no lock. */
+static bool is_active(const struct store *store)
+{
+    return LOAD_RELAXED(store->compact) != STORE_COMPACT_OFF || mem_is_short();
+}
+
+/* compact_tolerated_bytes() returns the waste that is tolerated for `used` bytes of data. */
 static uint64_t compact_tolerated_bytes(const struct store *store, uint64_t used, uint64_t slack)
 {
     int64_t max = LOAD_RELAXED(store->max_memory);
+    bool is_nearly_full = mem_is_short() || (max != 0 && pools_free_bytes(store) < max / 4);
 
     if (LOAD_RELAXED(store->compact) == STORE_COMPACT_EAGER) return 0;
-    return slack + (max != 0 && pools_free_bytes(store) < max / 4 ? used / 8 : used / 3);
+    return slack + used / (is_nearly_full ? WASTE_PARTS : 3);
 }
 
 static uint64_t compact_arena_waste_bytes(const struct partition *p)
@@ -50,13 +59,16 @@ static uint64_t compact_arena_waste_bytes(const struct partition *p)
     return resident > used ? resident - used : 0;
 }
 
+/* Waste that the last pass has left must not cause one pass after another. */
 static bool compact_has_wasteful_arena(const struct partition *p)
 {
     if (LOAD_RELAXED(p->keys.flushed) != 0 && LOAD_RELAXED(p->compaction.grace_bytes) > 0)
         return false;
-    return compact_arena_waste_bytes(p) >
-           compact_tolerated_bytes(p->store, LOAD_RELAXED(p->arena.used_bytes),
-                                   ARENA_SLACK_BYTES / p->store->n_partitions);
+    uint64_t tolerated = compact_tolerated_bytes(p->store, LOAD_RELAXED(p->arena.used_bytes),
+                                                 ARENA_SLACK_BYTES / p->store->n_partitions);
+    uint64_t lasting = tolerated != 0 ? LOAD_RELAXED(p->compaction.lasting_bytes) : 0;
+
+    return compact_arena_waste_bytes(p) > MAX(tolerated, lasting + tolerated / 4);
 }
 
 static bool compact_is_heap_check_due(const struct store *store)
@@ -88,7 +100,9 @@ void compact_note_churn(struct partition *p)
         __atomic_fetch_add(&store->flush_owed_bytes, bytes, __ATOMIC_RELAXED);
         STORE_RELAXED(store->is_compaction_due, true);
     }
-    if (LOAD_RELAXED(store->compact) == STORE_COMPACT_OFF) return;
+    if (compact_arena_waste_bytes(p) < p->compaction.lasting_bytes)
+        STORE_RELAXED(p->compaction.lasting_bytes, compact_arena_waste_bytes(p));
+    if (!is_active(store)) return;
     bool is_owed = LOAD_RELAXED(c->n_in_heap_pass) != 0 || compact_has_wasteful_arena(p);
 
     if (is_owed) __atomic_fetch_add(&c->owed_bytes, bytes, __ATOMIC_RELAXED);
@@ -139,6 +153,7 @@ static bool needs_heap_pass(struct store *store, uint64_t sparse, uint64_t now_m
 
 static void begin_heap_pass(struct store *store)
 {
+    store->compaction.awaits_result = true;
     STORE_RELAXED(store->compaction.heap_moved_bytes, 0);
     STORE_RELAXED(store->compaction.n_in_heap_pass, store->n_partitions);
     for (uint32_t i = 0; i < store->n_partitions; i++)
@@ -162,7 +177,7 @@ static void check_heap(struct store *store, uint64_t now_ms)
 
     if (__atomic_exchange_n(&c->is_checking, true, __ATOMIC_ACQUIRE)) return;
     uint64_t churn = (uint64_t)__atomic_exchange_n(&c->unchecked_bytes, 0, __ATOMIC_RELAXED);
-    bool purges;
+    bool is_in_pass = __atomic_load_n(&c->n_in_heap_pass, __ATOMIC_ACQUIRE) != 0, purges;
 
     if (mem_measure_waste(&waste)) {
         purges = needs_purge(store, waste.dirty_bytes);
@@ -179,9 +194,10 @@ static void check_heap(struct store *store, uint64_t now_ms)
     STORE_RELAXED(c->dirty_bytes, waste.dirty_bytes);
     STORE_RELAXED(c->blob_bytes, mem_used(MEM_BLOB));
     STORE_RELAXED(c->checked_ms, now_ms);
-    if (__atomic_load_n(&c->n_in_heap_pass, __ATOMIC_ACQUIRE) == 0 &&
-        needs_heap_pass(store, waste.sparse_bytes, now_ms))
-        begin_heap_pass(store);
+    if (waste.sparse_bytes < c->lasting_bytes || (c->awaits_result && !is_in_pass))
+        STORE_RELAXED(c->lasting_bytes, waste.sparse_bytes);
+    c->awaits_result &= is_in_pass;
+    if (!is_in_pass && needs_heap_pass(store, waste.sparse_bytes, now_ms)) begin_heap_pass(store);
     __atomic_store_n(&c->is_checking, false, __ATOMIC_RELEASE);
 }
 
@@ -235,7 +251,9 @@ static bool compact_arena(struct partition *p)
 {
     const struct arena_mover mover = {block_moved, p};
 
-    return arena_compact(&p->arena, &mover, STEP_BUDGET);
+    if (arena_compact(&p->arena, &mover, STEP_BUDGET)) return true;
+    STORE_RELAXED(p->compaction.lasting_bytes, compact_arena_waste_bytes(p));
+    return false;
 }
 
 /* ---- moving in the heap ---------------------------------------------------------------------- */
@@ -368,7 +386,7 @@ bool store_compact(struct store *store, uint32_t first, uint32_t stride, uint64_
     bool has_skipped = false;
     int n_steps = 0;
 
-    if (LOAD_RELAXED(store->compact) == STORE_COMPACT_OFF) return false;
+    if (!is_active(store)) return false;
     if (first == 0 && age_ms >= CHECK_EVERY_MS) check_heap(store, now_ms);
     for (uint32_t i = first; i < store->n_partitions; i += stride) {
         enum step_result result;
@@ -419,7 +437,7 @@ static __attribute__((noinline)) void compact_for_writer(struct store *store, ui
     flush_complete(store);
     int64_t owed = __atomic_exchange_n(&c->owed_bytes, 0, __ATOMIC_RELAXED);
 
-    if (LOAD_RELAXED(store->compact) == STORE_COMPACT_OFF) return;
+    if (!is_active(store)) return;
     if (compact_is_heap_check_due(store)) {
         /* Large objects that were removed no longer count against the limit, but hold memory. */
         for (int n = 0; n < WRITER_STEPS_MAX && objects_reclaim(WRITER_RECLAIM_BUDGET);) n++;
@@ -435,6 +453,27 @@ void store_finish_write(struct store *store, uint64_t now_ms)
     store_rebalance(store, now_ms);
     if (__builtin_expect(LOAD_RELAXED(store->is_compaction_due), 0))
         compact_for_writer(store, now_ms);
+}
+
+void store_make_space(struct store *store, uint64_t now_ms)
+{
+    store_rebalance(store, now_ms);
+    flush_make_space(store, 0);
+    if (now_ms != LOAD_RELAXED(store->compaction.checked_ms)) check_heap(store, now_ms);
+    for (int n = 0; n < URGENT_STEPS_MAX && mem_is_short(); n++)
+        if (!objects_reclaim(WRITER_RECLAIM_BUDGET) && pay_churn(store, 1) >= 0) return;
+}
+
+/* The heap is shared, so waste that could lie between the allocations of clients does not count. */
+uint64_t store_lasting_waste_bytes(const struct store *store)
+{
+    uint64_t bytes = MIN(LOAD_RELAXED(store->compaction.lasting_bytes), mem_used(MEM_BLOB));
+
+    bytes -= MIN(bytes, mem_account_used(MEM_ACCOUNT_CLIENTS) + mem_used(MEM_SCRIPT));
+    for (const struct partition *p = store->partitions; p < store->partitions + store->n_partitions;
+         p++)
+        bytes += MIN(LOAD_RELAXED(p->compaction.lasting_bytes), compact_arena_waste_bytes(p));
+    return bytes;
 }
 
 /* ---- settings and statistics ----------------------------------------------------------------- */
@@ -457,6 +496,6 @@ void store_compact_stats(const struct store *store, struct compact_stats *ret)
         ret->cpu_ns += LOAD_RELAXED(p->compaction.cpu_ns);
         if (ns > ret->step_max_ns) ret->step_max_ns = ns;
         ret->arena_waste_bytes += compact_arena_waste_bytes(p);
-        ret->is_running |= LOAD_RELAXED(store->compact) != STORE_COMPACT_OFF && has_work(p);
+        ret->is_running |= is_active(store) && has_work(p);
     }
 }

@@ -7,10 +7,11 @@
  *           With another allocator, free pages are purged but nothing is moved.
  *   index   An oversized index is shrunk faster than periodic maintenance would shrink it.
  *
- * Nothing is moved while the waste is tolerable: an eighth of the data near the memory limit, a
+ * Nothing is moved while the waste is tolerable: a fortieth of the data near the memory limit, a
  * third otherwise, plus a few MiB. Beyond that, a timer compacts through store_compact(). A timer
  * alone could fall behind, so writers also compact in store_finish_write(), in proportion to the
- * bytes that were added and removed (the churn).
+ * bytes that were added and removed (the churn). While the process is short of memory
+ * (mem_limit.h), compaction runs even if it is turned off.
  *
  * Compaction changes only addresses. Clients, checkpoints, digests and the eviction order are not
  * affected, so each node of a cluster compacts independently. The following are never moved: a
@@ -33,6 +34,12 @@ bool store_compact(struct store *store, uint32_t first, uint32_t stride, uint64_
 /* store_finish_write() is called after a command has written and has released its partitions. It
  * calls store_rebalance(), and then does the compaction that the recent churn calls for. */
 void store_finish_write(struct store *store, uint64_t now_ms);
+
+/* store_make_space() is for a writer that finds the process short of memory. It frees and compacts
+ * until that ends or no work remains, for at most about 0.1 s. The caller holds no lock. */
+void store_make_space(struct store *store, uint64_t now_ms);
+/* store_lasting_waste_bytes() returns the waste that compaction has tried to remove in vain. */
+uint64_t store_lasting_waste_bytes(const struct store *store);
 
 struct compact_stats {
     uint64_t n_moved, moved_bytes; /* Entries and heap allocations that were moved. */

@@ -334,7 +334,7 @@ void flush_make_space(struct store *store, int64_t bytes)
         /* Near the limit, the next write must check again. Otherwise churn causes the checks. */
         if (spare < store->n_partitions * CHURN_BATCH_BYTES)
             STORE_RELAXED(store->is_compaction_due, true);
-        if (spare >= bytes && held <= goal && !mem_is_full()) return;
+        if (spare >= bytes && held <= goal && !mem_is_short()) return;
         if (!sweep_next(store, 0, 1, SWEEP_ANY, FLUSH_WRITER_BUDGET) &&
             (spare >= bytes || !sweep_next(store, 0, 1, SWEEP_FORCED, FLUSH_WRITER_BUDGET)))
             return;

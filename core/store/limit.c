@@ -21,6 +21,8 @@
 #define LARGE_PARTS 8
 #define FIRST_TABLES_BYTES 16384 /* The tables of a nearly empty partition are smaller. */
 
+#define LOWERED_PARTS 10 /* Waste lowers a limit by at most a tenth. */
+
 /* Maximum victims per store_rebalance() call, which takes a few milliseconds. */
 #define REBALANCE_CALL_VICTIMS 8192
 
@@ -651,12 +653,14 @@ void store_set_restore(struct store *store, enum restore_phase phase, uint64_t n
 
 static void pool_reset(struct pool *pool, int64_t max_bytes, int64_t max_items)
 {
-    const struct store *store = pool->store;
+    struct store *store = pool->store;
     /* With own pools, even a command in an unlimited database may write to a limited database. */
     int64_t never_bytes = INT64_MAX - (store->own_pools != 0);
 
     /* The protected keys were admitted under the old limit, so their protection ends. */
     STORE_RELAXED(pool->protected_keys.until_ms, 0);
+    pthread_mutex_lock(&grace_lock);
+    if (pool->index == POOL_SHARED) STORE_RELAXED(store->lowered_bytes, 0);
     STORE_RELAXED(pool->max_bytes, max_bytes);
     STORE_RELAXED(pool->max_items, max_items);
     STORE_RELAXED(pool->large_bytes,
@@ -668,9 +672,7 @@ static void pool_reset(struct pool *pool, int64_t max_bytes, int64_t max_items)
         STORE_RELAXED(part->items.granted, part->items.used);
         max_bytes -= part->bytes.used;
         max_items -= part->items.used;
-        policy_resize(part);
     }
-    pthread_mutex_lock(&grace_lock);
     deferred.bytes[pool->index] = deferred.items[pool->index] = 0; /* SWAPDB may be in a script. */
     __atomic_fetch_add(balance_of(pool, &pool->free_bytes),
                        max_bytes + pool->grace_bytes - pool->free_bytes, __ATOMIC_RELAXED);
@@ -678,6 +680,7 @@ static void pool_reset(struct pool *pool, int64_t max_bytes, int64_t max_items)
                        max_items + pool->grace_items - pool->free_items, __ATOMIC_RELAXED);
     pool_set_grace(pool, store_restore_phase(store));
     pthread_mutex_unlock(&grace_lock);
+    for (uint32_t i = 0; i < store->n_partitions; i++) policy_resize(pool_part_at(pool, i));
 }
 
 void pools_reset(struct store *store)
@@ -706,4 +709,23 @@ void store_set_limits(struct store *store, uint64_t max_memory, uint64_t max_ite
     STORE_RELAXED(store->max_items, (int64_t)max_items);
     pools_reset(store);
     partition_set_unlock(&all, store);
+}
+
+void store_lower_limit(struct store *store, uint64_t bytes)
+{
+    struct pool *pool = &store->pools[POOL_SHARED];
+
+    pthread_mutex_lock(&grace_lock);
+    int64_t whole = pool->max_bytes + store->lowered_bytes;
+    int64_t lowered = MIN((int64_t)bytes, whole / LOWERED_PARTS);
+
+    __atomic_fetch_sub(&pool->free_bytes, lowered - store->lowered_bytes, __ATOMIC_RELAXED);
+    STORE_RELAXED(pool->max_bytes, whole - lowered);
+    STORE_RELAXED(store->lowered_bytes, lowered);
+    pthread_mutex_unlock(&grace_lock);
+}
+
+uint64_t store_lowered_bytes(const struct store *store)
+{
+    return (uint64_t)LOAD_RELAXED(store->lowered_bytes);
 }

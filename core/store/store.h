@@ -134,7 +134,8 @@ struct partition_compaction {
     uint64_t next_db, next_hash, object_cursor;
     /* The remaining members are relaxed atomics. */
     bool is_in_heap_pass, has_oversized_index;
-    int64_t grace_bytes; /* The churn until which an arena with flushed entries is left alone. */
+    int64_t grace_bytes;    /* The churn until which an arena with flushed entries is left alone. */
+    uint64_t lasting_bytes; /* The waste that the last complete pass over the arena has left. */
     uint64_t n_moved, moved_bytes, cpu_ns, step_max_ns;
 };
 
@@ -328,6 +329,10 @@ void store_swap_dbs(struct store *store, uint8_t a, uint8_t b);
 void store_rebalance(struct store *store, uint64_t now_ms);
 
 void store_set_limits(struct store *store, uint64_t max_memory, uint64_t max_items);
+/* store_lower_limit() takes `bytes` off the limit of the shared pool, but at most a tenth, until it
+ * is called with another amount. It locks no partition. store_max_memory() does not change. */
+void store_lower_limit(struct store *store, uint64_t bytes);
+uint64_t store_lowered_bytes(const struct store *store);
 void store_set_compress(struct store *store, enum store_compress compress, uint64_t min_bytes);
 
 uint64_t store_max_memory(const struct store *store);

@@ -22,9 +22,11 @@ struct store_compaction {
     uint32_t n_in_heap_pass;   /* Number of partitions that have not finished the heap pass. */
     uint64_t heap_moved_bytes; /* Bytes that the latest heap pass has moved. */
     uint64_t sparse_bytes, dirty_bytes, blob_bytes; /* The state of the heap at the last check. */
+    uint64_t lasting_bytes; /* The least sparse_bytes since the latest heap pass ended. */
     uint64_t checked_ms;
     bool is_checking; /* This flag is a lock for the remaining members, which are not atomic. */
     uint64_t pass_sparse_bytes; /* The waste that started the latest heap pass. */
+    bool awaits_result;         /* True from its start until the first check after its end. */
     /* After a heap pass that achieved nothing, the same waste is ignored until retry_ms. */
     uint64_t retry_ms, retry_delay_ms;
     uint64_t unpurged_bytes; /* Without jemalloc, the churn since the last purge. */
@@ -46,6 +48,7 @@ struct store {
     bool is_compaction_due;        /* Relaxed atomic. True if writers must compact. */
     uint32_t proxy_grace_ms;       /* Relaxed atomic, set by proxies_set_grace(). */
     bool had_waiters;              /* Relaxed atomic, set by waiters_expect(). */
+    int64_t lowered_bytes;         /* See store_lower_limit(). */
     int64_t max_memory, max_items; /* The node's limits, or 0 for unlimited. */
     /* The mask of the databases' own pools, and the pool of each logical database. Both change
      * only while all partitions are locked. */

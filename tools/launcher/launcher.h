@@ -47,10 +47,6 @@ const char *settings_origin(unsigned long line);
 /* machine_resolve() returns the numeric form of a host name or an address. It returns NULL if this
  * machine lacks the address family, or lacks an address that begins with "-". */
 const char *machine_resolve(const char *word, const char *origin);
-/* machine_fit_max_memory() lowers storage.max_memory, which is `bytes`, to fit the container. A
- * node refuses writes before it fills its container. If its data could not reach the limit, it
- * would therefore never evict a key, and would stay full. */
-void machine_fit_max_memory(uint64_t bytes, const char *origin);
 
 /* ---- processes (node.c) ---------------------------------------------------------------------- */
 

@@ -1,13 +1,9 @@
-/* This file adapts settings to the addresses and the memory of this machine (see launcher.h). */
+/* This file adapts settings to the addresses of this machine (see launcher.h). */
 #include <errno.h>
-#include <inttypes.h>
 #include <netdb.h>
 #include <unistd.h>
 
-#include "core/base/cgroup.h"
 #include "tools/launcher/launcher.h"
-
-#define PROCESS_OVERHEAD_MIB 24u
 
 const char *machine_resolve(const char *word, const char *origin)
 {
@@ -34,20 +30,4 @@ const char *machine_resolve(const char *word, const char *origin)
 
     if (fd >= 0) close(fd);
     return is_missing ? NULL : launcher_format("%s", numeric);
-}
-
-void machine_fit_max_memory(uint64_t bytes, const char *origin)
-{
-    const uint64_t container_mib = cgroup_read("").memory_bytes >> 20;
-
-    /* The node reports a container that is too small for any data. */
-    if (container_mib < 2 * PROCESS_OVERHEAD_MIB) return;
-    const uint64_t fitting_mib = container_mib * 3 / 4 - PROCESS_OVERHEAD_MIB;
-
-    if (strcmp(settings_get("eviction.policy"), "noeviction") == 0 || bytes <= fitting_mib << 20)
-        return;
-    launcher_log("warning: %s is lowered to %" PRIu64 " MiB, so that keys are evicted "
-                 "before the container of %" PRIu64 " MiB is full. Give it more memory",
-                 origin, fitting_mib, container_mib);
-    settings_put("storage.max_memory", launcher_format("%" PRIu64 "MiB", fitting_mib), origin);
 }

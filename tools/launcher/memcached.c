@@ -325,7 +325,6 @@ void memcached_main(int argc, char **argv)
         fputs(settings_render(), stdout);
         launcher_finish();
     }
-    machine_fit_max_memory(config.memory_mib << 20, "-m");
     become_user(config.user);
     node_execute(node_check());
 }

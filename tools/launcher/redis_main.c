@@ -192,7 +192,6 @@ void redis_main(int argc, char **argv)
     redis_translate_access(&config, only_prints);
     translate_persistence(&config);
     if (only_prints) print_ini();
-    machine_fit_max_memory(strtoull(settings_get("storage.max_memory"), NULL, 10), "maxmemory");
     translate_process(&config);
     if (chdir(config.dir) != 0)
         launcher_fail("cannot change to dir %s: %s", config.dir, strerror(errno));

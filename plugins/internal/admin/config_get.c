@@ -30,9 +30,10 @@ int config_get(struct config *config, struct loom_slice glob,
     if (wanted == NULL) return LOOM_E_NOMEM;
     config_lock(config);
     for (size_t k = 0; (key = config_key_at(config, k)) != NULL; k++) {
-        const char *text = config_is_derived(key) ? option_format(&key->value, value, sizeof value)
-                           : is_hidden(key)       ? HIDDEN
-                                                  : key->text;
+        const char *text = config_is_derived(key) || key->def.fit != NULL
+                               ? option_format(&key->value, value, sizeof value)
+                           : is_hidden(key) ? HIDDEN
+                                            : key->text;
 
         if (config_name_matches(wanted, key->name)) each(arg, key->name, text);
     }

@@ -11,20 +11,13 @@
 #include "plugins/internal/admin/admin.h"
 
 #define MIB (UINT64_C(1) << 20)
-#define PROCESS_OVERHEAD_BYTES (24 * MIB)
-
-/* data_in_process() returns the data at which a node with this limit still evicts keys. With more,
- * the process would be full first, and would refuse writes. */
-static uint64_t data_in_process(uint64_t limit_bytes)
-{
-    return limit_bytes / 4 * 3 - PROCESS_OVERHEAD_BYTES;
-}
 
 static int check_data_limit(const struct config *config, const char *name, uint64_t bytes,
                             struct error *error)
 {
     uint64_t limit = sizing_address_limit(config);
-    uint64_t addressable = MIN(data_in_process(limit), sizing_data_in_range(config, limit / 4 * 5));
+    uint64_t addressable =
+        MIN(sizing_divide(config, limit).data_bytes, sizing_data_in_range(config, limit / 4 * 5));
     uint64_t most = MIN(addressable, sizing_data_in_range(config, sizing_reservation(config)));
     const char *remedy = "restart the node with at least this storage.max_memory";
 
@@ -82,7 +75,7 @@ void machine_limits_log(const struct config *config)
 {
     const struct cgroup_limits *cgroup = &config->cgroup;
     uint64_t most = sizing_address_limit(config);
-    bool is_derived = config_is_derived(config_find(config, "storage.max_memory"));
+    bool is_derived = config->storage.max_memory_bytes == sizing_max_memory(config);
 
     if (cgroup->memory_bytes != 0)
         LOG_INFO("server",

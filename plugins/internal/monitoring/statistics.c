@@ -130,14 +130,14 @@ static void limit_statistics(struct statistics_reader *f)
     uint8_t db = f->call != NULL ? f->call->session->db : 0;
     const struct pool *pool = store != NULL ? store_pool(store, db) : NULL;
     bool is_own = pool != NULL && pool->index != POOL_SHARED;
-    uint64_t node_bytes = store != NULL ? store_max_memory(store) : 0;
+    uint64_t node_bytes = store != NULL ? store_max_memory(store) - store_lowered_bytes(store) : 0;
     char policy[POOL_POLICY_BYTES];
 
     STATISTIC(f, "maxmemory", is_own ? (uint64_t)LOAD_RELAXED(pool->max_bytes) : node_bytes,
               .unit = STATISTIC_SIZE);
     STATISTIC(
         f, NULL, node_bytes,
-        GAUGE("loomcache_max_bytes", "The memory limit, storage.max_memory. 0 means no limit."));
+        GAUGE("loomcache_max_bytes", "The limit of the data that is in effect. 0 means no limit."));
     statistics_line(f, "maxmemory_policy:%s",
                     is_own ? config_policy_for_redis(pool_policy(pool, policy))
                            : config_redis_policy(f->server->config, policy));

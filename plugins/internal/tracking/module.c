@@ -70,7 +70,7 @@ static int tracking_apply(struct server *server, struct error *error)
 
 static uint64_t default_table_memory(const struct config *config)
 {
-    return sizing_share(config, SIZING_TRACKING_MAX);
+    return sizing_share(config, 256u << 20);
 }
 
 #define CONFIG_VALUES struct tracking_config

@@ -76,7 +76,7 @@ static const char *wal_why_unused(const struct config *config, const struct conf
 
 static uint64_t default_snapshot_memory(const struct config *config)
 {
-    return sizing_share(config, SIZING_SNAPSHOT_MAX);
+    return sizing_share(config, 64u << 20);
 }
 
 static int apply_to_wal(struct server *server, struct error *error)

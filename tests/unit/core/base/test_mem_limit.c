@@ -21,45 +21,57 @@ TestSuite(mem_limit, .init = leave_16_mib);
 
 Test(mem_limit, accounts_borrow_what_is_free)
 {
-    void *script = mem_alloc(MEM_SCRIPT, 12 * MIB);
+    void *script = mem_alloc(MEM_SCRIPT, 6 * MIB);
 
-    cr_assert(script != NULL && mem_alloc(MEM_BUFFER, 12 * MIB) == NULL && mem_zalloc(MEM_BLOB, 12 * MIB) == NULL);
+    cr_assert(script != NULL && mem_alloc(MEM_BUFFER, 6 * MIB) == NULL && mem_zalloc(MEM_BLOB, 6 * MIB) == NULL);
     cr_assert(mem_limit_get().n_refusals == 2 && mem_account_used(MEM_ACCOUNT_CLIENTS) == 0);
     mem_free(MEM_SCRIPT, script);
-    cr_assert(mem_try_charge(MEM_BUFFER, 12 * MIB) && !mem_try_charge(MEM_BUFFER, SIZE_MAX));
+    cr_assert(mem_try_charge(MEM_BUFFER, 6 * MIB) && !mem_try_charge(MEM_BUFFER, SIZE_MAX));
 }
 
 Test(mem_limit, only_work_that_must_not_fail_gets_the_reserve)
 {
-    cr_assert(!mem_try_charge(MEM_BLOB, 24 * MIB) && mem_try_charge(MEM_EFFECT, 32 * MIB) && mem_is_full());
-    mem_charge(MEM_EFFECT, -32 * MIB);
-    cr_assert(!mem_is_full() && mem_set_refusable(false) && mem_try_charge(MEM_BLOB, 32 * MIB) && mem_is_full());
+    cr_assert(!mem_try_charge(MEM_BLOB, 20 * MIB) && mem_try_charge(MEM_EFFECT, 20 * MIB) && mem_is_short());
+    mem_charge(MEM_EFFECT, -20 * MIB);
+    cr_assert(!mem_is_short() && mem_set_refusable(false) && mem_try_charge(MEM_BLOB, 20 * MIB) && mem_is_short());
 }
 
-Test(mem_limit, small_allocations_are_refused_later)
+Test(mem_limit, only_data_makes_the_process_full)
+{
+    for (enum mem_purpose purpose = MEM_CONN; purpose < MEM_PURPOSES; purpose++) {
+        mem_charge(purpose, 32 * MIB);
+        cr_assert(mem_is_short() && !mem_is_full(), "%s", mem_purpose_name(purpose));
+        mem_charge(purpose, -32 * MIB);
+    }
+    mem_charge(MEM_ENTRY, 7 * MIB);
+    cr_assert(!mem_is_short());
+    mem_charge(MEM_ENTRY, 2 * MIB);
+    cr_assert(mem_is_full());
+}
+
+Test(mem_limit, small_allocations_of_connections_stay_out_of_the_reserve)
 {
     int64_t bytes = 0;
 
     while (bytes < 64 * MIB && mem_try_charge(MEM_CONN, 100)) bytes += 100;
-    cr_assert(llabs(mem_available_bytes() + 2 * MIB) < MIB / 2 && !mem_is_full());
+    cr_assert(llabs(mem_available_bytes()) < MIB / 2 && !mem_is_full());
 }
 
 Test(mem_limit, growing_buffer_leaves_memory_for_other_clients)
 {
     void *at = mem_alloc(MEM_BUFFER, MIB), *grown = at;
 
-    cr_assert(at != NULL && mem_try_charge(MEM_BUFFER, 13 * MIB + MIB / 2));
     for (size_t bytes = MIB; grown != NULL; bytes += MIB / 4) {
         at = grown;
         grown = mem_realloc(MEM_BUFFER, at, bytes + MIB / 4);
     }
-    cr_assert(mem_is_available(MIB / 4 * 3) && !mem_is_available(MIB + MIB / 4));
+    cr_assert(mem_available_bytes() > 7 * MIB && mem_is_available(MIB / 4));
     mem_free(MEM_BUFFER, at);
 }
 
 Test(mem_limit, available_memory_is_never_refused)
 {
-    cr_assert(mem_try_charge(MEM_BUFFER, 12 * MIB));
+    cr_assert(mem_try_charge(MEM_BUFFER, 5 * MIB));
     for (size_t bytes = MIB; bytes < 5 * MIB; bytes += MIB / 8) {
         bool is_available = mem_is_available(bytes);
 
@@ -68,11 +80,13 @@ Test(mem_limit, available_memory_is_never_refused)
     }
 }
 
-Test(mem_limit, ordinary_values_are_refused_after_large_ones_and_before_small_ones)
+Test(mem_limit, smaller_allocations_are_refused_later)
 {
-    cr_assert(mem_try_charge(MEM_BLOB, (size_t)mem_available_bytes()) && !mem_try_charge(MEM_BLOB, MIB + 1));
-    while (mem_try_charge(MEM_BLOB, 100000)) continue;
-    cr_assert(llabs(mem_available_bytes() + MIB) < MIB / 4 && mem_try_charge(MEM_BLOB, MEM_STEP_BYTES));
+    for (size_t bytes = MIB; bytes > MEM_STEP_BYTES; bytes /= 3) {
+        cr_assert(mem_try_charge(MEM_BLOB, bytes), "%zu bytes", bytes);
+        while (mem_try_charge(MEM_BLOB, bytes)) continue;
+    }
+    cr_assert(mem_available_bytes() > MIB);
 }
 
 static void *allocate_little(void *unused)
