@@ -25,4 +25,7 @@ static inline struct blob *call_blob(const struct call *call, uint32_t arg)
 {
     return call->blobs != NULL ? call->blobs[arg] : NULL;
 }
+/* call_may_run_again() returns true if nothing is left of the call after a lack of memory. */
+bool call_may_run_again(const struct call *call);
+
 #endif

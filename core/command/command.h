@@ -240,8 +240,22 @@ struct call {
      * For a script's command, it means that an earlier run has shown the command to MONITOR. */
     bool suppress_events;
     bool keeps_expired; /* A filter sets this if a read must not remove the keys that it hides. */
+    bool may_run_again; /* EXEC sets this if command_may_run_again() holds for its transaction. */
     uint8_t review;     /* Bits of enum call_review, which a filter's before() may set. */
 };
+
+/* command_only_reads() returns true if the command's only effect is its reply. */
+static inline bool command_only_reads(const struct command *command)
+{
+    return (command->flags & (COMMAND_ROUTED | COMMAND_REPORTS)) != 0 &&
+           !(command->flags &
+             (COMMAND_LOGGED | COMMAND_SCRIPT | COMMAND_PUBLISHES | COMMAND_BLOCKS));
+}
+/* command_may_run_again() returns true if nothing is left of it after a lack of memory. */
+static inline bool command_may_run_again(const struct command *command)
+{
+    return (command->flags & COMMAND_WRITE) || command_only_reads(command);
+}
 
 /* call_is_exec() returns true if a proposed call is EXEC, which is the only command that is
  * proposed without being a read or a write itself. */

@@ -11,6 +11,7 @@
 #include "core/command/blocking.h"
 #include "core/command/call.h"
 #include "core/command/normalize.h"
+#include "core/command/pending_reply.h"
 #include "core/command/prepare.h"
 #include "core/command/read_condition.h"
 #include "core/command/script_host.h"
@@ -687,6 +688,35 @@ static __attribute__((noinline)) void run_filtered(struct executor *x, struct ca
     if (!prepared->not_run) stats_measure_end(call, start);
 }
 
+bool execute_waits_for_memory(struct call *call, size_t before)
+{
+    struct executor *x = call->executor;
+    struct reply *reply = call->reply;
+    bool lacks_memory =
+        reply->failed ||
+        slice_begins(slice_of(reply->at + before, reply->bytes - before), "-" REQUEST_NO_MEMORY);
+
+    if (!lacks_memory || x->hooks.wait == NULL || !call_may_run_again(call) ||
+        !x->hooks.wait(x->hooks.arg, call))
+        return false;
+    reply->failed = REPLY_NO_FAILURE;
+    reply_rewind(reply, before);
+    hold_call(x, call);
+    return true;
+}
+
+/* end_with_error() is for a command whose reply is an error or has failed. */
+static __attribute__((noinline)) void end_with_error(struct call *call, struct prepared *prepared,
+                                                     size_t before)
+{
+    prepared->not_run |= execute_waits_for_memory(call, before);
+    stats_count_if_error(call->executor, prepared->not_run ? NULL : prepared->command, call->reply,
+                         before);
+    /* The next command would take the failure for its own. */
+    if (call->reply->failed && call->executor->hooks.wait != NULL)
+        call->session->close_after_reply = true;
+}
+
 static void run_item(struct executor *x, struct call *call, struct prepared *prepared,
                      uint64_t batch_ns, struct timed_commands *all_timed)
 {
@@ -722,7 +752,8 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
         all_timed->ns += prepared->ns;
         if (prepared->ns >= slow_ns && !prepared->not_run) filters_report_slow(call, prepared->ns);
     }
-    stats_count_if_error(x, prepared->not_run ? NULL : prepared->command, reply, before);
+    if (__builtin_expect(reply->failed || (reply->bytes != before && reply->at[before] == '-'), 0))
+        end_with_error(call, prepared, before);
     /* reply_off is read again after the command has run, so that CLIENT REPLY ON receives its
      * reply. */
     if (__builtin_expect(skip || session->reply_off, 0) && (call->silent || session->reply_off))
@@ -742,15 +773,15 @@ static size_t run_chunk(struct executor *x, struct session *session, struct repl
     uint64_t start_ns = clock_monotonic_ns();
     struct timed_commands timed = {0};
     uint8_t db = session->db;
+    struct call call;
     size_t i = 0;
 
     if (__builtin_expect(x->leases_ms != NULL, 0)) x->batch_ms = clock_boot_ms();
     pthread_mutex_t *batch_lock = prepare_batch(x, db, items, n, all);
 
     if (batch_lock != NULL) stall_lock(batch_lock);
+    x->running = &call;
     for (; i < n && !session->close_after_reply; i++) {
-        struct call call;
-
         /* For an initializer, GCC would clear the struct with a slow string instruction. */
         memset((char *)&call + CALL_ZEROED_FROM, 0, sizeof call - CALL_ZEROED_FROM);
         call.command = all[i].command;
@@ -766,6 +797,7 @@ static size_t run_chunk(struct executor *x, struct session *session, struct repl
         if (session->db != db) all[i].hashed = false;
         run_item(x, &call, &all[i], start_ns, &timed);
     }
+    x->running = NULL;
     if (batch_lock != NULL) pthread_mutex_unlock(batch_lock);
     if (i > 0 && all[i - 1].command != NULL)
         STORE_RELAXED(session->last_command, all[i - 1].command);

@@ -60,6 +60,9 @@ struct execute_hooks {
     /* hold() saves the command, which may not be validated yet, and executes it after the session's
      * pending requests have finished. With call->postponed, it also waits for requests_wake(). */
     void (*hold)(void *arg, struct call *call);
+    /* wait() is called if a command that may run again has lacked memory for itself or its reply.
+     * If it returns true, the reply is discarded and the command is passed to hold(). */
+    bool (*wait)(void *arg, struct call *call);
     /* block() suspends the client after a command on this node has written a would-block marker
      * (blocking.h) at `offset` in its reply. It returns false if memory is exhausted. */
     bool (*block)(void *arg, struct call *call, size_t offset);
@@ -82,6 +85,7 @@ struct execute_hooks {
 struct executor {
     struct store *store;
     struct execute_hooks hooks;
+    const struct call *running; /* The command that execute_batch() is running, or NULL. */
     /* The epochs of the present batch, or else the active epochs. */
     const struct epochs *epochs;
     /* An array of command_stats_count() elements, indexed by command_stats_index(). */
@@ -153,6 +157,9 @@ struct execute_item {
  * and returns the number of commands that it processed. */
 size_t execute_batch(struct executor *x, struct session *session, struct reply *reply,
                      const struct execute_item *items, size_t n, uint64_t now_ms);
+/* execute_waits_for_memory() returns true if the running command has lacked memory and is held to
+ * run again. Its reply, which begins at the offset `before`, is then discarded. */
+bool execute_waits_for_memory(struct call *call, size_t before);
 /* execute_call() locks the partitions of one validated call, runs it, and unlocks them. */
 void execute_call(struct executor *x, struct call *call);
 /* execute_detached() checks the memory limit for a call that no connection waits for on this

@@ -166,6 +166,7 @@ int transaction_add(struct transaction *t, const struct call *call)
     t->n_commands++;
     t->blob_bytes += size.blob_bytes;
     t->flags |= call->command->flags;
+    t->runs_once |= call->command->first_key == 0 || !command_may_run_again(call->command);
     return 0;
 }
 
@@ -356,18 +357,23 @@ static void run_exec(struct call *call)
                                  "allowed when used memory > 'server.process_memory_max'.");
     } else {
         const struct execute_hooks *hooks = &call->executor->hooks;
+        size_t before = call->reply->bytes;
 
+        call->may_run_again = !(t->runs_once |= t->watched.n != 0);
         if (((t->flags & (COMMAND_ROUTED | COMMAND_INSPECTS)) || call->executor->propose_reads) &&
             hooks->propose != NULL && hooks->propose(hooks->arg, call, NULL) != EXECUTE_NOW) {
             /* This frees a refused transaction. An accepted one no longer belongs to the
              * session. */
             transaction_free(session);
+            call->may_run_again = false;
             return;
         }
         /* The queued commands must see a session that is outside MULTI. */
         STORE_RELAXED(session->transaction, NULL);
         run_all(call, t);
         STORE_RELAXED(session->transaction, t);
+        if (execute_waits_for_memory(call, before)) return;
+        call->may_run_again = false;
     }
     transaction_free(session);
 }

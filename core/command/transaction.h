@@ -78,7 +78,8 @@ struct transaction {
     /* True if such a command also accesses data, like FLUSHALL and unlike UNWATCH. */
     bool accesses_all;
     bool has_unknown_size; /* True if it may copy its own writes, which a dry run cannot see. */
-    bool defers; /* True if transaction_run() skips the commands that a rollback cannot undo. */
+    bool runs_once; /* True if a lack of memory would leave something of it, or of its watches. */
+    bool defers;    /* True if transaction_run() skips the commands that a rollback cannot undo. */
     /* For ACL checks: the database of the last queued SELECT plus 1, or 0 if there was none. */
     uint8_t selected;
     uint32_t flags; /* The union of the flags of all queued commands. */

@@ -4,6 +4,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "core/base/blob.h"
 #include "core/base/error.h"
@@ -83,12 +84,12 @@ static bool args_push(struct resp_pending *p)
     return true;
 }
 
-/* blob_grow() doubles the blob, or grows it to its final size. The final size includes the CRLF, so
- * that one read can receive both. Growing may copy the blob while the thread's other clients wait,
- * so the full announced length is allocated once an eighth of it has arrived. */
-static bool blob_grow(struct resp_pending *p)
+/* blob_grow() grows the blob to about `capacity`. The final size includes the CRLF, so that one
+ * read can receive both. Growing may copy the blob while the thread's other clients wait, so the
+ * full announced length is allocated once an eighth of it has arrived. */
+static bool blob_grow(struct resp_pending *p, uint64_t capacity)
 {
-    uint64_t all = p->body_bytes + 2, capacity = p->blob ? p->blob_capacity * 2 : BLOB_FIRST_BYTES;
+    uint64_t all = p->body_bytes + 2;
     struct blob *blob;
 
     if (capacity + DIRECT_READ_MIN_BYTES > all || p->n_body >= all / 8) capacity = all;
@@ -102,6 +103,16 @@ static bool blob_grow(struct resp_pending *p)
     p->blob_capacity = capacity;
     p->body = blob_data(blob);
     return true;
+}
+
+bool resp_reserve(struct resp_pending *p)
+{
+    if (p == NULL || p->blob == NULL || p->n_body < p->blob_capacity) return true;
+    bool was_refusable = mem_set_refusable(true);
+    bool has_grown = blob_grow(p, MAX(2 * p->blob_capacity, BLOB_FIRST_BYTES));
+
+    mem_set_refusable(was_refusable);
+    return has_grown;
 }
 
 /* line_feed() collects a line in p->line, without its CRLF. It returns PENDING_NEED_MORE,
@@ -171,8 +182,10 @@ static enum pending_result length_feed(struct resp_pending *p, const struct resp
     p->n_body = 0;
     p->n_line = 0;
     p->state = PENDING_BODY;
+    /* The blob begins with the bytes at hand, so that the rest can wait for memory. */
     if ((uint64_t)n >= limits->big_bulk_bytes || (uint64_t)n >= BLOB_FIRST_BYTES)
-        return blob_grow(p) ? PENDING_READY : PENDING_NOMEM;
+        return blob_grow(p, n <= MEM_STEP_BYTES ? MEM_STEP_BYTES : input->len) ? PENDING_READY
+                                                                               : PENDING_NOMEM;
     p->body = scratch_take(&p->scratch, p->body_bytes + 2);
     return p->body ? PENDING_READY : PENDING_NOMEM;
 }
@@ -184,7 +197,7 @@ static enum pending_result body_feed(struct resp_pending *p, struct loom_slice *
     while (p->n_body < all && input->len > 0) {
         uint64_t capacity = p->blob ? p->blob_capacity : all, n;
         if (capacity == p->n_body) {
-            if (!blob_grow(p)) return PENDING_NOMEM;
+            if (!resp_reserve(p)) return PENDING_NOMEM;
             continue;
         }
         n = capacity - p->n_body < input->len ? capacity - p->n_body : input->len;
@@ -288,11 +301,7 @@ bool resp_read_buffer(struct resp_pending *p, char **ret_at, size_t *ret_bytes)
     all = p->body_bytes + 2;
     if (all - p->n_body < DIRECT_READ_MIN_BYTES) return false;
     /* If the blob cannot grow, resp_parse() will fail in the same way and report the error. */
-    bool was_refusable = mem_set_refusable(true);
-    bool has_space = p->n_body < p->blob_capacity || blob_grow(p);
-
-    mem_set_refusable(was_refusable);
-    if (!has_space) return false;
+    if (!resp_reserve(p)) return false;
     *ret_at = p->body + p->n_body;
     *ret_bytes = p->blob_capacity - p->n_body;
     return true;
@@ -311,6 +320,16 @@ size_t resp_pending_bytes(const struct resp_pending *p)
     return sizeof *p + p->scratch.held_bytes + p->text_capacity + p->blobs_bytes +
            p->args_capacity * (sizeof *p->args + (p->blobs ? sizeof *p->blobs : 0)) +
            (p->blob ? p->blob_capacity : 0);
+}
+
+uint64_t resp_missing_bytes(const struct resp_pending *p)
+{
+    if (p == NULL || p->n_args == 0) return 0;
+    bool is_in_body = p->state == PENDING_BODY;
+    uint64_t each = (p->n_taken - (is_in_body ? p->n_body : 0)) / p->n_args + sizeof *p->args;
+
+    return (p->blob != NULL ? p->body_bytes + 2 - p->blob_capacity : 0) +
+           (p->n_expected - p->n_args - is_in_body) * each;
 }
 
 void resp_forget(struct resp_pending **pending)

@@ -510,8 +510,15 @@ static bool take_buffers(struct reply *to, struct reply *from)
 void reply_move_rest(struct reply *to, struct reply *from, size_t offset)
 {
     /* Only a reply without a limit is cut, because its owner keeps no offsets into it. */
-    if ((offset == 0 || to->limit == 0) && take_buffers(to, from)) reply_cut(to, offset);
-    else reply_copy(to, from, offset, SIZE_MAX);
+    if ((offset == 0 || to->limit == 0) && take_buffers(to, from)) {
+        reply_cut(to, offset);
+    } else {
+        /* The original is freed at once, and a refusal would cost the client its connection. */
+        bool was_refusable = mem_set_refusable(mem_is_refusable && from->bytes > MEM_LARGE_BYTES);
+
+        reply_copy(to, from, offset, SIZE_MAX);
+        mem_set_refusable(was_refusable);
+    }
     if (from->failed != REPLY_NO_FAILURE && to->failed == REPLY_NO_FAILURE)
         fail(to, (enum reply_failure)from->failed);
     reply_begin(from, from->proto, from->limit);

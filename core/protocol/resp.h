@@ -116,6 +116,11 @@ void resp_filled(struct resp_pending *pending, size_t n);
 /* resp_pending_bytes() returns the memory that an incomplete command uses, or 0 if pending is
  * NULL. */
 size_t resp_pending_bytes(const struct resp_pending *pending);
+/* resp_missing_bytes() estimates the memory that the rest of an incomplete command needs.
+ * resp_reserve() allocates for its next bytes, and returns false if that is refused. Both accept
+ * NULL. */
+uint64_t resp_missing_bytes(const struct resp_pending *pending);
+bool resp_reserve(struct resp_pending *pending);
 /* resp_forget() frees an incomplete command, for example when its connection closes. It sets
  * *pending to NULL. */
 void resp_forget(struct resp_pending **pending);

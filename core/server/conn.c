@@ -249,6 +249,7 @@ bool conn_begin_reply(struct conn *conn)
     const size_t limit = conn->loop->reply_step_bytes; /* conn_memory_extend() raises it. */
 
     conn->loop->reply_target = conn;
+    conn->loop->refused_reply_bytes = 0;
     reply_begin(&conn->loop->reply, conn->session.proto, limit);
     if (__builtin_expect(client_used_slots(conn) == 0, 1)) return true;
     CLIENT_NOTIFY(conn, before_reply, conn);
@@ -411,6 +412,7 @@ static __attribute__((noinline)) void count_input(struct conn *conn)
     METRIC_ADD(conn->loop->stats.query_buffer_bytes, (uint64_t)held - conn->pending_bytes);
     STORE_RELAXED(conn->pending_bytes, held);
     conn_memory_update(conn);
+    requests_pause_if_full(conn);
 }
 
 static void serve_counted(struct conn *conn, struct loom_slice input)
@@ -477,7 +479,8 @@ void conn_read_buffer(struct conn *conn, uv_buf_t *ret)
         return;
     }
     ret->base = loop->read_buffer + loop->read_used;
-    ret->len = LOOP_READ_BYTES;
+    /* The beginnings of many large requests must not fill the memory for which they will wait. */
+    ret->len = LOAD_RELAXED(loop->server->memory_queue.first) == NULL ? LOOP_READ_BYTES : 4096;
 }
 
 /* conn_received() queues a small read until the end of the event-loop iteration, when all such

@@ -1,23 +1,25 @@
-/* This file charges clients for their memory, and evicts clients to keep the total within the
- * budget (see conn_memory.h). */
+/* This file charges clients for their memory, and makes them wait or go (see conn_memory.h). */
 #include "core/server/conn_memory.h"
 
 #include <inttypes.h>
+#include <sys/param.h>
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
+#include "core/command/call.h"
 #include "core/command/transaction.h"
 #include "core/server/conn_blocked.h"
 #include "core/server/conn_output.h"
 #include "core/server/conn_protocol.h"
-#include "core/server/conn_requests.h"
+#include "core/server/conn_suspend.h"
 
-/* A client is throttled at this many unsent bytes, or at fewer if memory is very scarce. */
-#define BACKLOG_BYTES (64u << 10)
-#define BACKLOG_MIN_BYTES (4u << 10)
+#define SCARCE_STEP_BYTES (4u << 10) /* This replaces CONN_REPLY_STEP_BYTES. */
 #define BUDGET_MIN_BYTES (2 << 20)
-#define EVICTIONS_MAX 64 /* The most evictions in one step. The next tick continues. */
+#define QUIET_MS 500    /* A client that has neither read nor written for this long is stalled. */
+#define LOGGED_COPIES 3 /* A write is copied this often on its way to the WAL or to a peer. */
+#define WAIT_MAX_MS 30000
+#define REMOTE_WAIT_MS 2000 /* It is unknown here whether other clients are the cause. */
 
 /* ---- charging -------------------------------------------------------------------------------- */
 
@@ -33,11 +35,11 @@ uint64_t conn_memory_budget(const struct server *server)
     int64_t budget = (charged + available) / 4 * 3;
 
     if (budget < charged) {
-        /* Writes and scripts soon return their memory, so it counts towards the free quarter. */
-        uint64_t borrowed = mem_account_used(MEM_ACCOUNT_WRITES) + mem_used(MEM_SCRIPT);
+        /* Writes, scripts and stored replies soon return their memory, so no client goes for it. */
+        uint64_t work = mem_account_used(MEM_ACCOUNT_WRITES) + mem_used(MEM_SCRIPT) +
+                        MAX(mem_used(MEM_BUFFER), (uint64_t)charged);
 
-        budget += (int64_t)borrowed / 4 * 3;
-        if (budget > charged + available) budget = charged + available;
+        budget = MIN(((int64_t)work + available) / 4 * 3, charged + available);
     }
     if (budget < BUDGET_MIN_BYTES) budget = BUDGET_MIN_BYTES;
     return most != 0 && most < (uint64_t)budget ? most : (uint64_t)budget;
@@ -66,6 +68,7 @@ static bool set_charge(struct conn *conn, uint64_t bytes)
     if (kib == before) return false;
     STORE_RELAXED(conn->memory_kib, (uint32_t)kib);
     __atomic_fetch_add(&server->client_memory_kib, kib - before, __ATOMIC_RELAXED);
+    if (kib < before / 2 && LOAD_RELAXED(server->memory_queue.first) != NULL) requests_wake(server);
     return kib > before;
 }
 
@@ -92,16 +95,20 @@ static bool charge_conn(struct conn *conn, uint64_t building)
 
 void conn_memory_release(struct conn *conn) { set_charge(conn, 0); }
 
-bool conn_memory_add(struct conn *conn, size_t old_bytes, size_t new_bytes)
+void conn_memory_add(struct conn *conn, size_t old_bytes, size_t new_bytes)
 {
-    struct server *server = conn->loop->server;
-    uint64_t kib = (uint64_t)(new_bytes >> 10) - (old_bytes >> 10),
-             budget = conn_memory_budget(server);
+    uint64_t kib = (uint64_t)(new_bytes >> 10) - (old_bytes >> 10);
 
-    if (kib == 0) return true;
+    if (kib == 0) return;
     __atomic_fetch_add(&conn->module_kib, (uint32_t)kib, __ATOMIC_RELAXED);
-    __atomic_fetch_add(&server->client_memory_kib, kib, __ATOMIC_RELAXED);
-    return LOAD_RELAXED(conn->session.no_evict) || charged_total(server) <= budget + budget / 4;
+    __atomic_fetch_add(&conn->loop->server->client_memory_kib, kib, __ATOMIC_RELAXED);
+}
+
+static uint64_t charged_to_others(const struct conn *conn)
+{
+    uint64_t total = charged_total(conn->loop->server);
+
+    return total - MIN(total, conn_memory_bytes(conn));
 }
 
 /* ---- evicting -------------------------------------------------------------------------------- */
@@ -138,23 +145,45 @@ static uint64_t limit_during_transfer(const struct server *server, uint64_t limi
     return transfer_bytes + others > limit ? transfer_bytes + others : limit;
 }
 
-struct largest_client {
+struct victims {
     uint64_t total_bytes; /* The sum over the clients that are not already being evicted. */
-    uint64_t id, bytes;
-    bool is_transferring;
+    uint64_t goal_bytes, largest_bytes;
+    bool is_transferring; /* This describes the largest client. */
+    /* If this is not 0, only a large client that has been quiet since then may be evicted. */
+    uint64_t quiet_since_ms;
+    uint32_t n;
 };
+
+static uint64_t evictable_bytes(const struct conn *conn)
+{
+    return LOAD_RELAXED(conn->is_evicted) || is_exempt(conn) ? 0 : conn_memory_bytes(conn);
+}
 
 static void find_largest(void *arg, struct conn *conn)
 {
-    struct largest_client *largest = arg;
-    uint64_t bytes = conn_memory_bytes(conn);
+    struct victims *v = arg;
+    uint64_t bytes = evictable_bytes(conn);
 
-    if (LOAD_RELAXED(conn->is_evicted) || is_exempt(conn)) return;
-    largest->total_bytes += bytes;
-    if (bytes <= largest->bytes) return;
-    largest->id = conn->session.id;
-    largest->bytes = bytes;
-    largest->is_transferring = LOAD_RELAXED(conn->is_transferring);
+    v->total_bytes += bytes;
+    if (bytes <= v->largest_bytes) return;
+    v->largest_bytes = bytes;
+    v->is_transferring = LOAD_RELAXED(conn->is_transferring);
+}
+
+/* Thousands of clients may have about the same size, so one pass takes all that are needed. */
+static void mark_if_largest(void *arg, struct conn *conn)
+{
+    struct victims *v = arg;
+    uint64_t bytes = evictable_bytes(conn);
+
+    if (v->total_bytes <= v->goal_bytes || bytes <= v->largest_bytes / 8 * 7) return;
+    if (v->quiet_since_ms != 0 &&
+        (bytes <= CONN_ORDINARY_BYTES ||
+         MAX(LOAD_RELAXED(conn->active_ms), LOAD_RELAXED(conn->read_ms)) > v->quiet_since_ms))
+        return;
+    STORE_RELAXED(conn->is_evicted, true);
+    v->total_bytes -= MIN(bytes, v->total_bytes);
+    v->n++;
 }
 
 static void evict_marked(struct loop *loop, void *arg)
@@ -166,38 +195,48 @@ static void evict_marked(struct loop *loop, void *arg)
     }
 }
 
-/* mark_largest() chooses the largest client for eviction, and returns false if none must go. The
- * client's own loop closes it. If the post fails, the sweep of that loop does. */
-static bool mark_largest(struct server *server, uint64_t budget)
+/* evict_down_to() returns true if it has chosen a client. If a post fails, a sweep closes it. */
+static bool evict_down_to(struct server *server, uint64_t goal_bytes, uint64_t quiet_since_ms)
 {
-    struct largest_client largest = {0};
+    for (bool has_chosen = false;; has_chosen = true) {
+        struct victims v = {.goal_bytes = goal_bytes, .quiet_since_ms = quiet_since_ms};
 
-    conn_each(server, find_largest, &largest);
-    if (largest.is_transferring) budget = limit_during_transfer(server, budget, largest.bytes);
-    if (largest.total_bytes <= budget) return false;
-    struct conn *conn = conn_lock(server, largest.id);
-
-    if (conn == NULL) return true;
-    struct loop *loop = conn->loop;
-
-    STORE_RELAXED(conn->is_evicted, true);
-    pthread_mutex_unlock(&loop->conns_lock);
-    loop_post(loop, evict_marked, NULL);
-    return true;
+        conn_each(server, find_largest, &v);
+        if (v.is_transferring && quiet_since_ms == 0)
+            v.goal_bytes = limit_during_transfer(server, goal_bytes, v.largest_bytes);
+        if (v.total_bytes > v.goal_bytes) conn_each(server, mark_if_largest, &v);
+        if (v.n > 0) continue;
+        if (has_chosen) loop_post_all(server, evict_marked, NULL);
+        return has_chosen;
+    }
 }
 
-void conn_memory_tick(struct server *server)
+/* A search visits every client, so it is repeated only after further growth, or at a tick. */
+bool conn_memory_enforce(struct server *server)
 {
-    uint64_t budget = conn_memory_budget(server);
+    uint64_t total = charged_total(server), budget = conn_memory_budget(server);
+    uint64_t searched = LOAD_RELAXED(server->memory_searched_bytes);
+    bool is_due = total > budget && total > searched + budget / 16;
 
-    if (charged_total(server) <= budget) return;
-    for (int i = 0; i < EVICTIONS_MAX && mark_largest(server, budget); i++) continue;
+    if (is_due || total < searched) STORE_RELAXED(server->memory_searched_bytes, total);
+    return is_due && evict_down_to(server, budget, 0);
 }
 
-static size_t reply_step_for(const struct server *server, uint64_t budget)
+void conn_memory_tick(struct server *server, uint64_t now_ms)
 {
-    if (charged_total(server) <= budget / 4) return CONN_REPLY_STEP_BYTES;
-    return charged_total(server) <= budget / 3 ? BACKLOG_BYTES : BACKLOG_MIN_BYTES;
+    struct memory_queue *queue = &server->memory_queue;
+
+    STORE_RELAXED(server->memory_searched_bytes, 0);
+    conn_memory_enforce(server);
+    pthread_mutex_lock(&queue->lock);
+    const struct memory_wait oldest =
+        queue->first != NULL ? *queue->first : (struct memory_wait){0};
+
+    pthread_mutex_unlock(&queue->lock);
+    if (oldest.since_ms == 0 || now_ms < oldest.since_ms + CONN_STALL_MS) return;
+    uint64_t half = conn_memory_budget(server) / 2;
+
+    evict_down_to(server, MAX(half - MIN(half, oldest.bytes), half / 4), now_ms - QUIET_MS);
 }
 
 void conn_memory_update(struct conn *conn)
@@ -206,21 +245,159 @@ void conn_memory_update(struct conn *conn)
 
     if (conn->closing == CONN_CLOSED) return;
     bool has_grown = charge_conn(conn, 0);
-    uint64_t budget = conn_memory_budget(server);
+    uint64_t total = charged_total(server), budget = conn_memory_budget(server);
 
-    conn->loop->reply_step_bytes = reply_step_for(server, budget);
-    if (has_grown && charged_total(server) > budget) {
-        conn_memory_tick(server);
-        if (charged_total(server) >
-            limit_during_transfer(server, budget + budget / 8, conn_memory_bytes(conn)))
-            conn->loop->defers_reads = true;
-    }
-    /* The requests of a closed client still use memory, but are no longer charged. */
+    conn->loop->reply_step_bytes = total <= budget / 4   ? CONN_REPLY_STEP_BYTES
+                                   : total <= budget / 3 ? CONN_ORDINARY_BYTES
+                                                         : SCARCE_STEP_BYTES;
+    if (has_grown && total > budget) conn_memory_enforce(server);
+    /* An evicted client frees its memory only at the end of the event-loop iteration. */
     if (has_grown && !mem_is_available(0)) conn->loop->defers_reads = true;
     if (LOAD_RELAXED(conn->is_evicted)) conn_memory_evict(conn);
 }
 
-/* ---- backpressure ---------------------------------------------------------------------------- */
+void conn_memory_sweep(struct conn *conn, uint64_t quiet_ms)
+{
+    uint64_t budget = conn_memory_budget(conn->loop->server);
+    uint64_t unread_ms = conn->output != NULL ? output_unread_ms(conn) : quiet_ms;
+
+    if (conn->memory_kib != 0 || conn->output != NULL || conn->session.no_evict ||
+        LOAD_RELAXED(conn->is_evicted))
+        conn_memory_update(conn);
+    if (conn->closing == CONN_CLOSED || conn->session.no_evict) return;
+    if (requests_are_pending(conn) && conn->output == NULL)
+        STORE_RELAXED(conn->read_ms, conn->loop->now_ms); /* The client is not the slow one. */
+    bool is_in_the_way = requests_sweep_throttled(conn, unread_ms) &&
+                         charged_total(conn->loop->server) > budget / 4 * 3;
+    bool is_oversized = conn_memory_bytes(conn) > budget && !requests_are_pending(conn);
+
+    if ((is_in_the_way || is_oversized) && unread_ms > CONN_STALL_MS && quiet_ms > CONN_STALL_MS)
+        conn_memory_evict(conn);
+}
+
+/* ---- waiting --------------------------------------------------------------------------------- */
+
+static bool has_waited(const struct conn *conn, uint64_t ms)
+{
+    const struct memory_wait *wait = conn->requests != NULL ? &conn->requests->memory : NULL;
+
+    return wait != NULL && wait->since_ms != 0 && conn->loop->now_ms >= wait->since_ms + ms;
+}
+
+/* may_take() returns true if the client need not wait for `bytes` beyond its charge. What is small
+ * beside the free budget overtakes the queue. So does a request that has begun, because only its
+ * end frees its memory. Both may use an eighth that the queue does not get. */
+static bool may_take(const struct conn *conn, uint64_t bytes)
+{
+    const struct memory_wait *first = LOAD_RELAXED(conn->loop->server->memory_queue.first);
+    uint64_t eighth = conn_memory_budget(conn->loop->server) / 8;
+    uint64_t others = charged_to_others(conn), own = conn_memory_bytes(conn) + bytes;
+    bool has_begun = conn_input_bytes(conn) > 2 * CONN_ORDINARY_BYTES;
+
+    if (own <= CONN_ORDINARY_BYTES || others + 8 * own <= 7 * eighth || is_exempt(conn) ||
+        has_waited(conn, WAIT_MAX_MS))
+        return true;
+    if (!has_begun && first != NULL && (conn->requests == NULL || first != &conn->requests->memory))
+        return false;
+    return others <= eighth || others + own <= (has_begun ? 7 : 6) * eighth;
+}
+
+/* begin_wait() keeps the position of a client that is in the queue already. */
+static bool begin_wait(struct conn *conn, uint64_t bytes)
+{
+    struct memory_queue *queue = &conn->loop->server->memory_queue;
+    struct conn_requests *t = requests_of(conn);
+
+    if (t == NULL || has_waited(conn, WAIT_MAX_MS)) return false;
+    pthread_mutex_lock(&queue->lock);
+    t->memory.bytes = bytes;
+    if (t->memory.since_ms == 0) {
+        t->memory.since_ms = conn->loop->now_ms;
+        TAILQ_INSERT_TAIL(&queue->all, &t->memory, link);
+        STORE_RELAXED(queue->first, TAILQ_FIRST(&queue->all));
+    }
+    pthread_mutex_unlock(&queue->lock);
+    suspend_begin(t, SUSPEND_CONDITION);
+    return true;
+}
+
+void conn_memory_end_wait(struct conn *conn)
+{
+    struct memory_queue *queue = &conn->loop->server->memory_queue;
+    struct memory_wait *wait = &conn->requests->memory;
+
+    if (wait->since_ms == 0 || wait->holds_commands || wait->holds_input) return;
+    pthread_mutex_lock(&queue->lock);
+    TAILQ_REMOVE(&queue->all, wait, link);
+    STORE_RELAXED(queue->first, TAILQ_FIRST(&queue->all));
+    pthread_mutex_unlock(&queue->lock);
+    *wait = (struct memory_wait){0};
+    requests_wake(conn->loop->server);
+}
+
+static bool is_short_for_now(void) { return mem_is_short() && !mem_is_full(); }
+
+/* waiting_helps() is for a client whose allocation was refused. */
+static bool waiting_helps(const struct conn *conn)
+{
+    return is_short_for_now() ||
+           charged_to_others(conn) > conn_memory_budget(conn->loop->server) / 8;
+}
+
+bool conn_memory_wait(struct conn *conn, size_t bytes, bool is_remote)
+{
+    /* The need is known only up to the point of failure, so each attempt asks for more. */
+    uint64_t before = conn->requests != NULL ? conn->requests->memory.bytes : 0;
+    uint64_t wanted = is_short_for_now() ? bytes : 2 * MAX(MAX(bytes, before), CONN_ORDINARY_BYTES);
+
+    if (conn->blocked != NULL || LOAD_RELAXED(conn->is_evicted) ||
+        (bytes == 0 && !waiting_helps(conn) && (!is_remote || has_waited(conn, REMOTE_WAIT_MS))))
+        return false;
+    conn_memory_enforce(conn->loop->server);
+    if (!begin_wait(conn, MIN(wanted, conn_memory_budget(conn->loop->server)))) return false;
+    return conn->requests->memory.holds_commands = true;
+}
+
+bool conn_memory_holds_commands(struct conn *conn)
+{
+    struct memory_wait *wait = &conn->requests->memory;
+
+    if (!wait->holds_commands) return false;
+    charge_conn(conn, 0);
+    return wait->holds_commands = (is_short_for_now() || !may_take(conn, wait->bytes)) &&
+                                  begin_wait(conn, wait->bytes);
+}
+
+bool conn_memory_holds_input(struct conn *conn)
+{
+    uint64_t held = conn_input_bytes(conn);
+    /* Another protocol does not tell the size of its request. */
+    uint64_t bytes = conn->protocol != NULL ? held : resp_missing_bytes(conn->pending);
+    struct memory_wait *wait = conn->requests != NULL ? &conn->requests->memory : NULL;
+
+    if (bytes != 0 && held + bytes > CONN_ORDINARY_BYTES) {
+        if (conn->loop->queue != NULL) bytes += LOGGED_COPIES * (held + bytes);
+        if (wait != NULL && wait->since_ms != 0 && !wait->holds_input) return true;
+        if ((!may_take(conn, bytes) || (!resp_reserve(conn->pending) && waiting_helps(conn))) &&
+            begin_wait(conn, bytes))
+            return conn->requests->memory.holds_input = true;
+        charge_conn(conn, 0);
+    }
+    if (wait == NULL || !wait->holds_input) return false;
+    wait->holds_input = false;
+    conn_memory_end_wait(conn);
+    return false;
+}
+
+bool conn_memory_admit(struct conn *conn, size_t bytes)
+{
+    charge_conn(conn, 0);
+    if (!may_take(conn, bytes)) return false;
+    charge_conn(conn, bytes);
+    return true;
+}
+
+/* ---- growing replies ------------------------------------------------------------------------- */
 
 bool conn_memory_is_scarce(const struct server *server)
 {
@@ -239,18 +416,20 @@ bool conn_memory_is_backlogged(const struct conn *conn)
     return must_read_first(conn, reply_waiting(&conn->loop->reply));
 }
 
-/* may_build() charges the client for a growing reply, and returns false if it must be evicted. The
- * blobs of the reply still belong to the store, so only the buffered bytes need new memory. */
-static bool may_build(struct conn *conn, size_t waiting, size_t buffered)
+/* must_wait() returns true if the running command must give up its reply. The earlier replies of a
+ * pipeline share the buffer, so it first gets CONN_ORDINARY_BYTES while later commands are held. */
+static bool must_wait(struct conn *conn, size_t waiting, size_t buffered)
 {
-    struct server *server = conn->loop->server;
-    uint64_t budget = conn_memory_budget(server);
+    const struct call *call = conn->loop->executor.running;
 
-    if (conn->session.no_evict) return true;
-    charge_conn(conn, buffered);
-    if (waiting > budget && waiting > LOAD_RELAXED(server->limits.transfer_max)) return false;
-    return buffered <= CONN_REPLY_STEP_BYTES ||
-           charged_total(server) <= limit_during_transfer(server, budget + budget / 4, buffered);
+    if (call == NULL || !call_may_run_again(call) || conn->blocked != NULL ||
+        may_take(conn, waiting - buffered))
+        return false;
+    bool is_large = waiting - reply_waiting(&conn->loop->reply) > CONN_ORDINARY_BYTES ||
+                    (conn->requests != NULL && is_suspended(conn->requests, SUSPEND_OUTPUT));
+
+    if (!is_large) requests_throttle(conn);
+    return is_large;
 }
 
 size_t conn_memory_extend(struct reply *reply, size_t waiting, size_t buffered)
@@ -260,32 +439,21 @@ size_t conn_memory_extend(struct reply *reply, size_t waiting, size_t buffered)
     struct conn *conn = loop->reply_target;
     uint64_t most = LOAD_RELAXED(server->limits.output_buffer_max),
              budget = conn_memory_budget(server);
-    uint64_t limit = waiting + CONN_REPLY_STEP_BYTES;
 
     if (waiting > most) return 0;
     if (conn == NULL || conn->closing == CONN_CLOSED) return most;
-    if (!may_build(conn, waiting, buffered)) STORE_RELAXED(conn->is_evicted, true);
+    /* The blobs of the reply still belong to the store, so only the buffer needs new memory. */
+    charge_conn(conn, buffered);
+    if (must_wait(conn, waiting, buffered)) {
+        loop->refused_reply_bytes = waiting;
+        return 0;
+    }
+    if (waiting > MAX(budget, LOAD_RELAXED(server->limits.transfer_max)) && !conn->session.no_evict)
+        STORE_RELAXED(conn->is_evicted, true);
     if (LOAD_RELAXED(conn->is_evicted)) return 0;
     /* Blobs count for backpressure, because they are charged as soon as they wait for a socket. */
     if (must_read_first(conn, waiting) ||
         (waiting > budget / 4 && !conn->session.no_evict && conn->blocked == NULL))
         requests_throttle(conn);
-    return limit < most ? limit : most;
-}
-
-void conn_memory_sweep(struct conn *conn, uint64_t quiet_ms)
-{
-    uint64_t budget = conn_memory_budget(conn->loop->server);
-    uint64_t unread_ms = conn->output != NULL ? output_unread_ms(conn) : quiet_ms;
-
-    if (conn->memory_kib != 0 || conn->output != NULL || conn->session.no_evict ||
-        LOAD_RELAXED(conn->is_evicted))
-        conn_memory_update(conn);
-    if (conn->closing == CONN_CLOSED || conn->session.no_evict) return;
-    bool is_in_the_way = requests_sweep_throttled(conn, unread_ms) &&
-                         charged_total(conn->loop->server) > budget / 4 * 3;
-    bool is_oversized = conn_memory_bytes(conn) > budget && !requests_are_pending(conn);
-
-    if ((is_in_the_way || is_oversized) && unread_ms > CONN_STALL_MS && quiet_ms > CONN_STALL_MS)
-        conn_memory_evict(conn);
+    return MIN(most, waiting + MAX(loop->reply_step_bytes, CONN_ORDINARY_BYTES));
 }

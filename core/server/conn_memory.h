@@ -1,23 +1,16 @@
-/* The allocator refuses memory that the process does not have (mem_limit.h). This component acts
- * earlier, and decides which client must wait or go. The budget of all clients is three quarters of
- * what the other accounts leave, and at most server.client_memory_max. A client is charged for
- * its incomplete command, its transaction, its held commands and pending requests, its unsent
- * replies with the large values that they refer to, and whatever modules keep for it. A client with
- * CLIENT NO-EVICT is charged only while the reserve is needed. The budget is defended in steps.
+/* This component decides which client must wait or go, before the allocator has to refuse anybody
+ * (mem_limit.h). The budget of all clients is three quarters of what the other accounts leave, and
+ * at most server.client_memory_max. A client is charged for everything that the node keeps for it,
+ * including the large values that its unsent replies refer to. CLIENT NO-EVICT exempts a client
+ * until the process is short of memory.
  *
- * 1. Backpressure starts at a quarter of the budget. The commands of a client with unsent replies
- *    are held until it has read them (requests_throttle()). The node goes on reading from such a
- *    client if necessary, because the client may write its whole pipeline before it reads.
- * 2. Above the budget, the largest client is evicted, which means disconnected. The exception is a
- *    client that transfers one large value, which may use limits.transfer_max. A client that makes
- *    no progress for CONN_STALL_MS is evicted if it relies on that exception, or if it is
- *    throttled while three quarters of the budget are in use.
- * 3. A command that is writing its reply holds locks, so it cannot evict others. Its reply fails if
- *    the total would exceed the budget by a quarter, and its own client is evicted.
- *
- * An evicted client frees its memory at the end of an event-loop iteration. While the total exceeds
- * the budget by an eighth, or the reserve is in use, a loop therefore stops reading for the rest of
- * its iteration.
+ * 1. Above a quarter of the budget, a client must read its replies before it runs more commands.
+ * 2. A request or reply above CONN_ORDINARY_BYTES waits in a queue until it fits. A request waits
+ *    in its socket. A reply is discarded, and its command runs again. So does a write that was
+ *    refused for lack of memory, because it has changed nothing.
+ * 3. The largest client is evicted, which means disconnected, if the budget is exceeded, or if it
+ *    makes no progress while another has waited for CONN_STALL_MS. A client that is nearly alone
+ *    may exceed the budget for one request or reply, up to limits.transfer_max.
  *
  * Cost: a client that holds less than 1 KiB between two reads causes no atomic operation.
  * Thread: the connection's loop, unless stated otherwise. */
@@ -27,7 +20,8 @@
 #include "core/server/conn.h"
 
 #define CONN_STALL_MS 8000
-/* A reply grows to this size without being charged, and then in steps of at least this size. */
+#define CONN_ORDINARY_BYTES (64u << 10)
+/* A reply grows to this size without being charged, unless memory is scarce. */
 #define CONN_REPLY_STEP_BYTES (256u << 10)
 
 /* conn_memory_budget() returns the present budget in bytes. It is never 0. [any-thread] */
@@ -38,23 +32,39 @@ void conn_memory_update(struct conn *conn);
 /* conn_memory_release() returns the charge of a closed connection to the budget. */
 void conn_memory_release(struct conn *conn);
 /* conn_memory_add() changes the charge for memory that a module keeps for the client. The module
- * passes the old and the new size of one of its objects, which must end at 0. The result is false
- * if the clients exceed the budget so far that the object must not grow further. The caller must
- * keep the connection from being freed, and may hold any lock. [any-thread] */
-bool conn_memory_add(struct conn *conn, size_t old_bytes, size_t new_bytes);
+ * passes the old and the new size of one of its objects, which must end at 0. The caller must keep
+ * the connection from being freed, and may hold any lock. [any-thread] */
+void conn_memory_add(struct conn *conn, size_t old_bytes, size_t new_bytes);
+/* conn_memory_enforce() sets is_evicted in the largest clients if the budget is exceeded, and then
+ * returns true. Their loops close them soon. The caller holds no conns_lock. [any-thread] */
+bool conn_memory_enforce(struct server *server);
 /* conn_memory_bytes() returns the charge of the connection. [any-thread] */
 uint64_t conn_memory_bytes(const struct conn *conn);
-/* conn_memory_is_scarce() returns true if the clients use enough memory for backpressure. */
+/* conn_memory_is_scarce() returns true if the clients use enough memory for rule 1. */
 bool conn_memory_is_scarce(const struct server *server);
 /* conn_memory_is_backlogged() returns true if the client must read before it runs more commands. */
 bool conn_memory_is_backlogged(const struct conn *conn);
 /* conn_memory_extend() is the extend() function of loop->reply (see reply.h). */
 size_t conn_memory_extend(struct reply *reply, size_t waiting, size_t buffered);
+
+/* conn_memory_admit() charges the client for a stored reply of this size, unless it must wait. */
+bool conn_memory_admit(struct conn *conn, size_t bytes);
+/* conn_memory_wait() is for a command that has lacked memory, at least `bytes`. It returns true if
+ * the caller must hold the command, and false if waiting would not help or has taken too long.
+ * is_remote is true if another node may have lacked the memory. */
+bool conn_memory_wait(struct conn *conn, size_t bytes, bool is_remote);
+/* conn_memory_holds_commands() returns true, and suspends the connection, while that wait lasts.
+ * conn_memory_end_wait() gives up the position in the queue once the command has been answered. */
+bool conn_memory_holds_commands(struct conn *conn);
+void conn_memory_end_wait(struct conn *conn);
+/* conn_memory_holds_input() returns true, and suspends the connection, if the rest of its
+ * incomplete request must wait. */
+bool conn_memory_holds_input(struct conn *conn);
+
 /* conn_memory_evict() closes the connection, and logs and counts the eviction. */
 void conn_memory_evict(struct conn *conn);
-/* conn_memory_sweep() evicts a stalled client. conn_memory_tick() enforces the budget, for example
- * after it was lowered. The loop calls both periodically. */
+/* The loop calls these two periodically, for each connection and for the server. */
 void conn_memory_sweep(struct conn *conn, uint64_t quiet_ms);
-void conn_memory_tick(struct server *server);
+void conn_memory_tick(struct server *server, uint64_t now_ms);
 
 #endif

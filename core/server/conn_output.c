@@ -8,7 +8,6 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/base/mem_limit.h"
 #include "core/server/conn_filter.h"
 #include "core/server/conn_memory.h"
 #include "core/server/conn_requests.h"
@@ -20,10 +19,8 @@ struct conn_output {
     /* With TLS, the encrypted bytes that are being written. They were taken from the front of
      * `sending`. */
     struct reply encrypted;
-    size_t write_bytes; /* The size in bytes of the write in progress, or 0 if there is none. */
-    /* The last time at which the client was seen to read, and the bytes that libuv and the kernel
-     * held for it then. */
-    uint64_t read_ms, queued_bytes;
+    size_t write_bytes;    /* The size in bytes of the write in progress, or 0 if there is none. */
+    uint64_t queued_bytes; /* The bytes that libuv and the kernel held at the last sweep. */
     size_t kernel_bytes;   /* The size of the full socket buffer, if a container pays for it. */
     uint64_t over_soft_ms; /* The time since which the soft limit is exceeded, or 0. */
 };
@@ -69,7 +66,7 @@ static uint64_t ms_since(const struct conn *conn, uint64_t then_ms)
     return conn->loop->now_ms > then_ms ? conn->loop->now_ms - then_ms : 0;
 }
 
-uint64_t output_unread_ms(const struct conn *conn) { return ms_since(conn, conn->output->read_ms); }
+uint64_t output_unread_ms(const struct conn *conn) { return ms_since(conn, conn->read_ms); }
 
 void output_sweep(struct conn *conn)
 {
@@ -80,7 +77,7 @@ void output_sweep(struct conn *conn)
     uint64_t queued =
         uv_stream_get_write_queue_size((uv_stream_t *)&conn->tcp) + kernel_queue_bytes(conn);
 
-    if (queued != output->queued_bytes) output->read_ms = conn->loop->now_ms;
+    if (queued != output->queued_bytes) STORE_RELAXED(conn->read_ms, conn->loop->now_ms);
     output->queued_bytes = queued;
     if (soft_max == 0 || conn->output_bytes <= soft_max) output->over_soft_ms = 0;
     else if (output->over_soft_ms == 0) output->over_soft_ms = conn->loop->now_ms;
@@ -121,7 +118,7 @@ static void on_written(uv_write_t *request, int status)
         conn_close(conn, uv_strerror(status));
         return;
     }
-    output->read_ms = conn->loop->now_ms;
+    STORE_RELAXED(conn->read_ms, conn->loop->now_ms);
     if (conn->filter == NULL) {
         METRIC_ADD(conn->loop->stats.bytes_out, n);
         reply_cut(&output->sending, n);
@@ -183,7 +180,7 @@ void output_keep(struct conn *conn, struct reply *reply, size_t written)
             return;
         }
         output->conn = conn;
-        output->read_ms = loop->now_ms;
+        STORE_RELAXED(conn->read_ms, loop->now_ms);
         if (loop->server->config->cgroup.counts_sockets)
             output->kernel_bytes = kernel_queue_bytes(conn);
         mem_charge(MEM_SOCKET, (int64_t)output->kernel_bytes);
@@ -194,8 +191,7 @@ void output_keep(struct conn *conn, struct reply *reply, size_t written)
     size_t bytes = unsent_bytes(output);
 
     STORE_RELAXED(conn->output_bytes, bytes);
-    if (output->sending.failed || output->waiting.failed ||
-        (mem_is_exhausted() && conn_memory_is_scarce(loop->server))) {
+    if (output->sending.failed || output->waiting.failed) {
         conn_memory_evict(conn);
     } else if (bytes > LOAD_RELAXED(loop->server->limits.output_buffer_max)) {
         METRIC_ADD(loop->stats.output_overruns, 1);

@@ -7,6 +7,7 @@
 #include "core/base/mem_limit.h"
 #include "core/command/blocking.h"
 #include "core/command/stats.h"
+#include "core/command/transaction.h"
 #include "core/server/client_ops.h"
 #include "core/server/conn_blocked.h"
 #include "core/server/conn_memory.h"
@@ -40,10 +41,15 @@ static void count_request(struct loop *loop, struct pending_reply *request)
     loop->executor.waited_ns = outer_ns;
 }
 
+static size_t stored_reply_bytes(const struct pending_reply *request)
+{
+    return request->long_reply != NULL ? reply_waiting(request->long_reply) : 0;
+}
+
 /* count_reply_bytes() adds the stored reply of a completed request to the connection's backlog. */
 static void count_reply_bytes(struct conn_requests *t, const struct pending_reply *request)
 {
-    if (request->long_reply != NULL) t->reply_bytes += reply_waiting(request->long_reply);
+    t->reply_bytes += stored_reply_bytes(request);
 }
 
 /* ---- reviewing replies ----------------------------------------------------------------------- */
@@ -132,7 +138,7 @@ static bool review_request(struct conn_requests *t, struct pending_reply *reques
     enum review_result result = t->retry_at != NULL ? REVIEW_RETRY : filters_review(&call, error);
 
     if (result == REVIEW_REPLACED) {
-        if (request->long_reply != NULL) t->reply_bytes -= reply_waiting(request->long_reply);
+        t->reply_bytes -= stored_reply_bytes(request);
         pending_reply_clear(request);
         pending_reply_store_one(request, &replacement);
         count_reply_bytes(t, request);
@@ -263,6 +269,17 @@ static void on_hold(void *arg, struct call *call)
     hold(t, held_new(call));
 }
 
+static bool on_wait(void *arg, struct call *call)
+{
+    struct loop *loop = arg;
+    size_t bytes = loop->refused_reply_bytes;
+
+    loop->refused_reply_bytes = 0;
+    /* No wait helps a reply that exceeds server.output_buffer_max. */
+    return (bytes != 0 || call->reply->failed != REPLY_OVER_LIMIT) &&
+           conn_memory_wait(conn_of(call->session), bytes, false);
+}
+
 static bool on_block(void *arg, struct call *call, size_t offset)
 {
     struct conn *conn = conn_of(call->session);
@@ -294,6 +311,96 @@ static void release_request(const struct loop *loop, struct pending_reply *reque
     else pending_reply_free(request);
 }
 
+/* ---- running a request again ----------------------------------------------------------------- */
+
+static bool is_plain(const struct pending_reply *request)
+{
+    return request->queue != NULL && request->command != NULL && request->reviewed == NULL &&
+           !request->silent && (request->transaction == NULL || !request->transaction->runs_once);
+}
+
+static bool only_reads(const struct pending_reply *request)
+{
+    return is_plain(request) &&
+           (request->transaction != NULL ? !(request->transaction->flags & COMMAND_WRITE)
+                                         : command_only_reads(request->command));
+}
+
+/* may_run_again() returns true if that changes no result. The request has the times of its command
+ * on the node's own clock, and has lost the values that were uploaded in steps. */
+static bool may_run_again(const struct conn_requests *t, const struct pending_reply *request)
+{
+    for (const struct pending_reply *later = request->conn_next; later != NULL;
+         later = later->conn_next)
+        if (!only_reads(later)) return false;
+    return is_plain(request) && !t->conn->session.in_steps &&
+           (request->transaction != NULL ||
+            (command_may_run_again(request->command) && request->bytes <= MEM_LARGE_BYTES &&
+             !(request->command->flags & (COMMAND_NORMALIZED | COMMAND_BLOCKS))));
+}
+
+/* take_back() turns a request and all later ones into held commands. */
+static void take_back(struct conn_requests *t, struct pending_reply *request)
+{
+    struct loop *loop = t->conn->loop;
+    struct held **at = &t->held_first;
+
+    for (t->last = &t->first; *t->last != request;) t->last = &(*t->last)->conn_next;
+    *t->last = NULL;
+    t->conn->session.waiting = SESSION_HELD;
+    if (request->transaction != NULL) {
+        request->transaction->in_multi = true;
+        STORE_RELAXED(t->conn->session.transaction, request->transaction);
+        request->transaction = NULL;
+    }
+    for (struct pending_reply *next; request != NULL; request = next) {
+        struct held *held = held_new(&(struct call){.command = request->command,
+                                                    .executor = &loop->executor,
+                                                    .argc = request->argc,
+                                                    .argv = request->argv});
+
+        next = request->conn_next;
+        t->n--;
+        t->bytes -= request->bytes;
+        if (t->conn->priority != NULL) priority_client_answered(t->conn, request);
+        if (request->done) t->reply_bytes -= stored_reply_bytes(request);
+        if (request->done) release_request(loop, request);
+        else request->owner = NULL;
+        if (held == NULL && !t->conn->session.close_after_reply) close_unheld(&t->conn->session);
+        if (held == NULL) continue;
+        if ((held->next = *at) == NULL) t->held_last = &held->next;
+        *at = held;
+        at = &held->next;
+        t->bytes += held->bytes;
+        t->held_bytes += held->bytes;
+    }
+}
+
+/* waits_for_memory() takes a request back if it has lacked memory, or if its reply must wait. */
+static bool waits_for_memory(struct conn_requests *t, struct pending_reply *request)
+{
+    size_t bytes = stored_reply_bytes(request);
+    bool is_lost =
+        only_reads(request) && pending_reply_starts_with(request, "-" REQUEST_REPLY_LOST);
+
+    if (is_lost || pending_reply_starts_with(request, "-" REQUEST_NO_MEMORY)) bytes = 0;
+    else if (bytes <= CONN_ORDINARY_BYTES || !only_reads(request) ||
+             conn_memory_admit(t->conn, bytes))
+        return false;
+    if (!may_run_again(t, request) ||
+        !conn_memory_wait(t->conn, bytes,
+                          t->conn->loop->server->routes_reads && only_reads(request)))
+        return false;
+    bool was_refusable = mem_set_refusable(false); /* The copies replace the requests. */
+
+    count_reply_bytes(t, request);
+    take_back(t, request);
+    mem_set_refusable(was_refusable);
+    return true;
+}
+
+/* ---- completed requests ---------------------------------------------------------------------- */
+
 void requests_done(struct loop *loop, struct pending_reply *request)
 {
     if (request->on_done != NULL) {
@@ -301,6 +408,12 @@ void requests_done(struct loop *loop, struct pending_reply *request)
         release_request(loop, request);
         return;
     }
+    struct conn_requests *t = request->owner;
+
+    if (t != NULL && (request->long_reply != NULL || request->inline_reply[0] == '-') &&
+        waits_for_memory(t, request))
+        return;
+    if (t != NULL && t->memory.since_ms != 0) conn_memory_end_wait(t->conn);
     bool has_run =
         request->command != NULL && !is_would_block(request) && !review_is_retry(request);
 
@@ -399,7 +512,7 @@ static bool abandon(struct conn_requests *t, struct pending_reply **at)
     if (t->last == &request->conn_next) t->last = &error->conn_next;
     t->bytes += error->bytes;
     t->bytes -= request->bytes;
-    if (error->long_reply != NULL) t->reply_bytes += reply_waiting(error->long_reply);
+    count_reply_bytes(t, error);
     request->owner = NULL;
     *at = error;
     return true;
@@ -506,13 +619,19 @@ static bool send_completed(struct conn_requests *t, struct reply *reply)
     while (t->first != NULL && t->first->done && !suspend_if_fenced(t, t->first)) {
         struct pending_reply *request = t->first;
 
+        /* An empty reply takes over a large buffer, which would otherwise be copied. */
+        if (reply->bytes != 0 && request->long_reply != NULL &&
+            request->long_reply->bytes > MEM_LARGE_BYTES) {
+            suspend_schedule(t);
+            break;
+        }
         if (request->reviewed != NULL && !review_request(t, request)) break;
         t->first = request->conn_next;
         if (t->first == NULL) t->last = &t->first;
         t->n--;
         t->waiting_since_ms = 0;
         t->bytes -= request->bytes;
-        if (request->long_reply != NULL) t->reply_bytes -= reply_waiting(request->long_reply);
+        t->reply_bytes -= stored_reply_bytes(request);
         throttle_answered(t, request);
         if (t->conn->priority != NULL) priority_client_answered(t->conn, request);
         if (request->queue != NULL) loop->server->request_ops->conclude(request, &t->conn->session);
@@ -560,6 +679,7 @@ static void resume(struct conn_requests *t, struct reply *reply)
     struct conn *conn = t->conn;
     struct session *session = &conn->session;
 
+    if (conn_memory_holds_commands(conn)) return;
     session->waiting = t->first != NULL ? SESSION_REQUESTS : SESSION_CLEAR;
     if (is_suspended(t, SUSPEND_OUTPUT)) suspend_end(t, SUSPEND_OUTPUT);
     if (t->held_first == NULL) throttle_reset(t);
@@ -574,6 +694,7 @@ static void resume(struct conn_requests *t, struct reply *reply)
         t->bytes -= held->bytes;
         t->held_bytes -= held->bytes;
         held_free(held);
+        if (t->first == NULL) conn_memory_end_wait(conn);
     }
 }
 
@@ -729,6 +850,8 @@ void requests_drop(struct conn *conn)
     if (t == NULL) return;
     blocked_end(conn);
     priority_client_end(conn);
+    t->memory.holds_commands = t->memory.holds_input = false;
+    conn_memory_end_wait(conn);
     suspend_remove(t);
     for (struct pending_reply *request = t->first, *next; request != NULL; request = next) {
         next = request->conn_next;
@@ -750,6 +873,7 @@ void requests_drop(struct conn *conn)
 int requests_open(struct loop *loop, struct error *error)
 {
     loop->executor.hooks.hold = on_hold;
+    loop->executor.hooks.wait = on_wait;
     loop->executor.hooks.authorize = login_authorize;
     loop->executor.hooks.block = on_block;
     loop->executor.hooks.yield = on_yield;

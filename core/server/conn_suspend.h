@@ -27,6 +27,13 @@ struct held *held_new(const struct call *call);
 struct held *held_new_error(const char *error);
 void held_free(struct held *held);
 
+/* This is a client's position in server.memory_queue. */
+struct memory_wait {
+    TAILQ_ENTRY(memory_wait) link;
+    uint64_t since_ms, bytes; /* since_ms is 0 if the client is not in the queue. */
+    bool holds_commands, holds_input;
+};
+
 struct conn_requests {
     struct conn *conn;
     uint8_t reasons; /* A bit for each enum suspend_reason that applies. */
@@ -48,9 +55,10 @@ struct conn_requests {
     const struct pending_reply *deferred_write;
     /* The most requests that may be pending when a reply can be large, or 0 if it is not set. */
     uint32_t window;
-    size_t bytes;           /* The memory of the requests and held commands, without replies. */
-    size_t held_bytes;      /* The part of `bytes` that belongs to held commands. */
-    size_t reply_bytes;     /* The memory of the replies of completed requests. */
+    size_t bytes;       /* The memory of the requests and held commands, without replies. */
+    size_t held_bytes;  /* The part of `bytes` that belongs to held commands. */
+    size_t reply_bytes; /* The memory of the replies of completed requests. */
+    struct memory_wait memory;
     bool keeps_reading;     /* True if a throttled client must not be paused. */
     bool has_large_replies; /* True if the window applies to writes too. */
     bool ready; /* True while it is in loop->ready, the list of connections to process. */

@@ -130,17 +130,19 @@ void throttle_resume_paused(struct loop *loop)
     LIST_INIT(&loop->suspended[SUSPEND_INPUT]);
     for (struct conn_requests *t; (t = LIST_FIRST(&list)) != NULL;) {
         suspend_end(t, SUSPEND_INPUT);
-        if (is_full(t, 2)) suspend_begin(t, SUSPEND_INPUT);
+        if (conn_memory_holds_input(t->conn) || is_full(t, 2)) suspend_begin(t, SUSPEND_INPUT);
         else conn_resume_reading(t->conn);
     }
 }
 
 void requests_pause_if_full(struct conn *conn)
 {
-    struct conn_requests *t = conn->requests;
+    const struct conn_requests *t = conn->requests;
 
-    if (t == NULL || is_suspended(t, SUSPEND_INPUT) || conn->closing != CONN_OPEN || !is_full(t, 1))
+    if (conn->closing != CONN_OPEN || (t != NULL && is_suspended(t, SUSPEND_INPUT))) return;
+    if (!(t != NULL && is_full(t, 1)) &&
+        !(conn->pending_bytes != 0 && conn_memory_holds_input(conn)))
         return;
-    suspend_begin(t, SUSPEND_INPUT);
+    suspend_begin(conn->requests, SUSPEND_INPUT);
     conn_pause_reading(conn);
 }

@@ -135,7 +135,7 @@ static void on_tick(uv_timer_t *timer)
     on_housekeeping(timer);
     sweep_idle(loop);
     executor_trim(&loop->executor);
-    if (loop->index == 0) conn_memory_tick(server);
+    if (loop->index == 0) conn_memory_tick(server, loop->now_ms);
     on_reclaim(&loop->reclaim);
     resume_connections(loop);
     if (loop->index == 0) MODULES_NOTIFY(tick, server, loop->tick_ms);

@@ -20,8 +20,8 @@ struct conn;
 
 /* The reasons for which a connection can be suspended (conn_suspend.h), and what ends them. */
 enum suspend_reason {
-    /* A module holds the next command, the store's fence delays the next reply, or too many large
-     * writes are pending. requests_wake() and every tick end it. */
+    /* A module holds the next command, the store's fence delays the next reply, too many large
+     * writes are pending, or memory is lacking. requests_wake() and every tick end it. */
     SUSPEND_CONDITION,
     SUSPEND_INPUT,   /* The socket is not read until the backlog of requests has shrunk. */
     SUSPEND_OUTPUT,  /* The client must first read its replies. */
@@ -76,7 +76,8 @@ struct loop {
     struct reply reply; /* The reply buffer that all connections of the loop share. */
     /* The connection for which reply is being written, or NULL. */
     struct conn *reply_target;
-    size_t reply_step_bytes; /* A reply is first checked at this size (conn_memory.h). */
+    size_t reply_step_bytes;    /* A reply is first checked at this size (conn_memory.h). */
+    size_t refused_reply_bytes; /* The size at which the running command was told to wait, or 0. */
     uv_check_t iteration_end;
     /* This handle is active after a module has called loop_before_sleep(). */
     uv_prepare_t before_sleep;

@@ -240,6 +240,8 @@ int server_open(struct server *server, struct config *config, struct error *erro
 
     memset(server, 0, sizeof *server);
     server->config = config;
+    pthread_mutex_init(&server->memory_queue.lock, NULL);
+    TAILQ_INIT(&server->memory_queue.all);
     server->started_ms = clock_unix_ms();
     clock_steady_init(&server->clocks[0], server->started_ms, uv_hrtime() / 1000000, 0);
     generate_run_id(server);

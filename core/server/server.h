@@ -47,6 +47,13 @@ struct server_stats {
     uint64_t audit_events; /* The number of events reported through audit.h. */
 };
 
+/* These are the clients that wait for memory, oldest first (conn_memory.h). */
+struct memory_queue {
+    pthread_mutex_t lock; /* No other lock is taken under it. */
+    TAILQ_HEAD(, memory_wait) all;
+    struct memory_wait *first; /* A copy that is compared without the lock. */
+};
+
 struct server {
     struct config *config;
     struct store *store;
@@ -100,6 +107,8 @@ struct server {
     uv_timer_t memory_timer;
     uint64_t socket_bytes;
     bool was_full;
+    struct memory_queue memory_queue;
+    uint64_t memory_searched_bytes; /* The clients' memory at the last search for the largest. */
     /* The ACL module's functions (login.h). They are set in MODULE_PREPARE. */
     const struct login_ops *logins;
     /* An atomic flag that is true if new connections must log in. It is first set in

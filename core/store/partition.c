@@ -510,7 +510,7 @@ int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expire
                      loom_entry **ret)
 {
     /* Gaining or losing an expiry time moves the entry, and the arenas never refuse memory. */
-    if (mem_is_exhausted() && mem_is_refusable && !expires_ms != !loom_entry_expires_ms(e))
+    if (mem_is_full() && mem_is_refusable && !expires_ms != !loom_entry_expires_ms(e))
         return LOOM_E_NOMEM;
     return (effects_are_recorded() ? effects_expire : partition_expire_plain)(key, e, expires_ms,
                                                                               ret);

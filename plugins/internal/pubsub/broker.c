@@ -238,6 +238,8 @@ static void topic_deliver(struct broker *b, const struct topic *topic, struct pu
 
         if (same->len > 0) reply_raw(out, same->data, same->len);
         else *same = push_write(out, topic, p);
+        if (outbox_charge(b, subscription->subscriber, topic->n_subscriptions))
+            written[0].len = written[1].len = 0;
     }
     mem_set_refusable(was_refusable);
 }

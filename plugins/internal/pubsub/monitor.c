@@ -74,6 +74,7 @@ static void monitors_deliver(struct broker *b, struct loom_slice line)
 
         if (line.data != NULL) reply_raw(out, line.data, line.len);
         else reply_simple(out, "(cannot show a command: out of memory)");
+        outbox_charge(b, s, 1);
     }
     pthread_mutex_unlock(&b->lock);
 }

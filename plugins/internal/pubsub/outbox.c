@@ -7,7 +7,6 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/base/mem_limit.h"
 #include "core/server/conn_memory.h"
 #include "core/server/conn_requests.h"
 
@@ -15,8 +14,6 @@
  * woken instead. */
 #define BORROWED_MAX 4u
 #define BORROWED_IOVECS 16
-/* An outbox up to this size is allowed even if the clients exceed their memory budget. */
-#define OUTBOX_SMALL_BYTES 4096u
 
 void outbox_discard(struct subscriber *s)
 {
@@ -154,12 +151,31 @@ static void outbox_wake(struct broker *b, struct loop *loop)
         mailbox->posted = loop_post(loop, outbox_send_all, b) == 0;
 }
 
-/* outbox_evict() makes the outbox fail. The subscriber's thread then closes the client. */
-static void outbox_evict(struct subscriber *s)
+/* outbox_empty_if_evicted() frees the messages of a subscriber that its thread is going to close,
+ * because that thread may be the one that keeps publishing. */
+static void outbox_empty_if_evicted(struct subscriber *s)
 {
-    STORE_RELAXED(s->conn->is_evicted, true);
+    if (!LOAD_RELAXED(s->conn->is_evicted)) return;
+    conn_memory_add(s->conn, s->outbox_charge, 0);
+    s->outbox_charge = 0;
+    reply_free(&s->outbox);
     s->outbox.failed = REPLY_OVER_LIMIT;
-    s->outbox.end = s->outbox.bytes;
+}
+
+bool outbox_charge(struct broker *b, struct subscriber *s, uint32_t n_sharing)
+{
+    struct server *server = s->conn->loop->server;
+    size_t before = s->outbox_charge;
+
+    s->outbox_charge = s->outbox.capacity + s->outbox.blobs_capacity * sizeof *s->outbox.blobs +
+                       s->outbox.blob_bytes / n_sharing;
+    conn_memory_add(s->conn, before, s->outbox_charge);
+    if (s->outbox_charge <= before || !conn_memory_enforce(server)) return false;
+    for (uint32_t i = 0; i < LOAD_RELAXED(server->n_loops); i++) {
+        LIST_FOREACH (s, &b->mailboxes[i].ready, ready) outbox_empty_if_evicted(s);
+        LIST_FOREACH (s, &b->mailboxes[i].sending, ready) outbox_empty_if_evicted(s);
+    }
+    return true;
 }
 
 struct reply *outbox_open(struct broker *b, struct subscriber *s)
@@ -174,14 +190,7 @@ struct reply *outbox_open(struct broker *b, struct subscriber *s)
         s->is_ready = true;
         if (!b->wakes_later) outbox_wake(b, conn->loop);
     }
-    if (s->outbox.capacity != s->outbox_charge) {
-        if (!conn_memory_add(conn, s->outbox_charge, s->outbox.capacity) &&
-            s->outbox.capacity > OUTBOX_SMALL_BYTES)
-            outbox_evict(s);
-        s->outbox_charge = s->outbox.capacity;
-    }
-    /* The charge lacks shared messages, and the newest message of each of many subscribers. */
-    if (mem_is_exhausted()) outbox_evict(s);
+    outbox_empty_if_evicted(s);
     s->outbox.proto = LOAD_RELAXED(conn->session.proto);
     return &s->outbox;
 }

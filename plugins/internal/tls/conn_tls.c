@@ -101,16 +101,16 @@ static void set_session_charge(struct conn_filter *t, uint32_t bytes)
     t->charged_bytes = bytes;
 }
 
-/* charge_session() counts OpenSSL's memory after input. It may close the connection. */
+/* charge_session() counts OpenSSL's memory after input. */
 static void charge_session(struct conn_filter *t)
 {
     uint32_t before = t->charged_bytes, bytes = tls_memory_bytes(t->session);
 
     if (bytes == before) return;
     set_session_charge(t, bytes);
-    if (bytes < before || !mem_is_exhausted() || sessions_fit(1)) return;
-    conn_memory_evict(t->conn);
-    t->conn->loop->defers_reads = true; /* The session is freed at the end of the iteration. */
+    /* An evicted session is freed at the end of the iteration. */
+    if (bytes > before && (conn_memory_enforce(t->conn->loop->server) || !mem_is_available(0)))
+        t->conn->loop->defers_reads = true;
 }
 
 /* ---- opening and closing --------------------------------------------------------------------- */

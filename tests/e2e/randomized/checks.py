@@ -1,15 +1,16 @@
 """This module has the final checks. Deployment.check_processes() checks the memory and the exits all the time."""
 import re
+import time
 
 from compare_redis import Differs
 
 from kit.cluster import check_history
+from kit.pressure import MIB, noise
 from randomized import check, memcached, sources
 from randomized.comparison import compare_with_valkey
 from randomized.configurations import FLUSHED, MAIN, MODELED
 from randomized.deployment import Unavailable, info, view
-from randomized.greedy_clients import noise
-from randomized.workloads import read_documents, read_registers
+from randomized.workloads import read_documents, read_registers, write_bulk
 
 
 @check
@@ -50,6 +51,14 @@ def values_are_intact(run, client):
 def history_is_linearizable(run, client):
     check_history(run.model.history)
     run.count("checked", "linearizable operations", len(run.model.history))
+
+
+@check(when=lambda config: config.cgroup_mib and config.evicts(MAIN))
+def full_nodes_take_other_sizes(run, client):
+    run.until(lambda: time.monotonic() >= run.undisturbed_from, "the end of the last disturbance")
+    for value_bytes in (client.size(5000, 12_000), client.size(20_000, 200_000)):
+        for _ in range(run.max_memory // 4 // MIB):
+            write_bulk(run, client, value_bytes, MIB)
 
 
 @check(when=lambda config: config.evicts(MAIN))

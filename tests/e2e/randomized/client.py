@@ -22,6 +22,10 @@ def is_unknown(reply):
     return failed(reply) and bool(UNKNOWN.match(reply))
 
 
+def lacks_memory(reply):
+    return failed(reply) and ("OOM" in reply or "server.process_memory_max" in reply)
+
+
 def is_transient(reply):
     """Returns True for an error that a fault or a limit can cause in a valid command."""
     return failed(reply) and bool(NOT_DONE.match(reply) or UNKNOWN.match(reply))

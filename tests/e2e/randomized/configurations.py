@@ -88,7 +88,7 @@ def nodes(rng, config):
 
 @choice
 def cgroup_mib(rng, config):
-    return 256 if not config.has_peers and rng.random() < 0.4 else 0
+    return 256 if rng.random() < (0.3 if config.has_peers else 0.6) else 0
 
 
 @choice

@@ -1,9 +1,8 @@
 """This module has clients that try to exhaust a node. The node may refuse or disconnect them, but must survive."""
 import contextlib
-import random
 import socket
 
-from kit.pressure import MIB
+from kit.pressure import MIB, noise
 from kit.wire import command
 from randomized import greedy
 from randomized.client import failed
@@ -11,7 +10,6 @@ from randomized.comparison import drawn
 from randomized.configurations import CACHE, MAIN, MODELED, OTHER_SCRATCH, SCRATCH
 from randomized.workloads import any_generator
 
-NOISE = random.Random(0).randbytes(MIB)
 KEY, COPY = "{large}a", "{large}b"
 
 # Each type has a command that adds element i with a value, commands with large replies, and changes.
@@ -43,10 +41,6 @@ KEPT = "local kept = redis.pcall('KEYS', 'kept:*') if kept.err then kept = {'kep
 DAMAGES = ["redis.pcall('FLUSHDB')", "redis.pcall('FLUSHALL', 'ASYNC')",
            *(f"{KEPT} for _, key in ipairs(kept) do redis.pcall({call}) end"
              for call in ("'DEL', key", "'SET', key, 'aborted'", "'PEXPIRE', key, 1", "'RENAME', key, KEYS[1]"))]
-
-
-def noise(n_bytes):
-    return NOISE * (n_bytes // MIB) + NOISE[:n_bytes % MIB]
 
 
 def lua(commands):

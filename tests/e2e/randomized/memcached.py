@@ -6,10 +6,11 @@ import zlib
 
 from kit import memcached
 from kit.oracle import Violation, piece, show
+from kit.pressure import noise
 from kit.wire import Closed, Refused
 from randomized import greedy, workload
 from randomized.client import REPLY_S, is_transient, is_unknown
-from randomized.greedy_clients import crowd, noise
+from randomized.greedy_clients import crowd
 from randomized.model import Register, now
 
 FAILURES = (Closed, OSError, memcached.ServerError)

@@ -12,13 +12,14 @@ from kit import valkey
 from kit.scene import Scene
 from kit.until import until
 from randomized import check, checks, fault, faults, greedy, operation, operations, outage, workload  # noqa: F401
-from randomized.client import Client
+from randomized.client import Client, lacks_memory
 from randomized.configurations import STATE, Config
 from randomized.deployment import Deployment, Unavailable, ask, info
 from randomized.model import Model
 
 WAIT_S = 90  # The limit of every wait for a condition.
 OVERTIME_S = 600
+AFTERMATH_S = 1  # A node may work this long for a greedy client that has gone.
 CPU_SHARE = 0.45  # Greedy clients wait while the run has used more of a processor, so that seeds can run in parallel.
 DECKS = {"greedy clients": greedy, "operations": operation, "faults": fault, "outages": outage}
 
@@ -38,6 +39,7 @@ class Run:
         self.began, self.ended = time.monotonic(), threading.Event()
         self.turn, self.is_quiet, self.n_active = threading.Condition(), False, 0
         self.deployment = self.valkey_port = self.max_memory = None
+        self.n_disturbances, self.undisturbed_from = 0, 0  # Faults, outages and greedy clients are disturbances.
         self.is_interrupted = False
         self.is_empty = False  # A node without a WAL has restarted.
         self.damaged = set()  # The names of the nodes whose storage tier was damaged.
@@ -102,7 +104,24 @@ class Run:
             self.is_quiet = False
             self.turn.notify_all()
 
+    def check_refusals(self, db, began, replies):
+        """Fails if ordinary writes that were sent at the monotonic time `began` lacked memory without a reason."""
+        if self.config.evicts(db) and self.n_disturbances == 0 and began >= self.undisturbed_from:
+            refused = [reply for reply in replies if lacks_memory(reply)]
+            assert not refused, f"an ordinary write was refused: database {db}: {refused[0]}"
+            self.count("checked", "undisturbed writes", len(replies))
+
     # --- the threads ---
+
+    @contextlib.contextmanager
+    def disturbing(self):
+        with self.active():
+            with self.turn:
+                self.n_disturbances += 1
+            yield
+            with self.turn:
+                self.undisturbed_from = time.monotonic() + AFTERMATH_S
+                self.n_disturbances -= 1
 
     def suspend(self):
         with self.turn:
@@ -152,14 +171,14 @@ class Run:
 
     def run_greedy_clients(self):
         for function, client in self.deal("greedy clients"):
-            with self.active():
+            with self.disturbing():
                 self.perform("greedy clients", function, client)
             self.sleep(min(max(self.cpu_s() / CPU_SHARE - (time.monotonic() - self.began), 0.1), 2))
 
     def run_faults(self):
         for function, client in self.deal("faults"):
             self.sleep(client.rng.uniform(2, 5))
-            with self.active(), self.deployment.lock:
+            with self.disturbing(), self.deployment.lock:
                 self.perform("faults", function, client)
                 self.until(self.deployment.is_serving, f"service after the fault {function.__name__}")
                 if self.is_empty:
@@ -173,7 +192,7 @@ class Run:
             self.sleep(client.rng.uniform(2, 6))
             if time.monotonic() > end and not self.lacks("outages"):
                 return
-            with self.active():
+            with self.disturbing():
                 self.perform("outages", function, client)
 
     def start_nodes(self):
@@ -204,6 +223,7 @@ class Run:
         operations.populate(self, client)
         for function in self.applicable(workload):
             self.spawn(function.__name__, self.run_workload, function)
+        self.sleep(self.seconds / 10)  # Greedy clients leave few gaps in which a refusal counts.
         self.spawn("greedy", self.run_greedy_clients)
         self.spawn("faults", self.run_faults)
         self.spawn("outages", self.run_outages)

@@ -1,15 +1,17 @@
 """This module has the clients that run all the time. Each yields the number of seconds until its next step."""
 import importlib
 import itertools
+import time
 
 from compare_redis import TYPES, Differs
 
 from kit.oracle import piece
+from kit.pressure import MIB, noise
 from randomized import workload
 from randomized.client import failed, is_transient, is_unknown
 from randomized.commands import SESSIONS
 from randomized.comparison import compare_with_valkey, drawn
-from randomized.configurations import FLUSHED, MODELED, QUEUE, SCRATCH
+from randomized.configurations import FLUSHED, MAIN, MODELED, QUEUE, SCRATCH
 from randomized.model import Document, Register, now
 
 SET_ALL = "for _, key in ipairs(KEYS) do redis.call('SET', key, ARGV[1]) end return {ok = 'OK'}"
@@ -31,7 +33,7 @@ def read_registers(run, client, some):
 
 def write_registers(run, client, some, value):
     db, keys, began = some[0].db, [register.key for register in some], now()
-    sets = [("SET", key, value) for key in keys]
+    sets, sent = [("SET", key, value) for key in keys], time.monotonic()
     way = client.rng.choice(("SET", "MSET", "EXEC", "EVAL", "EVAL without keys", "DEL"))
     match way:
         case "SET":
@@ -46,7 +48,9 @@ def write_registers(run, client, some, value):
             reply = client.ask(db, "EVAL", SET_UNDECLARED, 0, value, *keys)
         case _:
             reply, value = client.ask(db, "DEL", *keys), None
-    for register, one in zip(some, reply if isinstance(reply, list) else [reply] * len(some), strict=True):
+    replies = reply if isinstance(reply, list) else [reply] * len(some)
+    run.check_refusals(db, sent, replies)
+    for register, one in zip(some, replies, strict=True):
         register.events.append(f"{run.clock()} {way} of {value and value[:12]} at {client.node.name}: {one}")
         if not failed(one):
             assert one == "OK" or way == "DEL", f"unexpected reply: {register.events[-1]}"
@@ -70,6 +74,24 @@ def registers(run, client):
         elif not read_registers(run, client, some) or rng.random() < 0.2:
             client.close()
         yield 0.008
+
+
+def write_bulk(run, client, value_bytes, total_bytes):
+    """Writes new keys with the names that the check values_are_intact expects."""
+    prefix, value, sent = f"kept:bulk:{client.rng.randrange(10**9)}", noise(value_bytes), time.monotonic()
+    n = min(1 + total_bytes // value_bytes, 200)
+    run.check_refusals(MAIN, sent, client.pipeline(MAIN, [("SET", f"{prefix}:{i}:{value_bytes}", value) for i in range(n)]))
+
+
+@workload(when=lambda config: config.cgroup_mib and config.evicts(MAIN))
+def shifting_sizes(run, client):
+    """Keeps the nodes full, and changes the size of the values every few seconds."""
+    while True:
+        value_bytes = client.size(500, 200_000)
+        for _ in range(25):
+            write_bulk(run, client, value_bytes, MIB)
+            yield 0.2
+        client.close()
 
 
 def read_documents(client, some):

@@ -109,11 +109,11 @@ Test(mem_limit, exited_threads_have_reported_their_allocations)
 
 Test(mem_limit, large_allocation_grows_without_space_for_a_copy)
 {
-    uint32_t *at = mem_alloc(MEM_BUFFER, 12 * MIB), n = 3 * MIB, i;
+    uint32_t *at = mem_alloc(MEM_BUFFER, 6 * MIB), n = 3 * MIB / 2, i;
 
     for (i = 0; i < n; i++) at[i] = i;
-    cr_assert_null(mem_realloc(MEM_BUFFER, at, 24 * MIB));
-    cr_assert_not_null(at = mem_realloc(MEM_BUFFER, at, 14 * MIB));
+    cr_assert_null(mem_realloc(MEM_BUFFER, at, 12 * MIB));
+    cr_assert_not_null(at = mem_realloc(MEM_BUFFER, at, 7 * MIB));
     for (i = 0; i < n && at[i] == i;) i++;
     cr_assert_eq(i, n);
     mem_free(MEM_BUFFER, at);

@@ -85,15 +85,44 @@ Test(config_sizing, derived_limits_fit_and_explicit_ones_are_checked)
     put("c g/pod/cpu.max", "100000 100000\n");
     struct config *c = load_good(NULL, NULL, NULL);
 
-    cr_expect(c->storage.max_memory_bytes == 79 * MIB && c->server.process_memory_bytes == 256 * MIB);
+    cr_expect(c->storage.max_memory_bytes == 167 * MIB && c->server.process_memory_bytes == 256 * MIB);
     cr_expect(c->n_warnings == 0 && config_threads(c) == 1);
     config_free(c);
     c = load_good(NULL, NULL, "storage.max_memory=128MiB");
     cr_expect(c->server.process_memory_bytes == 256 * MIB && c->n_warnings == 0);
     config_free(c);
     c = load_good(NULL, NULL, "storage.max_memory=200MiB");
-    cr_expect(c->n_warnings == 1 && strstr(c->warnings[0], "does not fit in the container") != NULL);
+    cr_expect(c->n_warnings == 1 && strstr(c->warnings[0], "lowered from 200MiB to 167 MiB") != NULL);
+    cr_expect_str_eq(get(c, "storage.max_memory"), "167MiB");
     config_free(c);
+}
+
+Test(config_sizing, a_lowered_limit_follows_the_process)
+{
+    config_cgroup_root = "nowhere";
+    struct config *c = load_good("[storage]\nmax_memory = 200MiB\n", NULL, "server.threads=1");
+
+    cr_expect(set(c, "server.process_memory_max", "256MiB") == 0 && c->storage.max_memory_bytes == 167 * MIB);
+    cr_expect(set(c, "server.process_memory_max", "1GiB") == 0 && c->storage.max_memory_bytes == 200 * MIB);
+    cr_expect(set(c, "maxmemory", "0") == 0 && c->storage.max_memory_bytes == 850 * MIB);
+    cr_expect(set(c, "server.process_memory_max", "auto") == 0 && c->storage.max_memory_bytes == 0);
+    config_free(c);
+}
+
+/* A value of 4,000 bytes with a short key takes 4,112 bytes. */
+static double share_of_values(const char *file, uint64_t limit_mib)
+{
+    struct config *c = load_good(file, NULL, "server.threads=8");
+    uint64_t bytes = sizing_divide(c, limit_mib * MIB).data_bytes;
+
+    config_free(c);
+    return (double)bytes * 4000 / 4112 / (double)(limit_mib * MIB);
+}
+
+Test(config_sizing, the_data_gets_the_container)
+{
+    cr_expect(share_of_values("", 256) > 0.6 && share_of_values("", 1024) > 0.8 && share_of_values("", 16384) > 0.85);
+    cr_expect(share_of_values("[server]\npersistence_enabled = true\n", 1024) > 0.7);
 }
 
 static void expect_start(const char *memory_max, const char *setting, const char *reason)
@@ -176,7 +205,7 @@ Test(config_sizing, derived_settings_follow_max_memory)
     cr_expect(set(c, "maxmemory-clients", "1m") == 0 && set(c, "maxmemory", "auto") == 0);
     cr_expect(c->server.client_memory_bytes == 1000000 && c->storage.max_memory_bytes == 1024 * MIB);
     cr_expect(set(c, "maxmemory-clients", "101%") == LOOM_E_CONFIG);
-    cr_expect(set(c, "server.process_memory_max", "256MiB") == 0 && c->storage.max_memory_bytes == 79 * MIB);
+    cr_expect(set(c, "server.process_memory_max", "256MiB") == 0 && c->storage.max_memory_bytes == 167 * MIB);
     config_free(c);
 }
 

@@ -1,0 +1,131 @@
+"""This suite tests that clients of a full node wait for memory, and that only the greedy ones are disconnected."""
+import concurrent.futures
+import contextlib
+import re
+import resource
+
+import pytest
+
+from kit.pressure import MIB, MODES, send_only, start_full
+from kit.until import until
+from kit.wire import Closed, command
+
+pytestmark = pytest.mark.defaults("snapshot.entries")
+VALUE = b"v" * 10_000
+
+
+def figure(node, field):
+    with node.wire() as wire:
+        return int(re.search(rf"^{field}:(\d+)", wire.ask("INFO").decode(), re.M)[1])
+
+
+def burst(node, n, request, n_replies=1):
+    """Sends a request on each of n connections, reads only when the node has received all, and returns the replies."""
+    with contextlib.ExitStack() as stack, concurrent.futures.ThreadPoolExecutor(n) as threads:
+        wires = [stack.enter_context(node.wire(receive_bytes=32768)) for _ in range(n)]
+        list(threads.map(lambda i: wires[i].send(request(i)), range(n)))
+        with node.wire() as wire:
+            assert wire.ask("SET", "ordinary", VALUE) == "OK" and wire.ask("GET", "ordinary") == VALUE
+        return list(threads.map(lambda wire: [wire.reply() for _ in range(n_replies)][-1], wires))
+
+
+def copied_replies(node, wire):
+    assert wire.ask("SET", "k", VALUE) == "OK"
+    assert burst(node, 40, lambda i: command("MGET", *["k"] * 200)) == [[VALUE] * 200] * 40
+
+
+def many_medium_replies(node, wire):
+    assert wire.ask("SET", "k", VALUE) == "OK"
+    assert burst(node, 200, lambda i: command("MGET", *["k"] * 30)) == [[VALUE] * 30] * 200
+
+
+def pipelines(node, wire):
+    assert wire.ask("SET", "k", VALUE) == "OK"
+    request = command("MGET", *["k"] * 60) * 3 + command("STRLEN", "k")
+    assert burst(node, 40, lambda i: command("SET", i, i) + request + command("GET", i), 6) == \
+        [b"%d" % i for i in range(40)]
+
+
+def transactions(node, wire):
+    assert wire.ask("SET", "{t}k", VALUE) == "OK"
+    request = command("MULTI") + command("INCR", "{t}n") + command("MGET", *["{t}k"] * 100) + command("EXEC")
+    assert sorted(burst(node, 40, lambda i: request, 4)) == [[i + 1, [VALUE] * 100] for i in range(40)]
+
+
+def large_values(node, wire):
+    values = [b"%02d" % i * (MIB // 2) for i in range(20)]
+    assert [wire.ask("SET", i, value) for i, value in enumerate(values)] == ["OK"] * 20
+    assert burst(node, 20, lambda i: command("GET", i)) == values
+
+
+def pops(node, wire):
+    for i in range(20):
+        assert wire.ask("RPUSH", f"jobs{i}", *[VALUE] * 100) == 100
+    assert burst(node, 20, lambda i: command("LPOP", f"jobs{i}", 100)) == [[VALUE] * 100] * 20
+
+
+def uploads(node, wire):
+    assert burst(node, 40, lambda i: command("SET", i, b"u" * 2 * MIB)) == ["OK"] * 40
+
+
+def uploads_of_many_arguments(node, wire):
+    assert burst(node, 40, lambda i: command("RPUSH", f"list{i}", *[VALUE] * 100)) == [100] * 40
+
+
+BURSTS = (copied_replies, many_medium_replies, pipelines, transactions, large_values, pops, uploads,
+          uploads_of_many_arguments)
+
+
+def modes(slow):
+    return pytest.mark.parametrize("mode", [pytest.param(mode, marks=pytest.mark.slow if mode in slow else pytest.mark.long)
+                                            for mode in MODES])
+
+
+@modes(slow=("memory", "log"))
+def test_clients_that_read_wait_their_turn(scene, mode):
+    """The requests or replies of each burst exceed the work memory."""
+    nodes = start_full(scene, mode, 128 if mode in ("memory", "log") else 256, is_real=True, eviction__policy="lru")
+    with nodes[0].wire() as wire:
+        for one in BURSTS:
+            one(nodes[0], wire)
+            assert [figure(node, "evicted_clients") for node in nodes] == [0] * len(nodes), one.__name__
+    until(lambda: figure(nodes[0], "mem_clients_charged") == 0, "all charges to be returned")
+
+
+@pytest.mark.slow
+def test_clients_that_never_read_make_way_for_one_that_waits(scene):
+    node, = start_full(scene, "memory", 128, is_real=True)
+    with contextlib.ExitStack() as stack, node.wire() as wire:
+        assert wire.ask("SET", "k", VALUE) == "OK"
+        n_keys = wire.ask("DBSIZE")
+        for _ in range(20):
+            send_only(stack.enter_context(node.wire(receive_bytes=4096)), command("MGET", *["k"] * 500))
+        assert wire.ask("MGET", *["k"] * 10) == [VALUE] * 10 and figure(node, "evicted_clients") == 0
+        assert wire.ask("MGET", *["k"] * 700) == [VALUE] * 700 and wire.ask("DBSIZE") == n_keys
+
+
+def test_a_subscriber_is_not_closed_for_larger_ones(scene):
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    node, = start_full(scene, "memory", 64, server__threads=1)
+    with contextlib.ExitStack() as stack, node.wire() as wire, node.wire() as small:
+        small.ask("SUBSCRIBE", "news")
+        for _ in range(400):
+            stack.enter_context(node.wire(receive_bytes=4096)).ask("SUBSCRIBE", "bulk")
+        wire.send((command("PUBLISH", "bulk", b"x" * 900) + command("PUBLISH", "news", "x")) * 60)
+        assert [wire.reply() for _ in range(120)][1::2] == [1] * 60
+        assert [small.reply() for _ in range(60)] == [[b"message", b"news", b"x"]] * 60
+        until(lambda: figure(node, "evicted_clients") > 0, "large subscribers to be evicted")
+
+
+def test_growing_data_takes_memory_back_from_the_largest_client(scene):
+    node = scene.node(server__process_memory_max="128MiB")
+    with node.wire() as wire, node.wire() as large, node.wire() as small:
+        for client, n in ((large, 5000), (small, 200)):
+            client.send(command("MULTI") + command("SET", "k", VALUE) * n)
+            assert [client.reply() for _ in range(n + 1)][-1] == "QUEUED"
+        for first in range(0, 8000, 100):
+            wire.send(b"".join(command("SET", first + i, VALUE) for i in range(100)))
+            assert [wire.reply() for _ in range(100)] == ["OK"] * 100
+        with pytest.raises((Closed, ConnectionError)):
+            large.ask("EXEC")
+        assert len(small.ask("EXEC")) == 200
