@@ -38,7 +38,10 @@ void blob_trim(struct blob *blob)
     mem_charge(MEM_BLOB, -(int64_t)blob->trimmed_bytes);
 }
 
-uint64_t blob_capacity(const struct blob *blob) { return blob_charge(blob) - sizeof *blob; }
+uint64_t blob_capacity(const struct blob *blob)
+{
+    return malloc_usable_size((void *)(uintptr_t)blob) - blob->trimmed_bytes - sizeof *blob;
+}
 
 struct blob *blob_resize(struct blob *blob, uint64_t bytes)
 {
@@ -49,7 +52,4 @@ struct blob *blob_resize(struct blob *blob, uint64_t bytes)
     return to;
 }
 
-uint64_t blob_charge(const struct blob *blob)
-{
-    return malloc_usable_size((void *)(uintptr_t)blob) - blob->trimmed_bytes;
-}
+uint64_t blob_charge(const struct blob *blob) { return mem_charge_at(blob) - blob->trimmed_bytes; }

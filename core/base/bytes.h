@@ -53,7 +53,7 @@ size_t bytes_utf8_length(struct loom_slice s);
 /* bytes_equal_secret() compares two slices in a time that depends only on their lengths. */
 bool bytes_equal_secret(struct loom_slice a, struct loom_slice b);
 
-/* bytes_compare_u64() orders uint64_t values for qsort() and bsearch(). */
+/* bytes_compare_u64() orders uint64_t values for sorting and bsearch(). */
 static inline int bytes_compare_u64(const void *a, const void *b)
 {
     uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;

@@ -11,6 +11,7 @@
 #include <sys/param.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
+#include <unistd.h>
 
 #include "core/base/buffer_poison.h"
 #include "core/base/mem_limit.h"
@@ -32,10 +33,9 @@ extern int mallctlbymib(const size_t *mib, size_t n, void *old, size_t *old_byte
 /* jemalloc reads this string before main(), and then the MALLOC_CONF environment variable. It
  * enables a background thread that returns memory to the kernel. Returning memory interrupts all
  * processors. Otherwise an allocating thread would do it, possibly with a partition locked, and
- * delays of 7 ms were measured in a virtual machine. With cache_oblivious, every allocation of
- * 16 KiB or more would take an additional page, which no compaction can remove. */
+ * delays of 7 ms were measured in a virtual machine. */
 extern const char *malloc_conf;
-const char *malloc_conf = "background_thread:true,max_background_threads:1,cache_oblivious:false";
+const char *malloc_conf = "background_thread:true,max_background_threads:1";
 
 #define PIECE_BYTES (256u << 10)
 
@@ -210,10 +210,23 @@ static inline bool take_bytes(enum mem_purpose purpose, size_t bytes, size_t siz
     return true;
 }
 
+/* jemalloc gives an allocation of four pages or more an additional page, to vary its alignment. */
+static inline size_t with_padding(size_t bytes)
+{
+    size_t page = bytes >= 16384 && nallocx != NULL ? (size_t)getpagesize() : 0;
+
+    return bytes >= 4 * page ? bytes + page : bytes;
+}
+
+size_t mem_charge_at(const void *at)
+{
+    return with_padding(malloc_usable_size((void *)(uintptr_t)at));
+}
+
 /* count_allocated() replaces the size that was taken for an allocation with its real growth. */
 static inline void *count_allocated(enum mem_purpose purpose, void *at, size_t taken, size_t before)
 {
-    int64_t grown = at != NULL ? (int64_t)(malloc_usable_size(at) - before) : 0;
+    int64_t grown = at != NULL ? (int64_t)(mem_charge_at(at) - with_padding(before)) : 0;
 
     count(purpose, grown);
     note_change(grown - (int64_t)taken);
@@ -270,7 +283,7 @@ void mem_free(enum mem_purpose purpose, void *at)
     if (at == NULL) return;
     size_t bytes = malloc_usable_size(at);
 
-    mem_charge(purpose, -(int64_t)bytes);
+    mem_charge(purpose, -(int64_t)with_padding(bytes));
     buffer_poison_freed(at, bytes);
     free(at);
 }
@@ -283,11 +296,13 @@ char *mem_strdup(enum mem_purpose purpose, const char *text)
     return copy ? memcpy(copy, text, bytes) : NULL;
 }
 
-size_t mem_charge_of(size_t bytes)
+size_t mem_capacity_of(size_t bytes)
 {
     if (nallocx != NULL) return nallocx(bytes ? bytes : 1, 0);
     return (bytes + 15) & ~(size_t)15;
 }
+
+size_t mem_charge_of(size_t bytes) { return with_padding(mem_capacity_of(bytes)); }
 
 void mem_charge(enum mem_purpose purpose, int64_t bytes)
 {
@@ -354,14 +369,17 @@ static bool read_statistic(const char *name, size_t *ret)
 
 bool mem_measure_waste(struct mem_waste *ret)
 {
-    size_t active, allocated, n_dirty, page;
+    size_t active, allocated, n_dirty, page, n_large, n_large_freed;
     uint64_t epoch = 1;
 
     if (mallctl == NULL || mallctl("epoch", NULL, NULL, &epoch, sizeof epoch) != 0 ||
         !read_statistic("stats.active", &active) ||
         !read_statistic("stats.allocated", &allocated) || !read_statistic("arenas.page", &page) ||
-        !read_statistic("stats.arenas." ALL_ARENAS ".pdirty", &n_dirty))
+        !read_statistic("stats.arenas." ALL_ARENAS ".pdirty", &n_dirty) ||
+        !read_statistic("stats.arenas." ALL_ARENAS ".large.nmalloc", &n_large) ||
+        !read_statistic("stats.arenas." ALL_ARENAS ".large.ndalloc", &n_large_freed))
         return false;
+    allocated += (n_large - n_large_freed) * page; /* See with_padding(). */
     *ret = (struct mem_waste){active > allocated ? active - allocated : 0, n_dirty * page};
     return true;
 }

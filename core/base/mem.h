@@ -57,9 +57,11 @@ void *mem_zalloc(enum mem_purpose purpose, size_t bytes);
 void *mem_realloc(enum mem_purpose purpose, void *at, size_t bytes);
 void mem_free(enum mem_purpose purpose, void *at);
 char *mem_strdup(enum mem_purpose purpose, const char *text);
-/* mem_charge_of() returns the number of bytes that the allocator really reserves for a request of
- * this size. */
+/* mem_capacity_of() returns the number of usable bytes that a request of this size gets.
+ * mem_charge_of() returns the memory that it takes, and mem_charge_at() that of an allocation. */
+size_t mem_capacity_of(size_t bytes);
 size_t mem_charge_of(size_t bytes);
+size_t mem_charge_at(const void *at);
 
 /* mem_charge() accounts for memory that was obtained elsewhere, such as from mmap(). */
 void mem_charge(enum mem_purpose purpose, int64_t bytes);

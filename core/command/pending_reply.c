@@ -91,10 +91,16 @@ bool pending_reply_starts_with(struct pending_reply *pending, const char *prefix
 void pending_reply_append_to(struct pending_reply *pending, struct reply *to)
 {
     if (pending->silent) return;
-    if (pending->long_reply != NULL) reply_move_rest(to, pending->long_reply, 0);
-    else if (pending->inline_reply_bytes != 0)
+    if (pending->long_reply != NULL) {
+        reply_move_rest(to, pending->long_reply, 0);
+        return;
+    }
+    bool was_refusable = mem_set_refusable(false); /* As in reply_move_rest(). */
+
+    if (pending->inline_reply_bytes != 0)
         reply_raw(to, pending->inline_reply, pending->inline_reply_bytes);
     else reply_error(to, "UNCERTAIN out of memory for the reply: the command may have run");
+    mem_set_refusable(was_refusable);
 }
 
 void pending_reply_clear(struct pending_reply *pending)

@@ -61,7 +61,7 @@ static size_t next_capacity(const struct reply *reply)
     size_t now = reply->capacity, most = reply->extend != NULL ? 0 : reply->limit;
     size_t capacity = now < FIRST_BYTES ? FIRST_BYTES : now * 2;
 
-    if (now >= KEEP_BYTES && !mem_is_available(4 * now)) capacity = mem_charge_of(now + now / 8);
+    if (now >= KEEP_BYTES && !mem_is_available(4 * now)) capacity = mem_capacity_of(now + now / 8);
     return most == 0 || capacity < reply->start + most ? capacity : reply->start + most;
 }
 

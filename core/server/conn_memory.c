@@ -56,18 +56,24 @@ static bool is_exempt(const struct conn *conn)
     return LOAD_RELAXED(conn->session.no_evict) && mem_is_available(0);
 }
 
+static uint32_t transit_kib(const struct conn *conn)
+{
+    return LOAD_RELAXED(conn->is_transferring) ? LOAD_RELAXED(conn->memory_kib) : 0;
+}
+
 /* set_charge() sets the charge for everything except the modules' memory. It returns true if the
  * charge has grown. */
-static bool set_charge(struct conn *conn, uint64_t bytes)
+static bool set_charge(struct conn *conn, uint64_t bytes, bool is_transferring)
 {
     struct server *server = conn->loop->server;
-    uint32_t before = conn->memory_kib;
-    uint64_t kib = is_exempt(conn) ? 0 : bytes >> 10;
+    uint64_t before = conn->memory_kib, transit = transit_kib(conn);
+    uint64_t kib = is_exempt(conn) ? 0 : MIN(bytes >> 10, UINT32_MAX);
 
-    if (kib > UINT32_MAX) kib = UINT32_MAX;
-    if (kib == before) return false;
+    if (kib == before && is_transferring == conn->is_transferring) return false;
     STORE_RELAXED(conn->memory_kib, (uint32_t)kib);
+    STORE_RELAXED(conn->is_transferring, is_transferring);
     __atomic_fetch_add(&server->client_memory_kib, kib - before, __ATOMIC_RELAXED);
+    __atomic_fetch_add(&server->client_transit_kib, transit_kib(conn) - transit, __ATOMIC_RELAXED);
     if (kib < before / 2 && LOAD_RELAXED(server->memory_queue.first) != NULL) requests_wake(server);
     return kib > before;
 }
@@ -89,11 +95,10 @@ static bool charge_conn(struct conn *conn, uint64_t building)
     /* Backpressure limits replies, but it cannot limit the messages for a subscriber. */
     if (conn->session.is_subscriber) kept += output_memory(conn);
     else moving += output_memory(conn);
-    STORE_RELAXED(conn->is_transferring, kept <= moving / 8);
-    return set_charge(conn, moving + kept);
+    return set_charge(conn, moving + kept, kept <= moving / 8);
 }
 
-void conn_memory_release(struct conn *conn) { set_charge(conn, 0); }
+void conn_memory_release(struct conn *conn) { set_charge(conn, 0, false); }
 
 void conn_memory_add(struct conn *conn, size_t old_bytes, size_t new_bytes)
 {
@@ -104,11 +109,12 @@ void conn_memory_add(struct conn *conn, size_t old_bytes, size_t new_bytes)
     __atomic_fetch_add(&conn->loop->server->client_memory_kib, kib, __ATOMIC_RELAXED);
 }
 
-static uint64_t charged_to_others(const struct conn *conn)
+/* is_nearly_alone() returns true if other clients have little memory that they return by
+ * themselves. A client does not wait for subscriptions or open transactions to end. */
+static bool is_nearly_alone(const struct conn *conn, uint64_t budget)
 {
-    uint64_t total = charged_total(conn->loop->server);
-
-    return total - MIN(total, conn_memory_bytes(conn));
+    return LOAD_RELAXED(conn->loop->server->client_transit_kib) <=
+           transit_kib(conn) + (budget >> 13);
 }
 
 /* ---- evicting -------------------------------------------------------------------------------- */
@@ -134,21 +140,22 @@ void conn_memory_evict(struct conn *conn)
     conn_close(conn, "evicted because of its memory");
 }
 
-/* limit_during_transfer() returns the limit for all clients while one of them transfers this many
- * bytes. */
-static uint64_t limit_during_transfer(const struct server *server, uint64_t limit,
-                                      uint64_t transfer_bytes)
+/* limit_during_transfer() returns the limit for all clients while the largest transfers this many
+ * bytes. Such memory returns by itself, so it may take nearly all that the allocator has. */
+static uint64_t limit_during_transfer(const struct server *server, uint64_t budget, uint64_t bytes)
 {
-    uint64_t others = conn_memory_budget(server) / 8 + CONN_REPLY_STEP_BYTES;
+    uint64_t margin = mem_limit_get().reserve_bytes / 2;
 
-    if (transfer_bytes > LOAD_RELAXED(server->limits.transfer_max) || mem_is_full()) return limit;
-    return transfer_bytes + others > limit ? transfer_bytes + others : limit;
+    if (bytes > LOAD_RELAXED(server->limits.transfer_max) || mem_is_full()) return budget;
+    if (budget != LOAD_RELAXED(server->limits.client_memory_max))
+        budget += budget / 3 - MIN(budget / 3, margin);
+    return MAX(budget, bytes + budget / 8 + CONN_REPLY_STEP_BYTES);
 }
 
 struct victims {
     uint64_t total_bytes; /* The sum over the clients that are not already being evicted. */
-    uint64_t goal_bytes, largest_bytes;
-    bool is_transferring; /* This describes the largest client. */
+    uint64_t goal_bytes, highest_rank;
+    uint64_t transit_bytes; /* The size of the largest client, if most of that is in transit. */
     /* If this is not 0, only a large client that has been quiet since then may be evicted. */
     uint64_t quiet_since_ms;
     uint32_t n;
@@ -159,15 +166,21 @@ static uint64_t evictable_bytes(const struct conn *conn)
     return LOAD_RELAXED(conn->is_evicted) || is_exempt(conn) ? 0 : conn_memory_bytes(conn);
 }
 
+/* Of two clients with about the same size, the one that would keep its memory goes first. */
+static uint64_t rank_of(const struct conn *conn, uint64_t bytes)
+{
+    return bytes - MIN(bytes, (uint64_t)transit_kib(conn) << 8);
+}
+
 static void find_largest(void *arg, struct conn *conn)
 {
     struct victims *v = arg;
     uint64_t bytes = evictable_bytes(conn);
 
     v->total_bytes += bytes;
-    if (bytes <= v->largest_bytes) return;
-    v->largest_bytes = bytes;
-    v->is_transferring = LOAD_RELAXED(conn->is_transferring);
+    if (rank_of(conn, bytes) <= v->highest_rank) return;
+    v->highest_rank = rank_of(conn, bytes);
+    v->transit_bytes = (uint64_t)transit_kib(conn) << 11 > bytes ? bytes : 0;
 }
 
 /* Thousands of clients may have about the same size, so one pass takes all that are needed. */
@@ -176,7 +189,7 @@ static void mark_if_largest(void *arg, struct conn *conn)
     struct victims *v = arg;
     uint64_t bytes = evictable_bytes(conn);
 
-    if (v->total_bytes <= v->goal_bytes || bytes <= v->largest_bytes / 8 * 7) return;
+    if (v->total_bytes <= v->goal_bytes || rank_of(conn, bytes) <= v->highest_rank / 8 * 7) return;
     if (v->quiet_since_ms != 0 &&
         (bytes <= CONN_ORDINARY_BYTES ||
          MAX(LOAD_RELAXED(conn->active_ms), LOAD_RELAXED(conn->read_ms)) > v->quiet_since_ms))
@@ -202,8 +215,8 @@ static bool evict_down_to(struct server *server, uint64_t goal_bytes, uint64_t q
         struct victims v = {.goal_bytes = goal_bytes, .quiet_since_ms = quiet_since_ms};
 
         conn_each(server, find_largest, &v);
-        if (v.is_transferring && quiet_since_ms == 0)
-            v.goal_bytes = limit_during_transfer(server, goal_bytes, v.largest_bytes);
+        if (v.transit_bytes != 0 && quiet_since_ms == 0)
+            v.goal_bytes = limit_during_transfer(server, goal_bytes, v.transit_bytes);
         if (v.total_bytes > v.goal_bytes) conn_each(server, mark_if_largest, &v);
         if (v.n > 0) continue;
         if (has_chosen) loop_post_all(server, evict_marked, NULL);
@@ -291,15 +304,16 @@ static bool may_take(const struct conn *conn, uint64_t bytes)
 {
     const struct memory_wait *first = LOAD_RELAXED(conn->loop->server->memory_queue.first);
     uint64_t eighth = conn_memory_budget(conn->loop->server) / 8;
-    uint64_t others = charged_to_others(conn), own = conn_memory_bytes(conn) + bytes;
+    uint64_t total = charged_total(conn->loop->server) + bytes,
+             own = conn_memory_bytes(conn) + bytes;
     bool has_begun = conn_input_bytes(conn) > 2 * CONN_ORDINARY_BYTES;
 
-    if (own <= CONN_ORDINARY_BYTES || others + 8 * own <= 7 * eighth || is_exempt(conn) ||
+    if (own <= CONN_ORDINARY_BYTES || total + 7 * own <= 7 * eighth || is_exempt(conn) ||
         has_waited(conn, WAIT_MAX_MS))
         return true;
     if (!has_begun && first != NULL && (conn->requests == NULL || first != &conn->requests->memory))
         return false;
-    return others <= eighth || others + own <= (has_begun ? 7 : 6) * eighth;
+    return is_nearly_alone(conn, 8 * eighth) || total <= (has_begun ? 7 : 6) * eighth;
 }
 
 /* begin_wait() keeps the position of a client that is in the queue already. */
@@ -340,8 +354,10 @@ static bool is_short_for_now(void) { return mem_is_short() && !mem_is_full(); }
 /* waiting_helps() is for a client whose allocation was refused. */
 static bool waiting_helps(const struct conn *conn)
 {
+    const struct server *server = conn->loop->server;
+
     return is_short_for_now() ||
-           charged_to_others(conn) > conn_memory_budget(conn->loop->server) / 8;
+           charged_total(server) > conn_memory_bytes(conn) + conn_memory_budget(server) / 8;
 }
 
 bool conn_memory_wait(struct conn *conn, size_t bytes, bool is_remote)
@@ -376,7 +392,10 @@ bool conn_memory_holds_input(struct conn *conn)
     struct memory_wait *wait = conn->requests != NULL ? &conn->requests->memory : NULL;
 
     if (bytes != 0 && held + bytes > CONN_ORDINARY_BYTES) {
-        if (conn->loop->queue != NULL) bytes += LOGGED_COPIES * (held + bytes);
+        uint64_t copies = conn->loop->queue != NULL ? LOGGED_COPIES * (held + bytes) : 0;
+
+        /* The memory beyond the budget serves the copies first. */
+        bytes += copies - MIN(copies, conn_memory_budget(conn->loop->server) / 8);
         if (wait != NULL && wait->since_ms != 0 && !wait->holds_input) return true;
         if ((!may_take(conn, bytes) || (!resp_reserve(conn->pending) && waiting_helps(conn))) &&
             begin_wait(conn, bytes))

@@ -9,8 +9,8 @@
  *    in its socket. A reply is discarded, and its command runs again. So does a write that was
  *    refused for lack of memory, because it has changed nothing.
  * 3. The largest client is evicted, which means disconnected, if the budget is exceeded, or if it
- *    makes no progress while another has waited for CONN_STALL_MS. A client that is nearly alone
- *    may exceed the budget for one request or reply, up to limits.transfer_max.
+ *    makes no progress while another has waited for CONN_STALL_MS. Requests and replies in
+ *    transit may exceed the budget, and a single one may reach limits.transfer_max.
  *
  * Cost: a client that holds less than 1 KiB between two reads causes no atomic operation.
  * Thread: the connection's loop, unless stated otherwise. */

@@ -108,6 +108,7 @@ struct server {
     uint64_t socket_bytes;
     bool was_full;
     struct memory_queue memory_queue;
+    uint64_t client_transit_kib;    /* The part of client_memory_kib that is in transit. */
     uint64_t memory_searched_bytes; /* The clients' memory at the last search for the largest. */
     /* The ACL module's functions (login.h). They are set in MODULE_PREPARE. */
     const struct login_ops *logins;

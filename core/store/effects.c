@@ -32,7 +32,7 @@ static bool may_record(const struct effects *fx, size_t bytes, size_t needed_byt
 char *effects_buffer_grow(struct effects *fx, struct effects_buffer *b, size_t bytes)
 {
     size_t spare = b->bytes / (b->bytes < 4 * KEEP_BYTES ? 2 : 8);
-    size_t capacity = mem_charge_of(b->bytes + bytes + spare + FIRST_BYTES);
+    size_t capacity = mem_capacity_of(b->bytes + bytes + spare + FIRST_BYTES);
     bool is_logged = b == &fx->redo || b == &fx->notes;
 
     /* The log makes a copy of its records. */

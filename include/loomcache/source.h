@@ -113,6 +113,14 @@ struct loom_source_batch {
      * waiting for about 10 ms. A slow row then does not delay its batch. The function takes as long
      * as a commit of the cache, or no time if there is no new result. */
     void (*flush)(struct loom_source_batch *batch);
+
+    /* [worker] check_memory() measures by how much the plugin and its libraries have grown the heap
+     * on this thread during the call. The host counts that amount, and the `more_bytes` that the
+     * plugin expects to allocate next, until the next check or the end of the call. Call it before
+     * a buffer grows with the size of a row. Only a host with jemalloc can measure.
+     * Returns: the measured bytes, or LOOM_E_NOMEM if the node cannot spare the sum. Free the row's
+     * memory then, and fail it with LOOM_SOURCE_REJECTED. The check never fails in store(). */
+    int64_t (*check_memory)(struct loom_source_batch *batch, uint64_t more_bytes);
     /* --- 1.0 --- */
 };
 

@@ -25,6 +25,11 @@ PREFIX = "__wrap_"  # of the executable's exports: see cmake/LoomBundled.cmake
 CYCLE_MAX = 21  # files
 # wal.so must not define the functions of the Raft engine, the membership, the transport, forwarding or the checker.
 CLUSTER_ONLY = re.compile(r"(raft(?!_config_(en|de)code)|cluster|members?|link|peer|scatter|check)_")
+# These functions of the C library allocate as much as their arguments ask for. Each maps to its replacement.
+ALLOCATING = dict.fromkeys(("qsort", "qsort_r"), "array_sort() of plugins/common/array_sort.h") | dict.fromkeys(
+    """malloc calloc realloc reallocarray aligned_alloc posix_memalign memalign valloc pvalloc strdup strndup wcsdup
+    asprintf vasprintf open_memstream open_wmemstream getline getdelim regcomp tsearch hcreate hcreate_r glob wordexp
+    """.split(), "loom_temp_alloc(), the host's alloc(), core/base/mem.h or core/base/text.h")
 BUILD = pathlib.Path(sys.argv[1]).resolve() if len(sys.argv) == 2 else sys.exit(__doc__)
 
 # These map the name of a shared object to the plugin's directory, or to its only file.
@@ -166,6 +171,19 @@ def rule_public_plugins_use_the_public_abi():
         if "common" in parts:  # The helpers compile their own copy of these.
             allowed += ("core/base/bytes.h", "core/base/pack.h")
         yield from (f"{'/'.join(parts)} includes {used}" for used in includes(path) if not used.startswith(allowed))
+
+
+def rule_commands_allocate_only_counted_memory():
+    """Code that runs commands imports no allocating function of the C library."""
+    # core/base implements the counted heap, and store.c allocates the aligned partitions once, at the start.
+    imports = {source: symbols(file)[1] for source, file in objects().items() if not source.startswith("core/base/")}
+    imports["core/store/store.c"] = imports["core/store/store.c"] - {"aligned_alloc"}
+    imports |= {f"{plugin}.so": dynamic_symbols(plugin)[1] for plugin in PUBLIC
+                if plugin.startswith(("eviction_", "protocol_"))}
+    for user, names in sorted(imports.items()):
+        for name in sorted({re.sub(r"^__|(_chk|64)?(@.*)?$", "", name) for name in names} & ALLOCATING.keys()):
+            yield (f"{user} calls {name}(), whose memory is in no account and cannot be refused, so a client could "
+                   f"get the node killed. Use {ALLOCATING[name]}")
 
 
 def rule_export_lists_are_exact():

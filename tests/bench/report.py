@@ -98,7 +98,9 @@ def recorded_sections():
 
 
 def record(results):
-    """Replaces the text between each pair of markers in docs/bench.md with results[its name]."""
+    """Replaces the text between each pair of markers in docs/bench.md with results[its name], if that exists."""
     def replace(found):
+        if found[1] not in results:
+            return found[0]
         return f"<!-- {found[1]} begins -->\n{wrapped(without_targets(results[found[1]]).rstrip())}\n\n{found[2]}"
     PAGE.write_text(SECTION.sub(replace, PAGE.read_text("utf-8")), "utf-8")

@@ -47,10 +47,10 @@ def loomcache_durable(directory, sync, metrics_port):
 
 def loomcache_command(options, port, threads, memory_mb, connections, durable):
     command = [os.path.join(options.build, "loomcache"), "--port", str(port)]
-    settings = ["server.bind=127.0.0.1", f"server.threads={threads}", "health.port=0",
-                "exporter.plugins=", f"storage.max_memory={memory_mb}MiB",
-                f"server.max_clients={connections}"] + durable + options.set
-    for setting in settings:
+    sizes = {"server.threads={}": threads, "storage.max_memory={}MiB": memory_mb, "server.max_clients={}": connections}
+    settings = ["server.bind=127.0.0.1", "health.port=0", "exporter.plugins=",
+                *(setting.format(size) for setting, size in sizes.items() if size is not None)]
+    for setting in settings + durable + options.set:
         command += ["--set", setting]
     return command
 
@@ -117,12 +117,13 @@ class Server:
 
     `label` replaces the name in reports if a program runs several times. `settings` are LoomCache settings in
     the form section.key=value. `more` holds additional command-line arguments, and `environment` additional
-    variables.
+    variables. `cgroup` is the directory of a cgroup to run in. For LoomCache, None in `threads`, `memory_mb` or
+    `connections` keeps the default.
     """
 
     def __init__(self, bench, name, threads, memory_mb=4096, connections=2000, cpus=None,
                  value_bytes=64, sync=None, label=None, settings=(), port=None, more=(), wait=True,
-                 environment=None):
+                 environment=None, cgroup=None):
         self.name, self.port, self.metrics_port = label or name, port or free_port(), free_port()
         self.protocol = "meta" if name == "memcached" else "resp"
         self.directory = os.path.join(bench.disk if sync else bench.directory, f"{name}-{self.port}")
@@ -137,6 +138,8 @@ class Server:
             command = peer_command(name, self.port, self.directory, threads, memory_mb, connections,
                                    sync)
         self.command, self.cpus = [str(word) for word in [*command, *more]], cpus
+        if cgroup:
+            self.command = ["/bin/sh", "-c", 'echo $$ > "$0" && exec "$@"', f"{cgroup}/cgroup.procs", *self.command]
         self.environment = environment or {}
         self.start(wait=wait)
 

@@ -242,7 +242,7 @@ def test_in_memory_on_a_unix_socket(scene):
 def test_a_cache_evicts_before_its_container_is_full(scene):
     node = launcher.start(scene, "--maxmemory", "64mb", "--maxmemory-policy", "allkeys-lru", "--save", "",
                           prefix=cgroup.with_memory(scene, 64 << 20), env={"LOOMCACHE_SERVER_THREADS": "2"})
-    assert "storage.max_memory is lowered from 64MiB to 16 MiB" in node.log()
+    assert "storage.max_memory is lowered from 64MiB to 23 MiB" in node.log()
     with node.wire() as wire:
         assert {wire.ask("SETRANGE", i, 50_000, "x") for i in range(1500)} == {50_001}
 

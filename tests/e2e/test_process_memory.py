@@ -10,7 +10,7 @@ import pytest
 from kit import where
 from kit.cache_cluster import balanced, cache_cluster
 from kit.cluster import Cluster
-from kit.console import API
+from kit.console import API, Console
 from kit.pki import Authority
 from kit.pressure import MIB, fill, send_only
 from kit.until import until
@@ -318,6 +318,32 @@ def test_console_responses_that_are_not_read(scene):
             browser.sendall(f"GET {API}key?key=list&count=200 HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n".encode())
             with contextlib.suppress(ConnectionError):
                 assert browser.recv(12) in (b"HTTP/1.1 200", b"HTTP/1.1 503", b"")
+
+
+def test_console_page_that_does_not_fit(scene):
+    """The stream has 3 MB, but Jansson needs 20 MB for its 12,800 fields with their escapes."""
+    node = scene.node(**SMALL)
+    with within_small_limit(node) as connect:
+        wire, console = connect(), Console(node)
+        repeat(wire, [command("XADD", "stream", "*", *["f", b"\1" * 250] * 64)] * 200)
+        assert console.call_once("GET", "key", key="stream", count=200)["error"]["message"] == "out of memory"
+        until(lambda: figures(wire)["mem_account_clients"] < MIB, "the request to return its memory")
+        assert console.get("key", key="stream", count=10)
+
+
+@pytest.mark.slow
+def test_largest_sort_that_is_not_refused(scene):
+    """The items of that SORT take nearly all free memory, so there is none for a copy of them."""
+    if where.sanitized():
+        pytest.skip("a sanitizer has its own allocator")
+    node = scene.node(server__process_memory_max="256MiB")
+    with node.wire() as wire:
+        assert repeat(wire, [command("RPUSH", "list", *list(range(10)) * 1000)] * 540)[-1] == 5_400_000
+        assert wire.ask("SORT", "list", "LIMIT", 0, 1).startswith("OOM")
+        while (reply := wire.ask("SORT", "list", "LIMIT", 0, 1)) != [b"0"]:
+            assert reply.startswith("OOM") and wire.ask("LTRIM", "list", 200_000, -1) == "OK"
+        assert wire.ask("LLEN", "list") > 3_000_000
+    assert resident_bytes(node, "VmHWM") - resident_bytes(node, "RssFile") <= 256 * MIB
 
 
 def test_members_that_share_the_scores_of_long_members_are_added_together(scene):

@@ -176,6 +176,15 @@ def test_unfinished_bodies_take_little_memory(scene):
     assert peak_kib() - before_kib < 20_000
 
 
+def test_a_body_that_does_not_fit_into_memory(scene):
+    if where.sanitized():
+        pytest.skip("a sanitizer has its own allocator")
+    service = Service(scene, lambda request: request.reply(200, b"x" * int(request.id)))
+    wire = service.connect(value_max="64MiB", settings={"server__process_memory_max": "64MiB"})
+    assert "out of memory" in load_error(wire, "r:66000000")
+    assert wire.ask("STRLEN", "r:2000000") == 2_000_000 and source_plugin.peak_mib(scene) < 64
+
+
 def test_a_silent_server_does_not_hold_a_thread(scene):
     service = Service(scene, lambda request: request.id == "silent" or echo_path(request))
     wire = service.connect(timeout="500ms")

@@ -574,3 +574,15 @@ def test_the_example(scene):
     guide = (where.SOURCE / "docs/guides/source-postgres.md").read_text()
     shown = "".join(re.findall(r"```(?:ini|sql)\n(.*?)```", guide, re.S)).splitlines()
     assert shown and set(shown) <= set((schema.read_text() + ini.read_text()).splitlines())
+
+
+@pytest.mark.slow
+def test_a_row_that_does_not_fit_into_memory(scene):
+    """libpq receives the whole row before the host can compare it with value_max."""
+    if where.sanitized():
+        pytest.skip("a sanitizer has its own allocator")
+    wire = connect(scene, Postgres(scene), load="SELECT repeat('x', $1::int)",
+                   settings={"server__process_memory_max": "64MiB"})
+    assert "out of memory" in wire.ask("EXISTS", "r:1", "r:60000000", "r:2", "r:60000001", "r:3")
+    until(lambda: wire.ask("DBSIZE") == 3, "the other rows of the batch to be cached")
+    assert wire.ask("STRLEN", "r:1000000") == 1_000_000 and source_plugin.peak_mib(scene) < 64

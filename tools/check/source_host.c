@@ -263,6 +263,13 @@ static void *load_flushed_row(void *arg)
 /* After a flush, a node acknowledges the stored rows, so another worker must see them. The wait for
  * that worker is limited, because store() may hold a lock that load() needs. Batches of one row are
  * left out, because the checks store them concurrently. */
+static int64_t checked_check_memory(struct loom_source_batch *public, uint64_t more_bytes)
+{
+    (void)more_bytes;
+    check_calling_thread(((struct checked_batch *)public)->thread, "check_memory");
+    return 0;
+}
+
 static void checked_flush(struct loom_source_batch *public)
 {
     struct checked_batch *batch = (struct checked_batch *)public;
@@ -286,7 +293,7 @@ uint64_t checked_source_call(struct checked_worker *worker, struct checked_row *
     struct checked_batch batch = {{sizeof batch.public, n, pointers, timeout_ms, wants_fields,
                                    checked_found, checked_found_fields, checked_absent,
                                    checked_stored, checked_not_applied, checked_failed,
-                                   checked_flush},
+                                   checked_flush, checked_check_memory},
                                   rows,
                                   .thread = pthread_self()};
 

@@ -177,7 +177,7 @@ int64_t collection_random_ranks(struct loom_call *call, int64_t count, uint64_t 
  * returns them in ascending order in the call's scratch memory, or NULL after sending an error
  * reply. */
 const uint64_t *collection_sample(struct loom_call *call, uint64_t k, uint64_t n);
-/* This is a comparator for qsort(). */
+/* This is a comparator for array_sort(). */
 int collection_compare_ranks(const void *a, const void *b);
 
 /* collection_hash() returns a 32-bit hash of name, which serves as the order of elements that have

@@ -1,7 +1,6 @@
 /* This file picks random ranks without repetition. See collection.h. */
-#include <stdlib.h>
-
 #include "plugins/command/common/collection.h"
+#include "plugins/common/array_sort.h"
 
 int collection_compare_ranks(const void *a, const void *b)
 {
@@ -25,7 +24,7 @@ const uint64_t *collection_sample(struct loom_call *call, uint64_t k, uint64_t n
     /* For a small sample, duplicates are rare. Remove them and pick replacements. */
     while (have < k) {
         while (have < k) ranks[have++] = loom_random(call) % n;
-        qsort(ranks, k, sizeof *ranks, collection_compare_ranks);
+        array_sort(ranks, k, sizeof *ranks, collection_compare_ranks);
         have = 1;
         for (uint64_t i = 1; i < k; i++)
             if (ranks[i] != ranks[have - 1]) ranks[have++] = ranks[i];

@@ -3,8 +3,9 @@
 
 #include <endian.h>
 #include <math.h>
-#include <stdlib.h>
 #include <string.h>
+
+#include "plugins/common/array_sort.h"
 
 #define INDEX_BITS 14
 #define REST_BITS (64 - INDEX_BITS)
@@ -259,7 +260,7 @@ bool sketch_add(struct loom_slice sketch, struct register_update *updates, size_
         return true;
     }
     if (n <= SORTED_UPDATES_MAX) {
-        qsort(updates, n, sizeof *updates, compare_updates);
+        array_sort(updates, n, sizeof *updates, compare_updates);
         if (!sparse_add(sketch, updates, n, ret)) return false;
         if (ret->bytes <= SPARSE_MAX_BYTES) return true;
     }

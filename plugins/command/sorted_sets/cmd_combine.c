@@ -6,9 +6,9 @@
 #include "plugins/command/common/scan.h"
 #include "plugins/command/common/set_layout.h"
 #include "plugins/command/sorted_sets/sorted_set.h"
+#include "plugins/common/array_sort.h"
 
 #include <math.h>
-#include <stdlib.h>
 
 enum operation { UNION, INTERSECTION, DIFFERENCE };
 enum output { OUTPUT_REPLY, OUTPUT_STORE, OUTPUT_COUNT };
@@ -205,7 +205,7 @@ struct occurrence {
     uint64_t order;
 };
 
-static int compare_occurrences(const void *left, const void *right)
+static inline int compare_occurrences(const void *left, const void *right)
 {
     const struct occurrence *a = left, *b = right;
     int by_name = (a->order ^ b->order) >> 32 ? 0 : slice_compare(a->member.name, b->member.name);
@@ -229,7 +229,7 @@ static int unite(struct combination *c)
             all[n++] =
                 (struct occurrence){c->members[j], collection_hash(c->members[j].name) << 32 | i};
     }
-    qsort(all, n, sizeof *all, compare_occurrences);
+    array_sort(all, n, sizeof *all, compare_occurrences);
     if (n > POLL_MEMBERS && loom_interrupted(c->call)) return LOOM_E_CANCELLED;
     for (size_t i = 0; i < n;) {
         struct member member = all[i].member;
@@ -245,13 +245,13 @@ static void combine(struct loom_call *call, enum operation operation, enum outpu
     struct combination c = {.call = call, .operation = operation, .output = output};
     uint32_t count_at = output == OUTPUT_STORE ? 2 : 1;
     if (find_inputs(&c, count_at) || parse_combination(&c, count_at + 1 + c.n_inputs)) return;
-    if (operation != DIFFERENCE) qsort(c.inputs, c.n_inputs, sizeof *c.inputs, compare_inputs);
+    if (operation != DIFFERENCE) array_sort(c.inputs, c.n_inputs, sizeof *c.inputs, compare_inputs);
     if (operation == UNION ? unite(&c) : filter_first(&c)) return;
     if (output == OUTPUT_COUNT) {
         loom_reply_int(call, (int64_t)c.n_members);
         return;
     }
-    qsort(c.members, c.n_members, sizeof *c.members, member_compare);
+    array_sort(c.members, c.n_members, sizeof *c.members, member_compare);
     if (c.n_members > POLL_MEMBERS && loom_interrupted(call)) return;
     if (output == OUTPUT_STORE) {
         sorted_set_store(call, 0, c.members, c.n_members, call->name);

@@ -2,11 +2,11 @@
  * score is the geohash of a point. */
 #include <math.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "plugins/command/sorted_sets/geohash.h"
 #include "plugins/command/sorted_sets/sorted_set.h"
+#include "plugins/common/array_sort.h"
 
 /* These functions parse a longitude and latitude, or a unit (*ret_m receives its length in meters).
  * They return 0, or LOOM_E_INVALID after an error reply. */
@@ -354,17 +354,12 @@ static int collect_hits(struct search *s)
     return 0;
 }
 
-static int compare_nearest(const void *left, const void *right)
+static inline int compare_hits(const void *left, const void *right, void *search)
 {
     const struct hit *a = left, *b = right;
-    if (a->distance != b->distance) return a->distance < b->distance ? -1 : 1;
+    bool is_descending = ((const struct search *)search)->direction < 0;
+    if (a->distance != b->distance) return (a->distance < b->distance) != is_descending ? -1 : 1;
     return (a->number > b->number) - (a->number < b->number);
-}
-
-static int compare_farthest(const void *left, const void *right)
-{
-    const struct hit *a = left, *b = right;
-    return a->distance != b->distance ? compare_nearest(b, a) : compare_nearest(a, b);
 }
 
 static void reply_hits(const struct search *s)
@@ -401,8 +396,7 @@ static void search(struct loom_call *call, unsigned form)
     if (sorted_set_open(&s.set, call, s.stores ? 1 : 0) || parse_search(&s) || collect_hits(&s))
         return;
     if (s.n_hits && (s.direction || (s.max_count && !s.any)))
-        qsort(s.hits, s.n_hits, sizeof *s.hits,
-              s.direction < 0 ? compare_farthest : compare_nearest);
+        array_sort_with(s.hits, s.n_hits, sizeof *s.hits, compare_hits, &s);
     if (s.max_count && s.n_hits > (uint64_t)s.max_count) s.n_hits = (size_t)s.max_count;
     if (s.stores) store_hits(&s);
     else reply_hits(&s);

@@ -73,7 +73,7 @@ int sorted_set_remove(struct collection *set, struct loom_slice name);
  * this key. It then commits the set and publishes the keyspace event. */
 int sorted_set_cut(struct collection *set, uint32_t key, uint64_t first, uint64_t n,
                    const char *event);
-/* member_compare() is a comparator for qsort(), which gives the order of a sorted set. */
+/* member_compare() is a comparator for array_sort(), which gives the order of a sorted set. */
 int member_compare(const void *left, const void *right);
 /* sorted_set_store() replaces the key's value with a sorted set of n distinct members, and replies
  * with n. It is faster if they are sorted. The names may point into the key's old value. If n is

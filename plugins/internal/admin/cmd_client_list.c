@@ -17,6 +17,7 @@
 #include "core/server/conn_blocked.h"
 #include "core/server/login.h"
 #include "core/server/survey.h"
+#include "plugins/common/array_sort.h"
 #include "plugins/internal/admin/admin.h"
 #include "plugins/internal/cluster/client_view_api.h"
 #include "plugins/internal/common/conn_describe.h"
@@ -90,7 +91,7 @@ static bool parse_ids(struct call *call, uint32_t *arg, struct text *ids)
     for (; *arg + 1 < call->argc && bytes_to_u64(call->argv[*arg + 1], &id); ++*arg)
         ids_add(ids, id);
     if (ids->failed) call_failed(call, LOOM_E_NOMEM);
-    else qsort(ids->at, ids->used / sizeof id, sizeof id, bytes_compare_u64);
+    else array_sort(ids->at, ids->used / sizeof id, sizeof id, bytes_compare_u64);
     return !ids->failed;
 }
 

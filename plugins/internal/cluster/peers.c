@@ -2,13 +2,13 @@
 #include "plugins/internal/cluster/peers.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "core/base/crc32c.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/config/config_table.h"
+#include "plugins/common/array_sort.h"
 #include "plugins/internal/cluster/placement/members.h"
 
 #define PORT_DEFAULT 7654
@@ -67,7 +67,7 @@ static void sort_and_deduplicate(struct peers *set)
 {
     size_t n = 0;
 
-    qsort(set->all, set->n, sizeof set->all[0], by_name_and_address);
+    array_sort(set->all, set->n, sizeof set->all[0], by_name_and_address);
     for (size_t i = 0; i < set->n; i++)
         if (n == 0 || by_name_and_address(&set->all[n - 1], &set->all[i]) != 0)
             set->all[n++] = set->all[i];

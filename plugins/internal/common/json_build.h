@@ -3,8 +3,8 @@
  * Ownership: a function takes over every value that is passed to it, and the caller owns the
  * result. Errors: NULL stands for a value that could not be allocated. A container that receives
  * NULL is freed and becomes NULL, so the caller checks only the finished document. Cost: an object
- * takes about 300 bytes, and a member about 100. mem_used() does not count that memory, so limit
- * the number of values, and do not keep them.
+ * takes about 300 bytes, and a member about 100. Only the console counts that memory (router.c).
+ * Elsewhere, limit the number of values, and do not keep them.
  * Thread: any. */
 #ifndef PLUGINS_INTERNAL_COMMON_JSON_BUILD_H
 #define PLUGINS_INTERNAL_COMMON_JSON_BUILD_H

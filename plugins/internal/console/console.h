@@ -65,6 +65,7 @@ struct console_request {
     bool may_be_open;
     bool is_login; /* True if the commands run on a connection that has no user yet. */
 
+    size_t json_bytes; /* The memory that Jansson has allocated for this request. */
     struct channel *channel;
     struct text commands; /* The n_commands commands that the current step has added. */
     uint32_t n_commands;

@@ -5,6 +5,7 @@
 
 #include "core/server/config_core.h"
 #include "core/server/module.h"
+#include "plugins/common/array_sort.h"
 #include "plugins/internal/console/console.h"
 
 #define POLICIES_MAX 256
@@ -80,7 +81,7 @@ static void emit_policies(struct console_request *request)
         names[n] = take_loaded_policy(&request->replies);
         n += names[n].len > 0;
     }
-    qsort(names, n, sizeof *names, compare_policies);
+    array_sort(names, n, sizeof *names, compare_policies);
     json_t *policies = json_array();
 
     for (size_t i = 0; i < n; i++)

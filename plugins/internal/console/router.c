@@ -2,6 +2,7 @@
  * Every request passes the checks of admit_transport(), and every endpoint those of
  * start_endpoint(). */
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "plugins/internal/acl/acl.h"
 #include "plugins/internal/console/console.h"
 #include "plugins/internal/console/files.h"
@@ -275,6 +276,40 @@ static bool serve_file(struct console_request *request, struct loom_slice path)
     return true;
 }
 
+/* ---- the memory of JSON values --------------------------------------------------------------- */
+
+/* Jansson has one allocator for the whole process, and other plugins may release its results with
+ * free(). The console therefore leaves the allocation as it is. It charges each one to the request
+ * that is running, and returns the sum when the request ends. */
+static json_malloc_t plain_json_alloc;
+static _Thread_local struct console_request *running_request;
+
+static void *charged_json_alloc(size_t bytes)
+{
+    struct console_request *request = running_request;
+
+    if (request != NULL) {
+        size_t charge = mem_charge_of(bytes);
+        /* A short response is never refused, because it may confirm a change. */
+        bool was_refusable = mem_set_refusable(request->json_bytes + charge > MEM_STEP_BYTES);
+        bool is_charged = mem_try_charge(MEM_BUFFER, charge);
+
+        mem_set_refusable(was_refusable);
+        if (!is_charged) return NULL;
+        request->json_bytes += charge;
+    }
+    return plain_json_alloc(bytes);
+}
+
+/* This runs when the plugin is loaded, and so before other threads use Jansson. */
+static __attribute__((constructor)) void charge_json_memory(void)
+{
+    json_free_t plain_free;
+
+    json_get_alloc_funcs(&plain_json_alloc, &plain_free);
+    json_set_alloc_funcs(charged_json_alloc, plain_free);
+}
+
 /* ---- steps ----------------------------------------------------------------------------------- */
 
 static void console_request_free(struct console_request *request)
@@ -285,6 +320,7 @@ static void console_request_free(struct console_request *request)
     json_decref(request->body);
     json_decref(request->error);
     json_decref(request->browser.keys);
+    mem_charge(MEM_BUFFER, -(int64_t)request->json_bytes);
     text_free(&request->browser.literal);
     text_free(&request->browser.found);
     text_free(&request->browser.shown);
@@ -361,9 +397,11 @@ static void respond_with_json(struct console_request *request)
     static const char no_memory[] =
         "{\"error\":{\"code\":\"unavailable\",\"message\":\"out of memory\"}}";
     struct text out = {0};
+    bool was_refusable = mem_set_refusable(request->json_bytes > MEM_STEP_BYTES);
 
     if (request->report.len > 0) text_add_bytes(&out, request->report.data, request->report.len);
     else if (request->status == 0) json_write(json_incref(request->body), &out);
+    mem_set_refusable(was_refusable);
     if (out.used > CONSOLE_RESPONSE_BYTES)
         console_fail(request, 502, "too_large",
                      "response too large: the limit is %u MiB. Lower the parameter count",
@@ -388,12 +426,14 @@ void console_handle(void *arg, struct httpd_exchange *exchange)
     struct loom_slice path = exchange->request.path;
     bool is_answered = false;
 
+    running_request = request;
     if (request != NULL) {
         run_next_step(request);
     } else if ((request = exchange->state = mem_zalloc(MEM_OTHER, sizeof *request)) == NULL) {
         console->monitoring->respond(exchange, 503, "text/plain", SECURITY_HEADERS, WORD(""));
         return;
     } else {
+        running_request = request;
         request->console = console;
         request->server = console->server;
         request->exchange = exchange;
@@ -401,6 +441,7 @@ void console_handle(void *arg, struct httpd_exchange *exchange)
             start_endpoint(request, path);
         else if (request->status == 0) is_answered = serve_file(request, path);
     }
+    running_request = NULL;
     if (request->next != NULL && exchange->is_late)
         console_fail(request, 503, "unavailable", "the request timed out. Try again later");
     if (request->has_yielded && request->status == 0) console->monitoring->resume(exchange);

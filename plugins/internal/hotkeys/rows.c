@@ -1,10 +1,9 @@
 /* This file encodes, filters, combines and sorts the rows of several nodes (see rows.h). */
 #include "plugins/internal/hotkeys/rows.h"
 
-#include <stdlib.h>
-
 #include "core/server/service.h"
 #include "core/store/store.h"
+#include "plugins/common/array_sort.h"
 #include "plugins/internal/acl/permissions.h"
 #include "plugins/internal/sources/api.h"
 
@@ -101,7 +100,7 @@ void rows_combine(struct text *rows)
     size_t n = 0;
 
     if (rows_count(rows) == 0) return;
-    qsort(all, rows_count(rows), sizeof *all, compare_row_names);
+    array_sort(all, rows_count(rows), sizeof *all, compare_row_names);
     for (size_t i = 0; i < rows_count(rows); i++) {
         if (n == 0 || compare_row_names(&all[n - 1], &all[i]) != 0) all[n++] = all[i];
         else if (all[i].list != LIST_BIG_KEYS)
@@ -130,6 +129,6 @@ struct top_row *rows_rank(struct text *rows, enum row_list list,
         all[i].rank = rank(&all[i]);
         *ret_n += all[i].rank > 0;
     }
-    if (n > 0) qsort(first, n, sizeof *first, compare_row_ranks);
+    array_sort(first, n, sizeof *first, compare_row_ranks);
     return first;
 }

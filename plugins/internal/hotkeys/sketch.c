@@ -1,11 +1,11 @@
 /* This file implements the sketch of the heaviest names (see sketch.h). */
 #include "plugins/internal/hotkeys/sketch.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #include "core/base/hash.h"
 #include "core/base/mem.h"
+#include "plugins/common/array_sort.h"
 
 #define NAME_STEP_BYTES 32u /* Names are allocated in multiples of this size. */
 
@@ -65,7 +65,8 @@ static int compare_ranked_rows(const void *a, const void *b)
 {
     const struct ranked_row *x = a, *y = b;
 
-    return (x->sum < y->sum) - (x->sum > y->sum);
+    if (x->sum != y->sum) return x->sum < y->sum ? 1 : -1;
+    return (x->row > y->row) - (x->row < y->row);
 }
 
 size_t sketch_heaviest(const struct sketch *sketch, uint32_t n_values, size_t n,
@@ -80,7 +81,7 @@ size_t sketch_heaviest(const struct sketch *sketch, uint32_t n_values, size_t n,
         for (uint32_t k = 0; k < n_values; k++) all[n_used].sum += sketch->rows[i].values[k];
         n_used++;
     }
-    qsort(all, n_used, sizeof *all, compare_ranked_rows);
+    array_sort(all, n_used, sizeof *all, compare_ranked_rows);
     if (n > n_used) n = n_used;
     for (size_t i = 0; i < n; i++) ret[i] = all[i].row;
     return n;

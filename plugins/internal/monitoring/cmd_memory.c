@@ -127,20 +127,23 @@ static void run_purge(struct call *call)
 
 static void add_stats(void *arg, const char *line) { text_add(arg, "%s", line); }
 
+static ssize_t add_info(void *arg, const char *from, size_t bytes)
+{
+    text_add_bytes(arg, from, bytes);
+    return (ssize_t)bytes;
+}
+
 static void run_malloc_stats(struct call *call)
 {
     struct text text = {0};
-    char *output = NULL;
-    size_t bytes = 0;
     FILE *out;
 
     if (malloc_stats_print != NULL) {
         malloc_stats_print(add_stats, &text, NULL);
-    } else if ((out = open_memstream(&output, &bytes)) != NULL) {
+    } else if ((out = fopencookie(&text, "w", (cookie_io_functions_t){.write = add_info})) !=
+               NULL) {
         malloc_info(0, out);
         fclose(out);
-        text_add_bytes(&text, output, bytes);
-        free(output);
     }
     text_reply(call, &text);
 }

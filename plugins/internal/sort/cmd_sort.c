@@ -1,5 +1,4 @@
 /* This file implements SORT and SORT_RO. */
-#include <stdlib.h>
 #include <string.h>
 
 #include "core/base/mem.h"
@@ -11,6 +10,7 @@
 #include "core/store/pool.h"
 #include "core/store/types.h"
 #include "plugins/command/common/rdb_value.h"
+#include "plugins/common/array_sort.h"
 #include "plugins/common/rdb.h"
 #include "plugins/internal/common/script_scope.h"
 #include "plugins/internal/sort/sort.h"
@@ -322,7 +322,7 @@ static bool sort_weigh(struct sort *s, struct sort_item *item)
 
 /* Items compare equal only if their elements are equal, so every sorting algorithm gives the same
  * reply. */
-static int sort_compare(const void *left, const void *right, void *weights)
+static inline int sort_compare(const void *left, const void *right, void *weights)
 {
     const struct sort_item *a = left, *b = right;
     int order = (a->score > b->score) - (a->score < b->score);
@@ -355,7 +355,7 @@ static bool sort_arrange(struct sort *s)
         s->items[i] = (struct sort_item){.element = input_next(&s->input), .weight_at = NO_WEIGHT};
         if (!s->unsorted && !sort_weigh(s, &s->items[i])) return false;
     }
-    if (!s->unsorted) qsort_r(s->items, n, sizeof *s->items, sort_compare, s->weights.at);
+    if (!s->unsorted) array_sort_with(s->items, n, sizeof *s->items, sort_compare, s->weights.at);
     return true;
 }
 

@@ -76,12 +76,52 @@ static LOOM_PRINTF(4, 5) void on_row_failed(struct loom_source_batch *batch, uin
                       "%s", text);
 }
 
+extern int mallctl(const char *, void *, size_t *, void *, size_t) __attribute__((weak));
+
+/* thread_heap_bytes() returns what this thread has allocated minus what it has freed, modulo 2^64.
+ * It is 0 without jemalloc. Some libraries, such as libpq, accept no allocator of their user. */
+static uint64_t thread_heap_bytes(void)
+{
+    static _Thread_local const uint64_t *allocated, *freed;
+    size_t bytes = sizeof freed;
+
+    if (freed == NULL &&
+        (mallctl == NULL || mallctl("thread.allocatedp", &allocated, &bytes, NULL, 0) != 0 ||
+         mallctl("thread.deallocatedp", &freed, &bytes, NULL, 0) != 0))
+        return 0;
+    return *allocated - *freed;
+}
+
+/* charge_plugin_heap() changes the charge of the running call to `bytes`. A write is not refused,
+ * because its size is limited, and storing it frees its place in the backlog. */
+static bool charge_plugin_heap(struct worker_thread *worker, uint64_t bytes)
+{
+    bool was_refusable = mem_set_refusable(!worker->is_storing), is_charged = true;
+
+    if (bytes > worker->charged_bytes)
+        is_charged = mem_try_charge(MEM_BUFFER, bytes - worker->charged_bytes);
+    else mem_charge(MEM_BUFFER, -(int64_t)(worker->charged_bytes - bytes));
+    mem_set_refusable(was_refusable);
+    if (is_charged) worker->charged_bytes = bytes;
+    return is_charged;
+}
+
+static int64_t on_check_memory(struct loom_source_batch *batch, uint64_t more_bytes)
+{
+    struct worker_thread *worker = (struct worker_thread *)batch;
+    int64_t bytes = (int64_t)(thread_heap_bytes() - worker->other_heap_bytes);
+
+    if (bytes < 0) bytes = 0; /* The plugin has freed memory of an earlier call. */
+    if (more_bytes > INT64_MAX) more_bytes = INT64_MAX;
+    return charge_plugin_heap(worker, (uint64_t)bytes + more_bytes) ? bytes : LOOM_E_NOMEM;
+}
+
 /* allocate_value() returns the space for the row's value, or sets another result and returns
  * NULL. */
 static char *allocate_value(struct work_item *item, uint64_t bytes, uint64_t ttl_ms)
 {
     struct worker_thread *worker = item->worker;
-    uint64_t max_bytes = worker->source->settings.value_max_bytes;
+    uint64_t max_bytes = worker->source->settings.value_max_bytes, before = thread_heap_bytes();
     bool was_refusable = mem_set_refusable(true);
 
     if (bytes > max_bytes) {
@@ -98,6 +138,7 @@ static char *allocate_value(struct work_item *item, uint64_t bytes, uint64_t ttl
         item->result = ITEM_FOUND;
     }
     mem_set_refusable(was_refusable);
+    worker->other_heap_bytes += thread_heap_bytes() - before;
     return item->value;
 }
 
@@ -169,8 +210,10 @@ static void on_row_not_applied(struct loom_source_batch *batch, uint32_t index)
 static void on_batch_flush(struct loom_source_batch *batch)
 {
     struct worker_thread *worker = (struct worker_thread *)batch;
+    uint64_t before = thread_heap_bytes();
 
     if (worker->flush != NULL) worker->flush(worker);
+    worker->other_heap_bytes += thread_heap_bytes() - before;
 }
 
 uint32_t worker_call(struct worker_thread *worker, bool stores,
@@ -197,11 +240,14 @@ uint32_t worker_call(struct worker_thread *worker, bool stores,
                                                .stored = on_row_stored,
                                                .not_applied = on_row_not_applied,
                                                .failed = on_row_failed,
-                                               .flush = on_batch_flush};
+                                               .flush = on_batch_flush,
+                                               .check_memory = on_check_memory};
+    worker->other_heap_bytes = thread_heap_bytes();
     STORE_RELAXED(worker->called_ms, clock_boot_ms());
     (stores ? source->ops->store : source->ops->load)(source->instance->self, worker->plugin_state,
                                                       &worker->batch);
     STORE_RELAXED(worker->called_ms, 0);
+    charge_plugin_heap(worker, 0);
     on_row_failed(&worker->batch, LOOM_SOURCE_ALL_ROWS, LOOM_SOURCE_UNKNOWN,
                   "the plugin has reported no result");
     return n;

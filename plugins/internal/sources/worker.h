@@ -72,6 +72,9 @@ struct worker_thread {
     const struct loom_source_row **rows;
     uint32_t capacity, n_items;
     uint64_t found_bytes;
+    /* The part of the thread's heap that the running call of the plugin has not allocated, and the
+     * charge for the rest. */
+    uint64_t other_heap_bytes, charged_bytes;
     uint64_t called_ms; /* The atomic start time of the running load() or store(), or 0. */
     bool is_storing;
     uint8_t db;

@@ -73,7 +73,8 @@ void fence_tick(struct tracking *t, uint64_t now_ms)
 
 static void invalidation_write(struct reply *to, struct invalidation record, const void *at)
 {
-    to->limit = mem_is_available(0) ? INVALIDATIONS_BYTES_MAX : INVALIDATIONS_SCARCE_BYTES_MAX;
+    to->limit = mem_is_available(MEM_LARGE_BYTES) ? INVALIDATIONS_BYTES_MAX
+                                                  : INVALIDATIONS_SCARCE_BYTES_MAX;
     reply_raw(to, &record, sizeof record);
     reply_raw(to, at, record.bytes);
 }

@@ -5,7 +5,6 @@
 #include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
@@ -13,6 +12,7 @@
 #include "core/base/mem.h"
 #include "core/server/audit.h"
 #include "core/server/cmd_defs.h"
+#include "plugins/common/array_sort.h"
 #include "plugins/internal/common/disk.h"
 #include "plugins/internal/wal/files/copy_watch.h"
 #include "plugins/internal/wal/state/node.h"
@@ -218,7 +218,7 @@ static void reply_ready(struct call *call, const struct backup *backup)
     if (rc != 0) {
         call_error(call, "cannot list the snapshot files: %s", strerror(-rc));
     } else {
-        if (n > 0) qsort(all, n, sizeof *all, compare_files);
+        array_sort(all, n, sizeof *all, compare_files);
         reply_map(call->reply, 3 + (backup->groups != NULL));
         reply_pair_text(call->reply, "state", "ready");
         reply_pair_int(call->reply, "sequence", (int64_t)sequence);

@@ -10,7 +10,7 @@
 
 /* A body that is not a value is read only so that the connection can be used again. */
 #define DISCARDED_MAX_BYTES 65536
-/* The host cannot refuse the memory of unfinished values, so a thread keeps little of it. */
+/* Unfinished values take memory from clients, so a thread keeps little of it. */
 #define UNFINISHED_MAX_BYTES (512u << 10)
 #define FLUSH_MS 10u /* A result waits this long for the rest of its batch. */
 
@@ -63,8 +63,11 @@ static size_t on_row_data(char *at, size_t size, size_t n, void *arg)
     if (is_value && total > request->value_capacity) {
         size_t capacity =
             2 * total < request->value_max_bytes ? 2 * total : request->value_max_bytes;
-        char *grown = realloc(request->value, capacity);
+        struct loom_source_batch *batch = request->call->batch;
+        char *grown =
+            batch->check_memory(batch, capacity) < 0 ? NULL : realloc(request->value, capacity);
 
+        request->lacks_memory = grown == NULL;
         if (grown == NULL) return 0;
         request->value = grown;
         request->value_capacity = capacity;
@@ -120,7 +123,9 @@ static void report_status(struct loom_source_batch *batch,
 static void report_response(struct loom_source_batch *batch,
                             const struct http_source_request *request, CURLcode result)
 {
-    if (result != CURLE_OK && !request->is_too_large)
+    if (request->lacks_memory)
+        batch->failed(batch, request->row_index, LOOM_SOURCE_REJECTED, "out of memory");
+    else if (result != CURLE_OK && !request->is_too_large)
         report_no_response(batch, request,
                            *request->error != '\0' ? request->error : curl_easy_strerror(result));
     else if (!is_value_response(request)) report_status(batch, request);

@@ -28,7 +28,7 @@ struct http_source_request {
     uint32_t row_index;
     uint32_t n_sends; /* How often libcurl has begun to send the request. */
     enum { HTTP_SOURCE_GET, HTTP_SOURCE_PUT, HTTP_SOURCE_DELETE } method;
-    bool is_too_large, is_paused;
+    bool is_too_large, is_paused, lacks_memory;
     char *value;
     size_t body_bytes, value_capacity, value_max_bytes;
     char error[CURL_ERROR_SIZE];

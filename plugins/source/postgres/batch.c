@@ -9,6 +9,7 @@
 #define ROW_MAX_BYTES 1000000000 /* The server disconnects a client whose message exceeds 1 GiB. */
 #define TYPES_TRUSTED_MS 1000
 #define FLUSH_AFTER_MS 10
+#define KEPT_BUFFERS_MAX_BYTES (8 << 20)
 
 enum pg_statement pg_statement_of_row(const struct pg_call *call, uint32_t i)
 {
@@ -84,10 +85,24 @@ void pg_report_error(struct pg_call *call, uint32_t i, const PGresult *error)
     pg_fail_row(call, i, pg_error_reason(error), call->connection->message);
 }
 
-static void flush_results(void *arg)
+/* libpq enlarges its buffer as soon as it knows the size of a row, and copies the complete row into
+ * the result. The check therefore comes before most of the memory is written, and asks for as much
+ * again. */
+static bool check_buffers(struct pg_call *call)
+{
+    struct loom_source_batch *batch = call->batch;
+    int64_t bytes = batch->check_memory(batch, 0);
+
+    call->has_large_buffers |= bytes > KEPT_BUFFERS_MAX_BYTES;
+    call->lacks_memory = bytes < 0 || batch->check_memory(batch, (uint64_t)bytes) < 0;
+    return !call->lacks_memory || pg_fail(call->connection, "out of memory");
+}
+
+static void while_waiting(void *arg)
 {
     struct pg_call *call = arg;
 
+    if (!check_buffers(call)) return;
     if (call->n_unfinished == 0 || call->n_unfinished == call->batch->n_rows ||
         monotonic_now_ms() - call->flushed_ms < FLUSH_AFTER_MS)
         return;
@@ -137,7 +152,7 @@ static bool run_in_session(struct pg_call *call, bool (*run)(struct pg_call *cal
     uint32_t timeout_ms = call->batch->timeout_ms;
 
     call->has_old_session = connection->conn != NULL || connection->connector != NULL;
-    call->has_progress = false;
+    call->has_progress = call->lacks_memory = call->has_dropped_row = false;
     connection->deadline_ms = call->end_ms;
     /* The server's timeout comes first, so that a slow row can be told from a silent server. */
     if (pg_connect(connection, call->options->conninfo) &&
@@ -154,6 +169,7 @@ void pg_run_batch(void *self, void *worker, struct loom_source_batch *batch, boo
 {
     struct pg_connection *connection = &((struct pg_worker *)worker)->connection;
     uint64_t now_ms = monotonic_now_ms();
+    bool has_retried = false;
     struct pg_call call = {.options = self,
                            .worker = worker,
                            .connection = connection,
@@ -168,12 +184,14 @@ void pg_run_batch(void *self, void *worker, struct loom_source_batch *batch, boo
         batch->failed(batch, LOOM_SOURCE_ALL_ROWS, LOOM_SOURCE_UNAVAILABLE, "out of memory");
         return;
     }
-    connection->on_wait = flush_results;
+    connection->on_wait = while_waiting;
     connection->on_wait_arg = &call;
-    /* An old session may have ended while it was idle, or may have outdated statements. */
-    if (!run_in_session(&call, run) && call.has_old_session && call.n_unfinished > 0 &&
-        !pg_is_late(connection))
-        run_in_session(&call, run);
+    /* An old session may have ended while it was idle, or may have outdated statements. A row that
+     * does not fit into memory ends the session too, but must not fail the other rows. */
+    while (!run_in_session(&call, run) &&
+           (call.has_dropped_row || (call.has_old_session && !has_retried)) &&
+           call.n_unfinished > 0 && !pg_is_late(connection))
+        has_retried = true;
     connection->on_wait = NULL;
     connection->on_wait_arg = NULL;
     call.worker->has_timed_out = pg_is_late(connection) && call.has_progress;
@@ -181,5 +199,7 @@ void pg_run_batch(void *self, void *worker, struct loom_source_batch *batch, boo
         batch->failed(batch, LOOM_SOURCE_ALL_ROWS,
                       call.worker->has_timed_out ? LOOM_SOURCE_ROW_BUSY : LOOM_SOURCE_UNAVAILABLE,
                       "%s", connection->message);
+    /* libpq never shrinks its buffers, and they are in no account between calls. */
+    if (call.has_large_buffers) pg_disconnect(connection);
     free(call.rows);
 }

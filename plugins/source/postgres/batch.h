@@ -22,6 +22,9 @@ struct pg_call {
     bool is_load;
     bool has_old_session; /* True if an earlier call has started the session. */
     bool has_progress;    /* True if the server has run a statement for a row. */
+    bool lacks_memory;    /* True if the host has refused the memory of libpq's buffers. */
+    bool has_dropped_row; /* True if a row has failed for that reason, and has ended the session. */
+    bool has_large_buffers;
     struct pg_row *rows;
     uint32_t n_unfinished;
     uint64_t end_ms, flushed_ms; /* These are times of monotonic_now_ms(). */

@@ -107,6 +107,7 @@ static bool await_result(struct pg_connection *connection)
 
         if (unsent < 0) return fail_as_lost(connection);
         if (connection->on_wait != NULL) connection->on_wait(connection->on_wait_arg);
+        if (connection->is_broken) return false;
         if (!PQisBusy(connection->conn)) break; /* PQflush() may have read the result. */
         /* A result that has arrived while this thread was delayed still counts. */
         bool was_late = pg_is_late(connection);

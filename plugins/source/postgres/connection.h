@@ -33,7 +33,7 @@ struct pg_connection {
     uint32_t statement_timeout_ms;      /* The setting of the session, or 0. */
     uint64_t connected_ms, deadline_ms; /* These are times of monotonic_now_ms(). */
     /* Unless it is NULL, on_wait(on_wait_arg) is called before each wait for a result, and at least
-     * every 10 ms. It may move the deadline. */
+     * every 10 ms. It may move the deadline, or end the wait with pg_fail(). */
     void (*on_wait)(void *arg);
     void *on_wait_arg;
     bool is_broken;

@@ -31,7 +31,10 @@ static void report_fields(struct loom_source_batch *batch, uint32_t i, const PGr
     struct loom_slice *pairs = calloc(2 * n_columns, sizeof *pairs);
     unsigned char **decoded = calloc(n_columns, sizeof *decoded);
 
-    if (pairs != NULL && decoded != NULL && read_fields(result, pairs, decoded, &n_fields))
+    /* A bytea has two hexadecimal digits for each byte that is decoded. */
+    if (pairs != NULL && decoded != NULL &&
+        batch->check_memory(batch, PQresultMemorySize(result) / 2) >= 0 &&
+        read_fields(result, pairs, decoded, &n_fields))
         batch->found_fields(batch, i, pairs, n_fields, 0);
     else batch->failed(batch, i, LOOM_SOURCE_ROW_BUSY, "out of memory");
     for (size_t column = 0; decoded != NULL && column < n_columns; column++)
@@ -65,6 +68,8 @@ static bool read_loaded_row(struct pg_call *call, uint32_t i)
     PGresult *result = pg_next_result(call->connection);
     bool is_usable = result != NULL && pg_check_result(call, i, result);
 
+    call->has_dropped_row = result == NULL && call->lacks_memory;
+    if (call->has_dropped_row) pg_fail_row(call, i, LOOM_SOURCE_REJECTED, "out of memory");
     if (is_usable && PQresultStatus(result) == PGRES_FATAL_ERROR) pg_report_error(call, i, result);
     else if (is_usable && PQresultStatus(result) != PGRES_PIPELINE_ABORTED)
         report_loaded_row(call, i, result);

@@ -1,4 +1,6 @@
 """This module provides helpers for the tests of source plugins. The source serves the prefix "r:"."""
+import pathlib
+import re
 import subprocess
 
 from kit import where
@@ -13,9 +15,9 @@ def _ini(scene, options):
     return scene.file(f"source-{len(scene.nodes)}.ini", text)
 
 
-def connect(scene, **options):
+def connect(scene, settings=None, **options):
     """Starts a node whose source has these options, and returns a connection to it."""
-    wire = scene.node(_ini(scene, options), env={"no_proxy": "*"}).wire()
+    wire = scene.node(_ini(scene, options), env={"no_proxy": "*"}, **(settings or {})).wire()
     scene.cleanups.append(wire.close)
     return wire
 
@@ -25,6 +27,13 @@ def configuration_error(scene, **options):
                           capture_output=True, text=True, check=False)
     assert done.returncode == 2, (options, done)
     return done.stdout + done.stderr
+
+
+def peak_mib(scene):
+    """Returns the highest resident memory of the node, without its code."""
+    status = pathlib.Path(f"/proc/{scene.nodes[0].process.pid}/status").read_text()
+    kib = {name: int(n) for name, n in re.findall(r"(\w+):\s*(\d+) kB", status)}
+    return (kib["VmHWM"] - kib["RssFile"]) >> 10
 
 
 def load_error(wire, key):

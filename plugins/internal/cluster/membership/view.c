@@ -1,7 +1,7 @@
 /* This file reports this node's view of the cluster, for the reconciler and for operators. */
 #include <stdio.h>
-#include <stdlib.h>
 
+#include "plugins/common/array_sort.h"
 #include "plugins/internal/cluster/membership/reconciler.h"
 
 /* A node with a full or stalled disk counts as drained, because as a leader it would refuse the
@@ -302,7 +302,7 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
         if (c->members->all[i].id != c->replica->self)
             describe_member(&c->members->all[i], &ret[n++]);
     /* Sort by name, because the order of joining is arbitrary. */
-    qsort(ret + 1, n - 1, sizeof *ret, by_name);
+    array_sort(ret + 1, n - 1, sizeof *ret, by_name);
     for (uint32_t i = 0; i < c->n_peers; i++) {
         const struct peer *peer = &c->peers[i];
         size_t at = 0;

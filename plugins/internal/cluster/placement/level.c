@@ -5,9 +5,8 @@
  * arrays with prefix sums, and each level is found by binary search. */
 #include "plugins/internal/cluster/placement/level.h"
 
-#include <stdlib.h>
-
 #include "core/base/error.h"
+#include "plugins/common/array_sort.h"
 
 struct sorted_sizes {
     uint32_t n;
@@ -29,7 +28,7 @@ static int by_size(const void *a, const void *b)
 static void sort_sizes(struct sorted_sizes *s, uint32_t n)
 {
     s->n = n;
-    qsort(s->sizes, n, sizeof s->sizes[0], by_size);
+    array_sort(s->sizes, n, sizeof s->sizes[0], by_size);
     s->sums[0] = 0;
     for (uint32_t i = 0; i < n; i++) s->sums[i + 1] = s->sums[i] + s->sizes[i];
 }

@@ -1,11 +1,11 @@
 /* This file implements the consistent hash ring that places Raft groups on nodes (ring.h). */
 #include "plugins/internal/cluster/placement/ring.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #include "core/base/hash.h"
 #include "core/base/mem.h"
+#include "plugins/common/array_sort.h"
 
 /* Never change these constants. A node with other values would compute a different placement. */
 #define NODE_SEED UINT64_C(0x6c6f6f6d2d6e6f64)  /* ASCII for "loom-nod". */
@@ -97,7 +97,7 @@ static int take_nodes(struct work *w, const struct ring_node *nodes, uint32_t n,
         w->nodes[i] = nodes[i];
     }
     w->n = n;
-    qsort(w->nodes, n, sizeof w->nodes[0], by_name);
+    array_sort(w->nodes, n, sizeof w->nodes[0], by_name);
     for (uint32_t i = 1; i < n; i++)
         if (!strcmp(w->nodes[i - 1].name, w->nodes[i].name))
             return error_set(error, LOOM_E_INVALID, "invalid hash ring: two nodes are named '%s'",
@@ -121,7 +121,7 @@ static int place_points(struct work *w, uint32_t vnodes, struct error *error)
         for (uint32_t k = 0; k < vnodes; k++)
             w->points[w->n_points++] = (struct point){point_of(key, k, NODE_SEED), (uint8_t)i};
     }
-    qsort(w->points, w->n_points, sizeof *w->points, by_position);
+    array_sort(w->points, w->n_points, sizeof *w->points, by_position);
     return 0;
 }
 
@@ -169,7 +169,7 @@ static int measure_pairs(struct work *w, struct error *error)
         for (uint32_t i = 0; i < n; i++) to[i].group = (uint16_t)g;
         for (uint32_t i = 0; i < n; i++) w->nearest[g * n + i] = to[i].node;
     }
-    qsort(w->pairs, w->n_groups * w->n, sizeof *w->pairs, by_distance);
+    array_sort(w->pairs, w->n_groups * w->n, sizeof *w->pairs, by_distance);
     return 0;
 }
 

@@ -9,6 +9,7 @@
 
 #include "core/base/crc32c.h"
 #include "core/base/mem.h"
+#include "plugins/common/array_sort.h"
 
 #define QUARANTINE_NAMES 1000
 #define COPY_BYTES (1u << 20)
@@ -189,7 +190,7 @@ int segment_list(struct disk *disk, const char *dir, uint64_t **ret_numbers, siz
                          "cannot list data directory %s: %s", dir, strerror(-rc));
     }
     if (listing.n > 0)
-        qsort(listing.numbers, listing.n, sizeof *listing.numbers, bytes_compare_u64);
+        array_sort(listing.numbers, listing.n, sizeof *listing.numbers, bytes_compare_u64);
     *ret_numbers = listing.numbers;
     *ret_n = listing.n;
     return 0;

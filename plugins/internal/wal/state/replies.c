@@ -1,10 +1,9 @@
 /* This file keeps the replies with which a leader responds to resent commands. */
 #include "plugins/internal/wal/state/replies.h"
 
-#include <stdlib.h>
-
 #include "core/base/mem.h"
 #include "core/base/pack.h"
+#include "plugins/common/array_sort.h"
 #include "plugins/internal/wal/state/request.h"
 
 #define CHUNK_HEAD_BYTES 12u
@@ -168,7 +167,7 @@ int replies_copy(const struct replies *replies, struct replies **ret)
     }
     /* Sessions are saved from last to first, and loading marks them as used. Sorting therefore
      * preserves their LRU order. */
-    if (copy != NULL) qsort(copy->sessions, copy->n, sizeof *copy->sessions, by_recent_use);
+    if (copy != NULL) array_sort(copy->sessions, copy->n, sizeof *copy->sessions, by_recent_use);
     *ret = copy;
     return 0;
 }
