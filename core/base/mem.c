@@ -72,15 +72,26 @@ bool mem_saves_addresses;
 static _Thread_local struct shard *own_shard;
 static _Thread_local int64_t unreported_bytes; /* The change that the limit does not yet know. */
 
+static bool may_refuse(enum mem_purpose purpose)
+{
+    enum mem_account account = purposes[purpose].account;
+
+    return mem_is_refusable && (account == MEM_ACCOUNT_DATA || account == MEM_ACCOUNT_CLIENTS ||
+                                account == MEM_ACCOUNT_SCRIPTS);
+}
+
 static uint64_t fail_at; /* This is 0 unless a test injects a failure. */
 static uint64_t n_requests;
 static int counting;
+bool mem_keeps_failing;
 
-bool mem_refuse(void)
+bool mem_refuse(enum mem_purpose purpose)
 {
     if (__builtin_expect(!__atomic_load_n(&counting, __ATOMIC_RELAXED), 1)) return false;
     uint64_t k = __atomic_add_fetch(&n_requests, 1, __ATOMIC_RELAXED);
-    return k == __atomic_load_n(&fail_at, __ATOMIC_RELAXED);
+    uint64_t first = __atomic_load_n(&fail_at, __ATOMIC_RELAXED);
+
+    return k == first || (first != 0 && k > first && may_refuse(purpose) && mem_keeps_failing);
 }
 
 void mem_report_change(void)
@@ -134,55 +145,12 @@ static void note_change(int64_t bytes)
         mem_report_change();
 }
 
-static _Thread_local uint64_t guaranteed_bytes; /* 0 if this thread has no guarantee. */
-static _Thread_local bool is_growth_unknown, is_guarantee_exceeded;
-static uint64_t all_guaranteed_bytes; /* The atomic sum of the large guarantees. */
-
-bool mem_guarantee(uint64_t bytes)
-{
-    if (mem_is_full() && mem_is_exhausted() && mem_is_refusable) return false;
-    is_growth_unknown = bytes == 0;
-    is_guarantee_exceeded = false;
-    guaranteed_bytes = bytes > MEM_STEP_BYTES ? bytes : MEM_STEP_BYTES;
-    if (bytes <= MEM_STEP_BYTES ||
-        mem_is_available(__atomic_add_fetch(&all_guaranteed_bytes, bytes, __ATOMIC_RELAXED)) ||
-        !mem_is_refusable)
-        return true;
-    mem_guarantee_end();
-    return false;
-}
-
-void mem_guarantee_end(void)
-{
-    if (guaranteed_bytes > MEM_STEP_BYTES)
-        __atomic_fetch_sub(&all_guaranteed_bytes, guaranteed_bytes, __ATOMIC_RELAXED);
-    guaranteed_bytes = 0;
-}
-
-bool mem_guarantee_was_exceeded(void) { return is_guarantee_exceeded; }
-
-static bool is_guaranteed(enum mem_purpose purpose, size_t bytes)
-{
-    return guaranteed_bytes != 0 && !(is_growth_unknown && mem_is_exhausted()) &&
-           (purpose == MEM_ENTRY || purpose == MEM_INDEX ||
-            bytes <= (purpose == MEM_BLOB ? guaranteed_bytes : MEM_STEP_BYTES));
-}
-
 static __attribute__((noinline)) bool take_from_limit(enum mem_purpose purpose, size_t bytes,
                                                       size_t size_bytes)
 {
-    enum mem_account account = purposes[purpose].account;
-
     if (bytes > INT64_MAX / 8) return false;
     mem_report_change();
-    if (mem_is_refusable && !is_guaranteed(purpose, bytes) &&
-        (account == MEM_ACCOUNT_DATA || account == MEM_ACCOUNT_CLIENTS ||
-         account == MEM_ACCOUNT_SCRIPTS)) {
-        bool is_taken = mem_limit_take((int64_t)bytes, size_bytes);
-
-        is_guarantee_exceeded |= !is_taken;
-        return is_taken;
-    }
+    if (may_refuse(purpose)) return mem_limit_take((int64_t)bytes, size_bytes);
     mem_limit_add((int64_t)bytes);
     return true;
 }
@@ -235,13 +203,13 @@ static inline void *count_allocated(enum mem_purpose purpose, void *at, size_t t
 
 void *mem_alloc(enum mem_purpose purpose, size_t bytes)
 {
-    if (mem_refuse() || !take_bytes(purpose, bytes, bytes)) return NULL;
+    if (mem_refuse(purpose) || !take_bytes(purpose, bytes, bytes)) return NULL;
     return count_allocated(purpose, malloc(bytes ? bytes : 1), bytes, 0);
 }
 
 void *mem_zalloc(enum mem_purpose purpose, size_t bytes)
 {
-    if (mem_refuse() || !take_bytes(purpose, bytes, bytes)) return NULL;
+    if (mem_refuse(purpose) || !take_bytes(purpose, bytes, bytes)) return NULL;
     return count_allocated(purpose, calloc(1, bytes ? bytes : 1), bytes, 0);
 }
 
@@ -269,7 +237,7 @@ void *mem_realloc(enum mem_purpose purpose, void *at, size_t bytes)
     bool is_tight = before >= 4 * PIECE_BYTES && taken != 0 && !mem_is_available(2 * taken);
 
     if (is_tight) taken -= before;
-    if (mem_refuse() || !take_bytes(purpose, taken, bytes)) return NULL;
+    if (mem_refuse(purpose) || !take_bytes(purpose, taken, bytes)) return NULL;
     /* A measurement during a long copy must not take the new pages for unaccounted memory. */
     count(purpose, (int64_t)taken);
     void *to = is_tight ? move_in_pieces(at, before, bytes) : realloc(at, bytes ? bytes : 1);

@@ -107,9 +107,11 @@ static inline int64_t mem_move_cost(size_t bytes) { return 3 + (int64_t)(bytes /
  * means none. mem_count() returns the number of allocations requested since the last mem_fail_at().
  * Both are for tests. */
 void mem_fail_at(uint64_t k);
+/* If a test sets this, every later allocation that the limit may refuse fails too. */
+extern bool mem_keeps_failing;
 /* mem_refuse() lets custom allocators such as the arena take part in fault injection. It counts one
  * allocation and returns true if that allocation must fail. */
-bool mem_refuse(void);
+bool mem_refuse(enum mem_purpose purpose);
 uint64_t mem_count(void);
 
 #endif

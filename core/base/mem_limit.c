@@ -109,12 +109,6 @@ static void update_pressure(void)
 bool mem_is_short(void) { return LOAD_RELAXED(pressure) != PRESSURE_NONE; }
 bool mem_is_full(void) { return LOAD_RELAXED(pressure) == PRESSURE_FULL; }
 
-bool mem_is_exhausted(void)
-{
-    return LOAD_RELAXED(process.available_bytes) <
-           -(int64_t)(LOAD_RELAXED(process.figures.reserve_bytes) / 4 * 3);
-}
-
 static int64_t usable_bytes(uint64_t limit_bytes, uint64_t reserve_bytes)
 {
     return limit_bytes == 0 || limit_bytes > UNLIMITED_BYTES

@@ -55,8 +55,6 @@ bool mem_is_available(uint64_t bytes);
  * costs one load. */
 bool mem_is_full(void);
 bool mem_is_short(void);
-/* mem_is_exhausted() returns true if the reserve is so low that nothing is buffered for clients. */
-bool mem_is_exhausted(void);
 
 /* mem_set_refusable() declares whether the allocations of this thread may be refused from now on.
  * It returns the previous state, which the caller restores. */
@@ -68,15 +66,6 @@ static inline bool mem_set_refusable(bool is_refusable)
     mem_is_refusable = is_refusable;
     return was;
 }
-
-/* mem_guarantee() is for a change that can neither stop halfway nor be rolled back. It returns
- * false if `bytes` are not available, beside the guarantees to other threads. Otherwise, until
- * mem_guarantee_end(), only large buffers and single allocations above `bytes` are refused. 0 means
- * that the growth is unknown, and that guarantee holds only until mem_is_exhausted(). */
-bool mem_guarantee(uint64_t bytes);
-void mem_guarantee_end(void);
-/* mem_guarantee_was_exceeded() returns true after such a refusal. */
-bool mem_guarantee_was_exceeded(void);
 
 /* mem_prepay() sets memory aside for this thread's next allocations, for work that can wait but not
  * fail. It may use half of the reserve. If it still lacks the memory after wait_ms, it returns

@@ -36,11 +36,20 @@ static void admit_dry_run(const struct call *call, struct dry_run *dry)
     reply_free(&discarded);
 }
 
+/* admit_measured() is not inlined, so that a small write does not pay for its stack frame. */
+static __attribute__((noinline)) int admit_measured(const struct call *call)
+{
+    struct dry_run dry;
+
+    dry_run_init(&dry);
+    admit_dry_run(call, &dry);
+    return dry_run_admit(call->store, &dry, call->now_ms);
+}
+
 int admit_call(const struct call *call)
 {
     const struct pool *pool = store_pool(call->store, call->session->db);
     int64_t large_bytes = LOAD_RELAXED(pool->large_bytes);
-    struct dry_run dry;
 
     if (large_bytes == INT64_MAX) return 0;
     /* Even a small addition to a large collection can be a large write if keys must be evicted for
@@ -48,9 +57,7 @@ int admit_call(const struct call *call)
     if (!(call->command->flags & COMMAND_EXPANDS) && admit_argument_bytes(call) <= large_bytes &&
         (!command_is_of_type(call->command) || pool_has_space(pool, large_bytes)))
         return 0;
-    dry_run_init(&dry);
-    admit_dry_run(call, &dry);
-    return dry_run_admit(call->store, &dry, call->now_ms);
+    return admit_measured(call);
 }
 
 /* admit_queued() does a dry run of every queued command of the transaction t that may add data.

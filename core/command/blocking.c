@@ -58,9 +58,12 @@ static void leave_wait_queues(const struct call *call, uint64_t wait_id)
     }
 }
 
-void blocking_served(const struct call *call)
+void blocking_served(const struct call *call, size_t reply_start)
 {
-    if (call->wait_id & BLOCKING_RETRY) leave_wait_queues(call, call->wait_id);
+    const struct reply *reply = call->reply;
+
+    if (reply->bytes > reply_start && reply->at[reply_start] != BLOCKING_MARK[0])
+        leave_wait_queues(call, call->wait_id);
 }
 
 static void run_unwait(struct call *call)
@@ -79,7 +82,7 @@ const struct command command_defs_blocking[] = {
             "wait-id key [key ...]",
             "Internal command that a node sends to remove its blocked client from the wait queues "
             "of the keys.",
-            CMD_KEYS(2, -1, 1)),
+            CMD_KEYS(2, -1, 1), .no_undo_argc = LOOM_ANY_ARGC),
     {.name = NULL},
 };
 

@@ -31,9 +31,9 @@
 /* blocking_begin() writes the would-block marker to the call's reply, except for its last element.
  * The command must write its timeout reply next. */
 void blocking_begin(struct call *call, const struct loom_wait *wait);
-/* blocking_served() removes the client from the wait queues after a call with a wait id has
- * produced a normal reply. */
-void blocking_served(const struct call *call);
+/* blocking_served() follows a call with BLOCKING_RETRY. It removes the client from the wait queues,
+ * unless the reply is a marker. That may free a watch, so no savepoint may be open. */
+void blocking_served(const struct call *call, size_t reply_start);
 
 /* This struct holds a parsed would-block marker. */
 struct blocking_marker {

@@ -11,7 +11,7 @@
 #include "core/base/mem_limit.h"
 #include "core/command/pending_reply.h"
 
-bool call_error(struct call *call, const char *format, ...)
+bool call_error(const struct call *call, const char *format, ...)
 {
     char text[512];
     va_list args;
@@ -36,13 +36,20 @@ void call_bad_subcommand(struct call *call, const char *command)
 
 bool call_syntax_error(struct call *call) { return call_error(call, "syntax error"); }
 
-bool call_failed(struct call *call, int code)
+static void call_failed_for_memory(const struct call *call)
 {
-    if (code == LOOM_E_NOMEM && call->executor != NULL) {
-        call->executor->n_nomem++;
-        if (effects_are_recorded()) effects_fail_for_memory(effects_current);
-    }
-    if (code == LOOM_E_NOMEM) reply_error(call->reply, REQUEST_NO_MEMORY);
+    bool was_refusable = mem_set_refusable(false);
+
+    reply_error(call->reply, REQUEST_NO_MEMORY);
+    mem_set_refusable(was_refusable);
+    if (call->executor == NULL) return;
+    call->executor->n_nomem++;
+    if (effects_are_recorded()) effects_fail_for_memory(effects_current);
+}
+
+bool call_failed(const struct call *call, int code)
+{
+    if (code == LOOM_E_NOMEM) call_failed_for_memory(call);
     else if (code == LOOM_E_NOSPACE)
         reply_error(call->reply, "OOM command not allowed when used memory > '%s'.",
                     mem_is_full() ? "server.process_memory_max" : "maxmemory");

@@ -137,7 +137,8 @@ struct command {
     /* The command's set, and the first epoch of that set that has the command (epoch.h). Epoch 0
      * means that the command has always existed. */
     uint8_t set, epoch;
-    bool always_touches; /* It counts as an access to its keys even in a no-touch session. */
+    bool always_touches;   /* It counts as an access to its keys even in a no-touch session. */
+    uint32_t no_undo_argc; /* For a write: as in struct loom_command (loomcache/command.h). */
 };
 /* CMD_DEF() initializes a struct command. The argument after syntax_ is the summary. Designated
  * initializers for other members, such as CMD_KEYS(), may follow it. */
@@ -368,11 +369,11 @@ static inline void call_notify(const struct call *call, uint32_t i, enum loom_ev
 /* call_error() writes the reply "-ERR " followed by the formatted text. Use reply_error() for other
  * error codes. This function and the next two always return false, so that a caller can report an
  * error and return in one statement. */
-bool call_error(struct call *call, const char *format, ...) LOOM_PRINTF(2, 3);
+bool call_error(const struct call *call, const char *format, ...) LOOM_PRINTF(2, 3);
 bool call_syntax_error(struct call *call);
 /* call_failed() writes the error reply for a negative LOOM_E_* code. LOOM_E_NOSPACE and
  * LOOM_E_NOMEM become -OOM. */
-bool call_failed(struct call *call, int code);
+bool call_failed(const struct call *call, int code);
 /* call_wrong_args() writes the reply "ERR wrong number of arguments for 'x' command". */
 void call_wrong_args(struct call *call);
 /* CMD_SHOWN() expands to the two arguments of "%.*s". It limits text from a client to `max` bytes

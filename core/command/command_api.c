@@ -1,10 +1,8 @@
 /* This file translates the commands of the plugin API to internal definitions and runs them. */
 #include "core/command/command_api.h"
 
-#include "core/base/mem_limit.h"
 #include "core/command/admit.h"
 #include "core/command/blocked_priority.h"
-#include "core/command/blocking.h"
 #include "core/command/call.h"
 #include "core/command/script_host.h"
 #include "core/store/extension.h"
@@ -13,8 +11,7 @@
 /* This is the limit for the subcommands of all commands together, including the terminator of each
  * list. */
 #define CHILDREN_MAX 256u
-#define ELEMENT_BYTES 8             /* The estimated memory overhead of each argument, in bytes. */
-#define GUARANTEED_ELEMENT_BYTES 48 /* An upper estimate of the same. */
+#define ELEMENT_BYTES 8 /* The estimated memory overhead of each argument, in bytes. */
 
 const struct script_host *script_host;
 _Thread_local struct script_scope *script_scope;
@@ -44,86 +41,24 @@ static const struct store_key *written_key(const struct call *call)
     return &call->keys[last ? call->n_keys - 1 : 0];
 }
 
-/* enter_write() runs a write that may consist of several changes. Unless it can be rolled back, it
- * is refused before the first of them or not at all. A removal may use most of the reserve.
- * copied_bytes is the size of the arguments that the command may copy into the store. */
-static inline void enter_write(struct command_api_call *api, uint64_t copied_bytes)
-{
-    struct call *call = api->call;
-    bool grows = call->command->flags & COMMAND_GROWS;
-
-    if (grows && ((effects_are_recorded() && effects_current->command != NULL) ||
-                  command_api_is_dry_run(api))) {
-        command_api_enter(api);
-        return;
-    }
-    /* The factor is for the pages of a collection, which may be half empty. */
-    if (mem_guarantee(grows ? 2 * copied_bytes + call->argc * GUARANTEED_ELEMENT_BYTES : 0))
-        command_api_enter(api);
-    else loom_reply_nomem(&api->public);
-    mem_guarantee_end();
-    if (api->failed && grows && api->held_objects != NULL && mem_guarantee_was_exceeded())
-        command_api_host.reply_error(&api->public,
-                                     "OOM the command was stopped halfway: " UNIT_NO_MEMORY);
-}
-
-/* needs_undo() returns true if a write must record undo, so that it can be rolled back if memory
- * runs out after some of its elements have been written.
- *
- * enter_write() guarantees memory only in proportion to the arguments. A write can need more if it
- * copies what the value already holds, for example to grow a table. No value is larger than its
- * partition, so there is no such risk while twice the partition's size is available. A command with
- * at most four arguments counts as a single change. A dry run changes nothing, and an enclosing
- * unit or the WAL decides about undo by itself. Third-party commands run this way only if they
- * declare the sizes of several keys, for which nothing is guaranteed. */
-static bool needs_undo(const struct call *call, bool builds)
-{
-    if ((call->argc <= 4 && !builds) || effects_are_recorded() || call->n_keys == 0) return false;
-    const struct partition *p = written_key(call)->partition;
-
-    return (builds ? call->command->api_def->growth == LOOM_GROWTH_DECLARED
-                   : !mem_is_available(2 * p->stats.used_bytes) &&
-                         call->command->set == EPOCH_OWN_SET) &&
-           p->dry_run == NULL && unit_current == NULL;
-}
-
-static __attribute__((cold, noinline)) void run_with_undo(struct call *call)
-{
-    size_t reply_start = call->reply->bytes;
-    struct unit unit;
-
-    unit_begin(&unit, call, UNIT_COMMAND, true);
-    call->command->run(call);
-    if (unit.stop == UNIT_RUNS && effects_have_failed()) unit.stop = UNIT_NOMEM;
-    unit_end(&unit, reply_start);
-}
-
 static void run_type_command(struct call *call)
 {
     struct command_api_call api;
 
     if (call->may_yield && !call->locked && priority_yields_locked(call)) return;
-    /* With only one key, the command either has no source key or stores nothing. */
-    bool builds = (call->command->flags & COMMAND_EXPANDS) && call->n_keys > 1;
-    bool grows = call->command->flags & COMMAND_GROWS;
-    uint64_t bytes = grows ? (uint64_t)admit_argument_bytes(call) : 0;
-
-    if (grows && needs_undo(call, builds)) {
-        run_with_undo(call);
-        return;
-    }
-    if (grows && call->n_keys > 0 && call->command->api_def->growth != LOOM_GROWTH_DECLARED &&
-        !command_api_reserve(call, written_key(call), bytes))
+    if ((call->command->flags & COMMAND_GROWS) && call->n_keys > 0 &&
+        call->command->api_def->growth != LOOM_GROWTH_DECLARED &&
+        !command_api_reserve(call, written_key(call), (uint64_t)admit_argument_bytes(call)))
         return;
     command_api_call_begin(&api, call, call->command->set);
-    if (builds) command_api_call_set_limits(&api);
-    if ((call->command->flags & COMMAND_WRITE) && !builds) enter_write(&api, bytes);
-    else command_api_enter(&api);
+    /* With only one key, the command either has no source key or stores nothing. */
+    if ((call->command->flags & COMMAND_EXPANDS) && call->n_keys > 1)
+        command_api_call_set_limits(&api);
+    command_api_enter(&api);
     command_api_call_end(&api);
     /* The space that a failed command has made must serve the next write to any partition. */
     if (api.failed && call->n_keys > 0)
         quota_release_all(written_key(call)->partition->part_of[written_key(call)->key.db]);
-    if (call->wait_id != 0 && !api.blocked) blocking_served(call);
 }
 
 static void run_command_with_step(struct call *call)
@@ -149,15 +84,10 @@ __attribute__((no_stack_protector)) static void run_bundled_string_command(struc
 static void run_string_command(struct call *call)
 {
     struct command_api_call api;
-    uint64_t copied_bytes = 0;
 
-    /* A large string keeps the blob of its argument. */
-    for (uint32_t i = 1; i < call->argc; i++)
-        if (call_blob(call, i) == NULL) copied_bytes += call->argv[i].len;
     command_api_call_begin(&api, call, call->command->set);
     api.evicts = true;
-    if (call->command->flags & COMMAND_WRITE) enter_write(&api, copied_bytes);
-    else command_api_enter(&api);
+    command_api_enter(&api);
     command_api_call_end(&api);
 }
 
@@ -201,8 +131,7 @@ static void make_script(struct command *def)
 static void make_strings(struct command *def)
 {
     if (def->api_def->run == NULL) return;
-    def->run = def->set == EPOCH_OWN_SET && def->key_step != 2 ? run_bundled_string_command
-                                                               : run_string_command;
+    def->run = def->set == EPOCH_OWN_SET ? run_bundled_string_command : run_string_command;
 }
 
 static struct command translate_def(const struct loom_command *from,
@@ -212,6 +141,7 @@ static struct command translate_def(const struct loom_command *from,
     struct command def = {.name = from->name,
                           .run = run_type_command,
                           .arity = (int16_t)from->arity,
+                          .no_undo_argc = from->no_undo_argc,
                           .group = group,
                           .since = from->since != NULL ? from->since : "1.0.0",
                           .syntax = from->syntax != NULL ? from->syntax : "",

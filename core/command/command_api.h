@@ -54,10 +54,10 @@ struct command_api_call {
     bool only_peeks; /* If true, loom_value_get() does not count as an access. */
     bool evicts;     /* True for LOOM_CMD_STRINGS: each write evicts keys as needed. */
     bool failed;     /* True if the reply is an error. */
-    bool blocked;    /* True if the reply is a would-block marker (blocking.h). */
     bool has_written, has_view, seeded;
-    /* True if command_api_call_end() has resources to release or an event to publish. */
-    bool needs_cleanup;
+    /* True if command_api_call_end() has resources to release or an event to publish. Its size
+     * makes the flags fill one word. */
+    uint16_t needs_cleanup;
     uint32_t found_key;   /* The key that `found` belongs to, or COMMAND_API_NO_KEY. */
     uint32_t removed_key; /* The key that still needs a "del" event, or COMMAND_API_NO_KEY. */
     /* These limits apply to a command that builds a new value: the maximum size of each new object,
@@ -133,8 +133,9 @@ static inline void command_api_call_begin(struct command_api_call *api, struct c
     c->epoch = LOAD_RELAXED(command_api_epochs(call)->of[set]);
     api->held_objects = NULL;
     api->scratch = (struct scratch){0};
-    api->only_peeks = api->evicts = api->failed = api->blocked = false;
-    api->has_written = api->has_view = api->seeded = api->needs_cleanup = false;
+    api->only_peeks = api->evicts = api->failed = false;
+    api->has_written = api->has_view = api->seeded = false;
+    api->needs_cleanup = false;
     api->found_key = api->removed_key = COMMAND_API_NO_KEY;
     api->build_max_bytes = api->scratch_left_bytes = UINT64_MAX;
     api->call = call;

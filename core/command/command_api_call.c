@@ -142,7 +142,9 @@ static bool host_reply_is_full(struct loom_call *c)
 
     if (reply->limit == 0 && reply->bytes - command_api_of(c)->reply_start > STORE_VALUE_MAX)
         loom_reply_error(c, "ERR reply too large: the limit is %llu bytes", STORE_VALUE_MAX);
-    return reply->failed || command_api_of(c)->failed;
+    /* A dry run discards its reply, and must still measure the writes that follow it. */
+    return command_api_of(c)->failed ||
+           (reply->failed && !command_api_is_dry_run(command_api_of(c)));
 }
 
 static int host_reply_nomem(struct loom_call *c)
@@ -286,7 +288,7 @@ static int command_api_put(struct command_api_call *api, uint32_t key, struct st
     put->old = command_api_find(api, key, STORE_PEEK);
     put->keep_expiry = expires_ms == LOOM_KEEP_TTL;
     put->expires_ms = put->keep_expiry ? 0 : expires_ms;
-    put->borrow |= !api->evicts;
+    put->borrow = !api->evicts;
     int rc = partition_put(&api->call->keys[key], put, &api->found);
 
     if (__builtin_expect(rc == 0, 1)) {
@@ -294,12 +296,7 @@ static int command_api_put(struct command_api_call *api, uint32_t key, struct st
         return 0;
     }
     api->found_key = COMMAND_API_NO_KEY; /* The failed write may have evicted the entry. */
-    if (rc != LOOM_E_NOSPACE || !api->has_written || put->borrow)
-        return command_api_failed(api, rc);
-    /* The command has already stored other keys and must not stop halfway, so this write may exceed
-     * the memory limit. */
-    put->borrow = true;
-    return command_api_put(api, key, put, expires_ms);
+    return command_api_failed(api, rc);
 }
 
 static int host_value_set(struct loom_call *c, uint32_t key, const struct loom_type *type,
@@ -409,9 +406,7 @@ static bool host_key_delete(struct loom_call *c, uint32_t key)
     publish_removal(api);
     partition_remove(command_api_key(api, key), e);
     api->found = NULL;
-    /* If a string command removes a key after an error, it is only undoing its own write, so no
-     * "del" event is published. */
-    api->removed_key = api->failed && api->evicts ? COMMAND_API_NO_KEY : key;
+    api->removed_key = key;
     api->needs_cleanup = true;
     return true;
 }
@@ -452,9 +447,8 @@ static bool host_block(struct loom_call *c, const struct loom_wait *wait)
     struct command_api_call *api = command_api_of(c);
 
     ASSERT(api->call->command->flags & COMMAND_BLOCKS);
-    api->blocked = !api->call->locked;
-    if (api->blocked) blocking_begin(api->call, wait);
-    return api->blocked;
+    if (!api->call->locked) blocking_begin(api->call, wait);
+    return !api->call->locked;
 }
 
 /* ---- strings --------------------------------------------------------------------------------- */
@@ -504,7 +498,7 @@ static int command_api_string_get(struct loom_call *c, uint32_t key, enum loom_l
     if (rc != 0 || e == NULL) return rc;
     rc = value_read(api->call->keys[key].partition, e, &api->view);
     if (rc != 0) return command_api_failed(api, rc);
-    api->has_view = api->needs_cleanup = true;
+    api->needs_cleanup = api->has_view = true;
     *ret = (struct loom_slice){api->view.at, api->view.bytes};
     return 0;
 }
@@ -558,24 +552,6 @@ static bool command_api_reply_value_range(struct loom_call *c, uint32_t key, uin
 
 /* ---- replacing strings ----------------------------------------------------------------------- */
 
-/* all_values_fit() returns true if every value of a key-value command such as MSET is smaller than
- * the memory limit. This is checked before the first write, because later writes are not
- * refused. */
-__attribute__((noinline)) static bool all_values_fit(const struct call *call)
-{
-    uint64_t max_bytes = (uint64_t)pool_of_key(&call->keys[0])->max_bytes;
-    struct key_positions keys;
-
-    if (max_bytes == 0) return true;
-    command_key_positions(call->command, call->argc, call->argv, &keys);
-    for (uint32_t i = 0; i < keys.n; i++) {
-        uint32_t arg = key_positions_at(&keys, i) + 1;
-
-        if (arg < call->argc && call->argv[arg].len >= max_bytes) return false;
-    }
-    return true;
-}
-
 static int command_api_string_set_arg(struct loom_call *c, uint32_t key, uint32_t arg,
                                       uint64_t expires_ms)
 {
@@ -583,8 +559,6 @@ static int command_api_string_set_arg(struct loom_call *c, uint32_t key, uint32_
     const struct call *call = api->call;
     struct store_put put = {.value = call->argv[arg], .blob = call_blob(call, arg)};
 
-    if (call->command->key_step == 2 && !api->has_written && !all_values_fit(call))
-        return command_api_failed(api, LOOM_E_NOSPACE);
     return command_api_put(api, key, &put, expires_ms);
 }
 

@@ -16,6 +16,7 @@
 #include "core/command/read_condition.h"
 #include "core/command/script_host.h"
 #include "core/command/stats.h"
+#include "core/command/unit.h"
 #include "core/store/compact.h"
 #include "core/store/lock_rule.h"
 #include "core/store/logged.h"
@@ -137,6 +138,12 @@ static inline void key_refresh(const struct call *call, struct store_key *key)
     if (key->key.db != store_db(call->store, call->session->db)) key_remake(call, key);
 }
 
+static inline void run_read_or_write(struct call *call)
+{
+    if (call->command->flags & COMMAND_WRITE) unit_run_write(call);
+    else call->command->run(call);
+}
+
 /* run_without_touch() runs a command after CLIENT NO-TOUCH. The command does not count as an access
  * for eviction, unless that is its purpose, as with TOUCH. */
 __attribute__((noinline)) static void run_without_touch(struct call *call)
@@ -144,7 +151,7 @@ __attribute__((noinline)) static void run_without_touch(struct call *call)
     bool quiet = !call->command->always_touches;
 
     for (uint32_t i = 0; i < call->n_keys; i++) partition_quiet(call->keys[i].partition, quiet);
-    call->command->run(call);
+    run_read_or_write(call);
     for (uint32_t i = 0; i < call->n_keys; i++) partition_quiet(call->keys[i].partition, false);
 }
 
@@ -152,7 +159,7 @@ __attribute__((noinline)) static void run_without_touch(struct call *call)
 static inline void run_locked(struct call *call)
 {
     if (__builtin_expect(call->session->no_touch, 0)) run_without_touch(call);
-    else call->command->run(call);
+    else run_read_or_write(call);
 }
 
 /* take_time() sets the time of a call that has locked p in a logged store. */
@@ -239,7 +246,7 @@ static bool meets_any_hazard(struct call *call)
 void execute_with_locks(struct call *call, const struct partition_set *set)
 {
     execute_lock(call, set);
-    if (!store_logged(call->store) || !meets_any_hazard(call)) call->command->run(call);
+    if (!store_logged(call->store) || !meets_any_hazard(call)) run_read_or_write(call);
     partition_set_unlock(set, call->store);
 }
 
@@ -699,9 +706,12 @@ bool execute_waits_for_memory(struct call *call, size_t before)
     if (!lacks_memory || x->hooks.wait == NULL || !call_may_run_again(call) ||
         !x->hooks.wait(x->hooks.arg, call))
         return false;
+    bool was_refusable = mem_set_refusable(false); /* The copy replaces the request. */
+
     reply->failed = REPLY_NO_FAILURE;
     reply_rewind(reply, before);
     hold_call(x, call);
+    mem_set_refusable(was_refusable);
     return true;
 }
 

@@ -6,11 +6,17 @@
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
 
-#define SMALL_REPLY_BYTES 1024u /* A reply of at most this size may use the reserve. */
+#define SMALL_REPLY_BYTES 1024u       /* A reply of at most this size may use the reserve. */
+#define SMALL_WRITE_REPLY_BYTES 8192u /* So may such a reply of a write, so that pops work. */
 
-static uint64_t stored_max;
+static uint64_t stored_max, sent_max;
 
-void pending_reply_set_limit(uint64_t bytes) { STORE_RELAXED(stored_max, bytes); }
+void pending_reply_set_limits(uint64_t stored_bytes, uint64_t sent_bytes)
+{
+    STORE_RELAXED(stored_max, stored_bytes);
+    STORE_RELAXED(sent_max, sent_bytes);
+}
+
 uint64_t pending_reply_limit(void) { return LOAD_RELAXED(stored_max); }
 
 /* owns_blob() returns true if a blob exists only for this reply, as that of DUMP does. */
@@ -28,12 +34,18 @@ static bool may_store_reply(const struct reply *reply)
     if (reply->failed != REPLY_NO_FAILURE) return false;
     if (bytes > SMALL_REPLY_BYTES || owns_blob(reply)) return mem_is_available(0);
     return bytes <= REQUEST_INLINE_REPLY_BYTES || reply->at[reply->start] == '-' ||
-           !mem_is_exhausted();
+           mem_available_bytes() > -(int64_t)mem_limit_get().reserve_bytes / 2;
 }
 
 void pending_reply_begin(struct reply *reply, int proto)
 {
     reply_begin(reply, proto, pending_reply_limit());
+}
+
+void pending_reply_begin_write(struct reply *reply, int proto)
+{
+    reply_begin(reply, proto,
+                mem_is_available(0) ? LOAD_RELAXED(sent_max) : SMALL_WRITE_REPLY_BYTES);
 }
 
 struct pending_reply *pending_reply_new_done(struct reply *reply, bool silent)
@@ -46,20 +58,21 @@ struct pending_reply *pending_reply_new_done(struct reply *reply, bool silent)
     return pending;
 }
 
-void pending_reply_store(struct pending_reply *pending, struct reply *reply)
+bool pending_reply_store(struct pending_reply *pending, struct reply *reply)
 {
     size_t bytes = reply_waiting(reply);
 
-    if (pending->silent && bytes == 0) return;
+    if (pending->silent && bytes == 0) return true;
     if (bytes <= REQUEST_INLINE_REPLY_BYTES && reply->n_blobs == 0 && !reply->failed) {
         memcpy(pending->inline_reply, reply->at + reply->start, bytes);
         pending->inline_reply_bytes = (uint8_t)bytes;
         reply_begin(reply, reply->proto, reply->limit);
-        return;
+        return true;
     }
     pending->long_reply = mem_zalloc(MEM_BUFFER, sizeof *pending->long_reply);
     /* If that allocation has failed, pending_reply_append_to() later sends an error. */
     if (pending->long_reply != NULL) reply_move_rest(pending->long_reply, reply, 0);
+    return pending->long_reply != NULL && !pending->long_reply->failed;
 }
 
 static __attribute__((noinline, cold)) void replace_with_error(struct reply *reply)

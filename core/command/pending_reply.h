@@ -13,8 +13,11 @@
 #include "core/command/execute.h"
 
 #define REQUEST_INLINE_REPLY_BYTES 120 /* A reply up to this size is stored inside the struct. */
+/* REQUEST_NO_MEMORY is the reply of every write that lacked the memory of the process and changed
+ * nothing, and of no other write. Such a write can therefore run again. */
 #define REQUEST_NO_MEMORY                                                                          \
-    "OOM not enough free memory for this command. Retry it, or raise server.process_memory_max"
+    "OOM not enough free memory for this command. Split it, raise server.process_memory_max or " \
+    "lower maxmemory"
 /* REQUEST_REPLY_LOST begins every error that replaces the reply of an executed command. It is not
  * -OOM, because clients take that code as a refusal and repeat the write. */
 #define REQUEST_REPLY_LOST "ERR the command was executed but its reply "
@@ -50,17 +53,22 @@ struct pending_reply {
  * of *reply into it. If `silent` is true, the reply is not sent to the client. The function returns
  * NULL if memory is exhausted. */
 struct pending_reply *pending_reply_new_done(struct reply *reply, bool silent);
-/* pending_reply_store() moves the contents of *reply into the pending reply. */
-void pending_reply_store(struct pending_reply *pending, struct reply *reply);
+/* pending_reply_store() moves the contents of *reply into the pending reply. It returns false if
+ * the system has no memory for that. */
+bool pending_reply_store(struct pending_reply *pending, struct reply *reply);
 /* A whole batch of requests is answered before any connection can be charged.
  * pending_reply_store_one() therefore stores the reply of one command only if memory is available,
- * and otherwise an error. The limit is for a single reply, and 0 means none. [any-thread] */
+ * and otherwise an error. The limits are for a single reply that is stored, and for one that
+ * is sent to a client. 0 means none. [any-thread] */
 void pending_reply_store_one(struct pending_reply *pending, struct reply *reply);
-void pending_reply_set_limit(uint64_t bytes);
+void pending_reply_set_limits(uint64_t stored_bytes, uint64_t sent_bytes);
 uint64_t pending_reply_limit(void);
 /* pending_reply_begin() is reply_begin() for a reply that will be stored. That reply fails as soon
  * as it outgrows the limit. */
 void pending_reply_begin(struct reply *reply, int proto);
+/* pending_reply_begin_write() does the same for a write. Its reply fails while the write can still
+ * be rolled back, if it could not be stored or sent. */
+void pending_reply_begin_write(struct reply *reply, int proto);
 /* pending_reply_peek() returns the stored reply, even if it is silent. The result is borrowed and
  * read-only. */
 struct reply pending_reply_peek(struct pending_reply *pending);

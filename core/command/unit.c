@@ -6,14 +6,18 @@
 
 #include "core/base/clock.h"
 #include "core/base/log.h"
+#include "core/base/mem.h"
 #include "core/base/mem_limit.h"
 #include "core/base/stall.h"
-#include "core/command/execute.h"
+#include "core/command/blocking.h"
+#include "core/command/pending_reply.h"
 #include "core/plugin/attribution.h"
 
 #define POLL_EVERY 16u    /* The clock is read after this many fast commands. */
 #define HANDOVER_MS 3000u /* A cluster node gets this long to hand over before it exits. */
 #define STUCK_EXIT 4      /* The watchdog uses the same exit status. */
+/* This much of a write's reply is allocated first. It also holds any error. */
+#define FIRST_REPLY_BYTES (LOOM_LATE_REPLY_BYTES + REPLY_HEAD_BYTES + 2)
 
 struct unit_limits unit_limits = {.max_logged_bytes = EFFECTS_BYTES_MAX - (64u << 20)};
 _Thread_local struct unit *unit_current;
@@ -166,13 +170,14 @@ enum unit_stop unit_after_command(const struct command *def)
 void unit_begin(struct unit *u, const struct call *call, enum unit_kind kind, bool writes)
 {
     *u = (struct unit){.outer = unit_current, .call = call, .kind = kind, .has_savepoint = writes};
+    u->had_failed_reply = call->reply->failed;
+    if (writes) effects_begin(&u->savepoint, &call->executor->effects, call->store);
+    if (u->savepoint.is_outermost) effects_current->command = &u->savepoint.position;
     if (u->outer != NULL && kind == UNIT_COMMAND) return;
     if (u->outer == NULL) {
         u->slow.since_ms = clock_boot_ms();
         u->polled_ms = u->slow.since_ms + 1;
     }
-    if (writes) effects_begin(&u->savepoint, &call->executor->effects, call->store);
-    if (u->savepoint.is_outermost) effects_current->command = &u->savepoint.position;
     unit_current = u;
 }
 
@@ -180,23 +185,61 @@ void unit_reply_stopped(const struct unit *u, size_t reply_start, bool is_undone
 {
     struct reply *reply = u->call->reply;
 
+    if (u->had_failed_reply) return;
+    reply->failed = REPLY_NO_FAILURE;
     reply_rewind(reply, reply_start);
-    if (u->stop == UNIT_KILLED)
+    if (!is_undone)
+        reply_error(reply, "UNCERTAIN the system had no memory to roll the command back, so a part "
+                           "of it may have been executed");
+    else if (u->stop == UNIT_NOMEM) call_failed(u->call, LOOM_E_NOMEM);
+    else if (u->stop == UNIT_KILLED)
         reply_error(reply, "ERR Script killed by user with %s...",
                     u->kind == UNIT_FUNCTION ? "FUNCTION KILL" : "SCRIPT KILL");
     else if (u->stop == UNIT_TIMED_OUT)
         reply_error(reply, "ERR command timed out and had no effect: it ran for longer than "
                            "server.command_timeout");
     else
-        reply_error(
-            reply, "OOM %s: %s",
-            is_undone                     ? "the command was rolled back"
-            : u->kind == UNIT_TRANSACTION ? "the transaction was stopped halfway"
-                                          : "the script was stopped halfway",
-            u->stop == UNIT_NOMEM ? UNIT_NO_MEMORY
-            : u->has_filled_log
-                ? "its changes cannot be recorded in one log entry. Split it into smaller parts"
-                : "its changes exceed server.transaction_max. Split it into smaller parts");
+        reply_error(reply,
+                    "OOM the command was rolled back: its changes %s. Split it into smaller parts",
+                    u->has_filled_log ? "cannot be recorded in one log entry"
+                                      : "exceed server.transaction_max");
+}
+
+static bool replied(const struct unit *u, size_t reply_start, const char *prefix)
+{
+    const struct reply *reply = u->call->reply;
+
+    return reply->bytes > reply_start && reply->at[reply_start] == '-' &&
+           slice_begins(slice_of(reply->at + reply_start, reply->bytes - reply_start), prefix);
+}
+
+/* grew_while_full() is for a command such as XREADGROUP, which may add data without saying so. */
+static bool grew_while_full(const struct unit *u)
+{
+    const struct command *def = u->call->command;
+
+    return mem_is_full() && u->kind == UNIT_COMMAND && def->api_def != NULL &&
+           !(def->flags & COMMAND_GROWS) &&
+           effects_current->added_bytes != u->savepoint.position.added_bytes;
+}
+
+/* check_outcome() stops a unit that has run to its end, but must not keep its changes. The text of
+ * the reply counts too, because a script or a plugin can write any error. */
+static void check_outcome(struct unit *u, size_t reply_start)
+{
+    if (grew_while_full(u)) {
+        reply_rewind(u->call->reply, reply_start);
+        call_failed(u->call, LOOM_E_NOSPACE);
+    }
+    if (effects_have_failed()) {
+        u->stop = effects_current->lacks_memory ? UNIT_NOMEM : UNIT_TOO_LARGE;
+        u->has_filled_log = true;
+    } else if (u->call->reply->failed || replied(u, reply_start, "-" REQUEST_NO_MEMORY)) {
+        u->stop = UNIT_NOMEM;
+    } else if (u->kind == UNIT_COMMAND && replied(u, reply_start, "-OOM ")) {
+        /* The limit of the data refuses only this command, and not its script or transaction. */
+        if (!effects_roll_back(&u->savepoint)) u->stop = UNIT_NOMEM;
+    }
 }
 
 enum unit_stop unit_end(struct unit *u, size_t reply_start)
@@ -204,10 +247,11 @@ enum unit_stop unit_end(struct unit *u, size_t reply_start)
     struct unit *outer = u->outer;
 
     if (unit_current != u) u->stop = outer->stop;
+    if (u->stop == UNIT_RUNS && u->has_savepoint) check_outcome(u, reply_start);
     if (u->stop != UNIT_RUNS)
         unit_reply_stopped(u, reply_start, !u->has_savepoint || effects_roll_back(&u->savepoint));
-    if (unit_current != u) return u->stop;
     if (u->has_savepoint) effects_end(&u->savepoint);
+    if (unit_current != u) return u->stop;
     unit_current = outer;
     if (outer == NULL) {
         if (u->slow.call != NULL) hide_unit(&u->slow);
@@ -218,4 +262,47 @@ enum unit_stop unit_end(struct unit *u, size_t reply_start)
     outer->has_filled_log = u->has_filled_log;
     if (outer->slow.call != NULL) show_unit(outer);
     return u->stop;
+}
+
+/* ---- writes ---------------------------------------------------------------------------------- */
+
+static __attribute__((noinline)) void run_with_undo(struct call *call, size_t reply_start)
+{
+    struct unit unit;
+
+    unit_begin(&unit, call, UNIT_COMMAND, true);
+    call->command->run(call);
+    unit_end(&unit, reply_start);
+}
+
+static __attribute__((noinline, cold)) void refuse_for_reply(struct call *call, size_t reply_start)
+{
+    call->reply->failed = REPLY_NO_FAILURE;
+    reply_rewind(call->reply, reply_start);
+    call_failed(call, LOOM_E_NOMEM);
+}
+
+/* After an earlier reply has failed, no client would learn of the write, so it does not run. */
+static __attribute__((noinline, cold)) bool grow_first_reply(struct call *call)
+{
+    if (call->reply->failed) return false;
+    if (reply_grow(call->reply, FIRST_REPLY_BYTES) != NULL) return true;
+    refuse_for_reply(call, call->reply->bytes);
+    return false;
+}
+
+/* The function is not inlined, so that a read saves no registers for it. */
+__attribute__((noinline)) void unit_run_write(struct call *call)
+{
+    /* A removal must work on a full node. It gets a whole step of unchecked allocations. */
+    if (!(call->command->flags & COMMAND_GROWS) && !mem_is_available(0)) mem_report_change();
+    const size_t reply_start = call->reply->bytes;
+
+    if (call->reply->end - reply_start < FIRST_REPLY_BYTES && !grow_first_reply(call)) return;
+    /* A script begins its own unit, because it decides about its locks as it runs. */
+    if (call->argc <= call->command->no_undo_argc || command_runs_script(call->command))
+        call->command->run(call);
+    else run_with_undo(call, reply_start);
+    if (__builtin_expect(call->wait_id & BLOCKING_RETRY, 0)) blocking_served(call, reply_start);
+    if (call->reply->failed) refuse_for_reply(call, reply_start);
 }

@@ -2,10 +2,10 @@
  * that loops over many keys or elements. This header enforces server.command_timeout and
  * server.transaction_max on units, and lets other threads see and kill the slow ones.
  *
- * A unit polls for a reason to stop. A script or a transaction that stops is rolled back
- * (effects.h), so it is not told to stop once it has made a change without undo. Only a full log
- * entry stops it then, and it keeps the changes of the commands that did fit. A single command
- * has no savepoint, and polls only before its first write. A script may be nested in a transaction.
+ * A unit polls for a reason to stop. A unit that writes has a savepoint, and is rolled back if it
+ * stops or runs out of memory (effects.h). It is not told to stop once the system has failed to
+ * allocate an undo record. A command without a savepoint polls only before its first write. A
+ * script may be nested in a transaction.
  *
  * Thread: a unit belongs to the thread that runs it. One leaf lock protects the list of slow units,
  * which a unit enters only after a millisecond. */
@@ -23,13 +23,10 @@ enum unit_stop { UNIT_RUNS, UNIT_KILLED, UNIT_TIMED_OUT, UNIT_TOO_LARGE, UNIT_NO
 extern struct unit_limits {
     uint32_t busy_after_ms, timeout_ms;
     uint64_t max_bytes;
-    /* This limit is never 0, and only tests change it. It is below EFFECTS_BYTES_MAX, so that a
-     * change without undo, the evictions and the reply still fit in the log entry. */
+    /* This limit is never 0, and only tests change it. It is below EFFECTS_BYTES_MAX, so that the
+     * evictions and the reply still fit in the log entry. */
     uint64_t max_logged_bytes;
 } unit_limits;
-
-#define UNIT_NO_MEMORY                                                                             \
-    "it ran out of memory. Split it into smaller parts, or raise server.process_memory_max"
 
 /* unit_log_is_full() returns true if the last command has recorded more than the log can take. */
 static inline bool unit_log_is_full(const struct effects *fx)
@@ -53,6 +50,7 @@ struct unit {
     enum unit_kind kind;
     enum unit_stop stop;
     bool has_savepoint, has_filled_log;
+    bool had_failed_reply; /* True if the reply had failed before the unit began. */
     uint32_t n_commands;
     struct effects_savepoint savepoint;
     /* Only the outermost unit uses these members. */
@@ -62,12 +60,18 @@ struct unit {
 
 extern _Thread_local struct unit *unit_current; /* The innermost unit, or NULL. */
 
+/* unit_run_write() runs a command with COMMAND_WRITE whose partitions are locked. It ensures that a
+ * memory error means that nothing happened, by one rule: a write that could fail after its first
+ * change runs in a unit with a savepoint, and a single change allocates first (no_undo_argc).
+ * Building the reply is part of the write. */
+void unit_run_write(struct call *call);
+
 /* unit_begin() starts a unit. If `writes` is true, it takes a savepoint, and the caller must hold
  * the locks of all partitions that the unit may change until unit_end(). A UNIT_COMMAND inside
- * another unit is simply a part of that unit. */
+ * another unit polls and stops as a part of that unit. */
 void unit_begin(struct unit *u, const struct call *call, enum unit_kind kind, bool writes);
-/* unit_end() rolls the unit back if u->stop is set, and replaces the reply from the offset
- * reply_start with the error. It returns u->stop. */
+/* unit_end() rolls the unit back if u->stop is set, or if its records or its reply did not fit. It
+ * then replaces the reply from the offset reply_start with the error. It returns u->stop. */
 enum unit_stop unit_end(struct unit *u, size_t reply_start);
 void unit_reply_stopped(const struct unit *u, size_t reply_start, bool is_undone);
 

@@ -5,6 +5,7 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
+#include "core/command/arguments.h"
 #include "core/command/blocking.h"
 #include "core/command/stats.h"
 #include "core/command/transaction.h"
@@ -272,9 +273,10 @@ static void on_hold(void *arg, struct call *call)
 static bool on_wait(void *arg, struct call *call)
 {
     struct loop *loop = arg;
-    size_t bytes = loop->refused_reply_bytes;
+    size_t bytes = loop->refused_reply_bytes, copy_bytes = arguments_size(call).bytes;
 
     loop->refused_reply_bytes = 0;
+    if (copy_bytes > MEM_LARGE_BYTES && !mem_is_available(copy_bytes)) return false;
     /* No wait helps a reply that exceeds server.output_buffer_max. */
     return (bytes != 0 || call->reply->failed != REPLY_OVER_LIMIT) &&
            conn_memory_wait(conn_of(call->session), bytes, false);

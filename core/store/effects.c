@@ -45,6 +45,8 @@ char *effects_buffer_grow(struct effects *fx, struct effects_buffer *b, size_t b
     /* An undo record must not be lost for want of spare capacity. */
     if (at == NULL && b == &fx->undo)
         at = mem_realloc(MEM_EFFECT, b->at, capacity = b->bytes + bytes + 1);
+    if (at == NULL && (is_logged || b == &fx->held || b == &fx->changing))
+        effects_fail_for_memory(fx);
     if (at == NULL) return NULL;
     b->at = at;
     b->capacity = capacity;
@@ -198,7 +200,7 @@ bool effects_hold(effects_callback *send, void *arg, const struct loom_slice *pa
     char *at = effects_buffer_reserve(fx, &fx->held, sizeof held + effects_aligned(held.bytes));
 
     if (at == NULL) {
-        /* Without a log, nothing can hide the change, so the message may be sent at once. */
+        /* The message is sent at once only if the change will not be rolled back. */
         fx->has_failed |= fx->log != NULL;
         return fx->has_failed;
     }

@@ -8,14 +8,15 @@
  *
  * Recording is active while effects_current is set. In a logged store (logged.h) that is the case
  * for every write, and one struct effects holds a whole batch of commands. An in-memory store
- * records only within a savepoint, so that a script can be rolled back.
+ * records only within a savepoint, so that a script or a command can be rolled back.
  *
  * The store's own functions call the recorder, so a command needs no code for it. A value is logged
  * as a whole or as its difference from the old value. A large object is logged as the edits that
  * its type describes (loomcache/type.h), or else as a whole.
  *
- * A change has no undo if the operating system refuses the memory for its record. Without a log,
- * neither has a change to a large object of a type that can neither describe nor share it.
+ * The limit of the process never refuses an undo record. If the system cannot allocate one, the
+ * change fails before it is made. Only a removal, or an edit that a type has begun, cannot fail,
+ * and then has no undo.
  *
  * The records belong to the account of writes (mem.h). If a command's records need more memory than
  * is available, has_failed is set, and the owner rolls the command back. Undo records are still

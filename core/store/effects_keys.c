@@ -180,6 +180,8 @@ int effects_put(const struct store_key *key, const struct store_put *put, loom_e
 
     if (fx->edit.key != NULL) effects_finish_edit(fx);
     size_t undo_position = undo_add_value(fx, key->partition, &key->key, put->old);
+
+    if (undo_position == UNDO_NOWHERE) return undo_refuse(fx);
     struct loom_heap *described = put->old != NULL ? described_heap(put->old) : NULL;
     uint64_t n_inserts = key->partition->stats.inserts;
     int rc = partition_put_plain(key, put, &e);
@@ -202,9 +204,10 @@ int effects_expire(const struct store_key *key, loom_entry *e, uint64_t expires_
                    loom_entry **ret)
 {
     struct effects *fx = effects_current;
+    const struct undo undo = {.kind = UNDO_EXPIRY, .number = loom_entry_expires_ms(e)};
 
     effects_finish_edit(fx);
-    undo_add(fx, &key->key, (struct undo){.kind = UNDO_EXPIRY, .number = loom_entry_expires_ms(e)});
+    if (undo_add(fx, &key->key, undo) == UNDO_NOWHERE) return undo_refuse(fx);
     int rc = partition_expire_plain(key, e, expires_ms, ret);
 
     if (rc != 0) return rc;
@@ -277,6 +280,8 @@ int effects_edit(const struct store_key *key, loom_entry *e, uint64_t bytes, uin
 
     effects_finish_edit(fx);
     size_t undo_position = undo_add_range(fx, key, e, bytes, from, n);
+
+    if (undo_position == UNDO_NOWHERE) return undo_refuse(fx);
     uint64_t n_inserts = key->partition->stats.inserts;
     uint64_t expires_ms = e != NULL ? loom_entry_expires_ms(e) : 0;
     int rc = partition_edit_plain(key, e, bytes, ret_at);
@@ -297,10 +302,10 @@ int effects_edit(const struct store_key *key, loom_entry *e, uint64_t bytes, uin
 static char *put_changes(char *to, const struct effects *fx, const struct effects_edit *edit,
                          const char *at)
 {
-    struct undo *undo = edit->undo_at != UNDO_NOWHERE ? undo_at(fx, edit->undo_at) : NULL;
+    struct undo *undo = undo_at(fx, edit->undo_at);
     const struct loom_slice next = slice_of(at + edit->from, edit->n);
 
-    if (undo != NULL && (undo->kind == UNDO_RANGE || undo->kind == UNDO_ABSENT))
+    if (undo->kind == UNDO_RANGE || undo->kind == UNDO_ABSENT)
         return effect_runs_write(to, edit->from, slice_of(undo_payload(undo), undo->bytes), next);
     return mempcpy(varint_put(varint_put(to, edit->from), next.len), next.data, next.len);
 }

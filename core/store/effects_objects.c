@@ -119,16 +119,13 @@ static size_t undo_add_object(struct effects *fx, const struct store_key *key, l
     if (is_described(fx, object->type))
         return undo_add(fx, &key->key,
                         (struct undo){.kind = UNDO_OBJECT, .number = object->ends_ms});
-    /* With a log, the change may still be refused, and logging costs as much as the copy. */
-    if (fx->log == NULL && object->type->shallow_copy == NULL &&
-        object->heap_bytes > SMALL_OBJECT_BYTES)
-        fx->n_losses++;
-    else undo_add_value(fx, key->partition, &key->key, e);
+    size_t position = undo_add_value(fx, key->partition, &key->key, e);
+
     /* A shared copy keeps only the part of the old object that the command replaces. */
     if (object->type->shallow_copy != NULL &&
         fx->retained_bytes > retained_bytes + SMALL_OBJECT_BYTES)
         effects_retain(fx, (int64_t)(retained_bytes + SMALL_OBJECT_BYTES - fx->retained_bytes));
-    return UNDO_NOWHERE;
+    return position;
 }
 
 int effects_change(const struct store_key *key, loom_entry **e, struct object **ret)
@@ -138,7 +135,10 @@ int effects_change(const struct store_key *key, loom_entry **e, struct object **
 
     effects_finish_edit(fx);
     if (effects_buffer_reserve(fx, &fx->changing, sizeof changing) == NULL) return LOOM_E_NOMEM;
-    changing.undo_at = undo_add_object(fx, key, *e);
+    size_t position = undo_add_object(fx, key, *e);
+
+    if (position == UNDO_NOWHERE) return undo_refuse(fx);
+    changing.undo_at = changing.is_described ? position : UNDO_NOWHERE;
     int rc = partition_change_plain(key, e, ret);
 
     if (rc != 0) return rc;

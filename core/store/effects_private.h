@@ -80,6 +80,13 @@ static inline bool undo_may_share(const struct effects *fx, const struct blob *b
  * fills in the payload. If memory is exhausted, it counts a loss and returns UNDO_NOWHERE. */
 size_t undo_add(struct effects *fx, const struct index_key *key, struct undo undo);
 
+/* undo_refuse() is for a change that is not made, because its record could not be added. */
+static inline int undo_refuse(struct effects *fx)
+{
+    fx->n_losses--;
+    return LOOM_E_NOMEM;
+}
+
 /* undo_add_value() appends a record that restores entry e, or removes the key if e is NULL. */
 size_t undo_add_value(struct effects *fx, struct partition *p, const struct index_key *key,
                       loom_entry *e);

@@ -27,7 +27,8 @@ loom_entry *entry_create(struct partition *p, const struct index_key *key,
                          const struct stored_value *v)
 {
     size_t bytes = bytes_for(key->bytes, v);
-    loom_entry *e = bytes > ARENA_BLOCK_MAX || mem_refuse() ? NULL : arena_alloc(&p->arena, bytes);
+    loom_entry *e =
+        bytes > ARENA_BLOCK_MAX || mem_refuse(MEM_ENTRY) ? NULL : arena_alloc(&p->arena, bytes);
 
     if (e == NULL) return NULL;
     *e =

@@ -22,8 +22,9 @@ LOOM_STATIC_ASSERT(offsetof(struct store, ext) == 0, "store_extensions() casts t
 
 static struct bucket *link_new(void *p)
 {
-    return mem_refuse() ? NULL
-                        : arena_alloc(&((struct partition *)p)->arena, sizeof(struct bucket));
+    return mem_refuse(MEM_INDEX)
+               ? NULL
+               : arena_alloc(&((struct partition *)p)->arena, sizeof(struct bucket));
 }
 
 static void link_free(void *p, struct bucket *link)

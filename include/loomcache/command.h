@@ -15,8 +15,8 @@
  * call, on the same thread.
  * Errors: a host function that returns int returns 0 on success. On failure, it writes an error
  * reply and returns a negative LOOM_E_* code, and run() should then return. The error reply
- * replaces everything that the command has replied so far. Earlier writes to keys are not
- * undone. */
+ * replaces everything that the command has replied so far. The host takes the command's earlier
+ * writes back if the error is -OOM, and keeps them after any other error. */
 #ifndef LOOMCACHE_COMMAND_H
 #define LOOMCACHE_COMMAND_H
 
@@ -101,17 +101,14 @@ enum loom_command_flag {
      *
      * The host does not reserve an estimated amount of memory before such a command. Instead, each
      * write frees the memory that it needs, and may evict any key to do so. A write therefore
-     * invalidates all values that the command has read, and must not use one as its source. After
-     * the first write has succeeded, later writes that replace a value exceed the memory limit if
-     * necessary, so that the command is not left half done.
+     * invalidates all values that the command has read, and must not use one as its source.
      *
      * In a dry run (see enum loom_growth), writes are measured but not applied, and
      * loom_string_edit() and loom_string_setrange_arg() fail. */
     LOOM_CMD_STRINGS = 64,
 
     /* Each key is followed by its value, as in MSET. Either the pairs begin at argument 1, or
-     * argument 1 is their count. The first loom_string_set_arg() fails if any of the values is too
-     * large for the memory limit. With LOOM_CMD_UNIXTIME_OPTION, the host looks for the time after
+     * argument 1 is their count. With LOOM_CMD_UNIXTIME_OPTION, the host looks for the time after
      * the last value. */
     LOOM_CMD_KEY_VALUE_PAIRS = 128,
 
@@ -219,6 +216,11 @@ struct loom_acl {
 #define LOOM_PERMS(use) LOOM_PERMS_BY_KEY(use, use)
 #define LOOM_PERMS_BY_KEY(first, others) .acl.first_key = (first), .acl.other_keys = (others)
 
+/* These two constants belong to no_undo_argc. The first is its value for a command that is a single
+ * change with any number of arguments. */
+#define LOOM_ANY_ARGC UINT32_MAX
+#define LOOM_LATE_REPLY_BYTES 512u
+
 /* This struct defines one command or subcommand. The struct and its strings must be static.
  *
  * A command is a write if any of its keys has an access other than LOOM_KEY_READ.
@@ -236,6 +238,13 @@ struct loom_command {
     int32_t arity;   /* The number of arguments, including the name. -n means at least n. */
     uint32_t flags;  /* Bits of enum loom_command_flag, and optionally LOOM_CMD_SINCE(). */
     uint32_t growth; /* A value of enum loom_growth. */
+
+    /* The host records how to undo a write, and rolls it back if it runs out of memory. A call with
+     * at most this many arguments, including the name, saves that cost. It must then be a single
+     * change: nothing may fail after it has changed data. It may write up to LOOM_LATE_REPLY_BYTES
+     * of its reply after the change. It must write a longer reply first, and return without a
+     * change if loom_reply_is_full(). The default of 0 is always safe. */
+    uint32_t no_undo_argc;
     /* The groups of key arguments. Unused groups are zeroed and come last. */
     struct loom_key_spec keys[LOOM_KEY_SPECS_MAX];
     /* For COMMAND DOCS: the Redis version that introduced the command, or NULL. */
@@ -635,8 +644,8 @@ static inline bool loom_reply_value_range(struct loom_call *call, uint32_t key, 
 }
 
 /* loom_reply_is_full() returns true if further output would be discarded, because the reply exceeds
- * its size limit, is an error, or has no client. A loop that only writes output may then stop. No
- * write may depend on the result. */
+ * its size limit, is an error, or has no client. The command may then return at once. If it has
+ * written keys and its reply did not fit, the host rolls it back. */
 static inline bool loom_reply_is_full(struct loom_call *call)
 {
     return call->host->reply_is_full(call);

@@ -97,8 +97,8 @@ struct loom_script {
      * any thread may call it. Cost: an atomic addition. */
     int (*account_memory)(int64_t bytes);
 
-    /* roll_back() undoes the script's writes so far and drops its messages, unless it has made a
-     * change without undo. A language calls it when it aborts a script for a limit of its own. */
+    /* roll_back() undoes the script's writes so far and drops its messages. A language calls it
+     * when it aborts a script for a limit of its own. */
     void (*roll_back)(struct loom_script *);
     /* --- 1.0 --- */
 };

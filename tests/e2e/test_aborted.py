@@ -5,7 +5,8 @@ import threading
 
 import pytest
 
-from kit import kinds
+from kit import kinds, where
+from kit.pressure import MIB
 from kit.tier import info
 from kit.until import until
 from kit.wire import command
@@ -180,3 +181,57 @@ def test_copies_of_a_new_key_evict_nothing(start):
         writer.join()
     assert wire.ask("DBSIZE") == 13500
     assert b"evicted_keys:0" in wire.ask("INFO", "stats")
+
+
+def without_eviction(start, limit):
+    if where.sanitized():
+        pytest.skip("a sanitizer has its own allocator")
+    return start(eviction__policy="none", storage__max_memory="90MiB", server__process_memory_max=limit)
+
+
+def leave_available(wire, n_bytes):
+    """Lowers the limit of the process until about this much memory is available."""
+    limit_bytes = info(wire, "process_memory_max") - info(wire, "mem_available") + n_bytes
+    assert wire.ask("CONFIG", "SET", "server.process_memory_max", limit_bytes) == "OK"
+
+
+@kinds.on(kinds.in_memory, slow=[kinds.durable])
+def test_a_refused_hdel_removes_no_field(start):
+    """The hash has a copy, so HDEL must copy nearly all of its pages."""
+    wire = without_eviction(start, "256MiB").wire()
+    for first in range(0, 40_000, 500):
+        assert wire.ask("HSET", "k", *[word for i in range(first, first + 500) for word in (i, "v" * 800)]) == 500
+    assert wire.ask("COPY", "k", "copy") == 1
+    leave_available(wire, 8 * MIB)
+    assert wire.ask("HDEL", "k", *range(0, 40_000, 4)).startswith("OOM") and wire.ask("HLEN", "k") == 40_000
+    assert wire.ask("DEL", "copy") == 1 and wire.ask("HDEL", "k", 0, 4) == 2
+
+
+@kinds.on(kinds.in_memory, kinds.durable, slow=[kinds.clustered])
+def test_a_pop_whose_reply_does_not_fit_keeps_its_elements(start):
+    wire = start(server__output_buffer_max="2MiB").wire()
+    for _ in range(6):
+        wire.ask("RPUSH", "jobs", *["v" * 1000] * 500)
+    assert wire.ask("LPOP", "jobs", 3000).startswith("OOM") and wire.ask("LLEN", "jobs") == 3000
+    assert transact(wire, ("LPOP", "jobs"), ("LRANGE", "jobs", 0, -1)).startswith("OOM")
+    assert len(wire.ask("LPOP", "jobs", 1000)) == 1000 and wire.ask("LLEN", "jobs") == 2000
+
+
+@pytest.mark.slow
+@kinds.on(kinds.durable)
+def test_a_pop_whose_reply_exceeds_the_free_memory_keeps_its_elements(start):
+    wire = without_eviction(start, "128MiB").wire()
+    for _ in range(120):
+        wire.ask("RPUSH", "jobs", *["v" * 1000] * 500)
+    assert wire.ask("LPOP", "jobs", 60_000).startswith("OOM") and wire.ask("LLEN", "jobs") == 60_000
+    assert len(wire.ask("LPOP", "jobs", 2)) == 2
+
+
+def test_a_script_that_returns_the_memory_error_has_no_effect(scene):
+    """A client, or the node itself, repeats a command after this error."""
+    wire = scene.node(server__output_buffer_max="2MiB").wire()
+    assert wire.ask("SETRANGE", "k", 3 * MIB, "x") > 0
+    error = wire.ask("GETDEL", "k")
+    assert error.startswith("OOM")
+    assert wire.ask("EVAL", "redis.call('del', 'k') return {err = ARGV[1]}", 0, str(error)) == error
+    assert wire.ask("EXISTS", "k") == 1

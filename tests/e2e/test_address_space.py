@@ -185,7 +185,7 @@ def test_scripts_leave_the_node_its_addresses(scene):
     wires = [node.wire() for _ in range(16)]
     for wire in wires:
         reply = wire.ask("EVAL", GROWING_SCRIPT, 0, 100_000)
-        assert isinstance(reply, Refused) and reply.startswith("OOM script aborted")
+        assert isinstance(reply, Refused) and reply.startswith("OOM")
         assert wire.ask("EVAL", GROWING_SCRIPT, 0, 3000) == 3000
         wire.close()
     assert mapped(node, "VmPeak") < 900 * MIB

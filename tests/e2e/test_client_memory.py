@@ -142,7 +142,7 @@ def test_large_logged_writes_fit_in_the_container(scene):
         wire.send(command("MULTI") + command("SET", "a", b"v" * MIB) * 25 + command("EXEC"))
         assert [wire.reply() for _ in range(27)][-1] == ["OK"] * 25
         assert wire.ask("SET", "a", b"v" * (50 * MIB)) == "OK"
-        assert wire.ask("SET", "a", b"w" * (55 * MIB)).startswith("OOM the command was rolled back")
+        assert wire.ask("SET", "a", b"w" * (55 * MIB)).startswith("OOM")
         assert wire.ask("STRLEN", "a") == 50 * MIB and wire.ask("DEL", "a") == 1
         request = command("SET", "a", b"v" * (20 * MIB))
         for part in (request[:-1], request[-1:]):

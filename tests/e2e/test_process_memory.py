@@ -360,7 +360,7 @@ def test_a_write_that_needs_far_more_than_its_arguments_is_rolled_back(scene):
         wire = connect()
         assert repeat(wire, [command("ZADD", "z", i, os.urandom(100_000)) for i in range(80)]) == [1] * 80
         reply = wire.ask("ZADD", "z", *[word for i in range(80) for word in (i, i)])
-        assert reply.startswith("OOM the command was rolled back") and wire.ask("ZCARD", "z") == 80
+        assert reply.startswith("OOM") and wire.ask("ZCARD", "z") == 80
         assert wire.ask("ZADD", "z", 100, "a", 101, "b") == 2
 
 
@@ -373,7 +373,7 @@ def test_a_write_is_rolled_back_if_it_needs_the_memory_that_is_left_for_other_cl
         until(lambda: figures(wire)["mem_account_clients"] >= 160 * MIB, "the whole value to be allocated")
         limit_bytes = 256 * MIB - (figures(wire)["mem_available"] - 8 * MIB) * 16 // 15
         assert wire.ask("CONFIG", "SET", "server.process_memory_max", limit_bytes) == "OK"
-        assert wire.ask("ZADD", "z", 1000, "a", 0, "x", 1, "y").startswith("OOM the command was rolled back")
+        assert wire.ask("ZADD", "z", 1000, "a", 0, "x", 1, "y").startswith("OOM")
         assert wire.ask("ZCARD", "z") == 2
 
 

@@ -148,14 +148,14 @@ static void check_accounts(struct partition *p)
     ASSERT(sum == p->entry_bytes);
 }
 
-uint64_t effects_node_digest(struct effects_node *node)
+uint64_t effects_kit_digest(struct store *store)
 {
     struct digest_range ranges[DIGEST_RANGES] = {{0}};
     uint64_t sum = 0;
 
-    ASSERT(store_kit_verify(node->store));
-    for (uint32_t i = 0; i < store_n_partitions(node->store); i++) {
-        struct partition *p = store_partition(node->store, i);
+    ASSERT(store_kit_verify(store));
+    for (uint32_t i = 0; i < store_n_partitions(store); i++) {
+        struct partition *p = store_partition(store, i);
 
         check_accounts(p);
         ASSERT(digest_attach(p->store) == 0);
@@ -166,3 +166,5 @@ uint64_t effects_node_digest(struct effects_node *node)
     for (uint32_t i = 0; i < DIGEST_RANGES; i++) sum += ranges[i].sum;
     return sum;
 }
+
+uint64_t effects_node_digest(struct effects_node *node) { return effects_kit_digest(node->store); }

@@ -43,7 +43,8 @@ int effects_node_roll_back(struct effects_node *node, const struct effects_posit
 int effects_node_apply(struct effects_node *node, struct loom_slice payload, uint32_t *ret_mismatches);
 
 /* effects_node_digest() returns a digest of the metadata and of all stored keys, including those that have expired. It
- * also checks the memory accounts. */
+ * also checks the memory accounts. effects_kit_digest() does the same for any store that no other thread uses. */
 uint64_t effects_node_digest(struct effects_node *node);
+uint64_t effects_kit_digest(struct store *store);
 
 #endif

@@ -503,6 +503,7 @@ void client_done(struct sim_node *node, struct request *request)
     check_order(node, a);
     if ((is(a->text, "-UNCERTAIN") || is(a->text, "-TRYAGAIN the leader was lost")) &&
         !(node->sim->may_lack_memory && is(a->text, "-UNCERTAIN out of memory")) &&
+        !is(a->text, "-UNCERTAIN OOM") && /* Only some of its groups have refused the command. */
         node->sim->now_us < a->asked_us + SIM_WAIT_MS * 1000)
         sim_wrong(node->sim, "client %u: %s is given up before cluster.wait: %s", client->index, a->line, a->text);
     settle(client);

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "core/command/pending_reply.h"
 #include "tools/loomctl/print.h"
 
 #define REPLAY_BATCH_WRITES 4096u
@@ -67,6 +68,7 @@ static int report_refusal(struct replay *r, const struct replay_write *write)
 static bool may_divide(const struct error *error)
 {
     return strstr(error->text, "was rolled back") != NULL ||
+           strstr(error->text, REQUEST_NO_MEMORY) != NULL ||
            strstr(error->text, "timed out and had no effect") != NULL ||
            strstr(error->text, ": CROSSSLOT ") != NULL;
 }

@@ -469,7 +469,8 @@ static const struct loom_command definitions[] = {
      .growth = LOOM_GROWTH_MEASURED,
      .keys = {LOOM_KEY(LOOM_KEY_OVERWRITE, 2), LOOM_KEYS(LOOM_KEY_READ, 3, -1)}, .since = "2.6.0",
      .syntax = "<AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE> destkey key [key ...]",
-     .summary = "Combines strings with a bitwise operation, and stores the result."},
+     .summary = "Combines strings with a bitwise operation, and stores the result.",
+     .no_undo_argc = LOOM_ANY_ARGC},
     {.name = "bitpos", .run = run_bitpos, .arity = -3, .flags = LOOM_CMD_STRINGS, .keys = READ,
      .since = "2.8.7", .syntax = "key bit [start [end [BYTE | BIT]]]",
      .summary = "Returns the position of the first 0 or 1 bit in a string, or in a range of it."},
@@ -480,7 +481,7 @@ static const struct loom_command definitions[] = {
      .growth = LOOM_GROWTH_MEASURED, .keys = UPDATE, .since = "2.2.0", .syntax = "key offset value",
      .summary = "Sets one bit of a string, growing the string if needed, and returns the previous "
                 "bit.",
-     .acl.categories = LOOM_CATEGORY_SLOW},
+     .acl.categories = LOOM_CATEGORY_SLOW, .no_undo_argc = 4},
     {0},
 };
 /* clang-format on */

@@ -124,8 +124,6 @@ static int parse_fields(struct loom_call *call)
     return n == call->argc - 4 ? 0 : loom_reply_error(call, FIELDS_MISCOUNTED);
 }
 
-/* An error reply would replace the values and lose them, so the first loop ensures that every
- * removal will succeed before any field is removed. */
 uint64_t fields_take(struct hash *hash, uint32_t first, const char *event)
 {
     struct loom_call *call = hash->all.call;
@@ -133,9 +131,6 @@ uint64_t fields_take(struct hash *hash, uint32_t first, const char *event)
     struct field field;
     int rc = 0;
 
-    for (uint32_t i = first; i < call->argc && !collection_is_packed(&hash->all); i++)
-        if (field_find(hash, call->argv[i], &field) && field_prepare_removal(hash, &field) != 0)
-            return 0;
     loom_reply_array(call, call->argc - first);
     for (uint32_t i = first; i < call->argc && rc == 0; i++) {
         field_find(hash, call->argv[i], &field);
@@ -161,19 +156,21 @@ const struct loom_command hashes_write_defs[] = {
      .growth = LOOM_GROWTH_BY_ARGS, .keys = UPDATES, .since = "2.0.0",
      .syntax = "key field value [field value ...]",
      .summary = "Sets fields of a hash, and returns the number of fields that are new.",
-     LOOM_PERMS(LOOM_PERM_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE), .no_undo_argc = 4},
     {.name = "hmset", .run = run_hmset, .arity = -4, .flags = LOOM_CMD_FAST,
      .growth = LOOM_GROWTH_BY_ARGS, .keys = UPDATES, .since = "2.0.0",
      .syntax = "key field value [field value ...]",
-     .summary = "Sets fields of a hash, and replies with OK.", LOOM_PERMS(LOOM_PERM_WRITE)},
+     .summary = "Sets fields of a hash, and replies with OK.", LOOM_PERMS(LOOM_PERM_WRITE),
+     .no_undo_argc = 4},
     {.name = "hsetnx", .run = run_hsetnx, .arity = 4, .flags = LOOM_CMD_FAST,
      .growth = LOOM_GROWTH_BY_ARGS, .keys = UPDATES, .since = "2.0.0", .syntax = "key field value",
      .summary = "Sets a field of a hash unless the field already exists.",
-     LOOM_PERMS(LOOM_PERM_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE), .no_undo_argc = 4},
     {.name = "hincrby", .run = run_hincrby, .arity = 4, .flags = LOOM_CMD_FAST,
      .growth = LOOM_GROWTH_BY_ARGS, .keys = UPDATES, .since = "2.0.0",
      .syntax = "key field increment",
-     .summary = "Adds an integer to the value of a hash field; a missing field counts as 0."},
+     .summary = "Adds an integer to the value of a hash field; a missing field counts as 0.",
+     .no_undo_argc = 4},
     {.name = "hincrbyfloat", .run = run_hincrbyfloat, .arity = 4, .flags = LOOM_CMD_FAST,
      .growth = LOOM_GROWTH_BY_ARGS, .keys = UPDATES, .since = "2.6.0",
      .syntax = "key field increment",
@@ -181,7 +178,7 @@ const struct loom_command hashes_write_defs[] = {
                 "as 0."},
     {.name = "hdel", .run = run_hdel, .arity = -3, .flags = LOOM_CMD_FAST, .keys = UPDATES,
      .since = "2.0.0", .syntax = "key field [field ...]",
-     .summary = "Removes fields from a hash.", LOOM_PERMS(LOOM_PERM_WRITE)},
+     .summary = "Removes fields from a hash.", LOOM_PERMS(LOOM_PERM_WRITE), .no_undo_argc = 3},
     {.name = "hgetdel", .run = run_hgetdel, .arity = -5, .flags = LOOM_CMD_FAST, .keys = UPDATES,
      .since = "8.0.0", .syntax = "key FIELDS numfields field [field ...]",
      .summary = "Removes fields from a hash and returns their values."},

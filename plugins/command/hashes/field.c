@@ -102,16 +102,15 @@ void field_reply(struct loom_call *call, const struct field *field)
 /* ---- removing -------------------------------------------------------------------------------- */
 
 /* remove_timed() removes a field that has an expiry time from all three sequences, or from none if
- * it fails. With only_prepare, it just ensures that the removal cannot fail later. `queued` is the
- * field's position in HASH_QUEUE. */
-static int remove_timed(struct field *field, struct cursor *queued, bool only_prepare)
+ * it fails. `queued` is the field's position in HASH_QUEUE. */
+static int remove_timed(struct field *field, struct cursor *queued)
 {
     struct cursor *cursors[] = {&field->at, queued, &field->time_at};
     int rc = 0;
 
     for (unsigned i = 0; i < COLLECTION_SEQUENCES && rc == 0; i++)
         rc = cursor_prepare_removal(cursors[i]);
-    for (unsigned i = 0; i < COLLECTION_SEQUENCES && rc == 0 && !only_prepare; i++)
+    for (unsigned i = 0; i < COLLECTION_SEQUENCES && rc == 0; i++)
         rc = cursor_remove(cursors[i], 1);
     return rc;
 }
@@ -122,19 +121,11 @@ static struct cursor *find_queued(struct hash *hash, const struct field *field, 
     return ret;
 }
 
-int field_prepare_removal(struct hash *hash, struct field *field)
-{
-    struct cursor queued;
-
-    return field->expires_ms == 0 ? cursor_prepare_removal(&field->at)
-                                  : remove_timed(field, find_queued(hash, field, &queued), true);
-}
-
 int field_remove(struct hash *hash, struct field *field)
 {
     struct cursor queued;
     int rc = field->expires_ms == 0 ? cursor_remove(&field->at, 1)
-                                    : remove_timed(field, find_queued(hash, field, &queued), false);
+                                    : remove_timed(field, find_queued(hash, field, &queued));
 
     hash->changed |= rc == 0;
     return rc;
@@ -256,7 +247,7 @@ static int sweep(struct collection *all, uint64_t now_ms, uint64_t limit, uint64
 
         collection_find(all, HASH_VALUES, order, first.element.name, &field.at);
         collection_find(all, HASH_TIMES, order, first.element.name, &field.time_at);
-        int rc = remove_timed(&field, &first, false);
+        int rc = remove_timed(&field, &first);
 
         if (rc != 0) return rc;
     }

@@ -75,10 +75,8 @@ bool field_find(struct hash *hash, struct loom_slice name, struct field *ret);
  * and keeps its value. expires_ms is a time in the future, 0 for no expiry, or LOOM_KEEP_TTL. */
 int field_set(struct hash *hash, struct field *field, const struct loom_slice *value,
               uint64_t expires_ms);
-/* field_remove() removes a stored field. In a tree, it cannot fail after field_prepare_removal()
- * has succeeded. */
+/* field_remove() removes a stored field. */
 int field_remove(struct hash *hash, struct field *field);
-int field_prepare_removal(struct hash *hash, struct field *field);
 /* field_reply() replies with the field's value, or with null if the field does not exist. */
 void field_reply(struct loom_call *call, const struct field *field);
 

@@ -97,7 +97,7 @@ static const struct loom_command definitions[] = {
      .growth = LOOM_GROWTH_BY_ARGS, .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)}, .since = "2.8.9",
      .syntax = "key [element ...]",
      .summary = "Adds elements to a HyperLogLog, and returns 1 if that changed it.",
-     LOOM_PERMS(LOOM_PERM_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE), .no_undo_argc = 3},
     {.name = "pfcount", .run = run_pfcount, .arity = -2, .keys = {LOOM_KEYS(LOOM_KEY_READ, 1, -1)},
      .since = "2.8.9", .syntax = "key [key ...]",
      .summary = "Estimates the number of distinct elements in the union of HyperLogLogs."},

@@ -45,14 +45,10 @@ static void push(struct loom_call *call, enum end end, bool create)
         loom_reply_int(call, 0);
         return;
     }
-    bool in_place = !collection_is_packed(&list);
     seek_end(&list, end, 0, &at);
     for (uint32_t i = 2; i < call->argc; i++) {
         if (end == RIGHT && i > 2) cursor_next(&at);
-        if (cursor_insert(&at, &(struct element){.value = call->argv[i]}) == 0) continue;
-        /* Undo the partial push, because a client that retries sends all elements again. */
-        if (in_place) remove_end(&list, end, i - 2);
-        return;
+        if (cursor_insert(&at, &(struct element){.value = call->argv[i]}) != 0) return;
     }
     if (collection_commit_as(&list, LOOM_EVENT_LIST, pushed[end]) == 0)
         loom_reply_int(call, (int64_t)length + call->argc - 2);
@@ -71,7 +67,8 @@ static void pop_one(struct collection *list, enum end end)
 
     seek_end(list, end, 1, &at);
     list_reply_element(list->call, &at);
-    if (cursor_remove(&at, 1) == 0) collection_commit_as(list, LOOM_EVENT_LIST, popped[end]);
+    if (!loom_reply_is_full(list->call) && cursor_remove(&at, 1) == 0)
+        collection_commit_as(list, LOOM_EVENT_LIST, popped[end]);
 }
 
 static void pop_array(struct collection *list, enum end end, uint64_t n)
@@ -86,7 +83,7 @@ static void pop_array(struct collection *list, enum end end, uint64_t n)
         if (end == LEFT) cursor_next(&at);
         else cursor_previous(&at);
     }
-    remove_end(list, end, n);
+    if (!loom_reply_is_full(list->call)) remove_end(list, end, n);
 }
 
 static void pop(struct loom_call *call, enum end end)
@@ -170,7 +167,7 @@ static void rotate(struct collection *list, struct cursor *at, enum end from, en
     size_t bytes = at->element.value.len;
     char *copy = loom_temp_alloc(list->call, bytes + 1);
 
-    if (copy == NULL || cursor_prepare_removal(at) != 0) return;
+    if (copy == NULL) return;
     struct element element = {.value = {memcpy(copy, at->element.value.data, bytes), bytes}};
     seek_end(list, to, 0, at);
     if (cursor_insert(at, &element) != 0) return;
@@ -178,8 +175,6 @@ static void rotate(struct collection *list, struct cursor *at, enum end from, en
     remove_end(list, from, 1);
 }
 
-/* move() adds the element to the destination before removing it from the source, so that a failure
- * cannot lose it. */
 static void move(struct loom_call *call, enum end from, enum end to, const struct loom_wait *wait)
 {
     struct collection source, destination;
@@ -202,9 +197,7 @@ static void move(struct loom_call *call, enum end from, enum end to, const struc
     if (cursor_insert(&insert_at, &at.element) != 0 ||
         collection_commit_as(&destination, LOOM_EVENT_LIST, pushed[to]) != 0)
         return;
-    if (cursor_remove(&at, 1) != 0 ||
-        collection_commit_as(&source, LOOM_EVENT_LIST, popped[from]) != 0)
-        remove_end(&destination, to, 1);
+    if (cursor_remove(&at, 1) == 0) collection_commit_as(&source, LOOM_EVENT_LIST, popped[from]);
 }
 
 static void move_or_wait(struct loom_call *call, enum end from, enum end to)
@@ -241,35 +234,39 @@ const struct loom_command list_push_pop_defs[] = {
     {.name = "lpush", .run = run_lpush, .arity = -3, .flags = LOOM_CMD_FAST,
      .growth = LOOM_GROWTH_BY_ARGS, .keys = UPDATES, .since = "1.0.0",
      .syntax = "key element [element ...]",
-     .summary = "Adds elements at the head of a list.", LOOM_PERMS(LOOM_PERM_WRITE)},
+     .summary = "Adds elements at the head of a list.", LOOM_PERMS(LOOM_PERM_WRITE),
+     .no_undo_argc = 3},
     {.name = "rpush", .run = run_rpush, .arity = -3, .flags = LOOM_CMD_FAST,
      .growth = LOOM_GROWTH_BY_ARGS, .keys = UPDATES, .since = "1.0.0",
      .syntax = "key element [element ...]",
-     .summary = "Adds elements at the tail of a list.", LOOM_PERMS(LOOM_PERM_WRITE)},
+     .summary = "Adds elements at the tail of a list.", LOOM_PERMS(LOOM_PERM_WRITE),
+     .no_undo_argc = 3},
     {.name = "lpushx", .run = run_lpushx, .arity = -3, .flags = LOOM_CMD_FAST,
      .growth = LOOM_GROWTH_BY_ARGS, .keys = UPDATES, .since = "2.2.0",
      .syntax = "key element [element ...]",
      .summary = "Adds elements at the head of a list, but only if the list exists.",
-     LOOM_PERMS(LOOM_PERM_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE), .no_undo_argc = 3},
     {.name = "rpushx", .run = run_rpushx, .arity = -3, .flags = LOOM_CMD_FAST,
      .growth = LOOM_GROWTH_BY_ARGS, .keys = UPDATES, .since = "2.2.0",
      .syntax = "key element [element ...]",
      .summary = "Adds elements at the tail of a list, but only if the list exists.",
-     LOOM_PERMS(LOOM_PERM_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE), .no_undo_argc = 3},
     {.name = "lpop", .run = run_lpop, .arity = -2, .flags = LOOM_CMD_FAST, .keys = UPDATES,
      .since = "1.0.0", .syntax = "key [count]",
-     .summary = "Removes and returns elements from the head of a list."},
+     .summary = "Removes and returns elements from the head of a list.", .no_undo_argc = 2},
     {.name = "rpop", .run = run_rpop, .arity = -2, .flags = LOOM_CMD_FAST, .keys = UPDATES,
      .since = "1.0.0", .syntax = "key [count]",
-     .summary = "Removes and returns elements from the tail of a list."},
+     .summary = "Removes and returns elements from the tail of a list.", .no_undo_argc = 2},
     {.name = "blpop", .run = run_blpop, .arity = -3, .flags = LOOM_CMD_BLOCKING,
      .keys = {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)}, .since = "2.0.0",
      .syntax = "key [key ...] timeout",
-     .summary = "Pops the head of the first non-empty list, blocking while all lists are empty."},
+     .summary = "Pops the head of the first non-empty list, blocking while all lists are empty.",
+     .no_undo_argc = LOOM_ANY_ARGC},
     {.name = "brpop", .run = run_brpop, .arity = -3, .flags = LOOM_CMD_BLOCKING,
      .keys = {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)}, .since = "2.0.0",
      .syntax = "key [key ...] timeout",
-     .summary = "Pops the tail of the first non-empty list, blocking while all lists are empty."},
+     .summary = "Pops the tail of the first non-empty list, blocking while all lists are empty.",
+     .no_undo_argc = LOOM_ANY_ARGC},
     {.name = "lmpop", .run = run_lmpop, .arity = -4,
      .keys = {LOOM_KEYS_COUNTED(LOOM_KEY_UPDATE, 1)}, .since = "7.0.0",
      .syntax = "numkeys key [key ...] LEFT|RIGHT [COUNT count]",

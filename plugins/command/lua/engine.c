@@ -376,12 +376,8 @@ static bool engine_guard(struct engine *e)
     const struct run *run = &e->run;
 
     if (run->end == ENGINE_OUT_OF_HEAP) run->script->roll_back(run->script);
-    if (run->end == ENGINE_NOMEM) loom_reply_nomem(run->call);
-    else if (run->end == ENGINE_OUT_OF_HEAP && heap_was_refused(e->heap))
-        loom_reply_error(run->call,
-                         "OOM script aborted: it holds %zu MiB, and needs more than the node has "
-                         "free. Process less data at once, or raise server.process_memory_max",
-                         heap_used(e->heap) >> 20);
+    if (run->end == ENGINE_NOMEM || (run->end == ENGINE_OUT_OF_HEAP && heap_was_refused(e->heap)))
+        loom_reply_nomem(run->call);
     else if (run->end == ENGINE_OUT_OF_HEAP)
         loom_reply_error(run->call, "ERR script aborted: it exceeded the memory limit of %u MiB",
                          HEAP_BYTES >> 20);

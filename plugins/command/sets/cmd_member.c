@@ -32,8 +32,6 @@ static void run_srem(struct loom_call *call)
     if (collection_commit_as(&set, LOOM_EVENT_SET, "srem") == 0) loom_reply_int(call, removed);
 }
 
-/* SMOVE adds the member to the destination before removing it from the source, so that a failure
- * cannot lose it. */
 static void run_smove(struct loom_call *call)
 {
     struct loom_slice member = call->argv[3];
@@ -51,12 +49,9 @@ static void run_smove(struct loom_call *call)
     if (!found || loom_slice_equal(call->argv[1], call->argv[2])) return;
     int added = set_add(&destination, member);
     if (added < 0 || collection_commit(&destination) != 0) return;
-    if (cursor_remove(&at, 1) == 0 && collection_commit_as(&source, LOOM_EVENT_SET, "srem") == 0) {
-        if (added) loom_key_notify(call, 1, LOOM_EVENT_SET, "sadd");
+    if (cursor_remove(&at, 1) != 0 || collection_commit_as(&source, LOOM_EVENT_SET, "srem") != 0)
         return;
-    }
-    if (added && set_find(&destination, member, &at) && cursor_remove(&at, 1) == 0)
-        collection_commit(&destination);
+    if (added) loom_key_notify(call, 1, LOOM_EVENT_SET, "sadd");
 }
 
 static void run_scard(struct loom_call *call)
@@ -152,8 +147,7 @@ static void run_srandmember(struct loom_call *call)
         reply_rank(&set, ranks ? ranks[i] : loom_random(call) % size, &member);
 }
 
-/* pop_some() removes and returns n random members. An error reply would replace the members and
- * lose them, so it first ensures that every removal will succeed. */
+/* pop_some() removes and returns n random members. */
 static void pop_some(struct collection *set, uint64_t n)
 {
     const uint64_t *ranks = collection_sample(set->call, n, set_size(set));
@@ -161,10 +155,7 @@ static void pop_some(struct collection *set, uint64_t n)
 
     if (ranks == NULL) return;
     loom_reply_set(set->call, n);
-    for (uint64_t i = 0; i < n; i++) {
-        reply_rank(set, ranks[i], &member);
-        if (cursor_prepare_removal(&member.at) != 0) return;
-    }
+    for (uint64_t i = 0; i < n; i++) reply_rank(set, ranks[i], &member);
     while (n-- > 0)
         if (member_seek(set, ranks[n], &member) && cursor_remove(&member.at, 1) != 0) return;
     collection_commit_as(set, LOOM_EVENT_SET, "spop");
@@ -178,7 +169,8 @@ static void run_spop(struct loom_call *call)
 
     if (open_counted(&set, call, 0, "value is out of range, must be positive", &count) != 0) return;
     if (call->argc == 2) {
-        if (reply_any(&set, &member) && cursor_remove(&member.at, 1) == 0)
+        if (reply_any(&set, &member) && !loom_reply_is_full(call) &&
+            cursor_remove(&member.at, 1) == 0)
             collection_commit_as(&set, LOOM_EVENT_SET, "spop");
     } else if (count == 0) {
         loom_reply_set(call, 0);
@@ -196,10 +188,10 @@ const struct loom_command set_member_defs[] = {
      .growth = LOOM_GROWTH_BY_ARGS, .keys = UPDATES, .since = "1.0.0",
      .syntax = "key member [member ...]",
      .summary = "Adds members to a set, and returns the number of members that are new.",
-     LOOM_PERMS(LOOM_PERM_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE), .no_undo_argc = 3},
     {.name = "srem", .run = run_srem, .arity = -3, .flags = LOOM_CMD_FAST, .keys = UPDATES,
      .since = "1.0.0", .syntax = "key member [member ...]",
-     .summary = "Removes members from a set.", LOOM_PERMS(LOOM_PERM_WRITE)},
+     .summary = "Removes members from a set.", LOOM_PERMS(LOOM_PERM_WRITE), .no_undo_argc = 3},
     {.name = "smove", .run = run_smove, .arity = 4, .flags = LOOM_CMD_FAST,
      .growth = LOOM_GROWTH_BY_ARGS,
      .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1), LOOM_KEY(LOOM_KEY_UPDATE, 2)}, .since = "1.0.0",
@@ -208,7 +200,7 @@ const struct loom_command set_member_defs[] = {
      LOOM_PERMS_BY_KEY(LOOM_PERM_READ_WRITE, LOOM_PERM_WRITE)},
     {.name = "spop", .run = run_spop, .arity = -2, .flags = LOOM_CMD_FAST, .keys = UPDATES,
      .since = "1.0.0", .syntax = "key [count]",
-     .summary = "Removes and returns randomly chosen members of a set."},
+     .summary = "Removes and returns randomly chosen members of a set.", .no_undo_argc = 2},
     {.name = "scard", .run = run_scard, .arity = 2, .flags = LOOM_CMD_FAST, .keys = READS,
      .since = "1.0.0", .syntax = "key",
      .summary = "Counts the members of a set.", LOOM_PERMS(LOOM_PERM_METADATA)},

@@ -13,7 +13,8 @@ static void pop_members(struct collection *set, uint32_t key, bool highest, uint
     uint64_t count = sorted_set_count(set), n = max_count < count ? max_count : count;
     uint64_t first = highest ? count - n : 0;
     sorted_set_reply(set, first, n, highest, form);
-    sorted_set_cut(set, key, first, n, highest ? "zpopmax" : "zpopmin");
+    if (!loom_reply_is_full(set->call))
+        sorted_set_cut(set, key, first, n, highest ? "zpopmax" : "zpopmin");
 }
 
 static void pop_from_key(struct loom_call *call, bool highest)
@@ -60,7 +61,8 @@ static void pop_one_or_wait(struct loom_call *call, bool highest)
     loom_reply_array(call, 3);
     loom_reply_bulk(call, call->argv[1 + key].data, call->argv[1 + key].len);
     member_reply(call, member_at(&at), MEMBER_SCORED);
-    sorted_set_cut(&set, key, rank, 1, highest ? "zpopmax" : "zpopmin");
+    if (!loom_reply_is_full(call))
+        sorted_set_cut(&set, key, rank, 1, highest ? "zpopmax" : "zpopmin");
 }
 
 static void pop_many(struct loom_call *call, bool blocks)
@@ -91,20 +93,22 @@ static void run_bzmpop(struct loom_call *call) { pop_many(call, true); }
 const struct loom_command sorted_set_pop_commands[] = {
     {.name = "zpopmin", .run = run_zpopmin, .arity = -2, .flags = LOOM_CMD_FAST, .keys = UPDATES,
      .since = "5.0.0", .syntax = "key [count]",
-     .summary = "Removes and returns the members of a sorted set that have the lowest scores."},
+     .summary = "Removes and returns the members of a sorted set that have the lowest scores.",
+     .no_undo_argc = 2},
     {.name = "zpopmax", .run = run_zpopmax, .arity = -2, .flags = LOOM_CMD_FAST, .keys = UPDATES,
      .since = "5.0.0", .syntax = "key [count]",
-     .summary = "Removes and returns the members of a sorted set that have the highest scores."},
+     .summary = "Removes and returns the members of a sorted set that have the highest scores.",
+     .no_undo_argc = 2},
     {.name = "bzpopmin", .run = run_bzpopmin, .arity = -3,
      .flags = LOOM_CMD_FAST | LOOM_CMD_BLOCKING, .keys = {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)},
      .since = "5.0.0", .syntax = "key [key ...] timeout",
      .summary = "Pops the member with the lowest score, blocking while all given sorted sets are "
-                "empty."},
+                "empty.", .no_undo_argc = LOOM_ANY_ARGC},
     {.name = "bzpopmax", .run = run_bzpopmax, .arity = -3,
      .flags = LOOM_CMD_FAST | LOOM_CMD_BLOCKING, .keys = {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)},
      .since = "5.0.0", .syntax = "key [key ...] timeout",
      .summary = "Pops the member with the highest score, blocking while all given sorted sets are "
-                "empty."},
+                "empty.", .no_undo_argc = LOOM_ANY_ARGC},
     {.name = "zmpop", .run = run_zmpop, .arity = -4,
      .keys = {LOOM_KEYS_COUNTED(LOOM_KEY_UPDATE, 1)}, .since = "7.0.0",
      .syntax = "numkeys key [key ...] MIN|MAX [COUNT count]",

@@ -180,8 +180,9 @@ uint64_t sorted_set_below_name(struct collection *set, struct loom_slice name, b
 
 /* ---- changing ------------------------------------------------------------------------------- */
 
-/* If a step runs out of memory, the functions below undo their earlier steps. The nodes that those
- * steps modified are already unshared. */
+/* A change of one member runs without the host's undo, but takes steps in both trees. The functions
+ * below therefore insert first, and remove last. A removal from a node that is already unshared
+ * cannot fail, so they can take their insertions back. */
 
 /* insert_named() inserts the member's element of SORTED_SET_BY_NAME at the cursor. `name` is the
  * member's name, or empty for a nameless element. */
@@ -193,22 +194,36 @@ static int insert_named(struct cursor *at, struct member member, struct loom_sli
                                            value_of_order(value, order_of_score(member.score))});
 }
 
-/* store_full_name() replaces a member's nameless element with an element that has the name.
- * member.name must not point into the set. */
-static int store_full_name(struct collection *set, struct member member)
+/* begin_naming() inserts an element with the name and the score of `member`, to replace its
+ * nameless element, which has old_score. end_naming() removes the nameless element if rc is 0, and
+ * otherwise the new one. It returns rc. member.name must not point into the set. */
+static int begin_naming(struct collection *set, struct member member, double old_score)
 {
     struct cursor at;
+    find_nameless(set, (struct member){member.name, old_score}, &at);
+    int rc = cursor_prepare_removal(&at);
     find_hashed(set, collection_hash(member.name), member.name, &at);
-    int rc = insert_named(&at, member, member.name);
-    if (rc || !find_nameless(set, member, &at) || !(rc = cursor_remove(&at, 1))) return rc;
-    if (find_hashed(set, collection_hash(member.name), member.name, &at)) cursor_remove(&at, 1);
+    return rc ? rc : insert_named(&at, member, member.name);
+}
+
+static int end_naming(struct collection *set, struct loom_slice name, int rc)
+{
+    struct cursor at;
+    find_hashed(set, collection_hash(name), rc ? name : loom_slice_of("", 0), &at);
+    cursor_remove(&at, 1);
     return rc;
 }
 
+static int prepare_scored(struct collection *set, struct member member, struct cursor *ret)
+{
+    find_scored(set, member, ret);
+    return cursor_prepare_range(ret, 1);
+}
+
 /* insert_scored() inserts the member into SORTED_SET_BY_SCORE. If another member with a nameless
- * element has the same score, that element first gets its full name, because the score is no longer
- * unique. */
-static int insert_scored(struct collection *set, struct member member)
+ * element has the same score, that element gets its full name, because the score is no longer
+ * unique. That cannot be taken back, so the removal of `old`, unless it is NULL, is prepared. */
+static int insert_scored(struct collection *set, struct member member, const struct member *old)
 {
     struct element element = {order_of_score(member.score), member.name, {0}};
     struct cursor at, nameless;
@@ -222,18 +237,18 @@ static int insert_scored(struct collection *set, struct member member)
         shares = beside.order == element.order;
         cursor_next(&at);
     }
-    if (shares && find_nameless(set, (struct member){beside.name, member.score}, &nameless)) {
-        /* Temporary memory adds up over a command, and could be refused after its first change. */
-        char small[COLLECTION_PACKED_BYTES];
-        char *name =
-            beside.name.len <= sizeof small ? small : loom_temp_alloc(set->call, beside.name.len);
-        if (!name) return LOOM_E_NOMEM;
-        beside.name.data = memcpy(name, beside.name.data, beside.name.len);
-        int rc = store_full_name(set, (struct member){beside.name, member.score});
-        if (rc) return rc;
-        find_scored(set, member, &at);
-    }
-    return cursor_insert(&at, &element);
+    struct member other = {beside.name, member.score};
+    if (!shares || !find_nameless(set, other, &nameless)) return cursor_insert(&at, &element);
+    /* Temporary memory adds up over a command. */
+    char small[COLLECTION_PACKED_BYTES];
+    char *name =
+        other.name.len <= sizeof small ? small : loom_temp_alloc(set->call, other.name.len);
+    if (!name) return LOOM_E_NOMEM;
+    other.name.data = memcpy(name, other.name.data, other.name.len);
+    int rc = old ? prepare_scored(set, *old, &at) : 0;
+    if (rc || (rc = begin_naming(set, other, other.score))) return rc;
+    find_scored(set, member, &at);
+    return end_naming(set, other.name, cursor_insert(&at, &element));
 }
 
 static int remove_scored(struct collection *set, struct member member)
@@ -268,7 +283,8 @@ static int add(struct collection *set, struct cursor *at, struct member member)
     int rc;
     if (collection_is_packed(set)) {
         struct element element = {order_of_score(member.score), member.name, {0}};
-        if (collection_fits(set, SORTED_SET_BY_SCORE, &element)) return insert_scored(set, member);
+        if (collection_fits(set, SORTED_SET_BY_SCORE, &element))
+            return insert_scored(set, member, NULL);
         if ((rc = unpack(set))) return rc;
         find_named(set, member, at);
     }
@@ -277,7 +293,8 @@ static int add(struct collection *set, struct cursor *at, struct member member)
                     !find_hashed(set, hash, none, &other);
     struct loom_slice name = nameless ? none : member.name;
     if ((rc = insert_named(nameless ? &other : at, member, name))) return rc;
-    if ((rc = insert_scored(set, member)) && find_hashed(set, hash, name, at)) cursor_remove(at, 1);
+    if ((rc = insert_scored(set, member, NULL)) && find_hashed(set, hash, name, at))
+        cursor_remove(at, 1);
     return rc;
 }
 
@@ -285,6 +302,13 @@ static int set_named(struct cursor *at, double score)
 {
     char value[8];
     return cursor_set_value(at, value_of_order(value, order_of_score(score)));
+}
+
+static int move_scored(struct collection *set, struct member member, struct member old)
+{
+    int rc = insert_scored(set, member, &old);
+    if (!rc && (rc = remove_scored(set, old))) remove_scored(set, member);
+    return rc;
 }
 
 /* move() changes the score of an existing member. `at` is the cursor that locate() returned. */
@@ -295,15 +319,11 @@ static int move(struct collection *set, struct cursor *at, struct member member,
     int rc;
     if (collection_is_packed(set)) return (rc = cursor_remove(at, 1)) ? rc : add(set, at, member);
     if (is_nameless(&at->element) && find_score(set, member.score, &other)) {
-        if ((rc = store_full_name(set, old))) return rc;
-        find_named(set, old, at);
+        if ((rc = begin_naming(set, member, old_score))) return rc;
+        return end_naming(set, member.name, move_scored(set, member, old));
     }
     struct loom_slice name = loom_slice_of(member.name.data, at->element.name.len);
-    if ((rc = set_named(at, member.score))) return rc;
-    if (!(rc = insert_scored(set, member))) {
-        if (!(rc = remove_scored(set, old))) return 0;
-        remove_scored(set, member);
-    }
+    if ((rc = set_named(at, member.score)) || !(rc = move_scored(set, member, old))) return rc;
     if (find_hashed(set, collection_hash(member.name), name, at)) set_named(at, old_score);
     return rc;
 }
@@ -330,14 +350,13 @@ int sorted_set_put(struct collection *set, struct member *member, unsigned optio
 int sorted_set_remove(struct collection *set, struct loom_slice name)
 {
     struct member member = {.name = name};
-    struct cursor at;
+    struct cursor at, scored;
     if (!locate(set, name, &at, &member.score)) return 0;
-    int rc = cursor_remove(&at, 1);
-    if (rc || collection_is_packed(set)) return rc ? rc : 1;
-    if (!(rc = remove_scored(set, member))) return 1;
-    find_named(set, member, &at);
-    insert_named(&at, member, name);
-    return rc;
+    bool is_tree = !collection_is_packed(set);
+    int rc = is_tree ? prepare_scored(set, member, &scored) : 0;
+    if (!rc) rc = cursor_remove(&at, 1);
+    if (!rc && is_tree) rc = cursor_remove(&scored, 1);
+    return rc ? rc : 1;
 }
 
 /* cut_names_by_lookup() and cut_names_by_scan() remove the elements of SORTED_SET_BY_NAME for the n

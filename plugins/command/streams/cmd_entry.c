@@ -245,7 +245,8 @@ const struct loom_command stream_entry_commands[] = {
      .growth = LOOM_GROWTH_BY_ARGS, .keys = UPDATES, .since = "5.0.0",
      .syntax = "key [NOMKSTREAM] " REFERENCES " [" TRIMMING "] "
                "*|id field value [field value ...]",
-     .summary = "Appends an entry to a stream, and returns its ID.", LOOM_PERMS(LOOM_PERM_WRITE)},
+     .summary = "Appends an entry to a stream, and returns its ID.", LOOM_PERMS(LOOM_PERM_WRITE),
+     .no_undo_argc = 5},
     {.name = "xtrim", .run = run_xtrim, .arity = -4, .keys = UPDATES, .since = "5.0.0",
      .syntax = "key " TRIMMING " " REFERENCES,
      .summary = "Removes the oldest entries of a stream, down to a length or a minimum ID.",

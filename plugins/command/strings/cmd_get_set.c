@@ -10,6 +10,12 @@
 
 void string_get(struct loom_call *call) { loom_reply_value(call, 0, LOOM_LOOKUP_READ); }
 
+/* reply_before_write() replies with the value, and returns true if the write may follow. */
+static bool reply_before_write(struct loom_call *call, enum loom_lookup as)
+{
+    return loom_reply_value(call, 0, as) && !loom_reply_is_full(call);
+}
+
 /* ---- SET ------------------------------------------------------------------------------------- */
 
 /* may_set() returns 1 if the condition, such as NX or IFEQ, allows the write, and 0 if it does
@@ -41,7 +47,7 @@ __attribute__((noinline)) static void set_with_options(struct loom_call *call)
 
     if (may < 0) return;
     if (parsed.options & SET_OPTION_GET) {
-        if (loom_reply_value(call, 0, LOOM_LOOKUP_NOTOUCH) && may)
+        if (reply_before_write(call, LOOM_LOOKUP_NOTOUCH) && may)
             string_put(call, 0, 2, expires_ms);
     } else if (!may) {
         loom_reply_null(call);
@@ -80,12 +86,12 @@ void string_psetex(struct loom_call *call) { set_expiring(call, SET_OPTION_PX); 
 
 void string_getset(struct loom_call *call)
 {
-    if (loom_reply_value(call, 0, LOOM_LOOKUP_NOTOUCH)) string_put(call, 0, 2, 0);
+    if (reply_before_write(call, LOOM_LOOKUP_NOTOUCH)) string_put(call, 0, 2, 0);
 }
 
 void string_getdel(struct loom_call *call)
 {
-    if (loom_reply_value(call, 0, LOOM_LOOKUP_READ)) loom_key_delete(call, 0);
+    if (reply_before_write(call, LOOM_LOOKUP_READ)) loom_key_delete(call, 0);
 }
 
 void string_getex(struct loom_call *call)
@@ -99,13 +105,12 @@ void string_getex(struct loom_call *call)
 
     if (holds == LOOM_KEYTYPE_OTHER) return;
     if (holds == LOOM_KEYTYPE_STRING && set_options_expiry(call, &parsed, &expires_ms) != 0) return;
+    if (!reply_before_write(call, LOOM_LOOKUP_NOTOUCH)) return;
     if (expires_ms != 0 && expires_ms <= call->now_ms) {
-        if (loom_reply_value(call, 0, LOOM_LOOKUP_NOTOUCH)) loom_key_delete(call, 0);
-        return;
-    }
-    if (expires_ms != 0 || ((parsed.options & SET_OPTION_PERSIST) && found.expires_ms != 0)) {
+        loom_key_delete(call, 0);
+    } else if (expires_ms != 0 ||
+               ((parsed.options & SET_OPTION_PERSIST) && found.expires_ms != 0)) {
         if (loom_key_set_expiry(call, 0, expires_ms) != 0) return;
         loom_key_notify(call, 0, LOOM_EVENT_GENERIC, expires_ms != 0 ? "expire" : "persist");
     }
-    loom_reply_value(call, 0, LOOM_LOOKUP_NOTOUCH);
 }

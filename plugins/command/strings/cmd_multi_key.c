@@ -14,15 +14,12 @@ void string_mget(struct loom_call *call)
     }
 }
 
-/* put_pairs() stores argument first + 2 * i under key i, and returns the number of keys stored. The
- * memory limit refuses either all of the values or none. Only a failed allocation can stop the
- * function partway. */
-static uint32_t put_pairs(struct loom_call *call, uint32_t first, uint64_t expires_ms)
+/* put_pairs() stores argument first + 2 * i under key i. It returns false after an error reply. */
+static bool put_pairs(struct loom_call *call, uint32_t first, uint64_t expires_ms)
 {
-    uint32_t i = 0;
-
-    while (i < call->n_keys && string_put(call, i, first + 2 * i, expires_ms) == 0) i++;
-    return i;
+    for (uint32_t i = 0; i < call->n_keys; i++)
+        if (string_put(call, i, first + 2 * i, expires_ms) != 0) return false;
+    return true;
 }
 
 /* are_all() returns true if all keys exist (`present` is true), or if all keys are missing
@@ -38,24 +35,14 @@ static bool are_all(struct loom_call *call, bool present)
 void string_mset(struct loom_call *call)
 {
     if (call->argc % 2 == 0) loom_reply_arity_error(call);
-    else if (put_pairs(call, 2, 0) == call->n_keys) loom_reply_ok(call);
+    else if (put_pairs(call, 2, 0)) loom_reply_ok(call);
 }
 
 void string_msetnx(struct loom_call *call)
 {
-    if (call->argc % 2 == 0) {
-        loom_reply_arity_error(call);
-        return;
-    }
-    if (!are_all(call, false)) {
-        loom_reply_int(call, 0);
-        return;
-    }
-    uint32_t n_put = put_pairs(call, 2, 0);
-
-    if (n_put == call->n_keys) loom_reply_int(call, 1);
-    else /* Undo the partial write. None of these keys existed before. */
-        for (uint32_t i = 0; i < n_put; i++) loom_key_delete(call, i);
+    if (call->argc % 2 == 0) loom_reply_arity_error(call);
+    else if (!are_all(call, false)) loom_reply_int(call, 0);
+    else if (put_pairs(call, 2, 0)) loom_reply_int(call, 1);
 }
 
 void string_msetex(struct loom_call *call)
@@ -76,5 +63,5 @@ void string_msetex(struct loom_call *call)
     if (set_options_expiry(call, &parsed, &expires_ms) != 0) return;
     if ((parsed.options & SET_OPTION_IF) && !are_all(call, parsed.options & SET_OPTION_XX))
         loom_reply_int(call, 0);
-    else if (put_pairs(call, 3, expires_ms) == call->n_keys) loom_reply_int(call, 1);
+    else if (put_pairs(call, 3, expires_ms)) loom_reply_int(call, 1);
 }

@@ -8,7 +8,6 @@
  *   is allocated once. */
 #include "core/base/blob.h"
 #include "core/base/mem.h"
-#include "core/base/mem_limit.h"
 #include "core/command/call.h"
 #include "core/command/command_api.h"
 #include "core/command/normalize.h"
@@ -202,12 +201,10 @@ static void finish_restored(struct call *call, const struct restore *restore)
     bool has_expired = expires_ms != 0 && expires_ms <= call->now_ms;
     loom_entry *e = key->partition->dry_run == NULL ? partition_find(key, STORE_PEEK) : NULL;
     int rc = 0;
-    bool was_refusable = mem_set_refusable(false); /* The old value is gone already. */
 
     if (e != NULL && !has_expired && (expires_ms != 0 || restore->use == PAYLOAD_APPENDED))
         rc = partition_expire(key, e, expires_ms, NULL);
-    mem_set_refusable(was_refusable);
-    if (e != NULL && (has_expired || rc != 0)) partition_remove(key, e);
+    if (e != NULL && has_expired) partition_remove(key, e);
     if (rc == 0) notify_restored(call, restore, true);
     if (rc != 0) call_failed(call, rc);
     else reply_restored(call, restore);

@@ -143,7 +143,7 @@ static void run_pexpiretime(struct call *call) { reply_expiry(call, 1, unix_epoc
 #define EXPIRE_COMMAND(name_, run_, normalize_, since_, unit_, summary_)                           \
     CMD_DEF(name_, run_, -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND | COMMAND_NORMALIZED,    \
             "generic", since_, "key " unit_ " [NX | XX | GT | LT]", summary_, CMD_KEYS(1, 1, 1),   \
-            LOOM_PERMS(LOOM_PERM_WRITE), .normalize = normalize_)
+            LOOM_PERMS(LOOM_PERM_WRITE), .normalize = normalize_, .no_undo_argc = LOOM_ANY_ARGC)
 #define QUERY_COMMAND(name_, run_, since_, summary_)                                               \
     CMD_DEF(name_, run_, 2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic", since_, "key", \
             summary_, CMD_KEYS(1, 1, 1))
@@ -159,7 +159,7 @@ const struct command keyspace_expire_commands[] = {
                    "unix-time-milliseconds", "Sets a key's expiry as a Unix time in milliseconds."),
     CMD_DEF("persist", run_persist, 2, COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND, "generic",
             "2.2.0", "key", "Removes a key's expiry.", CMD_KEYS(1, 1, 1),
-            LOOM_PERMS(LOOM_PERM_WRITE)),
+            LOOM_PERMS(LOOM_PERM_WRITE), .no_undo_argc = 2),
     QUERY_COMMAND("ttl", run_ttl, "1.0.0", "Returns a key's remaining time to live in seconds."),
     QUERY_COMMAND("pttl", run_pttl, "2.6.0",
                   "Returns a key's remaining time to live in milliseconds."),

@@ -335,13 +335,16 @@ static void run_flushall(struct call *call) { flush(call, -1); }
 
 /* ---- the table ------------------------------------------------------------------------------ */
 
+/* These writes store at most one key, and do that first. Removing a key cannot fail. */
+#define NO_UNDO .no_undo_argc = LOOM_ANY_ARGC
+
 const struct command keyspace_key_commands[] = {
     CMD_DEF("del", run_del, -2, COMMAND_WRITE | COMMAND_BLIND, "generic", "1.0.0", "key [key ...]",
             "Deletes keys, and returns the number that existed.", CMD_KEYS(1, -1, 1),
-            LOOM_PERMS(LOOM_PERM_WRITE)),
+            LOOM_PERMS(LOOM_PERM_WRITE), NO_UNDO),
     CMD_DEF("unlink", run_del, -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND, "generic", "4.0.0",
             "key [key ...]", "Deletes keys, in the same way as DEL.", CMD_KEYS(1, -1, 1),
-            LOOM_PERMS(LOOM_PERM_WRITE)),
+            LOOM_PERMS(LOOM_PERM_WRITE), NO_UNDO),
     CMD_DEF("exists", run_exists, -2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic",
             "1.0.0", "key [key ...]",
             "Returns the number of given keys that exist. A key given twice counts twice.",
@@ -354,27 +357,27 @@ const struct command keyspace_key_commands[] = {
             LOOM_PERMS(LOOM_PERM_METADATA)),
     CMD_DEF("rename", run_rename, 3, COMMAND_WRITE, "generic", "1.0.0", "key newkey",
             "Renames a key, and overwrites any key with the new name.", CMD_KEYS(1, 2, 1),
-            LOOM_PERMS_BY_KEY(LOOM_PERM_READ_WRITE, LOOM_PERM_WRITE)),
+            LOOM_PERMS_BY_KEY(LOOM_PERM_READ_WRITE, LOOM_PERM_WRITE), NO_UNDO),
     CMD_DEF("renamenx", run_renamenx, 3, COMMAND_WRITE | COMMAND_FAST, "generic", "1.0.0",
             "key newkey", "Renames a key, unless a key with the new name exists.",
-            CMD_KEYS(1, 2, 1), LOOM_PERMS_BY_KEY(LOOM_PERM_READ_WRITE, LOOM_PERM_WRITE)),
+            CMD_KEYS(1, 2, 1), LOOM_PERMS_BY_KEY(LOOM_PERM_READ_WRITE, LOOM_PERM_WRITE), NO_UNDO),
     CMD_DEF("copy", run_copy, -3, COMMAND_WRITE | COMMAND_GROWS | COMMAND_EXPANDS, "generic",
             "6.2.0", "source destination [DB destination-db] [REPLACE]",
             "Copies a value and its expiry to another key.", CMD_KEYS(1, 2, 1),
-            LOOM_PERMS_BY_KEY(LOOM_PERM_READ, LOOM_PERM_WRITE), .shape = SHAPE_DB_OPTION),
+            LOOM_PERMS_BY_KEY(LOOM_PERM_READ, LOOM_PERM_WRITE), .shape = SHAPE_DB_OPTION, NO_UNDO),
     CMD_DEF("move", run_move, 3, COMMAND_WRITE | COMMAND_FAST, "generic", "1.0.0", "key db",
             "Moves a key to another database, unless it already exists there.", CMD_KEYS(1, 1, 1),
-            .shape = SHAPE_TARGET_DB),
+            .shape = SHAPE_TARGET_DB, NO_UNDO),
     CMD_DEF("select", run_select, 2, COMMAND_FAST | COMMAND_LOADING, "connection", "1.0.0", "index",
             "Selects this connection's database, from 0 to 15.", .shape = SHAPE_CHOOSES_DB),
     CMD_DEF("swapdb", run_swapdb, 3, COMMAND_WRITE | COMMAND_FAST | COMMAND_ALL_KEYS, "server",
             "4.0.0", "index1 index2", "Swaps two databases for all connections.",
-            .acl.categories = LOOM_CATEGORY_DANGEROUS, .shape = SHAPE_TWO_DBS),
+            .acl.categories = LOOM_CATEGORY_DANGEROUS, .shape = SHAPE_TWO_DBS, NO_UNDO),
     CMD_DEF("flushdb", run_flushdb, -1, COMMAND_WRITE | COMMAND_ALL_KEYS, "server", "1.0.0",
             "[ASYNC | SYNC]", "Deletes all keys of the selected database.",
-            .acl.categories = LOOM_CATEGORY_DANGEROUS),
+            .acl.categories = LOOM_CATEGORY_DANGEROUS, NO_UNDO),
     CMD_DEF("flushall", run_flushall, -1, COMMAND_WRITE | COMMAND_ALL_KEYS, "server", "1.0.0",
             "[ASYNC | SYNC]", "Deletes all keys of all databases.",
-            .acl.categories = LOOM_CATEGORY_DANGEROUS, .shape = SHAPE_ALL_DBS),
+            .acl.categories = LOOM_CATEGORY_DANGEROUS, .shape = SHAPE_ALL_DBS, NO_UNDO),
     {.name = NULL},
 };

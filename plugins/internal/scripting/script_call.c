@@ -108,8 +108,8 @@ static const char *nested_check_follower(struct script_run *run, const struct co
 /* ---- running it ------------------------------------------------------------------------------ */
 
 /* nested_prepare() sets (`on`) or restores the partitions' flags around a command. A script that
- * has already written to a pool may exceed its limit, so that it is not stopped halfway and none of
- * its keys is evicted while it runs. server.transaction_max limits it instead. */
+ * has already written to a pool may exceed its limit, so that its next write is not refused and
+ * none of its keys is evicted while it runs. server.transaction_max limits it instead. */
 static void nested_prepare(const struct script_run *run, const struct call *call, bool on)
 {
     for (uint32_t i = 0; i < call->n_keys; i++) {

@@ -18,7 +18,7 @@ uint64_t script_locks_n_conflicts;
 
 /* ---- conflicts ------------------------------------------------------------------------------- */
 
-/* Only a failed allocation can have made a change without undo (see may_lose_undo()). */
+/* Only a failed allocation can have made a change without undo. */
 static bool stop_for_conflict(struct script_run *run)
 {
     const struct unit *unit = &run->unit;
@@ -125,21 +125,10 @@ static bool lock_the_rest(struct script_run *run)
     return true;
 }
 
-/* may_lose_undo() returns true if the script may be unable to roll back after this command. */
-static bool may_lose_undo(const struct call *call)
-{
-    const struct loom_type *type = call->command->type;
-
-    return type != NULL && type->encode != NULL && type->apply_edit == NULL &&
-           type->shallow_copy == NULL && (call->command->flags & COMMAND_WRITE) &&
-           !store_logged(call->store);
-}
-
 static bool lock_for(struct script_run *run, const struct call *call)
 {
     if (call->command->flags & (COMMAND_ALL_KEYS | COMMAND_OWN_LOCKS))
         return lock_the_rest(run) && may_use_all_keys(run);
-    if (may_lose_undo(call) && !lock_the_rest(run)) return false;
     for (const struct store_key *key = call->keys; key < call->keys + call->n_keys; key++)
         if (!lock_late(run, key->partition) ||
             (partition_set_has(&run->locks->late, key->partition->index) &&

@@ -92,7 +92,7 @@ static uint32_t add_batch(struct cache_queue *q, uint32_t group)
         struct request *t = request_pop(&s->waiting.first);
 
         if (!request_can_be_sent(t)) {
-            request_fail(q->queue, t, REQUEST_NOT_SENT);
+            request_fail(q->queue, t, REQUEST_NO_MEMORY);
             continue;
         }
         n++;

@@ -310,7 +310,7 @@ static struct request *new_oversized(struct intake *t)
                 t->is_repeated
                     ? "UNCERTAIN the leader has no memory for this resent command: it may or "
                       "may not have been executed"
-                    : REQUEST_NOT_SENT);
+                    : REQUEST_NO_MEMORY);
     return request_new_completed(queue, &queue->reply, false);
 }
 

@@ -192,7 +192,9 @@ void gather_replies(const struct gather *m, struct reply *to)
     size_t before = to->bytes;
 
     if (bad != NULL && is_partial_write(m, bad)) {
-        reply_error(to, "%.*s (in one Raft group; the command may have taken effect in others)",
+        /* The code OOM would claim that nothing happened. */
+        reply_error(to, "%s%.*s (in one Raft group; the command may have taken effect in others)",
+                    slice_begins(part_text(bad), "-OOM ") ? "UNCERTAIN " : "",
                     (int)(part_text(bad).len < 400 ? part_text(bad).len - 3 : 397),
                     part_text(bad).data + 1);
     } else if (bad != NULL) {

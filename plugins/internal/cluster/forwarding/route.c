@@ -244,7 +244,7 @@ static void step_take(struct step *step, struct forward_session *session, struct
     }
     /* A request that may have been executed must get its true reply. */
     if (!step->leads && !request->repeated && !request_can_be_sent(request)) {
-        request_fail(step->queue, request, REQUEST_NOT_SENT);
+        request_fail(step->queue, request, REQUEST_NO_MEMORY);
         return;
     }
     /* The write after this read is refused too, so its reply need not be logged. */

@@ -284,7 +284,7 @@ const char *cluster_broadcast_refusal(struct cluster *c, size_t message_bytes)
     for (uint32_t i = 0; i < cluster_n_peers(c); i++)
         if (peer_reachable(&c->peers[i]) && link_out_full(c->peers[i].out))
             return "TRYAGAIN cannot broadcast: the output queue to another node is full";
-    if (!headroom_fits(message_bytes * (1 + cluster_n_peers(c)))) return REQUEST_NOT_SENT;
+    if (!headroom_fits(message_bytes * (1 + cluster_n_peers(c)))) return REQUEST_NO_MEMORY;
     return NULL;
 }
 

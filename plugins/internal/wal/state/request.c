@@ -5,6 +5,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/command/arguments.h"
 #include "core/command/transaction.h"
 #include "plugins/internal/acl/permissions.h"
@@ -101,18 +102,27 @@ void request_encode(const struct request *request, uint64_t acknowledged, struct
     else transaction_encode(request->transaction, to);
 }
 
-void request_keep_reply(struct request *request, struct reply *reply)
+bool request_keep_reply(struct request *request, struct reply *reply)
 {
     static const char at_origin[] = "-" REQUEST_AT_ORIGIN "\r\n";
     bool keeps_own = request->has_own_reply && reply->n_blobs == 0 &&
                      slice_equal(slice_of(reply->at + reply->start, reply_waiting(reply)),
                                  slice_of_text(at_origin));
+    bool is_final = request->has_written && !reply->failed;
 
-    request->has_own_reply = false;
-    if (keeps_own) return;
+    request->has_own_reply = request->has_written = false;
+    if (keeps_own) return true;
     if (request->long_reply != NULL) pending_reply_clear(&request->head);
     request->inline_reply_bytes = 0;
-    pending_reply_store_one(&request->head, reply);
+    if (!is_final) {
+        pending_reply_store_one(&request->head, reply);
+        return true;
+    }
+    bool was_refusable = mem_set_refusable(false);
+    bool is_kept = pending_reply_store(&request->head, reply);
+
+    mem_set_refusable(was_refusable);
+    return is_kept;
 }
 
 struct request *request_new_completed(struct submit_queue *queue, struct reply *reply, bool silent)

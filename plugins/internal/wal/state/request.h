@@ -19,11 +19,6 @@ struct staged;
 #define REQUEST_OVER_LIMIT "OOM command not allowed when used memory > 'maxmemory'."
 #define REQUEST_LOADING "LOADING LoomCache is loading the dataset in memory"
 
-#define REQUEST_NOT_LOGGED "OOM cannot append this write to the WAL: out of memory"
-#define REQUEST_NOT_SENT                                                                           \
-    "OOM the command was not executed: the copies for sending it between "                         \
-    "nodes do not fit in server.process_memory_max. Send less data at a "                          \
-    "time"
 #define REQUEST_REPLY_NOT_SENT                                                                     \
     REQUEST_REPLY_LOST "cannot be sent between nodes: the copies do not fit in "                   \
                        "server.process_memory_max. Request less data at a time"
@@ -81,7 +76,8 @@ struct request {
     /* In a cluster: true if the stored reply is from an execution on this node that was abandoned.
      * It is the right reply if the new leader says that this execution was committed. */
     bool has_own_reply;
-    bool concludes; /* True if the result changes the client's session. See request_conclude(). */
+    bool has_written; /* True from the execution of a write until its reply is kept. */
+    bool concludes;   /* True if the result changes the client's session. See request_conclude(). */
     bool no_touch;
     /* True if the client sends this command to every node, so that its result may exist already. */
     bool is_fanned_out;
@@ -154,8 +150,10 @@ struct request *request_new_completed(struct submit_queue *queue, struct reply *
  * for `pending`. It reads only members that do not change while another thread owns `pending`. It
  * returns NULL if memory is exhausted. */
 struct request *request_new_timeout(const struct request *pending);
-/* request_keep_reply() moves *reply into the request, in place of any earlier reply. */
-void request_keep_reply(struct request *request, struct reply *reply);
+/* request_keep_reply() moves *reply into the request, in place of any earlier reply. The reply of
+ * a write that has just run was limited while it was built, and is always kept. The function
+ * returns false if the system has no memory even for that reply. */
+bool request_keep_reply(struct request *request, struct reply *reply);
 #define request_peek_reply(request) pending_reply_peek(&(request)->head)
 #define request_reply_starts_with(request, prefix)                                                 \
     pending_reply_starts_with(&(request)->head, prefix)

@@ -274,7 +274,8 @@ call_of_request(struct submit_queue *queue, const struct request *request, uint6
     session->no_touch = request->no_touch;
     session->cluster_client = request->is_fanned_out;
     session->permissions = request->permissions;
-    pending_reply_begin(&queue->reply, request->proto);
+    if (request->logged) pending_reply_begin_write(&queue->reply, request->proto);
+    else pending_reply_begin(&queue->reply, request->proto);
     return (struct call){.command = request->command,
                          .executor = queue->executor,
                          .store = queue->replica->store,
@@ -297,6 +298,7 @@ void request_execute(struct submit_queue *queue, struct request *request, struct
     const struct store_writer outer = store_writer;
     struct call call = call_of_request(queue, request, now_ms);
 
+    request->has_written = request->logged;
     if (request->chunk_bytes != 0)
         execute_chunk(&group_of_partition(r, request->first_partition)->stage,
                       request_chunk(request), &call);

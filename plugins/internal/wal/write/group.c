@@ -17,7 +17,7 @@
 
 void group_refuse_all(struct submit_queue *queue, struct request *requests)
 {
-    while (requests != NULL) request_fail(queue, request_pop(&requests), REQUEST_NOT_LOGGED);
+    while (requests != NULL) request_fail(queue, request_pop(&requests), REQUEST_NO_MEMORY);
 }
 
 /* The WAL, the log cache and the links make further copies, so the batches get only an eighth. */

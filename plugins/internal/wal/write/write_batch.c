@@ -121,15 +121,20 @@ static void execute_write(struct submit_queue *queue, struct group *group, struc
                 share_enforce(group, fx->added_bytes - before.added_bytes);
     bool has_undo = fx->n_losses == before.n_losses;
     bool is_too_large = fx->has_failed || (has_undo && unit_log_is_full(fx));
+    const char *error = is_too_large && fx->lacks_memory ? REQUEST_NO_MEMORY
+                        : is_too_large                   ? TOO_LARGE
+                        : !fits && has_undo              ? REQUEST_OVER_LIMIT
+                                                         : NULL;
 
     effects_current = NULL;
     fx->command = NULL;
-    if (is_too_large || (!fits && has_undo)) {
+    if (error == NULL &&
+        ((request->logged && queue->reply.failed) || !request_keep_reply(request, &queue->reply)))
+        error = REQUEST_NO_MEMORY;
+    if (error != NULL) {
         reply_begin(&queue->reply, request->proto, 0);
-        reply_error(&queue->reply, !is_too_large ? REQUEST_OVER_LIMIT
-                                   : fx->lacks_memory
-                                       ? "OOM the command was rolled back: " UNIT_NO_MEMORY
-                                       : TOO_LARGE);
+        reply_error(&queue->reply, "%s", error);
+        request_keep_reply(request, &queue->reply);
         fx->lacks_memory = false;
         roll_back(group, &before);
         /* The followers must drop the upload too. */
@@ -137,7 +142,6 @@ static void execute_write(struct submit_queue *queue, struct group *group, struc
             effects_add(fx, &(struct effect_record){.kind = EFFECT_UPLOAD, .number = upload->id});
     }
     if (!request->hashed && fx->redo.bytes != before.redo) batch->flags |= LOG_ENTRY_SPANS;
-    request_keep_reply(request, &queue->reply);
     hold_reply(group, request);
 }
 

@@ -11,7 +11,7 @@
 #ifndef TESTS_UNIT_CORE_COMMAND_FIXTURE_H
 #define TESTS_UNIT_CORE_COMMAND_FIXTURE_H
 
-#include "core/command/execute.h"
+#include "core/command/pending_reply.h"
 #include "core/plugin/registry.h"
 #include "plugins/internal/common/metadata.h"
 

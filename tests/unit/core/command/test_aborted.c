@@ -111,10 +111,10 @@ Test(aborted, a_transaction_without_memory_is_rolled_back_but_can_delete)
     ask("APPEND k0 x");
     ask("SETRANGE new 5000000 x");
     leave_available(1 << 20);
-    cr_assert(strstr(ask("EXEC"), ROLLED_BACK) && ask_number("STRLEN k0") == 3001);
+    cr_assert(strstr(ask("EXEC"), "-OOM") && ask_number("STRLEN k0") == 3001);
     ask("MULTI");
     for (int i = 0; i < 500; i++) ask("RENAME k0 b"), ask("RENAME b k0");
-    cr_assert(strstr(ask("EXEC"), "server.process_memory_max"));
+    cr_assert_str_eq(ask("EXEC"), ERROR(REQUEST_NO_MEMORY));
     ask("MULTI");
     ask("DEL k0 k1 large");
     leave_available(-100000);
@@ -140,4 +140,39 @@ Test(aborted, a_write_of_many_elements_is_whole_or_refused)
         cr_assert_eq(ask_number(cases[i][1]), i % 2 ? N / 2 : N);
         ask("DEL k");
     }
+}
+
+Test(aborted, a_command_that_the_limit_of_the_data_refuses_leaves_the_rest_of_its_transaction)
+{
+    fixture_open(&node, &(struct fixture_setup){.policy = "none", .n_partitions = 1, .max_items = 3});
+    FIXTURE_STEPS(&node, {"MULTI", OK}, {"SET a 1", "+QUEUED\r\n"}, {"MSET a 2 b 2 c 2 d 2", "+QUEUED\r\n"},
+                  {"SET e 3", "+QUEUED\r\n"}, {"EXEC", ARRAY("3") OK OOM OK}, {"MSET a 4 b 4 c 4", OOM},
+                  {"MGET a b e", ARRAY("3") BULK("1", "1") NIL BULK("1", "3")});
+}
+
+Test(aborted, removals_work_when_every_checked_allocation_is_refused)
+{
+    fixture_open(&node, &(struct fixture_setup){.types = true});
+    ask_each("RPUSH jobs %01000d", 3000);
+    ask("COPY jobs copy"); /* A pop now needs memory that it does not return. */
+    ask_each("SET k%d v", 3);
+    leave_available(-(1 << 20));
+    for (int i = 0; i < 1000; i++) {
+        mem_report_change();
+        mem_charge(MEM_OTHER, MEM_STEP_BYTES); /* The next allocation is due to be checked. */
+        cr_assert(*ask("LPOP jobs") == '$' && *ask("RPOP jobs 2") == '*', "pop %d", i);
+    }
+    FIXTURE_STEPS(&node, {"DEL k0 k1", INT("2")}, {"UNLINK k2", INT("1")}, {"FLUSHALL", OK});
+}
+
+Test(aborted, no_write_runs_after_a_reply_has_failed)
+{
+    const struct loom_slice get[] = {{"GET", 3}, {"a", 1}}, del[] = {{"DEL", 3}, {"a", 1}};
+    const struct execute_item items[] = {{2, get, NULL}, {2, del, NULL}};
+
+    fixture_open(&node, NULL);
+    ask("SETRANGE a 2000 x");
+    reply_begin(&node.reply, 2, 1000);
+    execute_batch(&node.executor, &node.session, &node.reply, items, 2, node.now_ms);
+    cr_assert(node.reply.failed && ask_number("EXISTS a") == 1);
 }

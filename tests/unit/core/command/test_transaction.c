@@ -379,7 +379,7 @@ static bool transaction_fails(uint64_t k)
     mem_fail_at(0);
     if (no_multi) cr_assert_str_eq(reply, ERROR("ERR EXEC without MULTI"));
     else if (spoiled) cr_assert_str_eq(reply, ABORTED);
-    else if (strstr(reply, "-OOM the command was rolled back") == reply) spoiled = true;
+    else if (strcmp(reply, ERROR(REQUEST_NO_MEMORY)) == 0) spoiled = true;
     else cr_assert_eq(strncmp(reply, "*4\r\n", 4), 0, "k %lu: %s", k, reply);
     if (spoiled) cr_assert_str_eq(fixture_say(&f, "DBSIZE"), INT("0"));
     if (!spoiled && !no_multi) cr_assert_str_eq(fixture_say(&f, "EXISTS c d k12"), INT("3"));

@@ -72,7 +72,7 @@ Test(gather, the_first_error_wins)
 
 Test(gather, the_error_of_a_write_does_not_hide_the_other_parts)
 {
-    cr_assert_str_eq(WRITTEN("+OK\r\n", "-OOM rolled back\r\n"), "-OOM rolled back" PARTLY);
+    cr_assert_str_eq(WRITTEN("+OK\r\n", "-OOM rolled back\r\n"), "-UNCERTAIN OOM rolled back" PARTLY);
     cr_assert_str_eq(WRITTEN("-CLUSTERDOWN no\r\n", "-UNCERTAIN lost\r\n"), "-CLUSTERDOWN no" PARTLY);
     cr_assert_str_eq(WRITTEN("-OOM full\r\n", "-CLUSTERDOWN no\r\n"), "-OOM full\r\n");
 }
