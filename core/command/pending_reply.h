@@ -10,13 +10,14 @@
 #ifndef CORE_COMMAND_PENDING_REPLY_H
 #define CORE_COMMAND_PENDING_REPLY_H
 
+#include "core/command/blocking.h"
 #include "core/command/execute.h"
 
 #define REQUEST_INLINE_REPLY_BYTES 120 /* A reply up to this size is stored inside the struct. */
 /* REQUEST_NO_MEMORY is the reply of every write that lacked the memory of the process and changed
  * nothing, and of no other write. Such a write can therefore run again. */
 #define REQUEST_NO_MEMORY                                                                          \
-    "OOM not enough free memory for this command. Split it, raise server.process_memory_max or " \
+    "OOM not enough free memory for this command. Split it, raise server.process_memory_max or "   \
     "lower maxmemory"
 /* REQUEST_REPLY_LOST begins every error that replaces the reply of an executed command. It is not
  * -OOM, because clients take that code as a refusal and repeat the write. */
@@ -74,6 +75,17 @@ void pending_reply_begin_write(struct reply *reply, int proto);
 struct reply pending_reply_peek(struct pending_reply *pending);
 /* pending_reply_starts_with() returns true if the stored reply begins with `prefix`. */
 bool pending_reply_starts_with(struct pending_reply *pending, const char *prefix);
+/* pending_reply_bytes() returns the size of the stored reply, or 0 if it is inline. */
+static inline size_t pending_reply_bytes(const struct pending_reply *pending)
+{
+    return pending->long_reply != NULL ? reply_waiting(pending->long_reply) : 0;
+}
+/* pending_reply_would_block() returns true if the stored reply is a would-block marker. */
+static inline bool pending_reply_would_block(struct pending_reply *pending)
+{
+    return pending->command != NULL && (pending->command->flags & COMMAND_BLOCKS) &&
+           pending_reply_starts_with(pending, BLOCKING_MARK);
+}
 /* pending_reply_append_to() appends the stored reply to `to`, unless it is silent. */
 void pending_reply_append_to(struct pending_reply *pending, struct reply *to);
 /* pending_reply_clear() discards the stored reply, so that a new one can be stored. */

@@ -8,7 +8,6 @@
 #include "core/command/arguments.h"
 #include "core/command/blocking.h"
 #include "core/command/stats.h"
-#include "core/command/transaction.h"
 #include "core/server/client_ops.h"
 #include "core/server/conn_blocked.h"
 #include "core/server/conn_memory.h"
@@ -20,9 +19,7 @@
 
 #define ROUNDS_MAX 1024
 
-/* count_request() updates the command statistics for a completed request, even if its client has
- * disconnected. */
-static void count_request(struct loop *loop, struct pending_reply *request)
+void requests_count(struct loop *loop, struct pending_reply *request)
 {
     struct conn_requests *t = request->owner;
     const struct reply reply = pending_reply_peek(request);
@@ -42,131 +39,9 @@ static void count_request(struct loop *loop, struct pending_reply *request)
     loop->executor.waited_ns = outer_ns;
 }
 
-static size_t stored_reply_bytes(const struct pending_reply *request)
-{
-    return request->long_reply != NULL ? reply_waiting(request->long_reply) : 0;
-}
-
-/* count_reply_bytes() adds the stored reply of a completed request to the connection's backlog. */
-static void count_reply_bytes(struct conn_requests *t, const struct pending_reply *request)
-{
-    t->reply_bytes += stored_reply_bytes(request);
-}
-
-/* ---- reviewing replies ----------------------------------------------------------------------- */
-
-/* A filter can review the reply of a command before it is sent (review() in filter.h). It
- * may delay the reply, replace it, or have the command run again.
- *
- * A command that runs again must not be overtaken by later commands of its client. Only reads may
- * therefore follow a read that may be retried, and they are retried with it. Nothing may follow a
- * write that may be retried. A command that may be retried also waits for a reply that may be
- * delayed, because it must see that write.
- *
- * Thread: the connection's loop.
- * Cost: one copy of the command for each reviewed request. */
-
-static inline bool review_is_retry(struct pending_reply *request)
-{
-    return request->reviewed != NULL && pending_reply_starts_with(request, "-" CALL_RETRY);
-}
-
-/* review_may_follow() returns true if the call may be submitted after a read that may be retried.
- * It then marks the call for review. */
-static bool review_may_follow(struct call *call)
-{
-    call->review |= REVIEW_MAY_RETRY;
-    return !(call->command->flags & (COMMAND_WRITE | COMMAND_BLOCKS | COMMAND_SCRIPT));
-}
-
-/* review_begin() attaches a copy of the call to its request, or frees it if that is NULL. */
-static void review_begin(struct conn_requests *t, const struct call *call, struct held *copy,
-                         struct pending_reply *request)
-{
-    if (request == NULL) {
-        held_free(copy);
-        return;
-    }
-    request->reviewed = copy;
-    copy->is_uncounted = false;
-    copy->may_retry = call->review & REVIEW_MAY_RETRY;
-    t->n_retryable += copy->may_retry;
-    t->n_delayable += !copy->may_retry;
-    t->bytes += copy->bytes;
-    if (copy->may_retry && (call->command->flags & COMMAND_ROUTED) != COMMAND_READ)
-        call->session->waiting = SESSION_HELD;
-}
-
-/* review_hold() queues a command for its retry, before the commands that have not run at all. */
-static void review_hold(struct conn_requests *t, struct held *copy, const struct call *call)
-{
-    if (t->retry_at == NULL) {
-        t->retry_at = &t->held_first;
-        call->session->reply_skip_next = call->silent && !call->session->reply_off;
-    } else {
-        FILTERS_NOTIFY(&call->executor->filters, held, call);
-    }
-    if ((copy->next = *t->retry_at) == NULL) t->held_last = &copy->next;
-    *t->retry_at = copy;
-    t->retry_at = t->n_retryable > 0 ? &copy->next : NULL;
-    t->held_bytes += copy->bytes;
-    call->session->waiting = SESSION_HELD;
-    call->session->filtered = false;
-}
-
-/* review_request() reviews the connection's first request, which is complete. It returns false if
- * the reply is delayed. If the command must run again, it makes the request silent. */
-static bool review_request(struct conn_requests *t, struct pending_reply *request)
-{
-    const struct reply stored = pending_reply_peek(request);
-    struct loom_slice error = slice_of(stored.at + stored.start, stored.bytes - stored.start);
-    struct reply replacement = {0};
-    struct held *copy = request->reviewed;
-    struct loop *loop = t->conn->loop;
-    struct call call = {.command = command_resolve(copy->argc, copy->argv),
-                        .executor = &loop->executor,
-                        .store = loop->server->store,
-                        .session = &t->conn->session,
-                        .reply = &replacement,
-                        .argc = copy->argc,
-                        .argv = copy->argv,
-                        .now_ms = loop->now_ms,
-                        .silent = request->silent,
-                        .review = copy->may_retry ? REVIEW_MAY_RETRY : REVIEW_MAY_DELAY};
-
-    error = slice_take(&error, "-") ? slice_cut(&error, '\r') : slice_of("", 0);
-    pending_reply_begin(&replacement, call.session->proto);
-    enum review_result result = t->retry_at != NULL ? REVIEW_RETRY : filters_review(&call, error);
-
-    if (result == REVIEW_REPLACED) {
-        t->reply_bytes -= stored_reply_bytes(request);
-        pending_reply_clear(request);
-        pending_reply_store_one(request, &replacement);
-        count_reply_bytes(t, request);
-    }
-    reply_free(&replacement);
-    if (result == REVIEW_DELAY) {
-        suspend_begin(t, SUSPEND_CONDITION);
-        return false;
-    }
-    if (copy->is_uncounted || (result == REVIEW_REPLACED && request->command != NULL))
-        count_request(loop, request);
-    request->silent |= result == REVIEW_RETRY;
-    request->reviewed = NULL;
-    t->n_retryable -= copy->may_retry;
-    t->n_delayable -= !copy->may_retry;
-    if (result == REVIEW_RETRY) {
-        review_hold(t, copy, &call);
-    } else {
-        t->bytes -= copy->bytes;
-        held_free(copy);
-    }
-    return true;
-}
-
 /* ---- hooks ----------------------------------------------------------------------------------- */
 
-static void requests_append(struct conn_requests *t, struct pending_reply *request)
+void requests_append(struct conn_requests *t, struct pending_reply *request)
 {
     request->owner = t;
     request->conn_next = NULL;
@@ -176,59 +51,12 @@ static void requests_append(struct conn_requests *t, struct pending_reply *reque
     t->bytes += request->bytes;
     if (t->conn->session.waiting == SESSION_CLEAR) t->conn->session.waiting = SESSION_REQUESTS;
     if (!request->done) return;
-    count_reply_bytes(t, request);
+    t->reply_bytes += pending_reply_bytes(request);
     suspend_schedule(t);
 }
 
-static enum execute_action on_propose(void *arg, struct call *call, const struct store_key *key)
-{
-    struct loop *loop = arg;
-    struct conn_requests *t = requests_of(conn_of(call->session));
-    uint64_t received_ns = clock_monotonic_ns() - loop->executor.waited_ns;
-    size_t before = call->reply->bytes;
-    struct pending_reply *request;
-    enum execute_action action;
-
-    if (t == NULL) {
-        call_failed(call, LOOM_E_NOMEM);
-        return EXECUTE_TAKEN;
-    }
-    if (t->n_delayable != 0 && (call->review & REVIEW_MAY_RETRY)) return EXECUTE_HOLD;
-    if (t->n_retryable != 0 && !review_may_follow(call)) return EXECUTE_HOLD;
-    struct held *copy = NULL;
-
-    if (call->review != 0 && (copy = held_new(call)) == NULL) {
-        if (t->first != NULL) return EXECUTE_HOLD;
-        call_failed(call, LOOM_E_NOMEM);
-        return EXECUTE_TAKEN;
-    }
-    if (call->command->flags & COMMAND_BLOCKS) call->wait_id = blocked_wait_id(t->conn);
-    else if (waiters_expected(call->store)) priority_client_announce(t->conn, call, key);
-    action = loop->server->request_ops->propose(loop->queue, call, key, &request);
-    if (copy != NULL) review_begin(t, call, copy, request);
-    if (t->conn->priority != NULL) priority_client_proposed(t->conn, request);
-    if (action == EXECUTE_TAKEN && request != NULL) {
-        request->received_ns = received_ns;
-        requests_append(t, request);
-        if (call->command->flags & COMMAND_BLOCKS) call->session->waiting = SESSION_HELD;
-        throttle_proposed(t, call->command);
-    }
-    if (action == EXECUTE_TAKEN && request != NULL && request->done) {
-        const struct reply reply = pending_reply_peek(request);
-
-        stats_count_refusal(call, &reply);
-    }
-    if (action == EXECUTE_TAKEN && request == NULL && call->reply->bytes == before) {
-        /* There was not even enough memory for an error reply. */
-        call->session->close_after_reply = true;
-        LOG_WARN("server", "client disconnected: id %llu: cannot allocate memory for a reply",
-                 (unsigned long long)call->session->id);
-    }
-    return action;
-}
-
-/* close_unheld() closes the connection, because one reply would be missing from the sequence. */
-static void close_unheld(struct session *session)
+/* One reply would be missing from the sequence. */
+void requests_close_unheld(struct session *session)
 {
     session->close_after_reply = true;
     LOG_WARN("server", "client disconnected: id %llu: cannot allocate memory to queue a command",
@@ -239,7 +67,7 @@ static void hold(struct conn_requests *t, struct held *held)
 {
     t->conn->session.waiting = SESSION_HELD;
     if (held == NULL) {
-        close_unheld(&t->conn->session);
+        requests_close_unheld(&t->conn->session);
         return;
     }
     *t->held_last = held;
@@ -255,7 +83,7 @@ static void on_hold(void *arg, struct call *call)
 
     (void)arg;
     if (t == NULL) {
-        close_unheld(call->session);
+        requests_close_unheld(call->session);
         return;
     }
     if (call->postponed) suspend_command(t);
@@ -301,139 +129,16 @@ static bool on_yield(void *arg, struct call *call, struct partition *p, struct w
            priority_client_yield(conn, p, watch);
 }
 
-static bool is_would_block(struct pending_reply *request)
-{
-    return request->command != NULL && (request->command->flags & COMMAND_BLOCKS) &&
-           pending_reply_starts_with(request, BLOCKING_MARK);
-}
-
 static void release_request(const struct loop *loop, struct pending_reply *request)
 {
     if (request->queue != NULL) loop->server->request_ops->free(request);
     else pending_reply_free(request);
 }
 
-/* ---- running a request again ----------------------------------------------------------------- */
-
-static bool is_plain(const struct pending_reply *request)
+void requests_notify(struct loop *loop, struct pending_reply *request)
 {
-    return request->queue != NULL && request->command != NULL && request->reviewed == NULL &&
-           !request->silent && (request->transaction == NULL || !request->transaction->runs_once);
-}
-
-static bool only_reads(const struct pending_reply *request)
-{
-    return is_plain(request) &&
-           (request->transaction != NULL ? !(request->transaction->flags & COMMAND_WRITE)
-                                         : command_only_reads(request->command));
-}
-
-/* may_run_again() returns true if that changes no result. The request has the times of its command
- * on the node's own clock, and has lost the values that were uploaded in steps. */
-static bool may_run_again(const struct conn_requests *t, const struct pending_reply *request)
-{
-    for (const struct pending_reply *later = request->conn_next; later != NULL;
-         later = later->conn_next)
-        if (!only_reads(later)) return false;
-    return is_plain(request) && !t->conn->session.in_steps &&
-           (request->transaction != NULL ||
-            (command_may_run_again(request->command) && request->bytes <= MEM_LARGE_BYTES &&
-             !(request->command->flags & (COMMAND_NORMALIZED | COMMAND_BLOCKS))));
-}
-
-/* take_back() turns a request and all later ones into held commands. */
-static void take_back(struct conn_requests *t, struct pending_reply *request)
-{
-    struct loop *loop = t->conn->loop;
-    struct held **at = &t->held_first;
-
-    for (t->last = &t->first; *t->last != request;) t->last = &(*t->last)->conn_next;
-    *t->last = NULL;
-    t->conn->session.waiting = SESSION_HELD;
-    if (request->transaction != NULL) {
-        request->transaction->in_multi = true;
-        STORE_RELAXED(t->conn->session.transaction, request->transaction);
-        request->transaction = NULL;
-    }
-    for (struct pending_reply *next; request != NULL; request = next) {
-        struct held *held = held_new(&(struct call){.command = request->command,
-                                                    .executor = &loop->executor,
-                                                    .argc = request->argc,
-                                                    .argv = request->argv});
-
-        next = request->conn_next;
-        t->n--;
-        t->bytes -= request->bytes;
-        if (t->conn->priority != NULL) priority_client_answered(t->conn, request);
-        if (request->done) t->reply_bytes -= stored_reply_bytes(request);
-        if (request->done) release_request(loop, request);
-        else request->owner = NULL;
-        if (held == NULL && !t->conn->session.close_after_reply) close_unheld(&t->conn->session);
-        if (held == NULL) continue;
-        if ((held->next = *at) == NULL) t->held_last = &held->next;
-        *at = held;
-        at = &held->next;
-        t->bytes += held->bytes;
-        t->held_bytes += held->bytes;
-    }
-}
-
-/* waits_for_memory() takes a request back if it has lacked memory, or if its reply must wait. */
-static bool waits_for_memory(struct conn_requests *t, struct pending_reply *request)
-{
-    size_t bytes = stored_reply_bytes(request);
-    bool is_lost =
-        only_reads(request) && pending_reply_starts_with(request, "-" REQUEST_REPLY_LOST);
-
-    if (is_lost || pending_reply_starts_with(request, "-" REQUEST_NO_MEMORY)) bytes = 0;
-    else if (bytes <= CONN_ORDINARY_BYTES || !only_reads(request) ||
-             conn_memory_admit(t->conn, bytes))
-        return false;
-    if (!may_run_again(t, request) ||
-        !conn_memory_wait(t->conn, bytes,
-                          t->conn->loop->server->routes_reads && only_reads(request)))
-        return false;
-    bool was_refusable = mem_set_refusable(false); /* The copies replace the requests. */
-
-    count_reply_bytes(t, request);
-    take_back(t, request);
-    mem_set_refusable(was_refusable);
-    return true;
-}
-
-/* ---- completed requests ---------------------------------------------------------------------- */
-
-void requests_done(struct loop *loop, struct pending_reply *request)
-{
-    if (request->on_done != NULL) {
-        request->on_done(request->owner, request);
-        release_request(loop, request);
-        return;
-    }
-    struct conn_requests *t = request->owner;
-
-    if (t != NULL && (request->long_reply != NULL || request->inline_reply[0] == '-') &&
-        waits_for_memory(t, request))
-        return;
-    if (t != NULL && t->memory.since_ms != 0) conn_memory_end_wait(t->conn);
-    bool has_run =
-        request->command != NULL && !is_would_block(request) && !review_is_retry(request);
-
-    /* The latency includes the time for which a review delays the reply. */
-    if (has_run && request->owner != NULL && request->reviewed != NULL)
-        request->reviewed->is_uncounted = true;
-    else if (has_run) count_request(loop, request);
-    else if (request->owner == NULL && request->client_wait_id != 0 &&
-             !(request->client_wait_id & BLOCKING_RETRY))
-        blocked_unwait(loop, request->client_wait_id, request->db, request->argc, request->argv);
-    if (request->command != NULL && !(request->command->flags & COMMAND_READ))
-        request->fence_seq = fence_wait_id(store_fence(loop->server->store));
-    if (request->owner == NULL) {
-        release_request(loop, request);
-        return;
-    }
-    count_reply_bytes(request->owner, request);
-    suspend_schedule(request->owner);
+    request->on_done(request->owner, request);
+    release_request(loop, request);
 }
 
 /* ---- replies that wait ----------------------------------------------------------------------- */
@@ -476,78 +181,6 @@ void requests_fence(struct conn *conn)
     if (!suspend_if_fenced(t, delayed)) uv_async_send(&loop->wake);
 }
 
-/* ---- the time limit for a full or stalled disk ----------------------------------------------- */
-
-/* timeout_reply() returns a completed request with the error for `request`, or NULL if memory ran
- * out. */
-static struct pending_reply *timeout_reply(const struct loop *loop,
-                                           const struct pending_reply *request)
-{
-    struct reply reply = {0};
-
-    if (request->queue != NULL) return loop->server->request_ops->abandon(request);
-    reply_begin(&reply, 2, 0);
-    reply_error(&reply, "UNCERTAIN timed out waiting for a full or stalled disk: this command "
-                        "may or may not be executed");
-    struct pending_reply *error =
-        reply.failed ? NULL : pending_reply_new_done(&reply, request->silent);
-
-    reply_free(&reply);
-    return error;
-}
-
-/* abandon() replaces the unfinished request *at with an error reply. The request continues without
- * a client. The function returns false if memory ran out. */
-static bool abandon(struct conn_requests *t, struct pending_reply **at)
-{
-    struct pending_reply *request = *at;
-    struct pending_reply *error = timeout_reply(t->conn->loop, request);
-
-    if (error == NULL) return false;
-    const struct reply reply = pending_reply_peek(error);
-
-    stats_count_if_error(&t->conn->loop->executor, NULL, &reply, reply.start);
-    if (t->conn->priority != NULL) priority_client_answered(t->conn, request);
-    error->owner = t;
-    error->reviewed = request->reviewed;
-    error->conn_next = request->conn_next;
-    if (t->last == &request->conn_next) t->last = &error->conn_next;
-    t->bytes += error->bytes;
-    t->bytes -= request->bytes;
-    count_reply_bytes(t, error);
-    request->owner = NULL;
-    *at = error;
-    return true;
-}
-
-static bool waits_for_wal(const struct conn_requests *t, const struct pending_reply *request)
-{
-    return request != NULL && !request->done &&
-           (request->queue != NULL || request == t->deferred_write);
-}
-
-/* timeout_abandon_overdue() is called at every tick. If a connection's first request has waited for
- * request_ops.wait_limit_ms(), its unfinished requests that depend on the WAL get an error
- * reply. */
-static void timeout_abandon_overdue(struct loop *loop)
-{
-    uint32_t limit_ms = loop->server->request_ops->wait_limit_ms(loop->queue);
-    struct conn *conn;
-
-    if (limit_ms == 0) return;
-    for (conn = LIST_FIRST(&loop->conns); conn != NULL; conn = LIST_NEXT(conn, link)) {
-        struct conn_requests *t = conn->requests;
-
-        if (t == NULL || !waits_for_wal(t, t->first)) continue;
-        if (t->waiting_since_ms == 0) t->waiting_since_ms = loop->now_ms;
-        if (loop->now_ms < t->waiting_since_ms + limit_ms) continue;
-        /* The next tick tries again if memory runs out. */
-        for (struct pending_reply **at = &t->first; *at != NULL; at = &(*at)->conn_next)
-            if (waits_for_wal(t, *at) && !abandon(t, at)) break;
-        suspend_schedule(t);
-    }
-}
-
 /* ---- answering ------------------------------------------------------------------------------- */
 
 void requests_after_serve(struct conn *conn, bool had_requests)
@@ -571,7 +204,7 @@ void requests_after_serve(struct conn *conn, bool had_requests)
     t->first = queued;
     t->n++;
     t->bytes += queued->bytes;
-    count_reply_bytes(t, queued);
+    t->reply_bytes += pending_reply_bytes(queued);
     suspend_schedule(t);
 }
 
@@ -596,7 +229,7 @@ void requests_append_pushes(struct conn *conn, struct reply *pushes)
  * or continues to block. */
 static bool keeps_waiting(struct conn *conn, struct pending_reply *request, struct reply *reply)
 {
-    bool would_block = is_would_block(request);
+    bool would_block = pending_reply_would_block(request);
 
     /* Without a WAL, the request is a reply that requests_fence() delayed. */
     if (conn->loop->queue == NULL) return false;
@@ -627,16 +260,15 @@ static bool send_completed(struct conn_requests *t, struct reply *reply)
             suspend_schedule(t);
             break;
         }
-        if (request->reviewed != NULL && !review_request(t, request)) break;
+        if (request->reviewed != NULL && !loop->server->request_ops->review(t, request)) break;
         t->first = request->conn_next;
         if (t->first == NULL) t->last = &t->first;
         t->n--;
         t->waiting_since_ms = 0;
         t->bytes -= request->bytes;
-        t->reply_bytes -= stored_reply_bytes(request);
-        throttle_answered(t, request);
+        t->reply_bytes -= pending_reply_bytes(request);
         if (t->conn->priority != NULL) priority_client_answered(t->conn, request);
-        if (request->queue != NULL) loop->server->request_ops->conclude(request, &t->conn->session);
+        if (request->queue != NULL) loop->server->request_ops->conclude(t, request);
         if (!keeps_waiting(t->conn, request, reply)) pending_reply_append_to(request, reply);
         release_request(loop, request);
     }
@@ -684,8 +316,7 @@ static void resume(struct conn_requests *t, struct reply *reply)
     if (conn_memory_holds_commands(conn)) return;
     session->waiting = t->first != NULL ? SESSION_REQUESTS : SESSION_CLEAR;
     if (is_suspended(t, SUSPEND_OUTPUT)) suspend_end(t, SUSPEND_OUTPUT);
-    if (t->held_first == NULL) throttle_reset(t);
-    else if (conn_memory_is_backlogged(conn)) requests_throttle(conn);
+    if (t->held_first != NULL && conn_memory_is_backlogged(conn)) requests_throttle(conn);
     while (t->held_first != NULL && session->waiting != SESSION_HELD &&
            !session->close_after_reply && !reply->failed) {
         struct held *held = t->held_first;
@@ -759,7 +390,7 @@ bool requests_tick(struct loop *loop, uint32_t budget_us)
 {
     bool behind = loop->server->request_ops->tick(loop->queue, loop->now_ms, budget_us);
 
-    timeout_abandon_overdue(loop);
+    loop->server->request_ops->abandon_overdue(loop);
     requests_process(loop);
     return behind;
 }
@@ -797,7 +428,12 @@ void requests_answer(struct pending_reply *request, struct loop *loop, struct re
     pending_reply_store(request, reply);
     reply_free(reply);
     request->done = true;
-    requests_done(loop, request);
+    if (t != NULL) {
+        t->reply_bytes += pending_reply_bytes(request);
+        suspend_schedule(t);
+    } else {
+        pending_reply_free(request);
+    }
     requests_process(loop);
 }
 
@@ -838,7 +474,7 @@ int requests_submit(struct loop *loop, uint32_t argc, const struct loom_slice *a
     if (request == NULL) return LOOM_E_NOMEM;
     request->on_done = then;
     request->owner = arg;
-    if (request->done) requests_done(loop, request);
+    if (request->done) requests_notify(loop, request);
     requests_process(loop);
     return 0;
 }
@@ -858,7 +494,7 @@ void requests_drop(struct conn *conn)
     for (struct pending_reply *request = t->first, *next; request != NULL; request = next) {
         next = request->conn_next;
         if (request->reviewed != NULL && request->reviewed->is_uncounted)
-            count_request(conn->loop, request);
+            requests_count(conn->loop, request);
         if (request->reviewed != NULL) held_free(request->reviewed);
         if (request->done) release_request(conn->loop, request);
         else request->owner = NULL;
@@ -887,7 +523,7 @@ int requests_open(struct loop *loop, struct error *error)
                          loop->index, uv_strerror(rc));
     loop->queue = loop->server->request_ops->open(loop, error);
     if (loop->queue == NULL) return error->code;
-    loop->executor.hooks.propose = on_propose;
+    loop->executor.hooks.propose = loop->server->request_ops->propose_for_client;
     loop->executor.hooks.inspect = loop->server->request_ops->inspect;
     loop->executor.propose_reads = loop->server->routes_reads;
     return 0;

@@ -106,8 +106,8 @@ int requests_submit(struct loop *loop, uint32_t argc, const struct loom_slice *a
 /* requests_send() submits an internal command for database db and discards its reply. The command
  * is sent by the next requests_process(). */
 void requests_send(struct loop *loop, uint8_t db, uint32_t argc, const struct loom_slice *argv);
-/* requests_done() is called by the submit queue when a request has completed. */
-void requests_done(struct loop *loop, struct pending_reply *request);
+/* requests_notify() passes a completed request that has no client to on_done(), and frees it. */
+void requests_notify(struct loop *loop, struct pending_reply *request);
 /* requests_drop() detaches the requests of a closing connection, and frees its held commands.
  * Requests in progress complete without a client. */
 void requests_drop(struct conn *conn);

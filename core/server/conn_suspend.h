@@ -3,12 +3,13 @@
  * the reason ends, the connection joins loop->ready. requests_process() then retries whatever was
  * waiting, which may suspend the connection again. A connection can have several reasons at once.
  *
- * The header is private to core/server.
  * Thread: the connection's loop, unless stated otherwise. */
 #ifndef CORE_SERVER_CONN_SUSPEND_H
 #define CORE_SERVER_CONN_SUSPEND_H
 
 #include "core/server/conn_requests.h"
+
+#define REQUESTS_MAX 4096u /* A connection with more pending requests is not read. */
 
 /* A held command, stored as it was received. If argc is 0, the entry is instead a fatal error, and
  * argv[0] is its text. */
@@ -94,14 +95,12 @@ void suspend_collect(struct loop *loop);
 /* suspend_remove() ends all reasons of a closing connection, which nothing may wake any more. */
 void suspend_remove(struct conn_requests *t);
 
-/* The reply of a request is stored before the connection can react to its size. A window therefore
- * limits the pending requests of a pipeline. It starts small, grows with each reply, and shrinks so
- * that replies of the size just seen fit in the clients' budget. throttle_proposed() holds further
- * commands when the window is full, throttle_answered() adjusts the window, and throttle_reset()
- * shrinks it at the end of a pipeline, because the next one may have larger replies. */
-void throttle_proposed(struct conn_requests *t, const struct command *command);
-void throttle_answered(struct conn_requests *t, const struct pending_reply *request);
-void throttle_reset(struct conn_requests *t);
+/* requests_append() adds a request to the connection, and requests_count() adds a completed one to
+ * the statistics, even if its client has disconnected. */
+void requests_append(struct conn_requests *t, struct pending_reply *request);
+void requests_count(struct loop *loop, struct pending_reply *request);
+/* requests_close_unheld() closes a connection whose command could not be held. */
+void requests_close_unheld(struct session *session);
 /* throttle_resume_paused() resumes reading from each paused connection that now has a small enough
  * backlog. At least one connection must be paused. */
 void throttle_resume_paused(struct loop *loop);

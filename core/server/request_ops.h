@@ -2,8 +2,8 @@
  * write-ahead log (WAL). In cache mode, the cluster sends them to the key's owner instead.
  *
  * A module installs the table in server->request_ops during MODULE_OPEN. Each I/O thread then has a
- * submit queue, to which it proposes commands. Completed requests come back through
- * requests_done(), in any order. An in-memory node has no table and no queues.
+ * submit queue, to which it proposes commands. Requests complete in any order, and the
+ * module then schedules their connection. An in-memory node has no table and no queues.
  *
  * Thread: the queue's loop, unless marked otherwise. */
 #ifndef CORE_SERVER_REQUEST_OPS_H
@@ -11,6 +11,7 @@
 
 #include "core/command/pending_reply.h"
 
+struct conn_requests;
 struct loop;
 
 struct request_ops {
@@ -25,6 +26,9 @@ struct request_ops {
      * error. *ret is NULL if the reply was written directly instead. */
     enum execute_action (*propose)(struct submit_queue *queue, struct call *call,
                                    const struct store_key *key, struct pending_reply **ret);
+    /* propose_for_client() is the executor's hook. It adds the request to its connection. */
+    enum execute_action (*propose_for_client)(void *loop, struct call *call,
+                                              const struct store_key *key);
     /* inspect() runs a COMMAND_INSPECTS, and holds its reply until the data are committed. */
     void (*inspect)(void *loop, struct call *call);
     /* flush() submits the queued requests to the WAL, and is cheap if there are none. run() returns
@@ -41,12 +45,12 @@ struct request_ops {
     /* wait_limit_ms() returns the time for which a client may wait for a request while a disk fault
      * keeps requests from completing. It returns 0 if there is no such fault. */
     uint32_t (*wait_limit_ms)(const struct submit_queue *queue);
-    /* abandon() returns a completed request that holds the error for the client of an unfinished
-     * request, or NULL if memory ran out. The unfinished request continues. */
-    struct pending_reply *(*abandon)(const struct pending_reply *request);
-    /* These two functions take a completed request. conclude() applies its effects to the session,
-     * and is called before the reply is sent. */
-    void (*conclude)(struct pending_reply *request, struct session *session);
+    /* abandon_overdue() answers the requests that have waited for that long with an error. */
+    void (*abandon_overdue)(struct loop *loop);
+    /* These three functions take a completed request. review() is for one with `reviewed`, and
+     * returns false if its reply is delayed. conclude() is called before the reply is sent. */
+    bool (*review)(struct conn_requests *t, struct pending_reply *request);
+    void (*conclude)(struct conn_requests *t, struct pending_reply *request);
     void (*free)(struct pending_reply *request);
 };
 

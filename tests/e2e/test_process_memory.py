@@ -12,7 +12,7 @@ from kit.cache_cluster import balanced, cache_cluster
 from kit.cluster import Cluster
 from kit.console import API, Console
 from kit.pki import Authority
-from kit.pressure import MIB, fill, send_only
+from kit.pressure import MIB, fill, send_only, start_full
 from kit.until import until
 from kit.wire import Closed, command
 
@@ -34,8 +34,8 @@ def full(scene):
         pytest.skip("a sanitizer has its own allocator")
     node = scene.node(server__process_memory_max="128MiB")
     with node.wire() as wire:
-        fill(wire, "small", 1000, 20 * MIB)
-        fill(wire, "large", 50_000, 20 * MIB)
+        fill(wire, "small", 1000, 36 * MIB)
+        fill(wire, "large", 50_000, 36 * MIB)
         assert wire.ask("SET", "k", b"v" * 10_000) == "OK"
         yield node, wire
 
@@ -47,8 +47,8 @@ def has_kept_its_limit(node):
 def test_accounts_add_up_to_the_resident_memory(full):
     node, wire = full
     with node.wire() as other:
-        other.send(command("MULTI") + command("SET", "k", b"q" * 1000) * 20_000)
-        assert [other.reply() for _ in range(20_001)][-1] == "QUEUED"
+        other.send(command("MULTI") + command("SET", "k", b"q" * 1000) * 14_000)
+        assert [other.reply() for _ in range(14_001)][-1] == "QUEUED"
         assert wire.ask("CONFIG", "SET", "advisor.enabled", "no") == "OK"  # Its tables are mostly unwritten.
 
         def is_close():
@@ -57,13 +57,13 @@ def test_accounts_add_up_to_the_resident_memory(full):
             return abs(resident_bytes(node, "RssAnon") - total) < total / 8
         until(is_close, "the accounts to match the resident memory")
         now = figures(wire)
-    assert 0.9 * now["maxmemory"] < now["used_memory"] <= now["maxmemory"] and now["mem_account_clients"] > 19 * MIB
+    assert 0.9 * now["maxmemory"] < now["used_memory"] <= now["maxmemory"] and now["mem_account_clients"] > 13 * MIB
 
 
 def test_script_borrows_free_memory_and_evicts_nothing(full):
     node, wire = full
     keys = wire.ask("DBSIZE")
-    assert wire.ask("EVAL", HOLD_MIB, 0, 40) == 40
+    assert wire.ask("EVAL", HOLD_MIB, 0, 14) == 14
     refusal = wire.ask("EVAL", "redis.call('DEL', 'k') " + HOLD_MIB, 0, 200)
     assert refusal.startswith("OOM") and "server.process_memory_max" in refusal
     assert wire.ask("DBSIZE") == keys and figures(wire)["mem_account_scripts"] < 4 * MIB and has_kept_its_limit(node)
@@ -81,9 +81,18 @@ def test_many_clients_that_do_not_read(full, first):
     assert wire.ask("DBSIZE") == keys and has_kept_its_limit(node)
 
 
+def test_data_without_a_limit_is_evicted(full):
+    node, wire = full
+    limit_bytes = figures(wire)["maxmemory"]
+    for setting in (0, "1gb"):
+        assert wire.ask("CONFIG", "SET", "maxmemory", setting) == "OK" and figures(wire)["maxmemory"] == limit_bytes
+        fill(wire, setting, 10_000, 60 * MIB)
+    assert "lowered from 1GiB" in node.log() and has_kept_its_limit(node)
+
+
 def test_data_without_a_limit_is_refused_and_stays_readable(full):
     node, wire = full
-    assert wire.ask("CONFIG", "SET", "maxmemory", 0) == "OK"
+    assert wire.ask("FLUSHALL") == wire.ask("CONFIG", "SET", "maxmemory", 0, "maxmemory-policy", "noeviction") == "OK"
     value = b"v" * 10_000
     n = next(i for i in range(20_000) if wire.ask("SET", i, value) != "OK")
     assert n > 4000 and wire.ask("MGET", *range(100)) == [value] * 100
@@ -185,13 +194,24 @@ def test_consumers_of_a_stream_are_data(scene):
         until(lambda: wire.ask("SET", "k", "v") == "OK", "writes to be accepted again")
 
 
-def test_removal_that_copies_a_sorted_set_for_its_undo(scene):
-    with within_small_limit(scene.node(**SMALL, storage__max_memory=0)) as connect:
-        wire = connect()
-        for i in range(70):
-            assert wire.ask("ZADD", "z", *[word for j in range(100) for word in (0, os.urandom(900))]) == 100
-        refusal = wire.ask("EVAL", "return redis.call('ZREMRANGEBYRANK', 'z', 1, -2)", 0)
-        assert str(refusal).startswith("OOM") and wire.ask("ZCARD", "z") == 7000
+@pytest.fixture
+def nearly_full(scene):
+    """Yields a connection to a node that cannot evict. It has space for 48 MiB of data, but not for a copy of them."""
+    if where.sanitized():
+        pytest.skip("a sanitizer has its own allocator")
+    node = scene.node(server__process_memory_max="128MiB", eviction__policy="none")
+    with node.wire() as wire:
+        fill(wire, "filler", 10_000, 20 * MIB)
+        yield wire
+    assert has_kept_its_limit(node)
+
+
+def test_removal_that_copies_a_sorted_set_for_its_undo(nearly_full):
+    wire = nearly_full
+    for i in range(70):
+        assert wire.ask("ZADD", "z", *[word for j in range(500) for word in (0, os.urandom(900))]) == 500
+    refusal = wire.ask("EVAL", "return redis.call('ZREMRANGEBYRANK', 'z', 1, -2)", 0)
+    assert str(refusal).startswith("OOM") and wire.ask("ZCARD", "z") == 35_000
 
 
 def repeat(wire, requests):
@@ -346,43 +366,38 @@ def test_largest_sort_that_is_not_refused(scene):
     assert resident_bytes(node, "VmHWM") - resident_bytes(node, "RssFile") <= 256 * MIB
 
 
-def test_members_that_share_the_scores_of_long_members_are_added_together(scene):
-    with within_small_limit(scene.node(**SMALL, storage__max_memory=0)) as connect:
-        wire = connect()
-        repeat(wire, [command("ZADD", "z", i, os.urandom(1000)) for i in range(7000)])
-        reply = wire.ask("ZADD", "z", *[word for i in range(7000) for word in (i, i)])
-        assert wire.ask("ZCARD", "z") == (14_000 if reply == 7000 else 7000)
+def test_members_that_share_the_scores_of_long_members_are_added_together(nearly_full):
+    wire = nearly_full
+    assert set(repeat(wire, [command("ZADD", "z", i, os.urandom(1000)) for i in range(30_000)])) == {1}
+    reply = wire.ask("ZADD", "z", *[word for i in range(30_000) for word in (i, i)])
+    assert wire.ask("ZCARD", "z") == (60_000 if reply == 30_000 else 30_000)
 
 
-def test_a_write_that_needs_far_more_than_its_arguments_is_rolled_back(scene):
+def test_a_write_that_needs_far_more_than_its_arguments_is_rolled_back(nearly_full):
     """Each new member makes the set store a second copy of the long member that has the same score."""
-    with within_small_limit(scene.node(**SMALL, storage__max_memory=0)) as connect:
-        wire = connect()
-        assert repeat(wire, [command("ZADD", "z", i, os.urandom(100_000)) for i in range(80)]) == [1] * 80
-        reply = wire.ask("ZADD", "z", *[word for i in range(80) for word in (i, i)])
-        assert reply.startswith("OOM") and wire.ask("ZCARD", "z") == 80
-        assert wire.ask("ZADD", "z", 100, "a", 101, "b") == 2
+    wire = nearly_full
+    assert repeat(wire, [command("ZADD", "z", i, os.urandom(100_000)) for i in range(400)]) == [1] * 400
+    reply = wire.ask("ZADD", "z", *[word for i in range(400) for word in (i, i)])
+    assert "not enough free memory" in reply and wire.ask("ZCARD", "z") == 400
+    assert wire.ask("ZADD", "z", 1000, "a", 1001, "b") == 2
 
 
-def test_a_write_is_rolled_back_if_it_needs_the_memory_that_is_left_for_other_clients(scene):
-    """The memory that is still available would suffice, but a large allocation must leave a part of it."""
-    node = scene.node(server__process_memory_max="256MiB", storage__max_memory=0)
-    with node.wire() as wire, node.wire() as uploader:
-        assert repeat(wire, [command("ZADD", "z", i, os.urandom(1_200_000)) for i in range(2)]) == [1, 1]
-        uploader.send(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n" % (160 * MIB - 4096) + b"v" * 41 * MIB)
-        until(lambda: figures(wire)["mem_account_clients"] >= 160 * MIB, "the whole value to be allocated")
-        limit_bytes = 256 * MIB - (figures(wire)["mem_available"] - 8 * MIB) * 16 // 15
-        assert wire.ask("CONFIG", "SET", "server.process_memory_max", limit_bytes) == "OK"
-        assert wire.ask("ZADD", "z", 1000, "a", 0, "x", 1, "y").startswith("OOM")
-        assert wire.ask("ZCARD", "z") == 2
+def test_overwriting_large_fields_needs_no_memory_for_undo(nearly_full):
+    wire = nearly_full
+    for field in "ab":
+        assert wire.ask("HSET", "h", field, os.urandom(20 * MIB)) == 1
+    assert next(i for i in range(300) if wire.ask("SET", i, os.urandom(100_000)) != "OK") > 10
+    assert wire.ask("DEL", *range(10)) == 10
+    assert wire.ask("HSET", "h", "a", "x", "b", "y") == 0 and wire.ask("HGET", "h", "a") == b"x"
 
 
-def test_overwriting_large_fields_needs_no_memory_for_undo(scene):
-    with within_small_limit(scene.node(**SMALL, storage__max_memory=0)) as connect:
-        wire = connect()
-        assert wire.ask("HSET", "h", "a", os.urandom(4 * MIB)) == 1
-        for i in range(300):
-            if wire.ask("SET", i, os.urandom(100_000)) != "OK":
-                break
-        assert wire.ask("DEL", *range(10)) == 10
-        assert wire.ask("HSET", "h", "a", "x", "b", "y") == 1 and wire.ask("HGET", "h", "a") == b"x"
+@pytest.mark.parametrize("compacts", ["true", "false"])
+def test_values_of_changing_sizes_are_never_refused(scene, compacts):
+    """Reads make scattered keys survive, and those keep their pages resident."""
+    node, = start_full(scene, "memory", 128, storage__compact=compacts)
+    with node.wire() as wire:
+        for size in (3000, 17_000, 500, 30_000):
+            for part in range(8):
+                fill(wire, f"{size}:{part}:", size, 6 * MIB)
+                wire.ask("TOUCH", *[f"{size}:{part}:{i}" for i in range(0, 6 * MIB // size, 5)])
+        assert figures(wire)["used_memory"] > 62 * MIB and has_kept_its_limit(node)

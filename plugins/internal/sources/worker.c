@@ -154,7 +154,7 @@ static void item_submit(struct work_item *item, struct loop *loop)
     } else {
         request->on_done = on_request_done;
         request->owner = item;
-        if (request->done) requests_done(loop, request);
+        if (request->done) requests_notify(loop, request);
     }
     reply_free(&reply);
 }

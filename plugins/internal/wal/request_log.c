@@ -1,6 +1,6 @@
 /* This file implements struct request_ops, the interface through which the server proposes
  * commands, with the submit queues of plugins/internal/wal. */
-#include "core/server/conn_requests.h"
+#include "plugins/internal/wal/clients/clients.h"
 #include "plugins/internal/wal/wal_plugin.h"
 #include "plugins/internal/wal/write/submit_queue.h"
 
@@ -35,16 +35,6 @@ static void queue_run(struct submit_queue *queue, uint64_t now_ms)
     submit_queue_run(queue);
 }
 
-static void head_conclude(struct pending_reply *head, struct session *session)
-{
-    request_conclude((struct request *)head, session);
-}
-
-static struct pending_reply *head_abandon(const struct pending_reply *head)
-{
-    return (struct pending_reply *)request_new_timeout((const struct request *)head);
-}
-
 static void head_free(struct pending_reply *head) { request_free((struct request *)head); }
 
 const struct request_ops wal_request_ops = {
@@ -52,6 +42,7 @@ const struct request_ops wal_request_ops = {
     .stop_waking = submit_queue_mute,
     .close = submit_queue_close,
     .propose = queue_propose,
+    .propose_for_client = requests_propose,
     .inspect = inspection_run,
     .flush = submit_queue_flush_all,
     .run = queue_run,
@@ -59,7 +50,8 @@ const struct request_ops wal_request_ops = {
     .applies = submit_queue_applies,
     .congested = submit_queue_congested,
     .wait_limit_ms = submit_queue_wait_limit_ms,
-    .abandon = head_abandon,
-    .conclude = head_conclude,
+    .abandon_overdue = requests_abandon_overdue,
+    .review = review_request,
+    .conclude = requests_conclude,
     .free = head_free,
 };

@@ -1,7 +1,7 @@
 /* This file connects the server to cache mode, in place of the WAL. */
-#include "core/server/conn_requests.h"
 #include "plugins/internal/cluster/cache/cache.h"
 #include "plugins/internal/cluster/clustering.h"
+#include "plugins/internal/wal/clients/clients.h"
 #include "plugins/internal/wal/state/delivery.h"
 #include "plugins/internal/wal/wal_plugin.h"
 

@@ -1,0 +1,95 @@
+/* This file makes a connection wait for memory, and then run a request again (see conn_memory.h).
+ * Later requests may have run already, so that is possible only if all of them are reads. */
+#include "plugins/internal/wal/clients/clients.h"
+
+#include "core/base/mem_limit.h"
+#include "core/command/transaction.h"
+#include "core/server/conn_memory.h"
+#include "core/server/conn_priority.h"
+#include "plugins/internal/wal/state/request.h"
+
+static bool is_plain(const struct pending_reply *request)
+{
+    return request->queue != NULL && request->command != NULL && request->reviewed == NULL &&
+           !request->silent && (request->transaction == NULL || !request->transaction->runs_once);
+}
+
+static bool only_reads(const struct pending_reply *request)
+{
+    return is_plain(request) &&
+           (request->transaction != NULL ? !(request->transaction->flags & COMMAND_WRITE)
+                                         : command_only_reads(request->command));
+}
+
+/* may_run_again() returns true if that changes no result. The request has the times of its command
+ * on the node's own clock, and has lost the values that were uploaded in steps. */
+static bool may_run_again(const struct conn_requests *t, const struct pending_reply *request)
+{
+    for (const struct pending_reply *later = request->conn_next; later != NULL;
+         later = later->conn_next)
+        if (!only_reads(later)) return false;
+    return is_plain(request) && !t->conn->session.in_steps &&
+           (request->transaction != NULL ||
+            (command_may_run_again(request->command) && request->bytes <= MEM_LARGE_BYTES &&
+             !(request->command->flags & (COMMAND_NORMALIZED | COMMAND_BLOCKS))));
+}
+
+/* take_back() turns a request and all later ones into held commands. */
+static void take_back(struct conn_requests *t, struct pending_reply *request)
+{
+    struct loop *loop = t->conn->loop;
+    struct held **at = &t->held_first;
+
+    for (t->last = &t->first; *t->last != request;) t->last = &(*t->last)->conn_next;
+    *t->last = NULL;
+    t->conn->session.waiting = SESSION_HELD;
+    if (request->transaction != NULL) {
+        request->transaction->in_multi = true;
+        STORE_RELAXED(t->conn->session.transaction, request->transaction);
+        request->transaction = NULL;
+    }
+    for (struct pending_reply *next; request != NULL; request = next) {
+        struct held *held = held_new(&(struct call){.command = request->command,
+                                                    .executor = &loop->executor,
+                                                    .argc = request->argc,
+                                                    .argv = request->argv});
+
+        next = request->conn_next;
+        t->n--;
+        t->bytes -= request->bytes;
+        if (t->conn->priority != NULL) priority_client_answered(t->conn, request);
+        if (request->done) t->reply_bytes -= pending_reply_bytes(request);
+        if (request->done) request_free((struct request *)request);
+        else request->owner = NULL;
+        if (held == NULL && !t->conn->session.close_after_reply)
+            requests_close_unheld(&t->conn->session);
+        if (held == NULL) continue;
+        if ((held->next = *at) == NULL) t->held_last = &held->next;
+        *at = held;
+        at = &held->next;
+        t->bytes += held->bytes;
+        t->held_bytes += held->bytes;
+    }
+}
+
+bool retry_if_memory_lacks(struct conn_requests *t, struct pending_reply *request)
+{
+    size_t bytes = pending_reply_bytes(request);
+    bool is_lost =
+        only_reads(request) && pending_reply_starts_with(request, "-" REQUEST_REPLY_LOST);
+
+    if (is_lost || pending_reply_starts_with(request, "-" REQUEST_NO_MEMORY)) bytes = 0;
+    else if (bytes <= CONN_ORDINARY_BYTES || !only_reads(request) ||
+             conn_memory_admit(t->conn, bytes))
+        return false;
+    if (!may_run_again(t, request) ||
+        !conn_memory_wait(t->conn, bytes,
+                          t->conn->loop->server->routes_reads && only_reads(request)))
+        return false;
+    bool was_refusable = mem_set_refusable(false); /* The copies replace the requests. */
+
+    t->reply_bytes += pending_reply_bytes(request);
+    take_back(t, request);
+    mem_set_refusable(was_refusable);
+    return true;
+}
