@@ -11,10 +11,8 @@
 #include "core/base/metric.h"
 
 #define UNLIMITED_BYTES (INT64_MAX / 4)
-#define MARGIN_FACTOR 16 /* An allocation leaves this multiple of its size available. */
 
 _Thread_local bool mem_is_refusable;
-_Thread_local uint32_t mem_wait_ms;
 static _Thread_local int64_t own_prepaid_bytes;
 
 static struct {
@@ -152,7 +150,7 @@ static int64_t margin_for(uint64_t size_bytes)
     uint64_t most =
         LOAD_RELAXED(process.figures.reserve_bytes) + (uint64_t)LOAD_RELAXED(process.wanted_bytes);
 
-    return (int64_t)(size_bytes < most / MARGIN_FACTOR ? size_bytes * MARGIN_FACTOR : most);
+    return (int64_t)(size_bytes < most / MEM_MARGIN_FACTOR ? size_bytes * MEM_MARGIN_FACTOR : most);
 }
 
 bool mem_is_available(uint64_t bytes)
@@ -210,8 +208,6 @@ void mem_prepay_end(void) { return_prepaid(own_prepaid_bytes); }
 
 void mem_limit_add(int64_t bytes)
 {
-    if (mem_wait_ms != 0 && bytes > MEM_LARGE_BYTES && !mem_prepay((uint64_t)bytes, mem_wait_ms))
-        mem_wait_ms = 0;
     __atomic_fetch_sub(&process.available_bytes, bytes, __ATOMIC_RELAXED);
     return_prepaid(bytes);
     if (bytes > 0) note_growth(bytes);

@@ -23,6 +23,7 @@
 
 #define MEM_STEP_BYTES (64 << 10)
 #define MEM_LARGE_BYTES (1 << 20)
+#define MEM_MARGIN_FACTOR 16 /* An allocation leaves this multiple of its size available. */
 
 struct mem_limit {
     uint64_t limit_bytes; /* 0 means no limit, which is the initial state. */
@@ -73,9 +74,6 @@ static inline bool mem_set_refusable(bool is_refusable)
  * mem_prepay_end() returns the rest. */
 bool mem_prepay(uint64_t bytes, uint32_t wait_ms);
 void mem_prepay_end(void);
-/* While this is not 0, each large allocation of the thread first waits in mem_prepay(). A wait that
- * times out resets it to 0. */
-extern _Thread_local uint32_t mem_wait_ms;
 
 /* Only mem.c calls these two. mem_limit_add() counts a change of the accounts. mem_limit_take()
  * counts the `bytes` by which an allocation grows to size_bytes, or refuses them. */

@@ -109,9 +109,9 @@ void conn_memory_add(struct conn *conn, size_t old_bytes, size_t new_bytes)
     __atomic_fetch_add(&conn->loop->server->client_memory_kib, kib, __ATOMIC_RELAXED);
 }
 
-/* is_nearly_alone() returns true if other clients have little memory that they return by
+/* others_hold_little() returns true if other clients have little memory that they return by
  * themselves. A client does not wait for subscriptions or open transactions to end. */
-static bool is_nearly_alone(const struct conn *conn, uint64_t budget)
+static bool others_hold_little(const struct conn *conn, uint64_t budget)
 {
     return LOAD_RELAXED(conn->loop->server->client_transit_kib) <=
            transit_kib(conn) + (budget >> 13);
@@ -242,8 +242,7 @@ void conn_memory_tick(struct server *server, uint64_t now_ms)
     STORE_RELAXED(server->memory_searched_bytes, 0);
     conn_memory_enforce(server);
     pthread_mutex_lock(&queue->lock);
-    const struct memory_wait oldest =
-        queue->first != NULL ? *queue->first : (struct memory_wait){0};
+    const struct conn_wait oldest = queue->first != NULL ? *queue->first : (struct conn_wait){0};
 
     pthread_mutex_unlock(&queue->lock);
     if (oldest.since_ms == 0 || now_ms < oldest.since_ms + CONN_STALL_MS) return;
@@ -278,8 +277,10 @@ void conn_memory_sweep(struct conn *conn, uint64_t quiet_ms)
         LOAD_RELAXED(conn->is_evicted))
         conn_memory_update(conn);
     if (conn->closing == CONN_CLOSED || conn->session.no_evict) return;
-    if (requests_are_pending(conn) && conn->output == NULL)
-        STORE_RELAXED(conn->read_ms, conn->loop->now_ms); /* The client is not the slow one. */
+    if (conn->requests != NULL &&
+        (conn->requests->first != NULL || conn->requests->memory.since_ms != 0) &&
+        conn->output == NULL)
+        STORE_RELAXED(conn->read_ms, conn->loop->now_ms); /* It is the node that makes it wait. */
     bool is_in_the_way = requests_sweep_throttled(conn, unread_ms) &&
                          charged_total(conn->loop->server) > budget / 4 * 3;
     bool is_oversized = conn_memory_bytes(conn) > budget && !requests_are_pending(conn);
@@ -292,7 +293,7 @@ void conn_memory_sweep(struct conn *conn, uint64_t quiet_ms)
 
 static bool has_waited(const struct conn *conn, uint64_t ms)
 {
-    const struct memory_wait *wait = conn->requests != NULL ? &conn->requests->memory : NULL;
+    const struct conn_wait *wait = conn->requests != NULL ? &conn->requests->memory : NULL;
 
     return wait != NULL && wait->since_ms != 0 && conn->loop->now_ms >= wait->since_ms + ms;
 }
@@ -302,7 +303,7 @@ static bool has_waited(const struct conn *conn, uint64_t ms)
  * end frees its memory. Both may use an eighth that the queue does not get. */
 static bool may_take(const struct conn *conn, uint64_t bytes)
 {
-    const struct memory_wait *first = LOAD_RELAXED(conn->loop->server->memory_queue.first);
+    const struct conn_wait *first = LOAD_RELAXED(conn->loop->server->memory_queue.first);
     uint64_t eighth = conn_memory_budget(conn->loop->server) / 8;
     uint64_t total = charged_total(conn->loop->server) + bytes,
              own = conn_memory_bytes(conn) + bytes;
@@ -313,7 +314,7 @@ static bool may_take(const struct conn *conn, uint64_t bytes)
         return true;
     if (!has_begun && first != NULL && (conn->requests == NULL || first != &conn->requests->memory))
         return false;
-    return is_nearly_alone(conn, 8 * eighth) || total <= (has_begun ? 7 : 6) * eighth;
+    return others_hold_little(conn, 8 * eighth) || total <= (has_begun ? 7 : 6) * eighth;
 }
 
 /* begin_wait() keeps the position of a client that is in the queue already. */
@@ -338,14 +339,14 @@ static bool begin_wait(struct conn *conn, uint64_t bytes)
 void conn_memory_end_wait(struct conn *conn)
 {
     struct memory_queue *queue = &conn->loop->server->memory_queue;
-    struct memory_wait *wait = &conn->requests->memory;
+    struct conn_wait *wait = &conn->requests->memory;
 
     if (wait->since_ms == 0 || wait->holds_commands || wait->holds_input) return;
     pthread_mutex_lock(&queue->lock);
     TAILQ_REMOVE(&queue->all, wait, link);
     STORE_RELAXED(queue->first, TAILQ_FIRST(&queue->all));
     pthread_mutex_unlock(&queue->lock);
-    *wait = (struct memory_wait){0};
+    *wait = (struct conn_wait){0};
     requests_wake(conn->loop->server);
 }
 
@@ -376,10 +377,11 @@ bool conn_memory_wait(struct conn *conn, size_t bytes, bool is_remote)
 
 bool conn_memory_holds_commands(struct conn *conn)
 {
-    struct memory_wait *wait = &conn->requests->memory;
+    struct conn_wait *wait = &conn->requests->memory;
 
     if (!wait->holds_commands) return false;
     charge_conn(conn, 0);
+    if (conn->output == NULL) STORE_RELAXED(conn->read_ms, conn->loop->now_ms);
     return wait->holds_commands = (is_short_for_now() || !may_take(conn, wait->bytes)) &&
                                   begin_wait(conn, wait->bytes);
 }
@@ -389,7 +391,7 @@ bool conn_memory_holds_input(struct conn *conn)
     uint64_t held = conn_input_bytes(conn);
     /* Another protocol does not tell the size of its request. */
     uint64_t bytes = conn->protocol != NULL ? held : resp_missing_bytes(conn->pending);
-    struct memory_wait *wait = conn->requests != NULL ? &conn->requests->memory : NULL;
+    struct conn_wait *wait = conn->requests != NULL ? &conn->requests->memory : NULL;
 
     if (bytes != 0 && held + bytes > CONN_ORDINARY_BYTES) {
         uint64_t copies = conn->loop->queue != NULL ? LOGGED_COPIES * (held + bytes) : 0;

@@ -1,4 +1,4 @@
-/* This component decides which client must wait or go, before the allocator has to refuse anybody
+/* This component decides which client must wait or go, before the allocator has to refuse one
  * (mem_limit.h). The budget of all clients is three quarters of what the other accounts leave, and
  * at most server.client_memory_max. A client is charged for everything that the node keeps for it,
  * including the large values that its unsent replies refer to. CLIENT NO-EVICT exempts a client

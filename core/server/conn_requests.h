@@ -74,7 +74,7 @@ bool requests_expect_wake(struct loop *loop);
  * when the error has been sent. */
 void requests_queue_fatal_error(struct conn *conn, const char *error);
 /* requests_pause_if_full() stops reading from a client that has too many pending requests, whose
- * request must wait for memory, or while the submit queue is congested. Reading resumes when the backlog has shrunk. */
+ * request must wait for memory, or while the submit queue is congested. */
 void requests_pause_if_full(struct conn *conn);
 /* requests_process() submits the collected requests to the WAL and sends the replies of the
  * completed requests. It repeats both steps while replies allow held commands to run. */

@@ -29,8 +29,8 @@ struct held *held_new_error(const char *error);
 void held_free(struct held *held);
 
 /* This is a client's position in server.memory_queue. */
-struct memory_wait {
-    TAILQ_ENTRY(memory_wait) link;
+struct conn_wait {
+    TAILQ_ENTRY(conn_wait) link;
     uint64_t since_ms, bytes; /* since_ms is 0 if the client is not in the queue. */
     bool holds_commands, holds_input;
 };
@@ -59,7 +59,7 @@ struct conn_requests {
     size_t bytes;       /* The memory of the requests and held commands, without replies. */
     size_t held_bytes;  /* The part of `bytes` that belongs to held commands. */
     size_t reply_bytes; /* The memory of the replies of completed requests. */
-    struct memory_wait memory;
+    struct conn_wait memory;
     bool keeps_reading;     /* True if a throttled client must not be paused. */
     bool has_large_replies; /* True if the window applies to writes too. */
     bool ready; /* True while it is in loop->ready, the list of connections to process. */

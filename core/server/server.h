@@ -50,8 +50,8 @@ struct server_stats {
 /* These are the clients that wait for memory, oldest first (conn_memory.h). */
 struct memory_queue {
     pthread_mutex_t lock; /* No other lock is taken under it. */
-    TAILQ_HEAD(, memory_wait) all;
-    struct memory_wait *first; /* A copy that is compared without the lock. */
+    TAILQ_HEAD(, conn_wait) all;
+    struct conn_wait *first; /* A copy that is compared without the lock. */
 };
 
 struct server {

@@ -35,17 +35,19 @@
 
 #define CHECK_EVERY_BYTES (4 << 20) /* Writers check the heap after at least this much churn. */
 
-/* is_active() and the next six functions need no lock. */
+/* is_tight() and the next seven functions need no lock. */
+static bool is_tight(void) { return !mem_is_available(mem_limit_get().reserve_bytes); }
+
 static bool is_active(const struct store *store)
 {
-    return LOAD_RELAXED(store->compact) != STORE_COMPACT_OFF || mem_is_short();
+    return LOAD_RELAXED(store->compact) != STORE_COMPACT_OFF || is_tight();
 }
 
 /* compact_tolerated_bytes() returns the waste that is tolerated for `used` bytes of data. */
 static uint64_t compact_tolerated_bytes(const struct store *store, uint64_t used, uint64_t slack)
 {
     int64_t max = LOAD_RELAXED(store->max_memory);
-    bool is_nearly_full = mem_is_short() || (max != 0 && pools_free_bytes(store) < max / 4);
+    bool is_nearly_full = (max != 0 && pools_free_bytes(store) < max / 4) || is_tight();
 
     if (LOAD_RELAXED(store->compact) == STORE_COMPACT_EAGER) return 0;
     return slack + used / (is_nearly_full ? WASTE_PARTS : 3);

@@ -48,7 +48,8 @@ enum effect_kind {
     EFFECT_REPLY       /* a sequence number in that session; the command's reply */
 };
 
-enum effect_reason { EFFECT_DELETED, EFFECT_EXPIRED, EFFECT_EVICTED };
+/* EFFECT_ABSENT precedes an EFFECT_SPLICE that creates its key, and so needs no earlier value. */
+enum effect_reason { EFFECT_DELETED, EFFECT_EXPIRED, EFFECT_EVICTED, EFFECT_ABSENT };
 
 #define EFFECT_ALL_DBS 0x7fu
 /* This value of db means that the record has the database and the key of the previous record. */

@@ -291,6 +291,7 @@ int effects_edit(const struct store_key *key, loom_entry *e, uint64_t bytes, uin
     hazard_mark(fx, key->key.hash);
     if (fx->log == NULL) return 0;
     if (bytes > fx->edited_bytes) fx->edited_bytes = bytes;
+    if (e == NULL) effects_add_for(key, EFFECT_DELETE, EFFECT_ABSENT, slice_of("", 0));
     /* The edit has evicted its own key, and has then stored the value again. */
     if (e != NULL && key->partition->stats.inserts != n_inserts)
         effects_add_for(key, EFFECT_STRING, expires_ms, slice_of(*ret_at, bytes));

@@ -8,6 +8,8 @@
 #include "core/plugin/slow.h"
 #include "core/store/effects.h"
 #include "core/store/element_expiry.h"
+#include "core/store/logged.h"
+#include "core/store/observer.h"
 #include "core/store/policy.h"
 #include "core/store/store_private.h"
 
@@ -560,7 +562,8 @@ bool pool_evict_from(struct pool *pool, uint32_t first, uint32_t n, int64_t byte
         struct pool_part *part = pick_part(pool, first, n, bytes > 0, &empty, now_ms, &n_victims);
 
         if (part == NULL) return false;
-        partition_lock(part->partition, now_ms);
+        if (pool->store->logged && store_writer.replays) partition_apply(part->partition, now_ms);
+        else partition_lock(part->partition, now_ms);
         for (; n_victims > 0 && n_most > 0 && (bytes > 0 || items > 0); n_victims--, n_most--) {
             struct loom_evict_request request = {.struct_size = sizeof request, .items = 1};
             /* A cold entry counts as much as a hot one, here and on a member that is full. */

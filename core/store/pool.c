@@ -62,6 +62,13 @@ static uint32_t kept_dbs(const struct store *store)
     return (both | both >> STORE_DBS) & ALL_DBS;
 }
 
+bool store_evicts_from(const struct store *store, uint8_t db, bool has_expiry)
+{
+    uint8_t evicts = LOAD_RELAXED(pool_part_at(store_pool(store, db), 0)->evicts);
+
+    return !(kept_dbs(store) >> db & 1) && evicts >= (has_expiry ? EVICTS_EXPIRING : EVICTS_ALL);
+}
+
 bool entry_is_kept(const struct store *store, const loom_entry *e)
 {
     POOLS_EACH (logical, kept_dbs(store))

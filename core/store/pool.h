@@ -71,6 +71,8 @@ void store_set_pools(struct store *store, uint64_t max_memory, const uint64_t ma
 void store_keep_dbs(struct store *store, uint32_t dbs);
 /* store_keep_db() does the same for one database, independently of that mask. */
 void store_keep_db(struct store *store, uint8_t db, bool keeps);
+/* store_evicts_from() returns true if such a key of a logical database may be evicted. */
+bool store_evicts_from(const struct store *store, uint8_t db, bool has_expiry);
 /* pool_policy() returns the name of the pool's policy, such as "sieve" or "volatile-lru". */
 #define POOL_POLICY_BYTES 64
 const char *pool_policy(const struct pool *pool, char ret[POOL_POLICY_BYTES]);
@@ -98,7 +100,7 @@ int pool_refuse_write(const struct pool *pool);
 
 /* pool_evict_from() evicts from partitions [first, first + n), largest first, until it has freed
  * `bytes` and `items` or has evicted n_most keys. It returns false if it ran out of victims. The
- * caller must be a writer if the store is logged. */
+ * caller must be a writer or replay a log if the store is logged. */
 bool pool_evict_from(struct pool *pool, uint32_t first, uint32_t n, int64_t bytes, int64_t items,
                      uint64_t n_most, uint64_t now_ms);
 

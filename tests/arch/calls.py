@@ -19,7 +19,7 @@ PLUGINS = pathlib.Path(__file__).resolve().parents[2] / "plugins/internal"
 
 LAYERS = [  # Each entry is (directory, files). Both the entries and the files are ordered from the lowest layer up.
     ("wal/state", "group_map dedup dedup_command stage replies node request wakeups delivery request_execute prefetch "
-                  "apply"),
+                  "apply write_wait"),
     ("wal/write", "group worker share write_batch housekeeping batch"),
     ("wal/snapshot", "pins retry bound salvage capture prune retention snapshotter"),
     ("wal/write", "submit_queue"),

@@ -1,22 +1,17 @@
 """This suite tests that clients of a full node wait for memory, and that only the greedy ones are disconnected."""
 import concurrent.futures
 import contextlib
-import re
 import resource
 
 import pytest
 
-from kit.pressure import MIB, MODES, send_only, start_full
+from kit.containers import MODES, Containers, figures, full_node
+from kit.pressure import MIB, send_only
 from kit.until import until
 from kit.wire import Closed, command
 
 pytestmark = pytest.mark.defaults("snapshot.entries")
 VALUE = b"v" * 10_000
-
-
-def figure(node, field):
-    with node.wire() as wire:
-        return int(re.search(rf"^{field}:(\d+)", wire.ask("INFO").decode(), re.M)[1])
 
 
 def burst(node, n, request, n_replies=1):
@@ -76,37 +71,33 @@ BURSTS = (copied_replies, many_medium_replies, pipelines, transactions, large_va
           uploads_of_many_arguments)
 
 
-def modes(slow):
-    return pytest.mark.parametrize("mode", [pytest.param(mode, marks=pytest.mark.slow if mode in slow else pytest.mark.long)
-                                            for mode in MODES])
-
-
-@modes(slow=("memory", "log"))
-def test_clients_that_read_wait_their_turn(scene, mode):
+@pytest.mark.parametrize("mode, mib", [*(pytest.param(mode, 128, marks=pytest.mark.slow) for mode in MODES[:2]),
+                                       *(pytest.param(mode, 256, marks=pytest.mark.long) for mode in MODES[2:])])
+def test_clients_that_read_wait_their_turn(scene, mode, mib):
     """The requests or replies of each burst exceed the work memory."""
-    nodes = start_full(scene, mode, 128 if mode in ("memory", "log") else 256, is_real=True, eviction__policy="lru")
+    nodes = Containers(scene, mode, mib, eviction__policy="lru").fill()
     with nodes[0].wire() as wire:
         for one in BURSTS:
             one(nodes[0], wire)
-            assert [figure(node, "evicted_clients") for node in nodes] == [0] * len(nodes), one.__name__
-    until(lambda: figure(nodes[0], "mem_clients_charged") == 0, "all charges to be returned")
+            assert [figures(node)["evicted_clients"] for node in nodes] == [0] * len(nodes), one.__name__
+    until(lambda: figures(nodes[0])["mem_clients_charged"] == 0, "all charges to be returned")
 
 
 @pytest.mark.slow
 def test_clients_that_never_read_make_way_for_one_that_waits(scene):
-    node, = start_full(scene, "memory", 128, is_real=True)
+    node, = Containers(scene, "memory", 128).fill()
     with contextlib.ExitStack() as stack, node.wire() as wire:
         assert wire.ask("SET", "k", VALUE) == "OK"
         n_keys = wire.ask("DBSIZE")
         for _ in range(20):
             send_only(stack.enter_context(node.wire(receive_bytes=4096)), command("MGET", *["k"] * 500))
-        assert wire.ask("MGET", *["k"] * 10) == [VALUE] * 10 and figure(node, "evicted_clients") == 0
+        assert wire.ask("MGET", *["k"] * 10) == [VALUE] * 10 and figures(node)["evicted_clients"] == 0
         assert wire.ask("MGET", *["k"] * 700) == [VALUE] * 700 and wire.ask("DBSIZE") == n_keys
 
 
 def test_a_subscriber_is_not_closed_for_larger_ones(scene):
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    node, = start_full(scene, "memory", 64, server__threads=1)
+    node = full_node(scene, 64, server__threads=1)
     with contextlib.ExitStack() as stack, node.wire() as wire, node.wire() as small:
         small.ask("SUBSCRIBE", "news")
         for _ in range(400):
@@ -114,7 +105,7 @@ def test_a_subscriber_is_not_closed_for_larger_ones(scene):
         wire.send((command("PUBLISH", "bulk", b"x" * 900) + command("PUBLISH", "news", "x")) * 60)
         assert [wire.reply() for _ in range(120)][1::2] == [1] * 60
         assert [small.reply() for _ in range(60)] == [[b"message", b"news", b"x"]] * 60
-        until(lambda: figure(node, "evicted_clients") > 0, "large subscribers to be evicted")
+        until(lambda: figures(node)["evicted_clients"] > 0, "large subscribers to be evicted")
 
 
 def test_growing_data_takes_memory_back_from_the_largest_client(scene):

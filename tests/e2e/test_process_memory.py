@@ -11,8 +11,9 @@ from kit import where
 from kit.cache_cluster import balanced, cache_cluster
 from kit.cluster import Cluster
 from kit.console import API, Console
+from kit.containers import full_node
 from kit.pki import Authority
-from kit.pressure import MIB, fill, send_only, start_full
+from kit.pressure import MIB, fill, send_only
 from kit.until import until
 from kit.wire import Closed, command
 
@@ -47,8 +48,8 @@ def has_kept_its_limit(node):
 def test_accounts_add_up_to_the_resident_memory(full):
     node, wire = full
     with node.wire() as other:
-        other.send(command("MULTI") + command("SET", "k", b"q" * 1000) * 14_000)
-        assert [other.reply() for _ in range(14_001)][-1] == "QUEUED"
+        other.send(command("MULTI") + command("SET", "k", b"q" * 1000) * 10_000)
+        assert [other.reply() for _ in range(10_001)][-1] == "QUEUED"
         assert wire.ask("CONFIG", "SET", "advisor.enabled", "no") == "OK"  # Its tables are mostly unwritten.
 
         def is_close():
@@ -57,26 +58,25 @@ def test_accounts_add_up_to_the_resident_memory(full):
             return abs(resident_bytes(node, "RssAnon") - total) < total / 8
         until(is_close, "the accounts to match the resident memory")
         now = figures(wire)
-    assert 0.9 * now["maxmemory"] < now["used_memory"] <= now["maxmemory"] and now["mem_account_clients"] > 13 * MIB
+    assert 0.9 * now["maxmemory"] < now["used_memory"] <= now["maxmemory"] and now["mem_account_clients"] > 9 * MIB
 
 
 def test_script_borrows_free_memory_and_evicts_nothing(full):
     node, wire = full
     keys = wire.ask("DBSIZE")
-    assert wire.ask("EVAL", HOLD_MIB, 0, 14) == 14
+    assert wire.ask("EVAL", HOLD_MIB, 0, 8) == 8
     refusal = wire.ask("EVAL", "redis.call('DEL', 'k') " + HOLD_MIB, 0, 200)
     assert refusal.startswith("OOM") and "server.process_memory_max" in refusal
     assert wire.ask("DBSIZE") == keys and figures(wire)["mem_account_scripts"] < 4 * MIB and has_kept_its_limit(node)
 
 
-@pytest.mark.parametrize("first", [("PING",), ("CLIENT", "NO-EVICT", "ON")], ids=["ordinary", "exempt"])
-def test_many_clients_that_do_not_read(full, first):
+def test_many_exempt_clients_that_do_not_read(full):
     node, wire = full
     keys = wire.ask("DBSIZE")
     with contextlib.ExitStack() as stack:
         for _ in range(60):
             send_only(stack.enter_context(node.wire(receive_bytes=4096)),
-                      command(*first) + command("MGET", *["k"] * 700))
+                      command("CLIENT", "NO-EVICT", "ON") + command("MGET", *["k"] * 700))
         until(lambda: figures(wire)["evicted_clients"] >= 45, "most clients to be evicted")
     assert wire.ask("DBSIZE") == keys and has_kept_its_limit(node)
 
@@ -194,24 +194,24 @@ def test_consumers_of_a_stream_are_data(scene):
         until(lambda: wire.ask("SET", "k", "v") == "OK", "writes to be accepted again")
 
 
-@pytest.fixture
-def nearly_full(scene):
+@contextlib.contextmanager
+def nearly_full(scene, filler_mib=20):
     """Yields a connection to a node that cannot evict. It has space for 48 MiB of data, but not for a copy of them."""
     if where.sanitized():
         pytest.skip("a sanitizer has its own allocator")
     node = scene.node(server__process_memory_max="128MiB", eviction__policy="none")
     with node.wire() as wire:
-        fill(wire, "filler", 10_000, 20 * MIB)
+        fill(wire, "filler", 10_000, filler_mib * MIB)
         yield wire
     assert has_kept_its_limit(node)
 
 
-def test_removal_that_copies_a_sorted_set_for_its_undo(nearly_full):
-    wire = nearly_full
-    for i in range(70):
-        assert wire.ask("ZADD", "z", *[word for j in range(500) for word in (0, os.urandom(900))]) == 500
-    refusal = wire.ask("EVAL", "return redis.call('ZREMRANGEBYRANK', 'z', 1, -2)", 0)
-    assert str(refusal).startswith("OOM") and wire.ask("ZCARD", "z") == 35_000
+def test_removal_that_copies_a_sorted_set_for_its_undo(scene):
+    with nearly_full(scene, filler_mib=0) as wire:
+        for i in range(120):
+            assert wire.ask("ZADD", "z", *[word for j in range(500) for word in (0, os.urandom(900))]) == 500
+        refusal = wire.ask("EVAL", "return redis.call('ZREMRANGEBYRANK', 'z', 1, -2)", 0)
+        assert str(refusal).startswith("OOM") and wire.ask("ZCARD", "z") == 60_000
 
 
 def repeat(wire, requests):
@@ -366,35 +366,35 @@ def test_largest_sort_that_is_not_refused(scene):
     assert resident_bytes(node, "VmHWM") - resident_bytes(node, "RssFile") <= 256 * MIB
 
 
-def test_members_that_share_the_scores_of_long_members_are_added_together(nearly_full):
-    wire = nearly_full
-    assert set(repeat(wire, [command("ZADD", "z", i, os.urandom(1000)) for i in range(30_000)])) == {1}
-    reply = wire.ask("ZADD", "z", *[word for i in range(30_000) for word in (i, i)])
-    assert wire.ask("ZCARD", "z") == (60_000 if reply == 30_000 else 30_000)
+def test_members_that_share_the_scores_of_long_members_are_added_together(scene):
+    with nearly_full(scene) as wire:
+        assert set(repeat(wire, [command("ZADD", "z", i, os.urandom(1000)) for i in range(30_000)])) == {1}
+        reply = wire.ask("ZADD", "z", *[word for i in range(30_000) for word in (i, i)])
+        assert wire.ask("ZCARD", "z") == (60_000 if reply == 30_000 else 30_000)
 
 
-def test_a_write_that_needs_far_more_than_its_arguments_is_rolled_back(nearly_full):
+def test_a_write_that_needs_far_more_than_its_arguments_is_rolled_back(scene):
     """Each new member makes the set store a second copy of the long member that has the same score."""
-    wire = nearly_full
-    assert repeat(wire, [command("ZADD", "z", i, os.urandom(100_000)) for i in range(400)]) == [1] * 400
-    reply = wire.ask("ZADD", "z", *[word for i in range(400) for word in (i, i)])
-    assert "not enough free memory" in reply and wire.ask("ZCARD", "z") == 400
-    assert wire.ask("ZADD", "z", 1000, "a", 1001, "b") == 2
+    with nearly_full(scene) as wire:
+        assert repeat(wire, [command("ZADD", "z", i, os.urandom(100_000)) for i in range(400)]) == [1] * 400
+        reply = wire.ask("ZADD", "z", *[word for i in range(400) for word in (i, i)])
+        assert "not enough free memory" in reply and wire.ask("ZCARD", "z") == 400
+        assert wire.ask("ZADD", "z", 1000, "a", 1001, "b") == 2
 
 
-def test_overwriting_large_fields_needs_no_memory_for_undo(nearly_full):
-    wire = nearly_full
-    for field in "ab":
-        assert wire.ask("HSET", "h", field, os.urandom(20 * MIB)) == 1
-    assert next(i for i in range(300) if wire.ask("SET", i, os.urandom(100_000)) != "OK") > 10
-    assert wire.ask("DEL", *range(10)) == 10
-    assert wire.ask("HSET", "h", "a", "x", "b", "y") == 0 and wire.ask("HGET", "h", "a") == b"x"
+def test_overwriting_large_fields_needs_no_memory_for_undo(scene):
+    with nearly_full(scene) as wire:
+        for field in "ab":
+            assert wire.ask("HSET", "h", field, os.urandom(20 * MIB)) == 1
+        assert next(i for i in range(300) if wire.ask("SET", i, os.urandom(100_000)) != "OK") > 10
+        assert wire.ask("DEL", *range(10)) == 10
+        assert wire.ask("HSET", "h", "a", "x", "b", "y") == 0 and wire.ask("HGET", "h", "a") == b"x"
 
 
 @pytest.mark.parametrize("compacts", ["true", "false"])
 def test_values_of_changing_sizes_are_never_refused(scene, compacts):
     """Reads make scattered keys survive, and those keep their pages resident."""
-    node, = start_full(scene, "memory", 128, storage__compact=compacts)
+    node = full_node(scene, 128, storage__compact=compacts)
     with node.wire() as wire:
         for size in (3000, 17_000, 500, 30_000):
             for part in range(8):

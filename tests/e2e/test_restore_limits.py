@@ -308,7 +308,7 @@ def test_a_member_under_a_lower_limit_logs_its_evictions(scene):
 @pytest.mark.parametrize("n, is_saved", [(1500, True), (1500, False),
                                          *(pytest.param(1, saved, marks=pytest.mark.long) for saved in (True, False))])
 def test_a_restart_in_a_smaller_container_says_what_it_needs(scene, n, is_saved):
-    node = durable(scene, "data")
+    node = durable(scene, "data", eviction__policy="none")
     fill(node.start(), n, value=b"v" * (100 * MIB // n))
     assert not is_saved or save(node.node.wire(limit_s=60)) == "OK"
     node.stop()
@@ -326,7 +326,7 @@ def test_a_restart_in_a_smaller_container_says_what_it_needs(scene, n, is_saved)
     [("BF.RESERVE", "growing", 0.0001, 2000, "EXPANSION", 25_000), ("BF.MADD", "growing", *range(2100))],
 ], ids=["large", "small", "growing"])
 def test_a_restart_checks_the_memory_for_values_with_small_records(scene, commands, is_saved):
-    node = durable(scene, "data")
+    node = durable(scene, "data", eviction__policy="none")
     ask_all(node.start().wire(), commands)
     assert not is_saved or save(node.node.wire(limit_s=60)) == "OK"
     node.stop()

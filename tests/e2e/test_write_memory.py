@@ -1,39 +1,17 @@
-"""This suite attacks nodes in containers of 256 MiB with writes and replies that must be logged or forwarded."""
+"""This suite attacks full nodes in containers with large writes and replies, and with clients that never read."""
 import concurrent.futures
 import contextlib
 import random
 
 import pytest
 
-from kit import cgroup, pressure
-from kit.cluster import Cluster
+from kit import pressure
+from kit.containers import MODES, Containers
 from kit.pressure import MIB, send_only
 from kit.until import until
 from kit.wire import Closed, command
 
 pytestmark = [pytest.mark.needs_wal, pytest.mark.defaults("snapshot.entries")]
-CLUSTERS = {"replicated": {}, "sharded": {"cluster__groups": 4},
-            "cache": {"cluster__mode": "cache", "server__persistence_enabled": "false"}}
-
-
-def container(scene, name):
-    return cgroup.with_memory(scene, 256 * MIB, name)
-
-
-def start_cluster(scene, kind):
-    cluster = Cluster(scene, persistence__sync="never", persistence__segment_size="16MiB", **CLUSTERS[kind])
-    for i in range(3):
-        cluster.start(i, prefix=container(scene, f"node-{i}"))
-    return cluster.ready()
-
-
-def start_full(scene, kind):
-    nodes = start_cluster(scene, kind).nodes if kind in CLUSTERS else [
-        scene.node(server__persistence_enabled="true", persistence__dir=scene.directory / "wal",
-                   persistence__sync="never", prefix=container(scene, "node"))]
-    with nodes[0].wire() as wire:
-        pressure.fill(wire, "filler", 10_000, 70 * MIB)
-    return nodes
 
 
 def assert_serve(nodes):
@@ -84,19 +62,22 @@ def attack(node, commands):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("kind", ["logged", *CLUSTERS])
-@pytest.mark.parametrize("workload", [large_results, large_values, large_messages, large_collections, large_replies,
-                                      overwrites])
-def test_concurrent_clients(scene, kind, workload):
-    nodes, noise = start_full(scene, kind), memoryview(random.randbytes(36 * MIB))
-    with concurrent.futures.ThreadPoolExecutor(12) as pool:
-        list(pool.map(lambda i: attack(nodes[i % len(nodes)], workload(f"{{{i}}}", noise)), range(12)))
-    assert_serve(nodes)
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("mib", [256, 1024])
+@pytest.mark.parametrize("mode", MODES)
+def test_full_nodes_survive_greedy_clients(scene, mode, mib):
+    nodes, noise = Containers(scene, mode, mib).fill(), memoryview(random.randbytes(36 * MIB))
+    pressure.press(lambda: nodes[0].wire(limit_s=120))
+    for workload in (large_results, large_values, large_messages, large_collections, large_replies, overwrites):
+        with concurrent.futures.ThreadPoolExecutor(12) as pool:
+            list(pool.map(lambda i, workload=workload: attack(nodes[i % len(nodes)], workload(f"{{{i}}}", noise)),
+                          range(12)))
+        assert_serve(nodes)
 
 
 @pytest.mark.slow
 def test_large_results_on_a_full_node(scene):
-    nodes = start_full(scene, "logged")
+    nodes = Containers(scene, "wal", 256).fill()
     with nodes[0].wire() as wire:
         assert wire.ask("SETBIT", "a", 400_000_000, 1) == 0
         replies = [wire.ask("BITOP", "NOT", "a", "a") for _ in range(3)]
@@ -118,7 +99,7 @@ def borrow_everything(stack, node):
 
 @pytest.mark.long
 def test_follower_takes_memory_back_from_its_clients(scene):
-    cluster = start_cluster(scene, "replicated")
+    cluster = Containers(scene, "replicated", 256).cluster
     leader, follower = (cluster.nodes[i] for i in leader_and_follower(cluster))
     with contextlib.ExitStack() as stack, leader.wire() as wire, follower.wire() as reader:
         borrow_everything(stack, follower)
@@ -130,7 +111,8 @@ def test_follower_takes_memory_back_from_its_clients(scene):
 @pytest.mark.long
 @pytest.mark.parametrize("kind", ["replicated", "sharded"])
 def test_member_that_is_paused_and_restarted(scene, kind):
-    cluster = start_cluster(scene, kind)
+    containers = Containers(scene, kind, 256)
+    cluster = containers.cluster
     leader, follower = leader_and_follower(cluster)
     value = random.randbytes(MIB)
     with contextlib.ExitStack() as stack, cluster.nodes[leader].wire() as wire:
@@ -142,5 +124,5 @@ def test_member_that_is_paused_and_restarted(scene, kind):
         cluster.resume(follower)
         assert_serve(cluster.nodes)
     cluster.kill(leader)
-    cluster.start(leader, prefix=container(scene, "restarted"))
+    containers.start(leader, 256)
     assert_serve(cluster.ready().nodes)

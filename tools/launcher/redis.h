@@ -79,8 +79,8 @@ bool redis_has_data(const struct redis_config *config);
 void redis_prepare_data(const struct redis_config *config);
 /* redis_import() loads an RDB file or an AOF into the new data directory `target`, through a node
  * that clients cannot reach. It returns when that node has stopped, and does not sync the files.
- * If the result is false, the node or loomctl has printed the reason. The working directory must be
- * dir, and must be locked. */
-bool redis_import(const char *source, const char *target);
+ * `policy` decides which keys are evicted if the container cannot hold all. If the result is false,
+ * the node or loomctl has printed the reason. The working directory must be dir, and be locked. */
+bool redis_import(const char *source, const char *target, const char *policy);
 
 #endif

@@ -289,7 +289,11 @@ static void import_once(const struct redis_config *config, const char *source)
     remove_part_dir();
     if (mkdir(PART_DIR, 0700) != 0)
         launcher_fail("cannot create %s: %s", redis_path(config, PART_DIR), strerror(errno));
-    if (!redis_import(redis_path(config, source), PART_DIR)) {
+    /* A later command of an append-only file would make an evicted key return incomplete. */
+    const char *policy = uses_aof ? "noeviction" : getenv("LOOMCACHE_EVICTION_POLICY");
+
+    if (policy == NULL) policy = settings_get("eviction.policy");
+    if (!redis_import(redis_path(config, source), PART_DIR, policy)) {
         remove_part_dir(); /* Redis may need the space. */
         launcher_fail("cannot start: the import of %s failed for the reason above. The files of "
                       "Redis are unchanged, so Redis can still run. If a key or a command is not "

@@ -85,9 +85,9 @@ static bool node_serves_data(const char *socket_path)
     return succeeds;
 }
 
-/* The private node has no limits, because Redis loads all of its data too. The real node applies
- * maxmemory afterwards. */
-static pid_t spawn_private_node(const char *target, const char *socket_path,
+/* Only its container limits the private node, because Redis loads all of its data too. The real
+ * node applies maxmemory afterwards. */
+static pid_t spawn_private_node(const char *target, const char *policy, const char *socket_path,
                                 char *const *environment)
 {
     const char *const argv[] = {"loomcache",
@@ -101,7 +101,7 @@ static pid_t spawn_private_node(const char *target, const char *socket_path,
                                 "--set=persistence.retain=0",
                                 "--set=persistence.stall_timeout=1h",
                                 "--set=storage.max_memory=0",
-                                "--set=eviction.policy=none",
+                                launcher_format("--set=eviction.policy=%s", policy),
                                 "--set=server.command_timeout=0",
                                 "--set=server.transaction_max=0",
                                 "--set=log.level=warn",
@@ -124,13 +124,15 @@ static bool wait_until_ready(pid_t node, const char *socket_path)
     return true;
 }
 
-bool redis_import(const char *source, const char *target)
+bool redis_import(const char *source, const char *target, const char *policy)
 {
+    bool evicts = strcmp(policy, "noeviction") != 0;
     const char *socket_dir = make_socket_dir();
     const char *socket_path = launcher_format("%s/socket", socket_dir);
-    const char *const loomctl[] = {"loomctl", "--host", socket_path, "import", source, NULL};
+    const char *const loomctl[] = {
+        "loomctl", "--host", socket_path, "import", source, evicts ? "--evict" : NULL, NULL};
     char *const *environment = private_environment();
-    pid_t node = spawn_private_node(target, socket_path, environment);
+    pid_t node = spawn_private_node(target, policy, socket_path, environment);
     bool is_complete = wait_until_ready(node, socket_path) &&
                        node_succeeds(node_spawn(loomctl, environment, STDERR_FILENO));
 

@@ -36,6 +36,7 @@ static const char *name_of(const struct effect_record *record)
     case EFFECT_DELETE:
         return record->number == EFFECT_EXPIRED   ? "expire"
                : record->number == EFFECT_EVICTED ? "evict"
+               : record->number == EFFECT_ABSENT  ? "create"
                                                   : "delete";
     case EFFECT_EXPIRY: return "set expiry time";
     case EFFECT_SWAP: return "swap databases";

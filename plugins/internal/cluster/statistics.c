@@ -6,6 +6,7 @@
 #include "plugins/internal/cluster/clustering.h"
 #include "plugins/internal/cluster/commands/topology.h"
 #include "plugins/internal/cluster/settings/settings.h"
+#include "plugins/internal/wal/state/node.h"
 
 static void replication_statistics(struct statistics_reader *f)
 {
@@ -55,6 +56,8 @@ static void view_statistics(struct statistics_reader *f)
     STATISTIC(f, "loom_cluster_leaderless_groups", v.n_leaderless,
               GAUGE("loomcache_cluster_leaderless_groups",
                     "Number of Raft groups for which this node cannot reach a leader."));
+    /* A rolling restart must not take the next copy before this one is back. */
+    if (v.awaits_keys) statistics_problem(f, PROBLEM_WAITING, REPLICA_LACKS_KEYS);
     if (cluster != NULL && !v.quorum)
         statistics_problem(f, quorum_problem(cluster, &v), "%s", v.why);
     STATISTIC(

@@ -12,7 +12,9 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/plugin/bundled.h"
+#include "core/store/compact.h"
 #include "core/store/types.h"
 #include "plugins/internal/tiering/tier_private.h"
 
@@ -189,7 +191,7 @@ struct warm_scan {
     struct tier *tier;
     uint64_t sum, n_keys, logged_ms;
     uint32_t used_types; /* One bit for each type number that a value has. */
-    bool has_other_format, has_invalid_label;
+    bool has_other_format, has_invalid_label, is_too_large;
     struct seal seal;
     /* Location of the seal. Its `location` is 0 if no seal was found. */
     struct loom_storage_io seal_io;
@@ -243,6 +245,9 @@ static int on_found(void *to, const struct loom_storage_io *io)
         f->logged_ms = clock_boot_ms();
         LOG_INFO("storage", "warm start in progress: %" PRIu64 " keys loaded", f->n_keys);
     }
+    /* The periodic evictions may fall behind the scan. */
+    if (mem_available_bytes() < 0) store_make_space(f->tier->store, clock_unix_ms());
+    if ((f->is_too_large = mem_available_bytes() < 0)) return LOOM_E_NOMEM;
     partition_lock(key.partition, clock_unix_ms());
     int rc = insert_found(&key, io);
 
@@ -366,6 +371,13 @@ static int begin_empty(struct tier *tier, struct error *error)
                      error_name(rc));
 }
 
+static bool may_evict_all(const struct store *store)
+{
+    for (uint8_t db = 0; db < STORE_DBS; db++)
+        if (!store_evicts_from(store, db, false)) return false;
+    return true;
+}
+
 int tier_recover(struct tier *tier, struct error *error)
 {
     struct warm_scan f = {.tier = tier, .logged_ms = clock_boot_ms()};
@@ -375,6 +387,11 @@ int tier_recover(struct tier *tier, struct error *error)
     if (LOAD_RELAXED(tier->stopping))
         return error_set(error, LOOM_E_CANCELLED, "warm start canceled: the node is shutting down");
     if (check_readable(&f, error) != 0) return LOOM_E_CONFIG;
+    if (f.is_too_large && !may_evict_all(tier->store))
+        return error_set(error, LOOM_E_CONFIG,
+                         "not enough memory to load the data: storage %.120s has more than %" PRIu64
+                         " keys. Raise the memory of the container, or empty the directory",
+                         backend_location(tier), f.n_keys);
     if (f.has_invalid_label) why = error_name(LOOM_E_CORRUPT);
     if (why == NULL && (f.n_keys > 0 || f.seal_io.location != 0)) why = accept_recovered(tier, &f);
     if (why != NULL) {

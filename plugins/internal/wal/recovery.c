@@ -38,8 +38,8 @@ static void on_progress(uv_timer_t *timer)
     entries = status.replayed_entries - r->seen_entries;
     r->seen_entries = status.replayed_entries;
     r->seen_ns = now_ns;
-    bool is_idle =
-        entries == 0 && status.done_bytes == r->seen_bytes && status.disk_fault == DISK_FAULT_NONE;
+    bool is_idle = entries == 0 && status.done_bytes == r->seen_bytes &&
+                   status.disk_fault == DISK_FAULT_NONE && !status.snapshot_running;
 
     STORE_RELAXED(r->n_idle_reports, is_idle ? r->n_idle_reports + 1 : 0);
     r->seen_bytes = status.done_bytes;

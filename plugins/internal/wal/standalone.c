@@ -143,6 +143,7 @@ static bool standalone_work(struct submit_queue *queue, struct group *group)
     group->housekeeping_us = 0;
     if (!group_open_batch(queue, group)) {
         group_refuse_all(queue, taken.first);
+        STORE_RELAXED(group->awaits_memory, false);
         return false;
     }
     bool follows_undoable = group->unresolved_bytes >= UNDOABLE_BYTES_MIN && has_undoable(group);
@@ -153,11 +154,15 @@ static bool standalone_work(struct submit_queue *queue, struct group *group)
 
     stall_lock(&group->lock);
     if (group->open->has_entry) group->last_index++;
+    STORE_RELAXED(group->awaits_memory, group->open->awaits_memory);
     group_close_batch(group);
     if (left == NULL) return true;
     if ((*taken.last = group->ready.first) == NULL) group->ready.last = taken.last;
     group->ready.first = left;
-    return true;
+    if (!group->awaits_memory) return true;
+    /* The next attempt follows a commit, a step of a snapshot, a new request or a tick. */
+    __atomic_store_n(&group->waiting, 1, __ATOMIC_RELEASE);
+    return false;
 }
 
 static void standalone_advance(struct submit_queue *queue, struct group *group)
@@ -174,6 +179,7 @@ static void standalone_advance(struct submit_queue *queue, struct group *group)
         group_release_batch(queue, group);
     }
     ASSERT(group->applied == group->commit && group->commit <= group->last_index);
+    if (group->awaits_memory) return;
     if (group->head == NULL) __atomic_store_n(&group->waiting, 0, __ATOMIC_RELEASE);
     else if (group->head->is_undone) return;
     if (group->ready.first != NULL && group_has_capacity(group)) worker_wake(group);

@@ -2,17 +2,10 @@
 import contextlib
 import random
 
-import pytest
-
-from kit import cgroup, where
-from kit.cache_cluster import balanced, cache_cluster
-from kit.cluster import Cluster
 from kit.wire import Closed, command
 
 MIB = 1 << 20
 NOISE = random.Random(0).randbytes(MIB)
-LOGGED = {"server__persistence_enabled": "true", "persistence__sync": "never", "persistence__segment_size": "16MiB"}
-MODES = {"memory": {}, "log": LOGGED, "follower": LOGGED, "sharded": {**LOGGED, "cluster__groups": 4}, "cache": {}}
 
 
 def noise(n_bytes):
@@ -64,31 +57,3 @@ def press(connect):
         with connect() as wire:
             fill(wire, "large", 100_000, 100 * MIB)
             assert wire.ask("SET", "last", "alive") == "OK" and wire.ask("GET", "last") == b"alive"
-
-
-def start_full(scene, mode, mib, is_real=False, **options):
-    """Starts the nodes of one of MODES with default limits for this much memory, fills them, and returns them.
-
-    The first node is a follower if the mode has one. With is_real, a cgroup enforces the limit.
-    """
-    def limit(i):
-        return {"prefix": cgroup.with_memory(scene, mib * MIB, f"node-{i}")} if is_real \
-            else {"server__process_memory_max": f"{mib}MiB"}
-
-    if where.sanitized():
-        pytest.skip("a sanitizer has its own allocator")
-    options = {**MODES[mode], **options}
-    if mode == "memory":
-        nodes = [scene.node(**options, **limit(0))]
-    elif mode == "log":
-        nodes = [scene.node(persistence__dir=scene.directory / "wal", **options, **limit(0))]
-    else:
-        cluster = cache_cluster(scene, **options) if mode == "cache" else Cluster(scene, **options)
-        for i in range(3):
-            cluster.start(i, **limit(i))
-        leaders = balanced(cluster) if mode == "cache" else cluster.ready().calm().status(0)["leaders"]
-        nodes = [cluster.nodes[i] for i in sorted(range(3), key=lambda i: cluster.name(i) == leaders[0])]
-    with nodes[0].wire() as wire:
-        limit_bytes = int(wire.ask("CONFIG", "GET", "maxmemory")[1])
-        fill(wire, "filler", 10_000, limit_bytes * (3 if mode == "cache" else 1) * 17 // 16)
-    return nodes

@@ -80,7 +80,8 @@ def write_bulk(run, client, value_bytes, total_bytes):
     """Writes new keys with the names that the check values_are_intact expects."""
     prefix, value, sent = f"kept:bulk:{client.rng.randrange(10**9)}", noise(value_bytes), time.monotonic()
     n = min(1 + total_bytes // value_bytes, 200)
-    run.check_refusals(MAIN, sent, client.pipeline(MAIN, [("SET", f"{prefix}:{i}:{value_bytes}", value) for i in range(n)]))
+    writes = [("SET", f"{prefix}:{i}:{value_bytes}", value) for i in range(n)]
+    run.check_refusals(MAIN, sent, client.pipeline(MAIN, writes))
 
 
 @workload(when=lambda config: config.cgroup_mib and config.evicts(MAIN))

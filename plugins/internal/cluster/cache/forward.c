@@ -89,6 +89,8 @@ static uint32_t add_batch(struct cache_queue *q, uint32_t group)
 
     cache_put(&q->out, 0, 4);
     while (s->waiting.first != NULL && !is_message_full(q, q->records.bytes)) {
+        /* Only the first request has waited for its memory. */
+        if (n > 0 && !request_can_be_sent(s->waiting.first)) break;
         struct request *t = request_pop(&s->waiting.first);
 
         if (!request_can_be_sent(t)) {
@@ -220,7 +222,7 @@ static bool take_result(struct cache_queue *q, uint32_t peer, uint64_t version, 
 
         request->took_ns = took_ns;
         pending_reply_begin(&q->queue->reply, request->proto);
-        if (reply.len <= MEM_STEP_BYTES || headroom_fits(reply.len))
+        if (reply.len <= MEM_STEP_BYTES || mem_is_available(reply.len))
             reply_raw(&q->queue->reply, reply.data, reply.len);
         else reply_error(&q->queue->reply, REQUEST_REPLY_NOT_SENT);
         cache_finish(q, request, version);
@@ -337,6 +339,7 @@ static bool read_request(struct intake *t, struct request *ret)
         ret->db = record.db;
         ret->argc = record.argc;
         ret->argv = (struct loom_slice *)(uintptr_t)record.argv;
+        for (uint32_t i = 0; i < record.argc; i++) ret->bytes += record.argv[i].len;
         return true;
     }
     if (record.kind != RECORD_EXEC) return false;
@@ -344,6 +347,7 @@ static bool read_request(struct intake *t, struct request *ret)
     int rc = transaction_decode(&t->records, &record, &call, &ret->transaction, &t->error);
 
     if (rc == 0) ret->command = command_find(exec[0]);
+    if (rc == 0) ret->bytes = transaction_bytes(ret->transaction);
     ret->argc = 1;
     ret->argv = (struct loom_slice *)(uintptr_t)exec;
     return rc == 0 || rc == LOOM_E_UNSUPPORTED;
@@ -418,7 +422,7 @@ static bool answer_request(struct intake *t, uint32_t group, struct request *req
     else if (reply->failed == REPLY_NOMEM) error = REQUEST_REPLY_NOT_SENT;
     else if (reply->failed || reply_waiting(reply) > REPLY_BYTES_MAX)
         error = REQUEST_REPLY_LOST "is too large to send between nodes";
-    else if (reply_waiting(reply) > MEM_STEP_BYTES && !headroom_fits(3 * reply_waiting(reply)))
+    else if (reply_waiting(reply) > MEM_STEP_BYTES && !headroom_has_copies(reply_waiting(reply), 3))
         error = REQUEST_REPLY_NOT_SENT;
     t->has_written |= request->command != NULL && !(request->command->flags & COMMAND_READ);
     if (error != NULL) {

@@ -121,6 +121,9 @@ bool cache_execute(struct submit_queue *queue, uint32_t group, struct request *r
         reply_error(&queue->reply, "%s", busy);
         return true;
     }
+    if (write_may_have_to_wait(&queue->write_wait, request) &&
+        write_must_wait(&queue->write_wait, cache->replica->store, request, queue->now_ms))
+        return false;
     /* A series of SCRIPT LOAD must not wait in every group for the copy of each new version. */
     if (uses_metadata && group != 0)
         uses_metadata = strcmp(request->command->name, "script|load") != 0;

@@ -2,6 +2,7 @@
  * entries. */
 #include "plugins/internal/cluster/check/check_private.h"
 
+#include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/store/extension.h"
 
@@ -110,7 +111,7 @@ static void check_group(struct check *check, uint64_t now_ms)
     stall_lock(&group->lock);
     if (group->member != NULL && group->raft != NULL) {
         check_votes_count(check, now_ms);
-        transfer_target = quarantine_poll(check);
+        transfer_target = quarantine_poll(check, now_ms);
         scrub_after_io_errors(check, now_ms);
         scrub_propose_if_due(check, now_ms);
     }
@@ -202,11 +203,33 @@ bool check_may_lead(const struct group *group, uint64_t id)
     return voter == NULL || voter->state != CHECK_QUARANTINED;
 }
 
+void check_await_keys(struct group *group)
+{
+    struct check *check = check_of(group);
+
+    check->saved_state = check->state;
+    STORE_RELAXED(check->awaits_keys, true);
+    STORE_RELAXED(check->state, CHECK_QUARANTINED);
+    LOG_WARN("check",
+             "the data do not fit in the process: group %u starts without its keys, and gets them "
+             "from another member when the leader has evicted enough",
+             group->index);
+}
+
+bool check_awaits_keys(const struct group *group)
+{
+    const struct check *check = check_of(group);
+
+    return check != NULL && LOAD_RELAXED(check->awaits_keys);
+}
+
 void check_replaced(struct group *group)
 {
     struct check *check = check_of(group);
 
     if (check == NULL) return;
+    STORE_RELEASE(group->lacks_keys, false);
+    STORE_RELAXED(check->awaits_keys, false);
     quarantine_forget_sums(check);
     if (check->state == CHECK_CONSISTENT) return;
     if (group->applied > 0) __atomic_fetch_add(&check->all->n_reinstalls, 1, __ATOMIC_RELAXED);
@@ -232,6 +255,9 @@ void check_split(struct group *parent, struct group *child, bool has_keys)
     to->scrub.began_ms = from->scrub.began_ms;
     if (!has_keys || from->state == CHECK_CONSISTENT) return;
     STORE_RELAXED(to->state, from->state);
+    STORE_RELEASE(child->lacks_keys, parent->lacks_keys);
+    STORE_RELAXED(to->awaits_keys, from->awaits_keys);
+    to->saved_state = from->saved_state;
     to->differs_index = from->differs_index;
     to->scrub.asked = true;
     evidence_add(to, "inherits the state of group %u, from which it was split", parent->index);
@@ -247,6 +273,7 @@ void check_view(struct cluster *c, struct check_view *ret)
                                .n_reinstalls = LOAD_RELAXED(all->n_reinstalls)};
     DATA_GROUPS_EACH (i, c->replica) {
         ret->states[i] = (uint8_t)LOAD_RELAXED(all->groups[i].state);
+        ret->awaits_keys[i] = LOAD_RELAXED(all->groups[i].awaits_keys);
         ret->n_quarantined += ret->states[i] == CHECK_QUARANTINED;
         ret->n_disputed += ret->states[i] == CHECK_DISPUTED;
     }

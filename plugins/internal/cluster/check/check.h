@@ -7,6 +7,7 @@
  *   CONSISTENT  -> DISPUTED     members differ, and no majority agrees
  *   DISPUTED    -> CONSISTENT   a late vote or a later scrub puts this member in a majority
  *   DISPUTED    -> QUARANTINED  a late vote or a later scrub puts it outside the majority
+ *   any state   -> QUARANTINED  the member starts without its keys, which do not fit
  *   QUARANTINED -> CONSISTENT   another member's snapshot has durably replaced the data
  *
  * A quarantined member keeps its Raft log and its vote, but no later command reads its data. */
@@ -26,6 +27,7 @@ enum check_state { CHECK_CONSISTENT, CHECK_DISPUTED, CHECK_QUARANTINED };
 
 struct check_view {
     uint8_t states[REPLICA_IDS_MAX]; /* An enum check_state for each group. */
+    bool awaits_keys[REPLICA_IDS_MAX];
     /* Numbers of groups that are currently quarantined and disputed. */
     uint32_t n_quarantined, n_disputed;
     /* The following counters are totals since startup. */
@@ -96,6 +98,11 @@ bool check_may_lead(const struct group *group, uint64_t id);
  * child takes over its part of a running scrub. If it has the parent's keys, it also inherits a
  * quarantine or dispute. */
 void check_split(struct group *parent, struct group *child, bool has_keys);
+/* check_await_keys() quarantines a group that starts with group->lacks_keys. The disk has an intact
+ * copy, so this quarantine is not saved. check_awaits_keys() returns true until the group has saved
+ * its new keys. Any thread may call that function. */
+void check_await_keys(struct group *group);
+bool check_awaits_keys(const struct group *group);
 /* check_replaced() is called after the group's data has been replaced by a snapshot or dropped. */
 void check_replaced(struct group *group);
 

@@ -76,9 +76,11 @@ static size_t evidence_print(struct checks *all, char *text)
         const struct check *check = &all->groups[i];
 
         stall_lock(&check->group->lock);
-        if (check->state != CHECK_CONSISTENT)
+        enum check_state state = check->awaits_keys ? check->saved_state : check->state;
+
+        if (state != CHECK_CONSISTENT)
             n += (size_t)snprintf(text + n, FILE_BYTES - n, "%s %u %" PRIu64 "\n",
-                                  check->state == CHECK_DISPUTED ? "disputed" : "quarantined", i,
+                                  state == CHECK_DISPUTED ? "disputed" : "quarantined", i,
                                   check->differs_index);
         pthread_mutex_unlock(&check->group->lock);
     }

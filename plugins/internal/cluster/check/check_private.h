@@ -81,7 +81,10 @@ struct check {
     /* While quarantined: id of the node from which a snapshot is expected, or 0 if none is chosen
      * yet. */
     uint64_t source;
-    bool forced; /* True if an operator chose the source. */
+    bool forced;                  /* True if an operator chose the source. */
+    bool awaits_keys;             /* Relaxed atomic. See check_await_keys(). */
+    enum check_state saved_state; /* While awaits_keys: the state of the copy on the disk. */
+    uint64_t orphaned_ms;         /* The time since which no voter has had a usable copy, or 0. */
 };
 
 /* check_first_range() returns the first range of a group's digest. The digest always has the width
@@ -176,7 +179,7 @@ void quarantine_set_state(struct check *check, enum check_state state, uint64_t 
                           const char *why);
 /* quarantine_poll() advances the repair of a quarantined group. It returns the id of the member to
  * which leadership must be transferred, because this leader is quarantined, or 0. */
-uint64_t quarantine_poll(struct check *check);
+uint64_t quarantine_poll(struct check *check, uint64_t now_ms);
 
 /* ---- check_evidence.c ------------------------------------------------------------------------ */
 

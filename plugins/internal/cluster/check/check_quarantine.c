@@ -7,6 +7,9 @@
  * leadership again. */
 #include "plugins/internal/cluster/check/check_private.h"
 
+/* The other members must have the time to come to the same conclusion. */
+#define ORPHANED_MS 3000u
+
 void quarantine_forget_sums(struct check *check)
 {
     check->sums.first = check->sums.end = check->sums.scrub_index = 0;
@@ -63,9 +66,15 @@ void check_search_step(struct group *group)
 
 /* choose_source() selects the member from which to install a snapshot. Equal entry checksums prove
  * nothing about a member's other keys. The source must therefore have passed a scrub that is not
- * older than the difference. Otherwise corruption on the source could gain a majority. */
+ * older than the difference. Otherwise corruption on the source could gain a majority.
+ *
+ * A member that only lacks its keys has seen no difference, and trusts a source like any member
+ * that lags. It asks for a snapshot up to its applied index, so it first applies the evictions. */
 static void choose_source(struct check *check, struct check_voter *const *voters, uint32_t n)
 {
+    const struct group *group = check->group;
+    bool is_early =
+        group->lacks_keys && (group->fitting_index == 0 || group->applied < group->fitting_index);
     uint64_t source = 0;
     bool disputed = false;
 
@@ -78,7 +87,7 @@ static void choose_source(struct check *check, struct check_voter *const *voters
             source = voters[i]->id;
     }
     check->scrub.asked = source == 0 && !disputed;
-    check->source = check->searched == NULL ? source : 0;
+    check->source = check->searched == NULL && !is_early ? source : 0;
 }
 
 /* best_successor() returns the id of the usable voter with the longest log, or 0. */
@@ -95,13 +104,38 @@ static uint64_t best_successor(struct check *check)
     return id;
 }
 
-uint64_t quarantine_poll(struct check *check)
+/* stop_if_orphaned() stops a member without keys if no other voter can provide them. */
+static void stop_if_orphaned(struct check *check, uint64_t now_ms)
+{
+    const struct group *group = check->group;
+    const struct voters *voters = &group->member->voters;
+    bool is_orphaned = group->lacks_keys && check_takes_part(check);
+    struct error error;
+
+    for (uint32_t i = 0; is_orphaned && i < voters->n_others; i++) {
+        const struct check_voter *voter = check_voter_of(check, voters->others[i]);
+
+        is_orphaned = voter != NULL && voter->state == CHECK_QUARANTINED;
+    }
+    if (!is_orphaned) check->orphaned_ms = 0;
+    else if (check->orphaned_ms == 0) check->orphaned_ms = now_ms;
+    if (!is_orphaned || now_ms < check->orphaned_ms + ORPHANED_MS) return;
+    error_set(
+        &error, LOOM_E_CONFIG,
+        "not enough memory to load the data: no member of group %u can hold its keys. Nothing "
+        "was lost. Give one member its former memory until the others are ready",
+        group->index);
+    replica_broken(group->replica, &error);
+}
+
+uint64_t quarantine_poll(struct check *check, uint64_t now_ms)
 {
     struct check_voter *voters[RAFT_MEMBERS_MAX];
     struct group *group = check->group;
 
     if (check->searched != NULL) member_add_job(group, JOB_SEARCH);
-    if (check->state != CHECK_CONSISTENT && group->member->voters.sole &&
+    stop_if_orphaned(check, now_ms);
+    if (check->state != CHECK_CONSISTENT && group->member->voters.sole && !group->lacks_keys &&
         !member_installing(group->member))
         quarantine_set_state(check, CHECK_CONSISTENT, 0, "no other copy of the group remains");
     bool is_quarantined = check->state == CHECK_QUARANTINED;
@@ -130,6 +164,9 @@ static int reinstall_from(struct check *check, uint64_t source, bool only_check,
             error, LOOM_E_STATE,
             "cannot reinstall group %u: a snapshot is already being installed on this node",
             group->index);
+    if (group->lacks_keys)
+        return error_set(error, LOOM_E_STATE, "cannot reinstall group %u: " REPLICA_LACKS_KEYS,
+                         group->index);
     if (source == group->replica->self) {
         if (only_check) return 0;
         quarantine_forget_sums(check);

@@ -367,7 +367,12 @@ static void diagnose_tolerance(struct diagnosis *d)
 static bool describe_replica(const struct check_view *view, uint32_t group,
                              char ret[FINDING_TEXT_BYTES])
 {
-    if (view->states[group] == CHECK_QUARANTINED)
+    if (view->awaits_keys[group])
+        snprintf(ret, FINDING_TEXT_BYTES,
+                 "replica quarantined: the keys of group %u did not fit in this node's memory. "
+                 "Another member sends them when the leader has evicted enough",
+                 group);
+    else if (view->states[group] == CHECK_QUARANTINED)
         snprintf(ret, FINDING_TEXT_BYTES,
                  "replica quarantined: this node's copy of group %u differs from the majority. It "
                  "serves no requests until it is reinstalled, which needs a reachable majority "

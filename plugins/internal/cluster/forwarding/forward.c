@@ -345,7 +345,7 @@ static bool read_chunk(struct submit_queue *queue, struct forward_batch *batch, 
     if (batch->requests[i] == NULL) return true;
     if (offset == 0 && (batch->large == NULL || batch->large_request != i)) {
         blob_drop(batch->large);
-        batch->large = headroom_fits(bytes) ? blob_new(bytes) : NULL;
+        batch->large = mem_is_available(bytes) ? blob_new(bytes) : NULL;
         batch->large_request = i;
         batch->large_bytes = 0;
         if (batch->large == NULL) request_fail(queue, batch_take(batch, i), REQUEST_REPLY_NOT_SENT);

@@ -300,6 +300,13 @@ static struct request *new_refusal(struct intake *t, const char *why)
     return request_new_completed(queue, &queue->reply, false);
 }
 
+/* may_copy() returns true if there is memory for a command that has arrived. The sender's window
+ * limits those of ordinary size, and they can wait only after the copy, so they are prepaid. */
+static bool may_copy(size_t bytes)
+{
+    return mem_is_available(bytes) || (bytes <= 2 * MEM_LARGE_BYTES && mem_prepay(bytes, 0));
+}
+
 /* new_oversized() creates a request with the error for a command that does not fit in memory. */
 static struct request *new_oversized(struct intake *t)
 {
@@ -346,9 +353,10 @@ static struct request *new_request(struct intake *t, const struct record *record
     size_t bytes = arguments_size(&call).bytes;
 
     /* A refusal needs as much memory as a small request. */
-    if (bytes > sizeof(struct request) && !headroom_fits(bytes)) return new_oversized(t);
+    if (bytes > sizeof(struct request) && !may_copy(bytes)) return new_oversized(t);
     struct request *request = request_new(queue, &call, of);
 
+    mem_prepay_end();
     if (request == NULL) return NULL;
     request->logged = command->flags & COMMAND_LOGGED;
     return request;
@@ -373,7 +381,7 @@ static struct request *new_exec(struct intake *t, const struct record *record, s
 
     mem_prepay_end();
     if (rc != 0) return rc == LOOM_E_UNSUPPORTED ? new_refusal(t, error->text) : NULL;
-    if (transaction_bytes(transaction) > MEM_STEP_BYTES && !headroom_fits(0)) {
+    if (transaction_bytes(transaction) > MEM_STEP_BYTES && !may_copy(0)) {
         transaction_destroy(transaction);
         return new_oversized(t);
     }

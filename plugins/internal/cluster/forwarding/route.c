@@ -130,6 +130,16 @@ static enum route_decision leader_decision(struct group *group,
     return DECISION_PROCEED;
 }
 
+/* may_await_copies() is for a request that this node lacks the memory to send. */
+static bool may_await_copies(const struct step *step, const struct request *request)
+{
+    uint64_t wait_ms = cluster_of(step->group)->settings.wait_ms;
+
+    return request->repeated ||
+           (request->logged && request->bytes <= mem_limit_part(HEADROOM_ORDINARY_PARTS) &&
+            step->boot_ms + wait_ms < request->until_ms + WRITE_WAIT_MS);
+}
+
 static enum route_decision route_decision(const struct step *step,
                                           const struct forward_session *session,
                                           const struct request *request)
@@ -159,8 +169,8 @@ static enum route_decision route_decision(const struct step *step,
     if (step->writes_wait && request->logged) return DECISION_WAIT;
     if (request->from == FORWARD_SESSION_LOCAL && !step->open) return DECISION_WAIT;
     if (request->from == FORWARD_SESSION_LOCAL && !step->leads)
-        return request->repeated && !request_can_be_sent(request) ? DECISION_WAIT
-                                                                  : DECISION_PROCEED;
+        return !request_can_be_sent(request) && may_await_copies(step, request) ? DECISION_WAIT
+                                                                                : DECISION_PROCEED;
     if (step->boot_ms < step->group->member->sessions.retry_ms) return DECISION_WAIT;
     if (!step->executes || request->term > raft_term(step->group->raft)) return DECISION_WAIT;
     return leader_decision(step->group, session, request);

@@ -289,6 +289,10 @@ static bool prepay_payload(struct group *group, uint64_t end)
     uint64_t bytes = 0;
 
     if (group->member->memory_wait.retry_ms != 0) return false;
+    if (write_awaits_preimages(&group->write_wait, group->replica->store)) {
+        retry_later(group);
+        return false;
+    }
     for (uint64_t i = group->applied + 1; i <= end; i++) {
         bytes += entry_cache_at(cache, i)->bytes;
         if (entry_cache_at(cache, i)->payload != NULL ||

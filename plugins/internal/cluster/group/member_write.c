@@ -97,6 +97,7 @@ void member_execute(struct submit_queue *queue, struct group *group, struct requ
     if (batch->has_entry) PAUSE_POINT("pause-worker-after-batch");
     stall_lock(&group->lock);
     forward_sessions_put_back(group, requests, false);
+    if (batch->awaits_memory) group->member->sessions.retry_ms = clock_boot_ms() + RETRY_MS;
     if (batch->is_abandoned) {
         member_abandon(group, batch);
         forward_sessions_put_back(group, batch->reads.first, true);

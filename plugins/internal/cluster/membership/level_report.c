@@ -4,11 +4,13 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/param.h>
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/store/pool.h"
 #include "core/store/restore.h"
+#include "plugins/internal/cluster/check/check.h"
 #include "plugins/internal/cluster/membership/reconciler.h"
 #include "plugins/internal/cluster/placement/level.h"
 #include "plugins/internal/wal/write/housekeeping.h"
@@ -21,6 +23,7 @@
  * restart of that node. */
 #define KEPT_MS 60000u
 #define FIT_WARNING_MS 30000u
+#define FIT_PARTS 16 /* A member without keys accepts this part more than its limit. */
 #define REPORT_BYTES_MAX (36u + REPLICA_GROUPS_MAX * LEVELS_BYTES)
 /* A report is sent early when the usage has changed by 1/8 of its distance from the limit, and by
  * at least 1/1024 of the limit. */
@@ -231,7 +234,7 @@ static void note_position(const struct pool *pool, struct group *group, struct g
 {
     stall_lock(&group->lock);
     bool is_whole = group->member != NULL && !member_installing(group->member) &&
-                    LOAD_RELAXED(group->member->voters.belongs);
+                    LOAD_RELAXED(group->member->voters.belongs) && !group->lacks_keys;
     bool is_idle =
         own->applied == group->applied && !group->worker.is_active && group->head == NULL;
 
@@ -276,6 +279,11 @@ static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_
         own->groups[i].used_items = items[i].used;
         s->used_bytes += bytes[i].used;
         s->used_items += items[i].used;
+        /* The space for the missing keys must not be offered to the other groups. */
+        if (check_awaits_keys(cluster_group_at(c, id))) {
+            bytes[i].used = MAX(bytes[i].used, s->newest[i].bytes);
+            items[i].used = MAX(items[i].used, s->newest[i].items);
+        }
         frozen[i] = !has_new_limits && !cluster_is_led(c, id);
         if (!frozen[i]) continue;
         freeze_load(&bytes[i], s->when_led[i].bytes);
@@ -797,6 +805,40 @@ static uint64_t tick_pool(struct cluster *c, struct pool_reports *s, uint64_t he
     return s->changed && s->combined_ms + pause_ms < due_ms ? s->combined_ms + pause_ms : due_ms;
 }
 
+/* missing_keys_fit() returns true if the newest copies of the groups fit into a pool. */
+static bool missing_keys_fit(struct cluster *c, const struct pool_reports *s)
+{
+    int64_t bytes = 0, max = s != NULL ? s->own.max_bytes : 0;
+
+    if (s == NULL || s->combined_ms == 0) return false;
+    for (uint32_t i = 0; i < s->own.n_groups; i++) {
+        const struct group *group = cluster_group_at(c, group_map_id(&c->replica->map, i));
+
+        if (check_awaits_keys(group) && s->newest[i].applied == 0) return false;
+        bytes += check_awaits_keys(group) ? s->newest[i].bytes : s->own.groups[i].used_bytes;
+    }
+    return max == 0 || bytes <= max + max / FIT_PARTS;
+}
+
+/* update_fitting() sets the fitting_index of the groups that lack their keys. */
+static void update_fitting(struct cluster *c)
+{
+    struct pool_reports *const *of = c->level_reports->of;
+    uint32_t pools = store_pools(c->replica->store);
+    bool fits = true;
+
+    POOLS_EACH (i, pools) fits &= missing_keys_fit(c, of[i]);
+    for (uint32_t k = 0; k < of[POOL_SHARED]->own.n_groups; k++) {
+        struct group *group = cluster_group_at(c, group_map_id(&c->replica->map, k));
+        uint64_t index = 0;
+
+        POOLS_EACH (i, fits ? pools : 0) index = MAX(index, of[i]->newest[k].applied);
+        stall_lock(&group->lock);
+        if (!fits || group->fitting_index == 0) group->fitting_index = index;
+        pthread_mutex_unlock(&group->lock);
+    }
+}
+
 uint64_t level_reports_tick(struct cluster *c, uint64_t now_ms)
 {
     uint64_t heartbeat_ms = c->settings.heartbeat_ms;
@@ -815,6 +857,7 @@ uint64_t level_reports_tick(struct cluster *c, uint64_t now_ms)
         if (due_ms < next_ms) next_ms = due_ms;
         for (uint32_t k = 0; s != NULL && k < s->own.n_groups; k++) n_items += s->newest[k].items;
     }
+    if (replica_lacks_keys(c->replica)) update_fitting(c);
     STORE_RELAXED(store_extensions(c->replica->store)->cluster_items, n_items);
     return next_ms;
 }

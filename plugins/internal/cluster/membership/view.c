@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "plugins/common/array_sort.h"
+#include "plugins/internal/cluster/check/check.h"
 #include "plugins/internal/cluster/membership/reconciler.h"
 
 /* A node with a full or stalled disk counts as drained, because as a leader it would refuse the
@@ -70,6 +71,7 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
         if (!cluster_has_group(c, i)) continue;
         ret->n_groups += i != ret->membership_id;
         if (!ret->formed) continue;
+        ret->awaits_keys |= check_awaits_keys(cluster_group_at(c, i));
         if (cluster_is_led(c, i)) ret->ready |= i != ret->membership_id && !cluster_is_removed(c);
         else if (n++ == 0) first = i;
     }

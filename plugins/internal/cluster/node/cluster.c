@@ -7,6 +7,7 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/base/random.h"
 #include "plugins/internal/cluster/check/check.h"
 #include "plugins/internal/cluster/forwarding/forward.h"
@@ -284,7 +285,7 @@ const char *cluster_broadcast_refusal(struct cluster *c, size_t message_bytes)
     for (uint32_t i = 0; i < cluster_n_peers(c); i++)
         if (peer_reachable(&c->peers[i]) && link_out_full(c->peers[i].out))
             return "TRYAGAIN cannot broadcast: the output queue to another node is full";
-    if (!headroom_fits(message_bytes * (1 + cluster_n_peers(c)))) return REQUEST_NO_MEMORY;
+    if (!headroom_has_copies(message_bytes, 1 + cluster_n_peers(c))) return REQUEST_NO_MEMORY;
     return NULL;
 }
 

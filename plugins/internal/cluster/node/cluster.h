@@ -281,9 +281,10 @@ struct cluster_group {
     uint64_t plan_node; /* Id of the node to which the plan refers, or 0. */
 };
 struct cluster_view {
-    bool formed; /* True if this node belongs to a cluster. */
-    bool quorum; /* True if every group has a known leader. */
-    bool ready;  /* True if this node is a member and reaches the leader of some data group. */
+    bool formed;      /* True if this node belongs to a cluster. */
+    bool quorum;      /* True if every group has a known leader. */
+    bool ready;       /* True if this node is a member and reaches the leader of some data group. */
+    bool awaits_keys; /* True if this node has started without keys, because they did not fit. */
     uint32_t replicas;  /* The number of voters that each data group should have. */
     bool is_cache;      /* True in cache mode, where the leader of a group is its owner. */
     bool lists_too_few; /* In cache mode: discovery lists fewer than half of the voters. */

@@ -6,6 +6,7 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "plugins/internal/cluster/check/check.h"
 #include "plugins/internal/cluster/group/split.h"
 #include "plugins/internal/cluster/membership/membership.h"
 
@@ -466,6 +467,11 @@ static int start_member(struct history *h, uint32_t i, struct error *error)
                                .batch_positions = past->batch_positions};
     int rc = raft_boot_config(&boot.boot, &config, error);
 
+    if (rc == 0 && h->r->groups[i].lacks_keys && past->applied == 0)
+        STORE_RELEASE(h->r->groups[i].lacks_keys, false);
+    /* No other member could replace the keys. */
+    if (rc == 0 && h->r->groups[i].lacks_keys && raft_is_sole_voter(&config, h->r->self))
+        rc = LOOM_E_NOMEM;
     /* A sole voter must start a new term. Otherwise it would lead again in the term from before the
      * crash, and could write new entries with the same index and term as entries that a learner
      * already has. */
@@ -477,6 +483,7 @@ static int start_member(struct history *h, uint32_t i, struct error *error)
         rc = replica_write_durably(h->r, &meta, 1, error);
     }
     if (rc == 0) rc = member_open(&h->r->groups[i], &boot, error);
+    if (rc == 0 && h->r->groups[i].lacks_keys) check_await_keys(&h->r->groups[i]);
     past_free(past);
     return rc;
 }

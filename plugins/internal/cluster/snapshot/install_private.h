@@ -71,7 +71,9 @@ enum install_refusal { /* The reasons for refusing a snapshot. */
                        INSTALL_NO_SPACE,
                        /* The received data does not match the announced file. The transfer must
                     * restart. */
-                       INSTALL_DAMAGED
+                       INSTALL_DAMAGED,
+                       /* The snapshot precedes the evictions that make the keys fit. */
+                       INSTALL_TOO_LARGE
 };
 
 /* An offer describes the snapshot of one group: its Raft metadata and its file. */
@@ -118,6 +120,7 @@ struct sending {
         wanted_term;
     /* Last index of the snapshot being sent, or 0. Protected by installs->lock. */
     uint64_t kept_index;
+    uint64_t least_index;     /* The receiver has refused an earlier snapshot as too large. */
     enum sending_state state; /* Other threads read it with relaxed atomics. */
     uint64_t transfer;
     struct install_offer offer;

@@ -173,6 +173,9 @@ static enum install_refusal check_offer(struct installs *all, const struct peer 
         reply_up_to_date(group, peer, offer, now_ms);
     }
     if (why == 0) why = receiving_check_range(group, offer);
+    if (why == 0 && group->lacks_keys && group->fitting_index == 0) why = INSTALL_LATER;
+    if (why == 0 && group->lacks_keys && offer->last_index < group->fitting_index)
+        why = INSTALL_TOO_LARGE;
     pthread_mutex_unlock(&group->lock);
     if (why != 0) return why;
     if (LOAD_RELAXED(r->disk_stalled)) return INSTALL_LATER;
@@ -436,6 +439,7 @@ static void begin_loading(struct installs *all, struct group *group,
     ASSERT(!group->worker.is_active && group->open == NULL);
     STORE_RELEASE(m->leads, 0);
     member_set_data(m, DATA_LOADING);
+    STORE_RELEASE(group->lacks_keys, false);
     member_drop_batches(group);
     group_clear_sections(group);
     if (raft_installing(group->raft)) restart_log(group, offer);
@@ -699,7 +703,8 @@ static void accept_all(struct installs *all, const struct tally *tally, uint64_t
 {
     bool awaits_more = tally->n_coming > 0 && now_ms < tally->first_ready_ms + BATCH_WAIT_MS;
     /* The snapshot that the loaded groups wait for may fail until another group is repaired. */
-    bool awaits_snapshot = tally->n_loaded > 0 && !snapshotter_has_failed(all->c->replica);
+    bool awaits_snapshot = tally->n_loaded > 0 && !snapshotter_has_failed(all->c->replica) &&
+                           !replica_lacks_keys(all->c->replica);
     bool is_due = tally->n_ready > 0 && tally->n_loading == 0 && !awaits_snapshot && !awaits_more;
 
     if (!is_due || !snapshotter_pause(all->c->replica) || LOAD_RELAXED(all->c->replica->stopping))

@@ -249,7 +249,7 @@ static int sending_prepare(struct installs *all, struct sending *s, struct error
     if (found == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot list snapshots: out of memory");
     pthread_mutex_lock(&all->lock);
-    index = s->wanted_index;
+    index = s->wanted_index > s->least_index ? s->wanted_index : s->least_index;
     pthread_mutex_unlock(&all->lock);
     rc = snapshot_list(r->disk, r->dir, found, &n, NULL, NULL, error);
     chosen = rc == 0 ? choose_snapshot(found, n, s, index, &r->groups[s->group], &g) : NULL;
@@ -380,10 +380,12 @@ static void on_refusal(struct installs *all, struct sending *s, enum install_ref
                                           "it already has these entries",
                                           "it has a newer term",
                                           "its disk is full",
-                                          "the data that it received is corrupt"};
+                                          "the data that it received is corrupt",
+                                          "it needs a newer one, with fewer keys"};
     uint64_t pause_ms = why == INSTALL_NO_SPACE ? DISK_FULL_RETRY_MS : RETRY_MS;
 
-    if (why > INSTALL_LATER && why <= INSTALL_DAMAGED)
+    if (why == INSTALL_TOO_LARGE) s->least_index = s->offer.last_index + 1;
+    if (why > INSTALL_LATER && why <= INSTALL_TOO_LARGE)
         LOG_INFO("replica", "snapshot refused: group %u, by node %s: %s", s->group, s->peer->name,
                  reasons[why]);
     abort_transfer(all, s, now_ms, pause_ms);

@@ -287,7 +287,7 @@ bool link_put(struct link_out *out, uint8_t kind, uint16_t channel, const struct
         if (put_small(out, channel, (const char *)&head, bytes, parts, n_parts, &queued))
             return queued;
     }
-    if (bytes > HUGE_BYTES && !headroom_fits(bytes)) return false;
+    if (bytes > HUGE_BYTES && !mem_is_available(bytes)) return false;
     message = mem_alloc(MEM_LOG, sizeof *message + bytes);
     if (message == NULL) return false;
     *message = (struct message){.bytes = bytes, .kind = kind};

@@ -220,9 +220,8 @@ static bool waits_for_wal(const struct conn_requests *t, const struct pending_re
            (request->queue != NULL || request == t->deferred_write);
 }
 
-/* requests_abandon_overdue() is called at every tick. If a connection's first request has waited for
- * request_ops.wait_limit_ms(), its unfinished requests that depend on the WAL get an error
- * reply. */
+/* requests_abandon_overdue() is called at every tick. If a connection's first request has waited
+ * for request_ops.wait_limit_ms(), its unfinished requests that depend on the WAL get an error. */
 void requests_abandon_overdue(struct loop *loop)
 {
     uint32_t limit_ms = loop->server->request_ops->wait_limit_ms(loop->queue);

@@ -1,5 +1,5 @@
-/* This file lets a filter review the reply of a command before it is sent (review() in filter.h). The filter
- * may delay the reply, replace it, or have the command run again.
+/* This file lets a filter review the reply of a command before it is sent (see filter.h). The
+ * filter may delay the reply, replace it, or have the command run again.
  *
  * A command that runs again must not be overtaken by later commands of its client. Only reads may
  * therefore follow a read that may be retried, and they are retried with it. Nothing may follow a

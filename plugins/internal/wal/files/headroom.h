@@ -20,14 +20,14 @@ static inline uint64_t headroom_part(uint32_t n_parts, uint64_t least_bytes, uin
     return (uint64_t)bytes < most_bytes ? (uint64_t)bytes : most_bytes;
 }
 
-/* headroom_fits() returns true if a copy of this size may be made. A copy of ordinary size may use
- * half of the reserve, so that a greedy client fails before its neighbors do. */
-static inline bool headroom_fits(uint64_t bytes)
+/* headroom_has_copies() returns true if there is memory for n copies of a message. All but the
+ * first exist only briefly, so they may use the margin that mem_is_available() leaves. */
+static inline bool headroom_has_copies(uint64_t bytes, uint32_t n)
 {
-    int64_t missing = (int64_t)bytes - mem_available_bytes();
-
-    return missing <= 0 ||
-           (bytes <= MEM_LARGE_BYTES && missing <= (int64_t)mem_limit_get().reserve_bytes / 2);
+    return mem_is_available(bytes) && mem_available_bytes() >= (int64_t)(n * bytes);
 }
+
+/* A write above this part of the process may never fit, so others must not wait with it. */
+#define HEADROOM_ORDINARY_PARTS 32
 
 #endif

@@ -1,5 +1,5 @@
-/* Loading a snapshot and applying a log can neither evict nor skip a record. If the data do not fit
- * into the process, the node must stop with a message before the kernel kills it.
+/* If the data of a snapshot or a log do not fit into the process and cannot be evicted
+ * (records/load_eviction.h), the node must stop with a message before the kernel kills it.
  *
  * Thread: any. */
 #ifndef PLUGINS_INTERNAL_WAL_FILES_LOAD_MEMORY_H

@@ -259,7 +259,7 @@ uint64_t wal_append_deferred(struct wal *wal, struct wal_frame *frames, size_t n
         scratch_bytes += frame_pack_scratch_bytes(frames[i].payload);
     }
     if (n > FRAMES_ON_STACK) packed = mem_alloc(MEM_LOG, n * sizeof *packed);
-    if (scratch_bytes > 0 && pack_now(wal) && headroom_fits(3 * scratch_bytes))
+    if (scratch_bytes > 0 && pack_now(wal) && mem_is_available(3 * scratch_bytes))
         scratch = mem_alloc(MEM_LOG, scratch_bytes);
     if (packed != NULL) {
         for (size_t i = 0; i < n; i++) {

@@ -38,6 +38,8 @@ struct checkpoint_records {
     char *at;
     size_t bytes, capacity;
     uint64_t n;
+    /* A large record waits this long for its memory. A wait that times out resets it to 0. */
+    uint32_t wait_ms;
 };
 void checkpoint_records_free(struct checkpoint_records *records);
 /* checkpoint_records_other() appends a record that does not describe an entry. Its content is head

@@ -1,5 +1,5 @@
 /* This file loads the records of a checkpoint into an empty store in bulk. Loading bypasses
- * commands, eviction and the WAL.
+ * commands and the WAL.
  *
  * Records are processed in batches. A batch is parsed, hashed and prefetched together, so that its
  * cache misses overlap. Consecutive records of the same partition are then inserted under one
@@ -15,6 +15,7 @@
 #include "core/store/prefetch.h"
 #include "plugins/internal/wal/files/load_memory.h"
 #include "plugins/internal/wal/records/checkpoint_record.h"
+#include "plugins/internal/wal/records/load_eviction.h"
 #include "plugins/internal/wal/records/missing_type.h"
 
 #define BATCH 32
@@ -112,6 +113,7 @@ static int load_object(const struct store *store, const struct checkpoint_record
     object->ends_ms = record->ends_ms;
     object->key_expires_ms = record->key_expires_ms;
     object->charge = object->heap_bytes;
+    load_note_object(record->ends_ms, record->key_expires_ms);
     /* If the object has an end time, record->expires_ms is the earlier of the two times. */
     uint64_t expires_ms = record->ends_ms != 0 ? record->key_expires_ms : record->expires_ms;
 
@@ -184,6 +186,7 @@ static int insert_chunk(struct load *l, const struct loaded *one, uint64_t i, lo
 {
     struct object *object;
 
+    if (e == NULL && load_has_evicted()) return 0;
     if (e == NULL || entry_type(e) != ENTRY_TYPE_OBJECT || value_type(e) != one->type)
         return load_corrupt(l, i, one->offset, "the record continues a value that does not exist");
     if (object_own(&one->key, &e, &object) != 0) return load_failed(l, one, i, LOOM_E_NOMEM);
@@ -293,6 +296,7 @@ int checkpoint_load_group(struct store *store, uint32_t first, uint32_t n_partit
                      .error = error};
     int rc = 0;
 
+    if (load_must_evict(records.len)) load_evict(l.now_ms);
     if (!store_can_load(store, records.len))
         return error_set(error, LOOM_E_NOMEM, "cannot load snapshot records: out of memory");
     while (rc == 0 && l.n_done < n) {
@@ -300,6 +304,7 @@ int checkpoint_load_group(struct store *store, uint32_t first, uint32_t n_partit
         if (rc == 0) rc = insert_batch(&l);
         drop_batch(&l);
         if (store_has_tier(store)) store_tier(store)->rebalance(store, l.now_ms);
+        if (load_must_evict(0)) load_evict(l.now_ms);
     }
     if (rc == 0 && unpack_left(&l.rest) > 0)
         rc = load_corrupt(&l, n, load_offset(&l), "unexpected data after the last record");

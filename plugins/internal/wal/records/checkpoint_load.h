@@ -6,8 +6,8 @@
 #include "core/store/object.h"
 #include "plugins/internal/wal/records/checkpoint.h"
 
-/* checkpoint_load() inserts n snapshot records into an empty store in bulk. It runs no commands and
- * evicts nothing; a later rebalance enforces the memory limit. It locks the partitions itself.
+/* checkpoint_load() inserts n snapshot records into an empty store in bulk. It runs no commands,
+ * and evicts only as load_eviction.h describes. It locks the partitions itself.
  *
  * other() receives, in order, the bytes of each record that is not a key. It may be NULL if no such
  * records are allowed. A non-zero result of other() stops the load and is returned.

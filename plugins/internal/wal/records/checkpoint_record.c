@@ -6,6 +6,7 @@
 
 #include "core/base/blob.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/store/extension.h"
 
 /* As in the store, the uncompressed length precedes the LZ4 block. */
@@ -170,8 +171,13 @@ int checkpoint_records_reserve(struct checkpoint_records *records, size_t bytes)
     if (need <= records->capacity) return 0;
     if (need < records->capacity + records->capacity / 2)
         need = records->capacity + records->capacity / 2;
+    /* A large value is copied without a lock, so it can wait until clients have made space. */
+    if (bytes > MEM_LARGE_BYTES && records->wait_ms != 0 &&
+        !mem_prepay(need - records->capacity, records->wait_ms))
+        records->wait_ms = 0;
     char *at = mem_realloc(MEM_CHECKPOINT, records->at, need);
 
+    if (bytes > MEM_LARGE_BYTES && records->wait_ms != 0) mem_prepay_end();
     if (at == NULL) return LOOM_E_NOMEM;
     touch(at + records->bytes, at + need);
     records->at = at;
@@ -218,7 +224,7 @@ int checkpoint_records_other(struct checkpoint_records *records, struct loom_sli
 void checkpoint_records_free(struct checkpoint_records *records)
 {
     mem_free(MEM_CHECKPOINT, records->at);
-    memset(records, 0, sizeof *records);
+    *records = (struct checkpoint_records){.wait_ms = records->wait_ms};
 }
 
 /* ---- chunks ---------------------------------------------------------------------------------- */

@@ -15,6 +15,7 @@
 #include "plugins/internal/common/metadata.h"
 #include "plugins/internal/wal/files/load_memory.h"
 #include "plugins/internal/wal/records/checkpoint_load.h"
+#include "plugins/internal/wal/records/load_eviction.h"
 #include "plugins/internal/wal/records/missing_type.h"
 
 /* ---- locks ----------------------------------------------------------------------------------- */
@@ -115,6 +116,17 @@ static int lose_value(struct redo *redo, loom_entry *e, uint64_t bytes, uint64_t
     return store_tier(redo->store)->lose(&redo->key, &lost);
 }
 
+/* lose_key() handles a record that needs a value which the load has evicted. The result is evicted
+ * too. If its policy forbids that, the data do not fit. */
+static int lose_key(struct redo *redo, const struct effect_record *record, bool expires)
+{
+    loom_entry *e = stored_entry(&redo->key);
+
+    if (!load_may_lose(record->db, expires)) return LOOM_E_NOMEM;
+    if (e != NULL) partition_remove(&redo->key, e);
+    return 0;
+}
+
 /* A newer build of a third-party plugin writes the format of the entry's epoch, which this build
  * supports. Its version is therefore accepted, so that the plugin can be upgraded node by node. */
 static int take_type(struct unpack *u, const struct loom_type **ret)
@@ -179,6 +191,7 @@ static int redo_object(struct redo *redo, const struct effect_record *record)
     if (object == NULL) return LOOM_E_NOMEM;
     object->ends_ms = unpack_u64(&u);
     object->key_expires_ms = object->ends_ms != 0 ? record->number : 0;
+    load_note_object(object->ends_ms, record->number);
     do {
         struct loom_slice chunk = unpack_slice(&u, unpack_u32(&u));
 
@@ -208,6 +221,7 @@ static int redo_link(struct redo *redo, const struct effect_record *record)
     if (!is_locked(redo, from.partition)) return LOOM_E_CORRUPT;
     loom_entry *e = stored_entry(&from);
 
+    if (e == NULL && load_has_evicted()) return lose_key(redo, record, record->number != 0);
     if (e == NULL || e == stored_entry(&redo->key)) return redo_mismatch(redo, record);
     int rc = value_read(from.partition, e, &view);
 
@@ -246,6 +260,7 @@ static int redo_delete(struct redo *redo, const struct effect_record *record)
     struct partition *p = redo->key.partition;
     loom_entry *e = stored_entry(&redo->key);
 
+    if (record->number == EFFECT_ABSENT) redo->creates_key = true;
     if (e == NULL) return 0;
     if (record->number == EFFECT_EVICTED) partition_evict(p, e, redo->key.key.hash);
     else if (record->number == EFFECT_EXPIRED) partition_remove_expired(p, e);
@@ -317,6 +332,7 @@ static int redo_patch_end(struct redo *redo, const struct effect_record *record)
 
     if (record->body.len != EFFECT_CHECK_BYTES) return LOOM_E_CORRUPT;
     partition_end_at(e, record->number);
+    load_note_object(record->number, redo->object->key_expires_ms);
     if (object_due_ms(redo->object) != 0)
         object_schedule(redo->key.partition, e, redo->key.key.hash);
     if (object_check(redo->object) == le_get(record->body.data, EFFECT_CHECK_BYTES)) return 0;
@@ -353,10 +369,32 @@ static int redo_waiter(struct redo *redo, const struct effect_record *record)
     return 0;
 }
 
+/* changes_evicted() returns true if the record changes a value that the load has evicted. */
+static bool changes_evicted(struct redo *redo, const struct effect_record *record)
+{
+    const uint32_t changes = 1u << EFFECT_DELTA | 1u << EFFECT_SPLICE | 1u << EFFECT_PATCH |
+                             1u << EFFECT_PATCH_END | 1u << EFFECT_EXPIRY;
+    bool creates_key = redo->creates_key;
+
+    redo->creates_key = false;
+    return load_has_evicted() && !creates_key && record->kind < 32 &&
+           (changes >> record->kind & 1) && stored_entry(&redo->key) == NULL;
+}
+
+/* keeps_expiry() returns true if the key of such a record is as evictable afterward as before. */
+static bool keeps_expiry(const struct effect_record *record)
+{
+    if (record->kind == EFFECT_SPLICE || record->kind == EFFECT_PATCH) return true;
+    return record->number != 0 || (record->kind == EFFECT_PATCH_END &&
+                                   !LOAD_RELAXED(load_eviction_current->has_ending_objects));
+}
+
 static int redo_keyed(struct redo *redo, const struct effect_record *record)
 {
     loom_entry *e;
 
+    if (changes_evicted(redo, record))
+        return keeps_expiry(record) ? 0 : lose_key(redo, record, false);
     switch (record->kind) {
     case EFFECT_STRING: return put(redo, record, (struct store_put){.value = record->body});
     case EFFECT_PACKED: return redo_packed(redo, record);
@@ -391,6 +429,11 @@ static int redo_swap(struct redo *redo, const struct effect_record *record)
         record->number >= STORE_DBS)
         return LOOM_E_CORRUPT;
     if (check_same_slots(redo, record->db, (uint8_t)record->number) != 0) return LOOM_E_CONFIG;
+    /* The evicted keys of one database would become keys that the other must keep. */
+    if (load_has_evicted() &&
+        (load_may_lose(record->db, false) != load_may_lose((uint8_t)record->number, false) ||
+         load_may_lose(record->db, true) != load_may_lose((uint8_t)record->number, true)))
+        return LOOM_E_NOMEM;
     store_swap_dbs(redo->store, record->db, (uint8_t)record->number);
     return 0;
 }
@@ -421,20 +464,33 @@ static int redo_metadata(struct redo *redo, const struct effect_record *record)
 
 /* ---- any record ------------------------------------------------------------------------------ */
 
+static int redo_same_key(struct redo *redo, const struct effect_record *record)
+{
+    if (record->kind != EFFECT_PATCH && record->kind != EFFECT_PATCH_END) return LOOM_E_CORRUPT;
+    if (redo->skips_keys) return 0;
+    return redo->key.partition != NULL ? redo_keyed(redo, record) : redo_mismatch(redo, record);
+}
+
 int redo_apply(struct redo *redo, const struct effect_record *record, bool is_same_key)
 {
-    if (is_same_key)
-        return record->kind == EFFECT_PATCH || record->kind == EFFECT_PATCH_END
-                   ? redo_patch(redo, record)
-                   : LOOM_E_CORRUPT;
+    if (is_same_key) return redo_same_key(redo, record);
     finish_object(redo);
+    /* No client reads during recovery, so the locks may be released within an entry. */
+    if (redo->is_recovery && load_must_evict(record->body.len)) {
+        redo_end(redo);
+        redo->locked = NULL;
+        load_evict(redo->entry->timestamp_ms);
+        redo_begin(redo);
+    }
     switch (record->kind) {
     case EFFECT_EPOCH: return redo_epoch(redo, record);
     case EFFECT_SWAP: return redo_swap(redo, record);
     case EFFECT_FLUSH: return redo_flush(redo, record);
     case EFFECT_METADATA_ADD:
     case EFFECT_METADATA_REMOVE: return redo_metadata(redo, record);
-    default: return lock_key(redo, record) ? redo_keyed(redo, record) : misplaced(redo, record->db);
+    default:
+        if (redo->skips_keys) return 0;
+        return lock_key(redo, record) ? redo_keyed(redo, record) : misplaced(redo, record->db);
     }
 }
 

@@ -12,9 +12,11 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/base/stall.h"
 #include "core/store/restore.h"
 #include "plugins/internal/wal/files/load_memory.h"
 #include "plugins/internal/wal/records/checkpoint_load.h"
+#include "plugins/internal/wal/records/load_eviction.h"
 #include "plugins/internal/wal/recovery/fit.h"
 #include "plugins/internal/wal/recovery/regroup.h"
 #include "plugins/internal/wal/recovery/unusable_snapshots.h"
@@ -23,6 +25,7 @@
 #include "plugins/internal/wal/write/group.h"
 
 #define LOAD_THREADS_MAX 8
+#define SNAPSHOT_POLL_MS 100
 
 /* The state of one group of a standalone node while the WAL is read. */
 struct past {
@@ -45,6 +48,7 @@ struct recovery {
     bool is_backup;   /* True if the loaded snapshot comes from a backup. */
     bool has_request; /* True if the options of `loomctl restore` have been read. */
     bool is_out_of_memory;
+    struct load_eviction eviction;
     uint64_t wal_bytes, replayed_bytes; /* The payloads that have been read, and replayed. */
 };
 
@@ -65,6 +69,23 @@ static int check_cancelled(struct replica *r, struct error *error)
 {
     if (!LOAD_RELAXED(r->cancelled)) return 0;
     return error_set(error, LOOM_E_CANCELLED, "recovery canceled: the node is shutting down");
+}
+
+/* A member must later receive keys that fit, and no leader can foresee that for a storage tier. */
+static struct load_eviction *eviction_of(struct recovery *recovery)
+{
+    const struct replica *r = recovery->r;
+
+    return r->cluster != NULL && store_has_tier(r->store) ? NULL : &recovery->eviction;
+}
+
+/* recovery_memory_error() is load_memory_error(), and counts the evicted keys as not loaded. */
+static int recovery_memory_error(const struct recovery *recovery, uint64_t start_bytes,
+                                 uint64_t done_bytes, uint64_t all_bytes, struct error *error)
+{
+    if (!recovery->eviction.has_begun)
+        return load_memory_error(start_bytes, done_bytes, all_bytes, error);
+    return load_memory_error(0, 0, all_bytes - done_bytes + recovery->eviction.bytes, error);
 }
 
 /* ---- the snapshot ---------------------------------------------------------------------------- */
@@ -113,6 +134,7 @@ static void *load_groups(void *arg)
     struct replica *r = load->recovery->r;
     struct error error = {0};
 
+    load_eviction_current = eviction_of(load->recovery);
     for (;;) {
         uint32_t i = __atomic_fetch_add(&load->next, 1, __ATOMIC_RELAXED);
         int rc;
@@ -144,7 +166,7 @@ static int load_snapshot(struct recovery *recovery, const struct snapshot_found 
     for (uint32_t i = 0; i < n; i++) pthread_join(threads[i], NULL);
     if (load.rc != 0 && error != NULL) *error = load.error;
     return load.rc == LOOM_E_NOMEM
-               ? load_memory_error(0, load.bytes, found->totals.raw_bytes, error)
+               ? recovery_memory_error(recovery, 0, load.bytes, found->totals.raw_bytes, error)
                : load.rc;
 }
 
@@ -235,6 +257,7 @@ static int try_snapshot(struct recovery *recovery, const struct snapshot_found *
     if (rc != LOOM_E_CORRUPT && rc != LOOM_E_IO) return error_set(error, rc, "%s", why.text);
     unusable_snapshots_skip(&recovery->skip_reason, why.text);
     DATA_GROUPS_EACH (i, r) group_clear(&r->groups[i]);
+    recovery->eviction = (struct load_eviction){r->store, .is_only_copy = r->cluster == NULL};
     return has_splits ? replica_hold_groups(r, NULL, error) : 0;
 }
 
@@ -409,7 +432,8 @@ static int open_wal(struct recovery *recovery, struct error *error)
     int rc = wal_open(&settings, &from, &r->log, &report, error);
 
     if (rc == LOOM_E_NOMEM || (rc == 0 && recovery->is_out_of_memory))
-        return load_memory_error(start_bytes, recovery->replayed_bytes, recovery->wal_bytes, error);
+        return recovery_memory_error(recovery, start_bytes, recovery->replayed_bytes,
+                                     recovery->wal_bytes, error);
     if (rc == LOOM_E_CONFIG) return error_wrap(error, "data directory %.120s", r->dir);
     if (rc != 0) return rc;
     pthread_mutex_lock(&r->status_lock);
@@ -512,11 +536,15 @@ static int protect_restored(struct recovery *recovery, struct error *error)
     int rc = is_backup ? regroup_requested(r, 0, &request, error) : 0;
 
     recovery->has_request = is_backup;
+    if (rc == 0 && is_sole_copy && recovery->eviction.has_begun) return LOOM_E_NOMEM;
     if (rc != 0 || request.may_evict || !(is_backup || is_sole_copy)) return rc;
     struct error why;
 
     fit_settle(r->store);
-    if (fit_check(r->store, RESTORE_LOADING, &why) == 0) {
+    if (recovery->eviction.has_begun) {
+        error_set(&why, LOOM_E_CONFIG, "the keys need storage.max_memory = %" PRIu64 "MiB",
+                  ((store_used_bytes(r->store) + recovery->eviction.bytes) >> 20) + 1);
+    } else if (fit_check(r->store, RESTORE_LOADING, &why) == 0) {
         store_set_restore(r->store, RESTORE_LOADED, recovery->stamp_ms);
         return 0;
     }
@@ -542,13 +570,57 @@ static void resume_protection(struct replica *r)
     else store_set_restore(r->store, RESTORE_LOADED, 0);
 }
 
+/* drop_keys() is for a member that has evicted while it loaded. The members' data must stay
+ * identical, so it waits without any keys until the leaders have evicted for it. The load has shown
+ * whether the keys that no leader may evict will fit. */
+static int drop_keys(struct replica *r)
+{
+    if (load_exceeds_limit(r->store)) return LOOM_E_NOMEM;
+    for (struct group *g = r->groups; g < r->groups + replica_ids_max(r); g++) {
+        for (uint32_t i = 0; i < g->n_partitions; i++) group_clear_partition(g, i);
+        STORE_RELEASE(g->lacks_keys, g->n_partitions > 0);
+    }
+    return 0;
+}
+
+/* save_evictions() is for a standalone node that has evicted while it loaded. A DEL of an evicted
+ * key logs nothing, so the key would return after a restart unless a snapshot is taken first.
+ *
+ * The evictions count as an entry that only this snapshot has. The gap in the WAL keeps a later
+ * recovery from falling back to an older snapshot, and the next snapshot replaces that one. */
+static int save_evictions(struct recovery *recovery, struct error *error)
+{
+    struct replica *r = recovery->r;
+    struct group *group = &r->groups[0];
+    struct replica_status status = {.snapshot_running = true};
+
+    LOG_WARN("replica",
+             "the data do not fit in the process: %" PRIu64 " keys were evicted while they were "
+             "loaded. The node takes a snapshot before it serves",
+             recovery->eviction.n_keys);
+    stall_lock(&group->lock);
+    group->applied = group->commit = ++group->last_index;
+    pthread_mutex_unlock(&group->lock);
+    int rc = replica_snapshot_start(r, error);
+
+    while (rc == 0 && status.snapshot_running && (rc = check_cancelled(r, error)) == 0) {
+        replica_snapshot_wait(r, SNAPSHOT_POLL_MS, error);
+        pthread_mutex_lock(&r->status_lock);
+        status = r->status;
+        pthread_mutex_unlock(&r->status_lock);
+    }
+    if (rc == 0) rc = replica_snapshot_wait(r, UINT32_MAX, error);
+    if (rc != 0) return error_wrap(error, "cannot save the keys that fit, so nothing was evicted");
+    snapshotter_request(r);
+    return 0;
+}
+
 static void recovery_finished(struct recovery *recovery)
 {
     struct replica *r = recovery->r;
     uint64_t took_ms = (clock_monotonic_ns() - recovery->started_ns) / 1000000;
 
     STORE_RELAXED(r->newest_timestamp_ms, recovery->stamp_ms);
-    r->sequence = recovery->sequence;
     fit_settle(r->store);
     resume_protection(r);
     if (recovery->has_request) regroup_forget(r);
@@ -576,6 +648,8 @@ int replica_recover(struct replica *r, struct error *error)
     if (recovery == NULL) return error_set(error, LOOM_E_NOMEM, "recovery failed: out of memory");
     recovery->r = r;
     recovery->started_ns = clock_monotonic_ns();
+    recovery->eviction = (struct load_eviction){r->store, .is_only_copy = r->cluster == NULL};
+    load_eviction_current = eviction_of(recovery);
     rc = encode_config(r, error);
     if (rc == 0 && r->cluster != NULL) {
         recovery->history = r->sequencer->history->open(r, error);
@@ -592,15 +666,20 @@ int replica_recover(struct replica *r, struct error *error)
         replica_set_phase(r, REPLICA_REPLAYING);
         rc = open_wal(recovery, error);
     }
+    load_eviction_current = NULL;
     if (rc == 0) rc = protect_restored(recovery, error);
+    if (rc == 0 && recovery->eviction.has_begun && r->cluster != NULL) rc = drop_keys(r);
     if (rc == 0)
         rc = recovery->history != NULL
                  ? r->sequencer->history->start(recovery->history, &recovery->stamp_ms, error)
                  : start_groups(recovery, error);
-    if (rc == LOOM_E_NOMEM) rc = load_memory_error(0, 0, 0, error);
+    if (rc == LOOM_E_NOMEM) rc = recovery_memory_error(recovery, 0, 0, 0, error);
     /* Do this only now that all data of the skipped snapshots has been recovered. */
     if (rc == 0) quarantine_skipped(recovery);
+    r->sequence = recovery->sequence;
     if (rc == 0) rc = snapshotter_open(r, error);
+    if (rc == 0 && recovery->eviction.has_begun && r->cluster == NULL)
+        rc = save_evictions(recovery, error);
     if (rc == 0) recovery_finished(recovery);
     if (recovery->history != NULL) r->sequencer->history->close(recovery->history);
     mem_free(MEM_OTHER, recovery);

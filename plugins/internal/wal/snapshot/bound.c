@@ -34,7 +34,7 @@ void bound_resize(struct replica *r, uint64_t snapshot_bytes)
     wal_set_retention(r->log, BOUND_INTERVALS * interval, minus(space, PEAK_INTERVALS * interval));
 }
 
-static void wake_writers(struct replica *r)
+void bound_wake_writers(struct replica *r)
 {
     uint32_t n = __atomic_load_n(&r->n_queues, __ATOMIC_ACQUIRE);
 
@@ -85,5 +85,5 @@ void bound_publish(struct bound *bound, struct replica *r, enum bound_mode mode,
     STORE_RELAXED(r->limits.entries_until, entries);
     if (!waited) return;
     METRIC_ADD(r->limits.n_waits, 1);
-    if (!replica_writes_wait(r)) wake_writers(r);
+    if (!replica_writes_wait(r)) bound_wake_writers(r);
 }

@@ -45,5 +45,6 @@ void bound_resize(struct replica *r, uint64_t snapshot_bytes);
 /* bound_publish() updates r->limits, and wakes the submit queues if waiting writes may proceed.
  * now_ms is a monotonic time. */
 void bound_publish(struct bound *bound, struct replica *r, enum bound_mode mode, uint64_t now_ms);
+void bound_wake_writers(struct replica *r); /* Any thread may call this without a lock. */
 
 #endif

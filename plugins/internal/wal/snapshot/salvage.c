@@ -72,7 +72,7 @@ static void version_clear(struct version *v, enum version_kind kind)
 /* Without memory the version becomes unknown, which is harmless if a later record replaces it. */
 static bool version_resize(struct version *v, uint64_t bytes)
 {
-    bool fits = bytes <= STORE_VALUE_MAX && (bytes <= v->bytes || headroom_fits(bytes));
+    bool fits = bytes <= STORE_VALUE_MAX && (bytes <= v->bytes || mem_is_available(bytes));
     char *at = fits ? mem_realloc(MEM_BACKGROUND, v->at, bytes + 1) : NULL;
 
     if (at == NULL) {

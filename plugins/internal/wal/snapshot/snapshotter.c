@@ -58,7 +58,7 @@ static void publish_limits(struct snapshotter *s)
     if (s->state != SNAPSHOT_IDLE) mode = BOUND_SNAPSHOT;
     /* The pause is set after a failure, but not after a snapshot that was canceled. */
     bool has_failed = s->retry.pause_ms != 0 && mode != BOUND_IDLE;
-    bool is_disabled = s->stop || LOAD_RELAXED(r->snapshot_entries) == 0;
+    bool is_disabled = s->stop || LOAD_RELAXED(r->snapshot_entries) == 0 || replica_lacks_keys(r);
 
     if (is_disabled || !wal_accepts(r->log) || has_failed) mode = BOUND_OFF;
     bound_publish(&s->bound, r, mode, now_ms);
@@ -93,6 +93,8 @@ static int snapshotter_begin(struct capture *t, struct error *error)
     bool loading = false;
     int rc;
 
+    if (replica_lacks_keys(r))
+        return error_set(error, LOOM_E_STATE, "cannot start snapshot: " REPLICA_LACKS_KEYS);
     /* An aborted checkpoint leaves marks in the store. Clear them in small steps. */
     while (!checkpoint_tidy(r->store, STEP_BUDGET_US, clock_unix_ms()))
         if (LOAD_RELAXED(t->s->stop)) return snapshotter_canceled(error);
@@ -182,6 +184,7 @@ static int write_step(struct capture *t, uint32_t partition, struct error *error
     uint16_t group = t->holders[partition];
     /* A simulation must not depend on the speed of the machine. */
     uint32_t budget_us = r->settings.inline_snapshots ? UINT32_MAX : STEP_BUDGET_US;
+    bool was_full = checkpoint_full(r->store);
     int more, rc = 0;
 
     if (t->records.capacity > 2 * MEM_LARGE_BYTES) checkpoint_records_free(&t->records);
@@ -198,6 +201,7 @@ static int write_step(struct capture *t, uint32_t partition, struct error *error
                          more == LOOM_E_CANCELLED
                              ? "the data was cleared while it was being written"
                              : error_name(more));
+    if (was_full && !checkpoint_full(r->store)) bound_wake_writers(r);
     t->raw_bytes += t->records.bytes;
     if (t->records.n > 0)
         rc = snapshot_add(t->writer, group, slice_of(t->records.at, t->records.bytes), t->records.n,
@@ -224,16 +228,6 @@ static int write_partitions(struct capture *t, struct error *error)
         show_progress(t);
     }
     return salvage_write(t, error);
-}
-
-/* A large value is copied without a lock, so the copy can wait until clients have made space. */
-static int write_all(struct capture *t, struct error *error)
-{
-    mem_wait_ms = t->r->settings.inline_snapshots ? 0 : HEADROOM_WAIT_MS;
-    int rc = write_partitions(t, error);
-
-    mem_wait_ms = 0;
-    return rc;
 }
 
 /* ---- committing the snapshot ----------------------------------------------------------------- */
@@ -295,9 +289,10 @@ static int snapshotter_take(struct snapshotter *s, struct error *error)
 
     *t = (struct capture){.r = r, .s = s, .started_ns = clock_monotonic_ns(), .expected_bytes = 1};
     t->is_stale = is_stale;
+    t->records.wait_ms = r->settings.inline_snapshots ? 0 : HEADROOM_WAIT_MS;
     retention_prune(s); /* The new snapshot may need the disk space of old snapshots. */
     rc = snapshotter_begin(t, error);
-    if (rc == 0) rc = write_all(t, error);
+    if (rc == 0) rc = write_partitions(t, error);
     if (rc == 0 && !wal_reached_checkpoint(t))
         rc = error_set(error, LOOM_E_TIMEOUT, "timed out waiting for the WAL to be synced to disk");
     if (t->checkpoint_open) checkpoint_end(r->store);
@@ -510,7 +505,7 @@ static bool is_due(struct snapshotter *s)
     struct replica *r = s->r;
     uint64_t every = LOAD_RELAXED(r->snapshot_entries), position = wal_position(r->log);
 
-    if (every == 0) return false;
+    if (every == 0 || replica_lacks_keys(r)) return false;
     /* On a full disk, take a snapshot only if that can free some space. */
     if (!wal_accepts(r->log))
         return s->spare || position - wal_oldest(r->log) > r->settings.segment_bytes;
@@ -578,7 +573,7 @@ bool snapshotter_request(struct replica *r)
     struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
     bool begun = false;
 
-    if (s == NULL) return false;
+    if (s == NULL || replica_lacks_keys(r)) return false;
     pthread_mutex_lock(&s->lock);
     if (s->state == SNAPSHOT_IDLE && !s->stop && retry_due(&s->retry, clock_boot_ms())) {
         set_requested(s, false);

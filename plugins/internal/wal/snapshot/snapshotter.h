@@ -11,10 +11,10 @@ int snapshotter_open(struct replica *r, struct error *error);
 void snapshotter_close(struct replica *r);
 void snapshotter_free(struct replica *r);
 void snapshotter_start_if_due(struct replica *r); /* Starts an automatic snapshot if one is due. */
-/* snapshotter_request() starts a snapshot now. It returns false if one is in progress or the last
- * one failed recently. snapshotter_idle() returns true if no snapshot is in progress or requested.
- * snapshotter_pin() is like replica_snapshot_pin(), but accepts any snapshot in the data directory
- * and does nothing if the pin table is full. [any-thread] */
+/* snapshotter_request() starts a snapshot now. It returns false if one is in progress or is
+ * impossible, or the last one failed recently. snapshotter_idle() returns true if no snapshot is in
+ * progress or requested. snapshotter_pin() is like replica_snapshot_pin(), but accepts any snapshot
+ * in the data directory and does nothing if the pin table is full. [any-thread] */
 bool snapshotter_request(struct replica *r);
 bool snapshotter_idle(struct replica *r);
 void snapshotter_pin(struct replica *r, uint64_t owner, uint64_t sequence, uint64_t lease_ms);

@@ -93,6 +93,7 @@ int apply_log_entry(struct group *group, bool group_only, struct loom_slice payl
 
     /* The leader of a running member has made space for the entry, unless the member lags. */
     redo.is_recovery = !replica_ready(r);
+    redo.skips_keys = LOAD_RELAXED(group->lacks_keys);
     if (redo.is_recovery && !load_find_memory(payload.len))
         return record_failed(LOOM_E_NOMEM, &record, 0, payload.len, error);
     if (!store_can_load(r->store, 0)) return load_memory_error(0, 0, payload.len, error);

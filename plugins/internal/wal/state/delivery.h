@@ -70,6 +70,7 @@ struct submit_queue {
     struct cache_queue
         *cache;     /* The state of cache mode (plugins/internal/cluster/cache), or NULL. */
     bool is_worker; /* True if the thread may become a group's worker (relaxed atomic). */
+    struct write_wait write_wait; /* Cache mode has no workers, so each queue waits by itself. */
     struct queue_routes routes;
     struct queue_reads reads;
 };

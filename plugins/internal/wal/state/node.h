@@ -20,6 +20,7 @@
 #include "plugins/internal/wal/state/request.h"
 #include "plugins/internal/wal/state/sequencer.h"
 #include "plugins/internal/wal/state/stage.h"
+#include "plugins/internal/wal/state/write_wait.h"
 
 #define GROUP_SET_WORDS ((REPLICA_IDS_MAX + 63) / 64)
 
@@ -106,7 +107,14 @@ struct group {
     /* splits[d] is the entry that took the group from depth d to d + 1, or zero if it is unknown or
      * belongs to an ancestor's log. */
     struct split_point splits[SNAPSHOT_DEPTH_MAX];
-    bool has_left;     /* True if this node has ever dropped its replica of the group. */
+    bool has_left; /* True if this node has ever dropped its replica of the group. */
+    /* True if this member has started without the group's keys, because they do not fit. It applies
+     * everything but the keys until another member's snapshot replaces its data. The node takes no
+     * snapshot meanwhile, so its disk still has all keys. Threads without the lock read it
+     * atomically. */
+    bool lacks_keys;
+    /* While it lacks them: an index from which on they fit, or 0 (membership/level_report.c). */
+    uint64_t fitting_index;
     struct raft *raft; /* The Raft engine. It is NULL on a standalone node. */
     struct worker worker;
     /* The unresolved write batches in log order, and the batch that is being executed (group.h). */
@@ -117,8 +125,10 @@ struct group {
     /* The highest sequence number of a local client's request that has been released (atomic). */
     uint64_t released_number;
     uint64_t client_batches[GROUP_CLIENT_SLOTS]; /* [worker] See write_batch.c. */
-    struct request_list ready; /* On a standalone node: the requests that wait for the worker. */
-    struct store_log log;      /* The clock and the hazards of the group's partitions. */
+    struct request_list ready;    /* On a standalone node: the requests that wait for the worker. */
+    struct write_wait write_wait; /* [worker] */
+    bool awaits_memory;   /* On a standalone node: true if the first ready request must wait. */
+    struct store_log log; /* The clock and the hazards of the group's partitions. */
     uint64_t applied, applied_term, last_index;
     uint64_t commit;
     uint64_t n_entries;              /* Number of entries applied since the last snapshot. */
@@ -224,6 +234,14 @@ static inline bool replica_is_data_group(const struct replica *r, uint32_t id)
 /* DATA_GROUPS_EACH() loops over the ids of the groups that replica_n_groups() counts. */
 #define DATA_GROUPS_EACH(i, r)                                                                     \
     for (uint32_t i = 0; i < replica_n_ids(r); i += 1 + (i + 1 == replica_membership_id(r)))
+
+static inline bool replica_lacks_keys(const struct replica *r)
+{
+    for (uint32_t i = 0; r->cluster != NULL && i < replica_ids_max(r); i++)
+        if (LOAD_ACQUIRE(r->groups[i].lacks_keys)) return true;
+    return false;
+}
+#define REPLICA_LACKS_KEYS "this node waits for a copy of its keys that fits in its memory"
 
 /* replica_writes_wait() returns true while new writes must wait for a snapshot to shorten the
  * WAL. */

@@ -75,7 +75,7 @@ bool request_can_be_sent(const struct request *request)
 {
     size_t bytes = request_sent_bytes(request);
 
-    return bytes <= MEM_LARGE_BYTES || headroom_fits(3 * bytes);
+    return bytes <= MEM_LARGE_BYTES || headroom_has_copies(bytes, 3);
 }
 
 size_t request_sent_bytes(const struct request *request)

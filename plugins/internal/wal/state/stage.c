@@ -3,10 +3,10 @@
 
 #include "core/base/blob.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/base/pack.h"
 #include "core/command/arguments.h"
 #include "core/command/transaction.h"
-#include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/records/checkpoint.h"
 
 #define FRAGMENT_HEAD_BYTES 12u
@@ -208,7 +208,7 @@ int stage_put(struct stage *stage, struct loom_slice chunk, uint64_t timestamp_m
      * space. */
     if (is_new && stage->n > 0 && !mem_is_available(2 * (stage->bytes + bytes)))
         return LOOM_E_LIMIT;
-    if (is_new && !headroom_fits(bytes)) return LOOM_E_NOMEM;
+    if (is_new && !mem_is_available(bytes)) return LOOM_E_NOMEM;
     bool was_refusable = mem_set_refusable(true);
     int rc = stage_apply(stage, chunk, timestamp_ms);
 

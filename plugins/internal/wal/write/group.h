@@ -37,7 +37,8 @@ struct write_batch {
     uint8_t flags;              /* The flags of the log entry. */
     bool has_entry;             /* False if the batch holds only replies. */
     bool is_abandoned, is_undone;
-    bool is_broken; /* True if a rollback has failed, which stops the node. */
+    bool awaits_memory; /* True if the batch has ended before a write that must wait. */
+    bool is_broken;     /* True if a rollback has failed, which stops the node. */
 
     /* The indexes of the first and the last Raft entry of the payload, or 0 until they are
      * proposed. */
@@ -51,7 +52,7 @@ struct write_batch {
  * -------------------------- */
 
 /* write_batch_execute() executes requests in order. It returns the requests that it has left
- * because the batch is full. */
+ * because the batch is full, or because the first of them must wait (state/write_wait.h). */
 struct request *write_batch_execute(struct submit_queue *queue, struct group *group,
                                     struct request *requests);
 

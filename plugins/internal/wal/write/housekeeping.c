@@ -16,7 +16,7 @@ bool housekeeping_request(struct submit_queue *queue, struct group *group, uint3
     group->housekeeping_us = budget_us + 1;
     worker_run(queue, group);
     pthread_mutex_unlock(&group->lock);
-    return LOAD_RELAXED(group->housekeeping_is_behind);
+    return LOAD_RELAXED(group->housekeeping_is_behind) || LOAD_RELAXED(group->awaits_memory);
 }
 
 void housekeeping_trim(struct submit_queue *queue, struct group *group)

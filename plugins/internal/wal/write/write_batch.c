@@ -223,6 +223,11 @@ struct request *write_batch_execute(struct submit_queue *queue, struct group *gr
     for (uint32_t n = 0; requests != NULL && !fx->has_failed &&
                          effects_bytes(fx) + fx->flushed_bytes + batch->bytes < most_bytes;
          n++) {
+        if ((n % PREFETCH_REQUESTS == 0 || write_may_have_to_wait(&group->write_wait, requests)) &&
+            write_must_wait(&group->write_wait, fx->store, requests, batch->start_ms)) {
+            batch->awaits_memory = true;
+            break;
+        }
         if (n % PREFETCH_REQUESTS == 0 && store_has_tier(fx->store))
             prefetch_requests(fx->store, requests, PREFETCH_REQUESTS, batch->start_ms);
         if (n % PREFETCH_REQUESTS == 0 && requests->next != NULL) prefetch_keys(requests);

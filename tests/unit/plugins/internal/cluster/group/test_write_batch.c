@@ -524,10 +524,10 @@ Test(write_batch, a_follower_asks_for_the_memory_of_a_short_entry_with_a_large_r
     until_answered(&kit, &writer, 1);
     KIT_WHILE(&kit, group_of(second)->commit < group_of(leader)->commit);
     kit_run(&kit, 200);
-    cr_assert(!has(second, "large") && !mem_is_available(0));
+    cr_assert(!has(second, "large") && mem_available_bytes() < 0);
     leave_available(32u << 20);
     KIT_WHILE(&kit, !has(second, "large") || !has(third, "large"));
-    cr_assert(mem_is_available(8u << 20) && !group_of(second)->member->memory_wait.has_timed_out);
+    cr_assert(mem_available_bytes() > 8 << 20 && !group_of(second)->member->memory_wait.has_timed_out);
 }
 
 Test(write_batch, a_follower_does_not_wait_for_memory_forever)
@@ -538,6 +538,50 @@ Test(write_batch, a_follower_does_not_wait_for_memory_forever)
     cr_assert(has(second, "large"));
     cr_assert_str_eq(answer_of(&reader, "DEL large"), ":1\r\n");
     KIT_WHILE(&kit, has(second, "large"));
+}
+
+Test(write_batch, a_write_waits_for_memory_and_keeps_its_place)
+{
+    ask(second, &writer, "SET new 1");
+    say(&writer, "APPEND new 2");
+    leave_available(0);
+    kit_run(&kit, WRITE_WAIT_MS / 2);
+    cr_assert(!has(leader, "new") && mem_available_bytes() < -(1 << 20), "the demand makes clients give way");
+    cr_assert_str_eq(answer_of(&reader, "GET old"), "$1\r\n1\r\n");
+    leave_available(32u << 20);
+    until_answered(&kit, &writer, 2);
+    cr_assert_str_eq(writer.output, ":2\r\n");
+}
+
+Test(write_batch, a_removal_does_not_wait_forever_behind_writes)
+{
+    begin(second, &writer);
+    for (int i = 0; i < 5; i++) say(&writer, "SET new 1");
+    say(&writer, "DEL old");
+    leave_available(0);
+    kit_run(&kit, WRITE_WAIT_MS + 200);
+    cr_assert(!has(leader, "old"));
+}
+
+Test(write_batch, preimages_make_leaders_and_followers_wait)
+{
+    struct store *stores[] = {group_of(leader)->replica->store, group_of(third)->replica->store};
+
+    for (int i = 0; i < 2; i++) {
+        checkpoint_set_bound(stores[i], 1);
+        cr_assert_eq(checkpoint_begin(stores[i]), 0);
+    }
+    cr_assert_str_eq(answer_of(&writer, "SET old 2"), "+OK\r\n");
+    KIT_WHILE(&kit, !checkpoint_full(stores[1]));
+    ask(second, &writer, "SET new 1");
+    kit_run(&kit, 300);
+    cr_assert(!has(leader, "new"));
+    checkpoint_end(stores[0]);
+    kit_run(&kit, 500);
+    cr_assert(has(second, "new") && !has(third, "new"));
+    checkpoint_end(stores[1]);
+    kit_run(&kit, 100);
+    cr_assert(has(third, "new"));
 }
 
 Test(write_batch, a_large_forwarded_reply_is_refused_without_memory)

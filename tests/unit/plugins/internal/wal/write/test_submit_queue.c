@@ -132,6 +132,22 @@ Test(queue, reads_join_their_clients_pending_commands)
     replica_kit_free(&kit);
 }
 
+Test(queue, a_write_waits_for_memory_and_keeps_its_place)
+{
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_NEVER, .n_queues = 2});
+    replica_kit_send(&kit, 0, "SET a 1");
+    replica_kit_send(&kit, 0, "APPEND a 2");
+    mem_limit_set(2, 1);
+    replica_kit_turn(&kit, 0);
+    replica_kit_tick(&kit, 0);
+    cr_assert_eq(replica_kit_answered(&kit, 0), 0);
+    says(1, "GET a", "$-1\r\n");
+    mem_limit_set(0, 0);
+    replica_kit_tick(&kit, 0);
+    cr_assert_str_eq(replica_kit_wait(&kit, 0), "+OK\r\n:2\r\n");
+    replica_kit_free(&kit);
+}
+
 /* One turn is one entry for each group, whatever it holds. */
 Test(queue, one_entry_a_turn)
 {

@@ -1,0 +1,110 @@
+/* This file evicts keys during recovery (see load_eviction.h). */
+#include "plugins/internal/wal/records/load_eviction.h"
+
+#include <sys/param.h>
+
+#include "core/base/mem_limit.h"
+#include "core/store/compact.h"
+#include "core/store/extension.h"
+#include "core/store/observer.h"
+
+/* A node that was full is near its limit, and must get through a restart without evictions. */
+#define TOLERATED_PARTS 16
+#define SPARE_PARTS 32  /* This part of the process is kept free for the next records. */
+#define AHEAD_PARTS 512 /* Each round evicts this part of the limit more than it must. */
+
+_Thread_local struct load_eviction *load_eviction_current;
+
+struct load_excess {
+    int64_t bytes, items;
+};
+
+static struct pool_usage load_usage(const struct pool *pool)
+{
+    return pool_usage(pool, 0, store_n_partitions(pool->store));
+}
+
+/* load_excess_of() returns the amount by which a pool exceeds its limit plus extra_bytes. A storage
+ * tier frees the values by itself, but not the keys. */
+static struct load_excess load_excess_of(const struct pool *pool, int64_t extra_bytes)
+{
+    int64_t max = LOAD_RELAXED(pool->max_bytes);
+
+    if (pool_uses_tier(pool))
+        return (struct load_excess){.items = store_tier(pool->store)->surplus_items(pool->store)};
+    return (struct load_excess){.bytes = max != 0 ? load_usage(pool).bytes - max - extra_bytes : 0};
+}
+
+static bool load_exceeds(const struct pool *pool, bool is_tolerant)
+{
+    struct load_excess excess =
+        load_excess_of(pool, is_tolerant ? LOAD_RELAXED(pool->max_bytes) / TOLERATED_PARTS : 0);
+
+    return excess.bytes > 0 || excess.items > 0;
+}
+
+bool load_exceeds_limit(const struct store *store)
+{
+    POOLS_EACH (i, store_pools(store))
+        if (load_exceeds(store_pool_at(store, i), true)) return true;
+    return false;
+}
+
+bool load_must_evict(uint64_t bytes)
+{
+    if (load_eviction_current == NULL) return false;
+    const struct store *store = load_eviction_current->store;
+    bool has_begun = load_has_evicted();
+
+    if (!has_begun && mem_is_available(bytes + mem_limit_get().limit_bytes / SPARE_PARTS))
+        return false;
+    POOLS_EACH (i, store_pools(store)) {
+        const struct pool *pool = store_pool_at(store, i);
+
+        if (load_exceeds(pool, !has_begun) && pool_evicts(pool)) return true;
+    }
+    return false;
+}
+
+void load_evict(uint64_t now_ms)
+{
+    struct load_eviction *eviction = load_eviction_current;
+    struct store *store = eviction->store;
+    bool was_replaying = store_writer.replays;
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* Or each thread evicts the excess. */
+
+    pthread_mutex_lock(&lock);
+    STORE_RELAXED(eviction->has_begun, true);
+    store_writer.replays = true;
+    POOLS_EACH (i, store_pools(store)) {
+        struct pool *pool = store_pool_at(store, i);
+        uint64_t n_before = load_usage(pool).evictions;
+
+        if (!load_exceeds(pool, false) || !pool_evicts(pool)) continue;
+        struct load_excess excess =
+            load_excess_of(pool, -LOAD_RELAXED(pool->max_bytes) / AHEAD_PARTS);
+
+        pool_evict_from(pool, 0, store_n_partitions(store), excess.bytes, excess.items, UINT64_MAX,
+                        now_ms);
+        METRIC_ADD(eviction->n_keys, load_usage(pool).evictions - n_before);
+        METRIC_ADD(eviction->bytes,
+                   (uint64_t)MAX(excess.bytes - MAX(load_excess_of(pool, 0).bytes, 0), 0));
+    }
+    store_writer.replays = was_replaying;
+    store_finish_write(store, now_ms);
+    if (!mem_is_available(mem_limit_get().limit_bytes / SPARE_PARTS))
+        store_make_space(store, now_ms);
+    pthread_mutex_unlock(&lock);
+}
+
+bool load_may_lose(uint8_t db, bool expires)
+{
+    return !load_eviction_current->is_only_copy ||
+           store_evicts_from(load_eviction_current->store, db, expires);
+}
+
+void load_note_object(uint64_t ends_ms, uint64_t key_expires_ms)
+{
+    if (load_eviction_current != NULL && ends_ms != 0 && key_expires_ms == 0)
+        STORE_RELAXED(load_eviction_current->has_ending_objects, true);
+}

@@ -1,0 +1,296 @@
+"""This suite restarts nodes in containers that are too small for their data."""
+import hashlib
+import itertools
+import re
+import shutil
+
+import pytest
+
+from kit import cgroup, launcher
+from kit.cluster import Clients
+from kit.containers import Containers, figures, value_of, write
+from kit.durable import ask_all, save
+from kit.pressure import MIB
+from kit.settle import settle
+from kit.tier import on_disk
+from kit.until import until
+from kit.wire import Refused
+
+pytestmark = [pytest.mark.needs_wal, pytest.mark.long, pytest.mark.timeout(600)]
+LARGE, SMALL, DATA = 1024, 256, 300 * MIB
+EVICTED = "keys were evicted while they were loaded"
+REFUSED = "not enough memory to load the data"
+N = 400
+
+
+def create(i):
+    """Returns the commands that store one key for each kind of later change."""
+    text = value_of(i, 3000)
+    fields = [word for k in range(200) for word in (k, value_of(i + k, 100))]
+    return [*(("SET", f"{kind}:{i}", text) for kind in ("delta", "append", "range", "from", "ttl", "reborn")),
+            ("SET", f"onto:{i}", "old"), ("HSET", f"hash:{i}", *fields), ("HSET", f"packed:{i}", *fields[:20]),
+            ("RPUSH", f"list:{i}", *fields), *([("SADD", f"chunked:{i}", *range(60_000))] if i % 100 == 0 else [])]
+
+
+def change(i):
+    """Returns commands whose log records need the earlier values. The last two need none."""
+    return [("SET", f"delta:{i}", value_of(i, 2999) + b"!"), ("APPEND", f"append:{i}", "tail"),
+            ("SETRANGE", f"range:{i}", 2000, "middle"), ("COPY", f"from:{i}", f"copy:{i}"),
+            ("RENAME", f"from:{i}", f"onto:{i}"), ("EXPIRE", f"ttl:{i}", 9000), ("HSET", f"hash:{i}", 7, "new"),
+            ("HSET", f"packed:{i}", 7, "n" * 100), ("LPOP", f"list:{i}"), ("DEL", f"reborn:{i}"),
+            ("SETRANGE", f"reborn:{i}", 500, "again")]
+
+
+def run(node, commands):
+    with node.wire(limit_s=120) as wire:
+        assert not [reply for reply in ask_all(wire, list(commands)) if isinstance(reply, Refused)]
+
+
+def each(commands_of):
+    return itertools.chain.from_iterable(map(commands_of, range(N)))
+
+
+def contents(node, db=0):
+    """Returns a digest of the value and the expiry time of each key."""
+    def read(key):
+        return {b"hash": ("HGETALL", key), b"packed": ("HGETALL", key), b"list": ("LRANGE", key, 0, -1),
+                b"chunked": ("SCARD", key)}.get(key.split(b":")[0], ("GET", key))
+
+    def digest(reply):
+        assert not isinstance(reply, Refused), reply
+        return hashlib.md5(reply if isinstance(reply, bytes) else repr(
+            sorted(reply) if isinstance(reply, list) else reply).encode()).digest()
+
+    result = {}
+    with node.wire(limit_s=120) as wire:
+        wire.ask("SELECT", db)
+        keys = wire.ask("KEYS", "*")
+        for some in (keys[at:at + 50] for at in range(0, len(keys), 50)):
+            replies = ask_all(wire, [words for key in some for words in (read(key), ("PEXPIRETIME", key))])
+            result.update((key, (digest(value), ms)) for key, value, ms in zip(some, replies[::2], replies[1::2]))
+    return result
+
+
+def wrong_keys(now, before):
+    return [key for key, value in now.items() if before.get(key) != value]
+
+
+def restart(nodes, mib, i=0, **more):
+    nodes.kill(i)
+    node = nodes.start(i, mib, **more)
+    nodes.ready()
+    return node
+
+
+def assert_refuses(nodes, i=0, **more):
+    nodes.kill(i)
+    node = nodes.start(i, SMALL, **more)
+    assert node.ended(120) == 2 and REFUSED in node.log(), node.log()[-2000:]
+
+
+# ---- a standalone node ----
+
+
+@pytest.mark.parametrize("is_saved", [True, False], ids=["snapshot", "wal"])
+def test_a_key_is_absent_or_exactly_right(scene, is_saved):
+    nodes = Containers(scene, "wal", LARGE, eviction__policy="fifo")
+    run(nodes.nodes[0], each(create))
+    write(nodes.nodes[0], "k", 30_000, DATA)
+    assert not is_saved or save(nodes.nodes[0].wire()) == "OK"
+    run(nodes.nodes[0], each(change))
+    before = contents(nodes.nodes[0])
+
+    # A crash before the snapshot of the evictions is complete loses nothing.
+    nodes.kill(0)
+    node = nodes.start(0, SMALL, snapshot__rate="1MiB")
+    until(lambda: EVICTED in node.log(), "the evictions", 120)
+    assert contents(restart(nodes, LARGE)) == before
+
+    node = restart(nodes, SMALL)
+    now = contents(node)
+    assert EVICTED in node.log() and not wrong_keys(now, before)
+    assert figures(node)["used_memory"] > 0.9 * figures(node)["maxmemory"]
+    assert all(b"reborn:%d" % i in now for i in range(N)) and sum(key.startswith(b"append") for key in now) < N
+
+    # These removals find nothing, so only the snapshot keeps the keys from returning.
+    run(node, (("DEL", key) for key in before.keys() - now.keys()))
+    assert contents(restart(nodes, SMALL)) == now
+    assert contents(restart(nodes, LARGE)) == now
+
+
+def test_an_older_snapshot_does_not_bring_evicted_keys_back(scene):
+    nodes = Containers(scene, "wal", LARGE)
+    write(nodes.nodes[0], "k", 30_000, DATA)
+    assert save(nodes.nodes[0].wire()) == "OK"
+    directory, kept = nodes.durable.directory, scene.directory / "kept"
+    shutil.copytree(directory, kept, ignore=shutil.ignore_patterns("*.dat"))
+    node = restart(nodes, SMALL, snapshot__rate="40MiB")
+    run(node, [("SET", "later", 1)])
+    nodes.kill(0)
+    for path in directory.glob("snapshot-*"):
+        path.unlink()
+    for path in kept.glob("snapshot-*"):
+        shutil.copy(path, directory)
+    node = nodes.start(0, LARGE)
+    assert node.ended(120) != 0 and "entries are missing" in node.log(), node.log()[-2000:]
+
+
+def test_keys_that_may_not_be_evicted_are_kept(scene):
+    options = {"eviction__policy": "volatile-lru", "database_DOT_1__max_memory": "16MiB",
+               "database_DOT_1__policy": "none"}
+    nodes = Containers(scene, "wal", LARGE, **options)
+    node = nodes.nodes[0]
+    run(node, [*each(create), ("SELECT", 1), *(("SET", i, value_of(i, 9000), "EX", 9000) for i in range(1000))])
+    write(node, "k", 30_000, DATA, "EX", 9000)
+    run(node, each(change))
+    before, other = contents(node), contents(node, 1)
+    node = restart(nodes, SMALL)
+    now = contents(node)
+    assert EVICTED in node.log() and not wrong_keys(now, before) and contents(node, 1) == other
+    assert [key for key in before.keys() - now.keys() if before[key][1] == -1] == []
+
+
+@pytest.mark.parametrize("options, ttl, last", [
+    ({"eviction__policy": "none"}, (), ("PING",)),
+    ({"eviction__policy": "volatile-lru"}, (), ("PING",)),
+    ({"eviction__policy": "volatile-fifo"}, ("EX", 9000), ("PERSIST", "k0")),
+    ({"eviction__policy": "fifo", "database_DOT_1__max_memory": "16MiB", "database_DOT_1__policy": "none"}, (),
+     ("MOVE", "k0", 1)),
+], ids=["none", "without_ttl", "persisted", "moved"])
+def test_a_node_that_would_lose_such_a_key_refuses_to_start(scene, options, ttl, last):
+    nodes = Containers(scene, "wal", LARGE, **options)
+    write(nodes.nodes[0], "k", 30_000, DATA, *ttl)
+    run(nodes.nodes[0], [last])
+    n_keys = nodes.nodes[0].wire().ask("DBSIZE")
+    assert_refuses(nodes)
+    assert restart(nodes, LARGE).wire().ask("DBSIZE") == n_keys
+
+
+def test_the_launcher_evicts_while_it_imports(scene):
+    values = {f"k{i}": value_of(i, 15_000).hex() for i in range(DATA // 30_000)}
+    scene.file("dump.rdb", launcher.rdb(**values))
+    container = cgroup.with_memory(scene, SMALL * MIB)
+    node = launcher.start(scene, wait=False, prefix=container)
+    assert node.ended(120) == 1 and "OOM" in node.log(), node.log()
+    node = launcher.start(scene, "--maxmemory-policy", "allkeys-lru", wait=False, prefix=container)
+    until(lambda: node.process.poll() is not None or " ready: " in node.log(), "the import", 120)
+    settle(node.wait_ready())
+    keys = node.wire().ask("KEYS", "*")
+    assert len(keys) > len(values) / 3
+    assert ask_all(node.wire(), [("GET", key) for key in keys]) == [values[key.decode()].encode() for key in keys]
+
+
+def test_a_warm_start_with_more_keys_than_fit(scene):
+    nodes = Containers(scene, "memory", LARGE, **on_disk(
+        scene.directory / "tier", storage__max_memory=None, storage__max_stored="2GiB", storage__save_within="100s"))
+    write(nodes.nodes[0], "k" * 30_000, 1000, DATA // 30)
+    nodes.nodes[0].process.terminate()
+    assert nodes.nodes[0].ended(150) == 0
+    assert_refuses(nodes, eviction__policy="none")
+    wire = restart(nodes, SMALL).wire()
+    keys = wire.ask("KEYS", "*77")
+    assert 1000 < wire.ask("DBSIZE") < DATA // 30_000
+    assert all(wire.ask("GET", key) in (None, value_of(int(key[30_000:]), 1000)) for key in keys)
+
+
+def test_a_storage_tier_takes_what_it_can_during_recovery(scene):
+    nodes = Containers(scene, "wal", LARGE, **on_disk(
+        scene.directory / "tier", storage__max_memory=None, storage__max_stored="64MiB"))
+    write(nodes.nodes[0], "k", 30_000, DATA + 100 * MIB)
+    node = restart(nodes, SMALL)
+    keys = node.wire().ask("KEYS", "*")
+    assert EVICTED in node.log() and len(keys) * 30_000 > figures(node)["maxmemory"]
+    # A read fetches a value, and may evict another.
+    for key, value in zip(keys, ask_all(node.wire(), [("GET", key) for key in keys])):
+        assert value in (None, value_of(int(key[1:]), 30_000)), key
+
+
+# ---- a cluster ----
+
+
+def filled_cluster(scene, mode, *ttl, **options):
+    nodes = Containers(scene, mode, LARGE, **options)
+    write(nodes.nodes[0], "big", 30_000, DATA, *ttl)
+    settle(*nodes.nodes)
+    assert all(save(node.wire(limit_s=120)) == "OK" for node in nodes.nodes)
+    return nodes
+
+
+def assert_identical(nodes):
+    """Asserts that a scrub confirms the copy of every member."""
+    def n_scrubs(node):
+        return sum(n for name, n in node.metrics().items() if re.match(r"loomcache_\w*scrubs_total", name))
+
+    before = [n_scrubs(node) for node in nodes.nodes]
+    until(lambda: nodes.nodes[0].wire().ask("LOOM.CLUSTER", "SCRUB") and all(
+        n_scrubs(node) > n for node, n in zip(nodes.nodes, before)), "a scrub", 120)
+    assert not [node for node in nodes.nodes if "differs" in node.log() or "does not match" in node.log()]
+
+
+@pytest.mark.elections("3s")
+@pytest.mark.parametrize("mode", ["replicated", "sharded"])
+def test_a_rolling_restart_loses_keys_only_by_eviction(scene, mode):
+    nodes = filled_cluster(scene, mode, "EX", 9000, eviction__policy="volatile-lru")
+    run(nodes.nodes[0], each(create))
+    before = contents(nodes.nodes[0])
+    with Clients(nodes.cluster, n=2, limit_s=60) as clients:
+        for k, i in enumerate(nodes.by_role()):
+            node = restart(nodes, SMALL, i)
+            # A later node may have taken a snapshot after the evictions.
+            assert "starts without its keys" in node.log() or k > 0
+            assert node.log().count("starts without its keys") == node.log().count("consistent again")
+            clients.wait(50)
+    clients.check()
+    assert_identical(nodes)
+    now = {key: value for key, value in contents(nodes.nodes[0]).items() if not re.fullmatch(rb"k\d", key)}
+    assert not wrong_keys(now, before)
+    assert [key for key in before.keys() - now.keys() if before[key][1] == -1] == []
+    assert figures(node)["used_memory"] > 0.8 * figures(node)["maxmemory"]
+    write(node, "more", 30_000, 50 * MIB, "EX", 9000)
+    assert "starts without its keys" not in restart(nodes, SMALL, i).log()
+
+
+@pytest.mark.elections("3s")
+@pytest.mark.parametrize("mode", ["replicated", "sharded"])
+def test_a_member_that_has_missed_the_log_gets_a_snapshot_that_fits(scene, mode):
+    nodes = filled_cluster(scene, mode)
+    first, second, last = nodes.by_role()
+    nodes.kill(last)
+    nodes.ready()
+    write(nodes.nodes[first], "missed", 30_000, 100 * MIB)
+    assert all(save(nodes.nodes[i].wire(limit_s=120)) == "OK" for i in (first, second))
+    node = nodes.start(last, SMALL)
+    nodes.ready()
+    assert "snapshot installed" in node.log()
+    assert any("it needs a newer one" in nodes.nodes[i].log() for i in (first, second))
+    assert_identical(nodes)
+
+
+@pytest.mark.elections("3s")
+def test_members_that_are_all_too_small_stop_and_lose_nothing(scene):
+    nodes = filled_cluster(scene, "replicated")
+    before = contents(nodes.nodes[0])
+    for i in range(3):
+        nodes.kill(i)
+    for node in [nodes.start(i, SMALL) for i in range(3)]:
+        assert node.ended(120) != 0 and "Give one member its former memory" in node.log(), node.log()[-2000:]
+    for i in range(3):
+        nodes.start(i, LARGE)
+    nodes.ready()
+    assert contents(nodes.nodes[0]) == before
+
+    # This follows the advice of the message.
+    for i in range(3):
+        nodes.kill(i)
+    for i, mib in enumerate((SMALL, LARGE, SMALL)):
+        nodes.start(i, mib)
+    nodes.ready()
+    restart(nodes, SMALL, 1)
+    assert_identical(nodes)
+    assert not wrong_keys(now := contents(nodes.nodes[0]), before) and len(now) > len(before) / 4
+
+
+@pytest.mark.elections("3s")
+def test_a_member_refuses_to_start_if_no_leader_may_evict(scene):
+    nodes = filled_cluster(scene, "replicated", eviction__policy="none")
+    assert_refuses(nodes, nodes.by_role()[-1])
