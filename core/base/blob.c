@@ -24,7 +24,9 @@ struct blob *blob_new(uint64_t bytes)
 
 uint32_t blob_trimmable_bytes(uint64_t bytes, size_t spare)
 {
-    return spare < bytes / 7 ? 0 : (uint32_t)(spare - spare % (size_t)getpagesize());
+    size_t page = (size_t)getpagesize();
+
+    return spare < page || spare + page < bytes / 7 ? 0 : (uint32_t)spare;
 }
 
 void blob_trim(struct blob *blob)
@@ -34,6 +36,8 @@ void blob_trim(struct blob *blob)
     size_t gap = -(uintptr_t)end % page;
 
     if ((blob->trimmed_bytes = blob_trimmable_bytes(blob->bytes, spare)) == 0) return;
+    /* If the allocator adds a page, the rest of the last page belongs to this blob too. */
+    if (mem_charge_at(blob) > malloc_usable_size(blob)) spare += page - 1;
     madvise(end + gap, (spare - gap) / page * page, MADV_DONTNEED);
     mem_charge(MEM_BLOB, -(int64_t)blob->trimmed_bytes);
 }

@@ -179,12 +179,14 @@ static inline bool take_bytes(enum mem_purpose purpose, size_t bytes, size_t siz
 }
 
 /* jemalloc gives an allocation of four pages or more an additional page, to vary its alignment. */
-static inline size_t with_padding(size_t bytes)
+static __attribute__((noinline)) size_t pad_large(size_t bytes)
 {
-    size_t page = bytes >= 16384 && nallocx != NULL ? (size_t)getpagesize() : 0;
+    size_t page = nallocx != NULL ? (size_t)getpagesize() : 0;
 
     return bytes >= 4 * page ? bytes + page : bytes;
 }
+
+static inline size_t with_padding(size_t bytes) { return bytes < 16384 ? bytes : pad_large(bytes); }
 
 size_t mem_charge_at(const void *at)
 {

@@ -265,7 +265,7 @@ static inline bool call_is_exec(const struct call *call)
     return !(call->command->flags & COMMAND_ROUTED);
 }
 
-/* A filter can ask to review the reply of a client's command (core/server/conn_requests.c). With
+/* A filter can ask to review the reply of a client's command (wal/clients/review.c). With
  * REVIEW_MAY_RETRY, the reply may be an error that begins with CALL_RETRY, which means that the
  * command has changed nothing and can run again. */
 enum call_review { REVIEW_MAY_RETRY = 1, REVIEW_MAY_DELAY = 2 };

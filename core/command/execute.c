@@ -710,6 +710,7 @@ bool execute_waits_for_memory(struct call *call, size_t before)
 
     reply->failed = REPLY_NO_FAILURE;
     reply_rewind(reply, before);
+    call->session->filtered = filters_enabled(&x->filters) != 0;
     hold_call(x, call);
     mem_set_refusable(was_refusable);
     return true;

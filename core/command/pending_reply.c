@@ -6,8 +6,8 @@
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
 
-#define SMALL_REPLY_BYTES 1024u       /* A reply of at most this size may use the reserve. */
-#define SMALL_WRITE_REPLY_BYTES 8192u /* So may such a reply of a write, so that pops work. */
+/* A reply of a write up to this size may use the reserve, so that pops work on a full node. */
+#define SMALL_WRITE_REPLY_BYTES 8192u
 
 static uint64_t stored_max, sent_max;
 
@@ -18,24 +18,6 @@ void pending_reply_set_limits(uint64_t stored_bytes, uint64_t sent_bytes)
 }
 
 uint64_t pending_reply_limit(void) { return LOAD_RELAXED(stored_max); }
-
-/* owns_blob() returns true if a blob exists only for this reply, as that of DUMP does. */
-static bool owns_blob(const struct reply *reply)
-{
-    for (uint32_t i = reply->blob_start; i < reply->n_blobs; i++)
-        if (LOAD_RELAXED(reply->blobs[i].blob->refs) == 1) return true;
-    return false;
-}
-
-static bool may_store_reply(const struct reply *reply)
-{
-    size_t bytes = reply->bytes - reply->start;
-
-    if (reply->failed != REPLY_NO_FAILURE) return false;
-    if (bytes > SMALL_REPLY_BYTES || owns_blob(reply)) return mem_is_available(0);
-    return bytes <= REQUEST_INLINE_REPLY_BYTES || reply->at[reply->start] == '-' ||
-           mem_available_bytes() > -(int64_t)mem_limit_get().reserve_bytes / 2;
-}
 
 void pending_reply_begin(struct reply *reply, int proto)
 {
@@ -73,18 +55,6 @@ bool pending_reply_store(struct pending_reply *pending, struct reply *reply)
     /* If that allocation has failed, pending_reply_append_to() later sends an error. */
     if (pending->long_reply != NULL) reply_move_rest(pending->long_reply, reply, 0);
     return pending->long_reply != NULL && !pending->long_reply->failed;
-}
-
-static __attribute__((noinline, cold)) void replace_with_error(struct reply *reply)
-{
-    reply_begin(reply, reply->proto, reply->limit);
-    reply_error(reply, REQUEST_REPLY_LOST "does not fit in server.process_memory_max");
-}
-
-void pending_reply_store_one(struct pending_reply *pending, struct reply *reply)
-{
-    if (!may_store_reply(reply)) replace_with_error(reply);
-    pending_reply_store(pending, reply);
 }
 
 struct reply pending_reply_peek(struct pending_reply *pending)

@@ -57,11 +57,8 @@ struct pending_reply *pending_reply_new_done(struct reply *reply, bool silent);
 /* pending_reply_store() moves the contents of *reply into the pending reply. It returns false if
  * the system has no memory for that. */
 bool pending_reply_store(struct pending_reply *pending, struct reply *reply);
-/* A whole batch of requests is answered before any connection can be charged.
- * pending_reply_store_one() therefore stores the reply of one command only if memory is available,
- * and otherwise an error. The limits are for a single reply that is stored, and for one that
- * is sent to a client. 0 means none. [any-thread] */
-void pending_reply_store_one(struct pending_reply *pending, struct reply *reply);
+/* The limits are for a single reply that is stored, and for one that is sent to a client. 0 means
+ * none. [any-thread] */
 void pending_reply_set_limits(uint64_t stored_bytes, uint64_t sent_bytes);
 uint64_t pending_reply_limit(void);
 /* pending_reply_begin() is reply_begin() for a reply that will be stored. That reply fails as soon

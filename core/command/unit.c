@@ -250,6 +250,8 @@ enum unit_stop unit_end(struct unit *u, size_t reply_start)
     if (u->stop == UNIT_RUNS && u->has_savepoint) check_outcome(u, reply_start);
     if (u->stop != UNIT_RUNS)
         unit_reply_stopped(u, reply_start, !u->has_savepoint || effects_roll_back(&u->savepoint));
+    else if (u->has_savepoint && outer != NULL && outer->has_savepoint)
+        effects_merge_undo(&u->savepoint, &outer->savepoint);
     if (u->has_savepoint) effects_end(&u->savepoint);
     if (unit_current != u) return u->stop;
     unit_current = outer;

@@ -184,13 +184,20 @@ int config_verify(struct config *config, struct config_change *changes, size_t n
                   struct error *error)
 {
     const struct config_state *state = config->state;
+    struct config_change limit = {.key = config_find(config, "storage.max_memory")};
     int rc;
 
     for (size_t i = 0; i < n; i++) config_swap(&changes[i]);
+    if (limit.key != NULL) { /* The checks must see the limit that the changes lead to. */
+        limit = (struct config_change){limit.key, limit.key->value, limit.key->text};
+        config_resolve(config, &limit);
+        config_swap(&limit);
+    }
     rc = config_collect(config, config_check_fixed_settings(config, error), error);
     for (size_t i = 0; i < state->n_tables && rc == 0; i++)
         if (state->tables[i]->check != NULL)
             rc = config_collect(config, state->tables[i]->check(config, error), error);
+    if (limit.key != NULL) config_swap(&limit);
     for (size_t i = 0; i < n; i++) config_swap(&changes[i]);
     return rc;
 }

@@ -99,10 +99,21 @@ static void drop_blobs(struct reply *reply, uint32_t from)
     reply->n_blobs = from;
 }
 
-void reply_begin(struct reply *reply, int proto, size_t limit_bytes)
+static inline void begin_empty(struct reply *reply, int proto, size_t limit_bytes)
+{
+    reply->start = reply->bytes = 0;
+    reply->blob_start = reply->n_blobs = 0;
+    reply->failed = REPLY_NO_FAILURE;
+    reply->proto = (uint8_t)proto;
+    reply->limit = limit_bytes;
+    set_end(reply);
+}
+
+/* The function is not inlined, so that the usual case saves no registers. */
+static __attribute__((noinline)) void begin_freeing(struct reply *reply, int proto,
+                                                    size_t limit_bytes)
 {
     drop_blobs(reply, reply->blob_start);
-    buffer_poison(reply->at, reply->bytes);
     if (reply->capacity > KEEP_BYTES) {
         mem_free(MEM_BUFFER, reply->at);
         reply->at = NULL;
@@ -113,12 +124,15 @@ void reply_begin(struct reply *reply, int proto, size_t limit_bytes)
         reply->blobs = NULL;
         reply->blobs_capacity = 0;
     }
-    reply->start = reply->bytes = 0;
-    reply->blob_start = reply->n_blobs = 0;
-    reply->failed = REPLY_NO_FAILURE;
-    reply->proto = (uint8_t)proto;
-    reply->limit = limit_bytes;
-    set_end(reply);
+    begin_empty(reply, proto, limit_bytes);
+}
+
+void reply_begin(struct reply *reply, int proto, size_t limit_bytes)
+{
+    buffer_poison(reply->at, reply->bytes);
+    if (reply->n_blobs != 0 || reply->capacity > KEEP_BYTES || reply->blobs_capacity > KEEP_BLOBS)
+        begin_freeing(reply, proto, limit_bytes);
+    else begin_empty(reply, proto, limit_bytes);
 }
 
 void reply_free(struct reply *reply)

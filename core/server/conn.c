@@ -135,7 +135,7 @@ void conn_finish(struct conn *conn)
     if (conn->closing >= CONN_LINGERING) return;
     if (conn->draining) cork(conn);
     /* A blocked client's reply may never come, so do not wait for it. */
-    if (blocked_is_parked(conn)) requests_drop(conn);
+    if (blocked_is_parked(conn) || conn_memory_holds_blocking_command(conn)) requests_drop(conn);
     if (conn->output != NULL || conn_has_requests(conn)) conn->closing = CONN_FINISHING;
     else if (!conn->ended && !is_delivered(conn)) linger(conn);
     else {
@@ -392,7 +392,8 @@ static void serve(struct conn *conn, struct loom_slice input)
         break;
     case RESP_NOMEM:
         reply_fatal_error(conn, "OOM out of memory while reading the command. Send a smaller one, "
-                                "or raise server.process_memory_max");
+                                "lower maxmemory, or enlarge the container or "
+                                "server.process_memory_max");
         close = true;
         break;
     default: break;
@@ -514,7 +515,7 @@ void conn_received(struct conn *conn, ssize_t n, const uv_buf_t *buffer)
         serve_counted(conn, slice_of(NULL, 0));
         return;
     }
-    if (conn->pending != NULL || n == LOOP_READ_BYTES) {
+    if (conn->pending != NULL || (size_t)n == buffer->len) {
         serve_counted(conn, slice_of(buffer->base, (size_t)n));
         return;
     }

@@ -19,6 +19,7 @@
 #define QUIET_MS 500    /* A client that has neither read nor written for this long is stalled. */
 #define LOGGED_COPIES 3 /* A write is copied this often on its way to the WAL or to a peer. */
 #define WAIT_MAX_MS 30000
+#define RETRY_MS 50 /* A command runs again sooner only if other clients have freed memory. */
 #define REMOTE_WAIT_MS 2000 /* It is unknown here whether other clients are the cause. */
 
 /* ---- charging -------------------------------------------------------------------------------- */
@@ -129,11 +130,13 @@ void conn_memory_evict(struct conn *conn)
     LOG_WARN("server",
              "client memory limit exceeded: disconnecting client %" PRIu64 ", which holds %" PRIu64
              " bytes. All clients hold %" PRIu64 " bytes, and may hold %" PRIu64
-             ". Make the client read its replies and send smaller requests, or raise %s",
+
+             ", or less while others wait. Make it read its replies and send smaller requests, "
+             "or %s",
              conn->session.id, conn_memory_bytes(conn), charged_total(server), budget,
              budget == LOAD_RELAXED(server->limits.client_memory_max)
-                 ? "server.client_memory_max"
-                 : "server.process_memory_max");
+                 ? "raise server.client_memory_max"
+                 : "lower maxmemory, or enlarge the container or server.process_memory_max");
     /* After an ordinary close, the kernel would keep the unsent bytes for minutes. */
     if (conn->output != NULL)
         setsockopt(conn->fd, SOL_SOCKET, SO_LINGER, &(struct linger){1, 0}, sizeof(struct linger));
@@ -298,6 +301,25 @@ static bool has_waited(const struct conn *conn, uint64_t ms)
     return wait != NULL && wait->since_ms != 0 && conn->loop->now_ms >= wait->since_ms + ms;
 }
 
+static int64_t others_bytes(const struct conn *conn)
+{
+    return (int64_t)(charged_total(conn->loop->server) - conn_memory_bytes(conn));
+}
+
+static bool has_begun_request(const struct conn *conn)
+{
+    return conn_input_bytes(conn) + requests_held_bytes(conn) > 2 * CONN_ORDINARY_BYTES;
+}
+
+/* would_deadlock() returns true if the client holds memory, and all others that do so wait too. */
+static bool would_deadlock(const struct conn *conn, uint64_t budget)
+{
+    uint64_t own = conn->requests != NULL ? conn->requests->memory.held_bytes : 0;
+    uint64_t waiting = LOAD_RELAXED(conn->loop->server->memory_queue.held_bytes) - own;
+
+    return has_begun_request(conn) && others_bytes(conn) <= (int64_t)(waiting + budget / 8);
+}
+
 /* may_take() returns true if the client need not wait for `bytes` beyond its charge. What is small
  * beside the free budget overtakes the queue. So does a request that has begun, because only its
  * end frees its memory. Both may use an eighth that the queue does not get. */
@@ -307,14 +329,15 @@ static bool may_take(const struct conn *conn, uint64_t bytes)
     uint64_t eighth = conn_memory_budget(conn->loop->server) / 8;
     uint64_t total = charged_total(conn->loop->server) + bytes,
              own = conn_memory_bytes(conn) + bytes;
-    bool has_begun = conn_input_bytes(conn) > 2 * CONN_ORDINARY_BYTES;
+    bool has_begun = has_begun_request(conn);
 
     if (own <= CONN_ORDINARY_BYTES || total + 7 * own <= 7 * eighth || is_exempt(conn) ||
         has_waited(conn, WAIT_MAX_MS))
         return true;
     if (!has_begun && first != NULL && (conn->requests == NULL || first != &conn->requests->memory))
         return false;
-    return others_hold_little(conn, 8 * eighth) || total <= (has_begun ? 7 : 6) * eighth;
+    return others_hold_little(conn, 8 * eighth) || total <= (has_begun ? 7 : 6) * eighth ||
+           would_deadlock(conn, 8 * eighth);
 }
 
 /* begin_wait() keeps the position of a client that is in the queue already. */
@@ -322,10 +345,13 @@ static bool begin_wait(struct conn *conn, uint64_t bytes)
 {
     struct memory_queue *queue = &conn->loop->server->memory_queue;
     struct conn_requests *t = requests_of(conn);
+    uint64_t held_bytes = conn_input_bytes(conn) + requests_held_bytes(conn);
 
     if (t == NULL || has_waited(conn, WAIT_MAX_MS)) return false;
     pthread_mutex_lock(&queue->lock);
     t->memory.bytes = bytes;
+    STORE_RELAXED(queue->held_bytes, queue->held_bytes + held_bytes - t->memory.held_bytes);
+    t->memory.held_bytes = held_bytes;
     if (t->memory.since_ms == 0) {
         t->memory.since_ms = conn->loop->now_ms;
         TAILQ_INSERT_TAIL(&queue->all, &t->memory, link);
@@ -344,6 +370,7 @@ void conn_memory_end_wait(struct conn *conn)
     if (wait->since_ms == 0 || wait->holds_commands || wait->holds_input) return;
     pthread_mutex_lock(&queue->lock);
     TAILQ_REMOVE(&queue->all, wait, link);
+    STORE_RELAXED(queue->held_bytes, queue->held_bytes - wait->held_bytes);
     STORE_RELAXED(queue->first, TAILQ_FIRST(&queue->all));
     pthread_mutex_unlock(&queue->lock);
     *wait = (struct conn_wait){0};
@@ -352,13 +379,15 @@ void conn_memory_end_wait(struct conn *conn)
 
 static bool is_short_for_now(void) { return mem_is_short() && !mem_is_full(); }
 
-/* waiting_helps() is for a client whose allocation was refused. */
+/* waiting_helps() is for a client whose allocation was refused. Clients that keep their memory are
+ * evicted for it only if they hold more. */
 static bool waiting_helps(const struct conn *conn)
 {
-    const struct server *server = conn->loop->server;
+    uint64_t budget = conn_memory_budget(conn->loop->server);
 
-    return is_short_for_now() ||
-           charged_total(server) > conn_memory_bytes(conn) + conn_memory_budget(server) / 8;
+    if (would_deadlock(conn, budget)) return is_short_for_now();
+    return is_short_for_now() || !others_hold_little(conn, budget) ||
+           others_bytes(conn) > (int64_t)MAX(conn_memory_bytes(conn), budget / 8);
 }
 
 bool conn_memory_wait(struct conn *conn, size_t bytes, bool is_remote)
@@ -372,6 +401,8 @@ bool conn_memory_wait(struct conn *conn, size_t bytes, bool is_remote)
         return false;
     conn_memory_enforce(conn->loop->server);
     if (!begin_wait(conn, MIN(wanted, conn_memory_budget(conn->loop->server)))) return false;
+    conn->requests->memory.others_bytes = others_bytes(conn);
+    conn->requests->memory.retry_ms = conn->loop->now_ms + RETRY_MS;
     return conn->requests->memory.holds_commands = true;
 }
 
@@ -379,11 +410,23 @@ bool conn_memory_holds_commands(struct conn *conn)
 {
     struct conn_wait *wait = &conn->requests->memory;
 
-    if (!wait->holds_commands) return false;
+    /* One attempt for each wake-up lets the loop serve its other clients. */
+    if (!wait->holds_commands || is_suspended(conn->requests, SUSPEND_CONDITION))
+        return wait->holds_commands;
     charge_conn(conn, 0);
     if (conn->output == NULL) STORE_RELAXED(conn->read_ms, conn->loop->now_ms);
-    return wait->holds_commands = (is_short_for_now() || !may_take(conn, wait->bytes)) &&
-                                  begin_wait(conn, wait->bytes);
+    bool is_early = conn->loop->now_ms < wait->retry_ms && others_bytes(conn) >= wait->others_bytes;
+
+    return wait->holds_commands =
+               (is_early || is_short_for_now() || !may_take(conn, wait->bytes)) &&
+               begin_wait(conn, wait->bytes);
+}
+
+bool conn_memory_holds_blocking_command(const struct conn *conn)
+{
+    const struct conn_requests *t = conn->requests;
+
+    return t != NULL && t->first == NULL && t->memory.holds_commands && t->memory.is_blocking;
 }
 
 bool conn_memory_holds_input(struct conn *conn)
@@ -394,8 +437,14 @@ bool conn_memory_holds_input(struct conn *conn)
     struct conn_wait *wait = conn->requests != NULL ? &conn->requests->memory : NULL;
 
     if (bytes != 0 && held + bytes > CONN_ORDINARY_BYTES) {
-        uint64_t copies = conn->loop->queue != NULL ? LOGGED_COPIES * (held + bytes) : 0;
+        /* The requests that are already on their way will be copied too. */
+        uint64_t earlier = has_begun_request(conn)
+                               ? 0
+                               : LOAD_RELAXED(conn->loop->server->client_transit_kib) << 10;
+        uint64_t copies = conn->loop->queue != NULL ? LOGGED_COPIES * (held + bytes) + earlier : 0;
 
+        /* The client is not idle if the node makes it wait. */
+        if (wait != NULL && wait->since_ms != 0) STORE_RELAXED(conn->active_ms, conn->loop->now_ms);
         /* The memory beyond the budget serves the copies first. */
         bytes += copies - MIN(copies, conn_memory_budget(conn->loop->server) / 8);
         if (wait != NULL && wait->since_ms != 0 && !wait->holds_input) return true;

@@ -7,7 +7,8 @@
  * 1. Above a quarter of the budget, a client must read its replies before it runs more commands.
  * 2. A request or reply above CONN_ORDINARY_BYTES waits in a queue until it fits. A request waits
  *    in its socket. A reply is discarded, and its command runs again. So does a write that was
- *    refused for lack of memory, because it has changed nothing.
+ *    refused for lack of memory, because it has changed nothing. If only waiting clients hold
+ *    memory, one of them goes on, and fails if the memory does not suffice.
  * 3. The largest client is evicted, which means disconnected, if the budget is exceeded, or if it
  *    makes no progress while another has waited for CONN_STALL_MS. Requests and replies in
  *    transit may exceed the budget, and a single one may reach limits.transfer_max.
@@ -57,6 +58,8 @@ bool conn_memory_wait(struct conn *conn, size_t bytes, bool is_remote);
  * conn_memory_end_wait() gives up the position in the queue once the command has been answered. */
 bool conn_memory_holds_commands(struct conn *conn);
 void conn_memory_end_wait(struct conn *conn);
+/* conn_memory_holds_blocking_command() returns true if a command such as BLPOP waits for memory. */
+bool conn_memory_holds_blocking_command(const struct conn *conn);
 /* conn_memory_holds_input() returns true, and suspends the connection, if the rest of its
  * incomplete request must wait. */
 bool conn_memory_holds_input(struct conn *conn);

@@ -106,8 +106,11 @@ static bool on_wait(void *arg, struct call *call)
     loop->refused_reply_bytes = 0;
     if (copy_bytes > MEM_LARGE_BYTES && !mem_is_available(copy_bytes)) return false;
     /* No wait helps a reply that exceeds server.output_buffer_max. */
-    return (bytes != 0 || call->reply->failed != REPLY_OVER_LIMIT) &&
-           conn_memory_wait(conn_of(call->session), bytes, false);
+    if ((bytes == 0 && call->reply->failed == REPLY_OVER_LIMIT) ||
+        !conn_memory_wait(conn_of(call->session), bytes, false))
+        return false;
+    conn_of(call->session)->requests->memory.is_blocking = call->command->flags & COMMAND_BLOCKS;
+    return true;
 }
 
 static bool on_block(void *arg, struct call *call, size_t offset)
@@ -321,7 +324,7 @@ static void resume(struct conn_requests *t, struct reply *reply)
            !session->close_after_reply && !reply->failed) {
         struct held *held = t->held_first;
 
-        if (!run_held(t, held, reply)) return;
+        if (!run_held(t, held, reply)) break;
         t->held_first = held->next;
         if (t->held_first == NULL) t->held_last = &t->held_first;
         t->bytes -= held->bytes;
@@ -329,6 +332,8 @@ static void resume(struct conn_requests *t, struct reply *reply)
         held_free(held);
         if (t->first == NULL) conn_memory_end_wait(conn);
     }
+    /* The command may have been refused meanwhile, or may now wait for something else. */
+    if (t->first == NULL) conn_memory_end_wait(conn);
 }
 
 static void process_connection(struct conn_requests *t)

@@ -31,6 +31,9 @@ void held_free(struct held *held);
 /* This is a client's position in server.memory_queue. */
 struct conn_wait {
     TAILQ_ENTRY(conn_wait) link;
+    uint64_t retry_ms, held_bytes;
+    int64_t others_bytes;     /* The charge of the other clients at the last attempt. */
+    bool is_blocking;         /* True if the command that waits has COMMAND_BLOCKS. */
     uint64_t since_ms, bytes; /* since_ms is 0 if the client is not in the queue. */
     bool holds_commands, holds_input;
 };

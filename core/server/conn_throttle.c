@@ -1,6 +1,6 @@
 /* This file applies backpressure to a connection (see conn_requests.h and conn_memory.h). It holds
- * the commands of a client that has not read its replies, and
- * stops reading from a client that has too many commands waiting. */
+ * the commands of a client that has not read its replies. It stops reading from a client that has
+ * too many commands waiting, or whose request must wait for memory. */
 #include "core/server/conn_memory.h"
 #include "core/server/conn_suspend.h"
 

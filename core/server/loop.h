@@ -23,7 +23,7 @@ enum suspend_reason {
     /* A module holds the next command, the store's fence delays the next reply, too many large
      * writes are pending, or memory is lacking. requests_wake() and every tick end it. */
     SUSPEND_CONDITION,
-    SUSPEND_INPUT,   /* The socket is not read until the backlog of requests has shrunk. */
+    SUSPEND_INPUT,   /* The socket is not read until the backlog shrinks or a request fits. */
     SUSPEND_OUTPUT,  /* The client must first read its replies. */
     SUSPEND_KEYS,    /* A blocking command waits for a key or its timeout (conn_blocked.h). */
     SUSPEND_PRIORITY /* A command waits until blocked clients are served (conn_priority.h). */

@@ -50,7 +50,8 @@ struct server_stats {
 /* These are the clients that wait for memory, oldest first (conn_memory.h). */
 struct memory_queue {
     pthread_mutex_t lock; /* No other lock is taken under it. */
-    TAILQ_HEAD(, conn_wait) all;
+    TAILQ_HEAD(conn_wait_list, conn_wait) all;
+    uint64_t held_bytes;     /* The requests of these clients. It is also read without the lock. */
     struct conn_wait *first; /* A copy that is compared without the lock. */
 };
 

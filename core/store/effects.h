@@ -179,6 +179,10 @@ static inline bool effects_can_roll_back(const struct effects_savepoint *savepoi
  * open. It returns false, and changes nothing, if a change has no undo. With a log, it ends the
  * process if malloc() or a type's apply_edit() fails, because only a restart recovers the data. */
 bool effects_roll_back(const struct effects_savepoint *savepoint);
+/* effects_merge_undo() drops the copy of an object that a finished command has kept, if an older
+ * copy serves the rollback to `outer`. A loop would otherwise keep one copy for each command. */
+void effects_merge_undo(const struct effects_savepoint *inner,
+                        const struct effects_savepoint *outer);
 
 /* ---- for other components, while effects are recorded ---------------------------------------- */
 

@@ -125,6 +125,36 @@ void undo_discard(struct effects *fx, const struct effects_position *from)
     }
 }
 
+static bool has_same_key(struct undo *a, struct undo *b)
+{
+    return a->db == b->db && a->key_bytes == b->key_bytes && a->kind < UNDO_EDIT &&
+           memcmp(undo_payload(a) + a->bytes, undo_payload(b) + b->bytes, a->key_bytes) == 0;
+}
+
+void effects_merge_undo(const struct effects_savepoint *inner,
+                        const struct effects_savepoint *outer)
+{
+    struct effects *fx = effects_current;
+    size_t end = inner->position.undo;
+
+    if (fx->log != NULL || fx->undo.bytes == end) return;
+    struct undo *last = undo_at(fx, fx->undo.bytes - sizeof *last), *undo;
+
+    if (last->kind != UNDO_VALUE || last->type != ENTRY_TYPE_OBJECT ||
+        undo_payload(last) != fx->undo.at + end)
+        return;
+    /* The search costs no more than the copy of the object did. */
+    for (uint64_t n = (fx->retained_bytes - inner->position.retained_bytes) / 64;
+         n > 0 && end > outer->position.undo;
+         n--, end = (size_t)(undo_payload(undo) - fx->undo.at)) {
+        if (!has_same_key(undo = undo_at(fx, end - sizeof *undo), last)) continue;
+        if (undo->kind > UNDO_VALUE) return;
+        undo_discard(fx, &inner->position);
+        fx->removed_bytes = inner->position.removed_bytes;
+        return;
+    }
+}
+
 /* ---- applying -------------------------------------------------------------------------------- */
 
 static int restore_offloaded(const struct store_key *key, loom_entry *e, struct undo *undo)

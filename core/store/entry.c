@@ -71,11 +71,17 @@ __attribute__((noinline)) void entry_set_marks(struct partition *p, loom_entry *
     }
 }
 
+static __attribute__((noinline)) uint64_t charge_with_blob(const loom_entry *e,
+                                                           const struct blob *blob)
+{
+    return arena_charge(loom_entry_bytes(e)) + value_blob_charge(blob);
+}
+
 uint64_t entry_charge(const loom_entry *e)
 {
     const struct blob *blob = entry_blob(e);
 
-    return arena_charge(loom_entry_bytes(e)) + (blob != NULL ? value_blob_charge(blob) : 0);
+    return blob != NULL ? charge_with_blob(e, blob) : arena_charge(loom_entry_bytes(e));
 }
 
 uint64_t entry_charge_of(uint32_t key_bytes, const struct stored_value *v)

@@ -30,6 +30,13 @@ static struct object *heap_owner(struct loom_heap *heap)
     return (struct object *)(void *)((char *)heap - offsetof(struct object, heap));
 }
 
+static size_t heap_charge(size_t bytes)
+{
+    size_t capacity = mem_capacity_of(bytes);
+
+    return capacity + LOOM_HEAP_PADDING_BYTES(capacity);
+}
+
 static void *heap_alloc(struct loom_heap *heap, size_t bytes)
 {
     struct object *object = heap_owner(heap);
@@ -40,14 +47,14 @@ static void *heap_alloc(struct loom_heap *heap, size_t bytes)
     }
     void *at = mem_alloc(MEM_BLOB, bytes);
 
-    if (at != NULL) object->heap_bytes += mem_charge_of(bytes);
+    if (at != NULL) object->heap_bytes += heap_charge(bytes);
     return at;
 }
 
 static void heap_disown(struct loom_heap *heap, size_t bytes)
 {
     if (bytes > MEM_LARGE_BYTES) object_disowned_bytes += bytes;
-    heap_owner(heap)->heap_bytes -= mem_charge_of(bytes);
+    heap_owner(heap)->heap_bytes -= heap_charge(bytes);
 }
 
 static void heap_free(struct loom_heap *heap, void *at, size_t bytes)

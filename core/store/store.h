@@ -425,7 +425,7 @@ struct store_put {
     /* The entry that partition_find() with STORE_WRITE or STORE_PEEK just returned for this key
      * under the same lock, or NULL if the key is absent. */
     loom_entry *old;
-    /* True if the write may exceed the limit because its command must not stop halfway. The caller
+    /* True if the write may exceed the limit instead of evicting keys or failing. The caller
      * calls store_rebalance() afterwards. */
     bool borrow;
     /* ENTRY_TYPE_STRING, a result of types_kind(), or ENTRY_TYPE_OBJECT if `blob` is an object. */

@@ -6,6 +6,7 @@ import resource
 import pytest
 
 from kit.containers import MODES, Containers, figures, full_node
+from kit.pki import Authority
 from kit.pressure import MIB, send_only
 from kit.until import until
 from kit.wire import Closed, command
@@ -120,3 +121,72 @@ def test_growing_data_takes_memory_back_from_the_largest_client(scene):
         with pytest.raises((Closed, ConnectionError)):
             large.ask("EXEC")
         assert len(small.ask("EXEC")) == 200
+
+
+# ---- waiting, together with other features ---------------------------------------------------------------------------
+
+TIGHT = {"server__client_memory_max": "16MiB", "server__threads": 1}
+
+
+@contextlib.contextmanager
+def waiting(node, wire, *words):
+    """Sends a command that has to wait for memory until the block ends."""
+    with node.wire(receive_bytes=4096) as hog, node.wire() as probe:
+        assert hog.ask("SET", "k", VALUE) == "OK"
+        hog.send(command("MGET", *["k"] * 1500))
+        until(lambda: figures(node)["mem_clients_charged"] > 8 * MIB, "the unread reply")
+        wire.send(command(*words))
+        until(lambda: f"cmd={words[0].lower()} ".encode() in probe.ask("CLIENT", "LIST").replace(b"cmd=mget ", b"", 1),
+              "the command to wait")
+        yield
+
+
+def test_tls_requests_arrive_whole_while_a_client_waits(scene):
+    node = Authority(scene).node(**TIGHT)
+    with node.wire() as wire, node.wire(limit_s=5) as other, waiting(node, wire, "MGET", *["k"] * 400):
+        assert [other.ask("SET", "a", b"x" * n) for n in (3000, 6000, 40_000)] == ["OK"] * 3
+
+
+def test_a_read_that_has_waited_is_still_tracked(scene):
+    node = scene.node(**TIGHT)
+    with node.wire() as wire, node.wire() as other:
+        wire.ask("HELLO", 3)
+        assert wire.ask("CLIENT", "TRACKING", "ON", "OPTIN") == wire.ask("CLIENT", "CACHING", "YES") == "OK"
+        with waiting(node, wire, "MGET", "x", *["k"] * 400):
+            assert other.ask("SET", "x", "new") == "OK"
+        while (reply := wire.reply())[0] == b"invalidate":
+            pass
+        assert reply[0] == b"new" and other.ask("SET", "x", "newer") == "OK"
+        assert wire.reply() == [b"invalidate", [b"x"]]
+
+
+def test_a_blocking_pop_that_waits_ends_with_its_client(scene):
+    node = scene.node(**TIGHT)
+    with node.wire() as wire, node.wire() as other:
+        assert other.ask("RPUSH", "jobs", *[VALUE] * 400) == 400
+        with waiting(node, wire, "BLMPOP", 0, 1, "jobs", "LEFT", "COUNT", 400):
+            wire.close()
+            until(lambda: b"cmd=blmpop" not in other.ask("CLIENT", "LIST"), "the client to be closed", 5)
+        assert other.ask("LLEN", "jobs") == 400
+
+
+def test_a_paused_write_gives_up_its_place_in_the_queue(scene):
+    node = scene.node(**TIGHT)
+    with node.wire() as wire, node.wire(limit_s=20) as other:
+        assert other.ask("RPUSH", "jobs", *[VALUE] * 400) == 400
+        with waiting(node, wire, "LPOP", "jobs", 400):
+            assert other.ask("CLIENT", "PAUSE", 600_000, "WRITE") == "OK"
+        assert other.ask("MGET", *["k"] * 300) == [VALUE] * 300 and other.ask("CLIENT", "UNPAUSE") == "OK"
+        assert wire.reply() == [VALUE] * 400
+
+
+def test_a_reply_that_never_fits_neither_stalls_the_node_nor_evicts_a_smaller_client(scene):
+    node = full_node(scene, 96, server__threads=1)
+    with node.wire() as small:
+        assert small.ask("SET", "k", VALUE) == "OK"
+        small.send(command("MULTI") + command("SET", "z", VALUE) * 250)
+        assert [small.reply() for _ in range(251)][-1] == "QUEUED"
+        for n in range(600, 1700, 100):
+            with contextlib.suppress(Closed, ConnectionError), node.wire(limit_s=20) as wire:
+                wire.ask("MGET", *["k"] * n)
+        assert small.ask("EXEC") == ["OK"] * 250

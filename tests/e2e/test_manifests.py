@@ -94,7 +94,7 @@ def test_volumes_and_names_meet():
         assert f"dir = {mounts['wal-data']}\n" in config
         claim = claims["wal-data"]["spec"]
         assert claim["accessModes"] == ["ReadWriteOnce"]
-        assert claim["resources"]["requests"]["storage"] == "10Gi"
+        assert claim["resources"]["requests"]["storage"] == "25Gi"
         headless = one(all_, "Service", spec["serviceName"])["spec"]
         assert headless["clusterIP"] == "None" and headless["publishNotReadyAddresses"] is True
         assert all("namespace" not in x["metadata"] for x in all_), "a namespace is named"

@@ -370,3 +370,10 @@ def test_on_a_sharded_cluster(scene):
     cluster.ready()
     assert pool(returned.wire(), QUEUE)["policy"] == "none"
     until(lambda: "database.1.policy = volatile-lru" in str(survivor.wire().ask("LOOM.DOCTOR")), "the doctor's finding")
+
+
+def test_the_limit_of_the_process_must_leave_the_databases_their_memory(scene):
+    wire = scene.node(server__process_memory_max="256MiB", database_DOT_1__max_memory=100 * MIB).wire()
+    before = wire.ask("CONFIG", "GET", "maxmemory")
+    assert "give the container more memory" in wire.ask("CONFIG", "SET", "server.process_memory_max", "128MiB")
+    assert wire.ask("CONFIG", "GET", "maxmemory") == before and wire.ask("SET", "k", "v") == "OK"

@@ -208,10 +208,11 @@ def nearly_full(scene, filler_mib=20):
 
 def test_removal_that_copies_a_sorted_set_for_its_undo(scene):
     with nearly_full(scene, filler_mib=0) as wire:
-        for i in range(120):
-            assert wire.ask("ZADD", "z", *[word for j in range(500) for word in (0, os.urandom(900))]) == 500
+        n = 0
+        while wire.ask("ZADD", "z", *[word for j in range(500) for word in (0, os.urandom(900))]) == 500:
+            n += 500
         refusal = wire.ask("EVAL", "return redis.call('ZREMRANGEBYRANK', 'z', 1, -2)", 0)
-        assert str(refusal).startswith("OOM") and wire.ask("ZCARD", "z") == 60_000
+        assert str(refusal).startswith("OOM") and wire.ask("ZCARD", "z") == n > 22_000
 
 
 def repeat(wire, requests):

@@ -144,18 +144,25 @@ def test_a_read_only_script_that_meets_an_uncommitted_write_reports_nothing_twic
 
 
 @pytest.mark.pause_points
-def test_a_script_takes_all_locks_for_a_large_write_and_before_a_change_without_undo(scene, pauses):
-    node = start(scene, "memory", env=pauses.env, storage__max_memory="32MiB", **stack())
-    holder, runner, other = on_each_thread(node)
-    assert other.ask("EVAL", "for i = 1, 10000 do redis.call('stack.push', KEYS[1], i) end", 1, HIGH) is None
-    for script, expected in [("redis.call('stack.push', KEYS[1], 0) return #redis.call('stack.all', KEYS[1])", 10_001),
-                             ("return redis.call('append', KEYS[2], string.rep('x', 2e6))", 2_000_000)]:
-        with pauses.at(CONFLICT), pauses.at(PAUSE):
-            holder.send(command("EVAL", PAUSES + "return 1", 1, LOW))
-            pauses.wait(PAUSE)
-            runner.send(command("EVAL", script, 2, HIGH, MIDDLE))
-            pauses.wait(CONFLICT)
-        assert holder.reply() == 1 and runner.reply() == expected
+def test_a_script_takes_all_locks_for_a_large_write(scene, pauses):
+    node = start(scene, "memory", env=pauses.env, storage__max_memory="32MiB")
+    holder, runner, _ = on_each_thread(node)
+    with pauses.at(CONFLICT), pauses.at(PAUSE):
+        holder.send(command("EVAL", PAUSES + "return 1", 1, LOW))
+        pauses.wait(PAUSE)
+        runner.send(command("EVAL", "return redis.call('append', KEYS[2], string.rep('x', 2e6))", 2, HIGH, MIDDLE))
+        pauses.wait(CONFLICT)
+    assert holder.reply() == 1 and runner.reply() == 2_000_000
+
+
+def test_a_script_keeps_one_copy_of_an_object_for_its_rollback(scene):
+    wire = start(scene, "memory", storage__max_memory="32MiB", server__command_timeout="60s", **stack()).wire()
+    pushes = "for i = 1, ARGV[1] do redis.call('stack.push', KEYS[1], i) redis.call('incr', KEYS[2]) end "
+    assert wire.ask("EVAL", pushes, 2, HIGH, LOW, 5000) is None
+    before = wire.ask("STACK.ALL", HIGH)
+    too_much = "for i = 1, 100 do redis.call('set', KEYS[2], string.rep(i, 1e6)) end"
+    assert "rolled back" in wire.ask("EVAL", pushes + too_much, 2, HIGH, LOW, 10)
+    assert len(before) == 5000 and wire.ask("STACK.ALL", HIGH) == before and wire.ask("GET", LOW) == b"5000"
 
 
 @pytest.mark.pause_points

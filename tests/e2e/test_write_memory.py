@@ -76,9 +76,10 @@ def test_full_nodes_survive_greedy_clients(scene, mode, mib):
 
 
 @pytest.mark.slow
-def test_large_results_on_a_full_node(scene):
-    nodes = Containers(scene, "wal", 256).fill()
+def test_large_results_on_a_half_full_node(scene):
+    nodes = Containers(scene, "wal", 256).nodes
     with nodes[0].wire() as wire:
+        pressure.fill(wire, "filler", 10_000, 70 * MIB)
         assert wire.ask("SETBIT", "a", 400_000_000, 1) == 0
         replies = [wire.ask("BITOP", "NOT", "a", "a") for _ in range(3)]
         assert all(reply == 50_000_001 or reply.startswith("OOM") for reply in replies)

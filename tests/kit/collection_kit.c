@@ -13,12 +13,14 @@ static bool fails(void) { return fake_fail_in > 0 && --fake_fail_in == 0; }
 
 /* ---- objects -------------------------------------------------------------------------------- */
 
+static size_t charge_of(size_t bytes) { return bytes + LOOM_HEAP_PADDING_BYTES(bytes); }
+
 static void *heap_alloc(struct loom_heap *heap, size_t bytes)
 {
     if (fails()) return NULL;
     size_t *at = malloc(sizeof *at + bytes);
     ASSERT(at != NULL);
-    ((struct fake_object *)heap)->charged_bytes += (int64_t)bytes;
+    ((struct fake_object *)heap)->charged_bytes += (int64_t)charge_of(bytes);
     *at = bytes;
     return at + 1;
 }
@@ -27,7 +29,7 @@ static void heap_disown(struct loom_heap *heap, size_t bytes)
 {
     struct fake_object *object = (struct fake_object *)heap;
 
-    object->charged_bytes -= (int64_t)bytes;
+    object->charged_bytes -= (int64_t)charge_of(bytes);
     ASSERT(object->charged_bytes >= 0);
 }
 
@@ -96,7 +98,7 @@ static uint32_t audit_node(const struct node *node, uint64_t *ret_order, int64_t
     struct block b;
     uint32_t count = 0;
 
-    *bytes += node->bytes;
+    *bytes += (int64_t)charge_of(node->bytes);
     if (node->height == 0) {
         uint32_t offset = 0;
 
@@ -105,7 +107,7 @@ static uint32_t audit_node(const struct node *node, uint64_t *ret_order, int64_t
         for (uint32_t i = 0; i < b.count; offset += block_size(&b, i++)) {
             if (!(block_lengths(&b, i).name & BLOCK_EXTERNAL)) continue;
             const struct external_element *far = block_external(&b, offset);
-            *bytes += (int64_t)external_bytes_for((size_t)far->name_bytes + far->value_bytes);
+            *bytes += (int64_t)charge_of(external_bytes_for((size_t)far->name_bytes + far->value_bytes));
         }
         ASSERT(offset == b.body_bytes);
         *ret_order = block_order(&b, 0);

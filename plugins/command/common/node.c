@@ -6,26 +6,32 @@ static size_t size_class_of(size_t bytes)
     return sizeof(struct node) + leaf_capacity_for((uint32_t)(bytes - sizeof(struct node)));
 }
 
+static size_t charge_of(size_t bytes) { return bytes + LOOM_HEAP_PADDING_BYTES(bytes); }
+
 static void *alloc_charged(const struct owner *owner, size_t bytes)
 {
     void *at = owner->heap->alloc(owner->heap, bytes);
 
-    if (at != NULL) owner->root->bytes += bytes;
+    if (at != NULL) owner->root->bytes += charge_of(bytes);
     return at;
 }
 
 static void free_charged(const struct owner *owner, void *at, size_t bytes)
 {
-    owner->root->bytes -= bytes;
+    owner->root->bytes -= charge_of(bytes);
     owner->heap->free(owner->heap, at, bytes);
 }
 
-/* `bytes` may be the sum of many allocations that each fill a size class. The host would round that
- * sum up to a size class too, so it is passed as powers of two, which need no rounding. */
+/* `bytes` may be the charge of many allocations that each fill a size class. The host would round
+ * it up to a size class too, so it is passed as powers of two, which need no rounding. */
 static void disown(const struct owner *owner, size_t bytes)
 {
     owner->root->bytes -= bytes;
-    for (; bytes != 0; bytes &= bytes - 1) owner->heap->unaccount(owner->heap, bytes & -bytes);
+    for (size_t piece; bytes != 0; bytes -= charge_of(piece)) {
+        piece = (size_t)1 << (63 - __builtin_clzll(bytes));
+        if (charge_of(piece) > bytes) piece /= 2;
+        owner->heap->unaccount(owner->heap, piece);
+    }
 }
 
 static void retain(atomic_uint *references)
@@ -47,7 +53,7 @@ static bool drop_reference(atomic_uint *references)
 /* ---- external elements ---------------------------------------------------------------------- */
 
 /* An external element is rounded up to the allocator's size class, so that its value can grow in
- * place, and so that its charge equals its size. */
+ * place, and so that its charge is known. */
 size_t external_bytes_for(size_t bytes)
 {
     return size_class_of(sizeof(struct external_element) + bytes);
@@ -78,7 +84,7 @@ void external_release(const struct owner *owner, struct external_element *extern
     size_t bytes = external_bytes(external);
 
     if (drop_reference(&external->references)) free_charged(owner, external, bytes);
-    else disown(owner, bytes);
+    else disown(owner, charge_of(bytes));
 }
 
 /* collect_externals() stores the external elements among n elements of a block in ret, and returns
@@ -182,7 +188,7 @@ struct node *node_unshare(const struct owner *owner, struct node *node)
         count_references(copy, -1);
         node_free(owner, node);
     } else {
-        disown(owner, copy->bytes);
+        disown(owner, charge_of(copy->bytes));
     }
     return copy;
 }
@@ -191,11 +197,11 @@ uint32_t leaf_release(const struct owner *owner, struct node *leaf)
 {
     struct external_element *externals[BLOCK_ELEMENTS];
     struct block b;
-    size_t bytes = leaf->bytes;
+    size_t bytes = charge_of(leaf->bytes);
 
     block_open(&b, leaf_head(leaf));
     uint32_t found = collect_externals(&b, 0, 0, b.count, externals);
-    for (uint32_t i = 0; i < found; i++) bytes += external_bytes(externals[i]);
+    for (uint32_t i = 0; i < found; i++) bytes += charge_of(external_bytes(externals[i]));
     if (!drop_reference(&leaf->references)) {
         disown(owner, bytes);
         return 1;
@@ -238,8 +244,8 @@ uint64_t inner_sum_leaf_bytes(struct inner *inner)
 
         block_open(&b, leaf_head(leaf));
         for (uint32_t k = collect_externals(&b, 0, 0, b.count, externals); k-- > 0;)
-            bytes += external_bytes(externals[k]);
-        bytes += leaf->bytes;
+            bytes += charge_of(external_bytes(externals[k]));
+        bytes += charge_of(leaf->bytes);
     }
     if (bytes <= UINT32_MAX) inner->leaves_bytes = (uint32_t)bytes;
     return bytes;
@@ -250,7 +256,7 @@ bool inner_transfer(const struct owner *from, const struct owner *to, struct inn
     struct inner *chain = chain_with_free_branch(to);
 
     if (chain == NULL) return false;
-    move_charge(from, to, inner_sum_leaf_bytes(inner) + inner->node.bytes);
+    move_charge(from, to, inner_sum_leaf_bytes(inner) + charge_of(inner->node.bytes));
     chain->branches[chain->node.count++].child = &inner->node;
     return true;
 }

@@ -1,6 +1,5 @@
 /* This file implements the limits, the memory and the sorting that job.h declares. */
 #include "job.h"
-#include "plugins/common/array_sort.h"
 
 #define POLL_STEPS (1u << 20)
 #define COMPARE_STEPS 8u
@@ -83,23 +82,33 @@ static bool doc_spend_on_key(struct doc_job *job, const struct doc_key *key)
     return doc_spend(job, COMPARE_STEPS + (key->data != NULL ? key->number / 8 : 0));
 }
 
-/* After a failure all keys are equal, so the sort ends within one more pass over them. */
-static inline int doc_keys_order(const void *left, const void *right, void *job)
+/* qsort() is not used, because it allocates outside the node's accounts and cannot be stopped. */
+static bool doc_merge_sort(struct doc_job *job, struct doc_key *keys, size_t n)
 {
-    const struct doc_key *a = left, *b = right;
+    size_t half = n / 2, left = 0, right = half;
+    struct doc_key *saved = job->sort_space;
 
-    if (!doc_spend_on_key(job, a->number < b->number ? a : b)) return 0;
-    int order = doc_keys_compare(a, b);
+    if (n < 2) return true;
+    if (!doc_merge_sort(job, keys, half) || !doc_merge_sort(job, keys + half, n - half))
+        return false;
+    if (doc_keys_compare(&keys[half - 1], &keys[half]) <= 0) return true;
+    memcpy(saved, keys, half * sizeof *keys);
+    for (size_t to = 0; left < half; to++) {
+        bool takes_right = right < n && doc_keys_compare(&keys[right], &saved[left]) < 0;
 
-    if (order != 0) return order;
-    if (a->index != b->index) return a->index < b->index ? -1 : 1;
-    return (a->data > b->data) - (a->data < b->data);
+        keys[to] = takes_right ? keys[right++] : saved[left++];
+        if (!doc_spend_on_key(job, &keys[to])) return false;
+    }
+    return true;
 }
 
 bool doc_sort(struct doc_job *job, struct doc_key *keys, size_t n)
 {
-    array_sort_with(keys, n, sizeof *keys, doc_keys_order, job);
-    return !job->failed;
+    if (n / 2 > job->sort_capacity) {
+        job->sort_capacity = n / 2 + job->sort_capacity + 16;
+        job->sort_space = doc_alloc(job, job->sort_capacity * sizeof *keys);
+    }
+    return !job->failed && doc_merge_sort(job, keys, n);
 }
 
 struct doc_key *doc_search(struct doc_job *job, struct doc_key *keys, size_t n,

@@ -28,6 +28,8 @@ struct doc_job {
     struct loom_call *call;
     uint64_t steps, max_steps, next_check_steps;
     bool failed;
+    struct doc_key *sort_space;
+    size_t sort_capacity;
 };
 
 /* doc_job_of() returns a job that may use the steps for the call's arguments. */
@@ -57,8 +59,7 @@ void *doc_alloc(struct doc_job *job, size_t bytes);
  * job has failed. */
 void *doc_grow(struct doc_job *job, const void *items, size_t *capacity, size_t item_bytes);
 
-/* doc_sort() sorts in O(n log n) time. It orders equal keys by `index`, and then by the address in
- * `data`. It returns false if the job has failed. */
+/* doc_sort() is a stable sort in O(n log n) time. It returns false if the job has failed. */
 bool doc_sort(struct doc_job *job, struct doc_key *keys, size_t n);
 
 /* doc_search() returns the first of the n sorted keys that has the bytes of `name`, or NULL. */

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "core/server/sizing.h"
 #include "plugins/internal/pools/pools.h"
 
 #define CONFIG_VALUES struct pools_config
@@ -36,8 +37,10 @@ static int check_sections(const struct config *config, struct error *error)
     error_set(error, LOOM_E_CONFIG,
               "the limits of the databases add up to %" PRIu64
               " bytes, but [storage] max_memory is %" PRIu64
-              " bytes. Lower the limits of the databases, or raise [storage] max_memory",
-              sum, node_bytes);
+              " bytes. Lower the limits of the databases, or %s",
+              sum, node_bytes,
+              sizing_fit_max_memory(config, sum) < sum ? "give the container more memory"
+                                                       : "raise [storage] max_memory");
     return config_locate_error(config, pools_key_name(first_over, "max_memory", name),
                                LOOM_E_CONFIG, error);
 }

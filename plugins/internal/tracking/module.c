@@ -84,7 +84,7 @@ static const struct config_def tracking_settings[] = {
         64 * KIB_BYTES, TIB_BYTES,
         "The maximum memory for the table of keys tracked for client-side caching. Beyond it, the "
         "oldest keys are invalidated. This memory does not count towards storage.max_memory. "
-        "auto is 1/16 of storage.max_memory, and at most 256MiB.",
+        "auto is 1/16 of storage.max_memory, at most 256MiB, and less in a container.",
         .automatic = default_table_memory, .accepts = "auto, or a size of at least 64KiB",
         .apply = tracking_apply),
     CONFIG_DEF("tracking", "lease", MS, lease_ms, "1000ms", 400, MINUTE_MS,

@@ -210,7 +210,7 @@ static const struct config_def defs[] = {
     CONFIG_DEF("snapshot", "memory", SIZE, snapshot.memory_bytes, "auto", MIB_BYTES,
         1024 * TIB_BYTES,
         "Memory for preserving the old values of keys that are modified while a snapshot is "
-        "being taken. auto is 1/16 of storage.max_memory, and at most 64MiB.",
+        "being taken. auto is 1/16 of storage.max_memory, at most 64MiB, and less in a container.",
         .automatic = default_snapshot_memory, .accepts = "auto, or a size of at least 1MiB"),
     CONFIG_DEF("snapshot", "rate", SIZE, snapshot.rate_bytes, "0", 0, 1024 * TIB_BYTES,
         "Maximum number of bytes per second that a snapshot writes. The limit is lifted when "

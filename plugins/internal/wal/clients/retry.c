@@ -43,6 +43,7 @@ static void take_back(struct conn_requests *t, struct pending_reply *request)
     for (t->last = &t->first; *t->last != request;) t->last = &(*t->last)->conn_next;
     *t->last = NULL;
     t->conn->session.waiting = SESSION_HELD;
+    t->conn->session.filtered = filters_enabled(&loop->executor.filters) != 0;
     if (request->transaction != NULL) {
         request->transaction->in_multi = true;
         STORE_RELAXED(t->conn->session.transaction, request->transaction);

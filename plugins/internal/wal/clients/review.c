@@ -11,6 +11,7 @@
 #include "plugins/internal/wal/clients/clients.h"
 
 #include "core/command/filter.h"
+#include "plugins/internal/wal/state/request.h"
 
 void review_begin(struct conn_requests *t, const struct call *call, struct held *copy,
                   struct pending_reply *request)
@@ -73,7 +74,7 @@ bool review_request(struct conn_requests *t, struct pending_reply *request)
     if (result == REVIEW_REPLACED) {
         t->reply_bytes -= pending_reply_bytes(request);
         pending_reply_clear(request);
-        pending_reply_store_one(request, &replacement);
+        request_store_reply(request, &replacement);
         t->reply_bytes += pending_reply_bytes(request);
     }
     reply_free(&replacement);

@@ -22,7 +22,9 @@ struct request *request_new(struct submit_queue *queue, const struct call *call,
     struct request *request = mem_alloc(MEM_CONN, bytes);
 
     if (request == NULL) return NULL;
-    memset(request, 0, sizeof *request);
+    /* The inline reply is a quarter of the struct, and needs no initial value. */
+    memset(request, 0, offsetof(struct request, inline_reply));
+    memset((char *)request + sizeof request->head, 0, sizeof *request - sizeof request->head);
     request->queue = queue;
     request->command = call->command;
     request->argc = call->argc;
@@ -102,6 +104,38 @@ void request_encode(const struct request *request, uint64_t acknowledged, struct
     else transaction_encode(request->transaction, to);
 }
 
+#define SMALL_REPLY_BYTES 1024u /* A reply of at most this size may use the reserve. */
+
+/* owns_blob() returns true if a blob exists only for this reply, as that of DUMP does. */
+static bool owns_blob(const struct reply *reply)
+{
+    for (uint32_t i = reply->blob_start; i < reply->n_blobs; i++)
+        if (LOAD_RELAXED(reply->blobs[i].blob->refs) == 1) return true;
+    return false;
+}
+
+static bool may_store_reply(const struct reply *reply)
+{
+    size_t bytes = reply->bytes - reply->start;
+
+    if (reply->failed != REPLY_NO_FAILURE) return false;
+    if (bytes > SMALL_REPLY_BYTES || owns_blob(reply)) return mem_is_available(0);
+    return bytes <= REQUEST_INLINE_REPLY_BYTES || reply->at[reply->start] == '-' ||
+           mem_available_bytes() > -(int64_t)mem_limit_get().reserve_bytes / 2;
+}
+
+static __attribute__((noinline, cold)) void replace_with_error(struct reply *reply)
+{
+    reply_begin(reply, reply->proto, reply->limit);
+    reply_error(reply, REQUEST_REPLY_LOST "does not fit in server.process_memory_max");
+}
+
+void request_store_reply(struct pending_reply *pending, struct reply *reply)
+{
+    if (!may_store_reply(reply)) replace_with_error(reply);
+    pending_reply_store(pending, reply);
+}
+
 bool request_keep_reply(struct request *request, struct reply *reply)
 {
     static const char at_origin[] = "-" REQUEST_AT_ORIGIN "\r\n";
@@ -115,7 +149,7 @@ bool request_keep_reply(struct request *request, struct reply *reply)
     if (request->long_reply != NULL) pending_reply_clear(&request->head);
     request->inline_reply_bytes = 0;
     if (!is_final) {
-        pending_reply_store_one(&request->head, reply);
+        request_store_reply(&request->head, reply);
         return true;
     }
     bool was_refusable = mem_set_refusable(false);

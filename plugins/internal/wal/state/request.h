@@ -154,6 +154,9 @@ struct request *request_new_timeout(const struct request *pending);
  * a write that has just run was limited while it was built, and is always kept. The function
  * returns false if the system has no memory even for that reply. */
 bool request_keep_reply(struct request *request, struct reply *reply);
+/* A whole batch of requests is answered before any connection can be charged. This function
+ * therefore stores the reply of one command only if memory is available, and otherwise an error. */
+void request_store_reply(struct pending_reply *pending, struct reply *reply);
 #define request_peek_reply(request) pending_reply_peek(&(request)->head)
 #define request_reply_starts_with(request, prefix)                                                 \
     pending_reply_starts_with(&(request)->head, prefix)

@@ -43,7 +43,10 @@ Test(mem_limit, only_data_makes_the_process_full)
         cr_assert(mem_is_short() && !mem_is_full(), "%s", mem_purpose_name(purpose));
         mem_charge(purpose, -32 * MIB);
     }
-    mem_charge(MEM_ENTRY, 7 * MIB);
+    /* A charge without pages hides the unaccounted memory, which then becomes available. */
+    mem_charge(MEM_ENTRY, 6 * MIB);
+    for (int i = 0; i < 2; i++) mem_limit_set(mem_limit_get().limit_bytes, 8 * MIB);
+    mem_charge(MEM_ENTRY, mem_available_bytes() - 9 * MIB);
     cr_assert(!mem_is_short());
     mem_charge(MEM_ENTRY, 2 * MIB);
     cr_assert(mem_is_full());

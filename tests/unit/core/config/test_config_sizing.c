@@ -187,7 +187,7 @@ Test(config_sizing, a_lowered_limit_keeps_the_partitions_and_memory_for_their_pa
     struct config *c = load_good(NULL, NULL, "server.threads=16");
 
     cr_expect(set(c, "maxmemory", "160mb") == 0 && c->storage.partitions == 64);
-    cr_expect_str_eq(get(c, "server.process_memory_max"), "486MiB");
+    cr_expect_str_eq(get(c, "server.process_memory_max"), "489MiB");
     config_free(c);
 }
 
@@ -197,7 +197,7 @@ Test(config_sizing, derived_settings_follow_max_memory)
     struct config *c = load_good(NULL, NULL, "server.threads=2");
 
     cr_expect(set(c, "maxmemory", "160mb") == 0);
-    cr_expect_str_eq(get(c, "server.process_memory_max"), "482MiB");
+    cr_expect_str_eq(get(c, "server.process_memory_max"), "485MiB");
     cr_expect_str_eq(get(c, "tracking.max_memory"), "10MiB");
     cr_expect(set(c, "maxmemory-clients", "10%") == 0 && c->server.client_memory_bytes == 16 * MIB);
     cr_expect(set(c, "maxmemory", "320mb") == 0 && c->server.client_memory_bytes == 32 * MIB);

@@ -125,6 +125,39 @@ ParameterizedTest(char name[16], limit, balances)
 
 /* ---- what cannot fit ------------------------------------------------------------------------- */
 
+/* fill() writes more than the limit, and returns the bytes that the store then uses. */
+static int64_t fill(struct store *store)
+{
+    static const char value[1000];
+    struct store_put put = {.value = slice_of(value, sizeof value)};
+    struct store_key key;
+    char name[32];
+
+    for (uint64_t i = 0; i < 3000; i++) {
+        make(store, i, &key, name);
+        partition_lock(key.partition, NOW_MS);
+        put.old = partition_find(&key, STORE_PEEK);
+        cr_assert_eq(partition_put(&key, &put, NULL), 0);
+        partition_unlock(key.partition);
+        store_rebalance(store, NOW_MS);
+    }
+    return store->partitions[0].shared.bytes.used;
+}
+
+Test(limit, waste_lowers_it_by_at_most_a_tenth_and_refuses_nothing)
+{
+    struct store_settings settings = {.n_partitions = 1, .inline_max = 16384, .max_memory = 1000000};
+    struct store *store = store_kit_open("lru", &settings, NULL);
+
+    cr_assert_gt(fill(store), 990000);
+    store_lower_limit(store, 500000);
+    cr_assert(store_lowered_bytes(store) == 100000 && fill(store) <= 900000 && fill(store) > 890000);
+    store_lower_limit(store, 0);
+    cr_assert_gt(fill(store), 990000);
+    check_books(store);
+    store_close(store);
+}
+
 Test(limit, a_value_beyond_it_drives_nothing_out)
 {
     struct store_settings settings = {.n_partitions = 1, .inline_max = 16384, .max_memory = 1 << 20};
