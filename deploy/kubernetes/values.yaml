@@ -8,6 +8,7 @@ base:
   resources:
     requests: {cpu: "1", memory: 2Gi}
     limits: {memory: 2Gi}
+  persistence: {size: 25Gi}
   extraEnvVars:
     # The env plugin reads this list. A later node contacts any of the initial nodes.
     - name: LOOMCACHE_NODES
