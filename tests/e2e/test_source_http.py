@@ -146,8 +146,7 @@ def test_queued_loads_take_only_free_memory(scene):
     is_over = threading.Event()
     scene.cleanups.append(is_over.set)
     service = Service(scene, lambda request: is_over.wait() and request.reply(404))
-    wire = service.connect(timeout="60s")
-    assert wire.ask("CONFIG", "SET", "server.process_memory_max", "64MiB") == "OK"
+    wire = service.connect(timeout="60s", settings={"server__process_memory_max": "64MiB"})
     with scene.nodes[0].wire() as other:
         other.send(command("EXISTS", *(f"r:{i:02000}" for i in range(13_000))))
         until(lambda: service.requests, "the loads to begin")
