@@ -437,10 +437,10 @@ bool conn_memory_holds_input(struct conn *conn)
     struct conn_wait *wait = conn->requests != NULL ? &conn->requests->memory : NULL;
 
     if (bytes != 0 && held + bytes > CONN_ORDINARY_BYTES) {
-        /* The requests that are already on their way will be copied too. */
-        uint64_t earlier = has_begun_request(conn)
-                               ? 0
-                               : LOAD_RELAXED(conn->loop->server->client_transit_kib) << 10;
+        /* The requests that are already on their way to other nodes will be copied too. */
+        uint64_t earlier = conn->loop->server->routes_reads && !has_begun_request(conn)
+                               ? LOAD_RELAXED(conn->loop->server->client_transit_kib) << 10
+                               : 0;
         uint64_t copies = conn->loop->queue != NULL ? LOGGED_COPIES * (held + bytes) + earlier : 0;
 
         /* The client is not idle if the node makes it wait. */
