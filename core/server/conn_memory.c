@@ -320,9 +320,9 @@ static bool would_deadlock(const struct conn *conn, uint64_t budget)
     return has_begun_request(conn) && others_bytes(conn) <= (int64_t)(waiting + budget / 8);
 }
 
-/* may_take() returns true if the client need not wait for `bytes` beyond its charge. What is small
- * beside the free budget overtakes the queue. So does a request that has begun, because only its
- * end frees its memory. Both may use an eighth that the queue does not get. */
+/* may_take() returns true if the client need not wait for `bytes` beyond its charge. A request or
+ * reply that is small beside the free budget overtakes the queue. So does a request that has begun,
+ * because only its end frees its memory. Both may use an eighth that the queue does not get. */
 static bool may_take(const struct conn *conn, uint64_t bytes)
 {
     const struct conn_wait *first = LOAD_RELAXED(conn->loop->server->memory_queue.first);
