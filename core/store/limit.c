@@ -280,9 +280,7 @@ static void return_to_pool(const struct pool *pool, struct quota *q, int64_t *fr
 {
     int64_t slack = q->granted - (q->used > 0 ? q->used : 0);
 
-    /* A table that a policy has allocated while it evicted may exceed the quota. */
-    if (max == 0 || (keep == 0 ? slack == 0 : slack <= keep)) return;
-    borrow(pool, q, free, -slack);
+    if (max != 0 && (slack < 0 || slack > keep)) borrow(pool, q, free, -slack);
 }
 
 void quota_release(struct pool_part *part)
@@ -308,6 +306,10 @@ static inline void use_quota(struct pool_part *part, int64_t bytes, int64_t item
     STORE_RELAXED(part->bytes.used, part->bytes.used + bytes);
     STORE_RELAXED(part->items.used, part->items.used + items);
     if (bytes < 0 && part->pool->store->n_partitions > 1) quota_release(part);
+    /* Tables grow without asking. Nothing evicts for them unless the pool learns of it. */
+    if (part->bytes.used > part->bytes.granted && LOAD_RELAXED(part->pool->max_bytes) != 0)
+        borrow(part->pool, &part->bytes, &part->pool->free_bytes,
+               part->bytes.used - part->bytes.granted);
 }
 
 /* use_common() charges the shared pool for the common memory that the own pools do not pay for. */

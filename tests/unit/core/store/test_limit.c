@@ -31,6 +31,8 @@ static void check_books(const struct store *store)
         cr_assert_leq(p->entry_bytes, p->shared.bytes.used);
         cr_assert_eq(p->shared.items.used, (int64_t)p->stats.n_items);
         cr_assert_eq((uint64_t)p->shared.bytes.used, p->stats.used_bytes);
+        /* Otherwise the pool does not know that it is over its limit, and an idle node stays there. */
+        if (store->max_memory != 0) cr_assert_leq(p->shared.bytes.used, p->shared.bytes.granted);
         bytes += p->shared.bytes.granted;
         items += p->shared.items.granted;
     }
