@@ -16,8 +16,6 @@
 #define SMALL_PROCESS_BYTES (256 * MIB) /* Below this limit, the fixed amounts shrink with it. */
 #define CLUSTER_BYTES (32 * MIB)        /* Kept replies and the queues for peers. */
 #define CONTAINER_MIN (48 * MIB)        /* Each I/O thread needs 1 MiB more. */
-#define LOG_CACHE_MIN (32 * MIB)
-#define LOG_CACHE_PER_GROUP (8 * MIB)
 #define TRANSACTION_MIN (64 * MIB)
 #define PARTITION_BYTES (8 * MIB) /* A policy needs this share of a limit, or KEYS_MIN keys. */
 #define KEYS_MIN 1024
@@ -131,14 +129,6 @@ static uint64_t size_setting(const struct config *config, const char *name)
     const struct config_key *key = config_find(config, name);
 
     return key != NULL ? key->value.as.integer : 0;
-}
-
-uint64_t sizing_log_cache(uint64_t max_memory, uint32_t n_groups)
-{
-    uint64_t full = n_groups == 1 ? LOG_CACHE_MIN : n_groups * LOG_CACHE_PER_GROUP;
-
-    if (max_memory == 0 || full <= LOG_CACHE_MIN) return full;
-    return clamp_bytes(max_memory / 8, LOG_CACHE_MIN, full);
 }
 
 /* ---- addresses, partitions and other derived settings ---------------------------------------- */

@@ -39,9 +39,6 @@ uint64_t sizing_transaction_max(const struct config *config);
  * value. It is enough for any value that fits in storage.max_memory, whatever the value of
  * server.client_memory_max is. */
 uint64_t sizing_transfer_max(const struct config *config);
-/* sizing_log_cache() returns the memory in which a cluster node keeps the recent log entries of all
- * its data groups. */
-uint64_t sizing_log_cache(uint64_t max_memory, uint32_t n_groups);
 /* sizing_given_limit() returns server.process_memory_max, or 0 if it follows storage.max_memory. */
 uint64_t sizing_given_limit(const struct config *config);
 /* sizing_misfit() returns true, and writes a warning to ret, if storage.max_memory is lowered. */

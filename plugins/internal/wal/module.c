@@ -10,10 +10,10 @@
 #include "core/plugin/bundled.h"
 #include "core/server/audit.h"
 #include "core/server/run.h"
-#include "core/server/sizing.h"
 #include "plugins/internal/wal/cmd_backup.h"
 #include "plugins/internal/wal/files/copy_watch.h"
 #include "plugins/internal/wal/files/format.h"
+#include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/state/dedup.h"
 #include "plugins/internal/wal/wal_plugin.h"
 
@@ -123,7 +123,7 @@ static int open_replica(struct server *server, struct error *error)
         .node_id = config->node.id,
         .n_groups = own->groups,
         .n_groups_max = wal_groups_max(config),
-        .cache_bytes = sizing_log_cache(config->storage.max_memory_bytes, own->groups),
+        .cache_bytes = headroom_log_cache(config->storage.max_memory_bytes, own->groups),
         .sync = (enum wal_sync)own->persistence.sync,
         .interval_ms = own->persistence.interval_ms,
         .segment_bytes = own->persistence.segment_bytes,

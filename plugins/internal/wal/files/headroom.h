@@ -5,6 +5,8 @@
 #ifndef PLUGINS_INTERNAL_WAL_FILES_HEADROOM_H
 #define PLUGINS_INTERNAL_WAL_FILES_HEADROOM_H
 
+#include <sys/param.h>
+
 #include "core/base/mem_limit.h"
 
 /* Work that must be done waits this long for memory. If the clients have not made space by then,
@@ -25,6 +27,13 @@ static inline uint64_t headroom_part(uint32_t n_parts, uint64_t least_bytes, uin
 static inline bool headroom_has_copies(uint64_t bytes, uint32_t n)
 {
     return mem_is_available(bytes) && mem_available_bytes() >= (int64_t)(n * bytes);
+}
+
+/* headroom_log_cache() returns the memory in which a cluster node keeps the recent log entries of
+ * all its data groups: 8 MiB for each, up to an eighth of max_memory, but at least 32 MiB. */
+static inline uint64_t headroom_log_cache(uint64_t max_memory, uint64_t n_groups)
+{
+    return MAX(32u << 20, MIN(n_groups << 23, max_memory != 0 ? max_memory / 8 : UINT64_MAX));
 }
 
 /* A write above this part of the process may never fit, so others must not wait with it. */

@@ -208,9 +208,3 @@ Test(config_sizing, derived_settings_follow_max_memory)
     cr_expect(set(c, "server.process_memory_max", "256MiB") == 0 && c->storage.max_memory_bytes == 167 * MIB);
     config_free(c);
 }
-
-Test(config_sizing, many_groups_share_the_log_cache)
-{
-    cr_expect(sizing_log_cache(48 * MIB, 1) == 32 * MIB && sizing_log_cache(48 * MIB, 16) == 32 * MIB);
-    cr_expect(sizing_log_cache(512 * MIB, 16) == 64 * MIB && sizing_log_cache(0, 16) == 128 * MIB);
-}

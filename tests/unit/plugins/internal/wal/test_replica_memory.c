@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/state/node.h"
 #include "tests/kit/replica_kit.h"
 #include "tests/kit/store_kit.h"
@@ -128,3 +129,9 @@ static void lives(enum wal_sync sync)
 
 Test(replica_memory, every_allocation_always) { lives(WAL_SYNC_ALWAYS); }
 Test(replica_memory, SLOW_every_allocation_interval) { lives(WAL_SYNC_INTERVAL); }
+
+Test(replica_memory, many_groups_share_the_log_cache)
+{
+    cr_expect(headroom_log_cache(48 << 20, 1) == 32 << 20 && headroom_log_cache(48 << 20, 16) == 32 << 20);
+    cr_expect(headroom_log_cache(512 << 20, 16) == 64 << 20 && headroom_log_cache(0, 16) == 128 << 20);
+}
