@@ -13,7 +13,7 @@ from kit.scene import Scene
 from kit.until import until
 from randomized import check, checks, fault, faults, greedy, operation, operations, outage, workload  # noqa: F401
 from randomized.client import Client, lacks_memory
-from randomized.configurations import STATE, Config
+from randomized.configurations import MAIN, STATE, Config
 from randomized.deployment import Deployment, Unavailable, ask, info
 from randomized.model import Model
 
@@ -110,6 +110,7 @@ class Run:
             refused = [reply for reply in replies if lacks_memory(reply)]
             assert not refused, f"an ordinary write was refused: database {db}: {refused[0]}"
             self.count("checked", "undisturbed writes", len(replies))
+            self.count("checked", "undisturbed batches")
 
     # --- the threads ---
 
@@ -223,7 +224,8 @@ class Run:
         operations.populate(self, client)
         for function in self.applicable(workload):
             self.spawn(function.__name__, self.run_workload, function)
-        self.sleep(self.seconds / 10)  # Greedy clients leave few gaps in which a refusal counts.
+        if self.config.evicts(MAIN):  # Greedy clients leave few gaps in which a refusal counts.
+            self.until(lambda: self.counts["checked"]["undisturbed batches"] >= 5 * self.seconds, "undisturbed writes")
         self.spawn("greedy", self.run_greedy_clients)
         self.spawn("faults", self.run_faults)
         self.spawn("outages", self.run_outages)
