@@ -10,6 +10,9 @@
 
 #include "core/base/mem_limit.h"
 #include "core/command/pending_reply.h"
+#include "core/store/pool.h"
+
+#define OVER_LIMIT "OOM command not allowed when used memory > "
 
 bool call_error(const struct call *call, const char *format, ...)
 {
@@ -47,12 +50,20 @@ static void call_failed_for_memory(const struct call *call)
     if (effects_are_recorded()) effects_fail_for_memory(effects_current);
 }
 
+const char *call_over_limit_text(const struct store *store, uint8_t db)
+{
+    if (!pool_evicts(store_pool(store, db))) return OVER_LIMIT "'maxmemory'.";
+    return OVER_LIMIT "'maxmemory'. The write is larger than what can be evicted. Split it, or "
+                      "raise the limit";
+}
+
 bool call_failed(const struct call *call, int code)
 {
     if (code == LOOM_E_NOMEM) call_failed_for_memory(call);
+    else if (code == LOOM_E_NOSPACE && mem_is_full())
+        reply_error(call->reply, OVER_LIMIT "'server.process_memory_max'.");
     else if (code == LOOM_E_NOSPACE)
-        reply_error(call->reply, "OOM command not allowed when used memory > '%s'.",
-                    mem_is_full() ? "server.process_memory_max" : "maxmemory");
+        reply_error(call->reply, "%s", call_over_limit_text(call->store, call->session->db));
     else if (code == LOOM_E_IO) reply_error(call->reply, CALL_IOERR);
     else if (code == LOOM_E_LIMIT)
         call_error(call, "string exceeds maximum allowed size (proto-max-bulk-len)");

@@ -242,6 +242,7 @@ struct call {
     bool suppress_events;
     bool keeps_expired; /* A filter sets this if a read must not remove the keys that it hides. */
     bool may_run_again; /* EXEC sets this if command_may_run_again() holds for its transaction. */
+    bool is_rewritten;  /* True if normalization has changed an argument (normalize.h). */
     uint8_t review;     /* Bits of enum call_review, which a filter's before() may set. */
 };
 
@@ -374,6 +375,8 @@ bool call_syntax_error(struct call *call);
 /* call_failed() writes the error reply for a negative LOOM_E_* code. LOOM_E_NOSPACE and
  * LOOM_E_NOMEM become -OOM. */
 bool call_failed(const struct call *call, int code);
+/* call_over_limit_text() returns the error for a write that exceeds the limit of a database. */
+const char *call_over_limit_text(const struct store *store, uint8_t db);
 /* call_wrong_args() writes the reply "ERR wrong number of arguments for 'x' command". */
 void call_wrong_args(struct call *call);
 /* CMD_SHOWN() expands to the two arguments of "%.*s". It limits text from a client to `max` bytes

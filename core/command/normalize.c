@@ -36,6 +36,7 @@ int normalize_replace(struct call *call, struct normalized *n, uint32_t arg, str
         n->client_blobs = call->blobs;
         call->argv = n->argv;
         call->blobs = n->blobs;
+        call->is_rewritten = true;
         latest_rewrite = n;
     }
     n->argv[arg] = with;

@@ -83,14 +83,15 @@ struct conn {
     uint64_t received_bytes, replied_bytes; /* The totals. A reply counts before it is written. */
     /* The client's own charge, and the atomic charge for the memory of modules (conn_memory.h). */
     uint32_t memory_kib, module_kib;
-    /* Other threads access the next four bytes. They fill a word of their own, because a compiler
+    /* The part of memory_kib that is in transit, and the part of that which is not in replies. */
+    uint32_t transit_kib, requests_kib;
+    /* Other threads access the next three bytes. They have a word of their own, because a compiler
      * may read adjacent flags with one load, which would race with those threads. */
     uint8_t used_slots; /* See client_used_slots(). */
     /* True once the connection has been killed, although its loop may not have closed it yet. It is
      * written under the loop's conns_lock. */
     bool killed;
-    bool is_evicted;      /* An atomic flag that is set when the client is chosen for eviction. */
-    bool is_transferring; /* True if its memory consists of commands and replies in transit. */
+    bool is_evicted; /* An atomic flag that is set when the client is chosen for eviction. */
     int fd; /* The socket. CLIENT LIST uses it from other threads, which must not access tcp. */
     uint8_t closing; /* An enum conn_state. */
     bool http;     /* True after an HTTP response. Input is then discarded until the peer closes. */

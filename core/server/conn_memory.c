@@ -19,7 +19,7 @@
 #define QUIET_MS 500    /* A client that has neither read nor written for this long is stalled. */
 #define LOGGED_COPIES 3 /* A write is copied this often on its way to the WAL or to a peer. */
 #define WAIT_MAX_MS 30000
-#define RETRY_MS 50 /* A command runs again sooner only if other clients have freed memory. */
+#define RETRY_MS 50         /* A command whose need is unknown runs again at this interval. */
 #define REMOTE_WAIT_MS 2000 /* It is unknown here whether other clients are the cause. */
 
 /* ---- charging -------------------------------------------------------------------------------- */
@@ -57,49 +57,66 @@ static bool is_exempt(const struct conn *conn)
     return LOAD_RELAXED(conn->session.no_evict) && mem_is_available(0);
 }
 
-static uint32_t transit_kib(const struct conn *conn)
+static const struct conn_wait *wait_of(const struct conn *conn)
 {
-    return LOAD_RELAXED(conn->is_transferring) ? LOAD_RELAXED(conn->memory_kib) : 0;
+    static const struct conn_wait none;
+
+    return conn->requests != NULL ? &conn->requests->memory : &none;
 }
 
-/* set_charge() sets the charge for everything except the modules' memory. It returns true if the
- * charge has grown. */
-static bool set_charge(struct conn *conn, uint64_t bytes, bool is_transferring)
+/* set_amount() sets one of a client's amounts, and corrects the sum over all clients. */
+static void set_amount(uint32_t *own_kib, uint64_t *sum_kib, uint64_t bytes)
+{
+    uint64_t kib = MIN(bytes >> 10, UINT32_MAX);
+
+    if (kib == *own_kib) return;
+    __atomic_fetch_add(sum_kib, kib - *own_kib, __ATOMIC_RELAXED);
+    STORE_RELAXED(*own_kib, (uint32_t)kib);
+}
+
+/* set_charge() sets the charge for everything except the modules' memory. The requests and replies
+ * are in transit. It returns true if the charge has grown. */
+static bool set_charge(struct conn *conn, uint64_t kept, uint64_t requests, uint64_t replies)
 {
     struct server *server = conn->loop->server;
-    uint64_t before = conn->memory_kib, transit = transit_kib(conn);
-    uint64_t kib = is_exempt(conn) ? 0 : MIN(bytes >> 10, UINT32_MAX);
+    uint32_t before = conn->memory_kib;
 
-    if (kib == before && is_transferring == conn->is_transferring) return false;
-    STORE_RELAXED(conn->memory_kib, (uint32_t)kib);
-    STORE_RELAXED(conn->is_transferring, is_transferring);
-    __atomic_fetch_add(&server->client_memory_kib, kib - before, __ATOMIC_RELAXED);
-    __atomic_fetch_add(&server->client_transit_kib, transit_kib(conn) - transit, __ATOMIC_RELAXED);
-    if (kib < before / 2 && LOAD_RELAXED(server->memory_queue.first) != NULL) requests_wake(server);
-    return kib > before;
+    if (is_exempt(conn)) kept = requests = replies = 0;
+    set_amount(&conn->memory_kib, &server->client_memory_kib, kept + requests + replies);
+    set_amount(&conn->transit_kib, &server->client_transit_kib, requests + replies);
+    set_amount(&conn->requests_kib, &server->client_requests_kib, requests);
+    if (conn->memory_kib < before / 2 && LOAD_RELAXED(server->memory_queue.first) != NULL)
+        requests_wake(server);
+    return conn->memory_kib > before;
 }
 
 /* charge_conn() measures the connection, whose reply in loop->reply occupies `building` bytes. */
 static bool charge_conn(struct conn *conn, uint64_t building)
 {
     const struct transaction *t = conn->session.transaction;
-    uint64_t held = requests_held_bytes(conn), kept = held + blocked_bytes(conn);
+    const struct conn_requests *r = conn->requests;
+    uint64_t kept = blocked_bytes(conn), requests = 0, replies = building;
     /* conn->pending_bytes would still include a command that has just become a request. */
-    uint64_t moving = conn_input_bytes(conn) + requests_bytes(conn) - held + building;
+    uint64_t input = conn_input_bytes(conn);
 
-    if (conn->protocol != NULL) moving += conn->protocol->note_bytes;
+    if (r != NULL) {
+        kept += r->held_bytes;
+        requests += r->bytes - r->held_bytes;
+        replies += r->reply_bytes;
+    }
+    if (conn->protocol != NULL) input += conn->protocol->note_bytes;
     if (t != NULL) {
-        moving += t->blob_bytes;
+        input += t->blob_bytes;
         kept += t->scratch.held_bytes + t->watched.name_bytes +
                 t->watched.capacity * sizeof *t->watched.slots;
     }
+    *(wait_of(conn)->holds_commands || wait_of(conn)->holds_input ? &kept : &requests) += input;
     /* Backpressure limits replies, but it cannot limit the messages for a subscriber. */
-    if (conn->session.is_subscriber) kept += output_memory(conn);
-    else moving += output_memory(conn);
-    return set_charge(conn, moving + kept, kept <= moving / 8);
+    *(conn->session.is_subscriber ? &kept : &replies) += output_memory(conn);
+    return set_charge(conn, kept, requests, replies);
 }
 
-void conn_memory_release(struct conn *conn) { set_charge(conn, 0, false); }
+void conn_memory_release(struct conn *conn) { set_charge(conn, 0, 0, 0); }
 
 void conn_memory_add(struct conn *conn, size_t old_bytes, size_t new_bytes)
 {
@@ -108,14 +125,6 @@ void conn_memory_add(struct conn *conn, size_t old_bytes, size_t new_bytes)
     if (kib == 0) return;
     __atomic_fetch_add(&conn->module_kib, (uint32_t)kib, __ATOMIC_RELAXED);
     __atomic_fetch_add(&conn->loop->server->client_memory_kib, kib, __ATOMIC_RELAXED);
-}
-
-/* others_hold_little() returns true if other clients have little memory that they return by
- * themselves. A client does not wait for subscriptions or open transactions to end. */
-static bool others_hold_little(const struct conn *conn, uint64_t budget)
-{
-    return LOAD_RELAXED(conn->loop->server->client_transit_kib) <=
-           transit_kib(conn) + (budget >> 13);
 }
 
 /* ---- evicting -------------------------------------------------------------------------------- */
@@ -130,7 +139,6 @@ void conn_memory_evict(struct conn *conn)
     LOG_WARN("server",
              "client memory limit exceeded: disconnecting client %" PRIu64 ", which holds %" PRIu64
              " bytes. All clients hold %" PRIu64 " bytes, and may hold %" PRIu64
-
              ", or less while others wait. Make it read its replies and send smaller requests, "
              "or %s",
              conn->session.id, conn_memory_bytes(conn), charged_total(server), budget,
@@ -143,25 +151,14 @@ void conn_memory_evict(struct conn *conn)
     conn_close(conn, "evicted because of its memory");
 }
 
-/* limit_during_transfer() returns the limit for all clients while the largest transfers this many
- * bytes. Such memory returns by itself, so it may take nearly all that the allocator has. */
-static uint64_t limit_during_transfer(const struct server *server, uint64_t budget, uint64_t bytes)
-{
-    uint64_t margin = mem_limit_get().reserve_bytes / 2;
-
-    if (bytes > LOAD_RELAXED(server->limits.transfer_max) || mem_is_full()) return budget;
-    if (budget != LOAD_RELAXED(server->limits.client_memory_max))
-        budget += budget / 3 - MIN(budget / 3, margin);
-    return MAX(budget, bytes + budget / 8 + CONN_REPLY_STEP_BYTES);
-}
-
+/* The first three members select the victims, and the others are the results of a search. */
 struct victims {
-    uint64_t total_bytes; /* The sum over the clients that are not already being evicted. */
-    uint64_t goal_bytes, highest_rank;
-    uint64_t transit_bytes; /* The size of the largest client, if most of that is in transit. */
-    /* If this is not 0, only a large client that has been quiet since then may be evicted. */
-    uint64_t quiet_since_ms;
-    uint32_t n;
+    uint64_t goal_bytes;
+    uint64_t least_bytes;    /* A victim holds more. If this is 0, transfers may exceed the goal. */
+    uint64_t quiet_since_ms; /* If this is not 0, a victim has made no progress since then. */
+    uint64_t total_bytes;    /* The sum over the clients that are not already being evicted. */
+    uint64_t highest_rank, largest_transit_bytes;
+    bool has_victim;
 };
 
 static uint64_t evictable_bytes(const struct conn *conn)
@@ -170,20 +167,22 @@ static uint64_t evictable_bytes(const struct conn *conn)
 }
 
 /* Of two clients with about the same size, the one that would keep its memory goes first. */
-static uint64_t rank_of(const struct conn *conn, uint64_t bytes)
+static uint64_t rank_of(const struct conn *conn)
 {
-    return bytes - MIN(bytes, (uint64_t)transit_kib(conn) << 8);
+    uint64_t bytes = evictable_bytes(conn);
+
+    return bytes - MIN(bytes, (uint64_t)LOAD_RELAXED(conn->transit_kib) << 8);
 }
 
 static void find_largest(void *arg, struct conn *conn)
 {
     struct victims *v = arg;
-    uint64_t bytes = evictable_bytes(conn);
 
-    v->total_bytes += bytes;
-    if (rank_of(conn, bytes) <= v->highest_rank) return;
-    v->highest_rank = rank_of(conn, bytes);
-    v->transit_bytes = (uint64_t)transit_kib(conn) << 11 > bytes ? bytes : 0;
+    v->total_bytes += evictable_bytes(conn);
+    v->has_victim |= LOAD_RELAXED(conn->is_evicted);
+    if (rank_of(conn) <= v->highest_rank) return;
+    v->highest_rank = rank_of(conn);
+    v->largest_transit_bytes = (uint64_t)LOAD_RELAXED(conn->transit_kib) << 10;
 }
 
 /* Thousands of clients may have about the same size, so one pass takes all that are needed. */
@@ -191,15 +190,13 @@ static void mark_if_largest(void *arg, struct conn *conn)
 {
     struct victims *v = arg;
     uint64_t bytes = evictable_bytes(conn);
+    uint64_t seen_ms = MAX(LOAD_RELAXED(conn->active_ms), LOAD_RELAXED(conn->read_ms));
 
-    if (v->total_bytes <= v->goal_bytes || rank_of(conn, bytes) <= v->highest_rank / 8 * 7) return;
-    if (v->quiet_since_ms != 0 &&
-        (bytes <= CONN_ORDINARY_BYTES ||
-         MAX(LOAD_RELAXED(conn->active_ms), LOAD_RELAXED(conn->read_ms)) > v->quiet_since_ms))
+    if (v->total_bytes <= v->goal_bytes || rank_of(conn) <= v->highest_rank / 8 * 7 ||
+        bytes <= v->least_bytes || (v->quiet_since_ms != 0 && seen_ms > v->quiet_since_ms))
         return;
-    STORE_RELAXED(conn->is_evicted, true);
     v->total_bytes -= MIN(bytes, v->total_bytes);
-    v->n++;
+    STORE_RELAXED(conn->is_evicted, true);
 }
 
 static void evict_marked(struct loop *loop, void *arg)
@@ -211,19 +208,30 @@ static void evict_marked(struct loop *loop, void *arg)
     }
 }
 
-/* evict_down_to() returns true if it has chosen a client. If a post fails, a sweep closes it. */
-static bool evict_down_to(struct server *server, uint64_t goal_bytes, uint64_t quiet_since_ms)
+/* limit_with_transit() returns the limit for all clients. Memory in transit returns by itself, so it
+ * may exceed the budget by a quarter, and a single transfer may take all that the allocator has. */
+static uint64_t limit_with_transit(const struct server *server, uint64_t budget, uint64_t largest)
 {
-    for (bool has_chosen = false;; has_chosen = true) {
-        struct victims v = {.goal_bytes = goal_bytes, .quiet_since_ms = quiet_since_ms};
+    if (largest > LOAD_RELAXED(server->limits.transfer_max) || mem_is_full()) return budget;
+    return MAX(budget + MIN(LOAD_RELAXED(server->client_transit_kib) << 10, budget / 4),
+               largest + budget / 8 + CONN_REPLY_STEP_BYTES);
+}
+
+/* evict_largest() returns true if a client is being evicted. If a post fails, a sweep closes it. */
+static bool evict_largest(struct server *server, const struct victims wanted)
+{
+    for (;;) {
+        struct victims v = wanted;
 
         conn_each(server, find_largest, &v);
-        if (v.transit_bytes != 0 && quiet_since_ms == 0)
-            v.goal_bytes = limit_during_transfer(server, goal_bytes, v.transit_bytes);
-        if (v.total_bytes > v.goal_bytes) conn_each(server, mark_if_largest, &v);
-        if (v.n > 0) continue;
-        if (has_chosen) loop_post_all(server, evict_marked, NULL);
-        return has_chosen;
+        const uint64_t total = v.total_bytes;
+
+        if (v.least_bytes == 0)
+            v.goal_bytes = limit_with_transit(server, v.goal_bytes, v.largest_transit_bytes);
+        if (total > v.goal_bytes) conn_each(server, mark_if_largest, &v);
+        if (v.total_bytes < total) continue;
+        if (v.has_victim) loop_post_all(server, evict_marked, NULL);
+        return v.has_victim;
     }
 }
 
@@ -235,12 +243,13 @@ bool conn_memory_enforce(struct server *server)
     bool is_due = total > budget && total > searched + budget / 16;
 
     if (is_due || total < searched) STORE_RELAXED(server->memory_searched_bytes, total);
-    return is_due && evict_down_to(server, budget, 0);
+    return is_due && evict_largest(server, (struct victims){.goal_bytes = budget});
 }
 
 void conn_memory_tick(struct server *server, uint64_t now_ms)
 {
     struct memory_queue *queue = &server->memory_queue;
+    uint64_t half = conn_memory_budget(server) / 2;
 
     STORE_RELAXED(server->memory_searched_bytes, 0);
     conn_memory_enforce(server);
@@ -248,10 +257,11 @@ void conn_memory_tick(struct server *server, uint64_t now_ms)
     const struct conn_wait oldest = queue->first != NULL ? *queue->first : (struct conn_wait){0};
 
     pthread_mutex_unlock(&queue->lock);
-    if (oldest.since_ms == 0 || now_ms < oldest.since_ms + CONN_STALL_MS) return;
-    uint64_t half = conn_memory_budget(server) / 2;
-
-    evict_down_to(server, MAX(half - MIN(half, oldest.bytes), half / 4), now_ms - QUIET_MS);
+    if (oldest.since_ms != 0 && now_ms >= oldest.since_ms + CONN_STALL_MS)
+        evict_largest(server,
+                      (struct victims){.goal_bytes = MAX(half - MIN(half, oldest.bytes), half / 4),
+                                       .least_bytes = CONN_ORDINARY_BYTES,
+                                       .quiet_since_ms = now_ms - QUIET_MS});
 }
 
 void conn_memory_update(struct conn *conn)
@@ -280,9 +290,7 @@ void conn_memory_sweep(struct conn *conn, uint64_t quiet_ms)
         LOAD_RELAXED(conn->is_evicted))
         conn_memory_update(conn);
     if (conn->closing == CONN_CLOSED || conn->session.no_evict) return;
-    if (conn->requests != NULL &&
-        (conn->requests->first != NULL || conn->requests->memory.since_ms != 0) &&
-        conn->output == NULL)
+    if (conn->output == NULL && requests_are_pending(conn))
         STORE_RELAXED(conn->read_ms, conn->loop->now_ms); /* It is the node that makes it wait. */
     bool is_in_the_way = requests_sweep_throttled(conn, unread_ms) &&
                          charged_total(conn->loop->server) > budget / 4 * 3;
@@ -296,28 +304,21 @@ void conn_memory_sweep(struct conn *conn, uint64_t quiet_ms)
 
 static bool has_waited(const struct conn *conn, uint64_t ms)
 {
-    const struct conn_wait *wait = conn->requests != NULL ? &conn->requests->memory : NULL;
-
-    return wait != NULL && wait->since_ms != 0 && conn->loop->now_ms >= wait->since_ms + ms;
-}
-
-static int64_t others_bytes(const struct conn *conn)
-{
-    return (int64_t)(charged_total(conn->loop->server) - conn_memory_bytes(conn));
+    return wait_of(conn)->since_ms != 0 && conn->loop->now_ms >= wait_of(conn)->since_ms + ms;
 }
 
 static bool has_begun_request(const struct conn *conn)
 {
-    return conn_input_bytes(conn) + requests_held_bytes(conn) > 2 * CONN_ORDINARY_BYTES;
+    uint64_t held = conn->requests != NULL ? conn->requests->held_bytes : 0;
+
+    return conn_input_bytes(conn) + held > 2 * CONN_ORDINARY_BYTES;
 }
 
-/* would_deadlock() returns true if the client holds memory, and all others that do so wait too. */
-static bool would_deadlock(const struct conn *conn, uint64_t budget)
+/* A client does not wait for subscriptions, for open transactions, or for others that wait. */
+static bool others_return_memory(const struct conn *conn, uint64_t budget)
 {
-    uint64_t own = conn->requests != NULL ? conn->requests->memory.held_bytes : 0;
-    uint64_t waiting = LOAD_RELAXED(conn->loop->server->memory_queue.held_bytes) - own;
-
-    return has_begun_request(conn) && others_bytes(conn) <= (int64_t)(waiting + budget / 8);
+    return LOAD_RELAXED(conn->loop->server->client_transit_kib) >
+           conn->transit_kib + (budget >> 13);
 }
 
 /* may_take() returns true if the client need not wait for `bytes` beyond its charge. A request or
@@ -325,19 +326,17 @@ static bool would_deadlock(const struct conn *conn, uint64_t budget)
  * because only its end frees its memory. Both may use an eighth that the queue does not get. */
 static bool may_take(const struct conn *conn, uint64_t bytes)
 {
-    const struct conn_wait *first = LOAD_RELAXED(conn->loop->server->memory_queue.first);
-    uint64_t eighth = conn_memory_budget(conn->loop->server) / 8;
-    uint64_t total = charged_total(conn->loop->server) + bytes,
-             own = conn_memory_bytes(conn) + bytes;
+    const struct server *server = conn->loop->server;
+    const struct conn_wait *first = LOAD_RELAXED(server->memory_queue.first);
+    uint64_t budget = conn_memory_budget(server), total = charged_total(server) + bytes;
+    uint64_t own = conn_memory_bytes(conn) + bytes;
     bool has_begun = has_begun_request(conn);
 
-    if (own <= CONN_ORDINARY_BYTES || total + 7 * own <= 7 * eighth || is_exempt(conn) ||
+    if (own <= CONN_ORDINARY_BYTES || total + 7 * own <= budget / 8 * 7 || is_exempt(conn) ||
         has_waited(conn, WAIT_MAX_MS))
         return true;
-    if (!has_begun && first != NULL && (conn->requests == NULL || first != &conn->requests->memory))
-        return false;
-    return others_hold_little(conn, 8 * eighth) || total <= (has_begun ? 7 : 6) * eighth ||
-           would_deadlock(conn, 8 * eighth);
+    if (!has_begun && first != NULL && first != wait_of(conn)) return false;
+    return total <= budget / 8 * (has_begun ? 7 : 6) || !others_return_memory(conn, budget);
 }
 
 /* begin_wait() keeps the position of a client that is in the queue already. */
@@ -345,19 +344,18 @@ static bool begin_wait(struct conn *conn, uint64_t bytes)
 {
     struct memory_queue *queue = &conn->loop->server->memory_queue;
     struct conn_requests *t = requests_of(conn);
-    uint64_t held_bytes = conn_input_bytes(conn) + requests_held_bytes(conn);
 
     if (t == NULL || has_waited(conn, WAIT_MAX_MS)) return false;
     pthread_mutex_lock(&queue->lock);
     t->memory.bytes = bytes;
-    STORE_RELAXED(queue->held_bytes, queue->held_bytes + held_bytes - t->memory.held_bytes);
-    t->memory.held_bytes = held_bytes;
     if (t->memory.since_ms == 0) {
         t->memory.since_ms = conn->loop->now_ms;
         TAILQ_INSERT_TAIL(&queue->all, &t->memory, link);
         STORE_RELAXED(queue->first, TAILQ_FIRST(&queue->all));
     }
     pthread_mutex_unlock(&queue->lock);
+    /* It is the node that makes the client wait, so the client is neither idle nor stalled. */
+    if (conn->output == NULL) STORE_RELAXED(conn->active_ms, conn->loop->now_ms);
     suspend_begin(t, SUSPEND_CONDITION);
     return true;
 }
@@ -370,7 +368,6 @@ void conn_memory_end_wait(struct conn *conn)
     if (wait->since_ms == 0 || wait->holds_commands || wait->holds_input) return;
     pthread_mutex_lock(&queue->lock);
     TAILQ_REMOVE(&queue->all, wait, link);
-    STORE_RELAXED(queue->held_bytes, queue->held_bytes - wait->held_bytes);
     STORE_RELAXED(queue->first, TAILQ_FIRST(&queue->all));
     pthread_mutex_unlock(&queue->lock);
     *wait = (struct conn_wait){0};
@@ -379,30 +376,33 @@ void conn_memory_end_wait(struct conn *conn)
 
 static bool is_short_for_now(void) { return mem_is_short() && !mem_is_full(); }
 
-/* waiting_helps() is for a client whose allocation was refused. Clients that keep their memory are
- * evicted for it only if they hold more. */
+/* waiting_helps() is for a client whose allocation was refused. Uncommitted writes may be the cause,
+ * so a larger client is evicted for it only after some time. */
 static bool waiting_helps(const struct conn *conn)
 {
-    uint64_t budget = conn_memory_budget(conn->loop->server);
+    struct server *server = conn->loop->server;
+    uint64_t budget = conn_memory_budget(server), total = charged_total(server);
+    uint64_t least = MAX(conn_memory_bytes(conn), budget / 8);
 
-    if (would_deadlock(conn, budget)) return is_short_for_now();
-    return is_short_for_now() || !others_hold_little(conn, budget) ||
-           others_bytes(conn) > (int64_t)MAX(conn_memory_bytes(conn), budget / 8);
+    if (is_short_for_now() || others_return_memory(conn, budget)) return true;
+    return total > conn_memory_bytes(conn) + least &&
+           (!has_waited(conn, CONN_STALL_MS) ||
+            evict_largest(server,
+                          (struct victims){.goal_bytes = total - least, .least_bytes = least}));
 }
 
 bool conn_memory_wait(struct conn *conn, size_t bytes, bool is_remote)
 {
     /* The need is known only up to the point of failure, so each attempt asks for more. */
-    uint64_t before = conn->requests != NULL ? conn->requests->memory.bytes : 0;
-    uint64_t wanted = is_short_for_now() ? bytes : 2 * MAX(MAX(bytes, before), CONN_ORDINARY_BYTES);
+    uint64_t wanted =
+        is_short_for_now() ? bytes : 2 * MAX(MAX(bytes, wait_of(conn)->bytes), CONN_ORDINARY_BYTES);
 
     if (conn->blocked != NULL || LOAD_RELAXED(conn->is_evicted) ||
         (bytes == 0 && !waiting_helps(conn) && (!is_remote || has_waited(conn, REMOTE_WAIT_MS))))
         return false;
     conn_memory_enforce(conn->loop->server);
     if (!begin_wait(conn, MIN(wanted, conn_memory_budget(conn->loop->server)))) return false;
-    conn->requests->memory.others_bytes = others_bytes(conn);
-    conn->requests->memory.retry_ms = conn->loop->now_ms + RETRY_MS;
+    conn->requests->memory.retry_ms = bytes == 0 ? conn->loop->now_ms + RETRY_MS : 0;
     return conn->requests->memory.holds_commands = true;
 }
 
@@ -414,49 +414,51 @@ bool conn_memory_holds_commands(struct conn *conn)
     if (!wait->holds_commands || is_suspended(conn->requests, SUSPEND_CONDITION))
         return wait->holds_commands;
     charge_conn(conn, 0);
-    if (conn->output == NULL) STORE_RELAXED(conn->read_ms, conn->loop->now_ms);
-    bool is_early = conn->loop->now_ms < wait->retry_ms && others_bytes(conn) >= wait->others_bytes;
+    bool must_wait =
+        conn->loop->now_ms < wait->retry_ms || is_short_for_now() || !may_take(conn, wait->bytes);
 
-    return wait->holds_commands =
-               (is_early || is_short_for_now() || !may_take(conn, wait->bytes)) &&
-               begin_wait(conn, wait->bytes);
+    return wait->holds_commands = must_wait && begin_wait(conn, wait->bytes);
 }
 
 bool conn_memory_holds_blocking_command(const struct conn *conn)
 {
-    const struct conn_requests *t = conn->requests;
+    return wait_of(conn)->holds_commands && wait_of(conn)->is_blocking &&
+           !requests_are_pending(conn);
+}
 
-    return t != NULL && t->first == NULL && t->memory.holds_commands && t->memory.is_blocking;
+/* input_need() returns the memory that the rest of an incomplete request needs, or 0 if the request
+ * is ordinary. Only RESP tells its size. */
+static uint64_t input_need(const struct conn *conn)
+{
+    const struct server *server = conn->loop->server;
+    uint64_t held = conn_input_bytes(conn);
+    uint64_t bytes = conn->protocol != NULL ? held : resp_missing_bytes(conn->pending);
+    /* The requests that are already on their way to other nodes will be copied too. */
+    uint64_t earlier = server->routes_reads && !has_begun_request(conn)
+                           ? LOAD_RELAXED(server->client_requests_kib) << 10
+                           : 0;
+    uint64_t copies = conn->loop->queue != NULL ? LOGGED_COPIES * (held + bytes + earlier) : 0;
+
+    if (bytes == 0 || held + bytes <= CONN_ORDINARY_BYTES) return 0;
+    /* The memory beyond the budget serves the copies first. */
+    return bytes + copies - MIN(copies, conn_memory_budget(server) / 8);
 }
 
 bool conn_memory_holds_input(struct conn *conn)
 {
-    uint64_t held = conn_input_bytes(conn);
-    /* Another protocol does not tell the size of its request. */
-    uint64_t bytes = conn->protocol != NULL ? held : resp_missing_bytes(conn->pending);
-    struct conn_wait *wait = conn->requests != NULL ? &conn->requests->memory : NULL;
+    uint64_t bytes = input_need(conn);
+    bool was_held = wait_of(conn)->holds_input;
 
-    if (bytes != 0 && held + bytes > CONN_ORDINARY_BYTES) {
-        /* The requests that are already on their way to other nodes will be copied too. */
-        uint64_t earlier = conn->loop->server->routes_reads && !has_begun_request(conn)
-                               ? LOAD_RELAXED(conn->loop->server->client_transit_kib) << 10
-                               : 0;
-        uint64_t copies = conn->loop->queue != NULL ? LOGGED_COPIES * (held + bytes) + earlier : 0;
+    if (bytes != 0 && wait_of(conn)->since_ms != 0 && !was_held) return true; /* A command waits. */
+    bool holds =
+        bytes != 0 &&
+        (!may_take(conn, bytes) || (!resp_reserve(conn->pending) && waiting_helps(conn))) &&
+        begin_wait(conn, bytes);
 
-        /* The client is not idle if the node makes it wait. */
-        if (wait != NULL && wait->since_ms != 0) STORE_RELAXED(conn->active_ms, conn->loop->now_ms);
-        /* The memory beyond the budget serves the copies first. */
-        bytes += copies - MIN(copies, conn_memory_budget(conn->loop->server) / 8);
-        if (wait != NULL && wait->since_ms != 0 && !wait->holds_input) return true;
-        if ((!may_take(conn, bytes) || (!resp_reserve(conn->pending) && waiting_helps(conn))) &&
-            begin_wait(conn, bytes))
-            return conn->requests->memory.holds_input = true;
-        charge_conn(conn, 0);
-    }
-    if (wait == NULL || !wait->holds_input) return false;
-    wait->holds_input = false;
-    conn_memory_end_wait(conn);
-    return false;
+    if (holds != was_held) conn->requests->memory.holds_input = holds;
+    if (bytes != 0) charge_conn(conn, 0);
+    if (was_held) conn_memory_end_wait(conn);
+    return holds;
 }
 
 bool conn_memory_admit(struct conn *conn, size_t bytes)

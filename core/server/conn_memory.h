@@ -7,8 +7,8 @@
  * 1. Above a quarter of the budget, a client must read its replies before it runs more commands.
  * 2. A request or reply above CONN_ORDINARY_BYTES waits in a queue until it fits. A request waits
  *    in its socket. A reply is discarded, and its command runs again. So does a write that was
- *    refused for lack of memory, because it has changed nothing. If only waiting clients hold
- *    memory, one of them goes on, and fails if the memory does not suffice.
+ *    refused for lack of memory, because it has changed nothing. If no memory is in transit, the
+ *    first client goes on. If it is refused then, a larger one is evicted, or else it fails.
  * 3. The largest client is evicted, which means disconnected, if the budget is exceeded, or if it
  *    makes no progress while another has waited for CONN_STALL_MS. Requests and replies in
  *    transit may exceed the budget, and a single one may reach limits.transfer_max.

@@ -5,7 +5,6 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
-#include "core/command/arguments.h"
 #include "core/command/blocking.h"
 #include "core/command/stats.h"
 #include "core/server/client_ops.h"
@@ -101,12 +100,11 @@ static void on_hold(void *arg, struct call *call)
 static bool on_wait(void *arg, struct call *call)
 {
     struct loop *loop = arg;
-    size_t bytes = loop->refused_reply_bytes, copy_bytes = arguments_size(call).bytes;
+    size_t bytes = loop->refused_reply_bytes;
 
     loop->refused_reply_bytes = 0;
-    if (copy_bytes > MEM_LARGE_BYTES && !mem_is_available(copy_bytes)) return false;
     /* No wait helps a reply that exceeds server.output_buffer_max. */
-    if ((bytes == 0 && call->reply->failed == REPLY_OVER_LIMIT) ||
+    if ((bytes == 0 && call->reply->failed == REPLY_OVER_LIMIT) || !held_fits(call) ||
         !conn_memory_wait(conn_of(call->session), bytes, false))
         return false;
     conn_of(call->session)->requests->memory.is_blocking = call->command->flags & COMMAND_BLOCKS;

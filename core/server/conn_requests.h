@@ -28,10 +28,8 @@ static inline bool conn_has_requests(const struct conn *conn)
 {
     return conn->session.waiting != SESSION_CLEAR;
 }
-/* requests_bytes() returns the memory that the pending requests and held commands use.
- * requests_held_bytes() returns the part of the held commands. */
+/* requests_bytes() returns the memory that the pending requests and held commands use. */
 size_t requests_bytes(const struct conn *conn);
-size_t requests_held_bytes(const struct conn *conn);
 /* requests_throttle() holds the client's next commands until it has read its replies. It takes no
  * lock, and may be called while a command runs. requests_unthrottle() lets the commands run again
  * if no output is left. */

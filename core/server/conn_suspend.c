@@ -5,6 +5,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/command/arguments.h"
 #include "core/command/normalize.h"
 
@@ -21,6 +22,13 @@ struct held *held_new(const struct call *call)
     held->bytes = sizeof *held + size.bytes + size.blob_bytes;
     held->blobs = arguments_copy(&original, held->argv);
     return held;
+}
+
+bool held_fits(const struct call *call)
+{
+    uint64_t bytes = arguments_size(call).bytes;
+
+    return bytes <= MEM_LARGE_BYTES || mem_is_available(bytes);
 }
 
 struct held *held_new_error(const char *error)
@@ -165,11 +173,6 @@ void suspend_release(struct conn_requests *t)
 size_t requests_bytes(const struct conn *conn)
 {
     return conn->requests != NULL ? conn->requests->bytes + conn->requests->reply_bytes : 0;
-}
-
-size_t requests_held_bytes(const struct conn *conn)
-{
-    return conn->requests != NULL ? conn->requests->held_bytes : 0;
 }
 
 bool requests_postpone(struct call *call)

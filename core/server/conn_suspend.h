@@ -27,12 +27,13 @@ struct held {
 struct held *held_new(const struct call *call);
 struct held *held_new_error(const char *error);
 void held_free(struct held *held);
+/* held_fits() returns true if a copy is small enough for the reserve, or its memory is available. */
+bool held_fits(const struct call *call);
 
 /* This is a client's position in server.memory_queue. */
 struct conn_wait {
     TAILQ_ENTRY(conn_wait) link;
-    uint64_t retry_ms, held_bytes;
-    int64_t others_bytes;     /* The charge of the other clients at the last attempt. */
+    uint64_t retry_ms;        /* The command does not run again before this time. */
     bool is_blocking;         /* True if the command that waits has COMMAND_BLOCKS. */
     uint64_t since_ms, bytes; /* since_ms is 0 if the client is not in the queue. */
     bool holds_commands, holds_input;

@@ -51,7 +51,6 @@ struct server_stats {
 struct memory_queue {
     pthread_mutex_t lock; /* No other lock is taken under it. */
     TAILQ_HEAD(conn_wait_list, conn_wait) all;
-    uint64_t held_bytes;     /* The requests of these clients. It is also read without the lock. */
     struct conn_wait *first; /* A copy that is compared without the lock. */
 };
 
@@ -109,7 +108,7 @@ struct server {
     uint64_t socket_bytes;
     bool was_full;
     struct memory_queue memory_queue;
-    uint64_t client_transit_kib;    /* The part of client_memory_kib that is in transit. */
+    uint64_t client_transit_kib, client_requests_kib; /* The sums of the amounts in struct conn. */
     uint64_t memory_searched_bytes; /* The clients' memory at the last search for the largest. */
     /* The ACL module's functions (login.h). They are set in MODULE_PREPARE. */
     const struct login_ops *logins;

@@ -45,7 +45,9 @@ def pipelines(node, wire):
 def transactions(node, wire):
     assert wire.ask("SET", "{t}k", VALUE) == "OK"
     request = command("MULTI") + command("INCR", "{t}n") + command("MGET", *["{t}k"] * 100) + command("EXEC")
-    assert sorted(burst(node, 40, lambda i: request, 4)) == [[i + 1, [VALUE] * 100] for i in range(40)]
+    replies = burst(node, 40, lambda i: request, 4)
+    assert not [reply for reply in replies if not isinstance(reply, list)]
+    assert sorted(replies) == [[i + 1, [VALUE] * 100] for i in range(40)]
 
 
 def large_values(node, wire):

@@ -59,7 +59,8 @@ def test_large_values_are_kept_or_refused(start):
             assert wire.ask("DBSIZE") > 500, "no more was evicted than it needs"
         for words in (("SET", B, part * 5), ("APPEND", "a", part * 2), ("COPY", "a", B),
                       ("SETRANGE", B, 60_000_000, "x"), ("MSET", B, part * 3, "{a}c", part * 3)):
-            assert str(wire.ask(*words)).startswith("OOM"), words[0]
+            said = str(wire.ask(*words))
+            assert said.startswith("OOM") and "Split it" in said, (words[0], said)
         assert wire.ask("STRLEN", "a") == 2 * len(part) and wire.ask("DBSIZE") > 500
 
 

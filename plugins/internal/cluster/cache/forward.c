@@ -89,7 +89,10 @@ static uint32_t add_batch(struct cache_queue *q, uint32_t group)
 
     cache_put(&q->out, 0, 4);
     while (s->waiting.first != NULL && !is_message_full(q, q->records.bytes)) {
-        /* Only the first request has waited for its memory. */
+        if (s->waiting.first->bytes > MEM_LARGE_BYTES &&
+            write_must_wait(&q->queue->write_wait, q->queue->replica->store, s->waiting.first,
+                            q->queue->now_ms))
+            break;
         if (n > 0 && !request_can_be_sent(s->waiting.first)) break;
         struct request *t = request_pop(&s->waiting.first);
 
@@ -201,6 +204,12 @@ void cache_confirm(struct cache_queue *q, uint64_t now_ms)
     }
 }
 
+static bool may_change_data(const struct request *request)
+{
+    return request->transaction != NULL ||
+           (request->command->flags & (COMMAND_WRITE | COMMAND_SCRIPT));
+}
+
 /* take_result() returns false if the result is malformed. */
 static bool take_result(struct cache_queue *q, uint32_t peer, uint64_t version, struct unpack *u)
 {
@@ -221,8 +230,11 @@ static bool take_result(struct cache_queue *q, uint32_t peer, uint64_t version, 
         struct request *request = request_pop(&s->sent.first);
 
         request->took_ns = took_ns;
+        s->write_reply_bytes = may_change_data(request) ? reply.len : 0;
         pending_reply_begin(&q->queue->reply, request->proto);
-        if (reply.len <= MEM_STEP_BYTES || mem_is_available(reply.len))
+        /* A write cannot run again, so its reply may use the margin that a read leaves. */
+        if (reply.len <= MEM_STEP_BYTES || mem_is_available(reply.len) ||
+            (may_change_data(request) && mem_available_bytes() >= (int64_t)reply.len))
             reply_raw(&q->queue->reply, reply.data, reply.len);
         else reply_error(&q->queue->reply, REQUEST_REPLY_NOT_SENT);
         cache_finish(q, request, version);
@@ -243,12 +255,6 @@ void cache_take_replies(struct cache_queue *q, const struct cache_message *messa
 }
 
 /* ---- lost connections ------------------------------------------------------------------------ */
-
-static bool may_change_data(const struct request *request)
-{
-    return request->transaction != NULL ||
-           (request->command->flags & (COMMAND_WRITE | COMMAND_SCRIPT));
-}
 
 /* recall_batch() fails the writes of a lost batch, and routes its reads again. A read fails too if
  * a write of its client follows, because the read must not see that write. */

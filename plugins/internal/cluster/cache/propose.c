@@ -174,13 +174,10 @@ static void refuse_if_stalled(struct cache_queue *q, struct cache_stream *s, uin
         request_fail(q->queue, request_pop(&s->waiting.first), unit_busy_text(busy - 1));
 }
 
-static bool awaits_memory(struct cache_queue *q, uint32_t group)
+/* A large reply ends its batch, so the rest of a burst is still here and can wait. */
+static bool awaits_memory(struct cache_stream *s)
 {
-    struct submit_queue *queue = q->queue;
-    const struct request *first = q->streams[group].waiting.first;
-
-    return first != NULL && first->bytes > MEM_LARGE_BYTES &&
-           write_must_wait(&queue->write_wait, queue->replica->store, first, queue->now_ms);
+    return write_awaits_reply_memory(&s->reply_wait_until_ms, s->write_reply_bytes);
 }
 
 /* dispatch() reads the clock after the requests have arrived, as the leases require. */
@@ -196,7 +193,8 @@ static void dispatch(struct cache_queue *q)
          i = group_set_next(&q->waiting, i + 1)) {
         if (group_set_has(&q->sent, i)) refuse_if_stalled(q, &q->streams[i], now_ms);
         else if (cache_may_use(q->cache, i, now_ms)) execute_waiting(q, i);
-        else if (now_ms >= q->streams[i].retry_ms && owner_of(q, i) != NULL && !awaits_memory(q, i))
+        else if (now_ms >= q->streams[i].retry_ms && owner_of(q, i) != NULL &&
+                 !awaits_memory(&q->streams[i]))
             group_set_add(&remote, i);
     }
     cache_forward(q, &remote, now_ms);

@@ -5,6 +5,7 @@
 #include "core/base/random.h"
 #include "core/command/transaction.h"
 #include "plugins/internal/cluster/node/cluster_private.h"
+#include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/write/batch.h"
 
 #define CHUNK_BYTES (512u << 10)
@@ -151,7 +152,7 @@ bool upload_begin(struct submit_queue *queue, const struct call *call, struct re
     /* The leader would refuse the command too, but only after every member had staged all of its
      * values. */
     if (max_bytes != 0 && values->bytes > max_bytes)
-        refuse_upload(queue, upload, REQUEST_OVER_LIMIT);
+        refuse_upload(queue, upload, call_over_limit_text(queue->replica->store, request->db));
     else upload_chunk(queue, upload);
     return true;
 }
@@ -162,7 +163,10 @@ void upload_done(struct submit_queue *queue, struct request *chunk)
     uint32_t group = upload->request->group;
     bool staged = request_reply_starts_with(chunk, "+OK"),
          lost = request_reply_starts_with(chunk, "-UNCERTAIN");
-    bool must_wait = request_reply_starts_with(chunk, "-TRYAGAIN " STAGE_FULL);
+    /* The uploads to other groups may hold the memory that this one lacks. */
+    bool must_wait = request_reply_starts_with(chunk, "-TRYAGAIN " STAGE_FULL) ||
+                     (request_reply_starts_with(chunk, "-" REQUEST_NO_MEMORY) &&
+                      upload->request->bytes <= mem_limit_part(HEADROOM_ORDINARY_PARTS));
 
     reply_begin(&queue->reply, upload->request->proto, 0);
     request_reply(chunk, &queue->reply);

@@ -11,7 +11,8 @@
 static bool is_plain(const struct pending_reply *request)
 {
     return request->queue != NULL && request->command != NULL && request->reviewed == NULL &&
-           !request->silent && (request->transaction == NULL || !request->transaction->runs_once);
+           !request->silent && !((const struct request *)request)->is_rewritten &&
+           (request->transaction == NULL || !request->transaction->runs_once);
 }
 
 static bool only_reads(const struct pending_reply *request)
@@ -21,17 +22,28 @@ static bool only_reads(const struct pending_reply *request)
                                          : command_only_reads(request->command));
 }
 
-/* may_run_again() returns true if that changes no result. The request has the times of its command
- * on the node's own clock, and has lost the values that were uploaded in steps. */
+static struct call call_of(struct loop *loop, const struct pending_reply *request)
+{
+    return (struct call){.command = request->command,
+                         .executor = &loop->executor,
+                         .argc = request->argc,
+                         .argv = request->argv,
+                         .blobs = ((const struct request *)request)->blobs};
+}
+
+/* may_run_again() returns true if that changes no result. A request that goes in steps has lost the
+ * values that were uploaded. */
 static bool may_run_again(const struct conn_requests *t, const struct pending_reply *request)
 {
     for (const struct pending_reply *later = request->conn_next; later != NULL;
          later = later->conn_next)
         if (!only_reads(later)) return false;
-    return is_plain(request) && !t->conn->session.in_steps &&
-           (request->transaction != NULL ||
-            (command_may_run_again(request->command) && request->bytes <= MEM_LARGE_BYTES &&
-             !(request->command->flags & (COMMAND_NORMALIZED | COMMAND_BLOCKS))));
+    if (!is_plain(request) || t->conn->session.in_steps) return false;
+    const struct call call = call_of(t->conn->loop, request);
+
+    return held_fits(&call) &&
+           (request->transaction != NULL || (command_may_run_again(request->command) &&
+                                             !(request->command->flags & COMMAND_BLOCKS)));
 }
 
 /* take_back() turns a request and all later ones into held commands. */
@@ -50,10 +62,8 @@ static void take_back(struct conn_requests *t, struct pending_reply *request)
         request->transaction = NULL;
     }
     for (struct pending_reply *next; request != NULL; request = next) {
-        struct held *held = held_new(&(struct call){.command = request->command,
-                                                    .executor = &loop->executor,
-                                                    .argc = request->argc,
-                                                    .argv = request->argv});
+        const struct call call = call_of(loop, request);
+        struct held *held = held_new(&call);
 
         next = request->conn_next;
         t->n--;
@@ -83,9 +93,13 @@ bool retry_if_memory_lacks(struct conn_requests *t, struct pending_reply *reques
     else if (bytes <= CONN_ORDINARY_BYTES || !only_reads(request) ||
              conn_memory_admit(t->conn, bytes))
         return false;
-    if (!may_run_again(t, request) ||
-        !conn_memory_wait(t->conn, bytes,
-                          t->conn->loop->server->routes_reads && only_reads(request)))
+    if (!may_run_again(t, request)) return false;
+    /* A script takes long to find out that it does not fit, so it is not repeated on suspicion. */
+    uint32_t flags =
+        request->transaction != NULL ? request->transaction->flags : request->command->flags;
+
+    if (!conn_memory_wait(t->conn, bytes,
+                          t->conn->loop->server->routes_reads && !(flags & COMMAND_SCRIPT)))
         return false;
     bool was_refusable = mem_set_refusable(false); /* The copies replace the requests. */
 

@@ -38,6 +38,7 @@ struct request *request_new(struct submit_queue *queue, const struct call *call,
     request->is_monitored = call->executor != NULL && (filters_enabled(&call->executor->filters) &
                                                        call->executor->filters.following);
     request->silent = call->silent;
+    request->is_rewritten = call->is_rewritten;
     request->argv = (struct loom_slice *)(void *)(request + 1);
     request->blobs = arguments_copy(call, request->argv);
     if (call->session->permissions != NULL && permissions_are_forwarded(call->command)) {

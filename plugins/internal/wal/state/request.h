@@ -16,7 +16,6 @@
 struct record_buffer;
 struct staged;
 
-#define REQUEST_OVER_LIMIT "OOM command not allowed when used memory > 'maxmemory'."
 #define REQUEST_LOADING "LOADING LoomCache is loading the dataset in memory"
 
 #define REQUEST_REPLY_NOT_SENT                                                                     \
@@ -79,6 +78,7 @@ struct request {
     bool has_written; /* True from the execution of a write until its reply is kept. */
     bool concludes;   /* True if the result changes the client's session. See request_conclude(). */
     bool no_touch;
+    bool is_rewritten; /* True if the arguments are no longer the client's (normalize.h). */
     /* True if the client sends this command to every node, so that its result may exist already. */
     bool is_fanned_out;
     /* True if the client uses tracking. The executing node then receives the client's id. */

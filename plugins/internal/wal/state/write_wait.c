@@ -25,6 +25,12 @@ bool write_awaits_preimages(struct write_wait *wait, const struct store *store)
     return goes_on_waiting(&wait->preimages_until_ms, checkpoint_full(store));
 }
 
+bool write_awaits_reply_memory(uint64_t *until_ms, uint64_t reply_bytes)
+{
+    return goes_on_waiting(until_ms,
+                           reply_bytes > MEM_STEP_BYTES && !mem_is_available(reply_bytes));
+}
+
 static bool adds_data(const struct request *request)
 {
     if (request->command == NULL) return true; /* It is a chunk of an upload. */

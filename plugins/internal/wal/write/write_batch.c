@@ -123,8 +123,8 @@ static void execute_write(struct submit_queue *queue, struct group *group, struc
     bool is_too_large = fx->has_failed || (has_undo && unit_log_is_full(fx));
     const char *error = is_too_large && fx->lacks_memory ? REQUEST_NO_MEMORY
                         : is_too_large                   ? TOO_LARGE
-                        : !fits && has_undo              ? REQUEST_OVER_LIMIT
-                                                         : NULL;
+                        : !fits && has_undo ? call_over_limit_text(fx->store, request->db)
+                                            : NULL;
 
     effects_current = NULL;
     fx->command = NULL;
