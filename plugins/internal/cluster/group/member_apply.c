@@ -17,6 +17,8 @@
 #include "plugins/internal/cluster/group/membership_table.h"
 #include "plugins/internal/cluster/group/split.h"
 #include "plugins/internal/wal/files/headroom.h"
+#include "plugins/internal/wal/files/load_memory.h"
+#include "plugins/internal/wal/records/checkpoint_load.h"
 #include "plugins/internal/wal/records/log_entry.h"
 #include "plugins/internal/wal/state/apply.h"
 #include "plugins/internal/wal/write/group.h"
@@ -216,6 +218,10 @@ static int apply_payload(struct submit_queue *queue, struct group *group, uint64
 {
     bool is_own = batch_is_next(group);
     struct applied applied;
+
+    /* The member stops before the kernel kills it, but only if waiting for memory has not helped. */
+    if (group->member->memory_wait.has_timed_out && !store_can_load(group->replica->store, 0))
+        return load_memory_error(0, 0, 0, error);
     int rc = apply_entries(group, group->applied + 1, end, is_own, &applied, error);
 
     if (rc != 0) return rc;

@@ -266,9 +266,10 @@ bool store_can_load(const struct store *store, uint64_t bytes)
 {
     if (load_has_memory(bytes)) return true;
     uint64_t max = store_max_memory(store), used = store_used_bytes(store) + bytes;
-    bool is_small = used <= mem_limit_get().limit_bytes / 2 && (max == 0 || used <= max + max / 8);
+    /* Data that is about within its limit has its part of the process (core/server/sizing.h). */
+    bool fits = used <= mem_limit_part(8) * 7 && used <= max + max / 8;
 
-    return is_small || load_find_memory(bytes);
+    return fits || load_find_memory(bytes);
 }
 
 int checkpoint_load(struct store *store, struct loom_slice records, uint64_t n,

@@ -96,7 +96,6 @@ int apply_log_entry(struct group *group, bool group_only, struct loom_slice payl
     redo.skips_keys = LOAD_RELAXED(group->lacks_keys);
     if (redo.is_recovery && !load_find_memory(payload.len))
         return record_failed(LOOM_E_NOMEM, &record, 0, payload.len, error);
-    if (!store_can_load(r->store, 0)) return load_memory_error(0, 0, payload.len, error);
     /* An upload is kept for longer than at the leader, which decides whether it is still usable. */
     if (entry.timestamp_ms > STAGE_IDLE_MS)
         stage_expire(&group->stage, entry.timestamp_ms - STAGE_IDLE_MS);

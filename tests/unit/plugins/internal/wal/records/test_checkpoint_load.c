@@ -6,6 +6,7 @@
 
 #include "checkpoint_kit.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "plugins/internal/wal/records/checkpoint_load.h"
 #include "plugins/internal/wal/records/checkpoint_record.h"
 
@@ -267,4 +268,16 @@ Test(checkpoint_load, what_is_not_of_an_entry_is_handed_on)
     cr_expect_eq(load_others(&long_one, &others), 0);
     cr_expect_eq(others.n, 1);
     checkpoint_records_free(&long_one);
+}
+
+Test(checkpoint_load, a_passing_shortage_does_not_stop_a_full_node)
+{
+    struct store *store = empty();
+
+    store_set_limits(store, 700 << 20, 0);
+    mem_limit_set(1000 << 20, 50 << 20);
+    mem_charge(MEM_LOG, 1000 << 20);
+    cr_expect(store_can_load(store, 700 << 20) && !store_can_load(store, 800 << 20));
+    mem_charge(MEM_LOG, -(1000 << 20));
+    store_close(store);
 }
