@@ -6,6 +6,7 @@ import resource
 import pytest
 
 from kit.containers import MODES, Containers, figures, full_node
+from kit.kinds import clustered
 from kit.pki import Authority
 from kit.pressure import MIB, send_only
 from kit.until import until
@@ -131,15 +132,19 @@ TIGHT = {"server__client_memory_max": "16MiB", "server__threads": 1}
 
 
 @contextlib.contextmanager
-def waiting(node, wire, *words):
-    """Sends a command that has to wait for memory until the block ends."""
+def waiting(node, wire, *words, then_get=False):
+    """Sends a command that has to wait for memory until the block ends. A GET may follow in its pipeline."""
     with node.wire(receive_bytes=4096) as hog, node.wire() as probe:
         assert hog.ask("SET", "k", VALUE) == "OK"
         hog.send(command("MGET", *["k"] * 1500))
         until(lambda: figures(node)["mem_clients_charged"] > 8 * MIB, "the unread reply")
-        wire.send(command(*words))
-        until(lambda: f"cmd={words[0].lower()} ".encode() in probe.ask("CLIENT", "LIST").replace(b"cmd=mget ", b"", 1),
-              "the command to wait")
+        assert probe.ask("CONFIG", "RESETSTAT") == "OK"
+        wire.send(command(*words) + command("GET", "y") * then_get)
+        if then_get:
+            until(lambda: b"cmdstat_get:" in probe.ask("INFO", "commandstats"), "the GET behind it to run")
+        else:
+            until(lambda: f"cmd={words[0].lower()} ".encode() in
+                  probe.ask("CLIENT", "LIST").replace(b"cmd=mget ", b"", 1), "the command to wait")
         yield
 
 
@@ -159,6 +164,20 @@ def test_a_read_that_has_waited_is_still_tracked(scene):
         while (reply := wire.reply())[0] == b"invalidate":
             pass
         assert reply[0] == b"new" and other.ask("SET", "x", "newer") == "OK"
+        assert wire.reply() == [b"invalidate", [b"x"]]
+
+
+@pytest.mark.slow
+def test_a_read_that_runs_again_after_a_later_one_is_still_tracked(scene):
+    node = clustered(scene, **TIGHT)  # A member queues every read.
+    with node.wire() as wire, node.wire() as other:
+        wire.ask("HELLO", 3)
+        assert wire.ask("CLIENT", "TRACKING", "ON", "OPTIN") == wire.ask("CLIENT", "CACHING", "YES") == "OK"
+        with waiting(node, wire, "MGET", "x", *["k"] * 400, then_get=True):
+            assert other.ask("SET", "x", "new") == "OK"
+        while (reply := wire.reply())[0] == b"invalidate":
+            pass
+        assert reply[0] == b"new" and wire.reply() is None and other.ask("SET", "x", "newer") == "OK"
         assert wire.reply() == [b"invalidate", [b"x"]]
 
 
@@ -192,3 +211,24 @@ def test_a_reply_that_never_fits_neither_stalls_the_node_nor_evicts_a_smaller_cl
             with contextlib.suppress(Closed, ConnectionError), node.wire(limit_s=20) as wire:
                 wire.ask("MGET", *["k"] * n)
         assert small.ask("EXEC") == ["OK"] * 250
+
+
+@pytest.mark.slow
+def test_a_write_that_never_fits_runs_nothing_else_twice(scene):
+    """The keys belong to three nodes. The reply of the second group is lost after its part has been executed."""
+    nodes = Containers(scene, "cache", 256, eviction__policy="lru")
+    nodes.fill()
+    owners, tags = nodes.cluster.status(0)["leaders"], {}
+    with nodes.nodes[0].wire() as wire:
+        for tag in (f"{{{i}}}" for i in range(200)):
+            tags[owners[wire.ask("CLUSTER", "KEYSLOT", tag) * len(owners) // 16384]] = tag
+        here, first, second = (tags[nodes.cluster.name(i)] for i in range(3))
+        too_large = command("SETRANGE", first, 100 * MIB, "x")
+        wire.send(too_large + command("GET", here))
+        assert wire.reply().startswith("OOM") and wire.reply() is None
+
+        assert wire.ask("SET", second + "k", VALUE) == "OK"
+        wire.send(command("MULTI") + too_large + command("INCR", second) + command("MGET", *[second + "k"] * 2000) +
+                  command("EXEC"))
+        replies = [wire.reply() for _ in range(5)][-1]
+        assert wire.ask("GET", second) == b"1" and replies[0].startswith("OOM") and "was executed" in replies[1]

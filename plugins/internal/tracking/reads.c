@@ -96,6 +96,8 @@ static bool reads_arrived(struct call *call, bool is_retry)
 
     running = reader;
     if (reader == NULL) return true;
+    /* A request that has waited for memory arrives again after the later reads of its pipeline. */
+    if (is_retry && (reader->mode & MODE_OPTIN)) reader->caching |= reader->has_pending_opt_in;
     reader->in_exec = in_multi && strcmp(def->name, "exec") == 0;
     if (reader->in_exec && is_logged) transaction_track(reader, session->transaction);
     if (in_multi) return true;
@@ -103,6 +105,8 @@ static bool reads_arrived(struct call *call, bool is_retry)
         reader->caching = reader->caching_next;
         reader->caching_next = false;
         repeat_opt_in(reader, call);
+        if (reader->caching || session->waiting == SESSION_CLEAR)
+            reader->has_pending_opt_in = reader->caching;
     }
     if ((def->flags & COMMAND_SCRIPT) && is_logged) script_track(reader);
     if (def->flags & COMMAND_SCRIPT ? is_logged : (def->flags & COMMAND_READ) != 0)

@@ -80,6 +80,7 @@ struct tracker {
     /* Only the connection's own thread uses the following members, without the lock. */
     /* True if CLIENT CACHING applies to the current command, and to the next command. */
     bool caching, caching_next;
+    bool has_pending_opt_in; /* True if it applies to a command that may not have finished. */
     uint64_t opted_in; /* With sources: the hash of the last command after CLIENT CACHING YES. */
     bool in_exec;
     bool has_reads; /* True if the replies to tracked reads may not have been written yet. */

@@ -491,20 +491,22 @@ static bool gather_commands(struct division *d, struct reply *to)
     return is_valid;
 }
 
-/* sole_error() returns NULL if any part has succeeded. Otherwise it returns the part that supplies
- * the reply, which is an error, or null after a watched key has changed. UNCERTAIN comes first,
- * because any other error would claim that nothing was executed. */
+/* sole_error() returns NULL if any part has succeeded, or if only some have lost their replies.
+ * Otherwise it returns the part that supplies the reply, which is an error, or null after a watched
+ * key has changed. UNCERTAIN comes first, because any other error would claim that nothing was
+ * executed. */
 static struct exec_part *sole_error(struct division *d)
 {
     struct exec_part *worst = NULL;
+    uint32_t n_lost = 0;
 
     for (struct exec_part *part = d->parts; part < d->parts + d->n_parts; part++) {
         if (has_succeeded(part)) return NULL;
-        if (part->is_sent &&
-            (worst == NULL || request_reply_starts_with(part->request, "-UNCERTAIN")))
-            worst = part;
+        if (!part->is_sent) continue;
+        n_lost += request_reply_starts_with(part->request, "-" REQUEST_REPLY_LOST);
+        if (worst == NULL || request_reply_starts_with(part->request, "-UNCERTAIN")) worst = part;
     }
-    return worst;
+    return n_lost == 0 || n_lost == d->n_parts ? worst : NULL;
 }
 
 static void gather_division(struct submit_queue *queue, struct division *d)

@@ -1,6 +1,7 @@
 /* This file parses the RESP replies of a split command's parts and combines them. */
 #include "plugins/internal/cluster/forwarding/gather.h"
 
+#include "core/command/pending_reply.h"
 #include "core/protocol/reply_reader.h"
 
 /* peek_head() reads the first line of a reply without removing it. *ret_bytes is the encoded size
@@ -165,7 +166,8 @@ static bool is_partial_write(const struct gather *m, const struct reply *bad)
     if (!m->is_write || bad->failed != REPLY_NO_FAILURE || part_text(bad).len < sizeof "-\r\n")
         return false;
     for (const struct reply *part = m->parts; part < m->parts + m->n_parts; part++)
-        if (part != bad && (!part_is_error(part) || slice_begins(part_text(part), "-UNCERTAIN")))
+        if (slice_begins(part_text(part), "-" REQUEST_REPLY_LOST) ||
+            (part != bad && (!part_is_error(part) || slice_begins(part_text(part), "-UNCERTAIN"))))
             return true;
     return false;
 }

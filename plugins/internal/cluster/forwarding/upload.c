@@ -19,7 +19,7 @@
 
 struct upload {
     struct request *request;
-    struct staged_cursor sent; /* Position after the chunk in flight. */
+    struct staged_cursor staged, sent; /* The positions before and after the chunk in flight. */
     uint32_t n_attempts;
 };
 
@@ -109,6 +109,7 @@ static void upload_chunk(struct submit_queue *queue, struct upload *upload)
         refuse_upload(queue, upload, REQUEST_NO_MEMORY);
         return;
     }
+    upload->staged = upload->sent;
     chunk->chunk_bytes =
         (uint32_t)staged_chunk(request->uploaded, &upload->sent, (char *)(chunk + 1), capacity);
     chunk->origin = REQUEST_OF_UPLOAD;
@@ -177,7 +178,7 @@ void upload_done(struct submit_queue *queue, struct request *chunk)
                       "TRYAGAIN the leader was lost while a large value was being sent; "
                       "the command was not executed");
     } else if (must_wait && ++upload->n_attempts < ATTEMPTS_MAX) {
-        upload->sent = (struct staged_cursor){0};
+        upload->sent = upload->staged;
         upload_chunk(queue, upload);
     } else if (!staged) { /* The chunk's error becomes the command's reply. */
         request_keep_reply(upload->request, &queue->reply);

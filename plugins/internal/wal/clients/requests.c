@@ -142,7 +142,8 @@ void requests_done(struct loop *loop, struct pending_reply *request)
     if (t != NULL && (request->long_reply != NULL || request->inline_reply[0] == '-') &&
         retry_if_memory_lacks(t, request))
         return;
-    if (t != NULL && t->memory.since_ms != 0) conn_memory_end_wait(t->conn);
+    /* A command that has waited is the first request. A later one may complete before it. */
+    if (t != NULL && t->memory.since_ms != 0 && request == t->first) conn_memory_end_wait(t->conn);
     bool has_run = request->command != NULL && !pending_reply_would_block(request) &&
                    !review_is_retry(request);
 
