@@ -5,6 +5,7 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "core/base/mem.h"
@@ -32,8 +33,6 @@ static struct {
 
 /* Every write reads this, so it does not share a cache line with the figures that change. */
 static _Alignas(64) enum { PRESSURE_NONE, PRESSURE_SHORT, PRESSURE_FULL } pressure;
-
-static int64_t at_least(int64_t bytes, int64_t least) { return bytes > least ? bytes : least; }
 
 /* anonymous_bytes() returns the resident memory that the kernel cannot reclaim, or 0 if that is
  * unknown. The file stays open, because clients may use up the descriptors. */
@@ -73,10 +72,10 @@ static void measure_process(int64_t coming_bytes)
     const struct mem_waste waste = process.waste;
     int64_t sockets = (int64_t)mem_used(MEM_SOCKET);
     /* Allocations that are still unwritten would hide the fragmentation. */
-    int64_t now = at_least(resident + sockets - (int64_t)(waste.dirty_bytes + mem_total_used()),
-                           (int64_t)waste.sparse_bytes);
+    int64_t accounted = (int64_t)(waste.dirty_bytes + mem_total_used());
+    int64_t now = MAX(resident + sockets - accounted, (int64_t)waste.sparse_bytes);
     /* Pages that another thread is purging look unaccounted, so growth must be seen twice. */
-    int64_t previous = process.previous_unaccounted_bytes, lower = now < previous ? now : previous;
+    int64_t lower = MIN(now, process.previous_unaccounted_bytes);
 
     __atomic_fetch_sub(&process.available_bytes, lower - (int64_t)process.figures.unaccounted_bytes,
                        __ATOMIC_RELAXED);
@@ -89,7 +88,7 @@ static void measure_process(int64_t coming_bytes)
         resident = anonymous_bytes();
     }
     /* Memory that is allocated but still unwritten will become resident without notice. */
-    STORE_RELAXED(process.until_measurement_bytes, at_least((left - resident) / 2, reserve / 8));
+    STORE_RELAXED(process.until_measurement_bytes, MAX((left - resident) / 2, reserve / 8));
 }
 
 static void update_pressure(void)
@@ -136,7 +135,8 @@ struct mem_limit mem_limit_get(void)
     const struct mem_limit *f = &process.figures;
 
     return (struct mem_limit){LOAD_RELAXED(f->limit_bytes), LOAD_RELAXED(f->reserve_bytes),
-                              LOAD_RELAXED(f->unaccounted_bytes), LOAD_RELAXED(f->n_refusals)};
+                              LOAD_RELAXED(f->unaccounted_bytes), LOAD_RELAXED(f->n_refusals),
+                              (uint64_t)LOAD_RELAXED(process.wanted_bytes)};
 }
 
 int64_t mem_available_bytes(void)
@@ -198,8 +198,7 @@ bool mem_prepay(uint64_t bytes, uint32_t wait_ms)
 
 static void return_prepaid(int64_t bytes)
 {
-    if (bytes > own_prepaid_bytes) bytes = own_prepaid_bytes;
-    if (bytes <= 0) return;
+    if ((bytes = MIN(bytes, own_prepaid_bytes)) <= 0) return;
     own_prepaid_bytes -= bytes;
     __atomic_fetch_add(&process.available_bytes, bytes, __ATOMIC_RELAXED);
 }

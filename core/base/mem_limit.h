@@ -30,6 +30,7 @@ struct mem_limit {
     uint64_t reserve_bytes;
     uint64_t unaccounted_bytes;
     uint64_t n_refusals;
+    uint64_t wanted_bytes; /* The amount that mem_prepay() lacks, and that counts as unavailable. */
 };
 
 /* mem_limit_set() sets the limit and measures the resident memory, which takes tens of

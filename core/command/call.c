@@ -54,7 +54,7 @@ const char *call_over_limit_text(const struct store *store, uint8_t db)
 {
     if (!pool_evicts(store_pool(store, db))) return OVER_LIMIT "'maxmemory'.";
     return OVER_LIMIT "'maxmemory'. The write is larger than what can be evicted. Split it, or "
-                      "raise the limit";
+                      "raise the limit, which must fit in the container";
 }
 
 bool call_failed(const struct call *call, int code)

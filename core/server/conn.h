@@ -83,8 +83,7 @@ struct conn {
     uint64_t received_bytes, replied_bytes; /* The totals. A reply counts before it is written. */
     /* The client's own charge, and the atomic charge for the memory of modules (conn_memory.h). */
     uint32_t memory_kib, module_kib;
-    /* The part of memory_kib that is in transit, and the part of that which is not in replies. */
-    uint32_t transit_kib, requests_kib;
+    uint32_t transit_kib, requests_kib; /* These are parts of memory_kib, and they overlap. */
     /* Other threads access the next three bytes. They have a word of their own, because a compiler
      * may read adjacent flags with one load, which would race with those threads. */
     uint8_t used_slots; /* See client_used_slots(). */

@@ -29,22 +29,26 @@ static uint64_t charged_total(const struct server *server)
     return LOAD_RELAXED(server->client_memory_kib) << 10;
 }
 
-uint64_t conn_memory_budget(const struct server *server)
+/* Writes, scripts and stored replies soon return their memory, and a write that waits soon gets its
+ * own. No client goes for these, unless is_strict cuts the budget to what is left now. */
+static uint64_t budget_of(const struct server *server, bool is_strict)
 {
     uint64_t most = LOAD_RELAXED(server->limits.client_memory_max);
     int64_t available = mem_available_bytes(), charged = (int64_t)charged_total(server);
     int64_t budget = (charged + available) / 4 * 3;
 
     if (budget < charged) {
-        /* Writes, scripts and stored replies soon return their memory, so no client goes for it. */
         uint64_t work = mem_account_used(MEM_ACCOUNT_WRITES) + mem_used(MEM_SCRIPT) +
-                        MAX(mem_used(MEM_BUFFER), (uint64_t)charged);
+                        MAX(mem_used(MEM_BUFFER), (uint64_t)charged) + mem_limit_get().wanted_bytes;
 
-        budget = MIN(((int64_t)work + available) / 4 * 3, charged + available);
+        budget = ((int64_t)work + available) / 4 * 3;
+        if (is_strict) budget = MIN(budget, charged + available);
     }
     if (budget < BUDGET_MIN_BYTES) budget = BUDGET_MIN_BYTES;
     return most != 0 && most < (uint64_t)budget ? most : (uint64_t)budget;
 }
+
+uint64_t conn_memory_budget(const struct server *server) { return budget_of(server, true); }
 
 uint64_t conn_memory_bytes(const struct conn *conn)
 {
@@ -74,16 +78,17 @@ static void set_amount(uint32_t *own_kib, uint64_t *sum_kib, uint64_t bytes)
     STORE_RELAXED(*own_kib, (uint32_t)kib);
 }
 
-/* set_charge() sets the charge for everything except the modules' memory. The requests and replies
- * are in transit. It returns true if the charge has grown. */
+/* set_charge() sets the charge for everything except the modules' memory. The replies are in
+ * transit, and so are the requests unless they wait. It returns true if the charge has grown. */
 static bool set_charge(struct conn *conn, uint64_t kept, uint64_t requests, uint64_t replies)
 {
     struct server *server = conn->loop->server;
     uint32_t before = conn->memory_kib;
+    bool waits = wait_of(conn)->holds_commands || wait_of(conn)->holds_input;
 
     if (is_exempt(conn)) kept = requests = replies = 0;
     set_amount(&conn->memory_kib, &server->client_memory_kib, kept + requests + replies);
-    set_amount(&conn->transit_kib, &server->client_transit_kib, requests + replies);
+    set_amount(&conn->transit_kib, &server->client_transit_kib, (waits ? 0 : requests) + replies);
     set_amount(&conn->requests_kib, &server->client_requests_kib, requests);
     if (conn->memory_kib < before / 2 && LOAD_RELAXED(server->memory_queue.first) != NULL)
         requests_wake(server);
@@ -95,22 +100,20 @@ static bool charge_conn(struct conn *conn, uint64_t building)
 {
     const struct transaction *t = conn->session.transaction;
     const struct conn_requests *r = conn->requests;
-    uint64_t kept = blocked_bytes(conn), requests = 0, replies = building;
     /* conn->pending_bytes would still include a command that has just become a request. */
-    uint64_t input = conn_input_bytes(conn);
+    uint64_t kept = blocked_bytes(conn), requests = conn_input_bytes(conn), replies = building;
 
     if (r != NULL) {
         kept += r->held_bytes;
         requests += r->bytes - r->held_bytes;
         replies += r->reply_bytes;
     }
-    if (conn->protocol != NULL) input += conn->protocol->note_bytes;
+    if (conn->protocol != NULL) requests += conn->protocol->note_bytes;
     if (t != NULL) {
-        input += t->blob_bytes;
+        requests += t->blob_bytes;
         kept += t->scratch.held_bytes + t->watched.name_bytes +
                 t->watched.capacity * sizeof *t->watched.slots;
     }
-    *(wait_of(conn)->holds_commands || wait_of(conn)->holds_input ? &kept : &requests) += input;
     /* Backpressure limits replies, but it cannot limit the messages for a subscriber. */
     *(conn->session.is_subscriber ? &kept : &replies) += output_memory(conn);
     return set_charge(conn, kept, requests, replies);
@@ -144,7 +147,7 @@ void conn_memory_evict(struct conn *conn)
              conn->session.id, conn_memory_bytes(conn), charged_total(server), budget,
              budget == LOAD_RELAXED(server->limits.client_memory_max)
                  ? "raise server.client_memory_max"
-                 : "lower maxmemory, or enlarge the container or server.process_memory_max");
+                 : "enlarge the container or server.process_memory_max");
     /* After an ordinary close, the kernel would keep the unsent bytes for minutes. */
     if (conn->output != NULL)
         setsockopt(conn->fd, SOL_SOCKET, SO_LINGER, &(struct linger){1, 0}, sizeof(struct linger));
@@ -199,20 +202,33 @@ static void mark_if_largest(void *arg, struct conn *conn)
     STORE_RELAXED(conn->is_evicted, true);
 }
 
+/* A transfer may have ended since its client was chosen. A subscriber has lost messages by then. */
+static void evict_if_marked(struct conn *conn)
+{
+    if (!LOAD_RELAXED(conn->is_evicted)) return;
+    if (conn_memory_bytes(conn) != 0 || conn->session.is_subscriber) conn_memory_evict(conn);
+    else STORE_RELAXED(conn->is_evicted, false);
+}
+
 static void evict_marked(struct loop *loop, void *arg)
 {
     (void)arg;
     for (struct conn *conn = LIST_FIRST(&loop->conns), *next; conn != NULL; conn = next) {
         next = LIST_NEXT(conn, link);
-        if (LOAD_RELAXED(conn->is_evicted)) conn_memory_evict(conn);
+        evict_if_marked(conn);
     }
 }
 
 /* limit_with_transit() returns the limit for all clients. Memory in transit returns by itself, so it
- * may exceed the budget by a quarter, and a single transfer may take all that the allocator has. */
+ * may exceed the budget by a quarter, and a single transfer may take all that the allocator has.
+ * Under server.client_memory_max, it may take only what the largest value needs. */
 static uint64_t limit_with_transit(const struct server *server, uint64_t budget, uint64_t largest)
 {
-    if (largest > LOAD_RELAXED(server->limits.transfer_max) || mem_is_full()) return budget;
+    uint64_t value_bytes = store_max_memory(server->store);
+
+    if (mem_is_full() || (budget == LOAD_RELAXED(server->limits.client_memory_max) &&
+                          value_bytes != 0 && largest / 9 * 8 > value_bytes))
+        return budget;
     return MAX(budget + MIN(LOAD_RELAXED(server->client_transit_kib) << 10, budget / 4),
                largest + budget / 8 + CONN_REPLY_STEP_BYTES);
 }
@@ -238,7 +254,8 @@ static bool evict_largest(struct server *server, const struct victims wanted)
 /* A search visits every client, so it is repeated only after further growth, or at a tick. */
 bool conn_memory_enforce(struct server *server)
 {
-    uint64_t total = charged_total(server), budget = conn_memory_budget(server);
+    uint64_t total = charged_total(server);
+    uint64_t budget = budget_of(server, LOAD_RELAXED(server->is_memory_overdue));
     uint64_t searched = LOAD_RELAXED(server->memory_searched_bytes);
     bool is_due = total > budget && total > searched + budget / 16;
 
@@ -251,6 +268,8 @@ void conn_memory_tick(struct server *server, uint64_t now_ms)
     struct memory_queue *queue = &server->memory_queue;
     uint64_t half = conn_memory_budget(server) / 2;
 
+    if (mem_available_bytes() >= 0) server->memory_available_ms = now_ms;
+    STORE_RELAXED(server->is_memory_overdue, now_ms > server->memory_available_ms + QUIET_MS);
     STORE_RELAXED(server->memory_searched_bytes, 0);
     conn_memory_enforce(server);
     pthread_mutex_lock(&queue->lock);
@@ -278,13 +297,13 @@ void conn_memory_update(struct conn *conn)
     if (has_grown && total > budget) conn_memory_enforce(server);
     /* An evicted client frees its memory only at the end of the event-loop iteration. */
     if (has_grown && !mem_is_available(0)) conn->loop->defers_reads = true;
-    if (LOAD_RELAXED(conn->is_evicted)) conn_memory_evict(conn);
+    evict_if_marked(conn);
 }
 
 void conn_memory_sweep(struct conn *conn, uint64_t quiet_ms)
 {
     uint64_t budget = conn_memory_budget(conn->loop->server);
-    uint64_t unread_ms = conn->output != NULL ? output_unread_ms(conn) : quiet_ms;
+    uint64_t unread_ms = conn->loop->now_ms - MIN(conn->read_ms, conn->loop->now_ms);
 
     if (conn->memory_kib != 0 || conn->output != NULL || conn->session.no_evict ||
         LOAD_RELAXED(conn->is_evicted))
@@ -520,8 +539,6 @@ size_t conn_memory_extend(struct reply *reply, size_t waiting, size_t buffered)
         loop->refused_reply_bytes = waiting;
         return 0;
     }
-    if (waiting > MAX(budget, LOAD_RELAXED(server->limits.transfer_max)) && !conn->session.no_evict)
-        STORE_RELAXED(conn->is_evicted, true);
     if (LOAD_RELAXED(conn->is_evicted)) return 0;
     /* Blobs count for backpressure, because they are charged as soon as they wait for a socket. */
     if (must_read_first(conn, waiting) ||

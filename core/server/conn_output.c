@@ -61,13 +61,6 @@ size_t output_memory(const struct conn *conn)
     return bytes - first->n + first->blob->bytes / (refs > 1 ? refs - 1 : 1);
 }
 
-static uint64_t ms_since(const struct conn *conn, uint64_t then_ms)
-{
-    return conn->loop->now_ms > then_ms ? conn->loop->now_ms - then_ms : 0;
-}
-
-uint64_t output_unread_ms(const struct conn *conn) { return ms_since(conn, conn->read_ms); }
-
 void output_sweep(struct conn *conn)
 {
     const struct server_limits *limits = &conn->loop->server->limits;
@@ -82,7 +75,7 @@ void output_sweep(struct conn *conn)
     if (soft_max == 0 || conn->output_bytes <= soft_max) output->over_soft_ms = 0;
     else if (output->over_soft_ms == 0) output->over_soft_ms = conn->loop->now_ms;
     if (output->over_soft_ms == 0 ||
-        ms_since(conn, output->over_soft_ms) <= LOAD_RELAXED(limits->output_soft_ms[class]))
+        conn->loop->now_ms <= output->over_soft_ms + LOAD_RELAXED(limits->output_soft_ms[class]))
         return;
     METRIC_ADD(conn->loop->stats.output_overruns, 1);
     LOG_WARN("server",

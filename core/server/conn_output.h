@@ -18,10 +18,8 @@ void output_keep(struct conn *conn, struct reply *reply, size_t written);
 void output_free(struct conn *conn);
 /* output_memory() returns the memory that the output buffer keeps from being freed, or 0. */
 size_t output_memory(const struct conn *conn);
-/* The next two functions need an output buffer. output_sweep() notes whether the client has read
- * anything, and closes the connection if it has exceeded its soft limit for too long.
- * output_unread_ms() returns the time since the client was last seen to read. */
+/* output_sweep() needs an output buffer. It notes whether the client has read anything, and closes
+ * the connection if it has exceeded its soft limit for too long. */
 void output_sweep(struct conn *conn);
-uint64_t output_unread_ms(const struct conn *conn);
 
 #endif

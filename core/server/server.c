@@ -58,7 +58,6 @@ int server_apply_limits(struct server *server, struct error *error)
     STORE_RELAXED(limits->output_soft_ms[1], config->server.subscriber_soft_ms);
     STORE_RELAXED(limits->process_memory_max, config->server.process_memory_bytes);
     STORE_RELAXED(limits->client_memory_max, config->server.client_memory_bytes);
-    STORE_RELAXED(limits->transfer_max, sizing_transfer_max(config));
     pending_reply_set_limits(config->server.process_memory_bytes, limits->output_buffer_max);
     process_apply_limit(server);
     STORE_RELAXED(unit_limits.timeout_ms, config->server.command_timeout_ms);

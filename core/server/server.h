@@ -32,8 +32,7 @@ struct listeners;
 struct server_limits {
     uint32_t max_clients;
     uint64_t query_buffer_max, bulk_max, inline_max, output_buffer_max;
-    uint64_t process_memory_max;
-    uint64_t client_memory_max, transfer_max; /* They are described in conn_memory.h. */
+    uint64_t process_memory_max, client_memory_max;
     /* The soft limits for output. Index 0 is for ordinary clients, and index 1 for subscribers. */
     uint64_t output_soft_max[2];
     uint32_t output_soft_ms[2];
@@ -109,6 +108,8 @@ struct server {
     bool was_full;
     struct memory_queue memory_queue;
     uint64_t client_transit_kib, client_requests_kib; /* The sums of the amounts in struct conn. */
+    uint64_t memory_available_ms;   /* The last tick at which some memory was available. */
+    bool is_memory_overdue;         /* An atomic flag that is true if that was too long ago. */
     uint64_t memory_searched_bytes; /* The clients' memory at the last search for the largest. */
     /* The ACL module's functions (login.h). They are set in MODULE_PREPARE. */
     const struct login_ops *logins;

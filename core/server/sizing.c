@@ -206,15 +206,6 @@ uint64_t sizing_transaction_max(const struct config *config)
     return max_memory == 0 ? GIB : clamp_bytes(max_memory, TRANSACTION_MIN, GIB);
 }
 
-uint64_t sizing_transfer_max(const struct config *config)
-{
-    uint64_t max_memory = config->storage.max_memory_bytes;
-    uint64_t bytes = max_memory == 0 ? GIB : clamp_bytes(max_memory, CLIENT_MEMORY_MIN, GIB);
-
-    if (bytes < config->server.client_memory_bytes) bytes = config->server.client_memory_bytes;
-    return bytes + bytes / 8; /* The eighth is for the protocol's framing. */
-}
-
 bool sizing_misfit(const struct config *config, char *ret, size_t capacity)
 {
     const struct config_key *key = config_find(config, "storage.max_memory");

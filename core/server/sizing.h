@@ -35,10 +35,6 @@ uint64_t sizing_partitions(const struct config *config);
 uint64_t sizing_inline_max(const struct config *config);
 /* sizing_transaction_max() computes the value "auto" of server.transaction_max. */
 uint64_t sizing_transaction_max(const struct config *config);
-/* sizing_transfer_max() returns the memory that one client may use to write or read one large
- * value. It is enough for any value that fits in storage.max_memory, whatever the value of
- * server.client_memory_max is. */
-uint64_t sizing_transfer_max(const struct config *config);
 /* sizing_given_limit() returns server.process_memory_max, or 0 if it follows storage.max_memory. */
 uint64_t sizing_given_limit(const struct config *config);
 /* sizing_misfit() returns true, and writes a warning to ret, if storage.max_memory is lowered. */

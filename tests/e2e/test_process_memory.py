@@ -88,6 +88,16 @@ def test_data_without_a_limit_is_evicted(full):
         assert wire.ask("CONFIG", "SET", "maxmemory", setting) == "OK" and figures(wire)["maxmemory"] == limit_bytes
         fill(wire, setting, 10_000, 60 * MIB)
     assert "lowered from 1GiB" in node.log() and has_kept_its_limit(node)
+    assert "lowered from 1GiB" in str(wire.ask("LOOM.DOCTOR"))
+
+
+def test_a_value_of_any_size_gets_a_reply(scene):
+    if where.sanitized():
+        pytest.skip("a sanitizer has its own allocator")
+    node = scene.node(server__process_memory_max="128MiB")
+    for mib in range(65, 110, 10):
+        with send_only(node.wire(), command("SET", "k", b"v" * (mib * MIB))) as wire:
+            assert wire.reply().startswith("OOM"), mib
 
 
 def test_data_without_a_limit_is_refused_and_stays_readable(full):

@@ -10,6 +10,7 @@
 #include "core/command/unit.h"
 #include "core/plugin/attribution.h"
 #include "core/server/loop.h"
+#include "core/server/sizing.h"
 #include "core/store/policy.h"
 #include "core/store/pool.h"
 #include "core/store/restore.h"
@@ -222,6 +223,18 @@ static void check_process_memory(struct diagnosis *d)
                   "Raise it, or find the largest mem_account in INFO memory");
 }
 
+static void check_lowered_limit(struct diagnosis *d)
+{
+    struct config *config = d->server->config;
+    char warning[512];
+
+    if (!config_lock_briefly(config)) return;
+    bool is_lowered = sizing_misfit(config, warning, sizeof warning);
+
+    config_unlock(config);
+    if (is_lowered) d->report(d, FINDING_WARN, NULL, "%s", warning);
+}
+
 static void check_connections(struct diagnosis *d)
 {
     uint32_t max = LOAD_RELAXED(d->server->limits.max_clients);
@@ -324,6 +337,7 @@ const struct doctor_check outcome_checks[] = {
     {"clients_blocked", .run = check_blocked_clients},
     {"database_full", .run = check_databases},
     {"too_many_partitions", .run = check_partitions},
+    {"max_memory_lowered", .run = check_lowered_limit},
     {"process_memory_full", .run = check_process_memory, .is_probed = true},
     {"connections_full", .run = check_connections, .is_probed = true},
     {"log_failing", .run = check_log_output, .is_probed = true},

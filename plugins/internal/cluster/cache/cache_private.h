@@ -188,8 +188,8 @@ struct cache_queue {
     struct cache_stream {
         struct request_list waiting, sent;
         uint64_t batch, epoch, sent_ms, retry_ms, checked_ms;
-        /* The size of the last reply if it was a write's, and the end of a wait for that much. */
-        uint64_t write_reply_bytes, reply_wait_until_ms;
+        /* The likely size of the next reply if it is a write's, and the end of a wait for that. */
+        uint64_t expected_reply_bytes, reply_wait_until_ms;
         uint32_t peer;
     } streams[CACHE_GROUPS_MAX];
     struct group_set waiting, sent; /* The groups whose lists are not empty. */

@@ -230,11 +230,17 @@ static bool take_result(struct cache_queue *q, uint32_t peer, uint64_t version, 
         struct request *request = request_pop(&s->sent.first);
 
         request->took_ns = took_ns;
-        s->write_reply_bytes = may_change_data(request) ? reply.len : 0;
+        /* A large reply ends its batch, so the rest of a burst is still here and can wait. */
+        const struct request *next = s->sent.first != NULL ? s->sent.first : s->waiting.first;
+
+        s->expected_reply_bytes =
+            next != NULL && next->command == request->command && may_change_data(next) ? reply.len
+                                                                                       : 0;
         pending_reply_begin(&q->queue->reply, request->proto);
         /* A write cannot run again, so its reply may use the margin that a read leaves. */
         if (reply.len <= MEM_STEP_BYTES || mem_is_available(reply.len) ||
-            (may_change_data(request) && mem_available_bytes() >= (int64_t)reply.len))
+            (may_change_data(request) &&
+             mem_available_bytes() + (int64_t)mem_limit_get().wanted_bytes >= (int64_t)reply.len))
             reply_raw(&q->queue->reply, reply.data, reply.len);
         else reply_error(&q->queue->reply, REQUEST_REPLY_NOT_SENT);
         cache_finish(q, request, version);

@@ -174,10 +174,9 @@ static void refuse_if_stalled(struct cache_queue *q, struct cache_stream *s, uin
         request_fail(q->queue, request_pop(&s->waiting.first), unit_busy_text(busy - 1));
 }
 
-/* A large reply ends its batch, so the rest of a burst is still here and can wait. */
 static bool awaits_memory(struct cache_stream *s)
 {
-    return write_awaits_reply_memory(&s->reply_wait_until_ms, s->write_reply_bytes);
+    return write_awaits_reply_memory(&s->reply_wait_until_ms, s->expected_reply_bytes);
 }
 
 /* dispatch() reads the clock after the requests have arrived, as the leases require. */
