@@ -26,6 +26,7 @@ def read_registers(run, client, some):
         assert is_transient(reply), f"unexpected error: reading {keys}: {reply}"
         return False
     for register, value in zip(some, reply if keys[1:] else [reply], strict=True):
+        assert not failed(value), f"an error in the place of a value: reading {keys}: {value}"
         register.read(value, began)
     run.count("checked", "reads", len(some))
     return True
