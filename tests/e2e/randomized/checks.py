@@ -64,8 +64,9 @@ def full_nodes_take_other_sizes(run, client):
 @check(when=lambda config: config.evicts(MAIN))
 def data_is_within_its_limit(run, client):
     """Without eviction, a script may leave more data, as in Redis. Restored keys may exceed the limit by 1/16."""
-    limit = run.max_memory * (1.07 if run.counts["operations"]["backup_and_restore"] else 1.01)
-    run.until(lambda: all(info(node)["used_memory"] <= limit for node in run.deployment.nodes()),
+    factor = 1.07 if run.counts["operations"]["backup_and_restore"] else 1.01
+    # In a container, a restart with another number of threads changes the limit.
+    run.until(lambda: all(now["used_memory"] <= now["maxmemory"] * factor for now in map(info, run.deployment.nodes())),
               "used_memory to be within maxmemory")
 
 
