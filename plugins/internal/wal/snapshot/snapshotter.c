@@ -510,6 +510,8 @@ static bool is_due(struct snapshotter *s)
     if (!wal_accepts(r->log))
         return s->spare || position - wal_oldest(r->log) > r->settings.segment_bytes;
     if (position >= LOAD_RELAXED(r->limits.snapshot_at)) return true;
+    /* A canceled snapshot counts as failed until another one has succeeded. */
+    if (s->result.code == LOOM_E_CANCELLED) return true;
     /* The snapshot of a standalone node repairs unreadable values (salvage.h). */
     if (r->cluster == NULL && LOAD_RELAXED(store_extensions(r->store)->tier_has_damage) &&
         retry_due(&s->repairs, clock_boot_ms()))

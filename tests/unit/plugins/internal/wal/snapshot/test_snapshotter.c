@@ -411,7 +411,7 @@ Test(snapshotter, waits_a_moment_after_a_cancellation)
     discard_data();
     cr_assert_eq(replica_snapshot_wait(kit.replica, 20000, &kit.error), LOOM_E_CANCELLED);
     cr_assert(retry_due(&kit.replica->snapshotter->retry, clock_boot_ms() + 1000), "not as late as after a failure");
-    replica_set_snapshot_entries(kit.replica, 1);
+    replica_set_snapshot_entries(kit.replica, 1000000); /* Only the cancellation makes another one due. */
     UNTIL((replica_kit_tick(&kit, 0), status().snapshots == 1));
     cr_assert_geq(clock_monotonic_ns() - flushed_ns, 900000000ull, "not at once");
     cr_assert_eq(status().snapshot_failures, 1);
