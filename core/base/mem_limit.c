@@ -108,9 +108,7 @@ bool mem_is_full(void) { return LOAD_RELAXED(pressure) == PRESSURE_FULL; }
 
 static int64_t usable_bytes(uint64_t limit_bytes, uint64_t reserve_bytes)
 {
-    return limit_bytes == 0 || limit_bytes > UNLIMITED_BYTES
-               ? UNLIMITED_BYTES
-               : (int64_t)(limit_bytes - reserve_bytes);
+    return limit_bytes == 0 ? UNLIMITED_BYTES : (int64_t)(limit_bytes - reserve_bytes);
 }
 
 void mem_limit_set(uint64_t limit_bytes, uint64_t reserve_bytes)

@@ -69,7 +69,6 @@ static void on_closed(uv_handle_t *handle)
     struct loop *loop = conn->loop;
 
     output_free(conn);
-    conn_memory_release(conn);
     if (loop->reply_target == conn) loop->reply_target = NULL;
     if (conn->filter != NULL) filter_of(conn)->free(conn);
     if (conn->protocol != NULL) loop->server->protocols->free(conn);
@@ -91,6 +90,9 @@ void conn_close(struct conn *conn, const char *reason)
     METRIC_ADD(conn->loop->stats.query_buffer_bytes, 0 - (uint64_t)conn->pending_bytes);
     conn->pending_bytes = 0;
     resp_forget(&conn->pending);
+    /* Other clients may need this memory before the end of the event-loop iteration. */
+    output_discard(conn);
+    conn_memory_release(conn);
     uv_close((uv_handle_t *)&conn->tcp, on_closed);
 }
 
@@ -241,7 +243,8 @@ static __attribute__((noinline)) void settle_memory(struct conn *conn)
     conn_memory_update(conn);
     if (conn->closing == CONN_CLOSED) return;
     if (conn->output == NULL) requests_unthrottle(conn);
-    else if (conn->closing == CONN_OPEN && conn_memory_is_backlogged(conn)) requests_throttle(conn);
+    else if (conn->closing == CONN_OPEN && conn_memory_is_backlogged(conn, 0))
+        requests_throttle(conn);
 }
 
 bool conn_begin_reply(struct conn *conn)

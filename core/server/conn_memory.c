@@ -295,7 +295,7 @@ void conn_memory_update(struct conn *conn)
                                    : total <= budget / 3 ? CONN_ORDINARY_BYTES
                                                          : SCARCE_STEP_BYTES;
     if (has_grown && total > budget) conn_memory_enforce(server);
-    /* An evicted client frees its memory only at the end of the event-loop iteration. */
+    /* A client that was chosen for eviction is closed only in the next event-loop iteration. */
     if (has_grown && !mem_is_available(0)) conn->loop->defers_reads = true;
     evict_if_marked(conn);
 }
@@ -495,16 +495,11 @@ bool conn_memory_is_scarce(const struct server *server)
     return charged_total(server) > conn_memory_budget(server) / 4;
 }
 
-static bool must_read_first(const struct conn *conn, size_t building)
+bool conn_memory_is_backlogged(const struct conn *conn, size_t building)
 {
     return conn->output_bytes + building >= conn->loop->reply_step_bytes &&
            !conn->session.no_evict && conn->blocked == NULL &&
            conn_memory_is_scarce(conn->loop->server);
-}
-
-bool conn_memory_is_backlogged(const struct conn *conn)
-{
-    return must_read_first(conn, reply_waiting(&conn->loop->reply));
 }
 
 /* must_wait() returns true if the running command must give up its reply. The earlier replies of a
@@ -541,7 +536,7 @@ size_t conn_memory_extend(struct reply *reply, size_t waiting, size_t buffered)
     }
     if (LOAD_RELAXED(conn->is_evicted)) return 0;
     /* Blobs count for backpressure, because they are charged as soon as they wait for a socket. */
-    if (must_read_first(conn, waiting) ||
+    if (conn_memory_is_backlogged(conn, waiting) ||
         (waiting > budget / 4 && !conn->session.no_evict && conn->blocked == NULL))
         requests_throttle(conn);
     return MIN(most, waiting + MAX(loop->reply_step_bytes, CONN_ORDINARY_BYTES));

@@ -44,8 +44,8 @@ bool conn_memory_enforce(struct server *server);
 uint64_t conn_memory_bytes(const struct conn *conn);
 /* conn_memory_is_scarce() returns true if the clients use enough memory for rule 1. */
 bool conn_memory_is_scarce(const struct server *server);
-/* conn_memory_is_backlogged() returns true if the client must read before it runs more commands. */
-bool conn_memory_is_backlogged(const struct conn *conn);
+/* conn_memory_is_backlogged() is true if, with `building` more bytes of replies, rule 1 applies. */
+bool conn_memory_is_backlogged(const struct conn *conn, size_t building);
 /* conn_memory_extend() is the extend() function of loop->reply (see reply.h). */
 size_t conn_memory_extend(struct reply *reply, size_t waiting, size_t buffered);
 

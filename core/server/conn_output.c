@@ -86,12 +86,18 @@ void output_sweep(struct conn *conn)
     conn_close(conn, "output buffer soft limit exceeded");
 }
 
-void output_free(struct conn *conn)
+void output_discard(struct conn *conn)
 {
     if (conn->output == NULL) return;
     reply_free(&conn->output->sending);
     reply_free(&conn->output->waiting);
     reply_free(&conn->output->encrypted);
+}
+
+void output_free(struct conn *conn)
+{
+    if (conn->output == NULL) return;
+    output_discard(conn);
     mem_charge(MEM_SOCKET, -(int64_t)conn->output->kernel_bytes);
     mem_free(MEM_BUFFER, conn->output);
     conn->output = NULL;

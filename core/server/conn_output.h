@@ -16,6 +16,7 @@
  * out. */
 void output_keep(struct conn *conn, struct reply *reply, size_t written);
 void output_free(struct conn *conn);
+void output_discard(struct conn *conn); /* This frees only the replies of a closed connection. */
 /* output_memory() returns the memory that the output buffer keeps from being freed, or 0. */
 size_t output_memory(const struct conn *conn);
 /* output_sweep() needs an output buffer. It notes whether the client has read anything, and closes

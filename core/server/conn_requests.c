@@ -5,7 +5,6 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
-#include "core/command/blocking.h"
 #include "core/command/stats.h"
 #include "core/server/client_ops.h"
 #include "core/server/conn_blocked.h"
@@ -14,7 +13,6 @@
 #include "core/server/conn_suspend.h"
 #include "core/server/login.h"
 #include "core/store/flush.h"
-#include "core/store/waiter.h"
 
 #define ROUNDS_MAX 1024
 
@@ -317,7 +315,8 @@ static void resume(struct conn_requests *t, struct reply *reply)
     if (conn_memory_holds_commands(conn)) return;
     session->waiting = t->first != NULL ? SESSION_REQUESTS : SESSION_CLEAR;
     if (is_suspended(t, SUSPEND_OUTPUT)) suspend_end(t, SUSPEND_OUTPUT);
-    if (t->held_first != NULL && conn_memory_is_backlogged(conn)) requests_throttle(conn);
+    if (t->held_first != NULL && conn_memory_is_backlogged(conn, reply_waiting(reply)))
+        requests_throttle(conn);
     while (t->held_first != NULL && session->waiting != SESSION_HELD &&
            !session->close_after_reply && !reply->failed) {
         struct held *held = t->held_first;
