@@ -219,8 +219,8 @@ static void evict_marked(struct loop *loop, void *arg)
     }
 }
 
-/* limit_with_transit() returns the limit for all clients. Memory in transit returns by itself, so it
- * may exceed the budget by a quarter, and a single transfer may take all that the allocator has.
+/* limit_with_transit() returns the limit for all clients. Memory in transit returns by itself, so
+ * it may exceed the budget by a quarter, and one transfer may take all that the allocator has.
  * Under server.client_memory_max, it may take only what the largest value needs. */
 static uint64_t limit_with_transit(const struct server *server, uint64_t budget, uint64_t largest)
 {
@@ -395,8 +395,8 @@ void conn_memory_end_wait(struct conn *conn)
 
 static bool is_short_for_now(void) { return mem_is_short() && !mem_is_full(); }
 
-/* waiting_helps() is for a client whose allocation was refused. Uncommitted writes may be the cause,
- * so a larger client is evicted for it only after some time. */
+/* waiting_helps() is for a client whose allocation was refused. Uncommitted writes may be the
+ * cause, so a larger client is evicted for it only after some time. */
 static bool waiting_helps(const struct conn *conn)
 {
     struct server *server = conn->loop->server;

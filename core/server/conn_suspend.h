@@ -27,7 +27,7 @@ struct held {
 struct held *held_new(const struct call *call);
 struct held *held_new_error(const char *error);
 void held_free(struct held *held);
-/* held_fits() returns true if a copy is small enough for the reserve, or its memory is available. */
+/* held_fits() returns true if a copy is small enough for the reserve, or if memory is free. */
 bool held_fits(const struct call *call);
 
 /* This is a client's position in server.memory_queue. */

@@ -219,7 +219,7 @@ static int apply_payload(struct submit_queue *queue, struct group *group, uint64
     bool is_own = batch_is_next(group);
     struct applied applied;
 
-    /* The member stops before the kernel kills it, but only if waiting for memory has not helped. */
+    /* The member stops before the kernel kills it, but only if waiting has not helped. */
     if (group->member->memory_wait.has_timed_out && !store_can_load(group->replica->store, 0))
         return load_memory_error(0, 0, 0, error);
     int rc = apply_entries(group, group->applied + 1, end, is_own, &applied, error);

@@ -32,8 +32,8 @@ static inline bool write_may_have_to_wait(const struct write_wait *wait,
 }
 /* write_awaits_preimages() is for a committed entry, which has another wait for its memory. */
 bool write_awaits_preimages(struct write_wait *wait, const struct store *store);
-/* write_awaits_reply_memory() is for a write that another node will execute. Its reply would be lost
- * if this node could not store it. reply_bytes is the expected size. */
+/* write_awaits_reply_memory() is for a write that another node will execute. Its reply would be
+ * lost if this node could not store it. reply_bytes is the expected size. */
 bool write_awaits_reply_memory(uint64_t *until_ms, uint64_t reply_bytes);
 
 #endif
