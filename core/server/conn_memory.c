@@ -29,8 +29,8 @@ static uint64_t charged_total(const struct server *server)
     return LOAD_RELAXED(server->client_memory_kib) << 10;
 }
 
-/* Writes, scripts and stored replies soon return their memory, and a write that waits soon gets its
- * own. No client goes for these, unless is_strict cuts the budget to what is left now. */
+/* budget_of() counts the memory of writes, scripts and stored replies as free, because it soon
+ * returns. With is_strict, the result is at most what the clients could hold right now. */
 static uint64_t budget_of(const struct server *server, bool is_strict)
 {
     uint64_t most = LOAD_RELAXED(server->limits.client_memory_max);

@@ -11,8 +11,8 @@
  *    first client goes on. If it is refused then, a larger one is evicted, or else it fails.
  * 3. The largest client is evicted, which means disconnected, if the budget is exceeded, or if it
  *    makes no progress while another has waited for CONN_STALL_MS. Requests and replies in
- *    transit may exceed the budget, and a single one may hold any value. Memory
- *    that writes need lowers this limit only after none has been available for half a second.
+ *    transit may exceed the budget, so that any stored value can be transferred. A client is
+ *    evicted for the memory of pending writes only after a shortage of half a second.
  *
  * Cost: a client that holds less than 1 KiB between two reads causes no atomic operation.
  * Thread: the connection's loop, unless stated otherwise. */
