@@ -206,17 +206,25 @@ def snapshot_during_flushes(run, client):
     return node in run.deployment.nodes()
 
 
-def take_backup(run, client):
+def attempt_backup(run, client):
     file = run.scene.directory / "backup"
     file.unlink(missing_ok=True)
-    run.until(lambda: control(client.any_node(), "backup", file), "a backup")
+    control(client.any_node(), "backup", file)
     return file
+
+
+def take_backup(run, client):
+    return run.until(lambda: attempt_backup(run, client), "a backup")
 
 
 @operation(when=lambda config: config.has_wal)
 def backup(run, client):
-    """loomctl verifies the file."""
-    take_backup(run, client)
+    """loomctl verifies the file. Faults may interrupt two attempts, but they can come faster than a backup ends."""
+    for _ in range(2):
+        with contextlib.suppress(Unavailable):
+            return attempt_backup(run, client)
+    with run.deployment.lock:
+        return take_backup(run, client)
 
 
 @operation(when=lambda config: config.has_wal)
