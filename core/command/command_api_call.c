@@ -4,7 +4,6 @@
 
 #include "core/base/blob.h"
 #include "core/base/clock.h"
-#include "core/base/mem_limit.h"
 #include "core/command/blocking.h"
 #include "core/command/call.h"
 #include "core/command/command_api.h"
@@ -520,12 +519,10 @@ __attribute__((noinline)) static bool reply_found(struct command_api_call *api, 
         reply_error(call->reply, LOOM_WRONGTYPE);
         return false;
     }
-    /* A refusal to decompress would put an error into the array of MGET. The copy is small. */
-    bool was_refusable =
-        mem_set_refusable(mem_is_refusable && entry_type(api->found) != ENTRY_TYPE_STRING_LZ4);
     int rc = value_read(call->keys[api->found_key].partition, api->found, &view);
 
-    mem_set_refusable(was_refusable);
+    /* A command can wait for memory and run again only if the error is its whole reply. */
+    if (rc == LOOM_E_NOMEM) return command_api_failed(api, rc) == 0;
     if (rc != 0) return call_failed(call, rc);
     if (from > view.bytes) from = view.bytes;
     if (bytes > view.bytes - from) bytes = view.bytes - from;

@@ -195,14 +195,6 @@ def test_expiry_times_are_data(scene):
     assert wire.ask("EXPIRE", "expiring", 2000) == wire.ask("EXPIRE", "lasting", 0) == 1
 
 
-def test_compressed_values_are_not_replaced_by_errors(scene):
-    wire, value = scene.node(storage__compress="lz4", server__threads=1).wire(), b"v" * 70_000
-    assert wire.ask("SET", "k", value) == "OK" and wire.ask("MGET", "k") == [value]
-    assert wire.ask("CONFIG", "SET", "server.process_memory_max", "1MiB") == "OK"
-    with contextlib.suppress(Closed):
-        assert wire.ask("MGET", "k") == [value]
-
-
 def test_consumers_of_a_stream_are_data(scene):
     with within_small_limit(scene.node(**SMALL, eviction__policy="none")) as connect:
         wire = connect()

@@ -10,7 +10,8 @@ void string_mget(struct loom_call *call)
     for (uint32_t i = 0; i < call->n_keys; i++) {
         if (loom_key_stat(call, i, LOOM_LOOKUP_READ, NULL) != LOOM_KEYTYPE_STRING)
             loom_reply_null(call);
-        else loom_reply_value(call, i, LOOM_LOOKUP_NOTOUCH);
+        else if (!loom_reply_value(call, i, LOOM_LOOKUP_NOTOUCH) && loom_reply_is_full(call))
+            return;
     }
 }
 

@@ -144,7 +144,7 @@ static const struct shape {
 
 enum failure { ONE_ALLOCATION, ALL_LATER_ALLOCATIONS, REPLY_LIMIT };
 
-static bool has_log;
+static bool has_log, compresses, is_read;
 static struct replica_kit kit;
 /* Without a log, this client runs every command. With one, it runs only DUMP. */
 static struct {
@@ -171,7 +171,11 @@ static void register_commands(void)
 
 static void start_node(void)
 {
-    const struct store_settings settings = {.n_partitions = 2, .inline_max = 4096, .hash_seed = 1};
+    const struct store_settings settings = {.n_partitions = 2,
+                                            .inline_max = 4096,
+                                            .compress = compresses ? STORE_COMPRESS_LZ4 : STORE_COMPRESS_NONE,
+                                            .compress_min = 64,
+                                            .hash_seed = 1};
 
     if (has_log) {
         replica_kit_init(&kit, &(struct replica_kit_setup){.sync = WAL_SYNC_NEVER, .n_groups = 1, .n_partitions = 2});
@@ -294,8 +298,8 @@ static struct outcome run_once(char *line, enum failure failure, uint64_t k)
 {
     struct outcome outcome = {.before = effects_kit_digest(node.store)};
 
-    /* Buffers that earlier commands have left would hide allocations. */
-    reply_free(has_log ? &kit.queues[0].queue->reply : &node.reply);
+    /* Buffers that earlier commands have left would hide allocations. A read has no error for a failed reply. */
+    if (!is_read) reply_free(has_log ? &kit.queues[0].queue->reply : &node.reply);
     effects_free(&node.executor.effects);
     for (uint32_t i = 0; i < store_n_partitions(node.store); i++)
         random_seed(&store_partition(node.store, i)->random, 1);
@@ -342,7 +346,7 @@ static bool sweep_example(const struct family *family, const char *example, cons
     const struct outcome normal = run_once(prepare(family, example, shape), ONE_ALLOCATION, 0);
     const char *fault = NULL;
 
-    for (enum failure failure = 0; failure <= REPLY_LIMIT && fault == NULL; failure++)
+    for (enum failure failure = 0; failure <= (is_read ? ONE_ALLOCATION : REPLY_LIMIT) && fault == NULL; failure++)
         for (uint64_t k = failure != REPLY_LIMIT, goes_on = true; goes_on && fault == NULL; k++) {
             const struct outcome got = run_once(prepare(family, example, shape), failure, k);
 
@@ -388,6 +392,22 @@ static void sweep(bool with_log)
 
 Test(memory_errors, SLOW_each_allocation_of_each_write_in_memory, .timeout = 600) { sweep(false); }
 Test(memory_errors, SLOW_each_allocation_of_each_write_with_a_log, .timeout = 600) { sweep(true); }
+
+/* Even a read of a compressed string allocates. Its error must not become an element of an array. */
+Test(memory_errors, each_allocation_for_compressed_strings)
+{
+    const struct shape shape = {"compressed", 1, LONG_BYTES, false};
+
+    compresses = true;
+    register_commands();
+    start_node();
+    for (const char *const *example = families[0].examples; *example != NULL; example++)
+        sweep_example(&families[0], *example, &shape);
+    is_read = true;
+    sweep_example(&families[0], "MGET a c b a", &shape);
+    sweep_example(&families[0], "GETRANGE a 1 -2", &shape);
+    stop_node();
+}
 
 static bool has_example(const struct command *command)
 {
