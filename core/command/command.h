@@ -250,8 +250,7 @@ struct call {
 static inline bool command_only_reads(const struct command *command)
 {
     return (command->flags & (COMMAND_ROUTED | COMMAND_REPORTS)) != 0 &&
-           !(command->flags &
-             (COMMAND_LOGGED | COMMAND_SCRIPT | COMMAND_PUBLISHES | COMMAND_BLOCKS));
+           !(command->flags & (COMMAND_LOGGED | COMMAND_PUBLISHES | COMMAND_BLOCKS));
 }
 /* command_may_run_again() returns true if nothing is left of it after a lack of memory. */
 static inline bool command_may_run_again(const struct command *command)

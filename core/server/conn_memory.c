@@ -20,7 +20,7 @@
 #define LOGGED_COPIES 3 /* A write is copied this often on its way to the WAL or to a peer. */
 #define WAIT_MAX_MS 30000
 #define RETRY_MS 50         /* A command whose need is unknown runs again at this interval. */
-#define REMOTE_WAIT_MS 2000 /* It is unknown here whether other clients are the cause. */
+#define QUEUED_WAIT_MS 2000 /* It is unknown here whether other clients are the cause. */
 
 /* ---- charging -------------------------------------------------------------------------------- */
 
@@ -410,17 +410,19 @@ static bool waiting_helps(const struct conn *conn)
                           (struct victims){.goal_bytes = total - least, .least_bytes = least}));
 }
 
-bool conn_memory_wait(struct conn *conn, size_t bytes, bool is_remote)
+bool conn_memory_wait(struct conn *conn, size_t bytes, bool was_queued)
 {
+    uint64_t budget = conn_memory_budget(conn->loop->server);
     /* The need is known only up to the point of failure, so each attempt asks for more. */
     uint64_t wanted =
         is_short_for_now() ? bytes : 2 * MAX(MAX(bytes, wait_of(conn)->bytes), CONN_ORDINARY_BYTES);
+    bool has_run_alone = wanted / 3 * 2 > budget && has_waited(conn, QUEUED_WAIT_MS);
 
     if (conn->blocked != NULL || LOAD_RELAXED(conn->is_evicted) ||
-        (bytes == 0 && !waiting_helps(conn) && (!is_remote || has_waited(conn, REMOTE_WAIT_MS))))
+        (bytes == 0 && !waiting_helps(conn) && (!was_queued || has_run_alone)))
         return false;
     conn_memory_enforce(conn->loop->server);
-    if (!begin_wait(conn, MIN(wanted, conn_memory_budget(conn->loop->server)))) return false;
+    if (!begin_wait(conn, MIN(wanted, budget))) return false;
     conn->requests->memory.retry_ms = bytes == 0 ? conn->loop->now_ms + RETRY_MS : 0;
     return conn->requests->memory.holds_commands = true;
 }

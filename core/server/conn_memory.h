@@ -53,8 +53,8 @@ size_t conn_memory_extend(struct reply *reply, size_t waiting, size_t buffered);
 bool conn_memory_admit(struct conn *conn, size_t bytes);
 /* conn_memory_wait() is for a command that has lacked memory, at least `bytes`. It returns true if
  * the caller must hold the command, and false if waiting would not help or has taken too long.
- * is_remote is true if another node may have lacked the memory. */
-bool conn_memory_wait(struct conn *conn, size_t bytes, bool is_remote);
+ * was_queued is true if it ran earlier or on another node, so that the cause is unknown. */
+bool conn_memory_wait(struct conn *conn, size_t bytes, bool was_queued);
 /* conn_memory_holds_commands() returns true, and suspends the connection, while that wait lasts.
  * conn_memory_end_wait() gives up the position in the queue once the command has been answered. */
 bool conn_memory_holds_commands(struct conn *conn);

@@ -43,6 +43,35 @@ def pipelines(node, wire):
         [b"%d" % i for i in range(40)]
 
 
+def at_once(node, commands_of):
+    """Returns the replies to 40 pipelines that all arrive before the node has seen the size of any reply."""
+    with contextlib.ExitStack() as stack, concurrent.futures.ThreadPoolExecutor(40) as threads:
+        wires = [stack.enter_context(node.wire(receive_bytes=32768)) for _ in range(40)]
+        assert [wire.ask("PING") for wire in wires] == ["PONG"] * 40
+        node.pause()
+        for i, wire in enumerate(wires):
+            wire.send(b"".join(command(*words) for words in commands_of(i)))
+        node.resume()
+        return list(threads.map(lambda i: [wires[i].reply() for _ in commands_of(i)], range(40)))
+
+
+def large_replies_between_writes(node, wire):
+    assert wire.ask("SET", "{t}k", VALUE) == "OK"
+    read, script = ("MGET", *["{t}k"] * 200), "return redis.call('MGET', unpack(KEYS))"
+    for middle, expected in (([read], [VALUE] * 200), ([("MULTI",), read, ("EXEC",)], [[VALUE] * 200]),
+                             ([("EVAL_RO", script, 200, *read[1:])], [VALUE] * 200)):
+        replies = at_once(node, lambda i, middle=middle: [("SET", f"{{t}}{i}", i), *middle, ("INCR", f"{{t}}{i}")])
+        assert [one[-2:] for one in replies] == [[expected, i + 1] for i in range(40)], middle[-1][0]
+
+
+def scripts(node, wire):
+    assert wire.ask("SET", "{t}k", VALUE) == wire.ask("SET", "{t}runs", 0) == "OK"
+    script = "return {redis.call('INCR', KEYS[1]), redis.call('MGET', unpack(KEYS, 2))}"
+    replies = at_once(node, lambda i: [("EVAL", script, 201, "{t}runs", *["{t}k"] * 200)])
+    assert not [reply for reply, in replies if not isinstance(reply, list)]
+    assert sorted(replies) == [[[i + 1, [VALUE] * 200]] for i in range(40)]
+
+
 def transactions(node, wire):
     assert wire.ask("SET", "{t}k", VALUE) == "OK"
     request = command("MULTI") + command("INCR", "{t}n") + command("MGET", *["{t}k"] * 100) + command("EXEC")
@@ -71,8 +100,8 @@ def uploads_of_many_arguments(node, wire):
     assert burst(node, 40, lambda i: command("RPUSH", f"list{i}", *[VALUE] * 100)) == [100] * 40
 
 
-BURSTS = (copied_replies, many_medium_replies, pipelines, transactions, large_values, pops, uploads,
-          uploads_of_many_arguments)
+BURSTS = (copied_replies, many_medium_replies, pipelines, large_replies_between_writes, scripts, transactions,
+          large_values, pops, uploads, uploads_of_many_arguments)
 
 
 @pytest.mark.parametrize("mode, mib", [*(pytest.param(mode, 128, marks=pytest.mark.slow) for mode in MODES[:2]),

@@ -10,6 +10,7 @@
 #include "plugins/internal/wal/state/request.h"
 
 #define WINDOW_MIN 2u
+#define KEY_AND_FIELD_ARGC 3u
 /* At the start of a pipeline, the window is small enough for replies of this size. */
 #define ASSUMED_REPLY_BYTES (1u << 20)
 /* A write that adds no data, such as GETDEL or LPOP, may return a copied value of this size. */
@@ -69,6 +70,18 @@ static void window_reset(struct conn_requests *t)
     t->has_large_replies = false;
 }
 
+/* A request can wait for memory and run again only if no write has followed it (retry.c). Writes
+ * are therefore held behind a read or EXEC that may have a large reply, until the pipeline has had
+ * a small one. That costs a pipeline one more round trip, and another for each large reply. */
+static bool may_have_large_reply(const struct pending_reply *request)
+{
+    const struct command *command = request->command;
+
+    if (request->transaction != NULL) return true;
+    return command != NULL && command_only_reads(command) &&
+           (!(command->flags & COMMAND_FAST) || request->argc > KEY_AND_FIELD_ARGC);
+}
+
 /* ---- proposing and completing ---------------------------------------------------------------- */
 
 static inline bool review_is_retry(struct pending_reply *request)
@@ -99,6 +112,8 @@ enum execute_action requests_propose(void *arg, struct call *call, const struct 
     }
     if (t->n_delayable != 0 && (call->review & REVIEW_MAY_RETRY)) return EXECUTE_HOLD;
     if (t->n_retryable != 0 && !review_may_follow(call)) return EXECUTE_HOLD;
+    if (t->holds_writes && t->first == NULL) t->holds_writes = false;
+    if (t->holds_writes && !command_only_reads(call->command)) return EXECUTE_HOLD;
     struct held *copy = NULL;
 
     if (call->review != 0 && (copy = held_new(call)) == NULL) {
@@ -116,6 +131,7 @@ enum execute_action requests_propose(void *arg, struct call *call, const struct 
         requests_append(t, request);
         if (call->command->flags & COMMAND_BLOCKS) call->session->waiting = SESSION_HELD;
         window_proposed(t, call->command);
+        if (!t->had_small_reply && may_have_large_reply(request)) t->holds_writes = true;
     }
     if (action == EXECUTE_TAKEN && request != NULL && request->done) {
         const struct reply reply = pending_reply_peek(request);
@@ -167,7 +183,12 @@ void requests_done(struct loop *loop, struct pending_reply *request)
 void requests_conclude(struct conn_requests *t, struct pending_reply *request)
 {
     window_answered(t, request);
-    if (t->first == NULL && t->held_first == NULL) window_reset(t);
+    if (may_have_large_reply(request))
+        t->had_small_reply = pending_reply_bytes(request) <= CONN_ORDINARY_BYTES;
+    if (t->first == NULL && t->held_first == NULL) {
+        window_reset(t);
+        t->had_small_reply = false;
+    }
     request_conclude((struct request *)request, &t->conn->session);
 }
 

@@ -93,14 +93,7 @@ bool retry_if_memory_lacks(struct conn_requests *t, struct pending_reply *reques
     else if (bytes <= CONN_ORDINARY_BYTES || !only_reads(request) ||
              conn_memory_admit(t->conn, bytes))
         return false;
-    if (!may_run_again(t, request)) return false;
-    /* A script takes long to find out that it does not fit, so it is not repeated on suspicion. */
-    uint32_t flags =
-        request->transaction != NULL ? request->transaction->flags : request->command->flags;
-
-    if (!conn_memory_wait(t->conn, bytes,
-                          t->conn->loop->server->routes_reads && !(flags & COMMAND_SCRIPT)))
-        return false;
+    if (!may_run_again(t, request) || !conn_memory_wait(t->conn, bytes, true)) return false;
     bool was_refusable = mem_set_refusable(false); /* The copies replace the requests. */
 
     t->reply_bytes += pending_reply_bytes(request);
