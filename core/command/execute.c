@@ -344,6 +344,7 @@ static bool can_join_pending(const struct call *call)
            (command->flags & (COMMAND_READ | COMMAND_WRITE)) &&
            !(command->flags & (COMMAND_SUBCOMMANDS | COMMAND_OWN_LOCKS)) &&
            (!(command->flags & COMMAND_GROWS) || !mem_is_short()) &&
+           (!call->session->holds_writes || command_only_reads(command)) &&
            command_takes(command, call->argc);
 }
 

@@ -74,6 +74,7 @@ struct session {
     /* True if the next command has already passed the filters with FILTER_ALL, or those with
      * FILTER_ADMINISTRATIVE (filter.h). */
     bool filtered, admin_filtered;
+    bool holds_writes;  /* True if a pending request must remain able to run again. */
     bool is_unblocking; /* True while the command of a blocked client runs again. */
     /* True if the client has requested the slot map, for example, so it can handle -MOVED. */
     bool cluster_client;

@@ -253,6 +253,7 @@ static bool run_commands(struct call *exec, struct transaction *t)
 {
     const size_t reply_start = exec->reply->bytes;
     const uint8_t db = exec->session->db;
+    const uint64_t n_nomem = exec->executor->n_nomem;
     struct unit unit;
 
     /* A read can time out, and the messages before it must then not have been sent. */
@@ -263,6 +264,7 @@ static bool run_commands(struct call *exec, struct transaction *t)
     for (struct queued *q = t->first; q != NULL && unit.stop == UNIT_RUNS; q = q->next) {
         run_queued(exec, t, q);
         unit_after_command(q->command);
+        if (exec->executor->n_nomem != n_nomem && (t->flags & COMMAND_READ)) unit.stop = UNIT_NOMEM;
     }
     if (unit_end(&unit, reply_start) != UNIT_RUNS) exec->session->db = db;
     return unit.stop == UNIT_RUNS;

@@ -19,8 +19,8 @@
 #define QUIET_MS 500    /* A client that has neither read nor written for this long is stalled. */
 #define LOGGED_COPIES 3 /* A write is copied this often on its way to the WAL or to a peer. */
 #define WAIT_MAX_MS 30000
-#define RETRY_MS 50         /* A command whose need is unknown runs again at this interval. */
-#define QUEUED_WAIT_MS 2000 /* It is unknown here whether other clients are the cause. */
+#define RETRY_MS 50   /* A command whose need is unknown runs again after at least this time. */
+#define GUESSES_MAX 6 /* Their pauses add up to about two seconds. */
 
 /* ---- charging -------------------------------------------------------------------------------- */
 
@@ -412,18 +412,20 @@ static bool waiting_helps(const struct conn *conn)
 
 bool conn_memory_wait(struct conn *conn, size_t bytes, bool was_queued)
 {
-    uint64_t budget = conn_memory_budget(conn->loop->server);
+    uint32_t n_guesses = wait_of(conn)->n_guesses;
     /* The need is known only up to the point of failure, so each attempt asks for more. */
-    uint64_t wanted =
-        is_short_for_now() ? bytes : 2 * MAX(MAX(bytes, wait_of(conn)->bytes), CONN_ORDINARY_BYTES);
-    bool has_run_alone = wanted / 3 * 2 > budget && has_waited(conn, QUEUED_WAIT_MS);
+    uint64_t known = MAX(MAX(bytes, wait_of(conn)->bytes), CONN_ORDINARY_BYTES);
+    uint64_t wanted = is_short_for_now() ? bytes : known * (bytes == 0 ? 4 : 2);
 
-    if (conn->blocked != NULL || LOAD_RELAXED(conn->is_evicted) ||
-        (bytes == 0 && !waiting_helps(conn) && (!was_queued || has_run_alone)))
-        return false;
+    if (conn->blocked != NULL || LOAD_RELAXED(conn->is_evicted)) return false;
+    bool is_guess = bytes == 0 && !waiting_helps(conn);
+
+    if (is_guess && (!was_queued || n_guesses == GUESSES_MAX)) return false;
     conn_memory_enforce(conn->loop->server);
-    if (!begin_wait(conn, MIN(wanted, budget))) return false;
-    conn->requests->memory.retry_ms = bytes == 0 ? conn->loop->now_ms + RETRY_MS : 0;
+    if (!begin_wait(conn, MIN(wanted, conn_memory_budget(conn->loop->server)))) return false;
+    conn->requests->memory.n_guesses += is_guess;
+    conn->requests->memory.retry_ms =
+        bytes == 0 ? conn->loop->now_ms + RETRY_MS * (1 + 2 * n_guesses) : 0;
     return conn->requests->memory.holds_commands = true;
 }
 

@@ -53,7 +53,7 @@ size_t conn_memory_extend(struct reply *reply, size_t waiting, size_t buffered);
 bool conn_memory_admit(struct conn *conn, size_t bytes);
 /* conn_memory_wait() is for a command that has lacked memory, at least `bytes`. It returns true if
  * the caller must hold the command, and false if waiting would not help or has taken too long.
- * was_queued is true if it ran earlier or on another node, so that the cause is unknown. */
+ * was_queued is true if it ran earlier or on another node, so that the cause may be unseen. */
 bool conn_memory_wait(struct conn *conn, size_t bytes, bool was_queued);
 /* conn_memory_holds_commands() returns true, and suspends the connection, while that wait lasts.
  * conn_memory_end_wait() gives up the position in the queue once the command has been answered. */

@@ -34,6 +34,7 @@ bool held_fits(const struct call *call);
 struct conn_wait {
     TAILQ_ENTRY(conn_wait) link;
     uint64_t retry_ms;        /* The command does not run again before this time. */
+    uint32_t n_guesses;       /* How often the command has waited without a visible cause. */
     bool is_blocking;         /* True if the command that waits has COMMAND_BLOCKS. */
     uint64_t since_ms, bytes; /* since_ms is 0 if the client is not in the queue. */
     bool holds_commands, holds_input;
@@ -67,7 +68,6 @@ struct conn_requests {
     bool keeps_reading;     /* True if a throttled client must not be paused. */
     bool has_large_replies; /* True if the window applies to writes too. */
     bool had_small_reply;   /* True if the pipeline's last reply that could be large was not. */
-    bool holds_writes;      /* True if a pending request must remain able to run again. */
     bool ready; /* True while it is in loop->ready, the list of connections to process. */
     /* True while a module holds its next command. It then counts as a blocked client. */
     bool postponed;

@@ -47,7 +47,9 @@ def at_once(node, commands_of):
     """Returns the replies to 40 pipelines that all arrive before the node has seen the size of any reply."""
     with contextlib.ExitStack() as stack, concurrent.futures.ThreadPoolExecutor(40) as threads:
         wires = [stack.enter_context(node.wire(receive_bytes=32768)) for _ in range(40)]
-        assert [wire.ask("PING") for wire in wires] == ["PONG"] * 40
+        for wire in wires:  # The small replies of an earlier pipeline must not count.
+            wire.send(command("DEL", "{t}") + command("MGET", *["{t}"] * 3) + command("PING"))
+            assert [wire.reply() for _ in range(3)][-1] == "PONG"
         node.pause()
         for i, wire in enumerate(wires):
             wire.send(b"".join(command(*words) for words in commands_of(i)))

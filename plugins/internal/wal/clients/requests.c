@@ -112,8 +112,8 @@ enum execute_action requests_propose(void *arg, struct call *call, const struct 
     }
     if (t->n_delayable != 0 && (call->review & REVIEW_MAY_RETRY)) return EXECUTE_HOLD;
     if (t->n_retryable != 0 && !review_may_follow(call)) return EXECUTE_HOLD;
-    if (t->holds_writes && t->first == NULL) t->holds_writes = false;
-    if (t->holds_writes && !command_only_reads(call->command)) return EXECUTE_HOLD;
+    if (t->first == NULL) call->session->holds_writes = false;
+    if (t->first == NULL && !t->resuming) t->had_small_reply = false; /* A pipeline begins. */
     struct held *copy = NULL;
 
     if (call->review != 0 && (copy = held_new(call)) == NULL) {
@@ -131,7 +131,7 @@ enum execute_action requests_propose(void *arg, struct call *call, const struct 
         requests_append(t, request);
         if (call->command->flags & COMMAND_BLOCKS) call->session->waiting = SESSION_HELD;
         window_proposed(t, call->command);
-        if (!t->had_small_reply && may_have_large_reply(request)) t->holds_writes = true;
+        call->session->holds_writes |= !t->had_small_reply && may_have_large_reply(request);
     }
     if (action == EXECUTE_TAKEN && request != NULL && request->done) {
         const struct reply reply = pending_reply_peek(request);
@@ -185,10 +185,7 @@ void requests_conclude(struct conn_requests *t, struct pending_reply *request)
     window_answered(t, request);
     if (may_have_large_reply(request))
         t->had_small_reply = pending_reply_bytes(request) <= CONN_ORDINARY_BYTES;
-    if (t->first == NULL && t->held_first == NULL) {
-        window_reset(t);
-        t->had_small_reply = false;
-    }
+    if (t->first == NULL && t->held_first == NULL) window_reset(t);
     request_conclude((struct request *)request, &t->conn->session);
 }
 

@@ -405,6 +405,7 @@ Test(memory_errors, each_allocation_for_compressed_strings)
         sweep_example(&families[0], *example, &shape);
     is_read = true;
     sweep_example(&families[0], "MGET a c b a", &shape);
+    sweep_example(&families[0], "MULTI;GET a;MGET a b;EXEC", &shape);
     sweep_example(&families[0], "GETRANGE a 1 -2", &shape);
     stop_node();
 }
