@@ -37,13 +37,26 @@ static bool has_window(const struct conn_requests *t, const struct command *comm
     return !(command->flags & COMMAND_WRITE) || t->has_large_replies;
 }
 
-static void window_proposed(struct conn_requests *t, const struct command *command)
+/* A request can wait for memory and run again only if no write has followed it (retry.c). Writes
+ * are therefore held behind a read or EXEC that may have a large reply, until the pipeline has had
+ * a small one. That costs a pipeline one more round trip, and another for each large reply. */
+static bool may_have_large_reply(const struct command *command, uint32_t argc)
 {
+    if (!(command->flags & COMMAND_ROUTED)) return true; /* It is EXEC. */
+    return command_only_reads(command) &&
+           (!(command->flags & COMMAND_FAST) || argc > KEY_AND_FIELD_ARGC);
+}
+
+static void window_proposed(struct conn_requests *t, const struct call *call)
+{
+    const struct command *command = call->command;
+
     if (!has_window(t, command)) {
         if (!(command->flags & COMMAND_GROWS) && t->n >= window_for(t, ASSUMED_WRITE_REPLY_BYTES))
             t->conn->session.waiting = SESSION_HELD;
         return;
     }
+    call->session->holds_writes |= !t->had_small_reply && may_have_large_reply(command, call->argc);
     if (t->window == 0) t->window = window_for(t, ASSUMED_REPLY_BYTES);
     if (t->n >= t->window) t->conn->session.waiting = SESSION_HELD;
 }
@@ -51,7 +64,11 @@ static void window_proposed(struct conn_requests *t, const struct command *comma
 static void window_answered(struct conn_requests *t, const struct pending_reply *request)
 {
     if (request->command == NULL) return;
-    if (has_window(t, request->command) && t->window < 2 * REQUESTS_MAX) t->window += 3;
+    if (has_window(t, request->command)) {
+        if (t->window < 2 * REQUESTS_MAX) t->window += 3;
+        if (may_have_large_reply(request->command, request->argc))
+            t->had_small_reply = pending_reply_bytes(request) <= CONN_ORDINARY_BYTES;
+    }
     if (request->long_reply == NULL) return;
     uint32_t most = window_for(t, reply_waiting(request->long_reply) + 1);
 
@@ -68,18 +85,6 @@ static void window_reset(struct conn_requests *t)
     if (t->window < most) return;
     t->window = most;
     t->has_large_replies = false;
-}
-
-/* A request can wait for memory and run again only if no write has followed it (retry.c). Writes
- * are therefore held behind a read or EXEC that may have a large reply, until the pipeline has had
- * a small one. That costs a pipeline one more round trip, and another for each large reply. */
-static bool may_have_large_reply(const struct pending_reply *request)
-{
-    const struct command *command = request->command;
-
-    if (request->transaction != NULL) return true;
-    return command != NULL && command_only_reads(command) &&
-           (!(command->flags & COMMAND_FAST) || request->argc > KEY_AND_FIELD_ARGC);
 }
 
 /* ---- proposing and completing ---------------------------------------------------------------- */
@@ -112,8 +117,10 @@ enum execute_action requests_propose(void *arg, struct call *call, const struct 
     }
     if (t->n_delayable != 0 && (call->review & REVIEW_MAY_RETRY)) return EXECUTE_HOLD;
     if (t->n_retryable != 0 && !review_may_follow(call)) return EXECUTE_HOLD;
-    if (t->first == NULL) call->session->holds_writes = false;
-    if (t->first == NULL && !t->resuming) t->had_small_reply = false; /* A pipeline begins. */
+    if (t->first == NULL) {
+        call->session->holds_writes = false;
+        t->had_small_reply &= t->resuming; /* Otherwise a new pipeline begins. */
+    }
     struct held *copy = NULL;
 
     if (call->review != 0 && (copy = held_new(call)) == NULL) {
@@ -130,8 +137,7 @@ enum execute_action requests_propose(void *arg, struct call *call, const struct 
         request->received_ns = received_ns;
         requests_append(t, request);
         if (call->command->flags & COMMAND_BLOCKS) call->session->waiting = SESSION_HELD;
-        window_proposed(t, call->command);
-        call->session->holds_writes |= !t->had_small_reply && may_have_large_reply(request);
+        window_proposed(t, call);
     }
     if (action == EXECUTE_TAKEN && request != NULL && request->done) {
         const struct reply reply = pending_reply_peek(request);
@@ -183,8 +189,6 @@ void requests_done(struct loop *loop, struct pending_reply *request)
 void requests_conclude(struct conn_requests *t, struct pending_reply *request)
 {
     window_answered(t, request);
-    if (may_have_large_reply(request))
-        t->had_small_reply = pending_reply_bytes(request) <= CONN_ORDINARY_BYTES;
     if (t->first == NULL && t->held_first == NULL) window_reset(t);
     request_conclude((struct request *)request, &t->conn->session);
 }
