@@ -9,14 +9,12 @@ struct arguments_size arguments_size(const struct call *call)
 {
     struct arguments_size size = {.bytes = call->argc * sizeof(struct loom_slice)};
 
-    for (uint32_t i = 0; i < call->argc; i++) {
-        if (call_blob(call, i) != NULL) {
-            size.has_blobs = true;
-            size.blob_bytes += call->argv[i].len;
-        } else {
-            size.bytes += call->argv[i].len;
-        }
+    for (uint32_t i = 0; i < call->argc; i++) size.bytes += call->argv[i].len;
+    for (uint32_t i = 0; call->blobs != NULL && i < call->argc; i++) {
+        size.has_blobs |= call->blobs[i] != NULL;
+        if (call->blobs[i] != NULL) size.blob_bytes += call->argv[i].len;
     }
+    size.bytes -= size.blob_bytes;
     if (size.has_blobs) size.bytes += call->argc * sizeof(struct blob *);
     return size;
 }
@@ -30,15 +28,15 @@ struct blob **arguments_copy(const struct call *call, struct loom_slice *argv)
         blobs = (struct blob **)(void *)at;
         at += call->argc * sizeof *blobs;
     }
-    for (uint32_t i = 0; i < call->argc; i++) {
-        struct blob *blob = call_blob(call, i);
+    for (uint32_t i = 0, argc = call->argc; i < argc; i++) {
+        const struct loom_slice from = argv[i] = call->argv[i];
 
-        argv[i] = call->argv[i];
-        if (blobs != NULL) blobs[i] = blob != NULL ? blob_hold(blob) : NULL;
-        if (blob != NULL) continue;
-        if (argv[i].len > 0) memcpy(at, argv[i].data, argv[i].len);
-        argv[i].data = at;
-        at += argv[i].len;
+        if (blobs != NULL && (blobs[i] = call->blobs[i]) != NULL) {
+            blob_hold(blobs[i]);
+            continue;
+        }
+        argv[i].data = from.len > 0 ? memcpy(at, from.data, from.len) : at;
+        at += from.len;
     }
     return blobs;
 }
