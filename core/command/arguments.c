@@ -31,10 +31,8 @@ struct blob **arguments_copy(const struct call *call, struct loom_slice *argv)
     for (uint32_t i = 0, argc = call->argc; i < argc; i++) {
         const struct loom_slice from = argv[i] = call->argv[i];
 
-        if (blobs != NULL && (blobs[i] = call->blobs[i]) != NULL) {
-            blob_hold(blobs[i]);
-            continue;
-        }
+        if (blobs != NULL) blobs[i] = call->blobs[i] != NULL ? blob_hold(call->blobs[i]) : NULL;
+        if (blobs != NULL && blobs[i] != NULL) continue;
         argv[i].data = from.len > 0 ? memcpy(at, from.data, from.len) : at;
         at += from.len;
     }

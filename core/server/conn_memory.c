@@ -20,7 +20,7 @@
 #define LOGGED_COPIES 3 /* A write is copied this often on its way to the WAL or to a peer. */
 #define WAIT_MAX_MS 30000
 #define RETRY_MS 50   /* A command whose need is unknown runs again after at least this time. */
-#define GUESSES_MAX 6 /* Their pauses add up to about two seconds. */
+#define GUESSES_MAX 6 /* The waits without a visible cause, which add up to about 2 seconds. */
 
 /* ---- charging -------------------------------------------------------------------------------- */
 
@@ -412,7 +412,7 @@ static bool waiting_helps(const struct conn *conn)
 
 bool conn_memory_wait(struct conn *conn, size_t bytes, bool was_queued)
 {
-    uint32_t n_guesses = wait_of(conn)->n_guesses;
+    uint32_t pause_ms = bytes == 0 ? RETRY_MS * (1 + 2 * wait_of(conn)->n_guesses) : 0;
     /* The need is known only up to the point of failure, so each attempt asks for more. */
     uint64_t known = MAX(MAX(bytes, wait_of(conn)->bytes), CONN_ORDINARY_BYTES);
     uint64_t wanted = is_short_for_now() ? bytes : known * (bytes == 0 ? 4 : 2);
@@ -420,12 +420,11 @@ bool conn_memory_wait(struct conn *conn, size_t bytes, bool was_queued)
     if (conn->blocked != NULL || LOAD_RELAXED(conn->is_evicted)) return false;
     bool is_guess = bytes == 0 && !waiting_helps(conn);
 
-    if (is_guess && (!was_queued || n_guesses == GUESSES_MAX)) return false;
+    if (is_guess && (!was_queued || wait_of(conn)->n_guesses == GUESSES_MAX)) return false;
     conn_memory_enforce(conn->loop->server);
     if (!begin_wait(conn, MIN(wanted, conn_memory_budget(conn->loop->server)))) return false;
     conn->requests->memory.n_guesses += is_guess;
-    conn->requests->memory.retry_ms =
-        bytes == 0 ? conn->loop->now_ms + RETRY_MS * (1 + 2 * n_guesses) : 0;
+    conn->requests->memory.retry_ms = conn->loop->now_ms + pause_ms;
     return conn->requests->memory.holds_commands = true;
 }
 

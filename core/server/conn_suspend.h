@@ -71,8 +71,7 @@ struct conn_requests {
     bool ready; /* True while it is in loop->ready, the list of connections to process. */
     /* True while a module holds its next command. It then counts as a blocked client. */
     bool postponed;
-    /* True while a held command is being executed. The command may be held again. */
-    bool resuming;
+    bool resuming;   /* True while a held command is being executed. */
     bool held_again; /* True if that command was held again. */
 };
 
