@@ -179,7 +179,7 @@ def test_a_node_without_a_limit_refuses_when_it_is_full(scene):
             assert wire.ask("FLUSHALL", "SYNC") == "OK"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_scripts_leave_the_node_its_addresses(scene):
     node = scene.node(prefix=limited(1024), server__threads=8)
     wires = [node.wire() for _ in range(16)]

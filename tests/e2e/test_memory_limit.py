@@ -137,7 +137,7 @@ def test_the_tables_shrink_with_a_lowered_limit(scene, policy):
     assert wire.ask("DBSIZE") > 7000
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.needs_wal
 def test_a_growing_reply_stays_within_the_process_limit(scene):
     """The node recomputes its available memory periodically, and so also while it copies a large buffer."""

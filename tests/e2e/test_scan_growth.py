@@ -46,6 +46,7 @@ def full_scan(wire, *options):
             return seen, n_calls
 
 
+@pytest.mark.long
 def test_scan_while_tables_grow(scene):
     node = scene.node(storage__partitions=4)
     stable = {b"stable:%d" % i for i in range(STABLE)}

@@ -391,7 +391,7 @@ static void sweep(bool with_log)
 }
 
 Test(memory_errors, SLOW_each_allocation_of_each_write_in_memory, .timeout = 600) { sweep(false); }
-Test(memory_errors, SLOW_each_allocation_of_each_write_with_a_log, .timeout = 600) { sweep(true); }
+Test(memory_errors, LONG_each_allocation_of_each_write_with_a_log, .timeout = 600) { sweep(true); }
 
 /* Even a read of a compressed string allocates. Its error must not become an element of an array. */
 Test(memory_errors, each_allocation_for_compressed_strings)
