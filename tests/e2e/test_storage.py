@@ -125,6 +125,18 @@ def test_full_disk(scene):
         assert len(present(wire, range(8000))) > 1000
 
 
+@pytest.mark.long
+def test_a_full_disk_is_no_longer_reported_when_nothing_must_be_written(scene):
+    disk = SmallDisk(scene)
+    node = scene.node(**on_disk(disk.at / "values", storage__save_within=0))
+    with node.wire() as wire:
+        disk.fill(leave=0)
+        fill(wire, range(3000))
+        until(lambda: info(wire, "storage_failing") == 1, "the failure")
+        assert wire.ask("FLUSHALL") == "OK"
+        until(lambda: info(wire, "storage_failing") == 0, "the failure to end")
+
+
 @pytest.mark.slow
 def test_writes_that_fail_or_hang(scene):
     moody = Moody(scene, storage__timeout="200ms")
