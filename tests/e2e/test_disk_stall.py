@@ -2,6 +2,7 @@
 import contextlib
 import json
 import os
+import pathlib
 import select
 
 import pytest
@@ -344,3 +345,31 @@ def test_audit_and_config_files_stall(scene):
         node.wait_log("audit log stalled")
         assert node.metrics()["loomcache_audit_failing"] == 1
     until(lambda: node.metrics()["loomcache_audit_failing"] == 0, "the report to end")
+
+
+@pytest.mark.slow
+@pytest.mark.needs_wal
+@pytest.mark.pause_points
+def test_a_follower_that_must_read_entries_back_notices_a_stall(scene, pauses):
+    """The write exceeds the follower's cache of entries. It is applied after the stall has begun, but is not known."""
+    switch = scene.directory / "hang"
+    cluster = Cluster(scene, cluster__groups=1, persistence__sync="interval", server__process_memory_max="256MiB")
+    for i in range(3):
+        cluster.start(i, server__threads=1, env={**preloaded(write_hangs=switch), **pauses.env} if i == 2 else None)
+    lead(cluster.ready().calm(), 0)
+    cluster.stop(1)
+    wire, follower = cluster.nodes[0].wire(), cluster.nodes[2]
+    reader, tasks = follower.wire(), pathlib.Path(f"/proc/{follower.process.pid}/task")
+    with contextlib.ExitStack() as stall:
+        with pauses.at("pause-local-read"):
+            reader.send(command("GET", "other"))
+            pauses.wait("pause-local-read")
+            assert wire.ask("RPUSH", "k", *[os.urandom(10_000) for _ in range(2000)]) == 2000
+            stall.enter_context(hanging(switch))
+            wire.send(command("SET", "stuck", 1))
+            until(lambda: any((task / "comm").read_text() in ("log\n", "log-writer\n")
+                              and "nanosleep" in (task / "wchan").read_text() for task in tasks.iterdir()),
+                  "a write to hang")
+        follower.wait_log("disk stalled: ")
+        assert follower.wire(limit_s=10).ask("PING") == "PONG"
+    until(lambda: follower.wire().ask("LLEN", "k") == 2000, "the follower to go on")

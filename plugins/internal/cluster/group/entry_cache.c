@@ -142,3 +142,14 @@ int entry_cache_payload(struct entry_cache *cache, struct wal *log, uint16_t gro
     *ret = frame->payload;
     return 0;
 }
+
+int entry_cache_try_payload(struct entry_cache *cache, struct wal *log, uint16_t group,
+                            uint64_t index, uint32_t wait_max_ms, struct loom_slice *ret,
+                            struct error *error)
+{
+    cache->reading.wait_max_ms = wait_max_ms;
+    int rc = entry_cache_payload(cache, log, group, index, ret, error);
+
+    cache->reading.wait_max_ms = 0;
+    return rc;
+}

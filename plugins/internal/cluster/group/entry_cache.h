@@ -71,5 +71,9 @@ static inline struct cached_entry *entry_cache_at(const struct entry_cache *cach
  * error. */
 int entry_cache_payload(struct entry_cache *cache, struct wal *log, uint16_t group, uint64_t index,
                         struct loom_slice *ret, struct error *error);
+/* entry_cache_try_payload() also fails with LOOM_E_BUSY if a write keeps the WAL busy this long. */
+int entry_cache_try_payload(struct entry_cache *cache, struct wal *log, uint16_t group,
+                            uint64_t index, uint32_t wait_max_ms, struct loom_slice *ret,
+                            struct error *error);
 
 #endif

@@ -24,6 +24,8 @@
 #include "plugins/internal/wal/write/group.h"
 #include "plugins/internal/wal/write/share.h"
 
+/* A stall of the disk is noticed only after seconds, and only if this thread is free to notice it. */
+#define READ_WAIT_MS 500u
 #define STEP_ENTRIES_MAX 64u /* Maximum number of entries in one step of the worker. */
 #define MEMORY_RETRY_MS 5u
 
@@ -166,7 +168,8 @@ static int take_payload(struct group *group, uint64_t first, uint64_t end, struc
         struct loom_slice part;
 
         if (entry_cache_at(cache, i)->type == RAFT_CONFIG) continue;
-        rc = entry_cache_payload(cache, group->replica->log, group->index, i, &part, error);
+        rc = entry_cache_try_payload(cache, group->replica->log, group->index, i, READ_WAIT_MS,
+                                     &part, error);
         if (rc != 0 || part.len == 0) continue;
         if (!is_stable) memcpy(*ret_copy + ret->len, part.data, part.len);
         pthread_mutex_unlock(&group->lock);
@@ -308,8 +311,8 @@ static bool prepay_payload(struct group *group, uint64_t end)
         return false;
     }
     /* take_payload() reports a failure. */
-    entry_cache_payload(cache, group->replica->log, group->index, group->applied + 1, &start,
-                        &error);
+    entry_cache_try_payload(cache, group->replica->log, group->index, group->applied + 1,
+                            READ_WAIT_MS, &start, &error);
     return member_prepay(group, bytes + log_entry_growth_bytes(start));
 }
 
@@ -328,6 +331,10 @@ bool member_apply(struct submit_queue *queue, struct group *group)
 
         m->is_applying = false;
         mem_prepay_end();
+        if (rc == LOOM_E_BUSY && has_payload) { /* take_payload() has failed, before any change. */
+            retry_later(group);
+            break;
+        }
         if (rc != 0) {
             error_wrap(&error, "cannot apply Raft log entry: group %u, entry %" PRIu64,
                        group->index, end);

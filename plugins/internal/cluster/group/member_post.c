@@ -91,6 +91,7 @@ void member_send_held(struct group *group)
 
 #define CHUNK_ENTRIES 128u
 #define CHUNK_BYTES (256u << 10)
+#define SEND_WAIT_MS 20u
 #define RESEND_MIN_MS 1000u
 #define RESEND_MAX_MS 4000u
 
@@ -104,11 +105,8 @@ static int payload_to_send(struct group *group, uint64_t index, struct loom_slic
 
     if (at->payload == NULL && at->bytes > 0 && LOAD_RELAXED(group->replica->disk_stalled))
         return LOOM_E_BUSY;
-    cache->reading.is_optional = true;
-    int rc = entry_cache_payload(cache, group->replica->log, group->index, index, ret, error);
-
-    cache->reading.is_optional = false;
-    return rc;
+    return entry_cache_try_payload(cache, group->replica->log, group->index, index, SEND_WAIT_MS,
+                                   ret, error);
 }
 
 /* post_chunk() sends one AppendEntries message with the n cached entries that follow the entry

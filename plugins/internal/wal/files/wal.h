@@ -257,8 +257,8 @@ struct wal_cursor {
     uint32_t seed;
     int fd;
     bool open;
-    bool is_optional; /* True if the caller would rather try again than wait for a slow write. */
-    char *at;         /* Read-ahead buffer with the bytes [from, from + n) of the file. */
+    uint32_t wait_max_ms; /* The longest wait for a slow write, or 0 for no limit. */
+    char *at;             /* Read-ahead buffer with the bytes [from, from + n) of the file. */
     size_t n, capacity;
     uint64_t from;
     char *unpacked;
@@ -269,7 +269,7 @@ void wal_cursor_free(struct wal_cursor *reading);
  * earlier append or from recovery. The frame is copied from memory if it has not been written yet,
  * and otherwise from its segment. Reading consecutive frames is cheap.
  * Errors: LOOM_E_INVALID if the position was released; LOOM_E_CORRUPT, LOOM_E_IO, LOOM_E_NOMEM.
- * Each sets error. LOOM_E_BUSY if reading->is_optional is set and the disk keeps the WAL busy.
+ * Each sets error. LOOM_E_BUSY if the disk keeps the WAL busy beyond reading->wait_max_ms.
  * Thread: any. */
 int wal_read(struct wal *wal, uint64_t position, struct wal_cursor *reading, struct error *error);
 

@@ -10,8 +10,6 @@
 #include "plugins/internal/wal/files/wal_private.h"
 
 #define AHEAD_BYTES (128u << 10)
-/* An optional read waits at most this long for a write to end. */
-#define OPTIONAL_WAIT_MS 20u
 
 void wal_cursor_free(struct wal_cursor *reading)
 {
@@ -158,14 +156,14 @@ static int from_file(struct wal_cursor *reading, uint64_t position, uint64_t wri
     return rc;
 }
 
-/* lock_files() takes wal->writing. It returns false if an optional read would wait too long. */
+/* lock_files() takes wal->writing. It returns false if that takes too long. */
 static bool lock_files(struct wal *wal, const struct wal_cursor *reading)
 {
     const struct timespec pause = wal_timespec(1);
 
-    if (!reading->is_optional) return pthread_mutex_lock(&wal->writing) == 0;
+    if (reading->wait_max_ms == 0) return pthread_mutex_lock(&wal->writing) == 0;
     for (uint32_t i = 0; pthread_mutex_trylock(&wal->writing) != 0; i++) {
-        if (i == OPTIONAL_WAIT_MS) return false;
+        if (i == reading->wait_max_ms) return false;
         nanosleep(&pause, NULL);
     }
     return true;

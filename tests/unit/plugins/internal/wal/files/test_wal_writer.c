@@ -114,7 +114,7 @@ static void start_then_hang(enum wal_sync sync)
 
 static void caller_never_waits(enum wal_sync sync)
 {
-    struct wal_cursor cursor = {.is_optional = true};
+    struct wal_cursor cursor = {.wait_max_ms = 20};
 
     start_then_hang(sync);
     uint64_t position = append_deferred(0, 0);
