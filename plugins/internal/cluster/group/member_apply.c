@@ -24,7 +24,7 @@
 #include "plugins/internal/wal/write/group.h"
 #include "plugins/internal/wal/write/share.h"
 
-/* A stall of the disk is noticed only after seconds, and only if this thread is free to notice it. */
+/* A stall of the disk is noticed only after seconds, and only if the group is not kept locked. */
 #define READ_WAIT_MS 500u
 #define STEP_ENTRIES_MAX 64u /* Maximum number of entries in one step of the worker. */
 #define MEMORY_RETRY_MS 5u
