@@ -2,9 +2,12 @@
 #include "plugins/internal/wal/write/batch.h"
 
 #include "core/base/mem_limit.h"
+#include "core/command/arguments.h"
 #include "core/command/transaction.h"
 #include "plugins/internal/acl/permissions.h"
 #include "plugins/internal/wal/records/transaction_log.h"
+
+#define LARGE_COMMAND_BYTES (64u << 10)
 
 /* A batch is flushed when it exceeds this size. This limits the work done in one hold of the
  * group's lock. */
@@ -25,6 +28,21 @@ enum execute_action submit_queue_refuse(struct submit_queue *queue, struct call 
     return EXECUTE_TAKEN;
 }
 
+/* request_in_reserve() is for a large command that has waited for its turn, and whose copy was
+ * refused anyway. The copy replaces the input buffer, so the reserve is needed only briefly. */
+static __attribute__((noinline, cold)) struct request *
+request_in_reserve(struct submit_queue *queue, const struct call *call, const struct store_key *key)
+{
+    uint64_t bytes = arguments_size(call).bytes;
+
+    if (bytes < LARGE_COMMAND_BYTES || bytes > mem_limit_get().reserve_bytes / 2) return NULL;
+    bool was_refusable = mem_set_refusable(false);
+    struct request *request = request_new(queue, call, key);
+
+    mem_set_refusable(was_refusable);
+    return request;
+}
+
 struct request *submit_queue_request(struct submit_queue *queue, struct call *call,
                                      const struct store_key *key, struct request **ret_refused)
 {
@@ -32,7 +50,7 @@ struct request *submit_queue_request(struct submit_queue *queue, struct call *ca
     struct request *request = request_new(queue, call, key);
 
     *ret_refused = NULL;
-    if (request == NULL) {
+    if (request == NULL && (request = request_in_reserve(queue, call, key)) == NULL) {
         submit_queue_refuse(queue, call, REQUEST_NO_MEMORY, ret_refused);
         return NULL;
     }
