@@ -95,7 +95,7 @@ static bool set_charge(struct conn *conn, uint64_t kept, uint64_t requests, uint
     return conn->memory_kib > before;
 }
 
-/* charge_conn() measures the connection, whose reply in loop->reply occupies `building` bytes. */
+/* charge_conn() adds `building` bytes of loop->reply. A command that retries soon is in transit. */
 static bool charge_conn(struct conn *conn, uint64_t building)
 {
     const struct transaction *t = conn->session.transaction;
@@ -104,7 +104,7 @@ static bool charge_conn(struct conn *conn, uint64_t building)
     uint64_t kept = blocked_bytes(conn), requests = conn_input_bytes(conn), replies = building;
 
     if (r != NULL) {
-        kept += r->held_bytes;
+        *(conn->loop->now_ms < r->memory.retry_ms ? &replies : &kept) += r->held_bytes;
         requests += r->bytes - r->held_bytes;
         replies += r->reply_bytes;
     }
