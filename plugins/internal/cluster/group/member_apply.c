@@ -193,7 +193,9 @@ static int apply_entries(struct group *group, uint64_t first, uint64_t end, bool
 
     pthread_mutex_unlock(&group->lock);
     store_writer.is_muted = is_repeated;
-    if (rc == 0) rc = apply_log_entry(group, true, payload, ret, error);
+    /* LOOM_E_BUSY tells the caller that nothing has changed, which only take_payload() can say. */
+    if (rc == 0 && (rc = apply_log_entry(group, true, payload, ret, error)) == LOOM_E_BUSY)
+        rc = LOOM_E_STATE;
     store_writer.is_muted = false;
     stall_lock(&group->lock);
     if (rc == 0 && !is_repeated) apply_notes(group, ret->notes, true);
@@ -310,9 +312,12 @@ static bool prepay_payload(struct group *group, uint64_t end)
         retry_later(group); /* The read would block with the group's lock held. */
         return false;
     }
-    /* take_payload() reports a failure. */
-    entry_cache_try_payload(cache, group->replica->log, group->index, group->applied + 1,
-                            READ_WAIT_MS, &start, &error);
+    /* take_payload() reports any other failure. */
+    if (entry_cache_try_payload(cache, group->replica->log, group->index, group->applied + 1,
+                                READ_WAIT_MS, &start, &error) == LOOM_E_BUSY) {
+        retry_later(group);
+        return false;
+    }
     return member_prepay(group, bytes + log_entry_growth_bytes(start));
 }
 
