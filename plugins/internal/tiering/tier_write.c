@@ -336,8 +336,11 @@ static bool tick_backend(struct tier *tier, uint64_t now_ms)
     /* Otherwise only a write would end the failure, and none may be due after keys were deleted. */
     if (tier->counts.write_failure == LOOM_E_NOSPACE &&
         LOAD_RELAXED(tier->stored_bytes) < tier->capacity_bytes / 2 &&
-        now_ms >= LOAD_RELAXED(tier->paused_until_ms) + REGROW_MS + PAUSE_MS)
-        check_batch(tier, 0);
+        now_ms >= LOAD_RELAXED(tier->paused_until_ms) + REGROW_MS + PAUSE_MS) {
+        LOG_INFO("storage", "storage backend no longer full: %s holds half of what it held",
+                 tier->settings.backend->name);
+        STORE_RELAXED(tier->counts.write_failure, 0);
+    }
     if (tier->ops->tick == NULL) return false;
     STORE_RELAXED(tier->writer_since_ms, now_ms);
     bool more = tier->ops->tick(tier->instance->self);
