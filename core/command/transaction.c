@@ -272,21 +272,6 @@ static bool run_commands(struct call *exec, struct transaction *t)
 
 bool (*transaction_run)(struct call *exec, struct transaction *t) = run_commands;
 
-int transaction_set_error(struct transaction *t, struct queued *q, const char *error)
-{
-    char *text = scratch_take(&t->scratch, strlen(error) + 4);
-
-    if (text == NULL) return LOOM_E_NOMEM;
-    arguments_drop(q->argc, q->blobs);
-    q->blobs = NULL;
-    q->argc = 1;
-    /* Any command that accesses no data works as a placeholder. */
-    q->command = command_find(slice_of("multi", 5));
-    q->has_reply = true;
-    q->argv[0] = slice_of(text, (size_t)sprintf(text, "-%s\r\n", error));
-    return 0;
-}
-
 /* run_deferred() runs the deferred commands, and inserts their replies. The reply of EXEC begins at
  * the position `start`, where reply_waiting() was `offset`. */
 static void run_deferred(struct call *exec, struct transaction *t, size_t start, size_t offset)

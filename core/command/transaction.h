@@ -140,9 +140,6 @@ int transaction_add(struct transaction *t, const struct call *call);
  * The caller holds all locks that they need. It returns false if it wrote an error instead. A
  * module may replace the function during startup with one that wraps it. */
 extern bool (*transaction_run)(struct call *exec, struct transaction *t);
-/* transaction_set_error() makes `error` the reply of the queued command q, which then does not run.
- * The text must begin with the error code. The function returns 0 or LOOM_E_NOMEM. */
-int transaction_set_error(struct transaction *t, struct queued *q, const char *error);
 /* transaction_destroy() frees a transaction, including its queue and its fingerprints. Its watches
  * must already be released. */
 void transaction_destroy(struct transaction *t);

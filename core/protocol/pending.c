@@ -325,8 +325,9 @@ size_t resp_pending_bytes(const struct resp_pending *p)
 uint64_t resp_missing_bytes(const struct resp_pending *p)
 {
     if (p == NULL || p->n_args == 0) return 0;
-    bool is_in_body = p->state == PENDING_BODY;
-    uint64_t each = (p->n_taken - (is_in_body ? p->n_body : 0)) / p->n_args + sizeof *p->args;
+    bool is_in_body = p->state == PENDING_BODY, is_typical = is_in_body && p->blob == NULL;
+    uint64_t known = p->n_taken - (is_in_body ? p->n_body : 0) + (is_typical ? p->body_bytes : 0);
+    uint64_t each = known / (p->n_args + is_typical) + sizeof *p->args;
 
     return (p->blob != NULL ? p->body_bytes + 2 - p->blob_capacity : 0) +
            (p->n_expected - p->n_args - is_in_body) * each;

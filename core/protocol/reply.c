@@ -265,24 +265,22 @@ static struct reply_blob *blob_slot(struct reply *reply)
     return &reply->blobs[reply->n_blobs];
 }
 
-/* blob_push() appends a blob to the output. If it returns true, the caller must take a reference to
- * the blob for the reply. */
-static bool blob_push(struct reply *reply, struct blob *blob, const char *from, size_t n)
+void reply_blob_raw(struct reply *reply, struct blob *blob, const char *from, size_t n)
 {
     struct reply_blob *slot;
 
-    if (reply->failed != REPLY_NO_FAILURE) return false;
+    if (reply->failed != REPLY_NO_FAILURE) return;
     if (!fits_limit(reply, 0, n)) {
         fail(reply, REPLY_OVER_LIMIT);
-        return false;
+        return;
     }
     slot = blob_slot(reply);
-    if (slot == NULL) return false;
+    if (slot == NULL) return;
     *slot = (struct reply_blob){reply->bytes, blob, from, n};
     reply->n_blobs++;
     reply->blob_bytes += n;
     set_end(reply);
-    return true;
+    blob_hold(blob);
 }
 
 void reply_blob(struct reply *reply, struct blob *blob, const char *from, size_t n)
@@ -292,33 +290,8 @@ void reply_blob(struct reply *reply, struct blob *blob, const char *from, size_t
         return;
     }
     reply_head_only(reply, '$', n);
-    if (!blob_push(reply, blob, from, n)) return;
-    blob_hold(blob);
+    reply_blob_raw(reply, blob, from, n);
     reply_raw(reply, "\r\n", 2);
-}
-
-#define RELAY_COPY_MAX 4096u
-
-void reply_relay(struct reply *reply, struct blob *blob)
-{
-    const char *at = blob_data(blob), *from = at, *end = at + blob->bytes, *newline;
-
-    while ((newline = memchr(at, '\n', (size_t)(end - at))) != NULL) {
-        uint64_t n = 0;
-        bool sized = (*at == '$' || *at == '=') && newline - at > 2 &&
-                     bytes_to_u64(slice_of(at + 1, (size_t)(newline - at) - 2), &n) &&
-                     n < (uint64_t)(end - newline);
-
-        at = newline + 1;
-        if (!sized) continue;
-        if (n > RELAY_COPY_MAX) {
-            reply_raw(reply, from, (size_t)(at - from));
-            if (blob_push(reply, blob, at, n)) blob_hold(blob);
-            from = at + n;
-        }
-        at += n;
-    }
-    reply_raw(reply, from, (size_t)(end - from));
 }
 
 size_t reply_later(struct reply *reply)
@@ -479,7 +452,7 @@ void reply_copy(struct reply *to, const struct reply *from, size_t offset, size_
         size_t step = chunk.len - offset < n ? chunk.len - offset : n;
 
         if (blob == NULL) reply_raw(to, chunk.data + offset, step);
-        else if (blob_push(to, blob->blob, chunk.data + offset, step)) blob_hold(blob->blob);
+        else reply_blob_raw(to, blob->blob, chunk.data + offset, step);
         offset = 0;
         n -= step;
     }

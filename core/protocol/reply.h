@@ -217,11 +217,9 @@ void reply_verbatim(struct reply *reply, const char *kind, struct loom_slice tex
 void reply_error(struct reply *reply, const char *format, ...) LOOM_PRINTF(2, 3);
 
 /* reply_blob() writes n bytes of a blob, starting at `from`, as a bulk string without copying them.
- * It takes a reference to the blob. */
+ * It takes a reference to the blob. reply_blob_raw() does the same without the framing of RESP. */
 void reply_blob(struct reply *reply, struct blob *blob, const char *from, size_t n);
-/* reply_relay() appends a blob that already contains RESP-encoded replies. Long strings in it are
- * sent without copying, and the rest is copied. */
-void reply_relay(struct reply *reply, struct blob *blob);
+void reply_blob_raw(struct reply *reply, struct blob *blob, const char *from, size_t n);
 
 /* reply_later() reserves space for the header of an array or map of still unknown length, and
  * returns its offset. reply_array_at() or reply_map_at() fills in the header. Fill in nested

@@ -546,6 +546,10 @@ static void on_readable(uv_stream_t *stream, ssize_t status, const uv_buf_t *emp
     uv_buf_t buffer;
 
     (void)status, (void)empty;
+    if (conn->loop->reply_step_bytes < CONN_REPLY_STEP_BYTES && requests_must_pause(conn)) {
+        requests_pause(conn);
+        return;
+    }
     for (int i = 1; !conn->queued && !conn->loop->defers_reads; i++) {
         conn_read_buffer(conn, &buffer);
         long n = syscall(SYS_recvfrom, conn->fd, buffer.base, buffer.len, 0, NULL, NULL);

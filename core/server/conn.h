@@ -84,6 +84,7 @@ struct conn {
     /* The client's own charge, and the atomic charge for the memory of modules (conn_memory.h). */
     uint32_t memory_kib, module_kib;
     uint32_t transit_kib, requests_kib; /* These are parts of memory_kib, and they overlap. */
+    uint32_t coming_kib;                /* This is reserved for the rest of a request. */
     /* Other threads access the next three bytes. They have a word of their own, because a compiler
      * may read adjacent flags with one load, which would race with those threads. */
     uint8_t used_slots; /* See client_used_slots(). */

@@ -16,8 +16,9 @@
 
 #define SCARCE_STEP_BYTES (4u << 10) /* This replaces CONN_REPLY_STEP_BYTES. */
 #define BUDGET_MIN_BYTES (2 << 20)
-#define QUIET_MS 500    /* A client that has neither read nor written for this long is stalled. */
-#define LOGGED_COPIES 3 /* A write is copied this often on its way to the WAL or to a peer. */
+#define QUIET_MS 500     /* A client that has neither read nor written for this long is stalled. */
+#define LOGGED_COPIES 3  /* A write is copied this often on its way to the WAL or to a peer. */
+#define COMING_FACTOR 32 /* A client is trusted to send this multiple of what it has sent. */
 #define WAIT_MAX_MS 30000
 #define RETRY_MS 50   /* A command whose need is unknown runs again after at least this time. */
 #define GUESSES_MAX 6 /* The waits without a visible cause, which add up to about 2 seconds. */
@@ -87,6 +88,10 @@ static bool set_charge(struct conn *conn, uint64_t kept, uint64_t requests, uint
     bool waits = wait_of(conn)->holds_commands || wait_of(conn)->holds_input;
 
     if (is_exempt(conn)) kept = requests = replies = 0;
+    /* A reservation ends with its request, or if the client stalls. */
+    if (conn->coming_kib != 0 && (requests >> 10 < MAX(conn->requests_kib, 1) ||
+                                  conn->loop->now_ms > conn->active_ms + QUIET_MS))
+        set_amount(&conn->coming_kib, &server->client_coming_kib, 0);
     set_amount(&conn->memory_kib, &server->client_memory_kib, kept + requests + replies);
     set_amount(&conn->transit_kib, &server->client_transit_kib, (waits ? 0 : requests) + replies);
     set_amount(&conn->requests_kib, &server->client_requests_kib, requests);
@@ -330,13 +335,18 @@ static bool has_begun_request(const struct conn *conn)
 {
     uint64_t held = conn->requests != NULL ? conn->requests->held_bytes : 0;
 
-    return conn_input_bytes(conn) + held > 2 * CONN_ORDINARY_BYTES;
+    return conn->coming_kib != 0 || conn_input_bytes(conn) + held > 2 * CONN_ORDINARY_BYTES;
+}
+
+static uint64_t others_coming_kib(const struct conn *conn)
+{
+    return LOAD_RELAXED(conn->loop->server->client_coming_kib) - conn->coming_kib;
 }
 
 /* A client does not wait for subscriptions, for open transactions, or for others that wait. */
 static bool others_return_memory(const struct conn *conn, uint64_t budget)
 {
-    return LOAD_RELAXED(conn->loop->server->client_transit_kib) >
+    return LOAD_RELAXED(conn->loop->server->client_transit_kib) + others_coming_kib(conn) >
            conn->transit_kib + (budget >> 13);
 }
 
@@ -347,8 +357,8 @@ static bool may_take(const struct conn *conn, uint64_t bytes)
 {
     const struct server *server = conn->loop->server;
     const struct conn_wait *first = LOAD_RELAXED(server->memory_queue.first);
-    uint64_t budget = conn_memory_budget(server), total = charged_total(server) + bytes;
-    uint64_t own = conn_memory_bytes(conn) + bytes;
+    uint64_t total = charged_total(server) + (others_coming_kib(conn) << 10) + bytes;
+    uint64_t budget = conn_memory_budget(server), own = conn_memory_bytes(conn) + bytes;
     bool has_begun = has_begun_request(conn);
 
     if (own <= CONN_ORDINARY_BYTES || total + 7 * own <= budget / 8 * 7 || is_exempt(conn) ||
@@ -358,7 +368,7 @@ static bool may_take(const struct conn *conn, uint64_t bytes)
     return total <= budget / 8 * (has_begun ? 7 : 6) || !others_return_memory(conn, budget);
 }
 
-/* begin_wait() keeps the position of a client that is in the queue already. */
+/* begin_wait() keeps the position of a client that is in the queue, or that has had its turn. */
 static bool begin_wait(struct conn *conn, uint64_t bytes)
 {
     struct memory_queue *queue = &conn->loop->server->memory_queue;
@@ -369,7 +379,8 @@ static bool begin_wait(struct conn *conn, uint64_t bytes)
     t->memory.bytes = bytes;
     if (t->memory.since_ms == 0) {
         t->memory.since_ms = conn->loop->now_ms;
-        TAILQ_INSERT_TAIL(&queue->all, &t->memory, link);
+        if (conn->coming_kib != 0) TAILQ_INSERT_HEAD(&queue->all, &t->memory, link);
+        else TAILQ_INSERT_TAIL(&queue->all, &t->memory, link);
         STORE_RELAXED(queue->first, TAILQ_FIRST(&queue->all));
     }
     pthread_mutex_unlock(&queue->lock);
@@ -448,13 +459,10 @@ bool conn_memory_holds_blocking_command(const struct conn *conn)
            !requests_are_pending(conn);
 }
 
-/* input_need() returns the memory that the rest of an incomplete request needs, or 0 if the request
- * is ordinary. Only RESP tells its size. */
-static uint64_t input_need(const struct conn *conn)
+/* input_need() returns the memory for the missing `bytes` of a request, or 0 if it is ordinary. */
+static uint64_t input_need(const struct conn *conn, uint64_t held, uint64_t bytes)
 {
     const struct server *server = conn->loop->server;
-    uint64_t held = conn_input_bytes(conn);
-    uint64_t bytes = conn->protocol != NULL ? held : resp_missing_bytes(conn->pending);
     /* The requests that are already on their way to other nodes will be copied too. */
     uint64_t earlier = server->routes_reads && !has_begun_request(conn)
                            ? LOAD_RELAXED(server->client_requests_kib) << 10
@@ -466,19 +474,28 @@ static uint64_t input_need(const struct conn *conn)
     return bytes + copies - MIN(copies, conn_memory_budget(server) / 8);
 }
 
+/* The rest of an admitted request is reserved. Requests would otherwise grow side by side, until
+ * they leave no memory in which one of them could run. Only RESP tells the size of a request. */
 bool conn_memory_holds_input(struct conn *conn)
 {
-    uint64_t bytes = input_need(conn);
+    struct server *server = conn->loop->server;
+    uint64_t held = conn_input_bytes(conn);
+    uint64_t missing = conn->protocol != NULL ? held : resp_missing_bytes(conn->pending);
+    uint64_t bytes = input_need(conn, held, missing);
     bool was_held = wait_of(conn)->holds_input;
 
     if (bytes != 0 && wait_of(conn)->since_ms != 0 && !was_held) return true; /* A command waits. */
-    bool holds =
-        bytes != 0 &&
-        (!may_take(conn, bytes) || (!resp_reserve(conn->pending) && waiting_helps(conn))) &&
-        begin_wait(conn, bytes);
+    bool is_reserved = conn->coming_kib != 0 && missing >> 10 <= conn->coming_kib &&
+                       charged_total(server) + missing <= conn_memory_budget(server);
+    bool holds = bytes != 0 &&
+                 (!(is_reserved || may_take(conn, bytes)) ||
+                  (!resp_reserve(conn->pending) && waiting_helps(conn))) &&
+                 begin_wait(conn, bytes);
 
     if (holds != was_held) conn->requests->memory.holds_input = holds;
     if (bytes != 0) charge_conn(conn, 0);
+    set_amount(&conn->coming_kib, &server->client_coming_kib,
+               holds || bytes == 0 ? 0 : MIN(missing, COMING_FACTOR * held));
     if (was_held) conn_memory_end_wait(conn);
     return holds;
 }

@@ -6,9 +6,11 @@
  *
  * 1. Above a quarter of the budget, a client must read its replies before it runs more commands.
  * 2. A request or reply above CONN_ORDINARY_BYTES waits in a queue until it fits. A request waits
- *    in its socket. A reply is discarded, and its command runs again. So does a write that was
- *    refused for lack of memory, because it has changed nothing. If no memory is in transit, the
- *    first client goes on. If it is refused then, a larger one is evicted, or else it fails.
+ *    in its socket, and its rest is reserved once it is admitted. A reply is discarded, and its
+ *    command runs again. So does a write that was refused for lack of memory, because it has
+ *    changed nothing. If no memory is in transit, the first client goes on. If it is refused then,
+ *    a larger one is evicted, or else it fails, after two seconds of retries if it was queued.
+ *    Smaller requests wait only for the WAL or a peer to catch up (requests_must_pause()).
  * 3. The largest client is evicted, which means disconnected, if the budget is exceeded, or if it
  *    makes no progress while another has waited for CONN_STALL_MS. Requests and replies in
  *    transit may exceed the budget, so that any stored value can be transferred. A client is

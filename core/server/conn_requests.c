@@ -212,18 +212,6 @@ bool requests_are_pending(const struct conn *conn)
     return conn->requests != NULL && conn->requests->first != NULL;
 }
 
-void requests_append_pushes(struct conn *conn, struct reply *pushes)
-{
-    if (!requests_are_pending(conn)) {
-        reply_move_rest(&conn->loop->reply, pushes, 0);
-        return;
-    }
-    struct pending_reply *queued = pending_reply_new_done(pushes, false);
-
-    if (queued != NULL) requests_append(conn->requests, queued);
-    else conn_close(conn, "out of memory for queued replies");
-}
-
 /* keeps_waiting() returns true if the request's reply must not be sent, because the command blocks
  * or continues to block. */
 static bool keeps_waiting(struct conn *conn, struct pending_reply *request, struct reply *reply)

@@ -54,9 +54,6 @@ static inline void requests_served(struct conn *conn)
 }
 /* requests_are_pending() returns true if the connection has requests with unsent replies. */
 bool requests_are_pending(const struct conn *conn);
-/* requests_append_pushes() moves push messages to the end of the connection's pending replies, or
- * into loop->reply if there are none. It closes the connection if memory runs out. */
-void requests_append_pushes(struct conn *conn, struct reply *pushes);
 /* requests_postpone() holds the running command, which must not be inside MULTI and must not write
  * a reply. The command runs again after requests_wake() or at the next tick. It returns false if
  * memory ran out. */
@@ -74,6 +71,10 @@ void requests_queue_fatal_error(struct conn *conn, const char *error);
 /* requests_pause_if_full() stops reading from a client that has too many pending requests, whose
  * request must wait for memory, or while the submit queue is congested. */
 void requests_pause_if_full(struct conn *conn);
+/* If requests_must_pause() returns true before a read, the caller calls requests_pause() instead,
+ * and the input waits in its socket until earlier requests have finished. */
+bool requests_must_pause(const struct conn *conn);
+void requests_pause(struct conn *conn);
 /* requests_process() submits the collected requests to the WAL and sends the replies of the
  * completed requests. It repeats both steps while replies allow held commands to run. */
 void requests_process(struct loop *loop);

@@ -42,6 +42,7 @@ struct request_ops {
     /* congested() returns true if too many requests are in progress, so that the loop must stop
      * reading from clients. */
     bool (*congested)(const struct submit_queue *queue);
+    uint64_t (*bytes)(const struct submit_queue *queue); /* The size of those requests. */
     /* wait_limit_ms() returns the time for which a client may wait for a request while a disk fault
      * keeps requests from completing. It returns 0 if there is no such fault. */
     uint32_t (*wait_limit_ms)(const struct submit_queue *queue);

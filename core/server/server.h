@@ -107,7 +107,7 @@ struct server {
     uint64_t socket_bytes;
     bool was_full;
     struct memory_queue memory_queue;
-    uint64_t client_transit_kib, client_requests_kib; /* The sums of the amounts in struct conn. */
+    uint64_t client_transit_kib, client_requests_kib, client_coming_kib; /* See struct conn. */
     uint64_t memory_available_ms;   /* The last tick at which some memory was available. */
     bool is_memory_overdue;         /* An atomic flag that is true if that was too long ago. */
     uint64_t memory_searched_bytes; /* The clients' memory at the last search for the largest. */

@@ -5,7 +5,7 @@ import resource
 
 import pytest
 
-from kit.containers import MODES, Containers, figures, full_node
+from kit.containers import MODES, Containers, figures, full_node, value_of
 from kit.kinds import clustered
 from kit.pki import Authority
 from kit.pressure import MIB, send_only
@@ -14,6 +14,10 @@ from kit.wire import Closed, command
 
 pytestmark = pytest.mark.defaults("snapshot.entries")
 VALUE = b"v" * 10_000
+
+
+def allow_many_clients():
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
 
 
 def burst(node, n, request, n_replies=1):
@@ -43,10 +47,10 @@ def pipelines(node, wire):
         [b"%d" % i for i in range(40)]
 
 
-def at_once(node, commands_of):
-    """Returns the replies to 40 pipelines that all arrive before the node has seen the size of any reply."""
+def at_once(node, commands_of, n=40):
+    """Returns the replies to n pipelines that all arrive before the node has seen the size of any reply."""
     with contextlib.ExitStack() as stack, concurrent.futures.ThreadPoolExecutor(40) as threads:
-        wires = [stack.enter_context(node.wire(receive_bytes=32768)) for _ in range(40)]
+        wires = [stack.enter_context(node.wire(receive_bytes=32768)) for _ in range(n)]
         for wire in wires:  # The small replies of an earlier pipeline must not count.
             wire.send(command("DEL", "{t}") + command("MGET", *["{t}"] * 3) + command("PING"))
             assert [wire.reply() for _ in range(3)][-1] == "PONG"
@@ -54,7 +58,7 @@ def at_once(node, commands_of):
         for i, wire in enumerate(wires):
             wire.send(b"".join(command(*words) for words in commands_of(i)))
         node.resume()
-        return list(threads.map(lambda i: [wires[i].reply() for _ in commands_of(i)], range(40)))
+        return list(threads.map(lambda i: [wires[i].reply() for _ in commands_of(i)], range(n)))
 
 
 def large_replies_between_writes(node, wire):
@@ -99,17 +103,23 @@ def uploads(node, wire):
 
 
 def uploads_of_many_arguments(node, wire):
-    assert burst(node, 40, lambda i: command("RPUSH", f"list{i}", *[VALUE] * 100)) == [100] * 40
+    assert burst(node, 120, lambda i: command("RPUSH", f"list{i}", *[VALUE] * 100)) == [100] * 120
+
+
+def many_ordinary_uploads(node, wire):
+    replies = at_once(node, lambda i: [("SET", i, value_of(i, 60_000))], 600)
+    assert replies == [["OK"]] * 600
 
 
 BURSTS = (copied_replies, many_medium_replies, pipelines, large_replies_between_writes, scripts, transactions,
-          large_values, pops, uploads, uploads_of_many_arguments)
+          large_values, pops, uploads, uploads_of_many_arguments, many_ordinary_uploads)
 
 
 @pytest.mark.parametrize("mode, mib", [*(pytest.param(mode, 128, marks=pytest.mark.slow) for mode in MODES[:2]),
                                        *(pytest.param(mode, 256, marks=pytest.mark.long) for mode in MODES[2:])])
 def test_clients_that_read_wait_their_turn(scene, mode, mib):
     """The requests or replies of each burst exceed the work memory."""
+    allow_many_clients()
     nodes = Containers(scene, mode, mib, eviction__policy="lru").fill()
     with nodes[0].wire() as wire:
         for one in BURSTS:
@@ -130,8 +140,26 @@ def test_clients_that_never_read_make_way_for_one_that_waits(scene):
         assert wire.ask("MGET", *["k"] * 700) == [VALUE] * 700 and wire.ask("DBSIZE") == n_keys
 
 
+def test_a_stalled_upload_loses_its_reservation(scene):
+    node = scene.node(server__client_memory_max="16MiB")
+    with node.wire() as stalled, node.wire(limit_s=7) as wire:
+        assert wire.ask("SET", "k", VALUE) == "OK"
+        stalled.send(command("RPUSH", "list", *[VALUE] * 1000)[:MIB // 2])
+        until(lambda: figures(node)["mem_clients_charged"] >= MIB // 2, "the beginning of the upload")
+        assert wire.ask("MGET", *["k"] * 1000) == [VALUE] * 1000 and figures(node)["evicted_clients"] == 0
+
+
+@pytest.mark.long
+def test_ordinary_uploads_over_tls_wait_for_the_wal(scene):
+    allow_many_clients()
+    node = Authority(scene).node(**TIGHT, persistence__dir=scene.directory / "data")
+    with node.wire() as wire:
+        until(lambda: wire.ask("SET", "k", 1) == "OK", "the end of recovery")
+        many_ordinary_uploads(node, wire)
+
+
 def test_a_subscriber_is_not_closed_for_larger_ones(scene):
-    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    allow_many_clients()
     node = full_node(scene, 64, server__threads=1)
     with contextlib.ExitStack() as stack, node.wire() as wire, node.wire() as small:
         small.ask("SUBSCRIBE", "news")

@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/command/arguments.h"
 #include "core/command/transaction.h"
 #include "core/command/unit.h"
 #include "core/server/audit.h"
@@ -314,6 +315,22 @@ static bool accesses_data(const struct call *call)
            (category_bits(call->command) & LOOM_CATEGORY_PUBSUB);
 }
 
+/* refuse_queued() makes `error` the reply of the queued command q, which then does not run. */
+static int refuse_queued(struct transaction *t, struct queued *q, const char *error)
+{
+    char *text = scratch_take(&t->scratch, strlen(error) + 4);
+
+    if (text == NULL) return LOOM_E_NOMEM;
+    arguments_drop(q->argc, q->blobs);
+    q->blobs = NULL;
+    q->argc = 1;
+    /* Any command that accesses no data works as a placeholder. */
+    q->command = command_find(slice_of("multi", 5));
+    q->has_reply = true;
+    q->argv[0] = slice_of(text, (size_t)sprintf(text, "-%s\r\n", error));
+    return 0;
+}
+
 /* authorize_queued() checks the queued commands again at EXEC, because the permissions may have
  * changed since they were queued. */
 static enum execute_action authorize_queued(struct call *call)
@@ -341,7 +358,7 @@ static enum execute_action authorize_queued(struct call *call)
                  "NOPERM ACLs rules changed between the moment the transaction was accumulated and "
                  "the EXEC call. This command is no longer allowed for the following reason: %s",
                  reasons[refusal.kind]);
-        if (transaction_set_error(t, q, error) != 0) return auth_refuse(call, REQUEST_NO_MEMORY);
+        if (refuse_queued(t, q, error) != 0) return auth_refuse(call, REQUEST_NO_MEMORY);
     }
     return EXECUTE_NOW;
 }

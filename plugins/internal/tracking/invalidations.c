@@ -6,7 +6,7 @@
  * the store's fence. The fence holds back the replies to writes until that thread has sent the
  * record. */
 #include "core/base/mem_limit.h"
-#include "core/server/conn_requests.h"
+#include "core/server/conn_suspend.h"
 #include "plugins/internal/tracking/tracking.h"
 
 /* Size limit of a receiver's buffer. On overflow, its records are replaced by one invalidation of
@@ -219,6 +219,19 @@ static void invalidations_encode(const struct conn *conn, const struct reply *in
     }
 }
 
+/* append_pushes() moves the messages behind the replies that the connection still awaits. */
+static void append_pushes(struct conn *conn, struct reply *pushes)
+{
+    if (!requests_are_pending(conn)) {
+        reply_move_rest(&conn->loop->reply, pushes, 0);
+        return;
+    }
+    struct pending_reply *queued = pending_reply_new_done(pushes, false);
+
+    if (queued != NULL) requests_append(conn->requests, queued);
+    else conn_close(conn, "out of memory for queued replies");
+}
+
 /* A read in progress may return a value that has just been invalidated, and its key is no longer
  * tracked. The invalidation is therefore sent again after that reply. Waiting for the read instead
  * could deadlock, because an earlier write on this connection may be waiting for another
@@ -240,7 +253,7 @@ void invalidations_send(struct conn *conn)
     invalidations_encode(conn, &after_replies, &later);
     if (later.failed != REPLY_NO_FAILURE)
         conn_close(conn, "cannot send tracking invalidations: out of memory");
-    else if (reply_waiting(&later) > 0) requests_append_pushes(conn, &later);
+    else if (reply_waiting(&later) > 0) append_pushes(conn, &later);
     reply_free(&before_replies);
     reply_free(&after_replies);
     reply_free(&later);

@@ -49,6 +49,7 @@ const struct request_ops wal_request_ops = {
     .tick = submit_queue_tick,
     .applies = submit_queue_applies,
     .congested = submit_queue_congested,
+    .bytes = submit_queue_bytes,
     .wait_limit_ms = submit_queue_wait_limit_ms,
     .abandon_overdue = requests_abandon_overdue,
     .review = review_request,

@@ -333,6 +333,31 @@ static bool read_replies(struct group *group, struct forward_batch *batch, uint3
     return n == 0 && unpack_left(u) == 0;
 }
 
+#define RELAY_COPY_MAX_BYTES 4096u
+
+/* relay_reply() appends a blob that contains RESP. Long strings in it are sent without copying. */
+static void relay_reply(struct reply *reply, struct blob *blob)
+{
+    const char *at = blob_data(blob), *from = at, *end = at + blob->bytes, *newline;
+
+    while ((newline = memchr(at, '\n', (size_t)(end - at))) != NULL) {
+        uint64_t n = 0;
+        bool sized = (*at == '$' || *at == '=') && newline - at > 2 &&
+                     bytes_to_u64(slice_of(at + 1, (size_t)(newline - at) - 2), &n) &&
+                     n < (uint64_t)(end - newline);
+
+        at = newline + 1;
+        if (!sized) continue;
+        if (n > RELAY_COPY_MAX_BYTES) {
+            reply_raw(reply, from, (size_t)(at - from));
+            reply_blob_raw(reply, blob, at, n);
+            from = at + n;
+        }
+        at += n;
+    }
+    reply_raw(reply, from, (size_t)(end - from));
+}
+
 /* read_chunk() reads one chunk of a large reply. It returns false if the chunk is malformed. After
  * a gap, the reply is treated as lost. */
 static bool read_chunk(struct submit_queue *queue, struct forward_batch *batch, struct unpack *u)
@@ -360,7 +385,7 @@ static bool read_chunk(struct submit_queue *queue, struct forward_batch *batch, 
     bool was_refusable = mem_set_refusable(true); /* A reply of short strings is copied whole. */
 
     reply_begin(&queue->reply, request->proto, 0);
-    reply_relay(&queue->reply, batch->large);
+    relay_reply(&queue->reply, batch->large);
     mem_set_refusable(was_refusable);
     request_keep_reply(request, &queue->reply);
     blob_drop(batch->large);

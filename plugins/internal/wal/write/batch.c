@@ -4,10 +4,9 @@
 #include "core/base/mem_limit.h"
 #include "core/command/arguments.h"
 #include "core/command/transaction.h"
+#include "core/server/conn_memory.h"
 #include "plugins/internal/acl/permissions.h"
 #include "plugins/internal/wal/records/transaction_log.h"
-
-#define LARGE_COMMAND_BYTES (64u << 10)
 
 /* A batch is flushed when it exceeds this size. This limits the work done in one hold of the
  * group's lock. */
@@ -28,14 +27,15 @@ enum execute_action submit_queue_refuse(struct submit_queue *queue, struct call 
     return EXECUTE_TAKEN;
 }
 
-/* request_in_reserve() is for a large command that has waited for its turn, and whose copy was
- * refused anyway. The copy replaces the input buffer, so the reserve is needed only briefly. */
+/* request_in_reserve() is for a large command whose copy was refused after its upload had been
+ * admitted. To wait again, it would need a copy too. The copy replaces the input buffer, so the
+ * reserve is needed only briefly. */
 static __attribute__((noinline, cold)) struct request *
 request_in_reserve(struct submit_queue *queue, const struct call *call, const struct store_key *key)
 {
     uint64_t bytes = arguments_size(call).bytes;
 
-    if (bytes < LARGE_COMMAND_BYTES || bytes > mem_limit_get().reserve_bytes / 2) return NULL;
+    if (bytes < CONN_ORDINARY_BYTES || bytes > mem_limit_get().reserve_bytes / 2) return NULL;
     bool was_refusable = mem_set_refusable(false);
     struct request *request = request_new(queue, call, key);
 
