@@ -29,7 +29,7 @@
 #include "core/server/conn_memory.h"
 #include "core/server/conn_output.h"
 #include "core/server/conn_protocol.h"
-#include "core/server/conn_requests.h"
+#include "core/server/conn_suspend.h"
 #include "core/server/conn_unauth.h"
 #include "core/server/login.h"
 #include "core/server/module.h"
@@ -470,6 +470,7 @@ void conn_on_iteration_end(uv_check_t *check)
     struct loop *loop = check->data;
 
     conn_serve_reads(loop);
+    if (!LIST_EMPTY(&loop->suspended[SUSPEND_INPUT])) throttle_resume_paused(loop);
     loop->defers_reads = false;
 }
 
@@ -546,8 +547,8 @@ static void on_readable(uv_stream_t *stream, ssize_t status, const uv_buf_t *emp
     uv_buf_t buffer;
 
     (void)status, (void)empty;
-    if (conn->loop->reply_step_bytes < CONN_REPLY_STEP_BYTES && requests_must_pause(conn)) {
-        requests_pause(conn);
+    if (conn_memory_holds_read(conn)) {
+        conn_pause_reading(conn);
         return;
     }
     for (int i = 1; !conn->queued && !conn->loop->defers_reads; i++) {

@@ -19,9 +19,9 @@
 #define QUIET_MS 500     /* A client that has neither read nor written for this long is stalled. */
 #define LOGGED_COPIES 3  /* A write is copied this often on its way to the WAL or to a peer. */
 #define COMING_FACTOR 32 /* A client is trusted to send this multiple of what it has sent. */
-#define WAIT_MAX_MS 30000
-#define RETRY_MS 50   /* A command whose need is unknown runs again after at least this time. */
-#define GUESSES_MAX 6 /* The waits without a visible cause, which add up to about 2 seconds. */
+#define COMING_MS 1000   /* A slow client cannot keep others out for longer than this. */
+#define RETRY_MS 50      /* A command whose need is unknown runs again after at least this time. */
+#define GUESSES_MAX 6    /* The waits without a visible cause, which add up to about 2 seconds. */
 
 /* ---- charging -------------------------------------------------------------------------------- */
 
@@ -79,6 +79,12 @@ static void set_amount(uint32_t *own_kib, uint64_t *sum_kib, uint64_t bytes)
     STORE_RELAXED(*own_kib, (uint32_t)kib);
 }
 
+static void reserve_rest(struct conn *conn, uint64_t bytes)
+{
+    set_amount(&conn->coming_kib, &conn->loop->server->client_coming_kib,
+               conn->loop->now_ms < conn->admitted_ms + COMING_MS ? bytes : 0);
+}
+
 /* set_charge() sets the charge for everything except the modules' memory. The replies are in
  * transit, and so are the requests unless they wait. It returns true if the charge has grown. */
 static bool set_charge(struct conn *conn, uint64_t kept, uint64_t requests, uint64_t replies)
@@ -88,10 +94,10 @@ static bool set_charge(struct conn *conn, uint64_t kept, uint64_t requests, uint
     bool waits = wait_of(conn)->holds_commands || wait_of(conn)->holds_input;
 
     if (is_exempt(conn)) kept = requests = replies = 0;
-    /* A reservation ends with its request, or if the client stalls. */
-    if (conn->coming_kib != 0 && (requests >> 10 < MAX(conn->requests_kib, 1) ||
-                                  conn->loop->now_ms > conn->active_ms + QUIET_MS))
-        set_amount(&conn->coming_kib, &server->client_coming_kib, 0);
+    if (conn->admitted_ms != 0) {
+        if (requests >> 10 < MAX(conn->requests_kib, 1)) conn->admitted_ms = 0; /* It has ended. */
+        reserve_rest(conn, (uint64_t)conn->coming_kib << 10);
+    }
     set_amount(&conn->memory_kib, &server->client_memory_kib, kept + requests + replies);
     set_amount(&conn->transit_kib, &server->client_transit_kib, (waits ? 0 : requests) + replies);
     set_amount(&conn->requests_kib, &server->client_requests_kib, requests);
@@ -335,7 +341,7 @@ static bool has_begun_request(const struct conn *conn)
 {
     uint64_t held = conn->requests != NULL ? conn->requests->held_bytes : 0;
 
-    return conn->coming_kib != 0 || conn_input_bytes(conn) + held > 2 * CONN_ORDINARY_BYTES;
+    return conn->admitted_ms != 0 || conn_input_bytes(conn) + held > 2 * CONN_ORDINARY_BYTES;
 }
 
 static uint64_t others_coming_kib(const struct conn *conn)
@@ -362,7 +368,7 @@ static bool may_take(const struct conn *conn, uint64_t bytes)
     bool has_begun = has_begun_request(conn);
 
     if (own <= CONN_ORDINARY_BYTES || total + 7 * own <= budget / 8 * 7 || is_exempt(conn) ||
-        has_waited(conn, WAIT_MAX_MS))
+        has_waited(conn, CONN_WAIT_MAX_MS))
         return true;
     if (!has_begun && first != NULL && first != wait_of(conn)) return false;
     return total <= budget / 8 * (has_begun ? 7 : 6) || !others_return_memory(conn, budget);
@@ -374,12 +380,12 @@ static bool begin_wait(struct conn *conn, uint64_t bytes)
     struct memory_queue *queue = &conn->loop->server->memory_queue;
     struct conn_requests *t = requests_of(conn);
 
-    if (t == NULL || has_waited(conn, WAIT_MAX_MS)) return false;
+    if (t == NULL || has_waited(conn, CONN_WAIT_MAX_MS)) return false;
     pthread_mutex_lock(&queue->lock);
     t->memory.bytes = bytes;
     if (t->memory.since_ms == 0) {
         t->memory.since_ms = conn->loop->now_ms;
-        if (conn->coming_kib != 0) TAILQ_INSERT_HEAD(&queue->all, &t->memory, link);
+        if (conn->admitted_ms != 0) TAILQ_INSERT_HEAD(&queue->all, &t->memory, link);
         else TAILQ_INSERT_TAIL(&queue->all, &t->memory, link);
         STORE_RELAXED(queue->first, TAILQ_FIRST(&queue->all));
     }
@@ -478,7 +484,7 @@ static uint64_t input_need(const struct conn *conn, uint64_t held, uint64_t byte
  * they leave no memory in which one of them could run. Only RESP tells the size of a request. */
 bool conn_memory_holds_input(struct conn *conn)
 {
-    struct server *server = conn->loop->server;
+    const struct server *server = conn->loop->server;
     uint64_t held = conn_input_bytes(conn);
     uint64_t missing = conn->protocol != NULL ? held : resp_missing_bytes(conn->pending);
     uint64_t bytes = input_need(conn, held, missing);
@@ -494,8 +500,9 @@ bool conn_memory_holds_input(struct conn *conn)
 
     if (holds != was_held) conn->requests->memory.holds_input = holds;
     if (bytes != 0) charge_conn(conn, 0);
-    set_amount(&conn->coming_kib, &server->client_coming_kib,
-               holds || bytes == 0 ? 0 : MIN(missing, COMING_FACTOR * held));
+    if (holds || bytes == 0) conn->admitted_ms = 0;
+    else if (conn->admitted_ms == 0) conn->admitted_ms = conn->loop->now_ms;
+    reserve_rest(conn, MIN(missing, COMING_FACTOR * held));
     if (was_held) conn_memory_end_wait(conn);
     return holds;
 }

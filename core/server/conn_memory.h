@@ -10,7 +10,7 @@
  *    command runs again. So does a write that was refused for lack of memory, because it has
  *    changed nothing. If no memory is in transit, the first client goes on. If it is refused then,
  *    a larger one is evicted, or else it fails, after two seconds of retries if it was queued.
- *    Smaller requests wait only for the WAL or a peer to catch up (requests_must_pause()).
+ *    Smaller requests wait only for the WAL or a peer to catch up (conn_memory_holds_read()).
  * 3. The largest client is evicted, which means disconnected, if the budget is exceeded, or if it
  *    makes no progress while another has waited for CONN_STALL_MS. Requests and replies in
  *    transit may exceed the budget, so that any stored value can be transferred. A client is
@@ -22,8 +22,10 @@
 #define CORE_SERVER_CONN_MEMORY_H
 
 #include "core/server/conn.h"
+#include "core/server/request_ops.h"
 
 #define CONN_STALL_MS 8000
+#define CONN_WAIT_MAX_MS 30000
 #define CONN_ORDINARY_BYTES (64u << 10)
 /* A reply grows to this size without being charged, unless memory is scarce. */
 #define CONN_REPLY_STEP_BYTES (256u << 10)
@@ -66,6 +68,12 @@ bool conn_memory_holds_blocking_command(const struct conn *conn);
 /* conn_memory_holds_input() returns true, and suspends the connection, if the rest of its
  * incomplete request must wait. */
 bool conn_memory_holds_input(struct conn *conn);
+/* If conn_memory_holds_read() returns true before a read, the caller pauses reading instead. */
+static inline bool conn_memory_holds_read(struct conn *conn)
+{
+    return conn->loop->reply_step_bytes < CONN_REPLY_STEP_BYTES && conn->loop->queue != NULL &&
+           conn->loop->server->request_ops->holds_read(conn);
+}
 
 /* conn_memory_evict() closes the connection, and logs and counts the eviction. */
 void conn_memory_evict(struct conn *conn);

@@ -364,7 +364,6 @@ void requests_process(struct loop *loop)
     }
     /* Handle the remaining connections in the next event-loop iteration. */
     if (!LIST_EMPTY(&loop->ready)) uv_async_send(&loop->wake);
-    if (!LIST_EMPTY(&loop->suspended[SUSPEND_INPUT])) throttle_resume_paused(loop);
 }
 
 static void on_queue_wake(void *arg)

@@ -71,10 +71,6 @@ void requests_queue_fatal_error(struct conn *conn, const char *error);
 /* requests_pause_if_full() stops reading from a client that has too many pending requests, whose
  * request must wait for memory, or while the submit queue is congested. */
 void requests_pause_if_full(struct conn *conn);
-/* If requests_must_pause() returns true before a read, the caller calls requests_pause() instead,
- * and the input waits in its socket until earlier requests have finished. */
-bool requests_must_pause(const struct conn *conn);
-void requests_pause(struct conn *conn);
 /* requests_process() submits the collected requests to the WAL and sends the replies of the
  * completed requests. It repeats both steps while replies allow held commands to run. */
 void requests_process(struct loop *loop);

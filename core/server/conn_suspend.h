@@ -10,6 +10,8 @@
 #include "core/server/conn_requests.h"
 
 #define REQUESTS_MAX 4096u /* A connection with more pending requests is not read. */
+#define REQUESTS_SCARCE_BYTES_MAX                                                                  \
+    (256u << 10) /* Nor is one with more bytes, if memory is scarce. */
 
 /* A held command, stored as it was received. If argc is 0, the entry is instead a fatal error, and
  * argv[0] is its text. */
@@ -65,9 +67,11 @@ struct conn_requests {
     size_t held_bytes;  /* The part of `bytes` that belongs to held commands. */
     size_t reply_bytes; /* The memory of the replies of completed requests. */
     struct conn_wait memory;
-    bool keeps_reading;     /* True if a throttled client must not be paused. */
-    bool has_large_replies; /* True if the window applies to writes too. */
-    bool had_small_reply;   /* True if the pipeline's last reply that could be large was not. */
+    uint64_t unread_since_ms; /* The time at which request_ops.holds_read() held it, or 0. */
+    bool has_turn;            /* True if its next read must not be held. */
+    bool keeps_reading;       /* True if a throttled client must not be paused. */
+    bool has_large_replies;   /* True if the window applies to writes too. */
+    bool had_small_reply;     /* True if the pipeline's last reply that could be large was not. */
     bool ready; /* True while it is in loop->ready, the list of connections to process. */
     /* True while a module holds its next command. It then counts as a blocked client. */
     bool postponed;
@@ -107,7 +111,7 @@ void requests_count(struct loop *loop, struct pending_reply *request);
 /* requests_close_unheld() closes a connection whose command could not be held. */
 void requests_close_unheld(struct session *session);
 /* throttle_resume_paused() resumes reading from each paused connection that now has a small enough
- * backlog. At least one connection must be paused. */
+ * backlog. It runs once in an iteration, so that they are read before further ones get a turn. */
 void throttle_resume_paused(struct loop *loop);
 
 /* suspend_command() postpones the first held command until requests_wake() or the next tick. */

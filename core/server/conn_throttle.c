@@ -1,18 +1,14 @@
 /* This file applies backpressure to a connection (see conn_requests.h and conn_memory.h). It holds
  * the commands of a client that has not read its replies. It stops reading from a client that has
  * too many commands waiting, or whose request must wait for memory. */
-#include <sys/ioctl.h>
-
 #include "core/server/conn_memory.h"
 #include "core/server/conn_suspend.h"
 
 /* The server stops reading from a connection that has more pending requests, or more bytes of
- * requests and held commands, than these limits. The last applies while memory is scarce. */
+ * requests and held commands, than REQUESTS_MAX and this limit. */
 #define REQUESTS_BYTES_MAX (32u << 20)
-#define REQUESTS_SCARCE_BYTES_MAX (256u << 10)
 /* A throttled client that has read nothing for this long is probably blocked in a write. */
 #define WRITER_BLOCKED_MS 200
-#define TINY_INPUT_BYTES 512 /* So little input is read even while the WAL or a peer is behind. */
 
 /* ---- holding commands until the client has read ---------------------------------------------- */
 
@@ -70,26 +66,10 @@ static bool is_full(const struct conn_requests *t, uint32_t divisor)
     return loop->queue != NULL && loop->server->request_ops->congested(loop->queue);
 }
 
-/* is_behind() returns true if the loop's submitted requests exceed its part of the budget. */
-static bool is_behind(const struct loop *loop)
-{
-    const struct server *s = loop->server;
-
-    return loop->queue != NULL &&
-           s->request_ops->bytes(loop->queue) * s->n_loops > conn_memory_budget(s) / 4;
-}
-
-bool requests_must_pause(const struct conn *conn)
-{
-    int bytes;
-
-    return is_behind(conn->loop) && ioctl(conn->fd, FIONREAD, &bytes) == 0 &&
-           bytes > TINY_INPUT_BYTES;
-}
-
 void throttle_resume_paused(struct loop *loop)
 {
     struct requests_list list = {0};
+    uint64_t admitted_bytes = 0;
 
     /* Resuming can close or suspend connections, so they move to this list, oldest first. */
     for (struct conn_requests *t; (t = LIST_FIRST(&loop->suspended[SUSPEND_INPUT])) != NULL;) {
@@ -98,7 +78,8 @@ void throttle_resume_paused(struct loop *loop)
     }
     for (struct conn_requests *t; (t = LIST_FIRST(&list)) != NULL;) {
         suspend_end(t, SUSPEND_INPUT);
-        if (conn_memory_holds_input(t->conn) || is_full(t, 2) || is_behind(loop))
+        if (conn_memory_holds_input(t->conn) || is_full(t, 2) ||
+            (t->unread_since_ms != 0 && !loop->server->request_ops->gives_turn(t, &admitted_bytes)))
             suspend_begin(t, SUSPEND_INPUT);
         else conn_resume_reading(t->conn);
     }
@@ -109,13 +90,9 @@ void requests_pause_if_full(struct conn *conn)
     const struct conn_requests *t = conn->requests;
 
     if (conn->closing != CONN_OPEN || (t != NULL && is_suspended(t, SUSPEND_INPUT))) return;
-    if ((t != NULL && is_full(t, 1)) || (conn->pending_bytes != 0 && conn_memory_holds_input(conn)))
-        requests_pause(conn);
-}
-
-void requests_pause(struct conn *conn)
-{
-    if (requests_of(conn) == NULL) return;
+    if (!(t != NULL && is_full(t, 1)) &&
+        !(conn->pending_bytes != 0 && conn_memory_holds_input(conn)))
+        return;
     suspend_begin(conn->requests, SUSPEND_INPUT);
     conn_pause_reading(conn);
 }

@@ -11,6 +11,7 @@
 
 #include "core/command/pending_reply.h"
 
+struct conn;
 struct conn_requests;
 struct loop;
 
@@ -42,7 +43,10 @@ struct request_ops {
     /* congested() returns true if too many requests are in progress, so that the loop must stop
      * reading from clients. */
     bool (*congested)(const struct submit_queue *queue);
-    uint64_t (*bytes)(const struct submit_queue *queue); /* The size of those requests. */
+    /* holds_read() suspends a connection whose input must wait for earlier requests. gives_turn()
+     * is then asked in each iteration, oldest first, and adds what it lets in to the sum. */
+    bool (*holds_read)(struct conn *conn);
+    bool (*gives_turn)(struct conn_requests *t, uint64_t *admitted_bytes);
     /* wait_limit_ms() returns the time for which a client may wait for a request while a disk fault
      * keeps requests from completing. It returns 0 if there is no such fault. */
     uint32_t (*wait_limit_ms)(const struct submit_queue *queue);

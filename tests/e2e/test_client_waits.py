@@ -2,12 +2,14 @@
 import concurrent.futures
 import contextlib
 import resource
+import socket
 
 import pytest
 
 from kit.containers import MODES, Containers, figures, full_node, value_of
 from kit.kinds import clustered
 from kit.pki import Authority
+from kit.preload import preloaded
 from kit.pressure import MIB, send_only
 from kit.until import until
 from kit.wire import Closed, command
@@ -140,22 +142,15 @@ def test_clients_that_never_read_make_way_for_one_that_waits(scene):
         assert wire.ask("MGET", *["k"] * 700) == [VALUE] * 700 and wire.ask("DBSIZE") == n_keys
 
 
-def test_a_stalled_upload_loses_its_reservation(scene):
+def test_a_slow_upload_loses_its_reservation(scene):
     node = scene.node(server__client_memory_max="16MiB")
-    with node.wire() as stalled, node.wire(limit_s=7) as wire:
-        assert wire.ask("SET", "k", VALUE) == "OK"
-        stalled.send(command("RPUSH", "list", *[VALUE] * 1000)[:MIB // 2])
+    request = command("RPUSH", "list", *[VALUE] * 1300)
+    with node.wire() as slow, node.wire() as wire, concurrent.futures.ThreadPoolExecutor(1) as thread:
+        slow.send(request[:MIB // 2])
         until(lambda: figures(node)["mem_clients_charged"] >= MIB // 2, "the beginning of the upload")
-        assert wire.ask("MGET", *["k"] * 1000) == [VALUE] * 1000 and figures(node)["evicted_clients"] == 0
-
-
-@pytest.mark.long
-def test_ordinary_uploads_over_tls_wait_for_the_wal(scene):
-    allow_many_clients()
-    node = Authority(scene).node(**TIGHT, persistence__dir=scene.directory / "data")
-    with node.wire() as wire:
-        until(lambda: wire.ask("SET", "k", 1) == "OK", "the end of recovery")
-        many_ordinary_uploads(node, wire)
+        reply, rest = thread.submit(wire.ask, "SET", "k", b"x" * MIB), iter(request[MIB // 2:])
+        until(lambda: slow.send(bytes([next(rest)])) or reply.done(), "the other upload", 7)
+        assert reply.result() == "OK" and figures(node)["evicted_clients"] == 0
 
 
 def test_a_subscriber_is_not_closed_for_larger_ones(scene):
@@ -205,6 +200,67 @@ def waiting(node, wire, *words, then_get=False):
             until(lambda: f"cmd={words[0].lower()} ".encode() in
                   probe.ask("CLIENT", "LIST").replace(b"cmd=mget ", b"", 1), "the command to wait")
         yield
+
+
+def with_wal(scene, tls=False, **options):
+    options.update(TIGHT, server__persistence_enabled="true", persistence__sync="always",
+                   persistence__dir=scene.directory / "data")
+    node = Authority(scene).node(**options) if tls else scene.node(**options)
+    with node.wire() as wire:
+        until(lambda: wire.ask("SET", "k", VALUE) == "OK", "the end of recovery")
+    return node
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("tls", [False, True])
+def test_ordinary_uploads_wait_for_a_slow_wal_and_are_not_idle(scene, tls):
+    switch = scene.directory / "slow"
+    allow_many_clients()
+    node = with_wal(scene, tls, env=preloaded(sync_slow=switch), server__idle_timeout="2s")
+    switch.touch()
+    with contextlib.ExitStack() as stack:
+        wires = []
+        for i in range(380):
+            wires.append(stack.enter_context(node.wire()))
+            wires[-1].send(command("SET", i, value_of(i, 60_000)))
+        assert [wire.reply() for wire in wires] == ["OK"] * 380
+    switch.unlink()
+
+
+@pytest.mark.slow
+def test_writers_take_turns_at_a_slow_wal(scene):
+    switch = scene.directory / "slow"
+    node = with_wal(scene, env=preloaded(sync_slow=switch))
+    switch.touch()
+    wires, pipeline = [node.wire(limit_s=20) for _ in range(40)], command("SET", "k", VALUE) * 50
+
+    def write_until_closed(wire):
+        with contextlib.suppress(OSError, Closed):
+            while True:
+                wire.send(pipeline)
+
+    with concurrent.futures.ThreadPoolExecutor(40) as threads:
+        threads.map(write_until_closed, wires)
+        try:
+            assert [wire.reply() for wire in wires for _ in range(40)] == ["OK"] * 1600
+        finally:
+            switch.unlink()
+            for wire in wires:
+                wire.socket.shutdown(socket.SHUT_RDWR)
+
+
+@pytest.mark.slow
+@pytest.mark.defaults("persistence.stall_timeout")
+def test_no_input_waits_for_a_stalled_disk(scene):
+    switch = scene.directory / "hang"
+    node = with_wal(scene, env=preloaded(sync_hangs=switch))
+    with contextlib.ExitStack() as stack, node.wire(limit_s=15) as wire:
+        switch.touch()
+        stack.callback(switch.unlink)
+        for i in range(90):
+            stack.enter_context(node.wire()).send(command("SET", i, value_of(i, 60_000)))
+        until(lambda: figures(node)["mem_clients_charged"] > 4 * MIB, "the writes to pile up")
+        assert wire.ask("SET", "new", VALUE).startswith("MISCONF") and wire.ask("EXISTS", *["k"] * 1000) == 1000
 
 
 def test_tls_requests_arrive_whole_while_a_client_waits(scene):

@@ -13,7 +13,7 @@
 #include "core/server/conn.h"
 #include "core/server/conn_memory.h"
 #include "core/server/conn_output.h"
-#include "core/server/conn_requests.h"
+#include "core/server/conn_suspend.h"
 #include "core/server/conn_unauth.h"
 #include "core/server/login.h"
 #include "plugins/internal/tls/certificates.h"
@@ -406,8 +406,8 @@ static void deliver_plaintext(struct conn *conn)
 
 static void on_cipher_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
 {
-    const struct conn *conn = handle->data;
-    bool waits = conn->loop->defers_reads || requests_must_pause(conn);
+    struct conn *conn = handle->data;
+    bool waits = conn->loop->defers_reads || conn_memory_holds_read(conn);
 
     (void)suggested;
     *ret = uv_buf_init(conn->loop->filter->input, waits ? 0 : READ_BYTES);
@@ -418,7 +418,9 @@ static void on_cipher_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffe
     struct conn *conn = stream->data;
     struct conn_filter *t = conn->filter;
 
-    if (n == UV_ENOBUFS && requests_must_pause(conn)) requests_pause(conn);
+    /* libuv does not allow on_cipher_alloc() to stop reading. */
+    if (n == UV_ENOBUFS && conn->requests != NULL && is_suspended(conn->requests, SUSPEND_INPUT))
+        conn_pause_reading(conn);
     if (n <= 0) {
         conn_received(conn, n, buffer);
         return;

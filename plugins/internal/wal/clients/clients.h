@@ -2,6 +2,7 @@
  * (core/server/conn_requests.h). They serve a node with a WAL, and a node in cache mode.
  *
  *   requests.c   proposes and completes requests, and limits their number and their time
+ *   intake.c     makes input wait in its socket while too many requests are in flight
  *   review.c     lets a filter review a reply before it is sent
  *   retry.c      takes a request back that must wait for memory
  *
@@ -18,6 +19,8 @@ void requests_done(struct loop *loop, struct pending_reply *request);
 enum execute_action requests_propose(void *arg, struct call *call, const struct store_key *key);
 void requests_abandon_overdue(struct loop *loop);
 void requests_conclude(struct conn_requests *t, struct pending_reply *request);
+bool intake_holds_read(struct conn *conn);
+bool intake_gives_turn(struct conn_requests *t, uint64_t *admitted_bytes);
 bool review_request(struct conn_requests *t, struct pending_reply *request);
 
 /* review_begin() attaches a copy of the call to its request, or frees it if that is NULL. */

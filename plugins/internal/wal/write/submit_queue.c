@@ -283,8 +283,6 @@ bool submit_queue_congested(const struct submit_queue *queue)
            (r->cluster == NULL && replica_ready(r) && replica_writes_wait(r));
 }
 
-uint64_t submit_queue_bytes(const struct submit_queue *queue) { return queue->bytes_in_flight; }
-
 uint32_t submit_queue_wait_limit_ms(const struct submit_queue *queue)
 {
     const struct replica *r = queue->replica;

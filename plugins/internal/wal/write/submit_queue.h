@@ -58,8 +58,6 @@ bool submit_queue_applies(const struct submit_queue *queue, const struct partiti
 /* submit_queue_congested() returns true if too much is in flight. The caller should stop reading
  * from clients and check again after the next done(). */
 bool submit_queue_congested(const struct submit_queue *queue);
-/* submit_queue_bytes() returns the memory of the requests in flight. */
-uint64_t submit_queue_bytes(const struct submit_queue *queue);
 /* submit_queue_wait_limit_ms() returns the time for which a client should wait for its request
  * during a disk fault, or 0 if no fault delays requests. */
 uint32_t submit_queue_wait_limit_ms(const struct submit_queue *queue);
