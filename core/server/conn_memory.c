@@ -79,6 +79,7 @@ static void set_amount(uint32_t *own_kib, uint64_t *sum_kib, uint64_t bytes)
     STORE_RELAXED(*own_kib, (uint32_t)kib);
 }
 
+/* reserve_rest() keeps other large requests and replies out of the memory that this one needs. */
 static void reserve_rest(struct conn *conn, uint64_t bytes)
 {
     set_amount(&conn->coming_kib, &conn->loop->server->client_coming_kib,

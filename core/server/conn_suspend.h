@@ -9,9 +9,9 @@
 
 #include "core/server/conn_requests.h"
 
-#define REQUESTS_MAX 4096u /* A connection with more pending requests is not read. */
-#define REQUESTS_SCARCE_BYTES_MAX                                                                  \
-    (256u << 10) /* Nor is one with more bytes, if memory is scarce. */
+/* A connection is not read above this many requests, or this many bytes while memory is scarce. */
+#define REQUESTS_MAX 4096u
+#define REQUESTS_SCARCE_BYTES_MAX (256u << 10)
 
 /* A held command, stored as it was received. If argc is 0, the entry is instead a fatal error, and
  * argv[0] is its text. */

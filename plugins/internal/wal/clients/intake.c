@@ -11,9 +11,9 @@
 
 #define SMALL_INPUT_BYTES 4096 /* Reads and health checks are this small, and never wait. */
 
-/* has_room() returns true if the queue can take more than it has already let in. While the disk is
- * full or stalled, writes are refused, and so there is nothing to wait for. */
-static bool has_room(const struct loop *loop, uint64_t admitted_bytes)
+/* has_capacity() returns true if the queue can take more than it has already let in. While the disk
+ * is full or stalled, writes are refused, and so there is nothing to wait for. */
+static bool has_capacity(const struct loop *loop, uint64_t admitted_bytes)
 {
     const struct server *server = loop->server;
 
@@ -31,7 +31,7 @@ bool intake_holds_read(struct conn *conn)
         t->has_turn = false;
         return false;
     }
-    if (conn->closing != CONN_OPEN || has_room(conn->loop, 0) ||
+    if (conn->closing != CONN_OPEN || has_capacity(conn->loop, 0) ||
         ioctl(conn->fd, FIONREAD, &bytes) != 0 || bytes <= SMALL_INPUT_BYTES ||
         (t = requests_of(conn)) == NULL)
         return false;
@@ -46,7 +46,8 @@ bool intake_gives_turn(struct conn_requests *t, uint64_t *admitted_bytes)
 
     /* It is the node that makes the client wait, so the client is neither idle nor stalled. */
     if (t->conn->output == NULL) STORE_RELAXED(t->conn->active_ms, loop->now_ms);
-    if (!has_room(loop, *admitted_bytes) && loop->now_ms < t->unread_since_ms + CONN_WAIT_MAX_MS)
+    if (!has_capacity(loop, *admitted_bytes) &&
+        loop->now_ms < t->unread_since_ms + CONN_WAIT_MAX_MS)
         return false;
     *admitted_bytes += REQUESTS_SCARCE_BYTES_MAX;
     t->unread_since_ms = 0;

@@ -42,7 +42,7 @@ static bool has_window(const struct conn_requests *t, const struct command *comm
  * a small one. That costs a pipeline one more round trip, and another for each large reply. */
 static bool may_have_large_reply(const struct command *command, uint32_t argc)
 {
-    if (!(command->flags & COMMAND_ROUTED)) return true; /* It is EXEC. */
+    if (!(command->flags & COMMAND_ROUTED)) return true; /* See call_is_exec(). */
     return command_only_reads(command) &&
            (!(command->flags & COMMAND_FAST) || argc > KEY_AND_FIELD_ARGC);
 }
