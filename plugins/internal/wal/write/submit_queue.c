@@ -101,17 +101,25 @@ static bool exec_needs_recovery(const struct call *call)
            (transaction_flags(call->session) & (COMMAND_ROUTED | COMMAND_INSPECTS));
 }
 
-enum execute_action submit_queue_propose(struct submit_queue *queue, struct call *call,
-                                         const struct store_key *key, struct request **ret)
+/* refuses_wrapped() is not inlined, so that other commands do not pay for its stack frame. */
+static __attribute__((noinline)) bool refuses_wrapped(struct submit_queue *queue, struct call *call,
+                                                      struct request **ret)
 {
     struct call inner;
     char why[400];
 
+    if (dedup_inner(call, &inner, why, sizeof why) == NULL) return false;
+    submit_queue_refuse(queue, call, why, ret);
+    return true;
+}
+
+enum execute_action submit_queue_propose(struct submit_queue *queue, struct call *call,
+                                         const struct store_key *key, struct request **ret)
+{
     *ret = NULL;
     if (call->session->waiting == SESSION_CLEAR) call->session->in_steps = false;
     if (call->session->in_steps) return EXECUTE_HOLD;
-    if (dedup_is_command(call->command) && dedup_inner(call, &inner, why, sizeof why) != NULL)
-        return submit_queue_refuse(queue, call, why, ret);
+    if (dedup_is_command(call->command) && refuses_wrapped(queue, call, ret)) return EXECUTE_TAKEN;
     if (exec_needs_recovery(call)) return submit_queue_refuse(queue, call, REQUEST_LOADING, ret);
     return queue->replica->sequencer->propose(queue, call, key, ret);
 }
