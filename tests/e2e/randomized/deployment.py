@@ -67,6 +67,7 @@ class Deployment:
         self.cluster = Cluster(scene, NODES_MAX, network=self.network)
         self.database = Database(scene, config) if config.sources else None
         self.members = list(range(config.nodes))
+        self.joining = set()  # These members have been started, but the others may not have heard of them.
         self.running = {}  # These nodes must not exit.
         self.latest = None
         self.changed_settings = {}  # These override the configuration when a node starts.

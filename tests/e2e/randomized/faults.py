@@ -20,7 +20,7 @@ def last(run, client, seconds, checks, culprits, witnesses=None):
     """
     deployment, began, seen = run.deployment, time.monotonic(), []
     witnesses = witnesses or [i for i in deployment.members if i not in culprits]
-    if not witnesses or client.rng.random() < 0.5:
+    if not witnesses or client.rng.random() < 0.5 or deployment.joining.intersection(culprits):
         return run.sleep(seconds)
     names = [deployment.cluster.name(i) for i in culprits]
 

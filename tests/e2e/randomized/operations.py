@@ -276,10 +276,12 @@ def move_leaders(run, client):
 def add_node(run, client):
     """The groups must finish moving under the workload. Faults go on at first."""
     with run.deployment.lock:
-        if not run.deployment.add(1):
+        run.deployment.joining = set(run.deployment.add(1))
+        if not run.deployment.joining:
             return False
     run.sleep(1)
     with run.deployment.lock:
+        run.deployment.joining = set()
         run.until(run.deployment.is_calm, "the groups to move to a new node")
     return True
 
