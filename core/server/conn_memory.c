@@ -428,7 +428,7 @@ static bool waiting_helps(const struct conn *conn)
                           (struct victims){.goal_bytes = total - least, .least_bytes = least}));
 }
 
-bool conn_memory_wait(struct conn *conn, size_t bytes, bool was_queued)
+bool conn_memory_wait(struct conn *conn, size_t bytes, bool may_guess)
 {
     uint32_t pause_ms = bytes == 0 ? RETRY_MS * (1 + 2 * wait_of(conn)->n_guesses) : 0;
     /* The need is known only up to the point of failure, so each attempt asks for more. */
@@ -438,7 +438,7 @@ bool conn_memory_wait(struct conn *conn, size_t bytes, bool was_queued)
     if (conn->blocked != NULL || LOAD_RELAXED(conn->is_evicted)) return false;
     bool is_guess = bytes == 0 && !waiting_helps(conn);
 
-    if (is_guess && (!was_queued || wait_of(conn)->n_guesses == GUESSES_MAX)) return false;
+    if (is_guess && (!may_guess || wait_of(conn)->n_guesses == GUESSES_MAX)) return false;
     conn_memory_enforce(conn->loop->server);
     if (!begin_wait(conn, MIN(wanted, conn_memory_budget(conn->loop->server)))) return false;
     conn->requests->memory.n_guesses += is_guess;

@@ -57,8 +57,8 @@ size_t conn_memory_extend(struct reply *reply, size_t waiting, size_t buffered);
 bool conn_memory_admit(struct conn *conn, size_t bytes);
 /* conn_memory_wait() is for a command that has lacked memory, at least `bytes`. It returns true if
  * the caller must hold the command, and false if waiting would not help or has taken too long.
- * was_queued is true if it ran earlier or on another node, so that the cause may be unseen. */
-bool conn_memory_wait(struct conn *conn, size_t bytes, bool was_queued);
+ * With may_guess, it also waits if the cause is unseen, such as a shortage on another node. */
+bool conn_memory_wait(struct conn *conn, size_t bytes, bool may_guess);
 /* conn_memory_holds_commands() returns true, and suspends the connection, while that wait lasts.
  * conn_memory_end_wait() gives up the position in the queue once the command has been answered. */
 bool conn_memory_holds_commands(struct conn *conn);

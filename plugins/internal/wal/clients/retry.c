@@ -8,6 +8,10 @@
 #include "core/server/conn_priority.h"
 #include "plugins/internal/wal/state/request.h"
 
+/* A command that ran this long before it failed is not repeated without a visible cause, because
+ * each attempt holds up its group. */
+#define COSTLY_NS 500000000u
+
 static bool is_plain(const struct pending_reply *request)
 {
     return request->queue != NULL && request->command != NULL && request->reviewed == NULL &&
@@ -93,7 +97,9 @@ bool retry_if_memory_lacks(struct conn_requests *t, struct pending_reply *reques
     else if (bytes <= CONN_ORDINARY_BYTES || !only_reads(request) ||
              conn_memory_admit(t->conn, bytes))
         return false;
-    if (!may_run_again(t, request) || !conn_memory_wait(t->conn, bytes, true)) return false;
+    if (!may_run_again(t, request) ||
+        !conn_memory_wait(t->conn, bytes, request->took_ns < COSTLY_NS))
+        return false;
     bool was_refusable = mem_set_refusable(false); /* The copies replace the requests. */
 
     t->reply_bytes += pending_reply_bytes(request);
