@@ -389,6 +389,7 @@ def test_restricted_users(scene):
 
 
 @pytest.mark.timeout(240)
+@pytest.mark.long
 def test_hidden_tab_and_unreachable_node(scene):
     browser = browsers.shared(scene)
     node = scene.node()

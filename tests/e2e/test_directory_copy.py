@@ -188,7 +188,7 @@ def wanted(n_copies):
     return int(given) if given else n_copies // 4 if where.sanitized() else n_copies
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timeout(120)
 def test_tar(scene):
     copies(scene, wanted(N_COPIES))

@@ -57,6 +57,7 @@ def operate(scene, first, quick):
 
 @pytest.mark.timeout(300)
 @pytest.mark.needs_wal
+@pytest.mark.long
 def test_update_drain_and_scale_while_clients_write(scene):
     operate(scene, 30, quick=True)
 

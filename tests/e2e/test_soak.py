@@ -47,7 +47,7 @@ def test_missing_samples_are_not_flat():
         growing(end_s=HOUR_S * 3 // 4)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.needs_wal
 @pytest.mark.timeout(180)
 def test_a_short_run_passes_and_draws_a_chart(scene, tmp_path):

@@ -32,6 +32,7 @@ def write_expiring_fields(cluster):
         assert wire.ask("HSETEX", "kept", "PX", 1, "FIELDS", 1, "c", "v" * 50000) == 1
 
 
+@pytest.mark.long
 def test_node_by_node(scene):
     cluster = Cluster(scene, cluster__scrub_interval="1s")
     for i in range(3):
