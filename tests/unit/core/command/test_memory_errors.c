@@ -373,8 +373,16 @@ static bool changes_no_data(const char *example)
            strstr(example, "g c STREAMS") || (strstr(example, "LOOM.ONCE") && !has_log);
 }
 
+#ifdef __SANITIZE_THREAD__ /* The sweep has one thread, and all of it would take over ten minutes. */
+#define EXAMPLE_STRIDE 16
+#else
+#define EXAMPLE_STRIDE 1
+#endif
+
 static void sweep(bool with_log)
 {
+    size_t n_seen = 0;
+
     has_log = with_log;
     register_commands();
     for (const struct family *family = families; family < families + COUNT(families); family++)
@@ -382,6 +390,7 @@ static void sweep(bool with_log)
             bool has_effect = changes_no_data(*example);
 
             if (getenv("LOOM_EXAMPLE") != NULL && strstr(*example, getenv("LOOM_EXAMPLE")) == NULL) continue;
+            if (n_seen++ % EXAMPLE_STRIDE != 0) continue;
             start_node();
             for (size_t i = 0; i < (family->create != NULL ? COUNT(shapes) : 1); i++)
                 has_effect |= sweep_example(family, *example, &shapes[i]);
