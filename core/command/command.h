@@ -255,7 +255,7 @@ static inline bool command_only_reads(const struct command *command)
 /* command_may_run_again() returns true if nothing is left of it after a lack of memory. */
 static inline bool command_may_run_again(const struct command *command)
 {
-    return (command->flags & COMMAND_WRITE) || command_only_reads(command);
+    return (command->flags & (COMMAND_WRITE | COMMAND_BLOCKS)) || command_only_reads(command);
 }
 
 /* call_is_exec() returns true if a proposed call is EXEC, which is the only command that is

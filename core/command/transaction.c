@@ -53,15 +53,13 @@ static void transaction_trim(struct session *session)
     if (t == NULL) return;
     STORE_RELAXED(session->n_queued, t->in_multi ? (int32_t)t->n_commands : -1);
     STORE_RELAXED(session->n_watched, (int32_t)t->watched.n);
-    if (t->in_multi || t->watched.n > 0) return;
-    watched_clear(&t->watched, 0, true); /* This frees the empty hash table. */
-    mem_free(MEM_CONN, t);
-    STORE_RELAXED(session->transaction, NULL);
+    if (!t->in_multi && t->watched.n == 0) transaction_free(session);
 }
 
 void transaction_destroy(struct transaction *t)
 {
     free_queue(t);
+    if (t->watched.slots != NULL) watched_clear(&t->watched, clock_unix_ms(), false);
     mem_free(MEM_CONN, t);
 }
 
@@ -70,9 +68,10 @@ void transaction_free(struct session *session)
     struct transaction *t = session->transaction;
 
     if (t == NULL) return;
-    free_queue(t);
-    if (t->watched.n > 0) watched_clear(&t->watched, clock_unix_ms(), false);
-    transaction_trim(session);
+    STORE_RELAXED(session->n_queued, -1);
+    STORE_RELAXED(session->n_watched, 0);
+    STORE_RELAXED(session->transaction, NULL);
+    transaction_destroy(t);
 }
 
 bool session_in_multi(const struct session *session)
@@ -316,7 +315,6 @@ static void run_all(struct call *exec, struct transaction *t)
     partition_set_lock(&set, exec->store, exec->now_ms);
     bool changed = watched_changed(&t->watched, exec->now_ms);
 
-    watched_clear(&t->watched, exec->now_ms, true);
     t->defers = t->flags & (COMMAND_READ | COMMAND_WRITE | COMMAND_SCRIPT | COMMAND_UNLOCKED);
     if (changed) reply_null_array(exec->reply);
     bool has_run = !changed && transaction_run(exec, t);
@@ -346,7 +344,7 @@ static void run_exec(struct call *call)
         const struct execute_hooks *hooks = &call->executor->hooks;
         size_t before = call->reply->bytes;
 
-        call->may_run_again = !(t->runs_once |= t->watched.n != 0);
+        call->may_run_again = !t->runs_once;
         if (((t->flags & (COMMAND_ROUTED | COMMAND_INSPECTS)) || call->executor->propose_reads) &&
             hooks->propose != NULL && hooks->propose(hooks->arg, call, NULL) != EXECUTE_NOW) {
             /* This frees a refused transaction. An accepted one no longer belongs to the
@@ -568,8 +566,7 @@ static void transaction_run_watch(struct call *call)
     else if (watch_keys(call, WATCHED_LOCAL)) reply_ok(call->reply);
 }
 
-/* Inside EXEC, UNWATCH has nothing to do, because EXEC has already checked and released the
- * watches. */
+/* Inside EXEC, UNWATCH has nothing to do, because EXEC checks and releases the watches. */
 static void transaction_run_unwatch(struct call *call)
 {
     struct transaction *t = call->session->transaction;

@@ -78,8 +78,8 @@ struct transaction {
     /* True if such a command also accesses data, like FLUSHALL and unlike UNWATCH. */
     bool accesses_all;
     bool has_unknown_size; /* True if it may copy its own writes, which a dry run cannot see. */
-    bool runs_once; /* True if a lack of memory would leave something of it, or of its watches. */
-    bool defers;    /* True if transaction_run() skips the commands that a rollback cannot undo. */
+    bool runs_once;        /* True if a lack of memory would leave something of it. */
+    bool defers; /* True if transaction_run() skips the commands that a rollback cannot undo. */
     /* For ACL checks: the database of the last queued SELECT plus 1, or 0 if there was none. */
     uint8_t selected;
     uint32_t flags; /* The union of the flags of all queued commands. */
@@ -93,7 +93,7 @@ struct transaction {
     struct store_key *keys;
     uint32_t keys_capacity;
     struct watched_set watched;
-    /* These fingerprints replace `watched` once the transaction has been submitted to the log. */
+    /* These decide while the transaction is submitted. `watched` stays for another attempt. */
     struct watched_fingerprint *fingerprints;
     uint32_t n_fingerprints;
 };
@@ -140,8 +140,8 @@ int transaction_add(struct transaction *t, const struct call *call);
  * The caller holds all locks that they need. It returns false if it wrote an error instead. A
  * module may replace the function during startup with one that wraps it. */
 extern bool (*transaction_run)(struct call *exec, struct transaction *t);
-/* transaction_destroy() frees a transaction, including its queue and its fingerprints. Its watches
- * must already be released. */
+/* transaction_destroy() frees a transaction, and unwatches its keys. If it has any, the calling
+ * thread must not hold a partition lock. */
 void transaction_destroy(struct transaction *t);
 /* transaction_free() discards the session's queue and unwatches its keys. The calling thread must
  * not hold a partition lock. */

@@ -79,6 +79,7 @@ struct conn {
     struct sockaddr_storage *relayed_peer;
     uint64_t created_ms, active_ms; /* Unix times of creation and of the last activity. */
     uint64_t read_ms;               /* The last time at which it was seen to read unsent replies. */
+    uint64_t swept_ms;              /* The last time at which its loop looked for that. */
     size_t pending_bytes, output_bytes;
     uint64_t received_bytes, replied_bytes; /* The totals. A reply counts before it is written. */
     /* The client's own charge, and the atomic charge for the memory of modules (conn_memory.h). */

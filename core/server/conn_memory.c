@@ -169,9 +169,9 @@ void conn_memory_evict(struct conn *conn)
 /* The first three members select the victims, and the others are the results of a search. */
 struct victims {
     uint64_t goal_bytes;
-    uint64_t least_bytes;    /* A victim holds more. If this is 0, transfers may exceed the goal. */
-    uint64_t quiet_since_ms; /* If this is not 0, a victim has made no progress since then. */
-    uint64_t total_bytes;    /* The sum over the clients that are not already being evicted. */
+    uint64_t least_bytes; /* A victim holds more. If this is 0, transfers may exceed the goal. */
+    bool only_stalled;    /* If true, a victim's own loop has seen no progress for QUIET_MS. */
+    uint64_t total_bytes; /* The sum over the clients that are not already being evicted. */
     uint64_t highest_rank, largest_transit_bytes;
     bool has_victim;
 };
@@ -206,9 +206,10 @@ static void mark_if_largest(void *arg, struct conn *conn)
     struct victims *v = arg;
     uint64_t bytes = evictable_bytes(conn);
     uint64_t seen_ms = MAX(LOAD_RELAXED(conn->active_ms), LOAD_RELAXED(conn->read_ms));
+    bool is_stalled = LOAD_RELAXED(conn->swept_ms) >= seen_ms + QUIET_MS;
 
     if (v->total_bytes <= v->goal_bytes || rank_of(conn) <= v->highest_rank / 8 * 7 ||
-        bytes <= v->least_bytes || (v->quiet_since_ms != 0 && seen_ms > v->quiet_since_ms))
+        bytes <= v->least_bytes || (v->only_stalled && !is_stalled))
         return;
     v->total_bytes -= MIN(bytes, v->total_bytes);
     STORE_RELAXED(conn->is_evicted, true);
@@ -292,7 +293,7 @@ void conn_memory_tick(struct server *server, uint64_t now_ms)
         evict_largest(server,
                       (struct victims){.goal_bytes = MAX(half - MIN(half, oldest.bytes), half / 4),
                                        .least_bytes = CONN_ORDINARY_BYTES,
-                                       .quiet_since_ms = now_ms - QUIET_MS});
+                                       .only_stalled = true});
 }
 
 void conn_memory_update(struct conn *conn)
@@ -320,9 +321,10 @@ void conn_memory_sweep(struct conn *conn, uint64_t quiet_ms)
     if (conn->memory_kib != 0 || conn->output != NULL || conn->session.no_evict ||
         LOAD_RELAXED(conn->is_evicted))
         conn_memory_update(conn);
-    if (conn->closing == CONN_CLOSED || conn->session.no_evict) return;
-    if (conn->output == NULL && requests_are_pending(conn))
+    if (conn->output == NULL && (requests_are_pending(conn) || wait_of(conn)->since_ms != 0))
         STORE_RELAXED(conn->read_ms, conn->loop->now_ms); /* It is the node that makes it wait. */
+    STORE_RELAXED(conn->swept_ms, conn->loop->now_ms);
+    if (conn->closing == CONN_CLOSED || conn->session.no_evict) return;
     bool is_in_the_way = requests_sweep_throttled(conn, unread_ms) &&
                          charged_total(conn->loop->server) > budget / 4 * 3;
     bool is_oversized = conn_memory_bytes(conn) > budget && !requests_are_pending(conn);
@@ -428,7 +430,7 @@ static bool waiting_helps(const struct conn *conn)
                           (struct victims){.goal_bytes = total - least, .least_bytes = least}));
 }
 
-bool conn_memory_wait(struct conn *conn, size_t bytes, bool may_guess)
+bool conn_memory_wait(struct conn *conn, const struct command *def, size_t bytes, bool may_guess)
 {
     uint32_t pause_ms = bytes == 0 ? RETRY_MS * (1 + 2 * wait_of(conn)->n_guesses) : 0;
     /* The need is known only up to the point of failure, so each attempt asks for more. */
@@ -441,6 +443,7 @@ bool conn_memory_wait(struct conn *conn, size_t bytes, bool may_guess)
     if (is_guess && (!may_guess || wait_of(conn)->n_guesses == GUESSES_MAX)) return false;
     conn_memory_enforce(conn->loop->server);
     if (!begin_wait(conn, MIN(wanted, conn_memory_budget(conn->loop->server)))) return false;
+    conn->requests->memory.is_blocking = def->flags & COMMAND_BLOCKS;
     conn->requests->memory.n_guesses += is_guess;
     conn->requests->memory.retry_ms = conn->loop->now_ms + pause_ms;
     return conn->requests->memory.holds_commands = true;

@@ -9,7 +9,7 @@
  *    in its socket, and its rest is reserved once it is admitted. A reply is discarded, and its
  *    command runs again. So does a write that was refused for lack of memory, because it has
  *    changed nothing. If no memory is in transit, the first client goes on. If it is refused then,
- *    a larger one is evicted, or else it fails, after two seconds of retries if it was queued.
+ *    a larger one is evicted, or else it fails. A queued command is first retried a few times.
  *    Smaller requests wait only for the WAL or a peer to catch up (conn_memory_holds_read()).
  * 3. The largest client is evicted, which means disconnected, if the budget is exceeded, or if it
  *    makes no progress while another has waited for CONN_STALL_MS. Requests and replies in
@@ -58,7 +58,7 @@ bool conn_memory_admit(struct conn *conn, size_t bytes);
 /* conn_memory_wait() is for a command that has lacked memory, at least `bytes`. It returns true if
  * the caller must hold the command, and false if waiting would not help or has taken too long.
  * With may_guess, it also waits if the cause is unseen, such as a shortage on another node. */
-bool conn_memory_wait(struct conn *conn, size_t bytes, bool may_guess);
+bool conn_memory_wait(struct conn *conn, const struct command *def, size_t bytes, bool may_guess);
 /* conn_memory_holds_commands() returns true, and suspends the connection, while that wait lasts.
  * conn_memory_end_wait() gives up the position in the queue once the command has been answered. */
 bool conn_memory_holds_commands(struct conn *conn);
@@ -68,7 +68,8 @@ bool conn_memory_holds_blocking_command(const struct conn *conn);
 /* conn_memory_holds_input() returns true, and suspends the connection, if the rest of its
  * incomplete request must wait. */
 bool conn_memory_holds_input(struct conn *conn);
-/* If conn_memory_holds_read() returns true before a read, the caller pauses reading instead. */
+/* If conn_memory_holds_read() returns true before a read, the caller pauses reading instead. A
+ * lowered reply_step_bytes is the loop's own copy of conn_memory_is_scarce(). */
 static inline bool conn_memory_holds_read(struct conn *conn)
 {
     return conn->loop->reply_step_bytes < CONN_REPLY_STEP_BYTES && conn->loop->queue != NULL &&

@@ -102,11 +102,8 @@ static bool on_wait(void *arg, struct call *call)
 
     loop->refused_reply_bytes = 0;
     /* No wait helps a reply that exceeds server.output_buffer_max. */
-    if ((bytes == 0 && call->reply->failed == REPLY_OVER_LIMIT) || !held_fits(call) ||
-        !conn_memory_wait(conn_of(call->session), bytes, false))
-        return false;
-    conn_of(call->session)->requests->memory.is_blocking = call->command->flags & COMMAND_BLOCKS;
-    return true;
+    if (bytes == 0 && call->reply->failed == REPLY_OVER_LIMIT) return false;
+    return held_fits(call) && conn_memory_wait(conn_of(call->session), call->command, bytes, false);
 }
 
 static bool on_block(void *arg, struct call *call, size_t offset)

@@ -78,6 +78,8 @@ void throttle_resume_paused(struct loop *loop)
     }
     for (struct conn_requests *t; (t = LIST_FIRST(&list)) != NULL;) {
         suspend_end(t, SUSPEND_INPUT);
+        if (t->unread_since_ms != 0 && t->conn->output == NULL) /* The client is not idle. */
+            STORE_RELAXED(t->conn->active_ms, loop->now_ms);
         if (conn_memory_holds_input(t->conn) || is_full(t, 2) ||
             (t->unread_since_ms != 0 && !loop->server->request_ops->gives_turn(t, &admitted_bytes)))
             suspend_begin(t, SUSPEND_INPUT);

@@ -1,7 +1,9 @@
 """This suite tests that clients of a full node wait for memory, and that only the greedy ones are disconnected."""
 import concurrent.futures
 import contextlib
+import hashlib
 import resource
+import select
 import socket
 
 import pytest
@@ -11,6 +13,8 @@ from kit.kinds import clustered
 from kit.pki import Authority
 from kit.preload import preloaded
 from kit.pressure import MIB, send_only
+from kit.row_service import RowService
+from kit.scene import Scene
 from kit.until import until
 from kit.wire import Closed, command
 
@@ -88,6 +92,33 @@ def transactions(node, wire):
     assert sorted(replies) == [[i + 1, [VALUE] * 100] for i in range(40)]
 
 
+def watched_transactions(node, wire):
+    assert wire.ask("SET", "{t}k", VALUE) == "OK"
+    for first, expected in (("EXISTS", 0), ("INCR", 1)):
+        replies = at_once(node, lambda i, first=first: [("WATCH", f"{{t}}w{i}"), ("MULTI",), (first, f"{{t}}w{i}"),
+                                                        ("MGET", *["{t}k"] * 200), ("EXEC",)])
+        assert [one[-1] for one in replies] == [[expected, [VALUE] * 200]] * 40, first
+
+
+def cached_scripts_without_keys(node, wire):
+    script = "local all = {} for i = 1, 200 do all[i] = ARGV[1] end return all"
+    assert wire.ask("EVAL_RO", script, 0, "") == [b""] * 200
+    sha = hashlib.sha1(script.encode()).hexdigest()
+    assert at_once(node, lambda i: [("EVALSHA_RO", sha, 0, VALUE)]) == [[[VALUE] * 200]] * 40
+
+
+def stream_reads(node, wire):
+    entries = [[wire.ask("XADD", "events", "*", "f", VALUE), [b"f", VALUE]] for _ in range(200)]
+    assert at_once(node, lambda i: [("XREAD", "STREAMS", "events", 0)]) == [[[[b"events", entries]]]] * 40
+
+
+def blocking_pops(node, wire):
+    for i in range(40):
+        assert wire.ask("RPUSH", f"jobs{i}", *[VALUE] * 100) == 100
+    replies = at_once(node, lambda i: [("BLMPOP", 0, 1, f"jobs{i}", "LEFT", "COUNT", 100)])
+    assert replies == [[[b"jobs%d" % i, [VALUE] * 100]] for i in range(40)]
+
+
 def large_values(node, wire):
     values = [b"%02d" % i * (MIB // 2) for i in range(20)]
     assert [wire.ask("SET", i, value) for i, value in enumerate(values)] == ["OK"] * 20
@@ -114,7 +145,8 @@ def many_ordinary_uploads(node, wire):
 
 
 BURSTS = (copied_replies, many_medium_replies, pipelines, large_replies_between_writes, scripts, transactions,
-          large_values, pops, uploads, uploads_of_many_arguments, many_ordinary_uploads)
+          watched_transactions, cached_scripts_without_keys, stream_reads, blocking_pops, large_values, pops, uploads,
+          uploads_of_many_arguments, many_ordinary_uploads)
 
 
 @pytest.mark.parametrize("mode, mib", [*(pytest.param(mode, 128, marks=pytest.mark.slow) for mode in MODES[:2]),
@@ -138,8 +170,27 @@ def test_clients_that_never_read_make_way_for_one_that_waits(scene):
         n_keys = wire.ask("DBSIZE")
         for _ in range(20):
             send_only(stack.enter_context(node.wire(receive_bytes=4096)), command("MGET", *["k"] * 500))
+        until(lambda: wire.ask("CLIENT", "LIST").count(b"cmd=mget") == 20, "all of them to be ahead in the queue")
         assert wire.ask("MGET", *["k"] * 10) == [VALUE] * 10 and figures(node)["evicted_clients"] == 0
         assert wire.ask("MGET", *["k"] * 700) == [VALUE] * 700 and wire.ask("DBSIZE") == n_keys
+
+
+@pytest.mark.timing
+def test_a_slow_reader_is_not_taken_for_stalled_among_many_clients(scene):
+    """The loop needs over a second to visit all connections, and sees the progress of the reader only then."""
+    allow_many_clients()
+    node = scene.node(**TIGHT)
+    with contextlib.ExitStack() as stack, node.wire(receive_bytes=32768) as slow, node.wire() as wire:
+        for _ in range(7000):
+            stack.enter_context(socket.create_connection(("127.0.0.1", node.port)))
+        assert slow.ask("SET", "k", VALUE) == "OK"
+        slow.send(command("MGET", *["k"] * 1500))
+        assert slow.line() == b"*1500"
+        wire.send(command("MGET", *["k"] * 400))
+        for _ in range(1500):
+            assert slow.reply() == VALUE
+            select.select([wire.socket], [], [], 0.012)  # This sets the pace while the other client waits.
+        assert wire.reply() == [VALUE] * 400 and figures(node)["evicted_clients"] == 0
 
 
 def test_a_slow_upload_loses_its_reservation(scene):
@@ -294,6 +345,27 @@ def test_a_read_that_runs_again_after_a_later_one_is_still_tracked(scene):
             pass
         assert reply[0] == b"new" and wire.reply() is None and other.ask("SET", "x", "newer") == "OK"
         assert wire.reply() == [b"invalidate", [b"x"]]
+
+
+@pytest.mark.parametrize("start", [Scene.node, with_wal, pytest.param(clustered, marks=pytest.mark.slow)])
+def test_a_transaction_that_waits_still_watches_its_keys(scene, start):
+    node = start(scene, **TIGHT)
+    with node.wire() as wire, node.wire() as other:
+        for changed, expected in (("another", [[VALUE] * 400]), ("{k}lock", None)):
+            assert wire.ask("WATCH", "{k}lock") == wire.ask("MULTI") == "OK"
+            assert wire.ask("MGET", *["k"] * 400) == "QUEUED"
+            with waiting(node, wire, "EXEC"):
+                assert other.ask("SET", changed, 1) == "OK" and other.ask("DEL", changed) == 1
+            assert wire.reply() == expected
+
+
+@pytest.mark.slow
+def test_reads_of_a_source_wait_their_turn(scene):
+    rows = RowService(scene, row=VALUE.decode())
+    node, = Containers(scene, "wal", 128, eviction__policy="lru", **rows.section()).fill()
+    for _ in ("misses", "hits"):
+        replies = at_once(node, lambda i: [("SET", i, i), ("MGET", *["t:row"] * 200), ("GET", f"t:{i}"), ("INCR", i)])
+        assert replies == [["OK", [VALUE] * 200, None, i + 1] for i in range(40)]
 
 
 def test_a_blocking_pop_that_waits_ends_with_its_client(scene):

@@ -337,7 +337,7 @@ static bool tick_backend(struct tier *tier, uint64_t now_ms)
     if (tier->counts.write_failure == LOOM_E_NOSPACE &&
         LOAD_RELAXED(tier->stored_bytes) < tier->capacity_bytes / 2 &&
         now_ms >= LOAD_RELAXED(tier->paused_until_ms) + REGROW_MS + PAUSE_MS) {
-        LOG_INFO("storage", "storage backend no longer full: %s holds half of what it held",
+        LOG_INFO("storage", "storage backend no longer full: %s is under half of its capacity",
                  tier->settings.backend->name);
         STORE_RELAXED(tier->counts.write_failure, 0);
     }

@@ -95,7 +95,8 @@ static void span_add_command(const struct submit_queue *queue, struct span *span
 static void assign_dbs(const struct replica *r, struct transaction *t)
 {
     for (struct transaction_cursor at = {0}; transaction_next(t, &at);) at.q->db = at.db;
-    if (store_unsharded(r->store) == 0) return;
+    /* An earlier attempt of a script has added all partitions of the group in which it ran. */
+    if (store_unsharded(r->store) == 0 && !(t->flags & COMMAND_SCRIPT)) return;
     t->partitions = (struct partition_set){{0}};
     for (const struct queued *q = t->first; q != NULL; q = q->next) {
         struct command_reach reach = {0};
@@ -116,7 +117,7 @@ static struct span span_of(const struct submit_queue *queue, const struct transa
 
     for (const struct queued *q = t->first; q != NULL; q = q->next)
         span_add_command(queue, &span, q);
-    for (uint32_t i = 0; i < t->watched.capacity; i++) {
+    for (uint32_t i = 0; t->n_fingerprints == 0 && i < t->watched.capacity; i++) {
         const struct watched *w = &t->watched.slots[i];
         uint8_t physical;
 

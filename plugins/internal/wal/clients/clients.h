@@ -26,6 +26,8 @@ bool review_request(struct conn_requests *t, struct pending_reply *request);
 /* review_begin() attaches a copy of the call to its request, or frees it if that is NULL. */
 void review_begin(struct conn_requests *t, const struct call *call, struct held *copy,
                   struct pending_reply *request);
+/* review_end() detaches that copy, which the caller then owns. */
+struct held *review_end(struct conn_requests *t, struct pending_reply *request);
 /* retry_if_memory_lacks() takes a completed request back if it has lacked memory, or if its reply
  * must wait. It then frees the request, and returns true. */
 bool retry_if_memory_lacks(struct conn_requests *t, struct pending_reply *request);

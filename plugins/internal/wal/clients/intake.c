@@ -9,7 +9,7 @@
 #include "core/server/conn_memory.h"
 #include "plugins/internal/wal/state/delivery.h"
 
-#define SMALL_INPUT_BYTES 4096 /* Reads and health checks are this small, and never wait. */
+#define SMALL_INPUT_BYTES 4096 /* Smaller input, such as a health check, never waits. */
 
 /* has_capacity() returns true if the queue can take more than it has already let in. While the disk
  * is full or stalled, writes are refused, and so there is nothing to wait for. */
@@ -44,8 +44,6 @@ bool intake_gives_turn(struct conn_requests *t, uint64_t *admitted_bytes)
 {
     const struct loop *loop = t->conn->loop;
 
-    /* It is the node that makes the client wait, so the client is neither idle nor stalled. */
-    if (t->conn->output == NULL) STORE_RELAXED(t->conn->active_ms, loop->now_ms);
     if (!has_capacity(loop, *admitted_bytes) &&
         loop->now_ms < t->unread_since_ms + CONN_WAIT_MAX_MS)
         return false;

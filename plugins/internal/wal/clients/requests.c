@@ -42,7 +42,7 @@ static bool has_window(const struct conn_requests *t, const struct command *comm
  * a small one. That costs a pipeline one more round trip, and another for each large reply. */
 static bool may_have_large_reply(const struct command *command, uint32_t argc)
 {
-    if (!(command->flags & COMMAND_ROUTED)) return true; /* See call_is_exec(). */
+    if (call_is_exec(&(const struct call){.command = command})) return true;
     return command_only_reads(command) &&
            (!(command->flags & COMMAND_FAST) || argc > KEY_AND_FIELD_ARGC);
 }
@@ -135,6 +135,8 @@ enum execute_action requests_propose(void *arg, struct call *call, const struct 
     if (t->conn->priority != NULL) priority_client_proposed(t->conn, request);
     if (action == EXECUTE_TAKEN && request != NULL) {
         request->received_ns = received_ns;
+        if (call->is_rewritten && request->queue != NULL)
+            ((struct request *)request)->original = held_new(call);
         requests_append(t, request);
         if (call->command->flags & COMMAND_BLOCKS) call->session->waiting = SESSION_HELD;
         window_proposed(t, call);

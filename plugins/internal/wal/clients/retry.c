@@ -14,16 +14,21 @@
 
 static bool is_plain(const struct pending_reply *request)
 {
-    return request->queue != NULL && request->command != NULL && request->reviewed == NULL &&
-           !request->silent && !((const struct request *)request)->is_rewritten &&
+    const struct request *whole = (const struct request *)request;
+
+    return request->queue != NULL && request->command != NULL && !request->silent &&
+           (!whole->is_rewritten || whole->original != NULL) && whole->uploaded == NULL &&
            (request->transaction == NULL || !request->transaction->runs_once);
 }
 
-static bool only_reads(const struct pending_reply *request)
+/* A read such as XREAD also joins a wait queue, but only if it finds nothing. */
+static bool only_reads(struct pending_reply *request)
 {
-    return is_plain(request) &&
-           (request->transaction != NULL ? !(request->transaction->flags & COMMAND_WRITE)
-                                         : command_only_reads(request->command));
+    if (!is_plain(request)) return false;
+    if (request->transaction != NULL) return !(request->transaction->flags & COMMAND_WRITE);
+    if ((request->command->flags & (COMMAND_BLOCKS | COMMAND_WRITE)) == COMMAND_BLOCKS)
+        return request->done && !pending_reply_would_block(request);
+    return command_only_reads(request->command);
 }
 
 static struct call call_of(struct loop *loop, const struct pending_reply *request)
@@ -35,19 +40,30 @@ static struct call call_of(struct loop *loop, const struct pending_reply *reques
                          .blobs = ((const struct request *)request)->blobs};
 }
 
-/* may_run_again() returns true if that changes no result. A request that goes in steps has lost the
- * values that were uploaded. */
+/* may_run_again() returns true if that changes no result. While a review retries the requests, it
+ * runs this one again too. */
 static bool may_run_again(const struct conn_requests *t, const struct pending_reply *request)
 {
-    for (const struct pending_reply *later = request->conn_next; later != NULL;
-         later = later->conn_next)
+    for (struct pending_reply *later = request->conn_next; later != NULL; later = later->conn_next)
         if (!only_reads(later)) return false;
-    if (!is_plain(request) || t->conn->session.in_steps) return false;
+    if (!is_plain(request) || t->retry_at != NULL) return false;
+    /* An earlier step may have had an effect, unless it was an attempt of a script. */
+    if (t->conn->session.in_steps && !((const struct request *)request)->is_attempt) return false;
     const struct call call = call_of(t->conn->loop, request);
 
     return held_fits(&call) &&
-           (request->transaction != NULL || (command_may_run_again(request->command) &&
-                                             !(request->command->flags & COMMAND_BLOCKS)));
+           (request->transaction != NULL || command_may_run_again(request->command));
+}
+
+/* held_of() returns the command as its client sent it, or NULL if memory ran out. */
+static struct held *held_of(struct conn_requests *t, struct pending_reply *request)
+{
+    struct held *original = ((struct request *)request)->original;
+    const struct call call = call_of(t->conn->loop, request);
+
+    if (request->reviewed != NULL) return review_end(t, request);
+    ((struct request *)request)->original = NULL;
+    return original != NULL ? original : held_new(&call);
 }
 
 /* take_back() turns a request and all later ones into held commands. */
@@ -62,12 +78,12 @@ static void take_back(struct conn_requests *t, struct pending_reply *request)
     t->conn->session.filtered = filters_enabled(&loop->executor.filters) != 0;
     if (request->transaction != NULL) {
         request->transaction->in_multi = true;
+        request->transaction->n_fingerprints = 0;
         STORE_RELAXED(t->conn->session.transaction, request->transaction);
         request->transaction = NULL;
     }
     for (struct pending_reply *next; request != NULL; request = next) {
-        const struct call call = call_of(loop, request);
-        struct held *held = held_new(&call);
+        struct held *held = held_of(t, request);
 
         next = request->conn_next;
         t->n--;
@@ -98,7 +114,7 @@ bool retry_if_memory_lacks(struct conn_requests *t, struct pending_reply *reques
              conn_memory_admit(t->conn, bytes))
         return false;
     if (!may_run_again(t, request) ||
-        !conn_memory_wait(t->conn, bytes, request->took_ns < COSTLY_NS))
+        !conn_memory_wait(t->conn, request->command, bytes, request->took_ns < COSTLY_NS))
         return false;
     bool was_refusable = mem_set_refusable(false); /* The copies replace the requests. */
 

@@ -30,6 +30,17 @@ void review_begin(struct conn_requests *t, const struct call *call, struct held 
         call->session->waiting = SESSION_HELD;
 }
 
+struct held *review_end(struct conn_requests *t, struct pending_reply *request)
+{
+    struct held *copy = request->reviewed;
+
+    request->reviewed = NULL;
+    t->n_retryable -= copy->may_retry;
+    t->n_delayable -= !copy->may_retry;
+    t->bytes -= copy->bytes;
+    return copy;
+}
+
 /* review_hold() queues a command for its retry, before the commands that have not run at all. */
 static void review_hold(struct conn_requests *t, struct held *copy, const struct call *call)
 {
@@ -42,6 +53,7 @@ static void review_hold(struct conn_requests *t, struct held *copy, const struct
     if ((copy->next = *t->retry_at) == NULL) t->held_last = &copy->next;
     *t->retry_at = copy;
     t->retry_at = t->n_retryable > 0 ? &copy->next : NULL;
+    t->bytes += copy->bytes;
     t->held_bytes += copy->bytes;
     call->session->waiting = SESSION_HELD;
     call->session->filtered = false;
@@ -85,14 +97,8 @@ bool review_request(struct conn_requests *t, struct pending_reply *request)
     if (copy->is_uncounted || (result == REVIEW_REPLACED && request->command != NULL))
         requests_count(loop, request);
     request->silent |= result == REVIEW_RETRY;
-    request->reviewed = NULL;
-    t->n_retryable -= copy->may_retry;
-    t->n_delayable -= !copy->may_retry;
-    if (result == REVIEW_RETRY) {
-        review_hold(t, copy, &call);
-    } else {
-        t->bytes -= copy->bytes;
-        held_free(copy);
-    }
+    review_end(t, request);
+    if (result == REVIEW_RETRY) review_hold(t, copy, &call);
+    else held_free(copy);
     return true;
 }

@@ -56,8 +56,7 @@ static struct watched_fingerprint fingerprint_of_watch(const struct call *exec,
 }
 
 /* add_fingerprint() appends a watched key to the transaction's array, which must have a free
- * element. It copies the key's name, because the transaction outlives the watch or the message that
- * owns the name. */
+ * element. It copies the key's name, because the transaction outlives a message. */
 static int add_fingerprint(struct transaction *t, struct watched_fingerprint fingerprint)
 {
     char *name = scratch_take(&t->scratch, fingerprint.key.len + 1);
@@ -169,7 +168,6 @@ struct transaction *transaction_take(struct call *exec, struct partition_set *re
     partition_set_lock(&watched, exec->store, exec->now_ms);
     changed = watched_changed(&t->watched, exec->now_ms);
     if (!changed) rc = keep_fingerprints(exec, t);
-    watched_clear(&t->watched, exec->now_ms, true);
     partition_set_unlock(&watched, exec->store);
     STORE_RELAXED(exec->session->transaction, NULL);
     if (changed) reply_null_array(exec->reply);

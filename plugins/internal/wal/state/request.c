@@ -8,6 +8,7 @@
 #include "core/base/mem_limit.h"
 #include "core/command/arguments.h"
 #include "core/command/transaction.h"
+#include "core/server/conn_suspend.h"
 #include "plugins/internal/acl/permissions.h"
 #include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/records/forward_record.h"
@@ -252,6 +253,7 @@ void request_free(struct request *request)
     if (request->origin != REQUEST_OF_CLIENT) request->forget(request);
     if (request->permissions != NULL) permissions_drop(request->permissions);
     arguments_drop(request->argc, request->blobs);
+    if (request->original != NULL) held_free(request->original);
     if (request->uploaded != NULL) staged_free_all(request->uploaded);
     if (request->transaction != NULL) transaction_destroy(request->transaction);
     pending_reply_free(&request->head);

@@ -63,7 +63,8 @@ struct request {
     /* Reference to the ACL permissions for the request's scripts, or NULL if they are
      * unrestricted. */
     struct permissions *permissions;
-    struct blob **blobs; /* References to the blobs of large arguments, or NULL. */
+    struct held *original; /* The command as the client sent it if is_rewritten, or NULL. */
+    struct blob **blobs;   /* References to the blobs of large arguments, or NULL. */
     union {
         struct store_key key;
         struct request_script script;
