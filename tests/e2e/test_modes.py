@@ -12,7 +12,7 @@ from kit.durable import Durable, ask_all
 from kit.row_service import RowService
 from kit.wire import Refused
 
-pytestmark = [pytest.mark.slow, pytest.mark.needs_wal]
+pytestmark = [pytest.mark.slow, pytest.mark.needs_wal, pytest.mark.elections("4s")]
 
 KEYS = [f"key{i}" for i in range(64)]
 UNSHARDED_DB = 3
