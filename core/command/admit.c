@@ -90,9 +90,10 @@ bool admit_transaction(struct call *exec, const struct transaction *t)
     struct dry_run dry;
 
     if (!(t->flags & COMMAND_GROWS) ||
-        LOAD_RELAXED(store_pool(exec->store, 0)->large_bytes) == INT64_MAX ||
-        watched_changed_now(&t->watched, exec->store, exec->now_ms)) /* EXEC will abort anyway. */
+        LOAD_RELAXED(store_pool(exec->store, 0)->large_bytes) == INT64_MAX)
         return true;
+    if (t->n_fingerprints == 0 && watched_changed_now(&t->watched, exec->store, exec->now_ms))
+        return true; /* EXEC will abort anyway. */
     dry_run_init(&dry);
     if (!admit_queued(exec, t, &dry)) return false;
     if (dry_run_admit(exec->store, &dry, exec->now_ms) == 0) return true;

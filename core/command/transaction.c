@@ -36,14 +36,6 @@ uint32_t transaction_flags(const struct session *session)
     return session_in_multi(session) ? session->transaction->flags : 0;
 }
 
-static void free_queue(struct transaction *t)
-{
-    for (struct queued *q = t->first; q != NULL; q = q->next) arguments_drop(q->argc, q->blobs);
-    scratch_reset(&t->scratch, 0);
-    mem_free(MEM_CONN, t->keys);
-    *t = (struct transaction){.watched = t->watched};
-}
-
 /* transaction_trim() follows each change of the session's transaction. It copies the counts for
  * CLIENT LIST, and frees the transaction if neither MULTI nor WATCH is active. */
 static void transaction_trim(struct session *session)
@@ -58,7 +50,9 @@ static void transaction_trim(struct session *session)
 
 void transaction_destroy(struct transaction *t)
 {
-    free_queue(t);
+    for (struct queued *q = t->first; q != NULL; q = q->next) arguments_drop(q->argc, q->blobs);
+    scratch_reset(&t->scratch, 0);
+    mem_free(MEM_CONN, t->keys);
     if (t->watched.slots != NULL) watched_clear(&t->watched, clock_unix_ms(), false);
     mem_free(MEM_CONN, t);
 }
@@ -319,6 +313,8 @@ static void run_all(struct call *exec, struct transaction *t)
     if (changed) reply_null_array(exec->reply);
     bool has_run = !changed && transaction_run(exec, t);
 
+    /* A transaction that has lacked memory keeps its watches, because it may run again. */
+    if (has_run && !exec->reply->failed) watched_clear(&t->watched, exec->now_ms, true);
     /* No client may react to the writes before a SUBSCRIBE has taken effect. */
     if (has_run && !(t->flags & COMMAND_UNLOCKED)) run_deferred(exec, t, start, offset);
     partition_set_unlock(&set, exec->store);

@@ -443,7 +443,7 @@ bool conn_memory_wait(struct conn *conn, const struct command *def, size_t bytes
     if (is_guess && (!may_guess || wait_of(conn)->n_guesses == GUESSES_MAX)) return false;
     conn_memory_enforce(conn->loop->server);
     if (!begin_wait(conn, MIN(wanted, conn_memory_budget(conn->loop->server)))) return false;
-    conn->requests->memory.is_blocking = def->flags & COMMAND_BLOCKS;
+    conn->requests->memory.is_pop = (def->flags & COMMAND_BLOCKS) && (def->flags & COMMAND_WRITE);
     conn->requests->memory.n_guesses += is_guess;
     conn->requests->memory.retry_ms = conn->loop->now_ms + pause_ms;
     return conn->requests->memory.holds_commands = true;
@@ -465,8 +465,7 @@ bool conn_memory_holds_commands(struct conn *conn)
 
 bool conn_memory_holds_blocking_command(const struct conn *conn)
 {
-    return wait_of(conn)->holds_commands && wait_of(conn)->is_blocking &&
-           !requests_are_pending(conn);
+    return wait_of(conn)->holds_commands && wait_of(conn)->is_pop && !requests_are_pending(conn);
 }
 
 /* input_need() returns the memory for the missing `bytes` of a request, or 0 if it is ordinary. */

@@ -37,7 +37,7 @@ struct conn_wait {
     TAILQ_ENTRY(conn_wait) link;
     uint64_t retry_ms;        /* The command does not run again before this time. */
     uint32_t n_guesses;       /* How often the command has waited without a visible cause. */
-    bool is_blocking;         /* True if the command that waits has COMMAND_BLOCKS. */
+    bool is_pop;              /* True if the command that waits is a blocking write. */
     uint64_t since_ms, bytes; /* since_ms is 0 if the client is not in the queue. */
     bool holds_commands, holds_input;
 };

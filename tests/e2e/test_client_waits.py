@@ -104,7 +104,8 @@ def cached_scripts_without_keys(node, wire):
     script = "local all = {} for i = 1, 200 do all[i] = ARGV[1] end return all"
     assert wire.ask("EVAL_RO", script, 0, "") == [b""] * 200
     sha = hashlib.sha1(script.encode()).hexdigest()
-    assert at_once(node, lambda i: [("EVALSHA_RO", sha, 0, VALUE)]) == [[[VALUE] * 200]] * 40
+    replies = at_once(node, lambda i: [("SET", i, i), ("EVALSHA_RO", sha, 0, VALUE)])
+    assert replies == [["OK", [VALUE] * 200]] * 40
 
 
 def stream_reads(node, wire):
@@ -112,11 +113,11 @@ def stream_reads(node, wire):
     assert at_once(node, lambda i: [("XREAD", "STREAMS", "events", 0)]) == [[[[b"events", entries]]]] * 40
 
 
-def blocking_pops(node, wire):
-    for i in range(40):
-        assert wire.ask("RPUSH", f"jobs{i}", *[VALUE] * 100) == 100
-    replies = at_once(node, lambda i: [("BLMPOP", 0, 1, f"jobs{i}", "LEFT", "COUNT", 100)])
-    assert replies == [[[b"jobs%d" % i, [VALUE] * 100]] for i in range(40)]
+def consumer_groups(node, wire):
+    entries = [[wire.ask("XADD", "tasks", "*", "f", VALUE), [b"f", VALUE]] for _ in range(200)]
+    assert [wire.ask("XGROUP", "CREATE", "tasks", i, 0) for i in range(40)] == ["OK"] * 40
+    replies = at_once(node, lambda i: [("XREADGROUP", "GROUP", i, "worker", "BLOCK", 0, "STREAMS", "tasks", ">")])
+    assert replies == [[[[b"tasks", entries]]]] * 40
 
 
 def large_values(node, wire):
@@ -145,8 +146,8 @@ def many_ordinary_uploads(node, wire):
 
 
 BURSTS = (copied_replies, many_medium_replies, pipelines, large_replies_between_writes, scripts, transactions,
-          watched_transactions, cached_scripts_without_keys, stream_reads, blocking_pops, large_values, pops, uploads,
-          uploads_of_many_arguments, many_ordinary_uploads)
+          watched_transactions, cached_scripts_without_keys, stream_reads, consumer_groups, large_values, pops,
+          uploads, uploads_of_many_arguments, many_ordinary_uploads)
 
 
 @pytest.mark.parametrize("mode, mib", [*(pytest.param(mode, 128, marks=pytest.mark.slow) for mode in MODES[:2]),
@@ -357,6 +358,29 @@ def test_a_transaction_that_waits_still_watches_its_keys(scene, start):
             with waiting(node, wire, "EXEC"):
                 assert other.ask("SET", changed, 1) == "OK" and other.ask("DEL", changed) == 1
             assert wire.reply() == expected
+
+
+def test_a_rewrite_of_a_watched_key_lets_no_transaction_exceed_the_limit(scene):
+    node = with_wal(scene, storage__max_memory="16MiB", eviction__policy="none")
+    with node.wire() as other, node.wire() as wire:
+        assert wire.ask("WATCH", "k") == wire.ask("MULTI") == "OK"
+        assert [wire.ask("SETRANGE", i, 100_000, "x") for i in range(400)] == ["QUEUED"] * 400
+        assert other.ask("PING") == "PONG"
+        node.pause()
+        other.send(command("SET", "k", VALUE))
+        wire.send(command("EXEC"))
+        node.resume()
+        assert not isinstance(wire.reply(), list) and wire.ask("DBSIZE") == 1
+
+
+def test_a_stream_read_that_waits_is_answered_after_a_half_close(scene):
+    node = scene.node(**TIGHT)
+    with node.wire() as wire:
+        entries = [[wire.ask("XADD", "events", "*", "f", VALUE), [b"f", VALUE]] for _ in range(400)]
+        with waiting(node, wire, "XREAD", "STREAMS", "events", 0):
+            wire.socket.shutdown(socket.SHUT_WR)
+            figures(node)  # The only I/O thread has now seen the end of the input.
+        assert wire.reply() == [[b"events", entries]]
 
 
 @pytest.mark.slow

@@ -135,7 +135,7 @@ enum execute_action requests_propose(void *arg, struct call *call, const struct 
     if (t->conn->priority != NULL) priority_client_proposed(t->conn, request);
     if (action == EXECUTE_TAKEN && request != NULL) {
         request->received_ns = received_ns;
-        if (call->is_rewritten && request->queue != NULL)
+        if (call->is_rewritten && copy == NULL && request->queue != NULL)
             ((struct request *)request)->original = held_new(call);
         requests_append(t, request);
         if (call->command->flags & COMMAND_BLOCKS) call->session->waiting = SESSION_HELD;

@@ -17,7 +17,8 @@ static bool is_plain(const struct pending_reply *request)
     const struct request *whole = (const struct request *)request;
 
     return request->queue != NULL && request->command != NULL && !request->silent &&
-           (!whole->is_rewritten || whole->original != NULL) && whole->uploaded == NULL &&
+           (!whole->is_rewritten || whole->original != NULL || request->reviewed != NULL) &&
+           whole->uploaded == NULL &&
            (request->transaction == NULL || !request->transaction->runs_once);
 }
 
