@@ -17,8 +17,8 @@
 /* REQUEST_NO_MEMORY is the reply of every write that lacked the memory of the process and changed
  * nothing, and of no other write. Such a write can therefore run again. */
 #define REQUEST_NO_MEMORY                                                                          \
-    "OOM not enough free memory for this command. Split it, raise server.process_memory_max or "   \
-    "lower maxmemory"
+    "OOM not enough free memory for this command. Split it, lower maxmemory, or enlarge the "      \
+    "container or server.process_memory_max"
 /* REQUEST_REPLY_LOST begins every error that replaces the reply of an executed command. It is not
  * -OOM, because clients take that code as a refusal and repeat the write. */
 #define REQUEST_REPLY_LOST "ERR the command was executed but its reply "

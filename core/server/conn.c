@@ -101,7 +101,8 @@ static bool is_delivered(const struct conn *conn)
 {
     int n = 0;
 
-    return ioctl(conn->fd, SIOCOUTQ, &n) != 0 || n == 0;
+    /* Most clients read only after they have sent all of a request, which a reset would prevent. */
+    return !conn->is_cut_off && (ioctl(conn->fd, SIOCOUTQ, &n) != 0 || n == 0);
 }
 
 static void end_sending(struct conn *conn)
@@ -397,7 +398,7 @@ static void serve(struct conn *conn, struct loom_slice input)
         reply_fatal_error(conn, "OOM out of memory while reading the command. Send a smaller one, "
                                 "lower maxmemory, or enlarge the container or "
                                 "server.process_memory_max");
-        close = true;
+        close = conn->is_cut_off = true;
         break;
     default: break;
     }

@@ -96,10 +96,11 @@ struct conn {
     bool is_evicted; /* An atomic flag that is set when the client is chosen for eviction. */
     int fd; /* The socket. CLIENT LIST uses it from other threads, which must not access tcp. */
     uint8_t closing; /* An enum conn_state. */
-    bool http;     /* True after an HTTP response. Input is then discarded until the peer closes. */
-    bool ended;    /* True once the peer has shut down its sending side. */
-    bool draining; /* True if the connection closes after its next reply. */
-    bool queued;   /* True while its input is in loop->reads and has not been served. */
+    bool http;  /* True after an HTTP response. Input is then discarded until the peer closes. */
+    bool ended; /* True once the peer has shut down its sending side. */
+    bool is_cut_off; /* True if it is still sending a request that was refused. */
+    bool draining;   /* True if the connection closes after its next reply. */
+    bool queued;     /* True while its input is in loop->reads and has not been served. */
 };
 
 static inline struct conn *conn_of(struct session *session)

@@ -79,8 +79,8 @@ static void on_memory_timer(uv_timer_t *timer)
     server->was_full = !server->was_full;
     if (server->was_full)
         LOG_WARN("server", "process memory limit reached: writes that add data are refused. See "
-                           "the accounts in INFO memory, and raise server.process_memory_max or "
-                           "lower storage.max_memory");
+                           "the accounts in INFO memory, and lower storage.max_memory or enlarge "
+                           "the container or server.process_memory_max");
     else LOG_INFO("server", "process memory is available again: writes are accepted");
 }
 

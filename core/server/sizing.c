@@ -210,13 +210,17 @@ bool sizing_misfit(const struct config *config, char *ret, size_t capacity)
 {
     const struct config_key *key = config_find(config, "storage.max_memory");
     uint64_t bytes = config_requested(config, key), fitting = sizing_fit_max_memory(config, bytes);
+    uint64_t limit = container_limit(config), least = sizing_least_process_bytes(config);
 
-    if (bytes <= fitting) return false;
+    snprintf(ret, capacity,
+             "process memory limit is too low: raise server.process_memory_max to %" PRIu64 " MiB",
+             least / MIB);
+    if (bytes <= fitting) return limit != 0 && limit < least;
     snprintf(ret, capacity,
              "memory limit does not fit in the container: storage.max_memory is lowered from %s to "
              "%" PRIu64 " MiB, because the process has only %" PRIu64
              " MiB. Give it more memory, or set storage.max_memory to auto",
-             key->text, fitting / MIB, container_limit(config) / MIB);
+             key->text, fitting / MIB, limit / MIB);
     return true;
 }
 

@@ -37,7 +37,7 @@ uint64_t sizing_inline_max(const struct config *config);
 uint64_t sizing_transaction_max(const struct config *config);
 /* sizing_given_limit() returns server.process_memory_max, or 0 if it follows storage.max_memory. */
 uint64_t sizing_given_limit(const struct config *config);
-/* sizing_misfit() returns true, and writes a warning to ret, if storage.max_memory is lowered. */
+/* sizing_misfit() returns true, and writes a warning to ret, if the limits do not fit. */
 bool sizing_misfit(const struct config *config, char *ret, size_t capacity);
 /* sizing_check() fails if the node would not stay within its container with these settings. */
 int sizing_check(const struct config *config, struct error *error);

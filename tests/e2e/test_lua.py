@@ -171,7 +171,7 @@ def test_a_library_that_loads_for_ever_is_refused(scene):
 def test_the_memory_of_a_script_follows_the_limit_of_the_node(scene):
     wire = scene.node(server__process_memory_max="80MiB").wire()
     script = "return #string.rep('x', 48e6)"
-    assert "raise server.process_memory_max" in wire.ask("EVAL", script, 0)
-    assert "raise server.process_memory_max" in wire.ask("EVAL", DEEP + "return cjson.encode(t)", 0)
+    assert "enlarge the container" in wire.ask("EVAL", script, 0)
+    assert "enlarge the container" in wire.ask("EVAL", DEEP + "return cjson.encode(t)", 0)
     assert wire.ask("CONFIG", "SET", "server.process_memory_max", "512MiB") == "OK"
     assert wire.ask("EVAL", script, 0) == 48_000_000

@@ -100,6 +100,17 @@ def test_a_value_of_any_size_gets_a_reply(scene):
             assert wire.reply().startswith("OOM"), mib
 
 
+def test_a_client_that_reads_only_after_sending_gets_the_error(scene):
+    with full_node(scene, 64).wire() as wire:
+        assert "enlarge the container" in wire.ask("SET", "k", b"v" * (60 * MIB))
+
+
+def test_the_doctor_names_a_limit_that_is_too_low_for_any_node(scene):
+    node = scene.node(server__process_memory_max="40MiB")
+    with node.wire() as wire:
+        assert "limit is too low" in node.log() and "limit is too low" in str(wire.ask("LOOM.DOCTOR"))
+
+
 def test_data_without_a_limit_is_refused_and_stays_readable(full):
     node, wire = full
     assert wire.ask("FLUSHALL") == wire.ask("CONFIG", "SET", "maxmemory", 0, "maxmemory-policy", "noeviction") == "OK"

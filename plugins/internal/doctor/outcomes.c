@@ -229,10 +229,10 @@ static void check_lowered_limit(struct diagnosis *d)
     char warning[512];
 
     if (!config_lock_briefly(config)) return;
-    bool is_lowered = sizing_misfit(config, warning, sizeof warning);
+    bool is_misfit = sizing_misfit(config, warning, sizeof warning);
 
     config_unlock(config);
-    if (is_lowered) d->report(d, FINDING_WARN, NULL, "%s", warning);
+    if (is_misfit) d->report(d, FINDING_WARN, NULL, "%s", warning);
 }
 
 static void check_connections(struct diagnosis *d)

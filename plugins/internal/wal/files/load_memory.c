@@ -33,7 +33,7 @@ int load_memory_error(uint64_t start_bytes, uint64_t done_bytes, uint64_t all_by
     return error_set(error, LOOM_E_CONFIG,
                      "not enough memory to load the data: the process needs about %.0f MiB. "
                      "Raise the memory of its container, or "
-                     "server.process_memory_max. To shrink the data, then lower "
-                     "storage.max_memory, and run SAVE on every node after the evictions",
+                     "server.process_memory_max. Once it runs, you can delete or evict keys, and "
+                     "run SAVE on every node",
                      1.25 * ((double)limit + rest) / (1 << 20));
 }

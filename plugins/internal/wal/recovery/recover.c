@@ -596,7 +596,8 @@ static int save_evictions(struct recovery *recovery, struct error *error)
 
     LOG_WARN("replica",
              "the data do not fit in the process: %" PRIu64 " keys were evicted while they were "
-             "loaded. The node takes a snapshot before it serves",
+             "loaded, including those that the WAL removes later. The node takes a snapshot "
+             "before it serves",
              recovery->eviction.n_keys);
     stall_lock(&group->lock);
     group->applied = group->commit = ++group->last_index;
