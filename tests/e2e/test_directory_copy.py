@@ -21,7 +21,7 @@ from kit.until import until
 from kit.wire import Closed, Wire, command
 from kit.writer import Saver
 
-N_COPIES, LONG_COPIES, N_CHAIN = 20, 200, 64
+N_COPIES, N_CHAIN = 200, 64
 
 
 def text(n):
@@ -189,15 +189,9 @@ def wanted(n_copies):
 
 
 @pytest.mark.long
-@pytest.mark.timeout(120)
+@pytest.mark.timeout(1200)
 def test_tar(scene):
     copies(scene, wanted(N_COPIES))
-
-
-@pytest.mark.long
-@pytest.mark.timeout(1200)
-def test_tar_long(scene):
-    copies(scene, wanted(LONG_COPIES))
 
 
 def test_no_prefix_is_noticed(scene):

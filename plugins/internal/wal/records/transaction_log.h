@@ -22,7 +22,7 @@ struct transaction;
 
 /* transaction_take() detaches the transaction from the session after EXEC has been validated.
  * *ret_set receives every partition that the transaction touches. The function briefly locks the
- * partitions of the watched keys.
+ * partitions of the watched keys, which stay watched until transaction_destroy().
  * Returns: the transaction, or NULL if a watched key has changed or memory is exhausted. In that
  * case the reply has been written and the transaction has been freed. */
 struct transaction *transaction_take(struct call *exec, struct partition_set *ret_set);
