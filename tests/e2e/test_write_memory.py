@@ -75,6 +75,17 @@ def test_full_nodes_survive_greedy_clients(scene, mode, mib):
         assert_serve(nodes)
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("mode, sizes_mib", [("replicated", range(16, 24)), ("cache", range(8, 16))])
+def test_a_command_of_any_size_is_forwarded_or_refused(scene, mode, sizes_mib):
+    """Some of the sizes leave enough memory to encode the command, but not to queue it for the peer."""
+    node = Containers(scene, mode, 256).fill()[0]
+    for mib in sizes_mib:
+        with node.wire(limit_s=25) as wire:
+            reply = wire.ask("EVAL", "return 1", 1, f"key{mib}", b"x" * (mib * MIB))
+            assert reply == 1 or reply.startswith("OOM"), mib
+
+
 @pytest.mark.slow
 def test_large_results_on_a_half_full_node(scene):
     nodes = Containers(scene, "wal", 256).nodes

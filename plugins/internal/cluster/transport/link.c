@@ -43,7 +43,7 @@ _Static_assert(sizeof(struct link_header) == LINK_HEADER_BYTES,
 #define BUFFER_MIN_BYTES (UINT64_C(16) << 10)
 #define BACKLOG_MIN_BYTES (UINT64_C(1) << 20)
 /* Raft messages are smaller than this. A larger message holds one large command or reply. */
-#define HUGE_BYTES (UINT64_C(4) << 20)
+#define HUGE_BYTES HEADROOM_HUGE_BYTES
 #define PREPAY_WAIT_MS 200u
 #define NO_CHANNEL LINK_CHANNELS_MAX
 

@@ -22,10 +22,17 @@ static inline uint64_t headroom_part(uint32_t n_parts, uint64_t least_bytes, uin
     return (uint64_t)bytes < most_bytes ? (uint64_t)bytes : most_bytes;
 }
 
+/* The queue to a peer takes a message above this size only if mem_is_available() agrees. */
+#define HEADROOM_HUGE_BYTES (UINT64_C(4) << 20)
+
 /* headroom_has_copies() returns true if there is memory for n copies of a message. All but the
- * first exist only briefly, so they may use the margin that mem_is_available() leaves. */
+ * first exist only briefly, so they may use the margin that mem_is_available() leaves. Of a huge
+ * message, only the last may. It would otherwise be accepted here, and never fit in the queue. */
 static inline bool headroom_has_copies(uint64_t bytes, uint32_t n)
 {
+    uint64_t batch_bytes = bytes + MEM_LARGE_BYTES; /* Other commands may share the message. */
+
+    if (batch_bytes > HEADROOM_HUGE_BYTES && !mem_is_available((n - 1) * batch_bytes)) return false;
     return mem_is_available(bytes) && mem_available_bytes() >= (int64_t)(n * bytes);
 }
 
