@@ -239,6 +239,8 @@ def test_a_rolling_restart_loses_keys_only_by_eviction(scene, mode):
             # A later node may have taken a snapshot after the evictions.
             assert "starts without its keys" in node.log() or k > 0
             assert node.log().count("starts without its keys") == node.log().count("consistent again")
+            sizes = [int(n) for n in re.findall(r"receiving snapshot: .*, (\d+) bytes", node.log())]
+            assert k > 0 or min(sizes) > max(sizes) / 2, "a group was emptied for one without a leader"
             clients.wait(50)
     clients.check()
     assert_identical(nodes)

@@ -279,12 +279,14 @@ static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_
         own->groups[i].used_items = items[i].used;
         s->used_bytes += bytes[i].used;
         s->used_items += items[i].used;
-        /* The space for the missing keys must not be offered to the other groups. */
+        frozen[i] = !has_new_limits && !cluster_is_led(c, id);
+        /* The space for the missing keys must not be offered to the other groups. They are cut
+         * before they arrive, so the others need not make space for all of them either. */
         if (check_awaits_keys(cluster_group_at(c, id))) {
+            frozen[i] = false;
             bytes[i].used = MAX(bytes[i].used, s->newest[i].bytes);
             items[i].used = MAX(items[i].used, s->newest[i].items);
         }
-        frozen[i] = !has_new_limits && !cluster_is_led(c, id);
         if (!frozen[i]) continue;
         freeze_load(&bytes[i], s->when_led[i].bytes);
         freeze_load(&items[i], s->when_led[i].items);
