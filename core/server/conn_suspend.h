@@ -72,6 +72,7 @@ struct conn_requests {
     bool keeps_reading;       /* True if a throttled client must not be paused. */
     bool has_large_replies;   /* True if the window applies to writes too. */
     bool had_small_reply;     /* True if the pipeline's last reply that could be large was not. */
+    bool has_waited_in_vain;  /* True if its last read has failed after waiting for memory. */
     bool ready; /* True while it is in loop->ready, the list of connections to process. */
     /* True while a module holds its next command. It then counts as a blocked client. */
     bool postponed;

@@ -443,3 +443,17 @@ def test_a_write_that_never_fits_runs_nothing_else_twice(scene):
                   command("EXEC"))
         replies = [wire.reply() for _ in range(5)][-1]
         assert wire.ask("GET", second) == b"1" and replies[0].startswith("OOM") and "was executed" in replies[1]
+
+
+@pytest.mark.long
+def test_a_pipeline_of_reads_that_never_fit_is_not_repeated(scene):
+    nodes = Containers(scene, "cache", 256, eviction__policy="lru").fill()
+    with nodes[0].wire() as wire:
+        for _ in range(20):
+            wire.ask("RPUSH", "list", *[VALUE] * 100)
+        assert wire.ask("LLEN", "list") == 2000
+    other, _, owner = sorted(nodes, key=lambda node: figures(node)["keyspace_hits"])
+    with other.wire() as wire:
+        wire.send(command("LRANGE", "list", 0, -1) * 10)
+        assert all("reply" in wire.reply() for _ in range(10))
+    assert 10 < figures(owner)["keyspace_hits"] < 30

@@ -61,11 +61,14 @@ static void window_proposed(struct conn_requests *t, const struct call *call)
     if (t->n >= t->window) t->conn->session.waiting = SESSION_HELD;
 }
 
-static void window_answered(struct conn_requests *t, const struct pending_reply *request)
+static void window_answered(struct conn_requests *t, struct pending_reply *request)
 {
     if (request->command == NULL) return;
     if (has_window(t, request->command)) {
         if (t->window < 2 * REQUESTS_MAX) t->window += 3;
+        if (t->has_waited_in_vain)
+            t->has_waited_in_vain = (t->first != NULL || t->held_first != NULL) &&
+                                    pending_reply_starts_with(request, "-");
         if (may_have_large_reply(request->command, request->argc))
             t->had_small_reply = pending_reply_bytes(request) <= CONN_ORDINARY_BYTES;
     }

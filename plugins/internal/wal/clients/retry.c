@@ -75,6 +75,7 @@ static void take_back(struct conn_requests *t, struct pending_reply *request)
 
     for (t->last = &t->first; *t->last != request;) t->last = &(*t->last)->conn_next;
     *t->last = NULL;
+    t->window = 1; /* The later reads would otherwise be repeated with every attempt. */
     t->conn->session.waiting = SESSION_HELD;
     t->conn->session.filtered = filters_enabled(&loop->executor.filters) != 0;
     if (request->transaction != NULL) {
@@ -114,9 +115,13 @@ bool retry_if_memory_lacks(struct conn_requests *t, struct pending_reply *reques
     else if (bytes <= CONN_ORDINARY_BYTES || !only_reads(request) ||
              conn_memory_admit(t->conn, bytes))
         return false;
-    if (!may_run_again(t, request) ||
-        !conn_memory_wait(t->conn, request->command, bytes, request->took_ns < COSTLY_NS))
+    /* In a pipeline of reads that never fit, only the first is repeated. */
+    if (!may_run_again(t, request) || (bytes == 0 && t->has_waited_in_vain && only_reads(request)))
         return false;
+    if (!conn_memory_wait(t->conn, request->command, bytes, request->took_ns < COSTLY_NS)) {
+        t->has_waited_in_vain = only_reads(request);
+        return false;
+    }
     bool was_refusable = mem_set_refusable(false); /* The copies replace the requests. */
 
     t->reply_bytes += pending_reply_bytes(request);
