@@ -63,6 +63,7 @@ def attack(node, commands):
 
 @pytest.mark.long
 @pytest.mark.timeout(300)
+@pytest.mark.xdist_group("greedy")  # One of these tests keeps two processors busy.
 @pytest.mark.parametrize("mib", [256, 1024])
 @pytest.mark.parametrize("mode", MODES)
 def test_full_nodes_survive_greedy_clients(scene, mode, mib):
