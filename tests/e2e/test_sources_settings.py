@@ -202,9 +202,11 @@ def test_pending_writes_keep_their_rows(scene):
     until(lambda: total([node], "source_t_backlog_age_ms") > 1000, "the backlog to stall")
     assert "has pending writes" in ask(node, "CONFIG", "SET", "source.t.prefix", "u:")
     node.kill()
-    node = setup.start(source_DOT_t__prefix="t:x:", source_DOT_t__write="none", source_DOT_t__delete_rows="false",
-                       source_DOT_t__timeout="100ms")
+    changed = {"source_DOT_t__prefix": "t:x:", "source_DOT_t__write": "none", "source_DOT_t__delete_rows": "false"}
+    node = setup.start(**changed, source_DOT_t__timeout="100ms")
     assert "the writes with the former prefix" in ask(node, "GET", "t:x:x:1")
+    node.kill()
+    node = setup.start(**changed)  # The short timeout ends that wait, but a real query may take longer.
     table.start()
     settle(node)
     assert table.rows() == {"x:1": "first"} and ask(node, "GET", "t:x:x:1") == b"first"
