@@ -86,6 +86,7 @@ struct conn {
     uint32_t memory_kib, module_kib;
     uint32_t transit_kib, requests_kib; /* These are parts of memory_kib, and they overlap. */
     uint32_t coming_kib;                /* This is reserved for the rest of a request. */
+    uint32_t input_waited_ms;           /* The sum of that request's finished waits for memory. */
     uint64_t admitted_ms;               /* The time at which that request was admitted, or 0. */
     /* Other threads access the next three bytes. They have a word of their own, because a compiler
      * may read adjacent flags with one load, which would race with those threads. */

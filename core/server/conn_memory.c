@@ -95,10 +95,9 @@ static bool set_charge(struct conn *conn, uint64_t kept, uint64_t requests, uint
     bool waits = wait_of(conn)->holds_commands || wait_of(conn)->holds_input;
 
     if (is_exempt(conn)) kept = requests = replies = 0;
-    if (conn->admitted_ms != 0) {
-        if (requests >> 10 < MAX(conn->requests_kib, 1)) conn->admitted_ms = 0; /* It has ended. */
-        reserve_rest(conn, (uint64_t)conn->coming_kib << 10);
-    }
+    if (requests >> 10 < MAX(conn->requests_kib, 1)) /* A request has ended. */
+        conn->admitted_ms = conn->input_waited_ms = 0;
+    if (conn->coming_kib != 0) reserve_rest(conn, (uint64_t)conn->coming_kib << 10);
     set_amount(&conn->memory_kib, &server->client_memory_kib, kept + requests + replies);
     set_amount(&conn->transit_kib, &server->client_transit_kib, (waits ? 0 : requests) + replies);
     set_amount(&conn->requests_kib, &server->client_requests_kib, requests);
@@ -335,9 +334,10 @@ void conn_memory_sweep(struct conn *conn, uint64_t quiet_ms)
 
 /* ---- waiting --------------------------------------------------------------------------------- */
 
-static bool has_waited(const struct conn *conn, uint64_t ms)
+static uint64_t wait_age_ms(const struct conn *conn)
 {
-    return wait_of(conn)->since_ms != 0 && conn->loop->now_ms >= wait_of(conn)->since_ms + ms;
+    uint64_t since_ms = wait_of(conn)->since_ms;
+    return since_ms != 0 && conn->loop->now_ms > since_ms ? conn->loop->now_ms - since_ms : 0;
 }
 
 static bool has_begun_request(const struct conn *conn)
@@ -371,7 +371,7 @@ static bool may_take(const struct conn *conn, uint64_t bytes)
     bool has_begun = has_begun_request(conn);
 
     if (own <= CONN_ORDINARY_BYTES || total + 7 * own <= budget / 8 * 7 || is_exempt(conn) ||
-        has_waited(conn, CONN_WAIT_MAX_MS))
+        wait_age_ms(conn) >= CONN_WAIT_MAX_MS)
         return true;
     if (!has_begun && first != NULL && first != wait_of(conn)) return false;
     return total <= budget / 8 * (has_begun ? 7 : 6) || !others_return_memory(conn, budget);
@@ -383,7 +383,7 @@ static bool begin_wait(struct conn *conn, uint64_t bytes)
     struct memory_queue *queue = &conn->loop->server->memory_queue;
     struct conn_requests *t = requests_of(conn);
 
-    if (t == NULL || has_waited(conn, CONN_WAIT_MAX_MS)) return false;
+    if (t == NULL || wait_age_ms(conn) >= CONN_WAIT_MAX_MS) return false;
     pthread_mutex_lock(&queue->lock);
     t->memory.bytes = bytes;
     if (t->memory.since_ms == 0) {
@@ -425,7 +425,7 @@ static bool waiting_helps(const struct conn *conn)
 
     if (is_short_for_now() || others_return_memory(conn, budget)) return true;
     return total > conn_memory_bytes(conn) + least &&
-           (!has_waited(conn, CONN_STALL_MS) ||
+           (wait_age_ms(conn) < CONN_STALL_MS ||
             evict_largest(server,
                           (struct victims){.goal_bytes = total - least, .least_bytes = least}));
 }
@@ -492,15 +492,17 @@ bool conn_memory_holds_input(struct conn *conn)
     uint64_t missing = conn->protocol != NULL ? held : resp_missing_bytes(conn->pending);
     uint64_t bytes = input_need(conn, held, missing);
     bool was_held = wait_of(conn)->holds_input;
+    uint64_t waited_ms = conn->input_waited_ms + (was_held ? wait_age_ms(conn) : 0);
 
     if (bytes != 0 && wait_of(conn)->since_ms != 0 && !was_held) return true; /* A command waits. */
     bool is_reserved = conn->coming_kib != 0 && missing >> 10 <= conn->coming_kib &&
                        charged_total(server) + missing <= conn_memory_budget(server);
-    bool holds = bytes != 0 &&
+    bool holds = bytes != 0 && waited_ms < CONN_WAIT_MAX_MS &&
                  (!(is_reserved || may_take(conn, bytes)) ||
                   (!resp_reserve(conn->pending) && waiting_helps(conn))) &&
                  begin_wait(conn, bytes);
 
+    if (!holds) conn->input_waited_ms = (uint32_t)MIN(waited_ms, CONN_WAIT_MAX_MS);
     if (holds != was_held) conn->requests->memory.holds_input = holds;
     if (bytes != 0) charge_conn(conn, 0);
     if (holds || bytes == 0) conn->admitted_ms = 0;

@@ -194,6 +194,22 @@ def test_a_slow_reader_is_not_taken_for_stalled_among_many_clients(scene):
         assert wire.reply() == [VALUE] * 400 and figures(node)["evicted_clients"] == 0
 
 
+@pytest.mark.timing
+def test_the_waits_of_one_upload_share_their_time_limit(scene):
+    """The slow reader keeps its memory for twice the limit of 30 seconds."""
+    node = scene.node(server__client_memory_max="64MiB", server__threads=1)
+    with node.wire() as wire, concurrent.futures.ThreadPoolExecutor(1) as thread, \
+            node.wire(receive_bytes=32768) as slow:
+        assert slow.ask("SET", "k", VALUE) == "OK"
+        slow.send(command("MGET", *["k"] * 6000))
+        assert slow.line() == b"*6000"
+        upload = thread.submit(wire.ask, "SET", "large", b"x" * 4 * MIB)
+        for _ in range(3000):
+            assert slow.reply() == VALUE
+            concurrent.futures.wait([upload], 0.012)  # This sets the pace while the upload waits.
+        assert upload.done() and upload.result() == "OK"
+
+
 def test_a_slow_upload_loses_its_reservation(scene):
     node = scene.node(server__client_memory_max="16MiB")
     request = command("RPUSH", "list", *[VALUE] * 1300)
