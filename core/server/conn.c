@@ -318,6 +318,7 @@ static inline void run_batch(struct conn *conn, const struct execute_item *items
 
     METRIC_ADD(loop->stats.commands, n);
     METRIC_ADD(conn->session.n_commands, n);
+    conn->input_waited_ms = 0; /* The next request has its own time limit. */
     execute_batch(&loop->executor, &conn->session, &loop->reply, items, n, loop->now_ms);
     resp_release(&loop->batch);
     if (conn->unauth.listed) unauth_count_command(conn);

@@ -95,8 +95,7 @@ static bool set_charge(struct conn *conn, uint64_t kept, uint64_t requests, uint
     bool waits = wait_of(conn)->holds_commands || wait_of(conn)->holds_input;
 
     if (is_exempt(conn)) kept = requests = replies = 0;
-    if (requests >> 10 < MAX(conn->requests_kib, 1)) /* A request has ended. */
-        conn->admitted_ms = conn->input_waited_ms = 0;
+    if (requests >> 10 < MAX(conn->requests_kib, 1)) conn->admitted_ms = 0; /* It has ended. */
     if (conn->coming_kib != 0) reserve_rest(conn, (uint64_t)conn->coming_kib << 10);
     set_amount(&conn->memory_kib, &server->client_memory_kib, kept + requests + replies);
     set_amount(&conn->transit_kib, &server->client_transit_kib, (waits ? 0 : requests) + replies);
