@@ -470,6 +470,9 @@ def test_a_pipeline_of_reads_that_never_fit_is_not_repeated(scene):
         assert wire.ask("LLEN", "list") == 2000
     other, _, owner = sorted(nodes, key=lambda node: figures(node)["keyspace_hits"])
     with other.wire() as wire:
-        wire.send(command("LRANGE", "list", 0, -1) * 10)
-        assert all("reply" in wire.reply() for _ in range(10))
-    assert 10 < figures(owner)["keyspace_hits"] < 30
+        wire.send(command("LRANGE", "list", 0, -1) * 10 + command("SET", "a", 1))
+        assert all("reply" in wire.reply() for _ in range(10)) and wire.reply() == "OK"
+        n_runs = figures(owner)["keyspace_hits"]
+        assert 10 < n_runs < 30
+        assert "reply" in wire.ask("LRANGE", "list", 0, -1)
+        assert figures(owner)["keyspace_hits"] > n_runs + 1, "the next pipeline is retried again"

@@ -66,9 +66,7 @@ static void window_answered(struct conn_requests *t, struct pending_reply *reque
     if (request->command == NULL) return;
     if (has_window(t, request->command)) {
         if (t->window < 2 * REQUESTS_MAX) t->window += 3;
-        if (t->has_waited_in_vain)
-            t->has_waited_in_vain = (t->first != NULL || t->held_first != NULL) &&
-                                    pending_reply_starts_with(request, "-");
+        if (t->has_waited_in_vain) t->has_waited_in_vain = pending_reply_starts_with(request, "-");
         if (may_have_large_reply(request->command, request->argc))
             t->had_small_reply = pending_reply_bytes(request) <= CONN_ORDINARY_BYTES;
     }
@@ -123,6 +121,7 @@ enum execute_action requests_propose(void *arg, struct call *call, const struct 
     if (t->first == NULL) {
         call->session->holds_writes = false;
         t->had_small_reply &= t->resuming; /* Otherwise a new pipeline begins. */
+        t->has_waited_in_vain &= t->resuming;
     }
     struct held *copy = NULL;
 
