@@ -461,8 +461,9 @@ def test_a_write_that_never_fits_runs_nothing_else_twice(scene):
         assert wire.ask("GET", second) == b"1" and replies[0].startswith("OOM") and "was executed" in replies[1]
 
 
-@pytest.mark.long
+@pytest.mark.timing
 def test_a_pipeline_of_reads_that_never_fit_is_not_repeated(scene):
+    """A read is repeated only if it ran for less than half a second, which a busy machine does not ensure."""
     nodes = Containers(scene, "cache", 256, eviction__policy="lru").fill()
     with nodes[0].wire() as wire:
         for _ in range(20):
