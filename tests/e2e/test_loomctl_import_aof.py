@@ -143,7 +143,7 @@ def test_a_batch_that_is_too_large_is_divided(scene):
     assert "raise server.transaction_max" in ctl(node, "import", file, "--yes", code=1)[1]
 
 
-@pytest.mark.long
+@pytest.mark.timing
 def test_a_batch_that_is_too_slow_is_divided(scene):
     node, file = scene.node(server__command_timeout="500ms"), scene.directory / "appendonly.aof"
     file.write_bytes(encoded(("SADD", "s", *range(5000)), *["SUNIONSTORE copy s s", "INCR n"] * 1500))
