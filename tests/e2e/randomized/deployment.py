@@ -62,6 +62,7 @@ class Deployment:
 
     def __init__(self, scene, config, seed, note):
         self.scene, self.config, self.note = scene, config, note
+        self.machines = {}
         self.machine_rngs = [random.Random(f"{seed} machine {i}") for i in range(NODES_MAX)]
         self.network = Network(scene, NODES_MAX) if config.has_peers else None
         self.cluster = Cluster(scene, NODES_MAX, network=self.network)
@@ -84,8 +85,11 @@ class Deployment:
     def discovery_list(self):
         return ",".join(f"{self.cluster.name(i)}={self.cluster.host(i)}:{self.cluster.ports[i]}" for i in self.members)
 
-    def start(self, i):
-        machine = self.config.machine(self.machine_rngs[i])
+    def start(self, i, keeps_limit=False):
+        """In a container, more threads leave less memory for the data. With keeps_limit, their number stays."""
+        if not (keeps_limit and self.config.cgroup_mib):
+            self.machines[i] = self.config.machine(self.machine_rngs[i])
+        machine = self.machines[i]
         with self.starting:
             node = self.launch(i, machine)
         node.name = f"{self.cluster.name(i)} ({node.err_path.name})"

@@ -240,10 +240,10 @@ def backup_and_restore(run, client):
         from_directory = len(deployment.members) <= 3 and client.rng.random() < 0.5
         if from_directory:
             control(client.any_node(), "restore", file, deployment.path(deployment.members[0]))
-            deployment.start(deployment.members[0])
+            deployment.start(deployment.members[0], keeps_limit=True)
             run.until(deployment.is_serving, "the restored node")
         for i in deployment.members[from_directory:]:
-            deployment.start(i)
+            deployment.start(i, keeps_limit=True)
         run.settle()
         if not from_directory:
             with sources_off(run, client):
