@@ -266,7 +266,7 @@ static bool evict_largest(struct server *server, const struct victims wanted)
 bool conn_memory_enforce(struct server *server)
 {
     uint64_t total = charged_total(server);
-    uint64_t budget = budget_of(server, LOAD_RELAXED(server->is_memory_overdue));
+    uint64_t budget = budget_of(server, LOAD_RELAXED(server->shortage_ms) > QUIET_MS);
     uint64_t searched = LOAD_RELAXED(server->memory_searched_bytes);
     bool is_due = total > budget && total > searched + budget / 16;
 
@@ -280,7 +280,7 @@ void conn_memory_tick(struct server *server, uint64_t now_ms)
     uint64_t half = conn_memory_budget(server) / 2;
 
     if (mem_available_bytes() >= 0) server->memory_available_ms = now_ms;
-    STORE_RELAXED(server->is_memory_overdue, now_ms > server->memory_available_ms + QUIET_MS);
+    STORE_RELAXED(server->shortage_ms, now_ms - MIN(now_ms, server->memory_available_ms));
     STORE_RELAXED(server->memory_searched_bytes, 0);
     conn_memory_enforce(server);
     pthread_mutex_lock(&queue->lock);

@@ -2,7 +2,6 @@
 #include "core/server/conn_unauth.h"
 
 #include <string.h>
-#include <sys/ioctl.h>
 #include <sys/socket.h>
 
 #include "core/base/mem.h"
@@ -78,18 +77,12 @@ void unauth_sweep(struct conn *conn)
         conn_close(conn, "not authenticated within server.login_timeout");
 }
 
-static bool has_unread_first_input(const struct conn *conn)
-{
-    int n = 0;
-
-    return !conn->unauth.served && ioctl(conn->fd, FIONREAD, &n) == 0 && n > 0;
-}
-
 bool unauth_close_oldest(struct loop *loop, const char *message)
 {
     struct conn *conn = TAILQ_FIRST(&loop->unauth.list);
 
-    while (conn != NULL && has_unread_first_input(conn)) conn = TAILQ_NEXT(conn, unauth.link);
+    while (conn != NULL && !conn->unauth.served && conn_has_unread_input(conn))
+        conn = TAILQ_NEXT(conn, unauth.link);
     if (conn == NULL) return false;
     message = conn_refusal(loop->server, conn->fd, message);
     if (conn->filter != NULL) filter_of(conn)->try_send(conn, slice_of_text(message));

@@ -23,12 +23,14 @@
 
 #define ACCEPTS_PER_ITERATION 128
 #define CLIENTS_ALWAYS_ACCEPTED 64 /* An operator must be able to reach a node without memory. */
+/* Further clients stay in the backlog for this long, while the largest ones give memory back. */
+#define SHORTAGE_WAIT_MS 2000
 /* The maximum number of excess connections queued for one loop. Each uses a descriptor beyond
  * server.max_clients. */
 #define EXCESS_MAX 8
 #define EXCESS_ATTEMPTS 4
-/* The sleep while that queue is full. Without it the loop would spin, because the listener stays
- * readable. */
+/* The sleep while that queue is full or memory is short. Without it the loop would spin, because
+ * the listener stays readable. */
 #define EXCESS_WAIT_US 100
 
 struct listener {
@@ -173,8 +175,11 @@ static void accept_some(struct listener *listener)
 
     for (int i = 0; i < ACCEPTS_PER_ITERATION; i++) {
         struct loop *crowded = most_unauthenticated(server);
+        bool lacks_memory =
+            LOAD_RELAXED(server->n_clients) >= CLIENTS_ALWAYS_ACCEPTED && !mem_is_available(0);
 
-        if (LOAD_RELAXED(crowded->unauth.n_excess) >= EXCESS_MAX) {
+        if (LOAD_RELAXED(crowded->unauth.n_excess) >= EXCESS_MAX ||
+            (lacks_memory && LOAD_RELAXED(server->shortage_ms) < SHORTAGE_WAIT_MS)) {
             usleep(EXCESS_WAIT_US);
             return;
         }
@@ -187,7 +192,7 @@ static void accept_some(struct listener *listener)
         if (fd < 0 && (errno == ECONNABORTED || errno == EINTR)) continue;
         if (fd < 0) return;
         METRIC_ADD(server->stats.connections_received, 1);
-        if (LOAD_RELAXED(server->n_clients) >= CLIENTS_ALWAYS_ACCEPTED && !mem_is_available(0)) {
+        if (lacks_memory) {
             listen_refuse(server, fd, "-ERR max number of clients reached: out of memory\r\n");
             continue;
         }

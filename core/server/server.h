@@ -109,7 +109,7 @@ struct server {
     struct memory_queue memory_queue;
     uint64_t client_transit_kib, client_requests_kib, client_coming_kib; /* See struct conn. */
     uint64_t memory_available_ms;   /* The last tick at which some memory was available. */
-    bool is_memory_overdue;         /* An atomic flag that is true if that was too long ago. */
+    uint64_t shortage_ms;           /* The time since then, which other threads read atomically. */
     uint64_t memory_searched_bytes; /* The clients' memory at the last search for the largest. */
     /* The ACL module's functions (login.h). They are set in MODULE_PREPARE. */
     const struct login_ops *logins;

@@ -248,6 +248,26 @@ def test_growing_data_takes_memory_back_from_the_largest_client(scene):
         assert len(small.ask("EXEC")) == 200
 
 
+@pytest.mark.slow
+def test_a_new_client_is_refused_only_if_a_shortage_lasts(scene):
+    node = scene.node(server__process_memory_max="256MiB", eviction__policy="none")
+    with contextlib.ExitStack() as stack, node.wire() as wire:
+        def ping_after_shrinking():
+            assert wire.ask("CONFIG", "SET", "server.process_memory_max", "64MiB") == "OK"
+            with node.wire() as new:
+                return new.ask("PING")
+
+        assert [stack.enter_context(node.wire()).ask("PING") for _ in range(70)] == ["PONG"] * 70
+        for _ in range(3):
+            with node.wire() as large:
+                large.send(command("MULTI") + command("SET", "k", VALUE) * 5000)
+                assert [large.reply() for _ in range(5001)][-1] == "QUEUED"
+                assert ping_after_shrinking() == "PONG"
+            assert wire.ask("CONFIG", "SET", "server.process_memory_max", "256MiB") == "OK"
+        assert [wire.ask("SETRANGE", i, MIB, "x") for i in range(70)] == [MIB + 1] * 70
+        assert "out of memory" in ping_after_shrinking()
+
+
 # ---- waiting, together with other features ---------------------------------------------------------------------------
 
 TIGHT = {"server__client_memory_max": "16MiB", "server__threads": 1}
