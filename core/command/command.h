@@ -241,7 +241,7 @@ struct call {
      * For a script's command, it means that an earlier run has shown the command to MONITOR. */
     bool suppress_events;
     bool keeps_expired; /* A filter sets this if a read must not remove the keys that it hides. */
-    bool may_run_again; /* EXEC sets this if command_may_run_again() holds for its transaction. */
+    bool may_run_again; /* EXEC sets this while a lack of memory would leave nothing of it. */
     bool is_rewritten;  /* True if normalization has changed an argument (normalize.h). */
     uint8_t review;     /* Bits of enum call_review, which a filter's before() may set. */
 };

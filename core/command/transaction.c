@@ -159,7 +159,7 @@ int transaction_add(struct transaction *t, const struct call *call)
     t->n_commands++;
     t->blob_bytes += size.blob_bytes;
     t->flags |= call->command->flags;
-    t->runs_once |= call->command->first_key == 0 || !command_may_run_again(call->command);
+    t->runs_once = !(t->flags & COMMAND_ROUTED) || (t->flags & COMMAND_MODIFIER);
     return 0;
 }
 
@@ -259,8 +259,9 @@ static bool run_commands(struct call *exec, struct transaction *t)
         unit_after_command(q->command);
         if (exec->executor->n_nomem != n_nomem && (t->flags & COMMAND_READ)) unit.stop = UNIT_NOMEM;
     }
-    if (unit_end(&unit, reply_start) != UNIT_RUNS) exec->session->db = db;
-    return unit.stop == UNIT_RUNS;
+    if (unit_end(&unit, reply_start) == UNIT_RUNS && !exec->reply->failed) return true;
+    exec->session->db = db;
+    return false;
 }
 
 bool (*transaction_run)(struct call *exec, struct transaction *t) = run_commands;
@@ -275,9 +276,10 @@ static void run_deferred(struct call *exec, struct transaction *t, size_t start,
 
     while (q != NULL && !is_deferred(t, q)) q = q->next;
     if (q == NULL) return;
+    exec->may_run_again = false;
     reply_begin(&rest, reply->proto, 0);
-    if (!reply->failed) reply_copy(&rest, reply, offset, reply_waiting(reply) - offset);
-    if (!reply->failed) reply_rewind(reply, start);
+    reply_copy(&rest, reply, offset, reply_waiting(reply) - offset);
+    reply_rewind(reply, start);
     for (; q != NULL; q = q->next) {
         struct call call = queued_call(exec, q);
 
@@ -314,7 +316,7 @@ static void run_all(struct call *exec, struct transaction *t)
     bool has_run = !changed && transaction_run(exec, t);
 
     /* A transaction that has lacked memory keeps its watches, because it may run again. */
-    if (has_run && !exec->reply->failed) watched_clear(&t->watched, exec->now_ms, true);
+    if (has_run) watched_clear(&t->watched, exec->now_ms, true);
     /* No client may react to the writes before a SUBSCRIBE has taken effect. */
     if (has_run && !(t->flags & COMMAND_UNLOCKED)) run_deferred(exec, t, start, offset);
     partition_set_unlock(&set, exec->store);

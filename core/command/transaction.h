@@ -78,7 +78,7 @@ struct transaction {
     /* True if such a command also accesses data, like FLUSHALL and unlike UNWATCH. */
     bool accesses_all;
     bool has_unknown_size; /* True if it may copy its own writes, which a dry run cannot see. */
-    bool runs_once;        /* True if a lack of memory would leave something of it. */
+    bool runs_once;        /* True if it has no rollback, because it uses no data or a modifier. */
     bool defers; /* True if transaction_run() skips the commands that a rollback cannot undo. */
     /* For ACL checks: the database of the last queued SELECT plus 1, or 0 if there was none. */
     uint8_t selected;
@@ -137,8 +137,8 @@ uint32_t transaction_flags(const struct session *session);
  * Errors: LOOM_E_NOMEM, or LOOM_E_INVALID if a key is too long. */
 int transaction_add(struct transaction *t, const struct call *call);
 /* transaction_run() runs the queued commands in order, and writes an array with one reply for each.
- * The caller holds all locks that they need. It returns false if it wrote an error instead. A
- * module may replace the function during startup with one that wraps it. */
+ * The caller holds all locks that they need. It returns false if it wrote an error instead, or if
+ * the reply has failed. A module may replace the function during startup with one that wraps it. */
 extern bool (*transaction_run)(struct call *exec, struct transaction *t);
 /* transaction_destroy() frees a transaction, and unwatches its keys. If it has any, the calling
  * thread must not hold a partition lock. */

@@ -100,6 +100,25 @@ def watched_transactions(node, wire):
         assert [one[-1] for one in replies] == [[expected, [VALUE] * 200]] * 40, first
 
 
+def transactions_with_commands_without_keys(node, wire):
+    """Each command must take effect once, and in the database that was selected before it."""
+    assert wire.ask("SET", "{t}k", VALUE) == "OK"
+    read = ("MGET", *["{t}k"] * 200)
+    with node.wire() as subscriber:
+        subscriber.ask("SUBSCRIBE", "done")
+        for middle, expected in ((("EXISTS", "{t}k"), 0), (("EVAL", "return 7", 1, "{t}k"), 7)):
+            replies = at_once(node, lambda i, middle=middle: [
+                ("MULTI",), ("CLIENT", "SETNAME", i), read, ("ECHO", i), ("SELECT", 1), middle, ("EXEC",),
+                ("CLIENT", "GETNAME")])
+            assert [one[-2:] for one in replies] == [[["OK", [VALUE] * 200, b"%d" % i, "OK", expected], b"%d" % i]
+                                                     for i in range(40)], middle[0]
+        replies = at_once(node, lambda i: [("MULTI",), ("PUBLISH", "done", i), read, ("EXEC",)])
+        assert [one[-1][1:] for one in replies] == [[[VALUE] * 200]] * 40
+        assert sorted(int(subscriber.reply()[2]) for _ in range(40)) == list(range(40))
+        wire.ask("PUBLISH", "done", "last")
+        assert subscriber.reply()[2] == b"last"
+
+
 def cached_scripts_without_keys(node, wire):
     script = "local all = {} for i = 1, 200 do all[i] = ARGV[1] end return all"
     assert wire.ask("EVAL_RO", script, 0, "") == [b""] * 200
@@ -146,8 +165,8 @@ def many_ordinary_uploads(node, wire):
 
 
 BURSTS = (copied_replies, many_medium_replies, pipelines, large_replies_between_writes, scripts, transactions,
-          watched_transactions, cached_scripts_without_keys, stream_reads, consumer_groups, large_values, pops,
-          uploads, uploads_of_many_arguments, many_ordinary_uploads)
+          watched_transactions, transactions_with_commands_without_keys, cached_scripts_without_keys, stream_reads,
+          consumer_groups, large_values, pops, uploads, uploads_of_many_arguments, many_ordinary_uploads)
 
 
 @pytest.mark.parametrize("mode, mib", [*(pytest.param(mode, 128, marks=pytest.mark.slow) for mode in MODES[:2]),

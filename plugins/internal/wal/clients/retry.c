@@ -6,6 +6,7 @@
 #include "core/command/transaction.h"
 #include "core/server/conn_memory.h"
 #include "core/server/conn_priority.h"
+#include "plugins/internal/wal/records/transaction_log.h"
 #include "plugins/internal/wal/state/request.h"
 
 /* A command that ran this long before it failed is not repeated without a visible cause, because
@@ -26,7 +27,8 @@ static bool is_plain(const struct pending_reply *request)
 static bool only_reads(struct pending_reply *request)
 {
     if (!is_plain(request)) return false;
-    if (request->transaction != NULL) return !(request->transaction->flags & COMMAND_WRITE);
+    if (request->transaction != NULL)
+        return !(request->transaction->flags & (COMMAND_WRITE | COMMAND_PUBLISHES));
     if ((request->command->flags & (COMMAND_BLOCKS | COMMAND_WRITE)) == COMMAND_BLOCKS)
         return request->done && !pending_reply_would_block(request);
     return command_only_reads(request->command);
@@ -78,12 +80,8 @@ static void take_back(struct conn_requests *t, struct pending_reply *request)
     t->window = 1; /* The later reads would otherwise be repeated with every attempt. */
     t->conn->session.waiting = SESSION_HELD;
     t->conn->session.filtered = filters_enabled(&loop->executor.filters) != 0;
-    if (request->transaction != NULL) {
-        request->transaction->in_multi = true;
-        request->transaction->n_fingerprints = 0;
-        STORE_RELAXED(t->conn->session.transaction, request->transaction);
-        request->transaction = NULL;
-    }
+    if (request->transaction != NULL) transaction_return(&t->conn->session, request->transaction);
+    request->transaction = NULL;
     for (struct pending_reply *next; request != NULL; request = next) {
         struct held *held = held_of(t, request);
 

@@ -115,6 +115,11 @@ static void defer_local_commands(struct transaction *t, uint8_t db)
     }
 }
 
+static struct loom_slice name_of_queued(const struct queued *q)
+{
+    return slice_of(q->command->name, strcspn(q->command->name, "|"));
+}
+
 bool transaction_has_local_commands(const struct transaction *t)
 {
     for (const struct queued *q = t->first; q != NULL; q = q->next)
@@ -147,7 +152,7 @@ void transaction_conclude(const struct call *exec, struct transaction *t, struct
         move_tokens(exec->reply, executed, true);
         if (!is_local_command(q)) continue;
         reply_rewind(exec->reply, before);
-        q->argv[0] = slice_of(q->command->name, strcspn(q->command->name, "|"));
+        q->argv[0] = name_of_queued(q);
         call.command = q->command;
         call.argc = q->argc;
         call.argv = q->argv;
@@ -180,6 +185,18 @@ struct transaction *transaction_take(struct call *exec, struct partition_set *re
     t->in_multi = false;
     t->partitions = *ret_set;
     return t;
+}
+
+void transaction_return(struct session *session, struct transaction *t)
+{
+    for (struct queued *q = t->first; q != NULL; q = q->next) {
+        if (!is_local_command(q)) continue;
+        q->has_reply = false;
+        q->argv[0] = name_of_queued(q);
+    }
+    t->in_multi = true;
+    t->n_fingerprints = 0;
+    STORE_RELAXED(session->transaction, t);
 }
 
 uint64_t transaction_bytes(const struct transaction *t)

@@ -26,6 +26,8 @@ struct transaction;
  * Returns: the transaction, or NULL if a watched key has changed or memory is exhausted. In that
  * case the reply has been written and the transaction has been freed. */
 struct transaction *transaction_take(struct call *exec, struct partition_set *ret_set);
+/* transaction_return() undoes transaction_take(), so that the session can run EXEC again. */
+void transaction_return(struct session *session, struct transaction *t);
 /* transaction_bytes() estimates by how many bytes the transaction can grow the store. */
 uint64_t transaction_bytes(const struct transaction *t);
 /* transaction_encode() appends an EXEC record for another node to b. It holds the watched keys, the

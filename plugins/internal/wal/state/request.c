@@ -116,6 +116,11 @@ static bool owns_blob(const struct reply *reply)
     return false;
 }
 
+static bool fits_in_half_of_reserve(size_t bytes)
+{
+    return mem_available_bytes() - (int64_t)bytes > -(int64_t)mem_limit_get().reserve_bytes / 2;
+}
+
 static bool may_store_reply(const struct reply *reply)
 {
     size_t bytes = reply->bytes - reply->start;
@@ -123,7 +128,7 @@ static bool may_store_reply(const struct reply *reply)
     if (reply->failed != REPLY_NO_FAILURE) return false;
     if (bytes > SMALL_REPLY_BYTES || owns_blob(reply)) return mem_is_available(0);
     return bytes <= REQUEST_INLINE_REPLY_BYTES || reply->at[reply->start] == '-' ||
-           mem_available_bytes() > -(int64_t)mem_limit_get().reserve_bytes / 2;
+           fits_in_half_of_reserve(0);
 }
 
 static __attribute__((noinline, cold)) void replace_with_error(struct reply *reply)
@@ -211,9 +216,16 @@ static void conclude_exec(struct request *request, struct session *session)
     request->silent = false;
     request_take_reply(request, &executed);
     pending_reply_begin(&complete, session->proto);
+    /* The transaction is committed, and the copy replaces a reply that has been admitted. */
+    size_t bytes = executed.bytes - executed.start + SMALL_REPLY_BYTES;
+    bool was_refusable = mem_set_refusable(mem_is_refusable && !fits_in_half_of_reserve(bytes));
+
+    reply_reserve(&complete, bytes);
+    mem_set_refusable(was_refusable);
     transaction_conclude(&exec, request->transaction, &executed);
     if (executed.failed) complete.failed = executed.failed;
-    request_keep_reply(request, &complete);
+    if (complete.failed) replace_with_error(&complete);
+    pending_reply_store(&request->head, &complete);
     /* As in the executor, the mode is read again, because CLIENT REPLY may have changed it. */
     request->silent = is_skipped || session->reply_off;
     reply_free(&executed);
