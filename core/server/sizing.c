@@ -233,8 +233,8 @@ int sizing_check(const struct config *config, struct error *error)
     if (cgroup >= least)
         return error_set(error, LOOM_E_CONFIG,
                          "memory limit does not fit in the container: server.process_memory_max "
-                         "exceeds the %" PRIu64 " MiB that the cgroup allowed at startup, so the "
-                         "kernel may kill the node. Set it to auto",
+                         "is 0 or exceeds the %" PRIu64 " MiB that the cgroup allowed at startup, "
+                         "so the kernel may kill the node. Set it to auto",
                          cgroup / MIB);
     return error_set(error, LOOM_E_CONFIG,
                      "container is too small: the cgroup allows %" PRIu64
