@@ -447,6 +447,13 @@ def test_reads_of_a_source_wait_their_turn(scene):
         assert replies == [["OK", [VALUE] * 200, None, i + 1] for i in range(40)]
 
 
+@pytest.mark.slow
+def test_cached_scripts_leave_memory_for_a_large_value_and_for_their_flush(scene):
+    with full_node(scene, 128).wire() as wire:
+        assert [wire.ask("EVAL", f"return {i} --" + "x" * 40_000, 0) for i in range(500)] == list(range(500))
+        assert wire.ask("SET", "large", value_of(0, 2 * MIB)) == wire.ask("SCRIPT", "FLUSH") == "OK"
+
+
 def test_a_blocking_pop_that_waits_ends_with_its_client(scene):
     node = scene.node(**TIGHT)
     with node.wire() as wire, node.wire() as other:

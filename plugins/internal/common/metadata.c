@@ -3,6 +3,7 @@
 #include "plugins/internal/common/metadata.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 #include "core/base/hash.h"
 #include "core/base/mem.h"
@@ -14,6 +15,8 @@
 
 #define HEAD_BYTES 4u
 #define LIMIT_PARTS 8u
+/* A full standalone node has little work memory, and a flush needs as much again for its undo. */
+#define INSTANCE_PARTS 32u
 
 void metadata_install(struct metadata *c, struct store *store)
 {
@@ -219,7 +222,7 @@ uint64_t metadata_max_bytes(const struct store *store)
 
     for (uint32_t i = 0; store != NULL && i < store_n_partitions(store); i++)
         n_groups += LOAD_RELAXED(store_partition(store, i)->metadata) != NULL;
-    uint64_t bytes = mem_limit_part(LIMIT_PARTS * (n_groups > 0 ? n_groups : 1));
+    uint64_t bytes = mem_limit_part(MAX(LIMIT_PARTS * n_groups, INSTANCE_PARTS));
 
     return bytes < METADATA_BYTES_MAX ? bytes : METADATA_BYTES_MAX;
 }

@@ -103,9 +103,9 @@ void metadata_drop(struct metadata_item *item);
 int metadata_add(struct metadata *c, enum metadata_kind kind, struct loom_slice name,
                  struct loom_slice body);
 /* metadata_max_bytes() returns how much a command may make an instance hold of scripts, and of
- * libraries. It is at most METADATA_BYTES_MAX, and all instances of the store share an eighth of
- * the process's limit. `store` is NULL for a single instance. The result can differ between
- * nodes, so the log and snapshots are applied without it. The cost is O(partitions). */
+ * libraries. It is at most METADATA_BYTES_MAX and 1/32 of the process's limit, and all instances of
+ * the store share an eighth of that limit. `store` is NULL for a single instance. The result can
+ * differ between nodes, so the log and snapshots are applied without it. Cost: O(partitions). */
 uint64_t metadata_max_bytes(const struct store *store);
 /* metadata_add_script() is metadata_add() for a client's script, within metadata_max_bytes().
  * [one-partition] */
