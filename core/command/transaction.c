@@ -343,22 +343,17 @@ static void run_exec(struct call *call)
         size_t before = call->reply->bytes;
 
         call->may_run_again = !t->runs_once;
-        if (((t->flags & (COMMAND_ROUTED | COMMAND_INSPECTS)) || call->executor->propose_reads) &&
-            hooks->propose != NULL && hooks->propose(hooks->arg, call, NULL) != EXECUTE_NOW) {
-            /* This frees a refused transaction. An accepted one no longer belongs to the
-             * session. */
-            transaction_free(session);
-            call->may_run_again = false;
-            return;
+        if (!((t->flags & (COMMAND_ROUTED | COMMAND_INSPECTS)) || call->executor->propose_reads) ||
+            hooks->propose == NULL || hooks->propose(hooks->arg, call, NULL) == EXECUTE_NOW) {
+            /* The queued commands must see a session that is outside MULTI. */
+            STORE_RELAXED(session->transaction, NULL);
+            run_all(call, t);
+            STORE_RELAXED(session->transaction, t);
+            if (execute_waits_for_memory(call, before)) return;
         }
-        /* The queued commands must see a session that is outside MULTI. */
-        STORE_RELAXED(session->transaction, NULL);
-        run_all(call, t);
-        STORE_RELAXED(session->transaction, t);
-        if (execute_waits_for_memory(call, before)) return;
         call->may_run_again = false;
     }
-    transaction_free(session);
+    transaction_free(session); /* One that propose() has accepted has already left the session. */
 }
 
 static void run_multi(struct call *call)

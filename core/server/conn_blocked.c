@@ -383,8 +383,10 @@ bool blocked_step(struct conn *conn)
         session->is_unblocking = true;
         execute_batch(&loop->executor, session, reply, &item, 1, loop->now_ms);
         session->is_unblocking = false;
-        /* The client is parked again, or its command is pending in the WAL. */
-        if (session->waiting != SESSION_CLEAR) return false;
+        /* The client is parked again, or its command is pending in the WAL. A command that lacks
+         * memory is held like any other, and blocks again if it then finds no data. */
+        if (session->waiting != SESSION_CLEAR && !conn->requests->memory.holds_commands)
+            return false;
         if (reply->bytes > before &&
             blocked_keeps_waiting(conn, slice_of(reply->at + before, reply->bytes - before))) {
             reply_rewind(reply, before);

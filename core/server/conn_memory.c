@@ -105,7 +105,7 @@ static bool set_charge(struct conn *conn, uint64_t kept, uint64_t requests, uint
     return conn->memory_kib > before;
 }
 
-/* charge_conn() adds `building` bytes of loop->reply. A command that retries soon is in transit. */
+/* charge_conn() adds `building` bytes of loop->reply. A command that runs soon is in transit. */
 static bool charge_conn(struct conn *conn, uint64_t building)
 {
     const struct transaction *t = conn->session.transaction;
@@ -114,7 +114,8 @@ static bool charge_conn(struct conn *conn, uint64_t building)
     uint64_t kept = blocked_bytes(conn), requests = conn_input_bytes(conn), replies = building;
 
     if (r != NULL) {
-        *(conn->loop->now_ms < r->memory.retry_ms ? &replies : &kept) += r->held_bytes;
+        *(conn->loop->now_ms < r->memory.retry_ms || r->postponed ? &replies : &kept) +=
+            r->held_bytes;
         requests += r->bytes - r->held_bytes;
         replies += r->reply_bytes;
     }
@@ -436,7 +437,7 @@ bool conn_memory_wait(struct conn *conn, const struct command *def, size_t bytes
     uint64_t known = MAX(MAX(bytes, wait_of(conn)->bytes), CONN_ORDINARY_BYTES);
     uint64_t wanted = is_short_for_now() ? bytes : known * (bytes == 0 ? 4 : 2);
 
-    if (conn->blocked != NULL || LOAD_RELAXED(conn->is_evicted)) return false;
+    if (LOAD_RELAXED(conn->is_evicted)) return false;
     bool is_guess = bytes == 0 && !waiting_helps(conn);
 
     if (is_guess && (!may_guess || wait_of(conn)->n_guesses == GUESSES_MAX)) return false;
@@ -539,10 +540,10 @@ static bool must_wait(struct conn *conn, size_t waiting, size_t buffered)
 {
     const struct call *call = conn->loop->executor.running;
 
-    if (call == NULL || !call_may_run_again(call) || conn->blocked != NULL ||
-        may_take(conn, waiting - buffered))
+    if (call == NULL || !call_may_run_again(call) || may_take(conn, waiting - buffered))
         return false;
     bool is_large = waiting - reply_waiting(&conn->loop->reply) > CONN_ORDINARY_BYTES ||
+                    conn->blocked != NULL ||
                     (conn->requests != NULL && is_suspended(conn->requests, SUSPEND_OUTPUT));
 
     if (!is_large) requests_throttle(conn);

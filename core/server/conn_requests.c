@@ -62,21 +62,23 @@ void requests_close_unheld(struct session *session)
 
 static void hold(struct conn_requests *t, struct held *held)
 {
+    /* The command of a blocked client precedes those that have arrived while it was blocked. */
+    struct held **at = t->conn->session.is_unblocking ? &t->held_first : t->held_last;
+
     t->conn->session.waiting = SESSION_HELD;
     if (held == NULL) {
         requests_close_unheld(&t->conn->session);
         return;
     }
-    *t->held_last = held;
-    t->held_last = &held->next;
+    if ((held->next = *at) == NULL) t->held_last = &held->next;
+    *at = held;
     t->bytes += held->bytes;
     t->held_bytes += held->bytes;
 }
 
 static void on_hold(void *arg, struct call *call)
 {
-    struct conn *conn = conn_of(call->session);
-    struct conn_requests *t = requests_of(conn);
+    struct conn_requests *t = requests_of(conn_of(call->session));
 
     (void)arg;
     if (t == NULL) {
@@ -86,7 +88,7 @@ static void on_hold(void *arg, struct call *call)
     if (call->postponed) suspend_command(t);
     /* The command comes from the held queue, so it stays at the front of that queue. */
     if (t->resuming) {
-        conn->session.waiting = SESSION_HELD;
+        call->session->waiting = SESSION_HELD;
         t->held_again = true;
         return;
     }

@@ -15,8 +15,9 @@ from kit.preload import preloaded
 from kit.pressure import MIB, send_only
 from kit.row_service import RowService
 from kit.scene import Scene
+from kit.tier import on_disk
 from kit.until import until
-from kit.wire import Closed, command
+from kit.wire import Closed, Refused, command
 
 pytestmark = pytest.mark.defaults("snapshot.entries")
 VALUE = b"v" * 10_000
@@ -139,6 +140,28 @@ def consumer_groups(node, wire):
     assert replies == [[[[b"tasks", entries]]]] * 40
 
 
+def woken_clients(node, wire):
+    """One write wakes all clients. The command that has arrived behind a blocked one must still run after it."""
+    def woken(command_of, *write):
+        with contextlib.ExitStack() as stack, concurrent.futures.ThreadPoolExecutor(60) as threads:
+            wires = [stack.enter_context(node.wire(receive_bytes=32768)) for _ in range(60)]
+            for i, one in enumerate(wires):
+                one.send(command(*command_of(i)) + command("ECHO", i))
+            until(lambda: figures(node)["blocked_clients"] == 60, "the clients to block")
+            assert not isinstance(wire.ask(*write), Refused)
+            replies = list(threads.map(lambda one: (one.reply(), one.reply()), wires))
+        assert [echo for _, echo in replies] == [b"%d" % i for i in range(60)]
+        return [reply for reply, _ in replies]
+
+    fields = [b"f", VALUE] * 100
+    assert woken(lambda i: ("XREAD", "BLOCK", 0, "STREAMS", "news", "$"), "XADD", "news", "1-1", *fields) == \
+        [[[b"news", [[b"1-1", fields]]]]] * 60
+    assert [wire.ask("XGROUP", "CREATE", "news", i, "$") for i in range(60)] == ["OK"] * 60
+    assert woken(lambda i: ("XREADGROUP", "GROUP", i, "worker", "BLOCK", 0, "STREAMS", "news", ">"),
+                 "XADD", "news", "2-1", *fields) == [[[b"news", [[b"2-1", fields]]]]] * 60
+    assert wire.ask("DEL", "news") == 1
+
+
 def large_values(node, wire):
     values = [b"%02d" % i * (MIB // 2) for i in range(20)]
     assert [wire.ask("SET", i, value) for i, value in enumerate(values)] == ["OK"] * 20
@@ -166,7 +189,7 @@ def many_ordinary_uploads(node, wire):
 
 BURSTS = (copied_replies, many_medium_replies, pipelines, large_replies_between_writes, scripts, transactions,
           watched_transactions, transactions_with_commands_without_keys, cached_scripts_without_keys, stream_reads,
-          consumer_groups, large_values, pops, uploads, uploads_of_many_arguments, many_ordinary_uploads)
+          consumer_groups, woken_clients, large_values, pops, uploads, uploads_of_many_arguments, many_ordinary_uploads)
 
 
 @pytest.mark.parametrize("mode, mib", [*(pytest.param(mode, 128, marks=pytest.mark.slow) for mode in MODES[:2]),
@@ -445,6 +468,19 @@ def test_reads_of_a_source_wait_their_turn(scene):
     for _ in ("misses", "hits"):
         replies = at_once(node, lambda i: [("SET", i, i), ("MGET", *["t:row"] * 200), ("GET", f"t:{i}"), ("INCR", i)])
         assert replies == [["OK", [VALUE] * 200, None, i + 1] for i in range(40)]
+
+
+@pytest.mark.slow
+def test_uploads_wait_for_a_storage_tier_that_is_behind(scene):
+    node = full_node(scene, 128, **on_disk(scene.directory / "tier", storage__max_memory=None,
+                                           storage__max_stored="2GiB"))
+
+    def upload(i):
+        with node.wire() as wire:
+            return [wire.ask("SET", f"{i}:{k}", value_of(k, 2 * MIB)) for k in range(3)]
+
+    with concurrent.futures.ThreadPoolExecutor(40) as threads:
+        assert list(threads.map(upload, range(40))) == [["OK"] * 3] * 40
 
 
 @pytest.mark.slow

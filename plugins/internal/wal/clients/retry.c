@@ -125,5 +125,6 @@ bool retry_if_memory_lacks(struct conn_requests *t, struct pending_reply *reques
     t->reply_bytes += pending_reply_bytes(request);
     take_back(t, request);
     mem_set_refusable(was_refusable);
+    if (t->conn->blocked != NULL) suspend_schedule(t); /* blocked_step() ends the block. */
     return true;
 }
