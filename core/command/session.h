@@ -50,11 +50,11 @@ struct session {
      * MULTI, n_queued is -1. */
     int32_t n_queued, n_watched;
     uint32_t n_subscriptions[SESSION_SUBSCRIPTIONS];
-    /* This is the state of a command that waits for values from tiered storage. It is
-     * zero at other times. */
+    /* This is the state of a command that waits for tiered storage, to read its values or to
+     * write a backlog. It is zero at other times. */
     struct {
         uint32_t since_ms; /* The time of the last progress, truncated to 32 bits. */
-        uint32_t n_missing : 24, n_setbacks : 8;
+        uint32_t n_missing : 24, n_setbacks : 7, waits : 1;
     } fetching;
     /* In a cluster: the batch that contains the session's oldest pending read, or 0 if no read is
      * pending. */

@@ -112,10 +112,10 @@ static bool charge_conn(struct conn *conn, uint64_t building)
     const struct conn_requests *r = conn->requests;
     /* conn->pending_bytes would still include a command that has just become a request. */
     uint64_t kept = blocked_bytes(conn), requests = conn_input_bytes(conn), replies = building;
+    bool runs_soon = conn->loop->now_ms < wait_of(conn)->retry_ms || conn->session.fetching.waits;
 
     if (r != NULL) {
-        *(conn->loop->now_ms < r->memory.retry_ms || r->postponed ? &replies : &kept) +=
-            r->held_bytes;
+        *(runs_soon ? &replies : &kept) += r->held_bytes;
         requests += r->bytes - r->held_bytes;
         replies += r->reply_bytes;
     }

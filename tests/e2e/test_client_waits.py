@@ -510,6 +510,18 @@ def test_a_paused_write_gives_up_its_place_in_the_queue(scene):
         assert wire.reply() == [VALUE] * 400
 
 
+def test_a_read_does_not_wait_for_paused_writes(scene):
+    node = scene.node(**TIGHT)
+    with contextlib.ExitStack() as stack, node.wire() as wire:
+        assert wire.ask("SET", "k", VALUE) == wire.ask("CLIENT", "PAUSE", 600_000, "WRITE") == "OK"
+        writers = [stack.enter_context(node.wire()) for _ in range(5)]
+        for n, writer in enumerate(writers, 1):
+            writer.send(command("SET", n, b"x" * 2 * MIB))
+            until(lambda n=n: figures(node)["blocked_clients"] == n, "the write to be paused")
+        assert wire.ask("MGET", *["k"] * 400) == [VALUE] * 400 and wire.ask("CLIENT", "UNPAUSE") == "OK"
+        assert [writer.reply() for writer in writers] == ["OK"] * 5
+
+
 def test_a_reply_that_never_fits_neither_stalls_the_node_nor_evicts_a_smaller_client(scene):
     node = full_node(scene, 96, server__threads=1)
     with node.wire() as small:

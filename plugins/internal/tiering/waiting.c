@@ -88,7 +88,8 @@ static bool waiting_arrived(struct call *call, bool again)
     enum fetch_decision decision = decide(call);
 
     if (decision == WAITS && !requests_expect_wake(conn_of(session)->loop)) decision = decide(call);
-    if (decision != WAITS) memset(&session->fetching, 0, sizeof session->fetching);
+    if (decision == WAITS) session->fetching.waits = true;
+    else memset(&session->fetching, 0, sizeof session->fetching);
     return decision == RUNS;
 }
 
