@@ -164,7 +164,7 @@ void server_loaded(struct server *server, const struct error *failure)
     /* Shutdown began during loading: do not start serving. */
     if (LOAD_RELAXED(server->stopping)) return;
     if (failure != NULL) cannot_serve(server, "cannot load the data", failure);
-    else if (--server->n_loading == 0) begin_serving(server);
+    else if (!__atomic_sub_fetch(&server->n_loading, 1, __ATOMIC_RELAXED)) begin_serving(server);
 }
 
 int server_run(struct server *server)

@@ -94,7 +94,7 @@ struct server {
     void *module_states[SERVER_MODULES_MAX]; /* The state of each module (module.h). */
     uint32_t n_modules;
     /* The number of modules that have yet to call server_loaded(). They increment it in
-     * MODULE_OPEN. */
+     * MODULE_OPEN. Other threads read it as a relaxed atomic. */
     uint32_t n_loading;
     uint64_t plugin_now_ms; /* The current Unix time as node-wide plugins see it. */
     /* This member and the next four belong to plugins.c. */

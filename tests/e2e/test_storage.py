@@ -215,6 +215,19 @@ def test_unreadable_value_is_a_miss(scene):
         assert info(wire, "storage_read_errors") >= 2 and "failed to read a value" in warnings(node)
 
 
+@pytest.mark.slow
+def test_recovery_does_not_outrun_a_slow_backend(scene):
+    """In a container, the values that pile up in memory would end the recovery."""
+    moody = Moody(scene)
+    life = Durable(scene, **moody.options)
+    with life.start().wire() as wire:
+        assert [wire.ask("SET", i, value(i, MIB)) for i in range(20)] == ["OK"] * 20
+    moody.become("put_is_slow")
+    with life.restart().wire() as wire:
+        assert info(wire, "used_memory") < 2 * MEMORY
+        assert present(wire, range(20), MIB) == list(range(20))
+
+
 def test_unreadable_value_under_a_log(scene):
     moody = Moody(scene)
     life = Durable(scene, **moody.options)

@@ -25,6 +25,11 @@ static struct tiering *tiering_of(const struct server *server)
 
 static void on_tier_woken(void *server) { requests_wake(server); }
 
+static bool tiering_is_loading(void *server)
+{
+    return LOAD_RELAXED(((struct server *)server)->n_loading) > 0;
+}
+
 static void on_tier_loaded(void *server, const struct error *failure)
 {
     if (failure != NULL) tiering_of(server)->failure = *failure;
@@ -48,6 +53,7 @@ static int tiering_open(struct server *server, struct error *error)
                                      .timeout_ms = tiering_config(config)->timeout_ms,
                                      .woken = on_tier_woken,
                                      .loaded = on_tier_loaded,
+                                     .is_loading = tiering_is_loading,
                                      .arg = server};
 
     if (settings.backend == NULL) return 0;

@@ -42,6 +42,7 @@ struct tier_settings {
      * become free. loaded() is called once after a warm start. */
     void (*woken)(void *arg);
     void (*loaded)(void *arg, const struct error *failure);
+    bool (*is_loading)(void *arg); /* It returns true until the node serves, and may be NULL. */
     void *arg;
 };
 

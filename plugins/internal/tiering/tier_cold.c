@@ -493,14 +493,18 @@ bool tier_balance(struct tier *tier, uint64_t now_ms)
 }
 
 /* A write from the Raft log has no client that could be throttled, so the applying thread waits for
- * the tier's writer instead. */
+ * the tier's writer instead. Recovery delays no client, so it waits for up to storage.timeout. It
+ * would otherwise outrun a slow backend, and run out of memory. */
 void tier_rebalance(struct store *store, uint64_t now_ms)
 {
     struct tier *tier = tier_of(store);
 
     tier_balance(tier, now_ms);
     if (!store_logged(store) || !is_far_over(store)) return;
-    for (uint32_t ms = 0; ms < CATCH_UP_MS && is_far_over(store) && tier_is_behind(store) &&
+    const struct tier_settings *s = &tier->settings;
+    uint32_t most_ms = s->is_loading != NULL && s->is_loading(s->arg) ? s->timeout_ms : CATCH_UP_MS;
+
+    for (uint32_t ms = 0; ms < most_ms && is_far_over(store) && tier_is_behind(store) &&
                           !LOAD_RELAXED(tier->stopping);
          ms += 5) {
         pthread_mutex_lock(&tier->lock);
