@@ -488,7 +488,7 @@ static uint64_t input_need(const struct conn *conn, uint64_t held, uint64_t byte
 bool conn_memory_holds_input(struct conn *conn)
 {
     const struct server *server = conn->loop->server;
-    uint64_t held = conn_input_bytes(conn);
+    uint64_t held = conn_input_bytes(conn), budget = conn_memory_budget(server);
     uint64_t missing = conn->protocol != NULL ? held : resp_missing_bytes(conn->pending);
     uint64_t bytes = input_need(conn, held, missing);
     bool was_held = wait_of(conn)->holds_input;
@@ -496,9 +496,11 @@ bool conn_memory_holds_input(struct conn *conn)
 
     if (bytes != 0 && wait_of(conn)->since_ms != 0 && !was_held) return true; /* A command waits. */
     bool is_reserved = conn->coming_kib != 0 && missing >> 10 <= conn->coming_kib &&
-                       charged_total(server) + missing <= conn_memory_budget(server);
+                       charged_total(server) + missing <= budget;
+    /* Input that has been read cannot wait, so the request stops before the allocator refuses. */
+    bool is_tight = !mem_is_available(MEM_LARGE_BYTES) && others_return_memory(conn, budget);
     bool holds = bytes != 0 && waited_ms < CONN_WAIT_MAX_MS &&
-                 (!(is_reserved || may_take(conn, bytes)) ||
+                 (is_tight || !(is_reserved || may_take(conn, bytes)) ||
                   (!resp_reserve(conn->pending) && waiting_helps(conn))) &&
                  begin_wait(conn, bytes);
 

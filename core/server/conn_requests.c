@@ -324,7 +324,6 @@ static void process_connection(struct conn_requests *t)
 {
     struct conn *conn = t->conn;
     struct loop *loop = conn->loop;
-    bool close;
 
     if (conn->priority != NULL) priority_client_resume(conn);
     if (!conn_begin_reply(conn)) return;
@@ -336,8 +335,7 @@ static void process_connection(struct conn_requests *t)
     }
     requests_served(conn);
     if (conn->closing == CONN_CLOSED) return;
-    close = conn->session.close_after_reply && t->first == NULL;
-    conn_send_reply(conn, close);
+    conn_send_reply(conn, conn->session.close_after_reply && t->first == NULL);
     requests_pause_if_full(conn);
 }
 
