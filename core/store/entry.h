@@ -98,13 +98,6 @@ struct stored_value {
     uint64_t expires_ms; /* Expiry time, or 0 for none. */
 };
 
-/* value_is_plain_inline() returns true if the value part would consist of the value's bytes
- * alone. */
-static inline bool value_is_plain_inline(const struct stored_value *v)
-{
-    return v->blob == NULL && v->type < ENTRY_TYPE_EXTENDED;
-}
-
 struct partition;
 
 /* entry_create() allocates an entry with a zero policy word. It returns NULL if memory is

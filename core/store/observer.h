@@ -72,6 +72,7 @@ struct store_writer {
     /* True while log records are applied. Their events are in the log, so none are generated. */
     bool replays;
     bool keeps_expired; /* True if the thread only reads, and must not remove expired keys. */
+    void (*before_eviction)(const loom_entry *e); /* If set, it sees each evicted entry. */
 };
 extern _Thread_local struct store_writer store_writer;
 

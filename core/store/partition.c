@@ -199,6 +199,7 @@ void partition_evict(struct partition *p, loom_entry *e, uint64_t hash)
 {
     bool from_policy = (e->size_flags & (ENTRY_CLAIMED | ENTRY_UNTRACKED)) == ENTRY_CLAIMED;
 
+    if (store_writer.before_eviction != NULL) store_writer.before_eviction(e);
     METRIC_ADD(part_of_entry(p, e)->evictions, 1);
     remove_lapsed(p, e, hash, from_policy ? LOOM_REMOVAL_EVICTED : LOOM_REMOVAL_DELETED,
                   EVENT_EVICTED);
@@ -320,7 +321,9 @@ static bool overwrite(struct partition *p, loom_entry *e, const struct stored_va
 {
     bool expires = v->expires_ms != 0;
 
-    if (!value_is_plain_inline(v) || (e->size_flags & ENTRY_OUTLINE)) return false;
+    /* Both value parts must consist of the value's bytes alone. */
+    if (v->blob != NULL || v->type >= ENTRY_TYPE_EXTENDED || (e->size_flags & ENTRY_OUTLINE))
+        return false;
     if (expires != ((e->size_flags & ENTRY_EXPIRES) != 0)) return false;
     if (expires && policy_needs_reinsert(p, e, v->expires_ms)) return false;
     uint32_t bytes = loom_entry_bytes(e);

@@ -20,6 +20,7 @@ pytestmark = [pytest.mark.needs_wal, pytest.mark.long, pytest.mark.timeout(600)]
 LARGE, SMALL, DATA = 1024, 256, 300 * MIB
 EVICTED = "keys were evicted while they were loaded"
 REFUSED = "not enough memory to load the data"
+ADOPTED = "no member had all keys"
 N = 400
 
 
@@ -268,28 +269,83 @@ def test_a_member_that_has_missed_the_log_gets_a_snapshot_that_fits(scene, mode)
     assert_identical(nodes)
 
 
-@pytest.mark.elections("3s")
-def test_members_that_are_all_too_small_stop_and_lose_nothing(scene):
-    nodes = filled_cluster(scene, "replicated")
-    before = contents(nodes.nodes[0])
-    for i in range(3):
+def restart_all(nodes, mib, **more):
+    for i in range(len(nodes.nodes)):
         nodes.kill(i)
-    for node in [nodes.start(i, SMALL) for i in range(3)]:
-        assert node.ended(120) != 0 and "Give one member its former memory" in node.log(), node.log()[-2000:]
-    for i in range(3):
-        nodes.start(i, LARGE)
-    nodes.ready()
-    assert contents(nodes.nodes[0]) == before
+    return [nodes.start(i, mib, **more) for i in range(len(nodes.nodes))]
 
-    # This follows the advice of the message.
-    for i in range(3):
-        nodes.kill(i)
-    for i, mib in enumerate((SMALL, LARGE, SMALL)):
-        nodes.start(i, mib)
+
+def trimmed_contents(node, db):
+    """Returns contents() after the evictions for the last entries of the log, which follow those of the load."""
+    def unless_changing():
+        now = contents(node, db)
+        return now == contents(node, db) and now
+
+    return until(unless_changing, "the evictions to end", 120)
+
+
+def changed_cluster(scene, mode, **options):
+    """Returns a cluster whose WALs change keys that a smaller node has evicted from the snapshot by then."""
+    nodes = Containers(scene, mode, LARGE, eviction__policy="fifo", **options)
+    run(nodes.nodes[0], each(create))
+    write(nodes.nodes[0], "big", 30_000, DATA * len(nodes.nodes) // min(3, len(nodes.nodes)))
+    settle(*nodes.nodes)
+    assert all(save(node.wire(limit_s=120)) == "OK" for node in nodes.nodes)
+    run(nodes.nodes[0], (words for words in each(change) if mode != "sharded" or words[0] not in ("COPY", "RENAME")))
+    return nodes
+
+
+@pytest.mark.elections("3s")
+@pytest.mark.parametrize("mode, n", [("replicated", 3), ("sharded", 3), ("sharded", 5), ("replicated", 1)])
+def test_members_that_are_all_too_small_keep_the_keys_that_fit(scene, mode, n):
+    nodes = changed_cluster(scene, mode, n=n, cluster__expect=n)
+    db = 0 if mode == "sharded" else 5
+    run(nodes.nodes[0], [("SWAPDB", 0, db)] * (db != 0))
+    before = contents(nodes.nodes[0], db)
+    restart_all(nodes, SMALL)
     nodes.ready()
-    restart(nodes, SMALL, 1)
+    assert any(ADOPTED in node.log() for node in nodes.nodes)
+    now = trimmed_contents(nodes.nodes[0], db)
+    assert not wrong_keys(now, before) and all(b"reborn:%d" % i in now for i in range(N))
+    assert max(figures(node)["used_memory"] / figures(node)["maxmemory"] for node in nodes.nodes) > 0.8
+    if n == 3:
+        assert_identical(nodes)
+    restart_all(nodes, LARGE)
+    nodes.ready()
+    assert contents(nodes.nodes[0], db) == now
+
+
+@pytest.mark.elections("3s")
+def test_the_log_has_the_evictions_of_a_member_that_crashes_before_its_snapshot(scene):
+    """The members then replay the WAL onto their old snapshots, which have all keys."""
+    nodes = changed_cluster(scene, "replicated")
+    run(nodes.nodes[0], [("SWAPDB", 0, 5)])
+    before = contents(nodes.nodes[0], 5)
+    started = restart_all(nodes, SMALL, snapshot__rate="1MiB")
+    source, = until(lambda: [node for node in started if ADOPTED in node.log()], "the evictions", 120)
+    until(lambda: source.wire().ask("SET", "written", 1) == "OK", "a write")
+    now = trimmed_contents(source, 5)
+    assert not wrong_keys(now, before) and len(before) > len(now) > len(before) / 8
+    restart_all(nodes, LARGE)
+    nodes.ready()
+    assert not [node for node in nodes.nodes if "snapshot installed" in node.log()]
+    assert contents(nodes.nodes[0], 5) == now
+
+
+@pytest.mark.elections("3s")
+def test_members_that_would_all_lose_a_protected_key_lose_nothing(scene):
+    nodes = filled_cluster(scene, "replicated", "EX", 9000, eviction__policy="volatile-fifo")
+    run(nodes.nodes[0], [("PERSIST", f"big{i}") for i in range(100)])
+    before = contents(nodes.nodes[0])
+    started = restart_all(nodes, SMALL)
+    stopped, = until(lambda: [node for node in started if node.process.poll() is not None], "a node to stop", 120)
+    assert "Give this node its former memory" in stopped.log(), stopped.log()[-2000:]
+    nodes.start(i := started.index(stopped), LARGE)
+    nodes.ready()
+    restart(nodes, SMALL, i)
     assert_identical(nodes)
     assert not wrong_keys(now := contents(nodes.nodes[0]), before) and len(now) > len(before) / 4
+    assert all(b"big%d" % i in now for i in range(100))
 
 
 @pytest.mark.elections("3s")

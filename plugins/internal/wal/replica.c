@@ -261,6 +261,7 @@ void replica_close(struct replica *r)
     if (r == NULL) return;
     replica_halt(r);
     snapshotter_free(r);
+    missing_keys_close(&r->eviction.missing);
     for (uint32_t i = 0; r->groups != NULL && i < replica_ids_max(r); i++) {
         group_free_batches(&r->groups[i]);
         store_log_detach(&r->groups[i].log, r->store);

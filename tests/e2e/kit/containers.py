@@ -19,18 +19,18 @@ NOISE = random.Random(1).randbytes(17 * MIB)
 class Containers:
     """Containers has the nodes of one of MODES."""
 
-    def __init__(self, scene, mode, mib, **options):
+    def __init__(self, scene, mode, mib, n=3, **options):
         self.scene, self.mode, self.prefixes, self.n_containers = scene, mode, {}, 0
         self.cluster = self.durable = None
         if mode == "cache":
-            self.cluster = cache_cluster(scene, **options)
+            self.cluster = cache_cluster(scene, n, **options)
         elif mode in ("replicated", "sharded"):
-            self.cluster = Cluster(scene, **WAL, cluster__groups=4 if mode == "sharded" else 1, **options)
+            self.cluster = Cluster(scene, n, **WAL, cluster__groups=4 if mode == "sharded" else 1, **options)
         else:
             self.durable = Durable(scene, **WAL, **options)
             if mode == "memory":
                 self.durable.options = options
-        for i in range(3 if self.cluster else 1):
+        for i in range(n if self.cluster else 1):
             self.start(i, mib)
         self.ready()
         if self.cluster:

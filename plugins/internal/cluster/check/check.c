@@ -111,7 +111,9 @@ static void check_group(struct check *check, uint64_t now_ms)
     stall_lock(&group->lock);
     if (group->member != NULL && group->raft != NULL) {
         check_votes_count(check, now_ms);
-        transfer_target = quarantine_poll(check, now_ms);
+        transfer_target = quarantine_poll(check);
+        if (group->lacks_keys && transfer_target == 0)
+            transfer_target = missing_poll(check, now_ms);
         scrub_after_io_errors(check, now_ms);
         scrub_propose_if_due(check, now_ms);
     }
@@ -149,6 +151,7 @@ uint64_t checks_poll(struct cluster *c, uint64_t now_ms)
     if (now_ms >= all->next_check_ms) {
         all->next_check_ms = now_ms + c->settings.heartbeat_ms;
         scrub_after_damage(c);
+        if (!replica_lacks_keys(c->replica)) missing_keys_close(&c->replica->eviction.missing);
         DATA_GROUPS_EACH (i, c->replica) check_group(&all->groups[i], now_ms);
     }
     evidence_save(all, now_ms);
@@ -211,8 +214,8 @@ void check_await_keys(struct group *group)
     STORE_RELAXED(check->awaits_keys, true);
     STORE_RELAXED(check->state, CHECK_QUARANTINED);
     LOG_WARN("check",
-             "the data do not fit in the process: group %u starts without its keys, and gets them "
-             "from another member when the leader has evicted enough",
+             "the data do not fit in the process: group %u starts without its keys, and has them "
+             "again when the leader has evicted enough",
              group->index);
 }
 
@@ -228,17 +231,11 @@ void check_replaced(struct group *group)
     struct check *check = check_of(group);
 
     if (check == NULL) return;
-    STORE_RELEASE(group->lacks_keys, false);
-    STORE_RELAXED(check->awaits_keys, false);
-    quarantine_forget_sums(check);
-    if (check->state == CHECK_CONSISTENT) return;
-    if (group->applied > 0) __atomic_fetch_add(&check->all->n_reinstalls, 1, __ATOMIC_RELAXED);
-    quarantine_set_state(check, CHECK_CONSISTENT, 0,
-                         group->applied > 0
-                             ? "the data was reinstalled from another member's snapshot"
-                             : "the group has moved to other nodes");
-    /* A scrub confirms the new copy and ends any dispute among the other members. */
-    check->scrub.asked = true;
+    if (check->state != CHECK_CONSISTENT && group->applied > 0)
+        __atomic_fetch_add(&check->all->n_reinstalls, 1, __ATOMIC_RELAXED);
+    quarantine_end(check, group->applied > 0
+                              ? "the data was reinstalled from another member's snapshot"
+                              : "the group has moved to other nodes");
 }
 
 void check_split(struct group *parent, struct group *child, bool has_keys)
@@ -255,6 +252,7 @@ void check_split(struct group *parent, struct group *child, bool has_keys)
     to->scrub.began_ms = from->scrub.began_ms;
     if (!has_keys || from->state == CHECK_CONSISTENT) return;
     STORE_RELAXED(to->state, from->state);
+    STORE_RELAXED(child->keeps_rest, parent->keeps_rest);
     STORE_RELEASE(child->lacks_keys, parent->lacks_keys);
     STORE_RELAXED(to->awaits_keys, from->awaits_keys);
     to->saved_state = from->saved_state;

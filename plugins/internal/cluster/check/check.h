@@ -7,8 +7,9 @@
  *   CONSISTENT  -> DISPUTED     members differ, and no majority agrees
  *   DISPUTED    -> CONSISTENT   a late vote or a later scrub puts this member in a majority
  *   DISPUTED    -> QUARANTINED  a late vote or a later scrub puts it outside the majority
- *   any state   -> QUARANTINED  the member starts without its keys, which do not fit
+ *   any state   -> QUARANTINED  the member starts without some keys, which do not fit
  *   QUARANTINED -> CONSISTENT   another member's snapshot has durably replaced the data
+ *   QUARANTINED -> CONSISTENT   no member had all keys, and this one has logged its evictions
  *
  * A quarantined member keeps its Raft log and its vote, but no later command reads its data. */
 #ifndef PLUGINS_INTERNAL_CLUSTER_CHECK_CHECK_H
@@ -81,11 +82,12 @@ bool check_is_consistent(const struct group *group);
  * (plugins/internal/wal/records/redo.h), which is 0 on the leader and on every member that agrees
  * with it. */
 void check_applied(struct group *group, uint64_t index, uint32_t mismatches);
-/* check_scrub_step() and check_search_step() do JOB_SCRUB and JOB_SEARCH (group/member.h). The
- * caller is the group's worker. They release the lock meanwhile, as check_applied() does for the
- * barrier that begins a scrub. */
+/* These functions do JOB_SCRUB, JOB_SEARCH and JOB_MISSING (group/member.h). The caller is the
+ * group's worker. They release the lock meanwhile, as check_applied() does for the barrier that
+ * begins a scrub. */
 void check_scrub_step(struct group *group);
 void check_search_step(struct group *group);
+void check_missing_step(struct group *group);
 /* check_awaits_snapshot() returns true while a quarantined member waits for a replacement snapshot.
  * No entry is applied meanwhile, so that the snapshot cannot be older than the local data. */
 bool check_awaits_snapshot(const struct group *group);

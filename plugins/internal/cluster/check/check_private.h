@@ -6,6 +6,7 @@
  *   check_scrub.c       starting and pacing scrubs
  *   check_vote.c        majority votes on checksums and digests
  *   check_quarantine.c  the handling of a member that differs
+ *   check_missing.c     the handling of a group in which every voter lacks keys
  *   check_evidence.c    the findings, and the file that stores them
  *
  * Locks: The group's lock protects a struct check. The caller of any function that takes a struct
@@ -85,6 +86,8 @@ struct check {
     bool awaits_keys;             /* Relaxed atomic. See check_await_keys(). */
     enum check_state saved_state; /* While awaits_keys: the state of the copy on the disk. */
     uint64_t orphaned_ms;         /* The time since which no voter has had a usable copy, or 0. */
+    /* The position in the list of missing keys up to which this leader has logged, and its term. */
+    uint64_t missing_offset, missing_term;
 };
 
 /* check_first_range() returns the first range of a group's digest. The digest always has the width
@@ -177,9 +180,17 @@ void quarantine_forget_sums(struct check *check);
 /* quarantine_set_state() changes the group's state and adds the reason `why` to the evidence. */
 void quarantine_set_state(struct check *check, enum check_state state, uint64_t index,
                           const char *why);
+/* quarantine_end() makes a group consistent whose data have come to match its log. */
+void quarantine_end(struct check *check, const char *why);
 /* quarantine_poll() advances the repair of a quarantined group. It returns the id of the member to
  * which leadership must be transferred, because this leader is quarantined, or 0. */
-uint64_t quarantine_poll(struct check *check, uint64_t now_ms);
+uint64_t quarantine_poll(struct check *check);
+
+/* ---- check_missing.c ------------------------------------------------------------------------- */
+
+/* missing_poll() runs periodically for a member that lacks keys. It returns the id of the member to
+ * which this leader must transfer leadership, or 0. */
+uint64_t missing_poll(struct check *check, uint64_t now_ms);
 
 /* ---- check_evidence.c ------------------------------------------------------------------------ */
 

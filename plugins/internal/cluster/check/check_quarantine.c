@@ -7,9 +7,6 @@
  * leadership again. */
 #include "plugins/internal/cluster/check/check_private.h"
 
-/* The other members must have the time to come to the same conclusion. */
-#define ORPHANED_MS 3000u
-
 void quarantine_forget_sums(struct check *check)
 {
     check->sums.first = check->sums.end = check->sums.scrub_index = 0;
@@ -37,6 +34,17 @@ void quarantine_set_state(struct check *check, enum check_state state, uint64_t 
     member_advance(NULL, check->group); /* This updates the result of member_leads(). */
     __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
     cluster_wake(c);
+}
+
+void quarantine_end(struct check *check, const char *why)
+{
+    STORE_RELEASE(check->group->lacks_keys, false);
+    STORE_RELAXED(check->awaits_keys, false);
+    quarantine_forget_sums(check);
+    if (check->state == CHECK_CONSISTENT) return;
+    quarantine_set_state(check, CHECK_CONSISTENT, 0, why);
+    /* A scrub confirms the new copy and ends any dispute among the other members. */
+    check->scrub.asked = true;
 }
 
 void check_search_step(struct group *group)
@@ -104,37 +112,12 @@ static uint64_t best_successor(struct check *check)
     return id;
 }
 
-/* stop_if_orphaned() stops a member without keys if no other voter can provide them. */
-static void stop_if_orphaned(struct check *check, uint64_t now_ms)
-{
-    const struct group *group = check->group;
-    const struct voters *voters = &group->member->voters;
-    bool is_orphaned = group->lacks_keys && check_takes_part(check);
-    struct error error;
-
-    for (uint32_t i = 0; is_orphaned && i < voters->n_others; i++) {
-        const struct check_voter *voter = check_voter_of(check, voters->others[i]);
-
-        is_orphaned = voter != NULL && voter->state == CHECK_QUARANTINED;
-    }
-    if (!is_orphaned) check->orphaned_ms = 0;
-    else if (check->orphaned_ms == 0) check->orphaned_ms = now_ms;
-    if (!is_orphaned || now_ms < check->orphaned_ms + ORPHANED_MS) return;
-    error_set(
-        &error, LOOM_E_CONFIG,
-        "not enough memory to load the data: no member of group %u can hold its keys. Nothing "
-        "was lost. Give one member its former memory until the others are ready",
-        group->index);
-    replica_broken(group->replica, &error);
-}
-
-uint64_t quarantine_poll(struct check *check, uint64_t now_ms)
+uint64_t quarantine_poll(struct check *check)
 {
     struct check_voter *voters[RAFT_MEMBERS_MAX];
     struct group *group = check->group;
 
     if (check->searched != NULL) member_add_job(group, JOB_SEARCH);
-    stop_if_orphaned(check, now_ms);
     if (check->state != CHECK_CONSISTENT && group->member->voters.sole && !group->lacks_keys &&
         !member_installing(group->member))
         quarantine_set_state(check, CHECK_CONSISTENT, 0, "no other copy of the group remains");

@@ -88,7 +88,8 @@ enum member_job {
     JOB_INSTALL = 2, /* Load the next part of another node's snapshot. */
     JOB_SCRUB = 4,   /* Do the next step of a scrub. */
     JOB_SEARCH = 8,  /* Continue the search for the key that makes two digests differ. */
-    JOB_SPLIT = 16   /* Halve a group of which this node has no replica. */
+    JOB_SPLIT = 16,  /* Halve a group of which this node has no replica. */
+    JOB_MISSING = 32 /* Log the evictions of the recovery, or drop the keys that it has left. */
 };
 
 /* A leadership transfer that waits for the leader's batches to be committed (member.c). */

@@ -469,9 +469,6 @@ static int start_member(struct history *h, uint32_t i, struct error *error)
 
     if (rc == 0 && h->r->groups[i].lacks_keys && past->applied == 0)
         STORE_RELEASE(h->r->groups[i].lacks_keys, false);
-    /* No other member could replace the keys. */
-    if (rc == 0 && h->r->groups[i].lacks_keys && raft_is_sole_voter(&config, h->r->self))
-        rc = LOOM_E_NOMEM;
     /* A sole voter must start a new term. Otherwise it would lead again in the term from before the
      * crash, and could write new entries with the same index and term as entries that a learner
      * already has. */

@@ -70,6 +70,7 @@ static bool run_jobs(struct group *group)
     if (jobs & JOB_INSTALL) install_load_step(group);
     if (jobs & JOB_SCRUB) check_scrub_step(group);
     if (jobs & JOB_SEARCH) check_search_step(group);
+    if (jobs & JOB_MISSING) check_missing_step(group);
     return group_free_garbage(group) || jobs != 0;
 }
 

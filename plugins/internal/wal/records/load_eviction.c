@@ -50,20 +50,48 @@ bool load_exceeds_limit(const struct store *store)
     return false;
 }
 
+bool load_is_tight(uint64_t bytes)
+{
+    return !mem_is_available(bytes + mem_limit_get().limit_bytes / SPARE_PARTS);
+}
+
 bool load_must_evict(uint64_t bytes)
 {
     if (load_eviction_current == NULL) return false;
     const struct store *store = load_eviction_current->store;
     bool has_begun = load_has_evicted();
 
-    if (!has_begun && mem_is_available(bytes + mem_limit_get().limit_bytes / SPARE_PARTS))
-        return false;
+    if (!has_begun && !load_is_tight(bytes)) return false;
     POOLS_EACH (i, store_pools(store)) {
         const struct pool *pool = store_pool_at(store, i);
 
         if (load_exceeds(pool, !has_begun) && pool_evicts(pool)) return true;
     }
     return false;
+}
+
+/* evictable_kinds() has two bits for each logical database: for keys without an expiry time, and
+ * for those with one. */
+static uint32_t evictable_kinds(const struct store *store)
+{
+    uint32_t kinds = 0;
+
+    for (uint32_t i = 0; i < 2 * STORE_DBS; i++)
+        kinds |= (uint32_t)store_evicts_from(store, (uint8_t)(i / 2), i % 2) << i;
+    return kinds;
+}
+
+static void note_missing(uint8_t db, struct loom_slice name)
+{
+    struct load_eviction *eviction = load_eviction_current;
+
+    if (eviction->missing.dir != NULL && !missing_keys_add(&eviction->missing, db, name))
+        STORE_RELAXED(eviction->is_unusable, true);
+}
+
+static void note_evicted(const loom_entry *e)
+{
+    note_missing(loom_entry_db(e), slice_of(loom_entry_key(e), e->key_bytes));
 }
 
 void load_evict(uint64_t now_ms)
@@ -74,8 +102,10 @@ void load_evict(uint64_t now_ms)
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* Or each thread evicts the excess. */
 
     pthread_mutex_lock(&lock);
+    __atomic_fetch_or(&eviction->evictable, evictable_kinds(store), __ATOMIC_RELAXED);
     STORE_RELAXED(eviction->has_begun, true);
     store_writer.replays = true;
+    store_writer.before_eviction = note_evicted;
     POOLS_EACH (i, store_pools(store)) {
         struct pool *pool = store_pool_at(store, i);
         uint64_t n_before = load_usage(pool).evictions;
@@ -90,17 +120,39 @@ void load_evict(uint64_t now_ms)
         METRIC_ADD(eviction->bytes,
                    (uint64_t)MAX(excess.bytes - MAX(load_excess_of(pool, 0).bytes, 0), 0));
     }
+    store_writer.before_eviction = NULL;
     store_writer.replays = was_replaying;
     store_finish_write(store, now_ms);
-    if (!mem_is_available(mem_limit_get().limit_bytes / SPARE_PARTS))
-        store_make_space(store, now_ms);
+    if (load_is_tight(0)) store_make_space(store, now_ms);
     pthread_mutex_unlock(&lock);
 }
 
-bool load_may_lose(uint8_t db, bool expires)
+/* lose_protected() lets a member go on, because another member may have the key. */
+static int lose_protected(void)
 {
-    return !load_eviction_current->is_only_copy ||
-           store_evicts_from(load_eviction_current->store, db, expires);
+    STORE_RELAXED(load_eviction_current->is_unusable, true);
+    return load_eviction_current->missing.dir != NULL ? 0 : LOOM_E_NOMEM;
+}
+
+int load_lose_key(uint8_t db, struct loom_slice name, bool expires)
+{
+    const struct store *store = load_eviction_current->store;
+
+    note_missing(store_db(store, db), name);
+    return store_evicts_from(store, db, expires) ? 0 : lose_protected();
+}
+
+int load_swap_dbs(uint8_t a, uint8_t b)
+{
+    uint32_t kinds = load_has_evicted() ? evictable_kinds(load_eviction_current->store) : 0;
+
+    return (kinds >> 2 * a & 3) == (kinds >> 2 * b & 3) ? 0 : lose_protected();
+}
+
+bool load_is_usable(const struct load_eviction *eviction)
+{
+    return !LOAD_RELAXED(eviction->is_unusable) &&
+           (LOAD_RELAXED(eviction->evictable) & ~evictable_kinds(eviction->store)) == 0;
 }
 
 void load_note_object(uint64_t ends_ms, uint64_t key_expires_ms)

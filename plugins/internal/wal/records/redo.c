@@ -122,7 +122,7 @@ static int lose_key(struct redo *redo, const struct effect_record *record, bool 
 {
     loom_entry *e = stored_entry(&redo->key);
 
-    if (!load_may_lose(record->db, expires)) return LOOM_E_NOMEM;
+    if (load_lose_key(record->db, record->key, expires) != 0) return LOOM_E_NOMEM;
     if (e != NULL) partition_remove(&redo->key, e);
     return 0;
 }
@@ -429,11 +429,7 @@ static int redo_swap(struct redo *redo, const struct effect_record *record)
         record->number >= STORE_DBS)
         return LOOM_E_CORRUPT;
     if (check_same_slots(redo, record->db, (uint8_t)record->number) != 0) return LOOM_E_CONFIG;
-    /* The evicted keys of one database would become keys that the other must keep. */
-    if (load_has_evicted() &&
-        (load_may_lose(record->db, false) != load_may_lose((uint8_t)record->number, false) ||
-         load_may_lose(record->db, true) != load_may_lose((uint8_t)record->number, true)))
-        return LOOM_E_NOMEM;
+    if (load_swap_dbs(record->db, (uint8_t)record->number) != 0) return LOOM_E_NOMEM;
     store_swap_dbs(redo->store, record->db, (uint8_t)record->number);
     return 0;
 }

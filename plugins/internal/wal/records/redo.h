@@ -27,7 +27,7 @@ struct redo {
     struct object *object;    /* The object that the latest record has patched, or NULL. */
     uint8_t misplaced_db;
     bool is_recovery; /* Set by the caller. If true, a value grows only while memory lasts. */
-    bool skips_keys;  /* Set by the caller if the group lacks its keys (state/node.h). */
+    bool skips_keys;  /* Set by the caller if the group has no keys (state/node.h). */
     bool creates_key; /* True after an EFFECT_ABSENT. */
 };
 

@@ -48,7 +48,6 @@ struct recovery {
     bool is_backup;   /* True if the loaded snapshot comes from a backup. */
     bool has_request; /* True if the options of `loomctl restore` have been read. */
     bool is_out_of_memory;
-    struct load_eviction eviction;
     uint64_t wal_bytes, replayed_bytes; /* The payloads that have been read, and replayed. */
 };
 
@@ -72,20 +71,24 @@ static int check_cancelled(struct replica *r, struct error *error)
 }
 
 /* A member must later receive keys that fit, and no leader can foresee that for a storage tier. */
-static struct load_eviction *eviction_of(struct recovery *recovery)
+static struct load_eviction *eviction_of(struct replica *r)
 {
-    const struct replica *r = recovery->r;
+    return r->cluster != NULL && store_has_tier(r->store) ? NULL : &r->eviction;
+}
 
-    return r->cluster != NULL && store_has_tier(r->store) ? NULL : &recovery->eviction;
+static void reset_eviction(struct replica *r)
+{
+    missing_keys_close(&r->eviction.missing);
+    r->eviction =
+        (struct load_eviction){r->store, .missing.dir = r->cluster != NULL ? r->dir : NULL};
 }
 
 /* recovery_memory_error() is load_memory_error(), and counts the evicted keys as not loaded. */
-static int recovery_memory_error(const struct recovery *recovery, uint64_t start_bytes,
-                                 uint64_t done_bytes, uint64_t all_bytes, struct error *error)
+static int recovery_memory_error(const struct replica *r, uint64_t start_bytes, uint64_t done_bytes,
+                                 uint64_t all_bytes, struct error *error)
 {
-    if (!recovery->eviction.has_begun)
-        return load_memory_error(start_bytes, done_bytes, all_bytes, error);
-    return load_memory_error(0, 0, all_bytes - done_bytes + recovery->eviction.bytes, error);
+    if (!r->eviction.has_begun) return load_memory_error(start_bytes, done_bytes, all_bytes, error);
+    return load_memory_error(0, 0, all_bytes - done_bytes + r->eviction.bytes, error);
 }
 
 /* ---- the snapshot ---------------------------------------------------------------------------- */
@@ -134,7 +137,7 @@ static void *load_groups(void *arg)
     struct replica *r = load->recovery->r;
     struct error error = {0};
 
-    load_eviction_current = eviction_of(load->recovery);
+    load_eviction_current = eviction_of(r);
     for (;;) {
         uint32_t i = __atomic_fetch_add(&load->next, 1, __ATOMIC_RELAXED);
         int rc;
@@ -166,7 +169,7 @@ static int load_snapshot(struct recovery *recovery, const struct snapshot_found 
     for (uint32_t i = 0; i < n; i++) pthread_join(threads[i], NULL);
     if (load.rc != 0 && error != NULL) *error = load.error;
     return load.rc == LOOM_E_NOMEM
-               ? recovery_memory_error(recovery, 0, load.bytes, found->totals.raw_bytes, error)
+               ? recovery_memory_error(recovery->r, 0, load.bytes, found->totals.raw_bytes, error)
                : load.rc;
 }
 
@@ -257,7 +260,7 @@ static int try_snapshot(struct recovery *recovery, const struct snapshot_found *
     if (rc != LOOM_E_CORRUPT && rc != LOOM_E_IO) return error_set(error, rc, "%s", why.text);
     unusable_snapshots_skip(&recovery->skip_reason, why.text);
     DATA_GROUPS_EACH (i, r) group_clear(&r->groups[i]);
-    recovery->eviction = (struct load_eviction){r->store, .is_only_copy = r->cluster == NULL};
+    reset_eviction(r);
     return has_splits ? replica_hold_groups(r, NULL, error) : 0;
 }
 
@@ -432,8 +435,8 @@ static int open_wal(struct recovery *recovery, struct error *error)
     int rc = wal_open(&settings, &from, &r->log, &report, error);
 
     if (rc == LOOM_E_NOMEM || (rc == 0 && recovery->is_out_of_memory))
-        return recovery_memory_error(recovery, start_bytes, recovery->replayed_bytes,
-                                     recovery->wal_bytes, error);
+        return recovery_memory_error(r, start_bytes, recovery->replayed_bytes, recovery->wal_bytes,
+                                     error);
     if (rc == LOOM_E_CONFIG) return error_wrap(error, "data directory %.120s", r->dir);
     if (rc != 0) return rc;
     pthread_mutex_lock(&r->status_lock);
@@ -536,14 +539,14 @@ static int protect_restored(struct recovery *recovery, struct error *error)
     int rc = is_backup ? regroup_requested(r, 0, &request, error) : 0;
 
     recovery->has_request = is_backup;
-    if (rc == 0 && is_sole_copy && recovery->eviction.has_begun) return LOOM_E_NOMEM;
+    if (rc == 0 && is_sole_copy && r->eviction.has_begun) return LOOM_E_NOMEM;
     if (rc != 0 || request.may_evict || !(is_backup || is_sole_copy)) return rc;
     struct error why;
 
     fit_settle(r->store);
-    if (recovery->eviction.has_begun) {
+    if (r->eviction.has_begun) {
         error_set(&why, LOOM_E_CONFIG, "the keys need storage.max_memory = %" PRIu64 "MiB",
-                  ((store_used_bytes(r->store) + recovery->eviction.bytes) >> 20) + 1);
+                  ((store_used_bytes(r->store) + r->eviction.bytes) >> 20) + 1);
     } else if (fit_check(r->store, RESTORE_LOADING, &why) == 0) {
         store_set_restore(r->store, RESTORE_LOADED, recovery->stamp_ms);
         return 0;
@@ -570,14 +573,14 @@ static void resume_protection(struct replica *r)
     else store_set_restore(r->store, RESTORE_LOADED, 0);
 }
 
-/* drop_keys() is for a member that has evicted while it loaded. The members' data must stay
- * identical, so it waits without any keys until the leaders have evicted for it. The load has shown
+/* mark_lacking() is for a member that has evicted while it loaded. The members' data must stay
+ * identical, so it cannot serve these keys yet (cluster/check/check_missing.c). The load has shown
  * whether the keys that no leader may evict will fit. */
-static int drop_keys(struct replica *r)
+static int mark_lacking(struct replica *r)
 {
     if (load_exceeds_limit(r->store)) return LOOM_E_NOMEM;
     for (struct group *g = r->groups; g < r->groups + replica_ids_max(r); g++) {
-        for (uint32_t i = 0; i < g->n_partitions; i++) group_clear_partition(g, i);
+        g->keeps_rest = true;
         STORE_RELEASE(g->lacks_keys, g->n_partitions > 0);
     }
     return 0;
@@ -588,9 +591,8 @@ static int drop_keys(struct replica *r)
  *
  * The evictions count as an entry that only this snapshot has. The gap in the WAL keeps a later
  * recovery from falling back to an older snapshot, and the next snapshot replaces that one. */
-static int save_evictions(struct recovery *recovery, struct error *error)
+static int save_evictions(struct replica *r, struct error *error)
 {
-    struct replica *r = recovery->r;
     struct group *group = &r->groups[0];
     struct replica_status status = {.snapshot_running = true};
 
@@ -598,7 +600,7 @@ static int save_evictions(struct recovery *recovery, struct error *error)
              "the data do not fit in the process: %" PRIu64 " keys were evicted while they were "
              "loaded, including those that the WAL removes later. The node takes a snapshot "
              "before it serves",
-             recovery->eviction.n_keys);
+             r->eviction.n_keys);
     stall_lock(&group->lock);
     group->applied = group->commit = ++group->last_index;
     pthread_mutex_unlock(&group->lock);
@@ -649,8 +651,8 @@ int replica_recover(struct replica *r, struct error *error)
     if (recovery == NULL) return error_set(error, LOOM_E_NOMEM, "recovery failed: out of memory");
     recovery->r = r;
     recovery->started_ns = clock_monotonic_ns();
-    recovery->eviction = (struct load_eviction){r->store, .is_only_copy = r->cluster == NULL};
-    load_eviction_current = eviction_of(recovery);
+    reset_eviction(r);
+    load_eviction_current = eviction_of(r);
     rc = encode_config(r, error);
     if (rc == 0 && r->cluster != NULL) {
         recovery->history = r->sequencer->history->open(r, error);
@@ -669,18 +671,17 @@ int replica_recover(struct replica *r, struct error *error)
     }
     load_eviction_current = NULL;
     if (rc == 0) rc = protect_restored(recovery, error);
-    if (rc == 0 && recovery->eviction.has_begun && r->cluster != NULL) rc = drop_keys(r);
+    if (rc == 0 && r->eviction.has_begun && r->cluster != NULL) rc = mark_lacking(r);
     if (rc == 0)
         rc = recovery->history != NULL
                  ? r->sequencer->history->start(recovery->history, &recovery->stamp_ms, error)
                  : start_groups(recovery, error);
-    if (rc == LOOM_E_NOMEM) rc = recovery_memory_error(recovery, 0, 0, 0, error);
+    if (rc == LOOM_E_NOMEM) rc = recovery_memory_error(r, 0, 0, 0, error);
     /* Do this only now that all data of the skipped snapshots has been recovered. */
     if (rc == 0) quarantine_skipped(recovery);
     r->sequence = recovery->sequence;
     if (rc == 0) rc = snapshotter_open(r, error);
-    if (rc == 0 && recovery->eviction.has_begun && r->cluster == NULL)
-        rc = save_evictions(recovery, error);
+    if (rc == 0 && r->eviction.has_begun && r->cluster == NULL) rc = save_evictions(r, error);
     if (rc == 0) recovery_finished(recovery);
     if (recovery->history != NULL) r->sequencer->history->close(recovery->history);
     mem_free(MEM_OTHER, recovery);

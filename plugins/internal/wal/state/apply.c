@@ -78,6 +78,15 @@ static int record_failed(int rc, const struct effect_record *record, size_t offs
                      bytes, record->kind);
 }
 
+/* keeps_rest() drops the remaining keys of a group that lacks some if they have outgrown the
+ * process. No leader prevents that, because it evicts other keys than this member has. */
+static bool keeps_rest(struct group *group)
+{
+    if (group->keeps_rest && load_is_tight(0) && load_exceeds_limit(group->replica->store))
+        group_drop_rest(group);
+    return group->keeps_rest;
+}
+
 int apply_log_entry(struct group *group, bool group_only, struct loom_slice payload,
                     struct applied *ret, struct error *error)
 {
@@ -91,9 +100,11 @@ int apply_log_entry(struct group *group, bool group_only, struct loom_slice payl
         r->store, &entry, &r->epochs, .first_partition = group_only ? group->first_partition : 0,
         .n_partitions = group_only ? group->n_partitions : store_n_partitions(r->store)};
 
+    bool lacks_keys = LOAD_RELAXED(group->lacks_keys);
+
     /* The leader of a running member has made space for the entry, unless the member lags. */
-    redo.is_recovery = !replica_ready(r);
-    redo.skips_keys = LOAD_RELAXED(group->lacks_keys);
+    redo.is_recovery = !replica_ready(r) && !lacks_keys;
+    redo.skips_keys = lacks_keys && !keeps_rest(group);
     if (redo.is_recovery && !load_find_memory(payload.len))
         return record_failed(LOOM_E_NOMEM, &record, 0, payload.len, error);
     /* An upload is kept for longer than at the leader, which decides whether it is still usable. */
@@ -104,7 +115,9 @@ int apply_log_entry(struct group *group, bool group_only, struct loom_slice payl
     group_timestamp(group, entry.timestamp_ms);
     if (store_has_tier(r->store)) prefetch_entry(r->store, &entry);
     store_writer.replays = true;
+    if (lacks_keys) load_eviction_current = &r->eviction;
     rc = apply_records(group, &redo, &entry.records, &record, &ret->n_records);
+    if (lacks_keys) load_eviction_current = NULL;
     store_writer.replays = false;
     ret->mismatches = redo.mismatches;
     if (rc == LOOM_E_CONFIG) return misplaced_error(r->store, redo.misplaced_db, error);

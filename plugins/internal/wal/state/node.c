@@ -212,6 +212,12 @@ void group_clear_partition(struct group *group, uint32_t i)
     partition_unlock(p);
 }
 
+void group_drop_rest(struct group *group)
+{
+    STORE_RELAXED(group->keeps_rest, false);
+    for (uint32_t i = 0; i < group->n_partitions; i++) group_clear_partition(group, i);
+}
+
 void group_clear(struct group *group)
 {
     for (uint32_t i = 0; i < group->n_partitions; i++) group_clear_partition(group, i);

@@ -11,6 +11,7 @@
 #include "plugins/internal/wal/files/disk_watch.h"
 #include "plugins/internal/wal/records/checkpoint.h"
 #include "plugins/internal/wal/records/forward_record.h"
+#include "plugins/internal/wal/records/load_eviction.h"
 #include "plugins/internal/wal/records/raft_config.h"
 #include "plugins/internal/wal/records/versions.h"
 #include "plugins/internal/wal/replica.h"
@@ -108,11 +109,14 @@ struct group {
      * belongs to an ancestor's log. */
     struct split_point splits[SNAPSHOT_DEPTH_MAX];
     bool has_left; /* True if this node has ever dropped its replica of the group. */
-    /* True if this member has started without the group's keys, because they do not fit. It applies
-     * everything but the keys until another member's snapshot replaces its data. The node takes no
-     * snapshot meanwhile, so its disk still has all keys. Threads without the lock read it
-     * atomically. */
+    /* True if this member has evicted while it loaded, so that its keys differ from its log. That
+     * lasts until another member's snapshot replaces them, or until it has logged the evictions
+     * (cluster/check/check_missing.c). The node takes no snapshot meanwhile, so its disk still has
+     * all keys. Threads without the lock read it atomically. */
     bool lacks_keys;
+    /* While it lacks keys: false if it has dropped the others too, and applies everything but the
+     * keys. The worker changes it, and other threads read it atomically. */
+    bool keeps_rest;
     /* While it lacks them: an index from which on they fit, or 0 (membership/level_report.c). */
     uint64_t fitting_index;
     struct raft *raft; /* The Raft engine. It is NULL on a standalone node. */
@@ -196,8 +200,9 @@ struct replica {
     uint64_t entries_since_snapshot;
     uint64_t snapshot_entries; /* Number of entries that triggers a snapshot (relaxed atomic). */
     struct wal_limits limits;
-    uint64_t recovered_from; /* WAL position of the snapshot that recovery loaded, or 0. */
-    uint64_t sequence;       /* Sequence number of the newest snapshot. The snapshotter owns it. */
+    struct load_eviction eviction; /* The evictions of the recovery. */
+    uint64_t recovered_from;       /* WAL position of the snapshot that recovery loaded, or 0. */
+    uint64_t sequence; /* Sequence number of the newest snapshot. The snapshotter owns it. */
     struct replica_status status; /* Protected by status_lock. */
     /* Start of the running snapshot, by clock_boot_ms(). Protected by status_lock. */
     uint64_t snapshot_began_ms;
@@ -280,6 +285,9 @@ void group_clear_sections(struct group *group);
 /* group_clear_partition() removes all keys from the group's i-th partition. The group's worker
  * calls it without the group's lock. */
 void group_clear_partition(struct group *group, uint32_t i);
+/* group_drop_rest() removes the remaining keys of a group that lacks some. The caller is its worker
+ * without its lock, or is the recovery. */
+void group_drop_rest(struct group *group);
 /* group_clear() empties all sections and partitions of the group during recovery. */
 void group_clear(struct group *group);
 
