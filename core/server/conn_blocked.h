@@ -9,7 +9,8 @@
  * Every member of a Raft group applies the group's writes, so a member sees changes of the keys
  * without extra messages. A node that is not a member reruns the command every BLOCKED_POLL_MS.
  * Clients are served in their order of arrival across all members (store/waiter.h). Further
- * commands of a blocked client are held (conn_requests.h).
+ * commands of a blocked client are held (conn_requests.h). A lack of memory for the reply also ends
+ * the block. The command then waits like a new one (conn_memory.h), and may block again.
  *
  * Thread: the connection's loop. */
 #ifndef CORE_SERVER_CONN_BLOCKED_H
