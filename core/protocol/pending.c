@@ -295,11 +295,8 @@ enum pending_result pending_feed(struct resp_pending *p, const struct resp_limit
 
 bool resp_read_buffer(struct resp_pending *p, char **ret_at, size_t *ret_bytes)
 {
-    uint64_t all;
-
     if (p == NULL || p->blob == NULL) return false;
-    all = p->body_bytes + 2;
-    if (all - p->n_body < DIRECT_READ_MIN_BYTES) return false;
+    if (p->body_bytes + 2 - p->n_body < DIRECT_READ_MIN_BYTES) return false;
     /* If the blob cannot grow, resp_parse() will fail in the same way and report the error. */
     if (!resp_reserve(p)) return false;
     *ret_at = p->body + p->n_body;

@@ -407,7 +407,7 @@ static void serve(struct conn *conn, struct loom_slice input)
     requests_served(conn);
     if (conn_has_requests(conn)) requests_after_serve(conn, had_requests);
     if (conn->closing == CONN_OPEN) conn_send_reply(conn, close);
-    if (conn->requests != NULL && conn->closing == CONN_OPEN) requests_pause_if_full(conn);
+    if (conn->requests != NULL && requests_suspend_input(conn)) conn_pause_reading(conn);
 }
 
 static __attribute__((noinline)) void count_input(struct conn *conn)
@@ -418,7 +418,7 @@ static __attribute__((noinline)) void count_input(struct conn *conn)
     METRIC_ADD(conn->loop->stats.query_buffer_bytes, (uint64_t)held - conn->pending_bytes);
     STORE_RELAXED(conn->pending_bytes, held);
     conn_memory_update(conn);
-    requests_pause_if_full(conn);
+    if (requests_suspend_input(conn)) conn_pause_reading(conn);
 }
 
 static void serve_counted(struct conn *conn, struct loom_slice input)
@@ -479,12 +479,8 @@ void conn_on_iteration_end(uv_check_t *check)
 void conn_read_buffer(struct conn *conn, uv_buf_t *ret)
 {
     struct loop *loop = conn->loop;
-    size_t capacity;
 
-    if (conn->pending != NULL && resp_read_buffer(conn->pending, &ret->base, &capacity)) {
-        ret->len = capacity;
-        return;
-    }
+    if (conn->pending != NULL && resp_read_buffer(conn->pending, &ret->base, &ret->len)) return;
     ret->base = loop->read_buffer + loop->read_used;
     /* The beginnings of many large requests must not fill the memory for which they will wait. */
     ret->len = LOAD_RELAXED(loop->server->memory_queue.first) == NULL ? LOOP_READ_BYTES : 4096;

@@ -488,9 +488,10 @@ static uint64_t input_need(const struct conn *conn, uint64_t held, uint64_t byte
 bool conn_memory_holds_input(struct conn *conn)
 {
     const struct server *server = conn->loop->server;
-    uint64_t held = conn_input_bytes(conn), budget = conn_memory_budget(server);
+    uint64_t held = conn_input_bytes(conn);
     uint64_t missing = conn->protocol != NULL ? held : resp_missing_bytes(conn->pending);
     uint64_t bytes = input_need(conn, held, missing);
+    uint64_t budget = bytes != 0 ? conn_memory_budget(server) : 0;
     bool was_held = wait_of(conn)->holds_input;
     uint64_t waited_ms = conn->input_waited_ms + (was_held ? wait_age_ms(conn) : 0);
 

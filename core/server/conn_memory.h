@@ -21,7 +21,8 @@
 #ifndef CORE_SERVER_CONN_MEMORY_H
 #define CORE_SERVER_CONN_MEMORY_H
 
-#include "core/server/conn.h"
+#include "core/base/mem_limit.h"
+#include "core/server/conn_requests.h"
 #include "core/server/request_ops.h"
 
 #define CONN_STALL_MS 8000
@@ -72,6 +73,9 @@ bool conn_memory_holds_input(struct conn *conn);
  * lowered reply_step_bytes is the loop's own copy of conn_memory_is_scarce(). */
 static inline bool conn_memory_holds_read(struct conn *conn)
 {
+    /* The memory may have run out since the last read of an incomplete request. */
+    if (conn->pending != NULL && !mem_is_available(MEM_LARGE_BYTES) && requests_suspend_input(conn))
+        return true;
     return conn->loop->reply_step_bytes < CONN_REPLY_STEP_BYTES && conn->loop->queue != NULL &&
            conn->loop->server->request_ops->holds_read(conn);
 }

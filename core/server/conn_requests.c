@@ -336,7 +336,7 @@ static void process_connection(struct conn_requests *t)
     requests_served(conn);
     if (conn->closing == CONN_CLOSED) return;
     conn_send_reply(conn, conn->session.close_after_reply && t->first == NULL);
-    requests_pause_if_full(conn);
+    if (requests_suspend_input(conn)) conn_pause_reading(conn);
 }
 
 static void process_ready(struct loop *loop)

@@ -68,9 +68,9 @@ bool requests_expect_wake(struct loop *loop);
 /* requests_queue_fatal_error() queues an error after all pending replies. The connection closes
  * when the error has been sent. */
 void requests_queue_fatal_error(struct conn *conn, const char *error);
-/* requests_pause_if_full() stops reading from a client that has too many pending requests, whose
- * request must wait for memory, or while the submit queue is congested. */
-void requests_pause_if_full(struct conn *conn);
+/* requests_suspend_input() returns true if the caller must pause reading: the client has too many
+ * pending requests, its request must wait for memory, or the submit queue is congested. */
+bool requests_suspend_input(struct conn *conn);
 /* requests_process() submits the collected requests to the WAL and sends the replies of the
  * completed requests. It repeats both steps while replies allow held commands to run. */
 void requests_process(struct loop *loop);

@@ -87,14 +87,14 @@ void throttle_resume_paused(struct loop *loop)
     }
 }
 
-void requests_pause_if_full(struct conn *conn)
+bool requests_suspend_input(struct conn *conn)
 {
     const struct conn_requests *t = conn->requests;
 
-    if (conn->closing != CONN_OPEN || (t != NULL && is_suspended(t, SUSPEND_INPUT))) return;
+    if (conn->closing != CONN_OPEN || (t != NULL && is_suspended(t, SUSPEND_INPUT))) return false;
     if (!(t != NULL && is_full(t, 1)) &&
         !(conn->pending_bytes != 0 && conn_memory_holds_input(conn)))
-        return;
+        return false;
     suspend_begin(conn->requests, SUSPEND_INPUT);
-    conn_pause_reading(conn);
+    return true;
 }

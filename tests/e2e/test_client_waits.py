@@ -8,6 +8,7 @@ import socket
 
 import pytest
 
+from kit import where
 from kit.containers import MODES, Containers, figures, full_node, value_of
 from kit.kinds import clustered
 from kit.pki import Authority
@@ -261,6 +262,34 @@ def test_a_slow_upload_loses_its_reservation(scene):
         reply, rest = thread.submit(wire.ask, "SET", "k", b"x" * MIB), iter(request[MIB // 2:])
         until(lambda: slow.send(bytes([next(rest)])) or reply.done(), "the other upload", 7)
         assert reply.result() == "OK" and figures(node)["evicted_clients"] == 0
+
+
+@pytest.mark.parametrize("tls", [False, True])
+@pytest.mark.parametrize("n_sent", [205_000, 265_000])
+def test_an_admitted_upload_waits_if_the_memory_runs_out(scene, n_sent, tls):
+    """The clients stay within the smallest budget, so only the allocator can stop the upload.
+
+    The parser allocates 128 KiB at a time. It needs more in the second or in the first read after n_sent bytes.
+    """
+    if where.sanitized():
+        pytest.skip("a sanitizer has its own allocator")
+    options = {"server__process_memory_max": "256MiB", "server__threads": 1, "eviction__policy": "none"}
+    node = Authority(scene).node(**options) if tls else scene.node(**options)
+    request, other_request = command("RPUSH", "list", *[VALUE] * 60), command("SET", "k", b"x" * (MIB // 2))
+    with node.wire() as wire, node.wire() as upload, node.wire() as other:
+        assert [wire.ask("SETRANGE", i, MIB, "x") for i in range(50)] == [MIB + 1] * 50
+        # An upload waits only while another client is about to return memory.
+        for client, begun in ((other, other_request[:-2]), (upload, request[:n_sent])):
+            client.send(begun)
+            until(lambda begun=begun: b"tot-net-in=%d " % len(begun) in wire.ask("CLIENT", "LIST"), "it to be read")
+        assert wire.ask("CONFIG", "SET", "server.process_memory_max", "64MiB") == "OK"
+        assert b"mem_available:0\r" in wire.ask("INFO", "memory")
+        upload.send(request[n_sent:n_sent + 100_000])
+        assert [wire.ask("PING") for _ in range(5)] == ["PONG"] * 5  # Each gives the only I/O thread a turn to read.
+        assert wire.ask("CONFIG", "SET", "server.process_memory_max", "256MiB") == "OK"
+        other.send(other_request[-2:])
+        upload.send(request[n_sent + 100_000:])
+        assert other.reply() == "OK" and upload.reply() == 60 and figures(node)["evicted_clients"] == 0
 
 
 def test_a_subscriber_is_not_closed_for_larger_ones(scene):
