@@ -207,6 +207,15 @@ def test_clients_that_read_wait_their_turn(scene, mode, mib):
 
 
 @pytest.mark.slow
+def test_the_advisor_leaves_a_small_node_the_memory_for_uploads(scene):
+    allow_many_clients()
+    node, = Containers(scene, "wal", 88, eviction__policy="lru").fill()
+    until(lambda: figures(node)["advisor_memory"] > 0, "the advisor to begin")
+    uploads_of_many_arguments(node, None)
+    assert figures(node)["evicted_clients"] == 0
+
+
+@pytest.mark.slow
 def test_clients_that_never_read_make_way_for_one_that_waits(scene):
     node, = Containers(scene, "memory", 128).fill()
     with contextlib.ExitStack() as stack, node.wire() as wire:

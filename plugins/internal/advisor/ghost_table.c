@@ -1,16 +1,27 @@
 /* This file allocates and finds sampled keys and their ghost entries (see ghost_table.h). */
 #include "plugins/internal/advisor/ghost_table.h"
 
+#include <sys/param.h>
+
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
+
+/* The table comes out of the work memory, which is scarce in a small container.
+ * It gets one key for this much of the process limit, and so has its full size from 224 MiB. */
+#define LIMIT_BYTES_PER_KEY 7168u
+#define ENTRIES_PER_KEY (GHOST_ENTRIES_MAX / GHOST_KEYS_MAX)
 
 LOOM_STATIC_ASSERT(sizeof(struct ghost_entry) % 8 == 0, "a loom_ref counts units of 8 bytes");
 
 int ghost_table_open(struct ghost_table *table)
 {
+    uint64_t n_keys = MIN(GHOST_KEYS_MAX, mem_limit_part(LIMIT_BYTES_PER_KEY));
+
     *table = (struct ghost_table){
-        .entries = mem_alloc(MEM_BACKGROUND, GHOST_ENTRIES_MAX * sizeof *table->entries),
-        .keys = mem_alloc(MEM_BACKGROUND, GHOST_KEYS_MAX * sizeof *table->keys),
-        .deadlines_ms = mem_alloc(MEM_BACKGROUND, GHOST_KEYS_MAX * sizeof *table->deadlines_ms),
+        .keys_capacity = (uint32_t)n_keys,
+        .entries = mem_alloc(MEM_BACKGROUND, n_keys * ENTRIES_PER_KEY * sizeof *table->entries),
+        .keys = mem_alloc(MEM_BACKGROUND, n_keys * sizeof *table->keys),
+        .deadlines_ms = mem_alloc(MEM_BACKGROUND, n_keys * sizeof *table->deadlines_ms),
         .buckets = mem_zalloc(MEM_BACKGROUND, GHOST_KEYS_MAX * sizeof *table->buckets),
         .entries_end = 1,
         .keys_end = 1};
@@ -51,7 +62,7 @@ struct ghost_key *ghost_key_add(struct ghost_table *table, uint64_t hash)
     uint16_t *bucket = bucket_of(table, hash);
     uint32_t i = table->free_key;
 
-    if (i == 0 && table->keys_end == GHOST_KEYS_MAX) {
+    if (i == 0 && table->keys_end >= table->keys_capacity) {
         table->is_crowded = true;
         return NULL;
     }
@@ -81,7 +92,7 @@ struct ghost_entry *ghost_entry_add(struct ghost_table *table, struct ghost_key 
 {
     uint32_t i = table->free_entry;
 
-    if (i == 0 && table->entries_end == GHOST_ENTRIES_MAX) {
+    if (i == 0 && table->entries_end >= table->keys_capacity * ENTRIES_PER_KEY) {
         table->is_crowded = true;
         return NULL;
     }

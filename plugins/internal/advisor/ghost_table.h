@@ -2,8 +2,8 @@
  * a ghost entry for each key in each miniature that contains it. A ghost entry has the layout of a
  * real entry, with the start of the key and no value.
  *
- * One lookup finds a key in all miniatures. The table has a fixed size of 10 MiB, and only the part
- * that has been used is resident.
+ * One lookup finds a key in all miniatures. The table has a fixed size of 10 MiB, or less if the
+ * process has a small memory limit when it is opened. Only the part that has been used is resident.
  *
  * Thread: one at a time. */
 #ifndef PLUGINS_INTERNAL_ADVISOR_GHOST_TABLE_H
@@ -44,6 +44,7 @@ struct ghost_table {
     /* For each key, a time that is no later than the expiry of any of its entries, or 0. */
     uint64_t *deadlines_ms;
     uint16_t *buckets;
+    uint32_t keys_capacity;         /* The capacity for entries is in proportion to this. */
     uint32_t entries_end, keys_end; /* The first index that has never been used. */
     uint32_t free_entry, free_key;
     bool is_crowded; /* True after an allocation has failed. The owner clears it. */
