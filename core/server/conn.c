@@ -483,7 +483,9 @@ void conn_read_buffer(struct conn *conn, uv_buf_t *ret)
     if (conn->pending != NULL && resp_read_buffer(conn->pending, &ret->base, &ret->len)) return;
     ret->base = loop->read_buffer + loop->read_used;
     /* The beginnings of many large requests must not fill the memory for which they will wait. */
-    ret->len = LOAD_RELAXED(loop->server->memory_queue.first) == NULL ? LOOP_READ_BYTES : 4096;
+    bool is_queued = LOAD_RELAXED(loop->server->memory_queue.first) != NULL;
+
+    ret->len = is_queued || !mem_is_available(MEM_LARGE_BYTES) ? 4096 : LOOP_READ_BYTES;
 }
 
 /* conn_received() queues a small read until the end of the event-loop iteration, when all such

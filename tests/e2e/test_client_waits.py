@@ -274,11 +274,12 @@ def test_a_slow_upload_loses_its_reservation(scene):
 
 
 @pytest.mark.parametrize("tls", [False, True])
-@pytest.mark.parametrize("n_sent", [205_000, 265_000])
+@pytest.mark.parametrize("n_sent", [0, 205_000, 265_000])
 def test_an_admitted_upload_waits_if_the_memory_runs_out(scene, n_sent, tls):
     """The clients stay within the smallest budget, so only the allocator can stop the upload.
 
-    The parser allocates 128 KiB at a time. It needs more in the second or in the first read after n_sent bytes.
+    The parser allocates 128 KiB at a time. It needs more in the second or in the first read after n_sent bytes,
+    or has not begun yet.
     """
     if where.sanitized():
         pytest.skip("a sanitizer has its own allocator")

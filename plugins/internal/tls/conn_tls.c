@@ -408,9 +408,11 @@ static void on_cipher_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *ret
 {
     struct conn *conn = handle->data;
     bool waits = conn->loop->defers_reads || conn_memory_holds_read(conn);
+    /* All records that are read must be parsed, so scarce memory allows only one at a time. */
+    unsigned bytes = mem_is_available(MEM_LARGE_BYTES) ? READ_BYTES : 4096;
 
     (void)suggested;
-    *ret = uv_buf_init(conn->loop->filter->input, waits ? 0 : READ_BYTES);
+    *ret = uv_buf_init(conn->loop->filter->input, waits ? 0 : bytes);
 }
 
 static void on_cipher_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
@@ -431,7 +433,7 @@ static void on_cipher_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffe
     tls_feed(t->session, slice_of(buffer->base + already_fed, (size_t)n - already_fed));
     deliver_plaintext(conn);
     /* After a full buffer, libuv reads again immediately, so serve the queued commands first. */
-    if (n == READ_BYTES && conn->queued) conn_serve_reads(conn->loop);
+    if ((size_t)n == buffer->len && conn->queued) conn_serve_reads(conn->loop);
 }
 
 /* ---- the handshake --------------------------------------------------------------------------- */
