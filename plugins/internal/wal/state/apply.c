@@ -99,7 +99,6 @@ int apply_log_entry(struct group *group, bool group_only, struct loom_slice payl
     struct redo redo = {
         r->store, &entry, &r->epochs, .first_partition = group_only ? group->first_partition : 0,
         .n_partitions = group_only ? group->n_partitions : store_n_partitions(r->store)};
-
     bool lacks_keys = LOAD_RELAXED(group->lacks_keys);
 
     /* The leader of a running member has made space for the entry, unless the member lags. */

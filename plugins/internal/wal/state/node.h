@@ -285,8 +285,8 @@ void group_clear_sections(struct group *group);
 /* group_clear_partition() removes all keys from the group's i-th partition. The group's worker
  * calls it without the group's lock. */
 void group_clear_partition(struct group *group, uint32_t i);
-/* group_drop_rest() removes the remaining keys of a group that lacks some. The caller is its worker
- * without its lock, or is the recovery. */
+/* group_drop_rest() removes the remaining keys of a group that lacks some. The group's worker
+ * calls it without the group's lock. */
 void group_drop_rest(struct group *group);
 /* group_clear() empties all sections and partitions of the group during recovery. */
 void group_clear(struct group *group);
