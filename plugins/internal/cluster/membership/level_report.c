@@ -90,6 +90,10 @@ struct level_reports {
     } lossless[CLUSTER_NODES_MAX];
     uint32_t kept_dbs; /* The databases that this node keeps only because of a peer's policy. */
     uint64_t next_warning_ms;
+    /* For each group, the time and the applied index of level_report_expect(), or zeros. */
+    struct expected_keys {
+        uint64_t since_ms, applied;
+    } expected[CLUSTER_GROUPS_MAX];
 };
 
 static const struct levels no_levels = {LEVEL_NONE, LEVEL_NONE, LEVEL_NONE};
@@ -248,6 +252,31 @@ static void note_position(const struct pool *pool, struct group *group, struct g
     pthread_mutex_unlock(&group->lock);
 }
 
+static bool is_placed_on(struct cluster *c, uint32_t group, uint64_t node)
+{
+    const uint64_t *ids;
+    uint32_t n = reconciler_placement(c, group, &ids);
+
+    for (uint32_t i = 0; i < n; i++)
+        if (ids[i] == node) return true;
+    return false;
+}
+
+static bool is_expected(const struct cluster *c, const struct group *group)
+{
+    const struct expected_keys *expected = &c->level_reports->expected[group->index];
+
+    return expected->since_ms != 0 && expected->applied == LOAD_RELAXED(group->applied);
+}
+
+/* awaits_keys() returns true if this node needs space for keys of a group that it has not got. */
+static bool awaits_keys(struct cluster *c, const struct group *group)
+{
+    return check_awaits_keys(group) ||
+           (is_expected(c, group) &&
+            (c->settings.labels.is_reader || is_placed_on(c, group->index, c->replica->self)));
+}
+
 static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_ms)
 {
     struct level_report *own = &s->own;
@@ -282,7 +311,7 @@ static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_
         frozen[i] = !has_new_limits && !cluster_is_led(c, id);
         /* The space for the missing keys must not be offered to the other groups. They are cut
          * before they arrive, so the others need not make space for all of them either. */
-        if (check_awaits_keys(cluster_group_at(c, id))) {
+        if (awaits_keys(c, cluster_group_at(c, id))) {
             frozen[i] = false;
             bytes[i].used = MAX(bytes[i].used, s->newest[i].bytes);
             items[i].used = MAX(items[i].used, s->newest[i].items);
@@ -686,16 +715,6 @@ static double estimate_bytes(struct cluster *c, const struct pool *pool)
     return least * c->replica->map.n_partitions;
 }
 
-static bool is_placed_on(struct cluster *c, uint32_t group, uint64_t node)
-{
-    const uint64_t *ids;
-    uint32_t n = reconciler_placement(c, group, &ids);
-
-    for (uint32_t i = 0; i < n; i++)
-        if (ids[i] == node) return true;
-    return false;
-}
-
 /* restored_keys_fit() returns true if a peer has space in one pool for the groups that it holds and
  * for those that it will get. */
 static bool restored_keys_fit(struct cluster *c, const struct pool_reports *s,
@@ -816,19 +835,21 @@ static bool missing_keys_fit(struct cluster *c, const struct pool_reports *s)
     for (uint32_t i = 0; i < s->own.n_groups; i++) {
         const struct group *group = cluster_group_at(c, group_map_id(&c->replica->map, i));
 
-        if (check_awaits_keys(group) && s->newest[i].applied == 0) return false;
-        bytes += check_awaits_keys(group) ? s->newest[i].bytes : s->own.groups[i].used_bytes;
+        if (awaits_keys(c, group) && s->newest[i].applied == 0) return false;
+        bytes += awaits_keys(c, group) ? s->newest[i].bytes : s->own.groups[i].used_bytes;
     }
     return max == 0 || bytes <= max + max / FIT_PARTS;
 }
 
-/* update_fitting() sets the fitting_index of the groups that lack their keys. */
+/* update_fitting() sets the fitting_index of the groups that await their keys. */
 static void update_fitting(struct cluster *c)
 {
     struct pool_reports *const *of = c->level_reports->of;
     uint32_t pools = store_pools(c->replica->store);
-    bool fits = true;
+    bool fits = true, is_needed = replica_lacks_keys(c->replica);
 
+    DATA_GROUPS_EACH (i, c->replica) is_needed |= is_expected(c, cluster_group_at(c, i));
+    if (!is_needed || of[POOL_SHARED] == NULL) return;
     POOLS_EACH (i, pools) fits &= missing_keys_fit(c, of[i]);
     for (uint32_t k = 0; k < of[POOL_SHARED]->own.n_groups; k++) {
         struct group *group = cluster_group_at(c, group_map_id(&c->replica->map, k));
@@ -839,6 +860,23 @@ static void update_fitting(struct cluster *c)
         if (!fits || group->fitting_index == 0) group->fitting_index = index;
         pthread_mutex_unlock(&group->lock);
     }
+}
+
+uint64_t level_report_expect(struct cluster *c, struct group *group, uint64_t now_ms)
+{
+    struct expected_keys *expected = &c->level_reports->expected[group->index];
+
+    stall_lock(&group->lock);
+    if (!is_expected(c, group)) {
+        *expected = (struct expected_keys){now_ms, group->applied};
+        group->fitting_index = 0;
+        LOG_INFO("replica",
+                 "snapshot deferred: the keys of group %u do not fit on this node until "
+                 "the leaders have evicted",
+                 group->index);
+    }
+    pthread_mutex_unlock(&group->lock);
+    return expected->since_ms;
 }
 
 uint64_t level_reports_tick(struct cluster *c, uint64_t now_ms)
@@ -859,7 +897,7 @@ uint64_t level_reports_tick(struct cluster *c, uint64_t now_ms)
         if (due_ms < next_ms) next_ms = due_ms;
         for (uint32_t k = 0; s != NULL && k < s->own.n_groups; k++) n_items += s->newest[k].items;
     }
-    if (replica_lacks_keys(c->replica)) update_fitting(c);
+    update_fitting(c);
     STORE_RELAXED(store_extensions(c->replica->store)->cluster_items, n_items);
     return next_ms;
 }

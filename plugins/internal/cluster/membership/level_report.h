@@ -43,6 +43,10 @@ uint64_t level_reports_tick(struct cluster *c, uint64_t now_ms);
  * have space for its groups. It takes the groups' locks. */
 enum plan_fit level_report_fit(struct cluster *c, const struct peer *peer, bool is_reader,
                                uint64_t now_ms);
+/* level_report_expect() makes the leaders evict as if this node already had the keys of a group
+ * whose snapshot it has deferred, and maintains the group's fitting_index. That lasts until the
+ * group's applied index changes. It returns the time of the first such call. */
+uint64_t level_report_expect(struct cluster *c, struct group *group, uint64_t now_ms);
 /* level_report_receive() stores a peer's report. It ignores a malformed one. */
 void level_report_receive(struct cluster *c, const struct peer *peer, struct unpack *u,
                           uint64_t now_ms);

@@ -11,7 +11,10 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
+#include "core/store/pool.h"
+#include "core/store/restore.h"
 #include "plugins/internal/cluster/check/check.h"
+#include "plugins/internal/cluster/membership/level_report.h"
 #include "plugins/internal/cluster/snapshot/install_private.h"
 #include "plugins/internal/wal/files/load_memory.h"
 #include "plugins/internal/wal/records/checkpoint_load.h"
@@ -20,6 +23,9 @@
 
 /* Number of blocks that the cluster thread reads per tick, about 1 MiB. */
 #define RECEIVING_BLOCKS 4u
+#define EXCESS_PARTS 8 /* Snapshots may exceed the limit for data by this part of it. */
+/* A larger snapshot is loaded after this time anyway, because its keys may be protected. */
+#define EVICTION_WAIT_MS 120000u
 
 /* ---- ending ---------------------------------------------------------------------------------- */
 
@@ -151,6 +157,46 @@ static enum install_refusal receiving_check_range(struct group *group,
     return is_repair && offer->splits.depth != group->depth ? INSTALL_LATER : 0;
 }
 
+/* growth_bytes() estimates by how much a snapshot exceeds the keys that it replaces. */
+static int64_t growth_bytes(struct cluster *c, const struct snapshot_file *file)
+{
+    struct group *group = cluster_group_at(c, file->group);
+    const struct store *store = c->replica->store;
+    int64_t bytes = (int64_t)file->raw_bytes;
+
+    stall_lock(&group->lock);
+    uint32_t first = group->first_partition, n = group->n_partitions;
+
+    pthread_mutex_unlock(&group->lock);
+    POOLS_EACH (i, store_pools(store)) bytes -= pool_usage(store_pool_at(store, i), first, n).bytes;
+    return n > 0 && bytes > 0 ? bytes : 0;
+}
+
+/* check_memory() defers a snapshot that would exhaust the process, together with those that are on
+ * their way. The leaders then evict for its keys, and a newer snapshot fits. */
+static enum install_refusal check_memory(struct installs *all, const struct install_offer *offer,
+                                         uint64_t now_ms)
+{
+    const struct store *store = all->c->replica->store;
+    struct group *group = cluster_group_at(all->c, offer->file.group);
+    int64_t max = (int64_t)store_max_memory(store), bytes = growth_bytes(all->c, &offer->file);
+    int64_t coming_bytes = 0;
+
+    if (bytes == 0 || max == 0 || mem_limit_get().limit_bytes == 0 || store_has_tier(store) ||
+        store_restore_phase(store) != RESTORE_OFF ||
+        !pool_evicts(store_pool_at(store, POOL_SHARED)))
+        return 0;
+    for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
+        if (i != group->index && all->receiving[i] != NULL &&
+            all->receiving[i]->state < RECEIVING_LOADED)
+            coming_bytes += growth_bytes(all->c, &all->receiving[i]->offer.file);
+    if ((int64_t)store_used_bytes(store) + coming_bytes + bytes <= max + max / EXCESS_PARTS ||
+        now_ms > level_report_expect(all->c, group, now_ms) + EVICTION_WAIT_MS)
+        return 0;
+    if (group->fitting_index == 0 || coming_bytes > 0) return INSTALL_LATER;
+    return offer->last_index < group->fitting_index ? INSTALL_TOO_LARGE : 0;
+}
+
 /* check_offer() returns 0 if this node should receive the snapshot, or else the reason to refuse
  * it. */
 static enum install_refusal check_offer(struct installs *all, const struct peer *peer,
@@ -176,7 +222,10 @@ static enum install_refusal check_offer(struct installs *all, const struct peer 
     if (why == 0 && group->lacks_keys && group->fitting_index == 0) why = INSTALL_LATER;
     if (why == 0 && group->lacks_keys && offer->last_index < group->fitting_index)
         why = INSTALL_TOO_LARGE;
+    bool is_catch_up = !group->lacks_keys && offer->term != INSTALL_TERM_REPAIR;
+
     pthread_mutex_unlock(&group->lock);
+    if (why == 0 && is_catch_up) why = check_memory(all, offer, now_ms);
     if (why != 0) return why;
     if (LOAD_RELAXED(r->disk_stalled)) return INSTALL_LATER;
     left = r->disk->ops->free_bytes(r->disk, r->dir);
