@@ -11,6 +11,7 @@ from kit.cluster import Clients
 from kit.containers import Containers, figures, value_of, write
 from kit.durable import ask_all, save
 from kit.pressure import MIB
+from kit.row_service import RowService
 from kit.settle import settle
 from kit.tier import on_disk
 from kit.until import until
@@ -20,7 +21,7 @@ pytestmark = [pytest.mark.needs_wal, pytest.mark.long, pytest.mark.timeout(600)]
 LARGE, SMALL, DATA = 1024, 256, 300 * MIB
 EVICTED = "keys were evicted while they were loaded"
 REFUSED = "not enough memory to load the data"
-ADOPTED = "no member had all keys"
+ADOPTED = "did not fit on this node have been evicted"
 N = 400
 
 
@@ -270,7 +271,7 @@ def test_a_member_that_has_missed_the_log_gets_a_snapshot_that_fits(scene, mode)
 
 
 def restart_all(nodes, mib, **more):
-    for i in range(len(nodes.nodes)):
+    for i in (i for i, node in enumerate(nodes.nodes) if node):
         nodes.kill(i)
     return [nodes.start(i, mib, **more) for i in range(len(nodes.nodes))]
 
@@ -289,8 +290,8 @@ def changed_cluster(scene, mode, **options):
     nodes = Containers(scene, mode, LARGE, eviction__policy="fifo", **options)
     run(nodes.nodes[0], each(create))
     write(nodes.nodes[0], "big", 30_000, DATA * len(nodes.nodes) // min(3, len(nodes.nodes)))
-    settle(*nodes.nodes)
-    assert all(save(node.wire(limit_s=120)) == "OK" for node in nodes.nodes)
+    for node in nodes.nodes:
+        until(lambda node=node: save(node.wire(limit_s=120)) == "OK", "the member to catch up and save", 120)
     run(nodes.nodes[0], (words for words in each(change) if mode != "sharded" or words[0] not in ("COPY", "RENAME")))
     return nodes
 
@@ -332,20 +333,105 @@ def test_the_log_has_the_evictions_of_a_member_that_crashes_before_its_snapshot(
     assert contents(nodes.nodes[0], 5) == now
 
 
+def lowest_id(nodes):
+    """Returns the number of the node that logs its evictions if all nodes can."""
+    view = nodes.cluster.status(0)["nodes"]
+    return min(range(3), key=lambda i: bytes.fromhex(view[nodes.cluster.name(i)]["id"][:16])[::-1])
+
+
 @pytest.mark.elections("3s")
-def test_members_that_would_all_lose_a_protected_key_lose_nothing(scene):
-    nodes = filled_cluster(scene, "replicated", "EX", 9000, eviction__policy="volatile-fifo")
-    run(nodes.nodes[0], [("PERSIST", f"big{i}") for i in range(100)])
-    before = contents(nodes.nodes[0])
-    started = restart_all(nodes, SMALL)
-    stopped, = until(lambda: [node for node in started if node.process.poll() is not None], "a node to stop", 120)
-    assert "Give this node its former memory" in stopped.log(), stopped.log()[-2000:]
-    nodes.start(i := started.index(stopped), LARGE)
+@pytest.mark.parametrize("mode, absence", [
+    ("replicated", "behind_the_snapshots"), ("sharded", "behind_the_snapshots"), ("replicated", "within_the_log"),
+    ("replicated", "with_data_that_fit"), ("sharded", "for_good")])
+def test_members_that_are_all_too_small_start_after_one_was_down(scene, mode, absence):
+    nodes = Containers(scene, mode, LARGE) if absence == "with_data_that_fit" else filled_cluster(scene, mode)
+    nodes.kill(down := lowest_id(nodes))
     nodes.ready()
-    restart(nodes, SMALL, i)
+    others = [i for i in range(3) if i != down]
+    node = nodes.nodes[others[0]]
+    write(node, "missed", 30_000, DATA if absence == "with_data_that_fit" else 100 * MIB)
+    for _ in range(0 if absence == "within_the_log" else 2):
+        run(node, [("SET", "{again}", 1)])
+        assert all(save(nodes.nodes[i].wire(limit_s=120)) == "OK" for i in others)
+    before = contents(node)
+    for i in others:
+        nodes.kill(i)
+    for i in others if absence == "for_good" else range(3):
+        nodes.start(i, SMALL)
+    nodes.ready()
+    assert not wrong_keys(now := trimmed_contents(nodes.nodes[others[0]], 0), before) and len(now) > len(before) / 8
+    if absence == "for_good":
+        nodes.start(down, LARGE)
+        nodes.ready()
+    assert_identical(nodes)
+
+
+@pytest.mark.elections("3s")
+def test_a_source_and_a_read_replica_do_not_keep_small_members_from_starting(scene):
+    """The database of a source's state changes its policy after the load. The replica has all keys."""
+    nodes = filled_cluster(scene, "replicated", **RowService(scene).section())
+    nodes.nodes.append(None)
+    nodes.cluster.ports.append(scene.port_with_peer())
+    nodes.start(3, LARGE, node__role="reader")
+    nodes.ready()
+    until(lambda: figures(nodes.nodes[3])["used_memory"] > DATA * 0.9, "the replica to have the keys", 120)
+    for i in range(3):
+        nodes.kill(i)
+    started = [nodes.start(i, SMALL, snapshot__rate="1MiB") for i in range(3)]
+    source, = until(lambda: [i for i, node in enumerate(started) if ADOPTED in node.log()], "the evictions", 120)
+    restart(nodes, SMALL, source)
+    assert_identical(nodes)
+
+
+@pytest.mark.elections("3s")
+@pytest.mark.parametrize("edit", [{}, {"eviction__policy": "none"}], ids=["persisted", "edited"])
+def test_members_that_would_all_lose_a_protected_key_lose_nothing(scene, edit):
+    nodes = filled_cluster(scene, "replicated", "EX", 9000, eviction__policy="volatile-fifo")
+    run(nodes.nodes[0], [("PERSIST", f"big{i}") for i in range(0 if edit else 100)])
+    before = contents(nodes.nodes[0])
+    started = restart_all(nodes, SMALL, **edit)
+    stopped = until(lambda: [node for node in started if node.process.poll() is not None], "a node to stop", 120)[0]
+    assert "give it its former memory" in stopped.log(), stopped.log()[-2000:]
+    restart_all(nodes, LARGE, **edit)
+    nodes.ready()
+    assert contents(nodes.nodes[0]) == before
+    if edit:
+        return
+
+    # This follows the advice of the message.
+    for i in range(3):
+        nodes.kill(i)
+    for i, mib in enumerate((SMALL, LARGE, SMALL)):
+        nodes.start(i, mib)
+    nodes.ready()
+    restart(nodes, SMALL, 1)
     assert_identical(nodes)
     assert not wrong_keys(now := contents(nodes.nodes[0]), before) and len(now) > len(before) / 4
     assert all(b"big%d" % i in now for i in range(100))
+
+
+@pytest.mark.elections("3s")
+@pytest.mark.parametrize("mode, way", [("replicated", "snapshot"), ("sharded", "snapshot"), ("replicated", "log")])
+def test_a_smaller_node_replaces_a_member(scene, mode, way):
+    nodes = filled_cluster(scene, mode) if way == "snapshot" else Containers(scene, mode, LARGE)
+    if way == "log":
+        write(nodes.nodes[0], "big", 30_000, DATA)
+    before = contents(nodes.nodes[0])
+    nodes.nodes.append(None)
+    nodes.cluster.ports.append(scene.port_with_peer())
+    node = nodes.start(3, SMALL)
+    nodes.ready()
+    if way == "log":
+        until(lambda: nodes.nodes[0].wire().ask("LOOM.CLUSTER", "REMOVE", nodes.cluster.name(2)) == "OK", "the removal")
+        until(lambda: node.process.poll() is not None, "the log to exhaust the memory", 120)
+        assert REFUSED in node.log()
+        node = nodes.start(3, SMALL)
+    nodes.cluster.remove(2, 100)
+    nodes.kill(2)
+    nodes.ready()
+    assert ("snapshot deferred" if way == "snapshot" else "starts without its keys") in node.log()
+    assert not wrong_keys(now := trimmed_contents(node, 0), before) and len(now) > len(before) / 4
+    until(lambda: figures(node)["used_memory"] > DATA / 4, "the node to have the keys", 120)
 
 
 @pytest.mark.elections("3s")

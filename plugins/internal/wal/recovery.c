@@ -5,6 +5,7 @@
 #include "core/base/log.h"
 #include "plugins/internal/wal/clock_file.h"
 #include "plugins/internal/wal/recovery/fit.h"
+#include "plugins/internal/wal/state/node.h"
 #include "plugins/internal/wal/wal_plugin.h"
 
 #define PROGRESS_MS 1000
@@ -89,6 +90,7 @@ static void report_recovered(struct recovery *r)
              "recovery complete: %" PRIu64 " keys in %u Raft group%s, persistence.dir = %s",
              stats.n_items, status.n_groups, status.n_groups == 1 ? "" : "s",
              wal_config(server->config)->persistence.dir);
+    if (replica_lacks_keys(server->replica)) return; /* These keys are not the final ones. */
     if (status.excess[0] != '\0')
         LOG_WARN("persistence", "loaded data exceed a limit, so keys are evicted: %s",
                  status.excess);

@@ -27,6 +27,7 @@ void check_applied(struct group *group, uint64_t index, uint32_t mismatches)
     const struct cached_entry *entry = entry_cache_at(&group->member->cache, index);
     struct check *check = check_of(group);
 
+    if (group->lacks_keys && check->missing_term != 0) member_add_job(group, JOB_MISSING);
     if (check == NULL || check->state == CHECK_QUARANTINED) return;
     check_sum_add(check->all, &check->sums, index, mismatches);
     if (entry->type == RAFT_BARRIER && entry->bytes > 0) scrub_begin(check, index);
@@ -111,9 +112,9 @@ static void check_group(struct check *check, uint64_t now_ms)
     stall_lock(&group->lock);
     if (group->member != NULL && group->raft != NULL) {
         check_votes_count(check, now_ms);
-        transfer_target = quarantine_poll(check);
-        if (group->lacks_keys && transfer_target == 0)
-            transfer_target = missing_poll(check, now_ms);
+        uint64_t source = missing_poll(check, now_ms), successor = quarantine_poll(check);
+
+        transfer_target = source != 0 ? source : successor;
         scrub_after_io_errors(check, now_ms);
         scrub_propose_if_due(check, now_ms);
     }
@@ -214,8 +215,8 @@ void check_await_keys(struct group *group)
     STORE_RELAXED(check->awaits_keys, true);
     STORE_RELAXED(check->state, CHECK_QUARANTINED);
     LOG_WARN("check",
-             "the data do not fit in the process: group %u starts without its keys, and has them "
-             "again when the leader has evicted enough",
+             "the data do not fit in the process: group %u starts without its keys. It serves them "
+             "when a leader has evicted enough, and waits up to 30 s for absent voters",
              group->index);
 }
 

@@ -5,79 +5,151 @@
  * remaining keys then are what the log describes, and the others install its snapshot. These are
  * ordinary entries, so a crash, an election or a member that returns with all keys does no harm.
  *
- * A node takes no snapshot while any of its groups lacks keys. The source is therefore always the
- * member with the lowest id, so that two nodes never wait for each other's snapshots. */
+ * A node takes no snapshot while any of its groups lacks keys, so two nodes must not be sources for
+ * each other. The source is therefore the voter with the lowest id among those that can be the
+ * source of all their groups. */
 #include "plugins/internal/cluster/check/check_private.h"
 
+#include <inttypes.h>
+#include <sys/param.h>
+
+#include "core/base/log.h"
 #include "plugins/internal/wal/records/log_entry.h"
 
-/* The node stops only after this time, because a report may be out of date. */
-#define ORPHANED_MS 3000u
+#define SETTLE_MS 3000u /* In this time, all voters learn of a change in the reports. */
+#define STUCK_MS 5000u  /* A member that lags for this long without progress needs a snapshot. */
+#define GONE_MS 30000u  /* A silent voter is awaited for this long, because it may be loading. */
 
-/* is_orphaned() returns true if this voter knows that no voter has a usable copy. */
-static bool is_orphaned(struct check *check)
+/* ---- choosing the source --------------------------------------------------------------------- */
+
+/* A voter has no record until it has connected. */
+static bool is_gone(const struct check *check, const struct check_voter *voter, uint64_t now_ms)
+{
+    uint64_t since_ms = voter != NULL ? voter->reported_ms : 0;
+
+    return now_ms > MAX(since_ms, check->group->member->lease.started_ms) + GONE_MS;
+}
+
+/* is_orphaned() returns true if this voter knows that no voter can provide a current copy. */
+static bool is_orphaned(struct check *check, uint64_t now_ms)
 {
     const struct voters *voters = &check->group->member->voters;
 
     for (uint32_t i = 0; i < voters->n_others; i++) {
         const struct check_voter *voter = check_voter_of(check, voters->others[i]);
 
-        if (voter == NULL || voter->state != CHECK_QUARANTINED) return false;
+        if (is_gone(check, voter, now_ms)) continue;
+        if (voter == NULL || !(voter->state == CHECK_QUARANTINED || voter->is_no_source))
+            return false;
     }
     return voters->self;
 }
 
-/* source_of() returns the id of the source, or 0 if that would be a learner, which cannot lead. No
- * node waits for the snapshot of a read replica, so these do not count. */
-static uint64_t source_of(const struct check *check)
+/* source_of() returns the id of the source, or 0. A learner cannot lead, and others may wait for
+ * its snapshots unless it is a read replica. There is therefore no source if its id is lower. */
+static uint64_t source_of(struct check *check, uint64_t now_ms)
 {
     const struct voters *voters = &check->group->member->voters;
-    uint64_t id = check->group->replica->self;
+    uint64_t id = check->is_no_source ? UINT64_MAX : check->group->replica->self;
 
     for (uint32_t i = 0; i < voters->n_others + voters->n_learners; i++) {
         const struct peer *peer = peer_of_id(check->all->c, voters->others[i]);
+        const struct check_voter *voter = check_voter_of(check, voters->others[i]);
 
-        if (voters->others[i] > id) continue;
-        if (i < voters->n_others) id = voters->others[i];
-        else if (peer != NULL && !LOAD_RELAXED(peer->is_reader)) return 0;
+        if (voters->others[i] > id || peer == NULL || LOAD_RELAXED(peer->is_reader)) continue;
+        if (i >= voters->n_others) return 0;
+        if (voter != NULL && !voter->is_no_source && !is_gone(check, voter, now_ms)) id = voter->id;
     }
-    return id;
+    return id != UINT64_MAX ? id : 0;
 }
 
-static bool can_be_source(const struct check *check)
+static bool is_behind(struct check *check)
 {
-    return LOAD_RELAXED(check->group->keeps_rest) && check->saved_state == CHECK_CONSISTENT &&
-           load_is_usable(&check->group->replica->eviction);
+    const struct voters *voters = &check->group->member->voters;
+
+    for (uint32_t i = 0; i < voters->n_others; i++) {
+        const struct check_voter *voter = check_voter_of(check, voters->others[i]);
+
+        if (voter != NULL && voter->applied > check->group->applied) return true;
+    }
+    return false;
+}
+
+/* update_fitness() sets check->is_no_source, which the other voters learn from the reports. */
+static void update_fitness(struct check *check, uint64_t now_ms)
+{
+    const struct group *group = check->group;
+
+    if (group->applied != check->moved_index || raft_leader(group->raft) == 0 ||
+        member_is_paused(group) || !is_behind(check))
+        check->moved_ms = now_ms;
+    check->moved_index = group->applied;
+    check->is_no_source = check->state == CHECK_QUARANTINED || now_ms > check->moved_ms + STUCK_MS;
+    if (!group->lacks_keys) return;
+    if (now_ms > check->moved_ms + STUCK_MS || !LOAD_RELAXED(group->keeps_rest) ||
+        check->saved_state != CHECK_CONSISTENT || !load_is_usable(&group->replica->eviction))
+        check->all->is_no_source = true;
+    check->is_no_source = check->all->is_no_source;
+}
+
+static void stop_without_source(const struct group *group)
+{
+    struct error error;
+
+    error_set(&error, LOOM_E_CONFIG,
+              "not enough memory to load the data: no voter of group %u has kept all keys that it "
+              "needs. Nothing was lost. Restart this node. If it stops again, give it its former "
+              "memory until the others are ready",
+              group->index);
+    replica_broken(group->replica, &error);
 }
 
 uint64_t missing_poll(struct check *check, uint64_t now_ms)
 {
     struct group *group = check->group;
-    uint64_t source = source_of(check);
-    bool is_source = source == group->replica->self, has_no_copy = is_orphaned(check);
-    struct error error;
+    bool was_orphaned = check->is_orphaned;
 
-    if (LOAD_RELAXED(group->keeps_rest)) member_add_job(group, JOB_MISSING);
-    if (!has_no_copy || (source != 0 && (!is_source || can_be_source(check))))
-        check->orphaned_ms = 0;
-    else if (check->orphaned_ms == 0) check->orphaned_ms = now_ms;
-    if (check->orphaned_ms != 0 && now_ms >= check->orphaned_ms + ORPHANED_MS) {
-        error_set(&error, LOOM_E_CONFIG,
-                  "not enough memory to load the data: no member of group %u can hold its keys. "
-                  "Nothing was lost. Give this node its former memory until the others are ready",
-                  group->index);
-        replica_broken(group->replica, &error);
+    update_fitness(check, now_ms);
+    check->is_orphaned = group->lacks_keys && is_orphaned(check, now_ms);
+    if (group->lacks_keys && LOAD_RELAXED(group->keeps_rest)) member_add_job(group, JOB_MISSING);
+    /* An edited policy may protect the keys. Only the other nodes' files can confirm the edit. */
+    bool awaits_edit =
+        LOAD_RELAXED(check->all->c->has_pending_edit) && !is_gone(check, NULL, now_ms);
+
+    if (check->is_orphaned && (!was_orphaned || is_behind(check) || awaits_edit))
+        check->all->settled_ms = now_ms + SETTLE_MS;
+    if (!check->is_orphaned || raft_state(group->raft) != RAFT_LEADER) return 0;
+    check->source = 0; /* A leader awaits no snapshot. */
+    /* A source that has begun goes on, even if a voter with a lower id returns. */
+    if (check->missing_term == raft_term(group->raft) && !check->is_no_source) return 0;
+    uint64_t source = source_of(check, now_ms);
+
+    if (source != 0 && source != group->replica->self) return source;
+    if (now_ms < check->all->settled_ms) return 0;
+    if (source == 0) {
+        stop_without_source(group);
+        return 0;
     }
-    return has_no_copy && !is_source && raft_state(group->raft) == RAFT_LEADER ? source : 0;
+    /* Another leader may have overwritten the entries of an earlier term. */
+    check->missing_term = raft_term(group->raft);
+    check->missing_offset = 0;
+    LOG_WARN("check",
+             "no voter has all keys: group %u evicts those that did not fit on this node. The node "
+             "has evicted %" PRIu64 " keys of all its groups while it loaded them",
+             group->index, LOAD_RELAXED(group->replica->eviction.n_keys));
+    return 0;
 }
 
+/* ---- the source ------------------------------------------------------------------------------ */
+
 /* may_log() returns true if this node leads as the source, and has applied its whole log. */
-static bool may_log(struct check *check)
+static bool may_log(const struct check *check)
 {
     const struct group *group = check->group;
 
-    return raft_ready(group->raft) && group->applied == group->last_index && is_orphaned(check) &&
-           source_of(check) == group->replica->self && can_be_source(check);
+    return check->missing_term == raft_term(group->raft) && raft_ready(group->raft) &&
+           group->applied == group->last_index && group->keeps_rest &&
+           load_is_usable(&group->replica->eviction);
 }
 
 /* log_evictions() proposes the next part of the list, or ends the quarantine after the last. */
@@ -89,8 +161,6 @@ static void log_evictions(struct check *check)
                          .n_partitions = group->n_partitions};
     uint64_t term = raft_term(group->raft), offset = check->missing_offset;
 
-    /* Another leader may have overwritten the entries of an earlier term. */
-    if (check->missing_term != term) offset = 0;
     pthread_mutex_unlock(&group->lock);
     log_entry_begin(&fx, &r->epochs);
     int rc = missing_keys_log(&r->eviction.missing, &offset, &fx);
@@ -101,11 +171,9 @@ static void log_evictions(struct check *check)
 
     if (rc == LOOM_E_IO) STORE_RELAXED(r->eviction.is_unusable, true);
     if (is_current && rc == 0) {
-        quarantine_end(check,
-                       "no member had all keys, so those that did not fit here were evicted");
+        quarantine_end(check, "the keys that did not fit on this node have been evicted");
     } else if (is_current && rc == 1 &&
                member_submit(group, RAFT_COMMAND, slice_of(fx.redo.at, fx.redo.bytes)) == 0) {
-        check->missing_term = term;
         check->missing_offset = offset;
     }
     effects_free(&fx);
@@ -115,12 +183,9 @@ void check_missing_step(struct group *group)
 {
     struct check *check = &cluster_of(group)->checks->groups[group->index];
 
-    if (!group->lacks_keys || !group->keeps_rest) return;
-    if (may_log(check)) {
-        log_evictions(check);
-    } else if (group->fitting_index != 0) { /* The snapshots that will come need the memory. */
-        pthread_mutex_unlock(&group->lock);
-        group_drop_rest(group);
-        stall_lock(&group->lock);
-    }
+    if (!group->lacks_keys) return;
+    pthread_mutex_unlock(&group->lock);
+    group_keeps_rest(group); /* Another group's snapshot may need the memory. */
+    stall_lock(&group->lock);
+    if (may_log(check)) log_evictions(check);
 }

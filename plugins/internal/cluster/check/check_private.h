@@ -33,8 +33,10 @@ struct check_voter {
     struct check_sums sums;
     enum check_state state;
     bool scrubbing, asks_scrub;
-    bool forced; /* True if an operator has instructed the voter to install our copy. */
-    uint64_t confirmed_index; /* The voter's value of check.confirmed_index. */
+    bool forced;       /* True if an operator has instructed the voter to install our copy. */
+    bool is_no_source; /* The voter's value of check.is_no_source. */
+    uint64_t confirmed_index;      /* The voter's value of check.confirmed_index. */
+    uint64_t applied, reported_ms; /* Its applied index, and the time of its last report. */
     /* The voter's checksums before this index have been compared with ours. */
     uint64_t compared_end;
     /* End of the checksums that we have sent, and the number of the connection that carried
@@ -85,9 +87,12 @@ struct check {
     bool forced;                  /* True if an operator chose the source. */
     bool awaits_keys;             /* Relaxed atomic. See check_await_keys(). */
     enum check_state saved_state; /* While awaits_keys: the state of the copy on the disk. */
-    uint64_t orphaned_ms;         /* The time since which no voter has had a usable copy, or 0. */
-    /* The position in the list of missing keys up to which this leader has logged, and its term. */
-    uint64_t missing_offset, missing_term;
+    /* check_missing.c maintains the remaining members. */
+    bool is_orphaned;  /* True if this voter lacks keys, and no other can provide them. */
+    bool is_no_source; /* True if this copy can become neither current nor the valid one. */
+    uint64_t moved_index, moved_ms; /* The applied index, and when it was last not stuck. */
+    /* The term in which this node is the source, and its position in the list of missing keys. */
+    uint64_t missing_term, missing_offset;
 };
 
 /* check_first_range() returns the first range of a group's digest. The digest always has the width
@@ -105,6 +110,9 @@ struct checks {
     uint32_t ring_entries, n_ranges;
     uint64_t next_check_ms; /* Time at which the groups are checked next. */
     uint32_t next_group;    /* Group that gets the next scrub step. */
+    /* These are for check_missing.c, on the cluster thread. */
+    bool is_no_source;   /* True once this node has proved unable to be the source of some group. */
+    uint64_t settled_ms; /* The time from which it may become a source. */
     char *report;
     /* Atomic counters. See struct check_view. */
     uint64_t n_compared, n_scrubs, n_divergences, n_reinstalls;
@@ -188,8 +196,8 @@ uint64_t quarantine_poll(struct check *check);
 
 /* ---- check_missing.c ------------------------------------------------------------------------- */
 
-/* missing_poll() runs periodically for a member that lacks keys. It returns the id of the member to
- * which this leader must transfer leadership, or 0. */
+/* missing_poll() runs periodically on every member. It returns the id of the source if this leader
+ * must transfer leadership to it, or 0. */
 uint64_t missing_poll(struct check *check, uint64_t now_ms);
 
 /* ---- check_evidence.c ------------------------------------------------------------------------ */

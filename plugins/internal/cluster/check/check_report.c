@@ -20,7 +20,8 @@ enum {
     REPORT_ASKS_SCRUB = 2,
     /* The sender requests the receiver's snapshot, up to at least wanted_index. */
     REPORT_WANTS_SNAPSHOT = 4,
-    REPORT_FORCED = 8 /* An operator ordered that snapshot request. */
+    REPORT_FORCED = 8, /* An operator ordered that snapshot request. */
+    REPORT_NO_SOURCE = 16
 };
 
 size_t check_report_bytes_max(const struct checks *all)
@@ -37,6 +38,7 @@ static void pack_state(const struct check *check, const struct check_voter *to, 
     uint8_t flags = 0;
 
     if (check->scrub.index != 0) flags |= REPORT_SCRUBBING;
+    if (check->is_no_source) flags |= REPORT_NO_SOURCE;
     if (check->scrub.asked) flags |= REPORT_ASKS_SCRUB;
     if (check->source == to->id && !member_installing(check->group->member))
         flags |= REPORT_WANTS_SNAPSHOT | (check->forced ? REPORT_FORCED : 0);
@@ -139,7 +141,10 @@ static void take_group_report(struct check *check, struct check_voter *from,
     from->scrubbing = report->flags & REPORT_SCRUBBING;
     from->asks_scrub = report->flags & REPORT_ASKS_SCRUB;
     from->forced = report->flags & REPORT_FORCED;
+    from->is_no_source = report->flags & REPORT_NO_SOURCE;
     from->confirmed_index = report->confirmed_index;
+    from->applied = report->wanted_index;
+    from->reported_ms = LOAD_RELAXED(check->all->c->now_ms);
     if (from->state == CHECK_QUARANTINED) sums->first = sums->end = sums->scrub_index = 0;
     for (uint64_t i = report->first; unpack_left(&report->checksums) > 0; i++)
         check_sum_add(check->all, sums, i, unpack_u32(&report->checksums));

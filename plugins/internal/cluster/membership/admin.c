@@ -200,6 +200,11 @@ int cluster_check_replicas(struct cluster *c, uint32_t replicas, struct error *e
     return 0;
 }
 
+void cluster_note_pending_edit(struct cluster *c, bool is_pending)
+{
+    STORE_RELAXED(c->has_pending_edit, is_pending);
+}
+
 int cluster_set_replicas(struct cluster *c, uint32_t replicas, struct error *error)
 {
     struct members_command command = {.kind = MEMBERS_REPLICAS, .value = replicas};

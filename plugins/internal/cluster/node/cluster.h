@@ -364,6 +364,9 @@ int cluster_drain(struct cluster *cluster, const char *name, bool on, struct err
  * validates the number. */
 int cluster_check_replicas(struct cluster *cluster, uint32_t replicas, struct error *error);
 int cluster_set_replicas(struct cluster *cluster, uint32_t replicas, struct error *error);
+/* cluster_note_pending_edit() states whether this node's files have a cluster-wide setting that has
+ * not taken effect yet. */
+void cluster_note_pending_edit(struct cluster *cluster, bool is_pending);
 /* cluster_rebalance() transfers each group to its preferred leader immediately. */
 int cluster_rebalance(struct cluster *cluster, struct error *error);
 /* cluster_set_groups() requests that the data groups are split until there are n. The request is

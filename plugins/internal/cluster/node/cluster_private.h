@@ -118,7 +118,8 @@ struct cluster {
     /* True from a restart with one replica per group until this node knows that it is still a
      * member (relaxed atomic). Its groups need no quorum, and may have been restarted elsewhere. */
     bool is_unconfirmed;
-    int64_t memory_limit; /* As in struct cluster_node. Relaxed atomic. */
+    bool has_pending_edit; /* See cluster_note_pending_edit(). Relaxed atomic. */
+    int64_t memory_limit;  /* As in struct cluster_node. Relaxed atomic. */
     /* Non-zero if this node is shutting down and must not lead any group (atomic). */
     uint32_t stopping;
     /* Non-zero if a state change should be gossiped immediately (atomic). */

@@ -218,6 +218,18 @@ static void stop_holding_if_due(struct settings *s, uint64_t *until_ms)
 
 /* ---- the thread ------------------------------------------------------------------------------ */
 
+static void note_pending_edit(struct settings *s)
+{
+    bool is_pending = false;
+
+    pthread_mutex_lock(&s->lock);
+    SETTINGS_EACH (own, text_bytes(&s->files)) is_pending |= settings_is_pending(s, own.name);
+    SETTINGS_EACH (agreed, text_bytes(&s->agreed))
+        is_pending |= settings_is_pending(s, agreed.name);
+    pthread_mutex_unlock(&s->lock);
+    cluster_note_pending_edit(s->cluster, is_pending);
+}
+
 static void *settings_main(void *arg)
 {
     struct settings *s = arg;
@@ -230,6 +242,7 @@ static void *settings_main(void *arg)
 
         runs = settings_exchange(s, is_busy ? 0 : s->is_holding ? HOLDING_POLL_MS : IDLE_POLL_MS);
         if (runs) settings_follow_files(s);
+        if (runs) note_pending_edit(s);
         if (runs) settings_release_limits(s);
         if (runs) stop_holding_if_due(s, &hold_until_ms);
         if ((request = take_request(s)) == NULL) continue;

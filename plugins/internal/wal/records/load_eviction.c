@@ -70,28 +70,33 @@ bool load_must_evict(uint64_t bytes)
     return false;
 }
 
-/* evictable_kinds() has two bits for each logical database: for keys without an expiry time, and
- * for those with one. */
+/* A mask of kinds has two bits for each logical database: for keys without an expiry time, and for
+ * those with one. */
+static uint32_t kind_bit(uint32_t db, bool expires) { return 1u << (2 * db + expires); }
+
 static uint32_t evictable_kinds(const struct store *store)
 {
     uint32_t kinds = 0;
 
     for (uint32_t i = 0; i < 2 * STORE_DBS; i++)
-        kinds |= (uint32_t)store_evicts_from(store, (uint8_t)(i / 2), i % 2) << i;
+        if (store_evicts_from(store, (uint8_t)(i / 2), i % 2)) kinds |= kind_bit(i / 2, i % 2);
     return kinds;
 }
 
-static void note_missing(uint8_t db, struct loom_slice name)
+static void note_missing(uint8_t physical_db, struct loom_slice name, bool expires)
 {
     struct load_eviction *eviction = load_eviction_current;
+    uint32_t kind = kind_bit(store_db_logical(eviction->store, physical_db), expires);
 
-    if (eviction->missing.dir != NULL && !missing_keys_add(&eviction->missing, db, name))
+    __atomic_fetch_or(&eviction->kinds, kind, __ATOMIC_RELAXED);
+    if (eviction->missing.dir != NULL && !missing_keys_add(&eviction->missing, physical_db, name))
         STORE_RELAXED(eviction->is_unusable, true);
 }
 
 static void note_evicted(const loom_entry *e)
 {
-    note_missing(loom_entry_db(e), slice_of(loom_entry_key(e), e->key_bytes));
+    note_missing(loom_entry_db(e), slice_of(loom_entry_key(e), e->key_bytes),
+                 (e->size_flags & ENTRY_EXPIRES) != 0);
 }
 
 void load_evict(uint64_t now_ms)
@@ -102,7 +107,6 @@ void load_evict(uint64_t now_ms)
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* Or each thread evicts the excess. */
 
     pthread_mutex_lock(&lock);
-    __atomic_fetch_or(&eviction->evictable, evictable_kinds(store), __ATOMIC_RELAXED);
     STORE_RELAXED(eviction->has_begun, true);
     store_writer.replays = true;
     store_writer.before_eviction = note_evicted;
@@ -138,21 +142,26 @@ int load_lose_key(uint8_t db, struct loom_slice name, bool expires)
 {
     const struct store *store = load_eviction_current->store;
 
-    note_missing(store_db(store, db), name);
+    note_missing(store_db(store, db), name, expires);
     return store_evicts_from(store, db, expires) ? 0 : lose_protected();
 }
 
 int load_swap_dbs(uint8_t a, uint8_t b)
 {
-    uint32_t kinds = load_has_evicted() ? evictable_kinds(load_eviction_current->store) : 0;
+    struct load_eviction *eviction = load_eviction_current;
 
-    return (kinds >> 2 * a & 3) == (kinds >> 2 * b & 3) ? 0 : lose_protected();
+    if (!load_has_evicted()) return 0;
+    uint32_t kinds = LOAD_RELAXED(eviction->kinds);
+    uint32_t moved = (kinds >> 2 * a & 3) << 2 * b | (kinds >> 2 * b & 3) << 2 * a;
+
+    __atomic_fetch_or(&eviction->kinds, moved, __ATOMIC_RELAXED);
+    return (moved & ~evictable_kinds(eviction->store)) == 0 ? 0 : lose_protected();
 }
 
 bool load_is_usable(const struct load_eviction *eviction)
 {
     return !LOAD_RELAXED(eviction->is_unusable) &&
-           (LOAD_RELAXED(eviction->evictable) & ~evictable_kinds(eviction->store)) == 0;
+           (LOAD_RELAXED(eviction->kinds) & ~evictable_kinds(eviction->store)) == 0;
 }
 
 void load_note_object(uint64_t ends_ms, uint64_t key_expires_ms)

@@ -16,7 +16,7 @@ struct load_eviction {
     struct store *store;
     struct missing_keys missing; /* Its directory is NULL on a standalone node, which needs none. */
     bool has_begun;              /* True from just before the first eviction. */
-    uint32_t evictable;          /* The kinds of keys that the policies could evict at that time. */
+    uint32_t kinds;              /* The databases of the missing keys, and whether they expire. */
     bool is_unusable;            /* True if only another member's keys can replace this node's. */
     /* True if some object has an expiry time only because all of its elements have one. */
     bool has_ending_objects;

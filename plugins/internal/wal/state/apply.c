@@ -78,15 +78,6 @@ static int record_failed(int rc, const struct effect_record *record, size_t offs
                      bytes, record->kind);
 }
 
-/* keeps_rest() drops the remaining keys of a group that lacks some if they have outgrown the
- * process. No leader prevents that, because it evicts other keys than this member has. */
-static bool keeps_rest(struct group *group)
-{
-    if (group->keeps_rest && load_is_tight(0) && load_exceeds_limit(group->replica->store))
-        group_drop_rest(group);
-    return group->keeps_rest;
-}
-
 int apply_log_entry(struct group *group, bool group_only, struct loom_slice payload,
                     struct applied *ret, struct error *error)
 {
@@ -103,7 +94,7 @@ int apply_log_entry(struct group *group, bool group_only, struct loom_slice payl
 
     /* The leader of a running member has made space for the entry, unless the member lags. */
     redo.is_recovery = !replica_ready(r) && !lacks_keys;
-    redo.skips_keys = lacks_keys && !keeps_rest(group);
+    redo.skips_keys = lacks_keys && !group_keeps_rest(group);
     if (redo.is_recovery && !load_find_memory(payload.len))
         return record_failed(LOOM_E_NOMEM, &record, 0, payload.len, error);
     /* An upload is kept for longer than at the leader, which decides whether it is still usable. */

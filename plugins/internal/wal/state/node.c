@@ -212,10 +212,14 @@ void group_clear_partition(struct group *group, uint32_t i)
     partition_unlock(p);
 }
 
-void group_drop_rest(struct group *group)
+/* No leader prevents the growth, because it evicts other keys than this member has. */
+bool group_keeps_rest(struct group *group)
 {
-    STORE_RELAXED(group->keeps_rest, false);
-    for (uint32_t i = 0; i < group->n_partitions; i++) group_clear_partition(group, i);
+    if (group->keeps_rest && load_is_tight(0) && load_exceeds_limit(group->replica->store)) {
+        STORE_RELAXED(group->keeps_rest, false);
+        for (uint32_t i = 0; i < group->n_partitions; i++) group_clear_partition(group, i);
+    }
+    return group->keeps_rest;
 }
 
 void group_clear(struct group *group)

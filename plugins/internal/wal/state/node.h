@@ -117,7 +117,8 @@ struct group {
     /* While it lacks keys: false if it has dropped the others too, and applies everything but the
      * keys. The worker changes it, and other threads read it atomically. */
     bool keeps_rest;
-    /* While it lacks them: an index from which on they fit, or 0 (membership/level_report.c). */
+    /* While the member awaits keys: an index from which on they fit, or 0. Only the cluster thread
+     * sets it (membership/level_report.c). */
     uint64_t fitting_index;
     struct raft *raft; /* The Raft engine. It is NULL on a standalone node. */
     struct worker worker;
@@ -285,9 +286,9 @@ void group_clear_sections(struct group *group);
 /* group_clear_partition() removes all keys from the group's i-th partition. The group's worker
  * calls it without the group's lock. */
 void group_clear_partition(struct group *group, uint32_t i);
-/* group_drop_rest() removes the remaining keys of a group that lacks some. The group's worker
- * calls it without the group's lock. */
-void group_drop_rest(struct group *group);
+/* group_keeps_rest() drops the remaining keys of a group that lacks some if they have outgrown the
+ * process, and returns group->keeps_rest. The group's worker calls it without the group's lock. */
+bool group_keeps_rest(struct group *group);
 /* group_clear() empties all sections and partitions of the group during recovery. */
 void group_clear(struct group *group);
 
