@@ -333,10 +333,10 @@ def test_the_log_has_the_evictions_of_a_member_that_crashes_before_its_snapshot(
     assert contents(nodes.nodes[0], 5) == now
 
 
-def lowest_id(nodes):
-    """Returns the number of the node that logs its evictions if all nodes can."""
+def by_id(nodes):
+    """Returns the numbers of the nodes, beginning with the one that logs its evictions if all can."""
     view = nodes.cluster.status(0)["nodes"]
-    return min(range(3), key=lambda i: bytes.fromhex(view[nodes.cluster.name(i)]["id"][:16])[::-1])
+    return sorted(range(len(view)), key=lambda i: bytes.fromhex(view[nodes.cluster.name(i)]["id"][:16])[::-1])
 
 
 @pytest.mark.elections("3s")
@@ -345,7 +345,7 @@ def lowest_id(nodes):
     ("replicated", "with_data_that_fit"), ("sharded", "for_good")])
 def test_members_that_are_all_too_small_start_after_one_was_down(scene, mode, absence):
     nodes = Containers(scene, mode, LARGE) if absence == "with_data_that_fit" else filled_cluster(scene, mode)
-    nodes.kill(down := lowest_id(nodes))
+    nodes.kill(down := by_id(nodes)[0])
     nodes.ready()
     others = [i for i in range(3) if i != down]
     node = nodes.nodes[others[0]]
@@ -363,6 +363,21 @@ def test_members_that_are_all_too_small_start_after_one_was_down(scene, mode, ab
     if absence == "for_good":
         nodes.start(down, LARGE)
         nodes.ready()
+    assert_identical(nodes)
+
+
+@pytest.mark.elections("3s")
+def test_two_members_do_not_wait_for_each_other_s_snapshots(scene):
+    """The second node becomes the source of some groups. The others have a quorum only when the first returns."""
+    nodes = changed_cluster(scene, "sharded", n=4)
+    first, second, third, fourth = by_id(nodes)
+    for i in range(4):
+        nodes.kill(i)
+    source, _ = (nodes.start(i, SMALL) for i in (second, third))
+    until(lambda: ADOPTED in source.log(), "the evictions", 120)
+    for i in first, fourth:
+        nodes.start(i, SMALL)
+    nodes.ready()
     assert_identical(nodes)
 
 
@@ -413,8 +428,10 @@ def test_members_that_would_all_lose_a_protected_key_lose_nothing(scene, edit):
 @pytest.mark.elections("3s")
 @pytest.mark.parametrize("mode, way", [("replicated", "snapshot"), ("sharded", "snapshot"), ("replicated", "log")])
 def test_a_smaller_node_replaces_a_member(scene, mode, way):
-    nodes = filled_cluster(scene, mode) if way == "snapshot" else Containers(scene, mode, LARGE)
-    if way == "log":
+    if way == "snapshot":
+        nodes = filled_cluster(scene, mode, "EX", 9000, eviction__policy="volatile-lru")
+    else:
+        nodes = Containers(scene, mode, LARGE)
         write(nodes.nodes[0], "big", 30_000, DATA)
     before = contents(nodes.nodes[0])
     nodes.nodes.append(None)

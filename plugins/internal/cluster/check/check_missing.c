@@ -75,6 +75,27 @@ static bool is_behind(struct check *check)
     return false;
 }
 
+bool missing_is_unsaved_source(const struct check *check)
+{
+    return check->missing_term != 0 && !check->is_no_source &&
+           replica_lacks_keys(check->group->replica);
+}
+
+/* is_late() returns true if a voter with a higher id became the source while this one was absent.
+ * This node will wait for that voter's snapshot, so that voter must not have to wait for this. */
+static bool is_late(struct check *check)
+{
+    const struct voters *voters = &check->group->member->voters;
+
+    for (uint32_t i = 0; i < voters->n_others; i++) {
+        const struct check_voter *voter = check_voter_of(check, voters->others[i]);
+
+        if (voter != NULL && voter->is_unsaved_source && voter->id > check->group->replica->self)
+            return true;
+    }
+    return false;
+}
+
 /* update_fitness() sets check->is_no_source, which the other voters learn from the reports. */
 static void update_fitness(struct check *check, uint64_t now_ms)
 {
@@ -86,7 +107,7 @@ static void update_fitness(struct check *check, uint64_t now_ms)
     check->moved_index = group->applied;
     check->is_no_source = check->state == CHECK_QUARANTINED || now_ms > check->moved_ms + STUCK_MS;
     if (!group->lacks_keys) return;
-    if (now_ms > check->moved_ms + STUCK_MS || !LOAD_RELAXED(group->keeps_rest) ||
+    if (now_ms > check->moved_ms + STUCK_MS || !LOAD_RELAXED(group->keeps_rest) || is_late(check) ||
         check->saved_state != CHECK_CONSISTENT || !load_is_usable(&group->replica->eviction))
         check->all->is_no_source = true;
     check->is_no_source = check->all->is_no_source;
@@ -112,9 +133,10 @@ uint64_t missing_poll(struct check *check, uint64_t now_ms)
     update_fitness(check, now_ms);
     check->is_orphaned = group->lacks_keys && is_orphaned(check, now_ms);
     if (group->lacks_keys && LOAD_RELAXED(group->keeps_rest)) member_add_job(group, JOB_MISSING);
+    if (raft_leader(group->raft) == 0) check->leaderless_ms = now_ms;
     /* An edited policy may protect the keys. Only the other nodes' files can confirm the edit. */
     bool awaits_edit =
-        LOAD_RELAXED(check->all->c->has_pending_edit) && !is_gone(check, NULL, now_ms);
+        LOAD_RELAXED(check->all->c->has_pending_edit) && now_ms < check->leaderless_ms + GONE_MS;
 
     if (check->is_orphaned && (!was_orphaned || is_behind(check) || awaits_edit))
         check->all->settled_ms = now_ms + SETTLE_MS;

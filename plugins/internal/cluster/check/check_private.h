@@ -33,8 +33,9 @@ struct check_voter {
     struct check_sums sums;
     enum check_state state;
     bool scrubbing, asks_scrub;
-    bool forced;       /* True if an operator has instructed the voter to install our copy. */
-    bool is_no_source; /* The voter's value of check.is_no_source. */
+    bool forced;            /* True if an operator has instructed the voter to install our copy. */
+    bool is_no_source;      /* The voter's value of check.is_no_source. */
+    bool is_unsaved_source; /* See missing_is_unsaved_source(). */
     uint64_t confirmed_index;      /* The voter's value of check.confirmed_index. */
     uint64_t applied, reported_ms; /* Its applied index, and the time of its last report. */
     /* The voter's checksums before this index have been compared with ours. */
@@ -91,6 +92,7 @@ struct check {
     bool is_orphaned;  /* True if this voter lacks keys, and no other can provide them. */
     bool is_no_source; /* True if this copy can become neither current nor the valid one. */
     uint64_t moved_index, moved_ms; /* The applied index, and when it was last not stuck. */
+    uint64_t leaderless_ms;         /* The last time at which the group had no leader. */
     /* The term in which this node is the source, and its position in the list of missing keys. */
     uint64_t missing_term, missing_offset;
 };
@@ -199,6 +201,9 @@ uint64_t quarantine_poll(struct check *check);
 /* missing_poll() runs periodically on every member. It returns the id of the source if this leader
  * must transfer leadership to it, or 0. */
 uint64_t missing_poll(struct check *check, uint64_t now_ms);
+/* missing_is_unsaved_source() returns true if this node has become the source of the group, and
+ * cannot take the snapshot for it yet. */
+bool missing_is_unsaved_source(const struct check *check);
 
 /* ---- check_evidence.c ------------------------------------------------------------------------ */
 

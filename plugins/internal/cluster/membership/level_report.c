@@ -22,6 +22,7 @@
 /* A node's policy none protects a database for this long after its last report, which covers a
  * restart of that node. */
 #define KEPT_MS 60000u
+#define SAMPLE_ITEMS_MIN 1000
 #define FIT_WARNING_MS 30000u
 #define FIT_PARTS 16 /* A member without keys accepts this part more than its limit. */
 #define REPORT_BYTES_MAX (36u + REPLICA_GROUPS_MAX * LEVELS_BYTES)
@@ -90,10 +91,6 @@ struct level_reports {
     } lossless[CLUSTER_NODES_MAX];
     uint32_t kept_dbs; /* The databases that this node keeps only because of a peer's policy. */
     uint64_t next_warning_ms;
-    /* For each group, the time and the applied index of level_report_expect(), or zeros. */
-    struct expected_keys {
-        uint64_t since_ms, applied;
-    } expected[CLUSTER_GROUPS_MAX];
 };
 
 static const struct levels no_levels = {LEVEL_NONE, LEVEL_NONE, LEVEL_NONE};
@@ -252,29 +249,11 @@ static void note_position(const struct pool *pool, struct group *group, struct g
     pthread_mutex_unlock(&group->lock);
 }
 
-static bool is_placed_on(struct cluster *c, uint32_t group, uint64_t node)
-{
-    const uint64_t *ids;
-    uint32_t n = reconciler_placement(c, group, &ids);
-
-    for (uint32_t i = 0; i < n; i++)
-        if (ids[i] == node) return true;
-    return false;
-}
-
-static bool is_expected(const struct cluster *c, const struct group *group)
-{
-    const struct expected_keys *expected = &c->level_reports->expected[group->index];
-
-    return expected->since_ms != 0 && expected->applied == LOAD_RELAXED(group->applied);
-}
-
 /* awaits_keys() returns true if this node needs space for keys of a group that it has not got. */
-static bool awaits_keys(struct cluster *c, const struct group *group)
+static bool awaits_keys(const struct cluster *c, const struct group *group)
 {
     return check_awaits_keys(group) ||
-           (is_expected(c, group) &&
-            (c->settings.labels.is_reader || is_placed_on(c, group->index, c->replica->self)));
+           LOAD_RELAXED(c->now_ms) < c->deferrals[group->index].until_ms;
 }
 
 static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_ms)
@@ -715,6 +694,16 @@ static double estimate_bytes(struct cluster *c, const struct pool *pool)
     return least * c->replica->map.n_partitions;
 }
 
+static bool is_placed_on(struct cluster *c, uint32_t group, uint64_t node)
+{
+    const uint64_t *ids;
+    uint32_t n = reconciler_placement(c, group, &ids);
+
+    for (uint32_t i = 0; i < n; i++)
+        if (ids[i] == node) return true;
+    return false;
+}
+
 /* restored_keys_fit() returns true if a peer has space in one pool for the groups that it holds and
  * for those that it will get. */
 static bool restored_keys_fit(struct cluster *c, const struct pool_reports *s,
@@ -846,10 +835,8 @@ static void update_fitting(struct cluster *c)
 {
     struct pool_reports *const *of = c->level_reports->of;
     uint32_t pools = store_pools(c->replica->store);
-    bool fits = true, is_needed = replica_lacks_keys(c->replica);
+    bool fits = true;
 
-    DATA_GROUPS_EACH (i, c->replica) is_needed |= is_expected(c, cluster_group_at(c, i));
-    if (!is_needed || of[POOL_SHARED] == NULL) return;
     POOLS_EACH (i, pools) fits &= missing_keys_fit(c, of[i]);
     for (uint32_t k = 0; k < of[POOL_SHARED]->own.n_groups; k++) {
         struct group *group = cluster_group_at(c, group_map_id(&c->replica->map, k));
@@ -862,21 +849,43 @@ static void update_fitting(struct cluster *c)
     }
 }
 
-uint64_t level_report_expect(struct cluster *c, struct group *group, uint64_t now_ms)
+/* key_bytes_in() returns the memory per key in the newest copy of a group, or 0. */
+static uint64_t key_bytes_in(const struct cluster *c, uint32_t ordinal)
 {
-    struct expected_keys *expected = &c->level_reports->expected[group->index];
+    int64_t bytes = 0, items = 0;
 
-    stall_lock(&group->lock);
-    if (!is_expected(c, group)) {
-        *expected = (struct expected_keys){now_ms, group->applied};
-        group->fitting_index = 0;
-        LOG_INFO("replica",
-                 "snapshot deferred: the keys of group %u do not fit on this node until "
-                 "the leaders have evicted",
-                 group->index);
+    POOLS_EACH (i, store_pools(c->replica->store)) {
+        const struct pool_reports *s = c->level_reports->of[i];
+
+        if (s == NULL || ordinal >= s->own.n_groups) continue;
+        bytes += s->newest[ordinal].bytes;
+        items += s->newest[ordinal].items;
     }
-    pthread_mutex_unlock(&group->lock);
-    return expected->since_ms;
+    /* The empty tables would dominate the size of a few keys. */
+    return items >= SAMPLE_ITEMS_MIN && bytes > 0 ? (uint64_t)(bytes / items) : 0;
+}
+
+/* update_deferrals() ends each wait that is over or useless, and returns true if one goes on. */
+static bool update_deferrals(struct cluster *c, uint64_t now_ms)
+{
+    const struct store *store = c->replica->store;
+    bool evicts = false, is_waiting = false;
+
+    POOLS_EACH (i, store_pools(store))
+        evicts |= evicts_of(store_pool_at(store, i)) != EVICTS_NOTHING;
+    DATA_GROUPS_EACH (i, c->replica) {
+        struct deferral *deferral = &c->deferrals[i];
+
+        deferral->key_bytes = key_bytes_in(c, group_map_ordinal(&c->replica->map, i));
+        if (deferral->until_ms == 0) continue;
+        if (deferral->applied != LOAD_RELAXED(cluster_group_at(c, i)->applied) ||
+            now_ms > deferral->until_ms + DEFERRAL_MS)
+            deferral->until_ms = 0;
+        else if (!evicts || !(c->settings.labels.is_reader || is_placed_on(c, i, c->replica->self)))
+            deferral->until_ms = MIN(deferral->until_ms, now_ms);
+        is_waiting |= now_ms < deferral->until_ms;
+    }
+    return is_waiting && c->level_reports->of[POOL_SHARED] != NULL;
 }
 
 uint64_t level_reports_tick(struct cluster *c, uint64_t now_ms)
@@ -897,7 +906,7 @@ uint64_t level_reports_tick(struct cluster *c, uint64_t now_ms)
         if (due_ms < next_ms) next_ms = due_ms;
         for (uint32_t k = 0; s != NULL && k < s->own.n_groups; k++) n_items += s->newest[k].items;
     }
-    update_fitting(c);
+    if (update_deferrals(c, now_ms) || replica_lacks_keys(c->replica)) update_fitting(c);
     STORE_RELAXED(store_extensions(c->replica->store)->cluster_items, n_items);
     return next_ms;
 }

@@ -36,17 +36,13 @@ int level_reports_open(struct cluster *c, struct error *error);
 void level_reports_close(struct cluster *c);
 /* level_reports_tick() sends this node's report if it is due, and updates the shares if a report
  * has changed. It proposes evictions for the groups that this node leads and that exceed their new
- * share. It takes the groups' locks. It returns the time at which it must be called again. */
+ * share. It maintains struct deferral. It takes the groups' locks. It returns the time at which it must be called again. */
 uint64_t level_reports_tick(struct cluster *c, uint64_t now_ms);
 /* level_report_fit() estimates whether the peer's memory limits suffice for a copy of all keys of
  * the cluster, as a read replica needs. A voter always fits, except after a restore, when it must
  * have space for its groups. It takes the groups' locks. */
 enum plan_fit level_report_fit(struct cluster *c, const struct peer *peer, bool is_reader,
                                uint64_t now_ms);
-/* level_report_expect() makes the leaders evict as if this node already had the keys of a group
- * whose snapshot it has deferred, and maintains the group's fitting_index. That lasts until the
- * group's applied index changes. It returns the time of the first such call. */
-uint64_t level_report_expect(struct cluster *c, struct group *group, uint64_t now_ms);
 /* level_report_receive() stores a peer's report. It ignores a malformed one. */
 void level_report_receive(struct cluster *c, const struct peer *peer, struct unpack *u,
                           uint64_t now_ms);

@@ -28,6 +28,16 @@ struct cluster_view_ops {
     void (*nodes)(struct cluster *c, struct cluster_node *nodes, size_t n);
 };
 
+/* A node defers a snapshot that does not fit (snapshot/install_receive.c). Meanwhile it reports the
+ * keys as present, so that the leaders evict (membership/level_report.c). The wait is bounded,
+ * because the keys may be protected. Only the cluster thread uses this. */
+#define DEFERRAL_MS 120000u
+struct deferral {
+    uint64_t until_ms;  /* The end of the wait, or 0. After it, the node accepts any snapshot. */
+    uint64_t applied;   /* The group's applied index when the wait began. */
+    uint64_t key_bytes; /* The memory per key in the other members' copies, or 0. */
+};
+
 struct cluster {
     struct replica *replica;
     /* These two members are NULL except in cache mode, where no group has a member or a Raft. */
@@ -118,6 +128,7 @@ struct cluster {
     /* True from a restart with one replica per group until this node knows that it is still a
      * member (relaxed atomic). Its groups need no quorum, and may have been restarted elsewhere. */
     bool is_unconfirmed;
+    struct deferral deferrals[CLUSTER_GROUPS_MAX];
     bool has_pending_edit; /* See cluster_note_pending_edit(). Relaxed atomic. */
     int64_t memory_limit;  /* As in struct cluster_node. Relaxed atomic. */
     /* Non-zero if this node is shutting down and must not lead any group (atomic). */

@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "core/base/crc32c.h"
 #include "core/base/log.h"
@@ -14,18 +15,17 @@
 #include "core/store/pool.h"
 #include "core/store/restore.h"
 #include "plugins/internal/cluster/check/check.h"
-#include "plugins/internal/cluster/membership/level_report.h"
 #include "plugins/internal/cluster/snapshot/install_private.h"
 #include "plugins/internal/wal/files/load_memory.h"
 #include "plugins/internal/wal/records/checkpoint_load.h"
+#include "plugins/internal/wal/records/load_eviction.h"
 #include "plugins/internal/wal/recovery/fit.h"
 #include "plugins/internal/wal/snapshot/snapshotter.h"
 
 /* Number of blocks that the cluster thread reads per tick, about 1 MiB. */
 #define RECEIVING_BLOCKS 4u
-#define EXCESS_PARTS 8 /* Snapshots may exceed the limit for data by this part of it. */
-/* A larger snapshot is loaded after this time anyway, because its keys may be protected. */
-#define EVICTION_WAIT_MS 120000u
+#define EXCESS_PARTS 8           /* Snapshots may exceed the limit for data by this part of it. */
+#define RECORD_OVERHEAD_BYTES 32 /* A key takes at least this much more in memory. */
 
 /* ---- ending ---------------------------------------------------------------------------------- */
 
@@ -162,7 +162,8 @@ static int64_t growth_bytes(struct cluster *c, const struct snapshot_file *file)
 {
     struct group *group = cluster_group_at(c, file->group);
     const struct store *store = c->replica->store;
-    int64_t bytes = (int64_t)file->raw_bytes;
+    int64_t bytes = (int64_t)MAX(file->raw_bytes + file->n_records * RECORD_OVERHEAD_BYTES,
+                                 file->n_records * c->deferrals[file->group].key_bytes);
 
     stall_lock(&group->lock);
     uint32_t first = group->first_partition, n = group->n_partitions;
@@ -179,20 +180,32 @@ static enum install_refusal check_memory(struct installs *all, const struct inst
 {
     const struct store *store = all->c->replica->store;
     struct group *group = cluster_group_at(all->c, offer->file.group);
+    struct deferral *deferral = &all->c->deferrals[group->index];
     int64_t max = (int64_t)store_max_memory(store), bytes = growth_bytes(all->c, &offer->file);
     int64_t coming_bytes = 0;
 
-    if (bytes == 0 || max == 0 || mem_limit_get().limit_bytes == 0 || store_has_tier(store) ||
-        store_restore_phase(store) != RESTORE_OFF ||
-        !pool_evicts(store_pool_at(store, POOL_SHARED)))
+    if (bytes == 0 || max == 0 || store_has_tier(store) ||
+        store_restore_phase(store) != RESTORE_OFF)
         return 0;
     for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
         if (i != group->index && all->receiving[i] != NULL &&
             all->receiving[i]->state < RECEIVING_LOADED)
             coming_bytes += growth_bytes(all->c, &all->receiving[i]->offer.file);
-    if ((int64_t)store_used_bytes(store) + coming_bytes + bytes <= max + max / EXCESS_PARTS ||
-        now_ms > level_report_expect(all->c, group, now_ms) + EVICTION_WAIT_MS)
+    bytes += coming_bytes;
+    /* The entries that follow the snapshot need memory too, until the evictions arrive. */
+    if ((int64_t)store_used_bytes(store) + bytes <= max + max / EXCESS_PARTS ||
+        !load_is_tight(2 * (uint64_t)bytes))
         return 0;
+    if (deferral->until_ms == 0) {
+        stall_lock(&group->lock);
+        deferral->until_ms = now_ms + DEFERRAL_MS;
+        deferral->applied = group->applied;
+        group->fitting_index = 0;
+        pthread_mutex_unlock(&group->lock);
+        LOG_INFO("replica", "snapshot deferred: the keys of group %u do not fit on this node yet",
+                 group->index);
+    }
+    if (now_ms >= deferral->until_ms) return 0;
     if (group->fitting_index == 0 || coming_bytes > 0) return INSTALL_LATER;
     return offer->last_index < group->fitting_index ? INSTALL_TOO_LARGE : 0;
 }
