@@ -881,8 +881,7 @@ static bool update_deferrals(struct cluster *c, uint64_t now_ms)
         if (deferral->applied != LOAD_RELAXED(cluster_group_at(c, i)->applied) ||
             now_ms > deferral->until_ms + DEFERRAL_MS)
             deferral->until_ms = 0;
-        else if (!evicts || !(c->settings.labels.is_reader || is_placed_on(c, i, c->replica->self)))
-            deferral->until_ms = MIN(deferral->until_ms, now_ms);
+        else if (!evicts) deferral->until_ms = MIN(deferral->until_ms, now_ms);
         is_waiting |= now_ms < deferral->until_ms;
     }
     return is_waiting && c->level_reports->of[POOL_SHARED] != NULL;
