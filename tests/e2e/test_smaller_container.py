@@ -3,6 +3,7 @@ import hashlib
 import itertools
 import re
 import shutil
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -22,6 +23,7 @@ LARGE, SMALL, DATA = 1024, 256, 300 * MIB
 EVICTED = "keys were evicted while they were loaded"
 REFUSED = "not enough memory to load the data"
 ADOPTED = "did not fit on this node have been evicted"
+DROPPED = "continues without its keys"
 N = 400
 
 
@@ -323,9 +325,9 @@ def test_the_log_has_the_evictions_of_a_member_that_crashes_before_its_snapshot(
     run(nodes.nodes[0], [("SWAPDB", 0, 5)])
     before = contents(nodes.nodes[0], 5)
     started = restart_all(nodes, SMALL, snapshot__rate="1MiB")
-    source, = until(lambda: [node for node in started if ADOPTED in node.log()], "the evictions", 120)
-    until(lambda: source.wire().ask("SET", "written", 1) == "OK", "a write")
-    now = trimmed_contents(source, 5)
+    evictor, = until(lambda: [node for node in started if ADOPTED in node.log()], "the evictions", 120)
+    until(lambda: evictor.wire().ask("SET", "written", 1) == "OK", "a write")
+    now = trimmed_contents(evictor, 5)
     assert not wrong_keys(now, before) and len(before) > len(now) > len(before) / 8
     restart_all(nodes, LARGE)
     nodes.ready()
@@ -368,13 +370,13 @@ def test_members_that_are_all_too_small_start_after_one_was_down(scene, mode, ab
 
 @pytest.mark.elections("3s")
 def test_two_members_do_not_wait_for_each_other_s_snapshots(scene):
-    """The second node becomes the source of some groups. The others have a quorum only when the first returns."""
+    """The second node logs the evictions of some groups. The others have a quorum only when the first returns."""
     nodes = changed_cluster(scene, "sharded", n=4)
     first, second, third, fourth = by_id(nodes)
     for i in range(4):
         nodes.kill(i)
-    source, _ = (nodes.start(i, SMALL) for i in (second, third))
-    until(lambda: ADOPTED in source.log(), "the evictions", 120)
+    evictor, _ = (nodes.start(i, SMALL) for i in (second, third))
+    until(lambda: ADOPTED in evictor.log(), "the evictions", 120)
     for i in first, fourth:
         nodes.start(i, SMALL)
     nodes.ready()
@@ -393,8 +395,8 @@ def test_a_source_and_a_read_replica_do_not_keep_small_members_from_starting(sce
     for i in range(3):
         nodes.kill(i)
     started = [nodes.start(i, SMALL, snapshot__rate="1MiB") for i in range(3)]
-    source, = until(lambda: [i for i, node in enumerate(started) if ADOPTED in node.log()], "the evictions", 120)
-    restart(nodes, SMALL, source)
+    evictor, = until(lambda: [i for i, node in enumerate(started) if ADOPTED in node.log()], "the evictions", 120)
+    restart(nodes, SMALL, evictor)
     assert_identical(nodes)
 
 
@@ -426,7 +428,52 @@ def test_members_that_would_all_lose_a_protected_key_lose_nothing(scene, edit):
 
 
 @pytest.mark.elections("3s")
-@pytest.mark.parametrize("mode, way", [("replicated", "snapshot"), ("sharded", "snapshot"), ("replicated", "log")])
+def test_an_edited_policy_protects_the_keys_of_a_node_that_starts_long_before_the_others(scene):
+    nodes = filled_cluster(scene, "replicated")
+    before, (first, *others) = contents(nodes.nodes[0]), by_id(nodes)
+    for i in range(3):
+        nodes.kill(i)
+    node = nodes.start(first, SMALL, eviction__policy="none")
+    until(lambda: " ready: " in node.log() and figures(node)["uptime_in_seconds"] > 35, "the wait for voters", 120)
+    started = [node, *(nodes.start(i, SMALL, eviction__policy="none") for i in others)]
+    until(lambda: [node for node in started if node.process.poll() is not None], "a node to stop", 120)
+    restart_all(nodes, LARGE, eviction__policy="none")
+    nodes.ready()
+    assert contents(nodes.nodes[0]) == before
+
+
+# ---- a smaller node joins ----
+
+
+def add_small_node(nodes):
+    nodes.nodes.append(None)
+    nodes.cluster.ports.append(nodes.scene.port_with_peer())
+    node = nodes.start(3, SMALL)
+    nodes.ready()
+    return node
+
+
+def replace_member(nodes):
+    """Replaces node 2 with a small one, which must survive and get its keys."""
+    node = add_small_node(nodes)
+    nodes.cluster.remove(2, 150)
+    nodes.kill(2)
+    nodes.ready()
+    until(lambda: figures(node)["used_memory"] > DATA / 4, "the node to have the keys", 120)
+    return node
+
+
+def discard_logs(nodes):
+    """Takes two snapshots, after which a new member cannot catch up from the log."""
+    for _ in range(2):
+        run(nodes.nodes[0], [("SET", f"again{i}", 1) for i in range(50)])
+        for node in nodes.nodes:
+            until(lambda node=node: save(node.wire(limit_s=120)) == "OK", "a snapshot", 120)
+
+
+@pytest.mark.elections("3s")
+@pytest.mark.parametrize("way", ["snapshot", "log"])
+@pytest.mark.parametrize("mode", ["replicated", "sharded"])
 def test_a_smaller_node_replaces_a_member(scene, mode, way):
     if way == "snapshot":
         nodes = filled_cluster(scene, mode, "EX", 9000, eviction__policy="volatile-lru")
@@ -434,21 +481,56 @@ def test_a_smaller_node_replaces_a_member(scene, mode, way):
         nodes = Containers(scene, mode, LARGE)
         write(nodes.nodes[0], "big", 30_000, DATA)
     before = contents(nodes.nodes[0])
-    nodes.nodes.append(None)
-    nodes.cluster.ports.append(scene.port_with_peer())
-    node = nodes.start(3, SMALL)
-    nodes.ready()
-    if way == "log":
-        until(lambda: nodes.nodes[0].wire().ask("LOOM.CLUSTER", "REMOVE", nodes.cluster.name(2)) == "OK", "the removal")
-        until(lambda: node.process.poll() is not None, "the log to exhaust the memory", 120)
-        assert REFUSED in node.log()
-        node = nodes.start(3, SMALL)
-    nodes.cluster.remove(2, 100)
-    nodes.kill(2)
-    nodes.ready()
-    assert ("snapshot deferred" if way == "snapshot" else "starts without its keys") in node.log()
+    node = replace_member(nodes)
+    # A node may apply the evictions of one group before it gets the next, and then needs no help.
+    assert ("snapshot deferred" if way == "snapshot" else DROPPED) in node.log() or (mode, way) == ("sharded", "log")
     assert not wrong_keys(now := trimmed_contents(node, 0), before) and len(now) > len(before) / 4
-    until(lambda: figures(node)["used_memory"] > DATA / 4, "the node to have the keys", 120)
+    nodes.nodes[2:] = [node]
+    assert_identical(nodes)
+
+
+@pytest.mark.elections("3s")
+@pytest.mark.parametrize("way", ["snapshot", "log"])
+@pytest.mark.parametrize("mode", ["replicated", "sharded"])
+def test_a_smaller_node_replaces_a_member_while_clients_write(scene, mode, way):
+    def write_until_replaced():
+        for i in itertools.takewhile(lambda _: not is_replaced, itertools.count()):
+            write(nodes.nodes[0], f"new{i}:", 30_000, 2 * MIB)
+
+    nodes, is_replaced = Containers(scene, mode, LARGE), False
+    write(nodes.nodes[0], "big", 30_000, DATA)
+    if way == "snapshot":
+        discard_logs(nodes)
+    with ThreadPoolExecutor() as pool:
+        writer = pool.submit(write_until_replaced)
+        try:
+            replace_member(nodes)
+        finally:
+            is_replaced = True
+        writer.result()
+
+
+@pytest.mark.elections("3s")
+def test_a_snapshot_of_tiny_keys_is_deferred_although_its_file_is_small(scene):
+    nodes = Containers(scene, "replicated", LARGE)
+    for first in range(0, 4_000_000, 100_000):
+        run(nodes.nodes[0], [("MSET", *(word for i in range(at, at + 1000) for word in (f"k{i}", i)))
+                             for at in range(first, first + 100_000, 1000)])
+    for _ in range(6):  # The members retain the end of their logs.
+        write(nodes.nodes[0], "log", 30_000, 30 * MIB)
+    run(nodes.nodes[0], (("DEL", f"log{i}") for i in range(1100)))
+    discard_logs(nodes)
+    assert "snapshot deferred" in replace_member(nodes).log()
+
+
+@pytest.mark.elections("3s")
+def test_a_snapshot_is_not_deferred_forever_if_its_keys_are_protected(scene):
+    nodes = filled_cluster(scene, "replicated", eviction__policy="volatile-lru")
+    before = contents(nodes.nodes[0])
+    node = add_small_node(nodes)
+    until(lambda: nodes.nodes[0].wire().ask("LOOM.CLUSTER", "REMOVE", nodes.cluster.name(2)) == "OK", "the removal")
+    assert node.ended(240) != 0 and "snapshot deferred" in node.log() and REFUSED in node.log()
+    assert contents(nodes.nodes[0]) == before
 
 
 @pytest.mark.elections("3s")

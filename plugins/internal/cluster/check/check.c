@@ -2,7 +2,6 @@
  * entries. */
 #include "plugins/internal/cluster/check/check_private.h"
 
-#include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/store/extension.h"
 
@@ -154,6 +153,7 @@ uint64_t checks_poll(struct cluster *c, uint64_t now_ms)
         scrub_after_damage(c);
         if (!replica_lacks_keys(c->replica)) missing_keys_close(&c->replica->eviction.missing);
         DATA_GROUPS_EACH (i, c->replica) check_group(&all->groups[i], now_ms);
+        check_memory_poll(all);
     }
     evidence_save(all, now_ms);
     /* The cluster thread runs at least once per heartbeat interval, so the next regular check needs
@@ -207,24 +207,20 @@ bool check_may_lead(const struct group *group, uint64_t id)
     return voter == NULL || voter->state != CHECK_QUARANTINED;
 }
 
-void check_await_keys(struct group *group)
-{
-    struct check *check = check_of(group);
-
-    check->saved_state = check->state;
-    STORE_RELAXED(check->awaits_keys, true);
-    STORE_RELAXED(check->state, CHECK_QUARANTINED);
-    LOG_WARN("check",
-             "the data do not fit in the process: group %u starts without its keys. It serves them "
-             "when a leader has evicted enough, and waits up to 30 s for absent voters",
-             group->index);
-}
-
 bool check_awaits_keys(const struct group *group)
 {
     const struct check *check = check_of(group);
 
     return check != NULL && LOAD_RELAXED(check->awaits_keys);
+}
+
+bool check_drops_keys(struct group *group)
+{
+    struct checks *all = cluster_of(group)->checks;
+
+    if (!LOAD_RELAXED(all->may_drop_keys) || !load_could_evict(group->replica->store)) return false;
+    STORE_RELAXED(all->must_drop_keys, true);
+    return true;
 }
 
 void check_replaced(struct group *group)

@@ -7,7 +7,7 @@
  *   CONSISTENT  -> DISPUTED     members differ, and no majority agrees
  *   DISPUTED    -> CONSISTENT   a late vote or a later scrub puts this member in a majority
  *   DISPUTED    -> QUARANTINED  a late vote or a later scrub puts it outside the majority
- *   any state   -> QUARANTINED  the member starts without some keys, which do not fit
+ *   any state   -> QUARANTINED  the member's keys do not fit into its process
  *   QUARANTINED -> CONSISTENT   another member's snapshot has durably replaced the data
  *   QUARANTINED -> CONSISTENT   no member had all keys, and this one has logged its evictions
  *
@@ -105,6 +105,9 @@ void check_split(struct group *parent, struct group *child, bool has_keys);
  * its new keys. Any thread may call that function. */
 void check_await_keys(struct group *group);
 bool check_awaits_keys(const struct group *group);
+/* check_drops_keys() is for a worker that has no memory for the next entry. It returns true if this
+ * node will drop its keys and await a snapshot, so that the worker should try again. */
+bool check_drops_keys(struct group *group);
 /* check_replaced() is called after the group's data has been replaced by a snapshot or dropped. */
 void check_replaced(struct group *group);
 

@@ -1,13 +1,14 @@
 /* This file handles a group in which every voter has evicted keys during its recovery, as after all
  * nodes have restarted in smaller containers. No member can then send a snapshot to the others.
  *
- * One voter, the source, becomes the leader and logs the eviction of each key that it lacks. Its
+ * One voter, the evictor, becomes the leader and logs the eviction of each key that it lacks. Its
  * remaining keys then are what the log describes, and the others install its snapshot. These are
  * ordinary entries, so a crash, an election or a member that returns with all keys does no harm.
  *
- * A node takes no snapshot while any of its groups lacks keys, so two nodes must not be sources for
- * each other. The source is therefore the voter with the lowest id among those that can be the
- * source of all their groups. */
+ * A node takes no snapshot while any of its groups lacks keys, so two nodes must not be evictors
+ * for each other. The evictor is therefore the voter with the lowest id among those that can be the
+ * evictor of all their groups. A voter that returns after one with a higher id has begun is unfit
+ * for all of its groups. */
 #include "plugins/internal/cluster/check/check_private.h"
 
 #include <inttypes.h>
@@ -15,12 +16,13 @@
 
 #include "core/base/log.h"
 #include "plugins/internal/wal/records/log_entry.h"
+#include "plugins/internal/wal/write/group.h"
 
 #define SETTLE_MS 3000u /* In this time, all voters learn of a change in the reports. */
 #define STUCK_MS 5000u  /* A member that lags for this long without progress needs a snapshot. */
 #define GONE_MS 30000u  /* A silent voter is awaited for this long, because it may be loading. */
 
-/* ---- choosing the source --------------------------------------------------------------------- */
+/* ---- choosing the evictor -------------------------------------------------------------------- */
 
 /* A voter has no record until it has connected. */
 static bool is_gone(const struct check *check, const struct check_voter *voter, uint64_t now_ms)
@@ -39,18 +41,17 @@ static bool is_orphaned(struct check *check, uint64_t now_ms)
         const struct check_voter *voter = check_voter_of(check, voters->others[i]);
 
         if (is_gone(check, voter, now_ms)) continue;
-        if (voter == NULL || !(voter->state == CHECK_QUARANTINED || voter->is_no_source))
-            return false;
+        if (voter == NULL || !(voter->state == CHECK_QUARANTINED || voter->is_unfit)) return false;
     }
     return voters->self;
 }
 
-/* source_of() returns the id of the source, or 0. A learner cannot lead, and others may wait for
- * its snapshots unless it is a read replica. There is therefore no source if its id is lower. */
-static uint64_t source_of(struct check *check, uint64_t now_ms)
+/* evictor_of() returns the id of the evictor, or 0. A learner cannot lead, and others may wait for
+ * its snapshots unless it is a read replica. There is therefore no evictor if its id is lower. */
+static uint64_t evictor_of(struct check *check, uint64_t now_ms)
 {
     const struct voters *voters = &check->group->member->voters;
-    uint64_t id = check->is_no_source ? UINT64_MAX : check->group->replica->self;
+    uint64_t id = check->is_unfit ? UINT64_MAX : check->group->replica->self;
 
     for (uint32_t i = 0; i < voters->n_others + voters->n_learners; i++) {
         const struct peer *peer = peer_of_id(check->all->c, voters->others[i]);
@@ -58,30 +59,18 @@ static uint64_t source_of(struct check *check, uint64_t now_ms)
 
         if (voters->others[i] > id || peer == NULL || LOAD_RELAXED(peer->is_reader)) continue;
         if (i >= voters->n_others) return 0;
-        if (voter != NULL && !voter->is_no_source && !is_gone(check, voter, now_ms)) id = voter->id;
+        if (voter != NULL && !voter->is_unfit && !is_gone(check, voter, now_ms)) id = voter->id;
     }
     return id != UINT64_MAX ? id : 0;
 }
 
-static bool is_behind(struct check *check)
+bool missing_is_unsaved_evictor(const struct check *check)
 {
-    const struct voters *voters = &check->group->member->voters;
-
-    for (uint32_t i = 0; i < voters->n_others; i++) {
-        const struct check_voter *voter = check_voter_of(check, voters->others[i]);
-
-        if (voter != NULL && voter->applied > check->group->applied) return true;
-    }
-    return false;
-}
-
-bool missing_is_unsaved_source(const struct check *check)
-{
-    return check->missing_term != 0 && !check->is_no_source &&
+    return check->missing_term != 0 && !check->is_unfit &&
            replica_lacks_keys(check->group->replica);
 }
 
-/* is_late() returns true if a voter with a higher id became the source while this one was absent.
+/* is_late() returns true if a voter with a higher id became the evictor while this one was absent.
  * This node will wait for that voter's snapshot, so that voter must not have to wait for this. */
 static bool is_late(struct check *check)
 {
@@ -90,30 +79,30 @@ static bool is_late(struct check *check)
     for (uint32_t i = 0; i < voters->n_others; i++) {
         const struct check_voter *voter = check_voter_of(check, voters->others[i]);
 
-        if (voter != NULL && voter->is_unsaved_source && voter->id > check->group->replica->self)
+        if (voter != NULL && voter->is_unsaved_evictor && voter->id > check->group->replica->self)
             return true;
     }
     return false;
 }
 
-/* update_fitness() sets check->is_no_source, which the other voters learn from the reports. */
+/* update_fitness() sets check->is_unfit, which the other voters learn from the reports. */
 static void update_fitness(struct check *check, uint64_t now_ms)
 {
     const struct group *group = check->group;
 
     if (group->applied != check->moved_index || raft_leader(group->raft) == 0 ||
-        member_is_paused(group) || !is_behind(check))
+        member_is_paused(group) || !check_is_behind(check))
         check->moved_ms = now_ms;
     check->moved_index = group->applied;
-    check->is_no_source = check->state == CHECK_QUARANTINED || now_ms > check->moved_ms + STUCK_MS;
+    check->is_unfit = check->state == CHECK_QUARANTINED || now_ms > check->moved_ms + STUCK_MS;
     if (!group->lacks_keys) return;
     if (now_ms > check->moved_ms + STUCK_MS || !LOAD_RELAXED(group->keeps_rest) || is_late(check) ||
         check->saved_state != CHECK_CONSISTENT || !load_is_usable(&group->replica->eviction))
-        check->all->is_no_source = true;
-    check->is_no_source = check->all->is_no_source;
+        check->all->is_unfit = true;
+    check->is_unfit = check->all->is_unfit;
 }
 
-static void stop_without_source(const struct group *group)
+static void stop_without_evictor(const struct group *group)
 {
     struct error error;
 
@@ -138,18 +127,18 @@ uint64_t missing_poll(struct check *check, uint64_t now_ms)
     bool awaits_edit =
         LOAD_RELAXED(check->all->c->has_pending_edit) && now_ms < check->leaderless_ms + GONE_MS;
 
-    if (check->is_orphaned && (!was_orphaned || is_behind(check) || awaits_edit))
+    if (check->is_orphaned && (!was_orphaned || check_is_behind(check) || awaits_edit))
         check->all->settled_ms = now_ms + SETTLE_MS;
     if (!check->is_orphaned || raft_state(group->raft) != RAFT_LEADER) return 0;
     check->source = 0; /* A leader awaits no snapshot. */
-    /* A source that has begun goes on, even if a voter with a lower id returns. */
-    if (check->missing_term == raft_term(group->raft) && !check->is_no_source) return 0;
-    uint64_t source = source_of(check, now_ms);
+    /* An evictor that has begun goes on, even if a voter with a lower id returns. */
+    if (check->missing_term == raft_term(group->raft) && !check->is_unfit) return 0;
+    uint64_t evictor = evictor_of(check, now_ms);
 
-    if (source != 0 && source != group->replica->self) return source;
+    if (evictor != 0 && evictor != group->replica->self) return evictor;
     if (now_ms < check->all->settled_ms) return 0;
-    if (source == 0) {
-        stop_without_source(group);
+    if (evictor == 0) {
+        stop_without_evictor(group);
         return 0;
     }
     /* Another leader may have overwritten the entries of an earlier term. */
@@ -162,9 +151,9 @@ uint64_t missing_poll(struct check *check, uint64_t now_ms)
     return 0;
 }
 
-/* ---- the source ------------------------------------------------------------------------------ */
+/* ---- the evictor ----------------------------------------------------------------------------- */
 
-/* may_log() returns true if this node leads as the source, and has applied its whole log. */
+/* may_log() returns true if this node leads as the evictor, and has applied its whole log. */
 static bool may_log(const struct check *check)
 {
     const struct group *group = check->group;
@@ -205,7 +194,8 @@ void check_missing_step(struct group *group)
 {
     struct check *check = &cluster_of(group)->checks->groups[group->index];
 
-    if (!group->lacks_keys) return;
+    /* The writes of a former leader must be committed or undone before their keys go. */
+    if (!group->lacks_keys || group_has_changes(group)) return;
     pthread_mutex_unlock(&group->lock);
     group_keeps_rest(group); /* Another group's snapshot may need the memory. */
     stall_lock(&group->lock);

@@ -6,6 +6,7 @@
  *   check_scrub.c       starting and pacing scrubs
  *   check_vote.c        majority votes on checksums and digests
  *   check_quarantine.c  the handling of a member that differs
+ *   check_memory.c      the handling of a member whose keys do not fit
  *   check_missing.c     the handling of a group in which every voter lacks keys
  *   check_evidence.c    the findings, and the file that stores them
  *
@@ -33,9 +34,9 @@ struct check_voter {
     struct check_sums sums;
     enum check_state state;
     bool scrubbing, asks_scrub;
-    bool forced;            /* True if an operator has instructed the voter to install our copy. */
-    bool is_no_source;      /* The voter's value of check.is_no_source. */
-    bool is_unsaved_source; /* See missing_is_unsaved_source(). */
+    bool forced;             /* True if an operator has instructed the voter to install our copy. */
+    bool is_unfit;           /* The voter's value of check.is_unfit. */
+    bool is_unsaved_evictor; /* See missing_is_unsaved_evictor(). */
     uint64_t confirmed_index;      /* The voter's value of check.confirmed_index. */
     uint64_t applied, reported_ms; /* Its applied index, and the time of its last report. */
     /* The voter's checksums before this index have been compared with ours. */
@@ -89,11 +90,11 @@ struct check {
     bool awaits_keys;             /* Relaxed atomic. See check_await_keys(). */
     enum check_state saved_state; /* While awaits_keys: the state of the copy on the disk. */
     /* check_missing.c maintains the remaining members. */
-    bool is_orphaned;  /* True if this voter lacks keys, and no other can provide them. */
-    bool is_no_source; /* True if this copy can become neither current nor the valid one. */
+    bool is_orphaned; /* True if this voter lacks keys, and no other can provide them. */
+    bool is_unfit;    /* True if this copy can become neither current nor the valid one. */
     uint64_t moved_index, moved_ms; /* The applied index, and when it was last not stuck. */
     uint64_t leaderless_ms;         /* The last time at which the group had no leader. */
-    /* The term in which this node is the source, and its position in the list of missing keys. */
+    /* The term in which this node is the evictor, and its position in the list of missing keys. */
     uint64_t missing_term, missing_offset;
 };
 
@@ -113,8 +114,9 @@ struct checks {
     uint64_t next_check_ms; /* Time at which the groups are checked next. */
     uint32_t next_group;    /* Group that gets the next scrub step. */
     /* These are for check_missing.c, on the cluster thread. */
-    bool is_no_source;   /* True once this node has proved unable to be the source of some group. */
-    uint64_t settled_ms; /* The time from which it may become a source. */
+    bool is_unfit; /* True once this node has proved unable to be the evictor of some group. */
+    uint64_t settled_ms;                /* The time from which it may become an evictor. */
+    bool may_drop_keys, must_drop_keys; /* These relaxed atomics are for check_memory.c. */
     char *report;
     /* Atomic counters. See struct check_view. */
     uint64_t n_compared, n_scrubs, n_divergences, n_reinstalls;
@@ -148,6 +150,8 @@ struct check_voter *check_voter_of(struct check *check, uint64_t id);
  * reachable is true, it lists only reachable voters. */
 uint32_t check_voters(struct check *check, bool reachable,
                       struct check_voter *ret[RAFT_MEMBERS_MAX]);
+/* check_is_behind() returns true if another voter has applied more entries than this member. */
+bool check_is_behind(struct check *check);
 static inline uint32_t check_majority(const struct check *check)
 {
     return member_majority(check->group->member);
@@ -196,14 +200,20 @@ void quarantine_end(struct check *check, const char *why);
  * which leadership must be transferred, because this leader is quarantined, or 0. */
 uint64_t quarantine_poll(struct check *check);
 
+/* ---- check_memory.c -------------------------------------------------------------------------- */
+
+/* check_memory_poll() makes a node that is out of memory await smaller copies of its groups. The
+ * caller holds no lock. */
+void check_memory_poll(struct checks *all);
+
 /* ---- check_missing.c ------------------------------------------------------------------------- */
 
-/* missing_poll() runs periodically on every member. It returns the id of the source if this leader
+/* missing_poll() runs periodically on every member. It returns the id of the evictor if this leader
  * must transfer leadership to it, or 0. */
 uint64_t missing_poll(struct check *check, uint64_t now_ms);
-/* missing_is_unsaved_source() returns true if this node has become the source of the group, and
+/* missing_is_unsaved_evictor() returns true if this node has become the evictor of the group, and
  * cannot take the snapshot for it yet. */
-bool missing_is_unsaved_source(const struct check *check);
+bool missing_is_unsaved_evictor(const struct check *check);
 
 /* ---- check_evidence.c ------------------------------------------------------------------------ */
 

@@ -88,7 +88,7 @@ static void choose_source(struct check *check, struct check_voter *const *voters
 
     for (uint32_t i = 0; i < n; i++) {
         disputed |= voters[i]->state == CHECK_DISPUTED;
-        bool has_good_copy = voters[i]->state == CHECK_CONSISTENT && !voters[i]->is_no_source &&
+        bool has_good_copy = voters[i]->state == CHECK_CONSISTENT && !voters[i]->is_unfit &&
                              voters[i]->confirmed_index >= check->differs_index;
 
         if (has_good_copy && (source == 0 || voters[i]->id == check->source))
@@ -107,7 +107,7 @@ static uint64_t best_successor(struct check *check)
     uint64_t id = 0;
 
     for (uint32_t i = 0; i < n; i++)
-        if (!voters[i]->is_no_source &&
+        if (!voters[i]->is_unfit &&
             (id == 0 || raft_match_index(raft, voters[i]->id) > raft_match_index(raft, id)))
             id = voters[i]->id;
     return id;

@@ -21,8 +21,8 @@ enum {
     /* The sender requests the receiver's snapshot, up to at least wanted_index. */
     REPORT_WANTS_SNAPSHOT = 4,
     REPORT_FORCED = 8, /* An operator ordered that snapshot request. */
-    REPORT_NO_SOURCE = 16,
-    REPORT_UNSAVED_SOURCE = 32
+    REPORT_UNFIT = 16,
+    REPORT_UNSAVED_EVICTOR = 32
 };
 
 size_t check_report_bytes_max(const struct checks *all)
@@ -39,8 +39,8 @@ static void pack_state(const struct check *check, const struct check_voter *to, 
     uint8_t flags = 0;
 
     if (check->scrub.index != 0) flags |= REPORT_SCRUBBING;
-    if (check->is_no_source) flags |= REPORT_NO_SOURCE;
-    if (missing_is_unsaved_source(check)) flags |= REPORT_UNSAVED_SOURCE;
+    if (check->is_unfit) flags |= REPORT_UNFIT;
+    if (missing_is_unsaved_evictor(check)) flags |= REPORT_UNSAVED_EVICTOR;
     if (check->scrub.asked) flags |= REPORT_ASKS_SCRUB;
     if (check->source == to->id && !member_installing(check->group->member))
         flags |= REPORT_WANTS_SNAPSHOT | (check->forced ? REPORT_FORCED : 0);
@@ -143,8 +143,8 @@ static void take_group_report(struct check *check, struct check_voter *from,
     from->scrubbing = report->flags & REPORT_SCRUBBING;
     from->asks_scrub = report->flags & REPORT_ASKS_SCRUB;
     from->forced = report->flags & REPORT_FORCED;
-    from->is_no_source = report->flags & REPORT_NO_SOURCE;
-    from->is_unsaved_source = report->flags & REPORT_UNSAVED_SOURCE;
+    from->is_unfit = report->flags & REPORT_UNFIT;
+    from->is_unsaved_evictor = report->flags & REPORT_UNSAVED_EVICTOR;
     from->confirmed_index = report->confirmed_index;
     from->applied = report->wanted_index;
     from->reported_ms = LOAD_RELAXED(check->all->c->now_ms);

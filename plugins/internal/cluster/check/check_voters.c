@@ -74,3 +74,15 @@ uint32_t check_voters(struct check *check, bool reachable,
     }
     return n;
 }
+
+bool check_is_behind(struct check *check)
+{
+    const struct voters *voters = &check->group->member->voters;
+
+    for (uint32_t i = 0; i < voters->n_others; i++) {
+        const struct check_voter *voter = check_voter_of(check, voters->others[i]);
+
+        if (voter != NULL && voter->applied > check->group->applied) return true;
+    }
+    return false;
+}

@@ -193,7 +193,7 @@ static int apply_entries(struct group *group, uint64_t first, uint64_t end, bool
 
     pthread_mutex_unlock(&group->lock);
     store_writer.is_muted = is_repeated;
-    /* LOOM_E_BUSY tells the caller that nothing has changed, which only take_payload() can say. */
+    /* LOOM_E_BUSY tells the caller that nothing has changed, which is now too late to say. */
     if (rc == 0 && (rc = apply_log_entry(group, true, payload, ret, error)) == LOOM_E_BUSY)
         rc = LOOM_E_STATE;
     store_writer.is_muted = false;
@@ -224,9 +224,9 @@ static int apply_payload(struct submit_queue *queue, struct group *group, uint64
     bool is_own = batch_is_next(group);
     struct applied applied;
 
-    /* The member stops before the kernel kills it, but only if waiting has not helped. */
+    /* The member drops its keys or stops before the kernel kills it, if waiting has not helped. */
     if (group->member->memory_wait.has_timed_out && !store_can_load(group->replica->store, 0))
-        return load_memory_error(0, 0, 0, error);
+        return check_drops_keys(group) ? LOOM_E_BUSY : load_memory_error(0, 0, 0, error);
     int rc = apply_entries(group, group->applied + 1, end, is_own, &applied, error);
 
     if (rc != 0) return rc;
@@ -336,7 +336,7 @@ bool member_apply(struct submit_queue *queue, struct group *group)
 
         m->is_applying = false;
         mem_prepay_end();
-        if (rc == LOOM_E_BUSY && has_payload) { /* take_payload() has failed, before any change. */
+        if (rc == LOOM_E_BUSY && has_payload) { /* Nothing has been applied. */
             retry_later(group);
             break;
         }

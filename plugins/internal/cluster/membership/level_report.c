@@ -10,7 +10,8 @@
 #include "core/base/mem.h"
 #include "core/store/pool.h"
 #include "core/store/restore.h"
-#include "plugins/internal/cluster/check/check.h"
+#include "plugins/internal/cluster/group/member.h"
+#include "plugins/internal/cluster/membership/level_report_private.h"
 #include "plugins/internal/cluster/membership/reconciler.h"
 #include "plugins/internal/cluster/placement/level.h"
 #include "plugins/internal/wal/write/housekeeping.h"
@@ -22,9 +23,7 @@
 /* A node's policy none protects a database for this long after its last report, which covers a
  * restart of that node. */
 #define KEPT_MS 60000u
-#define SAMPLE_ITEMS_MIN 1000
 #define FIT_WARNING_MS 30000u
-#define FIT_PARTS 16 /* A member without keys accepts this part more than its limit. */
 #define REPORT_BYTES_MAX (36u + REPLICA_GROUPS_MAX * LEVELS_BYTES)
 /* A report is sent early when the usage has changed by 1/8 of its distance from the limit, and by
  * at least 1/1024 of the limit. */
@@ -36,62 +35,6 @@
 #define PAUSE_MS(n_groups) (2u + (n_groups) / 16u)
 
 _Static_assert(REPLICA_GROUPS_MAX <= LEVEL_GROUPS_MAX, "level_compute() must accept all groups");
-
-struct group_report {
-    struct levels levels;
-    /* The node had applied at least this index when it measured its copy of the group. It is 0
-     * while the copy is being replaced. */
-    uint64_t applied;
-    int64_t used_bytes, used_items;
-    uint64_t sample_index, sample_term; /* The node's newest sample (share_sample()). */
-    int64_t sample_bytes;
-    /* The bytes by which the node's copy was larger than this node's copy of the same keys, which
-     * may be negative, and its size at that time. They are not sent. */
-    int64_t overhead_bytes, compared_bytes;
-};
-
-struct level_report {
-    uint64_t id;      /* Id of the node, or 0 if there is no report. */
-    uint64_t time_ms; /* Time at which the report was computed or received. */
-    bool has_tier;
-    int64_t max_bytes, max_items;
-    uint64_t restore_stamp;
-    /* These are sums over the groups, and are not sent. See outdated_in() and overhead_bytes. */
-    struct levels outdated;
-    int64_t overhead_bytes;
-    uint32_t n_groups;           /* A report from before a split lacks the new groups. */
-    struct group_report *groups; /* Indexed by the ordinal of a group (group_map.h). */
-    uint32_t pools;              /* The mask of the node's pools. */
-    enum pool_evicts evicts;     /* The keys that the node's policy for this pool may evict. */
-};
-
-/* These are the reports of all nodes about one pool. */
-struct pool_reports {
-    const struct pool *pool;
-    struct level_report own, peers[CLUSTER_NODES_MAX];
-    int64_t used_bytes, used_items; /* The node's usage when `own` was computed. */
-    bool changed;                   /* True if a report has arrived since the shares were set. */
-    uint64_t combined_ms;           /* Time at which the shares were set. */
-    /* This node's levels from the last time that each group had a leader. */
-    struct levels when_led[REPLICA_GROUPS_MAX];
-    /* For each group, the most advanced copy that any node has reported. */
-    struct newest_copy {
-        uint64_t applied;
-        int64_t bytes, items; /* The bytes are those that this node's copy would have. */
-    } newest[REPLICA_GROUPS_MAX];
-    struct group_report all[]; /* Storage for the `groups` of all reports. */
-};
-
-struct level_reports {
-    struct pool_reports *of[STORE_POOLS]; /* NULL until this node first uses the pool. */
-    /* For each peer, the mask of the pools that have the policy none, as of time_ms. */
-    struct {
-        uint32_t pools;
-        uint64_t time_ms;
-    } lossless[CLUSTER_NODES_MAX];
-    uint32_t kept_dbs; /* The databases that this node keeps only because of a peer's policy. */
-    uint64_t next_warning_ms;
-};
 
 static const struct levels no_levels = {LEVEL_NONE, LEVEL_NONE, LEVEL_NONE};
 
@@ -122,16 +65,6 @@ void level_reports_close(struct cluster *c)
     if (c->level_reports == NULL) return;
     for (uint32_t i = 0; i < STORE_POOLS; i++) mem_free(MEM_OTHER, c->level_reports->of[i]);
     mem_free(MEM_OTHER, c->level_reports);
-}
-
-static const struct pool_part *part_in(const struct pool *pool, uint32_t partition)
-{
-    return store_partition(pool->store, partition)->parts[pool->index];
-}
-
-static enum pool_evicts evicts_of(const struct pool *pool)
-{
-    return __atomic_load_n(&part_in(pool, 0)->evicts, __ATOMIC_ACQUIRE);
 }
 
 /* ---- this node's levels ---------------------------------------------------------------------- */
@@ -200,6 +133,12 @@ static void freeze_load(struct level_load *load, int64_t level)
     if (level > load->fixed) load->fixed = level;
 }
 
+static void replace_load(struct level_load *load, int64_t used)
+{
+    load->used = MAX(used, 0);
+    load->fixed = MIN(load->fixed, load->used);
+}
+
 static bool limits_changed(const struct pool_reports *s)
 {
     return LOAD_RELAXED(s->pool->max_bytes) != s->own.max_bytes ||
@@ -249,13 +188,6 @@ static void note_position(const struct pool *pool, struct group *group, struct g
     pthread_mutex_unlock(&group->lock);
 }
 
-/* awaits_keys() returns true if this node needs space for keys of a group that it has not got. */
-static bool awaits_keys(const struct cluster *c, const struct group *group)
-{
-    return check_awaits_keys(group) ||
-           LOAD_RELAXED(c->now_ms) < c->deferrals[group->index].until_ms;
-}
-
 static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_ms)
 {
     struct level_report *own = &s->own;
@@ -283,18 +215,20 @@ static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_
 
         note_position(s->pool, cluster_group_at(c, id), &own->groups[i]);
         measure_group(routes, id, s->pool, &bytes[i], &items[i]);
-        own->groups[i].used_bytes = bytes[i].used;
-        own->groups[i].used_items = items[i].used;
         s->used_bytes += bytes[i].used;
         s->used_items += items[i].used;
-        frozen[i] = !has_new_limits && !cluster_is_led(c, id);
-        /* The space for the missing keys must not be offered to the other groups. They are cut
-         * before they arrive, so the others need not make space for all of them either. */
-        if (awaits_keys(c, cluster_group_at(c, id))) {
-            frozen[i] = false;
-            bytes[i].used = MAX(bytes[i].used, s->newest[i].bytes);
-            items[i].used = MAX(items[i].used, s->newest[i].items);
+        bool is_awaited = awaited_keys_exist(c, cluster_group_at(c, id));
+
+        /* The space for the missing keys must not be offered to the other groups. Nor must the
+         * excess of the present copy, which cannot catch up (outdated_in()). */
+        if (is_awaited && s->newest[i].applied != 0) {
+            replace_load(&bytes[i], s->newest[i].bytes);
+            replace_load(&items[i], s->newest[i].items);
         }
+        own->groups[i].used_bytes = bytes[i].used;
+        own->groups[i].used_items = items[i].used;
+        /* Awaited keys are cut before they arrive, so the others need not make space for all. */
+        frozen[i] = !has_new_limits && !cluster_is_led(c, id) && !is_awaited;
         if (!frozen[i]) continue;
         freeze_load(&bytes[i], s->when_led[i].bytes);
         freeze_load(&items[i], s->when_led[i].items);
@@ -815,78 +749,6 @@ static uint64_t tick_pool(struct cluster *c, struct pool_reports *s, uint64_t he
     return s->changed && s->combined_ms + pause_ms < due_ms ? s->combined_ms + pause_ms : due_ms;
 }
 
-/* missing_keys_fit() returns true if the newest copies of the groups fit into a pool. */
-static bool missing_keys_fit(struct cluster *c, const struct pool_reports *s)
-{
-    int64_t bytes = 0, max = s != NULL ? s->own.max_bytes : 0;
-
-    if (s == NULL || s->combined_ms == 0) return false;
-    for (uint32_t i = 0; i < s->own.n_groups; i++) {
-        const struct group *group = cluster_group_at(c, group_map_id(&c->replica->map, i));
-
-        if (awaits_keys(c, group) && s->newest[i].applied == 0) return false;
-        bytes += awaits_keys(c, group) ? s->newest[i].bytes : s->own.groups[i].used_bytes;
-    }
-    return max == 0 || bytes <= max + max / FIT_PARTS;
-}
-
-/* update_fitting() sets the fitting_index of the groups that await their keys. */
-static void update_fitting(struct cluster *c)
-{
-    struct pool_reports *const *of = c->level_reports->of;
-    uint32_t pools = store_pools(c->replica->store);
-    bool fits = true;
-
-    POOLS_EACH (i, pools) fits &= missing_keys_fit(c, of[i]);
-    for (uint32_t k = 0; k < of[POOL_SHARED]->own.n_groups; k++) {
-        struct group *group = cluster_group_at(c, group_map_id(&c->replica->map, k));
-        uint64_t index = 0;
-
-        POOLS_EACH (i, fits ? pools : 0) index = MAX(index, of[i]->newest[k].applied);
-        stall_lock(&group->lock);
-        if (!fits || group->fitting_index == 0) group->fitting_index = index;
-        pthread_mutex_unlock(&group->lock);
-    }
-}
-
-/* key_bytes_in() returns the memory per key in the newest copy of a group, or 0. */
-static uint64_t key_bytes_in(const struct cluster *c, uint32_t ordinal)
-{
-    int64_t bytes = 0, items = 0;
-
-    POOLS_EACH (i, store_pools(c->replica->store)) {
-        const struct pool_reports *s = c->level_reports->of[i];
-
-        if (s == NULL || ordinal >= s->own.n_groups) continue;
-        bytes += s->newest[ordinal].bytes;
-        items += s->newest[ordinal].items;
-    }
-    /* The empty tables would dominate the size of a few keys. */
-    return items >= SAMPLE_ITEMS_MIN && bytes > 0 ? (uint64_t)(bytes / items) : 0;
-}
-
-/* update_deferrals() ends each wait that is over or useless, and returns true if one goes on. */
-static bool update_deferrals(struct cluster *c, uint64_t now_ms)
-{
-    const struct store *store = c->replica->store;
-    bool evicts = false, is_waiting = false;
-
-    POOLS_EACH (i, store_pools(store))
-        evicts |= evicts_of(store_pool_at(store, i)) != EVICTS_NOTHING;
-    DATA_GROUPS_EACH (i, c->replica) {
-        struct deferral *deferral = &c->deferrals[i];
-
-        deferral->key_bytes = key_bytes_in(c, group_map_ordinal(&c->replica->map, i));
-        if (deferral->until_ms == 0) continue;
-        if (deferral->applied != LOAD_RELAXED(cluster_group_at(c, i)->applied) ||
-            now_ms > deferral->until_ms + DEFERRAL_MS)
-            deferral->until_ms = 0;
-        else if (!evicts) deferral->until_ms = MIN(deferral->until_ms, now_ms);
-        is_waiting |= now_ms < deferral->until_ms;
-    }
-    return is_waiting && c->level_reports->of[POOL_SHARED] != NULL;
-}
-
 uint64_t level_reports_tick(struct cluster *c, uint64_t now_ms)
 {
     uint64_t heartbeat_ms = c->settings.heartbeat_ms;
@@ -905,7 +767,7 @@ uint64_t level_reports_tick(struct cluster *c, uint64_t now_ms)
         if (due_ms < next_ms) next_ms = due_ms;
         for (uint32_t k = 0; s != NULL && k < s->own.n_groups; k++) n_items += s->newest[k].items;
     }
-    if (update_deferrals(c, now_ms) || replica_lacks_keys(c->replica)) update_fitting(c);
+    awaited_keys_tick(c, now_ms);
     STORE_RELAXED(store_extensions(c->replica->store)->cluster_items, n_items);
     return next_ms;
 }

@@ -36,8 +36,7 @@ int level_reports_open(struct cluster *c, struct error *error);
 void level_reports_close(struct cluster *c);
 /* level_reports_tick() sends this node's report if it is due, and updates the shares if a report
  * has changed. It proposes evictions for the groups that this node leads and that exceed their new
- * share. It maintains struct deferral. It takes the groups' locks. It returns the time at which it
- * must be called again. */
+ * share. It takes the groups' locks. It returns the time at which it must be called again. */
 uint64_t level_reports_tick(struct cluster *c, uint64_t now_ms);
 /* level_report_fit() estimates whether the peer's memory limits suffice for a copy of all keys of
  * the cluster, as a read replica needs. A voter always fits, except after a restore, when it must

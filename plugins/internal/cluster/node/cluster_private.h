@@ -29,7 +29,7 @@ struct cluster_view_ops {
 };
 
 /* A node defers a snapshot that does not fit (snapshot/install_receive.c). Meanwhile it reports the
- * keys as present, so that the leaders evict (membership/level_report.c). The wait is bounded,
+ * keys as present, so that the leaders evict (membership/awaited_keys.c). The wait is bounded,
  * because the keys may be protected. Only the cluster thread uses this. */
 #define DEFERRAL_MS 120000u
 struct deferral {

@@ -55,19 +55,25 @@ bool load_is_tight(uint64_t bytes)
     return !mem_is_available(bytes + mem_limit_get().limit_bytes / SPARE_PARTS);
 }
 
-bool load_must_evict(uint64_t bytes)
+static bool load_has_victims(const struct store *store, bool is_tolerant)
 {
-    if (load_eviction_current == NULL) return false;
-    const struct store *store = load_eviction_current->store;
-    bool has_begun = load_has_evicted();
-
-    if (!has_begun && !load_is_tight(bytes)) return false;
     POOLS_EACH (i, store_pools(store)) {
         const struct pool *pool = store_pool_at(store, i);
 
-        if (load_exceeds(pool, !has_begun) && pool_evicts(pool)) return true;
+        if (load_exceeds(pool, is_tolerant) && pool_evicts(pool)) return true;
     }
     return false;
+}
+
+bool load_could_evict(const struct store *store) { return load_has_victims(store, true); }
+
+bool load_must_evict(uint64_t bytes)
+{
+    if (load_eviction_current == NULL) return false;
+    bool has_begun = load_has_evicted();
+
+    return (has_begun || load_is_tight(bytes)) &&
+           load_has_victims(load_eviction_current->store, !has_begun);
 }
 
 /* A mask of kinds has two bits for each logical database: for keys without an expiry time, and for

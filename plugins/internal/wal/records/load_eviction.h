@@ -36,9 +36,11 @@ static inline bool load_has_evicted(void)
  * of load_evict() holds no lock of a partition. */
 bool load_must_evict(uint64_t bytes);
 void load_evict(uint64_t now_ms);
-/* load_exceeds_limit() returns true if a pool is well above its limit. load_is_tight() returns true
- * if `bytes` more would leave little memory for the next records. */
+/* load_exceeds_limit() returns true if a pool is well above its limit, and load_could_evict() if
+ * such a pool has a policy that evicts. load_is_tight() returns true if `bytes` more would leave
+ * little memory for the next records. */
 bool load_exceeds_limit(const struct store *store);
+bool load_could_evict(const struct store *store);
 bool load_is_tight(uint64_t bytes);
 
 /* load_lose_key() is called for a key of a logical database that stays missing although a record

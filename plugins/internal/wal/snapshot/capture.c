@@ -67,7 +67,8 @@ static int record_positions(struct capture *t, bool *ret_loading)
 
         if (r->cluster != NULL && r->sequencer->section->group_is_loading(group))
             *ret_loading = true;
-        rc = record_group(t, group, &t->groups[k]);
+        /* The group may have given up its keys since the snapshot was requested. */
+        rc = group->lacks_keys ? LOOM_E_CANCELLED : record_group(t, group, &t->groups[k]);
         if (group_timestamp(group, 0) > t->cut.timestamp_ms)
             t->cut.timestamp_ms = group_timestamp(group, 0);
         t->n_entries[i] = group->n_entries;

@@ -109,16 +109,16 @@ struct group {
      * belongs to an ancestor's log. */
     struct split_point splits[SNAPSHOT_DEPTH_MAX];
     bool has_left; /* True if this node has ever dropped its replica of the group. */
-    /* True if this member has evicted while it loaded, so that its keys differ from its log. That
-     * lasts until another member's snapshot replaces them, or until it has logged the evictions
-     * (cluster/check/check_missing.c). The node takes no snapshot meanwhile, so its disk still has
-     * all keys. Threads without the lock read it atomically. */
+    /* True if this member's keys did not fit, so that they may differ from its log. That lasts
+     * until another member's snapshot replaces them (cluster/check/check_memory.c), or until it has
+     * logged its evictions (check_missing.c). The node takes no snapshot meanwhile, so its disk
+     * still has all keys. Threads without the lock read it atomically. */
     bool lacks_keys;
     /* While it lacks keys: false if it has dropped the others too, and applies everything but the
      * keys. The worker changes it, and other threads read it atomically. */
     bool keeps_rest;
     /* While the member awaits keys: an index from which on they fit, or 0. Only the cluster thread
-     * sets it (membership/level_report.c). */
+     * sets it (membership/awaited_keys.c). */
     uint64_t fitting_index;
     struct raft *raft; /* The Raft engine. It is NULL on a standalone node. */
     struct worker worker;

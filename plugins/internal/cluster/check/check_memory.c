@@ -1,0 +1,78 @@
+/* This file quarantines a member whose keys do not fit into its process. That shows when it starts,
+ * or when it catches up with entries from before the leaders knew its limit. The leaders then evict
+ * for it, and another member sends it a snapshot (check_quarantine.c).
+ *
+ * A node takes no snapshot while any of its groups lacks keys. It therefore gives up all its groups
+ * together, so that no other member waits for a snapshot from it. */
+#include "plugins/internal/cluster/check/check_private.h"
+
+#include "core/base/log.h"
+#include "core/store/restore.h"
+
+static void await_keys(struct check *check, const char *how)
+{
+    check->saved_state = check->state;
+    STORE_RELAXED(check->awaits_keys, true);
+    STORE_RELAXED(check->state, CHECK_QUARANTINED);
+    LOG_WARN("check",
+             "the data do not fit in the process: group %u %s without its keys. It serves them "
+             "when a leader has evicted enough, and waits up to 30 s for absent voters",
+             check->group->index, how);
+}
+
+void check_await_keys(struct group *group)
+{
+    await_keys(&cluster_of(group)->checks->groups[group->index], "starts");
+}
+
+/* give_up_keys() only marks a group. Its worker drops the keys if the memory is still needed
+ * (group_keeps_rest()), by which time no command reads them. */
+static void give_up_keys(struct check *check)
+{
+    struct group *group = check->group;
+
+    stall_lock(&group->lock);
+    if (group->member != NULL && group->raft != NULL && group->applied > 0 && !check->awaits_keys) {
+        await_keys(check, "continues");
+        quarantine_forget_sums(check);
+        group->fitting_index = 0;
+        STORE_RELAXED(group->keeps_rest, true);
+        STORE_RELEASE(group->lacks_keys, true);
+        member_advance(NULL, group);
+    }
+    pthread_mutex_unlock(&group->lock);
+}
+
+/* The keys are given up early only by a node that serves no group, and that has fallen behind.
+ * Other nodes first use their reserve, because all of them may be short of memory at once. */
+void check_memory_poll(struct checks *all)
+{
+    struct replica *r = all->c->replica;
+    bool may_drop = !store_has_tier(r->store) && store_restore_phase(r->store) == RESTORE_OFF;
+    bool leads = false, lags = false, installs = false;
+
+    DATA_GROUPS_EACH (i, r) {
+        struct group *group = all->groups[i].group;
+
+        stall_lock(&group->lock);
+        if (group->member != NULL && group->raft != NULL) {
+            bool follows = raft_leader(group->raft) != 0 && raft_state(group->raft) != RAFT_LEADER;
+
+            may_drop &= !group->member->voters.sole;
+            leads |= member_leads(group);
+            lags |= group->member->memory_wait.until_ms != 0 && group->applied < group->commit &&
+                    (follows || check_is_behind(&all->groups[i]));
+            installs |= member_installing(group->member);
+        }
+        pthread_mutex_unlock(&group->lock);
+    }
+    STORE_RELAXED(all->may_drop_keys, may_drop);
+    bool is_due =
+        __atomic_exchange_n(&all->must_drop_keys, false, __ATOMIC_RELAXED) || (lags && !leads);
+
+    /* An installation ends only with a snapshot of this node. */
+    if (!is_due || !may_drop || installs || !load_is_tight(0) || !load_could_evict(r->store))
+        return;
+    DATA_GROUPS_EACH (i, r) give_up_keys(&all->groups[i]);
+    __atomic_store_n(&all->c->gossip_soon, 1, __ATOMIC_RELEASE);
+}
