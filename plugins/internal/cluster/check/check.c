@@ -110,6 +110,8 @@ static void check_group(struct check *check, uint64_t now_ms)
 
     stall_lock(&group->lock);
     if (group->member != NULL && group->raft != NULL) {
+        check->keeps_up = group->applied >= check->polled_commit;
+        check->polled_commit = group->commit;
         check_votes_count(check, now_ms);
         uint64_t source = missing_poll(check, now_ms), successor = quarantine_poll(check);
 
@@ -205,6 +207,14 @@ bool check_may_lead(const struct group *group, uint64_t id)
     const struct check_voter *voter = check != NULL ? check_voter_of(check, id) : NULL;
 
     return voter == NULL || voter->state != CHECK_QUARANTINED;
+}
+
+bool check_has_backlog(const struct group *group, uint64_t id)
+{
+    struct check *check = check_of(group);
+    const struct check_voter *voter = check != NULL ? check_voter_of(check, id) : NULL;
+
+    return voter != NULL && !voter->keeps_up;
 }
 
 bool check_awaits_keys(const struct group *group)

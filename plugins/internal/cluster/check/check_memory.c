@@ -15,9 +15,9 @@ static void await_keys(struct check *check, const char *how)
     STORE_RELAXED(check->awaits_keys, true);
     STORE_RELAXED(check->state, CHECK_QUARANTINED);
     LOG_WARN("check",
-             "the data do not fit in the process: group %u %s without its keys. It serves them "
-             "when a leader has evicted enough, and waits up to 30 s for absent voters",
-             check->group->index, how);
+             "the data do not fit in the process: this node %s without its keys of group %u. The "
+             "group evicts down to this node's limit, and a member then sends it a snapshot",
+             how, check->group->index);
 }
 
 void check_await_keys(struct group *group)

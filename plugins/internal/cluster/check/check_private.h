@@ -37,6 +37,7 @@ struct check_voter {
     bool forced;             /* True if an operator has instructed the voter to install our copy. */
     bool is_unfit;           /* The voter's value of check.is_unfit. */
     bool is_unsaved_evictor; /* See missing_is_unsaved_evictor(). */
+    bool keeps_up;           /* The voter's value of check.keeps_up. */
     uint64_t confirmed_index;      /* The voter's value of check.confirmed_index. */
     uint64_t applied, reported_ms; /* Its applied index, and the time of its last report. */
     /* The voter's checksums before this index have been compared with ours. */
@@ -89,6 +90,8 @@ struct check {
     bool forced;                  /* True if an operator chose the source. */
     bool awaits_keys;             /* Relaxed atomic. See check_await_keys(). */
     enum check_state saved_state; /* While awaits_keys: the state of the copy on the disk. */
+    bool keeps_up;          /* True if all that was committed at the last check has been applied. */
+    uint64_t polled_commit; /* The commit index at the last check. */
     /* check_missing.c maintains the remaining members. */
     bool is_orphaned; /* True if this voter lacks keys, and no other can provide them. */
     bool is_unfit;    /* True if this copy can become neither current nor the valid one. */

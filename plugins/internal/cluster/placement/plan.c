@@ -196,9 +196,11 @@ static struct plan best_transfer_target(const struct plan_view *view,
         bool is_unwanted = desired != NULL && !plan_is_desired(desired, at->id);
 
         if (!is_transfer_target(view, at) || !at->may_lead || is_unwanted) continue;
-        if (at->responsive && at->lag < lag) {
+        uint64_t its_lag = at->lag + (at->has_backlog ? PREFERRED_LAG : 0);
+
+        if (at->responsive && its_lag < lag) {
             plan = (struct plan){PLAN_TRANSFER, at->id};
-            lag = at->lag;
+            lag = its_lag;
         } else if (plan.step == PLAN_DONE) {
             plan.step = PLAN_WAIT_TRANSFER_TARGET;
         }
@@ -208,7 +210,7 @@ static struct plan best_transfer_target(const struct plan_view *view,
 
 static bool is_ready_to_lead(const struct plan_node *node)
 {
-    return node->may_lead && node->responsive && node->lag <= PREFERRED_LAG;
+    return node->may_lead && node->responsive && node->lag <= PREFERRED_LAG && !node->has_backlog;
 }
 
 static struct plan plan_leader(const struct plan_view *view, const struct plan_desired *desired)

@@ -39,7 +39,8 @@ struct plan_node {
     enum plan_role role;
     enum plan_fit fit; /* It is set only for a node that is not a member yet. */
     enum raft_catch_up catching;
-    uint64_t lag; /* Number of log entries that the node lacks. */
+    uint64_t lag;     /* Number of log entries that the node lacks. */
+    bool has_backlog; /* True if it has many entries that it has not applied yet. */
     bool linked;
     /* True if the node responded within the last election timeout. A connection can be dead without
      * having been closed. */

@@ -280,7 +280,8 @@ static void sending_begin(struct installs *all, struct sending *s, uint64_t now_
     struct error error;
 
     if (sending_prepare(all, s, &error) != 0) {
-        LOG_WARN("replica", "%s", error.text);
+        if (error.code == LOOM_E_STATE) LOG_INFO("replica", "%s", error.text);
+        else LOG_WARN("replica", "%s", error.text);
         abort_transfer(all, s, now_ms, RETRY_MS);
     } else if (!install_send_begin(s->peer, s->transfer, &s->offer)) {
         abort_transfer(all, s, now_ms, RETRY_MS);
