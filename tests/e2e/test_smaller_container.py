@@ -524,13 +524,35 @@ def test_a_snapshot_of_tiny_keys_is_deferred_although_its_file_is_small(scene):
 
 
 @pytest.mark.elections("3s")
-def test_a_snapshot_is_not_deferred_forever_if_its_keys_are_protected(scene):
-    nodes = filled_cluster(scene, "replicated", eviction__policy="volatile-lru")
+@pytest.mark.parametrize("way", ["snapshot", "log"])
+def test_a_smaller_node_does_not_wait_forever_for_protected_keys_to_fit(scene, way):
+    nodes = Containers(scene, "replicated", LARGE, eviction__policy="volatile-lru")
+    write(nodes.nodes[0], "ttl", 30_000, 60 * MIB, "EX", 9000)
+    write(nodes.nodes[0], "big", 30_000, DATA)
+    if way == "snapshot":
+        discard_logs(nodes)
     before = contents(nodes.nodes[0])
     node = add_small_node(nodes)
     until(lambda: nodes.nodes[0].wire().ask("LOOM.CLUSTER", "REMOVE", nodes.cluster.name(2)) == "OK", "the removal")
-    assert node.ended(240) != 0 and "snapshot deferred" in node.log() and REFUSED in node.log()
-    assert contents(nodes.nodes[0]) == before
+    until(lambda: ("snapshot deferred" if way == "snapshot" else DROPPED) in node.log(), "the wait", 120)
+    until(lambda: nodes.cluster.name(2) not in nodes.cluster.status(0)["voters"][0] or REFUSED in node.log(),
+          "the end of the wait", 240)
+    assert node.ended(30) != 0 and REFUSED in node.log()
+    until(lambda: nodes.nodes[0].wire().ask("SET", "written", 1) == "OK", "a write")
+    now = contents(nodes.nodes[0])
+    assert [key for key in before if key.startswith(b"big") and now.get(key) != before[key]] == []
+
+
+@pytest.mark.elections("3s")
+@pytest.mark.parametrize("mode", ["replicated", "sharded"])
+def test_members_keep_their_keys_if_all_limits_are_lowered_below_the_data(scene, mode):
+    nodes = filled_cluster(scene, mode)
+    for node in nodes.nodes:
+        assert node.wire().ask("CONFIG", "SET", "maxmemory", "100mb", "server.process_memory_max", "220MiB") == "OK"
+    until(lambda: all(figures(node)["used_memory"] < 110 * MIB for node in nodes.nodes), "the evictions", 60)
+    write(nodes.nodes[0], "more", 30_000, 50 * MIB)
+    assert not [node for node in nodes.nodes if DROPPED in node.log()]
+    assert_identical(nodes)
 
 
 @pytest.mark.elections("3s")

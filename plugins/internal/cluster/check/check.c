@@ -217,6 +217,15 @@ bool check_has_backlog(const struct group *group, uint64_t id)
     return voter != NULL && !voter->keeps_up;
 }
 
+bool check_lacks_data(const struct group *group, uint64_t id)
+{
+    struct check *check = check_of(group);
+    const struct check_voter *voter = check != NULL ? check_voter_of(check, id) : NULL;
+
+    return voter != NULL &&
+           (voter->applied < voter->first_commit || voter->state == CHECK_QUARANTINED);
+}
+
 bool check_awaits_keys(const struct group *group)
 {
     const struct check *check = check_of(group);

@@ -35,7 +35,7 @@ static void give_up_keys(struct check *check)
     if (group->member != NULL && group->raft != NULL && group->applied > 0 && !check->awaits_keys) {
         await_keys(check, "continues");
         quarantine_forget_sums(check);
-        group->fitting_index = 0;
+        group->fitting_index = check->missing_term = 0;
         STORE_RELAXED(group->keeps_rest, true);
         STORE_RELEASE(group->lacks_keys, true);
         member_advance(NULL, group);
@@ -73,6 +73,7 @@ void check_memory_poll(struct checks *all)
     /* An installation ends only with a snapshot of this node. */
     if (!is_due || !may_drop || installs || !load_is_tight(0) || !load_could_evict(r->store))
         return;
+    all->is_unfit = true; /* It keeps no list of the keys that it drops. */
     DATA_GROUPS_EACH (i, r) give_up_keys(&all->groups[i]);
     __atomic_store_n(&all->c->gossip_soon, 1, __ATOMIC_RELEASE);
 }

@@ -38,6 +38,7 @@ struct check_voter {
     bool is_unfit;           /* The voter's value of check.is_unfit. */
     bool is_unsaved_evictor; /* See missing_is_unsaved_evictor(). */
     bool keeps_up;           /* The voter's value of check.keeps_up. */
+    uint64_t first_commit;   /* This node's commit index when it created the record. */
     uint64_t confirmed_index;      /* The voter's value of check.confirmed_index. */
     uint64_t applied, reported_ms; /* Its applied index, and the time of its last report. */
     /* The voter's checksums before this index have been compared with ours. */

@@ -55,8 +55,8 @@ struct check_voter *check_voter_of(struct check *check, uint64_t id)
     if (*at != NULL && (!votes || (*at)->id != id)) check_voter_drop(at);
     if (*at != NULL || !votes) return *at;
     *at = mem_zalloc(MEM_BACKGROUND, sizeof **at);
-    if (*at != NULL && check_sums_open(check->all, &(*at)->sums)) (*at)->id = id;
-    else check_voter_drop(at);
+    if (*at != NULL) **at = (struct check_voter){id, .first_commit = check->group->commit};
+    if (*at != NULL && !check_sums_open(check->all, &(*at)->sums)) check_voter_drop(at);
     return *at;
 }
 

@@ -19,6 +19,7 @@
 #include "plugins/internal/wal/files/headroom.h"
 #include "plugins/internal/wal/files/load_memory.h"
 #include "plugins/internal/wal/records/checkpoint_load.h"
+#include "plugins/internal/wal/records/load_eviction.h"
 #include "plugins/internal/wal/records/log_entry.h"
 #include "plugins/internal/wal/state/apply.h"
 #include "plugins/internal/wal/write/group.h"
@@ -28,6 +29,7 @@
 #define READ_WAIT_MS 500u
 #define STEP_ENTRIES_MAX 64u /* Maximum number of entries in one step of the worker. */
 #define MEMORY_RETRY_MS 5u
+#define SHORTAGE_PARTS 4 /* See may_skip_wait(), which may use this part of the reserve. */
 
 bool member_is_paused(const struct group *group)
 {
@@ -291,6 +293,25 @@ bool member_prepay(struct group *group, uint64_t bytes)
     return wait->has_timed_out = true;
 }
 
+/* may_skip_wait() returns true while the data exceed their limit, as after it was lowered, but have
+ * hardly grown since memory ran out. The evictions that end the shortage are among the entries. */
+static bool may_skip_wait(struct group *group, uint64_t bytes)
+{
+    const struct store *store = group->replica->store;
+    uint64_t *start_bytes = &cluster_of(group)->shortage_start_bytes;
+
+    if (mem_is_available(bytes)) {
+        if (LOAD_RELAXED(*start_bytes) != 0) STORE_RELAXED(*start_bytes, 0);
+        return false;
+    }
+    if (!load_could_evict(store)) return false;
+    uint64_t used_bytes = store_used_bytes(store), least_bytes = LOAD_RELAXED(*start_bytes);
+
+    if (least_bytes == 0 || used_bytes < least_bytes)
+        STORE_RELAXED(*start_bytes, least_bytes = used_bytes);
+    return used_bytes + bytes <= least_bytes + mem_limit_get().reserve_bytes / SHORTAGE_PARTS;
+}
+
 /* prepay_payload() calls member_prepay() for the payload that ends at index `end`. */
 static bool prepay_payload(struct group *group, uint64_t end)
 {
@@ -318,7 +339,11 @@ static bool prepay_payload(struct group *group, uint64_t end)
         retry_later(group);
         return false;
     }
-    return member_prepay(group, bytes + log_entry_growth_bytes(start));
+    bytes += log_entry_growth_bytes(start);
+    if (!may_skip_wait(group, bytes)) return member_prepay(group, bytes);
+    group->member->memory_wait.until_ms = 0;
+    group->member->memory_wait.has_timed_out = false;
+    return true;
 }
 
 bool member_apply(struct submit_queue *queue, struct group *group)

@@ -5,9 +5,11 @@
  * other groups and sending their snapshots. Two full nodes that exchange groups depend on that. */
 #include "plugins/internal/cluster/membership/level_report_private.h"
 
+#include <inttypes.h>
 #include <sys/param.h>
 
 #include "plugins/internal/cluster/check/check.h"
+#include "plugins/internal/cluster/membership/reconciler.h"
 
 #define SAMPLE_ITEMS_MIN 1000
 #define FIT_PARTS 16 /* A member without keys accepts this part more than its limit. */
@@ -33,8 +35,9 @@ static bool missing_keys_fit(struct cluster *c, const struct pool_reports *s)
     return max == 0 || bytes <= max + max / FIT_PARTS;
 }
 
-/* update_fitting() sets the fitting_index of the groups that await their keys. */
-static void update_fitting(struct cluster *c)
+/* update_fitting() sets the fitting_index of the groups that await their keys, and returns true if
+ * these fit. */
+static bool update_fitting(struct cluster *c)
 {
     struct pool_reports *const *of = c->level_reports->of;
     uint32_t pools = store_pools(c->replica->store);
@@ -50,6 +53,46 @@ static void update_fitting(struct cluster *c)
         if (!fits || group->fitting_index == 0) group->fitting_index = index;
         pthread_mutex_unlock(&group->lock);
     }
+    return fits;
+}
+
+/* led_bytes() returns the size of the keys that this node needs to hold. It returns 0 if a group
+ * has no leader or no whole copy, so that nothing shows how far it can shrink. */
+static uint64_t led_bytes(struct cluster *c)
+{
+    int64_t bytes = 0;
+
+    POOLS_EACH (i, store_pools(c->replica->store)) {
+        const struct pool_reports *s = c->level_reports->of[i];
+
+        for (uint32_t k = 0; s != NULL && k < s->own.n_groups; k++) {
+            uint32_t id = group_map_id(&c->replica->map, k);
+
+            if (!cluster_is_led(c, id) || s->newest[k].applied == 0) return 0;
+            bytes += s->own.groups[k].used_bytes;
+        }
+    }
+    return (uint64_t)MAX(bytes, 0);
+}
+
+/* stop_if_unfit() ends a wait for keys that the leaders cannot evict. They would otherwise refuse
+ * writes for as long as this node runs. */
+static void stop_if_unfit(struct cluster *c, bool fits, uint64_t now_ms)
+{
+    uint64_t bytes = fits ? 0 : led_bytes(c);
+    struct error error;
+
+    if (bytes == 0 || c->unfit_bytes == 0 || bytes < c->unfit_bytes) {
+        c->unfit_bytes = bytes;
+        c->unfit_ms = now_ms;
+    }
+    if (now_ms < c->unfit_ms + DEFERRAL_MS) return;
+    error_set(&error, LOOM_E_CONFIG,
+              "not enough memory to load the data: the leaders cannot evict below %" PRIu64
+              " MiB, which exceeds this node's limit. Raise the memory of its container, or "
+              "server.process_memory_max",
+              (bytes >> 20) + 1);
+    replica_broken(c->replica, &error);
 }
 
 /* key_bytes_in() returns the memory per key in the newest copy of a group, or 0. */
@@ -92,5 +135,8 @@ static bool update_deferrals(struct cluster *c, uint64_t now_ms)
 
 void awaited_keys_tick(struct cluster *c, uint64_t now_ms)
 {
-    if (update_deferrals(c, now_ms) || replica_lacks_keys(c->replica)) update_fitting(c);
+    bool lacks_keys = replica_lacks_keys(c->replica);
+    bool fits = !(update_deferrals(c, now_ms) || lacks_keys) || update_fitting(c);
+
+    stop_if_unfit(c, fits || !lacks_keys, now_ms);
 }

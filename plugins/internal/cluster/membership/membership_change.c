@@ -76,6 +76,7 @@ static void view_node(const struct group *group, uint64_t id, enum plan_role rol
     node->lag = group->last_index - raft_match_index(group->raft, id);
     node->responsive = echo->term == view->term && echo->ms + c->settings.election_ms >= now_ms;
     node->has_backlog = check_has_backlog(group, id);
+    node->lacks_data = check_lacks_data(group, id);
     node->may_lead = !peer->stopping && check_may_lead(group, id);
 }
 

@@ -129,6 +129,11 @@ struct cluster {
      * member (relaxed atomic). Its groups need no quorum, and may have been restarted elsewhere. */
     bool is_unconfirmed;
     struct deferral deferrals[CLUSTER_GROUPS_MAX];
+    /* The smallest size of the awaited keys that still did not fit, and the time since which they
+     * have had it, or 0 (membership/awaited_keys.c). */
+    uint64_t unfit_bytes, unfit_ms;
+    /* The smallest size of the data since memory ran out, or 0 (relaxed atomic). */
+    uint64_t shortage_start_bytes;
     bool has_pending_edit; /* See cluster_note_pending_edit(). Relaxed atomic. */
     int64_t memory_limit;  /* As in struct cluster_node. Relaxed atomic. */
     /* Non-zero if this node is shutting down and must not lead any group (atomic). */

@@ -18,6 +18,7 @@ const char *plan_text(enum plan_step step)
         [PLAN_TRANSFER] = "transfers leadership",
         [PLAN_WAIT_COMMIT] = "waits for the last membership change to commit",
         [PLAN_WAIT_TRANSFER] = "waits for the leadership transfer to complete",
+        [PLAN_WAIT_DATA] = "waits for a voter to get its data",
         [PLAN_WAIT_CATCH_UP] = "waits for a learner to catch up",
         [PLAN_WAIT_OTHER_GROUPS] = "waits for other groups to finish moving",
         [PLAN_WAIT_STEADY] = "waits for the preferred leader to be stable",
@@ -269,6 +270,22 @@ static struct plan plan_replaced(const struct plan_view *view, const struct plan
     return (struct plan){PLAN_DONE, 0};
 }
 
+/* keep_copy() postpones a removal that would leave fewer usable copies. A voter's log does not show
+ * whether its keys fit into its memory. */
+static struct plan keep_copy(const struct plan_view *view, const struct plan_desired *desired,
+                             struct plan plan)
+{
+    const struct plan_node *node = plan.step == PLAN_REMOVE ? plan_find(view, plan.id) : NULL;
+
+    if (node == NULL || node->role != PLAN_VOTER || !is_live(view, node) || node->lacks_data)
+        return plan;
+    for (const struct plan_node *at = view->nodes; at < view->nodes + view->n; at++)
+        if (at->lacks_data && at->role == PLAN_VOTER && is_live(view, at) &&
+            plan_is_desired(desired, at->id))
+            return (struct plan){PLAN_WAIT_DATA, at->id};
+    return plan;
+}
+
 struct plan plan_group(const struct plan_view *view, const struct plan_desired *desired)
 {
     struct plan transfer = desired->resign ? best_transfer_target(view, NULL)
@@ -286,7 +303,7 @@ struct plan plan_group(const struct plan_view *view, const struct plan_desired *
     if (desired->split && may_split(view)) return (struct plan){PLAN_SPLIT, 0};
     plan = plan_replaced(view, desired);
     if (plan.step == PLAN_DONE) plan = plan_members(view, desired);
-    if (plan.step != PLAN_DONE) return plan;
+    if (plan.step != PLAN_DONE) return keep_copy(view, desired, plan);
     if (desired->split && !desired->resign) return (struct plan){PLAN_WAIT_CHECK, 0};
     if (desired->resign) return (struct plan){PLAN_WAIT_TRANSFER_TARGET, 0};
     plan = plan_leader(view, desired);

@@ -17,6 +17,8 @@
  *   a read replica is missing                        add it as a learner, which it remains
  *   the members are as desired                       transfer leadership to the preferred node
  *
+ * A voter that has the data is not removed while a desired voter that responds lacks them.
+ *
  * Three properties hold for every input. No membership change starts while another is in progress.
  * After a change, a majority of the voters is responsive. The same inputs give the same plan. A
  * leader therefore keeps no planning state, and a new leader continues where its predecessor
@@ -41,6 +43,7 @@ struct plan_node {
     enum raft_catch_up catching;
     uint64_t lag;     /* Number of log entries that the node lacks. */
     bool has_backlog; /* True if it has many entries that it has not applied yet. */
+    bool lacks_data;  /* True for a voter that has no usable copy of the data yet. */
     bool linked;
     /* True if the node responded within the last election timeout. A connection can be dead without
      * having been closed. */
@@ -103,6 +106,7 @@ enum plan_step {
     PLAN_WAIT_CHECK,
     PLAN_WAIT_READER_MEMORY,
     PLAN_WAIT_MEMORY,
+    PLAN_WAIT_DATA,
     PLAN_STEPS
 };
 

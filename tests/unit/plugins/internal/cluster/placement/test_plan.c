@@ -10,7 +10,8 @@ TestSuite(plan);
 /* A node is a word: its id, of which 1 leads; v votes, s is a learner, o is outside; then what is not as it should be.
  *
  *   d down   q quiet: linked, and no answer   u unwilling   x lost   b a little behind   B far behind
- *   r catches up   f has caught up   a was given up catching up   p has many entries to apply */
+ *   r catches up   f has caught up   a was given up catching up   p has many entries to apply
+ *   e has no usable data */
 static struct plan_view view_of(const char *nodes, const char *flags)
 {
     struct plan_view view = {.self = 1,
@@ -31,6 +32,7 @@ static struct plan_view view_of(const char *nodes, const char *flags)
         if (*at == 'd') node->linked = node->responsive = node->may_lead = false;
         if (*at == 'q') node->responsive = false;
         if (*at == 'u') node->may_lead = false;
+        if (*at == 'e') node->lacks_data = true;
         if (*at == 'p') node->has_backlog = true;
         if (*at == 'x') node->lost = true;
         if (*at == 'b' || *at == 'B') node->lag = *at == 'b' ? 5 : 1000;
@@ -92,6 +94,9 @@ static const struct {
     {"1v 2v 3v", "213", "held", PLAN_WAIT_OPERATOR, 2},
     {"1v 2vB 3v", "213", "", PLAN_WAIT_PREFERRED, 2},
     {"1v 2vq 3v", "213", "", PLAN_WAIT_PREFERRED, 2},
+    {"1v 2v 3v 4ve", "124", "", PLAN_WAIT_DATA, 4},
+    {"1v 2v 3vd 4ve", "124", "", PLAN_REMOVE, 3},
+    {"1v 2v 3ve 4ve", "124", "", PLAN_REMOVE, 3},
     {"1v 2vp 3v", "213", "", PLAN_WAIT_PREFERRED, 2},
     {"1v 2vp 3vb 4vp", "234", "", PLAN_TRANSFER, 3},
     {"1v 2vp 3vd", "", "resign", PLAN_TRANSFER, 2},
