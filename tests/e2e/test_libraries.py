@@ -196,6 +196,8 @@ def test_sidekiq(scene):
         log = stack.enter_context(open(scene.directory / "sidekiq.log", "w", encoding="utf-8"))
         workers = [stack.enter_context(running([program("sidekiq"), "-r", jobs, "-c", n_threads], env=env, stdout=log,
                                                stderr=log, cwd=scene.directory)) for env in at]
+        # Sidekiq exits if its server is down while it starts.
+        until(lambda: cluster.nodes[0].wire().ask("SCARD", "processes") == len(workers), "all workers to start", 120)
         until(lambda: n_done(0) >= N_JOBS // 10, "the first jobs", 120)
         dead = kill_leader(cluster)
         enqueue(dead - 1, N_JOBS, N_JOBS + 500)
