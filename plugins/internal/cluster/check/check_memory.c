@@ -12,6 +12,7 @@
 static void await_keys(struct check *check, const char *how)
 {
     check->saved_state = check->state;
+    check->group->unfit_index = check->group->applied;
     STORE_RELAXED(check->awaits_keys, true);
     STORE_RELAXED(check->state, CHECK_QUARANTINED);
     LOG_WARN("check",

@@ -20,7 +20,8 @@ bool awaited_keys_exist(const struct cluster *c, const struct group *group)
            LOAD_RELAXED(c->now_ms) < c->deferrals[group->index].until_ms;
 }
 
-/* missing_keys_fit() returns true if the newest copies of the groups fit into a pool. */
+/* missing_keys_fit() returns true if the newest copies of the groups fit into a pool. A copy that
+ * is small only because it lags proves nothing. */
 static bool missing_keys_fit(struct cluster *c, const struct pool_reports *s)
 {
     int64_t bytes = 0, max = s != NULL ? s->own.max_bytes : 0;
@@ -29,7 +30,8 @@ static bool missing_keys_fit(struct cluster *c, const struct pool_reports *s)
     for (uint32_t i = 0; i < s->own.n_groups; i++) {
         const struct group *group = cluster_group_at(c, group_map_id(&c->replica->map, i));
 
-        if (awaited_keys_exist(c, group) && s->newest[i].applied == 0) return false;
+        if (awaited_keys_exist(c, group) && s->newest[i].applied < MAX(group->unfit_index, 1))
+            return false;
         bytes += awaited_keys_exist(c, group) ? s->newest[i].bytes : s->own.groups[i].used_bytes;
     }
     return max == 0 || bytes <= max + max / FIT_PARTS;

@@ -117,9 +117,9 @@ struct group {
     /* While it lacks keys: false if it has dropped the others too, and applies everything but the
      * keys. The worker changes it, and other threads read it atomically. */
     bool keeps_rest;
-    /* While the member awaits keys: an index from which on they fit, or 0. Only the cluster thread
-     * sets it (membership/awaited_keys.c). */
-    uint64_t fitting_index;
+    /* While the member awaits keys: an index from which on they fit, or 0, and one at which they
+     * did not. Only the cluster thread sets them (membership/awaited_keys.c). */
+    uint64_t fitting_index, unfit_index;
     struct raft *raft; /* The Raft engine. It is NULL on a standalone node. */
     struct worker worker;
     /* The unresolved write batches in log order, and the batch that is being executed (group.h). */
