@@ -206,7 +206,7 @@ static int clustering_start(struct server *server, struct error *error)
 
 static void clustering_cancel(struct server *server)
 {
-    if (server->cluster != NULL) cluster_forbid_rejoin(server->cluster);
+    if (server->cluster != NULL) cluster_forbid_restart(server->cluster);
 }
 
 static uint32_t close_peers(struct shutdown *s)

@@ -32,6 +32,7 @@ static void adopt_group_count(struct cluster *c, const struct peer *peer)
     uint32_t n_local = r->map.n_initial;
     struct error error;
 
+    if (LOAD_RELAXED(c->must_not_restart)) return;
     if (peer->n_groups > r->map.n_groups_max) {
         error_set(&error, LOOM_E_CONFIG,
                   "cannot join the cluster of '%s': it has %u groups, but storage.partitions "

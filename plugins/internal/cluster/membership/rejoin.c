@@ -4,14 +4,16 @@
 #include "plugins/internal/cluster/membership/membership.h"
 #include "plugins/internal/wal/recovery/set_aside.h"
 
-void cluster_forbid_rejoin(struct cluster *c) { STORE_RELAXED(c->settings.auto_rejoin, false); }
+void cluster_forbid_restart(struct cluster *c) { STORE_RELAXED(c->must_not_restart, true); }
 
 void rejoin_as_new(struct cluster *c, const char *reason)
 {
     struct error error;
 
-    if (!LOAD_RELAXED(c->settings.auto_rejoin) || cluster_is_scaled_away(c)) return;
-    cluster_forbid_rejoin(c);
+    if (!LOAD_RELAXED(c->settings.auto_rejoin) || LOAD_RELAXED(c->must_not_restart) ||
+        cluster_is_scaled_away(c))
+        return;
+    STORE_RELAXED(c->settings.auto_rejoin, false);
     if (set_aside_request(c->replica, &error) != 0) {
         LOG_ERROR("cluster", "cannot rejoin the cluster: %s", error.text);
         return;

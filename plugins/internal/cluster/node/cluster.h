@@ -203,8 +203,8 @@ bool cluster_misses_member(struct cluster *cluster);
 /* cluster_awaits_voters() returns true if a group with fewer than three voters is getting more. The
  * group would lose its majority if one of its voters stopped now. */
 bool cluster_awaits_voters(struct cluster *cluster);
-/* cluster_forbid_rejoin() turns auto_rejoin off, so that a stopping process does not restart. */
-void cluster_forbid_rejoin(struct cluster *cluster);
+/* cluster_forbid_restart() keeps a stopping process from calling settings.restart(). */
+void cluster_forbid_restart(struct cluster *cluster);
 
 /* ---- the cluster's thread ------------------------------------------------------------------ */
 

@@ -45,7 +45,8 @@ struct cluster {
     const struct cluster_view_ops *view_ops;
     struct cluster_settings settings;
     char *host;
-    bool has_secret; /* True if peers are authenticated. It never changes. */
+    bool must_not_restart; /* See cluster_forbid_restart() (relaxed atomic). */
+    bool has_secret;       /* True if peers are authenticated. It never changes. */
     /* The secrets in use, which belong to the cluster thread, and their replacement, which `lock`
      * protects. An empty string means that there is no such secret. */
     char secrets[SECRETS_MAX][SECRET_BYTES], new_secrets[SECRETS_MAX][SECRET_BYTES];
