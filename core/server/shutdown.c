@@ -252,10 +252,8 @@ static void on_startup_signal(int number)
 
 void shutdown_watch_startup(void)
 {
-    struct sigaction action = {.sa_handler = on_startup_signal};
-
-    sigaction(SIGTERM, &action, NULL);
-    sigaction(SIGINT, &action, NULL);
+    signal(SIGTERM, on_startup_signal);
+    signal(SIGINT, on_startup_signal);
 }
 
 /* ---- the final cleanup ----------------------------------------------------------------------- */
@@ -275,11 +273,9 @@ static void on_cleanup_signal(int number)
 
 uint64_t shutdown_cleanup_begin(void)
 {
-    struct sigaction action = {.sa_handler = on_cleanup_signal};
-
-    sigaction(SIGTERM, &action, NULL);
-    sigaction(SIGINT, &action, NULL);
-    sigaction(SIGALRM, &action, NULL);
+    signal(SIGTERM, on_cleanup_signal);
+    signal(SIGINT, on_cleanup_signal);
+    signal(SIGALRM, on_cleanup_signal);
     alarm(CLEANUP_S);
     return clock_monotonic_ns();
 }
