@@ -275,6 +275,11 @@ bool conn_memory_enforce(struct server *server)
     return is_due && evict_largest(server, (struct victims){.goal_bytes = budget});
 }
 
+void conn_memory_limit_growth(struct loop *loop)
+{
+    if (conn_memory_enforce(loop->server) || !mem_is_available(0)) loop->defers_reads = true;
+}
+
 void conn_memory_tick(struct server *server, uint64_t now_ms)
 {
     struct memory_queue *queue = &server->memory_queue;
@@ -306,9 +311,7 @@ void conn_memory_update(struct conn *conn)
     conn->loop->reply_step_bytes = total <= budget / 4   ? CONN_REPLY_STEP_BYTES
                                    : total <= budget / 3 ? CONN_ORDINARY_BYTES
                                                          : SCARCE_STEP_BYTES;
-    if (has_grown && total > budget) conn_memory_enforce(server);
-    /* A client that was chosen for eviction is closed only in the next event-loop iteration. */
-    if (has_grown && !mem_is_available(0)) conn->loop->defers_reads = true;
+    if (has_grown) conn_memory_limit_growth(conn->loop);
     evict_if_marked(conn);
 }
 

@@ -45,6 +45,9 @@ void conn_memory_add(struct conn *conn, size_t old_bytes, size_t new_bytes);
 /* conn_memory_enforce() sets is_evicted in the largest clients if the budget is exceeded, and then
  * returns true. Their loops close them soon. The caller holds no conns_lock. [any-thread] */
 bool conn_memory_enforce(struct server *server);
+/* conn_memory_limit_growth() must follow input that has raised a client's charge. It enforces the
+ * budget, and defers reads until the next event-loop iteration, which closes the victims. */
+void conn_memory_limit_growth(struct loop *loop);
 /* conn_memory_bytes() returns the charge of the connection. [any-thread] */
 uint64_t conn_memory_bytes(const struct conn *conn);
 /* conn_memory_is_scarce() returns true if the clients use enough memory for rule 1. */

@@ -2,6 +2,7 @@
 import concurrent.futures
 import contextlib
 import hashlib
+import re
 import resource
 import select
 import socket
@@ -313,6 +314,22 @@ def test_a_subscriber_is_not_closed_for_larger_ones(scene):
         assert [wire.reply() for _ in range(120)][1::2] == [1] * 60
         assert [small.reply() for _ in range(60)] == [[b"message", b"news", b"x"]] * 60
         until(lambda: figures(node)["evicted_clients"] > 0, "large subscribers to be evicted")
+
+
+def test_a_crowd_of_pipelines_is_evicted_when_it_exceeds_the_budget(scene):
+    """All of the clients are ready in one iteration of the event loop."""
+    allow_many_clients()
+    node = scene.node(server__threads=1, server__client_memory_max="16MiB")
+    pipeline = b"".join(command("SUBSCRIBE", i) for i in range(1000))
+    with contextlib.ExitStack() as stack:
+        wires = [stack.enter_context(node.wire()) for _ in range(400)]
+        assert all(wire.ask("PING") == "PONG" for wire in wires)
+        node.pause()
+        for wire in wires:
+            wire.send(pipeline)
+        node.resume()
+        held = until(lambda: re.search(r"All clients hold (\d+) bytes", node.log()), "an eviction")
+        assert int(held[1]) < 24 * MIB
 
 
 def test_growing_data_takes_memory_back_from_the_largest_client(scene):

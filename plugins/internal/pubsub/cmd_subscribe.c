@@ -2,6 +2,7 @@
  * Instead of one reply, they send a confirmation for each name. */
 #include "core/base/mem.h"
 #include "core/server/cmd_defs.h"
+#include "core/server/conn_memory.h"
 #include "plugins/internal/acl/permissions.h"
 #include "plugins/internal/pubsub/outbox.h"
 #include "plugins/internal/pubsub/pubsub.h"
@@ -130,6 +131,7 @@ static void subscribe_all(struct call *call, enum topic_kind kind)
                        SUBSCRIBER_BYTES_MAX);
         else if (rc != 0) call_failed(call, rc);
     }
+    if (s != NULL) conn_memory_limit_growth(s->conn->loop);
 }
 
 /* unsubscribe_one() removes one subscription and confirms it. `name` is NULL if the client had no

@@ -109,9 +109,7 @@ static void charge_session(struct conn_filter *t)
 
     if (bytes == before) return;
     set_session_charge(t, bytes);
-    /* An evicted session is freed at the end of the iteration. */
-    if (bytes > before && (conn_memory_enforce(t->conn->loop->server) || !mem_is_available(0)))
-        t->conn->loop->defers_reads = true;
+    if (bytes > before) conn_memory_limit_growth(t->conn->loop);
 }
 
 /* ---- opening and closing --------------------------------------------------------------------- */
