@@ -81,6 +81,39 @@ Test(counts, a_silent_node_is_forgotten)
     cr_expect_eq(receivers("news"), 2);
 }
 
+static size_t n_sent;
+
+static uint32_t count_frame(struct cluster *cluster, enum broadcast_topic topic, const struct loom_slice *parts,
+                            size_t n_parts)
+{
+    (void)cluster, (void)topic, (void)parts, (void)n_parts;
+    n_sent++;
+    return 0;
+}
+
+static uint64_t own_id(const struct cluster *cluster) { return cluster != NULL; }
+
+static void ignore_listener(struct cluster *cluster, enum broadcast_topic topic,
+                            int (*on_message)(void *arg, struct loom_slice payload), void *arg)
+{
+    (void)cluster, (void)topic, (void)on_message, (void)arg;
+}
+
+Test(counts, a_flood_of_changes_is_left_to_the_digest)
+{
+    const struct broadcast_ops ops = {.listen = ignore_listener, .to_all = count_frame, .self = own_id};
+    struct topic *topic = broker_topic(&broker, TOPIC_CHANNEL, slice_of("news", 4));
+
+    subscriber_counts_attach(&counts, &broker, &ops, (struct cluster *)(void *)&n_sent);
+    for (uint32_t i = 0; i < 10 * COUNTS_PER_TICK; i++) broker.counted(broker.counted_arg, topic, 1);
+    cr_expect_eq(n_sent, COUNTS_PER_TICK);
+    subscriber_counts_tick(&counts, 5000);
+    cr_expect_eq(n_sent, COUNTS_PER_TICK + 1, "the digest is missing");
+    broker.counted(broker.counted_arg, topic, 1);
+    cr_expect_eq(n_sent, COUNTS_PER_TICK + 2);
+    broker_trim(&broker, topic);
+}
+
 Test(counts, damaged_frames_are_refused)
 {
     char at[64] = {0};
