@@ -1,11 +1,14 @@
 """This suite tests which data survives and which nodes may join after a cluster is lost, restored or enlarged."""
+import select
 import shutil
 
 import pytest
 
 from kit.cluster import Cluster
+from kit.containers import figures
 from kit.loomctl import declined, run, rows, tool
 from kit.until import until
+from kit.wire import command
 
 pytestmark = [pytest.mark.elections, pytest.mark.slow]
 
@@ -161,3 +164,21 @@ def test_a_backup_is_of_the_whole_cluster(scene):
     tool("backup", scene.directory / "a.loom", "--partial", port=cluster.ports[0])
     assert "a backup of" in tool("wal", "verify", scene.directory / "a.loom")
     cluster.stop_all()
+
+
+def test_a_stopping_node_does_not_restart_to_adopt_the_number_of_groups(scene):
+    cluster = Cluster(scene, 2, cluster__expect=1)
+    cluster.start(0, cluster__groups=2, discovery_DOT_static__nodes=f"node-1=localhost:{cluster.ports[0]}")
+    cluster.ready().pause(0)
+    node = cluster.start(1, cluster__groups=4, cluster__expect=2, shutdown__drain="60s")
+    until(lambda: " ready: " in node.log(), "the node to listen")
+    with node.wire(receive_bytes=4096) as unread:  # Its reply holds up the shutdown.
+        unread.send(command("ECHO", b"x" * 20_000_000))
+        assert select.select([unread.socket], [], [], 30)[0]
+        node.process.terminate()
+        until(lambda: "shutdown 1/" in node.log(), "the shutdown to begin")
+        cluster.resume(0)
+        until(lambda: "peer connected" in node.log(), "the nodes to meet")
+        began_s = figures(cluster.nodes[0])["uptime_in_seconds"]
+        until(lambda: figures(cluster.nodes[0])["uptime_in_seconds"] > began_s + 1, "some ticks of the cluster thread")
+    assert node.ended(30) == 0 and "restarting" not in node.log()

@@ -10,10 +10,9 @@ void rejoin_as_new(struct cluster *c, const char *reason)
 {
     struct error error;
 
-    if (!LOAD_RELAXED(c->settings.auto_rejoin) || LOAD_RELAXED(c->must_not_restart) ||
-        cluster_is_scaled_away(c))
+    if (!c->settings.auto_rejoin || LOAD_RELAXED(c->must_not_restart) || cluster_is_scaled_away(c))
         return;
-    STORE_RELAXED(c->settings.auto_rejoin, false);
+    cluster_forbid_restart(c);
     if (set_aside_request(c->replica, &error) != 0) {
         LOG_ERROR("cluster", "cannot rejoin the cluster: %s", error.text);
         return;

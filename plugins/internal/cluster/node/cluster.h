@@ -60,7 +60,7 @@ struct cluster_settings {
     bool lease;    /* True if a leader may serve reads under its lease. */
     bool redirect; /* True if all clients get MOVED instead of having their commands forwarded. */
     bool exec_by_group; /* See forwarding/divide.h. It is a relaxed atomic. */
-    bool auto_rejoin;   /* See membership/rejoin.c. It is a relaxed atomic. */
+    bool auto_rejoin;   /* See membership/rejoin.c. */
     /* The initial secret, or NULL if peers are not authenticated, and an optional second secret.
      * Two nodes connect if they have one secret in common. */
     const char *secret, *second_secret;
