@@ -267,11 +267,29 @@ static void retry_later(struct group *group)
     cluster_wake(cluster_of(group));
 }
 
+/* may_skip_wait() returns true while the data exceed their limit, as after it was lowered, but have
+ * hardly grown since memory ran out. The evictions that end the shortage are among the entries. */
+static bool may_skip_wait(const struct store *store, uint64_t *start_bytes, uint64_t bytes)
+{
+    if (!load_could_evict(store)) return false;
+    uint64_t used_bytes = store_used_bytes(store), least_bytes = LOAD_RELAXED(*start_bytes);
+
+    if (least_bytes == 0 || used_bytes < least_bytes)
+        STORE_RELAXED(*start_bytes, least_bytes = used_bytes);
+    return used_bytes + bytes <= least_bytes + mem_limit_get().reserve_bytes / SHORTAGE_PARTS;
+}
+
 bool member_prepay(struct group *group, uint64_t bytes)
 {
     struct memory_wait *wait = &group->member->memory_wait;
+    uint64_t *start_bytes = &cluster_of(group)->shortage_start_bytes;
+    bool is_available = mem_is_available(bytes);
 
-    if ((bytes <= MEM_STEP_BYTES && mem_is_available(bytes)) || mem_prepay(bytes, 0)) {
+    if (is_available && LOAD_RELAXED(*start_bytes) != 0) STORE_RELAXED(*start_bytes, 0);
+    bool may_go_on = is_available ? bytes <= MEM_STEP_BYTES
+                                  : may_skip_wait(group->replica->store, start_bytes, bytes);
+
+    if (may_go_on || mem_prepay(bytes, 0)) {
         wait->until_ms = 0;
         wait->has_timed_out = false;
         return true;
@@ -291,25 +309,6 @@ bool member_prepay(struct group *group, uint64_t bytes)
                  "as much memory as the other members",
                  group->index, bytes);
     return wait->has_timed_out = true;
-}
-
-/* may_skip_wait() returns true while the data exceed their limit, as after it was lowered, but have
- * hardly grown since memory ran out. The evictions that end the shortage are among the entries. */
-static bool may_skip_wait(struct group *group, uint64_t bytes)
-{
-    const struct store *store = group->replica->store;
-    uint64_t *start_bytes = &cluster_of(group)->shortage_start_bytes;
-
-    if (mem_is_available(bytes)) {
-        if (LOAD_RELAXED(*start_bytes) != 0) STORE_RELAXED(*start_bytes, 0);
-        return false;
-    }
-    if (!load_could_evict(store)) return false;
-    uint64_t used_bytes = store_used_bytes(store), least_bytes = LOAD_RELAXED(*start_bytes);
-
-    if (least_bytes == 0 || used_bytes < least_bytes)
-        STORE_RELAXED(*start_bytes, least_bytes = used_bytes);
-    return used_bytes + bytes <= least_bytes + mem_limit_get().reserve_bytes / SHORTAGE_PARTS;
 }
 
 /* prepay_payload() calls member_prepay() for the payload that ends at index `end`. */
@@ -339,11 +338,7 @@ static bool prepay_payload(struct group *group, uint64_t end)
         retry_later(group);
         return false;
     }
-    bytes += log_entry_growth_bytes(start);
-    if (!may_skip_wait(group, bytes)) return member_prepay(group, bytes);
-    group->member->memory_wait.until_ms = 0;
-    group->member->memory_wait.has_timed_out = false;
-    return true;
+    return member_prepay(group, bytes + log_entry_growth_bytes(start));
 }
 
 bool member_apply(struct submit_queue *queue, struct group *group)

@@ -30,7 +30,7 @@ static bool missing_keys_fit(struct cluster *c, const struct pool_reports *s)
     for (uint32_t i = 0; i < s->own.n_groups; i++) {
         const struct group *group = cluster_group_at(c, group_map_id(&c->replica->map, i));
 
-        if (awaited_keys_exist(c, group) && s->newest[i].applied < MAX(group->unfit_index, 1))
+        if (awaited_keys_exist(c, group) && s->newest[i].applied < MAX(group->oversized_index, 1))
             return false;
         bytes += awaited_keys_exist(c, group) ? s->newest[i].bytes : s->own.groups[i].used_bytes;
     }
@@ -77,18 +77,17 @@ static uint64_t led_bytes(struct cluster *c)
     return (uint64_t)MAX(bytes, 0);
 }
 
-/* stop_if_unfit() ends a wait for keys that the leaders cannot evict. They would otherwise refuse
- * writes for as long as this node runs. */
-static void stop_if_unfit(struct cluster *c, bool fits, uint64_t now_ms)
+/* stop_if_oversized() ends a wait for keys that the leaders cannot evict. They would otherwise
+ * refuse writes for as long as this node runs. `bytes` is their size, or 0 if they may fit. */
+static void stop_if_oversized(struct cluster *c, uint64_t bytes, uint64_t now_ms)
 {
-    uint64_t bytes = fits ? 0 : led_bytes(c);
     struct error error;
 
-    if (bytes == 0 || c->unfit_bytes == 0 || bytes < c->unfit_bytes) {
-        c->unfit_bytes = bytes;
-        c->unfit_ms = now_ms;
+    if (bytes == 0 || c->oversized_bytes == 0 || bytes < c->oversized_bytes) {
+        c->oversized_bytes = bytes;
+        c->oversized_ms = now_ms;
     }
-    if (now_ms < c->unfit_ms + DEFERRAL_MS) return;
+    if (now_ms < c->oversized_ms + DEFERRAL_MS) return;
     error_set(&error, LOOM_E_CONFIG,
               "not enough memory to load the data: the leaders cannot evict below %" PRIu64
               " MiB, which exceeds this node's limit. Raise the memory of its container, or "
@@ -138,7 +137,9 @@ static bool update_deferrals(struct cluster *c, uint64_t now_ms)
 void awaited_keys_tick(struct cluster *c, uint64_t now_ms)
 {
     bool lacks_keys = replica_lacks_keys(c->replica);
-    bool fits = !(update_deferrals(c, now_ms) || lacks_keys) || update_fitting(c);
+    bool defers = update_deferrals(c, now_ms);
+    bool is_oversized = (defers || lacks_keys) && !update_fitting(c);
 
-    stop_if_unfit(c, fits || !lacks_keys, now_ms);
+    /* A deferral has a time limit of its own. */
+    stop_if_oversized(c, lacks_keys && is_oversized ? led_bytes(c) : 0, now_ms);
 }

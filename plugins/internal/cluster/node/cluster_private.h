@@ -132,7 +132,7 @@ struct cluster {
     struct deferral deferrals[CLUSTER_GROUPS_MAX];
     /* The smallest size of the awaited keys that still did not fit, and the time since which they
      * have had it, or 0 (membership/awaited_keys.c). */
-    uint64_t unfit_bytes, unfit_ms;
+    uint64_t oversized_bytes, oversized_ms;
     /* The smallest size of the data since memory ran out, or 0 (relaxed atomic). */
     uint64_t shortage_start_bytes;
     bool has_pending_edit; /* See cluster_note_pending_edit(). Relaxed atomic. */

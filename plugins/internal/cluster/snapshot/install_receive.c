@@ -201,7 +201,7 @@ static enum install_refusal check_memory(struct installs *all, const struct inst
         deferral->until_ms = now_ms + DEFERRAL_MS;
         deferral->applied = group->applied;
         group->fitting_index = 0;
-        group->unfit_index = offer->last_index;
+        group->oversized_index = offer->last_index;
         pthread_mutex_unlock(&group->lock);
         LOG_INFO("replica", "snapshot deferred: the keys of group %u do not fit on this node yet",
                  group->index);

@@ -119,7 +119,7 @@ struct group {
     bool keeps_rest;
     /* While the member awaits keys: an index from which on they fit, or 0, and one at which they
      * did not. Only the cluster thread sets them (membership/awaited_keys.c). */
-    uint64_t fitting_index, unfit_index;
+    uint64_t fitting_index, oversized_index;
     struct raft *raft; /* The Raft engine. It is NULL on a standalone node. */
     struct worker worker;
     /* The unresolved write batches in log order, and the batch that is being executed (group.h). */
