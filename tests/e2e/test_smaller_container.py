@@ -1,4 +1,5 @@
 """This suite restarts nodes in containers that are too small for their data."""
+import contextlib
 import hashlib
 import itertools
 import re
@@ -8,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from kit import cgroup, launcher
-from kit.cluster import Clients
+from kit.cluster import NOT_DONE, Clients
 from kit.containers import Containers, figures, value_of, write
 from kit.durable import ask_all, save
 from kit.pressure import MIB
@@ -24,6 +25,9 @@ EVICTED = "keys were evicted while they were loaded"
 REFUSED = "not enough memory to load the data"
 ADOPTED = "did not fit on this node have been evicted"
 DROPPED = "continues without its keys"
+WAITS = {"snapshot": "snapshot deferred", "log": DROPPED}
+# A new member that applies the evictions of one group before it gets the next would need no help with spread keys.
+IN_ONE_GROUP = "{big}"
 N = 400
 
 
@@ -228,7 +232,8 @@ def assert_identical(nodes):
     before = [n_scrubs(node) for node in nodes.nodes]
     until(lambda: nodes.nodes[0].wire().ask("LOOM.CLUSTER", "SCRUB") and all(
         n_scrubs(node) > n for node, n in zip(nodes.nodes, before)), "a scrub", 120)
-    assert not [node for node in nodes.nodes if "differs" in node.log() or "does not match" in node.log()]
+    for node in nodes.nodes:
+        assert not re.findall(".*(?:differs(?! from the system clock)|does not match).*", node.log())
 
 
 @pytest.mark.elections("3s")
@@ -435,8 +440,13 @@ def test_an_edited_policy_protects_the_keys_of_a_node_that_starts_long_before_th
         nodes.kill(i)
     node = nodes.start(first, SMALL, eviction__policy="none")
     until(lambda: " ready: " in node.log() and figures(node)["uptime_in_seconds"] > 35, "the wait for voters", 120)
-    started = [node, *(nodes.start(i, SMALL, eviction__policy="none") for i in others)]
-    until(lambda: [node for node in started if node.process.poll() is not None], "a node to stop", 120)
+    # Two nodes elect a leader, but only the third gives the edit its majority.
+    started = [node, second := nodes.start(others[0], SMALL)]
+    until(lambda: " ready: " in second.log() and figures(second)["uptime_in_seconds"] > 15, "a leader to settle", 120)
+    started.append(nodes.start(others[1], SMALL, eviction__policy="none"))
+    until(lambda: [node for node in started if node.process.poll() is not None or ADOPTED in node.log()],
+          "a node to stop", 120)
+    assert not [node for node in started if ADOPTED in node.log()]
     restart_all(nodes, LARGE, eviction__policy="none")
     nodes.ready()
     assert contents(nodes.nodes[0]) == before
@@ -456,11 +466,28 @@ def add_small_node(nodes):
 def replace_member(nodes):
     """Replaces node 2 with a small one, which must survive and get its keys."""
     node = add_small_node(nodes)
-    nodes.cluster.remove(2, 150)
+    nodes.cluster.remove(2, 100)
     nodes.kill(2)
     nodes.ready()
     until(lambda: figures(node)["used_memory"] > DATA / 4, "the node to have the keys", 120)
     return node
+
+
+@contextlib.contextmanager
+def writing(node):
+    """Writes new keys meanwhile, and asserts that none is refused."""
+    def write_until_done():
+        for i in itertools.takewhile(lambda _: not is_done, itertools.count()):
+            write(node, f"new{i}:", 30_000, 2 * MIB)
+
+    is_done = False
+    with ThreadPoolExecutor() as pool:
+        writer = pool.submit(write_until_done)
+        try:
+            yield
+        finally:
+            is_done = True
+        writer.result()
 
 
 def discard_logs(nodes):
@@ -479,11 +506,10 @@ def test_a_smaller_node_replaces_a_member(scene, mode, way):
         nodes = filled_cluster(scene, mode, "EX", 9000, eviction__policy="volatile-lru")
     else:
         nodes = Containers(scene, mode, LARGE)
-        write(nodes.nodes[0], "big", 30_000, DATA)
+        write(nodes.nodes[0], IN_ONE_GROUP, 30_000, DATA)
     before = contents(nodes.nodes[0])
     node = replace_member(nodes)
-    # A node may apply the evictions of one group before it gets the next, and then needs no help.
-    assert ("snapshot deferred" if way == "snapshot" else DROPPED) in node.log() or (mode, way) == ("sharded", "log")
+    assert WAITS[way] in node.log()
     assert not wrong_keys(now := trimmed_contents(node, 0), before) and len(now) > len(before) / 4
     nodes.nodes[2:] = [node]
     assert_identical(nodes)
@@ -493,21 +519,19 @@ def test_a_smaller_node_replaces_a_member(scene, mode, way):
 @pytest.mark.parametrize("way", ["snapshot", "log"])
 @pytest.mark.parametrize("mode", ["replicated", "sharded"])
 def test_a_smaller_node_replaces_a_member_while_clients_write(scene, mode, way):
-    def write_until_replaced():
-        for i in itertools.takewhile(lambda _: not is_replaced, itertools.count()):
-            write(nodes.nodes[0], f"new{i}:", 30_000, 2 * MIB)
-
-    nodes, is_replaced = Containers(scene, mode, LARGE), False
-    write(nodes.nodes[0], "big", 30_000, DATA)
+    nodes = Containers(scene, mode, LARGE)
+    write(nodes.nodes[0], IN_ONE_GROUP if way == "log" else "big", 30_000, 2 * DATA)
     if way == "snapshot":
         discard_logs(nodes)
-    with ThreadPoolExecutor() as pool:
-        writer = pool.submit(write_until_replaced)
-        try:
-            replace_member(nodes)
-        finally:
-            is_replaced = True
-        writer.result()
+    with writing(nodes.nodes[0]):
+        node = replace_member(nodes)
+    assert WAITS[way] in node.log()
+    now = trimmed_contents(node, 0)
+    values = {key: value_of(int(re.search(rb"\d+$", key)[0]), 30_000) for key in now if not key.startswith(b"again")}
+    assert len(values) * 30_000 > DATA / 4
+    assert [key for key, value in values.items() if now[key][0] != hashlib.md5(value).digest()] == []
+    nodes.nodes[2:] = [node]
+    assert_identical(nodes)
 
 
 @pytest.mark.elections("3s")
@@ -534,7 +558,7 @@ def test_a_smaller_node_does_not_wait_forever_for_protected_keys_to_fit(scene, w
     before = contents(nodes.nodes[0])
     node = add_small_node(nodes)
     until(lambda: nodes.nodes[0].wire().ask("LOOM.CLUSTER", "REMOVE", nodes.cluster.name(2)) == "OK", "the removal")
-    until(lambda: ("snapshot deferred" if way == "snapshot" else DROPPED) in node.log(), "the wait", 120)
+    until(lambda: WAITS[way] in node.log(), "the wait", 120)
     until(lambda: nodes.cluster.name(2) not in nodes.cluster.status(0)["voters"][0] or REFUSED in node.log(),
           "the end of the wait", 240)
     assert node.ended(30) != 0 and REFUSED in node.log()
@@ -545,11 +569,16 @@ def test_a_smaller_node_does_not_wait_forever_for_protected_keys_to_fit(scene, w
 
 @pytest.mark.elections("3s")
 @pytest.mark.parametrize("mode", ["replicated", "sharded"])
-def test_members_keep_their_keys_if_all_limits_are_lowered_below_the_data(scene, mode):
+def test_members_keep_their_keys_if_all_limits_are_lowered_below_the_data(scene, mode, monkeypatch):
+    # Until the evictions are committed, the processes exceed their limits, and may refuse writes.
+    monkeypatch.setattr("kit.cluster.NOT_DONE", (*NOT_DONE, "OOM"))
     nodes = filled_cluster(scene, mode)
-    for node in nodes.nodes:
-        assert node.wire().ask("CONFIG", "SET", "maxmemory", "100mb", "server.process_memory_max", "220MiB") == "OK"
-    until(lambda: all(figures(node)["used_memory"] < 110 * MIB for node in nodes.nodes), "the evictions", 60)
+    with Clients(nodes.cluster, n=3, limit_s=30) as clients:
+        clients.wait(50)
+        for node in nodes.nodes:
+            assert node.wire().ask("CONFIG", "SET", "maxmemory", "100mb", "server.process_memory_max", "220MiB") == "OK"
+        until(lambda: all(figures(node)["used_memory"] < 110 * MIB for node in nodes.nodes), "the evictions", 60)
+        clients.wait(50)
     write(nodes.nodes[0], "more", 30_000, 50 * MIB)
     assert not [node for node in nodes.nodes if DROPPED in node.log()]
     assert_identical(nodes)

@@ -12,7 +12,7 @@
 static void await_keys(struct check *check, const char *how)
 {
     check->saved_state = check->state;
-    check->group->unfit_index = check->group->applied;
+    check->group->oversized_index = check->group->applied;
     STORE_RELAXED(check->awaits_keys, true);
     STORE_RELAXED(check->state, CHECK_QUARANTINED);
     LOG_WARN("check",
@@ -44,34 +44,41 @@ static void give_up_keys(struct check *check)
     pthread_mutex_unlock(&group->lock);
 }
 
-/* The keys are given up early only by a node that serves no group, and that has fallen behind.
- * Other nodes first use their reserve, because all of them may be short of memory at once. */
+/* The keys are given up early only by a node that has fallen behind, and that serves no group or
+ * is new in that one. Other nodes first use their reserve, because all of them may be short of
+ * memory at once. */
 void check_memory_poll(struct checks *all)
 {
     struct replica *r = all->c->replica;
     bool may_drop = !store_has_tier(r->store) && store_restore_phase(r->store) == RESTORE_OFF;
-    bool leads = false, lags = false, installs = false;
+    bool leads = false, lags = false, lags_as_new = false, installs = false;
 
     DATA_GROUPS_EACH (i, r) {
-        struct group *group = all->groups[i].group;
+        struct check *check = &all->groups[i];
+        struct group *group = check->group;
 
         stall_lock(&group->lock);
         if (group->member != NULL && group->raft != NULL) {
             bool follows = raft_leader(group->raft) != 0 && raft_state(group->raft) != RAFT_LEADER;
+            bool waits = group->member->memory_wait.until_ms != 0 &&
+                         group->applied < group->commit && (follows || check_is_behind(check));
 
+            check->is_new =
+                !group->member->voters.self || (check->is_new && group->applied < group->commit);
             may_drop &= !group->member->voters.sole;
             leads |= member_leads(group);
-            lags |= group->member->memory_wait.until_ms != 0 && group->applied < group->commit &&
-                    (follows || check_is_behind(&all->groups[i]));
+            lags |= waits;
+            lags_as_new |= waits && check->is_new;
             installs |= member_installing(group->member);
         }
         pthread_mutex_unlock(&group->lock);
     }
     STORE_RELAXED(all->may_drop_keys, may_drop);
-    bool is_due =
-        __atomic_exchange_n(&all->must_drop_keys, false, __ATOMIC_RELAXED) || (lags && !leads);
+    bool is_due = __atomic_exchange_n(&all->must_drop_keys, false, __ATOMIC_RELAXED) ||
+                  lags_as_new || (lags && !leads);
 
-    /* An installation ends only with a snapshot of this node. */
+    /* An installation ends only with a snapshot of this node. It needs no other node by now, so
+     * the groups that must drop their keys can wait for it. */
     if (!is_due || !may_drop || installs || !load_is_tight(0) || !load_could_evict(r->store))
         return;
     all->is_unfit = true; /* It keeps no list of the keys that it drops. */

@@ -95,6 +95,7 @@ struct check {
     uint64_t polled_commit; /* The commit index at the last check. */
     /* check_missing.c maintains the remaining members. */
     bool is_orphaned; /* True if this voter lacks keys, and no other can provide them. */
+    bool is_new;      /* True from joining the group until it votes and has applied its log. */
     bool is_unfit;    /* True if this copy can become neither current nor the valid one. */
     uint64_t moved_index, moved_ms; /* The applied index, and when it was last not stuck. */
     uint64_t leaderless_ms;         /* The last time at which the group had no leader. */
