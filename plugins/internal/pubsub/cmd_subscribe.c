@@ -115,8 +115,10 @@ static void subscribe_all(struct call *call, enum topic_kind kind)
                        call->argv[i].len, BROKER_NAME_MAX);
             return;
         }
-    s = subscriber_get(call);
-    for (uint32_t i = 1; s != NULL && i < call->argc; i++) {
+    if ((s = subscriber_get(call)) == NULL) return;
+    size_t old_bytes = s->bytes;
+
+    for (uint32_t i = 1; i < call->argc; i++) {
         pthread_mutex_lock(&b->lock);
         int rc = broker_subscribe(b, s, kind, call->argv[i]);
 
@@ -131,7 +133,7 @@ static void subscribe_all(struct call *call, enum topic_kind kind)
                        SUBSCRIBER_BYTES_MAX);
         else if (rc != 0) call_failed(call, rc);
     }
-    if (s != NULL) conn_memory_limit_growth(s->conn->loop);
+    if (s->bytes > old_bytes) conn_memory_limit_growth(s->conn->loop);
 }
 
 /* unsubscribe_one() removes one subscription and confirms it. `name` is NULL if the client had no

@@ -7,6 +7,7 @@
 #include "core/base/pack.h"
 
 #define DIGEST_INTERVAL_MS 1000u
+#define STEP_TOPICS 4096u /* Maximum number of counts that are resent or removed in one tick. */
 #define STEP_BYTES (256u << 10)
 #define HEAD_BYTES_MAX 17u
 
@@ -59,7 +60,7 @@ static void on_counted(void *arg, const struct topic *topic, int by)
     struct subscriber_counts *c = arg;
 
     c->digest += (uint64_t)by * topic_fingerprint(topic);
-    if (c->n_changes++ < COUNTS_PER_TICK) broadcast_count(c, topic);
+    broadcast_count(c, topic);
 }
 
 static void broadcast_digest(struct subscriber_counts *c, uint64_t now_ms)
@@ -91,7 +92,7 @@ static void round_step(struct subscriber_counts *c, uint64_t now_ms)
 {
     struct broker *b = c->broker;
 
-    for (size_t n = 0, bytes = 0; c->in_round && n < COUNTS_PER_TICK && bytes < STEP_BYTES;) {
+    for (size_t n = 0, bytes = 0; c->in_round && n < STEP_TOPICS && bytes < STEP_BYTES;) {
         const struct topic *topic = b->cursor;
 
         if (topic != NULL) {
@@ -217,7 +218,7 @@ static int receive_digest(struct subscriber_counts *c, struct counts_node *at, s
 
     if (u->bad) return LOOM_E_INVALID;
     at->sweeps = true;
-    node_sweep(c, at, COUNTS_PER_TICK);
+    node_sweep(c, at, STEP_TOPICS);
     if (at->sweeps || digest == at->digest || c->cluster == NULL) return 0;
     struct pack p = frame_begin(c, head, COUNTS_FRAME_RESYNC);
 
@@ -275,14 +276,13 @@ void subscriber_counts_tick(struct subscriber_counts *c, uint64_t now_ms)
 {
     if (__atomic_load_n(&c->broker, __ATOMIC_ACQUIRE) == NULL) return;
     pthread_mutex_lock(&c->broker->lock);
-    c->n_changes = 0;
     if (c->cluster != NULL && c->in_round) round_step(c, now_ms);
     else if (c->cluster != NULL && c->digest != 0 && now_ms >= c->sent_ms + DIGEST_INTERVAL_MS)
         broadcast_digest(c, now_ms);
     for (struct counts_node *at = c->nodes; at < c->nodes + CLUSTER_NODES_MAX; at++) {
         if (at->id == 0) continue;
-        if (now_ms >= at->received_ms + COUNTS_EXPIRY_MS) node_expire(c, at, COUNTS_PER_TICK);
-        else node_sweep(c, at, COUNTS_PER_TICK);
+        if (now_ms >= at->received_ms + COUNTS_EXPIRY_MS) node_expire(c, at, STEP_TOPICS);
+        else node_sweep(c, at, STEP_TOPICS);
     }
     pthread_mutex_unlock(&c->broker->lock);
 }

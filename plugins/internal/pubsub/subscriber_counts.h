@@ -3,10 +3,9 @@
  * sent to every node.
  *
  * A node broadcasts each change of a count immediately, and a digest of all its counts every
- * second. Frames can be lost, and a flood of changes is not sent, because it would occupy every
- * node. If a receiver's copy has a different digest, it requests a resynchronization round. The
- * sender then broadcasts all its counts again, a limited number per tick (anti-entropy; Demers et
- * al., 1987). The counts of a node that stops sending are discarded.
+ * second. Frames can be lost. If a receiver's copy has a different digest, it requests a
+ * resynchronization round. The sender then broadcasts all its counts again, a limited number per
+ * tick (anti-entropy; Demers et al., 1987). The counts of a node that stops sending are discarded.
  *
  *   BROADCAST_SUBSCRIBER_COUNTS   u8 enum counts_frame | u64 id of the sender | payload for that
  *   frame type
@@ -20,8 +19,6 @@
 
 /* Time without frames from a node after which its counts are discarded. */
 #define COUNTS_EXPIRY_MS 3000u
-/* Maximum number of changes that are sent, and of counts that are resent or removed, per tick. */
-#define COUNTS_PER_TICK 4096u
 
 enum counts_frame {
     COUNTS_FRAME_COUNT, /* The payload is: u8 topic_kind | u32 subscriptions | name. */
@@ -52,7 +49,6 @@ struct subscriber_counts {
     struct cluster *cluster; /* If NULL, no frames are sent. */
     /* Digest of this node's own counts, and the time when it was last broadcast. */
     uint64_t digest, sent_ms;
-    uint64_t n_changes; /* Number of changes of its own counts since the last tick. */
     bool in_round;
     enum topic_kind round_kind; /* The list that broker->cursor iterates over during a round. */
     struct index remote_counts;
