@@ -32,7 +32,7 @@ LIST_HEAD(subscriber_list, subscriber);
 
 struct topic {
     struct index_node node; /* Must be the first member. */
-    LIST_ENTRY(topic) of_kind, of_prefix;
+    LIST_ENTRY(topic) of_kind, of_prefix, of_unsent;
     struct subscription_list subscriptions;
     struct topic_list patterns; /* For a prefix, the patterns that begin with it. */
     struct topic *prefix;       /* For a pattern, its literal prefix. */
@@ -42,6 +42,7 @@ struct topic {
     enum topic_kind kind;
     /* True once an ioredis Cluster has subscribed on this node, or on another node. */
     bool has_ioredis_cluster, has_remote_ioredis_cluster;
+    bool is_unsent; /* True while it is in subscriber_counts.unsent. */
     char name[];
 };
 
@@ -94,7 +95,7 @@ struct broker {
     /* Position of an incremental iteration over one of all[]. It advances if its topic is freed. */
     struct topic *cursor;
     /* Called after a topic's n_subscriptions has changed by `by`. */
-    void (*counted)(void *arg, const struct topic *topic, int by);
+    void (*counted)(void *arg, struct topic *topic, int by);
     void *counted_arg;
     struct mailbox mailboxes[SERVER_LOOPS_MAX];
     /* The following members may be read with LOAD_RELAXED() without the lock. */

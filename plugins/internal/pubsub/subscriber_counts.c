@@ -55,12 +55,27 @@ static void broadcast_count(const struct subscriber_counts *c, const struct topi
                          (struct loom_slice[]){packed(&p), topic_name(topic)}, 2);
 }
 
-static void on_counted(void *arg, const struct topic *topic, int by)
+static void on_counted(void *arg, struct topic *topic, int by)
 {
     struct subscriber_counts *c = arg;
 
     c->digest += (uint64_t)by * topic_fingerprint(topic);
-    broadcast_count(c, topic);
+    if (topic->is_unsent) LIST_REMOVE(topic, of_unsent);
+    topic->is_unsent = c->n_changes++ >= COUNTS_FLOOD_CHANGES && topic->n_subscriptions > 1;
+    if (topic->is_unsent) LIST_INSERT_HEAD(&c->unsent, topic, of_unsent);
+    else broadcast_count(c, topic);
+}
+
+static void broadcast_unsent(struct subscriber_counts *c)
+{
+    struct topic *topic;
+
+    LIST_FOREACH (topic, &c->unsent, of_unsent) {
+        topic->is_unsent = false;
+        broadcast_count(c, topic);
+    }
+    LIST_INIT(&c->unsent);
+    c->n_changes = 0;
 }
 
 static void broadcast_digest(struct subscriber_counts *c, uint64_t now_ms)
@@ -276,6 +291,7 @@ void subscriber_counts_tick(struct subscriber_counts *c, uint64_t now_ms)
 {
     if (__atomic_load_n(&c->broker, __ATOMIC_ACQUIRE) == NULL) return;
     pthread_mutex_lock(&c->broker->lock);
+    if (c->cluster != NULL) broadcast_unsent(c);
     if (c->cluster != NULL && c->in_round) round_step(c, now_ms);
     else if (c->cluster != NULL && c->digest != 0 && now_ms >= c->sent_ms + DIGEST_INTERVAL_MS)
         broadcast_digest(c, now_ms);

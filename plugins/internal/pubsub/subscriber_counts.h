@@ -2,7 +2,8 @@
  * PUBLISH report cluster-wide numbers. The counts do not affect delivery, because every message is
  * sent to every node.
  *
- * A node broadcasts each change of a count immediately, and a digest of all its counts every
+ * A node broadcasts each change of a count immediately. In a flood of changes, which would occupy
+ * every node, it sends a count above 1 only once per tick. A digest of all its counts follows every
  * second. Frames can be lost. If a receiver's copy has a different digest, it requests a
  * resynchronization round. The sender then broadcasts all its counts again, a limited number per
  * tick (anti-entropy; Demers et al., 1987). The counts of a node that stops sending are discarded.
@@ -19,6 +20,7 @@
 
 /* Time without frames from a node after which its counts are discarded. */
 #define COUNTS_EXPIRY_MS 3000u
+#define COUNTS_FLOOD_CHANGES 4096u /* More changes than this in one tick are a flood. */
 
 enum counts_frame {
     COUNTS_FRAME_COUNT, /* The payload is: u8 topic_kind | u32 subscriptions | name. */
@@ -49,6 +51,8 @@ struct subscriber_counts {
     struct cluster *cluster; /* If NULL, no frames are sent. */
     /* Digest of this node's own counts, and the time when it was last broadcast. */
     uint64_t digest, sent_ms;
+    uint64_t n_changes;       /* Number of changes of its own counts since the last tick. */
+    struct topic_list unsent; /* The topics whose counts the next tick sends. */
     bool in_round;
     enum topic_kind round_kind; /* The list that broker->cursor iterates over during a round. */
     struct index remote_counts;

@@ -99,19 +99,31 @@ static void ignore_listener(struct cluster *cluster, enum broadcast_topic topic,
     (void)cluster, (void)topic, (void)on_message, (void)arg;
 }
 
-Test(counts, a_flood_of_changes_is_left_to_the_digest)
+static void change(struct topic *topic, int by, uint32_t n_times)
+{
+    while (n_times-- > 0) {
+        topic->n_subscriptions += (uint32_t)by;
+        broker.counted(broker.counted_arg, topic, by);
+    }
+}
+
+Test(counts, a_flood_of_changes_is_sent_once_per_tick)
 {
     const struct broadcast_ops ops = {.listen = ignore_listener, .to_all = count_frame, .self = own_id};
     struct topic *topic = broker_topic(&broker, TOPIC_CHANNEL, slice_of("news", 4));
 
     subscriber_counts_attach(&counts, &broker, &ops, (struct cluster *)(void *)&n_sent);
-    for (uint32_t i = 0; i < 10 * COUNTS_PER_TICK; i++) broker.counted(broker.counted_arg, topic, 1);
-    cr_expect_eq(n_sent, COUNTS_PER_TICK);
-    subscriber_counts_tick(&counts, 5000);
-    cr_expect_eq(n_sent, COUNTS_PER_TICK + 1, "the digest is missing");
-    broker.counted(broker.counted_arg, topic, 1);
-    cr_expect_eq(n_sent, COUNTS_PER_TICK + 2);
+    change(topic, 1, 10 * COUNTS_FLOOD_CHANGES);
+    cr_expect_eq(n_sent, COUNTS_FLOOD_CHANGES);
+    subscriber_counts_tick(&counts, 1);
+    cr_expect_eq(n_sent, COUNTS_FLOOD_CHANGES + 1);
+
+    /* The counts 1 and 0 do not wait, so the tick never sees a topic that has been freed. */
+    n_sent = 0;
+    change(topic, -1, 10 * COUNTS_FLOOD_CHANGES);
     broker_trim(&broker, topic);
+    subscriber_counts_tick(&counts, 2);
+    cr_expect_eq(n_sent, COUNTS_FLOOD_CHANGES + 2);
 }
 
 Test(counts, damaged_frames_are_refused)
