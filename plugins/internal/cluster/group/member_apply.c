@@ -269,9 +269,11 @@ static void retry_later(struct group *group)
 
 /* may_skip_wait() returns true while the data exceed their limit, as after it was lowered, but have
  * hardly grown since memory ran out. The evictions that end the shortage are among the entries. */
-static bool may_skip_wait(const struct store *store, uint64_t *start_bytes, uint64_t bytes)
+static bool may_skip_wait(const struct group *group, uint64_t *start_bytes, uint64_t bytes)
 {
-    if (!load_could_evict(store)) return false;
+    const struct store *store = group->replica->store;
+
+    if (member_installing(group->member) || !load_could_evict(store)) return false;
     uint64_t used_bytes = store_used_bytes(store), least_bytes = LOAD_RELAXED(*start_bytes);
 
     if (least_bytes == 0 || used_bytes < least_bytes)
@@ -286,8 +288,8 @@ bool member_prepay(struct group *group, uint64_t bytes)
     bool is_available = mem_is_available(bytes);
 
     if (is_available && LOAD_RELAXED(*start_bytes) != 0) STORE_RELAXED(*start_bytes, 0);
-    bool may_go_on = is_available ? bytes <= MEM_STEP_BYTES
-                                  : may_skip_wait(group->replica->store, start_bytes, bytes);
+    bool may_go_on =
+        is_available ? bytes <= MEM_STEP_BYTES : may_skip_wait(group, start_bytes, bytes);
 
     if (may_go_on || mem_prepay(bytes, 0)) {
         wait->until_ms = 0;
