@@ -44,14 +44,23 @@ static void give_up_keys(struct check *check)
     pthread_mutex_unlock(&group->lock);
 }
 
-/* The keys are given up early only by a node that has fallen behind, and that serves no group or
- * is new in that one. Other nodes first use their reserve, because all of them may be short of
- * memory at once. */
+static bool has_other_copy(struct check *check)
+{
+    struct check_voter *voters[RAFT_MEMBERS_MAX];
+
+    for (uint32_t i = 0, n = check_voters(check, true, voters); i < n; i++)
+        if (voters[i]->state == CHECK_CONSISTENT && !voters[i]->is_unfit) return true;
+    return false;
+}
+
+/* The keys are given up early by a node that has fallen behind and serves no group. If it lags as a
+ * new member, it is enough that others can take over its groups. Other nodes first use their
+ * reserve, because all of them may be short of memory at once. */
 void check_memory_poll(struct checks *all)
 {
     struct replica *r = all->c->replica;
     bool may_drop = !store_has_tier(r->store) && store_restore_phase(r->store) == RESTORE_OFF;
-    bool leads = false, lags = false, lags_as_new = false, installs = false;
+    bool leads = false, is_needed = false, lags = false, lags_as_new = false, installs = false;
 
     DATA_GROUPS_EACH (i, r) {
         struct check *check = &all->groups[i];
@@ -67,6 +76,7 @@ void check_memory_poll(struct checks *all)
                 !group->member->voters.self || (check->is_new && group->applied < group->commit);
             may_drop &= !group->member->voters.sole;
             leads |= member_leads(group);
+            is_needed |= member_leads(group) && !has_other_copy(check);
             lags |= waits;
             lags_as_new |= waits && check->is_new;
             installs |= member_installing(group->member);
@@ -75,7 +85,7 @@ void check_memory_poll(struct checks *all)
     }
     STORE_RELAXED(all->may_drop_keys, may_drop);
     bool is_due = __atomic_exchange_n(&all->must_drop_keys, false, __ATOMIC_RELAXED) ||
-                  lags_as_new || (lags && !leads);
+                  (lags_as_new && !is_needed) || (lags && !leads);
 
     /* An installation ends only with a snapshot of this node. It needs no other node by now, so
      * the groups that must drop their keys can wait for it. */
