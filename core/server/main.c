@@ -113,7 +113,7 @@ int main(int argc, char **argv)
     struct config_args args;
     struct error error = {0};
 
-    process_keep_arguments(argv);
+    process_argv = argv;
     if (config_args_parse(argc, argv, &args, &error) != 0) return report_failure(&error);
     args.errors = &(struct ini_errors){.report = print_error};
     switch (args.mode) {

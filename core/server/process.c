@@ -1,38 +1,58 @@
-/* This file limits the resident memory, and restarts the process (see process.h). */
+/* This file limits the resident memory of the process (see process.h). */
 #include "core/server/process.h"
 
-#include <limits.h>
-#include <signal.h>
 #include <sys/param.h>
-#include <unistd.h>
 
+#include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
 #include "core/server/sizing.h"
 #include "core/store/compact.h"
+#include "core/store/pool.h"
 
 #define MEASURE_INTERVAL_MS 100
+#define STALL_MS 10000 /* A failover may interrupt the evictions for less than this time. */
 #define SOCKET_BYTES UINT64_C(2048) /* The kernel's memory for a socket, without its buffers. */
 
+char **process_argv;
+
 static uint64_t excess_of(uint64_t bytes, uint64_t most) { return bytes > most ? bytes - most : 0; }
+
+/* can_shrink() returns true if evictions can bring the process within the operator's limit. */
+static bool can_shrink(const struct server *server)
+{
+    return sizing_given_limit(server->config) >= sizing_least_process_bytes(server->config) &&
+           pool_evicts(store_pool(server->store, 0));
+}
+
+/* awaits_data() returns true while the data is still too large for a lowered limit, which would
+ * only refuse writes. A limit that the operator has given waits only while the data shrinks. */
+static bool awaits_data(const struct server *server, uint64_t limit, uint64_t spare_bytes)
+{
+    static uint64_t least_bytes, shrank_ms; /* The smallest size during the wait, and its time. */
+    const struct mem_limit now = mem_limit_get();
+    uint64_t bytes = mem_account_used(MEM_ACCOUNT_DATA) + now.unaccounted_bytes;
+    bool is_lowered = limit != 0 && (now.limit_bytes == 0 || limit < now.limit_bytes);
+
+    if (bytes < least_bytes) least_bytes = bytes, shrank_ms = clock_boot_ms();
+    if (is_lowered && server->store != NULL && bytes + spare_bytes > limit &&
+        (sizing_given_limit(server->config) == 0 ||
+         (can_shrink(server) && clock_boot_ms() < shrank_ms + STALL_MS)))
+        return true;
+    least_bytes = UINT64_MAX;
+    return false;
+}
 
 void process_apply_limit(const struct server *server)
 {
     const struct config *config = server->config;
     const struct sizing_parts parts = sizing_divide(config, config->server.process_memory_bytes);
-    const struct mem_limit now = mem_limit_get();
     uint64_t limit = config->server.process_memory_bytes - parts.kernel_bytes;
 
-    /* A limit that follows a lowered storage.max_memory falls only as fast as the data shrinks. */
-    if (limit != 0 && sizing_given_limit(config) == 0 && server->store != NULL) {
-        uint64_t above = now.limit_bytes != 0 ? excess_of(now.limit_bytes, limit) : UINT64_MAX;
-        uint64_t data = excess_of(mem_account_used(MEM_ACCOUNT_DATA) + now.unaccounted_bytes,
-                                  config->storage.max_memory_bytes / 4 * 5);
-
-        limit += MIN(data, above);
-    }
-    mem_limit_set(limit, limit != 0 ? parts.reserve_bytes : 0);
+    if (awaits_data(server, limit, parts.work_bytes + parts.reserve_bytes))
+        mem_limit_set(mem_limit_get().limit_bytes, mem_limit_get().reserve_bytes);
+    else mem_limit_set(limit, limit != 0 ? parts.reserve_bytes : 0);
 }
 
 /* charge_sockets() counts the kernel's memory for sockets as far as no client is charged for it,
@@ -89,21 +109,4 @@ void process_watch_memory(struct server *server)
     uv_timer_init(&server->uv, &server->memory_timer);
     server->memory_timer.data = server;
     uv_timer_start(&server->memory_timer, on_memory_timer, 0, MEASURE_INTERVAL_MS);
-}
-
-static char **kept_argv;
-
-void process_keep_arguments(char **argv) { kept_argv = argv; }
-
-void process_restart(void)
-{
-    /* The real path is used because executing /proc/self/exe would rename the process to "exe". */
-    char path[PATH_MAX];
-    sigset_t none;
-
-    if (kept_argv == NULL || uv_exepath(path, &(size_t){sizeof path}) != 0) return;
-    /* Unblock all signals, because the new program inherits the calling thread's signal mask. */
-    sigemptyset(&none);
-    pthread_sigmask(SIG_SETMASK, &none, NULL);
-    execv(path, kept_argv);
 }

@@ -1,4 +1,6 @@
 /* This file defines the cluster module and its startup and shutdown steps. */
+#include <limits.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -125,6 +127,21 @@ static void report_members(void *server, const char *description)
                  description);
 }
 
+/* restart_process() executes the program again in this process, without flushing anything. It
+ * returns only on failure. */
+static void restart_process(void)
+{
+    /* The real path is used because executing /proc/self/exe would rename the process to "exe". */
+    char path[PATH_MAX];
+    sigset_t none;
+
+    if (process_argv == NULL || uv_exepath(path, &(size_t){sizeof path}) != 0) return;
+    /* Unblock all signals, because the new program inherits the calling thread's signal mask. */
+    sigemptyset(&none);
+    pthread_sigmask(SIG_SETMASK, &none, NULL);
+    execv(path, process_argv);
+}
+
 static int clustering_join(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
@@ -149,7 +166,7 @@ static int clustering_join(struct server *server, struct error *error)
                                         .redirect = own->routing == CONFIG_ROUTING_REDIRECT,
                                         .exec_by_group = own->exec_by_group,
                                         .auto_rejoin = own->auto_rejoin,
-                                        .restart = process_restart,
+                                        .restart = restart_process,
                                         .secret = *own->secret != '\0' ? own->secret : NULL,
                                         .second_secret = own->second_secret,
                                         .wake = bus_wake,
