@@ -68,6 +68,7 @@ static void view_node(const struct group *group, uint64_t id, enum plan_role rol
     *node = (struct plan_node){.id = id, .role = role, .lost = is_lost(c, id)};
     node->domain = domain_of(c->reconciler, id);
     if (role == PLAN_LEARNER) node->catching = raft_catch_up(group->raft, id);
+    if (role != PLAN_OUTSIDE) node->lacks_data = check_lacks_data(group, id);
     if (!peer_is_present(peer)) return;
     node->linked = true;
     if (role == PLAN_OUTSIDE) return;
@@ -76,7 +77,6 @@ static void view_node(const struct group *group, uint64_t id, enum plan_role rol
     node->lag = group->last_index - raft_match_index(group->raft, id);
     node->responsive = echo->term == view->term && echo->ms + c->settings.election_ms >= now_ms;
     node->has_backlog = check_has_backlog(group, id);
-    node->lacks_data = check_lacks_data(group, id);
     node->may_lead = !peer->stopping && check_may_lead(group, id);
 }
 

@@ -271,7 +271,8 @@ static struct plan plan_replaced(const struct plan_view *view, const struct plan
 }
 
 /* keep_copy() postpones a removal that would leave fewer usable copies. A voter's log does not show
- * whether its keys fit into its memory. */
+ * whether its keys fit into its memory. If such a voter is down, it is removed instead, because it
+ * would only raise the quorum. It is added again when it returns. */
 static struct plan keep_copy(const struct plan_view *view, const struct plan_desired *desired,
                              struct plan plan)
 {
@@ -280,9 +281,9 @@ static struct plan keep_copy(const struct plan_view *view, const struct plan_des
     if (node == NULL || node->role != PLAN_VOTER || !is_live(view, node) || node->lacks_data)
         return plan;
     for (const struct plan_node *at = view->nodes; at < view->nodes + view->n; at++)
-        if (at->lacks_data && at->role == PLAN_VOTER && is_live(view, at) &&
-            plan_is_desired(desired, at->id))
-            return (struct plan){PLAN_WAIT_DATA, at->id};
+        if (at->lacks_data && at->role == PLAN_VOTER && plan_is_desired(desired, at->id))
+            return at->linked ? (struct plan){PLAN_WAIT_DATA, at->id}
+                              : safe_change(view, PLAN_REMOVE, at);
     return plan;
 }
 

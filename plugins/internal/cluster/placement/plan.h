@@ -17,7 +17,7 @@
  *   a read replica is missing                        add it as a learner, which it remains
  *   the members are as desired                       transfer leadership to the preferred node
  *
- * A voter that has the data is not removed while a desired voter that responds lacks them.
+ * A voter that has the data is not removed while a desired voter lacks them.
  *
  * Three properties hold for every input. No membership change starts while another is in progress.
  * After a change, a majority of the voters is responsive. The same inputs give the same plan. A

@@ -95,6 +95,8 @@ static const struct {
     {"1v 2vB 3v", "213", "", PLAN_WAIT_PREFERRED, 2},
     {"1v 2vq 3v", "213", "", PLAN_WAIT_PREFERRED, 2},
     {"1v 2v 3v 4ve", "124", "", PLAN_WAIT_DATA, 4},
+    {"1v 2v 3v 4veq", "124", "", PLAN_WAIT_DATA, 4},
+    {"1v 2v 3v 4ved", "124", "", PLAN_REMOVE, 4},
     {"1v 2v 3vd 4ve", "124", "", PLAN_REMOVE, 3},
     {"1v 2v 3ve 4ve", "124", "", PLAN_REMOVE, 3},
     {"1v 2vp 3v", "213", "", PLAN_WAIT_PREFERRED, 2},
