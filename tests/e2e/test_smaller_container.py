@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from kit import cgroup, launcher
-from kit.cluster import NOT_DONE, Clients
-from kit.containers import Containers, figures, value_of, write
+from kit.cluster import Clients
+from kit.containers import MODES, Containers, figures, value_of, write
 from kit.durable import ask_all, save
 from kit.pressure import MIB
 from kit.row_service import RowService
@@ -25,6 +25,7 @@ EVICTED = "keys were evicted while they were loaded"
 REFUSED = "not enough memory to load the data"
 ADOPTED = "did not fit on this node have been evicted"
 DROPPED = "continues without its keys"
+TIMED_OUT = "not enough memory for replicated data"
 WAITS = {"snapshot": "snapshot deferred", "log": DROPPED}
 # A new member that applies the evictions of one group before it gets the next would need no help with spread keys.
 IN_ONE_GROUP = "{big}"
@@ -559,28 +560,34 @@ def test_a_smaller_node_does_not_wait_forever_for_protected_keys_to_fit(scene, w
     node = add_small_node(nodes)
     until(lambda: nodes.nodes[0].wire().ask("LOOM.CLUSTER", "REMOVE", nodes.cluster.name(2)) == "OK", "the removal")
     until(lambda: WAITS[way] in node.log(), "the wait", 120)
-    until(lambda: nodes.cluster.name(2) not in nodes.cluster.status(0)["voters"][0] or REFUSED in node.log(),
-          "the end of the wait", 240)
-    assert node.ended(30) != 0 and REFUSED in node.log()
+    assert node.ended(240) != 0 and REFUSED in node.log()
+    until(lambda: sorted(nodes.cluster.status(0)["voters"][0]) == [nodes.cluster.name(i) for i in range(3)],
+          "the former voters to be the only ones")
     until(lambda: nodes.nodes[0].wire().ask("SET", "written", 1) == "OK", "a write")
-    now = contents(nodes.nodes[0])
+
+    # With more memory, the node completes the replacement.
+    node = restart(nodes, LARGE, 3)
+    nodes.cluster.remove(2, 100)
+    now = contents(node)
     assert [key for key in before if key.startswith(b"big") and now.get(key) != before[key]] == []
 
 
 @pytest.mark.elections("3s")
-@pytest.mark.parametrize("mode", ["replicated", "sharded"])
-def test_members_keep_their_keys_if_all_limits_are_lowered_below_the_data(scene, mode, monkeypatch):
-    # Until the evictions are committed, the processes exceed their limits, and may refuse writes.
-    monkeypatch.setattr("kit.cluster.NOT_DONE", (*NOT_DONE, "OOM"))
-    nodes = filled_cluster(scene, mode)
-    with Clients(nodes.cluster, n=3, limit_s=30) as clients:
-        clients.wait(50)
-        for node in nodes.nodes:
-            assert node.wire().ask("CONFIG", "SET", "maxmemory", "100mb", "server.process_memory_max", "220MiB") == "OK"
-        until(lambda: all(figures(node)["used_memory"] < 110 * MIB for node in nodes.nodes), "the evictions", 60)
-        clients.wait(50)
-    write(nodes.nodes[0], "more", 30_000, 50 * MIB)
-    assert not [node for node in nodes.nodes if DROPPED in node.log()]
+def test_a_member_that_leads_one_group_gives_up_its_keys_as_soon_as_it_lags_in_another(scene):
+    nodes = Containers(scene, "sharded", LARGE)
+    nodes.kill(2)
+    nodes.ready()
+    for _ in range(10):  # The member becomes a leader while it applies these writes, which fit.
+        write(nodes.nodes[0], IN_ONE_GROUP, 30_000, DATA // 10)
+    write(nodes.nodes[0], IN_ONE_GROUP, 30_000, DATA)
+    other = 3 if nodes.nodes[0].wire().ask("CLUSTER", "KEYSLOT", IN_ONE_GROUP) < 8192 else 0
+    node, name = nodes.start(2, SMALL), nodes.cluster.name(2)
+    until(lambda: nodes.nodes[0].wire().ask("LOOM.CLUSTER", "TRANSFER", other, name) and
+          nodes.cluster.status(0)["leaders"][other] == name, "the member to lead")
+    assert DROPPED not in node.log()
+    until(lambda: DROPPED in node.log(), "the member to give up its keys", 120)
+    assert TIMED_OUT not in node.log()
+    nodes.ready()
     assert_identical(nodes)
 
 
@@ -588,3 +595,54 @@ def test_members_keep_their_keys_if_all_limits_are_lowered_below_the_data(scene,
 def test_a_member_refuses_to_start_if_no_leader_may_evict(scene):
     nodes = filled_cluster(scene, "replicated", eviction__policy="none")
     assert_refuses(nodes, nodes.by_role()[-1])
+
+
+# ---- the limit is lowered at run time ----
+
+
+def lower_limits(nodes):
+    for node in nodes.nodes:
+        assert node.wire().ask("CONFIG", "SET", "server.process_memory_max", "220MiB") == "OK"
+
+
+def await_evictions(nodes):
+    def is_within_limit(now):
+        return now["used_memory"] < 1.1 * now["maxmemory"] and 0 < now["mem_available"] < 220 * MIB
+
+    until(lambda: all(is_within_limit(figures(node)) for node in nodes.nodes), "the evictions", 60)
+
+
+@pytest.mark.elections("3s")
+@pytest.mark.parametrize("mode", MODES)
+def test_no_write_is_refused_if_all_limits_are_lowered_below_the_data(scene, mode):
+    nodes = Containers(scene, mode, LARGE)
+    write(nodes.nodes[0], "big", 30_000, DATA * (3 if mode == "cache" else 1))
+    with writing(nodes.nodes[0]):
+        lower_limits(nodes)
+        await_evictions(nodes)
+    write(nodes.nodes[0], "more", 30_000, 50 * MIB)
+    assert not [node for node in nodes.nodes if DROPPED in node.log() or "limit reached" in node.log()]
+    if mode in ("replicated", "sharded"):
+        assert_identical(nodes)
+
+
+@pytest.mark.elections("3s")
+@pytest.mark.parametrize("mode", ["replicated", "sharded"])
+def test_members_that_have_no_memory_left_keep_their_keys_when_the_evictions_begin(scene, mode):
+    nodes = filled_cluster(scene, mode, eviction__policy="none")
+    lower_limits(nodes)
+    assert nodes.nodes[0].wire().ask("SET", "k", "v").startswith("OOM")
+    assert nodes.nodes[0].wire().ask("CONFIG", "SET", "eviction.policy", "lru") == "OK"
+    await_evictions(nodes)
+    write(nodes.nodes[0], "more", 30_000, 50 * MIB)
+    assert not [node for node in nodes.nodes if DROPPED in node.log()]
+    assert_identical(nodes)
+
+
+@pytest.mark.elections("3s")
+def test_a_lowered_limit_takes_effect_if_the_evictions_cannot_be_committed(scene):
+    nodes = filled_cluster(scene, "replicated")
+    for i in 1, 2:
+        nodes.kill(i)
+    assert nodes.nodes[0].wire().ask("CONFIG", "SET", "server.process_memory_max", "300MiB") == "OK"
+    until(lambda: "limit reached" in nodes.nodes[0].log(), "the limit to take effect", 30)

@@ -44,24 +44,27 @@ static void give_up_keys(struct check *check)
     pthread_mutex_unlock(&group->lock);
 }
 
+/* has_other_copy() returns true if another voter has the group's keys, and can keep them. */
 static bool has_other_copy(struct check *check)
 {
     struct check_voter *voters[RAFT_MEMBERS_MAX];
 
     for (uint32_t i = 0, n = check_voters(check, true, voters); i < n; i++)
-        if (voters[i]->state == CHECK_CONSISTENT && !voters[i]->is_unfit) return true;
+        if (voters[i]->state == CHECK_CONSISTENT && !voters[i]->is_unfit &&
+            !voters[i]->exceeds_limit)
+            return true;
     return false;
 }
 
-/* The keys are given up early by a node that has fallen behind and serves no group. If it lags as a
- * new member, it is enough that others can take over its groups. Other nodes first use their
- * reserve, because all of them may be short of memory at once. */
+/* A node that has fallen behind gives up its keys early if others can take over the groups that it
+ * leads. Otherwise it first uses its reserve, because all nodes may be short of memory at once. */
 void check_memory_poll(struct checks *all)
 {
     struct replica *r = all->c->replica;
     bool may_drop = !store_has_tier(r->store) && store_restore_phase(r->store) == RESTORE_OFF;
-    bool leads = false, is_needed = false, lags = false, lags_as_new = false, installs = false;
+    bool is_needed = false, lags = false, installs = false;
 
+    all->exceeds_limit = load_exceeds_limit(r->store);
     DATA_GROUPS_EACH (i, r) {
         struct check *check = &all->groups[i];
         struct group *group = check->group;
@@ -69,23 +72,18 @@ void check_memory_poll(struct checks *all)
         stall_lock(&group->lock);
         if (group->member != NULL && group->raft != NULL) {
             bool follows = raft_leader(group->raft) != 0 && raft_state(group->raft) != RAFT_LEADER;
-            bool waits = group->member->memory_wait.until_ms != 0 &&
-                         group->applied < group->commit && (follows || check_is_behind(check));
 
-            check->is_new =
-                !group->member->voters.self || (check->is_new && group->applied < group->commit);
             may_drop &= !group->member->voters.sole;
-            leads |= member_leads(group);
             is_needed |= member_leads(group) && !has_other_copy(check);
-            lags |= waits;
-            lags_as_new |= waits && check->is_new;
+            lags |= group->member->memory_wait.until_ms != 0 && group->applied < group->commit &&
+                    (follows || check_is_behind(check));
             installs |= member_installing(group->member);
         }
         pthread_mutex_unlock(&group->lock);
     }
     STORE_RELAXED(all->may_drop_keys, may_drop);
-    bool is_due = __atomic_exchange_n(&all->must_drop_keys, false, __ATOMIC_RELAXED) ||
-                  (lags_as_new && !is_needed) || (lags && !leads);
+    bool is_due =
+        __atomic_exchange_n(&all->must_drop_keys, false, __ATOMIC_RELAXED) || (lags && !is_needed);
 
     /* An installation ends only with a snapshot of this node. It needs no other node by now, so
      * the groups that must drop their keys can wait for it. */

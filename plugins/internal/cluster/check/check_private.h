@@ -38,6 +38,7 @@ struct check_voter {
     bool is_unfit;           /* The voter's value of check.is_unfit. */
     bool is_unsaved_evictor; /* See missing_is_unsaved_evictor(). */
     bool keeps_up;           /* The voter's value of check.keeps_up. */
+    bool exceeds_limit;      /* The voter's value of checks.exceeds_limit. */
     uint64_t first_commit;   /* This node's commit index when it created the record. */
     uint64_t confirmed_index;      /* The voter's value of check.confirmed_index. */
     uint64_t applied, reported_ms; /* Its applied index, and the time of its last report. */
@@ -95,7 +96,6 @@ struct check {
     uint64_t polled_commit; /* The commit index at the last check. */
     /* check_missing.c maintains the remaining members. */
     bool is_orphaned; /* True if this voter lacks keys, and no other can provide them. */
-    bool is_new;      /* True from joining the group until it votes and has applied its log. */
     bool is_unfit;    /* True if this copy can become neither current nor the valid one. */
     uint64_t moved_index, moved_ms; /* The applied index, and when it was last not stuck. */
     uint64_t leaderless_ms;         /* The last time at which the group had no leader. */
@@ -122,6 +122,7 @@ struct checks {
     bool is_unfit; /* True once this node has proved unable to be the evictor of some group. */
     uint64_t settled_ms;                /* The time from which it may become an evictor. */
     bool may_drop_keys, must_drop_keys; /* These relaxed atomics are for check_memory.c. */
+    bool exceeds_limit; /* The last result of load_exceeds_limit(), on the cluster thread. */
     char *report;
     /* Atomic counters. See struct check_view. */
     uint64_t n_compared, n_scrubs, n_divergences, n_reinstalls;

@@ -23,7 +23,8 @@ enum {
     REPORT_FORCED = 8, /* An operator ordered that snapshot request. */
     REPORT_UNFIT = 16,
     REPORT_UNSAVED_EVICTOR = 32,
-    REPORT_KEEPS_UP = 64
+    REPORT_KEEPS_UP = 64,
+    REPORT_EXCEEDS_LIMIT = 128
 };
 
 size_t check_report_bytes_max(const struct checks *all)
@@ -43,6 +44,7 @@ static void pack_state(const struct check *check, const struct check_voter *to, 
     if (check->is_unfit) flags |= REPORT_UNFIT;
     if (missing_is_unsaved_evictor(check)) flags |= REPORT_UNSAVED_EVICTOR;
     if (check->keeps_up) flags |= REPORT_KEEPS_UP;
+    if (check->all->exceeds_limit) flags |= REPORT_EXCEEDS_LIMIT;
     if (check->scrub.asked) flags |= REPORT_ASKS_SCRUB;
     if (check->source == to->id && !member_installing(check->group->member))
         flags |= REPORT_WANTS_SNAPSHOT | (check->forced ? REPORT_FORCED : 0);
@@ -148,6 +150,7 @@ static void take_group_report(struct check *check, struct check_voter *from,
     from->is_unfit = report->flags & REPORT_UNFIT;
     from->is_unsaved_evictor = report->flags & REPORT_UNSAVED_EVICTOR;
     from->keeps_up = report->flags & REPORT_KEEPS_UP;
+    from->exceeds_limit = report->flags & REPORT_EXCEEDS_LIMIT;
     from->confirmed_index = report->confirmed_index;
     from->applied = report->wanted_index;
     from->reported_ms = LOAD_RELAXED(check->all->c->now_ms);
