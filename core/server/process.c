@@ -3,7 +3,6 @@
 
 #include <sys/param.h>
 
-#include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/base/mem_limit.h"
@@ -19,29 +18,31 @@ char **process_argv;
 
 static uint64_t excess_of(uint64_t bytes, uint64_t most) { return bytes > most ? bytes - most : 0; }
 
-/* can_shrink() returns true if evictions can bring the process within the operator's limit. */
-static bool can_shrink(const struct server *server)
+/* can_shrink() returns true if the data can be brought within the operator's limit. */
+static bool can_shrink(const struct store *store, const struct config *config)
 {
-    return sizing_given_limit(server->config) >= sizing_least_process_bytes(server->config) &&
-           pool_evicts(store_pool(server->store, 0));
+    POOLS_EACH (i, store_pools(store))
+        if (pool_evicts(store_pool_at(store, i)) || pool_uses_tier(store_pool_at(store, i)))
+            return sizing_given_limit(config) >= sizing_least_process_bytes(config);
+    return false;
 }
 
-/* awaits_data() returns true while the data is still too large for a lowered limit, which would
- * only refuse writes. A limit that the operator has given waits only while the data shrinks. */
-static bool awaits_data(const struct server *server, uint64_t limit, uint64_t spare_bytes)
+/* grace_bytes() returns the amount that is added to a lowered limit until the data fits, so that
+ * writes go on. A limit that the operator has given gets it only while the data shrinks. */
+static uint64_t grace_bytes(const struct server *server, uint64_t limit, uint64_t spare_bytes)
 {
-    static uint64_t least_bytes, shrank_ms; /* The smallest size during the wait, and its time. */
+    static uint64_t least_bytes, shrank_ms; /* The smallest size during the grace, and its time. */
     const struct mem_limit now = mem_limit_get();
     uint64_t bytes = mem_account_used(MEM_ACCOUNT_DATA) + now.unaccounted_bytes;
-    bool is_lowered = limit != 0 && (now.limit_bytes == 0 || limit < now.limit_bytes);
+    uint64_t above = now.limit_bytes != 0 ? excess_of(now.limit_bytes, limit) : UINT64_MAX;
 
     if (bytes < least_bytes) least_bytes = bytes, shrank_ms = clock_boot_ms();
-    if (is_lowered && server->store != NULL && bytes + spare_bytes > limit &&
+    if (limit != 0 && above != 0 && server->store != NULL && bytes + spare_bytes > limit &&
         (sizing_given_limit(server->config) == 0 ||
-         (can_shrink(server) && clock_boot_ms() < shrank_ms + STALL_MS)))
-        return true;
+         (can_shrink(server->store, server->config) && clock_boot_ms() < shrank_ms + STALL_MS)))
+        return MIN(bytes, above);
     least_bytes = UINT64_MAX;
-    return false;
+    return 0;
 }
 
 void process_apply_limit(const struct server *server)
@@ -50,9 +51,8 @@ void process_apply_limit(const struct server *server)
     const struct sizing_parts parts = sizing_divide(config, config->server.process_memory_bytes);
     uint64_t limit = config->server.process_memory_bytes - parts.kernel_bytes;
 
-    if (awaits_data(server, limit, parts.work_bytes + parts.reserve_bytes))
-        mem_limit_set(mem_limit_get().limit_bytes, mem_limit_get().reserve_bytes);
-    else mem_limit_set(limit, limit != 0 ? parts.reserve_bytes : 0);
+    limit += grace_bytes(server, limit, parts.work_bytes + parts.reserve_bytes);
+    mem_limit_set(limit, limit != 0 ? parts.reserve_bytes : 0);
 }
 
 /* charge_sockets() counts the kernel's memory for sockets as far as no client is charged for it,

@@ -6,7 +6,7 @@
 #include "core/server/server.h"
 
 /* process_apply_limit() passes server.process_memory_max to the allocator (mem_limit.h). A lowered
- * limit first waits for the evictions. The caller holds the lock of the configuration. */
+ * limit falls as the data shrinks. The caller holds the lock of the configuration. */
 void process_apply_limit(const struct server *server);
 /* process_watch_memory() starts server->memory_timer, which repeats that call. The caller closes
  * the timer. [control] */

@@ -42,7 +42,7 @@ def test_no_key_is_evicted_after_a_follower_has_turned_eviction_off(scene):
     assert "applies to all members" in tool("config", "set", "maxmemory-policy", "noeviction", port=follower.port)
     replies = pipeline(follower, [("SET", i, "v" * 1000) for i in range(6000)])
     assert 0 < replies.count("OK") < 6000 and ask(follower, "DBSIZE") >= replies.count("OK")
-    assert "other members are unchanged" in tool("config", "set", "log.level", "info", port=follower.port)
+    assert "other members keep their values" in tool("config", "set", "log.level", "info", port=follower.port)
 
 
 @pytest.mark.slow

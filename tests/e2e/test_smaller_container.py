@@ -607,7 +607,7 @@ def lower_limits(nodes):
 
 def await_evictions(nodes):
     def is_within_limit(now):
-        return now["used_memory"] < 1.1 * now["maxmemory"] and 0 < now["mem_available"] < 220 * MIB
+        return now["used_memory"] < 1.1 * now["maxmemory"] and 0 < now["mem_available"] < 220 * MIB - now["used_memory"]
 
     until(lambda: all(is_within_limit(figures(node)) for node in nodes.nodes), "the evictions", 60)
 
@@ -624,6 +624,34 @@ def test_no_write_is_refused_if_all_limits_are_lowered_below_the_data(scene, mod
     assert not [node for node in nodes.nodes if DROPPED in node.log() or "limit reached" in node.log()]
     if mode in ("replicated", "sharded"):
         assert_identical(nodes)
+
+
+def test_a_slow_snapshot_does_not_keep_the_memory_of_a_lowered_limit(scene):
+    nodes = Containers(scene, "wal", LARGE, snapshot__rate="1MiB")
+    write(node := nodes.nodes[0], "big", 30_000, DATA)
+    assert node.wire().ask("BGSAVE") == "Background saving started"
+    until(lambda: list(nodes.durable.directory.glob("snapshot-*")), "the snapshot to begin")
+    lower_limits(nodes)
+    await_evictions(nodes)
+    write(node, "more", 30_000, 5 * MIB)
+    assert figures(node)["rdb_bgsave_in_progress"] == 1
+
+
+def test_a_storage_tier_takes_the_values_for_a_lowered_limit(scene):
+    nodes = Containers(scene, "memory", LARGE, **on_disk(
+        scene.directory / "tier", storage__max_memory=None, storage__max_stored="2GiB", eviction__policy="none"))
+    write(nodes.nodes[0], "big", 30_000, DATA)
+    lower_limits(nodes)
+    await_evictions(nodes)
+    assert "limit reached" not in nodes.nodes[0].log()
+
+
+@pytest.mark.parametrize("before", [0, "2GiB"])
+def test_a_derived_limit_falls_although_the_data_cannot_shrink(scene, before):
+    node = scene.node(storage__max_memory=before, eviction__policy="none")
+    write(node, "big", 30_000, DATA // 2)
+    assert node.wire().ask("CONFIG", "SET", "maxmemory", "50mb") == "OK"
+    assert 0 < figures(node)["mem_available"] < figures(node)["process_memory_max"]
 
 
 @pytest.mark.elections("3s")

@@ -237,8 +237,8 @@ static const char *describe_change(const redisReply *settings, const char *key)
         return "OK. The change applies to all members, also to those that are down. It lasts "
                "until a majority of them has read a new value from their files.";
     if (cluster != NULL && slice_is(link_text(cluster, "value"), "true"))
-        return "OK. The setting is local, so the other members are unchanged. The change lasts "
-               "until this node restarts. To keep it, run: loomctl config rewrite";
+        return "OK. The setting is local, so the other members keep their values. The change "
+               "lasts until this node restarts. To keep it, run: loomctl config rewrite";
     return "OK. The change lasts until a restart. To keep it, run: loomctl config rewrite";
 }
 

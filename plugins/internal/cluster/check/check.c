@@ -222,9 +222,8 @@ bool check_lacks_data(const struct group *group, uint64_t id)
     struct check *check = check_of(group);
     const struct check_voter *voter = check != NULL ? check_voter_of(check, id) : NULL;
 
-    if (voter == NULL) return false;
-    if (voter->reported_ms == 0) return peer_is_present(peer_of_id(check->all->c, id));
-    return voter->applied < voter->first_commit || voter->state == CHECK_QUARANTINED;
+    return voter != NULL &&
+           (voter->applied < voter->first_commit || voter->state == CHECK_QUARANTINED);
 }
 
 bool check_awaits_keys(const struct group *group)

@@ -100,7 +100,7 @@ bool check_may_lead(const struct group *group, uint64_t id);
  * entries within a heartbeat. A new leader serves nothing until it has applied them. */
 bool check_has_backlog(const struct group *group, uint64_t id);
 /* check_lacks_data() returns true if voter id is quarantined, or has not yet applied the entries
- * from before it became a voter. A voter that is down is judged by its last report, if any. */
+ * from before it became a voter. A voter that is down is judged by its last report. */
 bool check_lacks_data(const struct group *group, uint64_t id);
 /* check_split() is called when a group has been halved, with the locks of both halves held. The
  * child takes over its part of a running scrub. If it has the parent's keys, it also inherits a

@@ -8,6 +8,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "core/base/mem_limit.h"
 #include "core/store/extension.h"
 #include "core/store/object.h"
 #include "plugins/internal/wal/records/checkpoint_record.h"
@@ -555,7 +556,7 @@ bool checkpoint_full(const struct store *store)
 
     if (bytes == 0) return false;
     /* The pre-image of an offloaded value occupies space that the tier already counts as free. */
-    return bytes > LOAD_RELAXED(checkpoint_of(store)->bound) ||
+    return bytes > LOAD_RELAXED(checkpoint_of(store)->bound) || bytes > mem_limit_part(8) ||
            (store_has_tier(store) && (int64_t)bytes > store_tier(store)->spare_bytes(store) / 4);
 }
 

@@ -85,7 +85,8 @@ void checkpoint_end(struct store *store);
  * Thread: the thread that begins checkpoints. */
 bool checkpoint_tidy(struct store *store, uint32_t budget_us, uint64_t now_ms);
 /* checkpoint_full() returns true if the uncollected pre-images exceed the limit set by
- * checkpoint_set_bound(). It uses only cheap relaxed loads. */
+ * checkpoint_set_bound(), or 1/8 of the process's limit, which may have been lowered since. It uses
+ * only cheap relaxed loads. */
 bool checkpoint_full(const struct store *store);
 void checkpoint_set_bound(struct store *store, uint64_t bytes);
 struct checkpoint_stats {
