@@ -66,7 +66,7 @@ static bool is_full(const struct conn_requests *t, uint32_t divisor)
     return loop->queue != NULL && loop->server->request_ops->congested(loop->queue);
 }
 
-void throttle_resume_paused(struct loop *loop)
+__attribute__((noinline)) void throttle_resume_paused(struct loop *loop)
 {
     struct requests_list list = {0};
     uint64_t admitted_bytes = 0;
