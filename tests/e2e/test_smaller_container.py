@@ -659,8 +659,9 @@ def test_a_derived_limit_falls_although_the_data_cannot_shrink(scene, before):
 def test_members_that_have_no_memory_left_keep_their_keys_when_the_evictions_begin(scene, mode):
     nodes = filled_cluster(scene, mode, eviction__policy="none")
     lower_limits(nodes)
-    assert nodes.nodes[0].wire().ask("SET", "k", "v").startswith("OOM")
+    until(lambda: all("limit reached" in node.log() for node in nodes.nodes), "the limits to take effect")
     assert nodes.nodes[0].wire().ask("CONFIG", "SET", "eviction.policy", "lru") == "OK"
+    until(lambda: all("memory is available again" in node.log() for node in nodes.nodes), "the shortage to end", 60)
     await_evictions(nodes)
     write(nodes.nodes[0], "more", 30_000, 50 * MIB)
     assert not [node for node in nodes.nodes if DROPPED in node.log()]

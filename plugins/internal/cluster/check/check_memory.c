@@ -65,7 +65,7 @@ void check_memory_poll(struct checks *all)
     bool may_drop = !store_has_tier(r->store) && store_restore_phase(r->store) == RESTORE_OFF;
     bool is_needed = false, lags = false, installs = false;
 
-    all->exceeds_limit = load_exceeds_limit(r->store);
+    all->exceeds_limit = may_drop && load_exceeds_limit(r->store);
     DATA_GROUPS_EACH (i, r) {
         struct check *check = &all->groups[i];
         struct group *group = check->group;

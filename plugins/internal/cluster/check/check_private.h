@@ -122,7 +122,7 @@ struct checks {
     bool is_unfit; /* True once this node has proved unable to be the evictor of some group. */
     uint64_t settled_ms;                /* The time from which it may become an evictor. */
     bool may_drop_keys, must_drop_keys; /* These relaxed atomics are for check_memory.c. */
-    bool exceeds_limit; /* The last result of load_exceeds_limit(), on the cluster thread. */
+    bool exceeds_limit; /* True if this node may have to give up its keys (cluster thread). */
     char *report;
     /* Atomic counters. See struct check_view. */
     uint64_t n_compared, n_scrubs, n_divergences, n_reinstalls;

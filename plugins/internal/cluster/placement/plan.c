@@ -271,8 +271,8 @@ static struct plan plan_replaced(const struct plan_view *view, const struct plan
 }
 
 /* keep_copy() postpones a removal that would leave fewer usable copies. A voter's log does not show
- * whether its keys fit into its memory. If such a voter is down, it is removed instead, because it
- * would only raise the quorum. It is added again when it returns. */
+ * whether its keys fit into its memory. A voter that is down without the data is removed instead,
+ * because it only raises the quorum. It is added again when it returns. */
 static struct plan keep_copy(const struct plan_view *view, const struct plan_desired *desired,
                              struct plan plan)
 {
