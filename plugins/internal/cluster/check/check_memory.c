@@ -52,7 +52,7 @@ static bool has_other_copy(struct check *check)
     for (uint32_t i = 0, n = check_voters(check, true, voters); i < n; i++)
         if (voters[i]->state == CHECK_CONSISTENT && !voters[i]->is_unfit &&
             !voters[i]->exceeds_limit && voters[i]->keeps_up &&
-            !check_lacks_data(check->group, voters[i]->id))
+            voters[i]->applied >= voters[i]->first_commit)
             return true;
     return false;
 }
