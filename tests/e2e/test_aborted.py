@@ -6,6 +6,8 @@ import threading
 import pytest
 
 from kit import kinds, where
+from kit.cache_cluster import cache_cluster
+from kit.cluster import Cluster
 from kit.pressure import MIB
 from kit.tier import info
 from kit.until import until
@@ -124,6 +126,22 @@ def test_a_full_tier_evicts_nothing_for_a_script_that_is_still_running(start, tm
     before = wire.ask("DBSIZE")
     script = "for i = 1, 8 do redis.call('setrange', i, 4e5, 'x') end while true do end"
     assert before < 1200 and all("had no effect" in wire.ask("EVAL", script, 0) for _ in range(3))
+    assert wire.ask("DBSIZE") == before
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("form", [Cluster, cache_cluster])
+def test_no_other_group_evicts_for_a_script_that_is_still_running(scene, form):
+    cluster = form(scene, cluster__groups=8, storage__max_memory="8MiB", server__threads=2,
+                   server__command_timeout="300ms").start_all().calm()
+    wire = cluster.nodes[0].wire()
+    assert all(wire.ask("SET", f"{{full}}{i}", "v" * 20_000) == "OK" for i in range(500))
+    wire.ask("DEL", *(f"{{full}}{i}" for i in range(495, 500)))  # The replicas may differ a little in size.
+    # These keys lie in all groups, so the leader of the full group also runs a script for another one.
+    keys = {wire.ask("CLUSTER", "KEYSLOT", i) // 2048: i for i in range(100)}.values()
+    script = "redis.call('setrange', KEYS[1], 1e6, 'x') while true do end"
+    before = wire.ask("DBSIZE")
+    assert before < 495 and all("had no effect" in wire.ask("EVAL", script, 1, key) for key in keys)
     assert wire.ask("DBSIZE") == before
 
 

@@ -139,6 +139,23 @@ static void replace_load(struct level_load *load, int64_t used)
     load->fixed = MIN(load->fixed, load->used);
 }
 
+/* measure_settled() omits the growth of the open batch. A command in it may still be rolled back,
+ * and the other groups would then have evicted for nothing. */
+static void measure_settled(const struct group_route *routes, struct group *group,
+                            const struct pool *pool, struct level_load *ret_bytes,
+                            struct level_load *ret_items)
+{
+    const struct pool_share *open = &group->open_share.of[pool->index];
+
+    stall_lock(&group->lock);
+    measure_group(routes, group->index, pool, ret_bytes, ret_items);
+    if (group->open != NULL && (group->open_share.limited & pool->bit)) {
+        replace_load(ret_bytes, MIN(ret_bytes->used, open->opened_bytes));
+        replace_load(ret_items, MIN(ret_items->used, open->opened_items));
+    }
+    pthread_mutex_unlock(&group->lock);
+}
+
 static bool limits_changed(const struct pool_reports *s)
 {
     return LOAD_RELAXED(s->pool->max_bytes) != s->own.max_bytes ||
@@ -214,7 +231,7 @@ static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_
         uint32_t id = group_map_id(&c->replica->map, i);
 
         note_position(s->pool, cluster_group_at(c, id), &own->groups[i]);
-        measure_group(routes, id, s->pool, &bytes[i], &items[i]);
+        measure_settled(routes, cluster_group_at(c, id), s->pool, &bytes[i], &items[i]);
         s->used_bytes += bytes[i].used;
         s->used_items += items[i].used;
         bool is_awaited = awaited_keys_exist(c, cluster_group_at(c, id));

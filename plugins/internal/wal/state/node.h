@@ -66,6 +66,7 @@ struct group_share {
         enum pool_evicts evicts; /* The class of the policy for which they were computed. */
         int64_t noted_bytes, noted_items; /* The size that share_note_change() last noted. */
         int64_t spare_bytes; /* The open batch may add this much before the group is measured. */
+        int64_t opened_bytes, opened_items; /* The group's size when the open batch began. */
     } of[STORE_POOLS];
 };
 
@@ -157,7 +158,9 @@ struct group {
     struct replies replies;
     struct group_share share;
     struct size_samples sizes;
-    struct group_share open_share; /* [worker] The share when the open batch began. */
+    /* [worker] The share when the open batch began. It is copied under the lock, which therefore
+     * suffices to read all but spare_bytes. */
+    struct group_share open_share;
 };
 
 /* The limits on the size of the WAL, which snapshot/bound.h explains. All members are relaxed
