@@ -521,9 +521,8 @@ __attribute__((noinline)) static bool reply_found(struct command_api_call *api, 
     }
     int rc = value_read(call->keys[api->found_key].partition, api->found, &view);
 
-    /* A command can wait for memory and run again only if the error is its whole reply. */
-    if (rc == LOOM_E_NOMEM) return command_api_failed(api, rc) == 0;
-    if (rc != 0) return call_failed(call, rc);
+    /* The error must be the whole reply, or clients would take it for a value. */
+    if (rc != 0) return command_api_failed(api, rc) == 0;
     if (from > view.bytes) from = view.bytes;
     if (bytes > view.bytes - from) bytes = view.bytes - from;
     if (view.blob != NULL && bytes > COPY_MAX_BYTES && bytes >= view.bytes / SHARE_FACTOR)

@@ -627,9 +627,9 @@ static inline void loom_reply_set_len(struct loom_call *call, size_t position, e
 /* loom_reply_value() writes the key's string as one value of the reply, or a null if the key does
  * not exist. A large string is sent without being copied, and a later write to the key does not
  * affect the reply.
- * Returns: false if the key holds another type or its value cannot be read. An error is then
- * written as this one value, and the rest of the reply is kept. If memory is lacking, the error
- * replaces the whole reply instead, and loom_reply_is_full() returns true. */
+ * Returns: false if the key holds another type. An error is then written as this one value, and the
+ * rest of the reply is kept. It also returns false if memory is lacking or the value cannot be
+ * read. That error replaces the whole reply, and loom_reply_is_full() returns true. */
 static inline bool loom_reply_value(struct loom_call *call, uint32_t key, enum loom_lookup mode)
 {
     return call->host->reply_value(call, key, mode);

@@ -384,6 +384,17 @@ def test_a_failed_read_starts_the_repair(scene):
         until(lambda: wire.ask("GET", 0) == value(0), "the repair")
 
 
+def test_a_corrupt_value_fails_the_whole_command(scene):
+    life = Durable(scene, **on_disk(scene.directory / "values", eviction__policy="fifo"), persistence__sync="never")
+    with life.start().wire() as wire:
+        assert wire.ask("SET", "unlucky", value(0)) == "OK" and save(wire) == "OK"
+        offload_all(wire)
+        damage(scene.directory / "values", [value(0)])
+        assert wire.ask("SET", "lucky", 1) == "OK"
+        assert wire.ask("EVAL", "return redis.pcall('MGET', 'lucky', 'unlucky', 'lucky')", 0)[:5] == "IOERR"
+        assert wire.ask("MGET", "lucky", "unlucky", "lucky")[:5] == "IOERR"
+
+
 def test_a_value_without_an_intact_copy_is_named(scene):
     life = Durable(scene, **on_disk(scene.directory / "values", eviction__policy="fifo"), persistence__sync="never")
     with life.start().wire() as wire:
