@@ -83,11 +83,12 @@ static void measure_process(int64_t coming_bytes)
     process.previous_unaccounted_bytes = now;
     int64_t left = limit == 0 ? UNLIMITED_BYTES : limit - reserve - sockets - coming_bytes;
 
+    /* Memory that is allocated but still unwritten will become resident without notice. */
+    resident = MAX(resident, accounted - sockets + lower);
     if (resident > left && (int64_t)waste.dirty_bytes > reserve / 8) {
         mem_purge();
-        resident = anonymous_bytes();
+        resident = MAX(anonymous_bytes(), resident - (int64_t)waste.dirty_bytes);
     }
-    /* Memory that is allocated but still unwritten will become resident without notice. */
     STORE_RELAXED(process.until_measurement_bytes, MAX((left - resident) / 2, reserve / 8));
 }
 

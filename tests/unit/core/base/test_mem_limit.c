@@ -122,3 +122,17 @@ Test(mem_limit, large_allocation_grows_without_space_for_a_copy)
     mem_free(MEM_BUFFER, at);
     cr_assert_eq(mem_used(MEM_BUFFER), 0);
 }
+
+Test(mem_limit, free_pages_give_way_to_memory_that_is_still_unwritten)
+{
+    struct mem_waste waste;
+    void *freed[64];
+
+    if (!mem_measure_waste(&waste)) cr_skip_test("a sanitizer has its own allocator");
+    mem_charge(MEM_BUFFER, 20 * MIB);
+    for (int i = 0; i < 64; i++) freed[i] = memset(mem_alloc(MEM_EFFECT, MIB / 8), 1, MIB / 8);
+    for (int i = 0; i < 64; i++) mem_free(MEM_EFFECT, freed[i]);
+    cr_assert(mem_measure_waste(&waste) && waste.dirty_bytes > 4 * MIB);
+    mem_limit_set(mem_limit_get().limit_bytes, 8 * MIB);
+    cr_assert(mem_measure_waste(&waste) && waste.dirty_bytes < MIB);
+}
