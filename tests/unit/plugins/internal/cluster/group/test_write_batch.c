@@ -530,14 +530,18 @@ Test(write_batch, a_follower_asks_for_the_memory_of_a_short_entry_with_a_large_r
     cr_assert(mem_available_bytes() > 8 << 20 && !group_of(second)->member->memory_wait.has_timed_out);
 }
 
+/* A member goes on only if its data is within its limit. Otherwise it gives up its keys or stops. */
 Test(write_batch, a_follower_does_not_wait_for_memory_forever)
 {
+    for (uint32_t i = 0; i < 3; i++) store_set_limits(kit.nodes[i].store, 64u << 20, 0);
     ask(leader, &writer, "SETRANGE large 8000000 x");
     leave_available(0);
-    kit_run(&kit, HEADROOM_WAIT_MS + 1000);
-    cr_assert(has(second, "large"));
+    kit_run(&kit, HEADROOM_WAIT_MS / 2);
+    cr_assert(!has(second, "large") && !has(third, "large"));
+    kit_run(&kit, HEADROOM_WAIT_MS / 2 + 1000);
+    cr_assert(has(second, "large") && has(third, "large"));
     cr_assert_str_eq(answer_of(&reader, "DEL large"), ":1\r\n");
-    KIT_WHILE(&kit, has(second, "large"));
+    KIT_WHILE(&kit, has(second, "large") || has(third, "large"));
 }
 
 Test(write_batch, a_write_waits_for_memory_and_keeps_its_place)
