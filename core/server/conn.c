@@ -197,7 +197,8 @@ static void flush(struct conn *conn)
     size_t written = 0, total = reply_waiting(reply);
 
     if (reply->failed) {
-        if (LOAD_RELAXED(conn->is_evicted) || reply->failed == REPLY_NOMEM) conn_memory_evict(conn);
+        if (LOAD_RELAXED(conn->evicted_kib) != 0 || reply->failed == REPLY_NOMEM)
+            conn_memory_evict(conn);
         if (conn->closing == CONN_CLOSED) return;
         METRIC_ADD(conn->loop->stats.output_overruns, 1);
         LOG_WARN("server",

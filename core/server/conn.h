@@ -64,15 +64,13 @@ struct conn {
      * command. */
     struct conn_filter *filter;
     struct conn_protocol *protocol; /* It is NULL for RESP, and never changes. */
-    /* Pending requests and held commands (conn_requests.h), or NULL if there have never been
-     * any. */
+    /* Pending requests and held commands (conn_requests.h), or NULL until the first one. */
     struct conn_requests *requests;
     /* The wait of a blocking command (conn_blocked.h), or NULL. It is written under the loop's
      * conns_lock. */
     struct blocked *blocked;
     void *slots[CONN_SLOTS]; /* The data of modules (client_ops.h). */
-    /* The state for yielding to blocked clients (conn_priority.h), or NULL until it is first
-     * needed. */
+    /* The state for yielding to blocked clients (conn_priority.h), or NULL until it is needed. */
     struct priority_client *priority;
     /* The address given to conn_open_relayed(), or NULL. It is written under the loop's
      * conns_lock. */
@@ -88,13 +86,13 @@ struct conn {
     uint32_t coming_kib;                /* This is reserved for the rest of a request. */
     uint32_t input_waited_ms;           /* The sum of that request's finished waits for memory. */
     uint64_t admitted_ms;               /* The time at which that request was admitted, or 0. */
-    /* Other threads access the next three bytes. They have a word of their own, because a compiler
-     * may read adjacent flags with one load, which would race with those threads. */
+    /* Other threads access the next three members. They have a word of their own, because a
+     * compiler may read adjacent flags with one load, which would race with those threads. */
     uint8_t used_slots; /* See client_used_slots(). */
     /* True once the connection has been killed, although its loop may not have closed it yet. It is
      * written under the loop's conns_lock. */
     bool killed;
-    bool is_evicted; /* An atomic flag that is set when the client is chosen for eviction. */
+    uint32_t evicted_kib; /* Its memory when it was chosen for eviction, or 0. It is atomic. */
     int fd; /* The socket. CLIENT LIST uses it from other threads, which must not access tcp. */
     uint8_t closing; /* An enum conn_state. */
     bool http;  /* True after an HTTP response. Input is then discarded until the peer closes. */

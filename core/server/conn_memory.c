@@ -147,15 +147,16 @@ void conn_memory_evict(struct conn *conn)
 {
     struct server *server = conn->loop->server;
     uint64_t budget = conn_memory_budget(server);
+    uint64_t bytes = MAX(conn_memory_bytes(conn), (uint64_t)LOAD_RELAXED(conn->evicted_kib) << 10);
 
     if (conn->closing == CONN_CLOSED) return;
     METRIC_ADD(conn->loop->stats.evicted_clients, 1);
     LOG_WARN("server",
-             "client memory limit exceeded: disconnecting client %" PRIu64 ", which holds %" PRIu64
+             "client memory limit exceeded: disconnecting client %" PRIu64 ", which held %" PRIu64
              " bytes. All clients hold %" PRIu64 " bytes, and may hold %" PRIu64
              ", or less while others wait. Make it read its replies and send smaller requests, "
              "or %s",
-             conn->session.id, conn_memory_bytes(conn), charged_total(server), budget,
+             conn->session.id, bytes, charged_total(server), budget,
              budget == LOAD_RELAXED(server->limits.client_memory_max)
                  ? "raise server.client_memory_max"
                  : "enlarge the container or server.process_memory_max");
@@ -177,7 +178,7 @@ struct victims {
 
 static uint64_t evictable_bytes(const struct conn *conn)
 {
-    return LOAD_RELAXED(conn->is_evicted) || is_exempt(conn) ? 0 : conn_memory_bytes(conn);
+    return LOAD_RELAXED(conn->evicted_kib) != 0 || is_exempt(conn) ? 0 : conn_memory_bytes(conn);
 }
 
 /* Of two clients with about the same size, the one that would keep its memory goes first. */
@@ -193,7 +194,7 @@ static void find_largest(void *arg, struct conn *conn)
     struct victims *v = arg;
 
     v->total_bytes += evictable_bytes(conn);
-    v->has_victim |= LOAD_RELAXED(conn->is_evicted);
+    v->has_victim |= LOAD_RELAXED(conn->evicted_kib) != 0;
     if (rank_of(conn) <= v->highest_rank) return;
     v->highest_rank = rank_of(conn);
     v->largest_transit_bytes = (uint64_t)LOAD_RELAXED(conn->transit_kib) << 10;
@@ -211,15 +212,15 @@ static void mark_if_largest(void *arg, struct conn *conn)
         bytes <= v->least_bytes || (v->only_stalled && !is_stalled))
         return;
     v->total_bytes -= MIN(bytes, v->total_bytes);
-    STORE_RELAXED(conn->is_evicted, true);
+    STORE_RELAXED(conn->evicted_kib, (uint32_t)MIN(bytes >> 10, UINT32_MAX));
 }
 
 /* A transfer may have ended since its client was chosen. A subscriber has lost messages by then. */
 static void evict_if_marked(struct conn *conn)
 {
-    if (!LOAD_RELAXED(conn->is_evicted)) return;
+    if (LOAD_RELAXED(conn->evicted_kib) == 0) return;
     if (conn_memory_bytes(conn) != 0 || conn->session.is_subscriber) conn_memory_evict(conn);
-    else STORE_RELAXED(conn->is_evicted, false);
+    else STORE_RELAXED(conn->evicted_kib, 0);
 }
 
 static void evict_marked(struct loop *loop, void *arg)
@@ -321,7 +322,7 @@ void conn_memory_sweep(struct conn *conn, uint64_t quiet_ms)
     uint64_t unread_ms = conn->loop->now_ms - MIN(conn->read_ms, conn->loop->now_ms);
 
     if (conn->memory_kib != 0 || conn->output != NULL || conn->session.no_evict ||
-        LOAD_RELAXED(conn->is_evicted))
+        LOAD_RELAXED(conn->evicted_kib) != 0)
         conn_memory_update(conn);
     if (conn->output == NULL && (requests_are_pending(conn) || wait_of(conn)->since_ms != 0))
         STORE_RELAXED(conn->read_ms, conn->loop->now_ms); /* It is the node that makes it wait. */
@@ -440,7 +441,7 @@ bool conn_memory_wait(struct conn *conn, const struct command *def, size_t bytes
     uint64_t known = MAX(MAX(bytes, wait_of(conn)->bytes), CONN_ORDINARY_BYTES);
     uint64_t wanted = is_short_for_now() ? bytes : known * (bytes == 0 ? 4 : 2);
 
-    if (LOAD_RELAXED(conn->is_evicted)) return false;
+    if (LOAD_RELAXED(conn->evicted_kib) != 0) return false;
     bool is_guess = bytes == 0 && !waiting_helps(conn);
 
     if (is_guess && (!may_guess || wait_of(conn)->n_guesses == GUESSES_MAX)) return false;
@@ -572,7 +573,7 @@ size_t conn_memory_extend(struct reply *reply, size_t waiting, size_t buffered)
         loop->refused_reply_bytes = waiting;
         return 0;
     }
-    if (LOAD_RELAXED(conn->is_evicted)) return 0;
+    if (LOAD_RELAXED(conn->evicted_kib) != 0) return 0;
     /* Blobs count for backpressure, because they are charged as soon as they wait for a socket. */
     if (conn_memory_is_backlogged(conn, waiting) ||
         (waiting > budget / 4 && !conn->session.no_evict && conn->blocked == NULL))

@@ -42,7 +42,7 @@ void conn_memory_release(struct conn *conn);
  * passes the old and the new size of one of its objects, which must end at 0. The caller must keep
  * the connection from being freed, and may hold any lock. [any-thread] */
 void conn_memory_add(struct conn *conn, size_t old_bytes, size_t new_bytes);
-/* conn_memory_enforce() sets is_evicted in the largest clients if the budget is exceeded, and then
+/* conn_memory_enforce() sets evicted_kib in the largest clients if the budget is exceeded, and then
  * returns true. Their loops close them soon. The caller holds no conns_lock. [any-thread] */
 bool conn_memory_enforce(struct server *server);
 /* conn_memory_limit_growth() must follow input that has raised a client's charge. It enforces the

@@ -155,7 +155,8 @@ def test_one_write_with_many_tracking_clients(scene):
 
 
 def test_one_event_with_many_subscribers(scene):
-    with within_small_limit(scene.node(**SMALL)) as connect:
+    node = scene.node(**SMALL)
+    with within_small_limit(node) as connect:
         wire, subscribers = connect(), [connect() for _ in range(700)]
         assert wire.ask("CONFIG", "SET", "notify-keyspace-events", "KA") == "OK"
         for subscriber in subscribers:
@@ -164,6 +165,8 @@ def test_one_event_with_many_subscribers(scene):
         for subscriber in subscribers:
             with contextlib.suppress(Closed, ConnectionError):
                 assert subscriber.reply()[3] == b"hset"
+    sizes = re.findall(r"disconnecting client \d+, which held (\d+) bytes", node.log())
+    assert sizes and min(map(int, sizes)) > 50_000
 
 
 def test_exempt_client_gives_way_when_the_process_has_no_memory(scene):

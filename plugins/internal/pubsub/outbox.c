@@ -34,7 +34,7 @@ void outbox_move(struct subscriber *s, struct reply *to)
 
 static void outbox_disconnect(struct broker *b, struct conn *conn)
 {
-    if (LOAD_RELAXED(conn->is_evicted)) {
+    if (LOAD_RELAXED(conn->evicted_kib) != 0) {
         conn_memory_evict(conn);
         return;
     }
@@ -155,7 +155,7 @@ static void outbox_wake(struct broker *b, struct loop *loop)
  * because that thread may be the one that keeps publishing. */
 static void outbox_empty_if_evicted(struct subscriber *s)
 {
-    if (!LOAD_RELAXED(s->conn->is_evicted)) return;
+    if (LOAD_RELAXED(s->conn->evicted_kib) == 0) return;
     conn_memory_add(s->conn, s->outbox_charge, 0);
     s->outbox_charge = 0;
     reply_free(&s->outbox);
