@@ -395,6 +395,25 @@ def test_a_corrupt_value_fails_the_whole_command(scene):
         assert wire.ask("MGET", "lucky", "unlucky", "lucky")[:5] == "IOERR"
 
 
+@pytest.mark.parametrize("groups", [1, 4])
+def test_an_unreadable_value_fails_the_whole_command_at_every_node(scene, groups):
+    moody = Moody(scene)
+    cluster = Cluster(scene, persistence__sync="never", cluster__groups=groups, **moody.options).start_all().calm()
+    with cluster.nodes[0].wire() as wire:
+        assert wire.ask("SET", "{a}cold", value(-1)) == "OK"
+        fill(wire, range(3000))
+        assert wire.ask("MSET", "{a}hot", 1, "{b}hot", 2) == "OK"
+    for node in cluster.nodes:
+        with node.wire() as wire:
+            until(lambda wire=wire: info(wire, "storage_values") > 1900, "values to move to disk")
+    moody.become("get_fails")
+    for node in cluster.nodes:
+        with node.wire() as wire:
+            for hot in ("{a}hot", "{b}hot"):
+                assert wire.ask("MGET", hot, "{a}cold", hot)[:5] == "IOERR"
+            assert wire.ask("MGET", "{a}hot", "{b}hot") == [b"1", b"2"]
+
+
 def test_a_value_without_an_intact_copy_is_named(scene):
     life = Durable(scene, **on_disk(scene.directory / "values", eviction__policy="fifo"), persistence__sync="never")
     with life.start().wire() as wire:
