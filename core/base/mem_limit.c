@@ -82,14 +82,14 @@ static void measure_process(int64_t coming_bytes)
     STORE_RELAXED(process.figures.unaccounted_bytes, (uint64_t)lower);
     process.previous_unaccounted_bytes = now;
     int64_t left = limit == 0 ? UNLIMITED_BYTES : limit - reserve - sockets - coming_bytes;
-
     /* Memory that is allocated but still unwritten will become resident without notice. */
-    resident = MAX(resident, accounted - sockets + lower);
-    if (resident > left && (int64_t)waste.dirty_bytes > reserve / 8) {
+    int64_t committed = MAX(resident, accounted - sockets + lower);
+
+    if (committed > left && (int64_t)waste.dirty_bytes > reserve / 8) {
         mem_purge();
-        resident = MAX(anonymous_bytes(), resident - (int64_t)waste.dirty_bytes);
+        committed = MAX(anonymous_bytes(), committed - (int64_t)waste.dirty_bytes);
     }
-    STORE_RELAXED(process.until_measurement_bytes, MAX((left - resident) / 2, reserve / 8));
+    STORE_RELAXED(process.until_measurement_bytes, MAX((left - committed) / 2, reserve / 8));
 }
 
 static void update_pressure(void)

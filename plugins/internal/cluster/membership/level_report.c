@@ -140,20 +140,18 @@ static void replace_load(struct level_load *load, int64_t used)
 }
 
 /* measure_settled() omits the growth of the open batch. A command in it may still be rolled back,
- * and the other groups would then have evicted for nothing. */
-static void measure_settled(const struct group_route *routes, struct group *group,
+ * and the other groups would then have evicted for nothing. The caller holds the group's lock. */
+static void measure_settled(const struct group_route *routes, const struct group *group,
                             const struct pool *pool, struct level_load *ret_bytes,
                             struct level_load *ret_items)
 {
     const struct pool_share *open = &group->open_share.of[pool->index];
 
-    stall_lock(&group->lock);
     measure_group(routes, group->index, pool, ret_bytes, ret_items);
-    if (group->open != NULL && (group->open_share.limited & pool->bit)) {
-        replace_load(ret_bytes, MIN(ret_bytes->used, open->opened_bytes));
-        replace_load(ret_items, MIN(ret_items->used, open->opened_items));
-    }
-    pthread_mutex_unlock(&group->lock);
+    if (group->open == NULL || !(group->open_share.limited & pool->bit)) return;
+    if (!group->open_share.is_one_of_many) return;
+    replace_load(ret_bytes, MIN(ret_bytes->used, open->opened_bytes));
+    replace_load(ret_items, MIN(ret_items->used, open->opened_items));
 }
 
 static bool limits_changed(const struct pool_reports *s)
@@ -186,10 +184,10 @@ static int64_t graced_items(const struct level_report *report)
 }
 
 /* note_position() sets the applied index and the sample in this node's report about a group. A
- * group that has applied nothing since the last report gets a new sample. */
+ * group that has applied nothing since the last report gets a new sample. The caller holds the
+ * group's lock. */
 static void note_position(const struct pool *pool, struct group *group, struct group_report *own)
 {
-    stall_lock(&group->lock);
     bool is_whole = group->member != NULL && !member_installing(group->member) &&
                     LOAD_RELAXED(group->member->voters.belongs) && !group->lacks_keys;
     bool is_idle =
@@ -202,7 +200,6 @@ static void note_position(const struct pool *pool, struct group *group, struct g
     own->sample_index = is_whole ? sample->index : 0;
     own->sample_term = sample->term;
     own->sample_bytes = sample->bytes[pool->index];
-    pthread_mutex_unlock(&group->lock);
 }
 
 static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_ms)
@@ -229,12 +226,15 @@ static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_
     s->used_bytes = s->used_items = 0;
     for (uint32_t i = 0; i < n; i++) {
         uint32_t id = group_map_id(&c->replica->map, i);
+        struct group *group = cluster_group_at(c, id);
 
-        note_position(s->pool, cluster_group_at(c, id), &own->groups[i]);
-        measure_settled(routes, cluster_group_at(c, id), s->pool, &bytes[i], &items[i]);
+        stall_lock(&group->lock);
+        note_position(s->pool, group, &own->groups[i]);
+        measure_settled(routes, group, s->pool, &bytes[i], &items[i]);
+        pthread_mutex_unlock(&group->lock);
         s->used_bytes += bytes[i].used;
         s->used_items += items[i].used;
-        bool is_awaited = awaited_keys_exist(c, cluster_group_at(c, id));
+        bool is_awaited = awaited_keys_exist(c, group);
 
         /* The space for the missing keys must not be offered to the other groups. Nor must the
          * excess of the present copy, which cannot catch up (outdated_in()). */

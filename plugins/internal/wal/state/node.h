@@ -66,7 +66,8 @@ struct group_share {
         enum pool_evicts evicts; /* The class of the policy for which they were computed. */
         int64_t noted_bytes, noted_items; /* The size that share_note_change() last noted. */
         int64_t spare_bytes; /* The open batch may add this much before the group is measured. */
-        int64_t opened_bytes, opened_items; /* The group's size when the open batch began. */
+        int64_t opened_bytes,
+            opened_items; /* Its size at the batch's start, if it is one of many. */
     } of[STORE_POOLS];
 };
 

@@ -44,15 +44,16 @@ static uint32_t copy_share(struct group *group)
 
     group->open_share.limited = share->limited;
     group->open_share.pools = share->pools;
+    group->open_share.is_one_of_many = share->is_one_of_many;
+    POOLS_EACH (i, share->limited) group->open_share.of[i] = share->of[i];
+    if (!share->is_one_of_many) return 0;
     POOLS_EACH (i, share->limited) {
         struct pool_usage usage = pool_usage(store_pool_at(group->replica->store, i),
                                              group->first_partition, group->n_partitions);
 
-        group->open_share.of[i] = share->of[i];
         group->open_share.of[i].opened_bytes = usage.bytes;
         group->open_share.of[i].opened_items = usage.items;
     }
-    if (!share->is_one_of_many) return 0;
     POOLS_EACH (i, share_current_pools(group, share) & (share->limited | 1u << POOL_SHARED))
         if (pool_evicts(store_pool_at(group->replica->store, i))) replaced |= 1u << i;
     return replaced;
