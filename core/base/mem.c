@@ -15,6 +15,7 @@
 
 #include "core/base/buffer_poison.h"
 #include "core/base/mem_limit.h"
+#include "core/base/metric.h"
 
 /* jemalloc provides this function if it is linked in. It returns the size class of a request
  * without allocating. */
@@ -69,6 +70,7 @@ static struct shard {
 static uint64_t n_counting_threads;
 static pthread_key_t shard_key;
 bool mem_saves_addresses;
+uint64_t mem_value_max_bytes = INT64_MAX / 8;
 static _Thread_local struct shard *own_shard;
 static _Thread_local int64_t unreported_bytes; /* The change that the limit does not yet know. */
 
@@ -148,7 +150,9 @@ static void note_change(int64_t bytes)
 static __attribute__((noinline)) bool take_from_limit(enum mem_purpose purpose, size_t bytes,
                                                       size_t size_bytes)
 {
-    if (bytes > INT64_MAX / 8) return false;
+    bool is_value = mem_is_refusable && purposes[purpose].account == MEM_ACCOUNT_DATA;
+
+    if (size_bytes > (is_value ? LOAD_RELAXED(mem_value_max_bytes) : INT64_MAX / 8)) return false;
     mem_report_change();
     if (may_refuse(purpose)) return mem_limit_take((int64_t)bytes, size_bytes);
     mem_limit_add((int64_t)bytes);

@@ -48,8 +48,7 @@ enum mem_purpose {
     MEM_PURPOSES
 };
 
-/* mem_alloc() and mem_zalloc() return NULL if memory is exhausted. mem_zalloc() zeroes the
- * memory. */
+/* Both functions return NULL if memory is exhausted. mem_zalloc() zeroes the memory. */
 void *mem_alloc(enum mem_purpose purpose, size_t bytes);
 void *mem_zalloc(enum mem_purpose purpose, size_t bytes);
 /* mem_realloc() resizes an allocation, and `at` may be NULL. On failure it returns NULL and the
@@ -96,6 +95,9 @@ uint64_t mem_address_bytes(void);
 /* If this is true, new threads share the main thread's arena of jemalloc. An arena never
  * unmaps memory, so each of several would keep the addresses of its own peak. */
 extern bool mem_saves_addresses;
+/* A refusable allocation for data fails above this size (a relaxed atomic). Recovery and snapshots
+ * need a second copy of a string or an element, which must fit beside the data of a full node. */
+extern uint64_t mem_value_max_bytes;
 /* mem_relocate() moves an allocation out of a sparsely used page, or moves it in any case if
  * `always` is true. It returns the new address, or `at` if the allocation has not moved. The size
  * that is counted for the allocation stays the same. Only jemalloc reports sparse pages. */

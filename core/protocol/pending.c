@@ -13,8 +13,7 @@
 #include "core/protocol/inline.h"
 
 #define BATCH_ERROR_BYTES sizeof(((struct resp_batch *)NULL)->error)
-/* At most this much is allocated on the strength of an announced length, before any data has
- * arrived. */
+/* At most this much is allocated for an announced length, before any data has arrived. */
 #define BLOB_FIRST_BYTES ((UINT64_C(1) << 20) - sizeof(struct blob))
 /* A smaller remainder is not worth a separate read into the blob. */
 #define DIRECT_READ_MIN_BYTES (16u << 10)
@@ -43,8 +42,7 @@ static enum pending_result protocol_error(char *error, const char *text)
     return PENDING_ERROR;
 }
 
-/* args_grow() doubles the capacity of the argument arrays, up to the announced number of
- * arguments. */
+/* args_grow() doubles the capacity of the argument arrays, up to the announced number. */
 static bool args_grow(struct resp_pending *p)
 {
     uint32_t capacity = p->args_capacity ? p->args_capacity * 2 : 8;
@@ -65,8 +63,7 @@ static bool args_grow(struct resp_pending *p)
     return true;
 }
 
-/* args_push() appends the completed argument, and its blob if it has one, to the argument
- * arrays. */
+/* args_push() appends the completed argument, and its blob if it has one, to the arrays. */
 static bool args_push(struct resp_pending *p)
 {
     if (p->n_args == p->args_capacity && !args_grow(p)) return false;

@@ -35,8 +35,7 @@
 #include "core/server/module.h"
 #include "core/store/prefetch.h"
 
-/* The maximum number of direct writes per flush. Any remainder goes to the connection's output
- * buffer. */
+/* The maximum number of direct writes per flush. The rest goes to the output buffer. */
 #define WRITE_ROUNDS 16
 #define READ_ROUNDS 32 /* The maximum number of reads per connection and event-loop iteration. */
 #define UNSENT_BYTES_MAX (32 << 10)

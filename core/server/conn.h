@@ -60,8 +60,7 @@ struct conn {
     uv_tcp_t tcp;
     struct resp_pending *pending;
     struct conn_output *output; /* Unsent replies, or NULL if everything has been written. */
-    /* The filter's state (TLS), or NULL for plaintext. It does not change after the first
-     * command. */
+    /* The filter's state (TLS), or NULL for plaintext. It is fixed after the first command. */
     struct conn_filter *filter;
     struct conn_protocol *protocol; /* It is NULL for RESP, and never changes. */
     /* Pending requests and held commands (conn_requests.h), or NULL until the first one. */
@@ -72,8 +71,7 @@ struct conn {
     void *slots[CONN_SLOTS]; /* The data of modules (client_ops.h). */
     /* The state for yielding to blocked clients (conn_priority.h), or NULL until it is needed. */
     struct priority_client *priority;
-    /* The address given to conn_open_relayed(), or NULL. It is written under the loop's
-     * conns_lock. */
+    /* The address given to conn_open_relayed(), or NULL. It is written under conns_lock. */
     struct sockaddr_storage *relayed_peer;
     uint64_t created_ms, active_ms; /* Unix times of creation and of the last activity. */
     uint64_t read_ms;               /* The last time at which it was seen to read unsent replies. */

@@ -50,7 +50,10 @@ void process_apply_limit(const struct server *server)
     const struct config *config = server->config;
     const struct sizing_parts parts = sizing_divide(config, config->server.process_memory_bytes);
     uint64_t limit = config->server.process_memory_bytes - parts.kernel_bytes;
+    uint64_t unused = excess_of(parts.data_bytes, config->storage.max_memory_bytes);
 
+    if (config->server.persistence_enabled)
+        STORE_RELAXED(mem_value_max_bytes, limit != 0 ? parts.work_bytes + unused : INT64_MAX / 8);
     limit += grace_bytes(server, limit, parts.work_bytes + parts.reserve_bytes);
     mem_limit_set(limit, limit != 0 ? parts.reserve_bytes : 0);
 }

@@ -149,8 +149,7 @@ static bool has_victims(const struct pool *pool, int64_t bytes)
     return search.lacking_bytes <= 0;
 }
 
-/* dry_run_fits() returns true if the write would fit after every evictable entry had been
- * evicted. */
+/* dry_run_fits() returns true if the write would fit after all possible evictions. */
 static bool dry_run_fits(const struct pool *pool, const struct dry_run_size *size)
 {
     int64_t max = LOAD_RELAXED(pool->max_bytes), used = 0, fixed = 0;

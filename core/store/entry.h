@@ -100,8 +100,7 @@ struct stored_value {
 
 struct partition;
 
-/* entry_create() allocates an entry with a zero policy word. It returns NULL if memory is
- * exhausted. */
+/* entry_create() allocates an entry with a zero policy word, or returns NULL without memory. */
 loom_entry *entry_create(struct partition *p, const struct index_key *key,
                          const struct stored_value *v);
 void entry_release(struct partition *p, loom_entry *e);

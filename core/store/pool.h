@@ -94,8 +94,7 @@ bool pool_is_full(const struct pool *pool);
 bool pool_has_space(const struct pool *pool, int64_t bytes);
 /* pool_uses_tier() returns true if the storage tier currently keeps this pool within its limit. */
 bool pool_uses_tier(const struct pool *pool);
-/* pool_refuse_write() counts a write that was refused for lack of space, and returns
- * LOOM_E_NOSPACE. */
+/* pool_refuse_write() counts a write that lacked space, and returns LOOM_E_NOSPACE. */
 int pool_refuse_write(const struct pool *pool);
 
 /* pool_evict_from() evicts from partitions [first, first + n), largest first, until it has freed

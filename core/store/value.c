@@ -174,7 +174,7 @@ static char *edit_in_place(struct partition *p, loom_entry *e, uint64_t bytes)
  * so that repeated APPEND commands do not copy it each time. */
 static uint64_t edit_capacity(const loom_entry *e, uint64_t bytes)
 {
-    return bytes + (e != NULL ? bytes / 8 : 0);
+    return bytes + (e != NULL && bytes < LOAD_RELAXED(mem_value_max_bytes) / 8 * 7 ? bytes / 8 : 0);
 }
 
 static int edit_dry_run(const struct store_key *key, loom_entry *e, uint64_t bytes)

@@ -11,6 +11,7 @@ from kit.containers import NOISE, Containers, figures, write
 from kit.durable import save
 from kit.pressure import MIB
 from kit.settle import settle
+from kit.source_plugin import peak_mib
 from kit.until import until
 
 pytestmark = [pytest.mark.needs_wal, pytest.mark.long, pytest.mark.timeout(900),
@@ -123,3 +124,58 @@ def test_a_full_node_does_all_its_work_while_the_sizes_shift(scene, mode, mib):
         nodes.ready()
         settle(*nodes.nodes)
     do_everything(nodes, mib, "fourth")
+
+
+def put_large(wire, kind, mib):
+    """Returns true if the node takes a string or an element of about this size, and false if it says why not."""
+    n_bytes = mib * MIB - 10_000
+    said = (wire.ask("SETRANGE", "large", n_bytes, "x") if kind == "string" else
+            wire.ask("HSET", "large", "field", (NOISE * (mib // 17 + 1))[:n_bytes]))
+    assert isinstance(said, int) or said.startswith("OOM") and "maxmemory" in said, said
+    return isinstance(said, int)
+
+
+def fill_until_refused(node):
+    with pytest.raises(AssertionError, match="were refused: OOM"):
+        write(node, "filler", 10_000, 256 * MIB)
+
+
+@pytest.mark.elections("3s")
+@pytest.mark.parametrize("kind", ["string", "element"])
+@pytest.mark.parametrize("mode", ["wal", "replicated"])
+def test_the_largest_value_that_a_node_takes_is_saved_and_loaded_when_it_is_full(scene, mode, kind):
+    nodes = Containers(scene, mode, 256, eviction__policy="none")
+    first, last = nodes.by_role()[0], nodes.by_role()[-1]
+    sizes_mib = (128, 96, 80, 64, 56, 48, 32, 24, 16)
+    assert any(put_large(nodes.nodes[first].wire(limit_s=60), kind, mib) for mib in sizes_mib)
+    fill_until_refused(nodes.nodes[first])
+    settle(*nodes.nodes)
+    digest = nodes.nodes[last].wire().ask("DEBUG", "DIGEST-VALUE", "large")
+    assert all(save(node.wire(limit_s=60)) == "OK" for node in nodes.nodes)
+    nodes.kill(last)
+    nodes.start(last, 256)
+    nodes.ready()
+    assert isinstance(digest, list) and nodes.nodes[last].wire().ask("DEBUG", "DIGEST-VALUE", "large") == digest
+
+
+def test_a_string_grows_up_to_the_largest_size(scene):
+    with Containers(scene, "wal", 256).nodes[0].wire(limit_s=60) as wire:
+        assert all(put_large(wire, "string", mib) for mib in (40, 55)) and not put_large(wire, "string", 60)
+
+
+def test_a_snapshot_does_not_copy_a_large_string(scene):
+    node = Containers(scene, "wal", 256, eviction__policy="none").nodes[0]
+    with node.wire(limit_s=60) as wire:
+        assert wire.ask("CONFIG", "SET", "maxmemory", "100mb") == "OK" and put_large(wire, "string", 96)
+        assert wire.ask("CONFIG", "SET", "maxmemory", "150mb") == "OK"
+        fill_until_refused(node)
+        assert save(wire) == "OK" and peak_mib(scene) < 200
+
+
+def test_a_snapshot_fails_if_a_lowered_limit_has_no_space_for_a_copy(scene):
+    node = Containers(scene, "wal", 256, eviction__policy="none").nodes[0]
+    with node.wire(limit_s=60) as wire:
+        assert put_large(wire, "element", 40) and save(wire) == "OK"
+        assert wire.ask("CONFIG", "SET", "server.process_memory_max", "96MiB") == "OK"
+        assert save(wire) != "OK" and "snapshot failed: not enough free memory to copy a value" in node.log()
+        assert wire.ask("DEL", "large") == 1 and save(wire) == "OK"

@@ -9,8 +9,8 @@
 
 #include "core/base/mem_limit.h"
 
-/* Work that must be done waits this long for memory. If the clients have not made space by then,
- * they are not the cause, and the work proceeds. */
+/* Background work waits this long for memory. If the clients have not made space by then, they are
+ * not the cause. A snapshot then fails, and a committed entry is applied anyway. */
 #define HEADROOM_WAIT_MS 15000u
 
 /* headroom_part() returns one of n_parts of the available memory, within the given range. */

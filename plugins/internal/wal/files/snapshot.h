@@ -79,6 +79,10 @@ void snapshot_set_reserve(struct snapshot_writer *writer, uint64_t bytes);
  * snapshot_abort(). */
 int snapshot_add(struct snapshot_writer *writer, uint16_t group, struct loom_slice records,
                  uint64_t n, struct error *error);
+/* snapshot_add_large() is like snapshot_add() for records that consist of two parts, which it does
+ * not have to join in memory. head is at most a block, and neither part is empty. */
+int snapshot_add_large(struct snapshot_writer *writer, uint16_t group, struct loom_slice head,
+                       struct loom_slice rest, uint64_t n, struct error *error);
 /* snapshot_commit() flushes and syncs the group files, reads back and verifies every block, and
  * then writes the manifest. It frees the writer, even on failure. */
 int snapshot_commit(struct snapshot_writer *writer, struct snapshot_totals *ret,

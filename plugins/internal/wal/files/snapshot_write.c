@@ -387,14 +387,21 @@ static int add_records(struct snapshot_writer *w, struct part *part, struct loom
     return 0;
 }
 
-int snapshot_add(struct snapshot_writer *w, uint16_t group, struct loom_slice records, uint64_t n,
-                 struct error *error)
+static struct part *part_of(struct snapshot_writer *w, uint16_t group)
 {
     struct part *part = NULL;
 
     for (uint32_t i = 0; i < w->cut.n_groups && part == NULL; i++)
         if (w->parts[i].file.group == group) part = &w->parts[i];
     ASSERT(part != NULL);
+    return part;
+}
+
+int snapshot_add(struct snapshot_writer *w, uint16_t group, struct loom_slice records, uint64_t n,
+                 struct error *error)
+{
+    struct part *part = part_of(w, group);
+
     ASSERT(n <= records.len && (n != 0) == (records.len != 0));
     if (w->failed.code != 0) return fail(w, error);
     if (records.len > SNAPSHOT_GATHERED_MAX || n > UINT32_MAX)
@@ -404,6 +411,19 @@ int snapshot_add(struct snapshot_writer *w, uint16_t group, struct loom_slice re
                          w->cut.sequence, records.len, SNAPSHOT_GATHERED_MAX);
     if (n == 0 || add_records(w, part, records, n) == 0) return 0;
     return fail(w, error);
+}
+
+int snapshot_add_large(struct snapshot_writer *w, uint16_t group, struct loom_slice head,
+                       struct loom_slice rest, uint64_t n, struct error *error)
+{
+    struct part *part = part_of(w, group);
+
+    ASSERT(head.len > 0 && head.len <= SNAPSHOT_BLOCK_BYTES && n > 0);
+    ASSERT(rest.len > 0 && head.len + rest.len <= SNAPSHOT_GATHERED_MAX);
+    if (w->failed.code != 0 || flush(w, part) != 0 ||
+        write_block(w, part, head, rest.len, 0) != 0 || write_records(w, part, rest, n) != 0)
+        return fail(w, error);
+    return 0;
 }
 
 /* ---- commit ---------------------------------------------------------------------------------- */

@@ -152,25 +152,16 @@ static void checkpoint_objects_free(struct checkpoint_object *list)
 static int checkpoint_objects_write(struct checkpoint_object **list,
                                     struct checkpoint_records *records, size_t until_bytes)
 {
-    struct object_buffer chunk = OBJECT_BUFFER;
-    int rc = 0;
-
     while (*list != NULL && records->bytes < until_bytes) {
         struct checkpoint_object *held = *list;
+        int rc =
+            checkpoint_records_encode(records, &held->record, held->object->data, &held->cursor);
 
-        chunk.bytes = 0;
-        held->object->type->encode(held->object->data, &held->cursor, &chunk.writer);
-        held->record.value = slice_of(chunk.at, chunk.bytes);
-        rc = chunk.failed
-                 ? LOOM_E_NOMEM
-                 : checkpoint_records_reserve(records, checkpoint_record_bytes(&held->record));
-        if (rc != 0) break;
-        checkpoint_records_add(records, &held->record);
+        if (rc != 0) return rc;
         held->record.kind = CHECKPOINT_OBJECT_CHUNK;
         if (held->cursor == 0) checkpoint_object_pop(list);
     }
-    mem_free(MEM_BUFFER, chunk.at);
-    return rc;
+    return 0;
 }
 
 /* ---- pre-images ------------------------------------------------------------------------------ */
@@ -509,6 +500,24 @@ static int collect_chunk(struct step *s, const struct checkpoint_chunk *chunk)
     return checkpoint->on_unreadable(checkpoint->arg, &record);
 }
 
+static void collect_taken(struct step *s)
+{
+    for (struct checkpoint_chunk **link = &s->taken, *chunk;
+         s->rc == 0 && (chunk = *link) != NULL;) {
+        if (s->records->takes_large && chunk->blob != NULL &&
+            chunk->blob->bytes > MEM_LARGE_BYTES / 2 &&
+            !blob_is_tier_hold(s->p->store, chunk->blob)) {
+            *link = chunk->next;
+            chunk->next = s->records->large;
+            s->records->large = chunk;
+        } else {
+            s->rc = collect_chunk(s, chunk);
+            link = &chunk->next;
+        }
+    }
+    checkpoint_chunks_free(s->taken);
+}
+
 int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_records *records,
                     size_t max_bytes, uint32_t budget_us, uint64_t now_ms)
 {
@@ -539,9 +548,7 @@ int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_r
     more = !checkpoint->scanned || checkpoint->objects != NULL;
     hold_end(checkpoint_of(store), &hold);
     partition_unlock(s.p);
-    for (struct checkpoint_chunk *chunk = s.taken; chunk != NULL && s.rc == 0; chunk = chunk->next)
-        s.rc = collect_chunk(&s, chunk);
-    checkpoint_chunks_free(s.taken);
+    collect_taken(&s);
     if (s.rc == 0)
         s.rc = checkpoint_objects_write(&checkpoint->encoding, records, s.before + s.max_bytes);
     if (s.rc != 0) return checkpoint_fail(store, s.rc);

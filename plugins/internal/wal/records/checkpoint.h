@@ -38,8 +38,11 @@ struct checkpoint_records {
     char *at;
     size_t bytes, capacity;
     uint64_t n;
-    /* A large record waits this long for its memory. A wait that times out resets it to 0. */
-    uint32_t wait_ms;
+    uint32_t wait_ms; /* A large record waits this long for its memory. */
+    /* If takes_large is true, a step does not copy a large value that is in memory. It adds the
+     * value's chunk (checkpoint_record.h) to `large` instead, for the caller to write and free. */
+    bool takes_large;
+    struct checkpoint_chunk *large;
 };
 void checkpoint_records_free(struct checkpoint_records *records);
 /* checkpoint_records_other() appends a record that does not describe an entry. Its content is head

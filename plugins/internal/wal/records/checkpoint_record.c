@@ -3,6 +3,7 @@
 #include "plugins/internal/wal/records/checkpoint_record.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 #include "core/base/blob.h"
 #include "core/base/mem.h"
@@ -169,15 +170,16 @@ int checkpoint_records_reserve(struct checkpoint_records *records, size_t bytes)
     size_t need = records->bytes + bytes;
 
     if (need <= records->capacity) return 0;
-    if (need < records->capacity + records->capacity / 2)
-        need = records->capacity + records->capacity / 2;
+    /* The small writes that follow a large value must not grow the buffer by half again. */
+    if (bytes > MEM_LARGE_BYTES) need += MEM_LARGE_BYTES / 4;
+    need = MAX(need, records->capacity + records->capacity / 2);
     /* A large value is copied without a lock, so it can wait until clients have made space. */
-    if (bytes > MEM_LARGE_BYTES && records->wait_ms != 0 &&
-        !mem_prepay(need - records->capacity, records->wait_ms))
-        records->wait_ms = 0;
+    bool is_large = need - records->capacity > MEM_LARGE_BYTES;
+
+    if (is_large && !mem_prepay(need - records->capacity, records->wait_ms)) return LOOM_E_NOMEM;
     char *at = mem_realloc(MEM_CHECKPOINT, records->at, need);
 
-    if (bytes > MEM_LARGE_BYTES && records->wait_ms != 0) mem_prepay_end();
+    if (is_large) mem_prepay_end();
     if (at == NULL) return LOOM_E_NOMEM;
     touch(at + records->bytes, at + need);
     records->at = at;
@@ -190,6 +192,44 @@ void checkpoint_records_add(struct checkpoint_records *records,
 {
     records->bytes += checkpoint_record_pack(record, true, records->at + records->bytes);
     records->n++;
+}
+
+struct value_writer {
+    struct loom_writer writer;
+    struct checkpoint_records *records;
+    int rc;
+};
+
+static void value_writer_write(struct loom_writer *to, const void *at, size_t bytes)
+{
+    struct value_writer *w = (struct value_writer *)(void *)to;
+
+    if (w->rc != 0 || bytes == 0 || (w->rc = checkpoint_records_reserve(w->records, bytes)) != 0)
+        return;
+    memcpy(w->records->at + w->records->bytes, at, bytes);
+    w->records->bytes += bytes;
+}
+
+/* The chunk is encoded in place and then moved behind its head, because one element may be too
+ * large for a second copy. */
+int checkpoint_records_encode(struct checkpoint_records *records, struct checkpoint_record *record,
+                              const void *object, uint64_t *cursor)
+{
+    struct value_writer w = {{sizeof w.writer, value_writer_write}, records, 0};
+    size_t start = records->bytes;
+
+    record->type->encode(object, cursor, &w.writer);
+    record->value.len = records->bytes - start;
+    size_t head_bytes = checkpoint_record_bytes(record) - record->value.len;
+
+    if (w.rc != 0 || checkpoint_records_reserve(records, head_bytes) != 0) {
+        records->bytes = start;
+        return LOOM_E_NOMEM;
+    }
+    memmove(records->at + start + head_bytes, records->at + start, record->value.len);
+    records->bytes += checkpoint_record_pack(record, false, records->at + start);
+    records->n++;
+    return 0;
 }
 
 const char *checkpoint_other_parse(struct unpack *u, struct loom_slice *ret)
@@ -224,7 +264,9 @@ int checkpoint_records_other(struct checkpoint_records *records, struct loom_sli
 void checkpoint_records_free(struct checkpoint_records *records)
 {
     mem_free(MEM_CHECKPOINT, records->at);
-    *records = (struct checkpoint_records){.wait_ms = records->wait_ms};
+    checkpoint_chunks_free(records->large);
+    *records = (struct checkpoint_records){.wait_ms = records->wait_ms,
+                                           .takes_large = records->takes_large};
 }
 
 /* ---- chunks ---------------------------------------------------------------------------------- */

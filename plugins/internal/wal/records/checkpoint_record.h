@@ -47,6 +47,11 @@ int checkpoint_records_reserve(struct checkpoint_records *records, size_t bytes)
 void checkpoint_records_add(struct checkpoint_records *records,
                             const struct checkpoint_record *record);
 
+/* checkpoint_records_encode() appends a record whose value is the chunk of an object at *cursor,
+ * and advances the cursor. It returns 0 or LOOM_E_NOMEM. */
+int checkpoint_records_encode(struct checkpoint_records *records, struct checkpoint_record *record,
+                              const void *object, uint64_t *cursor);
+
 /* A chunk holds records that were serialized under a lock and are collected later. The value of its
  * last record may be in a referenced blob. The order of records does not matter, so lists of chunks
  * are stacks. */

@@ -13,6 +13,7 @@
 #include "core/base/mem.h"
 #include "core/store/extension.h"
 #include "plugins/internal/wal/files/headroom.h"
+#include "plugins/internal/wal/files/load_memory.h"
 #include "plugins/internal/wal/records/checkpoint_record.h"
 #include "plugins/internal/wal/records/redo.h"
 #include "plugins/internal/wal/snapshot/snapshotter_private.h"
@@ -425,7 +426,8 @@ static struct blob *stored_form(const struct wanted *w)
         blob_drop(packed);
     }
     if ((w->is_lz4 ? v->kind == VERSION_LZ4 : version_unpack(v)) && v->bytes == w->bytes &&
-        crc32c(0, version_bytes(v).data, v->bytes) == w->crc && (blob = blob_new(v->bytes)) != NULL)
+        crc32c(0, version_bytes(v).data, v->bytes) == w->crc && load_has_memory(v->bytes) &&
+        (blob = blob_new(v->bytes)) != NULL)
         memcpy(blob_data(blob), version_bytes(v).data, v->bytes);
     version_clear(v, VERSION_UNKNOWN);
     return blob;
@@ -434,14 +436,9 @@ static struct blob *stored_form(const struct wanted *w)
 static int write_wanted(struct capture *t, const struct wanted *w, struct blob *value,
                         struct error *error)
 {
-    size_t bytes = (size_t)w->head_bytes + w->bytes;
-
-    t->records.bytes = t->records.n = 0;
-    if (checkpoint_records_reserve(&t->records, bytes) != 0)
-        return error_set(error, LOOM_E_NOMEM, "cannot write snapshot: out of memory");
-    memcpy(mempcpy(t->records.at, w->head, w->head_bytes), blob_data(value), w->bytes);
-    t->raw_bytes += bytes;
-    return snapshot_add(t->writer, w->group, slice_of(t->records.at, bytes), 1, error);
+    t->raw_bytes += (uint64_t)w->head_bytes + w->bytes;
+    return snapshot_add_large(t->writer, w->group, slice_of(w->head, w->head_bytes),
+                              slice_of(blob_data(value), w->bytes), 1, error);
 }
 
 int salvage_write(struct capture *t, struct error *error)

@@ -17,6 +17,7 @@
 #include "core/store/extension.h"
 #include "plugins/internal/common/sm.h"
 #include "plugins/internal/wal/files/headroom.h"
+#include "plugins/internal/wal/records/checkpoint_record.h"
 #include "plugins/internal/wal/snapshot/prune.h"
 #include "plugins/internal/wal/snapshot/snapshotter_private.h"
 
@@ -176,6 +177,20 @@ static void limit_rate(struct capture *t)
     }
 }
 
+static int write_large(struct capture *t, uint16_t group, struct error *error)
+{
+    int rc = 0;
+
+    for (const struct checkpoint_chunk *c = t->records.large; c != NULL && rc == 0; c = c->next) {
+        t->raw_bytes += checkpoint_chunk_bytes(c);
+        rc = snapshot_add_large(t->writer, group, slice_of(c->at, c->bytes),
+                                slice_of(blob_data(c->blob), c->blob->bytes), c->n, error);
+    }
+    checkpoint_chunks_free(t->records.large);
+    t->records.large = NULL;
+    return rc;
+}
+
 /* write_step() writes the next part of one partition. It returns 1 if more remains, 0 if the
  * partition is complete, or a negative error code. */
 static int write_step(struct capture *t, uint32_t partition, struct error *error)
@@ -196,6 +211,11 @@ static int write_step(struct capture *t, uint32_t partition, struct error *error
         return error_set(error, more,
                          "cannot read a value from the storage backend: %s. " SNAPSHOT_UNREADABLE,
                          error_name(more));
+    if (more == LOOM_E_NOMEM)
+        return error_set(
+            error, more,
+            "not enough free memory to copy a value. Delete the largest key, lower "
+            "storage.max_memory, or enlarge the container or server.process_memory_max");
     if (more < 0)
         return error_set(error, more, "snapshot aborted: %s",
                          more == LOOM_E_CANCELLED
@@ -206,6 +226,7 @@ static int write_step(struct capture *t, uint32_t partition, struct error *error
     if (t->records.n > 0)
         rc = snapshot_add(t->writer, group, slice_of(t->records.at, t->records.bytes), t->records.n,
                           error);
+    if (rc == 0) rc = write_large(t, group, error);
     if (rc == 0 && salvage_is_full(&t->salvage)) rc = salvage_write(t, error);
     return rc != 0 ? rc : more;
 }
@@ -290,6 +311,7 @@ static int snapshotter_take(struct snapshotter *s, struct error *error)
     *t = (struct capture){.r = r, .s = s, .started_ns = clock_monotonic_ns(), .expected_bytes = 1};
     t->is_stale = is_stale;
     t->records.wait_ms = r->settings.inline_snapshots ? 0 : HEADROOM_WAIT_MS;
+    t->records.takes_large = true;
     retention_prune(s); /* The new snapshot may need the disk space of old snapshots. */
     rc = snapshotter_begin(t, error);
     if (rc == 0) rc = write_partitions(t, error);
