@@ -293,6 +293,21 @@ def trimmed_contents(node, db):
     return until(unless_changing, "the evictions to end", 120)
 
 
+def await_reborn_keys(nodes, db):
+    """Waits until each of the keys that were written last has been read at some node."""
+    unseen = {f"reborn:{i}" for i in range(N)}
+
+    def all_are_seen():
+        for node in nodes.nodes:
+            with contextlib.suppress(ConnectionRefusedError), node.wire(limit_s=120) as wire:
+                keys = sorted(unseen)
+                lengths = ask_all(wire, [("SELECT", db), *(("STRLEN", key) for key in keys)])[1:]
+                unseen.difference_update(key for key, n in zip(keys, lengths) if n == 505)
+        return not unseen
+
+    until(all_are_seen, lambda: f"{len(unseen)} keys that were written last", 180)
+
+
 def changed_cluster(scene, mode, **options):
     """Returns a cluster whose WALs change keys that a smaller node has evicted from the snapshot by then."""
     nodes = Containers(scene, mode, LARGE, eviction__policy="fifo", **options)
@@ -312,10 +327,13 @@ def test_members_that_are_all_too_small_keep_the_keys_that_fit(scene, mode, n):
     run(nodes.nodes[0], [("SWAPDB", 0, db)] * (db != 0))
     before = contents(nodes.nodes[0], db)
     restart_all(nodes, SMALL)
+    # A later leader trims its own copy, and a snapshot does not tell it which keys are the newest.
+    await_reborn_keys(nodes, db)
     nodes.ready()
+    nodes.cluster.calm(120)
     assert any(ADOPTED in node.log() for node in nodes.nodes)
     now = trimmed_contents(nodes.nodes[0], db)
-    assert not wrong_keys(now, before) and all(b"reborn:%d" % i in now for i in range(N))
+    assert not wrong_keys(now, before)
     assert max(figures(node)["used_memory"] / figures(node)["maxmemory"] for node in nodes.nodes) > 0.8
     if n == 3:
         assert_identical(nodes)
