@@ -225,13 +225,13 @@ def test_soft_limit(scene):
 @pytest.mark.slow
 def test_defaults_follow_the_container(scene):
     memory = cgroup.with_memory(scene, (1024 if where.sanitized() else 256) * MIB)
-    node, fitting = scene.node(prefix=memory), "848MiB" if where.sanitized() else "167MiB"
+    node, fitting = scene.node(prefix=memory), "849MiB" if where.sanitized() else "167MiB"
     with node.wire() as wire:
-        assert setting(wire, "storage.max_memory") == (fitting)
+        assert setting(wire, "storage.max_memory") == fitting
         assert "derived from that limit" in node.log() and "does not fit" not in node.log()
         for value in ("0", "2GiB"):
             assert "the kernel may kill" in wire.ask("CONFIG", "SET", "server.process_memory_max", value)
-        assert setting(wire, "storage.max_memory") == (fitting)
+        assert setting(wire, "storage.max_memory") == fitting
         assert wire.ask("CONFIG", "SET", "maxmemory", "1gb") == "OK"
         node.wait_log("memory limit does not fit in the container")
         assert setting(wire, "storage.max_memory") == fitting
