@@ -60,8 +60,8 @@ struct module {
 
     int (*start[MODULE_STARTS])(struct server *server, struct error *error);
     void (*stop[MODULE_STOPS])(struct server *server);
-    /* reload() runs on SIGHUP, even if the new configuration was refused. */
-    void (*reload)(struct server *server);
+    /* reload() runs after each reload, even a refused one. It logs and returns its failure. */
+    int (*reload)(struct server *server, struct error *error);
     /* check_config() makes the checks for --check-config that a startup would make, such as reading
      * files. It runs without a server. */
     int (*check_config)(const struct config *config, struct error *error);

@@ -8,17 +8,15 @@
 
 #include "core/base/log.h"
 #include "core/base/log_output.h"
-#include "core/server/audit.h"
 #include "core/server/loop.h"
 #include "core/server/module.h"
 #include "core/server/notify.h"
-#include "core/server/plugins.h"
 #include "core/server/shutdown.h"
 #include "core/server/watchdog.h"
 
 struct runner {
     struct server *server;
-    uv_signal_t term, interrupt, hangup;
+    uv_signal_t term, interrupt;
     struct shutdown shutdown;
     int code; /* The exit code of the program. */
 };
@@ -64,35 +62,6 @@ static void on_end_signal(uv_signal_t *handle, int number)
     server_stop(runner->server, strsignal(number));
 }
 
-static void log_reload(void *arg, enum loom_log_level level, const char *message)
-{
-    (void)arg;
-    LOG_AT(level, "config", "%s", message);
-}
-
-static void on_hangup(uv_signal_t *handle, int number)
-{
-    struct runner *runner = handle->data;
-    struct audit_event event = {AUDIT_CONFIG, .outcome = AUDIT_ACCEPTED};
-    struct error error;
-
-    (void)number;
-    /* Reopen the log file, because it may have been rotated. */
-    config_lock(runner->server->config);
-    if (server_apply_log(runner->server, &error) != 0) LOG_ERROR("config", "%s", error.text);
-    config_unlock(runner->server->config);
-    if (!audit_report(runner->server, &event, "SIGHUP: reloading the configuration")) {
-        LOG_ERROR("config", "configuration reload refused: %s. Nothing was changed", AUDIT_REFUSAL);
-    } else if (config_reload(runner->server->config, log_reload, NULL, &error) != 0) {
-        LOG_ERROR("config", "configuration reload failed: %s. Nothing was changed", error.text);
-        /* The audit event omits the error message, which might contain a misplaced secret. */
-        event.outcome = AUDIT_FAILED;
-        audit_report(runner->server, &event, "SIGHUP: the configuration is invalid");
-    }
-    plugins_settle(runner->server, &error);
-    MODULES_NOTIFY(reload, runner->server);
-}
-
 /* ---- signal handles -------------------------------------------------------------------------- */
 
 static void watch_signals(struct runner *runner)
@@ -102,11 +71,9 @@ static void watch_signals(struct runner *runner)
     signal(SIGPIPE, SIG_IGN);
     uv_signal_init(uv, &runner->term);
     uv_signal_init(uv, &runner->interrupt);
-    uv_signal_init(uv, &runner->hangup);
-    runner->term.data = runner->interrupt.data = runner->hangup.data = runner;
+    runner->term.data = runner->interrupt.data = runner;
     uv_signal_start(&runner->term, on_end_signal, SIGTERM);
     uv_signal_start(&runner->interrupt, on_end_signal, SIGINT);
-    uv_signal_start(&runner->hangup, on_hangup, SIGHUP);
 }
 
 static void on_runner_handle_closed(uv_handle_t *handle) { --*(int *)handle->data; }
@@ -116,7 +83,7 @@ static void on_runner_handle_closed(uv_handle_t *handle) { --*(int *)handle->dat
 static void close_handles(struct runner *runner)
 {
     uv_handle_t *const handles[] = {(uv_handle_t *)&runner->term, (uv_handle_t *)&runner->interrupt,
-                                    (uv_handle_t *)&runner->hangup, (uv_handle_t *)&stop_wake,
+                                    (uv_handle_t *)&stop_wake,
                                     (uv_handle_t *)&runner->shutdown.timer};
     int open = (int)(sizeof handles / sizeof *handles);
 

@@ -1,6 +1,7 @@
 /* This file holds the table of loomctl's commands, and implements the simplest of them. */
 
 #include "tools/loomctl/commands.h"
+#include "tools/loomctl/apply.h"
 #include "tools/loomctl/args.h"
 #include "tools/loomctl/cluster_confirm.h"
 #include "tools/loomctl/files.h"
@@ -125,13 +126,20 @@ const struct ctl_command ctl_commands[] = {
     {COMMAND("config set", "KEY VALUE", 2, 2, config_run_set, "change a setting at run time"),
      .details =
          "A cluster-wide setting changes on all members, and any other on this node only. On a "
-         "terminal, loomctl asks for confirmation before it sets a limit that the node exceeds.",
-     .options = {CONFIRMED},
-     .examples = {"loomctl config set storage.max_memory 2GiB",
+         "terminal, loomctl asks for confirmation before it sets a limit that the node exceeds. "
+         "A script needs --yes to lower a limit that makes several members evict.",
+     .options = {OPTION("--all", "change a local setting on every member, and show each result"),
+                 CONFIRMED},
+     .examples = {"loomctl config set storage.max_memory 2GiB --all",
                   "loomctl config set storage.max_memory 1GiB --dry-run"}},
     {COMMAND("config rewrite", "", 0, 0, run_simple,
              "write the current settings to the node's file"),
      SENDS("CONFIG", "REWRITE", "OK"), .examples = {"loomctl config rewrite"}},
+    {COMMAND("reload", "", 0, 0, apply_reload, "make every member read its configuration again"),
+     .details = "Each member acts as on SIGHUP. The exit code is 1 unless the result of each is "
+                "applied. If a file lowers a limit, loomctl asks for confirmation, and in a "
+                "cluster, a script needs --yes.",
+     .options = {CONFIRMED}, .examples = {"loomctl reload", "loomctl reload --yes --json"}},
     {COMMAND("plugins", "", 0, 0, list_plugins, "list the plugins with their options and counters"),
      .examples = {"loomctl plugins"}},
     {COMMAND("plugin swap", "KIND NAME [OPTION=VALUE...]", 2, CTL_WORDS_MAX, plugin_run_swap,

@@ -4,6 +4,7 @@
 #include <strings.h>
 
 #include "core/plugin/options.h"
+#include "tools/loomctl/apply.h"
 #include "tools/loomctl/commands.h"
 #include "tools/loomctl/confirm.h"
 #include "tools/loomctl/link.h"
@@ -236,7 +237,13 @@ static const char *describe_change(const redisReply *settings, const char *key)
     if (is_agreed)
         return "OK. The change applies to all members, also to those that are down. It lasts "
                "until a majority of them has read a new value from their files.";
-    if (cluster != NULL && slice_is(link_text(cluster, "value"), "true"))
+    bool is_member = cluster != NULL && slice_is(link_text(cluster, "value"), "true");
+
+    if (is_member && apply_names_limit(key) && !slice_is(link_text(mode, "value"), "cache"))
+        return "OK. Only this member has the new limit, but ALL members evict keys to fit the "
+               "lowest limit. The change lasts until this node restarts. To change every member, "
+               "add --all";
+    if (is_member)
         return "OK. The setting is local, so the other members keep their values. The change "
                "lasts until this node restarts. To keep it, run: loomctl config rewrite";
     return "OK. The change lasts until a restart. To keep it, run: loomctl config rewrite";
@@ -312,6 +319,8 @@ static int confirm_set(struct link *link, const struct ctl_args *args, struct er
 
     /* The value may be a secret. */
     text_add(&confirmation.effects, "%s will change, if the node accepts the value.\n", key);
+    if (apply_warn_of_limit(link, args, &confirmation) || !confirm_is_wanted(args))
+        return confirm_effects(&confirmation, args, error);
     if (link_ask_for(link, REDIS_REPLY_STRING, WORDS("INFO"), &info, error) != 0) {
         text_add(&confirmation.effects, "A lower limit may evict keys. INFO failed: %s\n",
                  error->text);
@@ -326,12 +335,14 @@ static int confirm_set(struct link *link, const struct ctl_args *args, struct er
 
 int config_run_set(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    int rc = confirm_is_wanted(args) ? confirm_set(link, args, error) : 0;
+    int rc = args->dry_run || !args->yes ? confirm_set(link, args, error) : 0;
 
     if (rc != 0) return rc;
-    rc = link_run(link, WORDS("CONFIG", "SET", args->words[0], args->words[1]), error);
-    if (rc == 0) return print_done(args->json, config_describe_change(link, args->words[0]));
-    if (strstr(error->text, "ERR Unknown option") != NULL)
+    if (!args->all || (rc = apply_set(link, args, error)) == APPLY_CLUSTER_WIDE) {
+        rc = link_run(link, WORDS("CONFIG", "SET", args->words[0], args->words[1]), error);
+        if (rc == 0) return print_done(args->json, config_describe_change(link, args->words[0]));
+    }
+    if (rc != 0 && strstr(error->text, "ERR Unknown option") != NULL)
         suggest_setting(link, args->words[0], error);
     return rc;
 }

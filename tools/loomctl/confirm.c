@@ -42,8 +42,9 @@ static int ask_operator(const struct confirmation *confirmation, struct error *e
 
     if (!isatty(STDIN_FILENO))
         return error_set(error, LOOM_E_CANCELLED,
-                         "cannot ask for confirmation, because standard input is not a terminal; "
-                         "nothing was changed. Use --yes to confirm");
+                         "%scannot ask for confirmation, because standard input is not a terminal; "
+                         "nothing was changed. Use --yes to confirm",
+                         confirmation->danger);
     print_effects(stderr, text_bytes(&confirmation->effects));
     if (word != NULL) fprintf(stderr, "This cannot be undone. To continue, type: %s\n", word);
     else fputs("This cannot be undone. Continue? [y/N] ", stderr);

@@ -18,6 +18,7 @@
 struct confirmation {
     struct text effects; /* Complete sentences. Each effect ends with a newline. */
     const char *word;    /* The word that the operator must type. NULL means "y" or "yes". */
+    char danger[320];    /* It begins the error for a script that lacks --yes, and may be empty. */
     bool needs_yes;
     bool is_harmless; /* True if only --dry-run shows the effects. */
 };

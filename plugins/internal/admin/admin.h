@@ -4,8 +4,11 @@
 
 #include "core/server/conn.h"
 #include "core/server/module.h"
+#include "core/store/pool.h"
+#include "plugins/internal/admin/apply.h"
 #include "plugins/internal/admin/control.h"
 #include "plugins/internal/admin/launcher.h"
+#include "plugins/internal/admin/reload.h"
 #include "plugins/internal/admin/socket.h"
 #include "plugins/internal/cluster/settings/api.h"
 
@@ -27,6 +30,8 @@ struct admin {
     struct pause pause;
     struct admin_socket socket;
     struct control_queue control;
+    struct apply_jobs jobs;
+    uv_signal_t hangup; /* hangup.data points to the server while SIGHUP is handled. */
     bool has_pid_file;
 };
 
@@ -50,6 +55,18 @@ static inline const struct settings_service *admin_settings(void)
 /* These functions implement LOOM.CONFIG, and answer its survey on each node. */
 void origins_run(struct call *call);
 void origins_surveyed(struct server *server, struct loom_slice question, struct text *answer);
+/* origins_edited_value() returns the value that the file on disk has for a key, in its canonical
+ * form. It returns NULL if the file does not decide the value. */
+const char *origins_edited_value(const struct config *config, const struct ini *file,
+                                 const struct config_key *key, char ret[OPTION_TEXT_MAX]);
+
+/* config_pair_translate() replaces a pair that has the Redis name of a limit or policy with the
+ * setting of the client's database, if that has a limit of its own. own[] holds the texts. */
+struct own_setting {
+    char name[32], value[POOL_POLICY_BYTES];
+};
+void config_pair_translate(const struct call *call, struct config_pair *pair,
+                           struct own_setting own[2]);
 
 /* config_rewrite() implements CONFIG REWRITE. It writes the values changed by CONFIG SET to the
  * configuration file, and preserves comments and order. The file is replaced atomically by a
@@ -59,7 +76,7 @@ int config_rewrite(struct config *config, struct error *error);
 /* These functions warn about the settings that other settings leave without effect, at startup and
  * after SIGHUP (config_unused.c). */
 void unused_settings_warn(struct config *config);
-void unused_settings_log(struct server *server);
+int unused_settings_log(struct server *server, struct error *error);
 /* command_line_run() implements command_line_service.run() of core/server/service.h. */
 int command_line_run(const struct config_args *args, struct config *config, FILE *out,
                      struct error *error);

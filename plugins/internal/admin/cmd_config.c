@@ -92,18 +92,15 @@ static void reply_refused(struct call *call, struct loom_slice name, int code,
                    CMD_SHOWN(name, 128), error->text);
 }
 
-struct own_setting {
-    char name[32], value[POOL_POLICY_BYTES];
-};
-
-/* translate_for_database() replaces a pair that has one of the two Redis names with the setting of
- * database db. own[] holds the texts. */
-static void translate_for_database(struct config_pair *pair, uint8_t db, struct own_setting own[2])
+void config_pair_translate(const struct call *call, struct config_pair *pair,
+                           struct own_setting own[2])
 {
+    uint8_t db = call->session->db;
     bool is_policy = slice_is(pair->name, "maxmemory-policy");
     struct own_setting *to = &own[is_policy];
     uint64_t bytes;
 
+    if (store_pool(call->store, db)->index == POOL_SHARED) return;
     if (!is_policy && !slice_is(pair->name, "maxmemory")) return;
     snprintf(to->name, sizeof to->name, "database.%u.%s", db, is_policy ? "policy" : "max_memory");
     pair->name = slice_of_text(to->name);
@@ -136,9 +133,7 @@ static void run_set(struct call *call)
     }
     for (size_t i = 0; i < n; i++)
         pairs[i] = (struct config_pair){call->argv[2 + 2 * i], call->argv[3 + 2 * i]};
-    for (size_t i = 0; i < n && store_pool(call->store, call->session->db)->index != POOL_SHARED;
-         i++)
-        translate_for_database(&pairs[i], call->session->db, own);
+    for (size_t i = 0; i < n; i++) config_pair_translate(call, &pairs[i], own);
     bool sets_discovery = control_sets_discovery(pairs, n);
     uint64_t n_swaps = control_swaps(server_of(call));
 

@@ -133,6 +133,8 @@ const struct command server_commands[] = {
     DEFINE("loom.config", origins_run, -1, ADMIN | LOADING | COMMAND_NO_MULTI, "1.0.0", "[LOCAL]",
            "Returns the settings of every node, or of this node, with their scope, their origin "
            "and any pending change."),
+    CMD_CONTAINER("loom.apply", apply_subcommands, "server", "1.0.0",
+                  "A container for commands that change the configuration of every member."),
     CMD_CONTAINER("debug", debug_subcommands, "server", "1.0.0",
                   "A container for commands that test suites use.",
                   .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),

@@ -152,9 +152,11 @@ static void log_warning(struct config *config, const char *text)
 
 void unused_settings_warn(struct config *config) { each_unused(config, record_warning); }
 
-void unused_settings_log(struct server *server)
+int unused_settings_log(struct server *server, struct error *error)
 {
+    (void)error;
     config_lock(server->config);
     each_unused(server->config, log_warning);
     config_unlock(server->config);
+    return 0;
 }

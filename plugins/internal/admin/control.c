@@ -8,7 +8,6 @@
 #include "core/server/conn_requests.h"
 #include "core/server/plugins.h"
 #include "plugins/internal/admin/admin.h"
-#include "plugins/internal/cluster/discovery_api.h"
 
 #define BEGIN_MAX_S 10
 #define SWAP_POLL_MS 10u
@@ -152,7 +151,7 @@ bool control_sets_discovery(const struct config_pair *pairs, size_t n_pairs)
     return false;
 }
 
-static struct discovery_swap_status last_swap(const struct server *server)
+struct discovery_swap_status control_last_swap(const struct server *server)
 {
     const struct discovery_service *discovery = service_find(SERVICE_DISCOVERY);
     struct discovery_swap_status status = {0};
@@ -161,14 +160,14 @@ static struct discovery_swap_status last_swap(const struct server *server)
     return status;
 }
 
-uint64_t control_swaps(const struct server *server) { return last_swap(server).number; }
+uint64_t control_swaps(const struct server *server) { return control_last_swap(server).number; }
 
 static void on_swap_wait_closed(uv_handle_t *timer) { mem_free(MEM_CONN, timer->data); }
 
 static void on_swap_poll(uv_timer_t *timer)
 {
     struct swap_wait *wait = timer->data;
-    struct discovery_swap_status status = last_swap(wait->loop->server);
+    struct discovery_swap_status status = control_last_swap(wait->loop->server);
     bool is_stopping = LOAD_RELAXED(wait->loop->server->stopping);
     struct reply reply = {0};
 
@@ -186,7 +185,7 @@ static void on_swap_poll(uv_timer_t *timer)
 
 void control_reply(struct call *call, uint64_t n_earlier_swaps)
 {
-    struct discovery_swap_status status = last_swap(server_of(call));
+    struct discovery_swap_status status = control_last_swap(server_of(call));
 
     if (status.number == n_earlier_swaps && status.state != DISCOVERY_SWAPPING) {
         reply_ok(call->reply);

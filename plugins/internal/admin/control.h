@@ -5,6 +5,7 @@
 #define PLUGINS_INTERNAL_ADMIN_CONTROL_H
 
 #include "core/server/server.h"
+#include "plugins/internal/cluster/discovery_api.h"
 
 struct control_queue {
     uv_async_t wake;
@@ -31,6 +32,8 @@ int control_set(struct server *server, const struct config_pair *pairs, size_t n
  * control_reply() replies once any swap since that number has ended. [the client's thread] */
 uint64_t control_swaps(const struct server *server);
 void control_reply(struct call *call, uint64_t n_earlier_swaps);
+/* control_last_swap() returns the state of the latest swap. [any-thread] */
+struct discovery_swap_status control_last_swap(const struct server *server);
 /* control_sets_discovery() returns true if one of the pairs is a setting of discovery. */
 bool control_sets_discovery(const struct config_pair *pairs, size_t n_pairs);
 

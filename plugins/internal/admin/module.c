@@ -8,17 +8,34 @@ static int admin_open(struct server *server, struct error *error)
     return admin_socket_open(server, error);
 }
 
+static int admin_attach(struct server *server, struct error *error)
+{
+    int rc = control_open(server, error);
+
+    if (rc == 0) rc = apply_jobs_open(server, error);
+    return rc != 0 ? rc : reload_watch_signal(server, error);
+}
+
 static void admin_close(struct server *server)
 {
     admin_socket_close(server);
     control_close(server);
+    apply_jobs_close(server);
 }
 
-/* Each function ignores a question in the format of the other. */
+/* SIGHUP is handled until the shutdown phases have ended, because it would kill the process. */
+static void admin_detach(struct server *server)
+{
+    admin_close(server);
+    reload_close_signal(server);
+}
+
+/* Each function ignores a question in the format of another. */
 static void admin_surveyed(struct server *server, struct loom_slice question, struct text *answer)
 {
     origins_surveyed(server, question, answer);
     clients_surveyed(server, question, answer);
+    apply_surveyed(server, question, answer);
 }
 
 const struct module admin_module = {
@@ -28,11 +45,11 @@ const struct module admin_module = {
     .state_bytes = sizeof(struct admin),
     .options = &admin_socket_options,
     .start = {[MODULE_OPEN] = admin_open,
-              [MODULE_ATTACH] = control_open,
+              [MODULE_ATTACH] = admin_attach,
               [MODULE_LOAD] = launcher_write_pid,
               [MODULE_SERVE] = launcher_detach},
     .stop = {[MODULE_CANCEL] = admin_close,
-             [MODULE_DETACH] = admin_close,
+             [MODULE_DETACH] = admin_detach,
              [MODULE_CLOSE] = launcher_remove_pid},
     .reload = unused_settings_log,
     .tick = pause_tick,

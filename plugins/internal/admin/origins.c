@@ -22,10 +22,8 @@ struct origin_row {
     const char *until; /* The event that applies the pending value, or "" if there is none. */
 };
 
-/* edited_value() returns the value that the file on disk has for a key, in its canonical form. It
- * returns NULL if the file does not decide the value. */
-static const char *edited_value(const struct config *config, const struct ini *file,
-                                const struct config_key *key, char ret[OPTION_TEXT_MAX])
+const char *origins_edited_value(const struct config *config, const struct ini *file,
+                                 const struct config_key *key, char ret[OPTION_TEXT_MAX])
 {
     const struct loom_option *option = &key->def.option;
     const struct ini_entry *edited = ini_find(file, key->def.section, option->key);
@@ -62,7 +60,7 @@ static void add_origin_row(struct server *server, const struct ini *file,
 {
     struct origin_row row = {.until = ""};
     char buffer[OPTION_TEXT_MAX];
-    const char *edited = edited_value(server->config, file, key, buffer);
+    const char *edited = origins_edited_value(server->config, file, key, buffer);
     bool is_live = key->plugin == NULL ? key->def.apply != NULL
                                        : key->def.scope == CONFIG_CLUSTER_WIDE ||
                                              (key->def.option.flags & LOOM_OPTION_LIVE);

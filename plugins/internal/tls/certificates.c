@@ -264,19 +264,27 @@ static void warn_of_expiry(struct certificates *certs)
 
 /* ---- watching the files ---------------------------------------------------------------------- */
 
-static void reload_files(struct certificates *certs)
+static int reload_files(struct certificates *certs, struct error *ret)
 {
     struct error error = {0};
+    int rc = load_contexts(certs, &error);
 
-    if (load_contexts(certs, &error) == 0 || note_failure(certs, &error))
-        report_reload(certs, &error);
+    if (rc == 0 || note_failure(certs, &error)) report_reload(certs, &error);
+    if (rc == 0) return 0;
+    return error_set(ret, rc,
+                     "TLS reload failed: %.400s. The previous certificates are still in use",
+                     error.text);
 }
 
-void certificates_reload(struct server *server)
+int certificates_reload(struct server *server, struct error *error)
 {
+    struct certificates *certs = server->certificates;
+
     config_lock(server->config);
-    if (server->certificates->contexts[PEER_CONTEXT] != NULL) reload_files(server->certificates);
+    int rc = certs->contexts[PEER_CONTEXT] != NULL ? reload_files(certs, error) : 0;
+
     config_unlock(server->config);
+    return rc;
 }
 
 static void on_poll_files(uv_timer_t *timer)
@@ -287,7 +295,7 @@ static void on_poll_files(uv_timer_t *timer)
     if (!config_lock_briefly(config)) return;
     if (certs->fingerprint != fingerprint_files(tls_config(config)) ||
         (certs->failure.code != 0 && ++certs->n_polls % RETRY_POLLS == 0))
-        reload_files(certs);
+        reload_files(certs, NULL);
     warn_of_expiry(certs);
     config_unlock(config);
 }

@@ -26,7 +26,7 @@ void certificates_close(struct server *server);
 int certificates_check(const struct config *config, struct error *error);
 /* certificates_reload() reloads the files even if they are unchanged, and logs the result. It runs
  * on the control thread. */
-void certificates_reload(struct server *server);
+int certificates_reload(struct server *server, struct error *error);
 /* These are the `apply` callbacks of the [tls] settings; see config_table.h. */
 int certificates_apply_files(struct server *server, struct error *error);
 int certificates_apply_modes(struct server *server, struct error *error);

@@ -64,7 +64,7 @@ Test(cmd_server, help)
         cr_expect_not_null(strstr(reply, "\r\n+HELP\r\n+    Lists the subcommands.\r\n"), "%s", line);
         n_containers++;
     }
-    cr_expect_eq(n_containers, 22);
+    cr_expect_eq(n_containers, 23);
     cr_expect_eq(strncmp(cmd_say(&kit, "CONFIG help"), config, strlen(config)), 0);
     cmd_kit_close(&kit);
 }

@@ -1,0 +1,75 @@
+/* This file reloads the configuration, and handles SIGHUP (see reload.h). */
+#include <signal.h>
+
+#include "core/base/log.h"
+#include "core/server/audit.h"
+#include "core/server/plugins.h"
+#include "plugins/internal/admin/admin.h"
+
+static void notify_listener(const struct reload_listener *listener, enum loom_log_level level,
+                            const char *message)
+{
+    if (listener != NULL) listener->report(listener->arg, level, message);
+}
+
+static void log_reload(void *listener, enum loom_log_level level, const char *message)
+{
+    LOG_AT(level, "config", "%s", message);
+    notify_listener(listener, level, message);
+}
+
+void reload_run(struct server *server, const char *cause, const struct audit_event *client,
+                struct reload_listener *listener)
+{
+    struct audit_event event = client != NULL ? *client : (struct audit_event){0};
+    struct error error;
+    char message[sizeof error.text + 64];
+
+    event.kind = AUDIT_CONFIG;
+    event.outcome = AUDIT_ACCEPTED;
+    /* Reopen the log file, because it may have been rotated. */
+    config_lock(server->config);
+    if (server_apply_log(server, &error) != 0) log_reload(listener, LOOM_LOG_ERROR, error.text);
+    config_unlock(server->config);
+    if (!audit_report(server, &event, "%s: reloading the configuration", cause)) {
+        log_reload(listener, LOOM_LOG_ERROR,
+                   "configuration reload refused: " AUDIT_REFUSAL ". Nothing was changed");
+    } else if (config_reload(server->config, log_reload, listener, &error) != 0) {
+        snprintf(message, sizeof message, "configuration reload failed: %s. Nothing was changed",
+                 error.text);
+        log_reload(listener, LOOM_LOG_ERROR, message);
+        /* The audit event omits the error message, which might contain a misplaced secret. */
+        event.outcome = AUDIT_FAILED;
+        audit_report(server, &event, "%s: the configuration is invalid", cause);
+    }
+    /* These functions log their own failures. */
+    if (plugins_settle(server, &error) != 0) notify_listener(listener, LOOM_LOG_ERROR, error.text);
+    MODULES_EACH (module)
+        if (module->reload != NULL && module->reload(server, &error) != 0)
+            notify_listener(listener, LOOM_LOG_ERROR, error.text);
+}
+
+static void on_hangup(uv_signal_t *handle, int number)
+{
+    (void)number;
+    reload_run(handle->data, "SIGHUP", NULL, NULL);
+}
+
+int reload_watch_signal(struct server *server, struct error *error)
+{
+    uv_signal_t *hangup = &admin_of(server)->hangup;
+
+    if (uv_signal_init(&server->uv, hangup) != 0)
+        return error_set(error, LOOM_E_IO, "cannot create a handle for SIGHUP");
+    hangup->data = server;
+    uv_signal_start(hangup, on_hangup, SIGHUP);
+    return 0;
+}
+
+void reload_close_signal(struct server *server)
+{
+    uv_signal_t *hangup = &admin_of(server)->hangup;
+
+    if (hangup->data != NULL) uv_close((uv_handle_t *)hangup, NULL);
+    hangup->data = NULL;
+}

@@ -1,0 +1,26 @@
+/* A reload reads the configuration again. SIGHUP and LOOM.APPLY RELOAD both cause one.
+ *
+ * Thread: [control] */
+#ifndef PLUGINS_INTERNAL_ADMIN_RELOAD_H
+#define PLUGINS_INTERNAL_ADMIN_RELOAD_H
+
+#include "core/server/server.h"
+
+struct reload_listener {
+    /* report() receives each message, which has also been logged. The level is LOOM_LOG_INFO unless
+     * something that the file asks for has not happened. */
+    void (*report)(void *arg, enum loom_log_level level, const char *message);
+    void *arg;
+};
+
+/* reload_run() records the reload in the audit log, and performs it. `cause` begins the record.
+ * `client` has the user and the address for that record. `client` and `listener` may be NULL. */
+struct audit_event;
+void reload_run(struct server *server, const char *cause, const struct audit_event *client,
+                struct reload_listener *listener);
+
+/* These hooks of the module start and stop the handling of SIGHUP. */
+int reload_watch_signal(struct server *server, struct error *error);
+void reload_close_signal(struct server *server);
+
+#endif
