@@ -297,6 +297,7 @@ static int check_table(const struct loom_command_ops *ops, struct epoch_set *set
                          "invalid epoch range %u to %u: a plugin may support at most %u epochs, "
                          "numbered from 1 to 255",
                          oldest, newest, EPOCH_SPAN_MAX);
+    set->has_stored_data = type != NULL || language != NULL;
     if (ops->commands == NULL
             ? language == NULL
             : ops->command_size < COMMAND_API_DEF_BYTES_1_0 || ops->command_size % 8 != 0)

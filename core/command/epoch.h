@@ -32,6 +32,7 @@ struct epochs {
 struct epoch_set {
     const char *name, *vendor;
     uint8_t oldest, newest;
+    bool has_stored_data; /* True if it has a data type, or a language for stored functions. */
     /* A checksum of the command definitions and types for each epoch, starting with `oldest`. */
     uint32_t digests[EPOCH_SPAN_MAX];
 };

@@ -611,8 +611,8 @@ static const struct config_def defs[] = {
         "Additional plugin files to load, separated by commas. Each is a path, or a name that "
         "is searched for in plugins.path."),
     CONFIG_DEF("plugins", "commands", STR, plugins.commands, "", 0, 1024,
-        "The plugins that add commands and data types, separated by commas. A cluster uses a "
-        "plugin only if all of its nodes have it.",
+        "The plugins that add commands and data types, separated by commas. A cluster begins "
+        "to use a plugin once all of its nodes have it.",
         .scope = CONFIG_LOCAL_ALIKE),
     CONFIG_DEF("plugins", "watchdog", MS, plugins.watchdog_ms, "10s", 0, DAY_MS,
         "The node exits if one call into a plugin has used this much CPU time. 0 disables the "

@@ -131,6 +131,23 @@ def test_unsafe_changes_are_refused(scene):
         release.refuse("rollback", release.name, "2")  # That revision was refused before.
 
 
+def test_a_plugin_is_added_and_rolled_back(scene):
+    """The plugin is that of the README. Each pod of the rollback must become ready beside pods that still have it."""
+    release = scene.release
+    release.apply()
+    with scene.writer().during():
+        release.apply(plugins=[{"image": "example/getor:1", "files": ["/plugins/getor.so"]}],
+                      configuration={"plugins": {"commands": "getor"}})
+        release.settle(3)
+        assert [release.ask("GETOR", "color", "blue", pod=pod) for pod in release.pods()] == [b"blue"] * 3
+        release.helm("rollback", release.name, "--wait", "--timeout", f"{LIMIT_S}s")
+        release.settle(3)
+    for pod in release.pods():
+        with release.connector(pod)() as wire:
+            assert "unknown command" in wire.ask("GETOR", "color", "blue")
+    release.helm("test", release.name)
+
+
 def test_a_scale_down_with_dns_discovery_needs_a_removal(scene):
     release = scene.release
     release.apply(replicaCount=5, cluster={"discovery": "dns"})

@@ -429,7 +429,8 @@ static bool answer_request(struct intake *t, uint32_t group, struct request *req
 
     if (t->awaits_values) await_values(t->q->queue, request);
     if (request->command == NULL)
-        error = "ERR the owner of the key lacks this command. It may run an older release";
+        error = "ERR unknown command at the owner of the key. That node lacks its plugin, or "
+                "runs an older release";
     else if (!cache_execute(t->q->queue, group, request)) return false;
     else if (reply->failed == REPLY_NOMEM) error = REQUEST_REPLY_NOT_SENT;
     else if (reply->failed || reply_waiting(reply) > REPLY_BYTES_MAX)

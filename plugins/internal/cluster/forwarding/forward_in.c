@@ -295,7 +295,9 @@ static struct request *new_refusal(struct intake *t, const char *why)
     struct submit_queue *queue = t->c->queue;
 
     reply_begin(&queue->reply, t->session.proto, 0);
-    reply_error(&queue->reply, "ERR forwarded command refused by leader '%s': %s",
+    /* An earlier leader may have had the command, and executed it. */
+    reply_error(&queue->reply, "%s command refused by leader '%s': %s",
+                t->is_repeated ? "UNCERTAIN possibly executed" : "ERR forwarded",
                 t->c->replica->node_id, why);
     return request_new_completed(queue, &queue->reply, false);
 }
@@ -334,7 +336,7 @@ static struct request *new_request(struct intake *t, const struct record *record
     call.wait_id = record->wait_id;
     if (command == NULL || !(command->flags & COMMAND_ROUTED)) {
         snprintf(why, sizeof why,
-                 "unknown command '%.*s'. The leader may be running an older release",
+                 "unknown command '%.*s'. The leader lacks its plugin, or runs an older release",
                  (int)(record->argv[0].len < 64 ? record->argv[0].len : 64), record->argv[0].data);
         return new_refusal(t, why);
     }

@@ -2,12 +2,14 @@
  * nodes. An epoch is a version of a plugin's set of commands (core/command/epoch.h). Each hello
  * message contains this list of plugins:
  *
- *   u8 n | n x (name | u8 oldest epoch | u8 newest epoch | u8 active epoch |
+ *   u8 n | n x (name | u8 oldest epoch | u8 newest epoch | u8 active epoch | u8 has stored data |
  *               for each supported epoch: u32 digest of the command definitions and types)
  *
  * A plugin's epoch becomes active once every member has reported that it supports it. It is then
  * recorded in the file `cluster`. Before that, a member may lack the plugin. Afterwards, a node
- * that lacks it is refused.
+ * that lacks it is refused if the plugin has stored data. Any other plugin can be removed node by
+ * node, because logs hold only the effects of its commands, and a leader that lacks a forwarded
+ * command replies with an error.
  *
  * Bundled plugins have no epochs of their own. Any leader may store a value of a bundled type, so
  * two nodes connect only if they omit the same types. A type that only the newer of two releases
@@ -74,6 +76,7 @@ void agreement_offer(const struct cluster *c, struct pack *p)
         pack_u8(p, set->oldest);
         pack_u8(p, set->newest);
         pack_u8(p, active.of[i]);
+        pack_u8(p, set->has_stored_data);
         for (uint32_t epoch = set->oldest; epoch <= set->newest; epoch++)
             pack_u32(p, set->digests[epoch - set->oldest]);
     }
@@ -87,6 +90,7 @@ static bool unpack_set(struct unpack *u, char name[EPOCH_NAME_BYTES], struct epo
     ret->oldest = unpack_u8(u);
     ret->newest = unpack_u8(u);
     *ret_active = unpack_u8(u);
+    ret->has_stored_data = unpack_u8(u) != 0;
     if (ret->oldest == 0 || ret->newest < ret->oldest ||
         (uint32_t)(ret->newest - ret->oldest) >= EPOCH_SPAN_MAX)
         return false;
@@ -148,10 +152,11 @@ int agreement_receive(const struct cluster *c, const char *peer_name, struct loo
                              peer_name);
         int i = epoch_set_find(slice_of(name, strlen(name)));
 
-        if (i < 0 && remote_active != 0)
+        if (i < 0 && remote_active != 0 && remote.has_stored_data)
             return error_set(error, LOOM_E_INVALID,
                              "missing command plugin: the cluster of peer '%s' uses plugin %s, "
-                             "which this node has not loaded. Add it to [plugins] commands",
+                             "which this node has not loaded. Add it to [plugins] commands. To "
+                             "remove a data type or a language, stop all nodes",
                              peer_name, name);
         if (i < 0) continue;
         if (check_set(peer_name, epoch_set_at((uint32_t)i), &remote,
@@ -169,7 +174,8 @@ int agreement_check(const struct cluster *c, const char *peer_name, const struct
     struct epochs active = epochs_load(&c->replica->epochs);
 
     for (uint32_t i = EPOCH_OWN_SET + 1; epoch_set_at(i) != NULL; i++)
-        if (peer->newest.of[i] < active.of[i])
+        if (peer->newest.of[i] < active.of[i] &&
+            (peer->newest.of[i] != 0 || epoch_set_at(i)->has_stored_data))
             return error_set(
                 error, LOOM_E_INVALID,
                 "missing command plugin on peer: '%s' lacks epoch %u of plugin %s, which the "

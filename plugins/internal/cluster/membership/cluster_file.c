@@ -47,8 +47,8 @@ static size_t write_text(const struct cluster_file *file, char *at, size_t capac
 }
 
 /* parse_epoch() parses a "commands" line. It ignores a plugin or epoch that this node does not
- * support. Peers that still use that epoch then refuse this node. This is how a plugin is removed
- * from a cluster: all nodes are restarted without it. */
+ * support. This is how a plugin is removed from a cluster. Peers that still use it may refuse this
+ * node (agreement.c). */
 static bool parse_epoch(const char *line, struct cluster_file *ret)
 {
     char name[EPOCH_NAME_BYTES];

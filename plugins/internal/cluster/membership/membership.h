@@ -147,7 +147,7 @@ struct agreement {
     struct epochs epochs;
 };
 /* agreement_offer() writes the plugin list of a hello message. agreement_receive() parses and
- * checks a peer's list. agreement_check() checks that the peer supports all active epochs. Both
+ * checks a peer's list. agreement_check() checks that the peer supports the active epochs. Both
  * checks return LOOM_E_INVALID for an incompatible peer. */
 void agreement_offer(const struct cluster *c, struct pack *p);
 int agreement_receive(const struct cluster *c, const char *peer_name, struct loom_slice offer,
