@@ -81,16 +81,8 @@ static int config_translate(const struct config *config, const char *name, const
 {
     char suggestion[CONFIG_NAME_MAX] = "";
 
-    for (size_t i = 0; i < config->state->n_keys; i++) {
-        struct config_key *key = &config->state->keys[i];
-        const struct config_def *def = &key->def;
-        bool is_old_name =
-            def->redis_old_name != NULL && strcasecmp(def->redis_old_name, name) == 0;
-
-        if (!is_old_name && (def->redis == NULL || strcasecmp(def->redis, name) != 0)) continue;
-        *ret_key = key;
-        return config_translate_for(config, key, value, ret, error);
-    }
+    if ((*ret_key = config_find_any(config, name)) != NULL)
+        return config_translate_for(config, *ret_key, value, ret, error);
     for (size_t i = 0; i < config->state->n_keys; i++) {
         const struct config_key *key = &config->state->keys[i];
         bytes_suggest(name, key->name, suggestion, sizeof suggestion);
@@ -209,7 +201,7 @@ static int set_pairs(struct config *config, const struct config_pair *pairs, siz
         rc = config_commit(config, batch.changes, batch.n, CONFIG_FROM_CLIENT, &at, error);
         if (rc != 0) *ret_at = batch.pair_of[at];
     }
-    for (size_t i = 0; rc == 0 && trial != NULL && i < batch.n; i++)
+    for (size_t i = 0; rc == 0 && trial != NULL && trial->staged != NULL && i < batch.n; i++)
         trial->staged(trial->arg, batch.changes[i].key, batch.changes[i].text);
     if (rc != 0 || trial != NULL) config_settle_builds(config, LOOM_E_CANCELLED, error);
     else if ((rc = config_settle_builds(config, 0, error)) != 0) *ret_at = n_pairs - 1;

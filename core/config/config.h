@@ -287,17 +287,14 @@ int config_set(struct config *config, const struct config_pair *pairs, size_t n_
 #define CONFIG_E_AGREEMENT LOOM_E_CANCELLED
 
 /* config_set_agreed() is config_set() for the cluster plugin, which may change every live key. With
- * a trial, it only checks that the change would succeed, and passes each key to staged() with the
- * canonical text of its new value. */
+ * a trial, it only checks that the change would succeed, and passes each key to staged(), unless
+ * that is NULL, with the canonical text of its new value. */
 struct config_trial {
     void (*staged)(void *arg, const struct config_key *key, const char *text);
     void *arg;
 };
 int config_set_agreed(struct config *config, const struct config_pair *pairs, size_t n_pairs,
                       const struct config_trial *trial, size_t *ret_at, struct error *error);
-/* config_is_held() returns true for a limit of a member whose lower value in `loaded` waits until
- * the cluster uses the database limits and policies of the same file. It needs the lock. */
-bool config_is_held(const struct config_key *key);
 /* config_reload() rereads the configuration file, as for SIGHUP. It considers only keys that have
  * changed in the file since it was last read, so other keys keep any value from CONFIG SET. It
  * applies the changed keys that are live and need no agreement. If the file has an error, it

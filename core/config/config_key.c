@@ -33,6 +33,18 @@ struct config_key *config_find(const struct config *config, const char *name)
     return NULL;
 }
 
+struct config_key *config_find_any(const struct config *config, const char *name)
+{
+    for (size_t i = 0; i < config->state->n_keys; i++) {
+        const struct config_def *def = &config->state->keys[i].def;
+
+        if ((def->redis != NULL && strcasecmp(def->redis, name) == 0) ||
+            (def->redis_old_name != NULL && strcasecmp(def->redis_old_name, name) == 0))
+            return &config->state->keys[i];
+    }
+    return config_find(config, name);
+}
+
 struct config_key *config_find_in(const struct config *config, const char *section, const char *key)
 {
     char name[CONFIG_NAME_MAX];
@@ -230,12 +242,6 @@ static int config_notify_change(const struct config *config, const struct config
 static int setter_turn(const struct config_def *def)
 {
     return (def->can_evict ? 2 : 0) + (def->with_section ? 0 : 1);
-}
-
-bool config_is_held(const struct config_key *key)
-{
-    return key->def.can_evict && key->def.scope != CONFIG_CLUSTER_WIDE &&
-           key->origin != CONFIG_FROM_CLIENT && strcmp(key->text, key->loaded) != 0;
 }
 
 int config_commit(struct config *config, struct config_change *changes, size_t n,

@@ -111,6 +111,7 @@ int config_load_key(struct config_key *key, const struct config_state *state, st
         rc = config_stage(key, key->def.option.default_value, &change, error);
     if (rc != 0) return rc;
     config_swap(&change);
+    key->loaded_origin = key->origin;
     key->loaded = mem_strdup(MEM_CONFIG, derived ? "" : key->text);
     return key->loaded ? 0 : config_no_memory(error);
 }

@@ -41,8 +41,9 @@ static int reload_stage(struct reload *r, struct error *error)
         if (rc == LOOM_E_CONFIG && state->errors->n > 0) continue; /* It has been reported. */
         if (rc != 0) return rc;
         /* The cluster may use other values than the file, which must be valid by itself. */
-        bool is_in_doubt = config_needs_agreement(r->config, key) &&
-                           (key->origin | r->origins[r->n]) != CONFIG_FROM_DEFAULT;
+        bool is_in_doubt =
+            config_needs_agreement(r->config, key) &&
+            (key->origin | key->loaded_origin | r->origins[r->n]) != CONFIG_FROM_DEFAULT;
 
         if (strcmp(change->text, key->loaded) == 0 && !is_in_doubt) {
             /* Record the origin even though the value is unchanged. A required option may be set to
@@ -64,13 +65,15 @@ static int reload_stage(struct reload *r, struct error *error)
     return config_verify(r->config, live, n_live, error);
 }
 
-static int reload_remember(struct config_key *key, const char *text, struct error *error)
+static int reload_remember(struct config_key *key, const char *text, enum config_origin origin,
+                           struct error *error)
 {
     char *loaded = mem_strdup(MEM_CONFIG, text);
 
     if (loaded == NULL) return config_no_memory(error);
     mem_free(MEM_CONFIG, key->loaded);
     key->loaded = loaded;
+    key->loaded_origin = origin;
     return 0;
 }
 
@@ -82,9 +85,30 @@ static bool is_lower_limit(const struct config *config, struct config_change cha
     return change.value.as.integer - 1 < change.key->value.as.integer - 1;
 }
 
+/* reload_check_order() refuses a member's lower limit, which takes effect at once, while a policy or
+ * a database limit that may keep its keys waits for the other members. */
+static int reload_check_order(const struct reload *r, struct error *error)
+{
+    const struct config_key *lower = NULL, *agreed = NULL;
+
+    for (const struct config_change *change = r->changes; change < r->changes + r->n; change++) {
+        const struct config_key *key = change->key;
+
+        if (!config_needs_agreement(r->config, key))
+            lower = is_lower_limit(r->config, *change) ? key : lower;
+        else if (key->def.can_evict && (key->is_pending || strcmp(change->text, key->loaded) != 0))
+            agreed = key;
+    }
+    if (lower == NULL || agreed == NULL) return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "the lower %s would take effect at once, and could evict keys before the "
+                     "cluster uses the new %s. Use two steps: first change %s on all members, and "
+                     "then lower %s",
+                     lower->name, agreed->name, agreed->name, lower->name);
+}
+
 /* reload_defer() takes the keys that wait for an agreement out of the changes. The cluster plugin
- * finds their new values in `loaded`. A member's lower limit waits too, because it could evict keys
- * that the other changes of the same edit would keep. */
+ * finds their new values in `loaded`. */
 static int reload_defer(struct reload *r, struct error *error)
 {
     size_t n_left = 0;
@@ -93,22 +117,22 @@ static int reload_defer(struct reload *r, struct error *error)
 
     for (size_t i = 0; i < r->n; i++) {
         struct config_change change = r->changes[i];
-        bool is_agreed = config_needs_agreement(r->config, change.key);
 
-        if (!is_agreed && !(config_is_clustered(r->config) && is_lower_limit(r->config, change))) {
+        if (!config_needs_agreement(r->config, change.key)) {
             r->origins[n_left] = r->origins[i];
             r->changes[n_left++] = change;
             continue;
         }
-        if (!is_agreed) change.key->origin = r->origins[i];
-        snprintf(
-            message, sizeof message, "configuration reload: [%s] %s = %.200s %s",
-            change.key->def.section, change.key->def.option.key, change.text,
-            is_agreed
-                ? "was read. A new value takes effect when a majority of the members has it"
-                : "takes effect once the cluster uses this file's database limits and policies");
-        if (rc == 0 && strcmp(change.text, change.key->loaded) != 0 &&
-            (rc = reload_remember(change.key, change.text, error)) == 0)
+        bool is_new = strcmp(change.text, change.key->loaded) != 0 ||
+                      change.key->loaded_origin != r->origins[i];
+
+        snprintf(message, sizeof message,
+                 "configuration reload: [%s] %s = %.200s was read. It takes effect when all voting "
+                 "members have read the same values",
+                 change.key->def.section, change.key->def.option.key, change.text);
+        change.key->is_pending |= is_new;
+        if (rc == 0 && is_new &&
+            (rc = reload_remember(change.key, change.text, r->origins[i], error)) == 0)
             r->report(r->arg, LOOM_LOG_INFO, message);
         mem_free(MEM_CONFIG, change.text);
     }
@@ -159,7 +183,7 @@ static int reload_apply(struct reload *r, size_t first, size_t n, struct error *
         }
         text_add_bytes(&r->applied, message, strlen(message) + 1);
         key->origin = r->origins[first + i];
-        if (reload_remember(key, text, error) != 0) return LOOM_E_NOMEM;
+        if (reload_remember(key, text, key->origin, error) != 0) return LOOM_E_NOMEM;
     }
     return why.code == LOOM_E_NOMEM ? config_no_memory(error) : 0;
 }
@@ -267,6 +291,7 @@ int config_reload(struct config *config,
     if (rc == 0) rc = reload_stage(&r, error);
     rc = ini_errors_end(&errors, rc, error);
     config->state->errors = NULL;
+    if (rc == 0) rc = reload_check_order(&r, error);
     if (rc == 0) rc = reload_defer(&r, error);
     if (rc == 0) rc = reload_apply_all(&r, error);
     if (config_settle_builds(config, rc, &refusal) != rc) report_old_build(&r, &refusal);

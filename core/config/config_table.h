@@ -163,7 +163,8 @@ struct config_key {
     char *text;
     /* The value from the file, the environment or the command line when they were last read. */
     char *loaded;
-    enum config_origin origin;
+    enum config_origin origin, loaded_origin;
+    bool is_pending; /* True while `loaded` waits for the files of the other members. */
 };
 
 /* The program that loads a configuration supplies its tables in this struct. */
@@ -190,6 +191,8 @@ const struct ini *config_sources(const struct config *config);
 /* config_find() looks up a key by its case-insensitive LoomCache name. It
  * returns NULL if there is no such key, for example because its module is disabled. */
 struct config_key *config_find(const struct config *config, const char *name);
+/* config_find_any() also accepts a Redis name. */
+struct config_key *config_find_any(const struct config *config, const char *name);
 struct config_key *config_find_in(const struct config *config, const char *section,
                                   const char *key);
 /* config_key_at() returns the key with this index, or NULL after the last key. */

@@ -1,4 +1,5 @@
 """This suite tests that the members of a cluster agree on the cluster-wide settings."""
+import signal
 import threading
 import time
 
@@ -9,6 +10,7 @@ from kit.cluster import Cluster, lead, status
 from kit.loomctl import ctl, rows, tool
 from kit.plugins import fixture
 from kit.settings import POLICY, Files, ask, await_value, cached, doctor, policy, setting, settle, sharded, values
+from kit.source_table import Table
 from kit.until import until
 from kit.wire import Refused
 
@@ -48,36 +50,73 @@ def test_no_key_is_evicted_after_a_follower_has_turned_eviction_off(scene):
 @pytest.mark.slow
 @pytest.mark.elections("1s")
 @MODES
-def test_a_member_that_was_down_has_the_value_before_it_serves(scene, make):
-    cluster = make(scene)
+def test_a_change_needs_every_member_unless_it_is_forced(scene, make):
+    cluster = make(scene, cluster__wait="1s")
     files = Files(cluster, *[policy("lru")] * 3).start_all()
+    first = cluster.nodes[0]
     if make is cached:
         balanced(cluster)
-    cluster.stop(2)
-    until(lambda: ask(cluster.nodes[0], "CONFIG", "SET", POLICY, "sieve") == "OK", "the change", 30)
-    promise = tool("config", "set", POLICY, "sieve", port=cluster.ports[0])
+    promise = tool("config", "set", POLICY, "fifo", port=first.port)
     assert ("until all of them have stopped" in promise) == (make is cached), promise
-    files.start(2)
-    cluster.ready()
+    cluster.stop(2)
+    until(lambda: ask(first, "CONFIG", "SET", POLICY, "fifo") == "OK", "a value that all members have", 30)
+    for words in ("SET", POLICY, "sieve"), ("RESET",):
+        assert ask(first, "CONFIG", *words).startswith("CLUSTERDOWN cannot change a cluster-wide setting: node-3 is")
+    assert "--force" in tool("config", "set", POLICY, "sieve", port=first.port, code=1)
+    assert values(cluster, POLICY) == {"fifo"}
+    assert "UNCERTAIN" in tool("config", "set", POLICY, "sieve", "--force", port=first.port, code=1)
     assert values(cluster, POLICY) == {"sieve"}
+    assert ask(first, "CONFIG", "SET", POLICY, "sieve").startswith("CLUSTERDOWN")
+    files.start(2)
+    await_value(cluster.ready(), POLICY, "sieve")
     for i in range(3):
         files.restart(i)
         if make is cached:
             balanced(cluster)
-    settle(cluster)
-    assert values(cluster, POLICY) == {"sieve"}
+        assert values(cluster, POLICY) == {"sieve"}
     for i in range(3):
         cluster.kill(i)
     files.start_all()
-    settle(cluster)
     assert values(cluster, POLICY) == {"lru" if make is cached else "sieve"}
+
+
+@pytest.mark.slow
+@pytest.mark.elections("1s")
+def test_write_through_is_not_acknowledged_while_a_group_is_cut_off(scene):
+    table = Table(scene)
+    cluster = Cluster(scene, 5, cluster__groups=8, cluster__wait="1s", **table.section(write="none")).start_all()
+    change = ("CONFIG", "SET", "source.t.write", "through")
+    for node in cluster.nodes[3:]:
+        node.process.send_signal(signal.SIGSTOP)
+    reply = ask(cluster.nodes[0], *change)
+    for node in cluster.nodes[3:]:
+        node.process.send_signal(signal.SIGCONT)
+    assert isinstance(reply, Refused) and not reply.startswith("UNCERTAIN")
+    assert values(cluster, "source.t.write") == {"none"}
+    until(lambda: ask(cluster.nodes[0], *change) == "OK", "the change", 30)
+    written = {f"{i}-{k}" for i, node in enumerate(cluster.nodes) for k in range(10)
+               if ask(node, "SET", f"t:{i}-{k}", "v") == "OK"}
+    assert written and written <= set(table.rows())
+
+
+@pytest.mark.slow
+@MODES
+def test_one_of_two_changes_that_exclude_each_other_fails(scene, make):
+    cluster = make(scene, **Table(scene, a="row").section(write="none")).start_all()
+    wires = [node.wire(limit_s=40) for node in cluster.nodes[:2]]
+    for _ in range(3):
+        wires[0].send(b"CONFIG SET source.t.ttl 1min\r\n")
+        wires[1].send(b"CONFIG SET source.t.refresh_after 2min\r\n")
+        assert [wire.reply() for wire in wires].count("OK") == 1
+        assert [ask(node, "GET", "t:a") for node in cluster.nodes] == [b"row"] * 3
+        assert ask(cluster.nodes[2], "CONFIG", "RESET") == "OK"
 
 
 @pytest.mark.slow
 @pytest.mark.elections("1s")
 @pytest.mark.parametrize("how", ["reload", "restart"])
 @pytest.mark.parametrize("make", [Cluster, cached], ids=["replicated", "cache"])
-def test_an_edit_takes_effect_on_a_majority(scene, make, how):
+def test_an_edit_takes_effect_when_all_members_have_it(scene, make, how):
     cluster = make(scene)
     files = Files(cluster, *[policy("lru")] * 3).start_all()
     edited = policy("sieve") + "[database.1]\nmax_memory = 2MiB\npolicy = fifo\n"
@@ -87,44 +126,119 @@ def test_an_edit_takes_effect_on_a_majority(scene, make, how):
             balanced(cluster)
         getattr(files, how)(i, text)
     assert ask(cluster.nodes[0], "CONFIG", "SET", POLICY, "clock") == "OK"
-    edit(2, edited)
+    for i in (2, 0):
+        edit(i, edited)
     settle(cluster)
     assert values(cluster, POLICY) == {"clock"} and values(cluster, "database.1.policy") == {""}
     row = setting(cluster.nodes[2], POLICY)
-    assert (row["pending"], row["until"]) == ("sieve", "a majority of the files has it")
-    until(lambda: "eviction.policy = sieve" in doctor(cluster.nodes[0]), "the doctor's finding")
+    assert (row["pending"], row["until"]) == ("sieve", "all files have it")
+    until(lambda: "but node-2 has other values in its file" in doctor(cluster.nodes[0]), "the doctor's finding")
     out, err = ctl(cluster.nodes[0], "config", "diff", code=1)
-    assert "node-1, node-2" in out and "sieve" in out and "settings differ: 3 " in err
-    edit(0, edited)
+    assert "node-1, node-3" in out and "sieve" in out and "settings differ: 3 " in err
+    edit(1, edited)
     await_value(cluster, POLICY, "sieve")
     assert values(cluster, "database.1.policy") == {"fifo"}
-    edit(1, edited)
-    until(lambda: "differ" not in doctor(cluster.nodes[0]), "the finding to end")
+    until(lambda: not any(word in doctor(cluster.nodes[0]) for word in ("differ", "overridden")), "the findings to end")
     assert "No setting differs" in ctl(cluster.nodes[0], "config", "diff")[0]
-    for i in (1, 2):
+    for i in range(3):
         edit(i, "")
     await_value(cluster, POLICY, "wtinylfu")
     assert values(cluster, "database.1.max_memory") == {"0"}
 
 
-def test_two_names_for_one_policy_make_a_majority(scene):
+@pytest.mark.slow
+@pytest.mark.elections("1s")
+def test_the_doctor_names_a_dead_member_that_blocks_an_edit(scene):
     cluster = Cluster(scene)
     files = Files(cluster, *[policy("lru")] * 3).start_all()
-    settle(cluster)
-    files.reload(0, policy("noeviction"))
-    files.reload(1, policy("none"))
+    cluster.kill(2)
+    for i in range(2):
+        files.reload(i, policy("sieve"))
+    until(lambda: "but node-3 is unreachable" in doctor(cluster.nodes[0]), "the doctor's finding")
+    assert values(cluster, POLICY) == {"lru"}
+    until(lambda: ask(cluster.nodes[0], "LOOM.CLUSTER", "REMOVE", "node-3") == "OK", "the removal")
+    await_value(cluster, POLICY, "sieve")
+
+
+def test_an_edit_that_states_the_default_ends_an_override(scene):
+    cluster = Cluster(scene, persistence__sync=None)
+    files = Files(cluster, "", "", "").start_all()
+    assert ask(cluster.nodes[0], "CONFIG", "SET", "appendfsync", "no", "lua-time-limit", 1000) == "OK"
+    assert "CONFIG SET at node-1 has set persistence.sync = never" in doctor(cluster.nodes[1])
+    for i in range(3):
+        files.reload(i, "[persistence]\nsync = always\n")
+    await_value(cluster, "persistence.sync", "always")
+    assert values(cluster, "lua-time-limit") == {"1000"} and "persistence.sync = " not in doctor(cluster.nodes[1])
+
+
+def test_an_edit_that_contradicts_an_override_waits_for_its_reset(scene):
+    cluster = Cluster(scene)
+    files = Files(cluster, *["[database.1]\nmax_memory = 2MiB\n"] * 3).start_all()
+    assert ask(cluster.nodes[0], "CONFIG", "SET", "database.1.policy", "lru") == "OK"
+    for i in range(3):
+        files.reload(i, policy("sieve"))
+    until(lambda: "needs a limit of its own" in doctor(cluster.nodes[0]), "the doctor's finding")
+    assert values(cluster, POLICY) == {"wtinylfu"} and values(cluster, "database.1.max_memory") == {"2MiB"}
+    ctl(cluster.nodes[1], "config", "reset", "database.1.policy", "--yes")
+    await_value(cluster, POLICY, "sieve")
+
+
+@MODES
+def test_a_reset_returns_to_the_files(scene, make):
+    cluster = make(scene)
+    Files(cluster, *[policy("lru")] * 3).start_all()
+    first = cluster.nodes[0]
+    assert ask(first, "CONFIG", "SET", POLICY, "sieve", "notify-keyspace-events", "KEA", "maxclients", 99) == "OK"
+    assert ask(first, "CONFIG", "SET", "cluster.exec_by_group", "no" if make is cached else "yes") == "OK"
+    for names in (POLICY, "maxclients"), ("maxclients", POLICY):
+        assert "Use two commands" in ask(first, "CONFIG", "RESET", *names)
+    assert "unknown setting" in ask(first, "CONFIG", "RESET", "absent")
+    assert ask(cluster.nodes[1], "CONFIG", "RESET", "maxmemory-policy") == "OK"
+    assert values(cluster, POLICY) == {"lru"} and values(cluster, "notify-keyspace-events") == {"AKE"}
+    assert setting(first, POLICY)["origin"] == "the members' files"
+    assert "server.keyspace_events" in tool("config", "reset", "--dry-run", port=first.port)
+    tool("config", "reset", "--yes", port=first.port)
+    assert values(cluster, "notify-keyspace-events") == {""} and "overridden" not in doctor(first)
+    assert values(cluster, "cluster.exec_by_group") == {"true" if make is cached else "false"}
+    assert "99" in values(cluster, "maxclients")
+    tool("config", "reset", "maxclients", "--yes", port=first.port)
+    assert len(values(cluster, "maxclients")) == 1 and setting(first, "server.max_clients")["origin"] != "CONFIG SET"
+
+
+def test_a_single_node_resets_all_its_settings(scene):
+    node = scene.node(scene.file("node.ini", policy("lru")))
+    assert ask(node, "CONFIG", "SET", POLICY, "sieve", "maxclients", 99) == "OK"
+    assert ask(node, "ACL", "SETUSER", "u", "on", "nopass", "+@all", "-config|set") == "OK"
+    replies = pipeline(node, [("AUTH", "u", "x"), ("CONFIG", "RESET"), ("CONFIG", "FORCE", "SET", POLICY, "fifo")])
+    assert [reply.split()[0] for reply in replies] == ["OK", "NOPERM", "NOPERM"]
+    assert ask(node, "CONFIG", "RESET") == "OK"
+    row = setting(node, POLICY)
+    assert (row["value"], row["origin"]) == ("lru", "file") and ask(node, "CONFIG", "GET", "maxclients")[1] != b"99"
+
+
+def test_two_names_for_one_policy_do_not_differ(scene):
+    cluster = Cluster(scene)
+    files = Files(cluster, *[policy("lru")] * 3).start_all()
+    for i, name in enumerate(("noeviction", "none", "none")):
+        files.reload(i, policy(name))
     await_value(cluster, POLICY, "none")
-    assert setting(cluster.nodes[0], POLICY)["pending"] == ""
+    until(lambda: setting(cluster.nodes[0], POLICY)["pending"] == "", "the edit to end")
 
 
-def test_rewritten_files_do_not_undo_a_later_command(scene):
-    cluster = Cluster(scene)
+@pytest.mark.parametrize("make", [Cluster, cached], ids=["replicated", "cache"])
+def test_a_rewrite_omits_the_cluster_wide_settings(scene, make):
+    cluster = make(scene)
     files = Files(cluster, *[policy("lru")] * 3).start_all()
-    assert ask(cluster.nodes[0], "CONFIG", "SET", POLICY, "sieve") == "OK"
-    assert [ask(node, "CONFIG", "REWRITE") for node in cluster.nodes] == ["OK"] * 3
-    assert ask(cluster.nodes[1], "CONFIG", "SET", POLICY, "fifo") == "OK"
-    settle(cluster)
-    assert values(cluster, POLICY) == {"fifo"} and "policy = sieve" in files.path(2).read_text()
+    assert ask(cluster.nodes[0], "CONFIG", "SET", POLICY, "sieve", "maxclients", 99) == "OK"
+    reply = ask(cluster.nodes[0], "CONFIG", "REWRITE")
+    assert "written without the cluster-wide setting eviction.policy" in reply if make is cached else reply == "OK"
+    assert "policy = lru" in files.path(0).read_text() and "max_clients = 99" in files.path(0).read_text()
+
+
+def test_cache_mode_refuses_the_policy_none_for_a_database(scene):
+    cluster = cached(scene, **{"database_DOT_1__max_memory": "8MiB"}).start_all()
+    replies = pipeline(cluster.nodes[0], [("SELECT", 1), ("CONFIG", "SET", "maxmemory-policy", "noeviction")])
+    assert "[database.1] policy = none, because any key may be lost" in replies[1]
 
 
 @MODES
@@ -133,8 +247,8 @@ def test_members_with_different_files_form_a_cluster_with_one_value(scene, make)
     replicas = "" if make is cached else "[cluster]\nreplicas = 1\n"
     Files(cluster, policy("lru") + replicas, policy("sieve"), policy("fifo")).start_all()
     settle(cluster)
-    assert len(values(cluster, POLICY)) == 1
-    until(lambda: status(cluster.nodes[0].wire())["replicas"] == (1 if make is cached else 3), "the replicas")
+    assert len(values(cluster, POLICY)) == 1 and values(cluster, "cluster.replicas") == {"1"}
+    assert status(cluster.nodes[0].wire())["replicas"] == 1 and "edit waits" in doctor(cluster.nodes[0])
 
 
 @pytest.mark.slow
@@ -143,7 +257,7 @@ def test_the_files_change_the_number_of_replicas(scene):
     cluster = sharded(scene)
     files = Files(cluster, *["[cluster]\nreplicas = 1\n"] * 3).start_all()
     assert ask(cluster.nodes[0], "SET", "key", "value") == "OK"
-    for i in range(2):
+    for i in range(3):
         files.restart(i, "[cluster]\nreplicas = 3\n")
     until(lambda: all(len(voters) == 3 for voters in cluster.status(0)["voters"]), "three voters per group", 60)
     files.restart(2)
@@ -153,35 +267,51 @@ def test_the_files_change_the_number_of_replicas(scene):
 
 def test_a_change_that_one_member_cannot_apply_changes_nothing(scene):
     cluster = Cluster(scene)
-    files = Files(cluster, *["[storage]\nmax_memory = 64MiB\n"] * 2, "[storage]\nmax_memory = 8MiB\n").start_all()
+    Files(cluster, *["[storage]\nmax_memory = 64MiB\n"] * 2, "[storage]\nmax_memory = 8MiB\n").start_all()
     reply = ask(cluster.nodes[0], "CONFIG", "SET", "database.1.max_memory", "16MiB", "maxclients", 99)
     assert isinstance(reply, Refused) and "node-3 cannot apply it" in reply and "add up to" in reply
     assert "did you mean sieve" in ask(cluster.nodes[0], "CONFIG", "SET", POLICY, "siev")
-    edited = "[storage]\nmax_memory = 64MiB\n[database.1]\nmax_memory = 16MiB\n"
-    for i in range(2):
-        files.reload(i, edited)
-    until(lambda: "node-3 cannot apply it" in doctor(cluster.nodes[1]), "the doctor to name the node")
     assert values(cluster, "database.1.max_memory") == {"0"} and "99" not in values(cluster, "maxclients")
-    files.reload(2, edited)
-    await_value(cluster, "database.1.max_memory", "16MiB")
 
 
 @pytest.mark.slow
 @pytest.mark.elections("1s")
-def test_a_member_that_lacks_the_policy_does_not_lead(scene):
+@pytest.mark.parametrize("name, substitute", [("scales", "lru"), ("volatile-scales", "volatile-lru")])
+def test_a_member_that_lacks_the_policy_protects_the_same_keys(scene, name, substitute):
     plugin = {"plugins__load": fixture("v1.0_scales")}
     cluster = sharded(scene)
     for i in range(3):
         cluster.start(i, **plugin)
-    assert ask(cluster.ready().nodes[0], "PLUGIN", "SWAP", "eviction", "scales") == "OK"
+    first = cluster.ready().nodes[0]
+    assert ask(first, "PLUGIN", "SWAP", "eviction", name) == "OK"
     cluster.stop(2)
-    cluster.start(2).wait_log("cannot apply the cluster-wide settings")
-    until(lambda: "cannot apply" in doctor(cluster.ready().nodes[0]), "the doctor's finding")
-    assert setting(cluster.nodes[2], POLICY)["origin"] == "this node only"
-    assert "node-3 cannot apply it" in ask(cluster.nodes[0], "CONFIG", "SET", "lua-time-limit", 1000)
-    assert "node-3" not in cluster.status(0)["leaders"]
-    assert ask(cluster.nodes[0], "CONFIG", "SET", POLICY, "lru") == "OK"
-    until(lambda: "node-3" in cluster.status(0)["leaders"], "the node to lead again", 60)
+    cluster.start(2).wait_log("cluster-wide setting not applied")
+    until(lambda: f"This node uses {substitute}" in doctor(cluster.ready().nodes[0]), "the doctor's finding")
+    row = setting(cluster.nodes[2], POLICY)
+    assert (row["value"], row["origin"]) == (substitute, "this node only")
+    assert ask(first, "CONFIG", "SET", "lua-time-limit", 1000) == "OK"
+    for words in ("PLUGIN", "SWAP", "eviction", name), ("CONFIG", "SET", "database.1.max_memory", "2MiB",
+                                                       "database.1.policy", name):
+        assert "node-3 cannot apply it" in ask(first, *words)
+    assert ask(first, "CONFIG", "SET", POLICY, "sieve") == "OK"
+    assert values(cluster, POLICY) == {"sieve"} and "cannot apply" not in doctor(first)
+
+
+@pytest.mark.slow
+@pytest.mark.elections("1s")
+def test_the_option_of_an_uninstalled_plugin_voids_no_other_setting(scene):
+    cluster = Cluster(scene, storage__max_items=100)
+    files = Files(cluster, *[f"[plugins]\nload = {fixture('toy')}\n"] * 3).start_all()
+    assert ask(cluster.nodes[0], "PLUGIN", "SWAP", "eviction", "toy", "n", 2) == "OK"
+    assert ask(cluster.nodes[0], "PLUGIN", "SWAP", "eviction", "none") == "OK"
+    for i in range(3):
+        files.restart(i, "")
+    first = cluster.nodes[0]
+    written = [i for i, reply in enumerate(pipeline(first, [("SET", i, 1) for i in range(300)])) if reply == "OK"]
+    assert 0 < len(written) < 300 and ask(first, "EXISTS", *written) == len(written)
+    assert "eviction.toy.n = 2: the setting is unknown" in doctor(first)
+    assert ask(first, "CONFIG", "SET", POLICY, "lru") == "OK"
+    assert ask(first, "CONFIG", "RESET", "eviction.toy.n") == "OK" and "toy" not in doctor(first)
 
 
 @pytest.mark.slow
@@ -198,47 +328,13 @@ def test_a_change_needs_a_majority_and_a_local_one_does_not(scene):
     assert ask(node, "CONFIG", "SET", "log.level", "info") == "OK" and values(cluster, POLICY) == {"none"}
     assert "incomplete" in ctl(node, "config", "diff", code=1)[1]
     cluster.kill(0)
-    stored = cluster.directory_of(0) / "settings"
+    stored = cluster.directory_of(0) / "members"
     stored.write_bytes(stored.read_bytes().replace(b"none", b"fifo"))
-    node = cluster.start(0)
-    assert node.ended() != 0 and "corrupt settings file" in node.log()
-
-
-@pytest.mark.slow
-@pytest.mark.elections("1s")
-@pytest.mark.parametrize("make", [Cluster, cached], ids=["replicated", "cache"])
-def test_a_member_that_returns_with_an_unchanged_file_does_not_undo_a_command(scene, make):
-    cluster = make(scene)
-    files = Files(cluster, *[policy("lru")] * 3).start_all()
-    settle(cluster)
-    files.path(0).write_text(policy("sieve"))  # No other node sees this edit before the command.
-    cluster.kill(0)
-    files.reload(1, policy("sieve"))
-    until(lambda: ask(cluster.nodes[2], "CONFIG", "SET", POLICY, "clock") == "OK", "the change", 30)
-    files.start(0)
-    settle(cluster.ready())
-    assert values(cluster, POLICY) == {"clock"}
-    until(lambda: "since the CONFIG SET at node-3" in doctor(cluster.nodes[0]), "the doctor's finding")
-    files.reload(2, policy("sieve"))
-    await_value(cluster, POLICY, "sieve")
-
-
-@pytest.mark.slow
-@pytest.mark.elections("1s")
-def test_a_change_that_only_a_killed_node_has_stored_does_not_undo_a_later_one(scene):
-    cluster = Cluster(scene).start_all()
-    settle(cluster)
-    before = (cluster.directory_of(0) / "settings").read_bytes()
-    # With two commands, the outcome does not depend on the node ids, which break a tie.
-    assert [ask(cluster.nodes[2], "CONFIG", "SET", POLICY, name) for name in ("fifo", "lru")] == ["OK"] * 2
-    for i in range(3):
-        cluster.kill(i)
-    for i in range(2):
-        (cluster.directory_of(i) / "settings").write_bytes(before)
-        cluster.start(i)
-    until(lambda: ask(cluster.ready().nodes[0], "CONFIG", "SET", POLICY, "none") == "OK", "the change", 30)
-    cluster.start(2)
-    settle(cluster.ready())
+    node = cluster.start(0).wait_ready()
+    assert "corrupt membership file" in node.log()
+    assert until(lambda: "LOADING" not in (said := ask(node, "GET", "key")) and said, "the start").startswith("CLUSTERDOWN")
+    cluster.start(1)
+    until(lambda: ask(node, "SET", "key", 1) == "OK", "the node to serve", 30)
     assert values(cluster, POLICY) == {"none"}
 
 

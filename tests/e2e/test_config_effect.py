@@ -27,14 +27,16 @@ def test_replicas(scene):
     assert "need as many voting nodes" in changed(node, "cluster.replicas", 3)
     cluster.stop(0)
     node = cluster.start(0, cluster__replicas=3)
-    node.wait_log("change of cluster-wide settings postponed: a majority of the files has cluster.replicas")
+    node.wait_log("edit of cluster-wide settings postponed: node-1 cannot apply it: cannot change the number of replicas")
     assert shown(node, "cluster.replicas") == "1"
     for i in (1, 2):
         cluster.nodes.append(None)
         cluster.ports.append(scene.port_with_peer())
         joiner = cluster.start(i, cluster__replicas=5 if i == 1 else 3)
         cluster.ready()
-        until(lambda i=i, joiner=joiner: shown(joiner, "cluster.replicas") == ("1" if i == 1 else "3"), "the value")
+        until(lambda joiner=joiner: shown(joiner, "cluster.replicas") == "1", "the value")
+    cluster.stop(1)
+    cluster.start(1, cluster__replicas=3)
     until(lambda: len(cluster.status(0)["voters"][0]) == 3, "three voters", 60)
 
 

@@ -348,7 +348,8 @@ def test_a_move_that_waits_for_a_lost_node(scene):
     outside, = (i for i in range(4) if cluster.name(i) not in cluster.status(0)["voters"][0])
     asked = cluster.nodes[outside - 1]
     cluster.kill(outside)
-    until(lambda: run("cluster", "replicas", 4, port=asked.port).returncode == 0, "the change")
+    until(lambda: "UNCERTAIN" in run("config", "set", "cluster.replicas", 4, "--force", port=asked.port).stderr,
+          "the change")
     assert finding(asked, "move_stalled", "waits for an unreachable node")["node"] == cluster.name(outside)
     cluster.start(outside)
     healthy(asked)

@@ -1,5 +1,6 @@
 """This suite tests that a change of limits and policies evicts no key that the old and the new settings both keep."""
 import contextlib
+import signal
 import threading
 
 import pytest
@@ -7,7 +8,7 @@ import pytest
 from kit.cache_cluster import pipeline
 from kit.cluster import Cluster, lead
 from kit.loomctl import ctl
-from kit.settings import POLICY, Files, ask, await_value, doctor, policy, reload, setting, settle, sharded, values
+from kit.settings import POLICY, Files, ask, await_value, doctor, policy, reload, settle, sharded, values
 from kit.until import until
 from kit.wire import Refused
 
@@ -99,25 +100,20 @@ def test_one_reload_changes_limits_and_policies_at_once(scene, name, database_mi
         assert ask(node, "CONFIG", "GET", "storage.max_memory")[1] == limit and n_kept(node) == N_KEYS
 
 
+def process_limit(process_mib, name):
+    return f"[server]\nprocess_memory_max = {process_mib}MiB\n" + policy(name)
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("where", ["alone", pytest.param("cluster", marks=pytest.mark.needs_wal)])
-def test_a_limit_that_follows_the_process_limit_changes_with_the_policy(scene, where):
-    def text(process_mib, name):
-        return f"[server]\nprocess_memory_max = {process_mib}MiB\n" + policy(name)
-    large, small = text(400, "lru"), text(160, "none")
-    if where == "alone":
-        paths = [scene.file("node.ini", large)]
-        nodes = [scene.node(paths[0])]
-    else:
-        files = Files(Cluster(scene), *[large] * 3).start_all()
-        paths, nodes = [files.path(i) for i in range(3)], files.cluster.nodes
-    assert set(pipeline(nodes[0], [("SET", i, "v" * 150_000) for i in range(N_KEYS)])) == {"OK"}
-    with writing(nodes[0]):
+def test_a_limit_that_follows_the_process_limit_changes_with_the_policy(scene):
+    large, small = process_limit(400, "lru"), process_limit(160, "none")
+    path = scene.file("node.ini", large)
+    node = scene.node(path)
+    assert set(pipeline(node, [("SET", i, "v" * 150_000) for i in range(N_KEYS)])) == {"OK"}
+    with writing(node):
         for edited, name in [(small, b"none"), (large, b"lru")] * 4:
-            for node, path in zip(nodes, paths):
-                reload(node, path, edited)
-            until(lambda name=name: all(ask(node, "CONFIG", "GET", POLICY)[1] == name for node in nodes), "the policy")
-            assert n_kept(nodes[0]) == N_KEYS
+            reload(node, path, edited)
+            assert ask(node, "CONFIG", "GET", POLICY)[1] == name and n_kept(node) == N_KEYS
 
 
 def test_a_refused_command_evicts_nothing(scene):
@@ -153,62 +149,62 @@ def filled(scene, text=limits(24, 16), make=Cluster):
     return cluster, files
 
 
-@pytest.mark.slow
-@pytest.mark.needs_wal
-@pytest.mark.elections("1s")
-@pytest.mark.parametrize("how", ["reload", "restart"])
-@pytest.mark.parametrize("edited, name, old, new", [
-    (limits(12, 2), "storage.max_memory", "24MiB", "12MiB"),
-    (limits(18, 2), "storage.max_memory", "24MiB", "18MiB"),
-    (limits(18, 16) + policy("none"), "storage.max_memory", "24MiB", "18MiB"),
-    (limits(24, 16, items=100) + policy("none"), "storage.max_items", "0", "100")],
-    ids=["below_the_old_database_limit", "above_it", "policy", "items"])
-def test_a_lower_limit_waits_for_the_rest_of_the_edit(scene, how, edited, name, old, new):
-    cluster, files = filled(scene)
-    getattr(files, how)(0, edited)
-    for _ in range(2):
-        lead(cluster, 0)
-        assert ask(cluster.nodes[0], "SET", 0, "v" * 10000) == "OK"
-        settle(cluster)
-        row = setting(cluster.nodes[0], name)
-        assert (row["value"], row["pending"]) == (old, new) and n_kept(cluster.nodes[0]) == N_KEYS
-        until(lambda: f"{name} = {new} waits" in doctor(cluster.nodes[1]), "the doctor's finding")
-        files.restart(0)
-    for i in (1, 2):
-        getattr(files, how)(i, edited)
-    await_value(cluster, name, new)
-    assert n_kept(cluster.nodes[0]) == N_KEYS and setting(cluster.nodes[0], name)["origin"] == "file"
+def refused_reload(files, i, text):
+    """Returns the reason for which the node refuses the file."""
+    node, phrase = files.cluster.nodes[i], "configuration reload failed: "
+    n_before = node.log().count(phrase)
+    files.path(i).write_text(text)
+    node.process.send_signal(signal.SIGHUP)
+    until(lambda: node.log().count(phrase) > n_before, "the refusal")
+    return node.log().split(phrase)[-1]
 
 
 @pytest.mark.needs_wal
-def test_a_lower_limit_waits_through_a_second_edit_and_a_rewrite(scene):
-    cluster, files = filled(scene, limits(24))
-    node = cluster.nodes[0]
-    assert ask(node, "CONFIG", "SET", POLICY, "lru") == "OK"
-    for node_mib in (3, 2):
-        files.reload(0, limits(node_mib) + policy("noeviction"))
-        assert "waits for the cluster" in ask(node, "CONFIG", "REWRITE")
-        settle(cluster)
-        assert values(cluster, "storage.max_memory") == {"24MiB"} and n_kept(node) == N_KEYS
-    files.reload(0, limits(8) + policy("sieve"))  # This policy would keep no key that lru evicts.
-    until(lambda: values(cluster, "storage.max_memory") == {"8MiB", "24MiB"}, "the lower limit")
-    assert ask(node, "CONFIG", "REWRITE") == "OK"
-
-
-@pytest.mark.slow
-@pytest.mark.needs_wal
-@pytest.mark.elections("1s")
-def test_a_restart_with_an_edit_keeps_the_higher_limit_of_a_command(scene):
-    cluster = Cluster(scene)
-    files = Files(cluster, *[limits(2)] * 3).start_all()
-    assert [ask(node, "CONFIG", "SET", "maxmemory", "24mb") for node in cluster.nodes] == ["OK"] * 3
-    settle(cluster)
-    fill(cluster.nodes[0])
+@pytest.mark.parametrize("before, first_step, after, name, agreed", [
+    (limits(24, 16), limits(24, 2), limits(12, 2), "storage.max_memory", "database.1.max_memory"),
+    (limits(24), limits(24) + policy("none"), limits(2) + policy("none"), "storage.max_memory", POLICY),
+    (limits(24), limits(24) + policy("none"), limits(24, items=100) + policy("none"), "storage.max_items", POLICY),
+    (process_limit(400, "lru"), process_limit(400, "none"), process_limit(300, "none"), "server.process_memory_max",
+     POLICY)], ids=["database", "policy", "items", "process"])
+def test_a_lower_limit_needs_a_second_step(scene, before, first_step, after, name, agreed):
+    cluster, files = filled(scene, before)
+    old = values(cluster, name), values(cluster, agreed)
+    steps = f"first change {agreed} on all members, and then lower {name}"
+    assert steps in refused_reload(files, 0, after)
+    files.reload(0, first_step)
+    assert steps in refused_reload(files, 0, after)
+    assert (values(cluster, name), values(cluster, agreed)) == old
     for i in range(3):
-        files.restart(i, limits(3) + policy("none"))
-        settle(cluster)
-    await_value(cluster, "storage.max_memory", "3MiB")
-    assert n_kept(cluster.nodes[0]) == N_KEYS
+        files.reload(i, first_step)
+    settle(cluster)
+    with writing(cluster.nodes[0]):
+        for i in range(3):
+            files.reload(i, after)
+    assert len(values(cluster, name) | old[0]) == 2 and n_kept(cluster.nodes[0]) == N_KEYS
+
+
+@pytest.mark.slow
+@pytest.mark.needs_wal
+@pytest.mark.elections("1s")
+def test_a_restart_with_both_steps_warns(scene):
+    cluster, files = filled(scene, limits(24))
+    files.restart(0, limits(12) + policy("none"))
+    assert "keys may be evicted meanwhile" in cluster.nodes[0].log()
+
+
+@pytest.mark.slow
+@pytest.mark.needs_wal
+@pytest.mark.elections("1s")
+@pytest.mark.parametrize("before, after", [("none", "volatile-lru"), ("volatile-lru", "none")])
+def test_a_rolling_restart_evicts_no_key_that_both_policies_keep(scene, before, after):
+    cluster, files = filled(scene, limits(24, 16) + policy(before))
+    for i in range(3):
+        files.restart(i, limits(6, 2) + policy(after))
+        lead(cluster, i)
+        pipeline(cluster.nodes[i], [("SET", f"more{k}", "v" * 10000) for k in range(50)])
+        assert n_kept(cluster.nodes[i]) == N_KEYS
+    await_value(cluster, POLICY, after)
+    assert values(cluster, "database.1.max_memory") == {"2MiB"}
 
 
 @pytest.mark.needs_wal
@@ -221,7 +217,7 @@ def test_an_edit_waits_for_the_higher_limit_that_belongs_to_it(scene, before, af
     cluster, files = filled(scene, before)
     for i in (0, 1):
         files.reload(i, after)
-    until(lambda: "node-3 cannot apply it: its storage.max_" in doctor(cluster.nodes[0]), "the doctor's finding")
+    until(lambda: "node-3 has other values in its file" in doctor(cluster.nodes[0]), "the doctor's finding")
     pipeline(cluster.nodes[0], [("SET", f"more{i}", "v" * 10000) for i in range(200)])
     files.reload(2, after)
     await_value(cluster, name, value)
@@ -241,13 +237,17 @@ def test_commands_that_have_lowered_the_limits_do_not_make_the_file_invalid(scen
 @pytest.mark.slow
 @pytest.mark.needs_wal
 @pytest.mark.elections("1s")
-def test_the_tools_name_a_command_that_conflicts_with_a_lower_limit(scene):
+def test_a_member_scales_the_database_limits_that_exceed_its_own(scene):
     cluster, files = filled(scene, limits(32, 8))
-    assert ask(cluster.nodes[0], "CONFIG", "SET", "database.1.max_memory", "20MiB") == "OK"
-    for edit in (files.reload, files.restart):
-        edit(1, limits(16, 8))
-        until(lambda: "overrides the file with database.1.max_memory = 20MiB" in doctor(cluster.nodes[0]), "the cause")
-    assert "node-2 has not applied" in ctl(cluster.nodes[0], "config", "diff", code=1)[1]
-    assert ask(cluster.nodes[0], "CONFIG", "SET", "database.1.max_memory", "8MiB") == "OK"
-    until(lambda: "cannot apply" not in doctor(cluster.nodes[0]), "the finding to end")
-    assert n_kept(cluster.nodes[0]) == N_KEYS
+    first = cluster.nodes[0]
+    assert ask(first, "CONFIG", "SET", "database.1.max_memory", "20MiB") == "OK"
+    files.restart(1, limits(16, 8))
+    until(lambda: "database.1.max_memory = 20MiB: the limits of the databases add up" in doctor(first), "the cause")
+    assert values(cluster, "database.1.max_memory") == {"20MiB", "8MiB"}
+    assert "node-2 has not applied" in ctl(first, "config", "diff", code=1)[1]
+    assert "node-2 cannot apply it" in ask(first, "CONFIG", "SET", "database.1.max_memory", "18MiB")
+    assert ask(first, "CONFIG", "SET", POLICY, "lru") == "OK"
+    files.reload(1, limits(32, 8))
+    await_value(cluster, "database.1.max_memory", "20MiB")
+    until(lambda: "cannot apply" not in doctor(first), "the finding to end")
+    assert n_kept(first) == N_KEYS

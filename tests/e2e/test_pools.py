@@ -320,9 +320,10 @@ def test_a_queue_survives_changes_of_the_node_and_its_section_together(scene):
 @pytest.mark.timeout(240)
 def test_a_leader_without_the_section_keeps_the_queue(scene):
     cluster = Cluster(scene, 3, cluster__groups=1, storage__max_memory=2 * MIB, eviction__policy="lru", **SHARDED)
-    leader = cluster.start(0)
-    for i in (1, 2):
+    for i in range(3):
         cluster.start(i, database_DOT_1__max_memory=MIB, database_DOT_1__policy="none")
+    cluster.ready().stop(0)
+    leader = cluster.start(0)
     cluster.ready().calm(90)
     lead(cluster, 0)
     queue, other = select(leader, QUEUE), select(leader, 0)
@@ -330,14 +331,11 @@ def test_a_leader_without_the_section_keeps_the_queue(scene):
     assert len(jobs) == 500 and len(write(other, "cached", 3000)) == 3000
     assert n_present(queue, jobs) == 500 and n_present(other, [f"cached{i}" for i in range(3000)]) < 3000
 
-    # The node returns with too little memory for the section, and does not know its previous limit.
-    assert queue.ask("CONFIG", "SET", "database.1.max_memory", 2 * MIB) == "OK"
-    cluster.stop(0)
-    (cluster.directory_of(0) / "settings").unlink()
-    leader = cluster.start(0, storage__max_memory=MIB)
+    # A member that still uses the policy none protects the keys, until it has the change too.
+    cluster.nodes[2].process.send_signal(signal.SIGSTOP)
+    queue.send(command("CONFIG", "FORCE", "SET", "database.1.policy", "lru"))
     leader.wait_log("eviction suspended: database 1")
-    until(lambda: cluster.nodes[1].wire().ask("CONFIG", "SET", "database.1.max_memory", 0, "database.1.policy", "")
-          == "OK", "the removal of the section")
+    cluster.nodes[2].process.send_signal(signal.SIGCONT)
     leader.wait_log("eviction is no longer suspended: database 1")
 
 

@@ -105,7 +105,7 @@ def test_a_rolling_restart_adds_a_source(scene):
         load.go_on("")
         assert ask(node, "GET", "t:old") is None
         assert "has not adopted this node's [source.t]" in ask(node, "SET", "t:new", 1)
-    until(lambda: any("node-3 cannot apply it" in node.log() for node in cluster.nodes), "the change to wait", 30)
+    until(lambda: "node-3 has other values" in str(ask(node, "LOOM.DOCTOR")), "the change to wait", 30)
     assert table.rows() == {"old": "row"}
     restart(cluster, 2, **table.section(write="behind"))
     load.go_on("t:")
@@ -120,7 +120,7 @@ def test_a_rolling_restart_changes_the_prefix(scene, groups):
     table = Table(scene)
     cluster = three_nodes(scene, table, groups, write="behind")
     load = Load(scene, cluster, "prefix", ("t:", "other:"))
-    for i, prefix in enumerate(("t:", "other:", "other:")):
+    for i, prefix in enumerate(("t:", "t:", "other:")):
         restart(cluster, i, **table.section(write="behind", prefix="other:"))
         load.go_on(prefix)
     load.finish()
@@ -138,7 +138,7 @@ def test_rolling_restarts_change_the_write_mode(scene):
     for old, new in (("none", "behind"), ("behind", "through"), ("through", "none")):
         for i in range(3):
             restart(cluster, i, **table.section(write=new))
-            load.go_on(new if i > 0 else old)
+            load.go_on(new if i == 2 else old)
             assert not missing(table, "t:", load.keys("through"))
     load.finish()
     assert not missing(table, "t:", load.keys("behind", "through"))
@@ -160,11 +160,11 @@ def test_a_rolling_restart_removes_a_source(scene):
     load.go_on("t:")
     until(lambda: total(cluster.nodes[1:], "source_t_backlog_age_ms") > 100, "the backlog to stop")
     restart(cluster, 1)
-    until(lambda: any("has pending writes" in node.log() for node in cluster.nodes), "the change to wait", 30)
+    until(lambda: "has pending writes" in ask(cluster.nodes[2], "CONFIG", "SET", "source.t.write", "none"), "a refusal")
     table.start()
-    load.go_on("")
-    assert until(lambda: ask(node, "SET", "t:new", 1) == "OK", "the key to be an ordinary one")
+    load.go_on("t:")
     restart(cluster, 2)
+    assert until(lambda: ask(node, "SET", "t:new", 1) == "OK", "the key to be an ordinary one")
     load.finish()
     assert not missing(table, "t:", load.keys("t:")) and "new" not in table.rows()
     assert [ask(node, "GET", "t:never") for node in cluster.nodes] == [None] * 3

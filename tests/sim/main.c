@@ -62,6 +62,10 @@ static const char *const count_names[SIM_COUNTS] = {[COUNT_ROLLBACKS] = "rollbac
                                                     [COUNT_FOLLOWER_READS] = "local reads at a follower",
                                                     [COUNT_REFUSED_READS] = "local reads that failed a check",
                                                     [COUNT_OWED_SPLITS] = "splits applied before a log was discarded",
+                                                    [COUNT_SETTINGS_OK] = "changed settings",
+                                                    [COUNT_SETTINGS_REFUSED] = "refused changes of settings",
+                                                    [COUNT_SETTINGS_UNCERTAIN] = "uncertain changes of settings",
+                                                    [COUNT_SETTINGS_EDITS] = "edits of settings",
                                                     [COUNT_CHECKPOINT_SPLITS] = "splits during a snapshot"};
 
 static void register_commands(void)

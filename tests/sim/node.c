@@ -177,8 +177,10 @@ void node_start(struct sim_node *node)
     node->broken = node->paused = node->turn_due = node->sync_due = false;
     node->life++;
     node->store = store_kit_open(odd ? "lru" : "fifo", &settings, &error);
+    settings_lose_file(node);
     if (node->store != NULL) rc = open_replica(node, &error);
     if (rc == 0) rc = open_cluster(node, &error);
+    if (rc == 0) settings_start_node(node);
     if (rc == 0) rc = replica_recover(node->replica, &error);
     if (rc == 0) rc = open_queues(node, &error);
     if (rc != 0) {
@@ -269,6 +271,7 @@ void node_turn(struct sim_node *node)
         submit_queue_tick(node->bus_queue, node_unix_ms(node), 1000);
     }
     if (node->broken) return;
+    settings_turn(node);
     next_ms = cluster_run_once(node->cluster, clock_boot_ms());
     /* A snapshot would wait in real time for the paused worker. */
     if (!node->broken && !node_has_paused_worker(node) && sim->now_us >= node->no_snapshot_until_us &&
@@ -329,6 +332,7 @@ void node_host_stop(struct sim_node *node, bool power)
     reply_free(&node->reply);
     for (int i = 0; i < SIM_THREADS; i++) executor_close(&node->threads[i].executor);
     executor_close(&node->bus_executor);
+    settings_sim_stop(&node->settings);
     cluster_close(node->cluster);
     replica_close(node->replica);
     store_close(node->store);

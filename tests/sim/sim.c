@@ -433,7 +433,7 @@ static bool is_at_rest(struct sim *sim)
 
     SIM_GROUPS_EACH (i, sim)
         if (!caught_up(sim, i, &applied)) return false;
-    return who_misses_a_leader(sim, &view) == NULL;
+    return who_misses_a_leader(sim, &view) == NULL && settings_unsettled(sim) == NULL;
 }
 
 static void check_answers(struct sim *sim, uint64_t answered_when_calm)
@@ -443,6 +443,8 @@ static void check_answers(struct sim *sim, uint64_t answered_when_calm)
 
     if (sim->result->answered <= answered_when_calm) sim_wrong(sim, "nobody is answered in calm weather");
     if (node != NULL) sim_wrong(sim, "%s in calm weather: %s", node->name, view.why);
+    if ((node = settings_unsettled(sim)) != NULL)
+        sim_wrong(sim, "the settings of %s do not follow the files: %s", node->name, node->settings.protocol->obstacle);
 }
 
 static void run(struct sim *sim)
@@ -479,6 +481,7 @@ void sim_run(const struct sim_setup *setup, struct sim_result *ret)
     clock_simulate(on_clock, sim, SIM_UNIX_MS * 1000);
     random_simulate(&sim->entropy);
     scratch_open();
+    settings_init(sim);
     for (uint32_t i = 0; i < setup->n_nodes; i++) node_init(sim, i);
     for (uint32_t i = 0; i < setup->n_nodes; i++) node_start(&sim->nodes[i]);
     clients_init(sim);
@@ -490,6 +493,10 @@ void sim_run(const struct sim_setup *setup, struct sim_result *ret)
     run(sim);
     if (ret->wrong[0] == 0) clients_check(sim);
     if (ret->wrong[0] == 0 && setup->n_zones > 0) zones_lose_one(sim);
+    ret->counts[COUNT_SETTINGS_OK] = sim->settings.n_ok;
+    ret->counts[COUNT_SETTINGS_REFUSED] = sim->settings.n_refused;
+    ret->counts[COUNT_SETTINGS_UNCERTAIN] = sim->settings.n_uncertain;
+    ret->counts[COUNT_SETTINGS_EDITS] = sim->settings.n_edits;
     ret->now_ms = (sim->now_us - SIM_START_US) / 1000;
     for (uint32_t i = 0; i < setup->n_nodes; i++) node_forget(&sim->nodes[i]);
     if (ret->expired == 0 || (ret->evicted == 0) != (setup->max_items == 0))
@@ -553,7 +560,8 @@ struct sim_setup sim_setup_of(uint64_t seed)
                               .replicas = 3,
                               .run_ms = 30000,
                               .calm_ms = 12000,
-                              .mixers = true};
+                              .mixers = true,
+                              .changes_settings = true};
     static const uint32_t groups[] = {1, 2, 4, 4, 16};
 
     random_seed(&random, seed ^ UINT64_C(0xfa0175));

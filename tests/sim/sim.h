@@ -54,6 +54,7 @@ struct sim_setup {
     uint32_t clock_offset_ms; /* Maximum difference between the clocks of two nodes. */
     /* Unless it is 0, nodes run only at multiples of this time. That makes a large cluster faster to simulate. */
     uint32_t turn_every_us;
+    bool changes_settings; /* True to run the protocol of the cluster-wide settings, and to change them. */
     bool lease;
     bool verbose;
     struct sim_faults faults;
@@ -88,6 +89,10 @@ enum sim_count {
     COUNT_EMPTY_SPLITS,      /* A node halved a group of which it had no replica. */
     COUNT_OWED_SPLITS,       /* A member had to apply a split before it could discard its log. */
     COUNT_CHECKPOINT_SPLITS, /* A node applied a split while it wrote a snapshot. */
+    COUNT_SETTINGS_OK,
+    COUNT_SETTINGS_REFUSED,
+    COUNT_SETTINGS_UNCERTAIN,
+    COUNT_SETTINGS_EDITS,
     SIM_COUNTS
 };
 

@@ -6,6 +6,7 @@
 #include "plugins/internal/cluster/node/cluster_private.h"
 #include "tests/kit/disk_sim.h"
 #include "tests/kit/lin.h"
+#include "tests/kit/settings_sim.h"
 #include "tests/sim/sim.h"
 
 #define SIM_UNIX_MS UINT64_C(1700000000000)
@@ -152,6 +153,8 @@ struct sim_node {
     uint64_t stranded[SIM_IDS_MAX]; /* For each group, the latest split for which a partition was considered. */
     uint64_t no_snapshot_until_us;
     bool is_cut_due; /* True if the power fails at one of the disk's next writes. */
+    struct settings_sim_node settings;
+    uint64_t n_entries; /* The entries of all data groups after the last turn (settings.c). */
 };
 
 /* This struct is a connection between the nodes a and b, with a < b. Bytes in flight are events. */
@@ -192,6 +195,10 @@ struct sim {
     uint32_t n_own_keys;      /* Number of keys that the mixers have used only for WATCH. */
     bool counted[8192];       /* True if an EXEC incremented the counter from this value (mixer.c). */
     struct sim_state *states; /* States that replicas.c compares. */
+    /* These members belong to settings.c. */
+    struct settings_sim settings;
+    uint32_t n_removed_at_ok;
+    uint64_t removed_at_ok[MEMBERS_REMOVED_MAX];
     /* The following members belong to probe.c. */
     struct sim_lock lock;
     uint64_t n_probe_events;
@@ -274,6 +281,14 @@ uint32_t splits_group_of(const struct sim_node *node, const char *key);
 void splits_applying(struct sim_node *node, const struct group *g, uint32_t child);
 void splits_check(struct sim_node *node);
 void splits_check_end(struct sim *sim);
+
+/* These functions are in settings.c. settings_unsettled() returns a node whose record differs from that of the others or
+ * from the files, or NULL. */
+void settings_init(struct sim *sim);
+void settings_lose_file(struct sim_node *node);
+void settings_start_node(struct sim_node *node);
+void settings_turn(struct sim_node *node);
+const struct sim_node *settings_unsettled(const struct sim *sim);
 
 /* These functions are in zones.c. */
 struct node_labels zones_labels(const struct sim_node *node);

@@ -41,7 +41,14 @@ static uint32_t step(void)
     for (uint32_t group = 0; group < N_GROUPS; group++) {
         uint32_t n = 0;
 
-        for (uint32_t i = 0; i < sim.n_nodes; i++) n += node_may_use(&sim.nodes[i], group);
+        for (struct node *node = sim.nodes; node < sim.nodes + sim.n_nodes; node++) {
+            if (!node_may_use(node, group)) continue;
+            if (settings_sim_is_behind(&node->settings))
+                report_wrong("%s holds a lease under version %" PRIu64
+                             " of the settings, after an OK for version %" PRIu64,
+                             node->name, node->settings.version, sim.settings.ok_version);
+            n++;
+        }
         if (n > 1) report_wrong("%u nodes hold the lease of group %u", n, group);
         n_owned += n;
     }
@@ -81,6 +88,25 @@ static void settle(const char *after)
         for (uint32_t key = 0; key < N_KEYS; key++) n_written += sim.written_ms[key] > start_ms;
         if (sim.now_ms > end_ms) report_wrong("the cluster does not recover after %s", after);
     }
+}
+
+static void report_settings(const char *text) { report_wrong("%s", text); }
+
+static void await_settings(void)
+{
+    uint64_t end_ms = sim.now_ms + RECOVER_MS;
+
+    for (uint32_t i = 0; i < sim.n_nodes && sim.wrong[0] == '\0';) {
+        const struct settings_sim_node *node = &sim.nodes[i].settings;
+
+        if (settings_sim_is_settled(node, &sim.nodes[0].settings)) i++;
+        else if (sim.now_ms <= end_ms) step();
+        else report_wrong("the settings of %s do not follow the files: %s", node->name, node->protocol->obstacle);
+    }
+    sim.counts[COUNT_SETTINGS_OK] = sim.settings.n_ok;
+    sim.counts[COUNT_SETTINGS_REFUSED] = sim.settings.n_refused;
+    sim.counts[COUNT_SETTINGS_UNCERTAIN] = sim.settings.n_uncertain;
+    sim.counts[COUNT_SETTINGS_EDITS] = sim.settings.n_edits;
 }
 
 static void cut(uint32_t mask, bool both_ways, uint64_t ms)
@@ -474,21 +500,25 @@ static void run_seed(uint64_t seed)
     sim.n_joined = sim.lists == LISTS_COMPLETE ? sim.n_nodes : 3;
     sim.has_common_nodes = draw(2);
     clients_reset();
+    settings_sim_init(&sim.settings, seed, report_settings);
     for (uint32_t i = 0; i < sim.n_nodes; i++) {
         snprintf(sim.nodes[i].name, sizeof sim.nodes[i].name, "n%u-%u", i, draw(1000));
         sim.nodes[i].rate_percent = draw(2) ? 90 + 20 * draw(2) : 90 + draw(21);
     }
     start_all();
     settle("its start");
+    sim.settings.is_active = true;
     if (sim.n_joined < sim.n_nodes && draw(2)) outgrow_first_nodes();
     for (uint32_t i = 0; i < N_FAULTS; i++) {
         inject_fault();
         run_for(draw(5000));
     }
+    sim.settings.is_active = false;
     add_nodes(N_NODES);
     if (sim.lists != LISTS_SEEDS) list_everywhere(first_nodes(sim.n_nodes));
     run_for(14000); /* The last fault ends meanwhile. */
     settle("the faults");
+    await_settings();
     lose_one_node();
     if (sim.lists != LISTS_SEEDS) replace_most_nodes();
     if (sim.lists == LISTS_COMPLETE) scale_down();
@@ -500,9 +530,18 @@ static void run_seed(uint64_t seed)
 
 int main(int argc, char **argv)
 {
-    static const char *const names[COUNTS] = {"reads with a value", "new generations",   "resumed generations",
-                                              "uncertain writes",   "changes of voters", "restarts of a majority",
-                                              "changes of a list",  "forced formations"};
+    static const char *const names[COUNTS] = {"reads with a value",
+                                              "new generations",
+                                              "resumed generations",
+                                              "uncertain writes",
+                                              "changes of voters",
+                                              "restarts of a majority",
+                                              "changes of a list",
+                                              "forced formations",
+                                              "changed settings",
+                                              "refused changes of settings",
+                                              "uncertain changes of settings",
+                                              "edits of settings"};
     bool repeats = strcmp(argv[argc - 1], "-1") != 0;
     uint64_t from = argc > 1 ? strtoull(argv[1], NULL, 10) : 1, counts[COUNTS] = {0}, n_bad = 0, all_ms = 0;
     uint64_t to = argc - !repeats > 2 ? strtoull(argv[2], NULL, 10) : from;

@@ -154,6 +154,7 @@ void node_boot(struct node *node)
     }
     if (rc == 0) rc = cache_attach(node->cache, &settings, &node->cluster, &error);
     ASSERT(rc == 0);
+    settings_sim_start(&sim.settings, &node->settings, node->name, node->cluster, NULL, NULL);
     cache_start(node->cluster, NULL, clock_boot_ms());
     node->is_up = true;
     node_discover(node, node->listed);
@@ -175,6 +176,7 @@ void node_end(struct node *node, bool is_graceful)
         cache_queue_close(t->queue);
         executor_close(&t->executor);
     }
+    settings_sim_stop(&node->settings);
     cache_mode_close(node->cache);
     store_close(node->store);
     node->is_up = false;
@@ -207,6 +209,7 @@ static void step_node(struct node *node)
         node->is_woken = false;
         node->next_ms = cache_run_once(node->cluster, clock_boot_ms());
     }
+    settings_step(node);
     for (struct thread *t = node->threads; t < node->threads + N_THREADS; t++) {
         if (!t->is_woken || draw(4) == 0) continue;
         t->is_woken = false;

@@ -5,6 +5,7 @@
 
 #include "core/base/random.h"
 #include "plugins/internal/cluster/cache/cache_private.h"
+#include "tests/kit/settings_sim.h"
 
 #define N_NODES 7u
 #define N_GROUPS 8u
@@ -49,6 +50,8 @@ struct node {
     struct cluster *cluster;
     struct thread threads[N_THREADS];
     struct end ends[N_NODES];
+    struct settings_sim_node settings;
+    uint64_t record_id; /* The settings record in its table at the last step. */
 };
 
 enum count {
@@ -60,6 +63,10 @@ enum count {
     COUNT_MAJORITIES,
     COUNT_NEW_LISTS,
     COUNT_FORCED,
+    COUNT_SETTINGS_OK,
+    COUNT_SETTINGS_REFUSED,
+    COUNT_SETTINGS_UNCERTAIN,
+    COUNT_SETTINGS_EDITS,
     COUNTS
 };
 
@@ -81,6 +88,12 @@ extern struct simulation {
     struct node nodes[N_NODES], *current;
     uint64_t cut_until_ms[N_NODES][N_NODES]; /* No packet travels from the first node to the second until then. */
     uint64_t written_ms[N_KEYS];             /* The start of the last acknowledged write of each key. */
+    struct settings_sim settings;
+    struct committed_record { /* The newest settings record that a coordinator has marked as committed. */
+        uint64_t cluster;
+        struct cache_version table;
+        uint64_t version, id;
+    } committed;
     uint64_t counts[COUNTS], digest;
     char wrong[300];
 } sim;
@@ -97,6 +110,9 @@ void node_end(struct node *node, bool is_graceful);
 void nodes_step(void);
 /* node_may_use() returns true if the node would now execute a command of the group. */
 bool node_may_use(struct node *node, uint32_t group);
+
+/* settings.c */
+void settings_step(struct node *node);
 
 /* clients.c */
 void clients_reset(void);

@@ -58,6 +58,8 @@ const struct ctl_flag ctl_flags[] = {
     {"--evict", NULL, "let a target that is too small evict keys", INTO(evict)},
     {"--verify", NULL, NULL, INTO(verify)},
     {"--finish", NULL, NULL, INTO(finish)},
+    {"--force", NULL, "change a cluster-wide setting although a member is unreachable",
+     INTO(force)},
     {"--partial", NULL, NULL, INTO(partial)},
     {"--unconfirmed", NULL, NULL, INTO(unconfirmed)},
     {"--key-file", "FILE", NULL, INTO(key_file)},

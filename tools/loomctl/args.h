@@ -82,7 +82,8 @@ struct ctl_args {
     bool all;                          /* True if --all was given. */
     bool local;                        /* True if --local was given to `top`. */
     bool unsafe;                       /* True if --unsafe was given to `cluster recover`. */
-    bool partial;                      /* True to accept an incomplete result instead of failing. */
+    bool force;          /* True if --force was given to `config set` or `config reset`. */
+    bool partial;        /* True to accept an incomplete result instead of failing. */
     bool unconfirmed;    /* True if a backup does not count as successful before confirm-backup. */
     int32_t group;       /* Raft group for `wal show`; -1 means all groups. */
     uint32_t groups;     /* The value of --groups for `restore`, or 0. */

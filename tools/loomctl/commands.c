@@ -113,7 +113,7 @@ const struct ctl_command ctl_commands[] = {
      COMMAND("config", "", 0, 0, config_show,
              "show the origin of each setting, and pending changes"),
      .details = "A change is pending if the node's file has another value, which needs a reload, a "
-                "restart, or the same edit on a majority of the members.",
+                "restart, or the same edit on all voting members.",
      .options = {OPTION("--all", "also show the settings that have their defaults")},
      .examples = {"loomctl config", "loomctl config --all --json"}},
     {COMMAND("config diff", "", 0, 0, config_show_diff, "compare the settings of all members"),
@@ -129,9 +129,16 @@ const struct ctl_command ctl_commands[] = {
          "terminal, loomctl asks for confirmation before it sets a limit that the node exceeds. "
          "A script needs --yes to lower a limit that makes several members evict.",
      .options = {OPTION("--all", "change a local setting on every member, and show each result"),
-                 CONFIRMED},
+                 OPTION("--force", NULL), CONFIRMED},
      .examples = {"loomctl config set storage.max_memory 2GiB --all",
                   "loomctl config set storage.max_memory 1GiB --dry-run"}},
+    {COMMAND("config reset", "[KEY...]", 0, CTL_WORDS_MAX, config_run_reset,
+             "undo config set, and return to the files' values"),
+     .details = "Without a key, this resets all cluster-wide settings, or on a standalone node all "
+                "settings. A local setting is reset on this node only. On a terminal, loomctl "
+                "lists the settings and asks for confirmation.",
+     .options = {OPTION("--force", NULL), CONFIRMED},
+     .examples = {"loomctl config reset eviction.policy", "loomctl config reset --dry-run"}},
     {COMMAND("config rewrite", "", 0, 0, run_simple,
              "write the current settings to the node's file"),
      SENDS("CONFIG", "REWRITE", "OK"), .examples = {"loomctl config rewrite"}},

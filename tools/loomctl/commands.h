@@ -54,6 +54,7 @@ int config_show(struct link *link, const struct ctl_args *args, struct error *er
 int config_show_diff(struct link *link, const struct ctl_args *args, struct error *error);
 /* config_run_set() sends CONFIG SET, and says where and for how long the change applies. */
 int config_run_set(struct link *link, const struct ctl_args *args, struct error *error);
+int config_run_reset(struct link *link, const struct ctl_args *args, struct error *error);
 /* config_describe_change() returns that static text for a setting that has just been changed. */
 const char *config_describe_change(struct link *link, const char *key);
 

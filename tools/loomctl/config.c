@@ -1,4 +1,4 @@
-/* This file implements `loomctl config`, `config diff` and `config set`, from the reply of
+/* This file implements `loomctl config`, `config diff`, `config set` and `config reset`, from the reply of
  * LOOM.CONFIG. */
 #include <string.h>
 #include <strings.h>
@@ -229,16 +229,16 @@ static const char *describe_change(const redisReply *settings, const char *key)
     const redisReply *mode = setting_named(settings, slice_of_text("cluster.mode"));
 
     if (setting == NULL) return "OK";
-    bool is_agreed = slice_begins(link_text(setting, "origin"), "CONFIG SET at ");
-
-    if (is_agreed && mode != NULL && slice_is(link_text(mode, "value"), "cache"))
-        return "OK. The change applies to all members. It lasts until all of them have stopped, or "
-               "until a majority of them has read a new value from their files.";
-    if (is_agreed)
-        return "OK. The change applies to all members, also to those that are down. It lasts "
-               "until a majority of them has read a new value from their files.";
     bool is_member = cluster != NULL && slice_is(link_text(cluster, "value"), "true");
 
+    if (is_member && slice_is(link_text(setting, "scope"), "cluster"))
+        return !slice_begins(link_text(setting, "origin"), "CONFIG SET at ")
+                   ? "OK. The change applies to all members. Their files have the same value."
+               : slice_is(link_text(mode, "value"), "cache")
+                   ? "OK. The change applies to all members. It lasts until all of them have stopped, "
+                     "until loomctl config reset, or until the setting is edited in all files."
+                   : "OK. The change applies to all members. It lasts until loomctl config reset, or "
+                     "until the setting is edited in all files.";
     if (is_member && apply_names_limit(key) && !slice_is(link_text(mode, "value"), "cache"))
         return "OK. Only this member has the new limit, but ALL members evict keys to fit the "
                "lowest limit. The change lasts until this node restarts. To change every member, "
@@ -333,16 +333,83 @@ static int confirm_set(struct link *link, const struct ctl_args *args, struct er
     return confirm_effects(&confirmation, args, error);
 }
 
+/* run_change() sends a subcommand of CONFIG with the operands. */
+static int run_change(struct link *link, const char *subcommand, const struct ctl_args *args,
+                      struct error *error)
+{
+    const char *words[CTL_WORDS_MAX + 4] = {"CONFIG", "FORCE"};
+    size_t n = 1 + args->force;
+
+    words[n++] = subcommand;
+    for (int i = 0; i < args->n_words; i++) words[n++] = args->words[i];
+    int rc = link_run(link, words, error);
+    size_t used = rc != 0 ? strlen(error->text) : 0;
+
+    if (rc != 0 && strstr(error->text, " is unreachable") != NULL)
+        snprintf(error->text + used, sizeof error->text - used,
+                 ". Start or remove that member, or add --force to go on without it");
+    return rc;
+}
+
 int config_run_set(struct link *link, const struct ctl_args *args, struct error *error)
 {
     int rc = args->dry_run || !args->yes ? confirm_set(link, args, error) : 0;
 
     if (rc != 0) return rc;
     if (!args->all || (rc = apply_set(link, args, error)) == APPLY_CLUSTER_WIDE) {
-        rc = link_run(link, WORDS("CONFIG", "SET", args->words[0], args->words[1]), error);
+        rc = run_change(link, "SET", args, error);
         if (rc == 0) return print_done(args->json, config_describe_change(link, args->words[0]));
     }
     if (rc != 0 && strstr(error->text, "ERR Unknown option") != NULL)
         suggest_setting(link, args->words[0], error);
     return rc;
+}
+
+/* ---- config reset ---------------------------------------------------------------------------- */
+
+static bool is_reset(const redisReply *settings, const redisReply *setting,
+                     const struct ctl_args *args)
+{
+    const redisReply *cluster = setting_named(settings, slice_of_text("cluster.enabled"));
+    bool is_member = cluster != NULL && slice_is(link_text(cluster, "value"), "true");
+    bool is_named =
+        args->n_words == 0 && (!is_member || slice_is(link_text(setting, "scope"), "cluster"));
+
+    for (int i = 0; i < args->n_words; i++)
+        is_named |= setting_named(settings, slice_of_text(args->words[i])) == setting;
+    return is_named && slice_begins(link_text(setting, "origin"), "CONFIG SET");
+}
+
+/* A limit or a policy of the files may evict keys that the override has kept. */
+static int confirm_reset(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    struct confirmation confirmation = {0};
+    redisReply *nodes = NULL;
+    int rc = ask_settings(link, true, &nodes, error);
+
+    for (size_t i = 0; rc == 0 && i < settings_of_node(nodes, 0)->elements; i++) {
+        const redisReply *setting = settings_of_node(nodes, 0)->element[i];
+
+        if (!is_reset(settings_of_node(nodes, 0), setting, args)) continue;
+        text_add(&confirmation.effects, "%s will change from %s to the value of the files.\n",
+                 PLAIN(160, link_text(setting, "name")), PLAIN(160, link_text(setting, "value")));
+        if (!apply_names_limit(PLAIN(160, link_text(setting, "name")))) continue;
+        text_add(&confirmation.effects,
+                 "If that is lower, every member that holds the keys may evict.\n");
+        confirmation.needs_yes = true;
+    }
+    freeReplyObject(nodes);
+    if (confirmation.effects.used == 0)
+        text_add(&confirmation.effects, "No value that this node uses will change.\n");
+    if (rc == 0) return confirm_effects(&confirmation, args, error);
+    text_free(&confirmation.effects);
+    return rc;
+}
+
+int config_run_reset(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    int rc = args->dry_run || !args->yes ? confirm_reset(link, args, error) : 0;
+
+    if (rc == 0) rc = run_change(link, "RESET", args, error);
+    return rc != 0 ? rc : print_done(args->json, "OK");
 }

@@ -28,21 +28,6 @@ static bool refuse_argument(const struct access_query *query, enum refusal_kind 
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-/* rule_counterpart() returns the command that does here what the named command does in Redis, or an
- * empty slice. A rule that denies the one also denies the other, so that the users of a Redis
- * server gain no rights. */
-static struct loom_slice rule_counterpart(struct loom_slice name)
-{
-    static const char *const pairs[][2] = {
-        {"sync", "loom.backup"},          {"psync", "loom.backup"},
-        {"module", "plugin|load"},        {"module|load", "plugin|load"},
-        {"module|loadex", "plugin|load"}, {"failover", "loom.cluster|transfer"}};
-
-    for (size_t i = 0; i < sizeof pairs / sizeof *pairs; i++)
-        if (slice_is(name, pairs[i][0])) return slice_of_text(pairs[i][1]);
-    return slice_of("", 0);
-}
-
 /* rule_names() returns true if `text` names the queried command, whose top-level name is `name`. It
  * clears *is_cacheable if that depends on the first argument. */
 static bool rule_names(struct loom_slice text, const char *name, const struct access_query *query,
@@ -56,6 +41,25 @@ static bool rule_names(struct loom_slice text, const char *name, const struct ac
 
     *is_cacheable = false;
     return query->argc > 1 && slice_compare_nocase(first, query->argv[1]) == 0;
+}
+
+/* rule_names_counterpart() returns true if the queried command does here what the command `text` does
+ * in Redis. A rule that denies the one also denies the other, so that the users of a Redis server
+ * gain no rights. */
+static bool rule_names_counterpart(struct loom_slice text, const char *name,
+                                   const struct access_query *query, bool *is_cacheable)
+{
+    static const char *const pairs[][2] = {
+        {"sync", "loom.backup"},          {"psync", "loom.backup"},
+        {"module", "plugin|load"},        {"module|load", "plugin|load"},
+        {"module|loadex", "plugin|load"}, {"failover", "loom.cluster|transfer"},
+        {"config|set", "config|force"},   {"config|set", "config|reset"}};
+
+    for (size_t i = 0; i < sizeof pairs / sizeof *pairs; i++)
+        if (slice_is(text, pairs[i][0]) &&
+            rule_names(slice_of_text(pairs[i][1]), name, query, is_cacheable))
+            return true;
+    return false;
 }
 
 static bool selector_allows_command(struct selector *s, const struct access_query *query)
@@ -76,7 +80,7 @@ static bool selector_allows_command(struct selector *s, const struct access_quer
         } else if (rule_names(rule->text, name, query, &is_cacheable)) {
             allows = rule->allows;
         } else if (!rule->allows &&
-                   rule_names(rule_counterpart(rule->text), name, query, &is_cacheable)) {
+                   rule_names_counterpart(rule->text, name, query, &is_cacheable)) {
             allows = false;
         }
     }

@@ -45,7 +45,6 @@ struct apply_question {
 struct apply_outcome {
     enum apply_result result;
     struct text messages;
-    struct text awaited;     /* The cluster-wide edits that a reload has read. */
     uint64_t discovery_swap; /* The number of the swap that the job has begun, or 0. */
 };
 

@@ -1,6 +1,4 @@
 /* This file runs the jobs of LOOM.APPLY on this node, and answers its surveys (see apply.h). */
-#include <strings.h>
-
 #include "core/config/config_table.h"
 #include "core/server/audit.h"
 #include "core/server/plugins.h"
@@ -8,70 +6,21 @@
 
 #define MESSAGES_BYTES_MAX (32u << 10)
 #define RELOAD_PREFIX "configuration reload: " /* Only the log needs it. */
-#define EDIT_BYTES (CONFIG_NAME_MAX + OPTION_TEXT_MAX + 4)
 
 /* This lock protects struct apply_jobs. It is not held while a job runs. */
 static pthread_mutex_t jobs_lock = PTHREAD_MUTEX_INITIALIZER;
 
 /* ---- cluster-wide edits ---------------------------------------------------------------------- */
 
-/* Redis' name and LoomCache's name for one policy do not differ. */
-static const char *comparable_value(const struct config_key *key, const char *text)
-{
-    bool is_policy = key->def.can_evict && key->def.option.type == LOOM_OPT_STR;
-
-    return is_policy && strncmp(text, "volatile-", 9) != 0 ? config_policy_plugin(text) : text;
-}
-
-/* describe_unused_edit() returns the length of a description of the file's value in ret, or 0
- * unless the key is cluster-wide and the cluster uses another value. */
-static size_t describe_unused_edit(const struct config *config, const struct config_key *key,
-                                   char ret[EDIT_BYTES])
-{
-    if (key->def.section == NULL || !config_needs_agreement(config, key) ||
-        config_why_unused(config, key) != NULL ||
-        strcasecmp(comparable_value(key, key->text), comparable_value(key, key->loaded)) == 0)
-        return 0;
-    return (size_t)snprintf(ret, EDIT_BYTES, "\n%s=%s\n", key->name, key->loaded);
-}
-
-static bool lists_edit(const struct text *list, const char *edit, size_t bytes)
-{
-    return list->used > 0 && memmem(list->at, list->used, edit, bytes) != NULL;
-}
-
-/* list_unused_edits() lists such values, except for those in `known`. */
-static void list_unused_edits(struct config *config, const struct text *known, struct text *ret)
-{
-    const struct config_key *key;
-    char edit[EDIT_BYTES];
-
-    config_lock(config);
-    for (size_t i = 0; (key = config_key_at(config, i)) != NULL; i++) {
-        size_t bytes = describe_unused_edit(config, key, edit);
-
-        if (bytes > 0 && !lists_edit(known, edit, bytes)) text_add_bytes(ret, edit, bytes);
-    }
-    config_unlock(config);
-}
-
-/* check_edits() adds a message for each value of the file that still waits for the cluster. The
- * settings thread finds an edit only after a moment, so the job lists those that it has read. */
-static enum apply_result check_edits(struct server *server, const struct text *awaited,
-                                     struct text *messages)
+/* check_edits() adds a message for each value of the file that still waits for the cluster. */
+static enum apply_result check_edits(struct server *server, struct text *messages)
 {
     enum apply_result result = APPLY_APPLIED;
     const struct config_key *key;
-    char edit[EDIT_BYTES];
 
     if (!config_lock_briefly(server->config)) return APPLY_RUNNING;
     for (size_t i = 0; (key = config_key_at(server->config, i)) != NULL; i++) {
-        size_t bytes = describe_unused_edit(server->config, key, edit);
-        struct setting_status status = {0};
-
-        if (bytes == 0) continue;
-        admin_settings()->status(server, key->name, &status);
-        if (!status.is_pending && !lists_edit(awaited, edit, bytes)) continue;
+        if (!key->is_pending) continue;
         text_add(messages,
                  "the cluster does not use the file's value of %s yet. For the reason, run: "
                  "loomctl doctor%c",
@@ -98,7 +47,6 @@ static void job_free(struct apply_job *job)
 {
     text_free(&job->question);
     text_free(&job->outcome.messages);
-    text_free(&job->outcome.awaited);
     *job = (struct apply_job){0};
 }
 
@@ -116,17 +64,6 @@ static void on_reload_message(void *outcome, enum loom_log_level level, const ch
                 : needs_restart        ? APPLY_NEEDS_RESTART
                                        : APPLY_REFUSED,
                 message);
-}
-
-static void run_reload_job(struct server *server, const char *cause,
-                           const struct audit_event *client, struct apply_outcome *ret)
-{
-    struct text overridden = {0};
-
-    list_unused_edits(server->config, &(struct text){0}, &overridden);
-    reload_run(server, cause, client, &(struct reload_listener){on_reload_message, ret});
-    list_unused_edits(server->config, &overridden, &ret->awaited);
-    text_free(&overridden);
 }
 
 static void run_set_job(struct server *server, const char *cause, const struct audit_event *client,
@@ -159,7 +96,7 @@ static void run_job(struct server *server, const struct apply_question *q,
                  q->sender.data);
         outcome_add(ret, APPLY_REFUSED, cause);
     } else if (q->action == APPLY_RELOAD) {
-        run_reload_job(server, cause, &client, ret);
+        reload_run(server, cause, &client, &(struct reload_listener){on_reload_message, ret});
     } else {
         run_set_job(server, cause, &client, &(struct config_pair){q->name, q->value}, ret);
     }
@@ -259,8 +196,7 @@ static enum apply_result report_job(struct server *server, const struct apply_jo
     if (outcome->discovery_swap != 0)
         later = check_discovery(server, outcome->discovery_swap, messages);
     if (later > result) result = later;
-    if (job->is_reload && result < APPLY_REFUSED)
-        later = check_edits(server, &outcome->awaited, messages);
+    if (job->is_reload && result < APPLY_REFUSED) later = check_edits(server, messages);
     return later > result ? later : result;
 }
 

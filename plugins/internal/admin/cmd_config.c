@@ -114,15 +114,16 @@ void config_pair_translate(const struct call *call, struct config_pair *pair,
     pair->value = slice_of_text(to->value);
 }
 
-static void run_set(struct call *call)
+/* set_pairs_from() implements CONFIG SET for the words from argv[first] on. */
+static void set_pairs_from(struct call *call, uint32_t first, unsigned flags)
 {
-    size_t n = (call->argc - 2) / 2, at = 0;
+    size_t n = (call->argc - first) / 2, at = 0;
     struct config_pair *pairs;
     struct own_setting own[2];
     struct error error = {0};
     int code;
 
-    if (call->argc % 2 != 0) {
+    if (n == 0 || (call->argc - first) % 2 != 0) {
         call_syntax_error(call);
         return;
     }
@@ -132,7 +133,7 @@ static void run_set(struct call *call)
         return;
     }
     for (size_t i = 0; i < n; i++)
-        pairs[i] = (struct config_pair){call->argv[2 + 2 * i], call->argv[3 + 2 * i]};
+        pairs[i] = (struct config_pair){call->argv[first + 2 * i], call->argv[first + 1 + 2 * i]};
     for (size_t i = 0; i < n; i++) config_pair_translate(call, &pairs[i], own);
     bool sets_discovery = control_sets_discovery(pairs, n);
     uint64_t n_swaps = control_swaps(server_of(call));
@@ -142,9 +143,100 @@ static void run_set(struct call *call)
     else code = control_set(server_of(call), pairs, n, &at, &error);
     if (code == 0 && sets_discovery) control_reply(call, n_swaps);
     else if (code == 0) reply_ok(call->reply);
-    else if (code == CONFIG_E_AGREEMENT) admin_settings()->set(call, pairs, n);
-    else reply_refused(call, call->argv[2 + 2 * (at < n ? at : n - 1)], code, &error);
+    else if (code == CONFIG_E_AGREEMENT) admin_settings()->change(call, pairs, n, flags);
+    else reply_refused(call, call->argv[first + 2 * (at < n ? at : n - 1)], code, &error);
     mem_free(MEM_CONFIG, pairs);
+}
+
+static void run_set(struct call *call) { set_pairs_from(call, 2, 0); }
+
+/* ---- RESET and FORCE ------------------------------------------------------------------------- */
+
+struct reset_keys {
+    bool is_named[CONFIG_KEYS_MAX];
+    bool is_all;
+};
+
+/* reset_local() runs on the control thread, because it may restart an exporter or discovery. */
+static int reset_local(struct config *config, void *arg, struct error *error)
+{
+    struct reset_keys *keys = arg;
+    struct config_pair pairs[CONFIG_KEYS_MAX];
+    struct config_key *key;
+    size_t n = 0, at;
+
+    config_lock(config);
+    for (size_t i = 0; (key = config_key_at(config, i)) != NULL; i++) {
+        keys->is_named[i] |= keys->is_all && (key->def.apply != NULL || key->plugin != NULL);
+        keys->is_named[i] &= key->origin == CONFIG_FROM_CLIENT && key->def.section != NULL;
+        if (keys->is_named[i])
+            pairs[n++] = (struct config_pair){slice_of_text(key->name), slice_of_text(key->loaded)};
+    }
+    int rc = n > 0 ? config_set(config, pairs, n, &at, error) : 0;
+
+    for (size_t i = 0; rc == 0 && (key = config_key_at(config, i)) != NULL; i++)
+        if (keys->is_named[i]) key->origin = key->loaded_origin;
+    config_unlock(config);
+    return rc;
+}
+
+/* sort_names() puts the local keys into *local, and returns the number of the other names, which it
+ * puts into `others`. It needs the lock. */
+static size_t sort_names(const struct call *call, uint32_t first, struct reset_keys *local,
+                         struct config_pair *others)
+{
+    const struct config *config = server_of(call)->config;
+    char name[CONFIG_NAME_MAX];
+    size_t n = 0;
+
+    for (uint32_t i = first; i < call->argc; i++) {
+        snprintf(name, sizeof name, "%.*s", CMD_SHOWN(call->argv[i], sizeof name - 1));
+        const struct config_key *key = config_find_any(config, name);
+
+        if (key == NULL) others[n++] = (struct config_pair){call->argv[i], slice_of("", 0)};
+        else if (!config_needs_agreement(config, key))
+            local->is_named[key - config_key_at(config, 0)] = true;
+        else others[n++] = (struct config_pair){slice_of_text(key->name), slice_of_text(key->name)};
+    }
+    return n;
+}
+
+static void reset_names_from(struct call *call, uint32_t first, unsigned flags)
+{
+    struct server *server = server_of(call);
+    size_t n = call->argc - first;
+    struct config_pair *others = mem_alloc(MEM_CONFIG, (n + 1) * sizeof *others);
+    struct reset_keys local = {.is_all = n == 0};
+    uint64_t n_swaps = control_swaps(server);
+    struct error error;
+
+    if (others == NULL) {
+        call_failed(call, LOOM_E_NOMEM);
+        return;
+    }
+    config_lock(server->config);
+    size_t n_others = sort_names(call, first, &local, others);
+    bool is_agreed = n_others == n && config_is_clustered(server->config);
+
+    if (is_agreed) admin_settings()->change(call, others, n, flags | SETTINGS_RESET);
+    else if (n_others > 0 && others->value.len == 0)
+        call_error(call, "unknown setting '%.*s'", CMD_SHOWN(others->name, 64));
+    else if (n_others > 0)
+        call_error(call, "cannot reset local and cluster-wide settings together. Use two commands");
+    config_unlock(server->config);
+    mem_free(MEM_CONFIG, others);
+    if (is_agreed || n_others > 0) return;
+    if (control_run(server, reset_local, &local, &error) == 0) control_reply(call, n_swaps);
+    else call_error(call, "%s", error.text);
+}
+
+static void run_config_reset(struct call *call) { reset_names_from(call, 2, 0); }
+
+static void run_force(struct call *call)
+{
+    if (slice_is(call->argv[2], "set")) set_pairs_from(call, 3, SETTINGS_FORCED);
+    else if (slice_is(call->argv[2], "reset")) reset_names_from(call, 3, SETTINGS_FORCED);
+    else call_syntax_error(call);
 }
 
 /* ---- REWRITE and RESETSTAT ------------------------------------------------------------------- */
@@ -179,10 +271,16 @@ static void run_resetstat(struct call *call)
             "2.0.0", syntax, __VA_ARGS__)
 
 const struct command config_subcommands[] = {
+    SUBCOMMAND("force", run_force, -3, COMMAND_UNLOCKED | COMMAND_NO_SLOWLOG | COMMAND_NO_MULTI,
+               "<SET parameter value [parameter value ...] | RESET [parameter [parameter ...]]>",
+               "Changes or resets cluster-wide settings although a member is unreachable."),
     SUBCOMMAND("get", run_get, -3, COMMAND_UNLOCKED, "parameter [parameter ...]",
                "Returns the settings that match glob patterns, by their LoomCache or Redis names."),
     SUBCOMMAND("help", cmd_help, 2, 0, "", "Lists the subcommands.",
                .excluded_categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
+    SUBCOMMAND("reset", run_config_reset, -2, COMMAND_UNLOCKED | COMMAND_NO_MULTI,
+               "[parameter [parameter ...]]",
+               "Undoes CONFIG SET, so that settings have the values of the configuration files."),
     SUBCOMMAND("resetstat", run_resetstat, 2, COMMAND_UNLOCKED, "",
                "Resets the statistics that INFO shows."),
     SUBCOMMAND("rewrite", run_rewrite, 2, COMMAND_UNLOCKED, "",

@@ -302,7 +302,7 @@ static int swap_plugin(struct call *call, enum plugin_kind kind, const char *nam
         rc =
             control_run(server_of(call), set_node_wide, &(struct swap_pairs){pairs, n, &at}, error);
     if (rc != 0 && at + 1 < n) error_wrap(error, "%s", keys[at]);
-    if (rc == CONFIG_E_AGREEMENT) admin_settings()->set(call, pairs, n);
+    if (rc == CONFIG_E_AGREEMENT) admin_settings()->change(call, pairs, n, SETTINGS_REPEATED);
     return rc;
 }
 

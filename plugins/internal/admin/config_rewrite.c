@@ -88,6 +88,13 @@ static int draft_set(struct draft *draft, const struct config_key *key, struct e
     return 0;
 }
 
+/* A cluster-wide setting in one member's file would be an edit that the other members lack. */
+static bool is_rewritten(const struct config *config, const struct config_key *key)
+{
+    return key->origin == CONFIG_FROM_CLIENT && key->def.section != NULL &&
+           !config_needs_agreement(config, key);
+}
+
 /* draft_read_back() parses the new text, and verifies that it yields every changed value. */
 static int draft_read_back(const struct draft *draft, const struct config *config,
                            struct error *error)
@@ -97,7 +104,7 @@ static int draft_read_back(const struct draft *draft, const struct config *confi
     int rc = ini_load_text(config_sources(config)->file, draft->at, draft->bytes, &ini, error);
 
     for (size_t i = 0; rc == 0 && (key = config_key_at(config, i)) != NULL; i++) {
-        if (key->origin != CONFIG_FROM_CLIENT || key->def.section == NULL) continue;
+        if (!is_rewritten(config, key)) continue;
         const struct ini_entry *entry = ini_find(&ini, key->def.section, key->def.option.key);
         if (entry != NULL && strcmp(entry->value, key->text) == 0) continue;
         rc = error_set(error, LOOM_E_CONFIG, "cannot write the value of [%s] %s to an INI file",
@@ -142,7 +149,7 @@ static int rewrite_adopt(struct config_key *key, struct error *error)
     if (copy == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
     mem_free(MEM_CONFIG, key->loaded);
     key->loaded = copy;
-    key->origin = CONFIG_FROM_FILE;
+    key->origin = key->loaded_origin = CONFIG_FROM_FILE;
     return 0;
 }
 
@@ -151,43 +158,35 @@ static int rewrite_adopt(struct config_key *key, struct error *error)
  * because client libraries either compare a status with "OK" or discard it. */
 static int rewrite_finish(struct config *config, struct error *error)
 {
-    struct config_key *key;
+    struct config_key *key, *unsaved = NULL;
     char list[340] = "";
     size_t n = 0, used = 0;
 
     for (size_t i = 0; (key = config_key_at(config, i)) != NULL; i++) {
-        if (key->origin != CONFIG_FROM_CLIENT || key->def.section == NULL) continue;
+        /* Only a replicated cluster keeps an override across a full stop. */
+        if (key->origin == CONFIG_FROM_CLIENT && config->node.mode == NODE_CACHE &&
+            config_needs_agreement(config, key))
+            unsaved = key;
+        if (!is_rewritten(config, key)) continue;
         const struct ini_entry *entry = overriding_entry(config, key);
 
         if (entry == NULL && rewrite_adopt(key, error) != 0) return LOOM_E_NOMEM;
-        /* A replicated cluster keeps the agreed value across restarts. */
-        if (entry == NULL ||
-            (config_needs_agreement(config, key) && config->node.mode == NODE_REPLICATED))
-            continue;
+        if (entry == NULL) continue;
         if (used < sizeof list)
             used += (size_t)snprintf(list + used, sizeof list - used, "%s%s (%s)",
                                      n > 0 ? ", " : "", key->name, entry->location);
         n++;
     }
+    if (n == 0 && unsaved != NULL)
+        return error_set(error, LOOM_E_CONFIG,
+                         "the file was written without the cluster-wide setting %s, which is lost "
+                         "when all members have stopped. Put it into every member's file",
+                         unsaved->name);
     if (n == 0) return 0;
     return error_set(error, LOOM_E_CONFIG,
                      "the file was written, but a restart will override %zu of its values: %s%s. "
                      "Change or remove these overrides",
                      n, list, used < sizeof list ? "" : "...");
-}
-
-/* A rewrite could replace the policy for which a lower limit waits, which would then evict keys. */
-static int check_no_limit_waits(struct config *config, struct error *error)
-{
-    const struct config_key *key;
-
-    for (size_t i = 0; (key = config_key_at(config, i)) != NULL; i++)
-        if (config_is_held(key))
-            return error_set(error, LOOM_E_STATE,
-                             "%s = %s in the file waits for the cluster. Complete that edit on the "
-                             "other members, or undo it and reload",
-                             key->name, key->loaded);
-    return 0;
 }
 
 int config_rewrite(struct config *config, struct error *error)
@@ -209,11 +208,9 @@ int config_rewrite(struct config *config, struct error *error)
     draft.at = mem_alloc(MEM_CONFIG, INI_FILE_MAX + 1 + CONFIG_KEYS_MAX * LINE_MAX_BYTES);
     if (draft.at == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
     config_lock(config);
-    rc = check_no_limit_waits(config, error);
-    if (rc == 0) rc = ini_read(path, draft.at, &draft.bytes, error);
+    rc = ini_read(path, draft.at, &draft.bytes, error);
     for (size_t i = 0; rc == 0 && (key = config_key_at(config, i)) != NULL; i++)
-        if (key->origin == CONFIG_FROM_CLIENT && key->def.section != NULL)
-            rc = draft_set(&draft, key, error);
+        if (is_rewritten(config, key)) rc = draft_set(&draft, key, error);
     if (rc == 0) rc = draft_read_back(&draft, config, error);
     if (rc == 0) rc = draft_install(&draft, path, error);
     if (rc == 0) rc = rewrite_finish(config, error);

@@ -41,20 +41,6 @@ const char *origins_edited_value(const struct config *config, const struct ini *
     return ret;
 }
 
-static void describe_agreement(struct server *server, const struct config_key *key,
-                               struct origin_row *row)
-{
-    struct setting_status status;
-
-    admin_settings()->status(server, key->name, &status);
-    if (!status.is_agreed) strcpy(row->origin, "this node only");
-    else if (*status.author != '\0') sprintf(row->origin, "CONFIG SET at %s", status.author);
-    else if (key->origin != CONFIG_FROM_DEFAULT) strcpy(row->origin, "the members' files");
-    if (!status.is_pending) return;
-    snprintf(row->pending, sizeof row->pending, "%s", key->loaded);
-    row->until = "a majority of the files has it";
-}
-
 static void add_origin_row(struct server *server, const struct ini *file,
                            const struct config_key *key, struct text *answer)
 {
@@ -66,10 +52,11 @@ static void add_origin_row(struct server *server, const struct ini *file,
                                              (key->def.option.flags & LOOM_OPTION_LIVE);
 
     strcpy(row.origin, origin_names[key->origin]);
-    if (config_needs_agreement(server->config, key)) describe_agreement(server, key, &row);
-    if (config_is_held(key)) {
+    if (config_needs_agreement(server->config, key))
+        admin_settings()->origin(server, key->name, row.origin, sizeof row.origin);
+    if (key->is_pending) {
         snprintf(row.pending, sizeof row.pending, "%s", key->loaded);
-        row.until = "the adoption of the file's database limits and policies";
+        row.until = "all files have it";
     }
     if (edited != NULL && strcasecmp(edited, key->loaded) != 0) {
         snprintf(row.pending, sizeof row.pending, "%s", edited);

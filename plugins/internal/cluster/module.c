@@ -290,7 +290,6 @@ const struct module cluster_module = {
                                                 command_defs_wait, NULL},
     .statistics = cluster_statistics,
     .phases = cluster_phases,
-    .filters = {&settings_filter},
     .services = (const struct service[]){{SERVICE_SURVEY,
                                           &(const struct survey_service){surveys_ask_unattended}},
                                          {SERVICE_SETTINGS, &settings_service},

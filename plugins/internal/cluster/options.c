@@ -8,6 +8,7 @@
 #include "core/plugin/bundled.h"
 #include "core/server/server.h"
 #include "plugins/internal/cluster/clustering.h"
+#include "plugins/internal/cluster/settings/settings.h"
 #include "plugins/internal/tls/api.h"
 #include "plugins/internal/wal/options.h"
 
@@ -108,15 +109,28 @@ static int check_required_plugins(struct error *error)
     return 0;
 }
 
+/* find_policy_none() looks at the policy of the node and at those of the databases. */
+static const struct config_key *find_policy_none(const struct config *config)
+{
+    const struct config_key *key;
+
+    for (size_t i = 0; (key = config_key_at(config, i)) != NULL; i++)
+        if (key->def.can_evict && strcmp(config_policy_plugin(key->text), "none") == 0) break;
+    return key;
+}
+
 /* check_cache_mode() refuses the settings that expect a key to stay. */
 static int check_cache_mode(const struct config *config, struct error *error)
 {
+    const struct config_key *keeper = find_policy_none(config);
     const char *conflict = NULL;
+    char policy[128];
 
+    snprintf(policy, sizeof policy, "[%s] policy = none, because any key may be lost at any time",
+             keeper != NULL ? keeper->def.section : "");
     if (config->server.persistence_enabled)
         conflict = "[server] persistence_enabled = true, because it keeps keys in memory only";
-    else if (strcmp(config_find(config, "eviction.policy")->text, "none") == 0)
-        conflict = "[eviction] policy = none, because any key may be lost at any time";
+    else if (keeper != NULL) conflict = policy;
     else if (cluster_config(config)->role == CONFIG_ROLE_READER)
         conflict = "[node] role = reader, because it has no replicas";
     else if (cluster_config(config)->replicas != 1)
@@ -422,5 +436,6 @@ const struct config_table cluster_options = {.defs = definitions,
                                              .prepare = imply_cluster,
                                              .loaded = cluster_loaded,
                                              .check = check_cluster,
+                                             .reloaded = settings_reloaded,
                                              .warn = warn_cluster,
                                              .why_unused = cluster_why_unused};

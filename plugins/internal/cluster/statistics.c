@@ -183,6 +183,5 @@ const struct statistics_source cluster_statistics[] = {
     {STATISTICS_CLUSTER, .report = cross_slot_statistics},
     {STATISTICS_CLUSTER, .report = peer_statistics},
     {STATISTICS_CLUSTER, .report = divergence_statistics},
-    {STATISTICS_CLUSTER, .report = settings_statistics, .health = true},
     {0},
 };

@@ -352,6 +352,5 @@ void monitor_step(struct worker_thread *worker)
     if (is_sweeping) return;
     log_dropped_rows(worker);
     flush_client_caches(worker, now_ms);
-    refusals_note_unadopted(source);
     if (source == sources.all[0]) state_limit_update(sources.server);
 }

@@ -143,7 +143,6 @@ static int sources_serve(struct server *server, struct error *error)
     if (LOAD_RELAXED(reserve.n_stranded) != 0)
         LOG_WARN("source", RESERVE_STRANDED, LOAD_RELAXED(reserve.n_stranded));
     SOURCES_EACH (source) {
-        refusals_note_unadopted(source);
         if (!spawn_workers(source))
             return error_set(error, LOOM_E_NOMEM,
                              "cannot start the threads of [%s]. Lower its setting threads",

@@ -84,17 +84,32 @@ static void find_refusals(const struct config *config, struct agreed_values agre
             add_refusal(ret, source->section, source->layout->text, source->layout->db);
 }
 
-void refusals_update(struct server *server, bool has_failed, const struct config_pair *pairs,
+/* note_unadopted() needs both locks. */
+static void note_unadopted(const struct config *config, struct source *source)
+{
+    const struct config_key *prefix = config_find_in(config, source->section, "prefix");
+    const struct config_key *db = config_find_in(config, source->section, "database");
+    const struct config_key *write = config_find_in(config, source->section, "write");
+
+    snprintf(source->unadopted.text, sizeof source->unadopted.text, "%s", prefix->loaded);
+    source->unadopted.db = (uint8_t)strtoul(db->loaded, NULL, 10);
+    STORE_RELAXED(source->unadopted.exists,
+                  (prefix->is_pending || db->is_pending || write->is_pending) &&
+                      strcasecmp(write->loaded, "none") != 0);
+}
+
+void refusals_update(struct server *server, bool is_incomplete, const struct config_pair *pairs,
                      size_t n_pairs)
 {
     struct refusals next = {0};
 
     config_lock(server->config);
-    if (has_failed) find_refusals(server->config, (struct agreed_values){pairs, n_pairs}, &next);
-    config_unlock(server->config);
+    if (is_incomplete) find_refusals(server->config, (struct agreed_values){pairs, n_pairs}, &next);
     pthread_mutex_lock(&sources.lock);
     refusals = next;
+    SOURCES_EACH (source) note_unadopted(server->config, source);
     pthread_mutex_unlock(&sources.lock);
+    config_unlock(server->config);
     STORE_RELAXED(sources.has_refusals, next.n != 0);
     reserve_update();
 }
@@ -143,32 +158,6 @@ bool refusals_admit(struct call *call)
 }
 
 /* ---- settings that the cluster has not adopted yet ------------------------------------------- */
-
-void refusals_note_unadopted(struct source *source)
-{
-    const struct settings_service *settings = service_find(SERVICE_SETTINGS);
-    struct config *config = sources.server->config;
-    static const char *const names[] = {"prefix", "database", "write"};
-    const struct config_key *keys[3];
-    struct setting_status status;
-    bool is_pending = false;
-
-    if (settings == NULL || !config_is_clustered(config)) return;
-    for (size_t i = 0; i < 3; i++) {
-        config_lock(config);
-        keys[i] = config_find_in(config, source->section, names[i]);
-        config_unlock(config);
-        settings->status(sources.server, keys[i]->name, &status);
-        is_pending |= status.is_pending;
-    }
-    config_lock(config);
-    pthread_mutex_lock(&sources.lock);
-    snprintf(source->unadopted.text, sizeof source->unadopted.text, "%s", keys[0]->loaded);
-    source->unadopted.db = (uint8_t)strtoul(keys[1]->loaded, NULL, 10);
-    STORE_RELAXED(source->unadopted.exists, is_pending && strcasecmp(keys[2]->loaded, "none") != 0);
-    pthread_mutex_unlock(&sources.lock);
-    config_unlock(config);
-}
 
 /* writes_unadopted_key() returns true for a write that this node's file sends to the database, but
  * the cluster's settings do not. Its client would take the OK for that promise. */

@@ -227,10 +227,8 @@ void state_limit_update(struct server *server);
 /* ---- refusals.c [any-thread] ----------------------------------------------------------------- */
 
 /* refusals_update() implements struct settings_observer. */
-void refusals_update(struct server *server, bool has_failed, const struct config_pair *pairs,
+void refusals_update(struct server *server, bool is_incomplete, const struct config_pair *pairs,
                      size_t n_pairs);
-/* refusals_note_unadopted() sets source->unadopted. The caller holds no lock. */
-void refusals_note_unadopted(struct source *source);
 /* refusals_admit() writes an error and returns false if this node must not serve a key of the call.
  * It is needed only while sources.has_refusals is true. */
 bool refusals_admit(struct call *call);

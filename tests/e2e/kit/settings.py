@@ -72,10 +72,10 @@ def await_value(cluster, name, value):
 
 
 def settle(cluster):
-    """Changes another setting. A change that the files call for would come first."""
-    for _ in range(2):
-        for node in filter(None, cluster.nodes):
-            until(lambda node=node: ask(node, "CONFIG", "SET", "lua-time-limit", 5000) == "OK", "a change", 30)
+    """Changes another setting, and resets it. An edit that all members have read would come first."""
+    for node in filter(None, cluster.nodes):
+        for words in ("SET", "lua-time-limit", 4999), ("RESET", "lua-time-limit"):
+            until(lambda node=node, words=words: ask(node, "CONFIG", *words) == "OK", "a change", 30)
 
 
 def setting(node, name):

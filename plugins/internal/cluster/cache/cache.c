@@ -120,6 +120,7 @@ static void run_cache_timers(struct cache_mode *cache, uint64_t now_ms)
     cache_coordinate(cache, now_ms);
     update_leases(cache, now_ms);
     if (now_ms >= cache->next_heartbeat_ms) cache_send_heartbeat(cache, now_ms);
+    cache_secure_record(cache, now_ms);
 }
 
 static bool any_queue_retries(const struct cache_mode *cache)
@@ -137,6 +138,12 @@ uint64_t cache_run_once(struct cluster *c, uint64_t now_ms)
     STORE_RELAXED(c->now_ms, now_ms);
     if (version != cache->announced_metadata) cache_announce_soon(cache);
     cache->announced_metadata = version;
+    uint64_t record_id = LOAD_ACQUIRE(c->record.applied_id);
+
+    if (record_id != cache->announced_record_id) cache_announce_soon(cache);
+    cache->announced_record_id = record_id;
+    if (cache->table.n_voters > 0 && record_id == settings_record_id(&cache->table.record))
+        STORE_RELEASE(c->record.is_awaited, false);
     if (now_ms >= cache->next_tick_ms ||
         (now_ms >= cache->next_heartbeat_ms && now_ms > cache->ran_ms))
         run_cache_timers(cache, now_ms);

@@ -56,7 +56,7 @@ struct cache_member {
 /* A zeroed table means that this node knows no cluster yet. */
 struct cache_table {
     struct cache_version version;
-    /* The version in which the voters or the coordinator last changed. */
+    /* The version in which the voters, the coordinator or the settings record last changed. */
     struct cache_version voters_version;
     /* This changes only with the voters. It is cache_bootstrap_id() at first, then random. */
     uint64_t voters_id;
@@ -65,6 +65,9 @@ struct cache_table {
     struct cache_member members[CLUSTER_NODES_MAX];
     /* The id of the node that should ask for each lease. Safety does not depend on it. */
     uint64_t owners[CACHE_GROUPS_MAX];
+    /* This is the id of `record` once a majority has it, so that every later coordinator has it. */
+    uint64_t committed_id;
+    struct settings_record record;
 };
 
 /* ---- leases ---------------------------------------------------------------------------------- */
@@ -100,7 +103,8 @@ struct cache_node {
 struct cache_grant {
     uint64_t process; /* The holder, or 0 after a release. */
     uint64_t sequence, until_ms;
-    uint64_t series; /* It changes whenever the holder changes. */
+    uint64_t series;    /* It changes whenever the holder changes. */
+    uint64_t record_id; /* The settings record that the holder used at its last request. */
 };
 
 /* A lease collects the grants of all nodes for one group. */
@@ -121,6 +125,7 @@ struct cache_heartbeat {
     uint64_t process, sequence, sent_ms;
     uint64_t term; /* The term in which the sender wants to coordinate. */
     uint64_t metadata_version;
+    uint64_t record_id; /* The settings record that the sender uses. */
     struct cache_version version, voters_version;
     uint8_t cluster_id[16];
     uint8_t flags, busy;
@@ -249,7 +254,7 @@ struct cache_mode {
     uint64_t campaign_ms;  /* The time at which this node asked to become the coordinator. */
     uint64_t confirmed_ms; /* The time at which a majority had the current voters, or 0. */
     uint64_t next_heartbeat_ms, next_table_request_ms, next_metadata_request_ms, next_retry_ms;
-    uint64_t announced_metadata;
+    uint64_t announced_metadata, announced_record_id;
     uint64_t n_cleared, n_resumed; /* Numbers of new and of continued generations (atomic). */
 };
 
@@ -291,6 +296,8 @@ void cache_wake_queues(struct cache_mode *cache);
 /* cache_grant() answers a heartbeat, which may be this node's own. */
 void cache_grant(struct cache_mode *cache, const struct cache_heartbeat *h, uint64_t now_ms,
                  struct cache_grants *ret);
+/* cache_secure_record() sets cluster->record.secured_id. */
+void cache_secure_record(struct cache_mode *cache, uint64_t now_ms);
 void cache_count_grants(struct cache_mode *cache, uint32_t node, const struct cache_grants *grants,
                         uint64_t now_ms);
 /* cache_want() starts to ask for a lease, or gives it up. */

@@ -301,8 +301,10 @@ static void commit_draft(struct cache_mode *cache)
     struct cache_table *draft = &cache->draft;
     const struct cache_table *table = &cache->table;
     bool is_new_term = table->version.term != cache->term;
-    bool has_new_voters = is_new_term || draft->voters_id != table->voters_id;
-    bool differs = has_new_voters || draft->n_members != table->n_members ||
+    bool has_new_voters = is_new_term || draft->voters_id != table->voters_id ||
+                          settings_record_id(&draft->record) != settings_record_id(&table->record);
+    bool differs = has_new_voters || draft->committed_id != table->committed_id ||
+                   draft->n_members != table->n_members ||
                    memcmp(draft->owners, table->owners, sizeof table->owners) != 0;
 
     for (uint32_t i = 0; !differs && i < table->n_members; i++)
@@ -313,15 +315,32 @@ static void commit_draft(struct cache_mode *cache)
     cache_adopt_draft(cache);
 }
 
+/* A new settings record raises the version of the voters. Once a majority has confirmed that
+ * version, a node without the record can get no lease, and so cannot become the coordinator. */
+static void update_record(struct cache_mode *cache, uint64_t now_ms)
+{
+    struct cache_table *draft = &cache->draft;
+    struct cluster *c = cache->cluster;
+
+    draft->committed_id = settings_record_id(&draft->record);
+    pthread_mutex_lock(&c->lock);
+    const struct loom_slice next = cluster_proposed_record(c, &draft->record, now_ms);
+
+    if (next.len > 0) settings_record_store(&draft->record, next);
+    pthread_mutex_unlock(&c->lock);
+}
+
 static void update_table(struct cache_mode *cache, uint64_t now_ms)
 {
     /* After a pause of this node, the other nodes only seem to be silent. */
     if (now_ms < cache->resumed_ms + cache->lease_ms / 2) return;
     cache->draft = cache->table;
     list_members(cache, now_ms);
-    if (cache->table.version.term == cache->term && cache->confirmed_ms != 0 &&
-        now_ms >= cache->confirmed_ms + cache_grant_ms(cache))
+    bool is_confirmed = cache->table.version.term == cache->term && cache->confirmed_ms != 0;
+
+    if (is_confirmed && now_ms >= cache->confirmed_ms + cache_grant_ms(cache))
         change_one_voter(cache, now_ms);
+    if (is_confirmed) update_record(cache, now_ms);
     assign_groups(cache, now_ms);
     if (cache->draft.n_voters > 0) commit_draft(cache);
 }
@@ -363,6 +382,10 @@ void cache_form(struct cache_mode *cache, bool is_forced, uint64_t now_ms)
     choose_term(cache);
     memset(draft, 0, sizeof *draft);
     random_entropy(draft->cluster_id, sizeof draft->cluster_id);
+    pthread_mutex_lock(&cache->cluster->lock);
+    draft->record =
+        cache->table.n_voters > 0 ? cache->table.record : cache->cluster->record.applied;
+    pthread_mutex_unlock(&cache->cluster->lock);
     describe_member_node(cache, CACHE_SELF, &draft->members[draft->n_members++]);
     list_members(cache, now_ms);
     if (is_forced) set_voter(draft, &draft->members[0], true);

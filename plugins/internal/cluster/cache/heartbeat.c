@@ -2,6 +2,7 @@
  * messages, after a byte with their type:
  *
  *   HEARTBEAT  u64 process | u64 sequence | u64 time | u64 term | u64 version of the metadata |
+ *              u64 id of the settings record in use |
  *              version of the table | version of the voters | cluster id[16] | u8 flags | u8 busy |
  *              u16 n | n x (u16 wanted lease | u64 generation, or 0 if it is not held)
  *   GRANTS     u64 process | u64 sequence | u64 time | u64 highest granted term |
@@ -13,7 +14,7 @@
 #include "plugins/internal/cluster/cache/cache_private.h"
 #include "plugins/internal/cluster/membership/membership.h"
 
-#define MESSAGE_BYTES (112u + 10u * CACHE_LEASES_MAX)
+#define MESSAGE_BYTES (120u + 10u * CACHE_LEASES_MAX)
 #define HEARTBEATS_PER_LEASE 8u
 #define INTERVAL_MAX_MS 250u
 #define INTERVAL_ASKING_MS 40u /* This interval applies while a wanted lease is not held. */
@@ -27,6 +28,7 @@ static const struct pack_field heartbeat_fields[] = {HEARTBEAT_FIELD(process, 8)
                                                      HEARTBEAT_FIELD(sent_ms, 8),
                                                      HEARTBEAT_FIELD(term, 8),
                                                      HEARTBEAT_FIELD(metadata_version, 8),
+                                                     HEARTBEAT_FIELD(record_id, 8),
                                                      HEARTBEAT_FIELD(version, 16),
                                                      HEARTBEAT_FIELD(voters_version, 16),
                                                      HEARTBEAT_FIELD(cluster_id, 16),
@@ -79,6 +81,7 @@ void cache_send_heartbeat(struct cache_mode *cache, uint64_t now_ms)
                                 .sent_ms = now_ms,
                                 .term = cache->term,
                                 .metadata_version = cache->announced_metadata,
+                                .record_id = cache->announced_record_id,
                                 .version = cache->table.version,
                                 .voters_version = cache->table.voters_version,
                                 .flags = self->flags,
@@ -138,7 +141,9 @@ static void record_sender(struct cache_mode *cache, const struct peer *peer,
     STORE_SEQ_CST(cache->cluster->peers[peer->index].stopping, (h->flags & CACHE_STOPPING) != 0);
     node->is_voter = member != NULL && member->is_voter;
     STORE_RELAXED(node->received_ms, now_ms);
-    for (uint32_t i = 0; i <= cache->n_groups; i++)
+    /* Without routes, a starting node holds its clients' commands until it has the settings. */
+    for (uint32_t i = LOAD_RELAXED(cache->cluster->record.is_awaited) ? cache->n_groups : 0;
+         i <= cache->n_groups; i++)
         cache_set_route(cache, i, peer->index, is_own ? h->generations[i] : 0);
 }
 

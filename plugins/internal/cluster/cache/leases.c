@@ -12,8 +12,11 @@ static bool may_grant(const struct cache_mode *cache, const struct cache_heartbe
 {
     const struct cache_grant *grant = &cache->grants[group];
     bool is_renewal = grant->process == h->process;
+    uint64_t record_id = settings_record_id(&cache->table.record);
 
     if (!is_renewal && now_ms < grant->until_ms) return false;
+    if (h->record_id != record_id && LOAD_RELAXED(cache->cluster->record.secured_id) == record_id)
+        return false;
     /* Successive coordinators have rising terms, so that a later table is never replaced. */
     return group < cache->n_groups || h->term > cache->granted_term ||
            (h->term == cache->granted_term && (is_renewal || h->generations[group] == h->term));
@@ -43,11 +46,25 @@ void cache_grant(struct cache_mode *cache, const struct cache_heartbeat *h, uint
             *grant = (struct cache_grant){.process = h->process, .series = ++cache->last_series};
         if (h->sequence > grant->sequence) grant->sequence = h->sequence;
         grant->until_ms = now_ms + cache_grant_ms(cache);
+        grant->record_id = h->record_id;
         if (i == cache->n_groups) cache->granted_term = h->term;
         ASSERT(grant->process == h->process && grant->sequence >= h->sequence);
         ret->series[i] = grant->series;
     }
     ret->term = cache->granted_term;
+}
+
+/* A node that the table no longer lists is not asked about a change of the settings, but may still
+ * hold a lease. A record is therefore secured only when all holders use it. From then on,
+ * may_grant() refuses the others. */
+void cache_secure_record(struct cache_mode *cache, uint64_t now_ms)
+{
+    uint64_t id = settings_record_id(&cache->table.record);
+
+    if (cache->table.committed_id != id) return;
+    for (const struct cache_grant *g = cache->grants; g <= cache->grants + cache->n_groups; g++)
+        if (now_ms < g->until_ms && g->record_id != id) return;
+    STORE_RELEASE(cache->cluster->record.secured_id, id);
 }
 
 /* ---- holding --------------------------------------------------------------------------------- */
@@ -114,6 +131,9 @@ void cache_count_grants(struct cache_mode *cache, uint32_t node, const struct ca
         if (!has_quorum(cache, lease, until_ms, false)) continue;
         if (i == cache->n_groups && cache->confirmed_ms == 0) cache->confirmed_ms = now_ms;
         if (until_ms <= lease->until_ms) continue;
+        if (!is_valid && i < cache->n_groups &&
+            cache->announced_record_id != settings_record_id(&cache->table.record))
+            continue;
         if (!is_valid) begin_lease(cache, i, until_ms);
         lease->until_ms = until_ms;
         lease->voters_id = cache->table.voters_id;

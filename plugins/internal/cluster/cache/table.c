@@ -2,8 +2,9 @@
  * heartbeat names a newer version, and receives this LINK_GOSSIP message:
  *
  *   TABLE  version | version of the voters | u64 id of the voters | cluster id[16] | u16 n |
+ *          u64 id of the committed settings record |
  *          n x (u64 id | u8 state | u16 peer port | u16 client port | name | host) |
- *          for each group: u64 id of the owner | u8 flags of the sender */
+ *          for each group: u64 id of the owner | u8 flags of the sender | the settings record */
 #include <stdio.h>
 
 #include "core/base/log.h"
@@ -16,9 +17,13 @@ LOOM_STATIC_ASSERT(MEMBERS_MAX >= CLUSTER_NODES_MAX, "show_members() copies ever
 enum { TABLE_VOTER = 1, TABLE_SUSPENDED = 2, TABLE_STOPPED = 4 };
 
 #define TABLE_FIELD(name, bytes) {offsetof(struct cache_table, name), bytes}
-static const struct pack_field table_fields[] = {
-    TABLE_FIELD(version, 16),    TABLE_FIELD(voters_version, 16), TABLE_FIELD(voters_id, 8),
-    TABLE_FIELD(cluster_id, 16), TABLE_FIELD(n_members, 2),       {0}};
+static const struct pack_field table_fields[] = {TABLE_FIELD(version, 16),
+                                                 TABLE_FIELD(voters_version, 16),
+                                                 TABLE_FIELD(voters_id, 8),
+                                                 TABLE_FIELD(cluster_id, 16),
+                                                 TABLE_FIELD(n_members, 2),
+                                                 TABLE_FIELD(committed_id, 8),
+                                                 {0}};
 
 struct cache_member *cache_table_find(struct cache_table *table, uint64_t id)
 {
@@ -45,6 +50,8 @@ static void show_members(struct cache_mode *cache)
         peer_address(from->host, from->peer_port, to->peer, sizeof to->peer);
         peer_address(from->host, from->client_port, to->client, sizeof to->client);
     }
+    settings_record_store(&c->members->record, settings_record_bytes(&cache->table.record));
+    cluster_wake_settings(c);
     pthread_mutex_unlock(&c->lock);
     __atomic_store_n(&c->formed, BOOTSTRAP_FORMED, __ATOMIC_RELEASE);
 }
@@ -136,6 +143,7 @@ void cache_send_table(struct cache_mode *cache, struct peer *peer)
     }
     for (uint32_t i = 0; i < cache->n_groups; i++) pack_u64(&p, table->owners[i]);
     pack_u8(&p, cache->nodes[CACHE_SELF].flags);
+    pack_bytes(&p, table->record.at, table->record.bytes);
     peer_send_control(peer, LINK_GOSSIP, packed(&p));
     mem_free(MEM_LOG, at);
 }
@@ -163,8 +171,10 @@ bool cache_receive_table(struct cache_mode *cache, struct unpack *u)
     }
     for (uint32_t i = 0; i < cache->n_groups; i++) table->owners[i] = unpack_u64(u);
     uint8_t flags = unpack_u8(u);
+    struct loom_slice record = unpack_rest(u);
 
-    if (u->bad || table->n_voters == 0) return false;
+    if (u->bad || table->n_voters == 0 || !settings_record_is_valid(record)) return false;
+    settings_record_store(&table->record, record);
     if (!cache_prefers_table(cache, table->cluster_id, table->version, flags)) return true;
     if (!cache_is_own_cluster(cache, table->cluster_id) &&
         (cache->nodes[CACHE_SELF].flags & CACHE_ELIGIBLE))

@@ -38,7 +38,7 @@ static void cmd_cluster_replicas(struct call *call)
                    RING_REPLICAS_MAX);
         return;
     }
-    if (call->argc == 3) settings_service.set(call, &pair, 1);
+    if (call->argc == 3) settings_service.change(call, &pair, 1, 0);
     else
         reply_outcome(call, cluster_check_replicas(server_of(call)->cluster, (uint32_t)n, &error),
                       &error);

@@ -22,7 +22,11 @@
 static void report_durable(struct group *group)
 {
     const struct entry_cache *cache = &group->member->cache;
-    uint64_t durable = wal_stored_position(group->replica->log);
+    /* The membership table decides on persistence.sync, and its copies in the files `members` must
+     * never be ahead of its log. */
+    uint64_t durable = group->member->is_membership_group
+                           ? wal_durable_position(group->replica->log)
+                           : wal_stored_position(group->replica->log);
     uint64_t reported = raft_persisted_index(group->raft), index = reported;
     struct raft_update update;
     struct error error;
@@ -114,7 +118,8 @@ static void member_publish(struct group *group)
 
     if (ready && m->ready_applied == 0) m->ready_applied = group->commit;
     leads = ready && !raft_transferring(group->raft) && !member_installing(m) &&
-            group->applied >= m->ready_applied && !check_is_quarantined(group);
+            group->applied >= m->ready_applied && !check_is_quarantined(group) &&
+            cluster_may_join_group(cluster_of(group), group->index);
     if (leads != m->leads) {
         METRIC_ADD(group->log.n_role_changes, 1);
         STORE_RELEASE(group->log.is_writable, leads);

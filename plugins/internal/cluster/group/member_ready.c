@@ -59,6 +59,7 @@ static bool write_entry_batch(struct group *group, const struct raft_entry *entr
                                        .payload = entries[i].payload};
     /* The WAL reports the failure itself. */
     if (wal_append_deferred(group->replica->log, frames, n) == 0) return false;
+    if (group->member->is_membership_group) wal_sync_soon(group->replica->log);
     for (size_t i = 0; i < n; i++)
         if (entry_cache_append(cache, entries[i].term, (uint8_t)entries[i].type, entries[i].payload,
                                frames[i].position, frames[0].position) != 0) {

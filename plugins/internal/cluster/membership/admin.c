@@ -204,17 +204,3 @@ void cluster_note_pending_edit(struct cluster *c, bool is_pending)
 {
     STORE_RELAXED(c->has_pending_edit, is_pending);
 }
-
-int cluster_set_replicas(struct cluster *c, uint32_t replicas, struct error *error)
-{
-    struct members_command command = {.kind = MEMBERS_REPLICAS, .value = replicas};
-    int rc = cluster_check_replicas(c, replicas, error);
-
-    if (rc == 0) rc = membership_table_propose(c, &command, error);
-    if (rc != 0) return rc;
-    command = (struct members_command){.kind = MEMBERS_AUDIT, .at_ms = clock_unix_ms()};
-    snprintf(command.text, sizeof command.text, "%u replicas requested on node %s", replicas,
-             c->replica->node_id);
-    membership_table_propose(c, &command, NULL);
-    return 0;
-}

@@ -142,14 +142,31 @@ void lost_groups_restart(struct cluster *c, const struct group_set *groups)
         }
 }
 
-void lost_groups_confirm(struct cluster *c)
+/* The leader's own table is old if it has lost the file `members` too, so all peers count. */
+static bool has_newest_table(struct cluster *c)
 {
     uint32_t group = replica_membership_id(c->replica);
-
-    if (!LOAD_RELAXED(c->is_unconfirmed) || !cluster_is_led(c, group)) return;
+    uint64_t epoch = membership_table_epoch(c);
     const struct peer *leader = peer_of_id(c, leader_of(c, group));
 
-    if (leader == NULL ||
-        (leader->members_epoch != 0 && leader->members_epoch <= membership_table_epoch(c)))
-        STORE_RELAXED(c->is_unconfirmed, false);
+    for (const struct peer *peer = c->peers; peer < c->peers + cluster_n_peers(c); peer++)
+        if (peer_is_linked(peer) && peer_is_ours(c, peer) && peer->members_epoch > epoch)
+            return false;
+    return cluster_is_led(c, group) &&
+           (leader != NULL ? leader->members_epoch != 0 : member_leads(cluster_group_at(c, group)));
+}
+
+void lost_groups_confirm(struct cluster *c)
+{
+    if (!LOAD_RELAXED(c->is_unconfirmed) || !has_newest_table(c)) return;
+    pthread_mutex_lock(&c->lock);
+    bool has_applied = members_state(c->members, c->replica->self) != MEMBER_UNKNOWN &&
+                       settings_record_id(&c->members->record) == c->record.applied_id;
+    pthread_mutex_unlock(&c->lock);
+    if (!has_applied) return;
+    STORE_RELEASE(c->record.is_awaited, false);
+    STORE_RELAXED(c->is_unconfirmed, false);
+    /* A group that this node alone is a member of can now serve. */
+    DATA_GROUPS_EACH (i, c->replica) STORE_RELEASE(cluster_group_at(c, i)->waiting, 1);
+    cluster_wake(c);
 }

@@ -28,7 +28,9 @@ int reconciler_open(struct cluster *c, struct error *error)
     c->members = &s->newest;
     c->applied_members = &s->applied;
     membership_table_read(c);
-    c->is_unconfirmed = c->members->replicas == 1 && c->members->n > 1;
+    c->record.is_awaited = members_find(c->members, c->replica->self) == NULL;
+    c->is_unconfirmed = !cluster_is_cache(c) &&
+                        (c->record.is_awaited || (c->members->replicas == 1 && c->members->n > 1));
     membership_table_changed(c);
     return 0;
 }
@@ -219,6 +221,7 @@ void reconciler_tick(struct cluster *c, uint64_t now_ms)
     if (!cluster_belongs(c)) return;
     if (!s->checked) check_file(c);
     membership_table_tick(c, now_ms);
+    membership_table_spread(c, now_ms);
     if (now_ms < s->next_ms) return;
     s->next_ms = now_ms + (bootstrap_state(c) == BOOTSTRAP_FORMED ? TICK_INTERVAL_MS
                                                                   : RECONCILE_BOOTSTRAP_TICK_MS);

@@ -103,6 +103,7 @@ struct reconciler {
     bool was_active;
     bool is_departing; /* True once this stopping node waits for its own removal. */
     uint64_t saved_epoch, proposed_epoch;
+    uint64_t spread_id; /* The last settings record that membership_table_spread() has handled. */
     /* Time since which this node has led the membership group without any node joining. */
     uint64_t watched_ms;
     uint64_t watched_n_joined;
@@ -135,6 +136,9 @@ bool membership_table_leave(struct cluster *c, uint64_t now_ms);
  * caches the membership table across restarts. */
 void membership_table_read(struct cluster *c);
 void membership_table_save(struct cluster *c, uint64_t now_ms);
+/* membership_table_spread() saves a table with a new settings record at once, because a client may
+ * be waiting. The leader of the membership group also sends it to all peers. */
+void membership_table_spread(struct cluster *c, uint64_t now_ms);
 /* membership_table_send() sends our membership table to the peer, unless it was sent very
  * recently. */
 void membership_table_send(struct cluster *c, struct peer *peer, uint64_t now_ms);

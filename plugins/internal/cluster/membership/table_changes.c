@@ -51,6 +51,7 @@ void membership_table_read(struct cluster *c)
                      ": the members will be fetched from peers",
                      c->replica->dir);
         c->reconciler->saved_epoch = c->members->epoch;
+        c->record.secured_id = settings_record_id(&c->members->record);
     }
     mem_free(MEM_LOG, at);
 }
@@ -83,8 +84,7 @@ static int write_table_file(const struct cluster *c, const char *at, size_t byte
     return c->settings.replace_file(r->dir, TABLE_FILE, at, bytes, SAVE_WAIT_MS);
 }
 
-/* membership_table_save() is best effort. If the file is lost, the table is obtained from peers or
- * from the Raft log. */
+/* A restarted node trusts the file, so a table that may be old is not saved. */
 void membership_table_save(struct cluster *c, uint64_t now_ms)
 {
     struct reconciler *s = c->reconciler;
@@ -94,7 +94,7 @@ void membership_table_save(struct cluster *c, uint64_t now_ms)
     char *at;
     int rc;
 
-    if (epoch == s->saved_epoch || now_ms < s->next_save_ms ||
+    if (epoch == s->saved_epoch || now_ms < s->next_save_ms || LOAD_RELAXED(c->record.is_awaited) ||
         LOAD_RELAXED(c->replica->disk_stalled))
         return;
     if (bootstrap_state(c) == BOOTSTRAP_FORMED) s->next_save_ms = now_ms + SAVE_EVERY_MS;
@@ -102,14 +102,18 @@ void membership_table_save(struct cluster *c, uint64_t now_ms)
     if (at == NULL) return;
     pthread_mutex_lock(&c->lock);
     n = members_encode(c->members, at + 8, MEMBERS_BYTES_MAX);
+    uint64_t record_id = settings_record_id(&c->members->record);
+
     if (c->settings.members_changed != NULL) notify_members_changed(c);
     pthread_mutex_unlock(&c->lock);
     crc = crc32c(0, at + 8, n);
     memcpy(at, FILE_MAGIC, 4);
     memcpy(at + 4, &crc, sizeof crc);
-    rc = n > 0 ? write_table_file(c, at, n + 8) : 0;
+    ASSERT(n > 0);
+    rc = write_table_file(c, at, n + 8);
     if (rc == 0) s->saved_epoch = epoch;
     else s->next_save_ms = now_ms + SAVE_EVERY_MS;
+    if (rc == 0) STORE_RELEASE(c->record.secured_id, record_id);
     if (rc != 0 && rc != -EBUSY)
         LOG_WARN("cluster", "cannot write membership file %s/%s: %s", c->replica->dir, TABLE_FILE,
                  strerror(-rc));
@@ -134,6 +138,27 @@ void membership_table_send(struct cluster *c, struct peer *peer, uint64_t now_ms
     mem_free(MEM_LOG, at);
 }
 
+void membership_table_spread(struct cluster *c, uint64_t now_ms)
+{
+    struct reconciler *s = c->reconciler;
+
+    pthread_mutex_lock(&c->lock);
+    uint64_t id = settings_record_id(&c->members->record), epoch = c->members->epoch;
+    pthread_mutex_unlock(&c->lock);
+    if (id == s->spread_id || LOAD_RELAXED(c->record.is_awaited)) return;
+    s->spread_id = id;
+    bool leads = leader_of(c, replica_membership_id(c->replica)) == c->replica->self;
+
+    for (struct peer *peer = c->peers; leads && peer < c->peers + cluster_n_peers(c); peer++) {
+        if (!peer_is_linked(peer) || !peer_is_ours(c, peer) || peer->members_epoch >= epoch)
+            continue;
+        peer->members_sent_ms = 0;
+        membership_table_send(c, peer, now_ms);
+    }
+    s->next_save_ms = 0;
+    membership_table_save(c, now_ms);
+}
+
 /* ---- proposing ------------------------------------------------------------------------------- */
 
 struct members_command membership_table_command(const struct cluster *c, enum members_kind kind,
@@ -156,6 +181,9 @@ struct members_command membership_table_command(const struct cluster *c, enum me
     peer_address(host, peer != NULL ? peer->peer_port : s->peer_port, command.peer,
                  sizeof command.peer);
     if (client_port != 0) peer_address(host, client_port, command.client, sizeof command.client);
+    if (kind != MEMBERS_DETACH) return command;
+    command.record = settings_record_bytes(&c->record.applied);
+    if (command.record.len > 0) command.replicas = settings_record_parse(command.record).replicas;
     return command;
 }
 
@@ -323,7 +351,9 @@ static bool find_due(struct cluster *c, uint64_t now_ms, struct members_command 
         snprintf(ret->text, sizeof ret->text, "'%s' bootstrapped the cluster", ret->name);
         return true;
     }
-    if (find_due_labels(c, ret)) return true;
+    *ret = (struct members_command){.kind = MEMBERS_CONFIGURE,
+                                    .record = cluster_proposed_record(c, &m->record, now_ms)};
+    if (ret->record.len > 0 || find_due_labels(c, ret)) return true;
     /* A forced new cluster may have an older table than its groups. */
     if (replica_n_groups(c->replica) > members_wished_groups(m)) {
         *ret = (struct members_command){.kind = MEMBERS_SET,
@@ -378,10 +408,8 @@ void membership_table_tick(struct cluster *c, uint64_t now_ms)
     s->proposed = false;
     s->proposed_epoch = c->applied_members->epoch;
     bool due = !refused && find_due(c, now_ms, &command);
+    int n = due ? members_command_encode(&command, bytes, &error) : 0;
     pthread_mutex_unlock(&c->lock);
-    if (!due) return;
-    int n = members_command_encode(&command, bytes, &error);
-
     if (n > 0) s->proposed = propose_here(c, slice_of(bytes, (size_t)n)) == 0;
-    else LOG_WARN("cluster", "%s", error.text);
+    if (n < 0) LOG_WARN("cluster", "%s", error.text);
 }

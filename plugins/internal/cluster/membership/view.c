@@ -9,7 +9,7 @@
  * writes of all clients. */
 bool reconciler_drained(const struct cluster *c)
 {
-    return LOAD_RELAXED(c->reconciler->drained) || LOAD_RELAXED(c->lacks_settings) ||
+    return LOAD_RELAXED(c->reconciler->drained) || LOAD_RELAXED(c->record.has_failed) ||
            replica_disk_fault(c->replica) != DISK_FAULT_NONE;
 }
 

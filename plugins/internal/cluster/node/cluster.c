@@ -118,7 +118,7 @@ static uint64_t poll_groups(struct cluster *c, uint64_t now_ms)
         struct group *group = cluster_group_at(c, i);
         struct member *m = group->member;
 
-        if (m == NULL) continue;
+        if (m == NULL || !cluster_may_join_group(c, i)) continue;
         bool busy = __atomic_load_n(&group->waiting, __ATOMIC_ACQUIRE);
 
         if (now_ms >= LOAD_RELAXED(m->election.deadline_ms) || busy)
@@ -372,7 +372,7 @@ static int on_raft_frame(struct cluster *c, struct peer *peer, uint16_t channel,
             "invalid Raft message: group %u does not exist (the highest possible id is %u)", group,
             replica_ids_max(c->replica) - 1);
     if (cluster_group_at(c, group)->member == NULL) return 0; /* The group has not started yet. */
-    if (!split_admits(cluster_group_at(c, group))) return 0;
+    if (!split_admits(cluster_group_at(c, group)) || !cluster_may_join_group(c, group)) return 0;
     if (wal_is_backed_up(c) && payload.len > MESSAGE_HEAD_MAX) return 0;
     /* The leader also resends the entries that must wait for a snapshot on this node. */
     if (payload.len > MESSAGE_HEAD_MAX && group != replica_membership_id(c->replica) &&

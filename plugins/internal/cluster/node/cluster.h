@@ -360,10 +360,8 @@ int cluster_transfer(struct cluster *cluster, uint32_t group, const char *name,
 /* cluster_drain() with on set makes the named node give up leadership of all groups. This lasts
  * until the call is reversed or the node restarts. */
 int cluster_drain(struct cluster *cluster, const char *name, bool on, struct error *error);
-/* cluster_set_replicas() changes the number of voters of each group. cluster_check_replicas() only
- * validates the number. */
+/* cluster_check_replicas() validates a new number of voters for each group. */
 int cluster_check_replicas(struct cluster *cluster, uint32_t replicas, struct error *error);
-int cluster_set_replicas(struct cluster *cluster, uint32_t replicas, struct error *error);
 /* cluster_note_pending_edit() states whether this node's files have a cluster-wide setting that has
  * not taken effect yet. */
 void cluster_note_pending_edit(struct cluster *cluster, bool is_pending);

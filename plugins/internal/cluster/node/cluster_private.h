@@ -38,6 +38,28 @@ struct deferral {
     uint64_t key_bytes; /* The memory per key in the other members' copies, or 0. */
 };
 
+/* This struct connects the tables to the protocol of the settings (settings/protocol.h). The lock of
+ * the cluster protects the members that are not atomic. */
+struct record_state {
+    /* The record that this node uses. Until it has a table, that is a record made from its files. A
+     * new cluster begins with this record. */
+    struct settings_record applied;
+    uint64_t applied_id; /* The id of `applied`. Atomic. */
+    /* The id of a record that will not be lost, and that no older one can take the place of on this
+     * node. With Raft, it is in the file `members`. For cache mode, see cache/leases.c. Atomic. */
+    uint64_t secured_id;
+    /* The leader of the membership group makes this the next record, if it can before the time. */
+    struct settings_record proposed;
+    uint64_t proposed_until_ms;
+    /* True from a start without the file `members` until the node has applied a current record. It
+     * serves no client and takes part in no data group meanwhile. Atomic. */
+    bool is_awaited;
+    bool has_failed; /* True if the newest record cannot be applied. Atomic. */
+    /* wake() is called after a change of the table or of secured_id. It may be NULL. */
+    void (*wake)(void *arg);
+    void *arg;
+};
+
 struct cluster {
     struct replica *replica;
     /* These two members are NULL except in cache mode, where no group has a member or a Raft. */
@@ -111,8 +133,7 @@ struct cluster {
     uint32_t next_nonce;
     /* WAL position at which the WAL stopped accepting writes, or 0 while it accepts them. */
     uint64_t full_at;
-    bool lacks_settings;   /* True if the cluster-wide settings cannot be applied (atomic). */
-    uint64_t next_join_ms; /* Time of the next join attempt (join.c). */
+    uint64_t next_join_ms;                     /* Time of the next join attempt (join.c). */
     uint64_t listen_until_ms, next_warning_ms; /* Timers of bootstrap.c. */
     /* State of a forced recovery after the loss of a majority (force_new_cluster.c). */
     struct force {
@@ -126,8 +147,9 @@ struct cluster {
         uint64_t
             membership_leaderless_ms; /* Like leaderless_ms, but for the membership group only. */
     } force;
-    /* True from a restart with one replica per group until this node knows that it is still a
-     * member (relaxed atomic). Its groups need no quorum, and may have been restarted elsewhere. */
+    /* True while record.is_awaited is. It is also true from a restart with one replica per group
+     * until this node knows that it is still a member, because its groups need no quorum, and may
+     * have been restarted elsewhere. Relaxed atomic. */
     bool is_unconfirmed;
     struct deferral deferrals[CLUSTER_GROUPS_MAX];
     /* The smallest size of the awaited keys that still did not fit, and the time since which they
@@ -135,6 +157,7 @@ struct cluster {
     uint64_t oversized_bytes, oversized_ms;
     /* The smallest size of the data since memory ran out, or 0 (relaxed atomic). */
     uint64_t shortage_start_bytes;
+    struct record_state record;
     bool has_pending_edit; /* See cluster_note_pending_edit(). Relaxed atomic. */
     int64_t memory_limit;  /* As in struct cluster_node. Relaxed atomic. */
     /* Non-zero if this node is shutting down and must not lead any group (atomic). */
@@ -213,6 +236,28 @@ static inline bool protocol_is_active(const struct cluster *c, enum protocol ver
 static inline void cluster_wake(const struct cluster *c)
 {
     if (__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) c->settings.wake(c->settings.arg);
+}
+
+/* cluster_may_join_group() returns false while this node must stay out of a Raft group. */
+static inline bool cluster_may_join_group(const struct cluster *c, uint32_t i)
+{
+    return !LOAD_ACQUIRE(c->record.is_awaited) || i == replica_membership_id(c->replica);
+}
+/* cluster_proposed_record() returns the record that should replace `present`, or an empty slice.
+ * The caller holds c->lock. */
+static inline struct loom_slice cluster_proposed_record(const struct cluster *c,
+                                                        const struct settings_record *present,
+                                                        uint64_t now_ms)
+{
+    const struct loom_slice next = settings_record_bytes(&c->record.proposed);
+    bool is_due = now_ms < c->record.proposed_until_ms && settings_record_follows(next, present);
+
+    return is_due ? next : slice_of("", 0);
+}
+/* cluster_wake_settings() needs c->lock. */
+static inline void cluster_wake_settings(const struct cluster *c)
+{
+    if (c->record.wake != NULL) c->record.wake(c->record.arg);
 }
 
 #define CLUSTER_REMOVED                                                                            \

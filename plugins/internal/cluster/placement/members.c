@@ -282,10 +282,20 @@ static int do_labels(struct members *members, struct members_node *member,
     return 0;
 }
 
-static int set_number(struct members *members, uint32_t *number, uint32_t value)
+bool settings_record_follows(struct loom_slice next, const struct settings_record *present)
 {
-    members->epoch += *number != value;
-    *number = value;
+    return next.len > 0 && settings_record_parse(next).previous_id == settings_record_id(present);
+}
+
+static int do_configure(struct members *members, struct loom_slice record, struct error *error)
+{
+    if (slice_equal(record, settings_record_bytes(&members->record))) return 0;
+    if (!settings_record_follows(record, &members->record))
+        return error_set(error, LOOM_E_STATE,
+                         "cannot change the cluster-wide settings: another change came first");
+    settings_record_store(&members->record, record);
+    members->replicas = settings_record_parse(record).replicas;
+    members->epoch++;
     return 0;
 }
 
@@ -293,7 +303,9 @@ static int do_set(struct members *members, const struct members_command *c)
 {
     /* Two requests may be in flight, and groups are never merged. */
     if (c->setting == MEMBERS_WISHED_GROUPS && c->value < members_wished_groups(members)) return 0;
-    return set_number(members, &members->settings[c->setting], c->value);
+    members->epoch += members->settings[c->setting] != c->value;
+    members->settings[c->setting] = c->value;
+    return 0;
 }
 
 static int do_audit(struct members *members, const struct members_command *c)
@@ -328,6 +340,7 @@ static int do_detach(struct members *members, const struct members_command *c)
     memcpy(members->cluster, c->cluster, sizeof c->cluster);
     members->n_groups = c->n_groups;
     members->replicas = c->replicas;
+    settings_record_store(&members->record, c->record);
     if (members->epoch < c->epoch) members->epoch = c->epoch;
     members_append(members, c, c->name);
     return do_audit(members, c);
@@ -348,7 +361,7 @@ int members_apply(struct members *members, struct loom_slice payload, struct err
     case MEMBERS_AUDIT: return do_audit(members, &c);
     case MEMBERS_DETACH: return do_detach(members, &c);
     case MEMBERS_SET: return do_set(members, &c);
-    case MEMBERS_REPLICAS: return set_number(members, &members->replicas, c.value);
+    case MEMBERS_CONFIGURE: return do_configure(members, c.record, error);
     default: break; /* The remaining commands refer to an existing member. */
     }
     struct members_node *member = members_lookup(members, c.id);

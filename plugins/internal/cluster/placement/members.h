@@ -27,6 +27,7 @@
 #include "core/base/bytes.h"
 #include "core/base/error.h"
 #include "plugins/internal/cluster/placement/ring.h"
+#include "plugins/internal/cluster/placement/settings_record.h"
 
 #define MEMBERS_MAX RING_NODES_MAX
 /* Number of removed ids that are kept. The oldest is dropped first. */
@@ -36,10 +37,11 @@
 #define MEMBERS_UUID_BYTES 16
 /* Size of a node name with its NUL, as in a Raft configuration (raft.h). */
 #define MEMBERS_NAME_BYTES 128
-#define MEMBERS_ADDRESS_BYTES 272       /* Size of "host:port" with its NUL. */
-#define MEMBERS_TEXT_BYTES 256          /* Size of an audit line with its NUL. */
-#define MEMBERS_COMMAND_BYTES 1024      /* Maximum size of an encoded command. */
-#define MEMBERS_BYTES_MAX (192u * 1024) /* Maximum size of an encoded table. */
+#define MEMBERS_ADDRESS_BYTES 272 /* Size of "host:port" with its NUL. */
+#define MEMBERS_TEXT_BYTES 256    /* Size of an audit line with its NUL. */
+/* Maximum sizes of an encoded command and of an encoded table. */
+#define MEMBERS_COMMAND_BYTES (1024 + SETTINGS_RECORD_BYTES_MAX)
+#define MEMBERS_BYTES_MAX (192u * 1024 + SETTINGS_RECORD_BYTES_MAX)
 
 enum member_state { MEMBER_UNKNOWN, MEMBER_JOINING, MEMBER_ACTIVE, MEMBER_LEAVING, MEMBER_REMOVED };
 
@@ -74,7 +76,7 @@ struct members_audit {
     uint64_t at_ms; /* Unix time on the node that proposed the line. */
     char text[MEMBERS_TEXT_BYTES];
 };
-/* A zeroed table means that no cluster exists yet. The struct takes about 130 KiB, so do not put it
+/* A zeroed table means that no cluster exists yet. The struct takes about 160 KiB, so do not put it
  * on the stack. */
 struct members {
     uint8_t cluster[MEMBERS_UUID_BYTES];
@@ -91,6 +93,7 @@ struct members {
     /* Number of audit lines ever added. Line i is audits[i % MEMBERS_AUDITS_MAX]. */
     uint64_t n_audits;
     struct members_audit audits[MEMBERS_AUDITS_MAX];
+    struct settings_record record;
 };
 
 /* These are the commands that change the table. Their numbers are stored in the Raft log. Each
@@ -105,13 +108,13 @@ enum members_kind {
      * node, which becomes LEAVING. */
     MEMBERS_REPLACE,
     MEMBERS_AUDIT, /* Uses at_ms and text. */
-    /* Uses cluster, n_groups, replicas, epoch, id, uuid, name, client, peer, at_ms and text. The
+    /* Uses cluster, n_groups, replicas, epoch, id, uuid, name, client, peer, at_ms, text and record. The
      * node becomes a new single-node cluster, and all other nodes are removed. Every cluster begins
      * with this command. */
     MEMBERS_DETACH,
-    MEMBERS_SET,      /* Uses setting and value. */
-    MEMBERS_LABELS,   /* Uses id and labels. */
-    MEMBERS_REPLICAS, /* Uses value, which becomes the number of replicas. */
+    MEMBERS_SET,       /* Uses setting and value. */
+    MEMBERS_LABELS,    /* Uses id and labels. */
+    MEMBERS_CONFIGURE, /* Uses record, which must follow the present record. */
 };
 struct members_command { /* A decoded command. Fields that its kind does not use are ignored. */
     enum members_kind kind;
@@ -124,7 +127,8 @@ struct members_command { /* A decoded command. Fields that its kind does not use
     char client[MEMBERS_ADDRESS_BYTES], peer[MEMBERS_ADDRESS_BYTES];
     char text[MEMBERS_TEXT_BYTES];
     struct node_labels labels;
-    uint32_t setting, value; /* `setting` is an enum members_setting. */
+    uint32_t setting, value;  /* `setting` is an enum members_setting. */
+    struct loom_slice record; /* A settings record. The decoder borrows it from the payload. */
 };
 
 bool node_labels_equal(const struct node_labels *a, const struct node_labels *b);

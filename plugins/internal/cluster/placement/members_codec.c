@@ -7,18 +7,19 @@
  *   command   1 format, 1 kind, then the fields of that kind in this order:
  *     ADD       8 id, 16 uuid, name, client, peer, labels
  *     REPLACE   8 old, 8 id, 16 uuid, client, peer, labels
- *     DETACH    16 cluster, 4 groups, 4 replicas, 8 epoch, as ADD without labels, then as AUDIT
+ *     DETACH    16 cluster, 4 groups, 4 replicas, 8 epoch, as ADD without labels, as AUDIT, record
  *     ADDRESS   8 id, client, peer                      AUDIT     8 Unix time in ms, text
  *     SET       4 setting, 4 value                      LABELS    8 id, labels
- *     REPLICAS  4 value                                 ACTIVATE, LEAVE, REMOVE   8 id
+ *     CONFIGURE record                                  ACTIVATE, LEAVE, REMOVE   8 id
  *
  *   labels    zone, machine, 1 is a reader
+ *   record    4 bytes, then the settings record (settings_record.h)
  *
  *   table     1 format, 16 cluster, 4 groups, 4 replicas, 8 epoch, 8 nodes that ever joined
  *             4 n, n times: 8 id, 8 joined, 1 state, 16 uuid, name, client, peer, labels
  *             4 n, n times: 8 id that was removed
  *             8 audit lines ever added, then the last 64 of them: 8 time, text
- *             16 times 4 setting
+ *             16 times 4 setting, record
  *
  * The encoding is canonical and allows no trailing bytes, so equal tables have equal bytes. Each
  * layout is described by one function, which both encodes and decodes. */
@@ -26,7 +27,7 @@
 #include "core/base/pack.h"
 #include "plugins/internal/cluster/placement/members.h"
 
-#define MEMBERS_FORMAT 3
+#define MEMBERS_FORMAT 4
 #define EPOCH_MAX (UINT64_MAX / 2) /* This limit ensures that the epoch can still increase. */
 
 struct coder {
@@ -100,6 +101,18 @@ static void code_labels(struct coder *c, struct node_labels *labels)
     if (c->out.start == NULL) labels->is_reader = is_reader == 1;
 }
 
+static void code_record(struct coder *c, struct loom_slice *record)
+{
+    uint32_t bytes = (uint32_t)record->len;
+
+    CODE(c, bytes);
+    if (c->out.start == NULL) *record = unpack_slice(&c->in, bytes);
+    require(c, !c->in.bad, "the data is truncated");
+    require(c, settings_record_is_valid(*record), "the settings record is malformed");
+    if (c->out.start != NULL && c->why == NULL && bytes > 0)
+        pack_bytes(&c->out, record->data, bytes);
+}
+
 static void require_geometry(struct coder *c, uint32_t n_groups, uint32_t replicas)
 {
     require(c, n_groups > 0 && n_groups <= RING_GROUPS_MAX && (n_groups & (n_groups - 1)) == 0,
@@ -112,7 +125,7 @@ static void require_geometry(struct coder *c, uint32_t n_groups, uint32_t replic
 
 /* These bits name the fields that a command can contain, in their encoded order. */
 enum { CLUSTER = 1, EPOCH = 2, OLD = 4, ID = 8, UUID = 16, NAME = 32, ADDRESSES = 64, LINE = 128 };
-enum { SETTING = 256, VALUE = 512, LABELS = 1024 };
+enum { SETTING = 256, VALUE = 512, LABELS = 1024, RECORD = 2048 };
 static const uint16_t parts_of[] = {
     [MEMBERS_ADD] = ID | UUID | NAME | ADDRESSES | LABELS,
     [MEMBERS_ACTIVATE] = ID,
@@ -121,10 +134,10 @@ static const uint16_t parts_of[] = {
     [MEMBERS_ADDRESS] = ID | ADDRESSES,
     [MEMBERS_REPLACE] = OLD | ID | UUID | ADDRESSES | LABELS,
     [MEMBERS_AUDIT] = LINE,
-    [MEMBERS_DETACH] = CLUSTER | EPOCH | ID | UUID | NAME | ADDRESSES | LINE,
+    [MEMBERS_DETACH] = CLUSTER | EPOCH | ID | UUID | NAME | ADDRESSES | LINE | RECORD,
     [MEMBERS_SET] = SETTING | VALUE,
     [MEMBERS_LABELS] = ID | LABELS,
-    [MEMBERS_REPLICAS] = VALUE,
+    [MEMBERS_CONFIGURE] = RECORD,
 };
 
 static void code_command(struct coder *c, struct members_command *command)
@@ -160,8 +173,8 @@ static void code_command(struct coder *c, struct members_command *command)
     if (parts & SETTING) CODE(c, command->setting);
     if (parts & VALUE) CODE(c, command->value);
     if (parts & LABELS) code_labels(c, &command->labels);
+    if (parts & RECORD) code_record(c, &command->record);
     require(c, !(parts & SETTING) || command->setting < MEMBERS_SETTINGS, "the setting is unknown");
-    if (command->kind == MEMBERS_REPLICAS) require_geometry(c, 1, command->value);
     require(c, unpack_left(&c->in) == 0, "the data has trailing bytes");
 }
 
@@ -220,6 +233,10 @@ static void code_state(struct coder *c, struct members *m)
         code_text(c, m->audits[i % MEMBERS_AUDITS_MAX].text, TEXT_LINE);
     }
     CODE(c, m->settings);
+    struct loom_slice record = settings_record_bytes(&m->record);
+
+    code_record(c, &record);
+    if (c->out.start == NULL && c->why == NULL) settings_record_store(&m->record, record);
     require(c, unpack_left(&c->in) == 0, "the data has trailing bytes");
 }
 

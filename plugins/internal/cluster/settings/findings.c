@@ -7,82 +7,85 @@
 /* A smaller difference of the memory limits is usual, because `auto` depends on the machine. */
 #define MEMORY_RATIO_MIN 0.8
 
-/* A file that is valid by itself may conflict with a database limit that a command has set. */
-static void report_unapplied(struct diagnosis *d, const struct settings *s,
-                             enum finding_level level, const char *subject, const char *why)
-{
-    struct text commands = {0};
-
-    SETTINGS_EACH (agreed, text_bytes(&s->agreed))
-        if (*agreed.author != '\0' && slice_begins(slice_of_text(agreed.name), "database.") &&
-            strcmp(agreed.value, setting_find(text_bytes(&s->files), agreed.name).value) != 0)
-            text_add(&commands, "%s%s = %.40s",
-                     commands.used == 0 ? ". CONFIG SET overrides the file with " : ", ",
-                     agreed.name, agreed.value);
-    d->report(d, level, NULL,
-              "cannot apply %s: %s%.*s. Correct this node's configuration, or change the setting "
-              "with loomctl config set",
-              subject, why, CMD_SHOWN(text_bytes(&commands), 200));
-    text_free(&commands);
-}
-
 static void settings_check_applied(struct diagnosis *d)
-{
-    struct settings *s = clustering_of(d->server)->settings;
-
-    if (s == NULL) return;
-    pthread_mutex_lock(&s->lock);
-    if (*s->problem != '\0')
-        report_unapplied(d, s, FINDING_BAD, "the cluster-wide settings", s->problem);
-    else if (*s->limit_problem != '\0')
-        report_unapplied(d, s, FINDING_WARN, "the file's limit", s->limit_problem);
-    pthread_mutex_unlock(&s->lock);
-}
-
-static bool report_pending(struct diagnosis *d, const struct settings *s, const char *name)
-{
-    const struct setting agreed = setting_find(text_bytes(&s->agreed), name);
-
-    if (!settings_is_pending(s, name)) return false;
-    d->report(
-        d, FINDING_WARN, NULL,
-        "files differ: this node has read %s = %.80s from its file, but the cluster uses %.80s. "
-        "The value takes effect when a majority of the files has it%s%s. Give all members the "
-        "same value, and reload them",
-        name, setting_find(text_bytes(&s->files), name).value, agreed.value,
-        *agreed.author != '\0' ? ", and one of them has changed since the CONFIG SET at " : "",
-        agreed.author);
-    return true;
-}
-
-static void settings_check_files(struct diagnosis *d)
 {
     struct settings *s = clustering_of(d->server)->settings;
     uint32_t n = 0;
 
     if (s == NULL) return;
-    pthread_mutex_lock(&s->lock);
-    if (*s->refusal != '\0') d->report(d, FINDING_WARN, "", "change postponed: %s", s->refusal);
-    SETTINGS_EACH (own, text_bytes(&s->files))
-        if (n < SHOWN_MAX) n += report_pending(d, s, own.name);
-    SETTINGS_EACH (agreed, text_bytes(&s->agreed)) {
-        const char *own = setting_find(text_bytes(&s->files), agreed.name).value;
-
-        if (n < SHOWN_MAX && strcmp(own, SETTING_DEFAULT) == 0)
-            n += report_pending(d, s, agreed.name);
-    }
-    pthread_mutex_unlock(&s->lock);
+    pthread_mutex_lock(&s->protocol.lock);
+    if (*s->protocol.failure != '\0')
+        d->report(
+            d, FINDING_BAD, NULL,
+            "cannot apply the cluster-wide settings: %s. Correct this node's configuration, or "
+            "change the setting with loomctl config set",
+            s->protocol.failure);
+    SETTINGS_EACH (missing, text_bytes(&s->unapplied))
+        if (n++ < SHOWN_MAX)
+            d->report(
+                d, FINDING_WARN, NULL,
+                "cannot apply a cluster-wide setting: %s = %.80s: %s. This node %s%.80s. "
+                "Correct its configuration, or change the setting",
+                missing.name,
+                setting_find(settings_fields_of(&s->protocol.record).list, missing.name).value,
+                missing.value, *missing.file_value != '\0' ? "uses " : "ignores it",
+                missing.file_value);
+    pthread_mutex_unlock(&s->protocol.lock);
 }
 
-/* The values come from a copy, because a setter may hold the configuration's lock for long. */
-static void settings_state_alike(struct diagnosis *d)
+static void settings_check_overrides(struct diagnosis *d)
 {
     struct settings *s = clustering_of(d->server)->settings;
 
     if (s == NULL) return;
-    pthread_mutex_lock(&s->lock);
-    SETTINGS_EACH (own, text_bytes(&s->alike)) d->property(d, own.name, own.value);
-    pthread_mutex_unlock(&s->lock);
+    pthread_mutex_lock(&s->protocol.lock);
+    SETTINGS_EACH (setting, settings_fields_of(&s->protocol.record).list)
+        if (*setting.author != '\0')
+            d->report(d, FINDING_NOTE, "",
+                      "setting overridden: CONFIG SET at %s has set %s = %.80s, and the files have "
+                      "%.80s. Put the value into every file, or run: loomctl config reset %s",
+                      setting.author, setting.name, setting.value, setting.file_value,
+                      setting.name);
+    pthread_mutex_unlock(&s->protocol.lock);
+}
+
+static void settings_check_files(struct diagnosis *d)
+{
+    struct settings *s = clustering_of(d->server)->settings;
+    struct text edited = {0};
+    uint32_t n = 0;
+
+    if (s == NULL) return;
+    pthread_mutex_lock(&s->protocol.lock);
+    const struct loom_slice list = settings_fields_of(&s->protocol.record).list;
+    const char *obstacle = s->protocol.obstacle;
+
+    text_add_bytes(&edited, list.data, list.len);
+    if (s->protocol.record.used > 0)
+        setting_list_edit(&edited, text_bytes(&s->protocol.files), UINT64_MAX);
+    SETTINGS_EACH (own, text_bytes(&edited))
+        if (own.version == UINT64_MAX && n++ < SHOWN_MAX)
+            d->report(
+                d, FINDING_WARN, NULL,
+                "edit waits: this node has read %s = %.80s from its file, but the cluster uses %.80s. "
+                "The edit takes effect when all voting members have read the same values%s%s",
+                own.name, own.value, setting_find(list, own.name).value,
+                *obstacle != '\0' ? ", but " : "", obstacle);
+    pthread_mutex_unlock(&s->protocol.lock);
+    text_free(&edited);
+}
+
+/* A setter may hold the configuration's lock for long. This node is then left out of one run. */
+static void settings_state_alike(struct diagnosis *d)
+{
+    struct config *config = d->server->config;
+    const struct config_key *key;
+
+    if (!config_is_clustered(config) || !config_lock_briefly(config)) return;
+    for (size_t i = 0; (key = config_key_at(config, i)) != NULL; i++)
+        if (key->def.scope == CONFIG_LOCAL_ALIKE && config_why_unused(config, key) == NULL)
+            d->property(d, key->name, key->text);
+    config_unlock(config);
 }
 
 static void settings_report_unlike(struct diagnosis *d,
@@ -117,6 +120,7 @@ static void settings_check_memory(struct diagnosis *d)
 
 const struct doctor_check settings_checks[] = {
     {"settings_not_applied", .run = settings_check_applied},
+    {"settings_overridden", .run = settings_check_overrides},
     {"files_differ", .run = settings_check_files},
     {"settings_differ", .run = settings_state_alike, .differs = settings_report_unlike},
     {"memory_limits_differ", .run = settings_check_memory},

@@ -1,285 +1,331 @@
-/* This file connects the lists of settings to this node's configuration and data directory.
- *
- *   the file `settings`   "loomcache settings 2\n" | u64 storage.max_memory |
- *                         u64 storage.max_items | the agreed list | u32 CRC32C of all that */
-#include <errno.h>
+/* This file connects the settings record to this node's configuration. It reads the files' values,
+ * and applies a record, with a safe substitute for each value that this node cannot use. */
+#include <inttypes.h>
 #include <string.h>
 
-#include "core/base/crc32c.h"
 #include "core/base/log.h"
-#include "core/base/mem.h"
-#include "core/base/pack.h"
+#include "core/plugin/builds.h"
 #include "core/server/audit.h"
-#include "plugins/internal/acl/disk_bounded.h"
 #include "plugins/internal/cluster/settings/settings_private.h"
 
-#define SETTINGS_FILE "settings"
-#define SETTINGS_HEADER "loomcache settings 2\n"
-#define LIMITS_BYTES (8 * SETTINGS_LIMITS)
-#define SETTINGS_FILE_BYTES (sizeof SETTINGS_HEADER + LIMITS_BYTES + SETTING_LIST_BYTES_MAX + 4)
-#define STORE_RETRY_MS 1000u
-
-/* replace_list() takes *from over. A new list is reported to the other nodes at once. */
-static void replace_list(struct settings *s, struct text *to, struct text *from)
+static bool is_policy(const struct config_key *key)
 {
-    if (!from->failed && !slice_equal(text_bytes(to), text_bytes(from))) {
-        struct text old = *to;
-
-        pthread_mutex_lock(&s->lock);
-        *to = *from;
-        pthread_mutex_unlock(&s->lock);
-        *from = old;
-        s->next_report_ms = s->next_proposal_ms = s->next_replicas_ms = 0;
-    }
-    text_free(from);
+    return key->def.can_evict && key->def.option.type == LOOM_OPT_STR;
 }
 
-void settings_adopt(struct settings *s, struct text *list) { replace_list(s, &s->agreed, list); }
-
-/* ---- the files ------------------------------------------------------------------------------- */
-
-static bool has_default_in_file(const struct config_key *key)
+static bool is_volatile(const char *policy)
 {
-    const struct loom_option *option = &key->def.option;
+    return slice_begins(slice_of_text(policy), "volatile-");
+}
+
+static bool is_default_of(const struct config_key *key, const char *text)
+{
     struct option_value value;
 
-    return strcmp(key->loaded, option->default_value) == 0 ||
-           (option_parse(option, key->loaded, &value, NULL) == 0 &&
-            option_is_default(option, &value));
+    return strcmp(text, key->def.option.default_value) == 0 ||
+           (option_parse(&key->def.option, text, &value, NULL) == 0 &&
+            option_is_default(&key->def.option, &value));
 }
 
-/* Files that have Redis' name and LoomCache's name for one policy do not differ. */
-static const char *value_in_file(const struct config_key *key)
+/* load_policy() returns NULL if the plugin is missing. It needs the lock of the configuration. */
+static const struct plugin *load_policy(struct config *config, const char *policy,
+                                        struct error *error)
 {
-    bool is_policy = key->def.can_evict && key->def.option.type == LOOM_OPT_STR;
+    const struct plugin *plugin;
+    struct error ignored;
 
-    if (!is_policy || slice_begins(slice_of_text(key->loaded), "volatile-")) return key->loaded;
-    return config_policy_plugin(key->loaded);
+    if (*policy == '\0' || config_load_plugin(config, PLUGIN_EVICTION, config_policy_plugin(policy),
+                                              &plugin, error != NULL ? error : &ignored) != 0)
+        return NULL;
+    return plugin;
 }
 
-void settings_read_files(struct settings *s)
+/* setting_of() gives a policy LoomCache's name, so that two names for it do not differ. */
+static struct setting setting_of(struct config *config, const struct config_key *key,
+                                 const char *text)
 {
+    const struct plugin *plugin = is_policy(key) ? load_policy(config, text, NULL) : NULL;
+    const struct loom_eviction_ops *ops = plugin != NULL ? plugin->ops : NULL;
+    uint8_t never_evicts = SETTING_NEVER_EVICTS | SETTING_FILE_NEVER_EVICTS;
+
+    if (plugin != NULL && !is_volatile(text)) text = plugin->name;
+    return (struct setting){key->name, text, text, .flags = ops && !ops->evict ? never_evicts : 0};
+}
+
+/* ---- this node's own values ------------------------------------------------------------------ */
+
+struct text settings_read_files(struct settings *s)
+{
+    const struct loom_slice list = settings_fields_of(&s->protocol.record).list;
     struct config *config = s->server->config;
-    const struct config_key *key;
-    struct text files = {0}, alike = {0};
+    struct text files = {0};
+    bool has_pending_edit = false;
+    struct config_key *key;
 
     config_lock(config);
     for (size_t i = 0; (key = config_key_at(config, i)) != NULL; i++) {
-        if (key->def.scope == CONFIG_LOCAL || *key->name == '\0' ||
+        if (!config_needs_agreement(config, key) || *key->name == '\0' ||
             config_why_unused(config, key) != NULL)
             continue;
-        if (key->def.scope == CONFIG_LOCAL_ALIKE)
-            setting_put(&alike, &(struct setting){.name = key->name, .value = key->text});
-        else if (!has_default_in_file(key))
-            setting_put(&files, &(struct setting){.name = key->name, .value = value_in_file(key)});
+        const struct setting agreed = setting_find(list, key->name);
+        struct setting own = {.value = SETTING_DEFAULT};
+
+        if (key->loaded_origin != CONFIG_FROM_DEFAULT || !is_default_of(key, key->loaded)) {
+            own = setting_of(config, key, key->loaded);
+            setting_put(&files, &own);
+        }
+        key->is_pending = s->protocol.record.used > 0 && strcmp(own.value, agreed.value) != 0 &&
+                          strcmp(own.value, agreed.file_value) != 0;
+        has_pending_edit |= key->is_pending;
     }
     config_unlock(config);
-    replace_list(s, &s->files, &files);
-    replace_list(s, &s->alike, &alike);
+    cluster_note_pending_edit(s->server->cluster, has_pending_edit);
+    return files;
 }
 
-bool settings_is_pending(const struct settings *s, const char *name)
+/* ---- a command ------------------------------------------------------------------------------- */
+
+static void add_staged(void *settings, const struct config_key *key, const char *text)
 {
-    struct setting agreed = setting_find(text_bytes(&s->agreed), name);
-    const char *own = setting_find(text_bytes(&s->files), name).value;
+    struct settings *s = settings;
+    struct config *config = s->server->config;
+    struct setting change = setting_of(config, key, text);
+    const struct plugin *plugin = is_policy(key) ? load_policy(config, text, NULL) : NULL;
+    bool is_local = !config_needs_agreement(config, key);
 
-    return s->agreed.used > 0 && strcmp(own, agreed.file_value) != 0 &&
-           strcmp(own, agreed.value) != 0;
+    if (is_default_of(key, change.value)) change.flags |= SETTING_IS_DEFAULT;
+    s->needs_record |= is_local || (plugin != NULL && registry_is_outdated(plugin));
+    change.author = config->node.id;
+    setting_put(is_local ? &s->local : &s->changes, &change);
 }
 
-/* ---- applying -------------------------------------------------------------------------------- */
-
-/* find_key() also loads the eviction plugin whose option the name is. It needs the lock. */
-static int find_key(struct config *config, const struct setting *setting, struct config_key **ret,
-                    struct error *error)
-{
-    struct loom_slice rest = slice_of_text(setting->name);
-    char name[OPTION_KEY_MAX];
-    const struct plugin *plugin;
-
-    *ret = config_find(config, setting->name);
-    if (*ret == NULL && strcmp(setting->value, SETTING_DEFAULT) == 0) return 0;
-    if (*ret == NULL && slice_take(&rest, "eviction.")) {
-        snprintf(name, sizeof name, "%.*s", (int)strcspn(rest.data, "."), rest.data);
-        if (config_load_plugin(config, PLUGIN_EVICTION, name, &plugin, error) != 0)
-            return error->code;
-        *ret = config_find(config, setting->name);
-    }
-    if (*ret != NULL && config_needs_agreement(config, *ret)) return 0;
-    return error_set(error, LOOM_E_CONFIG,
-                     "the cluster-wide setting %.160s is unknown, because its section or its "
-                     "plugin is missing",
-                     setting->name);
-}
-
-/* The arguments for config_set_agreed(). The texts belong to `changes`. */
-struct change_set {
-    struct text changes, pairs;
-    size_t n;
-};
-
-static int add_change(struct config *config, struct change_set *set, struct setting setting,
-                      struct error *error)
-{
-    struct config_key *key;
-    int rc = find_key(config, &setting, &key, error);
-
-    if (rc != 0 || key == NULL || config_why_unused(config, key) != NULL) return rc;
-    if (strcmp(setting.value, SETTING_DEFAULT) == 0) setting.value = key->def.option.default_value;
-    setting_put(&set->changes, &setting);
-    return 0;
-}
-
-/* A repeated CONFIG SET is applied although its value is the same, because it loads a new build. */
-static bool needs_applying(const struct setting *next, const struct setting *applied)
-{
-    return strcmp(next->value, applied->value) != 0 ||
-           (*next->author != '\0' &&
-            (next->counter != applied->counter || next->node != applied->node));
-}
-
-static int collect_changes(struct settings *s, struct loom_slice list, struct loom_slice local,
-                           struct change_set *ret, struct error *error)
+int settings_stage(struct settings *s, const struct settings_request *request, size_t *ret_at,
+                   struct error *error)
 {
     struct config *config = s->server->config;
     int rc = 0;
 
-    text_add_bytes(&ret->changes, local.data, local.len);
-    config_lock(config);
-    SETTINGS_EACH (next, list) {
-        struct setting applied = setting_find(text_bytes(&s->applied), next.name);
+    s->needs_record = request->flags & SETTINGS_REPEATED;
+    if (!(request->flags & SETTINGS_RESET))
+        rc = config_set_agreed(config, request->pairs, request->n_pairs,
+                               &(struct config_trial){add_staged, s}, ret_at, error);
+    /* A reset also takes the name of an override whose plugin has been uninstalled. */
+    for (size_t i = 0; (request->flags & SETTINGS_RESET) && rc == 0 && i < request->n_pairs; i++) {
+        char name[CONFIG_NAME_MAX];
 
-        if (rc == 0 && needs_applying(&next, &applied)) rc = add_change(config, ret, next, error);
+        snprintf(name, sizeof name, "%.*s", CMD_SHOWN(request->pairs[i].name, sizeof name - 1));
+        if (request->pairs[i].value.len == 0 &&
+            setting_find(settings_fields_of(&s->protocol.record).list, name).version == 0)
+            rc = error_set(error, LOOM_E_CONFIG, "unknown setting '%s'", PRINTABLE(64, name));
+        setting_put(&s->changes, &(struct setting){.name = name});
     }
-    SETTINGS_EACH (applied, text_bytes(&s->applied)) {
-        struct setting next = setting_find(list, applied.name);
+    SETTINGS_EACH (setting, settings_fields_of(&s->protocol.record).list)
+        if (request->n_pairs == 0 && *setting.author != '\0')
+            setting_put(&s->changes, &(struct setting){.name = setting.name});
+    if (rc == 0 && (s->changes.failed || s->local.failed))
+        return error_set(error, LOOM_E_NOMEM, "out of memory");
+    return rc;
+}
 
-        if (rc == 0 && needs_applying(&next, &applied)) rc = add_change(config, ret, next, error);
+/* ---- a record -------------------------------------------------------------------------------- */
+
+/* If the setters refuse a record, it is tried again without these parts. */
+enum { WITHOUT_PLUGINS = 1, WITHOUT_SOURCES = 2, FALLBACKS = 4 };
+
+/* A plan holds the values that this node would use for a record. */
+struct plan_of_values {
+    unsigned fallback;
+    const char *failure; /* The error of the attempt without a fallback. */
+    double scale;        /* The factor for the limits of the databases. */
+    struct text values, unapplied, changes;
+};
+
+/* find_key() also loads the eviction plugin whose option the name is. It needs the lock. */
+static struct config_key *find_key(struct config *config, const char *name)
+{
+    struct loom_slice rest = slice_of_text(name);
+    char policy[OPTION_KEY_MAX];
+
+    if (config_find(config, name) == NULL && slice_take(&rest, "eviction.")) {
+        snprintf(policy, sizeof policy, "%.*s", (int)strcspn(rest.data, "."), rest.data);
+        load_policy(config, policy, NULL);
     }
-    config_unlock(config);
+    struct config_key *key = config_find(config, name);
+
+    return key != NULL && config_needs_agreement(config, key) ? key : NULL;
+}
+
+static bool is_database_limit(const struct config_key *key)
+{
+    return key->def.can_evict && key->def.scope == CONFIG_CLUSTER_WIDE && !is_policy(key);
+}
+
+static uint64_t bytes_of(const struct config_key *key, const char *text)
+{
+    struct option_value value = {0};
+
+    return option_parse(&key->def.option, text, &value, NULL) == 0 ? value.as.integer : 0;
+}
+
+/* scale_of() leaves half of the node's limit to the databases that share it. A limit that no record
+ * has set is that of the sources' state. The function needs the lock. */
+static double scale_of(const struct settings *s, struct loom_slice list)
+{
+    struct config *config = s->server->config;
+    uint64_t own_bytes = config->storage.max_memory_bytes, sum = 0;
+    const struct config_key *key;
+
+    for (size_t i = 0; (key = config_key_at(config, i)) != NULL; i++) {
+        if (!is_database_limit(key)) continue;
+        uint64_t bytes = bytes_of(key, setting_find(list, key->name).value);
+
+        if (bytes == 0 &&
+            bytes_of(key, setting_find(text_bytes(&s->applied), key->name).value) == 0)
+            bytes = key->value.as.integer;
+        sum += bytes;
+    }
+    return own_bytes != 0 && sum > own_bytes ? (double)own_bytes / 2 / (double)sum : 1;
+}
+
+/* substitute() returns the value that this node uses in place of next->value and sets *why, or
+ * returns NULL. A substitute for a policy protects the same keys. The function needs the lock. */
+static const char *substitute(struct config *config, const struct plan_of_values *plan,
+                              const struct config_key *key, const struct setting *next,
+                              const char *present, char buffer[24], struct error *why)
+{
+    bool is_default = strcmp(next->value, SETTING_DEFAULT) == 0 || *next->value == '\0';
+    bool is_source = slice_begins(slice_of_text(key->name), "source.");
+    bool is_refused = strcmp(next->value, present) != 0 &&
+                      (plan->fallback & (is_source ? WITHOUT_SOURCES : WITHOUT_PLUGINS));
+
+    error_set(why, LOOM_E_CONFIG, "%s", plan->failure);
+    if (is_refused && (is_source || key->plugin != NULL)) return present;
+    if (is_policy(key) && !is_default && (is_refused || !load_policy(config, next->value, why)))
+        return next->flags & SETTING_NEVER_EVICTS ? "none"
+               : is_volatile(next->value)         ? "volatile-lru"
+                                                  : "lru";
+    if (plan->scale == 1 || !is_database_limit(key) || bytes_of(key, next->value) == 0) return NULL;
+    error_set(why, LOOM_E_CONFIG,
+              "the limits of the databases add up to more than its [storage] max_memory of %" PRIu64
+              " bytes",
+              config->storage.max_memory_bytes);
+    uint64_t bytes = (uint64_t)(plan->scale * (double)bytes_of(key, next->value) + 0.5);
+
+    /* A limit of 0 would expose the database to the node's policy. */
+    return option_format(&(struct option_value){LOOM_OPT_SIZE, .as.integer = bytes + (bytes == 0)},
+                         buffer, 24);
+}
+
+/* plan_setting() needs the lock. */
+static void plan_setting(const struct settings *s, struct plan_of_values *plan, struct setting next)
+{
+    struct config *config = s->server->config;
+    const struct setting present = setting_find(text_bytes(&s->applied), next.name);
+    bool is_default = strcmp(next.value, SETTING_DEFAULT) == 0;
+    const struct config_key *key =
+        is_default ? config_find(config, next.name) : find_key(config, next.name);
+    struct setting unapplied = {.name = next.name, .version = next.version};
+    struct error why;
+    char buffer[24];
+
+    if (key == NULL && !is_default) {
+        unapplied.value =
+            "the setting is unknown there, because its section or its plugin is missing";
+        setting_put(&plan->unapplied, &unapplied);
+    }
+    if (key == NULL || config_why_unused(config, key) != NULL) return;
+    unapplied.file_value = substitute(config, plan, key, &next, present.value, buffer, &why);
+    if (unapplied.file_value != NULL) {
+        unapplied.value = why.text;
+        setting_put(&plan->unapplied, &unapplied);
+        next.value = unapplied.file_value;
+    }
+    setting_put(&plan->values, &next);
+    /* A policy that is set again is applied again, which loads a new build. */
+    if (strcmp(next.value, present.value) == 0 &&
+        !(is_policy(key) && next.version > present.version))
+        return;
+    if (strcmp(next.value, SETTING_DEFAULT) == 0) next.value = key->def.option.default_value;
+    setting_put(&plan->changes, &next);
+}
+
+/* set_values() changes all settings in one atomic step, or only tries that. */
+static int set_values(struct config *config, const struct text *changes, bool is_trial,
+                      struct error *error)
+{
+    struct text pairs = {0};
+    size_t at;
+
     /* The options of a policy come first, so that a newly selected policy starts with them. */
     for (int is_option = 1; is_option >= 0; is_option--)
-        SETTINGS_EACH (change, text_bytes(&ret->changes)) {
+        SETTINGS_EACH (change, text_bytes(changes)) {
             const struct config_pair pair = {slice_of_text(change.name),
                                              slice_of_text(change.value)};
             bool is_of_policy =
                 slice_begins(pair.name, "eviction.") && !slice_is(pair.name, "eviction.policy");
 
-            if (is_of_policy == is_option) text_add_bytes(&ret->pairs, &pair, sizeof pair);
+            if (is_of_policy == is_option) text_add_bytes(&pairs, &pair, sizeof pair);
         }
-    ret->n = ret->pairs.used / sizeof(struct config_pair);
-    if (rc != 0 || (!ret->changes.failed && !ret->pairs.failed)) return rc;
-    return error_set(error, LOOM_E_NOMEM, "out of memory");
-}
+    int rc = changes->failed || pairs.failed ? error_set(error, LOOM_E_NOMEM, "out of memory") : 0;
 
-/* note_applied() logs the changes. It keeps CONFIG REWRITE from copying a value of the other
- * members' files into this node's file, where it could replace an edit. */
-static void note_applied(struct settings *s, struct loom_slice changes)
-{
-    struct config *config = s->server->config;
-
-    config_lock(config);
-    SETTINGS_EACH (change, changes) {
-        struct config_key *key = config_find(config, change.name);
-
-        if (key == NULL || !config_needs_agreement(config, key)) continue;
-        if (*change.author == '\0') key->origin = CONFIG_FROM_FILE;
-        LOG_INFO("config", "cluster-wide setting applied: %s = %.200s, from %s%s", change.name,
-                 change.value, *change.author != '\0' ? "CONFIG SET at " : "the members' files",
-                 change.author);
-    }
-    config_unlock(config);
-}
-
-static void ignore_staged(void *arg, const struct config_key *key, const char *text)
-{
-    (void)arg, (void)key, (void)text;
-}
-
-int settings_apply(struct settings *s, struct loom_slice list, struct loom_slice local,
-                   bool is_trial, struct error *error)
-{
-    static const struct config_trial trial = {.staged = ignore_staged};
-    struct change_set set = {0};
-    struct text applied = {0};
-    size_t at = 0;
-    int rc = collect_changes(s, list, local, &set, error);
-    const struct config_pair *pairs = (const void *)set.pairs.at;
-
-    text_add_bytes(&applied, list.data, list.len);
-    if (rc == 0 && applied.failed) rc = error_set(error, LOOM_E_NOMEM, "out of memory");
-    if (rc == 0 && set.n > 0)
-        rc = config_set_agreed(s->server->config, pairs, set.n, is_trial ? &trial : NULL, &at,
-                               error);
-    if (rc == 0 && !is_trial) {
-        struct text old = s->applied;
-
-        note_applied(s, text_bytes(&set.changes));
-        s->applied = applied;
-        applied = old;
-    }
-    text_free(&applied);
-    text_free(&set.changes);
-    text_free(&set.pairs);
+    if (rc == 0 && pairs.used > 0)
+        rc = config_set_agreed(config, (const void *)pairs.at,
+                               pairs.used / sizeof(struct config_pair),
+                               is_trial ? &(struct config_trial){0} : NULL, &at, error);
+    text_free(&pairs);
     return rc;
 }
 
-static void set_problem(struct settings *s, const char *problem)
+static void plan_free(struct plan_of_values *plan)
 {
-    if (strncmp(s->problem, problem, sizeof s->problem - 1) == 0) return;
-    if (*problem != '\0')
-        LOG_ERROR("config",
-                  "cannot apply the cluster-wide settings: %s. This node keeps the values "
-                  "that it has, and hands over its leaderships",
-                  problem);
-    else LOG_INFO("config", "cluster-wide settings applied: this node has caught up");
-    pthread_mutex_lock(&s->lock);
-    snprintf(s->problem, sizeof s->problem, "%.*s", (int)sizeof s->problem - 1, problem);
-    pthread_mutex_unlock(&s->lock);
-    STORE_RELAXED(s->cluster->lacks_settings, *problem != '\0');
+    text_free(&plan->values);
+    text_free(&plan->unapplied);
+    text_free(&plan->changes);
 }
 
-static void notify_observer(struct settings *s, bool has_failed)
+enum attempt { ONLY_TRY, APPLY, TRY_AND_APPLY };
+
+/* find_plan() sets *plan to the first plan that the setters accept. The caller frees it. */
+static int find_plan(struct settings *s, struct loom_slice list, const struct text *local,
+                     enum attempt attempt, struct plan_of_values *plan, struct error *error)
 {
-    const struct settings_observer *observer = service_find(SERVICE_SETTINGS_OBSERVER);
-    struct text pairs = {0};
+    struct config *config = s->server->config;
+    struct error later;
+    int rc = LOOM_E_CONFIG;
 
-    SETTINGS_EACH (setting, text_bytes(&s->agreed)) {
-        const struct config_pair pair = {slice_of_text(setting.name), slice_of_text(setting.value)};
+    config_lock(config);
+    *plan =
+        (struct plan_of_values){.failure = "", .scale = local->used > 0 ? 1 : scale_of(s, list)};
+    for (; rc != 0 && rc != LOOM_E_NOMEM && plan->fallback < FALLBACKS; plan->fallback++) {
+        struct error *why = plan->fallback == 0 ? error : &later;
 
-        if (strcmp(setting.value, SETTING_DEFAULT) != 0) text_add_bytes(&pairs, &pair, sizeof pair);
+        plan_free(plan);
+        text_add_bytes(&plan->changes, local->at, local->used);
+        SETTINGS_EACH (next, list) plan_setting(s, plan, next);
+        SETTINGS_EACH (present, text_bytes(&s->applied))
+            if (setting_find(list, present.name).version == 0)
+                plan_setting(s, plan, setting_find(list, present.name));
+        plan->changes.failed |= plan->values.failed || plan->unapplied.failed;
+        rc = attempt != APPLY ? set_values(config, &plan->changes, true, why) : 0;
+        if (rc == 0 && attempt != ONLY_TRY) rc = set_values(config, &plan->changes, false, why);
+        plan->failure = error->text;
     }
-    if (observer != NULL && !pairs.failed)
-        observer->applied(s->server, has_failed, (const void *)pairs.at,
-                          pairs.used / sizeof(struct config_pair));
-    text_free(&pairs);
+    config_unlock(config);
+    return rc != 0 ? error->code : 0;
 }
 
-static void apply_agreed(struct settings *s, bool is_urgent)
+/* local_for() returns the local changes that belong to a record, if this node's command made it. */
+static const struct text *local_for(const struct settings *s, struct loom_slice record)
 {
-    struct loom_slice agreed = text_bytes(&s->agreed), none = slice_of("", 0);
-    uint64_t digest = setting_list_digest(agreed);
-    bool is_retry = *s->problem != '\0' && digest == s->failed_digest;
-    struct error error = {0};
+    static const struct text none;
+    const struct settings_protocol *p = &s->protocol;
 
-    if (is_retry && !is_urgent && clock_boot_ms() < s->next_apply_ms) return;
-    int rc = settings_track_limits(s, &error);
-
-    /* A failed setter is rolled back, which clients may notice, so a retry begins with a trial. */
-    if (rc == 0 && is_retry) rc = settings_apply(s, agreed, none, true, &error);
-    if (rc == 0 && digest != setting_list_digest(text_bytes(&s->applied)))
-        rc = settings_apply(s, agreed, none, false, &error);
-    if (rc != 0 || *s->problem != '\0') notify_observer(s, rc != 0);
-    set_problem(s, rc != 0 ? error.text : "");
-    s->failed_digest = digest;
-    s->next_apply_ms = clock_boot_ms() + SETTINGS_RETRY_MS;
+    return !p->is_edit && slice_equal(record, text_bytes(&p->next)) ? &s->local : &none;
 }
 
 /* The setting is found by its name, because this plugin does not depend on the admin plugin. */
-bool settings_are_socket_only(const struct settings *s)
+bool settings_are_socket_only(struct config *config)
 {
-    struct config *config = s->server->config;
-
     config_lock(config);
     const struct config_key *key = config_find(config, "server.admin_socket_only");
     bool is_set = key != NULL && key->value.as.boolean;
@@ -288,102 +334,110 @@ bool settings_are_socket_only(const struct settings *s)
     return is_set;
 }
 
-int settings_admit_change(struct settings *s, struct loom_slice changes, struct loom_slice client,
-                          bool is_from_socket, struct error *error)
+/* admit_change() audits a command that another node has received, and checks it against this node's
+ * server.admin_socket_only. */
+static int admit_change(struct settings *s, const struct settings_fields *next, const char *client,
+                        struct error *error)
 {
-    bool is_denied = !is_from_socket && settings_are_socket_only(s);
-    struct loom_slice address = slice_cut(&client, ' ');
+    bool is_denied = *client != '1' && settings_are_socket_only(s->server->config);
+    struct loom_slice user = slice_of_text(client + 1);
+    const struct loom_slice node = slice_cut(&user, ' '), address = slice_cut(&user, ' ');
     char from[64];
     const struct audit_event event = {AUDIT_CONFIG, is_denied ? AUDIT_DENIED : AUDIT_ACCEPTED,
-                                      .user = client, .from = from};
+                                      .user = user, .from = from};
 
     snprintf(from, sizeof from, "%.*s", CMD_SHOWN(address, sizeof from - 1));
-    SETTINGS_EACH (change, changes) {
-        if (*change.author == '\0') continue;
-        if (!audit_report(s->server, &event, "config|set %s %s, through %s", change.name,
-                          change.value, change.author))
+    SETTINGS_EACH (change, next->list)
+        if (change.version == next->version &&
+            !audit_report(s->server, &event, "config|set %s %s, through %.*s", change.name,
+                          change.value, CMD_SHOWN(node, 128)))
             return error_set(error, LOOM_E_IO, AUDIT_REFUSAL);
-        if (is_denied)
-            return error_set(error, LOOM_E_UNSUPPORTED,
-                             "server.admin_socket_only is set here, but not on %s", change.author);
+    if (!is_denied) return 0;
+    return error_set(error, LOOM_E_UNSUPPORTED,
+                     "server.admin_socket_only is set here, but not on %.*s", CMD_SHOWN(node, 128));
+}
+
+/* A value that is already missing here does not block other changes, so a rollback can complete. */
+int settings_validate(void *settings, struct loom_slice record, const char *client,
+                      struct error *error)
+{
+    struct settings *s = settings;
+    const struct settings_fields next = settings_record_parse(record);
+    struct plan_of_values plan;
+    int rc = find_plan(s, next.list, local_for(s, record), ONLY_TRY, &plan, error);
+
+    SETTINGS_EACH (missing, text_bytes(&plan.unapplied))
+        if (rc == 0 &&
+            (missing.version == next.version ||
+             !strcmp(setting_find(text_bytes(&s->unapplied), missing.name).value, SETTING_DEFAULT)))
+            rc = error_set(error, LOOM_E_CONFIG, "%s: %s", missing.name, missing.value);
+    plan_free(&plan);
+    return rc == 0 && *client != '\0' ? admit_change(s, &next, client, error) : rc;
+}
+
+/* note_plan() logs the changes, and records their origin. */
+static void note_plan(struct settings *s, const struct plan_of_values *plan)
+{
+    struct config *config = s->server->config;
+
+    config_lock(config);
+    SETTINGS_EACH (next, text_bytes(&plan->values)) {
+        struct config_key *key = config_find(config, next.name);
+
+        if (key != NULL)
+            key->origin = *next.author != '\0'                       ? CONFIG_FROM_CLIENT
+                          : strcmp(next.value, SETTING_DEFAULT) != 0 ? CONFIG_FROM_FILE
+                                                                     : CONFIG_FROM_DEFAULT;
+        if (strcmp(next.value, setting_find(text_bytes(&s->applied), next.name).value) != 0)
+            LOG_INFO("config", "cluster-wide setting applied: %s = %.200s, from %s%s", next.name,
+                     next.value, *next.author != '\0' ? "CONFIG SET at " : "the members' files",
+                     next.author);
     }
-    return 0;
+    config_unlock(config);
+    SETTINGS_EACH (missing, text_bytes(&plan->unapplied))
+        if (strcmp(setting_find(text_bytes(&s->unapplied), missing.name).value, missing.value) != 0)
+            LOG_WARN("config", "cluster-wide setting not applied: %s: %s. Run loomctl doctor",
+                     missing.name, missing.value);
 }
 
-/* ---- the data directory ---------------------------------------------------------------------- */
-
-bool settings_are_stored(const struct settings *s)
+static void notify_observer(struct settings *s, struct loom_slice list, bool is_incomplete)
 {
-    return s->dir == NULL || s->stored_digest == setting_list_digest(text_bytes(&s->agreed));
+    const struct settings_observer *observer = service_find(SERVICE_SETTINGS_OBSERVER);
+    struct text pairs = {0}, files = settings_read_files(s);
+
+    SETTINGS_EACH (setting, list) {
+        const struct config_pair pair = {slice_of_text(setting.name), slice_of_text(setting.value)};
+
+        if (strcmp(setting.value, SETTING_DEFAULT) != 0) text_add_bytes(&pairs, &pair, sizeof pair);
+    }
+    if (observer != NULL && !pairs.failed)
+        observer->applied(s->server, is_incomplete, (const void *)pairs.at,
+                          pairs.used / sizeof(struct config_pair));
+    text_free(&pairs);
+    text_free(&files);
 }
 
-static void store_agreed(struct settings *s)
+int settings_apply(void *settings, struct loom_slice record, struct error *error)
 {
-    struct text file = {0};
-    char limits[LIMITS_BYTES], crc[4];
+    struct settings *s = settings;
+    const struct settings_fields next = settings_record_parse(record);
+    const struct text *local = local_for(s, record);
+    /* A failed setter is rolled back, which clients may notice, so a repetition begins with a trial. */
+    enum attempt attempt = next.id == s->attempted_id ? TRY_AND_APPLY : APPLY;
+    struct plan_of_values plan;
+    int rc = find_plan(s, next.list, local, attempt, &plan, error);
 
-    text_add(&file, SETTINGS_HEADER);
-    le_put(le_put(limits, s->limits[0], 8), s->limits[1], 8);
-    text_add_bytes(&file, limits, sizeof limits);
-    text_add_bytes(&file, s->agreed.at, s->agreed.used);
-    le_put(crc, crc32c(0, text_bytes(&file).data, file.used), sizeof crc);
-    text_add_bytes(&file, crc, sizeof crc);
-    int rc = file.failed ? -ENOMEM
-                         : disk_bounded_replace(s->dir, SETTINGS_FILE, file.at, file.used,
-                                                DISK_BOUNDED_WAIT_MS);
-
-    text_free(&file);
-    if (rc != 0 && s->next_store_ms == 0)
-        LOG_WARN("config", "cannot store the cluster-wide settings in %s/" SETTINGS_FILE ": %s",
-                 s->dir, strerror(-rc));
-    /* A write that has timed out may still replace the file. */
-    s->stored_digest = rc == 0 ? setting_list_digest(text_bytes(&s->agreed)) : 0;
-    s->next_store_ms = rc == 0 ? 0 : clock_boot_ms() + STORE_RETRY_MS;
-}
-
-void settings_settle(struct settings *s, bool is_urgent)
-{
-    if (s->agreed.used == 0) return;
-    apply_agreed(s, is_urgent);
-    if (!settings_are_stored(s) && (is_urgent || clock_boot_ms() >= s->next_store_ms))
-        store_agreed(s);
-}
-
-static bool parse_settings_file(struct loom_slice file, uint64_t ret_limits[SETTINGS_LIMITS],
-                                struct loom_slice *ret_list)
-{
-    if (file.len < 4) return false;
-    file.len -= 4;
-    if (le_get(file.data + file.len, 4) != crc32c(0, file.data, file.len) ||
-        !slice_take(&file, SETTINGS_HEADER))
-        return false;
-    struct unpack u = unpack_of(file);
-
-    for (size_t i = 0; i < SETTINGS_LIMITS; i++) ret_limits[i] = unpack_u64(&u);
-    *ret_list = unpack_rest(&u);
-    return !u.bad && setting_list_is_valid(*ret_list);
-}
-
-int settings_load(struct settings *s, struct error *error)
-{
-    char *at = mem_alloc(MEM_CONFIG, SETTINGS_FILE_BYTES);
-    ssize_t bytes = disk_read_file(disk_real(), s->dir, SETTINGS_FILE, at, SETTINGS_FILE_BYTES);
-    struct loom_slice list = slice_of("", 0);
-    int rc = 0;
-
-    if (bytes < 0 && bytes != -ENOENT)
-        rc = error_set(error, LOOM_E_IO, "cannot read %s/" SETTINGS_FILE ": %s", s->dir,
-                       strerror((int)-bytes));
-    if (bytes >= 0 && !parse_settings_file(slice_of(at, (size_t)bytes), s->limits, &list))
-        rc = error_set(error, LOOM_E_CORRUPT,
-                       "corrupt settings file %s/" SETTINGS_FILE ": offset 0: CRC mismatch or "
-                       "unknown version. Delete the file. The node then gets the cluster-wide "
-                       "settings from the other members, or else from its configuration",
-                       s->dir);
-    if (rc == 0) text_add_bytes(&s->agreed, list.data, list.len);
-    s->has_restarted = s->agreed.used > 0;
-    if (s->agreed.failed) rc = error_set(error, LOOM_E_NOMEM, "out of memory for the settings");
-    s->stored_digest = setting_list_digest(text_bytes(&s->agreed));
-    mem_free(MEM_CONFIG, at);
-    return rc;
+    if (rc != 0 && local->used > 0) {
+        s->local_error = *error;
+        plan_free(&plan);
+        rc = find_plan(s, next.list, &(struct text){0}, attempt, &plan, error);
+    }
+    if (local->used > 0) text_free(&s->local);
+    s->attempted_id = next.id;
+    if (rc == 0) note_plan(s, &plan);
+    if (rc == 0) settings_publish(&s->protocol, &s->applied, &plan.values);
+    if (rc == 0) settings_publish(&s->protocol, &s->unapplied, &plan.unapplied);
+    plan_free(&plan);
+    notify_observer(s, next.list, rc != 0 || s->unapplied.used > 0);
+    return rc != 0 ? rc : s->unapplied.used > 0;
 }

@@ -1,23 +1,24 @@
 /* This file runs the thread of the cluster-wide settings, and connects it to clients. */
+#include <stdlib.h>
 #include <string.h>
 
+#include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/server/audit.h"
 #include "core/server/conn_requests.h"
 #include "core/server/login.h"
+#include "plugins/internal/cluster/options.h"
 #include "plugins/internal/cluster/settings/settings_private.h"
-#include "plugins/internal/wal/options.h"
 
-#define IDLE_POLL_MS 200u
-#define HOLDING_POLL_MS 10u
-/* A starting node holds commands for at most this long, because a sharded cluster can serve some
- * of its keys without a majority of the members. */
-#define HOLD_MAX_MS 2000u
+#define COMMIT_POLL_MS 10u
 /* This is not cluster.wait, which may be 0, or so long that other requests and loomctl time out. */
 #define COMMIT_WAIT_MS 3000u
 #define REQUESTS_MAX 256u
 #define UNCOMMITTED                                                                                \
     "UNCERTAIN the change was proposed, but this node has not seen it committed. Send the "        \
     "command again"
+#define EDIT_WAITS                                                                                 \
+    "edit waits for the other members: this file has %s = %.80s, but the cluster uses %.80s. If the edit also lowers a limit, keys may be evicted meanwhile. Lower limits in a second step"
 
 static struct settings *settings_of(const struct server *server)
 {
@@ -25,27 +26,6 @@ static struct settings *settings_of(const struct server *server)
 }
 
 /* ---- clients --------------------------------------------------------------------------------- */
-
-static struct settings_request *settings_request_new(const struct config_pair *pairs,
-                                                     size_t n_pairs)
-{
-    size_t bytes = sizeof(struct settings_request) + n_pairs * sizeof *pairs;
-
-    for (size_t i = 0; i < n_pairs; i++) bytes += pairs[i].name.len + pairs[i].value.len;
-    struct settings_request *request = mem_zalloc(MEM_CONN, bytes);
-
-    if (request == NULL) return NULL;
-    char *at = (char *)&request->pairs[n_pairs];
-
-    request->n_pairs = n_pairs;
-    for (size_t i = 0; i < n_pairs; i++) {
-        request->pairs[i].name = slice_of(at, pairs[i].name.len);
-        at = mempcpy(at, pairs[i].name.data, pairs[i].name.len);
-        request->pairs[i].value = slice_of(at, pairs[i].value.len);
-        at = mempcpy(at, pairs[i].value.data, pairs[i].value.len);
-    }
-    return request;
-}
 
 static void send_outcome(struct loop *loop, void *arg)
 {
@@ -61,7 +41,7 @@ static void send_outcome(struct loop *loop, void *arg)
 
 static const char *queue_request(struct settings *s, struct settings_request *request)
 {
-    pthread_mutex_lock(&s->lock);
+    pthread_mutex_lock(&s->protocol.lock);
     const char *refusal = !s->has_thread                  ? "LOADING the node is still starting"
                           : s->is_stopping                ? "CLUSTERDOWN the node is shutting down"
                           : s->n_requests == REQUESTS_MAX ? "TRYAGAIN too many changes are waiting"
@@ -70,10 +50,10 @@ static const char *queue_request(struct settings *s, struct settings_request *re
     if (refusal == NULL) {
         STAILQ_INSERT_TAIL(&s->requests, request, link);
         s->n_requests++;
-        s->has_new_request = true;
-        pthread_cond_signal(&s->has_work);
+        s->is_woken = true;
+        uv_cond_signal(&s->has_work);
     }
-    pthread_mutex_unlock(&s->lock);
+    pthread_mutex_unlock(&s->protocol.lock);
     return refusal;
 }
 
@@ -81,11 +61,23 @@ static const char *queue_request(struct settings *s, struct settings_request *re
 static struct settings_request *hold_client(struct call *call, const struct config_pair *pairs,
                                             size_t n_pairs)
 {
-    struct settings_request *request = settings_request_new(pairs, n_pairs);
+    size_t bytes = sizeof(struct settings_request) + n_pairs * sizeof *pairs;
+
+    for (size_t i = 0; i < n_pairs; i++) bytes += pairs[i].name.len + pairs[i].value.len;
+    struct settings_request *request = mem_zalloc(MEM_CONN, bytes);
 
     if (request == NULL || (request->pending = requests_defer(call)) == NULL) {
         mem_free(MEM_CONN, request);
         return NULL;
+    }
+    char *at = (char *)&request->pairs[n_pairs];
+
+    request->n_pairs = n_pairs;
+    for (size_t i = 0; i < n_pairs; i++) {
+        request->pairs[i].name = slice_of(at, pairs[i].name.len);
+        at = mempcpy(at, pairs[i].name.data, pairs[i].name.len);
+        request->pairs[i].value = slice_of(at, pairs[i].value.len);
+        at = mempcpy(at, pairs[i].value.data, pairs[i].value.len);
     }
     call->session->waiting = SESSION_HELD;
     request->loop = conn_of(call->session)->loop;
@@ -99,8 +91,10 @@ static void refuse_request(struct settings_request *request, const char *refusal
     while (loop_post(request->loop, send_outcome, request) != 0) uv_sleep(1);
 }
 
-static void set_for_client(struct call *call, const struct config_pair *pairs, size_t n_pairs)
+static void change_for_client(struct call *call, const struct config_pair *pairs, size_t n_pairs,
+                              unsigned flags)
 {
+    struct config *config = server_of(call)->config;
     char from[64];
 
     if (!requests_may_defer(call)) {
@@ -114,9 +108,11 @@ static void set_for_client(struct call *call, const struct config_pair *pairs, s
         call_failed(call, LOOM_E_NOMEM);
         return;
     }
-    request->is_config_set = slice_is(call->argv[0], "config");
+    request->flags = flags;
+    request->is_config_set = slice_is(call->argv[0], "config") && !(flags & SETTINGS_RESET);
     conn_peer(conn_of(call->session), from, sizeof from);
-    snprintf(request->client, sizeof request->client, "%s %.200s", from,
+    snprintf(request->client, sizeof request->client, "%d%.127s %s %.200s",
+             settings_are_socket_only(config), config->node.id, from,
              login_name(conn_of(call->session)));
     const char *refusal = queue_request(settings_of(server_of(call)), request);
 
@@ -139,151 +135,195 @@ void settings_await_proposal(struct call *call,
         refuse_request(request, UNCOMMITTED);
 }
 
-static void await_commit(struct settings *s, struct settings_request *request)
-{
-    uint64_t until_ms = request->received_ms + COMMIT_WAIT_MS;
-
-    while (!request->is_committed(s->cluster, request->word))
-        if (clock_boot_ms() >= until_ms || !settings_exchange(s, HOLDING_POLL_MS)) {
-            strcpy(request->error, UNCOMMITTED);
-            return;
-        }
-}
-
 static struct settings_request *take_request(struct settings *s)
 {
-    pthread_mutex_lock(&s->lock);
+    pthread_mutex_lock(&s->protocol.lock);
     struct settings_request *request = STAILQ_FIRST(&s->requests);
 
     if (request != NULL) {
         STAILQ_REMOVE_HEAD(&s->requests, link);
         s->n_requests--;
     }
-    pthread_mutex_unlock(&s->lock);
+    pthread_mutex_unlock(&s->protocol.lock);
     return request;
 }
 
-static void describe_setting(const struct server *server, const char *name,
-                             struct setting_status *ret)
+static void describe_origin(const struct server *server, const char *name, char *ret,
+                            size_t capacity)
 {
     struct settings *s = settings_of(server);
+    struct settings_protocol *p = &s->protocol;
 
-    pthread_mutex_lock(&s->lock);
-    ret->is_agreed = s->agreed.used > 0 && *s->problem == '\0';
-    ret->is_pending = settings_is_pending(s, name);
-    snprintf(ret->author, sizeof ret->author, "%s",
-             setting_find(text_bytes(&s->agreed), name).author);
-    pthread_mutex_unlock(&s->lock);
+    pthread_mutex_lock(&p->lock);
+    const struct setting agreed = setting_find(settings_fields_of(&p->record).list, name);
+
+    if (p->record.used == 0 || *p->failure != '\0' ||
+        strcmp(setting_find(text_bytes(&s->unapplied), name).value, SETTING_DEFAULT) != 0)
+        snprintf(ret, capacity, "this node only");
+    else if (*agreed.author != '\0') snprintf(ret, capacity, "CONFIG SET at %s", agreed.author);
+    else if (strcmp(agreed.value, SETTING_DEFAULT) != 0)
+        snprintf(ret, capacity, "the members' files");
+    pthread_mutex_unlock(&p->lock);
 }
 
-const struct settings_service settings_service = {set_for_client, describe_setting};
-
-/* ---- a starting node ------------------------------------------------------------------------- */
-
-static bool is_holding(const struct server *server)
-{
-    const struct settings *s = settings_of(server);
-
-    return s != NULL && LOAD_RELAXED(s->is_holding) && cluster_is_formed(s->cluster);
-}
-
-static bool admit_command(struct call *call, bool again)
-{
-    (void)again;
-    return (call->command->flags & COMMAND_LOADING) || !is_holding(server_of(call));
-}
-
-const struct command_filter settings_filter = {.selects = FILTER_ALL, .before = admit_command};
-
-void settings_statistics(struct statistics_reader *reader)
-{
-    if (is_holding(reader->server))
-        statistics_problem(reader, PROBLEM_WAITING,
-                           "waiting for the cluster-wide settings of the other members");
-}
-
-static void stop_holding_if_due(struct settings *s, uint64_t *until_ms)
-{
-    struct setting_votes votes;
-
-    if (!s->is_holding || !cluster_is_formed(s->cluster)) return;
-    if (*until_ms == 0) *until_ms = clock_boot_ms() + HOLD_MAX_MS;
-    settings_votes(s, &votes);
-    if ((s->agreed.used == 0 || 2 * votes.n_files <= votes.n_voters) && clock_boot_ms() < *until_ms)
-        return;
-    STORE_RELAXED(s->is_holding, false);
-    server_enable_filter(s->server, &settings_filter, false);
-    requests_wake(s->server);
-}
+const struct settings_service settings_service = {change_for_client, describe_origin};
 
 /* ---- the thread ------------------------------------------------------------------------------ */
 
-static void note_pending_edit(struct settings *s)
+static void wake_thread(void *settings)
 {
-    bool is_pending = false;
+    struct settings *s = settings;
 
-    pthread_mutex_lock(&s->lock);
-    SETTINGS_EACH (own, text_bytes(&s->files)) is_pending |= settings_is_pending(s, own.name);
-    SETTINGS_EACH (agreed, text_bytes(&s->agreed))
-        is_pending |= settings_is_pending(s, agreed.name);
-    pthread_mutex_unlock(&s->lock);
-    cluster_note_pending_edit(s->cluster, is_pending);
+    pthread_mutex_lock(&s->protocol.lock);
+    s->is_woken = true;
+    uv_cond_signal(&s->has_work);
+    pthread_mutex_unlock(&s->protocol.lock);
+}
+
+/* run_protocol() waits up to *wait_ms, and then ticks. It returns false once the node stops. */
+static bool run_protocol(struct settings *s, uint32_t *wait_ms)
+{
+    pthread_mutex_lock(&s->protocol.lock);
+    if (*wait_ms > 0 && !s->is_woken && !s->is_stopping)
+        uv_cond_timedwait(&s->has_work, &s->protocol.lock, *wait_ms * UINT64_C(1000000));
+    bool runs = !s->is_stopping;
+
+    s->is_woken = false;
+    pthread_mutex_unlock(&s->protocol.lock);
+    if (!runs) return false;
+    struct text files = settings_read_files(s);
+
+    settings_protocol_read_files(&s->protocol, &files);
+    *wait_ms = settings_protocol_tick(&s->protocol);
+    return true;
+}
+
+static void await_commit(struct settings *s, struct settings_request *request)
+{
+    while (!request->is_committed(s->server->cluster, request->word))
+        if (clock_boot_ms() >= request->received_ms + COMMIT_WAIT_MS ||
+            !run_protocol(s, &(uint32_t){COMMIT_POLL_MS})) {
+            strcpy(request->error, UNCOMMITTED);
+            return;
+        }
+}
+
+/* The time in the queue counts, so that the waits of several commands do not add up. */
+static int run_command(struct settings *s, const struct settings_request *request,
+                       struct error *error)
+{
+    struct settings_protocol *p = &s->protocol;
+    const struct settings_command command = {.changes = text_bytes(&s->changes),
+                                             .client = request->client,
+                                             .until_ms = request->received_ms +
+                                                         cluster_config(s->server->config)->wait_ms,
+                                             .is_forced = request->flags & SETTINGS_FORCED,
+                                             .needs_record = s->needs_record};
+    uint32_t wait_ms = 0;
+
+    s->local_error = (struct error){0};
+    settings_protocol_begin(p, &command);
+    while (p->has_command && run_protocol(s, &wait_ms)) continue;
+    if (p->has_command) {
+        p->was_proposed |= !p->is_edit && p->step >= CHANGE_PROPOSING;
+        return error_set(error, LOOM_E_STATE, "the node is shutting down");
+    }
+    *error = p->outcome.code != 0 ? p->outcome : s->local_error;
+    return error->code;
+}
+
+static void run_request(struct settings *s, struct settings_request *request)
+{
+    struct error error = {0};
+    char *reply = request->error;
+    size_t at = 0, bytes = sizeof request->error;
+    int rc = settings_stage(s, request, &at, &error) != 0 ? LOOM_E_INVALID : 0;
+    bool has_begun = rc == 0;
+
+    if (has_begun) rc = run_command(s, request, &error);
+    text_free(&s->changes);
+    text_free(&s->local);
+    if (rc == 0) return;
+    const struct loom_slice name =
+        request->n_pairs > 0 ? request->pairs[at].name : slice_of_text("reset");
+
+    if (has_begun && s->protocol.was_proposed)
+        snprintf(reply, bytes,
+                 "UNCERTAIN some members may use the new value: %.400s. Check them with loomctl "
+                 "config diff",
+                 error.text);
+    else if (rc == LOOM_E_STATE || rc == LOOM_E_TIMEOUT)
+        snprintf(reply, bytes, "%s cannot change a cluster-wide setting: %.400s",
+                 rc == LOOM_E_STATE ? "CLUSTERDOWN" : "TRYAGAIN", error.text);
+    else if (request->is_config_set)
+        snprintf(reply, bytes,
+                 "ERR CONFIG SET failed (possibly related to argument '%.*s') - %.500s",
+                 CMD_SHOWN(name, 64), error.text);
+    else snprintf(reply, bytes, "ERR %.500s", error.text);
+    audit_report(s->server, &(struct audit_event){AUDIT_CONFIG, .outcome = AUDIT_FAILED},
+                 "%.*s: %.*s", CMD_SHOWN(name, 64), (int)strcspn(reply, " "), reply);
 }
 
 static void *settings_main(void *arg)
 {
     struct settings *s = arg;
-    struct settings_request *request = NULL;
-    uint64_t hold_until_ms = 0;
+    uint32_t wait_ms = 0;
 
     pthread_setname_np(pthread_self(), "settings");
-    for (bool runs = true; runs || request != NULL;) {
-        bool is_busy = request != NULL;
+    for (;;) {
+        bool runs = run_protocol(s, &wait_ms);
+        struct settings_request *request = take_request(s);
 
-        runs = settings_exchange(s, is_busy ? 0 : s->is_holding ? HOLDING_POLL_MS : IDLE_POLL_MS);
-        if (runs) settings_follow_files(s);
-        if (runs) note_pending_edit(s);
-        if (runs) settings_release_limits(s);
-        if (runs) stop_holding_if_due(s, &hold_until_ms);
-        if ((request = take_request(s)) == NULL) continue;
+        if (request == NULL && !runs) return NULL;
+        if (request == NULL) continue;
         if (request->is_committed != NULL) await_commit(s, request);
-        else if (runs) settings_run_request(s, request);
+        else if (runs) run_request(s, request);
         else strcpy(request->error, "CLUSTERDOWN the node is shutting down");
         while (loop_post(request->loop, send_outcome, request) != 0) uv_sleep(1);
+        wait_ms = 0;
     }
-    return NULL;
 }
 
 int settings_open(struct server *server, struct error *error)
 {
-    pthread_condattr_t attributes;
-
     if (server->cluster == NULL) return 0;
     struct settings *s = mem_zalloc(MEM_CONFIG, sizeof *s);
 
     if (s == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory for the settings");
+    const char *replicas =
+        config_find(server->config, "cluster.replicas")->def.option.default_value;
+    const struct settings_hooks hooks = {settings_validate, settings_apply, wake_thread, s,
+                                         (uint32_t)strtoul(replicas, NULL, 10)};
+
     s->server = server;
-    s->cluster = server->cluster;
-    s->dir = is_replicated(server) ? wal_config(server->config)->persistence.dir : NULL;
-    s->is_holding = true;
-    /* A late answer to a question of an earlier process must not match a question of this one. */
-    random_entropy(&s->last_question, sizeof s->last_question);
-    pthread_mutex_init(&s->lock, NULL);
-    pthread_condattr_init(&attributes);
-    pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
-    pthread_cond_init(&s->has_work, &attributes);
-    STAILQ_INIT(&s->inbox);
+    uv_cond_init(&s->has_work);
     STAILQ_INIT(&s->requests);
     clustering_of(server)->settings = s;
-    settings_read_files(s);
-    text_add_bytes(&s->applied, text_bytes(&s->files).data, s->files.used);
-    return s->dir != NULL ? settings_load(s, error) : 0;
+    s->applied = settings_read_files(s);
+    return settings_protocol_open(&s->protocol, server->cluster, &hooks, &s->applied, error);
 }
 
 int settings_restore(struct server *server, struct error *error)
 {
-    (void)error;
-    if (settings_of(server) != NULL) settings_settle(settings_of(server), true);
+    struct config *config = server->config;
+    const struct config_key *key;
+
+    if (settings_of(server) == NULL) return 0;
+    if (settings_protocol_restore(&settings_of(server)->protocol, error) != 0)
+        return error_wrap(error,
+                          "this node's configuration conflicts with the cluster-wide settings");
+    config_lock(config);
+    for (size_t i = 0; (key = config_key_at(config, i)) != NULL; i++)
+        if (key->is_pending && key->def.can_evict)
+            LOG_WARN("config", EDIT_WAITS, key->name, key->loaded, key->text);
+    config_unlock(config);
+    return 0;
+}
+
+int settings_reloaded(struct server *server, const struct ini *sources, struct error *error)
+{
+    (void)sources, (void)error;
+    if (settings_of(server) != NULL) wake_thread(settings_of(server));
     return 0;
 }
 
@@ -291,12 +331,10 @@ int settings_start(struct server *server, struct error *error)
 {
     struct settings *s = settings_of(server);
 
-    cluster_listen(s->cluster, BROADCAST_SETTINGS, settings_receive, s);
-    server_enable_filter(server, &settings_filter, true);
-    pthread_mutex_lock(&s->lock);
+    pthread_mutex_lock(&s->protocol.lock);
     bool has_started = s->has_thread = pthread_create(&s->thread, NULL, settings_main, s) == 0;
 
-    pthread_mutex_unlock(&s->lock);
+    pthread_mutex_unlock(&s->protocol.lock);
     if (has_started) return 0;
     return error_set(error, LOOM_E_NOMEM, "cannot start the thread for cluster-wide settings");
 }
@@ -306,10 +344,10 @@ void settings_stop(struct server *server)
     struct settings *s = settings_of(server);
 
     if (s == NULL || !s->has_thread) return;
-    pthread_mutex_lock(&s->lock);
+    pthread_mutex_lock(&s->protocol.lock);
     s->is_stopping = true;
-    pthread_cond_signal(&s->has_work);
-    pthread_mutex_unlock(&s->lock);
+    uv_cond_signal(&s->has_work);
+    pthread_mutex_unlock(&s->protocol.lock);
     pthread_join(s->thread, NULL);
 }
 
@@ -318,17 +356,10 @@ void settings_close(struct server *server)
     struct settings *s = settings_of(server);
 
     if (s == NULL) return;
-    for (struct settings_message *m = STAILQ_FIRST(&s->inbox), *next; m != NULL; m = next) {
-        next = STAILQ_NEXT(m, link);
-        mem_free(MEM_CONFIG, m);
-    }
-    SETTINGS_PEERS_EACH (peer, s) text_free(&peer->files);
-    text_free(&s->agreed);
-    text_free(&s->files);
-    text_free(&s->alike);
+    settings_protocol_close(&s->protocol);
     text_free(&s->applied);
-    pthread_cond_destroy(&s->has_work);
-    pthread_mutex_destroy(&s->lock);
+    text_free(&s->unapplied);
+    uv_cond_destroy(&s->has_work);
     mem_free(MEM_CONFIG, s);
     clustering_of(server)->settings = NULL;
 }

@@ -10,8 +10,6 @@
 
 extern const struct settings_service settings_service;
 extern const struct doctor_check settings_checks[];
-/* The filter holds commands until a starting node has the cluster's settings. */
-extern const struct command_filter settings_filter;
 
 /* settings_await_proposal() answers a command that has proposed a change to the membership table. A
  * leader that fails can lose the proposal, so the reply is OK only once is_committed() returns true
@@ -19,8 +17,8 @@ extern const struct command_filter settings_filter;
 void settings_await_proposal(struct call *call,
                              bool (*is_committed)(struct cluster *, const char *word));
 
-/* settings_open() reads the settings in the data directory, before clients are accepted.
- * settings_restore() applies them, once the setters of the configuration run. */
+/* settings_open() reads this node's own values, before clients are accepted. settings_restore()
+ * applies the record of the data directory, once the setters of the configuration run. */
 int settings_open(struct server *server, struct error *error);
 int settings_restore(struct server *server, struct error *error);
 /* settings_start() starts the thread. Call it before the cluster bus starts. */
@@ -29,7 +27,7 @@ int settings_start(struct server *server, struct error *error);
 void settings_stop(struct server *server);
 /* settings_close() frees the state, after the cluster bus has ended. */
 void settings_close(struct server *server);
-/* settings_statistics() reports a node that waits for the settings as not ready. [any-thread] */
-void settings_statistics(struct statistics_reader *reader);
+/* settings_reloaded() is the hook reloaded() of the cluster's settings. [any-thread] */
+int settings_reloaded(struct server *server, const struct ini *sources, struct error *error);
 
 #endif

@@ -43,8 +43,8 @@ Test(cmd_server, defs)
 /* Every container explains itself: a line, then two for each subcommand. */
 Test(cmd_server, help)
 {
-    static const char config[] = "*11\r\n+CONFIG <subcommand> [<arg> [value] [opt] ...]. "
-                                 "Subcommands are:\r\n+GET parameter [parameter ...]\r\n";
+    static const char config[] = "*15\r\n+CONFIG <subcommand> [<arg> [value] [opt] ...]. "
+                                 "Subcommands are:\r\n+FORCE <SET parameter value ";
     struct cmd_kit kit;
     char line[64], head[96];
     size_t n_containers = 0;

@@ -358,7 +358,7 @@ static void turn(struct kit_node *node)
     if (!node->dead) submit_queue_run(node->queue);
     if (!node->dead && node->setup.snapshot_wal_bytes != 0) snapshotter_start_if_due(node->replica);
     if (!node->dead) replica_snapshot_step(node->replica);
-    if (!node->dead) wal_work_inline(node->replica->log);
+    if (!node->dead && !node->has_no_sync) wal_work_inline(node->replica->log);
 }
 
 static void step(struct kit *kit)

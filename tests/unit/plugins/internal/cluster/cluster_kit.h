@@ -48,6 +48,7 @@ struct kit_node {
     bool up, dead;        /* dead: it has said that it cannot go on */
     uint64_t heard_bytes; /* of all messages */
     bool has_no_worker;   /* True while the I/O thread is busy elsewhere. */
+    bool has_no_sync;     /* True while the WAL thread does not run. */
     bool kept_back;       /* not to be started by kit_start_all() */
 };
 struct kit_link {
