@@ -15,9 +15,9 @@
 
 struct survey_answer {
     const char *node; /* The node's name in the cluster, or "" on a standalone node. */
-    /* NULL if the node has answered. Otherwise "unreachable", "timeout", "joining" if one of the
-     * two nodes is not a member yet, "unsupported" if the node lacks the module, or "failed" if the
-     * answer was too large or memory ran out. */
+    /* NULL if the node has answered. Otherwise "unreachable", "timeout", "disconnected" after the
+     * question was sent, "joining" if one of the two nodes is not a member yet, "unsupported" if
+     * the node lacks the module, or "failed" if the answer was too large or memory ran out. */
     const char *failure;
     struct loom_slice bytes; /* The bytes that surveyed() wrote. They must be validated. */
 };

@@ -27,7 +27,7 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
     ("wal", "standalone replica"),
     ("cluster/raft", "valid engine_log engine_state engine_replication engine_election engine_membership engine"),
     ("cluster/placement", "ring level plan members_codec members"),
-    ("cluster/transport", "message link detector breaker peer_check peer"),
+    ("cluster/transport", "message link detector peer_check peer"),
     ("cluster/group", "entry_cache membership_table forward_sessions member_post reads member_ready read_report "
                       "follower member_write split_data split member_apply member_advance member"),
     ("cluster/check", "digest check_voters check_evidence check_quarantine check_memory check_missing check_vote "
@@ -35,7 +35,7 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
     ("cluster/snapshot", "install_frame install_send install_receive install trailing"),
     ("cluster/forwarding", "gather forward slow_command local_reads route pop_in_order upload submit_call "
                            "scatter_classify scatter reach divide reroute script_route forward_in"),
-    ("cluster/membership", "refusals agreement unsharded cluster_file view scale rejoin targets addresses "
+    ("cluster/membership", "refusals agreement unsharded cluster_file view fitness scale rejoin targets addresses "
                            "cluster_time log_loss awaited_keys level_report "
                            "table_changes join bootstrap gossip hello barrier membership_change log_ends "
                            "lost_groups force_new_cluster reconciler admin"),

@@ -254,26 +254,6 @@ def test_reads_in_flight_to_a_killed_node_are_retried(scene):
     assert [wire.reply() for _ in range(100)] == [b"v%d" % i for i in range(100)]
 
 
-@pytest.mark.pause_points
-def test_lost_forwards_open_the_breaker(scene, pauses):
-    """A script holds the leader. After SIGSTOP it would be suspected, and the writes recalled before they are lost."""
-    cluster = Cluster(scene, env=pauses.env).start_all().calm()
-    lead(cluster, 2)
-    node, script = cluster.nodes[0], cluster.nodes[2].wire()
-    writers = [node.wire() for _ in range(10)]
-    with pauses.at("pause-script-after-log"):
-        script.send(command("EVAL", "redis.call('SET', KEYS[1], 1) redis.log(redis.LOG_DEBUG, '')", 1, "k"))
-        pauses.wait("pause-script-after-log")
-        for writer in writers:
-            before = total(node, "loomcache_forwards_total")
-            writer.send(command("SET", "k", 2))
-            until(lambda: total(node, "loomcache_forwards_total") > before, "the write to be on its way")
-        cluster.kill(2)
-    until(lambda: node.metrics()['loomcache_circuit_breaker_state{peer="node-3"}'] == 1, "the breaker to open")
-    report = ctl(node, "cluster", "doctor", code=1)[0]
-    assert "warn  circuit breaker open: commands are temporarily not forwarded to node-3" in report, report
-
-
 def a_silent_peer_shows(cluster, wire):
     """Checks that a peer stopped with SIGSTOP is reported as suspected and lagging, and is replaced as leader."""
     node, peer = cluster.nodes[0], '{peer="node-3"}'

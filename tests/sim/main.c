@@ -53,6 +53,8 @@ static const char *const count_names[SIM_COUNTS] = {[COUNT_ROLLBACKS] = "rollbac
                                                     [COUNT_RENEWED_LOCKS] = "renewed locks",
                                                     [COUNT_MESSAGES] = "messages",
                                                     [COUNT_ZONE_FAILURES] = "zone failures",
+                                                    [COUNT_BROKEN_LINKS] = "permanently broken links",
+                                                    [COUNT_FLAPPING_LINKS] = "flapping links",
                                                     [COUNT_READER_READS] = "reads at a read replica",
                                                     [COUNT_SPLITS] = "splits",
                                                     [COUNT_REPLAYED_SPLITS] = "splits replayed in recovery",

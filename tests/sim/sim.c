@@ -452,6 +452,10 @@ static void run(struct sim *sim)
     sim_run_for(sim, (sim->setup.run_ms + SETTLE_MS) * 1000);
     uint64_t answered = sim->result->answered;
 
+    if (sim->setup.link == SIM_LINK_CUT) {
+        sim_run_for(sim, (sim->setup.calm_ms - 2 * SETTLE_MS) * 1000);
+        links_cut(sim);
+    }
     while (run_event(sim, sim->end_us)) continue;
     /* A group may have been handed over at the last moment. */
     while (!is_at_rest(sim) && run_event(sim, sim->end_us + GRACE_US)) continue;
@@ -459,6 +463,7 @@ static void run(struct sim *sim)
     if (sim->result->wrong[0] == 0) splits_check_end(sim);
     if (sim->result->wrong[0] == 0) moves_check(sim);
     if (sim->result->wrong[0] == 0) check_groups(sim);
+    if (sim->result->wrong[0] == 0 && sim->setup.link == SIM_LINK_FLAPS) links_flap(sim);
 }
 
 void sim_run(const struct sim_setup *setup, struct sim_result *ret)
@@ -476,7 +481,7 @@ void sim_run(const struct sim_setup *setup, struct sim_result *ret)
     random_seed(&sim->entropy, setup->seed ^ UINT64_C(0x5eed));
     sim->now_us = SIM_START_US;
     sim->calm_us = sim->now_us + setup->run_ms * 1000;
-    sim->end_us = sim->calm_us + setup->calm_ms * 1000;
+    sim->end_us = sim->calm_us + setup->calm_ms * 1000 + links_cut_us(setup);
     log_level_set(setup->verbose ? LOOM_LOG_DEBUG : (enum loom_log_level)(LOOM_LOG_ERROR + 1));
     clock_simulate(on_clock, sim, SIM_UNIX_MS * 1000);
     random_simulate(&sim->entropy);
@@ -596,5 +601,6 @@ struct sim_setup sim_setup_of(uint64_t seed)
 #undef SOMETIMES
     draw_zones(&setup);
     splits_draw(&setup);
+    setup.link = seed % 5 == 1 ? SIM_LINK_CUT : seed % 5 == 2 ? SIM_LINK_FLAPS : SIM_LINK_WORKS;
     return setup;
 }

@@ -39,6 +39,9 @@ struct sim_faults {     /* Fault rates in events per virtual minute. 0 disables 
     uint32_t repeat;    /* Number of Raft messages per 10,000 that are duplicated. As many are delayed. */
 };
 
+/* One link can fail after the other faults have ended (links.c). */
+enum sim_link { SIM_LINK_WORKS, SIM_LINK_CUT, SIM_LINK_FLAPS };
+
 struct sim;
 struct sim_setup {
     uint64_t seed;
@@ -55,6 +58,7 @@ struct sim_setup {
     /* Unless it is 0, nodes run only at multiples of this time. That makes a large cluster faster to simulate. */
     uint32_t turn_every_us;
     bool changes_settings; /* True to run the protocol of the cluster-wide settings, and to change them. */
+    enum sim_link link;
     bool lease;
     bool verbose;
     struct sim_faults faults;
@@ -79,6 +83,8 @@ enum sim_count {
     COUNT_RENEWED_LOCKS,
     COUNT_MESSAGES,
     COUNT_ZONE_FAILURES,
+    COUNT_BROKEN_LINKS,
+    COUNT_FLAPPING_LINKS,
     COUNT_READER_READS, /* A read replica answered linearizable reads from its own data. */
     COUNT_LEADER_READS, /* A read ran on its client's thread, with a ticket. */
     COUNT_FOLLOWER_READS,

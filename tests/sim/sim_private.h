@@ -295,6 +295,11 @@ struct node_labels zones_labels(const struct sim_node *node);
 void zones_check(struct sim_node *node);
 void zones_lose_one(struct sim *sim);
 
+/* These functions are in links.c. links_cut() runs for links_cut_us(), and leaves its link broken. */
+uint64_t links_cut_us(const struct sim_setup *setup);
+void links_cut(struct sim *sim);
+void links_flap(struct sim *sim);
+
 /* These functions are in mixer.c. */
 void mixer_start(struct sim_node *node);
 void mixer_stop(struct sim_node *node);

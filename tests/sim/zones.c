@@ -60,6 +60,7 @@ void zones_lose_one(struct sim *sim)
     uint32_t zone = (uint32_t)(sim->setup.seed % sim->setup.n_zones);
     struct cluster_view view;
 
+    memset(sim->deaf, 0, sizeof sim->deaf); /* A link may still be broken. */
     for (struct sim_node *node = sim->nodes; node < end; node++)
         if (node->up && node->index % sim->setup.n_zones == zone) node_host_stop(node, true);
     sim_run_for(sim, ELECTION_US);

@@ -55,7 +55,7 @@ static uint32_t step(void)
     return n_owned;
 }
 
-static void run_for(uint64_t ms)
+void run_for(uint64_t ms)
 {
     for (uint64_t end_ms = sim.now_ms + ms; sim.now_ms < end_ms && sim.wrong[0] == '\0';) step();
 }
@@ -236,15 +236,19 @@ static void force_formation(void)
     sim.counts[COUNT_FORCED] += cache_force_formation(sim.nodes[0].cluster, false, &(struct error){0}) == 0;
 }
 
+void await_owners(void)
+{
+    for (uint64_t lost_ms = sim.now_ms; sim.wrong[0] == '\0' && step() < N_GROUPS;)
+        if (sim.now_ms > lost_ms + RESUME_MS) report_wrong("a group has no owner 5 s after the loss of a node");
+}
+
 static void lose_one_node(void)
 {
-    uint64_t lost_ms = sim.now_ms;
     uint32_t i = draw(sim.n_nodes);
 
     if (draw(2)) cut(1u << i, true, 2 * RESUME_MS);
     node_end(&sim.nodes[i], false);
-    while (sim.wrong[0] == '\0' && step() < N_GROUPS)
-        if (sim.now_ms > lost_ms + RESUME_MS) report_wrong("a group has no owner 5 s after the loss of a node");
+    await_owners();
     settle("the loss of a node");
 }
 
@@ -490,6 +494,15 @@ static void stop_gracefully(uint64_t seed)
     cases[seed % (sizeof cases / sizeof *cases)]();
 }
 
+static void break_link(uint64_t seed)
+{
+    if (seed % 3 == 0) return;
+    start_anew(3 + draw(sim.n_nodes - 2));
+    run_for(2 * LEASE_MS);
+    if (seed % 3 == 1) links_cut();
+    else links_flap();
+}
+
 static void run_seed(uint64_t seed)
 {
     memset(&sim, 0, sizeof sim);
@@ -525,6 +538,7 @@ static void run_seed(uint64_t seed)
     else if (sim.lists == LISTS_SEEDS && sim.n_nodes > 5) outgrow_suspended_seed();
     else if (sim.n_nodes > 3) shorten_lists();
     stop_gracefully(seed);
+    break_link(seed);
     for (uint32_t i = 0; i < sim.n_nodes; i++) node_end(&sim.nodes[i], false);
 }
 
@@ -541,7 +555,9 @@ int main(int argc, char **argv)
                                               "changed settings",
                                               "refused changes of settings",
                                               "uncertain changes of settings",
-                                              "edits of settings"};
+                                              "edits of settings",
+                                              "permanently broken links",
+                                              "flapping links"};
     bool repeats = strcmp(argv[argc - 1], "-1") != 0;
     uint64_t from = argc > 1 ? strtoull(argv[1], NULL, 10) : 1, counts[COUNTS] = {0}, n_bad = 0, all_ms = 0;
     uint64_t to = argc - !repeats > 2 ? strtoull(argv[2], NULL, 10) : from;

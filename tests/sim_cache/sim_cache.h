@@ -67,6 +67,8 @@ enum count {
     COUNT_SETTINGS_REFUSED,
     COUNT_SETTINGS_UNCERTAIN,
     COUNT_SETTINGS_EDITS,
+    COUNT_BROKEN_LINKS,
+    COUNT_FLAPPING_LINKS,
     COUNTS
 };
 
@@ -100,6 +102,13 @@ extern struct simulation {
 
 static inline uint32_t draw(uint32_t n) { return (uint32_t)random_below(&sim.random, n); }
 void report_wrong(const char *format, ...) LOOM_PRINTF(1, 2);
+void run_for(uint64_t ms);
+/* await_owners() runs until each group has an owner again, after the loss of a node. */
+void await_owners(void);
+
+/* links.c */
+void links_cut(void);
+void links_flap(void);
 
 /* nodes.c */
 uint64_t node_clock_us(void *unused);

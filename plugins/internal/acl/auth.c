@@ -277,6 +277,11 @@ static bool may_use_file_users(const struct acl *acl, bool needs_data)
            !acl->server->broadcast->is_formed(cluster);
 }
 
+bool acl_lacks_lease(const struct server *server)
+{
+    return LOAD_RELAXED(acl_of(server)->state.unconfirmed_ns) != 0;
+}
+
 /* may_use_last_known() returns true if the node has been without a lease for longer than a failover
  * takes, and may therefore fall back on the last users that it knew. */
 static bool may_use_last_known(const struct acl *acl)

@@ -21,4 +21,9 @@ enum unconfirmed_use unconfirmed_use_of(const struct command *command);
  * call it, and not a callback that runs later. */
 bool auth_is_unconfirmed(const struct call *call);
 
+/* acl_lacks_lease() returns true while this member cannot confirm its users, unless a slow command
+ * is the cause. [any-thread] */
+struct server;
+bool acl_lacks_lease(const struct server *server);
+
 #endif

@@ -400,7 +400,7 @@ static void reply_total(struct call *call, const struct survey *survey)
 
         if (a->failure == NULL && slice_take(&count, CLIENTS_FORMAT) && count.len == sizeof n)
             n += le_get(count.data, sizeof n);
-        else if (has_failure(a, "timeout")) silent = a->node;
+        else if (has_failure(a, "timeout") || has_failure(a, "disconnected")) silent = a->node;
     }
     if (n > 0 || silent == NULL) reply_int(call->reply, (int64_t)n);
     else

@@ -60,6 +60,7 @@ struct clustering {           /* The state of the cluster module. */
     uint64_t swap_until_ms;      /* The time limit of the swap in progress, or 0. It is atomic. */
     struct topology *diagnosed;  /* The topology that the checks of one run share, or NULL. */
     uint64_t diagnosed_run;
+    uint64_t next_faults_ms; /* The next run of faults_tick(). */
     struct scaling scaling;
     struct copies copies;
     struct surveys surveys;
@@ -161,7 +162,11 @@ extern const struct doctor_check cluster_checks[];
 /* diagnosed_topology() returns the topology of this run of the checks, which the module owns. It
  * returns NULL on a standalone node, or if memory is exhausted. */
 const struct topology *diagnosed_topology(struct diagnosis *d);
-/* These functions are checks (progress_checks.c and discovery.c). */
+/* faults_tick() collects the faults of this node from the other plugins. [the first I/O thread] */
+void faults_tick(struct server *server);
+void faults_statistics(struct statistics_reader *f);
+/* These functions are checks (faults.c, progress_checks.c and discovery.c). */
+void diagnose_impairment(struct diagnosis *d);
 void diagnose_transfers(struct diagnosis *d);
 void diagnose_moves(struct diagnosis *d);
 void diagnose_small_nodes(struct diagnosis *d);

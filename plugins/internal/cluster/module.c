@@ -204,6 +204,7 @@ static void clustering_tick(struct server *server, uint64_t every_ms)
 {
     (void)every_ms;
     discovery_tick(server);
+    faults_tick(server);
     sentinel_tick(server);
     client_view_tick(server);
 }

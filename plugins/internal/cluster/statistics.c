@@ -133,10 +133,10 @@ static void peer_statistics(struct statistics_reader *f)
                         "Largest number of log entries that the peer "
                         "lacks in any group led by this node."));
         STATISTIC(
-            f, NULL, node->breaker, LABELS("peer", node->name),
+            f, NULL, node->is_breaker_open, LABELS("peer", node->name),
             GAUGE("loomcache_circuit_breaker_state",
                   "State of the circuit breaker for forwarding commands to the peer: 0 closed "
-                  "(forwarding), 1 open, 2 half open."));
+                  "(forwarding), 1 open (the peer is disconnected or suspected)."));
         STATISTIC(f, NULL, node->phi, LABELS("peer", node->name),
                   GAUGE("loomcache_peer_phi",
                         "Suspicion level (phi) of the failure detector for the "
@@ -180,6 +180,7 @@ const struct statistics_source cluster_statistics[] = {
     {STATISTICS_REPLICATION, .report = replication_statistics},
     {STATISTICS_SENTINEL, .report = sentinel_statistics},
     {STATISTICS_CLUSTER, .report = view_statistics, .health = true},
+    {STATISTICS_CLUSTER, .report = faults_statistics, .health = true},
     {STATISTICS_CLUSTER, .report = cross_slot_statistics},
     {STATISTICS_CLUSTER, .report = peer_statistics},
     {STATISTICS_CLUSTER, .report = divergence_statistics},

@@ -6,6 +6,7 @@
 #include "core/base/pack.h"
 #include "core/server/conn_requests.h"
 #include "plugins/internal/cluster/clustering.h"
+#include "plugins/internal/cluster/node/cluster_private.h"
 
 #define OPEN_MAX 256u       /* The maximum number of surveys that wait for answers. */
 #define QUESTIONS_MAX 1024u /* The maximum number of received questions that wait for a thread. */
@@ -14,12 +15,12 @@
 
 enum { SURVEY_QUESTION = 1, SURVEY_ANSWER };
 /* The first three outcomes are sent between nodes. */
-enum outcome { ANSWERED, UNSUPPORTED, FAILED, UNREACHABLE, AWAITED, JOINING };
-static const char *const failures[] = {NULL,          "unsupported", "failed",
-                                       "unreachable", "timeout",     "joining"};
+enum outcome { ANSWERED, UNSUPPORTED, FAILED, UNREACHABLE, AWAITED, JOINING, DISCONNECTED };
+static const char *const failures[] = {NULL,      "unsupported", "failed",      "unreachable",
+                                       "timeout", "joining",     "disconnected"};
 
 struct respondent {
-    uint64_t id;
+    uint64_t id, epoch; /* The node, and the connection on which the question was sent. */
     char name[CLUSTER_NAME_BYTES];
     bool is_joining; /* True if the node is connected, but one side may not be a member yet. */
     enum outcome outcome;
@@ -89,15 +90,21 @@ static void answer_question(struct loop *loop, void *arg)
     struct pack p = pack_head(head, sizeof head, SURVEY_ANSWER, server, q->id);
 
     pack_u8(&p, (uint8_t)ask_module(server, q->module, slice_of(q->at, q->bytes), &answer));
-    cluster_send(server->cluster, q->sender, BROADCAST_SURVEY,
-                 (struct loom_slice[]){packed(&p), text_bytes(&answer)}, 2);
+    struct peer *peer = peer_of_id(server->cluster, q->sender);
+
+    /* cluster_send() would drop the answer of a restarted cache node that has no table yet. */
+    if (peer_is_linked(peer) && !link_out_full(peer->out))
+        peer_send(peer, LINK_BROADCAST, LINK_CHANNEL_BROADCAST + BROADCAST_SURVEY,
+                  (struct loom_slice[]){packed(&p), text_bytes(&answer)}, 2);
+    cluster_wake(server->cluster);
     text_free(&answer);
     mem_free(MEM_BUFFER, q);
     __atomic_fetch_sub(&surveys_of(server)->n_questions, 1, __ATOMIC_RELAXED);
 }
 
 /* queue_question() passes a question to the first I/O thread, because the cluster thread must not
- * wait for a partition. A question that is dropped appears to its sender as a timeout. */
+ * wait for a partition. A question that is dropped appears to its sender as a timeout. A stopping
+ * node answers too, because its I/O threads outlive its connections to the peers. */
 static void queue_question(struct server *server, uint64_t sender, uint64_t id, struct unpack *u)
 {
     uint32_t *n_questions = &surveys_of(server)->n_questions;
@@ -106,8 +113,7 @@ static void queue_question(struct server *server, uint64_t sender, uint64_t id, 
     unpack_text(u, name, sizeof name);
     struct loom_slice rest = unpack_rest(u);
 
-    if (u->bad || LOAD_RELAXED(server->stopping) || LOAD_RELAXED(*n_questions) >= QUESTIONS_MAX)
-        return;
+    if (u->bad || LOAD_RELAXED(*n_questions) >= QUESTIONS_MAX) return;
     struct received_question *q = mem_alloc(MEM_BUFFER, sizeof *q + rest.len);
 
     if (q == NULL) return;
@@ -206,6 +212,17 @@ static void finish_survey(struct open_survey *s)
     else reply_free(&reply);
 }
 
+/* is_awaited() gives up on a node whose connection has closed. Unless that node has exited, it may
+ * still act on the question. The caller holds the lock of the surveys. */
+static bool is_awaited(struct cluster *c, struct respondent *r)
+{
+    const struct peer *peer = r->outcome == AWAITED ? peer_of_id(c, r->id) : NULL;
+
+    if (peer != NULL && (!peer_is_linked(peer) || LOAD_RELAXED(peer->epoch) != r->epoch))
+        r->outcome = LOAD_RELAXED(peer->is_exiting) ? UNREACHABLE : DISCONNECTED;
+    return r->outcome == AWAITED;
+}
+
 static void on_survey_poll(uv_timer_t *timer)
 {
     struct open_survey *s = timer->data;
@@ -214,9 +231,11 @@ static void on_survey_poll(uv_timer_t *timer)
     bool waits = false;
 
     pthread_mutex_lock(&surveys->lock);
-    for (size_t i = 0; i < s->n_respondents; i++) waits |= s->respondents[i].outcome == AWAITED;
-    waits &= waited_ms < SURVEY_TIMEOUT_MS && (s->request == NULL || s->request->owner != NULL) &&
-             !LOAD_RELAXED(s->loop->server->stopping);
+    for (size_t i = 0; i < s->n_respondents; i++)
+        waits |= is_awaited(s->loop->server->cluster, &s->respondents[i]);
+    waits &=
+        waited_ms < SURVEY_TIMEOUT_MS &&
+        (s->request != NULL ? s->request->owner != NULL : !LOAD_RELAXED(s->loop->server->stopping));
     if (!waits) {
         LIST_REMOVE(s, link);
         surveys->n_open--;
@@ -271,6 +290,9 @@ static void send_question(struct open_survey *s, const struct module *module)
 
     pack_text(&p, module->name);
     for (struct respondent *r = s->respondents + 1; r < s->respondents + s->n_respondents; r++) {
+        const struct peer *peer = peer_of_id(server->cluster, r->id);
+
+        r->epoch = peer != NULL ? LOAD_RELAXED(peer->epoch) : 0;
         if (cluster_send(server->cluster, r->id, BROADCAST_SURVEY,
                          (struct loom_slice[]){packed(&p), text_bytes(&s->question)}, 2))
             continue;

@@ -12,7 +12,8 @@
  * - /livez returns 200 unless a plugin call is stuck. A failure means that the node should be
  *   restarted. It takes no lock, so its body lists no other problem.
  * - /readyz returns 503 while the node is starting, recovering, waiting or stopping, and while
- *   its disk is full or stalled. A failure means that clients should not be sent to the node.
+ *   its disk is full or stalled. A member also waits while others can serve more keys. A failure
+ *   means that clients should not be sent to the node.
  *
  * "reasons" lists the current problems as messages. It can be non-empty while the status is "ok",
  * for problems that a restart would not fix, such as writes refused for lack of memory. */

@@ -126,6 +126,7 @@ static bool spawn_workers(struct source *source)
     bool ok =
         worker_spawn(source, monitor_step, COMMANDS_PER_STEP) &&
         (!source->env.stores || worker_spawn(source, confirmer_step, COMMANDS_PER_STEP)) &&
+        (sources.server->cluster == NULL || worker_spawn(source, prober_step, 1)) &&
         (source->ops->listen == NULL || worker_spawn(source, listener_step, COMMANDS_PER_STEP));
 
     for (uint32_t i = 0; ok && i < s->n_threads; i++)
@@ -207,7 +208,8 @@ const struct module sources_module = {
     .services =
         (const struct service[]){
             {SERVICE_CHECKS, sources_checks},
-            {SERVICE_SOURCES, &(const struct sources_api){sources_is_reserved}},
+            {SERVICE_SOURCES,
+             &(const struct sources_api){sources_is_reserved, prober_count_faults}},
             {SERVICE_SETTINGS_OBSERVER, &(const struct settings_observer){refusals_update}},
             {0}},
     .tick = sources_tick,

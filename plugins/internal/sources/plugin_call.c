@@ -216,6 +216,20 @@ static void on_batch_flush(struct loom_source_batch *batch)
     worker->other_heap_bytes += thread_heap_bytes() - before;
 }
 
+/* best_item() prefers an answer to a failure, and both to a rejection, which shows nothing. */
+static const struct work_item *best_item(const struct loom_source_batch *batch)
+{
+    const struct work_item *best = item_of_row(batch, 0);
+
+    for (uint32_t i = 1; i < batch->n_rows; i++) {
+        const struct work_item *item = item_of_row(batch, i);
+
+        if (item->result == ITEM_REJECTED) continue;
+        if (best->result == ITEM_REJECTED || item->result < best->result) best = item;
+    }
+    return best;
+}
+
 uint32_t worker_call(struct worker_thread *worker, bool stores,
                      void (*flush)(struct worker_thread *worker))
 {
@@ -250,5 +264,6 @@ uint32_t worker_call(struct worker_thread *worker, bool stores,
     charge_plugin_heap(worker, 0);
     on_row_failed(&worker->batch, LOOM_SOURCE_ALL_ROWS, LOOM_SOURCE_UNKNOWN,
                   "the plugin has reported no result");
+    prober_record(worker, best_item(&worker->batch));
     return n;
 }

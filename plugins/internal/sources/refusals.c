@@ -114,6 +114,15 @@ void refusals_update(struct server *server, bool is_incomplete, const struct con
     reserve_update();
 }
 
+uint32_t refusals_count(void)
+{
+    pthread_mutex_lock(&sources.lock);
+    uint32_t n = refusals.n;
+
+    pthread_mutex_unlock(&sources.lock);
+    return n;
+}
+
 static bool text_matches(const char *text, struct loom_slice key)
 {
     const struct key_pattern pattern = pattern_parse(text);

@@ -123,6 +123,16 @@ struct source {
         bool is_subscribed;
         uint64_t heartbeat_ms; /* The start of the last successful heartbeat. */
     } listener;
+    struct {                /* See prober.c. */
+        uint64_t silent_ms; /* The end of the first unanswered call since the last answer, or 0. */
+        bool fails_loads;   /* True if one of those calls was a load for a client. */
+        struct probed_row {
+            bool exists;
+            uint32_t bytes;
+            char id[SOURCE_KEY_MAX];
+        } rows[2];
+        struct idle_workers idle;
+    } probe;
     /* The keys that this node's file would write, while the cluster's settings do not. */
     struct {
         bool exists; /* LOAD_RELAXED() needs no lock. */
@@ -229,6 +239,8 @@ void state_limit_update(struct server *server);
 /* refusals_update() implements struct settings_observer. */
 void refusals_update(struct server *server, bool is_incomplete, const struct config_pair *pairs,
                      size_t n_pairs);
+/* refusals_count() returns the number of refused prefixes. The caller holds no lock. */
+uint32_t refusals_count(void);
 /* refusals_admit() writes an error and returns false if this node must not serve a key of the call.
  * It is needed only while sources.has_refusals is true. */
 bool refusals_admit(struct call *call);

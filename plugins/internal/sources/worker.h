@@ -168,5 +168,11 @@ void writer_step(struct worker_thread *worker);
 void confirmer_step(struct worker_thread *worker);
 void listener_step(struct worker_thread *worker);
 void monitor_step(struct worker_thread *worker);
+void prober_step(struct worker_thread *worker);
+
+/* prober_record() notes the outcome of a call, of which `item` has the best result. */
+void prober_record(struct worker_thread *worker, const struct work_item *item);
+/* prober_count_faults() implements struct sources_api. */
+void prober_count_faults(uint8_t *ret_n_leader_sources, uint8_t *ret_n_databases);
 
 #endif

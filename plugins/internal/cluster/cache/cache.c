@@ -106,6 +106,13 @@ static void update_leases(struct cache_mode *cache, uint64_t now_ms)
     }
 }
 
+static void suspect_silent_peers(struct cache_mode *cache, uint64_t now_ms)
+{
+    for (uint32_t i = 0; i < cluster_n_peers(cache->cluster); i++)
+        STORE_RELAXED(cache->cluster->peers[i].suspected,
+                      now_ms >= cache->nodes[i].received_ms + cache->lease_ms / 2);
+}
+
 static void run_cache_timers(struct cache_mode *cache, uint64_t now_ms)
 {
     if (now_ms > cache->ran_ms + cache->lease_ms / 2) cache->resumed_ms = now_ms;
@@ -119,6 +126,8 @@ static void run_cache_timers(struct cache_mode *cache, uint64_t now_ms)
     cache_compare_metadata(cache, now_ms);
     cache_coordinate(cache, now_ms);
     update_leases(cache, now_ms);
+    suspect_silent_peers(cache, now_ms);
+    if (fitness_tick(cache->cluster, now_ms)) cache_announce_soon(cache);
     if (now_ms >= cache->next_heartbeat_ms) cache_send_heartbeat(cache, now_ms);
     cache_secure_record(cache, now_ms);
 }

@@ -396,6 +396,12 @@ void cache_form(struct cache_mode *cache, bool is_forced, uint64_t now_ms)
     commit_draft(cache);
 }
 
+static bool is_candidate(const struct cache_mode *cache, uint32_t node, uint64_t now_ms)
+{
+    return cache_node_has(cache, node, CACHE_ELIGIBLE, now_ms) &&
+           !cache_node_has(cache, node, CACHE_STOPPING, now_ms);
+}
+
 /* campaign() asks for the vacant lease. Nodes ask in the order of their ids, so that they seldom
  * divide the grants among them. */
 static void campaign(struct cache_mode *cache, uint64_t now_ms)
@@ -404,13 +410,9 @@ static void campaign(struct cache_mode *cache, uint64_t now_ms)
 
     if (cache->routes[cache->n_groups].generation != 0 && cache->vacant_ms < now_ms)
         cache->vacant_ms = now_ms + 1;
-    for (uint32_t i = 0; i < CACHE_SELF; i++) {
-        bool is_candidate = cache_node_has(cache, i, CACHE_ELIGIBLE, now_ms) &&
-                            !cache_node_has(cache, i, CACHE_STOPPING, now_ms);
-
-        if (cache->nodes[i].id < cache->replica->self && is_candidate)
+    for (uint32_t i = 0; i < CACHE_SELF; i++)
+        if (cache->nodes[i].id < cache->replica->self && is_candidate(cache, i, now_ms))
             delay_ms += cache->lease_ms / 2;
-    }
     if (cache->routes[cache->n_groups].generation != 0 || now_ms < cache->vacant_ms + delay_ms)
         return;
     choose_term(cache);
@@ -418,15 +420,28 @@ static void campaign(struct cache_mode *cache, uint64_t now_ms)
     cache_want(cache, cache->n_groups, true);
 }
 
+/* has_better_candidate() returns true if another candidate reaches more members than this node. A
+ * member that is silent here may then be alive, and must keep its groups. */
+static bool has_better_candidate(const struct cache_mode *cache,
+                                 bool (*is_better)(const struct cluster *, const struct peer *),
+                                 uint64_t now_ms)
+{
+    for (uint32_t i = 0; i < cluster_n_peers(cache->cluster); i++)
+        if (is_candidate(cache, i, now_ms) && is_better(cache->cluster, &cache->cluster->peers[i]))
+            return true;
+    return false;
+}
+
 void cache_coordinate(struct cache_mode *cache, uint64_t now_ms)
 {
     const struct cache_lease *lease = &cache->leases[cache->n_groups];
-    uint8_t flags = cache->nodes[CACHE_SELF].flags;
-    bool may_ask = (flags & CACHE_ELIGIBLE) && !(flags & CACHE_STOPPING);
+    bool may_ask = is_candidate(cache, CACHE_SELF, now_ms) &&
+                   !has_better_candidate(cache, fitness_is_fitter, now_ms);
     bool holds = now_ms < lease->until_ms;
 
     if (may_ask && holds && cache->term >= cache->table.version.term) {
-        update_table(cache, now_ms);
+        if (!has_better_candidate(cache, fitness_has_lower_penalty, now_ms))
+            update_table(cache, now_ms);
         cache->vacant_ms = now_ms;
     } else if (!may_ask || lease->generation != 0) {
         cache_want(cache, cache->n_groups, false);

@@ -4,7 +4,8 @@
  *   HEARTBEAT  u64 process | u64 sequence | u64 time | u64 term | u64 version of the metadata |
  *              u64 id of the settings record in use |
  *              version of the table | version of the voters | cluster id[16] | u8 flags | u8 busy |
- *              u16 n | n x (u16 wanted lease | u64 generation, or 0 if it is not held)
+ *              u16 n | n x (u16 wanted lease | u64 generation, or 0 if it is not held) |
+ *              u64 what the sender cannot do, unless it is 0 (membership/fitness.h)
  *   GRANTS     u64 process | u64 sequence | u64 time | u64 highest granted term |
  *              u8 flags, or 0 with other voters | u8 discovery omits the receiver |
  *              u8 has drained | u16 n | n x (u16 granted lease | u64 series)
@@ -14,7 +15,7 @@
 #include "plugins/internal/cluster/cache/cache_private.h"
 #include "plugins/internal/cluster/membership/membership.h"
 
-#define MESSAGE_BYTES (120u + 10u * CACHE_LEASES_MAX)
+#define MESSAGE_BYTES (128u + 10u * CACHE_LEASES_MAX)
 #define HEARTBEATS_PER_LEASE 8u
 #define INTERVAL_MAX_MS 250u
 #define INTERVAL_ASKING_MS 40u /* This interval applies while a wanted lease is not held. */
@@ -105,6 +106,7 @@ void cache_send_heartbeat(struct cache_mode *cache, uint64_t now_ms)
     pack_u8(&p, CACHE_HEARTBEAT);
     pack_fields(&p, heartbeat_fields, &h);
     pack_leases(cache, &p, h.wants, h.generations);
+    if (fitness_encode(cache->cluster) != 0) pack_u64(&p, fitness_encode(cache->cluster));
     peers_send_control_all(cache->cluster, LINK_GOSSIP, packed(&p));
     cache_grant(cache, &h, now_ms, &grants);
     cache_count_grants(cache, CACHE_SELF, &grants, now_ms);
@@ -166,6 +168,8 @@ bool cache_receive_heartbeat(struct cache_mode *cache, struct peer *peer, struct
     unpack_fields(u, heartbeat_fields, &h);
     if (!unpack_leases(cache, u, h.wants, h.generations) || h.process == 0) return false;
     record_sender(cache, peer, &h, now_ms);
+    fitness_receive(cache->cluster, peer, unpack_left(u) >= 8 ? unpack_u64(u) : 0);
+    STORE_RELAXED(peer->is_exiting, (h.flags & CACHE_STOPPING) != 0);
     if (cache_prefers_table(cache, h.cluster_id, h.version, h.flags))
         request_newer(peer, CACHE_GET_TABLE, &cache->next_table_request_ms, now_ms,
                       TABLE_REQUEST_MS);

@@ -31,7 +31,7 @@ static void amend_view(struct cluster *c, struct cluster_view *view)
     view->replicas = 1;
     view->n_voters = cache->table.n_voters;
     view->n_voting = LOAD_RELAXED(cache->n_voting);
-    view->n_leaderless = n;
+    view->n_leaderless = view->n_unserved = n;
     view->ready = cache->problem[0] == '\0' && n < cache->n_groups;
     view->quorum = view->ready && n == 0;
     view->epoch = cache->table.version.serial;

@@ -88,7 +88,6 @@ static const char *state_of(const struct cluster_node *node)
 static void reply_member(const struct topology *t, const struct cluster_node *node,
                          struct reply *reply)
 {
-    static const char *const breakers[] = {"closed", "open", "half open"};
     char phi[32];
 
     snprintf(phi, sizeof phi, "%.2f", node->phi);
@@ -106,7 +105,7 @@ static void reply_member(const struct topology *t, const struct cluster_node *no
     reply_pair_int(reply, "groups", node->n_member);
     reply_pair_int(reply, "lag", node->lag);
     reply_pair_text(reply, "phi", phi);
-    reply_pair_text(reply, "breaker", breakers[node->breaker % 3]);
+    reply_pair_text(reply, "breaker", node->is_breaker_open ? "open" : "closed");
 }
 
 static void reply_members(const struct topology *t, struct reply *reply)

@@ -185,11 +185,6 @@ static void diagnose_suspected(struct diagnosis *d)
                       "node suspected: %s has been silent for longer than usual (phi %.1f). Check "
                       "its load and its network connection",
                       node->name, node->phi);
-        if (node->breaker == 1)
-            d->report(d, FINDING_WARN, node->name,
-                      "circuit breaker open: commands are temporarily not forwarded to %s, because "
-                      "too many have failed. Check its load and its network connection",
-                      node->name);
     }
 }
 
@@ -448,6 +443,7 @@ void cmd_cluster_check(struct call *call)
 const struct doctor_check cluster_checks[] = {
     {"node_unreachable", .run = diagnose_unreachable},
     {"node_suspected", .run = diagnose_suspected},
+    {"node_impaired", .run = diagnose_impairment},
     {"node_refused", .run = diagnose_refusals},
     {"groups_unavailable", .run = diagnose_unavailable},
     {"copies_missing", .run = diagnose_copies},

@@ -84,7 +84,7 @@ static bool may_stall(enum plan_step step)
 {
     return step != PLAN_DONE && step != PLAN_WAIT_OPERATOR && step != PLAN_WAIT_PREFERRED &&
            step != PLAN_WAIT_OTHER_GROUPS && step != PLAN_WAIT_MEMORY &&
-           step != PLAN_WAIT_READER_MEMORY;
+           step != PLAN_WAIT_READER_MEMORY && step != PLAN_WAIT_FITNESS;
 }
 
 static bool is_copying(enum plan_step step)

@@ -110,8 +110,7 @@ void topology_write_node(const struct topology *t, const struct cluster_node *no
     text_add(out, "%s %s:%u@%u", node->id_text, node->host, node->client_port, node->peer_port);
     text_add(out, ",%s ", is_name(node->host) ? node->host : "");
     text_add(out, "%s%s", node->self ? "myself," : "", master != NULL ? "slave" : "master");
-    if (!node_is_reachable(node))
-        text_add(out, node->phi >= SUSPECT_PHI || node->breaker == 1 ? ",fail" : ",fail?");
+    if (!node_is_reachable(node)) text_add(out, node->phi >= SUSPECT_PHI ? ",fail" : ",fail?");
     text_add(out, " %s 0 0 %" PRIu64 " %s", master != NULL ? master->id_text : "-",
              epoch_of(t, master != NULL ? master : node),
              node_is_reachable(node) ? "connected" : "disconnected");

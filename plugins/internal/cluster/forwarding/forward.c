@@ -106,23 +106,19 @@ static void note_lost_leader(const struct forward_batch *batch, uint32_t term)
     }
 }
 
-/* recall_batches() returns all requests in flight to their session. If `failed` is not NULL, each
- * batch counts as a failure in that peer's circuit breaker. */
-static void recall_batches(struct group *group, struct peer *failed, uint64_t now_ms)
+/* recall_batches() returns all requests in flight to their session. is_lost is true if their
+ * leader has failed. */
+static void recall_batches(struct group *group, bool is_lost)
 {
     struct forward_sessions *all = &group->member->sessions;
 
     while (all->batches != NULL) {
-        if (failed != NULL) note_lost_leader(all->batches, (uint32_t)all->target.term);
+        if (is_lost) note_lost_leader(all->batches, (uint32_t)all->target.term);
         forward_sessions_put_back(group, batch_end(all, all->batches), true);
-        if (failed == NULL) continue;
-        pthread_mutex_lock(&failed->forward_lock);
-        breaker_failure(&failed->breaker, now_ms);
-        pthread_mutex_unlock(&failed->forward_lock);
     }
 }
 
-bool forward_set_target(struct group *group, struct forward_target target, uint64_t now_ms)
+bool forward_set_target(struct group *group, struct forward_target target)
 {
     struct cluster *c = cluster_of(group);
     struct forward_sessions *all = &group->member->sessions;
@@ -131,7 +127,7 @@ bool forward_set_target(struct group *group, struct forward_target target, uint6
     struct peer *old = peer_of_id(c, all->target.id);
 
     if (target.id != 0 && target.id != c->replica->self && !member_recall(group)) return false;
-    recall_batches(group, peer_is_linked(old) ? NULL : old, now_ms);
+    recall_batches(group, old != NULL && !peer_is_linked(old));
     all->target = target;
     return true;
 }
@@ -152,16 +148,6 @@ bool forward_awaits_suspect(struct group *group, struct forward_target target, u
 }
 
 /* ---- sending --------------------------------------------------------------------------------- */
-
-static bool may_send(struct peer *peer, uint64_t now_ms)
-{
-    bool may;
-
-    pthread_mutex_lock(&peer->forward_lock);
-    may = breaker_allows(&peer->breaker, now_ms);
-    pthread_mutex_unlock(&peer->forward_lock);
-    return may && !link_out_full(peer->out);
-}
 
 static bool batch_send(struct group *group, struct peer *peer, const struct forward_batch *batch)
 {
@@ -226,7 +212,7 @@ struct request *forward_send(struct group *group, struct request *requests, uint
     bool has_capacity = peer != NULL && all->n_batches != BATCHES_MAX &&
                         all->batch_bytes <= forward_window_bytes(group);
 
-    if (n == 0 || !has_capacity || !may_send(peer, now_ms)) return requests;
+    if (n == 0 || !has_capacity || link_out_full(peer->out)) return requests;
     struct forward_batch *batch = mem_alloc(MEM_CONN, sizeof *batch + n * sizeof(struct request *));
 
     if (batch == NULL) return requests;
@@ -274,7 +260,7 @@ void forward_check_batches(struct group *group, uint64_t now_ms)
     if (all->batches == NULL || peer == NULL) return;
     if (now_ms > (all->batches->sent_ms > all->slow_ms ? all->batches->sent_ms : all->slow_ms) +
                      (wait_ms > FORWARD_REPLY_TIMEOUT_MS ? wait_ms : FORWARD_REPLY_TIMEOUT_MS))
-        recall_batches(group, peer, now_ms);
+        recall_batches(group, true);
     else if (now_ms >= all->batches->sent_ms + ACKNOWLEDGE_AFTER_MS &&
              memcmp(&all->target, &all->refused, sizeof all->target) != 0)
         acknowledge(group, peer);
@@ -423,9 +409,6 @@ int forward_replied(struct cluster *c, struct peer *peer, struct loom_slice in, 
         if (batch->n_left == 0) batch_end(all, batch);
     }
     pthread_mutex_unlock(&group->lock);
-    pthread_mutex_lock(&peer->forward_lock);
-    breaker_success(&peer->breaker, now_ms);
-    pthread_mutex_unlock(&peer->forward_lock);
     return fits ? 0
                 : error_set(error, LOOM_E_INVALID,
                             "invalid reply to forwarded commands: it does not match the batch that "

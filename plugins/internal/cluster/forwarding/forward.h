@@ -11,7 +11,7 @@
 /* forward_set_target() directs this node's commands to a new target. Commands in flight to the
  * previous target return to their session and are sent again. The function returns false if the
  * switch must wait. */
-bool forward_set_target(struct group *group, struct forward_target target, uint64_t now_ms);
+bool forward_set_target(struct group *group, struct forward_target target);
 /* forward_awaits_suspect() returns true if the batches in flight should go on waiting for a target
  * that is suspected. Sending them to the same leader again would gain nothing, and would lose the
  * replies that are too large for the log. They wait no longer than they would wait for a leader. */

@@ -351,7 +351,7 @@ static bool route_step(struct submit_queue *queue, struct group *group, bool exe
     const struct forward_target target = route_target(group, boot_ms, &is_suspected);
 
     if (!is_suspected) all->suspected_ms = 0;
-    step.open = forward_set_target(group, target, boot_ms) && target.id != 0 && !is_suspected &&
+    step.open = forward_set_target(group, target) && target.id != 0 && !is_suspected &&
                 boot_ms >= all->retry_ms;
     if (step.leads) step_check_wal(&step, why, sizeof why);
     if (step.leads && group->open != NULL) step.busy = slow_command_refusal(group);

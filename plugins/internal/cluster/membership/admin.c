@@ -89,6 +89,13 @@ int cluster_transfer(struct cluster *c, uint32_t group, const char *name, struct
             error, LOOM_E_STATE,
             "cannot transfer leadership of group %u: the target node '%s' is unreachable", group,
             name);
+    const struct fitness_report target = fitness_of(c, to), present = fitness_of(c, leader);
+
+    if (target.is_on_probation && fitness_penalty(&target) > fitness_penalty(&present))
+        return error_set(error, LOOM_E_STATE,
+                         "cannot transfer leadership of group %u: '%s' reaches fewer members or "
+                         "sources than the leader. Run loomctl doctor",
+                         group, name);
     char at[11] = {RECONCILE_HOLD};
 
     le_put(le_put(at + 1, group, 2), to, 8);

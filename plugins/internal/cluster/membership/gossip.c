@@ -5,7 +5,7 @@
  *                cluster id[16] | u64 membership epoch |
  *                u16 n | n x (u16 group | u64 term)    the groups that it leads and can serve
  *                | u16 bytes | tagged fields (fields.h)
- *   flags:       1 the node is stopping or drained, 2 its data directory is empty
+ *   flags:       1 the node is stopping or drained, 2 its data directory is empty, 4 it is stopping
  *
  * After a split, the field GOSSIP_FIELD_DEPTHS has the sender's routes:
  *
@@ -26,6 +26,7 @@
 #define REMOVED_GRACE_MS 3000u
 #define FLAG_STOPPING 1u
 #define GOSSIP_EMPTY 2u
+#define GOSSIP_EXITING 4u
 #define GOSSIP_BYTES (64 + CLUSTER_GROUPS_MAX * 10)
 #define FIELDS_BYTES 4096u
 
@@ -57,7 +58,7 @@ static size_t write_gossip(struct cluster *c, char *at, size_t capacity)
     char *n_at;
     uint16_t n = 0;
 
-    pack_u8(&p, (uint8_t)flags);
+    pack_u8(&p, (uint8_t)(flags | (LOAD_RELAXED(c->stopping) ? GOSSIP_EXITING : 0)));
     pack_u16(&p, (uint16_t)c->protocol);
     pack_u8(&p, (uint8_t)bootstrap_state(c));
     pack_bytes(&p, c->id, 16);
@@ -118,6 +119,7 @@ static size_t write_fields(struct cluster *c, char at[FIELDS_BYTES])
 
     write_depths(&c->replica->map, &p);
     if (fault != 0) field_put(&p, GOSSIP_FIELD_FAULTS, slice_of(&fault, 1));
+    if (fitness_encode(c) != 0) field_put_number(&p, GOSSIP_FIELD_FITNESS, fitness_encode(c));
     ASSERT(!p.full);
     le_put(at, packed(&p).len, 2);
     return 2 + packed(&p).len;
@@ -216,9 +218,11 @@ int gossip_receive(struct cluster *c, struct peer *peer, struct loom_slice paylo
     peer->members_epoch = epoch;
     peer->protocol = protocol < peer->version ? protocol : peer->version;
     STORE_RELAXED(peer->stopping, (flags & FLAG_STOPPING) != 0);
+    STORE_RELAXED(peer->is_exiting, (flags & GOSSIP_EXITING) != 0);
     STORE_RELAXED(peer->pristine, (flags & GOSSIP_EMPTY) != 0);
     pthread_mutex_unlock(&c->lock);
     learn_faults(peer, field_value(fields, GOSSIP_FIELD_FAULTS));
+    fitness_receive(c, peer, field_number(fields, GOSSIP_FIELD_FITNESS, 0));
     bootstrap_vote_seen(c, peer);
     if (cluster_belongs(c) && peer_is_ours(c, peer) && !peer->removed) {
         learn_depths(&c->replica->map, field_value(fields, GOSSIP_FIELD_DEPTHS));

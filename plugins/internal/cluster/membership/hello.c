@@ -561,9 +561,6 @@ void hello_accept(struct cluster *c, struct peer *peer, uint64_t now_ms)
     peer->detector = (struct detector){0};
     detector_heartbeat(&peer->detector, now_ms);
     pthread_mutex_unlock(&c->lock);
-    pthread_mutex_lock(&peer->forward_lock);
-    peer->breaker = (struct breaker){0};
-    pthread_mutex_unlock(&peer->forward_lock);
     STORE_RELAXED(peer->suspected, false);
     peer->mismatched_dbs = peer->unsharded_dbs ^ store_unsharded(c->replica->store);
     peer_set_link(peer, PEER_LINKED);

@@ -69,8 +69,12 @@ static void view_node(const struct group *group, uint64_t id, enum plan_role rol
     node->domain = domain_of(c->reconciler, id);
     if (role == PLAN_LEARNER) node->catching = raft_catch_up(group->raft, id);
     if (role != PLAN_OUTSIDE) node->lacks_data = check_lacks_data(group, id);
+    if (id == c->replica->self) node->penalty = fitness_penalty(&c->fitness.own);
     if (!peer_is_present(peer)) return;
     node->linked = true;
+    node->penalty = fitness_penalty(&c->fitness.peers[peer->index]);
+    node->is_on_probation = c->fitness.peers[peer->index].is_on_probation;
+    node->is_fitter = fitness_is_fitter(c, peer);
     if (role == PLAN_OUTSIDE) return;
     const struct echo *echo = &group->member->lease.echoes[peer->index];
 
@@ -263,6 +267,9 @@ bool membership_tick(struct cluster *c, bool fresh, uint64_t now_ms)
 
         if (rebalance) STORE_RELAXED(change->hold_until_ms, 0);
         if (rebalance) change->unsteady_ms = 0;
+        /* A request that came too late must not move the group when this node next leads it. */
+        if (LOAD_RELAXED(change->requested_leader) != 0 && leader_of(c, i) != c->replica->self)
+            STORE_RELAXED(change->requested_leader, 0);
         if (fresh && !stopping) read_placement(c, i, &desired);
         n_moving -= is_moving(change);
         change->report = (struct report){0};

@@ -72,8 +72,11 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
         ret->n_groups += i != ret->membership_id;
         if (!ret->formed) continue;
         ret->awaits_keys |= check_awaits_keys(cluster_group_at(c, i));
-        if (cluster_is_led(c, i)) ret->ready |= i != ret->membership_id && !cluster_is_removed(c);
-        else if (n++ == 0) first = i;
+        bool is_led = cluster_is_led(c, i), is_data = i != ret->membership_id;
+
+        ret->ready |= is_led && is_data && !cluster_is_removed(c);
+        ret->n_unserved += !is_led && is_data;
+        if (!is_led && n++ == 0) first = i;
     }
     bool is_unconfirmed = LOAD_RELAXED(c->is_unconfirmed);
 
@@ -322,9 +325,6 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
         ret[at].memory_limit = LOAD_RELAXED(peer->memory_limit);
         ret[at].disk_fault = peer_disk_fault(peer);
         ret[at].phi = detector_phi(&peer->detector, now_ms);
-        pthread_mutex_lock(&c->peers[i].forward_lock);
-        ret[at].breaker = peer->breaker.state;
-        pthread_mutex_unlock(&c->peers[i].forward_lock);
         ret[at].forwarded = LOAD_RELAXED(peer->n_forwarded);
         if (at == n) n++;
     }
@@ -333,6 +333,7 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
         const struct members_node *member = members_find(c->members, ret[i].id);
 
         if (member != NULL) ret[i].labels = member->labels;
+        ret[i].is_breaker_open = !ret[i].self && !peer_reachable(peer_of_id(c, ret[i].id));
         ret[i].joining = state == MEMBER_JOINING || state == MEMBER_UNKNOWN;
         ret[i].leaving = state == MEMBER_LEAVING || state == MEMBER_REMOVED;
         for (uint32_t g = 0; g < replica_n_ids(c->replica); g++)

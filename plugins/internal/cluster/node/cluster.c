@@ -142,6 +142,7 @@ static uint64_t run_timers(struct cluster *c, uint64_t now_ms)
 
     peers_update_suspicion(c, now_ms);
     peers_count_disk_faults(c);
+    if (fitness_tick(c, now_ms)) __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
     bootstrap_tick(c, now_ms);
     addresses_tick(c, now_ms);
     protocol_tick(c, now_ms);

@@ -259,8 +259,8 @@ struct cluster_node {
     enum disk_fault disk_fault;
     /* Suspicion level from the phi accrual failure detector. */
     double phi;
-    uint32_t breaker;   /* Circuit breaker state: 0 closed, 1 open, 2 half-open. */
-    uint32_t n_member;  /* Number of groups of which the node is a member. */
+    bool is_breaker_open; /* True if the peer is disconnected or suspected. */
+    uint32_t n_member;    /* Number of groups of which the node is a member. */
     uint64_t lag;       /* The node's largest lag, in entries, in any group that this node leads. */
     uint64_t forwarded; /* Number of commands forwarded to the node. */
 };
@@ -292,6 +292,7 @@ struct cluster_view {
     uint32_t n_voters, n_voting;
     uint64_t generations;  /* In cache mode: how often this node has begun a group empty. */
     uint32_t n_leaderless; /* Number of groups without a reachable leader. */
+    uint32_t n_unserved;   /* Number of data groups among them. */
     char why[256]; /* Reason why there is no quorum, for -CLUSTERDOWN and the health checks. */
     char id_text[33];
     uint64_t epoch;

@@ -7,6 +7,7 @@
 #define PLUGINS_INTERNAL_CLUSTER_NODE_CLUSTER_PRIVATE_H
 
 #include "plugins/internal/cluster/membership/cluster_time.h"
+#include "plugins/internal/cluster/membership/fitness.h"
 #include "plugins/internal/cluster/node/cluster.h"
 #include "plugins/internal/cluster/placement/members.h"
 #include "plugins/internal/cluster/transport/message.h"
@@ -120,6 +121,7 @@ struct cluster {
     struct checks *checks;         /* Consistency checks (check.c). */
     struct read_report *read_report; /* READONLY reads to report to leaders (read_report.c). */
     struct cluster_time time;
+    struct fitness fitness;
     struct level_reports *level_reports; /* The members' levels (level_report.c). */
     struct broadcast_listener {
         /* NULL if the topic's module is not loaded. */

@@ -36,6 +36,8 @@ const char *plan_text(enum plan_step step)
         [PLAN_WAIT_READER_MEMORY] =
             "does not add a read replica whose memory limit is too small for all keys",
         [PLAN_WAIT_MEMORY] = "does not add a node whose limits are too small for the restored keys",
+        [PLAN_WAIT_FITNESS] =
+            "waits until the preferred leader has reached its peers and sources for a minute",
     };
 
     return texts[step];
@@ -197,7 +199,7 @@ static struct plan best_transfer_target(const struct plan_view *view,
         bool is_unwanted = desired != NULL && !plan_is_desired(desired, at->id);
 
         if (!is_transfer_target(view, at) || !at->may_lead || is_unwanted) continue;
-        uint64_t its_lag = at->lag + (at->has_backlog ? PREFERRED_LAG : 0);
+        uint64_t its_lag = at->lag + (at->has_backlog || at->is_on_probation ? PREFERRED_LAG : 0);
 
         if (at->responsive && its_lag < lag) {
             plan = (struct plan){PLAN_TRANSFER, at->id};
@@ -214,6 +216,22 @@ static bool is_ready_to_lead(const struct plan_node *node)
     return node->may_lead && node->responsive && node->lag <= PREFERRED_LAG && !node->has_backlog;
 }
 
+/* fittest_voter() returns the desired voter to which the leader should yield, or NULL. The order of
+ * the ring decides between equals, so that they share the groups. */
+static const struct plan_node *fittest_voter(const struct plan_view *view,
+                                             const struct plan_desired *desired)
+{
+    const struct plan_node *best = NULL;
+
+    for (uint32_t i = 0; i < desired->n; i++) {
+        const struct plan_node *at = plan_find(view, desired->ids[i]);
+
+        if (!is_transfer_target(view, at) || !at->is_fitter || !is_ready_to_lead(at)) continue;
+        if (best == NULL || at->penalty < best->penalty) best = at;
+    }
+    return best;
+}
+
 static struct plan plan_leader(const struct plan_view *view, const struct plan_desired *desired)
 {
     const struct plan_node *node = plan_find(view, desired->ids[0]);
@@ -225,6 +243,8 @@ static struct plan plan_leader(const struct plan_view *view, const struct plan_d
         if (plan.step == PLAN_DONE) plan.step = PLAN_WAIT_TRANSFER_TARGET;
     } else if (!is_transfer_target(view, node) || !is_ready_to_lead(node)) {
         plan.step = PLAN_WAIT_PREFERRED;
+    } else if (node->is_on_probation || node->penalty > plan_find(view, view->self)->penalty) {
+        plan.step = PLAN_WAIT_FITNESS;
     } else if (desired->leader_pinned || !view->steady) {
         plan.step = desired->leader_pinned ? PLAN_WAIT_OPERATOR : PLAN_WAIT_STEADY;
     }
@@ -297,6 +317,10 @@ struct plan plan_group(const struct plan_view *view, const struct plan_desired *
     if (is_transfer_target(view, plan_find(view, desired->requested_leader)))
         return (struct plan){PLAN_TRANSFER, desired->requested_leader};
     if (transfer.step == PLAN_TRANSFER) return transfer;
+    const struct plan_node *fittest = fittest_voter(view, desired);
+
+    /* Clients are failing, so this does not wait for the transfers of other groups. */
+    if (fittest != NULL) return (struct plan){PLAN_TRANSFER, fittest->id};
     if (desired->n == 0)
         return transfer.step != PLAN_DONE ? transfer : (struct plan){PLAN_WAIT_MEMBERSHIP, 0};
     if (view->changing) return (struct plan){PLAN_WAIT_COMMIT, 0};

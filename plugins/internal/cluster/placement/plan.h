@@ -5,6 +5,7 @@
  * The first rule that applies determines the step:
  *
  *   an operator or a shutdown displaces the leader   transfer leadership
+ *   a desired voter can do more than the leader      transfer leadership, even if it is pinned
  *   a voter's disk is permanently lost               remove it: it only enlarges the majority
  *   the group is too wide                            split it, once no learner is catching up
  *   a learner is not desired                         remove it
@@ -51,7 +52,10 @@ struct plan_node {
     bool may_lead; /* True if the node may lead: it is not stopping, drained or quarantined. */
     /* True if the node will never return: it was removed, or another node has taken its name. */
     bool lost;
-    uint32_t domain; /* The number of its failure domain (ring.h), or 0 if that is unknown. */
+    uint32_t penalty;     /* What the node cannot do as a leader (membership/fitness.h). */
+    bool is_fitter;       /* True if its penalty has been lower than the leader's for some time. */
+    bool is_on_probation; /* True if it has recently had a higher penalty than another node. */
+    uint32_t domain;      /* The number of its failure domain (ring.h), or 0 if that is unknown. */
 };
 
 struct plan_view { /* The state of a group as its leader sees it. */
@@ -107,6 +111,7 @@ enum plan_step {
     PLAN_WAIT_READER_MEMORY,
     PLAN_WAIT_MEMORY,
     PLAN_WAIT_DATA,
+    PLAN_WAIT_FITNESS,
     PLAN_STEPS
 };
 

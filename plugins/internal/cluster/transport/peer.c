@@ -5,7 +5,6 @@
 #include <stdio.h>
 
 #include "core/base/mem.h"
-#include "core/base/mutex.h"
 #include "plugins/internal/common/sm.h"
 
 #define HIGH_BYTES (16u << 20) /* High watermark of the send queue for one peer. */
@@ -15,10 +14,7 @@
 
 void peers_open_all(struct cluster *c)
 {
-    for (uint32_t i = 0; i < CLUSTER_NODES_MAX; i++) {
-        c->peers[i].index = i;
-        mutex_init_adaptive(&c->peers[i].forward_lock);
-    }
+    for (uint32_t i = 0; i < CLUSTER_NODES_MAX; i++) c->peers[i].index = i;
 }
 
 void peers_close_all(struct cluster *c)
@@ -27,7 +23,6 @@ void peers_close_all(struct cluster *c)
         link_out_free(c->peers[i].out);
         mem_free(MEM_OTHER, c->peers[i].acked);
         mem_free(MEM_OTHER, c->peers[i].log_ends);
-        pthread_mutex_destroy(&c->peers[i].forward_lock);
     }
     mem_free(MEM_OTHER, c->discovered);
     c->discovered = NULL;
@@ -67,7 +62,6 @@ struct peer *peer_find_or_add(struct cluster *c, uint64_t id, uint64_t now_ms)
         peer->members_epoch = peer->members_sent_ms = 0;
         peer->down_ms = now_ms;
         peer->detector = (struct detector){0};
-        peer->breaker = (struct breaker){0};
         __atomic_store_n(&peer->id, id, __ATOMIC_RELEASE);
         if (peer->index >= c->n_peers)
             __atomic_store_n(&c->n_peers, peer->index + 1, __ATOMIC_RELEASE);

@@ -4,7 +4,6 @@
 #define PLUGINS_INTERNAL_CLUSTER_TRANSPORT_PEER_H
 
 #include "plugins/internal/cluster/node/cluster.h"
-#include "plugins/internal/cluster/transport/breaker.h"
 #include "plugins/internal/cluster/transport/detector.h"
 #include "plugins/internal/wal/state/node.h"
 
@@ -32,7 +31,7 @@ struct peer_epochs {
 /* A peer is another node. Its index in cluster->peers never changes. The slot is reused for a
  * different node only after the peer has been disconnected for a long time and is not a member.
  * Thread: The cluster thread writes the struct. cluster->lock protects the peer's identity and its
- * detector, and forward_lock protects its breaker. */
+ * detector. */
 struct peer {
     uint32_t index;
     uint64_t id; /* Node id, or 0 if the slot is free. */
@@ -42,6 +41,7 @@ struct peer {
     uint16_t peer_port, client_port, sentinel_port;
     enum peer_link link; /* Connection state. Accessed with relaxed atomics. */
     bool stopping;       /* True if the peer announced that it is stopping. Relaxed atomic. */
+    bool is_exiting;     /* Like `stopping`, but false for a drained peer. Relaxed atomic. */
     bool suspected;      /* The failure detector's result at its last evaluation. Relaxed atomic. */
     /* True if the membership table listed the peer as removed when last checked. Relaxed atomic. */
     bool removed;
@@ -82,12 +82,10 @@ struct peer {
     struct log_end *log_ends;
     uint64_t log_ends_ms;
     struct detector detector;
-    struct breaker breaker;
     /* Latest ReadIndex round that the peer answered. read_agreed holds the groups in which it
      * confirmed this node's term. */
     uint64_t read_round;
     struct group_set read_agreed;
-    pthread_mutex_t forward_lock;
     uint64_t n_forwarded; /* Total number of commands forwarded to the peer. Relaxed atomic. */
 };
 

@@ -11,7 +11,7 @@ TestSuite(plan);
  *
  *   d down   q quiet: linked, and no answer   u unwilling   x lost   b a little behind   B far behind
  *   r catches up   f has caught up   a was given up catching up   p has many entries to apply
- *   e has no usable data */
+ *   e has no usable data   i, I has a penalty of 1, 2   F is fitter than the leader   P is on probation */
 static struct plan_view view_of(const char *nodes, const char *flags)
 {
     struct plan_view view = {.self = 1,
@@ -34,6 +34,9 @@ static struct plan_view view_of(const char *nodes, const char *flags)
         if (*at == 'u') node->may_lead = false;
         if (*at == 'e') node->lacks_data = true;
         if (*at == 'p') node->has_backlog = true;
+        if (*at == 'i' || *at == 'I') node->penalty = *at == 'i' ? 1 : 2;
+        if (*at == 'F') node->is_fitter = true;
+        if (*at == 'P') node->is_on_probation = true;
         if (*at == 'x') node->lost = true;
         if (*at == 'b' || *at == 'B') node->lag = *at == 'b' ? 5 : 1000;
         if (*at == 'r') node->catching = RAFT_CATCH_UP_RUNNING;
@@ -104,6 +107,18 @@ static const struct {
     {"1v 2vp 3vd", "", "resign", PLAN_TRANSFER, 2},
     {"1v 2vu 3v", "213", "", PLAN_WAIT_PREFERRED, 2},
     {"1v 2v 3o", "213", "", PLAN_ADD, 3},
+    /* Some nodes can do less than others. */
+    {"1vi 2v 3v", "123", "", PLAN_DONE, 0},
+    {"1vi 2vi 3vF", "123", "held busy changing", PLAN_TRANSFER, 3},
+    {"1vi 2vF 3vF", "132", "", PLAN_TRANSFER, 3},
+    {"1vI 2viF 3vF", "123", "", PLAN_TRANSFER, 3},
+    {"1vi 2vFB 3vFu", "123", "", PLAN_DONE, 0},
+    {"1vi 2vi 3vi 4vF", "123", "", PLAN_REMOVE, 4},
+    {"1v 2vi 3v", "213", "", PLAN_WAIT_FITNESS, 2},
+    {"1v 2vP 3v", "213", "", PLAN_WAIT_FITNESS, 2},
+    {"1vi 2vi 3vd", "213", "", PLAN_TRANSFER, 2},
+    {"1v 2viP 3vb", "123", "resign", PLAN_TRANSFER, 3},
+    {"1v 2viP 3vd", "123", "resign", PLAN_TRANSFER, 2},
     /* operators, and a node that stops */
     {"1v 2v 3vu", "123", "asked", PLAN_TRANSFER, 3},
     {"1v 2v 3sr", "123", "asked", PLAN_WAIT_CATCH_UP, 3},

@@ -69,10 +69,7 @@ static int opened(struct replica_kit *kit)
     cr_assert_eq(reconciler_open(c, &kit->error), 0);
     pthread_mutex_init(&c->lock, NULL);
     belong(c, &kit->error);
-    for (uint32_t i = 0; i < CLUSTER_NODES_MAX; i++) {
-        c->peers[i].index = i;
-        pthread_mutex_init(&c->peers[i].forward_lock, NULL);
-    }
+    peers_open_all(c);
     c->n_peers = 1;
     c->peers[0].out = link_out_new(64u << 20);
     link_out_open(c->peers[0].out);
