@@ -131,7 +131,7 @@ static void begin_operation(struct thread *thread, uint32_t key)
 void client_step(struct thread *thread)
 {
     if (n_operations + 3 > OPERATIONS_MAX) report_wrong("the history is full: raise OPERATIONS_MAX");
-    if (thread->n_pending > 64 || n_operations + 3 > OPERATIONS_MAX || draw(12) != 0) return;
+    if (sim.is_idle || thread->n_pending > 64 || n_operations + 3 > OPERATIONS_MAX || draw(12) != 0) return;
     for (uint32_t n = 1 + draw(3), key = draw(N_KEYS); n > 0; n--)
         begin_operation(thread, draw(2) ? key : draw(N_KEYS));
     cache_queue_flush(thread->queue, clock_unix_ms());

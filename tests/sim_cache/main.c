@@ -1,6 +1,7 @@
-/* Usage: sim_cache FROM [TO] [-1]
+/* Usage: sim_cache [-n NODES] FROM [TO] [-1]
  *
- * This program simulates a cluster in cache mode for each seed. With -1, it does not repeat the first seed. */
+ * This program simulates a cluster in cache mode for each seed. With -1, it does not repeat the first seed. With -n,
+ * it runs a large cluster with few faults instead, and checks its packets while it is idle. */
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -542,6 +543,81 @@ static void run_seed(uint64_t seed)
     for (uint32_t i = 0; i < sim.n_nodes; i++) node_end(&sim.nodes[i], false);
 }
 
+/* ---- a large cluster --------------------------------------------------------------------------------------------- */
+
+/* count_idle_packets() expects three packets for each pair of nodes and each interval, and no gap in any lease. */
+static void count_idle_packets(void)
+{
+    uint32_t n = sim.n_nodes, limit = n >= 20 ? 9 * (n - 1) / 2 : 90;
+
+    sim.is_idle = true;
+    run_for(LEASE_MS);
+    sim.n_packets = 0;
+    for (uint32_t ms = 0; ms < 6000; ms += STEP_MS)
+        if (step() < N_GROUPS) report_wrong("a lease of an idle cluster has expired");
+    printf("       an idle node sends %" PRIu64 " packets per second\n", sim.n_packets / 6 / n);
+    if (sim.n_packets / 6 / n > limit) report_wrong("an idle node sends more than %u packets per second", limit);
+}
+
+static bool all_route_around(const struct node *lost, uint32_t group)
+{
+    for (const struct node *node = sim.nodes; node < sim.nodes + sim.n_nodes; node++) {
+        if (node == lost) continue;
+        uint64_t id = leader_of(node->cluster, group);
+
+        if (id == 0 || id == lost->cache->replica->self) return false;
+    }
+    return true;
+}
+
+/* pause_owner() expects a successor when the grants have expired. A coordinator must be replaced first. */
+static void pause_owner(uint32_t group)
+{
+    struct node *owner = sim.nodes;
+    uint64_t start_ms = sim.now_ms;
+
+    for (struct node *node = sim.nodes; node < sim.nodes + sim.n_nodes; node++)
+        if (node_may_use(node, group)) owner = node;
+    uint64_t limit_ms = owner->cache->leases[N_GROUPS].is_wanted ? RESUME_MS : LEASE_MS * 5 / 4 + 200;
+
+    owner->paused_until_ms = start_ms + RESUME_MS;
+    while (sim.wrong[0] == '\0' && !all_route_around(owner, group)) {
+        step();
+        if (sim.now_ms > start_ms + limit_ms)
+            report_wrong("a paused owner is not replaced in %" PRIu64 " ms", limit_ms);
+    }
+    printf("       a paused owner is replaced after %" PRIu64 " ms\n", sim.now_ms - start_ms);
+    run_for(owner->paused_until_ms - sim.now_ms);
+}
+
+static void run_large(uint64_t seed, uint32_t n_nodes)
+{
+    memset(&sim, 0, sizeof sim);
+    random_seed(&sim.random, seed);
+    sim.now_ms = 10000;
+    sim.n_nodes = n_nodes;
+    clients_reset();
+    settings_sim_init(&sim.settings, seed, report_settings);
+    for (uint32_t i = 0; i < n_nodes; i++) {
+        snprintf(sim.nodes[i].name, sizeof sim.nodes[i].name, "n%u-%u", i, draw(1000));
+        sim.nodes[i].rate_percent = 100;
+    }
+    for (struct node *node = sim.nodes; node < sim.nodes + n_nodes; node++) {
+        node_discover(node, (UINT64_C(1) << n_nodes) - 1);
+        node_boot(node);
+    }
+    settle("its start");
+    count_idle_packets();
+    pause_owner(draw(N_GROUPS));
+    sim.is_idle = false;
+    settle("a pause");
+    node_end(&sim.nodes[draw(n_nodes)], false);
+    settle("the loss of a node");
+    for (uint32_t i = 0; i < n_nodes; i++) node_end(&sim.nodes[i], false);
+}
+
+static void run_any(uint64_t seed, uint32_t n_nodes) { n_nodes != 0 ? run_large(seed, n_nodes) : run_seed(seed); }
+
 int main(int argc, char **argv)
 {
     static const char *const names[COUNTS] = {"reads with a value",
@@ -558,6 +634,13 @@ int main(int argc, char **argv)
                                               "edits of settings",
                                               "permanently broken links",
                                               "flapping links"};
+    uint32_t n_nodes = argc > 2 && strcmp(argv[1], "-n") == 0 ? (uint32_t)atoi(argv[2]) : 0;
+
+    if (n_nodes != 0) argc -= 2, argv += 2;
+    if (n_nodes != 0 && (n_nodes < 3 || n_nodes > NODES_MAX)) {
+        fprintf(stderr, "sim_cache: -n expects a number from 3 to %u\n", NODES_MAX);
+        return 2;
+    }
     bool repeats = strcmp(argv[argc - 1], "-1") != 0;
     uint64_t from = argc > 1 ? strtoull(argv[1], NULL, 10) : 1, counts[COUNTS] = {0}, n_bad = 0, all_ms = 0;
     uint64_t to = argc - !repeats > 2 ? strtoull(argv[2], NULL, 10) : from;
@@ -569,10 +652,10 @@ int main(int argc, char **argv)
     clock_simulate(node_clock_us, NULL, UINT64_C(1700000000000000));
     random_simulate(&sim.random);
     for (uint64_t seed = from; seed <= to; seed++) {
-        run_seed(seed);
+        run_any(seed, n_nodes);
         uint64_t digest = sim.digest;
 
-        if (repeats && seed == from && sim.wrong[0] == '\0') run_seed(seed);
+        if (repeats && seed == from && sim.wrong[0] == '\0') run_any(seed, n_nodes);
         if (sim.digest != digest) report_wrong("the same seed went another way");
         printf("%s seed %" PRIu64 ": %u nodes, lists of kind %u\n", sim.wrong[0] ? "not ok" : "ok    ", seed,
                sim.n_nodes, (unsigned)(seed % LISTS));

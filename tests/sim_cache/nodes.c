@@ -31,8 +31,8 @@ static void close_end(struct node *node, struct end *end)
 /* knows_address() returns true if the cluster bus of a node would connect to the other node. */
 static bool knows_address(const struct node *node, const struct node *other)
 {
-    struct cluster_target targets[2 * N_NODES]; /* A node has at most two names in one cluster. */
-    size_t n = cluster_targets(node->cluster, targets, 2 * N_NODES);
+    struct cluster_target targets[2 * NODES_MAX]; /* A node has at most two names in one cluster. */
+    size_t n = cluster_targets(node->cluster, targets, 2 * NODES_MAX);
 
     for (size_t i = 0; i < n; i++)
         if (strcmp(targets[i].host, other->name) == 0) return true;
@@ -70,6 +70,7 @@ static void send_bytes(struct node *node, uint32_t to)
 
     for (size_t n; own->is_open && (n = link_take(cluster_out(node->cluster, own->peer), at, sizeof at)) > 0;) {
         if (!other->is_open) continue;
+        sim.n_packets++;
         struct packet *packet = mem_alloc(MEM_OTHER, sizeof *packet + n), **last = &other->arriving;
 
         *packet = (struct packet){.due_ms = sim.now_ms + (draw(200) == 0 ? draw(100) : draw(8)), .bytes = n};
@@ -108,9 +109,9 @@ static void receive_bytes(struct node *node, uint32_t from)
 
 /* ---- nodes ------------------------------------------------------------------------------------------------------- */
 
-void node_discover(struct node *node, uint32_t listed)
+void node_discover(struct node *node, uint64_t listed)
 {
-    struct cluster_target targets[N_NODES] = {0};
+    struct cluster_target targets[NODES_MAX] = {0};
     uint32_t n = 0;
 
     sim.counts[COUNT_NEW_LISTS] += node->listed != 0 && node->listed != listed;

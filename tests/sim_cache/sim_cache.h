@@ -7,7 +7,8 @@
 #include "plugins/internal/cluster/cache/cache_private.h"
 #include "tests/kit/settings_sim.h"
 
-#define N_NODES 7u
+#define N_NODES 7u    /* This is the most that a seed draws. */
+#define NODES_MAX 33u /* This is the limit of the option -n. */
 #define N_GROUPS 8u
 #define N_THREADS 2u
 #define N_KEYS 12u
@@ -43,13 +44,13 @@ struct node {
     char name[16];
     bool is_up, is_woken;
     uint32_t rate_percent;
-    uint32_t listed; /* The bits of the nodes that discovery reports to this node. */
+    uint64_t listed; /* The bits of the nodes that discovery reports to this node. */
     uint64_t paused_until_ms, next_ms;
     struct store *store;
     struct cache_mode *cache;
     struct cluster *cluster;
     struct thread threads[N_THREADS];
-    struct end ends[N_NODES];
+    struct end ends[NODES_MAX];
     struct settings_sim_node settings;
     uint64_t record_id; /* The settings record in its table at the last step. */
 };
@@ -86,17 +87,18 @@ extern struct simulation {
     uint64_t now_ms;
     uint32_t n_nodes, n_joined;
     enum lists lists;
+    bool is_idle;          /* True while the clients send nothing. */
     bool has_common_nodes; /* See change_list(). */
-    struct node nodes[N_NODES], *current;
-    uint64_t cut_until_ms[N_NODES][N_NODES]; /* No packet travels from the first node to the second until then. */
-    uint64_t written_ms[N_KEYS];             /* The start of the last acknowledged write of each key. */
+    struct node nodes[NODES_MAX], *current;
+    uint64_t cut_until_ms[NODES_MAX][NODES_MAX]; /* No packet travels from the first node to the second until then. */
+    uint64_t written_ms[N_KEYS];                 /* The start of the last acknowledged write of each key. */
     struct settings_sim settings;
     struct committed_record { /* The newest settings record that a coordinator has marked as committed. */
         uint64_t cluster;
         struct cache_version table;
         uint64_t version, id;
     } committed;
-    uint64_t counts[COUNTS], digest;
+    uint64_t counts[COUNTS], digest, n_packets;
     char wrong[300];
 } sim;
 
@@ -114,7 +116,7 @@ void links_flap(void);
 uint64_t node_clock_us(void *unused);
 void node_boot(struct node *node);
 /* node_discover() gives a node the current names of the listed nodes. */
-void node_discover(struct node *node, uint32_t listed);
+void node_discover(struct node *node, uint64_t listed);
 void node_end(struct node *node, bool is_graceful);
 void nodes_step(void);
 /* node_may_use() returns true if the node would now execute a command of the group. */

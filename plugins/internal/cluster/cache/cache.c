@@ -116,8 +116,11 @@ static void suspect_silent_peers(struct cache_mode *cache, uint64_t now_ms)
 static void run_cache_timers(struct cache_mode *cache, uint64_t now_ms)
 {
     if (now_ms > cache->ran_ms + cache->lease_ms / 2) cache->resumed_ms = now_ms;
+    uint8_t busy = cache->nodes[CACHE_SELF].busy;
+
     /* A longer gap means that the whole process was paused. */
     cache_watch_threads(cache, now_ms - cache->ran_ms < TICK_MS ? now_ms - cache->ran_ms : TICK_MS);
+    if (busy != cache->nodes[CACHE_SELF].busy) cache_announce_soon(cache);
     cache->ran_ms = now_ms;
     cache->next_tick_ms = now_ms + TICK_MS;
     addresses_tick(cache->cluster, now_ms);
@@ -156,6 +159,7 @@ uint64_t cache_run_once(struct cluster *c, uint64_t now_ms)
     if (now_ms >= cache->next_tick_ms ||
         (now_ms >= cache->next_heartbeat_ms && now_ms > cache->ran_ms))
         run_cache_timers(cache, now_ms);
+    cache_send_owed_heartbeats(cache, now_ms);
     bool retries = any_queue_retries(cache) || LOAD_RELAXED(cache->needs_clearing);
     uint64_t next_ms = cache->next_tick_ms;
 

@@ -92,6 +92,8 @@ struct cache_node {
     uint64_t agreed_until_ms;    /* Until then, a reply with the same voters counts. */
     uint8_t flags, agreed_flags; /* They are from the last heartbeat, and from that reply. */
     bool is_voter;
+    bool is_due;         /* True if the node gets the next heartbeat. */
+    uint64_t replied_ms; /* The last time at which the node got a heartbeat with its grants. */
     uint8_t busy;  /* 1 plus the kind of the unit that stalls a thread, or 0 (relaxed atomic). */
     bool omits_us; /* True if the node's discovery list does not name this node. */
     bool must_reconnect; /* True if a reply for the node could not be queued (relaxed atomic). */
@@ -255,6 +257,7 @@ struct cache_mode {
     uint64_t confirmed_ms; /* The time at which a majority had the current voters, or 0. */
     uint64_t next_heartbeat_ms, next_table_request_ms, next_metadata_request_ms, next_retry_ms;
     uint64_t announced_metadata, announced_record_id;
+    bool owes_heartbeat;           /* True if some node is due. */
     uint64_t n_cleared, n_resumed; /* Numbers of new and of continued generations (atomic). */
 };
 
@@ -308,6 +311,8 @@ void cache_forget_votes(struct cache_mode *cache);
 /* ---- heartbeat.c: the cluster thread --------------------------------------------------------- */
 
 void cache_send_heartbeat(struct cache_mode *cache, uint64_t now_ms);
+/* cache_send_owed_heartbeats() adds a heartbeat to the grants that were just queued. */
+void cache_send_owed_heartbeats(struct cache_mode *cache, uint64_t now_ms);
 /* These functions return false if the message is malformed. */
 bool cache_receive_heartbeat(struct cache_mode *cache, struct peer *peer, struct unpack *u,
                              uint64_t now_ms);

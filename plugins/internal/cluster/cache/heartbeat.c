@@ -11,13 +11,21 @@
  *              u8 has drained | u16 n | n x (u16 granted lease | u64 series)
  *   version    u64 term | u64 serial
  *
- * Later releases may add fields at the end. */
+ * Later releases may add fields at the end.
+ *
+ * Of two nodes, the one with the higher id sends its heartbeat together with its grants, instead of
+ * on its own timer. Both leases are thus renewed with three packets instead of four, and TCP needs
+ * half as many acknowledgments. */
+#include <sys/param.h>
+
 #include "plugins/internal/cluster/cache/cache_private.h"
 #include "plugins/internal/cluster/membership/membership.h"
 
 #define MESSAGE_BYTES (128u + 10u * CACHE_LEASES_MAX)
 #define HEARTBEATS_PER_LEASE 8u
 #define INTERVAL_MAX_MS 250u
+/* The interval grows from this number of nodes on, and has doubled at twice as many. */
+#define SMALL_NODES 10u
 #define INTERVAL_ASKING_MS 40u /* This interval applies while a wanted lease is not held. */
 /* A node asks again for a newer table or for newer metadata after these times. */
 #define TABLE_REQUEST_MS 20u
@@ -74,42 +82,85 @@ static bool unpack_leases(const struct cache_mode *cache, struct unpack *u, bool
     return !u->bad;
 }
 
-void cache_send_heartbeat(struct cache_mode *cache, uint64_t now_ms)
+/* idle_interval_ms() grows with the cluster, because every node sends to every other. */
+static uint64_t idle_interval_ms(const struct cache_mode *cache)
+{
+    uint64_t shortest_ms = MIN(cache->lease_ms / HEARTBEATS_PER_LEASE, INTERVAL_MAX_MS);
+
+    return shortest_ms * MIN(MAX(cache->table.n_members, SMALL_NODES), 2 * SMALL_NODES) /
+           SMALL_NODES;
+}
+
+/* describe_self() fills in the next heartbeat. It returns true if this node lacks a lease that it
+ * could get. */
+static bool describe_self(struct cache_mode *cache, uint64_t now_ms, struct cache_heartbeat *h)
 {
     const struct cache_node *self = &cache->nodes[CACHE_SELF];
-    struct cache_heartbeat h = {.process = self->process,
-                                .sequence = ++cache->sequence,
-                                .sent_ms = now_ms,
-                                .term = cache->term,
-                                .metadata_version = cache->announced_metadata,
-                                .record_id = cache->announced_record_id,
-                                .version = cache->table.version,
-                                .voters_version = cache->table.voters_version,
-                                .flags = self->flags,
-                                .busy = self->busy};
-    uint64_t interval_ms = cache->lease_ms / HEARTBEATS_PER_LEASE;
-    struct cache_grants grants;
-    char at[MESSAGE_BYTES];
-    struct pack p = pack_into(at, sizeof at);
+    bool is_asking = false;
 
-    memcpy(h.cluster_id, cache->table.cluster_id, sizeof h.cluster_id);
-    if (interval_ms > INTERVAL_MAX_MS) interval_ms = INTERVAL_MAX_MS;
+    *h = (struct cache_heartbeat){.process = self->process,
+                                  .sequence = ++cache->sequence,
+                                  .sent_ms = now_ms,
+                                  .term = cache->term,
+                                  .metadata_version = cache->announced_metadata,
+                                  .record_id = cache->announced_record_id,
+                                  .version = cache->table.version,
+                                  .voters_version = cache->table.voters_version,
+                                  .flags = self->flags,
+                                  .busy = self->busy};
+    memcpy(h->cluster_id, cache->table.cluster_id, sizeof h->cluster_id);
     for (uint32_t i = 0; i <= cache->n_groups; i++) {
         const struct cache_lease *lease = &cache->leases[i];
 
-        h.wants[i] = lease->is_wanted;
-        if (now_ms < lease->until_ms) h.generations[i] = lease->generation;
-        else if (lease->is_wanted && cache->problem[0] == '\0' && interval_ms > INTERVAL_ASKING_MS)
-            interval_ms = INTERVAL_ASKING_MS;
+        h->wants[i] = lease->is_wanted;
+        if (now_ms < lease->until_ms) h->generations[i] = lease->generation;
+        else is_asking |= lease->is_wanted && cache->problem[0] == '\0';
     }
-    cache->next_heartbeat_ms = now_ms + interval_ms;
+    return is_asking;
+}
+
+/* send_heartbeat() sends a heartbeat to the peers that are marked as due. */
+static void send_heartbeat(struct cache_mode *cache, const struct cache_heartbeat *h)
+{
+    char at[MESSAGE_BYTES];
+    struct pack p = pack_into(at, sizeof at);
+
     pack_u8(&p, CACHE_HEARTBEAT);
-    pack_fields(&p, heartbeat_fields, &h);
-    pack_leases(cache, &p, h.wants, h.generations);
+    pack_fields(&p, heartbeat_fields, h);
+    pack_leases(cache, &p, h->wants, h->generations);
     if (fitness_encode(cache->cluster) != 0) pack_u64(&p, fitness_encode(cache->cluster));
-    peers_send_control_all(cache->cluster, LINK_GOSSIP, packed(&p));
+    for (uint32_t i = 0; i < cluster_n_peers(cache->cluster); i++) {
+        if (!cache->nodes[i].is_due) continue;
+        cache->nodes[i].is_due = false;
+        peer_send_control(&cache->cluster->peers[i], LINK_GOSSIP, packed(&p));
+    }
+    cache->owes_heartbeat = false;
+}
+
+void cache_send_heartbeat(struct cache_mode *cache, uint64_t now_ms)
+{
+    struct cache_heartbeat h;
+    struct cache_grants grants;
+    bool is_asking = describe_self(cache, now_ms, &h);
+    bool is_urgent = is_asking || cache->next_heartbeat_ms == 0;
+    uint64_t interval_ms = idle_interval_ms(cache);
+
+    for (struct cache_node *node = cache->nodes; node < cache->nodes + CACHE_SELF; node++)
+        node->is_due |= is_urgent || now_ms >= node->replied_ms + interval_ms * 5 / 4;
+    cache->next_heartbeat_ms =
+        now_ms + (is_asking ? MIN(interval_ms, INTERVAL_ASKING_MS) : interval_ms);
+    send_heartbeat(cache, &h);
     cache_grant(cache, &h, now_ms, &grants);
     cache_count_grants(cache, CACHE_SELF, &grants, now_ms);
+}
+
+void cache_send_owed_heartbeats(struct cache_mode *cache, uint64_t now_ms)
+{
+    struct cache_heartbeat h;
+
+    if (!cache->owes_heartbeat) return;
+    describe_self(cache, now_ms, &h);
+    send_heartbeat(cache, &h);
 }
 
 /* record_sender() updates the state of a peer. The grants of its previous process no longer count,
@@ -160,6 +211,7 @@ static void request_newer(struct peer *peer, uint8_t type, uint64_t *next_ms, ui
 bool cache_receive_heartbeat(struct cache_mode *cache, struct peer *peer, struct unpack *u,
                              uint64_t now_ms)
 {
+    struct cache_node *node = &cache->nodes[peer->index];
     struct cache_heartbeat h = {0};
     struct cache_grants grants;
     char at[MESSAGE_BYTES];
@@ -170,6 +222,10 @@ bool cache_receive_heartbeat(struct cache_mode *cache, struct peer *peer, struct
     record_sender(cache, peer, &h, now_ms);
     fitness_receive(cache->cluster, peer, unpack_left(u) >= 8 ? unpack_u64(u) : 0);
     STORE_RELAXED(peer->is_exiting, (h.flags & CACHE_STOPPING) != 0);
+    if (peer->id < cache->replica->self && now_ms >= node->replied_ms + INTERVAL_ASKING_MS) {
+        node->replied_ms = now_ms;
+        cache->owes_heartbeat = node->is_due = true;
+    }
     if (cache_prefers_table(cache, h.cluster_id, h.version, h.flags))
         request_newer(peer, CACHE_GET_TABLE, &cache->next_table_request_ms, now_ms,
                       TABLE_REQUEST_MS);
@@ -183,8 +239,7 @@ bool cache_receive_heartbeat(struct cache_mode *cache, struct peer *peer, struct
         cache->cluster->discovered != NULL &&
         !targets_include(cache->cluster, peer->id, peer->name, peer->host, peer->peer_port);
     grants.has_drained =
-        (h.flags & CACHE_STOPPING) &&
-        __atomic_load_n(&cache->nodes[peer->index].n_batches, __ATOMIC_SEQ_CST) == 0;
+        (h.flags & CACHE_STOPPING) && __atomic_load_n(&node->n_batches, __ATOMIC_SEQ_CST) == 0;
     pack_u8(&p, CACHE_GRANTS);
     pack_fields(&p, grants_fields, &grants);
     pack_leases(cache, &p, NULL, grants.series);

@@ -93,6 +93,20 @@ static bool may_resume(const struct cache_mode *cache, const struct cache_lease 
     return lease->voters_id == cache->table.voters_id && has_quorum(cache, lease, until_ms, true);
 }
 
+/* quorum_until_ms() returns the latest time after after_ms until which a majority has granted the
+ * lease, or 0. The voters are asked at different times, so their grants end at different times. */
+static uint64_t quorum_until_ms(const struct cache_mode *cache, const struct cache_lease *lease,
+                                uint64_t after_ms)
+{
+    uint64_t until_ms = 0;
+
+    if (!has_quorum(cache, lease, after_ms + 1, false)) return 0;
+    for (const struct cache_vote *vote = lease->votes; vote < lease->votes + CACHE_NODES; vote++)
+        if (vote->until_ms > after_ms && has_quorum(cache, lease, vote->until_ms, false))
+            after_ms = until_ms = vote->until_ms;
+    return until_ms;
+}
+
 static void begin_lease(struct cache_mode *cache, uint32_t group, uint64_t until_ms)
 {
     struct cache_lease *lease = &cache->leases[group];
@@ -128,14 +142,17 @@ void cache_count_grants(struct cache_mode *cache, uint32_t node, const struct ca
         vote->until_ms = until_ms;
         vote->series = grants->series[i];
         if (is_valid) vote->held_series = vote->series;
-        if (!has_quorum(cache, lease, until_ms, false)) continue;
-        if (i == cache->n_groups && cache->confirmed_ms == 0) cache->confirmed_ms = now_ms;
-        if (until_ms <= lease->until_ms) continue;
+        if (i == cache->n_groups && cache->confirmed_ms == 0 &&
+            has_quorum(cache, lease, now_ms + 1, false))
+            cache->confirmed_ms = now_ms;
+        uint64_t end_ms = quorum_until_ms(cache, lease, is_valid ? lease->until_ms : now_ms);
+
+        if (end_ms == 0) continue;
         if (!is_valid && i < cache->n_groups &&
             cache->announced_record_id != settings_record_id(&cache->table.record))
             continue;
-        if (!is_valid) begin_lease(cache, i, until_ms);
-        lease->until_ms = until_ms;
+        if (!is_valid) begin_lease(cache, i, end_ms);
+        lease->until_ms = end_ms;
         lease->voters_id = cache->table.voters_id;
         cache_publish_lease(cache, i);
     }
