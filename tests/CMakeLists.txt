@@ -239,6 +239,10 @@ endforeach()
 foreach(simulator sim sim_cache) # Five seeds cover every type of run.
     loom_test(${simulator}.slow slow 600 ${here}/sim/seeds $<TARGET_FILE:${simulator}> 4 5)
 endforeach()
+if(NOT LOOM_SANITIZE) # These runs bound the packets of a large idle cluster.
+    loom_test(sim_cache.idle quick 600 sim_cache -n 21 1 -1)
+    loom_test(sim.idle slow 600 sim -n 21 1 -1)
+endif()
 
 if(NOT LOOM_UNITY AND NOT LOOM_SANITIZE) # These checks read the symbols of each source file's object.
     loom_test(arch_calls "static;quick" 60 ${here}/arch/calls.py ${PROJECT_BINARY_DIR})

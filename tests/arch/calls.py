@@ -27,7 +27,7 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
     ("wal", "standalone replica"),
     ("cluster/raft", "valid engine_log engine_state engine_replication engine_election engine_membership engine"),
     ("cluster/placement", "ring level plan members_codec members"),
-    ("cluster/transport", "message link detector peer_check peer"),
+    ("cluster/transport", "message link detector peer_check peer cadence"),
     ("cluster/group", "entry_cache membership_table forward_sessions member_post reads member_ready read_report "
                       "follower member_write split_data split member_apply member_advance member"),
     ("cluster/check", "digest check_voters check_evidence check_quarantine check_memory check_missing check_vote "

@@ -4,7 +4,7 @@
  *
  * -v prints every fault, command and log line. The first seed is run twice, and both runs must be equal; -1 omits
  * that. -z skips the seeds that have neither zones nor read replicas. -n runs a cluster of up to 128 nodes, briefly and
- * with few faults, and counts its messages while it is idle.
+ * with few faults, and then checks it while it is idle (idle.c).
  *
  * It prints each failure with its seed, which is enough to reproduce the failure. The last lines count the rare
  * cases, and give the simulated seconds of the seeds that passed, and "N passed, N failed".
@@ -103,14 +103,6 @@ static void say(uint64_t seed, const struct sim_setup *setup, const struct sim_r
     fflush(stdout);
 }
 
-/* The clients stop two seconds before the end, so the last second is idle. */
-static void count_idle_message(struct sim *sim, uint32_t node, uint32_t from, uint8_t kind, uint16_t stream,
-                               const void *at, size_t bytes)
-{
-    (void)node, (void)from, (void)kind, (void)stream, (void)at, (void)bytes;
-    sim->result->idle_messages += sim->now_us < sim->end_us && sim->now_us + 1000000 >= sim->end_us;
-}
-
 /* A Lua engine that an earlier seed has left behind would change which allocation fails. */
 static void run_afresh(const struct sim_setup *setup, struct sim_result *ret)
 {
@@ -147,7 +139,6 @@ int main(int argc, char **argv)
             continue;
         }
         setup.verbose = verbose;
-        if (n_nodes != 0) setup.heard = count_idle_message;
         run_afresh(&setup, &result);
         if (repeats && seed == from && result.wrong[0] == 0) {
             run_afresh(&setup, &again);
@@ -157,7 +148,10 @@ int main(int argc, char **argv)
         }
         say(seed, &setup, &result);
         if (n_nodes != 0)
-            printf("       each idle node receives %" PRIu64 " messages per second\n", result.idle_messages / n_nodes);
+            printf("       an idle node sends %" PRIu64
+                   " packets per second; a paused leader is replaced after %" PRIu64
+                   " ms on average, and suspected by all within %" PRIu64 " ms\n",
+                   result.idle_packets, result.failover_ms, result.suspected_ms);
         n_bad += result.wrong[0] != 0;
         if (result.wrong[0] == 0) held_ms += result.now_ms;
         for (int i = 0; i < SIM_COUNTS; i++) counts[i] += result.counts[i];

@@ -126,6 +126,7 @@ static void send_to(struct sim_node *node, uint32_t other)
         uint64_t delay_us = 50 + sim_below(sim, 400), now_us = sim->now_us;
 
         if (bytes == 0) return;
+        sim->result->packets++;
         char *at = memcpy(malloc(bytes), capacity, bytes);
 
         if (sim_below(sim, 100) == 0) delay_us += sim_below(sim, 30000);

@@ -497,6 +497,7 @@ void sim_run(const struct sim_setup *setup, struct sim_result *ret)
     splits_init(sim);
     run(sim);
     if (ret->wrong[0] == 0) clients_check(sim);
+    if (ret->wrong[0] == 0 && setup->idles) idle_check(sim);
     if (ret->wrong[0] == 0 && setup->n_zones > 0) zones_lose_one(sim);
     ret->counts[COUNT_SETTINGS_OK] = sim->settings.n_ok;
     ret->counts[COUNT_SETTINGS_REFUSED] = sim->settings.n_refused;
@@ -550,6 +551,7 @@ struct sim_setup sim_setup_large(uint64_t seed, uint32_t n_nodes)
                               .n_zones = 3,
                               .n_keys = 256,
                               .turn_every_us = 5000,
+                              .idles = true,
                               .run_ms = 5000,
                               .calm_ms = 9000,
                               .faults = {.crash = 30, .cut = 30}};

@@ -60,6 +60,7 @@ struct sim_setup {
     bool changes_settings; /* True to run the protocol of the cluster-wide settings, and to change them. */
     enum sim_link link;
     bool lease;
+    bool idles; /* True to end with the checks of idle.c. */
     bool verbose;
     struct sim_faults faults;
     /* This optional hook runs when a message arrives, before the node processes it. sim_private.h defines struct
@@ -108,7 +109,9 @@ struct sim_result {
     uint64_t operations, answered, unknown, failed; /* Counts of client operations. */
     uint64_t retries; /* Number of those operations that were unsuccessful attempts of a LOOM.ONCE. */
     uint64_t starts, crashes, kills, pauses, cuts, elections, forwards, transfers, reads_index, reads_lease;
-    uint64_t snapshots, uncertain, moves, idle_messages;
+    uint64_t snapshots, uncertain, moves;
+    /* A packet is one write to a connection. idle.c measures the rate of one node, and the times after a pause. */
+    uint64_t packets, idle_packets, failover_ms, suspected_ms;
     uint64_t evicted, expired; /* Numbers of keys, summed over all nodes. */
     uint64_t counts[SIM_COUNTS];
     uint64_t digest; /* Hash of all events. Equal seeds give equal digests. */

@@ -290,6 +290,9 @@ void settings_start_node(struct sim_node *node);
 void settings_turn(struct sim_node *node);
 const struct sim_node *settings_unsettled(const struct sim *sim);
 
+/* This function is in idle.c. */
+void idle_check(struct sim *sim);
+
 /* These functions are in zones.c. */
 struct node_labels zones_labels(const struct sim_node *node);
 void zones_check(struct sim_node *node);

@@ -21,6 +21,7 @@
 
 #define TRANSFER_MS 50 /* Interval between attempts to transfer leadership. */
 #define STOP_MS 1000   /* Time allowed at shutdown for writing queued messages. */
+#define RERUNS_MAX 3u
 #define HELLO_QUEUE_BYTES 65536
 /* Maximum number of 1 ms iterations to wait at close for a pending DNS lookup. */
 #define CLOSE_ITERATIONS 2000
@@ -32,6 +33,7 @@ const struct bus_calls bus_calls_cluster = {.start = cluster_start,
                                             .link_up = cluster_link_up,
                                             .link_down = cluster_link_down,
                                             .out = cluster_out,
+                                            .pause_ms = cluster_pause_ms,
                                             .frame = cluster_frame,
                                             .discovered = cluster_discovered,
                                             .targets = cluster_targets,
@@ -188,7 +190,9 @@ static void close_silent(struct bus *bus)
 
         if (conn == NULL) continue;
         if (paused) conn->last_read_ms = bus->now_ms;
-        if (bus->now_ms - conn->last_read_ms >= silence_ms)
+        uint32_t pause_ms = bus->calls->pause_ms ? bus->calls->pause_ms(bus->cluster, i) : 0;
+
+        if (bus->now_ms - conn->last_read_ms >= silence_ms + pause_ms)
             bus_conn_close(conn, "timed out: no data was received from the peer");
     }
 }
@@ -250,6 +254,15 @@ static uint64_t run_timers(struct bus *bus)
     return bus->now_ms + 10;
 }
 
+/* Under load there are many iterations per millisecond, and the timers run only in the first. After
+ * a sleep they also run in the next few, which is cheaper than waking again for them. */
+static bool may_run_timers(struct bus *bus)
+{
+    if (bus->now_ms == bus->timers_ran_ms) return bus->n_reruns > 0 && bus->n_reruns-- > 0;
+    bus->n_reruns = bus->now_ms > bus->timers_ran_ms + 1 ? RERUNS_MAX : 0;
+    return true;
+}
+
 static void on_timer(uv_timer_t *timer) { (void)timer; /* The timer only wakes the event loop. */ }
 
 /* run_iteration() runs just before the event loop polls, so that the timer that it sets limits the
@@ -264,9 +277,7 @@ static void run_iteration(void *arg)
     run_queue(bus);
     next_ms = bus->calls->run_once(bus->cluster, bus->now_ms);
     send_all(bus);
-    /* Under load there are many iterations per millisecond. Run the timers only once in each. */
-    next_ms =
-        min_of(next_ms, bus->now_ms == bus->timers_ran_ms ? bus->now_ms + 1 : run_timers(bus));
+    next_ms = min_of(next_ms, may_run_timers(bus) ? run_timers(bus) : bus->now_ms + 1);
     if (bus->pace.has_backlog) next_ms = min_of(next_ms, bus->next_tick_ms);
     next_ms = next_ms > bus->now_ms ? min_of(next_ms - bus->now_ms, BUS_TICK_MS) : 1;
     uv_timer_start(&bus->timer, on_timer, next_ms, 0);

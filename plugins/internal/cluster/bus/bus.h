@@ -20,8 +20,8 @@
  * The delay between attempts starts at 50 ms and doubles up to 2 s (500 ms for a member), with
  * jitter.
  *
- * Nodes send gossip at every heartbeat. A connection that receives nothing for silence_ms is
- * closed. Commands wait for replies on it, and TCP takes much longer to detect packet loss. */
+ * A connection is closed if it receives nothing for silence_ms, after any pause that the peer has
+ * announced. Commands wait for replies on it, and TCP takes much longer to detect packet loss. */
 #ifndef PLUGINS_INTERNAL_CLUSTER_BUS_BUS_H
 #define PLUGINS_INTERNAL_CLUSTER_BUS_BUS_H
 
@@ -44,6 +44,7 @@ struct bus_calls {
     void (*link_up)(struct cluster *cluster, uint32_t peer, uint64_t now_ms);
     void (*link_down)(struct cluster *cluster, uint32_t peer, uint64_t now_ms);
     struct link_out *(*out)(struct cluster *cluster, uint32_t peer);
+    uint32_t (*pause_ms)(struct cluster *cluster, uint32_t peer); /* Optional. */
     int (*frame)(struct cluster *cluster, uint32_t peer, uint8_t kind, uint16_t channel,
                  struct loom_slice payload, uint64_t now_ms, struct error *error);
     void (*discovered)(struct cluster *cluster, const struct cluster_target *all, size_t n);

@@ -103,6 +103,7 @@ struct bus {
     bool running;
     uint32_t stopping, ended, transferring, n_led, queue_woken; /* Accessed atomically. */
     uint64_t now_ms, timers_ran_ms, next_refresh_ms, next_tick_ms, next_transfer_ms, stop_until_ms;
+    uint32_t n_reruns; /* See may_run_timers(). */
     bool closed_all;
 
     struct executor executor;

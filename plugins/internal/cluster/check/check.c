@@ -102,6 +102,20 @@ static void scrub_after_io_errors(struct check *check, uint64_t now_ms)
         scrub->asked |= check->state == CHECK_DISPUTED || can_be_outvoted(check);
 }
 
+/* A node of a large cluster is a member of few groups, and its reports skip the others. */
+static void note_membership(struct check *check)
+{
+    struct group_set *foreign = &check->all->foreign;
+    const struct group *group = check->group;
+
+    if (group->member == NULL || group->member->voters.belongs) {
+        group_set_remove(foreign, group->index);
+    } else if (!group_set_has(foreign, group->index)) {
+        group_set_add(foreign, group->index);
+        for (uint32_t i = 0; i < CLUSTER_NODES_MAX; i++) check_voter_drop(&check->voters[i]);
+    }
+}
+
 static void check_group(struct check *check, uint64_t now_ms)
 {
     struct group *group = check->group;
@@ -109,6 +123,7 @@ static void check_group(struct check *check, uint64_t now_ms)
     uint64_t transfer_target = 0;
 
     stall_lock(&group->lock);
+    note_membership(check);
     if (group->member != NULL && group->raft != NULL) {
         check->keeps_up = group->applied >= check->polled_commit;
         check->polled_commit = group->commit;
@@ -151,7 +166,7 @@ uint64_t checks_poll(struct cluster *c, uint64_t now_ms)
     struct checks *all = c->checks;
 
     if (now_ms >= all->next_check_ms) {
-        all->next_check_ms = now_ms + c->settings.heartbeat_ms;
+        all->next_check_ms = cadence_next_ms(c, now_ms, c->settings.heartbeat_ms);
         scrub_after_damage(c);
         if (!replica_lacks_keys(c->replica)) missing_keys_close(&c->replica->eviction.missing);
         DATA_GROUPS_EACH (i, c->replica) check_group(&all->groups[i], now_ms);

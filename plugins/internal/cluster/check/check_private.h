@@ -116,8 +116,9 @@ struct checks {
     struct cluster *c;
     /* Number of checksums and of digest ranges for each group. */
     uint32_t ring_entries, n_ranges;
-    uint64_t next_check_ms; /* Time at which the groups are checked next. */
-    uint32_t next_group;    /* Group that gets the next scrub step. */
+    uint64_t next_check_ms;   /* Time at which the groups are checked next. */
+    struct group_set foreign; /* The groups of which this node was no member at the last check. */
+    uint32_t next_group;      /* Group that gets the next scrub step. */
     /* These are for check_missing.c, on the cluster thread. */
     bool is_unfit; /* True once this node has proved unable to be the evictor of some group. */
     uint64_t settled_ms;                /* The time from which it may become an evictor. */

@@ -88,6 +88,7 @@ struct loom_slice check_report(struct cluster *c, const struct peer *peer, uint6
     DATA_GROUPS_EACH (i, c->replica) {
         struct check *check = &all->groups[i];
 
+        if (group_set_has(&all->foreign, i)) continue;
         stall_lock(&check->group->lock);
         struct check_voter *to = check_voter_of(check, peer->id);
 

@@ -299,6 +299,8 @@ int member_receive(struct submit_queue *queue, struct group *group, struct peer 
 
     if (rc != 0) return rc;
     in->message.peer = peer->id;
+    if (in->message.kind != RAFT_APPEND && in->message.kind != RAFT_APPEND_RESULT)
+        cluster_disturb(cluster_of(group));
     /* install.c handles InstallSnapshot together with the snapshot file. */
     if (in->message.kind == RAFT_INSTALL) return 0;
     stall_lock(&group->lock);

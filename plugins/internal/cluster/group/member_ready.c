@@ -201,7 +201,8 @@ void member_handle_ready(struct group *group, const struct raft_update *update)
      * ReadIndex round must not confirm the previous term. */
     STORE_SEQ_CST(m->election.term, update->term);
     for (size_t i = 0; i < update->n_messages; i++) member_send(group, &update->messages[i]);
-    if (update->n_messages > 0) cluster_wake(cluster_of(group));
+    if (group->applied != group->last_index) cluster_disturb(cluster_of(group));
+    if (update->n_messages > 0) cluster_wake_to_send(cluster_of(group));
     if (config) member_read_config(group);
     STORE_RELAXED(m->election.deadline_ms, update->deadline_ms);
     if (update->state) on_state(group);

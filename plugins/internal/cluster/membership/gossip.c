@@ -14,9 +14,10 @@
  *
  * The message continues with the checksums of the groups that both nodes hold (check_report.c).
  *
- * Gossip is sent to all peers at every heartbeat, and immediately after a change. It is used for
+ * Gossip is sent immediately after a change, and otherwise as cadence.h describes. It is used for
  * forwarding and for status output. Raft does not depend on it. */
 #include <inttypes.h>
+#include <sys/param.h>
 
 #include "plugins/internal/cluster/check/check.h"
 #include "plugins/internal/cluster/membership/reconciler.h"
@@ -125,20 +126,68 @@ static size_t write_fields(struct cluster *c, char at[FIELDS_BYTES])
     return 2 + packed(&p).len;
 }
 
-void gossip_send(struct cluster *c, uint64_t now_ms)
+/* The membership table is sent in reply to gossip, and a bootstrap counts the votes in it. */
+static bool is_in_step(struct cluster *c, const struct peer *peer, uint64_t epoch)
+{
+    return bootstrap_state(c) == BOOTSTRAP_FORMED && peer->bootstrap == BOOTSTRAP_FORMED &&
+           peer->members_epoch == epoch && !peer->removed;
+}
+
+/* send_gossip_to() adds the pause to the fields in parts[1], and sends parts[3] as the report. */
+static void send_gossip_to(struct peer *peer, struct loom_slice parts[4], char *fields,
+                           uint32_t pause_ms)
+{
+    char at[11];
+    struct pack p = pack_into(at, sizeof at);
+
+    if (pause_ms != 0) field_put_number(&p, GOSSIP_FIELD_PAUSE, pause_ms);
+    parts[2] = packed(&p);
+    le_put(fields, parts[1].len - 2 + parts[2].len, 2);
+    peer_send(peer, LINK_GOSSIP, LINK_CHANNEL_CONTROL, parts, 4);
+}
+
+static void gossip_round(struct cluster *c, bool is_urgent, uint64_t now_ms)
 {
     char at[GOSSIP_BYTES], fields[FIELDS_BYTES];
-    struct loom_slice parts[3];
+    struct loom_slice parts[4] = {slice_of(at, write_gossip(c, at, sizeof at)),
+                                  slice_of(fields, write_fields(c, fields))};
+    bool is_beat = now_ms >= c->next_gossip_ms;
+    uint64_t epoch = membership_table_epoch(c);
 
-    if (!__atomic_exchange_n(&c->gossip_soon, 0, __ATOMIC_ACQ_REL) && now_ms < c->next_gossip_ms)
-        return;
-    c->next_gossip_ms = now_ms + c->settings.heartbeat_ms;
-    parts[0] = slice_of(at, write_gossip(c, at, sizeof at));
-    parts[1] = slice_of(fields, write_fields(c, fields));
-    for (uint32_t i = 0; i < cluster_n_peers(c); i++) {
-        parts[2] = check_report(c, &c->peers[i], now_ms);
-        peer_send(&c->peers[i], LINK_GOSSIP, LINK_CHANNEL_CONTROL, parts, 3);
+    if (is_urgent) cadence_restart(&c->gossip, now_ms);
+    bool is_new = cadence_note(&c->gossip, parts, 2, now_ms);
+
+    if (is_beat) c->next_gossip_ms = cadence_next_ms(c, now_ms, c->settings.heartbeat_ms);
+    for (struct peer *peer = c->peers; peer < c->peers + cluster_n_peers(c); peer++) {
+        if (!peer_is_linked(peer)) continue;
+        bool is_due = is_urgent || cadence_is_due(c, peer, now_ms);
+
+        if (!is_due && (!is_beat || cadence_is_active(peer, now_ms))) continue;
+        /* A report that is not sent equals the previous one, so it has no new checksums. */
+        parts[3] = check_report(c, peer, now_ms);
+        bool has_changed = cadence_note(&peer->cadence.report, &parts[3], 1, now_ms) || is_new ||
+                           !is_in_step(c, peer, epoch);
+
+        if (is_due || has_changed)
+            send_gossip_to(peer, parts, fields, cadence_plan(c, peer, has_changed, now_ms));
     }
+}
+
+uint64_t gossip_send(struct cluster *c, uint64_t now_ms)
+{
+    const struct peer *end = c->peers + cluster_n_peers(c);
+    bool is_urgent =
+        LOAD_RELAXED(c->gossip_soon) && __atomic_exchange_n(&c->gossip_soon, 0, __ATOMIC_ACQ_REL);
+    bool is_due = is_urgent || now_ms >= c->next_gossip_ms;
+
+    for (const struct peer *peer = c->peers; peer < end && !is_due; peer++)
+        is_due = peer_is_linked(peer) && cadence_is_due(c, peer, now_ms);
+    if (is_due) gossip_round(c, is_urgent, now_ms);
+    uint64_t next_ms = c->next_gossip_ms;
+
+    for (const struct peer *peer = c->peers; peer < end; peer++)
+        if (peer_is_linked(peer) && peer->cadence.due_ms < next_ms) next_ms = peer->cadence.due_ms;
+    return next_ms;
 }
 
 /* learn_faults() clears the peer's faults if the field is absent. */
@@ -211,8 +260,11 @@ int gossip_receive(struct cluster *c, struct peer *peer, struct loom_slice paylo
                          payload.len);
     /* The peer's newer membership table may include this node, so retry the join now. */
     if (epoch > peer->members_epoch) c->next_join_ms = 0;
+    if (epoch > peer->members_epoch || peer->suspected) cluster_disturb(c);
     pthread_mutex_lock(&c->lock);
     detector_heartbeat(&peer->detector, now_ms);
+    peer->detector.pause_ms =
+        (uint32_t)MIN(field_number(fields, GOSSIP_FIELD_PAUSE, 0), CADENCE_IDLE_MAX_MS);
     peer->bootstrap = bootstrap;
     memcpy(peer->cluster_id, id, 16);
     peer->members_epoch = epoch;

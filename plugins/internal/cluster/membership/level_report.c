@@ -289,7 +289,7 @@ static bool own_is_outdated(const struct cluster *c, const struct pool_reports *
 
 /* ---- the message ----------------------------------------------------------------------------- */
 
-static void send_own(struct cluster *c, const struct pool_reports *s)
+static void send_own(struct cluster *c, struct pool_reports *s, uint64_t now_ms)
 {
     const struct level_report *own = &s->own;
     char at[REPORT_BYTES_MAX];
@@ -316,7 +316,14 @@ static void send_own(struct cluster *c, const struct pool_reports *s)
         pack_u64(&p, own->groups[i].sample_term);
         pack_u64(&p, (uint64_t)own->groups[i].sample_bytes);
     }
-    peers_send_control_all(c, LINK_RECONCILE, packed(&p));
+    const struct loom_slice message = packed(&p);
+
+    /* A new connection restarts the cadence of the gossip, and that peer has no report yet. */
+    if (!cadence_note(&s->cadence, &message, 1, now_ms) && now_ms >= c->gossip.frequent_until_ms &&
+        now_ms < s->repeat_ms)
+        return;
+    s->repeat_ms = cadence_next_ms(c, now_ms, MIN(cadence_idle_ms(c), INTERVAL_MAX_MS));
+    peers_send_control_all(c, LINK_RECONCILE, message);
 }
 
 static int64_t unpack_level(struct unpack *u)
@@ -421,12 +428,12 @@ static void receive_levels(struct cluster *c, struct pool_reports *s, const stru
         else copy->overhead_bytes = 0;
         report->overhead_bytes += copy->overhead_bytes;
     }
-    s->changed = true;
 }
 
 void level_report_receive(struct cluster *c, const struct peer *peer, struct unpack *u,
                           uint64_t now_ms)
 {
+    const struct loom_slice message = slice_of(u->at, unpack_left(u));
     uint32_t version = unpack_u8(u), pool = unpack_u8(u);
     struct level_report head = {.time_ms = now_ms, .pools = unpack_u32(u)};
     uint32_t evicts = unpack_u8(u);
@@ -436,8 +443,14 @@ void level_report_receive(struct cluster *c, const struct peer *peer, struct unp
     if (u->bad || version != LEVELS_VERSION || !has_valid_pools || evicts > EVICTS_ALL) return;
     head.evicts = (enum pool_evicts)evicts;
     note_lossless(c, peer, pool, &head);
-    if (c->level_reports->of[pool] != NULL)
-        receive_levels(c, c->level_reports->of[pool], peer, &head, u);
+    struct pool_reports *s = c->level_reports->of[pool];
+
+    if (s == NULL) return;
+    receive_levels(c, s, peer, &head, u);
+    /* A repeated report is combined at the next beat, together with this node's own. */
+    if (!cadence_note(&s->received[peer->index], &message, 1, now_ms)) return;
+    s->changed = true;
+    cluster_disturb(c);
 }
 
 /* fresh_report() returns a reachable peer's recent report about a pool, or NULL. */
@@ -754,13 +767,14 @@ static uint64_t tick_pool(struct cluster *c, struct pool_reports *s, uint64_t he
                           uint64_t now_ms)
 {
     uint64_t pause_ms = PAUSE_MS(replica_n_groups(c->replica));
-    uint64_t due_ms = s->own.time_ms + (own_is_outdated(c, s) ? pause_ms : heartbeat_ms);
+    uint64_t due_ms = own_is_outdated(c, s) ? s->own.time_ms + pause_ms
+                                            : cadence_next_ms(c, s->own.time_ms, heartbeat_ms);
 
     if (now_ms >= due_ms || s->own.time_ms == 0) {
         compute_own(c, s, now_ms);
-        send_own(c, s);
+        send_own(c, s, now_ms);
         s->changed = true;
-        due_ms = now_ms + heartbeat_ms;
+        due_ms = cadence_next_ms(c, now_ms, heartbeat_ms);
     }
     if (s->changed && now_ms >= s->combined_ms + pause_ms) update_shares(c, s, now_ms);
     return s->changed && s->combined_ms + pause_ms < due_ms ? s->combined_ms + pause_ms : due_ms;

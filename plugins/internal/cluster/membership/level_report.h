@@ -10,7 +10,8 @@
  *                        u64 index | u64 term | u64 bytes)              its newest sample
  *   flags:          1 the node has a storage backend
  *
- * A report is sent at every heartbeat, and sooner if the node is filling up quickly. It includes
+ * A report is computed at every heartbeat, and sooner if the node is filling up quickly. While it
+ * stays the same, it is only repeated at the idle interval (transport/cadence.h). It includes
  * the groups that the node does not hold, so a learner counts before it receives any data. A member
  * that is unreachable or has sent no recent report does not count. Bytes after the last group are
  * ignored. A node sends one report for each of its pools (pool.h).

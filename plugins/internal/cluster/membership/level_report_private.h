@@ -40,7 +40,9 @@ struct pool_reports {
     struct level_report own, peers[CLUSTER_NODES_MAX];
     int64_t used_bytes, used_items; /* The node's usage when `own` was computed. */
     bool changed;                   /* True if a report has arrived since the shares were set. */
-    uint64_t combined_ms;           /* Time at which the shares were set. */
+    struct cadence cadence, received[CLUSTER_NODES_MAX]; /* They belong to `own` and `peers`. */
+    uint64_t repeat_ms;   /* Time at which an unchanged report is sent again. */
+    uint64_t combined_ms; /* Time at which the shares were set. */
     /* This node's levels from the last time that each group had a leader. */
     struct levels when_led[REPLICA_GROUPS_MAX];
     /* For each group, the most advanced copy that any node has reported. */

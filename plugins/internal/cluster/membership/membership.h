@@ -23,8 +23,8 @@ void hello_accept(struct cluster *c, struct peer *peer, uint64_t now_ms);
  * be closed. */
 int gossip_receive(struct cluster *c, struct peer *peer, struct loom_slice payload, uint64_t now_ms,
                    struct error *error);
-/* Sends gossip to all peers if it is due. */
-void gossip_send(struct cluster *c, uint64_t now_ms);
+/* gossip_send() sends gossip to the peers for which it is due, and returns the time of the next. */
+uint64_t gossip_send(struct cluster *c, uint64_t now_ms);
 /* targets_n_nodes() estimates the number of nodes, including this one. It returns the number of
  * discovered nodes or of connected nodes, whichever is larger. */
 uint32_t targets_n_nodes(struct cluster *c);

@@ -118,7 +118,8 @@ static void receive_report(struct cluster *c, struct unpack *u, uint64_t now_ms)
     pthread_mutex_unlock(&c->lock);
 }
 
-static void pack_report(const struct cluster *c, struct pack *p)
+/* pack_report() returns false if this node leads no group. */
+static bool pack_report(const struct cluster *c, struct pack *p)
 {
     const struct membership_change *changes = c->reconciler->changes;
     uint16_t n = 0;
@@ -140,6 +141,7 @@ static void pack_report(const struct cluster *c, struct pack *p)
         pack_u64(p, report->plan.id);
         pack_u8(p, (uint8_t)report->n_voters);
     }
+    return n > 0;
 }
 
 static void send_report(struct cluster *c, uint64_t now_ms)
@@ -148,12 +150,12 @@ static void send_report(struct cluster *c, uint64_t now_ms)
 
     if (at == NULL) return;
     struct pack p = pack_into(at, REPORT_BYTES);
+    bool leads = pack_report(c, &p);
 
-    pack_report(c, &p);
     receive_report(c, &(struct unpack){at + 1, p.at, false}, now_ms);
-    peers_send_control_all(c, LINK_RECONCILE, packed(&p));
+    if (leads) peers_send_control_all(c, LINK_RECONCILE, packed(&p));
     mem_free(MEM_LOG, at);
-    c->reconciler->next_report_ms = now_ms + REPORT_EVERY_MS;
+    c->reconciler->next_report_ms = cadence_next_ms(c, now_ms, REPORT_EVERY_MS);
 }
 
 /* check_file() discards the membership table that was loaded at startup if it belongs to another
@@ -223,8 +225,9 @@ void reconciler_tick(struct cluster *c, uint64_t now_ms)
     membership_table_tick(c, now_ms);
     membership_table_spread(c, now_ms);
     if (now_ms < s->next_ms) return;
-    s->next_ms = now_ms + (bootstrap_state(c) == BOOTSTRAP_FORMED ? TICK_INTERVAL_MS
-                                                                  : RECONCILE_BOOTSTRAP_TICK_MS);
+    s->next_ms = bootstrap_state(c) == BOOTSTRAP_FORMED
+                     ? cadence_next_ms(c, now_ms, TICK_INTERVAL_MS)
+                     : now_ms + RECONCILE_BOOTSTRAP_TICK_MS;
     place_groups(c);
     bool fresh = is_fresh(c);
 

@@ -126,7 +126,9 @@ static uint64_t poll_groups(struct cluster *c, uint64_t now_ms)
         if (LOAD_RELAXED(m->follower.n) > 0) follower_poll(c, group, now_ms);
         next_ms = earlier_ms(next_ms, slow_command_poll(c, group, now_ms));
         next_ms = earlier_ms(next_ms, route_poll(c, group, now_ms));
-        next_ms = earlier_ms(next_ms, LOAD_RELAXED(m->election.deadline_ms));
+        /* A node has a Raft for every group, but the timers of most have no effect. */
+        if (LOAD_RELAXED(m->voters.belongs))
+            next_ms = earlier_ms(next_ms, LOAD_RELAXED(m->election.deadline_ms));
         uint64_t apply_due_ms = LOAD_RELAXED(m->apply_due_ms);
 
         if (apply_due_ms > now_ms) next_ms = earlier_ms(next_ms, apply_due_ms);
@@ -158,7 +160,34 @@ static uint64_t run_timers(struct cluster *c, uint64_t now_ms)
     if (bootstrap_state(c) == BOOTSTRAP_ACCEPTED)
         next_ms = earlier_ms(next_ms, now_ms + RECONCILE_BOOTSTRAP_TICK_MS);
     forward_send_replies(c);
-    gossip_send(c, now_ms);
+    return next_ms;
+}
+
+/* may_rest() returns true if the groups and the timers need not be polled. That takes time in
+ * proportion to the groups, and an idle node wakes for every heartbeat that it receives. */
+static bool may_rest(struct cluster *c, uint64_t now_ms)
+{
+    uint64_t position = wal_position(c->replica->log);
+
+    if (position != c->rest.wal_position || !cluster_is_formed(c)) cluster_disturb(c);
+    c->rest.wal_position = position;
+    if (now_ms < c->rest.review_ms)
+        return now_ms < c->rest.due_ms && !c->rest.was_disturbed &&
+               !LOAD_RELAXED(c->rest.is_disturbed);
+    c->rest.review_ms = cadence_next_ms(c, now_ms, c->settings.heartbeat_ms);
+    c->rest.was_disturbed = __atomic_exchange_n(&c->rest.is_disturbed, false, __ATOMIC_RELAXED);
+    return false;
+}
+
+/* poll_all() returns the time at which it must be called again. */
+static uint64_t poll_all(struct cluster *c, uint64_t now_ms)
+{
+    uint64_t next_ms = earlier_ms(poll_groups(c, now_ms), reads_poll(c, now_ms));
+
+    /* Under load the loop iterates many times per millisecond. The timers run at most once per
+     * millisecond. */
+    next_ms = earlier_ms(next_ms, now_ms == c->timers_ran_ms ? now_ms + 1 : run_timers(c, now_ms));
+    c->timers_ran_ms = now_ms;
     return next_ms;
 }
 
@@ -168,11 +197,8 @@ uint64_t cluster_run_once(struct cluster *c, uint64_t now_ms)
 
     if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return now_ms + 100;
     STORE_RELAXED(c->now_ms, now_ms);
-    next_ms = earlier_ms(poll_groups(c, now_ms), reads_poll(c, now_ms));
-    /* Under load the loop iterates many times per millisecond. The timers run at most once per
-     * millisecond. */
-    next_ms = earlier_ms(next_ms, now_ms == c->timers_ran_ms ? now_ms + 1 : run_timers(c, now_ms));
-    c->timers_ran_ms = now_ms;
+    if (!may_rest(c, now_ms)) c->rest.due_ms = poll_all(c, now_ms);
+    next_ms = earlier_ms(c->rest.due_ms, gossip_send(c, now_ms));
     if (__atomic_exchange_n(&c->fenced, false, __ATOMIC_SEQ_CST)) forward_send_replies(c);
     submit_queue_flush_all(c->queue, c->queue->now_ms);
     /* Pending replies, such as the next chunks of a large reply, are sent in the next iteration. */
@@ -227,7 +253,7 @@ bool cluster_send(struct cluster *c, uint64_t id, enum broadcast_topic topic,
         cluster_is_formed(c) && peer_is_linked(peer) && may_queue(peer, topic) &&
         peer_send(peer, LINK_BROADCAST, (uint16_t)(LINK_CHANNEL_BROADCAST + topic), parts, n_parts);
 
-    if (sent) cluster_wake(c);
+    if (sent) cluster_wake_to_send(c);
     return sent;
 }
 
@@ -409,6 +435,17 @@ static int bootstrap_frame(struct cluster *c, struct peer *peer, struct unpack u
     }
 }
 
+/* is_routine() returns true for the messages that an idle cluster sends too. Their handlers call
+ * cluster_disturb() if one brings news that cannot wait for the next beat. */
+static bool is_routine(uint8_t kind, uint16_t channel, struct unpack u)
+{
+    uint8_t subtype = unpack_u8(&u);
+
+    return kind == LINK_GOSSIP || kind == LINK_RAFT || kind == LINK_TIME ||
+           (kind == LINK_BROADCAST && channel == LINK_CHANNEL_BROADCAST + BROADCAST_SURVEY) ||
+           (kind == LINK_RECONCILE && (subtype == RECONCILE_REPORT || subtype == RECONCILE_LEVELS));
+}
+
 int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t channel,
                   struct loom_slice payload, uint64_t now_ms, struct error *error)
 {
@@ -424,6 +461,7 @@ int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t chan
             peer->name);
     if (proof) return hello_receive_proof(c, peer, payload, now_ms, error);
     if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return 0;
+    if (!is_routine(kind, channel, u)) cluster_disturb(c);
     switch (kind) {
     case LINK_GOSSIP: return gossip_receive(c, peer, payload, now_ms, error);
     case LINK_BOOTSTRAP: return bootstrap_frame(c, peer, u, error);
@@ -432,6 +470,8 @@ int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t chan
     default: break;
     }
     if (!accepts_group_frame(c, peer, kind)) return 0;
+    if (kind != LINK_TIME && kind != LINK_BROADCAST && kind != LINK_RECONCILE)
+        peer->cadence.active_ms = now_ms;
     switch (kind) {
     case LINK_RAFT: return on_raft_frame(c, peer, channel, payload, now_ms, error);
     case LINK_ECHO: return reads_receive(c, peer, payload, now_ms, error);

@@ -154,6 +154,8 @@ void cluster_peer_address(struct cluster *cluster, uint32_t peer, const char *ip
 /* cluster_out() returns the output queue of a peer, or NULL if the peer does not exist. The queue
  * is valid until the cluster is closed. */
 struct link_out *cluster_out(struct cluster *cluster, uint32_t peer);
+/* cluster_pause_ms() returns the silence that a peer has announced (transport/cadence.h). */
+uint32_t cluster_pause_ms(struct cluster *cluster, uint32_t peer);
 /* cluster_frame() processes one complete message from a peer. If it returns LOOM_E_INVALID, the
  * caller must close the link. */
 int cluster_frame(struct cluster *cluster, uint32_t peer, uint8_t kind, uint16_t channel,

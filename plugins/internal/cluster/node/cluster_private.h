@@ -131,6 +131,7 @@ struct cluster {
     uint64_t now_ms;   /* Time of the current event-loop iteration (relaxed atomic). */
     uint32_t protocol; /* Cluster-wide protocol version (atomic). See protocol_is_active(). */
     uint64_t next_protocol_ms, next_gossip_ms;
+    struct cadence gossip;   /* The part of the gossip that all peers get. */
     uint8_t nonces[128][16]; /* Nonces of our hellos that have no response yet (hello.c). */
     uint32_t next_nonce;
     /* WAL position at which the WAL stopped accepting writes, or 0 while it accepts them. */
@@ -179,6 +180,13 @@ struct cluster {
     struct forwarded_batch *pending_replies;
     bool fenced;            /* True if some of these replies wait for the store's fence (atomic). */
     uint64_t timers_ran_ms; /* Time at which cluster_run_once() last ran the timers. */
+    /* A node rests while nothing but heartbeats arrive. See may_rest() in cluster.c. */
+    struct {
+        bool
+            is_disturbed; /* True if anything else has happened since review_ms (relaxed atomic). */
+        bool was_disturbed; /* The same for the heartbeat interval before that. */
+        uint64_t review_ms, due_ms, wal_position;
+    } rest;
     /* Statistics counters (atomic). */
     uint64_t n_elections, n_forwards, n_transfers, n_reads_index, n_uncertain;
     /* Number of kept replies returned for resent commands (atomic). */
@@ -234,10 +242,21 @@ static inline bool protocol_is_active(const struct cluster *c, enum protocol ver
 {
     return __atomic_load_n(&c->protocol, __ATOMIC_ACQUIRE) >= version;
 }
-/* cluster_wake() schedules cluster_run_once() on the cluster thread. Any thread may call it. */
-static inline void cluster_wake(const struct cluster *c)
+/* cluster_disturb() makes the next cluster_run_once() do all its work. Any thread may call it. */
+static inline void cluster_disturb(struct cluster *c)
+{
+    if (!LOAD_RELAXED(c->rest.is_disturbed)) STORE_RELAXED(c->rest.is_disturbed, true);
+}
+/* cluster_wake_to_send() makes the cluster thread write the queued messages. cluster_wake() also
+ * makes it look for other work. Any thread may call them. */
+static inline void cluster_wake_to_send(const struct cluster *c)
 {
     if (__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) c->settings.wake(c->settings.arg);
+}
+static inline void cluster_wake(struct cluster *c)
+{
+    cluster_disturb(c);
+    cluster_wake_to_send(c);
 }
 
 /* cluster_may_join_group() returns false while this node must stay out of a Raft group. */

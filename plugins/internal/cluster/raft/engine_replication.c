@@ -66,7 +66,8 @@ void engine_send_append(struct raft *raft, struct progress *to)
 
 void engine_heartbeat(struct raft *raft)
 {
-    raft->lead.heartbeat_ms = raft->now_ms + raft->settings.heartbeat_ms;
+    raft->lead.heartbeat_ms =
+        raft_next_beat_ms(raft->settings.self, raft->now_ms, raft->settings.heartbeat_ms);
     EACH_SERVER (server, raft)
         if (server->id != raft->settings.self) engine_send_append(raft, server);
 }

@@ -278,4 +278,12 @@ uint64_t raft_config_committed(const struct raft *raft, uint64_t index, struct l
  * Only then may it serve reads and change the membership. */
 bool raft_ready(const struct raft *raft);
 
+/* raft_next_beat_ms() returns the first time after after_ms at which a timer of node `self` with
+ * this interval expires. The heartbeats of all groups of a node thus share packets. Each node has
+ * its own phase, as it would have on a machine of its own. */
+static inline uint64_t raft_next_beat_ms(uint64_t self, uint64_t after_ms, uint64_t interval_ms)
+{
+    return after_ms + interval_ms - (after_ms + (uint32_t)self) % interval_ms;
+}
+
 #endif

@@ -49,9 +49,8 @@ void detector_heartbeat(struct detector *detector, uint64_t now_ms)
         detector->started = true;
         detector_learn(detector, FIRST_MS - FIRST_MS / 4);
         detector_learn(detector, FIRST_MS + FIRST_MS / 4);
-    } else {
-        if (now_ms <= detector->last_ms) return;
-        uint64_t interval_ms = now_ms - detector->last_ms;
+    } else if (now_ms > detector->last_ms + detector->pause_ms) {
+        uint64_t interval_ms = now_ms - detector->last_ms - detector->pause_ms;
 
         if (detector_suspects(detector, now_ms)) {
             uint64_t usual_ms = 2 * (uint64_t)ceil(detector_mean_ms(detector));
@@ -59,15 +58,17 @@ void detector_heartbeat(struct detector *detector, uint64_t now_ms)
         }
         detector_learn(detector, interval_ms);
     }
-    detector->last_ms = now_ms;
+    if (now_ms > detector->last_ms) detector->last_ms = now_ms;
 }
 
 double detector_phi(const struct detector *detector, uint64_t now_ms)
 {
-    if (!detector->started || now_ms <= detector->last_ms) return 0;
+    uint64_t since_ms = detector->last_ms + detector->pause_ms;
+
+    if (!detector->started || now_ms <= since_ms) return 0;
 
     double usual_ms = detector_mean_ms(detector) + PAUSE_MS;
-    double y = ((double)(now_ms - detector->last_ms) - usual_ms) / deviation_ms(detector);
+    double y = ((double)(now_ms - since_ms) - usual_ms) / deviation_ms(detector);
     /* The probability of an even later heartbeat is P = 1 / (1 + e^x), so phi = -log10 P = log10(1
      * + e^x). */
     double x = y * (1.5976 + 0.070566 * y * y);
@@ -78,5 +79,7 @@ double detector_phi(const struct detector *detector, uint64_t now_ms)
 
 bool detector_suspects(const struct detector *detector, uint64_t now_ms)
 {
-    return detector_phi(detector, now_ms) >= SUSPECT_PHI;
+    /* This runs for every peer whenever the thread wakes, and most calls need no logarithm. */
+    return now_ms > detector->last_ms + detector->pause_ms + PAUSE_MS &&
+           detector_phi(detector, now_ms) >= SUSPECT_PHI;
 }

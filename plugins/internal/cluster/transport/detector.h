@@ -27,6 +27,8 @@
 struct detector { /* A zeroed detector has received no heartbeat yet. */
     bool started;
     uint64_t last_ms;
+    /* The silence that the last heartbeat announced, which does not count. The caller sets it. */
+    uint32_t pause_ms;
     uint32_t n, next; /* Number of intervals in the window, and index of the next one to write. */
     uint64_t sum, sum_squares; /* Sum of the intervals in the window, and sum of their squares. */
     uint32_t intervals_ms[DETECTOR_WINDOW];

@@ -28,6 +28,7 @@ enum gossip_field {
     GOSSIP_FIELD_DEPTHS = 1, /* The splits that the sender knows of (gossip.c). */
     GOSSIP_FIELD_FAULTS,     /* The faults of the sender's disks (gossip.c). */
     GOSSIP_FIELD_FITNESS,    /* Number: what the sender cannot do, unless it is 0 (fitness.h). */
+    GOSSIP_FIELD_PAUSE,      /* The milliseconds that the sender will pause (cadence.h). */
 };
 
 /* field_put() appends a field of at most UINT16_MAX bytes. */

@@ -75,6 +75,8 @@ struct link_out *cluster_out(struct cluster *c, uint32_t i)
     return i < cluster_n_peers(c) ? c->peers[i].out : NULL;
 }
 
+uint32_t cluster_pause_ms(struct cluster *c, uint32_t i) { return c->peers[i].detector.pause_ms; }
+
 bool peer_send(struct peer *peer, uint8_t kind, uint16_t channel, const struct loom_slice *parts,
                size_t n_parts)
 {

@@ -4,6 +4,7 @@
 #define PLUGINS_INTERNAL_CLUSTER_TRANSPORT_PEER_H
 
 #include "plugins/internal/cluster/node/cluster.h"
+#include "plugins/internal/cluster/transport/cadence.h"
 #include "plugins/internal/cluster/transport/detector.h"
 #include "plugins/internal/wal/state/node.h"
 
@@ -66,6 +67,7 @@ struct peer {
     int64_t memory_limit;      /* As in struct cluster_node. Relaxed atomic. */
     uint64_t members_epoch;    /* Epoch of the peer's membership table. */
     uint64_t members_sent_ms;
+    struct peer_cadence cadence;
     uint64_t connected_ms, linked_ms, down_ms;
     uint64_t epoch; /* Counter that distinguishes successive connections to the peer. */
     struct link_out *out;

@@ -441,6 +441,14 @@ bool kit_all_led(struct kit *kit)
     return true;
 }
 
+/* A leader is known to all nodes a moment before it has committed an entry of its term. */
+static bool has_unready_leader(struct cluster *c)
+{
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++)
+        if (leader_of(c, i) == c->replica->self && !member_leads(cluster_group_at(c, i))) return true;
+    return false;
+}
+
 bool kit_settled(struct kit *kit)
 {
     struct cluster_progress p;
@@ -450,7 +458,8 @@ bool kit_settled(struct kit *kit)
         if (!kit->nodes[i].up) continue;
         cluster_progress(kit->nodes[i].cluster, &p);
         if (p.n_moving + p.n_unknown + p.n_off_preferred_leader + p.n_joining + p.n_leaving > 0) return false;
-        if (membership_table_epoch(kit->nodes[i].cluster) == 0) return false;
+        if (membership_table_epoch(kit->nodes[i].cluster) == 0 || has_unready_leader(kit->nodes[i].cluster))
+            return false;
     }
     return true;
 }

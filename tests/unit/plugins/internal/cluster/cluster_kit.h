@@ -16,7 +16,7 @@
 #include "plugins/internal/cluster/membership/reconciler.h"
 #include "tests/kit/disk_sim.h"
 
-#define KIT_NODES 6
+#define KIT_NODES 11
 
 struct kit_setup {
     uint32_t n_groups, expect, replicas;

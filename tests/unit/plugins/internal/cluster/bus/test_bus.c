@@ -142,12 +142,21 @@ static uint32_t transfer_all(struct cluster *c, uint64_t now_ms)
     return c->n_led > 0 ? --c->n_led : 0;
 }
 
+static uint32_t announced_pause_ms;
+
+static uint32_t pause_of(struct cluster *c, uint32_t peer)
+{
+    (void)c, (void)peer;
+    return LOAD_RELAXED(announced_pause_ms);
+}
+
 static const struct bus_calls calls = {.start = start,
                                        .hello = hello,
                                        .accept_hello = meet,
                                        .link_up = link_up,
                                        .link_down = link_down,
                                        .out = out,
+                                       .pause_ms = pause_of,
                                        .frame = frame,
                                        .discovered = discovered,
                                        .targets = targets,
@@ -435,6 +444,24 @@ Test(bus, SLOW_a_link_on_which_nothing_comes_is_closed)
     cr_assert_eq(n_down_of(&a, 2), 0, "what comes keeps it open");
     until(n_down_of(&a, 2) > 0);
     until(linked(&a, 2) && linked(&b, 1));
+}
+
+Test(bus, an_announced_pause_is_no_silence)
+{
+    node_close(&a);
+    silence_ms = 100;
+    announced_pause_ms = 600000;
+    node_open(&a, 1, 0);
+    seek(&a, &b);
+    node_start(&a);
+    node_start(&b);
+    until(linked(&a, 2) && linked(&b, 1));
+    uint64_t end_ms = clock_boot_ms() + 5 * silence_ms;
+
+    until(clock_boot_ms() > end_ms);
+    cr_assert_eq(n_down_of(&a, 2), 0);
+    STORE_RELAXED(announced_pause_ms, 0);
+    until(n_down_of(&a, 2) > 0);
 }
 
 Test(bus, it_hands_over_what_was_discovered_and_leadership)

@@ -520,7 +520,7 @@ static void leave_available(uint64_t bytes)
 Test(write_batch, a_follower_asks_for_the_memory_of_a_short_entry_with_a_large_result)
 {
     ask(leader, &writer, "SETRANGE large 8000000 x");
-    leave_available(4u << 20);
+    leave_available(2u << 20); /* A follower may also use half of the reserve. */
     until_answered(&kit, &writer, 1);
     KIT_WHILE(&kit, group_of(second)->commit < group_of(leader)->commit);
     kit_run(&kit, 200);

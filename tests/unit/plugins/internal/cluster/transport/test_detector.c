@@ -33,6 +33,18 @@ static uint64_t beat(uint64_t now_ms, int n, uint32_t interval_ms)
     return now_ms;
 }
 
+Test(detector, an_announced_pause_delays_the_suspicion_and_is_not_learned)
+{
+    begin();
+    uint64_t now_ms = beat(1000, 300, 100), usual_ms = timeout_ms(now_ms);
+
+    detector.pause_ms = 900;
+    cr_assert_eq(timeout_ms(now_ms), usual_ms + 900);
+    now_ms = beat(beat(now_ms, 50, 1000), 50, 20);
+    detector.pause_ms = 0;
+    cr_assert_eq(timeout_ms(now_ms), usual_ms);
+}
+
 Test(detector, knows_nothing_at_first)
 {
     begin();
