@@ -71,7 +71,7 @@ def port_pairs(n):
     found = []
     while len(found) < n:
         port = servers.free_port()
-        if port + 10000 < 65536:
+        if port + 10000 < 65536 and servers.reserve_port(port + 10000):
             try:
                 with socket.socket() as partner:
                     partner.bind(("127.0.0.1", port + 10000))

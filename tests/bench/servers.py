@@ -86,14 +86,20 @@ def peer_command(name, port, directory, threads, memory_mb, connections, sync):
 _given = set()
 
 
+def reserve_port(port):
+    """Returns False if the port was reserved before."""
+    is_new = port not in _given
+    _given.add(port)
+    return is_new
+
+
 def free_port():
     """Returns a free port that no earlier call has returned, because a server may need several before it binds."""
     while True:
         with socket.socket() as s:
             s.bind(("127.0.0.1", 0))
             port = s.getsockname()[1]
-        if port not in _given:
-            _given.add(port)
+        if reserve_port(port):
             return port
 
 
