@@ -3,6 +3,7 @@ import pytest
 
 from kit.cache_cluster import balanced, cache_cluster
 from kit.cluster import Cluster
+from kit.settings import POLICY, ask, values
 from kit.until import until
 
 N_NODES = 33
@@ -25,6 +26,11 @@ def kill_a_leader(cluster):
     cluster.kill(next(i for i in range(N_NODES) if cluster.name(i) == name))
 
 
+def change_a_setting(cluster):
+    until(lambda: ask(cluster.nodes[-1], "CONFIG", "SET", POLICY, "sieve") == "OK", "the change", LIMIT_S)
+    assert values(cluster, POLICY) == {"sieve"}
+
+
 def start(cluster):
     for i in range(N_NODES):
         cluster.start(i)
@@ -37,6 +43,7 @@ def test_33_replicated_nodes_survive_the_loss_of_a_leader(scene):
     cluster = start(Cluster(scene, N_NODES, cluster__groups=64, **SMALL)).calm(LIMIT_S)
     assert len({voter for voters in cluster.status(0)["voters"] for voter in voters}) == N_NODES
     write_through_each_node(cluster, "before")
+    change_a_setting(cluster)
     kill_a_leader(cluster)
     write_through_each_node(cluster, "after")
     with next(node for node in cluster.nodes if node is not None).wire(limit_s=60) as wire:
@@ -49,6 +56,7 @@ def test_33_cache_nodes_survive_the_loss_of_an_owner(scene):
     cluster = start(cache_cluster(scene, N_NODES, **SMALL))
     balanced(cluster)
     write_through_each_node(cluster, "before")
+    change_a_setting(cluster)
     kill_a_leader(cluster)
     write_through_each_node(cluster, "after")
     balanced(cluster)

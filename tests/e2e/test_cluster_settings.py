@@ -7,7 +7,7 @@ import pytest
 
 from kit.cache_cluster import balanced, pipeline
 from kit.cluster import Cluster, lead, status
-from kit.loomctl import ctl, rows, tool
+from kit.loomctl import ctl, rows, run, tool
 from kit.plugins import fixture
 from kit.settings import POLICY, Files, ask, await_value, cached, doctor, policy, setting, settle, sharded, values
 from kit.source_table import Table
@@ -208,12 +208,24 @@ def test_a_reset_returns_to_the_files(scene, make):
 def test_a_single_node_resets_all_its_settings(scene):
     node = scene.node(scene.file("node.ini", policy("lru")))
     assert ask(node, "CONFIG", "SET", POLICY, "sieve", "maxclients", 99) == "OK"
+    assert ask(node, "CONFIG", "SET", "database.1.max_memory", "2MiB", "database.1.policy", "fifo") == "OK"
+    assert pipeline(node, [("SELECT", 1), ("CONFIG", "RESET", "maxmemory-policy")]) == ["OK", "OK"]
+    assert [setting(node, name)["value"] for name in (POLICY, "database.1.policy")] == ["sieve", ""]
     assert ask(node, "ACL", "SETUSER", "u", "on", "nopass", "+@all", "-config|set") == "OK"
     replies = pipeline(node, [("AUTH", "u", "x"), ("CONFIG", "RESET"), ("CONFIG", "FORCE", "SET", POLICY, "fifo")])
     assert [reply.split()[0] for reply in replies] == ["OK", "NOPERM", "NOPERM"]
     assert ask(node, "CONFIG", "RESET") == "OK"
     row = setting(node, POLICY)
     assert (row["value"], row["origin"]) == ("lru", "file") and ask(node, "CONFIG", "GET", "maxclients")[1] != b"99"
+    replies = pipeline(node, [("CONFIG", "SET", "requirepass", "x"), ("CONFIG", "RESET")])
+    assert replies == ["OK", "OK"] and ask(node, "PING").startswith("NOAUTH")
+
+
+def test_a_reset_that_lowers_a_limit_needs_confirmation(scene):
+    cluster = Cluster(scene, storage__max_memory="64MiB").start_all()
+    for value, code in ("32MiB", 0), ("128MiB", 1):
+        assert ask(cluster.nodes[1], "CONFIG", "SET", "storage.max_memory", value) == "OK"
+        assert ("ALL members" in tool("config", "reset", "maxmemory", port=cluster.ports[1], code=code)) == bool(code)
 
 
 def test_two_names_for_one_policy_do_not_differ(scene):
@@ -265,6 +277,39 @@ def test_the_files_change_the_number_of_replicas(scene):
     assert "need as many voting nodes" in ask(cluster.nodes[0], "CONFIG", "SET", "cluster.replicas", 5)
 
 
+@pytest.mark.slow
+@pytest.mark.elections("1s")
+def test_a_recovery_without_the_file_members_keeps_the_overrides(scene):
+    cluster = Cluster(scene).start_all()
+    assert ask(cluster.nodes[0], "CONFIG", "SET", POLICY, "none") == "OK"
+    for i in range(3):
+        cluster.kill(i)
+    (cluster.directory_of(0) / "members").unlink()
+    node = cluster.start(0).wait_ready()
+    until(lambda: run("cluster", "recover", "--unsafe", "--yes", port=node.port).returncode == 0, "the recovery", 60)
+    node.ended()
+    cluster.start(0)
+    assert values(cluster.ready(), POLICY) == {"none"}
+
+
+@pytest.mark.slow
+def test_a_cache_node_that_cannot_apply_the_settings_gets_no_groups(scene):
+    cluster = cached(scene).start_all()
+    first = cluster.nodes[0]
+    balanced(cluster)
+    assert ask(first, "CONFIG", "SET", "database.15.max_memory", "2MiB", "database.15.policy", "lru") == "OK"
+    cluster.stop(2)
+    until(lambda: "no fault tolerance" in doctor(first), "the stop")
+    third = cluster.start(2, **Table(scene).section(write="none"))
+    third.wait_log("cannot apply the cluster-wide settings")
+    until(lambda: "no fault tolerance" not in doctor(first), "the node to vote")
+    assert "node-3 cannot apply it" in ask(first, "CONFIG", "SET", "lua-time-limit", 1000)
+    assert set(pipeline(first, [("SET", i, 1) for i in range(500)])) == {"OK"}
+    assert not cluster.is_ready(third)
+    until(lambda: ask(first, "CONFIG", "RESET") == "OK", "the reset")
+    balanced(cluster.ready())
+
+
 def test_a_change_that_one_member_cannot_apply_changes_nothing(scene):
     cluster = Cluster(scene)
     Files(cluster, *["[storage]\nmax_memory = 64MiB\n"] * 2, "[storage]\nmax_memory = 8MiB\n").start_all()
@@ -290,7 +335,7 @@ def test_a_member_that_lacks_the_policy_protects_the_same_keys(scene, name, subs
     row = setting(cluster.nodes[2], POLICY)
     assert (row["value"], row["origin"]) == (substitute, "this node only")
     assert ask(first, "CONFIG", "SET", "lua-time-limit", 1000) == "OK"
-    for words in ("PLUGIN", "SWAP", "eviction", name), ("CONFIG", "SET", "database.1.max_memory", "2MiB",
+    for words in ("CONFIG", "SET", POLICY, name), ("CONFIG", "SET", "database.1.max_memory", "2MiB",
                                                        "database.1.policy", name):
         assert "node-3 cannot apply it" in ask(first, *words)
     assert ask(first, "CONFIG", "SET", POLICY, "sieve") == "OK"

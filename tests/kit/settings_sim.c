@@ -46,12 +46,12 @@ static int validate(void *node, struct loom_slice record, const char *client, st
     return is_valid(settings_record_parse(record).list) ? 0 : error_set(error, LOOM_E_CONFIG, "low is not below high");
 }
 
-static int apply(void *arg, struct loom_slice record, struct error *error)
+static int apply(void *arg, struct loom_slice record, uint64_t *ret_version, struct error *error)
 {
     struct settings_sim_node *node = arg;
     const struct settings_fields fields = settings_record_parse(record);
 
-    (void)error;
+    (void)ret_version, (void)error;
     if (!is_valid(fields.list)) report(node, "applies an invalid record");
     SETTINGS_EACH (setting, fields.list) {
         const char *dot = strchr(setting.value, '.');

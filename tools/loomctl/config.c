@@ -373,14 +373,14 @@ static bool is_reset(const redisReply *settings, const redisReply *setting,
     const redisReply *cluster = setting_named(settings, slice_of_text("cluster.enabled"));
     bool is_member = cluster != NULL && slice_is(link_text(cluster, "value"), "true");
     bool is_named =
-        args->n_words == 0 && (!is_member || slice_is(link_text(setting, "scope"), "cluster"));
+        args->n_words == 0 && (is_member ? slice_is(link_text(setting, "scope"), "cluster")
+                                         : !slice_is(link_text(setting, "value"), "***"));
 
     for (int i = 0; i < args->n_words; i++)
         is_named |= setting_named(settings, slice_of_text(args->words[i])) == setting;
     return is_named && slice_begins(link_text(setting, "origin"), "CONFIG SET");
 }
 
-/* A limit or a policy of the files may evict keys that the override has kept. */
 static int confirm_reset(struct link *link, const struct ctl_args *args, struct error *error)
 {
     struct confirmation confirmation = {0};
@@ -391,12 +391,13 @@ static int confirm_reset(struct link *link, const struct ctl_args *args, struct 
         const redisReply *setting = settings_of_node(nodes, 0)->element[i];
 
         if (!is_reset(settings_of_node(nodes, 0), setting, args)) continue;
-        text_add(&confirmation.effects, "%s will change from %s to the value of the files.\n",
-                 PLAIN(160, link_text(setting, "name")), PLAIN(160, link_text(setting, "value")));
-        if (!apply_names_limit(PLAIN(160, link_text(setting, "name")))) continue;
-        text_add(&confirmation.effects,
-                 "If that is lower, every member that holds the keys may evict.\n");
-        confirmation.needs_yes = true;
+        struct ctl_args as_set = *args;
+
+        as_set.words[0] = PLAIN(160, link_text(setting, "name"));
+        as_set.words[1] = PLAIN(160, link_text(setting, "file_value"));
+        text_add(&confirmation.effects, "%s will change from '%s' to '%s'.\n", as_set.words[0],
+                 PLAIN(160, link_text(setting, "value")), as_set.words[1]);
+        if (apply_names_limit(as_set.words[0])) apply_warn_of_limit(link, &as_set, &confirmation);
     }
     freeReplyObject(nodes);
     if (confirmation.effects.used == 0)

@@ -167,7 +167,8 @@ static int reset_local(struct config *config, void *arg, struct error *error)
 
     config_lock(config);
     for (size_t i = 0; (key = config_key_at(config, i)) != NULL; i++) {
-        keys->is_named[i] |= keys->is_all && (key->def.apply != NULL || key->plugin != NULL);
+        keys->is_named[i] |=
+            keys->is_all && !key->def.secret && (key->def.apply != NULL || key->plugin != NULL);
         keys->is_named[i] &= key->origin == CONFIG_FROM_CLIENT && key->def.section != NULL;
         if (keys->is_named[i])
             pairs[n++] = (struct config_pair){slice_of_text(key->name), slice_of_text(key->loaded)};
@@ -190,7 +191,11 @@ static size_t sort_names(const struct call *call, uint32_t first, struct reset_k
     size_t n = 0;
 
     for (uint32_t i = first; i < call->argc; i++) {
-        snprintf(name, sizeof name, "%.*s", CMD_SHOWN(call->argv[i], sizeof name - 1));
+        struct config_pair pair = {call->argv[i], slice_of("", 0)};
+        struct own_setting own[2];
+
+        config_pair_translate(call, &pair, own);
+        snprintf(name, sizeof name, "%.*s", CMD_SHOWN(pair.name, sizeof name - 1));
         const struct config_key *key = config_find_any(config, name);
 
         if (key == NULL) others[n++] = (struct config_pair){call->argv[i], slice_of("", 0)};

@@ -10,10 +10,10 @@
 #include "plugins/internal/admin/describe.h"
 
 #define ORIGINS_FORMAT "\1"
-#define ORIGIN_COLUMNS 7u
+#define ORIGIN_COLUMNS 8u
 
 static const char *const origin_columns[ORIGIN_COLUMNS] = {
-    "name", "value", "scope", "origin", "pending", "pending_until", "redis_name"};
+    "name", "value", "scope", "origin", "pending", "pending_until", "redis_name", "file_value"};
 static const char *const origin_names[] = {"default", "file", "environment", "command line",
                                            "CONFIG SET"};
 
@@ -63,13 +63,15 @@ static void add_origin_row(struct server *server, const struct ini *file,
         row.until = is_live ? "a reload" : "a restart";
     }
     const char *value = key->def.secret && *key->text != '\0' ? "***" : key->text;
-    const char *const cells[ORIGIN_COLUMNS] = {key->name,
-                                               value,
-                                               describe_scope(key->def.scope),
-                                               row.origin,
-                                               row.pending,
-                                               row.until,
-                                               key->def.redis != NULL ? key->def.redis : ""};
+    const char *const cells[ORIGIN_COLUMNS] = {
+        key->name,
+        value,
+        describe_scope(key->def.scope),
+        row.origin,
+        row.pending,
+        row.until,
+        key->def.redis != NULL ? key->def.redis : "",
+        key->def.secret && *key->loaded != '\0' ? "***" : key->loaded};
 
     for (size_t i = 0; i < ORIGIN_COLUMNS; i++)
         text_add_bytes(answer, cells[i], strlen(cells[i]) + 1);

@@ -193,6 +193,7 @@ void cache_update_eligibility(struct cache_mode *cache, uint64_t now_ms)
     for (uint32_t i = 0; i < CACHE_SELF; i++)
         is_unlisted |= cache->nodes[i].omits_us && cache_node_has(cache, i, 0, now_ms);
     set_own_flag(cache, CACHE_UNLISTED, is_unlisted);
+    set_own_flag(cache, CACHE_MISCONFIGURED, LOAD_RELAXED(cache->cluster->record.has_failed));
     set_own_flag(cache, CACHE_STARTED, has_no_grants || (self->flags & CACHE_ADMITTED));
     if (!(self->flags & CACHE_ADMITTED) && has_majority(cache, true, now_ms))
         admit_self(cache, now_ms);

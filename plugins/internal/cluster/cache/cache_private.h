@@ -80,6 +80,7 @@ enum {
     CACHE_ADMITTED = 8,     /* The process has once had proof that its voters were current. */
     CACHE_REACHES_ALL = 16, /* The node reaches all voters, and all nodes that it has discovered. */
     CACHE_UNLISTED = 32,    /* The discovery list of another node omits the node. */
+    CACHE_MISCONFIGURED = 64, /* The node cannot apply the settings, so it gets no groups. */
     CACHE_OF_CLUSTER = CACHE_ELIGIBLE | CACHE_ADMITTED /* These apply only within one cluster. */
 };
 

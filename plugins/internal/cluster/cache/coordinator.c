@@ -262,7 +262,8 @@ static void assign_groups(struct cache_mode *cache, uint64_t now_ms)
     uint32_t n = 0, n_groups = cache->n_groups;
 
     for (uint32_t i = 0; i < draft->n_members; i++)
-        if (is_fit(cache, &draft->members[i], now_ms))
+        if (is_fit(cache, &draft->members[i], now_ms) &&
+            !member_has(cache, &draft->members[i], CACHE_MISCONFIGURED, now_ms))
             shares[n++] = (struct share){.id = draft->members[i].id};
     if (n == 0) return;
     for (uint32_t g = 0; g < n_groups; g++)

@@ -102,6 +102,9 @@ int force_command(struct cluster *c, char *at, struct error *error)
 
     pthread_mutex_lock(&c->lock);
     command.epoch = c->members->epoch;
+    /* Without the file `members`, only the log has the overrides. A restored backup keeps none. */
+    if (c->members->record.bytes > 0 && c->identity_file->single_until != c->recovered)
+        command.record = settings_record_bytes(&c->members->record);
     for (uint32_t i = 0; i < c->members->n; i++)
         n_others += c->members->all[i].id != c->replica->self;
     pthread_mutex_unlock(&c->lock);

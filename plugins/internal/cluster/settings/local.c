@@ -54,12 +54,29 @@ static struct setting setting_of(struct config *config, const struct config_key 
 
 /* ---- this node's own values ------------------------------------------------------------------ */
 
+static void notify_observer(struct settings *s)
+{
+    const struct settings_observer *observer = service_find(SERVICE_SETTINGS_OBSERVER);
+    struct text pairs = {0};
+
+    SETTINGS_EACH (setting, settings_fields_of(&s->protocol.record).list) {
+        const struct config_pair pair = {slice_of_text(setting.name), slice_of_text(setting.value)};
+
+        if (strcmp(setting.value, SETTING_DEFAULT) != 0) text_add_bytes(&pairs, &pair, sizeof pair);
+    }
+    if (observer != NULL && !pairs.failed)
+        observer->applied(s->server, s->is_incomplete, (const void *)pairs.at,
+                          pairs.used / sizeof(struct config_pair));
+    text_free(&pairs);
+}
+
+/* An edit stays pending until the other members use it too, because one of them may be the leader. */
 struct text settings_read_files(struct settings *s)
 {
     const struct loom_slice list = settings_fields_of(&s->protocol.record).list;
     struct config *config = s->server->config;
     struct text files = {0};
-    bool has_pending_edit = false;
+    bool has_pending_edit = false, has_changed = false;
     struct config_key *key;
 
     config_lock(config);
@@ -74,12 +91,17 @@ struct text settings_read_files(struct settings *s)
             own = setting_of(config, key, key->loaded);
             setting_put(&files, &own);
         }
-        key->is_pending = s->protocol.record.used > 0 && strcmp(own.value, agreed.value) != 0 &&
-                          strcmp(own.value, agreed.file_value) != 0;
+        bool was_pending = key->is_pending;
+
+        key->is_pending = (s->protocol.record.used > 0 && strcmp(own.value, agreed.value) != 0 &&
+                           strcmp(own.value, agreed.file_value) != 0) ||
+                          (was_pending && !s->protocol.is_spread);
+        has_changed |= key->is_pending != was_pending;
         has_pending_edit |= key->is_pending;
     }
     config_unlock(config);
     cluster_note_pending_edit(s->server->cluster, has_pending_edit);
+    if (has_changed) notify_observer(s);
     return files;
 }
 
@@ -224,7 +246,7 @@ static void plan_setting(const struct settings *s, struct plan_of_values *plan, 
     bool is_default = strcmp(next.value, SETTING_DEFAULT) == 0;
     const struct config_key *key =
         is_default ? config_find(config, next.name) : find_key(config, next.name);
-    struct setting unapplied = {.name = next.name, .version = next.version};
+    struct setting unapplied = {.name = next.name, .version = next.version != 0 ? next.version : 1};
     struct error why;
     char buffer[24];
 
@@ -400,24 +422,8 @@ static void note_plan(struct settings *s, const struct plan_of_values *plan)
                      missing.name, missing.value);
 }
 
-static void notify_observer(struct settings *s, struct loom_slice list, bool is_incomplete)
-{
-    const struct settings_observer *observer = service_find(SERVICE_SETTINGS_OBSERVER);
-    struct text pairs = {0}, files = settings_read_files(s);
-
-    SETTINGS_EACH (setting, list) {
-        const struct config_pair pair = {slice_of_text(setting.name), slice_of_text(setting.value)};
-
-        if (strcmp(setting.value, SETTING_DEFAULT) != 0) text_add_bytes(&pairs, &pair, sizeof pair);
-    }
-    if (observer != NULL && !pairs.failed)
-        observer->applied(s->server, is_incomplete, (const void *)pairs.at,
-                          pairs.used / sizeof(struct config_pair));
-    text_free(&pairs);
-    text_free(&files);
-}
-
-int settings_apply(void *settings, struct loom_slice record, struct error *error)
+int settings_apply(void *settings, struct loom_slice record, uint64_t *ret_version,
+                   struct error *error)
 {
     struct settings *s = settings;
     const struct settings_fields next = settings_record_parse(record);
@@ -438,6 +444,9 @@ int settings_apply(void *settings, struct loom_slice record, struct error *error
     if (rc == 0) settings_publish(&s->protocol, &s->applied, &plan.values);
     if (rc == 0) settings_publish(&s->protocol, &s->unapplied, &plan.unapplied);
     plan_free(&plan);
-    notify_observer(s, next.list, rc != 0 || s->unapplied.used > 0);
-    return rc != 0 ? rc : s->unapplied.used > 0;
+    SETTINGS_EACH (missing, text_bytes(&s->unapplied))
+        if (missing.version > *ret_version) *ret_version = missing.version;
+    s->is_incomplete = rc != 0 || s->unapplied.used > 0;
+    notify_observer(s);
+    return rc;
 }

@@ -3,7 +3,8 @@
  *   BROADCAST_SETTINGS  u8 format (3) | u8 kind | u64 sender, then:
  *     QUESTION  client NUL | the record to validate, or nothing
  *     ANSWER    u64 digest of the files | u64 id of the confirmed record | u64 id of a record that
- *               all members have confirmed | u64 id of the validated record | the refusal, if any
+ *               all members have confirmed | u64 id of the validated record |
+ *               u64 newest version of a substituted value | the refusal, if any
  *     PROPOSAL  the next record
  *
  * Every message may be lost or repeated. A node sends them to itself too. */
@@ -76,16 +77,24 @@ static void answer_and_unlock(struct settings_protocol *p, const struct settings
 {
     const struct record_state *state = &p->cluster->record;
     uint64_t applied_id = LOAD_ACQUIRE(state->applied_id), to = peer->id;
-    char at[32 + SETTINGS_REASON_BYTES];
+    char at[40 + SETTINGS_REASON_BYTES];
     struct pack out = pack_into(at, sizeof at);
 
     pack_u64(&out, p->files_digest);
     pack_u64(&out, applied_id == LOAD_ACQUIRE(state->secured_id) ? applied_id : 0);
     pack_u64(&out, p->settled_id);
     pack_u64(&out, peer->answered_id);
+    pack_u64(&out, p->substituted_version);
     pack_bytes(&out, peer->own_refusal, strlen(peer->own_refusal));
     pthread_mutex_unlock(&p->lock);
     send_message(p, to, MESSAGE_ANSWER, packed(&out), slice_of("", 0));
+}
+
+void settings_answer(struct settings_protocol *p, uint64_t id)
+{
+    const struct settings_peer *peer = lock_peer(p, id);
+
+    if (peer != NULL) answer_and_unlock(p, peer);
 }
 
 /* record_in() returns the record of a question. */
@@ -123,6 +132,7 @@ static int receive_answer(struct settings_protocol *p, uint64_t sender, struct u
     peer->confirmed_id = unpack_u64(u);
     peer->settled_id = unpack_u64(u);
     peer->validated_id = unpack_u64(u);
+    peer->substituted_version = unpack_u64(u);
     snprintf(peer->refusal, sizeof peer->refusal, "%.*s", (int)unpack_left(u), u->at);
     bool is_new = peer->files_digest != before.files_digest ||
                   peer->confirmed_id != before.confirmed_id ||
@@ -186,6 +196,7 @@ static void answer_question(struct settings_protocol *p, uint64_t sender,
                                      sender != cluster_self(p->cluster) ? question->at : "", &why);
     struct settings_peer *peer = lock_peer(p, sender);
 
+    if (rc == 0) p->doubted_id = settings_record_parse(record).previous_id;
     if (peer == NULL) return;
     peer->answered_id = settings_record_parse(record).id;
     snprintf(peer->own_refusal, sizeof peer->own_refusal, "%.*s", (int)sizeof peer->own_refusal - 1,

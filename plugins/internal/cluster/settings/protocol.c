@@ -13,6 +13,10 @@
 #define POLL_MIN_MS 5u
 #define ATTEMPTS_MAX 100u /* A command ends after this many other changes have come first. */
 
+#define MEMBERS_EACH(member, p)                                                                    \
+    for (const struct settings_member *member = (p)->members;                                      \
+         member < (p)->members + (p)->n_members; member++)
+
 static void publish_reason(struct settings_protocol *p, char *to, const char *reason)
 {
     pthread_mutex_lock(&p->lock);
@@ -53,6 +57,7 @@ static void copy_table(struct settings_protocol *p)
 
     pthread_mutex_lock(&c->lock);
     p->n_members = c->members->n;
+    p->is_behind = false;
     for (uint32_t i = 0; i < p->n_members; i++) {
         const struct members_node *node = &c->members->all[i];
 
@@ -60,10 +65,15 @@ static void copy_table(struct settings_protocol *p)
         p->members[i].is_voter = !node->labels.is_reader && node->state != MEMBER_LEAVING;
         memcpy(p->members[i].name, node->name, sizeof node->name);
     }
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++)
+        if (peer_is_present(&c->peers[i]) && c->peers[i].members_epoch > c->members->epoch)
+            p->is_behind = true;
     text_add_bytes(&record, c->members->record.at, c->members->record.bytes);
     pthread_mutex_unlock(&c->lock);
     if (record.failed) p->n_members = 0; /* The members must belong to the record. */
-    if (settings_publish(p, &p->record, &record)) restart_timers(p);
+    if (!settings_publish(p, &p->record, &record)) return;
+    restart_timers(p);
+    p->is_spread = false;
 }
 
 static void note_applied(struct cluster *c, struct loom_slice record)
@@ -78,24 +88,26 @@ static void note_applied(struct cluster *c, struct loom_slice record)
 static int apply_record(struct settings_protocol *p, struct error *error)
 {
     struct cluster *c = p->cluster;
+    uint64_t version = 0;
 
     if (p->record.used == 0 || clock_boot_ms() < p->next_apply_ms) return 0;
-    int rc = p->hooks.apply(p->hooks.arg, text_bytes(&p->record), error);
+    int rc = p->hooks.apply(p->hooks.arg, text_bytes(&p->record), &version, error);
 
-    if (rc >= 0) note_applied(c, text_bytes(&p->record));
-    else if (strncmp(p->failure, error->text, sizeof p->failure - 1) != 0)
+    if (rc != 0 && strncmp(p->failure, error->text, sizeof p->failure - 1) != 0)
         LOG_ERROR("config", "cannot apply the cluster-wide settings: %s", error->text);
-    publish_reason(p, p->failure, rc < 0 ? error->text : "");
-    STORE_RELAXED(c->record.has_failed, rc < 0);
-    p->next_apply_ms = rc != 0 ? clock_boot_ms() + SETTINGS_RETRY_MS : UINT64_MAX;
-    return rc < 0 ? rc : 0;
+    publish_reason(p, p->failure, rc != 0 ? error->text : "");
+    pthread_mutex_lock(&p->lock);
+    p->substituted_version = version;
+    pthread_mutex_unlock(&p->lock);
+    if (rc == 0) note_applied(c, text_bytes(&p->record));
+    STORE_RELAXED(c->record.has_failed, rc != 0);
+    p->next_apply_ms = rc != 0 || version != 0 ? clock_boot_ms() + SETTINGS_RETRY_MS : UINT64_MAX;
+    MEMBERS_EACH(member, p)
+    if (version != 0) settings_answer(p, member->id);
+    return rc;
 }
 
 /* ---- the members ----------------------------------------------------------------------------- */
-
-#define MEMBERS_EACH(member, p)                                                                    \
-    for (const struct settings_member *member = (p)->members;                                      \
-         member < (p)->members + (p)->n_members; member++)
 
 /* reachable_leader() returns the leader of the membership group, or the coordinator, or 0. */
 static uint64_t reachable_leader(struct cluster *c)
@@ -117,7 +129,7 @@ static const struct settings_member *first_unconfirmed(struct settings_protocol 
     {
         const struct settings_peer peer = settings_peer_of(p, member->id);
 
-        is_settled |= peer.settled_id == id;
+        is_settled |= peer.settled_id == id && p->step != CHANGE_CONFIRMING;
         if (peer.confirmed_id != id && (found == NULL || !node_is_present(p->cluster, found->id)))
             found = member;
     }
@@ -125,6 +137,15 @@ static const struct settings_member *first_unconfirmed(struct settings_protocol 
     pthread_mutex_lock(&p->lock);
     p->settled_id = id;
     pthread_mutex_unlock(&p->lock);
+    return NULL;
+}
+
+/* first_substituting() returns a member that does not use a value of this or a later version. */
+static const struct settings_member *first_substituting(struct settings_protocol *p,
+                                                        uint64_t version)
+{
+    MEMBERS_EACH(member, p)
+    if (settings_peer_of(p, member->id).substituted_version >= version) return member;
     return NULL;
 }
 
@@ -214,7 +235,11 @@ static int step_prepare(struct settings_protocol *p, struct error *error)
     int rc = build_record(p, error);
 
     if (rc < 0) return rc;
-    if (rc == 1 && !p->command.needs_record && has_leader && first_unconfirmed(p) == NULL) return 0;
+    /* The values that all members use need no record, unless another change may be on its way. */
+    if (rc == 1 && !p->command.needs_record && has_leader && !p->is_behind &&
+        p->doubted_id != settings_fields_of(&p->record).id && first_unconfirmed(p) == NULL &&
+        first_substituting(p, 1) == NULL)
+        return 0;
     rc = has_leader ? 0 : error_set(error, LOOM_E_STATE, "no majority of the members is reachable");
     MEMBERS_EACH(member, p)
     if (rc == 0 && (p->is_edit || !p->command.is_forced) &&
@@ -280,9 +305,11 @@ static int step_confirm(struct settings_protocol *p, struct error *error)
     if (settings_fields_of(&p->record).id != settings_fields_of(&p->next).id)
         return error_set(error, LOOM_E_STATE, "another change came before all members had it");
     const struct settings_member *awaited = first_unconfirmed(p);
+    const struct settings_member *other =
+        first_substituting(p, settings_fields_of(&p->next).version);
 
-    if (awaited == NULL && p->n_members > 0) return 0;
-    if (awaited == NULL) return LOOM_E_BUSY;
+    if (other != NULL) return error_set(error, LOOM_E_CONFIG, "%s cannot apply it", other->name);
+    if (awaited == NULL) return p->n_members > 0 ? 0 : LOOM_E_BUSY;
     if (!is_overdue(p) && (!p->command.is_forced || node_is_present(p->cluster, awaited->id)))
         return LOOM_E_BUSY;
     return error_set(error, LOOM_E_TIMEOUT, "%s has not confirmed the committed change",
@@ -331,7 +358,7 @@ static void advance_change(struct settings_protocol *p)
 }
 
 /* send_due() asks the members whose answers are missing, so an idle cluster sends nothing. */
-static void send_due(struct settings_protocol *p)
+static void send_due(struct settings_protocol *p, bool is_settled)
 {
     uint64_t now_ms = clock_boot_ms(), pause_ms = POLL_MIN_MS + (now_ms - p->step_ms) / 4;
     uint64_t leader = reachable_leader(p->cluster);
@@ -341,7 +368,7 @@ static void send_due(struct settings_protocol *p)
         now_ms + (p->step != CHANGE_NONE && pause_ms < POLL_MS ? pause_ms : POLL_MS);
     if (p->step == CHANGE_PROPOSING && leader != 0)
         settings_propose(p, leader, text_bytes(&p->next));
-    bool is_settled = first_unconfirmed(p) == NULL, compares_files = has_edit(p);
+    bool compares_files = has_edit(p);
 
     MEMBERS_EACH(member, p)
     {
@@ -365,7 +392,10 @@ uint32_t settings_protocol_tick(struct settings_protocol *p)
     advance_change(p);
     /* No other record is validated before this node's own is confirmed, so it stays the newest. */
     if (p->step != CHANGE_CONFIRMING) settings_answer_questions(p);
-    send_due(p);
+    const struct settings_member *awaited = first_unconfirmed(p);
+
+    p->is_spread = awaited == NULL || !node_is_present(p->cluster, awaited->id);
+    send_due(p, awaited == NULL);
     uint64_t now_ms = clock_boot_ms();
 
     return step != p->step || now_ms >= p->next_question_ms

@@ -15,10 +15,11 @@
 
 struct settings_hooks {
     /* validate() checks that this node could apply the next record. `client` is that of a command
-     * at another node, or is empty. apply() puts a record into effect. It returns 1 if it has
-     * had to substitute a value, and is then repeated. Both functions may block. */
+     * at another node, or is empty. apply() puts a record into effect. If it has to
+     * substitute values, it sets *ret_version to the newest of their versions, and is then repeated.
+     * Both functions may block. */
     int (*validate)(void *arg, struct loom_slice record, const char *client, struct error *error);
-    int (*apply)(void *arg, struct loom_slice record, struct error *error);
+    int (*apply)(void *arg, struct loom_slice record, uint64_t *ret_version, struct error *error);
     void (*wake)(void *arg); /* It must cause a tick soon. [any-thread] */
     void *arg;
     uint32_t default_replicas;
@@ -35,7 +36,7 @@ struct settings_command {
 /* This struct holds the last answer of a node, and its last question. */
 struct settings_peer {
     uint64_t id;
-    uint64_t files_digest, confirmed_id, settled_id, validated_id;
+    uint64_t files_digest, confirmed_id, settled_id, validated_id, substituted_version;
     char refusal[SETTINGS_REASON_BYTES];
     struct text question; /* It is empty unless a record waits for its validation here. */
     uint64_t answered_id;
@@ -58,7 +59,7 @@ struct settings_protocol {
      * it reads them without the lock. No other lock is taken under it. */
     pthread_mutex_t lock;
     struct text record, files; /* The newest record, and the values of this node's files. */
-    uint64_t files_digest;
+    uint64_t files_digest, substituted_version;
     uint64_t settled_id;                  /* A record that every member has confirmed. */
     char failure[SETTINGS_REASON_BYTES];  /* Why `record` has not been applied, or "". */
     char obstacle[SETTINGS_REASON_BYTES]; /* Why the edit of this node's files waits, or "". */
@@ -70,6 +71,9 @@ struct settings_protocol {
         bool is_voter;
     } members[MEMBERS_MAX];
     uint32_t n_members;
+    bool is_spread;      /* True if every connected member has confirmed `record`. */
+    bool is_behind;      /* True if a peer has a newer table. */
+    uint64_t doubted_id; /* A record whose successor this node has validated. */
 
     /* The remaining members describe the change in progress, which is an edit or the command. */
     enum settings_step step;
@@ -119,6 +123,8 @@ int settings_receive(void *protocol, struct loom_slice payload);
 void settings_ask(struct settings_protocol *p, uint64_t id, struct loom_slice record,
                   const char *client);
 void settings_propose(struct settings_protocol *p, uint64_t leader, struct loom_slice record);
+/* settings_answer() sends this node's state to a node that has not asked. */
+void settings_answer(struct settings_protocol *p, uint64_t id);
 /* settings_answer_questions() validates the records that follow p->record. */
 void settings_answer_questions(struct settings_protocol *p);
 /* settings_peer_of() returns a copy without the question, which is zeroed before any answer. */

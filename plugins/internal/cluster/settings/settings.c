@@ -17,6 +17,8 @@
 #define UNCOMMITTED                                                                                \
     "UNCERTAIN the change was proposed, but this node has not seen it committed. Send the "        \
     "command again"
+#define START_CONFLICT                                                                             \
+    "this node's configuration conflicts with the cluster-wide settings. Correct it, or change them at another member and delete this node's file 'members'"
 #define EDIT_WAITS                                                                                 \
     "edit waits for the other members: this file has %s = %.80s, but the cluster uses %.80s. If the edit also lowers a limit, keys may be evicted meanwhile. Lower limits in a second step"
 
@@ -310,8 +312,10 @@ int settings_restore(struct server *server, struct error *error)
 
     if (settings_of(server) == NULL) return 0;
     if (settings_protocol_restore(&settings_of(server)->protocol, error) != 0)
-        return error_wrap(error,
-                          "this node's configuration conflicts with the cluster-wide settings");
+        return error_wrap(error, START_CONFLICT);
+    struct text files = settings_read_files(settings_of(server));
+
+    text_free(&files);
     config_lock(config);
     for (size_t i = 0; (key = config_key_at(config, i)) != NULL; i++)
         if (key->is_pending && key->def.can_evict)

@@ -44,6 +44,7 @@ struct settings {
     struct text unapplied; /* The reason for each value of the record that is not in use here. */
 
     struct text applied;   /* The values in use. They are those of the files at first. */
+    bool is_incomplete;    /* True if they differ from those of the record. */
     uint64_t attempted_id; /* The last record that settings_apply() has received. */
     /* The running command's changes. The local ones take effect together with its record. */
     struct text changes, local;
@@ -62,7 +63,8 @@ int settings_stage(struct settings *s, const struct settings_request *request, s
 /* These two functions implement struct settings_hooks. */
 int settings_validate(void *settings, struct loom_slice record, const char *client,
                       struct error *error);
-int settings_apply(void *settings, struct loom_slice record, struct error *error);
+int settings_apply(void *settings, struct loom_slice record, uint64_t *ret_version,
+                   struct error *error);
 /* settings_are_socket_only() returns the value of server.admin_socket_only. [any-thread] */
 bool settings_are_socket_only(struct config *config);
 
