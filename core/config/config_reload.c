@@ -85,8 +85,8 @@ static bool is_lower_limit(const struct config *config, struct config_change cha
     return change.value.as.integer - 1 < change.key->value.as.integer - 1;
 }
 
-/* reload_check_order() refuses a member's lower limit, which takes effect at once, while a policy or
- * a database limit that may keep its keys waits for the other members. */
+/* reload_check_order() refuses a member's lower limit, which takes effect at once, while a policy
+ * or a database limit that may keep its keys waits for the other members. */
 static int reload_check_order(const struct reload *r, struct error *error)
 {
     const struct config_key *lower = NULL, *agreed = NULL;

@@ -377,7 +377,8 @@ def test_a_change_needs_a_majority_and_a_local_one_does_not(scene):
     stored.write_bytes(stored.read_bytes().replace(b"none", b"fifo"))
     node = cluster.start(0).wait_ready()
     assert "corrupt membership file" in node.log()
-    assert until(lambda: "LOADING" not in (said := ask(node, "GET", "key")) and said, "the start").startswith("CLUSTERDOWN")
+    reply = until(lambda: "LOADING" not in (said := ask(node, "GET", "key")) and said, "the start")
+    assert reply.startswith("CLUSTERDOWN")
     cluster.start(1)
     until(lambda: ask(node, "SET", "key", 1) == "OK", "the node to serve", 30)
     assert values(cluster, POLICY) == {"none"}

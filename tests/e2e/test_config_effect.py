@@ -27,7 +27,7 @@ def test_replicas(scene):
     assert "need as many voting nodes" in changed(node, "cluster.replicas", 3)
     cluster.stop(0)
     node = cluster.start(0, cluster__replicas=3)
-    node.wait_log("edit of cluster-wide settings postponed: node-1 cannot apply it: cannot change the number of replicas")
+    node.wait_log("edit of cluster-wide settings postponed: node-1 cannot apply it: cannot change the number of")
     assert shown(node, "cluster.replicas") == "1"
     for i in (1, 2):
         cluster.nodes.append(None)

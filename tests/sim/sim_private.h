@@ -282,8 +282,8 @@ void splits_applying(struct sim_node *node, const struct group *g, uint32_t chil
 void splits_check(struct sim_node *node);
 void splits_check_end(struct sim *sim);
 
-/* These functions are in settings.c. settings_unsettled() returns a node whose record differs from that of the others or
- * from the files, or NULL. */
+/* These functions are in settings.c. settings_unsettled() returns a node whose record differs from that of the others
+ * or from the files, or NULL. */
 void settings_init(struct sim *sim);
 void settings_lose_file(struct sim_node *node);
 void settings_start_node(struct sim_node *node);

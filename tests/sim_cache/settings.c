@@ -1,5 +1,5 @@
-/* This file changes the cluster-wide settings during a run (tests/kit/settings_sim.h). It checks that a committed record
- * is never lost within its cluster, and adds faults at the moments at which a change is vulnerable. */
+/* This file changes the cluster-wide settings during a run (tests/kit/settings_sim.h). It checks that a committed
+ * record is never lost within its cluster, and adds faults at the moments at which a change is vulnerable. */
 #include "tests/sim_cache/sim_cache.h"
 
 #define ISOLATION_MS 4000u

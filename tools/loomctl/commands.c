@@ -136,8 +136,8 @@ const struct ctl_command ctl_commands[] = {
              "undo config set, and return to the files' values"),
      .details =
          "Without a key, this resets all cluster-wide settings, or on a standalone node all "
-         "settings except secrets. A local setting is reset on this node only. On a terminal, loomctl "
-         "lists the settings and asks for confirmation.",
+         "settings except secrets. A local setting is reset on this node only. On a terminal, "
+         "loomctl lists the settings and asks for confirmation.",
      .options = {OPTION("--force", NULL), CONFIRMED},
      .examples = {"loomctl config reset eviction.policy", "loomctl config reset --dry-run"}},
     {COMMAND("config rewrite", "", 0, 0, run_simple,

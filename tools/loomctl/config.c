@@ -1,5 +1,4 @@
-/* This file implements `loomctl config`, `config diff`, `config set` and `config reset`, from the reply of
- * LOOM.CONFIG. */
+/* This file implements `loomctl config` and its subcommands diff, set and reset. */
 #include <string.h>
 #include <strings.h>
 
@@ -235,10 +234,10 @@ static const char *describe_change(const redisReply *settings, const char *key)
         return !slice_begins(link_text(setting, "origin"), "CONFIG SET at ")
                    ? "OK. The change applies to all members. Their files have the same value."
                : slice_is(link_text(mode, "value"), "cache")
-                   ? "OK. The change applies to all members. It lasts until all of them have stopped, "
-                     "until loomctl config reset, or until the setting is edited in all files."
-                   : "OK. The change applies to all members. It lasts until loomctl config reset, or "
-                     "until the setting is edited in all files.";
+                   ? "OK. The change applies to all members. It lasts until all of them have "
+                     "stopped, until loomctl config reset, or until the setting is edited in all files."
+                   : "OK. The change applies to all members. It lasts until loomctl config reset, "
+                     "or until the setting is edited in all files.";
     if (is_member && apply_names_limit(key) && !slice_is(link_text(mode, "value"), "cache"))
         return "OK. Only this member has the new limit, but ALL members evict keys to fit the "
                "lowest limit. The change lasts until this node restarts. To change every member, "

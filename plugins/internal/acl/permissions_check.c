@@ -43,9 +43,9 @@ static bool rule_names(struct loom_slice text, const char *name, const struct ac
     return query->argc > 1 && slice_compare_nocase(first, query->argv[1]) == 0;
 }
 
-/* rule_names_counterpart() returns true if the queried command does here what the command `text` does
- * in Redis. A rule that denies the one also denies the other, so that the users of a Redis server
- * gain no rights. */
+/* rule_names_counterpart() returns true if the queried command does here what the command `text`
+ * does in Redis. A rule that denies the one also denies the other, so that the users of a Redis
+ * server gain no rights. */
 static bool rule_names_counterpart(struct loom_slice text, const char *name,
                                    const struct access_query *query, bool *is_cacheable)
 {

@@ -122,15 +122,15 @@ static const struct config_key *find_policy_none(const struct config *config)
 /* check_cache_mode() refuses the settings that expect a key to stay. */
 static int check_cache_mode(const struct config *config, struct error *error)
 {
-    const struct config_key *keeper = find_policy_none(config);
+    const struct config_key *lossless = find_policy_none(config);
     const char *conflict = NULL;
     char policy[128];
 
     snprintf(policy, sizeof policy, "[%s] policy = none, because any key may be lost at any time",
-             keeper != NULL ? keeper->def.section : "");
+             lossless != NULL ? lossless->def.section : "");
     if (config->server.persistence_enabled)
         conflict = "[server] persistence_enabled = true, because it keeps keys in memory only";
-    else if (keeper != NULL) conflict = policy;
+    else if (lossless != NULL) conflict = policy;
     else if (cluster_config(config)->role == CONFIG_ROLE_READER)
         conflict = "[node] role = reader, because it has no replicas";
     else if (cluster_config(config)->replicas != 1)

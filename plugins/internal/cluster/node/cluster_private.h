@@ -39,8 +39,8 @@ struct deferral {
     uint64_t key_bytes; /* The memory per key in the other members' copies, or 0. */
 };
 
-/* This struct connects the tables to the protocol of the settings (settings/protocol.h). The lock of
- * the cluster protects the members that are not atomic. */
+/* This struct connects the tables to the protocol of the settings (settings/protocol.h). The lock
+ * of the cluster protects the members that are not atomic. */
 struct record_state {
     /* The record that this node uses. Until it has a table, that is a record made from its files. A
      * new cluster begins with this record. */

@@ -108,9 +108,9 @@ enum members_kind {
      * node, which becomes LEAVING. */
     MEMBERS_REPLACE,
     MEMBERS_AUDIT, /* Uses at_ms and text. */
-    /* Uses cluster, n_groups, replicas, epoch, id, uuid, name, client, peer, at_ms, text and record. The
-     * node becomes a new single-node cluster, and all other nodes are removed. Every cluster begins
-     * with this command. */
+    /* Uses cluster, n_groups, replicas, epoch, id, uuid, name, client, peer, at_ms, text and
+     * record. The node becomes a new single-node cluster, and all other nodes are removed. Every
+     * cluster begins with this command. */
     MEMBERS_DETACH,
     MEMBERS_SET,       /* Uses setting and value. */
     MEMBERS_LABELS,    /* Uses id and labels. */

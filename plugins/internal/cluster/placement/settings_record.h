@@ -37,7 +37,8 @@ static inline struct settings_fields settings_record_parse(struct loom_slice rec
     ret.previous_id = unpack_u64(&u);
     ret.replicas = unpack_u8(&u);
     ret.list = unpack_rest(&u);
-    return u.bad ? (struct settings_fields){.list = slice_of("", 0)} : ret;
+    if (u.bad) ret = (struct settings_fields){.list = slice_of("", 0)};
+    return ret;
 }
 
 static inline bool settings_record_is_valid(struct loom_slice record)

@@ -6,8 +6,8 @@
 #include "core/server/module.h"
 
 enum settings_change_flag {
-    /* End the overrides of the names, or all of them if there is no pair. A name with an empty value
-     * is unknown to this node, and must be in the record. */
+    /* End the overrides of the names, or all of them if there is no pair. A name with an empty
+     * value is unknown to this node, and must be in the record. */
     SETTINGS_RESET = 1,
     SETTINGS_FORCED = 2,  /* Do not wait for the members that are unreachable. */
     SETTINGS_REPEATED = 4 /* Apply a policy even if it is in use, which loads a new build. */
@@ -20,16 +20,17 @@ struct settings_service {
      * among them change only on this node. [the client's thread] */
     void (*change)(struct call *call, const struct config_pair *pairs, size_t n_pairs,
                    unsigned flags);
-    /* origin() describes where the value of a cluster-wide setting comes from, or leaves `ret` as it
-     * is for a default. [any-thread] */
+    /* origin() describes where the value of a cluster-wide setting comes from, or leaves `ret` as
+     * it is for a default. [any-thread] */
     void (*origin)(const struct server *server, const char *name, char *ret, size_t capacity);
 };
 
 /* Another plugin provides this service, to learn what the cluster expects and this node lacks. */
 #define SERVICE_SETTINGS_OBSERVER "settings_observer"
 struct settings_observer {
-    /* applied() receives the cluster's values, except for defaults, after each attempt to apply them
-     * and after each edit of this node's files. Each text is followed by a NUL. [any-thread] */
+    /* applied() receives the cluster's values, except for defaults, after each attempt to apply
+     * them and after each edit of this node's files. Each text is followed by a NUL.
+     * [any-thread] */
     void (*applied)(struct server *server, bool is_incomplete, const struct config_pair *pairs,
                     size_t n_pairs);
 };

@@ -70,7 +70,7 @@ static void notify_observer(struct settings *s)
     text_free(&pairs);
 }
 
-/* An edit stays pending until the other members use it too, because one of them may be the leader. */
+/* An edit stays pending until the other members use it too, because one may be the leader. */
 struct text settings_read_files(struct settings *s)
 {
     const struct loom_slice list = settings_fields_of(&s->protocol.record).list;
@@ -189,9 +189,9 @@ static uint64_t bytes_of(const struct config_key *key, const char *text)
     return option_parse(&key->def.option, text, &value, NULL) == 0 ? value.as.integer : 0;
 }
 
-/* scale_of() leaves half of the node's limit to the databases that share it. A limit that no record
- * has set is that of the sources' state. The function needs the lock. */
-static double scale_of(const struct settings *s, struct loom_slice list)
+/* scale_for() leaves half of the node's limit to the databases that share it. A limit that no
+ * record has set is that of the sources' state. The function needs the lock. */
+static double scale_for(const struct settings *s, struct loom_slice list)
 {
     struct config *config = s->server->config;
     uint64_t own_bytes = config->storage.max_memory_bytes, sum = 0;
@@ -317,7 +317,7 @@ static int find_plan(struct settings *s, struct loom_slice list, const struct te
 
     config_lock(config);
     *plan =
-        (struct plan_of_values){.failure = "", .scale = local->used > 0 ? 1 : scale_of(s, list)};
+        (struct plan_of_values){.failure = "", .scale = local->used > 0 ? 1 : scale_for(s, list)};
     for (; rc != 0 && rc != LOOM_E_NOMEM && plan->fallback < FALLBACKS; plan->fallback++) {
         struct error *why = plan->fallback == 0 ? error : &later;
 
@@ -428,7 +428,7 @@ int settings_apply(void *settings, struct loom_slice record, uint64_t *ret_versi
     struct settings *s = settings;
     const struct settings_fields next = settings_record_parse(record);
     const struct text *local = local_for(s, record);
-    /* A failed setter is rolled back, which clients may notice, so a repetition begins with a trial. */
+    /* A failed setter is rolled back, which clients may notice, so a retry begins with a trial. */
     enum attempt attempt = next.id == s->attempted_id ? TRY_AND_APPLY : APPLY;
     struct plan_of_values plan;
     int rc = find_plan(s, next.list, local, attempt, &plan, error);

@@ -1,4 +1,4 @@
-/* This file applies the newest settings record, and takes a change through its steps (protocol.h). */
+/* This file applies the newest settings record, and runs the steps of a change (protocol.h). */
 #include "plugins/internal/cluster/settings/protocol.h"
 
 #include <stdio.h>
@@ -117,7 +117,7 @@ static uint64_t reachable_leader(struct cluster *c)
     return cluster_is_cache(c) || cluster_is_led(c, group) ? leader_of(c, group) : 0;
 }
 
-/* first_unconfirmed() returns a member that is not known to use the record for good, or NULL. It
+/* first_unconfirmed() returns a member that is not known to have confirmed the record, or NULL. It
  * prefers one that is connected. */
 static const struct settings_member *first_unconfirmed(struct settings_protocol *p)
 {

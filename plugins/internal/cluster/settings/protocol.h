@@ -15,9 +15,9 @@
 
 struct settings_hooks {
     /* validate() checks that this node could apply the next record. `client` is that of a command
-     * at another node, or is empty. apply() puts a record into effect. If it has to
-     * substitute values, it sets *ret_version to the newest of their versions, and is then repeated.
-     * Both functions may block. */
+     * at another node, or is empty. apply() puts a record into effect. If it has to substitute
+     * values, it sets *ret_version to the newest of their versions, and is then repeated. Both
+     * functions may block. */
     int (*validate)(void *arg, struct loom_slice record, const char *client, struct error *error);
     int (*apply)(void *arg, struct loom_slice record, uint64_t *ret_version, struct error *error);
     void (*wake)(void *arg); /* It must cause a tick soon. [any-thread] */
@@ -95,7 +95,7 @@ struct settings_protocol {
 int settings_protocol_open(struct settings_protocol *p, struct cluster *cluster,
                            const struct settings_hooks *hooks, const struct text *files,
                            struct error *error);
-/* settings_protocol_close() must follow the end of the cluster thread, and precede cluster_close(). */
+/* settings_protocol_close() goes between the end of the cluster thread and cluster_close(). */
 void settings_protocol_close(struct settings_protocol *p);
 /* settings_protocol_restore() applies the record of the file `members`, before the recovery. */
 int settings_protocol_restore(struct settings_protocol *p, struct error *error);

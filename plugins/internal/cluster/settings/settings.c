@@ -18,9 +18,12 @@
     "UNCERTAIN the change was proposed, but this node has not seen it committed. Send the "        \
     "command again"
 #define START_CONFLICT                                                                             \
-    "this node's configuration conflicts with the cluster-wide settings. Correct it, or change them at another member and delete this node's file 'members'"
+    "this node's configuration conflicts with the cluster-wide settings. Correct it, or change "   \
+    "them at another member and delete this node's file 'members'"
 #define EDIT_WAITS                                                                                 \
-    "edit waits for the other members: this file has %s = %.80s, but the cluster uses %.80s. If the edit also lowers a limit, keys may be evicted meanwhile. Lower limits in a second step"
+    "edit waits for the other members: this file has %s = %.80s, but the cluster uses %.80s. "     \
+    "If the edit also lowers a limit, keys may be evicted meanwhile. Lower limits in a second "    \
+    "step"
 
 static struct settings *settings_of(const struct server *server)
 {

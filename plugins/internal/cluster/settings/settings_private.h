@@ -54,8 +54,8 @@ struct settings {
 
 /* ---- local.c --------------------------------------------------------------------------------- */
 
-/* settings_read_files() returns the stated values of this node's files. It also marks the keys whose
- * edit has not taken effect. */
+/* settings_read_files() returns the stated values of this node's files. It also marks the keys
+ * whose edit has not taken effect. */
 struct text settings_read_files(struct settings *s);
 /* settings_stage() translates a request to s->changes and s->local, and tries it on this node. */
 int settings_stage(struct settings *s, const struct settings_request *request, size_t *ret_at,
