@@ -85,19 +85,25 @@ static bool is_lower_limit(const struct config *config, struct config_change cha
     return change.value.as.integer - 1 < change.key->value.as.integer - 1;
 }
 
-/* reload_check_order() refuses a member's lower limit, which takes effect at once, while a policy
- * or a database limit that may keep its keys waits for the other members. */
-static int reload_check_order(const struct reload *r, struct error *error)
+/* reload_check_agreed() refuses an unknown policy. It also refuses a member's lower limit, which
+ * takes effect at once, while a policy or a database limit that may keep its keys still waits. */
+static int reload_check_agreed(const struct reload *r, struct error *error)
 {
     const struct config_key *lower = NULL, *agreed = NULL;
 
     for (const struct config_change *change = r->changes; change < r->changes + r->n; change++) {
         const struct config_key *key = change->key;
+        const char *text = change->text;
 
-        if (!config_needs_agreement(r->config, key))
-            lower = is_lower_limit(r->config, *change) ? key : lower;
-        else if (key->def.can_evict && (key->is_pending || strcmp(change->text, key->loaded) != 0))
+        if (!config_needs_agreement(r->config, key) && is_lower_limit(r->config, *change))
+            lower = key;
+        if (!config_needs_agreement(r->config, key) || !key->def.can_evict) continue;
+        if (strcmp(text, key->text) != 0 && (key->is_pending || strcmp(text, key->loaded) != 0))
             agreed = key;
+        if (key->def.option.type == LOOM_OPT_STR && *text != '\0' &&
+            config_load_plugin(r->config, PLUGIN_EVICTION, config_policy_plugin(text),
+                               &(const struct plugin *){0}, error))
+            return config_locate_error(r->config, key->name, LOOM_E_CONFIG, error);
     }
     if (lower == NULL || agreed == NULL) return 0;
     return error_set(error, LOOM_E_CONFIG,
@@ -127,8 +133,7 @@ static int reload_defer(struct reload *r, struct error *error)
                       change.key->loaded_origin != r->origins[i];
 
         snprintf(message, sizeof message,
-                 "configuration reload: [%s] %s = %.200s was read. It takes effect when all voting "
-                 "members have read the same values",
+                 "configuration reload: [%s] %s = %.200s was read as a cluster-wide edit",
                  change.key->def.section, change.key->def.option.key, change.text);
         change.key->is_pending |= is_new;
         if (rc == 0 && is_new &&
@@ -291,7 +296,7 @@ int config_reload(struct config *config,
     if (rc == 0) rc = reload_stage(&r, error);
     rc = ini_errors_end(&errors, rc, error);
     config->state->errors = NULL;
-    if (rc == 0) rc = reload_check_order(&r, error);
+    if (rc == 0) rc = reload_check_agreed(&r, error);
     if (rc == 0) rc = reload_defer(&r, error);
     if (rc == 0) rc = reload_apply_all(&r, error);
     if (config_settle_builds(config, rc, &refusal) != rc) report_old_build(&r, &refusal);

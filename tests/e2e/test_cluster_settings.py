@@ -132,7 +132,7 @@ def test_an_edit_takes_effect_when_all_members_have_it(scene, make, how):
     assert values(cluster, POLICY) == {"clock"} and values(cluster, "database.1.policy") == {""}
     row = setting(cluster.nodes[2], POLICY)
     assert (row["pending"], row["until"]) == ("sieve", "all files have it")
-    until(lambda: "but node-2 has other values in its file" in doctor(cluster.nodes[0]), "the doctor's finding")
+    until(lambda: "but node-2 has read other values" in doctor(cluster.nodes[0]), "the doctor's finding")
     out, err = ctl(cluster.nodes[0], "config", "diff", code=1)
     assert "node-1, node-3" in out and "sieve" in out and "settings differ: 3 " in err
     edit(1, edited)

@@ -183,6 +183,16 @@ def test_a_lower_limit_needs_a_second_step(scene, before, first_step, after, nam
     assert len(values(cluster, name) | old[0]) == 2 and n_kept(cluster.nodes[0]) == N_KEYS
 
 
+@pytest.mark.needs_wal
+def test_an_override_of_the_policy_can_be_the_first_step(scene):
+    cluster, files = filled(scene, limits(24))
+    assert "did you mean lru" in refused_reload(files, 0, limits(24) + policy("lruu"))
+    assert ask(cluster.nodes[0], "CONFIG", "SET", POLICY, "none") == "OK"
+    files.reload(0, limits(2) + policy("none"))
+    assert "keys may be evicted" in ctl(cluster.nodes[0], "config", "reset", code=1)[1]
+    assert "2MiB" in values(cluster, "storage.max_memory") and n_kept(cluster.nodes[0]) == N_KEYS
+
+
 @pytest.mark.slow
 @pytest.mark.needs_wal
 @pytest.mark.elections("1s")
@@ -217,7 +227,7 @@ def test_an_edit_waits_for_the_higher_limit_that_belongs_to_it(scene, before, af
     cluster, files = filled(scene, before)
     for i in (0, 1):
         files.reload(i, after)
-    until(lambda: "node-3 has other values in its file" in doctor(cluster.nodes[0]), "the doctor's finding")
+    until(lambda: "node-3 has read other values" in doctor(cluster.nodes[0]), "the doctor's finding")
     pipeline(cluster.nodes[0], [("SET", f"more{i}", "v" * 10000) for i in range(200)])
     files.reload(2, after)
     await_value(cluster, name, value)

@@ -105,7 +105,7 @@ def test_a_rolling_restart_adds_a_source(scene):
         load.go_on("")
         assert ask(node, "GET", "t:old") is None
         assert "has not adopted this node's [source.t]" in ask(node, "SET", "t:new", 1)
-    until(lambda: "node-3 has other values" in str(ask(node, "LOOM.DOCTOR")), "the change to wait", 30)
+    until(lambda: "node-3 has read other values" in str(ask(node, "LOOM.DOCTOR")), "the change to wait", 30)
     assert table.rows() == {"old": "row"}
     restart(cluster, 2, **table.section(write="behind"))
     load.go_on("t:")

@@ -91,7 +91,8 @@ static bool warn_of_limits(struct link *link, const char *const *words, bool may
             text_add(&confirmation->effects,
                      "ALL of these members will evict the keys that no longer fit.\n");
         warns |= n_own > 1;
-        strcpy(confirmation->danger, "ALL members will evict keys to fit the lower limit: ");
+        strcpy(confirmation->danger,
+               "ALL members will evict the keys above a lower limit, or refuse writes: ");
     } else if (may_be_limit) {
         snprintf(confirmation->danger, sizeof confirmation->danger,
                  "cannot check whether keys will be evicted (%.250s): ", why.text);

@@ -235,7 +235,8 @@ static const char *describe_change(const redisReply *settings, const char *key)
                    ? "OK. The change applies to all members. Their files have the same value."
                : slice_is(link_text(mode, "value"), "cache")
                    ? "OK. The change applies to all members. It lasts until all of them have "
-                     "stopped, until loomctl config reset, or until the setting is edited in all files."
+                     "stopped, until loomctl config reset, or until the setting is edited in all "
+                     "files."
                    : "OK. The change applies to all members. It lasts until loomctl config reset, "
                      "or until the setting is edited in all files.";
     if (is_member && apply_names_limit(key) && !slice_is(link_text(mode, "value"), "cache"))
@@ -341,13 +342,7 @@ static int run_change(struct link *link, const char *subcommand, const struct ct
 
     words[n++] = subcommand;
     for (int i = 0; i < args->n_words; i++) words[n++] = args->words[i];
-    int rc = link_run(link, words, error);
-    size_t used = rc != 0 ? strlen(error->text) : 0;
-
-    if (rc != 0 && strstr(error->text, " is unreachable") != NULL)
-        snprintf(error->text + used, sizeof error->text - used,
-                 ". Start or remove that member, or add --force to go on without it");
-    return rc;
+    return link_run(link, words, error);
 }
 
 int config_run_set(struct link *link, const struct ctl_args *args, struct error *error)
@@ -380,6 +375,22 @@ static bool is_reset(const redisReply *settings, const redisReply *setting,
     return is_named && slice_begins(link_text(setting, "origin"), "CONFIG SET");
 }
 
+/* A node can be above its limit while its policy protects the keys. */
+static void warn_of_policy(struct link *link, struct confirmation *confirmation)
+{
+    redisReply *info = NULL;
+
+    if (link_ask_for(link, REDIS_REPLY_STRING, WORDS("INFO"), &info, &(struct error){0}) == 0 &&
+        exceeds_limit(bulk_of(info), "maxmemory",
+                      PLAIN(32, link_info_field(bulk_of(info), "maxmemory")))) {
+        strcpy(confirmation->danger, "the data exceeds the limit, so keys may be evicted: ");
+        text_add(&confirmation->effects,
+                 "The data exceeds the limit, so that policy may evict keys.\n");
+        confirmation->needs_yes = true;
+    }
+    freeReplyObject(info);
+}
+
 static int confirm_reset(struct link *link, const struct ctl_args *args, struct error *error)
 {
     struct confirmation confirmation = {0};
@@ -397,6 +408,9 @@ static int confirm_reset(struct link *link, const struct ctl_args *args, struct 
         text_add(&confirmation.effects, "%s will change from '%s' to '%s'.\n", as_set.words[0],
                  PLAIN(160, link_text(setting, "value")), as_set.words[1]);
         if (apply_names_limit(as_set.words[0])) apply_warn_of_limit(link, &as_set, &confirmation);
+        if (strcmp(as_set.words[0], "eviction.policy") == 0 &&
+            slice_is(link_text(setting, "value"), "none"))
+            warn_of_policy(link, &confirmation);
     }
     freeReplyObject(nodes);
     if (confirmation.effects.used == 0)

@@ -12,15 +12,10 @@ bool apply_is_limit(const struct config_key *key)
 
 const struct config_key *apply_find_setting(const struct config *config, struct loom_slice name)
 {
-    const struct config_key *key;
+    char text[CONFIG_NAME_MAX];
+    int bytes = snprintf(text, sizeof text, "%.*s", CMD_SHOWN(name, sizeof text - 1));
 
-    for (size_t i = 0; (key = config_key_at(config, i)) != NULL; i++) {
-        const char *const names[] = {key->name, key->def.redis, key->def.redis_old_name};
-
-        for (size_t k = 0; name.len > 0 && k < sizeof names / sizeof *names; k++)
-            if (names[k] != NULL && slice_is(name, names[k])) return key;
-    }
-    return NULL;
+    return (size_t)bytes == name.len ? config_find_any(config, text) : NULL;
 }
 
 /* An invalid text counts as 0, so it lowers nothing, and the change itself reports the error. */

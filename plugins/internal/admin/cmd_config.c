@@ -187,7 +187,6 @@ static size_t sort_names(const struct call *call, uint32_t first, struct reset_k
                          struct config_pair *others)
 {
     const struct config *config = server_of(call)->config;
-    char name[CONFIG_NAME_MAX];
     size_t n = 0;
 
     for (uint32_t i = first; i < call->argc; i++) {
@@ -195,8 +194,7 @@ static size_t sort_names(const struct call *call, uint32_t first, struct reset_k
         struct own_setting own[2];
 
         config_pair_translate(call, &pair, own);
-        snprintf(name, sizeof name, "%.*s", CMD_SHOWN(pair.name, sizeof name - 1));
-        const struct config_key *key = config_find_any(config, name);
+        const struct config_key *key = apply_find_setting(config, pair.name);
 
         if (key == NULL) others[n++] = (struct config_pair){call->argv[i], slice_of("", 0)};
         else if (!config_needs_agreement(config, key))

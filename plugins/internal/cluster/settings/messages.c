@@ -191,7 +191,7 @@ static void answer_question(struct settings_protocol *p, uint64_t sender,
     const struct loom_slice record = record_in(text_bytes(question));
     struct error why = {0};
     int rc = lacks_edit(p, record)
-                 ? error_set(&why, LOOM_E_CONFIG, "its file has other values")
+                 ? error_set(&why, LOOM_E_CONFIG, "it has read other values")
                  : p->hooks.validate(p->hooks.arg, record,
                                      sender != cluster_self(p->cluster) ? question->at : "", &why);
     struct settings_peer *peer = lock_peer(p, sender);

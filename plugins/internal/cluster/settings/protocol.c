@@ -175,8 +175,9 @@ static bool edit_is_agreed(struct settings_protocol *p, uint32_t *ret_rank)
     }
     if (other != NULL)
         snprintf(obstacle, sizeof obstacle, "%s %s", other->name,
-                 node_is_present(p->cluster, other->id) ? "has other values in its file"
-                                                        : "is unreachable");
+                 node_is_present(p->cluster, other->id)
+                     ? "has read other values. Compare them with loomctl config diff"
+                     : "is unreachable");
     if (other == NULL && *ret_rank < MEMBERS_MAX) return true;
     publish_reason(p, p->obstacle, obstacle);
     p->next_edit_ms = 0;
@@ -244,7 +245,9 @@ static int step_prepare(struct settings_protocol *p, struct error *error)
     MEMBERS_EACH(member, p)
     if (rc == 0 && (p->is_edit || !p->command.is_forced) &&
         !node_is_present(p->cluster, member->id))
-        rc = error_set(error, LOOM_E_STATE, "%s is unreachable", member->name);
+        rc = error_set(error, LOOM_E_STATE,
+                       "%s is unreachable. Start or remove it, or use loomctl config set --force",
+                       member->name);
     if (rc != 0) return p->is_edit || clock_boot_ms() >= p->command.until_ms ? rc : LOOM_E_BUSY;
     if (!p->is_edit && ++p->n_attempts > ATTEMPTS_MAX)
         return error_set(error, LOOM_E_TIMEOUT, "%u other changes came first", ATTEMPTS_MAX);
@@ -312,7 +315,8 @@ static int step_confirm(struct settings_protocol *p, struct error *error)
     if (awaited == NULL) return p->n_members > 0 ? 0 : LOOM_E_BUSY;
     if (!is_overdue(p) && (!p->command.is_forced || node_is_present(p->cluster, awaited->id)))
         return LOOM_E_BUSY;
-    return error_set(error, LOOM_E_TIMEOUT, "%s has not confirmed the committed change",
+    return error_set(error, LOOM_E_TIMEOUT,
+                     "the change is committed, and %s will use it too, but has not confirmed that",
                      awaited->name);
 }
 

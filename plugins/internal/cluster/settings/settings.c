@@ -253,9 +253,7 @@ static void run_request(struct settings *s, struct settings_request *request)
         request->n_pairs > 0 ? request->pairs[at].name : slice_of_text("reset");
 
     if (has_begun && s->protocol.was_proposed)
-        snprintf(reply, bytes,
-                 "UNCERTAIN some members may use the new value: %.400s. Check them with loomctl "
-                 "config diff",
+        snprintf(reply, bytes, "UNCERTAIN not every member may use the new value: %.400s",
                  error.text);
     else if (rc == LOOM_E_STATE || rc == LOOM_E_TIMEOUT)
         snprintf(reply, bytes, "%s cannot change a cluster-wide setting: %.400s",
