@@ -13,7 +13,7 @@
 #define POLL_MIN_MS 5u
 #define ATTEMPTS_MAX 100u /* A command ends after this many other changes have come first. */
 
-#define MEMBERS_EACH(member, p)                                                                    \
+#define SETTINGS_MEMBERS_EACH(member, p)                                                           \
     for (const struct settings_member *member = (p)->members;                                      \
          member < (p)->members + (p)->n_members; member++)
 
@@ -27,13 +27,14 @@ static void publish_reason(struct settings_protocol *p, char *to, const char *re
 bool settings_publish(struct settings_protocol *p, struct text *to, struct text *from)
 {
     bool is_new = !from->failed && !slice_equal(text_bytes(to), text_bytes(from));
-    const struct text old = *to;
+    struct text unused = is_new ? *to : *from;
 
     pthread_mutex_lock(&p->lock);
-    if (is_new) *to = *from, *from = old;
+    if (is_new) *to = *from;
     if (is_new) p->files_digest = setting_list_files_digest(text_bytes(&p->files));
     pthread_mutex_unlock(&p->lock);
-    text_free(from);
+    text_free(&unused);
+    *from = (struct text){0};
     return is_new;
 }
 
@@ -102,8 +103,8 @@ static int apply_record(struct settings_protocol *p, struct error *error)
     if (rc == 0) note_applied(c, text_bytes(&p->record));
     STORE_RELAXED(c->record.has_failed, rc != 0);
     p->next_apply_ms = rc != 0 || version != 0 ? clock_boot_ms() + SETTINGS_RETRY_MS : UINT64_MAX;
-    MEMBERS_EACH(member, p)
-    if (version != 0) settings_answer(p, member->id);
+    SETTINGS_MEMBERS_EACH (member, p)
+        if (version != 0) settings_answer(p, member->id);
     return rc;
 }
 
@@ -125,8 +126,7 @@ static const struct settings_member *first_unconfirmed(struct settings_protocol 
     const struct settings_member *found = NULL;
     bool is_settled = p->settled_id == id;
 
-    MEMBERS_EACH(member, p)
-    {
+    SETTINGS_MEMBERS_EACH (member, p) {
         const struct settings_peer peer = settings_peer_of(p, member->id);
 
         is_settled |= peer.settled_id == id && p->step != CHANGE_CONFIRMING;
@@ -144,8 +144,8 @@ static const struct settings_member *first_unconfirmed(struct settings_protocol 
 static const struct settings_member *first_substituting(struct settings_protocol *p,
                                                         uint64_t version)
 {
-    MEMBERS_EACH(member, p)
-    if (settings_peer_of(p, member->id).substituted_version >= version) return member;
+    SETTINGS_MEMBERS_EACH (member, p)
+        if (settings_peer_of(p, member->id).substituted_version >= version) return member;
     return NULL;
 }
 
@@ -164,8 +164,7 @@ static bool edit_is_agreed(struct settings_protocol *p, uint32_t *ret_rank)
     uint32_t n_voters = 0;
 
     *ret_rank = MEMBERS_MAX;
-    MEMBERS_EACH(member, p)
-    {
+    SETTINGS_MEMBERS_EACH (member, p) {
         if (!is_edited || !member->is_voter) continue;
         if (member->id == cluster_self(p->cluster)) *ret_rank = n_voters;
         else if (!node_is_present(p->cluster, member->id) ||
@@ -242,12 +241,13 @@ static int step_prepare(struct settings_protocol *p, struct error *error)
         first_substituting(p, 1) == NULL)
         return 0;
     rc = has_leader ? 0 : error_set(error, LOOM_E_STATE, "no majority of the members is reachable");
-    MEMBERS_EACH(member, p)
-    if (rc == 0 && (p->is_edit || !p->command.is_forced) &&
-        !node_is_present(p->cluster, member->id))
-        rc = error_set(error, LOOM_E_STATE,
-                       "%s is unreachable. Start or remove it, or use loomctl config set --force",
-                       member->name);
+    SETTINGS_MEMBERS_EACH (member, p)
+        if (rc == 0 && (p->is_edit || !p->command.is_forced) &&
+            !node_is_present(p->cluster, member->id))
+            rc = error_set(
+                error, LOOM_E_STATE,
+                "%s is unreachable. Start or remove it, or use loomctl config set --force",
+                member->name);
     if (rc != 0) return p->is_edit || clock_boot_ms() >= p->command.until_ms ? rc : LOOM_E_BUSY;
     if (!p->is_edit && ++p->n_attempts > ATTEMPTS_MAX)
         return error_set(error, LOOM_E_TIMEOUT, "%u other changes came first", ATTEMPTS_MAX);
@@ -263,8 +263,7 @@ static int step_validate(struct settings_protocol *p, struct error *error)
     const struct settings_member *awaited = NULL;
     uint32_t rank;
 
-    MEMBERS_EACH(member, p)
-    {
+    SETTINGS_MEMBERS_EACH (member, p) {
         const struct settings_peer peer = settings_peer_of(p, member->id);
 
         if (peer.validated_id == next.id && *peer.refusal != '\0' && !must_restart)
@@ -374,8 +373,7 @@ static void send_due(struct settings_protocol *p, bool is_settled)
         settings_propose(p, leader, text_bytes(&p->next));
     bool compares_files = has_edit(p);
 
-    MEMBERS_EACH(member, p)
-    {
+    SETTINGS_MEMBERS_EACH (member, p) {
         const struct settings_peer peer = settings_peer_of(p, member->id);
 
         if (p->step == CHANGE_VALIDATING && peer.validated_id != settings_fields_of(&p->next).id)
