@@ -45,6 +45,19 @@ Test(raft_rules, a_vote_is_kept_over_a_restart)
     raft_close(one.raft);
 }
 
+Test(raft_rules, the_last_term_counts_before_the_length_of_a_log)
+{
+    struct raft_entry entries[] = {{1, 1, RAFT_CONFIG, one_config(3, 0)},
+                                   {2, 2, RAFT_COMMAND, slice_of("x", 1)},
+                                   {3, 2, RAFT_COMMAND, slice_of("x", 1)}};
+    struct one one;
+
+    one_start(&one, 1, &(struct raft_boot){.current_term = 3, .n_entries = 3, .entries = entries});
+    cr_assert_not(grants(&one, 2, 4, (struct raft_vote){.last_index = 9, .last_term = 1}));
+    cr_assert(grants(&one, 3, 5, (struct raft_vote){.last_index = 2, .last_term = 3}));
+    raft_close(one.raft);
+}
+
 /* It may have dropped a log that others count on. */
 Test(raft_rules, who_is_no_member_by_its_own_log_does_not_vote)
 {
