@@ -5,6 +5,15 @@
 #define PROBE_EVERY_MS 1000u
 /* This leaves time for a probe of each row, because a single row may fail or hang. */
 #define UNREACHABLE_MS 2500u
+/* This row takes turns with the only row that a node knows, which may be one that always fails. */
+#define SPARE_ID "0"
+#define UNWRITABLE_MIN_MS 60000u
+#define UNWRITABLE_MAX_MS (30 * 60000u)
+
+static bool is_unreachable(const struct source *source, uint64_t now_ms)
+{
+    return source->probe.silent_ms != 0 && now_ms >= source->probe.silent_ms + UNREACHABLE_MS;
+}
 
 /* remember_row() keeps the two most recent ids. The caller holds sources.lock. */
 static void remember_row(struct source *source, const struct loom_source_row *row)
@@ -23,6 +32,22 @@ static void remember_row(struct source *source, const struct loom_source_row *ro
     memcpy(rows->id, row->id, row->id_bytes);
 }
 
+/* note_failed_store() detects a database that only answers loads, such as a standby. No probe can
+ * show that this has ended, so the node tries to lead again after a pause. The pause is as long as
+ * the fault has lasted, so it doubles. The caller holds sources.lock. */
+static void note_failed_store(struct source *source, const struct work_item *item, uint64_t now_ms)
+{
+    struct failed_stores *failed = &source->probe.stores;
+    uint64_t row_hash = sources_hash(slice_of(item->row.id, item->row.id_bytes));
+
+    if (failed->since_ms == 0) *failed = (struct failed_stores){now_ms, 0, row_hash};
+    uint64_t pause_ms = now_ms - failed->since_ms;
+
+    if (row_hash == failed->first_row_hash || pause_ms < UNREACHABLE_MS) return;
+    if (pause_ms < UNWRITABLE_MIN_MS) pause_ms = UNWRITABLE_MIN_MS;
+    failed->until_ms = now_ms + (pause_ms < UNWRITABLE_MAX_MS ? pause_ms : UNWRITABLE_MAX_MS);
+}
+
 void prober_record(struct worker_thread *worker, const struct work_item *item)
 {
     struct source *source = worker->source;
@@ -31,14 +56,19 @@ void prober_record(struct worker_thread *worker, const struct work_item *item)
     /* A plugin may reject an id without a query, but a probe must not be repeated forever. */
     if (sources.server->cluster == NULL || (item->result == ITEM_REJECTED && !is_probe)) return;
     pthread_mutex_lock(&sources.lock);
-    if (!is_probe && (has_answer || !source->probe.rows[1].exists))
-        remember_row(source, &item->row);
+    uint64_t now_ms = clock_boot_ms();
+
+    if (!is_probe && (has_answer || !source->probe.rows->exists)) remember_row(source, &item->row);
+    /* An outage that has ended explains the stores that failed during it. */
+    if (has_answer && (worker->is_storing || is_unreachable(source, now_ms)))
+        source->probe.stores = (struct failed_stores){0};
+    else if (worker->is_storing) note_failed_store(source, item, now_ms);
     source->probe.fails_loads |= worker->step == loader_step;
     if (has_answer) {
         source->probe.fails_loads = false;
         source->probe.silent_ms = 0;
     } else if (source->probe.silent_ms == 0 && !is_probe) {
-        source->probe.silent_ms = clock_boot_ms();
+        source->probe.silent_ms = now_ms;
         workers_wake_one(&source->probe.idle);
     }
     pthread_mutex_unlock(&sources.lock);
@@ -58,11 +88,11 @@ void prober_step(struct worker_thread *worker)
     } else if (now_ms < worker->due_ms) {
         worker_idle(worker, &source->probe.idle, worker->due_ms - now_ms);
     } else {
-        const struct probed_row *rows = source->probe.rows;
-        const struct probed_row *row = &rows[rows[1].exists && ++worker->n_failures % 2 == 0];
+        const struct probed_row *row = &source->probe.rows[worker->n_failures++ % 2];
 
         worker->due_ms = now_ms + PROBE_EVERY_MS;
-        item = worker_add_item(worker, slice_of(row->id, row->bytes));
+        item = worker_add_item(worker, row->exists ? slice_of(row->id, row->bytes)
+                                                   : slice_of_text(SPARE_ID));
     }
     pthread_mutex_unlock(&sources.lock);
     if (item == NULL) return;
@@ -76,13 +106,15 @@ void prober_count_faults(uint8_t *ret_n_leader_sources, uint8_t *ret_n_databases
     uint32_t n_leader_sources = refusals_count(), n_databases = 0;
 
     pthread_mutex_lock(&sources.lock);
-    SOURCES_EACH (source) {
-        uint64_t silent_ms = source->probe.silent_ms;
+    uint64_t now_ms = clock_boot_ms();
 
-        if (silent_ms == 0 || clock_boot_ms() < silent_ms + UNREACHABLE_MS) continue;
+    SOURCES_EACH (source) {
+        bool is_down = is_unreachable(source, now_ms);
+
         /* The leader stores a row, but the client's own node loads it. */
-        n_leader_sources += source_writes(source);
-        n_databases += source->probe.fails_loads;
+        n_leader_sources +=
+            source_writes(source) && (is_down || now_ms < source->probe.stores.until_ms);
+        n_databases += is_down && source->probe.fails_loads;
     }
     pthread_mutex_unlock(&sources.lock);
     *ret_n_leader_sources = (uint8_t)n_leader_sources;

@@ -131,6 +131,9 @@ struct source {
             uint32_t bytes;
             char id[SOURCE_KEY_MAX];
         } rows[2];
+        struct failed_stores { /* The calls that have failed since a row was last stored. */
+            uint64_t since_ms, until_ms, first_row_hash;
+        } stores;
         struct idle_workers idle;
     } probe;
     /* The keys that this node's file would write, while the cluster's settings do not. */
