@@ -356,6 +356,12 @@ static void hold_call(struct executor *x, struct call *call)
     x->hooks.hold(x->hooks.arg, call);
 }
 
+void execute_hold(struct call *call)
+{
+    call->session->filtered = filters_enabled(&call->executor->filters) != 0;
+    hold_call(call->executor, call);
+}
+
 /* deferred() offers the command to hooks.propose, which must exist. It returns true if the command
  * was taken over or held, and false if it must run now. */
 static bool deferred(struct executor *x, struct call *call, struct prepared *prepared)
@@ -372,10 +378,7 @@ static bool deferred(struct executor *x, struct call *call, struct prepared *pre
         x->hooks.propose(x->hooks.arg, call, prepared->hashed ? &prepared->key : NULL);
 
     if (action == EXECUTE_NOW) return false;
-    if (action == EXECUTE_HOLD) {
-        call->session->filtered = filters_enabled(&x->filters) != 0;
-        hold_call(x, call);
-    }
+    if (action == EXECUTE_HOLD) execute_hold(call);
     prepared->not_run = true;
     return true;
 }
@@ -507,8 +510,7 @@ run_after_blocked_clients(struct executor *x, struct call *call, struct prepared
         else run_checked(x, call, prepared);
     }
     if (!call->yielded) return;
-    call->session->filtered = filters_enabled(&x->filters) != 0;
-    hold_call(x, call);
+    execute_hold(call);
     prepared->not_run = true;
 }
 
@@ -711,8 +713,7 @@ bool execute_waits_for_memory(struct call *call, size_t before)
 
     reply->failed = REPLY_NO_FAILURE;
     reply_rewind(reply, before);
-    call->session->filtered = filters_enabled(&x->filters) != 0;
-    hold_call(x, call);
+    execute_hold(call);
     mem_set_refusable(was_refusable);
     return true;
 }

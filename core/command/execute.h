@@ -157,6 +157,8 @@ struct execute_item {
  * and returns the number of commands that it processed. */
 size_t execute_batch(struct executor *x, struct session *session, struct reply *reply,
                      const struct execute_item *items, size_t n, uint64_t now_ms);
+/* execute_hold() passes a command that the filters have already seen to hooks.hold(). */
+void execute_hold(struct call *call);
 /* execute_waits_for_memory() returns true if the running command has lacked memory and is held to
  * run again. Its reply, which begins at the offset `before`, is then discarded. */
 bool execute_waits_for_memory(struct call *call, size_t before);

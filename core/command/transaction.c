@@ -341,10 +341,17 @@ static void run_exec(struct call *call)
     } else {
         const struct execute_hooks *hooks = &call->executor->hooks;
         size_t before = call->reply->bytes;
+        enum execute_action action = EXECUTE_NOW;
 
         call->may_run_again = !t->runs_once;
-        if (!((t->flags & (COMMAND_ROUTED | COMMAND_INSPECTS)) || call->executor->propose_reads) ||
-            hooks->propose == NULL || hooks->propose(hooks->arg, call, NULL) == EXECUTE_NOW) {
+        if (hooks->propose != NULL &&
+            ((t->flags & (COMMAND_ROUTED | COMMAND_INSPECTS)) || call->executor->propose_reads))
+            action = hooks->propose(hooks->arg, call, NULL);
+        if (action == EXECUTE_HOLD) {
+            execute_hold(call);
+            return;
+        }
+        if (action == EXECUTE_NOW) {
             /* The queued commands must see a session that is outside MULTI. */
             STORE_RELAXED(session->transaction, NULL);
             run_all(call, t);

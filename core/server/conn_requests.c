@@ -85,7 +85,11 @@ static void on_hold(void *arg, struct call *call)
         requests_close_unheld(call->session);
         return;
     }
-    if (call->postponed) suspend_command(t);
+    if (call->postponed) {
+        METRIC_ADD(t->conn->loop->stats.n_blocked, !t->postponed);
+        t->postponed = true;
+        suspend_begin(t, SUSPEND_CONDITION);
+    }
     /* The command comes from the held queue, so it stays at the front of that queue. */
     if (t->resuming) {
         call->session->waiting = SESSION_HELD;

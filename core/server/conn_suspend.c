@@ -157,13 +157,6 @@ bool requests_expect_wake(struct loop *loop)
 
 /* ---- commands that wait ---------------------------------------------------------------------- */
 
-void suspend_command(struct conn_requests *t)
-{
-    METRIC_ADD(t->conn->loop->stats.n_blocked, !t->postponed);
-    t->postponed = true;
-    suspend_begin(t, SUSPEND_CONDITION);
-}
-
 void suspend_release(struct conn_requests *t)
 {
     if (t->postponed) METRIC_ADD(t->conn->loop->stats.n_blocked, UINT64_MAX);
@@ -177,14 +170,8 @@ size_t requests_bytes(const struct conn *conn)
 
 bool requests_postpone(struct call *call)
 {
-    struct session *session = call->session;
-    struct conn_requests *t = requests_of(conn_of(session));
-
-    if (t == NULL) return false;
-    session->reply_skip_next = call->silent && !session->reply_off;
-    session->filtered = filters_enabled(&call->executor->filters) != 0;
-    session->admin_filtered |= call->admin_filtered;
-    call->executor->hooks.hold(call->executor->hooks.arg, call);
-    suspend_command(t);
+    if (requests_of(conn_of(call->session)) == NULL) return false;
+    call->postponed = true;
+    execute_hold(call);
     return true;
 }

@@ -115,8 +115,6 @@ void requests_close_unheld(struct session *session);
  * backlog. It runs once in an iteration, so that they are read before further ones get a turn. */
 void throttle_resume_paused(struct loop *loop);
 
-/* suspend_command() postpones the first held command until requests_wake() or the next tick. */
-void suspend_command(struct conn_requests *t);
 /* suspend_release() clears the postponed state after a held command has been run or proposed. */
 void suspend_release(struct conn_requests *t);
 

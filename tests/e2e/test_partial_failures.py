@@ -1,6 +1,7 @@
 """This suite tests that leadership and readiness follow what a node can do, that a peer's circuit breaker opens, and
 that a graceful stop causes no error at the other nodes."""
 import concurrent.futures
+import itertools
 import threading
 
 import pytest
@@ -123,6 +124,32 @@ def test_leader_without_its_database_yields(scene, is_timed, write):
     until(lambda: "source unusable" not in str(findings(other)), "a probe to find the database")
 
 
+def test_leader_whose_database_is_read_only_yields(scene, is_timed):
+    cluster = Cluster(scene)
+    services = start_with_database_each(scene, cluster, write="behind")
+    leader = int(cluster.calm().status(0)["leaders"][0][-1]) - 1
+    services[leader].statuses["PUT"] = 503
+    ids = itertools.count()
+    until(lambda: ask(cluster.nodes[leader - 1], "SET", f"t:{next(ids)}", 1) == "OK" and "0" in services[0].rows,
+          "another leader to store the first row", heal_limit_s(is_timed))
+    finding(cluster.nodes[leader - 1], "node_impaired", cluster.name(leader), "source unusable")
+
+
+def test_a_row_that_always_fails_is_no_outage(scene):
+    """It is the only row that the nodes have ever used."""
+    cluster = Cluster(scene)
+    services = start_with_database_each(scene, cluster, write="behind")
+    before = cluster.calm().status(0)["terms"]
+    for service in services:
+        service.statuses.update({("GET", "bad"): 500, ("PUT", "bad"): 500})
+    leader = int(cluster.status(0)["leaders"][0][-1]) - 1
+    assert ask(cluster.nodes[leader], "GET", "t:bad").startswith("IOERR")
+    assert ask(cluster.nodes[leader], "SET", "t:bad", 1) == "OK"
+    until(lambda: sum(request[0] == "GET" for request in services[leader].requests) > 12,
+          "the leader to try for longer than it takes to yield", 120)
+    assert cluster.status(0)["terms"] == before and "node_impaired" not in str(findings(cluster.nodes[0]))
+
+
 def test_a_database_that_is_down_for_all_moves_the_leader_twice(scene):
     cluster = Cluster(scene)
     services = start_with_database_each(scene, cluster, write="behind")
@@ -205,6 +232,8 @@ WORKLOADS = [
      ("FUNCTION", "LOAD", "REPLACE", LIBRARY), ("FCALL", "f", 1, "k"), ("FUNCTION", "LIST")],
     [("ACL", "SETUSER", "ada", "on"), ("ACL", "SETUSER", "ada", "off"), ("ACL", "LIST")],
     [("DBSIZE",), ("KEYS", "*"), ("SCAN", 0), ("RANDOMKEY",), ("MGET", *"abcdefgh"), ("FLUSHALL",)],
+    [("CLUSTER", "SLOTS"), ("DBSIZE",), ("SCAN", 0), ("RANDOMKEY",)],
+    [("CLUSTER", "SLOTS"), ("MULTI",), ("DBSIZE",), ("EXEC",)],
     [words for key in "abcdefgh" for words in (("INCR", key), ("GET", key), ("EVAL", "return 1", 1, key))],
     [("BLPOP", f"list{i}", .02) for i in range(8)],
 ]

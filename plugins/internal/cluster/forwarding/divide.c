@@ -388,15 +388,29 @@ static bool divide(struct submit_queue *queue, struct request *whole, struct gro
            (r->cluster != NULL && upload_is_large(r->cluster, whole->bytes));
 }
 
+/* reads_all_keys() returns true if the transaction has a command such as DBSIZE or SCAN. */
+static bool reads_all_keys(const struct transaction *t)
+{
+    for (const struct queued *q = t->first; q != NULL; q = q->next) {
+        const struct split *split = scatter_split_of(q->command);
+
+        if (split != NULL && (split->by == BY_GROUPS || split->by == BY_CURSOR)) return true;
+    }
+    return false;
+}
+
 enum execute_action divide_propose(struct submit_queue *queue, struct call *exec, bool strict,
                                    struct request **ret)
 {
-    struct group_set groups;
+    struct group_set groups, scope = scatter_scope(queue, strict);
 
+    if (strict && reads_all_keys(exec->session->transaction) &&
+        scatter_awaits_leader(queue, exec, &scope))
+        return EXECUTE_HOLD;
     *ret = submit_queue_exec(queue, exec, &groups);
     if (*ret == NULL) return EXECUTE_TAKEN;
     queue->now_ms = exec->now_ms;
-    if (divide(queue, *ret, scatter_scope(queue, strict), false)) exec->session->in_steps = true;
+    if (divide(queue, *ret, scope, false)) exec->session->in_steps = true;
     return EXECUTE_TAKEN;
 }
 

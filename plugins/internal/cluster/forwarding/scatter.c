@@ -387,6 +387,15 @@ bool scatter_misses_group(const struct submit_queue *queue, const struct group_s
     return misses;
 }
 
+bool scatter_awaits_leader(const struct submit_queue *queue, struct call *call,
+                           const struct group_set *scope)
+{
+    call->postponed =
+        scatter_misses_group(queue, scope) &&
+        call->executor->waited_ns / 1000000 < queue->replica->cluster->settings.wait_ms;
+    return call->postponed;
+}
+
 static enum execute_action by_groups(struct submit_queue *queue, struct call *call,
                                      const struct split *split, struct group_set scope, bool strict,
                                      struct request *again, struct request **ret)
@@ -415,6 +424,7 @@ enum execute_action scatter_propose(struct submit_queue *queue, struct call *cal
     if (split->by == BY_KEYS) return by_keys(queue, call, split, NULL, ret);
     const struct group_set scope = scatter_scope(queue, strict && split->by != BY_ALL_GROUPS);
 
+    if (scatter_awaits_leader(queue, call, &scope)) return EXECUTE_HOLD;
     if (scatter_misses_group(queue, &scope))
         return submit_queue_refuse(queue, call, SCATTER_NO_LEADER, ret);
     if (split->by == BY_CURSOR) return by_cursor(queue, call, split, scope, ret);

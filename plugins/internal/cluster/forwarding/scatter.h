@@ -97,6 +97,10 @@ struct group_set scatter_scope(const struct submit_queue *queue, bool strict);
 /* scatter_misses_group() returns true if no reachable peer leads some group outside of `scope`.
  * A client that asks every node would miss that group, so it gets SCATTER_NO_LEADER. */
 bool scatter_misses_group(const struct submit_queue *queue, const struct group_set *scope);
+/* scatter_awaits_leader() postpones the call and returns true if it misses a group and has not yet
+ * waited for cluster.wait. Each transfer of leadership leaves a group without a leader briefly. */
+bool scatter_awaits_leader(const struct submit_queue *queue, struct call *call,
+                           const struct group_set *scope);
 /* scatter_stays_in_db() is for a command without keys. It returns true if db is unsharded and the
  * command needs only the group of that database. */
 bool scatter_stays_in_db(const struct replica *r, const struct command *command, uint8_t db);
