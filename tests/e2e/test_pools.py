@@ -11,6 +11,7 @@ from kit.cluster import Cluster, lead
 from kit.durable import Durable, ask_all
 from kit.kinds import SHARDED
 from kit.loomctl import ctl
+from kit.placement import view
 from kit.tier import BACKENDS, on_disk
 from kit.until import until
 from kit.wire import Refused, command
@@ -332,10 +333,12 @@ def test_a_leader_without_the_section_keeps_the_queue(scene):
     assert n_present(queue, jobs) == 500 and n_present(other, [f"cached{i}" for i in range(3000)]) < 3000
 
     # A member that still uses the policy none protects the keys, until it has the change too.
-    cluster.nodes[2].process.send_signal(signal.SIGSTOP)
+    # The change needs the leader of the membership group, so another member is paused.
+    paused = 1 if view(cluster)["registry"]["leader"] == cluster.name(2) else 2
+    cluster.nodes[paused].process.send_signal(signal.SIGSTOP)
     queue.send(command("CONFIG", "FORCE", "SET", "database.1.policy", "lru"))
     leader.wait_log("eviction suspended: database 1")
-    cluster.nodes[2].process.send_signal(signal.SIGCONT)
+    cluster.nodes[paused].process.send_signal(signal.SIGCONT)
     leader.wait_log("eviction is no longer suspended: database 1")
 
 
