@@ -95,6 +95,7 @@ void settings_sim_start(struct settings_sim *sim, struct settings_sim_node *node
     if (settings_protocol_open(node->protocol, cluster, &hooks, &files, &error) != 0 ||
         settings_protocol_restore(node->protocol, &error) != 0)
         report(node, error.text);
+    node->files_id = settings_fields_of(&node->protocol->next).id;
     text_free(&files);
 }
 
@@ -218,6 +219,7 @@ bool settings_sim_is_behind(const struct settings_sim_node *node)
 {
     const struct settings_sim *sim = node->sim;
 
+    if (node->version == 0 && node->files_id == sim->ok_id) return false; /* It has founded the cluster. */
     return node->protocol != NULL && node->cluster == sim->ok_cluster &&
            (node->version < sim->ok_version || (node->version == sim->ok_version && node->id != sim->ok_id));
 }

@@ -34,6 +34,7 @@ struct settings_sim_node {
     struct text changes;
     uint32_t command; /* The number of the running command, or 0. */
     uint64_t version, id, cluster;
+    uint64_t files_id; /* The record that the node has built from its files. It uses that one until it applies any. */
     uint64_t delayed_id, busy_until_ms, next_ms, next_operator_ms;
     void (*wake)(void *arg);
     void *arg;
