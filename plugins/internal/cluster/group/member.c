@@ -291,6 +291,11 @@ static int member_step(struct group *group, struct peer *peer, const struct mess
     return 0;
 }
 
+bool member_admits_messages(struct group *group)
+{
+    return split_admits(group) && cluster_may_join_group(cluster_of(group), group->index);
+}
+
 int member_receive(struct submit_queue *queue, struct group *group, struct peer *peer,
                    struct loom_slice payload, uint64_t now_ms, struct error *error)
 {

@@ -204,6 +204,9 @@ bool member_prepay(struct group *group, uint64_t bytes);
 /* member_is_drained() returns true if no batch of this leader is being executed or awaits its
  * commit. */
 bool member_is_drained(const struct group *group);
+/* member_admits_messages() returns true if this node may take the entries and the snapshots of the
+ * group. The caller holds no lock. */
+bool member_admits_messages(struct group *group);
 /* member_receive() processes a Raft message from a peer. It takes the group's lock. */
 int member_receive(struct submit_queue *queue, struct group *group, struct peer *peer,
                    struct loom_slice payload, uint64_t now_ms, struct error *error);

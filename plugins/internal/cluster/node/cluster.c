@@ -388,11 +388,6 @@ static bool wal_is_backed_up(struct cluster *c)
            position - wal_durable_position(log) > WAL_BUFFERED_MAX_BYTES;
 }
 
-bool cluster_admits_messages(struct cluster *c, uint32_t i)
-{
-    return split_admits(cluster_group_at(c, i)) && cluster_may_join_group(c, i);
-}
-
 static int on_raft_frame(struct cluster *c, struct peer *peer, uint16_t channel,
                          struct loom_slice payload, uint64_t now_ms, struct error *error)
 {
@@ -404,7 +399,7 @@ static int on_raft_frame(struct cluster *c, struct peer *peer, uint16_t channel,
             "invalid Raft message: group %u does not exist (the highest possible id is %u)", group,
             replica_ids_max(c->replica) - 1);
     if (cluster_group_at(c, group)->member == NULL) return 0; /* The group has not started yet. */
-    if (!cluster_admits_messages(c, group)) return 0;
+    if (!member_admits_messages(cluster_group_at(c, group))) return 0;
     if (wal_is_backed_up(c) && payload.len > MESSAGE_HEAD_MAX) return 0;
     /* The leader also resends the entries that must wait for a snapshot on this node. */
     if (payload.len > MESSAGE_HEAD_MAX && group != replica_membership_id(c->replica) &&

@@ -264,9 +264,6 @@ static inline bool cluster_may_join_group(const struct cluster *c, uint32_t i)
 {
     return !LOAD_ACQUIRE(c->record.is_awaited) || i == replica_membership_id(c->replica);
 }
-/* cluster_admits_messages() returns true if this node may take the entries and the snapshots of a
- * group. The caller holds no lock. */
-bool cluster_admits_messages(struct cluster *c, uint32_t i);
 /* cluster_proposed_record() returns the record that should replace `present`, or an empty slice.
  * The caller holds c->lock. */
 static inline struct loom_slice cluster_proposed_record(const struct cluster *c,

@@ -316,7 +316,7 @@ static void on_begin(struct installs *all, struct peer *peer, const struct insta
         receiving_resume(a, peer, frame, now_ms);
         return;
     }
-    if (!cluster_admits_messages(all->c, frame->offer.file.group) ||
+    if (!member_admits_messages(cluster_group_at(all->c, frame->offer.file.group)) ||
         (a != NULL && a->state >= RECEIVING_CLEAR))
         why = INSTALL_LATER;
     else if (a != NULL && frame->offer.term < a->offer.term) why = INSTALL_STALE;

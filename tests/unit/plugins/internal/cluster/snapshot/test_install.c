@@ -67,6 +67,7 @@ static int opened(struct replica_kit *kit)
     c->settings = (struct cluster_settings){.election_ms = 300, .heartbeat_ms = 100, .wait_ms = 1000, .wake = no_wake};
     cr_assert_eq(replica_attach_logs(kit->replica, &kit->error), 0);
     cr_assert_eq(reconciler_open(c, &kit->error), 0);
+    c->record.is_awaited = false; /* These nodes have no membership group that could bring the record. */
     pthread_mutex_init(&c->lock, NULL);
     belong(c, &kit->error);
     peers_open_all(c);
@@ -380,6 +381,18 @@ static size_t file_bytes(const struct node *node, uint32_t group)
 }
 
 /* ---- tests ----------------------------------------------------------------------------------- */
+
+Test(install, waits_for_the_settings_record)
+{
+    lag(300, 3000);
+    nodes[1].cluster.record.is_awaited = true;
+    join_link();
+    cr_assert_not(pass(2000, applied));
+    cr_assert_eq(nodes[1].n_frames[INSTALL_VERIFIED], 1, "only the membership group");
+    nodes[1].cluster.record.is_awaited = false;
+    cr_assert(pass(20000, applied));
+    same();
+}
 
 Test(install, brings_a_lagging_member_up_to_date)
 {
